@@ -3,6 +3,7 @@
 #include <rollcall.h>
 
 #include <inttypes.h>
+#include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <stdio.h>
 #include <sys/prctl.h>
@@ -43,12 +44,23 @@ static void show(struct rollcall *r)
 	free(v);
 }
 
-/* Asks where the kernel kills who makes a system call but read, write and exit. */
+/*
+ * Asks where the kernel kills who makes a system call but write and exit. Seccomp's strict mode would not do: on x86
+ * it also takes away the time stamp counter, by which the clock is read.
+ */
 static void jail(struct rollcall *r)
 {
+	struct sock_filter allowed[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_write, 2, 0),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_exit, 1, 0),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+	};
+	struct sock_fprog filter = {sizeof(allowed) / sizeof(*allowed), allowed};
 	int i, yes = 0;
 
-	if (prctl(PR_SET_SECCOMP, SECCOMP_MODE_STRICT))
+	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter))
 		return;
 	for (i = 0; i < 100000; i++)
 		yes += rollcall_valid(r) && rollcall_alive(r, "n3") && !rollcall_has(r, "n30") && rollcall_epoch(r) == 7;
