@@ -20,6 +20,9 @@ import (
 // Sites confine their services to one processor. Daemons that share it with each other, and with a busy loop, go on
 // answering while they are asked all the time: no thread of theirs may keep it from one that it waits for itself. What
 // could do so is most often met with the socket plane, which makes several system calls for each frame.
+//
+// On that plane a node answers only while its daemon has the processor, and turns last a tick of the kernel at least,
+// 4 ms on many. So at 1 ms a node may miss all its rounds while the two others have theirs: it has to come back.
 func TestOneProcessor(t *testing.T) {
 	for _, interval := range []time.Duration{10 * time.Millisecond, time.Millisecond} {
 		t.Run(interval.String(), func(t *testing.T) {
@@ -38,6 +41,10 @@ func TestOneProcessor(t *testing.T) {
 			r.question(6 * time.Second)
 			r.must(busy.Process.Kill())
 			busy.Wait()
+			if interval == time.Millisecond {
+				r.agreed(r.Names()...)
+				return
+			}
 			r.unchanged()
 			r.nobodyRemoved(began)
 		})
