@@ -155,9 +155,9 @@ func (c *clock) build() error {
 func (c *clock) devices() (tick, wait netlink.Link, err error) {
 	mtu := c.length - plane.EtherHeader
 	if _, err = netlink.LinkByName(c.tick); errors.As(err, &netlink.LinkNotFoundError{}) {
-		err = netlink.LinkAdd(&netlink.Veth{
-			LinkAttrs: netlink.LinkAttrs{Name: c.tick, MTU: mtu}, PeerName: c.wait, PeerMTU: uint32(mtu),
-		})
+		pair := netlink.NewVeth(netlink.NewLinkAttrs()) // the kernel logs a queue length of 0 as a mistake
+		pair.Name, pair.MTU, pair.PeerName, pair.PeerMTU = c.tick, mtu, c.wait, uint32(mtu)
+		err = netlink.LinkAdd(pair)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("make the veth pair %s, %s: %w", c.tick, c.wait, err)

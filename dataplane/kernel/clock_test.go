@@ -56,6 +56,11 @@ func (c *clock) awaitTicks(t *testing.T, n uint64) time.Duration {
 // TestClock ticks once an interval, never faster, with both frames.
 func TestClock(t *testing.T) {
 	_, c := newTestClock(t)
+	for _, name := range []string{c.tick, c.wait} {
+		if l, err := c.own(name); err != nil || l.Attrs().TxQLen == 0 {
+			t.Errorf("%s has no length of its queue, which the kernel logs as a mistake: %v", name, err)
+		}
+	}
 	c.awaitTicks(t, 2)
 	before := *c.pace
 	took := c.awaitTicks(t, 100)

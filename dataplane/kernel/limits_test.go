@@ -70,16 +70,30 @@ func TestProgramsLoad(t *testing.T) {
 	}
 }
 
-var stackDepths = regexp.MustCompile(`(?m)^stack depth ([0-9+]+)`)
+// The verifier tells the stacks of all functions in one line or, as Linux 7.3 does, has a line for each.
+var (
+	stacksInLine = regexp.MustCompile(`(?m)^stack depth ([0-9+]+)`)
+	stackByLine  = regexp.MustCompile(`(?m)^subprog [0-9]+ .* stack ([0-9]+)$`)
+)
+
+// toldStacks are the bytes of stack that the verifier counted for each function.
+func toldStacks(log string) (depths []string) {
+	if found := stacksInLine.FindStringSubmatch(log); found != nil {
+		return strings.Split(found[1], "+")
+	}
+	for _, found := range stackByLine.FindAllStringSubmatch(log, -1) {
+		depths = append(depths, found[1])
+	}
+	return depths
+}
 
 // compareStacks checks what was computed of the object with what the kernel says about the same functions.
 func compareStacks(t *testing.T, log string, functions []function) {
 	t.Helper()
-	found := stackDepths.FindStringSubmatch(log)
-	if found == nil {
+	depths := toldStacks(log)
+	if depths == nil {
 		t.Fatalf("the verifier does not tell how much stack it counted: %q", log)
 	}
-	depths := strings.Split(found[1], "+")
 	for i, f := range functions {
 		if i >= len(depths) {
 			t.Fatalf("the kernel knows %d functions, the object has %d", len(depths), len(functions))

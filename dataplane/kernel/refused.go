@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -76,7 +77,7 @@ func whyRefused(err error, release string, features, capabilities []string) erro
 	case errors.As(err, &verifier):
 		refused.Program, refused.Log = refusedProgram(err), lastWords(verifier.Log)
 		refused.Reason = fmt.Sprintf("the verifier of Linux %s refuses program %s: %s", release, refused.Program, refused.Log[len(refused.Log)-1])
-		refused.Remedy = "run a kernel that Rollcall was tried on (6.1, 6.12, 6.18), or else " + onlySocket
+		refused.Remedy = "run a kernel that Rollcall was tried on (6.1, 6.12, 6.18, 7.3), or else " + onlySocket
 	default:
 		refused.Reason = fmt.Sprintf("Linux %s does not take the kernel programs: %v", release, err)
 		refused.Remedy = onlySocket
@@ -93,11 +94,13 @@ func refusedProgram(err error) string {
 	return name
 }
 
+// statistics are the lines with which a verifier's log ends, whatever became of the program.
+var statistics = regexp.MustCompile(`^(processed |verification time |stack depth |subprog [0-9]+ .* insns_self )`)
+
 // lastWords are the lines of a verifier's log that say what it did not like, and there is always one.
 func lastWords(log []string) []string {
 	log = slices.DeleteFunc(slices.Clone(log), func(line string) bool {
-		return strings.TrimSpace(line) == "" || strings.HasPrefix(line, "processed ") ||
-			strings.HasPrefix(line, "verification time ") || strings.HasPrefix(line, "stack depth ")
+		return strings.TrimSpace(line) == "" || statistics.MatchString(line)
 	})
 	if len(log) == 0 {
 		return []string{"it does not say why"}

@@ -18,7 +18,7 @@ func TestWhyRefused(t *testing.T) {
 	memlock := fmt.Errorf("map rc_timer: map create: %w (MEMLOCK may be too low, consider rlimit.RemoveMemlock)", unix.EPERM)
 	verifier := &ebpf.VerifierError{Cause: unix.EACCES, Log: []string{
 		"; return set->word[word] @ bits.h:80", "12: (79) r1 = *(u64 *)(r3 +0)", "R3 max value is outside of the allowed memory range",
-		"processed 12 insns (limit 1000000)", "",
+		"stack depth max 48", "subprog 0 (rc_tick) main insns_self 12 insns_total 12 stack 48", "processed 12 insns (limit 1000000)", "",
 	}}
 	judged := fmt.Errorf("program rc_tick: load program: %w", verifier)
 	for _, c := range []struct {
