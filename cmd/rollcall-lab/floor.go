@@ -126,6 +126,11 @@ func probeSocket(ipv6 bool) (int, error) {
 	if err != nil {
 		return -1, fmt.Errorf("open socket: %w", err)
 	}
+	// All answers are there before the first is read, and each that comes from XDP counts as a page or more.
+	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 16<<20); err != nil {
+		unix.Close(fd)
+		return -1, fmt.Errorf("make room for the answers: %w", err)
+	}
 	within := unix.NsecToTimeval((200 * time.Millisecond).Nanoseconds())
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &within); err != nil {
 		unix.Close(fd)
