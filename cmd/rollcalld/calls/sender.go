@@ -57,7 +57,7 @@ type Sender struct {
 
 	sent   atomic.Uint64
 	failed atomic.Uint64
-	knocks atomic.Int64 // under way
+	knocks atomic.Int64 // sockets that they may have open
 }
 
 // outbox holds the messages for one destination.

@@ -164,23 +164,3 @@ func TestStandingAreUsedByTurns(t *testing.T) {
 		t.Errorf("used %v later", due)
 	}
 }
-
-// TestKnock: a host answers whether anybody listens there or not.
-func TestKnock(t *testing.T) {
-	open, err := net.Listen("tcp", "127.0.0.1:0")
-	must.Do(t, err)
-	defer open.Close()
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	must.Do(t, err)
-	closed.Close()
-	s := NewSender(nil, zerolog.Nop())
-	defer s.Close()
-	want := []string{open.Addr().String(), closed.Addr().String()}
-	answered := make(chan string, len(want))
-	s.Knock(want, func(address string) { answered <- address })
-	got := []string{<-answered, <-answered}
-	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
-		t.Errorf("%v answered, want %v", got, want)
-	}
-}

@@ -63,7 +63,7 @@ func (s *Server) Counts() (taken, refused uint64) { return s.taken.Load(), s.ref
 
 // Listen opens the daemon's TCP address.
 func Listen(addr string) (net.Listener, error) {
-	l, err := net.Listen("tcp", addr)
+	l, err := (&net.ListenConfig{Control: sleepThroughKnocks}).Listen(context.Background(), "tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("listen for daemons: %w; stop the program that has the port (see: ss -ltnp) or set another rpc", err)
 	}
