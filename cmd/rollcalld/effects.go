@@ -105,6 +105,9 @@ func (p *performer) troubled(err error) {
 func (p *performer) look(s *snapshot.Host) {
 	s.Stand(p.board.Seen(), snapshot.MomentOf(time.Now()))
 	p.board.Show(s)
+	if s.Register.Valid(s.At) { // else there are calls that cannot wait
+		p.sender.Keep(s.Status.Callees)
+	}
 	if p.board.Config.Size() <= history.SmallCluster {
 		p.records.FindSince(p.board.Installed())
 	}
@@ -114,9 +117,6 @@ func (p *performer) look(s *snapshot.Host) {
 func (p *performer) tick() {
 	p.refresh()
 	p.expected.Pass()
-	if seen := p.board.Seen(); seen != nil {
-		p.sender.Keep(seen.Status.Callees)
-	}
 	p.warnings.stayed.pass()
 	p.warnings.receiving.look()
 	about := p.plane.Describe()
