@@ -68,20 +68,23 @@ func (w *watch) probeAgain(n *member, others Bitmap, probe Frame) {
 	}
 }
 
-// rank is this node's place in the order in which members succeed the leader, among those that the leader heard of
-// late.
-func (n *member) rank() int {
+// heirs are the members that may succeed the leader: the voters that it heard of late, and this one.
+func (n *member) heirs() Bitmap {
 	members := Voters(n.cfg.Level, n.reg.Accepted.New.Or(n.reg.Committed.Members))
-	leader := n.reg.Leader()
-	members.Clear(leader)
+	members.Clear(n.reg.Leader())
 	heard := n.reg.Heard
 	if n.reg.Away != 0 && heard.Empty() { // no quorum answered the round before
 		heard = members.Minus(n.reg.Accused)
 	}
 	heard.Set(n.reg.Slot)
-	r := 0
-	for s := members.First(); s < Slots; s = members.Next(s + 1) {
-		if heard.Has(s) && n.succeedsBefore(s, n.reg.Slot, leader) {
+	return members.And(heard)
+}
+
+// rank is this node's place in the order in which they do.
+func (n *member) rank() (r int) {
+	heirs := n.heirs()
+	for s := heirs.First(); s < Slots; s = heirs.Next(s + 1) {
+		if n.succeedsBefore(s, n.reg.Slot, n.reg.Leader()) {
 			r++
 		}
 	}

@@ -28,6 +28,7 @@ type content struct {
 	wantAt   Time                // not before
 	wants    int                 // how often was asked since then
 	last     [Levels]*view.Group // of the groups led, what their members were told
+	before   [Levels]*view.Group // … or, until this host tells them, the leader before
 	tellAt   [Levels]Time        // … and when they are told of a content that they can deduce; 0: there is none
 	tried    [2]uint64           // digests of a content, and of a later one that could not be deduced from it
 	table    namedTable          // of virtual clusters, of current
@@ -228,13 +229,13 @@ func (c *content) inform(h *places) {
 // handDown tells the members of the groups that this host leads what the newest epoch holds.
 func (c *content) handDown(h *places) {
 	if c.current == nil {
-		c.last = [Levels]*view.Group{}
+		c.last, c.before = [Levels]*view.Group{}, [Levels]*view.Group{}
 		return
 	}
 	for level := uint8(0); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		if n == nil {
-			c.last[level], c.tellAt[level] = nil, 0
+			c.last[level], c.before[level], c.tellAt[level] = nil, nil, 0
 			continue
 		}
 		if !n.lead.decided || c.last[level] == c.current.Top || c.tellsLater(h, level, n) {
@@ -432,9 +433,12 @@ func holds(g *view.Group, name string) bool {
 // tellsLater reports whether the members of a group that this host leads can wait for the message with the current
 // content: they can deduce it from what they were told last, or it is older than this host's lead.
 func (c *content) tellsLater(h *places, level uint8, n *Node) bool {
-	at, last, now := &c.tellAt[level], c.last[level], c.current.Top
-	known := last == nil && c.learntAt.Before(n.lead.elected) ||
-		last != nil && last.Successor(h.cfg.Cluster, c.current.Instance, now.Seq, now.Digest) != nil
+	at, now := &c.tellAt[level], c.current.Top
+	if c.learntAt.Before(n.lead.elected) {
+		c.before[level] = now
+	}
+	last := cmp.Or(c.last[level], c.before[level])
+	known := last == now || last != nil && last.Successor(h.cfg.Cluster, c.current.Instance, now.Seq, now.Digest) != nil
 	switch {
 	case !known:
 		*at = 0

@@ -163,6 +163,9 @@ func (v *visits) knock(h *places) {
 			}
 		}
 	}
+	if len(h.out.Knocks) > 0 { // last: who hears these had the answers of the others before
+		h.out.Knocks = append(h.out.Knocks, well(h, n)...)
+	}
 }
 
 // takeAnswers notes whose hosts answered.
@@ -246,8 +249,7 @@ func (k *knocking) goOn(h *places, n *Node, doors []door) {
 			h.out.Knocks = append(h.out.Knocks, d.rpc)
 		}
 	}
-	h.out.Knocks = append(h.out.Knocks, k.well...) // last: who answers these had the answers of the others before
-	h.wakeAt(h.now.Add(i))
+	h.wakeAt(h.now.Add(rules.MissedAfter(i)))
 }
 
 // pointOut tells the members of a group whose leader is silent who leads above. Their next leader asks by itself, as a

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"time"
 
 	"rollcall/view"
@@ -18,7 +19,8 @@ type representation struct {
 	content *view.Group // what the group decided last
 	told    *view.Group // what the last message told, and whom
 	to      string
-	ahead   *view.Group // what was told before the slot above was this host's
+	ahead   *view.Group // what was told before the slot above was this host's, and whom
+	aheadTo []string
 }
 
 // decided is what a group that this host leads decided last, or nil.
@@ -133,7 +135,7 @@ func (r *representation) report(h *places, c *content, level uint8, g *view.Grou
 		base = r.told
 	}
 	r.told, r.to = g, to
-	if r.ahead == g || level == 0 && base != nil && !lacks(base, g) && h.cfg.Interval < messageTakes {
+	if r.ahead == g && slices.Contains(r.aheadTo, to) || level == 0 && base != nil && !lacks(base, g) && h.cfg.Interval < messageTakes {
 		return // the leader above has it, or makes it of the report in the next echo (without), or asks
 	}
 	c.send(h, base, g, to)
@@ -142,15 +144,20 @@ func (r *representation) report(h *places, c *content, level uint8, g *view.Grou
 // tellAhead has those who vote above know what the group decided while this host has yet to get the group's slot from
 // the leader before it. So the epoch that is without that one waits for no roster.
 func (r *representation) tellAhead(h *places, c *content, level uint8, g *view.Group) {
-	if c.current == nil || r.ahead == g {
+	if c.current == nil {
 		return
 	}
 	known := c.current.Top.Find(level, g.Number)
 	if known == nil || known.Generation != g.Generation || known.Seq >= g.Seq {
 		return
 	}
-	r.ahead = g
+	some := 1 // whom the host was sent to last
+	if r.ahead != g {
+		r.ahead, r.aheadTo, some = g, nil, SeatsMax
+	}
 	n := h.nodes[LeaderAt(level+1)]
 	to := n.join.askable(n.member)
-	c.send(h, known, g, to[:min(len(to), SeatsMax)]...)
+	to = slices.DeleteFunc(to[:min(len(to), some)], func(a string) bool { return slices.Contains(r.aheadTo, a) })
+	r.aheadTo = append(r.aheadTo, to...)
+	c.send(h, known, g, to...)
 }

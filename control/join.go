@@ -173,7 +173,7 @@ func (n *Node) joinAsked(m *Message) {
 		return
 	case n.reg.State == RegisterMember && n.reg.Leader() != n.reg.Slot && !n.lostLeader():
 		n.rememberClaim(m)
-		a = Answer{Status: AnswerRedirect, Leader: n.rpcOf(n.reg.Leader())}
+		a = n.whomToAsk(m)
 	case n.reg.State == RegisterMember:
 		a.Why = "its members have none, and elect one when a quorum of them answers"
 	case n.founder() && !slices.Contains(n.cfg.Founders, m.From.Name) && !n.found.answeredOfLate(n.now, &n.join):

@@ -502,12 +502,7 @@ func (l *proposer) awake(n *member, of Bitmap) (awake Bitmap) {
 
 // askToLead asks the one of a set that comes first in succession to stand for election.
 func (l *proposer) askToLead(n *member, of Bitmap) (successor uint16) {
-	successor = of.First()
-	for s := of.Next(successor + 1); s < Slots; s = of.Next(s + 1) {
-		if n.succeedsBefore(s, successor, n.reg.Slot) {
-			successor = s
-		}
-	}
+	successor = n.successor(of, n.reg.Slot)
 	n.sendFrame(Of(successor), Frame{Kind: KindHandOver, To: successor, Ballot: l.ballot})
 	return successor
 }

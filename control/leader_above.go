@@ -28,7 +28,7 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 		case same && l.inView().Has(slot):
 			answer(AnswerMember, "")
 		case l.adm.admits(&m.From): // an appointed host leads under no ballot yet
-			l.adm.pushAt = n.now
+			l.pushAgain(n, m.From.RPC)
 			answer(AnswerWaiting, "")
 		case entry != nil && ballot.Generation() < entry.Below.Generation():
 			// If it were let in by that ballot, the roster would forget which generation was given (nextGeneration). A
@@ -109,16 +109,39 @@ func (n *Node) rememberClaim(m *Message) {
 	}
 }
 
+// whomToAsk is a follower's answer to a request to be let in. While the leader is silent, a claim is sent to who comes
+// next: it has the claim then, and what the group decided, when it is elected.
+func (n *Node) whomToAsk(m *Message) Answer {
+	to := n.reg.Leader()
+	if n.cfg.Level > 0 && !m.Seat && n.now.Since(n.reg.BeatAt) >= n.reg.SilentAfter() {
+		switch next := n.successor(n.heirs(), to); {
+		case next == n.reg.Slot:
+			return Answer{Status: AnswerWaiting, Why: "the next leader of the cluster is about to be elected"}
+		case next < Slots:
+			to = next
+		}
+	}
+	return Answer{Status: AnswerRedirect, Leader: n.rpcOf(to)}
+}
+
 // passClaimsOn tells those who asked under a leader before who leads now. They would find that one by asking around,
 // and the next epochs lack what their groups decided until then.
 func (n *Node) passClaimsOn() {
 	leader := n.rpcOf(n.reg.Leader())
 	for i := range n.claims {
 		if c := &n.claims[i]; c.under != n.reg.BeatBallot && leader != "" && n.now.Since(c.at) < claimFor {
-			c.under = n.reg.BeatBallot
-			n.answerJoin(c.m, Answer{Status: AnswerRedirect, Leader: leader}, Inquiry{})
+			if c.under = n.reg.BeatBallot; !n.granted(c.m) {
+				n.answerJoin(c.m, Answer{Status: AnswerRedirect, Leader: leader}, Inquiry{})
+			}
 		}
 	}
+}
+
+// granted reports whether the last decided view has the claimed slot as that of who claimed it.
+func (n *Node) granted(claim *Message) bool {
+	c := &n.reg.Committed
+	r := n.rosterOf(c.Roster)
+	return r != nil && c.Members.Has(claim.Standing.Slot) && r.Held(&claim.From) != nil
 }
 
 // hearClaims lets a new leader hear what it was asked before.
@@ -213,7 +236,7 @@ func (l *admitter) admitSeat(n *member, m *Message, answer func(status AnswerSta
 	case member:
 		answer(AnswerWaiting, "the seat of the node's earlier incarnation has to be removed first")
 	case l.adm.admits(&m.From):
-		l.adm.pushAt = n.now
+		l.pushAgain(n, m.From.RPC)
 		answer(AnswerWaiting, "")
 	case m.Holds:
 		l.tellRemoved(n, m)

@@ -129,8 +129,8 @@ func TestAppointedBringsNoBallot(t *testing.T) {
 	n.lead.appoint(n.member, appointed, 3)
 	n.lead.assignSlots(n.member)
 	n.lead.admit(n.member, &Message{Kind: MessageJoin, From: appointed, Standing: &Standing{Slot: 3, Ballot: NewBallot(2, 7, 1)}})
-	if m := n.out.Messages; len(m) != 1 || m[0].Message.Answer.Status != AnswerWaiting {
-		t.Errorf("who is appointed for generation 5, and knows of 2, is told %+v", m[0].Message.Answer)
+	if m := n.out.Messages; len(m) != 2 || m[0].Message.Kind != MessageRoster || m[1].Message.Answer.Status != AnswerWaiting {
+		t.Errorf("who is appointed for generation 5, and knows of 2, is told %+v", m)
 	}
 }
 

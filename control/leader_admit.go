@@ -119,7 +119,7 @@ func (l *admitter) enqueue(n *member, p applicant) {
 		return
 	}
 	if a.admits(&p.Peer) {
-		a.pushAt = n.now // it asks again: it did not get the roster
+		l.pushAgain(n, p.RPC)
 		return
 	}
 	for i := range a.asked {
@@ -344,16 +344,34 @@ func (l *admitter) pushRosters(n *member) {
 		all = all.Or(a.joiners)
 	}
 	all.Clear(n.reg.Slot)
-	for s := all.First(); s < Slots; s = all.Next(s + 1) {
-		t := &n.tally.Members[s]
-		lacks := t.Roster != version
-		if a.roster != nil && version == a.version { // a daemon is to say so, and anew where it was asked again
-			lacks = !a.holders.Has(s)
+	awaited := Voters(n.cfg.Level, all).Or(all.And(a.joiners))
+	var told []string // above level 0 a host may have two slots, and one message is for both
+	for _, some := range []Bitmap{awaited, all.Minus(awaited)} {
+		for s := some.First(); s < Slots; s = some.Next(s + 1) {
+			if entry := r.At(s); entry != nil && l.lacksRoster(n, s, version) && !slices.Contains(told, entry.RPC) {
+				told = append(told, entry.RPC)
+				n.sendMessage(entry.RPC, m)
+			}
 		}
-		gone := l.view.New.Has(s) && l.suspects.Has(s) && !a.joiners.Has(s)
-		if entry := r.At(s); entry != nil && lacks && !gone {
-			n.sendMessage(entry.RPC, m)
-		}
+	}
+}
+
+// lacksRoster reports whether the daemon in a slot is to be sent the roster of that version.
+func (l *admitter) lacksRoster(n *member, slot uint16, version uint64) bool {
+	switch a := &l.adm; {
+	case l.view.New.Has(slot) && l.suspects.Has(slot) && !a.joiners.Has(slot):
+		return false // it is gone
+	case a.roster != nil && version == a.version: // a daemon is to say so, and anew where it was asked again
+		return !a.holders.Has(slot)
+	}
+	return n.tally.Members[slot].Roster != version
+}
+
+// pushAgain is for a joiner that asks again: it did not get the roster. Others have it on the way, and where many ask
+// again, all would get it as many times.
+func (l *admitter) pushAgain(n *member, to string) {
+	if r, version := l.newest(); version == l.adm.version {
+		n.sendMessage(to, l.rosterMessage(n, r))
 	}
 }
 

@@ -189,6 +189,17 @@ func newPreferences(prefer, avoid, down []string) preferences {
 	return p
 }
 
+// successor is the one of a set that succeeds a leader first; Slots: the set is empty.
+func (n *member) successor(of Bitmap, leader uint16) uint16 {
+	first := of.First()
+	for s := first; s < Slots; s = of.Next(s + 1) {
+		if n.succeedsBefore(s, first, leader) {
+			first = s
+		}
+	}
+	return first
+}
+
 // succeedsBefore reports whether the member in slot a succeeds a leader before the one in b: by preference, then by
 // slot, from the leader's on. All members find the same order.
 func (n *member) succeedsBefore(a, b, leader uint16) bool {
