@@ -387,3 +387,19 @@ func TestEpochTellsOfGroups(t *testing.T) {
 		}
 	}
 }
+
+// TestNoEarlierEpochAfterRestart: a daemon before this one may have shown the epoch that the register knows of. A late
+// message with an earlier one is not what this one begins with.
+func TestNoEarlierEpochAfterRestart(t *testing.T) {
+	me := full(1, 7).Below[0].Members[0]
+	h := host2(me.Name)
+	r := &h.in.Registers[0]
+	r.Incarnation, r.Epoch = me.Incarnation, 9
+	for _, epoch := range []uint64{7, 9} {
+		h.content.learn(h.places, 3, full(1, epoch), nil)
+		h.content.inform(h.places)
+		if shows := h.out.View != nil; shows != (epoch == 9) {
+			t.Errorf("whose register knows of epoch 9 shows epoch %d: %v", epoch, shows)
+		}
+	}
+}

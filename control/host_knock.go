@@ -150,7 +150,7 @@ func (v *visits) knock(h *places) {
 		return
 	}
 	v.takeAnswers(h)
-	silent := n.lead.suspects.And(n.lead.view.New)
+	silent := n.lead.headless().And(n.lead.view.New)
 	for s := uint16(0); v.knocks != nil && s < FirstSeat; s++ {
 		if !silent.Has(s) {
 			v.knocks[s] = nil
@@ -272,9 +272,9 @@ func (k *knocking) pointOut(h *places, doors []door) {
 }
 
 // leaderless notes that a member of a group whose leader is silent looks for another group. If it has its register,
-// it heard nobody lead for long, so the group has no next leader. If it has none, it answers knocks, and votes for
-// nobody; where most have none, the group is no more.
-func (v *visits) leaderless(h *places, slot uint16, m *Message) {
+// it heard nobody lead for long, so the group has no next leader; but not by the word of the last leader, whose own
+// link may be why. If it has none, it answers knocks, and votes for nobody; where most have none, the group is no more.
+func (v *visits) leaderless(h *places, slot uint16, m *Message, led bool) {
 	k := v.knocks.at(slot)
 	if k == nil || k.gone {
 		return
@@ -284,7 +284,7 @@ func (v *visits) leaderless(h *places, slot uint16, m *Message) {
 			k.lost.Set(d.slot)
 		}
 	}
-	if k.over && m.Holds || !Decides(0, k.members.Minus(k.lost), k.members) {
+	if k.over && m.Holds && !led || !Decides(0, k.members.Minus(k.lost), k.members) {
 		k.over, k.gone = true, true
 		h.wakeAt(h.now)
 	}

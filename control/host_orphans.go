@@ -50,17 +50,18 @@ func (l *orphans) answer(h *places, v *visits, m *Message) bool {
 		}
 		r, _ := n.lead.newest()
 		if n.lead.inView().Or(n.lead.adm.joiners).Has(slot) {
+			leader := r.At(slot)
 			if level == 0 {
-				v.leaderless(h, slot, m)
+				v.leaderless(h, slot, m, leader != nil && leader.RPC == m.From.RPC)
 			}
-			switch leader := r.At(slot); {
+			switch {
 			case leader == nil:
 			case leader.RPC == m.From.RPC: // it is about to lead
 				if n.lead.adm.joiners.Has(slot) && leader.Incarnation != m.Standing.Slots[level+1] { // by a register that is gone
 					n.lead.giveUpAdmission()
 				}
 			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // this host is about to
-			case n.lead.suspects.Has(slot): // the next leader will be there soon, or the group is formed anew
+			case n.lead.headless().Has(slot): // the next leader will be there soon, or the group is formed anew
 				l.add(h, m, level, group)
 			default:
 				h.redirect(m.From.RPC, m.Level, m.Group, leader.RPC)
@@ -140,7 +141,7 @@ func (l *orphans) formed(h *places, level uint8, group uint16) string {
 	}
 	_, slot := Parent(group)
 	entry, g := n.lead.roster.At(slot), h.branches[level+1].at(slot)
-	if !n.lead.inView().Has(slot) || n.lead.suspects.Has(slot) || entry == nil || g == nil || g.Generation < entry.Below.Generation() {
+	if !n.lead.inView().Has(slot) || n.lead.headless().Has(slot) || entry == nil || g == nil || g.Generation < entry.Below.Generation() {
 		return ""
 	}
 	return entry.RPC

@@ -152,14 +152,24 @@ func (n *Node) keepJoining() {
 		n.join.askToJoin(n.member, false)
 		return
 	}
-	if silent := n.now.Since(since); silent < n.reg.LostAfter() {
+	if silent := n.now.Since(since); silent < n.forgottenAfter() {
 		n.join.asked = 0
 		if n.reg.State != RegisterMember || silent >= n.reg.SilentAfter() { // else the plane tells when it is
-			n.wakeAt(since.Add(n.reg.LostAfter()))
+			n.wakeAt(since.Add(n.forgottenAfter()))
 		}
 		return
 	}
 	n.join.askToJoin(n.member, true)
+}
+
+// forgottenAfter is how long a member hears no beat before it asks whether it still is one. The holder of a group's
+// slot asks as soon as an election is over: nothing is valid in its group meanwhile, and the next leader above may know
+// nothing of the view that gave it the slot.
+func (n *member) forgottenAfter() time.Duration {
+	if n.place.Votes() {
+		return n.reg.LostAfter()
+	}
+	return n.reg.Calm() + askEvery
 }
 
 // joinAsked answers a node that asks to be let in.
@@ -237,7 +247,7 @@ func (n *Node) joinAnswered(m *Message) {
 			n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
 		}
 	case AnswerRemoved: // unless it was let in again since it asked, and hears beats
-		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(n.reg.BeatAt) >= n.reg.LostAfter() {
+		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(n.reg.BeatAt) >= n.forgottenAfter() {
 			j.hint(n.member, m.From.RPC)
 			if m.Roster != nil && m.Instance == n.reg.Instance {
 				n.record.told(n.member, m)

@@ -178,6 +178,32 @@ func (l *leadership) keepsSlot(n *member, slot uint16) bool {
 	return l.hasSuccessor(slot) || l.silentBriefly(n, slot)
 }
 
+// Who gives the slot of a group up speaks for itself alone. It may leave by order, or have lost the lead for a bad link
+// and know nothing of its successor, whose request may be late. So the group is kept as if its leader were silent: for
+// as long as knocks find that it can have another.
+
+// noteRetired notes that the holder of a group's slot said goodbye.
+func (l *leadership) noteRetired(n *member, slot uint16) {
+	if l.retired.Or(l.goodbyes).Has(slot) {
+		return
+	}
+	if l.retiredAt == nil {
+		l.retiredAt = map[uint16]Time{}
+	}
+	l.retired.Set(slot)
+	l.retiredAt[slot] = n.now
+}
+
+// releaseRetired has those slots go for which no successor is to be waited for.
+func (l *leadership) releaseRetired(n *member) {
+	for s := l.retired.First(); s < Slots; s = l.retired.Next(s + 1) {
+		if g := n.branch.at(s); g == nil || g.Len() <= 1 || n.now.Since(l.retiredAt[s]) >= l.patienceFor(n, s) {
+			l.retired.Clear(s)
+			l.goodbyes.Set(s)
+		}
+	}
+}
+
 // hasSuccessor reports whether another is about to have the slot. A goodbye of the one that had it changes nothing
 // then: its group stays.
 func (l *admitter) hasSuccessor(slot uint16) bool {

@@ -2,6 +2,7 @@ package control
 
 import (
 	"reflect"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -53,6 +54,68 @@ func TestClaimsArePassedOn(t *testing.T) {
 		if got := told(c.ballot); !slices.Equal(got, c.want) {
 			t.Errorf("under ballot %v it tells %v, want %v", c.ballot, got, c.want)
 		}
+	}
+}
+
+// TestClaimsGoToWhoComesNext: while the leader is silent, the next leader of a group is sent to the voter that is about
+// to be elected.
+func TestClaimsGoToWhoComesNext(t *testing.T) {
+	roster := (&Roster{}).With(Entry{Slot: 248, Peer: peer("a", 1)}).With(Entry{Slot: 249, Peer: peer("b", 2)}).With(Entry{Slot: 250, Peer: peer("c", 3)})
+	for _, c := range []struct {
+		asked  uint16
+		silent time.Duration
+		heard  Bitmap
+		want   Answer
+	}{
+		{248, 100 * time.Millisecond, Of(248, 249, 250), Answer{Status: AnswerRedirect, Leader: "b:7746"}},
+		{248, 500 * time.Millisecond, Of(248, 249, 250), Answer{Status: AnswerRedirect, Leader: "c:7746"}},
+		{248, 500 * time.Millisecond, Of(248, 249), Answer{Status: AnswerWaiting}},
+		{250, 500 * time.Millisecond, Of(248, 249, 250), Answer{Status: AnswerWaiting}},
+	} {
+		n := voter(Config{Level: 1, Self: roster.At(c.asked).Peer})
+		n.rosters = []heldRoster{{Roster: roster}}
+		n.reg = Register{Slot: c.asked, BeatBallot: NewBallot(1, 1, 249), BeatAt: n.now.Add(-c.silent), IntervalUS: 100_000, Rounds: 7, Heard: c.heard}
+		n.reg.Committed.Members = Of(248, 249, 250)
+		if got := n.whomToAsk(&Message{Kind: MessageJoin}); got.Status != c.want.Status || got.Leader != c.want.Leader {
+			t.Errorf("slot %d, after %v of silence, answers %+v, want %+v", c.asked, c.silent, got, c.want)
+		}
+	}
+}
+
+// TestHolderAsksAfterElection: the view that gave a group's leader its slot above was never decided, and the next
+// leader above beats for who had it before. The holder asks when that one can have been elected.
+func TestHolderAsksAfterElection(t *testing.T) {
+	for silent, asks := range map[time.Duration]bool{800 * time.Millisecond: false, 1100 * time.Millisecond: true} {
+		n := voter(Config{Level: 1, Represents: true, Self: Peer{Name: "a"}, Contacts: []string{"b:7746"}})
+		n.reg = Register{State: RegisterMember, Slot: 3, BeatAt: n.now.Add(-silent), IntervalUS: 100_000, Rounds: 7}
+		if n.keepJoining(); len(n.out.Messages) > 0 != asks {
+			t.Errorf("after %v of silence it sends %d messages", silent, len(n.out.Messages))
+		}
+	}
+}
+
+// TestAskingAgainTroublesNobodyElse: who asks again gets the roster again, and others do not.
+func TestAskingAgainTroublesNobodyElse(t *testing.T) {
+	n := topLeader(Entry{})
+	claim := func(slot uint16) *Message {
+		return &Message{Kind: MessageJoin, From: peer(fmt.Sprint("n", slot), 10+uint64(slot)), Standing: &Standing{Slot: slot, Ballot: NewBallot(1, 1, 0)}}
+	}
+	for slot := range uint16(3) {
+		n.lead.admit(n.member, claim(slot))
+	}
+	n.lead.assignSlots(n.member)
+	n.lead.pushRosters(n.member)
+	n.out = Output{}
+	n.lead.admit(n.member, claim(1))
+	n.lead.pushRosters(n.member)
+	var to []string
+	for _, m := range n.out.Messages {
+		if m.Message.Kind == MessageRoster {
+			to = append(to, m.To)
+		}
+	}
+	if !slices.Equal(to, []string{"n1:7746"}) {
+		t.Errorf("the roster goes again to %v", to)
 	}
 }
 

@@ -325,7 +325,11 @@ func (n *Node) goodbye(m *Message) {
 		return
 	}
 	l := &n.lead
-	if s := l.roster.Held(&m.From); s != nil && l.view.New.Has(s.Slot) {
+	switch s := l.roster.Held(&m.From); {
+	case s == nil || !l.view.New.Has(s.Slot):
+	case n.cfg.Level == 1 && s.Slot < FirstSeat:
+		l.noteRetired(n.member, s.Slot)
+	default:
 		l.goodbyes.Set(s.Slot)
 	}
 }

@@ -49,6 +49,7 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 			l.giveUp(n, s, fmt.Sprintf("%d rounds unanswered", missed))
 		}
 	}
+	l.releaseRetired(n)
 	l.withhold(n)
 	n.states[n.reg.Slot] = view.Alive
 	l.keepFailed(silent) // an answer to an earlier round counts, however late, until the next view is proposed
@@ -269,7 +270,9 @@ type trouble struct {
 	rebooted Bitmap // of the failed: their leases ended with their kernels
 	accused  Bitmap // of the failed: their leases had ended under the leader before
 	goodbyes Bitmap
+	retired  Bitmap // slots of groups below whose holders said goodbye, and which are kept for the next leaders
 
+	retiredAt     map[uint16]Time
 	reasons       map[uint16]string // why each of the failed did
 	firstMissedAt Time              // when the first round left that one of the failed missed
 	removeBy      uint64            // the round by which they are removed, whoever is still in doubt; 0: nobody failed
@@ -309,12 +312,13 @@ func (t *trouble) clear(slot uint16) {
 // replace is for slots that are given to others: nothing that was known of who had them is true of these.
 func (t *trouble) replace(slots Bitmap) {
 	t.failed, t.rebooted, t.goodbyes = t.failed.Minus(slots), t.rebooted.Minus(slots), t.goodbyes.Minus(slots)
+	t.retired = t.retired.Minus(slots)
 }
 
 // remain forgets those that the decided view is without.
 func (t *trouble) remain(members Bitmap) {
 	t.failed, t.rebooted = t.failed.And(members), t.rebooted.And(members)
-	t.accused, t.goodbyes = t.accused.And(members), t.goodbyes.And(members)
+	t.accused, t.goodbyes, t.retired = t.accused.And(members), t.goodbyes.And(members), t.retired.And(members)
 	t.settle()
 }
 
@@ -326,7 +330,10 @@ func (t *trouble) settle() {
 }
 
 // any is every member that is not well, or leaves.
-func (t *trouble) any() Bitmap { return t.suspects.Or(t.failed).Or(t.goodbyes) }
+func (t *trouble) any() Bitmap { return t.suspects.Or(t.failed).Or(t.goodbyes).Or(t.retired) }
+
+// headless are, of the slots of groups below, those whose holders may lead them no longer.
+func (t *trouble) headless() Bitmap { return t.suspects.Or(t.retired) }
 
 // ownLink is what a leader knows of its own way to the others. Where most of them do not answer it directly, they are
 // as well as ever, and another should lead.

@@ -195,3 +195,15 @@ func TestTrouble(t *testing.T) {
 		t.Errorf("goodbyes of former members are kept: %v", l.goodbyes)
 	}
 }
+
+// TestOnlyNewcomersAreWaitedFor: of two that are silent in a life's first view, one may still be taking a register. The
+// other was taken along with its own, and fails as any member does.
+func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
+	n := voter(Config{Self: Peer{Name: "a"}})
+	n.role = roleLeader
+	n.lead = leadFrom(proposer{roster: rosterOf("a", "b", "c"), began: 5, elected: n.now, newcomers: Of(1), view: Proposal{Seq: 5, New: Of(0, 1, 2)}})
+	n.lead.missedBefore[1], n.lead.missedBefore[2] = 5, 5
+	if n.lead.detectFailures(n.member); n.lead.failed != Of(2) {
+		t.Errorf("failed are %v, want slot 2 alone", n.lead.failed)
+	}
+}

@@ -252,6 +252,36 @@ var kept = []mutant{
 		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
 	},
 	{
+		name:    "a group goes with the leader that gives its slot up",
+		patches: []patch{{"leader_admit.go", "case n.cfg.Level == 1 && s.Slot < FirstSeat:", "case false:"}},
+		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "its group is left out",
+	},
+	{
+		name:    "a group's next leader is taken for the one that gave its slot up",
+		patches: []patch{{"leader_detect.go", "	t.retired = t.retired.Minus(slots)\n", ""}},
+		check:   "sim TestLeaderLeaves", breaks: "left out that live",
+	},
+	{
+		name:    "a group has no leader since its last one hears none",
+		patches: []patch{{"host_knock.go", "k.over && m.Holds && !led", "k.over && m.Holds"}},
+		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "cut off from its group: its group is left out",
+	},
+	{
+		name:    "who has a slot by a view that was never decided waits for seconds",
+		patches: []patch{{"join.go", "return n.reg.Calm() + askEvery", "return n.reg.LostAfter()"}},
+		check:   "../control TestHolderAsksAfterElection", breaks: "it sends 0 messages",
+	},
+	{
+		name:    "a group's next leader is sent to a leader that is silent",
+		patches: []patch{{"leader_above.go", "if n.cfg.Level > 0 && !m.Seat && n.now.Since(n.reg.BeatAt) >= n.reg.SilentAfter() {", "if false {"}},
+		check:   "../control TestClaimsGoToWhoComesNext", breaks: "of silence, answers",
+	},
+	{
+		name:    "all get the roster again when one asks again",
+		patches: []patch{{"leader_admit.go", "		n.sendMessage(to, l.rosterMessage(n, r))\n", "		_, l.adm.pushAt = r, n.now\n"}},
+		check:   "../control TestAskingAgainTroublesNobodyElse", breaks: "the roster goes again to",
+	},
+	{
 		name:    "a silent leader's group waits for messages only",
 		patches: []patch{{"leader_above.go", "	case k == nil || !k.over:\n", "	case true:\n		return 200 * time.Millisecond\n	case k == nil || !k.over:\n"}},
 		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
@@ -370,7 +400,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "who was let in again is out when it hears that it had been out",
-		patches: []patch{{"join.go", " && n.now.Since(n.reg.BeatAt) >= n.reg.LostAfter() {", " {"}},
+		patches: []patch{{"join.go", " && n.now.Since(n.reg.BeatAt) >= n.forgottenAfter() {", " {"}},
 		check:   "../control TestOldRefusalIsVoid", breaks: "heard the last beat 0s ago: stays false",
 	},
 	{

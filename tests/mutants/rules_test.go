@@ -282,7 +282,7 @@ var mutants = []mutant{
 		patches: []patch{{"leader_detect.go",
 			"return l.newcomers.Has(slot) &&",
 			"return l.began != 0 &&"}},
-		check: "sim TestRecover", breaks: "hosts do not agree within 2s",
+		check: "../control TestOnlyNewcomersAreWaitedFor", breaks: "failed are",
 	},
 	{
 		name:    "what founders wait for is forgotten before they are asked again",
@@ -356,7 +356,7 @@ var mutants = []mutant{
 		patches: []patch{{"host_content.go",
 			"if c.shown == nil && c.current.Epoch() < c.known {",
 			"if false {"}},
-		check: "group-walks", breaks: "G2", seeds: "2000",
+		check: "../control TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
 	},
 }
 

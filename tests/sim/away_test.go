@@ -147,6 +147,32 @@ func TestSuccessorIsNotHeard(t *testing.T) {
 	}
 }
 
+// TestFormerLeaderSpeaksForItself: the leader of a group gives its slot above up, and for seconds no message of the
+// next one gets through. The group stays in the view.
+func TestFormerLeaderSpeaksForItself(t *testing.T) {
+	for why, befall := range map[string]func(w stage, leader *host, others []*host){
+		"leaves": func(_ stage, leader *host, _ []*host) { leader.command(control.OrderLeave, 0) },
+		"is cut off from its group": func(w stage, leader *host, others []*host) {
+			for _, h := range others {
+				w.cut(leader.id, h.id, true)
+				w.cut(h.id, leader.id, true)
+			}
+		},
+	} {
+		w := cluster(t, several(4, 4))
+		root := w.leaderOf(1, 0)
+		leader := w.leaderOf(0, (root.group+1)%3)
+		others := slices.DeleteFunc(w.in(leader.group), func(h *host) bool { return h == leader })
+		each(others, func(h *host) { h.unheard = true })
+		befall(w, leader, others)
+		if w.within(8*time.Second, func() bool { return root.daemon.view.Top.Len() < len(w.hosts)-1 }) {
+			t.Errorf("a leader %s: its group is left out", why)
+		}
+		each(others, func(h *host) { h.unheard = false })
+		w.agree(w.but(leader), 5*time.Second)
+	}
+}
+
 // TestToldInTime: how many rounds it takes until everybody has the view without those who crashed does not depend on
 // how long a round is. Only a leader's successor waits for messages, from its group to the one above and back.
 func TestToldInTime(t *testing.T) {

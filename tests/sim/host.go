@@ -33,7 +33,8 @@ type host struct {
 
 	takes []bool // by the number of the key that signs a frame; nil: nobody looks at keys
 
-	pause pause
+	pause   pause
+	unheard bool // its messages are lost
 
 	machines *machines.Host // what it runs, whatever becomes of its daemon
 

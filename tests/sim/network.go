@@ -109,7 +109,7 @@ func (h *host) Post(l *control.Envelope) {
 		return
 	}
 	there, back := w.net.way(h.id, to.id)
-	if there == nil || w.chance(w.MessageLoss) {
+	if there == nil || h.unheard || w.chance(w.MessageLoss) {
 		return
 	}
 	at := max(w.Now, there.clear, back.clear) + w.Latency + w.upto(w.Talk)

@@ -300,17 +300,22 @@ func (s stage) rename(h *host, number int) {
 
 // TestLeaderLeaves: the leader of a group leaves by order, and says goodbye to the root before its successor
 // asks for the group's slot. It speaks for itself: the leases of the others rest on that slot, so none of
-// them is left out, neither while they run nor once the successor has the slot.
+// them is left out, neither while they run nor once the successor has the slot. The same holds of a branch.
 func TestLeaderLeaves(t *testing.T) {
-	w := cluster(t, several(4, 3))
-	leader := w.leaderOf(0, 3)
-	clear(w.ledger.epochs.leftOut)
-	leader.command(control.OrderLeave, 0)
-	rest := w.but(leader)
-	w.agree(rest, 30*time.Second)
-	w.Run(5 * time.Second)
-	w.agree(rest, 10*time.Second)
-	w.noneLeftOut("")
+	for level, o := range []Options{several(4, 3), branches(4)} {
+		w := cluster(t, o)
+		leader := w.leaderOf(uint8(level), 1)
+		if leader == w.leaderOf(w.Top, 0) {
+			leader = w.leaderOf(uint8(level), 0)
+		}
+		clear(w.ledger.epochs.leftOut)
+		leader.command(control.OrderLeave, 0)
+		rest := w.but(leader)
+		w.agree(rest, 30*time.Second)
+		w.Run(15 * time.Second)
+		w.agree(rest, 10*time.Second)
+		w.noneLeftOut("level %d: ", level)
+	}
 }
 
 // TestCutOffAfterFormed: a group is cut off shortly after it was formed, and the cut heals as soon as its slot is
