@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -300,12 +301,13 @@ type mark struct {
 	ballot      control.Ballot
 	seq         uint64
 	committed   uint64
+	generation  uint16 // in which that was decided
 	lease       control.Time
 	upper       control.Time // lease of the levels above
 }
 
 func markOf(r *control.Register) mark {
-	return mark{r.Incarnation, r.State, r.Promised, r.Accepted.Ballot, r.Accepted.Seq, r.Committed.Seq, r.LeaseUntil, r.UpperUntil}
+	return mark{r.Incarnation, r.State, r.Promised, r.Accepted.Ballot, r.Accepted.Seq, r.Committed.Seq, r.Committed.Ballot.Generation(), r.LeaseUntil, r.UpperUntil}
 }
 
 // marks are those of a host's registers of a level: that of a leader below and that of a seat. Level 0 has the latter.
@@ -337,7 +339,7 @@ func (h *host) changedAt(p control.Place, was mark) {
 	if was.ballot != r.Accepted.Ballot || was.seq != r.Accepted.Seq {
 		l.accepted(h, r)
 	}
-	if was.committed != r.Committed.Seq {
+	if was.committed != r.Committed.Seq || was.generation != r.Committed.Ballot.Generation() {
 		l.believed(h, r)
 	}
 	if p != 0 || was.state == r.State && was.lease == r.LeaseUntil && was.upper == r.UpperUntil {
@@ -353,9 +355,11 @@ func (h *host) changedAt(p control.Place, was mark) {
 	}
 }
 
-// kept looks whether a register forgot what it promised; only a new incarnation may.
+// kept looks whether a register forgot what it promised; only a new incarnation may. Decided views are in the
+// order of their generations, and within one of their numbers, as for G2.
 func (h *host) kept(r *control.Register, was mark) {
-	if r.Promised < was.promised || r.Committed.Seq < was.committed || r.Accepted.Less(was.ballot, was.seq) {
+	decided := cmp.Or(cmp.Compare(r.Committed.Ballot.Generation(), was.generation), cmp.Compare(r.Committed.Seq, was.committed))
+	if r.Promised < was.promised || decided < 0 || r.Accepted.Less(was.ballot, was.seq) {
 		h.w.fail("G9", "the register of %s went back from %+v to promised %v, accepted %v/%d, committed %d",
 			h.name, was, r.Promised, r.Accepted.Ballot, r.Accepted.Seq, r.Committed.Seq)
 	}
