@@ -106,7 +106,7 @@ func (c *content) arrived(h *places, m *Message) {
 	case err != nil:
 		c.request(h, m.From.RPC, m.Level, m.Group, base)
 	case child:
-		if h.branches[m.Level+1].offer(g) {
+		if _, slot := Parent(m.Group); h.nodes[SeatAt(m.Level+1)].hearContent(slot, g, m.From.Name) {
 			h.hurry(m.Level + 1)
 		}
 	default:
@@ -308,7 +308,7 @@ func (c *content) tellChange(h *places, v *view.ClusterView) {
 	}
 	changes := h.cfg.Contents.Changes(before, v.Top)
 	e.Joined, e.Removed = changes.Joined, changes.Removed
-	if e.Why == "" && before != nil {
+	if before != nil && (e.Why == "" || len(e.Removed) > 0 && len(e.Evidence) == 0) {
 		e.Why = changes.Why // of which group who was removed, whose members know why
 	}
 	h.out.Events = append(h.out.Events, e)
@@ -500,6 +500,9 @@ func (c *content) vouch(h *places, n *Node) {
 // compareReports looks whether the groups below told of more, in their leaders' echoes, than is known.
 func (c *content) compareReports(h *places, level uint8, n *Node) {
 	v, t := h.branches[level], h.tally(level)
+	if v.fulfil(n.lead.view.New, n.lead.roster) {
+		h.hurry(level)
+	}
 	for s := n.lead.view.New.First(); s < FirstSeat; s = n.lead.view.New.Next(s + 1) {
 		r, g := &t.Members[s].Below, v.held[s]
 		if entry := n.lead.roster.At(s); entry == nil || r.Generation < entry.Below.Generation() {
@@ -513,8 +516,12 @@ func (c *content) compareReports(h *places, level uint8, n *Node) {
 			h.hurry(level)
 			continue
 		}
-		if level == 1 && g != nil && v.offer(without(h.cfg.Cluster, n.reg.Instance, g, r)) {
+		by := n.nameOf(s) // beats go to who is about to have the slot
+		if level == 1 && g != nil && n.hearContent(s, without(h.cfg.Cluster, n.reg.Instance, g, r), by) {
 			h.hurry(level)
+			continue
+		}
+		if f := v.ahead[s]; f.by == by && f.group != nil && f.group.Digest == r.Digest {
 			continue
 		}
 		if at := v.asked[s].Add(wantEvery); v.asked[s] != 0 && h.now.Before(at) {

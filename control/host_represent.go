@@ -121,7 +121,7 @@ func (r *representation) report(h *places, c *content, level uint8, g *view.Grou
 		h.out.Commands = append(h.out.Commands, Command{Kind: CommandReport, Level: level + 1, Below: told})
 	}
 	if above := h.leads(level + 1); above != nil {
-		if above.knowsGeneration(h.slotAt(level+1), g.Generation) && h.branches[level+1].offer(g) {
+		if slot := h.slotAt(level + 1); above.knowsGeneration(slot, g.Generation) && above.hearContent(slot, g, h.cfg.Self.Name) {
 			h.hurry(level + 1)
 		}
 		return
@@ -141,8 +141,8 @@ func (r *representation) report(h *places, c *content, level uint8, g *view.Grou
 	c.send(h, base, g, to)
 }
 
-// tellAhead has those who vote above know what the group decided while this host has yet to get the group's slot from
-// the leader before it. So the epoch that is without that one waits for no roster.
+// tellAhead has whom this host was sent to last know what the group decided, while it has yet to get the group's slot
+// from the leader before it. So one epoch gives it the slot, and is without that one.
 func (r *representation) tellAhead(h *places, c *content, level uint8, g *view.Group) {
 	if c.current == nil {
 		return
@@ -151,13 +151,11 @@ func (r *representation) tellAhead(h *places, c *content, level uint8, g *view.G
 	if known == nil || known.Generation != g.Generation || known.Seq >= g.Seq {
 		return
 	}
-	some := 1 // whom the host was sent to last
 	if r.ahead != g {
-		r.ahead, r.aheadTo, some = g, nil, SeatsMax
+		r.ahead, r.aheadTo = g, nil
 	}
-	n := h.nodes[LeaderAt(level+1)]
-	to := n.join.askable(n.member)
-	to = slices.DeleteFunc(to[:min(len(to), some)], func(a string) bool { return slices.Contains(r.aheadTo, a) })
-	r.aheadTo = append(r.aheadTo, to...)
-	c.send(h, known, g, to...)
+	if hints := h.nodes[LeaderAt(level+1)].join.hints; len(hints) > 0 && !slices.Contains(r.aheadTo, hints[0]) {
+		r.aheadTo = append(r.aheadTo, hints[0])
+		c.send(h, known, g, hints[0])
+	}
 }

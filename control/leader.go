@@ -123,8 +123,10 @@ func (l *proposer) proposeContents(n *member) {
 	}
 	pace := n.branch.pace
 	switch {
-	case less:
+	case less && n.branch.shrank:
 		pace = n.cfg.Interval
+	case less:
+		pace = 0
 	case n.branch.empty():
 		pace = min(pace, 2*n.cfg.JoinWindow)
 	}

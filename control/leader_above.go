@@ -3,6 +3,8 @@ package control
 import (
 	"slices"
 	"time"
+
+	"rollcall/view"
 )
 
 // Above level 0 a group lets in two kinds. The leader of each group below has the slot of that
@@ -494,9 +496,7 @@ func (l *leadership) patienceFor(n *member, slot uint16) time.Duration {
 	return max(electingFor, l.leaderPatience(n))
 }
 
-// knowsGeneration reports whether the group below has its slot by that generation, or is about to. What the group
-// decided in it anybody may tell: of one generation and seq there is one content. So the next view waits for no slot to
-// pass from a leader that died to the next.
+// knowsGeneration reports whether the group below has its slot by that generation, or is about to.
 func (n *Node) knowsGeneration(slot, generation uint16) bool {
 	var known []*Roster
 	if n.role == roleLeader {
@@ -510,5 +510,16 @@ func (n *Node) knowsGeneration(slot, generation uint16) bool {
 			return true
 		}
 	}
+	return false
+}
+
+// hearContent takes what somebody tells that a group below decided, and reports whether the next view is to hold it.
+func (n *Node) hearContent(slot uint16, g *view.Group, by string) bool {
+	if n.role == roleLeader {
+		if holder := n.lead.roster.At(slot); !n.lead.inView().Has(slot) || holder != nil && holder.Name == by {
+			return n.branch.offer(g)
+		}
+	}
+	n.branch.foretell(slot, g, by)
 	return false
 }

@@ -1,8 +1,8 @@
 package control
 
 import (
-	"reflect"
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -116,6 +116,29 @@ func TestAskingAgainTroublesNobodyElse(t *testing.T) {
 	}
 	if !slices.Equal(to, []string{"n1:7746"}) {
 		t.Errorf("the roster goes again to %v", to)
+	}
+}
+
+// TestSuccessorsWordWaitsForItsSlot: a later leader above may have to go by what the holder of a group's slot reports,
+// and a leader that was replaced reports an old view. So no epoch holds a newer one until the successor has the slot.
+func TestSuccessorsWordWaitsForItsSlot(t *testing.T) {
+	n := topLeader(Entry{Slot: 3, Peer: peer("a", 5), Below: NewBallot(1, 1, 0)})
+	l, v := &n.lead, n.branch
+	l.view.New, l.view.Old = Of(3, 248), Of(3, 248)
+	old, next := leafOf(3, 1, 2, "a", "b"), leafOf(3, 1, 3, "b")
+	n.hearContent(3, old, "a")
+	v.compose(2, 1, 1, l.view.New, 0, func(uint16) *Report { return &Report{Generation: 1, Seq: 2} })
+	v.decide(n.now, l.view.New)
+
+	l.enqueue(n.member, applicant{Peer: peer("b", 6), slot: 3, below: NewBallot(1, 2, 1)})
+	l.assignSlots(n.member)
+	n.hearContent(3, next, "b")
+	if l.proposeJoiners(n.member); v.at(3) != old {
+		t.Fatalf("under the old leader's slot the next epoch would hold view %d", v.at(3).Seq)
+	}
+	l.adm.recordHolder(3, n.now)
+	if l.proposeJoiners(n.member); l.decided || v.next.Of(3) != next {
+		t.Errorf("the epoch that gives the successor the slot is not proposed with its view: %+v", v.next)
 	}
 }
 

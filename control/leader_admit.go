@@ -271,12 +271,25 @@ func (l *admitter) proposeJoiners(n *member) {
 		return
 	}
 	ready, sure := l.stillThere(n, ready)
-	if n.branch != nil {
-		n.branch.outdate(ready.Minus(l.view.New), a.roster)
-	}
-	switch {
-	case !sure:
+	if !sure {
 		return
+	}
+	if n.branch == nil {
+		l.proposeWith(n, ready)
+		return
+	}
+	n.branch.outdate(ready.Minus(l.view.New), a.roster)
+	held, gone := n.branch.held, n.branch.gone
+	n.branch.fulfil(ready, a.roster)
+	if l.proposeWith(n, ready); l.decided { // nobody has another slot yet
+		n.branch.held, n.branch.gone = held, gone
+	}
+}
+
+// proposeWith proposes the view with those of the joiners that are ready, if it can be had.
+func (l *admitter) proposeWith(n *member, ready Bitmap) {
+	a := &l.adm
+	switch {
 	case ready.Empty() && !a.table:
 		l.giveUpAdmission()
 		return
@@ -288,7 +301,7 @@ func (l *admitter) proposeJoiners(n *member) {
 	if ready.Empty() {
 		why = "virtual clusters changed"
 	}
-	if l.propose(n, l.view.New.Or(ready), a.roster, Event{Why: why}); l.decided && waited >= admitGiveUp {
+	if l.propose(n, l.view.New.Or(ready), a.roster, Event{Why: why}); l.decided && n.now.Since(a.started) >= admitGiveUp {
 		l.giveUpAdmission() // nobody tells what its group decided: another may lead it since
 	} else if !l.decided {
 		l.replace(ready)

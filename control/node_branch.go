@@ -13,7 +13,8 @@ import (
 // it held. A new leader may have to propose a digest again, or to go on from one, whose content it does not know, and
 // maybe nobody does. That view is decided and skipped, and the next one holds of every group what its leader told
 // under the new leader's own ballot. Leaders tell only what is decided, so that is no older than what any earlier
-// view held.
+// view held. So a view may hold nothing that the holder of the group's slot in that view does not know: what its
+// successor tells waits for the view that gives it the slot.
 type branch struct {
 	cluster   string
 	level     uint8
@@ -21,13 +22,21 @@ type branch struct {
 	top       bool
 	instance  uint32                 // of which all of this is; 0: of the first that is told
 	held      [FirstSeat]*view.Group // the newest known of each group below, by slot
+	ahead     map[uint16]foretold    // what others told than the holders of the slots
 	asked     [FirstSeat]Time        // when the content of each was asked for
 	gone      Bitmap                 // groups whose leaders are no members: their contents count again once told
 	base      *view.Group            // what the last decided view holds; nil: not known
 	vouched   *view.Group            // below the top, what the epoch told last holds (leader_above.go); nil: not known
 	next      *view.Group            // what the view under vote holds; nil: not known
 	decidedAt Time
+	shrank    bool          // the last decided view lacks somebody of the one before, or may
 	pace      time.Duration // paceAfter the last decided view
+}
+
+// foretold is what a group decided, by the word of a leader that does not have its slot yet.
+type foretold struct {
+	group *view.Group
+	by    string
 }
 
 // paceAfter is the least time between a view of so many nodes and one that only adds to it, because groups grew or a
@@ -60,6 +69,27 @@ func (v *branch) offer(g *view.Group) bool {
 	return true
 }
 
+// foretell keeps a content until who told it has the slot.
+func (v *branch) foretell(slot uint16, g *view.Group, by string) {
+	if v.ahead == nil {
+		v.ahead = map[uint16]foretold{}
+	}
+	if old := v.ahead[slot]; old.by != by || g.Newer(old.group) {
+		v.ahead[slot] = foretold{g, by}
+	}
+}
+
+// fulfil takes what those foretold to whom a roster gives these slots, and reports whether that is news.
+func (v *branch) fulfil(slots Bitmap, r *Roster) (news bool) {
+	for s := slots.First(); s < FirstSeat && len(v.ahead) > 0; s = slots.Next(s + 1) {
+		f, entry := v.ahead[s], r.At(s)
+		if f.group != nil && entry != nil && entry.Name == f.by && entry.Below.Generation() == f.group.Generation {
+			news = v.offer(f.group) || news
+		}
+	}
+	return news
+}
+
 // enter begins what is known of an instance. Nothing that was known of an earlier one is true of it, even if seqs are
 // the same.
 func (v *branch) enter(instance uint32) {
@@ -71,7 +101,7 @@ func (v *branch) enter(instance uint32) {
 
 // forget is for a group that decided nothing yet.
 func (v *branch) forget() {
-	v.held, v.gone = [FirstSeat]*view.Group{}, Bitmap{}
+	v.held, v.ahead, v.gone = [FirstSeat]*view.Group{}, nil, Bitmap{}
 	v.base, v.next, v.vouched, v.decidedAt = nil, nil, nil, 0
 }
 
@@ -79,7 +109,7 @@ func (v *branch) forget() {
 // of what others decided there, so what this one knows may be older than what the last view held.
 func (v *branch) begin(members Bitmap, r *Roster) {
 	if !v.top {
-		v.held, v.base = [FirstSeat]*view.Group{}, nil
+		v.held, v.ahead, v.base = [FirstSeat]*view.Group{}, nil, nil
 	}
 	v.keep(members, r)
 	if v.next = nil; v.base == nil {
@@ -102,12 +132,22 @@ func (v *branch) adopt(p *Proposal, r *Roster, decided bool) {
 // keep forgets what is held of groups that have no slot in a view, or have it by another generation: others led this
 // group meanwhile, and that content went with the slot.
 func (v *branch) keep(members Bitmap, r *Roster) {
+	v.dropForetold(members)
 	for s, g := range v.held {
 		if g == nil {
 			continue
 		}
 		if entry := r.At(uint16(s)); !members.Has(uint16(s)) || entry == nil || entry.Below.Generation() != g.Generation {
 			v.held[s] = nil
+		}
+	}
+}
+
+// dropForetold forgets what was foretold of groups that are not among the members, or is no news any more.
+func (v *branch) dropForetold(members Bitmap) {
+	for s := uint16(0); s < FirstSeat && len(v.ahead) > 0; s++ {
+		if f, ok := v.ahead[s]; ok && (!members.Has(s) || !f.group.Newer(v.held[s])) {
+			delete(v.ahead, s)
 		}
 	}
 }
@@ -168,10 +208,12 @@ func (v *branch) at(slot uint16) *view.Group {
 
 // decide notes that the view under vote, of these members, is decided.
 func (v *branch) decide(now Time, members Bitmap) {
+	v.shrank = v.base == nil || v.next == nil || lacks(v.next, v.base)
 	v.base, v.next, v.decidedAt, v.pace = v.next, nil, now, time.Second
 	if v.base != nil {
 		v.pace = paceAfter(v.base.Len())
 	}
+	v.dropForetold(members)
 	for s := range v.held {
 		if v.held[s] != nil && !members.Has(uint16(s)) {
 			v.gone.Set(uint16(s))

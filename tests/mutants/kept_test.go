@@ -102,7 +102,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a leader that can not be let in keeps those from the slot who asked since",
-		patches: []patch{{"leader_admit.go", "l.decided && waited >= admitGiveUp {", "false {"}},
+		patches: []patch{{"leader_admit.go", "l.decided && n.now.Since(a.started) >= admitGiveUp {", "false {"}},
 		check:   "../control TestNextLeaderGetsItsTurn", breaks: "after 10s: waits true",
 	},
 	{
@@ -260,6 +260,11 @@ var kept = []mutant{
 		name:    "a group's next leader is taken for the one that gave its slot up",
 		patches: []patch{{"leader_detect.go", "	t.retired = t.retired.Minus(slots)\n", ""}},
 		check:   "sim TestLeaderLeaves", breaks: "left out that live",
+	},
+	{
+		name:    "an epoch holds what the holder of a group's slot does not know",
+		patches: []patch{{"leader_above.go", "holder != nil && holder.Name == by {", "holder != nil {"}},
+		check:   "../control TestSuccessorsWordWaitsForItsSlot", breaks: "would hold view 3",
 	},
 	{
 		name:    "a group has no leader since its last one hears none",

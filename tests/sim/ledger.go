@@ -186,7 +186,7 @@ func (l *ledger) installed(h *host, v *view.View) {
 	k := viewKey{groupKey{v.Instance, 0, v.Group}, v.Generation, v.Epoch}
 	l.w.tell(h.id, "install", "instance %d epoch %d hash %x leader %s members %s", v.Instance, v.Epoch, v.Hash(), v.Leader, names(v.Members))
 	l.forward(h, k)
-	l.order[h.id] = installed{k, h.boot}
+	l.order[h.id] = installed{k, h.boot, h.reg.Incarnation}
 	l.sameContent(h, k, v)
 }
 
@@ -268,14 +268,17 @@ func (l *ledger) sameContent(h *host, k viewKey, v *view.View) {
 // installed is what a host installed last, and in which of its lives.
 type installed struct {
 	viewKey
-	boot uint32
+	boot        uint32
+	incarnation uint64
 }
 
 // forward looks at the number of a view that a host installs. Below other levels a group may go on in an earlier
-// generation when nobody is left who knows the last one, and hosts that lost their power then come back to that.
+// generation when nobody is left who knows the last one, and hosts that lost their power then come back to that. With
+// three levels so do hosts that were removed: a branch that is cut off, and was replaced, still forms its groups anew.
 func (l *ledger) forward(h *host, k viewKey) {
 	last, again := l.order[h.id]
-	if again && k.before(last.viewKey) && (l.w.Top == 0 || last.boot == h.boot) {
+	sameLife := l.w.Top == 0 || l.w.Top == 1 && last.boot == h.boot || last.incarnation == h.reg.Incarnation
+	if again && k.before(last.viewKey) && sameLife {
 		l.w.fail("G2", "%s installs %+v after %+v", h.name, k, last)
 	}
 }
@@ -411,9 +414,23 @@ func (l *ledger) shown(h *host, before, v *view.ClusterView) {
 	}
 }
 
+// groupsGoForward looks whether an epoch has an earlier view of a group than the one before: who was removed would be
+// back, with its machines.
+func (l *ledger) groupsGoForward(last, v *view.ClusterView) {
+	if last == nil || last.Instance != v.Instance || last.Top.Generation != v.Top.Generation {
+		return
+	}
+	for _, group := range l.w.Groups {
+		if was, is := last.Group(group), v.Group(group); was != nil && is != nil && is.Generation == was.Generation && is.Seq < was.Seq {
+			l.w.fail("G2", "epoch %d has view %d of group %d, and epoch %d had view %d", v.Epoch(), is.Seq, group, last.Epoch(), was.Seq)
+		}
+	}
+}
+
 // next takes note of who is in the latest epoch, and who is no more.
 func (l *ledger) next(v *view.ClusterView) {
 	e := &l.epochs
+	l.groupsGoForward(e.latest, v)
 	e.latest = v
 	l.w.Epochs++
 	now := map[uint64]*host{}
