@@ -213,6 +213,21 @@ func (l *admitter) hasSuccessor(slot uint16) bool {
 	return a.joiners.Has(slot) || slices.ContainsFunc(a.asked, func(p applicant) bool { return p.slot == slot && slot < Slots && !l.displaces(&p) })
 }
 
+// gatherSuccessors is for a leader that does not know what the last view holds, and could not propose the next with
+// those who are ready. It needs the word of every group, and successors who asked since may be the only ones to give
+// theirs: so all come in by one roster.
+func (l *admitter) gatherSuccessors(n *member, ready Bitmap) {
+	r := l.adm.roster
+	succeeds := func(p applicant) bool { return p.slot < Slots && l.inView().Has(p.slot) && !l.displaces(&p) }
+	if r == nil || n.branch.base != nil || !slices.ContainsFunc(l.adm.asked, succeeds) {
+		return
+	}
+	l.giveUpAdmission()
+	for s := ready.First(); s < FirstSeat; s = ready.Next(s + 1) {
+		l.enqueue(n, applicant{Peer: r.At(s).Peer, slot: s, below: r.At(s).Below})
+	}
+}
+
 // silentBriefly reports whether the leader in a slot is silent for too short a time for others of its group to lead.
 // If this node was elected since, it has waited for k+1 intervals, and probed meanwhile.
 func (l *leadership) silentBriefly(n *member, slot uint16) bool {

@@ -142,6 +142,23 @@ func TestSuccessorsWordWaitsForItsSlot(t *testing.T) {
 	}
 }
 
+// TestSuccessorsComeTogether: a leader that does not know the last view's content needs the word of two groups, whose
+// next leaders ask one after the other. Let in by turns, neither could ever be.
+func TestSuccessorsComeTogether(t *testing.T) {
+	n := topLeader(Entry{Slot: 3, Peer: peer("a", 5), Below: NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.roster = l.roster.With(Entry{Slot: 4, Peer: peer("c", 7), Below: NewBallot(1, 1, 0)})
+	l.view.New, l.view.Old = Of(3, 4, 248), Of(3, 4, 248)
+	l.enqueue(n.member, applicant{Peer: peer("b", 6), slot: 3, below: NewBallot(1, 2, 1)})
+	l.admitJoiners(n.member)
+	l.enqueue(n.member, applicant{Peer: peer("d", 8), slot: 4, below: NewBallot(1, 2, 1)})
+	l.adm.recordHolder(3, n.now)
+	l.admitJoiners(n.member)
+	if l.admitJoiners(n.member); l.adm.joiners != Of(3, 4) {
+		t.Errorf("about to come in are %v, want both", l.adm.joiners)
+	}
+}
+
 // topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
 func topLeader(slot Entry) *Node {
 	n := voter(Config{Level: 1, Self: Peer{Name: "head"}})

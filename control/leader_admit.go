@@ -283,6 +283,7 @@ func (l *admitter) proposeJoiners(n *member) {
 	n.branch.fulfil(ready, a.roster)
 	if l.proposeWith(n, ready); l.decided { // nobody has another slot yet
 		n.branch.held, n.branch.gone = held, gone
+		l.gatherSuccessors(n, ready)
 	}
 }
 

@@ -267,6 +267,11 @@ var kept = []mutant{
 		check:   "../control TestSuccessorsWordWaitsForItsSlot", breaks: "would hold view 3",
 	},
 	{
+		name:    "successors are let in by turns where each needs the other's word",
+		patches: []patch{{"leader_admit.go", "		l.gatherSuccessors(n, ready)\n", ""}},
+		check:   "../control TestSuccessorsComeTogether", breaks: "want both",
+	},
+	{
 		name:    "a group has no leader since its last one hears none",
 		patches: []patch{{"host_knock.go", "k.over && m.Holds && !led", "k.over && m.Holds"}},
 		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "cut off from its group: its group is left out",
