@@ -221,9 +221,19 @@ func (c *content) inform(h *places) {
 		}
 	}
 	c.deduce(h, instance)
+	c.remindRoot(h)
 	c.catchUp(h)
 	c.show(h)
 	c.handDown(h)
+}
+
+// remindRoot has the root go on from what its last view holds, where that came to be known only after its election.
+func (c *content) remindRoot(h *places) {
+	n := h.leads(h.cfg.Top)
+	if n != nil && n.lead.decided && n.branch.base == nil && c.current != nil && c.current.Hash() == n.lead.view.Digest {
+		n.branch.learn(c.current.Instance, c.current.Top)
+		h.hurry(h.cfg.Top)
+	}
 }
 
 // handDown tells the members of the groups that this host leads what the newest epoch holds.

@@ -159,6 +159,20 @@ func TestSuccessorsComeTogether(t *testing.T) {
 	}
 }
 
+// TestDeadGroupGoesBeforeSuccessors: a leader that does not know the last view's content has a dead group, and of
+// another only the word of its next leader, who can not be let in while the dead one has its slot.
+func TestDeadGroupGoesBeforeSuccessors(t *testing.T) {
+	n := topLeader(Entry{Slot: 3, Peer: peer("a", 5), Below: NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.view.New, l.view.Old = Of(3, 4, 248), Of(3, 4, 248)
+	n.tally.Heard[3].Answered, n.tally.Members[3].Below = 1, Report{Generation: 1, Seq: 3}
+	n.hearContent(3, leafOf(3, 1, 3, "b"), "b")
+	l.goodbyes.Set(4)
+	if l.proposeRemovals(n.member); l.view.New != Of(3, 248) {
+		t.Errorf("the dead group stays: %v", l.view.New)
+	}
+}
+
 // topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
 func topLeader(slot Entry) *Node {
 	n := voter(Config{Level: 1, Self: Peer{Name: "head"}})

@@ -213,6 +213,9 @@ func (l *leadership) proposeRemovals(n *member) {
 	l.silent = out.Minus(l.rebooted).Minus(l.goodbyes).Minus(withheld)
 	// the others go though their daemons live
 	l.stale = withheld.And(l.daemonsSilentFor(n, n.cfg.AgentGrace))
+	if n.branch != nil && out.First() < FirstSeat {
+		n.branch.makeDo(left, l.roster)
+	}
 	l.propose(n, left, l.roster, e)
 }
 

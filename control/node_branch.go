@@ -14,7 +14,7 @@ import (
 // maybe nobody does. That view is decided and skipped, and the next one holds of every group what its leader told
 // under the new leader's own ballot. Leaders tell only what is decided, so that is no older than what any earlier
 // view held. So a view may hold nothing that the holder of the group's slot in that view does not know: what its
-// successor tells waits for the view that gives it the slot.
+// successor tells waits for the view that gives it the slot (but see makeDo).
 type branch struct {
 	cluster   string
 	level     uint8
@@ -88,6 +88,16 @@ func (v *branch) fulfil(slots Bitmap, r *Roster) (news bool) {
 		}
 	}
 	return news
+}
+
+// makeDo takes what was foretold of these groups though its tellers have no slots, where the last view's content is not
+// known. Else a view without a dead group would wait for the successors of others, and theirs for the dead one's word.
+func (v *branch) makeDo(members Bitmap, r *Roster) {
+	for s := members.First(); s < FirstSeat && v.base == nil; s = members.Next(s + 1) {
+		if g, entry := v.ahead[s].group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
+			v.offer(g)
+		}
+	}
 }
 
 // enter begins what is known of an instance. Nothing that was known of an earlier one is true of it, even if seqs are

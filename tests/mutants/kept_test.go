@@ -272,6 +272,11 @@ var kept = []mutant{
 		check:   "../control TestSuccessorsComeTogether", breaks: "want both",
 	},
 	{
+		name:    "a dead group and another's successor wait for each other",
+		patches: []patch{{"leader_detect.go", "		n.branch.makeDo(left, l.roster)\n", ""}},
+		check:   "../control TestDeadGroupGoesBeforeSuccessors", breaks: "the dead group stays",
+	},
+	{
 		name:    "a group has no leader since its last one hears none",
 		patches: []patch{{"host_knock.go", "k.over && m.Holds && !led", "k.over && m.Holds"}},
 		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "cut off from its group: its group is left out",
