@@ -186,7 +186,7 @@ func (l *ledger) installed(h *host, v *view.View) {
 	k := viewKey{groupKey{v.Instance, 0, v.Group}, v.Generation, v.Epoch}
 	l.w.tell(h.id, "install", "instance %d epoch %d hash %x leader %s members %s", v.Instance, v.Epoch, v.Hash(), v.Leader, names(v.Members))
 	l.forward(h, k)
-	l.order[h.id] = installed{k, h.boot, h.reg.Incarnation}
+	l.order[h.id] = installed{k, h.reg.Incarnation}
 	l.sameContent(h, k, v)
 }
 
@@ -268,17 +268,15 @@ func (l *ledger) sameContent(h *host, k viewKey, v *view.View) {
 // installed is what a host installed last, and in which of its lives.
 type installed struct {
 	viewKey
-	boot        uint32
 	incarnation uint64
 }
 
 // forward looks at the number of a view that a host installs. Below other levels a group may go on in an earlier
-// generation when nobody is left who knows the last one, and hosts that lost their power then come back to that. With
-// three levels so do hosts that were removed: a branch that is cut off, and was replaced, still forms its groups anew.
+// generation when nobody is left who knows the last one, and hosts that were out of it then come back to that. Epochs,
+// which are what programs see there, go forward all the same (shown).
 func (l *ledger) forward(h *host, k viewKey) {
 	last, again := l.order[h.id]
-	sameLife := l.w.Top == 0 || l.w.Top == 1 && last.boot == h.boot || last.incarnation == h.reg.Incarnation
-	if again && k.before(last.viewKey) && sameLife {
+	if again && k.before(last.viewKey) && (l.w.Top == 0 || last.incarnation == h.reg.Incarnation) {
 		l.w.fail("G2", "%s installs %+v after %+v", h.name, k, last)
 	}
 }
