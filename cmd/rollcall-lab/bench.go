@@ -100,6 +100,7 @@ type trial struct {
 	victim  string
 	removal *cluster.Removal
 	stall   time.Duration // the machine's worst meanwhile
+	back    time.Duration // from the victim's boot until all agree
 }
 
 // result is what was measured of one kind of cluster.
@@ -149,7 +150,7 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 			victim = c.Names()[(i+1)%o.Nodes]
 		}
 		t := trial{victim: victim}
-		if t.removal, d, err = crashAndBoot(ctx, c, w, victim); err != nil {
+		if d, err = t.crashAndBoot(ctx, c, w); err != nil {
 			return nil, fmt.Errorf("trial %d, crash of %s: %w", i+1, victim, err)
 		}
 		t.stall = s.Worst(t.removal.Fault, t.removal.Last().At)
@@ -162,31 +163,31 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 	return r, err
 }
 
-func crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victim string) (*cluster.Removal, *publish.Document, error) {
+func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch) (d *publish.Document, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
 	defer cancel()
-	survivors := without(c.Names(), victim)
-	fault, err := c.Crash(victim)
+	fault, err := c.Crash(t.victim)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	removal, err := w.Removed(ctx, fault, []string{victim}, survivors)
-	if err != nil {
-		return nil, nil, err
+	if t.removal, err = w.Removed(ctx, fault, []string{t.victim}, without(c.Names(), t.victim)); err != nil {
+		return nil, err
 	}
-	d, err := back(ctx, c, w, victim)
-	return removal, d, err
+	d, t.back, err = back(ctx, c, w, t.victim)
+	return d, err
 }
 
-// back boots a node that crashed and waits until all agree.
-func back(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victim string) (*publish.Document, error) {
-	if err := c.Clear(victim); err != nil {
-		return nil, err
+// back boots nodes that crashed, and tells how long it took from then until all agree.
+func back(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims ...string) (*publish.Document, time.Duration, error) {
+	if err := c.Clear(victims...); err != nil {
+		return nil, 0, err
 	}
-	if err := c.Boot(victim); err != nil {
-		return nil, err
+	began := time.Now()
+	if err := c.Boot(victims...); err != nil {
+		return nil, 0, err
 	}
-	return w.Agreed(ctx, c.Names()...)
+	d, err := w.Agreed(ctx, c.Names()...)
+	return d, time.Since(began), err
 }
 
 // of measures something in every trial.
@@ -216,6 +217,13 @@ func (r *result) spread() sample {
 	return r.of(func(m *cluster.Removal) time.Duration { return m.Last().At.Since(control.Time(m.Record.VerdictNS)) })
 }
 
+func (r *result) back() (s sample) {
+	for _, t := range r.trials {
+		s = append(s, t.back)
+	}
+	return s
+}
+
 // bound is within what time the last survivor should have the view.
 func (r *result) bound() time.Duration {
 	return time.Duration(r.options.Rounds+2)*r.options.Interval + 2*time.Millisecond
@@ -232,6 +240,7 @@ func (r *result) print(out io.Writer) error {
 		{"crash to last survivor", r.last()},
 		{"verdict to commit", r.decision()},
 		{"verdict to last survivor", r.spread()},
+		{"boot to everybody's view", r.back()},
 		{fmt.Sprintf("floor: %d probes and answers, once an interval", r.options.Nodes-1), r.floor},
 		{"the same, back to back", r.best},
 		{"this machine's timer stalls", r.stalls},
@@ -269,6 +278,7 @@ type hit struct {
 	fault
 	decided sample // from the crash to the epoch without the victims
 	last    sample // … to the last survivor
+	back    sample // from their boot until all agree
 	stalls  sample // the machine's worst meanwhile
 	others  int    // live nodes that an epoch was without
 }
@@ -317,19 +327,21 @@ func (s *story) measure(ctx context.Context, h *hit, stalls *stalls.Recorder) er
 	h.last = append(h.last, r.Since(r.Last().At))
 	h.stalls = append(h.stalls, stalls.Worst(r.Fault, r.Last().At))
 	h.others += len(without(r.Epoch.Removed, victims...))
-	return s.comeBack(ctx, before, victims)
+	took, err := s.comeBack(ctx, before, victims)
+	h.back = append(h.back, took)
+	return err
 }
 
 func printHits(out io.Writer, o cluster.Options, hits []*hit, least sample) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "%d groups of %d nodes, %v x %d\tcrashes\tto the epoch, p50 / p90 / max\tto the last survivor\tlongest stall\tothers removed\t\n", o.Groups, o.PerGroup, o.Interval, o.Rounds)
+	fmt.Fprintf(w, "%d groups of %d nodes, %v x %d\tcrashes\tto the epoch, p50 / p90 / max\tto the last survivor\tback after, p50\tlongest stall\tothers removed\t\n", o.Groups, o.PerGroup, o.Interval, o.Rounds)
 	three := func(s sample) string {
 		return fmt.Sprintf("%s / %s / %s", milliseconds(s.at(0.5)), milliseconds(s.at(0.9)), milliseconds(s.at(1)))
 	}
 	for _, h := range hits {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%d\t\n", h.what, len(h.last), three(h.decided), three(h.last), milliseconds(h.stalls.at(1)), h.others)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t\n", h.what, len(h.last), three(h.decided), three(h.last), milliseconds(h.back.at(0.5)), milliseconds(h.stalls.at(1)), h.others)
 	}
-	fmt.Fprintf(w, "floor: %d probes and answers\t\t%s\t\t\t\t\n", o.Groups*o.PerGroup-1, three(least))
+	fmt.Fprintf(w, "floor: %d probes and answers\t\t%s\t\t\t\t\t\n", o.Groups*o.PerGroup-1, three(least))
 	if err := w.Flush(); err != nil {
 		return err
 	}
@@ -385,7 +397,7 @@ func (r *peerResult) crash(ctx context.Context, c *cluster.Cluster, w *cluster.W
 		return errors.New("nobody noticed")
 	}
 	r.found = append(r.found, at.Since(fault))
-	if _, err := back(ctx, c, w, victim); err != nil {
+	if _, _, err := back(ctx, c, w, victim); err != nil {
 		return err
 	}
 	if err := p.Start(victim); err != nil {

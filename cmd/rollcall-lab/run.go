@@ -235,7 +235,8 @@ func (s *story) suffer(ctx context.Context, f fault) error {
 	case r.Epoch.RoundsUsed > f.atop:
 		return fmt.Errorf("took %d rounds at the top, not %d", r.Epoch.RoundsUsed, f.atop)
 	}
-	return s.comeBack(ctx, before, victims)
+	_, err = s.comeBack(ctx, before, victims)
+	return err
 }
 
 // crash does what the fault is, and waits until the others have removed the victims. It tells what they had before.
@@ -257,26 +258,23 @@ func (s *story) crash(ctx context.Context, f fault) (r *cluster.Removal, victims
 	return r, victims, before, err
 }
 
-// comeBack boots crashed nodes and waits until all agree again.
-func (s *story) comeBack(ctx context.Context, before *publish.Document, names []string) error {
-	began := time.Now()
-	if err := s.cluster.Clear(names...); err != nil {
-		return err
-	}
-	if err := s.cluster.Boot(names...); err != nil {
-		return err
+// comeBack boots crashed nodes, waits until all see each other alive again, and tells after how long they agreed.
+func (s *story) comeBack(ctx context.Context, before *publish.Document, names []string) (time.Duration, error) {
+	_, took, err := back(ctx, s.cluster, s.watch, names...)
+	if err != nil {
+		return 0, err
 	}
 	d, err := s.watch.Settled(ctx, s.alive...)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	for _, name := range names {
 		if incarnation(d, name) == incarnation(before, name) {
-			return fmt.Errorf("%s has its old incarnation", name)
+			return 0, fmt.Errorf("%s has its old incarnation", name)
 		}
 	}
-	_, err = fmt.Fprintf(s.out, "  back in epoch %d, with new incarnations, after %v\n", d.Epoch, time.Since(began).Round(time.Millisecond))
-	return err
+	_, err = fmt.Fprintf(s.out, "  back in epoch %d, with new incarnations, after %v\n", d.Epoch, took.Round(time.Millisecond))
+	return took, err
 }
 
 // root is the leader of the cluster.
