@@ -275,9 +275,9 @@ func TestRootDiesBeforeItTells(t *testing.T) {
 	}
 }
 
-// TestStalledAgentsLoseNobody: whose kernel answers stays in the cluster view, with its group,
+// TestStalledDaemonsLoseNobody: whose kernel answers stays in the cluster view, with its group,
 // whichever daemons are stopped for how long within their grace, and whatever moves meanwhile.
-func TestStalledAgentsLoseNobody(t *testing.T) {
+func TestStalledDaemonsLoseNobody(t *testing.T) {
 	runs := uint64(12)
 	if *flagSeconds > 0 {
 		runs *= uint64(*flagSeconds)

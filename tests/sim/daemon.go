@@ -15,10 +15,10 @@ type daemonState uint8
 const (
 	daemonDead daemonState = iota
 	daemonRunning
-	agentStopped // SIGSTOP
+	daemonStopped // SIGSTOP
 )
 
-var agentStateNames = [...]string{"dead", "running", "stopped"}
+var daemonStateNames = [...]string{"dead", "running", "stopped"}
 
 // daemon is the daemon on a host.
 type daemon struct {
@@ -109,13 +109,13 @@ func (h *host) killDaemon() {
 func (h *host) stopDaemon() {
 	if h.daemon.state == daemonRunning {
 		h.w.tell(h.id, "stop", "")
-		h.daemon.state = agentStopped
+		h.daemon.state = daemonStopped
 	}
 }
 
 // contDaemon is SIGCONT.
 func (h *host) contDaemon() {
-	if h.daemon.state == agentStopped {
+	if h.daemon.state == daemonStopped {
 		h.w.tell(h.id, "cont", "")
 		h.daemon.state = daemonRunning
 		h.stamp(h.daemon.life)
@@ -336,7 +336,7 @@ func (h *host) resume(life uint32) {
 	if !h.up || a.life != life || !a.busy || !a.waits {
 		return
 	}
-	if a.state == agentStopped || a.stall > h.w.Now {
+	if a.state == daemonStopped || a.stall > h.w.Now {
 		h.later(max(a.stall, h.w.Now+h.w.Interval), eventCarry, life)
 		return
 	}

@@ -381,7 +381,7 @@ func TestSplitGroup(t *testing.T) {
 	w.agree(w.hosts, 60*time.Second)
 }
 
-func TestAgentsOfGroupsRestarted(t *testing.T) {
+func TestDaemonsOfGroupsRestarted(t *testing.T) {
 	w := cluster(t, several(3, 3))
 	epoch := w.hosts[0].daemon.view.Epoch()
 	for _, h := range w.hosts {

@@ -147,7 +147,7 @@ const inboxMax = 256
 // read hands a message to the daemon, or loses it.
 func (h *host) read(l *message) {
 	a := &h.daemon
-	if !h.up || h.pause.on || a.state == daemonDead || len(a.inbox) >= inboxMax || a.state == agentStopped && h.w.chance(0.5) {
+	if !h.up || h.pause.on || a.state == daemonDead || len(a.inbox) >= inboxMax || a.state == daemonStopped && h.w.chance(0.5) {
 		return
 	}
 	m := new(control.Message)

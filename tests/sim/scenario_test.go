@@ -198,7 +198,7 @@ func TestCrashWithinWindow(t *testing.T) {
 	s.onlyRemoval(removals(), 1, gone)
 }
 
-func TestAgentStopped(t *testing.T) {
+func TestDaemonStopped(t *testing.T) {
 	s := stand(t, 5, 3)
 	removals := s.removals()
 	s.followers(1)[0].stopDaemon()
@@ -419,9 +419,9 @@ func TestAccusedAnswers(t *testing.T) {
 	}
 }
 
-// TestAgentStarvedFast: at 1 ms a daemon is starved for many rounds at a time. While nobody falls,
+// TestDaemonStarvedFast: at 1 ms a daemon is starved for many rounds at a time. While nobody falls,
 // that moves nothing.
-func TestAgentStarvedFast(t *testing.T) {
+func TestDaemonStarvedFast(t *testing.T) {
 	o := defaults(1)
 	o.Hosts, o.Interval, o.Kernel = 8, time.Millisecond, true
 	s := set(t, o)
@@ -439,8 +439,8 @@ func TestAgentStarvedFast(t *testing.T) {
 	}
 }
 
-// TestAgentsRestarted: registers serve on, and new daemons find them.
-func TestAgentsRestarted(t *testing.T) {
+// TestDaemonsRestarted: registers serve on, and new daemons find them.
+func TestDaemonsRestarted(t *testing.T) {
 	s := stand(t, 5, 3)
 	removals := s.removals()
 	incarnations := map[string]uint64{}
@@ -673,9 +673,9 @@ func (w stage) steady(t *testing.T, d time.Duration) {
 	}
 }
 
-// TestAgentsRest: while founders are awaited, while the cluster is founded and its groups are formed, and after a whole
+// TestDaemonsRest: while founders are awaited, while the cluster is founded and its groups are formed, and after a whole
 // group was lost, daemons take steps for what happens, and none for nothing.
-func TestAgentsRest(t *testing.T) {
+func TestDaemonsRest(t *testing.T) {
 	for groups := 2; groups <= 5; groups++ {
 		w := set(t, several(groups, 3))
 		founder, others := w.hosts[0], w.hosts[1:]

@@ -28,7 +28,7 @@ func (w *World) frame(to *host, fl *flight, why control.Reason) {
 func (h *host) describe() string {
 	r := h.reg
 	return fmt.Sprintf("daemon %s, register %d.%d of instance %d slot %d: promised %v accepted %v/%d %s committed %d %s lease %v",
-		agentStateNames[h.daemon.state], r.State, r.Incarnation%1000, r.Instance, r.Slot, r.Promised, r.Accepted.Ballot, r.Accepted.Seq,
+		daemonStateNames[h.daemon.state], r.State, r.Incarnation%1000, r.Instance, r.Slot, r.Promised, r.Accepted.Ballot, r.Accepted.Seq,
 		slots(r.Accepted.New), r.Committed.Seq, slots(r.Committed.Members), r.Valid(h.Clock()))
 }
 
