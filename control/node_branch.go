@@ -93,7 +93,10 @@ func (v *branch) fulfil(slots Bitmap, r *Roster) (news bool) {
 // makeDo takes what was foretold of these groups though its tellers have no slots, where the last view's content is not
 // known. Else a view without a dead group would wait for the successors of others, and theirs for the dead one's word.
 func (v *branch) makeDo(members Bitmap, r *Roster) {
-	for s := members.First(); s < FirstSeat && v.base == nil; s = members.Next(s + 1) {
+	if v.base != nil {
+		return
+	}
+	for s := members.First(); s < FirstSeat; s = members.Next(s + 1) {
 		if g, entry := v.ahead[s].group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
 			v.offer(g)
 		}

@@ -673,8 +673,8 @@ func (w stage) steady(t *testing.T, d time.Duration) {
 	}
 }
 
-// TestDaemonsRest: while founders are awaited, while the cluster is founded and its groups are formed, and after a whole
-// group was lost, daemons take steps for what happens, and none for nothing.
+// TestDaemonsRest: while founders are awaited, while the cluster is founded and its groups are formed, and after a
+// whole group was lost, daemons take steps for what happens, and none for nothing.
 func TestDaemonsRest(t *testing.T) {
 	for groups := 2; groups <= 5; groups++ {
 		w := set(t, several(groups, 3))
