@@ -138,6 +138,9 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 		return nil, err
 	}
 	defer w.Stop()
+	if d, err = afterRest(ctx, out, c, w, d); err != nil {
+		return nil, err
+	}
 	if r.floor, err = floor(c, d, r.options.Interval); err != nil {
 		return nil, err
 	}
@@ -161,6 +164,18 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 		r.peer, err = measurePeer(ctx, c, w, peer)
 	}
 	return r, err
+}
+
+// afterRest is the view that a cluster has when it was left alone for a while. It says so where that is another than
+// before: nothing befell anybody.
+func afterRest(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cluster.Watch, before *publish.Document) (*publish.Document, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
+	defer cancel()
+	d, err := w.Agreed(ctx, c.Names()...)
+	if err == nil && d.Hash != before.Hash {
+		_, err = fmt.Fprintf(out, "the view changed at rest: from %d.%d to %d.%d\n\n", before.Instance, before.Epoch, d.Instance, d.Epoch)
+	}
+	return d, err
 }
 
 func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch) (d *publish.Document, err error) {

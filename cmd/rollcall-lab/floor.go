@@ -80,7 +80,7 @@ func floor(c *cluster.Cluster, d *publish.Document, idle time.Duration) (sample,
 				continue
 			}
 			if err == unix.EAGAIN {
-				return 0, errUnanswered
+				return 0, fmt.Errorf("%w: %d of %d were", errUnanswered, answered, len(targets))
 			}
 			if err != nil {
 				return 0, fmt.Errorf("read answer: %w", err)
@@ -126,7 +126,7 @@ func probeSocket(ipv6 bool) (int, error) {
 	if err != nil {
 		return -1, fmt.Errorf("open socket: %w", err)
 	}
-	// All answers are there before the first is read, and each that comes from XDP counts as a page or more.
+	// All answers are there before the first is read.
 	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 16<<20); err != nil {
 		unix.Close(fd)
 		return -1, fmt.Errorf("make room for the answers: %w", err)
