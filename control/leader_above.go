@@ -229,12 +229,13 @@ func (l *admitter) gatherSuccessors(n *member, ready Bitmap) {
 }
 
 // silentBriefly reports whether the leader in a slot is silent for too short a time for others of its group to lead.
-// If this node was elected since, it has waited for k+1 intervals, and probed meanwhile.
+// If this node was elected since, it has waited for k+1 intervals, and probed meanwhile. An answer from before
+// that is one to a probe of an earlier silence: followers ask nobody in between.
 func (l *leadership) silentBriefly(n *member, slot uint16) bool {
 	h := &n.tally.Heard[slot]
 	since := max(h.EchoAt, h.AnswerAt, l.tenures[slot].at)
-	if calm := time.Duration(n.cfg.Rounds+1) * n.cfg.Interval; since == 0 {
-		since = l.elected.Add(-calm)
+	if earliest := l.elected.Add(-time.Duration(n.cfg.Rounds+1) * n.cfg.Interval); since == 0 || since.Before(earliest) {
+		since = earliest
 	}
 	return n.now.Since(since) < l.patienceFor(n, slot)
 }

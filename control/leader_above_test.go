@@ -173,6 +173,19 @@ func TestDeadGroupGoesBeforeSuccessors(t *testing.T) {
 	}
 }
 
+// TestOldAnswerIsNoLongSilence: a voter probed a group's leader in an earlier election, and had no reason to since.
+// When it is elected, that group has as much time for its next leader as any.
+func TestOldAnswerIsNoLongSilence(t *testing.T) {
+	n := topLeader(Entry{Slot: 3, Peer: peer("a", 5), Below: NewBallot(1, 1, 0)})
+	n.lead.elected, n.tally.Heard[3].AnswerAt = n.now, n.now.Add(-time.Minute)
+	if !n.lead.keepsSlot(n.member, 3) {
+		t.Error("the group is out at once")
+	}
+	if n.now = n.now.Add(leaderlessFor); n.lead.keepsSlot(n.member, 3) {
+		t.Error("the group is kept for ever")
+	}
+}
+
 // topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
 func topLeader(slot Entry) *Node {
 	n := voter(Config{Level: 1, Self: Peer{Name: "head"}})

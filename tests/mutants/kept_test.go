@@ -277,6 +277,11 @@ var kept = []mutant{
 		check:   "../control TestDeadGroupGoesBeforeSuccessors", breaks: "the dead group stays",
 	},
 	{
+		name:    "a group's leader is taken for silent since it was last asked",
+		patches: []patch{{"leader_above.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
+		check:   "../control TestOldAnswerIsNoLongSilence", breaks: "out at once",
+	},
+	{
 		name:    "a group has no leader since its last one hears none",
 		patches: []patch{{"host_knock.go", "k.over && m.Holds && !led", "k.over && m.Holds"}},
 		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "cut off from its group: its group is left out",
