@@ -28,7 +28,7 @@ type content struct {
 	wantAt   Time                // not before
 	wants    int                 // how often was asked since then
 	last     [Levels]*view.Group // of the groups led, what their members were told
-	before   [Levels]*view.Group // … or, until this host tells them, the leader before
+	before   [Levels]*view.Group // … or had when this host was elected
 	tellAt   [Levels]Time        // … and when they are told of a content that they can deduce; 0: there is none
 	tried    [2]uint64           // digests of a content, and of a later one that could not be deduced from it
 	table    namedTable          // of virtual clusters, of current

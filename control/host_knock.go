@@ -142,7 +142,7 @@ func (v *visits) doorsArrived(h *places, m *Message) {
 	v.doorsOf, d.askAt = nil, h.now.Add(paceAfter(len(d.of))) // looked through again
 }
 
-// knock asks the members of groups whose leaders fell silent.
+// knock asks the members of groups whose leaders fell silent, or gave their slots up.
 func (v *visits) knock(h *places) {
 	n := h.leads(1)
 	if n == nil {

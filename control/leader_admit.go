@@ -348,7 +348,7 @@ func (n *Node) goodbye(m *Message) {
 	}
 }
 
-// pushRosters sends the newest roster to the daemons that lack it.
+// pushRosters sends the newest roster to the daemons that lack it, first to those whom the next view waits for.
 func (l *admitter) pushRosters(n *member) {
 	a := &l.adm
 	if n.now.Before(a.pushAt) {
