@@ -162,13 +162,12 @@ func (l *proposer) caughtUp(n *member) bool {
 	return !changed
 }
 
-// propose puts a view under vote; the next beat carries it. Members that left do not vote any more: where the rest is
-// no quorum of the anchor, founders have to write the last view down first.
+// propose puts a view under vote; the next beat carries it.
 func (l *proposer) propose(n *member, members Bitmap, r *Roster, why Event) {
-	seq, anchor := l.nextAnchor(n)
-	if l.decided && !n.sameVoters(anchor, l.view.New) && !n.decides(members, anchor) {
+	if l.awaitsFounders(n, members) {
 		return
 	}
+	seq, anchor := l.nextAnchor(n)
 	digest, ok := l.digest(n, seq, members, r)
 	if !ok {
 		return
@@ -265,6 +264,13 @@ func (l *proposer) nextAnchor(n *member) (seq uint64, members Bitmap) {
 		return v.Seq + 1, v.New
 	}
 	return v.Seq + 2, v.Old
+}
+
+// awaitsFounders reports whether founders have to write the last view down before one of these members may follow it.
+// Members that left do not vote any more, and the rest may be no quorum of the anchor.
+func (l *proposer) awaitsFounders(n *member, members Bitmap) bool {
+	_, anchor := l.nextAnchor(n)
+	return l.decided && !n.sameVoters(anchor, l.view.New) && !n.decides(members, anchor)
 }
 
 // anchorDecided notes that the leader's view is decided.

@@ -186,11 +186,14 @@ func (l *leadership) proposeRemovals(n *member) {
 			out.Set(s)
 		}
 	}
-	left := l.view.New.Minus(out)
 	able := l.view.New.Minus(l.suspects).Minus(l.failed) // those who leave by their own will still vote
 	if out.And(l.failed).Empty() {
 		able = l.answering(n, able) // they can wait
 	}
+	if l.awaitsFounders(n, able.Minus(out)) { // voters that are well stay until then, and keep nobody in who is not
+		out = out.Minus(Voters(n.cfg.Level, out).Minus(l.failed))
+	}
+	left := l.view.New.Minus(out)
 	if out.Empty() || !n.decides(able.And(left), left) || !n.decides(able, l.view.New) {
 		return
 	}
@@ -212,7 +215,7 @@ func (l *leadership) proposeRemovals(n *member) {
 	}
 	l.silent = out.Minus(l.rebooted).Minus(l.goodbyes).Minus(withheld)
 	// the others go though their daemons live
-	l.stale = withheld.And(l.daemonsSilentFor(n, n.cfg.AgentGrace))
+	l.stale = out.And(withheld).And(l.daemonsSilentFor(n, n.cfg.AgentGrace))
 	if n.branch != nil && out.First() < FirstSeat {
 		n.branch.makeDo(left, l.roster)
 	}

@@ -33,6 +33,11 @@ var returns = []mutant{
 		check:   "../control TestAnchorMoves", breaks: "nobody wrote view 6: the next is 7",
 	},
 	{
+		name:    "who has to wait with leaving keeps the dead in the view",
+		patches: []patch{{"leader_detect.go", "if l.awaitsFounders(n, able.Minus(out)) {", "if false {"}},
+		check:   "sim TestLeaveKeepsNobodyIn", breaks: "the dead are out: did not happen",
+	},
+	{
 		name:    "founders forget the earlier anchor when the view has become its own",
 		patches: []patch{{"found_record.go", "case same && (was.Settled || len(was.Anchor) > 0):", "case same && was.Settled:"}},
 		check:   "../control TestAnchorOnRecord", breaks: "the view's anchor has 4 members",

@@ -147,3 +147,37 @@ func TestAllLeave(t *testing.T) {
 		w.agree(w.hosts, 30*time.Second)
 	}
 }
+
+// TestLeaveKeepsNobodyIn: most founders lose their power before they have the last view on disk, so that a seat which
+// leaves meanwhile has to wait for them. The dead are removed all the same, and come in again.
+func TestLeaveKeepsNobodyIn(t *testing.T) {
+	for rounds := 2; rounds < 10; rounds++ { // before that nobody can know that they are gone
+		w := cluster(t, several(4, 4))
+		root := w.leaderOf(1, 0)
+		var founders, others []*host
+		for _, h := range w.voters() {
+			switch {
+			case h == root:
+			case h.rank < w.Founders:
+				founders = append(founders, h)
+			case h.group == root.group || h.group == 3:
+				others = append(others, h)
+			}
+		}
+		first, leaver := others[0], others[1]
+		w.decided = func(level uint8, p control.Proposal) {
+			if level == 1 && control.Voters(1, p.New).Len() < 7 {
+				w.After(0, func() { each(founders, (*host).powerOff) })
+			}
+		}
+		first.powerOff()
+		w.expect("the founders are gone", func() bool { return !founders[0].up })
+		w.decided = nil
+		w.Run(time.Duration(rounds) * w.Interval)
+		leaver.command(control.OrderLeave, 0)
+		gone := append(founders, first)
+		w.expect("the dead are out", func() bool { return root.daemon.view.Top.Len() <= len(w.but(gone...)) })
+		each(gone, (*host).powerOn)
+		w.agree(w.but(leaver), 12*time.Second)
+	}
+}
