@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/view/hostlist"
 )
 
@@ -60,7 +62,12 @@ func stand(t *testing.T, o options) *rig {
 		Extra: o.rollcall(r),
 	})
 	r.must(err)
-	t.Cleanup(func() { r.must(r.Down()) })
+	t.Cleanup(func() {
+		for _, node := range r.Names() {
+			r.endJobs(node)
+		}
+		r.must(r.Down())
+	})
 	r.configure(o.slurm(r))
 	r.start("n01", "munged", "--foreground", "--force", "--key-file="+r.path("munge.key"), "--socket="+r.path("munge.socket"),
 		"--pid-file="+r.path("munged.pid"), "--log-file="+r.path("munged.log"), "--seed-file="+r.path("munged.seed"))
@@ -131,7 +138,23 @@ func (r *rig) crash(node string) time.Time {
 	_, err := r.Crash(node)
 	r.slurmds[node].end(syscall.SIGKILL)
 	r.must(err)
+	r.endJobs(node)
 	return at
+}
+
+// endJobs ends what is left on a node. Jobs and their slurmstepd outlive the slurmd that started them.
+func (r *rig) endJobs(node string) {
+	r.Helper()
+	r.until("nothing runs on "+node, func() bool {
+		out, _ := exec.Command("ip", "netns", "pids", netlab.Namespace(r.Options().Lab, node)).Output() // it may be gone
+		left := false
+		for field := range strings.FieldsSeq(string(out)) {
+			if pid, err := strconv.Atoi(field); err == nil && pid != os.Getpid() {
+				left = syscall.Kill(pid, syscall.SIGKILL) == nil || left
+			}
+		}
+		return !left
+	})
 }
 
 // service is a process that ends with the test at the latest.
