@@ -133,9 +133,9 @@ lint: vet ## check format, go.mod, vet and staticcheck
 	go run $(STATICCHECK) ./...
 
 .PHONY: soak
-soak: ## simulate and explore one group, then clusters of several, from fresh seeds for a quarter of SECONDS (60) each
-	go test ./tests/sim -count=1 -v -timeout 0 -run TestSeeds -args -seconds $$(($(SECONDS) / 4))
-	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 4))
+soak: ## simulate and explore one group and several, and outages, from fresh seeds for a fifth of SECONDS (60) each
+	go test ./tests/sim -count=1 -v -timeout 0 -run TestSeeds -args -seconds $$(($(SECONDS) / 5))
+	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 5))
 
 .PHONY: scale
 scale: ## simulate clusters of SIZES (1,950 to 1,000,000) nodes and print what faults cost them, beside what Rapid published
