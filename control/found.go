@@ -618,10 +618,7 @@ func (f *founding) heardHolder(m *Message) { f.holder = f.holder || m.Instance !
 
 // allWait reports whether all nodes of the inventory but the founders asked of late to be let in, and hold no register.
 func (f *founding) allWait(n *member) bool {
-	w, nodes := &f.waiting, 0
-	for _, group := range n.cfg.Inventory {
-		nodes += len(group)
-	}
+	w, nodes := &f.waiting, n.cfg.nodes()
 	if f.holder || nodes == 0 || f.waitingAt(n, n.now)+len(n.cfg.Founders) < nodes {
 		return false
 	}

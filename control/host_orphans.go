@@ -29,6 +29,7 @@ type orphan struct {
 	asked    *Message // by which it did last
 	since    Time     // when it asked first
 	at       Time     // when it asked last
+	tried    bool     // it was appointed since
 }
 
 const (
@@ -59,6 +60,7 @@ func (l *orphans) answer(h *places, v *visits, m *Message) bool {
 			case leader.RPC == m.From.RPC: // it is about to lead
 				if n.lead.adm.joiners.Has(slot) && leader.Incarnation != m.Standing.Slots[level+1] { // by a register that is gone
 					n.lead.giveUpAdmission()
+					l.add(h, m, level, group)
 				}
 			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // this host is about to
 			case n.lead.headless().Has(slot): // the next leader will be there soon, or the group is formed anew
@@ -217,6 +219,7 @@ func (l *orphans) appoint(h *places, those []orphan) {
 		h.wakeAt(until)
 		return
 	}
+	those[best].tried = true
 	o := those[best]
 	o.peer.Incarnation = o.standing.Slots[level+1]
 	n.lead.appoint(n.member, o.peer, slot)
@@ -224,8 +227,11 @@ func (l *orphans) appoint(h *places, those []orphan) {
 }
 
 // leadsBefore reports whether this one is appointed rather than another: the holder of a register of the group's latest
-// generation, else the one of lower rank, else the first by name.
+// generation, else the one of lower rank, else the first by name. Who was appointed in vain comes last: it may be gone.
 func (o *orphan) leadsBefore(h *places, p *orphan) bool {
+	if o.tried != p.tried {
+		return p.tried
+	}
 	ga, gb := o.standing.Ballot.Generation(), p.standing.Ballot.Generation()
 	if held := o.standing.Ballot != 0; held != (p.standing.Ballot != 0) {
 		return held

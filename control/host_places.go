@@ -35,7 +35,7 @@ func (h *places) node(p Place) *Node {
 		c.Allowed, c.Quarantine, c.RemoveStale = nil, 0, c.AgentGrace > 0 // leading and voting take a daemon
 	}
 	if p == 0 && h.cfg.Top > 0 {
-		c.AskMost = askMost
+		c.AskMost = cmp.Or(c.AskMost, askMostAmong(c.nodes()))
 	}
 	if p != 0 {
 		c.Departures = nil

@@ -35,6 +35,14 @@ const (
 	askAgain    = 5 * time.Second           // after a refusal
 )
 
+// askMostAmong is as little of askMost as leaves contacts a millisecond for each of so many nodes; 0: nobody knows.
+func askMostAmong(nodes int) time.Duration {
+	if nodes == 0 {
+		return askMost
+	}
+	return min(max(time.Duration(nodes)*time.Millisecond, 2*askEvery), askMost)
+}
+
 // hopsMost is how many redirects are followed at once. A host that is about to form a group redirects to the leader
 // above, which redirects back; a joiner goes between the two no faster than others ask.
 const hopsMost = 4
@@ -289,6 +297,8 @@ func (n *Node) rosterArrived(m *Message) {
 	n.record.told(n.member, m)
 	n.record.keepTable(n.member, m.Roster)
 	switch {
+	case n.reg.State == RegisterJoining && n.namesPredecessor(m.Roster):
+		return
 	case n.reg.State == RegisterJoining && (mine && entry.Slot != n.reg.Slot || !mine && m.Roster.At(n.reg.Slot) != nil):
 		n.removed("its seat was given to another")
 		return
@@ -310,6 +320,16 @@ func (n *Node) rosterArrived(m *Message) {
 		n.standDown()
 	}
 	n.sendMessage(m.From.RPC, Message{Kind: MessageHeld, Instance: m.Instance, Version: version})
+}
+
+// namesPredecessor reports whether a roster has an earlier leader of this node's group in its slot. That is the roster
+// of the last view, for another node of this host, and says nothing against the one by which this node comes in.
+func (n *Node) namesPredecessor(r *Roster) bool {
+	if len(n.rosters) == 0 {
+		return false
+	}
+	other, own := r.At(n.reg.Slot), n.rosters[0].At(n.reg.Slot)
+	return other != nil && own != nil && other.Below < own.Below
 }
 
 // givenAway reports whether a roster gives this node's slot to another node, earlier or later. A register that held

@@ -94,6 +94,38 @@ func TestJoinsUntilItsSlotIsAnothers(t *testing.T) {
 	}
 }
 
+// TestJoinsThoughItsPredecessorIsNamed: the roster of the last view goes to the seat of a host that is about to have
+// the slot of its group. That names the leader before, and ends nothing; one that names another in its place does.
+func TestJoinsThoughItsPredecessorIsNamed(t *testing.T) {
+	own := Entry{Slot: 1, Peer: peer("a", 8), Below: NewBallot(2, 0, 0)}
+	for below, want := range map[Ballot]bool{NewBallot(1, 5, 0): true, own.Below: false, NewBallot(2, 1, 0): false} {
+		n := voter(Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n.role, n.reg = roleFollower, Register{State: RegisterJoining, Instance: 1, Level: 1, Slot: own.Slot, Incarnation: 8}
+		joining := new(Roster).With(own)
+		n.holdRoster(joining)
+		other := new(Roster).With(Entry{Slot: own.Slot, Peer: peer("x", 9), Below: below})
+		n.rosterArrived(&Message{Kind: MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: other})
+		if joins := n.role == roleFollower && n.rosters[0].Roster == joining; joins != want {
+			t.Errorf("another has its slot by %v: goes on joining: %v, want %v", below, joins, want)
+		}
+	}
+}
+
+// TestAsksOftenWhereFewAsk: the pause between requests grows no further than the contacts need.
+func TestAsksOftenWhereFewAsk(t *testing.T) {
+	for nodes, want := range map[int]time.Duration{0: 4 * time.Second, 16: 500 * time.Millisecond, 2000: 2 * time.Second, 63488: 4 * time.Second} {
+		h := NewHost(HostConfig{Config: Config{Self: peer("a", 0), Inventory: [][]string{make([]string, nodes)}}, Top: 1})
+		n := h.nodes[0]
+		for range 10 {
+			n.now = n.join.next
+			n.join.askToJoin(n.member, false)
+		}
+		if pause := n.join.next.Since(n.now); pause != want {
+			t.Errorf("one of %d nodes asks every %v, want %v", nodes, pause, want)
+		}
+	}
+}
+
 // TestOldRefusalIsVoid: that the group went on without a node may be told late, by a leader whose daemon was stopped. A
 // node that hears beats again was let in since it asked, and stays.
 func TestOldRefusalIsVoid(t *testing.T) {

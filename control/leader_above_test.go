@@ -238,6 +238,24 @@ func TestClaimsAreInherited(t *testing.T) {
 	}
 }
 
+// TestNoSeatKeepsNoGroupOut: while the anchor has every free seat, who asks for one is told so, by its seat, and a
+// group's leader that asked after it gets its slot.
+func TestNoSeatKeepsNoGroupOut(t *testing.T) {
+	n := topLeader(Entry{})
+	for s := uint16(FirstSeat); s < Slots; s++ {
+		n.lead.view.Old.Set(s)
+	}
+	n.lead.enqueue(n.member, applicant{Peer: peer("a", 5), slot: Slots})
+	n.lead.enqueue(n.member, applicant{Peer: peer("b", 6), slot: 3, below: NewBallot(1, 2, 0)})
+	n.lead.assignSlots(n.member)
+	if n.lead.adm.joiners != Of(3) {
+		t.Error("the group does not get its slot")
+	}
+	if m := n.out.Messages; len(m) != 1 || m[0].To != "a:7746" || !m[0].Message.Seat || m[0].Message.Answer.Status != AnswerTaken {
+		t.Errorf("answers are %+v, want one to the seat of a", m)
+	}
+}
+
 // TestAppointedBringsNoBallot: who was appointed to form a group, and did not begin, has no ballot there but an older
 // one. Asking for the slot by that, it neither has the generation given again nor ends its own appointment.
 func TestAppointedBringsNoBallot(t *testing.T) {

@@ -182,7 +182,7 @@ func (l *admitter) assignSlots(n *member) {
 	r := l.roster
 	a.urgent = l.awaitsLeader()
 	var later []applicant
-	for i, p := range a.asked {
+	for _, p := range a.asked {
 		slot := p.slot
 		switch s := n.voterNamed(r, p.Name); {
 		case l.displaces(&p):
@@ -200,10 +200,8 @@ func (l *admitter) assignSlots(n *member) {
 			}
 		}
 		if slot == Slots {
-			for _, q := range a.asked[i:] {
-				n.sendMessage(q.RPC, Message{Kind: MessageAnswer, Instance: n.reg.Instance, Answer: &Answer{Status: AnswerRefused, Why: "the group is full"}})
-			}
-			break
+			l.turnAway(n, &p.Peer)
+			continue
 		}
 		busy.Set(slot)
 		a.joiners.Set(slot)
@@ -222,6 +220,15 @@ func (l *admitter) assignSlots(n *member) {
 	a.roster, a.version, a.started, a.pushAt = r, r.Version(), n.now, n.now
 	a.holders = Bitmap{}
 	n.record.keepTable(n, r)
+}
+
+// turnAway answers one for whom no slot is left. Above level 0 that is a seat, which the anchor may hold for a moment.
+func (l *admitter) turnAway(n *member, p *Peer) {
+	m := Message{Kind: MessageAnswer, Instance: n.reg.Instance, Answer: &Answer{Status: AnswerRefused, Why: "the group is full"}}
+	if n.cfg.Level > 0 {
+		m.Seat, m.Answer = true, &Answer{Status: AnswerTaken, Why: "every seat is taken"}
+	}
+	n.sendMessage(p.RPC, m)
 }
 
 func freeSlot(r *Roster, first uint16, busy Bitmap) uint16 {

@@ -38,6 +38,26 @@ var returns = []mutant{
 		check:   "sim TestLeaveKeepsNobodyIn", breaks: "the dead are out: did not happen",
 	},
 	{
+		name:    "who is about to have a group's slot gives up when it reads who had it",
+		patches: []patch{{"join.go", "other.Below < own.Below", "other.Below < own.Below && false"}},
+		check:   "../control TestJoinsThoughItsPredecessorIsNamed", breaks: "goes on joining: false, want true",
+	},
+	{
+		name:    "who was appointed in vain is appointed again and again",
+		patches: []patch{{"host_orphans.go", "those[best].tried = true", "those[best].tried = false"}},
+		check:   "../control TestAppointedInVain", breaks: "appointment 2 is of a",
+	},
+	{
+		name:    "a host is appointed again by a register that is gone",
+		patches: []patch{{"host_orphans.go", "n.lead.giveUpAdmission()\n					l.add(h, m, level, group)", "n.lead.giveUpAdmission()"}},
+		check:   "../control TestAppointedAsItIsNow", breaks: "in incarnation 1",
+	},
+	{
+		name:    "who finds no seat keeps groups out that asked after it",
+		patches: []patch{{"leader_admit.go", "l.turnAway(n, &p.Peer)\n			continue", "l.turnAway(n, &p.Peer)\n			break"}},
+		check:   "../control TestNoSeatKeepsNoGroupOut", breaks: "the group does not get its slot",
+	},
+	{
 		name:    "founders forget the earlier anchor when the view has become its own",
 		patches: []patch{{"found_record.go", "case same && (was.Settled || len(was.Anchor) > 0):", "case same && was.Settled:"}},
 		check:   "../control TestAnchorOnRecord", breaks: "the view's anchor has 4 members",

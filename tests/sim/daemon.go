@@ -72,7 +72,7 @@ func (h *host) config() control.HostConfig {
 	w := h.w
 	c := control.Config{
 		Cluster: "sim", ClusterID: 0x73696d, Self: h.peer, Group: h.group, Prefer: w.Prefer, Avoid: w.Avoid,
-		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait,
+		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait, AskMost: w.AskMost,
 		AgentGrace: w.AgentGrace, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
 	}
 	for i, h := range w.hosts {

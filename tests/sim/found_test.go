@@ -198,7 +198,7 @@ func TestGroupsStandAtOnce(t *testing.T) {
 // the cluster less and less often. The other founders send them there.
 func TestFirstFounderStartsLast(t *testing.T) {
 	o := several(3, 4)
-	o.FoundWait = 10 * time.Second
+	o.FoundWait, o.AskMost = 10*time.Second, 4*time.Second
 	o.timed(10*time.Millisecond, time.Millisecond/2)
 	w := set(t, o)
 	each(w.hosts[1:], (*host).powerOn)
@@ -286,7 +286,7 @@ func TestStartsApart(t *testing.T) {
 	for seed := range uint64(6) {
 		const perGroup = 3
 		o := several(3, perGroup)
-		o.Seed = seed
+		o.Seed, o.AskMost = seed, 4*time.Second
 		o.timed(time.Second, time.Second/20)
 		w := set(t, o)
 		random := rand.New(rand.NewPCG(seed, 2))

@@ -51,6 +51,7 @@ type Options struct {
 	Rounds     int
 	JoinWindow time.Duration
 	FoundWait  time.Duration
+	AskMost    time.Duration `json:",omitempty"` // as nodes of a larger cluster have it
 	AgentGrace time.Duration
 	OnStale    bool // remove whose daemon is silent for longer
 	Kernel     bool // the kernel keeps the time of beats, not a thread of the daemon
