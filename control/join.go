@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -254,8 +255,8 @@ func (n *Node) joinAnswered(m *Message) {
 		if news {
 			n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
 		}
-	case AnswerRemoved: // unless it was let in again since it asked, and hears beats
-		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(n.reg.BeatAt) >= n.forgottenAfter() {
+	case AnswerRemoved: // unless it got another slot since it asked, or hears beats
+		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(cmp.Or(n.reg.BeatAt, n.since)) >= n.forgottenAfter() {
 			j.hint(n.member, m.From.RPC)
 			if m.Roster != nil && m.Instance == n.reg.Instance {
 				n.record.told(n.member, m)

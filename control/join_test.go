@@ -144,3 +144,17 @@ func TestOldRefusalIsVoid(t *testing.T) {
 		}
 	}
 }
+
+// TestSecondRefusalIsVoid: a node that asked twice is told twice that the group went on without it. By the second time
+// it may have its next slot, and has heard no beat there yet.
+func TestSecondRefusalIsVoid(t *testing.T) {
+	for _, age := range []time.Duration{0, 5 * time.Second} {
+		n := voter(Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n.role, n.since = roleFollower, n.now.Add(-age)
+		n.reg = Register{State: RegisterJoining, Instance: 1, Level: 1, Slot: 2, Incarnation: 8}
+		n.joinAnswered(&Message{Kind: MessageAnswer, Instance: 1, From: peer("b", 6), Answer: &Answer{Status: AnswerRemoved}})
+		if stays := n.role == roleFollower; stays != (age == 0) {
+			t.Errorf("has had its slot for %v: stays %v", age, stays)
+		}
+	}
+}

@@ -420,7 +420,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "who was let in again is out when it hears that it had been out",
-		patches: []patch{{"join.go", " && n.now.Since(n.reg.BeatAt) >= n.forgottenAfter() {", " {"}},
+		patches: []patch{{"join.go", " && n.now.Since(cmp.Or(n.reg.BeatAt, n.since)) >= n.forgottenAfter() {", " {"}},
 		check:   "../control TestOldRefusalIsVoid", breaks: "heard the last beat 0s ago: stays false",
 	},
 	{

@@ -43,6 +43,11 @@ var returns = []mutant{
 		check:   "../control TestJoinsThoughItsPredecessorIsNamed", breaks: "goes on joining: false, want true",
 	},
 	{
+		name:    "who was told twice that it is out gives its next slot up as well",
+		patches: []patch{{"join.go", "cmp.Or(n.reg.BeatAt, n.since)", "n.reg.BeatAt"}},
+		check:   "../control TestSecondRefusalIsVoid", breaks: "has had its slot for 0s: stays false",
+	},
+	{
 		name:    "who was appointed in vain is appointed again and again",
 		patches: []patch{{"host_orphans.go", "those[best].tried = true", "those[best].tried = false"}},
 		check:   "../control TestAppointedInVain", breaks: "appointment 2 is of a",
