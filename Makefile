@@ -13,6 +13,9 @@ SECONDS  ?= 60
 SIZES    ?= 1950,2000,9408,63488,100000,1000000
 # One package at a time: those that build clusters would starve each other on a small machine.
 TESTFLAGS ?= -p 1 -timeout 15m
+# Flags for one of the two clusters of `make torture`; TORTUREFLAGS are for both.
+ONE_GROUP   ?=
+FOUR_GROUPS ?=
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .PHONY: help
@@ -66,8 +69,8 @@ bench: bpffs build bin/lab-memberlist ## measure detection, agreement and what d
 torture: bpffs build ## let a cluster live through faults of every kind, SECONDS (60) each (root)
 	CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
 		-o bin/rollcalld-upgrade ./cmd/rollcalld
-	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
-	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
+	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS) $(ONE_GROUP)
+	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS) $(FOUR_GROUPS)
 
 .PHONY: ladder
 ladder: bpffs build bin/lab-memberlist ## the same at 10 ms beside user-space peers: memberlist, and our socket plane, SECONDS (60) each (root)
@@ -86,8 +89,10 @@ unit          = 2 $(shell go list ./... | grep -vE '/(dataplane|tests/(explore|m
 differential := 2 -p 1 ./dataplane/...
 explorer     := 2 ./tests/explore/...
 mutants      := 2 ./tests/mutants/...
-simulator    := 2 ./tests/sim ./tests/scale
+simulator    := 2 -p 2 ./tests/sim ./tests/scale
 end-to-end   := 4 -count=1 ./tests/e2e
+# These run no daemon, and keep so little that they would spend a fifth of their time collecting garbage.
+IN_MEMORY    := explorer mutants simulator
 
 .PHONY: test
 test: vet bpffs-if-root ## run all tests, layer by layer; what needs root says why it skips
@@ -98,7 +103,7 @@ test: vet bpffs-if-root ## run all tests, layer by layer; what needs root says w
 		go test $(TESTFLAGS) "$$@" || failed+=" $$name"; \
 		echo "== $$name took $$((SECONDS - began)) s of $$((minutes * 60))"; \
 	}; \
-	$(foreach l,$(LAYERS),layer $(l) $($(l));) \
+	$(foreach l,$(LAYERS),$(if $(filter $(l),$(IN_MEMORY)),GOGC=600) layer $(l) $($(l));) \
 	[[ -z $$failed ]] || { echo "failed:$$failed"; exit 1; }
 
 .PHONY: test-vm
