@@ -74,88 +74,6 @@ func (l *admitter) supersede(n *member, p *Peer, generation uint16, why string) 
 	})
 }
 
-// claimed is a request for a group's slot that came while this node did not lead.
-type claimed struct {
-	at    Time
-	m     *Message
-	under Ballot // of the leader of whom whoever asked was told last
-}
-
-// claimFor is how long a claim is kept. A root may die with the leader of its group; the
-// group has its next leader before the cluster has, and is not to be taken for gone then.
-const claimFor = 5 * time.Second
-
-// rememberClaim keeps a claim for the case that this node is about to lead. The echoes of its seat tell the leader that
-// there is one: if that one's daemon is away, its kernel gives the lead up (rules, away.go), and the group below need
-// not wait until it is back.
-func (n *Node) rememberClaim(m *Message) {
-	if n.cfg.Level == 0 || !n.place.Votes() || m.Seat || m.Standing == nil {
-		return
-	}
-	claim := m.Standing
-	told := Report{Seq: uint64(claim.Ballot), Digest: m.From.Incarnation, Generation: claim.Ballot.Generation(), Group: n.cfg.Group*PerBranch + claim.Slot}
-	if n.reg.Below.Seq < told.Seq || n.reg.Below.Group != told.Group {
-		n.command(Command{Kind: CommandReport, Below: told})
-	}
-	n.claims = slices.DeleteFunc(n.claims, func(c claimed) bool { return n.now.Since(c.at) >= claimFor })
-	for i := range n.claims {
-		if c := &n.claims[i]; c.m.Standing.Slot == m.Standing.Slot {
-			if c.m.Standing.Ballot <= m.Standing.Ballot {
-				*c = claimed{n.now, m, n.reg.BeatBallot}
-			}
-			return
-		}
-	}
-	if len(n.claims) < FirstSeat {
-		n.claims = append(n.claims, claimed{n.now, m, n.reg.BeatBallot})
-	}
-}
-
-// whomToAsk is a follower's answer to a request to be let in. While the leader is silent, a claim is sent to who comes
-// next: it has the claim then, and what the group decided, when it is elected.
-func (n *Node) whomToAsk(m *Message) Answer {
-	to := n.reg.Leader()
-	if n.cfg.Level > 0 && !m.Seat && n.now.Since(n.reg.BeatAt) >= n.reg.SilentAfter() {
-		switch next := n.successor(n.heirs(), to); {
-		case next == n.reg.Slot:
-			return Answer{Status: AnswerWaiting, Why: "the next leader of the cluster is about to be elected"}
-		case next < Slots:
-			to = next
-		}
-	}
-	return Answer{Status: AnswerRedirect, Leader: n.rpcOf(to)}
-}
-
-// passClaimsOn tells those who asked under a leader before who leads now. They would find that one by asking around,
-// and the next epochs lack what their groups decided until then.
-func (n *Node) passClaimsOn() {
-	leader := n.rpcOf(n.reg.Leader())
-	for i := range n.claims {
-		if c := &n.claims[i]; c.under != n.reg.BeatBallot && leader != "" && n.now.Since(c.at) < claimFor {
-			if c.under = n.reg.BeatBallot; !n.granted(c.m) {
-				n.answerJoin(c.m, Answer{Status: AnswerRedirect, Leader: leader}, Inquiry{})
-			}
-		}
-	}
-}
-
-// granted reports whether the last decided view has the claimed slot as that of who claimed it.
-func (n *Node) granted(claim *Message) bool {
-	c := &n.reg.Committed
-	r := n.rosterOf(c.Roster)
-	return r != nil && c.Members.Has(claim.Standing.Slot) && r.Held(&claim.From) != nil
-}
-
-// hearClaims lets a new leader hear what it was asked before.
-func (n *Node) hearClaims() {
-	for _, c := range n.claims {
-		if n.now.Since(c.at) < claimFor && !c.m.Holds {
-			n.lead.admitAbove(n.member, c.m, func(AnswerStatus, string) {})
-		}
-	}
-	n.claims = nil
-}
-
 // leaderPatience is how long it takes a group to have its next leader. One that hears nobody any more beats for k
 // rounds, and its members stand k+1 intervals later, the second of them another one after the first.
 func (l *leadership) leaderPatience(n *member) time.Duration {
@@ -178,6 +96,17 @@ func (l *leadership) keepsSlot(n *member, slot uint16) bool {
 		return group < FirstSeat && l.suspects.Has(group) && (!l.failed.Has(group) || l.silentBriefly(n, group))
 	}
 	return l.hasSuccessor(slot) || l.silentBriefly(n, slot)
+}
+
+// patienceFor is how long at least a group is kept whose leader is silent.
+func (l *leadership) patienceFor(n *member, slot uint16) time.Duration {
+	switch k := n.knocks.at(slot); {
+	case k == nil || !k.over:
+		return max(leaderlessFor, l.leaderPatience(n))
+	case k.gone:
+		return 0
+	}
+	return max(electingFor, l.leaderPatience(n))
 }
 
 // Who gives the slot of a group up speaks for itself alone. It may leave by order, or have lost the lead for a bad link
@@ -263,212 +192,6 @@ func (l *admitter) mayAdd(n *member, urgent bool) bool {
 	return n.branch == nil || urgent || n.branch.empty() || l.keepsPace(n, n.branch.pace)
 }
 
-// The leader gives seats to founders and to those that it invited. There are as many as SeatsWanted wherever there
-// are so many nodes, spread over the groups as evenly as can be: so most are left when any three hosts die in one
-// instant, or any one group of three or more. A seat never passes to another incarnation in one step. A founder that
-// returns gets its seat back, since the next life of the cluster depends on its record. Whoever had it meanwhile
-// keeps it until the founder votes; then the leader takes it back, as it removes any member whose kernel answers
-// (withholding).
-
-// admitSeat gives a seat where one is free.
-func (l *admitter) admitSeat(n *member, m *Message, answer func(status AnswerStatus, why string)) {
-	seat := n.voterNamed(l.roster, m.From.Name)
-	member := seat != nil && l.inView().Has(seat.Slot)
-	switch {
-	case member && seat.Incarnation == m.From.Incarnation:
-		answer(AnswerMember, "")
-	case member:
-		answer(AnswerWaiting, "the seat of the node's earlier incarnation has to be removed first")
-	case l.adm.admits(&m.From):
-		l.pushAgain(n, m.From.RPC)
-		answer(AnswerWaiting, "")
-	case m.Holds:
-		l.tellRemoved(n, m)
-	case !l.mayHaveSeat(n, m.From.Name):
-		answer(AnswerTaken, "every seat is taken")
-	default:
-		l.enqueue(n, applicant{Peer: m.From, slot: Slots})
-		answer(AnswerWaiting, "")
-	}
-}
-
-// mayHaveSeat reports whether a node gets a seat: one that is free, or one more, since another can be taken back for
-// it.
-func (l *admitter) mayHaveSeat(n *member, name string) bool {
-	s := l.seatsGiven(n)
-	for _, p := range l.adm.asked {
-		if p.slot == Slots && p.Name != name {
-			s.add(n, l.groupOf(n, p.Name), p.Name, Slots)
-		}
-	}
-	if s.all < l.seatsWanted(n) {
-		return true
-	}
-	most, removable := s.richest()
-	return s.all < SeatsMax && removable && (slices.Contains(n.cfg.Founders, name) || s.in[l.groupOf(n, name)]+2 <= most)
-}
-
-// seatsIn is how the seats are spread over the groups below.
-type seatsIn struct {
-	all   int
-	in    [Slots + 1]int    // by the slot of the group; Slots: nobody knows which
-	spare [Slots + 1]uint16 // by group, the last that can be taken back: no founder's, nor this leader's own; 0: none
-}
-
-func (s *seatsIn) add(n *member, g uint16, name string, slot uint16) {
-	s.all++
-	s.in[g]++
-	if slot < Slots && slot != n.reg.Slot && !slices.Contains(n.cfg.Founders, name) {
-		s.spare[g] = slot
-	}
-}
-
-// richest is the most seats of a group from which one can be taken back, and whether there is such a group.
-func (s *seatsIn) richest() (most int, removable bool) {
-	for g, seat := range s.spare {
-		if seat != 0 {
-			most = max(most, s.in[g])
-		}
-	}
-	return most, most > 0
-}
-
-// seatsGiven looks at the seats of the view, and those about to be in it.
-func (l *admitter) seatsGiven(n *member) *seatsIn {
-	r, _ := l.newest()
-	s := new(seatsIn)
-	voters := Voters(n.cfg.Level, l.inView().Or(l.adm.joiners))
-	for v := voters.First(); v < Slots; v = voters.Next(v + 1) {
-		if e := r.At(v); e != nil {
-			s.add(n, l.groupOf(n, e.Name), e.Name, v)
-		}
-	}
-	return s
-}
-
-// foundersAway is how many founders have no seat.
-func (l *admitter) foundersAway(n *member) (away int) {
-	for _, name := range n.cfg.Founders {
-		if e := n.voterNamed(l.roster, name); e == nil || !l.inView().Has(e.Slot) {
-			away++
-		}
-	}
-	return away
-}
-
-// groupOf is the slot of the group below that a node is in, as the content of that group says, or its
-// leader's name; Slots where nobody knows.
-func (l *admitter) groupOf(n *member, name string) uint16 {
-	for s := l.view.New.First(); s < FirstSeat; s = l.view.New.Next(s + 1) {
-		leader, g := l.roster.At(s), n.branch.at(s)
-		if leader != nil && leader.Name == name || g != nil && holds(g, name) {
-			return s
-		}
-	}
-	return Slots
-}
-
-// surplusSeats is a seat to be taken back since there is one too many, of the group that has the most. There is none
-// while a voter is in doubt: it may be another one that dies.
-func (l *admitter) surplusSeats(n *member) Bitmap {
-	voters := Voters(n.cfg.Level, l.view.New)
-	if n.branch == nil || voters.Len() <= l.seatsWanted(n) || !l.suspects.Or(l.failed).And(voters).Empty() {
-		return Bitmap{}
-	}
-	if l.decided && l.surplusOf != l.view.Seq { // thousands of names are looked through once a view
-		l.surplusOf, l.surplus = l.view.Seq, Bitmap{}
-		s := l.seatsGiven(n)
-		most, _ := s.richest()
-		for g, seat := range s.spare {
-			if seat != 0 && s.in[g] == most {
-				l.surplus = Of(seat)
-			}
-		}
-	}
-	return l.surplus.And(voters)
-}
-
-// SeatsWanted is how many voters a leader above level 0 sees to, unless configured otherwise.
-const SeatsWanted = 7
-
-// seatsWanted is how many voters the group is to have. One below the top is formed anew by the level above when it
-// loses its quorum, and has one voter a group.
-func (l *admitter) seatsWanted(n *member) int {
-	if n.branch != nil && !n.branch.top {
-		groups := l.inView().Minus(Voters(n.cfg.Level, l.inView()))
-		return min(max(groups.Len(), 1), SeatsWanted)
-	}
-	if n.cfg.Seats > 0 {
-		return min(n.cfg.Seats, SeatsMax)
-	}
-	return SeatsWanted
-}
-
-// The leader of the group above gives generations, and gives none of a group twice (G1). The roster that appoints a
-// host to form the group also names the generation, and a quorum holds that roster before the host begins. So later
-// leaders of the same generation above know the highest that was given.
-//
-// When the group above itself begins anew, its leader may not know them: all registers there may be lost, or those
-// that are left never saw the last rosters. So each generation above has a range of its own to give, and the top all
-// that come after its own first.
-//
-// Where a range is used up the group stays without a leader, and everybody who asks is told so. The group above could
-// be formed anew, but until that was done all its other groups would be in no view.
-
-// generationsEach is how many generations of one group below can be given in one generation of a group that is not
-// the top.
-const generationsEach = 64
-
-// nextGeneration is the one that a group below is to be formed in; 0: there is none left to give.
-func (l *admitter) nextGeneration(n *member, slot uint16) uint16 {
-	first, last := l.firstGeneration(), 1<<16-1
-	if !n.branch.top {
-		last = min(last, first+generationsEach-1)
-	}
-	r, _ := l.newest()
-	if entry := r.At(slot); entry != nil {
-		first = max(first, int(entry.Below.Generation())+1)
-	}
-	if first > last {
-		return 0
-	}
-	return uint16(first)
-}
-
-// firstGeneration is the first that this generation of a group above level 0 gives to groups below.
-func (l *proposer) firstGeneration() int {
-	return 1 + (max(int(l.ballot.Generation()), 1)-1)*generationsEach
-}
-
-// appoint has a host form a group of the level below that has no leader, in the next generation. The host takes the
-// group's slot like a leader, and begins when the view with it is decided.
-func (l *admitter) appoint(n *member, p Peer, slot uint16) {
-	if g := l.nextGeneration(n, slot); g != 0 {
-		l.enqueue(n, applicant{Peer: p, slot: slot, below: NewBallot(g, 0, 0)})
-	}
-}
-
-// displaces reports whether an applicant leads a later generation of its group than the leader that has the slot.
-// That happens where this group was formed anew and the earlier leader asked first. The lease of that one has to end
-// before the applicant gets the slot.
-func (l *admitter) displaces(p *applicant) bool {
-	if p.slot >= Slots || !l.inView().Has(p.slot) {
-		return false
-	}
-	entry := l.roster.At(p.slot)
-	return entry != nil && entry.Below.Generation() < p.below.Generation()
-}
-
-// displaced are the slots whose leaders give way to leaders of later generations.
-func (l *admitter) displaced() (b Bitmap) {
-	for i := range l.adm.asked {
-		if p := &l.adm.asked[i]; l.displaces(p) {
-			b.Set(p.slot)
-		}
-	}
-	return b
-}
-
 // A lease from above vouches for the epoch that is told with it. That is not enough where a group below the top
 // removes a leader from a slot and gives the slot again: the current epoch may still hold the group of the removed
 // leader, while the next epoch, without it, is about to be decided and waits for nobody. So a leader below the top
@@ -499,17 +222,6 @@ func (l *proposer) slotHeldSince(slot uint16) uint64 {
 		return s.view
 	}
 	return l.took
-}
-
-// patienceFor is how long at least a group is kept whose leader is silent.
-func (l *leadership) patienceFor(n *member, slot uint16) time.Duration {
-	switch k := n.knocks.at(slot); {
-	case k == nil || !k.over:
-		return max(leaderlessFor, l.leaderPatience(n))
-	case k.gone:
-		return 0
-	}
-	return max(electingFor, l.leaderPatience(n))
 }
 
 // knowsGeneration reports whether the group below has its slot by that generation, or is about to.

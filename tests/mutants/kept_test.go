@@ -87,7 +87,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "nobody tells a leader above that another leads a group below",
-		patches: []patch{{"leader_above.go", "n.reg.Below.Seq < told.Seq || n.reg.Below.Group != told.Group", "false"}},
+		patches: []patch{{"node_claims.go", "n.reg.Below.Seq < told.Seq || n.reg.Below.Group != told.Group", "false"}},
 		check:   "sim TestGroupGoesOnWithoutRoot", breaks: "told after",
 	},
 	{
@@ -293,7 +293,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a group's next leader is sent to a leader that is silent",
-		patches: []patch{{"leader_above.go", "if n.cfg.Level > 0 && !m.Seat && n.now.Since(n.reg.BeatAt) >= n.reg.SilentAfter() {", "if false {"}},
+		patches: []patch{{"node_claims.go", "if n.cfg.Level > 0 && !m.Seat && n.now.Since(n.reg.BeatAt) >= n.reg.SilentAfter() {", "if false {"}},
 		check:   "../control TestClaimsGoToWhoComesNext", breaks: "of silence, answers",
 	},
 	{
@@ -318,7 +318,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a new root did not hear the claims that the last one was told",
-		patches: []patch{{"leader_above.go", "n.now.Since(c.at) < claimFor && !c.m.Holds", "n.now.Since(c.at) < 0*claimFor"}},
+		patches: []patch{{"node_claims.go", "n.now.Since(c.at) < claimFor && !c.m.Holds", "n.now.Since(c.at) < 0*claimFor"}},
 		check:   "../control TestClaimsAreInherited", breaks: "0 are about to be let in",
 	},
 	{
@@ -530,7 +530,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a group below the top that is formed anew gives the generations that it gave before",
-		patches: []patch{{"leader_above.go", "if !n.branch.top {", "if false {"}},
+		patches: []patch{{"leader_generations.go", "if !n.branch.top {", "if false {"}},
 		check:   "../control TestGenerationsOfEach", breaks: "is given by 1 too",
 	},
 	{
@@ -540,7 +540,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a later generation takes the slot of the earlier one at once",
-		patches: []patch{{"leader_above.go", "entry != nil && entry.Below.Generation() < p.below.Generation()", "entry == nil"}},
+		patches: []patch{{"leader_generations.go", "entry != nil && entry.Below.Generation() < p.below.Generation()", "entry == nil"}},
 		check:   "../control TestLaterGenerationWaits", breaks: "it takes the slot at once",
 	},
 	{

@@ -125,7 +125,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "who asked under a leader before has to ask around",
-		patches: []patch{{"leader_above.go", "c.under != n.reg.BeatBallot && leader", "false && leader"}},
+		patches: []patch{{"node_claims.go", "c.under != n.reg.BeatBallot && leader", "false && leader"}},
 		check:   "../control TestClaimsArePassedOn", breaks: "under ballot 1.2.250 it tells []",
 	},
 	{
@@ -327,7 +327,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a root gives a generation again",
-		patches: []patch{{"leader_above.go",
+		patches: []patch{{"leader_generations.go",
 			"first = max(first, int(entry.Below.Generation())+1)",
 			"first = max(first, int(entry.Below.Generation()))"}},
 		check: "group-walks", breaks: "generation 1 of group 1 is given to", seeds: "2000",
