@@ -403,3 +403,17 @@ func TestNoEarlierEpochAfterRestart(t *testing.T) {
 		}
 	}
 }
+
+// TestRootLearnsItsLastView: the content of the view from which a root goes on reaches it after its election. It need
+// not wait for the word of every group then; the content of another view does not spare it that.
+func TestRootLearnsItsLastView(t *testing.T) {
+	top := view.Compose("story", 3, 1, 0, 1, 7, []*view.Group{leafOf(2, 1, 4, "a", "b")})
+	for digest, want := range map[uint64]*view.Group{top.Digest: top, top.Digest + 1: nil} {
+		h := newTopHost()
+		h.root.lead.view.Digest = digest
+		h.content.learn(h.places, 3, top, nil)
+		if h.content.remindRoot(h.places); h.root.branch.base != want {
+			t.Errorf("goes on from %v, want %v", h.root.branch.base, want)
+		}
+	}
+}

@@ -2,30 +2,30 @@ package control
 
 import "testing"
 
-// orphanage is a root to which nodes of group 3, which has no leader, turn.
-type orphanage struct {
+// topHost is the root of a cluster in which no group has a leader.
+type topHost struct {
 	*Host
 	root *Node
 }
 
-func newOrphanage() orphanage {
+func newTopHost() topHost {
 	h := host2("head")
 	h.ensureNode(SeatAt(1))
 	n := h.nodes[SeatAt(1)]
 	roster := (&Roster{}).With(Entry{Slot: FirstSeat, Peer: peer("head", 1)})
 	n.role, n.lead = roleLeader, leadFrom(proposer{ballot: NewBallot(1, 1, FirstSeat), roster: roster, decided: true, view: Proposal{New: Of(FirstSeat), Old: Of(FirstSeat)}})
-	return orphanage{h, n}
+	return topHost{h, n}
 }
 
-// ask is the request of a node whose register for the slot above has that incarnation.
-func (o orphanage) ask(name string, above uint64) {
+// ask is the request of a node of group 3 whose register for the slot above has that incarnation.
+func (o topHost) ask(name string, above uint64) {
 	s := &Standing{}
 	s.Slots[1] = above
 	o.route(&Message{Kind: MessageJoin, Cluster: "story", Group: 3, From: peer(name, 7), Standing: s})
 }
 
 // appointed is who gets the slot of the group by the next roster.
-func (o orphanage) appointed(t *testing.T) Peer {
+func (o topHost) appointed(t *testing.T) Peer {
 	t.Helper()
 	o.now = o.now.Add(lostWait)
 	o.orphans.tend(o.places, &o.visits)
@@ -39,7 +39,7 @@ func (o orphanage) appointed(t *testing.T) Peer {
 // TestAppointedInVain: the best one to form a group may have crashed since it asked. Another is tried next, and that
 // one again once it asks.
 func TestAppointedInVain(t *testing.T) {
-	o := newOrphanage()
+	o := newTopHost()
 	o.ask("a", 1)
 	o.ask("b", 2)
 	for i, want := range []string{"a", "b", "a"} {
@@ -56,7 +56,7 @@ func TestAppointedInVain(t *testing.T) {
 
 // TestAppointedAsItIsNow: who was appointed by a register that it has no more is appointed by its next one.
 func TestAppointedAsItIsNow(t *testing.T) {
-	o := newOrphanage()
+	o := newTopHost()
 	o.ask("a", 1)
 	o.appointed(t)
 	o.ask("a", 2)

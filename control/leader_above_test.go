@@ -57,6 +57,47 @@ func TestClaimsArePassedOn(t *testing.T) {
 	}
 }
 
+// TestGrantedClaimIsNotPassedOn: who has the slot by now hears the next leader's beats, and needs no word of it.
+func TestGrantedClaimIsNotPassedOn(t *testing.T) {
+	for members, want := range map[Bitmap]int{Of(3, 249): 0, Of(249): 1} {
+		n := voter(Config{Level: 1, Self: Peer{Name: "a"}})
+		roster := (&Roster{}).With(Entry{Slot: 3, Peer: peer("next", 4)}).With(Entry{Slot: 249, Peer: peer("b", 2)})
+		n.holdRoster(roster)
+		n.rememberClaim(&Message{Kind: MessageJoin, From: peer("next", 4), Standing: &Standing{Slot: 3, Ballot: NewBallot(1, 2, 1)}})
+		n.reg.BeatBallot, n.reg.Committed = NewBallot(1, 2, 249), Commit{Roster: roster.Version(), Members: members}
+		if n.passClaimsOn(); len(n.out.Messages) != want {
+			t.Errorf("its slot is in the view: %v; it is told %d times, want %d", members.Has(3), len(n.out.Messages), want)
+		}
+	}
+}
+
+// TestRemovalWaitsForRemovalsAlone: a group's removal is told at once after an epoch that only added, and an interval
+// after one that removed, since others that were hit by the same failure are about to report.
+func TestRemovalWaitsForRemovalsAlone(t *testing.T) {
+	for _, c := range []struct {
+		before []string
+		atOnce bool
+	}{{[]string{"a"}, true}, {[]string{"a", "b", "c"}, false}} {
+		n := topLeader(Entry{Slot: 3, Peer: peer("a", 5), Below: NewBallot(1, 1, 0)})
+		l, v := &n.lead, n.branch
+		l.view.New, l.view.Old = Of(3, 248), Of(3, 248)
+		for i, names := range [][]string{c.before, {"a", "b"}} {
+			seq := uint64(1 + i)
+			n.hearContent(3, leafOf(3, 1, seq, names...), "a")
+			v.compose(2, 1, seq, l.view.New, 0, func(uint16) *Report { return &Report{Generation: 1, Seq: seq} })
+			v.decide(n.now, l.view.New)
+		}
+		n.hearContent(3, leafOf(3, 1, 3, "a"), "a")
+		if l.proposeContents(n.member); l.decided == c.atOnce {
+			t.Errorf("after %v and then a, b: proposed at once: %v", c.before, !l.decided)
+		}
+		n.now = n.now.Add(n.cfg.Interval)
+		if l.proposeContents(n.member); l.decided {
+			t.Errorf("after %v and then a, b: not proposed an interval later", c.before)
+		}
+	}
+}
+
 // TestClaimsGoToWhoComesNext: while the leader is silent, the next leader of a group is sent to the voter that is about
 // to be elected.
 func TestClaimsGoToWhoComesNext(t *testing.T) {
