@@ -237,7 +237,7 @@ func TestQuarantines(t *testing.T) {
 		return publish.EventDocument{Kind: kind, AtNS: uint64(second + 1), Nodes: []string{node}}
 	}
 	removed := func(n int) *account {
-		var a account
+		a := account{live: []removal{{node: "n06"}}}
 		for range n {
 			a.excused = append(a.excused, removal{node: "n04"})
 		}
@@ -260,6 +260,7 @@ func TestQuarantines(t *testing.T) {
 		{"held and removed again", []publish.EventDocument{held}, 4, 1, "though"},
 		{"held and readmitted", []publish.EventDocument{held, again}, 4, 1, ""},
 		{"a crashed one held", []publish.EventDocument{event("quarantined", "n08")}, 0, 0, ""},
+		{"one held whose removal is judged by itself", []publish.EventDocument{event("quarantined", "n06")}, 0, 0, ""},
 		{"probation failed", []publish.EventDocument{event("probation", "n04")}, 1, 0, ""},
 		{"readmitted, and never held", []publish.EventDocument{event("readmitted", "n05")}, 0, 0, ""},
 		{"another one held", []publish.EventDocument{event("quarantined", "n05")}, 0, 0, "n05 was put"},

@@ -120,6 +120,9 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 	for _, c := range crashes {
 		delete(held, c.victim)
 	}
+	for i := range a.live { // judged by their removals, which a stall may excuse
+		delete(held, a.live[i].node)
+	}
 	for name := range held {
 		wrong = append(wrong, name+" was put in quarantine")
 	}
