@@ -13,9 +13,6 @@ SECONDS  ?= 60
 SIZES    ?= 1950,2000,9408,63488,100000,1000000
 # One package at a time: those that build clusters would starve each other on a small machine.
 TESTFLAGS ?= -p 1 -timeout 15m
-# Flags for one of the two clusters of `make torture`; TORTUREFLAGS are for both.
-ONE_GROUP   ?=
-FOUR_GROUPS ?=
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .PHONY: help
@@ -69,8 +66,8 @@ bench: bpffs build bin/lab-memberlist ## measure detection, agreement and what d
 torture: bpffs build ## let a cluster live through faults of every kind, SECONDS (60) each (root)
 	CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
 		-o bin/rollcalld-upgrade ./cmd/rollcalld
-	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS) $(ONE_GROUP)
-	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS) $(FOUR_GROUPS)
+	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
+	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 
 .PHONY: ladder
 ladder: bpffs build bin/lab-memberlist ## the same at 10 ms beside user-space peers: memberlist, and our socket plane, SECONDS (60) each (root)
