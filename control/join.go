@@ -306,7 +306,7 @@ func (n *Node) rosterArrived(m *Message) {
 	case n.reg.State == RegisterJoining && !mine:
 		return // it may be for another node of this host, and older than the one that gave this one its slot
 	case n.reg.State == RegisterMember && n.givenAway(m.Roster):
-		if m.Epoch > n.reg.Committed.Seq { // a view without this node was decided
+		if n.outdatedBy(m) { // a view without this node was decided
 			n.removed("its slot was given to another")
 		}
 		return
@@ -331,6 +331,13 @@ func (n *Node) namesPredecessor(r *Roster) bool {
 	}
 	other, own := r.At(n.reg.Slot), n.rosters[0].At(n.reg.Slot)
 	return other != nil && own != nil && other.Below < own.Below
+}
+
+// outdatedBy reports whether a message tells of a later view than this node knows. A group that was formed anew numbers
+// its views from the start, and beats to the group's multicast address reach those of the generation before as well.
+func (n *Node) outdatedBy(m *Message) bool {
+	c, heard := &n.reg.Committed, n.reg.BeatBallot.Generation()
+	return m.Epoch > c.Seq || heard > c.Ballot.Generation() && m.Version == uint64(heard) && m.Epoch > 0
 }
 
 // givenAway reports whether a roster gives this node's slot to another node, earlier or later. A register that held

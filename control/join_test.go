@@ -158,3 +158,20 @@ func TestSecondRefusalIsVoid(t *testing.T) {
 		}
 	}
 }
+
+// TestHearsGroupFormedAnew: a member hears the beats of its group's next generation, whose roster has another in its
+// slot. It gives its register up, though the view there has a lower number than its own.
+func TestHearsGroupFormedAnew(t *testing.T) {
+	for generation, want := range map[uint16]role{1: roleFollower, 2: roleAbsent} {
+		n := voter(Config{Self: peer("a", 0)})
+		n.role, n.reg = roleFollower, Register{
+			State: RegisterMember, Instance: 1, Slot: 1, Incarnation: 8,
+			BeatBallot: NewBallot(generation, 1, 2), Committed: Commit{Ballot: NewBallot(1, 1, 2), Seq: 5},
+		}
+		roster := new(Roster).With(Entry{Slot: 1, Peer: peer("a", 7)})
+		n.rosterArrived(&Message{Kind: MessageRoster, Instance: 1, From: peer("b", 1), Version: uint64(generation), Epoch: 4, Roster: roster})
+		if n.role != want {
+			t.Errorf("told of view 4 of generation %d it is %s, want %s", generation, roleNames[n.role], roleNames[want])
+		}
+	}
+}

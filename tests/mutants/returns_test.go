@@ -48,6 +48,11 @@ var returns = []mutant{
 		check:   "../control TestSecondRefusalIsVoid", breaks: "has had its slot for 0s: stays false",
 	},
 	{
+		name:    "who hears its group's next generation stays in the one before",
+		patches: []patch{{"join.go", "heard > c.Ballot.Generation() &&", "heard > c.Ballot.Generation() && false &&"}},
+		check:   "../control TestHearsGroupFormedAnew", breaks: "of generation 2 it is follower",
+	},
+	{
 		name:    "who was appointed in vain is appointed again and again",
 		patches: []patch{{"host_orphans.go", "those[best].tried = true", "those[best].tried = false"}},
 		check:   "../control TestAppointedInVain", breaks: "appointment 2 is of a",

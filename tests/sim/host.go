@@ -238,9 +238,9 @@ func (h *host) Route(level uint8, r *control.Roster) {
 }
 
 func (h *host) Cast(f control.Frame, to control.Bitmap) {
-	if h.w.Multicast && f.Kind == control.KindBeat && to.Len() > 1 {
+	if h.w.Multicast && f.Level == 0 && f.Kind == control.KindBeat && to.Len() > 1 {
 		for _, other := range h.w.hosts {
-			if other != h {
+			if other != h && other.group == h.group {
 				h.w.net.send(h, other, f)
 			}
 		}

@@ -55,7 +55,7 @@ type Options struct {
 	AgentGrace time.Duration
 	OnStale    bool // remove whose daemon is silent for longer
 	Kernel     bool // the kernel keeps the time of beats, not a thread of the daemon
-	Multicast  bool // beats to several reach every host of the segment
+	Multicast  bool // beats to several members of a group of nodes reach all its hosts
 	Rails      int  // networks that every host is on
 
 	Drift   uint64        // clocks are at most this many millionths wrong
@@ -241,7 +241,7 @@ func DrawGroups(seed uint64) Options {
 	o.LateMax = time.Duration(r.IntN(int(5 * i)))
 	o.Preempt, o.PreemptMax = upto(0.1), time.Duration(1+r.IntN(int(5*i)))
 	o.Drift = uint64(upto(80_000))
-	o.Kernel, o.Unaided = coin(), seed%2 == 1
+	o.Kernel, o.Unaided, o.Multicast = coin(), seed%2 == 1, seed%7 < 2
 	if r.IntN(8) == 0 {
 		o.Rails = 2
 	}

@@ -90,7 +90,7 @@ func playOutages(t *testing.T, seed uint64) {
 	if len(o.Groups) == 1 {
 		o.Hosts, o.Groups, o.Top, o.Founders, o.Contacts = 5+r.IntN(3), nil, 0, 3, 3
 	}
-	o.Seed, o.Kernel = seed, true
+	o.Seed, o.Kernel, o.Multicast = seed, true, seed%2 == 0
 	o.timed(50*time.Millisecond, time.Duration(1+r.IntN(40))*time.Millisecond)
 	w := set(t, o)
 	each(w.hosts, (*host).powerOn)
