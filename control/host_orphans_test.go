@@ -42,6 +42,7 @@ func TestAppointedInVain(t *testing.T) {
 	o := newTopHost()
 	o.ask("a", 1)
 	o.ask("b", 2)
+	o.ask("c", 3)
 	for i, want := range []string{"a", "b", "a"} {
 		if got := o.appointed(t).Name; got != want {
 			t.Errorf("appointment %d is of %s, want %s", i+1, got, want)

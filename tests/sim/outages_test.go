@@ -85,6 +85,11 @@ func TestSeedsOfOutages(t *testing.T) {
 
 func playOutages(t *testing.T, seed uint64) {
 	const soon = 20 * time.Second // founders wait, and then a leader for somebody who is gone
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("replay: go test ./tests/sim -run TestSeedsOfOutages -args -seed %d -trace", seed)
+		}
+	})
 	r := rand.New(rand.NewPCG(seed, 0x6f757461676573))
 	o := several(1+r.IntN(4), 3+r.IntN(2))
 	if len(o.Groups) == 1 {
