@@ -19,14 +19,6 @@ type waiting struct {
 // waitingMax is how many names are held for a period.
 const waitingMax = 1 << 16
 
-// nodes counts those of the inventory.
-func (c *Config) nodes() (n int) {
-	for _, group := range c.Inventory {
-		n += len(group)
-	}
-	return n
-}
-
 // around is how long it takes at most until a node that waits has asked all its contacts.
 func (c *Config) around() time.Duration { return time.Duration(2+len(c.Contacts)) * askMost }
 

@@ -27,7 +27,7 @@ type joining struct {
 }
 
 // A node asks every askEvery at first. Where the cluster has several groups it asks less and less often, down to once
-// in askMost: when a cluster is switched on, all nodes ask the same few contacts.
+// in askMost in the largest: when a cluster is switched on, all nodes ask the same few contacts.
 const (
 	askEvery    = 250 * time.Millisecond
 	askMost     = 4 * time.Second
@@ -36,7 +36,8 @@ const (
 	askAgain    = 5 * time.Second           // after a refusal
 )
 
-// askMostAmong is as little of askMost as leaves contacts a millisecond for each of so many nodes; 0: nobody knows.
+// askMostAmong is the longest pause between requests in a cluster of so many nodes, 0 where that is not known. It
+// leaves contacts a millisecond for each node.
 func askMostAmong(nodes int) time.Duration {
 	if nodes == 0 {
 		return askMost

@@ -266,8 +266,8 @@ func (l *proposer) nextAnchor(n *member) (seq uint64, members Bitmap) {
 	return v.Seq + 2, v.Old
 }
 
-// awaitsFounders reports whether founders have to write the last view down before one of these members may follow it.
-// Members that left do not vote any more, and the rest may be no quorum of the anchor.
+// awaitsFounders reports whether founders have to write the last view down before a view of these members may follow
+// it. Members that left do not vote any more, and the rest may be no quorum of the anchor.
 func (l *proposer) awaitsFounders(n *member, members Bitmap) bool {
 	_, anchor := l.nextAnchor(n)
 	return l.decided && !n.sameVoters(anchor, l.view.New) && !n.decides(members, anchor)

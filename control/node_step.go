@@ -22,7 +22,7 @@ type Config struct {
 	Interval    time.Duration // between rounds
 	Rounds      int           // k: unanswered rounds before removal, 4..32: a lease has no room in fewer
 	JoinWindow  time.Duration // joins within it share one roster and one view
-	AskMost     time.Duration // between two requests to be let in; 0: by the size of the cluster
+	AskMost     time.Duration // between two requests to be let in; 0: askEvery, or of several groups askMostAmong
 	FoundWait   time.Duration // that founders wait for who does not answer
 	AgentGrace  time.Duration // how long a daemon may be silent before on_stale applies
 	RemoveStale bool          // on_stale = "remove"
@@ -41,6 +41,14 @@ type Config struct {
 	VirtualNetwork virtual.Network // where these have their addresses
 
 	preferences preferences // made of Prefer and Avoid, once for all nodes of a host
+}
+
+// nodes counts those of the inventory.
+func (c *Config) nodes() (n int) {
+	for _, group := range c.Inventory {
+		n += len(group)
+	}
+	return n
 }
 
 // Order is what an operator asks of this node.
