@@ -156,7 +156,7 @@ func (n *member) follows() string {
 // any more. Of a host that has no register of the top it tells whether others of its registers have such a leader.
 func (n *member) lostLeader() bool {
 	if n.reg.State == RegisterVacant {
-		return n.role == roleAbsent && n.elsewhere != 0 && n.followsElsewhere == ""
+		return (n.role == roleAbsent || n.role == roleLeft) && n.elsewhere != 0 && n.followsElsewhere == ""
 	}
 	return n.founded() && n.role != roleLeader && n.follows() == "" && n.now.Since(max(n.reg.BeatAt, n.since)) >= n.reg.LostAfter()
 }

@@ -38,6 +38,11 @@ var returns = []mutant{
 		check:   "sim TestLeaveKeepsNobodyIn", breaks: "the dead are out: did not happen",
 	},
 	{
+		name:    "who gave its seat up, and has yet to get out of its group, tells founders that the cluster lives",
+		patches: []patch{{"member.go", "(n.role == roleAbsent || n.role == roleLeft) && n.elsewhere != 0", "n.role == roleAbsent && n.elsewhere != 0"}},
+		check:   "sim TestLeaveKeepsNobodyIn", breaks: "15 hosts do not agree",
+	},
+	{
 		name:    "who is about to have a group's slot gives up when it reads who had it",
 		patches: []patch{{"join.go", "other.Below < own.Below", "other.Below < own.Below && false"}},
 		check:   "../control TestJoinsThoughItsPredecessorIsNamed", breaks: "goes on joining: false, want true",

@@ -149,9 +149,10 @@ func TestAllLeave(t *testing.T) {
 }
 
 // TestLeaveKeepsNobodyIn: most founders lose their power before they have the last view on disk, so that a seat which
-// leaves meanwhile has to wait for them. The dead are removed all the same, and come in again.
+// leaves meanwhile has to wait for them. The dead are removed all the same, and come in again. Who left keeps
+// no cluster from beginning again either, though nobody is there to take it out of its other places.
 func TestLeaveKeepsNobodyIn(t *testing.T) {
-	for rounds := 2; rounds < 10; rounds++ { // before that nobody can know that they are gone
+	for rounds := range 10 {
 		w := cluster(t, several(4, 4))
 		root := w.leaderOf(1, 0)
 		var founders, others []*host
@@ -176,7 +177,11 @@ func TestLeaveKeepsNobodyIn(t *testing.T) {
 		w.Run(time.Duration(rounds) * w.Interval)
 		leaver.command(control.OrderLeave, 0)
 		gone := append(founders, first)
-		w.expect("the dead are out", func() bool { return root.daemon.view.Top.Len() <= len(w.but(gone...)) })
+		if rounds < 2 { // nobody can know yet that they are gone: the seat is let go, and too few are left
+			w.Run(5 * time.Second)
+		} else {
+			w.expect("the dead are out", func() bool { return root.daemon.view.Top.Len() <= len(w.but(gone...)) })
+		}
 		each(gone, (*host).powerOn)
 		w.agree(w.but(leaver), 12*time.Second)
 	}

@@ -71,7 +71,7 @@ func TestOutages(t *testing.T) {
 }
 
 // TestSeedsOfOutages: hosts go and come back again and again, at any moments. While some stay away, nobody goes on
-// trusting a view that has a dead one; when all are back, they agree within seconds.
+// trusting a view that has a dead one, and who left is not needed; when all are back, they agree within seconds.
 func TestSeedsOfOutages(t *testing.T) {
 	if *flagSeed != 0 {
 		playOutages(t, *flagSeed)
@@ -120,11 +120,28 @@ func playOutages(t *testing.T, seed uint64) {
 				t.Fatalf("at %v: a view is trusted that has a dead host\n%s", w.Now, w.Describe())
 			}
 		}
+		if r.IntN(2) == 0 {
+			w.goesOnWithoutThoseWhoLeft(soon)
+		}
 		for _, i := range r.Perm(len(w.hosts)) {
 			w.hosts[i].comeBack()
 			w.Run(time.Duration(r.Int64N(int64(pause / 2))))
 		}
 		w.agree(w.hosts, soon)
+	}
+}
+
+// goesOnWithoutThoseWhoLeft gives all hosts their power back. If most founders stay, all who stay have a cluster soon.
+func (s stage) goesOnWithoutThoseWhoLeft(within time.Duration) {
+	s.t.Helper()
+	each(s.hosts, (*host).powerOn)
+	leaves := func(h *host) bool { return h.leaves }
+	if founders := slices.DeleteFunc(slices.Clone(s.ranked[:s.Founders]), leaves); 2*len(founders) <= s.Founders {
+		return
+	}
+	without := func(h *host) bool { return !h.leaves && !h.trusts() }
+	if !s.Until(within, func() bool { return !slices.ContainsFunc(s.hosts, without) }) && s.failure == nil {
+		s.t.Fatalf("at %v: those who stay have no cluster\n%s", s.Now, s.Describe())
 	}
 }
 
