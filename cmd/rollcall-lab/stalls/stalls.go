@@ -54,20 +54,30 @@ func (s *Recorder) record(cpu int) {
 	only.Set(cpu)
 	_ = unix.SchedSetaffinity(0, &only) // a CPU that is not ours to use is one less to watch
 	_ = schedule.FIFO(99).Thread()      // where that is not allowed, what is recorded is worse
-	const period = time.Millisecond
+	s.watch(rawNow(), sleepUntil)
+}
+
+const period = time.Millisecond
+
+// watch records each waking from a moment on. The next is due a period after the last, so that no time goes unseen: a
+// stall may as well begin while the thread is awake.
+func (s *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke control.Time)) {
 	for !s.end.Load() {
-		due := rawNow().Add(period)
-		until := unix.NsecToTimespec(int64(due))
-		_, _, errno := unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME,
-			uintptr(unsafe.Pointer(&until)), 0, 0, 0)
-		by := rawNow().Since(due)
-		if errno != 0 {
-			continue
+		due := woke.Add(period)
+		for woke.Before(due) { // a signal ends the sleep, and Go sends one to a thread that has stood still
+			woke = sleepUntil(due)
 		}
 		s.mu.Lock()
-		s.late = append(s.late, Lateness{due, by})
+		s.late = append(s.late, Lateness{due, woke.Since(due)})
 		s.mu.Unlock()
 	}
+}
+
+// sleepUntil sleeps until then, or until a signal comes.
+func sleepUntil(due control.Time) (woke control.Time) {
+	until := unix.NsecToTimespec(int64(due))
+	unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&until)), 0, 0, 0)
+	return rawNow()
 }
 
 // rawNow reads CLOCK_BOOTTIME as dataplane.Now does, but unseen by the Go scheduler: coming

@@ -1,6 +1,7 @@
 package stalls
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -16,6 +17,21 @@ func TestWorstStallOfASpan(t *testing.T) {
 		if got := s.Worst(tc.from, tc.to); got != tc.want {
 			t.Errorf("%d to %d: %d, want %d", tc.from, tc.to, got, tc.want)
 		}
+	}
+}
+
+// The thread wakes on time, early for a signal, and then late. Whether it slept or was awake meanwhile is all the same.
+func TestNoTimeGoesUnseen(t *testing.T) {
+	const ms = control.Time(time.Millisecond)
+	s := new(Recorder)
+	wakings := []control.Time{1 * ms, 3 * ms / 2, 9 * ms, 10 * ms}
+	s.watch(0, func(control.Time) (woke control.Time) {
+		woke, wakings = wakings[0], wakings[1:]
+		s.end.Store(len(wakings) == 0)
+		return woke
+	})
+	if want := []Lateness{{1 * ms, 0}, {2 * ms, 7 * time.Millisecond}, {10 * ms, 0}}; !slices.Equal(s.late, want) {
+		t.Errorf("recorded %v, want %v", s.late, want)
 	}
 }
 
