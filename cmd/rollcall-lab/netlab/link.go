@@ -35,7 +35,7 @@ func (n *Node) portName() string {
 
 // addBridges makes the bridges; the caller is in their namespace.
 func (n *Network) addBridges() error {
-	if err := withoutIPv6("all", "default"); err != nil {
+	if err := errors.Join(withoutIPv6("all", "default"), withoutBridgeFilter()); err != nil {
 		return err
 	}
 	for i := range n.config.segments() {
@@ -207,6 +207,18 @@ func withoutIPv6(interfaces ...string) error {
 		path := filepath.Join("/proc/sys/net/ipv6/conf", i, "disable_ipv6")
 		if err := os.WriteFile(path, []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("disable IPv6: %w", err)
+		}
+	}
+	return nil
+}
+
+// withoutBridgeFilter keeps the bridges of the caller's namespace from taking each frame through the hooks of the
+// packet filter, as they do where br_netfilter is loaded. It has no rules here, and the nodes need the processors.
+func withoutBridgeFilter() error {
+	for _, family := range []string{"arp", "ip", "ip6"} {
+		path := "/proc/sys/net/bridge/bridge-nf-call-" + family + "tables"
+		if err := os.WriteFile(path, []byte("0"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("keep frames from the packet filter: %w", err)
 		}
 	}
 	return nil

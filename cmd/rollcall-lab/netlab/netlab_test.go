@@ -217,6 +217,25 @@ func (w *wire) passed(t *testing.T, to *wire, number *uint32) (passed bool) {
 	return false
 }
 
+func TestBridgesDoWithoutThePacketFilter(t *testing.T) {
+	const setting = "/proc/sys/net/bridge/bridge-nf-call-iptables"
+	ofHost, err := os.ReadFile(setting)
+	if err != nil {
+		t.Skip("br_netfilter is not loaded")
+	}
+	var ofLab []byte
+	err = inside(switchNamespace(build(t, 1, false).config.Lab), func() (err error) {
+		ofLab, err = os.ReadFile(setting)
+		return err
+	})
+	if err != nil || string(ofLab) != "0\n" {
+		t.Errorf("the lab has %q: %v", ofLab, err)
+	}
+	if now, err := os.ReadFile(setting); err != nil || string(now) != string(ofHost) {
+		t.Errorf("the host had %q, and has %q: %v", ofHost, now, err)
+	}
+}
+
 // That a frame was dropped shows when one that was sent later, through the open gate, has come.
 func TestGatesCloseOneWay(t *testing.T) {
 	n := build(t, 3, false)
