@@ -374,9 +374,16 @@ func (l *proposer) signingKey(n *member) uint8 {
 	return r.Newest
 }
 
-// patienceLeast is for how long at least something may wait for a daemon, so that one whose CPU is
-// busy for a few milliseconds keeps its lead where rounds are as short as that.
-const patienceLeast = 10 * time.Millisecond
+const (
+	// patienceLeast is for how long at least something may wait for a daemon, so that one whose CPU is busy for a few
+	// milliseconds keeps its lead where rounds are as short as that.
+	patienceLeast = 10 * time.Millisecond
+
+	// patienceAtFirst is that for a leader's first newFor. Its daemon has just shown that it lives, and has calls to
+	// make and to take. So would the next one: where processors are short, the lead would go round.
+	patienceAtFirst = 3 * patienceLeast
+	newFor          = 250 * time.Millisecond
+)
 
 // patience is for how many rounds something may wait for this leader's daemon. While members of the
 // first view are still setting up it is not for their silence that the lead should move.
@@ -386,8 +393,12 @@ func (l *proposer) patience(n *member) uint32 {
 			return rules.RoundsMax
 		}
 	}
-	i := n.cfg.Interval
-	return uint32(min(max(1, (patienceLeast+i-1)/i), rules.RoundsMax))
+	least, i := patienceLeast, n.cfg.Interval
+	if settled := l.elected.Add(newFor); n.now.Before(settled) && i < patienceAtFirst {
+		least = patienceAtFirst
+		n.wakeAt(settled)
+	}
+	return uint32(min((least+i-1)/i, rules.RoundsMax))
 }
 
 // tellsEpoch has the leader of a group below the top beat at once when it hears of another epoch, so that its members

@@ -39,7 +39,7 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 			l.supersede(n, &m.From, entry.Below.Generation(), "the group was formed anew without it")
 		case l.comesBack(l.roster, slot, ballot):
 			l.supersede(n, &m.From, ballot.Generation()+1, "others run the virtual machines of the group since it was out of the view")
-		case l.adm.roster != nil && l.adm.joiners.Has(slot):
+		case l.adm.joiners.Has(slot) && (m.Holds || !l.adm.outdoneBy(slot, ballot)):
 			answer(AnswerWaiting, "another is about to have the slot of that group")
 		case entry != nil && ballot <= entry.Below && l.inView().Has(slot):
 			answer(AnswerWaiting, "another leads that group")
@@ -140,6 +140,23 @@ func (l *leadership) releaseRetired(n *member) {
 func (l *admitter) hasSuccessor(slot uint16) bool {
 	a := &l.adm
 	return a.joiners.Has(slot) || slices.ContainsFunc(a.asked, func(p applicant) bool { return p.slot == slot && slot < Slots && !l.displaces(&p) })
+}
+
+// outdoneBy reports whether whoever is about to have a group's slot was succeeded there by the leader of that ballot.
+func (a *admission) outdoneBy(slot uint16, b Ballot) bool {
+	was := a.roster.At(slot).Below
+	return was.Generation() == b.Generation() && was < b
+}
+
+// awaited are the joiners but for those whose successors have asked since: they may be dead, and their groups wait.
+func (a *admission) awaited() Bitmap {
+	b := a.joiners
+	for _, p := range a.asked {
+		if b.Has(p.slot) && a.outdoneBy(p.slot, p.below) {
+			b.Clear(p.slot)
+		}
+	}
+	return b
 }
 
 // gatherSuccessors is for a leader that does not know what the last view holds, and could not propose the next with

@@ -549,6 +549,21 @@ var kept = []mutant{
 		check:   "../control TestHeardOnceVouched", breaks: "no epoch is known: [0 0 0 0]",
 	},
 	{
+		name:    "a group's next leader is turned away while the one before is about to have the slot",
+		patches: []patch{{"leader_above.go", "(m.Holds || !l.adm.outdoneBy(slot, ballot))", "true"}},
+		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost after its join: told after",
+	},
+	{
+		name:    "who is about to have a group's slot is waited for though its successor has asked",
+		patches: []patch{{"leader_above.go", "			b.Clear(p.slot)\n", ""}},
+		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost after its join: told after",
+	},
+	{
+		name:    "a leader that was just elected has no more time than others",
+		patches: []patch{{"leader.go", "		least = patienceAtFirst\n", ""}},
+		check:   "sim TestLeadDoesNotGoRound", breaks: "all agree: false",
+	},
+	{
 		name:    "who is expected to be down leads as it is preferred",
 		patches: []patch{{"member.go", "		p[name] = 2\n", "		p[name] += 2\n"}},
 		check:   "../control TestExpectedDownLeadLast", breaks: "ranks",

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -370,6 +371,28 @@ func TestLeaderAway(t *testing.T) {
 		s.expect("the others agree", func() bool { return s.agreed(s.but(victim)) })
 		if len(removals()) != 1 {
 			t.Errorf("%s: removals %+v", name, removals())
+		}
+	}
+}
+
+// TestLeadDoesNotGoRound: whoever is elected has calls to make, and its processor is busy for longer than a leader's
+// daemon may be away at other times. The next one would fare no better.
+func TestLeadDoesNotGoRound(t *testing.T) {
+	for _, interval := range []time.Duration{time.Millisecond, 5 * time.Millisecond} {
+		o := defaults(8)
+		o.Hosts, o.Founders, o.Contacts = 8, 3, 3
+		o.Kernel = true
+		o.timed(interval, interval/20)
+		s := standAs(t, o)
+		s.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			if slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == control.EventElected }) {
+				h.starve(25 * time.Millisecond)
+			}
+		}
+		lead, elections := s.leader(), s.Elections
+		lead.powerOff()
+		if !s.within(time.Second, func() bool { return s.agreed(s.but(lead)) }) || s.Elections != elections+1 {
+			t.Errorf("%v: %d elections, and all agree: %v", interval, s.Elections-elections, s.agreed(s.but(lead)))
 		}
 	}
 }

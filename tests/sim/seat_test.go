@@ -345,6 +345,38 @@ func TestCutOffAfterFormed(t *testing.T) {
 	}
 }
 
+// TestSuccessorIsLostAsWell: a group's next leader asks for the slot and is lost before it has it, be it when it has
+// said that it holds the roster, or before. The one after it waits for no time but that of its election.
+func TestSuccessorIsLostAsWell(t *testing.T) {
+	for _, kind := range []control.MessageKind{control.MessageJoin, control.MessageHeld} {
+		o := several(4, 7)
+		o.Kernel = true
+		o.timed(10*time.Millisecond, time.Millisecond/2)
+		w := cluster(t, o)
+		root := w.leaderOf(1, 0)
+		first := w.leaderOf(0, (root.group+1)%4)
+		var second *host
+		var lostAt time.Duration
+		w.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			says := func(e control.Envelope) bool {
+				return e.Message.Kind == kind && e.Message.Level == 1 && !e.Message.Seat
+			}
+			if second == nil && h.group == first.group && h.tally.Beating != 0 && slices.ContainsFunc(out.Messages, says) {
+				second, lostAt = h, w.Now
+				w.After(time.Microsecond, h.powerOff)
+			}
+		}
+		clear(w.ledger.epochs.leftOut)
+		first.powerOff()
+		w.expect("its successor is lost", func() bool { return second != nil && !second.up })
+		w.within(5*time.Second, func() bool { return shown(w.but(first, second), len(w.hosts)-2) })
+		if took := float64(w.Now-lostAt) / float64(w.Interval); took > 9 {
+			t.Errorf("lost after its %s: told after %.1f intervals", kind, took)
+		}
+		w.noneLeftOut("lost after its %s: ", kind)
+	}
+}
+
 // TestSuccessorJudgedByItself: a group's next leader has the slot just before the patience with the silence of the last
 // one is over, and two of its rounds are lost at once. That is no reason to take its group for gone.
 func TestSuccessorJudgedByItself(t *testing.T) {
