@@ -148,9 +148,17 @@ func (a *admission) outdoneBy(slot uint16, b Ballot) bool {
 	return was.Generation() == b.Generation() && was < b
 }
 
-// awaited are the joiners but for those whose successors have asked since: they may be dead, and their groups wait.
-func (a *admission) awaited() Bitmap {
+// seatPatience is how long at least a group without a leader above waits for another who is to take a seat.
+const seatPatience = 50 * time.Millisecond
+
+// awaited are the joiners without whom no view is proposed yet. Each may be dead, and nothing is valid in a group that
+// waits. So that waits for no leader whose successor has asked since, and not for long for a seat.
+func (l *admitter) awaited(n *member) Bitmap {
+	a := &l.adm
 	b := a.joiners
+	if n.cfg.Level > 0 && (a.urgent || l.awaitsLeader()) && n.now.Since(a.started) >= max(seatPatience, n.cfg.Interval) {
+		b = b.Minus(Voters(n.cfg.Level, b))
+	}
 	for _, p := range a.asked {
 		if b.Has(p.slot) && a.outdoneBy(p.slot, p.below) {
 			b.Clear(p.slot)

@@ -269,7 +269,7 @@ func (l *admitter) proposeJoiners(n *member) {
 		}
 		l.giveUpAdmission()
 		return
-	case !a.awaited().Minus(ready).Empty() && waited < patience:
+	case !l.awaited(n).Minus(ready).Empty() && waited < patience:
 		return
 	case ready.Empty() && !a.table:
 		l.giveUpAdmission()

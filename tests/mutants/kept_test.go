@@ -551,12 +551,17 @@ var kept = []mutant{
 	{
 		name:    "a group's next leader is turned away while the one before is about to have the slot",
 		patches: []patch{{"leader_above.go", "(m.Holds || !l.adm.outdoneBy(slot, ballot))", "true"}},
-		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost after its join: told after",
+		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for the slot: told after",
 	},
 	{
 		name:    "who is about to have a group's slot is waited for though its successor has asked",
 		patches: []patch{{"leader_above.go", "			b.Clear(p.slot)\n", ""}},
-		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost after its join: told after",
+		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for the slot: told after",
+	},
+	{
+		name:    "a group without a leader above waits for who is to take a seat as anybody does",
+		patches: []patch{{"leader_above.go", "		b = b.Minus(Voters(n.cfg.Level, b))\n", ""}},
+		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for a seat: told after",
 	},
 	{
 		name:    "a leader that was just elected has no more time than others",

@@ -345,22 +345,24 @@ func TestCutOffAfterFormed(t *testing.T) {
 	}
 }
 
-// TestSuccessorIsLostAsWell: a group's next leader asks for the slot and is lost before it has it, be it when it has
-// said that it holds the roster, or before. The one after it waits for no time but that of its election.
+// TestSuccessorIsLostAsWell: a group's next leader is lost while it comes in above, by the group's slot or by a seat.
+// The one after it waits for little but its own election.
 func TestSuccessorIsLostAsWell(t *testing.T) {
-	for _, kind := range []control.MessageKind{control.MessageJoin, control.MessageHeld} {
-		o := several(4, 7)
+	for last, is := range map[string]func(*control.Message) bool{
+		"asks for the slot": func(m *control.Message) bool { return m.Kind == control.MessageJoin && !m.Seat },
+		"holds the roster":  func(m *control.Message) bool { return m.Kind == control.MessageHeld },
+		"asks for a seat":   func(m *control.Message) bool { return m.Kind == control.MessageJoin && m.Seat },
+	} {
+		o := several(4, 5)
 		o.Kernel = true
 		o.timed(10*time.Millisecond, time.Millisecond/2)
 		w := cluster(t, o)
 		root := w.leaderOf(1, 0)
-		first := w.leaderOf(0, (root.group+1)%4)
+		first := w.leaderOf(0, (root.group+3)%4) // no founder, whose seat would be kept free
 		var second *host
 		var lostAt time.Duration
 		w.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-			says := func(e control.Envelope) bool {
-				return e.Message.Kind == kind && e.Message.Level == 1 && !e.Message.Seat
-			}
+			says := func(e control.Envelope) bool { return e.Message.Level == 1 && is(&e.Message) }
 			if second == nil && h.group == first.group && h.tally.Beating != 0 && slices.ContainsFunc(out.Messages, says) {
 				second, lostAt = h, w.Now
 				w.After(time.Microsecond, h.powerOff)
@@ -370,10 +372,10 @@ func TestSuccessorIsLostAsWell(t *testing.T) {
 		first.powerOff()
 		w.expect("its successor is lost", func() bool { return second != nil && !second.up })
 		w.within(5*time.Second, func() bool { return shown(w.but(first, second), len(w.hosts)-2) })
-		if took := float64(w.Now-lostAt) / float64(w.Interval); took > 9 {
-			t.Errorf("lost after its %s: told after %.1f intervals", kind, took)
+		if took := float64(w.Now-lostAt) / float64(w.Interval); took > 13 {
+			t.Errorf("lost when it %s: told after %.1f intervals", last, took)
 		}
-		w.noneLeftOut("lost after its %s: ", kind)
+		w.noneLeftOut("lost when it %s: ", last)
 	}
 }
 
