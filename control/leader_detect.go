@@ -34,7 +34,7 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 		if t.Frozen.Has(s) {
 			n.states[s] = view.Frozen
 		}
-		if missed >= rules.SuspectAfter(k) {
+		if missed >= rules.SuspectAt(n.cfg.Level, k) {
 			l.suspects.Set(s)
 			n.states[s] = view.Suspect
 		}
@@ -262,7 +262,7 @@ func (l *proposer) leaseEnded(n *member, at Time) bool {
 // trouble is what a leader knows of the members that it may have to remove. Every round judges each of them anew
 // (detectFailures):
 //
-//	      missed half of k rounds        missed k
+//	      missed some rounds             missed k
 //	well ───────────────────────▶ suspect ───────▶ failed ───▶ removed by the next view
 //	  ◀──────────────────────────────┴───────────────┘
 //	                    answered after all
@@ -271,7 +271,7 @@ func (l *proposer) leaseEnded(n *member, at Time) bool {
 // back, and those that the leader before accused when it gave the lead up. Whoever says goodbye is removed though it
 // is well.
 type trouble struct {
-	suspects Bitmap // missed half of k rounds or more, those that failed so among them
+	suspects Bitmap // missed some rounds (rules.SuspectAt), those that failed so among them
 	failed   Bitmap
 	rebooted Bitmap // of the failed: their leases ended with their kernels
 	accused  Bitmap // of the failed: their leases had ended under the leader before

@@ -11,6 +11,11 @@ const RoundsMax = 32
 // SuspectAfter is ceil(k/2), the rounds after which silence is suspicious.
 func SuspectAfter(k int) int { return (k + 1) / 2 }
 
+// SuspectAt is after how many missed rounds the leader of a level suspects a member, where k is that level's: as many
+// as in a group of nodes. The rounds that a level has beyond these are for leases (RoundsAt), and the knocks at a
+// silent leader's group need not wait for them.
+func SuspectAt(level uint8, k int) int { return SuspectAfter(max(k-2*int(level), 0)) }
+
 // MissedAfter is the age at which a round is over, and counts as missed where it was not answered: 7/8 of an
 // interval, so that the jitter of whoever keeps the time costs no whole interval.
 func MissedAfter(i time.Duration) time.Duration { return i - i/8 }
@@ -19,7 +24,7 @@ func MissedAfter(i time.Duration) time.Duration { return i - i/8 }
 type Sweep struct {
 	Over     uint64 // rounds that count and are over: bit i is round Round-i
 	Accusing uint64 // of those, the ones that accuse whoever did not answer them
-	Suspects Bitmap // missed ceil(k/2) of them since their last answer
+	Suspects Bitmap // missed some of them since their last answer (SuspectAt)
 	Fallen   Bitmap // missed k
 	Accused  Bitmap // … and their leases have surely ended
 	Doubtful Bitmap // missed any
@@ -49,7 +54,7 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 			if missed > 0 {
 				s.Doubtful.Set(m)
 			}
-			if missed >= SuspectAfter(k) {
+			if missed >= SuspectAt(level, k) {
 				s.Suspects.Set(m)
 			}
 			if missed >= k {

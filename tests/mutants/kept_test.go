@@ -564,6 +564,11 @@ var kept = []mutant{
 		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for a seat: told after",
 	},
 	{
+		name:    "knocks wait for the rounds that a level has for leases",
+		patches: []patch{{"rules/sweep.go", "max(k-2*int(level), 0)", "k"}},
+		check:   "sim TestGroupCrash", breaks: "told everywhere after",
+	},
+	{
 		name:    "a leader that was just elected has no more time than others",
 		patches: []patch{{"leader.go", "		least = patienceAtFirst\n", ""}},
 		check:   "sim TestLeadDoesNotGoRound", breaks: "all agree: false",

@@ -361,8 +361,8 @@ var mutants = []mutant{
 }
 
 var eager = []patch{
-	{"leader_detect.go", "if missed >= rules.SuspectAfter(k) {", "if missed >= 1 {"},
+	{"leader_detect.go", "if missed >= rules.SuspectAt(n.cfg.Level, k) {", "if missed >= 1 {"},
 	{"leader_detect.go", "		if missed < k {", "		if missed < min(1, k) {"},
-	{"rules/sweep.go", "if missed >= SuspectAfter(k) {", "if missed >= 1 {"},
+	{"rules/sweep.go", "if missed >= SuspectAt(level, k) {", "if missed >= 1 {"},
 	{"rules/sweep.go", "if missed >= k {", "if missed >= min(1, k) {"},
 }

@@ -209,7 +209,7 @@ func TestLeaderCrash(t *testing.T) {
 	w := cluster(t, several(3, 4))
 	root := w.leaderOf(1, 0)
 	victim := w.leaderOf(0, (root.group+1)%3)
-	w.lose(6.8, 2, victim)
+	w.lose(7.2, 2, victim) // where in a round it happens, and whether leases have to wait for the next beat
 	victim.powerOn()
 	w.agree(w.hosts, 20*time.Second)
 }
@@ -277,7 +277,7 @@ func TestGroupCrash(t *testing.T) {
 	w := cluster(t, several(4, 3))
 	root := w.leaderOf(1, 0)
 	group := w.in((root.group + 1) % 4)
-	w.lose(9.5, 1, group...)
+	w.lose(8.5, 1, group...)
 	each(group, (*host).powerOn)
 	w.agree(w.hosts, 30*time.Second)
 }
