@@ -8,7 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
+	"time"
 )
 
 // Create writes a file that was not there before. It is on disk when Create returns. A file that is there
@@ -87,7 +90,7 @@ const nobodyElse = -1 // as owner: who writes the file
 
 // replace writes the new file under a name that nobody else has, since two may replace one at a time.
 func replace(path string, text []byte, mode fs.FileMode, sync bool, owner, group int) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	f, err := os.CreateTemp(filepath.Dir(path), unfinished(path)+"*")
 	if err != nil {
 		return err
 	}
@@ -99,6 +102,28 @@ func replace(path string, text []byte, mode fs.FileMode, sync bool, owner, group
 		os.Remove(f.Name())
 	}
 	return err
+}
+
+// unfinished is what a file's next text is called until it is whole; a number follows.
+func unfinished(path string) string { return "." + filepath.Base(path) + "." }
+
+// abandonedAfter is how long nobody has written to such a file that nobody will finish.
+const abandonedAfter = time.Minute
+
+// RemoveAbandoned takes away what lies beside a file because its writer was killed, or lost its power. What it can not
+// take away harms nobody.
+func RemoveAbandoned(path string) {
+	dir := filepath.Dir(path)
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		number, ours := strings.CutPrefix(e.Name(), unfinished(path))
+		if _, err := strconv.ParseUint(number, 10, 32); !ours || err != nil {
+			continue
+		}
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
+			os.Remove(filepath.Join(dir, e.Name()))
+		}
+	}
 }
 
 func fill(f *os.File, text []byte, mode fs.FileMode, sync bool) error {

@@ -116,6 +116,9 @@ func OpenFounder(cfg *config.Config, record *control.InstanceRecord) error {
 	if err := os.MkdirAll(cfg.StateDir, 0o700); err != nil && cfg.Founder() {
 		return fmt.Errorf("make the founder's state_dir: %w", err)
 	}
+	for _, file := range files { // the room that they take may be what a founder lacks
+		disk.RemoveAbandoned(filepath.Join(cfg.StateDir, file))
+	}
 	if !cfg.Founder() {
 		return nil
 	}
@@ -135,6 +138,8 @@ const (
 	SizeMax         = 8 * control.MessageMax // bytes of a file: the view of 63,488 nodes fits
 	Mode            = 0o600                  // of all of them
 )
+
+var files = []string{RecordFile, WholeRecordFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile}
 
 // strict decodes one JSON value without unknown fields.
 func strict(b []byte, v any) error {
