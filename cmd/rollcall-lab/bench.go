@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -367,6 +368,10 @@ func printHits(out io.Writer, o cluster.Options, hits []*hit, least sample) erro
 // peerTrials is how many nodes crash to see how soon another service notices.
 const peerTrials = 5
 
+// peerWithin is how long another service may take to agree. What gossip has missed, memberlist's agents learn when they
+// exchange their lists, every 15 s.
+const peerWithin = time.Minute
+
 // peerResult is what was measured of another membership service on the nodes of a cluster, whose daemons are at rest.
 type peerResult struct {
 	program string
@@ -383,8 +388,10 @@ func measurePeer(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, prog
 		return nil, err
 	}
 	defer p.End(syscall.SIGKILL, c.Names()...)
-	if !p.Settled(ctx) {
-		return nil, errors.Join(fmt.Errorf("%s: not all know of each other after %v", r.program, time.Since(began)), p.Missing())
+	for !p.Settled(ctx) {
+		if err := cmp.Or(p.Missing(), ctx.Err()); err != nil || time.Since(began) > peerWithin {
+			return nil, errors.Join(fmt.Errorf("%s: not all know of each other after %v", r.program, time.Since(began)), err)
+		}
 	}
 	r.agreed = time.Since(began)
 	if r.burden, err = weigh(ctx, p.PIDs()); err != nil {
