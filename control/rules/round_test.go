@@ -82,6 +82,26 @@ func TestBeatIsDue(t *testing.T) {
 	}
 }
 
+// TestLeasesAboveNeedSeats: the leaders of groups hand down what a beat above gives them. It gives them nothing unless a
+// quorum of the seats answered the last, however many of themselves did (lease rule 2).
+func TestLeasesAboveNeedSeats(t *testing.T) {
+	const own = FirstSeat
+	for _, c := range []struct {
+		answer []uint16
+		want   Bitmap
+	}{{[]uint16{0, 1, 2}, Bitmap{}}, {[]uint16{0, own + 1}, Of(0, own, own+1)}} {
+		r, a := leading(Slots)
+		r.Level, r.Slot, r.Incarnation = 1, own, a.Members[own].Expected
+		a.New = Of(0, 1, 2, own, own+1, own+2)
+		a.Old = a.New
+		first, _, _, _ := a.Beat(1e9, r, nil)
+		answer(a, &first, time.Microsecond, c.answer...)
+		if next, _, _, sent := a.Beat(Time(1e9).Add(beatEvery), r, nil); !sent || next.Ask.Heard1 != c.want {
+			t.Errorf("%v answered: leases of %v are extended, want %v; sent %v", c.answer, next.Ask.Heard1, c.want, sent)
+		}
+	}
+}
+
 // TestBeatsEnd: each reason alone ends them, with a word to the daemon, and an order begins them anew.
 func TestBeatsEnd(t *testing.T) {
 	for name, spoil := range map[string]func(r *Register, a *Tally, now Time){

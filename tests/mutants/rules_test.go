@@ -136,7 +136,7 @@ var mutants = []mutant{
 	{
 		name:    "the cluster's lease handed down without its quorum",
 		patches: []patch{{"rules/round.go", "if !t.decides(level, last) {", "if level == 0 && !t.decides(level, last) {"}},
-		check:   "groups", breaks: "G4", from: "340", seeds: "2000",
+		check:   "../control/rules TestLeasesAboveNeedSeats", breaks: "[0 1 2] answered: leases of",
 	},
 	{
 		name:    "whose daemon is silent is removed while its lease runs",
