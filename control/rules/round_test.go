@@ -82,8 +82,8 @@ func TestBeatIsDue(t *testing.T) {
 	}
 }
 
-// TestLeasesAboveNeedSeats: the leaders of groups hand down what a beat above gives them. It gives them nothing unless a
-// quorum of the seats answered the last, however many of themselves did (lease rule 2).
+// TestLeasesAboveNeedSeats: the leaders of groups hand down what a beat above gives them. It gives them nothing unless
+// a quorum of the seats answered the last, however many of themselves did (lease rule 2).
 func TestLeasesAboveNeedSeats(t *testing.T) {
 	const own = FirstSeat
 	for _, c := range []struct {
