@@ -32,6 +32,7 @@ func (p *plan) open() error {
 	if p.opened.plane != nil {
 		return nil
 	}
+	statedir.RemoveAbandoned(p.cfg.StateDir)
 	err := statedir.OpenFounder(p.cfg, &p.control.Record)
 	if errors.Is(err, unix.EROFS) { // a service has its own sight of the file systems, from when it was started
 		return fmt.Errorf("%w; a founder writes there: see that it can, then restart rollcalld", err)

@@ -116,9 +116,6 @@ func OpenFounder(cfg *config.Config, record *control.InstanceRecord) error {
 	if err := os.MkdirAll(cfg.StateDir, 0o700); err != nil && cfg.Founder() {
 		return fmt.Errorf("make the founder's state_dir: %w", err)
 	}
-	for _, file := range files { // the room that they take may be what a founder lacks
-		disk.RemoveAbandoned(filepath.Join(cfg.StateDir, file))
-	}
 	if !cfg.Founder() {
 		return nil
 	}
@@ -139,7 +136,12 @@ const (
 	Mode            = 0o600                  // of all of them
 )
 
-var files = []string{RecordFile, WholeRecordFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile}
+// RemoveAbandoned takes away what earlier daemons left half written of these: the room may be what a founder lacks.
+func RemoveAbandoned(dir string) {
+	for _, file := range []string{RecordFile, WholeRecordFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile} {
+		disk.RemoveAbandoned(filepath.Join(dir, file))
+	}
+}
 
 // strict decodes one JSON value without unknown fields.
 func strict(b []byte, v any) error {

@@ -246,22 +246,22 @@ func TestMemoryFindsRoom(t *testing.T) {
 // A host that loses its power while it writes leaves a file each time. Those of others stay, and what may still be
 // written to.
 func TestAbandonedFilesGo(t *testing.T) {
-	cfg := &config.Config{Node: "cn001", StateDir: t.TempDir()}
+	dir := t.TempDir()
 	const young = ".rosters.json.77"
 	stays := map[string]bool{
 		".record.json.4012345678": false, ".events.jsonl.5": false,
 		young: true, ".record.json.swp": true, ".notes.1": true, "record.json.1": true, "1": true,
 	}
 	for name := range stays {
-		path, at := filepath.Join(cfg.StateDir, name), time.Now()
+		path, at := filepath.Join(dir, name), time.Now()
 		if name != young {
 			at = at.Add(-time.Hour)
 		}
 		must.Do(t, errors.Join(os.WriteFile(path, nil, Mode), os.Chtimes(path, at, at)))
 	}
-	must.Do(t, OpenFounder(cfg, &control.InstanceRecord{}))
+	RemoveAbandoned(dir)
 	for name, want := range stays {
-		if _, err := os.Stat(filepath.Join(cfg.StateDir, name)); (err == nil) != want {
+		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
 			t.Errorf("%s is there: %v", name, err == nil)
 		}
 	}
