@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
 	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/dataplane"
 )
 
@@ -117,52 +119,77 @@ func payload(b []byte) []byte {
 	return b[min(skip, len(b)):]
 }
 
-// Exchange is what crossed the bridge until one view was decided.
+// Exchange is what crossed the bridge for one view to have its votes.
 type Exchange struct {
 	Rounds   int // rounds of prepares and of beats that carried the proposal
 	Prepares int // frames, as all that follows
 	Promises int
-	Beats    int // with the proposal, before its decision was told
-	Echoes   int // with a vote for it, until then
+	Beats    int // with the proposal
+	Echoes   int // with a vote for it
 }
 
-// Exchange counts what it took to decide the view seq under a ballot, whose owner had been
-// elected, if prepares are seen, since the recording began.
-func (f *Frames) Exchange(ballot string, seq uint64) Exchange {
+// Exchange counts what it took to decide the view seq under a ballot, whose owner had been elected, if prepares are
+// seen, since the recording began. Rounds after those that brought a quorum of votes are not counted: the leader's
+// kernel beats on, with the proposal, until its daemon has a processor and tells of the decision.
+func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 	type round struct {
 		kind   control.Kind
 		number uint64
 	}
-	var x Exchange
-	rounds := map[round]bool{}
+	var frames []*control.Frame
 	for _, s := range f.All() {
-		m := &s.Frame
-		if m.Ballot.String() != ballot {
-			continue
+		if s.Frame.Ballot.String() == ballot {
+			frames = append(frames, &s.Frame)
 		}
-		switch m.Kind {
-		case control.KindPrepare:
+	}
+	rounds, last := map[round]bool{}, quorateIn(frames, seq)
+	for _, m := range frames {
+		switch {
+		case m.Kind == control.KindPrepare:
 			x.Prepares++
 			rounds[round{m.Kind, m.Round}] = true
-		case control.KindPromise:
+		case m.Kind == control.KindPromise:
 			x.Promises++
-		case control.KindBeat:
-			if m.Ask.Committed >= seq {
-				x.Rounds = len(rounds)
-				return x
-			}
-			if m.Ask.Seq == seq {
-				x.Beats++
-				rounds[round{m.Kind, m.Round}] = true
-			}
-		case control.KindEcho:
-			if m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq {
-				x.Echoes++
-			}
+		case m.Round > last:
+		case proposes(m, seq):
+			x.Beats++
+			rounds[round{m.Kind, m.Round}] = true
+		case votes(m, seq):
+			x.Echoes++
 		}
 	}
 	x.Rounds = len(rounds)
 	return x
+}
+
+// quorateIn is the last round that brought a vote which the view seq needed; the highest number if too few voted.
+func quorateIn(frames []*control.Frame, seq uint64) (round uint64) {
+	var voters control.Bitmap
+	var beat *control.Frame
+	for _, m := range frames {
+		switch {
+		case proposes(m, seq):
+			beat = m
+		case beat == nil || !votes(m, seq):
+			continue
+		}
+		if !voters.Has(m.From) { // a beat stands for its leader's vote
+			voters.Set(m.From)
+			round = max(round, m.Round)
+		}
+		if rules.Decides(m.Level, voters, beat.Ask.New) && rules.Decides(m.Level, voters, beat.Ask.Old) {
+			return round
+		}
+	}
+	return math.MaxUint64
+}
+
+func proposes(m *control.Frame, seq uint64) bool {
+	return m.Kind == control.KindBeat && m.Ask.Seq == seq && m.Ask.Committed < seq
+}
+
+func votes(m *control.Frame, seq uint64) bool {
+	return m.Kind == control.KindEcho && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
 }
 
 // String says it in a line.

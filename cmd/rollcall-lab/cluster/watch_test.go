@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -189,45 +188,5 @@ func TestEndedDaemonEndsTheWait(t *testing.T) {
 	defer w.Stop()
 	if _, err := w.Agreed(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "has ended") {
 		t.Errorf("waited for a daemon that has ended: %v", err)
-	}
-}
-
-func TestExchangeCountsRounds(t *testing.T) {
-	ballot := control.NewBallot(0, 2, 1)
-	var f Frames
-	add := func(kind control.Kind, round, seq, committed uint64) {
-		m := control.Frame{Kind: kind, Ballot: ballot, Round: round}
-		switch kind {
-		case control.KindBeat:
-			m.Ask.Seq, m.Ask.Committed = seq, committed
-		case control.KindEcho:
-			m.Reply.Accepted = control.Proposal{Ballot: ballot, Seq: seq}
-		}
-		f.seen = append(f.seen, Seen{Frame: m})
-	}
-	for round := uint64(1); round < 4; round++ { // before the proposal
-		add(control.KindBeat, round, 7, 7)
-		add(control.KindEcho, round, 7, 0)
-	}
-	add(control.KindBeat, 4, 8, 7)
-	add(control.KindBeat, 4, 8, 7)
-	add(control.KindEcho, 4, 8, 0)
-	add(control.KindEcho, 4, 8, 0)
-	add(control.KindBeat, 5, 8, 8) // tells the decision
-	add(control.KindEcho, 5, 8, 0)
-	f.seen = append(f.seen, Seen{Frame: control.Frame{Kind: control.KindBeat, Ballot: ballot + 1<<16, Round: 9, Ask: control.Ask{Seq: 8}}})
-	if got, want := f.Exchange(ballot.String(), 8), (Exchange{Rounds: 1, Beats: 2, Echoes: 2}); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-
-	f.seen = nil
-	add(control.KindPrepare, 1, 0, 0)
-	add(control.KindPromise, 1, 0, 0)
-	add(control.KindBeat, 2, 8, 7)
-	add(control.KindBeat, 3, 8, 7) // not decided in time: another round
-	add(control.KindEcho, 2, 8, 0)
-	add(control.KindBeat, 4, 8, 8)
-	if got, want := f.Exchange(ballot.String(), 8), (Exchange{Rounds: 3, Prepares: 1, Promises: 1, Beats: 2, Echoes: 1}); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+
+	"rollcall/control"
+)
+
+// Slot 0 leads five nodes, and proposes view 8 without slot 4. It needs the votes of two others.
+func TestExchangeCountsRounds(t *testing.T) {
+	ballot := control.NewBallot(0, 2, 0)
+	frame := func(m control.Frame) []Seen { return []Seen{{Frame: m}} }
+	beat := func(round, seq, committed uint64) []Seen {
+		ask := control.Ask{Seq: seq, Committed: committed, New: control.Of(0, 1, 2, 3), Old: control.Of(0, 1, 2, 3, 4)}
+		return frame(control.Frame{Kind: control.KindBeat, Ballot: ballot, Round: round, Ask: ask})
+	}
+	echoes := func(round, seq uint64, from ...uint16) (all []Seen) {
+		for _, slot := range from {
+			reply := control.Reply{Accepted: control.Proposal{Ballot: ballot, Seq: seq}}
+			all = append(all, frame(control.Frame{Kind: control.KindEcho, Ballot: ballot, Round: round, From: slot, Reply: reply})...)
+		}
+		return all
+	}
+	before := slices.Concat(beat(3, 7, 7), echoes(3, 7, 1, 2, 3))
+	told := slices.Concat(beat(9, 8, 8), echoes(9, 8, 1, 2, 3))
+	for name, tc := range map[string]struct {
+		seen []Seen
+		want Exchange
+	}{
+		"at once": {slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3)), Exchange{Rounds: 1, Beats: 1, Echoes: 3}},
+		"the daemon looks late": {
+			slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3), beat(5, 8, 7), echoes(5, 8, 1, 2, 3)),
+			Exchange{Rounds: 1, Beats: 1, Echoes: 3},
+		},
+		"a beat passes the echoes": {
+			slices.Concat(beat(4, 8, 7), beat(5, 8, 7), echoes(4, 8, 1, 2), echoes(5, 8, 1, 2, 3)),
+			Exchange{Rounds: 1, Beats: 1, Echoes: 2},
+		},
+		"echoes are lost": {
+			slices.Concat(beat(4, 8, 7), echoes(4, 8, 1), beat(5, 8, 7), echoes(5, 8, 1, 2)),
+			Exchange{Rounds: 2, Beats: 2, Echoes: 3},
+		},
+		"another ballot's beat": {
+			slices.Concat(frame(control.Frame{Kind: control.KindBeat, Ballot: control.NewBallot(0, 1, 4), Round: 2, Ask: control.Ask{Seq: 8}}),
+				beat(4, 8, 7), echoes(4, 8, 1, 2)),
+			Exchange{Rounds: 1, Beats: 1, Echoes: 2},
+		},
+		"after an election": {
+			slices.Concat(frame(control.Frame{Kind: control.KindPrepare, Ballot: ballot, Round: 99}),
+				frame(control.Frame{Kind: control.KindPromise, Ballot: ballot, Round: 99}), beat(4, 8, 7), echoes(4, 8, 1, 2)),
+			Exchange{Rounds: 2, Prepares: 1, Promises: 1, Beats: 1, Echoes: 2},
+		},
+	} {
+		f := Frames{seen: slices.Concat(before, tc.seen, told)}
+		if got := f.Exchange(ballot.String(), 8); got != tc.want {
+			t.Errorf("%s: got %#v, want %#v", name, got, tc.want)
+		}
+	}
+}
