@@ -141,11 +141,28 @@ func TestJudge(t *testing.T) {
 		"quick, k-1 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 4 * time.Millisecond}), 0, 2},
 		"quick, one before":  {judged(quick, stalls.Lateness{At: second - 9e6, By: 4 * time.Millisecond}), 1, 1},
 		"slow, a short one":  {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 9 * time.Millisecond}), 2, 0},
-		"slow, a long one":   {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 60 * time.Millisecond}), 1, 1},
+		"slow, k-2 rounds":   {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 30 * time.Millisecond}), 1, 1},
+		"slow, k-1 rounds":   {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 40 * time.Millisecond}), 0, 2},
+		"slow, one before":   {judged(slow, stalls.Lateness{At: second.Add(-time.Millisecond), By: 40 * time.Millisecond}), 1, 1},
 		"slow, none":         {judged(slow), 2, 0},
 	} {
 		if len(tc.got.wrong) != tc.wrong || len(tc.got.told) != tc.told || len(tc.got.excuses) != tc.told {
 			t.Errorf("%s: wrong %q, told %q", name, tc.got.wrong, tc.got.told)
+		}
+	}
+}
+
+// Whoever finishes the view of an earlier leader has no evidence to record. There were k rounds all the same.
+func TestJudgeWithoutEvidence(t *testing.T) {
+	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
+	for endedBefore, wrong := range map[time.Duration]int{time.Millisecond: 0, 49 * time.Millisecond: 0, 51 * time.Millisecond: 1} {
+		const lasts = 100 * time.Millisecond
+		r := &result{scenario: scenario{cutsPower: true}, options: o}
+		r.stalls = stalls.Recorded(stalls.Lateness{At: second.Add(-endedBefore - lasts), By: lasts})
+		gone := installed(second, 2, 3, "bb", "n03")
+		gone.VerdictNS, gone.LastEvidenceNS = 0, 0
+		if r.judge(map[string][]publish.EventDocument{"n01": {gone}}); len(r.wrong) != wrong {
+			t.Errorf("a stall that ended %v before: wrong %q", endedBefore, r.wrong)
 		}
 	}
 }
@@ -228,6 +245,13 @@ func TestResultLine(t *testing.T) {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, &b)
 		}
+	}
+}
+
+func TestFailureIsOneLine(t *testing.T) {
+	r := &result{scenario: scenario{name: "trouble"}, wrong: []string{"crash: not noticed; log:\nline", "split"}}
+	if got, want := r.failure(), "trouble: crash: not noticed; log: (and 1 more)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -34,10 +34,8 @@ type result struct {
 	peers    []string // live nodes that they removed
 }
 
-// strict is the shortest interval at which no stall of the host excuses a removal, and a crash may
-// be noticed late only by as much as a stall, or moves of the leadership, held the verdict up. Where
-// a host takes processors away for longer than k-1 rounds last, no detector can tell that from a
-// crash; and rounds are further apart than they should be.
+// strict is the shortest interval at which a crash may be noticed late only by as much as a stall, or moves of the
+// leadership, held the verdict up. Shorter rounds are further apart than they should be on any busy host.
 const strict = 10 * time.Millisecond
 
 // judge says what went wrong, by what the nodes recorded.
@@ -55,10 +53,10 @@ func (r *result) judge(events map[string][]publish.EventDocument) {
 	}
 	for i := range r.account.live {
 		m := &r.account.live[i]
-		stall := r.stalls.Worst(m.since(), m.at())
+		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at()) // not every record has the evidence
 		line := fmt.Sprintf("%s removed from view %d.%d by %s %s after the fault: %s; longest stall of the host meanwhile %s",
 			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
-		if r.options.Interval < strict && stall >= r.oneLeft() {
+		if stall >= r.oneLeft() {
 			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
 		} else {
 			r.wrong = append(r.wrong, line)
@@ -107,7 +105,14 @@ func (r *result) excuse(line, short string, args ...any) {
 	r.told, r.excuses = append(r.told, line), append(r.excuses, fmt.Sprintf(short, args...))
 }
 
-// oneLeft is how long a stall lasts that leaves a member one unanswered round from its removal.
+// silence is how long ago, at least, a member that is removed missed its first round.
+func (r *result) silence() time.Duration {
+	return time.Duration(r.options.Rounds) * r.options.Interval
+}
+
+// oneLeft is how long a stall lasts that leaves a member one unanswered round from its removal. A stall is no busy
+// processor but one that is gone, and with it the node whose frames it had in hand: no detector can tell that from a
+// crash.
 func (r *result) oneLeft() time.Duration {
 	return time.Duration(r.options.Rounds-1) * r.options.Interval
 }
@@ -179,6 +184,15 @@ func (r *result) print(out io.Writer, elections bool) {
 	for _, s := range told {
 		fmt.Fprintln(out, "    "+strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n    "))
 	}
+}
+
+// failure says in a line what went wrong first, and how much else did.
+func (r *result) failure() string {
+	line, _, _ := strings.Cut(r.wrong[0], "\n")
+	if more := len(r.wrong) - 1; more > 0 {
+		line += fmt.Sprintf(" (and %d more)", more)
+	}
+	return r.name + ": " + line
 }
 
 func milliseconds(d time.Duration) string {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -43,7 +44,7 @@ func Prepare() (undo func() error, err error) {
 }
 
 // Run goes through all scenarios on one cluster and prints a line about each. The error says
-// how many were not lived through as they must be.
+// once more what went wrong, for whoever sees only the end of a long log.
 func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) (err error) {
 	if err := p.find(); err != nil {
 		return err
@@ -51,7 +52,7 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 	s := stand{plan: p, recorder: recorder}
 	defer func() { err = errors.Join(err, s.down()) }()
 	head(out, p)
-	failed := 0
+	var failed []string
 	for _, scenario := range p.chosen() {
 		r, err := s.endure(ctx, scenario)
 		if err != nil {
@@ -59,11 +60,11 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 		}
 		r.print(out, p.Elections)
 		if len(r.wrong) > 0 {
-			failed++
+			failed = append(failed, r.failure())
 		}
 	}
-	if failed > 0 && !p.Lenient {
-		return fmt.Errorf("%d scenarios were not lived through", failed)
+	if len(failed) > 0 && !p.Lenient {
+		return fmt.Errorf("%d scenarios were not lived through, with seed %d:\n  %s", len(failed), p.Seed, strings.Join(failed, "\n  "))
 	}
 	return nil
 }
