@@ -21,8 +21,8 @@ import (
 )
 
 // Kinds lists what can be sent: random bytes; frames of the cluster signed with another key;
-// frames of another cluster that has the same key; frames of the cluster as they crossed the
-// bridge shortly before.
+// frames of another cluster that has the same key; beats and echoes of the cluster as they
+// crossed the bridge shortly before.
 func Kinds() []string { return []string{"garbage", "forged", "foreign", "replayed"} }
 
 // Result is what became of a flood.
@@ -128,6 +128,9 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 	}
 	for i := range seen {
 		f := seen[i].Frame
+		if f.Kind != control.KindBeat && f.Kind != control.KindEcho { // a probe or a prepare is answered however old
+			continue
+		}
 		if kind == "foreign" {
 			f.Cluster++
 		}
