@@ -79,9 +79,37 @@ func TestDeputiesProbeOnTheBeat(t *testing.T) {
 	for _, c := range []struct{ wakes, next float64 }{{3, 4}, {4.4, 5}, {5.1, 6}} {
 		n.now = n.reg.BeatAt.Add(time.Duration(c.wakes * float64(interval)))
 		n.watch.deputize(n.member, interval)
-		if n.watch.probes[0] != n.now || n.watch.next != n.reg.BeatAt.Add(time.Duration(c.next)*interval) {
-			t.Errorf("after %.1f intervals: it probed %v ago, and will again after %v", c.wakes, n.now.Since(n.watch.probes[0]), n.watch.next.Since(n.reg.BeatAt))
+		if n.watch.probes[0].began != n.now || n.watch.next != n.reg.BeatAt.Add(time.Duration(c.next)*interval) {
+			t.Errorf("after %.1f intervals: it probed %v ago, and will again after %v", c.wakes, n.now.Since(n.watch.probes[0].began), n.watch.next.Since(n.reg.BeatAt))
 		}
+	}
+}
+
+// TestEarlyAnswersCount: b answers while the probes to others are still leaving, as most do in a large group.
+func TestEarlyAnswersCount(t *testing.T) {
+	n, _, _ := standing()
+	n.reg.BeatAt, n.reg.Heard, n.tally = Time(time.Hour), Of(0, 1, 2), new(Tally)
+	n.reg.Committed.Members.Set(3)
+	interval := n.reg.Interval()
+	n.now = n.reg.BeatAt.Add(3 * interval)
+	n.watch.deputize(n.member, interval)
+	n.tally.Heard[1].AnswerAt = n.now.Add(time.Microsecond)
+	n.watch.probesSent(n.now.Add(2 * time.Microsecond))
+	n.tally.Heard[3].AnswerAt = n.now.Add(3 * time.Microsecond)
+
+	n.now, n.out.Frames = n.now.Add(interval), nil
+	if b, c := n.watch.unanswered(n.tally, 1, n.now, interval), n.watch.unanswered(n.tally, 2, n.now, interval); b != 0 || c != 1 {
+		t.Errorf("b left %d probes unanswered and c %d, want 0 and 1", b, c)
+	}
+	n.watch.deputize(n.member, interval)
+	var again Bitmap
+	for _, o := range n.out.Frames {
+		if o.Frame.Flags&FlagRelay != 0 {
+			again.Set(o.Frame.To)
+		}
+	}
+	if again != Of(2) {
+		t.Errorf("%v are asked again through others, want c alone", n.names(again))
 	}
 }
 

@@ -14,12 +14,16 @@ type watch struct {
 	leader  uint16
 	since   Time // its last beat
 	asked   Bitmap
-	probes  [8]Time // when the last rounds of probes left, the newest first
-	leaving bool    // probes[0] is when it was decided on; it may still have been held up
+	probes  [8]probing // the last rounds of them, the newest first
+	leaving bool       // the newest may still be held up
 	next    Time
 	standAt Time   // not before, after a campaign that failed, or while another's may succeed
 	other   Ballot // the highest that another candidate was promised, as far as this daemon saw
 }
+
+// probing is when a round of probes was decided on, and when the last of them had left. The first are answered in
+// between.
+type probing struct{ began, left Time }
 
 // deputies is how many followers probe.
 const deputies = 3
@@ -36,7 +40,7 @@ func (w *watch) deputize(n *member, i time.Duration) {
 	}
 	if !n.now.Before(w.next) {
 		copy(w.probes[1:], w.probes[:])
-		w.probes[0], w.leaving = n.now, true
+		w.probes[0], w.leaving = probing{n.now, n.now}, true
 		w.next = n.now.Add(i - n.now.Since(w.since)%i) // whoever wakes late probes no later the next time
 		others := w.asked
 		others.Clear(n.reg.Slot)
@@ -50,7 +54,7 @@ func (w *watch) deputize(n *member, i time.Duration) {
 
 // probeAgain asks members that did not answer the probe before through some that did.
 func (w *watch) probeAgain(n *member, others Bitmap, probe Frame) {
-	before := w.probes[1]
+	before := w.probes[1].began
 	if before == 0 || n.tally == nil {
 		return
 	}
@@ -101,8 +105,8 @@ func (w *watch) unanswered(t *Tally, slot uint16, now Time, i time.Duration) int
 		}
 	}
 	missed := 0
-	for _, at := range w.probes {
-		if at != 0 && at > t.Heard[slot].AnswerAt && at < anybody && now.Since(at) >= rules.MissedAfter(i) {
+	for _, p := range w.probes {
+		if p.began > t.Heard[slot].AnswerAt && p.left < anybody && now.Since(p.left) >= rules.MissedAfter(i) {
 			missed++
 		}
 	}
@@ -112,7 +116,7 @@ func (w *watch) unanswered(t *Tally, slot uint16, now Time, i time.Duration) int
 // probesSent notes when the last probes had actually left.
 func (w *watch) probesSent(at Time) {
 	if w.leaving {
-		w.probes[0], w.leaving = max(w.probes[0], at), false
+		w.probes[0].left, w.leaving = max(w.probes[0].left, at), false
 	}
 }
 

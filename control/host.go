@@ -242,9 +242,11 @@ func (h *Host) briefNode(p Place) {
 	n, first := h.nodes[p], h.nodes[0]
 	above := h.leads(p.Level())
 	h.content.vouch(h.places, n)
-	n.briefing = briefing{
-		claim: h.claim(p), leaderHere: p.Level() > 0 && above != nil && above != n, heardBelow: first.found.heardAt,
+	here := p.Level() > 0 && above != nil && above != n
+	if here && !n.leaderHere { // others send it to this very host, and nobody is left to ask
+		n.join.next = 0
 	}
+	n.briefing = briefing{claim: h.claim(p), leaderHere: here, heardBelow: first.found.heardAt}
 	switch p.Level() {
 	case 0:
 		n.above = h.content.above(h.places)

@@ -453,6 +453,9 @@ func (c *content) tellsLater(h *places, level uint8, n *Node) bool {
 	case !known:
 		*at = 0
 		return false
+	case h.groupWaits(): // for messages, which these would hold up
+		*at = 0
+		return true
 	case *at == 0:
 		*at = h.now.Add(tellAfter)
 	}

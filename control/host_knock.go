@@ -16,6 +16,7 @@ import (
 // rounds found fewer, the group is out, with whoever is left of it.
 //
 // The addresses come from the leader of the group while it lives, to all who vote above, since each of them may lead.
+// Those of its own group a host has by that group's roster.
 
 // visits are a host's part in this: where it may knock, and what it heard.
 type visits struct {
@@ -28,7 +29,8 @@ type visits struct {
 // doors are the addresses of the members of a group below.
 type doors struct {
 	of    []door
-	askAt Time // for them, not before
+	askAt Time   // for them, not before
+	own   uint64 // version of the roster that has them, where the group is this host's
 }
 
 type door struct {
@@ -77,6 +79,10 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 		v.doors = nil
 		return
 	}
+	if v.doors == nil {
+		v.doors = map[uint16]*doors{}
+	}
+	v.learnOwnDoors(h)
 	if c.Top == v.doorsOf && (v.doorsAt == 0 || h.now.Before(v.doorsAt)) {
 		if v.doorsAt != 0 {
 			h.wakeAt(v.doorsAt)
@@ -90,12 +96,12 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 	}
 	pace := paceAfter(c.Top.Len()) // a group that grows is left alone for so long
 	for _, g := range groups.Below {
+		if g.Number == h.cfg.Group {
+			continue
+		}
 		_, slot := Parent(g.Number)
 		d := v.doors[slot]
 		if d == nil {
-			if v.doors == nil {
-				v.doors = map[uint16]*doors{}
-			}
 			d = &doors{askAt: h.now.Add(pace)}
 			v.doors[slot] = d
 		}
@@ -111,6 +117,21 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 		}
 		h.wakeAt(d.askAt)
 	}
+}
+
+// learnOwnDoors takes those of this host's group from its newest roster.
+func (v *visits) learnOwnDoors(h *places) {
+	_, slot := Parent(h.cfg.Group)
+	if held, d := h.nodes[0].rosters, v.doors[slot]; len(held) > 0 && (d == nil || d.own != held[0].version) {
+		v.doors[slot] = &doors{of: doorsIn(held[0].Roster), own: held[0].version}
+	}
+}
+
+func doorsIn(r *Roster) (all []door) {
+	for _, s := range r.Seats {
+		all = append(all, door{s.Slot, s.Incarnation, s.RPC})
+	}
+	return all
 }
 
 // known are the doors as far as they are; there may be none.
@@ -135,10 +156,7 @@ func (v *visits) doorsArrived(h *places, m *Message) {
 	if d == nil || m.Instance != h.instance() || parent != h.groupAt(1) {
 		return
 	}
-	d.of = nil
-	for _, s := range m.Roster.Seats {
-		d.of = append(d.of, door{s.Slot, s.Incarnation, s.RPC})
-	}
+	d.of = doorsIn(m.Roster)
 	v.doorsOf, d.askAt = nil, h.now.Add(paceAfter(len(d.of))) // looked through again
 }
 

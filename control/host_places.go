@@ -81,6 +81,21 @@ func (h *places) leads(level uint8) *Node {
 	return nil
 }
 
+// groupWaits reports whether a group that this host leads has no slot above yet, or one below it no leader.
+func (h *places) groupWaits() bool {
+	for level := uint8(0); level <= h.cfg.Top; level++ {
+		n := h.leads(level)
+		switch {
+		case n == nil:
+		case level < h.cfg.Top && h.in.Registers[LeaderAt(level+1)].State != RegisterMember:
+			return true
+		case level > 0 && n.lead.headless().And(n.lead.view.New).First() < FirstSeat:
+			return true
+		}
+	}
+	return false
+}
+
 // tally is that of a level.
 func (h *places) tally(level uint8) *Tally {
 	if h.empty == nil && h.in.Tallies[level] == nil {

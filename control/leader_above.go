@@ -41,10 +41,10 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 			l.supersede(n, &m.From, ballot.Generation()+1, "others run the virtual machines of the group since it was out of the view")
 		case l.adm.joiners.Has(slot) && (m.Holds || !l.adm.outdoneBy(slot, ballot)):
 			answer(AnswerWaiting, "another is about to have the slot of that group")
+		case m.Holds: // beats go to who has the slot now, and would not tell it
+			l.tellRemoved(n, m)
 		case entry != nil && ballot <= entry.Below && l.inView().Has(slot):
 			answer(AnswerWaiting, "another leads that group")
-		case m.Holds:
-			l.tellRemoved(n, m)
 		case !l.ownBallot(n, &m.From, slot, ballot):
 			answer(AnswerWaiting, "another leads that group")
 		case ballot.Generation() == 0: // whoever forms the group is appointed

@@ -11,7 +11,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a probe counts from when it was decided on",
-		patches: []patch{{"follower.go", "w.probes[0], w.leaving = max(w.probes[0], at), false", "w.leaving = false"}},
+		patches: []patch{{"follower.go", "w.probes[0].left, w.leaving = max(w.probes[0].left, at), false", "w.leaving = false"}},
 		check:   "sim TestProbesCountFromLeaving", breaks: "and n00 answers",
 	},
 	{
@@ -219,7 +219,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a leader above does not hear its own host's claim",
-		patches: []patch{{"host.go", "leaderHere: p.Level() > 0 &&", "leaderHere: false &&"}},
+		patches: []patch{{"host.go", "here := p.Level() > 0 &&", "here := false &&"}},
 		check:   "groups", breaks: "liveness", seeds: "100",
 	}, {
 		name: "founders propose again at once",
@@ -562,6 +562,31 @@ var kept = []mutant{
 		name:    "a group without a leader above waits for who is to take a seat as anybody does",
 		patches: []patch{{"leader_above.go", "		b = b.Minus(Voters(n.cfg.Level, b))\n", ""}},
 		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for a seat: told after",
+	},
+	{
+		name:    "a group's leader that is elected above asks itself for the slot only when it is due",
+		patches: []patch{{"host.go", "here && !n.leaderHere", "false"}},
+		check:   "sim TestOneHeirToBoth", breaks: "told everywhere after",
+	},
+	{
+		name:    "contents that all can do without are handed down while a group waits for its slot",
+		patches: []patch{{"host_content.go", "case h.groupWaits():", "case false:"}},
+		check:   "sim TestContentsWaitForTheSlot", breaks: "handed down while a group waited",
+	},
+	{
+		name:    "who answers before the last probe has left is asked again through others",
+		patches: []patch{{"follower.go", "w.probes[1].began", "w.probes[1].left"}},
+		check:   "../control TestEarlyAnswersCount", breaks: "asked again",
+	},
+	{
+		name:    "the root knows no doors of its own group",
+		patches: []patch{{"host_knock.go", "	v.learnOwnDoors(h)\n", ""}},
+		check:   "sim TestRootKnocksAtItsOwnGroup", breaks: "the group was out after",
+	},
+	{
+		name:    "a former leader that holds a register for its group's slot is told to wait",
+		patches: []patch{{"leader_above.go", "case m.Holds: //", "case m.Holds && !l.inView().Has(slot): //"}},
+		check:   "sim TestFormerLeaderComesToRest", breaks: "has not given up the slot",
 	},
 	{
 		name:    "knocks wait for the rounds that a level has for leases",

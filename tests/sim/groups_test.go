@@ -140,6 +140,22 @@ func TestRests(t *testing.T) {
 	if n := w.Steps - before; n > seconds*len(w.hosts)*5/4 {
 		t.Errorf("%d hosts took %d steps in %d s", len(w.hosts), n, seconds)
 	}
+	w.noMessages(seconds * time.Second)
+}
+
+// noMessages lets time pass, in which no daemon is to send a message.
+func (s stage) noMessages(d time.Duration) {
+	s.t.Helper()
+	sent := map[string]int{}
+	s.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for i := range out.Messages {
+			sent[h.name+": "+string(out.Messages[i].Message.Kind)]++
+		}
+	}
+	s.Run(d)
+	if s.lie = nil; len(sent) > 0 {
+		s.t.Errorf("messages at rest: %v", sent)
+	}
 }
 
 // TestBootsWithoutSpinning: while a cluster boots nobody steps much more often than it is told
@@ -220,6 +236,59 @@ func TestRootCrash(t *testing.T) {
 	w.lose(9, 3, root)
 	root.powerOn()
 	w.agree(w.hosts, 20*time.Second)
+}
+
+// TestOneHeirToBoth: who comes next in the root's group comes next at the top as well. It asks for the group's slot
+// before it leads there, and is sent to itself.
+func TestOneHeirToBoth(t *testing.T) {
+	o := several(3, 4)
+	o.Prefer = []string{"g0n0", "g0n1"}
+	o.timed(10*time.Millisecond, time.Millisecond/2)
+	w := cluster(t, o)
+	root, heir := w.in(0)[0], w.in(0)[1]
+	if w.leaderOf(1, 0) != root || w.leaderOf(0, 0) != root || !slices.Contains(w.voters(), heir) {
+		t.Fatalf("want %s to lead, and %s to have a seat:\n%s", root.name, heir.name, w.Describe())
+	}
+	w.lose(10, 3, root)
+	if w.leaderOf(1, 0) != heir || w.leaderOf(0, 0) != heir {
+		t.Errorf("want %s to lead its group and the cluster:\n%s", heir.name, w.Describe())
+	}
+}
+
+// TestContentsWaitForTheSlot: a group's next leader waits long for its slot above. Messages that all can do without
+// would take a handshake each, and the processor from those that the group waits for.
+func TestContentsWaitForTheSlot(t *testing.T) {
+	o := several(3, 4)
+	o.timed(10*time.Millisecond, time.Millisecond/2)
+	w := cluster(t, o)
+	root := w.leaderOf(1, 0)
+	var heldUp bool
+	var early, late int
+	w.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+			switch m := &e.Message; {
+			case m.Kind == control.MessageContent && m.Level == 1 && heldUp:
+				early++
+			case m.Kind == control.MessageContent && m.Level == 1:
+				late++
+			}
+			return heldUp && e.Message.Kind == control.MessageJoin
+		})
+	}
+	heldUp = true
+	root.powerOff()
+	w.Run(200 * time.Millisecond)
+	heldUp = false
+	w.agree(w.but(root), time.Second)
+	w.Run(time.Second)
+	if early > 0 || late == 0 {
+		t.Errorf("%d contents were handed down while a group waited, %d after", early, late)
+	}
+	for _, h := range w.but(root) {
+		if got, want := h.daemon.view.Leader, w.leaderOf(1, 0).name; got != want {
+			t.Errorf("%s says that %q leads, want %s", h.name, got, want)
+		}
+	}
 }
 
 func TestRootAndDeputyCrash(t *testing.T) {

@@ -129,6 +129,11 @@ func playOutages(t *testing.T, seed uint64) {
 		}
 		w.agree(w.hosts, soon)
 	}
+	if o.Top > 0 {
+		w.spread()
+	}
+	w.Run(soon) // and nothing of all that keeps anybody busy for good
+	w.noMessages(5 * time.Second)
 }
 
 // goesOnWithoutThoseWhoLeft gives all hosts their power back. If most founders stay, all who stay have a cluster soon.

@@ -415,3 +415,41 @@ func TestSuccessorJudgedByItself(t *testing.T) {
 	w.agree(w.but(last), 20*time.Second)
 	w.noneLeftOut("")
 }
+
+// TestFormerLeaderComesToRest: the slot of its group passes to the next leader, and so do the beats that would tell.
+func TestFormerLeaderComesToRest(t *testing.T) {
+	w := cluster(t, several(3, 6))
+	group := (w.leaderOf(1, 0).group + 1) % 3
+	var former *host
+	for former == nil || slices.Contains(w.voters(), former) { // who has a seat is sent the roster
+		former = w.leaderOf(0, group)
+		former.command(control.OrderResign, 0)
+		w.Run(10 * time.Second)
+		if w.leaderOf(0, group) == former {
+			t.Fatalf("%s leads on", former.name)
+		}
+	}
+	if state := former.kernel.Registers[control.LeaderAt(1)].State; state != control.RegisterVacant {
+		t.Errorf("%s has not given up the slot of its group:\n%s", former.name, w.Describe())
+	}
+	w.noMessages(10 * time.Second)
+}
+
+// TestRootKnocksAtItsOwnGroup: the root is a member of a group that another leads, and is all that is left of it.
+func TestRootKnocksAtItsOwnGroup(t *testing.T) {
+	o := several(4, 4)
+	o.timed(10*time.Millisecond, time.Millisecond/2)
+	w := cluster(t, o)
+	root := w.leaderOf(1, 0)
+	for root == w.leaderOf(0, root.group) {
+		root.command(control.OrderResign, 0)
+		w.Run(3 * time.Second)
+		root = w.leaderOf(1, 0)
+	}
+	group, at := w.in(root.group), w.Now
+	each(slices.DeleteFunc(slices.Clone(group), func(h *host) bool { return h == root }), (*host).powerOff)
+	w.within(10*time.Second, func() bool { return shown(w.but(group...), len(w.hosts)-len(group)) })
+	if took := float64(w.Now-at) / float64(w.Interval); took > 10 {
+		t.Errorf("the group was out after %.1f intervals", took)
+	}
+}
