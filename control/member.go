@@ -203,8 +203,13 @@ func (n *member) successor(of Bitmap, leader uint16) uint16 {
 // succeedsBefore reports whether the member in slot a succeeds a leader before the one in b: by preference, then by
 // slot, from the leader's on. All members find the same order.
 func (n *member) succeedsBefore(a, b, leader uint16) bool {
-	if n.cfg.preferences != nil {
-		if x, y := n.cfg.preferences[n.nameOf(a)], n.cfg.preferences[n.nameOf(b)]; x != y {
+	return n.cfg.succeedsBefore(a, b, leader, n.nameOf)
+}
+
+// succeedsBefore is that for any group whose names are known.
+func (c *Config) succeedsBefore(a, b, leader uint16, nameOf func(slot uint16) string) bool {
+	if c.preferences != nil {
+		if x, y := c.preferences[nameOf(a)], c.preferences[nameOf(b)]; x != y {
 			return x < y
 		}
 	}

@@ -16,6 +16,7 @@ type HostStatus struct {
 	// Waiting is how many nodes beside the founders wait for a cluster, as far as a founder told; 0 once there is one.
 	Waiting int
 
+	RPC     string   // where this host is called
 	Callees []string // see Host.Callees
 }
 
@@ -36,7 +37,7 @@ func (h *Host) Status(now Time, r *[Places]Register) HostStatus {
 		}
 	}
 	s.Group = h.nodes[0].Status(now, &r[0])
-	s.Waiting, s.Callees = h.waiting(now), h.Callees()
+	s.Waiting, s.RPC, s.Callees = h.waiting(now), h.cfg.Self.RPC, h.Callees()
 	s.Group.Awaiting = h.awaiting(now, r, &s)
 	return s
 }
@@ -109,36 +110,6 @@ func (h *Host) heardFounder(m *Message) {
 	if m.Answer.Status == AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
 		h.founder = founderSaid{m.Answer.Why, m.Answer.Waiting, h.now}
 	}
-}
-
-// Callees are the daemons that this host will call as soon as a leader falls silent, so connections to them had better
-// stand by then: whoever comes next in a group asks the contacts for the group's slot above, and above, who leads or
-// comes next tells all others, who answer.
-func (h *Host) Callees() (all []string) {
-	add := func(rpc string) {
-		if rpc != "" && rpc != h.cfg.Self.RPC && !slices.Contains(all, rpc) {
-			all = append(all, rpc)
-		}
-	}
-	for p, n := range h.nodes {
-		if h.cfg.Top == 0 || n == nil || n.reg.State != RegisterMember || n.role != roleFollower && n.role != roleLeader {
-			continue
-		}
-		next := Place(p).Votes() && (n.role == roleLeader || n.rank() == 0)
-		switch members := n.reg.Committed.Members; {
-		case p == 0 && next:
-			for _, rpc := range h.cfg.Contacts[:min(len(h.cfg.Contacts), SeatsMax)] {
-				add(rpc)
-			}
-		case p > 0 && next:
-			for s := members.First(); s < Slots; s = members.Next(s + 1) {
-				add(n.rpcOf(s))
-			}
-		case p > 0:
-			add(n.rpcOf(n.reg.Leader()))
-		}
-	}
-	return all
 }
 
 // Status is what a node knows of itself and its group at this moment.

@@ -161,6 +161,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Held: around.Held, Led: d.records.Led, Structure: around.KnownAbove,
 		Since: d.records.TellSince, Expected: d.expected.All, Heard: d.expected.Heard, TakeExpected: d.expected.Spread,
 		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, Unreached: d.sender.Unreached, Bridge: d.hosting.AtBridge,
+		KeepBack: d.sender.KeepBack,
 		Take: func(m control.Message) error {
 			d.sender.Know(&m.From)
 			return d.loop.offer(input{HostInput: control.HostInput{Message: &m}})

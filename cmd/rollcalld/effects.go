@@ -106,7 +106,7 @@ func (p *performer) look(s *snapshot.Host) {
 	s.Stand(p.board.Seen(), snapshot.MomentOf(time.Now()))
 	p.board.Show(s)
 	if s.Register.Valid(s.At) { // else there are calls that cannot wait
-		p.sender.Keep(s.Status.Callees)
+		p.sender.Keep(s.Status.RPC, s.Status.Callees)
 	}
 	if p.board.Config.Size() <= history.SmallCluster {
 		p.records.FindSince(p.board.Installed())

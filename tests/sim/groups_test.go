@@ -611,13 +611,25 @@ func TestCallees(t *testing.T) {
 			above = append(above, h.name+":7746")
 		}
 	}
+	var heirs []string
+	for _, g := range w.Groups {
+		leader := w.leaderOf(0, g)
+		heirs = append(heirs, slices.MinFunc(slices.DeleteFunc(w.in(g), func(h *host) bool { return h == leader }), func(a, b *host) int {
+			return int((a.reg.Slot-leader.reg.Slot)%control.Slots) - int((b.reg.Slot-leader.reg.Slot)%control.Slots)
+		}).peer.RPC)
+	}
 	quiet := 0
 	for _, h := range w.hosts {
 		callees := h.daemon.Callees()
 		self := h.name + ":7746"
+		lacks := func(rpc string) bool { return rpc != self && !slices.Contains(callees, rpc) }
 		switch {
-		case h == root && len(callees) != len(above)-1:
+		case h == root && slices.ContainsFunc(above, lacks):
 			t.Errorf("the root %s names %v, want all others of %v", h.name, callees, above)
+		case h == root && slices.ContainsFunc(callees, func(rpc string) bool { return !slices.Contains(slices.Concat(above, heirs), rpc) }):
+			t.Errorf("the root %s names %v, want none but %v and %v", h.name, callees, above, heirs)
+		case slices.Contains(w.voters(), h) && slices.ContainsFunc(heirs, lacks):
+			t.Errorf("%s has a seat and names %v, want %v among them, who lead their groups next", h.name, callees, heirs)
 		case h != root && slices.Contains(above, self) && !slices.Contains(callees, root.peer.RPC):
 			t.Errorf("%s names %v, want the root among them", h.name, callees)
 		case len(callees) == 0:

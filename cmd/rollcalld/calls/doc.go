@@ -12,6 +12,8 @@
 // authority, and from nothing else: who has not got the key, or the key of another cluster,
 // ends in the handshake.
 //
+// Connections that a leader's crash will need stand before it, both ways: OPTIONS * makes one, and asks for one back.
+//
 // A daemon on several rails is called by the way that led to it last, then by the others. A
 // message that failed on its way is sent once more there: it may have been on a connection of
 // a rail that has died since. It may then arrive twice, which messages must bear.

@@ -46,6 +46,7 @@ type Server struct {
 	Bridge    func() []netip.Addr                                           // this host has at the bridge of its machines
 	Console   func(context.Context, string) (io.ReadWriteCloser, error)     // of a machine of this host
 	Unreached func(address string) (why string)                             // a daemon cannot be called; empty: it can
+	KeepBack  func(address string)                                          // to a daemon that asks for a connection
 	Log       zerolog.Logger
 
 	// Which nodes are expected to be down: all that is known here, when the last of it was said, and what others tell.
@@ -87,6 +88,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		MaxHeaderBytes: headerMax,
 		ErrorLog:       log.New(&handshakes{server: s, log: s.Log.Sample(&zerolog.BurstSampler{Burst: 5, Period: time.Minute})}, "", 0),
 	}
+	h.DisableGeneralOptionsHandler = true // see touched
 	stop := context.AfterFunc(ctx, func() { h.Close() })
 	defer stop()
 	if err := h.ServeTLS(l, "", ""); !errors.Is(err, http.ErrServerClosed) {
@@ -116,7 +118,7 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET "+ConsolePath, s.known(s.console))
 	mux.HandleFunc("GET "+ExpectedPath, s.known(s.expected))
 	mux.HandleFunc("POST "+ExpectedPath, s.known(s.tellExpected))
-	return s.telling(mux)
+	return s.touched(s.telling(mux))
 }
 
 func (s *Server) message(w http.ResponseWriter, r *http.Request) (code int, err error) {

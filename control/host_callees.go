@@ -1,0 +1,78 @@
+package control
+
+import (
+	"slices"
+
+	"rollcall/view"
+)
+
+// Callees are the daemons with which this host will exchange messages as soon as a leader falls silent, so connections
+// had better stand by then, both ways. Whoever comes next in a group asks the contacts for the group's slot above, and
+// is sent to who has a seat, of whom it knows no address yet. Above, who leads or comes next tells all others.
+func (h *Host) Callees() (all []string) {
+	if h.cfg.Top == 0 {
+		return nil
+	}
+	for p, n := range h.nodes {
+		if n == nil || n.reg.State != RegisterMember || n.role != roleFollower && n.role != roleLeader {
+			continue
+		}
+		next := Place(p).Votes() && (n.role == roleLeader || n.rank() == 0)
+		switch members := n.reg.Committed.Members; {
+		case p == 0 && next:
+			all = append(all, h.cfg.Contacts[:min(len(h.cfg.Contacts), SeatsMax)]...)
+		case p > 0 && next:
+			for s := members.First(); s < Slots; s = members.Next(s + 1) {
+				all = append(all, n.rpcOf(s))
+			}
+		case p > 0:
+			all = append(all, n.rpcOf(n.reg.Leader()))
+		}
+		if Place(p) == SeatAt(1) {
+			all = append(all, h.heirsBelow(n)...)
+		}
+	}
+	named := map[string]bool{"": true, h.cfg.Self.RPC: true}
+	return slices.DeleteFunc(all, func(rpc string) (again bool) {
+		again, named[rpc] = named[rpc], true
+		return again
+	})
+}
+
+// heirsBelow are the addresses of those who come next in the groups below a seat, as far as they are known.
+func (h *Host) heirsBelow(seat *Node) (all []string) {
+	if h.content.current == nil {
+		return nil
+	}
+	groups := h.content.current.Top.Find(1, seat.cfg.Group)
+	if groups == nil {
+		return nil
+	}
+	for _, g := range groups.Below {
+		_, slot := Parent(g.Number)
+		leader := seat.nameOf(slot)
+		i := slices.IndexFunc(g.Members, func(m view.Identity) bool { return m.Name == leader })
+		if i < 0 {
+			continue
+		}
+		heir := heirIn(&seat.cfg, g, g.Members[i].Slot)
+		for _, d := range h.visits.doors[slot].known() {
+			if d.slot == heir {
+				all = append(all, d.rpc)
+			}
+		}
+	}
+	return all
+}
+
+// heirIn is the slot that comes after a group's leader; Slots: it is alone.
+func heirIn(c *Config, g *view.Group, leader uint16) uint16 {
+	nameOf := func(slot uint16) string { return g.Member(slot).Name }
+	heir := uint16(Slots)
+	for i := range g.Members {
+		if s := g.Members[i].Slot; s != leader && (heir == Slots || c.succeedsBefore(s, heir, leader, nameOf)) {
+			heir = s
+		}
+	}
+	return heir
+}
