@@ -127,11 +127,7 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 	}
 	defer func() { err = errors.Join(err, c.Down()) }()
 	r = &result{options: c.Options()}
-	var pids []int
-	for _, n := range c.Nodes() {
-		pids = append(pids, n.PID())
-	}
-	if r.daemons, err = weigh(ctx, pids); err != nil {
+	if r.daemons, err = weigh(ctx, pidsOf(c)); err != nil {
 		return nil, err
 	}
 	w, err := c.Watch(c.Names()...)
@@ -182,6 +178,9 @@ func afterRest(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cluste
 func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch) (d *publish.Document, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
 	defer cancel()
+	if err := atRest(ctx, c); err != nil {
+		return nil, err
+	}
 	fault, err := c.Crash(t.victim)
 	if err != nil {
 		return nil, err
@@ -335,6 +334,9 @@ func benchGroups(ctx context.Context, out io.Writer, o cluster.Options, trials i
 func (s *story) measure(ctx context.Context, h *hit, stalls *stalls.Recorder) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, groupsWithin, fmt.Errorf("not within %v", groupsWithin))
 	defer cancel()
+	if err := errors.Join(s.cluster.Seated(ctx), atRest(ctx, s.cluster)); err != nil {
+		return err
+	}
 	r, victims, before, err := s.crash(ctx, h.fault)
 	if err != nil {
 		return err

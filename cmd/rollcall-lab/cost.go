@@ -69,6 +69,31 @@ func costsIn(ctx context.Context, span time.Duration, pids []int) ([]cost, error
 	return after, err
 }
 
+// pidsOf are those of a cluster's daemons.
+func pidsOf(c *cluster.Cluster) (pids []int) {
+	for _, n := range c.Nodes() {
+		pids = append(pids, n.PID())
+	}
+	return pids
+}
+
+// atRest returns when the daemons together have next to nothing to do. After a host's return they write down and tell
+// of it, and make the connections that the next crash will need: each on its own host, but here on the same few
+// processors. No event tells when that is over.
+func atRest(ctx context.Context, c *cluster.Cluster) error {
+	const span, busy = 100 * time.Millisecond, 50 * time.Millisecond // … in a second
+	for {
+		costs, err := costsIn(ctx, span, pidsOf(c))
+		var sum time.Duration
+		for _, one := range costs {
+			sum += one.processor
+		}
+		if err != nil || sum < busy {
+			return err
+		}
+	}
+}
+
 // contextSwitches sums up those of all threads of a process. A thread that ends takes its
 // own along.
 func contextSwitches(pid int) (uint64, error) {
