@@ -21,6 +21,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/key"
+	"rollcall/cmd/rollcalld/calls"
 	"rollcall/cmd/rollcalld/hooks"
 	"rollcall/cmd/rollcalld/snapshot"
 	"rollcall/cmd/rollcalld/statedir"
@@ -145,9 +146,15 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 		}
 	}
 
+	abandoned, longAgo := filepath.Join(filepath.Dir(path), "state", ".record.json.1"), time.Now().Add(-time.Hour)
+	must.Do(t, errors.Join(os.Mkdir(filepath.Dir(abandoned), 0o700), os.WriteFile(abandoned, nil, 0o600), os.Chtimes(abandoned, longAgo, longAgo)))
+
 	cfg, stop, done := start()
 	client := publish.NewClient(cfg.Socket)
 	first := valid(client, done)
+	if _, err := os.Stat(abandoned); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a half-written file is left: %v", err)
+	}
 	if m := first.Members; len(m) != 2 || m[0].State != view.Alive || m[1].State != view.Absent || first.Instance != 1 {
 		t.Errorf("instance %d: %+v", first.Instance, m)
 	}
@@ -171,9 +178,11 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 		manager.expect(t, want)
 	}
 
-	// A second daemon on the interface says who is in its way, and harms nobody.
 	p, err := prepare(cfg)
 	must.Do(t, err)
+	keepsConnectionBack(t, p)
+
+	// A second daemon on the interface says who is in its way, and harms nobody.
 	if err := run(t.Context(), p, zerolog.Nop()); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("another rollcalld (pid %d)", os.Getpid())) {
 		t.Errorf("a second daemon: %v", err)
 	}
@@ -344,4 +353,19 @@ func TestOrderGivesUpOnABusyLoop(t *testing.T) {
 	if err := d.Order(t.Context(), order, control.HostInput{}); !errors.Is(err, errBusy) {
 		t.Errorf("full queue: %v", err)
 	}
+}
+
+// keepsConnectionBack sees that the daemon of a plan connects to one that keeps a connection to it.
+func keepsConnectionBack(t *testing.T, p *plan) {
+	t.Helper()
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	must.Do(t, err)
+	defer l.Close()
+	must.Do(t, l.SetDeadline(time.Now().Add(time.Minute)))
+	other := calls.NewSender(p.identity, zerolog.Nop())
+	defer other.Close()
+	other.Keep(l.Addr().String(), []string{p.control.Self.RPC})
+	c, err := l.Accept()
+	must.Do(t, err)
+	c.Close()
 }
