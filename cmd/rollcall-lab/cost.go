@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -84,12 +85,15 @@ func atRest(ctx context.Context, c *cluster.Cluster) error {
 	const span, busy = 100 * time.Millisecond, 50 * time.Millisecond // … in a second
 	for {
 		costs, err := costsIn(ctx, span, pidsOf(c))
+		if err != nil {
+			return fmt.Errorf("wait until the daemons are at rest: %w", cmp.Or(context.Cause(ctx), err))
+		}
 		var sum time.Duration
 		for _, one := range costs {
 			sum += one.processor
 		}
-		if err != nil || sum < busy {
-			return err
+		if sum < busy {
+			return nil
 		}
 	}
 }
