@@ -181,7 +181,7 @@ func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster
 	if err := atRest(ctx, c); err != nil {
 		return nil, err
 	}
-	fault, err := c.Crash(t.victim)
+	fault, err := c.Halt(t.victim)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster
 
 // back boots nodes that crashed, and tells how long it took from then until all agree.
 func back(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims ...string) (*publish.Document, time.Duration, error) {
-	if err := c.Clear(victims...); err != nil {
+	if err := c.Kill(victims...); err != nil {
 		return nil, 0, err
 	}
 	began := time.Now()

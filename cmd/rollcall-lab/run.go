@@ -104,7 +104,7 @@ func (s *story) lose(ctx context.Context, victim, leader string, rounds int) err
 		return err
 	}
 	survivors := without(s.alive, victim)
-	fault, err := s.cluster.Crash(victim)
+	fault, err := s.cluster.Halt(victim)
 	if err != nil {
 		return errors.Join(err, frames.Stop())
 	}
@@ -112,7 +112,7 @@ func (s *story) lose(ctx context.Context, victim, leader string, rounds int) err
 	if err = errors.Join(err, frames.Stop()); err != nil {
 		return err
 	}
-	if err := s.cluster.Clear(victim); err != nil {
+	if err := s.cluster.Kill(victim); err != nil {
 		return err
 	}
 	s.alive = survivors
@@ -250,7 +250,7 @@ func (s *story) crash(ctx context.Context, f fault) (r *cluster.Removal, victims
 	if before, err = s.watch.Agreed(ctx, s.alive...); err != nil {
 		return nil, nil, nil, err
 	}
-	at, err := s.cluster.Crash(victims...)
+	at, err := s.cluster.Halt(victims...)
 	if err != nil {
 		return nil, nil, nil, err
 	}

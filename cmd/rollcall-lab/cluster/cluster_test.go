@@ -133,6 +133,7 @@ func TestFaultsOfDaemons(t *testing.T) {
 		{"restart", c.Restart, "running"},
 		{"end", func(names ...string) error { return c.End(syscall.SIGKILL, names...) }, "ended"},
 		{"restart", c.Restart, "running"},
+		{"halt", func(names ...string) error { _, err := c.Halt(names...); return err }, "stopped"},
 		{"kill", c.Kill, "off"},
 		{"boot", c.Boot, "running"},
 	}
@@ -147,6 +148,9 @@ func TestFaultsOfDaemons(t *testing.T) {
 		_, err := os.Stat(filepath.Join(n.PinDir(), "kept"))
 		if s.name == "restart" && err != nil {
 			t.Errorf("restart lost what was pinned: %v", err)
+		}
+		if link, err := c.Network().Link(n.Name); s.name == "halt" && (err != nil || link.Gate != netlab.Closed) {
+			t.Errorf("link of a halted node: %v, %v", link, err)
 		}
 		if s.name == "kill" && !os.IsNotExist(err) {
 			t.Errorf("pins of a killed node: %v", err)

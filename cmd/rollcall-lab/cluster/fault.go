@@ -32,6 +32,17 @@ func (c *Cluster) Answering(ctx context.Context, names ...string) error {
 // Crash cuts the named nodes off and kills their daemons, all in the same instant, which it
 // returns. What is left in their kernels answers no one; Clear takes it away.
 func (c *Cluster) Crash(names ...string) (at control.Time, err error) {
+	return c.silence(syscall.SIGKILL, names)
+}
+
+// Halt is a crash that is to be timed: the daemons are stopped, and Kill ends them later. The end of a process takes
+// milliseconds at its priority, from processors that survivors share with it only here.
+func (c *Cluster) Halt(names ...string) (at control.Time, err error) {
+	return c.silence(syscall.SIGSTOP, names)
+}
+
+// silence cuts nodes off, and signals their daemons.
+func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, err error) {
 	holds := make([]handle, 0, len(names))
 	defer func() {
 		for _, h := range holds {
@@ -57,7 +68,7 @@ func (c *Cluster) Crash(names ...string) (at control.Time, err error) {
 		return 0, err
 	}
 	for _, h := range holds {
-		err = errors.Join(err, h.signal(syscall.SIGKILL))
+		err = errors.Join(err, h.signal(s))
 	}
 	if c.options.Machines != nil {
 		err = errors.Join(err, c.each(names, (*Node).endAll))
