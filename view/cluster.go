@@ -52,7 +52,8 @@ func (g *Group) hash(cluster string, instance uint32) uint64 {
 		v := View{Cluster: cluster, Instance: instance, Group: g.Number, Generation: g.Generation, Epoch: g.Seq, Members: g.Members, Virtual: g.Virtual}
 		return v.Hash()
 	}
-	b := make([]byte, 0, 64+20*len(g.Below))
+	var room [512]byte // of most groups
+	b := room[:0]
 	b = appendString(b, cluster)
 	b = binary.BigEndian.AppendUint32(b, instance)
 	b = append(b, g.Level)

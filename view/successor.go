@@ -1,9 +1,6 @@
 package view
 
-import (
-	"iter"
-	"slices"
-)
+import "slices"
 
 // deduceMost bounds what Successor hashes, in bytes: a millisecond of a processor at most.
 const deduceMost = 512 << 10
@@ -15,61 +12,56 @@ func (g *Group) Successor(cluster string, instance uint32, seq, digest uint64) *
 	if g.Level == 0 || g.costOfDeducing() > deduceMost {
 		return nil
 	}
-	same := *g
-	if same.Seq = seq; same.hash(cluster, instance) == digest {
-		same.Digest = digest
-		return &same
+	next := *g
+	next.Seq = seq
+	fits := func() bool {
+		next.Digest = next.hash(cluster, instance)
+		return next.Digest == digest
 	}
-	for less := range g.lessOne(cluster, instance, seq) {
-		if less.Digest == digest {
-			return less
-		}
+	if fits() || next.lose(cluster, instance, fits) {
+		return &next
 	}
 	return nil
 }
 
-// lessOne yields a group above level 0 as it may be under that seq, with one group or one member less.
-func (g *Group) lessOne(cluster string, instance uint32, seq uint64) iter.Seq[*Group] {
-	return func(yield func(*Group) bool) {
-		with := func(below []*Group) bool {
-			n := *g
-			n.Seq, n.Below = seq, below
-			n.Digest = n.hash(cluster, instance)
-			return yield(&n)
-		}
-		for i, old := range g.Below {
-			if !with(without(g.Below, i)) {
-				return
-			}
-			variants := old.lessOne
-			if old.Level == 0 {
-				variants = old.lessMember
-			}
-			for now := range variants(cluster, instance, old.Seq+1) {
-				below := slices.Clone(g.Below)
-				if below[i] = now; !with(below) {
-					return
-				}
-			}
-		}
+// lose takes one group or one member after the other from a copy of a group, and stops where that fits. Every daemon
+// does so when time is short: all tries share their memory.
+func (g *Group) lose(cluster string, instance uint32, fits func() bool) bool {
+	if g.Level == 0 {
+		return loseOne(&g.Members, fits)
 	}
+	below := g.Below
+	if loseOne(&g.Below, fits) {
+		return true
+	}
+	g.Below = slices.Clone(below)
+	next := new(Group)
+	for i, old := range below {
+		*next = *old
+		next.Seq++
+		g.Below[i] = next
+		if next.lose(cluster, instance, func() bool { next.Digest = next.hash(cluster, instance); return fits() }) {
+			return true
+		}
+		g.Below[i] = old
+	}
+	return false
 }
 
-// lessMember is the same of a group of level 0.
-func (g *Group) lessMember(cluster string, instance uint32, seq uint64) iter.Seq[*Group] {
-	return func(yield func(*Group) bool) {
-		for i := range g.Members {
-			n := *g
-			n.Seq, n.Members = seq, without(g.Members, i)
-			if n.Digest = n.hash(cluster, instance); !yield(&n) {
-				return
-			}
-		}
+// loseOne replaces a list by one that lacks each element in turn, until that fits.
+func loseOne[T any](l *[]T, fits func() bool) bool {
+	all := *l
+	if len(all) == 0 {
+		return false
 	}
-}
-
-func without[T any](l []T, i int) []T {
-	return append(append(make([]T, 0, len(l)-1), l[:i]...), l[i+1:]...)
+	*l = slices.Clone(all[1:])
+	for i := 0; !fits(); i++ {
+		if i == len(*l) {
+			return false
+		}
+		(*l)[i] = all[i]
+	}
+	return true
 }
 
 // costOfDeducing is how many bytes all variants of the group take to hash, about.

@@ -2,6 +2,7 @@ package view
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 )
 
@@ -52,6 +53,22 @@ func TestSuccessor(t *testing.T) {
 	}
 	if large, next := cut(4, 40, 50), cut(5, 40, 50, [2]int{2, 1}); large.Successor("c", 1, 5, next.Digest) != nil {
 		t.Error("2,000 nodes were all tried")
+	}
+}
+
+// TestSuccessorFindsEach also sees that the tries leave the group as it is, which others read meanwhile.
+func TestSuccessorFindsEach(t *testing.T) {
+	whole := cut(4, 4, 3)
+	for g := range 4 {
+		for _, gone := range [][][2]int{{{g, 0}}, {{g, 1}}, {{g, 2}}, {{g, 0}, {g, 1}, {g, 2}}} {
+			next := cut(5, 4, 3, gone...)
+			if got := whole.Successor("c", 1, 5, next.Digest); !reflect.DeepEqual(got, next) {
+				t.Errorf("without %v: deduced %+v, want %+v", gone, got, next)
+			}
+		}
+	}
+	if !reflect.DeepEqual(whole, cut(4, 4, 3)) {
+		t.Errorf("the group became %+v", whole)
 	}
 }
 
