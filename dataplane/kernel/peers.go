@@ -27,6 +27,8 @@ type peers struct {
 	link    plane.Link
 	group   [6]byte                           // multicast address of the own group; zero: none, or not over Ethernet
 	slots   [rules.Levels * rules.Slots]reach // level * 256 + slot
+	written [rules.Levels * rules.Slots]peer  // what the map holds, once all was written
+	wrote   bool
 	changes *plane.Watcher
 	stale   bool // routes changed, or changes were lost
 	missing bool // hardware addresses, when they were asked for last
@@ -36,15 +38,14 @@ type peers struct {
 
 // reach is how a slot is reached.
 type reach struct {
-	at      rules.Endpoint
-	named   bool
-	routed  bool // since it was named
-	self    bool
-	out     plane.Link // device that frames leave by
-	hop     netip.Addr // whose hardware address they need; invalid: the slot's own, or nobody's
-	mac     [6]byte    // zero: not known
-	why     error      // it is not reached by programs
-	written *peer      // what the map holds; nil: not known
+	at     rules.Endpoint
+	named  bool
+	routed bool // since it was named
+	self   bool
+	out    plane.Link // device that frames leave by
+	hop    netip.Addr // whose hardware address they need; invalid: the slot's own, or nobody's
+	mac    [6]byte    // zero: not known
+	why    error      // it is not reached by programs
 }
 
 // checkPeers is how often at most what the kernel learnt is looked at. It wakes nobody:
@@ -65,22 +66,14 @@ func newPeers(m *ebpf.Map, opt *plane.Options, r *ownRail) (*peers, error) {
 // name says who has which slot of a level.
 func (p *peers) name(level uint8, r *rules.Roster) error {
 	own := p.slots[int(level)*rules.Slots:][:rules.Slots]
-	slots := make([]reach, rules.Slots)
 	for slot := range own {
-		slots[slot].written = own[slot].written
-	}
-	for i := range r.Seats {
-		s := &r.Seats[i]
-		if len(s.Rails) <= p.rail {
-			continue
-		}
-		if was, at := &own[s.Slot], s.Rails[p.rail]; was.named && was.at == at {
-			slots[s.Slot] = *was
-		} else {
-			slots[s.Slot].at, slots[s.Slot].named = at, true
+		switch was, s := &own[slot], r.At(uint16(slot)); {
+		case s == nil || len(s.Rails) <= p.rail:
+			*was = reach{}
+		case !was.named || was.at != s.Rails[p.rail]:
+			*was = reach{at: s.Rails[p.rail], named: true}
 		}
 	}
-	copy(own, slots)
 	return p.find(func(s *reach) bool { return !s.routed || s.why != nil })
 }
 
@@ -288,16 +281,17 @@ func (p *peers) learnt(n *netlink.Neigh) (news bool) {
 // write gives the programs what has changed.
 func (p *peers) write() error {
 	for slot := range p.slots {
-		s := &p.slots[slot]
-		now := p.header(s, p.ether(slot))
-		if s.written != nil && *s.written == now {
+		now := p.header(&p.slots[slot], p.ether(slot))
+		if p.wrote && p.written[slot] == now {
 			continue
 		}
-		if err := p.to.Put(uint32(slot*rules.RailsMax+p.rail), plane.BytesOf(&now)); err != nil {
+		p.written[slot] = now
+		if err := p.to.Put(uint32(slot*rules.RailsMax+p.rail), plane.BytesOf(&p.written[slot])); err != nil {
+			p.wrote = false
 			return fmt.Errorf("tell the kernel how slot %d is reached: %w", slot, err)
 		}
-		s.written = &now
 	}
+	p.wrote = true
 	return nil
 }
 
