@@ -3,6 +3,7 @@ package main
 import (
 	"time"
 
+	"rollcall/cmd/internal/garbage"
 	"rollcall/cmd/rollcalld/api"
 	"rollcall/cmd/rollcalld/calls"
 	"rollcall/cmd/rollcalld/expected"
@@ -69,6 +70,11 @@ func (p *performer) knock(addresses []string, answered func(string)) {
 
 func (p *performer) publish(v *view.ClusterView) { p.views.publish(v, p.above()) }
 
+func (p *performer) install(v *view.ClusterView) {
+	p.views.install(v)
+	garbage.CollectAhead()
+}
+
 func (p *performer) provide(t *virtual.Table) { p.hosting.Know(t) }
 
 func (p *performer) ordered(outcomes []control.VirtualOutcome) { p.hosting.Ordered(outcomes) }
@@ -122,4 +128,5 @@ func (p *performer) tick() {
 	about := p.plane.Describe()
 	p.warnings.tell(&about)
 	p.notifier.tick()
+	garbage.CollectAhead()
 }

@@ -7,10 +7,18 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
+	"sync/atomic"
 )
 
 // least is by how much the heap grows between two collections at least, in bytes.
 const least = 8 << 20
+
+// halfway is how large the heap is when it has grown by half of what it may; 0: Go decides.
+var halfway atomic.Uint64
+
+// collecting is held while the heap is collected ahead.
+var collecting sync.Mutex
 
 // CollectWhenGrown has the heap collected when it has doubled, as Go does, and never for the time that has passed.
 // Whoever sets GOGC or GOMEMLIMIT has it as these say.
@@ -21,28 +29,51 @@ func CollectWhenGrown() {
 	}
 }
 
+// CollectAhead is for moments when nobody waits: it has the heap collected if that would come soon, and returns at
+// once. Else the work after a crash would be what fills the heap, and share the processor with its collection.
+func CollectAhead() {
+	s := []metrics.Sample{{Name: objects}}
+	metrics.Read(s)
+	if at := halfway.Load(); at != 0 && s[0].Value.Uint64() >= at && collecting.TryLock() {
+		go collectAlone()
+	}
+}
+
+// collectAlone collects with one thread at a time running Go code. Of two, Go's sweeper spins until the other has done
+// its part, and at a real-time priority keeps the processor from that one for a whole time slice: 100 ms.
+func collectAlone() {
+	defer collecting.Unlock()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	runtime.GC()
+}
+
+const objects = "/memory/classes/heap/objects:bytes"
+
 // collected is what the next collection finds that nobody refers to.
 type collected struct{ _ *collected }
 
 // awaitNext sets the bound that leads to the next collection, and after that to the one after it.
 func awaitNext() {
-	debug.SetMemoryLimit(bound())
+	live, beside := inUse()
+	room := max(live, least)
+	debug.SetMemoryLimit(int64(beside + live + room))
+	halfway.Store(live + room/2)
 	runtime.AddCleanup(new(collected), func(struct{}) { awaitNext() }, struct{}{})
 }
 
-// bound is how much memory may be in use: what is now, and room for the heap to grow.
-func bound() int64 {
+// inUse is how many bytes of the heap are, and beside it.
+func inUse() (live, beside uint64) {
 	s := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, // when it was last collected
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: objects},
 	}
 	metrics.Read(s)
-	live, beside := s[0].Value.Uint64(), s[1].Value.Uint64()
+	live, beside = s[0].Value.Uint64(), s[1].Value.Uint64()
 	for _, part := range s[2:] {
 		beside -= part.Value.Uint64()
 	}
-	return int64(beside + live + max(live, least))
+	return live, beside
 }

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+	"time"
 )
 
 var kept, dropped []byte
@@ -17,9 +18,8 @@ func TestCollectWhenGrown(t *testing.T) {
 		t.Errorf("GOGC is %d: Go goes on to collect every two minutes", percent)
 	}
 	for _, megabytes := range []int{0, 100, 10} {
-		kept = make([]byte, megabytes<<20)
-		runtime.GC()
-		if most := bound() >> 20; most < int64(2*megabytes) || most > int64(2*megabytes+40) {
+		keep(t, megabytes)
+		if most := debug.SetMemoryLimit(-1) >> 20; most < int64(2*megabytes) || most > int64(2*megabytes+40) {
 			t.Errorf("with %d MB in use, the next collection is at %d MB", megabytes, most)
 		}
 		var before, after runtime.MemStats
@@ -30,6 +30,45 @@ func TestCollectWhenGrown(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		if times := int(after.NumGC - before.NumGC); times < 1 || times > 1000/max(megabytes, 8)*2 {
 			t.Errorf("with %d MB in use, 1,000 MB more led to %d collections", megabytes, times)
+		}
+	}
+}
+
+// TestCollectAhead: in a quiet moment the heap is collected when most of its room is used, and not before.
+func TestCollectAhead(t *testing.T) {
+	t.Setenv("GOGC", "")
+	t.Setenv("GOMEMLIMIT", "")
+	CollectWhenGrown()
+	keep(t, 40)
+	processors := runtime.GOMAXPROCS(0)
+	for _, step := range []struct{ megabytes, collections int }{{10, 0}, {12, 1}} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		dropped = make([]byte, step.megabytes<<20)
+		CollectAhead()
+		collecting.Lock()
+		runtime.ReadMemStats(&after)
+		collecting.Unlock()
+		if got := int(after.NumForcedGC - before.NumForcedGC); got != step.collections {
+			t.Errorf("%d MB more led to %d collections, want %d", step.megabytes, got, step.collections)
+		}
+	}
+	if now := runtime.GOMAXPROCS(0); now != processors {
+		t.Errorf("%d threads may run, and %d did", now, processors)
+	}
+}
+
+// keep has so much of the heap in use, and collects until the bounds are set by that: no event tells when they are.
+func keep(t *testing.T, megabytes int) {
+	t.Helper()
+	kept, dropped = make([]byte, megabytes<<20), nil
+	for end := time.Now().Add(10 * time.Second); ; runtime.Gosched() {
+		runtime.GC()
+		if live, _ := inUse(); halfway.Load() >= live+live/3 && halfway.Load() <= live+max(live, least) {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatalf("with %d MB in use, the heap is halfway at %d MB", megabytes, halfway.Load()>>20)
 		}
 	}
 }
