@@ -225,6 +225,9 @@ func TestClaims(t *testing.T) {
 	ask := func(name string, incarnation uint64, ballot Ballot) AnswerStatus {
 		n.out = Output{}
 		n.lead.admit(n.member, &Message{Kind: MessageJoin, From: peer(name, incarnation), Standing: &Standing{Slot: 3, Ballot: ballot}})
+		if len(n.out.Messages) == 0 {
+			return ""
+		}
 		return n.out.Messages[0].Message.Answer.Status
 	}
 	for _, c := range []struct {
@@ -238,8 +241,8 @@ func TestClaims(t *testing.T) {
 		{"a", 100, 1, "member", 0}, // as it does before the decree that tells it to begin
 		{"b", 101, NewBallot(1, 9, 0), "superseded", 0},
 		{"b", 101, NewBallot(2, 3, 0), "waiting", 0}, // another leads
-		{"b", 101, NewBallot(2, 5, 1), "waiting", 1},
-		{"c", 102, NewBallot(2, 6, 2), "waiting", 1},
+		{"b", 101, NewBallot(2, 5, 1), "", 1},        // the roster is the answer
+		{"c", 102, NewBallot(2, 6, 2), "", 1},
 	} {
 		if got := ask(c.name, c.incarnation, c.ballot); got != c.want || len(n.lead.adm.asked) != c.asked {
 			t.Errorf("%s by %v: %s, %d asked, want %s, %d", c.name, c.ballot, got, len(n.lead.adm.asked), c.want, c.asked)

@@ -30,7 +30,7 @@ type content struct {
 	last     [Levels]*view.Group // of the groups led, what their members were told
 	before   [Levels]*view.Group // … or had when this host was elected
 	tellAt   [Levels]Time        // … and when they are told of a content that they can deduce; 0: there is none
-	tried    [2]uint64           // digests of a content, and of a later one that could not be deduced from it
+	tried    deduction           // the last
 	table    namedTable          // of virtual clusters, of current
 	trusted  trustedEpoch
 }
@@ -166,6 +166,16 @@ func (c *content) requested(h *places, m *Message, decided *view.Group) {
 	}
 }
 
+// holds reports whether the current epoch has what a group right below the top decided. Each seat keeps that, for when
+// it is the root.
+func (c *content) holds(h *places, g *view.Group) bool {
+	if c.current == nil || g.Level+1 != h.cfg.Top {
+		return false
+	}
+	known := c.current.Top.Of(g.Number)
+	return known != nil && known.Digest == g.Digest
+}
+
 // pastOf is the content of the top with that digest, if it is kept.
 func (c *content) pastOf(digest uint64) *view.Group {
 	for _, g := range c.past {
@@ -257,8 +267,8 @@ func (c *content) handDown(h *places) {
 		var to []string
 		members := n.lead.view.New
 		for s := members.First(); s < Slots; s = members.Next(s + 1) {
-			if entry := n.lead.roster.At(s); entry != nil && entry.RPC != h.cfg.Self.RPC {
-				to = append(to, entry.RPC)
+			if entry := n.lead.roster.At(s); entry != nil {
+				to = n.withOther(to, entry.RPC) // above level 0 a host may have two slots
 			}
 		}
 		c.send(h, base, c.current.Top, to...)
@@ -418,17 +428,30 @@ func (c *content) deduce(h *places, instance uint32) {
 	if c.current == nil || c.current.Epoch() >= known {
 		return
 	}
-	pair := [2]uint64{c.current.Hash(), digest}
-	if digest == 0 || pair == c.tried {
+	if digest == 0 || c.tried.from == c.current.Top && c.tried.to == digest {
 		return
 	}
-	c.tried = pair
-	if g := c.current.Top.Successor(h.cfg.Cluster, instance, known, digest); g != nil {
+	if g := c.successor(h, c.current.Top, known, digest); g != nil {
 		c.learn(h, instance, g, nil)
 		if !holds(g, c.root) {
 			c.root = "" // the next message names another
 		}
 	}
+}
+
+// deduction is a try to work out the content with a digest from an earlier one.
+type deduction struct {
+	from  *view.Group
+	to    uint64
+	found *view.Group // nil: in vain
+}
+
+// successor is view.Group.Successor, which each step asks for anew while messages wait.
+func (c *content) successor(h *places, from *view.Group, seq, digest uint64) *view.Group {
+	if c.tried.from != from || c.tried.to != digest {
+		c.tried = deduction{from, digest, from.Successor(h.cfg.Cluster, c.current.Instance, seq, digest)}
+	}
+	return c.tried.found
 }
 
 func holds(g *view.Group, name string) bool {
@@ -448,7 +471,7 @@ func (c *content) tellsLater(h *places, level uint8, n *Node) bool {
 		c.before[level] = now
 	}
 	last := cmp.Or(c.last[level], c.before[level])
-	known := last == now || last != nil && last.Successor(h.cfg.Cluster, c.current.Instance, now.Seq, now.Digest) != nil
+	known := last == now || last != nil && c.successor(h, last, now.Seq, now.Digest) != nil
 	switch {
 	case !known:
 		*at = 0

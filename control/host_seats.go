@@ -38,6 +38,10 @@ func (v *invitations) send(h *places, level uint8, n *Node) bool {
 		return false
 	}
 	guests := v.guests(h, level, n, free > 0)
+	if calm := n.branch.decidedAt.Add(tellAfter); len(guests) > 0 && n.branch.shrank && h.now.Before(calm) {
+		h.wakeAt(calm) // all are taking in who is gone
+		return false
+	}
 	for _, leader := range guests[:min(max(free, 1), len(guests))] {
 		h.sendMessage(leader.RPC, level, n.cfg.Group, Message{Kind: MessageInvite, Instance: n.reg.Instance})
 	}

@@ -9,15 +9,17 @@ import (
 // joining is a node's way into the group, or back.
 type joining struct {
 	next       Time
-	asked      int      // requests since it heard of somebody new to ask
-	askedAt    Time     // when the last of them left
-	hops       int      // redirects followed at once since one that was due
-	turn       int      // which contact to ask next
-	pointed    bool     // to the newest of hints: ask there before it is another's turn
-	hints      []string // addresses of members heard of by the way, the newest first
-	why        string   // what the last answer said
-	refused    Time     // when that was a refusal
-	mismatch   uint64   // seq of a view whose content did not fit, told once
+	asked      int           // requests since it heard of somebody new to ask
+	askedAt    Time          // when the last of them left
+	pending    []string      // who were asked then, and have not said that they cannot help
+	pendingFor time.Duration // … for so long
+	hops       int           // redirects followed at once since one that was due
+	turn       int           // which contact to ask next
+	pointed    bool          // to the newest of hints: ask there before it is another's turn
+	hints      []string      // addresses of members heard of by the way, the newest first
+	why        string        // what the last answer said
+	refused    Time          // when that was a refusal
+	mismatch   uint64        // seq of a view whose content did not fit, told once
 	fetchAt    Time
 	lacks      uint64 // version of a roster that it needs to form its group
 	lacksSince Time
@@ -48,6 +50,9 @@ func askMostAmong(nodes int) time.Duration {
 // hopsMost is how many redirects are followed at once. A host that is about to form a group redirects to the leader
 // above, which redirects back; a joiner goes between the two no faster than others ask.
 const hopsMost = 4
+
+// answerWithin is how long a request that has no answer yet is taken to be on its way.
+const answerWithin = 4 * messageTakes
 
 // mayAsk reports whether the node has a reason to ask for a slot: above level 0, that it leads a
 // group below, or that it founds or was invited to have a seat.
@@ -80,18 +85,54 @@ func (j *joining) askToJoin(n *member, holds bool) {
 	n.wakeAt(j.next)
 	m := j.request(n)
 	m.Holds = holds
-	if l := j.askable(n); n.leaderHere {
-		n.sendMessage(n.cfg.Self.RPC, m)
-	} else if j.pointed && len(j.hints) > 0 {
-		n.sendMessage(j.hints[0], m)
+	j.pending, j.pendingFor = j.whomToAsk(n, holds), answerWithin
+	for _, to := range j.pending {
+		n.sendMessage(to, m)
+	}
+}
+
+// whomToAsk are the daemons whose turn it is.
+func (j *joining) whomToAsk(n *member, holds bool) []string {
+	switch l := j.askable(n); {
+	case n.leaderHere:
+		return []string{n.cfg.Self.RPC}
+	case j.pointed && len(j.hints) > 0:
 		j.pointed = false
-	} else if !n.place.Votes() && !holds { // a group waits for it: whoever leads above, or will, is to know
-		for _, to := range l[:min(len(l), SeatsMax)] {
-			n.sendMessage(to, m)
+		return []string{j.hints[0]}
+	case !n.place.Votes() && !holds: // a group waits for it: whoever leads above, or will, is to know
+		if near := j.near(n); j.asked == 1 && len(near) > 1 { // with the others no connection stands
+			l = near
 		}
-	} else if len(l) > 0 {
-		n.sendMessage(l[j.turn%len(l)], m)
+		return l[:min(len(l), SeatsMax)]
+	case len(l) > 0:
 		j.turn++
+		return []string{l[(j.turn-1)%len(l)]}
+	}
+	return nil
+}
+
+// answeredBy notes whether a daemon that was asked keeps the request.
+func (j *joining) answeredBy(rpc string, status AnswerStatus) {
+	if status != AnswerWaiting {
+		j.pending = slices.DeleteFunc(j.pending, func(other string) bool { return other == rpc })
+	} else if slices.Contains(j.pending, rpc) {
+		j.pending, j.pendingFor = []string{rpc}, askEvery
+	}
+}
+
+// redirected notes that a daemon sends this node to another, and has that one asked at once. Where several were asked,
+// most name one that has the request already.
+func (j *joining) redirected(n *member, to string) {
+	if j.hint(n, to) {
+		j.asked = 0
+	}
+	if slices.Contains(j.pending, to) && n.now.Since(j.askedAt) < j.pendingFor {
+		return
+	}
+	// not by a member of the group below, to this very node
+	if j.pointed = len(j.hints) > 0 && to == j.hints[0]; j.pointed && j.hops < hopsMost {
+		j.next = n.now
+		j.hops++
 	}
 }
 
@@ -100,21 +141,27 @@ func (j *joining) request(n *member) Message {
 	return Message{Kind: MessageJoin, Instance: max(n.reg.Instance, n.elsewhere), Keys: n.reg.Keys, Standing: n.claim}
 }
 
-// askable lists the daemons that may know the group: hints first, then contacts, the voters
-// of the last record, and the members of the last roster.
+// near lists the daemons that are asked first: hints, then contacts.
+func (j *joining) near(n *member) (l []string) {
+	for _, a := range slices.Concat(j.hints, n.cfg.Contacts) {
+		l = n.withOther(l, a)
+	}
+	return l
+}
+
+// withOther adds the address of another daemon to a list that lacks it.
+func (n *member) withOther(l []string, rpc string) []string {
+	if rpc == "" || rpc == n.cfg.Self.RPC || slices.Contains(l, rpc) {
+		return l
+	}
+	return append(l, rpc)
+}
+
+// askable lists the daemons that may know the group: the near ones, the voters of the last record, and the members of
+// the last roster.
 func (j *joining) askable(n *member) []string {
-	var l []string
-	add := func(a string) {
-		if a != "" && a != n.cfg.Self.RPC && !slices.Contains(l, a) {
-			l = append(l, a)
-		}
-	}
-	for _, a := range j.hints {
-		add(a)
-	}
-	for _, a := range n.cfg.Contacts {
-		add(a)
-	}
+	l := j.near(n)
+	add := func(a string) { l = n.withOther(l, a) }
 	for _, v := range n.record.Voters {
 		add(v.RPC)
 	}
@@ -230,16 +277,10 @@ func (n *Node) joinAnswered(m *Message) {
 	if a.Status != AnswerIdle && a.Status != AnswerRefused && a.Status != AnswerRedirect { // that one may be gone
 		n.found.heardOf(n.member, m.Instance)
 	}
+	j.answeredBy(m.From.RPC, a.Status)
 	switch a.Status {
 	case AnswerRedirect:
-		if j.hint(n.member, a.Leader) {
-			j.asked = 0
-		}
-		// not by a member of the group below, to this very node
-		if j.pointed = len(j.hints) > 0 && a.Leader == j.hints[0]; j.pointed && j.hops < hopsMost {
-			j.next = n.now
-			j.hops++
-		}
+		j.redirected(n.member, a.Leader)
 	case AnswerWaiting, AnswerMember:
 		j.hint(n.member, m.From.RPC)
 		if m.Inquiry != (Inquiry{}) && n.role == roleAbsent && n.reg.Incarnation != 0 {
@@ -321,7 +362,19 @@ func (n *Node) rosterArrived(m *Message) {
 	if n.role == roleCandidate && !n.cand.holdCountingRoster(n.member) {
 		n.standDown()
 	}
-	n.sendMessage(m.From.RPC, Message{Kind: MessageHeld, Instance: m.Instance, Version: version})
+	if !n.echoesInTime() {
+		n.sendMessage(m.From.RPC, Message{Kind: MessageHeld, Instance: m.Instance, Version: version})
+	}
+}
+
+// echoesInTime reports whether the leader loses nothing if it learns by the next echo which roster this node holds
+// (hearHolders). It waits for voters; to the others it only sends the roster again.
+func (n *member) echoesInTime() bool {
+	within := pushEvery / 2
+	if n.place.Votes() {
+		within = messageTakes
+	}
+	return n.reg.State == RegisterMember && n.cfg.Interval < within
 }
 
 // namesPredecessor reports whether a roster has an earlier leader of this node's group in its slot. That is the roster

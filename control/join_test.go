@@ -58,6 +58,24 @@ func TestAsksWhereItIsPointed(t *testing.T) {
 	}
 }
 
+// TestAsksContactsFirst: connections stand with these. Former voters are asked for a group's slot as well when that
+// was in vain.
+func TestAsksContactsFirst(t *testing.T) {
+	n := voter(Config{Self: peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
+	n.topVoters = []Voter{{Name: "d", RPC: "d:7746"}}
+	for i, want := range [][]string{{"b:7746", "c:7746"}, {"b:7746", "c:7746", "d:7746"}} {
+		n.out, n.now = Output{}, max(n.now, n.join.next)
+		n.join.askToJoin(n.member, false)
+		var asked []string
+		for _, e := range n.out.Messages {
+			asked = append(asked, e.To)
+		}
+		if !slices.Equal(asked, want) {
+			t.Errorf("request %d goes to %v, want %v", i+1, asked, want)
+		}
+	}
+}
+
 // TestAsksWhomItsSeatKnows: a founder that is alone in the list of contacts asks those who voted at the top with it.
 func TestAsksWhomItsSeatKnows(t *testing.T) {
 	n := voter(Config{Self: peer("a", 7), Contacts: []string{"a:7746"}})

@@ -51,7 +51,9 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 			answer(AnswerWaiting, "its group is about to be formed")
 		default:
 			l.enqueue(n, applicant{Peer: m.From, slot: slot, below: ballot})
-			answer(AnswerWaiting, "")
+			if !l.decided || l.adm.roster != nil || !l.inView().Has(slot) { // else the roster leaves now, and would queue behind
+				answer(AnswerWaiting, "")
+			}
 		}
 	}
 }

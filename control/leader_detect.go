@@ -73,7 +73,7 @@ func (l *leadership) missed(n *member, slot uint16) int {
 
 // judgeFormerLeader counts the probes that members missed before the election as rounds missed, so that what failed
 // at the former leader's side goes in one view. The former leader is out of the first view if it answered neither
-// probe nor prepare.
+// probe nor prepare; where there were too few probes for that, rounds make up for them.
 func (l *leadership) judgeFormerLeader(n *member, c *candidacy) {
 	w := &c.seen
 	if !w.on || c.prior != 0 {
@@ -91,10 +91,14 @@ func (l *leadership) judgeFormerLeader(n *member, c *candidacy) {
 			l.suspects.Set(s)
 		}
 	}
-	if int(l.missedBefore[w.leader]) >= rules.SuspectAfter(n.cfg.Rounds) {
+	missed := int(l.missedBefore[w.leader])
+	switch lacking := rules.SuspectAfter(n.cfg.Rounds) - missed; {
+	case lacking <= 0:
 		l.missedBefore[w.leader] = uint8(n.cfg.Rounds)
 		l.giveUp(n, w.leader, "no answer to probes and prepare")
 		l.firstMissedAt = n.reg.BeatAt.Add(n.reg.Interval())
+	case missed > 0 && n.tally.Heard[w.leader].AnswerAt <= w.since: // this daemon woke late
+		l.missedBefore[w.leader] = uint8(n.cfg.Rounds - lacking)
 	}
 }
 

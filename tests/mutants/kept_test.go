@@ -485,7 +485,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "whoever is pointed to a group's leader asks everybody again",
-		patches: []patch{{"join.go", "	} else if j.pointed && len(j.hints) > 0 {\n", "	} else if n.place.Votes() && j.pointed && len(j.hints) > 0 {\n"}},
+		patches: []patch{{"join.go", "case j.pointed &&", "case n.place.Votes() && j.pointed &&"}},
 		check:   "../control TestAsksWhereItIsPointed", breaks: "pointed to d",
 	},
 	{
@@ -572,6 +572,51 @@ var kept = []mutant{
 		name:    "contents that all can do without are handed down while a group waits for its slot",
 		patches: []patch{{"host_content.go", "case h.groupWaits():", "case false:"}},
 		check:   "sim TestContentsWaitForTheSlot", breaks: "handed down while a group waited",
+	},
+	{
+		name:    "seats are offered while all take in who is gone",
+		patches: []patch{{"host_seats.go", "n.branch.shrank &&", "false &&"}},
+		check:   "sim TestCallsOfASuccessor", breaks: "invite:1",
+	},
+	{
+		name:    "each redirect has a successor ask again",
+		patches: []patch{{"join.go", "slices.Contains(j.pending, to) &&", "false &&"}},
+		check:   "sim TestCallsOfASuccessor", breaks: "the messages were",
+	},
+	{
+		name:    "a successor asks all that it knows of at once",
+		patches: []patch{{"join.go", "j.asked == 1 &&", "false &&"}},
+		check:   "../control TestAsksContactsFirst", breaks: "request 1 goes to",
+	},
+	{
+		name:    "daemons say that they hold a roster where their kernels say so sooner",
+		patches: []patch{{"join.go", "if !n.echoesInTime() {", "if true {"}},
+		check:   "sim TestCallsOfASuccessor", breaks: "the messages were",
+	},
+	{
+		name:    "a successor is told to wait, and the roster queues behind that",
+		patches: []patch{{"leader_above.go", "!l.decided || l.adm.roster != nil || !l.inView().Has(slot)", "true"}},
+		check:   "sim TestCallsOfASuccessor", breaks: "answer:3",
+	},
+	{
+		name:    "who was told to wait asks the same daemon again when that leads",
+		patches: []patch{{"join.go", "[]string{rpc}, askEvery", "[]string{rpc}, answerWithin"}},
+		check:   "sim TestCallsToANewRoot", breaks: "asked 2 times",
+	},
+	{
+		name:    "groups tell a new root what the epoch has",
+		patches: []patch{{"host_represent.go", " || c.holds(h, g)", ""}},
+		check:   "sim TestCallsToANewRoot", breaks: "decided long ago",
+	},
+	{
+		name:    "a host gets a content for each of its slots",
+		patches: []patch{{"host_content.go", "n.withOther(to, entry.RPC)", "append(to, entry.RPC)"}},
+		check:   "sim TestOneContentAHost", breaks: "want each once",
+	},
+	{
+		name:    "a former leader that missed one probe too few has all k rounds",
+		patches: []patch{{"leader_detect.go", "case missed > 0 &&", "case false &&"}},
+		check:   "sim TestDeputiesWakeLate", breaks: "want the election and one round",
 	},
 	{
 		name:    "who answers before the last probe has left is asked again through others",

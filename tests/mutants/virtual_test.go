@@ -119,7 +119,7 @@ var virtuals = []mutant{
 	{
 		name:    "a cluster is recovered with groups of which nothing is known",
 		patches: []patch{{"found_decree.go", "	if len(r.Virtual) > 0 { // this node may", "	if false { // this node may"}},
-		check:   "sim TestRecoverWithMachines", breaks: "V1",
+		check:   "sim TestRecoverWithMachines", breaks: "under which its hosts had machines",
 	},
 	{
 		name:    "an order that waits for founders keeps a group from its leader",

@@ -177,6 +177,21 @@ func TestCrashLeader(t *testing.T) {
 	s.expect("it comes back", func() bool { return s.agreed(s.hosts) })
 }
 
+// TestDeputiesWakeLate: who is elected has sent one probe too few. One round makes up for that, and not the rest of k.
+func TestDeputiesWakeLate(t *testing.T) {
+	s := stand(t, 5, 3)
+	old := s.leader()
+	rest := s.but(old)
+	beat := rest[0].reg.BeatAt
+	s.within(2*s.Interval, func() bool { return rest[0].reg.BeatAt != beat })
+	at := s.Now
+	old.powerOff()
+	each(rest, func(h *host) { h.starve(4*s.Interval + s.Interval/8) })
+	if took := s.told(at, rest); took < 7 || took > 7.5 {
+		t.Errorf("told everywhere after %.2f intervals, want the election and one round", took)
+	}
+}
+
 func TestCrashFourAtOnce(t *testing.T) {
 	s := stand(t, 16, 3)
 	victims, removals := s.followers(4), s.removals()
