@@ -178,18 +178,24 @@ func afterRest(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cluste
 func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch) (d *publish.Document, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
 	defer cancel()
-	if err := atRest(ctx, c); err != nil {
-		return nil, err
-	}
-	fault, err := c.Halt(t.victim)
-	if err != nil {
-		return nil, err
-	}
-	if t.removal, err = w.Removed(ctx, fault, []string{t.victim}, without(c.Names(), t.victim)); err != nil {
+	if t.removal, err = timeCrash(ctx, c, w, []string{t.victim}, without(c.Names(), t.victim)); err != nil {
 		return nil, err
 	}
 	d, t.back, err = back(ctx, c, w, t.victim)
 	return d, err
+}
+
+// timeCrash has the victims crash when nothing else goes on, and waits until the survivors have removed them.
+func timeCrash(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims, survivors []string) (*cluster.Removal, error) {
+	defer w.EventsOnly()()
+	if err := atRest(ctx, c); err != nil {
+		return nil, err
+	}
+	fault, err := c.Halt(victims...)
+	if err != nil {
+		return nil, err
+	}
+	return w.Removed(ctx, fault, victims, survivors)
 }
 
 // back boots nodes that crashed, and tells how long it took from then until all agree.
@@ -334,9 +340,6 @@ func benchGroups(ctx context.Context, out io.Writer, o cluster.Options, trials i
 func (s *story) measure(ctx context.Context, h *hit, stalls *stalls.Recorder) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, groupsWithin, fmt.Errorf("not within %v", groupsWithin))
 	defer cancel()
-	if err := errors.Join(s.cluster.Seated(ctx), atRest(ctx, s.cluster)); err != nil {
-		return err
-	}
 	r, victims, before, err := s.crash(ctx, h.fault)
 	if err != nil {
 		return err

@@ -250,11 +250,7 @@ func (s *story) crash(ctx context.Context, f fault) (r *cluster.Removal, victims
 	if before, err = s.watch.Agreed(ctx, s.alive...); err != nil {
 		return nil, nil, nil, err
 	}
-	at, err := s.cluster.Halt(victims...)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	r, err = s.watch.Removed(ctx, at, victims, without(s.alive, victims...))
+	r, err = timeCrash(ctx, s.cluster, s.watch, victims, without(s.alive, victims...))
 	return r, victims, before, err
 }
 

@@ -29,8 +29,8 @@ type Sight struct {
 type Watch struct {
 	nodes   map[string]*Node
 	placing bool // nodes run virtual machines, for which another epoch may follow any at once
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+
+	stopViews, stopEvents func()
 
 	mu      sync.Mutex
 	sights  map[string]*Sight
@@ -47,19 +47,37 @@ func (c *Cluster) Watch(names ...string) (*Watch, error) {
 		}
 		w.nodes[name], w.sights[name] = n, &Sight{}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	w.cancel = cancel
-	for _, n := range w.nodes {
-		w.wg.Go(func() { w.views(ctx, n) })
-		w.wg.Go(func() { w.events(ctx, n) })
-	}
+	w.stopViews, w.stopEvents = w.follow(w.views), w.follow(w.events)
 	return w, nil
+}
+
+// follow reads one stream of each node, until stop.
+func (w *Watch) follow(stream func(context.Context, *Node)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	for _, n := range w.nodes {
+		wg.Go(func() { stream(ctx, n) })
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // Stop ends the watch.
 func (w *Watch) Stop() {
-	w.cancel()
-	w.wg.Wait()
+	w.stopViews()
+	w.stopEvents()
+}
+
+// EventsOnly has the watch see no views until resume is called. Each daemon would send its view when its lease ends: in
+// the middle of what is to be timed, and on the processors that all share.
+func (w *Watch) EventsOnly() (resume func()) {
+	w.stopViews()
+	for name := range w.nodes {
+		w.note(name, func(s *Sight) { s.View, s.Err = nil, nil })
+	}
+	return func() { w.stopViews = w.follow(w.views) }
 }
 
 func (w *Watch) views(ctx context.Context, n *Node) {

@@ -98,6 +98,27 @@ func TestAgreedWaitsForTheLast(t *testing.T) {
 	}
 }
 
+// TestEventsOnly: no view is seen meanwhile, not even the last one, and the newest afterwards.
+func TestEventsOnly(t *testing.T) {
+	c, all := fakes(t, "a")
+	w, err := c.Watch("a")
+	must.Do(t, err)
+	defer w.Stop()
+	all["a"].say(document(1, "a"))
+	_, err = w.Agreed(t.Context(), "a")
+	must.Do(t, err)
+	resume := w.EventsOnly()
+	all["a"].say(document(2, "a"), publish.EventDocument{Kind: "installed", AtNS: 1})
+	must.Do(t, w.Until(t.Context(), "the event is seen", []string{"a"}, func(_ string, s Sight) bool { return len(s.Events) == 1 }))
+	if d := w.Sight("a").View; d != nil {
+		t.Errorf("sees epoch %d", d.Epoch)
+	}
+	resume()
+	if d, err := w.Agreed(t.Context(), "a"); err != nil || d.Epoch != 2 {
+		t.Errorf("%v, %v", d, err)
+	}
+}
+
 func TestAgree(t *testing.T) {
 	sights := func(docs ...publish.Document) map[string]Sight {
 		m := map[string]Sight{}
