@@ -247,6 +247,21 @@ func TestClimbsPastOthers(t *testing.T) {
 	}
 }
 
+// TestTellsTheVotersOfTheEpoch: a leader that found a view under way knows its anchor, which is not the view before.
+// Founders would write the anchor's voters down for that epoch, and the right ones again, and never hold a roster.
+func TestTellsTheVotersOfTheEpoch(t *testing.T) {
+	n := withoutE("a", 0)
+	decided := n.reg.Committed
+	n.reg.Accepted.Seq, n.reg.Accepted.Old = decided.Seq+2, Of(0, 1)
+	n.role, n.cand = roleCandidate, candidacy{ballot: NewBallot(1, 2, 0), began: n.now}
+	n.tally.Promises = Of(0, 1, 2)
+	n.tally.Members[0].Accepted, n.tally.Members[0].Committed = n.reg.Accepted, decided.Seq
+	n.elect(n.reg.Accepted, false)
+	if m := n.lead.rosterMessage(n.member, n.lead.roster); m.Epoch != decided.Seq || m.Voters != decided.Members {
+		t.Errorf("tells that %v voted in epoch %d, want %v in %d", m.Voters, m.Epoch, decided.Members, decided.Seq)
+	}
+}
+
 // TestLeavingKnows: a candidate that is not in the view that it found under way leads while nobody else who promised
 // has heard of that view, and leaves it to those who have.
 func TestLeavingKnows(t *testing.T) {

@@ -407,9 +407,12 @@ func (l *admitter) rosterMessage(n *member, r *Roster) Message {
 
 // withDecided adds to a message who votes in the last decided view.
 func (l *admitter) withDecided(n *member, m Message) Message {
-	epoch, members := l.view.Seq, l.view.New
-	if !l.decided {
-		epoch, members = l.committed, l.previous
+	epoch, members := l.committed, l.previous
+	switch c := &n.reg.Committed; {
+	case l.decided:
+		epoch, members = l.view.Seq, l.view.New
+	case l.before.Seq == 0 && c.Ballot.Generation() == l.ballot.Generation(): // previous is the anchor
+		epoch, members = c.Seq, c.Members
 	}
 	return n.withVoters(m, epoch, members, l.view.New.Or(l.adm.joiners))
 }

@@ -619,6 +619,11 @@ var kept = []mutant{
 		check:   "sim TestDeputiesWakeLate", breaks: "want the election and one round",
 	},
 	{
+		name:    "a leader that found a view under way names its anchor as the voters of the epoch before",
+		patches: []patch{{"leader_admit.go", "case l.before.Seq == 0 &&", "case false &&"}},
+		check:   "../control TestTellsTheVotersOfTheEpoch", breaks: "voted in epoch",
+	},
+	{
 		name:    "who answers before the last probe has left is asked again through others",
 		patches: []patch{{"follower.go", "w.probes[1].began", "w.probes[1].left"}},
 		check:   "../control TestEarlyAnswersCount", breaks: "asked again",

@@ -177,6 +177,7 @@ func (w *World) quorate(gone []bool) bool {
 			highest = *a
 		}
 	}
+	voters = voters.And(highest.New.Or(c.proposal.New)) // who was removed gives its register up when it hears of that
 	return found && control.Quorum(voters, highest.New) && control.Quorum(voters, highest.Old) && w.knowsTable(gone, &highest)
 }
 
