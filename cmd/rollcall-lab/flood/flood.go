@@ -128,8 +128,8 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 	}
 	for i := range seen {
 		f := seen[i].Frame
-		if f.Kind != control.KindBeat && f.Kind != control.KindEcho { // a probe or a prepare is answered however old
-			continue
+		if kind == "replayed" && f.Kind != control.KindBeat && f.Kind != control.KindEcho {
+			continue // a probe or a prepare is answered however old
 		}
 		if kind == "foreign" {
 			f.Cluster++
