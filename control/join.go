@@ -200,7 +200,7 @@ func (n *Node) keepJoining() {
 		n.removed("no view with this node in it came in time")
 		return
 	}
-	since := max(n.reg.BeatAt, n.since)
+	since := max(n.rememberedAt(), n.since)
 	if n.reg.State == RegisterJoining && !n.place.Votes() { // the leader that gave it the slot leads no more
 		if n.now.Since(since) < askEvery {
 			n.wakeAt(since.Add(askEvery))
@@ -217,6 +217,15 @@ func (n *Node) keepJoining() {
 		return
 	}
 	n.join.askToJoin(n.member, true)
+}
+
+// rememberedAt is when a beat last showed that the leader knows of this node; 0: none did. Who is about to come in
+// hears those to the whole group, also of a next leader that knows nothing of its slot.
+func (n *member) rememberedAt() Time {
+	if n.reg.State == RegisterJoining && n.cfg.Level == 0 {
+		return 0
+	}
+	return n.reg.BeatAt
 }
 
 // forgottenAfter is how long a member hears no beat before it asks whether it still is one. The holder of a group's
@@ -298,7 +307,7 @@ func (n *Node) joinAnswered(m *Message) {
 			n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
 		}
 	case AnswerRemoved: // unless it got another slot since it asked, or hears beats
-		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(cmp.Or(n.reg.BeatAt, n.since)) >= n.forgottenAfter() {
+		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(cmp.Or(n.rememberedAt(), n.since)) >= n.forgottenAfter() {
 			j.hint(n.member, m.From.RPC)
 			if m.Roster != nil && m.Instance == n.reg.Instance {
 				n.record.told(n.member, m)

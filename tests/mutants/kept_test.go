@@ -420,7 +420,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "who was let in again is out when it hears that it had been out",
-		patches: []patch{{"join.go", " && n.now.Since(cmp.Or(n.reg.BeatAt, n.since)) >= n.forgottenAfter() {", " {"}},
+		patches: []patch{{"join.go", " && n.now.Since(cmp.Or(n.rememberedAt(), n.since)) >= n.forgottenAfter() {", " {"}},
 		check:   "../control TestOldRefusalIsVoid", breaks: "heard the last beat 0s ago: stays false",
 	},
 	{
@@ -622,6 +622,11 @@ var kept = []mutant{
 		name:    "a leader that found a view under way names its anchor as the voters of the epoch before",
 		patches: []patch{{"leader_admit.go", "case l.before.Seq == 0 &&", "case false &&"}},
 		check:   "../control TestTellsTheVotersOfTheEpoch", breaks: "voted in epoch",
+	},
+	{
+		name:    "who is about to come in takes beats to the whole group for a sign that it is known",
+		patches: []patch{{"join.go", "n.reg.State == RegisterJoining && n.cfg.Level == 0", "false"}},
+		check:   "sim TestLeaderLostAsOneJoins", breaks: "do not agree within 4s",
 	},
 	{
 		name:    "who answers before the last probe has left is asked again through others",

@@ -49,7 +49,7 @@ var returns = []mutant{
 	},
 	{
 		name:    "who was told twice that it is out gives its next slot up as well",
-		patches: []patch{{"join.go", "cmp.Or(n.reg.BeatAt, n.since)", "n.reg.BeatAt"}},
+		patches: []patch{{"join.go", "cmp.Or(n.rememberedAt(), n.since)", "n.reg.BeatAt"}},
 		check:   "../control TestSecondRefusalIsVoid", breaks: "has had its slot for 0s: stays false",
 	},
 	{

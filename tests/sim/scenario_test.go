@@ -192,6 +192,25 @@ func TestDeputiesWakeLate(t *testing.T) {
 	}
 }
 
+// TestLeaderLostAsOneJoins: the next leader knows nothing of the slot that the last one gave, and its beats reach who
+// has that.
+func TestLeaderLostAsOneJoins(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Founders, o.Multicast = 5, 3, true
+	s := standAs(t, o)
+	old, joiner := s.leader(), s.but(s.leader())[3]
+	joiner.powerOff()
+	s.agree(s.but(joiner), 5*time.Second)
+	s.lie = func(h *host, in *control.HostInput, _ *control.HostOutput) {
+		if h == joiner && in.Message != nil && in.Message.Kind == control.MessageRoster {
+			old.powerOff()
+		}
+	}
+	joiner.powerOn()
+	s.expect("it has a slot", func() bool { return joiner.reg.State == control.RegisterJoining })
+	s.agree(s.but(old), 4*time.Second)
+}
+
 func TestCrashFourAtOnce(t *testing.T) {
 	s := stand(t, 16, 3)
 	victims, removals := s.followers(4), s.removals()
