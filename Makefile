@@ -4,6 +4,10 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
+# As it is shipped, for tests and checks too: each other way would have all packages compiled once more.
+export CGO_ENABLED := 0
+export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
+
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 COMMANDS := rollcalld rollcall rollcall-vmd rollcall-lab
 # Inputs a test, not seconds: before Go 1.27 the end of the time may be taken for a failure of the
@@ -21,14 +25,14 @@ help: ## show this list
 
 .PHONY: build
 build: ## build the commands into bin/, with Go alone
-	CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
+	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
 		-o bin/ $(addprefix ./cmd/,$(COMMANDS))
 
 PREFIX ?= /usr/local
 
 .PHONY: manual
 manual: ## write the manual, completions and terms of use that are installed, into bin/manual/
-	GOARCH= CGO_ENABLED=0 go build -tags manual -o bin/manual-writers/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
+	GOARCH= go build -tags manual -o bin/manual-writers/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
 	rm -rf bin/manual; mkdir bin/manual
 	export SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || echo 0); \
 	for writer in bin/manual-writers/*; do $$writer bin/manual; done
@@ -64,7 +68,7 @@ bench: bpffs build bin/lab-memberlist ## measure detection, agreement and what d
 
 .PHONY: torture
 torture: bpffs build ## let a cluster live through faults of every kind, SECONDS (60) each (root)
-	CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
+	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
 		-o bin/rollcalld-upgrade ./cmd/rollcalld
 	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
@@ -173,11 +177,11 @@ check-generate: bpf-tools ## compare the committed BPF objects with what their s
 .PHONY: bin/machines
 bin/machines:
 	@rm -rf $@ # what a killed run left
-	go run -trimpath -buildvcs=false ./tests/vm/image bin/vm $@
+	go run -buildvcs=false ./tests/vm/image bin/vm $@
 
 .PHONY: bin/lab-memberlist
 bin/lab-memberlist:
-	CGO_ENABLED=0 go build -C tests/memberlist -trimpath -buildvcs=false -o ../../$@ .
+	go build -C tests/memberlist -buildvcs=false -o ../../$@ .
 
 .PHONY: bpffs
 bpffs:
