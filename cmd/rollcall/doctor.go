@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/version"
 	"rollcall/dataplane"
@@ -363,6 +364,9 @@ func checkState(c *config.Config) []finding {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err == nil && s.Blocks > 0 && (s.Bfree == 0 || s.Files > 0 && s.Ffree == 0) {
 		return []finding{{"state", verdictNote, fmt.Sprintf("the disk of state_dir %s is full: %s", c.StateDir, without), "make room"}}
+	}
+	if err := disk.LeaveRoom(dir); err != nil {
+		return []finding{{"state", verdictNote, "events are not saved: " + err.Error(), ""}}
 	}
 	return []finding{fine("state", c.StateDir)}
 }

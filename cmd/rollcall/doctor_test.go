@@ -162,6 +162,15 @@ func TestDoctorInterface(t *testing.T) {
 	}
 }
 
+func TestDoctorSeesLittleRoom(t *testing.T) {
+	for size, want := range map[string]string{"512k": verdictNote, "2m": verdictOK} {
+		f := checkState(&config.Config{StateDir: must.Mount(t, "tmpfs", "size="+size)})[0]
+		if f.Verdict != want || strings.Contains(f.What, "events are not saved") != (want == verdictNote) {
+			t.Errorf("with %s: %+v", size, f)
+		}
+	}
+}
+
 // TestDoctorBeforeStart: what would keep a daemon from beginning is found before there is one.
 func TestDoctorBeforeStart(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

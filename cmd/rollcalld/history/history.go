@@ -16,8 +16,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/rollcalld/statedir"
 	"rollcall/control"
@@ -185,26 +183,11 @@ func (h *history) flush() error {
 	info, err := os.Stat(h.file)
 	if err == nil && info.Size() > eventsMax {
 		err = disk.Replace(h.file, newest(h.lines(all), eventsMax/2), statedir.Mode)
-	} else if err = leaveRoom(filepath.Dir(h.file)); err == nil {
+	} else if err = disk.LeaveRoom(filepath.Dir(h.file)); err == nil {
 		err = appendTo(h.file, h.lines(unsaved))
 	}
 	if err != nil {
 		return fmt.Errorf("save events: %w", err)
-	}
-	return nil
-}
-
-// spare is how many bytes events leave free: a cluster may wait for the founder's record beside them.
-const spare = 1 << 20
-
-// leaveRoom says why events may take no more of a directory's file system. One in memory may tell no size.
-func leaveRoom(dir string) error {
-	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
-		return nil
-	}
-	if free := fs.Bavail * uint64(fs.Bsize); free < spare {
-		return fmt.Errorf("%s has %d KiB free, which are left to what matters more; make room for %d KiB and more", dir, free>>10, spare>>10)
 	}
 	return nil
 }

@@ -7,29 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"rollcall/cmd/internal/disk"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
-// mounted is a directory with a file system of its own.
-func mounted(t *testing.T, kind, options string) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := unix.Mount("state", dir, kind, 0, options); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatalf("mount a %s: %v", kind, err)
-		}
-		t.Skipf("needs root to mount a %s: %v", kind, err)
-	}
-	t.Cleanup(func() { must.Do(t, unix.Unmount(dir, 0)) })
-	return dir
-}
-
 // Events that took the last of a small disk would keep the founder's record out for good.
 func TestEventsLeaveRoom(t *testing.T) {
-	dir := mounted(t, "tmpfs", "size=1088k")
+	dir := must.Mount(t, "tmpfs", "size=1088k")
 	var h history
 	h.begin(dir, "tofu", time.Now())
 	saved := 0
@@ -44,13 +29,13 @@ func TestEventsLeaveRoom(t *testing.T) {
 	if saved == 0 || saved == 2000 {
 		t.Errorf("%d of 2000 events were saved, want the first few", saved)
 	}
-	must.Do(t, os.WriteFile(filepath.Join(dir, "record"), make([]byte, spare-16<<10), 0o600))
+	must.Do(t, os.WriteFile(filepath.Join(dir, "record"), make([]byte, disk.Spare-16<<10), 0o600))
 }
 
 // Hosts without a disk may have their files in a ramfs, which says that nothing is free.
 func TestEventsInMemoryWithoutSize(t *testing.T) {
 	var h history
-	h.begin(mounted(t, "ramfs", ""), "tofu", time.Now())
+	h.begin(must.Mount(t, "ramfs", ""), "tofu", time.Now())
 	h.add(publish.EventDocument{Kind: "installed"})
 	must.Do(t, h.flush())
 }
