@@ -1,6 +1,7 @@
 package control
 
 import (
+	"math"
 	"slices"
 
 	"rollcall/view"
@@ -55,7 +56,7 @@ func (h *Host) heirsBelow(seat *Node) (all []string) {
 		if i < 0 {
 			continue
 		}
-		heir := heirIn(&seat.cfg, g, g.Members[i].Slot)
+		heir := seat.cfg.preferences.heirIn(g, g.Members[i].Slot)
 		for _, d := range h.visits.doors[slot].known() {
 			if d.slot == heir {
 				all = append(all, d.rpc)
@@ -66,12 +67,11 @@ func (h *Host) heirsBelow(seat *Node) (all []string) {
 }
 
 // heirIn is the slot that comes after a group's leader; Slots: it is alone.
-func heirIn(c *Config, g *view.Group, leader uint16) uint16 {
-	nameOf := func(slot uint16) string { return g.Member(slot).Name }
-	heir := uint16(Slots)
-	for i := range g.Members {
-		if s := g.Members[i].Slot; s != leader && (heir == Slots || c.succeedsBefore(s, heir, leader, nameOf)) {
-			heir = s
+func (p preferences) heirIn(g *view.Group, leader uint16) uint16 {
+	heir, first := uint16(Slots), math.MaxInt
+	for _, m := range g.Members {
+		if at := p.inLine(m.Name, m.Slot, leader); m.Slot != leader && at < first {
+			heir, first = m.Slot, at
 		}
 	}
 	return heir

@@ -200,18 +200,17 @@ func (n *member) successor(of Bitmap, leader uint16) uint16 {
 	return first
 }
 
-// succeedsBefore reports whether the member in slot a succeeds a leader before the one in b: by preference, then by
-// slot, from the leader's on. All members find the same order.
+// succeedsBefore reports whether the member in slot a succeeds a leader before the one in b.
 func (n *member) succeedsBefore(a, b, leader uint16) bool {
-	return n.cfg.succeedsBefore(a, b, leader, n.nameOf)
+	p, x, y := n.cfg.preferences, "", ""
+	if p != nil {
+		x, y = n.nameOf(a), n.nameOf(b)
+	}
+	return p.inLine(x, a, leader) < p.inLine(y, b, leader)
 }
 
-// succeedsBefore is that for any group whose names are known.
-func (c *Config) succeedsBefore(a, b, leader uint16, nameOf func(slot uint16) string) bool {
-	if c.preferences != nil {
-		if x, y := c.preferences[nameOf(a)], c.preferences[nameOf(b)]; x != y {
-			return x < y
-		}
-	}
-	return (a-leader)%Slots < (b-leader)%Slots
+// inLine orders those who may succeed a leader, the lowest first: by preference, then by slot, from the leader's on.
+// All members find the same order.
+func (p preferences) inLine(name string, slot, leader uint16) int {
+	return p[name]*Slots + int((slot-leader)%Slots)
 }
