@@ -72,23 +72,12 @@ func (v *invitations) guests(h *places, level uint8, n *Node, free bool) (guests
 	return guests
 }
 
-// pass asks another member of the group that this host leads to take a seat, since it has one itself. They
-// are asked by turns: the one asked before may be away.
+// pass asks another member of the groups that this host leads to take a seat, since it has one itself. They are asked
+// by turns: the one asked before may be away.
 func (v *invitations) pass(h *places, m *Message) {
-	n, top := h.nodes[SeatAt(m.Level-1)], h.nodes[SeatAt(m.Level)]
-	if n == nil || n.role != roleLeader || len(top.rosters) == 0 {
-		return
-	}
-	seated := func(name string) bool { // rosters also name those that had a seat once
-		seat := top.voterNamed(top.rosters[0].Roster, name)
-		return seat != nil && h.in.Registers[SeatAt(m.Level)].Committed.Members.Has(seat.Slot)
-	}
 	var others []*Entry
-	for i := range n.lead.roster.Seats {
-		e := &n.lead.roster.Seats[i]
-		if n.lead.view.New.Has(e.Slot) && e.Name != h.cfg.Self.Name && !seated(e.Name) {
-			others = append(others, e)
-		}
+	for level := m.Level; level > 0 && len(others) == 0; level-- {
+		others = unseated(h, h.leads(level-1), SeatAt(m.Level))
 	}
 	if len(others) == 0 {
 		return
@@ -96,4 +85,23 @@ func (v *invitations) pass(h *places, m *Message) {
 	slices.SortStableFunc(others, func(a, b *Entry) int { return cmp.Compare(h.candidateRank(a.Name), h.candidateRank(b.Name)) })
 	h.sendMessage(others[v.passed%len(others)].RPC, m.Level, m.Group, Message{Kind: MessageInvite, Instance: m.Instance})
 	v.passed++
+}
+
+// unseated are the other members of a group that n leads, if it does, who have no seat where this host has that one.
+func unseated(h *places, n *Node, seat Place) (others []*Entry) {
+	top := h.nodes[seat]
+	if n == nil || len(top.rosters) == 0 {
+		return nil
+	}
+	seated := func(name string) bool { // rosters also name those that had a seat once
+		e := top.voterNamed(top.rosters[0].Roster, name)
+		return e != nil && h.in.Registers[seat].Committed.Members.Has(e.Slot)
+	}
+	for i := range n.lead.roster.Seats {
+		e := &n.lead.roster.Seats[i]
+		if n.lead.view.New.Has(e.Slot) && e.Name != h.cfg.Self.Name && !seated(e.Name) {
+			others = append(others, e)
+		}
+	}
+	return others
 }

@@ -629,6 +629,11 @@ var kept = []mutant{
 		check:   "sim TestLeaderLostAsOneJoins", breaks: "do not agree within 4s",
 	},
 	{
+		name:    "the leader of a branch with one group finds nobody to pass an invitation to",
+		patches: []patch{{"host_seats.go", "level > 0 && len(others) == 0", "level == m.Level"}},
+		check:   "sim TestThreeLevels", breaks: "messages at rest",
+	},
+	{
 		name:    "who answers before the last probe has left is asked again through others",
 		patches: []patch{{"follower.go", "w.probes[1].began", "w.probes[1].left"}},
 		check:   "../control TestEarlyAnswersCount", breaks: "asked again",

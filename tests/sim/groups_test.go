@@ -467,6 +467,8 @@ func TestThreeLevels(t *testing.T) {
 	o.Groups, o.Founders, o.Top = []uint16{0, 1, 248, 249, 500}, 3, 2
 	w := cluster(t, o)
 	w.lose(8, 1, w.other(249))
+	w.Run(20 * time.Second)
+	w.noMessages(5 * time.Second)
 }
 
 // TestBranchLeaderCrash: who leads a group of level 1 that is not the top leads one of its groups as
