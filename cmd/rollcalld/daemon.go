@@ -163,7 +163,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, Unreached: d.sender.Unreached, Bridge: d.hosting.AtBridge,
 		KeepBack: d.sender.KeepBack,
 		Take: func(m control.Message) error {
-			d.sender.Know(&m.From)
+			d.sender.CalledBy(&m.From)
 			return d.loop.offer(input{HostInput: control.HostInput{Message: &m}})
 		},
 	}

@@ -13,6 +13,7 @@
 // ends in the handshake.
 //
 // Connections that a leader's crash will need stand before it, both ways: OPTIONS * makes one, and asks for one back.
+// An attempt to connect that has no answer yet is made anew when that daemon calls: its host is back.
 //
 // A daemon on several rails is called by the way that led to it last, then by the others. A
 // message that failed on its way is sent once more there: it may have been on a connection of

@@ -49,6 +49,7 @@ type Sender struct {
 	slots    chan struct{}
 	done     sync.WaitGroup
 	ways     ways
+	attempts attempts
 	failing  failing
 	deaf     failing // this daemon is to them
 
@@ -96,10 +97,18 @@ func (s *Sender) connect(id *Identity, idle time.Duration) http.Client {
 // others are tried.
 func (s *Sender) Know(p *control.Peer) { s.ways.know(p) }
 
+// CalledBy is Know for a peer whose message has just come: what waits for its host to answer waits no longer.
+func (s *Sender) CalledBy(p *control.Peer) {
+	s.Know(p)
+	s.attempts.calledBy(p.RPC, time.Now())
+}
+
 // dial opens connections with the keys held at that moment, by the first way that leads anywhere.
 func (s *Sender) dial(id *Identity) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		c, err := s.ways.dial(ctx, network, address)
+		c, err := s.attempts.connect(ctx, address, func(ctx context.Context) (net.Conn, error) {
+			return s.ways.dial(ctx, network, address)
+		})
 		if err != nil {
 			return nil, err
 		}
