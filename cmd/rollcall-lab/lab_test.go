@@ -73,7 +73,7 @@ func story4() *cluster.Removal {
 func TestTimeline(t *testing.T) {
 	var b bytes.Buffer
 	must.Do(t, timeline(&b, story4(), cluster.Exchange{Rounds: 1, Beats: 2, Echoes: 2}))
-	const want = `  fault                 0.00 ms  link closed, daemon killed
+	const want = `  fault                 0.00 ms  link closed, daemon halted
   first missed round    3.00 ms  sent by n01
   verdict              51.00 ms  5 rounds unanswered
   committed            51.25 ms  view 1.4 after 1.3, ballot 0.1.0
@@ -95,7 +95,7 @@ func TestGroupsTimeline(t *testing.T) {
 	}
 	var b bytes.Buffer
 	must.Do(t, groupsTimeline(&b, r))
-	const want = `  fault                     0.00 ms  link closed, daemon killed
+	const want = `  fault                     0.00 ms  link closed, daemon halted
   first missed round        3.00 ms  sent by n01
   verdict                  51.00 ms  5 rounds unanswered
   committed in the group   51.25 ms  number 4 of group 3 after 3, ballot 0.1.0

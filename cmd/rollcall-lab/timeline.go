@@ -13,7 +13,7 @@ import (
 // timeline prints how nodes of a cluster of one group were removed.
 func timeline(out io.Writer, r *cluster.Removal, x cluster.Exchange) error {
 	e := &r.Record
-	l := newLines(out, r, "link closed, daemon killed")
+	l := newLines(out, r, "link closed, daemon halted")
 	l.missed()
 	l.verdict()
 	l.at("committed", control.Time(e.CommitNS), fmt.Sprintf("view %d.%d after %d.%d, ballot %s", e.Instance, e.To, e.Instance, e.From, e.Ballot))
@@ -26,7 +26,7 @@ func timeline(out io.Writer, r *cluster.Removal, x cluster.Exchange) error {
 // whose leader told the top's, or with their whole group by the top's.
 func groupsTimeline(out io.Writer, r *cluster.Removal) error {
 	e, rounds := &r.Epoch, "at the top"
-	l := newLines(out, r, "link closed, daemon killed")
+	l := newLines(out, r, "link closed, daemon halted")
 	l.missed()
 	l.verdict()
 	if g := &r.Record; !g.Top {
