@@ -634,6 +634,11 @@ var kept = []mutant{
 		check:   "sim TestThreeLevels", breaks: "messages at rest",
 	},
 	{
+		name:    "a kernel's answer does not tell who holds a roster",
+		patches: []patch{{"leader_admit.go", "	l.hearHolders(n)\n", ""}},
+		check:   "sim TestCallsOfASuccessor", breaks: "do not agree",
+	},
+	{
 		name:    "who answers before the last probe has left is asked again through others",
 		patches: []patch{{"follower.go", "w.probes[1].began", "w.probes[1].left"}},
 		check:   "../control TestEarlyAnswersCount", breaks: "asked again",
