@@ -30,7 +30,8 @@ type content struct {
 	last     [Levels]*view.Group // of the groups led, what their members were told
 	before   [Levels]*view.Group // … or had when this host was elected
 	tellAt   [Levels]Time        // … and when they are told of a content that they can deduce; 0: there is none
-	tried    deduction           // the last
+	tried    deduction           // from current, by this host
+	foreseen deduction           // … and to it, by the members of the groups led
 	table    namedTable          // of virtual clusters, of current
 	trusted  trustedEpoch
 }
@@ -166,9 +167,9 @@ func (c *content) requested(h *places, m *Message, decided *view.Group) {
 	}
 }
 
-// holds reports whether the current epoch has what a group right below the top decided. Each seat keeps that, for when
-// it is the root.
-func (c *content) holds(h *places, g *view.Group) bool {
+// inEpoch reports whether the current epoch has what a group right below the top decided. Each seat keeps that, for
+// when it is the root.
+func (c *content) inEpoch(h *places, g *view.Group) bool {
 	if c.current == nil || g.Level+1 != h.cfg.Top {
 		return false
 	}
@@ -428,10 +429,11 @@ func (c *content) deduce(h *places, instance uint32) {
 	if c.current == nil || c.current.Epoch() >= known {
 		return
 	}
-	if digest == 0 || c.tried.from == c.current.Top && c.tried.to == digest {
+	if digest == 0 || c.tried.is(c.current.Top, digest) {
 		return
 	}
-	if g := c.successor(h, c.current.Top, known, digest); g != nil {
+	if g := c.tried.of(h, c.current.Top, known, digest); g != nil {
+		c.foreseen = c.tried
 		c.learn(h, instance, g, nil)
 		if !holds(g, c.root) {
 			c.root = "" // the next message names another
@@ -446,12 +448,14 @@ type deduction struct {
 	found *view.Group // nil: in vain
 }
 
-// successor is view.Group.Successor, which each step asks for anew while messages wait.
-func (c *content) successor(h *places, from *view.Group, seq, digest uint64) *view.Group {
-	if c.tried.from != from || c.tried.to != digest {
-		c.tried = deduction{from, digest, from.Successor(h.cfg.Cluster, c.current.Instance, seq, digest)}
+func (d *deduction) is(from *view.Group, to uint64) bool { return d.from == from && d.to == to }
+
+// of is view.Group.Successor, which each step asks for anew while messages wait.
+func (d *deduction) of(h *places, from *view.Group, seq, digest uint64) *view.Group {
+	if !d.is(from, digest) {
+		*d = deduction{from, digest, from.Successor(h.cfg.Cluster, h.instance(), seq, digest)}
 	}
-	return c.tried.found
+	return d.found
 }
 
 func holds(g *view.Group, name string) bool {
@@ -471,7 +475,7 @@ func (c *content) tellsLater(h *places, level uint8, n *Node) bool {
 		c.before[level] = now
 	}
 	last := cmp.Or(c.last[level], c.before[level])
-	known := last == now || last != nil && c.successor(h, last, now.Seq, now.Digest) != nil
+	known := last == now || last != nil && c.foreseen.of(h, last, now.Seq, now.Digest) != nil
 	switch {
 	case !known:
 		*at = 0

@@ -135,7 +135,7 @@ func (r *representation) report(h *places, c *content, level uint8, g *view.Grou
 		base = r.told
 	}
 	r.told, r.to = g, to
-	if r.ahead == g && slices.Contains(r.aheadTo, to) || c.holds(h, g) || level == 0 && base != nil && !lacks(base, g) && h.cfg.Interval < messageTakes {
+	if r.ahead == g && slices.Contains(r.aheadTo, to) || c.inEpoch(h, g) || level == 0 && base != nil && !lacks(base, g) && h.cfg.Interval < messageTakes {
 		return // the leader above has it, or makes it of the report in the next echo (without), or asks
 	}
 	c.send(h, base, g, to)

@@ -605,7 +605,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "groups tell a new root what the epoch has",
-		patches: []patch{{"host_represent.go", " || c.holds(h, g)", ""}},
+		patches: []patch{{"host_represent.go", " || c.inEpoch(h, g)", ""}},
 		check:   "sim TestCallsToANewRoot", breaks: "decided long ago",
 	},
 	{
