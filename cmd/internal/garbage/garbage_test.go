@@ -1,6 +1,7 @@
 package garbage
 
 import (
+	"os"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -9,11 +10,16 @@ import (
 
 var kept, dropped []byte
 
+// TestMain begins once, as a daemon does: of two that set the bounds, one may do so by an earlier collection.
+func TestMain(m *testing.M) {
+	os.Unsetenv("GOGC")
+	os.Unsetenv("GOMEMLIMIT")
+	CollectWhenGrown()
+	m.Run()
+}
+
 // TestCollectWhenGrown: the heap is collected as often as it has grown, however much of it is in use.
 func TestCollectWhenGrown(t *testing.T) {
-	t.Setenv("GOGC", "")
-	t.Setenv("GOMEMLIMIT", "")
-	CollectWhenGrown()
 	if percent := debug.SetGCPercent(-1); percent != -1 {
 		t.Errorf("GOGC is %d: Go goes on to collect every two minutes", percent)
 	}
@@ -36,9 +42,6 @@ func TestCollectWhenGrown(t *testing.T) {
 
 // TestCollectAhead: in a quiet moment the heap is collected when most of its room is used, and not before.
 func TestCollectAhead(t *testing.T) {
-	t.Setenv("GOGC", "")
-	t.Setenv("GOMEMLIMIT", "")
-	CollectWhenGrown()
 	keep(t, 40)
 	processors := runtime.GOMAXPROCS(0)
 	for _, step := range []struct{ megabytes, collections int }{{10, 0}, {12, 1}} {
@@ -50,7 +53,7 @@ func TestCollectAhead(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		collecting.Unlock()
 		if got := int(after.NumForcedGC - before.NumForcedGC); got != step.collections {
-			t.Errorf("%d MB more led to %d collections, want %d", step.megabytes, got, step.collections)
+			t.Errorf("%d MB more led to %d collections ahead, want %d: %d bytes, halfway at %d", step.megabytes, got, step.collections, after.HeapAlloc, halfway.Load())
 		}
 	}
 	if now := runtime.GOMAXPROCS(0); now != processors {
@@ -63,8 +66,9 @@ func keep(t *testing.T, megabytes int) {
 	t.Helper()
 	kept, dropped = make([]byte, megabytes<<20), nil
 	for end := time.Now().Add(10 * time.Second); ; runtime.Gosched() {
-		runtime.GC()
-		if live, _ := inUse(); halfway.Load() >= live+live/3 && halfway.Load() <= live+max(live, least) {
+		debug.FreeOSMemory() // what is free counts against the bound until it is given back
+		live, _ := inUse()
+		if off := int64(halfway.Load() - live - max(live, least)/2); max(off, -off) < 1<<18 && int(live>>20) <= megabytes+1 {
 			return
 		}
 		if time.Now().After(end) {
