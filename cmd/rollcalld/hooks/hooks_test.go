@@ -146,7 +146,8 @@ func TestSlowProgramsMissNothing(t *testing.T) {
 }
 
 func TestFailuresAreTold(t *testing.T) {
-	s := newSite(t, "echo no such host >&2; exit 3", "sleep 1000 & sleep 1000", "sleep 1000 & echo goes on")
+	lasting := fmt.Sprintf("tail --pid %d -f /dev/null & echo goes on", os.Getpid()) // as long as the tests
+	s := newSite(t, "echo no such host >&2; exit 3", "sleep 1000 & sleep 1000", lasting)
 	must.Do(t, os.WriteFile(filepath.Join(s.Path, "03"), []byte("echo no interpreter"), 0o755))
 	s.Timeout = 500 * time.Millisecond
 	s.View(epoch(1, "cn001"))
