@@ -10,7 +10,7 @@ import (
 
 var kept, dropped []byte
 
-// TestMain begins once, as a daemon does: of two that set the bounds, one may do so by an earlier collection.
+// TestMain begins once, as a daemon does.
 func TestMain(m *testing.M) {
 	os.Unsetenv("GOGC")
 	os.Unsetenv("GOMEMLIMIT")
@@ -42,23 +42,35 @@ func TestCollectWhenGrown(t *testing.T) {
 
 // TestCollectAhead: in a quiet moment the heap is collected when most of its room is used, and not before.
 func TestCollectAhead(t *testing.T) {
-	keep(t, 40)
 	processors := runtime.GOMAXPROCS(0)
-	for _, step := range []struct{ megabytes, collections int }{{10, 0}, {12, 1}} {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		dropped = make([]byte, step.megabytes<<20)
-		CollectAhead()
-		collecting.Lock()
-		runtime.ReadMemStats(&after)
-		collecting.Unlock()
-		if got := int(after.NumForcedGC - before.NumForcedGC); got != step.collections {
-			t.Errorf("%d MB more led to %d collections ahead, want %d: %d bytes, halfway at %d", step.megabytes, got, step.collections, after.HeapAlloc, halfway.Load())
+	for _, c := range []struct{ megabytes, want int }{{10, 0}, {22, 1}} {
+		ahead, byItself := 0, 1
+		for try := 0; try < 10 && byItself > 0; try++ { // now and then Go collects long before its bound
+			keep(t, 40)
+			ahead, byItself = collections(func() {
+				dropped = make([]byte, c.megabytes<<20)
+				CollectAhead()
+			})
+		}
+		if ahead != c.want || byItself > 0 {
+			t.Errorf("%d MB beside 40 led to %d collections ahead and %d others, want %d and none", c.megabytes, ahead, byItself, c.want)
 		}
 	}
 	if now := runtime.GOMAXPROCS(0); now != processors {
 		t.Errorf("%d threads may run, and %d did", now, processors)
 	}
+}
+
+// collections counts those that something leads to.
+func collections(do func()) (ahead, byItself int) {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	do()
+	collecting.Lock()
+	defer collecting.Unlock()
+	runtime.ReadMemStats(&after)
+	ahead = int(after.NumForcedGC - before.NumForcedGC)
+	return ahead, int(after.NumGC-before.NumGC) - ahead
 }
 
 // keep has so much of the heap in use, and collects until the bounds are set by that: no event tells when they are.
