@@ -37,7 +37,8 @@ func (s stage) untilOut(gone *host) []sent {
 	})
 }
 
-func kinds(all []sent) map[control.MessageKind]int {
+// kindsAbove counts the messages between groups by their kind.
+func kindsAbove(all []sent) map[control.MessageKind]int {
 	n := map[control.MessageKind]int{}
 	for _, m := range all {
 		if m.Message.Level == 1 || m.Message.Kind == control.MessageContent {
@@ -47,21 +48,13 @@ func kinds(all []sent) map[control.MessageKind]int {
 	return n
 }
 
-// fast is a cluster whose rounds are shorter than calls. Its root leads the first group.
-func fast(t *testing.T) stage {
-	o := several(4, 4)
-	o.Prefer = []string{"g0n0"}
-	o.timed(time.Millisecond, time.Millisecond/2)
-	return cluster(t, o)
-}
-
 // TestCallsOfASuccessor: it asks each contact once, and all but the root say whom to ask. Who has a place above gets
 // the roster, and the successor alone answers that: kernels do for the others.
 func TestCallsOfASuccessor(t *testing.T) {
-	w := fast(t)
+	w := preferring(t, 4, time.Millisecond, "g0n0")
 	for range 4 { // with a seat, and without
 		gone := w.leaderOf(0, 3)
-		got := kinds(w.untilOut(gone))
+		got := kindsAbove(w.untilOut(gone))
 		delete(got, control.MessageRoster)
 		delete(got, control.MessageFetch)
 		want := map[control.MessageKind]int{control.MessageJoin: 3, control.MessageAnswer: 2, control.MessageContent: 1, control.MessageHeld: 1}
@@ -76,10 +69,7 @@ func TestCallsOfASuccessor(t *testing.T) {
 
 // TestCallsToANewRoot: groups do not tell it what the epoch has, and a successor that it told to wait asks no more.
 func TestCallsToANewRoot(t *testing.T) {
-	o := several(4, 4)
-	o.Prefer = []string{"g0n0", "g1n0"}
-	o.timed(20*time.Millisecond, time.Millisecond/2)
-	w := cluster(t, o)
+	w := preferring(t, 4, 20*time.Millisecond, "g0n0", "g1n0")
 	root, next := w.in(0)[0], w.in(1)[0]
 	asked := 0
 	for _, m := range w.untilOut(root) {
@@ -97,7 +87,7 @@ func TestCallsToANewRoot(t *testing.T) {
 
 // TestOneContentAHost: also where it leads a group and has a seat.
 func TestOneContentAHost(t *testing.T) {
-	w := fast(t)
+	w := preferring(t, 4, time.Millisecond, "g0n0")
 	root, gone := w.leaderOf(1, 0), w.other(3)
 	w.untilOut(gone)
 	var to []string

@@ -23,6 +23,15 @@ func cluster(t *testing.T, o Options) stage {
 	return w
 }
 
+// preferring is a cluster of groups of four whose calls take half a millisecond, and in which these should lead.
+func preferring(t *testing.T, groups int, interval time.Duration, leaders ...string) stage {
+	t.Helper()
+	o := several(groups, 4)
+	o.Prefer = leaders
+	o.timed(interval, time.Millisecond/2)
+	return cluster(t, o)
+}
+
 // within lets time pass until something is so, at most d, and reports whether it was. It looks sixteen times an
 // interval, since stories count these.
 func (s stage) within(d time.Duration, is func() bool) bool {
@@ -241,10 +250,7 @@ func TestRootCrash(t *testing.T) {
 // TestOneHeirToBoth: who comes next in the root's group comes next at the top as well. It asks for the group's slot
 // before it leads there, and is sent to itself.
 func TestOneHeirToBoth(t *testing.T) {
-	o := several(3, 4)
-	o.Prefer = []string{"g0n0", "g0n1"}
-	o.timed(10*time.Millisecond, time.Millisecond/2)
-	w := cluster(t, o)
+	w := preferring(t, 3, 10*time.Millisecond, "g0n0", "g0n1")
 	root, heir := w.in(0)[0], w.in(0)[1]
 	if w.leaderOf(1, 0) != root || w.leaderOf(0, 0) != root || !slices.Contains(w.voters(), heir) {
 		t.Fatalf("want %s to lead, and %s to have a seat:\n%s", root.name, heir.name, w.Describe())
