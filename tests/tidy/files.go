@@ -12,7 +12,7 @@ var emptyNames = []string{"util", "utils", "common", "helper", "helpers", "misc"
 
 // topLevel is all that the root of the tree holds, beside files whose names start with a dot.
 var topLevel = []string{
-	"LICENSE", "Makefile", "README.md", "bin", "bpf", "cmd", "control", "dataplane", "go.mod", "go.sum", "tests", "view",
+	"LICENSE", "Makefile", "README.md", "bin", "bpf", "cmd", "control", "dataplane", "docs", "go.mod", "go.sum", "tests", "view",
 }
 
 // CheckNames refuses directories and files whose name says nothing.

@@ -74,7 +74,7 @@ func pages(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && path != root && (d.Name() == "bin" || strings.HasPrefix(d.Name(), ".")):
 			return filepath.SkipDir
-		case d.Name() == "README.md":
+		case d.Name() == "README.md" || strings.HasPrefix(path, root+"/docs/") && filepath.Ext(path) == ".md":
 			texts[strings.TrimPrefix(path, root+"/")] = text(t, path)
 		}
 		return nil
