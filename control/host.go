@@ -503,13 +503,3 @@ func (h *Host) Move(self Peer) {
 		}
 	}
 }
-
-// Expect has others lead than nodes that are expected to be down, where there are others. Nothing else comes of it.
-func (h *Host) Expect(down []string) {
-	h.cfg.preferences = newPreferences(h.cfg.Prefer, h.cfg.Avoid, down)
-	for _, n := range h.nodes {
-		if n != nil {
-			n.cfg.preferences = h.cfg.preferences
-		}
-	}
-}

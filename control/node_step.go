@@ -40,7 +40,8 @@ type Config struct {
 	VirtualHosts   []virtual.Host  // nodes that run virtual machines: the name of each, and what it offers
 	VirtualNetwork virtual.Network // where these have their addresses
 
-	preferences preferences // made of Prefer and Avoid, once for all nodes of a host
+	preferences preferences   // made of Prefer and Avoid, once for all nodes of a host
+	announced   announcements // set by Host.Expect and Host.ExpectOutage
 }
 
 // nodes counts those of the inventory.

@@ -20,6 +20,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -93,6 +94,9 @@ type Config struct {
 	Groups     []Group
 	Virtual    Virtual
 
+	// GracePeriod is how long a node must be out of the view before anything irreversible is done to it.
+	GracePeriod time.Duration
+
 	host                    string // this one's name with its domain, where it names the node
 	named                   bool   // the node, by file or flag
 	transport               string // the cluster's
@@ -151,6 +155,8 @@ func defaults() *Config {
 		DSCP:       dataplane.DefaultDSCP,
 		Priority:   DefaultPriority,
 		Ksoftirqd:  KsoftirqdAuto,
+
+		GracePeriod: view.DefaultGracePeriod,
 	}
 }
 

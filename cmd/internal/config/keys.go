@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"rollcall/view"
 )
 
 // Key describes one key of the file; rollcalld has a flag of the same name for each, with
@@ -64,6 +66,7 @@ var Keys = []Key{
 	{"pin_dir", "`directory` of the pins, on a BPF file system", text, word(func(c *Config) *string { return &c.PinDir })},
 	{"agent_grace", "`time` for which a daemon may be silent before on_stale applies", text, span(func(c *Config) *time.Duration { return &c.AgentGrace }, time.Second, time.Hour)},
 	{"on_stale", "`what` becomes of a node with a silent daemon: report or remove", text, word(func(c *Config) *string { return &c.OnStale })},
+	{"grace_period", "`time` that a node must be out of the view before its jobs are ended or its VMs start without their disks", text, span(func(c *Config) *time.Duration { return &c.GracePeriod }, 0, view.MaxGracePeriod)},
 	{"quarantine", "`removals` of a node within ten minutes after which it is kept out until readmitted, 0: never", number, integer(func(c *Config) *int { return &c.Quarantine }, 0, 100)},
 	{"found_wait", "`time` that founders wait for who does not answer", text, span(func(c *Config) *time.Duration { return &c.FoundWait }, 0, time.Hour)},
 	{"join_window", "`time` within which joins share one view", text, span(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second)},
