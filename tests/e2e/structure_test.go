@@ -94,7 +94,7 @@ func (r *rig) comeBack(names ...string) {
 // at once; a group loses its quorum; a group is cut off; most of the seats die.
 func TestStructureFails(t *testing.T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Groups: 5, PerGroup: 3, IPv6: true, Interval: 50 * time.Millisecond})
+	r := stand(t, cluster.Options{Groups: 5, PerGroup: 3, IPv6: true, Interval: 50 * time.Millisecond, Quarantine: manyRemovals})
 	defer r.epochs()
 	r.seated()
 
@@ -103,6 +103,7 @@ func TestStructureFails(t *testing.T) {
 			whole := r.T
 			r.T = t
 			defer func() { r.T = whole }()
+			r.written(r.agreed(r.Names()...)) // A step may crash a majority of the founders.
 			f(t)
 		}) {
 			t.FailNow()
