@@ -36,7 +36,8 @@ type benchPlan struct {
 const trialWithin = 30 * time.Second
 
 func benchCommand() *cobra.Command {
-	p := benchPlan{options: cluster.Options{Tied: true}}
+	// Quarantine is off because every trial crashes one of the same few nodes.
+	p := benchPlan{options: cluster.Options{Tied: true, NoQuarantine: true}}
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure crashes, and what daemons cost, beside this machine's floor and stalls",

@@ -107,7 +107,7 @@ not all were soon in one view, or one that kept its power had another incarnatio
 	o.flags(f, "torture")
 	f.DurationSliceVar(&intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond}, "`time` between rounds; several are gone through in turn")
 	f.StringVar(&o.Options.Attach, "attach", "native", "how frames are served: native, tc, generic or socket")
-	f.IntVar(&o.Options.Quarantine, "quarantine", 3, "removals within ten minutes after which a node is kept out until its scenario ends, 0: never")
+	f.Var(quarantineFlag{&o.Options}, "quarantine", "`removals` within ten minutes after which a node is kept out until its scenario ends, 0: never")
 	f.StringVar(&o.Upgrade, "upgrade", "", "path of another build of rollcalld, to and from which restarted daemons are upgraded")
 	f.BoolVar(&o.Lenient, "lenient", false, "exit with status 0 whatever happens to live nodes")
 	return c
@@ -115,6 +115,7 @@ not all were soon in one view, or one that kept its power had another incarnatio
 
 func ladderCommand() *cobra.Command {
 	o := newOrdeal()
+	o.Options.NoQuarantine = true // The peer has no quarantine either, and the table compares counts of removals.
 	c := &cobra.Command{
 		Use:   "ladder",
 		Short: "Compare clusters of kernel plane, socket plane and a user-space peer under faults of every kind",

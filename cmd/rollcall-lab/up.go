@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +11,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -42,7 +45,7 @@ func optionFlags(f *pflag.FlagSet, o *cluster.Options) {
 	f.IntVar(&o.PerGroup, "per-group", 0, "how many nodes in each group, instead of --nodes")
 	f.DurationVar(&o.Interval, "interval", 0, "time between rounds (default: 10ms, or what so many nodes can keep up on this machine)")
 	f.IntVar(&o.Rounds, "rounds", 5, "unanswered rounds before a removal")
-	f.IntVar(&o.Quarantine, "quarantine", 0, "removals within ten minutes after which a node is kept out, 0: never")
+	f.Var(quarantineFlag{o}, "quarantine", "`removals` within ten minutes after which a node is kept out, 0: never")
 	f.StringVar(&o.Pacer, "pacer", "auto", "who keeps a leader's beat: auto, kernel or thread")
 	f.StringVar(&o.Attach, "attach", "native", "how frames are served: native, tc, generic or socket")
 	f.StringVar(&o.Transport, "transport", "udp", "udp or ether")
@@ -53,6 +56,30 @@ func optionFlags(f *pflag.FlagSet, o *cluster.Options) {
 	f.StringVar(&o.Extra, "extra", "", "more of every node's configuration, such as 'prefer = \"n02\"'")
 	f.StringVar(&o.Daemon, "daemon", "", "path of rollcalld (default: beside this program, or in the PATH)")
 }
+
+// quarantineFlag is the value of --quarantine. As in the daemon's configuration, 0 turns quarantine off.
+type quarantineFlag struct{ options *cluster.Options }
+
+// Set implements pflag.Value.
+func (f quarantineFlag) Set(s string) error {
+	n, err := strconv.ParseUint(s, 10, 16)
+	if err != nil {
+		return errors.New("give a number of removals, or 0 to turn quarantine off")
+	}
+	f.options.Quarantine, f.options.NoQuarantine = int(n), n == 0
+	return nil
+}
+
+// String implements pflag.Value.
+func (f quarantineFlag) String() string {
+	if f.options.NoQuarantine {
+		return "0"
+	}
+	return strconv.Itoa(cmp.Or(f.options.Quarantine, config.DefaultQuarantine))
+}
+
+// Type implements pflag.Value.
+func (quarantineFlag) Type() string { return "int" }
 
 func nameFlag(f *pflag.FlagSet, name *string, lab string) {
 	f.StringVar(name, "name", lab, "name of the lab, 1 to 16 lower-case letters and digits")

@@ -12,7 +12,10 @@ import (
 // TestLeaveOutlivesReboots: a node that left by order stays out until it is told to join, whatever is started again;
 // one that left because its host is switched off comes back with it.
 func TestLeaveOutlivesReboots(t *testing.T) {
-	for _, o := range []cluster.Options{{Nodes: 5, Interval: 50 * time.Millisecond}, {Groups: 2, PerGroup: 3, Attach: "socket"}} {
+	for _, o := range []cluster.Options{
+		{Nodes: 5, Interval: 50 * time.Millisecond},
+		{Groups: 2, PerGroup: 3, Attach: "socket", NoQuarantine: true}, // Here every restart of a daemon can remove its node.
+	} {
 		t.Run(o.Attach, func(t *testing.T) {
 			t.Parallel()
 			r := stand(t, o)

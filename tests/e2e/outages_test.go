@@ -51,7 +51,7 @@ func TestOutages(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%dx%d", tc.groups, tc.perGroup), func(t *testing.T) {
 			t.Parallel()
-			r := stand(t, cluster.Options{Groups: tc.groups, PerGroup: tc.perGroup, Interval: 50 * time.Millisecond})
+			r := stand(t, cluster.Options{Groups: tc.groups, PerGroup: tc.perGroup, Interval: 50 * time.Millisecond, Quarantine: manyRemovals})
 			defer r.epochs()
 			if tc.groups > 1 {
 				r.seated()

@@ -26,7 +26,8 @@ import (
 func TestOneProcessor(t *testing.T) {
 	for _, interval := range []time.Duration{10 * time.Millisecond, time.Millisecond} {
 		t.Run(interval.String(), func(t *testing.T) {
-			r := build(t, cluster.Options{Nodes: 3, Interval: interval, Attach: "socket"})
+			// At 1 ms a node may be removed any number of times, and may fail its probation.
+			r := build(t, cluster.Options{Nodes: 3, Interval: interval, Attach: "socket", NoQuarantine: interval == time.Millisecond})
 			t.Cleanup(r.end)
 			only := confined(t, filepath.Join(binaries, "rollcalld"))
 			for _, n := range r.Nodes() {

@@ -23,6 +23,10 @@ import (
 // patience bounds how long a test waits for what must happen.
 const patience = 60 * time.Second
 
+// manyRemovals is the quarantine limit for a cluster in which tests remove the same node again and again. No test reaches
+// the limit, but a node that returns must still pass its probation.
+const manyRemovals = 100
+
 // binaries is where TestMain builds the commands; unready says why no cluster can stand.
 var (
 	binaries string
@@ -96,7 +100,7 @@ const (
 func share(t *testing.T) *rig {
 	t.Helper()
 	if shared == nil {
-		shared = build(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait})
+		shared = build(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
 		shared.must(shared.Start(shared.Names()...))
 	}
 	r := &rig{T: t, Cluster: shared.Cluster, watch: shared.watch}

@@ -129,6 +129,9 @@ var profiles = []profile{
 	{"extreme", time.Millisecond, 5},
 }
 
+// DefaultQuarantine is the default value of the key quarantine.
+const DefaultQuarantine = 3
+
 // defaults returns the configuration that an empty file gives, which is not a valid one.
 // A zero interval, zero rounds and empty lists stand for "not given".
 func defaults() *Config {
@@ -144,7 +147,7 @@ func defaults() *Config {
 		PinDir:     dataplane.DefaultPinDir,
 		AgentGrace: 30 * time.Second,
 		OnStale:    "report",
-		Quarantine: 3,
+		Quarantine: DefaultQuarantine,
 		FoundWait:  10 * time.Second,
 		JoinWindow: 250 * time.Millisecond,
 		Hooks:      DefaultHooks,

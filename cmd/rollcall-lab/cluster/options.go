@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/control"
 	"rollcall/view/hostlist"
@@ -30,7 +31,7 @@ type Options struct {
 	Transport  string            `json:"transport"`       // udp
 	FoundWait  time.Duration     `json:"found_wait_ns"`   // see quiet
 	AgentGrace time.Duration     `json:"agent_grace_ns"`  // the daemon's default
-	Quarantine int               `json:"quarantine"`      // removals that keep a node out; 0: never
+	Quarantine int               `json:"quarantine"`      // removals that keep a node out; the daemon's default
 	IPv6       bool              `json:"ipv6"`            // frames over IPv6
 	Rails      int               `json:"rails"`           // interfaces of each node; 1
 	AttachOf   map[string]string `json:"attach_of,omitempty"`
@@ -41,6 +42,9 @@ type Options struct {
 	Priority   int               `json:"priority,omitempty"` // real-time, with which daemons are started; 0: none
 	Machines   []string          `json:"machines,omitempty"` // nodes that run virtual machines, by StartVMD
 	Disks      bool              `json:"disks,omitempty"`    // these share the disks of their machines
+
+	// NoQuarantine turns quarantine and probation off, and overrides Quarantine.
+	NoQuarantine bool `json:"no_quarantine,omitempty"`
 }
 
 // foundersMax is how many nodes may found the cluster: one of three can crash without keeping
@@ -99,6 +103,10 @@ func (o *Options) complete() error {
 	o.Rounds = cmp.Or(o.Rounds, 5)
 	o.Attach = cmp.Or(o.Attach, "native")
 	o.Transport = cmp.Or(o.Transport, "udp")
+	o.Quarantine = cmp.Or(o.Quarantine, config.DefaultQuarantine)
+	if o.NoQuarantine {
+		o.Quarantine = 0
+	}
 	nodes := o.network().Nodes
 	for _, name := range o.Machines {
 		if !slices.Contains(nodes, name) {
