@@ -23,7 +23,7 @@ import (
 // patience bounds how long a test waits for what must happen.
 const patience = 60 * time.Second
 
-// manyRemovals is the quarantine limit for a cluster in which tests remove the same node again and again. No test reaches
+// manyRemovals is the quarantine limit for a cluster in which tests remove the same node repeatedly. No test reaches
 // the limit, but a node that returns must still pass its probation.
 const manyRemovals = 100
 
