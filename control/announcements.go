@@ -5,6 +5,8 @@ package control
 type announcements struct {
 	down        map[string]bool // nodes that are expected to be down
 	maintenance map[string]bool // nodes that are under network maintenance
+
+	maintenanceVersion uint64 // counts the replacements of maintenance
 }
 
 // Expect replaces the list of nodes that are expected to be down. Such a node leads only if no other node can.
@@ -18,6 +20,7 @@ func (h *Host) Expect(down []string) {
 // as usual, but nothing irreversible is done to it. The driver must call Step afterwards.
 func (h *Host) ExpectOutage(nodes []string) {
 	h.cfg.announced.maintenance = nameSet(nodes)
+	h.cfg.announced.maintenanceVersion++
 	h.shareAnnouncements()
 }
 

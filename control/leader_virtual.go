@@ -33,6 +33,7 @@ type virtualAffairs struct {
 	awaited  uint64            // seq of the last view in which those of the instance before were looked for
 	missing  bool              // … and not all found
 	hostless map[uint64]Time   // since when machines wait for their hosts, by ID, as far as this leader knows
+	absent   absences
 }
 
 // tableNow tells who runs what in the newest view.
@@ -165,7 +166,7 @@ func (l *scheduler) drawTable(n *member, r *Roster, members Bitmap) *virtual.Tab
 			t = next
 		}
 	}
-	if t = l.forAll(n, t.Place(HostsIn(groups, n.cfg.VirtualHosts, t))); t == last {
+	if t = l.forAll(n, l.place(n, t, groups)); t == last {
 		l.confirmUnchanged(n)
 		return nil
 	}
@@ -202,7 +203,7 @@ func (l *scheduler) waitedEnough(n *member) string {
 			hostless[m.ID] = since
 			if due := since.Add(time.Duration(c.Wait) * time.Second); n.now.Before(due) {
 				n.wakeAt(due)
-			} else {
+			} else if !l.inGrace(n, m.Disk) {
 				names = append(names, c.MachineName(m))
 			}
 		}
@@ -394,6 +395,8 @@ func newTo(o *virtual.Order) string {
 		return "does not know of hosts that are away"
 	case o.Spec != nil && o.Spec.Wait != 0:
 		return "waits for no host"
+	case o.Kind == virtual.OrderRestore:
+		return "cannot restore retained disks"
 	case o.Kind == virtual.OrderDrain, o.Kind == virtual.OrderMove && o.To+o.Host != "":
 		return "moves no machines that run"
 	}

@@ -433,6 +433,7 @@ func (n *Node) leadGroup() {
 		l.admitted()
 		l.confirmDrawn(n.member)
 	}
+	l.trackAbsences(n.member)
 	if sweep := l.detectFailures(n.member); !n.keepsQuorum(&sweep) {
 		return
 	}

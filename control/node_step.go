@@ -40,6 +40,11 @@ type Config struct {
 	VirtualHosts   []virtual.Host  // nodes that run virtual machines: the name of each, and what it offers
 	VirtualNetwork virtual.Network // where these have their addresses
 
+	// VirtualLocalDisks is true if the hosts do not share the disks of their VMs. A VM with a disk then starts on another
+	// host only after its own host has been out of the view for VirtualGrace, and never during network maintenance.
+	VirtualLocalDisks bool
+	VirtualGrace      time.Duration
+
 	preferences preferences   // made of Prefer and Avoid, once for all nodes of a host
 	announced   announcements // set by Host.Expect and Host.ExpectOutage
 }

@@ -97,6 +97,7 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.Contacts, WriteBehind: true,
 	}
 	h.VirtualHosts, h.VirtualNetwork = machines.Offers(&cfg.Virtual), machines.NetworkOf(&cfg.Virtual)
+	h.VirtualLocalDisks, h.VirtualGrace = cfg.Virtual.Disks == "", cfg.VirtualGracePeriod()
 	for i := range cfg.Groups {
 		h.Inventory = append(h.Inventory, cfg.Groups[i].Nodes)
 	}

@@ -35,6 +35,9 @@
 // Where a cluster waits (Spec.Wait), its machines have no Next, and no other host than Disk before OrderMove. Whoever
 // leads gives that order when the time is over.
 //
+// PlaceWithGrace treats VMs with local disks in the same way for as long as the leader's Grace says. Reunite returns
+// them to a host that is back. OrderRestore stops a VM and sets Disk to a host that retains an earlier disk of it.
+//
 // Where a host cannot keep a machine running it gives up (OrderFail): the machine is stopped, and when the host has
 // released it another one tries. After FailuresMax hosts it stays stopped until a user has it started.
 //

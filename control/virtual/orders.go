@@ -33,6 +33,8 @@ const (
 	OrderMoved   OrderKind = "moved"   // Names, Host, Version: this host stopped these, and Next has all of them
 	OrderStay    OrderKind = "stay"    // Names, Host, Version: these can not be moved
 	OrderRun     OrderKind = "run"     // Names, Host, Version: this host runs these; no other one keeps their disks
+
+	OrderRestore OrderKind = "restore" // Names, To: stop these VMs; the disk to use from now on is on host To
 )
 
 // NotNamed is the Why of an OrderAway whose host is not among the hosts of the configuration. Whoever leads has to
@@ -99,6 +101,11 @@ func (t *Table) Give(o *Order) (*Table, error) {
 		s.Count = o.Count
 		return t.define(&Order{Kind: OrderApply, Spec: &s, Network: o.Network, Taken: o.Taken})
 	case OrderStart, OrderStop, OrderDelete, OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderRun:
+		return t.each(o)
+	case OrderRestore:
+		if o.To == "" || len(o.To) > HostsMax || !printable(o.To) {
+			return nil, fmt.Errorf("%s: invalid host name %.80q", o.Kind, o.To)
+		}
 		return t.each(o)
 	case OrderDrain, OrderUndrain:
 		return t.drain(o)
@@ -229,7 +236,7 @@ func (t *Table) each(o *Order) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s virtual machines: %w", o.Kind, err)
 	}
-	if len(unknown) > 0 && (o.Kind == OrderStart || o.Kind == OrderStop || o.Kind == OrderMove) {
+	if len(unknown) > 0 && (o.Kind == OrderStart || o.Kind == OrderStop || o.Kind == OrderMove || o.Kind == OrderRestore) {
 		return nil, fmt.Errorf("%s virtual machines: there is no %.200s", o.Kind, hostlist.Fold(unknown))
 	}
 	if len(o.Why) > WhyMax || !printable(o.Why) {
@@ -287,6 +294,13 @@ func (t *Table) away(o *Order) (*Table, error) {
 	return n, nil
 }
 
+// stop stops the VM at an operator's request, in the table of the given version.
+func (m *Machine) stop(version uint64) {
+	if !m.Stopped || m.Failed.Hosts > 0 {
+		m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{}
+	}
+}
+
 // among carries the order out among the machines of a cluster, in the table of that version; nil where it changes
 // nothing.
 func (o *Order) among(c *Cluster, chosen *choice, version uint64) []Machine {
@@ -307,9 +321,11 @@ func (o *Order) among(c *Cluster, chosen *choice, version uint64) []Machine {
 				m.Stopped, m.Since, m.Failed = false, version, Failure{}
 			}
 		case OrderStop:
-			if !m.Stopped || m.Failed.Hosts > 0 {
-				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{}
-			}
+			m.stop(version)
+		case OrderRestore:
+			m.stop(version)
+			m.Disk = o.To
+			m.settle()
 		case OrderFail:
 			if !m.Stopped && m.Host == o.Host && m.Since == o.Version {
 				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{m.Failed.Hosts + 1, o.Host, o.Why}

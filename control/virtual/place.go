@@ -16,8 +16,12 @@ type Host struct {
 //
 // The hosts are all of the epoch that run virtual machines. What a host offers now binds no machine that it has
 // already.
-func (t *Table) Place(hosts []Host) *Table {
+func (t *Table) Place(hosts []Host) *Table { return t.PlaceWithGrace(hosts, Grace{}) }
+
+// PlaceWithGrace is like Place, but keeps VMs with their disks as far as the grace policy requires.
+func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 	p := newPlacement(hosts)
+	p.grace = grace
 	n := *t.movingWithin(p.index).At(func(h Home) bool { i, found := p.index[h.Name]; return found && p.hosts[i].Home == h })
 	n.Clusters = slices.Clone(n.Clusters)
 	for i := range n.Clusters {
@@ -68,7 +72,7 @@ func (p *placement) findHosts(c *Cluster, last []Machine) {
 		if m.Host != "" || m.Stopped {
 			continue
 		}
-		if c.Wait != 0 && m.Disk != "" && !m.Anew {
+		if p.grace.pins(c, m) {
 			if host := p.pickOf("", m.Disk); host != none {
 				p.put(m, host)
 			}
@@ -103,7 +107,7 @@ func (p *placement) keepNext(c *Cluster, moving bool) {
 			continue
 		}
 		next, there := p.index[m.Next]
-		if m.Stopped || c.Wait != 0 && !moving || !there || !p.fits(next) {
+		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !there || !p.fits(next) {
 			m.Next, m.Moving = "", false
 			continue
 		}
@@ -117,7 +121,7 @@ func (p *placement) findNext(c *Cluster) {
 	p.turnTo(c, true)
 	for i := range c.Machines {
 		m := &c.Machines[i]
-		if m.Next != "" || m.Host == "" || m.Stopped || c.Wait != 0 {
+		if m.Next != "" || m.Host == "" || m.Stopped || p.grace.deniesStandby(c, m) {
 			continue
 		}
 		if next := p.pick(p.index[m.Host]); next != none {

@@ -14,6 +14,7 @@ type placement struct {
 	busy   []int          // machines that each host has, or is Next of
 	within []int          // the group of each host
 	groups []group
+	grace  Grace
 
 	// Of the cluster at hand.
 	cluster *Cluster

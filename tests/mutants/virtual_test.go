@@ -34,7 +34,7 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "machines wait for no host",
-		patches: []patch{{"virtual/place.go", "if c.Wait != 0 && m.Disk != \"\" && !m.Anew {", "if c.Wait > 1<<30 {"}},
+		patches: []patch{{"virtual/grace.go", "!m.Anew && (c.Wait != 0 ||", "!m.Anew && (c.Wait > 1<<30 ||"}},
 		check:   "sim TestWaitForHost", breaks: "within 19 s",
 	},
 	{

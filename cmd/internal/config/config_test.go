@@ -520,7 +520,7 @@ balance   = "10m"
 		Reserved: []virtual.Span{addresses("10.78.0.1", "10.78.0.20"), addresses("10.78.1.0", "10.78.1.255"), addresses("10.78.2.7", "10.78.2.7")},
 		Gateway:  netip.MustParseAddr("10.78.255.254"), Nameservers: []netip.Addr{netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.1.1.2")}, CPUs: 14, Memory: 48 << 30,
 		Images: "/var/lib/rollcall-images", Dir: "/var/lib/rollcall-vmd", Disks: "/srv/machines", Driver: DriverQEMU, Consoles: "vmadmins", Port: 7748,
-		Balance: 10 * time.Minute,
+		Balance: 10 * time.Minute, RetainDisks: DefaultRetainDisks,
 	}
 	if diff := cmp.Diff(want, c.Virtual, cmpopts.IgnoreUnexported(Virtual{}), cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})); diff != "" {
 		t.Error(diff)

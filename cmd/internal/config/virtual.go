@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"rollcall/control/virtual"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -36,7 +37,25 @@ type Virtual struct {
 	Port        int            // of TCP, where a host takes machines that run from others
 	Balance     time.Duration  // how long hosts stay the same until machines are moved to be evenly spread; 0: never
 
-	hosts string // as given
+	// RetainDisks is how long a host keeps the old disk of a VM that has been restarted elsewhere. 0 means forever.
+	RetainDisks time.Duration
+
+	hosts string         // as given
+	grace *time.Duration // overrides Config.GracePeriod; nil if the key is not set
+}
+
+// The default and the maximum of retain_disks.
+const (
+	DefaultRetainDisks = 7 * 24 * time.Hour
+	maxRetainDisks     = 365 * 24 * time.Hour
+)
+
+// VirtualGracePeriod returns how long a host must be out of the view before its VMs start without their disks.
+func (c *Config) VirtualGracePeriod() time.Duration {
+	if c.Virtual.grace != nil {
+		return *c.Virtual.grace
+	}
+	return c.GracePeriod
 }
 
 // The drivers: QEMU by itself, or through the host's libvirt.
@@ -61,6 +80,40 @@ var virtualKeys = []key[Virtual]{
 	{"consoles", text, word(func(v *Virtual) *string { return &v.Consoles })},
 	{"port", number, integer(func(v *Virtual) *int { return &v.Port }, 1, 1<<16-1)},
 	{"balance", text, span(func(v *Virtual) *time.Duration { return &v.Balance }, time.Second, 24*time.Hour)},
+	{"grace_period", text, field[Virtual]{setGrace, showGrace}},
+	{"retain_disks", text, field[Virtual]{setRetainDisks, showRetainDisks}},
+}
+
+func setGrace(v *Virtual, s string) error {
+	v.grace = new(time.Duration)
+	return span(func(v *Virtual) *time.Duration { return v.grace }, 0, view.MaxGracePeriod).set(v, s)
+}
+
+func showGrace(v *Virtual) string {
+	if v.grace == nil {
+		return ""
+	}
+	return v.grace.String()
+}
+
+const forever = "forever"
+
+func setRetainDisks(v *Virtual, s string) error {
+	if s == forever {
+		v.RetainDisks = 0
+		return nil
+	}
+	if err := span(func(v *Virtual) *time.Duration { return &v.RetainDisks }, time.Second, maxRetainDisks).set(v, s); err != nil {
+		return fmt.Errorf("%w, or %s", err, forever)
+	}
+	return nil
+}
+
+func showRetainDisks(v *Virtual) string {
+	if v.RetainDisks == 0 {
+		return forever
+	}
+	return v.RetainDisks.String()
 }
 
 func setPrefix(v *Virtual, s string) (err error) {
@@ -139,7 +192,7 @@ func (p *problems) virtual(c *Config, doc map[string]any) {
 	if !given {
 		return
 	}
-	c.Virtual = Virtual{Images: "/var/lib/rollcall-images", Dir: VirtualDir, Driver: DriverQEMU, Port: 7748}
+	c.Virtual = Virtual{Images: "/var/lib/rollcall-images", Dir: VirtualDir, Driver: DriverQEMU, Port: 7748, RetainDisks: DefaultRetainDisks}
 	t, ok := section.(map[string]any)
 	if !ok {
 		p.add(p.anywhere("virtual"), "virtual", "must be written as [virtual]")

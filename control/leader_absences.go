@@ -1,0 +1,148 @@
+package control
+
+import (
+	"time"
+
+	"rollcall/control/virtual"
+	"rollcall/view"
+)
+
+// A VM with a local disk loses its data if another host starts it (V6). The root therefore gives such a VM no standby
+// host, and places it elsewhere only after its host has been out of the view for the grace period.
+//
+// The root measures that time on its own clock, and only while the host could have rejoined. The grace period starts
+// again if another node becomes the root, if the root loses its lease or stalls, and when network maintenance ends.
+
+// While a grace period runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes
+// between two checks, the root has stalled or has lost its quorum.
+const (
+	absenceCheckEvery = 250 * time.Millisecond
+	absenceCheckGap   = time.Second
+)
+
+// absences tracks the hosts that have the disk of a VM and are out of the view.
+type absences struct {
+	hosts       map[string]absence
+	seq         uint64 // the decided view that hosts was computed from
+	checked     Time   // the time of the last check
+	maintenance uint64 // the version of the maintenance list at the last check
+}
+
+// absence is the state of one host's grace period. In the zero value, the period has not started.
+type absence struct {
+	since Time
+	over  bool
+}
+
+// trackAbsences advances the grace periods, and schedules a new placement when one of them ends.
+func (l *scheduler) trackAbsences(n *member) {
+	if !n.cfg.VirtualLocalDisks || len(l.roster.Virtual) == 0 {
+		return
+	}
+	a := &l.virtual.absent
+	if version := n.cfg.announced.maintenanceVersion; a.maintenance != version {
+		a.maintenance, l.virtual.placed = version, 0
+	}
+	if l.decided && a.seq != l.view.Seq {
+		l.findAbsentHosts(n)
+	}
+	interrupted := !n.reg.Leased(n.now) || n.now.Since(a.checked) > absenceCheckGap
+	a.checked = n.now
+	for name, host := range a.hosts {
+		switch {
+		case n.cfg.announced.maintenance[name]:
+			a.hosts[name] = absence{}
+			continue
+		case host.over:
+			continue
+		case host.since == 0 || interrupted:
+			host.since = n.now
+		}
+		if end := host.since.Add(n.cfg.VirtualGrace); n.now.Before(end) {
+			n.wakeAt(min(end, n.now.Add(absenceCheckEvery)))
+		} else {
+			host.over, l.virtual.placed = true, 0
+		}
+		a.hosts[name] = host
+	}
+}
+
+// findAbsentHosts updates the set of absent hosts from the newly decided view.
+func (l *scheduler) findAbsentHosts(n *member) {
+	a := &l.virtual.absent
+	before := a.hosts
+	a.hosts = nil
+	groups, known := l.groupsNow(n)
+	if !known {
+		return
+	}
+	a.seq, a.hosts = l.view.Seq, map[string]absence{}
+	t := l.tableNow(n)
+	wanted := t.DiskHosts()
+	present := homesOf(wanted, groups, t)
+	for name := range wanted {
+		if _, in := present[name]; !in {
+			a.hosts[name] = before[name]
+		}
+	}
+}
+
+// homesOf looks the named hosts up in the groups of a view. If a name is in two groups because the node has moved,
+// the entry that the table knows is returned.
+func homesOf(names map[string]bool, groups []*view.Group, t *virtual.Table) map[string]virtual.Home {
+	homes := map[string]virtual.Home{}
+	for _, g := range groups {
+		for i := 0; i < len(g.Members) && len(names) > 0; i++ {
+			m := &g.Members[i]
+			if !names[m.Name] {
+				continue
+			}
+			home, known := virtual.Home{Name: m.Name, Incarnation: m.Incarnation, Generation: g.Generation}, t.Home(m.Name)
+			if _, twice := homes[m.Name]; !twice || known != nil && *known == home {
+				homes[m.Name] = home
+			}
+		}
+	}
+	return homes
+}
+
+// protectsDisks reports whether a grace period or network maintenance applies to the disks on a host.
+func (c *Config) protectsDisks(host string) bool {
+	return c.VirtualLocalDisks && (c.VirtualGrace > 0 || c.announced.maintenance[host])
+}
+
+// inGrace reports whether a host is out of the decided view and its VMs must still wait for it.
+func (l *scheduler) inGrace(n *member, host string) bool {
+	a, absent := l.virtual.absent.hosts[host]
+	return n.cfg.protectsDisks(host) && (absent && !a.over || n.cfg.announced.maintenance[host])
+}
+
+// place assigns hosts to the VMs of t for a view with the given groups. The VMs of a host that has returned go back to
+// it, and the VMs of a host that is within its grace period stay unassigned.
+func (l *scheduler) place(n *member, t *virtual.Table, groups []*view.Group) *virtual.Table {
+	cfg := &n.cfg
+	// A table for daemons without HealthDisks cannot record where the disk of an unassigned VM is.
+	if !cfg.VirtualLocalDisks || l.earlier(n, HealthDisks, HealthGroupDisks) != "" {
+		return t.Place(HostsIn(groups, cfg.VirtualHosts, t))
+	}
+	next := t.At(homesIn(groups, t))
+	present := homesOf(next.DiskHosts(), groups, t)
+	back := map[string]virtual.Home{}
+	for _, h := range cfg.VirtualHosts {
+		if home, in := present[h.Name]; in && cfg.protectsDisks(h.Name) {
+			back[h.Name] = home
+		}
+	}
+	if agreed, _ := n.tableOf(l.roster); agreed != nil && len(back) > 0 {
+		if reunited := next.Reunite(back, agreed.Version); reunited != next {
+			t = reunited
+		}
+	}
+	return t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), virtual.Grace{
+		Protects: cfg.protectsDisks,
+		Awaits: func(host string) bool {
+			_, in := present[host]
+			return cfg.announced.maintenance[host] || cfg.VirtualGrace > 0 && !in && !l.virtual.absent.hosts[host].over
+		},
+	})
+}

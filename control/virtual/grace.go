@@ -1,0 +1,66 @@
+package virtual
+
+import "slices"
+
+// Grace keeps VMs with their local disks while their hosts may still return. It is the leader's policy and not part of
+// the table, so every daemon that reads the table computes the same placement from it. The zero value protects no VM.
+type Grace struct {
+	// Protects reports whether VMs with a disk on the host must do without a standby host (Machine.Next). The view
+	// that removes such a host then starts none of these VMs elsewhere.
+	Protects func(host string) bool
+	// Awaits reports whether VMs with a disk on the host may currently start on no other host.
+	Awaits func(host string) bool
+}
+
+// deniesStandby reports whether the VM must have no standby host.
+func (g Grace) deniesStandby(c *Cluster, m *Machine) bool {
+	return c.Wait != 0 || c.Image != "" && g.Protects != nil && (g.Protects(m.Host) || m.Disk != "" && g.Protects(m.Disk))
+}
+
+// pins reports whether a VM without a host may start only on the host that has its disk.
+func (g Grace) pins(c *Cluster, m *Machine) bool {
+	return m.Disk != "" && !m.Anew && (c.Wait != 0 || c.Image != "" && g.Awaits != nil && g.Awaits(m.Disk))
+}
+
+// DiskHosts returns the hosts that have the disk of a VM which is not assigned to them.
+func (t *Table) DiskHosts() map[string]bool {
+	hosts := map[string]bool{}
+	for i := range t.Clusters {
+		c := &t.Clusters[i]
+		for j := 0; j < len(c.Machines) && c.Image != ""; j++ {
+			if disk := c.Machines[j].Disk; disk != "" {
+				hosts[disk] = true
+			}
+		}
+	}
+	return hosts
+}
+
+// Reunite assigns each VM that lost its host to the host that has its disk, if that host is in back. It returns t
+// itself if there is no such VM. The table must be the result of At for the view that back was taken from.
+//
+// Unlike Place, Reunite ignores what the host offers. The VM would still run there if the network had not failed, even
+// if the host is drained or full. VMs that an operator started after the table version agreed are left to Place,
+// and so are VMs that the host gave up on.
+func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
+	n, changed := *t, false
+	n.Clusters, n.Hosts = slices.Clone(t.Clusters), slices.Clone(t.Hosts)
+	for i := range n.Clusters {
+		c := &n.Clusters[i]
+		c.Machines = slices.Clone(c.Machines)
+		for j := range c.Machines {
+			m := &c.Machines[j]
+			home, isBack := back[m.Disk]
+			if !isBack || c.Image == "" || m.Host != "" || m.Stopped || m.Anew || m.Since > agreed || m.Failed.Last == m.Disk {
+				continue
+			}
+			m.Host, m.Disk, changed = home.Name, "", true
+			n.Hosts[slices.IndexFunc(n.Hosts, func(h Home) bool { return h.Name == home.Name })] = home
+		}
+	}
+	if !changed {
+		return t
+	}
+	n.keepHomes()
+	return &n
+}
