@@ -20,3 +20,7 @@ func (m Identity) Boot() uint32 { return uint32(m.Incarnation >> 32) }
 func Rebooted(before, after Identity) bool {
 	return before.Boot() != 0 && after.Boot() != 0 && before.Boot() != after.Boot()
 }
+
+// Removed reports whether a node in this state was taken out of the view against its will, and is not back. It is
+// false for a node that left gracefully or whose absence was announced.
+func (s State) Removed() bool { return s == Gone || s == Quarantined || s == Probation }

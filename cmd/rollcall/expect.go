@@ -19,14 +19,16 @@ func (a *app) expectCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:        "expect",
 		SuggestFor: []string{"drain", "maint", "maintenance"},
-		Short:      "Show which nodes are expected to be down, and change it",
-		Long: `Show which nodes are expected to be down now or soon, until when, who said so, and why.
+		Short:      "Announce that nodes will be down or lose their network, and list announcements",
+		Long: `List the announcements that apply now: which nodes are expected to be down or to lose their
+network, until when, who announced it, and why.
 
-A node that goes away while it is expected to be down is shown as planned on every node, instead
-of gone or left. It changes nothing else: the node is removed and comes back as always. Once the
-time is over, a node that is still away is gone.`,
+An announced node that leaves the view is shown as planned instead of gone or left, and its
+removal does not count towards quarantine. It is removed and rejoins as quickly as any other node.
+If it is still out of the view when the announcement ends, it is shown as gone.`,
 		Example: `  rollcall expect
   rollcall expect down 'cn[001-004]' --for 2h --reason DIMMs
+  rollcall expect outage --all --for 30m --reason "switch upgrade"
   rollcall expect clear cn003`,
 		Args: exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -39,7 +41,7 @@ time is over, a node that is still away is gone.`,
 			return a.printExpected(list)
 		},
 	}
-	c.AddCommand(a.expectDownCommand(), a.expectClearCommand())
+	c.AddCommand(a.expectDownCommand(), a.expectOutageCommand(), a.expectClearCommand())
 	return c
 }
 
@@ -65,7 +67,7 @@ run, before it returns. The nodes get no others until rollcall vc undrain.`,
 			if err != nil {
 				return err
 			}
-			nodes, err := a.expect(c.Context(), args[0], publish.Expectation{For: of, Why: strings.TrimSpace(why), Force: force})
+			nodes, err := a.expect(c.Context(), args, false, publish.Expectation{For: of, Why: strings.TrimSpace(why), Force: force})
 			if err == nil && drain {
 				return a.drainSome(c.Context(), nodes)
 			}
@@ -82,22 +84,57 @@ run, before it returns. The nodes get no others until rollcall vc undrain.`,
 	return c
 }
 
+func (a *app) expectOutageCommand() *cobra.Command {
+	var long, why string
+	var all bool
+	c := &cobra.Command{
+		Use:   "outage {NODESET | --all} --for TIME --reason TEXT",
+		Short: "Announce network maintenance for some nodes or for all",
+		Long: `Announce that nodes may lose their network, starting now. Until the announcement ends, nothing
+irreversible is done to them: rollcall slurm sync does not set them DOWN, their VMs are not started
+elsewhere without their disks, and their removals do not count towards quarantine.
+
+Views, leases and fences work as usual. If a node is still out of the view when the announcement
+ends, its grace period starts then. To end the announcement early, use rollcall expect clear --outage.`,
+		Example: `  rollcall expect outage 'rack3n[01-64]' --for 20m --reason "leaf switch firmware"
+  rollcall expect outage --all --for 1h --reason "spine upgrade"`,
+		Args:              atMost(1),
+		ValidArgsFunction: inTurn(a.offerNodes()),
+		RunE: func(c *cobra.Command, args []string) error {
+			of, err := parseLong(long)
+			if err == nil {
+				_, err = a.expect(c.Context(), args, all, publish.Expectation{For: of, Why: strings.TrimSpace(why), Outage: true})
+			}
+			return err
+		},
+	}
+	c.Flags().StringVar(&long, "for", "", "`duration` of the maintenance, from now: 90m, 2h, 3d")
+	c.Flags().StringVar(&why, "reason", "", "`text` that explains the maintenance to other operators")
+	c.Flags().BoolVar(&all, "all", false, "announce it for all nodes of the cluster")
+	return c
+}
+
 func (a *app) expectClearCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:               "clear NODESET",
-		Short:             "Expect nodes to be there again",
-		Long:              "Take back what was said of these nodes: those that are away are gone, or left, from now on.",
-		Example:           "  rollcall expect clear cn007",
-		Args:              exactly(1),
+	var all, outage bool
+	c := &cobra.Command{
+		Use:   "clear {NODESET | --all} [--outage]",
+		Short: "End an announcement early",
+		Long: `End the announcement that nodes will be down or, with --outage, the announcement of their network
+outage. Nodes that are out of the view are shown as gone or left from now on.`,
+		Example:           "  rollcall expect clear cn007\n  rollcall expect clear --all --outage",
+		Args:              atMost(1),
 		ValidArgsFunction: inTurn(a.offerExpected),
 		RunE: func(c *cobra.Command, args []string) error {
-			nodes, err := a.expect(c.Context(), args[0], publish.Expectation{})
-			if err == nil {
+			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage})
+			if err == nil && !outage {
 				a.remindOfDrained(c.Context(), nodes)
 			}
 			return err
 		},
 	}
+	c.Flags().BoolVar(&all, "all", false, "end it for all nodes of the cluster")
+	c.Flags().BoolVar(&outage, "outage", false, "end an announcement made with rollcall expect outage")
+	return c
 }
 
 // tellTime is how long it may take until all daemons were told, though some of them hang.
@@ -120,15 +157,11 @@ func parseLong(text string) (time.Duration, error) {
 	return long, nil
 }
 
-// expect has all nodes know what is expected of these, and gives their names.
-func (a *app) expect(ctx context.Context, nodeset string, o publish.Expectation) ([]string, error) {
-	nodes, err := some(nodeset)
-	if err != nil {
-		return nil, err
-	}
+// expect sends an announcement about the node set in args, or about all nodes, and returns the names of the nodes.
+func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Expectation) (nodes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, tellTime))
 	defer cancel()
-	if o.Nodes, err = a.meant(ctx, nodes); err != nil {
+	if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {
 		return nil, err
 	}
 	if err := o.Validate(); err != nil {
@@ -139,6 +172,25 @@ func (a *app) expect(ctx context.Context, nodeset string, o publish.Expectation)
 		a.note("%s", w)
 	}
 	return o.Nodes, err
+}
+
+// announcedNodes returns the nodes that a command line selects, by a node set or by --all.
+func (a *app) announcedNodes(ctx context.Context, args []string, all bool) ([]string, error) {
+	if all == (len(args) > 0) {
+		return nil, errors.New("select the nodes either with a node set, such as 'cn[001-064]', or with --all")
+	}
+	if all {
+		d, err := a.client().View(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return memberNames(d), nil
+	}
+	nodes, err := some(args[0])
+	if err != nil {
+		return nil, err
+	}
+	return a.meant(ctx, nodes)
 }
 
 func (a *app) printExpected(list []publish.ExpectedNodes) error {
@@ -154,7 +206,11 @@ func (a *app) printExpected(list []publish.ExpectedNodes) error {
 	}
 	var rows [][]string
 	for _, e := range list {
-		rows = append(rows, []string{publish.When(e.Until), e.By, strconv.Itoa(len(e.Nodes)), hostlist.Fold(e.Nodes), e.Why})
+		why := e.Why
+		if e.Outage {
+			why = "network outage: " + why
+		}
+		rows = append(rows, []string{publish.When(e.Until), e.By, strconv.Itoa(len(e.Nodes)), hostlist.Fold(e.Nodes), why})
 	}
 	return a.rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
 }

@@ -322,6 +322,9 @@ func (f *fake) Expect(_ context.Context, o publish.Expectation) ([]string, error
 	if f.refuse != "" {
 		return nil, errors.New(f.refuse)
 	}
+	if o.Outage {
+		return []string{fmt.Sprintf("%v have an outage for %v, %q", o.Nodes, o.For, o.Why)}, nil
+	}
 	return []string{fmt.Sprintf("%v down for %v, %q, forced: %v", o.Nodes, o.For, o.Why, o.Force)}, nil
 }
 

@@ -73,9 +73,11 @@ func (a *app) node(ctx context.Context, name string) error {
 		{"state", n.State.String()},
 		{"since", since},
 		{"expected", expected(n.Expected)},
+		{"expected", expected(n.Outage)},
 		{"role", n.Role},
 		{"place", fmt.Sprintf("group %d, slot %d", n.Group, n.Slot)},
 		{"incarnation", n.Incarnation},
+		{"boot", n.Boot},
 		{"addresses", strings.Join(n.Addresses, ", ")},
 		{"daemon", n.RPC},
 		{"answers", answers(n)},
@@ -103,12 +105,16 @@ func (a *app) node(ctx context.Context, name string) error {
 	return a.printEvents(n.Events, true)
 }
 
-// expected tells that a node will be down.
+// expected describes an announcement, or returns "" if there is none.
 func expected(e *publish.Expected) string {
 	if e == nil {
 		return ""
 	}
-	return fmt.Sprintf("down until %s: %s (%s)", publish.When(e.Until), e.Why, e.By)
+	what := "down"
+	if e.Outage {
+		what = "network outage"
+	}
+	return fmt.Sprintf("%s until %s: %s (%s)", what, publish.When(e.Until), e.Why, e.By)
 }
 
 // heldKeys lists the keys of a node; of its own a node knows which one signs.

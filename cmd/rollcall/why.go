@@ -53,6 +53,7 @@ type story struct {
 	State    view.State             `json:"state"`
 	Since    time.Time              `json:"since,omitzero"`
 	Expected *publish.Expected      `json:"expected,omitempty"`
+	Outage   *publish.Expected      `json:"outage,omitempty"`
 	Trouble  *publish.EventDocument `json:"trouble"`        // its last; null: none is recorded
 	Back     *publish.EventDocument `json:"back,omitempty"` // what ended it
 
@@ -61,7 +62,7 @@ type story struct {
 }
 
 func storyOf(n *publish.NodeDocument) *story {
-	s := &story{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, own: n.Own}
+	s := &story{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
 	if n.Own == nil {
 		s.answers = answers(n)
 	}
@@ -96,7 +97,7 @@ func (a *app) printStory(s *story) error {
 	if !s.Since.IsZero() {
 		state += " since " + publish.When(s.Since)
 	}
-	lines := [][2]string{{"node", s.Node}, {"state", state}, {"expected", expected(s.Expected)}, {"answers", s.answers}}
+	lines := [][2]string{{"node", s.Node}, {"state", state}, {"expected", expected(s.Expected)}, {"expected", expected(s.Outage)}, {"answers", s.answers}}
 	if s.own != nil {
 		lines = append(lines, [2]string{"awaiting", s.own.Awaiting})
 		for _, w := range s.own.Warnings {

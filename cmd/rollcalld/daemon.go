@@ -148,7 +148,10 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 			return p.identity.Use(r)
 		},
 	}
-	d.expected = expected.New(around, log, func(down []string) { d.loop.down.Store(&down); d.board.Raise() })
+	d.expected = expected.New(around, log, func(down, outages []string) {
+		d.loop.announced.Store(&announced{down, outages})
+		d.board.Raise()
+	})
 	d.expected.Ask, d.expected.Tell, d.sender.Heard = d.sender.AskExpected, d.sender.TellExpected, d.expected.Compare
 	d.expected.Load()
 	d.hosting = machines.New(around, func() bool { return plane.Describe().Plane == "kernel" }, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })

@@ -30,8 +30,12 @@ type host interface {
 	Watch(level uint8) control.Bitmap
 	Status(control.Time, *[control.Places]control.Register) control.HostStatus
 	Expect(down []string)
+	ExpectOutage(nodes []string)
 	Health() uint16
 }
+
+// announced lists the nodes that are expected to be down, and the nodes with an announced network outage.
+type announced struct{ down, outages []string }
 
 // effects are what a step of the host brings about outside the plane. All but record return without waiting.
 type effects interface {
@@ -68,8 +72,8 @@ type loop struct {
 
 	answers answers
 
-	// down are the nodes that are expected to be down, once they are others; from any goroutine.
-	down atomic.Pointer[[]string]
+	// announced holds new announcements until the loop passes them to the host. Any goroutine may set it.
+	announced atomic.Pointer[announced]
 
 	registers [control.Places]control.Register
 	tallies   [control.Levels]*control.Tally // of the levels where this host votes
@@ -207,8 +211,9 @@ func (l *loop) turn() error {
 			return err
 		}
 	}
-	if down := l.down.Swap(nil); down != nil {
-		l.host.Expect(*down)
+	if a := l.announced.Swap(nil); a != nil {
+		l.host.Expect(a.down)
+		l.host.ExpectOutage(a.outages)
 	}
 	out, err := l.step(now, in.HostInput)
 	if err != nil {

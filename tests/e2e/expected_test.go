@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/view/publish"
 )
 
 // A node that an operator said will be down is planned on every node once it crashed, and so it stays though a daemon
@@ -59,5 +62,42 @@ func TestExpectedDown(t *testing.T) {
 		if out := says(name, "expect", "-o", "nodeset"); out != "" {
 			t.Errorf("%s still expects %q to be down", name, out)
 		}
+	}
+}
+
+// A node that rejoins after a network outage has a new incarnation and the same boot identity. A reboot changes both.
+func TestBootIdentityTellsRebootFromOutage(t *testing.T) {
+	t.Parallel()
+	r := stand(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
+	m := r.members(2)
+	victim, observer := m[0], m[1]
+	rejoined := func(before publish.Member) (now publish.Member) {
+		t.Helper()
+		r.until("the node is in the view with a new incarnation", []string{observer}, func(s cluster.Sight) bool {
+			if s.Err != nil {
+				return false
+			}
+			now = s.View.Members[slices.IndexFunc(s.View.Members, func(m publish.Member) bool { return m.Name == victim })]
+			return now.Incarnation != "" && now.Incarnation != before.Incarnation
+		})
+		return now
+	}
+	first := rejoined(publish.Member{})
+
+	r.must(r.Cut(netlab.Closed, victim))
+	r.until("the node is removed", []string{observer}, func(s cluster.Sight) bool { return s.Err == nil && state(s.View, victim) == "gone" })
+	r.must(r.Heal(victim))
+	if second := rejoined(first); second.Boot == "" || second.Boot != first.Boot {
+		t.Errorf("an outage changed the boot identity from %q to %q", first.Boot, second.Boot)
+	} else {
+		first = second
+	}
+
+	fault, err := r.Crash(victim)
+	r.must(err)
+	r.removed(fault, victim)
+	r.reboot(victim)
+	if third := rejoined(first); !third.Rebooted(first.Boot) {
+		t.Errorf("a reboot changed the boot identity from %q to %q", first.Boot, third.Boot)
 	}
 }

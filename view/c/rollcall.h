@@ -46,9 +46,18 @@
 
 struct rollcall_member {
 	const char *name;
-	uint64_t incarnation; /* another one: the node was rebooted */
+	uint64_t incarnation; /* changes whenever the node rejoins; use rollcall_boot() to detect a reboot */
 	uint16_t group, slot;
 };
+
+/*
+ * rollcall_boot returns the boot identity of a member's host, or 0 if the host could not read its boot ID. The identity
+ * changes only when the host reboots. It stays the same when the node rejoins after a network outage.
+ */
+static inline uint32_t rollcall_boot(const struct rollcall_member *m)
+{
+	return (uint32_t)(m->incarnation >> 32);
+}
 
 struct rollcall_view {
 	const char *cluster;

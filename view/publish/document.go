@@ -31,6 +31,10 @@ type Document struct {
 	Members  []Member  `json:"members"`  // the view's, then others that are known
 	Counts   Counts    `json:"counts"`   // of Members, every state listed
 
+	// GracePeriodMS is the cluster's grace_period in milliseconds. It is nil if the daemon's release has no grace
+	// period. Use the method GracePeriod.
+	GracePeriodMS *int64 `json:"grace_period_ms,omitempty"`
+
 	// Told is, in a stream, when the line was made, by the wall clock of the node asked: for readers that may be late.
 	Told time.Time `json:"told,omitzero"`
 
@@ -48,6 +52,14 @@ type Member struct {
 	Since       time.Time  `json:"since,omitzero"`        // in this state, by this node's clock; left out: not known
 	Incarnation string     `json:"incarnation,omitempty"` // 16 hex digits
 	Expected    *Expected  `json:"expected,omitempty"`    // to be down, now or soon
+
+	// Boot is the boot identity of the node's host, as 8 hex digits. It changes only when the host reboots, whereas
+	// Incarnation also changes when the node rejoins after an outage. It is empty if the node is not in the view, or if
+	// its host could not read its boot ID.
+	Boot string `json:"boot,omitempty"`
+
+	// Outage is the announced network outage that applies to the node now, or nil.
+	Outage *Expected `json:"outage,omitempty"`
 }
 
 // NewDocument describes v. State tells how a member fares; nil means that all are alive.
@@ -67,16 +79,24 @@ func NewDocument(v *view.View, state func(view.Identity) view.State, others []Me
 				s = state(m)
 			}
 			d.Members = append(d.Members, Member{
-				Name: m.Name, Group: m.Group, Slot: m.Slot, State: s, Incarnation: Hex(m.Incarnation),
+				Name: m.Name, Group: m.Group, Slot: m.Slot, State: s, Incarnation: Hex(m.Incarnation), Boot: bootOf(m),
 			})
 		}
 	}
 	for _, m := range others {
-		m.Incarnation = ""
+		m.Incarnation, m.Boot = "", ""
 		d.Members = append(d.Members, m)
 	}
 	d.Counts = Count(d.Members)
 	return d
+}
+
+// bootOf formats a member's boot identity for Member.Boot.
+func bootOf(m view.Identity) string {
+	if m.Boot() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%08x", m.Boot())
 }
 
 // Counts tells how many members are in each state.
@@ -168,6 +188,8 @@ type NodeDocument struct {
 	Role string `json:"role"`
 	GroupEntry
 	Expected *Expected       `json:"expected,omitempty"` // to be down, now or soon
+	Outage   *Expected       `json:"outage,omitempty"`   // as in Member
+	Boot     string          `json:"boot,omitempty"`     // as in Member
 	RPC      string          `json:"rpc,omitempty"`      // where its daemon is called
 	Wire     [2]int          `json:"wire"`               // oldest and newest frame version it speaks; 0: not heard
 	Own      *StatusDocument `json:"own,omitempty"`      // where it is the node asked

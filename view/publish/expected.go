@@ -21,6 +21,10 @@ type Expected struct {
 	Why   string    `json:"why"`
 	By    string    `json:"by"` // the user, and the node where it was said: root@cn001
 	At    time.Time `json:"at"` // when it was said
+
+	// Outage is true if the operator announced a network outage. The nodes are expected to keep running, so nothing
+	// irreversible may be done to them until the announcement ends.
+	Outage bool `json:"outage,omitempty"`
 }
 
 // ExpectedNodes are the nodes of which the same was said at once.
@@ -44,6 +48,10 @@ type Expectation struct {
 	Why   string        `json:"why"`
 	Force bool          `json:"force"` // though the cluster would lose its quorum
 	By    Peer          `json:"-"`     // who gave it; the Server fills it in
+
+	// Outage makes this the announcement of a network outage, or its end. It leaves announcements that the same nodes
+	// will be down as they are.
+	Outage bool `json:"outage,omitempty"`
 }
 
 // Limits of an Expectation.
@@ -65,11 +73,11 @@ const expectPath = "expect"
 func (o *Expectation) Validate() error {
 	switch {
 	case len(o.Nodes) == 0:
-		return fmt.Errorf("no nodes: name those that will be down")
+		return fmt.Errorf("no nodes: name the nodes that the announcement is about")
 	case o.For < 0 || o.For > ExpectMax:
 		return fmt.Errorf("for %v: give a time of at most %v, such as 2h", o.For, ExpectMax)
 	case o.For > 0 && strings.TrimSpace(o.Why) == "":
-		return fmt.Errorf("no reason: say why they will be down")
+		return fmt.Errorf("no reason: say why the nodes will be away")
 	case len(o.Why) > WhyMax:
 		return fmt.Errorf("a reason of %d bytes: at most %d", len(o.Why), WhyMax)
 	case !utf8.ValidString(o.Why) || strings.ContainsFunc(o.Why, unicode.IsControl):
@@ -144,15 +152,26 @@ func (s *Server) expect(w http.ResponseWriter, r *http.Request, _ url.Values) {
 	write(w, http.StatusAccepted, expectAnswer{expectPath, append([]string{}, warnings...)})
 }
 
-// expect marks the members that are expected to be down. Those that went are planned.
+// Expect marks the members that are expected to be down. Such a member is planned while it is out of the view.
 func (d *Document) Expect(expected func(name string) *Expected) {
+	d.plan(func(m *Member) bool {
+		m.Expected = expected(m.Name)
+		return m.Expected != nil
+	})
+}
+
+// ExpectOutage marks the members with an announced network outage. Such a member is planned while it is out of the view.
+func (d *Document) ExpectOutage(outage func(name string) *Expected) {
+	d.plan(func(m *Member) bool {
+		m.Outage = outage(m.Name)
+		return m.Outage != nil
+	})
+}
+
+// plan calls mark for each member, and shows a marked member as planned if it is out of the view.
+func (d *Document) plan(mark func(*Member) bool) {
 	for i := range d.Members {
-		m := &d.Members[i]
-		if m.Expected = expected(m.Name); m.Expected == nil {
-			continue
-		}
-		switch m.State {
-		case view.Gone, view.Left, view.Absent:
+		if m := &d.Members[i]; mark(m) && (m.State == view.Gone || m.State == view.Left || m.State == view.Absent) {
 			m.State = view.Planned
 		}
 	}

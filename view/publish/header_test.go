@@ -370,3 +370,15 @@ func BenchmarkHeader(b *testing.B) {
 		})
 	}
 }
+
+// The C header and package view derive the same boot identity from an incarnation.
+func TestHeaderReadsTheBootIdentity(t *testing.T) {
+	member := view.Identity{Incarnation: 0xfedcba98_00000001}
+	source := filepath.Join(t.TempDir(), "boot.c")
+	must.Do(t, os.WriteFile(source, fmt.Appendf(nil, `#include <rollcall.h>
+int main(void) { struct rollcall_member m = {"n", %dull, 0, 0}; return rollcall_boot(&m) != %du; }
+`, member.Incarnation, member.Boot()), 0o644))
+	if err := exec.Command(compile(t, source, "-std=c99")).Run(); err != nil {
+		t.Errorf("rollcall_boot does not return %#x: %v", member.Boot(), err)
+	}
+}

@@ -174,7 +174,8 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	s.Explain(ctx, 0)
 	m := &v.Members[i]
 	d := publish.NodeDocument{
-		Schema: publish.Schema, Cluster: s.Config.Cluster, Group: m.Group, Expected: m.Expected, Events: s.eventsOf(name),
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Group: m.Group, Expected: m.Expected, Outage: m.Outage, Boot: m.Boot,
+		Events: s.eventsOf(name),
 		GroupEntry: publish.GroupEntry{
 			Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, Addresses: []string{}, Keys: []string{},
 			EchoAgeMS: -1, AgentAgeMS: -1,

@@ -146,7 +146,7 @@ func (m metrics) group(out telling, g *config.Group) {
 		if member.State != view.Alive {
 			out.tell(memberState, 1, member.Name, member.State.String())
 		}
-		if e := member.Expected; e != nil {
+		if member.Expected != nil || member.Outage != nil {
 			out.tell(expectedDown, 1, name, member.Name, member.State.String())
 		}
 	}
@@ -236,7 +236,7 @@ var (
 	members      = gauge("members", "Nodes of a group by state, told by its leader, or by the root where it has none.", "group", "state")
 	leader       = gauge("leader", "1 where this node leads: at level 0 its group, above that groups of groups.", "level")
 	memberState  = gauge("member_state", "1 for each node of a group that is not alive, told as rollcall_members is.", "node", "state")
-	expectedDown = gauge("expected_down", "1 for each node of a group that is expected to be down, be it so or not, told as rollcall_members is.", "group", "node", "state")
+	expectedDown = gauge("expected_down", "1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.", "group", "node", "state")
 	roundTrip    = gauge("heartbeat_rtt_seconds", "How long a member's last answer took, told by its group's leader.", "node")
 
 	railInfo        = gauge("rail_info", "An interface that is served, and how.", "interface", "attach")

@@ -248,7 +248,7 @@ func TestQuorumWithout(t *testing.T) {
 
 // planned is a daemon's knowledge that these nodes will be down for an hour.
 func planned(s *survey.Survey, nodes ...string) *expected.Nodes {
-	e, now := expected.New(s, zerolog.Nop(), func([]string) {}), time.Now()
+	e, now := expected.New(s, zerolog.Nop(), func(_, _ []string) {}), time.Now()
 	until := now.Add(time.Hour)
 	for _, name := range nodes {
 		_ = e.Take(&calls.Expected{Said: []calls.Said{{Nodes: name, Expected: publish.Expected{At: now, Until: until}, Forget: until}}})

@@ -60,9 +60,8 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		}
 		m.Since = seen.Since(m.Name, m.State, came)
 	}
-	if words, now := s.Down.Words(), time.Now(); !words.Until.IsZero() {
-		d.Expect(func(name string) *publish.Expected { return words.Node(name, now) })
-	}
+	s.markAnnounced(&d)
+	d.GracePeriodMS = new(s.Config.GracePeriod.Milliseconds())
 	d.Cluster, d.Valid, d.LeaseMS, d.At, d.MonoNS = s.Config.Cluster, valid, left.Milliseconds(), in.At, in.MonoNS
 	return d
 }

@@ -299,6 +299,10 @@ const heardHeader = "Rollcall-Expected"
 type Expected struct {
 	Heard time.Time `json:"heard"` // when the last of it was said
 	Said  []Said    `json:"said"`
+
+	// Outages are the announced network outages. They have a list of their own, because 06af87a would take entries of
+	// Said for nodes that are down.
+	Outages []Said `json:"outages,omitempty"`
 }
 
 // Said is what an operator said of some nodes at once.

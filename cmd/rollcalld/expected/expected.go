@@ -1,12 +1,11 @@
-// Package expected knows which nodes operators said will be down for a while.
+// Package expected stores what operators have announced about nodes: that they will be down, or that their network
+// will have an outage.
 package expected
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,17 +15,15 @@ import (
 	"rollcall/cmd/rollcalld/calls"
 	"rollcall/cmd/rollcalld/statedir"
 	"rollcall/cmd/rollcalld/survey"
-	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
 
-// Nodes is what operators said of nodes that will be down for a while. Every daemon holds all of it and keeps it on
-// disk, so it outlives restarts, and whoever leads. Of each node the newest word counts, and is remembered for as long
-// as those before it would hold: else a daemon that missed it could bring them back.
+// Nodes holds all announcements of the cluster. Every daemon has a copy and keeps it on disk, so that announcements
+// survive restarts and changes of leader.
 type Nodes struct {
 	dir     string
 	log     zerolog.Logger
-	changed func(down []string) // is told of whom it holds now
+	changed func(down, outages []string) // receives the nodes to which announcements apply now
 	survey  *survey.Survey
 	Ask     func(ctx context.Context, daemon string) (*calls.Expected, error)
 	Tell    func(ctx context.Context, daemon string, of calls.Scope, all *calls.Expected) (*publish.VerifyDocument, error)
@@ -38,15 +35,17 @@ type Nodes struct {
 	unsaved atomic.Bool // it found no room on disk
 }
 
-// Words are all that hold or are remembered, by node. They never change.
+// Words is an immutable snapshot of the announcements. The two kinds are independent, so that an outage announced for
+// the whole cluster does not replace the announcement that one node is down for repair.
 type Words struct {
-	Heard time.Time // when the last was said, in whole milliseconds; 1970: none was
-	Of    map[string]*calls.Said
-	Until time.Time // when the first that holds is over; zero: none does
+	Heard   time.Time     // when the last announcement was made, in whole milliseconds; 1970 if there was none
+	Down    Announcements // of nodes that are expected to be down
+	Outages Announcements // of network outages
+	Until   time.Time     // when the next announcement ends; zero if none applies
 }
 
-// New returns what is expected of nobody yet. Changed is told of those who are expected to be down.
-func New(s *survey.Survey, log zerolog.Logger, changed func([]string)) *Nodes {
+// New returns an empty set of announcements. It calls changed whenever the set may have changed.
+func New(s *survey.Survey, log zerolog.Logger, changed func(down, outages []string)) *Nodes {
 	return &Nodes{dir: s.Config.StateDir, log: log, changed: changed, survey: s}
 }
 
@@ -64,39 +63,21 @@ func (e *Nodes) Take(all *calls.Expected) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now, was := time.Now(), e.Words()
-	next := &Words{Heard: was.Heard, Of: map[string]*calls.Said{}}
+	down, err := was.Down.merge(all.Said, now)
+	if err != nil {
+		return err
+	}
+	outages, err := was.Outages.merge(all.Outages, now)
+	if err != nil {
+		return err
+	}
+	next := &Words{Heard: was.Heard, Down: down, Outages: outages, Until: down.nextEnd(now, outages.nextEnd(now, time.Time{}))}
 	if all.Heard.After(next.Heard) {
 		next.Heard = all.Heard
 	}
-	for name, said := range was.Of {
-		if now.Before(said.Forget) {
-			next.Of[name] = said
-		}
-	}
-	for i := range all.Said {
-		said := &all.Said[i]
-		names, err := hostlist.Expand(said.Nodes)
-		if err != nil {
-			return fmt.Errorf("read of whom it is said that they will be down: %w", err)
-		}
-		for _, name := range names {
-			if before := next.Of[name]; now.Before(said.Forget) && (before == nil || before.At.Before(said.At)) {
-				next.Of[name] = said
-			}
-		}
-	}
-	down := []string{}
-	for name, said := range next.Of {
-		if now.Before(said.Until) {
-			down = append(down, name)
-			if next.Until.IsZero() || said.Until.Before(next.Until) {
-				next.Until = said.Until
-			}
-		}
-	}
 	e.now.Store(next)
-	e.changed(down)
-	err := e.save()
+	e.changed(down.active(now), outages.active(now))
+	err = e.save()
 	if unsaved := err != nil; e.unsaved.Swap(unsaved) != unsaved && unsaved {
 		e.log.Warn().Err(err).Msg("after a restart others have to tell which nodes are expected to be down")
 	}
@@ -131,31 +112,7 @@ func (e *Nodes) Heard() time.Time { return e.Words().Heard }
 // All is what this daemon knows, for others.
 func (e *Nodes) All() *calls.Expected {
 	w := e.Words()
-	all := &calls.Expected{Heard: w.Heard, Said: []calls.Said{}}
-	for said, names := range w.Nodes() {
-		one := *said
-		one.Nodes = hostlist.Fold(names)
-		all.Said = append(all.Said, one)
-	}
-	slices.SortFunc(all.Said, func(a, b calls.Said) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Nodes, b.Nodes)) })
-	return all
-}
-
-// Nodes are those of whom each is the newest word.
-func (w *Words) Nodes() map[*calls.Said][]string {
-	nodes := map[*calls.Said][]string{}
-	for name, said := range w.Of {
-		nodes[said] = append(nodes[said], name)
-	}
-	return nodes
-}
-
-// Node is what is expected of one now; nil: nothing.
-func (w *Words) Node(name string, now time.Time) *publish.Expected {
-	if said := w.Of[name]; said != nil && now.Before(said.Until) {
-		return &said.Expected
-	}
-	return nil
+	return &calls.Expected{Heard: w.Heard, Said: w.Down.list(), Outages: w.Outages.list()}
 }
 
 // Spread has a part of the cluster know what another daemon tells.

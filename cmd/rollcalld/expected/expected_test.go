@@ -19,7 +19,7 @@ import (
 func expecting(t *testing.T, dir string) (e *Nodes, down *[]string) {
 	t.Helper()
 	down = new([]string)
-	e = &Nodes{dir: dir, log: zerolog.Nop(), changed: func(names []string) { *down = slices.Sorted(slices.Values(names)) }}
+	e = &Nodes{dir: dir, log: zerolog.Nop(), changed: func(names, _ []string) { *down = slices.Sorted(slices.Values(names)) }}
 	e.Load()
 	return e, down
 }
@@ -54,7 +54,7 @@ func TestNewestWordCounts(t *testing.T) {
 		if !next.Heard().Equal(began.Add(3 * time.Millisecond)) {
 			t.Errorf("the next daemon heard last at %v", next.Heard())
 		}
-		if until := next.Words().Node("cn4", began).Until; !until.Equal(began.Add(2*time.Hour + 3*time.Millisecond)) {
+		if until := next.Words().Down.Node("cn4", began).Until; !until.Equal(began.Add(2*time.Hour + 3*time.Millisecond)) {
 			t.Errorf("cn4 until %v", until)
 		}
 	}
@@ -83,7 +83,7 @@ func TestComparesWhatOthersHeard(t *testing.T) {
 		return &calls.Expected{Heard: at, Said: []calls.Said{{Nodes: "cn002", Expected: publish.Expected{At: at, Until: at.Add(time.Hour)}, Forget: at.Add(time.Hour)}}}, nil
 	}
 	told := make(chan struct{})
-	e.changed = func(names []string) { *down = names; close(told) }
+	e.changed = func(names, _ []string) { *down = names; close(told) }
 	e.Compare("cn002:1", time.UnixMilli(0))
 	e.Compare("cn003:1", at)
 	<-told
@@ -97,5 +97,33 @@ func TestComparesWhatOthersHeard(t *testing.T) {
 	}
 	if got := <-asked; got != "cn003:1" || len(asked) != 0 || !slices.Equal(*down, []string{"cn002"}) {
 		t.Errorf("asked %s and %d more, expects %v", got, len(asked), *down)
+	}
+}
+
+// An announced outage neither replaces nor ends the announcement that a node is down, and it survives a restart.
+func TestOutagesAreIndependentOfNodesDown(t *testing.T) {
+	dir, at := t.TempDir(), time.Now().Truncate(time.Millisecond)
+	announce := func(nodes string, after, long time.Duration) []calls.Said {
+		at := at.Add(after)
+		return []calls.Said{{Nodes: nodes, Expected: publish.Expected{At: at, Until: at.Add(long)}, Forget: at.Add(2 * time.Hour)}}
+	}
+	e, _ := expecting(t, dir)
+	for _, all := range []*calls.Expected{
+		{Said: announce("cn2", -3*time.Second, 2*time.Hour)},
+		{Outages: announce("cn[1-3]", -2*time.Second, time.Hour)},
+		{Outages: announce("cn[2-3]", -time.Second, 0)},
+	} {
+		if err := e.Take(all); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var down, outages []string
+	restarted := &Nodes{dir: dir, log: zerolog.Nop(), changed: func(d, o []string) { down, outages = d, o }}
+	restarted.Load()
+	if !slices.Equal(down, []string{"cn2"}) || !slices.Equal(outages, []string{"cn1"}) {
+		t.Errorf("down: %v, want cn2; outages: %v, want cn1", down, outages)
+	}
+	if got, want := restarted.Words().Until, at.Add(time.Hour-2*time.Second); !got.Equal(want) {
+		t.Errorf("the next announcement ends at %v, want %v", got, want)
 	}
 }

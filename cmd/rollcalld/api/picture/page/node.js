@@ -16,6 +16,10 @@ export async function describe(section, { name, state }, group, signal) {
 			const { until, why, by } = node.expected;
 			known.push(['expected', `down until ${when(until)}: ${why} (${by})`]);
 		}
+		if (node.outage) {
+			const { until, why, by } = node.outage;
+			known.push(['expected', `network outage until ${when(until)}: ${why} (${by})`]);
+		}
 		if (last) known.push(['why', tell(last, name)]);
 		else if (state !== 'alive') known.push(['why', 'the node asked keeps no event about it']);
 		fill(known, before);

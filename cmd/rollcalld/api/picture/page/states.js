@@ -7,7 +7,7 @@ export const states = {
 	joining: 'about to be let in',
 	gone: 'removed',
 	left: 'left by order, or was switched off or rebooted',
-	planned: 'expected to be down',
+	planned: 'absent as announced',
 	absent: 'in the inventory, and in no view so far',
 	quarantined: 'removed too often, and kept out',
 	probation: 'removed, and asks to come back: its link is being tried',
