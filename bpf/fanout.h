@@ -2,7 +2,8 @@
 /*
  * Sends a leader's beats from inside the kernel: one frame to all of the group where
  * the own slot's header leads there, else one to each slot. Each leaves by the header in rc_peer; where the
- * next hop's address is not in it, or a frame to that slot alone stayed unanswered, the kernel is asked for the way.
+ * next hop's address is not in it, the next hop is a gateway, or a frame to that slot alone stayed unanswered, the
+ * kernel is asked for the way.
  */
 #ifndef RC_FANOUT_H
 #define RC_FANOUT_H
@@ -53,7 +54,7 @@ static __always_inline bool rc_leave_for(struct __sk_buff *skb, const struct rc_
 		return false;
 	if (!rc_address((void *)(long)skb->data, (void *)(long)skb->data_end, peer, sum))
 		return false;
-	if (peer->transport != RC_ETHER && (again || !rc_knows_next(peer)))
+	if (peer->transport != RC_ETHER && (again || !rc_knows_next(peer) || rc_via_gateway(peer)))
 		return rc_have_routed(skb, index, pace);
 	return bpf_clone_redirect(skb, peer->ifindex, 0) == 0;
 }

@@ -38,6 +38,18 @@ static __always_inline bool rc_knows_next(const struct rc_peer *p)
 	return p->header[0] << 16; /* the first six bytes */
 }
 
+/*
+ * Whether the slot is reached through a gateway. The last byte of the header array, which no header reaches, says so.
+ * Heartbeats to such a slot follow the kernel's routes and neighbours, because one stale gateway address would cut off
+ * every slot behind it at once, and then no retry is made.
+ */
+static __always_inline bool rc_via_gateway(const struct rc_peer *p)
+{
+	return p->header[7] >> 56;
+}
+
+_Static_assert(RC_HEADERS_MAX < sizeof(((struct rc_peer *)0)->header), "the last byte is free for rc_via_gateway");
+
 /* The sum of a frame that is final, as rc_address wants it. */
 static __always_inline __u32 rc_frame_sum(struct rc_frame *f)
 {

@@ -9,6 +9,7 @@
 #define RC_SERVE_H
 
 #include "parse.h"
+#include "ping.h"
 #include "progs.h"
 #include "register.h"
 #include "relay.h"
@@ -104,6 +105,12 @@ static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, 
 	__u32 orphaned = rc_is_orphaned();
 	struct rc_place_in_group in;
 
+	if (rc_is_ping(f, RC_PROBE)) {
+		rc_answer_ping(f, RC_HEALTH_KERNEL | (orphaned ? RC_HEALTH_ORPHANED : 0));
+		o->reason = RC_PROBE_ANSWERED;
+		o->reply = true;
+		return;
+	}
 	if (f->h.flags & RC_FLAG_RELAY && rc_relay(f, o))
 		return;
 	if (!rc_look_up(level, seat, answer ? from : RC_TO_ALL, &in)) {
@@ -183,6 +190,9 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		o.reason = RC_UNKNOWN_KEY;
 	} else if (!rc_signed(f, key)) {
 		o.reason = RC_BAD_TAG;
+	} else if (rc_is_ping(f, RC_ANSWER)) {
+		rc_count_frame(RC_ANSWER_TAKEN);
+		return RC_PASS; /* to the program that sent the ping */
 	} else {
 		rc_settle(f, rc_now(), rail, &o);
 		if (o.reply) {

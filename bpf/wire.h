@@ -36,9 +36,11 @@ enum rc_kind {
 #define RC_FLAG_RELAY 2 /* travels through the member in slot via, both ways */
 #define RC_FLAG_AWAY 4 /* on a beat: the last of its ballot; stale names the accused */
 #define RC_FLAG_FROZEN 8 /* on a beat: those of stale that were not heard are frozen */
+#define RC_FLAG_PING 16 /* on a probe or its answer: it tests the path, and belongs to no group */
 #define RC_HEALTH_ORPHANED 0x8000 /* the daemon's process is no more */
 #define RC_HEALTH_STAYS_IN 0x4000 /* votes as rc_stays_in allows */
 #define RC_HEALTH_FROZEN 0x2000 /* a host answers for its virtual machine, which is paused */
+#define RC_HEALTH_KERNEL 0x1000 /* in the reply to a ping: the BPF program answered, not the daemon */
 
 struct rc_wire_header {
 	__be32 magic;

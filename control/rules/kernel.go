@@ -82,7 +82,13 @@ func (w *Wakes) Delivered(from, at Place, wake Wake) {
 // Serve does with a frame what the kernel program does: at the place that it is addressed to, or that it travels
 // through. With Outcome.Reply it has become the answer; with PassOn it is to leave for the slot that it names.
 func (k *Kernel) Serve(now Time, f *Frame) (Place, Outcome) {
-	if f.Level >= Levels {
+	switch {
+	case f.IsPing():
+		f.AnswerPing(0)
+		return 0, Outcome{Reply: true, Reason: ReasonProbeAnswered}
+	case f.IsPingReply():
+		return 0, Outcome{Reason: ReasonAnswerTaken}
+	case f.Level >= Levels:
 		return 0, Outcome{Reason: ReasonNotMember}
 	}
 	if p := PlaceOf(f.Level, f.Via); k.Relays[f.Level] != nil && k.Registers[p].Passes(f) {

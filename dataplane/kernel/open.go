@@ -196,6 +196,9 @@ func (k *Plane) equip() (err error) {
 		if r.peers, err = newPeers(k.coll.Maps[mapPeer], &k.opt, r); err != nil {
 			return err
 		}
+		if err := k.poller.Watch(r.peers.routes.FD); err != nil {
+			return err
+		}
 	}
 	if k.view, err = plane.NewPage("rollcall-view", k.opt.ViewSize); err != nil {
 		return err

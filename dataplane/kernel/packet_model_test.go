@@ -228,6 +228,15 @@ func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 		return dropped, b
 	}
 	frame := b[f.carrier.at():][:wire.FrameLen]
+	switch ping, _ := wire.ParseFrame(frame, &twinKeys); {
+	case ping.IsPing():
+		count(rules.ReasonProbeAnswered)
+		ping.AnswerPing(rules.HealthKernel | uint16(m.orphaned)*rules.HealthOrphaned)
+		return sent, turn(rail, b, f.carrier, signedFrame(ping))
+	case ping.IsPingReply():
+		count(rules.ReasonAnswerTaken)
+		return passed, b
+	}
 	o, reply := m.apply(now, rail, frame)
 	if o.PassOn {
 		if b, ok := passOn(rail, f.carrier, b[f.carrier.at():]); ok {

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"time"
@@ -16,8 +17,8 @@ import (
 )
 
 // peers keeps one rail's part of rc_peer up to date: for every slot the header that leads a frame there, so that
-// programs can send. It asks the kernel for the routes to those who come with a roster, for all when routes change, and
-// for a neighbour's hardware address where it is not known. An address that is no longer known stays: it is most
+// programs can send. It looks up the route to a slot when a roster names the slot and when a route that covers it
+// changes, and it resolves hardware addresses that are not known. An address that is no longer known stays: it is most
 // probably still right.
 type peers struct {
 	to      *ebpf.Map
@@ -29,23 +30,25 @@ type peers struct {
 	slots   [rules.Levels * rules.Slots]reach // level * 256 + slot
 	written [rules.Levels * rules.Slots]peer  // what the map holds, once all was written
 	wrote   bool
-	changes *plane.Watcher
-	stale   bool // routes changed, or changes were lost
-	missing bool // hardware addresses, when they were asked for last
+	changes *plane.Watcher // of neighbours; it never wakes the daemon
+	routes  *plane.Watcher // wakes the daemon, which then calls followRoutes
+	stale   bool           // changes were lost, or could not be applied
+	missing bool           // hardware addresses, when they were asked for last
 	checked rules.Time
 	renewed rules.Time // when routes were read, or neighbours asked for, last
 }
 
 // reach is how a slot is reached.
 type reach struct {
-	at     rules.Endpoint
-	named  bool
-	routed bool // since it was named
-	self   bool
-	out    plane.Link // device that frames leave by
-	hop    netip.Addr // whose hardware address they need; invalid: the slot's own, or nobody's
-	mac    [6]byte    // zero: not known
-	why    error      // it is not reached by programs
+	at      rules.Endpoint
+	named   bool
+	routed  bool // since it was named
+	self    bool
+	gateway bool       // hop is a gateway, and the kernel has a route through it
+	out     plane.Link // device that frames leave by
+	hop     netip.Addr // whose hardware address they need; invalid: the slot's own, or nobody's
+	mac     [6]byte    // zero: not known
+	why     error      // it is not reached by programs
 }
 
 // checkPeers is how often at most what the kernel learnt is looked at. It wakes nobody:
@@ -56,11 +59,16 @@ const checkPeers = 100 * time.Millisecond
 const renewPeers = time.Second
 
 func newPeers(m *ebpf.Map, opt *plane.Options, r *ownRail) (*peers, error) {
-	w, err := plane.NewWatcher(unix.RTMGRP_NEIGH | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE)
+	w, err := plane.NewWatcher(unix.RTMGRP_NEIGH)
 	if err != nil {
 		return nil, err
 	}
-	return &peers{to: m, opt: opt, rail: r.number, own: opt.Rails[r.number].Address, link: r.Link, changes: w}, nil
+	routes, err := plane.NewWatcher(unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE)
+	if err != nil {
+		w.Close()
+		return nil, err
+	}
+	return &peers{to: m, opt: opt, rail: r.number, own: opt.Rails[r.number].Address, link: r.Link, changes: w, routes: routes}, nil
 }
 
 // name says who has which slot of a level.
@@ -125,13 +133,19 @@ func (p *peers) ether(slot int) bool {
 // route finds the way to a slot. Where there is none any more, as while an address or a link is away, the last one
 // stays: what the kernel sends by it may arrive all the same.
 func (p *peers) route(s *reach, ether bool) {
-	if was := *s; was.hop.IsValid() && was.why == nil {
-		defer func() {
-			if s.why != nil {
-				*s = was
-			}
-		}()
+	s.gateway = false // without a route, the kernel could not send for us
+	was := *s
+	p.lookUp(s, ether)
+	switch known := was.hop.IsValid() && was.why == nil; {
+	case known && s.why != nil:
+		*s = was
+	case known && (s.hop != was.hop || s.out.Index != was.out.Index):
+		s.mac = [6]byte{} // that of the previous next hop
 	}
+}
+
+// lookUp asks the kernel for the device and the next hop by which a slot is reached.
+func (p *peers) lookUp(s *reach, ether bool) {
 	s.self, s.hop, s.out, s.why = false, netip.Addr{}, p.link, nil
 	if ether {
 		s.self, s.mac = s.at.MAC == p.link.MAC, s.at.MAC
@@ -155,8 +169,8 @@ func (p *peers) route(s *reach, ether bool) {
 		return
 	}
 	s.hop = addr
-	if gateway, ok := netip.AddrFromSlice(found[0].Gw); ok {
-		s.hop = gateway.Unmap()
+	if gateway, ok := gatewayOf(&found[0]); ok {
+		s.hop, s.gateway = gateway, true
 	}
 	if found[0].LinkIndex == p.link.Index {
 		if s.hop == addr && s.mac == [6]byte{} {
@@ -179,11 +193,7 @@ func (p *peers) learn() error {
 	if !p.opt.UsesUDP() {
 		return nil
 	}
-	family := netlink.FAMILY_V4
-	if p.own.Is6() {
-		family = netlink.FAMILY_V6
-	}
-	list, err := netlink.NeighList(0, family)
+	list, err := netlink.NeighList(0, netlink.FAMILY_ALL) // an IPv4 route may have an IPv6 gateway
 	if err != nil {
 		return fmt.Errorf("read neighbours: %w", err)
 	}
@@ -238,15 +248,14 @@ func (p *peers) follow(now rules.Time) {
 		return
 	}
 	p.checked = now
+	p.followRoutes() // a daemon that is always busy never waits
 	news := false
 	lost := p.changes.Each(func(kind uint16, body []byte) {
-		switch kind {
-		case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
-			p.stale = true
-		case unix.RTM_NEWNEIGH:
-			if n, err := netlink.NeighDeserialize(body); err == nil {
-				news = p.learnt(n) || news
-			}
+		if kind != unix.RTM_NEWNEIGH {
+			return
+		}
+		if n, err := netlink.NeighDeserialize(body); err == nil {
+			news = p.learnt(n) || news
 		}
 	})
 	p.stale = p.stale || lost
@@ -312,10 +321,14 @@ func (p *peers) header(s *reach, ether bool) peer {
 		return byEther(p.link.Index, p.link.MAC, s.mac, p.opt.EtherType)
 	}
 	from := netip.AddrPortFrom(p.own, p.opt.Port)
-	return byUDP(s.out.Index, s.out.MAC, s.mac, from, netip.AddrPortFrom(s.at.UDP.Addr().Unmap(), s.at.UDP.Port()), p.opt.DSCP)
+	to := byUDP(s.out.Index, s.out.MAC, s.mac, from, netip.AddrPortFrom(s.at.UDP.Addr().Unmap(), s.at.UDP.Port()), p.opt.DSCP)
+	if s.gateway {
+		to.header[viaGatewayAt] = 1
+	}
+	return to
 }
 
-func (p *peers) close() error { return p.changes.Close() }
+func (p *peers) close() error { return errors.Join(p.changes.Close(), p.routes.Close()) }
 
 // announce has the others learn the hardware address of this node, which is another by now: they take it from whoever
 // asks them for theirs. What is lost they find out when they look for this node.
@@ -385,6 +398,8 @@ const (
 	ip6Header = 40
 	udpHeader = 8
 	hopLimit  = 64
+
+	viaGatewayAt = 63 // the byte of peer.header that rc_via_gateway reads
 )
 
 // byEther leads a frame to a hardware address.

@@ -206,6 +206,7 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 			k.heal()
 			k.lookAtDoors()
 		}
+		k.followRoutes()
 		k.beatWhatIsDue(k.Now())
 		// An event that is still being written is none yet.
 		if wakes := k.wakes(); wakes.Any() || interrupted || k.Now() >= deadline {
