@@ -169,14 +169,14 @@ const (
 // Flat is the view as one list of members, as tables show it. Its Hash is not that of the cluster view unless the
 // cluster has one group.
 func (v *ClusterView) Flat() *View {
-	f := &View{Cluster: v.Cluster, Instance: v.Instance, Generation: v.Top.Generation, Epoch: v.Top.Seq, Leader: v.Leader, Virtual: v.Top.Virtual}
+	f := v.Header()
 	if v.Top.Level == 0 {
-		f.Group, f.Members = v.Top.Number, v.Top.Members
+		f.Members = v.Top.Members
 		return f
 	}
 	f.Members = make([]Identity, 0, v.Top.Len())
-	for m := range v.Top.All() {
-		f.Members = append(f.Members, m)
+	for g := range v.Top.Leaves() {
+		f.Members = append(f.Members, g.Members...)
 	}
 	return f
 }

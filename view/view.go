@@ -146,6 +146,11 @@ func (v *View) AppendBinary(b []byte) ([]byte, error) {
 	if err := v.check(); err != nil {
 		return b, fmt.Errorf("encode view %d: %w", v.Epoch, err)
 	}
+	return appendMembers(v.appendHeader(b, len(v.Members)), v.Members), nil
+}
+
+// appendHeader appends everything that precedes the members in an encoded view with count members.
+func (v *View) appendHeader(b []byte, count int) []byte {
 	b = append(b, codecVersion)
 	b = appendName(b, v.Cluster)
 	b = binary.BigEndian.AppendUint32(b, v.Instance)
@@ -153,15 +158,18 @@ func (v *View) AppendBinary(b []byte) ([]byte, error) {
 	b = binary.BigEndian.AppendUint16(b, v.Generation)
 	b = binary.BigEndian.AppendUint64(b, v.Epoch)
 	b = appendName(b, v.Leader)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(v.Members)))
-	for i := range v.Members {
-		m := &v.Members[i]
+	return binary.BigEndian.AppendUint32(b, uint32(count))
+}
+
+func appendMembers(b []byte, members []Identity) []byte {
+	for i := range members {
+		m := &members[i]
 		b = appendName(b, m.Name)
 		b = binary.BigEndian.AppendUint16(b, m.Group)
 		b = binary.BigEndian.AppendUint16(b, m.Slot)
 		b = binary.BigEndian.AppendUint64(b, m.Incarnation)
 	}
-	return b, nil
+	return b
 }
 
 // Parse reads an encoded view, all of b. It keeps nothing of b.
@@ -205,18 +213,29 @@ func Parse(b []byte) (*View, error) {
 
 // check tells what keeps a view from having an encoded form.
 func (v *View) check() error {
+	if err := v.checkHeader(len(v.Members)); err != nil {
+		return err
+	}
+	return checkMembers(v.Members)
+}
+
+func (v *View) checkHeader(count int) error {
 	if len(v.Cluster) > NameMax || len(v.Leader) > NameMax {
 		return fmt.Errorf("cluster's or leader's name of more than %d bytes", NameMax)
 	}
-	if len(v.Members) > MembersMax {
-		return fmt.Errorf("%d members, at most %d", len(v.Members), MembersMax)
+	if count > MembersMax {
+		return fmt.Errorf("%d members, at most %d", count, MembersMax)
 	}
-	for i := range v.Members {
-		m := &v.Members[i]
+	return nil
+}
+
+func checkMembers(members []Identity) error {
+	for i := range members {
+		m := &members[i]
 		if len(m.Name) > NameMax {
 			return fmt.Errorf("member %d: name of %d bytes, at most %d", i, len(m.Name), NameMax)
 		}
-		if i > 0 && !v.Members[i-1].before(m) {
+		if i > 0 && !members[i-1].before(m) {
 			return fmt.Errorf("member %d: not in order of group and slot", i)
 		}
 	}

@@ -39,7 +39,7 @@ type published struct {
 // publish has readers see a view; placed are those above the groups by now.
 func (s *views) publish(v *view.ClusterView, placed history.Placed) {
 	next := published{View: snapshot.NewView(v), placed: placed}
-	next.unseen = s.publisher.Publish(next.Flat, v.Hash(), layoutFor(v))
+	next.unseen = s.publisher.PublishCluster(v, layoutFor(v))
 	s.published = append(s.published, next)
 }
 
@@ -53,7 +53,7 @@ func (s *views) install(v *view.ClusterView) {
 		s.hooks.Missed(missed)
 	}
 	s.summary = fmt.Sprintf("epoch %d of instance %d: %d of %d nodes, leader %s",
-		v.Epoch(), v.Instance, len(next.Flat.Members), s.board.Config.Size(), v.Leader)
+		v.Epoch(), v.Instance, next.Len(), s.board.Config.Size(), v.Leader)
 	s.notifier.say(s.summary)
 	s.hooks.View(v)
 	s.board.Raise()

@@ -144,3 +144,6 @@ func (h *host) publish(v *view.View) {
 	}
 	must.Do(h.t, h.Publish(v, digest, h.layout))
 }
+
+// write publishes arbitrary bytes, which must fit.
+func (p page) write(b []byte) { p.commit(len(append(p.next(), b...))) }

@@ -14,8 +14,8 @@ import (
 // The page is an array of 64-bit words in the host's byte order: a header, then two buffers.
 // A publisher fills the buffer that is not current and then counts current up, so that a
 // reader finds a whole view at any moment, also when the publisher was starved or killed
-// half way; it reads again only if current moved while it copied. Every word is read and
-// written atomically.
+// half way; it reads again only if current moved while it copied. The header and the
+// lengths are read and written atomically.
 const (
 	wordMagic    = 0 // tells the layout, its version and byte order
 	wordCapacity = 1 // bytes of each buffer
@@ -82,20 +82,20 @@ func (p page) read() (b []byte, n uint64, err error) {
 	return nil, n, errors.New("the page is written all the time")
 }
 
-// write publishes b, which fits.
-func (p page) write(b []byte) {
+// next returns the buffer that is not current as an empty slice, for the publisher to append to.
+//
+// The publisher fills it with ordinary stores, because an atomic store per word takes ten times as long. A slow reader
+// may still be copying this buffer, but it will find that wordCurrent has changed and discard the copy. The atomic load
+// here orders the previous store to wordCurrent before the stores to the buffer.
+func (p page) next() []byte {
+	words := p.buffer(p.load(wordCurrent) + 1)
+	return unsafe.Slice((*byte)(unsafe.Pointer(&words[1])), p.room())[:0]
+}
+
+// commit makes the buffer that next returned current, with size bytes in it.
+func (p page) commit(size int) {
 	n := p.load(wordCurrent) + 1
-	to := p.buffer(n)
-	var last [8]byte
-	for i := 0; i*8 < len(b); i++ {
-		w := b[i*8:]
-		if len(w) < 8 {
-			copy(last[:], w)
-			w = last[:]
-		}
-		to.store(i+1, binary.NativeEndian.Uint64(w))
-	}
-	to.store(0, uint64(len(b)))
+	p.buffer(n).store(0, uint64(size))
 	p.store(wordCurrent, n)
 }
 

@@ -10,8 +10,8 @@ import (
 
 // Publisher keeps the current view in a page. It belongs to one goroutine.
 type Publisher struct {
-	page page
-	buf  []byte
+	page    page
+	encoder view.Encoder // refers to the bytes of the current buffer
 }
 
 // NewPublisher lays out mem, memory shared with readers, unless it already holds a page: then
@@ -25,7 +25,7 @@ func NewPublisher(mem []byte) (*Publisher, error) {
 	if pg.load(wordMagic) != pageMagic || pg.load(wordCapacity) != pg.room() {
 		pg.store(wordMagic, 0)
 		pg.store(wordCapacity, pg.room())
-		pg.write(nil)
+		pg.commit(0)
 	}
 	pg.store(wordRetired, 0)
 	if err := p.Refresh(); err != nil {
@@ -39,18 +39,32 @@ func NewPublisher(mem []byte) (*Publisher, error) {
 // where the register page has the lease, and the number and digest of the newest view that is known. When it
 // fails readers see no view rather than the one before.
 func (p *Publisher) Publish(v *view.View, digest uint64, layout RegisterLayout) error {
-	var err error
-	p.buf = p.buf[:0]
-	if v != nil {
-		p.buf, err = v.AppendBinary(publication{layout: layout, seq: v.Epoch, digest: digest}.append(p.buf))
-		if room := p.page.room(); err == nil && uint64(len(p.buf)) > room {
-			err = fmt.Errorf("view %d takes %d bytes, the page has %d", v.Epoch, len(p.buf), room)
-		}
-		if err != nil {
-			p.buf, err = p.buf[:0], fmt.Errorf("publish: %w", err)
-		}
+	p.encoder = view.Encoder{}
+	if v == nil {
+		return p.commit(0, nil, nil)
 	}
-	p.page.write(p.buf)
+	b, err := v.AppendBinary(publication{layout: layout, seq: v.Epoch, digest: digest}.append(p.page.next()))
+	return p.commit(v.Epoch, b, err)
+}
+
+// PublishCluster has the same effect as Publish(v.Flat(), v.Hash(), layout). It is much faster for a large cluster,
+// because it encodes only the groups that changed since the previous call.
+func (p *Publisher) PublishCluster(v *view.ClusterView, layout RegisterLayout) error {
+	b, err := p.encoder.Append(publication{layout: layout, seq: v.Epoch(), digest: v.Hash()}.append(p.page.next()), v)
+	return p.commit(v.Epoch(), b, err)
+}
+
+// commit publishes b, which was appended to page.next, and wakes the readers. If encoding failed with err or b outgrew
+// the buffer, commit publishes that there is no view.
+func (p *Publisher) commit(epoch uint64, b []byte, err error) error {
+	if room := p.page.room(); err == nil && uint64(len(b)) > room {
+		err = fmt.Errorf("view %d takes %d bytes, the page has %d", epoch, len(b), room)
+	}
+	if err != nil {
+		b, err = nil, fmt.Errorf("publish: %w", err)
+		p.encoder = view.Encoder{}
+	}
+	p.page.commit(len(b))
 	if p.page.wake(1) > 0 { // there may be more, who take long to wake, and a daemon has other things to do then
 		go p.page.wake(math.MaxInt32)
 	}

@@ -25,9 +25,8 @@ func TestAnnouncedOutagePostponesTheGracePeriod(t *testing.T) {
 	seen.Register.Committed.Members = control.Of(0, 1)
 	seen.Status.Group.Past = nil
 	s.Show(&seen)
-	in := *s.Installed()
-	in.Gone = []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4, Slot: 5}, At: time.Now().Add(-time.Hour)}}
-	s.Install(&in)
+	in := s.Installed()
+	s.Install(in.WithHistory(in.Since(), []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4, Slot: 5}, At: time.Now().Add(-time.Hour)}}))
 	removed := func() publish.Member { d := s.View(); return d.Members[len(d.Members)-1] }
 	if m := removed(); m.State != view.Gone || time.Since(m.Since) < time.Hour {
 		t.Fatalf("before the announcement: %+v", m)

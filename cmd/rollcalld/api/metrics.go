@@ -76,7 +76,7 @@ func (m metrics) view(out telling) {
 	out.tell(viewInstance, float64(in.Cluster.Instance))
 	out.tell(viewEpoch, float64(in.Cluster.Epoch()))
 	out.tell(viewHash, float64(in.Cluster.Hash()>>hashCut))
-	out.tell(viewMembers, float64(len(in.Flat.Members)))
+	out.tell(viewMembers, float64(in.Len()))
 	out.tell(viewInstalled, float64(in.At.UnixMilli())/1000)
 }
 

@@ -135,9 +135,7 @@ func TestRootTellsOfGroupsWithoutLeader(t *testing.T) {
 	s := answering(snapshottest.TwoGroups())
 	snapshottest.Seated(s.Board)
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6", Nodes: []string{"en001", "en002", "en003"}})
-	in := *s.Installed()
-	in.Gone = []snapshot.Departed{{Identity: view.Identity{Name: "en001", Group: 6}}, {Identity: view.Identity{Name: "en002", Group: 6}}}
-	s.Install(&in)
+	snapshottest.SetGone(s.Board, snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}}, snapshot.Departed{Identity: view.Identity{Name: "en002", Group: 6}})
 	s.Down = planned(s.Survey, "en002")
 	groups := func() string {
 		return strings.Join(regexp.MustCompile(`(?m)^rollcall_members\{.*group="(\w+)",state="alive"\}`).FindAllString(scrape(t, s), -1), "\n")

@@ -101,7 +101,7 @@ func TestNoQuestionMeetsAnOldView(t *testing.T) {
 	}
 	s.Look(t.Context())
 
-	next := *old.Flat
+	next := *old.Flat()
 	next.Epoch++
 	r.Committed.Seq = next.Epoch
 	if s.View().Valid {

@@ -77,15 +77,17 @@ func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 	said("")
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6"}, config.Group{ID: 7, Name: "rack7"})
 	said("1 of 4 groups: rack7") // rack6 was lost before this node joined, as the roster above its group says
-	in := *s.Installed()
-	in.Gone = []snapshot.Departed{{Identity: view.Identity{Name: "en001", Group: 6}, At: time.Now(), Whole: true}}
-	s.Install(&in)
+	gone := snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}, At: time.Now(), Whole: true}
+	snapshottest.SetGone(s.Board, gone)
 	said("2 of 4 groups: rack[6-7]") // it may be formed anew
-	in.Gone[0].At = in.Gone[0].At.Add(-snapshot.FormAnew(&s.Seen().Register))
+	gone.At = gone.At.Add(-snapshot.FormAnew(&s.Seen().Register))
+	snapshottest.SetGone(s.Board, gone)
 	said("1 of 4 groups: rack7")
-	in.Gone[0].Whole = false // it was back, and left the view again as this node was away
+	gone.Whole = false // it was back, and left the view again as this node was away
+	snapshottest.SetGone(s.Board, gone)
 	said("1 of 4 groups: rack7")
-	in.Gone, *above = nil, control.Status{} // who has no place above its group asks
+	snapshottest.SetGone(s.Board)
+	*above = control.Status{} // who has no place above its group asks
 	var asked []string
 	s.AskStructure = func(_ context.Context, daemon string) (*publish.Structure, error) {
 		if asked = append(asked, daemon); len(asked) == 1 {

@@ -48,12 +48,12 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		}
 		return view.Alive // how they fare is known in their group
 	}
-	d := publish.NewDocument(in.Flat, state, s.others(seen, in, groups))
+	d := publish.NewDocument(in.Flat(), state, s.others(seen, in, groups))
 	if in.Cluster != nil {
 		d.Hash = publish.Hex(in.Cluster.Hash())
 	}
 	s.FindSince(in)
-	for i, came := range in.Since {
+	for i, came := range in.Since() {
 		m := &d.Members[i]
 		if m.State != view.Alive { // also this node, where it left
 			came = 0
@@ -102,20 +102,21 @@ func (s *Source) others(seen *snapshot.Host, in *snapshot.View, groups []config.
 			o.configured[name] = groups[i].ID
 		}
 	}
-	for i := range in.Gone {
-		o.went[in.Gone[i].Name] = snapshot.MomentOf(in.Gone[i].At)
+	flat, gone := in.Flat(), in.Gone()
+	for i := range gone {
+		o.went[gone[i].Name] = snapshot.MomentOf(gone[i].At)
 	}
-	if in.Flat != nil {
-		for i := range in.Flat.Members {
-			o.known[in.Flat.Members[i].Name] = true
+	if flat != nil {
+		for i := range flat.Members {
+			o.known[flat.Members[i].Name] = true
 		}
 	}
 	if seen != nil {
-		o.addBeside(s.Config.Own().ID, in.Flat != nil)
+		o.addBeside(s.Config.Own().ID, flat != nil)
 	}
-	if len(in.Gone) > 0 {
+	if len(gone) > 0 {
 		r := s.Register()
-		o.addGone(in.Gone, s.WhoLeft(), snapshot.FormAnew(&r))
+		o.addGone(gone, s.WhoLeft(), snapshot.FormAnew(&r))
 	}
 	for i := range groups {
 		for _, name := range groups[i].Nodes {

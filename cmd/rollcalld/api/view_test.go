@@ -128,7 +128,7 @@ func TestClusterView(t *testing.T) {
 		}
 		first := s.Installed()
 		top := view.Compose("tofu", 2, 1, 0, 0, 40+uint64(len(names)), []*view.Group{view.Leaf(&view.View{
-			Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Members: first.Flat.Members[:3],
+			Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Members: first.Flat().Members[:3],
 		}), view.Leaf(v)})
 		return &view.ClusterView{Cluster: "tofu", Instance: 2, Leader: "dn001", Top: top}
 	}
@@ -189,7 +189,7 @@ func TestLostGroupIsUnknown(t *testing.T) {
 	epoch := uint64(40)
 	install := func(names ...string) {
 		epoch++
-		groups := []*view.Group{view.Leaf(&view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Members: s.Installed().Flat.Members[:3]})}
+		groups := []*view.Group{view.Leaf(&view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Members: s.Installed().Flat().Members[:3]})}
 		if len(names) > 0 {
 			v := &view.View{Cluster: "tofu", Instance: 2, Group: 5, Epoch: epoch}
 			for slot, name := range names {
@@ -222,10 +222,11 @@ func TestLostGroupIsUnknown(t *testing.T) {
 	check("formed anew", "dn002:alive dn001:gone dn003:gone")
 	install()
 	check("lost again", "dn001:gone dn002:unknown dn003:gone")
-	gone := s.Installed().Gone
+	gone := s.Installed().Gone()
 	for i := range gone {
 		gone[i].At = gone[i].At.Add(-snapshot.FormAnew(r))
 	}
+	snapshottest.SetGone(s.Board, gone...)
 	check("nobody formed it", "dn001:gone dn002:gone dn003:gone")
 }
 
@@ -391,9 +392,8 @@ func TestWhoLeftOtherGroups(t *testing.T) {
 // TestDocumentsTellSinceWhen: the view, the group and a node say the same.
 func TestDocumentsTellSinceWhen(t *testing.T) {
 	s, _, _ := newSource()
-	in, seen := *s.Installed(), *s.Seen()
-	in.Since = []snapshot.Moment{1000, 1000, 1000}
-	in.Gone = []snapshot.Departed{{Identity: view.Identity{Name: "cn005"}, At: time.UnixMilli(3000)}}
+	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn005"}, At: time.UnixMilli(3000)}})
+	seen := *s.Seen()
 	seen.Status.Group.Members = control.Of(0, 1, 2)
 	seen.Status.Group.States[0] = view.Alive
 	before := seen
@@ -431,10 +431,7 @@ func TestDocumentsTellSinceWhen(t *testing.T) {
 func TestSinceOthersKnow(t *testing.T) {
 	s, _, _ := newSource()
 	o, _, _ := newSource()
-	other := *o.Installed()
-	other.Since = []snapshot.Moment{1000, 2000, 3000}
-	other.Gone = []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4}, At: time.UnixMilli(4000)}}
-	o.Install(&other)
+	o.Install(o.Installed().WithHistory([]snapshot.Moment{1000, 2000, 3000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4}, At: time.UnixMilli(4000)}}))
 	s.Config.Contacts = []string{"cn002:1"}
 	s.AskSince = func(context.Context, string) (*calls.Since, error) { return o.TellSince() }
 	told := s.Changed()

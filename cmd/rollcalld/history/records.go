@@ -78,7 +78,7 @@ func (s *Records) Follow(next *snapshot.View, places Placed) (removed []string) 
 	s.places = places
 	before := cmp.Or(s.Installed(), s.earlier)
 	if before == nil && s.founded(next.Cluster.Instance) {
-		before = &snapshot.View{Flat: &view.View{Instance: next.Cluster.Instance}} // nobody came before it
+		before = snapshot.Recorded(&view.View{Instance: next.Cluster.Instance}, nil, nil) // nobody came before it
 	}
 	in := next.After(before)
 	if s.Installed() == nil {

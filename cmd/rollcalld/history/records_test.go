@@ -123,12 +123,12 @@ func TestSinceWhenInTheView(t *testing.T) {
 	}
 	known := func(in *snapshot.View) string {
 		var l []string
-		for i, m := range in.Flat.Members {
-			if in.Since[i] != 0 {
+		for i, m := range in.Flat().Members {
+			if in.Since()[i] != 0 {
 				l = append(l, m.Name)
 			}
 		}
-		for _, m := range in.Gone {
+		for _, m := range in.Gone() {
 			l = append(l, "-"+m.Name)
 		}
 		return strings.Join(l, " ")
@@ -137,10 +137,10 @@ func TestSinceWhenInTheView(t *testing.T) {
 	if got := known(in); got != "a3 -a2" {
 		t.Errorf("known of %s", got)
 	}
-	if got := known(install(&snapshot.View{Flat: &view.View{Instance: 2}}, 3, "a1", "a2")); got != "a1 a2" {
+	if got := known(install(snapshot.Recorded(&view.View{Instance: 2}, nil, nil), 3, "a1", "a2")); got != "a1 a2" {
 		t.Errorf("of an instance that it saw begin: known of %s", got)
 	}
-	in.Since[1] = 5000
+	in = in.WithHistory([]snapshot.Moment{0, 5000}, in.Gone())
 	s := recording(&snapshot.Board{Config: &config.Config{StateDir: dir}})
 	if err := s.saveSince(); err != nil {
 		t.Errorf("without a view: %v", err)
@@ -154,8 +154,8 @@ func TestSinceWhenInTheView(t *testing.T) {
 		t.Error("the view of another cluster was taken")
 	}
 	next := install(loadSince(dir, "tofu"), 10, "a1", "a3", "a4")
-	if got := known(next); got != "a3 a4 -a2" || next.Since[1] != 5000 || time.Since(next.Gone[0].At) > time.Minute || !next.Gone[0].Left {
-		t.Errorf("the next daemon knows of %s: %v", got, next.Since)
+	if got := known(next); got != "a3 a4 -a2" || next.Since()[1] != 5000 || time.Since(next.Gone()[0].At) > time.Minute || !next.Gone()[0].Left {
+		t.Errorf("the next daemon knows of %s: %v", got, next.Since())
 	}
 	boot := statedir.BootID
 	defer func() { statedir.BootID = boot }()

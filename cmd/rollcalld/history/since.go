@@ -40,12 +40,12 @@ func (s *Records) TellSince() (*calls.Since, error) {
 		return nil, snapshot.ErrNoView
 	}
 	left := s.leftByOrder()
-	b, err := in.Flat.AppendBinary(nil)
-	d := &calls.Since{View: b, Came: make([]int64, len(in.Since)), Gone: []calls.Gone{}}
-	for i, at := range in.Since {
+	b, err := in.Flat().AppendBinary(nil)
+	d := &calls.Since{View: b, Came: make([]int64, in.Len()), Gone: []calls.Gone{}}
+	for i, at := range in.Since() {
 		d.Came[i] = int64(at)
 	}
-	for _, m := range in.Gone {
+	for _, m := range in.Gone() {
 		d.Gone = append(d.Gone, calls.Gone{Identity: m.Identity, At: int64(snapshot.MomentOf(m.At)), Left: m.Left || left[m.Name]})
 	}
 	return d, err
@@ -57,20 +57,21 @@ func readSince(d *calls.Since, cluster string) *snapshot.View {
 	if err != nil || flat.Cluster != cluster || len(flat.Members) != len(d.Came) || len(d.Gone) > snapshot.GoneMax {
 		return nil
 	}
-	in := &snapshot.View{Flat: flat}
+	var since []snapshot.Moment
+	var gone []snapshot.Departed
 	for _, at := range d.Came {
-		in.Since = append(in.Since, snapshot.Moment(at))
+		since = append(since, snapshot.Moment(at))
 	}
 	for _, m := range d.Gone {
-		in.Gone = append(in.Gone, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left})
+		gone = append(gone, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left})
 	}
-	return in
+	return snapshot.Recorded(flat, since, gone)
 }
 
 // FindSince asks others in the background, where this daemon does not know since when all are here.
 func (s *Records) FindSince(in *snapshot.View) {
 	seen := s.Seen()
-	if in == nil || !slices.Contains(in.Since, 0) || seen == nil || s.sinceAsked.Load() >= sinceTries || !s.askingSince.CompareAndSwap(false, true) {
+	if in == nil || !in.LacksSince() || seen == nil || s.sinceAsked.Load() >= sinceTries || !s.askingSince.CompareAndSwap(false, true) {
 		return
 	}
 	s.sinceAsked.Add(1)
@@ -82,7 +83,7 @@ func (s *Records) FindSince(in *snapshot.View) {
 		defer cancel()
 		for _, daemon := range daemons[:min(len(daemons), sinceAsks)] {
 			now := s.Installed()
-			if !slices.Contains(now.Since, 0) {
+			if !now.LacksSince() {
 				break
 			}
 			if told, err := s.AskSince(ctx, daemon.RPC); err == nil {

@@ -156,9 +156,7 @@ func (h *Hooks) tell(ctx context.Context, c *change) {
 	}
 	o := order{Programs: programs, Change: h.describe(c), Socket: h.Socket, Timeout: h.Timeout}
 	if c.to.view != nil {
-		for _, m := range c.to.view.Flat().Members {
-			o.Members = append(o.Members, m.Name)
-		}
+		o.top = c.to.view.Top
 	}
 	ended := func(r *report) {
 		line := h.Log.Debug()
@@ -185,13 +183,8 @@ func (h *Hooks) describe(c *change) *Change {
 			d.Event = eventValid
 		}
 	}
-	from, to := &view.View{}, &view.View{}
-	if c.from.view != nil {
-		from = c.from.view.Flat()
-	}
-	if c.to.view != nil {
-		to, d.Leader = c.to.view.Flat(), c.to.view.Leader
-	}
+	from, to := view.Differing(c.from.view, c.to.view)
+	d.Leader = to.Leader
 	d.DiffDocument = publish.NewDiff(from, to)
 	if c.from.view == nil && c.to.view != nil {
 		h.mu.Lock()
@@ -209,7 +202,7 @@ const variableMax = 128<<10 - 64
 
 // environment is all that a program finds in its environment. A list that would be too long is left out: an empty one
 // would say that there is nobody.
-func (o *order) environment() []string {
+func (o *order) environment(members []string) []string {
 	d := o.Change
 	list := []string{
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -222,12 +215,12 @@ func (o *order) environment() []string {
 		"ROLLCALL_EPOCH=" + strconv.FormatUint(d.To, 10),
 		"ROLLCALL_VALID=" + map[bool]string{true: "1", false: "0"}[d.Valid],
 		"ROLLCALL_CHANGES=" + strconv.Itoa(d.Changes),
-		"ROLLCALL_NNODES=" + strconv.Itoa(len(o.Members)),
+		"ROLLCALL_NNODES=" + strconv.Itoa(len(members)),
 	}
 	for _, of := range []struct {
 		variable string
 		nodes    []string
-	}{{"ROLLCALL_NODES=", o.Members}, {"ROLLCALL_JOINED=", d.Joined}, {"ROLLCALL_REMOVED=", d.Removed}, {"ROLLCALL_RESTARTED=", d.Restarted}} {
+	}{{"ROLLCALL_NODES=", members}, {"ROLLCALL_JOINED=", d.Joined}, {"ROLLCALL_REMOVED=", d.Removed}, {"ROLLCALL_RESTARTED=", d.Restarted}} {
 		if one := of.variable + hostlist.Fold(of.nodes); len(one) <= variableMax {
 			list = append(list, one)
 		}

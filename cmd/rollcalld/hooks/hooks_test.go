@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -85,7 +86,8 @@ func (s *site) after(ends int) (lines []ran) {
 func epoch(n uint64, names ...string) *view.ClusterView {
 	v := &view.View{Cluster: "tofu", Instance: 1, Epoch: n, Leader: "cn001"}
 	for _, name := range names {
-		v.Members = append(v.Members, view.Identity{Name: name, Incarnation: 1})
+		slot, _ := strconv.Atoi(strings.TrimLeft(name, "cn"))
+		v.Members = append(v.Members, view.Identity{Name: name, Slot: uint16(slot), Incarnation: 1})
 	}
 	return &view.ClusterView{Cluster: "tofu", Instance: 1, Leader: "cn001", Top: view.Leaf(v)}
 }
@@ -238,7 +240,7 @@ func TestManualHasVariables(t *testing.T) {
 	for _, name := range regexp.MustCompile(`ROLLCALL_[A-Z]+`).FindAllString(string(page), -1) {
 		told[name] = true
 	}
-	for _, variable := range (&order{Change: &Change{}}).environment() {
+	for _, variable := range (&order{Change: &Change{}}).environment(nil) {
 		if name, _, _ := strings.Cut(variable, "="); name != "PATH" && !told[name] {
 			t.Errorf("the manual lacks %s", name)
 		} else {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/schedule"
+	"rollcall/view"
 )
 
 // runnerName is how the daemon's program is called where it is to run hooks.
@@ -26,9 +28,11 @@ const runnerName = "rollcalld-hooks"
 type order struct {
 	Programs []string
 	Change   *Change
-	Members  []string // of the view
+	Groups   groupNames // the groups that changed since the previous order to the same runner
 	Socket   string
 	Timeout  time.Duration // for each
+
+	top *view.Group // in the daemon, the state of the whole cluster; nil if there is no view
 }
 
 type report struct {
@@ -48,6 +52,7 @@ type runner struct {
 	process *exec.Cmd
 	orders  io.WriteCloser
 	reports io.ReadCloser
+	known   *view.Group // the state of the cluster in the last order; nil before the first
 }
 
 // run has an order carried out, by a new runner where there is none, and returns when all programs have ended or ctx
@@ -79,6 +84,7 @@ func (r *runner) give(o *order) error {
 			return err
 		}
 	}
+	o.Groups, r.known = changedGroups(r.known, o.top), o.top
 	return json.NewEncoder(r.orders).Encode(o)
 }
 
@@ -133,6 +139,7 @@ func serve(orders io.Reader, reports io.Writer) error {
 	// Where it is not allowed, memory runs out as it may.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("0"), 0)
 	in, out := json.NewDecoder(orders), json.NewEncoder(reports)
+	members := groupNames{}
 	for {
 		var o order
 		if err := in.Decode(&o); errors.Is(err, io.EOF) {
@@ -144,7 +151,8 @@ func serve(orders io.Reader, reports io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("describe a change: %w", err)
 		}
-		environment := o.environment()
+		maps.Copy(members, o.Groups)
+		environment := o.environment(members.all())
 		for _, program := range o.Programs {
 			if err := out.Encode(o.tell(program, environment, append(input, '\n'))); err != nil {
 				return nil // the daemon is gone

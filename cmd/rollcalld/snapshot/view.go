@@ -1,10 +1,7 @@
 package snapshot
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
-	"sync"
 	"time"
 	"unsafe"
 
@@ -18,71 +15,110 @@ import (
 // GoneMax is how many nodes are remembered to be gone.
 const GoneMax = 1 << 16
 
-// View is a view with the moment this node installed it. It never changes.
+// View is an installed view, with the times at which its nodes joined and left. It is immutable once installed.
+//
+// The state is kept per group, so installing a view takes time in proportion to the groups that changed. Flat, Since
+// and Gone build lists of the whole cluster on each call, and are not meant for the daemon's loop.
 type View struct {
-	Cluster *view.ClusterView
-	Flat    *view.View // the same as one list
-	At      time.Time
-	MonoNS  uint64
-	Since   []Moment // when each of flat came into the view
-	Gone    []Departed
+	Cluster *view.ClusterView // nil in a view that Recorded returned
+	At      time.Time         // when this node installed the view
+	MonoNS  uint64            // the same moment on CLOCK_MONOTONIC
+
+	header *view.View // without members; nil in the zero View, which stands for no view
+	groups histories
 }
 
-// NewView is for a view that is installed now.
+// NewView starts a View that is installed now. After completes it.
 func NewView(v *view.ClusterView) *View {
-	return &View{Cluster: v, Flat: v.Flat(), At: time.Now()}
+	return &View{Cluster: v, At: time.Now(), header: v.Header()}
 }
 
-// After notes who came and went since the view before; nil: that is not known.
+// Recorded returns the view that another daemon reported or saved. Since must contain one time for each member.
+func Recorded(flat *view.View, since []Moment, gone []Departed) *View {
+	header := *flat
+	header.Members = nil
+	return &View{header: &header, groups: splitByGroup(flat.Members, since, gone)}
+}
+
+// After records which nodes joined and left since the previous view, and returns in. If before is nil, the times at
+// which the members joined are unknown.
 func (in *View) After(before *View) *View {
 	in.MonoNS = Monotonic() - uint64(time.Since(in.At)) // not before the view is published: it is a system call
-	in.Since = make([]Moment, len(in.Flat.Members))
-	if before == nil {
-		return in // nobody here saw them come
+	var previous histories
+	var joinedAt Moment
+	if before != nil {
+		joinedAt = MomentOf(in.At)
 	}
-	for i := range in.Since {
-		in.Since[i] = MomentOf(in.At)
-	}
-	v := in.Cluster
-	if before.Flat.Instance != v.Instance {
-		return in
-	}
-	if was := before.Cluster; was != nil && was.Epoch() == v.Epoch() && was.Hash() == v.Hash() { // it has another leader
-		in.At, in.MonoNS = before.At, before.MonoNS
-	}
-	for i, m := range in.Flat.Members {
-		if came, there := before.Came(m); there {
-			in.Since[i] = came
+	if v := in.Cluster; before != nil && before.header.Instance == v.Instance {
+		previous = before.groups
+		if was := before.Cluster; was != nil && was.Epoch() == v.Epoch() && was.Hash() == v.Hash() { // it has another leader
+			in.At, in.MonoNS = before.At, before.MonoNS
 		}
 	}
-	d := view.Compare(before.Flat, in.Flat)
-	back := map[string]bool{}
-	for _, m := range d.Joined {
-		back[m.Name] = true
-	}
-	in.Gone = slices.DeleteFunc(slices.Clone(before.Gone), func(m Departed) bool { return back[m.Name] })
-	for i := range in.Gone {
-		in.Gone[i].Whole = in.Gone[i].Whole && v.Group(in.Gone[i].Group) == nil
-	}
-	for _, m := range d.Removed {
-		in.Gone = append(in.Gone, Departed{Identity: m, At: in.At, Whole: v.Group(m.Group) == nil})
-	}
-	in.Gone = in.Gone[max(0, len(in.Gone)-GoneMax):]
+	in.groups = previous.advance(in.Cluster, joinedAt, in.At)
 	return in
 }
 
-// Of is the part of it that is about one group.
+// WithHistory returns a copy of the view in which Since and Gone return the given lists.
+func (in *View) WithHistory(since []Moment, gone []Departed) *View {
+	next := *in
+	next.groups = splitByGroup(in.Flat().Members, since, gone)
+	for _, g := range next.groups {
+		old := in.groups.find(g.number)
+		g.digest, g.members = old.digest, old.members
+	}
+	return &next
+}
+
+// Of returns the part of the view that concerns one group.
 func (in *View) Of(group uint16) *View {
-	part := &View{Cluster: in.Cluster, Flat: &view.View{}, At: in.At, MonoNS: in.MonoNS}
-	if g := in.Cluster.Group(group); g != nil {
-		part.Flat.Members = g.Members
+	part := *in
+	part.groups = histories{in.groups.find(group)}
+	return &part
+}
+
+// Len returns the number of members.
+func (in *View) Len() (n int) {
+	for _, g := range in.groups {
+		n += len(g.members)
 	}
-	for _, m := range in.Gone {
-		if m.Group == group {
-			part.Gone = append(part.Gone, m)
-		}
+	return n
+}
+
+// Flat returns the view as one list of members, or nil for the zero View.
+func (in *View) Flat() *view.View {
+	if in.header == nil {
+		return nil
 	}
-	return part
+	flat := *in.header
+	flat.Members = make([]view.Identity, 0, in.Len())
+	for _, g := range in.groups {
+		flat.Members = append(flat.Members, g.members...)
+	}
+	return &flat
+}
+
+// Since returns the time at which each member of Flat joined, or 0 if that time is unknown.
+func (in *View) Since() []Moment {
+	since := make([]Moment, 0, in.Len())
+	for _, g := range in.groups {
+		since = append(since, g.since...)
+	}
+	return since
+}
+
+// LacksSince reports whether the time at which a member joined is unknown for any member.
+func (in *View) LacksSince() bool {
+	return slices.ContainsFunc(in.groups, func(g *groupHistory) bool { return slices.Contains(g.since, 0) })
+}
+
+// Gone returns the GoneMax most recent departures of nodes that have not returned, the oldest first.
+func (in *View) Gone() (gone []Departed) {
+	for _, g := range in.groups {
+		gone = append(gone, g.gone...)
+	}
+	slices.SortStableFunc(gone, func(a, b Departed) int { return a.At.Compare(b.At) })
+	return gone[max(0, len(gone)-GoneMax):]
 }
 
 // Came is when a member came into the view, if it is there.
@@ -90,13 +126,7 @@ func (in *View) Came(m view.Identity) (at Moment, there bool) {
 	if in == nil {
 		return 0, false
 	}
-	i, found := slices.BinarySearchFunc(in.Flat.Members, m, func(a, b view.Identity) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Slot, b.Slot))
-	})
-	if !found || in.Flat.Members[i] != m {
-		return 0, false
-	}
-	return in.Since[i], true
+	return in.groups.find(m.Group).came(m)
 }
 
 // Departed is a node that was in an earlier view and is in none since, as it was then.
@@ -120,9 +150,9 @@ func (m *Departed) State(formed time.Duration) view.State {
 // Dead are the groups that left as a whole, and that nobody formed anew in time: nothing more is expected of them.
 func (in *View) Dead(formed time.Duration) map[uint16]bool {
 	groups := map[uint16]bool{}
-	for i := range in.Gone {
-		if m := &in.Gone[i]; m.Whole && m.State(formed) == view.Gone {
-			groups[m.Group] = true
+	for _, g := range in.groups {
+		if len(g.members) == 0 && slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole && m.State(formed) == view.Gone }) {
+			groups[g.number] = true
 		}
 	}
 	return groups
@@ -130,8 +160,8 @@ func (in *View) Dead(formed time.Duration) map[uint16]bool {
 
 // MayReturn reports whether a group is in the view, or left it as a whole a short while ago and may be formed anew.
 func (in *View) MayReturn(group uint16, formed time.Duration) bool {
-	return in == nil || in.Cluster.Group(group) != nil || slices.ContainsFunc(in.Gone, func(m Departed) bool {
-		return m.Group == group && m.Whole && m.State(formed) == view.Unknown
+	return in == nil || in.Cluster.Group(group) != nil || slices.ContainsFunc(in.groups.find(group).gone, func(m Departed) bool {
+		return m.Whole && m.State(formed) == view.Unknown
 	})
 }
 
@@ -142,36 +172,35 @@ func FormAnew(r *control.Register) time.Duration { return 2*r.Calm() + 10*time.S
 
 // Meanwhile is what changed since the last view of the daemon before this one; nil: nothing, or it is not known.
 func (in *View) Meanwhile(earlier *View) *publish.DiffDocument {
-	if earlier == nil || earlier.Flat.Instance != in.Flat.Instance || earlier.Flat.Epoch >= in.Flat.Epoch {
+	if earlier == nil || earlier.header.Instance != in.header.Instance || earlier.header.Epoch >= in.header.Epoch {
 		return nil
 	}
-	d := publish.NewDiff(earlier.Flat, in.Flat)
+	d := publish.NewDiff(earlier.Flat(), in.Flat())
 	return &d
 }
 
 // Learn is the same view with what another daemon knows and this one does not.
 func (in *View) Learn(other *View) *View {
-	if other == nil || other.Flat.Instance != in.Flat.Instance {
+	if other == nil || other.header.Instance != in.header.Instance {
 		return in
 	}
-	next := *in
-	next.Since, next.Gone = slices.Clone(in.Since), slices.Clone(in.Gone)
+	since, gone := in.Since(), in.Gone()
 	known := map[string]bool{}
-	for i, m := range in.Flat.Members {
+	for i, m := range in.Flat().Members {
 		known[m.Name] = true
-		if came, there := other.Came(m); there && next.Since[i] == 0 {
-			next.Since[i] = came
+		if came, there := other.Came(m); there && since[i] == 0 {
+			since[i] = came
 		}
 	}
-	for _, m := range in.Gone {
+	for _, m := range gone {
 		known[m.Name] = true
 	}
-	for _, m := range other.Gone {
+	for _, m := range other.Gone() {
 		if !known[m.Name] {
-			next.Gone = append(next.Gone, m)
+			gone = append(gone, m)
 		}
 	}
-	return &next
+	return in.WithHistory(since, gone)
 }
 
 // Leaves are the groups of nodes in an epoch.
@@ -190,93 +219,4 @@ func Monotonic() uint64 {
 		return 0 // does not happen on Linux
 	}
 	return uint64(ts.Nano())
-}
-
-// epochsMax is how many views are kept to be compared. What two of them have in common
-// they share.
-const epochsMax = 64
-
-// Epochs are the views of the current instance that this node installed last.
-type Epochs struct {
-	mu    sync.Mutex
-	views []*view.ClusterView // the oldest first
-
-	earlier *view.View // the last of the daemon before this one; nil: not known, or long ago
-}
-
-// Resume keeps the view with which an earlier daemon ended: programs ask what changed since.
-func (e *Epochs) Resume(earlier *View) {
-	if earlier != nil {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.earlier = earlier.Flat
-	}
-}
-
-// Add keeps one more view, and forgets those of another instance.
-func (e *Epochs) Add(v *view.ClusterView) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if n := len(e.views); n > 0 && e.views[n-1].Instance != v.Instance {
-		e.views = nil
-	}
-	if e.earlier != nil && (e.earlier.Instance != v.Instance || len(e.views) == epochsMax) {
-		e.earlier = nil
-	}
-	if len(e.views) == epochsMax {
-		e.views = append(e.views[:0:0], e.views[1:]...)
-	}
-	e.views = append(e.views, v)
-}
-
-// View returns the view of an epoch, or nil.
-func (e *Epochs) View(epoch uint64) *view.ClusterView {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, v := range e.views {
-		if v.Epoch() == epoch {
-			return v
-		}
-	}
-	return nil
-}
-
-// find returns the view of an epoch as one list, or nil.
-func (e *Epochs) find(epoch uint64) *view.View {
-	if v := e.View(epoch); v != nil {
-		return v.Flat()
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.earlier != nil && e.earlier.Epoch == epoch {
-		return e.earlier
-	}
-	return nil
-}
-
-// span is from which epoch to which views are held; 0 without any.
-func (e *Epochs) span() (first, last uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if n := len(e.views); n > 0 {
-		return e.views[0].Epoch(), e.views[n-1].Epoch()
-	}
-	return 0, 0
-}
-
-// Diff implements publish.Source.
-func (b *Board) Diff(from, to uint64) (publish.DiffDocument, error) {
-	was, is := b.Epochs.find(from), b.Epochs.find(to)
-	if was == nil || is == nil {
-		missing := from
-		if was != nil {
-			missing = to
-		}
-		first, last := b.Epochs.span()
-		if last == 0 {
-			return publish.DiffDocument{}, ErrNoView
-		}
-		return publish.DiffDocument{}, fmt.Errorf("this node does not hold epoch %d: it has some of %d to %d", missing, first, last)
-	}
-	return publish.NewDiff(was, is), nil
 }

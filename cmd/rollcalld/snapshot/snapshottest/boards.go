@@ -46,7 +46,9 @@ func Tofu() (*snapshot.Board, *control.Register, *control.Time) {
 	for slot, name := range []string{"cn001", "cn002", "cn003"} {
 		v.Members = append(v.Members, view.Identity{Name: name, Group: 4, Slot: uint16(slot), Incarnation: uint64(slot) + 1})
 	}
-	b.Install(&snapshot.View{Cluster: &view.ClusterView{Cluster: v.Cluster, Instance: v.Instance, Leader: v.Leader, Top: view.Leaf(v)}, Flat: v, At: time.Unix(1, 0), MonoNS: 5, Since: make([]snapshot.Moment, len(v.Members))})
+	in := snapshot.NewView(&view.ClusterView{Cluster: v.Cluster, Instance: v.Instance, Leader: v.Leader, Top: view.Leaf(v)}).After(nil)
+	in.At, in.MonoNS = time.Unix(1, 0), 5
+	b.Install(in)
 	return b, r, &now
 }
 
@@ -125,4 +127,10 @@ func ThreeGroups(node string, above bool) *snapshot.Board {
 	}
 	b.Show(seen)
 	return b
+}
+
+// SetGone replaces the departed nodes of the installed view.
+func SetGone(b *snapshot.Board, gone ...snapshot.Departed) {
+	in := b.Installed()
+	b.Install(in.WithHistory(in.Since(), gone))
 }
