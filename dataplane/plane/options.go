@@ -44,6 +44,10 @@ const (
 	DefaultPinDir    = "/sys/fs/bpf/rollcall"
 )
 
+// Priority is the socket priority of every frame, like RC_PRIORITY in the BPF programs. It puts frames ahead of bulk
+// traffic in this host's transmit queues, and is the highest priority that needs no privilege.
+const Priority = 6
+
 // Options say how a plane serves frames. Zero fields have the defaults above, but DSCP: its zero is meant.
 type Options struct {
 	Cluster   string // the directory of pins has its name

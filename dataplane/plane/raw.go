@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"reflect"
+	"syscall"
 	"time"
 
 	"github.com/mdlayher/raw" //lint:ignore SA1019 chosen by the project's owner; only this file would change with it
@@ -28,7 +30,24 @@ func openRaw(link Link, etherType uint16) (*rawSender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open packet socket on %s (needs CAP_NET_RAW): %w", link.Name, err)
 	}
+	if err := setRawPriority(conn); err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("set the priority of the packet socket on %s: %w", link.Name, err)
+	}
 	return &rawSender{conn: conn}, nil
+}
+
+// setRawPriority gives the frames of conn the socket priority Priority. Package raw has no option for that and hides
+// its socket, so the socket is taken from a private field. The package is frozen, and TestFramesCarryPriority fails if
+// the field ever moves.
+func setRawPriority(conn *raw.Conn) error {
+	field := reflect.ValueOf(conn).Elem().FieldByName("p").Elem().FieldByName("c")
+	socket, err := reflect.NewAt(field.Type().Elem(), field.UnsafePointer()).Interface().(syscall.Conn).SyscallConn()
+	if err != nil {
+		return err
+	}
+	failed := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PRIORITY, Priority) })
+	return errors.Join(failed, err)
 }
 
 // rawAddr is a MAC address in the form that write takes.

@@ -85,8 +85,8 @@ func (u *UDP) set(dscp int) error {
 	if err := unix.SetsockoptInt(u.Socket, level, class, dscp<<2); err != nil {
 		return fmt.Errorf("set dscp %d: %w", dscp, err)
 	}
-	// Ahead of the job's traffic in this host's own queue; 6 is the highest for everybody.
-	if err := unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_PRIORITY, 6); err != nil {
+	// This must follow IP_TOS, which also sets the priority.
+	if err := unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_PRIORITY, Priority); err != nil {
 		return fmt.Errorf("set priority: %w", err)
 	}
 	if unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer) == nil {
