@@ -74,7 +74,11 @@ func (k *Plane) serve(dir string) error {
 	if err := k.openPacer(); err != nil {
 		return err
 	}
-	return k.attach(dir)
+	if err := k.attach(dir); err != nil {
+		return err
+	}
+	k.keepForwarders()
+	return nil
 }
 
 // create makes new maps, with new incarnations, and pins them.
@@ -129,6 +133,7 @@ func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 	if k.hooks, err = hooksOf(k.door); err != nil {
 		return err
 	}
+	k.keepForwardersServed()
 	d, err := readDoor(k.door, 0)
 	if err != nil {
 		return err

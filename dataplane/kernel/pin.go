@@ -215,6 +215,9 @@ func removePins(dir string) error {
 			return err
 		}
 	}
+	if err := removeForwarders(filepath.Base(dir), nil); err != nil {
+		return err
+	}
 	if err := removeClock(dir); err != nil {
 		return err
 	}

@@ -75,6 +75,9 @@ type Plane struct {
 	beaten    [rules.Levels]atomic.Uint64 // beats that the thread sent
 	beatOn    plane.Processor             // the last of them
 	closed    bool
+
+	forwarders forwarders
+
 	// unwatched are the places whose silence timers are yet to be started. The kernel was seen to refuse one for the
 	// moment (6.18, two of six daemons that joined at once); it is asked for again until it is there.
 	unwatched [rules.Places]bool

@@ -70,6 +70,7 @@ var ErrNoEthernet = errors.New("no Ethernet headers")
 // address. The register has not noticed. What goes wrong is told by Describe, and tried again.
 func (k *Plane) heal() {
 	k.healAt = plane.Follow(k.opt.Rails, func(rail int) *plane.Binding { return &k.rails[rail].Binding }, k.rebind, k.report.Warn)
+	k.keepForwarders()
 }
 
 // rebind moves a rail to another device, or address. Where it fails the binding stays as it was, so that all of it is

@@ -1,0 +1,92 @@
+package kernel
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/planetest"
+	"rollcall/dataplane/wire"
+	"rollcall/tests/must"
+)
+
+// countForwarders returns how many forwarders an interface of the thread's namespace has.
+func countForwarders(t *testing.T, name string) (n int) {
+	t.Helper()
+	filters, err := Filters(linkOf(t, name).Attrs().Index, netlink.HANDLE_MIN_INGRESS)
+	must.Do(t, err)
+	for _, f := range filters {
+		if b, ok := f.(*netlink.BpfFilter); ok && b.Name == forwarderName(planetest.TestCluster) {
+			n++
+		}
+	}
+	return n
+}
+
+// kernelAnswers reports whether a ping from the thread's namespace is answered by a BPF program.
+func kernelAnswers(t *testing.T, to netip.Addr, keys *wire.Keys) bool {
+	t.Helper()
+	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, plane.DefaultPort)))
+	must.Do(t, err)
+	defer c.Close()
+	ping, room := rules.NewPing(0, 0, 1, 1), make([]byte, wire.FrameLen)
+	for end := time.Now().Add(planetest.Patience); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		_, _ = c.Write(wire.AppendFrame(nil, &ping, keys))
+		must.Do(t, c.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
+		if n, err := c.Read(room); err == nil {
+			reply, _ := wire.ParseFrame(room[:n], keys)
+			return reply.Reply.Health&rules.HealthKernel != 0
+		}
+	}
+	return false
+}
+
+// TestFramesAtSiblingAreAnswered gives a host a second interface in the rail's subnet, and makes its peer send to that
+// interface. The kernel must answer, also while no daemon runs, and detaching must remove the forwarders.
+func TestFramesAtSiblingAreAnswered(t *testing.T) {
+	for _, c := range []struct{ attach, travel, sibling string }{
+		{plane.AttachTC, "udp4", "10.77.0.102/24"},
+		{plane.AttachTC, "udp6", "fd77::102/64"},
+		{plane.AttachNative, "udp4", "10.77.0.102/24"},
+	} {
+		t.Run(c.attach+" "+c.travel, func(t *testing.T) {
+			w := planetest.NewWire(t)
+			w.Enter(t, 1)
+			opt := planetest.Options(planetest.PinDir(t))
+			travelBy(c.travel, 1, &opt)
+			opt.Attach = c.attach
+			k := openKernel(t, opt)
+			address := k.rails[0].Address
+
+			// A macvlan device is a second port on the same wire, with a hardware address of its own.
+			mac := net.HardwareAddr{2, 0x77, 0, 0, 1, 2}
+			sibling := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "second", ParentIndex: k.rails[0].Link.Index, HardwareAddr: mac}}
+			must.Do(t, errors.Join(netlink.LinkAdd(sibling), planetest.LinkUp("second"), planetest.AddAddress("second", c.sibling)))
+			hasForwarder := func(*plane.Description) bool { return countForwarders(t, "second") == 1 }
+			planetest.DescribedAs(t, k, "a new sibling gets a forwarder", hasForwarder)
+			must.Do(t, netlink.QdiscDel(clsact(sibling.Index)))
+			planetest.DescribedAs(t, k, "a forwarder that was removed comes back", hasForwarder)
+			must.Do(t, k.Close())
+
+			w.Enter(t, 0)
+			must.Do(t, netlink.NeighSet(&netlink.Neigh{
+				LinkIndex: linkOf(t, planetest.Interface).Attrs().Index, IP: address.AsSlice(), State: netlink.NUD_PERMANENT, HardwareAddr: mac,
+			}))
+			if !kernelAnswers(t, address, opt.Keys) {
+				t.Error("the kernel does not answer a frame that arrives at the sibling")
+			}
+
+			w.Enter(t, 1)
+			must.Do(t, Detach(opt.PinDir, opt.Cluster))
+			if n := countForwarders(t, "second") + countForwarders(t, planetest.Interface); n != 0 {
+				t.Errorf("%d forwarders are left after detaching", n)
+			}
+		})
+	}
+}
