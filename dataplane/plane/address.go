@@ -3,6 +3,7 @@ package plane
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -58,6 +59,8 @@ const (
 	useless   standing = iota // from elsewhere, or for now
 	ofService                 // it moves to another host with the service that it belongs to
 	forAWhile                 // on its way out, for IPv6 privacy, or beside another one of the same network
+	bySLAAC                   // the host made it up from a router's prefix, so names rarely resolve to it
+	byDHCPv6
 	ofHost
 	known // the one that others know this node by
 )
@@ -68,22 +71,35 @@ const (
 func standingOf(a *netlink.Addr) standing {
 	ones, bits := a.Mask.Size()
 	switch {
-	case a.Flags&unix.IFA_F_TENTATIVE != 0, a.Scope != unix.RT_SCOPE_UNIVERSE: // nobody can bind to the former yet
+	case a.Flags&unix.IFA_F_DADFAILED != 0, a.Scope != unix.RT_SCOPE_UNIVERSE:
 		return useless
 	case ones == bits && a.Flags&unix.IFA_F_PERMANENT != 0, strings.Contains(a.Label, ":"):
 		return ofService
 	case a.Flags&(unix.IFA_F_DEPRECATED|unix.IFA_F_TEMPORARY) != 0: // the latter stands for IFA_F_SECONDARY, too
 		return forAWhile
+	case a.IP.To4() != nil || a.Flags&unix.IFA_F_PERMANENT != 0:
+		return ofHost
+	case ones == bits:
+		return byDHCPv6
 	}
-	return ofHost
+	return bySLAAC
 }
 
-// localAddress finds the interface's address: want, where that is valid, else its own, IPv4 before IPv6.
+// localAddress finds the interface's address: want, where that is valid, else its own, IPv4 before IPv6. While the best
+// address is tentative, the error is a MissingError, because the node would keep a lesser address that it took now.
 func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		a, _, err := findAddress(link, family, want, home)
-		if err != nil || a.IsValid() {
-			return a, err
+		list, err := listAddresses(link, family)
+		if err != nil {
+			return netip.Addr{}, err
+		}
+		best, of := bestAddress(slices.DeleteFunc(slices.Clone(list), isTentative), want, home)
+		if coming, better := bestAddress(list, want, home); better > of {
+			return netip.Addr{}, &MissingError{fmt.Sprintf("address %s of interface %s is still tentative", coming, link.Name),
+				"duplicate address detection ends a second or two after the interface has a carrier"}
+		}
+		if best.IsValid() {
+			return best, nil
 		}
 	}
 	if want.IsValid() {
@@ -96,10 +112,27 @@ func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 // findAddress finds want, or where that is not valid the address of a family that others should use, and tells how well
 // it serves. It is not valid where there is none. Home is the one that others know this node by, if any.
 func findAddress(link Link, family int, want, home netip.Addr) (best netip.Addr, of standing, err error) {
-	list, err := netlink.AddrList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: link.Index}}, family)
+	list, err := listAddresses(link, family)
+	best, of = bestAddress(slices.DeleteFunc(list, isTentative), want, home)
+	return best, of, err
+}
+
+func listAddresses(link Link, family int) ([]netlink.Addr, error) {
+	list, err := Dump(func() ([]netlink.Addr, error) {
+		return netlink.AddrList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: link.Index}}, family)
+	})
 	if err != nil {
-		return best, of, fmt.Errorf("read addresses of interface %s: %w", link.Name, err)
+		return nil, fmt.Errorf("read addresses of interface %s: %w", link.Name, err)
 	}
+	return list, nil
+}
+
+// isTentative reports whether duplicate address detection is running or has failed. No socket can bind to such an
+// address.
+func isTentative(a netlink.Addr) bool { return a.Flags&unix.IFA_F_TENTATIVE != 0 }
+
+// bestAddress makes the choice of findAddress from a list.
+func bestAddress(list []netlink.Addr, want, home netip.Addr) (best netip.Addr, of standing) {
 	for i := range list {
 		a := &list[i]
 		ip, _ := netip.AddrFromSlice(a.IP)
@@ -107,8 +140,8 @@ func findAddress(link Link, family int, want, home netip.Addr) (best netip.Addr,
 		is := standingOf(a)
 		if want.IsValid() {
 			there := want == ip || a.Scope == unix.RT_SCOPE_HOST && a.IPNet.Contains(want.AsSlice()) // as all of 127.0.0.0/8
-			if there && a.Flags&unix.IFA_F_TENTATIVE == 0 {
-				return want, is, nil
+			if there {
+				return want, is
 			}
 			continue
 		}
@@ -119,7 +152,7 @@ func findAddress(link Link, family int, want, home netip.Addr) (best netip.Addr,
 			best, of = ip, is
 		}
 	}
-	return best, of, nil
+	return best, of
 }
 
 func familyOf(a netip.Addr) int {
