@@ -114,6 +114,8 @@
 //   - G10 Closed door: a frame that is not the cluster's changes nothing but a counter.
 //   - G11 No harm to others: nobody is removed for what befell another, its group's leader and the root included, while
 //     a quorum of its group's kernels answers.
+//   - G13 Fair quarantine: only a node's own failures count towards its quarantine, not those that it shares with other
+//     nodes of its group or that an operator announced. A change of leader does not reset the count.
 //
 // Of virtual clusters (package virtual):
 //

@@ -552,6 +552,13 @@ const (
 	probationShown  = 2 * askMost            // since it asked last
 )
 
+// If a node's removal was shared or announced, the same outage may return and make the node fail its probation. So the
+// first quickRetries failures cost such a node only quickRetryPause each.
+const (
+	quickRetries    = 5
+	quickRetryPause = time.Second
+)
+
 // probation is that of a joiner.
 type probation struct {
 	slot             uint16
@@ -608,9 +615,21 @@ func (a *admission) probationOf(slot uint16) *probation {
 	return &a.probations[len(a.probations)-1]
 }
 
+// nextPause is how long the node must wait after the probation that it has just failed.
+func (r *removals) nextPause() time.Duration {
+	failed := r.suspicion.failed
+	if !r.lastCounts() {
+		if failed < quickRetries {
+			return quickRetryPause
+		}
+		failed -= quickRetries
+	}
+	return probationPause << min(failed, probationPauses)
+}
+
 // fail sends a node away whose link is not good enough.
 func (r *removals) fail(now Time, p *probation) {
-	pause := probationPause << min(r.suspicion.failed, probationPauses)
+	pause := r.nextPause()
 	r.suspicion = suspicion{
 		failed: r.suspicion.failed + 1, until: now.Add(pause), askedAt: r.suspicion.askedAt,
 		why: fmt.Sprintf("%s was removed, and its link is no better yet: %d of %d probes were answered, the next are sent in %v", r.name, p.answered, p.probed, pause),

@@ -26,6 +26,7 @@ type departed struct {
 	past     []Past     // who is out now
 	removals []removals // of others, the last first seen first
 	goodbyes []goodbye
+	shared   sharedFailures
 	changed  bool // past or removals
 }
 
@@ -52,9 +53,9 @@ func (d *departed) heardGoodbye(n *member, m *Message) {
 	d.past = slices.Clone(d.past) // readers may hold the old one
 	d.past[i].State = view.Left
 	d.changed = true
-	if r := d.removalsOf(m.From.Name); r != nil && len(r.at) > 0 {
-		r.at = r.at[:len(r.at)-1]
-		r.held = r.held && len(r.at) >= n.cfg.Quarantine
+	d.uncount(n, m.From.Name, "it left gracefully")
+	if r := d.removalsOf(m.From.Name); r != nil {
+		r.last = latest(r.at) // A node that left needs no probation for that.
 	}
 }
 
@@ -88,7 +89,7 @@ func (d *departed) departures() []Departure {
 func (d *departed) remember(l []Departure) {
 	for _, o := range l {
 		if len(o.Removed) > 0 || o.Times > 0 {
-			d.removals = append(d.removals, removals{name: o.Name, at: o.Removed, held: o.Held != 0, over: o.Held, times: o.Times})
+			d.removals = append(d.removals, removals{name: o.Name, at: o.Removed, last: latest(o.Removed), held: o.Held != 0, over: o.Held, times: o.Times})
 		}
 		if o.State != view.Alive {
 			d.past = append(d.past, Past{o.Name, o.State})
@@ -111,10 +112,12 @@ const (
 // Every member counts the removals in the views that it installs, so that a new leader knows what the old one knew, and
 // keeps them for the next daemon (Departure). Only the leader keeps a node out. Everybody is told when one is
 // readmitted, since the lead may move before it comes in; members that missed this learn it when the leader lets the
-// node in. A member that said goodbye, to everybody, was not removed.
+// node in. A member that said goodbye, to everybody, was not removed. Only a node's own failures count: see
+// sharedFailures.
 type removals struct {
 	name  string
 	at    []Time // those that count
+	last  Time   // the latest removal, whether it counts or not
 	held  bool
 	over  Time // … no longer than this
 	times int  // it was, so far
@@ -125,7 +128,7 @@ type removals struct {
 // removedOf is what is remembered of a node that was removed within quarantineWithin, or nil.
 func (d *departed) removedOf(n *member, name string) *removals {
 	r := d.removalsOf(name)
-	if r == nil || len(r.at) == 0 || n.now.Since(r.at[len(r.at)-1]) > quarantineWithin {
+	if r == nil || r.last == 0 || n.now.Since(r.last) > quarantineWithin {
 		return nil
 	}
 	return r
@@ -138,11 +141,19 @@ func (d *departed) removalsOf(name string) *removals {
 	return nil
 }
 
-// countRemoval notes that a node was removed, and reports how it is to be shown.
-func (d *departed) countRemoval(n *member, name string) view.State {
-	if n.cfg.Quarantine == 0 {
-		return view.Gone
+// latest returns the last of a list of times, or zero if the list is empty.
+func latest(times []Time) Time {
+	if len(times) == 0 {
+		return 0
 	}
+	return times[len(times)-1]
+}
+
+// lastCounts reports whether the latest removal counts towards quarantine.
+func (r *removals) lastCounts() bool { return len(r.at) > 0 && latest(r.at) == r.last }
+
+// noteRemoval records that a node was removed, which puts the node on probation when it returns.
+func (d *departed) noteRemoval(n *member, name string) *removals {
 	r := d.removalsOf(name)
 	if r == nil {
 		if len(d.removals) >= 2*Slots { // more than a group has names for
@@ -151,6 +162,13 @@ func (d *departed) countRemoval(n *member, name string) view.State {
 		d.removals = append(d.removals, removals{name: name})
 		r = &d.removals[len(d.removals)-1]
 	}
+	r.last = n.now
+	return r
+}
+
+// countRemoval records that a node was removed for its own failure, and returns the state in which it is shown.
+func (d *departed) countRemoval(n *member, name string) view.State {
+	r := d.noteRemoval(n, name)
 	if r.held && !n.now.Before(r.over) {
 		r.held, r.at = false, nil
 	}
@@ -165,6 +183,20 @@ func (d *departed) countRemoval(n *member, name string) view.State {
 		return view.Quarantined
 	}
 	return view.Gone
+}
+
+// uncount takes back the latest removal of a node if it was counted, and ends the quarantine that it caused.
+func (d *departed) uncount(n *member, name, because string) {
+	r := d.removalsOf(name)
+	if r == nil || !r.lastCounts() {
+		return
+	}
+	d.changed = true
+	r.at = r.at[:len(r.at)-1]
+	if r.held && len(r.at) < n.cfg.Quarantine {
+		r.held, r.times = false, r.times-1
+		d.release(n, name, name+" may come back, because "+because)
+	}
 }
 
 // length is that of the quarantine that began last.
@@ -190,6 +222,12 @@ func (d *departed) readmitted(n *member, name string) bool {
 		return false
 	}
 	d.removals = slices.Delete(d.removals, i, i+1)
+	d.release(n, name, name+" may come back")
+	return true
+}
+
+// release stops showing a node as quarantined, and reports that in an event.
+func (d *departed) release(n *member, name, why string) {
 	d.changed = true
 	for i := range d.past {
 		if p := &d.past[i]; p.Name == name && p.State == view.Quarantined {
@@ -197,8 +235,7 @@ func (d *departed) readmitted(n *member, name string) bool {
 			d.past[i].State = view.Gone
 		}
 	}
-	n.event(Event{Kind: EventReadmitted, Nodes: []string{name}, Why: name + " may come back"})
-	return true
+	n.event(Event{Kind: EventReadmitted, Nodes: []string{name}, Why: why})
 }
 
 // readmit is the operator's order, for the leader to follow and for those who may lead next.
@@ -266,13 +303,10 @@ func (d *departed) forget(n *member, joined, gone []string) {
 			}
 		}
 	}
+	together := d.failedTogether(n, gone)
 	for _, name := range gone {
 		drop(name)
-		state := view.Left
-		if !d.saidGoodbye(n, name) {
-			state = d.countRemoval(n, name)
-		}
-		d.past = append(d.past, Past{Name: name, State: state})
+		d.past = append(d.past, Past{Name: name, State: d.judgeRemoval(n, name, together)})
 		if len(d.past) > Slots {
 			d.past = d.past[1:]
 		}
@@ -283,4 +317,37 @@ func (d *departed) forget(n *member, joined, gone []string) {
 			d.readmitted(n, name)
 		}
 	}
+}
+
+// failedTogether reports whether the nodes that a view removes failed together with other nodes. If they did, the
+// removal just before them stops counting as well. A node that left, or was expected to be down, is no evidence of a
+// fault in the network.
+func (d *departed) failedTogether(n *member, gone []string) bool {
+	failed := slices.DeleteFunc(slices.Clone(gone), func(name string) bool {
+		return d.saidGoodbye(n, name) || n.cfg.announced.down[name]
+	})
+	together, earlier := d.shared.record(n, failed)
+	d.uncount(n, earlier, "it failed together with other nodes")
+	return together
+}
+
+// watchHeartbeats records interruptions of the group, and takes back a removal that turns out to belong to one.
+func (d *departed) watchHeartbeats(n *member) {
+	if earlier := d.shared.watchHeartbeats(n); earlier != "" {
+		d.uncount(n, earlier, "the whole network failed right after it")
+	}
+}
+
+// judgeRemoval records the removal of a node, and returns the state in which the node is shown.
+func (d *departed) judgeRemoval(n *member, name string, together bool) view.State {
+	switch {
+	case d.saidGoodbye(n, name):
+		return view.Left
+	case n.cfg.Quarantine == 0:
+		return view.Gone
+	case together || d.shared.excuses(n, name):
+		d.noteRemoval(n, name)
+		return view.Gone
+	}
+	return d.countRemoval(n, name)
 }

@@ -73,7 +73,10 @@ func TestGoodbyes(t *testing.T) {
 func TestDeparturesOutliveDaemons(t *testing.T) {
 	n := &Node{member: &member{cfg: Config{Quarantine: 2}, now: Time(time.Hour)}}
 	n.gone.goodbyes = []goodbye{{"left", n.now}}
-	n.gone.forget(n.member, nil, []string{"left", "gone", "flaps", "back"})
+	for _, name := range []string{"left", "gone", "flaps", "back"} {
+		n.gone.forget(n.member, nil, []string{name})
+		n.now = n.now.Add(5 * time.Second) // Nodes that fail together are not counted.
+	}
 	n.gone.forget(n.member, []string{"flaps", "back"}, nil)
 	n.gone.forget(n.member, nil, []string{"flaps"})
 	if !n.gone.changed {

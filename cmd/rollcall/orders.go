@@ -160,7 +160,7 @@ func (a *app) readmitCommand() *cobra.Command {
 as often as the key quarantine says, three times, within ten minutes is kept out, lest the view
 change for it again and again; one that was removed once, and whose link lost too many probes, is
 tried again after ten seconds, then twenty, and so on. It goes on asking, and is let in as soon
-as it is readmitted.`,
+as it is readmitted. Removals that were announced, or shared with other nodes, do not count.`,
 		Example:           "  rollcall view -s quarantined,probation\n  rollcall readmit cn007",
 		Args:              exactly(1),
 		ValidArgsFunction: inTurn(a.offerNodes(view.Quarantined, view.Probation)),

@@ -263,7 +263,7 @@ func TestQuarantines(t *testing.T) {
 	removed := func(n int) *account {
 		a := account{live: []removal{{node: "n06"}}}
 		for range n {
-			a.excused = append(a.excused, removal{node: "n04"})
+			a.excused = append(a.excused, removal{"n04", publish.EventDocument{CommitNS: uint64(10 * second)}})
 		}
 		return &a
 	}
@@ -293,6 +293,14 @@ func TestQuarantines(t *testing.T) {
 		if len(list) != c.flapped || (c.wrong == "") != (len(wrong) == 0) || !strings.Contains(strings.Join(wrong, ";"), c.wrong) {
 			t.Errorf("%s: flapped %v, wrong %q", c.what, list, wrong)
 		}
+	}
+}
+
+func TestSharedRemovalsNeedNoQuarantine(t *testing.T) {
+	r := removal{"n04", publish.EventDocument{CommitNS: uint64(10 * second)}}
+	a := &account{excused: []removal{r, r, r}}
+	if _, wrong := quarantines(nil, second, 3, a, []crash{{victim: "n08", found: 11 * second}}, []string{"n04"}); wrong != nil {
+		t.Errorf("n04 was removed a second before a crashed node, and yet: %q", wrong)
 	}
 }
 

@@ -83,6 +83,18 @@ func (f flapped) describe(limit int) string {
 	return s
 }
 
+// sharedWithin is the longest time between a removal and another failure that may keep the removal from counting
+// towards quarantine (G13), at intervals of up to 100 ms.
+const sharedWithin = 2 * time.Second
+
+// mayBeShared reports whether another node failed, or a leader was elected, at about the time of a removal.
+func (a *account) mayBeShared(r *removal, crashes []crash) bool {
+	near := func(at control.Time) bool { return r.at().Since(at).Abs() <= sharedWithin }
+	return slices.ContainsFunc(slices.Concat(a.live, a.excused), func(o removal) bool { return o.node != r.node && near(o.at()) }) ||
+		slices.ContainsFunc(crashes, func(c crash) bool { return c.found != 0 && near(c.found) }) ||
+		slices.ContainsFunc(a.elected, func(e publish.EventDocument) bool { return near(control.Time(e.AtNS)) })
+}
+
 // quarantines judges who was put in quarantine from a moment on: nobody but those who may be
 // removed, and they are let in again by order only.
 func quarantines(events map[string][]publish.EventDocument, from control.Time, limit int, a *account, crashes []crash, excused []string) (list []flapped, wrong []string) {
@@ -102,12 +114,16 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 			}
 		}
 	}
-	removals := map[string]int{}
+	removals, own := map[string]int{}, map[string]int{}
 	for i := range a.excused {
-		removals[a.excused[i].node]++
+		r := &a.excused[i]
+		removals[r.node]++
+		if !a.mayBeShared(r, crashes) {
+			own[r.node]++
+		}
 	}
 	for _, name := range excused {
-		if n := removals[name]; limit > 0 && n >= limit && !held[name] {
+		if n := own[name]; limit > 0 && n >= limit && !held[name] {
 			wrong = append(wrong, fmt.Sprintf("%s was removed %d times and is not held in quarantine", name, n))
 		} else if limit > 0 && n > limit && !readmitted[name] {
 			wrong = append(wrong, fmt.Sprintf("%s was removed %d times, though it is held in quarantine from the removal of number %d on", name, n, limit))
