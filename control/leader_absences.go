@@ -1,6 +1,9 @@
 package control
 
 import (
+	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"rollcall/control/virtual"
@@ -22,16 +25,25 @@ const (
 
 // absences tracks the hosts that have the disk of a VM and are out of the view.
 type absences struct {
-	hosts       map[string]absence
-	seq         uint64 // the decided view that hosts was computed from
-	checked     Time   // the time of the last check
-	maintenance uint64 // the version of the maintenance list at the last check
+	hosts       []absence // sorted by name
+	seq         uint64    // the decided view that hosts was computed from
+	checked     Time      // the time of the last check
+	maintenance uint64    // the version of the maintenance list at the last check
 }
 
-// absence is the state of one host's grace period. In the zero value, the period has not started.
+// absence is the state of one host's grace period.
 type absence struct {
-	since Time
+	name  string
+	since Time // when the period started; 0 if it has not
 	over  bool
+}
+
+// of returns the absence of a host, and false if the host is not absent.
+func (a *absences) of(host string) (absence, bool) {
+	if i, found := slices.BinarySearchFunc(a.hosts, host, func(h absence, name string) int { return cmp.Compare(h.name, name) }); found {
+		return a.hosts[i], true
+	}
+	return absence{name: host}, false
 }
 
 // trackAbsences advances the grace periods, and schedules a new placement when one of them ends.
@@ -48,10 +60,11 @@ func (l *scheduler) trackAbsences(n *member) {
 	}
 	interrupted := !n.reg.Leased(n.now) || n.now.Since(a.checked) > absenceCheckGap
 	a.checked = n.now
-	for name, host := range a.hosts {
+	for i := range a.hosts {
+		host := &a.hosts[i]
 		switch {
-		case n.cfg.announced.maintenance[name]:
-			a.hosts[name] = absence{}
+		case n.cfg.announced.maintenance[host.name]:
+			host.since, host.over = 0, false
 			continue
 		case host.over:
 			continue
@@ -63,26 +76,26 @@ func (l *scheduler) trackAbsences(n *member) {
 		} else {
 			host.over, l.virtual.placed = true, 0
 		}
-		a.hosts[name] = host
 	}
 }
 
 // findAbsentHosts updates the set of absent hosts from the newly decided view.
 func (l *scheduler) findAbsentHosts(n *member) {
 	a := &l.virtual.absent
-	before := a.hosts
+	before := *a
 	a.hosts = nil
 	groups, known := l.groupsNow(n)
 	if !known {
 		return
 	}
-	a.seq, a.hosts = l.view.Seq, map[string]absence{}
+	a.seq = l.view.Seq
 	t := l.tableNow(n)
 	wanted := t.DiskHosts()
 	present := homesOf(wanted, groups, t)
-	for name := range wanted {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		if _, in := present[name]; !in {
-			a.hosts[name] = before[name]
+			host, _ := before.of(name)
+			a.hosts = append(a.hosts, host)
 		}
 	}
 }
@@ -113,7 +126,7 @@ func (c *Config) protectsDisks(host string) bool {
 
 // inGrace reports whether a host is out of the decided view and its VMs must still wait for it.
 func (l *scheduler) inGrace(n *member, host string) bool {
-	a, absent := l.virtual.absent.hosts[host]
+	a, absent := l.virtual.absent.of(host)
 	return n.cfg.protectsDisks(host) && (absent && !a.over || n.cfg.announced.maintenance[host])
 }
 
@@ -142,7 +155,8 @@ func (l *scheduler) place(n *member, t *virtual.Table, groups []*view.Group) *vi
 		Protects: cfg.protectsDisks,
 		Awaits: func(host string) bool {
 			_, in := present[host]
-			return cfg.announced.maintenance[host] || cfg.VirtualGrace > 0 && !in && !l.virtual.absent.hosts[host].over
+			a, _ := l.virtual.absent.of(host)
+			return cfg.announced.maintenance[host] || cfg.VirtualGrace > 0 && !in && !a.over
 		},
 	})
 }
