@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -23,16 +24,25 @@ var modules = []string{"virtio_pci", "virtio_console", "virtio_net", "virtio_blk
 type Kernel struct {
 	Release string // as uname -r says
 	Root    string // where it is unpacked: boot/, lib/modules/
+
+	extraModules []string // names of packaged modules that its guests load in addition to the usual ones
+	builtModules []string // files of modules that were built for it; its guests load them last
 }
 
 // Fetch gives the kernel of a series, 6.1 or 6.12, from the cache. The first time it downloads the newest.
 func Fetch(ctx context.Context, cache, series string) (*Kernel, error) {
-	root, err := filepath.Abs(filepath.Join(cache, "linux-"+series))
+	return fetch(ctx, filepath.Join(cache, "linux-"+series), series, packages)
+}
+
+// fetch returns the kernel in the directory root. If root does not exist, fetch downloads the kernel on which the
+// series' metapackage depends.
+func fetch(ctx context.Context, root, series string, metapackages map[string]string) (*Kernel, error) {
+	root, err := filepath.Abs(root)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := os.Stat(root); errors.Is(err, os.ErrNotExist) {
-		if err := download(ctx, root, series); err != nil {
+		if err := download(ctx, root, metapackages[series]); err != nil {
 			return nil, fmt.Errorf("fetch kernel %s: %w", series, err)
 		}
 	}
@@ -44,9 +54,8 @@ func Fetch(ctx context.Context, cache, series string) (*Kernel, error) {
 }
 
 // download unpacks the package beside the place where it belongs, and moves it there when all is well.
-func download(ctx context.Context, root, series string) error {
-	newest, ok := packages[series]
-	if !ok {
+func download(ctx context.Context, root, newest string) error {
+	if newest == "" {
 		return errors.New("no such series is known")
 	}
 	if err := os.MkdirAll(filepath.Dir(root), 0o755); err != nil {
@@ -103,7 +112,7 @@ func (k *Kernel) Image() string { return filepath.Join(k.Root, "boot", "vmlinuz-
 
 // modules lists the files of the modules that machines load, in their order.
 func (k *Kernel) modules(ctx context.Context) ([]string, error) {
-	args := append([]string{"--dirname", k.Root, "--set-version", k.Release, "--show-depends", "--all"}, modules...)
+	args := slices.Concat([]string{"--dirname", k.Root, "--set-version", k.Release, "--show-depends", "--all"}, modules, k.extraModules)
 	plan, err := command(ctx, "", "modprobe", args...)
 	if err != nil {
 		return nil, err
@@ -114,7 +123,7 @@ func (k *Kernel) modules(ctx context.Context) ([]string, error) {
 			files = append(files, strings.TrimSpace(file))
 		}
 	}
-	return files, nil
+	return append(files, k.builtModules...), nil
 }
 
 // command runs a program of this host and gives what it said.
