@@ -13,8 +13,6 @@
 #include "round.h"
 #include "siphash.h"
 
-#define RC_PRIORITY 6 /* of the packet in this host's own queues */
-
 /* What a tick needs and the stack has no room for. */
 struct rc_room {
 	struct rc_frame frame;

@@ -340,6 +340,7 @@ struct rc_host {
 	__u32 transports; /* bits of enum rc_transport; 0: there is no such rail */
 	__u8 ip4[4];
 	__u8 ip6[16];
+	__u32 ip_device; /* the index of the rail's device if that has no Ethernet header (link.h), otherwise 0 */
 };
 
 #define RC_MMAPABLE 1024 /* BPF_F_MMAPABLE, which the maps that user space maps carry */

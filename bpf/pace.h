@@ -17,9 +17,6 @@
 /* The mark of a frame that ticks out of turn, and once, to have beats leave that the daemon has just ordered. */
 #define RC_ORDERED_MARK (RC_CLOCK_MARK + RC_CLOCK_FRAMES)
 
-/* The index of the loopback device, by which a packet seems to come that the daemon runs a program on. */
-#define RC_LOOPBACK 1
-
 /* The daemon has a frame get mark RC_CLOCK_MARK + n, and sent to where that ticks, by this + n. */
 #define RC_SEED_MARK 0x52434d00
 

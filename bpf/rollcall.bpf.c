@@ -10,6 +10,7 @@
 #include <linux/pkt_cls.h>
 
 #include "command.h"
+#include "link.h"
 #include "tick.h"
 
 char _license[] SEC("license") = "Dual BSD/GPL";
@@ -66,7 +67,7 @@ int rc_xdp_serve(struct xdp_md *ctx)
 		data = (void *)(long)ctx->data;
 		data_end = (void *)(long)ctx->data_end;
 	}
-	switch (rc_serve(data, data_end, data_end - data, false, &ifindex)) {
+	switch (rc_serve(data, data_end, data_end - data, false, false, &ifindex)) {
 	case RC_SEND:
 		return ifindex == ctx->ingress_ifindex ? XDP_TX : bpf_redirect(ifindex, 0);
 	case RC_DROP:
@@ -88,6 +89,18 @@ int rc_tc_door(struct __sk_buff *skb)
 	return TC_ACT_UNSPEC;
 }
 
+/* The entry program for devices without an Ethernet header. */
+SEC("tc")
+int rc_tc_ip_door(struct __sk_buff *skb)
+{
+	union rc_ip_headers headers;
+	struct rc_place place;
+
+	if (rc_find_datagram(skb, &headers, &place))
+		bpf_tail_call(skb, &rc_tc_progs, 0);
+	return TC_ACT_UNSPEC;
+}
+
 /* The stack puts the outer tag aside before this hook. */
 static __always_inline bool rc_skb_priority_tagged(const struct __sk_buff *skb)
 {
@@ -99,14 +112,26 @@ static __always_inline bool rc_skb_priority_tagged(const struct __sk_buff *skb)
 	return (void *)(eth + 1) <= data_end && !(skb->vlan_tci & RC_VLAN_ID) && !rc_is_vlan(eth->h_proto);
 }
 
+/* rc_tc_pass passes a packet to the stack, unless rc_tc_enter has replaced its link header. */
+static __always_inline int rc_tc_pass(const struct __sk_buff *skb)
+{
+	return rc_is_ip_device(skb->ifindex) ? TC_ACT_SHOT : TC_ACT_UNSPEC;
+}
+
 SEC("tc")
 int rc_tc_enter(struct __sk_buff *skb)
 {
+	enum rc_reason refused = rc_is_ip_device(skb->ifindex) ? rc_make_ethernet(skb) : RC_NONE;
+
+	if (refused) {
+		rc_count_frame(refused);
+		return refused == RC_BAD_DESTINATION ? TC_ACT_UNSPEC : TC_ACT_SHOT;
+	}
 	rc_say_orphaned(0);
 	bpf_tail_call(skb, &rc_tc_agent, 0);
 	rc_say_orphaned(1);
 	bpf_tail_call(skb, &rc_tc_logic, 0);
-	return TC_ACT_UNSPEC;
+	return rc_tc_pass(skb);
 }
 
 SEC("tc")
@@ -117,13 +142,14 @@ int rc_tc_serve(struct __sk_buff *skb)
 	if (rc_skb_priority_tagged(skb) && bpf_skb_vlan_pop(skb))
 		return TC_ACT_SHOT;
 	rc_pull(skb, RC_HEADERS_MAX + RC_FRAME_LEN);
-	switch (rc_serve((void *)(long)skb->data, (void *)(long)skb->data_end, skb->len, skb->vlan_present, &ifindex)) {
+	switch (rc_serve((void *)(long)skb->data, (void *)(long)skb->data_end, skb->len, skb->vlan_present, true,
+			 &ifindex)) {
 	case RC_SEND:
-		return bpf_redirect(ifindex, 0);
+		return rc_transmit(skb, ifindex);
 	case RC_DROP:
 		return TC_ACT_SHOT;
 	default:
-		return TC_ACT_UNSPEC;
+		return rc_tc_pass(skb);
 	}
 }
 

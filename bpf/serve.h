@@ -156,8 +156,10 @@ __attribute__((noinline)) int rc_settle(struct rc_frame *f, __u64 now, __u32 rai
 /*
  * Serves one packet. length is that of the whole packet, of which data_end may not show
  * everything. What is to be sent leaves by the device ifindex, which comes in as the packet's.
+ * can_route is true if the caller sends with rc_transmit, which XDP cannot.
  */
-static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u32 length, bool tagged, __u32 *ifindex)
+static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u32 length, bool tagged,
+						bool can_route, __u32 *ifindex)
 {
 	struct rc_outcome o = { .reply = false, .pass_on = false, .reason = RC_NONE, .wake = 0 };
 	const struct rc_host *host;
@@ -199,7 +201,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 			rc_sign(f, key);
 			rc_swap_addresses(data, &place, host->mac);
 		}
-		if (o.pass_on && !rc_redirect(data, data_end, place.at, f, rail, ifindex)) {
+		if (o.pass_on && !rc_redirect(data, data_end, place.at, f, rail, can_route, ifindex)) {
 			o.reason = RC_NO_WAY;
 			o.pass_on = false;
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 
-	"rollcall/control/rules"
 	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/socket"
@@ -42,20 +41,10 @@ func Open(opt Options) (Plane, error) {
 		}
 		return k, nil
 	}
-	if opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed) || held(opt) && !forsaken(opt, refused) {
+	if opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed) || held(opt) {
 		return nil, refused
 	}
 	return openInstead(opt, "", refused)
-}
-
-// forsaken reports whether what is pinned never heard a frame, and takes it away: earlier versions attached to
-// interfaces without Ethernet headers, too.
-func forsaken(opt Options, refused error) bool {
-	if !errors.Is(refused, kernel.ErrNoEthernet) {
-		return false
-	}
-	p, err := kernel.Inspect(opt.PinDir, opt.Cluster)
-	return err == nil && p.Register.State == rules.RegisterVacant && kernel.Detach(opt.PinDir, opt.Cluster) == nil
 }
 
 // openInstead opens the socket plane where the kernel's was, or was wanted.

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -22,28 +23,26 @@ func mustOpenKernel(t *testing.T, opt plane.Options) *kernel.Plane {
 	return k
 }
 
-// TestOpenWithoutEthernet: where packets have no Ethernet headers a door hears nothing. It is refused, and auto does
-// without.
-func TestOpenWithoutEthernet(t *testing.T) {
+func TestOpenWithoutEthernetNeedsTCAndUDP(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
-	mustOpenKernel(t, opt).Close() // as earlier versions left it, which hung in a door there too
-	opt.Rails = []plane.Rail{planetest.AddTun(t, netlink.TUNTAP_MODE_TUN)}
-	for _, attach := range []string{plane.AttachTC, plane.AttachGeneric} {
-		opt.Attach = attach
-		if _, err := Open(opt); err == nil || !strings.Contains(err.Error(), "no Ethernet headers") || !strings.Contains(err.Error(), `choose attach "socket"`) {
-			t.Errorf("attach %s: %v", attach, err)
+	opt.Rails = append(opt.Rails, planetest.AddTun(t, netlink.TUNTAP_MODE_TUN))
+	for _, c := range []struct{ attach, transport, remedy string }{
+		{plane.AttachNative, plane.TransportUDP, `choose attach "auto"`},
+		{plane.AttachGeneric, plane.TransportUDP, `choose attach "auto"`},
+		{plane.AttachTC, plane.TransportEther, `choose transport "udp"`},
+	} {
+		opt.Attach, opt.Transport = c.attach, c.transport
+		if _, err := Open(opt); !errors.Is(err, kernel.ErrNoEthernet) || !strings.Contains(err.Error(), c.remedy) {
+			t.Errorf("attach %s with transport %s: %v", c.attach, c.transport, err)
 		}
 	}
-	opt.Attach = plane.AttachAuto
+	opt.Attach, opt.Transport = plane.AttachAuto, plane.TransportUDP
 	p, err := Open(opt)
 	must.Do(t, err)
 	defer p.Close()
-	if d := p.Describe(); d.Attach != plane.AttachSocket || len(d.Refused) != 1 || len(d.Warnings) != 1 || !strings.Contains(d.Warnings[0], "no Ethernet headers") {
+	if d := p.Describe(); d.Plane != "kernel" || d.Rails[1].Attach != plane.AttachTC || len(d.Warnings) != 0 {
 		t.Errorf("described as %+v", d)
-	}
-	if held(opt) {
-		t.Error("what no frame could reach is still pinned")
 	}
 }
 

@@ -161,6 +161,7 @@ func checkHost(c *config.Config) []finding {
 	for _, name := range c.Interfaces {
 		found = append(found, checkInterface(c, name))
 	}
+	found = append(found, checkFabric(c)...)
 	return append(found, checkMachines(c)...)
 }
 
@@ -292,7 +293,7 @@ func checkInterface(c *config.Config, name string) finding {
 	case !d.Carrier:
 		return finding{"interface", verdictFail, what + ", no carrier", "look at its cable and switch port"}
 	case !d.Ethernet:
-		return checkForeign(c, what)
+		return checkWithoutEthernet(c, d, what)
 	case c.Attach == dataplane.AttachSocket:
 	case d.Door != "":
 		what += ", served by " + d.Door
@@ -305,21 +306,6 @@ func checkInterface(c *config.Config, name string) finding {
 		return finding{"interface", verdictNote, what + ", its XDP hook is taken by " + d.XDP, `attach = "tc" works beside it`}
 	}
 	return fine("interface", what)
-}
-
-// checkForeign is for interfaces without Ethernet headers, as those of InfiniBand.
-func checkForeign(c *config.Config, what string) finding {
-	what += ", no Ethernet headers"
-	switch {
-	case c.Transport != dataplane.TransportUDP:
-		return finding{"interface", verdictFail, what, `set transport = "udp"`}
-	case c.Attach == dataplane.AttachSocket:
-		return fine("interface", what)
-	case c.Attach == dataplane.AttachAuto:
-		return finding{"interface", verdictNote, what + ": the daemon itself answers frames, and this node may be removed while its processors are busy",
-			`attach = "socket" says that this is meant`}
-	}
-	return finding{"interface", verdictFail, what, `set attach = "socket"`}
 }
 
 // checkStart looks for what would keep a daemon from beginning that does not serve yet: whatever it opens then.

@@ -147,9 +147,10 @@ func TestDoctorInterface(t *testing.T) {
 	}
 	must.Do(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}))
 	for _, c := range []struct{ name, attach, transport, verdict, says string }{
-		{"foreign0", dataplane.AttachAuto, dataplane.TransportUDP, verdictNote, "may be removed"},
-		{"foreign0", dataplane.AttachSocket, dataplane.TransportUDP, verdictOK, ""},
-		{"foreign0", dataplane.AttachTC, dataplane.TransportUDP, verdictFail, `attach = "socket"`},
+		{"foreign0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "the kernel answers"},
+		{"foreign0", dataplane.AttachSocket, dataplane.TransportUDP, verdictOK, "the daemon answers"},
+		{"foreign0", dataplane.AttachTC, dataplane.TransportUDP, verdictOK, "the kernel answers"},
+		{"foreign0", dataplane.AttachNative, dataplane.TransportUDP, verdictFail, `attach = "auto"`},
 		{"foreign0", dataplane.AttachAuto, dataplane.TransportEther, verdictFail, `transport = "udp"`},
 		{"nic0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, ""},
 		{"nic0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "interrupt all its traffic"},

@@ -29,8 +29,8 @@
 //
 // auto takes native XDP where hanging it in leaves the traffic alone, else TC; Description.Refused tells why a better
 // way was refused. On a veth device native replies vanish unless the other end runs a native program as well, so auto
-// looks at the other end, and takes TC where it sees none. Generic XDP is taken only when asked for. Without Ethernet
-// headers there is only the socket plane.
+// looks at the other end, and takes TC where it sees none. Generic XDP is taken only when asked for. A device without
+// Ethernet headers, such as IPoIB, always takes TC, with an entry program of its own (attachment.go).
 //
 // A door hangs by a BPF link, of XDP or tcx, or before Linux 6.6 by a filter of a clsact qdisc. None replaces
 // what is there, but at TC ours comes first: it lets pass what is not ours, and others may not. The daemon

@@ -69,20 +69,15 @@ func (k *Plane) attachRail(dir string, r *ownRail) error {
 	if err != nil {
 		return err
 	}
-	ways := map[string][]attachment{
-		plane.AttachAuto:    {attachedNative, attachedTC},
-		plane.AttachNative:  {attachedNative},
-		plane.AttachTC:      {attachedTC},
-		plane.AttachGeneric: {attachedGeneric},
-	}[k.opt.Attach]
-	if ways == nil {
-		return fmt.Errorf("attach %q: give auto, native, tc, generic or socket", k.opt.Attach)
+	ways, err := attachmentsFor(&r.Link, &k.opt)
+	if err != nil {
+		return err
 	}
 	if at := slices.Index(ways, d.Attach); at >= 0 {
 		r.held.open(dir, r.number, d)
 		if r.held.misses(r.Link.Index) == nil {
 			k.settle(dir, r, &d)
-			if r.outdated {
+			if r.outdated || r.mayHaveEthernetDoor(dir) {
 				if err := k.renew(dir, r, &d); err != nil {
 					return err
 				}
@@ -169,13 +164,13 @@ func (k *Plane) hang(dir string, r *ownRail, d *door, way attachment) error {
 
 // hook is where doors hang, with what serves the frames that come by them.
 type hook struct {
-	programs            []string // the door, what is behind it, the frame logic
+	programs            []string // the door, what is behind it, the frame logic, then doors for other link layers
 	progs, agent, logic string   // the arrays by which they call each other
 }
 
 var (
 	hookXDP = &hook{[]string{progXDPDoor, progXDPEnter, progXDPServe}, mapXDPProgs, mapXDPAgent, mapXDPLogic}
-	hookTC  = &hook{[]string{progTCDoor, progTCEnter, progTCServe}, mapTCProgs, mapTCAgent, mapTCLogic}
+	hookTC  = &hook{[]string{progTCDoor, progTCEnter, progTCServe, progTCIPDoor}, mapTCProgs, mapTCAgent, mapTCLogic}
 )
 
 func (a attachment) hook() *hook {

@@ -62,7 +62,7 @@ func doorsOn(on plane.Link) (found []strange, err error) {
 	}
 	if x := l.Attrs().Xdp; x != nil && x.Attached {
 		id, _ := xdpLink(on.Index, x.ProgId)
-		found = append(found, strange{ebpf.ProgramID(x.ProgId), isDoor(x.ProgId, progXDPDoor), linkOff(id), func() error { return endLink(id) }})
+		found = append(found, strange{ebpf.ProgramID(x.ProgId), isDoor(x.ProgId), linkOff(id), func() error { return endLink(id) }})
 	}
 	line, err := tcxLine(on.Index)
 	if err != nil {
@@ -70,7 +70,7 @@ func doorsOn(on plane.Link) (found []strange, err error) {
 	}
 	for _, p := range line {
 		id, _ := p.LinkID()
-		found = append(found, strange{p.ID, isDoor(uint32(p.ID), progTCDoor), linkOff(id), func() error { return endLink(id) }})
+		found = append(found, strange{p.ID, isDoor(uint32(p.ID)), linkOff(id), func() error { return endLink(id) }})
 	}
 	list, err := Filters(on.Index, netlink.HANDLE_MIN_INGRESS)
 	if err != nil {
@@ -85,8 +85,9 @@ func doorsOn(on plane.Link) (found []strange, err error) {
 	return found, nil
 }
 
-func isDoor(program uint32, name string) bool {
-	return strings.HasPrefix(programName(program), name+" ")
+func isDoor(program uint32) bool {
+	name, _, _ := strings.Cut(programName(program), " ")
+	return name == progXDPDoor || name == progTCDoor || name == progTCIPDoor
 }
 
 func linkOff(id link.ID) string { return fmt.Sprintf("`bpftool link detach id %d`", id) }

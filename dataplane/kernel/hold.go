@@ -195,7 +195,7 @@ func (k *Plane) hangTCX(dir string, r *ownRail) error {
 		return err
 	}
 	l, err := link.AttachTCX(link.TCXOptions{
-		Program: k.coll.Programs[progTCDoor], Interface: r.Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
+		Program: k.coll.Programs[r.tcDoor()], Interface: r.Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
 	})
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ func (k *Plane) hangFilter(dir string, r *ownRail, d *door) error {
 	if err == nil {
 		d.Clsact = 1
 	}
-	program, err := k.coll.Programs[progTCDoor].Clone() // which has a pin of its own
+	program, err := k.coll.Programs[r.tcDoor()].Clone() // which has a pin of its own
 	if err != nil {
 		return fmt.Errorf("open the TC door: %w", err)
 	}

@@ -169,6 +169,8 @@ type Device struct {
 	Door     string // name and number of the program by which a daemon of ours hears frames there; empty: none does
 	Fragile  bool   // attaching native XDP may interrupt all its traffic
 	Inner    bool   // a bridge that leads to nothing but containers and virtual machines of this host
+
+	Layer plane.LinkLayer // the properties of its device type
 }
 
 // InspectDevice looks at a network interface of this network namespace.
@@ -182,7 +184,8 @@ func InspectDevice(name string) (*Device, error) {
 	}
 	a, link := l.Attrs(), plane.LinkOf(l)
 	d := &Device{
-		Name: name, MTU: a.MTU, Driver: driverOf(&link), Ethernet: hasEthernet(&link), Fragile: fragile(&link),
+		Name: name, MTU: a.MTU, Driver: driverOf(&link), Ethernet: link.Layer().Ethernet, Fragile: fragile(&link),
+		Layer:   link.Layer(),
 		Inner:   inner(l),
 		Up:      a.RawFlags&unix.IFF_UP != 0,
 		Carrier: a.RawFlags&unix.IFF_LOWER_UP != 0,

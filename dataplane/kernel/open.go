@@ -228,6 +228,7 @@ type host struct {
 	transports uint32
 	ip4        [4]byte
 	ip6        [16]byte
+	ipDevice   uint32
 }
 
 const (
@@ -320,6 +321,9 @@ func (k *Plane) putHost(r *ownRail) error {
 // hostOf says what the programs are to answer to by a rail: only the transports in use.
 func hostOf(link plane.Link, opt *plane.Options, rail int) host {
 	h := host{mac: link.MAC}
+	if !link.Layer().Ethernet {
+		h.ipDevice = uint32(link.Index)
+	}
 	if opt.Transport == plane.TransportEther {
 		h.transports = transportEther
 	}

@@ -173,7 +173,7 @@ func (p *peers) lookUp(s *reach, ether bool) {
 		s.hop, s.gateway = gateway, true
 	}
 	if found[0].LinkIndex == p.link.Index {
-		if s.hop == addr && s.mac == [6]byte{} {
+		if s.hop == addr && s.mac == [6]byte{} && p.link.Layer().Ethernet {
 			s.mac = s.at.MAC // until the kernel's own word
 		}
 		return
@@ -183,9 +183,7 @@ func (p *peers) lookUp(s *reach, ether bool) {
 		s.why = fmt.Errorf("route to %s: %w", addr, err)
 		return
 	}
-	if s.out = plane.LinkOf(l); len(l.Attrs().HardwareAddr) != len(s.out.MAC) {
-		s.why = fmt.Errorf("route to %s by %s, which is no Ethernet device", addr, s.out.Name)
-	}
+	s.out = plane.LinkOf(l)
 }
 
 // learn takes the hardware addresses that the kernel knows.
@@ -230,7 +228,7 @@ func knownAs(n *netlink.Neigh) (netip.Addr, [6]byte, bool) {
 func (p *peers) ask() {
 	p.missing = false
 	for slot := range p.slots {
-		if s := &p.slots[slot]; s.hop.IsValid() && s.why == nil && s.mac == [6]byte{} {
+		if s := &p.slots[slot]; s.hop.IsValid() && s.why == nil && s.mac == [6]byte{} && s.out.Layer().Ethernet {
 			p.missing = true
 			askFor(s.out.Index, s.hop)
 		}

@@ -29,9 +29,8 @@ func (k *Plane) findRails() error {
 		if err != nil {
 			return err
 		}
-		if !hasEthernet(&b.Link) {
-			return fmt.Errorf("interface %s (%s): %w, by which programs in the kernel know frames: choose attach %q with transport %q, or another interface",
-				b.Link.Name, b.Link.Header, ErrNoEthernet, plane.AttachSocket, plane.TransportUDP)
+		if _, err := attachmentsFor(&b.Link, &k.opt); err != nil {
+			return err
 		}
 		own.Address = b.Address
 		k.rails = append(k.rails, &ownRail{Binding: b, number: number})
@@ -39,9 +38,6 @@ func (k *Plane) findRails() error {
 	}
 	return nil
 }
-
-// hasEthernet reports whether packets have an Ethernet header, as those of the loopback device do too.
-func hasEthernet(l *plane.Link) bool { return l.Header == "ether" || l.Header == "loopback" }
 
 // says is what is wrong with a rail, the first being the only one mostly.
 func (r *ownRail) says(err error) string {
@@ -61,9 +57,6 @@ func (k *Plane) oneLength() error {
 	}
 	return nil
 }
-
-// ErrNoEthernet: frames cannot be known by their headers, as on InfiniBand.
-var ErrNoEthernet = errors.New("no Ethernet headers")
 
 // heal brings everything that depends on the devices of the rails, and on the addresses there, in line with what they
 // are by now: a driver was loaded anew, an interface renamed, a bond took another hardware address, DHCP gave another
@@ -109,7 +102,8 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 		d.Rails[rail] = plane.DescribeRail(&k.opt, rail, next.Link)
 		d.Rails[rail].Attach = attach
 	})
-	if next.Link.Index == was.Link.Index {
+	// A bond keeps its index when it takes the type of its first port.
+	if next.Link.Index == was.Link.Index && next.Link.Layer() == was.Link.Layer() {
 		return nil
 	}
 	return k.attach(k.report.About.PinDir)

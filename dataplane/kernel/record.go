@@ -162,7 +162,7 @@ func (k *Plane) renew(dir string, r *ownRail, d *door) error {
 	}
 	program := progXDPDoor
 	if d.Attach == attachedTC {
-		program = progTCDoor
+		program = r.tcDoor()
 	}
 	if err := r.held.link.Update(k.coll.Programs[program]); err != nil {
 		return fmt.Errorf("have the door at interface %s know frames by port %d and EtherType %#x: %w", r.Link.Name, k.opt.Port, k.opt.EtherType, err)

@@ -65,6 +65,18 @@ type Wire struct {
 // NewWire makes a wire. From here on the test stays on one thread, which dies with it.
 func NewWire(t testing.TB) *Wire {
 	t.Helper()
+	lockThread(t)
+	w := &Wire{
+		ends:  [2]*Namespace{NewNamespace(t), NewNamespace(t)},
+		Addrs: [2]netip.Addr{netip.MustParseAddr("10.77.0.1"), netip.MustParseAddr("10.77.0.2")},
+	}
+	w.Plug(t)
+	return w
+}
+
+// lockThread keeps the test on one thread, which returns to its own network namespace when the test ends.
+func lockThread(t testing.TB) {
+	t.Helper()
 	runtime.LockOSThread()
 	home, err := unix.Open(ownNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	Need(t, "open the own network namespace", err)
@@ -72,12 +84,6 @@ func NewWire(t testing.TB) *Wire {
 		unix.Setns(home, unix.CLONE_NEWNET)
 		unix.Close(home)
 	})
-	w := &Wire{
-		ends:  [2]*Namespace{NewNamespace(t), NewNamespace(t)},
-		Addrs: [2]netip.Addr{netip.MustParseAddr("10.77.0.1"), netip.MustParseAddr("10.77.0.2")},
-	}
-	w.Plug(t)
-	return w
 }
 
 // Plug makes the veth pair and gives both ends their addresses.

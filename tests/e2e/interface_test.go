@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -88,26 +90,25 @@ func (r *rig) fabric() {
 	}
 }
 
-// Nodes whose packets have no Ethernet headers agree all the same. Their kernels do not answer for them, and nobody
-// said that this was meant: status, log and doctor warn of it.
+// The kernel answers on devices without Ethernet headers, so killed daemons remove no node. Doctor warns that tun
+// depends on a process.
 func TestNoEthernetHeaders(t *testing.T) {
 	t.Parallel()
-	r := build(t, cluster.Options{Nodes: 3, Attach: "auto", Interval: 50 * time.Millisecond})
+	r := build(t, cluster.Options{Nodes: 3, Attach: "auto", Interval: 200 * time.Millisecond})
 	t.Cleanup(r.end)
 	r.fabric()
 	r.must(r.Start(r.Names()...))
-	r.agreed(r.Names()...)
-	const why = "interface eth0 (none): no Ethernet headers"
-	n := r.Nodes()[0]
-	if d := r.status(n.Name); d.Plane != "socket" || len(d.Warnings) == 0 || !strings.Contains(d.Warnings[0], why) {
-		t.Errorf("status: plane %s, warnings %q", d.Plane, d.Warnings)
-	}
-	log, err := os.ReadFile(n.Log())
+	r.first = r.agreed(r.Names()...)
+	n, err := r.Node(r.members(1)[0])
 	r.must(err)
-	if !slices.ContainsFunc(strings.Split(string(log), "\n"), func(line string) bool {
-		return strings.Contains(line, `"level":"warn"`) && strings.Contains(line, why)
-	}) {
-		t.Errorf("the log does not warn:\n%s", log)
+	if d := r.status(n.Name); d.Plane != "kernel" || d.Attach != "tc" || len(d.Refused) != 0 {
+		t.Errorf("status: plane %s, attach %s, refused %q", d.Plane, d.Attach, d.Refused)
+	}
+	r.must(r.End(syscall.SIGKILL, n.Name))
+	r.until("the node is stale", r.without(n.Name), func(s cluster.Sight) bool { return s.View != nil && state(s.View, n.Name) == "stale" })
+	r.must(r.Start(n.Name))
+	if was, is := incarnations(r.first), incarnations(r.agreed(r.Names()...)); !maps.Equal(was, is) {
+		t.Errorf("the incarnations changed from %v to %v", was, is)
 	}
 	var out bytes.Buffer
 	doctor := exec.Command(filepath.Join(binaries, "rollcall"), "doctor", "--config", n.Config(), "-o", "json")
@@ -116,11 +117,11 @@ func TestNoEthernetHeaders(t *testing.T) {
 	doctor.Wait() // its status tells of all that it finds
 	var found []struct{ Check, Verdict, What string }
 	r.must(json.Unmarshal(out.Bytes(), &found))
-	for _, check := range []string{"interface", "daemon"} {
+	for check, want := range map[string]string{"interface": "the kernel answers", "fabric": "a busy CPU can silence"} {
 		if !slices.ContainsFunc(found, func(f struct{ Check, Verdict, What string }) bool {
-			return f.Check == check && f.Verdict == "note" && strings.Contains(f.What, "no Ethernet headers")
+			return f.Check == check && strings.Contains(f.What, want)
 		}) {
-			t.Errorf("doctor has no note on the %s: %+v", check, found)
+			t.Errorf("doctor does not say %q about the %s: %+v", want, check, found)
 		}
 	}
 }

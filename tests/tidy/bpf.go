@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Licences of C files: what the kernel takes below bpf, elsewhere that of the project.
+// Licences of C files: code that runs in the kernel has the first, all other code has the project's.
 const (
 	spdx       = "SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause"
 	spdxOfOurs = "SPDX-License-Identifier: Apache-2.0"
@@ -43,7 +43,7 @@ func CheckLicense(t *Tree) []Finding {
 	var found []Finding
 	for _, f := range c(t) {
 		want := spdxOfOurs
-		if within(f.Dir(), "bpf") {
+		if within(f.Dir(), "bpf") || within(f.Dir(), "tests/vm/machine/softib") {
 			want = spdx
 		}
 		head := strings.SplitN(f.Text, "\n", 4) // a build constraint may come first
