@@ -118,25 +118,35 @@ func eachChanged(from, to *view.Group, tell func(from, to *view.Group)) {
 	}
 }
 
-// ownContents are those of a host by itself. The content that was last packed whole is kept so: while a
-// group starts, all its members ask for it.
+// ownContents implements Contents for a single host. It caches the encodings that lead to the content that was packed
+// last, because many members ask for the same one. They get the same slice, so a driver can compress it once too.
 type ownContents struct {
-	of    *view.Group
-	whole []byte
+	packed [Levels]packedContent // by the level of the content: a leader sends both its group's and the top's
 }
 
+// packedContent holds the encodings of one content.
+type packedContent struct {
+	of       *view.Group
+	instance uint32
+	bodies   map[*view.Group][]byte // by base; nil is the key of the whole content
+}
+
+// packedMax is the number of encodings that are kept of one content: the whole, and one for each base in content.past.
+const packedMax = 9
+
 func (c *ownContents) Pack(cluster string, instance uint32, base, g *view.Group) ([]byte, error) {
-	if base != nil {
-		return view.Between(cluster, instance, base, g).AppendBinary(nil)
+	p := &c.packed[g.Level]
+	if p.of != g || p.instance != instance {
+		*p = packedContent{of: g, instance: instance, bodies: map[*view.Group][]byte{}}
 	}
-	if c.of != g {
-		body, err := view.Between(cluster, instance, nil, g).AppendBinary(nil)
-		if err != nil {
-			return nil, err
-		}
-		c.of, c.whole = g, body
+	if body, ok := p.bodies[base]; ok {
+		return body, nil
 	}
-	return c.whole, nil
+	body, err := view.Between(cluster, instance, base, g).AppendBinary(nil)
+	if err == nil && len(p.bodies) < packedMax {
+		p.bodies[base] = body
+	}
+	return body, err
 }
 
 func (*ownContents) Unpack(body []byte) (*view.Delta, error) { return view.ParseDelta(body) }

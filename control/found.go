@@ -622,14 +622,7 @@ func (f *founding) allWait(n *member) bool {
 	if f.holder || nodes == 0 || f.waitingAt(n, n.now)+len(n.cfg.Founders) < nodes {
 		return false
 	}
-	for _, group := range n.cfg.Inventory {
-		for _, name := range group {
-			if !w.now[name] && !w.before[name] && !slices.Contains(n.cfg.Founders, name) {
-				return false
-			}
-		}
-	}
-	return true
+	return !slices.ContainsFunc(n.cfg.Inventory, func(group []string) bool { return !w.wholeGroupWaits(n, group) })
 }
 
 // proposer is the address of the founder that is to propose the first instance; "": this one, or it is silent.

@@ -14,6 +14,8 @@ type waiting struct {
 	began       Time // this period
 	now, before map[string]bool
 	count       int // of both
+
+	groups []groupReport // the newest report of each group whose nodes use a relay, and are not counted by name
 }
 
 // waitingMax is how many names are held for a period.
@@ -23,16 +25,15 @@ const waitingMax = 1 << 16
 func (c *Config) around() time.Duration { return time.Duration(2+len(c.Contacts)) * askMost }
 
 // noCluster is what a founder answers one that asks to be let in: what is awaited, and how many wait for it.
-func (f *founding) noCluster(n *member, now Time, j *joining, name string) (why string, waiting int) {
-	waiting = f.recordWaiting(n, now, name)
+func (f *founding) noCluster(n *member, now Time, j *joining) (why string, waiting int) {
 	why = f.awaitingGroup(n, j)
-	return why[:min(len(why), wordsMax)], waiting
+	return why[:min(len(why), wordsMax)], f.waitingAt(n, now)
 }
 
-// recordWaiting notes that a node asked, and returns how many wait.
-func (f *founding) recordWaiting(n *member, now Time, name string) int {
+// recordWaiting notes that a node asked.
+func (f *founding) recordWaiting(n *member, now Time, name string) {
 	if slices.Contains(n.cfg.Founders, name) {
-		return f.waitingAt(n, now)
+		return
 	}
 	w := &f.waiting
 	if age, period := now.Since(w.began), n.cfg.around(); w.now == nil || age >= period {
@@ -47,7 +48,6 @@ func (f *founding) recordWaiting(n *member, now Time, name string) int {
 			w.count++
 		}
 	}
-	return w.count
 }
 
 // keepRequest keeps what a node of the own group asks a founder, the newest of each: it comes in as soon as there is a
@@ -62,7 +62,8 @@ func (f *founding) keepRequest(n *member, m *Message) {
 
 // hearRequests lets in who waits, where this node founded the cluster. Who asks no more is gone.
 func (n *Node) hearRequests(l []claimed) {
-	every := time.Duration(1+len(n.cfg.Contacts)) * askEvery // until it has asked all its contacts
+	// A node that still waits has asked all its contacts in this time.
+	every := time.Duration(1+len(n.cfg.Contacts)) * n.join.longestPause(n.member, false)
 	for _, r := range l {
 		if n.now.Since(r.at) < every {
 			n.joinAsked(r.m)
@@ -73,13 +74,14 @@ func (n *Node) hearRequests(l []claimed) {
 // waitingAt is how many wait at a later moment.
 func (f *founding) waitingAt(n *member, now Time) int {
 	w := &f.waiting
+	count := w.inGroups(n, now)
 	switch age, period := now.Since(w.began), n.cfg.around(); {
 	case age < period:
-		return w.count
+		count += w.count
 	case age < 2*period:
-		return len(w.now)
+		count += len(w.now)
 	}
-	return 0
+	return min(count, 2*waitingMax)
 }
 
 // ofLate is how old a word of others may be to go by it; founders ask once a second.

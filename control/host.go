@@ -95,7 +95,7 @@ func NewHost(c HostConfig) *Host {
 	if c.Contents == nil {
 		c.Contents = new(ownContents)
 	}
-	c.preferences = newPreferences(c.Prefer, c.Avoid, nil)
+	c.preferences, c.allFounders = newPreferences(c.Prefer, c.Avoid, nil), c.Founders
 	h := &Host{places: &places{cfg: c}}
 	h.ensureNode(0)
 	if slices.Contains(c.Founders, c.Self.Name) {
@@ -132,6 +132,7 @@ func (h *Host) Step(now Time, in HostInput) HostOutput {
 		for level := range h.cfg.Top {
 			h.represented[level].act(h.places, &h.content, level)
 		}
+		h.passRequestsOn()
 		h.orphans.tend(h.places, &h.visits)
 		h.lookAfter()
 		h.content.inform(h.places)
@@ -410,6 +411,9 @@ func (h *Host) routeJoin(m *Message, ours bool) (to uint) {
 	if n := h.leads(m.Level); ours && n != nil {
 		return 1 << seat
 	}
+	if h.relayRequest(m) {
+		return 0
+	}
 	if m.Standing != nil && m.Level < h.cfg.Top && h.orphans.answer(h.places, &h.visits, m) {
 		return 0
 	}
@@ -420,26 +424,41 @@ func (h *Host) routeJoin(m *Message, ours bool) (to uint) {
 			}
 		}
 	}
-	status, leader := AnswerIdle, h.leaderAbove()
-	if leader != "" {
-		status = AnswerRedirect
+	a := Answer{Status: AnswerIdle, Leader: h.leaderAbove(), Why: "no leader of the cluster is known here"}
+	if f := h.waitingFounder(); f != nil {
+		h.answerAsFounder(f, m, &a)
 	}
-	why := "no leader of the cluster is known here"
-	waiting := 0
-	if f := h.nodes[SeatAt(h.cfg.Top)]; f != nil && f.role == roleAbsent && f.founder() {
-		why, waiting = f.found.noCluster(f.member, h.now, &f.join, m.From.Name)
-		f.found.heardHolder(m)
-		if m.Standing != nil && m.Level+1 == h.cfg.Top { // if this host is about to lead, its group is to be formed
-			h.orphans.add(h.places, m, m.Level, m.Group)
-		}
-		if first := f.found.proposer(f.member); leader == "" && first != "" { // it has to hear of everybody
-			status, leader = AnswerRedirect, first
-		}
+	if a.Leader != "" {
+		a.Status = AnswerRedirect
 	}
-	h.sendMessage(m.From.RPC, m.Level, m.Group, Message{
-		Kind: MessageAnswer, Instance: h.in.Registers[0].Instance, Seat: m.Seat, Answer: &Answer{Status: status, Leader: leader, Why: why, Waiting: waiting},
-	})
+	h.sendMessage(m.From.RPC, m.Level, m.Group, Message{Kind: MessageAnswer, Instance: h.in.Registers[0].Instance, Seat: m.Seat, Answer: &a})
 	return 0
+}
+
+// waitingFounder returns this host's founder node if that has no cluster, and otherwise nil.
+func (h *Host) waitingFounder() *Node {
+	if f := h.nodes[SeatAt(h.cfg.Top)]; f != nil && f.role == roleAbsent && f.founder() {
+		return f
+	}
+	return nil
+}
+
+// answerAsFounder counts a request to join while there is no cluster, and completes the answer to it.
+func (h *Host) answerAsFounder(f *Node, m *Message, a *Answer) {
+	f.found.heardHolder(m)
+	if report, ok := reportIn(m); !ok {
+		f.found.recordWaiting(f.member, h.now, m.From.Name)
+	} else if relay := f.found.waiting.recordGroup(f.member, h.now, report); relay != "" && a.Leader == "" {
+		a.Leader = relay
+		return
+	}
+	a.Why, a.Waiting = f.found.noCluster(f.member, h.now, &f.join)
+	if m.Standing != nil && m.Level+1 == h.cfg.Top { // if this host is about to lead, its group is to be formed
+		h.orphans.add(h.places, m, m.Level, m.Group)
+	}
+	if first := f.found.proposer(f.member); a.Leader == "" { // it has to hear of everybody
+		a.Leader = first
+	}
 }
 
 // routeOrder passes an order about virtual clusters to the root's node, or says who knows more of the root.

@@ -3,7 +3,6 @@ package control
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"rollcall/control/virtual"
 	"rollcall/view"
@@ -24,9 +23,7 @@ type content struct {
 	root     string            // the leader of the top, as the last message told
 	known    uint64            // the highest epoch that registers knew of in the instance: no earlier one is shown first
 	knownOf  uint32
-	behind   Time                // since when an epoch is known without its content
-	wantAt   Time                // not before
-	wants    int                 // how often was asked since then
+	wants    wanting
 	last     [Levels]*view.Group // of the groups led, what their members were told
 	before   [Levels]*view.Group // … or had when this host was elected
 	tellAt   [Levels]Time        // … and when they are told of a content that they can deduce; 0: there is none
@@ -34,14 +31,21 @@ type content struct {
 	foreseen deduction           // … and to it, by the members of the groups led
 	table    namedTable          // of virtual clusters, of current
 	trusted  trustedEpoch
+	joined   joinedBody
 }
 
-const (
-	wantEvery  = 250 * time.Millisecond
-	wantAround = 4                      // times in vain, and contacts are asked as well: the leader's daemon may be away
-	wantAfter  = 100 * time.Millisecond // a message may be on its way
-	contentMax = PartMax * PartsMax
-)
+// joinedBody caches an encoded content followed by a table of virtual clusters, so that all receivers share one slice.
+type joinedBody struct{ body, table, both []byte }
+
+// of returns body followed by table. Neither may be empty.
+func (j *joinedBody) of(body, table []byte) []byte {
+	if j.both == nil || &j.body[0] != &body[0] || &j.table[0] != &table[0] {
+		*j = joinedBody{body, table, slices.Concat(body, table)}
+	}
+	return j.both
+}
+
+const contentMax = PartMax * PartsMax
 
 // send sends what g holds to daemons that should have base, nil for nothing.
 func (c *content) send(h *places, base, g *view.Group, to ...string) {
@@ -54,7 +58,7 @@ func (c *content) send(h *places, base, g *view.Group, to ...string) {
 	}
 	table := c.table.with(base, g)
 	if len(table) > 0 {
-		body = slices.Concat(body, table)
+		body = c.joined.of(body, table)
 	}
 	parts := max(1, (len(body)+PartMax-1)/PartMax)
 	for i := range parts {
@@ -71,6 +75,9 @@ func (c *content) send(h *places, base, g *view.Group, to ...string) {
 func (c *content) arrived(h *places, m *Message) {
 	if m.Instance != h.instance() {
 		return
+	}
+	if m.Level == h.cfg.Top {
+		c.wants.heard(h)
 	}
 	body := c.assemble(h, m)
 	if len(body) < m.Content.Table {
@@ -104,6 +111,7 @@ func (c *content) arrived(h *places, m *Message) {
 	switch {
 	case err != nil && child && h.leads(m.Level+1) == nil: // a new leader hears it again
 	case err != nil && d.Base == 0: // all of it, and wrong: it is asked for again in time, by catchUp or compare
+	case err != nil && !child && !c.wants.mayAskSender(h): // the answer to an earlier request may be on its way
 	case err != nil:
 		c.request(h, m.From.RPC, m.Level, m.Group, base)
 	case child:
@@ -133,7 +141,7 @@ func (c *content) assemble(h *places, m *Message) []byte {
 	var body []byte
 	for _, part := range c.parts {
 		if part == nil || part.Seq != came.Seq {
-			c.wantAt = max(c.wantAt, h.now.Add(wantEvery)) // the rest is on its way
+			c.wants.postpone(h, wantEvery) // the rest is on its way
 			return nil
 		}
 		body = append(body, part.Body...)
@@ -204,6 +212,7 @@ func (c *content) learn(h *places, instance uint32, g *view.Group, table []byte)
 	}
 	copy(c.past[1:], c.past[:])
 	c.past[0], c.learntAt = g, h.now
+	c.wants.progressed()
 	c.current = &view.ClusterView{Cluster: h.cfg.Cluster, Instance: instance, Top: g}
 	if v := h.branches[h.cfg.Top]; v != nil && h.leads(h.cfg.Top) == nil {
 		v.learn(instance, g)
@@ -371,48 +380,6 @@ func (c *content) topLeader(h *places) string {
 		}
 	}
 	return c.root
-}
-
-// catchUp asks for the content of an epoch of which beats tell and no message came.
-func (c *content) catchUp(h *places) {
-	known, _ := h.knownEpoch(h.instance())
-	if known == 0 || c.current != nil && c.current.Epoch() >= known {
-		c.behind, c.wants = 0, 0
-		return
-	}
-	if c.behind == 0 {
-		c.behind = h.now
-		c.wantAt = max(c.wantAt, h.now.Add(wantAfter))
-	}
-	if h.now.Before(c.wantAt) {
-		h.wakeAt(c.wantAt)
-		return
-	}
-	c.wantAt = h.now.Add(wantEvery)
-	h.wakeAt(c.wantAt)
-	var base *view.Group
-	if c.current != nil {
-		base = c.current.Top
-	}
-	c.wants++
-	if all := h.cfg.Contacts; len(all) > 0 && c.wants >= wantAround {
-		if to := all[(int(h.in.Registers[0].Slot)+c.wants)%len(all)]; to != h.cfg.Self.RPC {
-			c.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
-		}
-	}
-	for level := uint8(0); level <= h.cfg.Top; level++ {
-		if h.leads(level) != nil {
-			continue // a leader asks above
-		}
-		p := SeatAt(level)
-		if h.nodes[p] == nil || h.in.Registers[p].State != RegisterMember {
-			p = LeaderAt(level)
-		}
-		if n, r := h.nodes[p], &h.in.Registers[p]; n != nil && r.BeatBallot != 0 {
-			c.request(h, n.rpcOf(r.Leader()), h.cfg.Top, h.groupAt(h.cfg.Top), base)
-		}
-		return
-	}
 }
 
 // After a crash time is short, and a message to each daemon takes a handshake. So whoever knows the epoch before works

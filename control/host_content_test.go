@@ -81,7 +81,7 @@ func TestLargestContent(t *testing.T) {
 	}
 	member.in.Registers[0].Epoch, member.in.Registers[0].BeatBallot = 7, NewBallot(1, 1, 0)
 	member.nodes[0].rosters = []heldRoster{{Roster: rosterOf("a", "b"), version: 1}}
-	member.content.behind = member.now
+	member.content.wants.behind = true
 	member.content.catchUp(member.places)
 	if len(member.out.Messages) != 0 {
 		t.Error("asked for the rest while it was on its way")

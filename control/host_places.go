@@ -2,7 +2,6 @@ package control
 
 import (
 	"cmp"
-	"slices"
 
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -36,6 +35,7 @@ func (h *places) node(p Place) *Node {
 	}
 	if p == 0 && h.cfg.Top > 0 {
 		c.AskMost = cmp.Or(c.AskMost, askMostAmong(c.nodes()))
+		c.relayed = h.cfg.usesRelays()
 	}
 	if p != 0 {
 		c.Departures = nil
@@ -183,9 +183,12 @@ func (h *places) wakeAt(t Time) {
 // candidateRank orders candidates; the lowest leads: those the operator prefers, then founders, others, and last
 // those to avoid. So a founder is the first member of its group where it asks within the join window; one that asks
 // later finds its group formed.
-func (h *places) candidateRank(name string) int {
-	liking := 2 * h.cfg.preferences[name]
-	if liking == 0 && slices.Contains(h.cfg.Founders, name) {
+func (h *places) candidateRank(name string) int { return h.cfg.candidateRank(name) }
+
+// candidateRank implements places.candidateRank for any node of the host.
+func (c *Config) candidateRank(name string) int {
+	liking := 2 * c.preferences[name]
+	if liking == 0 && c.isFounder(name) {
 		return -1
 	}
 	return liking

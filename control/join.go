@@ -20,19 +20,22 @@ type joining struct {
 	why        string        // what the last answer said
 	refused    Time          // when that was a refusal
 	mismatch   uint64        // seq of a view whose content did not fit, told once
-	fetchAt    Time
-	lacks      uint64 // version of a roster that it needs to form its group
+	fetchAt    Time          // when a missing roster may be requested again
+	fetches    int           // requests for a roster since the last one arrived
+	lacks      uint64        // version of a roster that it needs to form its group
 	lacksSince Time
 	goodbyeAt  Time
 	roster     *Message // to be held once the record is on disk
 	invited    bool     // above level 0: the leader wants it to have a seat
+	relay      relaying // used at level 0 of a large cluster
 }
 
-// A node asks every askEvery at first. Where the cluster has several groups it asks less and less often, down to once
-// in askMost in the largest: when a cluster is switched on, all nodes ask the same few contacts.
+// A node asks every askEvery at first. In a cluster with many nodes or several groups the pause doubles with each
+// request, up to the limit that longestPause returns.
 const (
 	askEvery    = 250 * time.Millisecond
 	askMost     = 4 * time.Second
+	askPromptly = time.Second               // the longest pause of a node that must notice soon that the network is back
 	askForGroup = time.Second               // … for the slot of a group, which is out until its leader has it
 	askTaken    = inviteAfter - time.Second // for a seat while there is none: before others are invited to it
 	askAgain    = 5 * time.Second           // after a refusal
@@ -76,23 +79,47 @@ func (j *joining) askToJoin(n *member, holds bool) {
 		j.hops = 0
 	}
 	j.askedAt = n.now
-	most := max(n.cfg.AskMost, askEvery)
-	if !n.place.Votes() {
-		most = min(most, askForGroup)
+	pause := doubled(askEvery, j.longestPause(n, holds), j.asked)
+	if n.isCrowded() {
+		pause = n.jitter(pause)
 	}
-	j.next = n.now.Add(min(askEvery<<min(j.asked, 8), most))
+	j.next = n.now.Add(pause)
 	j.asked++
-	n.wakeAt(j.next)
 	m := j.request(n)
 	m.Holds = holds
 	j.pending, j.pendingFor = j.whomToAsk(n, holds), answerWithin
+	if n.cfg.relayed && !holds {
+		j.relay.report(n).addTo(&m)
+		if due := j.relay.fallbackDue(n); n.now.Before(due) && !j.relay.speaksForGroup(n) {
+			j.next = min(j.next, due)
+		}
+	}
+	n.wakeAt(j.next)
 	for _, to := range j.pending {
 		n.sendMessage(to, m)
 	}
 }
 
+// longestPause returns the limit of the pause between two requests. In a large cluster only a node that has never been
+// a member, and that no daemon answers, reaches askMost: each of its requests costs the site a name lookup.
+func (j *joining) longestPause(n *member, holds bool) time.Duration {
+	most := max(n.cfg.AskMost, askEvery)
+	switch {
+	case !n.place.Votes():
+		return min(most, askForGroup)
+	case n.cfg.relayed && (holds || len(n.rosters) > 0 || j.relay.isKept(n) || j.relay.speaksForGroup(n)):
+		return min(most, askPromptly)
+	case n.cfg.AskMost == 0 && n.cfg.Level == 0 && n.isCrowded():
+		return askPromptly
+	}
+	return most
+}
+
 // whomToAsk are the daemons whose turn it is.
 func (j *joining) whomToAsk(n *member, holds bool) []string {
+	if n.cfg.relayed && !holds {
+		return j.relay.targets(n, j)
+	}
 	switch l := j.askable(n); {
 	case n.leaderHere:
 		return []string{n.cfg.Self.RPC}
@@ -157,9 +184,8 @@ func (n *member) withOther(l []string, rpc string) []string {
 	return append(l, rpc)
 }
 
-// askable lists the daemons that may know the group: the near ones, the voters of the last record, and the members of
-// the last roster.
-func (j *joining) askable(n *member) []string {
+// upward lists the daemons that may know the root: the near ones, and the voters of the last record.
+func (j *joining) upward(n *member) []string {
 	l := j.near(n)
 	add := func(a string) { l = n.withOther(l, a) }
 	for _, v := range n.record.Voters {
@@ -168,9 +194,15 @@ func (j *joining) askable(n *member) []string {
 	for _, v := range n.topVoters {
 		add(v.RPC)
 	}
+	return l
+}
+
+// askable lists the daemons that may know the group: those of upward, and the members of the last roster.
+func (j *joining) askable(n *member) []string {
+	l := j.upward(n)
 	if len(n.rosters) > 0 {
 		for i := range n.rosters[0].Seats {
-			add(n.rosters[0].Seats[i].RPC)
+			l = n.withOther(l, n.rosters[0].Seats[i].RPC)
 		}
 	}
 	return l
@@ -253,7 +285,8 @@ func (n *Node) joinAsked(m *Message) {
 	case n.reg.State == RegisterMember:
 		a.Why = "its members have none, and elect one when a quorum of them answers"
 	case n.founder() && !slices.Contains(n.cfg.Founders, m.From.Name) && !n.found.answeredOfLate(n.now, &n.join):
-		a.Why, a.Waiting = n.found.noCluster(n.member, n.now, &n.join, m.From.Name)
+		n.found.recordWaiting(n.member, n.now, m.From.Name)
+		a.Why, a.Waiting = n.found.noCluster(n.member, n.now, &n.join)
 		n.found.keepRequest(n.member, m)
 	default:
 		a.Why = "no group here yet"
@@ -278,6 +311,13 @@ func (n *Node) joinAnswered(m *Message) {
 		return
 	}
 	a, j := m.Answer, &n.join
+	kept := n.cfg.relayed && j.relay.noteAnswer(n.member, m)
+	if a.Status == AnswerRelayed {
+		if kept && n.role == roleAbsent {
+			j.waitForRelay(n.member, m.From.RPC)
+		}
+		return
+	}
 	news := j.why != a.Why
 	// the sender has no group, or does not lead it, and knows nothing about it
 	if (a.Status != AnswerIdle || m.Instance != 0) && a.Status != AnswerRedirect {
@@ -291,7 +331,7 @@ func (n *Node) joinAnswered(m *Message) {
 	case AnswerRedirect:
 		j.redirected(n.member, a.Leader)
 	case AnswerWaiting, AnswerMember:
-		j.hint(n.member, m.From.RPC)
+		j.stayWith(n.member, m.From.RPC)
 		if m.Inquiry != (Inquiry{}) && n.role == roleAbsent && n.reg.Incarnation != 0 {
 			again := n.join.request(n.member)
 			again.Inquiry = m.Inquiry
@@ -302,7 +342,7 @@ func (n *Node) joinAnswered(m *Message) {
 		j.invited = false
 		j.next = n.now.Add(askTaken)
 	case AnswerQuarantined:
-		j.hint(n.member, m.From.RPC)
+		j.stayWith(n.member, m.From.RPC)
 		if news {
 			n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
 		}
@@ -318,6 +358,22 @@ func (n *Node) joinAnswered(m *Message) {
 		n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
 		j.refused, j.next = n.now, n.now.Add(askAgain)
 	}
+}
+
+// stayWith notes the daemon that has this node's request. In a crowded cluster the next request goes there too, so that
+// the contacts are not asked while that daemon answers.
+func (j *joining) stayWith(n *member, rpc string) {
+	j.hint(n, rpc)
+	if n.cfg.Level == 0 && n.isCrowded() && rpc != n.cfg.Self.RPC {
+		j.pointed = true
+	}
+}
+
+// waitForRelay postpones the next request, because the relay reports any progress by itself.
+func (j *joining) waitForRelay(n *member, rpc string) {
+	j.stayWith(n, rpc)
+	j.pending, j.next = nil, n.now.Add(n.jitter(relayPollEvery))
+	j.asked = 2 // a busy relay gets a second to answer the next request
 }
 
 // rosterArrived takes a roster, and with it the slot that it gives this node.
@@ -365,7 +421,7 @@ func (n *Node) rosterArrived(m *Message) {
 		n.join.roster = m
 		return
 	}
-	n.join.roster = nil
+	n.join.roster, n.join.fetches = nil, 0
 	n.holdRoster(m.Roster)
 	version := n.rosters[0].version
 	if n.role == roleCandidate && !n.cand.holdCountingRoster(n.member) {

@@ -138,7 +138,7 @@ func TestAsksOftenWhereFewAsk(t *testing.T) {
 			n.now = n.join.next
 			n.join.askToJoin(n.member, false)
 		}
-		if pause := n.join.next.Since(n.now); pause != want {
+		if pause := n.join.next.Since(n.now); pause > want || pause < want*3/4 {
 			t.Errorf("one of %d nodes asks every %v, want %v", nodes, pause, want)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 type admitter struct {
 	scheduler
 	adm       admission
+	pushes    rosterPushes
 	inquiries map[uint16]inquired // of members, whether their hosts were rebooted
 
 	// Above level 0.
@@ -77,7 +78,7 @@ func (l *admitter) admit(n *member, m *Message) {
 	switch {
 	case member && entry.Incarnation == m.From.Incarnation:
 		answer(AnswerMember, "")
-		if !m.Holds && l.settingUp(n, entry.Slot) { // it did not get the roster
+		if !m.Holds && l.settingUp(n, entry.Slot) && l.mayPush(n, m.From.RPC, l.view.Roster) { // it did not get the roster
 			n.sendMessage(m.From.RPC, l.rosterMessage(n, l.roster))
 		}
 	case member && l.provesReboot(entry, m):
@@ -373,7 +374,7 @@ func (l *admitter) pushRosters(n *member) {
 	var told []string // above level 0 a host may have two slots, and one message is for both
 	for _, some := range []Bitmap{awaited, all.Minus(awaited)} {
 		for s := some.First(); s < Slots; s = some.Next(s + 1) {
-			if entry := r.At(s); entry != nil && l.lacksRoster(n, s, version) && !slices.Contains(told, entry.RPC) {
+			if entry := r.At(s); entry != nil && l.lacksRoster(n, s, version) && !slices.Contains(told, entry.RPC) && l.mayPush(n, entry.RPC, version) {
 				told = append(told, entry.RPC)
 				n.sendMessage(entry.RPC, m)
 			}
@@ -395,7 +396,7 @@ func (l *admitter) lacksRoster(n *member, slot uint16, version uint64) bool {
 // pushAgain is for a joiner that asks again: it did not get the roster. Others have it on the way, and where many ask
 // again, all would get it as many times.
 func (l *admitter) pushAgain(n *member, to string) {
-	if r, version := l.newest(); version == l.adm.version {
+	if r, version := l.newest(); version == l.adm.version && l.mayPush(n, to, version) {
 		n.sendMessage(to, l.rosterMessage(n, r))
 	}
 }

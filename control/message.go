@@ -12,7 +12,7 @@ type MessageKind string
 
 // The kinds of message, and the field of Message that each needs beside From.
 const (
-	MessageJoin     MessageKind = "join"      // Keys: let me in
+	MessageJoin     MessageKind = "join"      // Keys: let me in; Epoch, Version, Answer: see groupReport
 	MessageAnswer   MessageKind = "answer"    // Answer: what becomes of a join; to those removed all of a roster
 	MessageRoster   MessageKind = "roster"    // Instance, Epoch, Roster, Voters, Joiners: hold this
 	MessageHeld     MessageKind = "held"      // Instance, Version: I hold it; Epoch: and that view is on disk
@@ -93,6 +93,7 @@ const (
 	AnswerQuarantined AnswerStatus = "quarantined" // it was removed too often
 	AnswerRefused     AnswerStatus = "refused"     // for good
 	AnswerIdle        AnswerStatus = "idle"        // nobody here knows a leader
+	AnswerRelayed     AnswerStatus = "relayed"     // the sender, of rank Epoch, waits too and keeps the request
 )
 
 // Answer tells a joiner what becomes of its request.
@@ -101,6 +102,7 @@ type Answer struct {
 	Leader string       `json:"leader,omitempty"` // RPC address, with redirect
 	Why    string       `json:"why,omitempty"`
 	// Waiting is how many nodes beside the founders asked the sender, with idle: a founder that has no cluster.
+	// A relay passes that number on.
 	Waiting int `json:"waiting,omitempty"`
 }
 

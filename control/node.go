@@ -55,6 +55,9 @@ func New(c Config) *Node {
 	if c.preferences == nil {
 		c.preferences = newPreferences(c.Prefer, c.Avoid, nil)
 	}
+	if c.allFounders == nil {
+		c.allFounders = c.Founders
+	}
 	n := &Node{member: &member{cfg: c, place: SeatAt(c.Level), record: keeper{InstanceRecord: c.Record}}}
 	if c.Represents {
 		n.place = Place(c.Level * 2)

@@ -83,26 +83,45 @@ func (n *member) names(b Bitmap) []string {
 	return l
 }
 
-const fetchEvery = 200 * time.Millisecond
+// The first and the longest pause between requests for a missing roster.
+const (
+	fetchEvery = 200 * time.Millisecond
+	fetchMost  = time.Second
+)
 
 // fetch asks for a roster that is missing: the leader and, since that may be the one that is
 // gone, by turns whoever may know.
 func (j *joining) fetch(n *member, version uint64) {
-	if n.now.Since(j.fetchAt) < fetchEvery && j.fetchAt != 0 {
-		n.wakeAt(j.fetchAt.Add(fetchEvery))
+	if j.fetchAt != 0 && n.now.Before(j.fetchAt) {
+		n.wakeAt(j.fetchAt)
 		return
 	}
-	j.fetchAt = n.now
-	n.wakeAt(n.now.Add(fetchEvery))
+	j.fetchAt = n.now.Add(n.retryPause(fetchEvery, fetchMost, j.fetches))
+	j.fetches++
+	n.wakeAt(j.fetchAt)
 	m := Message{Kind: MessageFetch, Instance: n.reg.Instance, Version: version}
 	leader := n.rpcOf(n.reg.Leader())
 	n.sendMessage(leader, m)
-	if l := j.askable(n); len(l) > 0 {
+	if l := j.rosterSources(n); len(l) > 0 {
 		if to := l[j.turn%len(l)]; to != leader {
 			n.sendMessage(to, m)
 		}
 		j.turn++
 	}
+}
+
+// rosterSources lists the daemons that are asked for a roster besides the leader. In a crowded cluster the first
+// request goes to the leader alone. If the cluster uses relays, only nodes of the own group are asked, each node
+// beginning with another one, because the contacts do not hold the group's roster.
+func (j *joining) rosterSources(n *member) []string {
+	switch {
+	case j.fetches == 1 && n.isCrowded() && n.now.Since(n.reg.BeatAt) < n.reg.SilentAfter():
+		return nil
+	case !n.cfg.relayed:
+		return j.askable(n)
+	}
+	names := n.cfg.Allowed
+	return n.withOther(nil, n.addressOf(names[(int(n.reg.Slot)+spread(j.fetches, len(names)))%len(names)]))
 }
 
 // fetched answers with the roster asked for. Who is out of the group may be the last that has it: members vote without

@@ -23,6 +23,7 @@ type Config struct {
 	Rounds      int           // k: unanswered rounds before removal, 4..32: a lease has no room in fewer
 	JoinWindow  time.Duration // joins within it share one roster and one view
 	AskMost     time.Duration // between two requests to be let in; 0: askEvery, or of several groups askMostAmong
+	RelayAbove  int           // nodes; a larger cluster of several groups joins through relays. 0 means 256
 	FoundWait   time.Duration // that founders wait for who does not answer
 	AgentGrace  time.Duration // how long a daemon may be silent before on_stale applies
 	RemoveStale bool          // on_stale = "remove"
@@ -46,6 +47,8 @@ type Config struct {
 	VirtualGrace      time.Duration
 
 	preferences preferences   // made of Prefer and Avoid, once for all nodes of a host
+	allFounders []string      // the cluster's founders, also for a node whose level has none and whose Founders is empty
+	relayed     bool          // whether this node joins through a relay; only at level 0
 	announced   announcements // set by Host.Expect and Host.ExpectOutage
 }
 

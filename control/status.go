@@ -107,7 +107,8 @@ type founderSaid struct {
 
 // heardFounder notes what a founder says it waits for: this host, which asks to be let in, waits for the same.
 func (h *Host) heardFounder(m *Message) {
-	if m.Answer.Status == AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
+	relayed := m.Answer.Status == AnswerRelayed && m.Answer.Why != ""
+	if relayed || m.Answer.Status == AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
 		h.founder = founderSaid{m.Answer.Why, m.Answer.Waiting, h.now}
 	}
 }

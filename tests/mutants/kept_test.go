@@ -435,7 +435,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "founders send nobody to the one that has to hear of everybody",
-		patches: []patch{{"host.go", "if first := f.found.proposer(f.member); leader", "if first := \"\"; leader"}},
+		patches: []patch{{"host.go", "if first := f.found.proposer(f.member); a.Leader", "if first := \"\"; a.Leader"}},
 		check:   "sim TestFirstFounderStartsLast", breaks: "do not agree within",
 	},
 	{

@@ -11,7 +11,7 @@ import (
 )
 
 // contents keeps one copy of every content, delta and view that hosts hold in common, which is
-// what makes a million hosts fit into one process. What a message has as its body is the number of
+// what makes tens of thousands of hosts fit into one process. What a message has as its body is the number of
 // a delta; what it weighs is told by size.
 type contents struct {
 	deltas  map[uint32]packed
@@ -99,11 +99,6 @@ func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([
 
 // size is that of the encoding which a body stands for.
 func (c *contents) size(body []byte) int { return c.deltas[binary.BigEndian.Uint32(body)].size }
-
-// leadsTo is the content to which a body leads; nil: it is forgotten.
-func (c *contents) leadsTo(body []byte) *view.Group {
-	return c.leads[c.deltas[binary.BigEndian.Uint32(body)].Delta]
-}
 
 // Unpack implements control.Contents.
 func (c *contents) Unpack(body []byte) (*view.Delta, error) {

@@ -17,11 +17,11 @@ import (
 // Of an idle group the housekeeping of daemons, once in a nap, is not simulated either where they have
 // no part in a group above: it finds what it found before. Messages are read in it as ever.
 type group struct {
-	w        *World
-	number   uint16
-	hosts    []host
-	contacts []string      // whom its hosts ask first
-	changed  time.Duration // when something last happened
+	w       *World
+	number  uint16
+	hosts   []host
+	names   []string      // of its hosts
+	changed time.Duration // when something last happened
 
 	idle   bool
 	leader *host

@@ -36,7 +36,6 @@ type host struct {
 
 	daemon   *control.Host     // nil: it is off, or its daemon is put away
 	held     []*control.Roster // of place 0, for the daemon that is called back
-	newcomer bool              // it has no daemon yet (away.go)
 	stepping uint32            // token of the step that is scheduled
 	stepAt   time.Duration     // when; 0: none is
 	stepped  time.Duration     // when the last one was
@@ -161,8 +160,8 @@ func (h *host) start() {
 	c.Config = control.Config{
 		Cluster: cluster, ClusterID: clusterID, Self: h.peer, Group: h.group.number, Interval: w.Interval, Rounds: rounds,
 		JoinWindow: 250 * time.Millisecond, FoundWait: 10 * time.Second, AgentGrace: agentGrace,
-		Quarantine: quarantine, Founders: w.founders, Contacts: h.group.contacts, Contents: w.contents,
-		VirtualHosts: w.machines.offers,
+		Quarantine: quarantine, Founders: w.founders, Contacts: w.contacts, Contents: w.contents,
+		Allowed: h.group.names, Inventory: w.inventory, VirtualHosts: w.machines.offers,
 	}
 	if h.record != nil {
 		c.Record = *h.record
@@ -177,7 +176,7 @@ func (h *host) crash() {
 	}
 	h.happens()
 	h.w.watch.down(h)
-	h.up, h.daemon, h.view, h.above, h.held, h.newcomer = false, nil, nil, nil, nil, false
+	h.up, h.daemon, h.view, h.above, h.held = false, nil, nil, nil, nil
 	h.reg = control.Register{}
 	h.stepping++
 	h.stepAt = 0

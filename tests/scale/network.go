@@ -240,9 +240,6 @@ func (h *host) read(l *message) {
 		}
 		return
 	}
-	if h.newcomer && h.takes(&l.m) {
-		return
-	}
 	h.inbox = append(h.inbox, &l.m)
 	h.poke()
 }

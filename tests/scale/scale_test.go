@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	nodes = flag.String("nodes", "1950", "sizes of the table, of 1000, 1950, 2000, 9408, 63488, 100000, 1000000")
+	nodes = flag.String("nodes", "1950", "sizes of the table, of 1000, 1950, 2000, 9408, 10240, 63488")
 	each  = flag.Bool("each", false, "simulate idle groups beat by beat, too")
 	which = flag.String("faults", "", "only those of the table's faults whose name this regular expression matches")
 	every = flag.Duration("interval", 0, "between rounds; 0: that of profile safe")
@@ -41,8 +41,8 @@ func TestTable(t *testing.T) {
 				continue
 			}
 			known = true
-			o := Options{Shape: s, Seed: *seed, EachBeat: *each, Interval: *every, PutAway: s.Nodes() >= awayFrom, Newcomer: s.Nodes() >= newcomersFrom}
-			table, err := Measure(o, told(s, matched), row)
+			o := Options{Shape: s, Seed: *seed, EachBeat: *each, Interval: *every, PutAway: s.Nodes() >= awayFrom}
+			table, err := Measure(o, matched, row)
 			if err != nil {
 				t.Fatalf("%s nodes: %v", n, err)
 			}
@@ -65,24 +65,8 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// From so many nodes on daemons at rest are put away, those of newcomers are not even started, and there
-// is no row of a fault that lingers: its views come one by one, and telling everybody of each takes time that
-// grows with the square of the cluster.
-const (
-	awayFrom      = 50_000
-	newcomersFrom = 100_000
-	noneLingers   = 1_000_000
-)
-
-// told are those faults that have a row.
-func told(s Shape, all []Fault) (l []Fault) {
-	for _, f := range all {
-		if !f.Lingers || s.Nodes() < noneLingers {
-			l = append(l, f)
-		}
-	}
-	return l
-}
+// awayFrom is the number of nodes from which idle daemons are put away (away.go).
+const awayFrom = 50_000
 
 // judge checks what is promised of a cluster of any size.
 func (t *Table) judge(tt *testing.T) {
@@ -137,7 +121,7 @@ func small() []Fault { return Faults[:5] }
 func TestGrowth(t *testing.T) {
 	few, many, three := Shape{1, 8, 25}, Shape{1, 32, 25}, Shape{4, 8, 25}
 	base := worst(t, Options{Shape: few})
-	for _, larger := range []Options{{Shape: many}, {Shape: three}, {Shape: three, PutAway: true}, {Shape: three, PutAway: true, Newcomer: true}} {
+	for _, larger := range []Options{{Shape: many}, {Shape: three}, {Shape: three, PutAway: true}} {
 		w, most := worst(t, larger), 1.25
 		if larger.Shape == three { // another level is formed before it lets them in, and they ask meanwhile
 			most = 1.5

@@ -13,13 +13,12 @@ import (
 
 // Shapes are those of the table. Groups are as large as racks of such clusters might be.
 var Shapes = []Shape{
-	{1, 39, 50},     // Dawning 5000A: 1,950
-	{1, 20, 50},     // 1,000 and
-	{1, 40, 50},     // 2,000, as in the evaluation of Rapid
-	{1, 147, 64},    // Frontier: 9,408
-	{1, 248, 256},   // the most that two levels hold: 63,488
-	{40, 50, 50},    // 100,000
-	{100, 100, 100}, // 1,000,000
+	{1, 39, 50},   // Dawning 5000A: 1,950
+	{1, 20, 50},   // 1,000 and
+	{1, 40, 50},   // 2,000, as in the evaluation of Rapid
+	{1, 147, 64},  // Frontier: 9,408
+	{1, 40, 256},  // 10,240
+	{1, 248, 256}, // 63,488: the most that the daemon can be configured for
 }
 
 // Table is what a run of one cluster gave.
@@ -241,45 +240,18 @@ func spent() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// Start is the cold start of everything: all hosts are switched on within a second. With PutAway it is
-// the first of each group, and once these stand one rack after the other, as fast as contacts answer: all
-// that nodes do before is to ask, and of a million that takes longer to simulate than all else.
+// Start measures a cold start: all hosts are switched on within a second, in random order.
 func (w *World) Start() Result {
-	name, from := "cold start of everything", time.Second
-	racks := time.Duration(len(w.groups)) * rackEvery
-	if w.PutAway {
-		from = firstStand + racks + time.Second
-		name = fmt.Sprintf("cold start, one of each group %v before the first rack, racks in %v", firstStand, racks)
-	}
 	w.starting = true
-	r := w.measure(name, from, 0, false, func() {
-		for i := range w.groups {
-			later := time.Duration(0)
-			if w.PutAway {
-				later = firstStand + time.Duration(i)*rackEvery
-			}
-			for j := range w.groups[i].hosts {
-				h, after := &w.groups[i].hosts[j], time.Duration(w.rng.Int64N(int64(time.Second)))
-				switch {
-				case j > 0 && w.Newcomer:
-					w.After(later+after/8, h.arrive)
-				case j > 0:
-					w.After(later+after, h.boot)
-				default:
-					w.After(after, h.boot)
-				}
-			}
+	r := w.measure("cold start of everything", time.Second, 0, false, func() {
+		for i := range w.hosts {
+			w.After(time.Duration(w.rng.Int64N(int64(time.Second))), w.hosts[i].boot)
 		}
 	})
 	w.starting = false
 	w.settleDown()
 	return r
 }
-
-const (
-	firstStand = 25 * time.Second
-	rackEvery  = 2 * time.Millisecond
-)
 
 // settleDown waits for seats to be filled, and for the cluster to be quiet.
 func (w *World) settleDown() {

@@ -33,7 +33,6 @@ type Options struct {
 	Seed     uint64
 	EachBeat bool          // idle groups are simulated beat by beat, too
 	PutAway  bool          // daemons of idle groups are put away (away.go)
-	Newcomer bool          // so are those of hosts that come after the first of their groups
 	Interval time.Duration // between rounds; 0: that of profile safe
 	Machines int           // virtual machines for each host
 }
@@ -55,17 +54,19 @@ type World struct {
 	Options
 	rng *rand.Rand
 	world.Timeline
-	hosts    []host
-	groups   []group
-	founders []string
-	contents *contents
-	meter    meter
-	machines machines
-	watch    watch
-	events   [16]int // by control.EventKind
-	failure  error
-	watches  uint32 // timers that were set
-	starting bool   // not all hosts were switched on yet
+	hosts     []host
+	groups    []group
+	founders  []string
+	contacts  []string   // the founders' addresses
+	inventory [][]string // the names of all hosts by group, as in the one configuration file
+	contents  *contents
+	meter     meter
+	machines  machines
+	watch     watch
+	events    [16]int // by control.EventKind
+	failure   error
+	watches   uint32 // timers that were set
+	starting  bool   // not all hosts were switched on yet
 
 	// Scratch, and what hosts without any of their own share.
 	regs    [control.Places]control.Register
@@ -80,9 +81,7 @@ type World struct {
 	sent    world.Slab[*batch]
 	telling *telling // the last that was sent
 
-	versioned *control.Roster // whose version was asked for last …
-	versionOf uint64          // … and is this
-	relays    control.Relays
+	relays control.Relays
 }
 
 // New makes a world whose hosts are switched off.
@@ -102,23 +101,18 @@ func New(o Options) *World {
 		g.hosts = w.hosts[i*o.PerGroup : (i+1)*o.PerGroup]
 		for j := range g.hosts {
 			g.hosts[j].init(w, g, i*o.PerGroup+j)
+			g.names = append(g.names, g.hosts[j].peer.Name)
 		}
+		w.inventory = append(w.inventory, g.names)
 	}
 	w.machines.start(w)
 	apart := 1
 	if o.Branches > 1 {
 		apart = o.Groups
 	}
-	var contacts []string
 	for i := range min(3, len(w.groups)) {
 		f := &w.groups[i*apart%len(w.groups)].hosts[0]
-		w.founders, contacts = append(w.founders, f.peer.Name), append(contacts, f.peer.RPC)
-	}
-	for i := range w.groups {
-		g := &w.groups[i]
-		if g.contacts = contacts; o.PutAway {
-			g.contacts = append([]string{g.hosts[0].peer.RPC}, contacts...)
-		}
+		w.founders, w.contacts = append(w.founders, f.peer.Name), append(w.contacts, f.peer.RPC)
 	}
 	return w
 }
