@@ -8,7 +8,7 @@ purge)
 		echo 'rollcall: configuration, key and state stay: /usr/local/sbin/rollcalld needs them' >&2
 		exit 0
 	fi
-	rm -rf /etc/rollcall /var/lib/rollcall /var/lib/rollcall-vmd
+	rm -rf /etc/rollcall /var/lib/rollcall /var/lib/rollcall-vmd /var/lib/rollcall-slurm
 	! getent group rollcall >/dev/null || groupdel rollcall || true
 	;;
 esac

@@ -28,7 +28,7 @@ removal does not count towards quarantine. It is removed and rejoins as quickly 
 If it is still out of the view when the announcement ends, it is shown as gone.`,
 		Example: `  rollcall expect
   rollcall expect down 'cn[001-004]' --for 2h --reason DIMMs
-  rollcall expect outage --all --for 30m --reason "switch upgrade"
+  rollcall expect outage --all --for 30m --reason switches
   rollcall expect clear cn003`,
 		Args: exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -95,9 +95,9 @@ irreversible is done to them: rollcall slurm sync does not set them DOWN, their 
 elsewhere without their disks, and their removals do not count towards quarantine.
 
 Views, leases and fences work as usual. If a node is still out of the view when the announcement
-ends, its grace period starts then. To end the announcement early, use rollcall expect clear --outage.`,
-		Example: `  rollcall expect outage 'rack3n[01-64]' --for 20m --reason "leaf switch firmware"
-  rollcall expect outage --all --for 1h --reason "spine upgrade"`,
+ends, its grace period starts then. To end it early, use rollcall expect clear --outage.`,
+		Example: `  rollcall expect outage 'rack3n[01-64]' --for 20m --reason firmware
+  rollcall expect outage --all --for 1h --reason spines`,
 		Args:              atMost(1),
 		ValidArgsFunction: inTurn(a.offerNodes()),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,24 +22,31 @@ import (
 func (a *app) slurmCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "slurm",
-		Short: "Have Slurm know at once which nodes are gone",
-		Long: `Slurm takes minutes to notice that a node is gone. With rollcall slurm sync, a service on the host
-of slurmctld, it knows within a second, and has the node back when its slurmd answers again.`,
+		Short: "Set lost nodes DOWN in Slurm, and resume them when they are back",
+		Long: `Slurm takes minutes to notice that a node is gone. rollcall slurm sync, a service on the host of
+slurmctld, sets the node DOWN as soon as its grace period ends (10 s by default), and resumes it
+when its slurmd answers again.`,
 		Example: "  rollcall slurm status\n  rollcall slurm sync --dry-run",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
+	c.PersistentFlags().String("config", slurm.LimitsPath, "`file` with the rate limit and the grace period")
+	completes(c, "config", files)
 	c.AddCommand(a.slurmSyncCommand(), a.slurmStatusCommand(), a.slurmConfirmCommand())
 	return c
 }
 
-// withSlurm prepares what all of them do.
-func (a *app) withSlurm(ctx context.Context, do func(context.Context, *slurm.Sync) error) error {
-	limits, err := slurm.ReadLimits(slurm.LimitsPath)
+// withSlurm reads the configuration and calls do with a deadline. Only the default file may be missing.
+func (a *app) withSlurm(c *cobra.Command, do func(context.Context, *slurm.Sync) error) error {
+	config := c.Flag("config")
+	if _, err := os.Stat(config.Value.String()); err != nil && config.Changed {
+		return fmt.Errorf("read limits: %w; check the path given with --config", err)
+	}
+	limits, err := slurm.ReadLimits(config.Value.String())
 	if err != nil {
 		return err
 	}
-	ctx, cancel := a.late(ctx)
+	ctx, cancel := a.late(c.Context())
 	defer cancel()
 	return do(ctx, &slurm.Sync{Looker: slurm.Looker{Client: a.client(), Limits: limits}, Log: a.note})
 }
@@ -46,18 +55,20 @@ func (a *app) slurmSyncCommand() *cobra.Command {
 	var dry bool
 	c := &cobra.Command{
 		Use:   "sync",
-		Short: "Go on and set nodes DOWN in Slurm that are gone",
-		Long: `Follow this node's view. A node that is gone and whose slurmd does not answer is set DOWN in Slurm,
-with a reason that begins with "rollcall:". When it is back and its slurmd answers, it is resumed.
-Nodes that somebody else took out of use stay so; jobs that a dead one still has are queued again.
-Whoever adds a word to the reason keeps a node out. Nothing is done while the view is not valid.
-When too many nodes would be set DOWN at once it waits for rollcall slurm confirm.
+		Short: "Keep setting lost nodes DOWN in Slurm until interrupted",
+		Long: `Follow this node's view. A node whose slurmd does not answer is set DOWN in Slurm if it has been
+out of the view for the grace period, or if it has rebooted. The reason begins with "rollcall:".
+When the node is back and its slurmd answers, it is resumed, unless you have edited the reason.
+
+Nothing is done while this node's view is not valid, or to a node with an announced network outage.
+Nodes that an administrator took out of use stay so, but the jobs of a dead one are requeued.
+If too many nodes would be set DOWN, the service waits for rollcall slurm confirm.
 
 It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the unit for it.`,
 		Example: "  rollcall slurm sync\n  rollcall slurm sync --dry-run -t 10s",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.withSlurm(c.Context(), func(ctx context.Context, s *slurm.Sync) error {
+			return a.withSlurm(c, func(ctx context.Context, s *slurm.Sync) error {
 				if dry {
 					s.DryRun = a.stdout
 				}
@@ -84,7 +95,7 @@ sets them DOWN.`,
 		Example: "  rollcall slurm status && rollcall slurm confirm",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.withSlurm(c.Context(), func(ctx context.Context, s *slurm.Sync) error {
+			return a.withSlurm(c, func(ctx context.Context, s *slurm.Sync) error {
 				nodes, err := s.Confirm(ctx)
 				if err == nil && len(nodes) == 0 {
 					a.note("nobody is held")
@@ -115,6 +126,8 @@ type slurmNode struct {
 	Slurm   string        `json:"slurm"` // its state there
 	Verdict slurm.Verdict `json:"verdict"`
 	Reason  string        `json:"reason,omitempty"`
+
+	GraceEnds time.Time `json:"grace_ends,omitzero"` // with the verdict "grace"
 }
 
 func (a *app) slurmStatusCommand() *cobra.Command {
@@ -127,7 +140,7 @@ stays "to be set DOWN" or "to be resumed" tells that it does not.`,
 		Example: "  rollcall slurm status\n  rollcall slurm status -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
-		RunE:    func(c *cobra.Command, _ []string) error { return a.withSlurm(c.Context(), a.showSlurm) },
+		RunE:    func(c *cobra.Command, _ []string) error { return a.withSlurm(c, a.showSlurm) },
 	}
 }
 
@@ -136,6 +149,9 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 	if err != nil {
 		return err
 	}
+	if look.Warning != nil {
+		a.note("%v", look.Warning)
+	}
 	d := look.View
 	doc := slurmStatus{
 		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, Brake: look.Brake,
@@ -143,7 +159,7 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 	}
 	for _, j := range look.Nodes {
 		if j.Verdict != slurm.Fine {
-			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.Is, j.Label(), j.Verdict, j.Reason})
+			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.Is, j.Label(), j.Verdict, j.Reason, j.GraceEnds})
 		}
 	}
 	if a.output == outputJSON {
@@ -169,7 +185,7 @@ func (a *app) slurmTable(doc *slurmStatus, known int) error {
 	names := map[slurmNode][]string{}
 	for _, n := range doc.Nodes {
 		kind := n
-		kind.Name, kind.Node = "", ""
+		kind.Name, kind.Node, kind.GraceEnds = "", "", time.Time{}
 		if names[kind] == nil {
 			kinds = append(kinds, kind)
 		}

@@ -10,8 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"rollcall/tests/must"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -47,6 +49,7 @@ func startSlurm(t *testing.T) *fakeSlurm {
 	_, silent, _ := net.SplitHostPort(c.LocalAddr().String())
 	f := &fakeSlurm{dir: t.TempDir(), answers: answers, silent: silent}
 	f.write(t, "config", "SlurmdPort              = 6818\nReturnToService         = 0\n")
+	f.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\n", f.dir))
 	f.write(t, "scontrol", `#!/bin/sh
 cd "${0%/*}"
 case $1 in
@@ -57,6 +60,8 @@ esac
 	t.Setenv("PATH", f.dir+":"+os.Getenv("PATH"))
 	return f
 }
+
+func (f *fakeSlurm) config() string { return "--config=" + filepath.Join(f.dir, "slurm.toml") }
 
 func (f *fakeSlurm) write(t *testing.T, name, text string) {
 	t.Helper()
@@ -78,7 +83,7 @@ func (f *fakeSlurm) calls(t *testing.T) string {
 }
 
 // syncUntil runs the service until it says something.
-func syncUntil(t *testing.T, socket, says string) {
+func (f *fakeSlurm) syncUntil(t *testing.T, socket, says string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -86,7 +91,7 @@ func syncUntil(t *testing.T, socket, says string) {
 	code := make(chan int, 1)
 	go func() {
 		env := environment{stdout: io.Discard, stderr: w, getenv: func(string) string { return socket }}
-		code <- run(ctx, env, []string{"slurm", "sync"})
+		code <- run(ctx, env, []string{"slurm", "sync", f.config()})
 		w.Close()
 	}()
 	lines := bufio.NewScanner(r)
@@ -109,7 +114,7 @@ func TestSlurmSync(t *testing.T) {
 	f, s := start(t), startSlurm(t)
 	up := node("cn001", s.answers, "IDLE") + node("cn002", s.answers, "IDLE") + node("cn003.example", s.answers, "IDLE")
 	s.write(t, "node", up+node("cn004", s.answers, "ALLOCATED"))
-	syncUntil(t, f.socket, "cn004: left alone: its slurmd answers")
+	s.syncUntil(t, f.socket, "cn004: left alone: its slurmd answers")
 
 	s.write(t, "node", up+node("cn004", s.silent, "ALLOCATED"))
 	const table = `NNODES  NODELIST  ROLLCALL  SLURM      WHAT            REASON
@@ -117,12 +122,12 @@ func TestSlurmSync(t *testing.T) {
 stderr: 4 nodes of Slurm known to Rollcall; brake: 0 set DOWN within 5m0s, 0 held, at most 1
 exit 0
 `
-	if r := invoke(t.Context(), f.socket, "slurm", "status"); r.String() != table {
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); r.String() != table {
 		t.Errorf("status: got\n%vwant\n%s", r, table)
 	}
 	f.set(func(d *publish.Document) { d.Valid = false })
-	syncUntil(t, f.socket, "view is not valid")
-	if r := invoke(t.Context(), f.socket, "slurm", "status"); r.code != exitNoView || strings.Contains(r.out, "cn") {
+	s.syncUntil(t, f.socket, "view is not valid")
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); r.code != exitNoView || strings.Contains(r.out, "cn") {
 		t.Errorf("status: %v", r)
 	}
 	f.set(func(d *publish.Document) { d.Valid = true })
@@ -131,9 +136,9 @@ exit 0
 	}
 
 	s.write(t, "refusal", "slurm_update error: Access/permission denied\n")
-	syncUntil(t, f.socket, "run this as root or as Slurm's SlurmUser")
+	s.syncUntil(t, f.socket, "run this as root or as Slurm's SlurmUser")
 	must.Do(t, os.Remove(filepath.Join(s.dir, "refusal")))
-	syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
 	if calls := strings.Split(s.calls(t), "\n"); len(calls) != 3 || !strings.HasPrefix(calls[1], downCall) {
 		t.Errorf("calls: %q", calls)
 	}
@@ -146,7 +151,7 @@ func TestSlurmBack(t *testing.T) {
 	s.write(t, "node", node("cn001", s.answers, "DOWN\n   Reason="+set+" [root@2026-12-21T07:20:13]")+
 		node("cn002", s.silent, "DOWN\n   Reason="+set+" [root@2026-12-21T07:20:13]")+
 		node("cn003", s.answers, "DOWN\n   Reason=bad DIMM [root@2026-12-21T07:20:13]"))
-	syncUntil(t, f.socket, "cn002: back, but its slurmd is silent")
+	s.syncUntil(t, f.socket, "cn002: back, but its slurmd is silent")
 	if calls := s.calls(t); calls != "[update][NodeName=cn001][State=RESUME]\n" {
 		t.Errorf("calls: %s", calls)
 	}
@@ -155,7 +160,7 @@ func TestSlurmBack(t *testing.T) {
 func TestSlurmDryRun(t *testing.T) {
 	f, s := start(t), startSlurm(t)
 	s.write(t, "node", node("cn004", s.silent, "IDLE")+node("cn003", s.silent, "IDLE+DRAIN\n   Reason=x"))
-	r := invoke(t.Context(), f.socket, "slurm", "sync", "--dry-run", "-t", "2s")
+	r := invoke(t.Context(), f.socket, "slurm", "sync", s.config(), "--dry-run", "-t", "2s")
 	if r.code != exitTimeout || !strings.HasPrefix(r.out, "scontrol update NodeName=cn004 State=DOWN 'Reason=rollcall: 5 rounds") || strings.Count(r.out, "\n") != 1 {
 		t.Errorf("got %v", r)
 	}
@@ -169,5 +174,56 @@ func TestSlurmMissing(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if r := invoke(t.Context(), f.socket, "slurm", "status"); r.code != exitError || !strings.Contains(r.errors, "no scontrol in the PATH") {
 		t.Errorf("got %v", r)
+	}
+}
+
+// The service wakes up by itself when the grace period ends, and sets the node DOWN no earlier.
+func TestSlurmWaitsForTheGracePeriod(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn004", s.silent, "ALLOCATED"))
+	removed := time.Now()
+	f.set(func(d *publish.Document) {
+		d.GracePeriodMS, d.Members[3].Since = new(int64(time.Hour/time.Millisecond)), removed
+	})
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config(), "-o", "json"); !strings.Contains(r.out, `"verdict":"grace","grace_ends":`) {
+		t.Errorf("with the cluster's grace period of an hour: %v", r)
+	}
+	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\ngrace_period = \"1500ms\"\n", s.dir))
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
+	if waited := time.Since(removed); waited < 1500*time.Millisecond {
+		t.Errorf("the node was set DOWN after %v", waited)
+	}
+}
+
+// The rate limit counts a node that was set DOWN and resumed, also after a restart of the service and in slurm status.
+func TestSlurmRateLimitRemembersResumedNodes(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn003", s.answers, "IDLE")+node("cn004", s.silent, "ALLOCATED"))
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
+
+	f.set(func(d *publish.Document) {
+		d.Members[3].State = view.Alive
+		d.Members[2].State, d.Members[2].Since = view.Gone, second(5)
+	})
+	s.write(t, "node", node("cn003", s.silent, "ALLOCATED")+node("cn004", s.answers, "IDLE"))
+	s.syncUntil(t, f.socket, "cn003: held")
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); !strings.Contains(r.errors, "1 set DOWN within 5m0s, 1 held") {
+		t.Errorf("status: %v", r)
+	}
+}
+
+// Damaged or unwritable state is reported, and does not keep the service from working.
+func TestSlurmSurvivesBadState(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn004", s.silent, "ALLOCATED"))
+	s.write(t, "tofu.json", "{")
+	s.syncUntil(t, f.socket, "the rate limit may miss nodes")
+	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\n", filepath.Join(s.dir, "node", "below-a-file")))
+	s.syncUntil(t, f.socket, "set state_dir in slurm.toml")
+	if calls := s.calls(t); strings.Count(calls, downCall) != 2 {
+		t.Errorf("calls: %s", calls)
+	}
+	if r := invoke(t.Context(), f.socket, "slurm", "status", "--config", filepath.Join(s.dir, "missing")); r.code != exitError {
+		t.Errorf("a missing --config file: %v", r)
 	}
 }

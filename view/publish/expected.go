@@ -160,7 +160,8 @@ func (d *Document) Expect(expected func(name string) *Expected) {
 	})
 }
 
-// ExpectOutage marks the members with an announced network outage. Such a member is planned while it is out of the view.
+// ExpectOutage marks the members with an announced network outage. Such a member is planned while it is out of the
+// view.
 func (d *Document) ExpectOutage(outage func(name string) *Expected) {
 	d.plan(func(m *Member) bool {
 		m.Outage = outage(m.Name)

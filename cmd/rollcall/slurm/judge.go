@@ -3,19 +3,12 @@ package slurm
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
-
-	"github.com/BurntSushi/toml"
 
 	"rollcall/cmd/internal/names"
 	"rollcall/control"
@@ -28,28 +21,32 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	SetDown Verdict = iota // it is gone, and its slurmd is silent
-	Resume                 // it is back after a crash, and its slurmd answers; or a virtual machine that can be started
-	Held                   // to be set DOWN, but too many are at once
-	Awaited                // Rollcall set it DOWN; it is back, but its slurmd is silent
-	Unasked                // its slurmd has to be asked before anything is decided, and could not be
-	Down                   // Rollcall set it DOWN, and it is not back
-	Spared                 // it is gone, but its slurmd answers
-	Others                 // somebody else took it out of use
-	Fine                   // there is nothing to do
+	SetDown   Verdict = iota // it is gone, and its slurmd is silent
+	Resume                   // it is back after a crash, and its slurmd answers; or a virtual machine that can be started
+	Held                     // to be set DOWN, but too many are at once
+	InGrace                  // it was removed, but its grace period has not ended
+	Announced                // it is away during an announced network outage
+	Awaited                  // Rollcall set it DOWN; it is back, but its slurmd is silent
+	Unasked                  // its slurmd has to be asked before anything is decided, and could not be
+	Down                     // Rollcall set it DOWN, and it is not back
+	Spared                   // it is gone, but its slurmd answers
+	Others                   // somebody else took it out of use
+	Fine                     // there is nothing to do
 )
 
 // verdicts are the words of each, for programs and for people.
 var verdicts = [...][2]string{
-	SetDown: {"to-down", "to be set DOWN"},
-	Resume:  {"to-resume", "to be resumed"},
-	Held:    {"held", "held: too many at once"},
-	Awaited: {"silent", "back, but its slurmd is silent"},
-	Unasked: {"unasked", "its slurmd could not be asked"},
-	Down:    {"down", "set DOWN by rollcall"},
-	Spared:  {"answers", "left alone: its slurmd answers"},
-	Others:  {"others", "left alone: taken out of use by others"},
-	Fine:    {"fine", "fine"},
+	SetDown:   {"to-down", "to be set DOWN"},
+	Resume:    {"to-resume", "to be resumed"},
+	Held:      {"held", "held: too many at once"},
+	InGrace:   {"grace", "left alone until its grace period ends"},
+	Announced: {"outage", "left alone: its network outage was announced"},
+	Awaited:   {"silent", "back, but its slurmd is silent"},
+	Unasked:   {"unasked", "its slurmd could not be asked"},
+	Down:      {"down", "set DOWN by rollcall"},
+	Spared:    {"answers", "left alone: its slurmd answers"},
+	Others:    {"others", "left alone: taken out of use by others"},
+	Fine:      {"fine", "fine"},
 }
 
 // String says it to people.
@@ -66,15 +63,24 @@ type Judged struct {
 	Machine bool       // a virtual one, forgotten by Slurm
 	Verdict Verdict
 	Unheard error // why its slurmd could not be asked
+
+	GraceEnds time.Time // when its grace period ends; zero if none is running
+
+	outage bool   // a network outage is announced for it
+	reboot uint64 // as in history
 }
 
 // match finds the node of Rollcall that each node of Slurm is: by the name of its host, or else by its own. Who is none
 // is left out unless there is something to be done about it, and told of as a stranger unless it is of a cloud.
 func (l *Look) match(nodes []Node, machines map[string]bool) {
 	hosts, states := names.Hosts{}, make(map[string]view.State, len(l.View.Members))
+	outages := map[string]bool{}
 	for _, m := range l.View.Members {
 		hosts.Add(m.Name)
 		states[m.Name] = m.State
+		if m.Outage != nil {
+			outages[m.Name] = true
+		}
 	}
 	for _, n := range nodes {
 		member := hosts.Find(n.Host)
@@ -86,14 +92,13 @@ func (l *Look) match(nodes []Node, machines map[string]bool) {
 		}
 		machine := member == "" && machines[n.Name] && n.forgotten()
 		if member != "" || n.ours() || machine {
-			l.Nodes = append(l.Nodes, Judged{Node: n, Member: member, Is: states[member], Machine: machine})
+			l.Nodes = append(l.Nodes, Judged{Node: n, Member: member, Is: states[member], Machine: machine, outage: outages[member]})
 		}
 	}
 }
 
-// judge decides by what Rollcall and Slurm say, and by whether the slurmd answers where that matters. Only a node that
-// was removed is set DOWN. Any other state that is neither that nor well changes nothing: who left in order, or is
-// planned to be down, is in the hands of whoever did that, and Slurm notices by itself.
+// judge decides what to do with a node. It is set DOWN only if its slurmd is silent, and it either has been removed for
+// the grace period or has rebooted. A node that left gracefully or is expected to be down is the operator's business.
 func (j *Judged) judge(k *known) Verdict {
 	answering, mute := Spared, SetDown
 	switch {
@@ -105,10 +110,16 @@ func (j *Judged) judge(k *known) Verdict {
 		return Others
 	case j.ours():
 		return Down
-	case !out(j.Is):
+	case j.outage && (j.Is == view.Planned || j.Is.Removed() || j.reboot != 0):
+		return Announced
+	case well(j.Is) && j.reboot != 0 && j.harmed():
+		answering = Fine // Its slurmd reports the reboot to Slurm.
+	case !j.Is.Removed():
 		return Fine
 	case !j.harmed():
 		return Others
+	case !j.GraceEnds.IsZero():
+		return InGrace
 	}
 	switch a, asked := k.answers[j.Name]; {
 	case !asked || a.err != nil:
@@ -119,119 +130,8 @@ func (j *Judged) judge(k *known) Verdict {
 	return mute
 }
 
-// out reports whether a node was removed. One that was removed often has another state than gone.
-func out(s view.State) bool { return s == view.Gone || s == view.Quarantined || s == view.Probation }
-
 // well reports whether a node is back, as far as Rollcall can tell.
 func well(s view.State) bool { return s == view.Alive || s == view.Stale }
-
-// Brake is how many nodes were set DOWN of late, how many are held, and how many there may be of both.
-type Brake struct {
-	Recent int           `json:"recent"`
-	Held   int           `json:"held"`
-	Most   int           `json:"most"`
-	Within time.Duration `json:"-"`
-}
-
-// String says it to people.
-func (b Brake) String() string {
-	return fmt.Sprintf("%d set DOWN within %v, %d held, at most %d", b.Recent, b.Within, b.Held, b.Most)
-}
-
-// hold applies the brake: all wait where they would be too many with those of late. What was confirmed does not count.
-func hold(all []Judged, limits Limits, now time.Time) Brake {
-	b := Brake{Most: limits.Most.of(len(all)), Within: limits.Within}
-	next := 0
-	for i := range all {
-		switch j := &all[i]; {
-		case j.Verdict == SetDown:
-			next++
-		case j.ours() && !confirmed(j.Reason) && now.Sub(j.Set) < limits.Within:
-			b.Recent++
-		}
-	}
-	if next == 0 || b.Recent+next <= b.Most {
-		return b
-	}
-	for i := range all {
-		if all[i].Verdict == SetDown {
-			all[i].Verdict = Held
-		}
-	}
-	b.Held = next
-	return b
-}
-
-// LimitsPath is the file with the limits.
-const LimitsPath = "/etc/rollcall/slurm.toml"
-
-const limitsMax = 64 << 10 // bytes of the file
-
-// Limits are those of the brake: so many nodes may be set DOWN within a time.
-type Limits struct {
-	Most   Share         `toml:"most"`
-	Within time.Duration `toml:"within"`
-}
-
-// Share is a number of nodes, or a part of all.
-type Share struct {
-	nodes, percent int
-}
-
-// of counts the nodes: a part of a few is at least one.
-func (s Share) of(all int) int { return s.nodes + (all*s.percent+99)/100 }
-
-// UnmarshalText reads a number, or one with a percent sign.
-func (s *Share) UnmarshalText(b []byte) error {
-	text, part := strings.CutSuffix(strings.TrimSpace(string(b)), "%")
-	n, err := strconv.Atoi(strings.TrimSpace(text))
-	if err != nil || n < 0 || part && n > 100 || n > 1<<20 {
-		return fmt.Errorf("%.80q: give a number of nodes such as 32, or a part of all such as \"10%%\"", b)
-	}
-	*s = Share{nodes: n}
-	if part {
-		*s = Share{percent: n}
-	}
-	return nil
-}
-
-// ReadLimits reads the file; where there is none, a tenth may be set DOWN within five minutes.
-func ReadLimits(path string) (Limits, error) {
-	l := Limits{Most: Share{percent: 10}, Within: 5 * time.Minute}
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return l, nil
-	}
-	if err != nil {
-		return l, fmt.Errorf("read limits: %w", err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, limitsMax+1))
-	if err == nil && len(text) > limitsMax {
-		err = fmt.Errorf("longer than %d bytes", limitsMax)
-	}
-	if err == nil {
-		err = l.parse(text)
-	}
-	if err != nil {
-		return l, fmt.Errorf("read limits: %s: %w", path, err)
-	}
-	return l, nil
-}
-
-func (l *Limits) parse(text []byte) error {
-	meta, err := toml.Decode(string(text), l)
-	if err != nil {
-		return err
-	}
-	if unknown := meta.Undecoded(); len(unknown) > 0 {
-		return fmt.Errorf("unknown key %.80q; known are most and within", unknown[0].String())
-	}
-	if l.Within <= 0 || l.Within > 24*time.Hour {
-		return fmt.Errorf("within = %v: give a time up to a day, such as \"5m\"", l.Within)
-	}
-	return nil
-}
 
 const (
 	prefix    = "rollcall: "   // of every reason that Rollcall gives
@@ -342,10 +242,13 @@ func recorded(ctx context.Context, client *publish.Client) removals {
 	return r
 }
 
-// reason tells why, by which epoch and when a node was removed, in the same words for all that went by one epoch. Where
-// there is no record of it, the view has to do.
-func (r removals) reason(name string, d *publish.Document) string {
-	if e := r.of(name); e != nil {
+// reason returns the reason to give Slurm: why, by which epoch and when a node was removed. All nodes that one epoch
+// removed get the same text. If the daemon has no record of the removal, the text names the current view.
+func (r removals) reason(j *Judged, d *publish.Document) string {
+	if j.reboot != 0 {
+		return fmt.Sprintf("%srebooted, gone since epoch %d, %s", prefix, j.reboot, d.At.Local().Format(timeFormat))
+	}
+	if e := r.of(j.Member); e != nil {
 		return reasonOf(e)
 	}
 	return fmt.Sprintf("%sgone by epoch %d, %s", prefix, d.Epoch, d.At.Local().Format(timeFormat))

@@ -92,7 +92,7 @@ func TestJudge(t *testing.T) {
 	// Nothing but a removal is a reason to set a node DOWN.
 	for is := range view.States {
 		j := Judged{Node: Node{Name: "n1", State: "IDLE"}, Is: is}
-		if got := j.judge(&known{answers: map[string]answer{"n1": {}}}); !out(is) && got != Fine {
+		if got := j.judge(&known{answers: map[string]answer{"n1": {}}}); !is.Removed() && got != Fine {
 			t.Errorf("%v and silent: %v", is, got)
 		}
 	}
@@ -228,7 +228,9 @@ func TestBrake(t *testing.T) {
 		add(c.confirmed, Node{State: "DOWN", Reason: set + byOrder, Set: now}, view.Gone)
 		add(40-len(nodes), Node{State: "IDLE"}, view.Alive)
 		limits := Limits{Most: Share{percent: 10}, Within: 5 * time.Minute}
-		look := decide(nodes, document(true, states), known{answers: asked}, limits)
+		recent := ledger{}
+		recent.update(nodes, limits.Within, now)
+		look := decide(nodes, document(true, states), known{answers: asked, recent: recent}, limits)
 		held, down := len(look.Of(Held)), len(look.Of(SetDown))
 		if held+down != c.gone || (held > 0) != c.held || look.Brake.Recent != c.recent || look.Brake.Held != held {
 			t.Errorf("%+v: %d held, %d to be set DOWN, %v", c, held, down, look.Brake)
@@ -247,7 +249,9 @@ func TestReadLimits(t *testing.T) {
 	for text, want := range map[string]int{
 		"": 10, "most = 32": 32, "most = '32'": 32, "most = \"5%\"": 5, "\ufeff# mine\r\nmost = \" 7 % \"\r\n": 7, "most = 0": 0,
 		"most = -1": -1, "most = \"101%\"": -1, "most = \"many\"": -1, "most = 5.5": -1, "mist = 5": -1, "within = \"0s\"": -1,
-		"within = \"5\"": -1, "most": -1, strings.Repeat("#", limitsMax+1): -1,
+		"within = \"5\"": -1, "grace_period = \"30s\"": 10, "grace_period = 0": 10, "grace_period = 30": -1, "grace_period = \"-1s\"": -1,
+		"grace_period = \"2h\"": -1, "state_dir = \"relative\"": -1,
+		"most": -1, strings.Repeat("#", limitsMax+1): -1,
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

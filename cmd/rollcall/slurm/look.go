@@ -17,6 +17,7 @@ type Look struct {
 	Nodes     []Judged
 	Strangers []string // nodes of Slurm that are none of Rollcall
 	Brake     Brake
+	Warning   error // why the stored state of the rate limit could not be read; nil if it could
 
 	removed removals
 }
@@ -26,6 +27,15 @@ type Looker struct {
 	Client *publish.Client
 	Limits Limits
 	conf   conf
+
+	histories histories
+	recent    ledger
+}
+
+func (l *Looker) init() {
+	if l.histories == nil {
+		l.histories, l.recent = histories{}, ledger{}
+	}
 }
 
 // Look asks both sides, and finds out what it depends on. Meanwhile the view may change, and depend on more.
@@ -34,7 +44,8 @@ func (l *Looker) Look(ctx context.Context) (*Look, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := known{answers: map[string]answer{}}
+	l.init()
+	k := known{answers: map[string]answer{}, histories: l.histories, recent: l.recent}
 	if slices.ContainsFunc(nodes, func(n Node) bool { return n.bySlurm() }) {
 		k.removed = recorded(ctx, l.Client)
 	}
@@ -46,9 +57,14 @@ func (l *Looker) Look(ctx context.Context) (*Look, error) {
 		if err != nil {
 			return nil, err
 		}
+		l.histories.observe(d)
+		warning := l.recent.load(ledgerPath(l.Limits, d.Cluster))
+		l.recent.update(nodes, l.Limits.Within, time.Now())
 		look := decide(nodes, d, k, l.Limits)
 		open := slices.DeleteFunc(look.Of(Unasked), func(j *Judged) bool { return j.Unheard != nil })
 		if len(open) == 0 {
+			l.histories.forgetReboots(look)
+			look.Warning = warning
 			return look, nil
 		}
 		k.findOut(ctx, l.Client, open)
@@ -60,13 +76,16 @@ type known struct {
 	answers  map[string]answer // of slurmds, by the nodes' names
 	removed  removals
 	machines map[string]bool // the names of virtual ones
+
+	histories histories
+	recent    ledger
 }
 
 // findOut asks the slurmds of some nodes, and why those that are gone were removed.
 func (k *known) findOut(ctx context.Context, client *publish.Client, open []*Judged) {
 	var gone []string
 	for _, j := range open {
-		if out(j.Is) {
+		if j.Is.Removed() {
 			gone = append(gone, j.Member)
 		}
 	}
@@ -75,6 +94,11 @@ func (k *known) findOut(ctx context.Context, client *publish.Client, open []*Jud
 		found.Go(func() { k.removed = removalsOf(ctx, client, gone) })
 	}
 	maps.Copy(k.answers, ask(ctx, open))
+	for _, j := range open {
+		if h, a := k.histories[j.Member], k.answers[j.Name]; h != nil && a.err == nil {
+			h.noteAnswer(a.answers, time.Now())
+		}
+	}
 	found.Wait()
 }
 
@@ -82,14 +106,21 @@ func (k *known) findOut(ctx context.Context, client *publish.Client, open []*Jud
 func decide(nodes []Node, d *publish.Document, k known, limits Limits) *Look {
 	look := &Look{View: d, removed: k.removed}
 	look.match(nodes, k.machines)
+	grace, now := d.GracePeriod(), time.Now()
+	if limits.GracePeriod != nil {
+		grace = *limits.GracePeriod
+	}
 	for i := range look.Nodes {
 		j := &look.Nodes[i]
+		if h := k.histories[j.Member]; h != nil {
+			h.apply(j, grace, now)
+		}
 		if j.Verdict = Fine; d.Valid {
 			j.Verdict = j.judge(&k)
 		}
 		j.Unheard = k.answers[j.Name].err
 	}
-	look.Brake = hold(look.Nodes, limits, time.Now())
+	look.Brake = hold(look.Nodes, k.recent, limits)
 	return look
 }
 
@@ -113,7 +144,7 @@ func (l *Look) outdatedBy(d *publish.Document) bool {
 		down[j.Member] = true
 	}
 	return slices.ContainsFunc(d.Members, func(m publish.Member) bool {
-		return out(m.State) && !out(was[m.Name]) || well(m.State) && (out(was[m.Name]) || down[m.Name])
+		return m.State.Removed() && !was[m.Name].Removed() || well(m.State) && (was[m.Name].Removed() || down[m.Name])
 	})
 }
 
@@ -124,7 +155,7 @@ func (l *Look) updates(end string) []*update {
 	add := func(state, reason string, j *Judged) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
 		if i < 0 {
-			i, list = len(list), append(list, &update{state: state, reason: reason})
+			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state == "DOWN" && end != byOrder})
 		}
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
@@ -132,7 +163,7 @@ func (l *Look) updates(end string) []*update {
 		if j.explained() {
 			add("DOWN", j.Reason, j)
 		} else {
-			add("DOWN", l.removed.reason(j.Member, l.View)+end, j)
+			add("DOWN", l.removed.reason(j, l.View)+end, j)
 		}
 	}
 	for _, j := range l.Of(Resume) {

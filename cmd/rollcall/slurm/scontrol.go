@@ -79,6 +79,8 @@ type update struct {
 	nodes  []string
 	state  string
 	reason string
+
+	limited bool // it counts towards the rate limit
 }
 
 // calls are the arguments of scontrol that carry it out.

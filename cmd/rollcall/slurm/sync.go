@@ -1,6 +1,6 @@
-// Package slurm has Slurm know at once which nodes are gone, and when they are back. It looks at both sides, what
-// Rollcall's view says and what slurmctld says, and decides by these alone: so a restart of either, or of this, changes
-// nothing. What it set it knows again by the reason that it gave.
+// Package slurm sets nodes DOWN in Slurm once Rollcall has lost them, and resumes them when they are back. It decides
+// by the current view and by what slurmctld reports, so any of the three programs can be restarted. It recognizes the
+// nodes that it set DOWN by the reason that it gave. The only state that it stores is that of the rate limit.
 package slurm
 
 import (
@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"strings"
 	"time"
@@ -29,11 +30,13 @@ type Sync struct {
 	DryRun io.Writer                        // gets the calls that would be made; nil: they are made
 	Log    func(format string, args ...any) // gets a line for whatever becomes different
 
-	told map[string]string // the last line of each matter
+	told  map[string]string // the last line of each matter
+	saved ledger            // what was last written to the state directory
 }
 
 // Run follows the view until ctx ends.
 func (s *Sync) Run(ctx context.Context) error {
+	s.init()
 	views := make(chan *publish.Document, 1)
 	go s.watch(ctx, views)
 	wait := lookAgain
@@ -70,6 +73,9 @@ func (s *Sync) watch(ctx context.Context, views chan *publish.Document) {
 // await returns when the time is up, or before that when a view may lead to another decision than the last look, which
 // it reports. Slurm is not asked at every view: while a cluster starts there are many.
 func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *Look, wait time.Duration) bool {
+	if last != nil {
+		wait = last.untilGraceEnds(wait)
+	}
 	enough := time.NewTimer(wait)
 	defer enough.Stop()
 	for {
@@ -79,7 +85,8 @@ func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *
 		case <-enough.C:
 			return false
 		case d := <-views:
-			if d.Valid && (last == nil || last.outdatedBy(d)) {
+			rebooted := s.histories.observe(d)
+			if d.Valid && (rebooted || last == nil || last.outdatedBy(d)) {
 				return true
 			}
 		}
@@ -94,6 +101,7 @@ func (s *Sync) pass(ctx context.Context) *Look {
 	}
 	if err == nil {
 		err = s.carryOut(ctx, look.updates(""))
+		s.saveLedger(look)
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -110,12 +118,30 @@ func (s *Sync) pass(ctx context.Context) *Look {
 	return look
 }
 
+// saveLedger stores the state of the rate limit if it has changed. If that fails, the service continues with the state
+// in memory.
+func (s *Sync) saveLedger(look *Look) {
+	err := look.Warning
+	if s.DryRun == nil && (err != nil || !maps.EqualFunc(s.recent, s.saved, time.Time.Equal)) {
+		if failed := s.recent.save(ledgerPath(s.Limits, look.View.Cluster)); failed != nil {
+			err = failed
+		} else {
+			s.saved = maps.Clone(s.recent)
+		}
+	}
+	if err != nil {
+		s.tell("ledger", "%v", err)
+	} else {
+		s.tell("ledger", "")
+	}
+}
+
 // explain tells why nodes are left as they are.
 func (s *Sync) explain(look *Look) {
 	if look.Brake.Held == 0 && s.told[Held.String()] != "" {
 		s.Log("nobody is held any more")
 	}
-	for _, v := range []Verdict{Held, Awaited, Unasked, Spared, Others} {
+	for _, v := range []Verdict{Held, InGrace, Announced, Awaited, Unasked, Spared, Others} {
 		nodes := look.Of(v)
 		if len(nodes) == 0 {
 			s.tell(v.String(), "")
@@ -169,6 +195,11 @@ func (s *Sync) carryOut(ctx context.Context, updates []*update) error {
 				continue
 			}
 			s.Log("%s", strings.ReplaceAll(strings.Join(call[1:], " "), "\n", " "))
+			if u.limited {
+				for _, name := range u.nodes {
+					s.recent.add(name, time.Now())
+				}
+			}
 		}
 	}
 	return errors.Join(failed...)

@@ -47,7 +47,7 @@ func (a Announcements) Node(name string, now time.Time) *publish.Expected {
 	return nil
 }
 
-// Ended returns when a node's announcement ended. It returns the zero time if none is remembered, or if it still applies.
+// Ended returns when a node's announcement ended. It returns the zero time if none is known or it still applies.
 func (a Announcements) Ended(name string, now time.Time) time.Time {
 	if said := a[name]; said != nil && !now.Before(said.Until) {
 		return said.Until

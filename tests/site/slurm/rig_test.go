@@ -113,6 +113,7 @@ ReturnToService=0
 SlurmdTimeout=%[5]d
 %[6]sPartitionName=all Nodes=%[8]s Default=YES
 %[7]s`, host, r.Nodes()[0].IPv4, r.path("munge.socket"), r.dir, slurmdTimeout, nodes.String(), further, hostlist.Fold(r.inSlurm())))
+	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\n", r.dir))
 	r.write("cgroup.conf", "CgroupPlugin=cgroup/v1\n") // which wants nothing of the machine's
 	key := make([]byte, 128)
 	_, _ = rand.Read(key)
@@ -186,6 +187,9 @@ func (s *said) String() string {
 func (r *rig) command(ctx context.Context, node, name string, args ...string) *exec.Cmd {
 	if name == "rollcall" {
 		name = filepath.Join(r.binaries, name)
+		if args[0] == "slurm" {
+			args = append(args, "--config="+r.path("slurm.toml"))
+		}
 	}
 	c := exec.CommandContext(ctx, name, args...)
 	c.Env = append(os.Environ(), "SLURM_CONF="+r.path("slurm.conf"), "ROLLCALL_SOCKET="+r.socket(node))

@@ -9,7 +9,7 @@ import (
 
 // TestSync lets nodes crash and come back, and slurmctld and the service with them.
 func TestSync(t *testing.T) {
-	r := stand(t, options{nodes: 4, rollcall: func(*rig) string { return `prefer = "n01"` }, slurm: func(*rig) string { return "" }})
+	r := stand(t, options{nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" }, slurm: func(*rig) string { return "" }})
 	reason := func(node string) string { return r.ask("sinfo", "--noheader", "--nodes="+inSlurm(node), "--format=%E") }
 
 	// What Slurm does by itself, meanwhile: Rollcall has no part in this node, whose slurmd alone is dead.

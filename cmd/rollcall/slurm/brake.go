@@ -1,0 +1,113 @@
+package slurm
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"time"
+
+	"rollcall/cmd/internal/disk"
+)
+
+// Brake is the state of the rate limit on setting nodes DOWN.
+type Brake struct {
+	Recent int           `json:"recent"` // nodes set DOWN within the window, including those resumed since
+	Held   int           `json:"held"`   // nodes that wait for the limit or for confirmation
+	Most   int           `json:"most"`   // nodes that may be set DOWN within the window
+	Within time.Duration `json:"-"`      // length of the window
+}
+
+// String describes the state for operators.
+func (b Brake) String() string {
+	return fmt.Sprintf("%d set DOWN within %v, %d held, at most %d", b.Recent, b.Within, b.Held, b.Most)
+}
+
+// hold applies the rate limit. If the nodes that are due would exceed it, all of them are held. A node counts once,
+// however often it fails within the window.
+func hold(all []Judged, recent ledger, limits Limits) Brake {
+	b := Brake{Recent: len(recent), Most: limits.Most.of(len(all)), Within: limits.Within}
+	var due []*Judged
+	total := len(recent)
+	for i := range all {
+		if j := &all[i]; j.Verdict == SetDown {
+			due = append(due, j)
+			if _, counted := recent[j.Name]; !counted {
+				total++
+			}
+		}
+	}
+	if total > b.Most {
+		for _, j := range due {
+			j.Verdict = Held
+		}
+		b.Held = len(due)
+	}
+	return b
+}
+
+// ledger records when Rollcall last set each node DOWN without confirmation, by the node's name in Slurm. Slurm's own
+// state is not enough for the rate limit, because Slurm drops the reason when a node is resumed.
+type ledger map[string]time.Time
+
+// ledgerMax limits the file that stores a ledger, in bytes. The entries of 63,488 nodes fit.
+const ledgerMax = 32 << 20
+
+func ledgerPath(limits Limits, cluster string) string {
+	return filepath.Join(limits.StateDir, cluster+".json")
+}
+
+func (l ledger) add(name string, at time.Time) {
+	if at.After(l[name]) {
+		l[name] = at
+	}
+}
+
+// update adds the nodes that Slurm shows as set DOWN by Rollcall, which includes those set by the service on another
+// host, and drops the entries that have left the window.
+func (l ledger) update(nodes []Node, window time.Duration, now time.Time) {
+	for i := range nodes {
+		if n := &nodes[i]; n.ours() && !confirmed(n.Reason) {
+			l.add(n.Name, n.Set)
+		}
+	}
+	maps.DeleteFunc(l, func(_ string, at time.Time) bool { return now.Sub(at) >= window })
+}
+
+// load adds the entries of a file. A missing file has none.
+func (l ledger) load(path string) error {
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var stored ledger
+	if err == nil {
+		defer f.Close()
+		err = json.NewDecoder(io.LimitReader(f, ledgerMax)).Decode(&stored)
+	}
+	if err != nil {
+		return fmt.Errorf("read the nodes that were set DOWN from %s: %w; the rate limit may miss nodes that were resumed", path, err)
+	}
+	for name, at := range stored {
+		l.add(name, at)
+	}
+	return nil
+}
+
+func (l ledger) save(path string) error {
+	text, err := json.Marshal(l)
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(path), 0o755)
+	}
+	if err == nil {
+		err = disk.ReplaceDurably(path, text, 0o644)
+	}
+	if err != nil {
+		return fmt.Errorf("save the nodes that were set DOWN: %w; set state_dir in slurm.toml to a writable directory, or a restart will reset the rate limit", err)
+	}
+	return nil
+}

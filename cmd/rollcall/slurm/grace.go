@@ -1,0 +1,101 @@
+package slurm
+
+import (
+	"cmp"
+	"time"
+
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// history is what the views so far have shown about one node.
+type history struct {
+	boot     string    // boot identity in the last view that listed the node; empty if unknown
+	outSince time.Time // start of its grace period; zero unless it is removed
+	outEpoch uint64    // first epoch seen without the node; 0 while it is in the view
+	graceful bool      // it left the view gracefully, or was expected to be down
+	answered bool      // its slurmd answered the last probe, although the node was removed
+	reboot   uint64    // epoch since which its jobs are lost to a reboot that Slurm may not know of; 0 if there is none
+}
+
+// histories holds the history of each node, by its name in Rollcall. It starts empty when the service starts, which can
+// only postpone setting a node DOWN.
+type histories map[string]*history
+
+// observe records a view, and reports whether it reveals a reboot.
+func (all histories) observe(d *publish.Document) (rebooted bool) {
+	for i := range d.Members {
+		m := &d.Members[i]
+		h := all[m.Name]
+		if h == nil {
+			h = &history{}
+			all[m.Name] = h
+		}
+		rebooted = h.observeBoot(m, d.Epoch) || rebooted
+		switch {
+		case !m.State.Removed():
+			h.outSince, h.answered = time.Time{}, false
+		case h.outSince.IsZero() && m.Since.IsZero(): // The daemon did not see the removal, but this view lacks the node.
+			h.outSince = d.At
+		case m.Since.After(h.outSince):
+			h.outSince = m.Since
+		}
+	}
+	return rebooted
+}
+
+// observeBoot reports whether the node is back from a reboot that was neither graceful nor announced.
+func (h *history) observeBoot(m *publish.Member, epoch uint64) (rebooted bool) {
+	h.graceful = h.graceful || m.State == view.Left || m.State == view.Planned && m.Expected != nil
+	if m.Incarnation == "" {
+		h.outEpoch = cmp.Or(h.outEpoch, epoch)
+		return false
+	}
+	if rebooted = m.Rebooted(h.boot) && !h.graceful && m.Expected == nil; rebooted {
+		h.reboot = cmp.Or(h.outEpoch, epoch)
+	}
+	h.boot, h.outEpoch, h.graceful = m.Boot, 0, m.State == view.Left
+	return rebooted
+}
+
+// noteAnswer records whether the node's slurmd answered a probe. A removed node can keep running jobs for a long time,
+// for example in quarantine. If its slurmd then falls silent, that silence gets a grace period of its own.
+func (h *history) noteAnswer(answers bool, now time.Time) {
+	if h.outSince.IsZero() {
+		return
+	}
+	if h.answered && !answers {
+		h.outSince = now
+	}
+	h.answered = answers
+}
+
+// apply sets what the history implies for a node of Slurm. A known reboot needs no grace period.
+func (h *history) apply(j *Judged, grace time.Duration, now time.Time) {
+	j.reboot = h.reboot
+	if end := h.outSince.Add(grace); h.reboot == 0 && now.Before(end) {
+		j.GraceEnds = end
+	}
+}
+
+// forgetReboots forgets the reboots that need no more action, because the node is out of use, or because its slurmd
+// runs again and reports the reboot to Slurm itself.
+func (all histories) forgetReboots(look *Look) {
+	for i := range look.Nodes {
+		switch j := &look.Nodes[i]; j.Verdict {
+		case SetDown, Held, Unasked, Announced:
+		default:
+			if j.reboot != 0 && look.View.Valid {
+				all[j.Member].reboot = 0
+			}
+		}
+	}
+}
+
+// untilGraceEnds returns the time until the first grace period ends, or limit if that is shorter.
+func (l *Look) untilGraceEnds(limit time.Duration) time.Duration {
+	for _, j := range l.Of(InGrace) {
+		limit = min(limit, time.Until(j.GraceEnds))
+	}
+	return limit
+}
