@@ -130,8 +130,9 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 	d.hooks = hooks.New(hooks.Options{
 		Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: d.measured.Hook,
 	})
-	for _, rosters := range p.control.Held {
-		d.know(rosters)
+	d.sender.SetContacts(p.control.Contacts)
+	for place, rosters := range p.control.Held {
+		d.sender.SetRosters(control.PlaceRosters{Place: control.Place(place), Rosters: rosters})
 	}
 	host := control.NewHost(p.control)
 	d.loop = newLoop(host, plane, d.performer)
@@ -164,14 +165,17 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Held: around.Held, Led: d.records.Led, Structure: around.KnownAbove,
 		Since: d.records.TellSince, Expected: d.expected.All, Heard: d.expected.Heard, TakeExpected: d.expected.Spread,
 		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, Unreached: d.sender.Unreached, Bridge: d.hosting.AtBridge,
-		KeepBack: d.sender.KeepBack,
-		Take: func(m control.Message) error {
-			d.sender.CalledBy(&m.From)
-			return d.loop.offer(input{HostInput: control.HostInput{Message: &m}})
-		},
+		KeepBack: d.sender.KeepBack, Sender: d.sender, Take: d.take,
 	}
+	d.sender.Take = d.take
 	d.answers = &api.Source{Survey: around, Records: d.records, Hosting: d.hosting, Down: d.expected, Measured: d.measured, Daemon: d}
 	return d, nil
+}
+
+// take passes a message from another daemon to the loop.
+func (d *daemon) take(m control.Message, processed func()) error {
+	d.sender.CalledBy(&m.From)
+	return d.loop.offer(input{HostInput: control.HostInput{Message: &m}, processed: processed})
 }
 
 // serve sets going all that goes on beside the loop.

@@ -46,21 +46,12 @@ func (p *performer) unwritten(trouble error) {
 
 func (p *performer) hold(r control.PlaceRosters) {
 	p.keeper.Held[r.Place] = r.Rosters
-	p.know(r.Rosters)
+	p.sender.SetRosters(r)
 }
 
 func (p *performer) depart(d []control.Departure) { p.keeper.Departures = d }
 
 func (p *performer) remember() { p.keeper.Remember() }
-
-// know has messages reach the nodes of the rosters by whichever rail they can be called.
-func (p *performer) know(rosters []*control.Roster) {
-	for _, r := range rosters {
-		for i := range r.Seats {
-			p.sender.Know(&r.Seats[i].Peer)
-		}
-	}
-}
 
 func (p *performer) message(l control.Envelope) { p.sender.Send(l) }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rollcall/cmd/rollcalld/calls"
 	"rollcall/cmd/rollcalld/snapshot"
 	"rollcall/control"
 	"rollcall/control/virtual"
@@ -17,8 +18,12 @@ import (
 	"rollcall/view"
 )
 
-// inboxMax is how many messages and orders wait for the loop.
-const inboxMax = 256
+// inboxMax is how many messages and orders wait for the loop. Deferrable messages are refused once deferrableMax wait,
+// so that a crowd of joining nodes leaves room for everything else.
+const (
+	inboxMax      = 512
+	deferrableMax = 256
+)
 
 // errBusy is why a message or order was not taken.
 var errBusy = errors.New("too many messages at once; try again")
@@ -110,6 +115,8 @@ type input struct {
 	control.HostInput
 	taken chan<- error // with room for one: after the step, why the host refused the order, if it did; nil: nobody waits
 	keys  *keysOrder
+
+	processed func() // called after the step has sent its messages; may be nil
 }
 
 // keysOrder has the plane take other keys, and says how that went.
@@ -127,6 +134,9 @@ func newLoop(h host, p dataplane.Plane, by effects) *loop {
 
 // offer hands an input to the loop from any goroutine, or returns errBusy.
 func (l *loop) offer(in input) error {
+	if in.Message != nil && calls.Deferrable(in.Message) && len(l.inbox) >= deferrableMax {
+		return errBusy
+	}
 	select {
 	case l.inbox <- in:
 		l.plane.Interrupt()
@@ -216,6 +226,9 @@ func (l *loop) turn() error {
 		l.host.ExpectOutage(a.outages)
 	}
 	out, err := l.step(now, in.HostInput)
+	if in.processed != nil {
+		in.processed()
+	}
 	if err != nil {
 		return err
 	}

@@ -287,6 +287,23 @@ func TestSuspicionIsLookedAtAgain(t *testing.T) {
 	}
 }
 
+func TestJoinsLeaveRoomInTheInbox(t *testing.T) {
+	s := &stage{}
+	l := newLoop(s, s, s)
+	processed := 0
+	offer := func(kind control.MessageKind) error {
+		return l.offer(input{HostInput: control.HostInput{Message: &control.Message{Kind: kind}}, processed: func() { processed++ }})
+	}
+	for offer(control.MessageJoin) == nil {
+	}
+	if err := offer(control.MessageVote); err != nil {
+		t.Errorf("a founder's vote behind %d joins: %v", len(l.inbox), err)
+	}
+	if err := l.turn(); err != nil || processed != 1 {
+		t.Errorf("one turn reported %d messages as processed: %v", processed, err)
+	}
+}
+
 func TestInputsWaitInABoundedQueue(t *testing.T) {
 	s := &stage{}
 	l := newLoop(s, s, s)

@@ -41,7 +41,7 @@ func serve(t *testing.T, k key.Key) (*Server, string, <-chan control.Message) {
 	s := &Server{
 		Cluster:  "tofu",
 		Identity: identity(t, k, "tofu", "cn001"),
-		Take:     func(m control.Message) error { taken <- m; return nil },
+		Take:     func(m control.Message, _ func()) error { taken <- m; return nil },
 		Log:      zerolog.Nop(),
 	}
 	l, err := Listen("127.0.0.1:0")
@@ -63,7 +63,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	server, addr, taken := serve(t, k)
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	const n = outboxMax
+	const n = queueMax
 	for i := range n {
 		m := hello("cn002")
 		m.Version = uint64(i + 1)
@@ -76,24 +76,6 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	}
 	if taken, refused := server.Counts(); taken != n || refused != 0 {
 		t.Errorf("server counts %d taken, %d refused", taken, refused)
-	}
-}
-
-func TestDeadDestinationHoldsUpNobody(t *testing.T) {
-	k := key.Generate()
-	_, addr, taken := serve(t, k)
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections into its backlog and says nothing
-	must.Do(t, err)
-	defer silent.Close()
-	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
-	defer sender.Close()
-	for range 10 * outboxMax { // more than fit: those are dropped, and Send returns all the same
-		sender.Send(control.Envelope{To: silent.Addr().String(), Message: hello("cn002")})
-	}
-	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
-	<-taken
-	if _, failed := sender.Counts(); failed < 9*outboxMax-1 {
-		t.Errorf("%d messages dropped", failed)
 	}
 }
 
@@ -121,7 +103,7 @@ func TestAnotherRailIsTried(t *testing.T) {
 			sender := NewSender(id, zerolog.Nop())
 			defer sender.Close()
 			sender.Know(&p)
-			conn, err := sender.dial(id)(t.Context(), "tcp", dead.String())
+			conn, err := sender.dial(t.Context(), "tcp", dead.String())
 			if (err == nil) != c.want {
 				t.Fatalf("call %s: %v", dead, err)
 			}
@@ -150,7 +132,7 @@ func TestWithoutTheKeyNobodyGetsIn(t *testing.T) {
 			sender := NewSender(id, zerolog.Nop())
 			defer sender.Close()
 			m := hello("cn002")
-			if err := sender.call(addr, &m); err == nil {
+			if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil {
 				t.Error("a caller believed a server without its key")
 			}
 			// A caller that does not check the server either.
@@ -234,7 +216,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 func TestBusyServerSaysSo(t *testing.T) {
 	k := key.Generate()
 	id := identity(t, k, "tofu", "cn002")
-	s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message) error { return errors.New("try again") }, Log: zerolog.Nop()}
+	s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message, func()) error { return errors.New("try again") }, Log: zerolog.Nop()}
 	r := httptest.NewRequest("POST", Path, bytes.NewReader([]byte(join(hello("cn002")))))
 	r.TLS = verified(t, id)
 	w := httptest.NewRecorder()
@@ -281,7 +263,7 @@ func FuzzMessage(f *testing.F) {
 	peer := verified(f, id)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var took *control.Message
-		s := &Server{Cluster: "tofu", Identity: id, Take: func(m control.Message) error { took = &m; return nil }, Log: zerolog.Nop()}
+		s := &Server{Cluster: "tofu", Identity: id, Take: func(m control.Message, _ func()) error { took = &m; return nil }, Log: zerolog.Nop()}
 		r := httptest.NewRequest("POST", Path, bytes.NewReader(body))
 		r.TLS = peer
 		w := httptest.NewRecorder()

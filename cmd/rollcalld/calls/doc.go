@@ -1,6 +1,6 @@
 // Package calls carries messages between daemons: HTTPS with mutual TLS 1.3, one POST to
-// Path a message, its control.Message as JSON. An answer says no more than that the message
-// was taken; what it led to comes as a message of its own.
+// Path a message, its control.Message as JSON. A response only confirms that the message
+// was accepted, except that it may carry the answer to a join. docs/rpc.md describes priorities, queues and limits.
 //
 // Daemons also ask each other questions, which change nothing: GET of the other paths. Which nodes operators
 // expect to be down travels by a path of its own. Each answer, to a message too, says when its daemon heard last of

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"rollcall/control"
 )
 
 // Failing is an address that could not be called, or that did not take what it was sent.
@@ -25,12 +27,12 @@ type Failing struct {
 // failing remembers which addresses cannot be called, for as long as they are tried.
 type failing struct {
 	mu sync.Mutex
-	at map[string]*Failing
+	at lru[string, *Failing] // in the order of the last failure
 }
 
 const (
 	failingFor = 30 * time.Second // after the last try: nodes that wait ask seldom
-	failingMax = outboxesMax
+	failingMax = 2 * control.Slots
 )
 
 // note records how a call went; nil: it got through.
@@ -39,36 +41,59 @@ func (f *failing) note(address string, err error) {
 	defer f.mu.Unlock()
 	now := time.Now()
 	if err == nil {
-		delete(f.at, address)
+		f.at.remove(address)
 		return
 	}
-	for other, at := range f.at {
-		if now.Sub(at.last) > failingFor {
-			delete(f.at, other)
-		}
-	}
-	of := f.at[address]
-	if of == nil {
-		if len(f.at) >= failingMax {
+	f.expire(now)
+	of, ok := f.at.get(address)
+	if !ok {
+		if f.at.len() >= failingMax {
 			return
 		}
-		if f.at == nil {
-			f.at = map[string]*Failing{}
-		}
 		of = &Failing{Address: address, Since: now}
-		f.at[address] = of
 	}
 	of.Why, of.last = err.Error(), now
+	f.at.put(address, of)
+}
+
+// expire forgets the addresses that have not been tried for failingFor. The caller must hold f.mu.
+func (f *failing) expire(now time.Time) {
+	for f.at.len() > 0 {
+		address, of := f.at.oldest()
+		if now.Sub(of.last) <= failingFor {
+			return
+		}
+		f.at.remove(address)
+	}
+}
+
+// makeRoom forgets the oldest address if the table is full and does not contain this one.
+func (f *failing) makeRoom(address string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if _, ok := f.at.get(address); !ok {
+		f.at.trim(failingMax - 1)
+	}
+}
+
+// why returns the error of the last call to an address, or "" if none has failed recently.
+func (f *failing) why(address string) string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.expire(time.Now())
+	if of, ok := f.at.get(address); ok {
+		return of.Why
+	}
+	return ""
 }
 
 // list has the addresses in order.
 func (f *failing) list() (l []Failing) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, at := range f.at {
-		if time.Since(at.last) <= failingFor {
-			l = append(l, *at)
-		}
+	f.expire(time.Now())
+	for at := range f.at.values {
+		l = append(l, *at)
 	}
 	slices.SortFunc(l, func(a, b Failing) int { return cmp.Compare(a.Address, b.Address) })
 	return l
@@ -123,14 +148,7 @@ func (s *Sender) heedBack(to string, answer *http.Response) {
 }
 
 // Unreached is why an address cannot be called of late; empty: it can, or nobody tried.
-func (s *Sender) Unreached(address string) string {
-	for _, f := range s.failing.list() {
-		if f.Address == address {
-			return f.Why
-		}
-	}
-	return ""
-}
+func (s *Sender) Unreached(address string) string { return s.failing.why(address) }
 
 // Deaf lists the daemons that take this one's calls and cannot call it, by the address where it calls them.
 func (s *Sender) Deaf() []Failing { return s.deaf.list() }

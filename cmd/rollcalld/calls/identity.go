@@ -110,12 +110,21 @@ func (h *authorities) acceptable(subjects [][]byte) (*authority, error) {
 }
 
 func (i *Identity) serverTLS() *tls.Config {
+	return i.serverTLSIf(func(*tls.ClientHelloInfo) error { return nil })
+}
+
+// serverTLSIf returns a server configuration that calls admit for each client that names one of the cluster's keys,
+// before any cryptography. An error from admit ends the handshake.
+func (i *Identity) serverTLSIf(admit func(*tls.ClientHelloInfo) error) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			h := i.held.Load()
 			a, err := h.named(hello.ServerName)
 			if err != nil {
+				return nil, err
+			}
+			if err := admit(hello); err != nil {
 				return nil, err
 			}
 			c, err := a.certificate()
@@ -244,7 +253,7 @@ func (a *authority) certificate() (*tls.Certificate, error) {
 
 // Dial connects to a program of another node that holds the cluster's key, for more than a call. Accept is its part.
 func (i *Identity) Dial(ctx context.Context, address string) (*tls.Conn, error) {
-	var d net.Dialer
+	d := net.Dialer{Timeout: handshakeTimeout}
 	c, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
@@ -258,6 +267,8 @@ func (i *Identity) Accept(ctx context.Context, c net.Conn) (*tls.Conn, error) {
 }
 
 func shakeHands(ctx context.Context, c *tls.Conn) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
 	if err := c.HandshakeContext(ctx); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("%v does not show the cluster's key: %w", c.RemoteAddr(), err)

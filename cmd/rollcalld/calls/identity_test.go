@@ -37,7 +37,7 @@ func TestCallsAcrossRotation(t *testing.T) {
 			must.Do(t, caller.Use(ring))
 			sender.Reconnect()
 			m := hello("cn002")
-			err := sender.call(addr, &m)
+			err := sender.call(t.Context(), addr, &payload{message: m})
 			if apart := called+calling == "oldnew" || called+calling == "newold"; apart != (err != nil) {
 				t.Errorf("%s calls %s: %v", calling, called, err)
 			}
@@ -55,13 +55,13 @@ func TestRetiredKeyIsShutOut(t *testing.T) {
 	sender := NewSender(identity(t, rings["old"][0], "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	m := hello("cn002")
-	must.Do(t, sender.call(addr, &m))
+	must.Do(t, sender.call(t.Context(), addr, &payload{message: m}))
 	<-taken
 	must.Do(t, server.Identity.Use(rings["new"]))
-	if err := sender.call(addr, &m); err == nil || !strings.Contains(err.Error(), "retired") {
+	if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil || !strings.Contains(err.Error(), "retired") {
 		t.Errorf("called over a standing connection: %v", err)
 	}
-	if err := sender.call(addr, &m); err == nil || strings.Contains(err.Error(), "retired") {
+	if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil || strings.Contains(err.Error(), "retired") {
 		t.Errorf("called over a new connection: %v", err)
 	}
 	refusals(t, server, 2)
@@ -78,7 +78,7 @@ func TestWhoLacksTheKeyIsTold(t *testing.T) {
 	sender := NewSender(identity(t, rings["old"][0], "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	m := hello("cn002")
-	err, wrong := explain(sender.call(addr, &m))
+	err, wrong := explain(sender.call(t.Context(), addr, &payload{message: m}))
 	if !wrong || !strings.Contains(err.Error(), "rollcall key reload") {
 		t.Errorf("told: %v", err)
 	}

@@ -365,7 +365,7 @@ type listening struct {
 }
 
 func (l *listening) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := l.Transport.RoundTrip(r)
+	answer, err := l.Transport.RoundTrip(bindDial(r))
 	if err == nil && l.sender.Heard != nil {
 		if at, err := strconv.ParseInt(answer.Header.Get(heardHeader), 10, 64); err == nil {
 			l.sender.Heard(r.URL.Host, time.UnixMilli(at))

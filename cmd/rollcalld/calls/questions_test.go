@@ -114,7 +114,7 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 		"wizard": `{"kind":"join","cluster":"tofu","wizard":1,"from":{"name":"cn002","rpc":"a:1"}}`,
 		"broom":  `{"kind":"join","cluster":"tofu","from":{"name":"cn002","rpc":"a:1","broom":{"x":1}}}`,
 	} {
-		s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message) error { t.Error("taken"); return nil }, Log: zerolog.Nop()}
+		s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message, func()) error { t.Error("taken"); return nil }, Log: zerolog.Nop()}
 		r := httptest.NewRequest("POST", Path, strings.NewReader(text))
 		r.TLS = peer
 		w := httptest.NewRecorder()
@@ -134,7 +134,7 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 		if m.Kind = kind; !warned {
 			m.Cluster = "miso" // it was understood
 		}
-		sender.complain(addr, &m, sender.call(addr, &m))
+		sender.complain(addr, &m, sender.call(t.Context(), addr, &payload{message: m}))
 		var line struct{ Level, Error, To, Kind string }
 		if log.Len() > 0 != warned {
 			t.Errorf("%s: logged %q", kind, &log)
@@ -203,14 +203,14 @@ func TestOlderDaemonIsToldInItsForm(t *testing.T) {
 	m := hello("cn002")
 	m.Kind, m.Version = control.MessageState, 1
 	m.State = &control.FoundState{Lost: true, Record: control.InstanceRecord{Instance: 7, Generation: 2, Settled: true}}
-	if err := sender.call(l.Addr().String(), &m); err != nil || !strings.Contains(<-taken, `"instance":7`) {
+	if err := sender.call(t.Context(), l.Addr().String(), &payload{message: m}); err != nil || !strings.Contains(<-taken, `"instance":7`) {
 		t.Errorf("an older daemon was not told: %v", err)
 	}
 	if !m.State.Lost || !m.State.Record.Settled {
 		t.Error("the message itself has changed")
 	}
 	m.Kind, m.Version = control.MessagePropose, 2
-	if err := sender.call(l.Addr().String(), &m); err == nil {
+	if err := sender.call(t.Context(), l.Addr().String(), &payload{message: m}); err == nil {
 		t.Error("an older daemon was asked to vote for a generation")
 	}
 }

@@ -2,14 +2,10 @@ package calls
 
 import (
 	"bytes"
-	"compress/gzip"
 	"context"
-	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"sync"
@@ -21,76 +17,63 @@ import (
 	"rollcall/control"
 )
 
-// What sending may take.
 const (
-	dialTimeout  = time.Second
-	sendTimeout  = 5 * time.Second  // of one message, all told
-	keepAlive    = 20 * time.Second // shorter than any server's idleTimeout, so that it never hangs up first
-	outboxMax    = 32               // messages that wait for one destination
-	outboxesMax  = 2 * control.Slots
-	parallel     = 32 // calls at once
-	complaintMax = 256
+	sendTimeout  = 5 * time.Second // for one message, including its connection
+	complaintMax = 256             // bytes of an error text from another daemon
 )
 
-// Sender sends messages, each once and without a promise that it arrives: those for one
-// destination in the order given, while a destination that does not answer holds up no
-// other. What does not fit its queue is dropped.
+// Sender sends messages without a guarantee of delivery. Each destination has its own queue and goroutine, so a dead or
+// slow destination delays only its own messages. Messages to one destination arrive in order.
 type Sender struct {
 	// Heard is told when a daemon that answered heard last which nodes are expected to be down. Set it before the first
 	// call; nil: nobody wants to know.
 	Heard func(from string, at time.Time)
 
+	// Take receives the answers that arrive in the HTTP response to a join, like Server.Take. Set it before the first
+	// call. If it is nil, the sender does not ask for such answers.
+	Take func(m control.Message, processed func()) error
+
+	identity *Identity
 	client   http.Client
 	lasting  http.Client // for messages to daemons to which connections stand
+	replying http.Client // for low-priority replies, so that their connections evict no others
 	standing standing
 	context  context.Context
 	cancel   context.CancelFunc
 	log      zerolog.Logger
-	slots    chan struct{}
 	done     sync.WaitGroup
 	ways     ways
+	peers    peers
 	attempts attempts
+	payloads payloads
 	failing  failing
 	deaf     failing // this daemon is to them
 
+	gate, replyGate sync.Mutex // see gatedConn
+	replyRate       rateLimit
+
 	mu       sync.Mutex
-	outboxes map[string]*outbox
+	outboxes outboxes
+	joins    map[string]*openJoin // by the RPC address of the joining node
 
 	sent   atomic.Uint64
 	failed atomic.Uint64
 	knocks atomic.Int64 // sockets that they may have open
 }
 
-// outbox holds the messages for one destination.
-type outbox struct{ messages []control.Message }
-
 // NewSender returns a sender that shows the identity. Close ends it.
 func NewSender(id *Identity, log zerolog.Logger) *Sender {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Sender{
+		identity: id,
 		context:  ctx,
 		cancel:   cancel,
 		log:      log.Sample(&zerolog.LevelSampler{WarnSampler: &zerolog.BurstSampler{Burst: 5, Period: time.Minute}}),
-		slots:    make(chan struct{}, parallel),
-		outboxes: map[string]*outbox{},
+		joins:    map[string]*openJoin{},
 	}
-	s.client, s.lasting = s.connect(id, keepAlive), s.connect(id, standingFor)
+	s.client, s.lasting = s.newClient(keepAlive, idleMax), s.newClient(standingFor, idleMax)
+	s.replying = s.newClient(keepAlive, replyIdleMax)
 	return s
-}
-
-// connect returns a client whose connections are let go of that long after their last use.
-func (s *Sender) connect(id *Identity, idle time.Duration) http.Client {
-	return http.Client{
-		Timeout: sendTimeout,
-		Transport: &listening{s, &http.Transport{
-			DialTLSContext:      s.dial(id),
-			IdleConnTimeout:     idle,
-			MaxIdleConnsPerHost: 1,
-			MaxIdleConns:        outboxesMax,
-			DisableCompression:  true,
-		}},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
 }
 
 // Know takes in by which rails a peer's daemon can be called: where its address does not answer, the
@@ -101,23 +84,10 @@ func (s *Sender) Know(p *control.Peer) { s.ways.know(p) }
 func (s *Sender) CalledBy(p *control.Peer) {
 	s.Know(p)
 	s.attempts.calledBy(p.RPC, time.Now())
-}
-
-// dial opens connections with the keys held at that moment, by the first way that leads anywhere.
-func (s *Sender) dial(id *Identity) func(context.Context, string, string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		c, err := s.attempts.connect(ctx, address, func(ctx context.Context) (net.Conn, error) {
-			return s.ways.dial(ctx, network, address)
-		})
-		if err != nil {
-			return nil, err
-		}
-		secured := tls.Client(c, id.clientTLS())
-		if err := secured.HandshakeContext(ctx); err != nil {
-			c.Close()
-			return nil, err
-		}
-		return secured, nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if box := s.outboxes.find(p.RPC); box != nil {
+		box.resetBackoff()
 	}
 }
 
@@ -125,6 +95,7 @@ func (s *Sender) dial(id *Identity) func(context.Context, string, string) (net.C
 func (s *Sender) Reconnect() {
 	s.client.CloseIdleConnections()
 	s.lasting.CloseIdleConnections()
+	s.replying.CloseIdleConnections()
 }
 
 // Counts tells how many messages got through and how many did not.
@@ -133,23 +104,26 @@ func (s *Sender) Counts() (sent, failed uint64) { return s.sent.Load(), s.failed
 // Failing lists the addresses that cannot be called of late.
 func (s *Sender) Failing() []Failing { return s.failing.list() }
 
-// Send queues a message and returns at once. The roster it may point to must not change.
+// Send queues a message and returns immediately. Nothing that the message points to may change afterwards.
 func (s *Sender) Send(l control.Envelope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	box := s.outboxes[l.To]
-	switch {
-	case s.context.Err() != nil:
+	if s.context.Err() != nil || s.divert(l.To, &l.Message) {
 		return
-	case box == nil && len(s.outboxes) >= outboxesMax, box != nil && len(box.messages) >= outboxMax:
-		s.failed.Add(1)
-		return
-	case box == nil:
-		box = &outbox{}
-		s.outboxes[l.To] = box
-		s.done.Go(func() { s.deliver(l.To, box) })
 	}
-	box.messages = append(box.messages, l.Message)
+	box, evicted := s.outboxes.open(s.context, l.To, s.isLowPriorityReply(l.To, &l.Message))
+	dropped := box.add(s.payloads.of(&l.Message), time.Now())
+	s.failed.Add(uint64(evicted + dropped))
+	if !box.running {
+		box.running = true
+		s.done.Go(func() { s.deliver(box) })
+	}
+}
+
+// isLowPriorityReply reports whether a message answers a node outside this host's groups. Only such messages can have
+// as many destinations as the cluster has nodes.
+func (s *Sender) isLowPriorityReply(to string, m *control.Message) bool {
+	return (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && Deferrable(m) && !s.peers.hasAddress(to)
 }
 
 // Finish returns when all that was sent has arrived, or failed to.
@@ -164,34 +138,66 @@ func (s *Sender) Close() {
 	s.Reconnect()
 }
 
-// deliver is the courier of one destination; it ends when nothing is left to send.
-func (s *Sender) deliver(to string, box *outbox) {
+// deliver sends the messages of one outbox until it is empty or evicted.
+func (s *Sender) deliver(box *outbox) {
 	for {
-		m, ok := s.next(to, box)
-		if !ok {
+		p, wait := s.next(box)
+		switch {
+		case wait > 0:
+			box.sleep(wait)
+		case p == nil:
 			return
-		}
-		select {
-		case s.slots <- struct{}{}:
-		case <-s.context.Done():
-			return
-		}
-		err := s.call(to, &m)
-		// the connection may be one by a dead rail
-		if failed := (*url.Error)(nil); errors.As(err, &failed) && s.ways.several(to) {
-			err = s.call(to, &m)
-		}
-		<-s.slots
-		if err == nil {
-			s.failing.note(to, nil)
-			s.sent.Add(1)
-			continue
-		}
-		s.failed.Add(1)
-		if s.context.Err() == nil {
-			s.complain(to, &m, err)
+		default:
+			s.attempt(box, p)
 		}
 	}
+}
+
+// next returns the next message of an outbox, or the time to wait for it. It returns neither if deliver must end.
+func (s *Sender) next(box *outbox) (p *payload, wait time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p = box.peek(); p == nil || box.ctx.Err() != nil {
+		s.outboxes.release(box)
+		return nil, 0
+	}
+	limit := backoffMaxOther
+	if p.message.Kind == control.MessageJoin || s.peers.hasAddress(box.to) {
+		limit = backoffMaxPeer
+	}
+	now := time.Now()
+	if wait = box.backoff(limit, now); wait > 0 {
+		return nil, wait
+	}
+	s.outboxes.touch(box)
+	box.begin(now)
+	return p, 0
+}
+
+// attempt sends one message and records the result.
+func (s *Sender) attempt(box *outbox, p *payload) {
+	err := s.call(box.ctx, box.to, p)
+	if isNetworkError(err) && s.ways.several(box.to) { // the connection may have used a rail that has died
+		err = s.call(box.ctx, box.to, p)
+	}
+	s.mu.Lock()
+	dropped := box.end(err, time.Now())
+	s.mu.Unlock()
+	if err == nil {
+		s.failing.note(box.to, nil)
+		s.sent.Add(1)
+		return
+	}
+	s.failed.Add(uint64(1 + dropped))
+	if box.ctx.Err() == nil && !errors.Is(err, errOverloaded) { // otherwise the destination is not at fault
+		s.complain(box.to, &p.message, err)
+	}
+}
+
+// isNetworkError reports whether a call failed without a response from the other daemon.
+func isNetworkError(err error) bool {
+	var failed *url.Error
+	return errors.As(err, &failed)
 }
 
 // notTaken is what a daemon answered to a message that it did not take.
@@ -211,52 +217,33 @@ func (s *Sender) complain(to string, m *control.Message, err error) {
 	if wrong {
 		level = zerolog.WarnLevel
 	}
+	if s.peers.hasAddress(to) {
+		s.failing.makeRoom(to)
+	}
 	s.failing.note(to, err)
 	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
 }
 
-// next takes the oldest message, or closes the outbox.
-func (s *Sender) next(to string, box *outbox) (control.Message, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(box.messages) == 0 {
-		delete(s.outboxes, to)
-		return control.Message{}, false
-	}
-	m := box.messages[0]
-	box.messages = box.messages[1:]
-	return m, true
-}
-
 // call sends a message, to a daemon of the first releases in their form.
-func (s *Sender) call(to string, m *control.Message) error {
-	err := s.post(to, m)
+func (s *Sender) call(ctx context.Context, to string, p *payload) error {
+	err := s.post(ctx, to, p)
 	if refused := (*notTaken)(nil); errors.As(err, &refused) && refused.status == http.StatusBadRequest {
-		if first, ok := m.InFirstForm(); ok {
-			return s.post(to, &first)
+		if first, ok := p.message.InFirstForm(); ok {
+			return s.post(ctx, to, &payload{message: first})
 		}
 	}
 	return err
 }
 
-func (s *Sender) post(to string, m *control.Message) error {
-	body, err := json.Marshal(m)
+func (s *Sender) post(ctx context.Context, to string, p *payload) error {
+	client, why := s.route(to, &p.message)
+	r, err := p.request(withPurpose(ctx, why), to)
 	if err != nil {
-		return fmt.Errorf("write message: %w", err)
+		return err
 	}
-	body, packed := pack(body)
-	r, err := http.NewRequestWithContext(s.context, http.MethodPost, "https://"+to+Path, bytes.NewReader(body))
-	if err != nil {
-		return fmt.Errorf("call %s: %w", to, err)
-	}
-	r.Header.Set("Content-Type", "application/json")
-	r.Header["Idempotency-Key"] = nil // is not sent; has the message leave again where the connection was closed meanwhile
-	if packed {
-		r.Header.Set("Content-Encoding", "gzip")
-	}
-	client := &s.client
-	if s.standing.has(to, time.Now()) {
-		client = &s.lasting
+	inline := p.message.Kind == control.MessageJoin && s.Take != nil
+	if inline {
+		r.Header.Set(inlineHeader, "1")
 	}
 	answer, err := client.Do(r)
 	if err != nil {
@@ -264,62 +251,27 @@ func (s *Sender) post(to string, m *control.Message) error {
 	}
 	defer answer.Body.Close()
 	s.heedBack(to, answer)
-	if answer.StatusCode == http.StatusNoContent {
+	switch {
+	case answer.StatusCode == http.StatusNoContent:
 		return nil
+	case answer.StatusCode == http.StatusOK && inline:
+		return s.takeInline(to, answer)
 	}
-	why, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
-	return &notTaken{to, string(bytes.TrimSpace(why)), answer.StatusCode}
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
+	return &notTaken{to, string(bytes.TrimSpace(text)), answer.StatusCode}
 }
 
-// packMin is from how many bytes on a message is packed: a content of thousands of names
-// shrinks to a fraction.
-const packMin = 4 << 10
-
-// errLarge says that a packed message is larger than any may be.
-var errLarge = errors.New("message is too long when unpacked")
-
-// pack compresses what is worth it.
-func pack(body []byte) (b []byte, packed bool) {
-	if len(body) < packMin {
-		return body, false
+// route chooses the connection pool for a message, and the purpose of a connection that has to be opened for it.
+func (s *Sender) route(to string, m *control.Message) (*http.Client, purpose) {
+	why := forPriority
+	if Deferrable(m) {
+		why = forRequest
 	}
-	var out bytes.Buffer
-	z := gzip.NewWriter(&out)
-	_, _ = z.Write(body) // to memory
-	_ = z.Close()
-	return out.Bytes(), true
-}
-
-// unpack reads what pack made, and no more than a message may have, however much is promised by
-// few bytes.
-func unpack(r io.Reader, encoding string) io.Reader {
-	if encoding != "gzip" {
-		return r
+	switch {
+	case s.standing.has(to, time.Now()):
+		return &s.lasting, forPriority
+	case s.isLowPriorityReply(to, m):
+		return &s.replying, forReply
 	}
-	return &unpacker{from: r, left: control.MessageMax}
-}
-
-type unpacker struct {
-	from io.Reader
-	z    *gzip.Reader
-	left int
-}
-
-func (u *unpacker) Read(b []byte) (int, error) {
-	if u.z == nil {
-		z, err := gzip.NewReader(u.from)
-		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // nothing is not what pack makes
-		}
-		if err != nil {
-			return 0, err
-		}
-		u.z = z
-	}
-	if u.left < 0 {
-		return 0, errLarge
-	}
-	n, err := u.z.Read(b[:min(len(b), u.left+1)])
-	u.left -= n
-	return n, err
+	return &s.client, why
 }

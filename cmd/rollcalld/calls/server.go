@@ -10,13 +10,12 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
-	"golang.org/x/net/netutil"
 
 	"rollcall/control"
 	"rollcall/view/publish"
@@ -27,9 +26,8 @@ const Path = "/rpc/v1/message"
 
 // Limits of what others may cost this daemon.
 const (
-	connsMax    = 1024 // at once, of which half may stand idle above large groups; further ones wait to be accepted
 	headerMax   = 4 << 10
-	readTimeout = 5 * time.Second // handshake, header and body, each
+	readTimeout = 5 * time.Second // for the header and the body of a request
 	idleTimeout = 2 * standingFor // a minute in earlier versions
 )
 
@@ -37,7 +35,6 @@ const (
 type Server struct {
 	Cluster   string
 	Identity  *Identity
-	Take      func(control.Message) error // must not block; its error is what the caller is told
 	Held      func(context.Context, Scope) (*publish.VerifyDocument, error)
 	Led       func(context.Context, Change) (*publish.EventDocument, error) // the record of a change that this node led
 	Structure func() (*publish.Structure, error)                            // above the groups, if known here
@@ -49,11 +46,22 @@ type Server struct {
 	KeepBack  func(address string)                                          // to a daemon that asks for a connection
 	Log       zerolog.Logger
 
+	// Take passes a message to the daemon and must not block. Its error is returned to the caller. If it returns nil, the
+	// daemon must call processed once, after it has sent the messages that this one causes.
+	Take func(m control.Message, processed func()) error
+
+	// Sender is the sender of the same daemon. It knows which hosts have priority, and supplies the answers to joins. If
+	// it is nil, no host has priority by its address and all answers are sent as separate messages.
+	Sender *Sender
+
 	// Which nodes are expected to be down: all that is known here, when the last of it was said, and what others tell.
 	Expected     func() *Expected
 	Heard        func() time.Time
 	TakeExpected func(context.Context, Scope, *Expected) (*publish.VerifyDocument, error)
 
+	inbound inbound
+	rate    rateLimit  // of low-priority handshakes
+	gate    sync.Mutex // for low-priority handshakes; see gatedConn
 	taken   atomic.Uint64
 	refused atomic.Uint64
 }
@@ -74,24 +82,26 @@ func Listen(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for daemons: %w", err)
 	}
-	return netutil.LimitListener(l, connsMax), nil
+	return l, nil
 }
 
 // Serve answers on l until ctx ends; then it closes l and returns nil.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	h := &http.Server{
 		Handler:        s.Handler(),
-		TLSConfig:      s.Identity.serverTLS(),
+		ConnState:      s.track,
+		ConnContext:    withConn,
 		ReadTimeout:    readTimeout,
 		WriteTimeout:   2 * readTimeout,
 		IdleTimeout:    idleTimeout,
 		MaxHeaderBytes: headerMax,
-		ErrorLog:       log.New(&handshakes{server: s, log: s.Log.Sample(&zerolog.BurstSampler{Burst: 5, Period: time.Minute})}, "", 0),
+		ErrorLog:       log.New(io.Discard, "", 0),
 	}
 	h.DisableGeneralOptionsHandler = true // see touched
-	stop := context.AfterFunc(ctx, func() { h.Close() })
-	defer stop()
-	if err := h.ServeTLS(l, "", ""); !errors.Is(err, http.ErrServerClosed) {
+	defer h.Close()
+	accepting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if err := h.Serve(newAcceptor(accepting, s, l)); ctx.Err() == nil {
 		return fmt.Errorf("serve daemons at %s: %w", l.Addr(), err)
 	}
 	return nil
@@ -104,10 +114,7 @@ func (s *Server) Handler() http.Handler {
 		if code, err := s.message(w, r); err != nil {
 			s.refused.Add(1)
 			http.Error(w, err.Error(), code)
-			return
 		}
-		s.taken.Add(1)
-		w.WriteHeader(http.StatusNoContent)
 	})
 	mux.HandleFunc("GET "+HeldPath, s.known(s.held))
 	mux.HandleFunc("GET "+ChangePath, s.known(s.change))
@@ -140,8 +147,18 @@ func (s *Server) message(w http.ResponseWriter, r *http.Request) (code int, err 
 		return http.StatusForbidden, fmt.Errorf("message of %s under the certificate of %s", m.From.Name, peer)
 	}
 	s.tellBack(w, m.From.RPC)
-	if err := s.Take(m); err != nil {
+	if !Deferrable(&m) {
+		s.promote(r)
+	}
+	answer, err := s.take(r, m)
+	if err != nil {
 		return http.StatusServiceUnavailable, err
+	}
+	s.taken.Add(1)
+	if answer != nil {
+		reply(w, answer)
+	} else {
+		w.WriteHeader(http.StatusNoContent)
 	}
 	return 0, nil
 }
@@ -160,22 +177,4 @@ func decode(r io.Reader) (m control.Message, err error) {
 		return m, fmt.Errorf("not a message: %w", err)
 	}
 	return m, m.Validate()
-}
-
-// handshakes counts the failures that package http can only write down.
-type handshakes struct {
-	server *Server
-	log    zerolog.Logger
-}
-
-func (h *handshakes) Write(line []byte) (int, error) {
-	if what, ok := strings.CutPrefix(strings.TrimSpace(string(line)), "http: TLS handshake error from "); ok {
-		from, why, _ := strings.Cut(what, ": ")
-		if strings.Contains(why, syscall.ECONNRESET.Error()) { // a knock
-			return len(line), nil
-		}
-		h.server.refused.Add(1)
-		h.log.Warn().Str("from", from).Str("why", why).Msg("call refused")
-	}
-	return len(line), nil
 }

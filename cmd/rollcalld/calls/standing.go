@@ -66,7 +66,7 @@ func (k *standing) ask(to string, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(k.asked, func(other string, at time.Time) bool { return other == to || now.Sub(at) >= standingFor })
-	if len(k.asked) >= outboxesMax {
+	if len(k.asked) >= idleMax {
 		return false
 	}
 	if k.asked == nil {
@@ -91,14 +91,8 @@ func (s *Sender) touch(to string, header http.Header) {
 		return
 	}
 	s.done.Go(func() {
-		select {
-		case s.slots <- struct{}{}:
-		case <-s.context.Done():
-			return
-		}
-		defer func() { <-s.slots }()
 		r := &http.Request{Method: http.MethodOptions, URL: &url.URL{Scheme: "https", Host: to, Opaque: "*"}, Header: header}
-		if answer, err := s.lasting.Do(r.WithContext(s.context)); err == nil {
+		if answer, err := s.lasting.Do(r.WithContext(withPurpose(s.context, forPriority))); err == nil {
 			answer.Body.Close()
 		}
 	})
@@ -107,6 +101,7 @@ func (s *Sender) touch(to string, header http.Header) {
 // touched answers those that ask for nothing, and leaves the others to h.
 func (s *Server) touched(h http.Handler) http.Handler {
 	keep := s.known(func(_ http.ResponseWriter, r *http.Request) {
+		s.promote(r)
 		to := r.Header.Get(keepHeader)
 		if _, _, err := net.SplitHostPort(to); err == nil && len(to) <= control.RPCMax && s.KeepBack != nil {
 			s.KeepBack(to)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,13 +21,26 @@ import (
 // counting counts the connections that it accepts.
 type counting struct {
 	net.Listener
-	n atomic.Int64
+	n, open atomic.Int64
+}
+
+// countedConn reports to its listener when it is closed.
+type countedConn struct {
+	*net.TCPConn
+	closed func()
+}
+
+func (c *countedConn) Close() error {
+	c.closed()
+	return c.TCPConn.Close()
 }
 
 func (c *counting) Accept() (net.Conn, error) {
 	conn, err := c.Listener.Accept()
 	if err == nil {
 		c.n.Add(1)
+		c.open.Add(1)
+		conn = &countedConn{conn.(*net.TCPConn), sync.OnceFunc(func() { c.open.Add(-1) })}
 	}
 	return conn, err
 }
@@ -34,19 +48,30 @@ func (c *counting) Accept() (net.Conn, error) {
 // end is a daemon's two parts in calls.
 type end struct {
 	*Sender
-	address  string
-	accepted *atomic.Int64
-	taken    chan control.Message
+	server         *Server
+	address        string
+	accepted, open *atomic.Int64
+	taken          chan control.Message
+	answers        atomic.Pointer[control.Message] // if set, replies to each message in place of taken
 }
 
-func newEnd(t *testing.T, k key.Key, name string) *end {
+func newEnd(t testing.TB, k key.Key, name string) *end {
 	t.Helper()
 	inner, err := Listen("127.0.0.1:0")
 	must.Do(t, err)
 	id, l, done := identity(t, k, "tofu", name), &counting{Listener: inner}, make(chan error)
-	e := &end{NewSender(id, zerolog.Nop()), l.Addr().String(), &l.n, make(chan control.Message, 1)}
-	s := &Server{Cluster: "tofu", Identity: id, KeepBack: e.KeepBack, Log: zerolog.Nop()}
-	s.Take = func(m control.Message) error { e.taken <- m; return nil }
+	e := &end{Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1)}
+	s := &Server{Cluster: "tofu", Identity: id, Sender: e.Sender, KeepBack: e.KeepBack, Log: zerolog.Nop()}
+	s.Take = func(m control.Message, processed func()) error {
+		defer processed()
+		if answer := e.answers.Load(); answer != nil {
+			e.Send(control.Envelope{To: m.From.RPC, Message: *answer})
+		} else {
+			e.taken <- m
+		}
+		return nil
+	}
+	e.server = s
 	go func() { done <- s.Serve(t.Context(), l) }()
 	t.Cleanup(func() { <-done; e.Close() })
 	return e
@@ -89,11 +114,11 @@ func TestKeepBackNeedsAnAddress(t *testing.T) {
 func TestKeptBackForAWhile(t *testing.T) {
 	var k standing
 	now := time.Now()
-	for i := range outboxesMax {
+	for i := range idleMax {
 		k.ask(fmt.Sprint("a", i), now)
 	}
 	if k.ask("more", now) || k.has("more", now) {
-		t.Errorf("more than %d are kept", outboxesMax)
+		t.Errorf("more than %d are kept", idleMax)
 	}
 	if !k.ask("a0", now.Add(standingTouch)) {
 		t.Error("one that asks again has no room")
