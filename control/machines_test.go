@@ -33,6 +33,9 @@ func (h *host) orderMachines(d *datadriven.TestData) {
 	if d.Cmd == "create" {
 		o = &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: number(h.s.t, d, "count", 1), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}}
 	}
+	if d.HasArg("image") {
+		o.Spec.Image = "/disk.qcow2"
+	}
 	h.give(o)
 }
 

@@ -29,6 +29,7 @@ type stage struct {
 	grace      time.Duration        // on_stale = "remove" after that; 0: "report"
 	kernel     bool                 // keeps the time of beats, whatever daemons do
 	room       int                  // processors that each host gives to virtual machines
+	diskGrace  time.Duration        // for which VMs wait for the hosts with their disks; 0: hosts share the disks
 	views      map[[2]uint64]uint64 // instance and epoch to hash: nobody may differ
 	script
 }
@@ -162,7 +163,7 @@ func (h *host) start() {
 		Cluster: "story", ClusterID: cluster, Self: h.peer, Interval: interval, Rounds: 5,
 		JoinWindow: 250 * time.Millisecond, FoundWait: 10 * time.Second, AgentGrace: h.s.agentGrace(), RemoveStale: h.s.grace != 0, Quarantine: h.s.quarantine,
 		Prefer: h.s.prefer, Avoid: h.s.avoid, Founders: h.s.founders, Record: h.record, Rosters: h.rosters,
-		VirtualHosts: h.s.offers(),
+		VirtualHosts: h.s.offers(), VirtualLocalDisks: h.s.diskGrace > 0, VirtualGrace: h.s.diskGrace,
 	}
 	if h.s.inventory {
 		for _, other := range h.s.hosts {

@@ -38,6 +38,7 @@ func TestTranscripts(t *testing.T) {
 				s.prefer, s.avoid = names(d, "prefer"), names(d, "avoid")
 				s.quarantine = number(t, d, "quarantine", 0)
 				s.room = number(t, d, "machines", 0)
+				s.diskGrace = time.Duration(number(t, d, "disks", 0)) * interval
 			}
 			s.t = t
 			reaction := s.perform(d)

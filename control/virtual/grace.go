@@ -64,3 +64,23 @@ func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
 	n.keepHomes()
 	return &n
 }
+
+// WithStandbys returns a copy of the table for display. In it, each VM with a disk and without a standby host has the
+// one that it would have without a Grace.
+func (t *Table) WithStandbys(hosts []Host) *Table {
+	if !slices.ContainsFunc(t.Clusters, func(c Cluster) bool { return c.Image != "" }) {
+		return t
+	}
+	placed, n := t.Place(hosts), *t
+	n.Clusters = slices.Clone(t.Clusters)
+	for i := range n.Clusters {
+		c := &n.Clusters[i]
+		c.Machines = slices.Clone(c.Machines)
+		for j := range c.Machines {
+			if m, then := &c.Machines[j], &placed.Clusters[i].Machines[j]; c.Image != "" && m.Next == "" && m.Host == then.Host {
+				m.Next = then.Next
+			}
+		}
+	}
+	return &n
+}

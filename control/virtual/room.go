@@ -194,3 +194,22 @@ func (t *Table) Crowds(before *Table, hosts []Host) error {
 	}
 	return fmt.Errorf("%d machines would have no host with enough processors and memory left: ask for fewer or smaller ones, or stop others", more)
 }
+
+// Accepts reports whether a host could run the named VM, if that VM were stopped first.
+func (t *Table) Accepts(name, host string, hosts []Host) bool {
+	cluster, machine := t.Machine(name)
+	if machine == nil {
+		return false
+	}
+	p, others := newPlacement(hosts), *cluster
+	others.Machines = slices.DeleteFunc(slices.Clone(cluster.Machines), func(m Machine) bool { return m.ID == machine.ID })
+	for i := range t.Clusters {
+		for _, m := range t.Clusters[i].Machines {
+			if m.ID != machine.ID {
+				p.take(&t.Clusters[i], m.Host)
+			}
+		}
+	}
+	p.turnTo(&others, false)
+	return p.pickOf("", host) != none
+}

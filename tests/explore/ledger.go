@@ -30,6 +30,8 @@ type ledger struct {
 	newest    world.Life // of the cluster, that decided an epoch
 	only      string     // the guarantee that is checked; empty: all
 	violation error
+
+	localDisks bool // VMs have local disks, and a grace period that never ends
 }
 
 // proposal is a view as it was accepted somewhere, and by whom.
@@ -253,6 +255,9 @@ func (l *ledger) installed(s *sighting) {
 		k := machines.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
 		if guarantee, how := l.machines.Shown(k, s.groups(), s.machines); how != "" {
 			l.fail(guarantee, "n%d: %s", s.host, how)
+		}
+		if _, what := l.machines.Abandoned(k); l.localDisks && what != "" {
+			l.fail("V6", "n%d: %s", s.host, what)
 		}
 	}
 	if !l.publish(&l.epochs, s) {

@@ -190,6 +190,7 @@ func (w *World) start(h *host) {
 	c.Config = control.Config{
 		Cluster: "explore", ClusterID: cluster, Self: h.peer, Group: h.group, Interval: interval, Rounds: w.rounds,
 		FoundWait: wait, AgentGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
+		VirtualLocalDisks: w.ledger.localDisks, VirtualGrace: forever,
 	}
 	for i, other := range w.hosts {
 		if i == 0 || other.group != w.hosts[i-1].group {

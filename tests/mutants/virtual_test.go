@@ -13,6 +13,36 @@ var virtuals = []mutant{
 		check:   "sim", breaks: "V5", seeds: "1000",
 	},
 	{
+		name:    "a VM with a local disk has a standby host",
+		patches: []patch{{"virtual/grace.go", "g.Protects != nil &&", "false &&"}},
+		check:   "explore TestWalksWithLocalDisks", breaks: "V6",
+	},
+	{
+		name:    "the grace period ends after half its length",
+		patches: []patch{{"leader_absences.go", "host.since.Add(n.cfg.VirtualGrace)", "host.since.Add(n.cfg.VirtualGrace / 2)"}},
+		check:   "sim TestVMsWaitForTheirGroup", breaks: "V6",
+	},
+	{
+		name:    "the grace period runs while the root is stalled",
+		patches: []patch{{"leader_absences.go", "host.since == 0 || interrupted", "host.since == 0 || false && interrupted"}},
+		check:   "sim TestStallDoesNotCountAsGracePeriod", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a VM does not return to a drained host",
+		patches: []patch{{"leader_absences.go", "reunited != next", "false && reunited != next"}},
+		check:   "sim TestVMReturnsToItsDrainedHost", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a VM starts without its disk during network maintenance",
+		patches: []patch{{"leader_absences.go", "return cfg.announced.maintenance[host] || ", "return "}},
+		check:   "sim TestMaintenanceSuspendsTheGracePeriod", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "wait_for_host ends during network maintenance",
+		patches: []patch{{"leader_virtual.go", "!l.inGrace(n, m.Disk)", "true"}},
+		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
+	},
+	{
 		name:    "a host that can run no machines gets more",
 		patches: []patch{{"node_virtual.go", "slices.BinarySearch(t.Away, m.Name); away {", "slices.BinarySearch(t.Away, m.Name); false && away {"}},
 		check:   "sim TestHostsAway", breaks: "the others run all machines",

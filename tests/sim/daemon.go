@@ -74,6 +74,7 @@ func (h *host) config() control.HostConfig {
 		Cluster: "sim", ClusterID: 0x73696d, Self: h.peer, Group: h.group, Prefer: w.Prefer, Avoid: w.Avoid,
 		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait, AskMost: w.AskMost,
 		AgentGrace: w.AgentGrace, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
+		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace,
 	}
 	for i, h := range w.hosts {
 		if i == 0 || h.group != w.hosts[i-1].group {

@@ -75,6 +75,8 @@ type Options struct {
 	Settle     bool            // trouble begins only when the group stands
 	Safety     int             // intervals of the safety phase
 	Virtual    bool            // the hosts run virtual machines, about which orders are given
+	LocalDisks bool            `json:",omitzero"` // the hosts do not share the disks of their VMs
+	Grace      time.Duration   `json:",omitzero"` // for which VMs with local disks wait for their hosts
 	Pauses     bool            // the hosts are virtual machines, and paused now and then
 
 	Only string // the guarantee that is checked, and no other; empty: all

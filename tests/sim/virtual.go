@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -16,6 +17,7 @@ import (
 // provide has the hosts run virtual machines.
 func (w *World) provide() {
 	w.machines = machines.New(w.fail, func(host int, format string, args ...any) { w.tell(host, "machines", format, args...) })
+	w.machines.LocalDisks = w.LocalDisks
 	for _, h := range w.hosts {
 		h.machines = w.machines.Add(&machines.Host{
 			ID: h.id, Name: h.name,
@@ -64,7 +66,26 @@ func (l *ledger) placed(h *host, v *view.ClusterView, t *virtual.Table) {
 	if l.w.Top == 0 {
 		groups = []*view.Group{v.Top}
 	}
-	l.w.machines.Placed(h.machines, machines.Epoch{Instance: v.Instance, Generation: v.Top.Generation, Seq: v.Epoch()}, groups, t)
+	k := machines.Epoch{Instance: v.Instance, Generation: v.Top.Generation, Seq: v.Epoch()}
+	l.w.machines.Placed(h.machines, k, groups, t)
+	l.checkGrace(k, v.Top)
+}
+
+// checkGrace checks that an epoch starts no VM without its disk before the grace period is over (V6).
+func (l *ledger) checkGrace(k machines.Epoch, top *view.Group) {
+	together, what := l.w.machines.Abandoned(k)
+	if !l.w.LocalDisks || what == "" {
+		return
+	}
+	decision := func(k machines.Epoch, later uint64) *choice {
+		return l.chosen[viewKey{groupKey{k.Instance, top.Level, top.Number}, k.Generation, k.Seq + later}]
+	}
+	removed := cmp.Or(decision(together, 1), decision(together, 0)) // the earliest view that may lack the host
+	const million = 1_000_000
+	least := l.w.Grace / time.Duration(million+l.w.Drift) * million // the root's clock may be fast
+	if waited := decision(k, 0).at - removed.at; waited < least {
+		l.w.fail("V6", "%s after %v; the grace period is %v", what, waited, l.w.Grace)
+	}
 }
 
 // knowsTable reports whether one of those who are not gone has the roster of a proposal, where that has a table of

@@ -1,6 +1,6 @@
-// Package machines has the simulated clusters run virtual machines, and checks what is promised of these (V1 to V3 and
-// V5 of package control): one copy of a machine, one placement, no confirmed order lost, and no disk. Each host runs
-// what its daemon was last told, and stops the rest in that instant. Its register fences it, as it does in the kernel.
+// Package machines has the simulated clusters run virtual machines, and checks what is promised of these (V1 to V3, V5
+// and V6 of package control): one copy of a machine, one placement, no confirmed order lost, and no disk. Hosts run
+// what their daemons last reported, and stop the rest in that instant. Their registers fence them, as in the kernel.
 package machines
 
 import (
@@ -190,6 +190,8 @@ type Truth struct {
 
 	Refused string // why the last order was that was not carried out
 
+	LocalDisks bool // the hosts do not share disks, so OrderAny asks for no live migration
+
 	hosts  []*Host
 	record Record
 	given  map[uint64]string // the cluster that an order is about, by its ID
@@ -360,7 +362,7 @@ func (t *Truth) OrderAny(r *rand.Rand) {
 		name = o.Spec.Name
 		t.made++
 	}
-	if t.ids%5 == 4 && t.made > 0 { // some machines are moved instead; no draw, so that the runs stay as they are
+	if t.ids%5 == 4 && t.made > 0 && !t.LocalDisks { // some machines are moved instead; no draw, so that the runs stay as they are
 		o = virtual.Order{Kind: virtual.OrderMove, Names: name + "1", To: t.hosts[int(t.ids)%len(t.hosts)].Name}
 	}
 	t.Order(h, name, o)
@@ -419,6 +421,7 @@ func (t *Truth) Kept(h *Host) {
 type User struct {
 	Orders uint8 // that it may still give
 	Count  uint8 // machines of each cluster
+	Image  bool  // whether the VMs have disks
 
 	made  uint8  // clusters that it had made
 	ids   uint64 // of orders
@@ -438,6 +441,9 @@ func (u *User) Order(host int) (control.VirtualOrder, string) {
 	if !u.there {
 		u.made++
 		o = &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: u.cluster(host), Count: int(u.Count), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}}
+		if u.Image {
+			o.Spec.Image = "/disk.qcow2"
+		}
 	} else {
 		o.Names = u.cluster(host)
 	}

@@ -1,0 +1,35 @@
+package explore
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/tests/world/machines"
+)
+
+// TestWalksWithLocalDisks checks V6 with a grace period that never ends: whatever happens, no VM leaves its disk.
+func TestWalksWithLocalDisks(t *testing.T) {
+	t.Parallel()
+	withLocalDisks := func(w *World) *World {
+		n := len(w.hosts)
+		w.ledger.localDisks = true
+		for _, h := range w.hosts {
+			w.offers = append(w.offers, machines.Offer(h.peer.Name, 2))
+		}
+		w.stand()
+		w.own(1).user = machines.User{Orders: 1, Count: uint8(n), Image: true}
+		w.happen(Order, 1)
+		w.settle(func() bool { return w.hosts[1].runs != nil && len(w.hosts[1].runs.Clusters) == 1 && w.agreed(n) })
+		w.parcels = nil
+		return w
+	}
+	openings := []*Opening{
+		{Name: "three run VMs with local disks", build: func() *World { return withLocalDisks(New(3, 1)) }},
+		{Name: "three groups of one run VMs with local disks", build: func() *World { return withLocalDisks(NewGroups(3, 1, 3)) }},
+	}
+	tried, r := Walks(openings, 1, 200, time.Hour, "", nil)
+	t.Logf("%d walks: %d events, %d views decided", tried, r.Events, r.Views)
+	if r.Violation != nil {
+		t.Fatalf("seed %d: %v", tried, r.Violation)
+	}
+}

@@ -1,0 +1,222 @@
+package sim
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"rollcall/control"
+	"rollcall/control/virtual"
+	"rollcall/tests/world/machines"
+)
+
+const testGrace = 10 * time.Second
+
+// withLocalDisks starts one group of five, or several groups of three, with one VM on each host.
+func withLocalDisks(t *testing.T, groups int, grace time.Duration) stage {
+	t.Helper()
+	o, start := defaults(11), standAs
+	if groups > 1 {
+		o, start = several(groups, 3), cluster
+	}
+	o.Virtual, o.LocalDisks, o.Grace = true, true, grace
+	s := start(t, o)
+	s.machines.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
+	s.runs(len(s.hosts), s.hosts...)
+	s.Run(time.Second)
+	return s
+}
+
+// inEachLayout runs a test with one group and with three.
+func inEachLayout(t *testing.T, grace time.Duration, test func(t *testing.T, s stage)) {
+	t.Run("one group", func(t *testing.T) { test(t, withLocalDisks(t, 1, grace)) })
+	t.Run("three groups", func(t *testing.T) { test(t, withLocalDisks(t, 3, grace)) })
+}
+
+func (s stage) root() *host { return s.leaderOf(s.Top, 0) }
+
+// bystander returns a host that leads nothing.
+func (s stage) bystander() *host {
+	for _, h := range s.but(s.root()) {
+		if s.leaderOf(0, h.group) != h {
+			return h
+		}
+	}
+	return nil
+}
+
+// keepsVMsInPlace runs a fault, and expects that afterwards all hosts are back with the VMs that they had.
+func (s stage) keepsVMsInPlace(fault func()) {
+	s.t.Helper()
+	before := s.homes(s.hosts[0])
+	fault()
+	s.net.heal()
+	s.agree(s.hosts, time.Minute)
+	s.Run(2 * testGrace)
+	s.runs(len(s.hosts), s.hosts...)
+	if after := s.homes(s.hosts[0]); !maps.Equal(before, after) {
+		s.t.Errorf("VMs lost their disks: they were on %v and are on %v", before, after)
+	}
+}
+
+// cutOff separates hosts from the others, and returns when they are out of the view.
+func (s stage) cutOff(hosts ...*host) {
+	s.t.Helper()
+	s.divide(hosts...)
+	s.agree(s.but(hosts...), time.Minute)
+}
+
+// restartsAfter expects that the VMs of the absent hosts run elsewhere after the given time, give or take a second.
+func (s stage) restartsAfter(d time.Duration, absent ...*host) {
+	s.t.Helper()
+	restarted := func() bool { return s.machinesRun(s.but(absent...), len(s.hosts)) }
+	if d > time.Second && s.Until(d-time.Second, restarted) {
+		s.t.Fatalf("VMs lost their disks in less than %v", d-time.Second)
+	}
+	if !s.Until(2*time.Second, restarted) {
+		s.t.Fatalf("VMs still wait after %v: %v\n%s", d+time.Second, s.failure, s.Describe())
+	}
+}
+
+func (s stage) announceMaintenance(names ...string) {
+	for _, h := range s.hosts {
+		if h.daemon.state != daemonDead {
+			h.daemon.ExpectOutage(names)
+			h.daemon.poked = true
+			h.plan()
+		}
+	}
+	s.Run(time.Second)
+}
+
+func TestVMWaitsForItsHost(t *testing.T) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+		h := s.bystander()
+		for range 3 { // the outages add up to more than the grace period
+			s.keepsVMsInPlace(func() { s.cutOff(h); s.Run(testGrace / 2) })
+		}
+		s.cutOff(h)
+		s.restartsAfter(testGrace, h)
+	})
+}
+
+func TestVMReturnsToItsRebootedHost(t *testing.T) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+		h := s.bystander()
+		s.keepsVMsInPlace(func() { h.powerOff(); s.Run(testGrace / 2); h.powerOn() })
+	})
+}
+
+func TestVMReturnsToItsDrainedHost(t *testing.T) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+		h := s.bystander()
+		s.machines.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
+		s.expect("the host is drained", func() bool { return len(h.machines.Table().Drained) == 1 })
+		s.keepsVMsInPlace(func() { s.cutOff(h) })
+	})
+}
+
+func TestVMsWaitForTheirGroup(t *testing.T) {
+	s := withLocalDisks(t, 3, testGrace)
+	group := s.in((s.root().group + 1) % 3)
+	s.keepsVMsInPlace(func() { s.cutOff(group...); s.Run(testGrace / 4) })
+	group = s.in((s.root().group + 1) % 3)
+	s.cutOff(group...)
+	s.restartsAfter(testGrace, group...)
+}
+
+func TestNewRootRestartsTheGracePeriod(t *testing.T) {
+	inEachLayout(t, testGrace, func(t *testing.T, s stage) {
+		h, root := s.bystander(), s.root()
+		s.cutOff(h)
+		s.Run(testGrace / 2)
+		root.command(control.OrderResign, 0)
+		s.expect("another node is the root", func() bool { return s.root() != nil && s.root() != root })
+		s.restartsAfter(testGrace, h)
+	})
+}
+
+// A host cannot rejoin while the whole network stalls or the root's daemon is frozen, so that time does not count.
+func TestStallDoesNotCountAsGracePeriod(t *testing.T) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+		s.keepsVMsInPlace(func() {
+			s.cutOff(s.bystander())
+			for _, h := range s.hosts {
+				s.isolate(h.id, true)
+			}
+			s.Run(3 * testGrace)
+		})
+		s.keepsVMsInPlace(func() {
+			root := s.root()
+			s.cutOff(s.bystander())
+			s.Run(time.Second)
+			root.stopDaemon()
+			s.Run(testGrace)
+			root.contDaemon()
+		})
+	})
+}
+
+func TestMaintenanceSuspendsTheGracePeriod(t *testing.T) {
+	for _, grace := range []time.Duration{testGrace, 0} {
+		inEachLayout(t, grace, func(_ *testing.T, s stage) {
+			h := s.bystander()
+			s.announceMaintenance(h.name)
+			s.keepsVMsInPlace(func() { s.cutOff(h); s.Run(3 * testGrace) })
+			s.cutOff(h)
+			s.Run(3 * testGrace)
+			s.announceMaintenance()
+			s.restartsAfter(grace-time.Second, h)
+		})
+	}
+}
+
+func TestMaintenanceOutlastsWaitForHost(t *testing.T) {
+	s := withLocalDisks(t, 1, 0)
+	h := s.bystander()
+	spec := h.machines.Table().Cluster("vc").Spec
+	spec.Wait = 2
+	s.machines.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
+	s.announceMaintenance(h.name)
+	s.keepsVMsInPlace(func() { s.cutOff(h); s.Run(testGrace) })
+}
+
+func TestOperatorEndsTheGracePeriod(t *testing.T) {
+	s := withLocalDisks(t, 1, time.Hour)
+	h := s.bystander()
+	s.cutOff(h)
+	s.Grace = 0 // for the checker, which does not know the operator's wish
+	s.machines.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc"})
+	s.restartsAfter(0, h)
+}
+
+// The view that removes a host already restarts its VMs if they have no disk, or if the grace period is 0.
+func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
+	for grace, want := range map[time.Duration]map[string]bool{0: {"vc": true, "diskless": true}, testGrace: {"diskless": true}} {
+		s := withLocalDisks(t, 1, grace)
+		s.machines.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+			Name: "diskless", Count: 5, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
+		}})
+		s.expect("the order is confirmed", func() bool { return s.machines.Fate("diskless") == machines.There })
+		for _, c := range s.hosts[0].machines.Table().Clusters {
+			for _, m := range c.Machines {
+				if (m.Next != "") != want[c.Name] {
+					t.Errorf("grace period %v: %s has the standby host %q", grace, c.MachineName(&m), m.Next)
+				}
+			}
+		}
+	}
+}
+
+// TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and orders.
+func TestSeedsWithLocalDisks(t *testing.T) {
+	playSeeds(t, func(seed uint64) Options {
+		o := Draw(seed)
+		if groups := DrawGroups(seed); seed%4 == 0 && groups.Top == 1 {
+			o = groups
+		}
+		o.Virtual, o.Pauses = o.Class != Calm, false
+		o.LocalDisks, o.Grace = true, time.Duration(10+seed%90)*o.Interval
+		return o
+	}, 100)
+}
