@@ -30,6 +30,7 @@ func (p *problems) check(c *Config) {
 	if p.use == forGroups {
 		return
 	}
+	p.checkRootLoad(c)
 	p.founders(c, inventory)
 	p.leaders(c)
 	p.calls(c)
