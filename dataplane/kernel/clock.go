@@ -109,7 +109,7 @@ func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType u
 	atomic.StoreUint32(&c.pace.Headers[0], own)
 	atomic.StoreUint32(&c.pace.Headers[1], above.length)
 	if c.pace.IntervalNS == 0 { // else it was found, and may tick
-		c.pace.IntervalNS = uint64(interval)
+		c.pace.IntervalNS = uint64(tickInterval(interval))
 	}
 	if err := c.build(); err != nil {
 		c.close()
@@ -203,8 +203,20 @@ func (c *clock) restrain(ifindex int) error {
 	return nil
 }
 
-// set changes the interval.
+// tickInterval returns the time between two ticks for a heartbeat interval. Linux caps a token bucket at 4.29 s and
+// then drops every frame, so the clock ticks three times in a long interval. The two extra ticks send nothing, because
+// a heartbeat may be early by only a quarter of an interval (rules.Tally.Beat).
+func tickInterval(interval time.Duration) time.Duration {
+	const longestTick = 3500 * time.Millisecond // the bucket holds a tenth more
+	if interval > longestTick {
+		return interval / 3
+	}
+	return interval
+}
+
+// set adjusts the clock to a heartbeat interval.
 func (c *clock) set(interval time.Duration) error {
+	interval = tickInterval(interval)
 	if atomic.SwapUint64(&c.pace.IntervalNS, uint64(interval)) == uint64(interval) {
 		return nil
 	}
