@@ -18,6 +18,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/hostlimits"
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/version"
 	"rollcall/dataplane"
@@ -59,6 +60,7 @@ the daemon could not run; a note costs speed or comfort only.`,
 			found = append(found, checkUnits(unitFolders)...)
 			if conf != nil {
 				found = append(found, checkHost(conf)...)
+				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
 			}
 			ctx, cancel := a.soon(c.Context())
 			defer cancel()

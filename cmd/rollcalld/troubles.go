@@ -25,6 +25,7 @@ type troubles struct {
 		Deaf() []calls.Failing // the daemons that this one calls, and that cannot call it
 	}
 	receiving receiving
+	limits    limitWarnings
 	stayed    stayed
 	pacing    pacingTold
 	warned    warnedOf
@@ -48,7 +49,7 @@ func newTroubles(b *snapshot.Board, sender *calls.Sender, log zerolog.Logger) *t
 
 // all is what keeps a promise from holding here: the plane's warnings, and the daemon's own.
 func (s *troubles) all(about *dataplane.Description) []string {
-	list := slices.Concat(about.Warnings, s.receiving.warnings(),
+	list := slices.Concat(about.Warnings, s.receiving.warnings(), s.limits.list(),
 		[]string{s.unknown.Text(), s.outdated.Text(), s.changeable.Text(), s.unreadable.Text(), s.stayed.forget.Text()},
 		s.uncallable(), []string{s.uncalled(uncallableAfter)})
 	return slices.DeleteFunc(list, func(w string) bool { return w == "" })
