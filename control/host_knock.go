@@ -48,6 +48,7 @@ type knocking struct {
 	at       Time     // when the last round left
 	well     []string // who is known to be well, and was knocked at with it
 	heard    bool     // … and answered
+	blind    bool     // no witness answered some round, so this host may be unable to send probes
 	over     bool     // enough answered, or k rounds count
 	gone     bool     // so few answered that they can elect nobody
 }
@@ -63,12 +64,16 @@ func (k *knocks) at(slot uint16) *knocking {
 }
 
 const (
-	witnesses = 3 // that are well, and knocked at with each round
+	// Witnesses is the largest number of addresses at the end of HostOutput.Knocks that belong to hosts known to be
+	// alive. A round of probes counts only if one of them answers. If any probe did not leave this host, the driver
+	// must withhold their answers.
+	Witnesses = 3
 
 	// leaderlessFor is how long at least a silent leader's group is kept while knocks found nothing: messages, unlike
 	// rounds, take no less time where rounds are short.
 	leaderlessFor = 2 * time.Second
-	// electingFor is how long it is kept where enough members answer to elect the next leader.
+	// electingFor is how long it is kept where enough members answer to elect the next leader, or if this host cannot
+	// find that out because its probes do not leave.
 	electingFor = 10 * time.Second
 )
 
@@ -89,6 +94,10 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 		}
 		return
 	}
+	var complete *view.Group // an epoch for which all addresses are known
+	if v.doorsAt == 0 {
+		complete = v.doorsOf
+	}
 	v.doorsOf, v.doorsAt = c.Top, 0
 	groups := c.Top.Find(1, n.cfg.Group)
 	if groups == nil {
@@ -104,6 +113,8 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 		if d == nil {
 			d = &doors{askAt: h.now.Add(pace)}
 			v.doors[slot] = d
+		} else if complete.Find(0, g.Number) == g {
+			continue
 		}
 		if d.leadTo(g) {
 			continue
@@ -142,11 +153,15 @@ func (d *doors) known() []door {
 	return d.of
 }
 
-// leadTo reports whether these are the doors of all members.
+// leadTo reports whether these are the doors of all members. Both lists are in slot order.
 func (d *doors) leadTo(g *view.Group) bool {
-	return !slices.ContainsFunc(g.Members, func(m view.Identity) bool {
-		return !slices.ContainsFunc(d.of, func(o door) bool { return o.slot == m.Slot && o.incarnation == m.Incarnation })
-	})
+	missing := g.Members
+	for _, o := range d.of {
+		if len(missing) > 0 && o.slot == missing[0].Slot && o.incarnation == missing[0].Incarnation {
+			missing = missing[1:]
+		}
+	}
+	return len(missing) == 0
 }
 
 // doorsArrived takes the addresses of a group below from its roster.
@@ -207,7 +222,7 @@ func (v *visits) takeAnswers(h *places) {
 // well are the addresses of some others that are: they lead groups or vote here, or are of this host's own group.
 func well(h *places, n *Node) (l []string) {
 	add := func(of Bitmap, n *Node) {
-		for s := of.First(); s < Slots && len(l) < witnesses; s = of.Next(s + 1) {
+		for s := of.First(); s < Slots && len(l) < Witnesses; s = of.Next(s + 1) {
 			if rpc := n.rpcOf(s); rpc != "" && rpc != h.cfg.Self.RPC && !slices.Contains(l, rpc) {
 				l = append(l, rpc)
 			}
@@ -251,6 +266,8 @@ func (k *knocking) goOn(h *places, n *Node, doors []door) {
 		return
 	case k.heard:
 		k.rounds++
+	case len(k.well) > 0:
+		k.blind = true
 	}
 	switch {
 	case Decides(0, k.answered, k.members):

@@ -103,7 +103,7 @@ func (l *leadership) keepsSlot(n *member, slot uint16) bool {
 // patienceFor is how long at least a group is kept whose leader is silent.
 func (l *leadership) patienceFor(n *member, slot uint16) time.Duration {
 	switch k := n.knocks.at(slot); {
-	case k == nil || !k.over:
+	case k == nil || !k.over && !k.blind:
 		return max(leaderlessFor, l.leaderPatience(n))
 	case k.gone:
 		return 0

@@ -303,7 +303,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a silent leader's group waits for messages only",
-		patches: []patch{{"leader_above.go", "	case k == nil || !k.over:\n", "	case true:\n		return 200 * time.Millisecond\n	case k == nil || !k.over:\n"}},
+		patches: []patch{{"leader_above.go", "	case k == nil || !k.over && !k.blind:\n", "	case true:\n		return 200 * time.Millisecond\n	case k == nil || !k.over && !k.blind:\n"}},
 		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
 	},
 	{

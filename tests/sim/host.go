@@ -33,8 +33,9 @@ type host struct {
 
 	takes []bool // by the number of the key that signs a frame; nil: nobody looks at keys
 
-	pause   pause
-	unheard bool // its messages are lost
+	pause       pause
+	unheard     bool // its messages are lost
+	cannotProbe bool // its TCP probes do not leave
 
 	machines *machines.Host // what it runs, whatever becomes of its daemon
 

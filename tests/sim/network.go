@@ -119,7 +119,7 @@ func (h *host) Post(l *control.Envelope) {
 // Ring has the kernel of a host answer, which does so whether its daemon runs or not.
 func (h *host) Ring(rpc string) {
 	w, to, life := h.w, h.w.hostOf(rpc), h.daemon.life
-	if to == nil || w.chance(w.Loss) {
+	if to == nil || h.cannotProbe || w.chance(w.Loss) {
 		return
 	}
 	w.After(2*w.Latency, func() {

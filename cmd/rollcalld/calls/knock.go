@@ -3,6 +3,7 @@ package calls
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -19,30 +20,54 @@ const (
 	knocksMax    = 4096 // … of all; a round that finds no room is dropped whole, as if lost on its way
 )
 
-// Knock finds out whether hosts are there, and returns at once: answered is told of each whose kernel answers a
-// connection, be it that nobody listens there. Knocks leave in the order given, none after one that this host had no
-// means for, and answers are told in the order in which they came. So who hears of the last has missed no other for
-// this host's sake.
+// Knock sends a TCP probe to each address, in the order given, and returns immediately. It calls answered for each host
+// whose kernel accepts or refuses the connection, in the order of the answers. If a probe does not leave this host,
+// Knock withholds the answers of the last control.Witnesses addresses, so that the round counts against no host.
 func (s *Sender) Knock(addresses []string, answered func(address string)) {
-	var knocks []knock
+	r := &round{answered: s.prober.withoutWitnesses(addresses, answered)}
 	for _, address := range addresses {
 		for _, way := range s.ways.to(address) {
-			knocks = append(knocks, knock{address: address, way: way, socket: -1})
+			r.knocks = append(r.knocks, knock{address: address, way: way, socket: -1})
 		}
 	}
-	room := int64(min(len(knocks), knocksOpen))
+	room := int64(min(len(r.knocks), knocksOpen))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.knocks.Add(room) > knocksMax || s.context.Err() != nil {
-		s.knocks.Add(-room)
+	if s.prober.sockets.Add(room) > knocksMax || s.context.Err() != nil {
+		s.prober.sockets.Add(-room)
+		s.prober.noteFault()
 		return
 	}
 	s.done.Go(func() {
-		defer s.knocks.Add(-room)
-		if err := (&round{knocks: knocks, answered: answered}).run(); err != nil {
-			s.log.Warn().Err(err).Msg("a silent group's hosts cannot be asked whether they are there")
-		}
+		defer s.prober.sockets.Add(-room)
+		s.probe(r)
 	})
+}
+
+// probe runs one round. It reports no answer until it knows whether all probes have left.
+func (s *Sender) probe(r *round) {
+	overflows := s.prober.overflows()
+	if err := r.start(); err != nil {
+		s.probesFailed(err)
+		return
+	}
+	defer r.close()
+	err := r.sendAll()
+	if err == nil && s.prober.overflows() > overflows {
+		err = errNeighborTableFull
+	}
+	if err != nil {
+		s.probesFailed(err)
+	}
+	if err := r.await(); err != nil {
+		s.probesFailed(err)
+	}
+}
+
+func (s *Sender) probesFailed(err error) {
+	if s.prober.noteFault() {
+		s.log.Warn().Err(err).Msg("failed to send TCP probes to a group whose leader is silent; the group stays in the view longer")
+	}
 }
 
 // knock is one at a host, by one way.
@@ -57,38 +82,68 @@ type round struct {
 	knocks   []knock
 	answered func(address string)
 	epoll    int
-	open     int // sockets
+	poller   *os.File // wraps epoll, so that Go's runtime can wait for it
+	open     int      // sockets
+	answers  []string // not yet reported
 }
 
-// run sends the knocks, and returns when all are answered or their time is over.
-func (r *round) run() (err error) {
+// start creates the round's epoll instance.
+func (r *round) start() (err error) {
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
-	err = unix.SetNonblock(r.epoll, true) // else Go would not watch it
-	answers := os.NewFile(uintptr(r.epoll), "knocks")
-	defer answers.Close()
-	defer func() {
-		for i := range r.knocks {
-			r.end(i)
-		}
-	}()
-	for i := 0; i < len(r.knocks) && err == nil; i++ {
+	if err := unix.SetNonblock(r.epoll, true); err != nil { // else Go would not watch it
+		unix.Close(r.epoll)
+		return os.NewSyscallError("fcntl", err)
+	}
+	r.poller = os.NewFile(uintptr(r.epoll), "knocks")
+	return nil
+}
+
+func (r *round) close() {
+	for i := range r.knocks {
+		r.end(i)
+	}
+	r.poller.Close()
+}
+
+// sendAll sends the probes. It returns an error if this host could not send a probe to some address on any rail.
+func (r *round) sendAll() (unsent error) {
+	sent := false // to the current address
+	for i := range r.knocks {
 		if i >= knocksOpen {
 			r.hear()
 			r.end(i - knocksOpen)
 		}
-		err = r.send(i)
+		k, err := &r.knocks[i], r.send(i)
+		if err != nil {
+			r.end(i)
+		}
+		sent = sent || err == nil
+		last := i+1 == len(r.knocks) || r.knocks[i+1].address != k.address
+		if unsent == nil && err != nil && (!isNoRoute(err) || last && !sent) {
+			unsent = fmt.Errorf("probe %s: %w", k.way, err)
+		}
+		sent = sent && !last
 	}
-	return cmp.Or(err, r.await(answers))
+	return unsent
 }
 
-// send has a knock leave. One to which there is no way is as one that nobody answers.
+// isNoRoute reports whether err is what a probe gets on a rail that is down. The other rails can make up for it.
+func isNoRoute(err error) bool {
+	return errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.ENETDOWN)
+}
+
+// send starts one connection. It returns an error if the probe did not leave this host.
 func (r *round) send(i int) error {
 	k := &r.knocks[i]
-	family, to := socketAddress(k.way)
-	if to == nil {
-		return nil
+	at, err := netip.ParseAddrPort(k.way)
+	if err != nil {
+		return nil // no host can be reached at such an address, whatever the state of this one
+	}
+	family, to, err := socketAddress(at)
+	if err != nil {
+		return err
 	}
 	socket, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -99,32 +154,41 @@ func (r *round) send(i int) error {
 	switch err := unix.Connect(socket, to); err {
 	case nil, unix.EINPROGRESS:
 		return os.NewSyscallError("epoll_ctl", unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, socket, &unix.EpollEvent{Events: unix.EPOLLOUT, Fd: int32(i)}))
-	case unix.ENOBUFS, unix.ENOMEM, unix.EAGAIN:
-		return os.NewSyscallError("connect", err)
 	case unix.ECONNREFUSED:
-		r.answered(k.address)
+		r.answers = append(r.answers, k.address)
+		r.end(i)
+		return nil
+	default: // for example, no free port, no memory, no route, or a local policy
+		return os.NewSyscallError("connect", err)
 	}
-	r.end(i)
-	return nil
 }
 
-// await hears answers until none is missing, or it is too late for them.
-func (r *round) await(answers *os.File) error {
-	conn, err := answers.SyscallConn()
+// await reports answers until none is missing or knockTimeout has passed.
+func (r *round) await() error {
+	conn, err := r.poller.SyscallConn()
 	if err == nil {
-		err = answers.SetReadDeadline(time.Now().Add(knockTimeout))
+		err = r.poller.SetReadDeadline(time.Now().Add(knockTimeout))
 	}
 	if err == nil {
-		err = conn.Read(func(uintptr) bool { r.hear(); return r.open == 0 })
+		err = conn.Read(func(uintptr) bool { r.report(); return r.open == 0 })
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		r.hear() // this goroutine may be what was late
+		r.report() // this goroutine may be what was late
 		return nil
 	}
 	return err
 }
 
-// hear tells of the answers that have come.
+// report passes on all answers that have arrived.
+func (r *round) report() {
+	r.hear()
+	for _, address := range r.answers {
+		r.answered(address)
+	}
+	r.answers = r.answers[:0]
+}
+
+// hear collects the answers that have arrived.
 func (r *round) hear() {
 	var events [64]unix.EpollEvent
 	for {
@@ -135,7 +199,7 @@ func (r *round) hear() {
 		for _, e := range events[:n] {
 			k := &r.knocks[e.Fd]
 			if why, err := unix.GetsockoptInt(k.socket, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && isAnswer(unix.Errno(why)) {
-				r.answered(k.address)
+				r.answers = append(r.answers, k.address)
 			}
 			r.end(int(e.Fd))
 		}
@@ -160,25 +224,21 @@ func (r *round) end(i int) {
 	r.open--
 }
 
-// socketAddress is the address of a daemon as rosters have it, for the kernel; nil: it is none.
-func socketAddress(way string) (family int, to unix.Sockaddr) {
-	at, err := netip.ParseAddrPort(way)
-	if err != nil {
-		return 0, nil
-	}
+// socketAddress converts an address for the kernel.
+func socketAddress(at netip.AddrPort) (family int, to unix.Sockaddr, err error) {
 	addr := at.Addr().Unmap()
 	if addr.Is4() {
-		return unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: int(at.Port())}
+		return unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: int(at.Port())}, nil
 	}
 	six := &unix.SockaddrInet6{Addr: addr.As16(), Port: int(at.Port())}
 	if addr.Zone() != "" {
 		link, err := net.InterfaceByName(addr.Zone())
 		if err != nil {
-			return 0, nil
+			return 0, nil, err
 		}
 		six.ZoneId = uint32(link.Index)
 	}
-	return unix.AF_INET6, six
+	return unix.AF_INET6, six, nil
 }
 
 // sleepThroughKnocks has the kernel keep a connection from a daemon until the caller says something, as TLS does at

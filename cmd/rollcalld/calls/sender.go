@@ -58,7 +58,7 @@ type Sender struct {
 
 	sent   atomic.Uint64
 	failed atomic.Uint64
-	knocks atomic.Int64 // sockets that they may have open
+	prober prober
 }
 
 // NewSender returns a sender that shows the identity. Close ends it.
