@@ -30,7 +30,7 @@ var virtuals = []mutant{
 	{
 		name:    "a VM does not return to a drained host",
 		patches: []patch{{"leader_absences.go", "reunited != next", "false && reunited != next"}},
-		check:   "sim TestVMReturnsToItsDrainedHost", breaks: "VMs lost their disks",
+		check:   "sim TestVMReturnsToItsDrainedHost", breaks: "V6",
 	},
 	{
 		name:    "a VM starts without its disk during network maintenance",

@@ -20,6 +20,7 @@ func withLocalDisks(t *testing.T, groups int, grace time.Duration) stage {
 		o, start = several(groups, 3), cluster
 	}
 	o.Virtual, o.LocalDisks, o.Grace = true, true, grace
+	o.Kernel = true // so that a root whose daemon is frozen stays the root
 	s := start(t, o)
 	s.machines.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
 	s.runs(len(s.hosts), s.hosts...)
