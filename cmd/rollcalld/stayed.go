@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/rollcalld/history"
 	"rollcall/cmd/rollcalld/snapshot"
 	"rollcall/cmd/rollcalld/statedir"
 )
@@ -17,7 +18,9 @@ import (
 // finds no room on disk holds for this daemon, and is tried again.
 type stayed struct {
 	dir    string
+	node   string          // this node's name
 	forget snapshot.Notice // why the next daemon would not know
+	cloned snapshot.Notice // set if state_dir was copied from another node that had left
 
 	since atomic.Pointer[time.Time] // nil: it may be in the cluster
 	disk  sync.Mutex                // for who writes that down, which may take long
@@ -26,9 +29,12 @@ type stayed struct {
 // leftDocument is the file of a node that left.
 type leftDocument struct {
 	Since time.Time `json:"since"`
+	Node  string    `json:"node,omitempty"` // the node that left; 06af87a neither writes nor reads it
 }
 
 // load reads what an earlier daemon was told. A file that makes no sense was written by somebody who meant it to stay.
+// The file of another node came with a disk image or a copy of state_dir. It is deleted, so that it cannot keep this
+// node out after a downgrade either.
 func (s *stayed) load() {
 	b, err := statedir.Read(s.dir, statedir.LeftFile)
 	if err != nil {
@@ -37,6 +43,16 @@ func (s *stayed) load() {
 	var d leftDocument
 	if json.Unmarshal(b, &d) != nil || d.Since.IsZero() {
 		d.Since = time.Now()
+	}
+	if d.Node == "" {
+		d.Node = history.NodeThatLeft(s.dir, d.Since)
+	}
+	if d.Node != "" && d.Node != s.node {
+		s.cloned.Set(fmt.Sprintf("state_dir %s was copied from %.80s, which left the cluster on %s; this node, %s, joins regardless; "+
+			"empty state_dir before you take an image; a restart of the daemon clears this warning",
+			s.dir, d.Node, d.Since.Format(time.DateTime), s.node))
+		s.save()
+		return
 	}
 	s.since.Store(&d.Since)
 }
@@ -79,7 +95,7 @@ func (s *stayed) save() {
 		what = "would take this node out again, though it joined by order"
 		err = disk.Remove(path)
 	} else {
-		b, _ := json.Marshal(leftDocument{since}) // a struct of plain fields
+		b, _ := json.Marshal(leftDocument{since, s.node}) // a struct of plain fields
 		err = disk.ReplaceDurably(path, append(b, '\n'), statedir.Mode)
 	}
 	if err != nil {

@@ -39,7 +39,7 @@ type troubles struct {
 func newTroubles(b *snapshot.Board, sender *calls.Sender, log zerolog.Logger) *troubles {
 	cfg := b.Config
 	s := &troubles{
-		Board: b, sender: sender, pacing: pacingTold{log: log}, warned: warnedOf{log: log}, stayed: stayed{dir: cfg.StateDir},
+		Board: b, sender: sender, pacing: pacingTold{log: log}, warned: warnedOf{log: log}, stayed: stayed{dir: cfg.StateDir, node: cfg.Node},
 		receiving: receiving{ksoftirqd: cfg.Ksoftirqd, interfaces: cfg.Interfaces, record: softirqd.Record},
 	}
 	s.stayed.load()
@@ -50,7 +50,7 @@ func newTroubles(b *snapshot.Board, sender *calls.Sender, log zerolog.Logger) *t
 // all is what keeps a promise from holding here: the plane's warnings, and the daemon's own.
 func (s *troubles) all(about *dataplane.Description) []string {
 	list := slices.Concat(about.Warnings, s.receiving.warnings(), s.limits.list(),
-		[]string{s.unknown.Text(), s.outdated.Text(), s.changeable.Text(), s.unreadable.Text(), s.stayed.forget.Text()},
+		[]string{s.unknown.Text(), s.outdated.Text(), s.changeable.Text(), s.unreadable.Text(), s.stayed.forget.Text(), s.stayed.cloned.Text()},
 		s.uncallable(), []string{s.uncalled(uncallableAfter)})
 	return slices.DeleteFunc(list, func(w string) bool { return w == "" })
 }

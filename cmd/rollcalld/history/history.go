@@ -146,6 +146,19 @@ func (h *history) begin(dir, cluster string, now time.Time) {
 	h.begun = h.last
 }
 
+// NodeThatLeft returns the name of the node that left the cluster at the given time, according to the events stored in
+// dir. It returns "" if no stored event shows that.
+func NodeThatLeft(dir string, at time.Time) string {
+	b, _ := statedir.Read(dir, statedir.EventsFile)
+	for line := range bytes.Lines(b) {
+		var e keptEvent
+		if json.Unmarshal(line, &e) == nil && e.Kind == control.EventLeft.String() && e.At.Sub(at).Abs() < time.Minute {
+			return e.Node
+		}
+	}
+	return ""
+}
+
 // save has a record written soon.
 func (h *history) save(e publish.EventDocument) {
 	if h.file != "" {
