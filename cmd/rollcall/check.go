@@ -41,13 +41,16 @@ func (a *app) healthCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check this node and its view, for Nagios and Icinga",
-		Long: `Say in one line how this node fares and who is missing, with performance data, and exit as
-plugins of Nagios and Icinga do: 0 ok, 1 warning, 2 critical, 3 unknown.
+		Long: `Report the health of this node and its view in one line with performance data. The exit status
+is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
-It is critical when the daemon does not answer or this node has no valid view, and a warning when
-it left by order, or when virtual machines do not run that should run here. Missing nodes are
-judged only with --warning or --critical: give these where the check runs once for the cluster, and
-leave them out where it runs on every node.`,
+The result is critical if the daemon does not answer or this node has no valid view. It is a
+warning if the node left at the operator's request, if it is a founder whose disk fails or hangs,
+or if VMs that should run here do not.
+
+Other nodes affect the result only with --warning or --critical. Give these flags to the check that
+runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
+stale node causes a warning, and a cluster of several groups asks every daemon whether it runs.`,
 		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
 		Args:        exactly(0),
 		Annotations: map[string]string{pluginFor: "nagios"},
@@ -55,9 +58,7 @@ leave them out where it runs on every node.`,
 			if a.output != outputTable {
 				return errors.New("check has one form of output: leave -o out")
 			}
-			ctx, cancel := a.soon(c.Context())
-			defer cancel()
-			return a.tellHealth(a.health(ctx, warning, critical))
+			return a.tellHealth(a.health(c.Context(), warning, critical))
 		},
 	}
 	c.Flags().Var(&warning, "warning", "warn when more nodes are missing than this `number`, or percentage such as 5%")
@@ -90,48 +91,131 @@ func (a *app) exitHealth(err error) int {
 	return int(h)
 }
 
-// health judges this node, then the view.
+// findings collects the parts of a plugin's line, and the worst health among them.
+type findings struct {
+	worst health
+	parts []string
+}
+
+func (f *findings) add(h health, format string, args ...any) {
+	f.worst, f.parts = max(f.worst, h), append(f.parts, fmt.Sprintf(format, args...))
+}
+
+// health judges the other nodes and then this node.
 func (a *app) health(ctx context.Context, warning, critical limit) (h health, text, data string) {
-	s, err := a.client().Status(ctx)
-	if err != nil {
-		return healthCritical, err.Error(), ""
-	}
-	d, err := a.client().View(ctx)
+	s, d, err := a.statusAndView(ctx)
 	if err != nil {
 		return healthCritical, err.Error(), ""
 	}
 	if s.Virtual {
 		d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.State == view.Absent })
 	}
+	var f findings
 	missing := lacking(d)
-	text = fmt.Sprintf("%s (%s) has a valid view, epoch %d", s.Node, s.Role, s.Epoch)
-	switch {
-	case s.Role == "left":
-		h, text = healthWarning, s.Node+" left by order: rollcall join brings it back"
-	case !d.Valid:
-		h, text = healthCritical, s.Node+" has no valid view"
-		if s.Awaiting != "" {
-			text += ", it awaits " + s.Awaiting
+	if d.Valid && s.Role != "left" {
+		f.judgeMissing(missing, len(d.Members), warning, critical)
+		staleHealth := healthOK
+		if warning.given != "" || critical.given != "" {
+			staleHealth = healthWarning
+			if err := a.markStaleInOtherGroups(ctx, d, s.Node); err != nil {
+				f.add(healthWarning, "cannot look for stale nodes in other groups: %v", err)
+			}
 		}
-	case critical.exceeded(len(missing), len(d.Members)):
-		h = healthCritical
-	case warning.exceeded(len(missing), len(d.Members)):
-		h = healthWarning
-	case len(s.Amiss) > 0:
-		h = healthWarning
+		if stale := staleNodes(d); len(stale) > 0 {
+			f.add(staleHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), shortened(hostlist.Fold(stale)))
+		}
 	}
-	if len(s.Amiss) > 0 {
-		text = fmt.Sprintf("virtual machines do not run: %s; %s", shortened(strings.Join(s.Amiss, "; ")), text)
-	}
-	if d.Valid && s.Role != "left" && len(missing) > 0 {
-		text = fmt.Sprintf("%d of %d nodes missing: %s; %s", len(missing), len(d.Members), shortened(hostlist.Fold(missing)), text)
-	}
+	f.judgeNode(s, d.Valid)
 	of := strconv.Itoa(len(d.Members))
 	data = fmt.Sprintf("missing=%d;%s;%s;0;%s", len(missing), warning.nodes(len(d.Members)), critical.nodes(len(d.Members)), of)
 	for _, state := range []view.State{view.Alive, view.Stale, view.Suspect} {
 		data += fmt.Sprintf(" %s=%d;;;0;%s", state, d.Counts[state], of)
 	}
-	return h, text, data
+	return f.worst, strings.Join(f.parts, "; "), data
+}
+
+func (a *app) statusAndView(ctx context.Context) (*publish.StatusDocument, *publish.Document, error) {
+	ctx, cancel := a.soon(ctx)
+	defer cancel()
+	s, err := a.client().Status(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	d, err := a.client().View(ctx)
+	return s, d, err
+}
+
+func (f *findings) judgeMissing(missing []string, all int, warning, critical limit) {
+	h := healthOK
+	switch {
+	case len(missing) == 0:
+		return
+	case critical.exceeded(len(missing), all):
+		h = healthCritical
+	case warning.exceeded(len(missing), all):
+		h = healthWarning
+	}
+	f.add(h, "%d of %d nodes missing: %s", len(missing), all, shortened(hostlist.Fold(missing)))
+}
+
+// awaitsDisk is the awaiting code of a founder that cannot write its record.
+const awaitsDisk = "disk"
+
+// judgeNode judges the node on which the check runs.
+func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
+	if len(s.Amiss) > 0 {
+		f.add(healthWarning, "virtual machines do not run: %s", shortened(strings.Join(s.Amiss, "; ")))
+	}
+	switch {
+	case s.Role == "left":
+		f.add(healthWarning, "%s left by order: rollcall join brings it back", s.Node)
+	case !valid && s.Awaiting == "":
+		f.add(healthCritical, "%s has no valid view", s.Node)
+	case !valid:
+		f.add(healthCritical, "%s has no valid view, it awaits %s", s.Node, s.Awaiting)
+	case s.AwaitingCode == awaitsDisk:
+		f.add(healthWarning, "%s (%s) has a valid view, epoch %d, but awaits %s", s.Node, s.Role, s.Epoch, s.Awaiting)
+	default:
+		f.add(healthOK, "%s (%s) has a valid view, epoch %d", s.Node, s.Role, s.Epoch)
+	}
+}
+
+// markStaleInOtherGroups marks the members of other groups as stale if their daemons do not answer. The view cannot
+// show that, because only a node's own group knows whether the node is stale.
+func (a *app) markStaleInOtherGroups(ctx context.Context, d *publish.Document, self string) error {
+	own := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == self })
+	unchecked := func(m publish.Member) bool { return m.State == view.Alive && m.Group != d.Members[own].Group }
+	if own < 0 || !slices.ContainsFunc(d.Members, unchecked) {
+		return nil
+	}
+	ctx, cancel := a.soon(ctx)
+	defer cancel()
+	answers, err := a.client().Verify(ctx)
+	if err != nil {
+		return err
+	}
+	silent := map[string]bool{}
+	for _, name := range answers.Silent {
+		silent[name] = true
+	}
+	for i := range d.Members {
+		if m := &d.Members[i]; unchecked(*m) && silent[m.Name] {
+			m.State = view.Stale
+			d.Counts[view.Alive]--
+			d.Counts[view.Stale]++
+		}
+	}
+	return nil
+}
+
+// staleNodes lists the members whose daemons are silent, except those that are expected to be down.
+func staleNodes(d *publish.Document) (names []string) {
+	for _, m := range d.Members {
+		if m.State == view.Stale && m.Expected == nil {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 func shortened(list string) string {
