@@ -142,6 +142,12 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 	}
 	d.moving = newMoving(d, host)
 	d.loop.follow = d.moving.follow
+	if paths := newPathWarmer(p.cfg.Interfaces, host, plane); paths != nil {
+		d.loop.follow = func() error {
+			paths.warm(plane.Now(), &d.loop.registers)
+			return d.moving.follow()
+		}
+	}
 	d.keys = &keyring{
 		file: p.cfg.KeyFile, log: log, register: page.read, plane: d.loop.setKeys, wait: withdrawal, held: p.keys,
 		calls: func(r key.Ring) error {
