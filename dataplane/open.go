@@ -13,7 +13,8 @@ import (
 // Open opens the plane that the options ask for. With attach auto that is the kernel plane, or, where the kernel
 // refuses it, the socket plane, whose Description says why. It does not step down where the kernel holds a register of
 // this cluster: that one has made promises, and its door would take the frames that the socket plane waits for. Where
-// the options ask for the socket plane, and nobody else serves the interfaces, what the kernel holds is given up.
+// the options ask for the socket plane, and nobody else serves the interfaces, the kernel plane is detached.
+// The registers move with the node in both directions (handover.go).
 func Open(opt Options) (Plane, error) {
 	opt, err := opt.WithDefaults()
 	if err != nil {
@@ -26,19 +27,15 @@ func Open(opt Options) (Plane, error) {
 		case !opt.Claimed:
 			return nil, fmt.Errorf("open socket plane: the kernel serves cluster %s already: run `rollcall detach` first", opt.Cluster)
 		default:
-			if err := kernel.Detach(opt.PinDir, opt.Cluster); err != nil {
-				return nil, fmt.Errorf("open socket plane where the kernel answers: %w", err)
+			if err := leaveKernel(opt); err != nil {
+				return nil, err
 			}
 			gaveUp = opt.Cluster
 		}
 		return openInstead(opt, gaveUp, nil)
 	}
-	k, refused := kernel.Open(opt)
+	k, refused := openKernel(opt)
 	if refused == nil {
-		if _, err := socket.Forget(opt.Registers); err != nil { // from here on they are out of date
-			k.Close()
-			return nil, err
-		}
 		return k, nil
 	}
 	if opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed) || held(opt) {

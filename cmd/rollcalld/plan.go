@@ -49,7 +49,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, before.Held[0]),
 		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
 		Transport: cfg.Transport, Attach: cfg.Attach, Claimed: true, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
-		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: nap,
+		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: nap, RunsVMs: cfg.VirtualHost(),
 	}}
 	own, err := dataplane.LocalEndpoints(p.options)
 	if err != nil {

@@ -10,20 +10,23 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
 
-	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 )
 
 // Open takes over what an earlier daemon of the cluster left pinned, or creates it, and
 // attaches the door to the interface last, when the programs know everything they need.
-func Open(opt plane.Options) (*Plane, error) {
+func Open(opt plane.Options) (*Plane, error) { return OpenAfter(opt, nil) }
+
+// OpenAfter is like Open, but if nothing is pinned, it continues with the registers of the predecessor, which may be
+// nil.
+func OpenAfter(opt plane.Options, predecessor *Predecessor) (*Plane, error) {
 	opt, err := opt.WithDefaults()
 	if err != nil {
 		return nil, err
 	}
-	k := &Plane{opt: opt}
+	k := &Plane{opt: opt, predecessor: predecessor}
 	err = k.open()
-	k.carries = nil
+	k.carries, k.predecessor = nil, nil
 	if err != nil {
 		k.Close()
 		return nil, fmt.Errorf("open kernel plane: %w", hint(err))
@@ -52,6 +55,7 @@ func (k *Plane) open() (err error) {
 	}
 	defer closeMaps(old)
 	if old != nil {
+		k.predecessor = nil
 		if err := k.adopt(old); err != nil {
 			return err
 		}
@@ -60,8 +64,11 @@ func (k *Plane) open() (err error) {
 	if err = k.create(dir); err == nil {
 		err = k.serve(dir)
 	}
+	if err == nil && k.predecessor != nil {
+		err = k.succeed()
+	}
 	if err != nil {
-		removePins(dir) // nobody has heard of this incarnation yet
+		removePins(dir) // No peer relies on these registers yet.
 		os.RemoveAll(dir)
 		unlockPins(k.lock)
 		k.lock = nil
@@ -81,7 +88,7 @@ func (k *Plane) serve(dir string) error {
 	return nil
 }
 
-// create makes new maps, with new incarnations, and pins them.
+// create makes new maps and pins them.
 func (k *Plane) create(dir string) error {
 	frags := takesFrags()
 	spec, err := k.spec(frags)
@@ -101,10 +108,8 @@ func (k *Plane) create(dir string) error {
 	if err := writeDoor(k.door, 0, d); err != nil {
 		return err
 	}
-	for p := range rules.Place(rules.Places) { // rosters tell a host's two slots at a level apart by the incarnations
-		if err := k.channel.apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat(), Incarnation: plane.NewIncarnation()}); err != nil {
-			return err
-		}
+	if err := k.fillRegisters(); err != nil {
+		return err
 	}
 	if err := k.tellKeys(k.opt.Keys); err != nil {
 		return err
@@ -173,12 +178,17 @@ func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 	if err := pinLayout(k.report.About.PinDir, k.registers); err != nil {
 		return err
 	}
+	k.resumeWatching()
+	return nil
+}
+
+// resumeWatching reports what happened to adopted registers while no daemon ran, and starts their silence timers.
+func (k *Plane) resumeWatching() {
 	k.pending = k.overdue()
 	for p := range k.unwatched {
 		k.unwatched[p] = true
 	}
 	k.watch()
-	return nil
 }
 
 // equip gives the daemon its own ways to the maps.
@@ -298,8 +308,10 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 	if k.registers.fields, err = fieldsOf(spec.Maps[MapGroup].Value); err != nil {
 		return err
 	}
-	if err := PutKeys(k.coll.Maps[MapKey], k.opt.Keys, true); err != nil {
-		return err
+	if k.predecessor == nil { // Otherwise succeed adds the keys.
+		if err := PutKeys(k.coll.Maps[MapKey], k.opt.Keys, true); err != nil {
+			return err
+		}
 	}
 	for _, r := range k.rails {
 		r.host = hostOf(r.Link, &k.opt, r.number)

@@ -81,6 +81,8 @@ type Plane struct {
 	// unwatched are the places whose silence timers are yet to be started. The kernel was seen to refuse one for the
 	// moment (6.18, two of six daemons that joined at once); it is asked for again until it is there.
 	unwatched [rules.Places]bool
+
+	predecessor *Predecessor // is set only while the plane is being opened with the registers of a socket plane
 }
 
 var _ plane.Plane = (*Plane)(nil)

@@ -67,6 +67,7 @@ type Options struct {
 	Interval  time.Duration // between its rounds, for the clock to be ready; commands say what counts
 	ViewSize  int           // bytes of the page that views are published in, a multiple of the page size
 	Nap       time.Duration // between two stamps of a daemon that is well, at most
+	RunsVMs   bool          // true if the fences of VMs may depend on the kernel's register
 }
 
 // Rail is an interface of this node, and so one of the networks that all nodes are on: that which
