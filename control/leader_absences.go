@@ -2,7 +2,6 @@ package control
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -92,7 +91,7 @@ func (l *scheduler) findAbsentHosts(n *member) {
 	t := l.tableNow(n)
 	wanted := t.DiskHosts()
 	present := homesOf(wanted, groups, t)
-	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+	for _, name := range wanted {
 		if _, in := present[name]; !in {
 			host, _ := before.of(name)
 			a.hosts = append(a.hosts, host)
@@ -102,8 +101,8 @@ func (l *scheduler) findAbsentHosts(n *member) {
 
 // homesOf looks the named hosts up in the groups of a view. If a name is in two groups because the node has moved,
 // the entry that the table knows is returned.
-func homesOf(names map[string]bool, groups []*view.Group, t *virtual.Table) map[string]virtual.Home {
-	homes := map[string]virtual.Home{}
+func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]virtual.Home {
+	homes, names := map[string]virtual.Home{}, nameSet(hosts)
 	for _, g := range groups {
 		for i := 0; i < len(g.Members) && len(names) > 0; i++ {
 			m := &g.Members[i]

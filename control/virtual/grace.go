@@ -22,18 +22,18 @@ func (g Grace) pins(c *Cluster, m *Machine) bool {
 	return m.Disk != "" && !m.Anew && (c.Wait != 0 || c.Image != "" && g.Awaits != nil && g.Awaits(m.Disk))
 }
 
-// DiskHosts returns the hosts that have the disk of a VM which is not assigned to them.
-func (t *Table) DiskHosts() map[string]bool {
-	hosts := map[string]bool{}
+// DiskHosts returns the hosts that have the disk of a VM which is not assigned to them, sorted by name.
+func (t *Table) DiskHosts() (hosts []string) {
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		for j := 0; j < len(c.Machines) && c.Image != ""; j++ {
 			if disk := c.Machines[j].Disk; disk != "" {
-				hosts[disk] = true
+				hosts = append(hosts, disk)
 			}
 		}
 	}
-	return hosts
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }
 
 // Reunite assigns each VM that lost its host to the host that has its disk, if that host is in back. It returns t

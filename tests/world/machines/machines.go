@@ -362,7 +362,7 @@ func (t *Truth) OrderAny(r *rand.Rand) {
 		name = o.Spec.Name
 		t.made++
 	}
-	if t.ids%5 == 4 && t.made > 0 && !t.LocalDisks { // some machines are moved instead; no draw, so that the runs stay as they are
+	if t.ids%5 == 4 && t.made > 0 && !t.LocalDisks { // move instead; no draw, so that the runs stay as they are
 		o = virtual.Order{Kind: virtual.OrderMove, Names: name + "1", To: t.hosts[int(t.ids)%len(t.hosts)].Name}
 	}
 	t.Order(h, name, o)
