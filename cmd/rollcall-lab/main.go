@@ -47,6 +47,7 @@ func command(out io.Writer) *cobra.Command {
 	}
 	root.SetOut(out)
 	root.AddCommand(upCommand(), downCommand(), statusCommand(), switchesCommand(), runCommand(), machinesCommand(), benchCommand(), hogCommand(), floodCommand(), tortureCommand(), ladderCommand())
+	root.AddCommand(loadCommand(), playCommand())
 	root.AddCommand(faultCommands()...)
 	return root
 }

@@ -47,7 +47,7 @@ var Layers = []Layer{
 	}},
 	{Dir: "cmd", Ours: []string{"view", "control", "dataplane", "cmd/internal"}, Modules: []string{
 		"github.com/BurntSushi/toml", "github.com/coreos/go-systemd/v22", "github.com/klauspost/compress", "github.com/prometheus/client_golang",
-		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3", "golang.org/x/net/netutil",
+		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
 	// Machines get files of their own, and are plugged into a bridge. Hosts hand them to each other as daemons call.
@@ -56,8 +56,8 @@ var Layers = []Layer{
 		"github.com/godbus/dbus/v5", "github.com/kdomanski/iso9660", "github.com/rs/zerolog", "github.com/spf13/cobra",
 		"github.com/vishvananda/netlink", "golang.org/x/sys", "libvirt.org/go/libvirtxml",
 	}},
-	// The lab builds bridges, and puts a pass program on their ends.
-	{Dir: "cmd/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/internal"}, Modules: []string{
+	// The lab builds bridges, and puts a pass program on their ends. Its played nodes use the daemon's RPC code.
+	{Dir: "cmd/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/internal", "cmd/rollcalld/calls"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
 		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/sys", "golang.org/x/term",
 	}},

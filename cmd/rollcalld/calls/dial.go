@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"rollcall/control"
@@ -43,6 +44,10 @@ func withPurpose(ctx context.Context, why purpose) context.Context {
 func bindDial(r *http.Request) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), requestKey{}, r.Context()))
 }
+
+// BindTo sets the source address of all connections, for a process that plays several nodes. Call it before the first
+// call.
+func (s *Sender) BindTo(source netip.Addr) { s.ways.local = &net.TCPAddr{IP: source.AsSlice()} }
 
 // newClient returns a client that keeps at most limit idle connections, each for the given time.
 func (s *Sender) newClient(idle time.Duration, limit int) http.Client {

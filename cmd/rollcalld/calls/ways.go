@@ -30,6 +30,8 @@ const waysMax = 1 << 16
 type ways struct {
 	mu sync.Mutex
 	of map[string][]string
+
+	local net.Addr // the source of all connections; nil lets the kernel choose
 }
 
 // know takes in the rails of a peer. Its daemon listens at the same port of each, where its
@@ -93,7 +95,7 @@ func (w *ways) dial(ctx context.Context, network, address string) (net.Conn, err
 	var errs []error
 	all := w.to(address)
 	for i, way := range all {
-		d := net.Dialer{Timeout: dialTimeout}
+		d := net.Dialer{Timeout: dialTimeout, LocalAddr: w.local}
 		if w.any() {
 			d.Control = noticeStalls
 		}

@@ -1,0 +1,32 @@
+package netlab
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"os/exec"
+
+	"github.com/vishvananda/netlink"
+)
+
+// CrowdPrefix contains the addresses of nodes that one process plays in the router's namespace. Real nodes reach them
+// through their default route, so the addresses need no entries in the neighbour table, which all namespaces of a host
+// share.
+var CrowdPrefix = netip.MustParsePrefix("10.78.0.0/16")
+
+// StartCrowd assigns all of CrowdPrefix to the router and starts a command in the router's namespace. Only a network
+// of several segments has a router.
+func (n *Network) StartCrowd(c *exec.Cmd) error {
+	err := inside(Namespace(n.config.Lab, routerName), func() error {
+		lo, err := netlink.LinkByName("lo")
+		if err != nil {
+			return err
+		}
+		all := &net.IPNet{IP: CrowdPrefix.Addr().AsSlice(), Mask: net.CIDRMask(CrowdPrefix.Bits(), 32)}
+		return netlink.AddrReplace(lo, &netlink.Addr{IPNet: all}) // on the loopback, the whole prefix becomes local
+	})
+	if err != nil {
+		return fmt.Errorf("assign %s to the router of lab %s: %w", CrowdPrefix, n.config.Lab, err)
+	}
+	return n.start(routerName, c.Start)
+}

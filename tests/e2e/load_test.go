@@ -1,0 +1,54 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/cmd/rollcall-lab/load"
+	"rollcall/tests/must"
+)
+
+// TestCrowdOfNodes loads real daemons with played nodes that behave like those of 06af87a. The sizes are just above
+// the limits of that release, which are 1,024 connections and 512 destinations. make load runs the full sizes and
+// checks the times.
+func TestCrowdOfNodes(t *testing.T) {
+	if unready != nil {
+		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
+			t.Fatal(unready)
+		}
+		t.Skip(unready)
+	}
+	program := filepath.Join(t.TempDir(), "rollcall-lab")
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "rollcall/cmd/rollcall-lab").CombinedOutput(); err != nil {
+		t.Fatalf("build the lab: %v\n%s", err, out)
+	}
+	options := func(pause time.Duration) load.Options {
+		return load.Options{Lab: lab(), Daemon: filepath.Join(binaries, "rollcalld"), Program: program, Direct: true, Pause: pause}
+	}
+
+	t.Run("founders start behind waiting nodes", func(t *testing.T) {
+		const nodes = 1100
+		r, err := load.ColdStart(t.Context(), options(5*time.Second), nodes)
+		must.Do(t, err)
+		t.Logf("%+v", r)
+		if r.Requests < nodes || r.Traffic.Answers == 0 {
+			t.Errorf("the busiest founder got %d requests, and %d were answered: there was no load", r.Requests, r.Traffic.Answers)
+		}
+	})
+	t.Run("a node rejoins next to unreachable nodes", func(t *testing.T) {
+		const nodes = 600
+		r, err := load.Rejoin(t.Context(), options(time.Second), nodes)
+		must.Do(t, err)
+		t.Logf("%+v", r)
+		if r.Requests < nodes || r.Traffic.Answers > 0 {
+			t.Errorf("the busiest founder got %d requests, and %d were answered; want many and none", r.Requests, r.Traffic.Answers)
+		}
+		if fastest := slices.Min(r.Took); fastest > 15*time.Second { // the fastest, so that a busy machine does not matter
+			t.Errorf("rejoining took at least %v", fastest)
+		}
+	})
+}
