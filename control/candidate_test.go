@@ -98,7 +98,7 @@ func TestEarlyAnswersCount(t *testing.T) {
 	n.tally.Heard[3].AnswerAt = n.now.Add(3 * time.Microsecond)
 
 	n.now, n.out.Frames = n.now.Add(interval), nil
-	if b, c := n.watch.unanswered(n.tally, 1, n.now, interval), n.watch.unanswered(n.tally, 2, n.now, interval); b != 0 || c != 1 {
+	if b, c := n.watch.unanswered(n.member, 1), n.watch.unanswered(n.member, 2); b != 0 || c != 1 {
 		t.Errorf("b left %d probes unanswered and c %d, want 0 and 1", b, c)
 	}
 	n.watch.deputize(n.member, interval)

@@ -23,7 +23,10 @@ type watch struct {
 
 // probing is when a round of probes was decided on, and when the last of them had left. The first are answered in
 // between.
-type probing struct{ began, left Time }
+type probing struct {
+	began, left Time
+	stalled     bool // no quorum had answered when the next round began
+}
 
 // deputies is how many followers probe.
 const deputies = 3
@@ -39,8 +42,9 @@ func (w *watch) deputize(n *member, i time.Duration) {
 		return
 	}
 	if !n.now.Before(w.next) {
+		w.probes[0].stalled = !w.quorumAnswered(n)
 		copy(w.probes[1:], w.probes[:])
-		w.probes[0], w.leaving = probing{n.now, n.now}, true
+		w.probes[0], w.leaving = probing{began: n.now, left: n.now}, true
 		w.next = n.now.Add(i - n.now.Since(w.since)%i) // whoever wakes late probes no later the next time
 		others := w.asked
 		others.Clear(n.reg.Slot)
@@ -95,9 +99,30 @@ func (n *member) rank() (r int) {
 	return r
 }
 
-// unanswered counts the probes that a slot left unanswered, while others answered, since its last answer and until an
+// quorumAnswered reports whether a quorum has answered since the newest round of probes began.
+func (w *watch) quorumAnswered(n *member) bool {
+	answered := Of(n.reg.Slot)
+	for s := w.asked.First(); s < Slots && n.tally != nil; s = w.asked.Next(s + 1) {
+		if n.tally.Heard[s].AnswerAt >= w.probes[0].began {
+			answered.Set(s)
+		}
+	}
+	return n.decides(answered, n.reg.Committed.Members)
+}
+
+// probedRecently reports whether a quorum answered a round of probes within the last two intervals.
+func (w *watch) probedRecently(n *member) bool {
+	last := w.probes[0]
+	if !w.quorumAnswered(n) {
+		last = w.probes[1]
+	}
+	return !last.stalled && n.now.Since(last.left) < 2*n.reg.Interval()
+}
+
+// unanswered counts the probes that a slot left unanswered, while a quorum answered, since its last answer and until an
 // interval ago.
-func (w *watch) unanswered(t *Tally, slot uint16, now Time, i time.Duration) int {
+func (w *watch) unanswered(n *member, slot uint16) int {
+	t, now, i := n.tally, n.now, n.reg.Interval()
 	var anybody Time
 	for s := w.asked.First(); s < Slots; s = w.asked.Next(s + 1) {
 		if s != slot && t.Heard[s].AnswerAt > anybody {
@@ -106,7 +131,7 @@ func (w *watch) unanswered(t *Tally, slot uint16, now Time, i time.Duration) int
 	}
 	missed := 0
 	for _, p := range w.probes {
-		if p.began > t.Heard[slot].AnswerAt && p.left < anybody && now.Since(p.left) >= rules.MissedAfter(i) {
+		if !p.stalled && p.began > t.Heard[slot].AnswerAt && p.left < anybody && now.Since(p.left) >= rules.MissedAfter(i) {
 			missed++
 		}
 	}

@@ -27,7 +27,8 @@ type founding struct {
 	sure      bool // votes will show that the last instance is over, however soon
 	holder    bool // somebody who asked to be let in holds a register
 	states    []foundState
-	abandoned uint32 // by the operator's decree
+	election  struct{ since, checkedAt Time } // the period in which an election has been possible
+	abandoned uint32                          // by the operator's decree
 	waiting   waiting
 	requests  []claimed // to be let in, of nodes of the own group that wait
 
@@ -145,7 +146,7 @@ func (f *founding) propose(n *member, every time.Duration) bool {
 // number is given to what would come to nothing.
 func (f *founding) votesWouldDo(n *member, known *InstanceRecord, fresh time.Duration) bool {
 	quiet := f.quiet(n)
-	if f.again && quiet < 3*n.cfg.FoundWait && f.electable(n, known, fresh) { // they may lack the roster
+	if f.awaitsElection(n, known, fresh) {
 		return false
 	}
 	if !f.waited(n, quiet) {

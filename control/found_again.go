@@ -47,6 +47,22 @@ func (f *founding) electable(n *member, known *InstanceRecord, fresh time.Durati
 	return !slices.ContainsFunc(known.living(f.abandoned), func(old FoundVote) bool { return !old.quorum(holds) })
 }
 
+// awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
+// to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum of
+// them answers. Otherwise a long stall would use it up, and the top level would begin again as the network returns.
+func (f *founding) awaitsElection(n *member, known *InstanceRecord, fresh time.Duration) bool {
+	e := &f.election
+	if !f.again || !f.electable(n, known, fresh) {
+		e.since = 0
+		return false
+	}
+	if e.since == 0 || e.since < n.reg.BeatAt || n.now.Since(e.checkedAt) > fresh {
+		e.since = n.now
+	}
+	e.checkedAt = n.now
+	return min(f.quiet(n), n.now.Since(e.since)) < 3*n.cfg.FoundWait
+}
+
 // nextGenerationOf is the life after all that were begun, voted for or promised.
 func (f *founding) nextGenerationOf(n *member, known *InstanceRecord, fresh time.Duration) life {
 	last := max(known.life().generation, n.reg.Promised.Generation())

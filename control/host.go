@@ -85,6 +85,7 @@ type Host struct {
 	invitations invitations
 	pushAt      Time // decrees and invitations to those that did not act on them
 	visits      visits
+	witness     witnessCheck
 
 	groupLacks uint16 // HealthGroupVirtual, HealthGroupDisks: a daemon of the group that this host leads lacks it
 }
@@ -137,6 +138,7 @@ func (h *Host) Step(now Time, in HostInput) HostOutput {
 		h.lookAfter()
 		h.content.inform(h.places)
 		h.visits.learnDoors(h.places, h.content.current)
+		h.witness.run(h.places)
 		h.visits.knock(h.places)
 	}
 	if len(h.inbox) > 0 {
@@ -251,6 +253,7 @@ func (h *Host) briefNode(p Place) {
 	switch p.Level() {
 	case 0:
 		n.above = h.content.above(h.places)
+		n.lacksWitness = h.cfg.Top > 0 && !h.witness.passed()
 	case 1:
 		n.knocks = h.visits.knocks
 	}

@@ -39,19 +39,30 @@ type door struct {
 	rpc         string
 }
 
-// knocking is what the knocks at a silent group's doors found.
+// knocking holds the results of the TCP probes to a group whose leader is silent. A stall can start or end at any time,
+// so no result is final: probing continues until the group has a leader again or is removed.
 type knocking struct {
-	members  Bitmap // of the group, but for its silent leader
-	answered Bitmap
+	members  Bitmap   // of the group
+	answered Bitmap   // members that answered in the current series of rounds
 	lost     Bitmap   // members that have no register any more
-	rounds   int      // that count
+	rounds   int      // rounds of the current series that a witness answered
+	limit    int      // the group is gone after this many rounds without a quorum
 	at       Time     // when the last round left
-	well     []string // who is known to be well, and was knocked at with it
-	heard    bool     // … and answered
+	well     []string // the witnesses of the last round
+	heard    bool     // a witness answered the last round
 	blind    bool     // no witness answered some round, so this host may be unable to send probes
-	over     bool     // enough answered, or k rounds count
-	gone     bool     // so few answered that they can elect nobody
+	hopeless bool     // the members' own requests show that they cannot elect a leader
+
+	// electableSince is the time since which a quorum of the members has been reachable without interruption. It is
+	// zero if no quorum has answered yet.
+	electableSince Time
 }
+
+// electable reports whether enough members answered in the current series to elect a leader.
+func (k *knocking) electable() bool { return Decides(0, k.answered.Minus(k.lost), k.members) }
+
+// gone reports whether the group cannot elect a leader.
+func (k *knocking) gone() bool { return k.hopeless || k.rounds >= k.limit && !k.electable() }
 
 // knocks are those at silent groups, by slot.
 type knocks [FirstSeat]*knocking
@@ -75,6 +86,8 @@ const (
 	// electingFor is how long it is kept where enough members answer to elect the next leader, or if this host cannot
 	// find that out because its probes do not leave.
 	electingFor = 10 * time.Second
+	// requestsLagFor is how long after a stall TCP may still deliver requests that were sent during it.
+	requestsLagFor = 5 * time.Second
 )
 
 // learnDoors asks the leaders of the groups below for the addresses of members that came in by the epoch c.
@@ -190,7 +203,7 @@ func (v *visits) knock(h *places) {
 		}
 	}
 	for s := silent.First(); s < FirstSeat; s = silent.Next(s + 1) {
-		if !n.lead.hasSuccessor(s) {
+		if !n.lead.successorIsDue(n.member, s) {
 			if k := v.at(h, s); k != nil {
 				k.goOn(h, n, v.doors[s].known())
 			}
@@ -242,7 +255,7 @@ func (v *visits) at(h *places, slot uint16) *knocking {
 	if g == nil || d == nil || !d.leadTo(g) {
 		return nil
 	}
-	k := &knocking{}
+	k := &knocking{limit: h.cfg.Rounds}
 	for _, m := range g.Members {
 		k.members.Set(m.Slot)
 	}
@@ -253,30 +266,30 @@ func (v *visits) at(h *places, slot uint16) *knocking {
 	return k
 }
 
-// goOn goes on with the knocks at the doors of one group.
+// goOn continues the probes to one group. A series of rounds ends when a quorum has answered, and the next series
+// starts a second later.
 func (k *knocking) goOn(h *places, n *Node, doors []door) {
-	i := h.cfg.Interval
-	over := k.at.Add(rules.MissedAfter(i))
-	switch {
-	case k.over:
-		k.pointOut(h, doors)
+	next := k.at.Add(rules.MissedAfter(h.cfg.Interval))
+	if k.electable() {
+		if k.electableSince == 0 || k.rounds >= rules.SuspectAfter(k.limit) {
+			k.electableSince = h.now
+		}
+		k.rounds, next = 0, k.at.Add(askForGroup)
+	}
+	if k.at != 0 && h.now.Before(next) {
+		h.wakeAt(next)
 		return
-	case k.at != 0 && h.now.Before(over):
-		h.wakeAt(over)
-		return
-	case k.heard:
-		k.rounds++
-	case len(k.well) > 0:
-		k.blind = true
 	}
 	switch {
-	case Decides(0, k.answered, k.members):
-		k.over = true
-		return
-	case k.rounds >= h.cfg.Rounds:
-		k.over, k.gone = true, true
-		h.wakeAt(h.now) // to be removed
-		return
+	case k.electable():
+		k.pointOut(h, doors)
+		k.answered = Bitmap{}
+	case k.heard:
+		if k.rounds++; k.rounds == k.limit {
+			h.wakeAt(h.now) // to remove the group
+		}
+	case len(k.well) > 0:
+		k.blind = true
 	}
 	k.at, k.heard, k.well = h.now, false, well(h, n)
 	for _, d := range doors {
@@ -284,21 +297,12 @@ func (k *knocking) goOn(h *places, n *Node, doors []door) {
 			h.out.Knocks = append(h.out.Knocks, d.rpc)
 		}
 	}
-	h.wakeAt(h.now.Add(rules.MissedAfter(i)))
+	h.wakeAt(h.now.Add(rules.MissedAfter(h.cfg.Interval)))
 }
 
 // pointOut tells the members of a group whose leader is silent who leads above. Their next leader asks by itself, as a
 // rule; but if it never had a seat it knows the contacts alone, and these may be lost as well.
 func (k *knocking) pointOut(h *places, doors []door) {
-	if k.gone {
-		return
-	}
-	if due := k.at.Add(askForGroup); h.now.Before(due) {
-		h.wakeAt(due)
-		return
-	}
-	k.at = h.now
-	h.wakeAt(h.now.Add(askForGroup))
 	for _, d := range doors {
 		if k.answered.Has(d.slot) {
 			h.redirect(d.rpc, 1, h.groupAt(1), h.cfg.Self.RPC)
@@ -306,21 +310,24 @@ func (k *knocking) pointOut(h *places, doors []door) {
 	}
 }
 
-// leaderless notes that a member of a group whose leader is silent looks for another group. If it has its register,
-// it heard nobody lead for long, so the group has no next leader; but not by the word of the last leader, whose own
-// link may be why. If it has none, it answers knocks, and votes for nobody; where most have none, the group is no more.
+// leaderless notes that a member of a group whose leader is silent asks to be admitted.
+//
+// If the request comes from a new incarnation, the member has lost its register. Its host answers probes, but it cannot
+// vote. If the member still has its register, it has heard no leader for a long time. That shows that the group cannot
+// elect one, unless the request comes from the last leader, whose own link may be the cause, or dates from a stall.
 func (v *visits) leaderless(h *places, slot uint16, m *Message, led bool) {
 	k := v.knocks.at(slot)
-	if k == nil || k.gone {
+	if k == nil || k.hopeless {
 		return
 	}
 	for _, d := range v.doors[slot].known() {
-		if d.rpc == m.From.RPC && !m.Holds {
+		if d.rpc == m.From.RPC && !m.Holds && d.incarnation != m.From.Incarnation {
 			k.lost.Set(d.slot)
 		}
 	}
-	if k.over && m.Holds && !led || !Decides(0, k.members.Minus(k.lost), k.members) {
-		k.over, k.gone = true, true
+	current := k.electable() && k.electableSince != 0 && h.now.Since(k.electableSince) >= requestsLagFor
+	if current && m.Holds && !led || !Decides(0, k.members.Minus(k.lost), k.members) {
+		k.hopeless = true
 		h.wakeAt(h.now)
 	}
 }

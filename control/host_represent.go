@@ -57,6 +57,13 @@ func (r *representation) act(h *places, c *content, level uint8) {
 	case n == nil:
 		h.nodes[p] = h.node(p)
 		h.wakeAt(h.now)
+	case n.leaving && !h.leaving && reg.State != RegisterVacant:
+		// This host was elected again after it gave the slot up, and the leader above may have its goodbye. It asks for
+		// the slot as its own successor, under a new incarnation to which no goodbye applies.
+		h.out.Commands = append(h.out.Commands, Command{Kind: CommandVacate, Level: level + 1})
+		h.nodes[p] = h.node(p)
+		h.nodes[p].join.hint(n.member, n.rpcOf(reg.Leader()))
+		h.wakeAt(h.now)
 	case n.role == roleLeft || n.leaving: // it was about to give the slot up
 		if reg.State == RegisterVacant {
 			h.nodes[p] = nil
@@ -87,6 +94,9 @@ func (r *representation) retire(h *places, p Place) {
 	}
 	if n == nil {
 		return
+	}
+	if reg.State == RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
+		r.lost = h.now // This host is cut off from the level above, so the time without a leader may be due to a stall.
 	}
 	since := max(r.lost, n.since)
 	patience := h.in.Registers[SeatAt(p.Level()-1)].LostAfter()

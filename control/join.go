@@ -252,9 +252,10 @@ func (n *Node) keepJoining() {
 }
 
 // rememberedAt is when a beat last showed that the leader knows of this node; 0: none did. Who is about to come in
-// hears those to the whole group, also of a next leader that knows nothing of its slot.
+// hears those to the whole group, also of a next leader that knows nothing of its slot. Above level 0, a node that has
+// accepted no view may be hearing heartbeats that are meant for an earlier incarnation on its host.
 func (n *member) rememberedAt() Time {
-	if n.reg.State == RegisterJoining && n.cfg.Level == 0 {
+	if n.reg.State == RegisterJoining && (n.cfg.Level == 0 || n.reg.Accepted.Seq == 0) {
 		return 0
 	}
 	return n.reg.BeatAt

@@ -43,7 +43,7 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 			answer(AnswerWaiting, "another is about to have the slot of that group")
 		case m.Holds: // beats go to who has the slot now, and would not tell it
 			l.tellRemoved(n, m)
-		case entry != nil && ballot <= entry.Below && l.inView().Has(slot):
+		case entry != nil && ballot <= entry.Below && l.inView().Has(slot) && !l.reclaims(slot, ballot):
 			answer(AnswerWaiting, "another leads that group")
 		case !l.ownBallot(n, &m.From, slot, ballot):
 			answer(AnswerWaiting, "another leads that group")
@@ -56,6 +56,13 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 			}
 		}
 	}
+}
+
+// reclaims reports whether a claim may take a slot under the very ballot by which the slot was given. That is allowed if
+// the holder is silent or has said goodbye. After a stall, the view may name an incarnation that the group's leader gave
+// up while it waited, and the leader has no higher ballot to offer.
+func (l *admitter) reclaims(slot uint16, b Ballot) bool {
+	return b == l.roster.At(slot).Below && l.headless().Has(slot)
 }
 
 // ownBallot reports whether whoever claims the slot of a group leads it by that ballot. A former leader that follows
@@ -100,15 +107,17 @@ func (l *leadership) keepsSlot(n *member, slot uint16) bool {
 	return l.hasSuccessor(slot) || l.silentBriefly(n, slot)
 }
 
-// patienceFor is how long at least a group is kept whose leader is silent.
-func (l *leadership) patienceFor(n *member, slot uint16) time.Duration {
+// awaitsElection reports whether a group is still kept that has had no known leader since the given time. The time for
+// an election runs only while probes reach a quorum of the group.
+func (l *leadership) awaitsElection(n *member, slot uint16, since Time) bool {
+	patience := leaderlessFor
 	switch k := n.knocks.at(slot); {
-	case k == nil || !k.over && !k.blind:
-		return max(leaderlessFor, l.leaderPatience(n))
-	case k.gone:
-		return 0
+	case k != nil && k.gone():
+		return false
+	case k != nil && (k.electableSince != 0 || k.blind):
+		since, patience = max(since, k.electableSince), electingFor
 	}
-	return max(electingFor, l.leaderPatience(n))
+	return n.now.Since(since) < max(patience, l.leaderPatience(n))
 }
 
 // Who gives the slot of a group up speaks for itself alone. It may leave by order, or have lost the lead for a bad link
@@ -130,7 +139,7 @@ func (l *leadership) noteRetired(n *member, slot uint16) {
 // releaseRetired has those slots go for which no successor is to be waited for.
 func (l *leadership) releaseRetired(n *member) {
 	for s := l.retired.First(); s < Slots; s = l.retired.Next(s + 1) {
-		if g := n.branch.at(s); g == nil || g.Len() <= 1 || n.now.Since(l.retiredAt[s]) >= l.patienceFor(n, s) {
+		if g := n.branch.at(s); g == nil || g.Len() <= 1 || !l.awaitsElection(n, s, l.retiredAt[s]) {
 			l.retired.Clear(s)
 			l.goodbyes.Set(s)
 		}
@@ -142,6 +151,12 @@ func (l *leadership) releaseRetired(n *member) {
 func (l *admitter) hasSuccessor(slot uint16) bool {
 	a := &l.adm
 	return a.joiners.Has(slot) || slices.ContainsFunc(a.asked, func(p applicant) bool { return p.slot == slot && slot < Slots && !l.displaces(&p) })
+}
+
+// successorIsDue reports whether a successor has asked for the slot and its admission is not overdue. An overdue
+// admission may fail, and the leader then needs current probes to decide whether the group stays.
+func (l *admitter) successorIsDue(n *member, slot uint16) bool {
+	return l.hasSuccessor(slot) && n.now.Since(max(l.adm.since, l.adm.started)) < admitPatience/4
 }
 
 // outdoneBy reports whether whoever is about to have a group's slot was succeeded there by the leader of that ballot.
@@ -193,7 +208,7 @@ func (l *leadership) silentBriefly(n *member, slot uint16) bool {
 	if earliest := l.elected.Add(-time.Duration(n.cfg.Rounds+1) * n.cfg.Interval); since == 0 || since.Before(earliest) {
 		since = earliest
 	}
-	return n.now.Since(since) < l.patienceFor(n, slot)
+	return l.awaitsElection(n, slot, since)
 }
 
 // joinWindow is how long requests are gathered. Those of the first groups were, before they were to be formed, and

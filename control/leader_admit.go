@@ -264,6 +264,9 @@ func (l *admitter) proposeJoiners(n *member) {
 	}
 	ready := a.joiners.And(a.holders).Minus(pending)
 	switch {
+	case !l.ordersKept(n, l.view.New): // Too many founders were removed since, and this roster would delay their return.
+		l.giveUpAdmission()
+		return
 	case !l.enoughHold(n, ready) || !l.ordersKept(n, a.holders):
 		if waited < admitGiveUp && !(a.table && l.awaitsLeader()) {
 			return
@@ -554,7 +557,8 @@ const (
 )
 
 // If a node's removal was shared or announced, the same outage may return and make the node fail its probation. So the
-// first quickRetries failures cost such a node only quickRetryPause each.
+// first quickRetries failures cost such a node only quickRetryPause each. The same holds for a node that failed by an
+// unbroken run of unanswered probes, because that looks like a stall and not like a lossy link.
 const (
 	quickRetries    = 5
 	quickRetryPause = time.Second
@@ -564,6 +568,7 @@ const (
 type probation struct {
 	slot             uint16
 	probed, answered int
+	lastAnswered     int  // the number of the last probe that was answered, counted from 1
 	at               Time // when the last probe left
 	open             bool // it has not been answered yet
 }
@@ -580,7 +585,7 @@ func (l *admitter) onProbation(n *member) (pending Bitmap) {
 		p := a.probationOf(s)
 		if p.open && !n.tally.Heard[s].AnswerAt.Before(p.at) {
 			p.answered++
-			p.open = false
+			p.open, p.lastAnswered = false, p.probed
 		}
 		switch every := min(n.cfg.Interval, probationEvery); {
 		case p.answered >= probationPasses:
@@ -617,9 +622,9 @@ func (a *admission) probationOf(slot uint16) *probation {
 }
 
 // nextPause is how long the node must wait after the probation that it has just failed.
-func (r *removals) nextPause() time.Duration {
+func (r *removals) nextPause(p *probation) time.Duration {
 	failed := r.suspicion.failed
-	if !r.lastCounts() {
+	if !r.lastCounts() || p.probed-p.lastAnswered > probationProbes-probationPasses {
 		if failed < quickRetries {
 			return quickRetryPause
 		}
@@ -630,7 +635,7 @@ func (r *removals) nextPause() time.Duration {
 
 // fail sends a node away whose link is not good enough.
 func (r *removals) fail(now Time, p *probation) {
-	pause := r.nextPause()
+	pause := r.nextPause(p)
 	r.suspicion = suspicion{
 		failed: r.suspicion.failed + 1, until: now.Add(pause), askedAt: r.suspicion.askedAt,
 		why: fmt.Sprintf("%s was removed, and its link is no better yet: %d of %d probes were answered, the next are sent in %v", r.name, p.answered, p.probed, pause),

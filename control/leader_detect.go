@@ -24,6 +24,10 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 	l.suspects = Bitmap{}
 	others := l.view.New
 	others.Clear(n.reg.Slot)
+	evidence := uint64(0)
+	if !sweep.Doubtful.Empty() {
+		evidence = l.roundsWithQuorum(n)
+	}
 	for s := others.First(); s < Slots; s = others.Next(s + 1) {
 		missed := l.missed(n, s)
 		h := &t.Heard[s]
@@ -39,6 +43,9 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 			n.states[s] = view.Suspect
 		}
 		if missed < k {
+			continue
+		}
+		if l.missedOf(n, s, evidence) < min(missed, k) {
 			continue
 		}
 		silent.Set(s)
@@ -64,11 +71,40 @@ func (l *leadership) missed(n *member, slot uint16) int {
 	if l.heardFrom(n, slot) {
 		l.missedBefore[slot] = 0
 	}
-	rounds := l.accusing
+	return l.missedOf(n, slot, l.accusing)
+}
+
+// missedOf counts the rounds of the set that a member missed, and the probes that it missed before.
+func (l *leadership) missedOf(n *member, slot uint16, rounds uint64) int {
 	if s, ok := l.tenures[slot]; ok {
 		rounds &= rules.LastRounds(n.tally.Round - s.round)
 	}
 	return n.tally.Missed(slot, rounds) + int(l.missedBefore[slot])
+}
+
+// roundsWithQuorum returns the accusing rounds that a quorum answered. Only those justify a removal (G12). In the other
+// rounds the network stalled for most members, and the member whose port returns last is no more at fault than the
+// rest. The leader of a group of two is a quorum by itself, so it needs a witness instead (witnessCheck).
+func (l *leadership) roundsWithQuorum(n *member) uint64 {
+	t, others := n.tally, l.otherVoters(n)
+	if n.lacksWitness && others.Len() == 1 {
+		return 0
+	}
+	var silent [64]Bitmap
+	for s := others.First(); s < Slots; s = others.Next(s + 1) {
+		h := &t.Heard[s]
+		missed := l.accusing & rules.LastRounds(t.Round-h.Entered) &^ h.Aligned(h.Answered, t.Round)
+		for ; missed != 0; missed &= missed - 1 {
+			silent[bits.TrailingZeros64(missed)].Set(s)
+		}
+	}
+	rounds := l.accusing
+	for b := range silent {
+		if !silent[b].Empty() && !n.decides(l.view.New.Minus(silent[b]), l.view.New) {
+			rounds &^= 1 << b
+		}
+	}
+	return rounds
 }
 
 // judgeFormerLeader counts the probes that members missed before the election as rounds missed, so that what failed
@@ -86,13 +122,15 @@ func (l *leadership) judgeFormerLeader(n *member, c *candidacy) {
 			continue
 		}
 		// One round at least has to be missed under this leader.
-		l.missedBefore[s] = uint8(min(w.unanswered(n.tally, s, n.now, n.reg.Interval()), n.cfg.Rounds-1))
+		l.missedBefore[s] = uint8(min(w.unanswered(n, s), n.cfg.Rounds-1))
 		if s != w.leader && int(l.missedBefore[s]) >= rules.SuspectAfter(n.cfg.Rounds) {
 			l.suspects.Set(s)
 		}
 	}
 	missed := int(l.missedBefore[w.leader])
 	switch lacking := rules.SuspectAfter(n.cfg.Rounds) - missed; {
+	case lacking <= 0 && !w.probedRecently(n): // a stall held up the election, and the former leader may be back
+		l.missedBefore[w.leader] = uint8(n.cfg.Rounds - 1)
 	case lacking <= 0:
 		l.missedBefore[w.leader] = uint8(n.cfg.Rounds)
 		l.giveUp(n, w.leader, "no answer to probes and prepare")

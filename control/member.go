@@ -53,6 +53,7 @@ type briefing struct {
 	leaderHere       bool      // above level 0: another node of this host leads its group
 	topVoters        []Voter   // of the top, as this host's node there recorded them
 	above            above     // at level 0: what the host knows of the rest of the cluster
+	lacksWitness     bool      // at level 0: the cluster has other groups, and no witnessCheck has passed
 	knocks           *knocks   // at level 1: of the host
 }
 

@@ -248,7 +248,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a silent leader's group is taken for gone, whoever of it answers",
-		patches: []patch{{"host_knock.go", "	case Decides(0, k.answered, k.members):\n", "	case false:\n"}},
+		patches: []patch{{"host_knock.go", "return Decides(0, k.answered.Minus(k.lost), k.members)", "return false"}},
 		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
 	},
 	{
@@ -283,7 +283,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a group has no leader since its last one hears none",
-		patches: []patch{{"host_knock.go", "k.over && m.Holds && !led", "k.over && m.Holds"}},
+		patches: []patch{{"host_knock.go", "current && m.Holds && !led", "current && m.Holds"}},
 		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "cut off from its group: its group is left out",
 	},
 	{
@@ -303,7 +303,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a silent leader's group waits for messages only",
-		patches: []patch{{"leader_above.go", "	case k == nil || !k.over && !k.blind:\n", "	case true:\n		return 200 * time.Millisecond\n	case k == nil || !k.over && !k.blind:\n"}},
+		patches: []patch{{"leader_above.go", "n.now.Since(since) < max(patience, l.leaderPatience(n))", "n.now.Since(since) < min(patience, 200*time.Millisecond)"}},
 		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
 	},
 	{

@@ -4,7 +4,7 @@ package mutants
 var probes = []mutant{
 	{
 		name:    "a group is removed although the root could not probe it",
-		patches: []patch{{"leader_above.go", "!k.over && !k.blind", "!k.over"}},
+		patches: []patch{{"leader_above.go", "(k.electableSince != 0 || k.blind)", "k.electableSince != 0"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "left out that live, by epoch",
 	},
 	{

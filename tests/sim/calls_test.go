@@ -57,6 +57,7 @@ func TestCallsOfASuccessor(t *testing.T) {
 		got := kindsAbove(w.untilOut(gone))
 		delete(got, control.MessageRoster)
 		delete(got, control.MessageFetch)
+		delete(got, control.MessageInvite) // to the dead leader's seat, which is no business of the successor
 		want := map[control.MessageKind]int{control.MessageJoin: 3, control.MessageAnswer: 2, control.MessageContent: 1, control.MessageHeld: 1}
 		if !maps.Equal(got, want) {
 			t.Errorf("after the crash of %s the messages were %v, want %v", gone.name, got, want)

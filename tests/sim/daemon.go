@@ -73,7 +73,7 @@ func (h *host) config() control.HostConfig {
 	c := control.Config{
 		Cluster: "sim", ClusterID: 0x73696d, Self: h.peer, Group: h.group, Prefer: w.Prefer, Avoid: w.Avoid,
 		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait, AskMost: w.AskMost,
-		AgentGrace: w.AgentGrace, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
+		AgentGrace: w.AgentGrace, Quarantine: w.Quarantine, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
 		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace,
 	}
 	for i, h := range w.hosts {
@@ -433,6 +433,7 @@ func (h *host) Show(out *control.HostOutput) {
 		before := h.daemon.view
 		h.daemon.view = out.View
 		h.w.ledger.shown(h, before, out.View)
+		h.w.reach.published(h.w, out.View)
 	}
 	if out.Virtual != nil {
 		h.w.ledger.placed(h, out.View, out.Virtual)

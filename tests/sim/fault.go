@@ -30,11 +30,13 @@ const (
 	faultLeave                 // an operator takes a node out
 	faultJoin                  // and lets it come back
 	faultBlackout              // some hosts lose their power at once, and get it back by and by
+	faultNetwork               // part of the network stalls
 	faults                     // how many there are
 )
 
 var faultNames = [faults]string{
 	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate", "split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
+	"network",
 }
 
 // String gives the fault's name as traces show it.
@@ -62,10 +64,16 @@ type Mishap struct {
 	A, B  int     // hosts: the victim, and the other end of the link
 	For   float64 // of the longest time, or of the most
 	Which uint64  `json:",omitempty"` // a bit a host: the side of a split, or the victims
+	Stall *Stall  `json:",omitempty"` // set for faultNetwork
 }
 
 // String gives the mishap as traces show it.
-func (m Mishap) String() string { return fmt.Sprintf("%v %s n%02d n%02d", m.At, m.Fault, m.A, m.B) }
+func (m Mishap) String() string {
+	if m.Stall != nil {
+		return fmt.Sprintf("%v stall at n%02d: %v", m.At, m.A, m.Stall)
+	}
+	return fmt.Sprintf("%v %s n%02d n%02d", m.At, m.Fault, m.A, m.B)
+}
 
 // drawPlan draws what goes wrong in the safety phase.
 func (o *Options) drawPlan() []Mishap {
@@ -83,6 +91,9 @@ func (o *Options) drawPlan() []Mishap {
 			if n := len(o.Groups); m.Fault == faultSplit && n > 0 && m.For < 0.7 { // whole groups are apart
 				m.Which = o.members(m.Which)
 			}
+		}
+		if m.Fault == faultNetwork {
+			m.Stall = o.drawStall(r)
 		}
 		plan = append(plan, m)
 	}
@@ -167,6 +178,8 @@ func (w *World) inflict(m Mishap) {
 		w.swizzle(m.Which, part(10*w.Interval))
 	case faultBlackout:
 		w.blackout(m.Which, part(100*w.Interval))
+	case faultNetwork:
+		w.stall(h, *m.Stall)
 	case faultHeal:
 		w.net.heal()
 	case faultLeave:

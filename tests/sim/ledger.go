@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"rollcall/control"
@@ -25,7 +26,8 @@ type ledger struct {
 	contents map[viewKey]content
 	order    map[int]installed // what a host last installed
 	removals []removal
-	newest   map[groupKey]uint64 // seq that was decided last
+	newest   map[groupKey]uint64  // seq that was decided last
+	last     map[groupKey]*choice // the latest decided view of each group
 	epochs   epochs
 }
 
@@ -88,6 +90,7 @@ func (l *ledger) start(w *World) {
 	*l = ledger{
 		w: w, rosters: map[uint64]*control.Roster{}, votes: map[proposalKey]*world.Vote{}, proposed: map[viewKey][]control.Bitmap{},
 		chosen: map[viewKey]*choice{}, began: map[world.Life]time.Duration{}, contents: map[viewKey]content{}, order: map[int]installed{}, newest: map[groupKey]uint64{},
+		last: map[groupKey]*choice{},
 	}
 	l.epochs.start()
 }
@@ -104,6 +107,9 @@ func (l *ledger) accepted(h *host, r *control.Register) {
 		v = &world.Vote{Proposal: *a}
 		l.votes[key] = v
 		vk := viewKey{key.groupKey, a.Ballot.Generation(), a.Seq}
+		if !slices.Contains(l.proposed[vk], a.New) {
+			l.judgeRemovals(key.groupKey, a)
+		}
 		l.proposed[vk] = append(l.proposed[vk], a.New)
 		l.w.tell(h.id, "proposal", "%s%v/%d new %s old %s", key.where(), a.Ballot, a.Seq, slots(a.New), slots(a.Old))
 	}
@@ -136,6 +142,9 @@ func (l *ledger) choose(of groupKey, v *world.Vote) {
 	c := &choice{viewKey: k, at: l.w.Now, proposal: *p}
 	l.chosen[k] = c
 	l.newest[of] = max(l.newest[of], k.seq)
+	if last := l.last[of]; last == nil || last.before(k) {
+		l.last[of] = c
+	}
 	top := k.level == l.w.Top
 	if _, ok := l.began[k.life()]; top && !ok {
 		l.began[k.life()] = l.w.Now

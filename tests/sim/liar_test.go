@@ -241,6 +241,11 @@ func TestLeasesNeedTheRules(t *testing.T) {
 		seed := uint64(1)
 		for ; seed < 400; seed++ {
 			o := Draw(seed)
+			if seed%2 == 0 { // Frequent one-way cuts make followers stand while their leader still has a quorum.
+				o = defaults(seed)
+				o.Safety, o.FaultEvery, o.Loss = 300, 3*o.Interval, 0.1
+				o.Faults[faultOneWay], o.Faults[faultIsolate], o.Faults[faultHeal] = 3, 0.5, 0.5
+			}
 			if o.Class != Chaos {
 				continue
 			}

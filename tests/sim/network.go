@@ -37,12 +37,14 @@ type message struct {
 type network struct {
 	w       *World
 	links   []link // (rail*hosts + from)*hosts + to
+	stalls  stalls
 	flights world.Slab[flight]
 }
 
 func (n *network) start(w *World) {
 	n.w = w
 	n.links = make([]link, w.Rails*w.Hosts*w.Hosts)
+	n.stalls.start(&w.Options)
 }
 
 func (n *network) link(rail, from, to int) *link {
@@ -79,7 +81,7 @@ func (n *network) carry(from, to *host, f control.Frame) {
 	}
 	l := n.link(int(f.Rail), from.id, to.id)
 	for range copies {
-		if !l.works(w.Now) || w.chance(w.Loss) || w.chance(l.loss) {
+		if !l.works(w.Now) || n.stalls.blocks(from, to) || w.chance(w.Loss) || w.chance(l.loss) {
 			continue
 		}
 		d := w.Latency + w.upto(w.Jitter)
@@ -109,7 +111,7 @@ func (h *host) Post(l *control.Envelope) {
 		return
 	}
 	there, back := w.net.way(h.id, to.id)
-	if there == nil || h.unheard || w.chance(w.MessageLoss) {
+	if there == nil || h.unheard || w.chance(w.MessageLoss) || w.net.delays(h, to, message{body}) {
 		return
 	}
 	at := max(w.Now, there.clear, back.clear) + w.Latency + w.upto(w.Talk)
@@ -123,7 +125,7 @@ func (h *host) Ring(rpc string) {
 		return
 	}
 	w.After(2*w.Latency, func() {
-		if there, _ := w.net.way(h.id, to.id); there != nil && to.up && !to.pause.on && h.daemon.life == life {
+		if there, _ := w.net.way(h.id, to.id); there != nil && !w.net.stalls.separates(h, to) && to.up && !to.pause.on && h.daemon.life == life {
 			h.daemon.answers = append(h.daemon.answers, rpc)
 			h.plan()
 		}

@@ -16,9 +16,10 @@ const (
 	Chaos  Class = iota // anything: safety always, progress afterwards
 	Starve              // only daemons suffer: nobody is ever removed
 	Calm                // single crashes in a faultless network: one round, one cut
+	Stalls              // only the network stalls: a removal needs a quorum that could not reach the node
 )
 
-var classNames = [...]string{"chaos", "starve", "calm"}
+var classNames = [...]string{"chaos", "starve", "calm", "stalls"}
 
 // String gives the class as traces show it.
 func (c Class) String() string { return classNames[c] }
@@ -42,6 +43,7 @@ type Options struct {
 
 	Hosts      int
 	Groups     []uint16 `json:",omitempty"` // numbers of those that share the hosts evenly; none: there is one
+	Sizes      []int    `json:",omitempty"` // hosts in each group, if they are not shared evenly
 	Top        uint8    `json:",omitempty"` // the highest level: 0 where there is one group
 	Prefer     []string `json:",omitempty"` // who should lead
 	Avoid      []string `json:",omitempty"` // who should not
@@ -53,6 +55,7 @@ type Options struct {
 	FoundWait  time.Duration
 	AskMost    time.Duration `json:",omitempty"` // as nodes of a larger cluster have it
 	AgentGrace time.Duration
+	Quarantine int  `json:",omitempty"` // as in control.Config
 	OnStale    bool // remove whose daemon is silent for longer
 	Kernel     bool // the kernel keeps the time of beats, not a thread of the daemon
 	Multicast  bool // beats to several members of a group of nodes reach all its hosts
@@ -101,6 +104,11 @@ func (o *Options) identify(id int) (rank int, group uint16, name string) {
 	}
 	at := id * n / o.Hosts
 	i := id - (at*o.Hosts+n-1)/n
+	if o.Sizes != nil {
+		for at, i = 0, id; i >= o.Sizes[at]; at++ {
+			i -= o.Sizes[at]
+		}
+	}
 	return i*n + at, o.Groups[at], nameIn(o.Groups[at], i)
 }
 
@@ -247,7 +255,7 @@ func DrawGroups(seed uint64) Options {
 	if r.IntN(8) == 0 {
 		o.Rails = 2
 	}
-	for f := range o.Faults {
+	for f := range faultNetwork { // DrawStalls adds that one
 		o.Faults[f] = upto(1)
 	}
 	o.Faults[faultHeal], o.Faults[faultBoot], o.Faults[faultBlackout] = 0.3+r.Float64(), 0.3+r.Float64(), r.Float64()
@@ -281,7 +289,7 @@ func (o *Options) vary(r *rand.Rand) {
 func (o Options) String() string {
 	several := ""
 	if len(o.Groups) > 0 {
-		several = fmt.Sprintf(" in groups %d below level %d, led by %v, not by %v", o.Groups, o.Top, o.Prefer, o.Avoid)
+		several = fmt.Sprintf(" in groups %d of sizes %d below level %d, led by %v, not by %v", o.Groups, o.Sizes, o.Top, o.Prefer, o.Avoid)
 	}
 	s := fmt.Sprintf("seed %d %s: %d hosts%s, %d founders, %d contacts, %v x %d, join window %v, found wait %v, drift %d ppm, multicast %v, rails %d, kernel %v, settle %v, unaided %v, virtual machines %v, pauses %v, daemons removed %v after %v",
 		o.Seed, o.Class, o.Hosts, several, o.Founders, o.Contacts, o.Interval, o.Rounds, o.JoinWindow, o.FoundWait, o.Drift, o.Multicast, o.Rails, o.Kernel, o.Settle, o.Unaided, o.Virtual, o.Pauses, o.OnStale, o.AgentGrace)

@@ -60,6 +60,7 @@ func (h *host) in(v *view.ClusterView) bool {
 
 // recovery ends all faults for a random core, and waits until it agrees.
 func (w *World) recovery() Outcome {
+	w.until(max(w.Now, w.net.stalls.end), nil)
 	w.over, w.late = true, max(w.LateMax, 8*w.Interval)
 	w.Weather = Weather{}
 	w.net.heal()

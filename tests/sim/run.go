@@ -69,6 +69,10 @@ func Run(o Options, trace func(line string)) (res Result) {
 			res.Outcome = Safety
 			break
 		}
+		if o.Class == Stalls {
+			res.Outcome, res.Took = w.outlastStalls()
+			break
+		}
 		began := w.Now
 		res.Outcome = w.recovery()
 		res.Took = w.Now - began
@@ -198,7 +202,7 @@ func (s *shrinking) fewerMishaps() (smaller bool) {
 
 // fewerHosts does without the last hosts.
 func (s *shrinking) fewerHosts() (smaller bool) {
-	for s.best.Hosts > 1 {
+	for s.best.Hosts > 1 && s.best.Sizes == nil {
 		o := s.best
 		o.Hosts--
 		o.Founders, o.Contacts = min(o.Founders, o.Hosts), min(o.Contacts, o.Hosts)

@@ -27,6 +27,7 @@ var (
 const (
 	fixed         = 3000
 	fixedOfGroups = 150
+	fixedOfStalls = 200
 )
 
 func tracer() func(string) {
@@ -54,6 +55,9 @@ func TestSeeds(t *testing.T) { playSeeds(t, draw, fixed) }
 
 // TestSeedsOfGroups plays those of several.
 func TestSeedsOfGroups(t *testing.T) { playSeeds(t, DrawGroups, fixedOfGroups) }
+
+// TestSeedsOfStalls plays random runs in which the network stalls.
+func TestSeedsOfStalls(t *testing.T) { playSeeds(t, DrawStalls, fixedOfStalls) }
 
 func playSeed(t *testing.T, draw drawn, seed uint64, trace func(string)) Result {
 	t.Helper()

@@ -23,6 +23,7 @@ type World struct {
 	net      network
 	messages world.Slab[message]
 	ledger   ledger
+	reach    reach
 	machines *machines.Truth
 	accused  map[givenUp]control.Bitmap
 	trace    func(line string)
@@ -44,7 +45,7 @@ type Stats struct {
 
 // Violation is a guarantee that a run broke, or a bound that it did not keep.
 type Violation struct {
-	Guarantee string // G1..G9, V1..V4, contract, crash, liveness
+	Guarantee string // G1..G9, G12, V1..V4, contract, crash, liveness
 	At        time.Duration
 	What      string
 }

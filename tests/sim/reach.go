@@ -1,0 +1,212 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"rollcall/control"
+	"rollcall/view"
+)
+
+// This file checks G12 in runs whose only faults are network stalls. The checker uses the true state of the network and
+// never what a daemon believes. It has three rules:
+//
+//  1. When a leader first proposes to remove a node or a group, a quorum must have existed that could not reach it. That
+//     must have lasted long enough to miss rounds, and must still have been true a moment ago.
+//  2. A node leaves the cluster's view only through such a removal.
+//  3. Soon after the last stall, all nodes share one valid view.
+
+// reach is the history of which hosts could exchange traffic.
+type reach struct {
+	periods []period
+	excused map[uint64]bool // incarnations that a justified removal has taken out of a view
+	latest  *view.ClusterView
+}
+
+// period is a span of time in which no port changed. It ends when the next period starts.
+type period struct {
+	from time.Duration
+	side []int // by host: hosts that can exchange traffic in both directions have the same number
+}
+
+// record starts a period with the current state of the network.
+func (r *reach) record(w *World) {
+	p := period{from: w.Now, side: make([]int, len(w.hosts))}
+	for id, h := range w.hosts {
+		p.side[id] = slices.IndexFunc(w.hosts, func(other *host) bool { return !w.net.stalls.separates(h, other) })
+	}
+	w.tell(-1, "sides", "%v", p.side)
+	r.periods = append(r.periods, p)
+}
+
+// electorate is a decided view of a group at any level, with the hosts that hold its slots.
+type electorate struct {
+	level   uint8
+	members control.Bitmap
+	hosts   map[uint16]*host
+}
+
+// electorateOf returns the latest decided view of a group, which is empty if there is none.
+func (l *ledger) electorateOf(of groupKey) electorate {
+	e := electorate{level: of.level, hosts: map[uint16]*host{}}
+	if c := l.last[of]; c != nil {
+		e.members = c.proposal.New
+		for _, s := range l.rosters[c.proposal.Roster].Seats {
+			e.hosts[s.Slot] = l.w.named(s.Name)
+		}
+	}
+	return e
+}
+
+// quorumSide returns the side that holds a quorum of the view during the period, or -1 if no side does.
+func (e electorate) quorumSide(p *period) int {
+	for _, side := range p.side {
+		var there control.Bitmap
+		for slot, h := range e.hosts {
+			if p.side[h.id] == side {
+				there.Set(slot)
+			}
+		}
+		if control.Decides(e.level, there, e.members) {
+			return side
+		}
+	}
+	return -1
+}
+
+// alone reports whether the side has a single host.
+func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:], side) }
+
+// judgeRemovals applies rule 1 to a proposal that no leader has made before.
+func (l *ledger) judgeRemovals(of groupKey, p *control.Proposal) {
+	w, last := l.w, l.last[of]
+	if w.Class != Stalls || last == nil || last.generation != p.Ballot.Generation() || last.seq >= p.Seq {
+		return
+	}
+	top := l.electorateOf(groupKey{of.instance, w.Top, 0})
+	gone := last.proposal.New.Minus(p.New)
+	for slot := gone.First(); slot < control.Slots; slot = gone.Next(slot + 1) {
+		if of.level == 0 {
+			l.judgeNode(top, l.electorateOf(of), l.rosters[last.proposal.Roster].At(slot))
+		} else if slot < control.FirstSeat {
+			l.judgeGroup(top, groupKey{of.instance, 0, slot})
+		}
+	}
+}
+
+// judgeNode requires that a quorum of the node's group could not reach it. One host that can reach no other is such a
+// quorum only if it also decides for the whole cluster.
+func (l *ledger) judgeNode(top, group electorate, node *control.Entry) {
+	h := l.w.named(node.Name)
+	l.requireUnreachable(node.Name, []uint64{node.Incarnation}, func(p *period) bool {
+		side := group.quorumSide(p)
+		return side >= 0 && side != p.side[h.id] && (!p.alone(side) || side == top.quorumSide(p))
+	})
+}
+
+// judgeGroup requires that a quorum of the seats could not reach a quorum of the group.
+func (l *ledger) judgeGroup(top electorate, of groupKey) {
+	var incarnations []uint64
+	if v := l.w.reach.latest; v != nil && v.Group(of.group) != nil {
+		for m := range v.Group(of.group).All() {
+			incarnations = append(incarnations, m.Incarnation)
+		}
+	}
+	group := l.electorateOf(of)
+	l.requireUnreachable(fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
+		side := top.quorumSide(p)
+		return side >= 0 && side != group.quorumSide(p)
+	})
+}
+
+// requireUnreachable fails the run unless the condition held for long enough, and recently enough, to justify a
+// removal now. A removal of nodes that the cluster's view does not contain harms nobody.
+func (l *ledger) requireUnreachable(what string, incarnations []uint64, unreachable func(*period) bool) {
+	w, r := l.w, &l.w.reach
+	if !slices.ContainsFunc(incarnations, r.inView) {
+		return
+	}
+	for _, i := range incarnations {
+		r.excused[i] = true
+	}
+	// A leader learns that the network is back from its next round, and may propose until that round is over.
+	recent := 2 * w.Interval
+	// A silent leader is removed after ceil(k/2) probes, whose first and last are this far apart. A shorter stall never
+	// justifies a removal.
+	least := time.Duration((w.Rounds+1)/2-1) * w.Interval * 3 / 4
+	var total time.Duration
+	lastAt, end := time.Duration(-1), w.Now
+	for i := len(r.periods) - 1; i >= 0 && total < least; i-- {
+		if p := &r.periods[i]; unreachable(p) {
+			total, lastAt = total+end-p.from, max(lastAt, end)
+		}
+		end = r.periods[i].from
+	}
+	switch {
+	case lastAt < 0:
+		w.fail("G12", "a leader proposes to remove %s, although no quorum ever failed to reach it", what)
+	case w.Now-lastAt > recent:
+		w.fail("G12", "a leader proposes to remove %s, although no quorum has failed to reach it for %v", what, w.Now-lastAt)
+	case total < least:
+		w.fail("G12", "a leader proposes to remove %s, although a quorum failed to reach it for only %v", what, total)
+	}
+}
+
+// inView reports whether the cluster's latest view contains the incarnation.
+func (r *reach) inView(incarnation uint64) bool { return contains(r.latest, incarnation) }
+
+func contains(v *view.ClusterView, incarnation uint64) bool {
+	if v == nil {
+		return false
+	}
+	for m := range v.Top.All() {
+		if m.Incarnation == incarnation {
+			return true
+		}
+	}
+	return false
+}
+
+// published applies rule 2 to a view that a host has published.
+func (r *reach) published(w *World, v *view.ClusterView) {
+	last := r.latest
+	if w.Class != Stalls || last != nil && (v.Instance < last.Instance || v.Instance == last.Instance && v.Epoch() <= last.Epoch()) {
+		return
+	}
+	if r.latest = v; last == nil {
+		r.excused = map[uint64]bool{}
+		return
+	}
+	for m := range last.Top.All() {
+		if contains(v, m.Incarnation) {
+			continue
+		}
+		if !r.excused[m.Incarnation] {
+			w.fail("G12", "epoch %d lacks %s, although no leader had grounds to remove it", v.Epoch(), m.Name)
+		}
+		delete(r.excused, m.Incarnation)
+	}
+}
+
+// rejoinWithin bounds the time from the end of the last stall until all nodes share one valid view.
+const rejoinWithin = 9 * time.Second
+
+// outlastStalls waits until the last stall is over and applies rule 3. It then runs on until every timer that a stall
+// may have started has expired. It returns how long the nodes took to agree.
+func (w *World) outlastStalls() (Outcome, time.Duration) {
+	w.until(max(w.Now, w.net.stalls.end)+2*w.Interval, nil)
+	w.over = true
+	began := w.Now
+	if !w.Until(rejoinWithin, func() bool { return w.agreed(w.hosts) }) {
+		w.fail("G12", "the nodes do not share a valid view %v after the last stall", rejoinWithin)
+	}
+	took := w.Now - began
+	if w.Run(12 * time.Second); !w.Until(rejoinWithin, func() bool { return w.agreed(w.hosts) }) {
+		w.fail("G12", "the nodes lost their view again after the last stall")
+	}
+	if w.failure != nil {
+		return Safety, took
+	}
+	return Passed, took
+}
