@@ -1,4 +1,4 @@
-// Package names finds out which of the known names is meant by one that is written otherwise.
+// Package names matches host names that are written in different ways, and resolves them to addresses.
 package names
 
 import (

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rollcall/cmd/internal/names"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -332,15 +333,18 @@ func ask(ctx context.Context, nodes []*Judged) map[string]answer {
 	return all
 }
 
+// resolver remembers answers that came after resolveWithin, so that a dead name server only delays a check.
+var resolver names.Resolver
+
 func answers(ctx context.Context, n *Node) (bool, error) {
 	resolving, cancel := context.WithTimeout(ctx, resolveWithin)
 	defer cancel()
-	addresses, err := net.DefaultResolver.LookupHost(resolving, n.Address)
+	addresses, err := resolver.Lookup(resolving, n.Address)
 	if err != nil {
 		return false, err
 	}
 	for _, address := range addresses { // slurmd listens at one of them
-		if err = knock(ctx, net.JoinHostPort(address, n.Port)); err == nil {
+		if err = knock(ctx, net.JoinHostPort(address.String(), n.Port)); err == nil {
 			return true, nil
 		}
 		if ctx.Err() != nil || !slices.ContainsFunc(silence, func(s error) bool { return errors.Is(err, s) }) {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/names"
 	"rollcall/control"
 )
 
@@ -32,6 +33,8 @@ type ways struct {
 	of map[string][]string
 
 	local net.Addr // the source of all connections; nil lets the kernel choose
+
+	names names.Resolver // for daemons that are known by host name
 }
 
 // know takes in the rails of a peer. Its daemon listens at the same port of each, where its
@@ -93,7 +96,10 @@ func (w *ways) prefer(address, way string) {
 // dial connects by the first way that leads anywhere.
 func (w *ways) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var errs []error
-	all := w.to(address)
+	all, err := w.resolve(ctx, address)
+	if err != nil {
+		return nil, err
+	}
 	for i, way := range all {
 		d := net.Dialer{Timeout: dialTimeout, LocalAddr: w.local}
 		if w.any() {
