@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -103,5 +104,25 @@ func TestUsurps(t *testing.T) {
 		if err := p.usurps(plane); (err != nil) != wrong || wrong && !strings.Contains(err.Error(), "leave `node` out") {
 			t.Errorf("as %s: %v", name, err)
 		}
+	}
+}
+
+// TestFounderDoesNotCallItself checks that the host is given its own contact under the address that it recognizes, and
+// not under its name, which may resolve to 127.0.1.1.
+func TestFounderDoesNotCallItself(t *testing.T) {
+	cfg, err := config.Parse("rollcall.toml", []byte(`cluster = "tofu"
+node = "cn1"
+interfaces = ["lo"]
+founders = "cn[1-3]"
+[[group]]
+id = 0
+nodes = "cn[1-3]"
+`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := hostConfig(cfg, control.Peer{Name: "cn1", RPC: "10.1.0.1:7746"}).Config.Contacts
+	if want := []string{"10.1.0.1:7746", "cn2:7746", "cn3:7746"}; !slices.Equal(got, want) {
+		t.Errorf("the contacts are %q, want %q", got, want)
 	}
 }

@@ -94,7 +94,7 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Group: group.ID, Allowed: group.Nodes, Self: self,
 		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
 		AgentGrace: cfg.AgentGrace, RemoveStale: cfg.OnStale == "remove", Quarantine: cfg.Quarantine,
-		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.Contacts, WriteBehind: true,
+		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.ContactsOf(self.RPC), WriteBehind: true,
 	}
 	h.VirtualHosts, h.VirtualNetwork = machines.Offers(&cfg.Virtual), machines.NetworkOf(&cfg.Virtual)
 	h.VirtualLocalDisks, h.VirtualGrace = cfg.Virtual.Disks == "", cfg.VirtualGracePeriod()

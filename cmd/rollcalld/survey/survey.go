@@ -290,7 +290,9 @@ func (s *Survey) Above() (daemons []control.Peer) {
 		daemons = append(daemons, leader.Peer)
 	}
 	for _, at := range s.Config.Contacts {
-		daemons = append(daemons, control.Peer{RPC: at})
+		if !s.Config.IsOwnContact(at) {
+			daemons = append(daemons, control.Peer{RPC: at})
+		}
 	}
 	return daemons
 }
