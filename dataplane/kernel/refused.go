@@ -67,7 +67,7 @@ func whyRefused(err error, release string, features, capabilities []string) erro
 	switch {
 	case len(features) > 0:
 		refused.Reason = fmt.Sprintf("%s are missing in Linux %s", strings.Join(features, " and "), release)
-		refused.Remedy = "Linux 6.1 or later has all that is needed; until then " + onlySocket
+		refused.Remedy = "Linux 6.1 or later has all that is needed, if its BPF JIT is on (net.core.bpf_jit_enable); until then " + onlySocket
 	case forbidden && len(capabilities) > 0:
 		refused.Reason = "this process may not load the kernel programs without " + strings.Join(capabilities, " and ")
 		refused.Remedy = "run it as root, or grant that"
@@ -173,6 +173,8 @@ func Features() []Feature {
 		{"mapped arrays", "5.5", features.HaveMapFlag(features.BPF_F_MMAPABLE)},
 		{"boot-time clocks", "5.8", features.HaveProgramHelper(ebpf.XDP, asm.FnKtimeGetBootNs)},
 		{"BPF timers", "5.15", features.HaveProgramHelper(ebpf.XDP, asm.FnTimerInit)},
+		{"atomic operations that return a value", since("5.12", "5.18"), probeProgram(fetchingAtomic)},
+		{"tail calls from programs with BPF-to-BPF calls", since("5.10", "6.0"), probeProgram(tailCallBesideCall)},
 	}
 }
 

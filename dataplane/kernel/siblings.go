@@ -46,7 +46,7 @@ type forwarders struct {
 // wantedForwarders lists the filters that the rails need now.
 func (k *Plane) wantedForwarders() (wanted []forwarder, err error) {
 	for _, r := range k.rails {
-		if !k.opt.UsesUDP() || r.Link.Header != "ether" {
+		if !k.opt.UsesUDP() || !r.Link.Layer().Ethernet {
 			continue
 		}
 		siblings, err := plane.Siblings(r.Link, r.Address)
