@@ -21,7 +21,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .PHONY: help
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build the commands into bin/, with Go alone
@@ -49,6 +49,16 @@ uninstall: ## remove what install put there; configuration and keys stay
 .PHONY: packages
 packages: build manual ## make a .deb and an .rpm of this commit, into bin/packages/
 	cmd/packaging/packages.sh
+
+.PHONY: packages-arm64
+packages-arm64: manual ## cross-compile the same packages for arm64, into bin/arm64/packages/
+	GOARCH=arm64 go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
+		-o bin/arm64/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
+	GOARCH=arm64 BINARIES=bin/arm64 cmd/packaging/packages.sh
+
+.PHONY: test-arm64
+test-arm64: site-tools ## build the arm64 packages, and check their architecture and contents
+	ROLLCALL_SITE=1 go test -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64
 
 .PHONY: run
 run: bpffs build ## show a cluster of 16 nodes lose a node and its leader (root)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Installs the files that are listed beside this script, or with --remove takes away what it installed.
-# DESTDIR and PREFIX are those of `make install`.
+# DESTDIR and PREFIX are those of `make install`. BINARIES (bin) is the directory that has the commands.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -14,6 +14,7 @@ each() { # calls $1 with mode, source and target of every line
 	while read -r mode from to; do
 		[[ -n $mode && $mode != '#'* ]] || continue
 		[[ $to = /* ]] || to=$PREFIX/$to
+		[[ $from != bin/rollcall* ]] || from=${BINARIES:-bin}/${from#bin/}
 		"$1" "$mode" "$from" "$DESTDIR$to"
 	done <cmd/packaging/files
 }

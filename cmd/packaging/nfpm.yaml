@@ -10,7 +10,7 @@ description: |-
   A daemon on every node, whose kernel answers heartbeats by itself, and one
   view of who is in the cluster.
 license: Apache-2.0
-changelog: bin/packages/changelog.yaml
+changelog: bin/staging/changelog.yaml
 rpm:
   buildhost: localhost # not whichever it is: the packages would differ
 scripts:
@@ -18,7 +18,7 @@ scripts:
   preremove: cmd/packaging/removing.sh
   postremove: cmd/packaging/removed.sh
 contents:
-  - { src: bin/packages/root/usr, dst: /usr, type: tree }
-  - { src: bin/packages/root/etc/clustershell/groups.conf.d/*, dst: /etc/clustershell/groups.conf.d/, type: config|noreplace }
+  - { src: bin/staging/root/usr, dst: /usr, type: tree }
+  - { src: bin/staging/root/etc/clustershell/groups.conf.d/*, dst: /etc/clustershell/groups.conf.d/, type: config|noreplace }
   - { src: cmd/packaging/lintian-overrides, dst: /usr/share/lintian/overrides/rollcall, packager: deb, file_info: { mode: 0644 } }
-  - { src: bin/packages/doc, dst: /usr/share/doc/rollcall, type: tree, packager: deb }
+  - { src: bin/staging/doc, dst: /usr/share/doc/rollcall, type: tree, packager: deb }

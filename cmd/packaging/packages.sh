@@ -1,6 +1,7 @@
 #!/bin/bash
-# Makes a .deb and an .rpm of the files that `make install` would install, into bin/packages. The same commit gives the
-# same bytes. DEBFULLNAME and DEBEMAIL say who answers for them, as for other tools.
+# Makes a .deb and an .rpm of the files that `make install` would install. The same commit gives the same bytes.
+# DEBFULLNAME and DEBEMAIL say who answers for them, as for other tools. The commands are taken from BINARIES (bin) and
+# must have been built for GOARCH. The packages are written to BINARIES/packages.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -16,8 +17,10 @@ ARCH=$(go env GOARCH)
 MAINTAINER="${DEBFULLNAME:-Rollcall maintainers} <${DEBEMAIL:-rollcall@example.org}>"
 export VERSION SOURCE_DATE_EPOCH ARCH MAINTAINER
 
-out=bin/packages
-rm -rf $out
+packages=${BINARIES:-bin}/packages
+out=bin/staging
+rm -rf "$packages" $out
+mkdir -p "$packages"
 DESTDIR=$out/root PREFIX=/usr cmd/packaging/install.sh
 find $out/root/usr/share/man -type f -exec gzip -9n {} +
 find $out/root -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
@@ -37,6 +40,6 @@ rmdir $out/root/usr/share/doc
 } >$out/nfpm.yaml
 
 for format in deb rpm; do
-	GOARCH='' go run $nfpm package --config $out/nfpm.yaml --packager $format --target $out/
+	GOARCH='' go run $nfpm package --config $out/nfpm.yaml --packager $format --target "$packages/"
 done
-rm -r $out/root $out/doc $out/*.yaml
+rm -r $out

@@ -5,10 +5,13 @@ package manual
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -41,23 +44,12 @@ func Write(c *cobra.Command, section string) {
 	os.Exit(0)
 }
 
-// Handbook writes the manual for operators and programs, which is beside the code that it is about, into one directory:
-// a page goes by the name of the directory that it was in, and cmd/README.md is the first. What a package does not have
-// is named there, and not linked to. Tree is the root of the sources.
+// Handbook copies the manual for operators and programs from tree, the root of the sources, into the one directory to.
+// Links between its pages are rewritten. A link to a file that is not installed is replaced by its text.
 func Handbook(tree, to string) error {
-	pages := map[string]string{"cmd/README.md": "README.md"}
-	for _, pattern := range []string{"cmd/*/README.md", "cmd/*/*/README.md", "view/README.md", "control/README.md"} {
-		found, err := filepath.Glob(filepath.Join(tree, pattern))
-		if err != nil {
-			return err
-		}
-		for _, at := range found {
-			page, err := filepath.Rel(tree, at)
-			if err != nil {
-				return err
-			}
-			pages[page] = path.Base(path.Dir(page)) + ".md"
-		}
+	pages, err := installedNames(os.DirFS(tree))
+	if err != nil {
+		return fmt.Errorf("list the pages of the manual: %w", err)
 	}
 	for page, name := range pages {
 		text, err := os.ReadFile(filepath.Join(tree, page))
@@ -69,6 +61,34 @@ func Handbook(tree, to string) error {
 		}
 	}
 	return nil
+}
+
+// installedNames maps the path of each page to its installed name. cmd/README.md is the first page, and every other
+// README.md is named after its directory. A page below docs/ keeps its name, with dashes for slashes, and also keeps
+// the prefix "docs-" if another page has that name.
+func installedNames(tree fs.FS) (map[string]string, error) {
+	pages := map[string]string{"cmd/README.md": "README.md"}
+	for _, pattern := range []string{"cmd/*/README.md", "cmd/*/*/README.md", "view/README.md", "control/README.md"} {
+		found, err := fs.Glob(tree, pattern)
+		if err != nil {
+			return nil, err
+		}
+		for _, page := range found {
+			pages[page] = path.Base(path.Dir(page)) + ".md"
+		}
+	}
+	err := fs.WalkDir(tree, "docs", func(page string, _ fs.DirEntry, err error) error {
+		if err != nil || path.Ext(page) != ".md" {
+			return err
+		}
+		name := strings.ReplaceAll(page, "/", "-")
+		if short := strings.TrimPrefix(name, "docs-"); !slices.Contains(slices.Collect(maps.Values(pages)), short) {
+			name = short
+		}
+		pages[page] = name
+		return nil
+	})
+	return pages, err
 }
 
 var link = regexp.MustCompile(`\[([^\[\]]*)\]\(([^()#\s]+)(#[^()\s]*)?\)`)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/tests/must"
@@ -45,5 +46,28 @@ func TestConfigurationHasKeys(t *testing.T) {
 	}
 	if !strings.Contains(page, "\n# see \\-x \\e \\(aqy\\(aq\n\\&.not a request\n") {
 		t.Errorf("the example is\n%s", page[strings.Index(page, ".nf"):])
+	}
+}
+
+// TestHandbookIncludesDocs checks that the pages below docs/ are installed without overwriting another page, and that
+// links to them and from them still work.
+func TestHandbookIncludesDocs(t *testing.T) {
+	tree, dir := t.TempDir(), t.TempDir()
+	sources, want := fstest.MapFS{}, map[string]string{}
+	for _, page := range []struct{ source, text, name, installed string }{
+		{"cmd/README.md", "[a](../docs/networks.md#priority)", "README.md", "[a](networks.md#priority)"},
+		{"cmd/rollcall/slurm/README.md", "[b](../../../docs/slurm.md)", "slurm.md", "[b](docs-slurm.md)"},
+		{"docs/slurm.md", "[c](../cmd/rollcall/slurm/README.md)", "docs-slurm.md", "[c](slurm.md)"},
+		{"docs/networks.md", "[d](howto/recover.md) [e](../Makefile)", "networks.md", "[d](howto-recover.md) e"},
+		{"docs/howto/recover.md", "[f](../../cmd/README.md)", "howto-recover.md", "[f](README.md)"},
+	} {
+		sources[page.source], want[page.name] = &fstest.MapFile{Data: []byte(page.text)}, page.installed
+	}
+	must.Do(t, os.CopyFS(tree, sources))
+	must.Do(t, Handbook(tree, dir))
+	for name, text := range want {
+		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != text {
+			t.Errorf("%s contains %q (%v), want %q", name, got, err, text)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"rollcall/tests/must"
+	"rollcall/tests/tidy"
 )
 
 const tree = "../../.."
@@ -45,6 +46,23 @@ func filesBelow(t *testing.T, dir string) (paths []string) {
 	return paths
 }
 
+// expectManual checks that an installed manual includes the pages of docs/, and that all its links work.
+func expectManual(t *testing.T, dir string) {
+	t.Helper()
+	pages := map[string]string{}
+	for _, name := range filesBelow(t, dir) {
+		text, err := os.ReadFile(dir + name)
+		must.Do(t, err)
+		pages[name] = string(text)
+	}
+	if pages["/networks.md"] == "" {
+		t.Errorf("%s lacks the pages of docs/", dir)
+	}
+	for _, broken := range tidy.CheckLinks(pages, func(string) bool { return false }) {
+		t.Errorf("%s%s %s", dir, broken.Where, broken.What)
+	}
+}
+
 // TestMakeInstall installs below a prefix of its own, and removes that again: what the operator made stays.
 func TestMakeInstall(t *testing.T) {
 	atSite(t)
@@ -62,6 +80,7 @@ func TestMakeInstall(t *testing.T) {
 	if !strings.Contains(string(unit), "\nExecStart=/opt/rollcall/sbin/rollcalld\n") || strings.Contains(string(unit), "/usr/sbin/rollcall") {
 		t.Errorf("the unit starts another command:\n%s", unit)
 	}
+	expectManual(t, filepath.Join(root, "/opt/rollcall/share/doc/rollcall/manual"))
 	run(t, "make", append(where, "uninstall")...)
 	if left := filesBelow(t, root); len(left) != 1 || left[0] != "/etc/rollcall/cluster.key" {
 		t.Errorf("uninstall leaves %q, want the key alone", left)
