@@ -60,6 +60,7 @@ the daemon could not run; a note costs speed or comfort only.`,
 			found = append(found, checkUnits(unitFolders)...)
 			if conf != nil {
 				found = append(found, checkHost(conf)...)
+				found = append(found, a.checkNetwork(c.Context(), conf)...)
 				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
 			}
 			ctx, cancel := a.soon(c.Context())
@@ -167,13 +168,17 @@ func checkHost(c *config.Config) []finding {
 	return append(found, checkMachines(c)...)
 }
 
-// checkDaemon asks at the socket that the configuration names, unless the user named one.
-func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []finding {
-	socket := a.socket
+// daemonSocket returns the socket that the configuration names, unless the user has given one. c may be nil.
+func (a *app) daemonSocket(given bool, c *config.Config) string {
 	if !given && a.getenv("ROLLCALL_SOCKET") == "" && c != nil {
-		socket = c.Socket
+		return c.Socket
 	}
-	s, err := publish.NewClient(socket).Status(ctx)
+	return a.socket
+}
+
+// checkDaemon asks the daemon for its status, or checks whether one could start.
+func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []finding {
+	s, err := publish.NewClient(a.daemonSocket(given, c)).Status(ctx)
 	var found []finding
 	if c != nil && (err != nil || s.Plane == "") {
 		found = checkStart(c)
@@ -381,15 +386,7 @@ func checkHeldKey(c *config.Config) []finding {
 
 // checkPorts looks whether the daemon could listen where the configuration has it.
 func checkPorts(c *config.Config) []finding {
-	options := dataplane.Options{Port: c.Port, Transport: c.Transport, Routed: len(c.Groups) > 1}
-	for i, name := range c.Interfaces {
-		rail := dataplane.Rail{Interface: name}
-		if i < len(c.Addresses) {
-			rail.Address = c.Addresses[i]
-		}
-		options.Rails = append(options.Rails, rail)
-	}
-	own, err := dataplane.LocalEndpoints(options)
+	own, err := dataplane.LocalEndpoints(railOptions(c))
 	if missing := (*dataplane.MissingError)(nil); errors.As(err, &missing) {
 		return []finding{{"address", verdictFail, missing.What, missing.Remedy}}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -351,6 +352,9 @@ func invoke(ctx context.Context, socket string, args ...string) result {
 		}
 		return ""
 	}}
+	env.lookup = func(_ context.Context, host string) ([]netip.Addr, error) {
+		return nil, errors.New("tests resolve no names: " + host)
+	}
 	code := run(ctx, env, args)
 	hide := func(s string) string { return strings.ReplaceAll(s, socket, "SOCKET") }
 	return result{code, hide(out.String()), hide(errs.String())}

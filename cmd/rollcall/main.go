@@ -14,11 +14,13 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"rollcall/cmd/internal/names"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	env := environment{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv}
+	env := environment{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, lookup: names.System}
 	os.Exit(run(ctx, env, os.Args[1:]))
 }

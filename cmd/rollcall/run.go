@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -20,6 +21,7 @@ type environment struct {
 	stdin          io.Reader // nil: there is none
 	stdout, stderr io.Writer
 	getenv         func(string) string
+	lookup         func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
 // app is one run: its environment and the flags that all commands share.
@@ -93,7 +95,7 @@ Exit codes: 0 ok, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout.`,
 			a.vcCommand(),
 		}},
 		{"set up", "Commands that set a node up:", []*cobra.Command{
-			a.configCommand(), a.keygenCommand(), a.keyCommand(), a.doctorCommand(), a.detachCommand(),
+			a.configCommand(), a.keygenCommand(), a.keyCommand(), a.doctorCommand(), a.pingCommand(), a.detachCommand(),
 		}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.id, Title: g.title})
@@ -153,7 +155,7 @@ func exitCode(err error) int {
 		return exitOK
 	case errors.Is(err, errNoView):
 		return exitNoView
-	case errors.Is(err, publish.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, publish.ErrTimeout), errors.Is(err, context.DeadlineExceeded), errors.Is(err, errNoReply):
 		return exitTimeout
 	case errors.Is(err, publish.ErrUnreachable):
 		return exitUnreachable
