@@ -30,6 +30,7 @@ type founding struct {
 	election  struct{ since, checkedAt Time } // the period in which an election has been possible
 	abandoned uint32                          // by the operator's decree
 	waiting   waiting
+	duplicate duplicateWatch
 	requests  []claimed // to be let in, of nodes of the own group that wait
 
 	proposed life // awaiting votes
@@ -123,7 +124,7 @@ func (f *founding) propose(n *member, every time.Duration) bool {
 		f.able = n.now
 	}
 	ready, first := f.readyFounders(n, 4*every)
-	if f.leavesItToOthers(n, &known, first, every) {
+	if f.heldBackByDuplicate(n) || f.leavesItToOthers(n, &known, first, every) {
 		return false
 	}
 	f.knew = known
@@ -615,7 +616,11 @@ func (f *founding) allAnswered(n *member, known *InstanceRecord, fresh time.Dura
 }
 
 // heardHolder notes whether somebody who asks to be let in holds a register.
-func (f *founding) heardHolder(m *Message) { f.holder = f.holder || m.Instance != 0 }
+func (f *founding) heardHolder(m *Message) {
+	if m.Instance != 0 {
+		f.holder, f.duplicate.memberAskedAt = true, f.duplicate.polledAt
+	}
+}
 
 // allWait reports whether all nodes of the inventory but the founders asked of late to be let in, and hold no register.
 func (f *founding) allWait(n *member) bool {

@@ -116,6 +116,9 @@ func (f *founding) awaitingGroup(n *member, j *joining) string {
 	if 2*(len(silent)+len(left)) >= len(founders) {
 		return s
 	}
+	if f.duplicate.isDetected(n.now) {
+		return s + "; " + whyDuplicate(n)
+	}
 	if lives := f.notOver(n); lives != "" {
 		return s + lives
 	}

@@ -72,7 +72,7 @@ func (l *orphans) answer(h *places, v *visits, m *Message) bool {
 		}
 		why := l.whySpent(h, n, slot)
 		if why == "" {
-			why = "its group is about to be formed"
+			why = cmp.Or(n.lead.whyDelayed(n.member), "its group is about to be formed")
 			l.add(h, m, level, group)
 		}
 		h.sendMessage(m.From.RPC, m.Level, m.Group, Message{

@@ -65,6 +65,21 @@ type proposer struct {
 	announceAt Time   // to contacts that are not in the view
 }
 
+// ownProposal is the last view that a node proposed, with the reason. It outlives the leadership, because a leader can
+// be elected again while its own proposal is under vote.
+type ownProposal struct {
+	digest uint64
+	change Event
+}
+
+// changeOf returns what is known about the reason for the view with the given digest.
+func (p *ownProposal) changeOf(digest uint64) Event {
+	if p.digest == digest {
+		return p.change
+	}
+	return Event{Why: "proposed before the last election"}
+}
+
 // tenure is when a slot was given to somebody.
 type tenure struct {
 	round uint64 // the last before
@@ -183,6 +198,7 @@ func (l *proposer) propose(n *member, members Bitmap, r *Roster, why Event) {
 	l.order, l.atOnce = true, true
 	l.change = why
 	l.change.From, l.change.To, l.change.Ballot, l.change.Verdict = l.committed, seq, l.ballot, n.now
+	n.proposed = ownProposal{digest, l.change}
 }
 
 // digest is that of a view to be proposed; false where it cannot be yet. At level 0 it is the hash of the view's
@@ -227,8 +243,10 @@ func (l *proposer) decide(n *member) {
 		}
 		l.former = Slots
 	}
-	if l.change.To != l.view.Seq { // found under way and finished for an earlier leader
-		l.change = Event{From: before, To: l.view.Seq, Ballot: l.ballot, Commit: n.now, Rounds: l.change.Rounds, Why: "proposed by an earlier leader"}
+	if l.change.To != l.view.Seq { // The view was under vote when this node was elected.
+		e := n.proposed.changeOf(l.view.Digest)
+		e.From, e.To, e.Ballot, e.Commit, e.Rounds = before, l.view.Seq, l.ballot, n.now, l.change.Rounds
+		l.change = e
 	}
 	l.told = l.change
 	if t.Round > l.tell {

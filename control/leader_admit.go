@@ -12,6 +12,7 @@ import (
 type admitter struct {
 	scheduler
 	adm       admission
+	delay     delay
 	pushes    rosterPushes
 	inquiries map[uint16]inquired // of members, whether their hosts were rebooted
 
@@ -91,7 +92,7 @@ func (l *admitter) admit(n *member, m *Message) {
 		}
 		answer(AnswerWaiting, "the node's earlier incarnation has to be removed first")
 	case m.Holds && l.adm.admits(&m.From):
-		answer(AnswerWaiting, "")
+		answer(AnswerWaiting, l.whyDelayed(n))
 	case m.Holds:
 		l.tellRemoved(n, m)
 	case flaps != "":
@@ -100,7 +101,7 @@ func (l *admitter) admit(n *member, m *Message) {
 		answer(AnswerWaiting, n.gone.whyProbationPaused(n, m.From.Name))
 	default:
 		l.enqueue(n, applicant{Peer: m.From, slot: Slots})
-		answer(AnswerWaiting, "")
+		answer(AnswerWaiting, l.whyDelayed(n))
 	}
 }
 
@@ -339,7 +340,7 @@ func (l *admitter) giveUpAdmission() {
 // admitted ends an admission whose view is decided.
 func (l *admitter) admitted() {
 	if a := &l.adm; a.roster != nil && a.version == l.view.Roster {
-		l.adm = admission{asked: a.asked, since: a.since}
+		l.adm, l.delay = admission{asked: a.asked, since: a.since}, delay{}
 	}
 }
 

@@ -3,6 +3,8 @@ package control
 import (
 	"fmt"
 	"math/bits"
+	"slices"
+	"strings"
 	"time"
 
 	"rollcall/control/rules"
@@ -243,6 +245,8 @@ func (l *leadership) proposeRemovals(n *member) {
 	for s := out.First(); s < Slots; s = out.Next(s + 1) {
 		why := l.reasons[s]
 		switch {
+		case l.goodbyes.Has(s) && n.cfg.Level > 0 && s < FirstSeat:
+			why = "no longer leads its group"
 		case l.goodbyes.Has(s):
 			why = "said goodbye"
 		case l.surplus.Has(s) && !l.failed.Has(s):
@@ -253,8 +257,8 @@ func (l *leadership) proposeRemovals(n *member) {
 			why = "daemon silent beyond its grace"
 		}
 		e.Evidence = append(e.Evidence, l.evidence(n, s, why))
-		e.Why = why
 	}
+	e.Why = reasonsOf(e.Evidence)
 	l.silent = out.Minus(l.rebooted).Minus(l.goodbyes).Minus(withheld)
 	// the others go though their daemons live
 	l.stale = out.And(withheld).And(l.daemonsSilentFor(n, n.cfg.AgentGrace))
@@ -262,6 +266,17 @@ func (l *leadership) proposeRemovals(n *member) {
 		n.branch.makeDo(left, l.roster)
 	}
 	l.propose(n, left, l.roster, e)
+}
+
+// reasonsOf lists the distinct reasons for the removals of one view.
+func reasonsOf(evidence []Evidence) string {
+	var reasons []string
+	for i := range evidence {
+		if why := evidence[i].Why; !slices.Contains(reasons, why) {
+			reasons = append(reasons, why)
+		}
+	}
+	return strings.Join(reasons, ", ")
 }
 
 // answering are those that are surely there to vote. One that crashed a moment ago and is in no doubt yet would be

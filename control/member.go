@@ -25,6 +25,8 @@ type member struct {
 	gone    departed
 	given   givenOrders // about virtual clusters, on this host
 
+	proposed ownProposal
+
 	yieldedAt Time // when it last handed the lead to one who should have it rather; 0: never
 	blamedAt  Time // when it last handed the lead over for its own link; 0: never
 

@@ -412,7 +412,7 @@ func (n *Node) leadGroup() {
 		n.depose("another candidate was promised")
 		return
 	case t.Ballot == l.ballot && t.Away != 0:
-		n.depose("the daemon was away while somebody failed, and others were asked to lead")
+		n.depose("its daemon did not respond in time, so its kernel asked other nodes to lead")
 		return
 	case l.order: // elected, or founded, by this very step
 		return
@@ -503,7 +503,7 @@ func (n *Node) keepsQuorum(s *rules.Sweep) bool {
 	l := &n.lead
 	// the first members are still setting up
 	if l.view.Seq == l.began && !l.decided && n.now.Since(n.since) > admitGiveUp {
-		n.removed("the founders did not answer in time")
+		n.removed("the members of its first view did not answer in time")
 		return false
 	}
 	if !s.Lost {

@@ -46,7 +46,7 @@ func (n *Node) install() {
 		}
 		return
 	}
-	r := n.rosterFor(c)
+	r := n.decidedRoster()
 	if r == nil {
 		n.join.fetch(n.member, c.Roster)
 		return
@@ -87,7 +87,22 @@ func (n *Node) installed(v *view.View) {
 	n.current = v
 	n.out.View = v
 	n.event(e)
-	n.record.decided(n.member, v.Epoch, n.reg.Committed.Members, n.rosterFor(&n.reg.Committed))
+	n.record.decided(n.member, v.Epoch, n.reg.Committed.Members, n.decidedRoster())
+}
+
+// decidedRoster returns a roster that names the members of the decided view, or nil. A founder holds a new roster only
+// once its record is on disk, but the other members can decide a view under that roster sooner. The founder then
+// installs the view from the roster that waits for the disk. Otherwise a slow disk would leave it without a valid view.
+func (n *Node) decidedRoster() *Roster {
+	c := &n.reg.Committed
+	if r := n.rosterFor(c); r != nil || n.join.roster == nil {
+		return r
+	}
+	waiting := n.join.roster.Roster
+	if v := n.viewOf(n.reg.Instance, c.Ballot.Generation(), c.Seq, c.Members, waiting); v == nil || v.Hash() != c.Digest {
+		return nil
+	}
+	return waiting
 }
 
 // changes lists who is in b but not in a, and the other way round, as incarnations. Both are

@@ -8,6 +8,12 @@ import (
 	"rollcall/view/hostlist"
 )
 
+// Codes that Status.AwaitingCode can have.
+const (
+	AwaitingDuplicate = "duplicate_cluster" // another cluster with the same name and key runs on the network
+	AwaitingLeave     = "leave"             // the node was told to leave, and is still a member
+)
+
 // HostStatus is what a host knows of itself and the cluster at this moment.
 type HostStatus struct {
 	Group  Status         // at level 0; its Awaiting tells what the host waits for, empty in a healthy cluster
@@ -39,6 +45,12 @@ func (h *Host) Status(now Time, r *[Places]Register) HostStatus {
 	s.Group = h.nodes[0].Status(now, &r[0])
 	s.Waiting, s.RPC, s.Callees = h.waiting(now), h.cfg.Self.RPC, h.Callees()
 	s.Group.Awaiting = h.awaiting(now, r, &s)
+	switch founder := h.waitingFounder(); {
+	case founder != nil && founder.found.duplicate.isDetected(now):
+		s.Group.AwaitingCode = AwaitingDuplicate
+	case s.Group.Awaiting == "" && (h.leaving || h.nodes[0].leaving):
+		s.Group.Awaiting, s.Group.AwaitingCode = "a view without this node, which was told to leave", AwaitingLeave
+	}
 	return s
 }
 
@@ -129,6 +141,9 @@ type Status struct {
 	States    [Slots]view.State // of the slots of the current view
 	Past      []Past            // nodes that were members and are not: newest state
 	LostRails [RailsMax]Bitmap  // members that lost the rail, as the leader hears; elsewhere of this node alone
+
+	// AwaitingCode is the code of Awaiting for programs. If it is empty, the daemon derives the code from the text.
+	AwaitingCode string
 }
 
 // Status reports the node's state; now and the register are those of the moment.
@@ -179,13 +194,15 @@ func (n *Node) awaiting(now Time, r *Register) string {
 		return n.found.awaitingGroup(n.member, &n.join)
 	case n.role == roleLeft:
 		return "an order to join again"
+	case r.State == RegisterJoining && n.cfg.Level == 0 && n.found.answeredOfLate(now, &n.join):
+		return "the group's leader: " + n.join.why
 	case r.State == RegisterJoining:
 		return "the first view with this node in it"
 	case n.cfg.Level > 0 && n.cand.lostQuorum(r):
 		return "promises of a quorum: no leader, and not enough seats answer; where these are lost for good, rollcall recover goes on without them"
 	case n.role == roleCandidate, n.cand.lostQuorum(r):
 		return "promises of a quorum: no leader, and not enough members answer"
-	case r.Committed.Roster != 0 && !r.Holds(r.Committed.Roster), !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
+	case r.Committed.Roster != 0 && !r.Holds(r.Committed.Roster) && n.join.roster == nil, !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
 		return "the roster of the view that its group decided: nobody gave it yet"
 	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
 		return "its leader to count its echoes: they come too late, or its daemon was silent for too long"

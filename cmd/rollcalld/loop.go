@@ -36,6 +36,7 @@ type host interface {
 	Status(control.Time, *[control.Places]control.Register) control.HostStatus
 	Expect(down []string)
 	ExpectOutage(nodes []string)
+	Overhear(now control.Time, count uint64)
 	Health() uint16
 }
 
@@ -71,11 +72,15 @@ type loop struct {
 	inbox   chan input
 	disk    scribe
 
-	// follow sees to it that the host knows by which addresses others reach it, before each step but those that the plane
-	// calls for, which others may wait for; nil: they never change.
+	// follow sees to it that the host knows by which addresses others reach it, before each step but those that the
+	// plane calls for, which others may wait for; nil: they never change.
 	follow func() error
 
 	answers answers
+
+	// overhears is set on a founder whose transport uses multicast. nextOverhear is when to read the counters again.
+	overhears    bool
+	nextOverhear control.Time
 
 	// announced holds new announcements until the loop passes them to the host. Any goroutine may set it.
 	announced atomic.Pointer[announced]
@@ -221,6 +226,7 @@ func (l *loop) turn() error {
 			return err
 		}
 	}
+	l.overhear(now)
 	if a := l.announced.Swap(nil); a != nil {
 		l.host.Expect(a.down)
 		l.host.ExpectOutage(a.outages)
@@ -249,6 +255,15 @@ func (l *loop) turn() error {
 		in.taken <- refusal(in.Order, out.Events)
 	}
 	return nil
+}
+
+// overhear passes the count of overheard frames to a founder that is in no group, so that it can detect a duplicate
+// cluster.
+func (l *loop) overhear(now control.Time) {
+	if l.overhears && l.registers[0].State == control.RegisterVacant && !now.Before(l.nextOverhear) {
+		l.nextOverhear = now.Add(control.OverhearEvery)
+		l.host.Overhear(now, l.plane.Stats()[control.ReasonNotMember])
+	}
 }
 
 // step has the host take a step, and carries it out but for what is to be told.

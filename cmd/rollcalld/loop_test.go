@@ -108,10 +108,12 @@ func (s *stage) Step(now control.Time, in control.HostInput) control.HostOutput 
 	s.out = control.HostOutput{}
 	return out
 }
-func (s *stage) Deadline() control.Time      { return s.due }
-func (s *stage) ExpectOutage(nodes []string) { s.note("expect outage %v", nodes) }
-func (s *stage) Expect(down []string)        { s.note("expect %v", down) }
-func (s *stage) Health() uint16              { return control.HealthVirtual | control.HealthDisks }
+func (s *stage) Deadline() control.Time        { return s.due }
+func (s *stage) ExpectOutage(nodes []string)   { s.note("expect outage %v", nodes) }
+func (s *stage) Overhear(control.Time, uint64) {}
+
+func (s *stage) Expect(down []string) { s.note("expect %v", down) }
+func (s *stage) Health() uint16       { return control.HealthVirtual | control.HealthDisks }
 func (s *stage) Watch(level uint8) (of control.Bitmap) {
 	if level == 0 {
 		of = s.watch

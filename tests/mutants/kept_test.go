@@ -177,7 +177,7 @@ var kept = []mutant{
 	{
 		name:    "a leader tells nobody outside its view that its group lives",
 		patches: []patch{{"node.go", "	l.announce(n.member)\n", ""}},
-		check:   "../control TestTranscripts/found-late-vote", breaks: "out: the founders did not answer in time",
+		check:   "../control TestTranscripts/found-late-vote", breaks: "out: the members of its first view did not answer in time",
 	},
 	{
 		name:    "what a founder heard of voters does not bind it for longer than it hears it",

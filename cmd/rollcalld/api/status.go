@@ -69,7 +69,14 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.LeaseMS = left.Milliseconds()
 	}
 	d.Awaiting = s.awaiting(ctx, &d, &h)
-	d.AwaitingCode = awaitedCode(d.Awaiting)
+	switch own := s.Own(); {
+	case !d.Valid && d.Awaiting == "":
+		d.Awaiting, d.AwaitingCode = awaitedViewText, awaitedView
+	case own.AwaitingCode != "" && own.Awaiting == d.Awaiting:
+		d.AwaitingCode = own.AwaitingCode
+	default:
+		d.AwaitingCode = awaitedCode(d.Awaiting)
+	}
 	return d
 }
 
@@ -257,6 +264,12 @@ var awaitedCodes = []struct{ code, words string }{
 	{"disk", "its disk: "},
 	{"start", awaitedFirst},
 }
+
+// The code and the text of a node that has no valid view, and no other reason to give.
+const (
+	awaitedView     = "view"
+	awaitedViewText = "a current view: its lease has just ended, or its daemon has yet to get the newest view"
+)
 
 // awaitedFirst is what a daemon waits for that has just begun.
 const awaitedFirst = "its first step"

@@ -105,7 +105,7 @@ func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 	said("an order to join again")
 	s.Register = func() control.Register { return control.Register{} }
 	s.Seen().Status.Group.Awaiting = ""
-	said("")
+	said(awaitedViewText)
 }
 
 func TestStatsDocument(t *testing.T) {
@@ -132,7 +132,7 @@ func TestManualHasAwaitedCodes(t *testing.T) {
 	_, table, _ := strings.Cut(string(page), "| awaiting | code | what to do |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	quoted := regexp.MustCompile("`(`?[^`]+(?:`[a-z ]+`[^`|]*)?)`")
-	beginning := []string{awaitedInterface, awaitedConfiguration, awaitedHost}
+	beginning := []string{awaitedInterface, awaitedConfiguration, awaitedHost, awaitedView, control.AwaitingDuplicate, control.AwaitingLeave}
 	told := map[string]bool{}
 	for row := range strings.Lines(table) {
 		cells := strings.Split(row, " | ")
