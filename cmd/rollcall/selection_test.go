@@ -2,8 +2,11 @@ package main
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"rollcall/view/publish"
 )
@@ -18,21 +21,30 @@ func TestSelectionIsLinear(t *testing.T) {
 			d.Members = append(d.Members, publish.Member{Name: name})
 			of.asked = append(of.asked, name)
 		}
-		began := time.Now()
+		began := threadTime(t)
 		if err := of.settle(nil, d); err != nil {
 			t.Fatal(err)
 		}
 		if got := len(of.of(*d).Members); got != nodes {
 			t.Fatalf("%d of %d nodes selected", got, nodes)
 		}
-		return time.Since(began)
+		return threadTime(t) - began
 	}
-	const tries = 10 // the processors may be busy with something else
-	var few, many time.Duration
-	for range tries {
-		if few, many = took(6_000), took(60_000); many < 40*few {
-			return
-		}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	least := func(nodes int) time.Duration {
+		return min(took(nodes), took(nodes), took(nodes), took(nodes), took(nodes))
 	}
-	t.Errorf("%v for 6,000 nodes, %v for 60,000", few, many)
+	if few, many := least(6_000), least(60_000); many >= 40*few {
+		t.Errorf("%v of CPU time for 6,000 nodes, %v for 60,000", few, many)
+	}
+}
+
+// threadTime returns the CPU time of the calling thread, which does not grow while other processes run.
+func threadTime(t *testing.T) time.Duration {
+	var used unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(used.Nano())
 }

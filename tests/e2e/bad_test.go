@@ -25,22 +25,21 @@ import (
 
 // Whatever is wrong is named or counted, changes nothing and loses nothing.
 func TestBadInput(t *testing.T) {
-	r := share(t)
-	t.Run("config", func(t *testing.T) { badConfigs(t, r) })
-	t.Run("second daemon", func(t *testing.T) { secondDaemon(t, r) })
-	t.Run("frames", func(t *testing.T) { badFrames(t, r) })
-	t.Run("duplicate name", func(t *testing.T) { duplicateName(t, r) })
+	t.Run("config", retryOnStall(func(t T) { badConfigs(t, share(t)) }))
+	t.Run("second daemon", retryOnStall(func(t T) { secondDaemon(t, share(t)) }))
+	t.Run("frames", retryOnStall(func(t T) { badFrames(t, share(t)) }))
+	t.Run("duplicate name", retryOnStall(func(t T) { duplicateName(t, share(t)) }))
 }
 
 // same checks that nothing came of it.
-func (r *rig) same(t *testing.T) {
+func (r *rig) same(t T) {
 	t.Helper()
 	if d := r.agreed(r.Names()...); d.Epoch != r.first.Epoch || d.Hash != r.first.Hash || d.Leader != r.first.Leader {
 		t.Errorf("view %d %s of %s became %d %s of %s", r.first.Epoch, r.first.Hash, r.first.Leader, d.Epoch, d.Hash, d.Leader)
 	}
 }
 
-func badConfigs(t *testing.T, r *rig) {
+func badConfigs(t T, r *rig) {
 	good, err := os.ReadFile(r.Nodes()[0].Config())
 	r.must(err)
 	swap := func(old, by string) string {
@@ -71,7 +70,7 @@ func badConfigs(t *testing.T, r *rig) {
 	r.same(t)
 }
 
-func secondDaemon(t *testing.T, r *rig) {
+func secondDaemon(t T, r *rig) {
 	n := r.Nodes()[1]
 	var said bytes.Buffer
 	second := exec.CommandContext(r.bounded(), filepath.Join(binaries, "rollcalld"), "--config", n.Config(),
@@ -88,7 +87,7 @@ func secondDaemon(t *testing.T, r *rig) {
 }
 
 // A node that calls itself by another's name waits, and says why; the other stays.
-func duplicateName(t *testing.T, r *rig) {
+func duplicateName(t T, r *rig) {
 	victim := r.members(1)[0]
 	n, err := r.Node(victim)
 	r.must(err)
@@ -115,7 +114,7 @@ func duplicateName(t *testing.T, r *rig) {
 }
 
 // The lab says why a daemon that it started has ended: its configuration has a key that is none.
-func refusedConfig(t *testing.T, r *rig, n *cluster.Node, good []byte) {
+func refusedConfig(t T, r *rig, n *cluster.Node, good []byte) {
 	r.must(os.WriteFile(n.Config(), append([]byte("no_such_key = 1\n"), good...), 0o644))
 	err := r.Boot(n.Name)
 	if err == nil { // it was quicker than the daemon
@@ -167,7 +166,7 @@ func (i *intruder) packet(payload []byte, to [4]byte) []byte {
 	return append(append(p, 0, 0), payload...)
 }
 
-func (i *intruder) open(t *testing.T) {
+func (i *intruder) open(t T) {
 	t.Helper()
 	i.must(i.Network().Inside(i.from.Name, func() error {
 		eth, err := net.InterfaceByName(netlab.Interface)
@@ -183,7 +182,7 @@ func (i *intruder) open(t *testing.T) {
 }
 
 // counted sends a packet and waits until the target has counted it. Counters have no stream.
-func (i *intruder) counted(t *testing.T, what string, packet []byte, reason control.Reason) {
+func (i *intruder) counted(t T, what string, packet []byte, reason control.Reason) {
 	t.Helper()
 	before, err := i.to.Client().Stats(i.bounded())
 	i.must(err)
@@ -228,7 +227,7 @@ func (i *intruder) beat() []byte {
 }
 
 // intrude makes an intruder at one node, who sends to another and says it is a third.
-func (r *rig) intrude(t *testing.T, from, to, other string) *intruder {
+func (r *rig) intrude(t T, from, to, other string) *intruder {
 	t.Helper()
 	i := &intruder{rig: r}
 	var err error
@@ -250,7 +249,7 @@ func (r *rig) intrude(t *testing.T, from, to, other string) *intruder {
 	return i
 }
 
-func badFrames(t *testing.T, r *rig) {
+func badFrames(t T, r *rig) {
 	names := r.without(r.first.Leader)
 	i := r.intrude(t, names[0], names[1], names[2])
 	third, err := r.Node(names[2])

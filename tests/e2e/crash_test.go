@@ -19,7 +19,9 @@ func nextView(e *publish.EventDocument, after uint64) bool {
 }
 
 // After a crash every survivor installs the same next view, in one round.
-func TestCrashOneRound(t *testing.T) {
+func TestCrashOneRound(t *testing.T) { retryOnStall(testCrashOneRound)(t) }
+
+func testCrashOneRound(t T) {
 	r := share(t)
 	victim := r.members(1)[0]
 	story := r.crashOne(victim, 1)
@@ -33,7 +35,9 @@ func TestCrashOneRound(t *testing.T) {
 }
 
 // Nobody who asks while the view changes hears that none is valid: the answer is the old view, or the new one.
-func TestAnswersWhileTheViewChanges(t *testing.T) {
+func TestAnswersWhileTheViewChanges(t *testing.T) { retryOnStall(testAnswersWhileTheViewChanges)(t) }
+
+func testAnswersWhileTheViewChanges(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 4, Interval: 100 * time.Millisecond}) // so long that no stall ends a lease
 	victim := r.members(1)[0]
@@ -67,7 +71,9 @@ func TestAnswersWhileTheViewChanges(t *testing.T) {
 
 // A dead leader costs two rounds: the prepare, and its successor's first own view, which
 // drops it and nobody else.
-func TestLeaderCrashTwoRounds(t *testing.T) {
+func TestLeaderCrashTwoRounds(t *testing.T) { retryOnStall(testLeaderCrashTwoRounds)(t) }
+
+func testLeaderCrashTwoRounds(t T) {
 	r := share(t)
 	old := r.first.Leader
 	story := r.crashOne(old, 2)
@@ -78,7 +84,9 @@ func TestLeaderCrashTwoRounds(t *testing.T) {
 }
 
 // A crashed node comes back with a new incarnation, in the same instance.
-func TestCrashedNodeRejoins(t *testing.T) {
+func TestCrashedNodeRejoins(t *testing.T) { retryOnStall(testCrashedNodeRejoins)(t) }
+
+func testCrashedNodeRejoins(t T) {
 	r := share(t)
 	victims := []string{r.members(1)[0], r.first.Leader}
 	for i, victim := range victims {
@@ -100,7 +108,9 @@ func TestCrashedNodeRejoins(t *testing.T) {
 
 // A node that is removed again and again is kept out until it is readmitted, by an order that any
 // member takes.
-func TestQuarantine(t *testing.T) {
+func TestQuarantine(t *testing.T) { retryOnStall(testQuarantine)(t) }
+
+func testQuarantine(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 4, Quarantine: 2, Interval: 50 * time.Millisecond})
 	victim, other := r.members(2)[1], r.members(2)[0]
@@ -128,7 +138,9 @@ func TestQuarantine(t *testing.T) {
 }
 
 // Four nodes that crash in the same instant are one view change.
-func TestFourCrashesOneView(t *testing.T) {
+func TestFourCrashesOneView(t *testing.T) { retryOnStall(testFourCrashesOneView)(t) }
+
+func testFourCrashesOneView(t T) {
 	r := share(t)
 	victims := r.members(4)
 	fault, err := r.Crash(victims...)

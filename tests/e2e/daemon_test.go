@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"syscall"
@@ -38,7 +37,9 @@ func (r *rig) nobodyRemoved(after control.Time) {
 }
 
 // A stopped daemon makes its node stale, never gone.
-func TestAgentStopKeepsNode(t *testing.T) {
+func TestAgentStopKeepsNode(t *testing.T) { retryOnStall(testAgentStopKeepsNode)(t) }
+
+func testAgentStopKeepsNode(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
 	began, victim := dataplane.Now(), r.members(1)[0]
@@ -62,7 +63,9 @@ func TestAgentStopKeepsNode(t *testing.T) {
 
 // With on_stale = "remove" the node of a daemon that stays silent is removed, but not before its
 // own clock told it that its view is no longer valid; running again, it joins anew.
-func TestStaleRemoved(t *testing.T) {
+func TestStaleRemoved(t *testing.T) { retryOnStall(testStaleRemoved)(t) }
+
+func testStaleRemoved(t T) {
 	r := stand(t, cluster.Options{Nodes: 4, AgentGrace: time.Second, Extra: `on_stale = "remove"`})
 	victim := r.members(1)[0]
 	r.must(r.Signal(syscall.SIGSTOP, victim))
@@ -97,7 +100,7 @@ func TestKernelKeepsBeat(t *testing.T) {
 			func(r *rig, name string) error { return r.Start(name) },
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, retryOnStall(func(t T) {
 			t.Parallel()
 			r := stand(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
 			began, leader := dataplane.Now(), r.first.Leader
@@ -117,13 +120,15 @@ func TestKernelKeepsBeat(t *testing.T) {
 			})
 			r.unchanged()
 			r.nobodyRemoved(began)
-		})
+		}))
 	}
 }
 
 // A crash while the leader's daemon is stopped does not wait for that: another leads, removes the
 // crashed node and nobody else, and the old leader follows when its daemon goes on.
-func TestLeaderAgentStoppedInACrash(t *testing.T) {
+func TestLeaderAgentStoppedInACrash(t *testing.T) { retryOnStall(testLeaderAgentStoppedInACrash)(t) }
+
+func testLeaderAgentStoppedInACrash(t T) {
 	r := share(t)
 	old, victim := r.first.Leader, r.members(1)[0]
 	r.must(r.Signal(syscall.SIGSTOP, old))
@@ -145,6 +150,10 @@ func TestLeaderAgentStoppedInACrash(t *testing.T) {
 // A daemon of the leader that is stopped for longer than its grace costs it the leadership, and
 // nobody the membership.
 func TestLeaderAgentStopMovesLeadership(t *testing.T) {
+	retryOnStall(testLeaderAgentStopMovesLeadership)(t)
+}
+
+func testLeaderAgentStopMovesLeadership(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 4, AgentGrace: time.Second, Interval: 50 * time.Millisecond})
 	began, old := dataplane.Now(), r.first.Leader
@@ -169,11 +178,11 @@ func TestLeaderAgentStopMovesLeadership(t *testing.T) {
 // A daemon that is killed and started again adopts the pinned state, also where a round
 // takes a millisecond: nobody is removed and no incarnation changes.
 func TestAgentRestartAdopts(t *testing.T) {
-	for name, lend := range map[string]func(*testing.T) *rig{
+	for name, lend := range map[string]func(T) *rig{
 		"10ms": share,
-		"1ms":  func(t *testing.T) *rig { return stand(t, cluster.Options{Nodes: 5, Interval: time.Millisecond}) },
+		"1ms":  func(t T) *rig { return stand(t, cluster.Options{Nodes: 5, Interval: time.Millisecond}) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, retryOnStall(func(t T) {
 			r := lend(t)
 			began := dataplane.Now()
 			for _, victim := range []string{r.members(1)[0], r.first.Leader} {
@@ -195,7 +204,7 @@ func TestAgentRestartAdopts(t *testing.T) {
 			r.must(r.Restart(r.Names()...)) // an upgrade of everybody at once
 			r.unchanged()
 			r.nobodyRemoved(began)
-		})
+		}))
 	}
 }
 
@@ -248,7 +257,7 @@ func (r *rig) exitTold(leader, member string) {
 // Heartbeats wake no daemon, the leader's neither, but where its thread keeps the beat.
 func TestIdleDaemonsSleep(t *testing.T) {
 	for _, pacer := range []string{dataplane.PacerKernel, dataplane.PacerThread} {
-		t.Run(pacer, func(t *testing.T) {
+		t.Run(pacer, retryOnStall(func(t T) {
 			r := stand(t, cluster.Options{Nodes: 4, Interval: 5 * time.Millisecond, Pacer: pacer})
 			r.watch.Stop() // whoever watches is woken
 			before, after := r.rest(3 * time.Second)
@@ -270,7 +279,7 @@ func TestIdleDaemonsSleep(t *testing.T) {
 					t.Errorf("%s was switched to or from %d times in %d rounds", name, switches, rounds)
 				}
 			}
-		})
+		}))
 	}
 }
 
@@ -280,13 +289,14 @@ type activity struct {
 	pacer, leader          string
 }
 
-// rest tells of a time in which nothing happens, and the lead stays where it is: on a busy host it may move.
+// rest returns the activity of all daemons before and after a time in which nothing happens.
 func (r *rig) rest(span time.Duration) (before, after map[string]activity) {
-	first, ctx := r.Names()[0], r.bounded()
-	for after = r.activity(); before == nil || before[first].leader != after[first].leader; after = r.activity() {
-		r.must(context.Cause(ctx))
-		before = after
-		time.Sleep(span) // what is measured is that nothing happens
+	r.Helper()
+	before = r.activity()
+	time.Sleep(span) // what is measured is that nothing happens
+	after = r.activity()
+	if first := r.Names()[0]; before[first].leader != after[first].leader {
+		r.Fatalf("the leadership of an idle cluster moved from %s to %s", before[first].leader, after[first].leader)
 	}
 	return before, after
 }

@@ -14,7 +14,9 @@ import (
 // A node that an operator said will be down is planned on every node once it crashed, and so it stays though a daemon
 // is restarted. When it is back it knows that it was expected to be down, and once that is taken back, nobody expects
 // it. Every node can tell why it went.
-func TestExpectedDown(t *testing.T) {
+func TestExpectedDown(t *testing.T) { retryOnStall(testExpectedDown)(t) }
+
+func testExpectedDown(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond})
 	m := r.members(2)

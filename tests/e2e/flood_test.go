@@ -11,7 +11,9 @@ import (
 
 // Frames that are not the cluster's, or not new, are counted by their reason, every one of
 // them, and change nothing, neither at a member nor at the leader.
-func TestFloodIsOnlyCounted(t *testing.T) {
+func TestFloodIsOnlyCounted(t *testing.T) { retryOnStall(testFloodIsOnlyCounted)(t) }
+
+func testFloodIsOnlyCounted(t T) {
 	r := share(t)
 	members := r.members(2)
 	from, member := members[0], members[1]

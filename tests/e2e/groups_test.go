@@ -16,7 +16,9 @@ import (
 // Groups on bridges of their own, joined by a router, two of which use Ethernet below the level that all reach by
 // UDP, lose a member, a group's leader, the leader of the cluster and a whole group: each time one
 // epoch, the same everywhere, without them and nobody else, and they come back.
-func TestGroupsLoseAndRegain(t *testing.T) {
+func TestGroupsLoseAndRegain(t *testing.T) { retryOnStall(testGroupsLoseAndRegain)(t) }
+
+func testGroupsLoseAndRegain(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Groups: 3, PerGroup: 3, EtherOf: []int{1, 2}, Interval: 50 * time.Millisecond})
 	for i, names := range r.Groups() {

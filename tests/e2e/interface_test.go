@@ -128,7 +128,9 @@ func TestNoEthernetHeaders(t *testing.T) {
 
 // Somebody who hangs in a program before a node's door, and keeps all frames from it, is overtaken before the node is
 // removed; its status tells of it.
-func TestDoorOvertaken(t *testing.T) {
+func TestDoorOvertaken(t *testing.T) { retryOnStall(testDoorOvertaken)(t) }
+
+func testDoorOvertaken(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 3, Attach: "tc", Interval: 200 * time.Millisecond})
 	victim := r.members(1)[0]

@@ -77,7 +77,9 @@ func (r *rig) frames() map[string]map[string]uint64 {
 
 // The cluster's key is replaced while it runs, past steps out of order and a restart: no
 // frame is refused, nobody is suspected, and whoever has the old key alone is shut out, under the next leader as well.
-func TestKeyRotation(t *testing.T) {
+func TestKeyRotation(t *testing.T) { retryOnStall(testKeyRotation)(t) }
+
+func testKeyRotation(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond})
 	began := dataplane.Now()

@@ -15,7 +15,9 @@ import (
 
 // When both frames of the clock that keeps the leader's beat are lost, the daemon puts in others: nobody
 // notices, and the status says how many were lost.
-func TestLostClockFramesAreReplaced(t *testing.T) {
+func TestLostClockFramesAreReplaced(t *testing.T) { retryOnStall(testLostClockFramesAreReplaced)(t) }
+
+func testLostClockFramesAreReplaced(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
 	began, leader := dataplane.Now(), r.first.Leader

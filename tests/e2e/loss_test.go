@@ -17,7 +17,7 @@ func TestLossAtTheBridge(t *testing.T) {
 		"to the node":   {netlab.Whole, 0},
 		"from the node": {0, netlab.Whole},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, retryOnStall(func(t T) {
 			r := share(t)
 			victims := r.members(2)
 			victim, spared := victims[0], victims[1]
@@ -31,13 +31,13 @@ func TestLossAtTheBridge(t *testing.T) {
 			r.agreed(r.without(victim)...)
 			r.must(r.Heal(victim))
 			r.agreed(r.Names()...)
-		})
+		}))
 	}
 }
 
 // A node whose link loses a fifth of all frames, each way, misses five rounds in a row every few
 // seconds. It stays, since whoever missed one is asked again, through others as well.
-func TestLossKeepsNode(t *testing.T) { share(t).lossKeepsNode() }
+func TestLossKeepsNode(t *testing.T) { retryOnStall(func(t T) { share(t).lossKeepsNode() })(t) }
 
 // lossKeepsNode has a node lose frames until ten of its answers came through others.
 func (r *rig) lossKeepsNode() {

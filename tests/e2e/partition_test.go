@@ -37,7 +37,7 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 		"member": func(r *rig) string { return r.members(1)[0] },
 		"leader": func(r *rig) string { return r.first.Leader },
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, retryOnStall(func(t T) {
 			r := share(t)
 			victim := pick(r)
 			n, err := r.Node(victim)
@@ -72,7 +72,7 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 			if _, code := r.rollcall(n, "view"); code != 0 {
 				t.Errorf("exit code %d after it rejoined", code)
 			}
-		})
+		}))
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 // 4 ms on many. So at 1 ms a node may miss all its rounds while the two others have theirs: it has to come back.
 func TestOneProcessor(t *testing.T) {
 	for _, interval := range []time.Duration{10 * time.Millisecond, time.Millisecond} {
-		t.Run(interval.String(), func(t *testing.T) {
+		t.Run(interval.String(), retryOnStall(func(t T) {
 			// At 1 ms a node may be removed any number of times, and may fail its probation.
 			r := build(t, cluster.Options{Nodes: 3, Interval: interval, Attach: "socket", NoQuarantine: interval == time.Millisecond})
 			t.Cleanup(r.end)
@@ -48,13 +48,13 @@ func TestOneProcessor(t *testing.T) {
 			}
 			r.unchanged()
 			r.nobodyRemoved(began)
-		})
+		}))
 	}
 }
 
 // confined is a command that runs the program at path on one processor, the first that this process may use. One in Go
 // collects its garbage all the time.
-func confined(t *testing.T, path string) string {
+func confined(t T, path string) string {
 	t.Helper()
 	var may unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &may); err != nil {

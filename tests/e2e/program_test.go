@@ -14,7 +14,9 @@ import (
 
 // A program in C reads what its daemon and kernel publish, trusts it while the daemon is killed and started again, and
 // is told of the next view by the new one.
-func TestProgramOutlivesDaemon(t *testing.T) {
+func TestProgramOutlivesDaemon(t *testing.T) { retryOnStall(testProgramOutlivesDaemon)(t) }
+
+func testProgramOutlivesDaemon(t T) {
 	r := share(t)
 	program := filepath.Join(t.TempDir(), "ask")
 	if _, err := exec.LookPath("clang"); err != nil {

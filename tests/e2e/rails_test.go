@@ -13,7 +13,9 @@ import (
 // A rail that is dead at one node, and then everywhere, removes nobody: it is told, and so is
 // that it is back. Meanwhile a crash is noticed and agreed on in one round, as ever, and the node
 // comes back.
-func TestDeadRail(t *testing.T) {
+func TestDeadRail(t *testing.T) { retryOnStall(testDeadRail)(t) }
+
+func testDeadRail(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 5, Rails: 2, Interval: 50 * time.Millisecond})
 	began := dataplane.Now()
@@ -64,7 +66,9 @@ func (r *rig) told(kind string, whom []string, names ...string) {
 
 // Where there are several groups, a rail that is dead at every node removes nobody from any of them, and a
 // crash is told in the other groups as well.
-func TestDeadRailOfGroups(t *testing.T) {
+func TestDeadRailOfGroups(t *testing.T) { retryOnStall(testDeadRailOfGroups)(t) }
+
+func testDeadRailOfGroups(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Groups: 3, PerGroup: 2, Rails: 2, Interval: 50 * time.Millisecond})
 	r.seated()

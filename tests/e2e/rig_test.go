@@ -15,6 +15,7 @@ import (
 
 	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/cmd/rollcall-lab/stalls"
 	"rollcall/cmd/rollcalld/statedir"
 	"rollcall/control"
 	"rollcall/view/publish"
@@ -68,6 +69,8 @@ func prepared(m *testing.M) int {
 		}
 	}()
 	unready = netlab.MountBPF()
+	recorder = stalls.Record()
+	defer recorder.Stop()
 	code := m.Run()
 	if shared == nil {
 		return code
@@ -81,7 +84,7 @@ func prepared(m *testing.M) int {
 
 // rig is a standing cluster under test.
 type rig struct {
-	*testing.T
+	T
 	*cluster.Cluster
 	watch *cluster.Watch
 	first *publish.Document // the view that all agreed on at first
@@ -97,12 +100,13 @@ const (
 
 // share gives a test that needs nothing special of its cluster one that others had before: all agree and are well,
 // and so they must be when the test ends. One that fails keeps it to its end: the next gets a new one.
-func share(t *testing.T) *rig {
+func share(t T) *rig {
 	t.Helper()
 	if shared == nil {
 		shared = build(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
 		shared.must(shared.Start(shared.Names()...))
 	}
+	watchStalls(t, shared.Options().Interval)
 	r := &rig{T: t, Cluster: shared.Cluster, watch: shared.watch}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -139,7 +143,7 @@ var labs atomic.Int32
 func lab() string { return fmt.Sprintf("e%dx%d", os.Getpid(), labs.Add(1)) }
 
 // stand makes a cluster that ends with the test, and waits until all nodes agree.
-func stand(t *testing.T, o cluster.Options) *rig {
+func stand(t T, o cluster.Options) *rig {
 	t.Helper()
 	r := build(t, o)
 	t.Cleanup(r.end)
@@ -149,7 +153,7 @@ func stand(t *testing.T, o cluster.Options) *rig {
 }
 
 // build makes a cluster, and starts no daemon.
-func build(t *testing.T, o cluster.Options) *rig {
+func build(t T, o cluster.Options) *rig {
 	t.Helper()
 	if unready != nil {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
@@ -162,6 +166,7 @@ func build(t *testing.T, o cluster.Options) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
+	watchStalls(t, c.Options().Interval)
 	r := &rig{T: t, Cluster: c}
 	if r.watch, err = c.Watch(c.Names()...); err != nil {
 		t.Fatal(errors.Join(err, c.Down()))
