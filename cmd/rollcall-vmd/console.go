@@ -110,11 +110,14 @@ func (c *consoles) named(name string) *console.Shared {
 	return c.of[name]
 }
 
-// serve lets root reach them at a socket, until ctx ends.
-func (c *consoles) serve(ctx context.Context, path string) error {
+// serve lets root reach the consoles and the retained disks at a socket, until ctx ends.
+func (c *consoles) serve(ctx context.Context, path string, disks publish.DiskManager) error {
+	mux := http.NewServeMux()
+	mux.Handle("/", c)
+	publish.HandleDisks(mux, disks)
 	l, err := listenForRoot(ctx, path)
 	if err == nil {
-		err = publish.Serve(ctx, l, c)
+		err = publish.Serve(ctx, l, mux)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,8 +133,8 @@ func (h *hands) shareConsoles(ctx context.Context) (stop func()) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		if err := h.consoles.serve(ctx, h.socket); err != nil {
-			h.log.Warn().Err(err).Msg("nobody can look at the consoles of machines")
+		if err := h.consoles.serve(ctx, h.socket, h); err != nil {
+			h.log.Warn().Err(err).Msg("failed to serve the consoles and the retained disks")
 		}
 	}()
 	return func() {

@@ -39,6 +39,8 @@ type hands struct {
 	silent   atomic.Bool         // the daemon says nothing, and the lease may be over
 	consoles consoles
 
+	retention retention
+
 	// Machines that come from other hosts as they run.
 	node, cluster, keyFile string
 	listens                string // address; empty: none come
@@ -66,6 +68,8 @@ func (h *hands) run(ctx context.Context) error {
 		select {
 		case s := <-told:
 			wanted, renew = s.HostedDocument, s.first
+		case r := <-h.retention.requests:
+			r.result <- h.applyDiskRequest(r.DiskRequest, wanted)
 		case <-h.woken:
 		case <-retry.C:
 		case <-ctx.Done():
@@ -140,6 +144,7 @@ func hold(dir string) (*os.File, error) {
 // adopt finds the machines that an earlier process left running.
 func (h *hands) adopt(ctx context.Context) error {
 	h.machines, h.woken, h.arrivals = map[uint64]*machine{}, make(chan struct{}, 1), map[uint64]*arrival{}
+	h.retention.dir, h.retention.requests = h.dir, make(chan diskRequest)
 	folders, err := machinesIn(h.dir)
 	if err != nil {
 		return fmt.Errorf("look for machines: %w", err)
@@ -183,11 +188,15 @@ func machinesIn(dir string) (map[uint64]string, error) {
 	return folders, err
 }
 
-// end ends all machines that an earlier process left running.
+// end ends all VMs that an earlier process left running. It leaves the directories that contain a disk.
 func (h *hands) end(ctx context.Context) error {
 	err := h.adopt(ctx)
 	for _, m := range h.machines {
-		err = errors.Join(err, m.remove())
+		if holds(filepath.Join(m.folder, diskFile)) {
+			err = errors.Join(err, m.end())
+		} else {
+			err = errors.Join(err, m.discard())
+		}
 	}
 	return err
 }
@@ -264,8 +273,9 @@ func (h *hands) settle(ctx context.Context, wanted *publish.HostedDocument, rene
 	var reports []publish.MachineReport
 	for _, id := range slices.Sorted(maps.Keys(h.machines)) {
 		m := h.machines[id]
-		if !listed[id] && wanted.Valid {
-			err := h.putAway(m, slices.Contains(wanted.Keep, id))
+		fenced := m.now != nil && m.had(right) && slices.Contains(wanted.Wait, id) // it may yet continue here
+		if !listed[id] && wanted.Valid && !fenced {
+			err := h.putAway(m, wanted)
 			if err == nil {
 				continue
 			}
@@ -287,6 +297,7 @@ func (h *hands) settle(ctx context.Context, wanted *publish.HostedDocument, rene
 		}
 		reports = append(reports, r)
 	}
+	next = min(next, h.expireDisks(wanted, time.Now()))
 	if err := h.client.Report(ctx, reports); err != nil && ctx.Err() == nil {
 		h.log.Warn().Err(err).Msg("the daemon does not know what runs")
 		next = min(next, reconnectTime)
@@ -318,7 +329,7 @@ func (h *hands) start(ctx context.Context, m *machine, o *order) {
 // another host ran it since, it is ended, and has to start anew.
 func (h *hands) takeBack(m *machine, o *order) error {
 	if o.machine.Disk != "" {
-		return m.remove()
+		return m.discard()
 	}
 	if err := h.driver.Guard(o); err != nil {
 		return err
@@ -348,10 +359,11 @@ func (h *hands) yield() time.Duration {
 	return next
 }
 
-// putAway ends a machine that this host should not run, and forgets it, unless its disk is to be kept.
-func (h *hands) putAway(m *machine, keep bool) error {
+// putAway ends a VM that this host should not run. The disk stays in place if the VM may use it again, is deleted if
+// the VM is known to have been deleted, and is retained in every other case.
+func (h *hands) putAway(m *machine, wanted *publish.HostedDocument) error {
 	name, ran := filepath.Base(m.folder), m.now != nil
-	if keep {
+	if slices.Contains(wanted.Keep, m.report.ID) {
 		if err := m.end(); err != nil {
 			return err
 		}
@@ -360,7 +372,11 @@ func (h *hands) putAway(m *machine, keep bool) error {
 		}
 		return nil
 	}
-	if err := m.remove(); err != nil {
+	remove := m.discard
+	if wanted.All != nil && wanted.All.Deleted(m.report.ID) {
+		remove = m.remove
+	}
+	if err := remove(); err != nil {
 		return err
 	}
 	h.log.Info().Str("machine", name).Msg("ended")

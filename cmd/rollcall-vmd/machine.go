@@ -109,7 +109,7 @@ func (m *machine) takeUp(o *order) error {
 	path := filepath.Join(m.folder, rightFile)
 	if before, _ := os.ReadFile(path); !bytes.Equal(before, note) {
 		if o.machine.Disk != "" {
-			err = os.RemoveAll(m.folder)
+			err = discardFolder(m.folder)
 		}
 		if err = errors.Join(err, makeFolder(m.folder)); err == nil {
 			err = os.WriteFile(path, note, 0o600)
@@ -136,7 +136,7 @@ func (m *machine) adopt(ctx context.Context, d driver) (err error) {
 	}
 	note, err := os.ReadFile(filepath.Join(m.folder, rightFile))
 	if errors.Is(err, fs.ErrNotExist) { // it was on its way here, and this host had no right to run it yet
-		return m.remove()
+		return m.discard()
 	}
 	if err == nil {
 		err = json.Unmarshal(note, &m.right)
@@ -212,7 +212,15 @@ func (m *machine) end() error {
 	return nil
 }
 
-// remove ends a machine, and leaves nothing of it.
+// discard ends a VM and removes its directory, but retains its disk.
+func (m *machine) discard() error {
+	if err := m.end(); err != nil {
+		return err
+	}
+	return discardFolder(m.folder)
+}
+
+// remove ends a VM and deletes its directory, including the disk. It is only for VMs that no longer exist.
 func (m *machine) remove() error {
 	if err := m.end(); err != nil {
 		return err

@@ -52,8 +52,8 @@ func command() *cobra.Command {
 	c.AddCommand(&cobra.Command{
 		Use:   "end",
 		Short: "End all virtual machines of this host",
-		Long: `End all virtual machines of this host, and leave nothing of them. The service must be stopped
-before. Where the host has a lease, the service starts them anew when it is started.`,
+		Long: `End all virtual machines of this host. Their disks are kept. Stop the service first. If the host
+still has a lease when the service is started again, the service restarts the machines.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*hands).end) },
 	})
@@ -89,6 +89,7 @@ func run(ctx context.Context, path string, do func(*hands, context.Context) erro
 		dir: dir, disks: disksOf(cfg), driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, last: last,
 		node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile,
 	}
+	h.retention.period = cfg.Virtual.RetainDisks
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
 		h.listens = ":" + strconv.Itoa(cfg.Virtual.Port)
 	}

@@ -419,7 +419,7 @@ func (h *hands) dismiss(a *arrival) error {
 		return err
 	}
 	delete(h.arrivals, a.ID)
-	return os.RemoveAll(folderOf(h.dir, a.name, a.ID))
+	return discardFolder(folderOf(h.dir, a.name, a.ID))
 }
 
 // arrived gives a machine to this host that was handed over to it. One whose former host failed before it said so may

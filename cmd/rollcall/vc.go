@@ -29,7 +29,7 @@ mpi1, mpi2 and so on.`,
 	c.AddCommand(a.vcListCommand(), a.vcShowCommand(), a.vcWaitCommand(), a.vcRoomCommand(), a.vcConsoleCommand(), a.vcCreateCommand(), a.vcApplyCommand(), a.vcScaleCommand(),
 		a.vcNamesCommand("start", "Start virtual machines that were stopped, or failed", "'mpi[3-5]'"),
 		a.vcNamesCommand("stop", "Stop virtual machines, which keep their disks", "'mpi[3-5]'"),
-		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(),
+		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(), a.vcDisksCommand(),
 		a.vcNamesCommand("delete", "Delete virtual clusters, or some of their machines", "mpi"))
 	return c
 }

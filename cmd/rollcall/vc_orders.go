@@ -63,7 +63,7 @@ another cluster.`,
 	f.StringVar(&memory, "memory", defaultMemory, "`size` of each machine's memory, such as 512M")
 	f.IntVar(&spec.MaxPerHost, "max-per-host", 0, "most `machines` of it on one host; 0: no limit")
 	f.StringVar(&spec.Hosts, "hosts", "", "`nodeset` of the hosts that may run them; default: all")
-	f.StringVar(&wait, "wait-for-host", "0s", "`time` for which a machine waits for a host that is gone with its disk, such as\n10m, or forever; then another host starts it anew")
+	f.StringVar(&wait, "wait-for-host", "0s", "`time` for which a machine waits for a host that is gone with its disk, such as\n10m, or forever; then another host starts it anew. The grace period always applies")
 	for _, file := range []string{"image", "user-data", "kernel", "initrd"} {
 		completes(c, file, files)
 	}
@@ -271,7 +271,7 @@ func (a *app) vcMoveCommand() *cobra.Command {
 		Long: `Move virtual machines to another host as they run, and wait until they are there. That needs disks
 that the hosts share, or machines without one, and hosts with the same processors.
 
-Without a host, have those start elsewhere that wait for a host which is gone.`,
+Without a host, start VMs that wait for an absent host on another one, from their image.`,
 		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move db1",
 		Args:              arguments(1, 2),
 		ValidArgsFunction: inTurn(a.offerMachines, a.offerNodes()),

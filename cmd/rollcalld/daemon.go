@@ -168,10 +168,13 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		d.event(e, 0)
 	}
 	d.hosting.AskMachines, d.hosting.AskBridge, d.hosting.AskConsole = d.sender.AskMachines, d.sender.AskBridge, d.sender.AskConsole
+	d.hosting.RemoteDisks = d.sender
+	d.hosting.Maintenance = func(host string) bool { return d.expected.Words().Outages.Node(host, time.Now()) != nil }
 	d.called = &calls.Server{
 		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Held: around.Held, Led: d.records.Led, Structure: around.KnownAbove,
 		Since: d.records.TellSince, Expected: d.expected.All, Heard: d.expected.Heard, TakeExpected: d.expected.Spread,
 		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, Unreached: d.sender.Unreached, Bridge: d.hosting.AtBridge,
+		Disks:    d.hosting.LocalDisks,
 		KeepBack: d.sender.KeepBack, Sender: d.sender, Take: d.take,
 	}
 	d.sender.Take = d.take

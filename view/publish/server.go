@@ -121,6 +121,8 @@ var routes = map[string]route{
 	"/v1/virtual-console": {method: http.MethodGet, params: []string{"machine"}, serve: (*Server).console},
 	"/v1/virtual-order":   {method: http.MethodPost, body: true, serve: (*Server).virtualOrder},
 	"/v1/virtual-report":  {method: http.MethodPost, body: true, serve: (*Server).report},
+	"/v1/virtual-disks":   {method: http.MethodGet, serve: (*Server).disks},
+	"/v1/virtual-disk":    {method: http.MethodPost, body: true, serve: (*Server).diskRequest},
 }
 
 const paths = "/v1/view, /v1/group, /v1/node, /v1/tree, /v1/diff, /v1/verify, /v1/watch, /v1/status, /v1/events, /v1/stats, /v1/virtual, /v1/expected, /v1/version"

@@ -96,7 +96,19 @@ type VirtualMachine struct {
 	Why     string       `json:"why,omitempty"`     // it does not run, or its daemon is silent, with its last words
 	Anew    string       `json:"anew,omitempty"`    // why it was last started anew, where it was
 	Strange uint64       `json:"strange,omitempty"` // frames dropped, since they came from other addresses; a minute old
+
+	WaitsFor WaitReason `json:"waits_for,omitempty"` // why it waits for the host in Disk instead of starting elsewhere
 }
+
+// WaitReason says why a VM without a host does not start from its image on another host.
+type WaitReason string
+
+// The reasons.
+const (
+	WaitGracePeriod WaitReason = "grace_period" // the grace period runs, or it is over and no other host has capacity
+	WaitMaintenance WaitReason = "maintenance"  // the host is under announced network maintenance
+	WaitHost        WaitReason = "host"         // the virtual cluster has wait_for_host
+)
 
 // MachineState is how a machine fares, as its host says.
 type MachineState string
@@ -120,7 +132,13 @@ type HostedDocument struct {
 	Right    *Right          `json:"right,omitempty"` // the same, where hosts has others: earlier versions look here
 	Clusters []HostedCluster `json:"clusters"`
 	Keep     []uint64        `json:"keep,omitempty"` // IDs of machines that it does not run, and whose disks it keeps
-	All      *VirtualIDs     `json:"all,omitempty"`  // of all hosts, where these share a folder of disks
+	All      *VirtualIDs     `json:"all,omitempty"`  // the VMs that exist on any host
+
+	// Wait lists the IDs of VMs that have no host and last ran here. A guest that still runs stays fenced, and
+	// continues if the VM is assigned to this host again.
+	Wait []uint64 `json:"wait,omitempty"`
+	// ExpireDisks allows the host to delete expired retained disks. It is false during network maintenance.
+	ExpireDisks bool `json:"expire_disks,omitempty"`
 
 	// Machines that this host is to take from others as they run, and where the rollcall-vmd of those is called that take
 	// its own, by name. Moves: the daemon takes reports of that.

@@ -42,6 +42,7 @@ type Server struct {
 	Machines  func(context.Context, Scope) []publish.MachineReport          // of this host
 	Bridge    func() []netip.Addr                                           // this host has at the bridge of its machines
 	Console   func(context.Context, string) (io.ReadWriteCloser, error)     // of a machine of this host
+	Disks     publish.DiskManager                                           // the retained disks of this host
 	Unreached func(address string) (why string)                             // a daemon cannot be called; empty: it can
 	KeepBack  func(address string)                                          // to a daemon that asks for a connection
 	Log       zerolog.Logger
@@ -122,6 +123,8 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET "+SincePath, s.known(s.since))
 	mux.HandleFunc("GET "+MachinesPath, s.known(s.machines))
 	mux.HandleFunc("GET "+BridgePath, s.known(s.bridge))
+	mux.HandleFunc("GET "+DisksPath, s.known(s.disks))
+	mux.HandleFunc("POST "+DisksPath, s.known(s.changeDisk))
 	mux.HandleFunc("GET "+ConsolePath, s.known(s.console))
 	mux.HandleFunc("GET "+ExpectedPath, s.known(s.expected))
 	mux.HandleFunc("POST "+ExpectedPath, s.known(s.tellExpected))

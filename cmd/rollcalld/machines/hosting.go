@@ -39,6 +39,11 @@ type Hosting struct {
 	Hands       Hands
 	Happened    func(*control.Event) // is told what befalls this host's machines; nil: nobody
 
+	LocalDisks  publish.DiskManager    // the retained disks of this host
+	RemoteDisks RemoteDisks            // the retained disks of other hosts
+	Maintenance func(host string) bool // reports whether a host is under network maintenance; nil means that none is
+	standbys    standbys
+
 	began    time.Time
 	mu       sync.Mutex
 	reports  map[uint64]publish.MachineReport // what rollcall-vmd said last, by the machine's ID
@@ -52,6 +57,7 @@ func New(s *survey.Survey, fenced func() bool, offer func(control.HostInput) err
 	return &Hosting{
 		Survey: s, fenced: fenced, agreed: agreed{offer: offer, waiting: map[uint64]chan<- string{}},
 		began: time.Now(), Hands: handsIn(cmp.Or(s.Config.Virtual.Dir, config.VirtualDir)),
+		LocalDisks: localDisks(s.Config.ConsoleSocket()),
 	}
 }
 

@@ -43,6 +43,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if slices.Contains(ordersOfHosts, order.Kind) {
 		return fmt.Errorf("%s is no order of people", order.Kind)
 	}
+	if order.Kind == virtual.OrderRestore {
+		return errors.New("a restore needs a retained disk: use rollcall vc disks restore")
+	}
 	if o.Spec != nil {
 		spec := virtual.Spec(*o.Spec)
 		for _, path := range []*string{&spec.Image, &spec.UserData, &spec.Kernel, &spec.Initrd} {

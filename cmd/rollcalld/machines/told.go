@@ -22,7 +22,7 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 	if len(s.Config.Virtual.Hosts) == 0 {
 		return d, errNoMachines
 	}
-	t := s.Table()
+	t := s.withStandbys(s.Table())
 	if in := s.Installed(); in != nil {
 		valid, _ := s.Lease(in.Cluster)
 		d.Outdated, d.Hosts = !valid, s.rooms(t, in.Cluster.Top)
@@ -33,6 +33,7 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 		c := publish.VirtualCluster{VirtualSpec: publish.VirtualSpec(t.Clusters[i].Spec)}
 		c.Machines = tellMachines(&t.Clusters[i], s.Config.Virtual.Addresses, fares)
 		s.tellStuck(&t.Clusters[i], t, c.Machines)
+		s.explainWaits(&t.Clusters[i], c.Machines)
 		held := &publish.VerifyDocument{}
 		for _, m := range c.Machines {
 			if v := fares[m.ID].Holds; v != nil {
@@ -65,9 +66,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	t := s.Table() // which is never older than the view
 	d.Valid, _ = s.Lease(in.Cluster)
 	d.Keep, d.Moves = disksOn(t, s.Config.Node), true
-	if s.Config.Virtual.Disks != "" {
-		d.All = idsIn(t)
-	}
+	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
 	home := homeOf(s.Config.Node, s.Config.Own().ID, in.Cluster)
 	if fenced && home != nil {
 		d.Stay = rightOf(home)
@@ -151,7 +150,7 @@ func tellMachines(c *virtual.Cluster, network netip.Prefix, fares map[uint64]pub
 		if m.Failed.Hosts > 0 {
 			told[i].Why = m.Failed.Last + " gave up: " + m.Failed.Why
 		}
-		if r, runs := fares[m.ID]; runs && r.State != "" {
+		if r, runs := fares[m.ID]; runs && r.State != "" && m.Host != "" {
 			told[i].State, told[i].Since, told[i].Starts, told[i].Why, told[i].Strange = r.State, r.Since, r.Starts, r.Why, r.Frames["strange"]
 			told[i].Anew = r.Anew
 			tellMove(&told[i], r.Move)
@@ -188,7 +187,9 @@ func (s *Hosting) Amiss() (list []string) {
 			}
 		}
 		c.Machines = own
-		for _, m := range tellMachines(&c, s.Config.Virtual.Addresses, fares) {
+		described := tellMachines(&c, s.Config.Virtual.Addresses, fares)
+		s.explainWaits(&c, described)
+		for _, m := range described {
 			if m.State != publish.MachineRuns && m.State != publish.MachineMigrates && m.Why != "" {
 				list = append(list, m.Name+": "+shortWhy(m.Why))
 			}
@@ -219,7 +220,7 @@ func (s *Hosting) Alone() map[string]int {
 	if len(s.Config.Virtual.Hosts) < 2 {
 		return nil
 	}
-	alone, t := map[string]int{}, s.Table()
+	alone, t := map[string]int{}, s.withStandbys(s.Table())
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		for _, m := range c.Machines {
@@ -240,7 +241,7 @@ func (s *Hosting) Room() *publish.VirtualHost {
 	if in == nil || !s.Config.VirtualHost() {
 		return nil
 	}
-	rooms := s.rooms(s.Table(), in.Cluster.Top)
+	rooms := s.rooms(s.withStandbys(s.Table()), in.Cluster.Top)
 	i := slices.IndexFunc(rooms, func(h publish.VirtualHost) bool { return h.Name == s.Config.Node })
 	if i < 0 {
 		return nil

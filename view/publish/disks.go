@@ -1,0 +1,129 @@
+package publish
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// RetainedDisk is a local disk that its VM no longer uses, because the VM was restarted from its image or returned to
+// another disk. The host keeps it until it expires or an operator deletes it.
+type RetainedDisk struct {
+	Name      string    `json:"name"`    // identifies the disk in the cluster
+	Machine   string    `json:"machine"` // the name of the VM
+	MachineID uint64    `json:"machine_id"`
+	Host      string    `json:"host"`
+	Path      string    `json:"path"`  // of the qcow2 file on Host
+	Bytes     uint64    `json:"bytes"` // allocated in the host's file system
+	Since     time.Time `json:"since"`
+	Expires   time.Time `json:"expires,omitzero"` // the earliest time at which Host deletes it; zero means never
+
+	Maintenance    bool `json:"maintenance,omitempty"`     // Host is under network maintenance, which suspends expiry
+	MachineDeleted bool `json:"machine_deleted,omitempty"` // the VM no longer exists, so the disk cannot be restored
+}
+
+// DisksDocument lists retained disks, sorted by VM and then by age.
+type DisksDocument struct {
+	Schema int            `json:"schema"`
+	Disks  []RetainedDisk `json:"disks"`
+	Silent []string       `json:"silent,omitempty"` // hosts that did not answer, and whose disks are not listed
+}
+
+// The kinds of DiskRequest.
+const (
+	DiskRestore = "restore" // restart the VM with this disk, and retain the disk that it has now
+	DiskDelete  = "delete"
+)
+
+// DiskRequest asks for a retained disk to be restored or deleted.
+type DiskRequest struct {
+	Kind string `json:"kind"`
+	Host string `json:"host"` // RetainedDisk.Host
+	Disk string `json:"disk"` // RetainedDisk.Name
+}
+
+// DiskManager is implemented by a Source that manages retained disks.
+type DiskManager interface {
+	// RetainedDisks lists the retained disks.
+	RetainedDisks(ctx context.Context) (DisksDocument, error)
+	// ChangeDisk restores or deletes a retained disk.
+	ChangeDisk(ctx context.Context, r DiskRequest) error
+}
+
+// The routes for retained disks.
+const (
+	disksRoute       = "virtual-disks"
+	diskRequestRoute = "virtual-disk"
+)
+
+// HandleDisks adds the routes for retained disks to mux. They check no permissions, so only root must be able to reach
+// mux. rollcall-vmd serves them to the daemon of its host.
+func HandleDisks(mux *http.ServeMux, m DiskManager) {
+	mux.HandleFunc("GET /v1/"+disksRoute, func(w http.ResponseWriter, r *http.Request) { listDisks(m, w, r) })
+	mux.HandleFunc("POST /v1/"+diskRequestRoute, func(w http.ResponseWriter, r *http.Request) { changeDisk(m, w, r) })
+}
+
+func (s *Server) diskManager(w http.ResponseWriter) (DiskManager, bool) {
+	m, ok := s.Source.(DiskManager)
+	if !ok {
+		refuse(w, http.StatusNotFound, "this daemon does not manage retained disks")
+	}
+	return m, ok
+}
+
+func (s *Server) disks(w http.ResponseWriter, r *http.Request, _ url.Values) {
+	if m, ok := s.diskManager(w); ok {
+		listDisks(m, w, r)
+	}
+}
+
+func (s *Server) diskRequest(w http.ResponseWriter, r *http.Request, _ url.Values) {
+	if err := s.entitled(peerOf(r.Context())); err != nil {
+		refuse(w, http.StatusForbidden, "retained disks: %v", err)
+		return
+	}
+	if m, ok := s.diskManager(w); ok {
+		changeDisk(m, w, r)
+	}
+}
+
+func listDisks(m DiskManager, w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	defer cancel()
+	d, err := m.RetainedDisks(ctx)
+	if err != nil {
+		refuse(w, http.StatusConflict, "%v", err)
+		return
+	}
+	write(w, http.StatusOK, d)
+}
+
+func changeDisk(m DiskManager, w http.ResponseWriter, r *http.Request) {
+	request, err := strictly[DiskRequest](http.MaxBytesReader(w, r.Body, virtualOrderMax))
+	if err != nil {
+		refuse(w, http.StatusBadRequest, "retained disks: %v", err)
+		return
+	}
+	if request.Kind != DiskRestore && request.Kind != DiskDelete {
+		refuse(w, http.StatusBadRequest, "retained disks: unknown kind %.80q: use %s or %s", request.Kind, DiskRestore, DiskDelete)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	defer cancel()
+	if err := m.ChangeDisk(ctx, *request); err != nil {
+		refuse(w, http.StatusConflict, "%v", err)
+		return
+	}
+	write(w, http.StatusAccepted, map[string]string{"order": request.Kind})
+}
+
+// RetainedDisks lists the retained disks of all hosts.
+func (c *Client) RetainedDisks(ctx context.Context) (*DisksDocument, error) {
+	return get[DisksDocument](ctx, c, disksRoute)
+}
+
+// ChangeDisk restores or deletes a retained disk. It needs the same permission as Do.
+func (c *Client) ChangeDisk(ctx context.Context, r DiskRequest) error {
+	return c.post(ctx, diskRequestRoute, r)
+}
