@@ -201,6 +201,7 @@ func (d *daemon) serve(ctx context.Context, beside *errgroup.Group, l *listeners
 	}
 	beside.Go(func() error { d.keys.follow(ctx, d.plan.hangups, d.Reload); return nil })
 	beside.Go(func() error { d.keeper.Save(); return nil })
+	beside.Go(func() error { d.warnings.limits.watch(ctx, d.plan.cfg); return nil })
 }
 
 // announce logs what runs, and how.

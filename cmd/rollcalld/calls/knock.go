@@ -66,7 +66,7 @@ func (s *Sender) probe(r *round) {
 
 func (s *Sender) probesFailed(err error) {
 	if s.prober.noteFault() {
-		s.log.Warn().Err(err).Msg("failed to send TCP probes to a group whose leader is silent; the group stays in the view longer")
+		s.log.Warn().Err(err).Msg("failed to send TCP probes, so silent nodes stay in the view longer")
 	}
 }
 
