@@ -12,6 +12,7 @@ type announcements struct {
 // Expect replaces the list of nodes that are expected to be down. Such a node leads only if no other node can.
 func (h *Host) Expect(down []string) {
 	h.cfg.preferences = newPreferences(h.cfg.Prefer, h.cfg.Avoid, down)
+	h.visits.successors = nil // they depend on the preferences
 	h.cfg.announced.down = nameSet(down)
 	h.shareAnnouncements()
 }

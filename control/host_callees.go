@@ -49,21 +49,37 @@ func (h *Host) heirsBelow(seat *Node) (all []string) {
 	if groups == nil {
 		return nil
 	}
+	if h.visits.successors == nil {
+		h.visits.successors = new([FirstSeat]successor)
+	}
 	for _, g := range groups.Below {
 		_, slot := Parent(g.Number)
-		leader := seat.nameOf(slot)
-		i := slices.IndexFunc(g.Members, func(m view.Identity) bool { return m.Name == leader })
-		if i < 0 {
-			continue
-		}
-		heir := seat.cfg.preferences.heirIn(g, g.Members[i].Slot)
-		for _, d := range h.visits.doors[slot].known() {
-			if d.slot == heir {
-				all = append(all, d.rpc)
-			}
+		heir := h.visits.successors[slot].in(g, seat.nameOf(slot), seat.cfg.preferences)
+		doors := h.visits.doors[slot].known()
+		if i, found := slices.BinarySearchFunc(doors, heir, func(d door, s uint16) int { return int(d.slot) - int(s) }); found {
+			all = append(all, doors[i].rpc)
 		}
 	}
 	return all
+}
+
+// successor caches which member of a group is next in line to lead. Without it, each call of Callees on a seat would
+// read every node of the cluster.
+type successor struct {
+	digest uint64 // of the group
+	leader string
+	slot   uint16
+}
+
+// in returns the slot of the leader's successor in g, or Slots if there is none.
+func (s *successor) in(g *view.Group, leader string, p preferences) uint16 {
+	if s.digest != g.Digest || s.leader != leader {
+		*s = successor{g.Digest, leader, Slots}
+		if i := slices.IndexFunc(g.Members, func(m view.Identity) bool { return m.Name == leader }); i >= 0 {
+			s.slot = p.heirIn(g, g.Members[i].Slot)
+		}
+	}
+	return s.slot
 }
 
 // heirIn is the slot that comes after a group's leader; Slots: it is alone.

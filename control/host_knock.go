@@ -24,6 +24,8 @@ type visits struct {
 	doorsOf *view.Group       // the epoch for which they were looked through
 	doorsAt Time              // when to do so again; 0: with the next epoch
 	knocks  *knocks           // nil: none
+
+	successors *[FirstSeat]successor // by slot; nil until Callees needs them
 }
 
 // doors are the addresses of the members of a group below.
