@@ -138,16 +138,16 @@ func (c *content) assemble(h *places, m *Message) []byte {
 		c.parts, c.partsOf = make([]*Content, came.Parts), of
 	}
 	c.parts[came.Part] = came
-	var body []byte
-	for _, part := range c.parts {
+	bodies := make([][]byte, len(c.parts))
+	for i, part := range c.parts {
 		if part == nil || part.Seq != came.Seq {
 			c.wants.postpone(h, wantEvery) // the rest is on its way
 			return nil
 		}
-		body = append(body, part.Body...)
+		bodies[i] = part.Body
 	}
 	c.parts = nil
-	return body
+	return slices.Concat(bodies...)
 }
 
 // request asks for what a group decided since base.

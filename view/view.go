@@ -12,6 +12,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -99,8 +100,8 @@ type View struct {
 
 // Hash is the first 64 bits of SHA-256 over everything agreed. Equal hash means equal view.
 func (v *View) Hash() uint64 {
-	var room [2048]byte // of most views
-	b := room[:0]
+	var room [2048]byte                           // of most views
+	b := slices.Grow(room[:0], len(v.Members)*24) // enough for names of 10 bytes
 	b = appendString(b, v.Cluster)
 	b = binary.BigEndian.AppendUint32(b, v.Instance)
 	b = binary.BigEndian.AppendUint16(b, v.Group)

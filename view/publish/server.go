@@ -95,7 +95,7 @@ type route struct {
 }
 
 var routes = map[string]route{
-	"/v1/view":        {method: http.MethodGet, serve: answer(func(s Source) any { return s.View() })},
+	"/v1/view":        {method: http.MethodGet, serve: (*Server).view},
 	"/v1/group":       {method: http.MethodGet, params: []string{"group"}, serve: (*Server).group},
 	"/v1/tree":        {method: http.MethodGet, serve: (*Server).tree},
 	"/v1/diff":        {method: http.MethodGet, params: []string{"from", "to"}, serve: (*Server).diff},

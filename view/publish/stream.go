@@ -1,8 +1,8 @@
 package publish
 
 import (
-	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"net"
 	"net/http"
@@ -51,6 +51,9 @@ func (s *stream) line(b []byte) bool {
 	return s.c.Flush() == nil
 }
 
+// document writes d as one line, and reports whether that succeeded.
+func (s *stream) document(d Document) bool { return d.encode(s.w) == nil && s.c.Flush() == nil }
+
 // read returns when the reader has read all lines: what is made for it only then is new to it. Over the network the
 // kernel tells no more than that they have come to its host. False: it is gone, or ctx has ended.
 func (s *stream) read(ctx context.Context) bool {
@@ -96,22 +99,18 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 		return
 	}
 	out := newStream(w, r)
-	var last []byte
+	var last [sha256.Size]byte
 	for out.read(r.Context()) {
 		s.look(r.Context())
 		changed := s.Source.Changed()
 		d := s.Source.View()
-		lease := d.LeaseMS
-		d.LeaseMS = 0 // differs every time
-		key, err := json.Marshal(d)
+		key, err := d.fingerprint()
 		if err != nil {
 			return
 		}
-		if !bytes.Equal(key, last) {
-			last = key
-			d.LeaseMS, d.Told = lease, time.Now()
-			b, err := json.Marshal(d)
-			if err != nil || !out.line(b) {
+		if key != last {
+			last, d.Told = key, time.Now()
+			if !out.document(d) {
 				return
 			}
 		}
@@ -170,8 +169,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 		told = members
 		if due || len(d.Members) > 0 || string(key) != last {
 			d.Told = time.Now()
-			b, err := json.Marshal(d)
-			if err != nil || !out.line(b) {
+			if !out.document(d) {
 				return
 			}
 			last = string(key)

@@ -20,7 +20,8 @@ var halfway atomic.Uint64
 // collecting is held while the heap is collected ahead.
 var collecting sync.Mutex
 
-// CollectWhenGrown has the heap collected when it has doubled, as Go does, and never for the time that has passed.
+// CollectWhenGrown starts a collection when the heap has grown by half, and never because time has passed. Go would
+// let the heap double, which adds about 10 MB to the peak of a daemon in the largest cluster.
 // Whoever sets GOGC or GOMEMLIMIT has it as these say.
 func CollectWhenGrown() {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
@@ -55,7 +56,7 @@ type collected struct{ _ *collected }
 // awaitNext sets the bound that leads to the next collection, and after that to the one after it.
 func awaitNext() {
 	live, beside := inUse()
-	room := max(live, least)
+	room := max(live/2, least)
 	debug.SetMemoryLimit(int64(beside + live + room))
 	halfway.Store(live + room/2)
 	runtime.AddCleanup(new(collected), func(struct{}) { awaitNext() }, struct{}{})

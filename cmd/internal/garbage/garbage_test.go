@@ -25,7 +25,7 @@ func TestCollectWhenGrown(t *testing.T) {
 	}
 	for _, megabytes := range []int{0, 100, 10} {
 		keep(t, megabytes)
-		if most := debug.SetMemoryLimit(-1) >> 20; most < int64(2*megabytes) || most > int64(2*megabytes+40) {
+		if most := debug.SetMemoryLimit(-1) >> 20; most < int64(3*megabytes/2) || most > int64(3*megabytes/2+40) {
 			t.Errorf("with %d MB in use, the next collection is at %d MB", megabytes, most)
 		}
 		var before, after runtime.MemStats
@@ -34,7 +34,7 @@ func TestCollectWhenGrown(t *testing.T) {
 			dropped = make([]byte, 1<<20)
 		}
 		runtime.ReadMemStats(&after)
-		if times := int(after.NumGC - before.NumGC); times < 1 || times > 1000/max(megabytes, 8)*2 {
+		if times := int(after.NumGC - before.NumGC); times < 1 || times > 1000/max(megabytes/2, 8)*2 {
 			t.Errorf("with %d MB in use, 1,000 MB more led to %d collections", megabytes, times)
 		}
 	}
@@ -43,7 +43,7 @@ func TestCollectWhenGrown(t *testing.T) {
 // TestCollectAhead: in a quiet moment the heap is collected when most of its room is used, and not before.
 func TestCollectAhead(t *testing.T) {
 	processors := runtime.GOMAXPROCS(0)
-	for _, c := range []struct{ megabytes, want int }{{10, 0}, {22, 1}} {
+	for _, c := range []struct{ megabytes, want int }{{5, 0}, {11, 1}} {
 		ahead, byItself := 0, 1
 		for try := 0; try < 10 && byItself > 0; try++ { // now and then Go collects long before its bound
 			keep(t, 40)
@@ -80,7 +80,7 @@ func keep(t *testing.T, megabytes int) {
 	for end := time.Now().Add(10 * time.Second); ; runtime.Gosched() {
 		debug.FreeOSMemory() // what is free counts against the bound until it is given back
 		live, _ := inUse()
-		if off := int64(halfway.Load() - live - max(live, least)/2); max(off, -off) < 1<<18 && int(live>>20) <= megabytes+1 {
+		if off := int64(halfway.Load() - live - max(live/2, least)/2); max(off, -off) < 1<<18 && int(live>>20) <= megabytes+1 {
 			return
 		}
 		if time.Now().After(end) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/rollcalld/snapshot"
@@ -48,7 +47,8 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		}
 		return view.Alive // how they fare is known in their group
 	}
-	d := publish.NewDocument(in.Flat(), state, s.others(seen, in, groups))
+	flat := in.Flat()
+	d := publish.NewDocument(flat, state, s.others(seen, flat, in.Gone(), groups))
 	if in.Cluster != nil {
 		d.Hash = publish.Hex(in.Cluster.Hash())
 	}
@@ -88,98 +88,6 @@ func (s *Source) beside(m view.Identity, seen *snapshot.Host, in *snapshot.View)
 		return view.Gone // and the cluster does not know yet
 	}
 	return seen.Status.Group.States[m.Slot]
-}
-
-// others are the nodes of the groups that are known but not in the view.
-func (s *Source) others(seen *snapshot.Host, in *snapshot.View, groups []config.Group) []publish.Member {
-	nodes := 0
-	for i := range groups {
-		nodes += len(groups[i].Nodes)
-	}
-	o := outside{seen: seen, known: make(map[string]bool, nodes), configured: make(map[string]uint16, nodes), went: map[string]snapshot.Moment{}}
-	for i := range groups {
-		for _, name := range groups[i].Nodes {
-			o.configured[name] = groups[i].ID
-		}
-	}
-	flat, gone := in.Flat(), in.Gone()
-	for i := range gone {
-		o.went[gone[i].Name] = snapshot.MomentOf(gone[i].At)
-	}
-	if flat != nil {
-		for i := range flat.Members {
-			o.known[flat.Members[i].Name] = true
-		}
-	}
-	if seen != nil {
-		o.addBeside(s.Config.Own().ID, flat != nil)
-	}
-	if len(gone) > 0 {
-		r := s.Register()
-		o.addGone(gone, s.WhoLeft(), snapshot.FormAnew(&r))
-	}
-	for i := range groups {
-		for _, name := range groups[i].Nodes {
-			o.add(groups[i].ID, name, 0, view.Absent)
-		}
-	}
-	slices.SortFunc(o.list, func(a, b publish.Member) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Name, b.Name))
-	})
-	return o.list
-}
-
-// outside lists nodes that are not in a view, each by what is said of it first.
-type outside struct {
-	seen       *snapshot.Host
-	known      map[string]bool // in the view, or listed
-	configured map[string]uint16
-	went       map[string]snapshot.Moment
-	list       []publish.Member
-}
-
-// add lists a node. Nobody expects one that the configuration has no more, or has in another group; but who is about to
-// come in may be newer than it.
-func (o *outside) add(group uint16, name string, slot uint16, state view.State) {
-	if at, ok := o.configured[name]; o.known[name] || state != view.Joining && (!ok || at != group) {
-		return
-	}
-	o.known[name] = true
-	o.list = append(o.list, publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: o.seen.Since(name, state, o.went[name])})
-}
-
-// addBeside lists those whom this node's group knows; viewed: this node has had a view.
-func (o *outside) addBeside(own uint16, viewed bool) {
-	roster := cmp.Or(o.seen.Status.Group.Roster, &control.Roster{})
-	for _, p := range o.seen.Status.Group.Past {
-		var slot uint16
-		if seat := roster.Named(p.Name); seat != nil {
-			slot = seat.Slot
-		}
-		o.add(own, p.Name, slot, p.State)
-	}
-	for i := range roster.Seats {
-		seat := &roster.Seats[i]
-		switch {
-		case o.seen.Register.Accepted.New.Has(seat.Slot):
-			o.add(own, seat.Name, seat.Slot, view.Joining)
-		case viewed:
-			o.add(own, seat.Name, seat.Slot, view.Gone) // was a member once, before this node was
-		default: // the roster may be of an instance before this host's boot
-		}
-	}
-}
-
-// addGone lists those who were in an earlier view.
-func (o *outside) addGone(gone []snapshot.Departed, left map[string]bool, formed time.Duration) {
-	for i := range gone {
-		m := &gone[i]
-		state := m.State(formed)
-		if state == view.Gone && (m.Left || left[m.Name]) {
-			state = view.Left
-		}
-		o.add(m.Group, m.Name, m.Slot, state)
-	}
 }
 
 // Tree implements publish.Source.

@@ -374,7 +374,7 @@ func TestWhoLeftOtherGroups(t *testing.T) {
 	s.Add(publish.EventDocument{Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1, Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"}})
 	states := func() map[string]view.State {
 		of := map[string]view.State{}
-		for _, m := range s.others(s.Seen(), in, s.Config.Groups) {
+		for _, m := range s.others(s.Seen(), in.Flat(), in.Gone(), s.Config.Groups) {
 			of[m.Name] = m.State
 		}
 		return of
