@@ -125,7 +125,7 @@ func share(t T) *rig {
 // to half of the view before, and some tests have most founders fail at once.
 func (r *rig) written(d *publish.Document) {
 	r.Helper()
-	founder, err := r.Node("n01")
+	founder, err := r.Node(r.Names()[0])
 	r.must(err)
 	for ctx := r.bounded(); ; time.Sleep(time.Millisecond) { // no event tells
 		record, err := statedir.LoadRecord(filepath.Join(founder.Dir, "state"))

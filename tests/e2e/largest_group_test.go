@@ -1,0 +1,43 @@
+package e2e
+
+import (
+	"flag"
+	"testing"
+	"time"
+
+	"rollcall/cmd/rollcall-lab/cluster"
+)
+
+var largestGroup = flag.Int("largest-group", 0, "run TestLargestGroup with this many daemons (see `make test-256`)")
+
+// TestLargestGroup starts all daemons of one full group, then crashes a member and the leader. It needs about 12 MB of
+// memory for each daemon and most of two CPUs, so CI does not run it.
+func TestLargestGroup(t *testing.T) {
+	if *largestGroup == 0 {
+		t.Skip("run `make test-256`")
+	}
+	r := build(t, cluster.Options{Nodes: *largestGroup, Interval: 100 * time.Millisecond, Attach: "tc"})
+	t.Cleanup(r.end)
+	began := time.Now()
+	r.must(r.Start(r.Names()...))
+	started := time.Now()
+	r.first = r.agreed(r.Names()...)
+	t.Logf("%d daemons started in %v and agreed on epoch %d %v later", *largestGroup, started.Sub(began), r.first.Epoch, time.Since(started))
+	r.written(r.first)
+
+	var crashed []string
+	for _, victim := range []string{r.members(1)[0], r.first.Leader} {
+		before := incarnations(r.agreed(r.without(crashed...)...))
+		crashed, began = append(crashed, victim), time.Now()
+		_, err := r.Crash(victim)
+		r.must(err)
+		after := r.agreed(r.without(crashed...)...)
+		t.Logf("all daemons reported the view without %s after %v", victim, time.Since(began))
+		for name, incarnation := range incarnations(after) {
+			if incarnation != before[name] {
+				t.Errorf("%s was removed when %s crashed", name, victim)
+			}
+		}
+	}
+	r.reboot(crashed...)
+}
