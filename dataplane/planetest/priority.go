@@ -1,8 +1,6 @@
 package planetest
 
 import (
-	"testing"
-
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"github.com/vishvananda/netlink"
@@ -10,13 +8,11 @@ import (
 
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/wire"
-	"rollcall/tests/must"
 )
 
-// DropFramesWithoutPriority makes the interface of the thread's namespace drop outgoing frames that lack
+// DropFramesWithoutPriority makes an interface of the thread's namespace drop outgoing frames that lack
 // plane.Priority. Shorter packets, such as those of ARP, pass.
-func DropFramesWithoutPriority(t *testing.T) {
-	t.Helper()
+func DropFramesWithoutPriority(name string) error {
 	const length, priority = 0, 32 // offsets in struct __sk_buff
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, License: "Dual BSD/GPL", Instructions: asm.Instructions{
 		asm.Mov.Imm(asm.R0, int32(netlink.TC_ACT_OK)),
@@ -27,15 +23,22 @@ func DropFramesWithoutPriority(t *testing.T) {
 		asm.Mov.Imm(asm.R0, int32(netlink.TC_ACT_SHOT)),
 		asm.Return().WithSymbol("end"),
 	}})
-	Need(t, "load a program", err)
+	if err != nil {
+		return err
+	}
 	defer program.Close()
-	link, err := plane.FindLink(Interface)
-	must.Do(t, err)
-	must.Do(t, netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+	link, err := plane.FindLink(name)
+	if err != nil {
+		return err
+	}
+	err = netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: link.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
-	}}))
-	must.Do(t, netlink.FilterAdd(&netlink.BpfFilter{
+	}})
+	if err != nil {
+		return err
+	}
+	return netlink.FilterAdd(&netlink.BpfFilter{
 		FilterAttrs: netlink.FilterAttrs{LinkIndex: link.Index, Parent: netlink.HANDLE_MIN_EGRESS, Protocol: unix.ETH_P_ALL},
 		Fd:          program.FD(), DirectAction: true,
-	}))
+	})
 }

@@ -1,32 +1,38 @@
 package socket
 
 import (
+	"errors"
+	"fmt"
 	"testing"
 
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/planetest"
-	"rollcall/tests/must"
 )
 
 // TestFramesCarryPriority plays an election and some heartbeats over interfaces that drop every request and reply
 // without the socket priority.
 func TestFramesCarryPriority(t *testing.T) {
-	for _, travel := range []string{"udp4", "udp6", plane.TransportEther} {
-		t.Run(travel, func(t *testing.T) {
-			w := planetest.NewWire(t)
-			planetest.Agree(t, planetest.NewGroup(t, 2, func(end int) plane.Plane {
-				w.Enter(t, end)
-				planetest.DropFramesWithoutPriority(t)
+	planetest.NeedBPF(t)
+	for _, c := range []struct{ name, transport, address string }{
+		{"udp4", plane.TransportUDP, "10.77.0.%d/24"},
+		{"udp6", plane.TransportUDP, "fd77::%d/64"},
+		{"ether", plane.TransportEther, "10.77.0.%d/24"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			_, hosts := planetest.NewSegment(t, 2)
+			planetest.Agree(t, planetest.NewGroup(t, len(hosts), func(i int) plane.Plane {
 				opt := planetest.Options("")
-				switch opt.DSCP = 0; travel { // the priority must not depend on the DSCP
-				case "udp6":
-					opt.Rails[0].Address = w.Six(end)
-				case plane.TransportEther:
-					opt.Transport = plane.TransportEther
-				}
-				s, err := Open(opt)
-				must.Do(t, err)
-				return s
+				opt.Rails[0].Interface, opt.Transport = "eth0", c.transport
+				opt.DSCP = 0 // the priority must not depend on it
+				local := &planetest.Local{Host: hosts[i], T: t}
+				hosts[i].Do(t, func() (err error) {
+					err = errors.Join(planetest.AddAddress("eth0", fmt.Sprintf(c.address, i+1)), planetest.DropFramesWithoutPriority("eth0"))
+					if err == nil {
+						local.Plane, err = Open(opt)
+					}
+					return err
+				})
+				return local
 			}))
 		})
 	}
