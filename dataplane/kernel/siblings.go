@@ -78,6 +78,9 @@ func (k *Plane) keepForwarders() {
 	if (postponed || err != nil) && k.healAt == 0 {
 		k.healAt = plane.Now().Add(plane.LookAgain)
 	}
+	if postponed {
+		return // the last warning still applies
+	}
 	if err != nil {
 		err = fmt.Errorf("frames that arrive at another interface in the same subnet are lost, so this node may be removed: %w; set net.ipv4.conf.all.arp_ignore=1 and arp_announce=2", err)
 	}
@@ -93,7 +96,7 @@ func (k *Plane) reconcileForwarders(now rules.Time) (postponed bool, err error) 
 	}
 	own := &k.forwarders
 	missing := slices.DeleteFunc(slices.Clone(wanted), own.isAttached)
-	if len(missing) > 0 && own.attached != nil && now.Since(own.changedAt) < plane.LookAgain {
+	if len(missing) > 0 && now.Since(own.changedAt) < plane.LookAgain {
 		return true, nil
 	}
 	attached := map[forwarder]ebpf.ProgramID{}

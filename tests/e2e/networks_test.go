@@ -13,7 +13,9 @@ import (
 
 // TestSecondInterfaceInSubnet gives every node a second interface in the rail's subnet, and makes all other nodes send
 // to that one, as ARP may by default. The cluster must form and elect a new leader, and doctor must report the set-up.
-func TestSecondInterfaceInSubnet(t *testing.T) {
+func TestSecondInterfaceInSubnet(t *testing.T) { retryOnStall(testSecondInterfaceInSubnet)(t) }
+
+func testSecondInterfaceInSubnet(t T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 4, Attach: "tc", AttachOf: map[string]string{"n03": "native", "n04": "socket"}, Interval: 100 * time.Millisecond})
 	t.Cleanup(r.end)

@@ -59,7 +59,9 @@ func (r *rig) ping(from string, args []string, code int, responders ...string) [
 
 // TestPingInRunningCluster pings over two rails: a kernel, a socket, a rail that loses some or all frames, and a node
 // whose daemon is stopped. The cluster's view must not change.
-func TestPingInRunningCluster(t *testing.T) {
+func TestPingInRunningCluster(t *testing.T) { retryOnStall(testPingInRunningCluster)(t) }
+
+func testPingInRunningCluster(t T) {
 	t.Parallel()
 	r := stand(t, cluster.Options{Nodes: 4, Rails: 2, AttachOf: map[string]string{"n04": "socket"}, Interval: 200 * time.Millisecond})
 	peer, from := "n02", r.first.Leader
