@@ -58,12 +58,11 @@ func (r *representation) act(h *places, c *content, level uint8) {
 		h.nodes[p] = h.node(p)
 		h.wakeAt(h.now)
 	case n.leaving && !h.leaving && reg.State != RegisterVacant:
-		// This host was elected again after it gave the slot up, and the leader above may have its goodbye. It asks for
-		// the slot as its own successor, under a new incarnation to which no goodbye applies.
-		h.out.Commands = append(h.out.Commands, Command{Kind: CommandVacate, Level: level + 1})
-		h.nodes[p] = h.node(p)
-		h.nodes[p].join.hint(n.member, n.rpcOf(reg.Leader()))
-		h.wakeAt(h.now)
+		// This host was elected again after it gave the slot up, and the leader above may have its goodbye.
+		r.askAgain(h, p)
+	case r.appointedBeyond(h, level):
+		// The earlier generation is out of the cluster's view, so it must not get a lease through this slot (G4, V1).
+		r.askAgain(h, p)
 	case n.role == roleLeft || n.leaving: // it was about to give the slot up
 		if reg.State == RegisterVacant {
 			h.nodes[p] = nil
@@ -74,6 +73,29 @@ func (r *representation) act(h *places, c *content, level uint8) {
 			r.report(h, c, level, g)
 		}
 	}
+}
+
+// askAgain discards this host's register in the level above. The host then asks for the slot as its own successor,
+// under a new incarnation to which no earlier goodbye or appointment applies.
+func (r *representation) askAgain(h *places, p Place) {
+	old := h.nodes[p]
+	h.out.Commands = append(h.out.Commands, Command{Kind: CommandVacate, Level: p.Level()})
+	h.nodes[p] = h.node(p)
+	h.nodes[p].join.hint(old.member, old.rpcOf(old.reg.Leader()))
+	h.wakeAt(h.now)
+}
+
+// appointedBeyond reports whether this host has the slot of its group in order to form a later generation than the one
+// that it leads. That happens if the root acts on a request that a stall delayed, and the group has since elected this
+// host.
+func (r *representation) appointedBeyond(h *places, level uint8) bool {
+	n := h.nodes[LeaderAt(level+1)]
+	if n.reg.State == RegisterVacant || len(n.rosters) == 0 {
+		return false
+	}
+	self := n.self()
+	entry := n.rosters[0].Held(&self)
+	return entry != nil && entry.Below.Generation() > h.leads(level).lead.ballot.Generation()
 }
 
 // noteGeneration has the register above remember the generation in which this host leads its group, before anything
