@@ -48,8 +48,8 @@ func (f *founding) electable(n *member, known *InstanceRecord, fresh time.Durati
 }
 
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
-// to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum of
-// them answers. Otherwise a long stall would use it up, and the top level would begin again as the network returns.
+// to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum
+// answers. Otherwise a long stall would use it up, and the top level would begin again as the network returns.
 func (f *founding) awaitsElection(n *member, known *InstanceRecord, fresh time.Duration) bool {
 	e := &f.election
 	if !f.again || !f.electable(n, known, fresh) {

@@ -5,7 +5,7 @@ import "slices"
 // In a group of two, the lower slot is a quorum by itself, so missed rounds do not show which of the two nodes is cut
 // off. If the cluster has other groups, a removal that the node decides while its own link stalls would reach the
 // cluster's view after the network is back. The leader therefore removes its partner only while it can reach a witness,
-// which is any other host. It sends TCP probes as soon as it suspects the partner, so a real failure is removed no later.
+// which is a host of another group. It sends TCP probes as soon as it suspects the partner, so removals take no longer.
 
 // witnessCheck tracks whether the leader of a group of two can reach other hosts while its partner is silent. The zero
 // value means that no check is running.

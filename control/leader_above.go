@@ -58,9 +58,9 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 	}
 }
 
-// reclaims reports whether a claim may take a slot under the very ballot by which the slot was given. That is allowed if
-// the holder is silent or has said goodbye. After a stall, the view may name an incarnation that the group's leader gave
-// up while it waited, and the leader has no higher ballot to offer.
+// reclaims reports whether a claim may take a slot under the very ballot by which the slot was given. That is allowed
+// if the holder is silent or has said goodbye. After a stall, the view may name an incarnation that the group's leader
+// gave up while it waited, and the leader has no higher ballot to offer.
 func (l *admitter) reclaims(slot uint16, b Ballot) bool {
 	return b == l.roster.At(slot).Below && l.headless().Has(slot)
 }

@@ -87,7 +87,9 @@ epoch, or a crash took long to notice, and no stall of this machine explains it;
 scenario did not do what it is for: no node crashed, too few daemons were restarted (100 in 60
 seconds, in proportion in less), frames of a flood were not counted as refused, a node that was
 removed for its lossy link was let in again while it lost most frames, or after outages of any hosts
-not all were soon in one view, or one that kept its power had another incarnation.`,
+not all were soon in one view, or one that kept its power had another incarnation. Network stalls
+last from 0.1 s to --seconds, at most 60 s. They may remove only the nodes that they cut off from
+a quorum, and only while they last.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return o.endure(func(r *stalls.Recorder) (err error) {

@@ -50,6 +50,9 @@
 //
 // Walk takes one random way, hundreds of events long.
 //
+// WalkStalls is the exception that has real time, because it checks which nodes a network stall removes (G12). It
+// explores the order of the events within each instant, and of the ports that return.
+//
 // An explorer that finds nothing proves little unless it finds what is there: tests/mutants breaks
 // rules on purpose, and expects to be told.
 //
@@ -57,5 +60,6 @@
 //	go run ./tests/mutants/oracle -check search -depth 9 -opening "three stand"
 //	go run ./tests/mutants/oracle -check walks -seeds 1000000
 //	go run ./tests/mutants/oracle -check group-walks -seeds 100000
+//	go run ./tests/mutants/oracle -check stall-walks -seeds 10000
 //	go run ./tests/mutants/oracle -check walks -from 77 -seeds 1 -trace
 package explore

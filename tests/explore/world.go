@@ -25,6 +25,7 @@ type World struct {
 	hosts    []*host // shared with the world it was copied from, until one of them changes
 	founders []string
 	parcels  []parcel
+	probes   []tcpProbe // unanswered; nil outside stall walks
 	ledger   ledger
 	prompt   bool // daemons look as soon as they are woken, and probes are lost
 	abreast  bool // time passes at all hosts at once, and leases are looked at
@@ -236,7 +237,13 @@ func (w *World) step(h *host, in control.HostInput) {
 }
 
 func (a acting) Write(r *control.InstanceRecord) { a.record = *r }
-func (a acting) Ring(string)                     {} // nobody answers
+
+// Ring records a TCP probe for a stall walk to answer. In other walks and in searches no host answers.
+func (a acting) Ring(rpc string) {
+	if a.w.probes != nil {
+		a.w.probes = append(a.w.probes, tcpProbe{a.id, number(rpc)})
+	}
+}
 
 func (a acting) Show(out *control.HostOutput) {
 	w, h := a.w, a.host

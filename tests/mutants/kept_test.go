@@ -625,7 +625,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "who is about to come in takes beats to the whole group for a sign that it is known",
-		patches: []patch{{"join.go", "n.reg.State == RegisterJoining && n.cfg.Level == 0", "false"}},
+		patches: []patch{{"join.go", "(n.cfg.Level == 0 || n.reg.Accepted.Seq == 0)", "n.cfg.Level > 0 && n.reg.Accepted.Seq == 0"}},
 		check:   "sim TestLeaderLostAsOneJoins", breaks: "do not agree within 4s",
 	},
 	{

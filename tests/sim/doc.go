@@ -14,6 +14,9 @@
 // package control. Then the faults end, and the liveness phase asks that those who are left agree
 // on one valid view of themselves within a bound: a random core of one group, or all hosts of several.
 //
+// In runs of class Stalls only the network stalls (stall.go), and every removal is compared with the true state of the
+// network (reach.go). Those runs have no liveness phase, because all nodes must be back soon after the last stall.
+//
 // What goes wrong in the safety phase is a plan, drawn from the seed before the run begins. Mishaps
 // can so be left out one by one: Shrink finds a small run that breaks the same guarantee, and
 // testdata keeps such runs with their stories, whatever seeds come to mean later. Each fails where the

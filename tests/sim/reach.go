@@ -12,8 +12,8 @@ import (
 // This file checks G12 in runs whose only faults are network stalls. The checker uses the true state of the network and
 // never what a daemon believes. It has three rules:
 //
-//  1. When a leader first proposes to remove a node or a group, a quorum must have existed that could not reach it. That
-//     must have lasted long enough to miss rounds, and must still have been true a moment ago.
+//  1. When a leader first proposes to remove a node or a group, a quorum must have existed that could not reach it.
+//     That must have lasted long enough to miss rounds, and must still have been true a moment ago.
 //  2. A node leaves the cluster's view only through such a removal.
 //  3. Soon after the last stall, all nodes share one valid view.
 

@@ -170,7 +170,7 @@ func (n *network) delays(from, to *host, m message) bool {
 	return true
 }
 
-// retransmit delivers the queued messages in order if the stall is over. Otherwise the sender may give up on the oldest.
+// retransmit delivers the queued messages in order if the stall is over. Otherwise the sender may abandon the oldest.
 func (n *network) retransmit(c *connection, from, to *host) {
 	w := n.w
 	switch {

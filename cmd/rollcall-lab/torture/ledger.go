@@ -175,7 +175,7 @@ func withEvidence(e publish.EventDocument, inGroup []publish.EventDocument) publ
 	}
 	for _, g := range inGroup {
 		if at := cmp.Or(e.CommitNS, e.InstallNS); g.CommitNS <= at && g.LastEvidenceNS > e.LastEvidenceNS {
-			e.LastEvidenceNS, e.Why = g.LastEvidenceNS, g.Why
+			e.LastEvidenceNS, e.VerdictNS, e.Why = g.LastEvidenceNS, g.VerdictNS, g.Why
 		}
 	}
 	return e

@@ -157,7 +157,7 @@ func TestJudgeWithoutEvidence(t *testing.T) {
 	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 	for endedBefore, wrong := range map[time.Duration]int{time.Millisecond: 0, 49 * time.Millisecond: 0, 51 * time.Millisecond: 1} {
 		const lasts = 100 * time.Millisecond
-		r := &result{scenario: scenario{cutsPower: true}, options: o}
+		r := &result{scenario: scenario{runsAlone: true}, options: o}
 		r.stalls = stalls.Recorded(stalls.Lateness{At: second.Add(-endedBefore - lasts), By: lasts})
 		gone := installed(second, 2, 3, "bb", "n03")
 		gone.VerdictNS, gone.LastEvidenceNS = 0, 0

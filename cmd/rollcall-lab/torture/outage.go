@@ -53,6 +53,17 @@ func (l outages) explain(r *removal, silence time.Duration) bool {
 	})
 }
 
+// verdictLag allows for a busy machine. The timers that could cause a removal after a stall all run for longer.
+const verdictLag = 500 * time.Millisecond
+
+// lastUntilVerdict reports whether the node was unreachable at most lag before a leader decided to remove it.
+func (l outages) lastUntilVerdict(r *removal, lag time.Duration) bool {
+	verdict := control.Time(r.VerdictNS) // zero if another leader completed the removal
+	return verdict == 0 || slices.ContainsFunc(l, func(o outage) bool {
+		return o.node == r.node && o.from.Before(verdict) && (o.until == 0 || verdict.Before(o.until.Add(lag)))
+	})
+}
+
 // has reports whether a node was ever unreachable.
 func (l outages) has(node string) bool {
 	return slices.ContainsFunc(l, func(o outage) bool { return o.node == node })

@@ -40,10 +40,12 @@ const strict = 10 * time.Millisecond
 
 // judge says what went wrong, by what the nodes recorded.
 func (r *result) judge(events map[string][]publish.EventDocument) {
-	r.account = audit(events, r.began, r.crashes, func(m *removal) bool { return r.outages.explain(m, r.oneLeft()) })
+	r.account = audit(events, r.began, r.crashes, func(m *removal) bool {
+		return r.outages.explain(m, r.oneLeft()) && (!r.stallsNetwork || r.outages.lastUntilVerdict(m, r.move()+verdictLag))
+	})
 	var held []string
 	limit := r.options.Quarantine
-	if r.cutsPower {
+	if r.runsAlone {
 		limit = 0 // who counts removals may forget them
 	}
 	r.flapped, held = quarantines(events, r.began, limit, &r.account, r.crashes, r.outages.nodes())
@@ -62,7 +64,7 @@ func (r *result) judge(events map[string][]publish.EventDocument) {
 			r.wrong = append(r.wrong, line)
 		}
 	}
-	if len(r.crashes) == 0 && !r.cutsPower {
+	if len(r.crashes) == 0 && !r.runsAlone {
 		r.wrong = append(r.wrong, "no node crashed")
 	}
 	for i := range r.crashes {

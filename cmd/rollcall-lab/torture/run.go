@@ -165,7 +165,7 @@ func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- s.run(during, f) }()
-	if s.cutsPower {
+	if s.runsAlone {
 		sleep(during, p.During)
 	} else {
 		stop := f.letBackIn(during)

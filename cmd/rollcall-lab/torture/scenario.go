@@ -19,8 +19,10 @@ type scenario struct {
 	run func(ctx context.Context, f *field) error
 	// movesLead tells that the fault takes the lead from whoever has it, or may: a verdict then waits for the next.
 	movesLead bool
-	// cutsPower tells that the fault crashes nodes itself, be it all that know who crashed before: no others crash along.
-	cutsPower bool
+	// runsAlone is set if the fault can hit any node or all nodes, so that no other node is crashed meanwhile.
+	runsAlone bool
+	// stallsNetwork is set if no leader may decide on a removal once the nodes are reachable again (G12).
+	stallsNetwork bool
 }
 
 // scenarios lists all, for a machine with so many CPUs.
@@ -49,7 +51,8 @@ func scenarios() []scenario {
 		scenario{name: "daemons restarted in a row", run: restarted},
 		scenario{name: "a member flooded", run: flooded((*field).member)},
 		scenario{name: "the leader flooded", run: flooded((*field).leader)},
-		scenario{name: "outages of any hosts", run: powerless, cutsPower: true},
+		scenario{name: "network stalls", run: networkStalls, runsAlone: true, stallsNetwork: true},
+		scenario{name: "outages of any hosts", run: powerless, runsAlone: true},
 	)
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 func main() {
-	check := flag.String("check", "walks", "walks, group-walks, sim, groups, blackouts, stored or search")
+	check := flag.String("check", "walks", "walks, group-walks, stall-walks, sim, groups, blackouts, stored or search")
 	from := flag.Uint64("from", 1, "first seed")
 	seeds := flag.Uint64("seeds", 1000, "how many seeds")
 	during := flag.Duration("during", time.Hour, "stop after this time")
@@ -46,6 +46,11 @@ func main() {
 		var r explore.Report
 		tried, r = explore.Walks(beginnings(*opening, openings), *from, *seeds, *during, *only, say)
 		broken = r.Violation
+	case "stall-walks":
+		openings := explore.StallOpenings()
+		for ; tried < *seeds && broken == nil && time.Since(began) < *during; tried++ {
+			broken = explore.WalkStalls(openings, *from+tried, say)
+		}
 	case "sim", "groups", "blackouts":
 		draw := map[string]func(uint64) sim.Options{"sim": sim.Draw, "groups": sim.DrawGroups, "blackouts": blackouts}[*check]
 		for ; tried < *seeds && broken == nil && time.Since(began) < *during; tried++ {
@@ -62,7 +67,7 @@ func main() {
 		inquire(*opening, *depth)
 		return
 	default:
-		fmt.Fprintf(os.Stderr, "oracle: unknown check %q: walks, group-walks, sim, groups, blackouts, stored or search\n", *check)
+		fmt.Fprintf(os.Stderr, "oracle: unknown check %q: walks, group-walks, stall-walks, sim, groups, blackouts, stored or search\n", *check)
 		os.Exit(2)
 	}
 	verdict := os.Stdout

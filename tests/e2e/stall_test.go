@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/dataplane"
+)
+
+// TestNetworkStallRemovesNoRack stalls the whole network of three racks for longer than a deposed leader keeps the slot
+// of its group. No quorum exists during the stall, so no node may be removed during it or after it (G12).
+func TestNetworkStallRemovesNoRack(t *testing.T) {
+	t.Parallel()
+	retryOnStall(testNetworkStallRemovesNoRack)(t)
+}
+
+func testNetworkStallRemovesNoRack(t T) {
+	const (
+		stall = 4 * time.Second
+		// The root keeps a group without a leader for 10 s, so a wrong removal can come that late.
+		aftermath = 12 * time.Second
+	)
+	r := stand(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond})
+	r.seated()
+	before, began := incarnations(r.agreed(r.Names()...)), dataplane.Now()
+
+	r.must(r.Cut(netlab.Closed, r.Names()...))
+	r.until("the views are invalid", r.Names(), func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+	time.Sleep(stall)
+	r.must(r.Heal(r.Names()...))
+	r.agreed(r.Names()...)
+	time.Sleep(aftermath)
+
+	if after := incarnations(r.agreed(r.Names()...)); !maps.Equal(before, after) {
+		t.Errorf("the incarnations changed from %v to %v", before, after)
+	}
+	for _, name := range r.Names() {
+		for _, e := range installs(r.watch.Sight(name), began) {
+			if len(e.Removed) > 0 {
+				t.Fatalf("%s installed view %d of level %d without %v: %s", name, e.To, e.Level, e.Removed, e.Why)
+			}
+		}
+	}
+}

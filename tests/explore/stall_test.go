@@ -1,0 +1,19 @@
+package explore
+
+import (
+	"flag"
+	"testing"
+)
+
+var flagStalls = flag.Uint64("stalls", 40, "how many stall walks to take, from -seed on")
+
+// TestStallWalks checks G12 under random orders of events while the network stalls and returns.
+func TestStallWalks(t *testing.T) {
+	t.Parallel()
+	openings := StallOpenings()
+	for seed := *flagSeed; seed < *flagSeed+*flagStalls; seed++ {
+		if err := WalkStalls(openings, seed, nil); err != nil {
+			t.Errorf("%v\nreplay: go run ./tests/mutants/oracle -check stall-walks -from %d -seeds 1 -trace", err, seed)
+		}
+	}
+}

@@ -1,0 +1,185 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// stallScenario runs a script once for each seed on a new cluster with groups of the given sizes. The checker in
+// reach.go judges every removal, and all nodes must share one view at the end.
+func stallScenario(t *testing.T, seeds uint64, sizes []int, script func(w stage)) {
+	t.Helper()
+	for seed := uint64(1); seed <= seeds; seed++ {
+		o := layout(sizes...)
+		o.Seed, o.Class, o.Kernel, o.Jitter = seed, Stalls, true, o.Latency
+		w := set(t, o)
+		each(w.hosts, (*host).powerOn)
+		w.agree(w.hosts, time.Minute)
+		w.Run(5*time.Second + w.upto(w.Interval)) // until all seats are given
+		script(w)
+		if w.outlastStalls(); w.failure != nil {
+			t.Fatalf("seed %d: %v", seed, w.noticed())
+		}
+	}
+}
+
+// stallLinks stalls the links of some hosts, starting now.
+func (s stage) stallLinks(length time.Duration, hosts ...*host) {
+	each(hosts, func(h *host) { s.stall(h, Stall{Scope: ScopeLink, Length: length}) })
+}
+
+// intervals converts a number of intervals to a duration.
+func (s stage) intervals(n float64) time.Duration { return time.Duration(n * float64(s.Interval)) }
+
+// TestNetworkStallRemovesNoNode stalls every port at once, so no quorum exists and the checker accepts no removal. No
+// deposed leader may give up the slot of its group either.
+func TestNetworkStallRemovesNoNode(t *testing.T) {
+	for _, sizes := range [][]int{{5}, {3, 3, 3}, {2, 2, 2}, {1, 1, 1}, {1, 2, 5}} {
+		stallScenario(t, 2, sizes, func(w stage) {
+			for _, length := range []time.Duration{450 * time.Millisecond, time.Second, 10 * time.Second} {
+				for _, m := range w.during(func() {
+					w.stall(nil, Stall{Scope: ScopeNetwork, Length: length, Skew: w.Interval})
+					w.Run(length)
+				}) {
+					if m.Message.Kind == control.MessageLeave {
+						t.Fatalf("groups of %v: %s gives up its slot during the stall", sizes, m.by.name)
+					}
+				}
+				w.Run(13 * time.Second)
+			}
+		})
+	}
+}
+
+// TestLongStallKeepsTheGeneration checks that the founders leave the seats time to elect a leader after a stall that
+// lasted much longer than found_wait. The top level elects slowly here, because its frames return a second after TCP.
+func TestLongStallKeepsTheGeneration(t *testing.T) {
+	stallScenario(t, 1, []int{3, 3, 3}, func(w stage) {
+		w.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
+		w.Run(19 * time.Second)
+		w.Loss = 1
+		w.Run(4 * time.Second)
+		w.Loss = 0
+		w.Run(5 * time.Second)
+		if g := w.ledger.head.generation; g != 1 {
+			t.Errorf("the top level began again, in generation %d", g)
+		}
+	})
+}
+
+// TestReelectedLeaderKeepsItsGroup cuts a leader off from its members until it has given up the slot of its group. The
+// members return before the root has found the group gone, and may elect the same leader again.
+func TestReelectedLeaderKeepsItsGroup(t *testing.T) {
+	reelected := 0
+	stallScenario(t, 8, []int{3, 3, 3}, func(w stage) {
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: time.Second}) // Higher slots win, now and after the next stall.
+		w.Run(4 * time.Second)
+		group := (w.leaderOf(1, 0).group + 1) % 3
+		leader := w.leaderOf(0, group)
+		for _, h := range w.in(group) {
+			if h != leader {
+				w.stallLinks(w.intervals(29), h)
+			}
+		}
+		if w.Run(4 * time.Second); w.leaderOf(0, group) == leader {
+			reelected++
+		}
+	})
+	if reelected == 0 {
+		t.Error("no run elected the same leader again")
+	}
+}
+
+// TestRoundsWithoutQuorumAreNoEvidence stalls most members for almost k rounds. One of them returns a round later than
+// the others, so it misses k rounds, but a quorum has missed it for only one.
+func TestRoundsWithoutQuorumAreNoEvidence(t *testing.T) {
+	stallScenario(t, 4, []int{5}, func(w stage) {
+		members := w.followers(3)
+		w.stallLinks(w.intervals(3.9), members[:2]...)
+		w.stallLinks(w.intervals(5.3), members[2])
+	})
+}
+
+// TestProbesWithoutQuorumAreNoEvidence stalls the leader and two members, while the other two probe them. The leader
+// returns a little more than a round after the election.
+func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
+	stallScenario(t, 6, []int{5}, func(w stage) {
+		w.stallLinks(w.intervals(6), w.followers(4)[2:]...)
+		w.stallLinks(w.intervals(7.4), w.leader())
+	})
+}
+
+// TestOldProbesAreNoEvidence stalls the leader's link, and then the whole network just before the election. All ports
+// return at the same time.
+func TestOldProbesAreNoEvidence(t *testing.T) {
+	stallScenario(t, 12, []int{5}, func(w stage) {
+		leader := w.leader()
+		w.Run(leader.clock.When(leader.tally.DueAt) - w.Now + w.intervals(0.1))
+		w.stallLinks(w.intervals(25.5), leader)
+		w.Run(w.intervals(5.5))
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: w.intervals(20)})
+	})
+}
+
+// TestPairWaitsForALatePort stalls all ports. One node's port returns a little later than that of its partner, which is
+// a quorum by itself and has counted missed rounds throughout.
+func TestPairWaitsForALatePort(t *testing.T) {
+	stallScenario(t, 6, []int{2, 2, 2}, func(w stage) {
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: 3 * time.Second})
+		for _, h := range w.hosts {
+			if h.reg.Slot == 1 {
+				w.stallLinks(3*time.Second+w.intervals(3), h)
+				break
+			}
+		}
+		w.Run(10 * time.Second)
+		if w.Removals > 0 {
+			t.Fatalf("seed %d: a node was removed for a port that returned three intervals late", w.Seed)
+		}
+	})
+}
+
+// TestPairRemovesAsFastAsLargerGroups checks that the search for a witness delays no removal, even if the crashed
+// partner was the root.
+func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
+	for _, root := range []bool{false, true} {
+		w := cluster(t, layout(2, 2, 2))
+		victim := w.in(1)[1]
+		if root {
+			w.leaderOf(1, 0).handRootTo(victim)
+			w.Run(2 * time.Second)
+			if w.leaderOf(1, 0) != victim || w.leaderOf(0, 1) == victim {
+				t.Fatalf("%s is not the root, or leads its group\n%s", victim.name, w.Describe())
+			}
+		}
+		removals, began := w.removals(), w.Now
+		victim.powerOff()
+		w.Run(2 * time.Second)
+		if got := removals(); len(got) != 1 || got[0].at-began > w.intervals(float64(w.Rounds+1)) {
+			t.Errorf("the partner was the root: %v; crash at %v, removals %+v, want one within k+1 intervals", root, began, got)
+		}
+	}
+}
+
+// handRootTo sends the frame by which the root asks another seat to lead.
+func (h *host) handRootTo(next *host) {
+	seat := h.kernel.Registers[control.SeatAt(1)]
+	h.w.net.send(h, next, control.Frame{
+		Kind: control.KindHandOver, Cluster: seat.Cluster, Instance: seat.Instance, Level: 1, Ballot: seat.Promised,
+		From: seat.Slot, To: next.kernel.Registers[control.SeatAt(1)].Slot,
+	})
+}
+
+// TestStallCheckerRejectsUnjustifiedRemovals cuts a node off without recording that as a stall.
+func TestStallCheckerRejectsUnjustifiedRemovals(t *testing.T) {
+	o := layout(3, 3, 3)
+	o.Class = Stalls
+	w := cluster(t, o)
+	w.isolate(len(w.hosts)-1, true)
+	w.Run(2 * time.Second)
+	if v := w.noticed(); v == nil || v.Guarantee != "G12" {
+		t.Errorf("the checker reported %v, want G12", v)
+	}
+}
