@@ -213,7 +213,7 @@ func TestKernelRepliesHavePriority(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Transport = plane.AttachTC, transport })
 			w.Enter(t, 1)
-			dropWithoutPriority(t)
+			dropUnless(t, skbPriority, 6)
 			w.Enter(t, 0)
 			pair[0].beat(t, roster)
 			pair[0].hears(t, 1, 1)
@@ -223,7 +223,7 @@ func TestKernelRepliesHavePriority(t *testing.T) {
 		g := newTunGroup(t, false)
 		for i := range g.stations {
 			g.Enter(t, i)
-			dropWithoutPriority(t)
+			dropUnless(t, skbPriority, 6)
 		}
 		g.lead(t)
 		g.stations[2].awaitCount(t, rules.ReasonBeatTaken, 2)
@@ -232,16 +232,22 @@ func TestKernelRepliesHavePriority(t *testing.T) {
 	})
 }
 
-// dropWithoutPriority drops outgoing packets that are long enough to be frames, unless their priority is 6.
-func dropWithoutPriority(t *testing.T) {
+// Offsets of fields in struct __sk_buff.
+const (
+	skbLength   = 0
+	skbVLANTag  = 24
+	skbPriority = 32
+)
+
+// dropUnless drops outgoing packets that are long enough to be frames, unless their field has the given value.
+func dropUnless(t *testing.T, field int16, value int32) {
 	t.Helper()
-	const length, priority = 0, 32 // offsets in struct __sk_buff
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, License: "Dual BSD/GPL", Instructions: asm.Instructions{
 		asm.Mov.Imm(asm.R0, 0), // TC_ACT_OK
-		asm.LoadMem(asm.R2, asm.R1, length, asm.Word),
+		asm.LoadMem(asm.R2, asm.R1, skbLength, asm.Word),
 		asm.JLT.Imm(asm.R2, 288, "exit"),
-		asm.LoadMem(asm.R2, asm.R1, priority, asm.Word),
-		asm.JEq.Imm(asm.R2, 6, "exit"),
+		asm.LoadMem(asm.R2, asm.R1, field, asm.Word),
+		asm.JEq.Imm(asm.R2, value, "exit"),
 		asm.Mov.Imm(asm.R0, 2), // TC_ACT_SHOT
 		asm.Return().WithSymbol("exit"),
 	}})

@@ -55,14 +55,20 @@ type rig struct {
 	logs      string
 }
 
-// kernelOf fetches a kernel, or skips the test where that is not wanted.
-func kernelOf(t *testing.T, series string) *machine.Kernel {
+// kernelCache returns the directory in which kernels are kept, and skips the test if none is named.
+func kernelCache(t *testing.T) string {
 	t.Helper()
 	cache := os.Getenv("ROLLCALL_VM")
 	if cache == "" {
 		t.Skip("needs virtual machines: make test-vm")
 	}
-	k, err := machine.Fetch(t.Context(), cache, series)
+	return cache
+}
+
+// kernelOf fetches a kernel, or skips the test where that is not wanted.
+func kernelOf(t *testing.T, series string) *machine.Kernel {
+	t.Helper()
+	k, err := machine.Fetch(t.Context(), kernelCache(t), series)
 	must.Do(t, err)
 	return k
 }

@@ -36,7 +36,7 @@ func FetchInfiniBand(ctx context.Context, cache, series string) (*Kernel, error)
 			return nil, fmt.Errorf("build the softib module for Linux %s: %w; if the headers of that release are gone, remove %s", k.Release, err, k.Root)
 		}
 	}
-	k.extraModules = []string{"ib_ipoib", "bonding", "8021q", "tun"}
+	k.extraModules = []string{"ib_ipoib", "bonding", "bridge", "8021q", "ipip"}
 	k.builtModules = []string{module}
 	return k, nil
 }

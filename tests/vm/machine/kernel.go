@@ -120,7 +120,7 @@ func (k *Kernel) modules(ctx context.Context) ([]string, error) {
 	var files []string
 	for line := range strings.Lines(plan) {
 		if file, ok := strings.CutPrefix(line, "insmod "); ok {
-			files = append(files, strings.TrimSpace(file))
+			files = append(files, strings.Fields(file)[0]) // Options from the configuration of this host may follow.
 		}
 	}
 	return append(files, k.builtModules...), nil

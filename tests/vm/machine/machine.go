@@ -27,6 +27,10 @@ type Options struct {
 	Processors,
 	Megabytes int // 0: 1 and 512
 	Log string // file to which its console goes; "": none
+
+	// VirtualTime makes the guest's clock count instructions, and skip the time in which the guest is idle. A busy host
+	// then slows the guest down without the guest noticing. Such a guest cannot keep time with other machines.
+	VirtualTime bool
 }
 
 // Machine is one that was started.
@@ -100,7 +104,11 @@ func (o *Options) arguments() []string {
 	}
 	// Mitigations cost an emulated processor much, and protect nobody here.
 	at := netip.PrefixFrom(netip.MustParseAddr(address(o.Number)), 24)
-	boot := "console=ttyS0 quiet panic=-1 mitigations=off net.ifnames=0 " + qemu.EmulatedClock() + " " +
+	clock := qemu.EmulatedClock()
+	if o.VirtualTime {
+		clock = "no_timer_check tsc=reliable tsc_early_khz=1000000" // The counter then counts nanoseconds.
+	}
+	boot := "console=ttyS0 quiet panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
 		qemu.Address(name(o.Number), at, netip.Addr{})
 	args := []string{
 		"-machine", "q35", "-accel", "tcg", "-cpu", "max", "-nodefaults", "-display", "none", "-no-reboot",
@@ -110,6 +118,9 @@ func (o *Options) arguments() []string {
 		"-chardev", "socket,id=command,fd=4", "-device", "virtio-serial-pci",
 		"-device", "virtserialport,chardev=command,name=" + Port,
 		"-chardev", log, "-serial", "chardev:console",
+	}
+	if o.VirtualTime {
+		args = append(args, "-icount", "shift=2,sleep=off") // An instruction takes 4 ns.
 	}
 	if o.Disk != "" {
 		boot += fmt.Sprintf(" %s=/dev/vda", DiskKey)

@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"bytes"
+	"flag"
+	"maps"
+	"os"
+	"testing"
+	"time"
+
+	"rollcall/cmd/rollcall-lab/cluster"
+)
+
+var socketRelease = flag.String("socket-release", "", "rollcalld of release 06af87a, with which TestNodesChangePlaneInPlace starts and ends")
+
+// Nodes on devices without Ethernet headers move from the socket to the kernel and back, one after the other, and keep
+// their incarnations. The timeout of 5 s leaves a daemon time to restart on a busy host.
+func TestNodesChangePlaneInPlace(t *testing.T) {
+	t.Parallel()
+	r := build(t, cluster.Options{Nodes: 3, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10})
+	t.Cleanup(r.end)
+	r.fabric()
+	current := r.Nodes()[0].Build()
+	type step struct{ daemon, attach, plane string }
+	steps := []step{{current, "socket", "socket"}, {current, "auto", "kernel"}, {current, "socket", "socket"}}
+	if *socketRelease != "" {
+		steps[0] = step{*socketRelease, "auto", "socket"}
+		steps = append(steps, steps[0])
+	}
+	attach := "socket"
+	prepare := func(n *cluster.Node, s step) {
+		config, err := os.ReadFile(n.Config())
+		r.must(err)
+		r.must(os.WriteFile(n.Config(), bytes.Replace(config, []byte(`= "`+attach+`"`), []byte(`= "`+s.attach+`"`), 1), 0))
+		n.Install(s.daemon)
+	}
+	for _, n := range r.Nodes() {
+		prepare(n, steps[0])
+	}
+	r.must(r.Start(r.Names()...))
+	was := incarnations(r.agreed(r.Names()...))
+	for i, s := range steps[1:] {
+		attach = steps[i].attach
+		for _, n := range r.Nodes() {
+			prepare(n, s)
+			began := time.Now()
+			r.must(r.Restart(n.Name))
+			r.must(r.Answering(r.bounded(), n.Name))
+			t.Logf("%s restarted on the %s plane in %v", n.Name, s.plane, time.Since(began))
+			if d := r.status(n.Name); d.Plane != s.plane || !d.Adopted {
+				t.Fatalf("%s: plane %s, adopted %v; want %s with the previous registers", n.Name, d.Plane, d.Adopted, s.plane)
+			}
+			if is := incarnations(r.agreed(r.Names()...)); !maps.Equal(is, was) {
+				t.Fatalf("after %s moved to the %s plane, the incarnations are %v, were %v", n.Name, s.plane, is, was)
+			}
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package infiniband
+
+import (
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/tests/must"
+)
+
+// TestFaults runs one cluster through all faults, because starting daemons takes most of the time.
+func TestFaults(t *testing.T) {
+	r := start(t, Options{})
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"the kernel answers", r.kernelAnswers},
+		{"a member's daemon is killed and restarted", r.killMemberDaemon},
+		{"a member's daemon is stopped", func(t *testing.T) { _, member := r.roles(t); r.stopDaemon(t, member) }},
+		{"the leader's daemon is stopped", func(t *testing.T) { leader, _ := r.roles(t); r.stopDaemon(t, leader) }},
+		{"a real-time loop starves all daemons", r.starveDaemons},
+		{"the leader reaches a member only through others", r.breakDirectPath},
+		{"the active port of a bond fails", r.failBondPort},
+		{"a member is cut off and its VM is fenced", r.fenceIsolatedMember},
+		{"the leader is cut off", r.isolateLeader},
+		{"the subnet manager fails over", r.failOverOnlyRail},
+		{"the leader crashes under a real-time loop", r.crashLeaderUnderLoad},
+	} {
+		if !t.Run(step.name, step.run) {
+			return
+		}
+	}
+}
+
+func (r *rig) kernelAnswers(t *testing.T) {
+	for _, name := range r.Names() {
+		s := r.status(t, name)
+		if s.Plane != "kernel" || s.Pacing.Pacer != "kernel" || s.Interface != Device || s.Attach != "tc" {
+			t.Errorf("%s: plane %s, pacer %s, attached to %s by %s; refused: %q", name, s.Plane, s.Pacing.Pacer, s.Interface, s.Attach, s.Refused)
+		}
+	}
+}
+
+func (r *rig) killMemberDaemon(t *testing.T) {
+	_, member := r.roles(t)
+	r.undisturbed(t, func(l *leases) {
+		must.Do(t, r.End(syscall.SIGKILL, member))
+		l.observe(outage, poll)
+		must.Do(t, r.Start(member))
+		must.Do(t, r.Answering(bounded(t), member))
+	})
+}
+
+func (r *rig) stopDaemon(t *testing.T, name string) {
+	r.undisturbed(t, func(l *leases) {
+		must.Do(t, r.Signal(syscall.SIGSTOP, name))
+		l.observe(outage, poll)
+		must.Do(t, r.Signal(syscall.SIGCONT, name))
+	})
+}
+
+func (r *rig) starveDaemons(t *testing.T) {
+	r.undisturbed(t, func(l *leases) {
+		must.Do(t, Monopolize(AboveDaemons, func() { l.observe(outage, 0) }))
+	})
+}
+
+// breakDirectPath gives the leader a wrong queue pair number for the member.
+func (r *rig) breakDirectPath(t *testing.T) {
+	leader, member := r.roles(t)
+	wrong := &netlink.Neigh{IP: r.node(t, member).IPv4.AsSlice(), State: netlink.NUD_PERMANENT}
+	if *ipv6 {
+		wrong.IP = r.node(t, member).IPv6.AsSlice()
+	}
+	wrong.LinkIndex = r.device(t, leader).Index
+	wrong.HardwareAddr = append(net.HardwareAddr{0, 0, 0xff, 0xff}, r.device(t, member).HardwareAddr[4:]...)
+	before := r.count(t, leader, control.ReasonRelayedEcho)
+	r.keepsMembers(t, func() {
+		must.Do(t, r.Network().Inside(leader, func() error { return netlink.NeighSet(wrong) }))
+		time.Sleep(outage)
+		must.Do(t, r.Network().Inside(leader, func() error { return netlink.NeighDel(wrong) }))
+	})
+	if r.count(t, leader, control.ReasonRelayedEcho) == before {
+		t.Error("the leader received no relayed reply")
+	}
+}
+
+func (r *rig) device(t *testing.T, name string) *netlink.LinkAttrs {
+	var link netlink.Link
+	must.Do(t, r.Network().Inside(name, func() (err error) {
+		link, err = netlink.LinkByName(Device)
+		return err
+	}))
+	return link.Attrs()
+}
+
+// count returns how many frames the node's kernel has counted with the reason.
+func (r *rig) count(t *testing.T, name string, reason control.Reason) uint64 {
+	n := r.node(t, name)
+	pinned, err := dataplane.Inspect(n.PinDir(), n.Lab)
+	must.Do(t, err)
+	return pinned.Frames[reason]
+}
+
+func (r *rig) failBondPort(t *testing.T) {
+	if !*bond {
+		t.Skip("needs -bond")
+	}
+	leader, member := r.roles(t)
+	for _, name := range []string{member, leader} {
+		r.keepsMembers(t, func() {
+			must.Do(t, r.FailActivePort(name))
+			time.Sleep(outage)
+		})
+	}
+}
+
+func (r *rig) isolateLeader(t *testing.T) {
+	leader, _ := r.roles(t)
+	fault := dataplane.Now()
+	must.Do(t, r.Isolate(leader))
+	r.removed(t, fault, leader)
+	must.Do(t, r.Isolate())
+	r.settled(t)
+}
+
+// failOver runs a subnet manager failover during which the subnet administrator is silent for an outage.
+func failOver(t *testing.T, l *leases) {
+	finish, err := FailOver()
+	must.Do(t, err)
+	l.observe(outage, poll)
+	must.Do(t, finish())
+}
+
+// In datagram mode a failover stops all traffic, so all leases lapse. Established connections need no path record.
+func (r *rig) failOverOnlyRail(t *testing.T) {
+	l := r.leases(t)
+	r.settled(t)
+	failOver(t, l)
+	r.settled(t)
+	if want := map[string]int{"datagram": len(r.Names()), "connected": 0}[*mode]; len(l.lapsed) != want {
+		t.Errorf("the leases of %v lapsed, want %d", l.lapsed, want)
+	}
+}
+
+// crashLeaderUnderLoad first invalidates all paths and lets idle connections expire. The members can then reach each
+// other during the loop only because the daemons keep those paths resolved.
+func (r *rig) crashLeaderUnderLoad(t *testing.T) {
+	const idle = 70 * time.Second // IPoIB closes connections after 60 s without traffic.
+	finish, err := FailOver()
+	must.Do(t, err)
+	must.Do(t, finish())
+	time.Sleep(idle)
+	leader, _ := r.roles(t)
+	fault, err := r.CrashUnderLoad(leader, outage)
+	must.Do(t, err)
+	if removal := r.removed(t, fault, leader); removal.Since(removal.Last().At) >= outage {
+		t.Errorf("%s was removed only after the loop had ended", leader)
+	}
+}
+
+func TestSecondRailOutlastsFailover(t *testing.T) {
+	r := start(t, Options{Ethernet: true})
+	r.kernelAnswers(t)
+	r.undisturbed(t, func(l *leases) { failOver(t, l) })
+
+	// The IPoIB rail must have recovered, because it now has to carry the cluster alone.
+	time.Sleep(outage)
+	r.undisturbed(t, func(l *leases) {
+		must.Do(t, r.CutRail(1, netlab.Closed, r.Names()...))
+		l.observe(outage, poll)
+		must.Do(t, r.HealRail(1, r.Names()...))
+	})
+}
+
+// The guest starts a daemon so slowly that each node is removed and joins again. The cluster must not lose another node
+// or its instance.
+func TestUpgrade(t *testing.T) {
+	if *previous == "" {
+		t.Skip("needs -previous")
+	}
+	r := start(t, Options{Daemon: *previous})
+	first := r.settled(t)
+	for _, n := range r.Nodes() {
+		if s := r.status(t, n.Name); s.Plane != "socket" {
+			t.Fatalf("%s starts on the %s plane", n.Name, s.Plane)
+		}
+		n.Install("/bin/rollcalld")
+		must.Do(t, r.Restart(n.Name))
+		must.Do(t, r.Answering(bounded(t), n.Name))
+		time.Sleep(outage)
+		if now := r.settled(t); now.Instance != first.Instance {
+			t.Errorf("after the upgrade of %s, the instance is %d", n.Name, now.Instance)
+		}
+	}
+	r.kernelAnswers(t)
+}

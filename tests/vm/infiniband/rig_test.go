@@ -1,0 +1,174 @@
+package infiniband
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/cilium/ebpf"
+
+	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
+	"rollcall/tests/must"
+	"rollcall/view/publish"
+)
+
+var (
+	mode     = flag.String("mode", "datagram", "IPoIB mode: datagram or connected")
+	ipv6     = flag.Bool("ipv6", false, "send frames over IPv6")
+	bond     = flag.Bool("bond", false, "give each node a bond of two IPoIB devices")
+	previous = flag.String("previous", "", "rollcalld of release 06af87a, from which TestUpgrade starts")
+)
+
+const (
+	// outage is how long faults last. It is three times the silence after which a node is removed.
+	outage = 3 * Rounds * Interval
+
+	// timeout bounds each wait, in the guest's virtual time.
+	timeout = 3 * time.Minute
+)
+
+// rig is a running cluster under test.
+type rig struct {
+	*Cluster
+	watch *cluster.Watch
+}
+
+// start starts a cluster with the options from the command line, and waits until all nodes are alive.
+func start(t *testing.T, o Options) *rig {
+	t.Helper()
+	if !InGuest() {
+		t.Skip("needs the guest that make test-vm boots")
+	}
+	o.Mode, o.IPv6, o.Bond = *mode, *ipv6, *bond
+	c, err := Build(o)
+	must.Do(t, err)
+	r := &rig{Cluster: c}
+	r.watch, err = c.Watch(c.Names()...)
+	must.Do(t, err)
+	t.Cleanup(func() {
+		for _, n := range c.Nodes() {
+			if t.Failed() {
+				t.Logf("the log of %s ends with:\n%s", n.Name, n.LogTail(25))
+			}
+		}
+		r.watch.Stop()
+		must.Do(t, c.Isolate())
+		must.Do(t, c.Down())
+	})
+	must.Do(t, c.Start(c.Names()...))
+	r.settled(t)
+	return r
+}
+
+func bounded(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("not within %v", timeout))
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// settled waits until all nodes see each other alive in one valid view, and returns that view.
+func (r *rig) settled(t *testing.T) *publish.Document {
+	t.Helper()
+	d, err := r.watch.Settled(bounded(t), r.Names()...)
+	must.Do(t, err)
+	return d
+}
+
+// roles waits until the cluster has settled, and returns its leader and another member.
+func (r *rig) roles(t *testing.T) (leader, member string) {
+	t.Helper()
+	leader = r.settled(t).Leader
+	return leader, r.Without(leader)[2]
+}
+
+func (r *rig) node(t *testing.T, name string) *cluster.Node {
+	t.Helper()
+	n, err := r.Node(name)
+	must.Do(t, err)
+	return n
+}
+
+func (r *rig) status(t *testing.T, name string) *publish.StatusDocument {
+	t.Helper()
+	s, err := r.node(t, name).Client().Status(bounded(t))
+	must.Do(t, err)
+	return s
+}
+
+// removed waits until all other nodes have removed the victim.
+func (r *rig) removed(t *testing.T, fault control.Time, victim string) *cluster.Removal {
+	t.Helper()
+	removal, err := r.watch.Removed(bounded(t), fault, []string{victim}, r.Without(victim))
+	must.Do(t, err)
+	if !slices.Equal(removal.Record.Removed, []string{victim}) {
+		t.Errorf("removed %v, want only %s", removal.Record.Removed, victim)
+	}
+	t.Logf("all nodes had removed %s after %v", victim, removal.Since(removal.Last().At).Round(time.Millisecond))
+	return removal
+}
+
+// keepsMembers runs a fault, and checks that no node was removed because of it.
+func (r *rig) keepsMembers(t *testing.T, fault func()) {
+	t.Helper()
+	before := r.settled(t)
+	fault()
+	time.Sleep(Rounds * Interval) // A removal that the fault caused is decided by now.
+	after := r.settled(t)
+	for i, m := range after.Members {
+		if m.Incarnation != before.Members[i].Incarnation {
+			t.Errorf("%s was removed and joined again", m.Name)
+		}
+	}
+}
+
+// leases reads the nodes' registers in the kernel, so it also works while no daemon runs.
+type leases struct {
+	registers map[string]*ebpf.Map
+	lapsed    []string // the nodes that were seen without a valid lease
+}
+
+func (r *rig) leases(t *testing.T) *leases {
+	t.Helper()
+	l := &leases{registers: map[string]*ebpf.Map{}}
+	for _, n := range r.Nodes() {
+		m, err := ebpf.LoadPinnedMap(filepath.Join(kernel.PinPath(n.PinDir(), n.Lab), kernel.MapGroup), &ebpf.LoadPinOptions{ReadOnly: true})
+		must.Do(t, err)
+		t.Cleanup(func() { m.Close() })
+		l.registers[n.Name] = m
+	}
+	return l
+}
+
+// observe checks all leases for the duration. It sleeps for pause between checks, so it spins if pause is 0.
+func (l *leases) observe(duration, pause time.Duration) {
+	var r control.Register
+	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(pause) {
+		for name, m := range l.registers {
+			now := dataplane.Now()
+			if (m.Lookup(uint32(0), plane.BytesOf(&r)) != nil || !r.Valid(now)) && !slices.Contains(l.lapsed, name) {
+				l.lapsed = append(l.lapsed, name)
+			}
+		}
+	}
+}
+
+// poll is the pause between two checks of the leases.
+const poll = 20 * time.Millisecond
+
+// undisturbed runs a fault, and checks that no node was removed and that the fault observed no lapsed lease.
+func (r *rig) undisturbed(t *testing.T, fault func(*leases)) {
+	t.Helper()
+	l := r.leases(t)
+	r.keepsMembers(t, func() { fault(l) })
+	if len(l.lapsed) > 0 {
+		t.Errorf("the leases of %v lapsed", l.lapsed)
+	}
+}
