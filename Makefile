@@ -72,6 +72,10 @@ run-groups: bpffs build ## show a cluster of three groups lose a member, leaders
 run-machines: bpffs vm-tools build bin/machines ## show virtual machines on three hosts outlive a crash, and a host that is cut off (root)
 	bin/rollcall-lab machines
 
+.PHONY: run-infiniband
+run-infiniband: vm-tools ## show a cluster on simulated InfiniBand lose a daemon and its leader (root)
+	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
+
 .PHONY: bench
 bench: bpffs build bin/lab-memberlist ## measure detection, agreement and what daemons cost, beside memberlist and the machine's floor (root)
 	bin/rollcall-lab bench --peer bin/lab-memberlist
@@ -121,7 +125,11 @@ test: vet bpffs-if-root ## run all tests, layer by layer; what needs root says w
 test-vm: vm-tools ## run the tests that need other kernels, Linux 6.1 and 6.12, in small virtual machines (root)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # what a killed run leaves is there, too
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
-		go test -count=1 -p 1 -timeout 10m ./tests/vm/...
+		go test -count=1 -p 1 -timeout 11m ./tests/vm/...
+
+.PHONY: test-fabrics
+test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
 
 # Commands and the Debian packages that have them, for the tests of what a site runs beside Rollcall.
 SITE_TOOLS := ip:iproute2 chromium:chromium nginx:nginx-light
@@ -206,10 +214,12 @@ bpffs-if-root:
 vm-tools:
 	@[[ $$(id -u) = 0 ]] || { echo 'needs root: it makes a network namespace for the virtual machines'; exit 1; }; \
 	missing=(); \
-	for tool in qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2 mke2fs:e2fsprogs; do \
+	for tool in qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2 mke2fs:e2fsprogs gcc-12:gcc-12; do \
 		command -v $${tool%:*} >/dev/null || missing+=($${tool#*:}); \
 	done; \
-	dpkg-query -W -f '$${Status}' busybox-static 2>/dev/null | grep -q 'ok installed' || missing+=(busybox-static); \
+	for package in busybox-static libelf1; do \
+		dpkg-query -W -f '$${Status}' $$package 2>/dev/null | grep -q 'ok installed' || missing+=($$package); \
+	done; \
 	[[ $${#missing[@]} = 0 ]] && exit 0; \
 	echo "installing $${missing[*]}"; \
 	apt-get update -qq --error-on=any && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
