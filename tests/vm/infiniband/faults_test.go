@@ -1,13 +1,17 @@
 package infiniband
 
 import (
+	"bytes"
 	"net"
+	"net/netip"
+	"os/exec"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink"
 
+	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/control"
 	"rollcall/dataplane"
@@ -22,6 +26,7 @@ func TestFaults(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"the kernel answers", r.kernelAnswers},
+		{"the kernel answers pings", r.kernelAnswersPings},
 		{"a member's daemon is killed and restarted", r.killMemberDaemon},
 		{"a member's daemon is stopped", func(t *testing.T) { _, member := r.roles(t); r.stopDaemon(t, member) }},
 		{"the leader's daemon is stopped", func(t *testing.T) { leader, _ := r.roles(t); r.stopDaemon(t, leader) }},
@@ -46,6 +51,26 @@ func (r *rig) kernelAnswers(t *testing.T) {
 			t.Errorf("%s: plane %s, pacer %s, attached to %s by %s; refused: %q", name, s.Plane, s.Pacing.Pacer, s.Interface, s.Attach, s.Refused)
 		}
 	}
+}
+
+// kernelAnswersPings relies on the exit code, which is 0 only if the peer's kernel answered every ping.
+func (r *rig) kernelAnswersPings(t *testing.T) {
+	from, to := r.Nodes()[1], r.Nodes()[2]
+	var out bytes.Buffer
+	ping := exec.Command("rollcall", "ping", "--config", from.Config(), "--count", "10", address(to).String())
+	ping.Stdout, ping.Stderr = &out, &out
+	must.Do(t, r.Network().Start(from.Name, ping))
+	if err := ping.Wait(); err != nil {
+		t.Errorf("%v:\n%s", err, &out)
+	}
+}
+
+// address returns the node's address on the fabric.
+func address(n *cluster.Node) netip.Addr {
+	if *ipv6 {
+		return n.IPv6
+	}
+	return n.IPv4
 }
 
 func (r *rig) killMemberDaemon(t *testing.T) {
@@ -75,10 +100,7 @@ func (r *rig) starveDaemons(t *testing.T) {
 // breakDirectPath gives the leader a wrong queue pair number for the member.
 func (r *rig) breakDirectPath(t *testing.T) {
 	leader, member := r.roles(t)
-	wrong := &netlink.Neigh{IP: r.node(t, member).IPv4.AsSlice(), State: netlink.NUD_PERMANENT}
-	if *ipv6 {
-		wrong.IP = r.node(t, member).IPv6.AsSlice()
-	}
+	wrong := &netlink.Neigh{IP: address(r.node(t, member)).AsSlice(), State: netlink.NUD_PERMANENT}
 	wrong.LinkIndex = r.device(t, leader).Index
 	wrong.HardwareAddr = append(net.HardwareAddr{0, 0, 0xff, 0xff}, r.device(t, member).HardwareAddr[4:]...)
 	before := r.count(t, leader, control.ReasonRelayedEcho)
