@@ -126,7 +126,7 @@ func TestKernelServesAnyLinkHeader(t *testing.T) {
 	}
 }
 
-func TestKernelAnswersOnIPDeviceAcrossRestart(t *testing.T) {
+func TestKernelAnswersOnIPDeviceUntilDetached(t *testing.T) {
 	for _, filters := range []bool{false, true} {
 		t.Run(fmt.Sprint("filters ", filters), func(t *testing.T) {
 			hangFilters(t, filters)
@@ -146,6 +146,11 @@ func TestKernelAnswersOnIPDeviceAcrossRestart(t *testing.T) {
 			}
 			if n := doorsAt(t, planetest.Interface); n != 1 || member.rails[0].held.filter != filter {
 				t.Errorf("the restart left %d entry programs, and filter %d in place of %d", n, member.rails[0].held.filter, filter)
+			}
+
+			must.Do(t, errors.Join(member.Close(), Detach(member.opt.PinDir, member.opt.Cluster)))
+			if n := doorsAt(t, planetest.Interface); n != 0 {
+				t.Errorf("detaching left %d entry programs", n)
 			}
 		})
 	}

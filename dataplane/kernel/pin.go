@@ -260,6 +260,9 @@ func leaveMulticast(dir string, rail int, d door) error {
 	if err != nil || r.State == rules.RegisterVacant {
 		return nil
 	}
+	if link := plane.LinkOf(l); !link.Layer().Ethernet {
+		return nil
+	}
 	fd, err := plane.RequestSocket()
 	if err != nil {
 		return err

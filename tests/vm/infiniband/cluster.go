@@ -108,13 +108,13 @@ func (c *Cluster) Isolate(names ...string) error {
 // CrashUnderLoad isolates a node and kills its daemon, and returns the time of that crash. For the given duration after
 // the crash, a real-time loop takes all CPU time that the other daemons do not use.
 func (c *Cluster) CrashUnderLoad(name string, duration time.Duration) (at control.Time, err error) {
-	unprivileged := Monopolize(BelowDaemons, func() {
+	loopErr := Monopolize(BelowDaemons, func() {
 		at = dataplane.Now()
 		err = errors.Join(c.Isolate(name), c.Signal(syscall.SIGKILL, name))
 		for dataplane.Now().Since(at) < duration {
 		}
 	})
-	return at, errors.Join(unprivileged, err)
+	return at, errors.Join(loopErr, err)
 }
 
 // Without returns the names of all nodes except one.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,7 +21,7 @@ const (
 // Monopolize calls spin with a real-time priority, and with the kernel's protections for other threads turned off.
 // Unless spin blocks, no thread of a lower priority runs until it returns.
 func Monopolize(priority uint32, spin func()) error {
-	if err := disableThrottling(); err != nil {
+	if err := disableThrottlingOnce(); err != nil {
 		return fmt.Errorf("let real-time threads use the whole CPU: %w", err)
 	}
 	runtime.LockOSThread()
@@ -37,6 +38,9 @@ func setScheduler(policy, priority uint32) error {
 	return os.NewSyscallError("sched_setattr", unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: policy, Priority: priority}, 0))
 }
 
+// Linux 6.12 refuses to change sched_rt_runtime_us once the fair server is off.
+var disableThrottlingOnce = sync.OnceValue(disableThrottling)
+
 func disableThrottling() error {
 	if !InGuest() {
 		return errors.New("this is only done in the test guest")
@@ -44,7 +48,7 @@ func disableThrottling() error {
 	if err := os.WriteFile("/proc/sys/kernel/sched_rt_runtime_us", []byte("-1"), 0); err != nil {
 		return err
 	}
-	if err := unix.Mount("debugfs", "/sys/kernel/debug", "debugfs", 0, ""); err != nil && !errors.Is(err, unix.EBUSY) {
+	if err := unix.Mount("debugfs", "/sys/kernel/debug", "debugfs", 0, ""); err != nil {
 		return err
 	}
 	const fairServer = "/sys/kernel/debug/sched/fair_server/cpu0/runtime" // since Linux 6.12
