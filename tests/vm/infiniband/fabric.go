@@ -95,7 +95,8 @@ func createDevice(adapters []int) error {
 	}
 	bond := netlink.NewLinkBond(netlink.LinkAttrs{Name: Device, TxQLen: -1})
 	bond.Mode, bond.Miimon = netlink.BOND_MODE_ACTIVE_BACKUP, 100 // IPoIB supports no other mode.
-	bond.NumPeerNotif = 5                                         // The first announcement of a new port may precede its multicast join.
+	// The first announcement of a new port may precede its multicast join.
+	bond.NumPeerNotif = 5
 	err := netlink.LinkAdd(bond)
 	for _, adapter := range adapters {
 		port, missing := netlink.LinkByName(portName(adapter))
