@@ -90,3 +90,33 @@ func TestFramesAtSiblingAreAnswered(t *testing.T) {
 		})
 	}
 }
+
+// TestTwoRailsInOneSubnet sends the first rail's frames to the second rail's interface, whose entry program must leave
+// them to the forwarder. The forwarder must not be taken for a program that overtook the entry program.
+func TestTwoRailsInOneSubnet(t *testing.T) {
+	for name, filters := range map[string]bool{"tcx": false, "filters": true} {
+		t.Run(name, func(t *testing.T) {
+			hangFilters(t, filters)
+			w := planetest.NewWire(t)
+			w.Enter(t, 1)
+			mac := net.HardwareAddr{2, 0x77, 0, 0, 1, 2}
+			second := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "second", ParentIndex: linkOf(t, planetest.Interface).Attrs().Index, HardwareAddr: mac}}
+			must.Do(t, errors.Join(netlink.LinkAdd(second), planetest.LinkUp("second"), planetest.AddAddress("second", "10.77.0.102/24")))
+			opt := planetest.Options(planetest.PinDir(t))
+			opt.Attach, opt.Rails = plane.AttachTC, append(opt.Rails, plane.Rail{Interface: "second"})
+			for _, r := range openKernel(t, opt).rails {
+				if err := r.held.misses(r.Link.Index); err != nil || countForwarders(t, r.Link.Name) != 1 {
+					t.Errorf("%s has %d forwarders, and its entry program: %v", r.Link.Name, countForwarders(t, r.Link.Name), err)
+				}
+			}
+
+			w.Enter(t, 0)
+			must.Do(t, netlink.NeighSet(&netlink.Neigh{
+				LinkIndex: linkOf(t, planetest.Interface).Attrs().Index, IP: w.Addrs[1].AsSlice(), State: netlink.NUD_PERMANENT, HardwareAddr: mac,
+			}))
+			if !kernelAnswers(t, w.Addrs[1], opt.Keys) {
+				t.Error("the kernel does not answer a frame for the first rail that arrives at the second")
+			}
+		})
+	}
+}

@@ -673,6 +673,11 @@ var kept = []mutant{
 		patches: []patch{{"host.go", "h.in.Registers[p].Instance < latest", "latest == 0"}},
 		check:   "../control TestOneInstanceAHost", breaks: "keeps its register",
 	},
+	{
+		name:    "a ping names an instance",
+		patches: []patch{{"rules/ping.go", "Flags: FlagPing, Cluster: cluster,", "Flags: FlagPing, Instance: 2, Cluster: cluster,"}},
+		check:   "../control/rules TestPingIsHarmless", breaks: "a register that does not know pings reacts",
+	},
 }
 
 // closedForAll has whoever closed an instance close it for those who went on without it.
