@@ -79,10 +79,11 @@ func Play(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := c.prepare(); err != nil {
 		return err
 	}
-	began := time.Now()
-	if err := c.boot(ctx, began); err != nil {
+	if err := c.open(ctx); err != nil {
 		return err
 	}
+	began := time.Now()
+	c.boot(ctx)
 	go func() {
 		var err error
 		for err == nil {
@@ -135,20 +136,28 @@ func checkCount(nodes int) error {
 	return nil
 }
 
-// boot starts all players, one after the other.
-func (c *crowd) boot(ctx context.Context, began time.Time) error {
+// open creates all nodes. It runs before the first one boots, because the running nodes would slow it down.
+func (c *crowd) open(ctx context.Context) error {
 	shared := c.sharedConfig()
 	groups := c.cfg.Groups[len(c.cfg.Groups)-groupsOf(c.Nodes):]
 	for i := range c.Nodes {
-		time.Sleep(time.Until(began.Add(time.Duration(i) * bootEvery)))
 		cfg, at, group := shared, playedAddress(i), &groups[i/control.Slots]
 		cfg.Group, cfg.Allowed = group.ID, group.Nodes
 		cfg.Self = control.Peer{Name: playedName(i), RPC: at.String(), Rails: []control.Endpoint{{UDP: at}}}
-		if err := c.players[at.String()].boot(ctx, cfg, at); err != nil {
+		if err := c.players[at.String()].open(ctx, cfg, at); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// boot starts the nodes one after the other, and returns when the last has started.
+func (c *crowd) boot(ctx context.Context) {
+	first := dataplane.Now()
+	for i := range c.Nodes {
+		c.players[playedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
+	}
+	pause(ctx, time.Duration(c.Nodes)*bootEvery)
 }
 
 func groupsOf(nodes int) int { return (nodes + control.Slots - 1) / control.Slots }

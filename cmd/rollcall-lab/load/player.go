@@ -27,13 +27,14 @@ type player struct {
 	sender *calls.Sender
 
 	mu        sync.Mutex
-	host      *control.Host // nil until the node has booted
+	host      *control.Host
+	booted    control.Time // when the node boots; zero until that is scheduled
 	registers [control.Places]control.Register
 	timer     *time.Timer
 }
 
-// boot opens the node's port and takes its first step. Its server ends with ctx.
-func (p *player) boot(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
+// open creates the node and opens its port until ctx ends. The node sends nothing before it boots.
+func (p *player) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
 	c := p.crowd
 	identity, err := calls.NewIdentity(c.ring, cfg.Cluster, cfg.Self.Name)
 	if err != nil {
@@ -51,19 +52,24 @@ func (p *player) boot(ctx context.Context, cfg control.HostConfig, at netip.Addr
 		err = p.serve(ctx, &calls.Server{Cluster: cfg.Cluster, Identity: identity, Take: p.take, Sender: p.sender, Log: zerolog.Nop()}, at)
 	}
 	if err != nil {
-		return fmt.Errorf("boot %s: %w", cfg.Self.Name, err)
+		return fmt.Errorf("open the port of %s: %w", cfg.Self.Name, err)
 	}
 
-	p.mu.Lock()
 	for place := range control.Place(control.Places) {
 		keys := c.keys.Command(place)
 		p.registers[place].Incarnation = rand.Uint64() | 1
 		p.registers[place].Apply(&keys)
 	}
 	p.host = control.NewHost(cfg)
-	p.timer = time.AfterFunc(0, func() { p.step(nil) })
-	p.mu.Unlock()
 	return nil
+}
+
+// bootAt schedules the node's first step.
+func (p *player) bootAt(at control.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.booted = at
+	p.timer = time.AfterFunc(at.Since(dataplane.Now()), func() { p.step(nil) })
 }
 
 // serve opens the node's port until ctx ends.
@@ -109,10 +115,10 @@ func (p *player) take(m control.Message, processed func()) error {
 func (p *player) step(m *control.Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.host == nil {
+	now := dataplane.Now()
+	if p.booted == 0 || m != nil && now.Before(p.booted) {
 		return
 	}
-	now := dataplane.Now()
 	out := p.host.Step(now, control.HostInput{Registers: &p.registers, Tallies: new([control.Levels]*control.Tally), Message: m})
 	for _, e := range out.Messages {
 		p.send(e)
