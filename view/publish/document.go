@@ -375,7 +375,7 @@ type StatsDocument struct {
 	Sent        uint64            `json:"sent"`          // frames
 	Letters     uint64            `json:"messages"`      // to other daemons
 	Taken       uint64            `json:"calls_taken"`   // of other daemons
-	Denied      uint64            `json:"calls_refused"` // without the cluster's key, or not understood
+	Denied      uint64            `json:"calls_refused"` // without the cluster's key, not understood, or under overload
 	Failed      uint64            `json:"calls_failed"`  // to other daemons
 	Views       uint64            `json:"views"`         // installed
 	Voluntary   uint64            `json:"context_switches_voluntary"`
