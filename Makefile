@@ -87,6 +87,11 @@ torture: bpffs build ## let a cluster live through faults of every kind, SECONDS
 	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 
+.PHONY: load
+load: bpffs build ## measure real founders next to 10,000 waiting and 2,000 unreachable played nodes (root)
+	bin/rollcall-lab load
+	bin/rollcall-lab load --direct
+
 .PHONY: ladder
 ladder: bpffs build bin/lab-memberlist ## the same at 10 ms beside user-space peers: memberlist, and our socket plane, SECONDS (60) each (root)
 	bin/rollcall-lab ladder --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS)
