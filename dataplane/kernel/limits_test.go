@@ -68,6 +68,7 @@ func TestProgramsLoad(t *testing.T) {
 			compareStacks(t, p.VerifierLog, stacksOf(spec.Programs[name]))
 		})
 	}
+	t.Run("rc_forward", testForwarderLoads)
 }
 
 // The verifier tells the stacks of all functions in one line or, as Linux 7.3 does, has a line for each.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 
 	"rollcall/control/rules"
@@ -119,4 +120,15 @@ func TestTwoRailsInOneSubnet(t *testing.T) {
 			}
 		})
 	}
+}
+
+// testForwarderLoads is part of TestProgramsLoad, which also runs on older kernels in VMs.
+func testForwarderLoads(t *testing.T) {
+	entries, err := ebpf.NewMap(builtIn(t).Maps[mapTCProgs])
+	must.Do(t, err)
+	defer entries.Close()
+	k := &Plane{coll: &ebpf.Collection{Maps: map[string]*ebpf.Map{mapTCProgs: entries}}}
+	program, err := k.loadForwarder(forwarder{rail: 2, address: netip.MustParseAddr("10.77.0.1")})
+	must.Do(t, err)
+	program.Close()
 }
