@@ -137,7 +137,10 @@
 //     another ballot, and answers with that.
 //   - V5 One disk: a host keeps the disk of a machine until the machine is deleted, or until another host has said that
 //     it runs it and that is decided (virtual.OrderRun). Until then the machine goes on with that disk where it comes
-//     back to the host.
+//     back to the host. Afterwards rollcall-vmd retains the disk for a configured time.
+//   - V6 Grace period: if Config.VirtualLocalDisks is set, a VM with a disk that loses its host is assigned to another
+//     host only after its own has been out of the view for Config.VirtualGrace, and not while that host is under
+//     network maintenance (leader_absences.go). An operator can end the wait with virtual.OrderMove.
 //
 // # How a cluster comes back
 //
