@@ -76,19 +76,37 @@ __attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rai
 	return 0;
 }
 
-/* Sends the frame in the packet, whose sum is given, by one rail to everybody that the round of a level names. */
+/* Like rc_next, but continues at slot 0 after the last slot. */
+__attribute__((noinline)) __u32 rc_next_around(const struct rc_bitmap *set, __u32 from)
+{
+	__u32 slot = rc_next(set, from);
+
+	return slot < RC_SLOTS ? slot : rc_next(set, 0);
+}
+
+/*
+ * Sends the frame in the packet, whose sum is given, by one rail to everybody that the round of a level names.
+ *
+ * Each round starts at a different quarter of the slots. A queue that is too short for the burst drops its end and
+ * the retries behind it, so a fixed order would make the same live members miss every round.
+ */
 __attribute__((noinline)) int rc_fan_out(struct __sk_buff *skb, __u32 level, __u32 own, __u32 rail, __u32 sum)
 {
 	const struct rc_room *room = rc_room_at(0);
+	const struct rc_tally *t = rc_tally_at(level);
 	const struct rc_peer *all = rc_find_peer(level, own, rail);
+	__u32 first;
 
 	if (all && all->transport)
 		return rc_send(skb, level * RC_SLOTS + own, rail, sum, false);
-	if (!room)
+	if (!room || !t)
 		return 0;
-	for (__u32 n = 0, slot = rc_next(&room->out.to, 0); n < RC_SLOTS && slot < RC_SLOTS; n++) {
+	first = rc_next_around(&room->out.to, t->round % RC_WORDS_OF_SLOTS * 64);
+	for (__u32 n = 0, slot = first; n < RC_SLOTS && slot < RC_SLOTS; n++) {
 		rc_send(skb, level * RC_SLOTS + slot, rail, sum, false);
-		slot = rc_next(&room->out.to, slot + 1);
+		slot = rc_next_around(&room->out.to, slot + 1);
+		if (slot == first)
+			break;
 	}
 	return 0;
 }

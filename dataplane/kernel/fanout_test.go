@@ -1,0 +1,72 @@
+package kernel
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/cilium/ebpf"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
+	"rollcall/tests/must"
+)
+
+// captureLoopback returns a socket that receives the frames sent on loopback in the calling thread's namespace.
+func captureLoopback(t *testing.T) int {
+	lo, err := netlink.LinkByName("lo")
+	must.Do(t, err)
+	must.Do(t, netlink.LinkSetUp(lo))
+	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	must.Do(t, err)
+	t.Cleanup(func() { unix.Close(socket) })
+	must.Do(t, unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20))
+	all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
+	must.Do(t, unix.Bind(socket, &unix.SockaddrLinklayer{Protocol: all, Ifindex: lo.Attrs().Index}))
+	return socket
+}
+
+// If a queue drops the end of each burst, no member may be at the end in every round.
+func TestHeartbeatsLeaveInRotatingOrder(t *testing.T) {
+	const firstPort, destinationPort = 20000, plane.EtherHeader + ip4Header + 2
+	k := openTestKernelBy(t, false)
+	w, _, _ := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
+	w.Enter(t, 0)
+	socket := captureLoopback(t)
+	k.put("rc_host", 1, make([]byte, len(plane.BytesOf(&hosts[1])))) // one rail
+	var way peer
+	for slot := range uint16(rules.Slots) { // the port identifies the slot
+		way = byUDP(1, hostMAC, peerMAC, netip.AddrPortFrom(netip.AddrFrom4(hostIP4), plane.DefaultPort), netip.AddrPortFrom(netip.AddrFrom4(peerIP4), firstPort+slot), 0)
+		k.put(mapPeer, int(slot)*rules.RailsMax, way)
+	}
+	k.put(mapPeer, int(ownSlot)*rules.RailsMax, peer{}) // no broadcast
+	k.put("rc_pace", 0, &pace{Headers: [2]uint32{way.length, way.length}, Clock: 1, Tick: 1})
+	tally, early := k.lead(rules.Slots), rules.Of(ownSlot)
+	packet := make([]byte, int(way.length)+wire.FrameLen)
+	for round := range 4 {
+		answered(tally)
+		_, err := k.coll.Programs[progTick].Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + clockOrdered}})
+		must.Do(t, err)
+		var order []uint16
+		for frame := make([]byte, 1500); ; {
+			n, from, err := unix.Recvfrom(socket, frame, 0)
+			if err != nil {
+				break
+			}
+			if n == len(packet) && from.(*unix.SockaddrLinklayer).Pkttype == unix.PACKET_OUTGOING {
+				order = append(order, binary.BigEndian.Uint16(frame[destinationPort:])-firstPort)
+			}
+		}
+		if distinct := slices.Compact(slices.Sorted(slices.Values(order))); len(order) != rules.Slots-1 || len(distinct) != len(order) {
+			t.Fatalf("round %d went to slots %v, want each other slot once", round, order)
+		}
+		early = early.Or(rules.Of(order[:64]...))
+	}
+	if early.Len() != rules.Slots {
+		t.Errorf("in four rounds, only %d slots were among the first 64 frames", early.Len())
+	}
+}
