@@ -227,8 +227,11 @@ func (l *admitter) assignSlots(n *member) {
 // turnAway answers one for whom no slot is left. Above level 0 that is a seat, which the anchor may hold for a moment.
 func (l *admitter) turnAway(n *member, p *Peer) {
 	m := Message{Kind: MessageAnswer, Instance: n.reg.Instance, Answer: &Answer{Status: AnswerRefused, Why: "the group is full"}}
-	if n.cfg.Level > 0 {
+	switch {
+	case n.cfg.Level > 0:
 		m.Seat, m.Answer = true, &Answer{Status: AnswerTaken, Why: "every seat is taken"}
+	case l.inView().Or(l.adm.joiners).Len() < Slots: // a refusal would keep the node from asking for several seconds
+		m.Answer = &Answer{Status: AnswerWaiting, Why: "a slot becomes free when the founders have recorded the last removal"}
 	}
 	n.sendMessage(p.RPC, m)
 }
