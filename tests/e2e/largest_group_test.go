@@ -19,7 +19,10 @@ func TestLargestGroup(t *testing.T) {
 	r := build(t, cluster.Options{Nodes: *largestGroup, Interval: 100 * time.Millisecond, Attach: "tc"})
 	t.Cleanup(r.end)
 	began := time.Now()
-	r.must(r.Start(r.Names()...))
+	founders, others := r.Names()[:3], r.Names()[3:]
+	r.must(r.Start(others...))
+	r.must(r.Answering(r.bounded(), others...))
+	r.must(r.Start(founders...)) // last, so that all other nodes ask to join at the same time
 	started := time.Now()
 	r.first = r.agreed(r.Names()...)
 	t.Logf("%d daemons started in %v and agreed on epoch %d %v later", *largestGroup, started.Sub(began), r.first.Epoch, time.Since(started))
