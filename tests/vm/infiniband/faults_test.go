@@ -172,14 +172,15 @@ func (r *rig) failOverOnlyRail(t *testing.T) {
 	}
 }
 
-// crashLeaderUnderLoad first invalidates all paths and lets idle connections expire. The members can then reach each
+// crashLeaderUnderLoad first lets idle connections expire and invalidates all paths. The members can then reach each
 // other during the loop only because the daemons keep those paths resolved.
 func (r *rig) crashLeaderUnderLoad(t *testing.T) {
-	const idle = 70 * time.Second // IPoIB closes connections after 60 s without traffic.
+	// The daemons close idle TCP connections after 20 s, and IPoIB closes its own 60 to 90 s after their last packet.
+	time.Sleep(2 * time.Minute)
 	finish, err := FailOver()
 	must.Do(t, err)
 	must.Do(t, finish())
-	time.Sleep(idle)
+	time.Sleep(8 * time.Second) // The daemons resolve the paths every 5 s.
 	leader, _ := r.roles(t)
 	fault, err := r.CrashUnderLoad(leader, outage)
 	must.Do(t, err)
@@ -202,8 +203,7 @@ func TestSecondRailOutlastsFailover(t *testing.T) {
 	})
 }
 
-// The guest starts a daemon so slowly that each node is removed and joins again. The cluster must not lose another node
-// or its instance.
+// The guest starts daemons slowly, so a node may be removed and rejoin. The cluster must keep its instance.
 func TestUpgrade(t *testing.T) {
 	if *previous == "" {
 		t.Skip("needs -previous")
