@@ -72,7 +72,7 @@ func (l *orphans) answer(h *places, v *visits, m *Message) bool {
 		}
 		why := l.whySpent(h, n, slot)
 		if why == "" {
-			why = cmp.Or(n.lead.whyDelayed(n.member), "its group is about to be formed")
+			why = cmp.Or(whyDelayed(h, n), "its group is about to be formed")
 			l.add(h, m, level, group)
 		}
 		h.sendMessage(m.From.RPC, m.Level, m.Group, Message{
@@ -81,6 +81,14 @@ func (l *orphans) answer(h *places, v *visits, m *Message) bool {
 		return true
 	}
 	return false
+}
+
+// whyDelayed asks a leader what holds up its admissions. A node has its tally only during its own step, so the host
+// lends it one.
+func whyDelayed(h *places, n *Node) string {
+	n.tally = h.tally(n.cfg.Level)
+	defer func() { n.tally = nil }()
+	return n.lead.whyDelayed(n.member)
 }
 
 // add notes who asks as an orphan of a group.
