@@ -35,6 +35,7 @@
 //	orphans         who asks for a group that has no leader, and is to form it
 //	invitations     to free seats
 //	visits          whether the members of a group are well whose leader fell silent
+//	witnessCheck    whether the leader of a group of two reaches other groups while its partner is silent
 //
 // README.md follows a node that joins through all of these.
 //
@@ -114,6 +115,8 @@
 //   - G10 Closed door: a frame that is not the cluster's changes nothing but a counter.
 //   - G11 No harm to others: nobody is removed for what befell another, its group's leader and the root included, while
 //     a quorum of its group's kernels answers.
+//   - G12 Stalls: a network stall of any length removes only nodes that a quorum could not reach. Once the network is
+//     back, no node is removed or kept out because of the stall. docs/stalls.md lists the rules and their limits.
 //   - G13 Fair quarantine: only a node's own failures count towards its quarantine, not those that it shares with other
 //     nodes of its group or that an operator announced. A change of leader does not reset the count.
 //

@@ -26,10 +26,7 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 	l.suspects = Bitmap{}
 	others := l.view.New
 	others.Clear(n.reg.Slot)
-	evidence := uint64(0)
-	if !sweep.Doubtful.Empty() {
-		evidence = l.roundsWithQuorum(n)
-	}
+	unwitnessed := n.lacksWitness && others.Len() == 1 // see witnessCheck
 	for s := others.First(); s < Slots; s = others.Next(s + 1) {
 		missed := l.missed(n, s)
 		h := &t.Heard[s]
@@ -47,7 +44,7 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 		if missed < k {
 			continue
 		}
-		if l.missedOf(n, s, evidence) < min(missed, k) {
+		if unwitnessed {
 			continue
 		}
 		silent.Set(s)
@@ -73,40 +70,11 @@ func (l *leadership) missed(n *member, slot uint16) int {
 	if l.heardFrom(n, slot) {
 		l.missedBefore[slot] = 0
 	}
-	return l.missedOf(n, slot, l.accusing)
-}
-
-// missedOf counts the rounds of the set that a member missed, and the probes that it missed before.
-func (l *leadership) missedOf(n *member, slot uint16, rounds uint64) int {
+	rounds := l.accusing
 	if s, ok := l.tenures[slot]; ok {
 		rounds &= rules.LastRounds(n.tally.Round - s.round)
 	}
 	return n.tally.Missed(slot, rounds) + int(l.missedBefore[slot])
-}
-
-// roundsWithQuorum returns the accusing rounds that a quorum answered. Only those justify a removal (G12). In the other
-// rounds the network stalled for most members, and the member whose port returns last is no more at fault than the
-// rest. The leader of a group of two is a quorum by itself, so it needs a witness instead (witnessCheck).
-func (l *leadership) roundsWithQuorum(n *member) uint64 {
-	t, others := n.tally, l.otherVoters(n)
-	if n.lacksWitness && others.Len() == 1 {
-		return 0
-	}
-	var silent [64]Bitmap
-	for s := others.First(); s < Slots; s = others.Next(s + 1) {
-		h := &t.Heard[s]
-		missed := l.accusing & rules.LastRounds(t.Round-h.Entered) &^ h.Aligned(h.Answered, t.Round)
-		for ; missed != 0; missed &= missed - 1 {
-			silent[bits.TrailingZeros64(missed)].Set(s)
-		}
-	}
-	rounds := l.accusing
-	for b := range silent {
-		if !silent[b].Empty() && !n.decides(l.view.New.Minus(silent[b]), l.view.New) {
-			rounds &^= 1 << b
-		}
-	}
-	return rounds
 }
 
 // judgeFormerLeader counts the probes that members missed before the election as rounds missed, so that what failed

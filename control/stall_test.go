@@ -2,6 +2,7 @@ package control
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -93,6 +94,9 @@ func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 		t.Fatal("the group is given up for the requests by which its members once joined")
 	}
 	g.pass(requestsLagFor, "b", "c")
+	if g.leaderless(g.places, silentSlot, &Message{Kind: MessageJoin, From: peer("a", 100), Holds: true}, true); !g.kept() {
+		t.Fatal("the group is given up for a request from its last leader")
+	}
 	if g.asks(peer("b", 101), true); g.kept() {
 		t.Error("the group is kept although its members have long been reachable and have no leader")
 	}
@@ -148,6 +152,17 @@ func TestEarlierGenerationGetsNoSlot(t *testing.T) {
 		if vacates == keeps {
 			t.Errorf("the leader of generation 1 keeps a slot for generation %d: %v", generation, !vacates)
 		}
+	}
+}
+
+// TestStuckAdmissionIsExplainedBetweenSteps asks the root for a group while an admission is stuck. The host answers
+// that request outside the step of the root's node.
+func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
+	g := newSilentGroup()
+	g.root.tally, g.root.lead.adm = nil, admission{roster: g.root.lead.roster, started: g.now.Add(-admitPatience)}
+	new(orphans).answer(g.places, &g.visits, &Message{Kind: MessageJoin, Group: 5, From: peer("x", 9), Standing: &Standing{}})
+	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
+		t.Errorf("the root sent %+v, want an answer that names the roster", sent)
 	}
 }
 

@@ -27,11 +27,14 @@ func testNetworkStallRemovesNoRack(t T) {
 	r.seated()
 	before, began := incarnations(r.agreed(r.Names()...)), dataplane.Now()
 
-	r.must(r.Cut(netlab.Closed, r.Names()...))
-	r.until("the views are invalid", r.Names(), func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
-	time.Sleep(stall)
-	r.must(r.Heal(r.Names()...))
-	r.agreed(r.Names()...)
+	// The first stall moves the leadership to high slots. Those win the elections after the second stall again.
+	for _, length := range []time.Duration{time.Second, stall} {
+		r.must(r.Cut(netlab.Closed, r.Names()...))
+		r.until("the views are invalid", r.Names(), func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+		time.Sleep(length)
+		r.must(r.Heal(r.Names()...))
+		r.agreed(r.Names()...)
+	}
 	time.Sleep(aftermath)
 
 	if after := incarnations(r.agreed(r.Names()...)); !maps.Equal(before, after) {

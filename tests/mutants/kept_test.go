@@ -11,7 +11,7 @@ var kept = []mutant{
 	},
 	{
 		name:    "a probe counts from when it was decided on",
-		patches: []patch{{"follower.go", "w.probes[0].left, w.leaving = max(w.probes[0].left, at), false", "w.leaving = false"}},
+		patches: []patch{{"follower.go", "w.probes[0].left, w.leaving = max(w.probes[0].left, at), false", "w.leaving = false"}, probesWithoutQuorum, oldProbes},
 		check:   "sim TestProbesCountFromLeaving", breaks: "and n00 answers",
 	},
 	{
@@ -284,7 +284,7 @@ var kept = []mutant{
 	{
 		name:    "a group has no leader since its last one hears none",
 		patches: []patch{{"host_knock.go", "current && m.Holds && !led", "current && m.Holds"}},
-		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "cut off from its group: its group is left out",
+		check:   "../control TestDelayedRequestsRemoveNoGroup", breaks: "its last leader",
 	},
 	{
 		name:    "who has a slot by a view that was never decided waits for seconds",

@@ -98,8 +98,8 @@ var mutants = []mutant{
 		name: "prepares promised while beats are fresh",
 		patches: []patch{{"rules/register.go",
 			"return r.BeatAt != 0 && now.Since(r.BeatAt) < r.Calm()",
-			"return false"}},
-		check: "sim", breaks: "G4", from: "250", seeds: "2000",
+			"return false"}, probesWithoutQuorum, oldProbes},
+		check: "sim", breaks: "G4", from: "500", seeds: "2000",
 	},
 	{
 		name: "heard bits without a quorum",

@@ -1,5 +1,11 @@
 package mutants
 
+// These two rules also delay the removals by which some other mutants are noticed, so those mutants break them as well.
+var (
+	probesWithoutQuorum = patch{"follower.go", "return n.decides(answered, n.reg.Committed.Members)", "return true"}
+	oldProbes           = patch{"leader_detect.go", "case lacking <= 0 && !w.probedRecently(n):", "case false:"}
+)
+
 // stalls are the rules by which a network stall removes only unreachable nodes (G12), broken one at a time.
 var stalls = []mutant{
 	{
@@ -13,23 +19,18 @@ var stalls = []mutant{
 		check:   "sim TestNetworkStallRemovesNoNode", breaks: "gives up its slot during the stall",
 	},
 	{
-		name:    "rounds that no quorum answered are evidence",
-		patches: []patch{{"leader_detect.go", "			rounds &^= 1 << b\n", ""}},
-		check:   "sim TestRoundsWithoutQuorumAreNoEvidence", breaks: "G12",
-	},
-	{
 		name:    "probes that no quorum answered are evidence",
-		patches: []patch{{"follower.go", "return n.decides(answered, n.reg.Committed.Members)", "return true"}},
+		patches: []patch{probesWithoutQuorum},
 		check:   "sim TestProbesWithoutQuorumAreNoEvidence", breaks: "G12",
 	},
 	{
 		name:    "a former leader is removed on probes from before a stall",
-		patches: []patch{{"leader_detect.go", "case lacking <= 0 && !w.probedRecently(n):", "case false:"}},
+		patches: []patch{oldProbes},
 		check:   "sim TestOldProbesAreNoEvidence", breaks: "G12",
 	},
 	{
 		name:    "the leader of two removes its partner without a witness",
-		patches: []patch{{"leader_detect.go", "if n.lacksWitness && others.Len() == 1 {", "if false {"}},
+		patches: []patch{{"leader_detect.go", "n.lacksWitness && others.Len() == 1", "false"}},
 		check:   "stall-walks", breaks: "G12", seeds: "100",
 	},
 	{

@@ -53,11 +53,13 @@ func kindsAbove(all []sent) map[control.MessageKind]int {
 func TestCallsOfASuccessor(t *testing.T) {
 	w := preferring(t, 4, time.Millisecond, "g0n0")
 	for range 4 { // with a seat, and without
-		gone := w.leaderOf(0, 3)
+		gone, epochs := w.leaderOf(0, 3), w.Epochs
 		got := kindsAbove(w.untilOut(gone))
 		delete(got, control.MessageRoster)
 		delete(got, control.MessageFetch)
-		delete(got, control.MessageInvite) // to the dead leader's seat, which is no business of the successor
+		if w.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
+			delete(got, control.MessageInvite)
+		}
 		want := map[control.MessageKind]int{control.MessageJoin: 3, control.MessageAnswer: 2, control.MessageContent: 1, control.MessageHeld: 1}
 		if !maps.Equal(got, want) {
 			t.Errorf("after the crash of %s the messages were %v, want %v", gone.name, got, want)

@@ -205,7 +205,7 @@ func DrawStalls(seed uint64) Options {
 		}
 	}
 	o := drawLayout(r)
-	o.Seed, o.Class, o.FoundWait, o.Quarantine = seed, Stalls, 10*time.Second, 100 // probation applies, quarantine never does
+	o.Seed, o.Class, o.FoundWait, o.Quarantine = seed, Stalls, 10*time.Second, 100 // probation, but no quarantine
 	i := 100 * time.Millisecond
 	if r.IntN(16) == 0 { // these runs cost ten times as much
 		i = 10 * time.Millisecond

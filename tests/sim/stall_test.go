@@ -114,7 +114,7 @@ func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
 // TestOldProbesAreNoEvidence stalls the leader's link, and then the whole network just before the election. All ports
 // return at the same time.
 func TestOldProbesAreNoEvidence(t *testing.T) {
-	stallScenario(t, 12, []int{5}, func(w stage) {
+	stallScenario(t, 20, []int{4}, func(w stage) {
 		leader := w.leader()
 		w.Run(leader.clock.When(leader.tally.DueAt) - w.Now + w.intervals(0.1))
 		w.stallLinks(w.intervals(25.5), leader)
