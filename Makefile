@@ -14,7 +14,8 @@ COMMANDS := rollcalld rollcall rollcall-vmd rollcall-lab
 # test (https://go.dev/issue/75804).
 FUZZTIME ?= 50000x
 SECONDS  ?= 60
-SIZES    ?= 1950,2000,9408,63488,100000,1000000
+RACKS    ?= 40
+SIZES    ?= 1950,2000,10240,63488
 # One package at a time: those that build clusters would starve each other on a small machine.
 TESTFLAGS ?= -p 1 -timeout 15m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -167,8 +168,12 @@ soak: ## simulate and explore one group and several, and outages, from fresh see
 	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 5))
 
 .PHONY: scale
-scale: ## simulate clusters of SIZES (1,950 to 1,000,000) nodes and print what faults cost them, beside what Rapid published
-	GOGC=25 go test ./tests/scale -count=1 -v -timeout 2h -run TestTable -args -nodes $(SIZES)
+scale: ## simulate clusters of SIZES (1,950 to 63,488) nodes and print what faults cost them, beside what Rapid published
+	go test ./tests/scale -count=1 -v -timeout 2h -run TestTable -args -nodes $(SIZES)
+
+.PHONY: cold-start
+cold-start: ## simulate the cold starts of RACKS (40, at most 248) groups of 256 nodes and print how long they take
+	go test ./tests/scale -count=1 -v -timeout 2h -run TestColdStart -args -groups $(RACKS)
 
 .PHONY: fuzz
 fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs

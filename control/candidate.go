@@ -236,5 +236,5 @@ func (n *Node) standDown() {
 	n.role = roleFollower
 	n.stopAsking()
 	n.watch = watch{standAt: n.now.Add(time.Duration(2+n.rank()) * n.reg.Interval())}
-	n.wakeAt(n.watch.standAt)
+	n.wakeAt(min(n.watch.standAt, n.now.Add(askPromptly))) // the node must keep asking whether it is still a member
 }

@@ -19,6 +19,7 @@
 //	keeper      the record of who votes, which founders have on disk
 //	departed    who was a member, and why it may not come back
 //	joining     whom to ask to be let in, and what they said
+//	relaying    in a large cluster: which node of the group speaks for those that wait
 //	watch       the silence of a leader
 //	candidacy   promises
 //	leadership  the view and the next one. In layers, of which each knows those below: it judges the members; an admitter
@@ -119,6 +120,9 @@
 //     back, no node is removed or kept out because of the stall. docs/stalls.md lists the rules and their limits.
 //   - G13 Fair quarantine: only a node's own failures count towards its quarantine, not those that it shares with other
 //     nodes of its group or that an operator announced. A change of leader does not reset the count.
+//   - G15 Bounded load: in a cluster of more than 256 nodes, founders and the root get requests to join and requests
+//     for the view from a few nodes of each group. A node that reaches no relay asks them at a limited rate. Only a
+//     node that holds a register and has lost its leader asks them directly.
 //
 // Of virtual clusters (package virtual):
 //

@@ -427,7 +427,7 @@ func (h *Host) routeJoin(m *Message, ours bool) (to uint) {
 			}
 		}
 	}
-	a := Answer{Status: AnswerIdle, Leader: h.leaderAbove(), Why: "no leader of the cluster is known here"}
+	a := Answer{Status: AnswerIdle, Leader: cmp.Or(h.leaderForFallback(m), h.leaderAbove()), Why: "no leader of the cluster is known here"}
 	if f := h.waitingFounder(); f != nil {
 		h.answerAsFounder(f, m, &a)
 	}

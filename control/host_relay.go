@@ -56,3 +56,19 @@ func (h *Host) passRequestsOn() {
 	}
 	r.waiters = nil
 }
+
+// leaderForFallback returns the address of the leader of the sender's group if a node that speaks only for itself has
+// fallen back to the contacts and this host's seat knows that leader. Otherwise it returns "". Without this shortcut
+// the contacts would redirect all such nodes to the root.
+func (h *Host) leaderForFallback(m *Message) string {
+	report, ok := reportIn(m)
+	seat, r := h.nodes[SeatAt(1)], &h.in.Registers[SeatAt(1)]
+	parent, slot := Parent(m.Group)
+	if !ok || report.rank == 0 || report.waiting > 1 || seat == nil || r.State != RegisterMember || parent != seat.cfg.Group || !r.Committed.Members.Has(slot) {
+		return ""
+	}
+	if leader := seat.rpcOf(slot); leader != m.From.RPC && leader != h.cfg.Self.RPC {
+		return leader
+	}
+	return ""
+}

@@ -112,7 +112,7 @@ func contentSource(h *places) string {
 
 // otherSource returns whom to ask besides a leader that does not answer, or "" for none. In a small cluster that is a
 // contact. In a large cluster the members take turns: in each round one of them asks a contact, and the others ask the
-// member whose turn it was before (G14).
+// member whose turn it was before (G15).
 func (w *wanting) otherSource(h *places) string {
 	n, r, contacts := h.nodes[0], &h.in.Registers[0], h.cfg.Contacts
 	if len(contacts) == 0 || w.unanswered < wantAround {

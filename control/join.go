@@ -200,9 +200,16 @@ func (j *joining) upward(n *member) []string {
 // askable lists the daemons that may know the group: those of upward, and the members of the last roster.
 func (j *joining) askable(n *member) []string {
 	l := j.upward(n)
-	if len(n.rosters) > 0 {
-		for i := range n.rosters[0].Seats {
-			l = n.withOther(l, n.rosters[0].Seats[i].RPC)
+	if len(n.rosters) == 0 {
+		return l
+	}
+	listed := map[string]bool{"": true, n.cfg.Self.RPC: true}
+	for _, rpc := range l {
+		listed[rpc] = true
+	}
+	for i := range n.rosters[0].Seats {
+		if rpc := n.rosters[0].Seats[i].RPC; !listed[rpc] {
+			listed[rpc], l = true, append(l, rpc)
 		}
 	}
 	return l

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// relaying is how a node of a large cluster finds its group's leader without loading the founders (G14).
+// relaying is how a node of a large cluster finds its group's leader without loading the founders (G15).
 //
 // All nodes of a group derive the same ranking from the configuration. A node that is outside asks nodes of its own
 // group. A member redirects it to the leader. A waiting node of lower rank keeps the request and becomes its relay.
@@ -49,7 +49,7 @@ const (
 
 	fallbackAfter   = 500 * time.Millisecond // the least time that peers get to answer
 	fallbackPerNode = time.Millisecond       // so the contacts get about 1,000 fallbacks a second at most
-	fallbackTries   = 3                      // contacts that one fallback asks, if none answers
+	fallbackTries   = 3                      // contacts that one fallback asks, if their answers lead nowhere
 	checkInPerRank  = 30 * time.Second       // between fallbacks of a node whose relay answers but gets nowhere
 )
 
@@ -185,14 +185,18 @@ func (r *relaying) fallBack(n *member) string {
 	return contacts[(int(n.cfg.Group)+r.contactsAsked-1)%len(contacts)]
 }
 
-// endFallback starts the pause until the next fallback.
-func (r *relaying) endFallback(n *member) { r.fallbackTries, r.fallbackAt = 0, n.now }
+// endFallback starts the pause until the next fallback, if one is in progress.
+func (r *relaying) endFallback(n *member) {
+	if r.fallbackTries > 0 {
+		r.fallbackTries, r.fallbackAt = 0, n.now
+	}
+}
 
 // noteAnswer records what an answer says about who has this node's request. It reports whether the sender is now the
 // daemon that the node relies on.
 func (r *relaying) noteAnswer(n *member, m *Message) bool {
 	inGroup := slices.Contains(n.cfg.Allowed, m.From.Name)
-	if r.fallbackTries > 0 && (!inGroup || n.cfg.isFounder(m.From.Name)) {
+	if m.Answer.Status == AnswerIdle && m.Answer.Waiting > 0 { // a founder has counted this node, and has no cluster yet
 		r.endFallback(n)
 	}
 	keeper := requestKeeper{rpc: m.From.RPC, at: n.now, rank: notRelay, inGroup: inGroup}
@@ -208,6 +212,9 @@ func (r *relaying) noteAnswer(n *member, m *Message) bool {
 	}
 	if keeper.rpc == n.cfg.Self.RPC { // the root answers its own node too
 		return false
+	}
+	if !r.isKept(n) || keeper.rpc != r.keeper.rpc {
+		r.endFallback(n)
 	}
 	r.keeper = keeper
 	return true

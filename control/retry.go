@@ -6,16 +6,17 @@ import "time"
 // daemon with retries, so it keeps the short pauses with which it recovers fastest.
 const crowdAbove = 64
 
-// isCrowded reports whether so many nodes may retry simultaneously that they must back off.
+// isCrowded reports whether so many nodes may retry simultaneously that they must back off. In a cluster of one group
+// the roster decides if there is one, because the configuration may list many nodes that do not exist. That is the
+// case in every virtual cluster.
 func (n *member) isCrowded() bool {
-	if n.cfg.relayed {
+	switch {
+	case n.cfg.relayed:
 		return true
+	case len(n.cfg.Inventory) <= 1 && len(n.rosters) > 0:
+		return len(n.rosters[0].Seats) > crowdAbove
 	}
-	size := max(n.cfg.nodes(), len(n.cfg.Allowed))
-	if len(n.rosters) > 0 {
-		size = max(size, len(n.rosters[0].Seats))
-	}
-	return size > crowdAbove
+	return max(n.cfg.nodes(), len(n.cfg.Allowed)) > crowdAbove
 }
 
 // retryPause returns the pause that follows an attempt, counted from 0. In a crowded cluster the pause doubles with

@@ -19,7 +19,6 @@ type contents struct {
 	packs   map[[2]*view.Group]uint32
 	leads   map[*view.Delta]*view.Group
 	changes map[[2]*view.Group]control.Changes
-	wholes  map[*view.Group]uint32
 	views   map[uint64]*view.View
 	largest int
 
@@ -52,19 +51,8 @@ func (c *contents) forget() {
 	c.packs = map[[2]*view.Group]uint32{}
 	c.leads = map[*view.Delta]*view.Group{}
 	c.changes = map[[2]*view.Group]control.Changes{}
-	c.wholes = map[*view.Group]uint32{}
 	c.views = map[uint64]*view.View{}
 	c.tables, c.runs = map[uint64]*virtual.Table{}, map[running]*virtual.Table{}
-}
-
-// known is the body that stands for g as a whole in what is no message: it has no size.
-func (c *contents) known(instance uint32, g *view.Group) []byte {
-	i, ok := c.wholes[g]
-	if !ok {
-		i = c.keep(&view.Delta{Cluster: cluster, Instance: instance}, g, 0)
-		c.wholes[g] = i
-	}
-	return binary.BigEndian.AppendUint32(nil, i)
 }
 
 // keep gives a delta to g its number.

@@ -1,42 +1,32 @@
-// Package scale runs whole clusters of up to a million nodes in one goroutine and measures what
-// they should cost: from a failure to the last node's view it takes rounds that grow with
-// levels, not with nodes, and what a node sends does not grow with the cluster, views aside.
+// Package scale simulates clusters of up to 63,488 nodes in one goroutine. It measures how long a cold start takes, how
+// long it takes until every node knows of a fault, and how much each node sends.
 //
-//	make scale                                                     # the table, all sizes
-//	go test ./tests/scale -v -run TestTable -args -nodes 9408       # one size
+//	make cold-start RACKS=248                                   # cold starts of the largest cluster
+//	make scale                                                  # the table of faults, all sizes
+//	go test ./tests/scale -v -run TestTable -args -nodes 10240  # the same for one size
 //
-// # What is simulated
+// # What runs for real
 //
-// Every node is a control.Host with registers of its own, which the rules of package control serve
-// (Register.Receive, Tally.Receive, Tally.Beat, Apply): nothing of the protocol is written twice but
-// what a newcomer does (below). The profile is safe, 100 ms x 5. A frame takes 50 us one way, a
-// message 1 ms, a daemon 20 us from a reason to its step, which reads one message. Clocks run
-// alike; nothing is lost but by a fault. Whoever missed a round is asked again, directly and through
-// others, as by a kernel. A message between two nodes one of which loses what it sends or receives is lost as likely,
-// and sent again as TCP does, four times within 3 s. A view counts as shown when the daemon publishes it. A node is
-// quarantined after three removals, and readmitted by an operator when the fault is over.
+// Every node is a control.Host with its own registers, which the rules of package control serve. All nodes have the
+// same configuration, which lists every node and three founders. The profile is safe, 100 ms x 5. A node is quarantined
+// after three removals, and an operator readmits it when the fault is over. A view counts as shown when the daemon
+// publishes it.
 //
-// # What is modelled
+// # What is modeled
 //
-//   - Idle groups. Of a group of level 0 in which nothing happens but beats that everybody answers,
-//     beats and the daemons' housekeeping are computed, not simulated (group). Levels above, and
-//     every group in which anything happens, are simulated beat by beat. EachBeat turns the
-//     model off; TestModel compares.
-//   - Frames that leave together arrive together: a beat and its echoes are two events.
-//   - Contents, which all nodes hold alike, are held once (contents). A message with one is counted by
-//     the size of its encoding, in one piece.
-//   - From 63,488 nodes on, daemons at rest are put away (away.go): a member of an idle group without a part
-//     above is its registers, its rosters and the view that it shows, and its daemon goes on from
-//     those, as after an upgrade, when there is something to do. Epochs that follow the one it shows
-//     are shown without it. The cold start then begins with one host of each group, and goes on rack
-//     by rack; contacts are that host, and the founders. TestGrowth compares.
-//   - From 100,000 on, hosts but the first of each group are newcomers (away.go as well): switched on without an
-//     daemon, which would ask, hold its roster, and show the first epoch that it is in. Those who let
-//     them in are real, and so are their registers and votes. TestGrowth compares.
-//   - Of a million nodes there is no row of 80 % loss: each lossy node is a view, told to everybody.
+//   - The network takes 50 us one way, has no bandwidth limit, and loses nothing unless a fault says so. All clocks run
+//     at the same speed. Frames cost no CPU time, and frames that leave together arrive together.
+//   - A step of a daemon takes 20 us and reads one message.
+//   - RPCs (rpc.go, rpc_server.go) need a connection. The model has TLS handshakes, idle timeouts, persistent
+//     connections, queues, backoff and the server's limits. Handshakes and messages cost CPU time at both ends, as
+//     measured on the real daemon. A host can instead follow the rules of release 06af87a: 32 sending slots, a server
+//     that stops accepting at 1,024 connections, and no relays. Such a host still backs off as today's protocol does.
+//   - Name lookups take no time. The CPU time for publishing a view is not modeled.
+//   - If nothing happens in a group of level 0 except heartbeats that all members answer, its heartbeats are computed
+//     instead of simulated (group.go). Options.EachBeat turns that off, and TestModel compares both ways.
+//   - All nodes share one copy of each content, roster and view, so a node needs less memory than a real daemon. A
+//     content travels as one message with the size of its encoding.
 //
-// Rosters and views shared by pointer are the reason why memory a node is less here than on a host.
-//
-// Bytes are those of frames on the wire (Ethernet, IPv4, UDP) and of messages as JSON, without what
-// TLS, HTTP and TCP add.
+// Byte counts cover frames on the wire (Ethernet, IPv4, UDP) and messages as uncompressed JSON. They exclude what TLS,
+// HTTP and TCP add.
 package scale

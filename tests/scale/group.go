@@ -64,7 +64,6 @@ func (g *group) rest(leader *host) bool {
 	}
 	g.idle, g.leader, g.due, g.round, g.told = true, leader, g.w.Now, t.Round, 0
 	g.epoch, g.heard = leader.reg.Epoch, 0
-	g.catchUp()
 	return true
 }
 
@@ -167,7 +166,7 @@ func (g *group) wake() {
 		if r := &h.reg; r.BeatAt != 0 {
 			h.watchLeader(0, h.until(r.BeatAt.Add(r.SilentAfter())))
 		}
-		if h.stepAt == 0 && h.daemon != nil { // its housekeeping, at the times it would have been
+		if h.stepAt == 0 { // its housekeeping, at the times it would have been
 			h.schedule(nap - (g.w.Now-h.stepped)%nap)
 		}
 	}

@@ -3,6 +3,7 @@ package scale
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -34,13 +35,17 @@ type host struct {
 	record          *control.InstanceRecord           // on its disk
 	watching        [control.Places]uint32            // tokens of the timers that tell of silence; 0: none runs
 
-	daemon   *control.Host     // nil: it is off, or its daemon is put away
-	held     []*control.Roster // of place 0, for the daemon that is called back
-	stepping uint32            // token of the step that is scheduled
-	stepAt   time.Duration     // when; 0: none is
-	stepped  time.Duration     // when the last one was
+	released   bool // whether it follows the join and RPC rules of release 06af87a
+	firewalled bool // whether it drops incoming TCP connections
+
+	daemon   *control.Host                     // nil while the host is off
+	rpc      *endpoint                         // likewise
+	held     [control.Places][]*control.Roster // for the next daemon of this boot
+	stepping uint32                            // token of the step that is scheduled
+	stepAt   time.Duration                     // when; 0: none is
+	stepped  time.Duration                     // when the last one was
 	wakes    control.Wakes
-	inbox    []*control.Message
+	inbox    []delivery
 	answers  []string // to knocks
 	readmits []string // the operator's orders: who may come back
 	sent     control.Time
@@ -61,18 +66,27 @@ type leading struct {
 func (h *host) init(w *World, g *group, id int) {
 	h.w, h.group, h.id = w, g, id
 	h.peer = control.Peer{Name: fmt.Sprintf("n%07d", id)}
-	h.peer.RPC = h.peer.Name + ":7746"
-	h.peer.Rails = []control.Endpoint{{UDP: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(id >> 16), byte(id >> 8), byte(id)}), 7746)}}
+	at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(id >> 16), byte(id >> 8), byte(id)}), 7746)
+	h.peer.RPC, h.peer.Rails = at.String(), []control.Endpoint{{UDP: at}}
+	w.byAddress[h.peer.RPC] = h
 }
 
-// named is the host of that name or daemon's address, or nil.
+// named returns the host with that name, or nil.
 func (w *World) named(name string) *host {
-	name, _, _ = strings.Cut(strings.TrimPrefix(name, "n"), ":")
-	id, err := strconv.Atoi(name)
+	id, err := strconv.Atoi(strings.TrimPrefix(name, "n"))
 	if err != nil || id >= len(w.hosts) {
 		return nil
 	}
 	return &w.hosts[id]
+}
+
+// resolve returns the host at an RPC address, or nil if the address has a name that does not resolve.
+func (w *World) resolve(address string) *host {
+	if h := w.byAddress[address]; h != nil || w.NoNames {
+		return h
+	}
+	name, _, _ := strings.Cut(address, ":")
+	return w.named(name)
 }
 
 // Clock is alike for all, so that nothing has to be computed for each frame.
@@ -131,18 +145,13 @@ func (h *host) boot() {
 	if h.up {
 		return
 	}
-	h.switchOn()
-	h.start()
-	h.poke()
-}
-
-// switchOn has the kernel run.
-func (h *host) switchOn() {
 	h.happens()
 	h.up = true
 	h.boots++
 	h.reg = control.Register{Incarnation: h.Draw(0)}
 	h.w.watch.up(h)
+	h.start()
+	h.poke()
 }
 
 // A daemon at rest, with the default agent_grace.
@@ -153,10 +162,10 @@ var (
 	asleep = control.DaemonHealth(control.HealthVirtual|control.HealthGroupVirtual|control.HealthDisks|control.HealthGroupDisks, nap)
 )
 
-// start has a daemon run, which goes on with what the registers hold.
+// start starts the daemon with the configuration that all hosts share.
 func (h *host) start() {
 	w := h.w
-	c := control.HostConfig{Top: w.Top()}
+	c := control.HostConfig{Top: w.Top(), Held: h.held}
 	c.Config = control.Config{
 		Cluster: cluster, ClusterID: clusterID, Self: h.peer, Group: h.group.number, Interval: w.Interval, Rounds: rounds,
 		JoinWindow: 250 * time.Millisecond, FoundWait: 10 * time.Second, AgentGrace: agentGrace,
@@ -166,8 +175,21 @@ func (h *host) start() {
 	if h.record != nil {
 		c.Record = *h.record
 	}
-	c.Held[0] = h.held
-	h.daemon = control.NewHost(c)
+	if h.released {
+		c.RelayAbove = math.MaxInt
+	}
+	h.daemon, h.rpc = control.NewHost(c), &endpoint{host: h, outboxes: map[string]*outbox{}}
+}
+
+// restart replaces the daemon, as an upgrade does. The registers stay, and the new daemon lacks the view.
+func (h *host) restart() {
+	h.happens()
+	h.w.watch.drop(h)
+	h.w.watch.changed()
+	h.dropInbox()
+	h.view = nil
+	h.start()
+	h.poke()
 }
 
 func (h *host) crash() {
@@ -176,11 +198,13 @@ func (h *host) crash() {
 	}
 	h.happens()
 	h.w.watch.down(h)
-	h.up, h.daemon, h.view, h.above, h.held = false, nil, nil, nil, nil
+	h.dropInbox()
+	h.held = [control.Places][]*control.Roster{}
+	h.up, h.daemon, h.view, h.above, h.rpc = false, nil, nil, nil, nil
 	h.reg = control.Register{}
 	h.stepping++
 	h.stepAt = 0
-	h.wakes, h.inbox, h.readmits, h.sent = control.Wakes{}, nil, nil, 0
+	h.wakes, h.readmits, h.sent = control.Wakes{}, nil, 0
 	h.rosters = [control.Levels]*control.Roster{}
 	for level := range control.Levels {
 		h.asksNoMore(uint8(level))
@@ -216,9 +240,6 @@ func (h *host) wake(why *control.Wakes) {
 func (h *host) step() {
 	w, now := h.w, h.Clock()
 	h.group.settle(h)
-	if h.daemon == nil {
-		h.callBack()
-	}
 	h.stepAt, h.stepped = 0, w.Now
 	h.reg.AgentAt, h.reg.Health = now, asleep
 	if h.above != nil {
@@ -237,7 +258,7 @@ func (h *host) step() {
 	in := control.HostInput{Registers: h.registers(), Tallies: &tallies, Wakes: h.wakes.Take(), Sent: h.sent, Answered: h.answers}
 	h.answers = nil
 	if len(h.inbox) > 0 {
-		in.Message = h.inbox[0]
+		in.Message, h.rpc.answering = h.inbox[0].m, h.inbox[0].call
 		if h.inbox = h.inbox[1:]; len(h.inbox) == 0 {
 			h.inbox = nil
 		}
@@ -254,6 +275,10 @@ func (h *host) step() {
 	}
 	w.machines.told(h, &out)
 	_ = control.Carry(&out, driver{world.Driver{Host: h}, h}) // nothing fails here
+	if c := h.rpc.answering; c != nil {
+		h.rpc.answering = nil
+		c.respond()
+	}
 	for level := range uint8(control.Levels) {
 		if h.lead != nil && h.lead.tallies[level] != nil && h.daemon.Watch(level).Empty() {
 			h.asksNoMore(level)
@@ -262,9 +287,8 @@ func (h *host) step() {
 	switch deadline := h.daemon.Deadline(); {
 	case len(h.inbox)+len(h.readmits) > 0 || h.wakes.Any():
 		h.poke()
-	case h.group.idle && h.above == nil && h.reg.State == control.RegisterMember && !deadline.Before(now.Add(time.Second)):
+	case h.group.idle && h.above == nil && h.reg.State == control.RegisterMember && now.Since(h.reg.BeatAt) <= 2*w.Interval && !deadline.Before(now.Add(time.Second)):
 		// its housekeeping finds nothing to do
-		h.putAway()
 	default:
 		h.schedule(max(h.until(deadline), w.Interval/1000))
 	}
@@ -326,9 +350,6 @@ func (h *host) Served(level uint8, commanded bool) {
 
 func (h *host) Wake() {
 	why := h.w.served.Wakes.Take()
-	if h.daemon == nil { // nothing but itself shows what it notes of a view of its group
-		why[0] &^= control.WakeCommitted
-	}
 	h.wake(&why)
 }
 
@@ -348,9 +369,7 @@ func (h *host) Asks(o *control.Outgoing) {
 func (h *host) Write(r *control.InstanceRecord) { h.record = r }
 
 func (h *host) Keep(r control.PlaceRosters) {
-	if r.Place == 0 && h.w.PutAway {
-		h.held = slices.Clone(r.Rosters)
-	}
+	h.held[r.Place] = slices.Clone(r.Rosters)
 	if r.Place.Votes() {
 		h.rosters[r.Place.Level()] = r.Rosters[0]
 	}
@@ -363,6 +382,9 @@ func (h *host) Route(level uint8, r *control.Roster) {
 }
 
 func (h *host) Show(out *control.HostOutput) {
+	if out.Group != nil || out.View != nil && h.above != nil {
+		h.rpc.keepConnections()
+	}
 	if v := out.View; v != nil && (h.view == nil || h.view.Top != v.Top || h.view.Leader != v.Leader) {
 		h.w.watch.installed(h, out.View)
 		h.view = out.View

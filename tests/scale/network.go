@@ -186,62 +186,31 @@ func (h *host) took(level uint8, was [2]control.Time) {
 	}
 }
 
-// message is under way.
-type message struct {
-	from  *host
-	m     control.Message
-	again int // how often TCP has sent it again
-}
-
-// TCP sends a message that was lost again after a while, twice as long each time, until the daemon gives
-// the call up.
-const (
-	messageAgain = 200 * time.Millisecond
-	messageTries = 5
-)
-
-// Post sends a message.
-func (h *host) Post(l *control.Envelope) {
-	to := h.w.named(l.To)
-	if to == nil {
-		h.w.fail("%s writes to %q", h.peer.Name, l.To)
-		return
-	}
-	m := &message{from: h, m: l.Message}
-	if h.tell(to, &m.m) {
-		return
-	}
-	h.w.meter.message(h, to, h.w.size(&m.m), m.m.Kind)
-	h.w.After(messageTake, func() { to.read(m) })
-}
-
 // Ring has the kernel of a host answer.
 func (h *host) Ring(rpc string) {
-	to := h.w.named(rpc)
-	if !to.up || h.w.lost(h, to) || h.w.lost(to, h) {
+	to := h.w.resolve(rpc)
+	if !to.up || to.firewalled || h.w.lost(h, to) || h.w.lost(to, h) {
 		return
 	}
 	h.w.After(2*frameTakes, func() {
-		if h.up && h.daemon != nil {
+		if h.up {
 			h.answers = append(h.answers, rpc)
 			h.poke()
 		}
 	})
 }
 
-// read is when a message arrives: a connection needs both ways.
-func (h *host) read(l *message) {
-	if !h.up || !l.from.up {
-		return
+// newMessage measures a message for the RPC model.
+func (w *World) newMessage(m *control.Message) *message {
+	sent := &message{Message: *m, size: w.size(m)}
+	switch {
+	case sent.size < largeMessage:
+	case m.Content != nil:
+		sent.payload = string(m.Content.Body)
+	case m.Roster != nil:
+		sent.payload = m.Roster
 	}
-	if h.w.lost(l.from, h) || h.w.lost(h, l.from) {
-		if l.again++; l.again < messageTries {
-			h.w.After(messageAgain<<(l.again-1), func() { h.read(l) })
-		}
-		return
-	}
-	h.inbox = append(h.inbox, &l.m)
-	h.poke()
+	return sent
 }
 
 // size is what a message weighs as JSON. Rosters and contents are weighed once.

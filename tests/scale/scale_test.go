@@ -41,7 +41,7 @@ func TestTable(t *testing.T) {
 				continue
 			}
 			known = true
-			o := Options{Shape: s, Seed: *seed, EachBeat: *each, Interval: *every, PutAway: s.Nodes() >= awayFrom}
+			o := Options{Shape: s, Seed: *seed, EachBeat: *each, Interval: *every}
 			table, err := Measure(o, matched, row)
 			if err != nil {
 				t.Fatalf("%s nodes: %v", n, err)
@@ -64,9 +64,6 @@ func TestTable(t *testing.T) {
 		}
 	}
 }
-
-// awayFrom is the number of nodes from which idle daemons are put away (away.go).
-const awayFrom = 50_000
 
 // judge checks what is promised of a cluster of any size.
 func (t *Table) judge(tt *testing.T) {
@@ -116,12 +113,12 @@ func (t *Table) most(r *Result) time.Duration {
 // small are the faults whose outcome does not rest on chance in a small cluster.
 func small() []Fault { return Faults[:5] }
 
-// TestGrowth: four times the nodes, in groups of the same size, the same at three levels, and with daemons
-// put away, which is to change nothing. What holds does of the worst of several runs.
+// TestGrowth checks that costs and delays stay the same with four times the groups, at two levels and at three. It
+// compares the worst of several runs.
 func TestGrowth(t *testing.T) {
 	few, many, three := Shape{1, 8, 25}, Shape{1, 32, 25}, Shape{4, 8, 25}
 	base := worst(t, Options{Shape: few})
-	for _, larger := range []Options{{Shape: many}, {Shape: three}, {Shape: three, PutAway: true}} {
+	for _, larger := range []Options{{Shape: many}, {Shape: three}} {
 		w, most := worst(t, larger), 1.25
 		if larger.Shape == three { // another level is formed before it lets them in, and they ask meanwhile
 			most = 1.5

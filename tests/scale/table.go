@@ -211,7 +211,6 @@ func (w *World) measure(name string, from, lasts time.Duration, lingers bool, do
 	w.Run(time.Duration(w.rng.Int64N(int64(w.Interval))), nil)
 	w.watch.reset()
 	w.read()
-	clear(w.meter.kinds)
 	began, at := spent(), w.Now
 	do()
 	r := Result{Fault: name, Lingers: lingers, Took: -1}
@@ -319,10 +318,6 @@ func (w *World) describe() (s string) {
 		}
 		if n++; n > 5 {
 			break
-		}
-		if h.daemon == nil && h.view != nil {
-			s += fmt.Sprintf("%s put away: epoch %d of %d\n", h.peer.Name, h.view.Epoch(), h.reg.Epoch)
-			continue
 		}
 		st := h.daemon.Status(h.Clock(), h.registers())
 		s += fmt.Sprintf("%s %s state %d slot %d of %d, leader %q, ballot %v, beat %v ago, idle %v, awaits %q\n", h.peer.Name, st.Group.Role, h.reg.State, h.reg.Slot, h.group.number, st.Group.Leader, h.reg.Promised,

@@ -186,12 +186,18 @@ type meter struct {
 
 	steps   uint64
 	rosters map[*control.Roster]int // what each weighs
-	kinds   map[control.MessageKind]uint64
+
+	large           int            // messages with a large roster or content
+	connections     int            // the most inbound connections that one daemon has held
+	outsiders       map[*host]bool // nodes whose request to join, or for a view or roster, reached a host of another group
+	outsideRequests int            // the number of those requests
 }
 
+// start sets all counts to zero.
 func (m *meter) start() {
+	*m = meter{}
 	m.rosters = map[*control.Roster]int{}
-	m.kinds = map[control.MessageKind]uint64{}
+	m.outsiders = map[*host]bool{}
 }
 
 func (m *meter) frame(from, to *host) { m.frames(from, to, 1) }
@@ -204,10 +210,22 @@ func (m *meter) frames(from, to *host, n uint64) {
 	to.load.bytes += n * frameBytes
 }
 
-func (m *meter) message(from, to *host, size int, kind control.MessageKind) {
+// received counts the requests that founders and the root get from other groups.
+func (m *meter) received(from, to *host, sent *message) {
+	request := sent.Kind == control.MessageWant || sent.Level == 0 && (sent.Kind == control.MessageJoin || sent.Kind == control.MessageFetch)
+	if request && from.group != to.group && !from.released {
+		m.outsiders[from] = true
+		m.outsideRequests++
+	}
+}
+
+func (m *meter) message(from, to *host, sent *message) {
+	size := sent.size
+	if sent.payload != nil {
+		m.large++
+	}
 	m.messageCount++
 	m.messageBytes += uint64(size)
-	m.kinds[kind]++
 	from.load.messages++
 	from.load.bytes += uint64(size)
 	to.load.messages++

@@ -3,6 +3,7 @@ package scale
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"rollcall/control"
@@ -32,21 +33,20 @@ type Options struct {
 	Shape
 	Seed     uint64
 	EachBeat bool          // idle groups are simulated beat by beat, too
-	PutAway  bool          // daemons of idle groups are put away (away.go)
+	NoNames  bool          // whether the names of nodes fail to resolve, so that only addresses lead to a daemon
 	Interval time.Duration // between rounds; 0: that of profile safe
 	Machines int           // virtual machines for each host
 }
 
 // What does not differ between runs.
 const (
-	cluster     = "scale"
-	clusterID   = 0x5ca1e
-	rounds      = 5
-	quarantine  = 3
-	frameTakes  = 50 * time.Microsecond // one way
-	messageTake = time.Millisecond
-	wakeTakes   = 20 * time.Microsecond // from a reason to the daemon's step
-	second      = control.Time(time.Second)
+	cluster    = "scale"
+	clusterID  = 0x5ca1e
+	rounds     = 5
+	quarantine = 3
+	frameTakes = 50 * time.Microsecond // one way
+	wakeTakes  = 20 * time.Microsecond // from a reason to the daemon's step
+	second     = control.Time(time.Second)
 )
 
 // World is a cluster.
@@ -55,6 +55,7 @@ type World struct {
 	rng *rand.Rand
 	world.Timeline
 	hosts     []host
+	byAddress map[string]*host
 	groups    []group
 	founders  []string
 	contacts  []string   // the founders' addresses
@@ -79,7 +80,6 @@ type World struct {
 	tallies []*control.Tally // not in use
 	batches []*batch         // likewise
 	sent    world.Slab[*batch]
-	telling *telling // the last that was sent
 
 	relays control.Relays
 }
@@ -89,7 +89,7 @@ func New(o Options) *World {
 	if o.Interval == 0 {
 		o.Interval = 100 * time.Millisecond
 	}
-	w := &World{Options: o, rng: rand.New(rand.NewPCG(o.Seed, 0x7363616c65)), contents: newContents()}
+	w := &World{Options: o, rng: rand.New(rand.NewPCG(o.Seed, 0x7363616c65)), contents: newContents(), byAddress: map[string]*host{}}
 	w.meter.start()
 	w.watch.start(w)
 	w.groups = make([]group, o.Branches*o.Groups)
@@ -236,3 +236,5 @@ func (w *World) seats() int {
 	}
 	return control.Voters(w.Top(), root.at(control.SeatAt(w.Top())).Committed.Members).Len()
 }
+
+func (w *World) isFounder(h *host) bool { return slices.Contains(w.founders, h.peer.Name) }

@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"rollcall/control"
@@ -82,6 +83,10 @@ func (h *host) config() control.HostConfig {
 		}
 		group := &c.Inventory[len(c.Inventory)-1]
 		*group = append(*group, h.name)
+	}
+	if w.Relays {
+		own := slices.IndexFunc(c.Inventory, func(names []string) bool { return slices.Contains(names, h.name) })
+		c.Allowed, c.RelayAbove = c.Inventory[own], 1
 	}
 	for _, h := range w.ranked[:w.Founders] {
 		c.Founders = append(c.Founders, h.name)

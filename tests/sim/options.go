@@ -54,6 +54,7 @@ type Options struct {
 	JoinWindow time.Duration
 	FoundWait  time.Duration
 	AskMost    time.Duration `json:",omitempty"` // as nodes of a larger cluster have it
+	Relays     bool          `json:",omitempty"` // whether several groups follow the rules of a large cluster
 	AgentGrace time.Duration
 	Quarantine int  `json:",omitempty"` // as in control.Config
 	OnStale    bool // remove whose daemon is silent for longer

@@ -1,0 +1,88 @@
+package scale
+
+import (
+	"fmt"
+	"time"
+)
+
+// ColdStart describes how a cluster is switched on. All hosts have the same configuration and boot within a second of
+// each other, in random order, unless a field says otherwise.
+type ColdStart struct {
+	Name string
+
+	FoundersAfter time.Duration           // if not 0, the first founder boots this long after the other hosts begin to
+	FoundersApart time.Duration           // the time between the boots of those late founders
+	PowerCycle    bool                    // the cluster ran before and lost power, so the founders have records
+	NoNames       bool                    // see Options
+	Dead          func(position int) bool // which hosts of each group stay off, by position; founders always boot
+	Released      func(position int) bool // which hosts of each group follow the rules of release 06af87a
+}
+
+// ColdStarts are the cases of the table.
+var ColdStarts = []ColdStart{
+	{Name: "first start, all nodes present"},
+	{Name: "power returns, founders boot 10 s late", PowerCycle: true, FoundersAfter: 10 * time.Second},
+	{Name: "first half of each group is dead", Dead: func(position int) bool { return position < 128 }},
+	{Name: "first 8 nodes of each group run 06af87a", Released: func(position int) bool { return position > 0 && position <= 8 }},
+	{Name: "node names do not resolve", NoNames: true},
+}
+
+// StartResult is the outcome of a cold start.
+type StartResult struct {
+	Took        time.Duration // from the last boot until all hosts show the same, complete view; negative: never
+	Callers     int           // nodes of the current release that sent requests to founders or the root in another group
+	Requests    int           // the number of those requests
+	Connections int           // the most inbound connections that one daemon held
+}
+
+// StartHeader begins the table of cold starts in Markdown.
+const StartHeader = `| nodes | cold start | seconds | nodes that asked outside their group | their requests | most connections to one node |
+|---|---|---|---|---|---|
+`
+
+// Row returns a row of the table that StartHeader begins.
+func (r StartResult) Row(s Shape, c *ColdStart) string {
+	return fmt.Sprintf("| %d | %s | %.1f | %d | %d | %d |\n", s.Nodes(), c.Name, r.Took.Seconds(), r.Callers, r.Requests, r.Connections)
+}
+
+// Run switches a cluster on, and waits for its complete view for at most the given time after the last boot.
+func (c *ColdStart) Run(o Options, patience time.Duration) (StartResult, error) {
+	o.NoNames = c.NoNames
+	w := New(o)
+	for i := range w.hosts {
+		w.hosts[i].released = c.Released != nil && c.Released(i%o.PerGroup)
+	}
+	if c.PowerCycle {
+		w.Start()
+		for i := range w.hosts {
+			w.hosts[i].crash()
+		}
+		w.Run(sendTimeout, nil)
+		w.meter.start()
+	}
+	w.starting = true
+	last := c.boot(w)
+	w.Run(last-w.Now, nil)
+	r := StartResult{Took: -1}
+	if w.watch.standing || w.Run(patience, func() bool { return w.watch.standing }) {
+		r.Took = w.watch.since - last
+	}
+	r.Callers, r.Requests, r.Connections = len(w.meter.outsiders), w.meter.outsideRequests, w.meter.connections
+	return r, w.failure
+}
+
+// boot schedules the boots, and returns the time of the last one.
+func (c *ColdStart) boot(w *World) (last time.Duration) {
+	founder := c.FoundersAfter
+	for i := range w.hosts {
+		h, after := &w.hosts[i], time.Duration(w.rng.Int64N(int64(time.Second)))
+		if w.isFounder(h) && c.FoundersAfter > 0 {
+			after, founder = founder, founder+c.FoundersApart
+		} else if !w.isFounder(h) && c.Dead != nil && c.Dead(i%w.PerGroup) {
+			continue
+		}
+		w.After(after, h.boot)
+		last = max(last, w.Now+after)
+	}
+	return last
+}

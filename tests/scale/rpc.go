@@ -1,0 +1,348 @@
+package scale
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file models the sending side of cmd/rollcalld/calls, and rpc_server.go the receiving side.
+
+// CPU times of the real daemon. BenchmarkCall in cmd/rollcalld/calls measures both ends of a call together, so the
+// split between the ends is an estimate. BenchmarkContent in this package measures the last two.
+const (
+	handshakeCPU = 500 * time.Microsecond // at each end
+	callCPU      = 15 * time.Microsecond  // at each end, over an open connection
+
+	// The following times are for each 1,000 bytes of JSON.
+	encodeCPU  = 13 * time.Microsecond // to encode and compress a message
+	sendCPU    = 2 * time.Microsecond
+	receiveCPU = 11 * time.Microsecond
+	packCPU    = 3 * time.Microsecond // to turn a view into a content
+	applyCPU   = 6 * time.Microsecond // to turn a content into a view
+)
+
+// Timeouts and limits of the sender.
+const (
+	dialTimeout = time.Second
+	sendTimeout = 5 * time.Second
+	keepAlive   = 20 * time.Second       // after which an idle connection is closed, unless it is persistent
+	retransmit  = 200 * time.Millisecond // TCP's first timeout on an open connection
+
+	queueMax        = 64 // messages for one destination
+	largeMessage    = 4 << 10
+	backoffMin      = 25 * time.Millisecond
+	backoffMaxPeer  = 250 * time.Millisecond
+	backoffMaxOther = 2 * time.Second
+
+	// Release 06af87a shares a few sending slots among all destinations, and drops messages beyond these limits.
+	releasedSlots    = 32
+	releasedOutboxes = 512
+	releasedQueueMax = 32
+)
+
+// endpoint is the RPC state of a running daemon. A crash discards it, which ends its calls and connections.
+type endpoint struct {
+	host *host
+
+	// The daemon has two CPUs. The model gives one to handshakes and the other to messages.
+	handshakes, messages cpu
+
+	outboxes  map[string]*outbox // by address: a name and an IP address of one daemon share no connection
+	active    int                // outboxes that hold a message
+	slotsUsed int                // of releasedSlots
+	slotQueue []*outbox          // outboxes that wait for a slot
+	encoded   any                // the last large payload, whose encoding the next receiver shares
+	replyRate rateLimit
+	keepDue   bool // whether a refresh of the persistent connections is scheduled
+
+	server
+}
+
+// cpu does work in the order of arrival.
+type cpu struct{ freeAt time.Duration }
+
+// run queues work, and returns how long from now it takes to finish.
+func (c *cpu) run(now, work time.Duration) time.Duration {
+	c.freeAt = max(c.freeAt, now) + work
+	return c.freeAt - now
+}
+
+// message is a control.Message with its size as JSON.
+type message struct {
+	control.Message
+	size    int
+	payload any // identifies the roster or content that makes the message large; nil if it is small
+}
+
+// isDeferrable reports whether the message has low priority between daemons that do not know each other.
+func (m *message) isDeferrable() bool {
+	if m.Level == 0 {
+		return m.Kind == control.MessageJoin || m.Kind == control.MessageAnswer
+	}
+	return m.Kind == control.MessageWant || m.Kind == control.MessageContent
+}
+
+// replaces reports whether the message makes an older, queued one obsolete. Small deltas build on each other.
+func (m *message) replaces(o *message) bool {
+	switch {
+	case m.Kind != o.Kind || m.Level != o.Level || m.Group != o.Group || m.Seat != o.Seat || m.Instance != o.Instance:
+		return false
+	case m.Content != nil:
+		return m.payload != nil && o.payload != nil
+	case m.Answer != nil && o.Answer != nil && m.Answer.Status != o.Answer.Status:
+		return false
+	}
+	return m.Kind == control.MessageWant || m.Version == o.Version && m.Holds == o.Holds && m.Name == o.Name && m.Inquiry == o.Inquiry
+}
+
+// cost scales a CPU time per 1,000 bytes to the message.
+func (m *message) cost(perKB time.Duration) time.Duration {
+	return perKB * time.Duration(m.size) / 1000
+}
+
+// outbox holds the queue and the connection for one destination. It has one call in flight at most.
+type outbox struct {
+	from       *endpoint
+	to         *host // nil if the name does not resolve
+	queue      []*message
+	inFlight   *message
+	running    bool
+	conn       *connection // nil or closed if there is none
+	persistent bool
+	failures   int           // consecutive failed calls
+	began      time.Duration // when the last call began
+}
+
+func (e *endpoint) outbox(address string) *outbox {
+	b := e.outboxes[address]
+	if b == nil {
+		b = &outbox{from: e, to: e.host.w.resolve(address)}
+		e.outboxes[address] = b
+	}
+	return b
+}
+
+// Post implements world.Host.
+func (h *host) Post(l *control.Envelope) {
+	m := h.w.newMessage(&l.Message)
+	if !h.rpc.answerInline(l.To, m) {
+		h.rpc.outbox(l.To).send(m)
+	}
+}
+
+// send queues a message by the rules of the sender's release. A nil message only opens the connection.
+func (b *outbox) send(m *message) {
+	e := b.from
+	switch {
+	case e.host.released && (len(b.queue) >= releasedQueueMax || !b.running && e.active >= releasedOutboxes):
+		return
+	case e.host.released || m == nil:
+	case m.Content != nil && m.payload != nil && b.inFlight != nil && b.inFlight.payload == m.payload:
+		return
+	default:
+		b.queue = slices.DeleteFunc(b.queue, func(o *message) bool { return o != nil && m.replaces(o) })
+		b.queue = b.queue[max(0, len(b.queue)+1-queueMax):]
+	}
+	b.queue = append(b.queue, m)
+	if !b.running {
+		b.running = true
+		e.active++
+		b.next()
+	}
+}
+
+// next begins the next call when the sender's rules allow it.
+func (b *outbox) next() {
+	e, w := b.from, b.from.host.w
+	switch {
+	case !e.isRunning():
+	case len(b.queue) == 0:
+		b.queue, b.running = nil, false
+		e.active--
+	case e.host.released && e.slotsUsed == releasedSlots:
+		e.slotQueue = append(e.slotQueue, b)
+	case b.backoff() > 0:
+		w.After(b.backoff(), b.next)
+	default:
+		e.slotsUsed++
+		b.inFlight, b.queue, b.began = b.queue[0], b.queue[1:], w.Now
+		(&call{outbox: b, m: b.inFlight, deadline: w.Now + sendTimeout}).begin()
+	}
+}
+
+// backoff returns how long the next call must still wait after failed ones.
+func (b *outbox) backoff() time.Duration {
+	h := b.from.host
+	if b.failures == 0 || h.released {
+		return 0
+	}
+	limit := backoffMaxOther
+	if m := b.queue[0]; m != nil && m.Kind == control.MessageJoin || b.to != nil && h.knows(b.to) {
+		limit = backoffMaxPeer
+	}
+	return b.began + min(backoffMin<<min(b.failures-1, 16), limit) - h.w.Now
+}
+
+// isRunning reports whether the daemon has not crashed.
+func (e *endpoint) isRunning() bool { return e.host.rpc == e }
+
+// knows reports whether another host is a contact or is in one of this host's rosters, which gives it priority.
+func (h *host) knows(other *host) bool {
+	return slices.Contains(h.w.contacts, other.peer.RPC) ||
+		slices.ContainsFunc(h.rosters[:], func(r *control.Roster) bool { return r != nil && r.Named(other.peer.Name) != nil })
+}
+
+// keepConnections opens the persistent connections that the daemon asks for, in both directions. Like the real daemon,
+// it does so a moment after a change.
+func (e *endpoint) keepConnections() {
+	if e.keepDue {
+		return
+	}
+	e.keepDue = true
+	e.host.w.After(time.Second/2, func() {
+		if e.keepDue = false; !e.isRunning() {
+			return
+		}
+		for _, address := range e.host.daemon.Callees() {
+			b := e.outbox(address)
+			if b.persist(); b.to.up {
+				b.to.rpc.outbox(e.host.peer.RPC).persist()
+			}
+		}
+	})
+}
+
+func (b *outbox) persist() {
+	open := b.conn.isOpen()
+	if b.persistent = true; !open && !b.running {
+		b.send(nil)
+	}
+}
+
+// call is one attempt to deliver a message.
+type call struct {
+	*outbox
+	m        *message
+	server   *endpoint // the daemon that the connection leads to
+	deadline time.Duration
+	ended    bool
+	answer   *message // travels in the response
+}
+
+// begin uses the open connection, or dials.
+func (c *call) begin() {
+	from, to := c.from.host, c.to
+	switch {
+	case to == nil:
+		from.w.After(time.Millisecond, c.fail)
+	case c.conn.isOpen():
+		c.server = c.conn.server
+		c.request()
+	case to.firewalled || from.w.lost(from, to) || from.w.lost(to, from):
+		from.w.After(dialTimeout, c.fail)
+	default:
+		c.server = to.rpc
+		wait, ok := time.Duration(0), true
+		if c.isLowPriorityReply() {
+			wait, ok = c.from.replyRate.reserve(from.w.Now)
+		}
+		if !ok {
+			from.w.After(0, c.fail)
+			return
+		}
+		c.after(wait+3*frameTakes, func() { c.server.accept(c) })
+	}
+}
+
+func (c *call) isLowPriorityReply() bool {
+	h, m := c.from.host, c.m
+	return !h.released && m != nil && m.isDeferrable() && (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && !h.knows(c.to)
+}
+
+// after continues the call when d has passed. The call times out instead if that is too late or the server crashes.
+func (c *call) after(d time.Duration, then func()) {
+	w := c.from.host.w
+	if w.Now+d > c.deadline {
+		c.timeOut()
+		return
+	}
+	w.After(d, func() {
+		if c.server.isRunning() {
+			then()
+		} else {
+			c.timeOut()
+		}
+	})
+}
+
+func (c *call) timeOut() {
+	w := c.from.host.w
+	w.After(c.deadline-w.Now, c.fail)
+}
+
+// request encodes and sends the message over the open connection.
+func (c *call) request() {
+	e, m, w := c.from, c.m, c.from.host.w
+	c.conn.usedAt = w.Now
+	if m == nil {
+		c.end()
+		return
+	}
+	work := callCPU + m.cost(sendCPU)
+	if m.payload == nil || m.payload != e.encoded || e.host.released {
+		work += m.cost(encodeCPU)
+	}
+	if m.payload != nil && m.payload != e.encoded {
+		if e.encoded = m.payload; m.Content != nil {
+			work += m.cost(packCPU)
+		}
+	}
+	w.meter.message(e.host, c.to, m)
+	c.transmit(e.messages.run(w.Now, work)+frameTakes, retransmit)
+}
+
+// transmit lets the request arrive after d. If the network loses it, TCP sends it again after a timeout that doubles.
+func (c *call) transmit(d, timeout time.Duration) {
+	c.after(d, func() {
+		if from := c.from.host; from.w.lost(from, c.to) || from.w.lost(c.to, from) {
+			c.transmit(timeout, 2*timeout)
+			return
+		}
+		c.server.receive(c)
+	})
+}
+
+// respond ends the call when the response has arrived.
+func (c *call) respond() {
+	c.from.host.w.After(frameTakes, func() {
+		if c.answer != nil && c.from.isRunning() {
+			c.from.host.deliver(delivery{m: &c.answer.Message})
+		}
+		c.end()
+	})
+}
+
+// fail ends the call and its connection.
+func (c *call) fail() {
+	if !c.ended {
+		c.conn.close()
+		c.finish(c.failures + 1)
+	}
+}
+
+func (c *call) end() { c.finish(0) }
+
+// finish frees the call's sending slot, and begins the calls that waited.
+func (c *call) finish(failures int) {
+	e := c.from
+	c.ended, c.inFlight, c.failures = true, nil, failures
+	e.slotsUsed--
+	if len(e.slotQueue) > 0 {
+		waiting := e.slotQueue[0]
+		e.slotQueue = e.slotQueue[1:]
+		waiting.next()
+	}
+	c.next()
+}

@@ -1,0 +1,206 @@
+package scale
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control"
+)
+
+// Limits of the server.
+const (
+	priorityMax = 2048 // connections; another one evicts the connection that has been idle for longest
+	idleMax     = 256  // the same for connections of low priority
+
+	handshakeEvery   = time.Second / 500 // the rate of low-priority handshakes, in each direction
+	handshakeBurst   = 256
+	handshakeWaitMax = 500 * time.Millisecond
+
+	// Release 06af87a stops accepting at releasedConnections. Further connections wait in the kernel's backlog.
+	releasedConnections = 1024
+	backlogMax          = 4096
+)
+
+// server is the receiving side of an endpoint.
+type server struct {
+	inbound   []*connection
+	backlog   []*call
+	rate      rateLimit
+	answering *call // the request to join that the current step reads
+}
+
+// connection is a TLS connection from an outbox to a server.
+type connection struct {
+	client   *outbox
+	server   *endpoint
+	usedAt   time.Duration
+	priority bool
+	closed   bool
+}
+
+// isOpen reports whether the client can use the connection. It may be nil.
+func (c *connection) isOpen() bool {
+	if c == nil || c.closed || !c.client.from.isRunning() {
+		return false
+	}
+	rebooted := !c.server.isRunning() && c.server.host.up // only a host that is up again resets the connection
+	return !rebooted && (c.client.persistent || c.server.host.w.Now-c.usedAt < keepAlive)
+}
+
+func (c *connection) close() {
+	if c != nil {
+		c.closed = true
+	}
+}
+
+// rateLimit is a token bucket for low-priority handshakes.
+type rateLimit struct{ fullAt time.Duration }
+
+// reserve takes a token and returns how long to wait for it. It takes none if the wait would be too long.
+func (r *rateLimit) reserve(now time.Duration) (wait time.Duration, ok bool) {
+	fullAt := max(r.fullAt, now) + handshakeEvery
+	if wait = max(0, fullAt-now-handshakeBurst*handshakeEvery); wait > handshakeWaitMax {
+		return 0, false
+	}
+	r.fullAt = fullAt
+	return wait, true
+}
+
+// accept handles a new TCP connection by the rules of the server's release.
+func (e *endpoint) accept(c *call) {
+	w := e.host.w
+	if e.host.released {
+		c.timeOut() // unless it has ended by then
+		if len(e.backlog) < backlogMax {
+			if e.backlog = append(e.backlog, c); len(e.backlog) == 1 {
+				e.acceptBacklog()
+			}
+		}
+		return
+	}
+	if c.m == nil || !c.m.isDeferrable() && !c.from.host.released || e.host.knows(c.from.host) {
+		e.handshake(c, true)
+	} else if wait, ok := e.rate.reserve(w.Now); ok {
+		c.after(wait, func() { e.handshake(c, false) })
+	} else {
+		c.fail()
+	}
+}
+
+// acceptBacklog accepts waiting connections while there is room, and checks again later if some are left. A released
+// client keeps dialing after its call has timed out, and uses the connection for its next call.
+func (e *endpoint) acceptBacklog() {
+	for e.isRunning() && len(e.backlog) > 0 {
+		if e.dropClosed(); len(e.inbound) >= releasedConnections {
+			e.host.w.After(100*time.Millisecond, e.acceptBacklog)
+			return
+		}
+		c := e.backlog[0]
+		if e.backlog = e.backlog[1:]; !c.ended || c.from.host.released && !c.conn.isOpen() {
+			e.handshake(c, false)
+		}
+	}
+}
+
+func (e *endpoint) dropClosed() {
+	e.inbound = slices.DeleteFunc(e.inbound, func(c *connection) bool { return !c.isOpen() })
+}
+
+// handshake spends the CPU time of both ends, and then lets the call send its request.
+func (e *endpoint) handshake(c *call, priority bool) {
+	w := e.host.w
+	c.conn.close()
+	c.conn = &connection{client: c.outbox, server: e, usedAt: w.Now, priority: priority}
+	if !e.host.released {
+		e.makeRoom(priority)
+	}
+	e.inbound = append(e.inbound, c.conn)
+	w.meter.connections = max(w.meter.connections, len(e.inbound))
+	serverTakes := e.handshakes.run(w.Now, handshakeCPU)
+	if !c.ended {
+		c.after(serverTakes+frameTakes, func() { c.after(c.from.handshakes.run(w.Now, handshakeCPU), c.request) })
+	}
+}
+
+// makeRoom evicts the connection that has been idle for longest, if its class is full.
+func (e *endpoint) makeRoom(priority bool) {
+	e.dropClosed()
+	var oldest *connection
+	room := idleMax
+	if priority {
+		room = priorityMax
+	}
+	for _, c := range e.inbound {
+		if c.priority == priority && c.client.inFlight == nil {
+			if room--; oldest == nil || c.usedAt < oldest.usedAt {
+				oldest = c
+			}
+		}
+	}
+	if room <= 0 {
+		oldest.close()
+	}
+}
+
+// receive decodes a request and hands it to the daemon's loop. The response to a join waits for the loop, so that it
+// can carry the answer.
+func (e *endpoint) receive(c *call) {
+	h, m := e.host, c.m
+	work := callCPU + m.cost(receiveCPU)
+	if m.Content != nil {
+		work += m.cost(applyCPU)
+	}
+	c.after(e.messages.run(h.w.Now, work), func() {
+		if c.ended {
+			return
+		}
+		if back := e.outboxes[m.From.RPC]; back != nil {
+			back.failures = 0
+		}
+		if !m.isDeferrable() {
+			c.conn.priority = true
+		}
+		h.w.meter.received(c.from.host, h, m)
+		switch join := m.Kind == control.MessageJoin; {
+		case join && h.released: // it ignores the report of the sender's group
+			m.Answer, m.Epoch, m.Version = nil, 0, 0
+		case join && !c.from.host.released:
+			h.deliver(delivery{m: &m.Message, call: c})
+			return
+		}
+		h.deliver(delivery{m: &m.Message})
+		c.respond()
+	})
+}
+
+// answerInline puts the first answer to a join into the response, and reports whether it did.
+func (e *endpoint) answerInline(to string, m *message) bool {
+	c := e.answering
+	if c == nil || c.answer != nil || m.Kind != control.MessageAnswer || to != c.m.From.RPC {
+		return false
+	}
+	c.answer = m
+	e.host.w.meter.message(e.host, c.from.host, m)
+	return true
+}
+
+// delivery is a message that waits for the daemon's loop.
+type delivery struct {
+	m    *control.Message
+	call *call // the call that waits for the answer, or nil
+}
+
+func (h *host) deliver(d delivery) {
+	h.inbox = append(h.inbox, d)
+	h.poke()
+}
+
+// dropInbox discards the messages of a daemon that ends.
+func (h *host) dropInbox() {
+	for _, d := range h.inbox {
+		if d.call != nil {
+			d.call.timeOut()
+		}
+	}
+	h.inbox = nil
+}
