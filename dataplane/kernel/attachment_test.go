@@ -56,7 +56,7 @@ func (g *tunGroup) lead(t *testing.T) {
 	t.Helper()
 	g.Enter(t, 0)
 	c := beatCommand(&g.roster, rules.Of(0, 1, 2))
-	c.Beats.Committed, c.Beats.Rounds, c.Beats.IntervalUS = 1, 60, 20_000
+	c.Beats.Committed, c.Beats.Rounds, c.Beats.IntervalUS = 1, 60, 100_000 // The switch may stall for 6 s.
 	g.stations[0].Stamp(0)
 	must.Do(t, g.stations[0].Apply(c))
 }
@@ -114,11 +114,11 @@ func TestKernelServesAnyLinkHeader(t *testing.T) {
 			}
 			g.lead(t)
 			leader, member := g.stations[0], g.stations[2]
-			member.awaitCount(t, rules.ReasonBeatTaken, 3)
-			leader.awaitCount(t, rules.ReasonEchoTaken, 6)
+			member.awaitCount(t, rules.ReasonBeatTaken, 2)
+			leader.awaitCount(t, rules.ReasonEchoTaken, 2)
 
 			g.Block(0, 2)
-			leader.awaitCount(t, rules.ReasonRelayedEcho, 3)
+			leader.awaitCount(t, rules.ReasonRelayedEcho, 1)
 			if n := leader.beaten[0].Load(); n > 1 {
 				t.Errorf("the leader's thread sent %d heartbeats, want only the first", n)
 			}

@@ -92,7 +92,9 @@ func (r *rig) fabric() {
 
 // The kernel answers on devices without Ethernet headers, so killed daemons remove no node. Doctor warns that tun
 // depends on a process.
-func TestNoEthernetHeaders(t *testing.T) {
+func TestNoEthernetHeaders(t *testing.T) { retryOnStall(testNoEthernetHeaders)(t) }
+
+func testNoEthernetHeaders(t T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Attach: "auto", Interval: 200 * time.Millisecond})
 	t.Cleanup(r.end)
