@@ -14,7 +14,7 @@ import (
 // host2 is one of a cluster of two levels, a follower at level 0, in the middle of a step.
 func host2(name string) *Host {
 	h := NewHost(HostConfig{Config: Config{Cluster: "story", Self: peer(name, 1), Interval: 100 * time.Millisecond, Rounds: 5}, Top: 1})
-	h.now, h.in = Time(time.Hour), &HostInput{Registers: new([Places]Register)}
+	h.now, h.in = Time(time.Hour), &HostInput{Registers: new([Places]Register), Tallies: new([Levels]*Tally)}
 	h.in.Registers[0].State, h.in.Registers[0].Instance = RegisterMember, 3
 	return h
 }

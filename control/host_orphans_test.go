@@ -10,7 +10,6 @@ type topHost struct {
 
 func newTopHost() topHost {
 	h := host2("head")
-	h.in.Tallies = new([Levels]*Tally)
 	h.ensureNode(SeatAt(1))
 	n := h.nodes[SeatAt(1)]
 	roster := (&Roster{}).With(Entry{Slot: FirstSeat, Peer: peer("head", 1)})
