@@ -29,6 +29,8 @@ type relaying struct {
 	fallbackAt    Time // when the last fallback to the contacts ended; 0: there was none
 	fallbackTries int  // contacts that the current fallback has asked; 0: none is in progress
 	triedAt       Time // when it asked the last of them
+	futile        int  // fallbacks that a running cluster answered without admitting the node
+	answered      bool // whether a running cluster has answered since the last fallback began
 	contactsAsked int  // by all fallbacks together
 }
 
@@ -49,6 +51,7 @@ const (
 
 	fallbackAfter   = 500 * time.Millisecond // the least time that peers get to answer
 	fallbackPerNode = time.Millisecond       // so the contacts get about 1,000 fallbacks a second at most
+	fallbackMost    = 2 * askMost            // limits the backoff after futile fallbacks
 	fallbackTries   = 3                      // contacts that one fallback asks, if their answers lead nowhere
 	checkInPerRank  = 30 * time.Second       // between fallbacks of a node whose relay answers but gets nowhere
 )
@@ -162,7 +165,7 @@ func (r *relaying) fallbackDue(n *member) Time {
 	}
 	due := alone.Add(fallbackAfter + period*rank/time.Duration(len(r.ranking)))
 	if r.fallbackAt != 0 {
-		due = max(due, r.fallbackAt.Add(fallbackAfter+period))
+		due = max(due, r.fallbackAt.Add(doubled(fallbackAfter+period, fallbackMost, r.futile)))
 	}
 	if r.isKept(n) && r.keeper.rank != notRelay { // the relay may be unable to reach the contacts
 		due = min(due, max(n.since, r.fallbackAt).Add(rank*checkInPerRank))
@@ -174,6 +177,9 @@ func (r *relaying) fallbackDue(n *member) Time {
 // them to each other, and different groups begin with different contacts.
 func (r *relaying) fallBack(n *member) string {
 	contacts := n.cfg.Contacts
+	if r.fallbackTries == 0 && r.fallbackAt != 0 && r.answered {
+		r.futile, r.answered = r.futile+1, false
+	}
 	r.triedAt = n.now
 	if r.fallbackTries++; r.fallbackTries >= min(fallbackTries, len(contacts)) {
 		r.endFallback(n)
@@ -192,13 +198,20 @@ func (r *relaying) endFallback(n *member) {
 	}
 }
 
+// noteFallbackAnswer ends a fallback if another contact would give the same answer. That is the case if a founder has
+// counted this node and has no cluster yet, or if the cluster has answered before without admitting the node.
+func (r *relaying) noteFallbackAnswer(n *member, m *Message) {
+	noCluster, running := m.Answer.Status == AnswerIdle && m.Answer.Waiting > 0, m.Instance != 0
+	if r.answered = r.answered || running; noCluster || running && r.futile > 0 {
+		r.endFallback(n)
+	}
+}
+
 // noteAnswer records what an answer says about who has this node's request. It reports whether the sender is now the
 // daemon that the node relies on.
 func (r *relaying) noteAnswer(n *member, m *Message) bool {
 	inGroup := slices.Contains(n.cfg.Allowed, m.From.Name)
-	if m.Answer.Status == AnswerIdle && m.Answer.Waiting > 0 { // a founder has counted this node, and has no cluster yet
-		r.endFallback(n)
-	}
+	r.noteFallbackAnswer(n, m)
 	keeper := requestKeeper{rpc: m.From.RPC, at: n.now, rank: notRelay, inGroup: inGroup}
 	switch m.Answer.Status {
 	case AnswerRelayed:
@@ -211,6 +224,10 @@ func (r *relaying) noteAnswer(n *member, m *Message) bool {
 		return false
 	}
 	if keeper.rpc == n.cfg.Self.RPC { // the root answers its own node too
+		return false
+	}
+	if !inGroup && !r.speaksForGroup(n) { // the root reports when the group is formed, so only a relay needs to poll it
+		r.endFallback(n)
 		return false
 	}
 	if !r.isKept(n) || keeper.rpc != r.keeper.rpc {

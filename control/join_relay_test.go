@@ -244,3 +244,20 @@ func TestSeatRedirectsFallbackToGroup(t *testing.T) {
 		}
 	}
 }
+
+// TestUnreachableNodeBacksOff checks a node that the root answers but can never admit.
+func TestUnreachableNodeBacksOff(t *testing.T) {
+	s := newSite(false, func(i int) bool { return i == 50 })
+	node, requests := s.host("g1n50"), 0
+	for end := s.now.Add(time.Minute); s.now.Before(end); s.now = s.now.Add(20 * time.Millisecond) {
+		for _, e := range node.step(s.now, nil) {
+			if s.byAddress[e.To] != nil || slices.Contains(node.h.cfg.Contacts, e.To) {
+				requests++
+				node.step(s.now, &Message{Kind: MessageAnswer, Cluster: "story", Group: 1, Instance: 1, From: s.host("g0n00").h.cfg.Self, Answer: &Answer{Status: AnswerWaiting}})
+			}
+		}
+	}
+	if requests < 7 || requests > 14 {
+		t.Errorf("the node asked the root %d times in a minute, want 7 to 14", requests)
+	}
+}

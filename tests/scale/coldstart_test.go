@@ -104,12 +104,17 @@ func rejoinBesideFirewall(t *testing.T, released bool) time.Duration {
 		h.boot()
 	}
 	w.Run(10*time.Second, nil)
+	w.meter.start()
+	w.Run(10*time.Second, nil)
+	if most := 4 * len(unreachable); w.meter.outsideRequests > most {
+		t.Errorf("%d unreachable nodes sent %d requests to founders and the root in 10s, want at most %d", len(unreachable), w.meter.outsideRequests, most)
+	}
 	node.boot()
 	began, took := w.Now, time.Duration(-1)
 	if w.Run(20*time.Second, standing) {
 		took = w.Now - began
 	}
 	must.Do(t, w.failure)
-	t.Logf("released rules %v: rejoined after %v", released, took)
+	t.Logf("released rules %v: rejoined after %v; %d requests", released, took, w.meter.outsideRequests)
 	return took
 }
