@@ -43,7 +43,9 @@ func aftermath(r *Register) time.Duration { return max(3*r.Calm(), time.Second) 
 // the name of that node, whose port was probably the first to stall.
 func (s *sharedFailures) watchHeartbeats(n *member) (earlier string) {
 	r, i := &n.reg, &s.interruption
-	silent := r.BeatAt != 0 && n.now.Since(r.BeatAt) >= r.SilentAfter()
+	// A leader receives its own heartbeats, so it notices an interruption by the end of its lease.
+	unanswered := r.Leader() == r.Slot && r.LeaseUntil != 0 && !r.Leased(n.now)
+	silent := r.BeatAt != 0 && (unanswered || n.now.Since(r.BeatAt) >= r.SilentAfter())
 	if silent && !i.ongoing && !i.isRecent(n) {
 		*i = interruption{leader: n.nameOf(r.Leader()), began: r.BeatAt}
 	}

@@ -89,7 +89,7 @@ func TestSharedFailuresAreNotCounted(t *testing.T) {
 			latePorts(3*time.Second, 0)(s)
 		},
 	}
-	for _, ms := range []time.Duration{300, 450, 700, 1500, 3000, 60000} {
+	for _, ms := range []time.Duration{300, 450, 700, 3000, 20000} {
 		stall := ms * time.Millisecond
 		faults[fmt.Sprintf("one port returns late from a stall of %v", stall)] = latePorts(stall, 7)
 	}

@@ -28,6 +28,11 @@ var quarantines = []mutant{
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
+		name:    "a leader ignores the end of its lease",
+		patches: []patch{{"node_shared_failures.go", "(unanswered || n.now", "(false && unanswered || n.now"}},
+		check:   "sim TestSwitchStallsQuarantineNobody", breaks: "G13",
+	},
+	{
 		name:    "a leader whose port returns late is counted",
 		patches: []patch{{"node_shared_failures.go", " || i.isLong(n)", ""}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
