@@ -37,13 +37,14 @@ type Node struct {
 	wake       Wake       // of the step in progress
 	current    *view.View // installed; nil before the first
 
-	join   joining
-	watch  watch
-	cand   candidacy
-	lead   leadership
-	found  founding
-	rails  *railWatch // nil: never more than one
-	claims []claimed  // above level 0, of a voter: requests for groups' slots while it did not lead
+	join    joining
+	watch   watch
+	foreign foreignHeartbeats
+	cand    candidacy
+	lead    leadership
+	found   founding
+	rails   *railWatch // nil: never more than one
+	claims  []claimed  // above level 0, of a voter: requests for groups' slots while it did not lead
 }
 
 // New returns a node that belongs to no group yet, or, when its register says otherwise at

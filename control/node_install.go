@@ -36,6 +36,7 @@ func (n *Node) install() {
 		return
 	}
 	n.gone.watchHeartbeats(n.member)
+	n.foreign.watch(n.member)
 	leader := n.nameOf(n.reg.Leader())
 	if n.current != nil && n.current.Instance == n.reg.Instance && n.current.Epoch == c.Seq && n.current.Generation == c.Ballot.Generation() {
 		if leader != n.current.Leader && leader != "" && n.reg.Accepted.Seq == c.Seq { // else the next view will tell

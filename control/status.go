@@ -48,6 +48,8 @@ func (h *Host) Status(now Time, r *[Places]Register) HostStatus {
 	switch founder := h.waitingFounder(); {
 	case founder != nil && founder.found.duplicate.isDetected(now):
 		s.Group.AwaitingCode = AwaitingDuplicate
+	case h.nodes[0].foreign.detected && r[0].State == RegisterMember:
+		s.Group.Awaiting, s.Group.AwaitingCode = "its own leader: "+whyForeign(h.nodes[0].member), AwaitingDuplicate
 	case s.Group.Awaiting == "" && (h.leaving || h.nodes[0].leaving):
 		s.Group.Awaiting, s.Group.AwaitingCode = "a view without this node, which was told to leave", AwaitingLeave
 	}

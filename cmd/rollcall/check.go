@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/control"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -44,9 +45,9 @@ func (a *app) healthCommand() *cobra.Command {
 		Long: `Report the health of this node and its view in one line with performance data. The exit status
 is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
-The result is critical if the daemon does not answer or this node has no valid view. It is a
-warning if the node left at the operator's request, if it is a founder whose disk fails or hangs,
-or if VMs that should run here do not.
+The result is critical if the daemon does not answer, if this node has no valid view, or if it
+follows another cluster of the same name. It is a warning if the node left at the operator's
+request, if it is a founder whose disk fails or hangs, or if VMs that should run here do not.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -173,6 +174,8 @@ func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
 		f.add(healthCritical, "%s has no valid view", s.Node)
 	case !valid:
 		f.add(healthCritical, "%s has no valid view, it awaits %s", s.Node, s.Awaiting)
+	case s.AwaitingCode == control.AwaitingDuplicate:
+		f.add(healthCritical, "%s awaits %s", s.Node, s.Awaiting)
 	case s.AwaitingCode == awaitsDisk:
 		f.add(healthWarning, "%s (%s) has a valid view, epoch %d, but awaits %s", s.Node, s.Role, s.Epoch, s.Awaiting)
 	default:

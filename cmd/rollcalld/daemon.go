@@ -137,7 +137,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 	host := control.NewHost(p.control)
 	d.loop = newLoop(host, plane, d.performer)
 	d.loop.nap = p.nap
-	d.loop.overhears = p.cfg.Founder() && plane.Describe().Transport == dataplane.TransportEther
+	d.loop.overhearer = newOverhearer(p.cfg, plane)
 	if len(p.cfg.Groups) > 1 {
 		d.loop.patience = groupsFirst
 	}

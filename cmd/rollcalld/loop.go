@@ -78,9 +78,7 @@ type loop struct {
 
 	answers answers
 
-	// overhears is set on a founder whose transport uses multicast. nextOverhear is when to read the counters again.
-	overhears    bool
-	nextOverhear control.Time
+	overhearer *overhearer
 
 	// announced holds new announcements until the loop passes them to the host. Any goroutine may set it.
 	announced atomic.Pointer[announced]
@@ -169,6 +167,7 @@ func (l *loop) setKeys(ctx context.Context, keys *dataplane.Keys) error {
 // keeps serving frames either way.
 func (l *loop) run(ctx context.Context) error {
 	defer l.endWith(ctx)()
+	defer l.overhearer.stop(l.plane)
 	for ctx.Err() == nil {
 		if err := l.turn(); err != nil {
 			return err
@@ -226,7 +225,7 @@ func (l *loop) turn() error {
 			return err
 		}
 	}
-	l.overhear(now)
+	l.overhearer.poll(now, &l.registers[0], l.host)
 	if a := l.announced.Swap(nil); a != nil {
 		l.host.Expect(a.down)
 		l.host.ExpectOutage(a.outages)
@@ -255,15 +254,6 @@ func (l *loop) turn() error {
 		in.taken <- refusal(in.Order, out.Events)
 	}
 	return nil
-}
-
-// overhear passes the count of overheard frames to a founder that is in no group, so that it can detect a duplicate
-// cluster.
-func (l *loop) overhear(now control.Time) {
-	if l.overhears && l.registers[0].State == control.RegisterVacant && !now.Before(l.nextOverhear) {
-		l.nextOverhear = now.Add(control.OverhearEvery)
-		l.host.Overhear(now, l.plane.Stats()[control.ReasonNotMember])
-	}
 }
 
 // step has the host take a step, and carries it out but for what is to be told.

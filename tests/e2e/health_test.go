@@ -129,15 +129,11 @@ func TestHangingDisksAreReported(t *testing.T) {
 	r.agreed(r.Names()...)
 }
 
-// A second cluster with the same name and key on the same Ethernet does not bootstrap, says why, and leaves the first
-// cluster alone. It bootstraps as soon as the first cluster is gone.
-func TestDuplicateClusterIsNamed(t *testing.T) { retryOnStall(testDuplicateClusterIsNamed)(t) }
-
-func testDuplicateClusterIsNamed(t T) {
-	t.Parallel()
-	r := build(t, cluster.Options{Nodes: 6, Transport: "ether", Interval: 100 * time.Millisecond})
+// duplicates builds two clusters of three nodes with the same name and key on one Ethernet, and starts no daemon.
+func duplicates(t T) (r *rig, first, second []string) {
+	r = build(t, cluster.Options{Nodes: 6, Transport: "ether", Interval: 100 * time.Millisecond, AttachOf: map[string]string{"n05": "socket"}})
 	t.Cleanup(r.end)
-	first, second := r.Names()[:3], r.Names()[3:]
+	first, second = r.Names()[:3], r.Names()[3:]
 	for _, names := range [][]string{first, second} {
 		var contacts []string
 		for _, name := range names {
@@ -151,6 +147,16 @@ func testDuplicateClusterIsNamed(t T) {
 			r.must(os.WriteFile(r.named(name).Config(), text, 0o644))
 		}
 	}
+	return r, first, second
+}
+
+// A second cluster with the same name and key on the same Ethernet does not bootstrap, says why, and leaves the first
+// cluster alone. It bootstraps as soon as the first cluster is gone.
+func TestDuplicateClusterIsNamed(t *testing.T) { retryOnStall(testDuplicateClusterIsNamed)(t) }
+
+func testDuplicateClusterIsNamed(t T) {
+	t.Parallel()
+	r, first, second := duplicates(t)
 	r.must(r.Start(first...))
 	before := r.agreed(first...)
 	r.must(r.Start(second...))
@@ -165,6 +171,32 @@ func testDuplicateClusterIsNamed(t T) {
 	r.until("an event names the other cluster", second, func(s cluster.Sight) bool {
 		return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool { return e.Kind == "refused" })
 	})
+	for _, name := range second {
+		if views := installs(r.watch.Sight(name), 0); len(views) > 0 {
+			t.Errorf("%s installed a view next to the first cluster: %+v", name, views[0])
+		}
+	}
 	r.must(r.Kill(first...))
 	r.agreed(second...)
+}
+
+// If two running clusters with the same name and key are connected, the nodes of one follow the leader of the other.
+// Their checks must not be OK.
+func TestConnectedDuplicatesAreNamed(t *testing.T) { retryOnStall(testConnectedDuplicatesAreNamed)(t) }
+
+func testConnectedDuplicatesAreNamed(t T) {
+	t.Parallel()
+	r, first, second := duplicates(t)
+	r.must(r.Partition(second))
+	r.must(r.Start(r.Names()...))
+	r.agreed(first...)
+	r.agreed(second...)
+	r.must(r.Heal(r.Names()...))
+	named := func(n *cluster.Node) bool {
+		out, code := r.rollcall(n, "check")
+		return code == 2 && strings.Contains(out, "another cluster named "+r.Options().Lab)
+	}
+	for ctx := r.bounded(); !slices.ContainsFunc(r.Nodes(), named); time.Sleep(time.Second) {
+		r.must(context.Cause(ctx))
+	}
 }

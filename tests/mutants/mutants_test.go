@@ -37,7 +37,7 @@ func TestMutants(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")
 	}
-	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, large)
+	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, healthRules, large)
 	b := newBuilder(t, all)
 	for i, m := range all {
 		t.Run(strings.ReplaceAll(m.name, " ", "_"), func(t *testing.T) {
@@ -95,7 +95,7 @@ func (m *mutant) command(b *builder) (*exec.Cmd, error) {
 
 // TestMutantsApply: each mutant changes what it means to change, and says what that breaks.
 func TestMutantsApply(t *testing.T) {
-	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, large)
+	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, healthRules, large)
 	if _, err := merge("../../control", all); err != nil {
 		t.Error(err)
 	}

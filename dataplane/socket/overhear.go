@@ -1,0 +1,8 @@
+package socket
+
+// JoinMulticast makes the plane receive the heartbeats of a group although the register of place 0 is vacant. It counts
+// them as rules.ReasonNotMember, and answers none. Calling it again has no further effect.
+func (s *Plane) JoinMulticast(group uint16) error { return s.out.SetGroup(group) }
+
+// LeaveMulticast undoes JoinMulticast. The register of place 0 must still be vacant.
+func (s *Plane) LeaveMulticast() error { return s.out.LeaveGroup() }
