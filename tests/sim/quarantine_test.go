@@ -24,7 +24,7 @@ func TestSwitchStallsQuarantineNobody(t *testing.T) {
 		if stall.Scope == ScopeLink {
 			stall.Scope = ScopeSwitch
 		}
-		longest := []time.Duration{600 * time.Millisecond, 10 * time.Second}[seed%2] // A short stall may just depose a leader.
+		longest := []time.Duration{600 * time.Millisecond, 10 * time.Second}[seed%2] // A short one may depose a leader.
 		stall.Length, stall.Skew = logUniform(r, 400*time.Millisecond, longest), min(stall.Skew, o.Interval)
 		w.stall(at, *stall)
 		// If the leader's port returns late from a stall that is hardly longer than an election, the members see only
