@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"rollcall/control"
@@ -252,6 +253,9 @@ func (h *host) judgeOne(c *control.Command, m uint16, alone bool) {
 // one round (G6), and those that die together go together (G7).
 func (w *World) calm() Outcome {
 	for range 4 {
+		if !w.Until(w.patience(), w.allHoldRoster) {
+			return w.verdict("some hosts do not hold the roster of their view")
+		}
 		most := (len(w.hosts) - 1) / 2
 		victims := w.rng.Perm(len(w.hosts))[:1+w.rng.IntN(most)]
 		lead, withLeader := w.leader(), false
@@ -289,6 +293,12 @@ func (w *World) calm() Outcome {
 		return Safety
 	}
 	return Passed
+}
+
+// allHoldRoster reports whether every host can vote for any next view. A founder installs a view at once, but holds its
+// roster only when the founder's record is on disk.
+func (w *World) allHoldRoster() bool {
+	return !slices.ContainsFunc(w.hosts, func(h *host) bool { return !h.reg.Holds(h.reg.Committed.Roster) })
 }
 
 // judgeCuts looks at the view changes that removed hosts which crashed at once.
