@@ -463,7 +463,7 @@ func (n *Node) startInstance() {
 	}
 	seq, why := uint64(1), "founded"
 	if n.found.again {
-		seq, why = n.found.seqAfterAll(n.member), "begun again: too many of its members had lost their registers"
+		seq, why = n.found.seqAfterAll(n.member), "begun again: its members could not elect a leader"
 	}
 	newcomers := n.found.newcomers(n.member, roster)
 	if n.reg.State == RegisterVacant {
@@ -489,6 +489,7 @@ func (n *Node) begin(b Ballot, seq uint64, members Bitmap, r *Roster, why string
 	n.watch = watch{}
 	n.found.end()
 	n.since = n.now
+	n.handOverAt = n.now.Add(2 * askEvery) // No member can succeed a leaving leader before it has learnt of this view.
 	n.lead = leadFrom(proposer{ballot: b, roster: r, began: seq, took: seq, former: Slots, elected: n.now, committed: seq - 1})
 	n.lead.view = Proposal{Ballot: b, Seq: seq - 1, New: members, Old: members}
 	if n.branch != nil {

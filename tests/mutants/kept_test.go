@@ -66,6 +66,11 @@ var kept = []mutant{
 		check: "stored", breaks: "G4", run: "echo-before-order.json",
 	},
 	{
+		name:    "a leaving founder transfers the leadership of a view that no member knows",
+		patches: []patch{{"found.go", "n.handOverAt = n.now.Add(2 * askEvery)", "n.handOverAt = n.now"}},
+		check:   "stored", breaks: "liveness", run: "leaving-founder-begins.json",
+	},
+	{
 		name:    "a daemon leads on in the instance that the one before it closed",
 		patches: []patch{{"node.go", "if n.founder() && n.record.Closed && n.record.Instance == n.reg.Instance {", "if false {"}},
 		check:   "stored", breaks: "G9", run: "daemon-dies-leaving.json",
