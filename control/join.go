@@ -372,8 +372,8 @@ func (n *Node) joinAnswered(m *Message) {
 // the contacts are not asked while that daemon answers.
 func (j *joining) stayWith(n *member, rpc string) {
 	j.hint(n, rpc)
-	if n.cfg.relayed && n.role == roleAbsent && j.relay.keeper.rpc != rpc {
-		return
+	if n.cfg.relayed && n.role == roleAbsent && !(j.relay.isKept(n) && j.relay.keeper.rpc == rpc) {
+		return // relaying.noteAnswer has decided not to rely on that daemon
 	}
 	if n.cfg.Level == 0 && n.isCrowded() && rpc != n.cfg.Self.RPC {
 		j.pointed = true

@@ -14,10 +14,7 @@ import (
 // group. A member redirects it to the leader. A waiting node of lower rank keeps the request and becomes its relay.
 // Only a relay that has no relay itself asks the contacts, so the founders and the root hear from about one node per
 // group. When the relay learns who leads the group, it passes all requests on (host_relay.go).
-//
-// A node that no peer helps falls back to the contacts, later the higher its rank is. That covers peers that are dead,
-// peers whose release has no relays, and node names that do not resolve. A founder then redirects the node to its
-// group's relay by address.
+// A node that no peer helps asks the contacts itself (join_fallback.go).
 type relaying struct {
 	ranking []uint8 // indexes into Config.Allowed, lowest rank first; nil until the node needs it
 	rank    int     // this node's position in ranking
@@ -26,12 +23,7 @@ type relaying struct {
 	keeper  requestKeeper
 	waiters []claimed // requests that this node keeps for nodes of higher rank, the newest of each node
 
-	fallbackAt    Time // when the last fallback to the contacts ended; 0: there was none
-	fallbackTries int  // contacts that the current fallback has asked; 0: none is in progress
-	triedAt       Time // when it asked the last of them
-	futile        int  // fallbacks that a running cluster answered without admitting the node
-	answered      bool // whether a running cluster has answered since the last fallback began
-	contactsAsked int  // by all fallbacks together
+	fallback fallback
 }
 
 // requestKeeper is the daemon that last said that it has this node's request: a relay, the leader or the root.
@@ -48,12 +40,6 @@ const (
 
 	relayPollEvery = 2 * time.Second // between a waiting node's requests to its relay
 	keptFor        = 5 * time.Second // how long a relay keeps a request, and how long a node relies on that
-
-	fallbackAfter   = 500 * time.Millisecond // the least time that peers get to answer
-	fallbackPerNode = time.Millisecond       // so the contacts get about 1,000 fallbacks a second at most
-	fallbackMost    = 2 * askMost            // limits the backoff after futile fallbacks
-	fallbackTries   = 3                      // contacts that one fallback asks, if their answers lead nowhere
-	checkInPerRank  = 30 * time.Second       // between fallbacks of a node whose relay answers but gets nowhere
 )
 
 // usesRelays reports whether nodes ask their own group before the contacts. That takes several groups, and a
@@ -95,7 +81,7 @@ func (r *relaying) targets(n *member, j *joining) (to []string) {
 			to = n.withOther(to, contacts[(j.turn-1)%len(contacts)])
 		}
 	case !n.now.Before(r.fallbackDue(n)):
-		to = n.withOther(to, r.fallBack(n))
+		to = n.withOther(to, r.fallback.nextContact(n))
 	}
 	return to
 }
@@ -152,66 +138,11 @@ func (r *relaying) speaksForGroup(n *member) bool {
 	return !r.isKeptInGroup(n) && (r.ownRank(n) == 0 || len(r.currentWaiters(n)) > 0)
 }
 
-// fallbackDue returns when a node that does not speak for its group asks a contact next.
-func (r *relaying) fallbackDue(n *member) Time {
-	if r.fallbackTries > 0 {
-		return r.triedAt.Add(askPromptly)
-	}
-	rank := time.Duration(r.ownRank(n))
-	period := time.Duration(n.cfg.nodes()) * fallbackPerNode
-	alone := n.since
-	if r.keeper.at != 0 {
-		alone = r.keeper.at.Add(keptFor)
-	}
-	due := alone.Add(fallbackAfter + period*rank/time.Duration(len(r.ranking)))
-	if r.fallbackAt != 0 {
-		due = max(due, r.fallbackAt.Add(doubled(fallbackAfter+period, fallbackMost, r.futile)))
-	}
-	if r.isKept(n) && r.keeper.rank != notRelay { // the relay may be unable to reach the contacts
-		due = min(due, max(n.since, r.fallbackAt).Add(rank*checkInPerRank))
-	}
-	return due
-}
-
-// fallBack returns the contact to ask next. The nodes of a group begin with the same contact, which can then introduce
-// them to each other, and different groups begin with different contacts.
-func (r *relaying) fallBack(n *member) string {
-	contacts := n.cfg.Contacts
-	if r.fallbackTries == 0 && r.fallbackAt != 0 && r.answered {
-		r.futile, r.answered = r.futile+1, false
-	}
-	r.triedAt = n.now
-	if r.fallbackTries++; r.fallbackTries >= min(fallbackTries, len(contacts)) {
-		r.endFallback(n)
-	}
-	if len(contacts) == 0 {
-		return ""
-	}
-	r.contactsAsked++
-	return contacts[(int(n.cfg.Group)+r.contactsAsked-1)%len(contacts)]
-}
-
-// endFallback starts the pause until the next fallback, if one is in progress.
-func (r *relaying) endFallback(n *member) {
-	if r.fallbackTries > 0 {
-		r.fallbackTries, r.fallbackAt = 0, n.now
-	}
-}
-
-// noteFallbackAnswer ends a fallback if another contact would give the same answer. That is the case if a founder has
-// counted this node and has no cluster yet, or if the cluster has answered before without admitting the node.
-func (r *relaying) noteFallbackAnswer(n *member, m *Message) {
-	noCluster, running := m.Answer.Status == AnswerIdle && m.Answer.Waiting > 0, m.Instance != 0
-	if r.answered = r.answered || running; noCluster || running && r.futile > 0 {
-		r.endFallback(n)
-	}
-}
-
 // noteAnswer records what an answer says about who has this node's request. It reports whether the sender is now the
 // daemon that the node relies on.
 func (r *relaying) noteAnswer(n *member, m *Message) bool {
 	inGroup := slices.Contains(n.cfg.Allowed, m.From.Name)
-	r.noteFallbackAnswer(n, m)
+	r.fallback.noteAnswer(n, m)
 	keeper := requestKeeper{rpc: m.From.RPC, at: n.now, rank: notRelay, inGroup: inGroup}
 	switch m.Answer.Status {
 	case AnswerRelayed:
@@ -227,11 +158,11 @@ func (r *relaying) noteAnswer(n *member, m *Message) bool {
 		return false
 	}
 	if !inGroup && !r.speaksForGroup(n) { // the root reports when the group is formed, so only a relay needs to poll it
-		r.endFallback(n)
+		r.fallback.end(n)
 		return false
 	}
 	if !r.isKept(n) || keeper.rpc != r.keeper.rpc {
-		r.endFallback(n)
+		r.fallback.end(n)
 	}
 	r.keeper = keeper
 	return true

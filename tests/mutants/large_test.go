@@ -24,7 +24,7 @@ var large = []mutant{
 	},
 	{
 		name:    "all nodes fall back to the contacts at the same time",
-		patches: []patch{{"join_relay.go", "fallbackAfter + period*rank/time.Duration(len(r.ranking))", "fallbackAfter"}},
+		patches: []patch{{"join_fallback.go", "fallbackAfter + period*rank/time.Duration(len(r.ranking))", "fallbackAfter"}},
 		check:   "../control TestFallbackIsSpreadByRank", breaks: "99 of 99 nodes",
 	},
 	{
@@ -34,12 +34,12 @@ var large = []mutant{
 	},
 	{
 		name:    "futile fallbacks do not back off",
-		patches: []patch{{"join_relay.go", "fallbackMost, r.futile)", "fallbackMost, 0)"}},
+		patches: []patch{{"join_fallback.go", "fallbackMost, f.futile)", "fallbackMost, 0)"}},
 		check:   "../control TestUnreachableNodeBacksOff", breaks: "asked the root",
 	},
 	{
 		name:    "nodes rely forever on a relay that gets nowhere",
-		patches: []patch{{"join_relay.go", "if r.isKept(n) && r.keeper.rank != notRelay {", "if false {"}},
+		patches: []patch{{"join_fallback.go", "if r.isKept(n) && r.keeper.rank != notRelay {", "if false {"}},
 		check:   "../control TestIsolatedRelayIsBypassed", breaks: "never heard from the group",
 	},
 	{
