@@ -1,6 +1,9 @@
 package virtual
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Grace keeps VMs with their local disks while their hosts may still return. It is the leader's policy and not part of
 // the table, so every daemon that reads the table computes the same placement from it. The zero value protects no VM.
@@ -55,7 +58,8 @@ func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
 				continue
 			}
 			m.Host, m.Disk, changed = home.Name, "", true
-			n.Hosts[slices.IndexFunc(n.Hosts, func(h Home) bool { return h.Name == home.Name })] = home
+			at, _ := slices.BinarySearchFunc(n.Hosts, home.Name, func(h Home, name string) int { return cmp.Compare(h.Name, name) })
+			n.Hosts[at] = home // Hosts lists every host of a disk
 		}
 	}
 	if !changed {

@@ -209,6 +209,18 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 	}
 }
 
+// A daemon of release a77cee4 cannot read a table in which a VM waits for the host of its disk.
+func TestNoGracePeriodWithADaemonThatLacksHealthDisks(t *testing.T) {
+	s := withLocalDisks(t, 1, testGrace)
+	old, gone := s.followers(2)[0], s.followers(2)[1]
+	old.daemon.lacks = control.HealthDisks
+	old.signs()
+	s.Run(time.Second)
+	s.Only = "V1" // V5 and V6 do not hold with such a daemon
+	s.cutOff(gone)
+	s.restartsAfter(0, gone)
+}
+
 // TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and orders.
 func TestSeedsWithLocalDisks(t *testing.T) {
 	playSeeds(t, func(seed uint64) Options {
