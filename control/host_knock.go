@@ -33,6 +33,10 @@ type doors struct {
 	of    []door
 	askAt Time   // for them, not before
 	own   uint64 // version of the roster that has them, where the group is this host's
+
+	// incomplete counts the rosters that arrived since the addresses were last complete. Each of them doubles the
+	// wait before the next request.
+	incomplete int
 }
 
 type door struct {
@@ -132,6 +136,7 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 			continue
 		}
 		if d.leadTo(g) {
+			d.incomplete = 0
 			continue
 		}
 		if !h.now.Before(d.askAt) {
@@ -187,7 +192,8 @@ func (v *visits) doorsArrived(h *places, m *Message) {
 		return
 	}
 	d.of = doorsIn(m.Roster)
-	v.doorsOf, d.askAt = nil, h.now.Add(paceAfter(len(d.of))) // looked through again
+	v.doorsOf, d.askAt = nil, h.now.Add(doubled(paceAfter(len(d.of)), leaderlessFor, d.incomplete)) // checked again
+	d.incomplete++
 }
 
 // knock asks the members of groups whose leaders fell silent, or gave their slots up.
