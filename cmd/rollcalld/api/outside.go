@@ -48,8 +48,9 @@ type outside struct {
 // newOutside finds the nodes that might have to be listed. Its maps contain only those nodes, because maps of all nodes
 // would take 5 MB for each request in the largest cluster. Flat is nil if there is no view.
 func newOutside(seen *snapshot.Host, flat *view.View, groups []config.Group) *outside {
-	o := &outside{seen: seen, known: map[string]bool{}, configured: map[string]uint16{}, went: map[string]snapshot.Moment{}}
 	members := cmp.Or(flat, &view.View{}).Members
+	missing := (&config.Config{Groups: groups}).Size() - len(members)
+	o := &outside{seen: seen, known: map[string]bool{}, configured: make(map[string]uint16, max(missing, 0)), went: map[string]snapshot.Moment{}}
 	present := map[string]bool{}
 	for i := range groups {
 		g := &groups[i]
@@ -75,8 +76,23 @@ func newOutside(seen *snapshot.Host, flat *view.View, groups []config.Group) *ou
 			o.known[m.Name] = true
 		}
 	}
-	o.list = make([]publish.Member, 0, len(o.configured))
+	capacity := len(o.configured)
+	if capacity > len(members) {
+		capacity += len(members) // for newDocument
+	}
+	o.list = make([]publish.Member, 0, capacity)
 	return o
+}
+
+// newDocument is publish.NewDocument, but it avoids a copy of others if they are the majority, as during a cold start.
+func newDocument(flat *view.View, state func(view.Identity) view.State, others []publish.Member) publish.Document {
+	if len(others) == 0 || flat != nil && len(others) <= len(flat.Members) {
+		return publish.NewDocument(flat, state, others)
+	}
+	d := publish.NewDocument(flat, state, nil)
+	d.Members = slices.Insert(others, 0, d.Members...)
+	d.Counts = publish.Count(d.Members)
+	return d
 }
 
 // add lists a node. Nobody expects one that the configuration has no more, or has in another group; but who is about to

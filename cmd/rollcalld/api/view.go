@@ -48,7 +48,7 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		return view.Alive // how they fare is known in their group
 	}
 	flat := in.Flat()
-	d := publish.NewDocument(flat, state, s.others(seen, flat, in.Gone(), groups))
+	d := newDocument(flat, state, s.others(seen, flat, in.Gone(), groups))
 	if in.Cluster != nil {
 		d.Hash = publish.Hex(in.Cluster.Hash())
 	}
