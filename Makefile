@@ -133,6 +133,10 @@ test-vm: vm-tools ## run the tests that need other kernels, Linux 6.1 and 6.12, 
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
 		go test -count=1 -p 1 -timeout 11m ./tests/vm/...
 
+.PHONY: test-256
+test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
+
 .PHONY: test-fabrics
 test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics

@@ -10,8 +10,8 @@ import (
 
 var largestGroup = flag.Int("largest-group", 0, "run TestLargestGroup with this many daemons (see `make test-256`)")
 
-// TestLargestGroup starts all daemons of one full group, then crashes a member and the leader. It needs about 12 MB of
-// memory for each daemon and most of two CPUs, so CI does not run it.
+// TestLargestGroup starts all daemons of one full group, then crashes a member and the leader. It occupies two CPUs for
+// most of a minute, so CI does not run it.
 func TestLargestGroup(t *testing.T) {
 	if *largestGroup == 0 {
 		t.Skip("run `make test-256`")
