@@ -19,6 +19,7 @@ import (
 func knocked(addresses ...string) (answered []string) {
 	s := NewSender(nil, zerolog.Nop())
 	defer s.Close()
+	s.prober.neighborOverflows = func() uint64 { return 0 } // other tests on this host share the real count
 	s.Knock(addresses, func(address string) { answered = append(answered, address) })
 	s.Finish()
 	return answered
