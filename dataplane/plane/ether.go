@@ -29,6 +29,7 @@ type Ether struct {
 	Joined   [6]byte // multicast address of the group; zero: none
 	group    net.Addr
 	peers    [rules.Slots]net.Addr
+	fanOut   fanOut
 }
 
 // OpenEther opens the transport of a rail at its device.
@@ -107,17 +108,12 @@ func (e *Ether) Send(level uint8, frame []byte, to rules.Bitmap) error {
 		}
 		return nil
 	}
-	var first error
-	for s := to.First(); s < rules.Slots; s = to.Next(s + 1) {
-		err := ErrNoAddress
-		if e.peers[s] != nil {
-			err = e.out.write(frame, e.peers[s])
+	return e.fanOut.send(to, func(s uint16) error {
+		if e.peers[s] == nil {
+			return ErrNoAddress
 		}
-		if err != nil && first == nil {
-			first = sendError(s, err)
-		}
-	}
-	return first
+		return e.out.write(frame, e.peers[s])
+	})
 }
 
 // SendTo sends a frame to a hardware address.

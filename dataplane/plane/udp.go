@@ -18,6 +18,8 @@ type UDP struct {
 	four   bool   // IPv4
 	scope  uint32 // interface of link-local IPv6 peers
 	peers  [rules.Levels][rules.Slots]unix.Sockaddr
+
+	fanOuts [rules.Levels]fanOut
 }
 
 // ErrNoAddress is why a slot is not sent to whose rails this transport does not reach.
@@ -146,17 +148,12 @@ func (u *UDP) SetPeers(level uint8, r *rules.Roster) {
 // Send implements Transport.
 func (u *UDP) Send(level uint8, frame []byte, to rules.Bitmap) error {
 	peers := &u.peers[level]
-	var first error
-	for s := to.First(); s < rules.Slots; s = to.Next(s + 1) {
-		err := ErrNoAddress
-		if peers[s] != nil {
-			err = u.Write(frame, peers[s])
+	return u.fanOuts[level].send(to, func(s uint16) error {
+		if peers[s] == nil {
+			return ErrNoAddress
 		}
-		if err != nil && first == nil {
-			first = sendError(s, err)
-		}
-	}
-	return first
+		return u.Write(frame, peers[s])
+	})
 }
 
 // Write never waits: a full queue is an error like others.
