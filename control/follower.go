@@ -110,13 +110,14 @@ func (w *watch) quorumAnswered(n *member) bool {
 	return n.decides(answered, n.reg.Committed.Members)
 }
 
-// probedRecently reports whether a quorum answered a round of probes within the last two intervals.
-func (w *watch) probedRecently(n *member) bool {
-	last := w.probes[0]
-	if !w.quorumAnswered(n) {
-		last = w.probes[1]
+// sinceQuorumAnswered returns the age of the newest round of probes that a quorum answered.
+func (w *watch) sinceQuorumAnswered(n *member) time.Duration {
+	for i, p := range w.probes {
+		if i == 0 && w.quorumAnswered(n) || i > 0 && !p.stalled {
+			return n.now.Since(p.left)
+		}
 	}
-	return !last.stalled && n.now.Since(last.left) < 2*n.reg.Interval()
+	return n.now.Since(0)
 }
 
 // unanswered counts the probes that a slot left unanswered, while a quorum answered, since its last answer and until an

@@ -57,6 +57,7 @@ type knocking struct {
 	well     []string // the witnesses of the last round
 	heard    bool     // a witness answered the last round
 	blind    bool     // no witness answered some round, so this host may be unable to send probes
+	complete bool     // the addresses of all members are known, so silence is evidence
 	hopeless bool     // the members' own requests show that they cannot elect a leader
 
 	// electableSince is the time since which a quorum of the members has been reachable without interruption. It is
@@ -68,7 +69,9 @@ type knocking struct {
 func (k *knocking) electable() bool { return Decides(0, k.answered.Minus(k.lost), k.members) }
 
 // gone reports whether the group cannot elect a leader.
-func (k *knocking) gone() bool { return k.hopeless || k.rounds >= k.limit && !k.electable() }
+func (k *knocking) gone() bool {
+	return k.hopeless || k.complete && k.rounds >= k.limit && !k.electable()
+}
 
 // knocks are those at silent groups, by slot.
 type knocks [FirstSeat]*knocking
@@ -254,23 +257,30 @@ func well(h *places, n *Node) (l []string) {
 	return l
 }
 
-// at are the knocks at a silent group's doors, which may have to begin; nil while not all of these are known.
+// at returns the probes to a silent group and starts them if necessary. It returns nil if no address is known. If only
+// some addresses are known, the probes can show that the group is there, but not that it is gone.
 func (v *visits) at(h *places, slot uint16) *knocking {
-	if k := v.knocks.at(slot); k != nil {
+	k := v.knocks.at(slot)
+	if k != nil && k.complete {
 		return k
 	}
 	g, d := h.branches[1].at(slot), v.doors[slot]
-	if g == nil || d == nil || !d.leadTo(g) {
-		return nil
-	}
-	k := &knocking{limit: h.cfg.Rounds}
-	for _, m := range g.Members {
-		k.members.Set(m.Slot)
+	if g == nil || len(d.known()) == 0 {
+		return k
 	}
 	if v.knocks == nil {
 		v.knocks = new(knocks)
 	}
-	v.knocks[slot] = k
+	if k == nil {
+		k = &knocking{limit: h.cfg.Rounds}
+		for _, m := range g.Members {
+			k.members.Set(m.Slot)
+		}
+		v.knocks[slot] = k
+	}
+	if k.complete = d.leadTo(g); k.complete {
+		k.rounds, k.heard = 0, false // Earlier rounds did not reach all members.
+	}
 	return k
 }
 

@@ -18,7 +18,7 @@ type witnessCheck struct {
 }
 
 // passed reports whether the leader may blame its partner for the silence.
-func (c *witnessCheck) passed() bool { return c.roundEnds != 0 && c.missing == 0 }
+func (c *witnessCheck) passed() bool { return c.answered && c.missing == 0 }
 
 // run starts, continues or ends the check. One answered round is enough unless a round has failed. In that case the
 // network has stalled, and the partner gets k new rounds because its port may return later than the leader's.

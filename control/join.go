@@ -24,6 +24,7 @@ type joining struct {
 	fetches    int           // requests for a roster since the last one arrived
 	lacks      uint64        // version of a roster that it needs to form its group
 	lacksSince Time
+	generation uint16 // of the group whose roster gave this node its slot
 	goodbyeAt  Time
 	roster     *Message // to be held once the record is on disk
 	invited    bool     // above level 0: the leader wants it to have a seat
@@ -310,7 +311,7 @@ func (n *member) answerJoin(m *Message, a Answer, q Inquiry) {
 // joinAnswered reacts to what became of a request to join.
 func (n *Node) joinAnswered(m *Message) {
 	if m.Answer.Status == AnswerSuperseded {
-		if over := n.reg.Promised.Generation() < uint16(m.Version) || !n.place.Votes(); over && m.Instance >= n.reg.Instance {
+		if over := max(n.reg.Promised.Generation(), n.join.generation) < uint16(m.Version) || !n.place.Votes(); over && m.Instance >= n.reg.Instance {
 			n.removed(m.Answer.Why)
 		}
 		return
@@ -401,7 +402,7 @@ func (n *Node) rosterArrived(m *Message) {
 			return
 		}
 		n.command(Command{Kind: CommandJoin, Cluster: n.cfg.ClusterID, Instance: m.Instance, Level: n.cfg.Level, Group: n.cfg.Group, Slot: entry.Slot})
-		n.role = roleFollower
+		n.role, n.join.generation = roleFollower, uint16(m.Version)
 		n.found.end()
 		n.since = n.now
 		n.rosters = nil

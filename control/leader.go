@@ -19,6 +19,7 @@ import (
 type leadership struct {
 	admitter
 	accusing uint64 // rounds that accuse, as the last sweep saw them
+	cutOff   bool   // no quorum answered the last round that is over
 	link     ownLink
 	withheld withholding
 

@@ -17,7 +17,7 @@ func (l *leadership) detectFailures(n *member) rules.Sweep {
 	t := n.tally
 	k := n.cfg.Rounds
 	sweep := t.Sweep(n.now, n.cfg.Level, n.reg.Slot)
-	l.accusing = sweep.Accusing
+	l.accusing, l.cutOff = sweep.Accusing, t.WithoutQuorum(&sweep) > 0
 	l.judgeOwnLink(n)
 	if n.states == nil {
 		n.states = new([Slots]view.State)
@@ -86,6 +86,10 @@ func (l *leadership) judgeFormerLeader(n *member, c *candidacy) {
 		return
 	}
 	l.former = w.leader
+	age := w.sinceQuorumAnswered(n)
+	if age >= n.reg.Calm() { // The probes date from before a stall.
+		return
+	}
 	for s := w.asked.First(); s < Slots; s = w.asked.Next(s + 1) {
 		answered := n.tally.Heard[s].EchoAt != 0
 		if s == n.reg.Slot || !l.view.New.Has(s) || answered {
@@ -99,7 +103,7 @@ func (l *leadership) judgeFormerLeader(n *member, c *candidacy) {
 	}
 	missed := int(l.missedBefore[w.leader])
 	switch lacking := rules.SuspectAfter(n.cfg.Rounds) - missed; {
-	case lacking <= 0 && !w.probedRecently(n): // a stall held up the election, and the former leader may be back
+	case lacking <= 0 && age >= 2*n.reg.Interval(): // The election was held up, and the former leader may be back.
 		l.missedBefore[w.leader] = uint8(n.cfg.Rounds - 1)
 	case lacking <= 0:
 		l.missedBefore[w.leader] = uint8(n.cfg.Rounds)
@@ -189,6 +193,9 @@ func (l *leadership) proposeRemovals(n *member) {
 		return
 	}
 	unsure := l.ownLinkInDoubt(n)
+	if l.cutOff { // The proposal would outlast the stall, and remove members that may be back by then.
+		return
+	}
 	gone := l.failed.Or(l.goodbyes).And(l.view.New)
 	for s := gone.First(); s < Slots; s = gone.Next(s + 1) {
 		if l.hasSuccessor(s) {

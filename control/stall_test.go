@@ -113,6 +113,33 @@ func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
 	}
 }
 
+// TestOutdatedAddressesCanKeepAGroup gives the root a roster in which one member has a newer incarnation than in the
+// last view that the group reported.
+func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
+	g := newSilentGroup()
+	g.doors[silentSlot].of[0].incarnation++
+	if g.pass(time.Second); !g.kept() {
+		t.Fatal("the group is given up although not all of its members were probed")
+	}
+	if g.pass(leaderlessFor, "b", "c"); !g.kept() {
+		t.Error("the group is given up although a quorum answers")
+	}
+}
+
+// TestLateNoticeSparesTheNextGeneration delivers the notice that generation 1 has ended to a node that is joining
+// generation 2. The new leader counts on that node's vote.
+func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
+	for generation, stays := range map[uint64]bool{1: false, 2: true} {
+		n := voter(Config{Self: peer("a", 0)})
+		n.role, n.reg = roleAbsent, Register{Incarnation: 100}
+		n.rosterArrived(&Message{Kind: MessageRoster, Instance: 1, Version: generation, From: peer("b", 101), Roster: rosterOf("a", "b")})
+		n.joinAnswered(&Message{Kind: MessageAnswer, Instance: 1, Version: 2, Answer: &Answer{Status: AnswerSuperseded}})
+		if joins := n.role == roleFollower; joins != stays {
+			t.Errorf("the node still joins generation %d: %v", generation, joins)
+		}
+	}
+}
+
 // TestLeaderReclaimsItsSlot covers a view that names an incarnation which the group's leader gave up during a stall.
 func TestLeaderReclaimsItsSlot(t *testing.T) {
 	ballot := NewBallot(1, 4, 2)

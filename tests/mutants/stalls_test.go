@@ -3,7 +3,7 @@ package mutants
 // These two rules also delay the removals by which some other mutants are noticed, so those mutants break them as well.
 var (
 	probesWithoutQuorum = patch{"follower.go", "return n.decides(answered, n.reg.Committed.Members)", "return true"}
-	oldProbes           = patch{"leader_detect.go", "case lacking <= 0 && !w.probedRecently(n):", "case false:"}
+	oldProbes           = patch{"leader_detect.go", "age := w.sinceQuorumAnswered(n)", "age := time.Duration(0)"}
 )
 
 // stalls are the rules by which a network stall removes only unreachable nodes (G12), broken one at a time.
@@ -17,6 +17,26 @@ var stalls = []mutant{
 		name:    "a deposed leader gives up its slot while it is cut off",
 		patches: []patch{{"host_represent.go", "h.now.Since(reg.BeatAt) >= reg.Calm() {", "false {"}},
 		check:   "sim TestNetworkStallRemovesNoNode", breaks: "gives up its slot during the stall",
+	},
+	{
+		name:    "a leader proposes a removal while no quorum answers",
+		patches: []patch{{"leader_detect.go", "	if l.cutOff {", "	if false {"}},
+		check:   "sim TestNoRemovalIsProposedDuringANetworkStall", breaks: "G12",
+	},
+	{
+		name:    "a group is gone although some of its members were not probed",
+		patches: []patch{{"host_knock.go", "k.complete && k.rounds >= k.limit", "k.rounds >= k.limit"}},
+		check:   "../control TestOutdatedAddressesCanKeepAGroup", breaks: "not all of its members",
+	},
+	{
+		name:    "a group is not probed until all of its addresses are known",
+		patches: []patch{{"host_knock.go", "len(d.known()) == 0", "d == nil || !d.leadTo(g)"}},
+		check:   "../control TestOutdatedAddressesCanKeepAGroup", breaks: "a quorum answers",
+	},
+	{
+		name:    "a late notice about the last generation ends a node's part in the next",
+		patches: []patch{{"join.go", "max(n.reg.Promised.Generation(), n.join.generation)", "n.reg.Promised.Generation()"}},
+		check:   "../control TestLateNoticeSparesTheNextGeneration", breaks: "generation 2: false",
 	},
 	{
 		name:    "probes that no quorum answered are evidence",

@@ -102,6 +102,19 @@ func TestRoundsWithoutQuorumAreNoEvidence(t *testing.T) {
 	})
 }
 
+// TestNoRemovalIsProposedDuringANetworkStall stalls one member's link, and the whole network just before that member
+// would be removed. The leader is still waiting for a second member that is in doubt.
+func TestNoRemovalIsProposedDuringANetworkStall(t *testing.T) {
+	stallScenario(t, 4, []int{7}, func(w stage) {
+		members := w.followers(2)
+		w.stallLinks(w.intervals(12), members[0])
+		w.Run(w.intervals(2))
+		w.stallLinks(w.intervals(10), members[1])
+		w.Run(w.intervals(3))
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: w.intervals(7)})
+	})
+}
+
 // TestProbesWithoutQuorumAreNoEvidence stalls the leader and two members, while the other two probe them. The leader
 // returns a little more than a round after the election.
 func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
