@@ -167,9 +167,10 @@ lint: vet ## check format, go.mod, vet and staticcheck
 	go run $(STATICCHECK) ./...
 
 .PHONY: soak
-soak: ## simulate and explore one group and several, and outages, from fresh seeds for a fifth of SECONDS (60) each
-	go test ./tests/sim -count=1 -v -timeout 0 -run TestSeeds -args -seconds $$(($(SECONDS) / 5))
-	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 5))
+soak: ## simulate and explore one group and several, outages and stalls, from fresh seeds for a seventh of SECONDS (60) each
+	go test ./tests/sim -count=1 -v -timeout 0 -run TestSeeds -args -seconds $$(($(SECONDS) / 7))
+	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 7))
+	go run ./tests/mutants/oracle -check stall-walks -from $$(date +%s) -seeds 1000000 -during $$(($(SECONDS) / 7))s
 
 .PHONY: scale
 scale: ## simulate clusters of SIZES (1,950 to 63,488) nodes and print what faults cost them, beside what Rapid published
