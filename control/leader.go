@@ -19,9 +19,12 @@ import (
 type leadership struct {
 	admitter
 	accusing uint64 // rounds that accuse, as the last sweep saw them
-	cutOff   bool   // no quorum answered the last round that is over
 	link     ownLink
 	withheld withholding
+
+	// cutOff is set if no quorum answered the last round that is over. The leader then proposes no removal for silence,
+	// because the proposal would outlast the stall and remove members that may be back by then.
+	cutOff bool
 
 	successors      Bitmap // members that should lead rather than this node, and can
 	successorsSince Time   // so long all of them could

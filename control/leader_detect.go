@@ -193,15 +193,12 @@ func (l *leadership) proposeRemovals(n *member) {
 		return
 	}
 	unsure := l.ownLinkInDoubt(n)
-	if l.cutOff { // The proposal would outlast the stall, and remove members that may be back by then.
-		return
-	}
 	gone := l.failed.Or(l.goodbyes).And(l.view.New)
 	for s := gone.First(); s < Slots; s = gone.Next(s + 1) {
 		if l.hasSuccessor(s) {
 			continue
 		}
-		if l.rebooted.Has(s) || l.goodbyes.Has(s) && !l.withheld.from.Has(s) || l.memberLeaseEnded(n, s) && !l.keepsSlot(n, s) && !unsure {
+		if l.rebooted.Has(s) || l.goodbyes.Has(s) && !l.withheld.from.Has(s) || l.memberLeaseEnded(n, s) && !l.keepsSlot(n, s) && !l.cutOff && !unsure {
 			out.Set(s)
 		}
 	}

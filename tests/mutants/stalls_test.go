@@ -20,7 +20,7 @@ var stalls = []mutant{
 	},
 	{
 		name:    "a leader proposes a removal while no quorum answers",
-		patches: []patch{{"leader_detect.go", "	if l.cutOff {", "	if false {"}},
+		patches: []patch{{"leader_detect.go", " && !l.cutOff", ""}},
 		check:   "sim TestNoRemovalIsProposedDuringANetworkStall", breaks: "G12",
 	},
 	{
