@@ -48,7 +48,31 @@ func (a *app) checkNetwork(ctx context.Context, c *config.Config) (found []findi
 			found = append(found, checkSiblings(name, own[i].UDP.Addr())...)
 		}
 	}
-	return append(found, a.checkContacts(ctx, c, listens)...)
+	return slices.Concat(found, a.checkContacts(ctx, c, listens), a.checkRelayName(ctx, c, listens))
+}
+
+// checkRelayName reports if this node's name does not lead to its daemon. In a cluster that is larger than one full
+// group, joining nodes call the other nodes of their group by name.
+func (a *app) checkRelayName(ctx context.Context, c *config.Config, listens []netip.Addr) []finding {
+	if c.Size() <= config.GroupNodesMax {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, slowLookup)
+	defer cancel()
+	addresses, err := a.lookup(ctx, c.Node)
+	var problem string
+	switch {
+	case err != nil:
+		problem = fmt.Sprintf("cannot be resolved (%v)", err)
+	case slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.IsLoopback() || slices.Contains(listens, a) }),
+		slices.ContainsFunc(listens, netip.Addr.IsUnspecified):
+		return nil // If the name leads to a loopback address here, other hosts may still resolve it correctly.
+	default:
+		problem = fmt.Sprintf("resolves to %v, where its daemon does not listen", addresses)
+	}
+	return []finding{{"names", verdictNote,
+		fmt.Sprintf("this node's name %s %s; the nodes of its group then join more slowly, through the founders", c.Node, problem),
+		"make node names resolve to an address of one of the configured interfaces"}}
 }
 
 // checkSiblings reports other interfaces in a rail's subnet that answer ARP requests for the rail's address.

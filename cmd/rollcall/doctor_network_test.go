@@ -42,3 +42,27 @@ func TestDoctorChecksContactNames(t *testing.T) {
 		})
 	}
 }
+
+func TestDoctorChecksOwnNameInLargeCluster(t *testing.T) {
+	for _, c := range []struct {
+		nodes            int
+		resolvesTo, want string
+	}{
+		{256, "fd78::1", ""},
+		{257, "fd77::1", ""},
+		{257, "127.0.1.1", ""},
+		{257, "fd78::1", "where its daemon does not listen"},
+		{257, "unknown", "cannot be resolved"},
+	} {
+		var a app
+		a.lookup = func(context.Context, string) ([]netip.Addr, error) {
+			address, err := netip.ParseAddr(c.resolvesTo)
+			return []netip.Addr{address}, err
+		}
+		conf := &config.Config{Node: "cn1", Groups: []config.Group{{Nodes: make([]string, c.nodes)}}}
+		found := a.checkRelayName(t.Context(), conf, []netip.Addr{netip.MustParseAddr("fd77::1")})
+		if (len(found) == 0) != (c.want == "") || len(found) > 0 && !strings.Contains(found[0].What, c.want) {
+			t.Errorf("%d nodes, name resolves to %s: found %+v, want %q", c.nodes, c.resolvesTo, found, c.want)
+		}
+	}
+}
