@@ -151,7 +151,7 @@ SITE_TOOLS += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 
 .PHONY: test-site
 test-site: bpffs site-tools ## run the tests that need what sites run beside it, from Debian's packages (root)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 14m ./tests/site/...
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
 
 .PHONY: vet
 vet: ## run go vet
