@@ -144,6 +144,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 	d.moving = newMoving(d, host)
 	d.loop.follow = d.moving.follow
 	if paths := newPathWarmer(p.cfg.Interfaces, host, plane); paths != nil {
+		d.loop.nap = min(d.loop.nap, warmCheck)
 		d.loop.follow = func() error {
 			paths.warm(plane.Now(), &d.loop.registers)
 			return d.moving.follow()

@@ -12,6 +12,9 @@ import (
 // closes an idle connection, and it bounds how long paths stay unresolved after a subnet manager failover.
 const warmInterval = 5 * time.Second
 
+// warmCheck is the longest time that the loop may sleep between two calls of pathWarmer.warm.
+const warmCheck = time.Second
+
 // pathWarmer keeps the InfiniBand paths resolved that the next election will use.
 //
 // IPoIB needs a path record before it can send to a peer, and a kernel thread processes the subnet manager's answer.
@@ -37,14 +40,15 @@ func newPathWarmer(interfaces []string, host *control.Host, plane dataplane.Plan
 	return nil
 }
 
-// warm sends the probes if warmInterval has passed, or if the leader, the members or their addresses have changed.
+// warm sends the probes if warmInterval may end before the next call, or if the leader, the members or their addresses
+// have changed.
 func (w *pathWarmer) warm(now control.Time, registers *[control.Places]control.Register) {
 	var roster [control.Places]uint64
 	for p := range registers {
 		roster[p] = registers[p].Rosters[0]
 	}
 	probes := w.probes()
-	if now.Since(w.sentAt) < warmInterval && roster == w.roster && slices.Equal(probes, w.sent) {
+	if now.Since(w.sentAt) < warmInterval-warmCheck && roster == w.roster && slices.Equal(probes, w.sent) {
 		return
 	}
 	w.sent, w.sentAt, w.roster = probes, now, roster

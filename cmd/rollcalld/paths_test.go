@@ -22,8 +22,8 @@ func TestPathWarmerProbesPeriodicallyAndAfterChanges(t *testing.T) {
 		want   bool
 	}{
 		{"at first", func() {}, true},
-		{"before the interval is over", func() { now = now.Add(warmInterval - 1) }, false},
-		{"after the interval", func() { now = now.Add(1) }, true},
+		{"while the next call is early enough", func() { now = now.Add(warmInterval - warmCheck - 1) }, false},
+		{"when the next call may be too late", func() { now = now.Add(1) }, true},
 		{"after a member joined", func() { probe.To.Set(7) }, true},
 		{"after a member changed its address", func() { registers[0].Rosters[0]++ }, true},
 		{"without another change", func() {}, false},

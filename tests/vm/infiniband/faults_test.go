@@ -18,7 +18,45 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestFaults runs one cluster through all faults, because starting daemons takes most of the time.
+func TestSecondRailOutlastsFailover(t *testing.T) {
+	r := start(t, Options{Ethernet: true})
+	r.kernelAnswers(t)
+	r.undisturbed(t, func(l *leases) { failOver(t, l) })
+
+	// The IPoIB rail must have recovered, because it now has to carry the cluster alone.
+	time.Sleep(outage)
+	r.undisturbed(t, func(l *leases) {
+		must.Do(t, r.CutRail(1, netlab.Closed, r.Names()...))
+		l.observe(outage, poll)
+		must.Do(t, r.HealRail(1, r.Names()...))
+	})
+}
+
+// The guest starts daemons slowly, so a node may be removed and rejoin. The cluster must keep its instance.
+func TestUpgrade(t *testing.T) {
+	if *previous == "" {
+		t.Skip("needs -previous")
+	}
+	r := start(t, Options{Daemon: *previous})
+	first := r.settled(t)
+	for _, n := range r.Nodes() {
+		if s := r.status(t, n.Name); s.Plane != "socket" {
+			t.Fatalf("%s starts on the %s plane", n.Name, s.Plane)
+		}
+		n.Install("/bin/rollcalld")
+		must.Do(t, r.Restart(n.Name))
+		must.Do(t, r.Answering(bounded(t), n.Name))
+		time.Sleep(outage)
+		if now := r.settled(t); now.Instance != first.Instance {
+			t.Errorf("after the upgrade of %s, the instance is %d", n.Name, now.Instance)
+		}
+	}
+	r.kernelAnswers(t)
+}
+
+// TestFaults runs one cluster through all faults, because starting daemons takes most of the time. It must be the last
+// test, because Monopolize turns real-time throttling off permanently, and a daemon that starts afterwards can occupy
+// the only CPU forever.
 func TestFaults(t *testing.T) {
 	r := start(t, Options{})
 	for _, step := range []struct {
@@ -187,40 +225,4 @@ func (r *rig) crashLeaderUnderLoad(t *testing.T) {
 	if removal := r.removed(t, fault, leader); removal.Since(removal.Last().At) >= outage {
 		t.Errorf("%s was removed only after the loop had ended", leader)
 	}
-}
-
-func TestSecondRailOutlastsFailover(t *testing.T) {
-	r := start(t, Options{Ethernet: true})
-	r.kernelAnswers(t)
-	r.undisturbed(t, func(l *leases) { failOver(t, l) })
-
-	// The IPoIB rail must have recovered, because it now has to carry the cluster alone.
-	time.Sleep(outage)
-	r.undisturbed(t, func(l *leases) {
-		must.Do(t, r.CutRail(1, netlab.Closed, r.Names()...))
-		l.observe(outage, poll)
-		must.Do(t, r.HealRail(1, r.Names()...))
-	})
-}
-
-// The guest starts daemons slowly, so a node may be removed and rejoin. The cluster must keep its instance.
-func TestUpgrade(t *testing.T) {
-	if *previous == "" {
-		t.Skip("needs -previous")
-	}
-	r := start(t, Options{Daemon: *previous})
-	first := r.settled(t)
-	for _, n := range r.Nodes() {
-		if s := r.status(t, n.Name); s.Plane != "socket" {
-			t.Fatalf("%s starts on the %s plane", n.Name, s.Plane)
-		}
-		n.Install("/bin/rollcalld")
-		must.Do(t, r.Restart(n.Name))
-		must.Do(t, r.Answering(bounded(t), n.Name))
-		time.Sleep(outage)
-		if now := r.settled(t); now.Instance != first.Instance {
-			t.Errorf("after the upgrade of %s, the instance is %d", n.Name, now.Instance)
-		}
-	}
-	r.kernelAnswers(t)
 }
