@@ -49,7 +49,7 @@ func (a *app) doctorCommand() *cobra.Command {
 		Short: "Check whether this host can run the daemon well",
 		Long: `Check the configuration, the key file, the kernel, privileges, the BPF file system, the
 interface and the daemon, and say what to do about whatever is wrong. The exit code is 1 when
-the daemon could not run; a note costs speed or comfort only.`,
+the daemon could not run; a note reports a risk or a slowdown that does not prevent that.`,
 		Example: "  rollcall doctor\n  rollcall doctor --config ./rollcall.toml -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,

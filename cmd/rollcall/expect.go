@@ -59,7 +59,7 @@ the command says so; where the cluster would, it refuses without --force.
 The command says which virtual machines run there. With --drain, other hosts take them, as they
 run, before it returns. The nodes get no others until rollcall vc undrain.`,
 		Example: `  rollcall expect down cn007 --for 2h --reason DIMMs --drain
-  rollcall expect down 'rack3n[01-64]' --for 3d --reason "switch"`,
+  rollcall expect down 'rack3n[01-64]' --for 3d --reason "power"`,
 		Args:              exactly(1),
 		ValidArgsFunction: inTurn(a.offerNodes()),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -31,8 +31,8 @@ code 4 where it is not out in time, which is 30 seconds without --timeout; it go
 While the host is being switched off or rebooted, --until-start is meant: that is how the service
 leaves.
 
-Virtual machines of this host are started anew elsewhere. With --drain, other hosts take them
-first, as they run; if one stays, so does the node.`,
+The VMs of this host are restarted elsewhere; those with local disks wait for the grace period.
+With --drain they are live-migrated first, and the node stays if one of them cannot be moved.`,
 		Example: "  rollcall leave\n  rollcall leave --drain\n  rollcall leave --until-start && systemctl stop rollcalld",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {

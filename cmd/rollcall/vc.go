@@ -329,7 +329,7 @@ func (a *app) vcRoomCommand() *cobra.Command {
 		Short: "Show what room hosts have left for virtual machines",
 		Long: `Show what room the hosts in the view have left for virtual machines, and whether another one could
 fail: then others start its machines, for which they KEEP room. -o nodeset lists the machines that
-nobody has room for if their host fails.`,
+no host has room for if their own fails. No room is kept for VMs that wait for their local disks.`,
 		Example: "  rollcall vc room",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.vcRoom(c.Context()) },

@@ -88,7 +88,7 @@ type Config struct {
 	EtherType  uint16
 	Port       uint16 // UDP
 	DSCP       uint8
-	Addresses  []netip.Addr // the interfaces' own to use; none: their first global ones
+	Addresses  []netip.Addr // the interfaces' own to use; if empty, the daemon chooses them
 	Priority   int          // SCHED_RR priority of the daemon; 0: leave the scheduler alone
 	Ksoftirqd  string       // auto | raise | leave
 	Groups     []Group

@@ -67,7 +67,7 @@ var Keys = []Key{
 	{"agent_grace", "`time` for which a daemon may be silent before on_stale applies", text, span(func(c *Config) *time.Duration { return &c.AgentGrace }, time.Second, time.Hour)},
 	{"on_stale", "`what` becomes of a node with a silent daemon: report or remove", text, word(func(c *Config) *string { return &c.OnStale })},
 	{"grace_period", "`time` that a node must be out of the view before its jobs are ended or its VMs start without their disks", text, span(func(c *Config) *time.Duration { return &c.GracePeriod }, 0, view.MaxGracePeriod)},
-	{"quarantine", "`removals` of a node within ten minutes after which it is kept out until readmitted, 0: never", number, integer(func(c *Config) *int { return &c.Quarantine }, 0, 100)},
+	{"quarantine", "`number` of a node's own failures within ten minutes after which it is excluded for a while, 0: never", number, integer(func(c *Config) *int { return &c.Quarantine }, 0, 100)},
 	{"found_wait", "`time` that founders wait for who does not answer", text, span(func(c *Config) *time.Duration { return &c.FoundWait }, 0, time.Hour)},
 	{"join_window", "`time` within which joins share one view", text, span(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second)},
 	{"hooks", "`path` of a program to run when the view changes, or of a folder of them", text, word(func(c *Config) *string { return &c.Hooks })},
@@ -76,7 +76,7 @@ var Keys = []Key{
 	{"ethertype", "`EtherType` of frames with transport ether", number, field[Config]{etherType.set, func(c *Config) string { return fmt.Sprintf("%#x", c.EtherType) }}},
 	{"port", "UDP `port` of frames with transport udp", number, integer(func(c *Config) *uint16 { return &c.Port }, 1, 65535)},
 	{"dscp", "`DSCP` of frames with transport udp", number, integer(func(c *Config) *uint8 { return &c.DSCP }, 0, 63)},
-	{"address", "the interfaces' own `addresses` to use, one for each, separated by commas; default: the first global ones", text, field[Config]{setAddresses, showAddresses}},
+	{"address", "the interfaces' own `addresses` to use, one for each, separated by commas; default: a global address of each, preferably a static one", text, field[Config]{setAddresses, showAddresses}},
 	{"ksoftirqd", "`what` to do with the kernel's threads ksoftirqd: auto, raise or leave", text, word(func(c *Config) *string { return &c.Ksoftirqd })},
 	{"priority", "real-time `priority` of the daemon, 0: do not set", number, integer(func(c *Config) *int { return &c.Priority }, 0, 99)},
 }
