@@ -12,9 +12,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// LocalEndpoints returns the endpoint at which peers reach this node on each rail. Its address is the configured one, or
-// the best global address of the interface, with IPv4 before IPv6. The address may be missing if no level uses UDP. The
-// error is a MissingError if an interface or an address may still appear.
+// LocalEndpoints returns the endpoint at which peers reach this node on each rail. Its address is the configured one,
+// or the best global address of the interface, with IPv4 before IPv6. The address may be missing if no level uses UDP.
+// The error is a MissingError if an interface or an address may still appear.
 func LocalEndpoints(opt Options) ([]rules.Endpoint, error) {
 	all := make([]rules.Endpoint, len(opt.Rails))
 	for i, r := range opt.Rails {
