@@ -189,7 +189,8 @@ func (s *shrinking) fewerMishaps() (smaller bool) {
 	for size := len(s.best.Plan); size > 0; size /= 2 {
 		for from := 0; from < len(s.best.Plan); {
 			o := s.best
-			o.Plan = slices.Concat(o.Plan[:from], o.Plan[min(from+size, len(o.Plan)):])
+			// An empty plan must not be nil, because Run would draw a new one.
+			o.Plan = slices.Delete(slices.Clone(o.Plan), from, min(from+size, len(o.Plan)))
 			if s.holds(o) {
 				smaller = true
 			} else {

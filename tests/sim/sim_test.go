@@ -180,6 +180,20 @@ func TestShrink(t *testing.T) {
 	}
 }
 
+// TestShrinkKeepsAnEmptyPlan shrinks a run that fails without any mishap. The run must not get a new random plan when
+// its last mishap is dropped.
+func TestShrinkKeepsAnEmptyPlan(t *testing.T) {
+	o := Draw(1)
+	for seed := uint64(1); o.lie == nil || Run(o, nil).Violation == nil; seed++ {
+		o = Draw(seed)
+		o.lie, o.Plan = repeat(), []Mishap{{At: time.Hour, Fault: faultHeal}}
+	}
+	s := shrinking{best: o, guarantee: Run(o, nil).Violation.Guarantee, outcome: Safety, tries: reseeds}
+	if !s.fewerMishaps() || s.best.Plan == nil || len(s.best.Plan) > 0 {
+		t.Errorf("the plan is %#v, want an empty one that is not nil", s.best.Plan)
+	}
+}
+
 // tally adds up what runs did.
 type tally struct {
 	Stats
