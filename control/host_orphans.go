@@ -286,7 +286,7 @@ func (l *orphans) decree(h *places, level uint8, n *Node) (told bool) {
 				continue
 			}
 			seq = max(seq, o.standing.Seq)
-			if o.standing.Ballot != 0 && o.standing.Ballot.Generation() < entry.Below.Generation() && o.standing.Slot < Slots {
+			if o.carriesOver(n.lead.supersededBy[s], entry.Below.Generation()) {
 				with = with.With(Entry{Slot: o.standing.Slot, Peer: o.peer})
 			}
 		}
@@ -296,4 +296,12 @@ func (l *orphans) decree(h *places, level uint8, n *Node) (told bool) {
 		told = true
 	}
 	return told
+}
+
+// carriesOver reports whether the node keeps its slot and incarnation in the first view of the next generation. It does
+// not if its own generation is lower than oldest, because such nodes were told to discard their registers. The node's
+// last request may be older than that notice, and the new group would start with an incarnation that no longer exists.
+func (o *orphan) carriesOver(oldest, next uint16) bool {
+	s := &o.standing
+	return s.Ballot != 0 && s.Slot < Slots && oldest <= s.Ballot.Generation() && s.Ballot.Generation() < next
 }

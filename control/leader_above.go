@@ -36,9 +36,9 @@ func (l *admitter) admitAbove(n *member, m *Message, answer func(status AnswerSt
 			// If it were let in by that ballot, the roster would forget which generation was given (nextGeneration). A
 			// host that was appointed and lost the slot before it began is appointed for the next generation, by another
 			// incarnation.
-			l.supersede(n, &m.From, entry.Below.Generation(), "the group was formed anew without it")
+			l.supersede(n, &m.From, slot, entry.Below.Generation(), "the group was formed anew without it")
 		case l.comesBack(l.roster, slot, ballot):
-			l.supersede(n, &m.From, ballot.Generation()+1, "others run the virtual machines of the group since it was out of the view")
+			l.supersede(n, &m.From, slot, ballot.Generation()+1, "others run the virtual machines of the group since it was out of the view")
 		case l.adm.joiners.Has(slot) && (m.Holds || !l.adm.outdoneBy(slot, ballot)):
 			answer(AnswerWaiting, "another is about to have the slot of that group")
 		case m.Holds: // beats go to who has the slot now, and would not tell it
@@ -77,7 +77,11 @@ func (l *admitter) ownBallot(n *member, p *Peer, slot uint16, b Ballot) bool {
 }
 
 // supersede ends the part of a host, and of those who follow it, in a group that goes on by another generation.
-func (l *admitter) supersede(n *member, p *Peer, generation uint16, why string) {
+func (l *admitter) supersede(n *member, p *Peer, slot, generation uint16, why string) {
+	if l.supersededBy == nil {
+		l.supersededBy = map[uint16]uint16{}
+	}
+	l.supersededBy[slot] = max(l.supersededBy[slot], generation)
 	n.sendMessage(p.RPC, Message{
 		Kind: MessageAnswer, Instance: n.reg.Instance, Version: uint64(generation), Answer: &Answer{Status: AnswerSuperseded, Why: why},
 	})

@@ -20,6 +20,10 @@ type admitter struct {
 	surplus   Bitmap // seats to be taken back, in the view of seq surplusOf
 	surplusOf uint64
 	spent     Bitmap // groups of which it was told that they can not be formed any more
+
+	// supersededBy holds, by the slot of a group, the highest generation that this leader has named in a notice that
+	// the group's earlier generations have ended. It is zero if this leader has sent no such notice.
+	supersededBy map[uint16]uint16
 }
 
 // admission is the slow path by which nodes come in: requests are gathered for a while, a roster that gives them

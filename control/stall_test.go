@@ -140,6 +140,27 @@ func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
 	}
 }
 
+// TestSupersededMembersDoNotCarryOver covers a member that asked for its group while it still held a register. If the
+// root has since told the group that its generation has ended, the member may have discarded that register.
+func TestSupersededMembersDoNotCarryOver(t *testing.T) {
+	for superseded, want := range map[bool]int{false: 1, true: 0} {
+		g, old := newSilentGroup(), NewBallot(1, 2, 2)
+		g.root.lead.roster = g.root.lead.roster.With(Entry{Slot: silentSlot, Peer: peer("a", 7), Below: NewBallot(2, 0, 0)})
+		g.in.Tallies[1] = new(Tally)
+		g.in.Tallies[1].Heard[silentSlot].Answered = 1
+		waiting := orphans{list: []orphan{{group: silentSlot, peer: peer("b", 101), standing: Standing{Slot: 1, Ballot: old}}}}
+		if superseded {
+			g.root.lead.admit(g.root.member, &Message{Kind: MessageJoin, From: peer("c", 8), Standing: &Standing{Slot: silentSlot, Ballot: old}})
+		}
+		if !waiting.decree(g.places, 1, g.root) {
+			t.Fatal("the root does not ask the appointed host to form the group")
+		}
+		if got := len(g.out.Messages[0].Message.Roster.Seats); got != want {
+			t.Errorf("superseded %v: %d members carry over, want %d", superseded, got, want)
+		}
+	}
+}
+
 // TestLeaderReclaimsItsSlot covers a view that names an incarnation which the group's leader gave up during a stall.
 func TestLeaderReclaimsItsSlot(t *testing.T) {
 	ballot := NewBallot(1, 4, 2)

@@ -71,6 +71,11 @@ var kept = []mutant{
 		check:   "stored", breaks: "liveness", run: "leaving-founder-begins.json",
 	},
 	{
+		name:    "a group is formed again with incarnations that its members were told to discard",
+		patches: []patch{{"host_orphans.go", " && oldest <= s.Ballot.Generation()", ""}},
+		check:   "stored", breaks: "G12", run: "discarded-incarnation.json",
+	},
+	{
 		name:    "a daemon leads on in the instance that the one before it closed",
 		patches: []patch{{"node.go", "if n.founder() && n.record.Closed && n.record.Instance == n.reg.Instance {", "if false {"}},
 		check:   "stored", breaks: "G9", run: "daemon-dies-leaving.json",
