@@ -117,7 +117,8 @@
 //   - G11 No harm to others: nobody is removed for what befell another, its group's leader and the root included, while
 //     a quorum of its group's kernels answers.
 //   - G12 Stalls: a network stall of any length removes only nodes that a quorum could not reach. Once the network is
-//     back, no node is removed or kept out because of the stall. docs/stalls.md lists the rules and their limits.
+//     back, no node is removed or kept out because of the stall. This does not hold if a quorum needs votes that
+//     removed or joining nodes have discarded. docs/stalls.md lists the rules and all their limits.
 //   - G13 Fair quarantine: only a node's own failures count towards its quarantine, not those that it shares with other
 //     nodes of its group or that an operator announced. A change of leader does not reset the count.
 //   - G15 Bounded load: in a cluster of more than 256 nodes, founders and the root get requests to join and requests
