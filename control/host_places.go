@@ -255,7 +255,9 @@ func (h *places) claim(p Place) *Standing {
 	case r.State == RegisterVacant:
 		return nil
 	default:
-		s = Standing{Slot: h.slotAt(level), Ballot: max(h.in.Registers[SeatAt(level-1)].Promised, 1)}
+		// This host does not lead. The ballot that it promised may be that of its own failed candidacy, which could
+		// outrank the group's real leader, so it names a ballot that won an election.
+		s = Standing{Slot: h.slotAt(level), Ballot: max(h.in.Registers[SeatAt(level-1)].Accepted.Ballot, 1)}
 	}
 	for l := level + 1; l <= h.cfg.Top; l++ {
 		s.Slots[l] = h.in.Registers[LeaderAt(l)].Incarnation

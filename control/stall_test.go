@@ -161,6 +161,18 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 	}
 }
 
+// TestFailedCandidacyClaimsNoSlot covers a deposed leader that still waits for its group's slot and has stood for
+// election again. Its request must not outrank the leader that the other members have elected meanwhile.
+func TestFailedCandidacyClaimsNoSlot(t *testing.T) {
+	led, elected, failed := NewBallot(1, 2, 5), NewBallot(1, 3, 0), NewBallot(1, 3, 5)
+	h := &places{cfg: HostConfig{Top: 1}, in: &HostInput{Registers: new([Places]Register)}}
+	h.in.Registers[0] = Register{State: RegisterMember, Slot: 5, Promised: failed, Accepted: Proposal{Ballot: led}}
+	h.in.Registers[LeaderAt(1)].State = RegisterJoining
+	if claimed := h.claim(LeaderAt(1)).Ballot; claimed >= elected {
+		t.Errorf("the host claims the slot under ballot %v, which outranks %v", claimed, elected)
+	}
+}
+
 // TestLeaderReclaimsItsSlot covers a view that names an incarnation which the group's leader gave up during a stall.
 func TestLeaderReclaimsItsSlot(t *testing.T) {
 	ballot := NewBallot(1, 4, 2)

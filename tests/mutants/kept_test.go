@@ -76,6 +76,11 @@ var kept = []mutant{
 		check:   "stored", breaks: "G12", run: "discarded-incarnation.json",
 	},
 	{
+		name:    "a deposed leader claims its group's slot under the ballot of a failed candidacy",
+		patches: []patch{{"host_places.go", "[SeatAt(level-1)].Accepted.Ballot, 1)", "[SeatAt(level-1)].Promised, 1)"}},
+		check:   "stored", breaks: "G12", run: "claim-without-election.json",
+	},
+	{
 		name:    "a daemon leads on in the instance that the one before it closed",
 		patches: []patch{{"node.go", "if n.founder() && n.record.Closed && n.record.Instance == n.reg.Instance {", "if false {"}},
 		check:   "stored", breaks: "G9", run: "daemon-dies-leaving.json",
