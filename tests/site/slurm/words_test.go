@@ -16,6 +16,8 @@ func TestWords(t *testing.T) {
 		r.must(r.Boot(node))
 		r.slurmd(node, "-b") // its host has booted
 	}
+	// Two nodes are set DOWN below. The draining one counts towards the rate limit, although it keeps its own reason.
+	r.write("slurm.toml", "most = 2\ngrace_period = \"0s\"\nstate_dir = \""+r.dir+"\"\n")
 	sync := r.start("n01", "rollcall", "slurm", "sync")
 
 	// A node that drains is left with its job when it dies.
