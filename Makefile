@@ -137,6 +137,18 @@ test-vm: vm-tools ## run the tests that need other kernels, Linux 6.1 and 6.12, 
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
 
+RELEASES := 79ca8ad a77cee4 06af87a
+
+.PHONY: test-upgrade
+test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)
+	for release in $(RELEASES); do \
+		source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
+		git archive $$release | tar -x -C $$source; \
+		go build -C $$source -buildvcs=false -o $(CURDIR)/bin/$$release/ ./cmd/rollcalld; \
+		rm -rf $$source; \
+		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run TestMixedReleases -args -released-daemon $(CURDIR)/bin/$$release/rollcalld; \
+	done
+
 .PHONY: test-fabrics
 test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics

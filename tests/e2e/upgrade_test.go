@@ -1,0 +1,64 @@
+package e2e
+
+import (
+	"flag"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/cmd/rollcall-lab/cluster"
+)
+
+var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases")
+
+// Three groups whose nodes run a release and the current version form a cluster, whichever version most founders run.
+// Crashed nodes of both versions rejoin, and rolling the cluster down, up and down again removes no node.
+func TestMixedReleases(t *testing.T) {
+	if *releasedDaemon == "" {
+		t.Skip("needs the daemon of a release: make test-upgrade")
+	}
+	for name, released := range map[string][]string{
+		"most founders are old": {"n01", "n04", "n06", "n08"},
+		"most founders are new": {"n02", "n03", "n05", "n07", "n09"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := build(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 200 * time.Millisecond})
+			t.Cleanup(r.end)
+			for _, n := range r.Nodes() {
+				if slices.Contains(released, n.Name) {
+					n.Install(*releasedDaemon)
+				}
+			}
+			r.must(r.Start(r.Names()...))
+			r.agreed(r.Names()...)
+			for _, name := range []string{"n02", "n06"} {
+				r.must(r.Kill(name))
+				r.agreed(r.without(name)...)
+				r.must(r.Boot(name))
+				r.agreed(r.Names()...)
+			}
+			for _, daemon := range []string{*releasedDaemon, filepath.Join(binaries, "rollcalld"), *releasedDaemon} {
+				r.rollTo(daemon)
+			}
+		})
+	}
+}
+
+// rollTo installs a daemon on one node after the other, and fails the test if any node gets a new incarnation.
+func (r *rig) rollTo(daemon string) {
+	before := r.agreed(r.Names()...)
+	for _, n := range r.Nodes() {
+		if n.Build() == daemon {
+			continue
+		}
+		n.Install(daemon)
+		r.must(r.Restart(n.Name))
+		r.must(r.Answering(r.bounded(), n.Name))
+		for i, m := range r.agreed(r.Names()...).Members {
+			if m.Incarnation != before.Members[i].Incarnation {
+				r.Fatalf("%s was removed while %s changed to %s", m.Name, n.Name, daemon)
+			}
+		}
+	}
+}
