@@ -90,6 +90,8 @@ func TestPrometheusReads(t *testing.T) {
 	}
 	p.until(`count(rollcall_member_state{node="n03",state="gone"})`, "1")
 	p.until(`count(ALERTS{alertname="RollcallNodesGone",alertstate="pending"})`, "1")
+	// This histogram appears with the first removal, and the panels' increase() needs two samples of it.
+	p.until(`max(count_over_time(rollcall_detection_duration_seconds_count[1h])) >= bool 2`, "1")
 	for title, exprs := range queries(t, c.Options().Lab, "") {
 		for _, expr := range exprs {
 			answer := p.ask(expr)
