@@ -45,7 +45,7 @@ func TestWords(t *testing.T) {
 	// Nobody tells Slurm of a crash before the node is back.
 	sync.end(syscall.SIGTERM)
 	r.crash("n04")
-	r.until("Rollcall notices", func() bool { return r.ask("rollcall", "view", "-o", "nodeset", "-s", "gone") != "" })
+	r.ask("rollcall", "wait", "n04", "gone")
 	back("n04")
 	r.until("Slurm notices", func() bool { return strings.Contains(shown("n04"), "Reason=Node unexpectedly rebooted") })
 	r.start("n01", "rollcall", "slurm", "sync")
