@@ -4,6 +4,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // TestWords: what somebody said of a node stands, also where Rollcall tells Slurm of a crash there. A crash of which it
@@ -46,6 +47,7 @@ func TestWords(t *testing.T) {
 	sync.end(syscall.SIGTERM)
 	r.crash("n04")
 	r.ask("rollcall", "wait", "n04", "gone")
+	time.Sleep(2 * time.Second) // Slurm compares the boot time with the last response in whole seconds.
 	back("n04")
 	r.until("Slurm notices", func() bool { return strings.Contains(shown("n04"), "Reason=Node unexpectedly rebooted") })
 	r.start("n01", "rollcall", "slurm", "sync")
