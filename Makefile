@@ -37,25 +37,25 @@ manual: ## write the manual, completions and terms of use that are installed, in
 	rm -rf bin/manual; mkdir bin/manual
 	export SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || echo 0); \
 	for writer in bin/manual-writers/*; do $$writer bin/manual; done
-	cmd/packaging/copyright.sh $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS))) >bin/manual/copyright
+	cmd/internal/packaging/copyright.sh $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS))) >bin/manual/copyright
 
 .PHONY: install
 install: build manual ## install commands, unit and more on this host, below PREFIX (/usr/local), in DESTDIR
-	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/packaging/install.sh
+	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh
 
 .PHONY: uninstall
 uninstall: ## remove what install put there; configuration and keys stay
-	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/packaging/install.sh --remove
+	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh --remove
 
 .PHONY: packages
 packages: build manual ## make a .deb and an .rpm of this commit, into bin/packages/
-	cmd/packaging/packages.sh
+	cmd/internal/packaging/packages.sh
 
 .PHONY: packages-arm64
 packages-arm64: manual ## cross-compile the same packages for arm64, into bin/arm64/packages/
 	GOARCH=arm64 go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
 		-o bin/arm64/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
-	GOARCH=arm64 BINARIES=bin/arm64 cmd/packaging/packages.sh
+	GOARCH=arm64 BINARIES=bin/arm64 cmd/internal/packaging/packages.sh
 
 .PHONY: test-arm64
 test-arm64: site-tools ## build the arm64 packages, and check their architecture and contents

@@ -15,10 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/peers"
-	"rollcall/cmd/rollcall-lab/stalls"
 	"rollcall/control"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/peers"
+	"rollcall/tests/lab/stalls"
 	"rollcall/view/publish"
 )
 

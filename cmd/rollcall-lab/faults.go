@@ -19,10 +19,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/names"
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/flood"
-	"rollcall/cmd/rollcall-lab/hog"
-	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/flood"
+	"rollcall/tests/lab/hog"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view/hostlist"
 )
 

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/schedule"
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 	"rollcall/view/publish"
 )
 

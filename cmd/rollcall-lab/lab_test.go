@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/rollcall-lab/load"
+	"rollcall/tests/lab/load"
 )
 
 // loadScenario is one measurement of the load command.

@@ -6,8 +6,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/control"
+	"rollcall/tests/lab/cluster"
 )
 
 // timeline prints how nodes of a cluster of one group were removed.

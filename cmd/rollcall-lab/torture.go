@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/stalls"
-	"rollcall/cmd/rollcall-lab/torture"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/stalls"
+	"rollcall/tests/lab/torture"
 )
 
 // ordeal is what torture and ladder are told alike.

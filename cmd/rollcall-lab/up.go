@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )

@@ -69,7 +69,7 @@ func TestKernelCarry(t *testing.T) {
 // openAsService opens a plane with the capabilities that the unit gives, and no others.
 func openAsService(t *testing.T, opt plane.Options) *Plane {
 	t.Helper()
-	text, err := os.ReadFile("../../cmd/rollcalld/rollcalld.service")
+	text, err := os.ReadFile("../../cmd/internal/packaging/rollcalld.service")
 	must.Do(t, err)
 	_, list, _ := strings.Cut(string(text), "\nCapabilityBoundingSet=")
 	list, _, _ = strings.Cut(list, "\n")

@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
 

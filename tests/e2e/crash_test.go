@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 	"rollcall/view"
 	"rollcall/view/publish"
 )

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 	"rollcall/view"
 	"rollcall/view/publish"
 )

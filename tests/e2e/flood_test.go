@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/flood"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/flood"
 )
 
 // Frames that are not the cluster's, or not new, are counted by their reason, every one of

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 )
 
 var socketRelease = flag.String("socket-release", "", "rollcalld of release 06af87a, with which TestNodesChangePlaneInPlace starts and ends")

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
-	"rollcall/cmd/rollcalld/statedir"
+	"rollcall/cmd/testbridge"
 	"rollcall/control"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
 
@@ -69,16 +69,16 @@ func testOutagesQuarantineNobody(t T) {
 func (r *rig) hangDisk(name string) (release func()) {
 	r.Helper()
 	dir, epoch := filepath.Join(r.named(name).Dir, "state"), r.status(name).Epoch
-	path := filepath.Join(dir, statedir.RecordFile)
+	path := filepath.Join(dir, testbridge.RecordFile)
 	for ctx := r.bounded(); ; time.Sleep(10 * time.Millisecond) { // A write in progress would replace the FIFO.
-		record, err := statedir.LoadRecord(dir)
+		record, err := testbridge.LoadRecord(dir)
 		r.must(err)
 		if record.Epoch >= epoch && record.Settled {
 			break
 		}
 		r.must(context.Cause(ctx))
 	}
-	r.must(syscall.Mkfifo(path+".fifo", statedir.Mode))
+	r.must(syscall.Mkfifo(path+".fifo", testbridge.StateFileMode))
 	r.must(os.Rename(path+".fifo", path))
 	return func() {
 		fifo, err := os.OpenFile(path, os.O_RDWR, 0)

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 )
 
 var largestGroup = flag.Int("largest-group", 0, "run TestLargestGroup with this many daemons (see `make test-256`)")

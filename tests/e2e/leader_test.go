@@ -9,8 +9,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 )
 
 // When both frames of the clock that keeps the leader's beat are lost, the daemon puts in others: nobody

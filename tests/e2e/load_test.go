@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/load"
+	"rollcall/tests/lab/load"
 	"rollcall/tests/must"
 )
 

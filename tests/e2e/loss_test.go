@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/netlab"
 )
 
 // What the lab loses at the bridge's end of a link is lost to the XDP program behind it: a

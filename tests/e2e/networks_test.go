@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 )
 
 // TestSecondInterfaceInSubnet gives every node a second interface in the rail's subnet, and makes all other nodes send

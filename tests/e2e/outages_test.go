@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/stories"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/scenarios"
 )
 
 var outageSeed = flag.Uint64("outages", uint64(time.Now().UnixNano()), "seed of random outages")
@@ -58,7 +58,7 @@ func TestOutages(t *testing.T) {
 			}
 			random := rand.New(rand.NewPCG(*outageSeed, uint64(r.Options().Nodes)))
 			for range tc.random {
-				tc.stories = append(tc.stories, story{fmt.Sprintf("by chance, -outages %d", *outageSeed), []string{stories.Random(random, r.Names()).String()}})
+				tc.stories = append(tc.stories, story{fmt.Sprintf("by chance, -outages %d", *outageSeed), []string{scenarios.Random(random, r.Names()).String()}})
 			}
 			for _, s := range tc.stories {
 				began := time.Now()
@@ -82,9 +82,9 @@ func (r *rig) liveThrough(parts ...string) {
 		_, root := r.seats()
 		text = strings.NewReplacer("ROOT", root, "LEADER", group[0], "MEMBER", group[1]).Replace(text)
 	}
-	var told stories.Story
+	var told scenarios.Story
 	for part := range strings.SplitSeq(text, "|") {
-		story, err := stories.Parse(part)
+		story, err := scenarios.Parse(part)
 		r.must(err)
 		for _, step := range story {
 			if err := r.Happen(r.bounded(), step); err != nil {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 )
 
 // planes checks who serves frames how, then crashes a member and the leader, which come back.

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 )
 
 // Sites confine their services to one processor. Daemons that share it with each other, and with a busy loop, go on

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 )
 
 // A rail that is dead at one node, and then everywhere, removes nobody: it is told, and so is

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 )
 
 // A leader whose daemon is told to stop, or can write no record any more, has another node lead: who comes back then

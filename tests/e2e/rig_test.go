@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
-	"rollcall/cmd/rollcall-lab/stalls"
-	"rollcall/cmd/rollcalld/statedir"
+	"rollcall/cmd/testbridge"
 	"rollcall/control"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
+	"rollcall/tests/lab/stalls"
 	"rollcall/view/publish"
 )
 
@@ -128,7 +128,7 @@ func (r *rig) written(d *publish.Document) {
 	founder, err := r.Node(r.Names()[0])
 	r.must(err)
 	for ctx := r.bounded(); ; time.Sleep(time.Millisecond) { // no event tells
-		record, err := statedir.LoadRecord(filepath.Join(founder.Dir, "state"))
+		record, err := testbridge.LoadRecord(filepath.Join(founder.Dir, "state"))
 		r.must(err)
 		if record.Instance == d.Instance && record.Epoch >= d.Epoch && record.Settled {
 			return

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 )
 
 // TestNetworkStallRemovesNoRack stalls the whole network of three racks for longer than a deposed leader keeps the slot

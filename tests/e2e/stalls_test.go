@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/stalls"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/stalls"
 )
 
 // T is what the rig needs of a test. Both *testing.T and an attempt of retryOnStall implement it.

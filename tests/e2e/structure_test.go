@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view"
 	"rollcall/view/publish"
 )

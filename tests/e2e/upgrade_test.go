@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 )
 
 var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases")

@@ -7,9 +7,9 @@ import (
 	"rollcall/control"
 )
 
-// This file models the sending side of cmd/rollcalld/calls, and rpc_server.go the receiving side.
+// This file models the sending side of cmd/internal/rpc, and rpc_server.go the receiving side.
 
-// CPU times of the real daemon. BenchmarkCall in cmd/rollcalld/calls measures both ends of a call together, so the
+// CPU times of the real daemon. BenchmarkCall in cmd/internal/rpc measures both ends of a call together, so the
 // split between the ends is an estimate. BenchmarkContent in this package measures the last two.
 const (
 	handshakeCPU = 500 * time.Microsecond // at each end

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/stories"
 	"rollcall/control"
+	"rollcall/tests/lab/scenarios"
 )
 
 // verbs are what the steps of a story do to a host.
@@ -21,7 +21,7 @@ var verbs = map[string]func(*host){
 
 // befall has a story happen. Soon all agree, and who was not away has the same incarnation, if its group had a quorum
 // all the time.
-func (s stage) befall(story stories.Story) {
+func (s stage) befall(story scenarios.Story) {
 	s.t.Helper()
 	was := map[*host]uint64{}
 	for _, h := range s.hosts {
@@ -63,7 +63,7 @@ func TestOutages(t *testing.T) {
 			names = append(names, h.name)
 		}
 		for range 4 {
-			story := stories.Random(w.rng, names)
+			story := scenarios.Random(w.rng, names)
 			t.Logf("seed %d: %s", seed, story)
 			w.befall(story)
 		}

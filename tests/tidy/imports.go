@@ -51,19 +51,19 @@ var Layers = []Layer{
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
 	// Machines get files of their own, and are plugged into a bridge. Hosts hand them to each other as daemons call.
-	{Dir: "cmd/rollcall-vmd", Ours: []string{"view", "dataplane", "cmd/internal", "cmd/rollcalld/calls"}, Modules: []string{
+	{Dir: "cmd/internal/vmd", Ours: []string{"view", "dataplane", "cmd/internal"}, Modules: []string{
 		"github.com/cavaliergopher/cpio", "github.com/coreos/go-systemd/v22", "github.com/digitalocean/go-libvirt",
 		"github.com/godbus/dbus/v5", "github.com/kdomanski/iso9660", "github.com/rs/zerolog", "github.com/spf13/cobra",
 		"github.com/vishvananda/netlink", "golang.org/x/sys", "libvirt.org/go/libvirtxml",
 	}},
 	// The lab builds bridges, and puts a pass program on their ends. Its played nodes use the daemon's RPC code.
-	{Dir: "cmd/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/internal", "cmd/rollcalld/calls"}, Modules: []string{
+	{Dir: "cmd/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/internal", "tests/lab"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
 		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/sys", "golang.org/x/term",
 	}},
 	// End-to-end tests look at bridges and pins as an operator would.
 	{Dir: "tests", Ours: []string{"view", "control", "dataplane", "cmd", "tests"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/vishvananda/netlink",
+		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/rs/zerolog", "github.com/vishvananda/netlink",
 		"github.com/vishvananda/netns", "golang.org/x/sys",
 	}},
 	// A peer to compare with, in a module of its own.

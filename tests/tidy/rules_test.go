@@ -63,8 +63,8 @@ func TestImportsRule(t *testing.T) {
 		{"cmd/rollcall/x.go", `"github.com/cilium/ebpf"`, "not in the import table"},
 		{"cmd/rollcall-lab/x.go", `"github.com/cilium/ebpf"`, ""},
 		{"cmd/rollcalld/x.go", `"example.org/unknown"`, "not in the import table"},
-		{"cmd/rollcalld/x.go", `"rollcall/cmd/rollcalld/calls"`, ""},
-		{"cmd/rollcalld/x.go", `"rollcall/cmd/rollcall-lab/netlab"`, "may not depend on it"},
+		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/rpc"`, ""},
+		{"cmd/rollcalld/x.go", `"rollcall/tests/lab/netlab"`, "may not depend on it"},
 		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/key"`, ""},
 		{"somewhere/x.go", `"os"`, "not in the import table"},
 	} {

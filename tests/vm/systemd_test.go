@@ -42,7 +42,7 @@ func TestService(t *testing.T) {
 	h.start()
 	h.install(binaries+"/rollcalld", "/usr/sbin/rollcalld", "0755")
 	h.install(binaries+"/rollcall", "/usr/bin/rollcall", "0755")
-	h.install("../../cmd/rollcalld/rollcalld.service", "/etc/systemd/system/rollcalld.service", "0644")
+	h.install("../../cmd/internal/packaging/rollcalld.service", "/etc/systemd/system/rollcalld.service", "0644")
 	h.does("systemctl daemon-reload; systemctl enable --now rollcalld")
 
 	dir := t.TempDir()
@@ -210,7 +210,7 @@ func (h *host) tellsSlurm() {
 	script := filepath.Join(h.TempDir(), "scontrol")
 	h.must(os.WriteFile(script, []byte(scontrol), 0o600))
 	h.install(script, "/usr/bin/scontrol", "0755")
-	h.install("../../cmd/rollcall/slurm/rollcall-slurm.service", "/etc/systemd/system/rollcall-slurm.service", "0644")
+	h.install("../../cmd/internal/packaging/rollcall-slurm.service", "/etc/systemd/system/rollcall-slurm.service", "0644")
 	h.does("systemctl daemon-reload; systemctl start rollcall-slurm\n" +
 		"until journalctl -u rollcall-slurm | grep 'n1: back, but its slurmd is silent'; do sleep 0.1; done\n" +
 		"systemctl stop rollcall-slurm")

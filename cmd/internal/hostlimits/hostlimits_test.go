@@ -54,7 +54,7 @@ func TestCheckReportsLimitsThatAreTooLow(t *testing.T) {
 
 func TestPackagedLimitsSufficeForLargestCluster(t *testing.T) {
 	settings := map[string]uint64{}
-	for _, file := range []string{"../../packaging/sysctl.conf", "../../rollcalld/rollcalld.service"} {
+	for _, file := range []string{"../packaging/sysctl.conf", "../packaging/rollcalld.service"} {
 		b, err := os.ReadFile(file)
 		must.Do(t, err)
 		for line := range strings.Lines(string(b)) {

@@ -68,7 +68,7 @@ func Handbook(tree, to string) error {
 // the prefix "docs-" if another page has that name.
 func installedNames(tree fs.FS) (map[string]string, error) {
 	pages := map[string]string{"cmd/README.md": "README.md"}
-	for _, pattern := range []string{"cmd/*/README.md", "cmd/*/*/README.md", "view/README.md", "control/README.md"} {
+	for _, pattern := range []string{"cmd/*/README.md", "cmd/*/*/README.md", "cmd/*/*/*/README.md", "view/README.md", "control/README.md"} {
 		found, err := fs.Glob(tree, pattern)
 		if err != nil {
 			return nil, err

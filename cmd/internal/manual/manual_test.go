@@ -56,8 +56,8 @@ func TestHandbookIncludesDocs(t *testing.T) {
 	sources, want := fstest.MapFS{}, map[string]string{}
 	for _, page := range []struct{ source, text, name, installed string }{
 		{"cmd/README.md", "[a](../docs/networks.md#priority)", "README.md", "[a](networks.md#priority)"},
-		{"cmd/rollcall/slurm/README.md", "[b](../../../docs/slurm.md)", "slurm.md", "[b](docs-slurm.md)"},
-		{"docs/slurm.md", "[c](../cmd/rollcall/slurm/README.md)", "docs-slurm.md", "[c](slurm.md)"},
+		{"cmd/internal/cli/slurm/README.md", "[b](../../../../docs/slurm.md)", "slurm.md", "[b](docs-slurm.md)"},
+		{"docs/slurm.md", "[c](../cmd/internal/cli/slurm/README.md)", "docs-slurm.md", "[c](slurm.md)"},
 		{"docs/networks.md", "[d](howto/recover.md) [e](../Makefile)", "networks.md", "[d](howto-recover.md) e"},
 		{"docs/howto/recover.md", "[f](../../cmd/README.md)", "howto-recover.md", "[f](README.md)"},
 	} {

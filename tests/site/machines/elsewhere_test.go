@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/cmd/rollcall-vmd/qemu"
+	"rollcall/cmd/testbridge"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -27,12 +27,12 @@ func TestTry(t *testing.T) {
 	dir, image := t.TempDir(), kernel(t).Image()
 	must.Do(t, errors.Join(os.Chmod(dir, 0o711), os.Chmod(filepath.Dir(dir), 0o711)))
 	const user = 0x70000000
-	if err := qemu.Try(t.Context(), dir, image, user, qemu.Emulated); err != nil {
+	if err := testbridge.TryQEMU(t.Context(), dir, image, user, testbridge.QEMUEmulated); err != nil {
 		t.Errorf("a kernel of Debian: %v", err)
 	}
 	none := filepath.Join(dir, "none")
 	must.Do(t, os.WriteFile(none, []byte("no kernel"), 0o644))
-	if err := qemu.Try(t.Context(), dir, none, user, qemu.Emulated); err == nil {
+	if err := testbridge.TryQEMU(t.Context(), dir, none, user, testbridge.QEMUEmulated); err == nil {
 		t.Error("what is no kernel boots")
 	}
 }

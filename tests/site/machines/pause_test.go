@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-vmd/qemu"
+	"rollcall/cmd/testbridge"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -94,7 +94,7 @@ func (h *host) asks(m *publish.VirtualMachine) (d publish.Document) {
 // orders gives qemu an order, as an operator does.
 func (h *host) orders(m *publish.VirtualMachine, command string) {
 	h.Helper()
-	c, err := net.Dial("unix", filepath.Join(h.dir, "vmd", fmt.Sprintf("%s.%d", m.Name, m.ID), qemu.OperatorFile))
+	c, err := net.Dial("unix", filepath.Join(h.dir, "vmd", fmt.Sprintf("%s.%d", m.Name, m.ID), testbridge.QEMUOperatorFile))
 	h.must(err)
 	defer c.Close()
 	said := json.NewDecoder(c)

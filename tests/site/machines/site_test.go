@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
-	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"

@@ -1,5 +1,5 @@
 # What the alert rules say of clusters that are well, and of those that are not, for `promtool test rules`.
-rule_files: [../../../cmd/monitoring/alerts.yml]
+rule_files: [../../../cmd/internal/monitoring/alerts.yml]
 evaluation_interval: 1m
 
 tests:

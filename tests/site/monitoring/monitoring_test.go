@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/must"
 )
 
@@ -25,8 +25,8 @@ const patience = 2 * time.Minute
 
 // alerts and dashboard are what operators take.
 const (
-	alerts    = "../../../cmd/monitoring/alerts.yml"
-	dashboard = "../../../cmd/monitoring/dashboard.json"
+	alerts    = "../../../cmd/internal/monitoring/alerts.yml"
+	dashboard = "../../../cmd/internal/monitoring/dashboard.json"
 )
 
 func atSite(t *testing.T) {

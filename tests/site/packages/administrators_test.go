@@ -18,7 +18,7 @@ func (h *host) keepsOneInstallation() {
 		h.Errorf("%s: neither does doctor:\n%s", h.name, said)
 	}
 	view := h.view()
-	h.does("PREFIX=/usr/local DESTDIR= /mnt/cmd/packaging/install.sh --remove")
+	h.does("PREFIX=/usr/local DESTDIR= /mnt/cmd/internal/packaging/install.sh --remove")
 	if now := h.does("/usr/bin/rollcall wait " + h.name + " alive -t 60s; " + unit); !strings.HasSuffix(now, "/lib/systemd/system/rollcalld.service\n") || strings.Contains(now, "local") {
 		h.Errorf("%s: the service is that of %s", h.name, now)
 	}

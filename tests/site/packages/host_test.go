@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
 

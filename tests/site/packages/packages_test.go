@@ -52,11 +52,11 @@ func TestPackages(t *testing.T) {
 	packages := t.TempDir()
 	build(t, packages+"/old", "make", "packages", "VERSION=old")
 	build(t, packages+"/new", "make", "packages", "VERSION=new")
-	build(t, packages+"/again", "cmd/packaging/packages.sh")
+	build(t, packages+"/again", "cmd/internal/packaging/packages.sh")
 	run(t, "diff", "-r", packages+"/new", packages+"/again") // the same files give the same bytes
 	run(t, "lintian", "--allow-root", "--fail-on", "error,warning", packages+"/new/rollcall.deb")
 	run(t, "make", "install", "PREFIX=/usr/local", "DESTDIR="+packages+"/local", "VERSION=local")
-	run(t, "cp", "-r", "--parents", "cmd/packaging", packages)
+	run(t, "cp", "-r", "--parents", "cmd/internal/packaging", packages)
 	hosts := start(t, packages, "n1", "n2", "n3")
 	first, last := hosts[0], hosts[2]
 	before := last.holds()
@@ -80,7 +80,7 @@ func TestPackages(t *testing.T) {
 	if out := first.does("systemctl show -P ActiveState -P NRestarts rollcall-vmd"); out != "active\n0\n" && out != "0\nactive\n" {
 		t.Errorf("the service that runs machines is %q", out)
 	}
-	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/rollcall-vmd")
+	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vmd")
 	confined := first.does("ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
 	if !strings.Contains(confined, "--- PASS: TestConfine") {
 		t.Errorf("machines have no scopes of their own:\n%s", confined)

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/netlab"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view"
 )
 

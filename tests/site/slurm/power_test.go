@@ -55,7 +55,7 @@ func virtual(patience int) options {
 		rollcall: func(r *rig) string { return fmt.Sprintf(virtualHost, r.dir) },
 		slurm: func(r *rig) string {
 			for _, name := range []string{"resume", "resume-fail", "suspend"} {
-				script, err := filepath.Abs("../../../cmd/rollcall/slurm/" + name + ".sh")
+				script, err := filepath.Abs("../../../cmd/internal/cli/slurm/" + name + ".sh")
 				r.must(err)
 				r.must(os.WriteFile(r.path(name), fmt.Appendf(nil, asSlurm, r.binaries, r.socket("n01"), script), 0o755))
 			}

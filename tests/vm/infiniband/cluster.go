@@ -13,9 +13,9 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 )
 
 // The timing of all clusters.

@@ -11,11 +11,11 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"rollcall/cmd/rollcall-lab/cluster"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )

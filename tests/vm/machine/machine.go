@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/rollcall-vmd/qemu"
+	"rollcall/cmd/testbridge"
 	"rollcall/tests/vm/remote"
 )
 
@@ -104,12 +104,12 @@ func (o *Options) arguments() []string {
 	}
 	// Mitigations cost an emulated processor much, and protect nobody here.
 	at := netip.PrefixFrom(netip.MustParseAddr(address(o.Number)), 24)
-	clock := qemu.EmulatedClock()
+	clock := testbridge.QEMUEmulatedClock()
 	if o.VirtualTime {
 		clock = "no_timer_check tsc=reliable tsc_early_khz=1000000" // The counter then counts nanoseconds.
 	}
 	boot := "console=ttyS0 quiet panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
-		qemu.Address(name(o.Number), at, netip.Addr{})
+		testbridge.QEMUAddress(name(o.Number), at, netip.Addr{})
 	args := []string{
 		"-machine", "q35", "-accel", "tcg", "-cpu", "max", "-nodefaults", "-display", "none", "-no-reboot",
 		"-smp", fmt.Sprint(processors), "-m", fmt.Sprint(megabytes),

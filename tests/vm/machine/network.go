@@ -14,7 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
-	"rollcall/cmd/rollcall-vmd/qemu"
+	"rollcall/cmd/testbridge"
 )
 
 // MaxNumber is the highest number of a machine.
@@ -97,7 +97,7 @@ func (n *Network) plug(number int) (tap *os.File, err error) {
 		if err := netns.Set(n.space); err != nil {
 			return err
 		}
-		tap, err = qemu.Tap(fmt.Sprintf("tap%d", number), bridge)
+		tap, err = testbridge.QEMUTap(fmt.Sprintf("tap%d", number), bridge)
 		return err
 	})
 	return tap, err

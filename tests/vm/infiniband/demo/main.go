@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/cmd/rollcall-lab/cluster"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/vm/infiniband"
 	"rollcall/tests/vm/machine"
 )

@@ -1,0 +1,282 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/control"
+	"rollcall/view"
+	"rollcall/view/hostlist"
+	"rollcall/view/publish"
+)
+
+// health is what a plugin for Nagios or Icinga exits with. Where it is not ok, it is an error that was told already.
+type health int
+
+// What there is to be.
+const (
+	healthOK health = iota
+	healthWarning
+	healthCritical
+	healthUnknown
+)
+
+var healthNames = [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
+
+func (h health) Error() string { return healthNames[h] }
+
+// listMax is how many bytes of a list of nodes are told: Nagios may cut a line that is longer than 4 KiB.
+const listMax = 1024
+
+// pluginFor marks a command whose output and exit code are those of a plugin.
+const pluginFor = "plugin"
+
+func (a *app) healthCommand() *cobra.Command {
+	var warning, critical limit
+	c := &cobra.Command{
+		Use:   "check",
+		Short: "Check this node and its view, for Nagios and Icinga",
+		Long: `Report the health of this node and its view in one line with performance data. The exit status
+is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
+
+The result is critical if the daemon does not answer, if this node has no valid view, or if it
+follows another cluster of the same name. It is a warning if the node left at the operator's
+request, if it is a founder whose disk fails or hangs, or if VMs that should run here do not.
+
+Other nodes affect the result only with --warning or --critical. Give these flags to the check that
+runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
+stale node causes a warning, and a cluster of several groups asks every daemon whether it runs.`,
+		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
+		Args:        exactly(0),
+		Annotations: map[string]string{pluginFor: "nagios"},
+		RunE: func(c *cobra.Command, _ []string) error {
+			if a.output != outputTable {
+				return errors.New("check has one form of output: leave -o out")
+			}
+			return a.tellHealth(a.health(c.Context(), warning, critical))
+		},
+	}
+	c.Flags().Var(&warning, "warning", "warn when more nodes are missing than this `number`, or percentage such as 5%")
+	c.Flags().Var(&critical, "critical", "the same, for critical")
+	return c
+}
+
+// tellHealth writes the line of a plugin.
+func (a *app) tellHealth(h health, text, data string) error {
+	text = strings.NewReplacer("\n", "; ", "|", "/").Replace(text) // both mean something else there
+	if data != "" {
+		text += " | " + data
+	}
+	if _, err := fmt.Fprintf(a.stdout, "ROLLCALL %s: %s\n", healthNames[h], text); err != nil {
+		return err
+	}
+	if h == healthOK {
+		return nil
+	}
+	return h
+}
+
+// exitHealth is the exit code of a plugin. What went wrong before there was anything to judge is unknown.
+func (a *app) exitHealth(err error) int {
+	var h health
+	if err != nil && !errors.As(err, &h) {
+		h = healthUnknown
+		_ = a.tellHealth(h, err.Error(), "")
+	}
+	return int(h)
+}
+
+// findings collects the parts of a plugin's line, and the worst health among them.
+type findings struct {
+	worst health
+	parts []string
+}
+
+func (f *findings) add(h health, format string, args ...any) {
+	f.worst, f.parts = max(f.worst, h), append(f.parts, fmt.Sprintf(format, args...))
+}
+
+// health judges the other nodes and then this node.
+func (a *app) health(ctx context.Context, warning, critical limit) (h health, text, data string) {
+	s, d, err := a.statusAndView(ctx)
+	if err != nil {
+		return healthCritical, err.Error(), ""
+	}
+	if s.Virtual {
+		d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.State == view.Absent })
+	}
+	var f findings
+	missing := lacking(d)
+	if d.Valid && s.Role != "left" {
+		f.judgeMissing(missing, len(d.Members), warning, critical)
+		staleHealth := healthOK
+		if warning.given != "" || critical.given != "" {
+			staleHealth = healthWarning
+			if err := a.markStaleInOtherGroups(ctx, d, s.Node); err != nil {
+				f.add(healthWarning, "cannot look for stale nodes in other groups: %v", err)
+			}
+		}
+		if stale := staleNodes(d); len(stale) > 0 {
+			f.add(staleHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), shortened(hostlist.Fold(stale)))
+		}
+	}
+	f.judgeNode(s, d.Valid)
+	of := strconv.Itoa(len(d.Members))
+	data = fmt.Sprintf("missing=%d;%s;%s;0;%s", len(missing), warning.nodes(len(d.Members)), critical.nodes(len(d.Members)), of)
+	for _, state := range []view.State{view.Alive, view.Stale, view.Suspect} {
+		data += fmt.Sprintf(" %s=%d;;;0;%s", state, d.Counts[state], of)
+	}
+	return f.worst, strings.Join(f.parts, "; "), data
+}
+
+func (a *app) statusAndView(ctx context.Context) (*publish.StatusDocument, *publish.Document, error) {
+	ctx, cancel := a.soon(ctx)
+	defer cancel()
+	s, err := a.client().Status(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	d, err := a.client().View(ctx)
+	return s, d, err
+}
+
+func (f *findings) judgeMissing(missing []string, all int, warning, critical limit) {
+	h := healthOK
+	switch {
+	case len(missing) == 0:
+		return
+	case critical.exceeded(len(missing), all):
+		h = healthCritical
+	case warning.exceeded(len(missing), all):
+		h = healthWarning
+	}
+	f.add(h, "%d of %d nodes missing: %s", len(missing), all, shortened(hostlist.Fold(missing)))
+}
+
+// awaitsDisk is the awaiting code of a founder that cannot write its record.
+const awaitsDisk = "disk"
+
+// judgeNode judges the node on which the check runs.
+func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
+	if len(s.Amiss) > 0 {
+		f.add(healthWarning, "virtual machines do not run: %s", shortened(strings.Join(s.Amiss, "; ")))
+	}
+	switch {
+	case s.Role == "left":
+		f.add(healthWarning, "%s left by order: rollcall join brings it back", s.Node)
+	case !valid && s.Awaiting == "":
+		f.add(healthCritical, "%s has no valid view", s.Node)
+	case !valid:
+		f.add(healthCritical, "%s has no valid view, it awaits %s", s.Node, s.Awaiting)
+	case s.AwaitingCode == control.AwaitingDuplicate:
+		f.add(healthCritical, "%s awaits %s", s.Node, s.Awaiting)
+	case s.AwaitingCode == awaitsDisk:
+		f.add(healthWarning, "%s (%s) has a valid view, epoch %d, but awaits %s", s.Node, s.Role, s.Epoch, s.Awaiting)
+	default:
+		f.add(healthOK, "%s (%s) has a valid view, epoch %d", s.Node, s.Role, s.Epoch)
+	}
+}
+
+// markStaleInOtherGroups marks the members of other groups as stale if their daemons do not answer. The view cannot
+// show that, because only a node's own group knows whether the node is stale.
+func (a *app) markStaleInOtherGroups(ctx context.Context, d *publish.Document, self string) error {
+	own := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == self })
+	unchecked := func(m publish.Member) bool { return m.State == view.Alive && m.Group != d.Members[own].Group }
+	if own < 0 || !slices.ContainsFunc(d.Members, unchecked) {
+		return nil
+	}
+	ctx, cancel := a.soon(ctx)
+	defer cancel()
+	answers, err := a.client().Verify(ctx)
+	if err != nil {
+		return err
+	}
+	silent := map[string]bool{}
+	for _, name := range answers.Silent {
+		silent[name] = true
+	}
+	for i := range d.Members {
+		if m := &d.Members[i]; unchecked(*m) && silent[m.Name] {
+			m.State = view.Stale
+			d.Counts[view.Alive]--
+			d.Counts[view.Stale]++
+		}
+	}
+	return nil
+}
+
+// staleNodes lists the members whose daemons are silent, except those that are expected to be down.
+func staleNodes(d *publish.Document) (names []string) {
+	for _, m := range d.Members {
+		if m.State == view.Stale && m.Expected == nil {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+func shortened(list string) string {
+	if len(list) > listMax {
+		return strings.ToValidUTF8(list[:listMax], "") + "…"
+	}
+	return list
+}
+
+// lacking are the nodes that are not in the view, and not by order nor on their way into it.
+func lacking(d *publish.Document) (names []string) {
+	for _, m := range d.Members {
+		switch m.State {
+		case view.Gone, view.Unknown, view.Absent, view.Quarantined, view.Probation:
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// limit is how many nodes may be missing: a number, or a percentage of all. The zero limit is none.
+type limit struct {
+	given   string
+	n       float64
+	percent bool
+}
+
+// Set implements pflag.Value.
+func (l *limit) Set(s string) error {
+	digits, percent := strings.CutSuffix(s, "%")
+	n, err := strconv.ParseFloat(digits, 64)
+	if err != nil || !(n >= 0) || percent && n > 100 || !percent && n != float64(int(n)) {
+		return fmt.Errorf("%.80q: give a number of nodes, such as 5, or a percentage, such as 2.5%%", s)
+	}
+	*l = limit{s, n, percent}
+	return nil
+}
+
+// String implements pflag.Value.
+func (l *limit) String() string { return l.given }
+
+// Type implements pflag.Value.
+func (l *limit) Type() string { return "number" }
+
+// of gives the limit in nodes.
+func (l *limit) of(all int) int {
+	if l.percent {
+		return int(l.n * float64(all) / 100)
+	}
+	return int(l.n)
+}
+
+func (l *limit) exceeded(missing, all int) bool { return l.given != "" && missing > l.of(all) }
+
+// nodes shows the limit as performance data do.
+func (l *limit) nodes(all int) string {
+	if l.given == "" {
+		return ""
+	}
+	return strconv.Itoa(l.of(all))
+}

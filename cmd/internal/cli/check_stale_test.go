@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+func TestCheckReportsStaleNodes(t *testing.T) {
+	// The fake's cn002 is stale, and the daemon of cn004 does not answer.
+	for name, c := range map[string]struct {
+		change func(members []publish.Member)
+		args   []string
+		want   string
+	}{
+		"for the cluster": {func([]publish.Member) {}, []string{"--warning", "5"}, "WARNING: 1 of 4 nodes stale: cn002;"},
+		"for one node":    {func([]publish.Member) {}, nil, "OK: 1 of 4 nodes stale: cn002;"},
+		"expected down": {
+			func(m []publish.Member) { m[1].Expected = &publish.Expected{Why: "new disk"} },
+			[]string{"--warning", "0"}, "OK: cn001 (leader)",
+		},
+		"in another group": {
+			func(m []publish.Member) { m[1].State, m[3].Group = view.Alive, 1 },
+			[]string{"--critical", "0"}, "WARNING: 1 of 4 nodes stale: cn004;",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t)
+			f.set(func(d *publish.Document) {
+				d.Members[3].State = view.Alive
+				c.change(d.Members)
+			})
+			r := invoke(t.Context(), f.socket, append([]string{"check"}, c.args...)...)
+			if !strings.HasPrefix(r.out, "ROLLCALL "+c.want) || (r.code == int(healthOK)) != strings.HasPrefix(c.want, "OK") {
+				t.Errorf("want %q: %v", c.want, r)
+			}
+		})
+	}
+}

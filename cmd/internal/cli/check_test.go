@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// TestCheckOfNodeThatLeft: who took the node out needs no alarm.
+func TestCheckOfNodeThatLeft(t *testing.T) {
+	f := start(t)
+	f.out = true
+	r := invoke(t.Context(), f.socket, "check", "--critical", "0")
+	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: cn001 left by order") {
+		t.Error(r)
+	}
+}
+
+// TestCheckInAVirtualCluster misses no machine that never came.
+func TestCheckInAVirtualCluster(t *testing.T) {
+	f := start(t)
+	f.set(func(d *publish.Document) {
+		for i := range 252 {
+			d.Members = append(d.Members, publish.Member{Name: fmt.Sprintf("mpi%d", i+5), State: view.Absent})
+		}
+	})
+	f.guest = true
+	r := invoke(t.Context(), f.socket, "check", "--warning", "0", "--critical", "50%")
+	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: 1 of 4 nodes missing: cn004;") {
+		t.Error(r)
+	}
+}
+
+// TestCheckOfMachines: a host warns of virtual machines that should run there and do not.
+func TestCheckOfMachines(t *testing.T) {
+	f := start(t)
+	f.amiss = []string{"mpi1: no room for its disk", "mpi3: cn001 gave up: Kernel panic"}
+	r := invoke(t.Context(), f.socket, "check")
+	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: ") ||
+		!strings.Contains(r.out, "virtual machines do not run: mpi1: no room for its disk; mpi3: cn001 gave up") {
+		t.Error(r)
+	}
+	if r := invoke(t.Context(), f.socket, "status"); !strings.Contains(r.out, "mpi1: no room for its disk") {
+		t.Error(r)
+	}
+}
+
+// FuzzLimit: what is taken is shown as it was given, and never a negative number of nodes.
+func FuzzLimit(f *testing.F) {
+	for _, s := range []string{"5", "2.5%", "100%", "-1", "1e3", "NaN", "Inf%", "", "%", "0x10", "9999999999999999999"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		var l limit
+		if l.Set(s) != nil {
+			return
+		}
+		if n := l.of(64); l.String() != s || n < 0 || l.percent && n > 64 {
+			t.Errorf("%q is %d of 64 nodes", s, n)
+		}
+	})
+}

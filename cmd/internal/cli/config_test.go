@@ -1,0 +1,205 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/tests/must"
+	"rollcall/view/hostlist"
+)
+
+const configHead = `# the machine room
+cluster    = "tofu"
+interfaces = ["hsn0"]
+founders   = "cn1,cn5"
+`
+
+func write(t *testing.T, name, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	must.Do(t, os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+func TestConfigGenerate(t *testing.T) {
+	topology := write(t, "topology.conf", "SwitchName=s0 Nodes=cn[1-4]\nSwitchName=s1 Nodes=cn[5-8]\n")
+	made := invoke(t.Context(), "/nowhere", "config", "generate", "--from", "slurm-topology", topology, "--size", "4")
+	if made.code != exitOK || made.out != "[[group]]\nid    = 0\nname  = \"s0\"\nnodes = \"cn[1-4]\"\n\n[[group]]\nid    = 1\nname  = \"s1\"\nnodes = \"cn[5-8]\"\n" {
+		t.Fatalf("generate: %v", made)
+	}
+	file := write(t, "rollcall.toml", configHead+made.out)
+	good := invoke(t.Context(), "/nowhere", "config", "check", file)
+	if good.code != exitOK || !strings.Contains(good.errors, "8 nodes in 2 groups, founders cn[1,5]") || !strings.Contains(good.out, "0   s0    udp        4       cn[1-4]") {
+		t.Fatalf("check: %v", good)
+	}
+
+	keep := []string{"config", "generate", "--from", "hostlist", "--size", "4", "--keep", file, "--write", file}
+	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-9]")...); r.code != exitOK || r.out != "" || !strings.Contains(r.errors, "group 2: new, cn9") {
+		t.Errorf("generate with --keep: %v", r)
+	}
+	want := configHead + made.out + "\n[[group]]\nid    = 2\nnodes = \"cn9\"\n"
+	if text, err := os.ReadFile(file); err != nil || string(text) != want {
+		t.Errorf("wrote, %v:\n%s", err, text)
+	}
+	// A founder that goes makes the file invalid: it stays as it is.
+	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-4,6-9]")...); r.code != exitError || !strings.Contains(r.errors, "cn5 is in no group") {
+		t.Errorf("generate without a founder: %v", r)
+	}
+	if text, err := os.ReadFile(file); err != nil || string(text) != want {
+		t.Errorf("a refused result was written, %v:\n%s", err, text)
+	}
+}
+
+// TestConfigFirstGroups: founders of different groups may be named before those groups are written.
+func TestConfigFirstGroups(t *testing.T) {
+	file := write(t, "rollcall.toml", configHead+"[[group]]\nid = 0\nnodes = \"cn[1-4]\"\n")
+	args := []string{"config", "generate", "--from", "hostlist", "--size", "4", "cn[1-8]", "--keep", file, "--write", file}
+	if r := invoke(t.Context(), "/nowhere", args...); r.code != exitOK {
+		t.Errorf("generate a second group: %v", r)
+	}
+	if r := invoke(t.Context(), "/nowhere", "config", "check", file); r.code != exitOK || !strings.Contains(r.errors, "8 nodes in 2 groups, founders cn[1,5]") {
+		t.Errorf("check what was written: %v", r)
+	}
+}
+
+// TestTopologyThatSlurmReads: of a folder that is the topology.yaml, and who names the other is told.
+func TestTopologyThatSlurmReads(t *testing.T) {
+	conf := write(t, "topology.conf", "SwitchName=old Nodes=cn[1-4]\n")
+	generate := func(args ...string) result {
+		return invoke(t.Context(), "/nowhere", append([]string{"config", "generate", "--from", "slurm-topology"}, args...)...)
+	}
+	dir := filepath.Dir(conf)
+	if r := generate(dir); r.code != exitOK || !strings.Contains(r.out, `"old"`) || r.errors != "" {
+		t.Errorf("a topology.conf alone: %v", r)
+	}
+	const text = "# caf\xe9\n- topology: a\n  tree: {switches: [{switch: new, nodes: cn1}]}\n- topology: b\n  tree: {switches: [{switch: other, nodes: cn1}]}\n"
+	must.Do(t, os.WriteFile(filepath.Join(dir, "topology.yaml"), []byte("\ufeff"+strings.ReplaceAll(text, "\n", "\r\n")), 0o600))
+	if r := generate(dir); r.code != exitOK || !strings.Contains(r.out, `"new"`) || r.errors != "" {
+		t.Errorf("both: %v", r)
+	}
+	if r := generate(dir, "--topology", "b"); r.code != exitOK || !strings.Contains(r.out, `"other"`) {
+		t.Errorf("by name: %v", r)
+	}
+	if r := generate(conf); r.code != exitOK || !strings.Contains(r.out, `"old"`) || !strings.Contains(r.errors, "Slurm ignores it") {
+		t.Errorf("the one that Slurm does not read: %v", r)
+	}
+}
+
+func TestConfigBad(t *testing.T) {
+	file := write(t, "bad.toml", strings.Replace(configHead, "cn5", "cn2", 1)+"[[group]]\nid = 0\nnodes = \"cn[1-4]\"\n[[group]]\nid = 1\nnodes = \"cn5\"\n")
+	for _, test := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"config", "check", file}, "bad.toml:4: founders: cn1 and cn2 are both in group 0"},
+		{[]string{"config", "check", file + ".not"}, "read configuration: "},
+		{[]string{"config", "generate", "cn[1-2]"}, "say what to read"},
+		{[]string{"config", "generate", "--from", "slurm-topology", file + ".not"}, "read topology: "},
+		{[]string{"config", "generate", "--from", "hostlist", "cn[1-5]", "--topology", "a"}, "leave out --topology"},
+		{[]string{"config", "generate", "--from", "hostlist", "cn[1-5]", "--keep", file}, "both in group 0"},
+	} {
+		if r := invoke(t.Context(), "/nowhere", test.args...); r.code != exitError || r.out != "" || !strings.Contains(r.errors, test.want) {
+			t.Errorf("%v: got %v, want %s", test.args, r, test.want)
+		}
+	}
+}
+
+// TestConfigKeepsText: what people wrote in the file stays, but for the nodes that change.
+func TestConfigKeepsText(t *testing.T) {
+	const before = configHead + `
+# the first row
+[[group]]
+id    = 0
+name  = "row0"           # feed A
+nodes = 'cn[1-4]'        # four
+transport = "udp"
+
+[[group]] # the second
+nodes = """cn5,
+cn6"""
+id    = 1
+
+# call facilities first
+[[group]]
+id = 2
+nodes = "cn[7-8]"
+# the end`
+	for _, ends := range []string{"\n", "\r\n"} {
+		text := func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", ends) }
+		file := write(t, "rollcall.toml", text(before))
+		generate := func(nodes, says string) {
+			t.Helper()
+			r := invoke(t.Context(), "/nowhere", "config", "generate", "--from", "hostlist", "--size", "4", nodes, "--keep", file, "--write", file)
+			if r.code != exitOK || r.errors != says {
+				t.Errorf("%s: %v", nodes, r)
+			}
+		}
+		expect := func(want string) {
+			t.Helper()
+			if got, err := os.ReadFile(file); err != nil || string(got) != text(want) {
+				t.Errorf("%v, got\n%q\nwant\n%q", err, got, text(want))
+			}
+		}
+		generate("cn[1-8]", "")
+		expect(before)
+		generate("cn[1-3,5-8]", "group 0: cn4 no longer there\n")
+		after := strings.Replace(before, "'cn[1-4]'", `"cn[1-3]"`, 1)
+		expect(after)
+		generate("cn[1-3,5-6,9-17]", `group 2: cn[7-8] no longer there
+group 2: dropped, no node is left
+group 0: cn9 new
+group 1: cn[10-11] new
+group 3: new, cn[12-14]
+group 4: new, cn[15-17]
+group 2: its comments are gone: # call facilities first # the end
+`)
+		after = strings.NewReplacer(`"cn[1-3]"`, `"cn[1-3,9]"`, "\"\"\"cn5,\ncn6\"\"\"", `"cn[5-6,10-11]"`).Replace(after)
+		after, _, _ = strings.Cut(after, "# call")
+		expect(after + "[[group]]\nid    = 3\nnodes = \"cn[12-14]\"\n\n[[group]]\nid    = 4\nnodes = \"cn[15-17]\"\n")
+	}
+}
+
+// TestFoundersCost: so few founders that none may be missing are told, and so many in one group that it may not.
+func TestFoundersCost(t *testing.T) {
+	for _, c := range []struct {
+		founders string
+		groups   []string
+		want     string
+	}{
+		{"a1", []string{"a1"}, ""},
+		{"a[1-2]", []string{"a[1-2]"}, ""},
+		{"a[1-3]", []string{"a[1-9]"}, ""},
+		{"a1,b1,c1", []string{"a[1-9]", "b[1-9]", "c[1-9]"}, ""},
+		{"a1", []string{"a[1-4]"}, "with three, one may be missing"},
+		{"a1,b1", []string{"a[1-4]", "b[1-4]"}, "with three, one may be missing"},
+		{"a1,b[1-2]", []string{"a[1-4]", "b[1-4]"}, "2 of 3 founders are in group 1"},
+	} {
+		list := func(names string) []string {
+			l, err := hostlist.Expand(names)
+			must.Do(t, err)
+			return l
+		}
+		conf := &config.Config{Founders: list(c.founders)}
+		for i, nodes := range c.groups {
+			conf.Groups = append(conf.Groups, config.Group{ID: uint16(i), Nodes: list(nodes)})
+		}
+		if got := foundersCost(conf); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
+
+// TestConfigOfOneNode: a file is not simply good for the cluster where it has what only one node can have.
+func TestConfigOfOneNode(t *testing.T) {
+	groups := "[[group]]\nid = 0\nnodes = \"cn[1-8]\"\n"
+	for _, line := range []string{`node = "cn1"`, `address = "10.0.0.1"`, `rpc = "10.0.0.1:7746"`} {
+		key, _, _ := strings.Cut(line, " ")
+		r := invoke(t.Context(), "/nowhere", "config", "check", write(t, "rollcall.toml", line+"\n"+configHead+groups))
+		if r.code != exitOK || strings.Contains(r.errors, ": good") || !strings.Contains(r.errors, "for cn1 alone, since it sets "+key) {
+			t.Errorf("%s: %v", line, r)
+		}
+	}
+}

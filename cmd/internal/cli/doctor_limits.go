@@ -1,0 +1,20 @@
+package cli
+
+import (
+	"fmt"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/hostlimits"
+)
+
+// checkLimits compares the host's limits with the size of the cluster. A limit that is too low yields a note, because
+// the daemon still starts.
+func checkLimits(c *config.Config, limits hostlimits.Limits) (found []finding) {
+	for _, low := range limits.Check(c) {
+		found = append(found, finding{"limits", verdictNote, low.Problem(), low.Remedy()})
+	}
+	if len(found) == 0 {
+		found = append(found, fine("limits", fmt.Sprintf("neighbor tables, open files and backlogs suffice for a cluster of size %d", c.Size())))
+	}
+	return found
+}

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/dataplane"
+)
+
+// checkWithoutEthernet reports how frames are answered on an interface that has no Ethernet headers, such as IPoIB.
+// what describes the interface.
+func checkWithoutEthernet(c *config.Config, d *dataplane.Device, what string) finding {
+	what += ", no Ethernet headers"
+	switch {
+	case c.Transport != dataplane.TransportUDP:
+		return finding{"interface", verdictFail, what, `set transport = "udp"`}
+	case c.Attach == dataplane.AttachSocket:
+		return fine("interface", what+": the daemon answers, as configured")
+	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC:
+		return finding{"interface", verdictFail, what + ", which XDP needs", `set attach = "auto"`}
+	case d.Door != "":
+		what += ", served by " + d.Door
+	}
+	return fine("interface", what+": the kernel answers through TC")
+}
+
+// checkFabric warns if the node's rails cannot keep the promises of the kernel data plane.
+func checkFabric(c *config.Config) []finding {
+	var devices []*dataplane.Device
+	for _, name := range c.Interfaces {
+		d, err := dataplane.InspectDevice(name)
+		if err != nil {
+			return nil // checkInterface reports it.
+		}
+		devices = append(devices, d)
+	}
+	return judgeFabric(devices, c.Interval*time.Duration(c.Rounds))
+}
+
+// safeTimeout is the interval of the profile "safe" times its rounds.
+const safeTimeout = 500 * time.Millisecond
+
+// judgeFabric judges the devices of all rails. timeout is the configured interval times the number of rounds.
+func judgeFabric(devices []*dataplane.Device, timeout time.Duration) (found []finding) {
+	onlyInfiniBand := len(devices) > 0
+	for _, d := range devices {
+		onlyInfiniBand = onlyInfiniBand && d.Layer.SubnetManager
+		if d.Layer.Scheduled {
+			found = append(found, finding{"fabric", verdictNote,
+				fmt.Sprintf("%s (%s) passes every packet through a process or kernel thread, so a busy CPU can silence this rail", d.Name, d.Driver),
+				"use the underlying interface, or add it as a second rail"})
+		}
+	}
+	if onlyInfiniBand && timeout < safeTimeout {
+		found = append(found, finding{"fabric", verdictNote,
+			fmt.Sprintf("all rails are IPoIB, which stalls during a subnet manager failover, and leases last less than %v", timeout),
+			`add an Ethernet rail to interfaces, or set profile = "safe"`})
+	}
+	return found
+}

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"rollcall/tests/must"
+)
+
+// TestDoctorBridge: doctor says what is in machines' way at their bridge.
+func TestDoctorBridge(t *testing.T) {
+	runtime.LockOSThread() // until the thread ends with the test, and the namespaces with that
+	_, err := netns.New()
+	if err == nil {
+		err = unix.Unshare(unix.CLONE_NEWNS)
+	}
+	if err != nil {
+		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
+			t.Fatal(err)
+		}
+		t.Skip("needs root, to make a network namespace: ", err)
+	}
+	must.Do(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+	must.Do(t, unix.Mount("sysfs", "/sys", "sysfs", 0, "")) // of this namespace
+	expect := func(name, says string) {
+		t.Helper()
+		f := checkBridge(name)
+		if !strings.Contains(f.What, says) || (says == "") != (f.Verdict == "") {
+			t.Errorf("%s: %+v, want %q", name, f, says)
+		}
+	}
+	expect("br0", "no interface br0 here")
+	expect("lo", "lo is no bridge")
+	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+	must.Do(t, netlink.LinkAdd(bridge))
+	expect("br0", "br0 is down")
+	must.Do(t, netlink.LinkSetUp(bridge))
+	expect("br0", "")
+	must.Do(t, os.WriteFile("/sys/class/net/br0/bridge/stp_state", []byte("1"), 0))
+	expect("br0", "passes nothing for 30s")
+}
+
+func TestJudgeLabel(t *testing.T) {
+	if f := judgeLabel("/vmd", "system_u:object_r:svirt_image_t:s0\x00"); f.Verdict != "" {
+		t.Errorf("%+v", f)
+	}
+	if f := judgeLabel("/vmd", "system_u:object_r:var_lib_t:s0\x00"); f.Verdict != verdictNote || !strings.Contains(f.Remedy, "restorecon -R /vmd") {
+		t.Errorf("%+v", f)
+	}
+}
+
+func TestJudgeLocks(t *testing.T) {
+	const mounts = "/dev/vda1 / ext4 rw 0 0\nnfs:/a /srv nfs4 rw,vers=4.2,local_lock=none 0 0\nnfs:/b /srv/old nfs rw,vers=3,nolock,local_lock=all 0 0\n"
+	for disks, warns := range map[string]bool{"/srv/machines": false, "/srv/old/machines": true, "/srv/old": true, "/srv/older": false} {
+		if f := judgeLocks(disks, mounts); (f.Verdict != "") != warns {
+			t.Errorf("%s: %+v", disks, f)
+		}
+	}
+}

@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
+)
+
+// railOptions returns the data plane options that say where and how this host sends frames.
+func railOptions(c *config.Config) dataplane.Options {
+	opt := dataplane.Options{
+		Cluster: c.Cluster, Port: c.Port, EtherType: c.EtherType, DSCP: int(c.DSCP), Transport: c.Transport, Routed: len(c.Groups) > 1,
+	}
+	for i, name := range c.Interfaces {
+		rail := dataplane.Rail{Interface: name}
+		if i < len(c.Addresses) {
+			rail.Address = c.Addresses[i]
+		}
+		opt.Rails = append(opt.Rails, rail)
+	}
+	return opt
+}
+
+// checkNetwork checks the subnets of the rails and the names of the contacts.
+func (a *app) checkNetwork(ctx context.Context, c *config.Config) (found []finding) {
+	opt := railOptions(c)
+	own, err := dataplane.LocalEndpoints(opt)
+	if err != nil {
+		return nil // other checks report a missing interface or address
+	}
+	listens := []netip.Addr{c.RPC.Addr()}
+	for i, name := range c.Interfaces {
+		if !c.RPC.Addr().IsValid() {
+			listens = append(listens, own[i].UDP.Addr())
+		}
+		if opt.UsesUDP() {
+			found = append(found, checkSiblings(name, own[i].UDP.Addr())...)
+		}
+	}
+	return slices.Concat(found, a.checkContacts(ctx, c, listens), a.checkRelayName(ctx, c, listens))
+}
+
+// checkRelayName reports if this node's name does not lead to its daemon. In a cluster that is larger than one full
+// group, joining nodes call the other nodes of their group by name.
+func (a *app) checkRelayName(ctx context.Context, c *config.Config, listens []netip.Addr) []finding {
+	if c.Size() <= config.GroupNodesMax {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, slowLookup)
+	defer cancel()
+	addresses, err := a.lookup(ctx, c.Node)
+	var problem string
+	switch {
+	case err != nil:
+		problem = fmt.Sprintf("cannot be resolved (%v)", err)
+	case slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.IsLoopback() || slices.Contains(listens, a) }),
+		slices.ContainsFunc(listens, netip.Addr.IsUnspecified):
+		return nil // If the name leads to a loopback address here, other hosts may still resolve it correctly.
+	default:
+		problem = fmt.Sprintf("resolves to %v, where its daemon does not listen", addresses)
+	}
+	return []finding{{"names", verdictNote,
+		fmt.Sprintf("this node's name %s %s; the nodes of its group then join more slowly, through the founders", c.Node, problem),
+		"make node names resolve to an address of one of the configured interfaces"}}
+}
+
+// checkSiblings reports other interfaces in a rail's subnet that answer ARP requests for the rail's address.
+func checkSiblings(name string, address netip.Addr) []finding {
+	link, err := dataplane.FindLink(name)
+	if err != nil {
+		return nil
+	}
+	siblings, err := plane.Siblings(link, address)
+	if err != nil {
+		return []finding{{"subnet", verdictNote, err.Error(), ""}}
+	}
+	var all, answering []string
+	for _, s := range siblings {
+		all = append(all, s.Name)
+		if address.Is4() && ipv4Setting(s.Name, "arp_ignore") == 0 && ipv4Setting(s.Name, "arp_filter") == 0 {
+			answering = append(answering, s.Name)
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	if len(answering) == 0 {
+		return []finding{fine("subnet", fmt.Sprintf("%s shares its subnet with %s, but peers learn only its own hardware address", name, strings.Join(all, ", ")))}
+	}
+	effect := "Rollcall answers such frames, but this node then depends on both links"
+	if !link.Layer().Ethernet {
+		effect = "such frames may be lost, and this node may be removed"
+	}
+	return []finding{{"subnet", verdictNote,
+		fmt.Sprintf("peers may send frames for %s (%s) to %s, because Linux answers ARP on every interface; %s", name, address, strings.Join(answering, ", "), effect),
+		"set net.ipv4.conf.all.arp_ignore=1 and net.ipv4.conf.all.arp_announce=2"}}
+}
+
+// ipv4Setting returns the effective value of an ARP setting: the higher of the interface's and that for all interfaces.
+func ipv4Setting(name, setting string) (value int) {
+	for _, scope := range []string{"all", name} {
+		text, _ := os.ReadFile("/proc/sys/net/ipv4/conf/" + scope + "/" + setting)
+		n, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+		value = max(value, n)
+	}
+	return value
+}
+
+const (
+	contactsChecked = 16              // doctor resolves at most this many contacts
+	slowLookup      = 2 * time.Second // a lookup that takes longer has probably waited for a dead name server
+)
+
+// checkContacts resolves the contacts that are given by name. This host accepts RPCs at the addresses in listens.
+func (a *app) checkContacts(ctx context.Context, c *config.Config, listens []netip.Addr) []finding {
+	ctx, cancel := context.WithTimeout(ctx, slowLookup)
+	defer cancel()
+	contacts := c.Contacts[:min(len(c.Contacts), contactsChecked)]
+	found := make([][]finding, len(contacts))
+	var lookups sync.WaitGroup
+	for i, contact := range contacts {
+		host, _, _ := net.SplitHostPort(contact)
+		if _, err := netip.ParseAddr(host); err == nil {
+			continue
+		}
+		lookups.Go(func() {
+			addresses, err := a.lookup(ctx, host)
+			if err != nil && ctx.Err() != nil {
+				found[i] = []finding{{"names", verdictNote, fmt.Sprintf("%s was not resolved within %v, which delays joining", host, slowLookup),
+					"check that the first name server in /etc/resolv.conf answers"}}
+				return
+			}
+			found[i] = judgeContact(host, c.IsOwnContact(contact), addresses, err, listens)
+		})
+	}
+	lookups.Wait()
+	return slices.Concat(found...)
+}
+
+// judgeContact reports a contact's name that does not lead to its daemon. own is true if the contact is this node.
+func judgeContact(host string, own bool, addresses []netip.Addr, err error, listens []netip.Addr) []finding {
+	const remedy = "correct /etc/hosts or DNS, or list the founders' addresses in contacts"
+	loopback := !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !a.IsLoopback() })
+	listening := slices.ContainsFunc(addresses, func(a netip.Addr) bool { return slices.Contains(listens, a) })
+	switch {
+	case own && (err != nil || loopback || listening):
+		return nil // the daemon does not resolve its own name, and other hosts may resolve it differently
+	case own:
+		return []finding{{"names", verdictNote, fmt.Sprintf("this node's name %s resolves to %s, where its daemon does not listen", host, addresses[0]),
+			"name the interface that has this address, or " + remedy}}
+	case err != nil:
+		return []finding{{"names", verdictNote, err.Error(), remedy}}
+	case loopback:
+		return []finding{{"names", verdictNote, fmt.Sprintf("the name of contact %s resolves to the loopback address %s", host, addresses[0]), remedy}}
+	}
+	return nil
+}

@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/key"
+	"rollcall/dataplane"
+	"rollcall/tests/must"
+	"rollcall/view/publish"
+)
+
+// inspect runs the doctor on a configuration and returns its findings by check.
+func inspect(t *testing.T, socket, text string) (result, map[string]finding) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "rollcall.toml")
+	must.Do(t, os.WriteFile(path, []byte(text), 0o600))
+	r := invoke(t.Context(), socket, "doctor", "--config", path, "-o", "json")
+	var list []finding
+	if err := json.Unmarshal([]byte(r.out), &list); err != nil {
+		t.Fatalf("doctor wrote %q: %v", r.out, err)
+	}
+	found := make(map[string]finding)
+	for _, f := range list {
+		if old, ok := found[f.Check]; !ok || old.Verdict == verdictOK {
+			found[f.Check] = f
+		}
+	}
+	return r, found
+}
+
+func configuration(key, device string) string {
+	return fmt.Sprintf(`cluster = "tofu"
+node = "cn001"
+interfaces = [%q]
+attach = "socket"
+key_file = %q
+founders = "cn001"
+contacts = ["127.0.0.1:7746"]
+rpc = "127.0.0.1:7746"
+[[group]]
+id = 0
+nodes = "cn[001-004]"
+`, device, key)
+}
+
+func TestDoctor(t *testing.T) {
+	f := start(t)
+	key := filepath.Join(t.TempDir(), "cluster.key")
+
+	r, found := inspect(t, f.socket, configuration(key, "lo"))
+	if r.code != exitError || found["key"].Verdict != verdictFail || !strings.Contains(found["key"].What, "rollcall keygen "+key) {
+		t.Errorf("without a key: exit %d, %+v", r.code, found["key"])
+	}
+	if r := invoke(t.Context(), f.socket, "keygen", key); r.code != exitOK {
+		t.Fatal(r)
+	}
+	r, found = inspect(t, f.socket, configuration(key, "lo"))
+	if r.code != exitOK {
+		t.Errorf("all is well, but exit %d: %v", r.code, r)
+	}
+	for _, check := range []string{"config", "key", "daemon", "pacer"} {
+		if found[check].Verdict != verdictOK {
+			t.Errorf("%s: %+v", check, found[check])
+		}
+	}
+	f.paced = publish.Pacing{Pacer: dataplane.PacerThread, Refused: dataplane.ByConfiguration, CPU: -1}
+	if _, found = inspect(t, f.socket, configuration(key, "lo")); found["pacer"].Verdict != verdictNote || !strings.Contains(found["pacer"].Remedy, "auto") {
+		t.Errorf("beats of the thread: %+v", found["pacer"])
+	}
+	must.Do(t, os.Chmod(key, 0o444))
+	if _, found = inspect(t, f.socket, configuration(key, "lo")); !strings.Contains(found["key"].What, "chmod") {
+		t.Errorf("key that others can read: %+v", found["key"])
+	}
+	if r, found = inspect(t, f.socket, configuration(key, "nosuch0")); found["interface"].Verdict != verdictFail || r.code != exitError {
+		t.Errorf("missing interface: %+v", found["interface"])
+	}
+	if r, found = inspect(t, f.socket, "colour = 1\n"); found["config"].Verdict != verdictFail || r.code != exitError {
+		t.Errorf("bad configuration: %+v", found["config"])
+	}
+	if _, found = inspect(t, filepath.Join(t.TempDir(), "nobody"), configuration(key, "lo")); found["daemon"].Verdict != verdictNote {
+		t.Errorf("no daemon: %+v", found["daemon"])
+	}
+}
+
+func TestJudgeKernel(t *testing.T) {
+	refused := &dataplane.RefusedError{
+		Reason: "the verifier of Linux 9.9 refuses program rc_tick: R3 max value is outside of the allowed memory range", Remedy: "run another",
+		Program: "rc_tick", Log: []string{"7: (79) r1 = *(u64 *)(r3 +0)", "R3 max value is outside of the allowed memory range"},
+	}
+	why := finding{"kernel", verdictNote, refused.Reason, refused.Remedy}
+	asked := why
+	asked.Verdict = verdictFail
+	log := []finding{
+		{"verifier", verdictNote, "rc_tick: 7: (79) r1 = *(u64 *)(r3 +0)", ""},
+		{"verifier", verdictNote, "rc_tick: R3 max value is outside of the allowed memory range", ""},
+	}
+	for _, c := range []struct {
+		name   string
+		needed bool
+		err    error
+		want   []finding
+	}{
+		{"taken", true, nil, []finding{fine("kernel", "Linux 9.9 takes all programs, in 64ms")}},
+		{"refused, and the sockets will do", false, refused, append([]finding{why}, log...)},
+		{"refused, and configured", true, refused, append([]finding{asked}, log...)},
+		{"not for whoever asks", true, fmt.Errorf("load: %w", unix.EPERM), []finding{{"kernel", verdictNote, "load: operation not permitted", ""}}},
+		{"broken", true, errors.New("no object"), []finding{{"kernel", verdictFail, "no object", ""}}},
+	} {
+		if got := judgeKernel("9.9", c.needed, 64*time.Millisecond, c.err); !cmp.Equal(got, c.want) {
+			t.Errorf("%s: %s", c.name, cmp.Diff(c.want, got))
+		}
+	}
+}
+
+// TestDoctorInterface: before a daemon starts doctor says what attaching to an interface would do to it, and where the
+// kernel cannot answer frames.
+func TestDoctorInterface(t *testing.T) {
+	runtime.LockOSThread() // until the thread ends with the test, and the namespace with that
+	if _, err := netns.New(); err != nil {
+		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
+			t.Fatal(err)
+		}
+		t.Skip("needs root, to make a network namespace: ", err)
+	}
+	for name, mode := range map[string]netlink.TuntapMode{"foreign0": netlink.TUNTAP_MODE_TUN, "nic0": netlink.TUNTAP_MODE_TAP} {
+		l := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: mode, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
+		if err := netlink.LinkAdd(l); err != nil {
+			t.Skip("this kernel has no tun devices: ", err)
+		}
+		defer l.Fds[0].Close()
+		must.Do(t, netlink.LinkSetUp(l))
+	}
+	must.Do(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}))
+	for _, c := range []struct{ name, attach, transport, verdict, says string }{
+		{"foreign0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "the kernel answers"},
+		{"foreign0", dataplane.AttachSocket, dataplane.TransportUDP, verdictOK, "the daemon answers"},
+		{"foreign0", dataplane.AttachTC, dataplane.TransportUDP, verdictOK, "the kernel answers"},
+		{"foreign0", dataplane.AttachNative, dataplane.TransportUDP, verdictFail, `attach = "auto"`},
+		{"foreign0", dataplane.AttachAuto, dataplane.TransportEther, verdictFail, `transport = "udp"`},
+		{"nic0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, ""},
+		{"nic0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "interrupt all its traffic"},
+		{"docker0", dataplane.AttachAuto, dataplane.TransportUDP, verdictNote, "other hosts have one of their own"},
+	} {
+		f := checkInterface(&config.Config{Attach: c.attach, Transport: c.transport}, c.name)
+		if f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.says) {
+			t.Errorf("%s, attach %s, transport %s: %+v", c.name, c.attach, c.transport, f)
+		}
+	}
+}
+
+func TestDoctorSeesLittleRoom(t *testing.T) {
+	for size, want := range map[string]string{"512k": verdictNote, "2m": verdictOK} {
+		f := checkState(&config.Config{StateDir: must.Mount(t, "tmpfs", "size="+size)})[0]
+		if f.Verdict != want || strings.Contains(f.What, "events are not saved") != (want == verdictNote) {
+			t.Errorf("with %s: %+v", size, f)
+		}
+	}
+}
+
+// TestDoctorBeforeStart: what would keep a daemon from beginning is found before there is one.
+func TestDoctorBeforeStart(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	defer taken.Close()
+	dir := t.TempDir()
+	secret := filepath.Join(dir, "key")
+	if _, err := key.Create(secret); err != nil {
+		t.Fatal(err)
+	}
+	others := filepath.Join(dir, "others")
+	err = os.Mkdir(others, 0o500)
+	if err == nil && os.Getuid() == 0 {
+		err = os.Chown(others, 65534, 65534)
+	}
+	must.Do(t, err)
+	for name, c := range map[string]struct{ line, check, verdict, says string }{
+		"a port that is taken":    {"rpc = \"" + taken.Addr().String() + "\"", "ports", verdictFail, "address already in use"},
+		"another node's address":  {`rpc = "192.0.2.1:7746"`, "ports", verdictFail, `rpc = ":7746"`},
+		"another node's own":      {`address = "192.0.2.1"`, "address", verdictFail, "leave `address` out of a file for all nodes"},
+		"a founder's folder":      {fmt.Sprintf("state_dir = %q", others), "state", verdictFail, "cannot be written"},
+		"a folder that will come": {fmt.Sprintf("state_dir = %q", dir+"/state/of/it"), "state", verdictOK, ""},
+	} {
+		text := configuration(secret, "lo")
+		head, _, _ := strings.Cut(c.line, " ")
+		if head == "rpc" {
+			text = strings.Replace(text, `rpc = "127.0.0.1:7746"`, "", 1)
+		}
+		if head != "address" {
+			text = "address = \"127.0.0.1\"\n" + text
+		}
+		_, found := inspect(t, filepath.Join(t.TempDir(), "nobody"), c.line+"\n"+text)
+		if f := found[c.check]; f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.says) {
+			t.Errorf("%s: %+v", name, found)
+		}
+	}
+}
+
+// TestDoctorReadsAsService: files that belong to others are found, which root reads and the service does not.
+func TestDoctorReadsAsService(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("needs root, to give files away")
+	}
+	secret := filepath.Join(t.TempDir(), "key")
+	if _, err := key.Create(secret); err != nil {
+		t.Fatal(err)
+	}
+	must.Do(t, os.Chown(secret, 65534, 65534))
+	path := write(t, "rollcall.toml", configuration(secret, "lo"))
+	var found []finding
+	asService(func() { _, found = checkFiles(path) })
+	if len(found) != 2 || found[1].Verdict != verdictFail || !strings.Contains(found[1].What, "chown root "+secret) {
+		t.Errorf("found %+v", found)
+	}
+	if _, err := config.Load(path, nil); err != nil {
+		t.Error(err)
+	}
+	if _, err := key.Load(secret); err != nil {
+		t.Errorf("root has lost a right: %v", err)
+	}
+}
+
+// TestDoctorFindsHiddenUnits: of several units the first is what runs.
+func TestDoctorFindsHiddenUnits(t *testing.T) {
+	folders := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	for i, folder := range folders[1:] {
+		if found := checkUnits(folders); found != nil {
+			t.Errorf("%d units: %+v", i, found)
+		}
+		must.Do(t, os.WriteFile(folder+"/rollcalld.service", nil, 0o600))
+	}
+	if found := checkUnits(folders); len(found) != 1 || !strings.HasPrefix(found[0].What, folders[1]+"/rollcalld.service hides "+folders[2]) {
+		t.Errorf("found %+v", found)
+	}
+}

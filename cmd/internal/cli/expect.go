@@ -1,0 +1,229 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/view/hostlist"
+	"rollcall/view/publish"
+)
+
+func (a *app) expectCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:        "expect",
+		SuggestFor: []string{"drain", "maint", "maintenance"},
+		Short:      "Announce that nodes will be down or lose their network, and list announcements",
+		Long: `List the announcements that apply now: which nodes are expected to be down or to lose their
+network, until when, who announced it, and why.
+
+An announced node that leaves the view is shown as planned instead of gone or left, and its
+removal does not count towards quarantine. It is removed and rejoins as quickly as any other node.
+If it is still out of the view when the announcement ends, it is shown as gone.`,
+		Example: `  rollcall expect
+  rollcall expect down 'cn[001-004]' --for 2h --reason DIMMs
+  rollcall expect outage --all --for 30m --reason switches
+  rollcall expect clear cn003`,
+		Args: exactly(0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			ctx, cancel := a.soon(c.Context())
+			defer cancel()
+			list, err := a.client().Expected(ctx)
+			if err != nil {
+				return err
+			}
+			return a.printExpected(list)
+		},
+	}
+	c.AddCommand(a.expectDownCommand(), a.expectOutageCommand(), a.expectClearCommand())
+	return c
+}
+
+func (a *app) expectDownCommand() *cobra.Command {
+	var long, why string
+	var force, drain bool
+	c := &cobra.Command{
+		Use:   "down NODESET --for TIME --reason TEXT",
+		Short: "Have everybody know that nodes will be down",
+		Long: `Have every node of the cluster know that these will be down for a while, from now on. Said again,
+the newest word counts. Where one of them leads, another takes over within ten seconds or so, if
+there is one that is not expected to be down. Where a group would lose its quorum without them,
+the command says so; where the cluster would, it refuses without --force.
+
+The command says which virtual machines run there. With --drain, other hosts take them, as they
+run, before it returns. The nodes get no others until rollcall vc undrain.`,
+		Example: `  rollcall expect down cn007 --for 2h --reason DIMMs --drain
+  rollcall expect down 'rack3n[01-64]' --for 3d --reason "power"`,
+		Args:              exactly(1),
+		ValidArgsFunction: inTurn(a.offerNodes()),
+		RunE: func(c *cobra.Command, args []string) error {
+			of, err := parseLong(long)
+			if err != nil {
+				return err
+			}
+			nodes, err := a.expect(c.Context(), args, false, publish.Expectation{For: of, Why: strings.TrimSpace(why), Force: force})
+			if err == nil && drain {
+				return a.drainSome(c.Context(), nodes)
+			}
+			if err == nil {
+				a.warnOfMachines(c.Context(), nodes)
+			}
+			return err
+		},
+	}
+	c.Flags().StringVar(&long, "for", "", "for how `long`, from now on: 90m, 2h, 3d")
+	c.Flags().StringVar(&why, "reason", "", "why, in a `text` for those who wonder")
+	c.Flags().BoolVar(&force, "force", false, "though the cluster would lose its quorum if they went at once")
+	c.Flags().BoolVar(&drain, "drain", false, "have other hosts take the virtual machines of these")
+	return c
+}
+
+func (a *app) expectOutageCommand() *cobra.Command {
+	var long, why string
+	var all bool
+	c := &cobra.Command{
+		Use:   "outage {NODESET | --all} --for TIME --reason TEXT",
+		Short: "Announce network maintenance for some nodes or for all",
+		Long: `Announce that nodes may lose their network, starting now. Until the announcement ends, nothing
+irreversible is done to them: rollcall slurm sync does not set them DOWN, their VMs are not started
+elsewhere without their disks, and their removals do not count towards quarantine.
+
+Views, leases and fences work as usual. If a node is still out of the view when the announcement
+ends, its grace period starts then. To end it early, use rollcall expect clear --outage.`,
+		Example: `  rollcall expect outage 'rack3n[01-64]' --for 20m --reason firmware
+  rollcall expect outage --all --for 1h --reason spines`,
+		Args:              atMost(1),
+		ValidArgsFunction: inTurn(a.offerNodes()),
+		RunE: func(c *cobra.Command, args []string) error {
+			of, err := parseLong(long)
+			if err == nil {
+				_, err = a.expect(c.Context(), args, all, publish.Expectation{For: of, Why: strings.TrimSpace(why), Outage: true})
+			}
+			return err
+		},
+	}
+	c.Flags().StringVar(&long, "for", "", "`duration` of the maintenance, from now: 90m, 2h, 3d")
+	c.Flags().StringVar(&why, "reason", "", "`text` that explains the maintenance to other operators")
+	c.Flags().BoolVar(&all, "all", false, "announce it for all nodes of the cluster")
+	return c
+}
+
+func (a *app) expectClearCommand() *cobra.Command {
+	var all, outage bool
+	c := &cobra.Command{
+		Use:   "clear {NODESET | --all} [--outage]",
+		Short: "End an announcement early",
+		Long: `End the announcement that nodes will be down or, with --outage, the announcement of their network
+outage. Nodes that are out of the view are shown as gone or left from now on.`,
+		Example:           "  rollcall expect clear cn007\n  rollcall expect clear --all --outage",
+		Args:              atMost(1),
+		ValidArgsFunction: inTurn(a.offerExpected),
+		RunE: func(c *cobra.Command, args []string) error {
+			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage})
+			if err == nil && !outage {
+				a.remindOfDrained(c.Context(), nodes)
+			}
+			return err
+		},
+	}
+	c.Flags().BoolVar(&all, "all", false, "end it for all nodes of the cluster")
+	c.Flags().BoolVar(&outage, "outage", false, "end an announcement made with rollcall expect outage")
+	return c
+}
+
+// tellTime is how long it may take until all daemons were told, though some of them hang.
+const tellTime = 2 * answerTime
+
+// parseLong reads a time that may have days, which have 24 hours.
+func parseLong(text string) (time.Duration, error) {
+	if text == "" {
+		return 0, errors.New("say for how long: --for 2h")
+	}
+	long, err := time.ParseDuration(text)
+	if days, is := strings.CutSuffix(text, "d"); is {
+		var n uint64
+		n, err = strconv.ParseUint(days, 10, 16)
+		long = time.Duration(n) * 24 * time.Hour
+	}
+	if err != nil || long <= 0 {
+		return 0, fmt.Errorf("for %.40q: give a time such as 90m, 2h or 3d", text)
+	}
+	return long, nil
+}
+
+// expect sends an announcement about the node set in args, or about all nodes, and returns the names of the nodes.
+func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Expectation) (nodes []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, tellTime))
+	defer cancel()
+	if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {
+		return nil, err
+	}
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	warnings, err := a.client().Expect(ctx, o)
+	for _, w := range warnings {
+		a.note("%s", w)
+	}
+	return o.Nodes, err
+}
+
+// announcedNodes returns the nodes that a command line selects, by a node set or by --all.
+func (a *app) announcedNodes(ctx context.Context, args []string, all bool) ([]string, error) {
+	if all == (len(args) > 0) {
+		return nil, errors.New("select the nodes either with a node set, such as 'cn[001-064]', or with --all")
+	}
+	if all {
+		d, err := a.client().View(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return memberNames(d), nil
+	}
+	nodes, err := some(args[0])
+	if err != nil {
+		return nil, err
+	}
+	return a.meant(ctx, nodes)
+}
+
+func (a *app) printExpected(list []publish.ExpectedNodes) error {
+	switch a.output {
+	case outputJSON:
+		return a.json(list)
+	case outputNodeset:
+		var names []string
+		for i := range list {
+			names = append(names, list[i].Nodes...)
+		}
+		return a.nodeset(names)
+	}
+	var rows [][]string
+	for _, e := range list {
+		why := e.Why
+		if e.Outage {
+			why = "network outage: " + why
+		}
+		rows = append(rows, []string{publish.When(e.Until), e.By, strconv.Itoa(len(e.Nodes)), hostlist.Fold(e.Nodes), why})
+	}
+	return a.rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
+}
+
+// offerExpected offers the nodes that are expected to be down.
+func (a *app) offerExpected(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completeTime)
+	defer cancel()
+	var names []string
+	if list, err := a.client().Expected(ctx); err == nil {
+		for i := range list {
+			names = append(names, list[i].Nodes...)
+		}
+	}
+	return further(typed, names), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+}

@@ -1,0 +1,261 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/control"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// follow runs a command whose output the test reads line by line while it goes on.
+func follow(t *testing.T, socket string, args ...string) (lines *bufio.Scanner, stop func() int) {
+	t.Helper()
+	r, w := io.Pipe()
+	ctx, cancel := context.WithCancel(t.Context())
+	code := make(chan int, 1)
+	env := environment{stdout: w, stderr: io.Discard, getenv: func(string) string { return socket }}
+	go func() {
+		code <- run(ctx, env, args)
+		w.Close()
+	}()
+	return bufio.NewScanner(r), func() int {
+		cancel()
+		go io.Copy(io.Discard, r)
+		return <-code
+	}
+}
+
+func TestWatchShowsEachChange(t *testing.T) {
+	for _, args := range [][]string{{"watch", "-o", "json"}, {"view", "--watch", "-o", "json"}} {
+		f := start(t)
+		lines, stop := follow(t, f.socket, args...)
+		for epoch := uint64(7); epoch < 10; epoch++ {
+			if !lines.Scan() {
+				t.Fatalf("%v: ended before epoch %d", args, epoch)
+			}
+			var d publish.Document
+			if err := json.Unmarshal(lines.Bytes(), &d); err != nil || d.Epoch != epoch {
+				t.Fatalf("%v: epoch %d, error %v, want epoch %d", args, d.Epoch, err, epoch)
+			}
+			f.set(func(d *publish.Document) { *d = document(epoch + 1) })
+		}
+		if code := stop(); code != exitOK {
+			t.Errorf("%v: interrupted: exit %d", args, code)
+		}
+	}
+}
+
+func TestWatchNodeset(t *testing.T) {
+	f := start(t)
+	lines, stop := follow(t, f.socket, "watch", "-o", "nodeset", "-s", "alive")
+	for _, want := range []string{"cn[001,003]", "cn003"} {
+		if !lines.Scan() || lines.Text() != want {
+			t.Fatalf("got %q, want %q", lines.Text(), want)
+		}
+		f.set(func(d *publish.Document) {
+			members := append([]publish.Member(nil), d.Members...)
+			members[0].State = view.Suspect
+			d.Members = members
+		})
+	}
+	stop()
+}
+
+func TestEventsTakeEveryKind(t *testing.T) {
+	for k := control.EventInstalled; k < control.EventKinds; k++ {
+		if err := (&eventsFlags{kinds: []string{k.String()}}).read(new(cobra.Command)); k.String() == "" || err != nil {
+			t.Errorf("kind %d, %q: %v", k, k, err)
+		}
+	}
+	if err := (&eventsFlags{kinds: []string{""}}).read(new(cobra.Command)); err == nil {
+		t.Error("a kind without a name is taken")
+	}
+}
+
+func TestEventsFollow(t *testing.T) {
+	f := start(t)
+	lines, stop := follow(t, f.socket, "events", "--watch", "--since", "3", "-o", "json")
+	for number := uint64(4); number < 7; number++ {
+		var e publish.EventDocument
+		if !lines.Scan() || json.Unmarshal(lines.Bytes(), &e) != nil || e.Number != number {
+			t.Fatalf("got %q, want event %d", lines.Text(), number)
+		}
+		f.mu.Lock()
+		f.events = append(f.events, publish.EventDocument{Number: number + 1, Kind: "installed"})
+		f.mu.Unlock()
+		f.Raise()
+	}
+	stop()
+}
+
+func TestWaitEndsWhenTheStateIsReached(t *testing.T) {
+	f := start(t)
+	ended := make(chan result, 1)
+	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn[001-003]", "alive") }()
+	// However the daemon's changes and the start of the wait interleave, only the last of
+	// these views ends it.
+	f.set(func(d *publish.Document) { d.Valid = false })
+	f.set(func(d *publish.Document) {
+		*d = document(8)
+		members := append([]publish.Member(nil), d.Members...)
+		for i := range members {
+			members[i].State = view.Alive
+		}
+		d.Members = members
+	})
+	if r := <-ended; r.code != exitOK || r.out != "" || r.errors != "" {
+		t.Errorf("wait: %v", r)
+	}
+}
+
+// TestWhoIsKeptOutIsGone: a node that was removed asks to come back at once, and is then shown as kept out.
+func TestWhoIsKeptOutIsGone(t *testing.T) {
+	for state, want := range map[view.State]string{
+		view.Gone: "", view.Quarantined: "", view.Probation: "", view.Alive: "cn001 alive", view.Left: "cn001 left",
+	} {
+		d := &publish.Document{Valid: true, Members: []publish.Member{{Name: "cn001", State: state}}}
+		if got := missing(d, []string{"cn001"}, view.Gone); got != want {
+			t.Errorf("%v, waited for as gone: %q, want %q", state, got, want)
+		}
+	}
+	d := &publish.Document{Valid: true, Members: []publish.Member{{Name: "cn001", State: view.Gone}}}
+	if missing(d, []string{"cn001"}, view.Quarantined) == "" {
+		t.Error("who is gone is taken for one in quarantine")
+	}
+}
+
+func TestWaitTimesOut(t *testing.T) {
+	f := start(t)
+	r := invoke(t.Context(), f.socket, "wait", "cn[001-004]", "alive", "-t", "300ms")
+	if r.code != exitTimeout {
+		t.Fatalf("exit %d, want %d", r.code, exitTimeout)
+	}
+	for _, want := range []string{"cn002 stale", "cn004 gone"} {
+		if !strings.Contains(r.errors, want) {
+			t.Errorf("%q does not say %q", r.errors, want)
+		}
+	}
+	f.set(func(d *publish.Document) { d.Valid = false })
+	if r := invoke(t.Context(), f.socket, "wait", "cn001", "alive", "-t", "300ms"); r.code != exitTimeout || !strings.Contains(r.errors, "not valid") {
+		t.Errorf("with an invalid view: %v", r)
+	}
+}
+
+func TestStatusRefreshes(t *testing.T) {
+	f := start(t)
+	lines, stop := follow(t, f.socket, "status", "--watch", "-o", "json")
+	for range 2 {
+		var d publish.StatusDocument
+		if !lines.Scan() || json.Unmarshal(lines.Bytes(), &d) != nil || d.Node != "cn001" {
+			t.Fatalf("got %q", lines.Text())
+		}
+	}
+	if code := stop(); code != exitOK {
+		t.Errorf("interrupted: exit %d", code)
+	}
+}
+
+// TestCommandsOutliveTheDaemon: what goes on by itself goes on when the daemon is restarted, as by an upgrade.
+func TestCommandsOutliveTheDaemon(t *testing.T) {
+	const looks = 4 // more than were under way when the daemon went
+	for _, c := range []struct{ command, next string }{
+		{"watch", `"epoch":99,`}, {"view --watch", `"epoch":99,`}, {"events --watch", `"number":99,`},
+		{"status --watch", ""}, {"tree --watch", ""}, {"vc list --watch", ""},
+	} {
+		f := start(t)
+		lines, stop := follow(t, f.socket, append(strings.Fields(c.command), "-o", "json")...)
+		if !lines.Scan() {
+			t.Fatalf("%s: ended at once", c.command)
+		}
+		f.stop()
+		f.doc.Epoch, f.events = 99, append(f.events, publish.EventDocument{Number: 99})
+		back := make(chan struct{})
+		time.AfterFunc(2*refresh, func() { f.serve(t); close(back) }) // until then it asks in vain
+		for n := 0; c.next != "" || n < looks; n++ {
+			if !lines.Scan() {
+				t.Fatalf("%s: ended with the daemon", c.command)
+			}
+			if c.next != "" && strings.Contains(lines.Text(), c.next) {
+				break
+			}
+		}
+		<-back
+		if code := stop(); code != exitOK {
+			t.Errorf("%s: interrupted: exit %d", c.command, code)
+		}
+	}
+}
+
+// TestWaitOutlivesTheDaemon: neither kind of wait ends before what it waits for has come, or its time.
+func TestWaitOutlivesTheDaemon(t *testing.T) {
+	f := start(t)
+	ended := make(chan result, 1)
+	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn001", "gone", "-t", "1m") }()
+	f.mu.Lock()
+	for f.asked == 0 {
+		f.mu.Unlock()
+		time.Sleep(time.Millisecond)
+		f.mu.Lock()
+	}
+	f.mu.Unlock()
+	f.stop()
+	f.doc.Members = append([]publish.Member{}, f.doc.Members...)
+	f.doc.Members[0].State = view.Gone
+	f.serve(t)
+	if r := <-ended; r.code != exitOK {
+		t.Errorf("wait: %v", r)
+	}
+	go func() { ended <- invoke(t.Context(), f.socket, "vc", "wait", "mpi", "-t", "3s") }()
+	time.Sleep(refresh / 2)
+	f.stop()
+	f.serve(t)
+	if r := <-ended; r.code != exitTimeout {
+		t.Errorf("vc wait: %v", r)
+	}
+}
+
+// TestSlowReaderOfAPipeGetsTheNewest: one line may have waited in the pipe, and then comes the newest.
+func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
+	f := start(t)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan int)
+	go func() {
+		defer w.Close()
+		ended <- run(ctx, environment{stdout: w, stderr: io.Discard, getenv: func(string) string { return f.socket }}, []string{"watch", "-o", "json"})
+	}()
+	lines := bufio.NewReader(r)
+	if _, err := lines.ReadString('\n'); err != nil {
+		t.Fatal(err)
+	}
+	const last = 300
+	for epoch := uint64(8); epoch <= last; epoch++ {
+		f.set(func(d *publish.Document) { *d = document(epoch) })
+		time.Sleep(time.Millisecond) // so that the command hears of most
+	}
+	old := 0
+	for text := ""; !strings.Contains(text, `"epoch":300,`); old++ {
+		if text, err = lines.ReadString('\n'); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if old > 4 {
+		t.Errorf("%d views until the newest", old)
+	}
+	cancel()
+	<-ended
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/tests/must"
+)
+
+// commands lists every command that users can type.
+func commands(t *testing.T) []*cobra.Command {
+	t.Helper()
+	a := &app{environment: environment{stdout: io.Discard, stderr: io.Discard, getenv: func(string) string { return "" }}}
+	root := a.root()
+	var all []*cobra.Command
+	var add func(*cobra.Command)
+	add = func(c *cobra.Command) {
+		all = append(all, c)
+		for _, below := range c.Commands() {
+			if below.Name() != "help" {
+				add(below)
+			}
+		}
+	}
+	add(root)
+	return all
+}
+
+func TestEveryCommandHasHelp(t *testing.T) {
+	for _, c := range commands(t) {
+		for what, text := range map[string]string{"summary": c.Short, "description": c.Long, "example": c.Example} {
+			if text == "" {
+				t.Errorf("%s has no %s", c.Name(), what)
+			}
+		}
+		if strings.HasSuffix(c.Short, ".") {
+			t.Errorf("%s: the summary %q ends with a full stop", c.Name(), c.Short)
+		}
+		if !strings.Contains(c.Example, c.CommandPath()) {
+			t.Errorf("%s: the example does not use the command", c.Name())
+		}
+		for line := range strings.Lines(c.Long) {
+			if len(line) > 100 {
+				t.Errorf("%s: line of %d characters in the description", c.Name(), len(line))
+			}
+		}
+		path := strings.Fields(c.CommandPath())[1:]
+		if r := invoke(t.Context(), "/nowhere", append(path, "--help")...); r.code != exitOK || !strings.Contains(r.out, c.Example) {
+			t.Errorf("%s --help: exit %d, or no example in it", c.Name(), r.code)
+		}
+	}
+}
+
+// TestExamplesParse keeps the examples in step with commands and flags: each rollcall in
+// them must name a command and flags that exist.
+func TestExamplesParse(t *testing.T) {
+	for _, c := range commands(t) {
+		for line := range strings.Lines(c.Example) {
+			for _, call := range calls(line) {
+				if slices.ContainsFunc(call, func(word string) bool { return strings.Contains(word, "[") && word[0] != '\'' }) {
+					t.Errorf("example %q: quote the nodes, which zsh takes for files", strings.TrimSpace(line))
+				}
+				a := &app{environment: environment{stdout: io.Discard, stderr: io.Discard, getenv: func(string) string { return "" }}}
+				found, rest, err := a.root().Find(call)
+				if err == nil {
+					err = found.ParseFlags(rest)
+				}
+				if err == nil {
+					err = found.ValidateArgs(found.Flags().Args())
+				}
+				if err != nil {
+					t.Errorf("example %q: %v", strings.TrimSpace(line), err)
+				}
+			}
+		}
+	}
+}
+
+// calls finds the command lines of rollcall in a line of shell.
+func calls(line string) [][]string {
+	var found [][]string
+	line = strings.ReplaceAll(line, "$(hostname -s)", "cn001")
+	for {
+		_, rest, ok := strings.Cut(line, "rollcall ")
+		if !ok {
+			return found
+		}
+		end := strings.IndexAny(rest, ")|>&\n")
+		if end < 0 {
+			end = len(rest)
+		}
+		found = append(found, strings.Fields(rest[:end]))
+		line = rest[end:]
+	}
+}
+
+func TestCompletion(t *testing.T) {
+	for _, shell := range []string{"bash", "zsh", "fish"} {
+		if r := invoke(t.Context(), "/nowhere", "completion", shell); r.code != exitOK || !strings.Contains(r.out, "rollcall") {
+			t.Errorf("completion %s: exit %d, %d bytes", shell, r.code, len(r.out))
+		}
+	}
+}
+
+// TestManualHasCommands: the manual has every command, and its pages for operators name no other.
+func TestManualHasCommands(t *testing.T) {
+	table, err := os.ReadFile("../../rollcall/README.md")
+	must.Do(t, err)
+	var text []byte
+	for _, page := range []string{"../../rollcall/README.md", "../../README.md", "../../rollcalld/README.md", "../../rollcall-vmd/README.md", "../monitoring/README.md", "slurm/README.md"} {
+		b, err := os.ReadFile(page)
+		must.Do(t, err)
+		text = append(text, b...)
+	}
+	known := map[string]bool{}
+	for _, c := range commands(t)[1:] {
+		known[c.Name()] = true
+		if len(c.Commands()) > 0 { // told by those below it
+			continue
+		}
+		if !regexp.MustCompile("(?m)^\\| [^|]*`([a-z]+ )?" + c.Name() + "[ `]").Match(table) {
+			t.Errorf("the manual's table has no %s", c.CommandPath())
+		}
+	}
+	for _, used := range regexp.MustCompile("(?m)(?:`|^    )rollcall ([a-z]+)").FindAllSubmatch(text, -1) {
+		if !known[string(used[1])] {
+			t.Errorf("the manual uses rollcall %s, which does not exist", used[1])
+		}
+	}
+}
+
+// TestExamplesAreGood has the product check every configuration that is installed as an example.
+func TestExamplesAreGood(t *testing.T) {
+	files, err := filepath.Glob("../packaging/*.toml")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no examples: %v", err)
+	}
+	for _, file := range slices.Concat(files, []string{"../packaging/rollcall.toml"}) {
+		if r := invoke(t.Context(), "/nowhere", "config", "check", file); r.code != exitOK {
+			t.Errorf("%s: %v", file, r)
+		}
+	}
+}

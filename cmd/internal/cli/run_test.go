@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/view/publish"
+)
+
+func TestExitCodes(t *testing.T) {
+	for want, err := range map[int]error{
+		exitOK:          nil,
+		exitError:       errors.New("other"),
+		exitNoView:      fmt.Errorf("read: %w", errNoView),
+		exitUnreachable: fmt.Errorf("reach: %w", publish.ErrUnreachable),
+		exitTimeout:     fmt.Errorf("wait: %w", publish.ErrTimeout),
+	} {
+		if got := exitCode(err); got != want {
+			t.Errorf("exit code of %v is %d, want %d", err, got, want)
+		}
+	}
+	if exitCode(context.Canceled) != exitOK || exitCode(context.DeadlineExceeded) != exitTimeout {
+		t.Error("an interrupt is no error, a deadline is a timeout")
+	}
+	if exitCode(&publish.APIError{Status: 403, Message: "not entitled"}) != exitError {
+		t.Error("a refusal is an error")
+	}
+}
+
+// TestInterrupted: what was interrupted is not done, whatever a script has come next.
+func TestInterrupted(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, args := range [][]string{{"wait", "cn004", "alive"}, {"leave"}, {"vc", "stop", "mpi"}, {"view"}} {
+		if r := invoke(ctx, start(t).socket, args...); r.code != exitError || !strings.Contains(r.errors, "interrupted") {
+			t.Errorf("%v: %v", args, r)
+		}
+	}
+}
+
+// TestTimeoutIsRead: people write seconds as ping and curl take them, or with a unit.
+func TestTimeoutIsRead(t *testing.T) {
+	for text, want := range map[string]time.Duration{"5": 5 * time.Second, "0.5": time.Second / 2, "1m30s": 90 * time.Second, "0": 0, "-3s": -1, "-3": -1, "soon": -1, "": -1} {
+		a := app{timeout: -1}
+		if err := a.setTimeout(text); a.timeout != want || (err == nil) != (want >= 0) {
+			t.Errorf("%q is %v, error %v; want %v", text, a.timeout, err, want)
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/view/publish"
+)
+
+// TestSelectionIsLinear: ten times the nodes take about ten times as long to select, not a hundred times.
+func TestSelectionIsLinear(t *testing.T) {
+	took := func(nodes int) time.Duration {
+		d := &publish.Document{}
+		of := selection{}
+		for i := range nodes {
+			name := fmt.Sprintf("cn%05d", i)
+			d.Members = append(d.Members, publish.Member{Name: name})
+			of.asked = append(of.asked, name)
+		}
+		began := threadTime(t)
+		if err := of.settle(nil, d); err != nil {
+			t.Fatal(err)
+		}
+		if got := len(of.of(*d).Members); got != nodes {
+			t.Fatalf("%d of %d nodes selected", got, nodes)
+		}
+		return threadTime(t) - began
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	least := func(nodes int) time.Duration {
+		return min(took(nodes), took(nodes), took(nodes), took(nodes), took(nodes))
+	}
+	if few, many := least(6_000), least(60_000); many >= 40*few {
+		t.Errorf("%v of CPU time for 6,000 nodes, %v for 60,000", few, many)
+	}
+}
+
+// threadTime returns the CPU time of the calling thread, which does not grow while other processes run.
+func threadTime(t *testing.T) time.Duration {
+	var used unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(used.Nano())
+}

@@ -1,0 +1,229 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/must"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// fakeSlurm is a scontrol in the PATH that shows what the test writes, and notes the orders that it gets. To Rollcall,
+// cn004 is gone.
+type fakeSlurm struct {
+	dir     string
+	answers string // the port of a slurmd
+	silent  string // one where nobody listens
+}
+
+func startSlurm(t *testing.T) *fakeSlurm {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	t.Cleanup(func() { l.Close() })
+	c, err := net.Dial("tcp", l.Addr().String())
+	must.Do(t, err)
+	t.Cleanup(func() { c.Close() })
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer c.Close()
+				_, _ = io.Copy(io.Discard, c)
+			}()
+		}
+	}()
+	_, answers, _ := net.SplitHostPort(l.Addr().String())
+	_, silent, _ := net.SplitHostPort(c.LocalAddr().String())
+	f := &fakeSlurm{dir: t.TempDir(), answers: answers, silent: silent}
+	f.write(t, "config", "SlurmdPort              = 6818\nReturnToService         = 0\n")
+	f.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\n", f.dir))
+	f.write(t, "scontrol", `#!/bin/sh
+cd "${0%/*}"
+case $1 in
+show) cat "$2" ;;
+update) printf '[%s]' "$@" >>calls; echo >>calls; [ ! -e refusal ] || { cat refusal >&2; exit 1; } ;;
+esac
+`)
+	t.Setenv("PATH", f.dir+":"+os.Getenv("PATH"))
+	return f
+}
+
+func (f *fakeSlurm) config() string { return "--config=" + filepath.Join(f.dir, "slurm.toml") }
+
+func (f *fakeSlurm) write(t *testing.T, name, text string) {
+	t.Helper()
+	must.Do(t, os.WriteFile(filepath.Join(f.dir, name), []byte(text), 0o700))
+}
+
+// node describes one whose slurmd is at a port.
+func node(name, port, state string) string {
+	return fmt.Sprintf("NodeName=%s Arch=x86_64\n   NodeAddr=127.0.0.1 NodeHostName=%[1]s Port=%s\n   State=%s\n\n", name, port, state)
+}
+
+func (f *fakeSlurm) calls(t *testing.T) string {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(f.dir, "calls"))
+	if err != nil && !os.IsNotExist(err) {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// syncUntil runs the service until it says something.
+func (f *fakeSlurm) syncUntil(t *testing.T, socket, says string) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	r, w := io.Pipe()
+	code := make(chan int, 1)
+	go func() {
+		env := environment{stdout: io.Discard, stderr: w, getenv: func(string) string { return socket }}
+		code <- run(ctx, env, []string{"slurm", "sync", f.config()})
+		w.Close()
+	}()
+	lines := bufio.NewScanner(r)
+	for lines.Scan() && !strings.Contains(lines.Text(), says) {
+		t.Logf("says %s", lines.Text())
+	}
+	if !strings.Contains(lines.Text(), says) {
+		t.Errorf("ended without saying %q", says)
+	}
+	cancel()
+	go io.Copy(io.Discard, r)
+	if got := <-code; got != exitOK {
+		t.Errorf("interrupted: exit %d", got)
+	}
+}
+
+const downCall = "[update][NodeName=cn004][State=DOWN][Reason=rollcall: 5 rounds unanswered, gone since epoch 7, "
+
+func TestSlurmSync(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	up := node("cn001", s.answers, "IDLE") + node("cn002", s.answers, "IDLE") + node("cn003.example", s.answers, "IDLE")
+	s.write(t, "node", up+node("cn004", s.answers, "ALLOCATED"))
+	s.syncUntil(t, f.socket, "cn004: left alone: its slurmd answers")
+
+	s.write(t, "node", up+node("cn004", s.silent, "ALLOCATED"))
+	const table = `NNODES  NODELIST  ROLLCALL  SLURM      WHAT            REASON
+1       cn004     gone      allocated  to be set DOWN  -
+stderr: 4 nodes of Slurm known to Rollcall; brake: 0 set DOWN within 5m0s, 0 held, at most 1
+exit 0
+`
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); r.String() != table {
+		t.Errorf("status: got\n%vwant\n%s", r, table)
+	}
+	f.set(func(d *publish.Document) { d.Valid = false })
+	s.syncUntil(t, f.socket, "view is not valid")
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); r.code != exitNoView || strings.Contains(r.out, "cn") {
+		t.Errorf("status: %v", r)
+	}
+	f.set(func(d *publish.Document) { d.Valid = true })
+	if calls := s.calls(t); calls != "" {
+		t.Errorf("too early: %s", calls)
+	}
+
+	s.write(t, "refusal", "slurm_update error: Access/permission denied\n")
+	s.syncUntil(t, f.socket, "run this as root or as Slurm's SlurmUser")
+	must.Do(t, os.Remove(filepath.Join(s.dir, "refusal")))
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
+	if calls := strings.Split(s.calls(t), "\n"); len(calls) != 3 || !strings.HasPrefix(calls[1], downCall) {
+		t.Errorf("calls: %q", calls)
+	}
+}
+
+const set = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:20:12"
+
+func TestSlurmBack(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn001", s.answers, "DOWN\n   Reason="+set+" [root@2026-12-21T07:20:13]")+
+		node("cn002", s.silent, "DOWN\n   Reason="+set+" [root@2026-12-21T07:20:13]")+
+		node("cn003", s.answers, "DOWN\n   Reason=bad DIMM [root@2026-12-21T07:20:13]"))
+	s.syncUntil(t, f.socket, "cn002: back, but its slurmd is silent")
+	if calls := s.calls(t); calls != "[update][NodeName=cn001][State=RESUME]\n" {
+		t.Errorf("calls: %s", calls)
+	}
+}
+
+func TestSlurmDryRun(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn004", s.silent, "IDLE")+node("cn003", s.silent, "IDLE+DRAIN\n   Reason=x"))
+	r := invoke(t.Context(), f.socket, "slurm", "sync", s.config(), "--dry-run", "-t", "2s")
+	if r.code != exitTimeout || !strings.HasPrefix(r.out, "scontrol update NodeName=cn004 State=DOWN 'Reason=rollcall: 5 rounds") || strings.Count(r.out, "\n") != 1 {
+		t.Errorf("got %v", r)
+	}
+	if calls := s.calls(t); calls != "" {
+		t.Errorf("calls: %s", calls)
+	}
+}
+
+func TestSlurmMissing(t *testing.T) {
+	f := start(t)
+	t.Setenv("PATH", t.TempDir())
+	if r := invoke(t.Context(), f.socket, "slurm", "status"); r.code != exitError || !strings.Contains(r.errors, "no scontrol in the PATH") {
+		t.Errorf("got %v", r)
+	}
+}
+
+// The service wakes up by itself when the grace period ends, and sets the node DOWN no earlier.
+func TestSlurmWaitsForTheGracePeriod(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn004", s.silent, "ALLOCATED"))
+	removed := time.Now()
+	f.set(func(d *publish.Document) {
+		d.GracePeriodMS, d.Members[3].Since = new(int64(time.Hour/time.Millisecond)), removed
+	})
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config(), "-o", "json"); !strings.Contains(r.out, `"verdict":"grace","grace_ends":`) {
+		t.Errorf("with the cluster's grace period of an hour: %v", r)
+	}
+	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\ngrace_period = \"1500ms\"\n", s.dir))
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
+	if waited := time.Since(removed); waited < 1500*time.Millisecond {
+		t.Errorf("the node was set DOWN after %v", waited)
+	}
+}
+
+// The rate limit counts a node that was set DOWN and resumed, also after a restart of the service and in slurm status.
+func TestSlurmRateLimitRemembersResumedNodes(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn003", s.answers, "IDLE")+node("cn004", s.silent, "ALLOCATED"))
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
+
+	f.set(func(d *publish.Document) {
+		d.Members[3].State = view.Alive
+		d.Members[2].State, d.Members[2].Since = view.Gone, second(5)
+	})
+	s.write(t, "node", node("cn003", s.silent, "ALLOCATED")+node("cn004", s.answers, "IDLE"))
+	s.syncUntil(t, f.socket, "cn003: held")
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); !strings.Contains(r.errors, "1 set DOWN within 5m0s, 1 held") {
+		t.Errorf("status: %v", r)
+	}
+}
+
+// Damaged or unwritable state is reported, and does not keep the service from working.
+func TestSlurmSurvivesBadState(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn004", s.silent, "ALLOCATED"))
+	s.write(t, "tofu.json", "{")
+	s.syncUntil(t, f.socket, "the rate limit may miss nodes")
+	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\n", filepath.Join(s.dir, "node", "below-a-file")))
+	s.syncUntil(t, f.socket, "set state_dir in slurm.toml")
+	if calls := s.calls(t); strings.Count(calls, downCall) != 2 {
+		t.Errorf("calls: %s", calls)
+	}
+	if r := invoke(t.Context(), f.socket, "slurm", "status", "--config", filepath.Join(s.dir, "missing")); r.code != exitError {
+		t.Errorf("a missing --config file: %v", r)
+	}
+}

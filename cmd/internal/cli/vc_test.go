@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"rollcall/view/publish"
+)
+
+// TestRoom says what hosts have left, and whose machines would have no host if theirs failed.
+func TestRoom(t *testing.T) {
+	f := start(t)
+	f.rooms = []publish.VirtualHost{
+		{Name: "cn001", Machines: 1, CPUs: 14, Memory: 48 << 30, CPUsLeft: 12, MemoryLeft: 46 << 30},
+		{Name: "cn002", Machines: 2, Keeps: 1, CPUs: 14, Memory: 48 << 30, CPUsLeft: 8, MemoryLeft: 42<<30 + 1<<29},
+	}
+	const want = `HOST   MACHINES  KEEPS  CPUS LEFT  MEMORY LEFT
+cn001  1         0      12 of 14   46G of 48G
+cn002  2         1      8 of 14    42.5G of 48G
+`
+	r := invoke(t.Context(), f.socket, "vc", "room")
+	if r.code != exitOK || r.out != want || r.errors != "nobody has room for mpi[1-3] if its host fails\n" {
+		t.Error(r, r.errors)
+	}
+	if r := invoke(t.Context(), f.socket, "vc", "room", "-o", "nodeset"); r.out != "mpi[1-3]\n" {
+		t.Error(r)
+	}
+}
+
+// TestExpectDrained: of the nodes that are expected to be down, those are drained that run virtual machines.
+func TestExpectDrained(t *testing.T) {
+	f := start(t)
+	f.rooms = []publish.VirtualHost{{Name: "cn001"}, {Name: "cn002"}}
+	for nodes, want := range map[string]string{
+		"cn[001,003]": "ordered: drain \"cn001\" 0\nexit 1\n",
+		"cn003":       "forced: false\nexit 0\n",
+	} {
+		said := invoke(t.Context(), f.socket, "expect", "down", nodes, "--for", "2h", "--reason", "DIMMs", "--drain").String()
+		if !strings.HasSuffix(said, want) {
+			t.Errorf("%s: it says %q, want %q", nodes, said, want)
+		}
+	}
+}
+
+const wholeSpec = `# as people write it
+name = "mpi"
+count = 8
+image = "debian, 12.qcow2"
+disk = "20G"
+user_data = "mpi.yaml"
+kernel = "vmlinuz"
+initrd = 'node.img'
+append = "root=/dev/vda1 quiet"
+cpus = 2
+memory = "2 GiB"
+max_per_host = 2
+hosts = "cn[001-004]"
+wait_for_host = "10m"
+`
+
+func TestReadSpec(t *testing.T) {
+	want := publish.VirtualSpec{
+		Name: "mpi", Count: 8, Image: "debian, 12.qcow2", Disk: 20 << 30, UserData: "mpi.yaml",
+		Kernel: "vmlinuz", Initrd: "node.img", Append: "root=/dev/vda1 quiet", CPUs: 2, Memory: 2 << 30, MaxPerHost: 2, Hosts: "cn[001-004]", Wait: 600,
+	}
+	for name, text := range map[string]string{
+		"clean":               wholeSpec,
+		"saved under Windows": "\ufeff" + strings.ReplaceAll(wholeSpec, "\n", "\r\n"),
+		"without a last line": strings.TrimSuffix(wholeSpec, "\n"),
+		"with blanks":         strings.ReplaceAll(wholeSpec, " = ", "\t=  "),
+	} {
+		if got, err := readSpec(strings.NewReader(text)); err != nil || *got != want {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+	if got, err := readSpec(strings.NewReader(`name = "mpi"`)); err != nil || *got != (publish.VirtualSpec{Name: "mpi", Count: 1, CPUs: 1, Memory: 1 << 30}) {
+		t.Errorf("defaults: %+v, %v", got, err)
+	}
+	for text, why := range map[string]string{
+		"":                                  "no name",
+		"name = \"mpi\"\ncoun = 3":          "unknown key coun",
+		"name = \"mpi\"\n[disc]\nsize = 3":  "unknown key disc",
+		"name = \"mpi\"\ndisk = \"3 fine\"": "disk: bad size",
+		"name = \"mpi\"\nwait_for_host = \"-1s\"": "wait_for_host: bad time",
+		"name = \"mpi\"\nmemory = \"much\"":       "memory: bad size",
+		"name = \"mpi\"\ncount = \"3\"":           "count",
+		"name = \"mpi\"\ncount = 3 4":             "line 2",
+		strings.Repeat("# none\n", specMax/7+1):   "longer than",
+	} {
+		if got, err := readSpec(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("%.40q gives %+v, %v; want %s", text, got, err, why)
+		}
+	}
+}
+
+func FuzzReadSpec(f *testing.F) {
+	f.Add([]byte(wholeSpec))
+	f.Add([]byte("name = \"x\"\n[a.b]\nc = [1, {d = 2}]"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if spec, err := readSpec(bytes.NewReader(text)); err == nil && spec.Name == "" {
+			t.Error("a cluster without a name")
+		}
+	})
+}

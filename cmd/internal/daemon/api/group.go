@@ -1,0 +1,277 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/key"
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// Group implements publish.Source.
+func (s *Source) Group(ctx context.Context, which string) (publish.GroupDocument, error) {
+	g, err := s.find(which)
+	if err != nil {
+		return publish.GroupDocument{}, err
+	}
+	if g.ID == s.Config.Own().ID {
+		return s.ownGroup(), nil
+	}
+	d, err := s.otherGroup(g)
+	if err == nil && d.Committed != 0 {
+		d.Leader = s.Structure(ctx).Leaders[g.ID]
+	}
+	return d, err
+}
+
+func (s *Source) find(which string) (*config.Group, error) {
+	if which == "" {
+		return s.Config.Own(), nil
+	}
+	for i := range s.Config.Groups {
+		if g := &s.Config.Groups[i]; publish.GroupLabel(g.Name, g.ID) == which || strconv.Itoa(int(g.ID)) == which {
+			return g, nil
+		}
+	}
+	return nil, fmt.Errorf("no group %q: rollcall tree -o wide lists them", which)
+}
+
+// ownGroup is the group as this node's kernel and daemon see it.
+func (s *Source) ownGroup() publish.GroupDocument {
+	r := s.Register()
+	d := publish.GroupDocument{
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level, Group: s.Config.Own().ID, Name: s.Config.Own().Name, Role: "absent",
+		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
+		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
+	}
+	d.Key, d.NextKey = signing(&r)
+	seen := s.Seen()
+	if seen == nil {
+		return d
+	}
+	own, in := &seen.Status.Group, s.Installed()
+	d.Role, d.Leader = own.Role, own.Leader
+	if own.Roster == nil {
+		return d
+	}
+	for i := range own.Roster.Seats {
+		seat := &own.Roster.Seats[i]
+		if !r.Committed.Members.Has(seat.Slot) && !r.Accepted.New.Has(seat.Slot) {
+			continue
+		}
+		e := publish.GroupEntry{
+			Name: seat.Name, Slot: seat.Slot, State: own.States[seat.Slot], Incarnation: publish.Hex(seat.Incarnation),
+			Addresses: addresses(seat), EchoAgeMS: -1, AgentAgeMS: -1, Keys: []string{},
+		}
+		if !r.Committed.Members.Has(seat.Slot) {
+			e.State = view.Joining
+		}
+		if i := slices.IndexFunc(seen.Members, func(m snapshot.Member) bool { return m.Slot == seat.Slot }); i >= 0 {
+			addHeard(&e, &seen.Members[i], seen)
+		}
+		came, _ := in.Came(view.Identity{Name: seat.Name, Group: d.Group, Slot: seat.Slot, Incarnation: seat.Incarnation})
+		e.Since = seen.Since(e.Name, e.State, came)
+		e.LostRails = s.lostRails(own, seat.Slot)
+		if seat.Name == s.Config.Node {
+			e.Keys = keyIDs(&r.Keys)
+		}
+		d.Members = append(d.Members, e)
+	}
+	return d
+}
+
+func addHeard(e *publish.GroupEntry, m *snapshot.Member, seen *snapshot.Host) {
+	e.Relayed = m.Relayed
+	e.RTTNS, e.Accepted, e.Committed, e.Keys = m.RTTNS, m.Accepted, m.Committed, keyIDs(&m.Keys)
+	if m.EchoAt != 0 {
+		e.EchoAgeMS = seen.At.Since(m.EchoAt).Milliseconds()
+	}
+	e.AgentExited = m.Exited
+	if m.DaemonAgeMS != control.NoAgent {
+		e.AgentAgeMS = int64(m.DaemonAgeMS)
+	}
+	if m.Round != 0 && seen.Asking.Preparing == 0 && seen.Asking.Round > m.Round+1 {
+		e.Missed = int(seen.Asking.Round - m.Round - 1) // the newest round may still be under way
+	}
+}
+
+// otherGroup is what the cluster view says of a group.
+func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
+	in := s.Installed()
+	if in == nil {
+		return publish.GroupDocument{}, snapshot.ErrNoView
+	}
+	d := publish.GroupDocument{
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: in.Cluster.Instance, Group: g.ID, Name: g.Name, Role: publish.RoleOther,
+		Roster: publish.Hex(0), Members: []publish.GroupEntry{},
+	}
+	held := in.Cluster.Group(g.ID)
+	if held == nil {
+		return d, nil
+	}
+	valid, _ := s.Lease(in.Cluster)
+	state := view.Unknown
+	if valid {
+		state = view.Alive
+	}
+	var members control.Bitmap
+	for _, m := range held.Members {
+		came, _ := in.Came(m)
+		members.Set(m.Slot)
+		d.Members = append(d.Members, publish.GroupEntry{
+			Name: m.Name, Slot: m.Slot, State: state, Since: s.Seen().Since(m.Name, state, came), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
+		})
+	}
+	d.Ballot, d.Accepted, d.Committed, d.Quorum = fmt.Sprintf("%d.-.-", held.Generation), held.Seq, held.Seq, quorum(members)
+	return d, nil
+}
+
+// quorum is how many votes decide for the members, at most.
+func quorum(members control.Bitmap) int {
+	n := members.Len()
+	if n == 0 {
+		return 0
+	}
+	return n/2 + 1
+}
+
+func addresses(seat *control.Seat) []string {
+	list := []string{}
+	for _, rail := range seat.Rails {
+		if rail.UDP.IsValid() {
+			list = append(list, rail.UDP.String())
+		} else {
+			list = append(list, net.HardwareAddr(rail.MAC[:]).String())
+		}
+	}
+	return list
+}
+
+// eventsOfNode is how many events of one node are told at most.
+const eventsOfNode = 16
+
+// befallen are the kinds of event that are about the node that has them, and name nobody.
+var befallen = []string{control.EventRemoved.String(), control.EventLost.String(), control.EventLeft.String(), control.EventRefused.String()}
+
+// Node implements publish.Source.
+func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
+	if name == "" {
+		name = s.Config.Node
+	}
+	v := s.View()
+	i := slices.IndexFunc(v.Members, func(m publish.Member) bool { return m.Name == name })
+	if i < 0 {
+		return publish.NodeDocument{}, false
+	}
+	s.Explain(ctx, 0)
+	m := &v.Members[i]
+	d := publish.NodeDocument{
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Group: m.Group, Expected: m.Expected, Outage: m.Outage, Boot: m.Boot,
+		Events: s.eventsOf(name),
+		GroupEntry: publish.GroupEntry{
+			Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, Addresses: []string{}, Keys: []string{},
+			EchoAgeMS: -1, AgentAgeMS: -1,
+		},
+	}
+	if m.Incarnation != "" {
+		d.Role = "member"
+		if name == v.Leader || m.Group == s.Config.Own().ID && name == s.Own().Leader {
+			d.Role = "leader"
+		}
+	}
+	for _, e := range s.ownGroup().Members { // of nodes of other groups no more is known here
+		if e.Name == name {
+			e.State, e.Since = m.State, m.Since // the lease may have ended since the group was looked at
+			d.GroupEntry = e
+		}
+	}
+	if seat := s.Seat(name); seat != nil && d.Group == s.Config.Own().ID {
+		d.RPC, d.Addresses, d.Wire = seat.RPC, addresses(seat), s.Seen().Wire(seat.Slot)
+	}
+	if name == s.Config.Node {
+		own := s.Status(ctx)
+		d.Own, d.Denied, d.Wire = &own, s.denied(), [2]int{control.WireVersion, control.WireVersion}
+	}
+	return d, true
+}
+
+// denied is what this node refused.
+func (s *Source) denied() *publish.Denied {
+	d := &publish.Denied{Frames: map[string]uint64{}}
+	d.Calls = s.Daemon.Health().Refused
+	for i, n := range s.Daemon.Frames() {
+		if reason := control.Reason(i); n > 0 && reason.Refuses() {
+			d.Frames[reason.String()] = n
+		}
+	}
+	return d
+}
+
+// eventsOf are the newest events that name a node, and of this one what befell itself.
+func (s *Source) eventsOf(name string) []publish.EventDocument {
+	list := []publish.EventDocument{}
+	for _, e := range s.Events(0) {
+		itself := name == s.Config.Node && e.Level == 0 && slices.Contains(befallen, e.Kind)
+		if itself || slices.Contains(e.Joined, name) || slices.Contains(e.Removed, name) || slices.Contains(e.Suspected, name) || slices.Contains(e.Nodes, name) {
+			list = append(list, e)
+		}
+	}
+	return list[max(0, len(list)-eventsOfNode):]
+}
+
+// signing is the id of the key that signs this node's frames, and of the one that is to sign next.
+func signing(r *control.Register) (key, next string) {
+	if r.Newest != r.Key {
+		next = keyID(r.Keys[r.Newest%control.KeySlots])
+	}
+	return keyID(r.Keys[r.Key%control.KeySlots]), next
+}
+
+func keyID(id uint32) string {
+	if id == 0 {
+		return ""
+	}
+	return key.ID(id).String()
+}
+
+func keyIDs(ids *control.KeyIDs) []string {
+	list := []string{}
+	for _, id := range ids {
+		if id != 0 {
+			list = append(list, keyID(id))
+		}
+	}
+	return list
+}
+
+// rails is how the interfaces fare.
+func (s *Source) rails(about []dataplane.OnRail) []publish.Rail {
+	list := make([]publish.Rail, len(about))
+	for i, r := range about {
+		list[i] = publish.Rail{Interface: r.Interface, Address: r.Address, Attach: r.Attach}
+		for _, seat := range s.Seats() {
+			if s.Own().LostRails[i].Has(seat.Slot) {
+				list[i].LostTo = append(list[i].LostTo, seat.Name)
+			}
+		}
+	}
+	return list
+}
+
+// lostRails names the rails that a slot of the own group lost.
+func (s *Source) lostRails(own *control.Status, slot uint16) (list []string) {
+	for rail, name := range s.Config.Interfaces {
+		if own.LostRails[rail].Has(slot) {
+			list = append(list, name)
+		}
+	}
+	return list
+}

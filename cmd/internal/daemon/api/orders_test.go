@@ -1,0 +1,257 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/maintenance"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+func TestOrders(t *testing.T) {
+	for _, test := range []struct {
+		role  string
+		state control.RegisterState
+		order publish.Order
+		want  control.Order
+		fails string
+	}{
+		{"leader", control.RegisterMember, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""},
+		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave, UntilStart: true}, 0, "left already"},
+		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""}, // to stay out
+		{"left", control.RegisterVacant, publish.Order{Verb: publish.Join}, control.OrderJoin, ""},
+		{"leader", control.RegisterMember, publish.Order{Verb: publish.Join}, 0, "has not left"},
+		// It may be on its way out.
+		{"candidate", control.RegisterJoining, publish.Order{Verb: publish.Join}, control.OrderJoin, ""},
+		{"leader", control.RegisterMember, publish.Order{Verb: publish.Shutdown}, control.OrderShutdown, ""},
+		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "no member"},
+		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, control.OrderAbandon, ""},
+		{"leader", control.RegisterMember, publish.Order{Verb: publish.Found}, 0, "nothing to found"},
+		{"leader", control.RegisterMember, publish.Order{Verb: publish.Recover}, 0, "one group"},
+		{"leader", control.RegisterMember, publish.Order{Verb: "dance"}, 0, "no order"},
+	} {
+		s, r, _ := newSource()
+		r.State, r.LeaseUntil, r.UpperUntil = test.state, control.MaxTime, control.MaxTime
+		s.Show(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: test.role}}})
+		var got control.HostInput
+		is := s.Daemon.(*still)
+		is.gives = func(in control.HostInput) error { got = in; return nil }
+		err := s.Do(t.Context(), test.order)
+		if got.Order != test.want || got.Abandon != test.order.Abandon && err == nil {
+			t.Errorf("%s while %s: ordered %+v", test.order.Verb, test.role, got)
+		}
+		if (err == nil) != (test.fails == "") || err != nil && !strings.Contains(err.Error(), test.fails) {
+			t.Errorf("%s while %s: %v", test.order.Verb, test.role, err)
+		}
+		if stays := got.Order == control.OrderLeave; is.is.Out.IsZero() == stays {
+			t.Errorf("%s while %s: out since %v", test.order.Verb, test.role, is.is.Out)
+		}
+		if err := s.Do(t.Context(), test.order); test.role == "left" && test.order.Verb == publish.Leave && err == nil {
+			t.Error("it left twice")
+		}
+	}
+}
+
+// TestRecoverIsRefused: whoever has no seat cannot recover the cluster, and what the host has against it is told.
+func TestRecoverIsRefused(t *testing.T) {
+	s := answering(snapshottest.TwoGroups())
+	refused := errors.New("somebody leads")
+	s.Daemon.(*still).gives = func(in control.HostInput) error {
+		if in.Order != control.OrderRecover {
+			t.Errorf("ordered %v", in.Order)
+		}
+		return refused
+	}
+	order := publish.Order{Verb: publish.Recover}
+	if err := s.Do(t.Context(), order); err == nil || !strings.Contains(err.Error(), "no seat") {
+		t.Errorf("without a seat: %v", err)
+	}
+	s.Seen().Status.Places[control.SeatAt(1)].Role = "follower"
+	if err := s.Do(t.Context(), order); !errors.Is(err, refused) {
+		t.Errorf("while somebody leads: %v", err)
+	}
+	refused = nil
+	if err := s.Do(t.Context(), order); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestNoQuestionMeetsAnOldView: a question that comes between the kernel's word of a new view and its installation is
+// answered from the new one, not told that none is valid.
+func TestNoQuestionMeetsAnOldView(t *testing.T) {
+	s, r, _ := newSource()
+	is := s.Daemon.(*still)
+	old := s.Installed()
+	is.gives = func(control.HostInput) error {
+		t.Error("woke a daemon that had nothing to tell")
+		return errors.New("too busy")
+	}
+	s.Look(t.Context())
+
+	next := *old.Flat()
+	next.Epoch++
+	r.Committed.Seq = next.Epoch
+	if s.View().Valid {
+		t.Fatal("a view is valid though the kernel knows of a newer one")
+	}
+	is.gives = func(control.HostInput) error {
+		time.AfterFunc(time.Millisecond, func() { // the node may have to ask others for it
+			s.Raise() // which tells of something else
+			s.Install(snapshot.NewView(&view.ClusterView{Cluster: next.Cluster, Instance: next.Instance, Top: view.Leaf(&next)}).After(old))
+			s.Raise()
+		})
+		return nil
+	}
+	s.Look(t.Context())
+	if d := s.View(); !d.Valid || d.Epoch != next.Epoch {
+		t.Errorf("epoch %d, valid: %v", d.Epoch, d.Valid)
+	}
+
+	r.Committed.Seq++ // never comes
+	is.gives = func(control.HostInput) error { return errors.New("too busy") }
+	began := time.Now()
+	s.Look(t.Context())
+	if took := time.Since(began); took < lookWithin || s.View().Valid {
+		t.Errorf("gave up after %v", took)
+	}
+	r.State = control.RegisterVacant // there is no newer view to wait for
+	is.gives = func(control.HostInput) error {
+		t.Error("woke a daemon whose view is no longer valid")
+		return errors.New("too busy")
+	}
+	s.Look(t.Context())
+}
+
+// TestNewDaemonTellsNoOldStory: who asks a daemon in its first moments waits for what its kernel knows. It is not told
+// that all are absent.
+func TestNewDaemonTellsNoOldStory(t *testing.T) {
+	s, _, _ := newSource()
+	is := s.Daemon.(*still)
+	seen, in := s.Seen(), s.Installed()
+	s.Show(nil)
+	s.Install(nil)
+	is.gives = func(control.HostInput) error {
+		time.AfterFunc(2*lookWithin, func() {
+			s.Install(in)
+			s.Raise()
+			s.Show(seen)
+			s.Raise()
+		})
+		return nil
+	}
+	s.Look(t.Context())
+	if got := states(s.View()); got != "cn001:alive cn002:stale cn003:suspect cn004:joining cn005:left cn006:absent" {
+		t.Errorf("told %s", got)
+	}
+}
+
+// TestExpectedNodesArePlanned: of those that are expected to be down, who went is planned, and who is there is alive.
+// Then it is over.
+func TestExpectedNodesArePlanned(t *testing.T) {
+	s, _, _ := newSource()
+	s.Down.Tell = func(context.Context, string, rpc.Scope, *rpc.Expected) (*publish.VerifyDocument, error) {
+		return nil, errors.New("no route to host")
+	}
+	seen := *s.Seen()
+	seen.Register.Committed.Members = control.Of(0, 1)
+	s.Show(&seen)
+	warnings, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002", "cn005", "cn006"}, For: time.Hour, Why: "DIMMs"})
+	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "cn002 could not be told") {
+		t.Errorf("%v, %q", err, warnings)
+	}
+	d := s.View()
+	if want := "cn001:alive cn002:stale cn003:suspect cn004:joining cn005:planned cn006:planned"; states(d) != want || d.Counts[view.Planned] != 2 {
+		t.Errorf("got %s, want %s", states(d), want)
+	}
+	if by := d.Members[4].Expected; by == nil || by.Why != "DIMMs" || !strings.HasSuffix(by.By, "@cn001") || d.Members[0].Expected != nil {
+		t.Errorf("cn005 is expected to be down: %+v", by)
+	}
+	if n, _ := s.Node(t.Context(), "cn002"); n.Expected == nil || n.State != view.Stale {
+		t.Errorf("node %+v", n)
+	}
+	if _, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002", "cn005"}}); err != nil {
+		t.Error(err)
+	}
+	if got := s.Expected(); len(got) != 1 || !slices.Equal(got[0].Nodes, []string{"cn006"}) || !strings.HasSuffix(states(s.View()), "cn005:left cn006:planned") {
+		t.Errorf("after two were cleared: %+v, %s", got, states(s.View()))
+	}
+	for _, o := range []publish.Expectation{{Nodes: []string{"cn002"}}, {Nodes: []string{"cn009"}, For: time.Hour}} {
+		if _, err := s.Expect(t.Context(), o); err == nil {
+			t.Errorf("%+v was taken", o)
+		}
+	}
+}
+
+// TestQuorumWithout: an order that would cost a group its quorum is warned of, one that would cost the cluster's is
+// refused unless it is forced. Who is expected to be down already counts.
+func TestQuorumWithout(t *testing.T) {
+	one, _, _ := newSource()
+	three := answering(snapshottest.ThreeGroups("a1", true))
+	for i, nodes := range [][]string{{"a1", "a2"}, {"b1", "b2"}, {"c1", "c2"}} {
+		three.Config.Groups[i] = config.Group{ID: uint16(i), Nodes: nodes}
+	}
+	three.Install(snapshot.NewView(three.Epochs.View(7)).After(nil))
+	at := three.Seen().Status.At(control.SeatAt(1))
+	at.Leader, at.Roster, at.Members = "a1", &control.Roster{}, control.Bitmap{}
+	for slot, name := range map[uint16]string{0: "a1", 1: "b1", 2: "c1", control.FirstSeat: "a1", control.FirstSeat + 1: "b1", control.FirstSeat + 2: "c1"} {
+		at.Roster.Seats = append(at.Roster.Seats, control.Seat{Slot: slot, Peer: control.Peer{Name: name}})
+		at.Members.Set(slot)
+	}
+	for _, c := range []struct {
+		s       *Source
+		nodes   string
+		already string
+		want    string // parts of the warnings, in order; with "refused" of the error
+	}{
+		{one, "cn003", "", ""},
+		{one, "cn001", "", "cn001 leads; founders would be down (cn001)"},
+		{one, "cn002 cn003", "", "refused; 1 of its 3 nodes would be left"},
+		{one, "cn003", "cn002", "refused; 1 of its 3 nodes would be left"},
+		{three, "a2", "", "group0 would lose its quorum"},
+		{three, "a2", "a1", ""},
+		{three, "a1 a2", "", "a1 leads"},
+		{three, "a1", "b1", "refused; a1,b1 of its seats a1,b1,c1 would be down"},
+	} {
+		c.s.Down = planned(c.s.Survey, strings.Fields(c.already)...)
+		o := publish.Expectation{Nodes: strings.Fields(c.nodes), For: time.Hour}
+		warnings, err := c.s.without(t.Context(), &o)
+		got := strings.Join(warnings, "\n")
+		if err != nil {
+			got = "refused: " + err.Error()
+			o.Force = true
+			if forced, err := c.s.without(t.Context(), &o); err != nil || !strings.Contains(strings.Join(forced, "\n"), "the cluster would lose its quorum") {
+				t.Errorf("%s, forced: %v, %q", c.nodes, err, forced)
+			}
+		}
+		for part := range strings.SplitSeq(c.want, "; ") {
+			_, after, found := strings.Cut(got, part)
+			if !found || c.want == "" && got != "" {
+				t.Errorf("%s without %s, and %q: %q, want %q", c.s.Config.Node, c.nodes, c.already, got, c.want)
+			}
+			got = after
+		}
+	}
+}
+
+// planned is a daemon's knowledge that these nodes will be down for an hour.
+func planned(s *survey.Survey, nodes ...string) *maintenance.Nodes {
+	e, now := maintenance.New(s, zerolog.Nop(), func(_, _ []string) {}), time.Now()
+	until := now.Add(time.Hour)
+	for _, name := range nodes {
+		_ = e.Take(&rpc.Expected{Said: []rpc.Said{{Nodes: name, Expected: publish.Expected{At: now, Until: until}, Forget: until}}})
+	}
+	return e
+}

@@ -1,0 +1,306 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/version"
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/view"
+	"rollcall/view/hostlist"
+	"rollcall/view/publish"
+)
+
+// Status implements publish.Source.
+func (s *Source) Status(ctx context.Context) publish.StatusDocument {
+	h := s.Daemon.Health()
+	about := &h.Plane
+	d := publish.StatusDocument{
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Node: s.Config.Node, Role: "absent", Awaiting: awaitedFirst,
+		Profile: s.Config.Profile, IntervalUS: s.Config.Interval.Microseconds(), Rounds: s.Config.Rounds,
+		PID: os.Getpid(), Realtime: h.Realtime, Locked: h.Locked, Started: h.Started,
+		Version: version.String(), Socket: s.Config.Socket, Config: s.Config.File, Roster: publish.Hex(0), Places: []publish.Place{},
+		Virtual: s.Config.OfMachines(),
+	}
+	d.Plane, d.Attach, d.Transport = about.Plane, about.Attach, about.Transport
+	if len(about.Rails) > 0 {
+		d.Interface, d.Address = about.Rails[0].Interface, about.Rails[0].Address
+	}
+	d.Rails = s.rails(about.Rails)
+	d.Adopted, d.PinDir, d.Refused = about.Adopted, about.PinDir, about.Refused
+	if d.Warnings = h.Warnings; len(d.Warnings) > 0 {
+		d.Warning = d.Warnings[0]
+	}
+	d.Amiss = s.Amiss()
+	d.Pacing = pacing(&about.Pacing)
+	r := s.Register()
+	d.Incarnation = publish.Hex(r.Incarnation)
+	d.Key, _ = signing(&r)
+	d.Keys = keyIDs(&r.Keys)
+	if r.State != control.RegisterVacant && r.BeatAt != 0 { // timing is the leader's
+		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
+	}
+	seen, in := s.Seen(), s.Installed()
+	if seen != nil {
+		own := &seen.Status.Group
+		d.Role, d.Leader, d.Slot, d.Awaiting = own.Role, own.Leader, own.Slot, own.Awaiting
+		d.Roster = publish.Hex(seen.Register.Rosters[0])
+		d.Waiting, d.Places = seen.Status.Waiting, places(&seen.Status)
+	}
+	d.Unreached = inVain(h.Failing, s.Seats())
+	if in != nil {
+		d.Instance, d.Epoch = in.Cluster.Instance, in.Cluster.Epoch()
+		var left time.Duration
+		d.Valid, left = s.Lease(in.Cluster)
+		d.LeaseMS = left.Milliseconds()
+	}
+	d.Awaiting = s.awaiting(ctx, &d, &h)
+	switch own := s.Own(); {
+	case !d.Valid && d.Awaiting == "":
+		d.Awaiting, d.AwaitingCode = awaitedViewText, awaitedView
+	case own.AwaitingCode != "" && own.Awaiting == d.Awaiting:
+		d.AwaitingCode = own.AwaitingCode
+	default:
+		d.AwaitingCode = awaitedCode(d.Awaiting)
+	}
+	return d
+}
+
+// awaiting is what a node waits for, by what its host says of that and what may be in its way.
+func (s *Source) awaiting(ctx context.Context, d *publish.StatusDocument, h *Health) string {
+	switch stuck := s.Stuck.Text(); {
+	case h.Uncalled != "" && !d.Valid && d.Role != "left":
+		return h.Uncalled // it would not hear what it waits for
+	case stuck != "":
+		return stuck
+	case d.Role == "left" && !h.Out.IsZero():
+		return d.Awaiting + ": it left on " + h.Out.Format(time.DateTime) + ", and stays out until then"
+	case d.Valid && d.Awaiting == "":
+		return s.awaited(ctx, s.Seen(), s.Installed())
+	}
+	return d.Awaiting
+}
+
+// inVain lists the daemons that this one called in vain of late, by name where a roster or the address tells it.
+func inVain(failing []rpc.Failing, seats []control.Seat) (list []publish.Call) {
+	names := map[string]string{}
+	for _, seat := range seats {
+		names[seat.RPC] = seat.Name
+	}
+	for _, f := range failing {
+		c := publish.Call{Node: names[f.Address], Address: f.Address, Why: f.Why, Since: f.Since}
+		if host, _, err := net.SplitHostPort(f.Address); c.Node == "" && err == nil && net.ParseIP(host) == nil {
+			c.Node = host
+		}
+		list = append(list, c)
+	}
+	return list
+}
+
+// places are those that a host has above its own group.
+func places(s *control.HostStatus) []publish.Place {
+	list := []publish.Place{}
+	for p := range control.Place(control.Places) {
+		if at := s.At(p); p.Level() > 0 && at.Role != "" {
+			list = append(list, publish.Place{
+				Level: at.Level, Group: at.Group, Slot: at.Slot, Seat: p.Votes(), Role: at.Role, Leader: at.Leader,
+				Awaiting: at.Awaiting, AwaitingCode: awaitedCode(at.Awaiting),
+			})
+		}
+	}
+	return list
+}
+
+func pacing(p *dataplane.Pacing) publish.Pacing {
+	d := publish.Pacing{
+		Pacer: p.Pacer, Refused: p.Refused, Ticking: p.Ticking, CPU: p.CPU, Ticks: p.Ticks,
+		IntervalUS: p.Interval.Microseconds(), LateUS: p.Late.Microseconds(), LatestUS: p.Latest.Microseconds(), Lost: p.Lost,
+		Levels: []publish.PacedLevel{},
+	}
+	for _, l := range p.Levels {
+		d.Levels = append(d.Levels, publish.PacedLevel{Level: l.Level, IntervalUS: l.Interval.Microseconds(), Kernel: l.Kernel, Thread: l.Thread})
+	}
+	return d
+}
+
+// awaited says what the cluster lacks where this node itself waits for nothing: first the groups that
+// are not in the view, except those that are dead; then, if this node has a place above its group,
+// the groups without a seat.
+func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.View) string {
+	var absent, unseated []*config.Group
+	seated := map[string]bool{}
+	free := 0
+	if at := seen.Above(); at != nil {
+		free = control.SeatsWanted
+		for _, seat := range snapshot.SeatsOf(at.Roster, at.Members) {
+			if seat.Slot >= control.FirstSeat {
+				seated[seat.Name] = true
+				free--
+			}
+		}
+	}
+	dead := in.Dead(snapshot.FormAnew(&seen.Register))
+	for i := range s.Config.Groups {
+		g := &s.Config.Groups[i]
+		switch held := in.Cluster.Group(g.ID); {
+		case held == nil && dead[g.ID]:
+		case held == nil:
+			absent = append(absent, g)
+		case free > 0 && !slices.ContainsFunc(held.Members, func(m view.Identity) bool { return seated[m.Name] }):
+			unseated = append(unseated, g)
+		}
+	}
+	if len(absent) > 0 {
+		lost := s.Structure(ctx).Lost
+		absent = slices.DeleteFunc(absent, func(g *config.Group) bool { return slices.Contains(lost, g.ID) })
+	}
+	switch {
+	case len(absent) > 0:
+		return fmt.Sprintf("%d of %d groups: %s", len(absent), len(s.Config.Groups), labels(absent))
+	case len(unseated) > 0:
+		return fmt.Sprintf("seats for %d of %d groups: %s", len(unseated), len(s.Config.Groups), labels(unseated))
+	}
+	return ""
+}
+
+func labels(groups []*config.Group) string {
+	var l []string
+	for _, g := range groups {
+		l = append(l, publish.GroupLabel(g.Name, g.ID))
+	}
+	return hostlist.Fold(l)
+}
+
+// Stats implements publish.Source. The context switches are those of all threads that the
+// daemon has and had.
+func (s *Source) Stats() publish.StatsDocument {
+	h := s.Daemon.Health()
+	d := publish.StatsDocument{
+		Schema: publish.Schema, Node: s.Config.Node, Plane: h.Plane.Plane, MonoNS: snapshot.Monotonic(), Frames: make(map[string]uint64, control.Reasons),
+		Wakes: h.Wakes, Steps: h.Steps, Sent: h.Asks, Letters: h.Messages, Views: h.Views,
+		Taken: h.Taken, Denied: h.Refused, Failed: h.Failed,
+	}
+	for reason, n := range s.Daemon.Frames() {
+		if control.Reason(reason) != control.ReasonNone {
+			d.Frames[control.Reason(reason).String()] = n
+		}
+	}
+	d.MachineFrames = s.Counted()
+	var use unix.Rusage
+	if unix.Getrusage(unix.RUSAGE_SELF, &use) == nil {
+		d.Voluntary, d.Involuntary = uint64(use.Nvcsw), uint64(use.Nivcsw)
+		d.UserUS, d.SystemUS = use.Utime.Nano()/1000, use.Stime.Nano()/1000
+	}
+	return d
+}
+
+// Version implements publish.Source.
+func (s *Source) Version() publish.VersionDocument {
+	d := publish.VersionDocument{
+		Version: version.String(), Go: runtime.Version(), Wire: [2]int{control.WireVersion, control.WireVersion}, Schema: publish.Schema,
+	}
+	if b, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range b.Settings {
+			if s.Key == "vcs.revision" {
+				d.Commit = s.Value
+			}
+		}
+	}
+	var name unix.Utsname
+	if unix.Uname(&name) == nil {
+		d.Kernel = unix.ByteSliceToString(name.Release[:])
+	}
+	return d
+}
+
+// What a node waits for is told in words for people, some of which come from nodes of other versions. Programs get a
+// code beside them.
+
+// awaitedOther is the code of words that have none of their own.
+const awaitedOther = "other"
+
+// awaitedCodes has the words by which each code is known. The first that fits counts: words may tell of several things,
+// and then of the one that needs somebody's hand.
+var awaitedCodes = []struct{ code, words string }{
+	{"uncalled", "other daemons cannot call this one"},
+	{"instance_not_over", "is not known to be over"},
+	{"founder_left", "left: `rollcall join` on"},
+	{"key", "its key file lacks key"},
+	{"inventory", "inventory does not name this node"},
+	{"name_taken", "a member of this name still answers"},
+	{"link", "its link is no better yet"},
+	{"quarantine", "is held in quarantine"},
+	{"isolated", "its group to be heard by the cluster's leader"},
+	{"seats_quorum", "not enough seats answer"},
+	{"quorum", "not enough members answer"},
+	{"unreachable", "which leads instance"},
+	{"founders", "founders heard"},
+	{"founders", "or a founder: "},
+	{"founders", "a founder: none of"},
+	{"group", "somebody to form its group"},
+	{"leader", "group's leader: "},
+	{"first_view", "the first view with this node in it"},
+	{"beats", "beats of a leader with a quorum"},
+	{"echoes", "its leader to count its echoes"},
+	{"roster", "the roster of the view that its group decided"},
+	{"seat", "an answer to its request for the seat"},
+	{"join", "an order to join again"},
+	{"group_seats", "seats for "},
+	{"groups", " groups: "},
+	{"disk", "its disk: "},
+	{"start", awaitedFirst},
+}
+
+// The code and the text of a node that has no valid view, and no other reason to give.
+const (
+	awaitedView     = "view"
+	awaitedViewText = "a current view: its lease has just ended, or its daemon has yet to get the newest view"
+)
+
+// awaitedFirst is what a daemon waits for that has just begun.
+const awaitedFirst = "its first step"
+
+// Codes of what a daemon waits for that cannot begin.
+const (
+	awaitedInterface     = "interface"
+	awaitedConfiguration = "configuration"
+	awaitedHost          = "host"
+)
+
+// AwaitedBeginning tells apart what is in the way of a daemon that has a good configuration, and of one that has none.
+func AwaitedBeginning(why error, configured bool) string {
+	var missing *dataplane.MissingError
+	switch {
+	case errors.As(why, &missing):
+		return awaitedInterface
+	case configured:
+		return awaitedHost
+	}
+	return awaitedConfiguration
+}
+
+func awaitedCode(words string) string {
+	if words == "" {
+		return ""
+	}
+	for _, a := range awaitedCodes {
+		if strings.Contains(words, a.words) {
+			return a.code
+		}
+	}
+	return awaitedOther
+}

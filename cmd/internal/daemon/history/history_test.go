@@ -1,0 +1,133 @@
+package history
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/tests/must"
+	"rollcall/view/publish"
+)
+
+func TestHistoryKeepsTheNewest(t *testing.T) {
+	var h history
+	if got := h.since(0); len(got) != 0 {
+		t.Errorf("an empty history has %d events", len(got))
+	}
+	for range 3*historyMax + 7 {
+		h.add(publish.EventDocument{})
+	}
+	const last = 3*historyMax + 7
+	all := h.since(0)
+	if n := len(all); n > historyMax || n < historyMax/2 || all[n-1].Number != last {
+		t.Errorf("kept %d events, the newest number %d", n, all[n-1].Number)
+	}
+	for i, e := range all {
+		if e.Number != all[0].Number+uint64(i) {
+			t.Fatalf("event %d has number %d", i, e.Number)
+		}
+	}
+	if got := h.since(last - 2); len(got) != 2 || got[0].Number != last-1 {
+		t.Errorf("since %d: %d events", last-2, len(got))
+	}
+	if got := h.since(last); len(got) != 0 {
+		t.Errorf("after the last: %d events", len(got))
+	}
+	if got := h.since(last + 100); len(got) != len(all) {
+		t.Errorf("after one that was never given: %d events, not all", len(got))
+	}
+}
+
+// TestHistoryOutlivesTheDaemon: who asks for what came after the last event seen misses nothing and gets nothing twice,
+// whatever became of the daemon, its disk and its clock.
+func TestHistoryOutlivesTheDaemon(t *testing.T) {
+	boot := statedir.BootID
+	defer func() { statedir.BootID = boot }()
+	now, cluster := time.Now(), "tofu"
+	for _, c := range []struct {
+		what  string
+		after func(file string)
+		want  string // of what the next daemon tells after the first event
+	}{
+		{"a restart", func(string) {}, "b+ c d"},
+		{"a clock that was set back", func(string) { now = now.Add(-time.Hour) }, "b+ c d"},
+		{"a lost file", func(file string) { os.Remove(file) }, "d"},
+		{"half a line", func(file string) { halve(t, file) }, "b+ d"},
+		{"a move to another cluster", func(string) { cluster = "miso" }, "d"},
+		{"a reboot", func(string) { statedir.BootID = func() string { return "another" } }, "d"},
+	} {
+		dir := t.TempDir()
+		var h history
+		h.begin(dir, cluster, now)
+		for _, why := range []string{"a", "b", "c"} {
+			h.add(publish.EventDocument{Why: why})
+			now = now.Add(10 * time.Millisecond)
+		}
+		all := h.since(0)
+		b := all[1]
+		b.Why = "b+"
+		must.Do(t, h.flush())
+		h.complete(b)
+		if c.what == "half a line" {
+			h.unsaved = append(h.unsaved, all[2])
+		}
+		must.Do(t, h.flush())
+		c.after(h.file)
+
+		var next history
+		next.begin(dir, cluster, now)
+		next.add(publish.EventDocument{Why: "d"})
+		var told []string
+		for _, e := range next.since(all[0].Number) {
+			told = append(told, e.Why)
+		}
+		if got := strings.Join(told, " "); got != c.want {
+			t.Errorf("after %s: told %q, want %q", c.what, got, c.want)
+		}
+		if got := next.since(all[2].Number); len(got) != 1 || got[0].Why != "d" {
+			t.Errorf("after %s: since the last %+v", c.what, got)
+		}
+		must.Do(t, next.flush())
+		var third history
+		third.begin(dir, cluster, now)
+		if diff := cmp.Diff(next.since(0), third.since(0)); diff != "" {
+			t.Errorf("after %s, and another restart (-want +got):\n%s", c.what, diff)
+		}
+		statedir.BootID, cluster = boot, "tofu"
+	}
+}
+
+// halve cuts the last line in two, and the one of the same event before it away.
+func halve(t *testing.T, file string) {
+	b, err := os.ReadFile(file)
+	must.Do(t, err)
+	lines := strings.SplitAfter(string(b), "\n")
+	last := lines[4]
+	must.Do(t, os.WriteFile(file, []byte(lines[0]+lines[1]+lines[3]+last[:len(last)/2]), 0o600))
+}
+
+// TestHistoryOnDiskIsBounded: the file has the newest events when it was written anew.
+func TestHistoryOnDiskIsBounded(t *testing.T) {
+	const cluster = "tofu"
+	var h history
+	h.begin(t.TempDir(), cluster, time.Now())
+	long := strings.Repeat("x", 10<<10)
+	for range 2 * eventsMax / len(long) {
+		h.add(publish.EventDocument{Why: long})
+		must.Do(t, h.flush())
+	}
+	info, err := os.Stat(h.file)
+	if err != nil || info.Size() > eventsMax+2*int64(len(long)) {
+		t.Errorf("%d bytes, %v", info.Size(), err)
+	}
+	var next history
+	next.begin(filepath.Dir(h.file), cluster, time.Now())
+	if got := next.since(0); len(got) < 100 || got[len(got)-1].Number != h.last {
+		t.Errorf("%d events are left", len(got))
+	}
+}

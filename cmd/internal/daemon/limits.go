@@ -1,0 +1,45 @@
+package daemon
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/hostlimits"
+)
+
+// recheckLimitsEvery is how soon a warning disappears after the operator has raised the limit.
+const recheckLimitsEvery = 10 * time.Second
+
+// limitWarnings holds a warning for each limit of the host that is too low for the cluster.
+type limitWarnings struct{ current atomic.Pointer[[]string] }
+
+// watch checks the limits until all of them suffice or ctx ends. It then returns, so that an idle daemon on a correctly
+// configured host does not wake up for this check.
+func (w *limitWarnings) watch(ctx context.Context, c *config.Config) {
+	for w.update(hostlimits.Read(c).Check(c)) {
+		select {
+		case <-time.After(recheckLimitsEvery):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// update replaces the warnings, and reports whether there are any.
+func (w *limitWarnings) update(low []hostlimits.Shortfall) bool {
+	var warnings []string
+	for _, s := range low {
+		warnings = append(warnings, s.Problem()+"; "+s.Remedy())
+	}
+	w.current.Store(&warnings)
+	return len(warnings) > 0
+}
+
+func (w *limitWarnings) list() []string {
+	if warnings := w.current.Load(); warnings != nil {
+		return *warnings
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package daemon
+
+import (
+	"rollcall/cmd/internal/config"
+	"rollcall/control"
+	"rollcall/dataplane"
+)
+
+// multicastPlane is a data plane that can receive the heartbeats of a group to which the node does not belong.
+type multicastPlane interface {
+	JoinMulticast(group uint16) error
+	LeaveMulticast() error
+	Stats() [control.Reasons]uint64
+}
+
+// overhearer listens for heartbeats on behalf of a founder that belongs to no group, so that the founder can detect a
+// duplicate cluster before it bootstraps. A nil overhearer does nothing.
+type overhearer struct {
+	plane multicastPlane
+	group uint16
+	next  control.Time // when to read the counters again
+}
+
+// newOverhearer returns nil unless the node is a founder and its group uses multicast.
+func newOverhearer(cfg *config.Config, p dataplane.Plane) *overhearer {
+	plane, ok := p.(multicastPlane)
+	if !ok || !cfg.Founder() || p.Describe().Transport != dataplane.TransportEther {
+		return nil
+	}
+	return &overhearer{plane: plane, group: cfg.Own().ID}
+}
+
+// poll passes the count of overheard frames to the host if the register of place 0 is vacant.
+func (o *overhearer) poll(now control.Time, r *control.Register, h host) {
+	if o == nil || r.State != control.RegisterVacant || now.Before(o.next) {
+		return
+	}
+	o.next = now.Add(control.OverhearEvery)
+	_ = o.plane.JoinMulticast(o.group) // If this fails, joining the group fails too, and reports the error.
+	h.Overhear(now, o.plane.Stats()[control.ReasonNotMember])
+}
+
+// stop removes the multicast address from the interfaces, unless the kernel needs it to answer for a member.
+func (o *overhearer) stop(p dataplane.Plane) {
+	if o == nil {
+		return
+	}
+	var r control.Register
+	if p.Snapshot(0, &r, nil, control.Bitmap{}); r.State == control.RegisterVacant {
+		_ = o.plane.LeaveMulticast() // An address that stays behind does no harm.
+	}
+}

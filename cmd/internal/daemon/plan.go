@@ -1,0 +1,119 @@
+package daemon
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"time"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/vms"
+	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/dataplane"
+)
+
+// plan is everything that is settled before anything starts.
+type plan struct {
+	cfg      *config.Config
+	keys     key.Ring
+	identity *rpc.Identity
+	options  dataplane.Options
+	control  control.HostConfig
+	nap      time.Duration    // for how long the daemon sleeps at most
+	begin    start            // where all of it comes from
+	hangups  <-chan os.Signal // each asks to read the key file again
+	opened   opened
+}
+
+// prepare reads what the configuration names and settles the plan. It changes nothing. The error is a
+// dataplane.MissingError where only an interface is missing, or its address.
+func prepare(cfg *config.Config) (*plan, error) {
+	ring, err := key.Load(cfg.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	frames, err := ring.Frames()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", cfg.KeyFile, err)
+	}
+	identity, err := rpc.NewIdentity(ring, cfg.Cluster, cfg.Node)
+	if err != nil {
+		return nil, err
+	}
+	before := statedir.LoadMemory(cfg)
+	nap := napOf(cfg.AgentGrace, watchdog())
+	p := &plan{cfg: cfg, keys: ring, identity: identity, nap: nap, options: dataplane.Options{
+		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, before.Held[0]),
+		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
+		Transport: cfg.Transport, Attach: cfg.Attach, Claimed: true, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
+		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: nap, RunsVMs: cfg.VirtualHost(),
+	}}
+	own, err := dataplane.LocalEndpoints(p.options)
+	if err != nil {
+		return nil, err
+	}
+	rpc, err := calledAt(cfg, own)
+	if err != nil {
+		return nil, err
+	}
+	record, err := statedir.LoadRecord(cfg.StateDir)
+	if err != nil {
+		return nil, err
+	}
+	p.options.ViewSize = viewSize(cfg)
+	p.control = hostConfig(cfg, control.Peer{Name: cfg.Node, RPC: rpc.String(), Rails: own})
+	p.control.Held, p.control.Departures, p.control.Record = before.Held, before.Departures, record
+	return p, nil
+}
+
+// calledAt is where other daemons call this one.
+func calledAt(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, error) {
+	rpc := cfg.RPC
+	if !rpc.Addr().IsValid() {
+		rpc = netip.AddrPortFrom(own[0].UDP.Addr(), rpc.Port())
+	}
+	if !rpc.Addr().IsValid() {
+		return rpc, &dataplane.MissingError{
+			What:   fmt.Sprintf("interface %s has no address for calls between daemons", cfg.Interfaces[0]),
+			Remedy: "give it one, or set rpc to one of this host",
+		}
+	}
+	return rpc, nil
+}
+
+// hostConfig is what package control is told of the configuration.
+func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
+	group := cfg.Own()
+	if len(cfg.Groups) > 1 {
+		h.Top = 1
+	}
+	h.Config = control.Config{
+		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Group: group.ID, Allowed: group.Nodes, Self: self,
+		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
+		AgentGrace: cfg.AgentGrace, RemoveStale: cfg.OnStale == "remove", Quarantine: cfg.Quarantine,
+		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.ContactsOf(self.RPC), WriteBehind: true,
+	}
+	h.VirtualHosts, h.VirtualNetwork = vms.Offers(&cfg.Virtual), vms.NetworkOf(&cfg.Virtual)
+	h.VirtualLocalDisks, h.VirtualGrace = cfg.Virtual.Disks == "", cfg.VirtualGracePeriod()
+	for i := range cfg.Groups {
+		h.Inventory = append(h.Inventory, cfg.Groups[i].Nodes)
+	}
+	return h
+}
+
+// viewSize is how large the page must be in which views are published: it holds two of all that
+// the inventory has, encoded.
+func viewSize(cfg *config.Config) int {
+	const each, around = 16, 4096 // bytes beside a name, and beside all members
+	size := around
+	for i := range cfg.Groups {
+		for _, name := range cfg.Groups[i].Nodes {
+			size += each + len(name)
+		}
+	}
+	page := os.Getpagesize()
+	return max(dataplane.DefaultViewSize, (2*size+page-1)/page*page)
+}

@@ -1,0 +1,110 @@
+package daemon
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/coreos/go-systemd/v22/unit"
+	"github.com/google/go-cmp/cmp"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/tests/must"
+)
+
+// TestExampleIsGood reads the example as it is shipped, and again with every key that it
+// only comments on: those must be the defaults.
+func TestExampleIsGood(t *testing.T) {
+	text, err := os.ReadFile("../packaging/rollcall.toml")
+	must.Do(t, err)
+	as := map[string]string{"node": "cn001"}
+	plain, err := config.Parse("rollcall.toml", text, as)
+	must.Do(t, err)
+	commented := regexp.MustCompile(`(?m)^#(\w+ *= )`)
+	for _, k := range config.Keys {
+		if !regexp.MustCompile(`(?m)^#?` + k.Name + ` *= `).Match(text) {
+			t.Errorf("the example does not show %s", k.Name)
+		}
+	}
+	full, err := config.Parse("rollcall.toml", commented.ReplaceAll(text, []byte("$1")), as)
+	must.Do(t, err)
+	// Their defaults are the host's, the profile's name, and all founders.
+	full.Addresses, full.Profile, full.Contacts = plain.Addresses, plain.Profile, plain.Contacts
+	if diff := cmp.Diff(show(plain), show(full)); diff != "" {
+		t.Errorf("what the example calls a default is none (-default +shown):\n%s", diff)
+	}
+}
+
+func show(c *config.Config) []string {
+	return []string{
+		c.String(), c.KeyFile, c.RPC.String(), strings.Join(c.Contacts, " "), c.Socket, c.StateDir, c.PinDir, c.AgentGrace.String(), c.OnStale,
+		c.JoinWindow.String(), c.FoundWait.String(), c.LogLevel, c.Hooks, c.HookTime.String(), c.Ksoftirqd, string(rune(c.EtherType)), string(rune(c.Port)), string(rune(c.DSCP)), string(rune(c.Priority)),
+	}
+}
+
+func TestServiceUnit(t *testing.T) {
+	f, err := os.Open("../packaging/rollcalld.service")
+	must.Do(t, err)
+	defer f.Close()
+	options, err := unit.DeserializeOptions(f)
+	must.Do(t, err)
+	got := map[string]string{}
+	for _, o := range options {
+		got[o.Section+"."+o.Name] = o.Value
+	}
+	for name, want := range map[string]string{
+		"Unit.StartLimitIntervalSec": "0",
+		"Unit.ConditionPathExists":   "", // the daemon waits for its configuration
+		"Service.Type":               "notify",
+		"Service.StateDirectory":     "", // a root that is read-only would keep it from starting
+		// The only thing before it, and it may fail: no check, since an interface may be late, and the daemon waits.
+		"Service.ExecStartPre":             "-+/usr/bin/install -d -o root -g root -m 0700 /var/lib/rollcall",
+		"Service.Restart":                  "always",
+		"Service.RestartPreventExitStatus": "",    // Go gives a panic the status of a wrong configuration
+		"Service.RuntimeDirectoryPreserve": "yes", // the roster and the pins outlive a restart
+		"Service.CPUSchedulingPolicy":      "",    // a control group without a budget would keep it from starting
+		"Service.ProtectHostname":          "",    // the daemon waits for the host's name
+		"Service.TimeoutStartSec":          strings.TrimSuffix(loading.String(), "0s") + "in",
+		"Install.WantedBy":                 "multi-user.target",
+	} {
+		if got[name] != want {
+			t.Errorf("%s is %q, want %q", name, got[name], want)
+		}
+	}
+	line := strings.Fields(got["Service.ExecStart"])
+	if len(line) == 0 || !strings.HasSuffix(line[0], "/rollcalld") {
+		t.Fatalf("ExecStart is %q", line)
+	}
+	if err := command().ParseFlags(line[1:]); err != nil {
+		t.Errorf("ExecStart: %v", err)
+	}
+	for _, c := range []string{"CAP_BPF", "CAP_PERFMON", "CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SYS_NICE", "CAP_IPC_LOCK"} {
+		if !strings.Contains(got["Service.CapabilityBoundingSet"], c) {
+			t.Errorf("the daemon is not let have %s", c)
+		}
+	}
+}
+
+// TestServiceUnitVerifies has systemd read the unit: it knows every key, and finds the service confined.
+func TestServiceUnitVerifies(t *testing.T) {
+	analyze, err := exec.LookPath("systemd-analyze")
+	if err != nil {
+		t.Skip("needs the package systemd: ", err)
+	}
+	text, err := os.ReadFile("../packaging/rollcalld.service")
+	must.Do(t, err)
+	path := filepath.Join(t.TempDir(), "rollcalld.service")
+	here := strings.Replace(string(text), "/usr/sbin/rollcalld", os.Args[0], 1) // the command must exist
+	must.Do(t, os.WriteFile(path, []byte(here), 0o644))
+	if out, err := exec.Command(analyze, "verify", "--man=no", path).CombinedOutput(); err != nil || len(out) > 0 {
+		t.Errorf("%v\n%s", err, out)
+	}
+	const exposed = 40 // tenths: "OK" begins there
+	if out, err := exec.Command(analyze, "security", "--offline=true", fmt.Sprint("--threshold=", exposed), path).CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

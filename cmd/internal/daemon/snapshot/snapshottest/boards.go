@@ -1,0 +1,136 @@
+// Package snapshottest has boards of small clusters, for the tests of those who read them.
+package snapshottest
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/control"
+	"rollcall/view"
+)
+
+// Tofu is the board of node cn001 of six, in view 7 with cn002 and cn003, its lease valid until 1000 ms. The register
+// and the clock are what the test makes them.
+func Tofu() (*snapshot.Board, *control.Register, *control.Time) {
+	r := &control.Register{
+		Keys: control.KeyIDs{0x10, 0x21}, Key: 1, Newest: 0,
+		State: control.RegisterMember, Instance: 2, Incarnation: 0xabc, LeaseUntil: 1000 * control.Time(time.Millisecond), UpperUntil: control.MaxTime,
+		Committed: control.Commit{Seq: 7, Members: control.Of(0, 1, 2)}, Accepted: control.Proposal{Seq: 8, New: control.Of(0, 1, 2, 3)},
+	}
+	now := control.Time(900 * time.Millisecond)
+	b := &snapshot.Board{
+		Config: &config.Config{
+			Cluster: "tofu", Node: "cn001", StateDir: "/nonexistent", Founders: []string{"cn001"}, File: "f",
+			Groups: []config.Group{{ID: 4, Nodes: []string{"cn001", "cn002", "cn003", "cn004", "cn005", "cn006"}}},
+		},
+		Register: func() control.Register { return *r }, Now: func() control.Time { return now },
+	}
+	seat := func(slot uint16, name string) control.Seat {
+		return control.Seat{Slot: slot, Peer: control.Peer{Name: name, Incarnation: uint64(slot) + 1, RPC: "x:1"}}
+	}
+	seen := &snapshot.Host{At: now, Register: *r, Status: control.HostStatus{Group: control.Status{
+		Role: "leader", Instance: 2, Leader: "cn001",
+		Roster: &control.Roster{Seats: []control.Seat{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
+		Past:   []control.Past{{Name: "cn005", State: view.Left}},
+	}}}
+	seen.Status.Group.States[1] = view.Stale
+	seen.Status.Group.States[2] = view.Suspect
+	seen.Asking.Round = 20
+	seen.Members = []snapshot.Member{{Slot: 2, Round: 15, Keys: control.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2}, EchoAt: 800 * control.Time(time.Millisecond), DaemonAgeMS: control.NoAgent}}
+	b.Show(seen)
+	v := &view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Leader: "cn001"}
+	for slot, name := range []string{"cn001", "cn002", "cn003"} {
+		v.Members = append(v.Members, view.Identity{Name: name, Group: 4, Slot: uint16(slot), Incarnation: uint64(slot) + 1})
+	}
+	in := snapshot.NewView(&view.ClusterView{Cluster: v.Cluster, Instance: v.Instance, Leader: v.Leader, Top: view.Leaf(v)}).After(nil)
+	in.At, in.MonoNS = time.Unix(1, 0), 5
+	b.Install(in)
+	return b, r, &now
+}
+
+// TwoGroups is tofu with groups 4, its own, and 5; cn002 leads it.
+func TwoGroups() *snapshot.Board {
+	b, r, _ := Tofu()
+	r.Epoch = 41
+	b.Config.Groups = append(b.Config.Groups, config.Group{ID: 5, Nodes: []string{"dn001", "dn002", "dn003"}})
+	b.Config.RPC = netip.MustParseAddrPort("10.0.0.1:7746")
+	b.Config.Contacts = []string{"contact:1", "contact:2", "contact:3"}
+	seen := b.Seen()
+	seen.Status.Group.Roster.Seats[1].RPC = "cn002:1"
+	seen.Status.Group.Leader = "cn002"
+	in := func(group uint16, names ...string) *view.Group {
+		v := &view.View{Cluster: "tofu", Instance: 2, Group: group, Epoch: 3}
+		for slot, name := range names {
+			v.Members = append(v.Members, view.Identity{Name: name, Group: group, Slot: uint16(slot)})
+		}
+		return view.Leaf(v)
+	}
+	top := view.Compose("tofu", 2, 1, 0, 0, 41, []*view.Group{in(4, "cn001", "cn002"), in(5, "dn001", "dn002", "dn003")})
+	b.Install(snapshot.NewView(&view.ClusterView{Cluster: "tofu", Instance: 2, Leader: "cn003", Top: top}).After(nil))
+	return b
+}
+
+// Seated gives the host of twoGroups a seat above them.
+func Seated(b *snapshot.Board) {
+	above := &b.Seen().Status.Places[control.SeatAt(1)]
+	above.Roster = &control.Roster{Seats: []control.Seat{
+		{Slot: 4, Peer: control.Peer{Name: "cn002", RPC: "cn002:1"}},
+		{Slot: 5, Peer: control.Peer{Name: "dn001", RPC: "dn001:1"}},
+		{Slot: 6, Peer: control.Peer{Name: "en001", RPC: "never"}}, // of a group that is gone
+		{Slot: control.FirstSeat, Peer: control.Peer{Name: "cn001", RPC: "never"}},
+		{Slot: control.FirstSeat + 1, Peer: control.Peer{Name: "dn003", RPC: "dn003:1"}},
+		{Slot: control.FirstSeat + 2, Peer: control.Peer{Name: "en001", RPC: "never"}},
+	}}
+	above.Members, above.Leader = control.Of(4, 5, control.FirstSeat, control.FirstSeat+1), "dn003"
+}
+
+// ThreeGroups is the board of a node of three groups of two, a1 to c2, in which b2 and c2 left with epoch 8; above says
+// whether the node has a place above them.
+func ThreeGroups(node string, above bool) *snapshot.Board {
+	b := &snapshot.Board{Config: &config.Config{Node: node, StateDir: "/nonexistent", Groups: make([]config.Group, 3)}, Register: func() (r control.Register) { return r }}
+	content := func(epoch uint64, names ...string) *view.ClusterView {
+		var below []*view.Group
+		for g, letter := range []string{"a", "b", "c"} {
+			v := &view.View{Cluster: "tofu", Instance: 1, Group: uint16(g), Epoch: 1}
+			for slot := range uint16(2) {
+				if name := fmt.Sprintf("%s%d", letter, slot+1); slices.Contains(names, name) {
+					v.Members = append(v.Members, view.Identity{Name: name, Group: uint16(g), Slot: slot, Incarnation: 1})
+				} else {
+					v.Epoch = 2
+				}
+			}
+			below = append(below, view.Leaf(v))
+		}
+		return &view.ClusterView{Cluster: "tofu", Instance: 1, Top: view.Compose("tofu", 1, 1, 0, 0, epoch, below)}
+	}
+	b.Epochs.Add(content(7, "a1", "a2", "b1", "b2", "c1", "c2"))
+	b.Epochs.Add(content(8, "a1", "a2", "b1", "c1"))
+	b.Epochs.Add(content(9, "a1", "a2", "b1", "c1"))
+
+	roster := func(names ...string) (r *control.Roster, members control.Bitmap) {
+		r = &control.Roster{}
+		for slot, name := range names {
+			r.Seats = append(r.Seats, control.Seat{Slot: uint16(slot), Peer: control.Peer{Name: name, RPC: name + ":1"}})
+			members.Set(uint16(slot))
+		}
+		return r, members
+	}
+	seen := &snapshot.Host{Status: control.HostStatus{Group: control.Status{Leader: "a1"}}}
+	seen.Status.Group.Roster, seen.Status.Group.Members = roster("a1", "a2")
+	if above {
+		at := seen.Status.At(control.LeaderAt(1))
+		at.Roster, at.Members = roster("a1", "b1", "c1")
+	}
+	b.Show(seen)
+	return b
+}
+
+// SetGone replaces the departed nodes of the installed view.
+func SetGone(b *snapshot.Board, gone ...snapshot.Departed) {
+	in := b.Installed()
+	b.Install(in.WithHistory(in.Since(), gone))
+}

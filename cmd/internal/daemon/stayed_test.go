@@ -1,0 +1,69 @@
+package daemon
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/tests/must"
+)
+
+// loadStayed starts a daemon of the named node on a state directory.
+func loadStayed(dir, node string) *stayed {
+	s := &stayed{dir: dir, node: node}
+	s.load()
+	return s
+}
+
+// The files of a node that left under 06af87a.
+const (
+	releasedLeft   = `{"since":"2026-12-19T10:00:00Z"}` + "\n"
+	releasedEvents = `{"boot":"b","cluster":"lab","number":7,"kind":"left","at":"2026-12-19T10:00:00.4Z","node":"n04"}` + "\n"
+)
+
+func TestCloneOfNodeThatLeftJoins(t *testing.T) {
+	for name, leave := range map[string]func(dir string){
+		"this release": func(dir string) { loadStayed(dir, "n04").set(true) },
+		"06af87a": func(dir string) {
+			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.LeftFile), []byte(releasedLeft), 0o600))
+			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.EventsFile), []byte(releasedEvents), 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			leave(dir)
+			if s := loadStayed(dir, "n04"); s.out().IsZero() || s.cloned.Text() != "" {
+				t.Errorf("the node that left is out since %v, with the warning %q", s.out(), s.cloned.Text())
+			}
+			if s := loadStayed(dir, "n05"); !s.out().IsZero() || !strings.Contains(s.cloned.Text(), "copied from n04") {
+				t.Errorf("the clone is out since %v, with the warning %q", s.out(), s.cloned.Text())
+			}
+			if _, err := os.Stat(filepath.Join(dir, statedir.LeftFile)); err == nil {
+				t.Error("the clone kept the file, which would keep it out after a downgrade")
+			}
+		})
+	}
+}
+
+func TestLeftFileIsCompatible(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, statedir.LeftFile)
+	must.Do(t, os.WriteFile(path, []byte(releasedLeft), 0o600))
+	s, want := loadStayed(dir, "n04"), time.Date(2026, 12, 19, 10, 0, 0, 0, time.UTC)
+	if !s.out().Equal(want) {
+		t.Errorf("a file without an owner keeps the node out since %v, want %v", s.out(), want)
+	}
+	s.set(true)
+	written, err := os.ReadFile(path)
+	must.Do(t, err)
+	var released struct { // 06af87a decodes into this type, and ignores unknown fields.
+		Since time.Time `json:"since"`
+	}
+	if err := json.Unmarshal(written, &released); err != nil || !released.Since.Equal(want) {
+		t.Errorf("06af87a reads %s as %v: %v", written, released.Since, err)
+	}
+}

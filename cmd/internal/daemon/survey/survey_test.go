@@ -1,0 +1,166 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/view/publish"
+)
+
+func answered(epoch uint64, hash string, nodes ...string) *publish.VerifyDocument {
+	return &publish.VerifyDocument{Views: []publish.Verdict{{Instance: 2, Epoch: epoch, Hash: hash, Valid: true, Nodes: nodes}}}
+}
+
+// TestVerifyAsksTheGroup asks the two other members of the view, of whom one does not answer.
+func TestVerifyAsksTheGroup(t *testing.T) {
+	b, _, _ := snapshottest.Tofu()
+	s := &Survey{Board: b}
+	own := publish.Hex(s.Installed().Cluster.Hash())
+	roster := s.Seen().Status.Group.Roster
+	for i := range roster.Seats {
+		roster.Seats[i].RPC = roster.Seats[i].Name
+	}
+	other := own
+	s.Ask = func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
+		if of != rpc.OfNode || daemon == "cn001" || daemon > "cn003" {
+			t.Errorf("asked %s for its %s", daemon, of)
+		}
+		if daemon == "cn003" {
+			return nil, errors.New("nobody there")
+		}
+		return answered(7, other, "cn002"), nil
+	}
+	d, err := s.Verify(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := publish.VerifyDocument{Schema: publish.Schema, Cluster: "tofu", Asked: 3, Agree: true, Silent: []string{"cn003"}, Views: []publish.Verdict{
+		{Instance: 2, Epoch: 7, Hash: own, Valid: true, Nodes: []string{"cn001", "cn002"}},
+	}}
+	if diff := cmp.Diff(want, d); diff != "" {
+		t.Errorf("held (-want +got):\n%s", diff)
+	}
+	other = publish.Hex(1)
+	if d, err := s.Verify(t.Context()); err != nil || d.Agree || len(d.Views) != 2 {
+		t.Errorf("different content for one epoch: %+v, %v", d, err)
+	}
+}
+
+// daemons answer at their addresses that they are there, under the names given, and what the test has for their parts.
+func daemons(t *testing.T, at map[string]string, parts map[string]*publish.VerifyDocument) func(context.Context, string, rpc.Scope) (*publish.VerifyDocument, error) {
+	return func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
+		name, ok := at[daemon]
+		if daemon == "never" {
+			t.Errorf("asked %s for its %s", daemon, of)
+		}
+		switch {
+		case !ok:
+			return nil, errors.New("nobody there")
+		case of == rpc.OfNode:
+			return answered(41, "x", name), nil
+		}
+		if d := parts[daemon+" "+string(of)]; d != nil {
+			return d, nil
+		}
+		return nil, errors.New("no place above yet")
+	}
+}
+
+// TestVerifyFollowsTheTree: a member of one group of several has its leader ask, and where that is silent,
+// or is somebody else by now, the contacts.
+func TestVerifyFollowsTheTree(t *testing.T) {
+	all := answered(41, "x", "cn001", "cn002", "dn001")
+	for name, tc := range map[string]struct{ there, answers string }{
+		"its leader": {"cn002:1=cn002", "cn002:1"},
+		"a contact":  {"contact:1=cn003", "contact:1"},
+		// after a stranger, itself, and one without a place
+		"the third contact": {"cn002:1=cn009 contact:1=cn001 contact:2=cn003 contact:3=dn001", "contact:3"},
+	} {
+		s := &Survey{Board: snapshottest.TwoGroups()}
+		at := map[string]string{}
+		for _, daemon := range strings.Fields(tc.there) {
+			address, name, _ := strings.Cut(daemon, "=")
+			at[address] = name
+		}
+		s.Ask = daemons(t, at, map[string]*publish.VerifyDocument{tc.answers + " cluster": all})
+		if d, err := s.Verify(t.Context()); err != nil || len(d.Views) != 1 || len(d.Views[0].Nodes) != 3 {
+			t.Errorf("by %s: %+v, %v", name, d, err)
+		}
+		if d, err := s.Held(t.Context(), rpc.OfCluster); (err == nil) != (name == "its leader") {
+			t.Errorf("asked by a daemon, that %s answers: %+v, %v", name, d, err)
+		}
+	}
+	s := &Survey{Board: snapshottest.TwoGroups()}
+	s.Ask = daemons(t, nil, nil)
+	if d, err := s.Verify(t.Context()); err == nil {
+		t.Errorf("by nobody: %+v", d)
+	}
+}
+
+// TestVerifyAsksStandIns: a group whose leader is silent is asked through another member, one that has a seat or
+// one that is called by its name; of a group none of whose members answers, all are silent.
+func TestVerifyAsksStandIns(t *testing.T) {
+	own, other := answered(41, "x", "cn001", "cn002"), answered(41, "x", "dn002", "dn003")
+	other.Silent = []string{"dn001"}
+	for name, tc := range map[string]struct{ there, answers, silent string }{
+		"the leader":           {"dn001:1=dn001", "dn001:1", "dn001"},
+		"the member of a seat": {"dn003:1=dn003", "dn003:1", "dn001"},
+		"a member by its name": {"dn002:7746=dn002", "dn002:7746", "dn001"},
+		"a stranger":           {"dn002:7746=fn001", "dn002:7746", "dn001 dn002 dn003"},
+		"nobody":               {"", "", "dn001 dn002 dn003"},
+	} {
+		s := &Survey{Board: snapshottest.TwoGroups()}
+		snapshottest.Seated(s.Board)
+		at := map[string]string{"cn002:1": "cn002"}
+		if address, name, ok := strings.Cut(tc.there, "="); ok {
+			at[address] = name
+		}
+		s.Ask = daemons(t, at, map[string]*publish.VerifyDocument{"cn002:1 group": own, tc.answers + " group": other})
+		d, err := s.Verify(t.Context())
+		if err != nil || d.Asked != 5 || !cmp.Equal(d.Silent, strings.Fields(tc.silent)) {
+			t.Errorf("%s answers: %+v, %v", name, d, err)
+		}
+	}
+}
+
+// TestVerifyWaitsForNobody: daemons that hang are silent, and those that answer are heard before whoever
+// asked gives up.
+func TestVerifyWaitsForNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _, _ := snapshottest.Tofu()
+		s := &Survey{Board: b}
+		roster := s.Seen().Status.Group.Roster
+		for i := range roster.Seats {
+			roster.Seats[i].RPC = roster.Seats[i].Name
+		}
+		s.Ask = func(ctx context.Context, daemon string, _ rpc.Scope) (*publish.VerifyDocument, error) {
+			if daemon == "cn002" {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return answered(7, "x", daemon), nil
+		}
+		began := time.Now()
+		d, err := s.Verify(t.Context())
+		if err != nil || !cmp.Equal(d.Silent, []string{"cn002"}) || d.Asked != 3 {
+			t.Errorf("%+v, %v", d, err)
+		}
+		if took := time.Since(began); took != Patience[rpc.OfNode].One {
+			t.Errorf("took %v", took)
+		}
+	})
+	for _, part := range []rpc.Scope{rpc.OfNode, rpc.OfGroup} {
+		above := map[rpc.Scope]rpc.Scope{rpc.OfNode: rpc.OfGroup, rpc.OfGroup: rpc.OfCluster}[part]
+		if p := Patience[part]; p.One > p.All || p.All >= Patience[above].One {
+			t.Errorf("who asks for the %s waits %v, who gathers it %v", above, Patience[above].One, p.All)
+		}
+	}
+}

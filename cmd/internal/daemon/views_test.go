@@ -1,0 +1,117 @@
+package daemon
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/history"
+	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/control"
+	"rollcall/tests/must"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// largeCluster passes the epochs of a cluster of full groups through everything that a member does with them, from the
+// received delta to the recorded event.
+type largeCluster struct {
+	views
+	full []*view.Group
+	top  *view.Group
+}
+
+func newLargeCluster(t testing.TB, groups int) *largeCluster {
+	c, cfg := &largeCluster{}, &config.Config{Cluster: "tofu", StateDir: t.TempDir()}
+	for number := range uint16(groups) {
+		g, configured := &view.View{Cluster: "tofu", Group: number}, config.Group{ID: number}
+		for slot := range uint16(control.Slots) {
+			name := fmt.Sprintf("nid%03d%03d", number, slot)
+			g.Members, configured.Nodes = append(g.Members, view.Identity{Name: name, Group: number, Slot: slot}), append(configured.Nodes, name)
+		}
+		c.full, cfg.Groups = append(c.full, view.Leaf(g)), append(cfg.Groups, configured)
+	}
+	publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
+	must.Do(t, err)
+	board := &snapshot.Board{Config: cfg, Now: func() control.Time { return 0 }}
+	c.views = views{
+		log: zerolog.Nop(), board: board, publisher: publisher, notifier: newNotifier(),
+		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{Board: board}, zerolog.Nop()),
+	}
+	c.receive(t, c.delta(c.full))
+	return c
+}
+
+// delta encodes the step from the current epoch to one that consists of the given groups.
+func (c *largeCluster) delta(groups []*view.Group) []byte {
+	seq := uint64(1)
+	if c.top != nil {
+		seq = c.top.Seq + 1
+	}
+	b, _ := view.Between("tofu", 0, c.top, view.Compose("tofu", 0, 1, 0, 0, seq, groups)).AppendBinary(nil)
+	return b
+}
+
+// withoutFirstNode returns the groups without their first node, which moves all other nodes in the mapped view.
+func withoutFirstNode(groups []*view.Group) []*view.Group {
+	groups = slices.Clone(groups)
+	groups[0] = view.Leaf(&view.View{Cluster: "tofu", Epoch: 1, Members: groups[0].Members[1:]})
+	return groups
+}
+
+func (c *largeCluster) receive(t testing.TB, delta []byte) {
+	d, err := view.ParseDelta(delta)
+	must.Do(t, err)
+	top, err := d.Apply(c.top)
+	must.Do(t, err)
+	changes := control.GroupChanges(c.top, top)
+	e := &control.Event{Kind: control.EventInstalled, Level: 1, From: top.Seq - 1, To: top.Seq, Joined: changes.Joined, Removed: changes.Removed, Leader: "root"}
+	v := &view.ClusterView{Cluster: "tofu", Top: top}
+	c.publish(v, nil)
+	must.Do(t, c.published[0].unseen)
+	c.install(v)
+	c.records.Event(e, v.Hash())
+	c.top = top
+}
+
+// A list of all 63,488 members takes 2 MB, and even one word for each takes 500 kB.
+func TestLostNodeAllocatesLittleInLargestCluster(t *testing.T) {
+	const limit = 128 << 10
+	c := newLargeCluster(t, control.PerBranch)
+	for _, groups := range [][]*view.Group{c.full, c.full[:len(c.full)/2]} { // the second time, half of the nodes are gone
+		c.receive(t, c.delta(groups))
+		for i, next := range [][]*view.Group{withoutFirstNode(groups), groups} {
+			delta := c.delta(next)
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			c.receive(t, delta)
+			runtime.ReadMemStats(&after)
+			if got := after.TotalAlloc - before.TotalAlloc; got > limit {
+				t.Errorf("with %d groups, the %s of one node allocated %d bytes, want at most %d", len(groups), []string{"loss", "return"}[i], got, limit)
+			}
+		}
+	}
+}
+
+// One iteration is the loss of a node or its return.
+func BenchmarkOneNodeChanges(b *testing.B) {
+	for _, groups := range []int{40, control.PerBranch} {
+		b.Run(fmt.Sprint(groups*control.Slots), func(b *testing.B) {
+			c := newLargeCluster(b, groups)
+			states := [][]*view.Group{withoutFirstNode(c.full), c.full}
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				b.StopTimer()
+				delta := c.delta(states[i%2])
+				b.StartTimer()
+				c.receive(b, delta)
+			}
+		})
+	}
+}

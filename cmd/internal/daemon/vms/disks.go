@@ -1,0 +1,204 @@
+package vms
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/control/virtual"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// Retained disks are not part of the table. Each rollcall-vmd knows its own, and any daemon asks the hosts for them.
+
+// RemoteDisks reaches the retained disks of another host, given the RPC address of its daemon.
+type RemoteDisks interface {
+	AskDisks(ctx context.Context, daemon string) (*publish.DisksDocument, error)
+	ChangeDisk(ctx context.Context, daemon string, r publish.DiskRequest) error
+}
+
+// localDisks implements publish.DiskManager for one host. Its value is the socket of rollcall-vmd.
+type localDisks string
+
+func (socket localDisks) RetainedDisks(ctx context.Context) (publish.DisksDocument, error) {
+	d, err := publish.NewClient(string(socket)).RetainedDisks(ctx)
+	if err != nil {
+		return publish.DisksDocument{}, fmt.Errorf("ask rollcall-vmd for its retained disks: %w", err)
+	}
+	return *d, nil
+}
+
+func (socket localDisks) ChangeDisk(ctx context.Context, r publish.DiskRequest) error {
+	return publish.NewClient(string(socket)).ChangeDisk(ctx, r)
+}
+
+// disksOf lists the retained disks of one host.
+func (s *Hosting) disksOf(ctx context.Context, host string) ([]publish.RetainedDisk, error) {
+	ctx, cancel := context.WithTimeout(ctx, survey.Patience[rpc.OfNode].All)
+	defer cancel()
+	if host == s.Config.Node {
+		d, err := s.LocalDisks.RetainedDisks(ctx)
+		return d.Disks, err
+	}
+	d, err := s.RemoteDisks.AskDisks(ctx, s.DaemonOf(host).RPC)
+	if err != nil {
+		return nil, err
+	}
+	return d.Disks, nil
+}
+
+// changeDiskOnHost passes a request to the rollcall-vmd that retains the disk.
+func (s *Hosting) changeDiskOnHost(ctx context.Context, r publish.DiskRequest) error {
+	if r.Host == s.Config.Node {
+		return s.LocalDisks.ChangeDisk(ctx, r)
+	}
+	return s.RemoteDisks.ChangeDisk(ctx, s.DaemonOf(r.Host).RPC, r)
+}
+
+// RetainedDisks implements publish.DiskManager. It asks every host that is in the view.
+func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, error) {
+	d := publish.DisksDocument{Schema: publish.Schema, Disks: []publish.RetainedDisk{}}
+	in := s.Installed()
+	switch {
+	case len(s.Config.Virtual.Hosts) == 0:
+		return d, errNoMachines
+	case in == nil:
+		return d, snapshot.ErrNoView
+	}
+	members, ids := memberNames(in.Cluster.Top), idsIn(s.Table())
+	var hosts []control.Seat
+	for _, name := range s.Config.Virtual.Hosts {
+		if members[name] {
+			hosts = append(hosts, control.Seat{Peer: control.Peer{Name: name}})
+		} else {
+			d.Silent = append(d.Silent, name)
+		}
+	}
+	type answer struct {
+		disks []publish.RetainedDisk
+		err   error
+	}
+	survey.AskEach(hosts, func(host control.Seat) (a answer) {
+		a.disks, a.err = s.disksOf(ctx, host.Name)
+		return a
+	}, func(host control.Seat, a answer) {
+		if a.err != nil {
+			d.Silent = append(d.Silent, host.Name)
+		}
+		for _, disk := range a.disks {
+			disk.Host, disk.Maintenance, disk.MachineDeleted = host.Name, s.inMaintenance(host.Name), ids.Deleted(disk.MachineID)
+			d.Disks = append(d.Disks, disk)
+		}
+	})
+	slices.Sort(d.Silent)
+	slices.SortFunc(d.Disks, func(a, b publish.RetainedDisk) int {
+		return cmp.Or(cmp.Compare(a.MachineID, b.MachineID), a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
+	})
+	return d, nil
+}
+
+func memberNames(in *view.Group) map[string]bool {
+	names := map[string]bool{}
+	for _, g := range snapshot.Leaves(in) {
+		for i := range g.Members {
+			names[g.Members[i].Name] = true
+		}
+	}
+	return names
+}
+
+// ChangeDisk implements publish.DiskManager.
+func (s *Hosting) ChangeDisk(ctx context.Context, r publish.DiskRequest) (err error) {
+	switch {
+	case !slices.Contains(s.Config.Virtual.Hosts, r.Host):
+		err = fmt.Errorf("%.80q is not among the hosts of [virtual]", r.Host)
+	case r.Kind == publish.DiskRestore:
+		err = s.restoreDisk(ctx, r)
+	default:
+		err = s.changeDiskOnHost(ctx, r)
+	}
+	if err != nil {
+		return fmt.Errorf("%s the retained disk %.80s: %w", r.Kind, r.Disk, err)
+	}
+	return nil
+}
+
+// restoreDisk restarts a VM with a retained disk. No step deletes a disk, so the operator can repeat the request after
+// a failure.
+func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error {
+	name, err := s.checkRestore(ctx, r)
+	if err != nil {
+		return err
+	}
+	if err := s.agreed.give(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
+		return err
+	}
+	if err = s.waitUntilReleased(ctx, name); err == nil {
+		err = s.changeDiskOnHost(ctx, r)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; %s is stopped and no disk is lost: repeat the command", err, name)
+	}
+	if err := s.agreed.give(ctx, &virtual.Order{Kind: virtual.OrderStart, Names: name}); err != nil {
+		return fmt.Errorf("the disk is restored, but %s is still stopped: run rollcall vc start %[1]s: %w", name, err)
+	}
+	return nil
+}
+
+// checkRestore returns the name of the VM that a retained disk belongs to, or an error if a restore would fail or lose
+// the VM's current disk.
+func (s *Hosting) checkRestore(ctx context.Context, r publish.DiskRequest) (name string, err error) {
+	in := s.Installed()
+	if in == nil {
+		return "", snapshot.ErrNoView
+	}
+	disks, err := s.disksOf(ctx, r.Host)
+	if err != nil {
+		return "", err
+	}
+	i := slices.IndexFunc(disks, func(d publish.RetainedDisk) bool { return d.Name == r.Disk })
+	if i < 0 {
+		return "", fmt.Errorf("%s does not have it: rollcall vc disks lists the retained disks", r.Host)
+	}
+	t, name := s.Table(), disks[i].Machine
+	c, m := t.Machine(name)
+	switch {
+	case m == nil || m.ID != disks[i].MachineID:
+		return "", fmt.Errorf("its VM %s was deleted: copy %s on %s if you need the data", name, disks[i].Path, r.Host)
+	case c.Image == "":
+		return "", fmt.Errorf("virtual cluster %s no longer has an image, so its VMs use no disk", c.Name)
+	case !t.Accepts(name, r.Host, hostsIn(&s.Config.Virtual, in.Cluster.Top, t)):
+		return "", fmt.Errorf("%s cannot run %s because it is drained, full or not allowed to: see rollcall vc room", r.Host, name)
+	}
+	for _, holder := range []string{m.Host, m.Disk} {
+		if holder == "" || holder == r.Host || !isIn(in.Cluster.Top, holder) {
+			continue
+		}
+		if _, err := s.disksOf(ctx, holder); err != nil {
+			return "", fmt.Errorf("%s might not retain the current disk of %s: start or upgrade rollcall-vmd there: %w", holder, name, err)
+		}
+	}
+	return name, nil
+}
+
+// waitUntilReleased waits until the host of a stopped VM has ended it.
+func (s *Hosting) waitUntilReleased(ctx context.Context, name string) error {
+	for {
+		changed := s.agreed.news.Changed()
+		_, m := s.Table().Machine(name)
+		if m == nil || m.Host == "" {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("wait until %s has ended the VM: %w", m.Host, ctx.Err())
+		}
+	}
+}

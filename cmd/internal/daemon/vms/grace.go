@@ -1,0 +1,71 @@
+package vms
+
+import (
+	"fmt"
+	"sync"
+
+	"rollcall/control/virtual"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// inMaintenance reports whether a host is under announced network maintenance.
+func (s *Hosting) inMaintenance(host string) bool { return s.Maintenance != nil && s.Maintenance(host) }
+
+// waitingFor returns the IDs of the VMs that should run, have no host, and last ran on the given host.
+func waitingFor(t *virtual.Table, host string) (ids []uint64) {
+	for _, m := range each(t) {
+		if m.Host == "" && m.Disk == host && !m.Stopped {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// explainWaits says of each VM that waits for the host with its local disk why it waits. The entries of described
+// correspond to c.Machines.
+func (s *Hosting) explainWaits(c *virtual.Cluster, described []publish.VirtualMachine) {
+	in, grace := s.Installed(), s.Config.VirtualGracePeriod()
+	if in == nil || !stuck(&s.Config.Virtual, c) {
+		return
+	}
+	members := sync.OnceValue(func() map[string]bool { return memberNames(in.Cluster.Top) })
+	for i := range c.Machines {
+		m, d := &c.Machines[i], &described[i]
+		switch {
+		case m.Host != "" || m.Disk == "" || m.Stopped || m.Anew:
+		case s.inMaintenance(m.Disk):
+			d.WaitsFor = publish.WaitMaintenance
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is under network maintenance", m.Disk)
+		case members()[m.Disk]:
+		case c.Wait != 0:
+			d.WaitsFor = publish.WaitHost
+		case grace > 0:
+			d.WaitsFor = publish.WaitGracePeriod
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image", m.Disk, grace)
+		}
+	}
+}
+
+// standbys caches the result of Hosting.withStandbys, because a placement of all VMs is expensive.
+type standbys struct {
+	mu     sync.Mutex
+	of     *virtual.Table
+	in     *view.Group
+	result *virtual.Table
+}
+
+// withStandbys returns the table as operators should see it. VMs with local disks have no standby host in the agreed
+// table, so it fills in the hosts that have the capacity to start them after the grace period.
+func (s *Hosting) withStandbys(t *virtual.Table) *virtual.Table {
+	in, cache := s.Installed(), &s.standbys
+	if in == nil || s.Config.Virtual.Disks != "" {
+		return t
+	}
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if top := in.Cluster.Top; cache.of != t || cache.in != top {
+		cache.of, cache.in, cache.result = t, top, t.WithStandbys(hostsIn(&s.Config.Virtual, top, t))
+	}
+	return cache.result
+}

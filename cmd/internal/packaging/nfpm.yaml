@@ -1,0 +1,24 @@
+# What packages.sh makes packages from; it sets the variables, and adds the files below share/doc to the contents.
+name: rollcall
+version: ${VERSION}
+release: 1
+arch: ${ARCH}
+section: admin
+maintainer: ${MAINTAINER}
+description: |-
+  Which nodes are here? Membership service for HPC clusters
+  A daemon on every node, whose kernel answers heartbeats by itself, and one
+  view of who is in the cluster.
+license: Apache-2.0
+changelog: bin/staging/changelog.yaml
+rpm:
+  buildhost: localhost # not whichever it is: the packages would differ
+scripts:
+  postinstall: cmd/internal/packaging/installed.sh
+  preremove: cmd/internal/packaging/removing.sh
+  postremove: cmd/internal/packaging/removed.sh
+contents:
+  - { src: bin/staging/root/usr, dst: /usr, type: tree }
+  - { src: bin/staging/root/etc/clustershell/groups.conf.d/*, dst: /etc/clustershell/groups.conf.d/, type: config|noreplace }
+  - { src: cmd/internal/packaging/lintian-overrides, dst: /usr/share/lintian/overrides/rollcall, packager: deb, file_info: { mode: 0644 } }
+  - { src: bin/staging/doc, dst: /usr/share/doc/rollcall, type: tree, packager: deb }

@@ -1,0 +1,45 @@
+#!/bin/bash
+# Makes a .deb and an .rpm of the files that `make install` would install. The same commit gives the same bytes.
+# DEBFULLNAME and DEBEMAIL say who answers for them, as for other tools. The commands are taken from BINARIES (bin) and
+# must have been built for GOARCH. The packages are written to BINARIES/packages.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+
+nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 # the newest for Go 1.26
+
+tag=$(git describe --tags --abbrev=0 2>/dev/null || echo v0.0.0)
+VERSION=${tag#v}
+# Between two tags, packages are ordered by the time of their commits.
+[[ $(git describe --tags --exact-match 2>/dev/null) = "$tag" ]] ||
+	VERSION+=+$(TZ=UTC git log -1 --format=%cd --date=format-local:%Y%m%d%H%M%S)
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+ARCH=$(go env GOARCH)
+MAINTAINER="${DEBFULLNAME:-Rollcall maintainers} <${DEBEMAIL:-rollcall@example.org}>"
+export VERSION SOURCE_DATE_EPOCH ARCH MAINTAINER
+
+packages=${BINARIES:-bin}/packages
+out=bin/staging
+rm -rf "$packages" $out
+mkdir -p "$packages"
+DESTDIR=$out/root PREFIX=/usr cmd/internal/packaging/install.sh
+find $out/root/usr/share/man -type f -exec gzip -9n {} +
+find $out/root -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+mv $out/root/usr/share/doc/rollcall $out/doc
+rmdir $out/root/usr/share/doc
+
+# The changelog has the newest commits.
+{
+	TZ=UTC git log -1 --format="- semver: $VERSION%n  date: %cd%n  packager: $MAINTAINER%n  deb: { urgency: medium, distributions: [unstable] }%n  changes:" --date=format-local:%Y-%m-%dT%H:%M:%SZ
+	git log -30 -z --format='%w(74,0,4)%s' | sed -z 's/[\"]/\\&/g; s/\n/\\n/g; s/.*/    - note: "&"/' | tr '\0' '\n'
+} >$out/changelog.yaml
+
+# Only by name do files of an .rpm become what `rpm -qd` lists.
+{
+	cat cmd/internal/packaging/nfpm.yaml
+	find $out/doc -type f -printf '  - { src: %p, dst: /usr/share/doc/rollcall/%P, type: doc, packager: rpm }\n' | sort
+} >$out/nfpm.yaml
+
+for format in deb rpm; do
+	GOARCH='' go run $nfpm package --config $out/nfpm.yaml --packager $format --target "$packages/"
+done
+rm -r $out

@@ -1,0 +1,277 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"math/big"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rollcall/cmd/internal/key"
+)
+
+// Identity is how a node shows that it holds the cluster's key, and demands it of others.
+// While a key is being replaced it has two, shows the one that its peer can judge, and
+// believes either.
+type Identity struct {
+	cluster, node string
+	held          atomic.Pointer[authorities]
+}
+
+// authorities are those of the keys held. They never change.
+type authorities struct {
+	list []*authority
+	pool *x509.CertPool
+}
+
+// NewIdentity derives the cluster's authorities from its keys.
+func NewIdentity(r key.Ring, cluster, node string) (*Identity, error) {
+	i := &Identity{cluster: cluster, node: node}
+	return i, i.Use(r)
+}
+
+// Use replaces the keys. Peers that showed a certificate of a key that is gone are refused
+// from now on, also on connections that stand; see Sender.Reconnect for one's own.
+func (i *Identity) Use(r key.Ring) error {
+	next := &authorities{pool: x509.NewCertPool()}
+	for _, k := range r {
+		if next.of(k.ID()) != nil {
+			continue
+		}
+		a := i.held.Load().of(k.ID())
+		if a == nil {
+			var err error
+			if a, err = newAuthority(k, i.cluster, i.node); err != nil {
+				return err
+			}
+		}
+		next.list = append(next.list, a)
+		next.pool.AddCert(a.root)
+	}
+	i.held.Store(next)
+	return nil
+}
+
+// of returns the authority of a key, or nil.
+func (h *authorities) of(id key.ID) *authority {
+	if h == nil {
+		return nil
+	}
+	if n := slices.IndexFunc(h.list, func(a *authority) bool { return a.id == id }); n >= 0 {
+		return h.list[n]
+	}
+	return nil
+}
+
+// name is what a caller that holds these keys asks a server for: a certificate of one of them.
+func (h *authorities) name() string {
+	ids := make([]string, len(h.list))
+	for n, a := range h.list {
+		ids[n] = a.id.String()
+	}
+	return strings.Join(ids, "-") + "." + serverDomain
+}
+
+// named returns the first authority held that the caller's name asks for.
+func (h *authorities) named(name string) (*authority, error) {
+	ids, _ := strings.CutSuffix(name, "."+serverDomain)
+	for id := range strings.SplitSeq(ids, "-") {
+		for _, a := range h.list {
+			if a.id.String() == id {
+				return a, nil
+			}
+		}
+	}
+	if ids == "" {
+		return nil, errors.New("caller names no key, as daemons do: it is none")
+	}
+	return nil, fmt.Errorf("caller holds none of the cluster's keys, but %.80q", ids)
+}
+
+// acceptable returns the first authority held that a server says it believes.
+func (h *authorities) acceptable(subjects [][]byte) (*authority, error) {
+	for _, a := range h.list {
+		if slices.ContainsFunc(subjects, func(s []byte) bool { return bytes.Equal(s, a.root.RawSubject) }) {
+			return a, nil
+		}
+	}
+	return nil, errors.New("daemon called holds none of the cluster's keys that this node holds")
+}
+
+func (i *Identity) serverTLS() *tls.Config {
+	return i.serverTLSIf(func(*tls.ClientHelloInfo) error { return nil })
+}
+
+// serverTLSIf returns a server configuration that calls admit for each client that names one of the cluster's keys,
+// before any cryptography. An error from admit ends the handshake.
+func (i *Identity) serverTLSIf(admit func(*tls.ClientHelloInfo) error) *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13,
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			h := i.held.Load()
+			a, err := h.named(hello.ServerName)
+			if err != nil {
+				return nil, err
+			}
+			if err := admit(hello); err != nil {
+				return nil, err
+			}
+			c, err := a.certificate()
+			if err != nil {
+				return nil, err
+			}
+			return &tls.Config{
+				MinVersion:             tls.VersionTLS13,
+				ClientAuth:             tls.RequireAndVerifyClientCert,
+				ClientCAs:              h.pool,
+				Certificates:           []tls.Certificate{*c},
+				NextProtos:             []string{"http/1.1"},
+				SessionTicketsDisabled: true,
+			}, nil
+		},
+	}
+}
+
+func (i *Identity) clientTLS() *tls.Config {
+	h := i.held.Load()
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13,
+		RootCAs:    h.pool,
+		ServerName: h.name(),
+		GetClientCertificate: func(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			a, err := h.acceptable(asked.AcceptableCAs)
+			if err != nil {
+				return nil, err
+			}
+			return a.certificate()
+		},
+		NextProtos: []string{"http/1.1"},
+	}
+}
+
+// peerName is the node at the other end of a verified connection, if the key that it showed
+// is still held.
+func (i *Identity) peerName(state *tls.ConnectionState) (string, error) {
+	if state == nil || len(state.VerifiedChains) == 0 || len(state.VerifiedChains[0]) == 0 {
+		return "", errors.New("no certificate of the cluster")
+	}
+	chain := state.VerifiedChains[0]
+	for _, a := range i.held.Load().list {
+		if a.root.Equal(chain[len(chain)-1]) {
+			return chain[0].Subject.CommonName, nil
+		}
+	}
+	return "", errors.New("the certificate's key was retired; call again with the newer one")
+}
+
+// serverDomain is what every daemon's certificate is good for. Which node it is, is its common
+// name: a caller often knows no more than an address.
+const serverDomain = "agent.rollcall"
+
+// A certificate is valid from a day before it was issued to a day after, so that the
+// clocks of two nodes may differ by most of a day; it is issued anew after an hour.
+const (
+	validity = 24 * time.Hour
+	renewal  = time.Hour
+)
+
+// authority is what one key of the cluster makes of a node: its right to issue itself
+// certificates that everybody with that key believes.
+type authority struct {
+	id      key.ID
+	node    string
+	private ed25519.PrivateKey
+	root    *x509.Certificate
+
+	mu     sync.Mutex
+	leaf   *tls.Certificate
+	issued time.Time
+}
+
+func newAuthority(k key.Key, cluster, node string) (*authority, error) {
+	a := &authority{id: k.ID(), node: node, private: k.Authority(cluster)}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "rollcall " + cluster + " " + a.id.String()},
+		NotBefore:             time.Unix(0, 0),
+		NotAfter:              time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC),
+		KeyUsage:              x509.KeyUsageCertSign,
+		BasicConstraintsValid: true,
+		IsCA:                  true,
+		MaxPathLenZero:        true,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, a.private.Public(), a.private)
+	if err != nil {
+		return nil, fmt.Errorf("make the daemons' authority: %w", err)
+	}
+	if a.root, err = x509.ParseCertificate(der); err != nil {
+		return nil, fmt.Errorf("make the daemons' authority: %w", err)
+	}
+	_, err = a.certificate()
+	return a, err
+}
+
+// certificate returns the node's current certificate.
+func (a *authority) certificate() (*tls.Certificate, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := time.Now().Round(0) // by the wall clock, which may be set in either direction
+	if age := now.Sub(a.issued); a.leaf != nil && age >= -renewal && age < renewal {
+		return a.leaf, nil
+	}
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, fmt.Errorf("draw the daemon's key: %w", err)
+	}
+	template := &x509.Certificate{
+		SerialNumber: new(big.Int).SetBytes(public[:16]),
+		Subject:      pkix.Name{CommonName: a.node},
+		DNSNames:     []string{"*." + serverDomain},
+		NotBefore:    now.Add(-validity),
+		NotAfter:     now.Add(validity),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, a.root, public, a.private)
+	if err != nil {
+		return nil, fmt.Errorf("issue the daemon's certificate: %w", err)
+	}
+	a.leaf, a.issued = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, now
+	return a.leaf, nil
+}
+
+// Dial connects to a program of another node that holds the cluster's key, for more than a call. Accept is its part.
+func (i *Identity) Dial(ctx context.Context, address string) (*tls.Conn, error) {
+	d := net.Dialer{Timeout: handshakeTimeout}
+	c, err := d.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return shakeHands(ctx, tls.Client(c, i.clientTLS()))
+}
+
+// Accept has whoever connected show that it holds the cluster's key.
+func (i *Identity) Accept(ctx context.Context, c net.Conn) (*tls.Conn, error) {
+	return shakeHands(ctx, tls.Server(c, i.serverTLS()))
+}
+
+func shakeHands(ctx context.Context, c *tls.Conn) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	if err := c.HandshakeContext(ctx); err != nil {
+		c.Close()
+		return nil, fmt.Errorf("%v does not show the cluster's key: %w", c.RemoteAddr(), err)
+	}
+	return c, nil
+}

@@ -1,0 +1,250 @@
+package rpc
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// What knocks may take: the hosts that answer do so within a round trip.
+const (
+	knockTimeout = 100 * time.Millisecond
+	knocksOpen   = 1024 // sockets of one round; the oldest is given up for the next
+	knocksMax    = 4096 // … of all; a round that finds no room is dropped whole, as if lost on its way
+)
+
+// Knock sends a TCP probe to each address, in the order given, and returns immediately. It calls answered for each host
+// whose kernel accepts or refuses the connection, in the order of the answers. If a probe does not leave this host,
+// Knock withholds the answers of the last control.Witnesses addresses, so that the round counts against no host.
+func (s *Sender) Knock(addresses []string, answered func(address string)) {
+	r := &round{answered: s.prober.withoutWitnesses(addresses, answered)}
+	for _, address := range addresses {
+		for _, way := range s.ways.to(address) {
+			r.knocks = append(r.knocks, knock{address: address, way: way, socket: -1})
+		}
+	}
+	room := int64(min(len(r.knocks), knocksOpen))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.prober.sockets.Add(room) > knocksMax || s.context.Err() != nil {
+		s.prober.sockets.Add(-room)
+		s.prober.noteFault()
+		return
+	}
+	s.done.Go(func() {
+		defer s.prober.sockets.Add(-room)
+		s.probe(r)
+	})
+}
+
+// probe runs one round. It reports no answer until it knows whether all probes have left.
+func (s *Sender) probe(r *round) {
+	overflows := s.prober.overflows()
+	if err := r.start(); err != nil {
+		s.probesFailed(err)
+		return
+	}
+	defer r.close()
+	err := r.sendAll()
+	if err == nil && s.prober.overflows() > overflows {
+		err = errNeighborTableFull
+	}
+	if err != nil {
+		s.probesFailed(err)
+	}
+	if err := r.await(); err != nil {
+		s.probesFailed(err)
+	}
+}
+
+func (s *Sender) probesFailed(err error) {
+	if s.prober.noteFault() {
+		s.log.Warn().Err(err).Msg("failed to send TCP probes, so silent nodes stay in the view longer")
+	}
+}
+
+// knock is one at a host, by one way.
+type knock struct {
+	address, way string
+	socket       int // -1: none is open
+}
+
+// round is the knocks that were asked for at once. One goroutine sees to all of them: with one for each, Go would start
+// the last first, and the daemon's loop would wait until all had had their turn.
+type round struct {
+	knocks   []knock
+	answered func(address string)
+	epoll    int
+	poller   *os.File // wraps epoll, so that Go's runtime can wait for it
+	open     int      // sockets
+	answers  []string // not yet reported
+}
+
+// start creates the round's epoll instance.
+func (r *round) start() (err error) {
+	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+		return os.NewSyscallError("epoll_create1", err)
+	}
+	if err := unix.SetNonblock(r.epoll, true); err != nil { // else Go would not watch it
+		unix.Close(r.epoll)
+		return os.NewSyscallError("fcntl", err)
+	}
+	r.poller = os.NewFile(uintptr(r.epoll), "knocks")
+	return nil
+}
+
+func (r *round) close() {
+	for i := range r.knocks {
+		r.end(i)
+	}
+	r.poller.Close()
+}
+
+// sendAll sends the probes. It returns an error if this host could not send a probe to some address on any rail.
+func (r *round) sendAll() (unsent error) {
+	sent := false // to the current address
+	for i := range r.knocks {
+		if i >= knocksOpen {
+			r.hear()
+			r.end(i - knocksOpen)
+		}
+		k, err := &r.knocks[i], r.send(i)
+		if err != nil {
+			r.end(i)
+		}
+		sent = sent || err == nil
+		last := i+1 == len(r.knocks) || r.knocks[i+1].address != k.address
+		if unsent == nil && err != nil && (!isNoRoute(err) || last && !sent) {
+			unsent = fmt.Errorf("probe %s: %w", k.way, err)
+		}
+		sent = sent && !last
+	}
+	return unsent
+}
+
+// isNoRoute reports whether err is what a probe gets on a rail that is down. The other rails can make up for it.
+func isNoRoute(err error) bool {
+	return errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.ENETDOWN)
+}
+
+// send starts one connection. It returns an error if the probe did not leave this host.
+func (r *round) send(i int) error {
+	k := &r.knocks[i]
+	at, err := netip.ParseAddrPort(k.way)
+	if err != nil {
+		return nil // no host can be reached at such an address, whatever the state of this one
+	}
+	family, to, err := socketAddress(at)
+	if err != nil {
+		return err
+	}
+	socket, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	k.socket = socket
+	r.open++
+	switch err := unix.Connect(socket, to); err {
+	case nil, unix.EINPROGRESS:
+		return os.NewSyscallError("epoll_ctl", unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, socket, &unix.EpollEvent{Events: unix.EPOLLOUT, Fd: int32(i)}))
+	case unix.ECONNREFUSED:
+		r.answers = append(r.answers, k.address)
+		r.end(i)
+		return nil
+	default: // for example, no free port, no memory, no route, or a local policy
+		return os.NewSyscallError("connect", err)
+	}
+}
+
+// await reports answers until none is missing or knockTimeout has passed.
+func (r *round) await() error {
+	conn, err := r.poller.SyscallConn()
+	if err == nil {
+		err = r.poller.SetReadDeadline(time.Now().Add(knockTimeout))
+	}
+	if err == nil {
+		err = conn.Read(func(uintptr) bool { r.report(); return r.open == 0 })
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		r.report() // this goroutine may be what was late
+		return nil
+	}
+	return err
+}
+
+// report passes on all answers that have arrived.
+func (r *round) report() {
+	r.hear()
+	for _, address := range r.answers {
+		r.answered(address)
+	}
+	r.answers = r.answers[:0]
+}
+
+// hear collects the answers that have arrived.
+func (r *round) hear() {
+	var events [64]unix.EpollEvent
+	for {
+		n, err := unix.EpollWait(r.epoll, events[:], 0)
+		if err != nil || n == 0 {
+			return
+		}
+		for _, e := range events[:n] {
+			k := &r.knocks[e.Fd]
+			if why, err := unix.GetsockoptInt(k.socket, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && isAnswer(unix.Errno(why)) {
+				r.answers = append(r.answers, k.address)
+			}
+			r.end(int(e.Fd))
+		}
+	}
+}
+
+// isAnswer reports whether a connection that has come to this was taken, or refused, by a host.
+func isAnswer(why unix.Errno) bool {
+	return why == 0 || why == unix.ECONNREFUSED || why == unix.ECONNRESET
+}
+
+// end closes a knock's socket, if it has one. The connection is reset: so no handshake fails at the other end.
+func (r *round) end(i int) {
+	k := &r.knocks[i]
+	if k.socket < 0 {
+		return
+	}
+	_ = unix.EpollCtl(r.epoll, unix.EPOLL_CTL_DEL, k.socket, nil) // a child that is being started has it open, too
+	_ = unix.SetsockoptLinger(k.socket, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	unix.Close(k.socket)
+	k.socket = -1
+	r.open--
+}
+
+// socketAddress converts an address for the kernel.
+func socketAddress(at netip.AddrPort) (family int, to unix.Sockaddr, err error) {
+	addr := at.Addr().Unmap()
+	if addr.Is4() {
+		return unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: int(at.Port())}, nil
+	}
+	six := &unix.SockaddrInet6{Addr: addr.As16(), Port: int(at.Port())}
+	if addr.Zone() != "" {
+		link, err := net.InterfaceByName(addr.Zone())
+		if err != nil {
+			return 0, nil, err
+		}
+		six.ZoneId = uint32(link.Index)
+	}
+	return unix.AF_INET6, six, nil
+}
+
+// sleepThroughKnocks has the kernel keep a connection from a daemon until the caller says something, as TLS does at
+// once and a knock never.
+func sleepThroughKnocks(_, _ string, c syscall.RawConn) error {
+	var err error
+	failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1) })
+	return cmp.Or(failed, os.NewSyscallError("set TCP_DEFER_ACCEPT", err))
+}

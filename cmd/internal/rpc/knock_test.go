@@ -1,0 +1,82 @@
+package rpc
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/tests/must"
+)
+
+// knocked are the addresses that answered, in the order in which they were told.
+func knocked(addresses ...string) (answered []string) {
+	s := NewSender(nil, zerolog.Nop())
+	defer s.Close()
+	s.prober.neighborOverflows = func() uint64 { return 0 } // other tests on this host share the real count
+	s.Knock(addresses, func(address string) { answered = append(answered, address) })
+	s.Finish()
+	return answered
+}
+
+// nobodysPort is one at which nobody listens.
+func nobodysPort(t *testing.T) uint16 {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	defer l.Close()
+	return netip.MustParseAddrPort(l.Addr().String()).Port()
+}
+
+// A host answers whether somebody listens or not, and is not missed for what is no address.
+func TestKnock(t *testing.T) {
+	open, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	defer open.Close()
+	want := []string{open.Addr().String(), fmt.Sprintf("127.0.0.1:%d", nobodysPort(t))}
+	if got := knocked(want[0], "n01", want[1]); !slices.Equal(got, want) {
+		t.Errorf("%v answered, want %v", got, want)
+	}
+}
+
+// The last to be knocked at are known to be well. Their answers make a round count, so none of these may be told while
+// the knocks at a group's hosts have yet to leave, however many racks fell silent.
+func TestKnocksKeepTheirOrder(t *testing.T) {
+	port := nobodysPort(t)
+	var hosts []string
+	for at := netip.MustParseAddr("127.0.0.1"); len(hosts) <= knocksMax; at = at.Next() {
+		hosts = append(hosts, netip.AddrPortFrom(at, port).String())
+	}
+	if got := knocked(hosts...); !slices.Equal(got, hosts) {
+		t.Errorf("%d of %d answered, the first of them %v", len(got), len(hosts), got[:min(len(got), 3)])
+	}
+}
+
+func TestKnockWakesNoDaemon(t *testing.T) {
+	l, err := (&net.ListenConfig{Control: sleepThroughKnocks}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	defer l.Close()
+	if got := knocked(l.Addr().String()); len(got) != 1 {
+		t.Fatalf("%v answered", got)
+	}
+	caller, err := net.Dial("tcp", l.Addr().String())
+	must.Do(t, err)
+	defer caller.Close()
+	_, err = caller.Write([]byte("hello"))
+	must.Do(t, err)
+	must.Do(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(readTimeout)))
+	first, err := l.Accept()
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal("who says something is not let in")
+	}
+	must.Do(t, err)
+	defer first.Close()
+	if first.RemoteAddr().String() != caller.LocalAddr().String() {
+		t.Errorf("the daemon was woken for %v before the caller at %v", first.RemoteAddr(), caller.LocalAddr())
+	}
+}

@@ -1,0 +1,94 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"rollcall/control"
+)
+
+// payload is a message and its encoded form. Outboxes that hold the same message share one payload.
+type payload struct {
+	message control.Message
+
+	once   sync.Once
+	body   []byte
+	packed bool
+	err    error
+}
+
+// request returns the HTTP request that sends the message. The first call encodes it.
+func (p *payload) request(ctx context.Context, to string) (*http.Request, error) {
+	p.once.Do(func() {
+		p.body, p.err = json.Marshal(&p.message)
+		p.body, p.packed = pack(p.body)
+	})
+	if p.err != nil {
+		return nil, fmt.Errorf("write message: %w", p.err)
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+Path, bytes.NewReader(p.body))
+	if err != nil {
+		return nil, fmt.Errorf("call %s: %w", to, err)
+	}
+	r.Header.Set("Content-Type", "application/json")
+	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
+	if p.packed {
+		r.Header.Set("Content-Encoding", "gzip")
+	}
+	return r, nil
+}
+
+// holds reports whether the payload contains a message equal to m. Rosters are compared by pointer, because a leader
+// sends the same one to all members.
+func (p *payload) holds(m *control.Message) bool {
+	return p.message.Kind == m.Kind && p.message.Roster == m.Roster && reflect.DeepEqual(&p.message, m)
+}
+
+// These limits apply to the cache of payloads. It has room for all parts of the largest view.
+const (
+	payloadsMax = 32
+	payloadsFor = 5 * time.Second // after the last use of the cache
+)
+
+// payloads caches the payloads of recent messages that carry a roster or content, so that each is encoded and
+// compressed once for all its receivers.
+type payloads struct {
+	mu     sync.Mutex
+	recent []*payload // most recently used first
+	expiry *time.Timer
+}
+
+// of returns the payload of a message.
+func (c *payloads) of(m *control.Message) *payload {
+	if m.Roster == nil && m.Content == nil {
+		return &payload{message: *m}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var p *payload
+	if i := slices.IndexFunc(c.recent, func(p *payload) bool { return p.holds(m) }); i >= 0 {
+		p = c.recent[i]
+		c.recent = slices.Delete(c.recent, i, i+1)
+	} else {
+		p = &payload{message: *m}
+	}
+	c.recent = slices.Insert(c.recent[:min(len(c.recent), payloadsMax-1)], 0, p)
+	if c.expiry == nil {
+		c.expiry = time.AfterFunc(payloadsFor, c.clear)
+	}
+	c.expiry.Reset(payloadsFor)
+	return p
+}
+
+func (c *payloads) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.recent = nil
+}

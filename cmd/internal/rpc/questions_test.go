@@ -1,0 +1,266 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/key"
+	"rollcall/control"
+	"rollcall/tests/must"
+	"rollcall/view/publish"
+)
+
+func TestHeldIsAskedWithTheKey(t *testing.T) {
+	k := key.Generate()
+	server, addr, _ := serve(t, k)
+	server.Held = func(_ context.Context, of Scope) (*publish.VerifyDocument, error) {
+		if of == OfCluster {
+			return nil, errors.New("this node is in no group yet")
+		}
+		return &publish.VerifyDocument{Cluster: string(of), Silent: []string{"cn009"}}, nil
+	}
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	if d, err := sender.Ask(t.Context(), addr, OfGroup); err != nil || d.Cluster != "group" || len(d.Silent) != 1 {
+		t.Errorf("got %+v, %v", d, err)
+	}
+	if _, err := sender.Ask(t.Context(), addr, OfCluster); err == nil || !strings.Contains(err.Error(), "in no group yet") {
+		t.Errorf("got %v, want what the daemon said", err)
+	}
+	if _, err := sender.Ask(t.Context(), addr, "everything"); err == nil || !strings.Contains(err.Error(), "node, group or cluster") {
+		t.Errorf("got %v for no such scope", err)
+	}
+	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer stranger.Close()
+	if _, err := stranger.Ask(t.Context(), addr, OfNode); err == nil {
+		t.Error("who has another key was answered")
+	}
+	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+HeldPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
+		t.Errorf("POST: %v, %v", answer, err)
+	}
+}
+
+func TestChangeIsAskedWithTheKey(t *testing.T) {
+	k := key.Generate()
+	server, addr, _ := serve(t, k)
+	want := Change{Instance: 3, To: 1 << 40, Hash: publish.Hex(77)}
+	server.Led = func(_ context.Context, c Change) (*publish.EventDocument, error) {
+		if c != want {
+			return nil, errors.New("this node did not lead that change")
+		}
+		return &publish.EventDocument{Kind: "installed", RoundsUsed: 1}, nil
+	}
+	own := identity(t, k, "tofu", "cn002")
+	sender := NewSender(own, zerolog.Nop())
+	defer sender.Close()
+	if d, err := sender.AskChange(t.Context(), addr, want); err != nil || d.RoundsUsed != 1 {
+		t.Errorf("got %+v, %v", d, err)
+	}
+	if _, err := sender.AskChange(t.Context(), addr, Change{}); err == nil || !strings.Contains(err.Error(), "did not lead") {
+		t.Errorf("got %v, want what the daemon said", err)
+	}
+	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer stranger.Close()
+	if _, err := stranger.AskChange(t.Context(), addr, want); err == nil {
+		t.Error("who has another key was answered")
+	}
+	for _, query := range []string{"", "?instance=1", "?instance=-1&to=2", "?instance=4294967296&to=2", "?instance=1&to=x"} {
+		if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+ChangePath+query, nil); err != nil || answer.StatusCode != http.StatusBadRequest {
+			t.Errorf("%q: %v, %v", query, answer, err)
+		}
+	}
+}
+
+func TestStructureIsAskedWithTheKey(t *testing.T) {
+	k := key.Generate()
+	server, addr, _ := serve(t, k)
+	want := &publish.Structure{Leaders: map[uint16]string{0: "cn001", 247: "cn900"}, Seats: []string{"cn001"}}
+	server.Structure = func() (*publish.Structure, error) { return want, nil }
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	if d, err := sender.AskStructure(t.Context(), addr); err != nil || !cmp.Equal(d, want) {
+		t.Errorf("got %+v, %v", d, err)
+	}
+	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer stranger.Close()
+	if _, err := stranger.AskStructure(t.Context(), addr); err == nil {
+		t.Error("who has another key was answered")
+	}
+	server.Structure = func() (*publish.Structure, error) { return nil, errors.New("no place above") }
+	if _, err := sender.AskStructure(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "no place above") {
+		t.Errorf("got %v, want what the daemon said", err)
+	}
+}
+
+// TestNewerMessageIsRefusedByName: a daemon that gets a message of a later version says what of it it does not know,
+// and whoever sent it has that in its log as a warning.
+func TestNewerMessageIsRefusedByName(t *testing.T) {
+	k := key.Generate()
+	id := identity(t, k, "tofu", "cn002")
+	peer := verified(t, id)
+	for field, text := range map[string]string{
+		"wizard": `{"kind":"join","cluster":"tofu","wizard":1,"from":{"name":"cn002","rpc":"a:1"}}`,
+		"broom":  `{"kind":"join","cluster":"tofu","from":{"name":"cn002","rpc":"a:1","broom":{"x":1}}}`,
+	} {
+		s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message, func()) error { t.Error("taken"); return nil }, Log: zerolog.Nop()}
+		r := httptest.NewRequest("POST", Path, strings.NewReader(text))
+		r.TLS = peer
+		w := httptest.NewRecorder()
+		s.Handler().ServeHTTP(w, r)
+		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `unknown field "`+field+`"`) {
+			t.Errorf("of %s: answered %d %s", field, w.Code, w.Body)
+		}
+	}
+
+	_, addr, taken := serve(t, k)
+	var log bytes.Buffer
+	sender := NewSender(id, zerolog.New(&log).Level(zerolog.WarnLevel))
+	defer sender.Close()
+	for kind, warned := range map[control.MessageKind]bool{"dance": true, control.MessageJoin: false} {
+		log.Reset()
+		m := hello("cn002")
+		if m.Kind = kind; !warned {
+			m.Cluster = "miso" // it was understood
+		}
+		sender.complain(addr, &m, sender.call(t.Context(), addr, &payload{message: m}))
+		var line struct{ Level, Error, To, Kind string }
+		if log.Len() > 0 != warned {
+			t.Errorf("%s: logged %q", kind, &log)
+		} else if warned {
+			if err := json.Unmarshal(log.Bytes(), &line); err != nil || line.Level != "warn" || line.To != addr || line.Kind != "dance" ||
+				!strings.Contains(line.Error, `unknown kind "dance"`) || !strings.HasSuffix(line.Error, "another version of rollcalld?") {
+				t.Errorf("logged %q: %v", &log, err)
+			}
+		}
+	}
+	if len(taken) != 0 {
+		t.Error("a message was taken")
+	}
+}
+
+// TestNewerAnswerIsRead: of what a daemon of a later version answers to a question, what is known is read.
+func TestNewerAnswerIsRead(t *testing.T) {
+	k := key.Generate()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	answers := map[string]string{
+		StructurePath: `{"leaders":{"0":"cn001"},"seats":["cn001"],"later":{"x":1}}`,
+		ChangePath:    `{"kind":"yawned","rounds_used":1,"later":1,"evidence":[{"name":"cn003","later":[]}]}`,
+		HeldPath:      `{"asked":2,"later":1,"views":[{"epoch":7,"later":1}]}`,
+	}
+	newer := &http.Server{TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, answers[r.URL.Path])
+	})}
+	served := make(chan error)
+	go func() { served <- newer.ServeTLS(l, "", "") }()
+	defer func() { newer.Close(); <-served }()
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	addr := l.Addr().String()
+	if d, err := sender.AskStructure(t.Context(), addr); err != nil || d.Leaders[0] != "cn001" {
+		t.Errorf("structure: %+v, %v", d, err)
+	}
+	if d, err := sender.AskChange(t.Context(), addr, Change{}); err != nil || d.RoundsUsed != 1 || len(d.Evidence) != 1 || d.Evidence[0].Name != "cn003" {
+		t.Errorf("change: %+v, %v", d, err)
+	}
+	if d, err := sender.Ask(t.Context(), addr, OfNode); err != nil || d.Asked != 2 || len(d.Views) != 1 || d.Views[0].Epoch != 7 {
+		t.Errorf("held: %+v, %v", d, err)
+	}
+}
+
+// TestOlderDaemonIsToldInItsForm: the first releases refuse a record with fields that they do not know.
+func TestOlderDaemonIsToldInItsForm(t *testing.T) {
+	k := key.Generate()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	taken := make(chan string, 4)
+	older := &http.Server{TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		text, err := io.ReadAll(unpack(r.Body, r.Header.Get("Content-Encoding")))
+		if err != nil || bytes.Contains(text, []byte(`"settled"`)) || bytes.Contains(text, []byte(`"lost"`)) || bytes.Contains(text, []byte(`"generation"`)) {
+			http.Error(w, `not a message: json: unknown field "generation"`, http.StatusBadRequest)
+			return
+		}
+		taken <- string(text)
+		w.WriteHeader(http.StatusNoContent)
+	})}
+	served := make(chan error)
+	go func() { served <- older.ServeTLS(l, "", "") }()
+	defer func() { older.Close(); <-served }()
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	m := hello("cn002")
+	m.Kind, m.Version = control.MessageState, 1
+	m.State = &control.FoundState{Lost: true, Record: control.InstanceRecord{Instance: 7, Generation: 2, Settled: true}}
+	if err := sender.call(t.Context(), l.Addr().String(), &payload{message: m}); err != nil || !strings.Contains(<-taken, `"instance":7`) {
+		t.Errorf("an older daemon was not told: %v", err)
+	}
+	if !m.State.Lost || !m.State.Record.Settled {
+		t.Error("the message itself has changed")
+	}
+	m.Kind, m.Version = control.MessagePropose, 2
+	if err := sender.call(t.Context(), l.Addr().String(), &payload{message: m}); err == nil {
+		t.Error("an older daemon was asked to vote for a generation")
+	}
+}
+
+// TestExpectedIsToldAndHeard: what is expected is told and asked for with the key, and whoever calls a daemon, for
+// whatever reason, hears when that one heard last.
+func TestExpectedIsToldAndHeard(t *testing.T) {
+	k := key.Generate()
+	server, addr, taken := serve(t, k)
+	at := time.UnixMilli(1_766_000_000_123)
+	known := &Expected{Heard: at, Said: []Said{{Nodes: "cn[001-004]", Expected: publish.Expected{Why: "DIMMs", Until: at.Add(time.Hour)}}}}
+	server.Expected, server.Heard = func() *Expected { return known }, func() time.Time { return at }
+	var told *Expected
+	server.TakeExpected = func(_ context.Context, of Scope, all *Expected) (*publish.VerifyDocument, error) {
+		if told = all; of == OfCluster {
+			return nil, errors.New("in no group yet")
+		}
+		return &publish.VerifyDocument{Silent: []string{"cn009"}}, nil
+	}
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	heard := make(chan time.Time, 9)
+	sender.Heard = func(from string, at time.Time) {
+		if from == addr {
+			heard <- at
+		}
+	}
+	if got, err := sender.AskExpected(t.Context(), addr); err != nil || !cmp.Equal(got, known) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	if d, err := sender.TellExpected(t.Context(), addr, OfGroup, known); err != nil || !cmp.Equal(told, known) || len(d.Silent) != 1 {
+		t.Errorf("told %+v, got %+v, %v", told, d, err)
+	}
+	if _, err := sender.TellExpected(t.Context(), addr, OfCluster, known); err == nil || !strings.Contains(err.Error(), "in no group yet") {
+		t.Errorf("got %v, want what the daemon said", err)
+	}
+	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
+	<-taken
+	for range 4 {
+		if got := <-heard; !got.Equal(at) {
+			t.Errorf("heard of %v, want %v", got, at)
+		}
+	}
+	stranger := identity(t, key.Generate(), "tofu", "cn002").clientTLS()
+	if _, err := do(stranger, http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", known); err == nil {
+		t.Error("who has another key was listened to")
+	}
+	for _, body := range []any{"no", map[string]any{"said": strings.Repeat("x", expectedMax)}} {
+		if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", body); err != nil || answer.StatusCode != http.StatusBadRequest {
+			t.Errorf("%.10v: %v, %v", body, answer, err)
+		}
+	}
+}

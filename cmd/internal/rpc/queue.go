@@ -1,0 +1,159 @@
+package rpc
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control"
+)
+
+// queueMax is the number of transfers that may wait for one destination. Another one displaces the oldest.
+const queueMax = 64
+
+// transfer is one message, or all parts of one content. It is queued, replaced and dropped as a whole, because the
+// receiver can use a content only if its parts arrive in order.
+type transfer struct {
+	topic  topic
+	parts  []*payload
+	sent   int // the number of parts whose call has begun
+	queued time.Time
+}
+
+// topic identifies what a message is about. A message makes an earlier one with the same topic obsolete.
+type topic struct {
+	kind     control.MessageKind
+	level    uint8
+	group    uint16
+	seat     bool
+	instance uint32
+	version  uint64 // a roster version, a generation, or the ID of a VM command
+	name     string
+	status   control.AnswerStatus
+	holds    bool
+	epoch    bool // whether the message reports a decided view
+	inquiry  bool
+
+	// delta is the payload of a small content. Each delta builds on the previous one, so none replaces another. If a
+	// large content is replaced, the receiver requests what it lacks.
+	delta *payload
+}
+
+func topicOf(p *payload) topic {
+	m := &p.message
+	t := topic{
+		kind: m.Kind, level: m.Level, group: m.Group, seat: m.Seat, instance: m.Instance, version: m.Version, name: m.Name,
+		holds: m.Holds, epoch: m.Epoch != 0, inquiry: m.Inquiry != control.Inquiry{},
+	}
+	if m.Answer != nil {
+		t.status = m.Answer.Status
+	}
+	if m.Kind == control.MessageWant { // only the newest base matters
+		t.version = 0
+	}
+	if m.Content != nil && !isLargeContent(m) {
+		t.delta = p
+	}
+	return t
+}
+
+func isLargeContent(m *control.Message) bool {
+	return m.Content != nil && (m.Content.Parts > 1 || len(m.Content.Body) >= packMin)
+}
+
+// isComplete reports whether all parts of the transfer have been added.
+func (t *transfer) isComplete() bool {
+	c := t.parts[0].message.Content
+	return c == nil || len(t.parts) >= c.Parts
+}
+
+// queue holds the messages for one destination.
+type queue struct {
+	current *transfer // the transfer that has begun, if any; it is never replaced
+	waiting []*transfer
+	filling *transfer // the transfer that expects more parts, if any
+}
+
+// add queues a message, and returns the number of messages that it dropped to make room.
+func (q *queue) add(p *payload, now time.Time) (dropped int) {
+	if c := p.message.Content; c != nil && c.Part > 0 {
+		q.addPart(p)
+		return 0
+	}
+	t := &transfer{topic: topicOf(p), parts: []*payload{p}, queued: now}
+	q.filling = nil
+	if q.current != nil && isLargeContent(&p.message) && q.current.parts[0].holds(&p.message) {
+		return 0 // the receiver repeated its request while the content is on its way
+	}
+	if i := slices.IndexFunc(q.waiting, func(old *transfer) bool { return old.topic == t.topic }); i >= 0 {
+		if old := q.waiting[i]; old.parts[0].holds(&p.message) {
+			old.queued = now // a repeat keeps its position, so that it cannot starve
+			return 0
+		}
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+	}
+	if len(q.waiting) >= queueMax {
+		dropped = len(q.waiting[0].parts)
+		q.waiting = slices.Delete(q.waiting, 0, 1)
+	}
+	q.waiting = append(q.waiting, t)
+	if !t.isComplete() {
+		q.filling = t
+	}
+	return dropped
+}
+
+// addPart appends a later part to its transfer. It ignores the part if the first one was ignored or has failed.
+func (q *queue) addPart(p *payload) {
+	t := q.filling
+	if t == nil || t.topic != topicOf(p) || p.message.Content.Part != len(t.parts) {
+		return
+	}
+	if t.parts = append(t.parts, p); t.isComplete() {
+		q.filling = nil
+	}
+}
+
+// peek returns the next message, or nil if there is none.
+func (q *queue) peek() *payload {
+	switch t := q.current; {
+	case t != nil && t.sent < len(t.parts):
+		return t.parts[t.sent]
+	case len(q.waiting) > 0:
+		return q.waiting[0].parts[0]
+	}
+	return nil
+}
+
+// pop marks the message that peek returned as in flight.
+func (q *queue) pop() {
+	if t := q.current; t == nil || t.sent == len(t.parts) {
+		q.current = q.waiting[0]
+		q.waiting = slices.Delete(q.waiting, 0, 1)
+	}
+	q.current.sent++
+}
+
+// delivered records that the message in flight has arrived.
+func (q *queue) delivered() {
+	if t := q.current; t.sent == len(t.parts) && t != q.filling {
+		q.current = nil
+	}
+}
+
+// abort records that the message in flight has failed. It drops the remaining parts of that message, and all messages
+// that were queued before the given time. It returns their number.
+func (q *queue) abort(before time.Time) (dropped int) {
+	dropped = len(q.current.parts) - q.current.sent
+	if q.filling == q.current {
+		q.filling = nil
+	}
+	q.current = nil
+	q.waiting = slices.DeleteFunc(q.waiting, func(t *transfer) bool {
+		stale := t.queued.Before(before)
+		if stale {
+			dropped += len(t.parts)
+		}
+		return stale
+	})
+	return dropped
+}

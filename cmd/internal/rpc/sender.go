@@ -1,0 +1,277 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/control"
+)
+
+const (
+	sendTimeout  = 5 * time.Second // for one message, including its connection
+	complaintMax = 256             // bytes of an error text from another daemon
+)
+
+// Sender sends messages without a guarantee of delivery. Each destination has its own queue and goroutine, so a dead or
+// slow destination delays only its own messages. Messages to one destination arrive in order.
+type Sender struct {
+	// Heard is told when a daemon that answered heard last which nodes are expected to be down. Set it before the first
+	// call; nil: nobody wants to know.
+	Heard func(from string, at time.Time)
+
+	// Take receives the answers that arrive in the HTTP response to a join, like Server.Take. Set it before the first
+	// call. If it is nil, the sender does not ask for such answers.
+	Take func(m control.Message, processed func()) error
+
+	identity *Identity
+	client   http.Client
+	lasting  http.Client // for messages to daemons to which connections stand
+	replying http.Client // for low-priority replies, so that their connections evict no others
+	standing standing
+	context  context.Context
+	cancel   context.CancelFunc
+	log      zerolog.Logger
+	done     sync.WaitGroup
+	ways     ways
+	peers    peers
+	attempts attempts
+	payloads payloads
+	failing  failing
+	deaf     failing // this daemon is to them
+
+	gate, replyGate sync.Mutex // see gatedConn
+	replyRate       rateLimit
+
+	mu       sync.Mutex
+	outboxes outboxes
+	joins    map[string]*openJoin // by the RPC address of the joining node
+
+	sent   atomic.Uint64
+	failed atomic.Uint64
+	prober prober
+}
+
+// NewSender returns a sender that shows the identity. Close ends it.
+func NewSender(id *Identity, log zerolog.Logger) *Sender {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &Sender{
+		identity: id,
+		context:  ctx,
+		cancel:   cancel,
+		log:      log.Sample(&zerolog.LevelSampler{WarnSampler: &zerolog.BurstSampler{Burst: 5, Period: time.Minute}}),
+		joins:    map[string]*openJoin{},
+	}
+	s.client, s.lasting = s.newClient(keepAlive, idleMax), s.newClient(standingFor, idleMax)
+	s.replying = s.newClient(keepAlive, replyIdleMax)
+	return s
+}
+
+// Know takes in by which rails a peer's daemon can be called: where its address does not answer, the
+// others are tried.
+func (s *Sender) Know(p *control.Peer) { s.ways.know(p) }
+
+// CalledBy is Know for a peer whose message has just come: what waits for its host to answer waits no longer.
+func (s *Sender) CalledBy(p *control.Peer) {
+	s.Know(p)
+	s.attempts.calledBy(p.RPC, time.Now())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if box := s.outboxes.find(p.RPC); box != nil {
+		box.resetBackoff()
+	}
+}
+
+// Reconnect lets go of connections that stand, for after a change of the keys.
+func (s *Sender) Reconnect() {
+	s.client.CloseIdleConnections()
+	s.lasting.CloseIdleConnections()
+	s.replying.CloseIdleConnections()
+}
+
+// Counts tells how many messages got through and how many did not.
+func (s *Sender) Counts() (sent, failed uint64) { return s.sent.Load(), s.failed.Load() }
+
+// Failing lists the addresses that cannot be called of late.
+func (s *Sender) Failing() []Failing { return s.failing.list() }
+
+// Send queues a message and returns immediately. Nothing that the message points to may change afterwards.
+func (s *Sender) Send(l control.Envelope) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.context.Err() != nil || s.divert(l.To, &l.Message) {
+		return
+	}
+	box, evicted := s.outboxes.open(s.context, l.To, s.isLowPriorityReply(l.To, &l.Message))
+	dropped := box.add(s.payloads.of(&l.Message), time.Now())
+	s.failed.Add(uint64(evicted + dropped))
+	if !box.running {
+		box.running = true
+		s.done.Go(func() { s.deliver(box) })
+	}
+}
+
+// isLowPriorityReply reports whether a message answers a node outside this host's groups. Only such messages can have
+// as many destinations as the cluster has nodes.
+func (s *Sender) isLowPriorityReply(to string, m *control.Message) bool {
+	return (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && Deferrable(m) && !s.peers.hasAddress(to)
+}
+
+// Finish returns when all that was sent has arrived, or failed to.
+func (s *Sender) Finish() { s.done.Wait() }
+
+// Close gives up what is queued and under way.
+func (s *Sender) Close() {
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	s.done.Wait()
+	s.Reconnect()
+}
+
+// deliver sends the messages of one outbox until it is empty or evicted.
+func (s *Sender) deliver(box *outbox) {
+	for {
+		p, wait := s.next(box)
+		switch {
+		case wait > 0:
+			box.sleep(wait)
+		case p == nil:
+			return
+		default:
+			s.attempt(box, p)
+		}
+	}
+}
+
+// next returns the next message of an outbox, or the time to wait for it. It returns neither if deliver must end.
+func (s *Sender) next(box *outbox) (p *payload, wait time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p = box.peek(); p == nil || box.ctx.Err() != nil {
+		s.outboxes.release(box)
+		return nil, 0
+	}
+	limit := backoffMaxOther
+	if p.message.Kind == control.MessageJoin || s.peers.hasAddress(box.to) {
+		limit = backoffMaxPeer
+	}
+	now := time.Now()
+	if wait = box.backoff(limit, now); wait > 0 {
+		return nil, wait
+	}
+	s.outboxes.touch(box)
+	box.begin(now)
+	return p, 0
+}
+
+// attempt sends one message and records the result.
+func (s *Sender) attempt(box *outbox, p *payload) {
+	err := s.call(box.ctx, box.to, p)
+	if isNetworkError(err) && s.ways.several(box.to) { // the connection may have used a rail that has died
+		err = s.call(box.ctx, box.to, p)
+	}
+	s.mu.Lock()
+	dropped := box.end(err, time.Now())
+	s.mu.Unlock()
+	if err == nil {
+		s.failing.note(box.to, nil)
+		s.sent.Add(1)
+		return
+	}
+	s.failed.Add(uint64(1 + dropped))
+	if box.ctx.Err() == nil && !errors.Is(err, errOverloaded) { // otherwise the destination is not at fault
+		s.complain(box.to, &p.message, err)
+	}
+}
+
+// isNetworkError reports whether a call failed without a response from the other daemon.
+func isNetworkError(err error) bool {
+	var failed *url.Error
+	return errors.As(err, &failed)
+}
+
+// notTaken is what a daemon answered to a message that it did not take.
+type notTaken struct {
+	to, why string
+	status  int
+}
+
+func (e *notTaken) Error() string {
+	return fmt.Sprintf("call %s: %d %s: %s", e.to, e.status, http.StatusText(e.status), e.why)
+}
+
+// complain tells of a message that did not get through.
+func (s *Sender) complain(to string, m *control.Message, err error) {
+	level := zerolog.DebugLevel
+	err, wrong := explain(err)
+	if wrong {
+		level = zerolog.WarnLevel
+	}
+	if s.peers.hasAddress(to) {
+		s.failing.makeRoom(to)
+	}
+	s.failing.note(to, err)
+	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
+}
+
+// call sends a message, to a daemon of the first releases in their form.
+func (s *Sender) call(ctx context.Context, to string, p *payload) error {
+	err := s.post(ctx, to, p)
+	if refused := (*notTaken)(nil); errors.As(err, &refused) && refused.status == http.StatusBadRequest {
+		if first, ok := p.message.InFirstForm(); ok {
+			return s.post(ctx, to, &payload{message: first})
+		}
+	}
+	return err
+}
+
+func (s *Sender) post(ctx context.Context, to string, p *payload) error {
+	client, why := s.route(to, &p.message)
+	r, err := p.request(withPurpose(ctx, why), to)
+	if err != nil {
+		return err
+	}
+	inline := p.message.Kind == control.MessageJoin && s.Take != nil
+	if inline {
+		r.Header.Set(inlineHeader, "1")
+	}
+	answer, err := client.Do(r)
+	if err != nil {
+		return err // names method and address
+	}
+	defer answer.Body.Close()
+	s.heedBack(to, answer)
+	switch {
+	case answer.StatusCode == http.StatusNoContent:
+		return nil
+	case answer.StatusCode == http.StatusOK && inline:
+		return s.takeInline(to, answer)
+	}
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
+	return &notTaken{to, string(bytes.TrimSpace(text)), answer.StatusCode}
+}
+
+// route chooses the connection pool for a message, and the purpose of a connection that has to be opened for it.
+func (s *Sender) route(to string, m *control.Message) (*http.Client, purpose) {
+	why := forPriority
+	if Deferrable(m) {
+		why = forRequest
+	}
+	switch {
+	case s.standing.has(to, time.Now()):
+		return &s.lasting, forPriority
+	case s.isLowPriorityReply(to, m):
+		return &s.replying, forReply
+	}
+	return &s.client, why
+}

@@ -1,0 +1,154 @@
+package rpc
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/key"
+	"rollcall/control"
+	"rollcall/tests/must"
+)
+
+// counting counts the connections that it accepts.
+type counting struct {
+	net.Listener
+	n, open atomic.Int64
+}
+
+// countedConn reports to its listener when it is closed.
+type countedConn struct {
+	*net.TCPConn
+	closed func()
+}
+
+func (c *countedConn) Close() error {
+	c.closed()
+	return c.TCPConn.Close()
+}
+
+func (c *counting) Accept() (net.Conn, error) {
+	conn, err := c.Listener.Accept()
+	if err == nil {
+		c.n.Add(1)
+		c.open.Add(1)
+		conn = &countedConn{conn.(*net.TCPConn), sync.OnceFunc(func() { c.open.Add(-1) })}
+	}
+	return conn, err
+}
+
+// end is a daemon's two parts in calls.
+type end struct {
+	*Sender
+	server         *Server
+	address        string
+	accepted, open *atomic.Int64
+	taken          chan control.Message
+	answers        atomic.Pointer[control.Message] // if set, replies to each message in place of taken
+}
+
+func newEnd(t testing.TB, k key.Key, name string) *end {
+	t.Helper()
+	inner, err := Listen("127.0.0.1:0")
+	must.Do(t, err)
+	id, l, done := identity(t, k, "tofu", name), &counting{Listener: inner}, make(chan error)
+	e := &end{Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1)}
+	s := &Server{Cluster: "tofu", Identity: id, Sender: e.Sender, KeepBack: e.KeepBack, Log: zerolog.Nop()}
+	s.Take = func(m control.Message, processed func()) error {
+		defer processed()
+		if answer := e.answers.Load(); answer != nil {
+			e.Send(control.Envelope{To: m.From.RPC, Message: *answer})
+		} else {
+			e.taken <- m
+		}
+		return nil
+	}
+	e.server = s
+	go func() { done <- s.Serve(t.Context(), l) }()
+	t.Cleanup(func() { <-done; e.Close() })
+	return e
+}
+
+// TestConnectionsStand: a message to a daemon that will be called makes no connection, nor does one back.
+func TestConnectionsStand(t *testing.T) {
+	k := key.Generate()
+	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	a.Keep(a.address, []string{b.address})
+	a.Finish()
+	b.Finish()
+	if there, back := b.accepted.Load(), a.accepted.Load(); there != 1 || back != 1 {
+		t.Fatalf("%d connections stand there and %d back, want 1 each", there, back)
+	}
+	a.Send(control.Envelope{To: b.address, Message: hello("cn001")})
+	b.Send(control.Envelope{To: a.address, Message: hello("cn002")})
+	<-a.taken
+	<-b.taken
+	if n := a.accepted.Load() + b.accepted.Load() - 2; n != 0 {
+		t.Errorf("%d connections were made for messages, want none", n)
+	}
+}
+
+// TestKeepBackNeedsAnAddress: earlier versions name none.
+func TestKeepBackNeedsAnAddress(t *testing.T) {
+	k := key.Generate()
+	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	for _, header := range []http.Header{{}, {keepHeader: {"no port"}}, {keepHeader: {strings.Repeat("n", control.RPCMax) + ":1"}}} {
+		a.touch(b.address, header)
+		a.Finish()
+	}
+	b.standing.mu.Lock()
+	defer b.standing.mu.Unlock()
+	if n := b.accepted.Load(); n != 1 || len(b.standing.asked) > 0 {
+		t.Errorf("%d connections were made, and some kept back to %v; want one, and to nobody", n, b.standing.asked)
+	}
+}
+
+func TestKeptBackForAWhile(t *testing.T) {
+	var k standing
+	now := time.Now()
+	for i := range idleMax {
+		k.ask(fmt.Sprint("a", i), now)
+	}
+	if k.ask("more", now) || k.has("more", now) {
+		t.Errorf("more than %d are kept", idleMax)
+	}
+	if !k.ask("a0", now.Add(standingTouch)) {
+		t.Error("one that asks again has no room")
+	}
+	if now = now.Add(standingFor); !k.has("a0", now) || k.has("a1", now) || !k.ask("more", now) {
+		t.Errorf("after %v, those that did not ask again are to make room", standingFor)
+	}
+}
+
+// TestStandingAreUsedByTurns: however many connections are to stand, few are used at once, and each again only after a
+// while.
+func TestStandingAreUsedByTurns(t *testing.T) {
+	var k standing
+	now := time.Now()
+	var all []string
+	for i := range 2*standingMost + 1 {
+		all = append(all, fmt.Sprint("a", i))
+	}
+	var due []string
+	for range 3 {
+		now = now.Add(time.Second)
+		due = append(due, k.due(all, now)...)
+	}
+	if !slices.Equal(due, all) {
+		t.Errorf("used %v, want each once", due)
+	}
+	if due := k.due(all, now); len(due) > 0 {
+		t.Errorf("used %v again at once", due)
+	}
+	if due := k.due(all[1:], now.Add(standingTouch)); len(due) != standingMost || due[0] != all[1] || k.has(all[0], now) {
+		t.Errorf("used %v later", due)
+	}
+}

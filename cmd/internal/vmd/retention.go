@@ -1,0 +1,127 @@
+package vmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"rollcall/view/publish"
+)
+
+// expiryDelay is how long the daemon must have allowed expiry without a break before a disk is deleted. A host that has
+// just rejoined may not know yet about network maintenance that was announced while it was away.
+const expiryDelay = time.Minute
+
+// retention is the reconciler's state for retained disks.
+type retention struct {
+	retainedDisks
+	requests chan diskRequest
+	allowed  time.Time       // since when the daemon has allowed expiry; zero if it does not
+	logged   map[string]bool // the names of the disks that have been logged
+}
+
+// expireDisks logs newly retained disks and deletes expired ones. It returns when it should be called again.
+func (h *hands) expireDisks(wanted *publish.HostedDocument, now time.Time) time.Duration {
+	r, next := &h.retention, retryLast
+	if !wanted.ExpireDisks || h.silent.Load() {
+		r.allowed = time.Time{}
+	} else if r.allowed.IsZero() {
+		r.allowed = now
+	}
+	disks, err := r.list()
+	if err != nil {
+		h.log.Error().Err(err).Send()
+	}
+	logged := r.logged
+	r.logged = map[string]bool{}
+	for i := range disks {
+		d := &disks[i]
+		if r.logged[d.Name] = true; !logged[d.Name] {
+			h.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("retaining a disk that the VM no longer uses")
+		}
+		if d.Expires.IsZero() || r.allowed.IsZero() {
+			continue
+		}
+		if left := max(d.Expires.Sub(now), r.allowed.Add(min(expiryDelay, r.period)).Sub(now)); left > 0 {
+			next = min(next, left)
+		} else if err := r.remove(d); err != nil {
+			h.log.Error().Err(err).Send()
+		} else {
+			h.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("deleted a retained disk because it has expired")
+		}
+	}
+	return next
+}
+
+// diskRequest is a request on its way to the reconciler's loop, which alone changes the directories of VMs.
+type diskRequest struct {
+	publish.DiskRequest
+	result chan error
+}
+
+// A restore waits up to restoreWait for the daemon to report that the VM is stopped, and checks every restoreRetry.
+const (
+	restoreWait  = time.Second
+	restoreRetry = 50 * time.Millisecond
+)
+
+// notStoppedError means that a disk cannot be restored yet. Its value is the name of the VM.
+type notStoppedError string
+
+func (e notStoppedError) Error() string {
+	return fmt.Sprintf("%s is not stopped with its disk on this host", string(e))
+}
+
+// RetainedDisks implements publish.DiskManager.
+func (h *hands) RetainedDisks(context.Context) (publish.DisksDocument, error) {
+	disks, err := h.retention.list()
+	return publish.DisksDocument{Schema: publish.Schema, Disks: disks}, err
+}
+
+// ChangeDisk implements publish.DiskManager.
+func (h *hands) ChangeDisk(ctx context.Context, r publish.DiskRequest) error {
+	for deadline := time.Now().Add(restoreWait); ; time.Sleep(restoreRetry) {
+		request := diskRequest{r, make(chan error, 1)}
+		select {
+		case h.retention.requests <- request:
+		case <-ctx.Done():
+			return fmt.Errorf("%s the retained disk %.80s: rollcall-vmd is busy: %w", r.Kind, r.Disk, ctx.Err())
+		}
+		err := <-request.result
+		if early := notStoppedError(""); !errors.As(err, &early) || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
+// applyDiskRequest deletes or restores a retained disk. wanted is nil if the daemon has not answered yet.
+func (h *hands) applyDiskRequest(r publish.DiskRequest, wanted *publish.HostedDocument) error {
+	d, err := h.retention.find(r.Disk)
+	if err != nil {
+		return err
+	}
+	if r.Kind == publish.DiskDelete {
+		err = h.retention.remove(d)
+	} else {
+		err = h.restoreDisk(d, wanted)
+	}
+	if err == nil {
+		h.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Str("request", r.Kind).Msg("changed a retained disk at the operator's request")
+	}
+	return err
+}
+
+// restoreDisk gives a retained disk back to its VM. The cluster must have agreed that the VM's disk is on this host,
+// because otherwise the reconciler would retain the disk again.
+func (h *hands) restoreDisk(d *publish.RetainedDisk, wanted *publish.HostedDocument) error {
+	m := h.machines[d.MachineID]
+	if wanted == nil || !wanted.Valid || !slices.Contains(wanted.Keep, d.MachineID) || m != nil && m.now != nil {
+		return notStoppedError(d.Machine)
+	}
+	if m == nil {
+		h.machines[d.MachineID] = &machine{folder: folderOf(h.dir, d.Machine, d.MachineID), report: publish.MachineReport{ID: d.MachineID}}
+	}
+	return h.retention.restore(d)
+}

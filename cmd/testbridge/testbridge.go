@@ -1,0 +1,67 @@
+// Package testbridge gives the lab and the tests in tests/ access to a few names from cmd/internal, which Go does not
+// let them import directly. It is not a supported API, and no shipped command imports it.
+package testbridge
+
+import (
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/statuspage"
+	"rollcall/cmd/internal/vmd/qemu"
+)
+
+// The types that tests use.
+type (
+	Config    = config.Config
+	KeyRing   = key.Ring
+	RPCSender = rpc.Sender
+	RPCServer = rpc.Server
+	Policy    = schedule.Policy
+)
+
+// The constants that tests use.
+const (
+	DefaultQuarantine = config.DefaultQuarantine
+	RecordFile        = statedir.RecordFile
+	StateFileMode     = statedir.Mode
+	QEMUEmulated      = qemu.Emulated
+	QEMUOperatorFile  = qemu.OperatorFile
+)
+
+// The functions that read and write a daemon's files.
+var (
+	LoadConfig    = config.Load
+	RegistersPath = config.Registers
+	CreateKey     = key.Create
+	LoadKey       = key.Load
+	LoadRecord    = statedir.LoadRecord
+	ReplaceFile   = disk.Replace
+)
+
+// The functions that let a test act as a daemon on the network.
+var (
+	ListenRPC         = rpc.Listen
+	NewRPCIdentity    = rpc.NewIdentity
+	NewRPCSender      = rpc.NewSender
+	StatusPageHandler = statuspage.Handler
+)
+
+// The functions that schedule the lab's processes.
+var (
+	FIFO       = schedule.FIFO
+	RoundRobin = schedule.RoundRobin
+	Nice       = schedule.Nice
+	ForkNormal = schedule.ForkNormal
+	Reap       = schedule.Reap
+)
+
+// The functions that start test VMs.
+var (
+	QEMUAddress       = qemu.Address
+	QEMUEmulatedClock = qemu.EmulatedClock
+	QEMUTap           = qemu.Tap
+	TryQEMU           = qemu.Try
+)

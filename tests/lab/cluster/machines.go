@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/testbridge"
+	"rollcall/view/hostlist"
+)
+
+const machinesBridge = "machines"
+
+// Images is the folder of what the cluster's virtual machines may boot. Everybody may read it.
+func (c *Cluster) Images() string { return imagesDir(c.options.Lab) }
+
+func imagesDir(lab string) string { return filepath.Join(labDir(lab), "images") }
+
+// Machines is the folder of the node's virtual machines.
+func (n *Node) Machines() string { return filepath.Join(n.Dir, "vmd") }
+
+func (n *Node) vmdFile() string { return filepath.Join(n.Dir, "vmd.pid") }
+
+// VMDLog is where the output of the node's rollcall-vmd goes.
+func (n *Node) VMDLog() string { return filepath.Join(n.Dir, "vmd.log") }
+
+// machinesRail is the number of the rail that virtual machines use, behind those that the daemons serve.
+func (o *Options) machinesRail() int { return max(o.Rails, 1) }
+
+// virtual is the section of a node's configuration.
+func (n *Node) virtual(o *Options) string {
+	disks := ""
+	if o.Disks {
+		disks = fmt.Sprintf("disks     = %q\n", filepath.Join(labDir(n.Lab), "disks"))
+	}
+	return fmt.Sprintf(`
+[virtual]
+hosts     = %q
+bridge    = %q
+addresses = "10.79.0.0/24"
+cpus      = 8
+memory    = "2G"
+images    = %q
+dir       = %q
+%s`, hostlist.Fold(o.Machines), machinesBridge, imagesDir(n.Lab), n.Machines(), disks)
+}
+
+// StartVMD starts rollcall-vmd on the named nodes.
+func (c *Cluster) StartVMD(names ...string) error {
+	return c.each(names, func(n *Node) error {
+		if err := c.network.Inside(n.Name, func() error { return addMachinesBridge(n, c.options.machinesRail()) }); err != nil {
+			return err
+		}
+		if err := os.Chmod(n.Dir, 0o711); err != nil { // the users of machines pass through it
+			return fmt.Errorf("let machines have their files: %w", err)
+		}
+		d, err := c.launch(n, filepath.Join(filepath.Dir(n.build), "rollcall-vmd"), n.VMDLog())
+		if err != nil {
+			return err
+		}
+		go testbridge.Reap(d)
+		p, err := identify(d.Process.Pid)
+		if err != nil {
+			return fmt.Errorf("rollcall-vmd ended at once: see %s", n.VMDLog())
+		}
+		return writeJSON(n.vmdFile(), p)
+	})
+}
+
+// EndVMD ends rollcall-vmd on the named nodes, whose machines go on.
+func (c *Cluster) EndVMD(names ...string) error {
+	return c.each(names, func(n *Node) error {
+		p, err := recorded(n.vmdFile())
+		if err != nil {
+			return err
+		}
+		h, err := p.open()
+		if err != nil {
+			return fmt.Errorf("rollcall-vmd: %w", err)
+		}
+		defer h.close()
+		if err := h.signal(syscall.SIGTERM); err != nil {
+			return err
+		}
+		return h.wait(patience)
+	})
+}
+
+// addMachinesBridge joins the node's machines to those of others, unless that is done; the caller is in the node's
+// namespace.
+func addMachinesBridge(n *Node, rail int) error {
+	on := n.OnRail(rail)
+	port, err := netlink.LinkByName(on.Interface())
+	if err != nil {
+		return fmt.Errorf("find %s: %w", on.Interface(), err)
+	}
+	snooping := false // it would learn from the silence of machines
+	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: machinesBridge}, MulticastSnooping: &snooping}
+	if err := netlink.LinkAdd(bridge); errors.Is(err, unix.EEXIST) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("add bridge for machines: %w", err)
+	}
+	at := &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(10, 79, 0, byte(255-n.Number)), Mask: net.CIDRMask(24, 32)}}
+	if err := errors.Join(netlink.LinkSetMaster(port, bridge), netlink.AddrAdd(bridge, at), netlink.LinkSetUp(bridge)); err != nil {
+		return fmt.Errorf("set bridge for machines up: %w", err)
+	}
+	return nil
+}
+
+// mark is in the environment of all that was started on the node, and of what that started in turn.
+func (n *Node) mark() string { return "ROLLCALL_LAB_NODE=" + n.Lab + "/" + n.Name }
+
+// endAll ends whatever runs on the node, which virtual machines do also after the program that started them.
+func (n *Node) endAll() error {
+	for {
+		holds, err := n.marked()
+		if err != nil || len(holds) == 0 {
+			return err
+		}
+		for _, h := range holds {
+			err = errors.Join(err, h.signal(syscall.SIGKILL))
+		}
+		for _, h := range holds {
+			err = errors.Join(err, h.wait(patience))
+			h.close()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// marked takes hold of the processes that carry the node's mark.
+func (n *Node) marked() (holds []handle, err error) {
+	all, err := os.ReadDir("/proc")
+	if err != nil {
+		return nil, fmt.Errorf("list processes: %w", err)
+	}
+	for _, entry := range all {
+		pid, err := strconv.Atoi(entry.Name())
+		if err != nil {
+			continue
+		}
+		p, err := identify(pid)
+		if err != nil {
+			continue
+		}
+		environment, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "environ"))
+		if err != nil || !bytes.Contains(append([]byte{0}, environment...), []byte("\x00"+n.mark()+"\x00")) {
+			continue
+		}
+		if h, err := p.open(); err == nil {
+			holds = append(holds, h)
+		}
+	}
+	return holds, nil
+}

@@ -1,0 +1,133 @@
+package load
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"rollcall/control"
+	"rollcall/tests/lab/cluster"
+)
+
+// patience bounds each wait for the real daemons, and for the process that plays the other nodes.
+const patience = 90 * time.Second
+
+// lab is a cluster of three groups of three real nodes, whose configuration also lists the played nodes. The first
+// node of each real group is a founder.
+type lab struct {
+	*cluster.Cluster
+	options  Options
+	played   int
+	founders []string
+	watch    *cluster.Watch
+
+	crowd    *exec.Cmd // nil until the played nodes have been started
+	errors   bytes.Buffer
+	requests *json.Encoder
+	replies  *json.Decoder
+}
+
+// build creates the lab, and starts nothing.
+func build(o Options, played int) (*lab, error) {
+	if err := checkCount(played); err != nil {
+		return nil, err
+	}
+	c, err := cluster.Build(cluster.Options{
+		Lab: o.Lab, Daemon: o.Daemon, Tied: true, Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond, FoundWait: o.FoundWait,
+	})
+	if err != nil {
+		return nil, err
+	}
+	l := &lab{Cluster: c, options: o, played: played}
+	for _, group := range c.Groups() {
+		l.founders = append(l.founders, group[0])
+	}
+	if err = l.addPlayedGroups(); err == nil {
+		l.watch, err = c.Watch(c.Names()...)
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Down())
+	}
+	return l, nil
+}
+
+// addPlayedGroups appends the played nodes to the configuration of each real node.
+func (l *lab) addPlayedGroups() error {
+	var groups []byte
+	for g := range groupsOf(l.played) {
+		first, last := g*control.Slots, min((g+1)*control.Slots, l.played)-1
+		groups = fmt.Appendf(groups, "\n[[group]]\nid = %d\nnodes = \"p[%s-%s]\"\n", len(l.founders)+g, playedName(first)[1:], playedName(last)[1:])
+	}
+	for _, n := range l.Nodes() {
+		text, err := os.ReadFile(n.Config())
+		if err == nil {
+			err = os.WriteFile(n.Config(), append(text, groups...), 0o644)
+		}
+		if err != nil {
+			return fmt.Errorf("add the played nodes to the configuration of %s: %w", n.Name, err)
+		}
+	}
+	return nil
+}
+
+// startCrowd starts the process that plays the nodes, and returns when all of them have booted. The process ends with
+// ctx at the latest.
+func (l *lab) startCrowd(ctx context.Context, unreachable bool) error {
+	c := exec.CommandContext(ctx, l.options.Program, PlayCommand)
+	c.Stderr, c.SysProcAttr = &l.errors, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	in, inErr := c.StdinPipe()
+	out, outErr := c.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
+		return fmt.Errorf("connect to the played nodes: %w", err)
+	}
+	if err := l.Network().StartCrowd(c); err != nil {
+		return fmt.Errorf("start the played nodes: %w", err)
+	}
+	l.crowd, l.requests, l.replies = c, json.NewEncoder(in), json.NewDecoder(out)
+	_, err := l.askCrowd(Crowd{Config: l.Nodes()[0].Config(), Nodes: l.played, Direct: l.options.Direct, Unreachable: unreachable})
+	return err
+}
+
+// askCrowd sends a request to the process that plays the nodes, and returns its reply.
+func (l *lab) askCrowd(request any) (t Traffic, err error) {
+	process := l.crowd.Process
+	defer time.AfterFunc(patience+time.Duration(l.played)*bootEvery, func() { process.Kill() }).Stop()
+	if err = l.requests.Encode(request); err == nil {
+		err = l.replies.Decode(&t)
+	}
+	if err != nil {
+		l.stopCrowd()
+		return t, fmt.Errorf("the played nodes do not answer: %w: %s", err, strings.TrimSpace(l.errors.String()))
+	}
+	return t, nil
+}
+
+func (l *lab) stopCrowd() {
+	if l.crowd != nil {
+		l.crowd.Process.Kill()
+		l.crowd.Wait()
+		l.crowd = nil
+	}
+}
+
+// agree waits until the named nodes show the same valid view, of which they are the only members.
+func (l *lab) agree(ctx context.Context, names []string) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+	defer cancel()
+	_, err := l.watch.Agreed(ctx, names...)
+	return err
+}
+
+// down ends all processes and removes the lab.
+func (l *lab) down() error {
+	l.stopCrowd()
+	l.watch.Stop()
+	return l.Down()
+}

@@ -1,0 +1,139 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/testbridge"
+	"rollcall/control"
+	"rollcall/dataplane"
+)
+
+// player is one played node: a control.Host with its own RPC sender, server, address and certificate. It has no data
+// plane, so it ignores offers of a slot and keeps asking to join.
+type player struct {
+	crowd  *crowd
+	sender *testbridge.RPCSender
+
+	mu        sync.Mutex
+	host      *control.Host
+	booted    control.Time // when the node boots; zero until that is scheduled
+	registers [control.Places]control.Register
+	timer     *time.Timer
+}
+
+// open creates the node and opens its port until ctx ends. The node sends nothing before it boots.
+func (p *player) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
+	c := p.crowd
+	identity, err := testbridge.NewRPCIdentity(c.ring, cfg.Cluster, cfg.Self.Name)
+	if err != nil {
+		return err
+	}
+	p.sender = testbridge.NewRPCSender(identity, zerolog.Nop())
+	p.sender.BindTo(at.Addr())
+	p.sender.SetContacts(cfg.Contacts)
+	if !c.Direct {
+		p.sender.Take = p.take
+	}
+	if c.Unreachable {
+		err = dropConnections(ctx, at)
+	} else {
+		err = p.serve(ctx, &testbridge.RPCServer{Cluster: cfg.Cluster, Identity: identity, Take: p.take, Sender: p.sender, Log: zerolog.Nop()}, at)
+	}
+	if err != nil {
+		return fmt.Errorf("open the port of %s: %w", cfg.Self.Name, err)
+	}
+
+	for place := range control.Place(control.Places) {
+		keys := c.keys.Command(place)
+		p.registers[place].Incarnation = rand.Uint64() | 1
+		p.registers[place].Apply(&keys)
+	}
+	p.host = control.NewHost(cfg)
+	return nil
+}
+
+// bootAt schedules the node's first step.
+func (p *player) bootAt(at control.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.booted = at
+	p.timer = time.AfterFunc(at.Since(dataplane.Now()), func() { p.step(nil) })
+}
+
+// serve opens the node's port until ctx ends.
+func (p *player) serve(ctx context.Context, server *testbridge.RPCServer, at netip.AddrPort) error {
+	l, err := testbridge.ListenRPC(at.String())
+	if err == nil {
+		go func() { p.crowd.fail(server.Serve(ctx, l)) }()
+	}
+	return err
+}
+
+// dropConnections discards all attempts to connect to an address until ctx ends, as a firewall would.
+func dropConnections(ctx context.Context, at netip.AddrPort) error {
+	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		failed := raw.Control(func(fd uintptr) {
+			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+		})
+		return cmp.Or(failed, os.NewSyscallError("attach socket filter", err))
+	}}
+	lc.SetMultipathTCP(false) // MPTCP sockets do not support filters
+	l, err := lc.Listen(ctx, "tcp", at.String())
+	if err == nil {
+		context.AfterFunc(ctx, func() { l.Close() })
+	}
+	return err
+}
+
+// take processes a message from a real daemon.
+func (p *player) take(m control.Message, processed func()) error {
+	defer processed()
+	p.sender.CalledBy(&m.From)
+	if m.Kind == control.MessageAnswer {
+		p.crowd.answers.Add(1)
+	}
+	if m.Kind == control.MessageAnswer || m.Kind == control.MessageJoin {
+		p.step(&m)
+	}
+	return nil
+}
+
+// step runs the daemon's logic once, with a message or for a deadline, and sends the resulting messages.
+func (p *player) step(m *control.Message) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := dataplane.Now()
+	if p.booted == 0 || m != nil && now.Before(p.booted) {
+		return
+	}
+	out := p.host.Step(now, control.HostInput{Registers: &p.registers, Tallies: new([control.Levels]*control.Tally), Message: m})
+	for _, e := range out.Messages {
+		p.send(e)
+	}
+	p.timer.Reset(min(p.host.Deadline(), now.Add(time.Minute)).Since(now))
+}
+
+// send sends a message. Messages between played nodes stay in memory, because on a real cluster they cost the founders
+// nothing, and here their handshakes would use up the one machine.
+func (p *player) send(e control.Envelope) {
+	switch other := p.crowd.players[e.To]; {
+	case other == nil:
+		p.crowd.requests.Add(1)
+		p.sender.Send(e)
+	case !p.crowd.Unreachable:
+		go other.step(&e.Message)
+	}
+}

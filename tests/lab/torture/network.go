@@ -1,0 +1,106 @@
+package torture
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"rollcall/tests/lab/netlab"
+	"rollcall/view/publish"
+)
+
+// networkPart is a part of the network that can stall.
+type networkPart struct {
+	name    string
+	cut     func(netlab.Gate) error
+	victims []string // the nodes that a quorum cannot reach meanwhile; no other node may be removed (G12)
+}
+
+// networkParts returns the parts of the network that serve a node, and those that serve all nodes. Each group has its
+// own switch. The lab cuts an uplink in both directions only.
+func (f *field) networkParts(node string) []networkPart {
+	c, groups := f.cluster, f.cluster.Groups()
+	ports := func(names ...string) func(netlab.Gate) error {
+		return func(way netlab.Gate) error { return c.Cut(way, names...) }
+	}
+	parts := []networkPart{
+		{"the link of " + node, ports(node), []string{node}},
+		{"the whole network", ports(c.Names()...), nil},
+	}
+	if len(groups) == 1 {
+		return parts
+	}
+	rack := groups[slices.IndexFunc(groups, func(g []string) bool { return slices.Contains(g, node) })]
+	return append(parts,
+		networkPart{"the switch of " + node, ports(rack...), rack},
+		networkPart{"the uplink of " + node, func(netlab.Gate) error { return c.Partition(rack) }, rack})
+}
+
+// networkStalls stalls each part of the network in turn, until the scenario ends and at least once. A stall lasts from
+// 0.1 s to the length of the scenario, but at most a minute.
+func networkStalls(ctx context.Context, f *field) error {
+	const shortest = 100 * time.Millisecond
+	random, names := rand.New(rand.NewPCG(f.plan.Seed, 1)), f.cluster.Names()
+	longest, whole := min(f.plan.During, time.Minute), context.WithoutCancel(ctx)
+	defer f.letBackIn(whole, names...)()
+	for first := true; ctx.Err() == nil; first = false {
+		for _, part := range f.networkParts(names[random.IntN(len(names))]) {
+			if !first && ctx.Err() != nil {
+				break
+			}
+			way := []netlab.Gate{netlab.Closed, netlab.Closed, netlab.ClosedIn, netlab.ClosedOut}[random.IntN(4)]
+			lengths := make([]time.Duration, 1+random.IntN(2))
+			for i := range lengths {
+				lengths[i] = time.Duration(float64(shortest) * math.Pow(float64(longest)/float64(shortest), random.Float64()))
+			}
+			if err := f.stallPart(whole, part, way, lengths); err != nil {
+				return fmt.Errorf("stall %s (%v) for %v: %w", part.name, way, lengths, err)
+			}
+			f.note("stalls", len(lengths))
+		}
+	}
+	return nil
+}
+
+// stallPart stalls a part of the network once for each length, with short pauses between the stalls. Afterwards all
+// nodes must share one view again, and only the victims may have new incarnations.
+func (f *field) stallPart(ctx context.Context, part networkPart, way netlab.Gate, lengths []time.Duration) error {
+	const pause = 300 * time.Millisecond
+	before, err := f.seatedAndSettled(ctx)
+	if err != nil {
+		return err
+	}
+	for _, length := range lengths {
+		f.unreachable(part.victims...)
+		if err := part.cut(way); err != nil {
+			return err
+		}
+		sleep(ctx, length)
+		if err := f.cluster.Heal(f.cluster.Names()...); err != nil {
+			return err
+		}
+		f.reachable(part.victims...)
+		sleep(ctx, pause)
+	}
+	after, err := f.settled(ctx)
+	if err != nil {
+		return err
+	}
+	return keptIncarnations(before, after, part.victims)
+}
+
+// seatedAndSettled waits until the seats are spread over the groups and all nodes share one valid view. Until then one
+// group may hold half of the seats, and its stall would leave the others without a quorum.
+func (f *field) seatedAndSettled(ctx context.Context) (*publish.Document, error) {
+	if len(f.cluster.Groups()) > 1 {
+		ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+		defer cancel()
+		if err := f.cluster.Seated(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return f.settled(ctx)
+}

@@ -1,0 +1,105 @@
+package statuspage
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+
+	"rollcall/tests/must"
+)
+
+// atSite skips a test unless it may use what `make test-site` installs.
+func atSite(t testing.TB) {
+	t.Helper()
+	if os.Getenv("ROLLCALL_SITE") != "1" {
+		t.Skip("needs software of a site: make test-site")
+	}
+}
+
+// serve has h answer at an address of this host's loopback, a new one where address is empty, until stop is called.
+func serve(t testing.TB, h http.Handler, address string) (at string, stop func()) {
+	t.Helper()
+	if address == "" {
+		address = "127.0.0.1:0"
+	}
+	l, err := net.Listen("tcp", address)
+	must.Do(t, err)
+	s := &http.Server{Handler: h}
+	go s.Serve(l)
+	t.Cleanup(func() { s.Close() })
+	return l.Addr().String(), func() { s.Close() }
+}
+
+// browser is a headless Chromium that shows one page.
+type browser struct {
+	t   testing.TB
+	ctx context.Context
+
+	mu       sync.Mutex
+	troubles []string // errors that the page or its policy caused
+}
+
+// open shows the page at an address, on a screen of that size.
+func open(t testing.TB, address string, width, height int64) *browser {
+	t.Helper()
+	ctx, stop := chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(
+		chromedp.DisableGPU, chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+		chromedp.Env("TMPDIR="+t.TempDir()), // it leaves something there
+	))
+	t.Cleanup(stop)
+	b := &browser{t: t, ctx: ctx}
+	must.Do(t, chromedp.Listen(ctx, b.listen))
+	b.do(chromedp.EmulateViewport(width, height), chromedp.Navigate("http://"+address+"/"))
+	return b
+}
+
+func (b *browser) listen(event any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch e := event.(type) {
+	case *runtime.EventExceptionThrown:
+		b.troubles = append(b.troubles, e.ExceptionDetails.Text)
+	case *log.EventEntryAdded:
+		if e.Entry.Level == log.EntryLevelError {
+			b.troubles = append(b.troubles, e.Entry.Text)
+		}
+	}
+}
+
+func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	must.Do(b.t, chromedp.Do(b.ctx, steps...))
+}
+
+// value is what an expression of JavaScript gives in the page.
+func value[T any](b *browser, expression string) T {
+	b.t.Helper()
+	v, err := chromedp.Run(b.ctx, chromedp.Evaluate[T](expression))
+	if err != nil {
+		b.t.Fatalf("%s: %v", expression, err)
+	}
+	return v
+}
+
+// sees waits until an expression is true in the page.
+func (b *browser) sees(expression string) {
+	b.t.Helper()
+	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(20*time.Second))); err != nil {
+		b.t.Fatalf("%s: %v; the page says:\n%s", expression, err, value[string](b, "document.body.innerText"))
+	}
+}
+
+// reads waits until an element has a text.
+func (b *browser) reads(element, text string) {
+	b.t.Helper()
+	b.sees(fmt.Sprintf("document.querySelector(%q)?.innerText.includes(%q)", element, text))
+}

@@ -1,0 +1,169 @@
+// Package statuspage looks at the picture of a cluster in a browser, as somebody in front of the wall display does.
+package statuspage
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"rollcall/cmd/testbridge"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// Cluster is a cluster that exists on paper only. It answers the questions of the page, with the documents of a daemon.
+type Cluster struct {
+	publish.Source // of what the page does not ask
+
+	name   string
+	groups []Group
+
+	news    publish.Signal
+	mu      sync.Mutex
+	epoch   uint64
+	at      time.Time // of the epoch
+	valid   bool
+	members []*publish.Member // all nodes, in the view or not
+	named   map[string]*publish.Member
+	events  []publish.EventDocument
+}
+
+// Group is a group of the configuration.
+type Group struct {
+	Name  string
+	Nodes []string
+}
+
+// Racks are groups of equal size.
+func Racks(racks, nodes int) (groups []Group) {
+	for r := range racks {
+		g := Group{Name: fmt.Sprintf("rack%03d", r+1)}
+		for n := range nodes {
+			g.Nodes = append(g.Nodes, fmt.Sprintf("cn%05d", r*nodes+n+1))
+		}
+		groups = append(groups, g)
+	}
+	return groups
+}
+
+// NewCluster is a cluster all of whose nodes are alive.
+func NewCluster(name string, groups []Group) *Cluster {
+	c := &Cluster{name: name, groups: groups, epoch: 1, at: time.Now(), valid: true, named: map[string]*publish.Member{}}
+	for g := range groups {
+		for slot, node := range groups[g].Nodes {
+			m := &publish.Member{Name: node, Group: uint16(g), Slot: uint16(slot), State: view.Alive}
+			c.members, c.named[node] = append(c.members, m), m
+		}
+	}
+	return c
+}
+
+// Handler serves the picture of the cluster as a daemon does.
+func (c *Cluster) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /v1/", &publish.Server{Source: c})
+	mux.Handle("GET /", testbridge.StatusPageHandler())
+	return mux
+}
+
+// change has c changed, and tells those who watch.
+func (c *Cluster) change(how func()) {
+	c.mu.Lock()
+	how()
+	c.mu.Unlock()
+	c.news.Raise()
+}
+
+// Set changes how nodes fare, by which they may leave the view or come back, and tells why.
+func (c *Cluster) Set(state view.State, why string, nodes ...string) {
+	c.change(func() {
+		c.epoch, c.at = c.epoch+1, time.Now()
+		e := publish.EventDocument{Number: c.epoch, Kind: "installed", At: c.at, Top: true, From: c.epoch - 1, To: c.epoch, Why: why}
+		for _, n := range nodes {
+			c.named[n].State, c.named[n].Since = state, c.at
+		}
+		if inView(state) {
+			e.Joined = nodes
+		} else {
+			e.Removed = nodes
+		}
+		c.events = append(c.events, e)
+	})
+}
+
+func inView(s view.State) bool { return s == view.Alive || s == view.Stale || s == view.Suspect }
+
+// Expect says that a node will be down for an hour.
+func (c *Cluster) Expect(node, why string) {
+	c.change(func() {
+		c.named[node].Expected = &publish.Expected{Until: time.Now().Add(time.Hour), Why: why, By: "root@" + node}
+	})
+}
+
+// Cut has the node asked lose its lease, or get it back.
+func (c *Cluster) Cut(cut bool) { c.change(func() { c.valid = !cut }) }
+
+// Changed implements publish.Source.
+func (c *Cluster) Changed() <-chan struct{} { return c.news.Changed() }
+
+// View implements publish.Source.
+func (c *Cluster) View() publish.Document {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := &view.View{Cluster: c.name, Instance: 1, Epoch: c.epoch, Leader: c.members[0].Name}
+	var others []publish.Member
+	for _, m := range c.members {
+		if inView(m.State) {
+			v.Members = append(v.Members, view.Identity{Name: m.Name, Group: m.Group, Slot: m.Slot, Incarnation: 1})
+		} else {
+			others = append(others, *m)
+		}
+	}
+	d := publish.NewDocument(v, func(m view.Identity) view.State {
+		if !c.valid {
+			return view.Unknown
+		}
+		return c.named[m.Name].State
+	}, others)
+	for i := range d.Members {
+		m := c.named[d.Members[i].Name]
+		d.Members[i].Since, d.Members[i].Expected = m.Since, m.Expected
+	}
+	d.Valid, d.At = c.valid, c.at
+	return d
+}
+
+// Tree implements publish.Source.
+func (c *Cluster) Tree(context.Context) publish.TreeDocument {
+	d := c.View()
+	var branches []publish.TreeBranch
+	for i, g := range c.groups {
+		branches = append(branches, publish.TreeBranch{Group: uint16(i), Name: g.Name, Down: []publish.Member{}})
+	}
+	return publish.NewTree(&d, branches, publish.Structure{})
+}
+
+// Node implements publish.Source.
+func (c *Cluster) Node(_ context.Context, name string) (publish.NodeDocument, bool) {
+	d := c.View()
+	i := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == name })
+	if i < 0 {
+		return publish.NodeDocument{}, false
+	}
+	m := &d.Members[i]
+	n := publish.NodeDocument{
+		Schema: publish.Schema, Cluster: d.Cluster, Group: m.Group, Expected: m.Expected, Events: []publish.EventDocument{},
+		GroupEntry: publish.GroupEntry{Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, EchoAgeMS: -1, AgentAgeMS: -1},
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range c.events {
+		if slices.Contains(slices.Concat(e.Joined, e.Removed), name) {
+			n.Events = append(n.Events, e)
+		}
+	}
+	return n, true
+}

@@ -1,0 +1,123 @@
+package statuspage
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"rollcall/view"
+)
+
+// marked is the colour of the selected node's square, and inLegend that of a state, both as rgb(…).
+const marked = `(() => {
+	const [canvas, mark] = [document.querySelector('canvas'), document.getElementById('mark')];
+	const [r, g, b] = canvas.getContext('2d').getImageData(mark.offsetLeft - canvas.offsetLeft + 2, mark.offsetTop - canvas.offsetTop + 2, 1, 1).data;
+	return 'rgb(' + r + ', ' + g + ', ' + b + ')';
+})()`
+
+func inLegend(state view.State) string {
+	return fmt.Sprintf(`getComputedStyle([...document.querySelectorAll('#legend button')].find(b => b.innerText.endsWith(%q)), '::before').backgroundColor`, " "+state.String())
+}
+
+// TestPictureShowsACrash looks at a cluster while a node crashes, and asks for the reason.
+func TestPictureShowsACrash(t *testing.T) {
+	atSite(t)
+	c := NewCluster("tofu", Racks(3, 16))
+	at, _ := serve(t, c.Handler(), "")
+	b := open(t, at, 1280, 800)
+	b.reads("#headline", "48 of 48 nodes here")
+
+	b.do(chromedp.SendKeys(chromedp.CSS("#search input"), "cn00018"))
+	b.reads("#node", "alive")
+	b.sees(marked + " === " + inLegend(view.Alive))
+
+	c.Set(view.Gone, "5 rounds unanswered", "cn00018")
+	b.reads("#headline", "47 of 48 nodes here")
+	b.reads("#legend", "1 gone")
+	b.reads("#latest", "cn00018: gone")
+	b.sees(marked + " === " + inLegend(view.Gone))
+
+	place := value[struct{ X, Y float64 }](b, `(({x, y}) => ({X: x + 5, Y: y + 5}))(document.getElementById('mark').getBoundingClientRect())`)
+	b.do(chromedp.KeyEvent("\u001b"))
+	b.sees("document.getElementById('node').hidden")
+	b.do(chromedp.MouseClickXY(place.X, place.Y))
+	for _, text := range []string{"cn00018", "rack002", "since", "removed in epoch 2 (5 rounds unanswered)"} {
+		b.reads("#node", text)
+	}
+	if len(b.troubles) > 0 {
+		t.Errorf("errors in the page: %q", b.troubles)
+	}
+}
+
+// TestNamesStayText: whatever a cluster, a group, a node or a reason is called, none of it becomes a part of the page.
+func TestNamesStayText(t *testing.T) {
+	atSite(t)
+	const hostile = `<img src=x onerror="document.title='taken'">`
+	c := NewCluster(hostile, []Group{{Name: hostile, Nodes: []string{"cn1", "cn2" + hostile}}})
+	c.Set(view.Planned, hostile, "cn2"+hostile)
+	c.Expect("cn2"+hostile, hostile)
+	at, _ := serve(t, c.Handler(), "")
+	b := open(t, at, 1280, 800)
+	b.reads("#view", hostile)
+	b.do(chromedp.SendKeys(chromedp.CSS("#search input"), "cn2"))
+	b.reads("#node h2", "cn2"+hostile)
+	b.reads("#node", "removed in epoch 2 ("+hostile+")")
+	b.reads("#node", ": "+hostile+" (root@cn2"+hostile+")")
+	if n := value[int](b, "document.images.length"); n != 0 {
+		t.Errorf("%d images in the page", n)
+	}
+	if title := value[string](b, "document.title"); !strings.HasPrefix(title, "1 of 2 nodes here") {
+		t.Errorf("title %q", title)
+	}
+}
+
+// TestPictureTellsWhenItIsOld cuts the node asked off from its cluster, then ends its daemon and starts it again, which
+// has too many readers at first.
+func TestPictureTellsWhenItIsOld(t *testing.T) {
+	atSite(t)
+	c := NewCluster("tofu", Racks(1, 3))
+	at, stop := serve(t, c.Handler(), "")
+	b := open(t, at, 1280, 800)
+	b.reads("#headline", "3 of 3 nodes here")
+	c.Cut(true)
+	b.reads("#headline", "View not valid")
+	c.Cut(false)
+	b.reads("#headline", "3 of 3 nodes here")
+	stop()
+	b.reads("#headline", "No answer")
+	_, stop = serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "too many ask", http.StatusServiceUnavailable)
+	}), at)
+	b.reads("#view", "says: too many ask")
+	stop()
+	serve(t, c.Handler(), at)
+	b.reads("#headline", "3 of 3 nodes here")
+}
+
+// TestPictureOnAPhone has most of the screen for the squares, also where nodes are in all states, and lets go of one
+// that is pressed again, since there is no Escape.
+func TestPictureOnAPhone(t *testing.T) {
+	atSite(t)
+	c := NewCluster("tofu", Racks(8, 32))
+	for s := range view.States {
+		c.Set(s, "", fmt.Sprintf("cn%05d", 20*s+1))
+	}
+	at, _ := serve(t, c.Handler(), "")
+	b := open(t, at, 390, 844)
+	b.reads("#headline", "nodes here")
+	b.reads("#legend", "frozen")
+	if room := value[float64](b, "document.querySelector('main').clientHeight / innerHeight"); room < 0.6 {
+		t.Errorf("the squares have %.0f %% of the screen", 100*room)
+	}
+	if wide := value[float64](b, "document.documentElement.scrollWidth - innerWidth"); wide > 0 {
+		t.Errorf("the page is %.0f pixels wider than the screen", wide)
+	}
+	b.do(chromedp.MouseClickXY(20, value[float64](b, "document.querySelector('canvas').getBoundingClientRect().top + 30")))
+	b.reads("#node", "cn00001")
+	place := value[struct{ X, Y float64 }](b, `(({x, y}) => ({X: x + 5, Y: y + 5}))(document.getElementById('mark').getBoundingClientRect())`)
+	b.do(chromedp.MouseClickXY(place.X, place.Y))
+	b.sees("document.getElementById('node').hidden")
+}

@@ -1,0 +1,33 @@
+package statuspage
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rollcall/view"
+)
+
+// BenchmarkWall measures the largest cluster on a wall display: from the address to the picture, from a crash to its
+// square, and the memory that the page takes.
+func BenchmarkWall(b *testing.B) {
+	atSite(b)
+	c := NewCluster("tofu", Racks(248, 256))
+	at, _ := serve(b, c.Handler(), "")
+	var first, update, heap float64
+	for i := 0; b.Loop(); i++ {
+		page := open(b, at, 1920, 1080)
+		page.reads("#headline", "nodes here")
+		first += value[float64](page, "performance.now()") // since the address was called
+		crash := time.Now()
+		node := fmt.Sprintf("cn%05d", 1000+i)
+		c.Set(view.Gone, "5 rounds unanswered", node)
+		page.reads("#latest", node)
+		update += float64(time.Since(crash).Milliseconds())
+		heap += value[float64](page, "performance.memory.usedJSHeapSize") / (1 << 20)
+	}
+	b.ReportMetric(first/float64(b.N), "ms/first")
+	b.ReportMetric(update/float64(b.N), "ms/update")
+	b.ReportMetric(heap/float64(b.N), "MB")
+	b.ReportMetric(0, "ns/op")
+}
