@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"rollcall/control/awaiting"
 )
 
 // listeningFounder is the only founder of a cluster, on a transport with multicast.
@@ -44,7 +46,7 @@ func TestFounderWaitsForDuplicateToStop(t *testing.T) {
 	if f.bootstrapsWithin(time.Minute, true, HostInput{}) {
 		t.Fatal("the founder bootstraps next to a duplicate")
 	}
-	if s := f.Status(f.now, &f.registers).Group; s.AwaitingCode != AwaitingDuplicate {
+	if s := f.Status(f.now, &f.registers).Group; s.AwaitingCode != awaiting.DuplicateCluster {
 		t.Errorf("the founder awaits %q, with the code %q", s.Awaiting, s.AwaitingCode)
 	}
 	if !f.bootstrapsWithin(3*time.Second, false, HostInput{}) {

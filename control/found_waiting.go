@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/control/awaiting"
 	"rollcall/view/hostlist"
 )
 
@@ -26,8 +27,7 @@ func (c *Config) around() time.Duration { return time.Duration(2+len(c.Contacts)
 
 // noCluster is what a founder answers one that asks to be let in: what is awaited, and how many wait for it.
 func (f *founding) noCluster(n *member, now Time, j *joining) (why string, waiting int) {
-	why = f.awaitingGroup(n, j)
-	return why[:min(len(why), wordsMax)], f.waitingAt(n, now)
+	return encodeReason(f.awaitingGroup(n, j)), f.waitingAt(n, now)
 }
 
 // recordWaiting notes that a node asked.
@@ -90,39 +90,39 @@ const ofLate = 4 * time.Second
 // answeredOfLate reports whether a member of some instance said what becomes of this node.
 func (f *founding) answeredOfLate(now Time, j *joining) bool {
 	refused := j.refused != 0 && now.Since(j.refused) < 2*askAgain // it asks again, and is told again
-	return j.why != "" && (refused || now.Since(f.heardAt) < ofLate)
+	return !j.why.IsZero() && (refused || now.Since(f.heardAt) < ofLate)
 }
 
-// awaitingGroup says in words what an absent node waits for.
-func (f *founding) awaitingGroup(n *member, j *joining) string {
+// awaitingGroup returns what a node that belongs to no group is waiting for.
+func (f *founding) awaitingGroup(n *member, j *joining) awaiting.Reason {
 	if f.answeredOfLate(n.now, j) {
-		return "the group's leader: " + j.why
+		return j.leadersReason()
 	}
 	if lives := f.livesWithout(n.now); lives != "" {
-		return lives
+		return awaiting.LeaderUnreachable.Reason(lives)
 	}
 	founders := n.cfg.Founders
 	if !n.founder() {
-		return fmt.Sprintf("a member of the group, or a founder: %s may found it", hostlist.Fold(founders))
+		return awaiting.Founders.Reasonf("a group member or a founder: %s can bootstrap the cluster", hostlist.Fold(founders))
 	}
 	silent, left := f.missing(n, founders)
-	s := fmt.Sprintf("no cluster yet: %d of %d founders heard", len(founders)-len(silent), len(founders))
+	r := awaiting.Founders.Reasonf("no cluster yet: %d of %d founders have answered", len(founders)-len(silent), len(founders))
 	if len(silent) > 0 {
-		s += fmt.Sprintf(", %d awaited: %s", len(silent), hostlist.Fold(silent))
+		r = r.Append(fmt.Sprintf(", %d missing: %s", len(silent), hostlist.Fold(silent)))
 	}
 	if len(left) > 0 {
-		s += fmt.Sprintf(", %d left: `rollcall join` on %s", len(left), hostlist.Fold(left))
+		r = awaiting.FounderLeft.Reasonf("%s, %d left: run `rollcall join` on %s", r.Text, len(left), hostlist.Fold(left))
 	}
 	if 2*(len(silent)+len(left)) >= len(founders) {
-		return s
+		return r
 	}
 	if f.duplicate.isDetected(n.now) {
-		return s + "; " + whyDuplicate(n)
+		return r.Append("; " + whyDuplicate(n))
 	}
 	if lives := f.notOver(n); lives != "" {
-		return s + lives
+		return awaiting.InstanceNotOver.Reason(r.Text + lives)
 	}
-	return s + fmt.Sprintf("; enough to found it, once they heard of no other for %v", n.cfg.FoundWait)
+	return r.Append(fmt.Sprintf("; they will bootstrap it after detecting no other cluster for %v", n.cfg.FoundWait))
 }
 
 // livesWithout says which instance lives without this node, and whom it would have to reach; empty: none that it heard
@@ -139,7 +139,7 @@ func (f *founding) livesWithout(now Time) string {
 	if len(follow) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("an answer of %s, which leads instance %d, followed by %s", leader, instance, hostlist.Fold(follow))
+	return fmt.Sprintf("an answer from %s, the leader of instance %d, followed by %s", leader, instance, hostlist.Fold(follow))
 }
 
 // missing lists those of whom nothing was heard of late, and those who left by order.
@@ -171,7 +171,8 @@ func (f *founding) notOver(n *member) string {
 				names = append(names, v.Name)
 			}
 		}
-		return fmt.Sprintf("; instance %d is not known to be over: of its %d voters it awaits %s; where most are lost for good, `rollcall found --abandon %d`",
+		return fmt.Sprintf("; instance %d may still be running: of its %d voters, these have not answered: %s; "+
+			"if a majority of them is lost permanently, run `rollcall found --abandon %d`",
 			old.Instance, len(old.Voters), hostlist.Fold(names), old.Instance)
 	}
 	return ""

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"rollcall/control/awaiting"
 )
 
 // TestStatusCountsWhoWaits: while there is no cluster a founder counts who asks to be let in, once each, and
@@ -36,8 +38,8 @@ func TestStatusCountsWhoWaits(t *testing.T) {
 			t.Helper()
 			for _, w := range []*waitingHost{founder, other} {
 				s := w.h.Status(now, &w.registers)
-				text := "no cluster yet: 1 of 3 founders heard, 2 awaited: b,c" + suffix
-				if s.Waiting != n || s.Group.Awaiting != text {
+				text := "no cluster yet: 1 of 3 founders have answered, 2 missing: b,c" + suffix
+				if s.Waiting != n || s.Group.Reason() != awaiting.Founders.Reason(text) {
 					t.Errorf("top level %d: %s tells of %d that wait, %q; want %d, %q", top, w.h.cfg.Self.Name, s.Waiting, s.Group.Awaiting, n, text)
 				}
 			}
@@ -91,12 +93,12 @@ func TestWhoLeftFoundsNothing(t *testing.T) {
 		awaits   string
 		proposes bool
 	}{
-		{"nobody left", nil, InstanceRecord{}, "no cluster yet: 3 of 3 founders heard; enough to found it, once they heard of no other for 2s", true},
+		{"nobody left", nil, InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered; they will bootstrap it after detecting no other cluster for 2s", true},
 		{"one left", []string{"c"}, InstanceRecord{},
-			"no cluster yet: 3 of 3 founders heard, 1 left: `rollcall join` on c; enough to found it, once they heard of no other for 2s", true},
-		{"most left", []string{"b", "c"}, InstanceRecord{}, "no cluster yet: 3 of 3 founders heard, 2 left: `rollcall join` on b,c", false},
+			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
+		{"most left", []string{"b", "c"}, InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered, 2 left: run `rollcall join` on b,c", false},
 		{"a voter left", []string{"c"}, voted,
-			"no cluster yet: 3 of 3 founders heard, 1 left: `rollcall join` on c; enough to found it, once they heard of no other for 2s", true},
+			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
 	} {
 		n := New(Config{
 			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
@@ -114,8 +116,12 @@ func TestWhoLeftFoundsNothing(t *testing.T) {
 				proposes = proposes || n.found.proposed != (life{})
 			}
 		}
-		if awaits := n.found.awaitingGroup(n.member, &n.join); proposes != c.proposes || awaits != c.awaits {
-			t.Errorf("%s: proposes an instance: %v, awaits\n%s; want %v,\n%s", c.what, proposes, awaits, c.proposes, c.awaits)
+		want := awaiting.Founders.Reason(c.awaits)
+		if len(c.left) > 0 {
+			want.Code = awaiting.FounderLeft
+		}
+		if got := n.found.awaitingGroup(n.member, &n.join); proposes != c.proposes || got != want {
+			t.Errorf("%s: proposes an instance: %v, awaits\n%v; want %v,\n%v", c.what, proposes, got, c.proposes, want)
 		}
 	}
 }
@@ -136,7 +142,7 @@ func TestWhoLeftSaysSo(t *testing.T) {
 // TestWhoWasRefusedSaysWhy: a node that the leader refuses asks again seldom, and says why all the while; not when
 // the leader has been silent since.
 func TestWhoWasRefusedSaysWhy(t *testing.T) {
-	const why = "the group's inventory does not name this node"
+	const why = "the group leader's configuration does not list this node"
 	n := New(Config{
 		Cluster: "story", Self: peer("d", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746"},
@@ -152,7 +158,7 @@ func TestWhoWasRefusedSaysWhy(t *testing.T) {
 	refusal := &Message{Kind: MessageAnswer, Cluster: "story", From: peer("a", 6), Answer: &Answer{Status: AnswerRefused, Why: why}, Instance: 1}
 	step(refusal)
 	for asked := 0; asked < 3; now = now.Add(100 * time.Millisecond) {
-		if said := n.found.awaitingGroup(n.member, &n.join); !strings.Contains(said, why) {
+		if said := n.found.awaitingGroup(n.member, &n.join).Text; !strings.Contains(said, why) {
 			t.Fatalf("%v after the first refusal, asked %d times since, the node says only: %s", now.Since(Time(time.Hour)), asked, said)
 		}
 		if step(nil) {
@@ -162,7 +168,7 @@ func TestWhoWasRefusedSaysWhy(t *testing.T) {
 	}
 	now = now.Add(time.Minute)
 	step(nil)
-	if said := n.found.awaitingGroup(n.member, &n.join); strings.Contains(said, why) {
+	if said := n.found.awaitingGroup(n.member, &n.join).Text; strings.Contains(said, why) {
 		t.Errorf("a minute after the last refusal the node still says: %s", said)
 	}
 }
@@ -192,10 +198,11 @@ func TestLivingInstanceIsNotAbandoned(t *testing.T) {
 		}
 		return m
 	}
-	const lacks = "an answer of d, which leads instance 3, followed by c"
+	const lacks = "an answer from d, the leader of instance 3, followed by c"
 	step(HostInput{})
 	step(HostInput{Message: told("d")})
-	if awaits := h.Status(now, &registers).Group.Awaiting; awaits != lacks {
+	status := h.Status(now, &registers)
+	if awaits := status.Group.Reason(); awaits != awaiting.LeaderUnreachable.Reason(lacks) {
 		t.Errorf("awaits %q, want %q", awaits, lacks)
 	}
 	if why := step(HostInput{Order: OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) || h.nodes[0].found.abandoned != 0 {

@@ -26,14 +26,14 @@ func (h *Host) relayRequest(m *Message) bool {
 func (h *Host) relayAwaits() (why string, waiting int) {
 	switch n, f := h.nodes[0], h.waitingFounder(); {
 	case n.found.answeredOfLate(h.now, &n.join):
-		why = n.join.why
+		why = encodeReason(n.join.why)
 	case f != nil:
 		f.found.waiting.recordGroup(f.member, h.now, n.join.relay.report(n.member))
 		why, waiting = f.found.noCluster(f.member, h.now, &f.join)
 	case h.founder.at != 0 && h.now.Since(h.founder.at) < h.cfg.around():
-		why, waiting = h.founder.why, h.founder.waiting
+		why, waiting = encodeReason(h.founder.why), h.founder.waiting
 	}
-	return why[:min(len(why), wordsMax)], waiting
+	return why, waiting
 }
 
 // passRequestsOn empties a relay's list of requests once another daemon is responsible for them, so that the waiting

@@ -4,25 +4,27 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"rollcall/control/awaiting"
 )
 
 // joining is a node's way into the group, or back.
 type joining struct {
 	next       Time
-	asked      int           // requests since it heard of somebody new to ask
-	askedAt    Time          // when the last of them left
-	pending    []string      // who were asked then, and have not said that they cannot help
-	pendingFor time.Duration // … for so long
-	hops       int           // redirects followed at once since one that was due
-	turn       int           // which contact to ask next
-	pointed    bool          // to the newest of hints: ask there before it is another's turn
-	hints      []string      // addresses of members heard of by the way, the newest first
-	why        string        // what the last answer said
-	refused    Time          // when that was a refusal
-	mismatch   uint64        // seq of a view whose content did not fit, told once
-	fetchAt    Time          // when a missing roster may be requested again
-	fetches    int           // requests for a roster since the last one arrived
-	lacks      uint64        // version of a roster that it needs to form its group
+	asked      int             // requests since it heard of somebody new to ask
+	askedAt    Time            // when the last of them left
+	pending    []string        // who were asked then, and have not said that they cannot help
+	pendingFor time.Duration   // … for so long
+	hops       int             // redirects followed at once since one that was due
+	turn       int             // which contact to ask next
+	pointed    bool            // to the newest of hints: ask there before it is another's turn
+	hints      []string        // addresses of members heard of by the way, the newest first
+	why        awaiting.Reason // what the last answer said
+	refused    Time            // when that was a refusal
+	mismatch   uint64          // seq of a view whose content did not fit, told once
+	fetchAt    Time            // when a missing roster may be requested again
+	fetches    int             // requests for a roster since the last one arrived
+	lacks      uint64          // version of a roster that it needs to form its group
 	lacksSince Time
 	generation uint16 // of the group whose roster gave this node its slot
 	goodbyeAt  Time
@@ -327,10 +329,11 @@ func (n *Node) joinAnswered(m *Message) {
 		}
 		return
 	}
-	news := j.why != a.Why
+	why := a.Reason()
+	news := j.why != why
 	// the sender has no group, or does not lead it, and knows nothing about it
 	if (a.Status != AnswerIdle || m.Instance != 0) && a.Status != AnswerRedirect {
-		j.why = a.Why
+		j.why = why
 	}
 	if a.Status != AnswerIdle && a.Status != AnswerRefused && a.Status != AnswerRedirect { // that one may be gone
 		n.found.heardOf(n.member, m.Instance)
@@ -353,7 +356,7 @@ func (n *Node) joinAnswered(m *Message) {
 	case AnswerQuarantined:
 		j.stayWith(n.member, m.From.RPC)
 		if news {
-			n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
+			n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: why.Text})
 		}
 	case AnswerRemoved: // unless it got another slot since it asked, or hears beats
 		if n.role != roleAbsent && m.Instance >= n.reg.Instance && n.now.Since(cmp.Or(n.rememberedAt(), n.since)) >= n.forgottenAfter() {
@@ -364,7 +367,7 @@ func (n *Node) joinAnswered(m *Message) {
 			n.removed("the group goes on without this node")
 		}
 	case AnswerRefused:
-		n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: a.Why})
+		n.event(Event{Kind: EventRefused, Leader: m.From.Name, Why: why.Text})
 		j.refused, j.next = n.now, n.now.Add(askAgain)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"rollcall/control/awaiting"
 )
 
 // site is a cluster of three groups of 100 nodes whose hosts wait for a cluster. The founders are g0n00, g1n00 and
@@ -114,9 +116,10 @@ func TestOneRelayAsksForEachGroup(t *testing.T) {
 		if callers := s.recentCallers(10 * time.Second); !slices.Equal(callers, []string{c.relay}) {
 			t.Errorf("%s: the founder is asked by %v, want only %s", c.name, callers, c.relay)
 		}
-		want := fmt.Sprintf("no cluster yet: 1 of 3 founders heard, 2 awaited: g1n00,g2n00; nodes waiting: %d", len(s.hosts)-1)
+		want := fmt.Sprintf("no cluster yet: 1 of 3 founders have answered, 2 missing: g1n00,g2n00; nodes waiting: %d", len(s.hosts)-1)
 		for _, h := range s.hosts {
-			if got := h.h.Status(s.now, &h.registers).Group.Awaiting; got != want {
+			status := h.h.Status(s.now, &h.registers)
+			if got := status.Group.Reason(); got != awaiting.Founders.Reason(want) {
 				t.Fatalf("%s: the status of %s is %q, want %q", c.name, h.h.cfg.Self.Name, got, want)
 			}
 		}

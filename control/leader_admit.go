@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/control/awaiting"
 	"rollcall/control/rules"
 )
 
@@ -67,10 +68,11 @@ func (l *admitter) admit(n *member, m *Message) {
 	answer := func(status AnswerStatus, why string) { n.answerJoin(m, Answer{Status: status, Why: why}, inquiry) }
 	switch {
 	case !l.allowed(n, m.From.Name):
-		answer(AnswerRefused, "the group's inventory does not name this node")
+		answer(AnswerRefused, encodeReason(awaiting.Inventory.Reason("the group leader's configuration does not list this node")))
 		return
 	case m.Keys[n.reg.Key%KeySlots] != n.reg.Keys[n.reg.Key%KeySlots]:
-		answer(AnswerRefused, fmt.Sprintf("its key file lacks key %08x, which signs the group's frames", n.reg.Keys[n.reg.Key%KeySlots]))
+		why := awaiting.Key.Reasonf("this node's key file does not contain key %08x, which signs the group's frames", n.reg.Keys[n.reg.Key%KeySlots])
+		answer(AnswerRefused, encodeReason(why))
 		return
 	}
 	if n.cfg.Level > 0 {
@@ -91,7 +93,8 @@ func (l *admitter) admit(n *member, m *Message) {
 		answer(AnswerWaiting, "the node's earlier incarnation is being removed")
 	case member:
 		if inquiry = l.inquire(n, entry, &m.From); inquiry == (Inquiry{}) && l.heardLately(n, entry.Slot) {
-			answer(AnswerWaiting, "a member of this name still answers: if it is another node, one of the two must be renamed")
+			why := awaiting.NameTaken.Reason("a member with the same name is still answering; if it is a different node, rename one of the two")
+			answer(AnswerWaiting, encodeReason(why))
 			return
 		}
 		answer(AnswerWaiting, "the node's earlier incarnation has to be removed first")
@@ -100,9 +103,9 @@ func (l *admitter) admit(n *member, m *Message) {
 	case m.Holds:
 		l.tellRemoved(n, m)
 	case flaps != "":
-		answer(AnswerQuarantined, flaps)
+		answer(AnswerQuarantined, encodeReason(awaiting.Quarantine.Reason(flaps)))
 	case n.gone.whyProbationPaused(n, m.From.Name) != "":
-		answer(AnswerWaiting, n.gone.whyProbationPaused(n, m.From.Name))
+		answer(AnswerWaiting, encodeReason(awaiting.Link.Reason(n.gone.whyProbationPaused(n, m.From.Name))))
 	default:
 		l.enqueue(n, applicant{Peer: m.From, slot: Slots})
 		answer(AnswerWaiting, l.whyDelayed(n))
@@ -646,7 +649,7 @@ func (r *removals) fail(now Time, p *probation) {
 	pause := r.nextPause(p)
 	r.suspicion = suspicion{
 		failed: r.suspicion.failed + 1, until: now.Add(pause), askedAt: r.suspicion.askedAt,
-		why: fmt.Sprintf("%s was removed, and its link is no better yet: %d of %d probes were answered, the next are sent in %v", r.name, p.answered, p.probed, pause),
+		why: fmt.Sprintf("%s was removed and its link is still unreliable: %d of %d probes were answered; probing again in %v", r.name, p.answered, p.probed, pause),
 	}
 }
 

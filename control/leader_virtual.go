@@ -338,7 +338,7 @@ func (l *scheduler) refusesOrder(n *member, o *virtual.Order) string {
 	if old := l.earlier(n, HealthDisks, HealthGroupDisks); old != "" && newTo(o) != "" {
 		return old + newTo(o) + ": upgrade it first"
 	}
-	if o.Why == virtual.NotNamed && slices.ContainsFunc(n.cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
+	if o.HostIsUnlisted() && slices.ContainsFunc(n.cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
 		return n.cfg.Self.Name + " has " + o.Host + " among the hosts of virtual machines: give all nodes the same configuration"
 	}
 	if !l.mostFounders(n, l.view.New) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"rollcall/control/awaiting"
 	"rollcall/control/virtual"
 )
 
@@ -105,6 +106,12 @@ type Answer struct {
 	// A relay passes that number on.
 	Waiting int `json:"waiting,omitempty"`
 }
+
+// Reason decodes Why in an answer to a join request.
+func (a *Answer) Reason() awaiting.Reason { return awaiting.Decode(a.Why) }
+
+// encodeReason returns the value of Answer.Why that carries r, including its code.
+func encodeReason(r awaiting.Reason) string { return r.Encode(wordsMax) }
 
 // FoundState is what a node answers to a founder.
 type FoundState struct {

@@ -211,7 +211,7 @@ func (d *departed) quarantined(n *member, name string) string {
 }
 
 func whyQuarantined(r *removals) string {
-	return fmt.Sprintf("%s was removed %d times within %.0f minutes and is held in quarantine for %.0f minutes: rollcall readmit %s lets it back in sooner",
+	return fmt.Sprintf("%s was removed %d times within %.0f minutes and is quarantined for %.0f minutes; `rollcall readmit %s` ends the quarantine early",
 		r.name, len(r.at), quarantineWithin.Minutes(), r.length().Minutes(), r.name)
 }
 

@@ -4,14 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"rollcall/control/awaiting"
 	"rollcall/view"
 	"rollcall/view/hostlist"
-)
-
-// Codes that Status.AwaitingCode can have.
-const (
-	AwaitingDuplicate = "duplicate_cluster" // another cluster with the same name and key runs on the network
-	AwaitingLeave     = "leave"             // the node was told to leave, and is still a member
 )
 
 // HostStatus is what a host knows of itself and the cluster at this moment.
@@ -44,50 +39,56 @@ func (h *Host) Status(now Time, r *[Places]Register) HostStatus {
 	}
 	s.Group = h.nodes[0].Status(now, &r[0])
 	s.Waiting, s.RPC, s.Callees = h.waiting(now), h.cfg.Self.RPC, h.Callees()
-	s.Group.Awaiting = h.awaiting(now, r, &s)
+	reason := h.awaiting(now, r, &s)
 	switch founder := h.waitingFounder(); {
 	case founder != nil && founder.found.duplicate.isDetected(now):
-		s.Group.AwaitingCode = AwaitingDuplicate
+		reason.Code = awaiting.DuplicateCluster
 	case h.nodes[0].foreign.detected && r[0].State == RegisterMember:
-		s.Group.Awaiting, s.Group.AwaitingCode = "its own leader: "+whyForeign(h.nodes[0].member), AwaitingDuplicate
-	case s.Group.Awaiting == "" && (h.leaving || h.nodes[0].leaving):
-		s.Group.Awaiting, s.Group.AwaitingCode = "a view without this node, which was told to leave", AwaitingLeave
+		reason = awaiting.DuplicateCluster.Reason("its own leader: " + whyForeign(h.nodes[0].member))
+	case reason.IsZero() && (h.leaving || h.nodes[0].leaving):
+		reason = awaiting.Leave.Reason("a view without this node, which was asked to leave")
 	}
+	s.Group.SetReason(reason)
 	return s
 }
 
-// awaiting tells what a host waits for.
-func (h *Host) awaiting(now Time, r *[Places]Register, s *HostStatus) string {
+// awaiting returns what the host is waiting for. It combines the reasons of the node at level 0 and of the top-level seat.
+func (h *Host) awaiting(now Time, r *[Places]Register, s *HostStatus) awaiting.Reason {
 	seat := SeatAt(h.cfg.Top)
-	top := s.Places[seat].Awaiting
-	inSeat := ""
-	if top != "" && r[seat].State != RegisterVacant {
-		inSeat = "in its seat of the cluster: " + top
+	own, top := s.Group.Reason(), s.Places[seat].Reason()
+	var inSeat awaiting.Reason
+	if !top.IsZero() && r[seat].State != RegisterVacant {
+		inSeat = top.Prepend("as a top-level voter: ")
 	}
 	said := now.Since(h.founder.at) < h.cfg.around() && h.founder.at != 0 // others are asked by turns
 	switch g, n := &r[0], h.nodes[0]; {
 	case h.cfg.Top == 0 && (n.role != roleAbsent || n.founder() || !said):
-		return s.Group.Awaiting + alsoWaiting(s.Waiting)
+		return own.Append(alsoWaiting(s.Waiting))
 	case n.role == roleAbsent && n.found.answeredOfLate(now, &n.join):
-		return "its group's leader: " + n.join.why
-	case n.role == roleAbsent && top != "" && r[seat].State == RegisterVacant:
-		return top + alsoWaiting(s.Waiting)
+		return n.join.leadersReason()
+	case n.role == roleAbsent && !top.IsZero() && r[seat].State == RegisterVacant:
+		return top.Append(alsoWaiting(s.Waiting))
 	case n.role == roleAbsent && said:
-		return h.founder.why + alsoWaiting(s.Waiting)
+		return h.founder.why.Append(alsoWaiting(s.Waiting)).Or(awaiting.Other)
 	case n.role == roleAbsent && now.Since(n.found.heardAt) >= 2*askMost:
-		return fmt.Sprintf("a founder: none of %d answers: %s", len(h.cfg.Founders), hostlist.Fold(h.cfg.Founders))
+		return awaiting.Founders.Reasonf("a founder: none of the %d founders answers: %s", len(h.cfg.Founders), hostlist.Fold(h.cfg.Founders))
 	case n.role == roleAbsent:
-		return "somebody to form its group: the cluster's leader does when it hears of this node"
+		return awaiting.Group.Reason("its group to be formed: the cluster leader forms it when it receives this node's join request")
 	case g.Leased(now) && now >= g.UpperUntil:
-		why := "its group to be heard by the cluster's leader: it is isolated, and nothing is valid here"
-		if inSeat != "" {
-			why += "; " + inSeat
+		isolated := awaiting.Isolated.Reason("contact with the cluster leader: this group is isolated, so its view is invalid")
+		if !inSeat.IsZero() {
+			return isolated.Append("; " + inSeat.Text)
 		}
-		return why
-	case s.Group.Awaiting == "" && inSeat != "":
+		return isolated
+	case own.IsZero():
 		return inSeat
 	}
-	return s.Group.Awaiting
+	return own
+}
+
+// leadersReason returns why the group leader has not admitted this node, according to the leader's last answer.
+func (j *joining) leadersReason() awaiting.Reason {
+	return j.why.Prepend("admission by the group leader: ").Or(awaiting.Leader)
 }
 
 // alsoWaiting tells how many nodes beside the founders wait for a cluster.
@@ -114,7 +115,7 @@ func (h *Host) waiting(now Time) int {
 
 // founderSaid is what a founder that has no cluster waits for.
 type founderSaid struct {
-	why     string
+	why     awaiting.Reason
 	waiting int // nodes, as Answer has it
 	at      Time
 }
@@ -123,7 +124,7 @@ type founderSaid struct {
 func (h *Host) heardFounder(m *Message) {
 	relayed := m.Answer.Status == AnswerRelayed && m.Answer.Why != ""
 	if relayed || m.Answer.Status == AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
-		h.founder = founderSaid{m.Answer.Why, m.Answer.Waiting, h.now}
+		h.founder = founderSaid{m.Answer.Reason(), m.Answer.Waiting, h.now}
 	}
 }
 
@@ -144,9 +145,15 @@ type Status struct {
 	Past      []Past            // nodes that were members and are not: newest state
 	LostRails [RailsMax]Bitmap  // members that lost the rail, as the leader hears; elsewhere of this node alone
 
-	// AwaitingCode is the code of Awaiting for programs. If it is empty, the daemon derives the code from the text.
-	AwaitingCode string
+	// AwaitingCode identifies the reason that Awaiting describes. It is empty if and only if Awaiting is empty.
+	AwaitingCode awaiting.Code
 }
+
+// Reason returns Awaiting together with its code.
+func (s *Status) Reason() awaiting.Reason { return s.AwaitingCode.Reason(s.Awaiting) }
+
+// SetReason sets Awaiting and AwaitingCode.
+func (s *Status) SetReason(r awaiting.Reason) { s.Awaiting, s.AwaitingCode = r.Text, r.Code }
 
 // Status reports the node's state; now and the register are those of the moment.
 func (n *Node) Status(now Time, r *Register) Status {
@@ -160,7 +167,7 @@ func (n *Node) Status(now Time, r *Register) Status {
 	if r.State == RegisterMember && r.BeatBallot != 0 {
 		s.Leader, s.LeaderRPC = n.nameOf(r.Leader()), n.rpcOf(r.Leader())
 	}
-	s.Awaiting = n.awaiting(now, r)
+	s.SetReason(n.awaiting(now, r))
 	members := r.Committed.Members
 	s.Members = members
 	for m := members.First(); m < Slots; m = members.Next(m + 1) {
@@ -184,32 +191,33 @@ func (n *Node) Status(now Time, r *Register) Status {
 	return s
 }
 
-// awaiting tells what a node waits for.
-func (n *Node) awaiting(now Time, r *Register) string {
+// awaiting returns what the node is waiting for.
+func (n *Node) awaiting(now Time, r *Register) awaiting.Reason {
 	switch {
 	case n.role == roleAbsent && n.cfg.Level > 0 && n.place.Votes() && !n.founder():
 		if n.join.invited {
-			return "an answer to its request for the seat that it was invited to"
+			return awaiting.Seat.Reason("an answer to its request for the seat that it was offered")
 		}
-		return "" // seats come by invitation
+		return awaiting.Reason{} // seats come by invitation
 	case n.role == roleAbsent:
 		return n.found.awaitingGroup(n.member, &n.join)
 	case n.role == roleLeft:
-		return "an order to join again"
+		return awaiting.Join.Reason("the command `rollcall join`")
 	case r.State == RegisterJoining && n.cfg.Level == 0 && n.found.answeredOfLate(now, &n.join):
-		return "the group's leader: " + n.join.why
+		return n.join.leadersReason()
 	case r.State == RegisterJoining:
-		return "the first view with this node in it"
+		return awaiting.FirstView.Reason("the first view that includes this node")
 	case n.cfg.Level > 0 && n.cand.lostQuorum(r):
-		return "promises of a quorum: no leader, and not enough seats answer; where these are lost for good, rollcall recover goes on without them"
+		return awaiting.SeatsQuorum.Reason("a quorum: there is no cluster leader, and too few voters answer; " +
+			"if the missing voters are lost permanently, `rollcall recover` removes them")
 	case n.role == roleCandidate, n.cand.lostQuorum(r):
-		return "promises of a quorum: no leader, and not enough members answer"
+		return awaiting.Quorum.Reason("a quorum: there is no leader, and too few members answer")
 	case r.Committed.Roster != 0 && !r.Holds(r.Committed.Roster) && n.join.roster == nil, !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
-		return "the roster of the view that its group decided: nobody gave it yet"
+		return awaiting.Roster.Reason("the roster of its group's latest view")
 	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
-		return "its leader to count its echoes: they come too late, or its daemon was silent for too long"
+		return awaiting.HeartbeatReplies.Reason("its leader to count its heartbeat replies: they arrive too late, or the daemon was unresponsive for too long")
 	case !r.Valid(now):
-		return "beats of a leader with a quorum"
+		return awaiting.Heartbeats.Reason("heartbeats from a leader with a quorum")
 	}
-	return ""
+	return awaiting.Reason{}
 }

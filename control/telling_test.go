@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/view"
 )
 
@@ -216,11 +217,13 @@ func (h *host) tellMessage(l *control.Envelope) {
 		if m.Answer.Leader != "" {
 			what += " to " + hostOf(m.Answer.Leader)
 		}
-		switch why := m.Answer.Why; {
-		case strings.HasPrefix(why, "no cluster yet"):
-			what += ", no group here yet" // status tells the rest
-		case why != "":
-			what += ", " + why
+		switch why := m.Answer.Reason(); {
+		case why.Code == awaiting.Founders || why.Code == awaiting.FounderLeft || why.Code == awaiting.InstanceNotOver:
+			what += ", no group here yet" // The status line has the details.
+		case why.Code != "":
+			what += fmt.Sprintf(", %s [%s]", why.Text, why.Code)
+		case !why.IsZero():
+			what += ", " + why.Text
 		}
 		if m.Inquiry != (control.Inquiry{}) {
 			what += "; asks back whether it was rebooted"
@@ -365,7 +368,7 @@ func (h *host) status() string {
 		st := h.node.Status(h.Clock(), &r)
 		b.WriteString(st.Role)
 		if st.Awaiting != "" {
-			fmt.Fprintf(&b, ", awaits %s", st.Awaiting)
+			fmt.Fprintf(&b, ", awaits %s [%s]", st.Awaiting, st.AwaitingCode)
 		}
 	}
 	fmt.Fprintf(&b, "; incarnation #%d", uint32(h.reg.Incarnation)%100)

@@ -37,10 +37,6 @@ const (
 	OrderRestore OrderKind = "restore" // Names, To: stop these VMs; the disk to use from now on is on host To
 )
 
-// NotNamed is the Why of an OrderAway whose host is not among the hosts of the configuration. Whoever leads has to
-// agree: while nodes are told of a new configuration, theirs may differ.
-const NotNamed = "it is not among the hosts of [virtual] any more"
-
 // Order is what a user wants changed or, where Host is given, what a host says of its machines.
 type Order struct {
 	Kind  OrderKind `json:"kind"`

@@ -51,7 +51,7 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 						if d.Role != "left" && d.Role != "absent" {
 							t.Errorf("%s is %s after a %s", name, d.Role, what)
 						}
-						return d.Role == "left" && strings.Contains(d.Awaiting, "an order to join again: it left on ")
+						return d.Role == "left" && strings.Contains(d.Awaiting, "`rollcall join`: the node left on ")
 					})
 				}
 				r.agreed(stay...)

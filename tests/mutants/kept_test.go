@@ -46,7 +46,7 @@ var kept = []mutant{
 	{
 		name:    "a missing roster is asked of the leader only",
 		patches: []patch{{"node_rosters.go", "if to := l[j.turn%len(l)]; to != leader {", "if to := l[j.turn%len(l)]; leader == \"\" {"}},
-		check:   "../control TestTranscripts/roster-of-the-dead", breaks: "+n1: deputy, awaits beats of a leader",
+		check:   "../control TestTranscripts/roster-of-the-dead", breaks: "+n1: deputy, awaits heartbeats from a leader",
 	},
 	{
 		name:    "a leader that most do not answer hands over before it may remove them",
@@ -406,7 +406,7 @@ var kept = []mutant{
 	{
 		name:    "who is elected while it leaves hands over at once",
 		patches: []patch{{"candidate.go", "	n.handOverAt = n.now.Add(2 * askEvery)\n", ""}},
-		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, awaits beats of a leader with a quorum",
+		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, awaits heartbeats from a leader with a quorum",
 	},
 	{
 		name:    "a candidate whom the proposal leaves out stands down, whoever else knows of it",

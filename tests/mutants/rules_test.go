@@ -287,7 +287,7 @@ var mutants = []mutant{
 	{
 		name:    "what founders wait for is forgotten before they are asked again",
 		patches: []patch{{"found_waiting.go", "time.Duration(2+len(c.Contacts)) * askMost", "2 * askMost"}},
-		check:   "sim TestStartsApart", breaks: "a founder: none of 3 answers",
+		check:   "sim TestStartsApart", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
 		name: "votes of leaders of groups count above level 0",

@@ -332,15 +332,15 @@ func (w stage) stage() {
 	want := ""
 	switch {
 	case seen == 0:
-		want = fmt.Sprintf("a founder: none of %d answers: %s", len(missing), hostlist.Fold(missing))
+		want = fmt.Sprintf("a founder: none of the %d founders answers: %s", len(missing), hostlist.Fold(missing))
 	case seen <= len(missing):
-		want = fmt.Sprintf("no cluster yet: %d of %d founders heard, %d awaited: %s", seen, seen+len(missing), len(missing), hostlist.Fold(missing)) + others
+		want = fmt.Sprintf("no cluster yet: %d of %d founders have answered, %d missing: %s", seen, seen+len(missing), len(missing), hostlist.Fold(missing)) + others
 	default:
 		w.agree(up, time.Second)
 	}
 	for _, h := range up {
-		if got := h.status().Awaiting; got != want {
-			w.fail("contract", "%s awaits %q, want %q", h.name, got, want)
+		if got := h.status(); got.Awaiting != want || (got.AwaitingCode == "founders") != (want != "") {
+			w.fail("contract", "%s awaits %q with code %q, want %q", h.name, got.Awaiting, got.AwaitingCode, want)
 		}
 	}
 }

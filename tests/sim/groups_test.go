@@ -426,7 +426,7 @@ func TestGroupCutOff(t *testing.T) {
 		if h.reg.Valid(h.Clock()) || h.reg.LeaseUntil < h.Clock() {
 			t.Errorf("cut off: %s", h.describe())
 		}
-		if h.status().Awaiting == "" {
+		if h.status().AwaitingCode != "isolated" {
 			t.Errorf("%s does not say that it is isolated", h.name)
 		}
 	}

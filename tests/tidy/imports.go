@@ -28,7 +28,8 @@ var pureStd = []string{
 var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
 	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
-	{Dir: "control", Ours: []string{"view", "control/rules", "control/virtual"}, Std: pureStd},
+	{Dir: "control", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual"}, Std: pureStd},
+	{Dir: "control/awaiting", Std: pureStd},
 	{Dir: "control/rules", Ours: []string{"view"}, Std: pureStd},
 	{Dir: "control/virtual", Ours: []string{"view/hostlist"}, Std: pureStd},
 	{Dir: "dataplane", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"golang.org/x/sys"}},

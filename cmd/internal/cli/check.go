@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -159,9 +159,6 @@ func (f *findings) judgeMissing(missing []string, all int, warning, critical lim
 	f.add(h, "%d of %d nodes missing: %s", len(missing), all, shortened(hostlist.Fold(missing)))
 }
 
-// awaitsDisk is the awaiting code of a founder that cannot write its record.
-const awaitsDisk = "disk"
-
 // judgeNode judges the node on which the check runs.
 func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
 	if len(s.Amiss) > 0 {
@@ -174,9 +171,9 @@ func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
 		f.add(healthCritical, "%s has no valid view", s.Node)
 	case !valid:
 		f.add(healthCritical, "%s has no valid view, it awaits %s", s.Node, s.Awaiting)
-	case s.AwaitingCode == control.AwaitingDuplicate:
+	case s.AwaitingCode == string(awaiting.DuplicateCluster):
 		f.add(healthCritical, "%s awaits %s", s.Node, s.Awaiting)
-	case s.AwaitingCode == awaitsDisk:
+	case s.AwaitingCode == string(awaiting.Disk):
 		f.add(healthWarning, "%s (%s) has a valid view, epoch %d, but awaits %s", s.Node, s.Role, s.Epoch, s.Awaiting)
 	default:
 		f.add(healthOK, "%s (%s) has a valid view, epoch %d", s.Node, s.Role, s.Epoch)

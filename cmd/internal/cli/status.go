@@ -41,7 +41,7 @@ func (a *app) status(ctx context.Context) error {
 		{"node", s.Node},
 		{"cluster", s.Cluster},
 		{"role", s.Role},
-		{"awaiting", awaiting(s)},
+		{"awaiting", describeAwaiting(s)},
 		{"view", describeView(s)},
 		{"leader", s.Leader},
 	}
@@ -100,7 +100,7 @@ func unreached(calls []publish.Call) (lines [][2]string) {
 	return lines
 }
 
-func awaiting(s *publish.StatusDocument) string {
+func describeAwaiting(s *publish.StatusDocument) string {
 	if s.AwaitingSince.IsZero() {
 		return s.Awaiting
 	}

@@ -118,7 +118,7 @@ func (s *start) whenThere(ctx context.Context, hangups <-chan os.Signal) (*plan,
 		if files.follow(mends...) {
 			continue
 		}
-		reason.code = api.AwaitedBeginning(err, p != nil)
+		reason.code = string(api.StartupCode(err, p != nil))
 		reason.tell(ctx, cfg, err)
 		select {
 		case _, told := <-links:

@@ -32,7 +32,7 @@ func TestHTTPAddressMayComeLate(t *testing.T) {
 
 // TestHTTPRoutes: anybody may read there, and nobody order.
 func TestHTTPRoutes(t *testing.T) {
-	s := NewWaiting(&config.Config{Node: "n1", Cluster: "solo"}, "its address", awaitedOther, time.Now())
+	s := NewWaiting(&config.Config{Node: "n1", Cluster: "solo"}, "its address", "other", time.Now())
 	at := httptest.NewServer(httpRoutes(s, metricsHandler(s.Source)))
 	t.Cleanup(at.Close)
 	for request, want := range map[string]int{
@@ -66,7 +66,7 @@ func TestHTTPAddressInUse(t *testing.T) {
 	must.Do(t, err)
 	defer other.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	s := NewWaiting(&config.Config{HTTP: other.Addr().String()}, "", awaitedOther, time.Now())
+	s := NewWaiting(&config.Config{HTTP: other.Addr().String()}, "", "other", time.Now())
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -104,7 +104,7 @@ func asked(t *testing.T, question string) *http.Response {
 // TestLargeAnswersAreCompressed, also the first line of a stream, which comes at once. Nothing else waits for more to
 // be sent with it.
 func TestLargeAnswersAreCompressed(t *testing.T) {
-	s := NewWaiting(&config.Config{Node: "cn00001", Cluster: "tofu", Groups: []config.Group{{}}}, "its interface", awaitedOther, time.Now())
+	s := NewWaiting(&config.Config{Node: "cn00001", Cluster: "tofu", Groups: []config.Group{{}}}, "its interface", "other", time.Now())
 	for n := range 1000 {
 		s.Config.Groups[0].Nodes = append(s.Config.Groups[0].Nodes, fmt.Sprintf("cn%05d", n+1))
 	}

@@ -89,7 +89,7 @@ func (m metrics) roles(out telling) {
 		return
 	}
 	own := &seen.Status.Group
-	out.tell(awaiting, number(own.Awaiting != ""))
+	out.tell(awaitingGauge, number(own.Awaiting != ""))
 	out.tell(byOrder, number(own.Role == "left"))
 	for p := range control.Place(control.Places) {
 		if at := seen.Status.At(p); p.Votes() && at.Role != "" {
@@ -216,14 +216,14 @@ func describe(kind prometheus.ValueType, name, help string, labels []string) met
 }
 
 var (
-	buildInfo = gauge("build_info", "The daemon's version.", "version")
-	nodeInfo  = gauge("node_info", "The node, its group, and how it serves frames.", "node", "group", "plane", "transport")
-	awaiting  = gauge("awaiting", "1 while this node waits for something; rollcall status says for what.")
-	byOrder   = gauge("left", "1 while this node is out of the cluster by order.")
-	isMachine = gauge("virtual", "1 where this node is a machine of a virtual cluster: its hosts know whether it should run.")
-	warnings  = gauge("warnings", "Warnings that rollcall status has.")
-	unreached = gauge("unreached_daemons", "Daemons that this one called in vain of late.")
-	wakes     = counter("wakes_total", "Times that the daemon's main thread woke up.")
+	buildInfo     = gauge("build_info", "The daemon's version.", "version")
+	nodeInfo      = gauge("node_info", "The node, its group, and how it serves frames.", "node", "group", "plane", "transport")
+	awaitingGauge = gauge("awaiting", "1 while this node waits for something; rollcall status says for what.")
+	byOrder       = gauge("left", "1 while this node is out of the cluster by order.")
+	isMachine     = gauge("virtual", "1 where this node is a machine of a virtual cluster: its hosts know whether it should run.")
+	warnings      = gauge("warnings", "Warnings that rollcall status has.")
+	unreached     = gauge("unreached_daemons", "Daemons that this one called in vain of late.")
+	wakes         = counter("wakes_total", "Times that the daemon's main thread woke up.")
 
 	nodes         = gauge("nodes", "Nodes that the configuration has.")
 	viewValid     = gauge("view_valid", "1 while this node may trust its view.")

@@ -123,11 +123,11 @@ func TestMetricsOfFew(t *testing.T) {
 	if text := scrape(t, s); strings.Contains(text, "\nrollcall_member") || !strings.Contains(text, `rollcall_view_members{cluster="tofu"} 3`) {
 		t.Errorf("of a follower:\n%s", text)
 	}
-	waits := NewWaiting(s.Config, "an interface", awaitedOther, time.Now())
+	waits := NewWaiting(s.Config, "an interface", "other", time.Now())
 	if text := scrape(t, waits.Source); !strings.Contains(text, `rollcall_view_valid{cluster="tofu"} 0`) || !strings.Contains(text, `rollcall_awaiting{cluster="tofu"} 1`) {
 		t.Errorf("of a daemon that waits:\n%s", text)
 	}
-	scrape(t, NewWaiting(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a better configuration", awaitedOther, time.Now()).Source)
+	scrape(t, NewWaiting(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a better configuration", "other", time.Now()).Source)
 }
 
 // TestRootTellsOfGroupsWithoutLeader, such as a rack that has no power, and of no other: their leaders do.

@@ -3,13 +3,11 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,6 +17,7 @@ import (
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/version"
 	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/dataplane"
 	"rollcall/view"
 	"rollcall/view/hostlist"
@@ -30,7 +29,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	h := s.Daemon.Health()
 	about := &h.Plane
 	d := publish.StatusDocument{
-		Schema: publish.Schema, Cluster: s.Config.Cluster, Node: s.Config.Node, Role: "absent", Awaiting: awaitedFirst,
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Node: s.Config.Node, Role: "absent",
 		Profile: s.Config.Profile, IntervalUS: s.Config.Interval.Microseconds(), Rounds: s.Config.Rounds,
 		PID: os.Getpid(), Realtime: h.Realtime, Locked: h.Locked, Started: h.Started,
 		Version: version.String(), Socket: s.Config.Socket, Config: s.Config.File, Roster: publish.Hex(0), Places: []publish.Place{},
@@ -55,9 +54,10 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
 	seen, in := s.Seen(), s.Installed()
+	reason := awaitingStart
 	if seen != nil {
 		own := &seen.Status.Group
-		d.Role, d.Leader, d.Slot, d.Awaiting = own.Role, own.Leader, own.Slot, own.Awaiting
+		d.Role, d.Leader, d.Slot, reason = own.Role, own.Leader, own.Slot, own.Reason()
 		d.Roster = publish.Hex(seen.Register.Rosters[0])
 		d.Waiting, d.Places = seen.Status.Waiting, places(&seen.Status)
 	}
@@ -68,31 +68,27 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Valid, left = s.Lease(in.Cluster)
 		d.LeaseMS = left.Milliseconds()
 	}
-	d.Awaiting = s.awaiting(ctx, &d, &h)
-	switch own := s.Own(); {
-	case !d.Valid && d.Awaiting == "":
-		d.Awaiting, d.AwaitingCode = awaitedViewText, awaitedView
-	case own.AwaitingCode != "" && own.Awaiting == d.Awaiting:
-		d.AwaitingCode = own.AwaitingCode
-	default:
-		d.AwaitingCode = awaitedCode(d.Awaiting)
-	}
+	reason = s.awaiting(ctx, reason, &d, &h)
+	d.Awaiting, d.AwaitingCode = reason.Text, string(reason.Code)
 	return d
 }
 
-// awaiting is what a node waits for, by what its host says of that and what may be in its way.
-func (s *Source) awaiting(ctx context.Context, d *publish.StatusDocument, h *Health) string {
-	switch stuck := s.Stuck.Text(); {
+// awaiting chooses the most important reason for waiting. Problems of the daemon take precedence over own, which is the
+// reason that the protocol reports. If the node itself is healthy, awaiting reports what the cluster lacks.
+func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.StatusDocument, h *Health) awaiting.Reason {
+	switch diskError := s.Stuck.Text(); {
 	case h.Uncalled != "" && !d.Valid && d.Role != "left":
-		return h.Uncalled // it would not hear what it waits for
-	case stuck != "":
-		return stuck
+		return awaiting.NoInboundRPC.Reason(h.Uncalled) // The node cannot receive the answer that it is waiting for.
+	case diskError != "":
+		return awaiting.Disk.Reason(diskError)
 	case d.Role == "left" && !h.Out.IsZero():
-		return d.Awaiting + ": it left on " + h.Out.Format(time.DateTime) + ", and stays out until then"
-	case d.Valid && d.Awaiting == "":
-		return s.awaited(ctx, s.Seen(), s.Installed())
+		return own.Append(": the node left on " + h.Out.Format(time.DateTime) + " and will not rejoin by itself")
+	case !own.IsZero():
+		return own
+	case !d.Valid:
+		return awaitingView
 	}
-	return d.Awaiting
+	return s.awaited(ctx, s.Seen(), s.Installed())
 }
 
 // inVain lists the daemons that this one called in vain of late, by name where a roster or the address tells it.
@@ -118,7 +114,7 @@ func places(s *control.HostStatus) []publish.Place {
 		if at := s.At(p); p.Level() > 0 && at.Role != "" {
 			list = append(list, publish.Place{
 				Level: at.Level, Group: at.Group, Slot: at.Slot, Seat: p.Votes(), Role: at.Role, Leader: at.Leader,
-				Awaiting: at.Awaiting, AwaitingCode: awaitedCode(at.Awaiting),
+				Awaiting: at.Awaiting, AwaitingCode: string(at.AwaitingCode),
 			})
 		}
 	}
@@ -140,7 +136,7 @@ func pacing(p *dataplane.Pacing) publish.Pacing {
 // awaited says what the cluster lacks where this node itself waits for nothing: first the groups that
 // are not in the view, except those that are dead; then, if this node has a place above its group,
 // the groups without a seat.
-func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.View) string {
+func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.View) awaiting.Reason {
 	var absent, unseated []*config.Group
 	seated := map[string]bool{}
 	free := 0
@@ -170,11 +166,11 @@ func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.
 	}
 	switch {
 	case len(absent) > 0:
-		return fmt.Sprintf("%d of %d groups: %s", len(absent), len(s.Config.Groups), labels(absent))
+		return awaiting.Groups.Reasonf("%d of %d groups: %s", len(absent), len(s.Config.Groups), labels(absent))
 	case len(unseated) > 0:
-		return fmt.Sprintf("seats for %d of %d groups: %s", len(unseated), len(s.Config.Groups), labels(unseated))
+		return awaiting.GroupSeats.Reasonf("seats for %d of %d groups: %s", len(unseated), len(s.Config.Groups), labels(unseated))
 	}
-	return ""
+	return awaiting.Reason{}
 }
 
 func labels(groups []*config.Group) string {
@@ -227,80 +223,21 @@ func (s *Source) Version() publish.VersionDocument {
 	return d
 }
 
-// What a node waits for is told in words for people, some of which come from nodes of other versions. Programs get a
-// code beside them.
-
-// awaitedOther is the code of words that have none of their own.
-const awaitedOther = "other"
-
-// awaitedCodes has the words by which each code is known. The first that fits counts: words may tell of several things,
-// and then of the one that needs somebody's hand.
-var awaitedCodes = []struct{ code, words string }{
-	{"uncalled", "other daemons cannot call this one"},
-	{"instance_not_over", "is not known to be over"},
-	{"founder_left", "left: `rollcall join` on"},
-	{"key", "its key file lacks key"},
-	{"inventory", "inventory does not name this node"},
-	{"name_taken", "a member of this name still answers"},
-	{"link", "its link is no better yet"},
-	{"quarantine", "is held in quarantine"},
-	{"isolated", "its group to be heard by the cluster's leader"},
-	{"seats_quorum", "not enough seats answer"},
-	{"quorum", "not enough members answer"},
-	{"unreachable", "which leads instance"},
-	{"founders", "founders heard"},
-	{"founders", "or a founder: "},
-	{"founders", "a founder: none of"},
-	{"group", "somebody to form its group"},
-	{"leader", "group's leader: "},
-	{"first_view", "the first view with this node in it"},
-	{"beats", "beats of a leader with a quorum"},
-	{"echoes", "its leader to count its echoes"},
-	{"roster", "the roster of the view that its group decided"},
-	{"seat", "an answer to its request for the seat"},
-	{"join", "an order to join again"},
-	{"group_seats", "seats for "},
-	{"groups", " groups: "},
-	{"disk", "its disk: "},
-	{"start", awaitedFirst},
-}
-
-// The code and the text of a node that has no valid view, and no other reason to give.
-const (
-	awaitedView     = "view"
-	awaitedViewText = "a current view: its lease has just ended, or its daemon has yet to get the newest view"
+// These reasons arise in the API itself.
+var (
+	awaitingStart = awaiting.Start.Reason("the daemon to finish starting")
+	awaitingView  = awaiting.View.Reason("a current view: its lease has just expired, or its daemon has not received the latest view")
 )
 
-// awaitedFirst is what a daemon waits for that has just begun.
-const awaitedFirst = "its first step"
-
-// Codes of what a daemon waits for that cannot begin.
-const (
-	awaitedInterface     = "interface"
-	awaitedConfiguration = "configuration"
-	awaitedHost          = "host"
-)
-
-// AwaitedBeginning tells apart what is in the way of a daemon that has a good configuration, and of one that has none.
-func AwaitedBeginning(why error, configured bool) string {
+// StartupCode classifies the error that prevents a daemon from starting. The argument configured says whether the
+// daemon has loaded a valid configuration.
+func StartupCode(err error, configured bool) awaiting.Code {
 	var missing *dataplane.MissingError
 	switch {
-	case errors.As(why, &missing):
-		return awaitedInterface
+	case errors.As(err, &missing):
+		return awaiting.Interface
 	case configured:
-		return awaitedHost
+		return awaiting.Host
 	}
-	return awaitedConfiguration
-}
-
-func awaitedCode(words string) string {
-	if words == "" {
-		return ""
-	}
-	for _, a := range awaitedCodes {
-		if strings.Contains(words, a.words) {
-			return a.code
-		}
-	}
-	return awaitedOther
+	return awaiting.Configuration
 }

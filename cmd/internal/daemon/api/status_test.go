@@ -3,11 +3,7 @@ package api
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +13,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/dataplane"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -58,34 +55,34 @@ func TestStatusOfARemovedNode(t *testing.T) {
 // they are taken for dead, and one with a place above its group of those of which nobody has a seat.
 func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 	s := answering(snapshottest.TwoGroups())
-	said := func(want string) {
+	said := func(code, text string) {
 		t.Helper()
-		if got := s.Status(t.Context()).Awaiting; got != want {
-			t.Errorf("awaits %q, want %q", got, want)
+		if d := s.Status(t.Context()); d.AwaitingCode != code || d.Awaiting != text {
+			t.Errorf("awaiting %q with code %q, want %q with code %q", d.Awaiting, d.AwaitingCode, text, code)
 		}
 	}
-	said("")
+	said("", "")
 	snapshottest.Seated(s.Board)
-	said("")
+	said("", "")
 	above := &s.Seen().Status.Places[control.SeatAt(1)]
 	above.Members.Clear(control.FirstSeat + 1) // dn003's
-	said("seats for 1 of 2 groups: group5")
+	said("group_seats", "seats for 1 of 2 groups: group5")
 	for slot := uint16(control.FirstSeat); slot < control.Slots; slot++ { // none is free
 		above.Members.Set(slot)
 		above.Roster = above.Roster.With(control.Seat{Slot: slot, Peer: control.Peer{Name: "cn002"}})
 	}
-	said("")
+	said("", "")
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6"}, config.Group{ID: 7, Name: "rack7"})
-	said("1 of 4 groups: rack7") // rack6 was lost before this node joined, as the roster above its group says
+	said("groups", "1 of 4 groups: rack7") // rack6 was lost before this node joined, as the roster above its group says
 	gone := snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}, At: time.Now(), Whole: true}
 	snapshottest.SetGone(s.Board, gone)
-	said("2 of 4 groups: rack[6-7]") // it may be formed anew
+	said("groups", "2 of 4 groups: rack[6-7]") // it may be formed anew
 	gone.At = gone.At.Add(-snapshot.FormAnew(&s.Seen().Register))
 	snapshottest.SetGone(s.Board, gone)
-	said("1 of 4 groups: rack7")
+	said("groups", "1 of 4 groups: rack7")
 	gone.Whole = false // it was back, and left the view again as this node was away
 	snapshottest.SetGone(s.Board, gone)
-	said("1 of 4 groups: rack7")
+	said("groups", "1 of 4 groups: rack7")
 	snapshottest.SetGone(s.Board)
 	*above = control.Status{} // who has no place above its group asks
 	var asked []string
@@ -95,17 +92,17 @@ func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 		}
 		return &publish.Structure{Lost: []uint16{6}}, nil
 	}
-	said("1 of 4 groups: rack7")
+	said("groups", "1 of 4 groups: rack7")
 	if diff := cmp.Diff([]string{"cn002:1", "contact:1"}, asked); diff != "" {
 		t.Errorf("asked, -want +got:\n%s", diff)
 	}
 	s.AskStructure = func(context.Context, string) (*publish.Structure, error) { return nil, errors.New("silent") }
-	said("2 of 4 groups: rack[6-7]")
-	s.Seen().Status.Group.Awaiting = "an order to join again"
-	said("an order to join again")
+	said("groups", "2 of 4 groups: rack[6-7]")
+	s.Seen().Status.Group.SetReason(awaiting.Join.Reason("any text"))
+	said("join", "any text")
 	s.Register = func() control.Register { return control.Register{} }
-	s.Seen().Status.Group.Awaiting = ""
-	said(awaitedViewText)
+	s.Seen().Status.Group.SetReason(awaiting.Reason{})
+	said("view", awaitingView.Text)
 }
 
 func TestStatsDocument(t *testing.T) {
@@ -123,63 +120,27 @@ func TestStatsDocument(t *testing.T) {
 	}
 }
 
-// TestManualHasAwaitedCodes: the manual has every code, beside words that have it.
-func TestManualHasAwaitedCodes(t *testing.T) {
-	page, err := os.ReadFile("../../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, _ := strings.Cut(string(page), "| awaiting | code | what to do |")
-	table, _, _ = strings.Cut(table, "\n\n")
-	quoted := regexp.MustCompile("`(`?[^`]+(?:`[a-z ]+`[^`|]*)?)`")
-	beginning := []string{awaitedInterface, awaitedConfiguration, awaitedHost, awaitedView, control.AwaitingDuplicate, control.AwaitingLeave}
-	told := map[string]bool{}
-	for row := range strings.Lines(table) {
-		cells := strings.Split(row, " | ")
-		if len(cells) != 3 || strings.HasPrefix(row, "|---") {
-			continue
-		}
-		var codes []string
-		for _, q := range quoted.FindAllStringSubmatch(cells[1], -1) {
-			codes, told[q[1]] = append(codes, q[1]), true
-		}
-		if slices.ContainsFunc(codes, func(code string) bool { return slices.Contains(beginning, code) }) {
-			continue // any words
-		}
-		for _, q := range quoted.FindAllStringSubmatch(cells[0], -1) {
-			words := strings.ReplaceAll(q[1], "rollcall join on", "`rollcall join` on")
-			if code := awaitedCode(words); !slices.Contains(codes, code) {
-				t.Errorf("%q has the code %s, the manual says %s", words, code, codes)
-			}
+// TestStatusReportsDaemonProblemsWithCodes checks the codes of the reasons that arise in the daemon, outside the protocol.
+func TestStatusReportsDaemonProblemsWithCodes(t *testing.T) {
+	s, r, _ := newSource()
+	expect := func(want string) {
+		t.Helper()
+		if d := s.Status(t.Context()); d.AwaitingCode != want {
+			t.Errorf("%q has code %q, want %q", d.Awaiting, d.AwaitingCode, want)
 		}
 	}
-	for _, a := range awaitedCodes {
-		beginning = append(beginning, a.code)
-	}
-	for _, code := range beginning {
-		if !told[code] {
-			t.Errorf("the manual lacks %s", code)
-		}
-	}
+	s.Stuck.Set("any text")
+	expect("disk")
+	*r = control.Register{}
+	s.Daemon.(*still).is.Uncalled = "any text"
+	expect("uncalled")
 }
 
-// TestAwaitedWordsAreSaid: the words by which codes are known are those that the packages use.
-func TestAwaitedWordsAreSaid(t *testing.T) {
-	var said strings.Builder
-	for _, files := range []string{"../../../../control/*.go", "status.go", "../effects.go", "../troubles.go"} {
-		list, err := filepath.Glob(files)
-		if err != nil || len(list) == 0 {
-			t.Fatal(files, err)
-		}
-		for _, file := range list {
-			if b, err := os.ReadFile(file); err == nil && !strings.HasSuffix(file, "_test.go") {
-				said.Write(b)
-			}
-		}
+func TestStartupCodeClassifiesErrors(t *testing.T) {
+	got := []awaiting.Code{
+		StartupCode(&dataplane.MissingError{}, true), StartupCode(errors.New("port in use"), true), StartupCode(errors.New("syntax error"), false),
 	}
-	for _, a := range awaitedCodes {
-		if a.words != awaitedFirst && !strings.Contains(said.String(), a.words) {
-			t.Errorf("nobody says %q, by which %s is known", a.words, a.code)
-		}
+	if want := []awaiting.Code{"interface", "host", "configuration"}; !slices.Equal(got, want) {
+		t.Errorf("got codes %q, want %q", got, want)
 	}
 }

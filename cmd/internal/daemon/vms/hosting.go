@@ -306,7 +306,7 @@ func whyElsewhere(t *virtual.Table, in *view.Group, m *virtual.Machine) string {
 	case m.Disk == "" || m.Disk == m.Host:
 		return ""
 	case m.Failed.Last == m.Disk:
-		return m.Disk + " gave up: " + m.Failed.Why
+		return m.Disk + " gave up: " + m.Failed.Reason()
 	case away:
 		return m.Disk + ", which ran it, could run no machines: rollcall-vmd did not run there"
 	case !isIn(in, m.Disk):

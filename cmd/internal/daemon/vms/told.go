@@ -148,7 +148,7 @@ func tellMachines(c *virtual.Cluster, network netip.Prefix, fares map[uint64]pub
 			Host: m.Host, Next: m.Next, Disk: m.Disk, Moving: m.Moving, Stopped: m.Stopped, Ordered: m.Since, State: publish.MachineWaits,
 		}
 		if m.Failed.Hosts > 0 {
-			told[i].Why = m.Failed.Last + " gave up: " + m.Failed.Why
+			told[i].Why = m.Failed.Last + " gave up: " + m.Failed.Reason()
 		}
 		if r, runs := fares[m.ID]; runs && r.State != "" && m.Host != "" {
 			told[i].State, told[i].Since, told[i].Starts, told[i].Why, told[i].Strange = r.State, r.Since, r.Starts, r.Why, r.Frames["strange"]
