@@ -222,7 +222,7 @@ check-generate: bpf-tools ## compare the committed BPF objects with what their s
 .PHONY: bin/machines
 bin/machines:
 	@rm -rf $@ # what a killed run left
-	go run -buildvcs=false ./tests/vm/image bin/vm $@
+	go run -buildvcs=false ./tests/vm/labimage bin/vm $@
 
 .PHONY: bin/lab-memberlist
 bin/lab-memberlist:

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 // TestWalksWithLocalDisks checks V6 with a grace period that never ends: whatever happens, no VM leaves its disk.
@@ -14,10 +14,10 @@ func TestWalksWithLocalDisks(t *testing.T) {
 		n := len(w.hosts)
 		w.ledger.localDisks = true
 		for _, h := range w.hosts {
-			w.offers = append(w.offers, machines.Offer(h.peer.Name, 2))
+			w.offers = append(w.offers, vms.Offer(h.peer.Name, 2))
 		}
 		w.stand()
-		w.own(1).user = machines.User{Orders: 1, Count: uint8(n), Image: true}
+		w.own(1).user = vms.User{Orders: 1, Count: uint8(n), Image: true}
 		w.happen(Order, 1)
 		w.settle(func() bool { return w.hosts[1].runs != nil && len(w.hosts[1].runs.Clusters) == 1 && w.agreed(n) })
 		w.parcels = nil

@@ -10,7 +10,7 @@ import (
 	"rollcall/control/virtual"
 	"rollcall/tests/explore/memory"
 	"rollcall/tests/world"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 	"rollcall/view"
 )
 
@@ -26,7 +26,7 @@ type ledger struct {
 	epochs    []published
 	latest    *view.ClusterView // the highest epoch that anybody published
 	top       uint8
-	machines  machines.Record
+	machines  vms.Record
 	newest    world.Life // of the cluster, that decided an epoch
 	only      string     // the guarantee that is checked; empty: all
 	violation error
@@ -252,7 +252,7 @@ func (l *ledger) installed(s *sighting) {
 		l.fail("G2", "n%d goes from epoch %d of instance %d back to %d of %d", s.host, s.before.number, s.before.instance, is.number, is.instance)
 	}
 	if s.machines != nil {
-		k := machines.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
+		k := vms.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
 		if guarantee, how := l.machines.Shown(k, s.groups(), s.machines); how != "" {
 			l.fail(guarantee, "n%d: %s", s.host, how)
 		}
@@ -387,7 +387,7 @@ type sighting struct {
 	before   epoch          // published before
 	machines *virtual.Table // who runs which
 	ordered  string         // virtual cluster
-	fate     machines.Fate
+	fate     vms.Fate
 
 	guarantee string // that the host broke all by itself
 	how       string
@@ -476,7 +476,7 @@ func (w *World) install(h *host, v *view.ClusterView, t *virtual.Table) {
 	if w.offers != nil && (t != nil || h.shown != epochOf(v)) { // else only the leader is new
 		h.runs = cmp.Or(t, new(virtual.Table))
 		h.told(false)
-		w.tell(h, "  machines %s", machines.Describe(h.runs))
+		w.tell(h, "  machines %s", vms.Describe(h.runs))
 	}
 	w.see(sighting{
 		what: installed, host: h.id, view: numbered{v.Instance, v.Top.Level, v.Top.Number, v.Top.Generation, v.Epoch()},

@@ -6,7 +6,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/control/virtual"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 // moves are a host's part in the moves of virtual machines, each of which is known by the order for it
@@ -69,7 +69,7 @@ func (w *World) say(h *host, o *virtual.Order) {
 
 // running are the machines whose frames reach the network from a host: not one that it stopped to hand it over.
 func (h *host) running() map[uint64]bool {
-	run := machines.Running(h.peer.Name, h.runs, h.reg(0), h.clock)
+	run := vms.Running(h.peer.Name, h.runs, h.reg(0), h.clock)
 	_, leaves := h.leaves()
 	maps.DeleteFunc(run, func(id uint64, _ bool) bool {
 		return leaves != nil && leaves.ID == id && leaves.Since == h.moves.stands
@@ -82,7 +82,7 @@ func (h *host) running() map[uint64]bool {
 func moving() *World {
 	w := machinesOf(3, 1)
 	for i := range w.hosts {
-		w.own(i).user = machines.User{}
+		w.own(i).user = vms.User{}
 	}
 	for w.handing() != 1 {
 		w.moveOn()

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rollcall/control"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 // Opening is a state worth exploring from.
@@ -201,11 +201,11 @@ func standing(n, founders int) *World { return New(n, founders).stand() }
 func providing(n, founders int) *World {
 	w := New(n, founders)
 	for _, h := range w.hosts {
-		w.offers = append(w.offers, machines.Offer(h.peer.Name, 2))
+		w.offers = append(w.offers, vms.Offer(h.peer.Name, 2))
 	}
 	w.stand()
-	w.own(1).user = machines.User{Orders: 3, Count: 2}
-	w.own(n - 1).user = machines.User{Orders: 2, Count: uint8(2*n - 2)}
+	w.own(1).user = vms.User{Orders: 3, Count: 2}
+	w.own(n - 1).user = vms.User{Orders: 2, Count: uint8(2*n - 2)}
 	w.happen(Order, 1)
 	w.settle(func() bool { return w.hosts[1].user.May() && w.agreed(n) })
 	w.parcels = nil
@@ -232,7 +232,7 @@ func overtaken() *World {
 // carried it out, and then an order to the contrary.
 func late() *World {
 	w := providing(3, 3)
-	w.own(2).user = machines.User{Orders: 3, Count: 2}
+	w.own(2).user = vms.User{Orders: 3, Count: 2}
 	w.happen(Order, 2)
 	copies := w.takeMessages()
 	w.settle(func() bool { return w.hosts[2].user.May() }, 0)
@@ -252,7 +252,7 @@ func late() *World {
 // one to the contrary.
 func together() *World {
 	w := providing(3, 3)
-	w.own(2).user = machines.User{Orders: 3, Count: 2}
+	w.own(2).user = vms.User{Orders: 3, Count: 2}
 	made := w.hosts[2].shown.number + 1
 	w.happen(Order, 2)
 	w.settle(func() bool { // the first answer is lost
@@ -429,11 +429,11 @@ func machinesOf(groups, perGroup int) *World {
 	w := NewGroups(groups, perGroup, groups)
 	n := len(w.hosts)
 	for _, h := range w.hosts {
-		w.offers = append(w.offers, machines.Offer(h.peer.Name, 2))
+		w.offers = append(w.offers, vms.Offer(h.peer.Name, 2))
 	}
 	w.stand()
-	w.own(0).user = machines.User{Orders: 2, Count: uint8(n)}
-	w.own(n - 1).user = machines.User{Orders: 3, Count: uint8(n)}
+	w.own(0).user = vms.User{Orders: 2, Count: uint8(n)}
+	w.own(n - 1).user = vms.User{Orders: 3, Count: uint8(n)}
 	w.happen(Order, n-1)
 	w.settle(func() bool { return w.hosts[n-1].user.May() && w.agreed(n) })
 	w.parcels = nil

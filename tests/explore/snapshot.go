@@ -6,7 +6,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/tests/explore/memory"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 // shape is what worlds of one group and of several differ in.
@@ -58,7 +58,7 @@ var (
 	askingPlan   = memory.PlanFor[control.Asking](&plain)
 	heardPlan    = memory.PlanFor[control.Heard](&plain)
 	memberPlan   = memory.PlanFor[control.Member](&plain)
-	userPlan     = memory.PlanFor[machines.User](&plain)
+	userPlan     = memory.PlanFor[vms.User](&plain)
 	movesPlan    = memory.PlanFor[moves](&plain)
 	recordPlan   = memory.PlanFor[control.InstanceRecord](&plain)
 	framePlan    = memory.PlanFor[control.Frame](&plain)
@@ -66,7 +66,7 @@ var (
 	numberPlan   = memory.PlanFor[numbered](&plain)
 	proposalPlan = memory.PlanFor[proposal](&plain)
 	decisionPlan = memory.PlanFor[decision](&plain)
-	machinePlan  = memory.PlanFor[machines.Record](&plain)
+	machinePlan  = memory.PlanFor[vms.Record](&plain)
 )
 
 // Digest is equal for hosts to which the same can happen.

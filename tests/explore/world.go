@@ -8,7 +8,7 @@ import (
 	"rollcall/control"
 	"rollcall/control/virtual"
 	"rollcall/tests/world"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 const (
@@ -57,7 +57,7 @@ type host struct {
 	clock  control.Time
 	shown  epoch // the last that it published
 	cut    bool  // off from all others
-	user   machines.User
+	user   vms.User
 	runs   *virtual.Table // as it was told last; nil: nothing
 	moves  moves
 

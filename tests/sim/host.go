@@ -6,7 +6,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/tests/world"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 // host is one machine. What is in it but the disk and the name ends with its power.
@@ -37,7 +37,7 @@ type host struct {
 	unheard     bool // its messages are lost
 	cannotProbe bool // its TCP probes do not leave
 
-	machines *machines.Host // what it runs, whatever becomes of its daemon
+	machines *vms.Host // what it runs, whatever becomes of its daemon
 
 	led      record // of the rounds by which this host led its group, for the checkers
 	lease    leaseTruth

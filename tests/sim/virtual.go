@@ -10,16 +10,16 @@ import (
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/world"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 	"rollcall/view"
 )
 
 // provide has the hosts run virtual machines.
 func (w *World) provide() {
-	w.machines = machines.New(w.fail, func(host int, format string, args ...any) { w.tell(host, "machines", format, args...) })
+	w.machines = vms.New(w.fail, func(host int, format string, args ...any) { w.tell(host, "machines", format, args...) })
 	w.machines.LocalDisks = w.LocalDisks
 	for _, h := range w.hosts {
-		h.machines = w.machines.Add(&machines.Host{
+		h.machines = w.machines.Add(&vms.Host{
 			ID: h.id, Name: h.name,
 			Takes: func() bool { return h.up && h.daemon.state != daemonDead },
 			Give: func(o control.VirtualOrder) {
@@ -66,18 +66,18 @@ func (l *ledger) placed(h *host, v *view.ClusterView, t *virtual.Table) {
 	if l.w.Top == 0 {
 		groups = []*view.Group{v.Top}
 	}
-	k := machines.Epoch{Instance: v.Instance, Generation: v.Top.Generation, Seq: v.Epoch()}
+	k := vms.Epoch{Instance: v.Instance, Generation: v.Top.Generation, Seq: v.Epoch()}
 	l.w.machines.Placed(h.machines, k, groups, t)
 	l.checkGrace(k, v.Top)
 }
 
 // checkGrace checks that an epoch starts no VM without its disk before the grace period is over (V6).
-func (l *ledger) checkGrace(k machines.Epoch, top *view.Group) {
+func (l *ledger) checkGrace(k vms.Epoch, top *view.Group) {
 	together, what := l.w.machines.Abandoned(k)
 	if !l.w.LocalDisks || what == "" {
 		return
 	}
-	decision := func(k machines.Epoch, later uint64) *choice {
+	decision := func(k vms.Epoch, later uint64) *choice {
 		return l.chosen[viewKey{groupKey{k.Instance, top.Level, top.Number}, k.Generation, k.Seq + later}]
 	}
 	removed := cmp.Or(decision(together, 1), decision(together, 0)) // the earliest view that may lack the host

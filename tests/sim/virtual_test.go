@@ -9,7 +9,7 @@ import (
 	"rollcall/control"
 	"rollcall/control/virtual"
 	"rollcall/tests/world"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 	"rollcall/view"
 )
 
@@ -21,8 +21,8 @@ func standWithMachines(t *testing.T, count int) stage {
 	s := standAs(t, o)
 	s.machines.Create(s.hosts[4].machines, "vc", count, "")
 	s.expect("the machines run", func() bool { return s.machinesRun(s.hosts, count) })
-	if s.machines.Fate("vc") != machines.There {
-		s.expect("the order is confirmed", func() bool { return s.machines.Fate("vc") == machines.There })
+	if s.machines.Fate("vc") != vms.There {
+		s.expect("the order is confirmed", func() bool { return s.machines.Fate("vc") == vms.There })
 	}
 	return s
 }
@@ -150,11 +150,11 @@ func TestOrderWaitsForFounders(t *testing.T) {
 	back := s.away()
 	s.machines.Create(s.hosts[4].machines, "more", 1, "")
 	s.quiet(300)
-	if s.machines.Fate("more") != machines.Unclear {
+	if s.machines.Fate("more") != vms.Unclear {
 		t.Fatal("confirmed while one of three founders has it")
 	}
 	back()
-	s.expect("it is confirmed", func() bool { return s.machines.Fate("more") == machines.There })
+	s.expect("it is confirmed", func() bool { return s.machines.Fate("more") == vms.There })
 }
 
 // TestLeaderStoodStill: the processors of the leader's host stood still, for so long that others lead and had a virtual
@@ -167,16 +167,16 @@ func TestLeaderStoodStill(t *testing.T) {
 	old.clock.Stops = world.Never // unlike that of a virtual machine
 	s.expect("the others have another leader", func() bool { return s.agreed(s.but(old)) })
 	s.machines.Order(s.but(old)[0].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
-	s.expect("the cluster is deleted", func() bool { return s.machines.Fate("vc") == machines.Deleted })
+	s.expect("the cluster is deleted", func() bool { return s.machines.Fate("vc") == vms.Deleted })
 	old.pause.since = s.Now
 	old.goOn()
 	s.machines.Create(old.machines, "vc", 1, "")
 	s.quiet(3)
-	if s.machines.Fate("vc") != machines.Unclear {
+	if s.machines.Fate("vc") != vms.Unclear {
 		t.Error("confirmed by who does not lead")
 	}
 	s.isolate(old.id, false)
-	s.expect("it is made again", func() bool { return s.machines.Fate("vc") == machines.There })
+	s.expect("it is made again", func() bool { return s.machines.Fate("vc") == vms.There })
 }
 
 // TestTableOvertaken: while a table is on its way that gives the room of all hosts away, a host fails. Its machine
@@ -203,14 +203,14 @@ func TestOnlyHostComesBack(t *testing.T) {
 	s := standWithMachines(t, 1)
 	only := s.followers(1)[0]
 	s.machines.Create(s.hosts[4].machines, "own", 1, only.name)
-	s.expect("it is confirmed", func() bool { return s.machines.Fate("own") == machines.There })
+	s.expect("it is confirmed", func() bool { return s.machines.Fate("own") == vms.There })
 	s.isolate(only.id, true)
 	s.expect("its host is out", func() bool { return s.agreed(s.but(only)) })
 	was := only.machines.Table()
 	s.isolate(only.id, false)
 	s.until(world.Never, func() bool { return only.machines.Table() != was })
 	if m := only.machines.Table().Cluster("own").Machines[0]; s.failure != nil || m.Host != only.name {
-		t.Errorf("by its first view %s runs %s", only.name, machines.Describe(only.machines.Table()))
+		t.Errorf("by its first view %s runs %s", only.name, vms.Describe(only.machines.Table()))
 	}
 }
 
@@ -234,7 +234,7 @@ func TestMachineMoves(t *testing.T) {
 	s.expect("the other host has it", func() bool { return on() == others[0] })
 	move(others[1])
 	if !s.until(s.Now+time.Minute, func() bool { return on() == nil }) || on() != nil {
-		t.Fatalf("somebody runs it all the way: %s", machines.Describe(s.leader().machines.Table()))
+		t.Fatalf("somebody runs it all the way: %s", vms.Describe(s.leader().machines.Table()))
 	}
 	others[1].powerOff()
 	s.expect("a host that is there has it, and another is next", func() bool {
@@ -263,7 +263,7 @@ func clusterWithMachines(t *testing.T, groups, count int) stage {
 	o.Virtual = true
 	w := cluster(t, o)
 	w.machines.Create(w.hosts[len(w.hosts)-1].machines, "vc", count, "")
-	w.expect("the order is confirmed", func() bool { return w.machines.Fate("vc") == machines.There })
+	w.expect("the order is confirmed", func() bool { return w.machines.Fate("vc") == vms.There })
 	w.runs(count, w.hosts...)
 	return w
 }
@@ -339,7 +339,7 @@ func TestOrderOutlivesRoot(t *testing.T) {
 	root := w.leaderOf(1, 0)
 	giver := w.but(root)[5]
 	w.machines.Create(giver.machines, "more", 5, "")
-	w.expect("it is confirmed", func() bool { return w.machines.Fate("more") == machines.There })
+	w.expect("it is confirmed", func() bool { return w.machines.Fate("more") == vms.There })
 	root.powerOff()
 	w.agree(w.but(root), 30*time.Second)
 	w.runs(9, w.but(root)...)
@@ -363,7 +363,7 @@ func TestOldDaemonInGroup(t *testing.T) {
 	old.daemon.lacks = 0
 	w.Run(25 * time.Second)
 	w.machines.Create(w.hosts[0].machines, "now", 1, "")
-	w.expect("it is confirmed", func() bool { return w.machines.Fate("now") == machines.There })
+	w.expect("it is confirmed", func() bool { return w.machines.Fate("now") == vms.There })
 }
 
 // TestRecoverWithMachines: the operator has a cluster go on that lost most of its seats and founders for good. The seat
@@ -448,7 +448,7 @@ func TestLeaderBeforeOrder(t *testing.T) {
 	if !w.within(time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.hosts)-1 && trust() }) {
 		t.Error("the group waits for its leader")
 	}
-	if w.machines.Fate("more") != machines.Unclear {
+	if w.machines.Fate("more") != vms.Unclear {
 		t.Error("the order is confirmed while one of three founders has it: this shows nothing")
 	}
 }

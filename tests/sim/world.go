@@ -9,7 +9,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/tests/world"
-	"rollcall/tests/world/machines"
+	"rollcall/tests/world/vms"
 )
 
 // World is a cluster of hosts, the network between them and the checkers that watch them.
@@ -24,7 +24,7 @@ type World struct {
 	messages world.Slab[message]
 	ledger   ledger
 	reach    reach
-	machines *machines.Truth
+	machines *vms.Truth
 	accused  map[givenUp]control.Bitmap
 	trace    func(line string)
 	seen     snapshot

@@ -71,7 +71,7 @@ func found(t *testing.T, series string) *group {
 		t.Fatal(err)
 	}
 	files := machine.Files{"/etc/rollcall/cluster.key": key, "/etc/rollcall/rollcall.toml": config}
-	for _, name := range []string{"rollcalld", "rollcall", "loop", "kernel.test", "fence.test"} {
+	for _, name := range []string{"rollcalld", "rollcall", "cpuhog", "kernel.test", "fence.test"} {
 		files["/bin/"+name] = filepath.Join(binaries, name)
 	}
 	g := &group{rig: stand(t, series, files)}
@@ -133,8 +133,8 @@ func (g *group) starve(t *testing.T, leads bool, realtime string) {
 		}
 		before := len(g.removals(t, witness, starved.Name))
 		watched := make(chan string)
-		go func() { watched <- g.run(t, witness, "loop", "90", "7s", "5ms") }()
-		looped := g.run(t, starved, "sh", "-c", "echo "+realtime+" >/proc/sys/kernel/sched_rt_runtime_us; loop 60 6s")
+		go func() { watched <- g.run(t, witness, "cpuhog", "90", "7s", "5ms") }()
+		looped := g.run(t, starved, "sh", "-c", "echo "+realtime+" >/proc/sys/kernel/sched_rt_runtime_us; cpuhog 60 6s")
 		stalls := append(lines[Stall](t, looped), lines[Stall](t, <-watched)...)
 		g.run(t, witness, "rollcall", "wait", "n[1-3]", "alive")
 

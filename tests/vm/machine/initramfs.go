@@ -51,10 +51,10 @@ func (k *Kernel) stage(ctx context.Context, stage string, files Files) error {
 		}
 		return os.Symlink(from, to)
 	}
-	if err := Build(ctx, stage, "rollcall/tests/vm/guest"); err != nil {
+	if err := Build(ctx, stage, "rollcall/tests/vm/guestinit"); err != nil {
 		return err
 	}
-	if err := os.Rename(filepath.Join(stage, "guest"), filepath.Join(stage, "init")); err != nil {
+	if err := os.Rename(filepath.Join(stage, "guestinit"), filepath.Join(stage, "init")); err != nil {
 		return err
 	}
 	if err := put("/bin/busybox", "/bin/busybox"); err != nil {

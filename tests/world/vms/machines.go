@@ -1,7 +1,7 @@
-// Package machines has the simulated clusters run virtual machines, and checks what is promised of these (V1 to V3, V5
+// Package vms has the simulated clusters run virtual machines, and checks what is promised of these (V1 to V3, V5
 // and V6 of package control): one copy of a machine, one placement, no confirmed order lost, and no disk. Hosts run
 // what their daemons last reported, and stop the rest in that instant. Their registers fence them, as in the kernel.
-package machines
+package vms
 
 import (
 	"cmp"

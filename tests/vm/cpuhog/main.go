@@ -22,14 +22,14 @@ import (
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
-		fmt.Fprintln(os.Stderr, "loop:", err)
+		fmt.Fprintln(os.Stderr, "cpuhog:", err)
 		os.Exit(1)
 	}
 }
 
 func run(args []string) error {
 	if len(args) < 2 || len(args) > 3 {
-		return errors.New("usage: loop PRIORITY TIME [SLEEP]")
+		return errors.New("usage: cpuhog PRIORITY TIME [SLEEP]")
 	}
 	priority, err := strconv.ParseUint(args[0], 10, 7)
 	if err != nil {

@@ -1,2 +1,0 @@
-// Package machines tests virtual clusters with real kernels in real, emulated machines.
-package machines

@@ -1,0 +1,2 @@
+// Package vms tests virtual clusters with real kernels in real, emulated machines.
+package vms
