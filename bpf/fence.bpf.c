@@ -9,7 +9,7 @@
 #include <linux/bpf.h>
 #include <linux/pkt_cls.h>
 
-#include "frozen.h"
+#include "vm/paused.h"
 
 char _license[] SEC("license") = "Dual BSD/GPL";
 

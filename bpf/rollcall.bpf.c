@@ -9,9 +9,9 @@
 #include <linux/bpf.h>
 #include <linux/pkt_cls.h>
 
-#include "command.h"
-#include "link.h"
-#include "tick.h"
+#include "daemon/command.h"
+#include "packet/link.h"
+#include "clock/tick.h"
 
 char _license[] SEC("license") = "Dual BSD/GPL";
 

@@ -12,8 +12,8 @@
 #include <linux/if_packet.h>
 #include <linux/pkt_cls.h>
 
-#include "parse.h"
-#include "progs.h"
+#include "packet/parse.h"
+#include "state/progs.h"
 
 char _license[] SEC("license") = "Dual BSD/GPL";
 

@@ -4,10 +4,10 @@
  * intervals. Beats do not touch it. It goes off when the last beat that it knows of would
  * have become too old, looks how old the last beat is by now, and sleeps for the rest.
  */
-#ifndef RC_WATCH_H
-#define RC_WATCH_H
+#ifndef RC_SILENCE_TIMER_H
+#define RC_SILENCE_TIMER_H
 
-#include "serve.h"
+#include "packet/serve.h"
 
 #define RC_CLOCK_MONOTONIC 1
 #define RC_WATCH_SHORTEST (100 * RC_NS_PER_US)

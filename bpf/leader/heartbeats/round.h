@@ -7,7 +7,7 @@
 #ifndef RC_ROUND_H
 #define RC_ROUND_H
 
-#include "sweep.h"
+#include "leader/replies/sweep.h"
 
 /* What rc_make_beat has to say beside the beat. */
 struct rc_rounded {

@@ -3,10 +3,10 @@
  * What the daemon may order, and how: the structs have the layout of their twins in packages
  * rules and kernel.
  */
-#ifndef RC_ORDER_H
-#define RC_ORDER_H
+#ifndef RC_OPERATION_H
+#define RC_OPERATION_H
 
-#include "maps.h"
+#include "state/maps.h"
 
 /* rules.CommandKind */
 enum rc_command_kind {

@@ -3,10 +3,10 @@
  * What this host asks is answered by its own registers first, and their answers count like
  * everybody's: the twin of rules.Deliver.
  */
-#ifndef RC_OWN_H
-#define RC_OWN_H
+#ifndef RC_LOCAL_VOTE_H
+#define RC_LOCAL_VOTE_H
 
-#include "serve.h"
+#include "packet/serve.h"
 
 static __always_inline void rc_count_own(struct rc_place_in_group *in, const struct rc_frame *f, __u64 now,
 					 struct rc_outcome *o)

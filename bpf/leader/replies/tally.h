@@ -6,7 +6,7 @@
 #ifndef RC_TALLY_H
 #define RC_TALLY_H
 
-#include "state.h"
+#include "state/primitives.h"
 
 static __always_inline bool rc_is_answer(__u8 kind)
 {

@@ -13,7 +13,7 @@
 #include <linux/ipv6.h>
 #include <linux/udp.h>
 
-#include "maps.h"
+#include "state/maps.h"
 
 /* Set when the programs are loaded. */
 const volatile __u16 rc_ethertype = 0x88b5;

@@ -8,7 +8,7 @@
 #ifndef RC_PACE_H
 #define RC_PACE_H
 
-#include "state.h"
+#include "state/primitives.h"
 
 /* The mark of clock frame n is this + n; it never leaves the pair. */
 #define RC_CLOCK_MARK 0x52434c00

@@ -3,10 +3,10 @@
  * Small things that every rule needs: what time it is, how a frame's outcome is kept, and
  * how a struct is changed so that those who read it by mmap notice.
  */
-#ifndef RC_STATE_H
-#define RC_STATE_H
+#ifndef RC_PRIMITIVES_H
+#define RC_PRIMITIVES_H
 
-#include "bits.h"
+#include "state/bits.h"
 
 /* Set by tests, which then say in rc_clock what time it is. Else the verifier leaves that out, and so it has no
  * function of its own (RC_LOOKUP). */

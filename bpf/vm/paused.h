@@ -5,11 +5,11 @@
  * trust a lease that ended long ago. So until any such lease has ended by its own clock nothing passes but ARP and the
  * frames by which it gets the next one.
  */
-#ifndef RC_FROZEN_H
-#define RC_FROZEN_H
+#ifndef RC_PAUSED_H
+#define RC_PAUSED_H
 
-#include "parse.h"
-#include "siphash.h"
+#include "packet/parse.h"
+#include "packet/siphash.h"
 
 /* fence.frozen */
 struct rc_frozen {

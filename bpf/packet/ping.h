@@ -6,7 +6,7 @@
 #ifndef RC_PING_H
 #define RC_PING_H
 
-#include "wire.h"
+#include "packet/wire.h"
 
 /* rules.Frame.IsPing and IsPingReply: kind is RC_PROBE for the former and RC_ANSWER for the latter. */
 static __always_inline bool rc_is_ping(const struct rc_frame *f, enum rc_kind kind)

@@ -7,7 +7,7 @@
 #ifndef RC_REGISTER_H
 #define RC_REGISTER_H
 
-#include "state.h"
+#include "state/primitives.h"
 
 #define RC_NS_PER_US 1000ULL
 #define RC_NS_PER_MS 1000000ULL

@@ -6,7 +6,7 @@
 #ifndef RC_SIPHASH_H
 #define RC_SIPHASH_H
 
-#include "maps.h"
+#include "state/maps.h"
 
 #define RC_WORDS (RC_FRAME_LEN / 8)
 #define RC_TAG_WORD (__builtin_offsetof(struct rc_wire_header, tag) / 8)

@@ -7,10 +7,10 @@
 #ifndef RC_COMMAND_H
 #define RC_COMMAND_H
 
-#include "order.h"
-#include "own.h"
-#include "round.h"
-#include "watch.h"
+#include "daemon/operation.h"
+#include "leader/replies/local_vote.h"
+#include "leader/heartbeats/round.h"
+#include "follower/silence_timer.h"
 
 /* Somebody gave a sign of life that the order does not know of. */
 static __always_inline bool rc_disproves(const struct rc_tally *t, const struct rc_command *c)

@@ -20,7 +20,7 @@
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
-#include "wire.h"
+#include "packet/wire.h"
 
 #define RC_LEVELS 4
 #define RC_REGISTERS (RC_LEVELS * 2)

@@ -8,13 +8,13 @@
 #ifndef RC_SERVE_H
 #define RC_SERVE_H
 
-#include "parse.h"
-#include "ping.h"
-#include "progs.h"
-#include "register.h"
-#include "relay.h"
-#include "siphash.h"
-#include "tally.h"
+#include "packet/parse.h"
+#include "packet/ping.h"
+#include "state/progs.h"
+#include "follower/register.h"
+#include "follower/relay.h"
+#include "packet/siphash.h"
+#include "leader/replies/tally.h"
 
 enum rc_verdict {
 	RC_PASS,

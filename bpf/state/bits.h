@@ -14,7 +14,7 @@
 #ifndef RC_BITS_H
 #define RC_BITS_H
 
-#include "maps.h"
+#include "state/maps.h"
 
 #define RC_WORDS_OF_SLOTS (RC_SLOTS / 64)
 

@@ -7,7 +7,7 @@
 #ifndef RC_SWEEP_H
 #define RC_SWEEP_H
 
-#include "serve.h"
+#include "packet/serve.h"
 
 /* rules.LastRounds */
 static __always_inline __u64 rc_last_rounds(__u64 n)

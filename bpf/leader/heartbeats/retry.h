@@ -7,7 +7,7 @@
 #ifndef RC_RETRY_H
 #define RC_RETRY_H
 
-#include "fanout.h"
+#include "leader/heartbeats/fanout.h"
 
 #define RC_RETRY_HELPERS 3
 #define RC_RETRY_WHOLE 8

@@ -6,7 +6,7 @@
 #ifndef RC_PEER_H
 #define RC_PEER_H
 
-#include "parse.h"
+#include "packet/parse.h"
 
 /*
  * What leads a frame to a slot: everything before it, ready to be sent. Of what a frame

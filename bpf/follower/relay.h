@@ -6,8 +6,8 @@
 #ifndef RC_RELAY_H
 #define RC_RELAY_H
 
-#include "peer.h"
-#include "tally.h"
+#include "packet/peer.h"
+#include "leader/replies/tally.h"
 
 /* What was passed on for one asker. */
 struct rc_relay {

@@ -8,10 +8,10 @@
 #ifndef RC_FANOUT_H
 #define RC_FANOUT_H
 
-#include "pace.h"
-#include "peer.h"
-#include "round.h"
-#include "siphash.h"
+#include "clock/pace.h"
+#include "packet/peer.h"
+#include "leader/heartbeats/round.h"
+#include "packet/siphash.h"
 
 /* What a tick needs and the stack has no room for. */
 struct rc_room {

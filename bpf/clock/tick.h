@@ -5,8 +5,8 @@
 #ifndef RC_TICK_H
 #define RC_TICK_H
 
-#include "own.h"
-#include "retry.h"
+#include "leader/replies/local_vote.h"
+#include "leader/heartbeats/retry.h"
 
 /* control: the wakes that tell of the register that was asked; all others tell of the tally */
 #define RC_WAKES_OF_REGISTER                                                                              \

@@ -15,7 +15,7 @@
 
 #include <linux/pkt_cls.h>
 
-#include "parse.h"
+#include "packet/parse.h"
 
 /* The longest link header that is supported, in bytes. */
 #define RC_LINK_HEADER_MAX 128
