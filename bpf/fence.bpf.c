@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The fence of a virtual machine. It sits where the host takes in what the machine sends, and lets pass what comes from
- * the machine's own addresses: ARP and IPv4, untagged. Where another host would start the machine once this one is
- * out of the view, it closes for good when the host's lease ends, by the register that answers beats.
+ * The network fence of a VM. rc_fence runs on packets that the VM sends, and passes only untagged ARP and IPv4 packets
+ * from the VM's own addresses. If another host would restart the VM after this host is removed from the view, the fence
+ * also drops everything once this host's lease has expired. It reads the lease from the register that answers
+ * heartbeats.
  *
- * While the machine is paused, and for a while after, only what has nothing to do with a lease passes (frozen.h).
+ * While the VM is paused, and for a while afterwards, only traffic that does not depend on a lease passes (see
+ * vm/paused.h).
  */
 #include <linux/bpf.h>
 #include <linux/pkt_cls.h>
@@ -13,22 +15,23 @@
 
 char _license[] SEC("license") = "Dual BSD/GPL";
 
-/* fence.Counts */
+/* The indexes of the counters in rc_fenced, which Go reads as fence.Counts. */
 enum rc_fenced {
 	RC_FENCE_PASSED,
-	RC_FENCE_STRANGE, /* not from the machine's own addresses */
-	RC_FENCE_CLOSED,  /* the host's lease has ended */
-	RC_FENCE_FROZEN,  /* the machine was paused, and its own lease may have ended since */
+	RC_FENCE_SPOOFED, /* The source address is not the VM's. */
+	RC_FENCE_CLOSED,  /* The host's lease has expired. */
+	RC_FENCE_FROZEN,  /* The VM was paused, so its own lease may have expired. */
 	RC_FENCE_COUNTS,
 };
 
 RC_ARRAY(rc_fenced, RC_FENCE_COUNTS, __u64, 0);
 
-/* Set before the program is loaded. */
-const volatile __u64 rc_fence_host;	  /* incarnation under which this host was given the machine; 0: no lease needed */
-const volatile __u16 rc_fence_generation; /* of its group then */
+/* The loader sets these constants. */
+/* The host's incarnation when the VM was assigned to it, or 0 if the VM needs no lease. */
+const volatile __u64 rc_fence_host;
+const volatile __u16 rc_fence_generation; /* the generation of the host's group at that time */
 
-/* rules.Register.Valid, of a register that frames may be changing: each word counts for itself. */
+/* rc_fence_open implements rules.Register.Valid. It takes no lock, because each word is meaningful on its own. */
 static __always_inline bool rc_fence_open(void)
 {
 	const volatile struct rc_group *r;
@@ -63,29 +66,32 @@ static __always_inline bool rc_is_own(const void *data, const void *data_end)
 SEC("tc")
 int rc_fence(struct __sk_buff *skb)
 {
-	__u32 what = RC_FENCE_PASSED;
+	__u32 counter = RC_FENCE_PASSED;
 	__u64 *count;
 
 	rc_pull(skb, RC_HEADER_UDP4);
 	if (!rc_fence_open())
-		what = RC_FENCE_CLOSED;
+		counter = RC_FENCE_CLOSED;
 	else if (skb->vlan_present || !rc_is_own((void *)(long)skb->data, (void *)(long)skb->data_end))
-		what = RC_FENCE_STRANGE;
-	else if (!rc_thawed(skb))
-		what = RC_FENCE_FROZEN;
-	count = rc_fenced_at(what);
+		counter = RC_FENCE_SPOOFED;
+	else if (!rc_pause_allows(skb))
+		counter = RC_FENCE_FROZEN;
+	count = rc_fenced_at(counter);
 	if (count)
 		__sync_fetch_and_add(count, 1);
-	return what == RC_FENCE_PASSED ? TC_ACT_UNSPEC : TC_ACT_SHOT;
+	return counter == RC_FENCE_PASSED ? TC_ACT_UNSPEC : TC_ACT_SHOT;
 }
 
-/* Sits where the host hands the machine what is for it. What it answers passes the fence, as if the machine had. */
+/*
+ * rc_stand_in runs on packets that the host sends to the VM, and answers for the VM while it is paused. Its replies
+ * pass through the fence as if the VM had sent them.
+ */
 SEC("tc")
 int rc_stand_in(struct __sk_buff *skb)
 {
-	struct rc_frozen *is = rc_is_frozen();
+	struct rc_frozen *pause = rc_pause_state();
 
-	if (!is || !is->vouched_until)
+	if (!pause || !pause->vouched_until)
 		return TC_ACT_UNSPEC;
-	return rc_answer_for_machine(skb, is, rc_fence_open() && bpf_ktime_get_boot_ns() < is->vouched_until);
+	return rc_answer_for_vm(skb, pause, rc_fence_open() && bpf_ktime_get_boot_ns() < pause->vouched_until);
 }

@@ -1,10 +1,28 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The programs. A door is attached to a device and stays there: it lets everything pass
- * that is not ours, and hands what is ours to the program in its array, which an upgrade
- * replaces. Without one our frames pass as well. The loader may mark both XDP programs with
- * BPF_F_XDP_HAS_FRAGS, which devices with a large MTU ask for: our frames always fit the
- * first buffer.
+ * The BPF programs of the kernel data plane. docs/design/data-plane.md describes the design.
+ *
+ * A received frame passes through three programs, each of which has an XDP and a TC version:
+ *  1. The entry program (rc_xdp_door, rc_tc_door, rc_tc_ip_door) stays attached to the device. It passes all other
+ *     traffic, and makes a tail call for Rollcall frames. An upgrade replaces the target of that call. If there is no
+ *     target, Rollcall frames pass too.
+ *  2. rc_xdp_enter or rc_tc_enter finds out whether the daemon is running.
+ *  3. rc_xdp_serve or rc_tc_serve validates the frame, and then answers, counts or relays it.
+ *
+ * rc_tick sends a leader's heartbeats and executes the daemon's operations.
+ *
+ * The headers are grouped by job:
+ *   - packet/ parses, authenticates, dispatches and addresses frames. Start with packet/serve.h.
+ *   - follower/ answers and relays requests, and notices a silent leader.
+ *   - leader/heartbeats/ builds and sends heartbeats.
+ *   - leader/replies/ counts replies and votes, and detects failed members.
+ *   - clock/ triggers a heartbeat once per interval.
+ *   - daemon/ executes the daemon's operations.
+ *   - state/ defines the maps and the primitives that all other code shares.
+ *   - vm/ answers for a paused VM, as part of fence.bpf.c.
+ *
+ * The loader may set BPF_F_XDP_HAS_FRAGS on the XDP programs, which devices with a large MTU require. This is safe
+ * because a Rollcall frame always fits in the first buffer.
  */
 #include <linux/bpf.h>
 #include <linux/pkt_cls.h>
@@ -18,14 +36,14 @@ char _license[] SEC("license") = "Dual BSD/GPL";
 SEC("xdp")
 int rc_xdp_door(struct xdp_md *ctx)
 {
-	struct rc_place place;
+	struct rc_parsed parsed;
 
-	if (rc_find((void *)(long)ctx->data, (void *)(long)ctx->data_end, &place))
+	if (rc_find((void *)(long)ctx->data, (void *)(long)ctx->data_end, &parsed))
 		bpf_tail_call(ctx, &rc_xdp_progs, 0);
 	return XDP_PASS;
 }
 
-/* Takes the outer tag off: the addresses move up to the type behind it. */
+/* rc_xdp_untag removes the outer VLAN tag by moving the MAC addresses over it. */
 static __always_inline bool rc_xdp_untag(struct xdp_md *ctx)
 {
 	void *data = (void *)(long)ctx->data, *data_end = (void *)(long)ctx->data_end;
@@ -44,13 +62,16 @@ static __always_inline bool rc_xdp_untag(struct xdp_md *ctx)
 	return true;
 }
 
-/* Tells the frame logic whether the daemon's process lives: only that keeps its array filled. */
+/*
+ * rc_xdp_enter records whether the daemon is running, and then calls the frame logic. The first tail call succeeds only
+ * while the daemon's descriptors keep rc_xdp_agent populated.
+ */
 SEC("xdp")
 int rc_xdp_enter(struct xdp_md *ctx)
 {
-	rc_say_orphaned(0);
+	rc_set_daemon_exited(0);
 	bpf_tail_call(ctx, &rc_xdp_agent, 0);
-	rc_say_orphaned(1);
+	rc_set_daemon_exited(1);
 	bpf_tail_call(ctx, &rc_xdp_logic, 0);
 	return XDP_PASS;
 }
@@ -77,14 +98,14 @@ int rc_xdp_serve(struct xdp_md *ctx)
 	}
 }
 
-/* Passing is TC_ACT_UNSPEC: the filters after this one have their turn. */
+/* rc_tc_door is the TC entry program. It passes packets with TC_ACT_UNSPEC, so that later filters still run. */
 SEC("tc")
 int rc_tc_door(struct __sk_buff *skb)
 {
-	struct rc_place place;
+	struct rc_parsed parsed;
 
 	rc_pull(skb, RC_HEADERS_MAX);
-	if (rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, &place))
+	if (rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, &parsed))
 		bpf_tail_call(skb, &rc_tc_progs, 0);
 	return TC_ACT_UNSPEC;
 }
@@ -94,14 +115,16 @@ SEC("tc")
 int rc_tc_ip_door(struct __sk_buff *skb)
 {
 	union rc_ip_headers headers;
-	struct rc_place place;
+	struct rc_parsed parsed;
 
-	if (rc_find_datagram(skb, &headers, &place))
+	if (rc_find_datagram(skb, &headers, &parsed))
 		bpf_tail_call(skb, &rc_tc_progs, 0);
 	return TC_ACT_UNSPEC;
 }
 
-/* The stack puts the outer tag aside before this hook. */
+/*
+ * rc_skb_priority_tagged is rc_priority_tagged for TC, where the stack has already moved the outer tag to the metadata.
+ */
 static __always_inline bool rc_skb_priority_tagged(const struct __sk_buff *skb)
 {
 	const void *data = (void *)(long)skb->data, *data_end = (void *)(long)skb->data_end;
@@ -127,9 +150,9 @@ int rc_tc_enter(struct __sk_buff *skb)
 		rc_count_frame(refused);
 		return refused == RC_BAD_DESTINATION ? TC_ACT_UNSPEC : TC_ACT_SHOT;
 	}
-	rc_say_orphaned(0);
+	rc_set_daemon_exited(0);
 	bpf_tail_call(skb, &rc_tc_agent, 0);
-	rc_say_orphaned(1);
+	rc_set_daemon_exited(1);
 	bpf_tail_call(skb, &rc_tc_logic, 0);
 	return rc_tc_pass(skb);
 }
@@ -153,7 +176,7 @@ int rc_tc_serve(struct __sk_buff *skb)
 	}
 }
 
-/* Has the kernel find the way to whoever the packet is for: see rc_have_routed. */
+/* rc_route sends the packet to a peer through the kernel's routing. See rc_send_routed. */
 static __always_inline int rc_route(struct __sk_buff *skb, __u32 index)
 {
 	const struct rc_peer *peer = rc_peer_at(index);
@@ -163,54 +186,56 @@ static __always_inline int rc_route(struct __sk_buff *skb, __u32 index)
 	return peer ? bpf_redirect_neigh(peer->ifindex, 0, 0, 0) : TC_ACT_SHOT;
 }
 
-/* What the daemon runs the program on: an order (struct rc_order), or a frame to be put into circulation, or to tick
- * at once. Returns 0 when it was done. */
-static __always_inline int rc_do_for_daemon(struct __sk_buff *skb, const struct rc_pace *pace)
+/*
+ * rc_serve_daemon handles a packet from the daemon, and returns 0 on success. The packet is an operation (struct
+ * rc_op_header), a clock frame to inject, or a frame that triggers an immediate tick.
+ */
+static __always_inline int rc_serve_daemon(struct __sk_buff *skb, const struct rc_pace *pace)
 {
 	__u32 number = skb->mark - RC_SEED_MARK;
 
 	if (number > RC_CLOCK_FRAMES) {
-		rc_pull(skb, sizeof(struct rc_order) + 2 * RC_FRAME_LEN);
-		return rc_obey((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
+		rc_pull(skb, sizeof(struct rc_op_header) + 2 * RC_FRAME_LEN);
+		return rc_execute((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
 	}
 	skb->mark = RC_CLOCK_MARK + number;
-	if (skb->mark == RC_ORDERED_MARK)
+	if (skb->mark == RC_IMMEDIATE_MARK)
 		return bpf_clone_redirect(skb, pace->tick, BPF_F_INGRESS);
 	return bpf_clone_redirect(skb, pace->clock, 0);
 }
 
 /*
- * Sits where clock frames arrive; the beats that are due leave with each of them. The daemon runs it as well, which is
- * as if a packet had come by the loopback device: one program, so that the verifier walks only once through what ticks
- * and orders have in common.
+ * rc_tick is attached to the device where clock frames arrive, and sends the heartbeats that are due on each tick. The
+ * daemon also runs it with BPF_PROG_TEST_RUN, in which case the packet appears to come from the loopback device. One
+ * program does both jobs so that the verifier checks their shared code only once.
  */
 SEC("tc")
 int rc_tick(struct __sk_buff *skb)
 {
 	__u32 number = skb->mark - RC_CLOCK_MARK, index = skb->mark - RC_ROUTE_MARK;
-	bool ordered = skb->mark == RC_ORDERED_MARK, leads;
+	bool immediate = skb->mark == RC_IMMEDIATE_MARK, leads;
 	struct rc_pace *pace = rc_pace_at(0);
 	__u64 now = rc_now();
 
 	if (!pace)
 		return TC_ACT_SHOT;
 	if (skb->ifindex == RC_LOOPBACK && number > RC_CLOCK_FRAMES)
-		return rc_do_for_daemon(skb, pace);
+		return rc_serve_daemon(skb, pace);
 	if (index < RC_LEVELS * RC_SLOTS * RC_RAILS)
 		return rc_route(skb, index);
-	if (number >= RC_CLOCK_FRAMES && !ordered) {
+	if (number >= RC_CLOCK_FRAMES && !immediate) {
 		pace->strange++;
 		return TC_ACT_SHOT;
 	}
-	if (!ordered && rc_hasty(pace, now))
-		return rc_unrestrained(pace) ? TC_ACT_SHOT : bpf_redirect(pace->clock, 0);
-	if (!ordered)
-		rc_note_tick(pace, number, now);
+	if (!immediate && rc_tick_too_early(pace, now))
+		return rc_queue_missing(pace) ? TC_ACT_SHOT : bpf_redirect(pace->clock, 0);
+	if (!immediate)
+		rc_record_tick(pace, number, now);
 	rc_pull(skb, RC_HEADERS_MAX + RC_FRAME_LEN);
 	skb->mark = 0;
 	skb->priority = RC_PRIORITY;
 	leads = rc_send_all_due(skb, pace);
-	if (ordered)
+	if (immediate)
 		return TC_ACT_SHOT;
 	if (!leads) {
 		pace->frame_at[number & (RC_CLOCK_FRAMES - 1)] = 0;

@@ -29,14 +29,14 @@ const volatile __u32 rc_rail_ip[4]; /* an IPv4 address is mapped into IPv6 */
 static __always_inline bool rc_is_for_rail(struct __sk_buff *skb)
 {
 	__u32 to[4] = { 0, 0, bpf_htonl(0xffff), 0 };
-	struct rc_place place;
+	struct rc_parsed parsed;
 
 	if (skb->pkt_type != PACKET_HOST || (skb->vlan_present && skb->vlan_tci & RC_VLAN_ID))
 		return false;
 	rc_pull(skb, RC_HEADERS_MAX);
-	if (!rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, &place) || place.tagged || place.transport == RC_ETHER)
+	if (!rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, &parsed) || parsed.tagged || parsed.transport == RC_ETHER)
 		return false;
-	if (place.transport == RC_UDP4 ? bpf_skb_load_bytes(skb, ETH_HLEN + __builtin_offsetof(struct iphdr, daddr), &to[3], 4) :
+	if (parsed.transport == RC_UDP4 ? bpf_skb_load_bytes(skb, ETH_HLEN + __builtin_offsetof(struct iphdr, daddr), &to[3], 4) :
 					 bpf_skb_load_bytes(skb, ETH_HLEN + __builtin_offsetof(struct ipv6hdr, daddr), to, 16))
 		return false;
 	return to[0] == rc_rail_ip[0] && to[1] == rc_rail_ip[1] && to[2] == rc_rail_ip[2] && to[3] == rc_rail_ip[3];

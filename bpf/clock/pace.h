@@ -1,60 +1,59 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The clock that beats by itself. Two clock frames go round on a veth pair of our own: out
- * of one end, behind a queue that lets one go each interval, into the other, where
- * program rc_tick sends what is due and puts the frame back into the queue. Two, so that
- * the loss of one stops nothing. Once nothing is to be sent any more they are not put back.
+ * The heartbeat clock, which runs without any process. Two clock frames circulate on a private veth pair. A token
+ * bucket on one end releases one frame per interval. At the other end, rc_tick sends the heartbeats that are due and
+ * puts the frame back into the queue. There are two frames so that losing one does not stop the clock. When this node
+ * no longer sends heartbeats, the frames are dropped.
  */
 #ifndef RC_PACE_H
 #define RC_PACE_H
 
 #include "state/primitives.h"
 
-/* The mark of clock frame n is this + n; it never leaves the pair. */
+/* Clock frame n has the mark RC_CLOCK_MARK + n. The mark never leaves the veth pair. */
 #define RC_CLOCK_MARK 0x52434c00
 #define RC_CLOCK_FRAMES 2
 
-/* The mark of a frame that ticks out of turn, and once, to have beats leave that the daemon has just ordered. */
-#define RC_ORDERED_MARK (RC_CLOCK_MARK + RC_CLOCK_FRAMES)
+/* The mark of a frame that causes one extra tick, to send heartbeats that the daemon has just requested. */
+#define RC_IMMEDIATE_MARK (RC_CLOCK_MARK + RC_CLOCK_FRAMES)
 
-/* The daemon has a frame get mark RC_CLOCK_MARK + n, and sent to where that ticks, by this + n. */
+/* The daemon runs rc_tick on a frame with the mark RC_SEED_MARK + n to inject it with the mark RC_CLOCK_MARK + n. */
 #define RC_SEED_MARK 0x52434d00
 
-/* The mark of a frame that comes there to have its way found: this + the index in rc_peer of whom it is for. */
+/* A frame that must go through the kernel's routing has the mark RC_ROUTE_MARK + its recipient's index in rc_peer. */
 #define RC_ROUTE_MARK 0x52430000
 
 /*
- * The clock of a leader, for all levels that it leads. The fields marked "daemon" are written by the
- * daemon, which maps this; the rest by the program that ticks. Counters run since the map was made.
+ * rc_pace holds the settings and statistics of the clock, which serves all levels that this node leads. The daemon
+ * writes the first four fields through mmap, and rc_tick writes the rest. Counters start when the map is created.
  */
 struct rc_pace {
-	__u64 interval_ns; /* daemon; between ticks: of the level with the shortest rounds */
-	__u32 clock;	   /* daemon; device behind whose queue clock frames wait for the next tick; 0: none */
-	__u32 tick;	   /* daemon; device where they tick; 0: none */
-	__u32 headers[2];  /* daemon; bytes before a beat of level 0, and of those above: the longest */
-	__u32 cpu;	   /* that ticked last */
+	__u64 interval_ns; /* the time between ticks, set by the level with the shortest rounds */
+	__u32 clock;	   /* the device whose queue holds the clock frames, or 0 */
+	__u32 tick;	   /* the device where clock frames arrive, or 0 */
+	__u32 headers[2];  /* the longest headers at level 0 and at higher levels, in bytes */
+	__u32 cpu;	   /* the CPU that ran the last tick */
 	__u32 zero;
 	__u64 ticks;
-	__u64 tick_at;			  /* the last one */
-	__u64 frame_at[RC_CLOCK_FRAMES]; /* when each clock frame ticked last */
-	__u64 late_ns;			  /* by which the last tick came more than an interval after the one before */
-	__u64 latest_ns;		  /* the worst since the clock was started */
-	__u64 hasty;			  /* clock frames in a row that came much too soon */
-	__u64 beats[RC_LEVELS];		  /* sent, by level, whatever the number of slots */
-	__u64 retries;		  /* frames to who was asked again, directly or through others */
-	__u64 routed;			  /* frames whose way the kernel found: no header, or no answer by it */
-	__u64 unsent;			  /* frames to a slot that were not: no header, or the device refused */
-	__u64 strange;			  /* packets dropped that are no clock frames */
+	__u64 tick_at;			  /* the time of the last tick */
+	__u64 frame_at[RC_CLOCK_FRAMES]; /* the time of each clock frame's last tick */
+	__u64 late_ns;			  /* how much the last gap between ticks exceeded the interval */
+	__u64 latest_ns;		  /* the maximum of late_ns since the clock started */
+	__u64 hasty;			  /* consecutive clock frames that arrived much too early */
+	__u64 beats[RC_LEVELS];		  /* heartbeat rounds sent, by level */
+	__u64 retries;		  /* retry frames, direct or relayed */
+	__u64 routed;			  /* frames sent through the kernel's routing */
+	__u64 unsent;			  /* frames that had no header or that the device rejected */
+	__u64 strange;			  /* packets dropped because they were not clock frames */
 };
 
 RC_ARRAY(rc_pace, 1, struct rc_pace, RC_MMAPABLE);
 
 /*
- * Frames that come one right after the other were held up together, and go back to the
- * queue. When more come so than there are, nothing holds them back: somebody has taken the
- * queue away. They are dropped, since they would go round as fast as the processor can.
+ * rc_tick_too_early reports whether a clock frame follows right behind the previous one. Such frames were usually
+ * delayed together, and go back into the queue.
  */
-static __always_inline bool rc_hasty(struct rc_pace *p, __u64 now)
+static __always_inline bool rc_tick_too_early(struct rc_pace *p, __u64 now)
 {
 	if (p->tick_at && now - p->tick_at < p->interval_ns / 8) {
 		p->hasty++;
@@ -64,13 +63,17 @@ static __always_inline bool rc_hasty(struct rc_pace *p, __u64 now)
 	return false;
 }
 
-static __always_inline bool rc_unrestrained(const struct rc_pace *p)
+/*
+ * rc_queue_missing reports whether more frames arrived early in a row than a delay can explain, which means that the
+ * token bucket was removed. The frames must then be dropped, or they would circulate as fast as the CPU allows.
+ */
+static __always_inline bool rc_queue_missing(const struct rc_pace *p)
 {
 	return p->hasty > 2 * RC_CLOCK_FRAMES;
 }
 
-/* Keeps the books of the clock. */
-static __always_inline void rc_note_tick(struct rc_pace *p, __u32 number, __u64 now)
+/* rc_record_tick updates the clock's statistics. */
+static __always_inline void rc_record_tick(struct rc_pace *p, __u32 number, __u64 now)
 {
 	__u64 gap = now - p->tick_at;
 	bool started = !p->tick_at || gap > 2 * RC_CLOCK_FRAMES * p->interval_ns;

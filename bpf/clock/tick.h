@@ -1,22 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
-/*
- * What a tick of the clock does: lets the beats leave that are due, of every level that this node leads.
- */
+/* Handles one tick of the clock: sends the heartbeats that are due at every level that this node leads. */
 #ifndef RC_TICK_H
 #define RC_TICK_H
 
 #include "leader/replies/local_vote.h"
 #include "leader/heartbeats/retry.h"
 
-/* control: the wakes that tell of the register that was asked; all others tell of the tally */
+/* The wake reasons that concern the register that received a request. All other reasons concern the tally. */
 #define RC_WAKES_OF_REGISTER                                                                              \
 	(RC_WAKE_COMMITTED | RC_WAKE_REMOVED | RC_WAKE_ROSTER | RC_WAKE_SILENT | RC_WAKE_HAND_OVER | RC_WAKE_INSTANCE | \
 	 RC_WAKE_AWAY | RC_WAKE_NEWS)
 
-#define RC_SEATS (~0ULL << (RC_FIRST_SEAT & 63)) /* in the last word of slots */
+#define RC_SEATS (~0ULL << (RC_FIRST_SEAT & 63)) /* the seats, within the last word of a bitmap */
 
-/* Tells the daemon what a beat, or its end, has to tell of a place (level * 2 + seat). */
-static __attribute__((noinline)) void rc_tell_round(__u32 place, __u32 wake)
+/* rc_wake_for_round wakes the daemon with the result of a round for a register (place = level * 2 + seat). */
+static __attribute__((noinline)) void rc_wake_for_round(__u32 place, __u32 wake)
 {
 	struct rc_event event = { .wake = wake, .place = place, .at = rc_now() };
 	__u32 level = place / 2;
@@ -26,52 +24,52 @@ static __attribute__((noinline)) void rc_tell_round(__u32 place, __u32 wake)
 		event.ballot = t->ballot;
 		event.seq = t->seq;
 	}
-	rc_tell(&event);
+	rc_wake_daemon(&event);
 }
 
 /*
- * Above level 0 the slot of the group that this node leads may be another register of its own, which has
- * the beat before the others. Takes its slot out of those to send to.
+ * rc_deliver_to_own_leader_slot applies above level 0, where this node may have a second register as the leader of a
+ * lower group. That register gets the heartbeat first, and its slot is removed from the recipients.
  */
-static __always_inline void rc_hear_as_leader(__u32 level, struct rc_frame *f, struct rc_room *room)
+static __always_inline void rc_deliver_to_own_leader_slot(__u32 level, struct rc_frame *f, struct rc_scratch *scratch)
 {
 	struct rc_outcome o = { .reply = false, .reason = RC_NONE, .wake = 0 };
 	__u32 place = level * 2;
 	const struct rc_group *r = rc_group_at(place);
 
-	if (!r || r->state == RC_STATE_VACANT || r->group != bpf_ntohs(f->h.group) || !rc_has(&room->out.to, r->slot))
+	if (!r || r->state == RC_STATE_VACANT || r->group != bpf_ntohs(f->h.group) || !rc_has(&scratch->out.to, r->slot))
 		return;
-	rc_clear(&room->out.to, r->slot);
-	rc_hear_own(place, f, &room->frame, &o);
-	room->out.wake |= o.wake & ~RC_WAKES_OF_REGISTER;
+	rc_clear(&scratch->out.to, r->slot);
+	rc_deliver_locally(place, f, &scratch->frame, &o);
+	scratch->out.wake |= o.wake & ~RC_WAKES_OF_REGISTER;
 	if (o.wake & RC_WAKES_OF_REGISTER)
-		rc_tell_round(place, o.wake & RC_WAKES_OF_REGISTER);
+		rc_wake_for_round(place, o.wake & RC_WAKES_OF_REGISTER);
 }
 
 /*
- * Sends a level's beat, which is in the packet. Above level 0 what is addressed to all is taken by the
- * registers of those who lead the groups below, so each seat is asked by a frame of its own. A global function.
+ * rc_send_beat signs and sends the heartbeat in the packet. Above level 0, a frame that is addressed to all members
+ * goes to the registers of group leaders, so each seat gets a separate frame.
  */
 __attribute__((noinline)) int rc_send_beat(struct __sk_buff *skb, __u32 level)
 {
-	struct rc_room *room = rc_room_at(0);
+	struct rc_scratch *scratch = rc_room_at(0);
 	struct rc_frame *f = rc_last_frame(skb);
 	const struct rc_key *key;
 	__u64 seats = 0;
 
-	if (!room || !f)
+	if (!scratch || !f)
 		return 0;
-	rc_clear(&room->out.to, bpf_ntohs(f->h.from)); /* rc_make_beat let the own register answer */
+	rc_clear(&scratch->out.to, bpf_ntohs(f->h.from)); /* The local register has already answered in rc_make_beat. */
 	if (level) {
-		rc_hear_as_leader(level, f, room);
-		seats = room->out.to.word[RC_WORDS_OF_SLOTS - 1] & RC_SEATS;
-		room->out.to.word[RC_WORDS_OF_SLOTS - 1] &= ~RC_SEATS;
+		rc_deliver_to_own_leader_slot(level, f, scratch);
+		seats = scratch->out.to.word[RC_WORDS_OF_SLOTS - 1] & RC_SEATS;
+		scratch->out.to.word[RC_WORDS_OF_SLOTS - 1] &= ~RC_SEATS;
 	}
 	key = rc_find_key(f);
 	if (!key)
 		return 0;
 	rc_sign(f, key);
-	rc_fan_out_by_all(skb, level, f);
+	rc_fan_out_all_rails(skb, level, f);
 	for (__u32 slot = RC_FIRST_SEAT; slot < RC_SLOTS; slot++)
 		if (seats >> (slot & 63) & 1)
 			rc_send_to(skb, level * RC_SLOTS + slot, RC_TO_ALL, false);
@@ -79,8 +77,8 @@ __attribute__((noinline)) int rc_send_beat(struct __sk_buff *skb, __u32 level)
 	return 0;
 }
 
-/* Makes the packet as long as a beat of a level is with its header. */
-static __always_inline bool rc_fit(struct __sk_buff *skb, const struct rc_pace *pace, __u32 level)
+/* rc_resize_packet sets the packet's length to that of a heartbeat of the given level, including its headers. */
+static __always_inline bool rc_resize_packet(struct __sk_buff *skb, const struct rc_pace *pace, __u32 level)
 {
 	__u32 length = pace->headers[level ? 1 : 0] + RC_FRAME_LEN;
 
@@ -94,44 +92,45 @@ static __always_inline bool rc_leads(__u32 level)
 	return t && t->beating;
 }
 
-/* rules.SeatAt */
+/* rc_voter implements rules.SeatAt: it returns the index of the register that votes at a level. */
 static __always_inline __u32 rc_voter(__u32 level)
 {
 	return level * 2 + (level > 0);
 }
 
 /*
- * Lets a level's beat leave if it is due; the packet becomes that beat. False: this node does not lead
- * there. A global function, which the verifier walks through once for all levels.
+ * rc_send_due turns the packet into a level's heartbeat and sends it, if one is due. It returns false if this node does
+ * not lead that level. It is a global function, so that the verifier checks it once for all levels.
  */
 __attribute__((noinline)) int rc_send_due(struct __sk_buff *skb, __u32 level)
 {
-	struct rc_room *room = rc_room_at(0);
+	struct rc_scratch *scratch = rc_room_at(0);
 	struct rc_pace *pace = rc_pace_at(0);
 	struct rc_frame *f;
 
-	if (!room || !pace || !rc_leads(level) || !rc_fit(skb, pace, level))
+	if (!scratch || !pace || !rc_leads(level) || !rc_resize_packet(skb, pace, level))
 		return false;
 	f = rc_last_frame(skb);
 	if (!f)
 		return false;
-	if (rc_make_beat(rc_voter(level), f, &room->frame, &room->out)) {
+	if (rc_make_beat(rc_voter(level), f, &scratch->frame, &scratch->out)) {
 		pace->beats[rc_index(level, RC_LEVELS)]++;
 		rc_send_beat(skb, level);
 	}
-	if (room->out.wake)
-		rc_tell_round(rc_voter(level), room->out.wake);
+	if (scratch->out.wake)
+		rc_wake_for_round(rc_voter(level), scratch->out.wake);
 	return true;
 }
 
-/* Does so for all levels. False: this node leads nowhere. */
+/* rc_send_all_due calls rc_send_due for every level. It returns false if this node leads no level. */
 static __always_inline bool rc_send_all_due(struct __sk_buff *skb, const struct rc_pace *pace)
 {
 	bool leads = false;
 
 	for (__u32 level = 0; level < RC_LEVELS; level++)
 		leads |= rc_send_due(skb, level);
-	return leads && rc_fit(skb, pace, RC_LEVELS); /* as long as before, for the queue goes by that */
+	/* Restore the original length, because the token bucket measures time in bytes. */
+	return leads && rc_resize_packet(skb, pace, RC_LEVELS);
 }
 
 #endif

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The daemon's orders: the twin of control/rules/command.go. order.h says how
- * they are given. A program of type "syscall" would be the natural form, but those may
- * sleep, and may therefore not take a spin lock.
+ * Executes the daemon's operations, which daemon/operation.h defines. The command logic is the C version of
+ * control/rules/command.go.
+ *
+ * A program of type "syscall" would be the natural way to call into the kernel. However, such programs may sleep, so
+ * they cannot take a spin lock. The daemon runs a TC program instead.
  */
 #ifndef RC_COMMAND_H
 #define RC_COMMAND_H
@@ -12,8 +14,11 @@
 #include "leader/heartbeats/round.h"
 #include "follower/silence_timer.h"
 
-/* Somebody gave a sign of life that the order does not know of. */
-static __always_inline bool rc_disproves(const struct rc_tally *t, const struct rc_command *c)
+/*
+ * rc_command_outdated reports whether a member that the command lists as silent or stale has shown a sign of life that
+ * the daemon did not know about.
+ */
+static __always_inline bool rc_command_outdated(const struct rc_tally *t, const struct rc_command *c)
 {
 	__u64 since = c->since, grace_ms = c->beats.grace_ns / RC_NS_PER_MS, alive = 0;
 
@@ -31,8 +36,11 @@ static __always_inline bool rc_disproves(const struct rc_tally *t, const struct 
 	return rc_negative(alive);
 }
 
-/* Another ballot or phase forgets all answers; of the same ballot it stays known who answered. */
-static __always_inline void rc_forget(struct rc_tally *t, bool same_ballot)
+/*
+ * rc_reset_tally discards all replies when the ballot or the phase changes. If only the phase changes, each member's
+ * last reply time is kept.
+ */
+static __always_inline void rc_reset_tally(struct rc_tally *t, bool same_ballot)
 {
 	struct rc_heard *h = t->heard;
 	__u64 keep = -(__u64)same_ballot;
@@ -69,8 +77,8 @@ static __always_inline void rc_forget(struct rc_tally *t, bool same_ballot)
 	}
 }
 
-/* Those who are new in the view enter it after the last round. */
-static __always_inline void rc_let_in(struct rc_tally *t, const struct rc_command *c)
+/* rc_admit_new_members records that members that are new in the view entered it after the last round. */
+static __always_inline void rc_admit_new_members(struct rc_tally *t, const struct rc_command *c)
 {
 #pragma nounroll
 	for (__u32 word = 0; word < RC_WORDS_OF_SLOTS; word++) {
@@ -86,22 +94,22 @@ static __always_inline void rc_let_in(struct rc_tally *t, const struct rc_comman
 	}
 }
 
-/* rules.Tally.ask, under the lock */
-static __always_inline void rc_ask(struct rc_tally *t, const struct rc_command *c)
+/* rc_configure_tally applies an ASK or BEAT command to the tally. The caller must hold the level's lock. */
+static __always_inline void rc_configure_tally(struct rc_tally *t, const struct rc_command *c)
 {
-	__u64 another = rc_nonzero((c->ballot ^ t->ballot) | (c->preparing ^ t->preparing));
+	__u64 changed = rc_nonzero((c->ballot ^ t->ballot) | (c->preparing ^ t->preparing));
 
-	if (rc_disproves(t, c) || (t->away && !another))
+	if (rc_command_outdated(t, c) || (t->away && !changed))
 		return;
-	if (another)
-		rc_forget(t, c->ballot == t->ballot);
-	if (another || c->seq != t->seq) {
+	if (changed)
+		rc_reset_tally(t, c->ballot == t->ballot);
+	if (changed || c->seq != t->seq) {
 		t->votes = (struct rc_bitmap){};
 		t->latest = 0;
 		t->quorate = 0;
 		t->proposed = 0;
 	}
-	rc_let_in(t, c);
+	rc_admit_new_members(t, c);
 	t->ballot = c->ballot;
 	t->preparing = c->preparing;
 	t->seq = c->seq;
@@ -113,7 +121,7 @@ static __always_inline void rc_ask(struct rc_tally *t, const struct rc_command *
 		t->beating = 0;
 		t->ordered = 0;
 	} else {
-		if (!t->beating) /* beats that begin again have k rounds to find a quorum */
+		if (!t->beating) /* Restarted heartbeats get k rounds to find a quorum. */
 			t->quorum_at = t->round;
 		t->beating = 1;
 		if (c->now)
@@ -125,7 +133,7 @@ static __always_inline void rc_command_tally(struct rc_lock *lock, struct rc_tal
 {
 	bpf_spin_lock(&lock->lock);
 	rc_step_version(&t->version);
-	rc_ask(t, c);
+	rc_configure_tally(t, c);
 	rc_step_version(&t->version);
 	bpf_spin_unlock(&lock->lock);
 }
@@ -209,57 +217,61 @@ static __always_inline void rc_command_register(struct rc_lock *lock, struct rc_
 	bpf_spin_unlock(&lock->lock);
 }
 
-/* rules.Apply. False: no such command. Of a register that is vacated the tally is told to ask nothing. */
-static __attribute__((noinline)) bool rc_carry_out(const struct rc_order *order, struct rc_command *c)
+/*
+ * rc_apply_command implements rules.Apply, and returns false for an unknown level or command. Vacating a voter's
+ * register also clears the tally.
+ */
+static __attribute__((noinline)) bool rc_apply_command(const struct rc_op_header *header, struct rc_command *c)
 {
-	struct rc_place_in_group in;
+	struct rc_level_state ls;
 	enum rc_command_kind kind = c->kind;
 
-	if (!rc_look_up(order->level, order->seat & 1, RC_TO_ALL, &in))
+	if (!rc_look_up(header->level, header->seat & 1, RC_TO_ALL, &ls))
 		return false;
 	if (kind < RC_COMMAND_VACATE || kind > RC_COMMAND_BEAT)
 		return false;
 	if (kind != RC_COMMAND_ASK && kind != RC_COMMAND_BEAT) {
-		rc_command_register(in.lock, in.group, c);
-		if (kind != RC_COMMAND_VACATE || (order->level && !(order->seat & 1)))
-			return true; /* a seat asks above level 0, never the leader below */
+		rc_command_register(ls.lock, ls.group, c);
+		if (kind != RC_COMMAND_VACATE || (header->level && !(header->seat & 1)))
+			return true; /* Above level 0, the tally belongs to the seat's register. */
 		__builtin_memset(c, 0, sizeof(*c));
 	}
-	rc_command_tally(in.lock, in.tally, c);
+	rc_command_tally(ls.lock, ls.tally, c);
 	return true;
 }
 
-/* rules.Deliver. False: no such register, or no such key. */
-static __attribute__((noinline)) bool rc_deliver(struct rc_order *order, struct rc_frame *f, struct rc_frame *room)
+/* rc_deliver implements rules.Deliver. It returns false if the register or the key does not exist. */
+static __attribute__((noinline)) bool rc_deliver(struct rc_op_header *header, struct rc_frame *f,
+						 struct rc_frame *scratch)
 {
 	struct rc_outcome o = { .reply = false, .reason = RC_NONE, .wake = 0 };
 	const struct rc_key *key = rc_find_key(f);
 
-	if (!key || order->level >= RC_LEVELS)
+	if (!key || header->level >= RC_LEVELS)
 		return false;
 	f->h.sent = bpf_cpu_to_be64(rc_now());
-	if (!rc_hear_own(order->level * 2 + (order->seat & 1), f, room, &o))
+	if (!rc_deliver_locally(header->level * 2 + (header->seat & 1), f, scratch, &o))
 		return false;
 	rc_sign(f, key);
-	order->reason = o.reason;
-	order->wake = o.wake;
+	header->reason = o.reason;
+	header->wake = o.wake;
 	return true;
 }
 
-/* False: no such level, or no such key as the beat is to be signed with. */
-static __always_inline bool rc_give_beat(struct rc_order *order, struct rc_frame *f, struct rc_frame *room)
+/* rc_op_beat executes RC_OP_BEAT. It returns false if the level or the heartbeat's signing key does not exist. */
+static __always_inline bool rc_op_beat(struct rc_op_header *header, struct rc_frame *f, struct rc_frame *scratch)
 {
-	struct rc_rounded out = {};
+	struct rc_round_result out = {};
 	const struct rc_key *key;
 
-	if (order->level >= RC_LEVELS)
+	if (header->level >= RC_LEVELS)
 		return false;
-	order->reason = RC_NONE;
-	order->sent = rc_make_beat(order->level * 2 + (order->seat & 1), f, room, &out);
-	order->wake = out.wake;
-	if (!order->sent)
+	header->reason = RC_NONE;
+	header->sent = rc_make_beat(header->level * 2 + (header->seat & 1), f, scratch, &out);
+	header->wake = out.wake;
+	if (!header->sent)
 		return true;
-	order->to = out.to;
+	header->to = out.to;
 	key = rc_find_key(f);
 	if (!key)
 		return false;
@@ -267,23 +279,24 @@ static __always_inline bool rc_give_beat(struct rc_order *order, struct rc_frame
 	return true;
 }
 
-static __always_inline bool rc_obey(void *data, void *data_end)
+/* rc_execute runs the operation at the start of the packet, and reports whether it succeeded. */
+static __always_inline bool rc_execute(void *data, void *data_end)
 {
-	struct rc_order *order = data;
-	struct rc_command *c = (void *)(order + 1);
-	struct rc_frame *f = (void *)(order + 1);
+	struct rc_op_header *header = data;
+	struct rc_command *c = (void *)(header + 1);
+	struct rc_frame *f = (void *)(header + 1);
 
-	if ((void *)(order + 1) > data_end)
+	if ((void *)(header + 1) > data_end)
 		return false;
-	switch (order->op) {
+	switch (header->op) {
 	case RC_OP_COMMAND:
-		return (void *)(c + 1) <= data_end && rc_carry_out(order, c);
+		return (void *)(c + 1) <= data_end && rc_apply_command(header, c);
 	case RC_OP_DELIVER:
-		return (void *)(f + 2) <= data_end && rc_deliver(order, f, f + 1);
+		return (void *)(f + 2) <= data_end && rc_deliver(header, f, f + 1);
 	case RC_OP_BEAT:
-		return (void *)(f + 2) <= data_end && rc_give_beat(order, f, f + 1);
+		return (void *)(f + 2) <= data_end && rc_op_beat(header, f, f + 1);
 	case RC_OP_WATCH:
-		return order->level < RC_LEVELS && rc_watch(order->level * 2 + (order->seat & 1));
+		return header->level < RC_LEVELS && rc_start_silence_timer(header->level * 2 + (header->seat & 1));
 	}
 	return false;
 }

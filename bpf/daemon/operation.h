@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * What the daemon may order, and how: the structs have the layout of their twins in packages
- * rules and kernel.
+ * The operations that the daemon asks the BPF program to execute. The structs have the same layout as their
+ * counterparts in the Go packages rules and kernel.
  */
 #ifndef RC_OPERATION_H
 #define RC_OPERATION_H
@@ -31,7 +31,7 @@ struct rc_command {
 	__u16 group;
 	__u16 slot;
 	__u8 level;
-	__u8 seat; /* struct rc_order has both, too */
+	__u8 seat; /* Both level and seat are also in struct rc_op_header. */
 	__u8 key;
 	__u8 newest;
 	__u8 zero[4];
@@ -50,37 +50,40 @@ struct rc_command {
 };
 
 /*
- * The daemon's orders. The daemon runs program rc_tick by BPF_PROG_TEST_RUN on a packet
- * that begins with struct rc_order; the program's return value is 0 when the order was
- * carried out and -1 when it could not be, and the packet comes back changed.
+ * To execute an operation, the daemon runs rc_tick with BPF_PROG_TEST_RUN on a packet that starts with struct
+ * rc_op_header. The program returns 0 on success and -1 on failure, and writes its results into the packet.
  */
 enum rc_op {
-	/* rc_order, then struct rc_command: carry it out (rules.Apply). */
+	/* Applies the struct rc_command that follows the header (rules.Apply). */
 	RC_OP_COMMAND = 1,
-	/* rc_order, then a frame in wire form, then RC_FRAME_LEN bytes of room: stamp the
-	 * frame, hand it to the own register and its answer to the own tally
-	 * (rules.Deliver), and sign it with the key that its header names. It comes back
-	 * ready to be sent; the room comes back as scratch. */
+	/*
+	 * Delivers a request locally (rules.Deliver). The header is followed by a frame in wire format and RC_FRAME_LEN
+	 * bytes of scratch space. The program timestamps the frame, passes it to the local register, counts the reply in
+	 * the local tally, and signs the frame with the key that the frame names. The frame is then ready to send.
+	 */
 	RC_OP_DELIVER = 2,
-	/* rc_order alone: start the silence timer, also one that runs already, with the
-	 * callback of this program. After a join, and for a daemon that adopted pinned maps with
-	 * a program of its own. It is an order of its own because the kernel may refuse for the
-	 * moment: the daemon then asks again. */
+	/*
+	 * Starts or restarts the silence timer with this program's callback. Nothing follows the header. The daemon uses it
+	 * after a join, and after it adopts pinned maps with newly loaded programs. It is a separate operation because the
+	 * kernel may refuse temporarily, in which case the daemon retries.
+	 */
 	RC_OP_WATCH = 3,
-	/* rc_order, then twice RC_FRAME_LEN bytes of room: build the beat that is due or ordered
-	 * (rules.Tally.Beat) and sign it. `sent` says whether there is one; it then follows the
-	 * order, ready to be sent to those in `to`. */
+	/*
+	 * Builds and signs the next heartbeat if one is due or was requested (rules.Tally.Beat). The header is followed by
+	 * 2 * RC_FRAME_LEN bytes of scratch space. If `sent` is 1 on return, the heartbeat follows the header and is ready
+	 * to send to the slots in `to`.
+	 */
 	RC_OP_BEAT = 4,
 };
 
-struct rc_order {
+struct rc_op_header {
 	enum rc_op op;
 	__u32 level;
-	__u32 seat;	       /* 1: the register for a seat */
-	enum rc_reason reason; /* back: what became of the frame */
-	__u32 wake;	       /* back: bits of enum rc_wake */
-	__u32 sent;	       /* back: 1: a beat is to be sent */
-	struct rc_bitmap to;   /* back: to whom, this node among them */
+	__u32 seat;	       /* 1 selects the register of a seat */
+	enum rc_reason reason; /* output: the outcome of the frame */
+	__u32 wake;	       /* output: bits of enum rc_wake */
+	__u32 sent;	       /* output: 1 if there is a heartbeat to send */
+	struct rc_bitmap to;   /* output: the recipients, including this node */
 };
 
 #endif

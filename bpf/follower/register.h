@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The rules of a register: the twin of control/rules/register.go and lease.go, which are the specification and
- * say why. Functions have the names of their twins. Everything here runs under the lock of
- * the register's level, where the verifier allows no call: hence always_inline.
+ * Answers heartbeats, prepare requests and probes. A register is the Paxos acceptor state of one node in one group,
+ * together with its lease. This is the C version of control/rules/register.go and lease.go, which are the specification
+ * and explain the rules.
+ *
+ * Everything here runs under the lock of the register's level. The verifier allows no calls while a spin lock is held,
+ * so all functions are always inlined.
  */
 #ifndef RC_REGISTER_H
 #define RC_REGISTER_H
@@ -21,7 +24,7 @@ static __always_inline __u32 rc_clamp_us(__s64 ns)
 
 static __always_inline __u32 rc_agent_age_ms(const struct rc_group *r, __u64 now)
 {
-	__u64 at = *(const volatile __u64 *)&r->agent_at; /* the daemon may store meanwhile */
+	__u64 at = *(const volatile __u64 *)&r->agent_at; /* The daemon may write concurrently. */
 	__s64 age = now - at;
 	__u64 ms = age > 0 ? (__u64)age / RC_NS_PER_MS : 0;
 
@@ -30,12 +33,12 @@ static __always_inline __u32 rc_agent_age_ms(const struct rc_group *r, __u64 now
 	return ms < RC_NO_AGENT ? ms : RC_NO_AGENT - 1;
 }
 
-/* rules.Register.silentMS */
-static __always_inline __u32 rc_silent_ms(const struct rc_group *r, __u64 now)
+/* rc_daemon_silence_ms returns how long the daemon has been silent beyond its announced maximum sleep. */
+static __always_inline __u32 rc_daemon_silence_ms(const struct rc_group *r, __u64 now)
 {
-	__u64 ms = rc_agent_age_ms(r, now), nap = r->health >> 16;
+	__u64 ms = rc_agent_age_ms(r, now), max_sleep = r->health >> 16;
 
-	return (ms - nap) & -rc_less(nap, ms);
+	return (ms - max_sleep) & -rc_less(max_sleep, ms);
 }
 
 static __always_inline bool rc_holds(const struct rc_group *r, __u64 roster)
@@ -44,14 +47,14 @@ static __always_inline bool rc_holds(const struct rc_group *r, __u64 roster)
 			  r->rosters[3] == roster);
 }
 
-/* Rewrites the ask into an answer that tells the register's state. */
+/* rc_reply rewrites a request in place into a reply that carries the register's state. */
 static __always_inline void rc_reply(const struct rc_group *r, struct rc_frame *f, __u64 now, enum rc_kind kind,
 				     struct rc_outcome *o)
 {
 	struct rc_wire_reply *y = &f->reply;
 
 	f->h.kind = kind;
-	f->h.flags &= RC_FLAG_RELAY; /* back the way it came */
+	f->h.flags &= RC_FLAG_RELAY; /* The reply returns through the same relay. */
 	f->h.to = f->h.from;
 	f->h.from = bpf_htons(r->slot);
 	if (!f->h.flags)
@@ -69,7 +72,7 @@ static __always_inline void rc_reply(const struct rc_group *r, struct rc_frame *
 	y->committed = bpf_cpu_to_be64(r->committed.seq);
 	y->roster = bpf_cpu_to_be64(r->rosters[0]);
 	y->silence_us = bpf_htonl(r->silence_us);
-	y->agent_age_ms = bpf_htonl(rc_silent_ms(r, now));
+	y->agent_age_ms = bpf_htonl(rc_daemon_silence_ms(r, now));
 	y->health = bpf_htons((__u16)r->health | RC_HEALTH_STAYS_IN | (r->orphaned ? RC_HEALTH_ORPHANED : 0));
 	y->wire_min = RC_WIRE_VERSION;
 	y->wire_max = RC_WIRE_VERSION;
@@ -84,7 +87,7 @@ static __always_inline void rc_reply(const struct rc_group *r, struct rc_frame *
 	o->reply = true;
 }
 
-/* Reports whether the frame is for this register. */
+/* rc_addressed reports whether the frame is for this register. If it is not, it sets o->reason. */
 static __always_inline bool rc_addressed(const struct rc_group *r, const struct rc_frame *f, struct rc_outcome *o)
 {
 	__u32 instance = bpf_ntohl(f->h.instance);
@@ -111,14 +114,16 @@ static __always_inline bool rc_addressed(const struct rc_group *r, const struct 
 	return false;
 }
 
-/* rules.Ballot.Generation */
+/* rc_generation implements rules.Ballot.Generation. */
 static __always_inline __u16 rc_generation(__u64 ballot)
 {
 	return ballot >> 48;
 }
 
-/* Learns what the beat says is decided, as far as the accepted proposal of the same ballot
- * tells its content. */
+/*
+ * rc_commit records the view that the heartbeat declares committed, as far as the accepted proposal of the same ballot
+ * reveals that view's members.
+ */
 static __always_inline void rc_commit(struct rc_group *r, const struct rc_frame *f, __u64 ballot)
 {
 	struct rc_proposal *a = &r->accepted;
@@ -156,8 +161,10 @@ static __always_inline void rc_accept(struct rc_group *r, const struct rc_frame 
 	rc_read_bitmap(&a->old_members, f->ask.old_members);
 }
 
-/* Reports whether the proposed view is the next after the last decided one, and this member is in both: its slot is
- * still its own, whatever the roster says of others. */
+/*
+ * rc_stays_in reports whether the proposed view directly follows the last committed view and this member is in both.
+ * The member then keeps its slot, so it can vote without holding the new roster.
+ */
 static __always_inline bool rc_stays_in(const struct rc_group *r, const struct rc_frame *f, __u64 ballot)
 {
 	return r->state == RC_STATE_MEMBER && r->level == 0 && rc_wire_has(f->ask.new_members, r->slot) &&
@@ -174,20 +181,23 @@ static __always_inline __u64 rc_echoed_at(const struct rc_group *r, __u64 round)
 	return 0;
 }
 
-/* Reports whether the register knows the last view that the beat tells to be decided. */
-static __always_inline bool rc_abreast(const struct rc_group *r, const struct rc_frame *f)
+/* rc_up_to_date reports whether the register knows the latest view that the heartbeat declares committed. */
+static __always_inline bool rc_up_to_date(const struct rc_group *r, const struct rc_frame *f)
 {
 	return r->committed.seq >= bpf_be64_to_cpu(f->ask.committed) &&
 	       rc_generation(r->committed.ballot) == rc_generation(bpf_be64_to_cpu(f->h.ballot));
 }
 
-/* Extends the lease, and that of the level above, to the end that an echo the leader had earns. */
+/*
+ * rc_extend_lease extends this level's lease and the lease of the level above. Both are measured from the time when
+ * this node sent the latest reply that the leader acknowledges.
+ */
 static __always_inline void rc_extend_lease(struct rc_group *r, const struct rc_frame *f, __u64 round, bool behind)
 {
 	__u32 upper_us = bpf_ntohl(f->ask.upper_us);
 	__u64 at = 0, until;
 
-	if (r->state != RC_STATE_MEMBER || !rc_abreast(r, f))
+	if (r->state != RC_STATE_MEMBER || !rc_up_to_date(r, f))
 		return;
 	if (rc_wire_has(f->ask.heard1, r->slot))
 		at = rc_echoed_at(r, round - 1);
@@ -200,8 +210,11 @@ static __always_inline void rc_extend_lease(struct rc_group *r, const struct rc_
 		r->upper_until = at + upper_us * RC_NS_PER_US;
 }
 
-/* With RC_FLAG_AWAY the bitmap names the accused; who is stale or frozen stays as it was. Without branches,
- * which would multiply the ways through all that follows. Returns whether anything else is told of these. */
+/*
+ * rc_read_stale stores the heartbeat's stale bitmap, and returns nonzero if the set of stale or frozen members changed.
+ * With RC_FLAG_AWAY, the bitmap lists the accused members instead, and the stale and frozen members are unchanged. The
+ * function has no branches, because they would multiply the verifier's paths through all later code.
+ */
 static __always_inline __u64 rc_read_stale(struct rc_group *r, const struct rc_frame *f)
 {
 	__u64 away = rc_nonzero(f->h.flags & RC_FLAG_AWAY), frozen = rc_nonzero(f->h.flags & RC_FLAG_FROZEN), changed;
@@ -220,26 +233,34 @@ static __always_inline __u64 rc_read_stale(struct rc_group *r, const struct rc_f
 	return changed;
 }
 
-/* 1 while the lease of the levels above runs. rc_less would take RC_FOREVER for the past: this is its borrow. */
-static __always_inline __u64 rc_upper_runs(const struct rc_group *r, __u64 now)
+/*
+ * rc_upper_lease_valid returns 1 if the lease of the levels above is valid at the time now. It computes the borrow of
+ * now - until, because rc_less would treat RC_FOREVER as a time in the past.
+ */
+static __always_inline __u64 rc_upper_lease_valid(const struct rc_group *r, __u64 now)
 {
 	__u64 until = r->upper_until;
 
 	return rc_negative((~now & until) | ((~now | until) & (now - until)));
 }
 
-/* Takes the beat's timing and remembers the echo that is about to leave. A beat that tells of an earlier epoch than
- * came with the lease from above that still runs, or than the first to trust while there was no such lease yet, changes
- * neither. Returns 0 unless there is news for the daemon (rules.Register.news). */
-static __always_inline __u64 rc_time(struct rc_group *r, const struct rc_frame *f, __u64 now, __u64 ballot, __u64 round,
-				    __u32 rail)
+/*
+ * rc_record_beat stores the heartbeat's timing parameters and epoch, and records the reply that is about to be sent. It
+ * returns nonzero if something changed that the daemon must see.
+ *
+ * If the heartbeat carries an older epoch than the register has, it changes neither the epoch nor the upper lease. This
+ * applies while the upper lease is valid, and before the first upper lease, when the register's epoch is the first one
+ * that it may trust.
+ */
+static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_frame *f, __u64 now, __u64 ballot,
+					    __u64 round, __u32 rail)
 {
 	const struct rc_wire_ask *a = &f->ask;
 	__u32 upper_us = bpf_ntohl(a->upper_us);
 	__u64 epoch = bpf_be64_to_cpu(a->epoch);
 	__u64 voting = rc_nonzero(r->accepted.seq ^ r->committed.seq), heard = rc_nonzero(r->beat_at);
-	__u64 ran = rc_upper_runs(r, r->beat_at);
-	__u64 news = (__u16)(ballot ^ r->beat_ballot) & (voting - 1);
+	__u64 was_valid = rc_upper_lease_valid(r, r->beat_at);
+	__u64 changed = (__u16)(ballot ^ r->beat_ballot) & (voting - 1);
 	bool behind;
 
 	r->silence_us = r->beat_at ? rc_clamp_us(now - r->beat_at) : 0;
@@ -260,11 +281,11 @@ static __always_inline __u64 rc_time(struct rc_group *r, const struct rc_frame *
 	r->rounds = bpf_ntohs(a->rounds);
 	behind = upper_us != RC_NO_UPPER && r->upper_until != RC_FOREVER && now < r->upper_until - 1 && epoch < r->epoch;
 	if (!behind) {
-		news |= epoch ^ r->epoch;
+		changed |= epoch ^ r->epoch;
 		r->epoch = epoch;
 		r->epoch_digest = bpf_be64_to_cpu(a->epoch_digest);
 	}
-	news |= rc_read_stale(r, f);
+	changed |= rc_read_stale(r, f);
 #pragma unroll
 	for (int i = 0; i < 4; i++)
 		r->heard.word[i] = bpf_be64_to_cpu(a->heard1[i] | a->heard2[i]);
@@ -274,7 +295,7 @@ static __always_inline __u64 rc_time(struct rc_group *r, const struct rc_frame *
 	r->echoed[1] = r->echoed[0];
 	r->echoed[0].round = round;
 	r->echoed[0].at = now;
-	return (news | (ran ^ rc_upper_runs(r, now))) & -heard;
+	return (changed | (was_valid ^ rc_upper_lease_valid(r, now))) & -heard;
 }
 
 static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
@@ -318,7 +339,7 @@ static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f,
 			o->wake |= RC_WAKE_ROSTER;
 	}
 	if (r->accepted.ballot == ballot && r->accepted.seq == bpf_be64_to_cpu(f->ask.seq))
-		rc_read_bitmap(&r->accepted.old_members, f->ask.old_members); /* it may have become its own anchor */
+		rc_read_bitmap(&r->accepted.old_members, f->ask.old_members); /* The view may have become its own anchor. */
 	rc_commit(r, f, ballot);
 	if (r->committed.seq != known || rc_generation(r->committed.ballot) != generation) {
 		o->wake |= RC_WAKE_COMMITTED;
@@ -332,21 +353,24 @@ static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f,
 			return;
 		}
 	}
-	o->wake |= rc_nonzero(rc_time(r, f, now, ballot, round, rail)) * RC_WAKE_NEWS;
+	o->wake |= rc_nonzero(rc_record_beat(r, f, now, ballot, round, rail)) * RC_WAKE_NEWS;
 	o->wake |= r->away * RC_WAKE_AWAY;
 	rc_reply(r, f, now, RC_ECHO, o);
 }
 
-/* Keeps a group whose leader beats from being disturbed; every lease rests on it. */
+/*
+ * rc_refuses reports whether to reject a prepare request because the current leader's heartbeats are still recent. This
+ * keeps a working group stable, and the safety of every lease depends on it.
+ */
 static __always_inline bool rc_refuses(const struct rc_group *r, const struct rc_frame *f, __u64 now)
 {
-	__s64 calm = ((__u64)r->rounds + 1) * r->interval_us * RC_NS_PER_US;
+	__s64 hold_off = ((__u64)r->rounds + 1) * r->interval_us * RC_NS_PER_US;
 	__s64 silent = now - r->beat_at;
 	__u64 prior = bpf_be64_to_cpu(f->ask.prior);
 
 	if (f->h.flags & RC_FLAG_HAND_OVER && (prior == r->promised || (r->away && prior == r->beat_ballot)))
 		return false;
-	return r->beat_at != 0 && silent < calm;
+	return r->beat_at != 0 && silent < hold_off;
 }
 
 static __always_inline void rc_take_prepare(struct rc_group *r, struct rc_frame *f, __u64 now, struct rc_outcome *o)
@@ -376,7 +400,7 @@ static __always_inline void rc_take_hand_over(const struct rc_group *r, const st
 	o->wake = RC_WAKE_HAND_OVER;
 }
 
-/* rules.Register.Receive, of a frame that rc_addressed let through */
+/* rc_register_receive implements rules.Register.Receive for a frame that rc_addressed has accepted. */
 static __always_inline void rc_register_receive(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
 						struct rc_outcome *o)
 {

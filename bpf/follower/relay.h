@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Passing frames on for others: the twin of control/rules/relay.go, which is the specification and
- * says why. A frame that is passed on leaves as it came, with other addresses before it.
+ * Relays frames between two other members, for SWIM-style indirect probes. A relayed frame is unchanged, and only its
+ * headers are replaced. This is the C version of control/rules/relay.go, which is the specification and explains the
+ * rules.
  */
 #ifndef RC_RELAY_H
 #define RC_RELAY_H
@@ -9,19 +10,19 @@
 #include "packet/peer.h"
 #include "leader/replies/tally.h"
 
-/* What was passed on for one asker. */
+/* rc_relay records what this node has relayed for one requester in the current round. */
 struct rc_relay {
-	__u64 incarnation; /* of the register that did */
+	__u64 incarnation; /* the incarnation of the relaying register */
 	__u64 ballot;
 	__u64 round;
-	struct rc_bitmap asked;	   /* who was asked in this round */
-	struct rc_bitmap answered; /* whose answer went back */
+	struct rc_bitmap asked;	   /* the members to which a request was relayed */
+	struct rc_bitmap answered; /* the members whose reply was relayed back */
 };
 
-RC_ARRAY(rc_relays, RC_LEVELS *RC_SLOTS, struct rc_relay, 0); /* kernel; level * 256 + slot of the asker */
+RC_ARRAY(rc_relays, RC_LEVELS *RC_SLOTS, struct rc_relay, 0); /* indexed by level * 256 + the requester's slot */
 
-/* rules.Register.Passes */
-static __always_inline bool rc_passes(const struct rc_group *r, const struct rc_frame *f)
+/* rc_is_relay_for implements rules.Register.Passes: it reports whether the frame names this register as its relay. */
+static __always_inline bool rc_is_relay_for(const struct rc_group *r, const struct rc_frame *f)
 {
 	__u16 via = bpf_ntohs(f->h.via), to = bpf_ntohs(f->h.to);
 
@@ -30,12 +31,15 @@ static __always_inline bool rc_passes(const struct rc_group *r, const struct rc_
 	       f->h.level == r->level && bpf_ntohs(f->h.group) == r->group;
 }
 
-static __always_inline __u32 rc_asker(const struct rc_frame *f)
+static __always_inline __u32 rc_requester(const struct rc_frame *f)
 {
 	return rc_is_answer(f->h.kind) ? bpf_ntohs(f->h.to) : bpf_ntohs(f->h.from);
 }
 
-/* rules.Register.PassOn, of a frame that passes; x is the asker's, null where there can be none */
+/*
+ * rc_pass_on implements rules.Register.PassOn for a frame that rc_is_relay_for has accepted. x is the requester's
+ * record, or null if the requester's slot is out of range.
+ */
 static __always_inline void rc_pass_on(const struct rc_group *r, struct rc_relay *x, const struct rc_frame *f,
 				       struct rc_outcome *o)
 {
@@ -75,14 +79,17 @@ static __always_inline void rc_pass_on(const struct rc_group *r, struct rc_relay
 	}
 }
 
-/* Has a final frame at offset at leave for its slot by the rail that it came by. False: it is not known how, or only by
- * another transport. The next hop's hardware address must be known, unless the caller can route (rc_transmit). */
+/*
+ * rc_redirect addresses the final frame at offset at to its destination slot, on the rail on which it arrived. It
+ * returns false if the slot's address is unknown or uses another transport. The next hop's hardware address must be
+ * known, unless the caller can route (rc_transmit).
+ */
 static __always_inline bool rc_redirect(void *data, void *data_end, __u32 at, struct rc_frame *f, __u32 rail,
 					bool can_route, __u32 *ifindex)
 {
 	const struct rc_peer *p = rc_find_peer(f->h.level, bpf_ntohs(f->h.to), rail);
 
-	if (!p || p->length != at || !(can_route || rc_knows_next(p)) ||
+	if (!p || p->length != at || !(can_route || rc_has_next_hop(p)) ||
 	    !rc_address(data, data_end, p, rc_frame_sum(f)))
 		return false;
 	*ifindex = p->ifindex;

@@ -7,8 +7,8 @@
  * are zero. A packet that leaves with a zero destination address is handed to the kernel's routing and neighbor code,
  * which replaces that header with the device's own.
  *
- * The length of an IP device's link header is never assumed. It is 0 on tunnels, 24 bytes on most IPoIB drivers and
- * 48 bytes on Omni-Path's hfi1.
+ * The length of an IP device's link header is never assumed. It is 0 on tunnels, 24 bytes on most IPoIB drivers and 48
+ * bytes on Omni-Path's hfi1.
  */
 #ifndef RC_LINK_H
 #define RC_LINK_H
@@ -34,7 +34,7 @@ union rc_ip_headers {
 };
 
 /* rc_find_datagram is rc_find for IP devices. It starts at the network header, and copies the headers there to h. */
-static __always_inline bool rc_find_datagram(struct __sk_buff *skb, union rc_ip_headers *h, struct rc_place *p)
+static __always_inline bool rc_find_datagram(struct __sk_buff *skb, union rc_ip_headers *h, struct rc_parsed *p)
 {
 	bool four = skb->protocol == bpf_htons(ETH_P_IP);
 
@@ -76,7 +76,7 @@ static __always_inline bool rc_resize_link_header(struct __sk_buff *skb, __u64 l
 
 	if (length <= ETH_HLEN)
 		return length == ETH_HLEN || !bpf_skb_change_head(skb, ETH_HLEN - length, 0);
-	/* The bound is checked on one less than the excess, so that the verifier of Linux 6.1 knows that it is not 0. */
+	/* Check the bound on excess - 1, so that the verifier of Linux 6.1 knows that excess is not 0. */
 	barrier_var(excess);
 	if (excess >= sizeof(moved))
 		return false;
@@ -98,7 +98,7 @@ static __always_inline enum rc_reason rc_make_ethernet(struct __sk_buff *skb)
 	struct ethhdr eth = { .h_proto = skb->protocol };
 	union rc_ip_headers h;
 	const __u32 *to6 = h.ip6.daddr.in6_u.u6_addr32;
-	struct rc_place p;
+	struct rc_parsed p;
 	__u32 rail;
 
 	if (!rc_find_datagram(skb, &h, &p))

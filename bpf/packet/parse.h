@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Finds our frames among everything a host receives, and turns the headers before a frame
- * around. Only packets that are ours beyond doubt are found: IPv4 with options, fragments
- * and IPv6 with extension headers never are, since we send none.
+ * Recognizes Rollcall frames among all packets that a host receives, and rewrites the headers of a request for the
+ * reply. IPv4 packets with options, fragments and IPv6 packets with extension headers never match, because Rollcall
+ * sends none.
  */
 #ifndef RC_PARSE_H
 #define RC_PARSE_H
@@ -15,7 +15,7 @@
 
 #include "state/maps.h"
 
-/* Set when the programs are loaded. */
+/* The loader sets these constants. */
 const volatile __u16 rc_ethertype = 0x88b5;
 const volatile __u16 rc_port = 7746;
 
@@ -37,15 +37,15 @@ static __always_inline bool rc_is_vlan(__be16 type)
 	return type == bpf_htons(ETH_P_8021Q) || type == bpf_htons(ETH_P_8021AD);
 }
 
-/* Where a frame of ours lies in a packet. */
-struct rc_place {
+/* rc_parsed describes the frame that was found in a packet. */
+struct rc_parsed {
 	enum rc_transport transport;
-	__u32 at;    /* offset of the frame; of a tagged one 0 */
-	bool tagged; /* in a VLAN */
-	bool whole;  /* the headers announce exactly one frame */
+	__u32 at;    /* the offset of the frame, valid only if the packet is not tagged */
+	bool tagged; /* The packet has a VLAN tag. */
+	bool whole;  /* The length fields in the headers match exactly one frame. */
 };
 
-/* Shows as much of the packet as is asked for, or all there is. */
+/* rc_pull makes the first length bytes of the packet, or all of a shorter packet, directly accessible. */
 static __always_inline void rc_pull(struct __sk_buff *skb, __u32 length)
 {
 	if (length > skb->len)
@@ -59,7 +59,7 @@ static __always_inline bool rc_our_port(const struct udphdr *udp)
 	return udp->dest == bpf_htons(rc_port);
 }
 
-static __always_inline bool rc_find_ip4(const void *at, const void *data_end, struct rc_place *p)
+static __always_inline bool rc_find_ip4(const void *at, const void *data_end, struct rc_parsed *p)
 {
 	const struct iphdr *ip = at;
 	const struct udphdr *udp = (const void *)(ip + 1);
@@ -76,7 +76,7 @@ static __always_inline bool rc_find_ip4(const void *at, const void *data_end, st
 	return true;
 }
 
-static __always_inline bool rc_find_ip6(const void *at, const void *data_end, struct rc_place *p)
+static __always_inline bool rc_find_ip6(const void *at, const void *data_end, struct rc_parsed *p)
 {
 	const struct ipv6hdr *ip = at;
 	const struct udphdr *udp = (const void *)(ip + 1);
@@ -92,10 +92,10 @@ static __always_inline bool rc_find_ip6(const void *at, const void *data_end, st
 }
 
 /*
- * Reports whether the packet carries a frame of ours, and where. It runs for every packet
- * that the host receives: it reads nothing but the packet.
+ * rc_find reports whether the packet carries a Rollcall frame, and describes it in p. It runs for every packet that the
+ * host receives, so it reads no map.
  */
-static __always_inline bool rc_find(const void *data, const void *data_end, struct rc_place *p)
+static __always_inline bool rc_find(const void *data, const void *data_end, struct rc_parsed *p)
 {
 	const struct ethhdr *eth = data;
 	const void *at = eth + 1;
@@ -130,8 +130,9 @@ static __always_inline bool rc_find(const void *data, const void *data_end, stru
 }
 
 /*
- * Reports whether the packet has one tag, which names no VLAN but only a priority: to the stack
- * that is the same as none. The socket plane never sees it, and here it is taken off.
+ * rc_priority_tagged reports whether the packet has a single VLAN tag with ID 0, which only carries a priority. The
+ * network stack treats such a packet as untagged, so the socket data plane never sees the tag. The BPF programs remove
+ * it to match.
  */
 static __always_inline bool rc_priority_tagged(const void *data, const void *data_end)
 {
@@ -143,7 +144,10 @@ static __always_inline bool rc_priority_tagged(const void *data, const void *dat
 	return rc_is_vlan(eth->h_proto) && !(vlan->control & bpf_htons(RC_VLAN_ID)) && !rc_is_vlan(vlan->type);
 }
 
-/* An address as a number, by which functions that see no packet compare it. */
+/*
+ * rc_mac returns a MAC address as a number, so that it can be passed to global functions, which cannot access the
+ * packet.
+ */
 static __always_inline __u64 rc_mac(const __u8 *a)
 {
 	const __u16 *words = (const __u16 *)a;
@@ -162,8 +166,8 @@ static __always_inline const struct rc_host *rc_find_host(__u32 rail)
 }
 
 /*
- * The rail that has the addresses; RC_RAILS: none has. Global functions: the verifier walks
- * through them by themselves, and what is served takes no more paths for there being rails.
+ * The rc_rail_by functions return the rail that has the given addresses, or RC_RAILS if there is none. They are global
+ * functions, so that the loop over the rails does not multiply the paths that the verifier explores in the caller.
  */
 __attribute__((noinline)) __u32 rc_rail_by_ether(__u64 mac)
 {
@@ -203,11 +207,11 @@ __attribute__((noinline)) __u32 rc_rail_by_ip6(__u64 mac, __u64 first, __u64 las
 }
 
 /*
- * By which rail of this host the packet comes: the one whose addresses it is for. RC_RAILS: it is
- * addressed to none, and only seen by this host: switches flood, and a neighbour must not answer for
- * a dead member. The caller has checked that the headers before p->at are there.
+ * rc_rail returns the rail that the packet is addressed to, or RC_RAILS if the packet is for another host. Switches
+ * flood packets, and a neighbor must not answer for a dead member. The caller must have checked that the headers before
+ * p->at are accessible.
  */
-static __always_inline __u32 rc_rail(const void *data, const struct rc_place *p)
+static __always_inline __u32 rc_rail(const void *data, const struct rc_parsed *p)
 {
 	const struct ethhdr *eth = data;
 	const struct iphdr *ip4 = data + ETH_HLEN;
@@ -230,7 +234,7 @@ static __always_inline void rc_swap_ports(struct udphdr *udp)
 	udp->check = 0;
 }
 
-/* A checksum from the sum of all words; zero says that there is none, so it is never that. */
+/* rc_fold turns a sum of words into a UDP checksum. It never returns zero, which would mean "no checksum". */
 static __always_inline __sum16 rc_fold(__u64 sum)
 {
 #pragma unroll
@@ -240,7 +244,7 @@ static __always_inline __sum16 rc_fold(__u64 sum)
 	return sum ? sum : 0xffff;
 }
 
-/* The UDP checksum over IPv6 is not optional. Sums the whole datagram. */
+/* rc_udp6_sum computes the checksum of the whole datagram, which IPv6 requires. */
 static __always_inline __sum16 rc_udp6_sum(const struct ipv6hdr *ip, const struct udphdr *udp)
 {
 	__u64 sum = bpf_htons(RC_UDP_LEN) + bpf_htons(IPPROTO_UDP);
@@ -251,10 +255,10 @@ static __always_inline __sum16 rc_udp6_sum(const struct ipv6hdr *ip, const struc
 }
 
 /*
- * Sends the packet back where it came from. The frame is final: its sum is taken here. The
- * source is the address mac, since the ask may have come by multicast.
+ * rc_swap_addresses addresses the packet back to its sender. The frame must be final, because the checksum is computed
+ * here. The new source address is mac and not the old destination, which may be a multicast address.
  */
-static __always_inline void rc_swap_addresses(void *data, const struct rc_place *p, const volatile __u8 *mac)
+static __always_inline void rc_swap_addresses(void *data, const struct rc_parsed *p, const volatile __u8 *mac)
 {
 	struct ethhdr *eth = data;
 
@@ -265,7 +269,7 @@ static __always_inline void rc_swap_addresses(void *data, const struct rc_place 
 		struct iphdr *ip = data + ETH_HLEN;
 		__be32 from = ip->saddr;
 
-		ip->saddr = ip->daddr; /* the header's sum stays right */
+		ip->saddr = ip->daddr; /* The swap does not change the header checksum. */
 		ip->daddr = from;
 		rc_swap_ports((void *)(ip + 1));
 	} else if (p->transport == RC_UDP6) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Where frames leave for: puts before a frame the bytes that lead it to a slot, which the
- * daemon has made ready in rc_peer, so that nothing here knows of routes and neighbours.
+ * Addresses outgoing frames. The daemon prepares the headers for each slot in rc_peer, so this code needs no knowledge
+ * of routes or neighbors.
  */
 #ifndef RC_PEER_H
 #define RC_PEER_H
@@ -9,22 +9,24 @@
 #include "packet/parse.h"
 
 /*
- * What leads a frame to a slot: everything before it, ready to be sent. Of what a frame
- * changes, the IPv4 header's sum needs nothing, a UDP checksum over IPv4 is zero, and over
- * IPv6 it is what sum and the frame's own sum make. An update may be seen half done: that
- * frame goes astray and is dropped by whoever gets it.
+ * rc_peer holds all the headers that precede a frame for one slot on one rail. The IPv4 header checksum does not depend
+ * on the frame, and the UDP checksum over IPv4 is zero. Over IPv6, the UDP checksum is computed from sum and the
+ * frame's own sum.
+ *
+ * Updates are not atomic. A frame that is sent with a partly updated header is misaddressed, and its receiver drops it.
  */
 struct rc_peer {
-	__u32 ifindex;		     /* of the device that it leaves by */
-	enum rc_transport transport; /* 0: nobody has the slot, or it is not known yet how to reach it */
-	__u32 length;		     /* bytes of header */
-	__u32 sum;		     /* of the words that the checksum covers before the frame */
-	__u64 header[8];	     /* as it goes on the wire */
+	__u32 ifindex;		     /* the outgoing device */
+	enum rc_transport transport; /* 0 if the slot is empty or its address is not known yet */
+	__u32 length;		     /* the length of the headers, in bytes */
+	__u32 sum;		     /* the sum of the checksummed words that precede the frame */
+	__u64 header[8];	     /* the headers in wire format */
 };
 
-RC_ARRAY(rc_peer, RC_LEVELS *RC_SLOTS *RC_RAILS, struct rc_peer, 0); /* daemon; (level * 256 + slot) * 4 + rail */
+/* Written by the daemon, and indexed by (level * 256 + slot) * 4 + rail. */
+RC_ARRAY(rc_peer, RC_LEVELS *RC_SLOTS *RC_RAILS, struct rc_peer, 0);
 
-/* Of a slot that has none, or of which it is not known where to send, the result has no length. */
+/* rc_find_peer returns null for an index out of range. If the slot is empty or unreachable, the entry has length 0. */
 static __always_inline const struct rc_peer *rc_find_peer(__u32 level, __u32 slot, __u32 rail)
 {
 	if (level >= RC_LEVELS || slot >= RC_SLOTS || rail >= RC_RAILS)
@@ -32,16 +34,16 @@ static __always_inline const struct rc_peer *rc_find_peer(__u32 level, __u32 slo
 	return rc_peer_at((level * RC_SLOTS + slot) * RC_RAILS + rail);
 }
 
-/* Whether the header has a hardware address to go to, which over UDP it may lack. */
-static __always_inline bool rc_knows_next(const struct rc_peer *p)
+/* rc_has_next_hop reports whether the header has a destination MAC address. A UDP header may lack one. */
+static __always_inline bool rc_has_next_hop(const struct rc_peer *p)
 {
 	return p->header[0] << 16; /* the first six bytes */
 }
 
 /*
- * Whether the slot is reached through a gateway. The last byte of the header array, which no header reaches, says so.
- * Heartbeats to such a slot follow the kernel's routes and neighbours, because one stale gateway address would cut off
- * every slot behind it at once, and then no retry is made.
+ * rc_via_gateway reports whether the slot is reached through a gateway. The flag is the last byte of the header array,
+ * which no header uses. Heartbeats to such a slot go through the kernel's routing, because one stale gateway address
+ * would cut off every slot behind it at once, and then no retry is made.
  */
 static __always_inline bool rc_via_gateway(const struct rc_peer *p)
 {
@@ -50,15 +52,15 @@ static __always_inline bool rc_via_gateway(const struct rc_peer *p)
 
 _Static_assert(RC_HEADERS_MAX < sizeof(((struct rc_peer *)0)->header), "the last byte is free for rc_via_gateway");
 
-/* The sum of a frame that is final, as rc_address wants it. */
+/* rc_frame_sum returns the sum that rc_address needs. The frame must be final. */
 static __always_inline __u32 rc_frame_sum(struct rc_frame *f)
 {
 	return bpf_csum_diff(0, 0, (__be32 *)f, RC_FRAME_LEN, 0);
 }
 
 /*
- * Writes the peer's header to the front of the packet, in which the frame follows after
- * p->length bytes; sum is the frame's. False: the peer is unknown or the packet too short.
+ * rc_address writes the peer's headers to the start of the packet, in which the frame must start at offset p->length.
+ * sum is the frame's sum. It returns false if the peer is unknown or the packet is too short.
  */
 static __always_inline bool rc_address(void *data, const void *data_end, const struct rc_peer *p, __u32 sum)
 {

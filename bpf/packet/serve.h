@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * What becomes of a frame of ours: checked, applied to the register or the tally, answered,
- * counted. The same for every door, over data and data_end. The packet is not written to
- * before the frame has passed every check, and once it was written to it is either sent or
- * dropped.
+ * The frame logic: validates a received frame, applies it to the register or the tally, prepares the reply and counts
+ * the outcome in rc_stats. XDP and TC share this code.
+ *
+ * The packet is not modified until the frame has passed every check. A modified packet is either sent or dropped, and
+ * never passed to the stack.
  */
 #ifndef RC_SERVE_H
 #define RC_SERVE_H
@@ -30,45 +31,47 @@ static __always_inline void rc_count_frame(enum rc_reason reason)
 		__sync_fetch_and_add(frames, 1);
 }
 
-/* Not inlined, like the functions that take orders, so that the object file says what the struct looks like. */
-static __attribute__((noinline)) void rc_tell(struct rc_event *event)
+/*
+ * rc_wake_daemon queues an event. It is not inlined, so that the object's BTF describes struct rc_event for the tests.
+ */
+static __attribute__((noinline)) void rc_wake_daemon(struct rc_event *event)
 {
 	bpf_ringbuf_output(&rc_events, event, sizeof(*event), BPF_RB_FORCE_WAKEUP);
 }
 
-/* Everything of a level that a frame may concern. Looked up before the lock is taken. */
-struct rc_place_in_group {
+/* rc_level_state points to all state of a level that a frame can affect. It is looked up before the lock is taken. */
+struct rc_level_state {
 	struct rc_lock *lock;
 	struct rc_group *group;
 	struct rc_tally *tally;
-	struct rc_member *member; /* who answered; null where nobody could have */
+	struct rc_member *member; /* the sender of a reply, or null if the slot is out of range */
 };
 
-/* False when there is no such level. A slot that no group has finds no member. */
-static __always_inline bool rc_look_up(__u32 level, bool seat, __u32 slot, struct rc_place_in_group *in)
+/* rc_look_up fills in the state, and returns false if the level does not exist. */
+static __always_inline bool rc_look_up(__u32 level, bool seat, __u32 slot, struct rc_level_state *ls)
 {
 	if (level >= RC_LEVELS)
 		return false;
-	in->lock = rc_lock_at(level);
-	in->tally = rc_tally_at(level);
-	in->group = rc_group_at(level * 2 + seat);
-	in->member = slot < RC_SLOTS ? rc_member_at(level * RC_SLOTS + slot) : 0;
-	return in->lock && in->tally && in->group;
+	ls->lock = rc_lock_at(level);
+	ls->tally = rc_tally_at(level);
+	ls->group = rc_group_at(level * 2 + seat);
+	ls->member = slot < RC_SLOTS ? rc_member_at(level * RC_SLOTS + slot) : 0;
+	return ls->lock && ls->tally && ls->group;
 }
 
-static __always_inline void rc_say_orphaned(__u32 orphaned)
+static __always_inline void rc_set_daemon_exited(__u32 orphaned)
 {
-	__u32 *said = rc_orphaned_at(0);
+	__u32 *flag = rc_orphaned_at(0);
 
-	if (said)
-		*said = orphaned;
+	if (flag)
+		*flag = orphaned;
 }
 
-static __always_inline __u32 rc_is_orphaned(void)
+static __always_inline __u32 rc_daemon_exited(void)
 {
-	__u32 *said = rc_orphaned_at(0);
+	__u32 *flag = rc_orphaned_at(0);
 
-	return said ? *said : 0;
+	return flag ? *flag : 0;
 }
 
 static __always_inline bool rc_is_seat(__u32 level, __u32 slot)
@@ -76,34 +79,34 @@ static __always_inline bool rc_is_seat(__u32 level, __u32 slot)
 	return level > 0 && slot >= RC_FIRST_SEAT && slot < RC_SLOTS;
 }
 
-/* Decides on a frame that travels through a member; false: that is not the one here. */
+/* rc_relay handles a frame with RC_FLAG_RELAY. It returns false if this node is not the frame's relay. */
 static __always_inline bool rc_relay(struct rc_frame *f, struct rc_outcome *o)
 {
-	__u32 level = f->h.level, asker = rc_asker(f);
-	struct rc_place_in_group in;
+	__u32 level = f->h.level, requester = rc_requester(f);
+	struct rc_level_state ls;
 	struct rc_relay *x = 0;
-	bool passes;
+	bool is_relay;
 
-	if (!rc_look_up(level, rc_is_seat(level, bpf_ntohs(f->h.via)), RC_TO_ALL, &in))
+	if (!rc_look_up(level, rc_is_seat(level, bpf_ntohs(f->h.via)), RC_TO_ALL, &ls))
 		return false;
-	if (asker < RC_SLOTS)
-		x = rc_relays_at(level * RC_SLOTS + asker);
-	bpf_spin_lock(&in.lock->lock);
-	passes = rc_passes(in.group, f);
-	if (passes)
-		rc_pass_on(in.group, x, f, o);
-	bpf_spin_unlock(&in.lock->lock);
-	return passes;
+	if (requester < RC_SLOTS)
+		x = rc_relays_at(level * RC_SLOTS + requester);
+	bpf_spin_lock(&ls.lock->lock);
+	is_relay = rc_is_relay_for(ls.group, f);
+	if (is_relay)
+		rc_pass_on(ls.group, x, f, o);
+	bpf_spin_unlock(&ls.lock->lock);
+	return is_relay;
 }
 
-/* Applies a frame whose form and tag are good. */
+/* rc_apply processes a well-formed, authenticated frame. */
 static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, struct rc_outcome *o)
 {
 	__u32 level = f->h.level, from = bpf_ntohs(f->h.from);
 	bool answer = rc_is_answer(f->h.kind), seat = rc_is_seat(level, bpf_ntohs(f->h.to));
 	struct rc_event event = { .place = level * 2 + seat, .at = now, .ballot = bpf_be64_to_cpu(f->h.ballot) };
-	__u32 orphaned = rc_is_orphaned();
-	struct rc_place_in_group in;
+	__u32 orphaned = rc_daemon_exited();
+	struct rc_level_state ls;
 
 	if (rc_is_ping(f, RC_PROBE)) {
 		rc_answer_ping(f, RC_HEALTH_KERNEL | (orphaned ? RC_HEALTH_ORPHANED : 0));
@@ -113,40 +116,40 @@ static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, 
 	}
 	if (f->h.flags & RC_FLAG_RELAY && rc_relay(f, o))
 		return;
-	if (!rc_look_up(level, seat, answer ? from : RC_TO_ALL, &in)) {
+	if (!rc_look_up(level, seat, answer ? from : RC_TO_ALL, &ls)) {
 		o->reason = RC_NOT_MEMBER;
 		return;
 	}
-	bpf_spin_lock(&in.lock->lock);
-	in.group->orphaned = orphaned;
-	if (!rc_addressed(in.group, f, o)) {
-		event.seq = in.group->committed.seq;
+	bpf_spin_lock(&ls.lock->lock);
+	ls.group->orphaned = orphaned;
+	if (!rc_addressed(ls.group, f, o)) {
+		event.seq = ls.group->committed.seq;
 	} else if (answer) {
-		rc_step_version(&in.tally->version);
-		if (in.member)
-			rc_step_version(&in.member->version);
-		rc_tally_receive(in.tally, in.member, f, now, rail, o);
-		event.seq = in.tally->seq;
-		if (in.member)
-			rc_step_version(&in.member->version);
-		rc_step_version(&in.tally->version);
+		rc_step_version(&ls.tally->version);
+		if (ls.member)
+			rc_step_version(&ls.member->version);
+		rc_tally_receive(ls.tally, ls.member, f, now, rail, o);
+		event.seq = ls.tally->seq;
+		if (ls.member)
+			rc_step_version(&ls.member->version);
+		rc_step_version(&ls.tally->version);
 	} else {
-		rc_step_version(&in.group->version);
-		rc_register_receive(in.group, f, now, rail, o);
-		event.seq = in.group->committed.seq;
-		rc_step_version(&in.group->version);
+		rc_step_version(&ls.group->version);
+		rc_register_receive(ls.group, f, now, rail, o);
+		event.seq = ls.group->committed.seq;
+		rc_step_version(&ls.group->version);
 	}
-	bpf_spin_unlock(&in.lock->lock);
+	bpf_spin_unlock(&ls.lock->lock);
 	event.wake = o->wake;
 	if (event.wake)
-		rc_tell(&event);
+		rc_wake_daemon(&event);
 }
 
 /*
- * rc_apply as a global function: the verifier walks through it by itself, and not once for each
- * way that a frame may have come. Without a return value: o says what became of the frame.
+ * rc_apply_global wraps rc_apply in a global function, so that the verifier checks it once and not once per transport.
+ * The result is in o.
  */
-__attribute__((noinline)) int rc_settle(struct rc_frame *f, __u64 now, __u32 rail, struct rc_outcome *o)
+__attribute__((noinline)) int rc_apply_global(struct rc_frame *f, __u64 now, __u32 rail, struct rc_outcome *o)
 {
 	if (f && o)
 		rc_apply(f, now, rail, o);
@@ -154,35 +157,35 @@ __attribute__((noinline)) int rc_settle(struct rc_frame *f, __u64 now, __u32 rai
 }
 
 /*
- * Serves one packet. length is that of the whole packet, of which data_end may not show
- * everything. What is to be sent leaves by the device ifindex, which comes in as the packet's.
- * can_route is true if the caller sends with rc_transmit, which XDP cannot.
+ * rc_serve processes one packet. length is the length of the whole packet, which may extend beyond data_end. *ifindex
+ * is the receiving device on entry, and the outgoing device on return. can_route is true if the caller sends with
+ * rc_transmit, which XDP cannot use.
  */
-static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u32 length, bool tagged,
-						bool can_route, __u32 *ifindex)
+static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u32 length, bool tagged, bool can_route,
+						__u32 *ifindex)
 {
 	struct rc_outcome o = { .reply = false, .pass_on = false, .reason = RC_NONE, .wake = 0 };
 	const struct rc_host *host;
 	const struct rc_key *key;
-	struct rc_place place;
+	struct rc_parsed parsed;
 	struct rc_frame *f;
 	__u32 rail;
 
-	if (!rc_find(data, data_end, &place))
+	if (!rc_find(data, data_end, &parsed))
 		return RC_PASS;
-	if (place.tagged || tagged) {
+	if (parsed.tagged || tagged) {
 		rc_count_frame(RC_VLAN_TAGGED);
 		return RC_PASS;
 	}
-	rail = rc_rail(data, &place);
+	rail = rc_rail(data, &parsed);
 	host = rc_find_host(rail);
 	if (!host) {
 		rc_count_frame(RC_BAD_DESTINATION);
 		return RC_PASS;
 	}
-	f = data + place.at;
-	if (!place.whole || (void *)(f + 1) > data_end ||
-	    (place.transport == RC_ETHER && length != ETH_HLEN + RC_FRAME_LEN)) {
+	f = data + parsed.at;
+	if (!parsed.whole || (void *)(f + 1) > data_end ||
+	    (parsed.transport == RC_ETHER && length != ETH_HLEN + RC_FRAME_LEN)) {
 		o.reason = RC_BAD_LENGTH;
 	} else if (f->h.magic != bpf_htonl(RC_MAGIC) || f->h.version != RC_WIRE_VERSION) {
 		o.reason = RC_BAD_VERSION;
@@ -196,12 +199,12 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		rc_count_frame(RC_ANSWER_TAKEN);
 		return RC_PASS; /* to the program that sent the ping */
 	} else {
-		rc_settle(f, rc_now(), rail, &o);
+		rc_apply_global(f, rc_now(), rail, &o);
 		if (o.reply) {
 			rc_sign(f, key);
-			rc_swap_addresses(data, &place, host->mac);
+			rc_swap_addresses(data, &parsed, host->mac);
 		}
-		if (o.pass_on && !rc_redirect(data, data_end, place.at, f, rail, can_route, ifindex)) {
+		if (o.pass_on && !rc_redirect(data, data_end, parsed.at, f, rail, can_route, ifindex)) {
 			o.reason = RC_NO_WAY;
 			o.pass_on = false;
 		}

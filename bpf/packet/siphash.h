@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * SipHash-2-4 (Aumasson and Bernstein) over one frame of fixed length. The tag's own word
- * counts as zero, so that a frame is checked where it lies.
+ * SipHash-2-4 (Aumasson and Bernstein) over one fixed-length frame. The tag's own word is hashed as zero, so a frame
+ * can be verified in place.
  */
 #ifndef RC_SIPHASH_H
 #define RC_SIPHASH_H
@@ -40,8 +40,8 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "SipHash reads words l
 	} while (0)
 
 /*
- * A function of its own, and a loop: inlined or unrolled it would be most of the program,
- * and a frame now and then would find none of it in the cache.
+ * rc_tag computes a frame's tag. It is neither inlined nor fully unrolled, because it would then make up most of the
+ * program, and infrequent frames would find none of it in the instruction cache.
  */
 __attribute__((noinline)) __u64 rc_tag(const struct rc_frame *f, __u64 k0, __u64 k1)
 {

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The frame on the wire. Every frame has the same 288 bytes, big endian, naturally
- * aligned from its first byte, so that an ask can be rewritten into its answer in place:
- * neither the length fields of IP and UDP nor the IPv4 header checksum change.
+ * The wire format of a frame. Every frame is 288 bytes long, big endian and naturally aligned. A request can therefore
+ * be rewritten into its reply in place, without changing the IP and UDP length fields or the IPv4 header checksum.
  *
- * Over UDP the frame is the datagram's payload; over raw Ethernet it follows the
- * EtherType. Bytes behind it (Ethernet padding does not occur at this size) are an error.
+ * Over UDP, the frame is the datagram's payload. Over raw Ethernet, it follows the EtherType. Trailing bytes are an
+ * error, because Ethernet does not pad frames of this size.
  *
- * The tag is SipHash-2-4 of the whole frame with the tag's own bytes zero, its result
- * stored big endian; the message words are read little endian as SipHash defines.
+ * The tag is the SipHash-2-4 of the whole frame with the tag's own bytes set to zero, and is stored big endian. The
+ * message words are read little endian, as SipHash specifies.
  */
 #ifndef RC_WIRE_H
 #define RC_WIRE_H
@@ -33,13 +32,13 @@ enum rc_kind {
 };
 
 #define RC_FLAG_HAND_OVER 1
-#define RC_FLAG_RELAY 2 /* travels through the member in slot via, both ways */
-#define RC_FLAG_AWAY 4 /* on a beat: the last of its ballot; stale names the accused */
-#define RC_FLAG_FROZEN 8 /* on a beat: those of stale that were not heard are frozen */
-#define RC_FLAG_PING 16 /* on a probe or its answer: it tests the path, and belongs to no group */
-#define RC_HEALTH_ORPHANED 0x8000 /* the daemon's process is no more */
-#define RC_HEALTH_STAYS_IN 0x4000 /* votes as rc_stays_in allows */
-#define RC_HEALTH_FROZEN 0x2000 /* a host answers for its virtual machine, which is paused */
+#define RC_FLAG_RELAY 2 /* The member in slot via relays the request and the reply. */
+#define RC_FLAG_AWAY 4 /* This heartbeat is the last of its ballot, and stale lists the accused members. */
+#define RC_FLAG_FROZEN 8 /* In this heartbeat, members that are stale and not heard are paused VMs. */
+#define RC_FLAG_PING 16 /* This probe or probe reply tests the path, and belongs to no group. */
+#define RC_HEALTH_ORPHANED 0x8000 /* The daemon has exited. */
+#define RC_HEALTH_STAYS_IN 0x4000 /* The register can vote without the new roster (see rc_stays_in). */
+#define RC_HEALTH_FROZEN 0x2000 /* A host is answering for its paused VM. */
 #define RC_HEALTH_KERNEL 0x1000 /* in the reply to a ping: the BPF program answered, not the daemon */
 
 struct rc_wire_header {
@@ -54,16 +53,16 @@ struct rc_wire_header {
 	__be16 group;
 	__be16 from;
 	__be16 to;
-	__u8 key; /* which of the two keys signed it */
+	__u8 key; /* the number of the signing key, 0 or 1 */
 	__u8 zero;
-	__be16 via; /* with RC_FLAG_RELAY, else zero */
+	__be16 via; /* the relay's slot if RC_FLAG_RELAY is set, otherwise 0 */
 	__be16 zero2;
 	__be64 ballot;
 	__be64 round;
 	__be64 sent;
 };
 
-/* body of beat, prepare, probe, hand-over */
+/* The body of a request: a heartbeat, prepare, probe or leadership transfer (RC_HAND_OVER). */
 struct rc_wire_ask {
 	__be64 seq;
 	__be64 committed;
@@ -71,8 +70,8 @@ struct rc_wire_ask {
 	__be64 roster;
 	__be64 epoch;
 	union {
-		__be64 prior;	     /* of a prepare */
-		__be64 epoch_digest; /* of a beat */
+		__be64 prior;	     /* in a prepare request */
+		__be64 epoch_digest; /* in a heartbeat */
 	};
 	__be32 interval_us;
 	__be16 rounds;
@@ -86,7 +85,7 @@ struct rc_wire_ask {
 	__be64 stale[4];
 };
 
-/* body of echo, promise, answer */
+/* The body of a reply: a heartbeat reply (RC_ECHO), promise or probe reply (RC_ANSWER). */
 struct rc_wire_reply {
 	__be64 incarnation;
 	__be64 promised;
@@ -108,7 +107,7 @@ struct rc_wire_reply {
 	__be64 below_seq;
 	__be64 below_digest;
 	__be64 below_members[4];
-	__be32 keys[2]; /* ids of the keys that the host holds, by their numbers */
+	__be32 keys[2]; /* the IDs of the keys that the host holds, by key number */
 	__be64 zero[3];
 };
 

@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Numbers and sets of slots, as the verifier wants them, which every daemon waits for when it starts.
+ * Arithmetic and slot bitmaps, written so that the verifier finishes quickly. Every daemon waits for the verifier at
+ * startup.
  *
- * It walks every path through a program, and joins two paths only sometimes: a branch in a loop over all slots may
- * cost it a million steps. So results are computed, not chosen. It also has to see the bound of every index, which
- * the compiler leaves out where it knows it already, from a comparison that the verifier of Linux 6.1 has forgotten
- * by then. rc_opaque hides a value from the compiler, so that neither happens, and costs no instruction.
+ * The verifier explores every path through a program and only sometimes merges two paths, so one branch in a loop over
+ * all slots can cost a million steps. These functions therefore compute results instead of branching. The verifier must
+ * also see a bound on every index. The compiler omits a bound that it knows from an earlier comparison, which the
+ * verifier of Linux 6.1 has forgotten by then. rc_opaque hides a value from the compiler, which prevents both new
+ * branches and omitted bounds, and costs no instruction.
  *
- * That of Linux 6.18 goes both ways where a number that is -1 or 0 is ANDed with a constant: multiply, or shift, a 1
- * or 0 instead. And it copies a program for most calls in it, so that one is also loaded sooner for being short:
- * loops over the words of a set stay loops.
+ * The verifier of Linux 6.18 forks when a value that is -1 or 0 is ANDed with a constant, so multiply or shift a 1 or 0
+ * instead. It also copies the program for most calls in it, so shorter programs load faster. For that reason, loops
+ * over the words of a bitmap are not unrolled.
  */
 #ifndef RC_BITS_H
 #define RC_BITS_H
@@ -18,25 +20,25 @@
 
 #define RC_WORDS_OF_SLOTS (RC_SLOTS / 64)
 
-/* The compiler knows nothing of the value any more. */
+/* rc_opaque makes the compiler forget everything that it knows about the value of x. */
 #define rc_opaque(x) asm volatile("" : "+r"(x))
 
 
-/* An index of an array whose length is a power of two, bounded where it is used. */
+/* rc_index bounds an index where it is used. The array's length must be a power of two. */
 static __always_inline __u32 rc_index(__u32 i, __u32 length)
 {
 	rc_opaque(i);
 	return i & (length - 1);
 }
 
-/* 1 for a number below zero, else 0. */
+/* rc_negative returns 1 if x is negative as a signed number, and 0 otherwise. */
 static __always_inline __u64 rc_negative(__u64 x)
 {
 	rc_opaque(x);
 	return x >> 63;
 }
 
-/* All ones for a number below zero, else zero. */
+/* rc_negative_mask returns all ones if x is negative as a signed number, and 0 otherwise. */
 static __always_inline __u64 rc_negative_mask(__u64 x)
 {
 	__u64 mask;
@@ -47,13 +49,13 @@ static __always_inline __u64 rc_negative_mask(__u64 x)
 	return mask;
 }
 
-/* 1 when a < b, which are less than 2^63 apart, else 0. */
+/* rc_less returns 1 if a < b, and 0 otherwise. The two must be less than 2^63 apart. */
 static __always_inline __u64 rc_less(__u64 a, __u64 b)
 {
 	return rc_negative(a - b);
 }
 
-/* 1 unless x is 0. */
+/* rc_nonzero returns 1 if x is not 0, and 0 otherwise. */
 static __always_inline __u64 rc_nonzero(__u64 x)
 {
 	__u64 minus = -x;
@@ -62,14 +64,14 @@ static __always_inline __u64 rc_nonzero(__u64 x)
 	return rc_negative(x | minus);
 }
 
-/* All ones for a number below 64, else zero. */
-static __always_inline __u64 rc_within(__u64 n)
+/* rc_below_64_mask returns all ones if n is less than 64, and 0 otherwise. */
+static __always_inline __u64 rc_below_64_mask(__u64 n)
 {
 	return rc_negative_mask(n - 64);
 }
 
-/* How many bits of a word are set. */
-static __always_inline __u32 rc_count(__u64 word)
+/* rc_popcount returns the number of set bits. */
+static __always_inline __u32 rc_popcount(__u64 word)
 {
 	word -= word >> 1 & 0x5555555555555555ULL;
 	word = (word & 0x3333333333333333ULL) + (word >> 2 & 0x3333333333333333ULL);
@@ -77,10 +79,10 @@ static __always_inline __u32 rc_count(__u64 word)
 	return word * 0x0101010101010101ULL >> 56;
 }
 
-/* The number of the lowest bit that is set; 64: none is. */
-static __always_inline __u32 rc_lowest(__u64 word)
+/* rc_lowest_bit returns the position of the lowest set bit, or 64 if no bit is set. */
+static __always_inline __u32 rc_lowest_bit(__u64 word)
 {
-	return rc_count((word & -word) - 1);
+	return rc_popcount((word & -word) - 1);
 }
 
 static __always_inline bool rc_has(const struct rc_bitmap *set, __u32 slot)
@@ -98,7 +100,12 @@ static __always_inline void rc_clear(struct rc_bitmap *set, __u32 slot)
 	set->word[rc_index(slot >> 6, RC_WORDS_OF_SLOTS)] &= ~(1ULL << (slot & 63));
 }
 
-/* The first slot of a set from one on; RC_SLOTS: none. A global function, which the verifier walks through once. */
+/*
+ * rc_next returns the first slot in the set that is at least from, or RC_SLOTS if there is none.
+ *
+ * It is a global function. The verifier checks a global function once, on its own, instead of once per call site and
+ * path.
+ */
 __attribute__((noinline)) __u32 rc_next(const struct rc_bitmap *set, __u32 from)
 {
 	__u64 later = ~0ULL << (from & 63);
@@ -109,7 +116,7 @@ __attribute__((noinline)) __u32 rc_next(const struct rc_bitmap *set, __u32 from)
 		__u64 left = set->word[rc_index(word, RC_WORDS_OF_SLOTS)] & later;
 
 		if (left)
-			return word * 64 + rc_lowest(left);
+			return word * 64 + rc_lowest_bit(left);
 		later = ~0ULL;
 	}
 	return RC_SLOTS;

@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * What the kernel program keeps, and who writes it. The structs have the layout of their
- * twins in package rules, named in each comment; a test of package kernel compares
- * them. Numbers are in host byte order, times are CLOCK_BOOTTIME in nanoseconds.
+ * The BPF maps and their value types. Each struct has the same layout as the Go type that its comment names, and the Go
+ * type documents the fields. A test in dataplane/kernel compares the layouts. Numbers are in host byte order, and times
+ * are CLOCK_BOOTTIME in nanoseconds.
  *
- * Everything above level 0 has two registers, one for the slot of a group's leader and one
- * for a seat: index level * 2 + (level > 0 && slot >= 248).
+ * Do not rename these structs or their members. The names are part of the layout hash by which a daemon recognizes
+ * pinned maps, and registers are migrated between layouts by field name. In these names, "agent" means the daemon,
+ * "beat" a heartbeat and "echo" a heartbeat reply.
  *
- * The kernel writes a struct that begins with `version` under rc_lock[level], and makes
- * version odd before and even after. A reader by mmap copies it, and copies again when
- * version was odd or has changed. Fields marked "daemon" are written by the daemon alone,
- * each in one store, and do not touch version. Names that outlive a daemon, in pinned maps, call it agent.
+ * Every level above 0 has two registers, one for the slot of a group's leader and one for a seat (a voting slot). A
+ * register's index is level * 2 + (level > 0 && slot >= 248).
+ *
+ * A struct that starts with `version` is protected by a sequence lock. The BPF programs write it under rc_lock[level],
+ * and version is odd during the write. A reader that uses mmap copies the struct, and retries if version was odd or has
+ * changed. Fields marked "written by the daemon" are each updated with a single store that does not change version.
  */
 #ifndef RC_MAPS_H
 #define RC_MAPS_H
@@ -27,12 +30,12 @@
 #define RC_FIRST_SEAT 248
 #define RC_HELD_ROSTERS 4
 #define RC_RAILS 4
-#define RC_NO_RAIL RC_RAILS /* by which a frame of this host's own comes to it */
+#define RC_NO_RAIL RC_RAILS /* the rail number of a frame that this host delivers to itself */
 #define RC_KEYS 2
 #define RC_FOREVER (~0ULL)
 #define RC_NO_AGENT 0xffffffffU
 
-/* rules.Reason */
+/* rules.Reason: the outcome of processing a frame. */
 enum rc_reason {
 	RC_NONE,
 	RC_BEAT_TAKEN,
@@ -81,7 +84,7 @@ enum rc_state {
 	RC_STATE_FROZEN = 4,
 };
 
-/* rules.Wake; a set of bits */
+/* rules.Wake: a bit set of reasons to wake the daemon. */
 enum rc_wake {
 	RC_WAKE_COMMITTED = 1,
 	RC_WAKE_REMOVED = 2,
@@ -98,7 +101,7 @@ enum rc_wake {
 	RC_WAKE_NEWS = 4096,
 };
 
-/* rules.Bitmap: slot s is bit s % 64 of word s / 64 */
+/* rules.Bitmap: a set of slots, in which slot s is bit s % 64 of word s / 64. */
 struct rc_bitmap {
 	__u64 word[4];
 };
@@ -138,7 +141,7 @@ struct rc_echoed {
 	__u64 at;
 };
 
-/* rules.Register */
+/* rules.Register: the Paxos acceptor state of this node in one group. */
 struct rc_group {
 	__u32 version;
 	enum rc_state state;
@@ -148,10 +151,10 @@ struct rc_group {
 	__u16 group;
 	__u16 slot;
 	__u8 level;
-	__u8 key;    /* number of the key that signs asks */
-	__u8 newest; /* number of the newest key held */
+	__u8 key;    /* the number of the key that signs requests */
+	__u8 newest; /* the number of the newest key that this host holds */
 	__u8 zero[5];
-	__u32 keys[RC_KEYS]; /* ids of the keys held; 0: none */
+	__u32 keys[RC_KEYS]; /* the IDs of the keys that this host holds, or 0 */
 	__u64 rosters[RC_HELD_ROSTERS];
 
 	__u64 promised;
@@ -163,7 +166,7 @@ struct rc_group {
 	__u64 beat_ballot;
 	__u64 beat_round;
 	__u64 beat_at;
-	__u64 beat_rails[RC_RAILS]; /* by each rail, the last round whose beat came by it */
+	__u64 beat_rails[RC_RAILS]; /* for each rail, the last round whose heartbeat arrived on it */
 	struct rc_echoed echoed[2];
 	__u64 lease_until;
 	__u64 upper_until;
@@ -179,12 +182,12 @@ struct rc_group {
 	__u32 away;
 	__u32 frozen;
 
-	__u64 agent_at; /* daemon */
-	__u32 health;	/* daemon; rules.DaemonHealth */
-	__u32 orphaned; /* 1: when the last frame came the daemon's process was no more */
+	__u64 agent_at; /* written by the daemon */
+	__u32 health;	/* written by the daemon; a rules.DaemonHealth */
+	__u32 orphaned; /* 1 if the daemon had exited when the last frame arrived */
 };
 
-/* rules.Beats */
+/* rules.Beats: the content of a leader's heartbeats, and the parameters of its failure detection. */
 struct rc_beats {
 	__u64 committed;
 	__u64 digest;
@@ -208,20 +211,23 @@ struct rc_beats {
 	__u8 zero[7];
 };
 
-/* rules.Heard */
+/* rules.Heard: the reply history of one slot. */
 struct rc_heard {
 	__u64 round;
 	__u64 answered;
 	__u64 in_time;
 	__u64 entered;
-	__u64 rails[RC_RAILS]; /* by each rail, the highest round answered */
+	__u64 rails[RC_RAILS]; /* for each rail, the highest round that was answered on it */
 	__u64 echo_at;
 	__u64 answer_at;
 	__u32 agent_age_ms;
 	__u32 strayed;
 };
 
-/* rules.Asking, then what was heard: one value, for the sweep over all members reads it under the lock */
+/*
+ * rules.Asking, followed by the reply history of every slot. They share one map value because the sweep reads all
+ * members under the lock, where it cannot look up a map.
+ */
 struct rc_tally {
 	__u32 version;
 	__u32 preparing;
@@ -260,7 +266,7 @@ struct rc_tally {
 	struct rc_heard heard[RC_SLOTS];
 };
 
-/* view.State, for those who read the map */
+/* view.State. It is defined here so that tools that dump rc_member can show the names. */
 enum rc_node_state {
 	RC_NODE_UNKNOWN,
 	RC_NODE_ALIVE,
@@ -277,11 +283,11 @@ enum rc_node_state {
 	RC_NODE_STATES,
 };
 
-/* rules.Member */
+/* rules.Member: the content of a member's latest reply. */
 struct rc_member {
 	__u32 version;
-	enum rc_node_state state; /* daemon */
-	__u64 expected;		  /* daemon */
+	enum rc_node_state state; /* written by the daemon */
+	__u64 expected;		  /* written by the daemon */
 	__u64 round;
 	__u64 echo_at;
 	__u64 promised;
@@ -297,7 +303,7 @@ struct rc_member {
 	__u32 zero;
 	struct rc_report below;
 	__u32 keys[RC_KEYS];
-	char name[64]; /* daemon */
+	char name[64]; /* written by the daemon */
 };
 
 struct rc_lock {
@@ -306,19 +312,19 @@ struct rc_lock {
 
 struct rc_timer {
 	struct bpf_timer timer;
-	__u64 told; /* the beat_at whose silence the daemon was told of */
+	__u64 told; /* the beat_at for which the daemon was last notified of silence */
 };
 
-/* What a ring buffer record says; the register and the tally say the rest. */
+/* rc_event is a ring buffer record that wakes the daemon, which reads the details from the register and the tally. */
 struct rc_event {
 	__u32 wake;  /* bits of enum rc_wake */
-	__u32 place; /* whose register or tally: the index in rc_group */
+	__u32 place; /* the index in rc_group of the register (or its level's tally) concerned */
 	__u64 at;
 	__u64 ballot;
 	__u64 seq;
 };
 
-/* The two words of a SipHash key, little endian reads of its bytes. */
+/* rc_key holds a SipHash key as two little-endian words. */
 struct rc_key {
 	__u64 k0;
 	__u64 k1;
@@ -326,28 +332,29 @@ struct rc_key {
 	__u32 zero;
 };
 
-/* The transports on which this host takes frames. */
+/* The transports on which this host accepts frames. */
 enum rc_transport {
 	RC_ETHER = 1,
 	RC_UDP4 = 2,
 	RC_UDP6 = 4,
 };
 
-/* Where this host is reached by one of its rails: a frame addressed to nothing of these is not for it. */
+/* rc_host holds this host's addresses on one rail. Frames for any other address are not for this host. */
 struct rc_host {
 	__u8 mac[6];
 	__u8 group_mac[6];
-	__u32 transports; /* bits of enum rc_transport; 0: there is no such rail */
+	__u32 transports; /* bits of enum rc_transport, or 0 if the rail does not exist */
 	__u8 ip4[4];
 	__u8 ip6[16];
-	__u32 ip_device; /* the index of the rail's device if that has no Ethernet header (link.h), otherwise 0 */
+	/* The index of the rail's device if it has no Ethernet header (see packet/link.h), otherwise 0. */
+	__u32 ip_device;
 };
 
-#define RC_MMAPABLE 1024 /* BPF_F_MMAPABLE, which the maps that user space maps carry */
+#define RC_MMAPABLE 1024 /* BPF_F_MMAPABLE */
 
 /*
- * Looks a value up, of each map in one place: the verifier copies all of a program for each lookup in it, which
- * takes longer than to follow a call.
+ * RC_LOOKUP defines NAME_at(index), the only function that looks up the map NAME. The verifier copies the whole program
+ * for each lookup instruction, which takes longer than following a call.
  */
 #define RC_LOOKUP(name_, value_)                                                               \
 	static __attribute__((noinline, unused)) value_ *name_##_at(__u32 index)               \
@@ -367,15 +374,15 @@ struct rc_host {
 
 RC_ARRAY(rc_group, RC_REGISTERS, struct rc_group, RC_MMAPABLE);
 RC_ARRAY(rc_tally, RC_LEVELS, struct rc_tally, RC_MMAPABLE);
-RC_ARRAY(rc_member, RC_LEVELS *RC_SLOTS, struct rc_member, RC_MMAPABLE); /* level * 256 + slot */
+RC_ARRAY(rc_member, RC_LEVELS *RC_SLOTS, struct rc_member, RC_MMAPABLE); /* indexed by level * 256 + slot */
 RC_ARRAY(rc_lock, RC_LEVELS, struct rc_lock, 0);
-RC_ARRAY(rc_timer, RC_REGISTERS, struct rc_timer, 0); /* pinned: unpinned, it stops with the daemon */
-RC_ARRAY(rc_stats, RC_REASONS, __u64, 0);	      /* by enum rc_reason */
-RC_ARRAY(rc_key, RC_KEYS, struct rc_key, 0);	      /* daemon; never pinned */
-RC_ARRAY(rc_host, RC_RAILS, struct rc_host, 0);       /* daemon; by rail, those there are first */
-RC_ARRAY(rc_clock, 1, __u64, 0);		      /* tests */
+RC_ARRAY(rc_timer, RC_REGISTERS, struct rc_timer, 0); /* pinned, so that timers outlive the daemon */
+RC_ARRAY(rc_stats, RC_REASONS, __u64, 0);	      /* frame counts, by enum rc_reason */
+RC_ARRAY(rc_key, RC_KEYS, struct rc_key, 0);	      /* written by the daemon; never pinned */
+RC_ARRAY(rc_host, RC_RAILS, struct rc_host, 0);       /* written by the daemon; by rail, without gaps */
+RC_ARRAY(rc_clock, 1, __u64, 0);		      /* the fake time, in tests */
 
-/* The page in which the daemon publishes the view. It says its size when it loads the maps. */
+/* rc_view is the page in which the daemon publishes the view. The daemon sets its size at load time. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);

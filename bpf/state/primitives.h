@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Small things that every rule needs: what time it is, how a frame's outcome is kept, and
- * how a struct is changed so that those who read it by mmap notice.
+ * Primitives that all rules share: the current time, the outcome of a frame, the sequence lock for readers that use
+ * mmap, bitmap conversion and quorum arithmetic.
  */
 #ifndef RC_PRIMITIVES_H
 #define RC_PRIMITIVES_H
 
 #include "state/bits.h"
 
-/* Set by tests, which then say in rc_clock what time it is. Else the verifier leaves that out, and so it has no
- * function of its own (RC_LOOKUP). */
+/*
+ * Tests set rc_test_clock and then write the time to rc_clock. In production the verifier removes that branch as dead
+ * code, so the lookup is inline and does not use RC_LOOKUP.
+ */
 const volatile bool rc_test_clock = false;
 
 static __always_inline __u64 rc_now(void)
@@ -32,23 +34,23 @@ struct rc_outcome {
 };
 
 /*
- * An atomic that returns its old value orders everything around it, on every processor; one whose
- * value is not used would not, so use it.
+ * rc_add_with_barrier is an atomic addition that is also a full memory barrier. Only an atomic that returns the old
+ * value is a barrier on every architecture, so the asm statement keeps that value in use.
  */
-static __always_inline void rc_add_and_order(__u32 *word, __u32 n)
+static __always_inline void rc_add_with_barrier(__u32 *word, __u32 n)
 {
 	__u32 old = __sync_fetch_and_add(word, n);
 
 	asm volatile("" : : "r"(old) : "memory");
 }
 
-/* Comes before the first and after the last store under the lock. */
+/* rc_step_version must be called before the first store and after the last store under the lock. */
 static __always_inline void rc_step_version(__u32 *version)
 {
-	rc_add_and_order(version, 1);
+	rc_add_with_barrier(version, 1);
 }
 
-/* From the wire, by words: the verifier counts bytes dearly. */
+/* rc_read_bitmap converts a bitmap from wire format. It copies words, because a byte loop is expensive to verify. */
 static __always_inline void rc_read_bitmap(struct rc_bitmap *to, const __be64 from[4])
 {
 #pragma unroll
@@ -63,7 +65,10 @@ static __always_inline void rc_write_bitmap(__be64 to[4], const struct rc_bitmap
 		to[i] = bpf_cpu_to_be64(from->word[i]);
 }
 
-/* A packet must be read at constant offsets, hence no index. */
+/*
+ * rc_wire_has tests a slot in a bitmap in wire format. It uses a switch because packets must be read at constant
+ * offsets.
+ */
 static __always_inline bool rc_wire_has(const __be64 set[4], __u32 slot)
 {
 	__be64 word;
@@ -87,7 +92,10 @@ static __always_inline bool rc_wire_has(const __be64 set[4], __u32 slot)
 	return bpf_be64_to_cpu(word) >> (slot & 63) & 1;
 }
 
-/* Of a word of slots those that have a vote: at level 0 all, above it the seats. rules.Voters */
+/*
+ * rc_voters returns the voting slots in one word of a bitmap: all slots at level 0, and only the seats above it. See
+ * rules.Voters.
+ */
 static __always_inline __u64 rc_voters(__u32 level, int word)
 {
 	__u64 all = rc_nonzero(level) - 1;
@@ -95,11 +103,14 @@ static __always_inline __u64 rc_voters(__u32 level, int word)
 	return word < RC_FIRST_SEAT / 64 ? all : all | ~0ULL << (RC_FIRST_SEAT & 63);
 }
 
-/* rules.Decides: 1 or 0 */
-static __always_inline __u64 rc_decides(__u32 level, const struct rc_bitmap *have, const struct rc_bitmap *members)
+/*
+ * rc_has_quorum implements rules.Decides. It returns 1 if have contains more than half of the voting members, or
+ * exactly half including the lowest one.
+ */
+static __always_inline __u64 rc_has_quorum(__u32 level, const struct rc_bitmap *have, const struct rc_bitmap *members)
 {
 	__u64 votes = 0, voters = 0, any = 0;
-	__u64 first = 0; /* the lowest voter voted */
+	__u64 first = 0; /* 1 if the lowest voter is in have */
 
 #pragma nounroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
@@ -107,13 +118,13 @@ static __always_inline __u64 rc_decides(__u32 level, const struct rc_bitmap *hav
 
 		first |= (any ^ 1) & rc_nonzero(have->word[i] & word & -word);
 		any |= rc_nonzero(word);
-		votes += 2 * rc_count(have->word[i] & word);
-		voters += rc_count(word);
+		votes += 2 * rc_popcount(have->word[i] & word);
+		voters += rc_popcount(word);
 	}
 	return rc_less(voters, votes) | ((rc_nonzero(voters ^ votes) ^ 1) & first);
 }
 
-/* rules.newByRail: 1 or 0 */
+/* rc_new_by_rail returns 1, and records the round, if this is the first direct frame of its round on this rail. */
 static __always_inline __u64 rc_new_by_rail(__u64 rails[RC_RAILS], const struct rc_frame *f, __u32 rail)
 {
 	__u64 *by = &rails[rc_index(rail, RC_RAILS)], round = bpf_be64_to_cpu(f->h.round), is_new;

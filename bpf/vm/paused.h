@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * What a host does for a virtual machine that is paused. It answers the beats of the machine's virtual cluster in its
- * stead, and whoever looks for its hardware address. When the machine goes on, its clock may have stood still: it may
- * trust a lease that ended long ago. So until any such lease has ended by its own clock nothing passes but ARP and the
- * frames by which it gets the next one.
+ * Stands in for a paused VM. The host answers the heartbeats of the VM's virtual cluster, and ARP requests for the VM's
+ * address.
+ *
+ * The VM's clock may stop during the pause, so a resumed VM may trust a lease that expired long ago. Until any such
+ * lease has also expired by the VM's clock, the fence passes only ARP and the frames that the VM needs to get a new
+ * lease.
  */
 #ifndef RC_PAUSED_H
 #define RC_PAUSED_H
@@ -11,18 +13,19 @@
 #include "packet/parse.h"
 #include "packet/siphash.h"
 
-/* fence.frozen */
+/* rc_frozen is the pause state of one VM. Package fence has a Go struct with the same layout. */
 struct rc_frozen {
-	__u64 vouched_until; /* the machine is paused, and until then the host answers for it; 0: it runs */
-	__u64 shut_until;    /* until then its lease may be an old one */
-	__u32 lease_us;	     /* length of a lease, as the last beat from it, or for it while it was paused, says */
-	__u16 slot;	     /* in its virtual cluster, as its own frames tell */
-	__u16 known;	     /* 1: one did */
+	__u64 vouched_until; /* The host answers for the paused VM until this time. It is 0 while the VM runs. */
+	__u64 shut_until;    /* Until this time, the VM may still trust a lease from before the pause. */
+	/* The lease duration in the last heartbeat that the VM sent, or that arrived for it while it was paused. */
+	__u32 lease_us;
+	__u16 slot;	     /* the VM's slot in its virtual cluster, learned from its frames */
+	__u16 known;	     /* 1 once slot has been learned */
 };
 
 RC_ARRAY(rc_frozen, 1, struct rc_frozen, 0);
 
-/* Set before the program is loaded. */
+/* The loader sets these constants to the VM's addresses. */
 const volatile __u8 rc_fence_mac[ETH_ALEN];
 const volatile __u8 rc_fence_ip[4];
 
@@ -58,19 +61,22 @@ static __always_inline bool rc_is_own_ip(const __u8 *ip)
 	return true;
 }
 
-static __always_inline struct rc_frozen *rc_is_frozen(void)
+static __always_inline struct rc_frozen *rc_pause_state(void)
 {
 	return rc_frozen_at(0);
 }
 
-/* The frame in a packet that the machine's virtual cluster signed, and the key; null: there is none. */
-static __always_inline struct rc_frame *rc_signed_frame(struct __sk_buff *skb, struct rc_place *place,
+/*
+ * rc_signed_frame returns the frame in the packet and stores its key in *key, if the VM's virtual cluster signed the
+ * frame. Otherwise it returns null.
+ */
+static __always_inline struct rc_frame *rc_signed_frame(struct __sk_buff *skb, struct rc_parsed *parsed,
 							const struct rc_key **key)
 {
 	struct rc_frame *f;
 
-	if (!rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, place) || place->tagged ||
-	    place->transport != RC_UDP4 || !place->whole)
+	if (!rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, parsed) || parsed->tagged ||
+	    parsed->transport != RC_UDP4 || !parsed->whole)
 		return 0;
 	rc_pull(skb, RC_HEADER_UDP4 + RC_FRAME_LEN);
 	f = (void *)(long)skb->data + RC_HEADER_UDP4;
@@ -80,35 +86,38 @@ static __always_inline struct rc_frame *rc_signed_frame(struct __sk_buff *skb, s
 	return *key && rc_signed(f, *key) ? f : 0;
 }
 
-static __always_inline void rc_learn_lease(struct rc_frozen *is, const struct rc_frame *f)
+static __always_inline void rc_learn_lease(struct rc_frozen *pause, const struct rc_frame *f)
 {
 	if (f->h.kind == RC_BEAT)
-		is->lease_us = bpf_ntohl(f->ask.lease_us);
+		pause->lease_us = bpf_ntohl(f->ask.lease_us);
 }
 
-/* Reports whether a packet of the machine may pass, as far as its lease has a say, and learns its slot. */
-static __always_inline bool rc_thawed(struct __sk_buff *skb)
+/*
+ * rc_pause_allows reports whether a packet from the VM may pass, given the VM's recent pauses. It also learns the VM's
+ * slot and lease duration from the VM's frames.
+ */
+static __always_inline bool rc_pause_allows(struct __sk_buff *skb)
 {
 	const struct ethhdr *eth = (void *)(long)skb->data;
-	struct rc_frozen *is = rc_is_frozen();
+	struct rc_frozen *pause = rc_pause_state();
 	const struct rc_key *key;
 	const struct rc_frame *f;
-	struct rc_place place;
+	struct rc_parsed parsed;
 
-	if (!is || (void *)(eth + 1) > (void *)(long)skb->data_end || eth->h_proto == bpf_htons(ETH_P_ARP))
+	if (!pause || (void *)(eth + 1) > (void *)(long)skb->data_end || eth->h_proto == bpf_htons(ETH_P_ARP))
 		return true;
-	f = rc_signed_frame(skb, &place, &key);
+	f = rc_signed_frame(skb, &parsed, &key);
 	if (!f)
-		return bpf_ktime_get_boot_ns() >= is->shut_until;
-	if (!(f->h.flags & RC_FLAG_RELAY)) { /* else it may be another's, sent on */
-		is->slot = bpf_ntohs(f->h.from);
-		is->known = 1;
-		rc_learn_lease(is, f);
+		return bpf_ktime_get_boot_ns() >= pause->shut_until;
+	if (!(f->h.flags & RC_FLAG_RELAY)) { /* A relayed frame may come from another member. */
+		pause->slot = bpf_ntohs(f->h.from);
+		pause->known = 1;
+		rc_learn_lease(pause, f);
 	}
 	return true;
 }
 
-/* Makes a request for the machine's hardware address the answer. */
+/* rc_answer_arp rewrites an ARP request for the VM's address into the reply, and reports whether it did. */
 static __always_inline bool rc_answer_arp(void *data, void *data_end)
 {
 	struct ethhdr *eth = data;
@@ -128,14 +137,14 @@ static __always_inline bool rc_answer_arp(void *data, void *data_end)
 	return true;
 }
 
-/* rules.Frame.AnswerFrozen */
+/* rc_answer_frozen implements rules.Frame.AnswerFrozen. */
 static __always_inline bool rc_answer_frozen(struct rc_frame *f, __u16 slot)
 {
 	__u16 to = bpf_ntohs(f->h.to);
 
 	if ((f->h.kind != RC_BEAT && f->h.kind != RC_PREPARE && f->h.kind != RC_PROBE) || (to != slot && to != RC_TO_ALL))
 		return false;
-	f->h.kind++; /* of each of them the answer is next in enum rc_kind */
+	f->h.kind++; /* In enum rc_kind, each of these requests is followed by its reply. */
 	f->h.flags &= RC_FLAG_RELAY;
 	f->h.to = f->h.from;
 	f->h.from = bpf_htons(slot);
@@ -149,26 +158,26 @@ static __always_inline bool rc_answer_frozen(struct rc_frame *f, __u16 slot)
 }
 
 /*
- * What becomes of a packet for a machine that is paused. Frames that nobody answers are dropped: they would wait for
- * the machine, and be old when it goes on.
+ * rc_answer_for_vm returns the TC action for a packet that is addressed to a paused VM. Frames that the host does not
+ * answer are dropped, because they would be queued and then be out of date when the VM resumes.
  */
-static __always_inline int rc_answer_for_machine(struct __sk_buff *skb, struct rc_frozen *is, bool vouches)
+static __always_inline int rc_answer_for_vm(struct __sk_buff *skb, struct rc_frozen *pause, bool may_answer)
 {
 	const struct rc_key *key;
-	struct rc_place place;
+	struct rc_parsed parsed;
 	struct rc_frame *f;
 
 	rc_pull(skb, RC_HEADER_UDP4);
-	if (vouches && rc_answer_arp((void *)(long)skb->data, (void *)(long)skb->data_end))
+	if (may_answer && rc_answer_arp((void *)(long)skb->data, (void *)(long)skb->data_end))
 		return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
-	f = rc_signed_frame(skb, &place, &key);
+	f = rc_signed_frame(skb, &parsed, &key);
 	if (!f)
 		return TC_ACT_UNSPEC;
-	rc_learn_lease(is, f);
-	if (!vouches || !is->known || !rc_answer_frozen(f, is->slot))
+	rc_learn_lease(pause, f);
+	if (!may_answer || !pause->known || !rc_answer_frozen(f, pause->slot))
 		return TC_ACT_SHOT;
 	rc_sign(f, key);
-	rc_swap_addresses((void *)f - RC_HEADER_UDP4, &place, rc_fence_mac);
+	rc_swap_addresses((void *)f - RC_HEADER_UDP4, &parsed, rc_fence_mac);
 	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 }
 

@@ -100,21 +100,21 @@ func kernelTypes(t *testing.T) *btf.Spec {
 func TestSharedStructs(t *testing.T) {
 	types := kernelTypes(t)
 	for c, twin := range map[string]any{
-		"rc_group":    rules.Register{},
-		"rc_tally":    tallyPage{},
-		"rc_beats":    rules.Beats{},
-		"rc_heard":    rules.Heard{},
-		"rc_member":   rules.Member{},
-		"rc_proposal": rules.Proposal{},
-		"rc_commit":   rules.Commit{},
-		"rc_report":   rules.Report{},
-		"rc_echoed":   rules.Echoed{},
-		"rc_command":  rules.Command{},
-		"rc_order":    testOrder{},
-		"rc_event":    testEvent{},
-		"rc_peer":     peer{},
-		"rc_relay":    rules.Relay{},
-		"rc_pace":     pace{},
+		"rc_group":     rules.Register{},
+		"rc_tally":     tallyPage{},
+		"rc_beats":     rules.Beats{},
+		"rc_heard":     rules.Heard{},
+		"rc_member":    rules.Member{},
+		"rc_proposal":  rules.Proposal{},
+		"rc_commit":    rules.Commit{},
+		"rc_report":    rules.Report{},
+		"rc_echoed":    rules.Echoed{},
+		"rc_command":   rules.Command{},
+		"rc_op_header": testOrder{},
+		"rc_event":     testEvent{},
+		"rc_peer":      peer{},
+		"rc_relay":     rules.Relay{},
+		"rc_pace":      pace{},
 	} {
 		t.Run(c, func(t *testing.T) {
 			var s *btf.Struct

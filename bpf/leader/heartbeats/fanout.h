@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Sends a leader's beats from inside the kernel: one frame to all of the group where
- * the own slot's header leads there, else one to each slot. Each leaves by the header in rc_peer; where the
- * next hop's address is not in it, the next hop is a gateway, or a frame to that slot alone stayed unanswered, the
- * kernel is asked for the way.
+ * Sends a leader's heartbeats from inside the kernel. If rc_peer has a header for the leader's own slot, that header
+ * addresses the whole group (Ethernet multicast) and one frame is enough. Otherwise each slot gets its own copy.
+ *
+ * A copy normally uses the header in rc_peer. It goes through the kernel's routing instead if the header lacks the next
+ * hop's address, if the next hop is a gateway, or if it is a direct retry.
  */
 #ifndef RC_FANOUT_H
 #define RC_FANOUT_H
@@ -13,27 +14,28 @@
 #include "leader/heartbeats/round.h"
 #include "packet/siphash.h"
 
-/* What a tick needs and the stack has no room for. */
-struct rc_room {
+/* rc_scratch holds the data of one tick that does not fit on the BPF stack. */
+struct rc_scratch {
 	struct rc_frame frame;
-	struct rc_rounded out;
-	struct rc_bitmap doubtful; /* who is asked again in this round */
-	struct rc_bitmap helpers;  /* … through whom */
+	struct rc_round_result out;
+	struct rc_bitmap doubtful; /* the members that get a retry in this round */
+	struct rc_bitmap helpers;  /* the members that relay those retries */
 };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, 1);
 	__type(key, __u32);
-	__type(value, struct rc_room);
+	__type(value, struct rc_scratch);
 } rc_room SEC(".maps");
-RC_LOOKUP(rc_room, struct rc_room)
+RC_LOOKUP(rc_room, struct rc_scratch)
 
 /*
- * Sends a copy of the packet, complete but for the hardware addresses, by the way that the kernel itself
- * finds, asking for neighbours if it must. A copy cannot be sent so from here: it comes by where the clock ticks.
+ * rc_send_routed sends a copy of the packet through the kernel's routing and neighbor code, which fills in the hardware
+ * addresses. No helper can both clone and route a packet, so the copy is marked and sent to the tick device, where
+ * rc_route completes the job.
  */
-static __always_inline bool rc_have_routed(struct __sk_buff *skb, __u32 index, struct rc_pace *pace)
+static __always_inline bool rc_send_routed(struct __sk_buff *skb, __u32 index, struct rc_pace *pace)
 {
 	long failed;
 
@@ -44,25 +46,29 @@ static __always_inline bool rc_have_routed(struct __sk_buff *skb, __u32 index, s
 	return !failed;
 }
 
-/* False: it is not known how to reach the peer, or the device refused. */
-static __always_inline bool rc_leave_for(struct __sk_buff *skb, const struct rc_peer *peer, __u32 index, __u32 sum,
-					 bool again, struct rc_pace *pace)
+/*
+ * rc_send_to_peer sends a copy of the packet. It returns false if the peer has no usable header or the device rejects
+ * the packet.
+ */
+static __always_inline bool rc_send_to_peer(struct __sk_buff *skb, const struct rc_peer *peer, __u32 index, __u32 sum,
+					    bool retry, struct rc_pace *pace)
 {
 	if (peer->length != skb->len - RC_FRAME_LEN)
 		return false;
 	if (!rc_address((void *)(long)skb->data, (void *)(long)skb->data_end, peer, sum))
 		return false;
-	if (peer->transport != RC_ETHER && (again || !rc_knows_next(peer) || rc_via_gateway(peer)))
-		return rc_have_routed(skb, index, pace);
+	if (peer->transport != RC_ETHER && (retry || !rc_has_next_hop(peer) || rc_via_gateway(peer)))
+		return rc_send_routed(skb, index, pace);
 	return bpf_clone_redirect(skb, peer->ifindex, 0) == 0;
 }
 
 /*
- * Sends a copy of the packet to one slot (level * 256 + slot) by one rail, and counts it if it could not be sent;
- * again: by another way than before, if there is one. A global function, like the next: the verifier walks
- * through each by itself.
+ * rc_send sends a copy of the packet to one slot (at = level * 256 + slot) on one rail, and counts a failure in
+ * pace->unsent. If retry is true, the copy goes through the kernel's routing where possible.
+ *
+ * This function and the other noinline functions below are global, so that the verifier checks each only once.
  */
-__attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rail, __u32 sum, bool again)
+__attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rail, __u32 sum, bool retry)
 {
 	const struct rc_peer *peer = rc_find_peer(at / RC_SLOTS, at % RC_SLOTS, rail);
 	struct rc_pace *pace = rc_pace_at(0);
@@ -70,8 +76,8 @@ __attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rai
 	if (!pace)
 		return 0;
 	if (!peer || !peer->transport)
-		pace->unsent += rail == 0; /* not everybody has a second one */
-	else if (!rc_leave_for(skb, peer, at * RC_RAILS + rail, sum, again, pace))
+		pace->unsent += rail == 0; /* Rails other than 0 are optional. */
+	else if (!rc_send_to_peer(skb, peer, at * RC_RAILS + rail, sum, retry, pace))
 		pace->unsent++;
 	return 0;
 }
@@ -85,26 +91,27 @@ __attribute__((noinline)) __u32 rc_next_around(const struct rc_bitmap *set, __u3
 }
 
 /*
- * Sends the frame in the packet, whose sum is given, by one rail to everybody that the round of a level names.
+ * rc_fan_out sends the frame in the packet on one rail to every recipient of the level's current round. sum is the
+ * frame's checksum.
  *
- * Each round starts at a different quarter of the slots. A queue that is too short for the burst drops its end and
- * the retries behind it, so a fixed order would make the same live members miss every round.
+ * Each round starts at a different quarter of the slots. A queue that is too short for the burst drops its end and the
+ * retries behind it, so a fixed order would make the same live members miss every round.
  */
 __attribute__((noinline)) int rc_fan_out(struct __sk_buff *skb, __u32 level, __u32 own, __u32 rail, __u32 sum)
 {
-	const struct rc_room *room = rc_room_at(0);
+	const struct rc_scratch *scratch = rc_room_at(0);
 	const struct rc_tally *t = rc_tally_at(level);
 	const struct rc_peer *all = rc_find_peer(level, own, rail);
 	__u32 first;
 
 	if (all && all->transport)
 		return rc_send(skb, level * RC_SLOTS + own, rail, sum, false);
-	if (!room || !t)
+	if (!scratch || !t)
 		return 0;
-	first = rc_next_around(&room->out.to, t->round % RC_WORDS_OF_SLOTS * 64);
+	first = rc_next_around(&scratch->out.to, t->round % RC_WORDS_OF_SLOTS * 64);
 	for (__u32 n = 0, slot = first; n < RC_SLOTS && slot < RC_SLOTS; n++) {
 		rc_send(skb, level * RC_SLOTS + slot, rail, sum, false);
-		slot = rc_next_around(&room->out.to, slot + 1);
+		slot = rc_next_around(&scratch->out.to, slot + 1);
 		if (slot == first)
 			break;
 	}
@@ -118,8 +125,8 @@ static __always_inline bool rc_has_rail(__u32 rail)
 	return host && host->transports;
 }
 
-/* Sends the frame at f in the packet by every rail. */
-static __always_inline void rc_fan_out_by_all(struct __sk_buff *skb, __u32 level, struct rc_frame *f)
+/* rc_fan_out_all_rails sends the frame f, which is in the packet, on every rail. */
+static __always_inline void rc_fan_out_all_rails(struct __sk_buff *skb, __u32 level, struct rc_frame *f)
 {
 	__u32 own = bpf_ntohs(f->h.from), sum = rc_frame_sum(f);
 
@@ -131,10 +138,10 @@ static __always_inline void rc_fan_out_by_all(struct __sk_buff *skb, __u32 level
 	}
 }
 
-/* The frame at the end of the packet; null: it is too short. */
+/* rc_last_frame returns the frame at the end of the packet, or null if the packet has the wrong length. */
 static __always_inline struct rc_frame *rc_last_frame(const struct __sk_buff *skb)
 {
-	__u32 length = skb->len - RC_FRAME_LEN; /* of the header */
+	__u32 length = skb->len - RC_FRAME_LEN; /* the length of the headers */
 	struct rc_frame *f;
 
 	if (length > RC_HEADERS_MAX)
@@ -144,10 +151,11 @@ static __always_inline struct rc_frame *rc_last_frame(const struct __sk_buff *sk
 }
 
 /*
- * Sends the beat in the packet to one slot (level * 256 + slot) alone by every rail, through the member in
- * another slot if via is one; again: it was sent once. A global function as well.
+ * rc_send_to addresses the heartbeat in the packet to a single slot (at = level * 256 + slot), signs it and sends it on
+ * every rail. If via is a valid slot, the member in that slot relays it. retry is true if the heartbeat was already
+ * sent in this round.
  */
-__attribute__((noinline)) int rc_send_to(struct __sk_buff *skb, __u32 at, __u32 via, bool again)
+__attribute__((noinline)) int rc_send_to(struct __sk_buff *skb, __u32 at, __u32 via, bool retry)
 {
 	bool through = via < RC_SLOTS;
 	struct rc_frame *f = rc_last_frame(skb);
@@ -167,7 +175,7 @@ __attribute__((noinline)) int rc_send_to(struct __sk_buff *skb, __u32 at, __u32 
 	if (through)
 		at = (at & ~(RC_SLOTS - 1)) + via;
 	for (__u32 rail = 0; rail < RC_RAILS && rc_has_rail(rail); rail++)
-		rc_send(skb, at, rail, sum, again && !through);
+		rc_send(skb, at, rail, sum, retry && !through);
 	return 0;
 }
 

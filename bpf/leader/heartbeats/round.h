@@ -1,35 +1,42 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * A leader's round: the twin of control/rules/round.go, which is the specification and says why.
- * The keeper of the time calls rc_make_beat, which judges all members (sweep.h) and builds the next beat in one
- * step under the lock of the level, where the verifier allows no call.
+ * Builds a leader's next heartbeat. This is the C version of control/rules/round.go, which is the specification and
+ * explains the rules.
+ *
+ * The clock or the daemon calls rc_make_beat. It evaluates all members (leader/replies/sweep.h) and builds the
+ * heartbeat in one step under the level's lock, where the verifier allows no calls.
  */
 #ifndef RC_ROUND_H
 #define RC_ROUND_H
 
 #include "leader/replies/sweep.h"
 
-/* What rc_make_beat has to say beside the beat. */
-struct rc_rounded {
-	struct rc_bitmap to; /* whom to send it to, this node among them */
+/* rc_round_result holds the results of rc_make_beat other than the frame. */
+struct rc_round_result {
+	struct rc_bitmap to; /* the recipients, including this node */
 	__u32 wake;
 	__u32 zero;
 };
 
-/* The daemon may store meanwhile. */
+/* rc_agent_at reads the time of the daemon's last sign of life, which the daemon may write concurrently. */
 static __always_inline __u64 rc_agent_at(const struct rc_group *r)
 {
 	return *(const volatile __u64 *)&r->agent_at;
 }
 
-/* rules.Tally.mayBeat */
+/*
+ * rc_may_beat reports whether the register still allows this node to lead, and the daemon is within its grace period.
+ */
 static __always_inline bool rc_may_beat(const struct rc_tally *t, const struct rc_group *r, __u64 now, __u64 agent_at)
 {
 	return (r->state == RC_STATE_JOINING || r->state == RC_STATE_MEMBER) && r->promised <= t->ballot &&
 	       (__s64)(now - agent_at) <= (__s64)t->beats.grace_ns;
 }
 
-/* rules.Tally.recordSent */
+/*
+ * rc_record_sent starts the next round. The round counts for failure detection only if at least 3/4 of an interval has
+ * passed since the last round that counted.
+ */
 static __always_inline void rc_record_sent(struct rc_tally *t, __u64 now)
 {
 	__u64 interval = rc_interval(t);
@@ -45,7 +52,10 @@ static __always_inline void rc_record_sent(struct rc_tally *t, __u64 now)
 	}
 }
 
-/* rules.Register.RemainingUS, of a register that frames may be changing: each word counts for itself. */
+/*
+ * rc_remaining_us implements rules.Register.RemainingUS. It does not hold the register's lock, because each word is
+ * meaningful on its own.
+ */
 static __always_inline __u32 rc_remaining_us(const struct rc_group *r, __u64 now)
 {
 	__u64 lease = *(const volatile __u64 *)&r->lease_until;
@@ -62,24 +72,25 @@ static __always_inline __u32 rc_remaining_us(const struct rc_group *r, __u64 now
 }
 
 /*
- * The epoch of a register that frames may be changing, and its digest, of one moment: 0 where the register
- * changed meanwhile. The own version stands still under the lock, and orders what is read.
+ * rc_epoch reads the epoch of another level's register without that level's lock, and returns the matching digest. It
+ * returns 0 if the register changed during the read. own is a version field of the caller's level, which is stable
+ * under the caller's lock. Adding 0 to it serves as a memory barrier.
  */
 static __always_inline __u64 rc_epoch(const struct rc_group *r, __u32 *own, __u64 *epoch)
 {
 	__u32 before = *(const volatile __u32 *)&r->version, after;
 	__u64 digest;
 
-	rc_add_and_order(own, 0);
+	rc_add_with_barrier(own, 0);
 	*epoch = *(const volatile __u64 *)&r->epoch;
 	digest = *(const volatile __u64 *)&r->epoch_digest;
-	rc_add_and_order(own, 0);
+	rc_add_with_barrier(own, 0);
 	after = *(const volatile __u32 *)&r->version;
 	return digest & (rc_nonzero((before ^ after) | (before & 1)) - 1);
 }
 
-/* Notes which members are to be asked again for the round that leaves, and through which others. */
-static __always_inline void rc_doubt(struct rc_tally *t, const struct rc_sweep *s)
+/* rc_plan_retries records which members get a retry in this round, and which members can relay the retries. */
+static __always_inline void rc_plan_retries(struct rc_tally *t, const struct rc_sweep *s)
 {
 #pragma unroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
@@ -91,22 +102,25 @@ static __always_inline void rc_doubt(struct rc_tally *t, const struct rc_sweep *
 	}
 }
 
-/* Writes the beat but for stale, which rc_give_up wrote, and the tag. */
-static __always_inline void rc_write_beat(const struct rc_place_in_group *in, const struct rc_group *upper,
+/*
+ * rc_write_beat writes the heartbeat, except for the round, the tag and the stale bitmap (see
+ * rc_resign_if_daemon_away).
+ */
+static __always_inline void rc_write_beat(const struct rc_level_state *ls, const struct rc_group *upper,
 					  const struct rc_sweep *s, struct rc_frame *f, __u64 now)
 {
-	const struct rc_tally *t = in->tally;
-	const struct rc_group *r = in->group;
+	const struct rc_tally *t = ls->tally;
+	const struct rc_group *r = ls->group;
 	const struct rc_beats *b = &t->beats;
 	__u64 epoch = b->epoch, epoch_digest = b->epoch_digest;
 	__u32 upper_us = RC_NO_UPPER;
-	__u64 hear = -rc_decides_next(t, r->level, &s->last), frozen = 0;
+	__u64 grant_mask = -rc_has_joint_quorum(t, r->level, &s->last), frozen = 0;
 
 #pragma unroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++)
 		frozen |= t->frozen.word[i] & t->new_members.word[i];
 	if (b->upper && r->level + 1 < RC_LEVELS) {
-		epoch_digest = rc_epoch(upper, &in->tally->version, &epoch);
+		epoch_digest = rc_epoch(upper, &ls->tally->version, &epoch);
 		upper_us = rc_remaining_us(upper, now);
 	}
 	f->h.magic = bpf_htonl(RC_MAGIC);
@@ -141,34 +155,40 @@ static __always_inline void rc_write_beat(const struct rc_place_in_group *in, co
 	rc_write_bitmap(f->ask.old_members, &t->old_members);
 #pragma unroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
-		__u64 may = t->new_members.word[i] & ~b->withheld.word[i] & hear;
+		__u64 eligible = t->new_members.word[i] & ~b->withheld.word[i] & grant_mask;
 
-		f->ask.heard1[i] = bpf_cpu_to_be64(s->last.word[i] & may);
-		f->ask.heard2[i] = bpf_cpu_to_be64(s->before.word[i] & may);
+		f->ask.heard1[i] = bpf_cpu_to_be64(s->last.word[i] & eligible);
+		f->ask.heard2[i] = bpf_cpu_to_be64(s->before.word[i] & eligible);
 	}
 }
 
-/* The leader's vote by its own beat: rules.Deliver, of a beat that is for this register. */
-static __always_inline void rc_vote_by_beat(struct rc_place_in_group *in, struct rc_frame *f, __u64 now,
+/*
+ * rc_vote_by_beat casts the leader's own vote. It is rules.Deliver for a heartbeat that is known to be for this
+ * register.
+ */
+static __always_inline void rc_vote_by_beat(struct rc_level_state *ls, struct rc_frame *f, __u64 now,
 					    struct rc_outcome *o)
 {
 	struct rc_outcome vote = { .reason = RC_NONE };
-	__u64 expected = *(volatile __u64 *)&in->member->expected;
+	__u64 expected = *(volatile __u64 *)&ls->member->expected;
 
-	rc_take_beat(in->group, f, now, RC_NO_RAIL, o);
-	if (!o->reply || !expected || !in->tally->ballot || in->tally->preparing)
+	rc_take_beat(ls->group, f, now, RC_NO_RAIL, o);
+	if (!o->reply || !expected || !ls->tally->ballot || ls->tally->preparing)
 		return;
-	rc_step_version(&in->member->version);
-	rc_take_echo(in->tally, in->member, f, now, RC_NO_RAIL, expected, &vote);
-	rc_step_version(&in->member->version);
+	rc_step_version(&ls->member->version);
+	rc_take_echo(ls->tally, ls->member, f, now, RC_NO_RAIL, expected, &vote);
+	rc_step_version(&ls->member->version);
 	o->wake |= vote.wake;
 }
 
-/* Makes the beat that leaves the last if the daemon is away; it then names the accused. */
-static __always_inline void rc_give_up(struct rc_tally *t, const struct rc_sweep *s,
-				       struct rc_frame *f, __u64 agent_at, struct rc_rounded *out)
+/*
+ * rc_resign_if_daemon_away makes this heartbeat the last one of the ballot if the daemon is unresponsive. It also
+ * writes the stale bitmap, which in a last heartbeat lists the accused members.
+ */
+static __always_inline void rc_resign_if_daemon_away(struct rc_tally *t, const struct rc_sweep *s, struct rc_frame *f,
+						     __u64 agent_at, struct rc_round_result *out)
 {
-	__u64 away = rc_away(t, s, agent_at);
+	__u64 away = rc_daemon_away(t, s, agent_at);
 
 	t->away = away;
 	t->beating = away ^ 1;
@@ -178,14 +198,14 @@ static __always_inline void rc_give_up(struct rc_tally *t, const struct rc_sweep
 		f->ask.stale[i] = bpf_cpu_to_be64((s->stale.word[i] & (away - 1)) | (s->accused.word[i] & -away));
 }
 
-/* Whether a beat so late, or early, is due: 1 or 0. */
+/* rc_due returns 1 if a heartbeat is due, and 0 otherwise. A heartbeat may be a quarter of an interval early. */
 static __always_inline __u64 rc_due(__s64 late, __s64 interval)
 {
 	return ~(__u64)(late + interval / 4) >> 63;
 }
 
-/* Moves the time at which the next beat is due, of one that is due or early. */
-static __always_inline void rc_move_due(struct rc_tally *t, __u64 now, __s64 late, __s64 interval)
+/* rc_advance_due_time schedules the next heartbeat after one that was due. */
+static __always_inline void rc_advance_due_time(struct rc_tally *t, __u64 now, __s64 late, __s64 interval)
 {
 	if (late < 0 || late >= interval)
 		t->due_at = now + interval;
@@ -193,82 +213,88 @@ static __always_inline void rc_move_due(struct rc_tally *t, __u64 now, __s64 lat
 		t->due_at += interval;
 }
 
-/* rules.Tally.Beat, under the lock. room becomes a copy of f that the own register answers. */
-static __always_inline bool rc_make_beat_locked(struct rc_place_in_group *in, const struct rc_group *upper,
-						struct rc_frame *f, struct rc_frame *room, __u64 now, struct rc_rounded *out)
+/*
+ * rc_make_beat_locked implements rules.Tally.Beat. The caller must hold the level's lock. The local register answers a
+ * copy of f in scratch.
+ */
+static __always_inline bool rc_make_beat_locked(struct rc_level_state *ls, const struct rc_group *upper,
+						struct rc_frame *f, struct rc_frame *scratch, __u64 now,
+						struct rc_round_result *out)
 {
 	struct rc_outcome o = { .reason = RC_NONE };
-	struct rc_tally *t = in->tally;
-	struct rc_sweep *s = (void *)room;
-	struct rc_group *r = in->group;
+	struct rc_tally *t = ls->tally;
+	struct rc_sweep *s = (void *)scratch;
+	struct rc_group *r = ls->group;
 	__s64 interval = rc_interval(t), late = now - t->due_at;
 	__u64 agent_at = rc_agent_at(r);
-	__u64 proposes, tells;
+	__u64 proposes, notify_removed;
 	bool lost;
 
 	if (!(t->beating & (rc_due(late, interval) | t->ordered)))
 		return false;
 	t->ordered = 0;
 	out->wake = rc_sweep(t, r, s, now) * RC_WAKE_ROUNDS;
-	lost = !rc_quorate(t, r->level, s);
+	lost = !rc_keeps_quorum(t, r->level, s);
 	if (lost || !rc_may_beat(t, r, now, agent_at)) {
 		t->beating = 0;
 		out->wake = RC_WAKE_ROUNDS;
 		return false;
 	}
-	rc_give_up(t, s, f, agent_at, out);
-	rc_doubt(t, s);
+	rc_resign_if_daemon_away(t, s, f, agent_at, out);
+	rc_plan_retries(t, s);
 	rc_record_sent(t, now);
 	if (rc_due(late, interval))
-		rc_move_due(t, now, late, interval);
-	rc_write_beat(in, upper, s, f, now);
+		rc_advance_due_time(t, now, late, interval);
+	rc_write_beat(ls, upper, s, f, now);
 	f->h.round = bpf_cpu_to_be64(t->round);
 	proposes = rc_decided(t) ? 0 : ~0ULL;
-	tells = t->round <= t->beats.tell ? ~0ULL : 0;
+	notify_removed = t->round <= t->beats.tell ? ~0ULL : 0;
 #pragma unroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++)
 		out->to.word[i] = t->new_members.word[i] | (t->old_members.word[i] & proposes) |
-				  (t->beats.parted.word[i] & tells);
+				  (t->beats.parted.word[i] & notify_removed);
 #pragma unroll
 	for (int i = 0; i < RC_WORDS; i++)
-		((__u64 *)room)[i] = ((__u64 *)f)[i];
-	rc_vote_by_beat(in, room, now, &o);
+		((__u64 *)scratch)[i] = ((__u64 *)f)[i];
+	rc_vote_by_beat(ls, scratch, now, &o);
 	out->wake |= o.wake;
 	return true;
 }
 
 /*
- * Builds the next beat of a register (level * 2 + seat) in f if one is due or ordered, unsigned,
- * and casts the leader's own vote. False: none leaves now; out->wake may still have a reason to
- * tell the daemon. A global function, which the verifier walks through by itself: what would only
- * multiply the ways through it is decided before, or without branches.
+ * rc_make_beat builds the next heartbeat of a register (index = level * 2 + seat) in f, unsigned, and casts the
+ * leader's own vote. It returns false if no heartbeat is due or requested, or if heartbeats have stopped. out->wake may
+ * be set in either case.
+ *
+ * It is a global function, which the verifier checks on its own. To limit the number of paths, decisions are made
+ * before the lock is taken, or without branches.
  */
-__attribute__((noinline)) int rc_make_beat(__u32 index, struct rc_frame *f, struct rc_frame *room,
-					   struct rc_rounded *out)
+__attribute__((noinline)) int rc_make_beat(__u32 index, struct rc_frame *f, struct rc_frame *scratch,
+					   struct rc_round_result *out)
 {
-	__u32 above = (index & ~1U) + 2; /* where the leader of this group has a slot */
+	__u32 above = (index & ~1U) + 2; /* the register of this group's leader at the level above */
 	const struct rc_group *r, *upper;
-	struct rc_place_in_group in;
+	struct rc_level_state ls;
 	__u64 now = rc_now();
-	bool leaves;
+	bool send;
 
-	if (!f || !room || !out)
+	if (!f || !scratch || !out)
 		return false;
 	out->wake = 0;
 	r = rc_group_at(index);
-	if (!r || !rc_look_up(index / 2, index & 1, r->slot & (RC_SLOTS - 1), &in) || !in.member)
+	if (!r || !rc_look_up(index / 2, index & 1, r->slot & (RC_SLOTS - 1), &ls) || !ls.member)
 		return false;
 	upper = rc_group_at(above);
-	if (!upper) /* above the last level, which is told by its number */
+	if (!upper) /* There is no level above. rc_write_beat detects this from the level number. */
 		upper = r;
-	bpf_spin_lock(&in.lock->lock);
-	rc_step_version(&in.group->version);
-	rc_step_version(&in.tally->version);
-	leaves = rc_make_beat_locked(&in, upper, f, room, now, out);
-	rc_step_version(&in.tally->version);
-	rc_step_version(&in.group->version);
-	bpf_spin_unlock(&in.lock->lock);
-	return leaves;
+	bpf_spin_lock(&ls.lock->lock);
+	rc_step_version(&ls.group->version);
+	rc_step_version(&ls.tally->version);
+	send = rc_make_beat_locked(&ls, upper, f, scratch, now, out);
+	rc_step_version(&ls.tally->version);
+	rc_step_version(&ls.group->version);
+	bpf_spin_unlock(&ls.lock->lock);
+	return send;
 }
 
 #endif

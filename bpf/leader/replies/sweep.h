@@ -1,40 +1,50 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * How a leader judges its members by the rounds so far: the twin of control/rules/sweep.go, which is the
- * specification and says why. The loops over all slots have no branches (bits.h), and are several, since
- * one would need more registers than there are.
+ * The leader's failure detector, which evaluates all members from the reply history. This is the C version of
+ * control/rules/sweep.go, which is the specification and explains the rules.
+ *
+ * In a mask of rounds, bit i stands for round t->round - i. The loops over all slots have no branches (see
+ * state/bits.h). There are several loops because a single one would need more CPU registers than BPF has.
  */
 #ifndef RC_SWEEP_H
 #define RC_SWEEP_H
 
 #include "packet/serve.h"
 
-/* rules.LastRounds */
+/* rc_last_rounds implements rules.LastRounds: it returns the mask of the last n rounds. */
 static __always_inline __u64 rc_last_rounds(__u64 n)
 {
-	return ((1ULL << (n & 63)) - 1) | ~rc_within(n);
+	return ((1ULL << (n & 63)) - 1) | ~rc_below_64_mask(n);
 }
 
-/* rules.Heard.Aligned */
+/* rc_aligned implements rules.Heard.Aligned: it shifts a history that is age rounds old to the current round. */
 static __always_inline __u64 rc_aligned(__u64 history, __u64 age)
 {
-	return history << (age & 63) & rc_within(age);
+	return history << (age & 63) & rc_below_64_mask(age);
 }
 
-/* What one beat needs to know of the members. It has its place in the beat's room, since the stack has none. */
+/* rc_sweep holds the results of one sweep. It is stored in the heartbeat's scratch space, because the stack is full. */
 struct rc_sweep {
+	/*
+	 * over is the mask of rounds that count and have ended. accusing is the subset in which a missing reply counts
+	 * against a member.
+	 */
 	__u64 over;
 	__u64 accusing;
-	__u64 answered;		   /* rounds that anybody else answered */
-	__u64 newest;		   /* the bit of the newest round that is over */
-	__u64 one, some, all;	   /* who was last heard of in these rounds, or before, missed one, some, k */
-	struct rc_bitmap self;	   /* the leader alone */
-	struct rc_bitmap last;	   /* echoed the last round in time */
-	struct rc_bitmap before;   /* … the one before */
-	struct rc_bitmap with;	   /* answered the newest round that is over */
-	struct rc_bitmap doubtful; /* missed a round since their last answer */
-	struct rc_bitmap accused;  /* fell, and their leases have ended */
-	struct rc_bitmap stale;	   /* whose daemons are silent, or who are frozen */
+	__u64 answered;		   /* the rounds that any other host answered */
+	__u64 newest;		   /* the bit position of the newest round that has ended */
+	/*
+	 * A member that was last heard in or before one of these rounds has missed one round, enough rounds to be a
+	 * suspect, or k rounds.
+	 */
+	__u64 missed_one, suspect, failed;
+	struct rc_bitmap self;	   /* only the leader's slot */
+	struct rc_bitmap last;	   /* members that answered the last round in time */
+	struct rc_bitmap before;   /* members that answered the round before it in time */
+	struct rc_bitmap responders;	   /* members that answered the newest round that has ended */
+	struct rc_bitmap doubtful; /* members that missed a round since their last reply */
+	struct rc_bitmap accused;  /* members that missed k rounds and whose leases have expired */
+	struct rc_bitmap stale;	   /* members whose daemon is silent or whose VM is paused */
 };
 
 _Static_assert(sizeof(struct rc_sweep) <= RC_FRAME_LEN, "a sweep fits into the room for a frame");
@@ -44,35 +54,35 @@ static __always_inline __u64 rc_interval(const struct rc_tally *t)
 	return t->beats.interval_us * RC_NS_PER_US;
 }
 
-/* 1 or 0 */
+/* rc_decided returns 1 if the current proposal is committed, and 0 otherwise. */
 static __always_inline __u64 rc_decided(const struct rc_tally *t)
 {
 	return rc_nonzero(t->beats.committed ^ t->seq) ^ 1;
 }
 
-/* rules.Tally.decides: 1 or 0 */
-static __always_inline __u64 rc_decides_next(const struct rc_tally *t, __u32 level, const struct rc_bitmap *have)
+/* rc_has_joint_quorum returns 1 if have is a quorum of both the view and its anchor, and 0 otherwise. */
+static __always_inline __u64 rc_has_joint_quorum(const struct rc_tally *t, __u32 level, const struct rc_bitmap *have)
 {
-	return rc_decides(level, have, &t->new_members) & rc_decides(level, have, &t->old_members);
+	return rc_has_quorum(level, have, &t->new_members) & rc_has_quorum(level, have, &t->old_members);
 }
 
-/* rules.Tally.over */
-static __always_inline __u64 rc_over(const struct rc_tally *t, __u64 now)
+/* rc_ended_rounds returns the mask of rounds that count and were sent at least 7/8 of an interval ago. */
+static __always_inline __u64 rc_ended_rounds(const struct rc_tally *t, __u64 now)
 {
-	__u64 interval = rc_interval(t), ripe = interval - interval / 8, over = 0;
+	__u64 interval = rc_interval(t), min_age = interval - interval / 8, over = 0;
 
 	for (__u32 b = 0; b < 64; b++) {
 		__u64 at;
 
 		rc_opaque(b);
 		at = t->sent_at[(t->round - b) & 63];
-		over |= (t->counted >> b & 1 & ~rc_less(now - at, ripe)) << b;
+		over |= (t->counted >> b & 1 & ~rc_less(now - at, min_age)) << b;
 	}
 	return over;
 }
 
-/* Finds those who echoed the last round in time, and the one before. */
-static __always_inline void rc_look_for_echoes(const struct rc_tally *t, struct rc_sweep *s, __u32 word)
+/* rc_find_timely_replies fills in one word of s->last and s->before. */
+static __always_inline void rc_find_timely_replies(const struct rc_tally *t, struct rc_sweep *s, __u32 word)
 {
 	__u64 all = t->new_members.word[word] | t->old_members.word[word], last = 0, before = 0;
 	const struct rc_heard *h = &t->heard[word * 64];
@@ -89,11 +99,11 @@ static __always_inline void rc_look_for_echoes(const struct rc_tally *t, struct 
 	s->before.word[word] = before & all;
 }
 
-/* Finds the rounds that anybody else answered, and those who answered the newest that is over. */
-static __always_inline void rc_look_for_answers(const struct rc_tally *t, struct rc_sweep *s, __u32 word)
+/* rc_find_answered_rounds fills in one word of s->responders, and adds to s->answered. */
+static __always_inline void rc_find_answered_rounds(const struct rc_tally *t, struct rc_sweep *s, __u32 word)
 {
 	__u64 others = (t->new_members.word[word] | t->old_members.word[word]) & ~s->self.word[word];
-	__u64 accusers = others & ~t->beats.kin.word[word], with = 0, answered = 0;
+	__u64 accusers = others & ~t->beats.kin.word[word], responders = 0, answered = 0;
 	const struct rc_heard *h = &t->heard[word * 64];
 
 	rc_opaque(s);
@@ -102,31 +112,37 @@ static __always_inline void rc_look_for_answers(const struct rc_tally *t, struct
 
 		rc_opaque(h);
 		answered |= rounds & -(accusers >> b & 1);
-		with |= (rounds >> s->newest & ~(__u64)h->strayed & 1) << b;
+		responders |= (rounds >> s->newest & ~(__u64)h->strayed & 1) << b;
 	}
-	s->with.word[word] = (with & others) | s->self.word[word];
+	s->responders.word[word] = (responders & others) | s->self.word[word];
 	s->answered |= answered;
 }
 
 /*
- * The last round that a member may have entered or answered in to have missed n of those that accuse. Whether
- * one did is thus a comparison, and not a count for each.
+ * rc_miss_threshold returns the latest round such that a member that last replied or entered in it has missed n
+ * accusing rounds. Each member then needs one comparison instead of a bit count.
  */
-static __always_inline __u64 rc_too_old(const struct rc_tally *t, __u64 accusing, __u64 n)
+static __always_inline __u64 rc_miss_threshold(const struct rc_tally *t, __u64 accusing, __u64 n)
 {
-	/* the most rounds of which fewer than n accuse: below 64, or all there ever were */
-	__u64 fewer = rc_less(rc_count(accusing), n) << 62;
+	/*
+	 * fewer becomes the largest number of recent rounds that includes fewer than n accusing rounds. It is below 64, or
+	 * huge if there are not n accusing rounds at all.
+	 */
+	__u64 fewer = rc_less(rc_popcount(accusing), n) << 62;
 
 #pragma nounroll
 	for (int bit = 5; bit >= 0; bit--)
-		fewer |= rc_less(rc_count(accusing & rc_last_rounds(fewer | 1ULL << bit)), n) << bit;
+		fewer |= rc_less(rc_popcount(accusing & rc_last_rounds(fewer | 1ULL << bit)), n) << bit;
 	return t->round - fewer - rc_nonzero(n);
 }
 
-/* Finds those who missed too many rounds, and returns whether they are others than before. */
-static __always_inline __u64 rc_judge_silence(struct rc_tally *t, struct rc_sweep *s, __u32 word)
+/*
+ * rc_find_silent_members updates one word of the suspects and of the failed members, and returns nonzero if either
+ * changed.
+ */
+static __always_inline __u64 rc_find_silent_members(struct rc_tally *t, struct rc_sweep *s, __u32 word)
 {
-	__u64 not_one = 0, not_some = 0, not_all = 0, suspects, fallen, changed;
+	__u64 below_one = 0, below_suspect = 0, below_failed = 0, suspects, fallen, changed;
 	__u64 others = t->new_members.word[word] & ~s->self.word[word];
 	const struct rc_heard *h = &t->heard[word * 64];
 
@@ -136,24 +152,25 @@ static __always_inline __u64 rc_judge_silence(struct rc_tally *t, struct rc_swee
 
 		rc_opaque(h);
 		since += (entered - since) & rc_negative_mask(since - entered);
-		not_one |= rc_less(s->one, since) << b;
-		not_some |= rc_less(s->some, since) << b;
-		not_all |= rc_less(s->all, since) << b;
+		below_one |= rc_less(s->missed_one, since) << b;
+		below_suspect |= rc_less(s->suspect, since) << b;
+		below_failed |= rc_less(s->failed, since) << b;
 	}
-	suspects = others & ~not_some;
-	fallen = others & ~not_all;
+	suspects = others & ~below_suspect;
+	fallen = others & ~below_failed;
 	changed = (t->suspects.word[word] ^ suspects) | (t->fallen.word[word] ^ fallen);
 	t->suspects.word[word] = suspects;
 	t->fallen.word[word] = fallen;
-	s->doubtful.word[word] = ~not_one;
+	s->doubtful.word[word] = ~below_one;
 	return changed;
 }
 
-/* Finds members whose leases have ended, and those whose daemons are silent. rules.Tally.memberLeaseEnded, stale */
-static __always_inline void rc_judge_agents(const struct rc_tally *t, struct rc_sweep *s, __u32 word, __u64 now)
+/* rc_find_accused_and_stale fills in one word of s->accused and s->stale. */
+static __always_inline void rc_find_accused_and_stale(const struct rc_tally *t, struct rc_sweep *s, __u32 word,
+						      __u64 now)
 {
-	__u64 long_ago = now - t->beats.lease_us * RC_NS_PER_US * 5 / 4, stale_ms = t->beats.stale_ms;
-	__u64 calm = -rc_negative(now - t->beats.calm_until), lately = 0, stale = 0;
+	__u64 lease_cutoff = now - t->beats.lease_us * RC_NS_PER_US * 5 / 4, stale_ms = t->beats.stale_ms;
+	__u64 hold_off = -rc_negative(now - t->beats.calm_until), leased = 0, stale = 0;
 	const struct rc_heard *h = &t->heard[word * 64];
 
 	rc_opaque(s);
@@ -161,43 +178,52 @@ static __always_inline void rc_judge_agents(const struct rc_tally *t, struct rc_
 		__u64 echo_at = h->echo_at, answered = h->answered;
 
 		rc_opaque(h);
-		lately |= rc_negative((long_ago - echo_at) & -echo_at) << b;
+		leased |= rc_negative((lease_cutoff - echo_at) & -echo_at) << b;
 		stale |= rc_negative((stale_ms - h->agent_age_ms) & (answered | -answered)) << b;
 	}
-	s->accused.word[word] = t->fallen.word[word] & ~(lately | calm);
+	s->accused.word[word] = t->fallen.word[word] & ~(leased | hold_off);
 	s->stale.word[word] = t->new_members.word[word] & (stale | t->frozen.word[word]);
 }
 
-/* rules.Tally.alone: 1 or 0 */
-static __always_inline __u64 rc_alone(const struct rc_tally *t, __u32 level, const struct rc_sweep *s)
+/*
+ * rc_may_accuse_alone returns 1 if the leader needs no reply from a third member to accuse another. In a group of two
+ * voters, the lower slot continues alone.
+ */
+static __always_inline __u64 rc_may_accuse_alone(const struct rc_tally *t, __u32 level, const struct rc_sweep *s)
 {
 	__u64 voters = 0, undecided = rc_decided(t) - 1;
 
 	rc_opaque(s);
 #pragma nounroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++)
-		voters += rc_count((t->new_members.word[i] | (t->old_members.word[i] & undecided)) & rc_voters(level, i));
-	return rc_less(voters, 3) & rc_decides_next(t, level, &s->self);
+		voters += rc_popcount((t->new_members.word[i] | (t->old_members.word[i] & undecided)) & rc_voters(level, i));
+	return rc_less(voters, 3) & rc_has_joint_quorum(t, level, &s->self);
 }
 
-/* rules.Tally.quorate; false: lost */
-static __always_inline bool rc_quorate(struct rc_tally *t, __u32 level, const struct rc_sweep *s)
+/*
+ * rc_keeps_quorum updates t->quorum_at, and returns false if no quorum has answered for k rounds. Members of an
+ * instance's first view get unlimited time to start.
+ */
+static __always_inline bool rc_keeps_quorum(struct rc_tally *t, __u32 level, const struct rc_sweep *s)
 {
 	__u64 since;
 
 	rc_opaque(s);
 	if (!s->over || (t->seq == t->beats.began && !rc_decided(t)))
 		return true;
-	if (rc_decides_next(t, level, &s->with)) {
+	if (rc_has_joint_quorum(t, level, &s->responders)) {
 		t->quorum_at = t->round - s->newest;
 		return true;
 	}
 	since = t->round - t->quorum_at;
-	return rc_count(s->over & rc_last_rounds(since)) < t->beats.rounds;
+	return rc_popcount(s->over & rc_last_rounds(since)) < t->beats.rounds;
 }
 
-/* rules.Tally.away: 1 or 0 */
-static __always_inline __u64 rc_away(struct rc_tally *t, const struct rc_sweep *s, __u64 agent_at)
+/*
+ * rc_daemon_away returns 1 if work has waited for the daemon for too many rounds, so that this node must give up
+ * leadership. See control/rules/away.go.
+ */
+static __always_inline __u64 rc_daemon_away(struct rc_tally *t, const struct rc_sweep *s, __u64 agent_at)
 {
 	__u64 waits = (rc_nonzero(t->quorate) & (rc_decided(t) ^ 1)) | (agent_at - t->report_at) >> 63;
 	__u64 doubtful = 0, since, unseen;
@@ -210,40 +236,43 @@ static __always_inline __u64 rc_away(struct rc_tally *t, const struct rc_sweep *
 	}
 	since = (t->round - t->attended) & -(waits & (rc_less(t->sent_at[t->round & 63], agent_at) ^ 1));
 	t->attended = t->round - since;
-	unseen = rc_count(s->over & rc_last_rounds(since));
+	unseen = rc_popcount(s->over & rc_last_rounds(since));
 	return rc_less(t->beats.patience, unseen) &
 	       ((rc_nonzero(doubtful) ^ 1) | rc_less((t->beats.rounds + 1) / 2, unseen));
 }
 
-/* rules.SuspectAt */
+/* rc_suspect_at implements rules.SuspectAt. */
 static __always_inline __u64 rc_suspect_at(__u64 level, __u64 rounds)
 {
 	rounds -= 2 * level;
 	return (rounds + 1) / 2 * (rc_negative(rounds) ^ 1);
 }
 
-/* Looks at all members, and judges them: the first half of rules.Tally.Sweep. 1: somebody's state changed. */
+/*
+ * rc_sweep evaluates all members, like the first half of rules.Tally.Sweep. It returns 1 if the set of suspects or of
+ * failed members changed.
+ */
 static __always_inline __u64 rc_sweep(struct rc_tally *t, const struct rc_group *r, struct rc_sweep *s, __u64 now)
 {
 	__u64 changed = 0;
 
-	s->over = rc_over(t, now);
-	s->newest = rc_lowest(s->over) & 63;
+	s->over = rc_ended_rounds(t, now);
+	s->newest = rc_lowest_bit(s->over) & 63;
 	s->answered = 0;
 #pragma nounroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
 		s->self.word[i] = (rc_nonzero((__u64)(r->slot >> 6) ^ i) ^ 1) << (r->slot & 63);
-		rc_look_for_echoes(t, s, i);
-		rc_look_for_answers(t, s, i);
+		rc_find_timely_replies(t, s, i);
+		rc_find_answered_rounds(t, s, i);
 	}
-	s->accusing = s->over & (s->answered | -rc_alone(t, r->level, s));
-	s->one = rc_too_old(t, s->accusing, 1);
-	s->some = rc_too_old(t, s->accusing, rc_suspect_at(r->level, t->beats.rounds));
-	s->all = rc_too_old(t, s->accusing, t->beats.rounds);
+	s->accusing = s->over & (s->answered | -rc_may_accuse_alone(t, r->level, s));
+	s->missed_one = rc_miss_threshold(t, s->accusing, 1);
+	s->suspect = rc_miss_threshold(t, s->accusing, rc_suspect_at(r->level, t->beats.rounds));
+	s->failed = rc_miss_threshold(t, s->accusing, t->beats.rounds);
 #pragma nounroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
-		changed |= rc_judge_silence(t, s, i);
-		rc_judge_agents(t, s, i, now);
+		changed |= rc_find_silent_members(t, s, i);
+		rc_find_accused_and_stale(t, s, i, now);
 	}
 	return rc_nonzero(changed);
 }

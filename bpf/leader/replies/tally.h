@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The rules of a tally: the twin of control/rules/tally.go, which is the specification and says
- * why. Runs under the lock of the tally's level.
+ * Counts heartbeat replies, promises and probe replies. A tally is the vote and progress tracker of a leader or
+ * candidate, and rc_take_echo is where a heartbeat reply is counted.
+ *
+ * This is the C version of control/rules/tally.go, which is the specification and explains the rules. Everything here
+ * runs under the lock of the tally's level.
  */
 #ifndef RC_TALLY_H
 #define RC_TALLY_H
@@ -21,14 +24,15 @@ static __always_inline bool rc_outbid(struct rc_tally *t, __u64 by)
 	return true;
 }
 
-/* Records what the newest answer says. */
-static __always_inline void rc_note(struct rc_tally *t, struct rc_member *m, struct rc_heard *h,
-				    const struct rc_frame *f, __u64 now)
+/* rc_record_reply stores the content of a member's newest reply. */
+static __always_inline void rc_record_reply(struct rc_tally *t, struct rc_member *m, struct rc_heard *h,
+					    const struct rc_frame *f, __u64 now)
 {
 	const struct rc_wire_reply *y = &f->reply;
 
 	h->echo_at = now;
-	h->agent_age_ms = bpf_ntohl(y->agent_age_ms) | -(bpf_ntohs(y->health) / RC_HEALTH_ORPHANED); /* RC_NO_AGENT */
+	/* This yields RC_NO_AGENT if the member's daemon has exited. */
+	h->agent_age_ms = bpf_ntohl(y->agent_age_ms) | -(bpf_ntohs(y->health) / RC_HEALTH_ORPHANED);
 	h->strayed = bpf_be64_to_cpu(y->promised) > t->ballot;
 	rc_clear(&t->frozen, bpf_ntohs(f->h.from));
 	m->round = bpf_be64_to_cpu(f->h.round);
@@ -57,8 +61,8 @@ static __always_inline void rc_note(struct rc_tally *t, struct rc_member *m, str
 	m->keys[1] = bpf_ntohl(y->keys[1]);
 }
 
-/* Reports whether the answer is from the incarnation that the roster names. */
-static __always_inline bool rc_known(const struct rc_frame *f, __u64 expected, struct rc_outcome *o)
+/* rc_check_incarnation reports whether the reply comes from the incarnation that the roster lists. */
+static __always_inline bool rc_check_incarnation(const struct rc_frame *f, __u64 expected, struct rc_outcome *o)
 {
 	__u64 incarnation = bpf_be64_to_cpu(f->reply.incarnation);
 
@@ -73,9 +77,13 @@ static __always_inline bool rc_in_time(const struct rc_tally *t, const struct rc
 	return now - bpf_be64_to_cpu(f->h.sent) <= t->window_ns;
 }
 
-/* Enters the answered round into the member's history; false when it tells nothing new. */
-static __always_inline bool rc_enter(struct rc_tally *t, struct rc_member *m, struct rc_heard *h,
-				     const struct rc_frame *f, __u64 now, __u64 in_time, __u64 by_rail, struct rc_outcome *o)
+/*
+ * rc_record_round adds the answered round to the member's history. It returns false if the reply is too old or a
+ * duplicate.
+ */
+static __always_inline bool rc_record_round(struct rc_tally *t, struct rc_member *m, struct rc_heard *h,
+					    const struct rc_frame *f, __u64 now, __u64 in_time, __u64 by_rail,
+					    struct rc_outcome *o)
 {
 	__u64 round = bpf_be64_to_cpu(f->h.round);
 
@@ -92,7 +100,7 @@ static __always_inline bool rc_enter(struct rc_tally *t, struct rc_member *m, st
 		h->round = round;
 		h->answered |= 1;
 		h->in_time |= in_time;
-		rc_note(t, m, h, f, now);
+		rc_record_reply(t, m, h, f, now);
 	} else {
 		__u64 back = h->round - round;
 
@@ -111,14 +119,14 @@ static __always_inline bool rc_enter(struct rc_tally *t, struct rc_member *m, st
 	return true;
 }
 
-/* What was heard from the sender of an answer, whose slot was checked. */
+/* rc_heard_from returns the history of a reply's sender. The caller must have validated the sender's slot. */
 static __always_inline struct rc_heard *rc_heard_from(struct rc_tally *t, const struct rc_frame *f)
 {
 	return &t->heard[rc_index(bpf_ntohs(f->h.from), RC_SLOTS)];
 }
 
-/* rules.Tally.way */
-static __always_inline void rc_note_way(struct rc_tally *t, const struct rc_heard *h, const struct rc_frame *f)
+/* rc_record_path records whether the member's newest round was answered only through a relay. */
+static __always_inline void rc_record_path(struct rc_tally *t, const struct rc_heard *h, const struct rc_frame *f)
 {
 	__u32 from = bpf_ntohs(f->h.from) & (RC_SLOTS - 1);
 	__u64 *word = &t->relayed.word[from >> 6], bit = 1ULL << (from & 63);
@@ -132,6 +140,7 @@ static __always_inline void rc_note_way(struct rc_tally *t, const struct rc_hear
 		*word |= bit;
 }
 
+/* rc_take_echo counts a heartbeat reply, and the member's vote if the member has accepted the current proposal. */
 static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f, __u64 now,
 					 __u32 rail, __u64 expected, struct rc_outcome *o)
 {
@@ -143,15 +152,15 @@ static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m
 		o->reason = RC_STALE;
 		return;
 	}
-	if (!rc_known(f, expected, o))
+	if (!rc_check_incarnation(f, expected, o))
 		return;
 	by_rail = rc_new_by_rail(h->rails, f, rail);
-	rc_note_way(t, h, f);
+	rc_record_path(t, h, f);
 	below_generation = m->below.generation;
 	below_seq = m->below.seq;
 	below_digest = m->below.digest;
-	/* who follows a higher ballot answers, but not to this leader */
-	if (!rc_enter(t, m, h, f, now, rc_in_time(t, f, now) && bpf_be64_to_cpu(f->reply.promised) <= t->ballot, by_rail, o))
+	/* A reply from a member that has promised a higher ballot shows that it is alive, but earns it no lease. */
+	if (!rc_record_round(t, m, h, f, now, rc_in_time(t, f, now) && bpf_be64_to_cpu(f->reply.promised) <= t->ballot, by_rail, o))
 		return;
 	o->reason = f->h.flags & RC_FLAG_RELAY ? RC_RELAYED_ECHO : RC_ECHO_TAKEN;
 	if (rc_outbid(t, bpf_be64_to_cpu(f->reply.promised)))
@@ -168,15 +177,15 @@ static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m
 		if (t->latest < bpf_be64_to_cpu(f->h.round))
 			t->latest = bpf_be64_to_cpu(f->h.round);
 	}
-	if (!t->quorate && rc_decides(f->h.level, &t->votes, &t->old_members) &&
-	    rc_decides(f->h.level, &t->votes, &t->new_members)) {
+	if (!t->quorate && rc_has_quorum(f->h.level, &t->votes, &t->old_members) &&
+	    rc_has_quorum(f->h.level, &t->votes, &t->new_members)) {
 		t->quorate = t->latest ? t->latest : 1;
 		o->wake |= RC_WAKE_QUORUM;
 	}
 }
 
-static __always_inline void rc_take_promise(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f, __u64 now,
-					    __u64 expected, struct rc_outcome *o)
+static __always_inline void rc_take_promise(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f,
+					    __u64 now, __u64 expected, struct rc_outcome *o)
 {
 	__u64 promised = bpf_be64_to_cpu(f->reply.promised);
 	__u32 from = bpf_ntohs(f->h.from);
@@ -185,7 +194,7 @@ static __always_inline void rc_take_promise(struct rc_tally *t, struct rc_member
 		o->reason = RC_STALE;
 		return;
 	}
-	if (!rc_known(f, expected, o))
+	if (!rc_check_incarnation(f, expected, o))
 		return;
 	if (rc_has(&t->promises, from)) {
 		o->reason = RC_REPLAYED;
@@ -193,7 +202,7 @@ static __always_inline void rc_take_promise(struct rc_tally *t, struct rc_member
 	}
 	o->reason = RC_PROMISE_TAKEN;
 	o->wake = RC_WAKE_PROMISE;
-	rc_note(t, m, rc_heard_from(t, f), f, now);
+	rc_record_reply(t, m, rc_heard_from(t, f), f, now);
 	if (promised == t->ballot)
 		rc_set(&t->promises, from);
 	else if (rc_outbid(t, promised))
@@ -207,14 +216,15 @@ static __always_inline void rc_take_answer(struct rc_tally *t, struct rc_member 
 		o->reason = RC_STALE;
 		return;
 	}
-	if (!rc_known(f, expected, o))
+	if (!rc_check_incarnation(f, expected, o))
 		return;
 	rc_heard_from(t, f)->answer_at = now;
 	o->reason = RC_ANSWER_TAKEN;
 }
 
-/* rules.Tally.takeFrozen */
-static __always_inline void rc_take_frozen(struct rc_tally *t, const struct rc_frame *f, __u64 now, struct rc_outcome *o)
+/* rc_take_frozen handles a reply that a host sent on behalf of a paused VM. It shows liveness but carries no vote. */
+static __always_inline void rc_take_frozen(struct rc_tally *t, const struct rc_frame *f, __u64 now,
+					   struct rc_outcome *o)
 {
 	struct rc_heard *h = rc_heard_from(t, f);
 	__u64 round = bpf_be64_to_cpu(f->h.round);
@@ -236,11 +246,14 @@ static __always_inline void rc_take_frozen(struct rc_tally *t, const struct rc_f
 	o->reason = RC_ANSWER_TAKEN;
 }
 
-/* rules.Tally.Receive; m is the member in the sender's slot, or null when there is no such slot */
+/*
+ * rc_tally_receive implements rules.Tally.Receive. m is the member in the sender's slot, or null if the slot is out of
+ * range.
+ */
 static __always_inline void rc_tally_receive(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f,
 					     __u64 now, __u32 rail, struct rc_outcome *o)
 {
-	__u64 expected = m ? *(volatile __u64 *)&m->expected : 0; /* the daemon may store meanwhile */
+	__u64 expected = m ? *(volatile __u64 *)&m->expected : 0; /* The daemon may write concurrently. */
 	__u8 kind = f->h.kind;
 
 	if (!m || !expected) {
