@@ -23,43 +23,43 @@ const stateRoot = "/run/rollcall-lab"
 func labDir(lab string) string  { return filepath.Join(stateRoot, lab) }
 func keyFile(lab string) string { return filepath.Join(labDir(lab), "cluster.key") }
 
-// hostsFile gives the nodes' names their addresses, as /etc/hosts does.
+// hostsFile returns the path of the file that the lab's nodes see as /etc/hosts.
 func hostsFile(lab string) string { return filepath.Join(labDir(lab), "hosts") }
 
-// Node is one node of a cluster.
+// Node is one node of a lab cluster.
 type Node struct {
 	netlab.Node
 	Lab string
-	Dir string // holds what follows
+	Dir string // Dir contains the node's configuration, log, API socket and state directory.
 
 	build string
 }
 
-// Build is the path of rollcalld as the node's daemon is started the next time.
+// Binary returns the path of the rollcalld that the node runs the next time its daemon starts.
 func (n *Node) Build() string { return n.build }
 
-// Install has the node's daemon be another build from its next start by this process on.
+// SetBinary selects the rollcalld that this process runs when it next starts the node's daemon.
 func (n *Node) Install(path string) { n.build = path }
 
-// Socket is where the node's daemon serves its API.
+// Socket returns the path of the daemon's API socket.
 func (n *Node) Socket() string { return filepath.Join(n.Dir, "rollcall.sock") }
 
-// Config is the daemon's configuration file.
+// Config returns the path of the daemon's configuration file.
 func (n *Node) Config() string { return filepath.Join(n.Dir, "rollcall.toml") }
 
-// Log is where the daemon's output goes.
+// Log returns the path of the file that receives the daemon's output.
 func (n *Node) Log() string { return filepath.Join(n.Dir, "log") }
 
-// PinDir is where the daemon pins its maps.
+// PinDir returns the directory in which the daemon pins its BPF maps.
 func (n *Node) PinDir() string { return netlab.PinDir(n.Lab, n.Name) }
 
-// Registers is where the daemon keeps them if it answers frames itself.
+// Registers returns the path at which the socket data plane stores its acceptor state.
 func (n *Node) Registers() string { return testbridge.RegistersPath(n.Socket()) }
 
-// Client returns a client of the node's daemon.
+// Client returns an API client for the node's daemon.
 func (n *Node) Client() *publish.Client { return publish.NewClient(n.Socket()) }
 
-// address is the address of the node's frames.
+// address returns the IP address that the node uses for protocol frames.
 func address(o *Options, n *netlab.Node) string {
 	if o.IPv6 {
 		return n.IPv6.String()
@@ -67,21 +67,20 @@ func address(o *Options, n *netlab.Node) string {
 	return n.IPv4.String()
 }
 
-// daemonAddress is where the node's daemon is called.
+// daemonAddress returns the RPC address of the node's daemon.
 func daemonAddress(o *Options, n *netlab.Node) string {
 	return net.JoinHostPort(address(o, n), strconv.Itoa(dataplane.DefaultPort))
 }
 
-// Cluster is a cluster that stands. Its methods may be called from many goroutines, for
-// different nodes.
+// Cluster is a handle to an existing lab cluster. Its methods may be called concurrently for different nodes.
 type Cluster struct {
 	options Options
 	network *netlab.Network
 	nodes   []*Node
 }
 
-// Build makes the network and the files of a cluster and starts no daemon. On error nothing
-// is left of it.
+// Build creates the network and the files of a cluster, but does not start any daemon. If it fails, it removes
+// everything that it created.
 func Build(o Options) (*Cluster, error) {
 	if err := o.settle(); err != nil {
 		return nil, err
@@ -94,12 +93,12 @@ func Build(o Options) (*Cluster, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(stateRoot, 0o755); err != nil {
-		return nil, fmt.Errorf("make state directory: %w", err)
+		return nil, fmt.Errorf("create state directory: %w", err)
 	}
 	if err := os.Mkdir(labDir(o.Lab), 0o755); errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("lab %s stands already; take it down with: rollcall-lab down --name %s", o.Lab, o.Lab)
+		return nil, fmt.Errorf("lab %s already exists; remove it with: rollcall-lab down --name %s", o.Lab, o.Lab)
 	} else if err != nil {
-		return nil, fmt.Errorf("make state directory: %w", err)
+		return nil, fmt.Errorf("create state directory: %w", err)
 	}
 	c, err := build(o, network)
 	if err != nil {
@@ -109,7 +108,7 @@ func Build(o Options) (*Cluster, error) {
 }
 
 func build(o Options, network netlab.Config) (*Cluster, error) {
-	// First, so that Down finds what the rest leaves when this process is killed.
+	// Write the state first, so that Down can find the rest if this process is killed.
 	if err := writeJSON(filepath.Join(labDir(o.Lab), "state.json"), state{Options: o, Maker: maker()}); err != nil {
 		return nil, err
 	}
@@ -126,11 +125,11 @@ func build(o Options, network netlab.Config) (*Cluster, error) {
 		hosts = fmt.Appendf(hosts, "%s %s\n", address(&o, &node), node.Name)
 	}
 	if err := os.WriteFile(hostsFile(o.Lab), hosts, 0o644); err != nil {
-		return nil, fmt.Errorf("write the names of the nodes: %w", err)
+		return nil, fmt.Errorf("write hosts file: %w", err)
 	}
 	for _, node := range c.nodes {
 		if err := os.MkdirAll(filepath.Join(node.Dir, "state"), 0o750); err != nil {
-			return nil, fmt.Errorf("make directory of %s: %w", node.Name, err)
+			return nil, fmt.Errorf("create directory of %s: %w", node.Name, err)
 		}
 		if err := os.WriteFile(node.Config(), []byte(node.config(&o, n.Nodes())), 0o644); err != nil {
 			return nil, fmt.Errorf("write configuration: %w", err)
@@ -147,7 +146,8 @@ func newCluster(o Options, n *netlab.Network) *Cluster {
 	return c
 }
 
-// Up builds a cluster and starts every daemon. On error nothing is left of it.
+// Up builds a cluster and starts every daemon, without waiting for them. If it fails, it removes everything that it
+// created.
 func Up(o Options) (*Cluster, error) {
 	c, err := Build(o)
 	if err != nil {
@@ -159,7 +159,7 @@ func Up(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Find takes hold of a cluster that another process made.
+// Find opens a cluster that another process created.
 func Find(lab string) (*Cluster, error) {
 	s, err := readState(lab)
 	if err != nil {
@@ -172,22 +172,22 @@ func Find(lab string) (*Cluster, error) {
 	return newCluster(s.Options, n), nil
 }
 
-// Close lets go of the cluster, which stands on.
+// Close releases the handle. The cluster keeps running.
 func (c *Cluster) Close() { c.network.Close() }
 
-// Options are those the cluster was made with.
+// Options returns the options of the cluster, with defaults filled in.
 func (c *Cluster) Options() Options { return c.options }
 
-// Network is the cluster's network.
+// Network returns the cluster's network.
 func (c *Cluster) Network() *netlab.Network { return c.network }
 
-// Nodes lists all nodes by number.
+// Nodes returns all nodes in numerical order.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// Names lists all nodes' names by number.
+// Names returns the names of all nodes in numerical order.
 func (c *Cluster) Names() []string { return c.network.Names() }
 
-// Groups lists the nodes' names group by group.
+// Groups returns the names of the nodes in each group.
 func (c *Cluster) Groups() [][]string {
 	groups := make([][]string, c.options.Groups)
 	for _, n := range c.nodes {
@@ -196,7 +196,7 @@ func (c *Cluster) Groups() [][]string {
 	return groups
 }
 
-// Node finds a node by name.
+// Node returns the node with the given name.
 func (c *Cluster) Node(name string) (*Node, error) {
 	for _, n := range c.nodes {
 		if n.Name == name {
@@ -206,10 +206,10 @@ func (c *Cluster) Node(name string) (*Node, error) {
 	return nil, fmt.Errorf("lab %s has no node %q", c.options.Lab, name)
 }
 
-// KeyFile is what all nodes read their keys from.
+// KeyFile returns the path of the key file that all nodes share.
 func (c *Cluster) KeyFile() string { return keyFile(c.options.Lab) }
 
-// Keys are those that sign the cluster's frames.
+// Keys returns the keys that sign the cluster's frames.
 func (c *Cluster) Keys() (*dataplane.Keys, error) {
 	ring, err := testbridge.LoadKey(keyFile(c.options.Lab))
 	if err != nil {
@@ -218,10 +218,11 @@ func (c *Cluster) Keys() (*dataplane.Keys, error) {
 	return ring.Frames()
 }
 
-// state is what state.json says.
+// state is the content of a lab's state.json.
 type state struct {
 	Options Options `json:"options"`
-	Maker   process `json:"maker"` // where Options.Tied: it takes the lab down itself
+	// Maker is the process that created the lab. If Options.Tied is set, it removes the lab itself.
+	Maker process `json:"maker"`
 }
 
 func maker() process {
@@ -235,14 +236,14 @@ func maker() process {
 func readState(lab string) (*state, error) {
 	b, err := os.ReadFile(filepath.Join(labDir(lab), "state.json"))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("no lab %s stands; make one with: rollcall-lab up --name %s: %w", lab, lab, os.ErrNotExist)
+		return nil, fmt.Errorf("lab %s not found; create it with: rollcall-lab up --name %s: %w", lab, lab, os.ErrNotExist)
 	}
 	s := new(state)
 	if err == nil {
 		err = json.Unmarshal(b, s)
 	}
 	if err == nil && s.Options.Lab != lab {
-		err = fmt.Errorf("it is the state of lab %q", s.Options.Lab)
+		err = fmt.Errorf("the file belongs to lab %q", s.Options.Lab)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read state of lab %s: %w", lab, err)
@@ -250,7 +251,7 @@ func readState(lab string) (*state, error) {
 	return s, nil
 }
 
-// writeJSON replaces a file in one step.
+// writeJSON atomically replaces a file with the JSON encoding of v.
 func writeJSON(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -262,29 +263,30 @@ func writeJSON(path string, v any) error {
 	return nil
 }
 
-// ErrHeld says that a running process takes care of the lab.
+// ErrInUse means that another running process owns the lab.
 var ErrHeld = errors.New("in use")
 
-// Down ends the cluster and takes away all that is left of it.
+// Down kills the cluster's processes and removes its namespaces, pins and files.
 func (c *Cluster) Down() error {
 	c.Close()
 	return remove(c.options.Lab)
 }
 
-// Down ends the lab's daemons and takes away all that is left of it, also when the process
-// that made it was killed halfway. It leaves a lab alone that another process holds, with ErrHeld.
+// Down kills a lab's processes and removes its namespaces, pins and files, even if the process that created the lab was
+// killed halfway. If another running process owns the lab, Down changes nothing and returns ErrInUse.
 func Down(lab string) error {
 	s, err := readState(lab)
 	if err == nil && s.Options.Tied && s.Maker.PID != os.Getpid() {
 		if h, err := s.Maker.open(); err == nil {
 			h.close()
-			return fmt.Errorf("lab %s: %w: process %d takes it down when it ends", lab, ErrHeld, s.Maker.PID)
+			return fmt.Errorf("lab %s: %w: process %d will remove it when it exits", lab, ErrHeld, s.Maker.PID)
 		}
 	}
 	return remove(lab)
 }
 
-// remove works from what is found, not from what should be there.
+// remove deletes a lab. It works from what it finds on the host and not from state.json, because the lab may be
+// incomplete.
 func remove(lab string) error {
 	dirs, err := os.ReadDir(labDir(lab))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -311,7 +313,7 @@ func remove(lab string) error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("end daemons of lab %s: %w", lab, err)
+		return fmt.Errorf("stop daemons of lab %s: %w", lab, err)
 	}
 	if err := netlab.Remove(lab); err != nil {
 		return err
@@ -322,7 +324,7 @@ func remove(lab string) error {
 	return nil
 }
 
-// Labs lists all labs of this machine, with those of which only remains are left.
+// Labs returns the names of all labs on this host, including partly created and partly removed ones.
 func Labs() ([]string, error) {
 	labs, err := netlab.Remains()
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// pretendDaemon in the environment makes the test binary stand for rollcalld.
+// fakeDaemonEnv is the environment variable that makes the test binary act as a fake rollcalld.
 const pretendDaemon = "ROLLCALL_TEST_PRETEND_DAEMON"
 
 func TestMain(m *testing.M) {
@@ -36,13 +36,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// up makes a cluster of daemons that only wait for their end.
+// up creates a cluster of fake daemons, which only wait for SIGTERM.
 func up(t *testing.T, nodes int) *Cluster { return upTied(t, nodes, false) }
 
 func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		missing(t, "needs root to make network namespaces")
+		missing(t, "root is required to create network namespaces")
 	}
 	t.Setenv(pretendDaemon, "1")
 	self, err := os.Executable()
@@ -56,11 +56,11 @@ func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 			t.Error(err)
 		}
 		if _, err := os.Stat(labDir(c.options.Lab)); !os.IsNotExist(err) {
-			t.Errorf("state left: %v", err)
+			t.Errorf("the state directory was not removed: %v", err)
 		}
 		labs, err := netlab.Remains()
 		if err != nil || strings.Contains(strings.Join(labs, " "), c.options.Lab) {
-			t.Errorf("pins left: %v, %v", labs, err)
+			t.Errorf("the pins were not removed: %v, %v", labs, err)
 		}
 	})
 	return c
@@ -74,7 +74,7 @@ func missing(t *testing.T, why string) {
 	t.Skip(why)
 }
 
-// namespaceOf reads which network namespace a process is in.
+// namespaceOf returns the network namespace of a process.
 func namespaceOf(t *testing.T, pid any) string {
 	t.Helper()
 	s, err := os.Readlink(fmt.Sprintf("/proc/%v/ns/net", pid))
@@ -84,7 +84,7 @@ func namespaceOf(t *testing.T, pid any) string {
 
 func TestDaemonsRunInNamespacesOfTheirOwn(t *testing.T) {
 	c := up(t, 4)
-	// Not "self": that is the process's first thread, which may be the one that starts daemons.
+	// /proc/self would refer to the main thread, which may be the one that enters namespaces to start daemons.
 	seen := map[string]string{namespaceOf(t, "thread-self"): "this test"}
 	for _, n := range c.Nodes() {
 		if n.Daemon() != "running" {
@@ -98,15 +98,15 @@ func TestDaemonsRunInNamespacesOfTheirOwn(t *testing.T) {
 	}
 }
 
-// A parent-death signal comes with the end of the thread that started the child; the Go
-// runtime ends threads of its own accord.
+// TestTiedDaemonsOutliveThreads checks that daemons survive when the Go runtime ends threads. The kernel sends the
+// parent-death signal when the thread that started the child exits, not when the process does.
 func TestTiedDaemonsOutliveThreads(t *testing.T) {
 	c := upTied(t, 8, true)
 	for range 4 {
 		var wg sync.WaitGroup
 		for range 32 {
 			wg.Go(func() {
-				runtime.LockOSThread() // the thread ends with the goroutine
+				runtime.LockOSThread() // The thread exits with the goroutine.
 				time.Sleep(time.Millisecond)
 			})
 		}
@@ -138,7 +138,7 @@ func TestFaultsOfDaemons(t *testing.T) {
 		{"boot", c.Boot, "running"},
 	}
 	for _, s := range steps {
-		if s.name == "restart" { // whatever is pinned must survive it
+		if s.name == "restart" { // A restart must preserve pinned objects.
 			must.Do(t, os.MkdirAll(filepath.Join(n.PinDir(), "kept"), 0o750))
 		}
 		if err := s.do(n.Name); err != nil {
@@ -147,20 +147,20 @@ func TestFaultsOfDaemons(t *testing.T) {
 		await(t, n, s.want)
 		_, err := os.Stat(filepath.Join(n.PinDir(), "kept"))
 		if s.name == "restart" && err != nil {
-			t.Errorf("restart lost what was pinned: %v", err)
+			t.Errorf("the restart removed a pin: %v", err)
 		}
 		if link, err := c.Network().Link(n.Name); s.name == "halt" && (err != nil || link.Gate != netlab.Closed) {
-			t.Errorf("link of a halted node: %v, %v", link, err)
+			t.Errorf("the link of a halted node is %v (%v), want closed", link, err)
 		}
 		if s.name == "kill" && !os.IsNotExist(err) {
-			t.Errorf("pins of a killed node: %v", err)
+			t.Errorf("the pins of a killed node were not removed: %v", err)
 		}
 	}
 	if n.PID() == first {
 		t.Error("the daemon was never replaced")
 	}
 	if err := c.Boot(n.Name); err == nil {
-		t.Error("booted a node that is up")
+		t.Error("Boot succeeded for a running node")
 	}
 	for _, other := range []*Node{c.Nodes()[0], c.Nodes()[2]} {
 		if other.Daemon() != "running" {
@@ -168,11 +168,11 @@ func TestFaultsOfDaemons(t *testing.T) {
 		}
 	}
 	if err := c.Kill("nobody"); err == nil {
-		t.Error("killed a node that does not exist")
+		t.Error("Kill succeeded for an unknown node")
 	}
 }
 
-// await polls what no event tells: a stopped process says nothing.
+// await polls until the daemon is in the wanted state. There is no event to wait for when a process is stopped.
 func await(t *testing.T, n *Node, want string) {
 	t.Helper()
 	for end := time.Now().Add(patience); n.Daemon() != want; time.Sleep(time.Millisecond) {
@@ -188,16 +188,16 @@ func TestAnotherProcessWithTheNumberIsNotTheDaemon(t *testing.T) {
 	n := &Node{Dir: t.TempDir()}
 	n.Name = "n01"
 	if n.PID() != 0 {
-		t.Error("a daemon without a record")
+		t.Error("PID is not 0 although there is no pid file")
 	}
 	must.Do(t, writeJSON(n.pidFile(), p))
 	if n.PID() != os.Getpid() {
-		t.Error("the recorded process is not found")
+		t.Error("PID did not find the recorded process")
 	}
 	p.Start--
 	must.Do(t, writeJSON(n.pidFile(), p))
 	if _, err := n.hold(); n.PID() != 0 || !errors.Is(err, errEnded) {
-		t.Errorf("a process that started at another time is taken for the daemon: %v", err)
+		t.Errorf("a process with a different start time was mistaken for the daemon: %v", err)
 	}
 }
 
@@ -214,22 +214,22 @@ func TestDownFindsWhatACrashLeft(t *testing.T) {
 
 	parent, err := identify(os.Getppid())
 	must.Do(t, err)
-	s.Options.Tied, s.Maker = true, parent // as if that process took care of it
+	s.Options.Tied, s.Maker = true, parent // Pretend that the parent process owns the lab.
 	must.Do(t, writeJSON(filepath.Join(labDir(lab), "state.json"), s))
 	if err := Down(lab); !errors.Is(err, ErrHeld) {
-		t.Errorf("down of a lab that another process holds: %v", err)
+		t.Errorf("Down of a lab that another process owns returned %v, want ErrInUse", err)
 	}
-	s.Maker.Start-- // it has ended
+	s.Maker.Start-- // Pretend that the owner has exited.
 	must.Do(t, writeJSON(filepath.Join(labDir(lab), "state.json"), s))
 	must.Do(t, Down(lab))
 	if _, err := identify(pid); !errors.Is(err, errEnded) {
-		t.Errorf("a daemon still runs: %v", err)
+		t.Errorf("a daemon is still running: %v", err)
 	}
 	if _, err := Find(lab); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("find after down: %v", err)
+		t.Errorf("Find after Down returned %v, want ErrNotExist", err)
 	}
 	if err := Down(lab); err != nil {
-		t.Errorf("down again: %v", err)
+		t.Errorf("the second Down failed: %v", err)
 	}
 }
 
@@ -240,30 +240,30 @@ func TestFindSeesTheSameCluster(t *testing.T) {
 	defer found.Close()
 	must.Do(t, found.Cut(netlab.ClosedOut, "n02"))
 	if l, err := c.Network().Link("n02"); err != nil || l.Gate != netlab.ClosedOut {
-		t.Errorf("link reads %v, %v", l, err)
+		t.Errorf("got link %v, error %v", l, err)
 	}
 	if a, b := c.Nodes()[1], found.Nodes()[1]; a.PID() == 0 || a.PID() != b.PID() || a.Socket() != b.Socket() {
 		t.Errorf("%+v and %+v differ", a, b)
 	}
-	if _, err := Build(c.options); err == nil || !strings.Contains(err.Error(), "stands already") {
-		t.Errorf("build over a standing lab: %v", err)
+	if _, err := Build(c.options); err == nil || !strings.Contains(err.Error(), "already exists") {
+		t.Errorf("Build of an existing lab returned %v", err)
 	}
 }
 
 func TestDaemonThatEndsAtOnceIsNamed(t *testing.T) {
 	if os.Geteuid() != 0 {
-		missing(t, "needs root to make network namespaces")
+		missing(t, "root is required to create network namespaces")
 	}
 	_, err := Up(Options{Lab: fmt.Sprintf("v%d", os.Getpid()), Nodes: 2, Daemon: "/nonexistent/rollcalld"})
 	if err == nil || !strings.Contains(err.Error(), "/nonexistent/rollcalld") {
-		t.Errorf("start of a missing daemon: %v", err)
+		t.Errorf("Up with a missing binary returned %v", err)
 	}
 	if labs, err := Labs(); err != nil || strings.Contains(strings.Join(labs, " "), fmt.Sprintf("v%d", os.Getpid())) {
-		t.Errorf("left after a failed start: %v, %v", labs, err)
+		t.Errorf("labs after a failed start: %v, %v", labs, err)
 	}
 }
 
-// TestMachinesOnNodes: who wants virtual machines on a node that there is not learns so before anything is made.
+// TestBuildRejectsUnknownVMHost checks that Build fails if Options.Machines names a node that does not exist.
 func TestMachinesOnNodes(t *testing.T) {
 	_, err := Build(Options{Lab: fmt.Sprintf("w%d", os.Getpid()), Nodes: 2, Machines: []string{"n03"}, Daemon: "none"})
 	if err == nil || !strings.Contains(err.Error(), `no node "n03"`) {
@@ -271,7 +271,8 @@ func TestMachinesOnNodes(t *testing.T) {
 	}
 }
 
-// TestFittingIntervals: each is the shortest that the processors keep up with, down to the shortest there is.
+// TestDefaultInterval checks that the default is the shortest interval that the CPUs can sustain, or the longest
+// candidate if they can sustain none.
 func TestFittingIntervals(t *testing.T) {
 	keepsUp := func(nodes, processors int, interval time.Duration) bool {
 		return float64(nodes)/interval.Seconds() <= float64(load*processors)
@@ -281,32 +282,33 @@ func TestFittingIntervals(t *testing.T) {
 		for nodes := 1; nodes <= 4096; nodes *= 2 {
 			got := fitting(nodes, processors)
 			if got < last {
-				t.Errorf("%d nodes on %d processors: %v, fewer nodes %v", nodes, processors, got, last)
+				t.Errorf("%d nodes on %d CPUs get %v, but fewer nodes get %v", nodes, processors, got, last)
 			}
 			last = got
 			for _, i := range intervals {
 				if shorter := i < got; shorter && keepsUp(nodes, processors, i) || i == got && !keepsUp(nodes, processors, i) && got != intervals[len(intervals)-1] {
-					t.Errorf("%d nodes on %d processors: %v, of %v", nodes, processors, got, i)
+					t.Errorf("%d nodes on %d CPUs get %v, which is wrong given candidate %v", nodes, processors, got, i)
 				}
 			}
 		}
 		if first := fitting(1, processors); first != intervals[0] {
-			t.Errorf("one node on %d processors: %v", processors, first)
+			t.Errorf("one node on %d CPUs gets %v, want the shortest interval", processors, first)
 		}
 	}
 	if got, last := fitting(1<<20, 1), intervals[len(intervals)-1]; got != last {
-		t.Errorf("more nodes than a processor can keep up with: %v", got)
+		t.Errorf("an overloaded CPU gets %v, want the longest interval", got)
 	}
 }
 
-// firstThreadEnds makes this program one whose first thread ends at once, and whose others do with its input.
+// exitMainThreadEnv is the environment variable that makes the test binary exit its main thread immediately. The other
+// threads exit when standard input is closed.
 const firstThreadEnds = "ROLLCALL_TEST_FIRST_THREAD_ENDS"
 
-func init() { // runs in the first thread
+func init() { // init runs on the main thread.
 	if os.Getenv(firstThreadEnds) == "" {
 		return
 	}
-	runtime.GOMAXPROCS(2) // one is lost with the thread
+	runtime.GOMAXPROCS(2) // One P is lost together with the thread.
 	go func() {
 		io.Copy(io.Discard, os.Stdin)
 		os.Exit(0)
@@ -314,7 +316,8 @@ func init() { // runs in the first thread
 	unix.RawSyscall(unix.SYS_EXIT, 0, 0, 0)
 }
 
-// TestEndsWithItsLastThread: a process whose first thread is gone has not ended while another has its sockets.
+// TestProcessRunsUntilLastThreadExits checks that a process whose main thread has exited still counts as running,
+// because its other threads keep its sockets open.
 func TestEndsWithItsLastThread(t *testing.T) {
 	self, err := os.Executable()
 	must.Do(t, err)
@@ -323,10 +326,11 @@ func TestEndsWithItsLastThread(t *testing.T) {
 	in, err := d.StdinPipe()
 	must.Do(t, err)
 	must.Do(t, d.Start())
-	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) { // no event tells of a thread's end
+	// Poll, because there is no event for the exit of a thread.
+	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", d.Process.Pid))
 		if err != nil || time.Now().After(end) {
-			t.Fatalf("the first thread did not end: %s, %v", stat, err)
+			t.Fatalf("the main thread did not exit: %s, %v", stat, err)
 		}
 		if strings.Contains(string(stat), ") Z ") {
 			break
@@ -334,15 +338,15 @@ func TestEndsWithItsLastThread(t *testing.T) {
 	}
 	p, err := identify(d.Process.Pid)
 	if err != nil {
-		t.Fatalf("others run: %v", err)
+		t.Fatalf("identify failed although other threads are running: %v", err)
 	}
 	h, err := p.open()
 	must.Do(t, err)
 	defer h.close()
 	in.Close()
 	must.Do(t, h.wait(patience))
-	if _, err := p.open(); !errors.Is(err, errEnded) { // not reaped yet
-		t.Errorf("all ended: %v", err)
+	if _, err := p.open(); !errors.Is(err, errEnded) { // The process has not been reaped yet.
+		t.Errorf("open returned %v after all threads exited, want errNotRunning", err)
 	}
 	if err := d.Wait(); err != nil {
 		t.Error(err)

@@ -1,14 +1,14 @@
-// Package cluster runs a cluster of real daemons on one machine: a rollcalld in each
-// namespace of a network that package netlab builds.
+// Package cluster runs a cluster of real daemons on one host, with one rollcalld in each namespace of a network from
+// package netlab. Start with cluster.go. Fault injection is in fault.go, and watch.go observes the daemons.
 //
-// A lab called demo keeps all it knows in /run/rollcall-lab/demo: state.json says how it was
-// made, and each node has a directory with its configuration, log, API socket and the identity
-// of its daemon's process. Pins are in /sys/fs/bpf/rollcall-lab-demo. So any process can
-// Find the cluster, and Down cleans up after one that crashed.
+// A lab named demo keeps its state in /run/rollcall-lab/demo. The file state.json records the options, and each node
+// has a directory with its configuration, log, API socket and pid file. BPF objects are pinned in
+// /sys/fs/bpf/rollcall-lab-demo. Any process can therefore open the cluster with Find, and Down can clean up after a
+// process that crashed.
 //
-// Nodes may run virtual machines: StartVMD starts rollcall-vmd on them, and Images is what machines may boot.
+// Nodes can run VMs. StartVMD starts rollcall-vmd on them, and Images is the directory of boot images.
 //
-// Only processes that the lab started are ever signalled: each is recorded with its start
-// time, so that a process that got the same number later is never taken for it. Virtual machines are
-// known by their environment, which they have from rollcall-vmd.
+// The package only signals processes that the lab started. It records the start time of each daemon, so it never
+// confuses the daemon with a later process that reuses the PID. It recognizes VMs by an environment variable that they
+// inherit from rollcall-vmd.
 package cluster

@@ -15,33 +15,34 @@ import (
 	"rollcall/view/publish"
 )
 
-// patience is how long a daemon may take to end.
+// exitTimeout is how long a daemon may take to exit.
 const patience = 20 * time.Second
 
-// Start starts the daemons of the named nodes, whose kernel state, if they have any, they adopt.
+// Start starts the daemons of the named nodes. Each daemon adopts any state that its predecessor left in the kernel.
 func (c *Cluster) Start(names ...string) error {
 	return c.each(names, c.spawn)
 }
 
-// Answering returns when the daemons of the named nodes, which were started, answer what they are asked. The error
-// has the last words of those that ended instead.
+// WaitForAPI waits until the daemons of the named nodes answer API requests. If a daemon exits instead, the error
+// includes its last log line.
 func (c *Cluster) Answering(ctx context.Context, names ...string) error {
 	return c.each(names, func(n *Node) error { return n.answers(ctx) })
 }
 
-// Crash cuts the named nodes off and kills their daemons, all in the same instant, which it
-// returns. What is left in their kernels answers no one; Clear takes it away.
+// Crash simultaneously disconnects the named nodes and kills their daemons, and returns the time of the fault. Their
+// BPF programs stay loaded, but are unreachable. Clear removes them.
 func (c *Cluster) Crash(names ...string) (at control.Time, err error) {
 	return c.silence(syscall.SIGKILL, names)
 }
 
-// Halt is a crash that is to be timed: the daemons are stopped, and Kill ends them later. The end of a process takes
-// milliseconds at its priority, from processors that survivors share with it only here.
+// Halt is like Crash, but only stops the daemons; call Kill afterwards. Use it for timed crashes. An exiting process
+// uses milliseconds of CPU time at real-time priority, which would delay the survivors because all nodes of a lab share
+// the CPUs.
 func (c *Cluster) Halt(names ...string) (at control.Time, err error) {
 	return c.silence(syscall.SIGSTOP, names)
 }
 
-// silence cuts nodes off, and signals their daemons.
+// silence disconnects the named nodes and sends a signal to their daemons.
 func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, err error) {
 	holds := make([]handle, 0, len(names))
 	defer func() {
@@ -56,7 +57,7 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 		}
 		h, err := n.hold()
 		if errors.Is(err, errEnded) {
-			continue // its kernel may still answer
+			continue // Disconnect the node anyway, because its BPF programs may still reply.
 		}
 		if err != nil {
 			return 0, err
@@ -76,7 +77,7 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 	return at, err
 }
 
-// Clear takes all state of crashed nodes' kernels away: namespace, devices, programs, pins.
+// Clear removes the kernel state of crashed nodes: their namespaces, devices, programs and pins.
 func (c *Cluster) Clear(names ...string) error {
 	return c.each(names, func(n *Node) error {
 		if err := n.await(); err != nil {
@@ -92,7 +93,7 @@ func (c *Cluster) Clear(names ...string) error {
 	})
 }
 
-// Kill crashes the named nodes as a power cut would: link, processes and kernel state are gone.
+// Kill simulates a power failure of the named nodes. It removes their links, processes and kernel state.
 func (c *Cluster) Kill(names ...string) error {
 	if _, err := c.Crash(names...); err != nil {
 		return err
@@ -100,14 +101,14 @@ func (c *Cluster) Kill(names ...string) error {
 	return c.Clear(names...)
 }
 
-// Boot brings killed nodes back, on the side of the network they were on; each has a new
-// incarnation.
+// Boot restarts killed nodes with new incarnations. If the network is partitioned, each node stays on its side.
 func (c *Cluster) Boot(names ...string) error {
 	return c.each(names, func(n *Node) error {
 		if n.PID() != 0 {
-			return errors.New("it is up; kill it first")
+			return errors.New("the node is running; kill it first")
 		}
-		if _, err := os.Stat(n.PinDir()); err == nil { // killed elsewhere, or only its daemon ended
+		// Pins remain if the node was not cleared, for example because only its daemon exited.
+		if _, err := os.Stat(n.PinDir()); err == nil {
 			if err := os.RemoveAll(n.PinDir()); err != nil {
 				return fmt.Errorf("remove pins: %w", err)
 			}
@@ -128,7 +129,7 @@ func (c *Cluster) Boot(names ...string) error {
 	})
 }
 
-// Signal sends a signal to the daemons of the named nodes, to all or to none.
+// Signal sends a signal to the daemons of the named nodes. If one of them is not running, it signals none.
 func (c *Cluster) Signal(s syscall.Signal, names ...string) error {
 	var holds []handle
 	defer func() {
@@ -154,8 +155,8 @@ func (c *Cluster) Signal(s syscall.Signal, names ...string) error {
 	return err
 }
 
-// End ends the daemons of the named nodes by a signal and waits for them; their kernels go
-// on answering.
+// Terminate sends a signal to the daemons of the named nodes and waits for them to exit. Their BPF programs continue to
+// reply to heartbeats.
 func (c *Cluster) End(s syscall.Signal, names ...string) error {
 	return c.each(names, func(n *Node) error {
 		h, err := n.hold()
@@ -163,7 +164,7 @@ func (c *Cluster) End(s syscall.Signal, names ...string) error {
 			return err
 		}
 		defer h.close()
-		// One that was stopped has to go on to end.
+		// A stopped process must be resumed before it can exit.
 		if err := errors.Join(h.signal(s), h.signal(syscall.SIGCONT)); err != nil {
 			return err
 		}
@@ -171,11 +172,11 @@ func (c *Cluster) End(s syscall.Signal, names ...string) error {
 	})
 }
 
-// Restart ends the daemons of the named nodes in order and starts them again.
+// Restart gracefully stops the daemons of the named nodes and starts them again.
 func (c *Cluster) Restart(names ...string) error { return c.Respawn(syscall.SIGTERM, names...) }
 
-// Respawn ends the daemons of the named nodes by a signal and starts them again. Those that
-// ended by themselves are just started.
+// Respawn terminates the daemons of the named nodes with the given signal and starts them again. It also starts daemons
+// that had already exited.
 func (c *Cluster) Respawn(s syscall.Signal, names ...string) error {
 	var running []string
 	for _, name := range names {
@@ -185,7 +186,7 @@ func (c *Cluster) Respawn(s syscall.Signal, names ...string) error {
 		}
 		switch n.Daemon() {
 		case "off":
-			return fmt.Errorf("node %s is off: boot it", name)
+			return fmt.Errorf("node %s is powered off; use the boot command", name)
 		case "ended":
 		default:
 			running = append(running, name)
@@ -197,27 +198,27 @@ func (c *Cluster) Respawn(s syscall.Signal, names ...string) error {
 	return c.Start(names...)
 }
 
-// Cut closes the links of the named nodes, in the same instant.
+// Cut simultaneously blocks the links of the named nodes in the given direction.
 func (c *Cluster) Cut(way netlab.Gate, names ...string) error {
 	return c.network.SetGate(way, names...)
 }
 
-// CutRail closes the links of the named nodes on one rail, in the same instant.
+// CutRail is like Cut, but affects only one rail.
 func (c *Cluster) CutRail(rail int, way netlab.Gate, names ...string) error {
 	return c.network.ChangeRail(rail, func(l *netlab.Link) { l.Gate = way }, names...)
 }
 
-// LoseRail is Lose on one rail.
+// SetRailLoss is like SetLoss, but affects only one rail.
 func (c *Cluster) LoseRail(rail int, to, from uint32, names ...string) error {
 	return c.network.ChangeRail(rail, func(l *netlab.Link) { l.LossTo, l.LossFrom = to, from }, names...)
 }
 
-// HealRail is Heal on one rail.
+// HealRail is like Heal, but affects only one rail.
 func (c *Cluster) HealRail(rail int, names ...string) error {
 	return c.network.ChangeRail(rail, func(l *netlab.Link) { *l = netlab.Link{} }, names...)
 }
 
-// Partition keeps the sets of nodes apart from each other and from all other nodes.
+// Partition isolates each set of nodes from the other sets and from all remaining nodes.
 func (c *Cluster) Partition(sets ...[]string) error {
 	for i, names := range sets {
 		if err := c.network.Split(uint8(i+1), names...); err != nil {
@@ -227,25 +228,23 @@ func (c *Cluster) Partition(sets ...[]string) error {
 	return nil
 }
 
-// Lose makes the links of the named nodes lose frames by chance, so many in a thousand of
-// those to and from each node.
+// SetLoss makes the links of the named nodes drop random frames. The loss rates to and from each node are in
+// thousandths.
 func (c *Cluster) Lose(to, from uint32, names ...string) error {
 	return c.network.Change(func(l *netlab.Link) { l.LossTo, l.LossFrom = to, from }, names...)
 }
 
-// Flip closes the links of the named nodes at once and opens them after the period, again
-// and again.
+// Flip makes the links of the named nodes flap. They go down immediately, and then change state after each period.
 func (c *Cluster) Flip(period time.Duration, names ...string) error {
 	began := uint64(dataplane.Now())
 	return c.network.Change(func(l *netlab.Link) { l.Flip, l.FlipBegan = uint64(period), began }, names...)
 }
 
-// Heal takes every fault from the links of the named nodes and brings those back that were
-// kept apart.
+// Heal removes all faults from the links of the named nodes, including partitions.
 func (c *Cluster) Heal(names ...string) error { return c.network.Mend(names...) }
 
-// Leave takes the named nodes out in order: each leaves the cluster, then its daemon ends and
-// its kernel state goes.
+// Leave shuts the named nodes down gracefully. Each node leaves the cluster, its daemon exits, and its kernel state is
+// removed.
 func (c *Cluster) Leave(ctx context.Context, names ...string) error {
 	return c.each(names, func(n *Node) error {
 		left := make(chan error, 1)
@@ -263,7 +262,7 @@ func (c *Cluster) Leave(ctx context.Context, names ...string) error {
 	})
 }
 
-// awaitRole returns when the node says that it has the role.
+// awaitRole waits until the node reports the given role.
 func (n *Node) awaitRole(ctx context.Context, role string) error {
 	client := n.Client()
 	for _, err := range client.Watch(ctx) {
@@ -277,7 +276,7 @@ func (n *Node) awaitRole(ctx context.Context, role string) error {
 	return nil
 }
 
-// await returns when the node's daemon has ended.
+// awaitExit waits until the node's daemon has exited.
 func (n *Node) await() error {
 	h, err := n.hold()
 	if errors.Is(err, errEnded) {
@@ -301,7 +300,7 @@ func (c *Cluster) each(names []string, f func(*Node) error) error {
 	})
 }
 
-// verbs are what the steps of a story do to hosts, to all that are named at once.
+// verbs maps each verb of a scenario to the function that applies it to a set of nodes.
 var verbs = map[string]func(context.Context, *Cluster, []string) error{
 	"off": func(_ context.Context, c *Cluster, names []string) error { return c.Kill(names...) },
 	"on":  func(_ context.Context, c *Cluster, names []string) error { return c.Boot(names...) },
@@ -313,7 +312,8 @@ var verbs = map[string]func(context.Context, *Cluster, []string) error{
 	"join":  ordered(publish.Join),
 }
 
-// ordered gives an order to the daemons of hosts. It returns when they have taken it: who leaves may be long about it.
+// operatorCommand returns a function that sends an operator command to nodes. The function returns as soon as the
+// daemons have accepted the command, because leaving can take a long time.
 func ordered(verb publish.Verb) func(context.Context, *Cluster, []string) error {
 	return func(ctx context.Context, c *Cluster, names []string) error {
 		if err := c.Answering(ctx, names...); err != nil {
@@ -329,7 +329,7 @@ func ordered(verb publish.Verb) func(context.Context, *Cluster, []string) error 
 	}
 }
 
-// Happen has a step of a story happen to the cluster.
+// ApplyStep applies one step of a scenario to the cluster.
 func (c *Cluster) Happen(ctx context.Context, s scenarios.Step) error {
 	if s.Verb == "" {
 		select {

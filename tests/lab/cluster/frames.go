@@ -14,14 +14,14 @@ import (
 	"rollcall/tests/lab/netlab"
 )
 
-// Seen is one frame of the cluster as it crossed the bridge.
+// CapturedFrame is a protocol frame that was captured on the bridge.
 type Seen struct {
-	Node  string // whose port it came from
+	Node  string // Node is the node from whose port the frame arrived.
 	At    control.Time
 	Frame control.Frame
 }
 
-// Frames records the cluster's frames as they cross the bridge.
+// Frames is a recording of the protocol frames that cross the bridge.
 type Frames struct {
 	stop func() (uint32, error)
 
@@ -29,7 +29,7 @@ type Frames struct {
 	seen []Seen
 }
 
-// Record begins to record, until Stop.
+// Record starts recording frames. The caller must call Stop.
 func (c *Cluster) Record() (*Frames, error) {
 	f := new(Frames)
 	var err error
@@ -44,8 +44,8 @@ func (c *Cluster) Record() (*Frames, error) {
 	return f, nil
 }
 
-// Sample returns the next frames that cross the bridge, so many or those of a while. It is no error if frames
-// between them were lost.
+// Sample captures frames until it has limit of them or the timeout expires. Unlike Record, it tolerates gaps in the
+// capture.
 func (c *Cluster) Sample(ctx context.Context, enough int, within time.Duration) ([]Seen, error) {
 	var seen []Seen
 	full := make(chan struct{})
@@ -71,36 +71,37 @@ func (c *Cluster) Sample(ctx context.Context, enough int, within time.Duration) 
 	return seen, ctx.Err()
 }
 
-// capture calls handle for the cluster's frames, in order, until it is stopped.
+// capture calls handle for each protocol frame, in order, until the caller calls stop.
 func (c *Cluster) capture(handle func(Seen)) (stop func() (lost uint32, err error), err error) {
 	keys, err := c.Keys()
 	if err != nil {
 		return nil, err
 	}
 	return c.network.Capture(func(p netlab.Packet) {
-		if frame, why := dataplane.ParseFrame(payload(p.Data), keys); why == control.ReasonNone { // else something else
+		// Ignore all other traffic.
+		if frame, why := dataplane.ParseFrame(payload(p.Data), keys); why == control.ReasonNone {
 			handle(Seen{Node: p.Node, At: control.Time(p.At), Frame: frame})
 		}
 	})
 }
 
-// Stop ends the recording; it is an error if frames were lost.
+// Stop ends the recording. It returns an error if the capture missed any frames.
 func (f *Frames) Stop() error {
 	lost, err := f.stop()
 	if err == nil && lost > 0 {
-		err = fmt.Errorf("record frames: %d were lost", lost)
+		err = fmt.Errorf("the capture missed %d frames", lost)
 	}
 	return err
 }
 
-// All returns what was recorded up to now, in order.
+// All returns the frames recorded so far, in order.
 func (f *Frames) All() []Seen {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.seen[:len(f.seen):len(f.seen)]
 }
 
-// payload is where a frame of ours would be in a packet.
+// payload returns the part of an Ethernet packet that would contain a protocol frame.
 func payload(b []byte) []byte {
 	const ethernet, ipv4, ipv6, udp = 14, 20, 40, 8
 	if len(b) < ethernet {
@@ -119,18 +120,21 @@ func payload(b []byte) []byte {
 	return b[min(skip, len(b)):]
 }
 
-// Exchange is what crossed the bridge for one view to have its votes.
+// Exchange counts the frames that were needed to commit one view.
 type Exchange struct {
-	Rounds   int // rounds of prepares and of beats that carried the proposal
-	Prepares int // frames, as all that follows
+	Rounds   int // Rounds counts the rounds of prepares and of heartbeats that carried the proposal.
+	Prepares int // Prepares counts Paxos prepare frames.
+	// Promises counts Paxos promise frames.
 	Promises int
-	Beats    int // with the proposal
-	Echoes   int // with a vote for it
+	Beats    int // Beats counts heartbeats that carried the proposal.
+	Echoes   int // Echoes counts heartbeat replies that voted for the proposal.
 }
 
-// Exchange counts what it took to decide the view seq under a ballot, whose owner had been elected, if prepares are
-// seen, since the recording began. Rounds after those that brought a quorum of votes are not counted: the leader's
-// kernel beats on, with the proposal, until its daemon has a processor and tells of the decision.
+// Exchange counts the recorded frames that committed view seq under the given ballot. This includes the election of the
+// ballot's leader if it happened during the recording.
+//
+// Rounds after the one that completed a quorum are not counted. The leader's BPF program keeps sending the proposal
+// until its daemon is scheduled and announces the commit.
 func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 	type round struct {
 		kind   control.Kind
@@ -162,7 +166,8 @@ func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 	return x
 }
 
-// quorateIn is the last round that brought a vote which the view seq needed; the highest number if too few voted.
+// quorumRound returns the last round that contributed a necessary vote for view seq, or math.MaxUint64 if the votes do
+// not form a joint quorum.
 func quorateIn(frames []*control.Frame, seq uint64) (round uint64) {
 	var voters control.Bitmap
 	var beat *control.Frame
@@ -173,7 +178,7 @@ func quorateIn(frames []*control.Frame, seq uint64) (round uint64) {
 		case beat == nil || !votes(m, seq):
 			continue
 		}
-		if !voters.Has(m.From) { // a beat stands for its leader's vote
+		if !voters.Has(m.From) { // A heartbeat counts as the vote of the leader that sent it.
 			voters.Set(m.From)
 			round = max(round, m.Round)
 		}
@@ -192,9 +197,9 @@ func votes(m *control.Frame, seq uint64) bool {
 	return m.Kind == control.KindEcho && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
 }
 
-// String says it in a line.
+// String summarizes the exchange in one line.
 func (x Exchange) String() string {
-	s := fmt.Sprintf("%d beats with the proposal, %d echoes with a vote", x.Beats, x.Echoes)
+	s := fmt.Sprintf("%d heartbeats with the proposal, %d replies with a vote", x.Beats, x.Echoes)
 	if x.Prepares > 0 {
 		s = fmt.Sprintf("%d prepares, %d promises, ", x.Prepares, x.Promises) + s
 	}

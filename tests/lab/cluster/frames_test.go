@@ -7,7 +7,8 @@ import (
 	"rollcall/control"
 )
 
-// Slot 0 leads five nodes, and proposes view 8 without slot 4. It needs the votes of two others.
+// TestExchangeCountsRounds checks the counts for a group of five in which slot 0 leads and proposes view 8 without slot
+// 4. The leader needs two votes besides its own.
 func TestExchangeCountsRounds(t *testing.T) {
 	ballot := control.NewBallot(0, 2, 0)
 	frame := func(m control.Frame) []Seen { return []Seen{{Frame: m}} }
@@ -28,20 +29,20 @@ func TestExchangeCountsRounds(t *testing.T) {
 		seen []Seen
 		want Exchange
 	}{
-		"at once": {slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3)), Exchange{Rounds: 1, Beats: 1, Echoes: 3}},
-		"the daemon looks late": {
+		"quorum in the first round": {slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3)), Exchange{Rounds: 1, Beats: 1, Echoes: 3}},
+		"the daemon announces the commit late": {
 			slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3), beat(5, 8, 7), echoes(5, 8, 1, 2, 3)),
 			Exchange{Rounds: 1, Beats: 1, Echoes: 3},
 		},
-		"a beat passes the echoes": {
+		"the next heartbeat overtakes the replies": {
 			slices.Concat(beat(4, 8, 7), beat(5, 8, 7), echoes(4, 8, 1, 2), echoes(5, 8, 1, 2, 3)),
 			Exchange{Rounds: 1, Beats: 1, Echoes: 2},
 		},
-		"echoes are lost": {
+		"replies are lost": {
 			slices.Concat(beat(4, 8, 7), echoes(4, 8, 1), beat(5, 8, 7), echoes(5, 8, 1, 2)),
 			Exchange{Rounds: 2, Beats: 2, Echoes: 3},
 		},
-		"another ballot's beat": {
+		"heartbeat of another ballot": {
 			slices.Concat(frame(control.Frame{Kind: control.KindBeat, Ballot: control.NewBallot(0, 1, 4), Round: 2, Ask: control.Ask{Seq: 8}}),
 				beat(4, 8, 7), echoes(4, 8, 1, 2)),
 			Exchange{Rounds: 1, Beats: 1, Echoes: 2},

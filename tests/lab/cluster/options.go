@@ -18,47 +18,64 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Options say what a cluster is made of. Zero values take the default given.
+// Options describes a cluster. A zero field selects the default.
 type Options struct {
-	Lab        string            `json:"lab"`
-	Nodes      int               `json:"nodes"`           // of one group
-	Groups     int               `json:"groups"`          // 1; several have a bridge each, joined by a router
-	PerGroup   int               `json:"per_group"`       // nodes of each of several groups, instead of Nodes
-	Interval   time.Duration     `json:"interval_ns"`     // between rounds; 10 ms or more, see fitting
-	Rounds     int               `json:"rounds"`          // unanswered before removal; 5
-	Attach     string            `json:"attach"`          // native
-	Pacer      string            `json:"pacer,omitempty"` // who keeps a leader's beat; the daemon's default
-	Transport  string            `json:"transport"`       // udp
-	FoundWait  time.Duration     `json:"found_wait_ns"`   // see quiet
-	AgentGrace time.Duration     `json:"agent_grace_ns"`  // the daemon's default
-	Quarantine int               `json:"quarantine"`      // removals that keep a node out; the daemon's default
-	IPv6       bool              `json:"ipv6"`            // frames over IPv6
-	Rails      int               `json:"rails"`           // interfaces of each node; 1
-	AttachOf   map[string]string `json:"attach_of,omitempty"`
-	EtherOf    []int             `json:"ether_of,omitempty"` // groups that use Ethernet where Transport is udp
-	Extra      string            `json:"extra,omitempty"`    // lines at the top of every configuration
-	Daemon     string            `json:"daemon"`             // path of rollcalld; see findDaemon
-	Tied       bool              `json:"tied"`               // daemons die with the process that starts them
-	Priority   int               `json:"priority,omitempty"` // real-time, with which daemons are started; 0: none
-	Machines   []string          `json:"machines,omitempty"` // nodes that run virtual machines, by StartVMD
-	Disks      bool              `json:"disks,omitempty"`    // these share the disks of their machines
+	Lab string `json:"lab"`
+	// Nodes is the number of nodes. With several groups it is computed from PerGroup.
+	Nodes int `json:"nodes"`
+	// Groups is the number of groups (default 1). Each has a bridge, and a router connects them.
+	Groups int `json:"groups"`
+	// PerGroup is the number of nodes in each group. It overrides Nodes.
+	PerGroup int `json:"per_group"`
+	// Interval is the time between heartbeat rounds. See defaultInterval.
+	Interval time.Duration `json:"interval_ns"`
+	// Rounds is the number of missed rounds after which a node is removed (default 5).
+	Rounds int `json:"rounds"`
+	// Attach is the daemons' attach setting (default native). AttachOf overrides it for single nodes.
+	Attach string `json:"attach"`
+	// Pacer is the daemons' pacer setting, which selects what sends a leader's heartbeats.
+	Pacer string `json:"pacer,omitempty"`
+	// Transport is the daemons' transport setting (default udp).
+	Transport string `json:"transport"`
+	// FoundWait is the daemons' found_wait setting. See defaultFoundWait.
+	FoundWait  time.Duration `json:"found_wait_ns"`
+	AgentGrace time.Duration `json:"agent_grace_ns"` // AgentGrace is the daemons' agent_grace setting.
+	// Quarantine is the number of removals after which a node is quarantined.
+	Quarantine int  `json:"quarantine"`
+	IPv6       bool `json:"ipv6"` // IPv6 makes the nodes send frames over IPv6.
+	// Rails is the number of interfaces of each node (default 1).
+	Rails    int               `json:"rails"`
+	AttachOf map[string]string `json:"attach_of,omitempty"`
+	// EtherOf lists the groups that use raw Ethernet although Transport is udp.
+	EtherOf []int `json:"ether_of,omitempty"`
+	// Extra is inserted at the top of every configuration file.
+	Extra  string `json:"extra,omitempty"`
+	Daemon string `json:"daemon"` // Daemon is the path of rollcalld. See findDaemon.
+	// Tied makes the daemons die with the process that starts them.
+	Tied bool `json:"tied"`
+	// Priority is the real-time priority at which daemons are started, or 0 for none.
+	Priority int `json:"priority,omitempty"`
+	// Machines lists the nodes that host VMs. See StartVMD.
+	Machines []string `json:"machines,omitempty"`
+	// Disks gives the VM hosts a shared directory for disks.
+	Disks bool `json:"disks,omitempty"`
 
 	// NoQuarantine turns quarantine and probation off, and overrides Quarantine.
 	NoQuarantine bool `json:"no_quarantine,omitempty"`
 }
 
-// foundersMax is how many nodes may found the cluster: one of three can crash without keeping
-// the others from founding.
+// foundersMax is the number of founders. With three, the cluster can bootstrap even if one has crashed.
 const foundersMax = 3
 
-// load is how many beats a second to members, with their answers, one processor carries
-// beside the daemons of all the nodes.
+// heartbeatsPerCPU is the number of heartbeats per second, with their replies, that one CPU can process while it also
+// runs the daemons.
 const load = 1600
 
-// intervals are those to choose from.
+// intervals lists the candidates for the default interval.
 var intervals = []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond}
 
-// fitting is the shortest interval at which so many processors keep up with so many nodes, or the longest there is.
+// defaultInterval returns the shortest interval that the CPUs can sustain for the given number of nodes, or the longest
+// candidate if they can sustain none.
 func fitting(nodes, processors int) time.Duration {
 	for _, i := range intervals {
 		if float64(nodes)/i.Seconds() <= float64(load*processors) {
@@ -68,16 +85,18 @@ func fitting(nodes, processors int) time.Duration {
 	return intervals[len(intervals)-1]
 }
 
-// quiet is how long founders wait before they found: as long as so many daemons take to load their programs, with
-// real-time priority. Until then messages are late, and more so what founders write down first, since the kernel's
-// threads that write to the disk have no such priority: a record took up to 2.2 s. Two founders that hear nothing of
-// each other for that long may both propose instance 1, and found the next.
+// defaultFoundWait returns how long founders wait before they bootstrap the cluster. It estimates the time that all
+// daemons need to load their BPF programs.
+//
+// The daemons load at real-time priority, which delays RPCs. It delays disk writes even more, because the kernel's
+// writeback threads have normal priority; writing a record has taken up to 2.2 s. Two founders that cannot communicate
+// for that long might both propose instance 1, and would then have to bootstrap another instance.
 func quiet(nodes, processors int) time.Duration {
-	const loads = 250 * time.Millisecond // of a processor, for each daemon
+	const loads = 250 * time.Millisecond // This is the CPU time that each daemon needs.
 	return min(max(500*time.Millisecond, time.Duration(nodes)*loads/time.Duration(processors)), 10*time.Second)
 }
 
-// settle fixes how many nodes there are, and says what is impossible in the numbers.
+// resolveSize computes the number of nodes and validates the size of the cluster.
 func (o *Options) settle() error {
 	if o.Groups == 0 {
 		o.Groups = 1
@@ -87,12 +106,12 @@ func (o *Options) settle() error {
 			o.Nodes = o.PerGroup
 		}
 		if o.Nodes < 1 || o.Nodes > control.Slots {
-			return fmt.Errorf("lab %s: %d nodes, must be 1 to %d, as many as a group has", o.Lab, o.Nodes, control.Slots)
+			return fmt.Errorf("lab %s: invalid number of nodes %d: a group must have 1 to %d nodes", o.Lab, o.Nodes, control.Slots)
 		}
 		return nil
 	}
 	if o.Groups < 0 || o.Groups > netlab.MaxSegments || o.PerGroup < 1 || o.PerGroup > netlab.MaxSegmentSize {
-		return fmt.Errorf("lab %s: %d groups of %d nodes, must be 1 to %d of 1 to %d", o.Lab, o.Groups, o.PerGroup, netlab.MaxSegments, netlab.MaxSegmentSize)
+		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes", o.Lab, o.Groups, o.PerGroup, netlab.MaxSegments, netlab.MaxSegmentSize)
 	}
 	o.Nodes = o.Groups * o.PerGroup
 	return nil
@@ -110,10 +129,10 @@ func (o *Options) complete() error {
 	nodes := o.network().Nodes
 	for _, name := range o.Machines {
 		if !slices.Contains(nodes, name) {
-			return fmt.Errorf("lab %s: no node %.80q to run virtual machines: it has %s to %s", o.Lab, name, nodes[0], nodes[len(nodes)-1])
+			return fmt.Errorf("lab %s has no node %.80q to host VMs; its nodes are %s to %s", o.Lab, name, nodes[0], nodes[len(nodes)-1])
 		}
 	}
-	// Longer than any leader's silence, in rounds as the daemon demands.
+	// The daemon requires found_wait to be longer than the time for which a leader may be silent.
 	o.FoundWait = cmp.Or(o.FoundWait, max(quiet(o.Nodes, runtime.NumCPU()), 2*time.Duration(o.Rounds+1)*o.Interval))
 	if o.Daemon == "" {
 		path, err := findDaemon()
@@ -130,7 +149,7 @@ func (o *Options) complete() error {
 	return nil
 }
 
-// network describes the network of the cluster: n01, n02, …
+// network returns the configuration of the cluster's network. The nodes are named n01, n02 and so on.
 func (o *Options) network() netlab.Config {
 	c := netlab.Config{Lab: o.Lab, IPv6: o.IPv6, Rails: o.Rails}
 	if o.Groups > 1 {
@@ -146,7 +165,7 @@ func (o *Options) network() netlab.Config {
 	return c
 }
 
-// findDaemon finds rollcalld beside the running program, or in the PATH.
+// findDaemon looks for rollcalld in the directory of the running program, and then in PATH.
 func findDaemon() (string, error) {
 	if self, err := os.Executable(); err == nil {
 		path := filepath.Join(filepath.Dir(self), "rollcalld")
@@ -156,12 +175,12 @@ func findDaemon() (string, error) {
 	}
 	path, err := exec.LookPath("rollcalld")
 	if err != nil {
-		return "", errors.New("find rollcalld: neither beside this program nor in the PATH; build it with: make build")
+		return "", errors.New("rollcalld was not found next to this program or in PATH; build it with: make build")
 	}
 	return path, nil
 }
 
-// config writes a node's configuration.
+// config returns the text of the node's configuration file.
 func (n *Node) config(o *Options, all []netlab.Node) string {
 	var b strings.Builder
 	line := func(key string, value any) {
@@ -190,7 +209,8 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 	}
 	for i := range all {
 		n := &all[i]
-		if len(groups) == 1 || len(groups[n.Segment]) == 0 { // of several groups the first node each
+		// With several groups, the founders are the first node of each group.
+		if len(groups) == 1 || len(groups[n.Segment]) == 0 {
 			found(n)
 		}
 		groups[n.Segment] = append(groups[n.Segment], n.Name)

@@ -20,27 +20,27 @@ import (
 	"rollcall/tests/lab/netlab"
 )
 
-// process is a daemon's identity: a number alone may come to mean another process.
+// process identifies a process. A PID is not enough, because the kernel reuses PIDs.
 type process struct {
 	PID   int    `json:"pid"`
-	Start uint64 `json:"start"` // clock ticks since the machine booted
+	Start uint64 `json:"start"` // Start is the start time in clock ticks since boot.
 }
 
-// errEnded says that a process is no more.
+// errNotRunning means that a process has exited.
 var errEnded = errors.New("not running")
 
-// identify reads when the process with the number started. One that was killed has ended when its last thread has:
-// until then its sockets are open, and its first thread may be gone before.
+// identify returns the identity of the running process with the given PID. A process counts as running until its last
+// thread exits, because its sockets stay open until then, even if the main thread is already a zombie.
 func identify(pid int) (process, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return process{}, fmt.Errorf("process %d: %w", pid, errEnded)
 	}
-	// The name in parentheses may hold anything; the first field behind it is the state, the 18th the number of
-	// threads, the 20th the start time (proc_pid_stat(5)).
+	// The command name in parentheses can contain any character. After it, field 1 is the state, field 18 the number of
+	// threads and field 20 the start time. See proc_pid_stat(5).
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 20 {
-		return process{}, fmt.Errorf("process %d: read its state: %d fields", pid, len(fields))
+		return process{}, fmt.Errorf("process %d: the stat file has only %d fields", pid, len(fields))
 	}
 	threads, err := strconv.Atoi(string(fields[17]))
 	if err != nil {
@@ -56,10 +56,10 @@ func identify(pid int) (process, error) {
 	return process{PID: pid, Start: start}, nil
 }
 
-// handle is a process that cannot be confused with another while the handle is open.
+// handle is a pidfd, which always refers to the same process.
 type handle int
 
-// open takes hold of the process, or says that it has ended.
+// open returns a handle for the process, or errNotRunning.
 func (p process) open() (handle, error) {
 	if p.PID <= 0 {
 		return -1, errEnded
@@ -83,7 +83,7 @@ func (h handle) signal(s syscall.Signal) error {
 	return nil
 }
 
-// wait returns when the process has ended.
+// wait waits until the process has exited.
 func (h handle) wait(within time.Duration) error {
 	end := time.Now().Add(within)
 	for {
@@ -95,7 +95,7 @@ func (h handle) wait(within time.Duration) error {
 		case err != nil && err != unix.EINTR:
 			return fmt.Errorf("wait for process: %w", err)
 		case left <= 0:
-			return fmt.Errorf("process did not end within %v", within)
+			return fmt.Errorf("the process did not exit within %v", within)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func (h handle) close() { unix.Close(int(h)) }
 
 func (n *Node) pidFile() string { return filepath.Join(n.Dir, "pid") }
 
-// process reads which process the node's daemon is, or was.
+// process returns the identity of the node's current or most recent daemon.
 func (n *Node) process() (process, error) {
 	p, err := recorded(n.pidFile())
 	if err != nil {
@@ -113,7 +113,7 @@ func (n *Node) process() (process, error) {
 	return p, nil
 }
 
-// recorded reads which process a file names.
+// readPIDFile returns the process identity that a file contains.
 func recorded(file string) (p process, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -123,12 +123,12 @@ func recorded(file string) (p process, err error) {
 		err = json.Unmarshal(b, &p)
 	}
 	if err != nil {
-		return p, fmt.Errorf("read which process it is: %w", err)
+		return p, fmt.Errorf("read pid file: %w", err)
 	}
 	return p, nil
 }
 
-// hold takes hold of the node's running daemon.
+// openDaemon returns a handle for the node's running daemon.
 func (n *Node) hold() (handle, error) {
 	p, err := n.process()
 	if err != nil {
@@ -141,7 +141,7 @@ func (n *Node) hold() (handle, error) {
 	return h, nil
 }
 
-// PID is the process number of the node's running daemon, or 0.
+// PID returns the process ID of the node's daemon, or 0 if it is not running.
 func (n *Node) PID() int {
 	h, err := n.hold()
 	if err != nil {
@@ -155,16 +155,16 @@ func (n *Node) PID() int {
 	return p.PID
 }
 
-// bootID is the file that says in which boot the node is: its daemons see it as the kernel's boot_id.
+// bootID returns the path of the file that the node's processes see as the kernel's boot_id.
 func (n *Node) bootID() string { return filepath.Join(n.Dir, "boot_id") }
 
-// newBoot begins another boot. Daemons of the last one keep theirs.
+// newBoot gives the node a new boot ID. It replaces the file, so processes of the previous boot keep the old ID.
 func (n *Node) newBoot() error {
 	if err := os.Remove(n.bootID()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("end the node's boot: %w", err)
+		return fmt.Errorf("remove boot ID: %w", err)
 	}
 	if err := os.WriteFile(n.bootID(), []byte(rand.Text()+"\n"), 0o444); err != nil {
-		return fmt.Errorf("name the node's boot: %w", err)
+		return fmt.Errorf("write boot ID: %w", err)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (n *Node) newBoot() error {
 // spawn starts the node's daemon in its namespace.
 func (c *Cluster) spawn(n *Node) error {
 	if pid := n.PID(); pid != 0 {
-		return fmt.Errorf("its daemon runs already, as process %d", pid)
+		return fmt.Errorf("the daemon is already running as process %d", pid)
 	}
 	d, err := c.launch(n, n.build, n.Log())
 	if err != nil {
@@ -190,11 +190,11 @@ func (c *Cluster) spawn(n *Node) error {
 		testbridge.Reap(d)
 		return n.diedSaying()
 	}
-	go testbridge.Reap(d) // so that no zombie stays
+	go testbridge.Reap(d) // Avoid leaving a zombie.
 	return nil
 }
 
-// launch starts one of the node's programs in its namespace, where it finds its configuration.
+// launch starts a program in the node's namespace and passes it the node's configuration file.
 func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 	said, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
 	if err != nil {
@@ -219,33 +219,33 @@ func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 	return d, nil
 }
 
-// answers returns when the node's daemon does what it is asked by its socket, or has ended without.
+// waitForAPI waits until the node's daemon answers a status request. It fails if the daemon exits first.
 func (n *Node) answers(ctx context.Context) error {
 	h, err := n.hold()
 	if err != nil {
 		return n.diedSaying()
 	}
 	defer h.close()
-	const apart = 20 * time.Millisecond // between attempts, which no event calls for
+	const apart = 20 * time.Millisecond // Poll, because there is no event to wait for.
 	for client := n.Client(); ; {
 		_, err := client.Status(ctx)
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return fmt.Errorf("its daemon does not answer at %s: %w; it said last: %s", n.Socket(), context.Cause(ctx), n.LogTail(1))
+			return fmt.Errorf("the daemon does not answer at %s: %w; last log line: %s", n.Socket(), context.Cause(ctx), n.LogTail(1))
 		case h.wait(apart) == nil:
 			return n.diedSaying()
 		}
 	}
 }
 
-// diedSaying is the error of a daemon that ended when it was to run.
+// startupError returns the error for a daemon that exited during startup.
 func (n *Node) diedSaying() error {
-	return fmt.Errorf("its daemon ended at once; it said last: %s", n.LogTail(1))
+	return fmt.Errorf("the daemon exited during startup; last log line: %s", n.LogTail(1))
 }
 
-// LogTail returns the last lines that the node's daemon wrote.
+// LogTail returns the last lines of the daemon's log.
 func (n *Node) LogTail(lines int) string {
 	b, err := os.ReadFile(n.Log())
 	if err != nil {
@@ -255,8 +255,12 @@ func (n *Node) LogTail(lines int) string {
 	return string(bytes.Join(all[max(0, len(all)-lines):], []byte("\n")))
 }
 
-// Daemon tells how the node's daemon fares: running, stopped, ended (its kernel may answer
-// still) or off (nothing is left of the node but its files).
+// Daemon returns the state of the node's daemon:
+//
+//   - "running"
+//   - "stopped": it has received SIGSTOP.
+//   - "ended": it has exited, but its BPF programs may still reply.
+//   - "off": only the node's files remain.
 func (n *Node) Daemon() string {
 	pid := n.PID()
 	if pid == 0 {
@@ -277,22 +281,22 @@ func (n *Node) Daemon() string {
 	return "running"
 }
 
-// turns is for how many milliseconds a thread keeps a processor from others of the same real-time priority.
+// timesliceSysctl holds the SCHED_RR time slice in milliseconds. It applies to the whole host.
 const turns = "/proc/sys/kernel/sched_rr_timeslice_ms"
 
-// TakeTurns has the daemons of many nodes, which share the processors of one host, give way to each other soon: while
-// some load their programs, the leader's is to look in time. Undo puts back what was there.
+// ShortenTimeslice sets the host's SCHED_RR time slice to 2 ms, so that the leader's daemon gets a CPU in time while
+// other daemons load their BPF programs. The returned function restores the previous value.
 func TakeTurns() (undo func() error, err error) {
 	was, err := os.ReadFile(turns)
 	if err != nil {
-		return nil, fmt.Errorf("read how long threads keep a processor: %w", err)
+		return nil, fmt.Errorf("read the SCHED_RR time slice: %w", err)
 	}
 	if err := os.WriteFile(turns, []byte("2"), 0); err != nil {
-		return nil, fmt.Errorf("have threads take shorter turns: %w", err)
+		return nil, fmt.Errorf("shorten the SCHED_RR time slice: %w", err)
 	}
 	return func() error {
 		if err := os.WriteFile(turns, was, 0); err != nil {
-			return fmt.Errorf("have threads take turns as before: %w", err)
+			return fmt.Errorf("restore the SCHED_RR time slice: %w", err)
 		}
 		return nil
 	}, nil

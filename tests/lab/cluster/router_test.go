@@ -13,12 +13,11 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestNativeXDPAnswersAcrossTheRouter lets the kernel of a node answer the beats of a node on
-// another bridge: the answer goes back to the router, which the frame came from, and its
-// addresses to the leader.
+// TestNativeXDPAnswersAcrossTheRouter checks that a node's XDP program can reply to a leader on another bridge. The
+// reply must go to the router's MAC address and to the leader's IP address.
 func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 	if os.Geteuid() != 0 {
-		missing(t, "needs root to make network namespaces")
+		missing(t, "root is required to create network namespaces")
 	}
 	for name, ipv6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
@@ -78,14 +77,15 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 				},
 			}
 			leader.Stamp(0)
-			for try := 1; ; try++ { // some are lost while ports and neighbours come up
+			// Retry, because frames are lost while ports come up and neighbors are resolved.
+			for try := 1; ; try++ {
 				err := c.network.Inside(nodes[0].Name, func() error { return errors.Join(leader.Apply(beat), leader.Trouble()) })
 				wake, waited := leader.Wait(leader.Now().Add(100 * time.Millisecond))
 				if waited == nil && wake[0]&control.WakeQuorum != 0 {
 					return
 				}
 				if try == 100 {
-					t.Fatalf("no vote came across the router: %v, %v; the leader counts %v, the member %v", err, waited, leader.Stats(), planes[1].Stats())
+					t.Fatalf("no vote crossed the router: %v, %v; leader stats %v, member stats %v", err, waited, leader.Stats(), planes[1].Stats())
 				}
 			}
 		})

@@ -10,8 +10,9 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Seated waits until as many nodes that run have seats above the groups as there are seats, spread over the groups,
-// founders among them, and none is about to get or to lose one, which would be another epoch.
+// WaitForSeats waits until the assignment of top-level seats is stable, so that no further epoch will be committed to
+// change it. In that state all seats belong to running nodes, they are spread evenly over the groups, and every running
+// founder has one.
 func (c *Cluster) Seated(ctx context.Context) error {
 	var last map[int]seated
 	for {
@@ -25,14 +26,14 @@ func (c *Cluster) Seated(ctx context.Context) error {
 			for _, in := range last {
 				names, awaits = append(names, in.names...), awaits || in.awaits
 			}
-			return fmt.Errorf("wait until %d nodes have seats above the groups, founders first: %w; seats have %s, others are awaited: %t", control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), awaits)
+			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t", control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), awaits)
 		}
 		last = groups
 		pause(ctx)
 	}
 }
 
-// spread reports whether nobody is to get or to lose a seat.
+// seatsStable reports whether no node is about to gain or lose a seat.
 func (c *Cluster) spread(groups map[int]seated) bool {
 	up, all, fewest, most := 0, 0, control.SeatsWanted, 0
 	for segment, in := range groups {
@@ -48,7 +49,7 @@ func (c *Cluster) spread(groups map[int]seated) bool {
 	return up > 0 && all == min(up, control.SeatsWanted) && most < fewest+2
 }
 
-// founderOf is the founder among the nodes of a group, if one is.
+// founderOf returns the name of the founder in a group, or "" if the group has none.
 func (c *Cluster) founderOf(segment int) string {
 	if segment >= foundersMax {
 		return ""
@@ -56,21 +57,21 @@ func (c *Cluster) founderOf(segment int) string {
 	return c.Groups()[segment][0]
 }
 
-// seated is who of a group has seats above it.
+// groupSeats describes the top-level voters of one group.
 type seated struct {
-	up     []string // nodes whose daemons answer
-	names  []string // those that have seats
-	awaits bool     // one of them waits for something, or one that asked for a seat
+	up     []string // up lists the nodes whose daemons answer.
+	names  []string // names lists the nodes that have a seat.
+	awaits bool     // pending is set if a node that has or has requested a seat is still waiting for something.
 }
 
-// seats lists by group who has a seat.
+// seats returns the top-level voters of each group.
 func (c *Cluster) seats(ctx context.Context) map[int]seated {
 	var mu sync.Mutex
 	seats := map[int]seated{}
 	_ = c.each(c.Names(), func(n *Node) error {
 		d, err := n.Client().Status(ctx)
 		if err != nil {
-			return nil // it has none, as far as anybody can tell
+			return nil // Treat an unreachable node as having no seat.
 		}
 		mu.Lock()
 		defer mu.Unlock()

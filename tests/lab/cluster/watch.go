@@ -14,30 +14,29 @@ import (
 	"rollcall/view/publish"
 )
 
-// retry is how often a daemon that does not answer is tried again: no event tells when one
-// begins to listen.
+// retryInterval is the time between attempts to reach a daemon. There is no event for a daemon starting to listen.
 const retry = 20 * time.Millisecond
 
-// Sight is what a node's daemon last said. While the daemon is unreachable View is nil.
+// NodeState is what a node's daemon has reported. View is nil while the daemon is unreachable.
 type Sight struct {
 	View   *publish.Document
-	Events []publish.EventDocument // all that it told since the watch began, across restarts
-	Err    error                   // why it is unreachable
+	Events []publish.EventDocument // Events holds all events since the watch started, across daemon restarts.
+	Err    error                   // Err is the reason why the daemon is unreachable.
 }
 
-// Watch follows what nodes say, on their own streams.
+// Watch follows the view stream and the event stream of each node.
 type Watch struct {
 	nodes   map[string]*Node
-	placing bool // nodes run virtual machines, for which another epoch may follow any at once
+	placing bool // hasVMs is set if nodes host VMs. A placement can then cause a new epoch at any time.
 
 	stopViews, stopEvents func()
 
 	mu      sync.Mutex
 	sights  map[string]*Sight
-	changed chan struct{} // closed at the next change
+	changed chan struct{} // changed is closed at the next change.
 }
 
-// Watch begins to follow the named nodes, until Stop.
+// Watch starts following the named nodes. The caller must call Stop.
 func (c *Cluster) Watch(names ...string) (*Watch, error) {
 	w := &Watch{placing: len(c.options.Machines) > 0, nodes: map[string]*Node{}, sights: map[string]*Sight{}, changed: make(chan struct{})}
 	for _, name := range names {
@@ -51,7 +50,7 @@ func (c *Cluster) Watch(names ...string) (*Watch, error) {
 	return w, nil
 }
 
-// follow reads one stream of each node, until stop.
+// follow runs stream for each node until the caller calls stop.
 func (w *Watch) follow(stream func(context.Context, *Node)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -70,8 +69,8 @@ func (w *Watch) Stop() {
 	w.stopEvents()
 }
 
-// EventsOnly has the watch see no views until resume is called. Each daemon would send its view when its lease ends: in
-// the middle of what is to be timed, and on the processors that all share.
+// EventsOnly closes the view streams until the caller calls resume. Otherwise each daemon would send its view when its
+// lease expires, and would use the shared CPUs in the middle of a timed crash.
 func (w *Watch) EventsOnly() (resume func()) {
 	w.stopViews()
 	for name := range w.nodes {
@@ -89,7 +88,8 @@ func (w *Watch) views(ctx context.Context, n *Node) {
 	}
 }
 
-// events counts on a daemon's numbers beginning anew when it starts.
+// events follows a node's event stream. It identifies an event by its number and time, because a restarted daemon
+// reuses numbers.
 func (w *Watch) events(ctx context.Context, n *Node) {
 	type told struct {
 		number uint64
@@ -125,19 +125,19 @@ func (w *Watch) note(name string, change func(*Sight)) {
 	w.changed = make(chan struct{})
 }
 
-// Sight returns what the node said up to now.
+// State returns what the node has reported so far.
 func (w *Watch) Sight(name string) Sight {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.sights[name]
 	if s == nil {
-		return Sight{Err: fmt.Errorf("node %s is not watched", name)}
+		return Sight{Err: fmt.Errorf("node %s is not being watched", name)}
 	}
 	return Sight{View: s.View, Events: slices.Clip(s.Events), Err: s.Err}
 }
 
-// Until returns when ok holds for what every one of the named nodes said. The error, when ctx
-// ends first or a node's daemon has ended, says what was waited for and what each node said.
+// Until waits until ok returns true for each of the named nodes. It fails if ctx is done or if the daemon of one of
+// these nodes exits. The error includes what, which describes the condition, and the state of the nodes.
 func (w *Watch) Until(ctx context.Context, what string, names []string, ok func(name string, s Sight) bool) error {
 	return w.UntilAll(ctx, what, names, func(sights map[string]Sight) bool {
 		for name, s := range sights {
@@ -149,7 +149,7 @@ func (w *Watch) Until(ctx context.Context, what string, names []string, ok func(
 	})
 }
 
-// UntilAll is Until for a condition on all the named nodes together.
+// UntilAll is like Until, but evaluates one condition over all the named nodes.
 func (w *Watch) UntilAll(ctx context.Context, what string, names []string, ok func(map[string]Sight) bool) error {
 	for {
 		w.mu.Lock()
@@ -173,7 +173,7 @@ func (w *Watch) UntilAll(ctx context.Context, what string, names []string, ok fu
 	}
 }
 
-// ended says which of the unreachable daemons does not run any more.
+// exitedDaemon returns an error if one of the unreachable daemons has exited.
 func (w *Watch) ended(sights map[string]Sight) error {
 	for name, s := range sights {
 		n := w.nodes[name]
@@ -181,13 +181,13 @@ func (w *Watch) ended(sights map[string]Sight) error {
 			continue
 		}
 		if _, err := n.process(); err == nil && n.PID() == 0 {
-			return fmt.Errorf("the daemon of %s has ended; it said last:\n%s", name, n.LogTail(5))
+			return fmt.Errorf("the daemon of %s has exited; its log ends with:\n%s", name, n.LogTail(5))
 		}
 	}
 	return nil
 }
 
-// tell says what each node said last.
+// describe formats the last state of each node.
 func (w *Watch) tell(names []string, sights map[string]Sight) string {
 	var b strings.Builder
 	for _, name := range names {
@@ -196,7 +196,7 @@ func (w *Watch) tell(names []string, sights map[string]Sight) string {
 		case d == nil && s.Err != nil:
 			fmt.Fprintf(&b, "  %s: %v; its log ends with:\n%s\n", name, s.Err, w.nodes[name].LogTail(3))
 		case d == nil:
-			fmt.Fprintf(&b, "  %s: said nothing\n", name)
+			fmt.Fprintf(&b, "  %s: no view received\n", name)
 		default:
 			fmt.Fprintf(&b, "  %s: instance %d epoch %d hash %s leader %s valid %v members %s\n",
 				name, d.Instance, d.Epoch, d.Hash, d.Leader, d.Valid, strings.Join(Members(d), ","))
@@ -205,7 +205,7 @@ func (w *Watch) tell(names []string, sights map[string]Sight) string {
 	return b.String()
 }
 
-// Members lists the names of those in the view, sorted.
+// Members returns the sorted names of the members of a view.
 func Members(d *publish.Document) []string {
 	var names []string
 	for _, m := range d.Members {
@@ -217,7 +217,7 @@ func Members(d *publish.Document) []string {
 	return names
 }
 
-// Agree reports whether all sights show the same valid view and its members are exactly these.
+// Agree reports whether all nodes have the same valid view, with exactly the given members.
 func Agree(sights map[string]Sight, members []string) bool {
 	want := slices.Sorted(slices.Values(members))
 	var first *publish.Document
@@ -226,7 +226,7 @@ func Agree(sights map[string]Sight, members []string) bool {
 		switch {
 		case d == nil || !d.Valid || d.Epoch == 0:
 			return false
-		case first != nil: // of one hash, so it has the same members
+		case first != nil: // The same hash implies the same members.
 			if d.Instance != first.Instance || d.Epoch != first.Epoch || d.Hash != first.Hash {
 				return false
 			}
@@ -239,15 +239,14 @@ func Agree(sights map[string]Sight, members []string) bool {
 	return first != nil
 }
 
-// Agreed waits until all the named nodes show one valid view whose members they are, and
-// returns it.
+// Agreed waits until the named nodes share a valid view in which they are the only members, and returns that view.
 func (w *Watch) Agreed(ctx context.Context, names ...string) (*publish.Document, error) {
-	return w.agreed(ctx, "agree that they are the members", names, func(*publish.Document) bool { return true })
+	return w.agreed(ctx, "share a view in which they are the only members", names, func(*publish.Document) bool { return true })
 }
 
-// Settled is Agreed, and that all the nodes show each other as alive.
+// AllAlive is like Agreed, but also waits until every node reports all members as alive.
 func (w *Watch) Settled(ctx context.Context, names ...string) (*publish.Document, error) {
-	return w.agreed(ctx, "see each other alive", names, func(d *publish.Document) bool { return d.Counts[view.Alive] == len(names) })
+	return w.agreed(ctx, "report each other as alive", names, func(d *publish.Document) bool { return d.Counts[view.Alive] == len(names) })
 }
 
 func (w *Watch) agreed(ctx context.Context, what string, names []string, also func(*publish.Document) bool) (*publish.Document, error) {
@@ -268,36 +267,39 @@ func (w *Watch) agreed(ctx context.Context, what string, names []string, also fu
 	return d, err
 }
 
-// Install is a node's installing of a view.
+// Install records when a node installed a view.
 type Install struct {
 	Node string
 	At   control.Time
 }
 
-// Removal is the change that took nodes out of the cluster view, put together from what all
-// survivors recorded. All nodes of a lab share one clock.
+// Removal describes how nodes were removed from the cluster view. It combines the events of all survivors, whose times
+// are comparable because all nodes of a lab share one clock.
 type Removal struct {
-	Fault    control.Time
-	Record   publish.EventDocument // of the leader that decided it: of the group, of the top where the whole group went
-	Epoch    publish.EventDocument // of the leader of the top; where the cluster has one group it is Record
-	Installs []Install             // of the first epoch without the nodes, by the survivors, the first one first
+	// Fault is the time of the crash.
+	Fault control.Time
+	// Record is the event of the leader that declared the failure. That is the group's leader, or the root if the whole
+	// group failed.
+	Record publish.EventDocument
+	Epoch  publish.EventDocument // Epoch is the event of the root. It equals Record in a cluster with one group.
+	// Installs lists when each survivor installed its first epoch without the nodes, earliest first.
+	Installs []Install
 }
 
-// First is the first survivor that installed the view.
+// First returns the earliest installation of the view.
 func (r *Removal) First() Install { return r.Installs[0] }
 
-// Last is the last survivor that installed the view.
+// Last returns the latest installation of the view.
 func (r *Removal) Last() Install { return r.Installs[len(r.Installs)-1] }
 
-// Decided is the time from the fault to the decision on the first epoch without the nodes.
+// Decided returns the time from the fault to the commit of the first epoch without the nodes.
 func (r *Removal) Decided() time.Duration { return r.Since(control.Time(r.Epoch.CommitNS)) }
 
-// Since is the time from the fault.
+// Since returns the time from the fault to t.
 func (r *Removal) Since(t control.Time) time.Duration { return t.Since(r.Fault) }
 
-// Removed waits until every survivor has installed an epoch in which the first of the
-// crashed nodes is missing, and returns its story. It is an error if survivors installed
-// different ones.
+// Removed waits until every survivor has installed an epoch that removes at least one of the crashed nodes. It returns
+// an error if the survivors installed conflicting views.
 func (w *Watch) Removed(ctx context.Context, fault control.Time, crashed, survivors []string) (*Removal, error) {
 	var r *Removal
 	var wrong error
@@ -313,14 +315,15 @@ func (w *Watch) Removed(ctx context.Context, fault control.Time, crashed, surviv
 	return r, err
 }
 
-// together reports whether nodes are in one group.
+// sameGroup reports whether two nodes are in the same group.
 func (w *Watch) together(a, b string) bool {
 	x, y := w.nodes[a], w.nodes[b]
 	return x != nil && y != nil && x.Segment == y.Segment
 }
 
-// removal returns nothing while a survivor has not installed such an epoch, or nobody has told who
-// decided it, in the group, if survivors are in it, and at the top.
+// removal builds a Removal from the survivors' events. It returns nil, nil until every survivor has installed the epoch
+// and the root has reported the commit. If group is set, the crashed nodes' group has survivors, and its leader must
+// have reported a commit too.
 func removal(fault control.Time, crashed []string, group, placing bool, sights map[string]Sight) (*Removal, error) {
 	r := &Removal{Fault: fault}
 	var first *publish.EventDocument
@@ -348,8 +351,8 @@ func removal(fault control.Time, crashed []string, group, placing bool, sights m
 		if first == nil {
 			first = installed
 		}
-		// Of several groups' epochs one may be skipped, and of those that place virtual machines: of two nodes the
-		// numbers may differ.
+		// A node can skip an epoch if the cluster has several groups or places VMs, so the survivors' epoch numbers may
+		// differ in those cases.
 		if e := installed; e.Instance != first.Instance || e.Level == 0 && !placing && e.To != first.To || e.To == first.To && e.Hash != first.Hash {
 			return nil, fmt.Errorf("survivors disagree: %s installed %d.%d %s, %s installed %d.%d %s",
 				first.Node, first.Instance, first.To, first.Hash, e.Node, e.Instance, e.To, e.Hash)

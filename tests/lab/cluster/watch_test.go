@@ -13,9 +13,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// daemon is a fake that says what a test wants.
+// fakeDaemon serves the view and the events that a test sets.
 type daemon struct {
-	publish.Source // nil: nobody asks for anything else
+	publish.Source // Source is nil, because the tests call no other method.
 	publish.Signal
 	mu     sync.Mutex
 	view   publish.Document
@@ -41,7 +41,7 @@ func (d *daemon) say(v publish.Document, events ...publish.EventDocument) {
 	d.Raise()
 }
 
-// serve serves the fake at the node's socket until the test or the context ends.
+// serve serves the fake daemon on the node's socket until ctx is done.
 func (d *daemon) serve(ctx context.Context, t *testing.T, n *Node) (done chan struct{}) {
 	t.Helper()
 	l, err := publish.Listen(n.Socket())
@@ -86,11 +86,11 @@ func TestAgreedWaitsForTheLast(t *testing.T) {
 	all["b"].say(document(3, "a", "b", "c"))
 	all["c"].say(document(2, "a", "b", "c"))
 	behind := func(s map[string]Sight) bool { return s["c"].View != nil && s["c"].View.Epoch == 2 }
-	must.Do(t, w.UntilAll(t.Context(), "c is seen", []string{"c"}, behind))
+	must.Do(t, w.UntilAll(t.Context(), "c reports epoch 2", []string{"c"}, behind))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := w.Agreed(ctx, "a", "b", "c"); err == nil || !strings.Contains(err.Error(), "c: instance 1 epoch 2") {
-		t.Errorf("agreed, or does not say who is behind: %v", err)
+		t.Errorf("Agreed returned %v, want an error that names the lagging node", err)
 	}
 	all["c"].say(document(3, "a", "b", "c"))
 	if d, err := w.Agreed(t.Context(), "a", "b", "c"); err != nil || d.Epoch != 3 {
@@ -98,7 +98,8 @@ func TestAgreedWaitsForTheLast(t *testing.T) {
 	}
 }
 
-// TestEventsOnly: no view is seen meanwhile, not even the last one, and the newest afterwards.
+// TestEventsOnly checks that the watch has no view while it is paused, not even the previous one, and that it gets the
+// latest view when it resumes.
 func TestEventsOnly(t *testing.T) {
 	c, all := fakes(t, "a")
 	w, err := c.Watch("a")
@@ -109,9 +110,9 @@ func TestEventsOnly(t *testing.T) {
 	must.Do(t, err)
 	resume := w.EventsOnly()
 	all["a"].say(document(2, "a"), publish.EventDocument{Kind: "installed", AtNS: 1})
-	must.Do(t, w.Until(t.Context(), "the event is seen", []string{"a"}, func(_ string, s Sight) bool { return len(s.Events) == 1 }))
+	must.Do(t, w.Until(t.Context(), "the event arrives", []string{"a"}, func(_ string, s Sight) bool { return len(s.Events) == 1 }))
 	if d := w.Sight("a").View; d != nil {
-		t.Errorf("sees epoch %d", d.Epoch)
+		t.Errorf("the paused watch has epoch %d", d.Epoch)
 	}
 	resume()
 	if d, err := w.Agreed(t.Context(), "a"); err != nil || d.Epoch != 2 {
@@ -134,13 +135,13 @@ func TestAgree(t *testing.T) {
 		sights map[string]Sight
 		want   bool
 	}{
-		"same":         {sights(good, good), true},
-		"lease ended":  {sights(good, ended), false},
-		"other hash":   {sights(good, otherHash), false},
-		"other epoch":  {sights(good, otherEpoch), false},
-		"other member": {sights(good, document(3, "a", "c")), false},
-		"nothing said": {map[string]Sight{"a": {View: &good}, "b": {}}, false},
-		"nobody":       {nil, false},
+		"same":          {sights(good, good), true},
+		"lease expired": {sights(good, ended), false},
+		"other hash":    {sights(good, otherHash), false},
+		"other epoch":   {sights(good, otherEpoch), false},
+		"other member":  {sights(good, document(3, "a", "c")), false},
+		"no view yet":   {map[string]Sight{"a": {View: &good}, "b": {}}, false},
+		"nobody":        {nil, false},
 	} {
 		if got := Agree(tc.sights, []string{"b", "a"}); got != tc.want {
 			t.Errorf("%s: %v", name, got)
@@ -158,7 +159,7 @@ func TestRemovedTellsTheStory(t *testing.T) {
 	}
 	decided := installed("a", 1500, "c")
 	decided.VerdictNS, decided.CommitNS, decided.RoundsUsed = 1300, 1400, 1
-	all["a"].say(publish.Document{}, installed("a", 900, "c"), decided) // the first was before the fault
+	all["a"].say(publish.Document{}, installed("a", 900, "c"), decided) // The first event precedes the fault.
 	all["b"].say(publish.Document{}, installed("b", 1700, "c"))
 	r, err := w.Removed(t.Context(), 1000, []string{"c"}, []string{"a", "b"})
 	must.Do(t, err)
@@ -171,7 +172,7 @@ func TestRemovedTellsTheStory(t *testing.T) {
 	all["a"].say(publish.Document{}, installed("a", 2600, "d"))
 	all["b"].say(publish.Document{}, other)
 	if _, err := w.Removed(t.Context(), 2000, []string{"d"}, []string{"a", "b"}); err == nil || !strings.Contains(err.Error(), "disagree") {
-		t.Errorf("two views for one number: %v", err)
+		t.Errorf("Removed returned %v for two different views of one epoch", err)
 	}
 }
 
@@ -189,13 +190,13 @@ func TestWatchOutlivesADaemon(t *testing.T) {
 		event.AtNS = life
 		d.say(document(life, "a"), event)
 		done := d.serve(ctx, t, n)
-		err := w.Until(t.Context(), "the daemon is seen", []string{"a"}, func(_ string, s Sight) bool {
+		err := w.Until(t.Context(), "the daemon is reachable", []string{"a"}, func(_ string, s Sight) bool {
 			return s.View != nil && s.View.Epoch == life && len(s.Events) == int(life)
 		})
 		must.Do(t, err)
 		end()
 		<-done
-		err = w.Until(t.Context(), "it is missed", []string{"a"}, func(_ string, s Sight) bool { return s.View == nil && s.Err != nil })
+		err = w.Until(t.Context(), "the daemon is unreachable", []string{"a"}, func(_ string, s Sight) bool { return s.View == nil && s.Err != nil })
 		must.Do(t, err)
 	}
 }
@@ -207,7 +208,7 @@ func TestEndedDaemonEndsTheWait(t *testing.T) {
 	w, err := (&Cluster{nodes: []*Node{n}}).Watch("a")
 	must.Do(t, err)
 	defer w.Stop()
-	if _, err := w.Agreed(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "has ended") {
-		t.Errorf("waited for a daemon that has ended: %v", err)
+	if _, err := w.Agreed(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "has exited") {
+		t.Errorf("Agreed returned %v for a daemon that has exited", err)
 	}
 }

@@ -1,4 +1,4 @@
-// Package flood sends a node frames that it must not serve, as many as one processor can.
+// Package flood sends invalid frames to a lab node as fast as one CPU can, to check that the node rejects them.
 package flood
 
 import (
@@ -20,20 +20,25 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// Kinds lists what can be sent: random bytes; frames of the cluster signed with another key;
-// frames of another cluster that has the same key; beats and echoes of the cluster as they
-// crossed the bridge shortly before.
+// Kinds returns the kinds of flood:
+//
+//   - garbage: random bytes
+//   - forged: the cluster's frames, signed with a different key
+//   - foreign: frames of a different cluster that has the same key
+//   - replayed: heartbeats and replies that recently crossed the bridge
 func Kinds() []string { return []string{"garbage", "forged", "foreign", "replayed"} }
 
-// Result is what became of a flood.
+// Result is the outcome of a flood.
 type Result struct {
-	Sent    uint64            `json:"sent"`
-	Packets int               `json:"packets"` // different ones, sent in turn
-	Took    time.Duration     `json:"took_ns"`
-	Counted map[string]uint64 `json:"counted"` // at the target while it lasted, by reason, its regular frames as well
+	Sent uint64 `json:"sent"`
+	// Packets is the number of distinct packets, which were sent in rotation.
+	Packets int           `json:"packets"`
+	Took    time.Duration `json:"took_ns"`
+	// Counted holds the increase of the target's frame counters by reason, including regular traffic.
+	Counted map[string]uint64 `json:"counted"`
 }
 
-// Refused is how many frames were counted as refused.
+// Refused returns the number of frames that the target rejected.
 func (r *Result) Refused() (n uint64) {
 	for reason := range control.Reasons {
 		if reason.Refuses() {
@@ -44,12 +49,13 @@ func (r *Result) Refused() (n uint64) {
 }
 
 const (
-	listen = 200 * time.Millisecond // for frames to forge or replay, and ten rounds more
-	most   = 512                    // different packets, sent in turn
-	burst  = 64                     // packets between looks at the clock
+	// captureTime, plus ten rounds, is how long to capture frames to forge or replay.
+	listen = 200 * time.Millisecond
+	most   = 512 // packetsMax limits the number of distinct packets.
+	burst  = 64  // burst is the number of packets to send between checks of the clock.
 )
 
-// Send floods a node from the namespace of another one for a while.
+// Send floods node to from the namespace of node from for the given time.
 func Send(ctx context.Context, c *cluster.Cluster, kind, from, to string, during time.Duration) (*Result, error) {
 	target, err := c.Node(to)
 	if err != nil {
@@ -73,7 +79,7 @@ func Send(ctx context.Context, c *cluster.Cluster, kind, from, to string, during
 	runtime.LockOSThread()
 	for ctx.Err() == nil && r.Took < during {
 		for range burst {
-			// What the target's stack says of earlier packets is no failure of this one.
+			// ECONNREFUSED reports an ICMP error for an earlier packet, so it is not a failure of this one.
 			if _, err := unix.Write(fd, packets[r.Sent%uint64(len(packets))]); err == nil || errors.Is(err, unix.ECONNREFUSED) {
 				r.Sent++
 			}
@@ -93,7 +99,7 @@ func Send(ctx context.Context, c *cluster.Cluster, kind, from, to string, during
 	return r, nil
 }
 
-// packets makes what is sent.
+// packets builds the packets for a kind of flood.
 func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte, err error) {
 	switch kind {
 	case "garbage":
@@ -110,7 +116,7 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 		return all, nil
 	case "forged", "foreign", "replayed":
 	default:
-		return nil, fmt.Errorf("flood of %q: %s", kind, strings.Join(Kinds(), ", "))
+		return nil, fmt.Errorf("unknown kind of flood %q: use one of %s", kind, strings.Join(Kinds(), ", "))
 	}
 	keys, err := c.Keys()
 	if err != nil {
@@ -129,7 +135,7 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 	for i := range seen {
 		f := seen[i].Frame
 		if kind == "replayed" && f.Kind != control.KindBeat && f.Kind != control.KindEcho {
-			continue // a probe or a prepare is answered however old
+			continue // Nodes answer probes and prepares regardless of their age.
 		}
 		if kind == "foreign" {
 			f.Cluster++
@@ -137,12 +143,12 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 		all = append(all, dataplane.AppendFrame(nil, &f, keys))
 	}
 	if len(all) == 0 {
-		return nil, errors.New("flood: no frame of the cluster crossed the bridge; is it up?")
+		return nil, errors.New("no protocol frames were captured for the flood; check that the cluster is running")
 	}
 	return all, nil
 }
 
-// dial opens a UDP socket in the namespace of one node that is connected to another node.
+// dial opens a UDP socket in the namespace of one node and connects it to another node.
 func dial(c *cluster.Cluster, from string, to *cluster.Node) (fd int, err error) {
 	err = c.Network().Inside(from, func() error {
 		ip := net.IP(to.IPv4.AsSlice())

@@ -1,4 +1,4 @@
-// Package hog starves this machine of processor time, as badly written jobs do.
+// Package hog starves the host of CPU time, as a badly behaved job would.
 package hog
 
 import (
@@ -16,14 +16,14 @@ import (
 	"rollcall/cmd/testbridge"
 )
 
-// kind is what the threads of a load do on each CPU.
+// kind describes a kind of CPU load.
 type kind struct {
-	threads int // on each CPU
+	threads int // threads is the number of threads per CPU.
 	policy  testbridge.Policy
 	work    func()
 }
 
-// Priority is the real-time priority of those that have one, below the daemons'.
+// Priority is the real-time priority of the fifo load. It is lower than the daemons' priority.
 const Priority = 10
 
 var kinds = map[string]kind{
@@ -33,30 +33,31 @@ var kinds = map[string]kind{
 	"timers": {16, testbridge.Nice(0), storm},
 }
 
-// Kinds lists the kinds of load: busy threads of the default policy, of nice -20 and of
-// SCHED_FIFO, and threads that are woken by timers all the time.
+// Kinds returns the kinds of load: busy loops at normal priority (busy), at nice -20 (nice) or under SCHED_FIFO (fifo),
+// and threads that timers wake constantly (timers).
 func Kinds() []string { return slices.Sorted(maps.Keys(kinds)) }
 
-// Run loads the first so many CPUs for a while.
+// Run puts the named load on the first cpus CPUs for the given time.
 func Run(name string, cpus int, during time.Duration) error {
 	k, ok := kinds[name]
 	if !ok {
-		return fmt.Errorf("load %q: %s", name, strings.Join(Kinds(), ", "))
+		return fmt.Errorf("unknown kind of load %q: use one of %s", name, strings.Join(Kinds(), ", "))
 	}
 	if cpus < 1 || cpus > runtime.NumCPU() {
-		return fmt.Errorf("%d CPUs: this machine has 1 to %d", cpus, runtime.NumCPU())
+		return fmt.Errorf("invalid number of CPUs %d: must be from 1 to %d on this host", cpus, runtime.NumCPU())
 	}
-	runtime.GOMAXPROCS(cpus*k.threads + 1) // each spins in Go code
+	runtime.GOMAXPROCS(cpus*k.threads + 1) // Each thread spins in Go code, so it needs a P of its own.
 	end := now() + int64(during)
 	errs := make([]error, cpus*k.threads)
 	var wg sync.WaitGroup
 	for i := range errs {
 		wg.Go(func() {
-			runtime.LockOSThread() // never unlocked: the thread ends with its policy
+			// Never unlock, so that the thread and its scheduling policy end with the goroutine.
+			runtime.LockOSThread()
 			var only unix.CPUSet
 			only.Set(i % cpus)
 			if err := unix.SchedSetaffinity(0, &only); err != nil {
-				errs[i] = fmt.Errorf("stay on CPU %d: %w", i%cpus, err)
+				errs[i] = fmt.Errorf("pin thread to CPU %d: %w", i%cpus, err)
 				return
 			}
 			if errs[i] = k.policy.Thread(); errs[i] != nil {
@@ -76,13 +77,13 @@ func Run(name string, cpus int, during time.Duration) error {
 	return nil
 }
 
-// spin keeps a processor for a moment.
+// spin runs a short busy loop.
 func spin() {
 	for range 1 << 16 {
 	}
 }
 
-// storm is woken a hundred times.
+// storm sleeps for 50 µs a hundred times.
 func storm() {
 	wait := unix.NsecToTimespec(int64(50 * time.Microsecond))
 	for range 100 {
@@ -90,8 +91,8 @@ func storm() {
 	}
 }
 
-// now reads CLOCK_MONOTONIC unseen by the Go scheduler, which would take the thread's
-// place in the program away from it.
+// now reads CLOCK_MONOTONIC with a raw system call, so that the Go scheduler does not hand the thread's P to another
+// thread.
 func now() int64 {
 	var t unix.Timespec
 	unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, uintptr(unsafe.Pointer(&t)), 0)

@@ -10,7 +10,7 @@ import (
 
 func TestRun(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root to raise priorities")
+		t.Skip("root is required to raise priorities")
 	}
 	const during = 20 * time.Millisecond
 	for _, kind := range Kinds() {
@@ -26,10 +26,10 @@ func TestRun(t *testing.T) {
 			t.Fatalf("%s: %v", kind, err)
 		}
 		if time.Since(began) < during || used() == before {
-			t.Errorf("%s: over after %v", kind, time.Since(began))
+			t.Errorf("%s: returned after %v, which is too early, or used no CPU", kind, time.Since(began))
 		}
 	}
 	if Run("idle", 1, during) == nil || Run("busy", 0, during) == nil || Run("busy", 1<<20, during) == nil {
-		t.Error("nonsense was taken")
+		t.Error("Run accepted invalid arguments")
 	}
 }

@@ -16,10 +16,10 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// patience bounds each wait for the real daemons, and for the process that plays the other nodes.
+// waitTimeout limits each wait for the real daemons and for the simulator process.
 const patience = 90 * time.Second
 
-// lab is a cluster of three groups of three real nodes, whose configuration also lists the played nodes. The first
+// lab is a cluster of three groups of three real nodes, whose configuration also lists the simulated nodes. The first
 // node of each real group is a founder.
 type lab struct {
 	*cluster.Cluster
@@ -28,13 +28,13 @@ type lab struct {
 	founders []string
 	watch    *cluster.Watch
 
-	crowd    *exec.Cmd // nil until the played nodes have been started
+	crowd    *exec.Cmd // simulator is nil until the simulated nodes have been started.
 	errors   bytes.Buffer
 	requests *json.Encoder
 	replies  *json.Decoder
 }
 
-// build creates the lab, and starts nothing.
+// build creates the lab without starting any process.
 func build(o Options, played int) (*lab, error) {
 	if err := checkCount(played); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func build(o Options, played int) (*lab, error) {
 	return l, nil
 }
 
-// addPlayedGroups appends the played nodes to the configuration of each real node.
+// addSimulatedGroups appends the simulated nodes to the configuration of each real node.
 func (l *lab) addPlayedGroups() error {
 	var groups []byte
 	for g := range groupsOf(l.played) {
@@ -71,31 +71,31 @@ func (l *lab) addPlayedGroups() error {
 			err = os.WriteFile(n.Config(), append(text, groups...), 0o644)
 		}
 		if err != nil {
-			return fmt.Errorf("add the played nodes to the configuration of %s: %w", n.Name, err)
+			return fmt.Errorf("add the simulated nodes to the configuration of %s: %w", n.Name, err)
 		}
 	}
 	return nil
 }
 
-// startCrowd starts the process that plays the nodes, and returns when all of them have booted. The process ends with
-// ctx at the latest.
+// startSimulator starts the simulator process and waits until all its nodes have booted. The process is killed when ctx
+// is done.
 func (l *lab) startCrowd(ctx context.Context, unreachable bool) error {
 	c := exec.CommandContext(ctx, l.options.Program, PlayCommand)
 	c.Stderr, c.SysProcAttr = &l.errors, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, inErr := c.StdinPipe()
 	out, outErr := c.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {
-		return fmt.Errorf("connect to the played nodes: %w", err)
+		return fmt.Errorf("connect to the simulator: %w", err)
 	}
 	if err := l.Network().StartCrowd(c); err != nil {
-		return fmt.Errorf("start the played nodes: %w", err)
+		return fmt.Errorf("start the simulator: %w", err)
 	}
 	l.crowd, l.requests, l.replies = c, json.NewEncoder(in), json.NewDecoder(out)
 	_, err := l.askCrowd(Crowd{Config: l.Nodes()[0].Config(), Nodes: l.played, Direct: l.options.Direct, Unreachable: unreachable})
 	return err
 }
 
-// askCrowd sends a request to the process that plays the nodes, and returns its reply.
+// askSimulator sends a request to the simulator process and returns its reply.
 func (l *lab) askCrowd(request any) (t Traffic, err error) {
 	process := l.crowd.Process
 	defer time.AfterFunc(patience+time.Duration(l.played)*bootEvery, func() { process.Kill() }).Stop()
@@ -104,7 +104,7 @@ func (l *lab) askCrowd(request any) (t Traffic, err error) {
 	}
 	if err != nil {
 		l.stopCrowd()
-		return t, fmt.Errorf("the played nodes do not answer: %w: %s", err, strings.TrimSpace(l.errors.String()))
+		return t, fmt.Errorf("the simulator does not answer: %w: %s", err, strings.TrimSpace(l.errors.String()))
 	}
 	return t, nil
 }
@@ -119,13 +119,13 @@ func (l *lab) stopCrowd() {
 
 // agree waits until the named nodes show the same valid view, of which they are the only members.
 func (l *lab) agree(ctx context.Context, names []string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
 	defer cancel()
 	_, err := l.watch.Agreed(ctx, names...)
 	return err
 }
 
-// down ends all processes and removes the lab.
+// down kills all processes and removes the lab.
 func (l *lab) down() error {
 	l.stopCrowd()
 	l.watch.Stop()

@@ -1,5 +1,5 @@
-// Package load measures real daemons while one process plays thousands of other nodes. The played nodes use the
-// daemon's join logic (package control) and its RPC code (package calls). All traffic stays in the lab's namespaces.
+// Package load measures real daemons while one process simulates thousands of other nodes. The simulated nodes use the
+// daemon's join logic (package control) and its RPC code (package rpc). All traffic stays in the lab's namespaces.
 package load
 
 import (
@@ -11,37 +11,37 @@ import (
 	"time"
 )
 
-// PlayCommand is the subcommand with which Options.Program must call Play.
+// SimulateCommand is the subcommand of Options.Program that calls Simulate.
 const PlayCommand = "load-nodes"
 
-// rejoins is how often Rejoin measures.
+// rejoins is the number of measurements that Rejoin takes.
 const rejoins = 3
 
 // Options apply to both scenarios.
 type Options struct {
-	Lab       string        // name of the lab
-	Daemon    string        // path of rollcalld; empty for the lab's default
-	Program   string        // path of rollcall-lab
-	FoundWait time.Duration // the daemons' found_wait; zero for the lab's default
-	Pause     time.Duration // for how long the played nodes load the running daemons before each further step
+	Lab       string        // Lab is the name of the lab.
+	Daemon    string        // Daemon is the path of rollcalld, or empty for the lab's default.
+	Program   string        // Program is the path of rollcall-lab.
+	FoundWait time.Duration // FoundWait is the daemons' found_wait setting, or zero for the lab's default.
+	Pause     time.Duration // Pause is how long the running daemons are under load before each further step.
 
-	// Direct makes the played nodes load the founders as 06af87a does: each one asks the contacts itself, and needs a
-	// connection back for each answer.
+	// Direct makes the simulated nodes behave like release 06af87a: each one asks the contacts itself, and each answer
+	// needs a new connection back to the node.
 	Direct bool
 }
 
 // Result is the outcome of a scenario.
 type Result struct {
-	Took    []time.Duration // each measured time
+	Took    []time.Duration // Took lists the measured times.
 	Traffic Traffic
 
 	// These describe the founders at the end of the scenario. Each is the highest value of any founder.
-	Files    int           // open file descriptors
-	CPU      time.Duration // since the daemon started
-	Requests uint64        // RPCs accepted or refused
+	Files    int           // Files is the number of open file descriptors.
+	CPU      time.Duration // CPU is the CPU time used since the daemon started.
+	Requests uint64        // Requests counts the RPCs that were accepted or refused.
 }
 
-// ColdStart boots the played nodes, and then the three founders one after the other. It measures the time from the
+// ColdStart boots the simulated nodes, and then the three founders one after the other. It measures the time from the
 // start of the last founder until all three are in one view.
 func ColdStart(ctx context.Context, o Options, waiting int) (*Result, error) {
 	return run(ctx, o, waiting, func(l *lab) ([]time.Duration, error) {
@@ -63,9 +63,9 @@ func ColdStart(ctx context.Context, o Options, waiting int) (*Result, error) {
 	})
 }
 
-// Rejoin forms a cluster of the real nodes, and boots played nodes to which all connections are dropped. Then it
-// reboots one real node several times, and measures the time from the start of its daemon until all real nodes are in
-// one view again.
+// Rejoin forms a cluster of the real nodes, and boots simulated nodes that drop all incoming connections. Then it
+// reboots a real node several times, and measures the time from the start of its daemon until all real nodes are in one
+// view again.
 func Rejoin(ctx context.Context, o Options, unreachable int) (*Result, error) {
 	return run(ctx, o, unreachable, func(l *lab) (took []time.Duration, err error) {
 		if err := l.Start(l.Names()...); err != nil {

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Packet is one frame that a node sent and that passed its gate.
+// Packet is a frame that a node sent and that passed the node's gate.
 type Packet struct {
 	Node string
-	At   uint64 // arrival at the bridge, ns of CLOCK_BOOTTIME
-	Data []byte // from the Ethernet header on; valid during the call only
+	At   uint64 // At is the arrival time at the bridge, in nanoseconds of CLOCK_BOOTTIME.
+	Data []byte // Data starts with the Ethernet header. It is only valid during the callback.
 }
 
-// captureBuffer holds what arrives while the reader is kept waiting.
+// captureBuffer is the size of the socket's receive buffer, which holds frames while the reader is not scheduled.
 const captureBuffer = 64 << 20
 
-// Capture calls handle for every frame that enters a bridge, in order, until stop is called.
-// stop returns how many frames were lost for want of buffer space, once handle has had all
-// that came before.
+// Capture calls handle for every frame that enters a bridge, in order, until the caller calls stop. The stop function
+// waits until all buffered frames have been handled, and returns the number of frames that were lost because the buffer
+// was full.
 func (n *Network) Capture(handle func(Packet)) (stop func() (lost uint32, err error), err error) {
 	var fd int
 	err = inside(switchNamespace(n.config.Lab), func() error {
@@ -63,7 +63,7 @@ func (n *Network) Capture(handle func(Packet)) (stop func() (lost uint32, err er
 
 // openCapture opens a packet socket on all devices of the caller's namespace.
 func openCapture() (int, error) {
-	const all = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // in network order
+	const all = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // The protocol must be in network byte order.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return -1, fmt.Errorf("open packet socket: %w", err)
@@ -85,8 +85,7 @@ func openCapture() (int, error) {
 	return fd, nil
 }
 
-// readCapture hands on what comes from the ports until the file's deadline, and then what has
-// come by then.
+// readCapture passes frames to handle until the file's read deadline, and then drains the socket.
 func readCapture(f *os.File, names map[int]string, handle func(Packet)) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -99,13 +98,13 @@ func readCapture(f *os.File, names map[int]string, handle func(Packet)) error {
 		switch {
 		case err == unix.EAGAIN:
 			return false
-		case err == unix.EINTR, err == unix.ENETDOWN: // a port went down
+		case err == unix.EINTR, err == unix.ENETDOWN: // ENETDOWN means that a port went down.
 			return true
 		case err != nil:
 			failed = err
 			return false
 		}
-		// The bridge's own device repeats what is flooded.
+		// Skip devices other than node ports. The bridge device itself also receives each flooded frame.
 		if link, ok := from.(*unix.SockaddrLinklayer); ok && names[link.Ifindex] != "" {
 			handle(Packet{Node: names[link.Ifindex], At: arrival(control[:controlSize]), Data: data[:size]})
 		}
@@ -124,7 +123,7 @@ func readCapture(f *os.File, names map[int]string, handle func(Packet)) error {
 	return errors.Join(err, failed)
 }
 
-// arrival turns the kernel's wall-clock stamp into CLOCK_BOOTTIME.
+// arrival converts the kernel's wall-clock timestamp to CLOCK_BOOTTIME. It returns 0 on failure.
 func arrival(control []byte) uint64 {
 	messages, err := unix.ParseSocketControlMessage(control)
 	if err != nil {

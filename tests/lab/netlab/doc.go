@@ -1,25 +1,25 @@
-// Package netlab builds a small network out of namespaces on one machine: N nodes, each in a
-// network namespace of its own with one interface, eth0, plugged into a port of one bridge.
-// The bridge has a namespace too, so nothing is added to the host's own network.
+// Package netlab builds a test network from namespaces on one host, and injects faults into its links. Start with
+// network.go.
 //
-// A network may have several segments: a bridge each, all in one namespace, joined by a router
-// that forwards IPv4 and IPv6 between them and is a namespace of its own.
+// Each node has its own network namespace with an interface eth0, which is connected to a bridge. The bridge is in a
+// separate namespace, so the host's own network does not change. There are two extensions:
 //
-// It may have several rails: every node has further interfaces, eth1, …, those of one name on a bridge
-// that all nodes share.
+//   - Segments. Each segment has its own bridge, and a router namespace forwards IPv4 and IPv6 between them.
+//   - Rails. Each node has additional interfaces eth1, eth2 and so on. Each additional rail has one bridge for all
+//     nodes.
 //
-// A network called demo has the namespaces rc-demo (the bridge) and rc-demo-NODE; they are
-// bound below /run/netns, so `ip netns exec rc-demo-n01 …` works. Addresses and MACs follow
-// from a node's number and never change.
+// A network named demo uses the namespaces rc-demo (for the bridges) and rc-demo-NODE. They are mounted in /run/netns,
+// so "ip netns exec rc-demo-n01" works. IP and MAC addresses are derived from the node's number and never change.
 //
-// Each port carries a gate: an XDP program for what the node sends and a TC program for what
-// it receives, which look up in a pinned map whether to drop: always, by chance, or every
-// other while. They also keep the sides of a split network apart. Closing a gate takes one
-// store to memory, so that links of several nodes can fail in the same instant, and is
-// invisible to the node but for the silence. (A filter in the node's own namespace would
-// come after its XDP program and be no loss to it.) The XDP half is also what a native XDP
-// program at the node's end needs: without a program on the peer, veth loses every frame that
-// XDP sends back.
+// Each bridge port has a gate, which is a pair of BPF programs that inject faults. An XDP program filters the frames
+// that the node sends, and a TC program filters the frames that it receives. A pinned map tells them whether to drop
+// all frames, random frames, frames during alternating periods, or frames from the other side of a partition. Closing a
+// gate takes a single map update, so several links can fail almost simultaneously, and the node notices nothing but
+// silence.
 //
-// Everything outlives the process that made it; Remove finds and deletes it by name.
+// The gate must be on the bridge side, because a packet filter in the node's namespace would run after the node's own
+// XDP program. The gate's XDP program also serves a second purpose: veth drops the frames that a native XDP program
+// sends back unless the peer has an XDP program too.
+//
+// The network outlives the process that created it. Remove deletes it by name.
 package netlab

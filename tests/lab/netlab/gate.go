@@ -15,18 +15,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Gate says which way a node's link is closed.
+// Gate specifies the directions in which a node's link is blocked.
 type Gate uint32
 
-// The gates.
+// The states of a gate.
 const (
 	Open      Gate = 0
-	ClosedIn  Gate = 1 // nothing reaches the node
-	ClosedOut Gate = 2 // nothing that the node sends arrives
+	ClosedIn  Gate = 1 // ClosedIn drops all frames to the node.
+	ClosedOut Gate = 2 // ClosedOut drops all frames from the node.
 	Closed    Gate = ClosedIn | ClosedOut
 )
 
-// String says what is closed, as status tables show it.
+// String returns the state as "rollcall-lab status" shows it.
 func (g Gate) String() string {
 	switch g {
 	case Open:
@@ -39,21 +39,20 @@ func (g Gate) String() string {
 	return "closed"
 }
 
-// Link is how a node's link fares, both as users see it and as the programs read it from
-// their table.
+// Link describes the faults of a node's link. It is also the value type of the BPF map that the gate programs read.
 type Link struct {
 	Gate      Gate
-	Side      uint32 // frames do not pass from one side of the network to another
-	LossTo    uint32 // per mille of the frames to the node that are lost, by chance
-	LossFrom  uint32 // per mille of those from the node
-	Flip      uint64 // ns that the link is closed, then open, in turn; 0: it stays as it is
-	FlipBegan uint64 // ns of CLOCK_BOOTTIME: closed first from then on
+	Side      uint32 // Side is the node's side of a partition. Frames do not pass between different sides.
+	LossTo    uint32 // LossTo is the rate of random loss of frames to the node, in thousandths.
+	LossFrom  uint32 // LossFrom is the rate of random loss of frames from the node, in thousandths.
+	Flip      uint64 // Flip is the time in nanoseconds after which the link alternates between down and up, or 0.
+	FlipBegan uint64 // FlipBegan is the start of the first down period, in nanoseconds of CLOCK_BOOTTIME.
 }
 
-// Whole is a loss of every frame.
+// TotalLoss is the loss rate that drops every frame.
 const Whole = 1000
 
-// String says what is wrong with the link, as status tables show it.
+// String lists the link's faults as "rollcall-lab status" shows them, also in its JSON output.
 func (l Link) String() string {
 	var wrong []string
 	if l.Gate != Open {
@@ -77,19 +76,19 @@ func (l Link) String() string {
 	return strings.Join(wrong, ", ")
 }
 
-// gates are the gates of all ports, and the programs that keep them.
+// gates holds the BPF map and programs that implement the gates of all ports.
 type gates struct {
-	table *ebpf.Map // port's interface index: Link
+	table *ebpf.Map // table maps the interface index of a port to its Link.
 	out   *ebpf.Program
 	in    *ebpf.Program
 }
 
 func gatePath(lab string) string { return filepath.Join(pinRoot(lab), "gates") }
 
-// loadGates finds the lab's gates, or makes and pins them.
+// loadGates opens the lab's pinned map, creating it if necessary, and loads the gate programs.
 func loadGates(lab string) (*gates, error) {
 	if err := os.MkdirAll(pinRoot(lab), 0o750); err != nil {
-		return nil, fmt.Errorf("make pin directory: %w", err)
+		return nil, fmt.Errorf("create pin directory: %w", err)
 	}
 	table, err := ebpf.LoadPinnedMap(gatePath(lab), nil)
 	if errors.Is(err, os.ErrNotExist) {
@@ -115,7 +114,8 @@ func loadGates(lab string) (*gates, error) {
 	return g, nil
 }
 
-// attach puts the gate on a port; the caller is in the bridge's namespace. It ends with the port.
+// attach attaches the gate programs to a port, where they stay until the port is deleted. The caller must be in the
+// bridge's namespace.
 func (g *gates) attach(port netlink.Link) error {
 	const native = 1 << 2 // XDP_FLAGS_DRV_MODE
 	if err := netlink.LinkSetXdpFdWithFlags(port, g.out.FD(), native); err != nil {
@@ -165,10 +165,10 @@ func (g *gates) close() {
 	}
 }
 
-// Offsets in the contexts that the kernel hands to programs.
+// Field offsets in the context structures that the kernel passes to the programs.
 const (
 	xdpIngressIfindex = 12 // struct xdp_md
-	skbIngressIfindex = 36 // struct __sk_buff: where a forwarded frame came in
+	skbIngressIfindex = 36 // struct __sk_buff; the port on which a forwarded frame arrived
 	skbIfindex        = 40
 )
 
@@ -179,7 +179,7 @@ const (
 	tcShot  = 2
 )
 
-// Offsets in a Link.
+// Field offsets in Link.
 const (
 	linkGate      = int16(unsafe.Offsetof(Link{}.Gate))
 	linkSide      = int16(unsafe.Offsetof(Link{}.Side))
@@ -197,8 +197,8 @@ func loadGate(kind ebpf.ProgramType, code asm.Instructions) (*ebpf.Program, erro
 	return p, nil
 }
 
-// lookup leaves in R0 the Link of the port that R2 names, and goes on at the label missing
-// without one.
+// lookup returns code that loads into R0 a pointer to the Link of the port in R2. The code jumps to the label missing
+// if there is none.
 func lookup(table *ebpf.Map, missing string) asm.Instructions {
 	return asm.Instructions{
 		asm.StoreMem(asm.RFP, -4, asm.R2, asm.Word),
@@ -210,8 +210,8 @@ func lookup(table *ebpf.Map, missing string) asm.Instructions {
 	}
 }
 
-// faults goes on at the label drop when the Link in R8 is closed that way, flipped, or loses
-// this frame. It clobbers R7.
+// faults returns code that jumps to the label "drop" if the Link in R8 is closed in the given direction, is in a down
+// period, or randomly loses this frame. The code clobbers R7.
 func faults(closed Gate, loss int16) asm.Instructions {
 	return asm.Instructions{
 		asm.LoadMem(asm.R1, asm.R8, linkGate, asm.Word),
@@ -237,7 +237,7 @@ func faults(closed Gate, loss int16) asm.Instructions {
 	}
 }
 
-// outProgram drops what a node sends while its link says so.
+// outProgram returns the XDP program that applies a link's faults to frames from the node.
 func outProgram(table *ebpf.Map) asm.Instructions {
 	code := asm.Instructions{asm.LoadMem(asm.R2, asm.R1, xdpIngressIfindex, asm.Word)}
 	code = append(code, lookup(table, "pass")...)
@@ -251,8 +251,8 @@ func outProgram(table *ebpf.Map) asm.Instructions {
 	)
 }
 
-// inProgram drops what a node would receive while its link says so, or when it comes from
-// another side.
+// inProgram returns the TC program that applies a link's faults to frames to the node. It also drops frames from
+// another side of a partition.
 func inProgram(table *ebpf.Map) asm.Instructions {
 	code := asm.Instructions{
 		asm.Mov.Reg(asm.R6, asm.R1),

@@ -17,12 +17,12 @@ import (
 
 const (
 	bridgeName  = "switch"
-	bridgeIndex = 2 // interface index, in the bridge's namespace
+	bridgeIndex = 2 // bridgeIndex is the interface index of the first bridge in its namespace.
 	firstPort   = bridgeIndex
 )
 
-// port is the interface index of the node's port on the bridge; it is chosen, not given by
-// the kernel, so that a node keeps its gate when it is plugged in again.
+// port returns the interface index of the node's bridge port. The lab chooses the index, so that the node keeps its
+// gate when it is plugged in again.
 func (n *Node) port() int { return firstPort + n.Number + n.rail*railIndexes }
 
 func (n *Node) portName() string {
@@ -33,7 +33,7 @@ func (n *Node) portName() string {
 	return name
 }
 
-// addBridges makes the bridges; the caller is in their namespace.
+// addBridges creates the bridges. The caller must be in their namespace.
 func (n *Network) addBridges() error {
 	if err := errors.Join(withoutIPv6("all", "default"), withoutBridgeFilter()); err != nil {
 		return err
@@ -58,7 +58,7 @@ func (s segment) addBridge() error {
 func addBridge(name string, index int, mac net.HardwareAddr) error {
 	a := netlink.NewLinkAttrs()
 	a.Name, a.Index, a.HardwareAddr = name, index, mac
-	flood := false // snooping would learn from the very silence that is tested
+	flood := false // Disable multicast snooping, which would stop forwarding to nodes that a test has silenced.
 	b := &netlink.Bridge{LinkAttrs: a, MulticastSnooping: &flood}
 	if err := netlink.LinkAdd(b); err != nil {
 		return fmt.Errorf("add bridge: %w", err)
@@ -69,7 +69,7 @@ func addBridge(name string, index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// Plug makes the node's namespace and links anew. Their gates stay as they are.
+// Plug creates the node's namespace and links. The state of their gates does not change.
 func (n *Network) Plug(name string) error {
 	node, err := n.Node(name)
 	if err != nil {
@@ -99,7 +99,7 @@ func (n *Network) Plug(name string) error {
 	})
 }
 
-// addPort makes the veth pair between the node's bridge and the namespace peer.
+// addPort creates the veth pair between the node's bridge and the namespace whose descriptor is peer.
 func (n *Network) addPort(node *Node, peer int) error {
 	return n.addLink(linkEnds{
 		name: node.portName(), index: node.port(), bridge: node.bridge(),
@@ -108,17 +108,17 @@ func (n *Network) addPort(node *Node, peer int) error {
 	})
 }
 
-// linkEnds are the ends of a veth pair: one a port of a bridge, the peer in a namespace.
+// linkEnds describes a veth pair. One end is a bridge port, and the other end is in another namespace.
 type linkEnds struct {
 	name          string
-	index, bridge int // interface indexes
+	index, bridge int // index and bridge are the interface indexes of the port and of its bridge.
 	mac           net.HardwareAddr
 	peerName      string
 	peerMAC       net.HardwareAddr
-	peer          int // file descriptor of its namespace
+	peer          int // peer is a file descriptor for the other end's namespace.
 }
 
-// addLink makes a link with a gate on its port, and brings the port up.
+// addLink creates a veth pair, attaches a gate to the port and brings the port up.
 func (n *Network) addLink(l linkEnds) error {
 	return inside(switchNamespace(n.config.Lab), func() error {
 		a := netlink.NewLinkAttrs()
@@ -140,8 +140,7 @@ func (n *Network) addLink(l linkEnds) error {
 	})
 }
 
-// configure gives the node's interface its addresses and routes; the caller is in the node's
-// namespace.
+// configure assigns addresses and routes to the node's interface. The caller must be in the node's namespace.
 func (n *Node) configure() error {
 	bits := [2]int{16, 64}
 	if n.segment.of > 1 {
@@ -157,7 +156,7 @@ func (n *Node) configure() error {
 	return n.addRoutes()
 }
 
-// bringUp gives an interface of the caller's namespace its addresses.
+// bringUp assigns addresses to an interface in the caller's namespace and brings it up.
 func bringUp(name string, addrs []netip.Prefix) error {
 	eth, err := netlink.LinkByName(name)
 	if err != nil {
@@ -166,7 +165,7 @@ func bringUp(name string, addrs []netip.Prefix) error {
 	for _, p := range addrs {
 		a := &netlink.Addr{
 			IPNet: &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())},
-			Flags: unix.IFA_F_NODAD, // usable at once
+			Flags: unix.IFA_F_NODAD, // Skip duplicate address detection, so that the address is usable immediately.
 		}
 		if err := netlink.AddrAdd(eth, a); err != nil {
 			return fmt.Errorf("add address %s: %w", p, err)
@@ -178,8 +177,8 @@ func bringUp(name string, addrs []netip.Prefix) error {
 	return nil
 }
 
-// Unplug takes the node's links and namespace away, with everything that was attached to them.
-// Processes in the namespace must have ended before.
+// Unplug removes the node's links and namespace, and with them all attached programs. The processes in the namespace
+// must have exited.
 func (n *Network) Unplug(name string) error {
 	node, err := n.Node(name)
 	if err != nil {
@@ -201,7 +200,7 @@ func (n *Network) Unplug(name string) error {
 	return errors.Join(err, removeNamespace(node.Namespace))
 }
 
-// withoutIPv6 keeps the caller's namespace from talking IPv6 by itself.
+// disableIPv6 disables IPv6 on interfaces in the caller's namespace, so that they send no unsolicited packets.
 func withoutIPv6(interfaces ...string) error {
 	for _, i := range interfaces {
 		path := filepath.Join("/proc/sys/net/ipv6/conf", i, "disable_ipv6")
@@ -212,28 +211,27 @@ func withoutIPv6(interfaces ...string) error {
 	return nil
 }
 
-// withoutBridgeFilter keeps the bridges of the caller's namespace from taking each frame through the hooks of the
-// packet filter, as they do where br_netfilter is loaded. It has no rules here, and the nodes need the processors.
+// disableBridgeFilter stops the bridges in the caller's namespace from passing frames to netfilter, which they do if
+// br_netfilter is loaded. The namespace has no rules, so that would only waste CPU time.
 func withoutBridgeFilter() error {
 	for _, family := range []string{"arp", "ip", "ip6"} {
 		path := "/proc/sys/net/bridge/bridge-nf-call-" + family + "tables"
 		if err := os.WriteFile(path, []byte("0"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("keep frames from the packet filter: %w", err)
+			return fmt.Errorf("disable bridge netfilter: %w", err)
 		}
 	}
 	return nil
 }
 
-// What ethtool(8) asks of a device, from linux/ethtool.h.
+// Constants from linux/ethtool.h.
 const (
 	ethtoolGetFlags = 0x25
 	ethtoolSetFlags = 0x26
 	flagTXVLAN      = 1 << 7
 )
 
-// tagInFrame makes a port put VLAN tags into the frames, as they are on a cable. By itself
-// veth carries them beside the frame, where no XDP program sees them. The caller is in the
-// port's namespace.
+// disableVLANOffload makes a port insert VLAN tags into the frame, as they appear on a cable. By default veth carries
+// them as metadata, which XDP programs cannot see. The caller must be in the port's namespace.
 func tagInFrame(port string) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -254,7 +252,7 @@ func tagInFrame(port string) error {
 		flags.command = command
 		flags.value &^= flagTXVLAN
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SIOCETHTOOL, uintptr(unsafe.Pointer(&request))); errno != 0 {
-			return fmt.Errorf("keep VLAN tags in frames: %w", errno)
+			return fmt.Errorf("disable VLAN offload: %w", errno)
 		}
 	}
 	return nil

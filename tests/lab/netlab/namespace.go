@@ -13,19 +13,18 @@ import (
 )
 
 const (
-	namespaceDir    = "/run/netns" // where ip-netns(8) looks
+	namespaceDir    = "/run/netns" // This is the directory that ip-netns(8) uses.
 	namespacePrefix = "rc-"
 	ownNamespace    = "/proc/thread-self/ns/net"
 )
 
-// switchNamespace names the namespace of a lab's bridge.
+// switchNamespace returns the name of the namespace that contains a lab's bridges.
 func switchNamespace(lab string) string { return namespacePrefix + lab }
 
-// Namespace names the namespace of a node as ip-netns(8) knows it.
+// Namespace returns the name of a node's namespace, for use with ip-netns(8).
 func Namespace(lab, node string) string { return namespacePrefix + lab + "-" + node }
 
-// onThread runs f in a goroutine that has an OS thread to itself and brings the thread back
-// to the network namespace it started in.
+// onThread runs f on a dedicated OS thread, and then returns the thread to its original network namespace.
 func onThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -38,7 +37,7 @@ func onThread(f func() error) error {
 		defer home.Close()
 		err = f()
 		if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
-			// The thread stays locked and ends with this goroutine.
+			// Leave the thread locked, so that it exits with this goroutine.
 			done <- errors.Join(err, fmt.Errorf("return from network namespace: %w", back))
 			return
 		}
@@ -48,7 +47,7 @@ func onThread(f func() error) error {
 	return <-done
 }
 
-// inside runs f on a thread that is in the named namespace. Goroutines that f starts are not.
+// inside runs f on a thread in the named namespace. Goroutines that f starts do not run in that namespace.
 func inside(name string, f func() error) error {
 	return onThread(func() error {
 		if err := enter(name); err != nil {
@@ -71,23 +70,23 @@ func enter(name string) error {
 	return nil
 }
 
-// makeNamespace makes a named namespace with its loopback up, and runs f in it.
+// makeNamespace creates a named namespace, brings up its loopback interface, and runs f in it.
 func makeNamespace(name string, f func() error) error {
 	path := filepath.Join(namespaceDir, name)
 	if err := os.MkdirAll(namespaceDir, 0o755); err != nil {
-		return fmt.Errorf("make %s: %w", namespaceDir, err)
+		return fmt.Errorf("create %s: %w", namespaceDir, err)
 	}
 	if err := mountNamespaces(); err != nil {
 		return fmt.Errorf("make %s a mount point: %w", namespaceDir, err)
 	}
 	mark, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDONLY, 0o444)
 	if err != nil {
-		return fmt.Errorf("name network namespace: %w", err)
+		return fmt.Errorf("create the mount point of a network namespace: %w", err)
 	}
 	mark.Close()
 	err = onThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("make network namespace %s: %w", name, err)
+			return fmt.Errorf("create network namespace %s: %w", name, err)
 		}
 		if err := unix.Mount(ownNamespace, path, "", unix.MS_BIND, ""); err != nil {
 			return fmt.Errorf("bind network namespace to %s: %w", path, err)
@@ -107,8 +106,8 @@ func makeNamespace(name string, f func() error) error {
 	return err
 }
 
-// removeNamespace takes the name away. The kernel deletes the namespace, and every device in
-// it, when the last process in it has ended.
+// removeNamespace removes the name of a namespace. The kernel deletes the namespace and its devices when its last
+// process exits.
 func removeNamespace(name string) error {
 	path := filepath.Join(namespaceDir, name)
 	if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && err != unix.EINVAL && err != unix.ENOENT {
@@ -120,7 +119,7 @@ func removeNamespace(name string) error {
 	return nil
 }
 
-// namespacesOf lists the namespaces of a lab, that of the bridge last.
+// namespacesOf returns the namespaces of a lab. The bridge's namespace is last.
 func namespacesOf(lab string) ([]string, error) {
 	entries, err := os.ReadDir(namespaceDir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -142,15 +141,16 @@ func namespacesOf(lab string) ([]string, error) {
 	return names, nil
 }
 
-// mountNamespaces makes the folder a mount point of its own, as the first `ip netns add` does. Were it made one later,
-// what is mounted in it by then would be there twice, and could not be taken away.
+// mountNamespaces turns /run/netns into a mount point, as the first "ip netns add" does. If ip did that later, the
+// lab's namespaces would be mounted twice and could not be removed.
 func mountNamespaces() error {
 	dir, err := os.Open(namespaceDir)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil { // others may do the same, ip-netns(8) too
+	// Other labs and ip-netns(8) take the same lock.
+	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 		return err
 	}
 	share := func() error { return unix.Mount("", namespaceDir, "none", unix.MS_SHARED|unix.MS_REC, "") }

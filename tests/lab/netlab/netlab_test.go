@@ -24,12 +24,12 @@ import (
 	"rollcall/tests/must"
 )
 
-// patience bounds how long a test waits for what must happen.
+// waitTimeout limits how long a test waits for an expected event.
 const patience = 10 * time.Second
 
 const testEtherType = 0x88b6
 
-// build makes a network of n nodes that ends with the test.
+// build creates a network with the given number of nodes, and removes it when the test ends.
 func build(t *testing.T, nodes int, ipv6 bool) *Network {
 	t.Helper()
 	c := Config{Lab: fmt.Sprintf("t%d", os.Getpid()), IPv6: ipv6}
@@ -42,7 +42,7 @@ func build(t *testing.T, nodes int, ipv6 bool) *Network {
 func buildFrom(t *testing.T, c Config) *Network {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		missing(t, "needs root to make network namespaces")
+		missing(t, "root is required to create network namespaces")
 	}
 	n, err := Create(c)
 	if err != nil {
@@ -99,7 +99,7 @@ func open(t *testing.T, n *Network, name string) *wire {
 	return w
 }
 
-// send sends a frame with a number in it.
+// send sends a frame that contains a number.
 func (w *wire) send(t *testing.T, to net.HardwareAddr, number uint32) {
 	t.Helper()
 	f := append([]byte(to), w.node.MAC...)
@@ -109,7 +109,7 @@ func (w *wire) send(t *testing.T, to net.HardwareAddr, number uint32) {
 	must.Do(t, unix.Send(w.fd, f, 0))
 }
 
-// next returns the number in the next frame received from elsewhere; false after the time.
+// next returns the number in the next incoming frame, or false on timeout.
 func (w *wire) next(t *testing.T, within time.Duration) (uint32, bool) {
 	t.Helper()
 	tv := unix.NsecToTimeval(within.Nanoseconds())
@@ -128,7 +128,7 @@ func (w *wire) next(t *testing.T, within time.Duration) (uint32, bool) {
 	}
 }
 
-// bounce attaches a native XDP program to a node that sends every test frame back.
+// bounce attaches a native XDP program to a node that reflects every test frame to its sender.
 func bounce(t *testing.T, n *Network, name string) {
 	t.Helper()
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.XDP, License: "Apache-2.0", Instructions: asm.Instructions{
@@ -139,7 +139,7 @@ func bounce(t *testing.T, n *Network, name string) {
 		asm.JGT.Reg(asm.R4, asm.R3, "pass"),
 		asm.LoadMem(asm.R5, asm.R2, 12, asm.Half),
 		asm.JNE.Imm(asm.R5, testEtherType<<8&0xff00|testEtherType>>8, "pass"),
-		asm.LoadMem(asm.R5, asm.R2, 0, asm.Word), // swap the addresses
+		asm.LoadMem(asm.R5, asm.R2, 0, asm.Word), // Swap the MAC addresses.
 		asm.LoadMem(asm.R6, asm.R2, 6, asm.Word),
 		asm.StoreMem(asm.R2, 0, asm.R6, asm.Word),
 		asm.StoreMem(asm.R2, 6, asm.R5, asm.Word),
@@ -164,8 +164,8 @@ func bounce(t *testing.T, n *Network, name string) {
 	must.Do(t, err)
 }
 
-// exchange bounces numbered frames off a node until one comes back; frames may be lost
-// while a port comes up.
+// exchange sends frames to a reflecting node until one comes back. It retries because frames can be lost while a port
+// comes up.
 func exchange(t *testing.T, w *wire, to net.HardwareAddr, number uint32) bool {
 	t.Helper()
 	for end := time.Now().Add(patience); time.Now().Before(end); {
@@ -194,8 +194,8 @@ func TestNativeXDPAnswersAcrossTheBridge(t *testing.T) {
 	}
 }
 
-// passed reports whether the frame arrived that was sent last: others follow it, with the next numbers, until one has
-// come. They may be lost while a port comes up.
+// passed reports whether the most recently sent frame arrived. To be sure, it sends further numbered frames until one
+// of them arrives. These can be lost while a port comes up.
 func (w *wire) passed(t *testing.T, to *wire, number *uint32) (passed bool) {
 	t.Helper()
 	tried := *number
@@ -213,7 +213,7 @@ func (w *wire) passed(t *testing.T, to *wire, number *uint32) (passed bool) {
 			}
 		}
 	}
-	t.Fatalf("%s does not reach %s where nothing is in the way", w.node.Name, to.node.Name)
+	t.Fatalf("%s cannot reach %s although the link has no fault", w.node.Name, to.node.Name)
 	return false
 }
 
@@ -229,14 +229,15 @@ func TestBridgesDoWithoutThePacketFilter(t *testing.T) {
 		return err
 	})
 	if err != nil || string(ofLab) != "0\n" {
-		t.Errorf("the lab has %q: %v", ofLab, err)
+		t.Errorf("the setting in the lab is %q, want 0: %v", ofLab, err)
 	}
 	if now, err := os.ReadFile(setting); err != nil || string(now) != string(ofHost) {
-		t.Errorf("the host had %q, and has %q: %v", ofHost, now, err)
+		t.Errorf("the host's setting changed from %q to %q: %v", ofHost, now, err)
 	}
 }
 
-// That a frame was dropped shows when one that was sent later, through the open gate, has come.
+// TestGatesCloseOneWay checks each state of a gate. A frame counts as dropped if a later frame, sent after the gate has
+// been opened, arrives without it.
 func TestGatesCloseOneWay(t *testing.T) {
 	n := build(t, 3, false)
 	a, b, c := open(t, n, "n01"), open(t, n, "n02"), open(t, n, "n03")
@@ -245,14 +246,14 @@ func TestGatesCloseOneWay(t *testing.T) {
 		t.Helper()
 		must.Do(t, n.SetGate(gate, "n02"))
 		if l, err := n.Link("n02"); err != nil || l.Gate != gate {
-			t.Errorf("link reads %v, %v, want %v", l, err, gate)
+			t.Errorf("got link %v, error %v, want %v", l, err, gate)
 		}
 		number++
 		from.send(t, to.node.MAC, number)
 		must.Do(t, n.SetGate(Open, "n02"))
 		return from.passed(t, to, &number)
 	}
-	passes(Open, a, b) // wait until the ports forward
+	passes(Open, a, b) // Wait until the ports forward frames.
 	passes(Open, b, a)
 	passes(Open, a, c)
 	for _, tc := range []struct {
@@ -265,13 +266,13 @@ func TestGatesCloseOneWay(t *testing.T) {
 		{ClosedOut, true, false},
 	} {
 		if got := passes(tc.gate, a, b); got != tc.hears {
-			t.Errorf("gate %v: the node hears %v, want %v", tc.gate, got, tc.hears)
+			t.Errorf("gate %v: frame to the node delivered: %v, want %v", tc.gate, got, tc.hears)
 		}
 		if got := passes(tc.gate, b, a); got != tc.isHeard {
-			t.Errorf("gate %v: the node is heard %v, want %v", tc.gate, got, tc.isHeard)
+			t.Errorf("gate %v: frame from the node delivered: %v, want %v", tc.gate, got, tc.isHeard)
 		}
 		if !passes(tc.gate, a, c) {
-			t.Errorf("gate %v: another node's link is disturbed", tc.gate)
+			t.Errorf("gate %v affects another node's link", tc.gate)
 		}
 	}
 }
@@ -283,7 +284,7 @@ func TestSidesKeepApart(t *testing.T) {
 		wires = append(wires, open(t, n, name))
 	}
 	number := uint32(0)
-	passes := func(from, to *wire) bool { // by a frame that comes later, as above
+	passes := func(from, to *wire) bool { // A later frame proves the drop, as in TestGatesCloseOneWay.
 		t.Helper()
 		number++
 		from.send(t, to.node.MAC, number)
@@ -298,7 +299,7 @@ func TestSidesKeepApart(t *testing.T) {
 		must.Do(t, n.Split(uint8(other.Side), to.node.Name))
 		return passed
 	}
-	for _, w := range wires[1:] { // wait until the ports forward
+	for _, w := range wires[1:] { // Wait until the ports forward frames.
 		passes(wires[0], w)
 	}
 	passes(wires[1], wires[0])
@@ -315,7 +316,7 @@ func TestSidesKeepApart(t *testing.T) {
 	}
 	must.Do(t, n.SetGate(Closed, "n03"))
 	if l, err := n.Link("n03"); err != nil || l.Gate != Closed || l.Side != 7 {
-		t.Errorf("link reads %v, %v", l, err)
+		t.Errorf("got link %v, error %v", l, err)
 	}
 }
 
@@ -325,19 +326,19 @@ func TestPluggedAgainTheLinkIsNew(t *testing.T) {
 	node, _ := n.Node("n02")
 	bounce(t, n, "n02")
 	if !exchange(t, w, node.MAC, 1) {
-		t.Fatal("no answer before")
+		t.Fatal("no answer before Unplug")
 	}
 	for range 3 {
 		must.Do(t, n.Unplug("n02"))
 		if _, err := os.Stat(filepath.Join(namespaceDir, node.Namespace)); !os.IsNotExist(err) {
-			t.Fatalf("namespace of an unplugged node: %v", err)
+			t.Fatalf("the namespace of an unplugged node still exists: %v", err)
 		}
 		must.Do(t, n.Plug("n02"))
 	}
 	err := n.Inside("n02", func() error {
 		eth, err := netlink.LinkByName(Interface)
 		if err == nil && eth.Attrs().Xdp != nil && eth.Attrs().Xdp.Attached {
-			err = fmt.Errorf("the old XDP program is still there")
+			err = fmt.Errorf("the old XDP program is still attached")
 		}
 		return err
 	})
@@ -346,7 +347,7 @@ func TestPluggedAgainTheLinkIsNew(t *testing.T) {
 	}
 	bounce(t, n, "n02")
 	if !exchange(t, w, node.MAC, 2) {
-		t.Error("no answer after")
+		t.Error("no answer after Plug")
 	}
 }
 
@@ -370,7 +371,7 @@ func TestProcessesTalkTCP(t *testing.T) {
 		}()
 		var c net.Conn
 		err = n.Inside("n01", func() (err error) {
-			// The plain system call: a dialer's goroutines would leave the thread.
+			// Use system calls directly, because net.Dialer may use goroutines outside the namespace.
 			c, err = dial(ip)
 			return err
 		})
@@ -423,7 +424,7 @@ func TestCaptureSeesEachFrameOnce(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if p.At == 0 {
-			t.Error("a frame without a time")
+			t.Error("a captured frame has no timestamp")
 		}
 		if seen[fmt.Sprint(p.Node, number)]++; number == 99 && p.Node == "n02" {
 			close(done)
@@ -469,21 +470,21 @@ func TestSixtyFourNodes(t *testing.T) {
 
 func TestCreateTwiceIsRefusedAndHarmless(t *testing.T) {
 	n := build(t, 2, false)
-	if _, err := Create(n.config); err == nil || !strings.Contains(err.Error(), "take it down first") {
-		t.Errorf("second Create: %v", err)
+	if _, err := Create(n.config); err == nil || !strings.Contains(err.Error(), "remove it first") {
+		t.Errorf("the second Create returned %v", err)
 	}
 	w := open(t, n, "n01")
 	node, _ := n.Node("n02")
 	bounce(t, n, "n02")
 	if !exchange(t, w, node.MAC, 1) {
-		t.Error("the first network is disturbed")
+		t.Error("the second Create broke the first network")
 	}
 }
 
 func TestIPNetnsFindsTheNamespaces(t *testing.T) {
 	ip, err := exec.LookPath("ip")
 	if err != nil {
-		t.Skip("no ip command here (Debian: iproute2)")
+		t.Skip("the ip command is not installed (Debian package iproute2)")
 	}
 	n := build(t, 2, false)
 	node, _ := n.Node("n01")
@@ -495,18 +496,18 @@ func TestIPNetnsFindsTheNamespaces(t *testing.T) {
 	}
 }
 
-// TestIPNetnsComesLater: a network that is the first to use the folder of namespaces can be taken away after
-// ip-netns(8) has used it too.
+// TestRemoveAfterIPNetnsAdd checks that a namespace can still be removed if the lab was the first to use /run/netns and
+// ip-netns(8) used it afterwards.
 func TestIPNetnsComesLater(t *testing.T) {
 	ip, err := exec.LookPath("ip")
 	if err != nil {
-		t.Skip("no ip command here (Debian: iproute2)")
+		t.Skip("the ip command is not installed (Debian package iproute2)")
 	}
 	if os.Geteuid() != 0 {
-		missing(t, "needs root to make network namespaces")
+		missing(t, "root is required to create network namespaces")
 	}
 	const within = "ROLLCALL_TEST_OWN_RUN"
-	if os.Getenv(within) == "" { // the folder is to be as after a boot
+	if os.Getenv(within) == "" { // Run in a new mount namespace, in which /run can be as empty as after a boot.
 		c := exec.Command("/proc/self/exe", "-test.run=^TestIPNetnsComesLater$")
 		c.Env = append(os.Environ(), within+"=1")
 		c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
@@ -542,14 +543,14 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// A loss of everything is certain, a loss of some is neither of nothing nor of everything, and
-// each way has its own.
+// TestLossEachWay checks that total loss drops every frame, that partial loss drops only some, and that the two
+// directions are independent.
 func TestLossEachWay(t *testing.T) {
 	n := build(t, 2, false)
 	a, b := open(t, n, "n01"), open(t, n, "n02")
-	const many = 60 // fit into a receive buffer
+	const many = 60 // This many frames fit into a receive buffer.
 	number := uint32(0)
-	// received counts how many of many frames arrive that are sent under the loss.
+	// received sends frames under the current loss rate and returns how many arrived.
 	received := func(from, to *wire) int {
 		t.Helper()
 		lost, err := n.Link("n02")
@@ -567,7 +568,7 @@ func TestLossEachWay(t *testing.T) {
 			got, ok := to.next(t, patience)
 			switch {
 			case !ok:
-				t.Fatalf("%s does not reach %s through the mended link", from.node.Name, to.node.Name)
+				t.Fatalf("%s cannot reach %s through the healed link", from.node.Name, to.node.Name)
 			case got == number:
 				must.Do(t, n.Change(func(l *Link) { *l = lost }, "n02"))
 				return count
@@ -577,12 +578,12 @@ func TestLossEachWay(t *testing.T) {
 		}
 	}
 	if !exchangeBoth(t, a, b) {
-		t.Fatal("the ports do not forward")
+		t.Fatal("the ports do not forward frames")
 	}
 	for _, tc := range []struct {
 		to, from              uint32
-		allHeard, someHeard   bool // of what is sent to the node
-		allPassed, somePassed bool // of what it sends
+		allHeard, someHeard   bool // Whether all or some frames to the node arrive.
+		allPassed, somePassed bool // Whether all or some frames from the node arrive.
 	}{
 		{0, 0, true, true, true, true},
 		{Whole, 0, false, false, true, true},
@@ -592,15 +593,15 @@ func TestLossEachWay(t *testing.T) {
 	} {
 		must.Do(t, n.Change(func(l *Link) { l.LossTo, l.LossFrom = tc.to, tc.from }, "n02"))
 		if got := received(a, b); (got == many) != tc.allHeard || (got > 0) != tc.someHeard {
-			t.Errorf("loss %d to it: %d of %d heard", tc.to, got, many)
+			t.Errorf("inbound loss %d: %d of %d frames arrived", tc.to, got, many)
 		}
 		if got := received(b, a); (got == many) != tc.allPassed || (got > 0) != tc.somePassed {
-			t.Errorf("loss %d from it: %d of %d passed", tc.from, got, many)
+			t.Errorf("outbound loss %d: %d of %d frames arrived", tc.from, got, many)
 		}
 	}
 }
 
-// exchangeBoth sends each way until frames arrive; they may be lost while a port comes up.
+// exchangeBoth sends frames in both directions until they arrive. Frames can be lost while a port comes up.
 func exchangeBoth(t *testing.T, a, b *wire) bool {
 	t.Helper()
 	reaches := func(from, to *wire) bool {
@@ -615,18 +616,18 @@ func exchangeBoth(t *testing.T, a, b *wire) bool {
 	return reaches(a, b) && reaches(b, a)
 }
 
-// A link that flips lets frames pass in some periods and none in others.
+// TestFlippingLink checks that a flapping link passes frames in its up periods and drops them in its down periods.
 func TestFlippingLink(t *testing.T) {
 	n := build(t, 2, false)
 	a, b := open(t, n, "n01"), open(t, n, "n02")
 	if !exchangeBoth(t, a, b) {
-		t.Fatal("the ports do not forward")
+		t.Fatal("the ports do not forward frames")
 	}
 	const period = 50 * time.Millisecond
 	var began unix.Timespec
 	must.Do(t, unix.ClockGettime(unix.CLOCK_BOOTTIME, &began))
 	must.Do(t, n.Change(func(l *Link) { l.Flip, l.FlipBegan = uint64(period), uint64(began.Nano()) }, "n02"))
-	// Frames carry the time they were sent at; one that was sent within a period passes in it.
+	// Record when each frame is sent, to find out which period it belongs to.
 	const sent = 60
 	at := make([]uint64, sent)
 	for i := range at {
@@ -642,7 +643,7 @@ func TestFlippingLink(t *testing.T) {
 	for {
 		number, ok := b.next(t, patience)
 		if !ok {
-			t.Fatal("nothing passes the mended link")
+			t.Fatal("no frame passed the healed link")
 		}
 		if number == sent+1 {
 			break
@@ -653,11 +654,11 @@ func TestFlippingLink(t *testing.T) {
 		if at[number-1]/uint64(period)%2 == 1 {
 			opened++
 		} else {
-			closed++ // sent at the end of a period, passed in the next
+			closed++ // A frame that is sent at the end of a down period can pass in the next period.
 		}
 	}
 	if opened == 0 || closed > opened {
-		t.Errorf("%d frames of open periods passed, %d of closed ones", opened, closed)
+		t.Errorf("%d frames passed in up periods and %d in down periods", opened, closed)
 	}
 }
 

@@ -17,24 +17,26 @@ import (
 	"rollcall/control"
 )
 
-// Interface is the name of every node's first interface beside the loopback; see Node.Interface.
+// Interface is the name of each node's interface on the first rail. See also Node.Interface.
 const Interface = "eth0"
 
-// MaxNodes is how many ports a bridge may have, with room to spare.
+// MaxNodes is the largest number of nodes. It is a little below the kernel's limit on the ports of a bridge.
 const MaxNodes = 1000
 
-// Config says what a network is made of.
+// Config describes a network.
 type Config struct {
-	Lab   string   `json:"lab"`   // 1..16 of a-z, 0-9; no other network of the machine has it
-	Nodes []string `json:"nodes"` // names: a letter, then letters and digits, at most 32 characters
-	IPv6  bool     `json:"ipv6"`  // give the nodes an IPv6 address as well
+	// Lab is a name of 1 to 16 lowercase letters and digits that is unique on the host.
+	Lab string `json:"lab"`
+	// Nodes lists the names. Each has up to 32 lowercase letters and digits and starts with a letter.
+	Nodes []string `json:"nodes"`
+	IPv6  bool     `json:"ipv6"` // IPv6 gives each node an IPv6 address in addition to its IPv4 address.
 
-	// PerSegment is how many nodes share a bridge; bridges are joined by a router. 0: one
-	// bridge has them all.
+	// PerSegment is the number of nodes on each bridge. A router connects the bridges. If it is 0, all nodes share one
+	// bridge.
 	PerSegment int `json:"per_segment,omitempty"`
 
-	// Rails is how many interfaces every node has: the first at its segment's bridge, of each
-	// further one all nodes' at one bridge. 0: one.
+	// Rails is the number of interfaces of each node; 0 means 1. The first interface is on the bridge of the node's
+	// segment. Each further rail has one bridge for all nodes.
 	Rails int `json:"rails,omitempty"`
 }
 
@@ -43,24 +45,25 @@ var (
 	nodeName = regexp.MustCompile(`^[a-z][a-z0-9]{0,31}$`)
 )
 
-// Validate reports what is wrong with a network's description.
+// Validate returns an error if the configuration is invalid.
 func (c *Config) Validate() error {
 	if !labName.MatchString(c.Lab) {
-		return fmt.Errorf("lab name %q: 1 to 16 lower-case letters and digits", c.Lab)
+		return fmt.Errorf("invalid lab name %q: use 1 to 16 lowercase letters and digits", c.Lab)
 	}
 	if len(c.Nodes) == 0 || len(c.Nodes) > MaxNodes {
-		return fmt.Errorf("lab %s: %d nodes, must be 1 to %d", c.Lab, len(c.Nodes), MaxNodes)
+		return fmt.Errorf("lab %s: invalid number of nodes %d: must be from 1 to %d", c.Lab, len(c.Nodes), MaxNodes)
 	}
 	if c.PerSegment < 0 || c.PerSegment > MaxSegmentSize || c.segments() > MaxSegments {
-		return fmt.Errorf("lab %s: %d nodes, %d on a bridge: must be 1 to %d, on at most %d bridges", c.Lab, len(c.Nodes), c.PerSegment, MaxSegmentSize, MaxSegments)
+		return fmt.Errorf("lab %s: cannot connect %d nodes with %d per bridge: the limits are %d nodes per bridge and %d bridges", c.Lab, len(c.Nodes), c.PerSegment, MaxSegmentSize, MaxSegments)
 	}
 	if c.Rails < 0 || c.rails() > MaxRails {
-		return fmt.Errorf("lab %s: %d rails, must be 1 to %d", c.Lab, c.Rails, MaxRails)
+		return fmt.Errorf("lab %s: invalid number of rails %d: must be from 1 to %d", c.Lab, c.Rails, MaxRails)
 	}
-	seen := map[string]bool{"gates": true, routerName: true} // taken in the pin directory, and among namespaces
+	// These names are reserved in the pin directory and among the namespaces.
+	seen := map[string]bool{"gates": true, routerName: true}
 	for _, n := range c.Nodes {
 		if !nodeName.MatchString(n) || seen[n] {
-			return fmt.Errorf("lab %s: node name %q: must be unique, a lower-case letter, then letters and digits", c.Lab, n)
+			return fmt.Errorf("lab %s: invalid node name %q: must be unique, start with a lowercase letter, and contain only lowercase letters and digits", c.Lab, n)
 		}
 		seen[n] = true
 	}
@@ -70,12 +73,12 @@ func (c *Config) Validate() error {
 // Node is one node of a network.
 type Node struct {
 	Name      string
-	Number    int // 1, 2, … in the order of Config.Nodes
+	Number    int // Number is the position in Config.Nodes, starting at 1.
 	Namespace string
 	IPv4      netip.Addr
-	IPv6      netip.Addr // zero without IPv6
+	IPv6      netip.Addr // IPv6 is the zero address unless Config.IPv6 is set.
 	MAC       net.HardwareAddr
-	Segment   int // number of its bridge, from 0
+	Segment   int // Segment is the number of the node's bridge, starting at 0.
 
 	segment segment
 	rail    int
@@ -102,22 +105,21 @@ func (c *Config) node(i int) Node {
 	return node
 }
 
-// Network is a network that stands. Its methods may be called from many goroutines, for
-// different nodes.
+// Network is a handle to an existing network. Its methods may be called concurrently for different nodes.
 type Network struct {
 	config Config
 	nodes  []Node
 	gates  *gates
 }
 
-// Create builds a network, all nodes plugged in. On error nothing is left of it.
+// Create builds a network and plugs in all nodes. If it fails, it removes everything that it created.
 func Create(c Config) (*Network, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
 	if left, err := namespacesOf(c.Lab); err != nil || len(left) > 0 {
 		if err == nil {
-			err = fmt.Errorf("lab %s has %d namespaces already: take it down first, or choose another name", c.Lab, len(left))
+			err = fmt.Errorf("lab %s already has %d namespaces; remove it first, or choose another name", c.Lab, len(left))
 		}
 		return nil, err
 	}
@@ -142,7 +144,7 @@ func Create(c Config) (*Network, error) {
 	return n, nil
 }
 
-// Find takes hold of a network that Create built.
+// Find opens a network that Create built.
 func Find(c Config) (*Network, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -158,11 +160,10 @@ func Find(c Config) (*Network, error) {
 	return n, nil
 }
 
-// Close lets go of the network, which stands on.
+// Close releases the handle. The network continues to exist.
 func (n *Network) Close() { n.gates.close() }
 
-// Remove deletes all that a network of this name left on the machine: namespaces and pins.
-// Processes in the namespaces must have ended before.
+// Remove deletes the namespaces and pins of the named network. The processes in the namespaces must have exited.
 func Remove(lab string) error {
 	names, err := namespacesOf(lab)
 	errs := []error{err}
@@ -175,8 +176,8 @@ func Remove(lab string) error {
 	return errors.Join(errs...)
 }
 
-// Remains lists the networks of which this machine has pins: Create makes them first and
-// Remove takes them away last.
+// List returns the names of the networks that have pins on this host. That includes incomplete networks, because Create
+// creates the pins first and Remove deletes them last.
 func Remains() ([]string, error) {
 	entries, err := os.ReadDir(bpffs)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -191,13 +192,13 @@ func Remains() ([]string, error) {
 	return labs, nil
 }
 
-// Nodes lists all nodes by number.
+// Nodes returns all nodes in numerical order.
 func (n *Network) Nodes() []Node { return n.nodes }
 
-// Names lists all nodes' names by number.
+// Names returns the names of all nodes in numerical order.
 func (n *Network) Names() []string { return n.config.Nodes }
 
-// Node finds a node by name.
+// Node returns the node with the given name.
 func (n *Network) Node(name string) (Node, error) {
 	for _, node := range n.nodes {
 		if node.Name == name {
@@ -225,29 +226,29 @@ func (n *Network) Each(names []string, f func(node string) error) error {
 	return errors.Join(errs...)
 }
 
-// Inside runs f on a thread that is in the node's namespace. Goroutines that f starts are not.
+// Inside runs f on a thread in the node's namespace. Goroutines that f starts do not run in that namespace.
 func (n *Network) Inside(name string, f func() error) error {
 	return inside(Namespace(n.config.Lab, name), f)
 }
 
-// SetGate opens or closes the links of the named nodes, all in the same instant.
+// SetGate simultaneously opens or closes the links of the named nodes.
 func (n *Network) SetGate(to Gate, names ...string) error {
 	return n.Change(func(l *Link) { l.Gate = to }, names...)
 }
 
-// Split moves the named nodes to a side of the network, all in the same instant: they reach
-// each other, but nobody on another side. At first all nodes are on side 0.
+// Split simultaneously moves the named nodes to one side of a partition, where they can only reach nodes on the same
+// side. All nodes start on side 0.
 func (n *Network) Split(side uint8, names ...string) error {
 	return n.Change(func(l *Link) { l.Side = uint32(side) }, names...)
 }
 
-// Mend takes every fault from the links of the named nodes, all in the same instant.
+// Heal simultaneously removes all faults from the links of the named nodes.
 func (n *Network) Mend(names ...string) error {
 	return n.Change(func(l *Link) { *l = Link{} }, names...)
 }
 
-// Change changes the links of the named nodes on all rails, all in the same instant: everything is
-// looked up before the first is stored.
+// Change modifies the links of the named nodes on all rails. It reads all links before it writes the first, so that the
+// changes are nearly simultaneous.
 func (n *Network) Change(change func(*Link), names ...string) error {
 	var rails []int
 	for rail := range n.config.rails() {
@@ -284,7 +285,7 @@ func (n *Network) change(rails []int, change func(*Link), names []string) error 
 	return nil
 }
 
-// Link tells how a node's link on the first rail fares.
+// Link returns the state of a node's link on the first rail.
 func (n *Network) Link(name string) (Link, error) {
 	node, err := n.Node(name)
 	if err != nil {
@@ -293,17 +294,16 @@ func (n *Network) Link(name string) (Link, error) {
 	return n.gates.read(node.port())
 }
 
-// MaxRails is how many interfaces the nodes of a network may have.
+// MaxRails is the largest number of interfaces per node.
 const MaxRails = control.RailsMax
 
-// railIndexes is by how much the interface indexes of one rail's ports and bridge are above those of the
-// rail before.
+// railIndexes is the offset between the interface indexes of consecutive rails.
 const railIndexes = 2000
 
-// rails counts the interfaces that every node has.
+// rails returns the number of interfaces of each node.
 func (c *Config) rails() int { return max(c.Rails, 1) }
 
-// OnRail is the node with what it has on a rail: the first is the one of Network.Nodes.
+// OnRail returns a copy of the node with the addresses of the given rail. Network.Nodes describes rail 0.
 func (n Node) OnRail(rail int) Node {
 	if rail == 0 {
 		return n
@@ -318,20 +318,20 @@ func (n Node) OnRail(rail int) Node {
 	return n
 }
 
-// Interface is the name of the node's interface on the rail.
+// Interface returns the name of the node's interface on its rail.
 func (n *Node) Interface() string { return "eth" + strconv.Itoa(n.rail) }
 
 func (n *Node) bridge() int { return n.segment.bridge() + n.rail*railIndexes }
 
-// addRail makes the bridge of a further rail; the caller is in the bridges' namespace.
+// addRail creates the bridge of an additional rail. The caller must be in the bridges' namespace.
 func (n *Network) addRail(rail int) error {
 	return addBridge(fmt.Sprintf("%sr%d", bridgeName, rail), bridgeIndex+rail*railIndexes, net.HardwareAddr{0x02, 0x77 + byte(rail), 0xff, 0, 0, 0})
 }
 
-// ChangeRail changes the links of the named nodes on one rail, all in the same instant.
+// ChangeRail is like Change, but affects only one rail.
 func (n *Network) ChangeRail(rail int, change func(*Link), names ...string) error {
 	if rail < 0 || rail >= n.config.rails() {
-		return fmt.Errorf("lab %s has no rail %d, but %d from 0 on", n.config.Lab, rail, n.config.rails())
+		return fmt.Errorf("lab %s has no rail %d; it has %d, numbered from 0", n.config.Lab, rail, n.config.rails())
 	}
 	return n.change([]int{rail}, change, names)
 }
@@ -341,23 +341,23 @@ const (
 	pinPrefix = "rollcall-lab-"
 )
 
-// pinRoot is the directory of everything that a lab pins.
+// pinRoot returns the directory that contains all pins of a lab.
 func pinRoot(lab string) string { return filepath.Join(bpffs, pinPrefix+lab) }
 
-// PinDir is where a node's daemon pins its maps.
+// PinDir returns the directory in which a node's daemon pins its maps.
 func PinDir(lab, node string) string { return filepath.Join(pinRoot(lab), node) }
 
-// MountBPF mounts the BPF file system unless it is mounted.
+// MountBPF mounts the BPF file system unless it is already mounted.
 func MountBPF() error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(bpffs, &s); err == nil && s.Type == unix.BPF_FS_MAGIC {
 		return nil
 	}
 	if err := os.MkdirAll(bpffs, 0o755); err != nil {
-		return fmt.Errorf("make %s: %w", bpffs, err)
+		return fmt.Errorf("create %s: %w", bpffs, err)
 	}
 	if err := unix.Mount("bpf", bpffs, "bpf", 0, "mode=0700"); err != nil {
-		return fmt.Errorf("mount the BPF file system on %s: %w (needs root and CONFIG_BPF_SYSCALL)", bpffs, err)
+		return fmt.Errorf("mount the BPF file system on %s: %w (requires root and CONFIG_BPF_SYSCALL)", bpffs, err)
 	}
 	return nil
 }

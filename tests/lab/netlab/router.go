@@ -10,10 +10,10 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// routerName is the router's place among the nodes' namespaces.
+// routerName takes the place of a node name in the name of the router's namespace.
 const routerName = "router"
 
-// addRouter makes the namespace that forwards packets between the segments.
+// addRouter creates the namespace that forwards packets between the segments.
 func (n *Network) addRouter() error {
 	return makeNamespace(Namespace(n.config.Lab, routerName), func() error {
 		if !n.config.IPv6 {
@@ -23,7 +23,7 @@ func (n *Network) addRouter() error {
 		}
 		for _, path := range []string{"/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/all/forwarding"} {
 			if err := os.WriteFile(path, []byte("1"), 0); err != nil && !os.IsNotExist(err) {
-				return fmt.Errorf("forward packets: %w", err)
+				return fmt.Errorf("enable IP forwarding: %w", err)
 			}
 		}
 		here, err := os.Open(ownNamespace)
@@ -40,7 +40,7 @@ func (n *Network) addRouter() error {
 	})
 }
 
-// addUplink joins a segment to the router; the caller is in the router's namespace.
+// addUplink connects a segment to the router. The caller must be in the router's namespace.
 func (n *Network) addUplink(s segment, router int) error {
 	mac := func(end byte) net.HardwareAddr { return net.HardwareAddr{0x02, 0x77, 2, end, 0, byte(s.number)} }
 	err := n.addLink(linkEnds{
@@ -58,8 +58,7 @@ func (n *Network) addUplink(s segment, router int) error {
 	return bringUp(s.routerPort(), addrs)
 }
 
-// addRoutes sends what is for other segments to the router; the caller is in the node's
-// namespace.
+// addRoutes adds default routes via the router. The caller must be in the node's namespace.
 func (n *Node) addRoutes() error {
 	eth, err := netlink.LinkByName(Interface)
 	if err != nil {
@@ -72,17 +71,17 @@ func (n *Node) addRoutes() error {
 	}
 	for _, gateway := range gateways {
 		if err := netlink.RouteAdd(&netlink.Route{LinkIndex: eth.Attrs().Index, Gw: gateway.AsSlice()}); err != nil {
-			return fmt.Errorf("add route by %s: %w", gateway, err)
+			return fmt.Errorf("add route via %s: %w", gateway, err)
 		}
 	}
 	return nil
 }
 
-// SetUplink opens or closes the way between a segment and the router: nodes of the segment
-// reach each other, and through the open way all others.
+// SetUplink opens or closes the link between a segment and the router. The nodes within the segment can reach each
+// other either way.
 func (n *Network) SetUplink(segment int, to Gate) error {
 	if of := n.config.segments(); of == 1 || segment < 0 || segment >= of {
-		return fmt.Errorf("lab %s has no segment %d with a way out", n.config.Lab, segment)
+		return fmt.Errorf("lab %s has no segment %d with an uplink", n.config.Lab, segment)
 	}
 	port := n.config.segment(segment).uplink()
 	l, err := n.gates.read(port)
@@ -93,19 +92,19 @@ func (n *Network) SetUplink(segment int, to Gate) error {
 	return n.gates.write(port, l)
 }
 
-// Limits of a network of several segments. The last address of a segment is the router's.
+// Limits of a network with several segments. The router uses the last address of each segment.
 const (
 	MaxSegments    = 248
 	MaxSegmentSize = 253
 )
 
-// segment is a bridge, the nodes on it and, where there are several, its link to the router.
+// segment is one bridge with its nodes and, in a network with several segments, its link to the router.
 type segment struct {
-	number int // 0, 1, …
-	of     int // how many there are
+	number int // number starts at 0.
+	of     int // total is the number of segments in the network.
 }
 
-// segments counts the bridges of a network.
+// segments returns the number of segments.
 func (c *Config) segments() int {
 	if c.PerSegment == 0 {
 		return 1
@@ -115,7 +114,7 @@ func (c *Config) segments() int {
 
 func (c *Config) segment(number int) segment { return segment{number, c.segments()} }
 
-// segmentOf gives the segment of the i'th node and its place there, from 0.
+// segmentOf returns the segment of node i and the node's position in it. Both i and the position start at 0.
 func (c *Config) segmentOf(i int) (s segment, place int) {
 	if c.PerSegment == 0 {
 		return c.segment(0), i
@@ -123,8 +122,8 @@ func (c *Config) segmentOf(i int) (s segment, place int) {
 	return c.segment(i / c.PerSegment), i % c.PerSegment
 }
 
-// The interface indexes of bridges and of their ends of the links to the router, behind those
-// of the ports.
+// bridge returns the interface index of the segment's bridge. The indexes of additional bridges and of uplinks follow
+// those of the node ports.
 func (s segment) bridge() int {
 	if s.number == 0 {
 		return bridgeIndex
@@ -134,7 +133,7 @@ func (s segment) bridge() int {
 
 func (s segment) uplink() int { return firstPort + MaxNodes + MaxSegments + s.number }
 
-// maxIndex is the highest interface index that a gate may have.
+// maxIndex is the highest interface index that can have a gate.
 const maxIndex = firstPort + MaxNodes + 2*MaxSegments + (MaxRails-1)*railIndexes
 
 func (s segment) bridgeName() string {
@@ -146,10 +145,10 @@ func (s segment) bridgeName() string {
 
 func (s segment) uplinkName() string { return "uplink" + strconv.Itoa(s.number) }
 
-// routerPort is the name of the router's end.
+// routerPort returns the name of the router's interface in the segment.
 func (s segment) routerPort() string { return "port" + strconv.Itoa(s.number) }
 
-// address gives the IPv4 and IPv6 address of a place in a segment of several.
+// address returns the IPv4 and IPv6 addresses for a position in the segment, in a network with several segments.
 func (s segment) address(place int) (four, six netip.Prefix) {
 	host := byte(place + 1)
 	four = netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, byte(s.number), host}), 24)
@@ -157,5 +156,5 @@ func (s segment) address(place int) (four, six netip.Prefix) {
 	return four, six
 }
 
-// router gives the addresses of the router in the segment.
+// router returns the router's addresses in the segment.
 func (s segment) router() (four, six netip.Prefix) { return s.address(MaxSegmentSize) }

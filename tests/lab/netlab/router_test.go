@@ -12,13 +12,13 @@ import (
 	"rollcall/tests/must"
 )
 
-// routed makes a network of two segments of two nodes.
+// routed creates a network of two segments with two nodes each.
 func routed(t *testing.T) *Network {
 	t.Helper()
 	return buildFrom(t, Config{Lab: fmt.Sprintf("t%d", os.Getpid()), IPv6: true, PerSegment: 2, Nodes: []string{"n01", "n02", "n03", "n04"}})
 }
 
-// echo answers datagrams at a node, until the test ends, on its address of either family.
+// echo runs a UDP echo server on a node's address until the test ends.
 func echo(t *testing.T, n *Network, name string, at netip.Addr) netip.AddrPort {
 	t.Helper()
 	c := listen(t, n, name, at)
@@ -46,11 +46,11 @@ func listen(t *testing.T, n *Network, name string, at netip.Addr) (c *net.UDPCon
 	return c
 }
 
-// ping reports whether a numbered datagram comes back within a time.
+// ping sends a numbered datagram and reports whether it comes back in time.
 func ping(t *testing.T, c *net.UDPConn, to netip.AddrPort, number byte, within time.Duration) bool {
 	t.Helper()
 	if _, err := c.WriteToUDPAddrPort([]byte{number}, to); err != nil {
-		return false // no route, or nobody there
+		return false // There is no route or no listener.
 	}
 	must.Do(t, c.SetReadDeadline(time.Now().Add(within)))
 	b := make([]byte, 64)
@@ -65,7 +65,7 @@ func ping(t *testing.T, c *net.UDPConn, to netip.AddrPort, number byte, within t
 	}
 }
 
-// reaches pings until an answer comes; datagrams may be lost while a port comes up.
+// reaches pings until it gets an answer. Datagrams can be lost while a port comes up.
 func reaches(t *testing.T, c *net.UDPConn, to netip.AddrPort) bool {
 	t.Helper()
 	for end := time.Now().Add(patience); time.Now().Before(end); {
@@ -89,21 +89,21 @@ func TestRouterJoinsSegments(t *testing.T) {
 		c := listen(t, n, from.Name, family.from)
 		nearby, away := echo(t, n, near.Name, family.near), echo(t, n, far.Name, family.far)
 		if !reaches(t, c, nearby) {
-			t.Fatalf("%s: the neighbour does not answer", family.name)
+			t.Fatalf("%s: the node in the same segment does not answer", family.name)
 		}
 		if !reaches(t, c, away) {
 			t.Fatalf("%s: the node behind the router does not answer", family.name)
 		}
 		must.Do(t, n.SetUplink(1, Closed))
 		if ping(t, c, away, 2, 200*time.Millisecond) {
-			t.Errorf("%s: a datagram came through the closed uplink", family.name)
+			t.Errorf("%s: a datagram passed the closed uplink", family.name)
 		}
 		if !reaches(t, c, nearby) {
-			t.Errorf("%s: the other segment is disturbed", family.name)
+			t.Errorf("%s: closing the uplink affected the other segment", family.name)
 		}
 		must.Do(t, n.SetUplink(1, Open))
 		if !reaches(t, c, away) {
-			t.Errorf("%s: no answer through the uplink that was opened again", family.name)
+			t.Errorf("%s: no answer after the uplink was reopened", family.name)
 		}
 	}
 }
@@ -119,12 +119,12 @@ func TestSegmentsHaveTheirOwnAddresses(t *testing.T) {
 	take := func(index int, at ...netip.Addr) {
 		for _, a := range at {
 			if addresses[a] {
-				t.Fatalf("%v is given twice", a)
+				t.Fatalf("address %v is assigned twice", a)
 			}
 			addresses[a] = true
 		}
 		if indexes[index] || index > maxIndex {
-			t.Fatalf("interface index %d is given twice, or has no gate", index)
+			t.Fatalf("interface index %d is assigned twice or is too high to have a gate", index)
 		}
 		indexes[index] = true
 	}

@@ -13,9 +13,9 @@ import (
 	"rollcall/cmd/testbridge"
 )
 
-// starter is a thread that lives as long as this process and does nothing but start others:
-// a child that is to die with its parent dies when the thread ends that started it, and Go
-// ends threads as it sees fit. Which namespace the thread is in does not matter to anybody.
+// starter runs functions on a thread that lives as long as this process. Child processes must be started there, because
+// the kernel sends the parent-death signal when the starting thread exits, and the Go runtime may end other threads at
+// any time. The thread does nothing else, so it does not matter in which namespace it is left.
 var starter = sync.OnceValue(func() chan<- func() {
 	work := make(chan func())
 	go func() {
@@ -27,12 +27,12 @@ var starter = sync.OnceValue(func() chan<- func() {
 	return work
 })
 
-// Start starts a command in the node's network namespace; all else it shares with the caller, but for the
-// directory, which is the root unless c.Dir names another.
-// With a parent-death signal it gets that when this process ends, not earlier.
+// Start starts a command in the node's network namespace. The command shares all other namespaces with the caller. Its
+// working directory is / unless c.Dir is set. If it has a parent-death signal, it receives the signal only when this
+// process exits.
 func (n *Network) Start(name string, c *exec.Cmd) error { return n.start(name, c.Start) }
 
-// StartBooted starts a command likewise, of a node that is in a boot of its own.
+// StartBooted is like Start, but gives the command the node's own boot ID and hosts file.
 func (n *Network) StartBooted(name string, boot Boot, c *exec.Cmd) error {
 	return n.start(name, func() error { return boot.during(c.Start) })
 }
@@ -44,7 +44,7 @@ func (n *Network) start(name string, f func() error) error {
 			done <- err
 			return
 		}
-		if err := testbridge.ForkNormal(); err != nil { // a lab may have a priority of its own
+		if err := testbridge.ForkNormal(); err != nil { // The child must not inherit the lab's real-time priority.
 			done <- err
 			return
 		}
@@ -53,22 +53,22 @@ func (n *Network) start(name string, f func() error) error {
 	return <-done
 }
 
-// Boot are the files that a node sees in place of the machine's: all nodes of a lab have one kernel and one
-// root directory, but are not booted together, and know each other by their names.
+// Boot lists the files that a node sees instead of the host's. All nodes share one kernel and one root directory, but
+// they must appear to boot independently and must resolve each other's names.
 type Boot struct {
-	ID    string // for the kernel's boot_id
-	Hosts string // for /etc/hosts
+	ID    string // ID replaces the kernel's boot_id.
+	Hosts string // Hosts replaces /etc/hosts.
 }
 
 const ownMounts = "/proc/thread-self/ns/mnt"
 
-// kvm is a device that no node has: whether a machine's is of any use takes half a minute to find out, and a lab is to
-// do the same everywhere.
+// kvm is hidden from the nodes, because finding out whether it works can take half a minute, and because a lab should
+// behave the same on every host.
 const kvm = "/dev/kvm"
 
-// during runs f where the files of a boot stand in for those of the machine. The calling thread is locked, and
-// shares nothing of where it is in the file system with others; what it starts sees later
-// unmounts of the lab's.
+// run calls f in a new mount namespace in which the node's files replace the host's. The calling thread must be locked,
+// and afterwards no longer shares its working directory with other threads. Later unmounts on the host propagate to the
+// processes that f starts.
 func (b Boot) during(f func() error) error {
 	home, err := os.Open(ownMounts)
 	if err != nil {
@@ -76,7 +76,7 @@ func (b Boot) during(f func() error) error {
 	}
 	defer home.Close()
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("make mount namespace: %w", err)
+		return fmt.Errorf("create mount namespace: %w", err)
 	}
 	if err = b.bind(); err == nil {
 		err = f()
@@ -89,7 +89,7 @@ func (b Boot) during(f func() error) error {
 
 func (b Boot) bind() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-		return fmt.Errorf("keep mounts to this namespace: %w", err)
+		return fmt.Errorf("stop mounts from propagating to the host: %w", err)
 	}
 	files := [][2]string{{b.ID, "/proc/sys/kernel/random/boot_id"}, {b.Hosts, "/etc/hosts"}}
 	if _, err := os.Stat(kvm); err == nil {

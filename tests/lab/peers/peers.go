@@ -1,5 +1,5 @@
-// Package peers runs another membership service beside the daemons of a lab, to compare with: tests/memberlist, or a
-// program that is told and prints the same.
+// Package peers runs another membership service on the nodes of a lab, for comparison with Rollcall. The service is
+// tests/memberlist or any program with the same arguments and output.
 package peers
 
 import (
@@ -23,34 +23,35 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// Peers are agents of another membership service, one on each node beside the daemon, which
-// suffer what it suffers. A nil *Peers is none, and does nothing.
+// Peers manages one agent of the other service on each node. The agents are exposed to the same faults as the daemons.
+// A nil *Peers has no agents; only PIDs and Removals must not be called on it.
 type Peers struct {
 	cluster *cluster.Cluster
-	program string   // see tests/memberlist, which says what it is told and what it prints
-	args    []string // more than what it is told in any case
+	program string   // program is the path of the agent. tests/memberlist documents its arguments and output.
+	args    []string // args are passed in addition to the standard arguments.
 
 	mu      sync.Mutex
-	agents  map[string]*agent // by node
+	agents  map[string]*agent // agents is keyed by node name.
 	removed []Removal
-	changed chan struct{} // closed at the next change of a list
+	changed chan struct{} // changed is closed when an agent's member list next changes.
 }
 
-// agent is a process of the program.
+// agent is one process of the other service.
 type agent struct {
 	command *exec.Cmd
 	ended   chan struct{}
 	errors  Output
-	list    map[string]bool // the nodes that it knows of
+	list    map[string]bool // list is the agent's member list.
 }
 
-// Removal is one agent's dropping of a node from its list.
+// Removal records that the agent on node By removed Node from its member list.
 type Removal struct {
 	By, Node string
 	At       control.Time
 }
 
-// Run starts a program, whose arguments may follow, on every node; without one there are none.
+// Run starts an agent on every node. The program string is a path followed by optional arguments. If it is empty, Run
+// returns nil, nil.
 func Run(c *cluster.Cluster, program string) (*Peers, error) {
 	words, err := Program(program)
 	if len(words) == 0 {
@@ -70,7 +71,7 @@ func (p *Peers) Start(names ...string) error {
 		return nil
 	}
 	var contacts []string
-	for _, n := range p.cluster.Nodes()[:contacted] { // that crash seldom
+	for _, n := range p.cluster.Nodes()[:contacted] { // The first nodes are rarely crashed.
 		contacts = append(contacts, n.IPv4.String())
 	}
 	var errs []error
@@ -97,7 +98,8 @@ func (p *Peers) Start(names ...string) error {
 		p.mu.Unlock()
 		go func() {
 			p.listen(name, a, out)
-			_ = testbridge.Reap(command) // how it ended was the lab's doing, or is seen in its errors
+			// Either the lab killed the agent, or its standard error explains the exit.
+			_ = testbridge.Reap(command)
 			close(a.ended)
 		}()
 	}
@@ -127,7 +129,8 @@ func (p *Peers) listen(name string, a *agent, out io.Reader) {
 	}
 }
 
-// until waits until ok holds, which is asked again whenever a list has changed, or ctx ends.
+// until waits until ok returns true, and reports false if ctx is done first. It calls ok with p.mu held after each
+// change of a member list.
 func (p *Peers) until(ctx context.Context, ok func() bool) bool {
 	for {
 		p.mu.Lock()
@@ -144,7 +147,7 @@ func (p *Peers) until(ctx context.Context, ok func() bool) bool {
 	}
 }
 
-// PIDs are the processes of the agents.
+// PIDs returns the process IDs of the agents.
 func (p *Peers) PIDs() []int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,8 +158,8 @@ func (p *Peers) PIDs() []int {
 	return pids
 }
 
-// Settled waits until each agent has every node in its list, but not for ever: what is to be
-// judged is not theirs. It reports whether they have.
+// Converged waits until every agent lists every node, and reports whether that happened before the timeout. A timeout
+// is not an error, because the other service is not under test.
 func (p *Peers) Settled(ctx context.Context) bool {
 	if p == nil {
 		return true
@@ -173,10 +176,10 @@ func (p *Peers) Settled(ctx context.Context) bool {
 	})
 }
 
-// contacted is how many nodes, the first ones, the agents are told to join by.
+// contactCount is the number of nodes that agents use to join. These are the first nodes of the lab.
 const contacted = 3
 
-// patience bounds the wait for the peers.
+// waitTimeout limits each wait for the agents.
 const patience = 10 * time.Second
 
 // Signal sends a signal to the agents of the named nodes.
@@ -189,12 +192,12 @@ func (p *Peers) Signal(s syscall.Signal, names ...string) {
 		a := p.agents[name]
 		p.mu.Unlock()
 		if a != nil {
-			_ = a.command.Process.Signal(s) // one that has ended is not there any more
+			_ = a.command.Process.Signal(s) // Ignore agents that have exited.
 		}
 	}
 }
 
-// End ends the agents of the named nodes and waits for them.
+// Terminate sends a signal to the agents of the named nodes and waits for them to exit.
 func (p *Peers) End(s syscall.Signal, names ...string) {
 	if p == nil {
 		return
@@ -211,7 +214,7 @@ func (p *Peers) End(s syscall.Signal, names ...string) {
 	}
 }
 
-// Missing says which of the agents have ended by themselves.
+// CheckRunning returns an error if an agent has exited unexpectedly.
 func (p *Peers) Missing() error {
 	if p == nil {
 		return nil
@@ -221,21 +224,22 @@ func (p *Peers) Missing() error {
 	for name, a := range p.agents {
 		select {
 		case <-a.ended:
-			return fmt.Errorf("%s on %s has ended: %s", p.program, name, &a.errors)
+			return fmt.Errorf("%s on %s has exited: %s", p.program, name, &a.errors)
 		default:
 		}
 	}
 	return nil
 }
 
-// Removals are those after a moment.
+// Removals returns the removals since the given time.
 func (p *Peers) Removals(after control.Time) []Removal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(p.removed), func(r Removal) bool { return r.At.Before(after) })
 }
 
-// Found waits until an agent has removed the node, for a while; 0 when none has.
+// WaitForRemoval waits until another agent has removed the victim, and returns the time of the removal. It returns 0 on
+// timeout.
 func (p *Peers) Found(ctx context.Context, victim string, fault control.Time) (at control.Time) {
 	if p == nil {
 		return 0
@@ -254,25 +258,25 @@ func (p *Peers) Found(ctx context.Context, victim string, fault control.Time) (a
 	return at
 }
 
-// Program is the program, by its absolute path, and its arguments, or says why it cannot be used. What the lab
-// starts begins in another directory than the lab.
+// Program splits a command line into words, and checks that the program exists. It makes the path absolute, because the
+// lab starts processes in a different working directory.
 func Program(program string) ([]string, error) {
 	words := strings.Fields(program)
 	if len(words) == 0 {
 		return nil, nil
 	}
 	if _, err := os.Stat(words[0]); err != nil {
-		return nil, fmt.Errorf("find the peer to compare with: %w; build it with: make ladder", err)
+		return nil, fmt.Errorf("find the membership service to compare with: %w; build it with: make ladder", err)
 	}
 	path, err := filepath.Abs(words[0])
 	if err != nil {
-		return nil, fmt.Errorf("find the peer to compare with: %w", err)
+		return nil, fmt.Errorf("find the membership service to compare with: %w", err)
 	}
 	words[0] = path
 	return words, nil
 }
 
-// Output keeps the end of what a process said.
+// Output is an io.Writer that keeps the last 1,000 bytes of a process's output.
 type Output struct {
 	mu   sync.Mutex
 	tail []byte

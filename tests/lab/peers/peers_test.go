@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Without peers nothing is done.
+// TestNilPeersDoNothing checks that the methods of a nil *Peers are no-ops.
 func TestNoPeers(t *testing.T) {
 	p, err := Run(nil, "")
 	if p != nil || err != nil {
@@ -17,11 +17,11 @@ func TestNoPeers(t *testing.T) {
 	p.End(0, "n01")
 	p.Settled(t.Context())
 	if p.Start("n01") != nil || p.Found(t.Context(), "n01", 0) != 0 || p.Missing() != nil {
-		t.Error("something was done")
+		t.Error("a method of a nil *Peers returned a nonzero result")
 	}
 }
 
-// A program may be named relative to the directory of the lab, where its own is another.
+// TestProgramResolvesRelativePath checks that the path becomes absolute, and that a missing program is rejected.
 func TestPeerProgram(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
@@ -32,6 +32,6 @@ func TestPeerProgram(t *testing.T) {
 		t.Error(got, err)
 	}
 	if got, err := Program("./another"); err == nil {
-		t.Error("a program that does not exist was taken:", got)
+		t.Error("Program accepted a missing file:", got)
 	}
 }

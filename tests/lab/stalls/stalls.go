@@ -1,5 +1,5 @@
-// Package stalls records how late this machine wakes a thread that nothing should delay: what
-// no daemon on it can do better than.
+// Package stalls measures how late the host wakes a thread of the highest priority. No daemon on the host can react
+// faster than that, so tests use the measurement to tell a stalled host from a bug.
 package stalls
 
 import (
@@ -15,56 +15,58 @@ import (
 	"rollcall/control"
 )
 
-// Recorder has a thread on each CPU that sleeps a millisecond again and again, at the highest
-// real-time priority.
+// Recorder runs one thread per CPU at the highest real-time priority. Each thread repeatedly sleeps for a millisecond
+// and records how late it wakes up.
 type Recorder struct {
 	end    atomic.Bool
 	wg     sync.WaitGroup
-	before int // GOMAXPROCS
+	before int // before is the value of GOMAXPROCS to restore.
 
 	mu   sync.Mutex
 	late []Lateness
 }
 
-// Lateness is one waking.
+// Lateness describes one wakeup.
 type Lateness struct {
-	At control.Time // when it should have woken
+	At control.Time // At is the time at which the thread should have woken up.
 	By time.Duration
 }
 
-// Record begins to record, until Stop.
+// Record starts a Recorder. The caller must call Stop.
 func Record() *Recorder {
 	s := new(Recorder)
 	cpus := runtime.NumCPU()
-	s.before = runtime.GOMAXPROCS(cpus + runtime.GOMAXPROCS(0)) // the recorders keep theirs, also asleep
+	s.before = runtime.GOMAXPROCS(cpus + runtime.GOMAXPROCS(0)) // Each thread keeps its P even while it sleeps.
 	for cpu := range cpus {
 		s.wg.Go(func() { s.record(cpu) })
 	}
 	return s
 }
 
-// Recorded is a recorder that has recorded this and goes on with nothing.
+// Recorded returns an idle Recorder that contains the given wakeups, for use in tests.
 func Recorded(late ...Lateness) *Recorder {
 	return &Recorder{late: late, before: runtime.GOMAXPROCS(0)}
 }
 
 func (s *Recorder) record(cpu int) {
-	runtime.LockOSThread() // never unlocked: the thread ends with its scheduling
+	runtime.LockOSThread() // Never unlock, so that the thread and its scheduling policy end with the goroutine.
 	var only unix.CPUSet
 	only.Set(cpu)
-	_ = unix.SchedSetaffinity(0, &only) // a CPU that is not ours to use is one less to watch
-	_ = testbridge.FIFO(99).Thread()    // where that is not allowed, what is recorded is worse
+	_ = unix.SchedSetaffinity(0, &only) // If this process may not use the CPU, it does not need to watch it.
+	// Without permission to use SCHED_FIFO, the recorded delays are only longer.
+	_ = testbridge.FIFO(99).Thread()
 	s.watch(rawNow(), sleepUntil)
 }
 
 const period = time.Millisecond
 
-// watch records each waking from a moment on. The next is due a period after the last, so that no time goes unseen: a
-// stall may as well begin while the thread is awake.
+// watch records wakeups until the Recorder is stopped. Each is due one period after the previous wakeup, so a stall is
+// also noticed if it starts while the thread is awake.
 func (s *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke control.Time)) {
 	for !s.end.Load() {
 		due := woke.Add(period)
-		for woke.Before(due) { // a signal ends the sleep, and Go sends one to a thread that has stood still
+		// A signal can interrupt the sleep, and the Go runtime sends one to preempt a stalled thread.
+		for woke.Before(due) {
 			woke = sleepUntil(due)
 		}
 		s.mu.Lock()
@@ -73,16 +75,15 @@ func (s *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke 
 	}
 }
 
-// sleepUntil sleeps until then, or until a signal comes.
+// sleepUntil sleeps until the given time or until a signal arrives.
 func sleepUntil(due control.Time) (woke control.Time) {
 	until := unix.NsecToTimespec(int64(due))
 	unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&until)), 0, 0, 0)
 	return rawNow()
 }
 
-// rawNow reads CLOCK_BOOTTIME as dataplane.Now does, but unseen by the Go scheduler: coming
-// back from a system call that it sees, a thread may wait for one that is starved, and
-// that is not the machine's fault.
+// rawNow reads CLOCK_BOOTTIME like dataplane.Now, but bypasses the Go scheduler. After a regular system call, the
+// thread might have to wait for a starved thread, which would not be a stall of the host.
 func rawNow() control.Time {
 	var t unix.Timespec
 	unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)
@@ -96,7 +97,7 @@ func (s *Recorder) Stop() {
 	runtime.GOMAXPROCS(s.before)
 }
 
-// All gives every lateness seen since the last call to Reset.
+// All returns the delay of every wakeup since the last call to Reset.
 func (s *Recorder) All() []time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,14 +108,14 @@ func (s *Recorder) All() []time.Duration {
 	return all
 }
 
-// Reset forgets what was recorded.
+// Reset discards the recorded wakeups.
 func (s *Recorder) Reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.late = s.late[:0]
 }
 
-// Worst is the longest lateness that overlaps a span of time.
+// Worst returns the longest delay that overlaps the given time range.
 func (s *Recorder) Worst(from, to control.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,7 +20,8 @@ func TestWorstStallOfASpan(t *testing.T) {
 	}
 }
 
-// The thread wakes on time, early for a signal, and then late. Whether it slept or was awake meanwhile is all the same.
+// TestWatchLeavesNoGaps checks the recording of a thread that wakes up on time, then early because of a signal, and
+// then late. The delay must count whether the thread was asleep or awake.
 func TestNoTimeGoesUnseen(t *testing.T) {
 	const ms = control.Time(time.Millisecond)
 	s := new(Recorder)
@@ -39,7 +40,7 @@ func TestStallsAreRecorded(t *testing.T) {
 	s := Record()
 	for end := time.Now().Add(10 * time.Second); len(s.All()) < 10; {
 		if time.Now().After(end) {
-			t.Fatal("nothing recorded")
+			t.Fatal("no wakeups were recorded")
 		}
 	}
 	s.Stop()

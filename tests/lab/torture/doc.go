@@ -1,12 +1,11 @@
-// Package torture lets a cluster of real daemons live through faults of every kind, crashes
-// nodes in between, and counts what it must not do: remove a node that lives and can be
-// reached, or show two nodes different views of one epoch.
+// Package torture runs a cluster of real daemons through many kinds of fault, and checks two safety properties: no
+// live, reachable node is removed, and no two nodes have different views of one epoch. Start with scenario.go, which
+// lists the faults, and run.go, which runs them.
 //
-// A scenario makes one fault and goes on with it for a while. All the while the package
-// follows what every node records, and crashes a member now and then, which must be removed
-// as if nothing else were wrong. What is judged is what the nodes recorded, on the one clock
-// that they share; nothing is polled.
+// Each scenario applies one fault for a fixed time. Meanwhile the package periodically crashes a member, which the
+// cluster must remove as quickly as it would without the fault. The checks use the events that the nodes record, with
+// timestamps from their shared clock, and do not depend on polling.
 //
-// The package's process should run at a priority above the loads that it starts (see
-// Prepare), or it would measure its own starvation.
+// The process must run at a higher priority than the CPU loads that it starts (see Prepare). Otherwise it would measure
+// its own starvation.
 package torture

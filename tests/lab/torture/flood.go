@@ -10,7 +10,7 @@ import (
 	"rollcall/tests/lab/flood"
 )
 
-// flooded sends a node garbage, forged and replayed frames, by turns.
+// flooded returns a fault that floods the target with each kind of invalid frame in turn.
 func flooded(target func(*field, context.Context) (string, error)) func(context.Context, *field) error {
 	return func(ctx context.Context, f *field) error {
 		to, err := target(f, ctx)
@@ -29,7 +29,7 @@ func flooded(target func(*field, context.Context) (string, error)) func(context.
 			for _, kind := range flood.Kinds() {
 				out, err := f.lab(ctx, "flood", to, kind, "--from", from, "--name", f.cluster.Options().Lab, "--for", span.String(), "-o", "json")
 				if ctx.Err() != nil {
-					break // it was ended before it could tell
+					break // The flood was killed before it could print its result.
 				}
 				var r flood.Result
 				if err == nil {
@@ -45,15 +45,15 @@ func flooded(target func(*field, context.Context) (string, error)) func(context.
 			}
 		}
 		if floods == 0 {
-			errs = append(errs, errors.New("no flood lasted until its end"))
+			errs = append(errs, errors.New("no flood ran to completion"))
 		}
 		return errors.Join(errs...)
 	}
 }
 
-// counted says what is wrong with a flood of which too little was sent, or counted as refused.
+// checkFlood returns an error if a flood sent nothing, or if the target rejected too few of its frames.
 func counted(kind string, r *flood.Result) error {
-	const nearly = 0.95 // a queue on the way may have been full
+	const nearly = 0.95 // Some frames may have been dropped by a full queue.
 	if refused := r.Refused(); r.Sent == 0 || float64(refused) < nearly*float64(r.Sent) {
 		return fmt.Errorf("%s: %d frames sent, %d refused: %v", kind, r.Sent, refused, r.Counted)
 	}

@@ -11,12 +11,13 @@ import (
 	"rollcall/tests/lab/stalls"
 )
 
-// Ladder goes through every scenario with a cluster whose kernels answer, beside daemons of the plan's peer
-// on the same nodes, and at once again with one of the socket plane, so that all of a row met with the same
-// machine. Both stand all the while. Rows of a Markdown table go to out, what Run prints to details.
+// Ladder compares three failure detectors under every scenario: the kernel data plane, the socket data plane, and the
+// service in Plan.Peer, which runs on the nodes of the first cluster. Each scenario runs on both clusters back to back,
+// so that the results in one row are measured under similar conditions. Both clusters keep running throughout.
 //
-// The cells count live, reachable nodes that were removed, and tell the times from a crash to the decision
-// about it, of the peer to the first removal.
+// Ladder writes a Markdown table to out, and the lines that Run would print to details. Each cell shows the number of
+// live, reachable nodes that were removed, and the time from a crash to the commit of the removal. For the other
+// service, it shows the time to the first removal by any agent.
 func Ladder(ctx context.Context, out, details io.Writer, p Plan, recorder *stalls.Recorder) (err error) {
 	if err := p.find(); err != nil {
 		return err
@@ -40,7 +41,7 @@ func Ladder(ctx context.Context, out, details io.Writer, p Plan, recorder *stall
 	return nil
 }
 
-// cell is what is told of the daemons.
+// cell formats the table cell for the daemons.
 func (r *result) cell() string {
 	var took []time.Duration
 	never := 0
@@ -61,7 +62,7 @@ func (r *result) cell() string {
 	return text
 }
 
-// peersCell is what is told of the peer.
+// peersCell formats the table cell for the other service.
 func (r *result) peersCell() string {
 	var took []time.Duration
 	never := 0
@@ -89,12 +90,12 @@ func cell(removed int, took []time.Duration, never int) string {
 		text += ", no crash"
 	}
 	if never > 0 {
-		text += fmt.Sprintf(", never %d of %d", never, never+len(took))
+		text += fmt.Sprintf(", missed %d of %d crashes", never, never+len(took))
 	}
 	return text
 }
 
-// span tells from when to when.
+// formatRange formats a range of durations, such as "52 to 61 ms".
 func span(least, most time.Duration) string {
 	form := func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 	if most < time.Second {

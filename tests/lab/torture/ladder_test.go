@@ -19,8 +19,8 @@ func TestCells(t *testing.T) {
 		{r.cell(), "2 removed, 52 to 61 ms; 1 unreachable removed; 17 restarts"},
 		{r.peersCell(), "1 removed, 0.0 to 2.0 s"},
 		{(&result{}).cell(), "0 removed, no crash"},
-		{(&result{crashes: []crash{{back: at(9)}}}).peersCell(), "0 removed, never 1 of 1"},
-		{cell(0, []time.Duration{50 * time.Millisecond}, 1), "0 removed, 50 ms, never 1 of 2"},
+		{(&result{crashes: []crash{{back: at(9)}}}).peersCell(), "0 removed, missed 1 of 1 crashes"},
+		{cell(0, []time.Duration{50 * time.Millisecond}, 1), "0 removed, 50 ms, missed 1 of 2 crashes"},
 	} {
 		if c.got != c.want {
 			t.Errorf("%q, want %q", c.got, c.want)

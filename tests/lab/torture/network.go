@@ -14,9 +14,10 @@ import (
 
 // networkPart is a part of the network that can stall.
 type networkPart struct {
-	name    string
-	cut     func(netlab.Gate) error
-	victims []string // the nodes that a quorum cannot reach meanwhile; no other node may be removed (G12)
+	name string
+	cut  func(netlab.Gate) error
+	// victims lists the nodes that the stall cuts off from a quorum. No other node may be removed (G12).
+	victims []string
 }
 
 // networkParts returns the parts of the network that serve a node, and those that serve all nodes. Each group has its
@@ -92,11 +93,11 @@ func (f *field) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 	return keptIncarnations(before, after, part.victims)
 }
 
-// seatedAndSettled waits until the seats are spread over the groups and all nodes share one valid view. Until then one
-// group may hold half of the seats, and its stall would leave the others without a quorum.
+// waitForSeatsAndView waits until the seats are spread over the groups and all nodes share one valid view. Until then
+// one group may hold half of the seats, and its stall would leave the others without a quorum.
 func (f *field) seatedAndSettled(ctx context.Context) (*publish.Document, error) {
 	if len(f.cluster.Groups()) > 1 {
-		ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+		ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
 		defer cancel()
 		if err := f.cluster.Seated(ctx); err != nil {
 			return nil, err

@@ -8,15 +8,15 @@ import (
 	"rollcall/dataplane"
 )
 
-// outage is a time in which a fault makes a node unreachable, so that it may be removed.
+// outage is a period in which a fault makes a node unreachable, so that the cluster may remove it.
 type outage struct {
 	node        string
-	from, until control.Time // until is 0 while it lasts
+	from, until control.Time // until is 0 while the outage lasts.
 }
 
 type outages []outage
 
-// unreachable says that the named nodes can no longer be reached.
+// beginOutage records that the named nodes have become unreachable.
 func (f *field) unreachable(names ...string) {
 	f.touch(names...)
 	f.mu.Lock()
@@ -26,7 +26,7 @@ func (f *field) unreachable(names ...string) {
 	}
 }
 
-// reachable says that the named nodes can be reached again.
+// endOutage records that the named nodes are reachable again.
 func (f *field) reachable(names ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -37,7 +37,7 @@ func (f *field) reachable(names ...string) {
 	}
 }
 
-// flips are the outages of a node whose link was closed at a moment and is opened and closed after each period.
+// flips returns the outages of a node whose link went down at began and then changed state after each period.
 func flips(node string, began, ended control.Time, period time.Duration) (all outages) {
 	for from := began; from.Before(ended); from = from.Add(2 * period) {
 		all = append(all, outage{node, from, from.Add(period)})
@@ -45,8 +45,8 @@ func flips(node string, began, ended control.Time, period time.Duration) (all ou
 	return all
 }
 
-// explain reports whether what a removal rests on falls into an outage. The last that was heard of a node may be
-// older than its outage by as long as somebody well may be silent.
+// explain reports whether the evidence for a removal begins during an outage of the node. The evidence may precede the
+// outage by up to silence, the time for which a healthy node may miss heartbeats.
 func (l outages) explain(r *removal, silence time.Duration) bool {
 	return slices.ContainsFunc(l, func(o outage) bool {
 		return o.node == r.node && o.from.Add(-silence).Before(r.since()) && (o.until == 0 || r.since().Before(o.until))
@@ -58,18 +58,18 @@ const verdictLag = 500 * time.Millisecond
 
 // lastUntilVerdict reports whether the node was unreachable at most lag before a leader decided to remove it.
 func (l outages) lastUntilVerdict(r *removal, lag time.Duration) bool {
-	verdict := control.Time(r.VerdictNS) // zero if another leader completed the removal
+	verdict := control.Time(r.VerdictNS) // This is zero if another leader completed the removal.
 	return verdict == 0 || slices.ContainsFunc(l, func(o outage) bool {
 		return o.node == r.node && o.from.Before(verdict) && (o.until == 0 || verdict.Before(o.until.Add(lag)))
 	})
 }
 
-// has reports whether a node was ever unreachable.
+// has reports whether the node was ever unreachable.
 func (l outages) has(node string) bool {
 	return slices.ContainsFunc(l, func(o outage) bool { return o.node == node })
 }
 
-// nodes are those that were.
+// nodes returns the sorted names of the nodes that had an outage.
 func (l outages) nodes() (names []string) {
 	for _, o := range l {
 		names = append(names, o.node)

@@ -8,13 +8,13 @@ import (
 	"rollcall/view"
 )
 
-// A fault explains removals that rest on what happened while it lasted, not those before and after it.
+// TestOutagesExplain checks that an outage explains a removal only if the evidence begins during the outage.
 func TestOutagesExplain(t *testing.T) {
 	const silence = 40 * time.Millisecond
 	list := append(flips("n04", second, second.Add(4*time.Second), time.Second), outage{node: "n05", from: second})
 	for _, tc := range []struct {
 		node string
-		last time.Duration // since a second, until it was heard last
+		last time.Duration // last is the time of the last reply, relative to the start of the scenario.
 		want bool
 	}{
 		{"n04", -50 * time.Millisecond, false},
@@ -28,7 +28,7 @@ func TestOutagesExplain(t *testing.T) {
 		r := removal{node: tc.node}
 		r.LastEvidenceNS = uint64(second.Add(tc.last))
 		if got := list.explain(&r, silence); got != tc.want {
-			t.Errorf("%s, heard of after %v: %v", tc.node, tc.last, got)
+			t.Errorf("%s, last reply at %v: explained is %v", tc.node, tc.last, got)
 		}
 	}
 	if !list.has("n05") || list.has("n06") || len(list.nodes()) != 2 {
@@ -48,7 +48,7 @@ func TestVerdictAfterStallIsNotExcused(t *testing.T) {
 	}
 }
 
-// What is reachable again is so once, and no other node with it.
+// TestEndOutage checks that endOutage ends only the current outages of the named nodes.
 func TestReachable(t *testing.T) {
 	f := new(field)
 	f.unreachable("n01", "n02")
@@ -65,7 +65,8 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-// Whoever was removed for its link stays out of views while the link is as it is.
+// TestCheckStaysOut checks that a node that was removed for a lossy link must stay out of the view while the loss
+// continues.
 func TestStaysOut(t *testing.T) {
 	for _, tc := range []struct {
 		removals int

@@ -8,13 +8,15 @@ import (
 	"rollcall/view"
 )
 
-// keptOut judges a node whose link has lost most of what it was given since a moment, while it still
-// does: if it was removed, then once, and it stays out. Most of its calls are lost as well; once one of them
-// asks the leader to let it in again, it is on probation. Without quarantine nobody is, since removals are not counted.
+// checkLossyNode checks a node whose link has been losing most frames since the given time. If the node was removed, it
+// must have been removed only once and must still be out of the view.
+//
+// Most of the node's RPCs are lost too. Once a join request reaches the leader, the node is on probation. If quarantine
+// is disabled, removals are not counted and there is no probation, so there is nothing to check.
 func (f *field) keptOut(name string, since control.Time) error {
 	s := f.watch.Sight(f.leading())
 	if s.View == nil {
-		return fmt.Errorf("nobody leads who could say how %s fares", name)
+		return fmt.Errorf("cannot check the state of %s because there is no leader", name)
 	}
 	removals := 0
 	for _, e := range s.Events {
@@ -38,15 +40,15 @@ func (f *field) keptOut(name string, since control.Time) error {
 	return staysOut(name, removals, state)
 }
 
-// staysOut says what is wrong with the state of a node that was removed so often.
+// checkStaysOut returns an error if the state is wrong for a lossy node with the given number of removals.
 func staysOut(name string, removals int, state view.State) error {
 	switch state {
 	case view.Gone, view.Absent, view.Probation, view.Quarantined:
 	default:
-		return fmt.Errorf("%s was removed, is let in again (%s), and loses most frames still", name, state)
+		return fmt.Errorf("%s was removed and then admitted again (%s), although it still loses most frames", name, state)
 	}
 	if removals > 1 && state != view.Quarantined {
-		return fmt.Errorf("%s was removed %d times, and should have stayed out after the first", name, removals)
+		return fmt.Errorf("%s was removed %d times, but should have stayed out after the first removal", name, removals)
 	}
 	return nil
 }

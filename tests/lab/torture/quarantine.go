@@ -12,8 +12,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// letBackIn has nodes that are held in quarantine readmitted, as an operator does, until it is stopped or ctx ends:
-// those that were crashed in this scenario, since what flaps there is the lab, and the named ones.
+// autoReadmit acts as an operator who readmits quarantined nodes, until stop is called or ctx is done. It readmits the
+// named nodes and the nodes that this scenario crashed, because the lab caused their failures.
 func (f *field) letBackIn(ctx context.Context, names ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
@@ -34,8 +34,8 @@ func (f *field) letBackIn(ctx context.Context, names ...string) (stop func()) {
 	}
 }
 
-// spokesmen are all nodes with a valid view: only in its group it is known who is in quarantine, and after an outage
-// not by everybody there.
+// nodesWithValidView returns the nodes that have a valid view. All of them must be asked about quarantine, because only
+// a node's own group knows about it, and after an outage not even every member does.
 func (f *field) spokesmen() []string {
 	return slices.DeleteFunc(slices.Clone(f.cluster.Names()), func(name string) bool {
 		d := f.watch.Sight(name).View
@@ -43,7 +43,7 @@ func (f *field) spokesmen() []string {
 	})
 }
 
-// held are the nodes that a node shows in quarantine.
+// quarantinedBy returns the nodes that the given node reports as quarantined.
 func (f *field) held(by string) (names []string) {
 	if d := f.watch.Sight(by).View; d != nil {
 		for _, m := range d.Members {
@@ -55,7 +55,8 @@ func (f *field) held(by string) (names []string) {
 	return names
 }
 
-// readmit asks a node to let another back in, which stays in quarantine until that succeeds: then it is asked again.
+// readmit asks one node to readmit another. It ignores errors, because the caller retries while the node is in
+// quarantine.
 func (f *field) readmit(ctx context.Context, asked, name string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -64,14 +65,14 @@ func (f *field) readmit(ctx context.Context, asked, name string) {
 	}
 }
 
-// flapped is a node that was put in quarantine.
+// quarantinedNode is a node that was quarantined during a scenario.
 type flapped struct {
 	node     string
-	removals int // of a node that could not be reached, in the scenario
+	removals int // removals counts the node's removals during outages in this scenario.
 }
 
-// describe tells after how many removals that was: as many as the limit says, of which some may have been in
-// allScenarios before this one, and more may have followed once it was readmitted.
+// describe reports that the node was quarantined after limit removals. Some of those may have happened in earlier
+// scenarios, and more may have followed after the node was readmitted.
 func (f flapped) describe(limit int) string {
 	s := fmt.Sprintf("%s quarantined after %d removals", f.node, limit)
 	switch {
@@ -95,8 +96,8 @@ func (a *account) mayBeShared(r *removal, crashes []crash) bool {
 		slices.ContainsFunc(a.elected, func(e publish.EventDocument) bool { return near(control.Time(e.AtNS)) })
 }
 
-// quarantines judges who was put in quarantine from a moment on: nobody but those who may be
-// removed, and they are let in again by order only.
+// checkQuarantines checks the quarantine events since the given time. Only nodes whose removal is justified may be
+// quarantined, and they may return only when an operator readmits them.
 func quarantines(events map[string][]publish.EventDocument, from control.Time, limit int, a *account, crashes []crash, excused []string) (list []flapped, wrong []string) {
 	held, readmitted := map[string]bool{}, map[string]bool{}
 	for _, recorded := range events {
@@ -104,7 +105,7 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 			if control.Time(e.AtNS).Before(from) {
 				continue
 			}
-			for _, name := range e.Nodes { // which events of other kinds have, too
+			for _, name := range e.Nodes { // Other kinds of event also list nodes.
 				switch e.Kind {
 				case control.EventQuarantined.String():
 					held[name] = true
@@ -124,9 +125,9 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 	}
 	for _, name := range excused {
 		if n := own[name]; limit > 0 && n >= limit && !held[name] {
-			wrong = append(wrong, fmt.Sprintf("%s was removed %d times and is not held in quarantine", name, n))
+			wrong = append(wrong, fmt.Sprintf("%s was removed %d times but was not quarantined", name, n))
 		} else if limit > 0 && n > limit && !readmitted[name] {
-			wrong = append(wrong, fmt.Sprintf("%s was removed %d times, though it is held in quarantine from the removal of number %d on", name, n, limit))
+			wrong = append(wrong, fmt.Sprintf("%s was removed %d times, although it should have been quarantined after %d removals", name, n, limit))
 		}
 		if held[name] {
 			list = append(list, flapped{name, removals[name]})
@@ -136,11 +137,11 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 	for _, c := range crashes {
 		delete(held, c.victim)
 	}
-	for i := range a.live { // judged by their removals, which a stall may excuse
+	for i := range a.live { // These removals are checked separately, and a stall may excuse them.
 		delete(held, a.live[i].node)
 	}
 	for name := range held {
-		wrong = append(wrong, name+" was put in quarantine")
+		wrong = append(wrong, name+" was quarantined for no reason")
 	}
 	slices.Sort(wrong)
 	return list, wrong

@@ -13,28 +13,28 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// restarts is how often daemons are restarted at most, and must be within a minute.
+// restarts is the maximum number of daemon restarts, and the number required in a scenario of one minute.
 const restarts = 100
 
-// restartsDone counts them.
+// restartsDone is the name of the counter of restarts.
 const restartsDone = "restarts"
 
-// demanded is how many restarts there must be in a scenario that lasts so long: all in a minute, and
-// in less their part of the time that is left when the first daemons are back.
+// requiredRestarts returns the minimum number of restarts for a scenario of the given length. Below one minute, it is
+// proportional to the time that remains after the first daemons have restarted.
 func demanded(during time.Duration) int {
-	const first = 3 * time.Second // on a busy machine
+	const first = 3 * time.Second // The first restarts can take this long on a busy host.
 	return max(1, int(restarts*(min(during, time.Minute)-first)/(time.Minute-first)))
 }
 
-// restarted restarts daemons in a row, several at once, each in order and as after a crash by turns.
-// What comes back in order is another build, where there is one.
+// restarted continuously restarts daemons, three at a time. It alternates between graceful restarts and SIGKILL. If the
+// plan has a second build, each graceful restart switches builds.
 func restarted(ctx context.Context, f *field) error {
 	const atOnce = 3
 	names, err := f.members(ctx, len(f.exposed())-1)
 	if err != nil {
 		return err
 	}
-	own := len(names) / atOnce // that nobody else restarts
+	own := len(names) / atOnce // Each worker has its own nodes.
 	demand := demanded(f.plan.During)
 	var wg sync.WaitGroup
 	errs := make([]error, atOnce)
@@ -60,17 +60,17 @@ func restarted(ctx context.Context, f *field) error {
 	wg.Wait()
 	<-ctx.Done()
 	if n := f.counters[restartsDone]; n < demand {
-		errs = append(errs, fmt.Errorf("%d daemons restarted, demanded are %d", n, demand))
+		errs = append(errs, fmt.Errorf("only %d daemons were restarted, but %d are required", n, demand))
 	}
 	return errors.Join(errs...)
 }
 
-// crashed restarts a node's daemon as after a crash.
+// killAndRestart kills a node's daemon and starts it again.
 func (f *field) crashed(ctx context.Context, name string) error {
 	return f.restart(ctx, syscall.SIGKILL, name)
 }
 
-// upgraded restarts a node's daemon in order, as the build that it was not, if there are two.
+// restartGracefully restarts a node's daemon with SIGTERM. If the plan has a second build, the daemon switches builds.
 func (f *field) upgraded(ctx context.Context, name string) error {
 	if f.plan.Upgrade == "" {
 		return f.restart(ctx, syscall.SIGTERM, name)
@@ -96,13 +96,13 @@ func (f *field) upgraded(ctx context.Context, name string) error {
 		return err
 	}
 	if after.Version == before.Version {
-		return fmt.Errorf("%s runs version %s still, after its upgrade to %s", name, after.Version, build)
+		return fmt.Errorf("%s still runs version %s after its upgrade to %s", name, after.Version, build)
 	}
 	f.note("upgrades", 1)
 	return nil
 }
 
-// upgrade is the absolute path of the other build, or says why it cannot be used.
+// upgradePath checks that the second build exists and returns its absolute path.
 func upgrade(path string) (string, error) {
 	if path == "" {
 		return "", nil
@@ -117,7 +117,7 @@ func upgrade(path string) (string, error) {
 	return path, nil
 }
 
-// restart ends a node's daemon by a signal, starts it again, and waits until it has a valid view.
+// restart terminates a node's daemon with a signal, starts it again, and waits until it has a valid view.
 func (f *field) restart(ctx context.Context, s syscall.Signal, name string) error {
 	until := func(what string, ok func(cluster.Sight) bool) error {
 		return f.watch.UntilAll(ctx, name+what, nil, func(map[string]cluster.Sight) bool { return ok(f.watch.Sight(name)) })
@@ -129,11 +129,11 @@ func (f *field) restart(ctx context.Context, s syscall.Signal, name string) erro
 	if err := f.peers.Start(name); err != nil {
 		return err
 	}
-	if err := until(" has ended", func(s cluster.Sight) bool { return s.View == nil && s.Err != nil }); err != nil {
+	if err := until(" has exited", func(s cluster.Sight) bool { return s.View == nil && s.Err != nil }); err != nil {
 		return err
 	}
 	if err := f.cluster.Start(name); err != nil {
 		return err
 	}
-	return until(" is up again", func(s cluster.Sight) bool { return s.View != nil && s.View.Valid })
+	return until(" has a valid view again", func(s cluster.Sight) bool { return s.View != nil && s.View.Valid })
 }

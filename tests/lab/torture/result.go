@@ -14,7 +14,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// result is how a scenario went.
+// result is the outcome of one scenario.
 type result struct {
 	scenario
 	options  cluster.Options
@@ -26,19 +26,19 @@ type result struct {
 	stalls   *stalls.Recorder
 	account  account
 	flapped  []flapped
-	excuses  []string // why what was wrong is not, in short
-	told     []string // what a reader may want to know
-	wrong    []string // what must not be
+	excuses  []string // excuses holds a short reason for each excused violation.
+	told     []string // notes holds the details of the excused violations.
+	wrong    []string // violations holds the reasons why the scenario failed.
 
 	compared bool
-	peers    []string // live nodes that they removed
+	peers    []string // peers lists the live nodes that the other service removed.
 }
 
-// strict is the shortest interval at which a crash may be noticed late only by as much as a stall, or moves of the
-// leadership, held the verdict up. Shorter rounds are further apart than they should be on any busy host.
+// strictInterval is the shortest interval at which detection time is checked. At this interval and above, only a stall
+// or a leader change excuses a late removal. A busy host cannot keep shorter intervals reliably.
 const strict = 10 * time.Millisecond
 
-// judge says what went wrong, by what the nodes recorded.
+// check finds the violations in the nodes' events.
 func (r *result) judge(events map[string][]publish.EventDocument) {
 	r.account = audit(events, r.began, r.crashes, func(m *removal) bool {
 		return r.outages.explain(m, r.oneLeft()) && (!r.stallsNetwork || r.outages.lastUntilVerdict(m, r.move()+verdictLag))
@@ -46,17 +46,18 @@ func (r *result) judge(events map[string][]publish.EventDocument) {
 	var held []string
 	limit := r.options.Quarantine
 	if r.runsAlone {
-		limit = 0 // who counts removals may forget them
+		limit = 0 // A leader that fails can lose its count of removals.
 	}
 	r.flapped, held = quarantines(events, r.began, limit, &r.account, r.crashes, r.outages.nodes())
 	r.wrong = append(r.wrong, held...)
 	for _, split := range r.account.splits {
-		r.wrong = append(r.wrong, "split "+split)
+		r.wrong = append(r.wrong, "conflicting views: "+split)
 	}
 	for i := range r.account.live {
 		m := &r.account.live[i]
-		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at()) // not every record has the evidence
-		line := fmt.Sprintf("%s removed from view %d.%d by %s %s after the fault: %s; longest stall of the host meanwhile %s",
+		// Not every event includes the evidence.
+		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at())
+		line := fmt.Sprintf("%s removed from view %d.%d by %s, %s after the fault: %s; longest host stall %s",
 			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
 		if stall >= r.oneLeft() {
 			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
@@ -65,73 +66,74 @@ func (r *result) judge(events map[string][]publish.EventDocument) {
 		}
 	}
 	if len(r.crashes) == 0 && !r.runsAlone {
-		r.wrong = append(r.wrong, "no node crashed")
+		r.wrong = append(r.wrong, "no node was crashed")
 	}
 	for i := range r.crashes {
 		c := &r.crashes[i]
 		if c.found == 0 {
-			continue // told as an error of its own
+			continue // This has already been reported as an error.
 		}
 		stall := r.stalls.Worst(c.fault, c.found)
 		late := c.found.Since(c.fault) - r.bound()
 		if late <= 0 {
 			continue
 		}
-		line := fmt.Sprintf("crash of %s decided on after %.1f intervals; longest stall of the host meanwhile %s", c.victim, c.intervals(r.options.Interval), milliseconds(stall))
+		line := fmt.Sprintf("removal of crashed node %s was committed after %.1f intervals; longest host stall %s", c.victim, c.intervals(r.options.Interval), milliseconds(stall))
 		by, held := "a stall of "+milliseconds(stall), stall
 		if moves := r.account.electedWithin(c.fault, c.found); moves > 0 {
-			line += fmt.Sprintf("; leadership moved %d times", moves)
-			if r.mayMove(stall) { // else it is the lead that should not have moved, or quicker
-				by += fmt.Sprintf(" and %d moves of the leadership", moves)
+			line += fmt.Sprintf("; the leader changed %d times", moves)
+			if r.mayMove(stall) { // Otherwise the leader change is no excuse, because it should not have happened.
+				by += fmt.Sprintf(" and %d leader changes", moves)
 				held += time.Duration(moves) * r.move()
 			}
 		}
 		switch {
 		case late <= held:
-			r.excuse(line, "%s late for %s excused by %s", milliseconds(late), c.victim, by)
+			r.excuse(line, "delay of %s in removing %s excused by %s", milliseconds(late), c.victim, by)
 		case r.options.Interval < strict:
-			r.excuse(line, "%s late for %s not judged at %v", milliseconds(late), c.victim, r.options.Interval)
+			r.excuse(line, "removal of %[2]s was %[1]s late (not checked at %[3]v)", milliseconds(late), c.victim, r.options.Interval)
 		default:
 			r.wrong = append(r.wrong, line)
 		}
 	}
 }
 
-// mayMove reports whether the lead may have moved while a crash was decided on. Of several groups each has one.
+// leaderMayChange reports whether a leader change is acceptable while a crash is being detected. It always is in a
+// cluster with several groups, because each group has its own leader.
 func (r *result) mayMove(stall time.Duration) bool {
 	return r.movesLead || r.options.Groups > 1 || stall >= r.oneLeft()
 }
 
-// excuse tells of what is not wrong, and in short why.
+// excuse records an excused violation with its details and a short reason.
 func (r *result) excuse(line, short string, args ...any) {
 	r.told, r.excuses = append(r.told, line), append(r.excuses, fmt.Sprintf(short, args...))
 }
 
-// silence is how long ago, at least, a member that is removed missed its first round.
+// silence returns the minimum time between a member's first missed round and its removal.
 func (r *result) silence() time.Duration {
 	return time.Duration(r.options.Rounds) * r.options.Interval
 }
 
-// oneLeft is how long a stall lasts that leaves a member one unanswered round from its removal. A stall is no busy
-// processor but one that is gone, and with it the node whose frames it had in hand: no detector can tell that from a
-// crash.
+// excusingStall returns the length of a host stall that leaves a member one missed round away from removal. A stall
+// means that a CPU does not run at all, and neither does the node whose frames it was processing. No failure detector
+// can distinguish that from a crash.
 func (r *result) oneLeft() time.Duration {
 	return time.Duration(r.options.Rounds-1) * r.options.Interval
 }
 
-// bound is within what time a crash must be decided on.
+// bound returns the time within which the removal of a crashed node must be committed.
 func (r *result) bound() time.Duration {
 	return time.Duration(r.options.Rounds+3) * r.options.Interval
 }
 
-// move is how long a move of the leadership holds a verdict up: the silence until deputies
-// stand, one after the other, and the rounds that the new leader counts anew. Where the verdict
-// waited for a daemon of the old one that did not look, k more rounds had passed before the silence.
+// leaderChangeDelay returns how long a leader change can delay a removal. That is the silence until the candidates
+// stand for election one after another, plus the rounds that the new leader must count again. If the old leader's
+// daemon was unresponsive, another k rounds passed before the silence.
 func (r *result) move() time.Duration {
 	return time.Duration(2*r.options.Rounds+4) * r.options.Interval
 }
 
-const columns = "%-36s %7s %8s %5s %5s  %-16s %9s  %s\n"
+const columns = "%-36s %8s %8s %7s %7s  %-16s %9s  %s\n"
 
 func head(out io.Writer, p Plan) {
 	o := p.Options
@@ -139,12 +141,12 @@ func head(out io.Writer, p Plan) {
 		fmt.Fprintf(out, "%d groups of ", o.Groups)
 		o.Nodes = o.PerGroup
 	}
-	fmt.Fprintf(out, "%d nodes, %v x %d, %s, %v each, seed %d\n", o.Nodes, o.Interval, o.Rounds, o.Attach, p.During, p.Seed)
-	fmt.Fprintf(out, columns, "", "removed", "removed,", "lead.", "view", "crash to verdict", "longest", "")
-	fmt.Fprintf(out, columns, "scenario", "alive", "excused", "moves", "chgs.", "in intervals", "stall", "")
+	fmt.Fprintf(out, "%d nodes, interval %v, %d rounds, attach mode %s, %v per scenario, seed %d\n", o.Nodes, o.Interval, o.Rounds, o.Attach, p.During, p.Seed)
+	fmt.Fprintf(out, columns, "", "false", "excused", "leader", "view", "crash to removal", "longest", "")
+	fmt.Fprintf(out, columns, "scenario", "removals", "removals", "changes", "changes", "(intervals)", "stall", "")
 }
 
-// print writes the result as a line, and below it what is to be told.
+// print writes one line of the table, followed by any violations and notes.
 func (r *result) print(out io.Writer, elections bool) {
 	var took []string
 	for i := range r.crashes {
@@ -156,7 +158,7 @@ func (r *result) print(out io.Writer, elections bool) {
 	}
 	verdict := "ok"
 	if len(r.wrong) > 0 {
-		verdict = "WRONG"
+		verdict = "FAILED"
 	}
 	if r.compared {
 		verdict += "; peer: " + r.peersCell()
@@ -179,7 +181,7 @@ func (r *result) print(out io.Writer, elections bool) {
 			e := &a.elected[i]
 			at := control.Time(e.AtNS)
 			silence := at.Add(-time.Duration(r.options.Rounds+2) * r.options.Interval)
-			told = append(told, fmt.Sprintf("%s elected (%s) %s after the fault: %s; longest stall of the host before %s",
+			told = append(told, fmt.Sprintf("%s elected (ballot %s) %s after the fault: %s; longest preceding host stall %s",
 				e.Leader, e.Ballot, at.Since(r.began).Round(time.Millisecond), e.Why, milliseconds(r.stalls.Worst(silence, at))))
 		}
 	}
@@ -188,7 +190,7 @@ func (r *result) print(out io.Writer, elections bool) {
 	}
 }
 
-// failure says in a line what went wrong first, and how much else did.
+// failure returns one line with the first violation and the number of further ones.
 func (r *result) failure() string {
 	line, _, _ := strings.Cut(r.wrong[0], "\n")
 	if more := len(r.wrong) - 1; more > 0 {

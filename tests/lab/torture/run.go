@@ -18,24 +18,25 @@ import (
 	"rollcall/tests/lab/stalls"
 )
 
-// Plan is what to go through.
+// Plan describes a torture run.
 type Plan struct {
-	Options   cluster.Options
-	During    time.Duration // each scenario
+	Options cluster.Options
+	During  time.Duration // During is the length of each scenario.
+	// Scenarios selects scenarios by name. If it is nil, all of them run.
 	Scenarios *regexp.Regexp
-	Peer      string // path of the program to compare with; empty: none
-	Upgrade   string // path of another build of rollcalld, to which daemons are upgraded; empty: none
-	Elections bool   // tell of each
-	Seed      uint64 // of what happens by chance
-	Lenient   bool   // tell of violations, but do not call them an error: for what is expected to fail
+	Peer      string // Peer is the command line of the membership service to compare with, or empty.
+	Upgrade   string // Upgrade is the path of a second build of rollcalld for restarts to switch to, or empty.
+	Elections bool   // Elections prints each election.
+	Seed      uint64 // Seed seeds the random faults.
+	Lenient   bool   // Lenient prints violations without returning an error, for setups that are expected to fail.
 }
 
-// priority is above that of the loads, and below that of the daemons: reading what sixteen of them tell must not keep
-// one from answering.
+// priority is the real-time priority of this process. It is above the CPU loads but below the daemons, because reading
+// the event streams must not delay a daemon.
 const priority = 30
 
-// Prepare raises this process above what it is going to start, and has that share the processors of this host. Undo
-// ends the latter.
+// Prepare raises the priority of this process above the CPU loads, and shortens the host's SCHED_RR time slice. The
+// returned function restores the time slice.
 func Prepare() (undo func() error, err error) {
 	if err := testbridge.RoundRobin(priority).Process(); err != nil {
 		return nil, err
@@ -43,8 +44,8 @@ func Prepare() (undo func() error, err error) {
 	return cluster.TakeTurns()
 }
 
-// Run goes through all scenarios on one cluster and prints a line about each. The error says
-// once more what went wrong, for whoever sees only the end of a long log.
+// Run runs the selected scenarios and prints one line for each. The error repeats the failures, so that they appear at
+// the end of a long log.
 func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) (err error) {
 	if err := p.find(); err != nil {
 		return err
@@ -64,12 +65,12 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 		}
 	}
 	if len(failed) > 0 && !p.Lenient {
-		return fmt.Errorf("%d scenarios were not lived through, with seed %d:\n  %s", len(failed), p.Seed, strings.Join(failed, "\n  "))
+		return fmt.Errorf("%d scenarios failed with seed %d:\n  %s", len(failed), p.Seed, strings.Join(failed, "\n  "))
 	}
 	return nil
 }
 
-// find sees to it that the programs of the plan are there.
+// findPrograms checks that the programs named in the plan exist.
 func (p *Plan) find() (err error) {
 	if _, err = peers.Program(p.Peer); err == nil {
 		p.Upgrade, err = upgrade(p.Upgrade)
@@ -77,22 +78,22 @@ func (p *Plan) find() (err error) {
 	return err
 }
 
-// chosen are the scenarios of the plan.
+// selected returns the scenarios that the plan selects.
 func (p *Plan) chosen() []scenario {
 	return slices.DeleteFunc(allScenarios(), func(s scenario) bool {
 		return p.Scenarios != nil && !p.Scenarios.MatchString(s.name)
 	})
 }
 
-// stand is a cluster that is kept from scenario to scenario, as long as it lives through them.
+// runner runs scenarios. It reuses one cluster until a scenario fails.
 type stand struct {
 	plan     Plan
 	recorder *stalls.Recorder
 	target   *target
 }
 
-// endure lets the cluster go through one more scenario. The error says that there is no cluster, or that
-// ctx has ended.
+// run runs one scenario. Violations are part of the result. An error means that the cluster could not be created or
+// removed, or that ctx is done.
 func (s *stand) endure(ctx context.Context, next scenario) (r *result, err error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -103,7 +104,7 @@ func (s *stand) endure(ctx context.Context, next scenario) (r *result, err error
 		}
 	}
 	if r = endure(ctx, s.target, next, s.plan, s.recorder); len(r.wrong) > 0 {
-		err = s.down() // the next one deserves a cluster that is well
+		err = s.down() // Give the next scenario a healthy cluster.
 	}
 	return r, err
 }
@@ -114,7 +115,7 @@ func (s *stand) down() error {
 	return err
 }
 
-// target is what lives through scenarios, one after the other.
+// target is the cluster under test, with its watch and the agents of the other service.
 type target struct {
 	cluster *cluster.Cluster
 	watch   *cluster.Watch
@@ -146,7 +147,7 @@ func (t *target) down() error {
 	return t.cluster.Down()
 }
 
-// endure goes through one scenario.
+// runScenario runs one scenario on a target and checks the outcome.
 func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls.Recorder) *result {
 	f := &field{target: t, plan: p, counters: map[string]int{}}
 	r := &result{scenario: s, options: t.cluster.Options(), stalls: recorder}
@@ -156,7 +157,7 @@ func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls
 		}
 	}
 	if err := f.recover(ctx); err != nil {
-		fail("the nodes did not agree before", err)
+		fail("the nodes did not agree before the fault", err)
 		return r
 	}
 	recorder.Reset()
@@ -174,7 +175,7 @@ func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls
 	}
 	cancel()
 	fail("fault", <-done)
-	fail("the nodes did not come together after", f.recover(ctx))
+	fail("the cluster did not recover after the fault", f.recover(ctx))
 	r.ended = dataplane.Now()
 	r.crashes, r.counters, r.outages = f.crashes, f.counters, f.outages
 	r.judge(f.events())

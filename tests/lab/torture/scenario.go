@@ -10,14 +10,13 @@ import (
 	"rollcall/dataplane"
 )
 
-// scenario is one fault.
+// scenario describes one kind of fault.
 type scenario struct {
 	name string
-	// run makes the fault and goes on with it until ctx ends; then it undoes what the end
-	// of the scenario does not: links are mended, stopped daemons go on and ended ones are
-	// started in any case.
+	// run applies the fault until ctx is done. It does not need to heal links or to resume or restart daemons, because
+	// the caller does that afterwards.
 	run func(ctx context.Context, f *field) error
-	// movesLead tells that the fault takes the lead from whoever has it, or may: a verdict then waits for the next.
+	// changesLeader is set if the fault can depose the leader, so that a removal may have to wait for an election.
 	movesLead bool
 	// runsAlone is set if the fault can hit any node or all nodes, so that no other node is crashed meanwhile.
 	runsAlone bool
@@ -25,7 +24,7 @@ type scenario struct {
 	stallsNetwork bool
 }
 
-// allScenarios lists all, for a machine with so many CPUs.
+// allScenarios returns all scenarios. Do not change their names, because users select them with --scenario.
 func allScenarios() []scenario {
 	all := []scenario{{name: "nothing", run: func(ctx context.Context, _ *field) error { <-ctx.Done(); return nil }}}
 	cpus := runtime.NumCPU()
@@ -56,7 +55,7 @@ func allScenarios() []scenario {
 	)
 }
 
-// loaded keeps CPUs from everybody who has no higher priority.
+// loaded returns a fault that runs a CPU load on the given number of CPUs.
 func loaded(kind string, cpus int) func(context.Context, *field) error {
 	return func(ctx context.Context, f *field) error {
 		_, err := f.lab(ctx, "hog", kind, "--cpus", fmt.Sprint(cpus), "--for", hour.String())
@@ -64,10 +63,10 @@ func loaded(kind string, cpus int) func(context.Context, *field) error {
 	}
 }
 
-// hour is longer than any scenario: what it is told to is ended with its scenario.
+// hour is longer than any scenario. The load is killed when its scenario ends.
 const hour = time.Hour
 
-// stopped stops the daemons of a third of the nodes, the leader not among them.
+// stopped suspends the daemons of a third of the nodes, excluding the leader.
 func stopped(ctx context.Context, f *field) error {
 	names, err := f.members(ctx, len(f.cluster.Names())/3)
 	if err != nil {
@@ -84,7 +83,8 @@ func leaderStopped(ctx context.Context, f *field) error {
 	return f.stop(ctx, leader)
 }
 
-// lossy loses frames of one node, so many in a thousand; one that loses most may be removed.
+// lossy returns a fault that drops frames to and from one node, at rates given in thousandths. The node may be removed
+// if it loses more than half of its frames.
 func lossy(target func(*field, context.Context) (string, error), to, from uint32) func(context.Context, *field) error {
 	return func(ctx context.Context, f *field) error {
 		name, err := target(f, ctx)
@@ -118,15 +118,17 @@ func flipping(ctx context.Context, f *field) error {
 		return err
 	}
 	<-ctx.Done()
-	err = f.cluster.Heal(name) // others may be waited for yet, and what flips then would be no outage
+	// Heal now, because flapping that continued after this point would not be recorded as an outage.
+	err = f.cluster.Heal(name)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.outages = append(f.outages, flips(name, began, dataplane.Now(), time.Second)...)
 	return err
 }
 
-// minority is the leader with others that together have no quorum. Of several groups it is the leader's, or another if
-// that has the victims: where a part of a group is cut off, the rest may be too few to stay.
+// minority returns a set of nodes without a quorum that includes the leader. In a cluster with several groups it
+// returns a whole group, because the rest of a partly isolated group might lose its quorum too. That is the leader's
+// group, or the first group if the leader is in the group of the crash victims.
 func (f *field) minority(ctx context.Context) ([]string, error) {
 	leader, err := f.leader(ctx)
 	if err != nil {
@@ -141,13 +143,14 @@ func (f *field) minority(ctx context.Context) ([]string, error) {
 	return groups[max(0, slices.IndexFunc(groups, func(g []string) bool { return slices.Contains(g, leader) }))], nil
 }
 
-// partitioned splits a minority off and heals, again and again.
+// partitioned repeatedly isolates a minority and heals the partition.
 func partitioned(ctx context.Context, f *field) error {
 	minority, err := f.minority(ctx)
 	if err != nil {
 		return err
 	}
-	defer f.letBackIn(ctx, minority...)() // else nobody would be left for the fourth partition
+	// Otherwise the minority would be in quarantine after the third partition.
+	defer f.letBackIn(ctx, minority...)()
 	for ctx.Err() == nil {
 		f.unreachable(minority...)
 		if err := f.cluster.Partition(minority); err != nil {

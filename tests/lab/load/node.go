@@ -20,15 +20,15 @@ import (
 	"rollcall/dataplane"
 )
 
-// player is one played node: a control.Host with its own RPC sender, server, address and certificate. It has no data
-// plane, so it ignores offers of a slot and keeps asking to join.
+// simulatedNode is a control.Host with its own RPC sender, server, address and certificate. It has no data plane, so it
+// ignores offers of a slot and keeps asking to join.
 type player struct {
 	crowd  *crowd
 	sender *testbridge.RPCSender
 
 	mu        sync.Mutex
 	host      *control.Host
-	booted    control.Time // when the node boots; zero until that is scheduled
+	booted    control.Time // booted is the time at which the node boots, or zero until that is scheduled.
 	registers [control.Places]control.Register
 	timer     *time.Timer
 }
@@ -90,7 +90,7 @@ func dropConnections(ctx context.Context, at netip.AddrPort) error {
 		})
 		return cmp.Or(failed, os.NewSyscallError("attach socket filter", err))
 	}}
-	lc.SetMultipathTCP(false) // MPTCP sockets do not support filters
+	lc.SetMultipathTCP(false) // MPTCP sockets do not support filters.
 	l, err := lc.Listen(ctx, "tcp", at.String())
 	if err == nil {
 		context.AfterFunc(ctx, func() { l.Close() })
@@ -126,8 +126,8 @@ func (p *player) step(m *control.Message) {
 	p.timer.Reset(min(p.host.Deadline(), now.Add(time.Minute)).Since(now))
 }
 
-// send sends a message. Messages between played nodes stay in memory, because on a real cluster they cost the founders
-// nothing, and here their handshakes would use up the one machine.
+// send sends a message. Messages between simulated nodes stay in memory, because they cost the founders of a real
+// cluster nothing, whereas here their TLS handshakes would saturate the host.
 func (p *player) send(e control.Envelope) {
 	switch other := p.crowd.players[e.To]; {
 	case other == nil:

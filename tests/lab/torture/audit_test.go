@@ -14,7 +14,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// second is where the scenario of these tests begins.
+// second is the time at which the scenario starts in these tests.
 const second = control.Time(time.Second)
 
 func installed(at control.Time, from, to uint64, hash string, removed ...string) publish.EventDocument {
@@ -25,16 +25,16 @@ func installed(at control.Time, from, to uint64, hash string, removed ...string)
 }
 
 func TestAudit(t *testing.T) {
-	follower := func(e publish.EventDocument) publish.EventDocument { // tells no reasons
+	follower := func(e publish.EventDocument) publish.EventDocument { // A follower's event has no evidence.
 		e.LastEvidenceNS, e.VerdictNS, e.CommitNS = 0, 0, 0
 		e.InstallNS += 5e5
 		return e
 	}
 	before := installed(second-1, 1, 2, "aa", "n09")
 	crashed := installed(second+60e6, 2, 3, "bb", "n08")
-	alive := installed(second+200e6, 3, 5, "cc", "n03") // 4 was never used
+	alive := installed(second+200e6, 3, 5, "cc", "n03") // Epoch 4 is never used.
 	cut := installed(second+300e6, 5, 6, "dd", "n04")
-	late := installed(second+900e6, 2, 6, "dd", "n08", "n03", "n04") // caught up
+	late := installed(second+900e6, 2, 6, "dd", "n08", "n03", "n04") // This node skips several epochs.
 	elected := publish.EventDocument{Kind: "elected", AtNS: uint64(second + 1), Instance: 1, Ballot: "0.2.1"}
 	a := audit(map[string][]publish.EventDocument{
 		"n01": {before, elected, crashed, alive, cut},
@@ -49,8 +49,8 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// Where there are several groups, one removes a node, and the next epoch tells everybody: that is one removal. Views of
-// one number in two groups are no split, nor are those of two generations of a group.
+// TestAuditOfGroups checks that a group's removal and the cluster epoch that follows it count as one removal. Views
+// with the same number do not conflict if they belong to different groups or generations.
 func TestAuditOfGroups(t *testing.T) {
 	in := func(group uint16, e publish.EventDocument) publish.EventDocument {
 		e.Top, e.Group = false, group
@@ -70,11 +70,11 @@ func TestAuditOfGroups(t *testing.T) {
 	}
 	a = audit(events, second, nil, func(r *removal) bool { return r.LastEvidenceNS == uint64(second+10e6) })
 	if len(a.excused) != 1 {
-		t.Errorf("the removal does not rest on what the group's leader saw: %+v", a.live)
+		t.Errorf("the removal lacks the evidence of the group's leader: %+v", a.live)
 	}
 }
 
-// A removal is a crash's only from its fault on, and not long after its return.
+// TestCrashExplains checks that a crash only explains removals between the fault and shortly after the reboot.
 func TestCrashExplains(t *testing.T) {
 	c := crash{victim: "n08", fault: second, back: second.Add(time.Second)}
 	for _, tc := range []struct {
@@ -95,7 +95,8 @@ func TestCrashExplains(t *testing.T) {
 	}
 }
 
-// A crash takes one removal: who is removed once more after its return was alive.
+// TestAuditAfterReturn checks that a crash explains only one removal, so that a second one counts as the removal of a
+// live node.
 func TestAuditAfterReturn(t *testing.T) {
 	gone, again := installed(second+60e6, 1, 2, "bb", "n08"), installed(second+900e6, 3, 4, "dd", "n08")
 	a := audit(map[string][]publish.EventDocument{"n01": {gone, again}}, second,
@@ -116,7 +117,7 @@ func TestAuditSeesSplits(t *testing.T) {
 	}
 }
 
-// judged is the result of a removal of n03 and a crash of n08.
+// checkedResult returns the result of a scenario in which n08 crashed, and both n08 and the live node n03 were removed.
 func judged(o cluster.Options, late ...stalls.Lateness) *result {
 	r := &result{options: o, began: second, stalls: stalls.Recorded(late...)}
 	r.crashes = []crash{{victim: "n08", fault: second, found: second.Add(9 * o.Interval)}}
@@ -127,32 +128,33 @@ func judged(o cluster.Options, late ...stalls.Lateness) *result {
 	return r
 }
 
-// What a stall of the host explains is told; what none does is wrong, and at long intervals
-// no stall explains a removal, and none a crash that was noticed later than by the stall.
+// TestCheckAllowsForHostStalls checks when a stall of the host turns a violation into a note. A removal needs a stall
+// of at least k-1 intervals. A late removal needs a stall as long as the delay, unless the interval is short.
 func TestJudge(t *testing.T) {
 	quick, slow := cluster.Options{Interval: time.Millisecond, Rounds: 5}, cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 	for name, tc := range map[string]struct {
 		got         *result
 		wrong, told int
 	}{
-		"quick, no stall":    {judged(quick), 1, 1},
-		"quick, a short one": {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: time.Millisecond}), 1, 1},
-		"quick, k-2 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 3 * time.Millisecond}), 1, 1},
-		"quick, k-1 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 4 * time.Millisecond}), 0, 2},
-		"quick, one before":  {judged(quick, stalls.Lateness{At: second - 9e6, By: 4 * time.Millisecond}), 1, 1},
-		"slow, a short one":  {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 9 * time.Millisecond}), 2, 0},
-		"slow, k-2 rounds":   {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 30 * time.Millisecond}), 1, 1},
-		"slow, k-1 rounds":   {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 40 * time.Millisecond}), 0, 2},
-		"slow, one before":   {judged(slow, stalls.Lateness{At: second.Add(-time.Millisecond), By: 40 * time.Millisecond}), 1, 1},
-		"slow, none":         {judged(slow), 2, 0},
+		"1 ms, no stall":             {judged(quick), 1, 1},
+		"1 ms, short stall":          {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: time.Millisecond}), 1, 1},
+		"1 ms, stall of k-2 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 3 * time.Millisecond}), 1, 1},
+		"1 ms, stall of k-1 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 4 * time.Millisecond}), 0, 2},
+		"1 ms, earlier stall":        {judged(quick, stalls.Lateness{At: second - 9e6, By: 4 * time.Millisecond}), 1, 1},
+		"10 ms, short stall":         {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 9 * time.Millisecond}), 2, 0},
+		"10 ms, stall of k-2 rounds": {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 30 * time.Millisecond}), 1, 1},
+		"10 ms, stall of k-1 rounds": {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 40 * time.Millisecond}), 0, 2},
+		"10 ms, earlier stall":       {judged(slow, stalls.Lateness{At: second.Add(-time.Millisecond), By: 40 * time.Millisecond}), 1, 1},
+		"10 ms, no stall":            {judged(slow), 2, 0},
 	} {
 		if len(tc.got.wrong) != tc.wrong || len(tc.got.told) != tc.told || len(tc.got.excuses) != tc.told {
-			t.Errorf("%s: wrong %q, told %q", name, tc.got.wrong, tc.got.told)
+			t.Errorf("%s: violations %q, notes %q", name, tc.got.wrong, tc.got.told)
 		}
 	}
 }
 
-// Whoever finishes the view of an earlier leader has no evidence to record. There were k rounds all the same.
+// TestCheckWithoutEvidence checks a removal that a new leader completed. Its event has no evidence, so the check must
+// consider stalls in the preceding k rounds.
 func TestJudgeWithoutEvidence(t *testing.T) {
 	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 	for endedBefore, wrong := range map[time.Duration]int{time.Millisecond: 0, 49 * time.Millisecond: 0, 51 * time.Millisecond: 1} {
@@ -162,12 +164,13 @@ func TestJudgeWithoutEvidence(t *testing.T) {
 		gone := installed(second, 2, 3, "bb", "n03")
 		gone.VerdictNS, gone.LastEvidenceNS = 0, 0
 		if r.judge(map[string][]publish.EventDocument{"n01": {gone}}); len(r.wrong) != wrong {
-			t.Errorf("a stall that ended %v before: wrong %q", endedBefore, r.wrong)
+			t.Errorf("stall that ended %v before the removal: violations %q", endedBefore, r.wrong)
 		}
 	}
 }
 
-// A scenario in which nobody crashed shows nothing of crashes.
+// TestCheckRequiresCrash checks that a scenario fails if no node was crashed, because it then proves nothing about
+// detection.
 func TestJudgeWantsCrash(t *testing.T) {
 	r := &result{options: cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}, began: second, stalls: stalls.Recorded()}
 	if r.judge(nil); len(r.wrong) != 1 {
@@ -175,7 +178,8 @@ func TestJudgeWantsCrash(t *testing.T) {
 	}
 }
 
-// A flood is lost on the way, or served, where what was sent was not counted as refused.
+// TestCheckFlood checks that a flood fails if too few of its frames were rejected, which means that they were lost or
+// accepted.
 func TestFloodCounted(t *testing.T) {
 	for _, tc := range []struct {
 		sent, refused, taken uint64
@@ -191,12 +195,13 @@ func TestFloodCounted(t *testing.T) {
 func TestDemanded(t *testing.T) {
 	for during, want := range map[time.Duration]int{time.Hour: 100, time.Minute: 100, 31500 * time.Millisecond: 50, 5 * time.Second: 3, time.Second: 1} {
 		if got := demanded(during); got != want {
-			t.Errorf("in %v %d, want %d", during, got, want)
+			t.Errorf("requiredRestarts(%v) = %d, want %d", during, got, want)
 		}
 	}
 }
 
-// A verdict may wait for a new leader where the fault or a stall took the lead from the old one, but not for ever.
+// TestVerdictWaitsForLeader checks that an election excuses a limited delay, but only if the fault or a stall caused
+// the election.
 func TestVerdictWaitsForLeader(t *testing.T) {
 	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 	for intervals, wrong := range map[time.Duration]int{20: 0, 40: 1} {
@@ -241,7 +246,7 @@ func TestResultLine(t *testing.T) {
 	r.name, r.counters = "trouble", map[string]int{"restarts": 3}
 	var b strings.Builder
 	r.print(&b, true)
-	for _, want := range []string{"trouble", "9.0", "WRONG, 3 restarts; 1.00 ms late for n08 not judged at 1ms", "n03 removed from view 1.3 by n01", "decided on after 9.0 intervals"} {
+	for _, want := range []string{"trouble", "9.0", "FAILED, 3 restarts; removal of n08 was 1.00 ms late (not checked at 1ms)", "n03 removed from view 1.3 by n01", "was committed after 9.0 intervals"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, &b)
 		}
@@ -255,7 +260,8 @@ func TestFailureIsOneLine(t *testing.T) {
 	}
 }
 
-// Only who may be removed may be put in quarantine, and who was removed so often must be.
+// TestQuarantines checks that only nodes whose removal is justified may be quarantined, and that a node must be
+// quarantined when it reaches the limit.
 func TestQuarantines(t *testing.T) {
 	event := func(kind, node string) publish.EventDocument {
 		return publish.EventDocument{Kind: kind, AtNS: uint64(second + 1), Nodes: []string{node}}
@@ -279,19 +285,19 @@ func TestQuarantines(t *testing.T) {
 	}{
 		{"removed twice", nil, 2, 0, ""},
 		{"held", []publish.EventDocument{held, held}, 3, 1, ""},
-		{"held for removals before", []publish.EventDocument{held}, 1, 1, ""},
-		{"not held", []publish.EventDocument{early}, 3, 0, "not held"},
-		{"held and removed again", []publish.EventDocument{held}, 4, 1, "though"},
-		{"held and readmitted", []publish.EventDocument{held, again}, 4, 1, ""},
-		{"a crashed one held", []publish.EventDocument{event("quarantined", "n08")}, 0, 0, ""},
-		{"one held whose removal is judged by itself", []publish.EventDocument{event("quarantined", "n06")}, 0, 0, ""},
+		{"quarantined for earlier removals", []publish.EventDocument{held}, 1, 1, ""},
+		{"not quarantined", []publish.EventDocument{early}, 3, 0, "not quarantined"},
+		{"quarantined and removed again", []publish.EventDocument{held}, 4, 1, "though"},
+		{"quarantined and readmitted", []publish.EventDocument{held, again}, 4, 1, ""},
+		{"crashed node quarantined", []publish.EventDocument{event("quarantined", "n08")}, 0, 0, ""},
+		{"quarantined after a removal that is checked separately", []publish.EventDocument{event("quarantined", "n06")}, 0, 0, ""},
 		{"probation failed", []publish.EventDocument{event("probation", "n04")}, 1, 0, ""},
-		{"readmitted, and never held", []publish.EventDocument{event("readmitted", "n05")}, 0, 0, ""},
-		{"another one held", []publish.EventDocument{event("quarantined", "n05")}, 0, 0, "n05 was put"},
+		{"readmitted but never quarantined", []publish.EventDocument{event("readmitted", "n05")}, 0, 0, ""},
+		{"healthy node quarantined", []publish.EventDocument{event("quarantined", "n05")}, 0, 0, "n05 was quarantined"},
 	} {
 		list, wrong := quarantines(map[string][]publish.EventDocument{"n01": c.events, "n02": nil}, second, 3, removed(c.removals), []crash{{victim: "n08"}}, []string{"n04"})
 		if len(list) != c.flapped || (c.wrong == "") != (len(wrong) == 0) || !strings.Contains(strings.Join(wrong, ";"), c.wrong) {
-			t.Errorf("%s: flapped %v, wrong %q", c.what, list, wrong)
+			t.Errorf("%s: quarantined %v, violations %q", c.what, list, wrong)
 		}
 	}
 }
@@ -300,7 +306,7 @@ func TestSharedRemovalsNeedNoQuarantine(t *testing.T) {
 	r := removal{"n04", publish.EventDocument{CommitNS: uint64(10 * second)}}
 	a := &account{excused: []removal{r, r, r}}
 	if _, wrong := quarantines(nil, second, 3, a, []crash{{victim: "n08", found: 11 * second}}, []string{"n04"}); wrong != nil {
-		t.Errorf("n04 was removed a second before a crashed node, and yet: %q", wrong)
+		t.Errorf("n04 was removed within a second of a crashed node, so it needs no quarantine; got violations %q", wrong)
 	}
 }
 
@@ -316,14 +322,14 @@ func TestQuarantineIsTold(t *testing.T) {
 	}
 }
 
-// Of what peers remove, crashed nodes and unreachable ones are right, and what those say to
-// whom the fault is done does not count.
+// TestAuditPeers checks that removals of crashed and unreachable nodes are accepted, and that removals by affected
+// agents are ignored.
 func TestAuditPeers(t *testing.T) {
 	at := func(d time.Duration) control.Time { return second.Add(d) }
 	crashes := []crash{{victim: "n08", fault: at(0), back: at(time.Second)}}
 	got := auditPeers([]peers.Removal{
 		{By: "n01", Node: "n08", At: at(500 * time.Millisecond)},
-		{By: "n01", Node: "n08", At: at(time.Minute)}, // long after its return
+		{By: "n01", Node: "n08", At: at(time.Minute)}, // This is long after the reboot.
 		{By: "n08", Node: "n02", At: at(500 * time.Millisecond)},
 		{By: "n01", Node: "n04", At: at(1)},
 		{By: "n05", Node: "n06", At: at(1)},

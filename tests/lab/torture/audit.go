@@ -13,48 +13,48 @@ import (
 	"rollcall/view/publish"
 )
 
-// crash is a node that was crashed on purpose.
+// crash records a deliberate crash of a node.
 type crash struct {
 	victim string
 	fault  control.Time
-	back   control.Time // when it was booted; 0: not yet
-	found  control.Time // when the view without it was decided; 0: it never was
+	back   control.Time // rebooted is the time of the next boot, or 0 before that.
+	found  control.Time // removed is the time at which the removal was committed, or 0 if it never was.
 
-	foundByPeers control.Time // when the first of the peers removed it; 0: none did
+	foundByPeers control.Time // removedByPeers is the time of the first removal by the other service, or 0.
 }
 
-// removal is a view change that took a node out.
+// removal is a view change that removed a node.
 type removal struct {
 	node string
 	publish.EventDocument
 }
 
-// at is when the removal was decided, as far as the record tells.
+// at returns the commit time of the removal, or the installation time if the event lacks it.
 func (r *removal) at() control.Time { return control.Time(cmp.Or(r.CommitNS, r.InstallNS)) }
 
-// since is when the evidence for the removal began, as far as the record tells.
+// since returns the time at which the evidence for the removal begins, or the closest time that the event contains.
 func (r *removal) since() control.Time {
 	return control.Time(cmp.Or(r.LastEvidenceNS, r.VerdictNS, r.CommitNS, r.InstallNS))
 }
 
-// account is what the nodes recorded during one scenario.
+// findings summarizes the events of one scenario.
 type account struct {
-	live     []removal               // of nodes that lived and could be reached
-	excused  []removal               // of nodes that the fault made unreachable
-	elected  []publish.EventDocument // leaders, in order
+	live     []removal               // live lists the removals of nodes that were alive and reachable.
+	excused  []removal               // excused lists the removals of nodes that the fault made unreachable.
+	elected  []publish.EventDocument // elected lists the elections in chronological order.
 	views    int
-	splits   []string // epochs of which two nodes have different views
-	recorded int      // events
+	splits   []string // splits describes the epochs for which two nodes have different views.
+	recorded int      // recorded is the number of events.
 }
 
-// number names a view, of a group or of the cluster.
+// viewID identifies a view of a group or of the cluster.
 type number struct {
 	instance uint32
 	level    uint8
 	group    uint16
 	epoch    uint64
 
-	generation string // of a group, which numbers its views anew in each
+	generation string // generation is set for a group's view, because numbering restarts in each generation.
 }
 
 func numberOf(e *publish.EventDocument) number {
@@ -65,18 +65,20 @@ func numberOf(e *publish.EventDocument) number {
 	return n
 }
 
-// audit judges what the nodes recorded from a moment on. Only crashed nodes may have been removed, once for each crash,
-// and by removals for which excused holds.
+// audit classifies the events since the given time. Each crash explains one removal. Any other removal counts as that
+// of a live node unless excused returns true for it.
 func audit(events map[string][]publish.EventDocument, from control.Time, crashes []crash, excused func(*removal) bool) account {
 	var a account
 	hashes := map[number]map[string][]string{}
 	removals := map[number]map[string]publish.EventDocument{}
-	inGroups := map[string][]publish.EventDocument{} // by who was removed there, what the deciding leaders told
+	// inGroups maps each node to the group leaders' events that removed it.
+	inGroups := map[string][]publish.EventDocument{}
 	epochs := epochsOf(events)
 	for _, node := range slices.Sorted(maps.Keys(events)) {
 		for _, e := range events[node] {
 			n := numberOf(&e)
-			if e.Kind == "installed" && e.Hash != "" { // splits are looked for in all that is known
+			// Look for conflicting views in all events, including earlier ones.
+			if e.Kind == "installed" && e.Hash != "" {
 				if hashes[n] == nil {
 					hashes[n] = map[string][]string{}
 				}
@@ -90,7 +92,7 @@ func audit(events map[string][]publish.EventDocument, from control.Time, crashes
 			case e.Kind == "elected":
 				a.elected = append(a.elected, e)
 			case e.Kind != "installed":
-			case !e.Top: // the next epoch follows
+			case !e.Top: // A cluster epoch will follow this group view.
 				for _, gone := range e.Removed {
 					if e.CommitNS != 0 {
 						inGroups[gone] = append(inGroups[gone], e)
@@ -102,7 +104,7 @@ func audit(events map[string][]publish.EventDocument, from control.Time, crashes
 					a.views++
 				}
 				if epochs.skipped(&e) {
-					break // it caught up; who installed each view tells
+					break // This node caught up over several epochs. Other nodes report each of them.
 				}
 				for _, gone := range e.Removed {
 					if known, ok := removals[n][gone]; !ok || known.VerdictNS == 0 {
@@ -142,7 +144,7 @@ func audit(events map[string][]publish.EventDocument, from control.Time, crashes
 	return a
 }
 
-// epochs are those of the cluster that somebody installed, ascending, by instance. Not every number is used.
+// epochs lists the installed cluster epochs of each instance in ascending order. The numbers can have gaps.
 type epochs map[uint32][]uint64
 
 func epochsOf(events map[string][]publish.EventDocument) epochs {
@@ -160,15 +162,15 @@ func epochsOf(events map[string][]publish.EventDocument) epochs {
 	return all
 }
 
-// skipped reports whether there were epochs between the one that a node had and the one that it installed.
+// skipped reports whether other epochs exist between the node's previous epoch and the one that it installed.
 func (all epochs) skipped(e *publish.EventDocument) bool {
 	l := all[e.Instance]
 	next, _ := slices.BinarySearch(l, e.From+1)
 	return next < len(l) && l[next] < e.To
 }
 
-// withEvidence is a removal from the cluster's view with what it rests on: where only members of a group were removed,
-// that group's leader knows.
+// withEvidence adds the evidence to a removal from the cluster view. If only some members of a group were removed, the
+// evidence is in the event of that group's leader.
 func withEvidence(e publish.EventDocument, inGroup []publish.EventDocument) publish.EventDocument {
 	if e.LastEvidenceNS != 0 {
 		return e
@@ -181,7 +183,7 @@ func withEvidence(e publish.EventDocument, inGroup []publish.EventDocument) publ
 	return e
 }
 
-// electedWithin counts the leaders elected within a span of time.
+// electedWithin counts the elections in a time range.
 func (a *account) electedWithin(from, to control.Time) (n int) {
 	for i := range a.elected {
 		if at := control.Time(a.elected[i].AtNS); !at.Before(from) && at.Before(to) {
@@ -191,25 +193,25 @@ func (a *account) electedWithin(from, to control.Time) (n int) {
 	return n
 }
 
-// explains reports whether the removal is that of the crashed node. The old self of a node
-// that boots before it was removed is removed when the new one says so.
+// explains reports whether the crash is the cause of the removal. If a node reboots before it is removed, the old
+// incarnation is removed when the new one contacts the leader, so the removal may come shortly after the reboot.
 func (c *crash) explains(r *removal) bool {
 	const reboot = 5 * time.Second
 	return c.victim == r.node && c.fault.Before(r.at()) && (c.back == 0 || r.since().Before(c.back.Add(reboot)))
 }
 
-// intervals is how long it took to decide on the view without the node.
+// intervals returns the time from the crash to the commit of the removal, in heartbeat intervals.
 func (c *crash) intervals(interval time.Duration) float64 {
 	return float64(c.found.Since(c.fault)) / float64(interval)
 }
 
-// auditPeers lists the nodes that agents removed though they lived and could be reached, as
-// audit does. What agents say that the fault concerns does not count.
+// auditPeers returns the live, reachable nodes that the other service removed. It ignores removals by agents that the
+// fault affects.
 func auditPeers(removals []peers.Removal, crashes []crash, touched, excused func(node string) bool) []string {
 	var live []string
 	for _, r := range removals {
 		crashed := slices.ContainsFunc(crashes, func(c crash) bool {
-			const rumour = 2 * time.Second // until everybody has heard of its return
+			const rumour = 2 * time.Second // This allows gossip to spread the news of the node's return.
 			mine := c.victim == r.Node || c.victim == r.By
 			return mine && c.fault.Before(r.At) && (c.back == 0 || r.At.Before(c.back.Add(rumour)))
 		})

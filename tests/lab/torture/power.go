@@ -12,11 +12,12 @@ import (
 	"rollcall/view/publish"
 )
 
-// together is how long all nodes may take to agree after the last is back. Their daemons load their programs then.
+// convergeTimeout is how long the nodes may take to agree after the last one returns. It includes the time to load the
+// BPF programs.
 const together = 15 * time.Second
 
-// powerless has any hosts lose their power or leave by order, and come back, again and again. Each time all must be in
-// one valid view soon after the last is back.
+// randomOutages repeatedly makes random nodes lose power or leave, and return. Each time, all nodes must share one
+// valid view soon after the last one is back.
 func powerless(ctx context.Context, f *field) error {
 	random, names := rand.New(rand.NewPCG(f.plan.Seed, 0)), f.cluster.Names()
 	whole := context.WithoutCancel(ctx)
@@ -31,7 +32,7 @@ func powerless(ctx context.Context, f *field) error {
 	return nil
 }
 
-// liveThrough has a story happen, and judges how the nodes come together.
+// runOutages applies a scenario and checks that the cluster recovers.
 func (f *field) liveThrough(ctx context.Context, story scenarios.Story) error {
 	before, err := f.settled(ctx)
 	if err != nil {
@@ -61,15 +62,15 @@ func (f *field) liveThrough(ctx context.Context, story scenarios.Story) error {
 	return keptIncarnations(before, after, lost)
 }
 
-// settled waits until all nodes see each other alive in one valid view.
+// waitAllAlive waits until all nodes share one valid view and report each other as alive.
 func (f *field) settled(ctx context.Context) (*publish.Document, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, together, fmt.Errorf("not within %v", together))
+	ctx, cancel := context.WithTimeoutCause(ctx, together, fmt.Errorf("timed out after %v", together))
 	defer cancel()
 	return f.watch.Settled(ctx, f.cluster.Names()...)
 }
 
-// withoutQuorum adds to those that are away the others of groups that may have no quorum without them: these are out of
-// the view until their group is formed anew.
+// withoutQuorum returns the nodes in away, plus all other members of groups that may lose their quorum without them.
+// Those members leave the view until their group is re-formed.
 func withoutQuorum(groups [][]string, away []string) (names []string) {
 	for _, group := range groups {
 		gone := slices.DeleteFunc(slices.Clone(group), func(name string) bool { return !slices.Contains(away, name) })
@@ -81,7 +82,7 @@ func withoutQuorum(groups [][]string, away []string) (names []string) {
 	return names
 }
 
-// keptIncarnations says which nodes are not who they were, though neither they nor their groups were lost.
+// checkIncarnations returns an error if a node that is not listed in lost has a new incarnation.
 func keptIncarnations(before, after *publish.Document, lost []string) error {
 	now := map[string]string{}
 	for _, m := range after.Members {
@@ -89,7 +90,7 @@ func keptIncarnations(before, after *publish.Document, lost []string) error {
 	}
 	for _, m := range before.Members {
 		if now[m.Name] != m.Incarnation && !slices.Contains(lost, m.Name) {
-			return fmt.Errorf("%s was never away, and is %s after %s", m.Name, now[m.Name], m.Incarnation)
+			return fmt.Errorf("%s never went down, but has incarnation %s instead of %s", m.Name, now[m.Name], m.Incarnation)
 		}
 	}
 	return nil

@@ -1,5 +1,5 @@
-// Package scenarios takes hosts of a cluster away and brings them back. A story tells which of them lose their power or
-// leave by order, when, and in what order they return. It is text, so that one made by chance can be told again.
+// Package scenarios describes sequences of outages: which nodes lose power, are disconnected or leave, and when they
+// return. A scenario has a text form, so that a random one can be replayed.
 package scenarios
 
 import (
@@ -12,44 +12,44 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// verbs are what can happen to hosts. Who has a story happen to a cluster knows how.
+// verbs lists the actions that a step can apply to nodes. The code that runs a scenario implements them.
 var verbs = []string{"off", "on", "cut", "heal", "leave", "join"}
 
-// Step is one moment of a story: something that happens to hosts, or time that passes.
+// Step is either an action on some nodes or a pause.
 type Step struct {
-	Verb  string // one of verbs, or empty
+	Verb  string // Verb is one of verbs, or empty for a pause.
 	Names []string
 	Pause time.Duration
 }
 
-// Story is what happens, in order. Its text has steps as in: off n[01,05]; 300ms; on n05.
+// Scenario is a sequence of steps. An example of its text form is "off n[01,05]; 300ms; on n05".
 type Story []Step
 
-// Parse reads a story.
+// Parse parses the text form of a scenario.
 func Parse(text string) (s Story, err error) {
 	for step := range strings.SplitSeq(text, ";") {
 		verb, list, acts := strings.Cut(strings.TrimSpace(step), " ")
 		if !acts {
 			pause, err := time.ParseDuration(verb)
 			if err != nil {
-				return nil, fmt.Errorf("read step %q: neither a verb with nodes nor a time", verb)
+				return nil, fmt.Errorf("invalid step %q: expected a verb followed by nodes, or a duration", verb)
 			}
 			s = append(s, Step{Pause: pause})
 			continue
 		}
 		names, err := hostlist.Expand(list)
 		if err != nil {
-			return nil, fmt.Errorf("read step %q: %w", step, err)
+			return nil, fmt.Errorf("invalid step %q: %w", step, err)
 		}
 		if !slices.Contains(verbs, verb) || len(names) == 0 {
-			return nil, fmt.Errorf("read step %q: no verb with nodes", step)
+			return nil, fmt.Errorf("invalid step %q: expected a verb followed by nodes", step)
 		}
 		s = append(s, Step{Verb: verb, Names: names})
 	}
 	return s, nil
 }
 
-// String is the text that Parse reads.
+// String returns the text form that Parse accepts.
 func (s Story) String() string {
 	var steps []string
 	for _, step := range s {
@@ -62,7 +62,7 @@ func (s Story) String() string {
 	return strings.Join(steps, "; ")
 }
 
-// Away tells which hosts ever lose their power or leave, and which of them are still away at the end.
+// Away returns the nodes that lose power or leave at some point, and those that have not returned at the end.
 func (s Story) Away() (ever, still []string) {
 	for _, step := range s {
 		switch step.Verb {
@@ -76,11 +76,12 @@ func (s Story) Away() (ever, still []string) {
 	return slices.Compact(ever), still
 }
 
-// Random is a story in which any of the hosts go and all come back, each at its own moment, some at the same.
+// Random returns a scenario in which a random set of nodes lose power or leave, and all of them return. Each node's
+// times are chosen independently, so some coincide.
 func Random(r *rand.Rand, hosts []string) (s Story) {
 	const (
 		slot  = 250 * time.Millisecond
-		slots = 12 // 3 s
+		slots = 12 // Nodes go down within 3 s, and stay down for up to 3 s.
 	)
 	var moments [2*slots + 1]Story
 	at := func(moment int, verb, name string) {

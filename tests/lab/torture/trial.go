@@ -20,23 +20,23 @@ import (
 	"rollcall/view/publish"
 )
 
-// NodesMin is the smallest cluster that has nodes enough for every scenario.
+// NodesMin is the smallest number of nodes that is enough for every scenario.
 const NodesMin = 9
 
-// PerGroupMin is how many nodes each of several groups has at least: the victims, and one that leads them.
+// PerGroupMin is the smallest group in a cluster with several groups: the crash victims and a leader.
 const PerGroupMin = victims + 1
 
-// victims is how many nodes are left alone by scenarios: crashes choose among them.
+// victims is the number of nodes that are reserved for crashes. Scenarios do not apply faults to them.
 const victims = 3
 
-// field is a target while a scenario lasts.
+// trial is the state of one scenario while it runs on a target.
 type field struct {
 	*target
 	plan Plan
 
 	mu       sync.Mutex
-	touched  []string // nodes to which the fault is done
-	outages  outages  // of those that it makes unreachable
+	touched  []string // affected lists the nodes to which the fault is applied.
+	outages  outages  // outages records when the fault made nodes unreachable.
 	crashes  []crash
 	counters map[string]int
 }
@@ -53,14 +53,14 @@ func (f *field) isTouched(name string) bool {
 	return slices.Contains(f.touched, name)
 }
 
-// note counts something that is told with the result.
+// count adds to a counter that is printed with the result.
 func (f *field) note(what string, n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counters[what] += n
 }
 
-// leading is the one of whom most nodes with a valid view say that it leads, or empty.
+// currentLeader returns the leader according to the largest number of valid views, or "" if there is none.
 func (f *field) leading() string {
 	votes, best := map[string]int{}, ""
 	for _, name := range f.cluster.Names() {
@@ -74,17 +74,17 @@ func (f *field) leading() string {
 	return best
 }
 
-// leader waits until there is one.
+// leader waits until the cluster has a leader and returns its name.
 func (f *field) leader(ctx context.Context) (name string, err error) {
-	err = f.watch.UntilAll(ctx, "somebody leads", nil, func(map[string]cluster.Sight) bool {
+	err = f.watch.UntilAll(ctx, "the cluster has a leader", nil, func(map[string]cluster.Sight) bool {
 		name = f.leading()
 		return name != ""
 	})
 	return name, err
 }
 
-// spared are the nodes that may crash: the last ones, and of several groups those of the last group in which no other
-// ails. Two may be too many for a small one, and the leader to which a fault is done is in any.
+// crashCandidates returns the last nodes of the last group that the fault does not affect. A small group might not
+// survive two failures, and a fault that targets the leader can hit any group.
 func (f *field) spared() []string {
 	groups := f.cluster.Groups()
 	last := len(groups) - 1
@@ -94,7 +94,7 @@ func (f *field) spared() []string {
 	return groups[last][len(groups[last])-victims:]
 }
 
-// exposed are the nodes to which faults are done, but for leaders.
+// faultCandidates returns the nodes to which a fault may be applied, unless it specifically targets the leader.
 func (f *field) exposed() []string {
 	if groups := f.cluster.Groups(); len(groups) > 1 {
 		return slices.Concat(groups[:len(groups)-1]...)
@@ -103,7 +103,7 @@ func (f *field) exposed() []string {
 	return slices.Clone(names[:len(names)-victims])
 }
 
-// members gives nodes that do not lead and to which nothing was done yet, and touches them.
+// members selects n nodes that are neither the leader nor affected yet, and marks them as affected.
 func (f *field) members(ctx context.Context, n int) ([]string, error) {
 	leader, err := f.leader(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func (f *field) members(ctx context.Context, n int) ([]string, error) {
 	}
 	names := slices.DeleteFunc(f.exposed(), func(name string) bool { return name == leader || f.isTouched(name) })
 	if len(names) < n {
-		return nil, fmt.Errorf("%d nodes are too few for this", len(f.cluster.Names()))
+		return nil, fmt.Errorf("%d nodes are too few for this scenario", len(f.cluster.Names()))
 	}
 	names = names[len(names)-n:]
 	f.touch(names...)
@@ -126,7 +126,7 @@ func (f *field) member(ctx context.Context) (string, error) {
 	return names[0], nil
 }
 
-// stop stops the daemons of nodes until the scenario ends.
+// stop suspends the daemons of the named nodes until the scenario ends.
 func (f *field) stop(ctx context.Context, names ...string) error {
 	f.touch(names...)
 	if err := f.cluster.Signal(syscall.SIGSTOP, names...); err != nil {
@@ -138,15 +138,15 @@ func (f *field) stop(ctx context.Context, names ...string) error {
 	return f.cluster.Signal(syscall.SIGCONT, names...)
 }
 
-// lab runs a command of this program in a process of its own, which ends with ctx at the latest, and
-// gives what it printed.
+// runLabCommand runs a subcommand of this program in a child process and returns its output. The process is killed when
+// ctx is done.
 func (f *field) lab(ctx context.Context, args ...string) ([]byte, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
 	c := exec.CommandContext(ctx, self, args...)
-	node := f.cluster.Names()[0] // any will do: from there its priority is nobody's
+	node := f.cluster.Names()[0] // Any node will do. Network.Start is used because it resets the child's priority.
 	var out bytes.Buffer
 	complaints := new(peers.Output)
 	c.Stdout, c.Stderr = &out, complaints
@@ -161,7 +161,7 @@ func (f *field) lab(ctx context.Context, args ...string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// crashOne crashes a node, waits until the others have decided so, and boots it.
+// crashOne crashes a node, waits until its removal is committed, and boots it again.
 func (f *field) crashOne(ctx context.Context, victim string) error {
 	fault, err := f.cluster.Crash(victim)
 	if err != nil {
@@ -192,7 +192,7 @@ func (f *field) wasCrashed(name string) bool {
 	return slices.ContainsFunc(f.crashes, func(c crash) bool { return c.victim == name })
 }
 
-// boot brings a crashed node back.
+// boot restarts a crashed node and its agent.
 func (f *field) boot(name string) error {
 	if err := f.cluster.Boot(name); err != nil {
 		return err
@@ -200,10 +200,11 @@ func (f *field) boot(name string) error {
 	return f.peers.Start(name)
 }
 
-// crashAlong crashes nodes, one after the other, while the scenario lasts, and until one could be.
+// crashRepeatedly crashes one node after another while the scenario lasts. If no node could be crashed in that time, it
+// keeps trying for up to waitTimeout.
 func (f *field) crashAlong(ctx context.Context, during time.Duration) error {
 	pause, began := max(during/6, 2*time.Second), time.Now()
-	sleep(ctx, min(during/2, time.Second)) // the fault comes first
+	sleep(ctx, min(during/2, time.Second)) // Let the fault start first.
 	for ctx.Err() == nil {
 		left := during - time.Since(began)
 		if left <= 0 && (len(f.crashes) > 0 || left < -patience) {
@@ -222,8 +223,8 @@ func (f *field) crashAlong(ctx context.Context, during time.Duration) error {
 	return nil
 }
 
-// victim picks the node that is to crash, if one can: a daemon that starts among loads takes
-// a while to be back.
+// victim picks the next node to crash. It returns "" if no candidate is alive, because a daemon can take a while to
+// rejoin under CPU load.
 func (f *field) victim() string {
 	leader := f.leading()
 	d := f.watch.Sight(leader).View
@@ -243,10 +244,10 @@ func (f *field) victim() string {
 	return pool[len(f.crashes)%len(pool)]
 }
 
-// leadsGroup reports whether a node leads its group, as it says.
+// leadsGroup reports whether a node considers itself the leader of its group.
 func (f *field) leadsGroup(name string) bool {
 	if f.cluster.Options().Groups == 1 {
-		return false // the leader is known
+		return false // The only leader is the cluster leader, which the caller already excludes.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -258,12 +259,12 @@ func (f *field) leadsGroup(name string) bool {
 	return err == nil && d.Leader == name
 }
 
-// found waits until a node has recorded when the removal was decided, and tells when that was. Where the
-// lead moved in between, whoever finishes the view has no verdict of its own.
+// waitForRemoval waits until a node reports the commit of the victim's removal, and returns the commit time. It does
+// not use the time of the verdict, because a new leader that completes a removal has no verdict of its own.
 func (f *field) found(ctx context.Context, victim string, fault control.Time) (at control.Time, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
 	defer cancel()
-	err = f.watch.UntilAll(ctx, victim+"'s crash is noticed", nil, func(map[string]cluster.Sight) bool {
+	err = f.watch.UntilAll(ctx, victim+" is removed after its crash", nil, func(map[string]cluster.Sight) bool {
 		for _, name := range f.cluster.Names() {
 			for _, e := range f.watch.Sight(name).Events {
 				if e.Kind == "installed" && fault.Before(control.Time(e.CommitNS)) && slices.Contains(e.Removed, victim) {
@@ -280,14 +281,14 @@ func (f *field) found(ctx context.Context, victim string, fault control.Time) (a
 	return at, err
 }
 
-// told is what the leader says of a node that it should have removed.
+// diagnose describes what the leader knows about a node that it should have removed.
 func (f *field) told(victim string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	leader := f.leading()
 	n, err := f.cluster.Node(leader)
 	if err != nil {
-		return "nobody leads"
+		return "there is no leader"
 	}
 	g, err := n.Client().Group(ctx, "")
 	if err != nil {
@@ -295,13 +296,13 @@ func (f *field) told(victim string) string {
 	}
 	for _, m := range g.Members {
 		if m.Name == victim {
-			return fmt.Sprintf("%s, in round %d of ballot %s with view %d: %s missed %d rounds, its last answer is %d ms old; log:\n%s", leader, g.Round, g.Ballot, g.Committed, victim, m.Missed, m.EchoAgeMS, n.LogTail(4))
+			return fmt.Sprintf("leader %s is in round %d of ballot %s with view %d; %s missed %d rounds and last replied %d ms ago; log:\n%s", leader, g.Round, g.Ballot, g.Committed, victim, m.Missed, m.EchoAgeMS, n.LogTail(4))
 		}
 	}
-	return leader + " has no such member"
+	return leader + " does not list the node as a member"
 }
 
-// events are what all nodes recorded, as far as they told.
+// events returns the events received so far from each node.
 func (f *field) events() map[string][]publish.EventDocument {
 	all := map[string][]publish.EventDocument{}
 	for _, name := range f.cluster.Names() {
@@ -310,11 +311,11 @@ func (f *field) events() map[string][]publish.EventDocument {
 	return all
 }
 
-// recover undoes every fault and waits until all nodes agree again. A probation that failed lasts hardly longer
-// than the fault did.
+// recover undoes all faults and waits until all nodes agree again. The timeout grows with the length of the scenario,
+// because a failed probation can last about as long as the fault did.
 func (f *field) recover(ctx context.Context) error {
 	patience := patience + f.plan.During
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
 	defer cancel()
 	c := f.cluster
 	if err := c.Heal(c.Names()...); err != nil {
@@ -347,7 +348,7 @@ func (f *field) recover(ctx context.Context) error {
 	return err
 }
 
-// patience bounds the wait for what must happen.
+// waitTimeout limits how long to wait for an expected event.
 const patience = 30 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) {

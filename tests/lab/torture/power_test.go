@@ -23,6 +23,6 @@ func TestKeptIncarnations(t *testing.T) {
 		t.Error(err)
 	}
 	if keptIncarnations(view("a", "b"), view("a", "c"), []string{"n01"}) == nil {
-		t.Error("n02 was never away, and may be another")
+		t.Error("a new incarnation of n02 was accepted although n02 never went down")
 	}
 }

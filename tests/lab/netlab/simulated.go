@@ -9,13 +9,13 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// CrowdPrefix contains the addresses of nodes that one process plays in the router's namespace. Real nodes reach them
-// through their default route, so the addresses need no entries in the neighbour table, which all namespaces of a host
-// share.
+// SimulatedPrefix contains the addresses of nodes that one process simulates in the router's namespace. Real nodes
+// reach them through their default route, so the addresses need no entries in the neighbor table, which all namespaces
+// of a host share.
 var CrowdPrefix = netip.MustParsePrefix("10.78.0.0/16")
 
-// StartCrowd assigns all of CrowdPrefix to the router and starts a command in the router's namespace. Only a network
-// of several segments has a router.
+// StartSimulator assigns all of SimulatedPrefix to the router and starts a command in the router's namespace. Only a
+// network with several segments has a router.
 func (n *Network) StartCrowd(c *exec.Cmd) error {
 	err := inside(Namespace(n.config.Lab, routerName), func() error {
 		lo, err := netlink.LinkByName("lo")
@@ -23,7 +23,8 @@ func (n *Network) StartCrowd(c *exec.Cmd) error {
 			return err
 		}
 		all := &net.IPNet{IP: CrowdPrefix.Addr().AsSlice(), Mask: net.CIDRMask(CrowdPrefix.Bits(), 32)}
-		return netlink.AddrReplace(lo, &netlink.Addr{IPNet: all}) // on the loopback, the whole prefix becomes local
+		// On the loopback interface, the whole prefix becomes local.
+		return netlink.AddrReplace(lo, &netlink.Addr{IPNet: all})
 	})
 	if err != nil {
 		return fmt.Errorf("assign %s to the router of lab %s: %w", CrowdPrefix, n.config.Lab, err)

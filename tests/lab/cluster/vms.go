@@ -19,23 +19,23 @@ import (
 
 const machinesBridge = "machines"
 
-// Images is the folder of what the cluster's virtual machines may boot. Everybody may read it.
+// Images returns the world-readable directory of boot images for the cluster's VMs.
 func (c *Cluster) Images() string { return imagesDir(c.options.Lab) }
 
 func imagesDir(lab string) string { return filepath.Join(labDir(lab), "images") }
 
-// Machines is the folder of the node's virtual machines.
+// Machines returns the directory in which rollcall-vmd keeps the files of the node's VMs.
 func (n *Node) Machines() string { return filepath.Join(n.Dir, "vmd") }
 
 func (n *Node) vmdFile() string { return filepath.Join(n.Dir, "vmd.pid") }
 
-// VMDLog is where the output of the node's rollcall-vmd goes.
+// VMDLog returns the path of the file that receives the output of the node's rollcall-vmd.
 func (n *Node) VMDLog() string { return filepath.Join(n.Dir, "vmd.log") }
 
-// machinesRail is the number of the rail that virtual machines use, behind those that the daemons serve.
+// vmRail returns the number of the rail that carries VM traffic. It follows the rails that the daemons use.
 func (o *Options) machinesRail() int { return max(o.Rails, 1) }
 
-// virtual is the section of a node's configuration.
+// virtualSection returns the [virtual] section of the node's configuration.
 func (n *Node) virtual(o *Options) string {
 	disks := ""
 	if o.Disks {
@@ -59,8 +59,9 @@ func (c *Cluster) StartVMD(names ...string) error {
 		if err := c.network.Inside(n.Name, func() error { return addMachinesBridge(n, c.options.machinesRail()) }); err != nil {
 			return err
 		}
-		if err := os.Chmod(n.Dir, 0o711); err != nil { // the users of machines pass through it
-			return fmt.Errorf("let machines have their files: %w", err)
+		// VMs run as other users, which must be able to traverse the directory.
+		if err := os.Chmod(n.Dir, 0o711); err != nil {
+			return fmt.Errorf("make the node's directory accessible to VMs: %w", err)
 		}
 		d, err := c.launch(n, filepath.Join(filepath.Dir(n.build), "rollcall-vmd"), n.VMDLog())
 		if err != nil {
@@ -69,13 +70,13 @@ func (c *Cluster) StartVMD(names ...string) error {
 		go testbridge.Reap(d)
 		p, err := identify(d.Process.Pid)
 		if err != nil {
-			return fmt.Errorf("rollcall-vmd ended at once: see %s", n.VMDLog())
+			return fmt.Errorf("rollcall-vmd exited immediately; see %s", n.VMDLog())
 		}
 		return writeJSON(n.vmdFile(), p)
 	})
 }
 
-// EndVMD ends rollcall-vmd on the named nodes, whose machines go on.
+// StopVMD stops rollcall-vmd on the named nodes. Their VMs keep running.
 func (c *Cluster) EndVMD(names ...string) error {
 	return c.each(names, func(n *Node) error {
 		p, err := recorded(n.vmdFile())
@@ -94,32 +95,32 @@ func (c *Cluster) EndVMD(names ...string) error {
 	})
 }
 
-// addMachinesBridge joins the node's machines to those of others, unless that is done; the caller is in the node's
-// namespace.
+// addVMBridge creates the bridge that connects the node's VMs to those of other nodes, unless it exists. The caller
+// must be in the node's namespace.
 func addMachinesBridge(n *Node, rail int) error {
 	on := n.OnRail(rail)
 	port, err := netlink.LinkByName(on.Interface())
 	if err != nil {
 		return fmt.Errorf("find %s: %w", on.Interface(), err)
 	}
-	snooping := false // it would learn from the silence of machines
+	snooping := false // Multicast snooping would stop forwarding to VMs that are silent.
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: machinesBridge}, MulticastSnooping: &snooping}
 	if err := netlink.LinkAdd(bridge); errors.Is(err, unix.EEXIST) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("add bridge for machines: %w", err)
+		return fmt.Errorf("add VM bridge: %w", err)
 	}
 	at := &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(10, 79, 0, byte(255-n.Number)), Mask: net.CIDRMask(24, 32)}}
 	if err := errors.Join(netlink.LinkSetMaster(port, bridge), netlink.AddrAdd(bridge, at), netlink.LinkSetUp(bridge)); err != nil {
-		return fmt.Errorf("set bridge for machines up: %w", err)
+		return fmt.Errorf("configure VM bridge: %w", err)
 	}
 	return nil
 }
 
-// mark is in the environment of all that was started on the node, and of what that started in turn.
+// envMarker returns the environment entry that every process started on the node has, and that its children inherit.
 func (n *Node) mark() string { return "ROLLCALL_LAB_NODE=" + n.Lab + "/" + n.Name }
 
-// endAll ends whatever runs on the node, which virtual machines do also after the program that started them.
+// killAll kills every process on the node. This includes VMs, which outlive the rollcall-vmd that started them.
 func (n *Node) endAll() error {
 	for {
 		holds, err := n.marked()
@@ -139,7 +140,7 @@ func (n *Node) endAll() error {
 	}
 }
 
-// marked takes hold of the processes that carry the node's mark.
+// markedProcesses returns handles for the processes whose environment contains the node's marker.
 func (n *Node) marked() (holds []handle, err error) {
 	all, err := os.ReadDir("/proc")
 	if err != nil {

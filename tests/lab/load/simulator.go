@@ -19,39 +19,44 @@ import (
 	"rollcall/tests/lab/netlab"
 )
 
-// These limits bound the played nodes.
+// Limits for the simulated nodes.
 const (
-	// PlayedMax is the largest number of played nodes.
+	// SimulatedMax is the largest number of simulated nodes.
 	PlayedMax = 60_000
 
-	crowdLife   = 10 * time.Minute // after which the process that plays them ends by itself
-	bootEvery   = time.Millisecond // between the boots of two played nodes
-	filesBeyond = 4096             // descriptors for connections, besides one listener per node
+	// simulatorLifetime is the time after which the simulator process exits by itself.
+	crowdLife = 10 * time.Minute
+	bootEvery = time.Millisecond // bootEvery is the time between the boots of two simulated nodes.
+	// spareFiles is the number of descriptors for connections, besides one listener per node.
+	filesBeyond = 4096
 )
 
-// Crowd describes the played nodes.
+// SimulatorConfig describes the simulated nodes.
 type Crowd struct {
-	Config      string `json:"config"`      // path of a real node's configuration, whose last groups list the played nodes
-	Nodes       int    `json:"nodes"`       // how many are played
-	Direct      bool   `json:"direct"`      // see Options.Direct
-	Unreachable bool   `json:"unreachable"` // whether connections to them are dropped
+	// Config is the path of a real node's configuration, whose last groups list the simulated nodes.
+	Config      string `json:"config"`
+	Nodes       int    `json:"nodes"`       // Nodes is the number of simulated nodes.
+	Direct      bool   `json:"direct"`      // Direct is a copy of Options.Direct.
+	Unreachable bool   `json:"unreachable"` // Unreachable makes the nodes drop incoming connections.
 }
 
-// Traffic counts the messages between played nodes and real daemons.
+// Traffic counts the messages between simulated nodes and real daemons.
 type Traffic struct {
-	Requests uint64 `json:"requests"` // sent by played nodes, delivered or not
-	Answers  uint64 `json:"answers"`  // received by played nodes
+	// Requests counts the messages that simulated nodes sent, whether or not they were delivered.
+	Requests uint64 `json:"requests"`
+	Answers  uint64 `json:"answers"` // Answers counts the answers that simulated nodes received.
 
-	During time.Duration `json:"during_ns"` // since the first node booted
+	During time.Duration `json:"during_ns"` // During is the time since the first node booted.
 }
 
-// crowd is the state of the process that plays the nodes.
+// simulator is the state of the process that simulates the nodes.
 type crowd struct {
 	Crowd
-	cfg     *testbridge.Config
-	ring    testbridge.KeyRing
-	keys    *dataplane.Keys
-	players map[string]*player // by RPC address, and by name and port; fixed before the first node boots
+	cfg  *testbridge.Config
+	ring testbridge.KeyRing
+	keys *dataplane.Keys
+	// nodes is keyed by RPC address and by "name:port". It does not change after the first boot.
+	players map[string]*player
 	fail    context.CancelCauseFunc
 
 	requests, answers atomic.Uint64
@@ -65,14 +70,14 @@ func playedAddress(i int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(a), dataplane.DefaultPort)
 }
 
-// Play is the main function of the process that plays the nodes. It reads a Crowd as JSON and boots the nodes. Then it
-// writes their Traffic as JSON, and again for each further JSON value that it reads, until the input ends.
+// Simulate is the main function of the simulator process. It reads a SimulatorConfig as JSON and boots the nodes. Then
+// it writes their Traffic as JSON, and again for each further JSON value that it reads, until the input ends.
 func Play(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, crowdLife)
 	defer cancel()
 	c, requests := &crowd{}, json.NewDecoder(in)
 	if err := requests.Decode(&c.Crowd); err != nil {
-		return fmt.Errorf("read which nodes to play: %w; use rollcall-lab load", err)
+		return fmt.Errorf("read the simulator's configuration: %w; use rollcall-lab load", err)
 	}
 	ctx, c.fail = context.WithCancelCause(ctx)
 	if err := c.prepare(); err != nil {
@@ -99,7 +104,7 @@ func Play(ctx context.Context, in io.Reader, out io.Writer) error {
 	return nil
 }
 
-// prepare reads the configuration and creates the players.
+// prepare reads the configuration and allocates the nodes.
 func (c *crowd) prepare() (err error) {
 	if err := checkCount(c.Nodes); err != nil {
 		return err
@@ -120,17 +125,17 @@ func (c *crowd) prepare() (err error) {
 	return err
 }
 
-// checkCount returns an error if this process cannot play so many nodes.
+// checkCount returns an error if this process cannot simulate the given number of nodes.
 func checkCount(nodes int) error {
 	if nodes < 1 || nodes > PlayedMax {
-		return fmt.Errorf("play %d nodes: the number must be from 1 to %d", nodes, PlayedMax)
+		return fmt.Errorf("cannot simulate %d nodes: the number must be from 1 to %d", nodes, PlayedMax)
 	}
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return fmt.Errorf("read the limit on open files: %w", err)
 	}
 	if need := uint64(nodes + filesBeyond); files.Max < need {
-		return fmt.Errorf("play %d nodes: at most %d files may be open; raise the limit with: ulimit -n %d", nodes, files.Max, need)
+		return fmt.Errorf("cannot simulate %d nodes with a limit of %d open files; raise the limit with: ulimit -n %d", nodes, files.Max, need)
 	}
 	return nil
 }
@@ -161,7 +166,7 @@ func (c *crowd) boot(ctx context.Context) {
 
 func groupsOf(nodes int) int { return (nodes + control.Slots - 1) / control.Slots }
 
-// sharedConfig returns the settings that joining depends on and that are equal for all players.
+// sharedConfig returns the settings that joining depends on and that are equal for all simulated nodes.
 func (c *crowd) sharedConfig() control.HostConfig {
 	cfg := c.cfg
 	h := control.HostConfig{Top: 1, Config: control.Config{
