@@ -99,7 +99,7 @@ func (a *acceptor) report(c net.Conn, err error) {
 		a.log.Info().Stringer("from", c.RemoteAddr()).Msg("too many nodes connect at once; some have to retry")
 		return
 	}
-	a.log.Warn().Stringer("from", c.RemoteAddr()).Str("why", err.Error()).Msg("call refused")
+	a.log.Warn().Stringer("from", c.RemoteAddr()).Str("why", err.Error()).Msg("rejected an RPC connection")
 }
 
 // admit classifies a connection by its ClientHello, and returns when the handshake may use the CPU.

@@ -13,7 +13,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// BenchmarkCall reports the CPU time of both ends of a call over loopback, including the kernel's share.
+// BenchmarkCall reports the CPU time of both ends of an RPC over loopback, including the kernel's share.
 func BenchmarkCall(b *testing.B) {
 	k := key.Generate()
 	from, to := newEnd(b, k, "cn002"), newEnd(b, k, "cn001")

@@ -24,7 +24,7 @@ const (
 type purpose int
 
 const (
-	forRequest  purpose = iota // a question or a deferrable message; the server decides the priority by our address
+	forRequest  purpose = iota // a query or a deferrable message; the server decides the priority by our address
 	forPriority                // any other message; the ClientHello asks for priority
 	forReply                   // a low-priority reply; the handshake is subject to our own rate limit
 )
@@ -45,8 +45,8 @@ func bindDial(r *http.Request) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), requestKey{}, r.Context()))
 }
 
-// BindTo sets the source address of all connections, for a process that plays several nodes. Call it before the first
-// call.
+// BindTo sets the source address of all connections, for a process that simulates several nodes. It must be called
+// before the first RPC.
 func (s *Sender) BindTo(source netip.Addr) { s.ways.local = &net.TCPAddr{IP: source.AsSlice()} }
 
 // newClient returns a client that keeps at most limit idle connections, each for the given time.

@@ -32,7 +32,7 @@ func (s *Sender) ChangeDisk(ctx context.Context, to string, request publish.Disk
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+DisksPath, bytes.NewReader(body))
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", to, err)
+		return fmt.Errorf("query %s: %w", to, err)
 	}
 	_, err = answered[struct{}](s, r, diskRequestMax)
 	return err

@@ -1,30 +1,40 @@
-// Package rpc carries messages between daemons: HTTPS with mutual TLS 1.3, one POST to
-// Path a message, its control.Message as JSON. A response only confirms that the message
-// was accepted, except that it may carry the answer to a join. docs/rpc.md describes priorities, queues and limits.
+// Package rpc is the transport between daemons. It uses HTTPS with mutual TLS 1.3, and also sends TCP probes. Read
+// sender.go and server.go first. docs/design/rpc.md describes priorities, queues and limits.
 //
-// Daemons also ask each other questions, which change nothing: GET of the other paths. Which nodes operators
-// expect to be down travels by a path of its own. Each answer, to a message too, says when its daemon heard last of
-// that, so whoever was away learns that there is more to ask for.
+// # Messages and queries
 //
-// There is no public key infrastructure. Every node derives the same certificate authority
-// from the cluster's key and issues itself a certificate for its node name, of a key drawn
-// at start and valid for a day. A peer is believed when its certificate comes from that
-// authority, and from nothing else: who has not got the key, or the key of another cluster,
-// ends in the handshake.
+// A protocol message is one POST to Path, with a control.Message in JSON as the body. The response only confirms that
+// the message was accepted, except that it may carry the answer to a join request. Any other reply is a separate
+// message in the opposite direction.
 //
-// Connections that a leader's crash will need stand before it, both ways: OPTIONS * makes one, and asks for one back.
-// An attempt to connect that has no answer yet is made anew when that daemon calls: its host is back.
+// A query (queries.go) is a GET of one of the other paths, and changes nothing. Maintenance announcements have a path
+// of their own. Every response also carries the time of the newest announcement that the server knows, so a daemon that
+// was offline notices that it has missed one.
 //
-// A daemon on several rails is called by the way that led to it last, then by the others. A
-// message that failed on its way is sent once more there: it may have been on a connection of
-// a rail that has died since. It may then arrive twice, which messages must bear.
+// # Authentication
 //
-// A message with a field or of a kind that its reader does not know is refused, and the answer
-// names it: what is passed over may be what the message is about. Whoever sent it warns in its log.
-// So a version that adds a field leaves it out where it says nothing new, and is understood by
-// earlier ones until then. In answers to questions fields that are not known are passed over.
+// There is no external public key infrastructure. Every node derives the same certificate authority from the cluster
+// key. It then issues itself a certificate for its node name, with a random key pair and a validity of one day. A peer
+// is trusted only if that authority signed its certificate, so the handshake fails for a peer that lacks the cluster
+// key.
 //
-// While the cluster's key is being replaced a node may hold two, and its peer one of them. So a
-// caller names the ids of its keys as the server it wants, and gets a certificate that one
-// of them can judge; the server names the authorities that it believes, and gets one of those.
+// During a key rotation, a node may hold two keys while its peer holds only one of them. The client therefore lists the
+// IDs of its keys in the TLS server name (SNI), and the server presents a certificate for one of them. In turn, the
+// server lists the authorities that it trusts, and the client presents a matching certificate.
+//
+// # Connections
+//
+// The connections that a failover will need are opened in advance, in both directions (persistent.go). A connection
+// attempt that has had no answer restarts when a message from that peer shows that its host is back (redial.go).
+//
+// If a peer has several rails (networks), the sender first tries the rail that worked last, and then the others
+// (rails.go). After a network error it sends the message once more, because the connection may have used a rail that
+// has failed since. A message can therefore arrive twice, and the protocol must tolerate that.
+//
+// # Compatibility
+//
+// The server rejects a message with an unknown field or kind, because the unknown part might be essential. The response
+// names that part, and the sender logs a warning. A release that adds a field must therefore omit it when it carries no
+// new information, so that older releases still understand the message. Unknown fields in the response to a query are
+// ignored. compat.go contains the fallback for releases 79ca8ad and a77cee4.
 package rpc

@@ -21,28 +21,28 @@ import (
 	"rollcall/cmd/internal/key"
 )
 
-// Identity is how a node shows that it holds the cluster's key, and demands it of others.
-// While a key is being replaced it has two, shows the one that its peer can judge, and
-// believes either.
+// Identity holds the TLS credentials with which a node proves that it has the cluster key and verifies that its peers
+// do. During a key rotation it holds two keys. It presents the certificate that the peer can verify, and accepts
+// certificates of either key.
 type Identity struct {
 	cluster, node string
 	held          atomic.Pointer[authorities]
 }
 
-// authorities are those of the keys held. They never change.
+// authorities is an immutable set of certificate authorities, one for each key that the node holds.
 type authorities struct {
 	list []*authority
 	pool *x509.CertPool
 }
 
-// NewIdentity derives the cluster's authorities from its keys.
+// NewIdentity derives a certificate authority from each key in r.
 func NewIdentity(r key.Ring, cluster, node string) (*Identity, error) {
 	i := &Identity{cluster: cluster, node: node}
 	return i, i.Use(r)
 }
 
-// Use replaces the keys. Peers that showed a certificate of a key that is gone are refused
-// from now on, also on connections that stand; see Sender.Reconnect for one's own.
+// Use replaces the keys. From then on the server rejects peers that authenticated with a removed key, even on open
+// connections. Call Sender.Reconnect to close the outbound connections.
 func (i *Identity) Use(r key.Ring) error {
 	next := &authorities{pool: x509.NewCertPool()}
 	for _, k := range r {
@@ -63,7 +63,7 @@ func (i *Identity) Use(r key.Ring) error {
 	return nil
 }
 
-// of returns the authority of a key, or nil.
+// find returns the authority for a key, or nil.
 func (h *authorities) of(id key.ID) *authority {
 	if h == nil {
 		return nil
@@ -74,7 +74,7 @@ func (h *authorities) of(id key.ID) *authority {
 	return nil
 }
 
-// name is what a caller that holds these keys asks a server for: a certificate of one of them.
+// serverName returns the TLS server name (SNI) with which a client requests a certificate for one of its keys.
 func (h *authorities) name() string {
 	ids := make([]string, len(h.list))
 	for n, a := range h.list {
@@ -83,7 +83,7 @@ func (h *authorities) name() string {
 	return strings.Join(ids, "-") + "." + serverDomain
 }
 
-// named returns the first authority held that the caller's name asks for.
+// forServerName returns the first authority that the client listed in the server name and that this node holds.
 func (h *authorities) named(name string) (*authority, error) {
 	ids, _ := strings.CutSuffix(name, "."+serverDomain)
 	for id := range strings.SplitSeq(ids, "-") {
@@ -94,19 +94,19 @@ func (h *authorities) named(name string) (*authority, error) {
 		}
 	}
 	if ids == "" {
-		return nil, errors.New("caller names no key, as daemons do: it is none")
+		return nil, errors.New("the client named no cluster key, so it is not a rollcalld")
 	}
-	return nil, fmt.Errorf("caller holds none of the cluster's keys, but %.80q", ids)
+	return nil, fmt.Errorf("the client has none of the cluster's keys; its key IDs are %.80q", ids)
 }
 
-// acceptable returns the first authority held that a server says it believes.
+// acceptable returns the first authority of this node that is among the subjects that the server trusts.
 func (h *authorities) acceptable(subjects [][]byte) (*authority, error) {
 	for _, a := range h.list {
 		if slices.ContainsFunc(subjects, func(s []byte) bool { return bytes.Equal(s, a.root.RawSubject) }) {
 			return a, nil
 		}
 	}
-	return nil, errors.New("daemon called holds none of the cluster's keys that this node holds")
+	return nil, errors.New("the server has none of this node's cluster keys")
 }
 
 func (i *Identity) serverTLS() *tls.Config {
@@ -160,11 +160,11 @@ func (i *Identity) clientTLS() *tls.Config {
 	}
 }
 
-// peerName is the node at the other end of a verified connection, if the key that it showed
-// is still held.
+// peerName returns the name of the node at the other end of a verified connection. It fails if the peer's key has been
+// retired since the handshake.
 func (i *Identity) peerName(state *tls.ConnectionState) (string, error) {
 	if state == nil || len(state.VerifiedChains) == 0 || len(state.VerifiedChains[0]) == 0 {
-		return "", errors.New("no certificate of the cluster")
+		return "", errors.New("the peer presented no certificate of this cluster")
 	}
 	chain := state.VerifiedChains[0]
 	for _, a := range i.held.Load().list {
@@ -172,22 +172,22 @@ func (i *Identity) peerName(state *tls.ConnectionState) (string, error) {
 			return chain[0].Subject.CommonName, nil
 		}
 	}
-	return "", errors.New("the certificate's key was retired; call again with the newer one")
+	return "", errors.New("the certificate's key was retired; reconnect with the new key")
 }
 
-// serverDomain is what every daemon's certificate is good for. Which node it is, is its common
-// name: a caller often knows no more than an address.
+// serverDomain is the DNS domain for which every daemon's certificate is valid. The node name is in the common name
+// instead, because a client often knows only the server's address.
 const serverDomain = "agent.rollcall"
 
-// A certificate is valid from a day before it was issued to a day after, so that the
-// clocks of two nodes may differ by most of a day; it is issued anew after an hour.
+// A certificate is valid from one day before it was issued until one day after, so the clocks of two nodes may differ
+// by almost a day. It is renewed after an hour.
 const (
 	validity = 24 * time.Hour
 	renewal  = time.Hour
 )
 
-// authority is what one key of the cluster makes of a node: its right to issue itself
-// certificates that everybody with that key believes.
+// authority is the certificate authority derived from one cluster key, together with the certificate that this node has
+// issued to itself. Every node with that key trusts the certificate.
 type authority struct {
 	id      key.ID
 	node    string
@@ -213,10 +213,10 @@ func newAuthority(k key.Key, cluster, node string) (*authority, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, a.private.Public(), a.private)
 	if err != nil {
-		return nil, fmt.Errorf("make the daemons' authority: %w", err)
+		return nil, fmt.Errorf("create the cluster's certificate authority: %w", err)
 	}
 	if a.root, err = x509.ParseCertificate(der); err != nil {
-		return nil, fmt.Errorf("make the daemons' authority: %w", err)
+		return nil, fmt.Errorf("parse the cluster's certificate authority: %w", err)
 	}
 	_, err = a.certificate()
 	return a, err
@@ -226,13 +226,13 @@ func newAuthority(k key.Key, cluster, node string) (*authority, error) {
 func (a *authority) certificate() (*tls.Certificate, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	now := time.Now().Round(0) // by the wall clock, which may be set in either direction
+	now := time.Now().Round(0) // Round(0) selects the wall clock, which may be set forward or back.
 	if age := now.Sub(a.issued); a.leaf != nil && age >= -renewal && age < renewal {
 		return a.leaf, nil
 	}
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("draw the daemon's key: %w", err)
+		return nil, fmt.Errorf("generate the daemon's TLS key: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(public[:16]),
@@ -251,7 +251,8 @@ func (a *authority) certificate() (*tls.Certificate, error) {
 	return a.leaf, nil
 }
 
-// Dial connects to a program of another node that holds the cluster's key, for more than a call. Accept is its part.
+// Dial opens a mutually authenticated TLS stream to a program on another node, for uses other than RPCs. The other side
+// must call Accept.
 func (i *Identity) Dial(ctx context.Context, address string) (*tls.Conn, error) {
 	d := net.Dialer{Timeout: handshakeTimeout}
 	c, err := d.DialContext(ctx, "tcp", address)
@@ -261,7 +262,7 @@ func (i *Identity) Dial(ctx context.Context, address string) (*tls.Conn, error) 
 	return shakeHands(ctx, tls.Client(c, i.clientTLS()))
 }
 
-// Accept has whoever connected show that it holds the cluster's key.
+// Accept runs the server's side of the handshake. It fails unless the client has the cluster key.
 func (i *Identity) Accept(ctx context.Context, c net.Conn) (*tls.Conn, error) {
 	return shakeHands(ctx, tls.Server(c, i.serverTLS()))
 }
@@ -271,7 +272,7 @@ func shakeHands(ctx context.Context, c *tls.Conn) (*tls.Conn, error) {
 	defer cancel()
 	if err := c.HandshakeContext(ctx); err != nil {
 		c.Close()
-		return nil, fmt.Errorf("%v does not show the cluster's key: %w", c.RemoteAddr(), err)
+		return nil, fmt.Errorf("failed to verify that %v has the cluster key: %w", c.RemoteAddr(), err)
 	}
 	return c, nil
 }

@@ -11,7 +11,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// rotation gives the key files of a cluster before, while and after its key is replaced.
+// rotation returns the key rings of a cluster before, during and after a key rotation.
 func rotation(t *testing.T) map[string]key.Ring {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
@@ -23,8 +23,7 @@ func rotation(t *testing.T) map[string]key.Ring {
 	return map[string]key.Ring{"old": both[:1], "both": both, "swapped": {both[1], both[0]}, "new": both[1:]}
 }
 
-// TestCallsAcrossRotation calls from every stage of a rotation to every other: two nodes
-// understand each other exactly when some key is held by both.
+// The test tries every pair of rotation stages. An RPC must succeed exactly if the two nodes have a key in common.
 func TestCallsAcrossRotation(t *testing.T) {
 	rings := rotation(t)
 	server, addr, taken := serve(t, rings["both"][0])
@@ -48,7 +47,7 @@ func TestCallsAcrossRotation(t *testing.T) {
 	}
 }
 
-// TestRetiredKeyIsShutOut: a connection that was made with a key does not outlive it.
+// A connection stops working when the key that authenticated it is retired.
 func TestRetiredKeyIsShutOut(t *testing.T) {
 	rings := rotation(t)
 	server, addr, taken := serve(t, rings["old"][0])
@@ -59,18 +58,18 @@ func TestRetiredKeyIsShutOut(t *testing.T) {
 	<-taken
 	must.Do(t, server.Identity.Use(rings["new"]))
 	if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil || !strings.Contains(err.Error(), "retired") {
-		t.Errorf("called over a standing connection: %v", err)
+		t.Errorf("RPC on the existing connection: %v", err)
 	}
 	if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil || strings.Contains(err.Error(), "retired") {
-		t.Errorf("called over a new connection: %v", err)
+		t.Errorf("RPC on a new connection: %v", err)
 	}
 	refusals(t, server, 2)
 	if len(taken) != 0 {
-		t.Error("a message was taken")
+		t.Error("the server accepted a message")
 	}
 }
 
-// TestWhoLacksTheKeyIsTold: a node that slept through a rotation hears what to do, not of an alert of TLS.
+// A node that missed a key rotation gets an error with a remedy instead of a bare TLS alert.
 func TestWhoLacksTheKeyIsTold(t *testing.T) {
 	rings := rotation(t)
 	server, addr, _ := serve(t, rings["old"][0])
@@ -80,6 +79,6 @@ func TestWhoLacksTheKeyIsTold(t *testing.T) {
 	m := hello("cn002")
 	err, wrong := explain(sender.call(t.Context(), addr, &payload{message: m}))
 	if !wrong || !strings.Contains(err.Error(), "rollcall key reload") {
-		t.Errorf("told: %v", err)
+		t.Errorf("got the error %v", err)
 	}
 }

@@ -32,7 +32,7 @@ type inboundConn struct {
 	pool  pool // guarded by table.mu
 }
 
-// Close closes the connection and frees its place.
+// Close closes the connection and removes it from its pool.
 func (c *inboundConn) Close() error {
 	c.table.forget(c)
 	return c.Conn.Close()

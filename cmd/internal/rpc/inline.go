@@ -51,7 +51,7 @@ func (s *Sender) divert(to string, m *control.Message) bool {
 	return true
 }
 
-// take passes a message to the daemon. If the caller accepts an inline answer, take waits for it and returns it.
+// deliver passes a message to the daemon. If the client accepts an inline answer, deliver waits for it and returns it.
 func (s *Server) take(r *http.Request, m control.Message) (answer *control.Message, err error) {
 	if m.Kind != control.MessageJoin || s.Sender == nil || r.Header.Get(inlineHeader) == "" {
 		return nil, s.Take(m, func() {})
@@ -72,15 +72,16 @@ func (s *Server) take(r *http.Request, m control.Message) (answer *control.Messa
 	return nil, err
 }
 
-// takeInline passes the answer in a response to the daemon, after the same checks that the server applies to a message.
+// deliverInline passes the answer in a response to the daemon, after the same checks that the server applies to a
+// message.
 func (s *Sender) takeInline(to string, response *http.Response) error {
 	peer, unknown := s.identity.peerName(response.TLS)
 	m, err := decode(io.LimitReader(response.Body, control.MessageMax))
 	if err = cmp.Or(unknown, err); err != nil {
-		return fmt.Errorf("read the answer of %s: %w", to, err)
+		return fmt.Errorf("read the response from %s: %w", to, err)
 	}
 	if m.Kind != control.MessageAnswer || m.Cluster != s.identity.cluster || m.From.Name != peer {
-		return fmt.Errorf("read the answer of %s: got a %s from %s in cluster %.80q, want an answer from %s in cluster %q",
+		return fmt.Errorf("read the response from %s: got a %s from %s in cluster %.80q, want an answer from %s in cluster %q",
 			to, m.Kind, m.From.Name, m.Cluster, peer, s.identity.cluster)
 	}
 	_ = s.Take(m, func() {}) // if the daemon is busy, the answer is lost and the join is repeated

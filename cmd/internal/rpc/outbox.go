@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// These are the numbers of destinations for which a sender keeps an outbox. Another destination evicts the outbox
-// whose last call began longest ago. That is a dead or slow destination, because the others finish in milliseconds.
+// These are the numbers of destinations for which a sender keeps an outbox. Another destination evicts the outbox whose
+// last RPC began longest ago. That is a dead or slow destination, because the others finish in milliseconds.
 const (
 	outboxesMax      = 2048
 	replyOutboxesMax = 512 // for destinations that get only low-priority replies
 )
 
-// After a failed call the next one waits for a backoff, which doubles with each failure. The backoff counts from the
-// start of the failed call, so a timeout has already served it. Together with backoffMaxPeer, that keeps a network
-// stall from delaying the election that follows it.
+// After a failed RPC the next one waits for a backoff, which doubles with each failure. The backoff counts from the
+// start of the failed RPC, so a timeout has already served it. Together with backoffMaxPeer, that keeps a network stall
+// from delaying the election that follows it.
 const (
 	backoffMin      = 25 * time.Millisecond
 	backoffMaxPeer  = 250 * time.Millisecond // for contacts, nodes in a roster, and joins, which package control paces
@@ -32,18 +32,18 @@ type outbox struct {
 
 	reply    bool      // whether it has held only low-priority replies
 	running  bool      // whether a goroutine delivers its messages
-	failures int       // consecutive calls that got no response
-	began    time.Time // when the last call began; zero if the destination has been heard from since
+	failures int       // consecutive RPCs that got no response
+	began    time.Time // when the last RPC began; zero if the destination has been heard from since
 	jitter   float64   // the fraction of the backoff that applies, from 0.5 to 1
 }
 
-// begin records the start of a call for the message that peek returned.
+// begin records the start of an RPC for the message that peek returned.
 func (b *outbox) begin(now time.Time) {
 	b.pop()
 	b.began = now
 }
 
-// end records the result of a call, and returns the number of queued messages that it dropped as a consequence.
+// end records the result of an RPC, and returns the number of queued messages that it dropped as a consequence.
 func (b *outbox) end(err error, now time.Time) (dropped int) {
 	if isNetworkError(err) {
 		b.failures++
@@ -58,7 +58,7 @@ func (b *outbox) end(err error, now time.Time) (dropped int) {
 	return 0
 }
 
-// backoff returns how long the next call must still wait.
+// backoff returns how long the next RPC must still wait.
 func (b *outbox) backoff(limit time.Duration, now time.Time) time.Duration {
 	if b.failures == 0 || b.began.IsZero() {
 		return 0
@@ -67,7 +67,7 @@ func (b *outbox) backoff(limit time.Duration, now time.Time) time.Duration {
 	return b.began.Add(time.Duration(b.jitter * float64(full))).Sub(now)
 }
 
-// resetBackoff lets the next call begin immediately, even if a call that is in flight fails.
+// resetBackoff lets the next RPC begin immediately, even if an RPC that is in flight fails.
 func (b *outbox) resetBackoff() {
 	b.failures, b.began = 0, time.Time{}
 	select {

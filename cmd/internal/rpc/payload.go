@@ -31,11 +31,11 @@ func (p *payload) request(ctx context.Context, to string) (*http.Request, error)
 		p.body, p.packed = pack(p.body)
 	})
 	if p.err != nil {
-		return nil, fmt.Errorf("write message: %w", p.err)
+		return nil, fmt.Errorf("encode message: %w", p.err)
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+Path, bytes.NewReader(p.body))
 	if err != nil {
-		return nil, fmt.Errorf("call %s: %w", to, err)
+		return nil, fmt.Errorf("RPC to %s: %w", to, err)
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
@@ -57,7 +57,7 @@ const (
 	payloadsFor = 5 * time.Second // after the last use of the cache
 )
 
-// payloads caches the payloads of recent messages that carry a roster or content, so that each is encoded and
+// payloads caches the payloads of recent messages that carry a roster or a group state, so that each is encoded and
 // compressed once for all its receivers.
 type payloads struct {
 	mu     sync.Mutex

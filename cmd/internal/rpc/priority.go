@@ -30,8 +30,9 @@ func (s *Sender) SetContacts(addresses []string) {
 	s.peers.replace(contactsSet, newPeerSet(addresses, &s.ways))
 }
 
-// SetRosters gives priority to the nodes in the rosters that this host holds for one place, in both directions. It
-// replaces the previous rosters of that place, and records the rails of each node as Know does.
+// SetRosters gives priority to the nodes in the rosters that this host holds for one membership (control.Place), in
+// both directions. It replaces the previous rosters of that membership, and records the rails of each node as AddPeer
+// does.
 func (s *Sender) SetRosters(held control.PlaceRosters) {
 	var addresses []string
 	seen := map[string]bool{}

@@ -10,12 +10,12 @@ import (
 // queueMax is the number of transfers that may wait for one destination. Another one displaces the oldest.
 const queueMax = 64
 
-// transfer is one message, or all parts of one content. It is queued, replaced and dropped as a whole, because the
-// receiver can use a content only if its parts arrive in order.
+// transfer is one message, or all parts of one group state. It is queued, replaced and dropped as a whole, because the
+// receiver can use a group state only if its parts arrive in order.
 type transfer struct {
 	topic  topic
 	parts  []*payload
-	sent   int // the number of parts whose call has begun
+	sent   int // the number of parts whose RPC has begun
 	queued time.Time
 }
 
@@ -33,8 +33,8 @@ type topic struct {
 	epoch    bool // whether the message reports a decided view
 	inquiry  bool
 
-	// delta is the payload of a small content. Each delta builds on the previous one, so none replaces another. If a
-	// large content is replaced, the receiver requests what it lacks.
+	// delta is the payload of a small group state. Each delta builds on the previous one, so none replaces another. If
+	// a large group state is replaced, the receiver requests the missing data.
 	delta *payload
 }
 
@@ -82,7 +82,7 @@ func (q *queue) add(p *payload, now time.Time) (dropped int) {
 	t := &transfer{topic: topicOf(p), parts: []*payload{p}, queued: now}
 	q.filling = nil
 	if q.current != nil && isLargeContent(&p.message) && q.current.parts[0].holds(&p.message) {
-		return 0 // the receiver repeated its request while the content is on its way
+		return 0 // the receiver repeated its request while the group state is in transit
 	}
 	if i := slices.IndexFunc(q.waiting, func(old *transfer) bool { return old.topic == t.topic }); i >= 0 {
 		if old := q.waiting[i]; old.parts[0].holds(&p.message) {

@@ -11,7 +11,7 @@ import (
 	"rollcall/control"
 )
 
-// content returns the messages that carry one content with the given bytes per part.
+// content returns the messages that carry one group state with the given bytes per part.
 func content(level uint8, seq uint64, parts, size int) (all []control.Message) {
 	for i := range parts {
 		m := hello("cn002")

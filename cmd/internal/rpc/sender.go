@@ -25,17 +25,17 @@ const (
 // Sender sends messages without a guarantee of delivery. Each destination has its own queue and goroutine, so a dead or
 // slow destination delays only its own messages. Messages to one destination arrive in order.
 type Sender struct {
-	// Heard is told when a daemon that answered heard last which nodes are expected to be down. Set it before the first
-	// call; nil: nobody wants to know.
+	// OnAnnounced is called for each response, with the time of the newest maintenance announcement that the peer
+	// knows. It may be nil, and must be set before the first RPC.
 	Heard func(from string, at time.Time)
 
-	// Take receives the answers that arrive in the HTTP response to a join, like Server.Take. Set it before the first
-	// call. If it is nil, the sender does not ask for such answers.
+	// Deliver receives the answers that arrive in the HTTP response to a join, like Server.Deliver. It must be set
+	// before the first RPC. If it is nil, the sender does not ask for such answers.
 	Take func(m control.Message, processed func()) error
 
 	identity *Identity
 	client   http.Client
-	lasting  http.Client // for messages to daemons to which connections stand
+	lasting  http.Client // for messages to peers with a persistent connection
 	replying http.Client // for low-priority replies, so that their connections evict no others
 	standing standing
 	context  context.Context
@@ -47,7 +47,7 @@ type Sender struct {
 	attempts attempts
 	payloads payloads
 	failing  failing
-	deaf     failing // this daemon is to them
+	deaf     failing // the peers that report that they cannot connect to this daemon
 
 	gate, replyGate sync.Mutex // see gatedConn
 	replyRate       rateLimit
@@ -61,7 +61,7 @@ type Sender struct {
 	prober prober
 }
 
-// NewSender returns a sender that shows the identity. Close ends it.
+// NewSender returns a Sender that authenticates as id. The caller must Close it.
 func NewSender(id *Identity, log zerolog.Logger) *Sender {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Sender{
@@ -76,11 +76,11 @@ func NewSender(id *Identity, log zerolog.Logger) *Sender {
 	return s
 }
 
-// Know takes in by which rails a peer's daemon can be called: where its address does not answer, the
-// others are tried.
+// AddPeer records the rails of a peer. If the peer's RPC address does not answer, the sender tries its other rails.
 func (s *Sender) Know(p *control.Peer) { s.ways.know(p) }
 
-// CalledBy is Know for a peer whose message has just come: what waits for its host to answer waits no longer.
+// ReceivedFrom must be called when a message from p arrives. It records p's rails like AddPeer. Because p is evidently
+// up, it also ends the backoff for p and restarts a stale connection attempt.
 func (s *Sender) CalledBy(p *control.Peer) {
 	s.Know(p)
 	s.attempts.calledBy(p.RPC, time.Now())
@@ -91,17 +91,17 @@ func (s *Sender) CalledBy(p *control.Peer) {
 	}
 }
 
-// Reconnect lets go of connections that stand, for after a change of the keys.
+// Reconnect closes all idle connections. Call it after the keys or the local addresses have changed.
 func (s *Sender) Reconnect() {
 	s.client.CloseIdleConnections()
 	s.lasting.CloseIdleConnections()
 	s.replying.CloseIdleConnections()
 }
 
-// Counts tells how many messages got through and how many did not.
+// Counts returns the numbers of delivered and undelivered messages.
 func (s *Sender) Counts() (sent, failed uint64) { return s.sent.Load(), s.failed.Load() }
 
-// Failing lists the addresses that cannot be called of late.
+// Failing lists the peers whose RPCs have failed recently.
 func (s *Sender) Failing() []Failing { return s.failing.list() }
 
 // Send queues a message and returns immediately. Nothing that the message points to may change afterwards.
@@ -126,10 +126,10 @@ func (s *Sender) isLowPriorityReply(to string, m *control.Message) bool {
 	return (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && Deferrable(m) && !s.peers.hasAddress(to)
 }
 
-// Finish returns when all that was sent has arrived, or failed to.
+// Flush waits until every queued message has been delivered or has failed.
 func (s *Sender) Finish() { s.done.Wait() }
 
-// Close gives up what is queued and under way.
+// Close drops all queued messages and cancels the RPCs in progress.
 func (s *Sender) Close() {
 	s.mu.Lock()
 	s.cancel()
@@ -138,7 +138,7 @@ func (s *Sender) Close() {
 	s.Reconnect()
 }
 
-// deliver sends the messages of one outbox until it is empty or evicted.
+// drain sends the messages of one outbox until it is empty or evicted.
 func (s *Sender) deliver(box *outbox) {
 	for {
 		p, wait := s.next(box)
@@ -153,7 +153,7 @@ func (s *Sender) deliver(box *outbox) {
 	}
 }
 
-// next returns the next message of an outbox, or the time to wait for it. It returns neither if deliver must end.
+// next returns the next message of an outbox, or the time to wait for it. It returns neither if drain must end.
 func (s *Sender) next(box *outbox) (p *payload, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,23 +194,23 @@ func (s *Sender) attempt(box *outbox, p *payload) {
 	}
 }
 
-// isNetworkError reports whether a call failed without a response from the other daemon.
+// isNetworkError reports whether an RPC failed without a response from the peer.
 func isNetworkError(err error) bool {
 	var failed *url.Error
 	return errors.As(err, &failed)
 }
 
-// notTaken is what a daemon answered to a message that it did not take.
+// rejectedError is the response of a peer that rejected a message.
 type notTaken struct {
 	to, why string
 	status  int
 }
 
 func (e *notTaken) Error() string {
-	return fmt.Sprintf("call %s: %d %s: %s", e.to, e.status, http.StatusText(e.status), e.why)
+	return fmt.Sprintf("RPC to %s: %d %s: %s", e.to, e.status, http.StatusText(e.status), e.why)
 }
 
-// complain tells of a message that did not get through.
+// reportFailure records and logs a message that was not delivered.
 func (s *Sender) complain(to string, m *control.Message, err error) {
 	level := zerolog.DebugLevel
 	err, wrong := explain(err)
@@ -224,15 +224,9 @@ func (s *Sender) complain(to string, m *control.Message, err error) {
 	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
 }
 
-// call sends a message, to a daemon of the first releases in their form.
+// call sends one message. If the peer rejects it as malformed, call retries in the format of releases 79ca8ad and a77cee4.
 func (s *Sender) call(ctx context.Context, to string, p *payload) error {
-	err := s.post(ctx, to, p)
-	if refused := (*notTaken)(nil); errors.As(err, &refused) && refused.status == http.StatusBadRequest {
-		if first, ok := p.message.InFirstForm(); ok {
-			return s.post(ctx, to, &payload{message: first})
-		}
-	}
-	return err
+	return s.retryInOldFormat(ctx, to, p, s.post(ctx, to, p))
 }
 
 func (s *Sender) post(ctx context.Context, to string, p *payload) error {
@@ -247,7 +241,7 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	}
 	answer, err := client.Do(r)
 	if err != nil {
-		return err // names method and address
+		return err // The error already names the method and the address.
 	}
 	defer answer.Body.Close()
 	s.heedBack(to, answer)

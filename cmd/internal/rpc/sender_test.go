@@ -16,7 +16,7 @@ import (
 	"rollcall/control"
 )
 
-// The content of 63,488 nodes with long names comes in parts, all at once, and all arrive.
+// The state of 63,488 nodes with long names is queued as many parts at the same time. All parts must arrive, in order.
 func TestLargestContentArrives(t *testing.T) {
 	k := key.Generate()
 	_, addr, taken := serve(t, k)
@@ -25,7 +25,7 @@ func TestLargestContentArrives(t *testing.T) {
 	const parts = (control.PerBranch*control.Slots*(control.NameMax+16) + control.PartMax - 1) / control.PartMax
 	m := hello("cn002")
 	m.Kind, m.Instance, m.Level = control.MessageContent, 1, 1
-	random := rand.NewChaCha8([32]byte{}) // shrinks least
+	random := rand.NewChaCha8([32]byte{}) // Random data is the worst case for compression.
 	for i := range parts {
 		m.Content = &control.Content{Seq: 7, Part: i, Parts: parts, Body: make([]byte, control.PartMax)}
 		_, _ = random.Read(m.Content.Body)
@@ -33,7 +33,7 @@ func TestLargestContentArrives(t *testing.T) {
 	}
 	for i := range parts {
 		if got := <-taken; got.Content.Part != i || len(got.Content.Body) != control.PartMax {
-			t.Fatalf("part %d of %d bytes came as number %d", got.Content.Part, len(got.Content.Body), i)
+			t.Fatalf("part %d with %d bytes arrived at position %d", got.Content.Part, len(got.Content.Body), i)
 		}
 	}
 	if _, failed := sender.Counts(); failed != 0 {
@@ -53,18 +53,18 @@ func TestLongMessagesArePacked(t *testing.T) {
 	}
 	sender.Send(control.Envelope{To: addr, Message: m})
 	if got := <-taken; got.Roster.Version() != m.Roster.Version() {
-		t.Error("another roster arrived")
+		t.Error("a different roster arrived")
 	}
 	body := []byte(strings.Repeat("cn001 ", 2000))
 	if b, packed := pack(body); !packed || len(b) > len(body)/10 {
 		t.Errorf("%d bytes became %d", len(body), len(b))
 	}
 	if b, packed := pack(body[:100]); packed || len(b) != 100 {
-		t.Error("a short message was packed")
+		t.Error("a short message was compressed")
 	}
 }
 
-// TestUnpackStops: a few bytes that promise a gigabyte cost no more than a message may.
+// Decompression stops at the message size limit, however far the input would expand.
 func TestUnpackStops(t *testing.T) {
 	var bomb bytes.Buffer
 	z := gzip.NewWriter(&bomb)
@@ -74,11 +74,11 @@ func TestUnpackStops(t *testing.T) {
 	z.Close()
 	n, err := io.Copy(io.Discard, unpack(&bomb, "gzip"))
 	if !errors.Is(err, errLarge) || n > control.MessageMax+1 {
-		t.Errorf("unpacked %d bytes, %v", n, err)
+		t.Errorf("decompressed %d bytes, error %v", n, err)
 	}
-	for _, bad := range []string{"", "not packed at all"} {
+	for _, bad := range []string{"", "not compressed at all"} {
 		if _, err := io.ReadAll(unpack(strings.NewReader(bad), "gzip")); err == nil {
-			t.Errorf("%q was unpacked", bad)
+			t.Errorf("%q was decompressed without an error", bad)
 		}
 	}
 	if b, err := io.ReadAll(unpack(strings.NewReader("plain"), "")); err != nil || string(b) != "plain" {
@@ -92,7 +92,7 @@ func FuzzUnpack(f *testing.F) {
 	f.Add([]byte{0x1f, 0x8b})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if n, _ := io.Copy(io.Discard, unpack(bytes.NewReader(b), "gzip")); n > control.MessageMax+1 {
-			t.Errorf("unpacked %d bytes", n)
+			t.Errorf("decompressed %d bytes", n)
 		}
 	})
 }

@@ -21,41 +21,50 @@ import (
 	"rollcall/view/publish"
 )
 
-// Path is where messages are posted.
+// Path is the path to which protocol messages are posted.
 const Path = "/rpc/v1/message"
 
-// Limits of what others may cost this daemon.
+// These limits bound the resources that a client can use.
 const (
 	headerMax   = 4 << 10
 	readTimeout = 5 * time.Second // for the header and the body of a request
-	idleTimeout = 2 * standingFor // a minute in earlier versions
+	idleTimeout = 2 * standingFor // longer than the time for which a client keeps a persistent connection
 )
 
-// Server takes messages from other daemons.
+// Server receives messages and answers queries from other daemons. Its function fields supply the answers.
 type Server struct {
-	Cluster   string
-	Identity  *Identity
-	Held      func(context.Context, Scope) (*publish.VerifyDocument, error)
-	Led       func(context.Context, Change) (*publish.EventDocument, error) // the record of a change that this node led
-	Structure func() (*publish.Structure, error)                            // above the groups, if known here
-	Since     func() (*Since, error)                                        // since when others are here
-	Machines  func(context.Context, Scope) []publish.MachineReport          // of this host
-	Bridge    func() []netip.Addr                                           // this host has at the bridge of its machines
-	Console   func(context.Context, string) (io.ReadWriteCloser, error)     // of a machine of this host
-	Disks     publish.DiskManager                                           // the retained disks of this host
-	Unreached func(address string) (why string)                             // a daemon cannot be called; empty: it can
-	KeepBack  func(address string)                                          // to a daemon that asks for a connection
-	Log       zerolog.Logger
+	Cluster  string
+	Identity *Identity
+	Held     func(context.Context, Scope) (*publish.VerifyDocument, error)
+	// Change returns the event for a view change that this node led.
+	Led func(context.Context, Change) (*publish.EventDocument, error)
+	// Structure returns the group leaders and the top-level voters, if this node knows them.
+	Structure func() (*publish.Structure, error)
+	// MemberTimes returns the times at which nodes joined and left.
+	Since func() (*Since, error)
+	// Machines returns the status of the VMs in a scope.
+	Machines func(context.Context, Scope) []publish.MachineReport
+	// Bridge returns this host's addresses on the VM bridge.
+	Bridge func() []netip.Addr
+	// Console connects to the console of a VM on this host.
+	Console func(context.Context, string) (io.ReadWriteCloser, error)
+	Disks   publish.DiskManager // the retained disks of this host
+	// LastError returns why RPCs to an address fail, or "" if they do not.
+	Unreached func(address string) (why string)
+	// ConnectBack opens a persistent connection to a peer that has requested one.
+	KeepBack func(address string)
+	Log      zerolog.Logger
 
-	// Take passes a message to the daemon and must not block. Its error is returned to the caller. If it returns nil, the
-	// daemon must call processed once, after it has sent the messages that this one causes.
+	// Deliver passes a message to the daemon and must not block. Its error is returned to the client. If it returns
+	// nil, the daemon must call processed once, after it has sent the messages that this one causes.
 	Take func(m control.Message, processed func()) error
 
 	// Sender is the sender of the same daemon. It knows which hosts have priority, and supplies the answers to joins. If
 	// it is nil, no host has priority by its address and all answers are sent as separate messages.
 	Sender *Sender
 
-	// Which nodes are expected to be down: all that is known here, when the last of it was said, and what others tell.
+	// Announcements returns all known maintenance announcements, and LastAnnounced returns the time of the newest.
+	// SpreadAnnouncements merges a peer's announcements and forwards them to a scope.
 	Expected     func() *Expected
 	Heard        func() time.Time
 	TakeExpected func(context.Context, Scope, *Expected) (*publish.VerifyDocument, error)
@@ -67,26 +76,25 @@ type Server struct {
 	refused atomic.Uint64
 }
 
-// Counts tells how many messages were taken, and how many calls were refused, those
-// without the cluster's key among them.
+// Counts returns the number of accepted messages and the number of rejected RPCs, including failed TLS handshakes.
 func (s *Server) Counts() (taken, refused uint64) { return s.taken.Load(), s.refused.Load() }
 
-// Listen opens the daemon's TCP address.
+// Listen opens a TCP listener for RPCs.
 func Listen(addr string) (net.Listener, error) {
 	l, err := (&net.ListenConfig{Control: sleepThroughKnocks}).Listen(context.Background(), "tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("listen for daemons: %w; stop the program that has the port (see: ss -ltnp) or set another rpc", err)
+		return nil, fmt.Errorf("listen for RPCs: %w; stop the program that uses the port (see ss -ltnp), or change the rpc setting", err)
 	}
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return nil, fmt.Errorf("listen for daemons: %w; set rpc to an address of this host, or to a port alone where all nodes have the same configuration", err)
+		return nil, fmt.Errorf("listen for RPCs: %w; set rpc to an address of this host, or to just a port if all nodes share the configuration file", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("listen for daemons: %w", err)
+		return nil, fmt.Errorf("listen for RPCs: %w", err)
 	}
 	return l, nil
 }
 
-// Serve answers on l until ctx ends; then it closes l and returns nil.
+// Serve handles RPCs on l until ctx ends. It then closes l and returns nil.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	h := &http.Server{
 		Handler:        s.Handler(),
@@ -98,17 +106,17 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		MaxHeaderBytes: headerMax,
 		ErrorLog:       log.New(io.Discard, "", 0),
 	}
-	h.DisableGeneralOptionsHandler = true // see touched
+	h.DisableGeneralOptionsHandler = true // withKeepAlive handles "OPTIONS *".
 	defer h.Close()
 	accepting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := h.Serve(newAcceptor(accepting, s, l)); ctx.Err() == nil {
-		return fmt.Errorf("serve daemons at %s: %w", l.Addr(), err)
+		return fmt.Errorf("serve RPCs at %s: %w", l.Addr(), err)
 	}
 	return nil
 }
 
-// Handler is the server without its connections.
+// Handler returns the HTTP handler for all RPCs.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+Path, func(w http.ResponseWriter, r *http.Request) {
@@ -141,13 +149,13 @@ func (s *Server) message(w http.ResponseWriter, r *http.Request) (code int, err 
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large), errors.Is(err, errLarge):
-		return http.StatusRequestEntityTooLarge, fmt.Errorf("message of more than %d bytes", control.MessageMax)
+		return http.StatusRequestEntityTooLarge, fmt.Errorf("the message is larger than %d bytes", control.MessageMax)
 	case err != nil:
 		return http.StatusBadRequest, err
 	case m.Cluster != s.Cluster:
-		return http.StatusConflict, fmt.Errorf("message for cluster %.80q, this is %q", m.Cluster, s.Cluster)
+		return http.StatusConflict, fmt.Errorf("the message is for cluster %.80q, but this node is in cluster %q", m.Cluster, s.Cluster)
 	case m.From.Name != peer:
-		return http.StatusForbidden, fmt.Errorf("message of %s under the certificate of %s", m.From.Name, peer)
+		return http.StatusForbidden, fmt.Errorf("the message is from %s, but the certificate belongs to %s", m.From.Name, peer)
 	}
 	s.tellBack(w, m.From.RPC)
 	if !Deferrable(&m) {
@@ -166,7 +174,7 @@ func (s *Server) message(w http.ResponseWriter, r *http.Request) (code int, err 
 	return 0, nil
 }
 
-// decode reads one valid message and nothing else.
+// decode reads and validates exactly one message. It rejects unknown fields and trailing data.
 func decode(r io.Reader) (m control.Message, err error) {
 	d := json.NewDecoder(r)
 	d.DisallowUnknownFields()

@@ -17,35 +17,35 @@ import (
 	"rollcall/view/publish"
 )
 
-// get asks a daemon for a document of at most max bytes.
+// get fetches a JSON document of at most max bytes from a peer.
 func get[D any](ctx context.Context, s *Sender, to, path string, max int64) (*D, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+to+path, nil)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", to, err)
+		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	return answered[D](s, r, max)
 }
 
-// answered sends a question, and reads the document that comes back.
+// query sends r and decodes a JSON response of at most max bytes.
 func answered[D any](s *Sender, r *http.Request, max int64) (*D, error) {
 	answer, err := s.client.Do(r)
 	if err != nil {
-		return nil, err // names method and address
+		return nil, err // The error already names the method and the address.
 	}
 	to := r.URL.Host
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
-		return nil, fmt.Errorf("ask %s: %s: %s", to, answer.Status, bytes.TrimSpace(why))
+		return nil, fmt.Errorf("query %s: %s: %s", to, answer.Status, bytes.TrimSpace(why))
 	}
 	d := new(D)
 	if err := json.NewDecoder(io.LimitReader(answer.Body, max)).Decode(d); err != nil {
-		return nil, fmt.Errorf("read the answer of %s: %w", to, err)
+		return nil, fmt.Errorf("read the response from %s: %w", to, err)
 	}
 	return d, nil
 }
 
-// known serves those alone who have the cluster's key.
+// authenticated wraps serve so that it rejects clients without a current cluster key.
 func (s *Server) known(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if _, err := s.Identity.peerName(r.TLS); err != nil {
@@ -57,7 +57,7 @@ func (s *Server) known(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// replyUnless answers with a document, or with the error that says why there is none now.
+// replyOrError responds with document, or with status 409 and the error's text if err is not nil.
 func replyUnless(err error, w http.ResponseWriter, document any) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
@@ -68,38 +68,38 @@ func replyUnless(err error, w http.ResponseWriter, document any) {
 
 func reply(w http.ResponseWriter, document any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(document) // who asked may have gone away
+	_ = json.NewEncoder(w).Encode(document) // The client may have disconnected.
 }
 
-// Scope is of whom a daemon is asked.
+// Scope is the part of the cluster that a query covers.
 type Scope string
 
 func scopeOf(r *http.Request) (of Scope, err error) {
 	of = Scope(r.URL.Query().Get("of"))
 	if of != OfNode && of != OfGroup && of != OfCluster {
-		err = fmt.Errorf("of=%.80q: node, group or cluster", of)
+		err = fmt.Errorf("invalid scope of=%.80q: want node, group or cluster", of)
 	}
 	return of, err
 }
 
-// HeldPath is where a daemon is asked which views are held, by whom.
+// HeldPath is the path of the query that reports which view each node holds.
 const HeldPath = "/rpc/v1/held"
 
-// Bounds of an answer: the names of 63,488 nodes fit, or one. Virtual machines are asked for the latter, and strangers
-// may have a say there.
+// These are the size limits of a response, in bytes. heldMax has room for the names of 63,488 nodes. heldOneMax applies
+// to a single node. It is small because VMs get that query too, and they may be under the control of untrusted users.
 const (
 	heldMax    = 16 << 20
 	heldOneMax = 4 << 10
 )
 
-// The scopes.
+// These are the scopes of a query.
 const (
-	OfNode    Scope = "node"    // itself
-	OfGroup   Scope = "group"   // the members of its group
-	OfCluster Scope = "cluster" // everybody
+	OfNode    Scope = "node"    // only the queried node
+	OfGroup   Scope = "group"   // all members of its group
+	OfCluster Scope = "cluster" // all members of the cluster
 )
 
-// Ask asks a daemon which views are held in a part of the cluster.
+// QueryViews asks a peer which view each node in a scope holds.
 func (s *Sender) Ask(ctx context.Context, to string, of Scope) (*publish.VerifyDocument, error) {
 	most := int64(heldMax)
 	if of == OfNode {
@@ -108,7 +108,7 @@ func (s *Sender) Ask(ctx context.Context, to string, of Scope) (*publish.VerifyD
 	return get[publish.VerifyDocument](ctx, s, to, HeldPath+"?of="+url.QueryEscape(string(of)), most)
 }
 
-// held answers who holds which view.
+// serveViews handles HeldPath.
 func (s *Server) held(w http.ResponseWriter, r *http.Request) {
 	of, err := scopeOf(r)
 	if err != nil {
@@ -119,36 +119,36 @@ func (s *Server) held(w http.ResponseWriter, r *http.Request) {
 	replyUnless(err, w, d)
 }
 
-// ChangePath is where the daemon that led a change of the view is asked for its record.
+// ChangePath is the path of the query for the event that a leader recorded about one of its view changes.
 const ChangePath = "/rpc/v1/change"
 
-// changeMax bounds an answer: the evidence against a whole group fits.
+// changeMax is the size limit of a response, in bytes. It has room for the evidence against a whole group.
 const changeMax = 1 << 20
 
-// Change names a change of a group's view by the view that it led to.
+// Change identifies a view change by the resulting view.
 type Change struct {
 	Instance uint32
 	To       uint64
-	Hash     string // 16 hex digits
+	Hash     string // the view's hash, as 16 hex digits
 }
 
-// AskChange asks the daemon of a leader for its record of a change.
+// QueryChange asks a leader for its event about a view change.
 func (s *Sender) AskChange(ctx context.Context, leader string, c Change) (*publish.EventDocument, error) {
 	q := url.Values{"instance": {strconv.FormatUint(uint64(c.Instance), 10)}, "to": {strconv.FormatUint(c.To, 10)}, "hash": {c.Hash}}
 	return get[publish.EventDocument](ctx, s, leader, ChangePath+"?"+q.Encode(), changeMax)
 }
 
-// change answers with the record of a change that this daemon led.
+// serveChange handles ChangePath.
 func (s *Server) change(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	instance, err := strconv.ParseUint(q.Get("instance"), 10, 32)
 	if err != nil {
-		http.Error(w, fmt.Sprintf("instance=%.80q: give its number", q.Get("instance")), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("invalid instance=%.80q: want a number", q.Get("instance")), http.StatusBadRequest)
 		return
 	}
 	to, err := strconv.ParseUint(q.Get("to"), 10, 64)
 	if err != nil {
-		http.Error(w, fmt.Sprintf("to=%.80q: give the number of a view", q.Get("to")), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("invalid to=%.80q: want a view number", q.Get("to")), http.StatusBadRequest)
 		return
 	}
 	d, err := s.Led(r.Context(), Change{Instance: uint32(instance), To: to, Hash: q.Get("hash")})
@@ -159,62 +159,63 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request) {
 	reply(w, d)
 }
 
-// StructurePath is where a daemon is asked who leads the groups and who has seats above them.
+// StructurePath is the path of the query for the group leaders and the top-level voters.
 const StructurePath = "/rpc/v1/structure"
 
-// structureMax bounds an answer: the leaders of 248 groups and the seats fit.
+// structureMax is the size limit of a response, in bytes. It has room for the leaders of 248 groups and all voters.
 const structureMax = 64 << 10
 
-// AskStructure asks a daemon who leads the groups and who has seats above them.
+// QueryStructure asks a peer for the group leaders and the top-level voters.
 func (s *Sender) AskStructure(ctx context.Context, to string) (*publish.Structure, error) {
 	return get[publish.Structure](ctx, s, to, StructurePath, structureMax)
 }
 
-// structure answers who leads and who has seats, where this daemon knows.
+// serveStructure handles StructurePath.
 func (s *Server) structure(w http.ResponseWriter, _ *http.Request) {
 	d, err := s.Structure()
 	replyUnless(err, w, d)
 }
 
-// SincePath is where a daemon is asked since when others are here.
+// SincePath is the path of the query for the times at which nodes joined and left.
 const SincePath = "/rpc/v1/since"
 
-// sinceMax bounds an answer: the view of 63,488 nodes fits.
+// sinceMax is the size limit of a response, in bytes. It has room for a view of 63,488 nodes.
 const sinceMax = 8 << 20
 
-// Since is a daemon's view, with what the agreed content does not have: when nodes came, and when others went. Times
-// are of the wall clock, in milliseconds; 0: not known.
+// MemberTimes is a daemon's view together with the times at which nodes joined and left, which are not part of the
+// agreed state. Times are Unix milliseconds, and 0 means unknown.
 type Since struct {
-	View []byte  `json:"view"` // as view.Parse reads it
-	Came []int64 `json:"came"` // by its members
+	View []byte  `json:"view"` // the view, in the format of view.Parse
+	Came []int64 `json:"came"` // the join time of each member of View
 	Gone []Gone  `json:"gone"`
 }
 
-// Gone is a node that was in an earlier view.
+// Gone describes a former member.
 type Gone struct {
 	view.Identity
 	At   int64
-	Left bool // in good order
+	Left bool // whether the node left gracefully
 }
 
-// AskSince asks a daemon since when others are here.
+// QueryMemberTimes asks a peer for the times at which nodes joined and left.
 func (s *Sender) AskSince(ctx context.Context, to string) (*Since, error) {
 	return get[Since](ctx, s, to, SincePath, sinceMax)
 }
 
-// since answers since when others are here, where this daemon has a view.
+// serveMemberTimes handles SincePath.
 func (s *Server) since(w http.ResponseWriter, _ *http.Request) {
 	d, err := s.Since()
 	replyUnless(err, w, d)
 }
 
-// MachinesPath is where a daemon is asked how virtual machines fare.
+// MachinesPath is the path of the query for the status of VMs.
 const MachinesPath = "/rpc/v1/machines"
 
-// machinesMax bounds an answer: some thousand machines with their last words fit.
+// machinesMax is the size limit of a response, in bytes. It has room for a few thousand VMs with their last console
+// output.
 const machinesMax = 16 << 20
 
-// AskMachines asks a daemon how the virtual machines fare on the hosts of a part of the cluster.
+// AskMachines asks a peer for the status of the VMs on the hosts in a scope.
 func (s *Sender) AskMachines(ctx context.Context, to string, of Scope) ([]publish.MachineReport, error) {
 	d, err := get[[]publish.MachineReport](ctx, s, to, MachinesPath+"?of="+url.QueryEscape(string(of)), machinesMax)
 	if err != nil {
@@ -223,7 +224,7 @@ func (s *Sender) AskMachines(ctx context.Context, to string, of Scope) ([]publis
 	return *d, nil
 }
 
-// machines answers how they fare.
+// serveMachines handles MachinesPath.
 func (s *Server) machines(w http.ResponseWriter, r *http.Request) {
 	of, err := scopeOf(r)
 	if err != nil {
@@ -233,12 +234,12 @@ func (s *Server) machines(w http.ResponseWriter, r *http.Request) {
 	reply(w, s.Machines(r.Context(), of))
 }
 
-// BridgePath is where a host of virtual machines is asked which addresses it has at their bridge.
+// BridgePath is the path of the query for a VM host's own addresses on the VM bridge.
 const BridgePath = "/rpc/v1/bridge"
 
-const bridgeMax = 64 << 10 // bytes of an answer
+const bridgeMax = 64 << 10 // the size limit of a response, in bytes
 
-// AskBridge asks a host which of the machines' addresses are its own.
+// AskBridge asks a VM host for its own addresses on the VM bridge.
 func (s *Sender) AskBridge(ctx context.Context, to string) ([]netip.Addr, error) {
 	d, err := get[[]netip.Addr](ctx, s, to, BridgePath, bridgeMax)
 	if err != nil {
@@ -247,30 +248,31 @@ func (s *Sender) AskBridge(ctx context.Context, to string) ([]netip.Addr, error)
 	return *d, nil
 }
 
-// bridge answers which they are.
+// serveBridge handles BridgePath.
 func (s *Server) bridge(w http.ResponseWriter, _ *http.Request) { reply(w, s.Bridge()) }
 
-// ConsolePath is where a host leads to the console of one of its virtual machines. Who may use it, the daemon of the
-// user's host has seen to.
+// ConsolePath is the path at which a host relays the console of one of its VMs. The daemon on the user's host has
+// already authorized the user.
 const ConsolePath = "/rpc/v1/console"
 
-// AskConsole has the daemon of a host connect a machine's console; see publish.Consoles.
+// AskConsole connects to a VM's console through the daemon of the VM's host. See publish.Consoles.
 func (s *Sender) AskConsole(ctx context.Context, to, machine string) (io.ReadWriteCloser, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+to+ConsolePath+"?machine="+url.QueryEscape(machine), nil)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", to, err)
+		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	publish.AskForConsole(r)
-	answer, err := s.client.Transport.RoundTrip(r) // a client would end it after a while
+	// The http.Client is bypassed because its timeout would close the console.
+	answer, err := s.client.Transport.RoundTrip(r)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", to, err)
+		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	if console, ok := answer.Body.(io.ReadWriteCloser); ok && answer.StatusCode == http.StatusSwitchingProtocols {
 		return console, nil
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode == http.StatusNotFound {
-		return nil, errors.New("the rollcalld of its host is of an earlier version")
+		return nil, errors.New("the rollcalld on the VM's host is too old to relay consoles")
 	}
 	why, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
 	return nil, errors.New(string(bytes.TrimSpace(why)))
@@ -285,55 +287,57 @@ func (s *Server) console(w http.ResponseWriter, r *http.Request) {
 	publish.Relay(w, r, machine)
 }
 
-// ExpectedPath is where a daemon is asked which nodes are expected to be down, and told so.
+// ExpectedPath is the path at which daemons fetch (GET) and push (POST) maintenance announcements.
 const ExpectedPath = "/rpc/v1/expected"
 
-// expectedMax bounds what is told or answered: the names of 63,488 nodes fit.
+// expectedMax is the size limit of a request or response, in bytes. It has room for the names of 63,488 nodes.
 const expectedMax = 4 << 20
 
-// heardHeader tells with every answer when a daemon heard last of nodes that are expected to be down, in milliseconds
-// of the wall clock, 0 where it never did. Earlier versions say nothing.
+// announcedHeader is set on every response. It holds the time of the newest announcement that the server knows, in Unix
+// milliseconds, or 0 if there is none. Release 79ca8ad does not send it.
 const heardHeader = "Rollcall-Expected"
 
-// Expected is all that a daemon knows of nodes that are expected to be down.
+// Announcements holds all maintenance announcements that a daemon knows.
 type Expected struct {
-	Heard time.Time `json:"heard"` // when the last of it was said
+	Heard time.Time `json:"heard"` // the time of the newest announcement
 	Said  []Said    `json:"said"`
 
-	// Outages are the announced network outages. They have a list of their own, because 06af87a would take entries of
-	// Said for nodes that are down.
+	// Outages are the announced network outages. They have a list of their own, because 06af87a would interpret entries
+	// of Down as nodes that are down.
 	Outages []Said `json:"outages,omitempty"`
 }
 
-// Said is what an operator said of some nodes at once.
+// Announcement is one announcement by an operator about a set of nodes.
 type Said struct {
-	Nodes string `json:"nodes"` // folded
+	Nodes string `json:"nodes"` // a hostlist expression
 	publish.Expected
-	Forget time.Time `json:"forget"` // when this is over, and all that it took the place of
+	// Forget is the time at which this announcement and all that it replaced have ended.
+	Forget time.Time `json:"forget"`
 }
 
-// AskExpected asks a daemon for all that it knows.
+// FetchAnnouncements returns all announcements that a peer knows.
 func (s *Sender) AskExpected(ctx context.Context, to string) (*Expected, error) {
 	return get[Expected](ctx, s, to, ExpectedPath, expectedMax)
 }
 
-// TellExpected tells a part of the cluster, and returns who was told.
+// PushAnnouncements sends announcements to a peer, which forwards them to all nodes in a scope. The result lists the
+// nodes that were reached.
 func (s *Sender) TellExpected(ctx context.Context, to string, of Scope, all *Expected) (*publish.VerifyDocument, error) {
 	body, err := json.Marshal(all)
 	if err != nil {
-		return nil, fmt.Errorf("write what is expected: %w", err)
+		return nil, fmt.Errorf("encode announcements: %w", err)
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+ExpectedPath+"?of="+url.QueryEscape(string(of)), bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("tell %s: %w", to, err)
+		return nil, fmt.Errorf("send announcements to %s: %w", to, err)
 	}
 	return answered[publish.VerifyDocument](s, r, heldMax)
 }
 
-// expected answers what is expected.
+// serveAnnouncements handles a GET of ExpectedPath.
 func (s *Server) expected(w http.ResponseWriter, _ *http.Request) { reply(w, s.Expected()) }
 
-// tellExpected hands on what is expected.
+// receiveAnnouncements handles a POST to ExpectedPath.
 func (s *Server) tellExpected(w http.ResponseWriter, r *http.Request) {
 	of, err := scopeOf(r)
 	var all Expected
@@ -348,7 +352,7 @@ func (s *Server) tellExpected(w http.ResponseWriter, r *http.Request) {
 	replyUnless(err, w, d)
 }
 
-// telling has each answer say when this daemon heard last.
+// withAnnouncedHeader wraps h so that every response carries announcedHeader.
 func (s *Server) telling(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.Heard != nil {
@@ -358,7 +362,7 @@ func (s *Server) telling(h http.Handler) http.Handler {
 	})
 }
 
-// listening notes when those that answer heard last.
+// observingTransport passes the announcedHeader of every response to Sender.OnAnnounced.
 type listening struct {
 	sender *Sender
 	*http.Transport

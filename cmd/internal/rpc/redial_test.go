@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestConnectsAnewToWhoCalls: an attempt that got no answer is made anew as soon as that daemon calls, but not one that
-// has just begun, nor one to another.
+// A connection attempt without an answer restarts as soon as that peer sends a message. An attempt that has just begun
+// does not restart, and neither does an attempt to another peer.
 func TestConnectsAnewToWhoCalls(t *testing.T) {
 	unanswered := errors.New("no answer")
 	for _, c := range []struct {
@@ -32,7 +32,7 @@ func TestConnectsAnewToWhoCalls(t *testing.T) {
 			return nil, unanswered
 		})
 		if tries != c.tries || !errors.Is(err, unanswered) || len(a.to) > 0 {
-			t.Errorf("%s calls after %v: %d tries, %v, %d under way; want %d", c.caller, c.after, tries, err, len(a.to), c.tries)
+			t.Errorf("message from %s after %v: got %d tries, error %v and %d pending attempts; want %d tries", c.caller, c.after, tries, err, len(a.to), c.tries)
 		}
 	}
 }

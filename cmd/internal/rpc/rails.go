@@ -17,17 +17,18 @@ import (
 	"rollcall/control"
 )
 
-// What a rail that leads nowhere may take where there are others.
+// These timeouts limit the delay that a dead rail causes if other rails are available.
 const (
-	tryTimeout   = 300 * time.Millisecond // of a connection, unless it is the last way
-	stallTimeout = 500 * time.Millisecond // until data that nobody acknowledges end a connection
+	tryTimeout = 300 * time.Millisecond // tryTimeout limits a connection attempt on any rail but the last.
+	// stallTimeout closes a connection whose data stays unacknowledged for this long.
+	stallTimeout = 500 * time.Millisecond
 )
 
-// waysMax is of how many daemons it is known by which rails else they are called.
+// railTableMax is the maximum number of peers in a railTable. A full table is cleared.
 const waysMax = 1 << 16
 
-// ways are the addresses of daemons on several rails, by the one that they go by: the one that
-// led there last comes first.
+// railTable maps the RPC address of each multi-rail peer to its addresses on all rails. The address that worked last
+// comes first.
 type ways struct {
 	mu sync.Mutex
 	of map[string][]string
@@ -37,8 +38,8 @@ type ways struct {
 	names names.Resolver // for daemons that are known by host name
 }
 
-// know takes in the rails of a peer. Its daemon listens at the same port of each, where its
-// address is that of the first: an address of its own is the only one.
+// add records the rails of a peer. If the peer's RPC address is on its first rail, the peer listens on the same port on
+// every rail. Otherwise the address was configured explicitly and is the only one.
 func (w *ways) know(p *control.Peer) {
 	at, err := netip.ParseAddrPort(p.RPC)
 	if err != nil || len(p.Rails) < 2 || p.Rails[0].UDP.Addr() != at.Addr() {
@@ -60,7 +61,7 @@ func (w *ways) know(p *control.Peer) {
 	}
 }
 
-// sameWays reports whether both are the same addresses, in whatever order.
+// sameAddresses reports whether a and b contain the same addresses, in any order.
 func sameWays(a, b []string) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(s string) bool { return !slices.Contains(b, s) })
 }
@@ -74,7 +75,8 @@ func (w *ways) to(address string) []string {
 	return []string{address}
 }
 
-// any reports whether there are daemons on several rails: others that are called may turn out to be.
+// anyMultiRail reports whether any peer is known to have several rails. If so, other peers may turn out to have several
+// too.
 func (w *ways) any() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,7 +85,7 @@ func (w *ways) any() bool {
 
 func (w *ways) several(address string) bool { return len(w.to(address)) > 1 }
 
-// prefer puts the way that led to a daemon first.
+// prefer moves the address that has just worked to the front of a peer's list.
 func (w *ways) prefer(address, way string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,7 +95,7 @@ func (w *ways) prefer(address, way string) {
 	}
 }
 
-// dial connects by the first way that leads anywhere.
+// dial tries the peer's addresses in order and returns the first connection that succeeds.
 func (w *ways) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var errs []error
 	all, err := w.resolve(ctx, address)
@@ -118,7 +120,7 @@ func (w *ways) dial(ctx context.Context, network, address string) (net.Conn, err
 	return nil, errors.Join(errs...)
 }
 
-// noticeStalls ends a connection soon after its rail died.
+// setUserTimeout sets TCP_USER_TIMEOUT, so that a connection fails soon after its rail does.
 func noticeStalls(_, _ string, c syscall.RawConn) error {
 	var err error
 	if e := c.Control(func(fd uintptr) {

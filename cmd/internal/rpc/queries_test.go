@@ -37,15 +37,15 @@ func TestHeldIsAskedWithTheKey(t *testing.T) {
 		t.Errorf("got %+v, %v", d, err)
 	}
 	if _, err := sender.Ask(t.Context(), addr, OfCluster); err == nil || !strings.Contains(err.Error(), "in no group yet") {
-		t.Errorf("got %v, want what the daemon said", err)
+		t.Errorf("got %v, want the server's error", err)
 	}
 	if _, err := sender.Ask(t.Context(), addr, "everything"); err == nil || !strings.Contains(err.Error(), "node, group or cluster") {
-		t.Errorf("got %v for no such scope", err)
+		t.Errorf("got %v for an invalid scope", err)
 	}
 	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer stranger.Close()
 	if _, err := stranger.Ask(t.Context(), addr, OfNode); err == nil {
-		t.Error("who has another key was answered")
+		t.Error("the server answered a client with a different key")
 	}
 	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+HeldPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
 		t.Errorf("POST: %v, %v", answer, err)
@@ -69,12 +69,12 @@ func TestChangeIsAskedWithTheKey(t *testing.T) {
 		t.Errorf("got %+v, %v", d, err)
 	}
 	if _, err := sender.AskChange(t.Context(), addr, Change{}); err == nil || !strings.Contains(err.Error(), "did not lead") {
-		t.Errorf("got %v, want what the daemon said", err)
+		t.Errorf("got %v, want the server's error", err)
 	}
 	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer stranger.Close()
 	if _, err := stranger.AskChange(t.Context(), addr, want); err == nil {
-		t.Error("who has another key was answered")
+		t.Error("the server answered a client with a different key")
 	}
 	for _, query := range []string{"", "?instance=1", "?instance=-1&to=2", "?instance=4294967296&to=2", "?instance=1&to=x"} {
 		if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+ChangePath+query, nil); err != nil || answer.StatusCode != http.StatusBadRequest {
@@ -96,16 +96,16 @@ func TestStructureIsAskedWithTheKey(t *testing.T) {
 	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer stranger.Close()
 	if _, err := stranger.AskStructure(t.Context(), addr); err == nil {
-		t.Error("who has another key was answered")
+		t.Error("the server answered a client with a different key")
 	}
-	server.Structure = func() (*publish.Structure, error) { return nil, errors.New("no place above") }
-	if _, err := sender.AskStructure(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "no place above") {
-		t.Errorf("got %v, want what the daemon said", err)
+	server.Structure = func() (*publish.Structure, error) { return nil, errors.New("not a top-level member") }
+	if _, err := sender.AskStructure(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "not a top-level member") {
+		t.Errorf("got %v, want the server's error", err)
 	}
 }
 
-// TestNewerMessageIsRefusedByName: a daemon that gets a message of a later version says what of it it does not know,
-// and whoever sent it has that in its log as a warning.
+// The server rejects a message from a newer release and names the unknown field or kind. The sender logs that as a
+// warning.
 func TestNewerMessageIsRefusedByName(t *testing.T) {
 	k := key.Generate()
 	id := identity(t, k, "tofu", "cn002")
@@ -120,7 +120,7 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 		w := httptest.NewRecorder()
 		s.Handler().ServeHTTP(w, r)
 		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `unknown field "`+field+`"`) {
-			t.Errorf("of %s: answered %d %s", field, w.Code, w.Body)
+			t.Errorf("field %s: got status %d and body %s", field, w.Code, w.Body)
 		}
 	}
 
@@ -132,7 +132,7 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 		log.Reset()
 		m := hello("cn002")
 		if m.Kind = kind; !warned {
-			m.Cluster = "miso" // it was understood
+			m.Cluster = "miso" // The server understands this message, but rejects it.
 		}
 		sender.complain(addr, &m, sender.call(t.Context(), addr, &payload{message: m}))
 		var line struct{ Level, Error, To, Kind string }
@@ -140,17 +140,17 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 			t.Errorf("%s: logged %q", kind, &log)
 		} else if warned {
 			if err := json.Unmarshal(log.Bytes(), &line); err != nil || line.Level != "warn" || line.To != addr || line.Kind != "dance" ||
-				!strings.Contains(line.Error, `unknown kind "dance"`) || !strings.HasSuffix(line.Error, "another version of rollcalld?") {
+				!strings.Contains(line.Error, `unknown kind "dance"`) || !strings.HasSuffix(line.Error, "a different version of rollcalld") {
 				t.Errorf("logged %q: %v", &log, err)
 			}
 		}
 	}
 	if len(taken) != 0 {
-		t.Error("a message was taken")
+		t.Error("the server accepted a message")
 	}
 }
 
-// TestNewerAnswerIsRead: of what a daemon of a later version answers to a question, what is known is read.
+// Unknown fields in a newer release's response to a query are ignored.
 func TestNewerAnswerIsRead(t *testing.T) {
 	k := key.Generate()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -180,7 +180,7 @@ func TestNewerAnswerIsRead(t *testing.T) {
 	}
 }
 
-// TestOlderDaemonIsToldInItsForm: the first releases refuse a record with fields that they do not know.
+// Releases 79ca8ad and a77cee4 reject a record with unknown fields, so the sender retries in their format.
 func TestOlderDaemonIsToldInItsForm(t *testing.T) {
 	k := key.Generate()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -204,10 +204,10 @@ func TestOlderDaemonIsToldInItsForm(t *testing.T) {
 	m.Kind, m.Version = control.MessageState, 1
 	m.State = &control.FoundState{Lost: true, Record: control.InstanceRecord{Instance: 7, Generation: 2, Settled: true}}
 	if err := sender.call(t.Context(), l.Addr().String(), &payload{message: m}); err != nil || !strings.Contains(<-taken, `"instance":7`) {
-		t.Errorf("an older daemon was not told: %v", err)
+		t.Errorf("the older daemon did not get the message: %v", err)
 	}
 	if !m.State.Lost || !m.State.Record.Settled {
-		t.Error("the message itself has changed")
+		t.Error("the conversion modified the original message")
 	}
 	m.Kind, m.Version = control.MessagePropose, 2
 	if err := sender.call(t.Context(), l.Addr().String(), &payload{message: m}); err == nil {
@@ -215,8 +215,8 @@ func TestOlderDaemonIsToldInItsForm(t *testing.T) {
 	}
 }
 
-// TestExpectedIsToldAndHeard: what is expected is told and asked for with the key, and whoever calls a daemon, for
-// whatever reason, hears when that one heard last.
+// Pushing and fetching announcements requires the cluster key. Every response, to any RPC, carries the time of the
+// server's newest announcement.
 func TestExpectedIsToldAndHeard(t *testing.T) {
 	k := key.Generate()
 	server, addr, taken := serve(t, k)
@@ -242,21 +242,21 @@ func TestExpectedIsToldAndHeard(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	if d, err := sender.TellExpected(t.Context(), addr, OfGroup, known); err != nil || !cmp.Equal(told, known) || len(d.Silent) != 1 {
-		t.Errorf("told %+v, got %+v, %v", told, d, err)
+		t.Errorf("the server received %+v; the client got %+v, %v", told, d, err)
 	}
 	if _, err := sender.TellExpected(t.Context(), addr, OfCluster, known); err == nil || !strings.Contains(err.Error(), "in no group yet") {
-		t.Errorf("got %v, want what the daemon said", err)
+		t.Errorf("got %v, want the server's error", err)
 	}
 	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
 	<-taken
 	for range 4 {
 		if got := <-heard; !got.Equal(at) {
-			t.Errorf("heard of %v, want %v", got, at)
+			t.Errorf("the newest announcement is from %v, want %v", got, at)
 		}
 	}
 	stranger := identity(t, key.Generate(), "tofu", "cn002").clientTLS()
 	if _, err := do(stranger, http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", known); err == nil {
-		t.Error("who has another key was listened to")
+		t.Error("the server accepted announcements from a client with a different key")
 	}
 	for _, body := range []any{"no", map[string]any{"said": strings.Repeat("x", expectedMax)}} {
 		if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", body); err != nil || answer.StatusCode != http.StatusBadRequest {

@@ -9,27 +9,27 @@ import (
 	"rollcall/control"
 )
 
-// packMin is from how many bytes on a message is packed: a content of thousands of names
-// shrinks to a fraction.
+// compressMin is the size in bytes from which a message is compressed. A group state with thousands of names shrinks to
+// a fraction of its size.
 const packMin = 4 << 10
 
-// errLarge says that a packed message is larger than any may be.
-var errLarge = errors.New("message is too long when unpacked")
+// errTooLarge reports that a message exceeds control.MessageMax after decompression.
+var errLarge = errors.New("the decompressed message is too large")
 
-// pack compresses what is worth it.
+// compress returns body in gzip format if it has at least compressMin bytes, and unchanged otherwise.
 func pack(body []byte) (b []byte, packed bool) {
 	if len(body) < packMin {
 		return body, false
 	}
 	var out bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // fails only for an invalid level
-	_, _ = z.Write(body)                              // to memory
+	_, _ = z.Write(body)                              // Writing to a buffer cannot fail.
 	_ = z.Close()
 	return out.Bytes(), true
 }
 
-// unpack reads what pack made, and no more than a message may have, however much is promised by
-// few bytes.
+// decompress reverses compress. The reader fails after control.MessageMax bytes, so that a small input cannot expand
+// without limit.
 func unpack(r io.Reader, encoding string) io.Reader {
 	if encoding != "gzip" {
 		return r
@@ -47,7 +47,7 @@ func (u *unpacker) Read(b []byte) (int, error) {
 	if u.z == nil {
 		z, err := gzip.NewReader(u.from)
 		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // nothing is not what pack makes
+			err = io.ErrUnexpectedEOF // An empty body is not valid gzip.
 		}
 		if err != nil {
 			return 0, err

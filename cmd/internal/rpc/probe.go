@@ -13,16 +13,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What knocks may take: the hosts that answer do so within a round trip.
+// These limits apply to TCP probes. The timeout is short because a live host answers within one round trip.
 const (
 	knockTimeout = 100 * time.Millisecond
-	knocksOpen   = 1024 // sockets of one round; the oldest is given up for the next
-	knocksMax    = 4096 // … of all; a round that finds no room is dropped whole, as if lost on its way
+	// probesOpenMax is the number of sockets that one round keeps open. The oldest is closed to make room for the next.
+	knocksOpen = 1024
+	// probeSocketsMax is the number of sockets of all rounds. A round that exceeds it is dropped whole, as if the
+	// network had lost it.
+	knocksMax = 4096
 )
 
-// Knock sends a TCP probe to each address, in the order given, and returns immediately. It calls answered for each host
+// Probe sends a TCP probe to each address, in the order given, and returns immediately. It calls answered for each host
 // whose kernel accepts or refuses the connection, in the order of the answers. If a probe does not leave this host,
-// Knock withholds the answers of the last control.Witnesses addresses, so that the round counts against no host.
+// Probe withholds the answers of the last control.Witnesses addresses, so that the round counts against no host.
 func (s *Sender) Knock(addresses []string, answered func(address string)) {
 	r := &round{answered: s.prober.withoutWitnesses(addresses, answered)}
 	for _, address := range addresses {
@@ -44,7 +47,7 @@ func (s *Sender) Knock(addresses []string, answered func(address string)) {
 	})
 }
 
-// probe runs one round. It reports no answer until it knows whether all probes have left.
+// runRound runs one round. It reports no answer until it knows whether all probes have left.
 func (s *Sender) probe(r *round) {
 	overflows := s.prober.overflows()
 	if err := r.start(); err != nil {
@@ -70,20 +73,20 @@ func (s *Sender) probesFailed(err error) {
 	}
 }
 
-// knock is one at a host, by one way.
+// probe is a connection attempt to one host over one rail.
 type knock struct {
 	address, way string
-	socket       int // -1: none is open
+	socket       int // socket is -1 if none is open.
 }
 
-// round is the knocks that were asked for at once. One goroutine sees to all of them: with one for each, Go would start
-// the last first, and the daemon's loop would wait until all had had their turn.
+// round is the set of probes from one call of Probe. A single goroutine handles all of them. With one goroutine per
+// probe, Go would start the last one first, and the daemon's loop would have to wait until all of them had run.
 type round struct {
 	knocks   []knock
 	answered func(address string)
 	epoll    int
 	poller   *os.File // wraps epoll, so that Go's runtime can wait for it
-	open     int      // sockets
+	open     int      // the number of open sockets
 	answers  []string // not yet reported
 }
 
@@ -92,11 +95,11 @@ func (r *round) start() (err error) {
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
-	if err := unix.SetNonblock(r.epoll, true); err != nil { // else Go would not watch it
+	if err := unix.SetNonblock(r.epoll, true); err != nil { // Go's poller only watches nonblocking descriptors.
 		unix.Close(r.epoll)
 		return os.NewSyscallError("fcntl", err)
 	}
-	r.poller = os.NewFile(uintptr(r.epoll), "knocks")
+	r.poller = os.NewFile(uintptr(r.epoll), "probes")
 	return nil
 }
 
@@ -173,7 +176,7 @@ func (r *round) await() error {
 		err = conn.Read(func(uintptr) bool { r.report(); return r.open == 0 })
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		r.report() // this goroutine may be what was late
+		r.report() // Answers may have arrived in time while this goroutine was delayed.
 		return nil
 	}
 	return err
@@ -188,7 +191,7 @@ func (r *round) report() {
 	r.answers = r.answers[:0]
 }
 
-// hear collects the answers that have arrived.
+// collect gathers the answers that have arrived.
 func (r *round) hear() {
 	var events [64]unix.EpollEvent
 	for {
@@ -206,18 +209,20 @@ func (r *round) hear() {
 	}
 }
 
-// isAnswer reports whether a connection that has come to this was taken, or refused, by a host.
+// isAnswer reports whether a connection's SO_ERROR shows that the remote host accepted or refused it.
 func isAnswer(why unix.Errno) bool {
 	return why == 0 || why == unix.ECONNREFUSED || why == unix.ECONNRESET
 }
 
-// end closes a knock's socket, if it has one. The connection is reset: so no handshake fails at the other end.
+// end closes the socket of a probe, if it has one. It resets the connection, so that the peer does not report a failed
+// TLS handshake.
 func (r *round) end(i int) {
 	k := &r.knocks[i]
 	if k.socket < 0 {
 		return
 	}
-	_ = unix.EpollCtl(r.epoll, unix.EPOLL_CTL_DEL, k.socket, nil) // a child that is being started has it open, too
+	// Closing is not enough, because a child process that is being started shares the socket.
+	_ = unix.EpollCtl(r.epoll, unix.EPOLL_CTL_DEL, k.socket, nil)
 	_ = unix.SetsockoptLinger(k.socket, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 	unix.Close(k.socket)
 	k.socket = -1
@@ -241,8 +246,8 @@ func socketAddress(at netip.AddrPort) (family int, to unix.Sockaddr, err error) 
 	return unix.AF_INET6, six, nil
 }
 
-// sleepThroughKnocks has the kernel keep a connection from a daemon until the caller says something, as TLS does at
-// once and a knock never.
+// deferAccept sets TCP_DEFER_ACCEPT, so that the kernel withholds a connection until the client sends data. A TLS
+// client sends data immediately. A TCP probe never does, so it does not wake the daemon.
 func sleepThroughKnocks(_, _ string, c syscall.RawConn) error {
 	var err error
 	failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1) })

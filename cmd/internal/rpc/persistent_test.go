@@ -18,7 +18,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// counting counts the connections that it accepts.
+// countingListener counts the connections that it has accepted and the connections that are still open.
 type counting struct {
 	net.Listener
 	n, open atomic.Int64
@@ -45,7 +45,7 @@ func (c *counting) Accept() (net.Conn, error) {
 	return conn, err
 }
 
-// end is a daemon's two parts in calls.
+// testPeer combines the sender and the server of one daemon.
 type end struct {
 	*Sender
 	server         *Server
@@ -77,7 +77,7 @@ func newEnd(t testing.TB, k key.Key, name string) *end {
 	return e
 }
 
-// TestConnectionsStand: a message to a daemon that will be called makes no connection, nor does one back.
+// After KeepConnections, messages in both directions use the existing connections.
 func TestConnectionsStand(t *testing.T) {
 	k := key.Generate()
 	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
@@ -85,18 +85,18 @@ func TestConnectionsStand(t *testing.T) {
 	a.Finish()
 	b.Finish()
 	if there, back := b.accepted.Load(), a.accepted.Load(); there != 1 || back != 1 {
-		t.Fatalf("%d connections stand there and %d back, want 1 each", there, back)
+		t.Fatalf("%d connections to the peer and %d back, want 1 each", there, back)
 	}
 	a.Send(control.Envelope{To: b.address, Message: hello("cn001")})
 	b.Send(control.Envelope{To: a.address, Message: hello("cn002")})
 	<-a.taken
 	<-b.taken
 	if n := a.accepted.Load() + b.accepted.Load() - 2; n != 0 {
-		t.Errorf("%d connections were made for messages, want none", n)
+		t.Errorf("the messages opened %d connections, want none", n)
 	}
 }
 
-// TestKeepBackNeedsAnAddress: earlier versions name none.
+// The server does not connect back if the keep-alive request has no valid address.
 func TestKeepBackNeedsAnAddress(t *testing.T) {
 	k := key.Generate()
 	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
@@ -107,7 +107,7 @@ func TestKeepBackNeedsAnAddress(t *testing.T) {
 	b.standing.mu.Lock()
 	defer b.standing.mu.Unlock()
 	if n := b.accepted.Load(); n != 1 || len(b.standing.asked) > 0 {
-		t.Errorf("%d connections were made, and some kept back to %v; want one, and to nobody", n, b.standing.asked)
+		t.Errorf("accepted %d connections and connected back to %v; want one connection and none back", n, b.standing.asked)
 	}
 }
 
@@ -118,18 +118,17 @@ func TestKeptBackForAWhile(t *testing.T) {
 		k.ask(fmt.Sprint("a", i), now)
 	}
 	if k.ask("more", now) || k.has("more", now) {
-		t.Errorf("more than %d are kept", idleMax)
+		t.Errorf("more than %d requested connections are kept", idleMax)
 	}
 	if !k.ask("a0", now.Add(standingTouch)) {
-		t.Error("one that asks again has no room")
+		t.Error("a repeated request was refused")
 	}
 	if now = now.Add(standingFor); !k.has("a0", now) || k.has("a1", now) || !k.ask("more", now) {
-		t.Errorf("after %v, those that did not ask again are to make room", standingFor)
+		t.Errorf("requests that were not repeated did not expire after %v", standingFor)
 	}
 }
 
-// TestStandingAreUsedByTurns: however many connections are to stand, few are used at once, and each again only after a
-// while.
+// Keep-alives are sent in small batches, and each peer gets the next one only after keepAliveEvery.
 func TestStandingAreUsedByTurns(t *testing.T) {
 	var k standing
 	now := time.Now()
@@ -143,12 +142,12 @@ func TestStandingAreUsedByTurns(t *testing.T) {
 		due = append(due, k.due(all, now)...)
 	}
 	if !slices.Equal(due, all) {
-		t.Errorf("used %v, want each once", due)
+		t.Errorf("sent keep-alives to %v, want one to each peer", due)
 	}
 	if due := k.due(all, now); len(due) > 0 {
-		t.Errorf("used %v again at once", due)
+		t.Errorf("immediately sent more keep-alives to %v", due)
 	}
 	if due := k.due(all[1:], now.Add(standingTouch)); len(due) != standingMost || due[0] != all[1] || k.has(all[0], now) {
-		t.Errorf("used %v later", due)
+		t.Errorf("after keepAliveEvery, sent keep-alives to %v", due)
 	}
 }

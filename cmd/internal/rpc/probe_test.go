@@ -15,7 +15,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// knocked are the addresses that answered, in the order in which they were told.
+// probeAll probes the addresses and returns the ones that answered, in the order of the reports.
 func knocked(addresses ...string) (answered []string) {
 	s := NewSender(nil, zerolog.Nop())
 	defer s.Close()
@@ -25,7 +25,7 @@ func knocked(addresses ...string) (answered []string) {
 	return answered
 }
 
-// nobodysPort is one at which nobody listens.
+// closedPort returns a loopback port without a listener.
 func nobodysPort(t *testing.T) uint16 {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
@@ -33,7 +33,7 @@ func nobodysPort(t *testing.T) uint16 {
 	return netip.MustParseAddrPort(l.Addr().String()).Port()
 }
 
-// A host answers whether somebody listens or not, and is not missed for what is no address.
+// A host answers a probe whether or not the port is open. An invalid address is skipped.
 func TestKnock(t *testing.T) {
 	open, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
@@ -44,8 +44,8 @@ func TestKnock(t *testing.T) {
 	}
 }
 
-// The last to be knocked at are known to be well. Their answers make a round count, so none of these may be told while
-// the knocks at a group's hosts have yet to leave, however many racks fell silent.
+// The last addresses of a round are witnesses, which are known to be alive, and their answers make the round count.
+// They must therefore not be reported before the probes to all other hosts have left, however many hosts there are.
 func TestKnocksKeepTheirOrder(t *testing.T) {
 	port := nobodysPort(t)
 	var hosts []string
@@ -53,7 +53,7 @@ func TestKnocksKeepTheirOrder(t *testing.T) {
 		hosts = append(hosts, netip.AddrPortFrom(at, port).String())
 	}
 	if got := knocked(hosts...); !slices.Equal(got, hosts) {
-		t.Errorf("%d of %d answered, the first of them %v", len(got), len(hosts), got[:min(len(got), 3)])
+		t.Errorf("%d of %d hosts answered, starting with %v", len(got), len(hosts), got[:min(len(got), 3)])
 	}
 }
 
@@ -72,11 +72,11 @@ func TestKnockWakesNoDaemon(t *testing.T) {
 	must.Do(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(readTimeout)))
 	first, err := l.Accept()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatal("who says something is not let in")
+		t.Fatal("a client that sent data was not accepted")
 	}
 	must.Do(t, err)
 	defer first.Close()
 	if first.RemoteAddr().String() != caller.LocalAddr().String() {
-		t.Errorf("the daemon was woken for %v before the caller at %v", first.RemoteAddr(), caller.LocalAddr())
+		t.Errorf("accepted the probe from %v before the client at %v", first.RemoteAddr(), caller.LocalAddr())
 	}
 }

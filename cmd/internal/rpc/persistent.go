@@ -11,41 +11,47 @@ import (
 	"rollcall/control"
 )
 
-// How connections are kept that stand before they are needed.
+// These constants control persistent connections, which are opened before they are needed.
 const (
-	standingTouch = 5 * time.Minute   // each is used that often at least, which also makes it anew where it is gone
-	standingFor   = 3 * standingTouch // … and let go of that long after its last use
-	standingMost  = 16                // are used at once
+	// keepAliveEvery is the time between keep-alive requests. A keep-alive also reopens a connection that was lost.
+	standingTouch = 5 * time.Minute
+	standingFor   = 3 * standingTouch // persistentFor is how long a connection stays open after its last use.
+	// keepAliveBatch is the maximum number of keep-alives that one call of KeepConnections sends.
+	standingMost = 16
 )
 
-// keepHeader has the address of a daemon that keeps a connection, and asks for one back: what a message leads to comes
-// by a call of its own. Earlier versions pass it over.
+// keepHeader holds the client's RPC address in a keep-alive request. It asks the server to open a connection in the
+// opposite direction, because replies to messages are separate RPCs. A server that does not know the header ignores it.
 const keepHeader = "Rollcall-Keep"
 
-// standing are the daemons that will be called when time is short. A call by a connection that stands takes a tenth of
-// the processor time of one that has to make it.
+// persistentPeers tracks the peers that this daemon must reach quickly during a failover. An RPC on an open connection
+// takes a tenth of the CPU time of one that needs a handshake.
 type standing struct {
-	mu      sync.Mutex
-	touched map[string]time.Time // those that this daemon named, by address; zero: not yet
-	asked   map[string]time.Time // those that named this one, and when they did last
+	mu sync.Mutex
+	// wanted maps each address passed to KeepConnections to the time of its last keep-alive, which is zero before the
+	// first.
+	touched map[string]time.Time
+	// requested maps each peer that requested a connection to the time of its last request.
+	asked map[string]time.Time
 }
 
-// Keep has connections with these daemons stand from now on, both ways, and with no others but those that ask for it.
-// They call this one at self. It is to be called every now and then, and returns at once.
+// KeepConnections replaces the set of peers to which this daemon keeps persistent connections, and asks each of them to
+// connect back to the address self. Connections that peers have requested are kept too. It must be called periodically,
+// and returns immediately.
 func (s *Sender) Keep(self string, addresses []string) {
 	for _, to := range s.standing.due(addresses, time.Now()) {
 		s.touch(to, http.Header{keepHeader: {self}})
 	}
 }
 
-// KeepBack has a connection stand to a daemon that keeps one to this. It returns at once.
+// ConnectBack opens or refreshes a persistent connection to a peer that has requested one. It returns immediately.
 func (s *Sender) KeepBack(to string) {
 	if s.standing.ask(to, time.Now()) {
 		s.touch(to, http.Header{})
 	}
 }
 
-// due replaces the daemons, and returns those whose connections are to be used now.
+// due replaces the set of wanted peers, and returns the peers that need a keep-alive now.
 func (k *standing) due(addresses []string, now time.Time) (due []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -61,7 +67,7 @@ func (k *standing) due(addresses []string, now time.Time) (due []string) {
 	return due
 }
 
-// ask notes that a daemon asks for a connection, and reports whether there is room for it.
+// request records that a peer has requested a connection. It returns false if too many peers have.
 func (k *standing) ask(to string, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -83,7 +89,7 @@ func (k *standing) has(to string, now time.Time) bool {
 	return named || now.Sub(k.asked[to]) < standingFor
 }
 
-// touch asks a daemon for nothing, and does not wait.
+// sendKeepAlive sends an "OPTIONS *" request in the background.
 func (s *Sender) touch(to string, header http.Header) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +104,7 @@ func (s *Sender) touch(to string, header http.Header) {
 	})
 }
 
-// touched answers those that ask for nothing, and leaves the others to h.
+// withKeepAlive handles keep-alive requests and passes all other requests to h.
 func (s *Server) touched(h http.Handler) http.Handler {
 	keep := s.known(func(_ http.ResponseWriter, r *http.Request) {
 		s.promote(r)

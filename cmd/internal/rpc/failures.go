@@ -16,26 +16,27 @@ import (
 	"rollcall/control"
 )
 
-// Failing is an address that could not be called, or that did not take what it was sent.
+// Failing describes a peer that was unreachable or that rejected a message.
 type Failing struct {
 	Address string
-	Why     string    // of the last call, and what to look at
-	Since   time.Time // of the first that failed since one got through
+	Why     string    // Why is the error of the last RPC, with a hint for the operator.
+	Since   time.Time // Since is the time of the first failure after the last success.
 	last    time.Time
 }
 
-// failing remembers which addresses cannot be called, for as long as they are tried.
+// failureTable records the peers whose RPCs fail. An entry expires if the peer is no longer tried.
 type failing struct {
 	mu sync.Mutex
 	at lru[string, *Failing] // in the order of the last failure
 }
 
 const (
-	failingFor = 30 * time.Second // after the last try: nodes that wait ask seldom
+	// failingFor counts from the last attempt. It is long because waiting nodes retry rarely.
+	failingFor = 30 * time.Second
 	failingMax = 2 * control.Slots
 )
 
-// note records how a call went; nil: it got through.
+// record stores the result of an RPC. A nil error means success and removes the entry.
 func (f *failing) note(address string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -76,7 +77,7 @@ func (f *failing) makeRoom(address string) {
 	}
 }
 
-// why returns the error of the last call to an address, or "" if none has failed recently.
+// why returns the error of the last RPC to an address, or "" if none has failed recently.
 func (f *failing) why(address string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,7 +88,7 @@ func (f *failing) why(address string) string {
 	return ""
 }
 
-// list has the addresses in order.
+// list returns the entries, sorted by address.
 func (f *failing) list() (l []Failing) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -99,36 +100,36 @@ func (f *failing) list() (l []Failing) {
 	return l
 }
 
-// refusedKeys is what a daemon says that cannot choose a certificate which its caller would believe: internal_error of
-// RFC 8446.
+// alertNoCommonKey is the TLS alert that a server sends if it has no certificate that the client would trust. It is
+// internal_error in RFC 8446.
 const refusedKeys = tls.AlertError(80)
 
-// explain adds to why a call failed what to look at, and reports whether that is the operator's to mend: a peer that is
-// not there is no news.
+// explain adds a hint for the operator to the error of an RPC. It also reports whether the error needs the operator's
+// attention. An unreachable peer does not, because nodes are expected to fail.
 func explain(err error) (explained error, wrong bool) {
 	if call := (*url.Error)(nil); errors.As(err, &call) {
-		err = call.Err // the address is told beside it
+		err = call.Err // The address is logged separately.
 	}
 	var verify *tls.CertificateVerificationError
-	var alert *net.OpError // whose Err has no exported type
+	var alert *net.OpError // The type of a TLS alert in OpError.Err is not exported.
 	alerted := errors.As(err, &alert) && alert.Op == "remote error"
 	if alerted && alert.Err.Error() == refusedKeys.Error() {
-		return errors.New("it holds none of the keys in this node's key file: bring the cluster's current one here, then run `rollcall key reload`"), true
+		return errors.New("the peer has none of the keys in this node's key file; copy the cluster's current key file to this node, then run `rollcall key reload`"), true
 	}
 	if errors.As(err, &verify) || alerted {
-		return fmt.Errorf("%w; is its cluster key the same, and are the clocks right?", err), true
+		return fmt.Errorf("%w; check that both nodes have the same cluster key and correct clocks", err), true
 	}
 	if refusal := (*notTaken)(nil); errors.As(err, &refusal) && refusal.status == http.StatusBadRequest {
-		return fmt.Errorf("%w; does it run another version of rollcalld?", err), true
+		return fmt.Errorf("%w; check whether the peer runs a different version of rollcalld", err), true
 	}
 	return err, false
 }
 
-// unreachedHeader tells a daemon that calls why it cannot be called itself: answers to what it asks come by calls of
-// their own, so it would never know.
+// unreachedHeader is a response header that tells the client why the server cannot connect to it. Replies to messages
+// are separate RPCs, so the client would otherwise never learn why they do not arrive.
 const unreachedHeader = "Rollcall-Unreached"
 
-// tellBack says in the answer to a message whether its sender can be called.
+// setUnreachedHeader adds unreachedHeader to the response if RPCs to the message's sender fail.
 func (s *Server) tellBack(w http.ResponseWriter, sender string) {
 	if s.Unreached == nil {
 		return
@@ -138,7 +139,7 @@ func (s *Server) tellBack(w http.ResponseWriter, sender string) {
 	}
 }
 
-// heedBack notes whether who took a message can call this daemon.
+// readUnreachedHeader records whether the peer that received a message can connect to this daemon.
 func (s *Sender) heedBack(to string, answer *http.Response) {
 	if why := answer.Header.Get(unreachedHeader); why != "" {
 		s.deaf.note(to, errors.New(why[:min(len(why), complaintMax)]))
@@ -147,8 +148,9 @@ func (s *Sender) heedBack(to string, answer *http.Response) {
 	}
 }
 
-// Unreached is why an address cannot be called of late; empty: it can, or nobody tried.
+// LastError returns the error of the last RPC to an address. It returns "" if that RPC succeeded or if none was sent
+// recently.
 func (s *Sender) Unreached(address string) string { return s.failing.why(address) }
 
-// Deaf lists the daemons that take this one's calls and cannot call it, by the address where it calls them.
+// InboundFailures lists the peers that receive this daemon's messages but report that they cannot connect back to it.
 func (s *Sender) Deaf() []Failing { return s.deaf.list() }

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// lostAfter is from when on an attempt to connect is taken for lost, if its daemon turns out to be there.
+// lostAfter is the age from which a pending connection attempt is considered lost if the peer turns out to be up.
 const lostAfter = 50 * time.Millisecond
 
-// errBack ends such an attempt.
-var errBack = errors.New("the daemon is back")
+// errPeerIsBack cancels a connection attempt that is considered lost.
+var errBack = errors.New("the peer is reachable again")
 
-// attempts are those to connect that are under way. TCP repeats one that a dead host left unanswered after a second,
-// and all messages to that host wait behind it: those too that let it in when it is back.
+// attempts tracks the connection attempts in progress, so that they can be restarted. TCP waits a second before it
+// retransmits a SYN that a dead host ignored. All messages to that host wait behind the attempt, including those that
+// readmit the host when it returns.
 type attempts struct {
 	mu sync.Mutex
-	to map[string]*attempt // the last, by address
+	to map[string]*attempt // to holds the latest attempt for each address.
 }
 
 type attempt struct {
@@ -26,7 +27,7 @@ type attempt struct {
 	end   context.CancelCauseFunc
 }
 
-// connect tries to, and once more if the daemon calls meanwhile.
+// connect calls try. It calls try a second time if a message from the peer cancels the first attempt.
 func (a *attempts) connect(ctx context.Context, address string, try func(context.Context) (net.Conn, error)) (net.Conn, error) {
 	first, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -55,7 +56,8 @@ func (a *attempts) begin(address string, one *attempt) (done func()) {
 	}
 }
 
-// calledBy notes that the daemon at an address is there.
+// peerIsUp records that the daemon at address has sent a message. It cancels a pending attempt that is at least
+// lostAfter old.
 func (a *attempts) calledBy(address string, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -34,7 +34,8 @@ func hello(from string) control.Message {
 	return control.Message{Kind: control.MessageJoin, Cluster: "tofu", From: control.Peer{Name: from, RPC: "10.0.0.1:7746"}}
 }
 
-// serve runs a server of cluster tofu, node cn001, and returns its address and what it takes.
+// serve runs a server for node cn001 of cluster tofu. It returns the server, its address and a channel with the
+// accepted messages.
 func serve(t *testing.T, k key.Key) (*Server, string, <-chan control.Message) {
 	t.Helper()
 	taken := make(chan control.Message, 100)
@@ -75,11 +76,11 @@ func TestMessagesArriveInOrder(t *testing.T) {
 		}
 	}
 	if taken, refused := server.Counts(); taken != n || refused != 0 {
-		t.Errorf("server counts %d taken, %d refused", taken, refused)
+		t.Errorf("the server counted %d accepted and %d rejected messages", taken, refused)
 	}
 }
 
-// A daemon whose first rail is dead is called by the other, once it is known that it has one.
+// If a peer's first rail is dead, the sender connects over its second rail, provided that it knows about that rail.
 func TestAnotherRailIsTried(t *testing.T) {
 	k := key.Generate()
 	_, addr, _ := serve(t, k)
@@ -90,10 +91,10 @@ func TestAnotherRailIsTried(t *testing.T) {
 		change func(*control.Peer)
 		want   bool
 	}{
-		"two rails":             {func(p *control.Peer) {}, true},
-		"one rail":              {func(p *control.Peer) { p.Rails = p.Rails[:1] }, false},
-		"an address of its own": {func(p *control.Peer) { p.Rails[0].UDP = lives }, false},
-		"a name":                {func(p *control.Peer) { p.RPC = "cn001:7746" }, false},
+		"two rails":            {func(p *control.Peer) {}, true},
+		"one rail":             {func(p *control.Peer) { p.Rails = p.Rails[:1] }, false},
+		"explicit RPC address": {func(p *control.Peer) { p.Rails[0].UDP = lives }, false},
+		"a name":               {func(p *control.Peer) { p.RPC = "cn001:7746" }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := peer
@@ -105,16 +106,16 @@ func TestAnotherRailIsTried(t *testing.T) {
 			sender.Know(&p)
 			conn, err := sender.dial(t.Context(), "tcp", dead.String())
 			if (err == nil) != c.want {
-				t.Fatalf("call %s: %v", dead, err)
+				t.Fatalf("RPC to %s: %v", dead, err)
 			}
 			if err == nil {
 				conn.Close()
 				if got := sender.ways.to(dead.String()); got[0] != addr {
-					t.Errorf("tried next: %v, want %s first", got, addr)
+					t.Errorf("next dial order is %v, want %s first", got, addr)
 				}
 				sender.Know(&p)
 				if got := sender.ways.to(dead.String()); got[0] != addr {
-					t.Errorf("forgotten by what was known: %v", got)
+					t.Errorf("AddPeer reset the dial order to %v", got)
 				}
 			}
 		})
@@ -133,17 +134,17 @@ func TestWithoutTheKeyNobodyGetsIn(t *testing.T) {
 			defer sender.Close()
 			m := hello("cn002")
 			if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil {
-				t.Error("a caller believed a server without its key")
+				t.Error("the client trusted a server that does not have its key")
 			}
-			// A caller that does not check the server either.
+			// The server must also reject a client that does not verify the server.
 			blind := id.clientTLS()
 			blind.InsecureSkipVerify = true
 			if _, err := post(blind, "https://"+addr+Path, m); err == nil {
-				t.Error("a caller without the key was answered")
+				t.Error("the server answered a client without the key")
 			}
 			refusals(t, server, 2)
 			if len(taken) != 0 {
-				t.Error("a message was taken")
+				t.Error("the server accepted a message")
 			}
 		})
 	}
@@ -169,10 +170,10 @@ func TestOnlyMutualTLS13(t *testing.T) {
 	}
 	refusals(t, server, 3)
 	if len(taken) != 0 {
-		t.Error("a message was taken")
+		t.Error("the server accepted a message")
 	}
 	if answer, err := post(good, "https://"+addr+Path, hello("cn002")); err != nil || answer.StatusCode != http.StatusNoContent {
-		t.Errorf("the same caller, rightly: %v, %v", answer, err)
+		t.Errorf("the same client with valid settings got %v, %v", answer, err)
 	}
 }
 
@@ -209,7 +210,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 		t.Errorf("%d refused, want 7", refused)
 	}
 	if len(taken) != 0 {
-		t.Error("a message was taken")
+		t.Error("the server accepted a message")
 	}
 }
 
@@ -230,7 +231,7 @@ func TestPortInUse(t *testing.T) {
 	l, err := Listen("127.0.0.1:0")
 	must.Do(t, err)
 	defer l.Close()
-	if _, err := Listen(l.Addr().String()); err == nil || !strings.Contains(err.Error(), "set another rpc") {
+	if _, err := Listen(l.Addr().String()); err == nil || !strings.Contains(err.Error(), "change the rpc setting") {
 		t.Errorf("got %v, want an error that names the remedy", err)
 	}
 	if _, err := Listen("192.0.2.1:7746"); err == nil || !strings.Contains(err.Error(), "an address of this host") {
@@ -244,9 +245,9 @@ func TestCertificateIsRenewed(t *testing.T) {
 	first, err := id.certificate()
 	must.Do(t, err)
 	if again, _ := id.certificate(); again != first {
-		t.Error("issued a second certificate at once")
+		t.Error("a second certificate was issued immediately")
 	}
-	// also when the clock was set back
+	// The certificate is renewed when it is old, and also if the clock was set back.
 	for _, issued := range []time.Time{time.Now().Add(-renewal), time.Now().Add(2 * renewal)} {
 		id.issued = issued
 		if again, _ := id.certificate(); again == first {
@@ -269,18 +270,18 @@ func FuzzMessage(f *testing.F) {
 		w := httptest.NewRecorder()
 		s.Handler().ServeHTTP(w, r)
 		if (took != nil) != (w.Code == http.StatusNoContent) {
-			t.Errorf("answered %d, took %v", w.Code, took)
+			t.Errorf("status %d, accepted message %v", w.Code, took)
 		}
 		if took == nil {
 			return
 		}
 		if took.Cluster != "tofu" || took.From.Name != "cn002" || took.Validate() != nil {
-			t.Errorf("took %+v", took)
+			t.Errorf("accepted %+v", took)
 		}
 	})
 }
 
-// verified is the state of a connection from the identity's node.
+// verified returns the TLS state of a connection from the node of id.
 func verified(t testing.TB, id *Identity) *tls.ConnectionState {
 	t.Helper()
 	a, b := net.Pipe()
@@ -299,7 +300,7 @@ func post(c *tls.Config, url string, body any) (*http.Response, error) {
 	return do(c, "POST", url, body)
 }
 
-// do makes one call on a connection of its own.
+// do sends one request on a new connection.
 func do(c *tls.Config, method, url string, body any) (*http.Response, error) {
 	b, ok := body.(json.RawMessage)
 	if !ok {
@@ -326,7 +327,8 @@ func join(messages ...control.Message) string {
 	return b.String()
 }
 
-// refusals waits until the server counted n, which it does after the caller has its answer.
+// awaitRejections waits until the server has counted n rejections. The server counts a rejection after the client has
+// seen it.
 func refusals(t *testing.T, s *Server, n uint64) {
 	t.Helper()
 	end := time.Now().Add(time.Minute)
@@ -336,13 +338,13 @@ func refusals(t *testing.T, s *Server, n uint64) {
 			return
 		}
 		if refused > n || time.Now().After(end) {
-			t.Fatalf("%d calls refused, want %d", refused, n)
+			t.Fatalf("%d RPCs were rejected, want %d", refused, n)
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// TestFailingAddresses: what came of calls in vain is told until one gets through.
+// The sender lists an address and its last error until an RPC to that address succeeds.
 func TestFailingAddresses(t *testing.T) {
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
@@ -354,11 +356,11 @@ func TestFailingAddresses(t *testing.T) {
 	sender.done.Wait()
 	l := sender.Failing()
 	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || !strings.Contains(l[0].Why, "connection refused") || strings.Contains(l[0].Why, "https:") {
-		t.Fatalf("told of %+v", l)
+		t.Fatalf("Failing() = %+v", l)
 	}
 	sender.failing.note(address, nil)
 	if l := sender.Failing(); len(l) != 0 {
-		t.Errorf("still told of %+v", l)
+		t.Errorf("after a success, Failing() = %+v", l)
 	}
 	for i := range 2 * failingMax {
 		sender.failing.note(string(rune('a'+i)), net.ErrClosed)
@@ -368,14 +370,14 @@ func TestFailingAddresses(t *testing.T) {
 	}
 }
 
-// TestDeafDaemon: who takes a message tells its sender that it cannot be called, for as long as that is so.
+// The response to a message reports that the receiver cannot connect back to the sender, for as long as that is true.
 func TestDeafDaemon(t *testing.T) {
 	k := key.Generate()
 	server, address, _ := serve(t, k)
 	m, why := hello("cn002"), "dial tcp:\nconnection refused"
 	server.Unreached = func(of string) string {
 		if of != m.From.RPC {
-			t.Errorf("asked about %q", of)
+			t.Errorf("the server looked up the address %q", of)
 		}
 		return why
 	}
@@ -384,12 +386,12 @@ func TestDeafDaemon(t *testing.T) {
 	sender.Send(control.Envelope{To: address, Message: m})
 	sender.Finish()
 	if l := sender.Deaf(); len(l) != 1 || l[0].Address != address || l[0].Why != "dial tcp: connection refused" {
-		t.Errorf("told of %+v", l)
+		t.Errorf("InboundFailures() = %+v", l)
 	}
 	why = ""
 	sender.Send(control.Envelope{To: address, Message: m})
 	sender.Finish()
 	if l := sender.Deaf(); len(l) != 0 {
-		t.Errorf("still told of %+v", l)
+		t.Errorf("after the failure ended, InboundFailures() = %+v", l)
 	}
 }
