@@ -97,7 +97,7 @@ func (m *moving) move(own control.Peer, is []string, member bool) error {
 	}
 	m.host.Move(own)
 	m.known, m.recalled = own, false
-	m.sender.Know(&own)
+	m.sender.AddPeer(&own)
 	m.sender.Reconnect() // connections of an address that is gone lead nowhere
 	if !member || !m.stayed.out().IsZero() {
 		return nil

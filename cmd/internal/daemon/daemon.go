@@ -78,7 +78,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	if failed := beside.Wait(); err == nil {
 		err = failed
 	}
-	d.records.End()
+	d.records.Close()
 	switch {
 	case err != nil:
 	case about.Plane == "kernel":
@@ -119,14 +119,14 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		return nil, err
 	}
 	d := &daemon{plan: p, sender: rpc.NewSender(p.identity, log), may: may, started: time.Now(), context: ctx}
-	d.sender.Know(&p.control.Self)
-	around := &survey.Survey{Board: &snapshot.Board{Config: p.cfg, Register: page.read, Now: dataplane.Now}, Ask: d.sender.Ask, AskStructure: d.sender.AskStructure}
+	d.sender.AddPeer(&p.control.Self)
+	around := &survey.Survey{State: &snapshot.State{Config: p.cfg, Register: page.read, Now: dataplane.Now}, QueryViews: d.sender.QueryViews, QueryStructure: d.sender.QueryStructure}
 	d.performer = &performer{
-		views:  views{log: log, board: around.Board, publisher: publisher, notifier: newNotifier(), records: history.New(around, log)},
-		keeper: statedir.NewKeeper(p.cfg, log, statedir.Memory{Held: p.control.Held, Departures: p.control.Departures}),
-		plane:  plane, sender: d.sender, measured: api.NewMeasured(), warnings: newTroubles(around.Board, d.sender, log),
+		views:  views{log: log, board: around.State, publisher: publisher, notifier: newNotifier(), records: history.New(around, log)},
+		keeper: statedir.NewCacheWriter(p.cfg, log, statedir.Cache{Held: p.control.Held, Departures: p.control.Departures}),
+		plane:  plane, sender: d.sender, measured: api.NewMeasured(), warnings: newTroubles(around.State, d.sender, log),
 	}
-	d.records.AskChange, d.records.AskSince = d.sender.AskChange, d.sender.AskSince
+	d.records.QueryChange, d.records.QueryMemberTimes = d.sender.QueryChange, d.sender.QueryMemberTimes
 	d.hooks = hooks.New(hooks.Options{
 		Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: d.measured.Hook,
 	})
@@ -161,7 +161,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		d.loop.announced.Store(&announced{down, outages})
 		d.board.Raise()
 	})
-	d.expected.Ask, d.expected.Tell, d.sender.Heard = d.sender.AskExpected, d.sender.TellExpected, d.expected.Compare
+	d.expected.Fetch, d.expected.Push, d.sender.OnAnnounced = d.sender.FetchAnnouncements, d.sender.PushAnnouncements, d.expected.Sync
 	d.expected.Load()
 	d.hosting = vms.New(around, func() bool { return plane.Describe().Plane == "kernel" }, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
 	d.hosting.Happened = func(e *control.Event) {
@@ -170,22 +170,22 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 	}
 	d.hosting.AskMachines, d.hosting.AskBridge, d.hosting.AskConsole = d.sender.AskMachines, d.sender.AskBridge, d.sender.AskConsole
 	d.hosting.RemoteDisks = d.sender
-	d.hosting.Maintenance = func(host string) bool { return d.expected.Words().Outages.Node(host, time.Now()) != nil }
+	d.hosting.Maintenance = func(host string) bool { return d.expected.Snapshot().Outages.Node(host, time.Now()) != nil }
 	d.called = &rpc.Server{
-		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Held: around.Held, Led: d.records.Led, Structure: around.KnownAbove,
-		Since: d.records.TellSince, Expected: d.expected.All, Heard: d.expected.Heard, TakeExpected: d.expected.Spread,
-		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, Unreached: d.sender.Unreached, Bridge: d.hosting.AtBridge,
-		Disks:    d.hosting.LocalDisks,
-		KeepBack: d.sender.KeepBack, Sender: d.sender, Take: d.take,
+		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Views: around.Views, Change: d.records.Change, Structure: around.LocalStructure,
+		MemberTimes: d.records.MemberTimes, Announcements: d.expected.All, LastAnnounced: d.expected.LastAnnounced, SpreadAnnouncements: d.expected.Spread,
+		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, LastError: d.sender.LastError, Bridge: d.hosting.AtBridge,
+		Disks:       d.hosting.LocalDisks,
+		ConnectBack: d.sender.ConnectBack, Sender: d.sender, Deliver: d.take,
 	}
-	d.sender.Take = d.take
+	d.sender.Deliver = d.take
 	d.answers = &api.Source{Survey: around, Records: d.records, Hosting: d.hosting, Down: d.expected, Measured: d.measured, Daemon: d}
 	return d, nil
 }
 
 // take passes a message from another daemon to the loop.
 func (d *daemon) take(m control.Message, processed func()) error {
-	d.sender.CalledBy(&m.From)
+	d.sender.ReceivedFrom(&m.From)
 	return d.loop.offer(input{HostInput: control.HostInput{Message: &m}, processed: processed})
 }
 
@@ -201,7 +201,7 @@ func (d *daemon) serve(ctx context.Context, beside *errgroup.Group, l *listeners
 		beside.Go(func() error { run(ctx); return nil })
 	}
 	beside.Go(func() error { d.keys.follow(ctx, d.plan.hangups, d.Reload); return nil })
-	beside.Go(func() error { d.keeper.Save(); return nil })
+	beside.Go(func() error { d.keeper.Run(); return nil })
 	beside.Go(func() error { d.warnings.limits.watch(ctx, d.plan.cfg); return nil })
 }
 

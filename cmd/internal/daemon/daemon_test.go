@@ -341,7 +341,7 @@ func TestVersion(t *testing.T) {
 func TestOrderGivesUpOnABusyLoop(t *testing.T) {
 	order := publish.Order{Verb: publish.Leave}
 	// The order is still being written down when the test ends.
-	d := &daemon{performer: &performer{views: views{board: &snapshot.Board{}}, warnings: &troubles{stayed: stayed{dir: filepath.Join(t.TempDir(), "none")}}}, loop: newLoop(nil, &stage{}, &stage{})}
+	d := &daemon{performer: &performer{views: views{board: &snapshot.State{}}, warnings: &troubles{stayed: stayed{dir: filepath.Join(t.TempDir(), "none")}}}, loop: newLoop(nil, &stage{}, &stage{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := d.Order(ctx, order, control.HostInput{}); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "leave: the daemon is too busy") {
@@ -364,7 +364,7 @@ func keepsConnectionBack(t *testing.T, p *plan) {
 	must.Do(t, l.SetDeadline(time.Now().Add(time.Minute)))
 	other := rpc.NewSender(p.identity, zerolog.Nop())
 	defer other.Close()
-	other.Keep(l.Addr().String(), []string{p.control.Self.RPC})
+	other.KeepConnections(l.Addr().String(), []string{p.control.Self.RPC})
 	c, err := l.Accept()
 	must.Do(t, err)
 	c.Close()

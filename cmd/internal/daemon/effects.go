@@ -20,11 +20,11 @@ import (
 // performer carries out the loop's effects.
 type performer struct {
 	views
-	keeper   *statedir.Keeper
+	keeper   *statedir.CacheWriter
 	plane    dataplane.Plane
 	sender   *rpc.Sender
 	hosting  *vms.Hosting
-	expected *maintenance.Nodes
+	expected *maintenance.Store
 	warnings *troubles
 	measured *api.Measured
 }
@@ -51,12 +51,12 @@ func (p *performer) hold(r control.PlaceRosters) {
 
 func (p *performer) depart(d []control.Departure) { p.keeper.Departures = d }
 
-func (p *performer) remember() { p.keeper.Remember() }
+func (p *performer) remember() { p.keeper.Schedule() }
 
 func (p *performer) message(l control.Envelope) { p.sender.Send(l) }
 
 func (p *performer) knock(addresses []string, answered func(string)) {
-	p.sender.Knock(addresses, answered)
+	p.sender.Probe(addresses, answered)
 }
 
 func (p *performer) publish(v *view.ClusterView) { p.views.publish(v, p.above()) }
@@ -77,7 +77,7 @@ func (p *performer) event(e *control.Event, hash uint64) {
 }
 
 // above are those who have places above the groups, where this node has one.
-func (p *performer) above() history.Placed {
+func (p *performer) above() history.TopMembers {
 	for _, at := range []control.Place{control.SeatAt(1), control.LeaderAt(1)} {
 		if len(p.keeper.Held[at]) == 0 {
 			continue
@@ -85,7 +85,7 @@ func (p *performer) above() history.Placed {
 		var r control.Register
 		p.plane.Snapshot(at, &r, nil, control.Bitmap{})
 		if r.State == control.RegisterMember {
-			return history.PlacedIn(p.keeper.Held[at][0], r.Committed.Members)
+			return history.TopMembersIn(p.keeper.Held[at][0], r.Committed.Members)
 		}
 	}
 	return nil
@@ -100,20 +100,20 @@ func (p *performer) troubled(err error) {
 }
 
 func (p *performer) look(s *snapshot.Host) {
-	s.Stand(p.board.Seen(), snapshot.MomentOf(time.Now()))
-	p.board.Show(s)
+	s.TrackStates(p.board.Host(), snapshot.MomentOf(time.Now()))
+	p.board.SetHost(s)
 	if s.Register.Valid(s.At) { // else there are calls that cannot wait
-		p.sender.Keep(s.Status.RPC, s.Status.Callees)
+		p.sender.KeepConnections(s.Status.RPC, s.Status.Callees)
 	}
 	if p.board.Config.Size() <= history.SmallCluster {
-		p.records.FindSince(p.board.Installed())
+		p.records.FetchMemberTimes(p.board.Installed())
 	}
 	p.board.Raise()
 }
 
 func (p *performer) tick() {
 	p.refresh()
-	p.expected.Pass()
+	p.expected.Tick()
 	p.warnings.stayed.pass()
 	p.warnings.receiving.look()
 	about := p.plane.Describe()

@@ -88,9 +88,9 @@ func (d *daemon) resign(ctx context.Context, was *former) error {
 	if err := errors.Join(d.loop.depart(was.why), d.loop.saved()); err != nil {
 		return err
 	}
-	d.performer.sender.Finish()
+	d.performer.sender.Flush()
 	d.performer.sender = sender
-	d.keeper.Forget()
+	d.keeper.Clear()
 	d.plan.control.Record, err = statedir.LoadRecord(d.plan.cfg.StateDir) // it may know of later voters by now
 	if err != nil {
 		return err

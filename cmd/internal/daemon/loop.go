@@ -549,7 +549,7 @@ func (l *loop) show(now control.Time) {
 	}
 	watch := l.host.Watch(0)
 	for slot := watch.First(); slot < control.Slots; slot = watch.Next(slot + 1) {
-		s.Members = append(s.Members, snapshot.Heard(slot, tally))
+		s.Members = append(s.Members, snapshot.MemberFromTally(slot, tally))
 	}
 	l.effects.look(s)
 	if states := s.States(); states != l.shown {

@@ -43,7 +43,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	before := statedir.LoadMemory(cfg)
+	before := statedir.LoadCache(cfg)
 	nap := napOf(cfg.AgentGrace, watchdog())
 	p := &plan{cfg: cfg, keys: ring, identity: identity, nap: nap, options: dataplane.Options{
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, before.Held[0]),

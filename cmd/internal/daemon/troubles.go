@@ -19,10 +19,10 @@ import (
 
 // troubles are what an operator should know of, from whoever notices it.
 type troubles struct {
-	*snapshot.Board
+	*snapshot.State
 	sender interface {
 		Failing() []rpc.Failing
-		Deaf() []rpc.Failing // the daemons that this one calls, and that cannot call it
+		InboundFailures() []rpc.Failing // the daemons that this one calls, and that cannot call it
 	}
 	receiving receiving
 	limits    limitWarnings
@@ -36,10 +36,10 @@ type troubles struct {
 	unreadable snapshot.Notice // why nobody is served at the address of the key http
 }
 
-func newTroubles(b *snapshot.Board, sender *rpc.Sender, log zerolog.Logger) *troubles {
+func newTroubles(b *snapshot.State, sender *rpc.Sender, log zerolog.Logger) *troubles {
 	cfg := b.Config
 	s := &troubles{
-		Board: b, sender: sender, pacing: pacingTold{log: log}, warned: warnedOf{log: log}, stayed: stayed{dir: cfg.StateDir, node: cfg.Node},
+		State: b, sender: sender, pacing: pacingTold{log: log}, warned: warnedOf{log: log}, stayed: stayed{dir: cfg.StateDir, node: cfg.Node},
 		receiving: receiving{ksoftirqd: cfg.Ksoftirqd, interfaces: cfg.Interfaces, record: softirqd.Record},
 	}
 	s.stayed.load()
@@ -64,7 +64,7 @@ func (s *troubles) tell(about *dataplane.Description) {
 // uncalled says that others cannot call this daemon, where it hears that from them, for so long at least. Their answers
 // to what it asks come by calls of their own.
 func (s *troubles) uncalled(atLeast time.Duration) string {
-	for _, f := range s.sender.Deaf() {
+	for _, f := range s.sender.InboundFailures() {
 		if time.Since(f.Since) >= atLeast {
 			return fmt.Sprintf("other daemons cannot call this one: %s says %s; open TCP port %d of this node to the others, and see that its address is right",
 				f.Address, f.Why, s.Config.RPC.Port())
@@ -90,9 +90,9 @@ const uncallableAfter = 10 * time.Second
 // uncallable are the members whose daemons live, as their kernels say, and cannot be called: they hear too late, or
 // never, who comes in.
 func (s *troubles) uncallable() (list []string) {
-	own := s.Own()
+	own := s.GroupStatus()
 	for _, f := range s.sender.Failing() {
-		for _, entry := range s.Seats() {
+		for _, entry := range s.RosterEntries() {
 			if entry.RPC == f.Address && own.Members.Has(entry.Slot) && own.States[entry.Slot] == view.Alive && time.Since(f.Since) > uncallableAfter {
 				list = append(list, fmt.Sprintf("the daemon of %s lives, but cannot be called, so its view may be out of date: %s; "+
 					"look at its address and at firewalls between the two", entry.Name, f.Why))

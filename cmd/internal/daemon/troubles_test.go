@@ -53,7 +53,7 @@ func TestWarnedOnce(t *testing.T) {
 // vain calls two daemons that do not answer.
 type vain struct{}
 
-func (vain) Deaf() []rpc.Failing { return nil }
+func (vain) InboundFailures() []rpc.Failing { return nil }
 
 func (vain) Failing() []rpc.Failing {
 	return []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}}
@@ -61,9 +61,9 @@ func (vain) Failing() []rpc.Failing {
 
 // TestUncallable: a member whose kernel answers while its daemon cannot be called is told of; one that is away is not.
 func TestUncallable(t *testing.T) {
-	b, _, _ := snapshottest.Tofu()
-	s := &troubles{Board: b, sender: vain{}}
-	seen := *s.Seen()
+	b, _, _ := snapshottest.OneGroup()
+	s := &troubles{State: b, sender: vain{}}
+	seen := *s.Host()
 	own := &seen.Status.Group
 	slot := own.Roster.Seats[1].Slot
 	own.Roster = &control.Roster{Seats: slices.Clone(own.Roster.Seats)}
@@ -71,7 +71,7 @@ func TestUncallable(t *testing.T) {
 	own.Members.Set(slot)
 	for state, want := range map[view.State]int{view.Alive: 1, view.Stale: 0} {
 		own.States[slot] = state
-		s.Show(&seen)
+		s.SetHost(&seen)
 		if list := s.uncallable(); len(list) != want || want == 1 && !strings.Contains(list[0], own.Roster.Seats[1].Name+" lives, but cannot be called") {
 			t.Errorf("%v: %q", state, list)
 		}
@@ -81,7 +81,7 @@ func TestUncallable(t *testing.T) {
 // TestWhoMayChangeWhatIsRead: a key or configuration in a folder that anybody may write is told of.
 func TestWhoMayChangeWhatIsRead(t *testing.T) {
 	dir := t.TempDir()
-	s := &troubles{Board: &snapshot.Board{Config: &config.Config{File: filepath.Join(dir, "rollcall.toml"), KeyFile: filepath.Join(dir, "none"), StateDir: dir}}}
+	s := &troubles{State: &snapshot.State{Config: &config.Config{File: filepath.Join(dir, "rollcall.toml"), KeyFile: filepath.Join(dir, "none"), StateDir: dir}}}
 	for mode, want := range map[os.FileMode]bool{0o777: true, 0o755: false} {
 		must.Do(t, os.Chmod(dir, mode))
 		s.seeWhoMayChange()
@@ -185,7 +185,7 @@ func TestOnlyARemovedNodeIsSaidToBe(t *testing.T) {
 func TestStatusFollowsTheLease(t *testing.T) {
 	readers, err := publish.NewPublisher(make([]byte, 1<<16))
 	must.Do(t, err)
-	a := &views{log: zerolog.Nop(), publisher: readers, board: &snapshot.Board{}, notifier: newNotifier(), hooks: hooks.New(hooks.Options{}), summary: "epoch 7"}
+	a := &views{log: zerolog.Nop(), publisher: readers, board: &snapshot.State{}, notifier: newNotifier(), hooks: hooks.New(hooks.Options{}), summary: "epoch 7"}
 	for _, step := range []struct {
 		valid bool
 		want  string

@@ -20,7 +20,7 @@ import (
 // views shows those that are decided to readers, and tells everybody else of them.
 type views struct {
 	log       zerolog.Logger
-	board     *snapshot.Board
+	board     *snapshot.State
 	publisher *publish.Publisher
 	hooks     *hooks.Hooks
 	notifier  *notifier
@@ -33,11 +33,11 @@ type views struct {
 type published struct {
 	*snapshot.View
 	unseen error
-	placed history.Placed // above the groups, as it was then
+	placed history.TopMembers // above the groups, as it was then
 }
 
 // publish has readers see a view; placed are those above the groups by now.
-func (s *views) publish(v *view.ClusterView, placed history.Placed) {
+func (s *views) publish(v *view.ClusterView, placed history.TopMembers) {
 	next := published{View: snapshot.NewView(v), placed: placed}
 	next.unseen = s.publisher.PublishCluster(v, layoutFor(v))
 	s.published = append(s.published, next)
@@ -49,7 +49,7 @@ func (s *views) install(v *view.ClusterView) {
 	if next.unseen != nil {
 		s.log.Error().Err(next.unseen).Msg("readers of the mapped view see none")
 	}
-	if missed := s.records.Follow(next.View, next.placed); len(missed) > 0 {
+	if missed := s.records.InstallView(next.View, next.placed); len(missed) > 0 {
 		s.hooks.Missed(missed)
 	}
 	s.summary = fmt.Sprintf("epoch %d of instance %d: %d of %d nodes, leader %s",

@@ -39,10 +39,10 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 	}
 	publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
 	must.Do(t, err)
-	board := &snapshot.Board{Config: cfg, Now: func() control.Time { return 0 }}
+	board := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
 	c.views = views{
 		log: zerolog.Nop(), board: board, publisher: publisher, notifier: newNotifier(),
-		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{Board: board}, zerolog.Nop()),
+		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: board}, zerolog.Nop()),
 	}
 	c.receive(t, c.delta(c.full))
 	return c

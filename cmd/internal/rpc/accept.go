@@ -94,7 +94,7 @@ func (a *acceptor) report(c net.Conn, err error) {
 	if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) || a.ctx.Err() != nil {
 		return
 	}
-	a.server.refused.Add(1)
+	a.server.rejected.Add(1)
 	if errors.Is(err, errOverloaded) {
 		a.log.Info().Stringer("from", c.RemoteAddr()).Msg("too many nodes connect at once; some have to retry")
 		return

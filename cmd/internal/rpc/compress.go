@@ -11,14 +11,14 @@ import (
 
 // compressMin is the size in bytes from which a message is compressed. A group state with thousands of names shrinks to
 // a fraction of its size.
-const packMin = 4 << 10
+const compressMin = 4 << 10
 
 // errTooLarge reports that a message exceeds control.MessageMax after decompression.
-var errLarge = errors.New("the decompressed message is too large")
+var errTooLarge = errors.New("the decompressed message is too large")
 
 // compress returns body in gzip format if it has at least compressMin bytes, and unchanged otherwise.
-func pack(body []byte) (b []byte, packed bool) {
-	if len(body) < packMin {
+func compress(body []byte) (b []byte, compressed bool) {
+	if len(body) < compressMin {
 		return body, false
 	}
 	var out bytes.Buffer
@@ -30,20 +30,20 @@ func pack(body []byte) (b []byte, packed bool) {
 
 // decompress reverses compress. The reader fails after control.MessageMax bytes, so that a small input cannot expand
 // without limit.
-func unpack(r io.Reader, encoding string) io.Reader {
+func decompress(r io.Reader, encoding string) io.Reader {
 	if encoding != "gzip" {
 		return r
 	}
-	return &unpacker{from: r, left: control.MessageMax}
+	return &decompressor{from: r, left: control.MessageMax}
 }
 
-type unpacker struct {
+type decompressor struct {
 	from io.Reader
 	z    *gzip.Reader
 	left int
 }
 
-func (u *unpacker) Read(b []byte) (int, error) {
+func (u *decompressor) Read(b []byte) (int, error) {
 	if u.z == nil {
 		z, err := gzip.NewReader(u.from)
 		if errors.Is(err, io.EOF) {
@@ -55,7 +55,7 @@ func (u *unpacker) Read(b []byte) (int, error) {
 		u.z = z
 	}
 	if u.left < 0 {
-		return 0, errLarge
+		return 0, errTooLarge
 	}
 	n, err := u.z.Read(b[:min(len(b), u.left+1)])
 	u.left -= n

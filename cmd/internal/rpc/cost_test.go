@@ -16,7 +16,7 @@ import (
 // BenchmarkCall reports the CPU time of both ends of an RPC over loopback, including the kernel's share.
 func BenchmarkCall(b *testing.B) {
 	k := key.Generate()
-	from, to := newEnd(b, k, "cn002"), newEnd(b, k, "cn001")
+	from, to := newTestPeer(b, k, "cn002"), newTestPeer(b, k, "cn001")
 	leave := hello("cn002")
 	leave.Kind = control.MessageLeave
 	part := content(1, 1, 1, 0)[0]

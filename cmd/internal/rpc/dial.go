@@ -14,10 +14,10 @@ import (
 
 // These limits apply to outbound connections.
 const (
-	dialTimeout  = time.Second
-	keepAlive    = 20 * time.Second  // shorter than any server's idleTimeout
-	idleMax      = 2 * control.Slots // idle connections of one pool: a group and the level above it
-	replyIdleMax = 128               // idle connections that were opened for low-priority replies
+	dialTimeout       = time.Second
+	idleClientTimeout = 20 * time.Second  // shorter than any server's idleTimeout
+	idleMax           = 2 * control.Slots // idle connections of one pool: a group and the level above it
+	replyIdleMax      = 128               // idle connections that were opened for low-priority replies
 )
 
 // purpose says why a connection is opened.
@@ -47,13 +47,13 @@ func bindDial(r *http.Request) *http.Request {
 
 // BindTo sets the source address of all connections, for a process that simulates several nodes. It must be called
 // before the first RPC.
-func (s *Sender) BindTo(source netip.Addr) { s.ways.local = &net.TCPAddr{IP: source.AsSlice()} }
+func (s *Sender) BindTo(source netip.Addr) { s.rails.local = &net.TCPAddr{IP: source.AsSlice()} }
 
 // newClient returns a client that keeps at most limit idle connections, each for the given time.
 func (s *Sender) newClient(idle time.Duration, limit int) http.Client {
 	return http.Client{
 		Timeout: sendTimeout,
-		Transport: &listening{s, &http.Transport{
+		Transport: &observingTransport{s, &http.Transport{
 			DialTLSContext:      s.dial,
 			IdleConnTimeout:     idle,
 			MaxIdleConnsPerHost: 1,
@@ -71,7 +71,7 @@ func (s *Sender) dial(ctx context.Context, network, address string) (net.Conn, e
 	}
 	why, _ := ctx.Value(purposeKey{}).(purpose)
 	c, err := s.attempts.connect(ctx, address, func(ctx context.Context) (net.Conn, error) {
-		return s.ways.dial(ctx, network, address)
+		return s.rails.dial(ctx, network, address)
 	})
 	if err != nil {
 		return nil, err

@@ -34,20 +34,20 @@ func (s *Sender) ChangeDisk(ctx context.Context, to string, request publish.Disk
 	if err != nil {
 		return fmt.Errorf("query %s: %w", to, err)
 	}
-	_, err = answered[struct{}](s, r, diskRequestMax)
+	_, err = query[struct{}](s, r, diskRequestMax)
 	return err
 }
 
-func (s *Server) disks(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveDisks(w http.ResponseWriter, r *http.Request) {
 	d, err := s.Disks.RetainedDisks(r.Context())
-	replyUnless(err, w, d)
+	replyOrError(err, w, d)
 }
 
-func (s *Server) changeDisk(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveChangeDisk(w http.ResponseWriter, r *http.Request) {
 	var request publish.DiskRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, diskRequestMax)).Decode(&request); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	replyUnless(s.Disks.ChangeDisk(r.Context(), request), w, struct{}{})
+	replyOrError(s.Disks.ChangeDisk(r.Context(), request), w, struct{}{})
 }

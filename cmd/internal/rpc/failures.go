@@ -25,7 +25,7 @@ type Failing struct {
 }
 
 // failureTable records the peers whose RPCs fail. An entry expires if the peer is no longer tried.
-type failing struct {
+type failureTable struct {
 	mu sync.Mutex
 	at lru[string, *Failing] // in the order of the last failure
 }
@@ -37,7 +37,7 @@ const (
 )
 
 // record stores the result of an RPC. A nil error means success and removes the entry.
-func (f *failing) note(address string, err error) {
+func (f *failureTable) record(address string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
@@ -58,7 +58,7 @@ func (f *failing) note(address string, err error) {
 }
 
 // expire forgets the addresses that have not been tried for failingFor. The caller must hold f.mu.
-func (f *failing) expire(now time.Time) {
+func (f *failureTable) expire(now time.Time) {
 	for f.at.len() > 0 {
 		address, of := f.at.oldest()
 		if now.Sub(of.last) <= failingFor {
@@ -69,7 +69,7 @@ func (f *failing) expire(now time.Time) {
 }
 
 // makeRoom forgets the oldest address if the table is full and does not contain this one.
-func (f *failing) makeRoom(address string) {
+func (f *failureTable) makeRoom(address string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, ok := f.at.get(address); !ok {
@@ -78,7 +78,7 @@ func (f *failing) makeRoom(address string) {
 }
 
 // why returns the error of the last RPC to an address, or "" if none has failed recently.
-func (f *failing) why(address string) string {
+func (f *failureTable) why(address string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.expire(time.Now())
@@ -89,7 +89,7 @@ func (f *failing) why(address string) string {
 }
 
 // list returns the entries, sorted by address.
-func (f *failing) list() (l []Failing) {
+func (f *failureTable) list() (l []Failing) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.expire(time.Now())
@@ -102,24 +102,24 @@ func (f *failing) list() (l []Failing) {
 
 // alertNoCommonKey is the TLS alert that a server sends if it has no certificate that the client would trust. It is
 // internal_error in RFC 8446.
-const refusedKeys = tls.AlertError(80)
+const alertNoCommonKey = tls.AlertError(80)
 
 // explain adds a hint for the operator to the error of an RPC. It also reports whether the error needs the operator's
 // attention. An unreachable peer does not, because nodes are expected to fail.
-func explain(err error) (explained error, wrong bool) {
+func explain(err error) (explained error, needsOperator bool) {
 	if call := (*url.Error)(nil); errors.As(err, &call) {
 		err = call.Err // The address is logged separately.
 	}
 	var verify *tls.CertificateVerificationError
 	var alert *net.OpError // The type of a TLS alert in OpError.Err is not exported.
 	alerted := errors.As(err, &alert) && alert.Op == "remote error"
-	if alerted && alert.Err.Error() == refusedKeys.Error() {
+	if alerted && alert.Err.Error() == alertNoCommonKey.Error() {
 		return errors.New("the peer has none of the keys in this node's key file; copy the cluster's current key file to this node, then run `rollcall key reload`"), true
 	}
 	if errors.As(err, &verify) || alerted {
 		return fmt.Errorf("%w; check that both nodes have the same cluster key and correct clocks", err), true
 	}
-	if refusal := (*notTaken)(nil); errors.As(err, &refusal) && refusal.status == http.StatusBadRequest {
+	if refusal := (*rejectedError)(nil); errors.As(err, &refusal) && refusal.status == http.StatusBadRequest {
 		return fmt.Errorf("%w; check whether the peer runs a different version of rollcalld", err), true
 	}
 	return err, false
@@ -130,27 +130,27 @@ func explain(err error) (explained error, wrong bool) {
 const unreachedHeader = "Rollcall-Unreached"
 
 // setUnreachedHeader adds unreachedHeader to the response if RPCs to the message's sender fail.
-func (s *Server) tellBack(w http.ResponseWriter, sender string) {
-	if s.Unreached == nil {
+func (s *Server) setUnreachedHeader(w http.ResponseWriter, sender string) {
+	if s.LastError == nil {
 		return
 	}
-	if why := s.Unreached(sender); why != "" {
-		w.Header().Set(unreachedHeader, strings.ToValidUTF8(strings.Join(strings.Fields(why[:min(len(why), complaintMax)]), " "), ""))
+	if why := s.LastError(sender); why != "" {
+		w.Header().Set(unreachedHeader, strings.ToValidUTF8(strings.Join(strings.Fields(why[:min(len(why), errorTextMax)]), " "), ""))
 	}
 }
 
 // readUnreachedHeader records whether the peer that received a message can connect to this daemon.
-func (s *Sender) heedBack(to string, answer *http.Response) {
+func (s *Sender) readUnreachedHeader(to string, answer *http.Response) {
 	if why := answer.Header.Get(unreachedHeader); why != "" {
-		s.deaf.note(to, errors.New(why[:min(len(why), complaintMax)]))
+		s.inboundFailures.record(to, errors.New(why[:min(len(why), errorTextMax)]))
 	} else {
-		s.deaf.note(to, nil)
+		s.inboundFailures.record(to, nil)
 	}
 }
 
 // LastError returns the error of the last RPC to an address. It returns "" if that RPC succeeded or if none was sent
 // recently.
-func (s *Sender) Unreached(address string) string { return s.failing.why(address) }
+func (s *Sender) LastError(address string) string { return s.failing.why(address) }
 
 // InboundFailures lists the peers that receive this daemon's messages but report that they cannot connect back to it.
-func (s *Sender) Deaf() []Failing { return s.deaf.list() }
+func (s *Sender) InboundFailures() []Failing { return s.inboundFailures.list() }

@@ -46,10 +46,10 @@ func NewIdentity(r key.Ring, cluster, node string) (*Identity, error) {
 func (i *Identity) Use(r key.Ring) error {
 	next := &authorities{pool: x509.NewCertPool()}
 	for _, k := range r {
-		if next.of(k.ID()) != nil {
+		if next.find(k.ID()) != nil {
 			continue
 		}
-		a := i.held.Load().of(k.ID())
+		a := i.held.Load().find(k.ID())
 		if a == nil {
 			var err error
 			if a, err = newAuthority(k, i.cluster, i.node); err != nil {
@@ -64,7 +64,7 @@ func (i *Identity) Use(r key.Ring) error {
 }
 
 // find returns the authority for a key, or nil.
-func (h *authorities) of(id key.ID) *authority {
+func (h *authorities) find(id key.ID) *authority {
 	if h == nil {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (h *authorities) of(id key.ID) *authority {
 }
 
 // serverName returns the TLS server name (SNI) with which a client requests a certificate for one of its keys.
-func (h *authorities) name() string {
+func (h *authorities) serverName() string {
 	ids := make([]string, len(h.list))
 	for n, a := range h.list {
 		ids[n] = a.id.String()
@@ -84,7 +84,7 @@ func (h *authorities) name() string {
 }
 
 // forServerName returns the first authority that the client listed in the server name and that this node holds.
-func (h *authorities) named(name string) (*authority, error) {
+func (h *authorities) forServerName(name string) (*authority, error) {
 	ids, _ := strings.CutSuffix(name, "."+serverDomain)
 	for id := range strings.SplitSeq(ids, "-") {
 		for _, a := range h.list {
@@ -120,7 +120,7 @@ func (i *Identity) serverTLSIf(admit func(*tls.ClientHelloInfo) error) *tls.Conf
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			h := i.held.Load()
-			a, err := h.named(hello.ServerName)
+			a, err := h.forServerName(hello.ServerName)
 			if err != nil {
 				return nil, err
 			}
@@ -148,7 +148,7 @@ func (i *Identity) clientTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		RootCAs:    h.pool,
-		ServerName: h.name(),
+		ServerName: h.serverName(),
 		GetClientCertificate: func(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			a, err := h.acceptable(asked.AcceptableCAs)
 			if err != nil {
@@ -259,15 +259,15 @@ func (i *Identity) Dial(ctx context.Context, address string) (*tls.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	return shakeHands(ctx, tls.Client(c, i.clientTLS()))
+	return handshake(ctx, tls.Client(c, i.clientTLS()))
 }
 
 // Accept runs the server's side of the handshake. It fails unless the client has the cluster key.
 func (i *Identity) Accept(ctx context.Context, c net.Conn) (*tls.Conn, error) {
-	return shakeHands(ctx, tls.Server(c, i.serverTLS()))
+	return handshake(ctx, tls.Server(c, i.serverTLS()))
 }
 
-func shakeHands(ctx context.Context, c *tls.Conn) (*tls.Conn, error) {
+func handshake(ctx context.Context, c *tls.Conn) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	if err := c.HandshakeContext(ctx); err != nil {

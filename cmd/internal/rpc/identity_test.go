@@ -63,14 +63,14 @@ func TestRetiredKeyIsShutOut(t *testing.T) {
 	if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil || strings.Contains(err.Error(), "retired") {
 		t.Errorf("RPC on a new connection: %v", err)
 	}
-	refusals(t, server, 2)
+	awaitRejections(t, server, 2)
 	if len(taken) != 0 {
 		t.Error("the server accepted a message")
 	}
 }
 
 // A node that missed a key rotation gets an error with a remedy instead of a bare TLS alert.
-func TestWhoLacksTheKeyIsTold(t *testing.T) {
+func TestMissedRotationErrorHasRemedy(t *testing.T) {
 	rings := rotation(t)
 	server, addr, _ := serve(t, rings["old"][0])
 	must.Do(t, server.Identity.Use(rings["new"]))

@@ -52,13 +52,13 @@ func (s *Sender) divert(to string, m *control.Message) bool {
 }
 
 // deliver passes a message to the daemon. If the client accepts an inline answer, deliver waits for it and returns it.
-func (s *Server) take(r *http.Request, m control.Message) (answer *control.Message, err error) {
+func (s *Server) deliver(r *http.Request, m control.Message) (answer *control.Message, err error) {
 	if m.Kind != control.MessageJoin || s.Sender == nil || r.Header.Get(inlineHeader) == "" {
-		return nil, s.Take(m, func() {})
+		return nil, s.Deliver(m, func() {})
 	}
 	answer = s.Sender.captureAnswer(&m, func() {
 		processed := make(chan struct{})
-		if err = s.Take(m, func() { close(processed) }); err != nil {
+		if err = s.Deliver(m, func() { close(processed) }); err != nil {
 			return
 		}
 		select {
@@ -74,7 +74,7 @@ func (s *Server) take(r *http.Request, m control.Message) (answer *control.Messa
 
 // deliverInline passes the answer in a response to the daemon, after the same checks that the server applies to a
 // message.
-func (s *Sender) takeInline(to string, response *http.Response) error {
+func (s *Sender) deliverInline(to string, response *http.Response) error {
 	peer, unknown := s.identity.peerName(response.TLS)
 	m, err := decode(io.LimitReader(response.Body, control.MessageMax))
 	if err = cmp.Or(unknown, err); err != nil {
@@ -84,6 +84,6 @@ func (s *Sender) takeInline(to string, response *http.Response) error {
 		return fmt.Errorf("read the response from %s: got a %s from %s in cluster %.80q, want an answer from %s in cluster %q",
 			to, m.Kind, m.From.Name, m.Cluster, peer, s.identity.cluster)
 	}
-	_ = s.Take(m, func() {}) // if the daemon is busy, the answer is lost and the join is repeated
+	_ = s.Deliver(m, func() {}) // if the daemon is busy, the answer is lost and the join is repeated
 	return nil
 }

@@ -84,7 +84,7 @@ func TestRateLimitAdmitsABurstAndThenTheRate(t *testing.T) {
 
 func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 	k := key.Generate()
-	founder, other := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.SetContacts([]string{"127.0.0.3:7746"})
 	founder.SetRosters(control.PlaceRosters{Rosters: []*control.Roster{{Seats: []control.Seat{{Peer: control.Peer{
 		RPC: "127.0.0.4:7746", Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
@@ -115,7 +115,7 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 
 func TestContactConfiguredByNameGetsPriority(t *testing.T) {
 	k := key.Generate()
-	founder, other := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.server.rate.exhaust()
 	ask := hello("cn001")
 	ask.Kind = control.MessageAsk
@@ -125,9 +125,9 @@ func TestContactConfiguredByNameGetsPriority(t *testing.T) {
 
 func TestIdleOutsidersAreEvictedAndPriorityConnectionsStay(t *testing.T) {
 	k := key.Generate()
-	founder, other := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
-	other.Keep(other.address, []string{founder.address})
-	other.Finish()
+	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
+	other.KeepConnections(other.address, []string{founder.address})
+	other.Flush()
 	outsiders := poolMax[poolIdle] + 20
 	for range outsiders {
 		must.Do(t, postJoin(releasedClient(t, other.identity, "127.0.0.2"), founder.address))
@@ -148,7 +148,7 @@ func TestIdleOutsidersAreEvictedAndPriorityConnectionsStay(t *testing.T) {
 func TestStalledHandshakesBlockNoCallerAndEnd(t *testing.T) {
 	t.Parallel()
 	k := key.Generate()
-	founder, other := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	for range 5 * poolMax[poolNew] { // more than the 1,024 connections at which 06af87a stops accepting
 		c, err := net.Dial("tcp", founder.address)
 		must.Do(t, err)
@@ -176,7 +176,7 @@ func hungDaemons(t *testing.T, count int) (listeners []net.Listener) {
 
 func TestHungDestinationsDelayNoOther(t *testing.T) {
 	k := key.Generate()
-	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	answer := hello("cn001")
 	answer.Kind, answer.Answer = control.MessageAnswer, &control.Answer{Status: control.AnswerIdle}
 	leave := hello("cn001")
@@ -197,7 +197,7 @@ func TestHungDestinationsDelayNoOther(t *testing.T) {
 	a.mu.Unlock()
 	a.Send(control.Envelope{To: b.address, Message: leave})
 	await(t, "the healthy daemon has its message", func() bool { return len(b.taken) > 0 })
-	if why := a.Unreached(hung[0].Addr().String()); why != "" {
+	if why := a.LastError(hung[0].Addr().String()); why != "" {
 		t.Errorf("the message arrived only after a call to a hung daemon had ended: %s", why)
 	}
 }
@@ -219,14 +219,14 @@ func TestHandshakeEndsWithItsMessage(t *testing.T) {
 
 func TestHeardDestinationIsCalledImmediately(t *testing.T) {
 	k := key.Generate()
-	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	box, _ := a.outboxes.open(a.context, b.address, false)
 	box.failures, box.began = 1, time.Now().Add(time.Hour)
 	a.Send(control.Envelope{To: b.address, Message: hello("cn001")})
 	if p, wait := a.next(box); p != nil || wait <= 0 {
 		t.Fatal("the message does not wait for the backoff")
 	}
-	a.CalledBy(&control.Peer{RPC: b.address})
+	a.ReceivedFrom(&control.Peer{RPC: b.address})
 	await(t, "the message has arrived", func() bool { return len(b.taken) > 0 })
 }
 
@@ -234,11 +234,11 @@ func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {
 	for _, inline := range []bool{true, false} {
 		t.Run(fmt.Sprint("inline=", inline), func(t *testing.T) {
 			k := key.Generate()
-			founder, node := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+			founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 			founder.answers.Store(&control.Message{Kind: control.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &control.Answer{Why: "wait"}})
 			want := int64(1) // a released node must be called back
 			if inline {
-				node.Take, want = node.server.Take, 0
+				node.Deliver, want = node.server.Deliver, 0
 			}
 			m := hello("cn002")
 			m.From.RPC = node.address
@@ -252,8 +252,8 @@ func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {
 
 func TestInlineAnswerIsChecked(t *testing.T) {
 	k := key.Generate()
-	founder, node := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
-	node.Take = node.server.Take
+	founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
+	node.Deliver = node.server.Deliver
 	for name, change := range map[string]func(*control.Message){
 		"another sender":  func(m *control.Message) { m.From.Name = "cn003" },
 		"another cluster": func(m *control.Message) { m.Cluster = "miso" },

@@ -18,17 +18,17 @@ import (
 type payload struct {
 	message control.Message
 
-	once   sync.Once
-	body   []byte
-	packed bool
-	err    error
+	once       sync.Once
+	body       []byte
+	compressed bool
+	err        error
 }
 
 // request returns the HTTP request that sends the message. The first call encodes it.
 func (p *payload) request(ctx context.Context, to string) (*http.Request, error) {
 	p.once.Do(func() {
 		p.body, p.err = json.Marshal(&p.message)
-		p.body, p.packed = pack(p.body)
+		p.body, p.compressed = compress(p.body)
 	})
 	if p.err != nil {
 		return nil, fmt.Errorf("encode message: %w", p.err)
@@ -39,7 +39,7 @@ func (p *payload) request(ctx context.Context, to string) (*http.Request, error)
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
-	if p.packed {
+	if p.compressed {
 		r.Header.Set("Content-Encoding", "gzip")
 	}
 	return r, nil

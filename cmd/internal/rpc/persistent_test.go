@@ -19,7 +19,7 @@ import (
 )
 
 // countingListener counts the connections that it has accepted and the connections that are still open.
-type counting struct {
+type countingListener struct {
 	net.Listener
 	n, open atomic.Int64
 }
@@ -35,7 +35,7 @@ func (c *countedConn) Close() error {
 	return c.TCPConn.Close()
 }
 
-func (c *counting) Accept() (net.Conn, error) {
+func (c *countingListener) Accept() (net.Conn, error) {
 	conn, err := c.Listener.Accept()
 	if err == nil {
 		c.n.Add(1)
@@ -46,7 +46,7 @@ func (c *counting) Accept() (net.Conn, error) {
 }
 
 // testPeer combines the sender and the server of one daemon.
-type end struct {
+type testPeer struct {
 	*Sender
 	server         *Server
 	address        string
@@ -55,14 +55,14 @@ type end struct {
 	answers        atomic.Pointer[control.Message] // if set, replies to each message in place of taken
 }
 
-func newEnd(t testing.TB, k key.Key, name string) *end {
+func newTestPeer(t testing.TB, k key.Key, name string) *testPeer {
 	t.Helper()
 	inner, err := Listen("127.0.0.1:0")
 	must.Do(t, err)
-	id, l, done := identity(t, k, "tofu", name), &counting{Listener: inner}, make(chan error)
-	e := &end{Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1)}
-	s := &Server{Cluster: "tofu", Identity: id, Sender: e.Sender, KeepBack: e.KeepBack, Log: zerolog.Nop()}
-	s.Take = func(m control.Message, processed func()) error {
+	id, l, done := identity(t, k, "tofu", name), &countingListener{Listener: inner}, make(chan error)
+	e := &testPeer{Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1)}
+	s := &Server{Cluster: "tofu", Identity: id, Sender: e.Sender, ConnectBack: e.ConnectBack, Log: zerolog.Nop()}
+	s.Deliver = func(m control.Message, processed func()) error {
 		defer processed()
 		if answer := e.answers.Load(); answer != nil {
 			e.Send(control.Envelope{To: m.From.RPC, Message: *answer})
@@ -78,12 +78,12 @@ func newEnd(t testing.TB, k key.Key, name string) *end {
 }
 
 // After KeepConnections, messages in both directions use the existing connections.
-func TestConnectionsStand(t *testing.T) {
+func TestMessagesUsePersistentConnections(t *testing.T) {
 	k := key.Generate()
-	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
-	a.Keep(a.address, []string{b.address})
-	a.Finish()
-	b.Finish()
+	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
+	a.KeepConnections(a.address, []string{b.address})
+	a.Flush()
+	b.Flush()
 	if there, back := b.accepted.Load(), a.accepted.Load(); there != 1 || back != 1 {
 		t.Fatalf("%d connections to the peer and %d back, want 1 each", there, back)
 	}
@@ -97,43 +97,43 @@ func TestConnectionsStand(t *testing.T) {
 }
 
 // The server does not connect back if the keep-alive request has no valid address.
-func TestKeepBackNeedsAnAddress(t *testing.T) {
+func TestConnectBackNeedsAnAddress(t *testing.T) {
 	k := key.Generate()
-	a, b := newEnd(t, k, "cn001"), newEnd(t, k, "cn002")
+	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	for _, header := range []http.Header{{}, {keepHeader: {"no port"}}, {keepHeader: {strings.Repeat("n", control.RPCMax) + ":1"}}} {
-		a.touch(b.address, header)
-		a.Finish()
+		a.sendKeepAlive(b.address, header)
+		a.Flush()
 	}
-	b.standing.mu.Lock()
-	defer b.standing.mu.Unlock()
-	if n := b.accepted.Load(); n != 1 || len(b.standing.asked) > 0 {
-		t.Errorf("accepted %d connections and connected back to %v; want one connection and none back", n, b.standing.asked)
+	b.persistent.mu.Lock()
+	defer b.persistent.mu.Unlock()
+	if n := b.accepted.Load(); n != 1 || len(b.persistent.requested) > 0 {
+		t.Errorf("accepted %d connections and connected back to %v; want one connection and none back", n, b.persistent.requested)
 	}
 }
 
-func TestKeptBackForAWhile(t *testing.T) {
-	var k standing
+func TestRequestedConnectionsExpire(t *testing.T) {
+	var k persistentPeers
 	now := time.Now()
 	for i := range idleMax {
-		k.ask(fmt.Sprint("a", i), now)
+		k.request(fmt.Sprint("a", i), now)
 	}
-	if k.ask("more", now) || k.has("more", now) {
+	if k.request("more", now) || k.has("more", now) {
 		t.Errorf("more than %d requested connections are kept", idleMax)
 	}
-	if !k.ask("a0", now.Add(standingTouch)) {
+	if !k.request("a0", now.Add(keepAliveEvery)) {
 		t.Error("a repeated request was refused")
 	}
-	if now = now.Add(standingFor); !k.has("a0", now) || k.has("a1", now) || !k.ask("more", now) {
-		t.Errorf("requests that were not repeated did not expire after %v", standingFor)
+	if now = now.Add(persistentFor); !k.has("a0", now) || k.has("a1", now) || !k.request("more", now) {
+		t.Errorf("requests that were not repeated did not expire after %v", persistentFor)
 	}
 }
 
 // Keep-alives are sent in small batches, and each peer gets the next one only after keepAliveEvery.
-func TestStandingAreUsedByTurns(t *testing.T) {
-	var k standing
+func TestKeepAlivesAreBatched(t *testing.T) {
+	var k persistentPeers
 	now := time.Now()
 	var all []string
-	for i := range 2*standingMost + 1 {
+	for i := range 2*keepAliveBatch + 1 {
 		all = append(all, fmt.Sprint("a", i))
 	}
 	var due []string
@@ -147,7 +147,7 @@ func TestStandingAreUsedByTurns(t *testing.T) {
 	if due := k.due(all, now); len(due) > 0 {
 		t.Errorf("immediately sent more keep-alives to %v", due)
 	}
-	if due := k.due(all[1:], now.Add(standingTouch)); len(due) != standingMost || due[0] != all[1] || k.has(all[0], now) {
+	if due := k.due(all[1:], now.Add(keepAliveEvery)); len(due) != keepAliveBatch || due[0] != all[1] || k.has(all[0], now) {
 		t.Errorf("after keepAliveEvery, sent keep-alives to %v", due)
 	}
 }

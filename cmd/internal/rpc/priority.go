@@ -27,7 +27,7 @@ func Deferrable(m *control.Message) bool {
 
 // SetContacts gives priority to the daemons at these addresses, in both directions.
 func (s *Sender) SetContacts(addresses []string) {
-	s.peers.replace(contactsSet, newPeerSet(addresses, &s.ways))
+	s.peers.replace(contactsSet, newPeerSet(addresses, &s.rails))
 }
 
 // SetRosters gives priority to the nodes in the rosters that this host holds for one membership (control.Place), in
@@ -40,12 +40,12 @@ func (s *Sender) SetRosters(held control.PlaceRosters) {
 		for i := range r.Seats {
 			if p := &r.Seats[i].Peer; !seen[p.RPC] {
 				seen[p.RPC] = true
-				s.Know(p)
+				s.AddPeer(p)
 				addresses = append(addresses, p.RPC)
 			}
 		}
 	}
-	s.peers.replace(int(held.Place), newPeerSet(addresses, &s.ways))
+	s.peers.replace(int(held.Place), newPeerSet(addresses, &s.rails))
 }
 
 // peers holds the daemons whose traffic has priority whatever it contains. Their number depends on the size of a group
@@ -67,12 +67,12 @@ type peerSet struct {
 	hosts     map[netip.Addr]bool
 }
 
-func newPeerSet(addresses []string, rails *ways) peerSet {
+func newPeerSet(addresses []string, rails *railTable) peerSet {
 	set := peerSet{map[string]bool{}, map[netip.Addr]bool{}}
 	for _, address := range addresses {
 		set.addresses[address] = true
-		for _, way := range rails.to(address) {
-			if at, err := netip.ParseAddrPort(way); err == nil {
+		for _, railAddress := range rails.addresses(address) {
+			if at, err := netip.ParseAddrPort(railAddress); err == nil {
 				set.hosts[at.Addr().Unmap().WithZone("")] = true
 			}
 		}

@@ -15,40 +15,40 @@ import (
 
 // These limits apply to TCP probes. The timeout is short because a live host answers within one round trip.
 const (
-	knockTimeout = 100 * time.Millisecond
+	probeTimeout = 100 * time.Millisecond
 	// probesOpenMax is the number of sockets that one round keeps open. The oldest is closed to make room for the next.
-	knocksOpen = 1024
+	probesOpenMax = 1024
 	// probeSocketsMax is the number of sockets of all rounds. A round that exceeds it is dropped whole, as if the
 	// network had lost it.
-	knocksMax = 4096
+	probeSocketsMax = 4096
 )
 
 // Probe sends a TCP probe to each address, in the order given, and returns immediately. It calls answered for each host
 // whose kernel accepts or refuses the connection, in the order of the answers. If a probe does not leave this host,
 // Probe withholds the answers of the last control.Witnesses addresses, so that the round counts against no host.
-func (s *Sender) Knock(addresses []string, answered func(address string)) {
+func (s *Sender) Probe(addresses []string, answered func(address string)) {
 	r := &round{answered: s.prober.withoutWitnesses(addresses, answered)}
 	for _, address := range addresses {
-		for _, way := range s.ways.to(address) {
-			r.knocks = append(r.knocks, knock{address: address, way: way, socket: -1})
+		for _, railAddress := range s.rails.addresses(address) {
+			r.probes = append(r.probes, probe{address: address, railAddress: railAddress, socket: -1})
 		}
 	}
-	room := int64(min(len(r.knocks), knocksOpen))
+	room := int64(min(len(r.probes), probesOpenMax))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.prober.sockets.Add(room) > knocksMax || s.context.Err() != nil {
+	if s.prober.sockets.Add(room) > probeSocketsMax || s.context.Err() != nil {
 		s.prober.sockets.Add(-room)
 		s.prober.noteFault()
 		return
 	}
 	s.done.Go(func() {
 		defer s.prober.sockets.Add(-room)
-		s.probe(r)
+		s.runRound(r)
 	})
 }
 
 // runRound runs one round. It reports no answer until it knows whether all probes have left.
-func (s *Sender) probe(r *round) {
+func (s *Sender) runRound(r *round) {
 	overflows := s.prober.overflows()
 	if err := r.start(); err != nil {
 		s.probesFailed(err)
@@ -74,15 +74,15 @@ func (s *Sender) probesFailed(err error) {
 }
 
 // probe is a connection attempt to one host over one rail.
-type knock struct {
-	address, way string
-	socket       int // socket is -1 if none is open.
+type probe struct {
+	address, railAddress string
+	socket               int // socket is -1 if none is open.
 }
 
 // round is the set of probes from one call of Probe. A single goroutine handles all of them. With one goroutine per
 // probe, Go would start the last one first, and the daemon's loop would have to wait until all of them had run.
 type round struct {
-	knocks   []knock
+	probes   []probe
 	answered func(address string)
 	epoll    int
 	poller   *os.File // wraps epoll, so that Go's runtime can wait for it
@@ -104,7 +104,7 @@ func (r *round) start() (err error) {
 }
 
 func (r *round) close() {
-	for i := range r.knocks {
+	for i := range r.probes {
 		r.end(i)
 	}
 	r.poller.Close()
@@ -113,19 +113,19 @@ func (r *round) close() {
 // sendAll sends the probes. It returns an error if this host could not send a probe to some address on any rail.
 func (r *round) sendAll() (unsent error) {
 	sent := false // to the current address
-	for i := range r.knocks {
-		if i >= knocksOpen {
-			r.hear()
-			r.end(i - knocksOpen)
+	for i := range r.probes {
+		if i >= probesOpenMax {
+			r.collect()
+			r.end(i - probesOpenMax)
 		}
-		k, err := &r.knocks[i], r.send(i)
+		k, err := &r.probes[i], r.send(i)
 		if err != nil {
 			r.end(i)
 		}
 		sent = sent || err == nil
-		last := i+1 == len(r.knocks) || r.knocks[i+1].address != k.address
+		last := i+1 == len(r.probes) || r.probes[i+1].address != k.address
 		if unsent == nil && err != nil && (!isNoRoute(err) || last && !sent) {
-			unsent = fmt.Errorf("probe %s: %w", k.way, err)
+			unsent = fmt.Errorf("probe %s: %w", k.railAddress, err)
 		}
 		sent = sent && !last
 	}
@@ -139,8 +139,8 @@ func isNoRoute(err error) bool {
 
 // send starts one connection. It returns an error if the probe did not leave this host.
 func (r *round) send(i int) error {
-	k := &r.knocks[i]
-	at, err := netip.ParseAddrPort(k.way)
+	k := &r.probes[i]
+	at, err := netip.ParseAddrPort(k.railAddress)
 	if err != nil {
 		return nil // no host can be reached at such an address, whatever the state of this one
 	}
@@ -166,11 +166,11 @@ func (r *round) send(i int) error {
 	}
 }
 
-// await reports answers until none is missing or knockTimeout has passed.
+// await reports answers until none is missing or probeTimeout has passed.
 func (r *round) await() error {
 	conn, err := r.poller.SyscallConn()
 	if err == nil {
-		err = r.poller.SetReadDeadline(time.Now().Add(knockTimeout))
+		err = r.poller.SetReadDeadline(time.Now().Add(probeTimeout))
 	}
 	if err == nil {
 		err = conn.Read(func(uintptr) bool { r.report(); return r.open == 0 })
@@ -184,7 +184,7 @@ func (r *round) await() error {
 
 // report passes on all answers that have arrived.
 func (r *round) report() {
-	r.hear()
+	r.collect()
 	for _, address := range r.answers {
 		r.answered(address)
 	}
@@ -192,7 +192,7 @@ func (r *round) report() {
 }
 
 // collect gathers the answers that have arrived.
-func (r *round) hear() {
+func (r *round) collect() {
 	var events [64]unix.EpollEvent
 	for {
 		n, err := unix.EpollWait(r.epoll, events[:], 0)
@@ -200,7 +200,7 @@ func (r *round) hear() {
 			return
 		}
 		for _, e := range events[:n] {
-			k := &r.knocks[e.Fd]
+			k := &r.probes[e.Fd]
 			if why, err := unix.GetsockoptInt(k.socket, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && isAnswer(unix.Errno(why)) {
 				r.answers = append(r.answers, k.address)
 			}
@@ -217,7 +217,7 @@ func isAnswer(why unix.Errno) bool {
 // end closes the socket of a probe, if it has one. It resets the connection, so that the peer does not report a failed
 // TLS handshake.
 func (r *round) end(i int) {
-	k := &r.knocks[i]
+	k := &r.probes[i]
 	if k.socket < 0 {
 		return
 	}
@@ -248,7 +248,7 @@ func socketAddress(at netip.AddrPort) (family int, to unix.Sockaddr, err error) 
 
 // deferAccept sets TCP_DEFER_ACCEPT, so that the kernel withholds a connection until the client sends data. A TLS
 // client sends data immediately. A TCP probe never does, so it does not wake the daemon.
-func sleepThroughKnocks(_, _ string, c syscall.RawConn) error {
+func deferAccept(_, _ string, c syscall.RawConn) error {
 	var err error
 	failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1) })
 	return cmp.Or(failed, os.NewSyscallError("set TCP_DEFER_ACCEPT", err))

@@ -44,7 +44,7 @@ func inOwnNetwork(t *testing.T) bool {
 
 // probeRound probes the hosts and then the witnesses, and returns the hosts that answered and whether the round counts.
 func probeRound(s *Sender, hosts ...string) (answered []string, counts bool) {
-	s.Knock(slices.Concat(hosts, testWitnesses), func(address string) {
+	s.Probe(slices.Concat(hosts, testWitnesses), func(address string) {
 		if slices.Contains(testWitnesses, address) {
 			counts = true
 		} else {
@@ -77,7 +77,7 @@ func TestRoundDoesNotCountIfAProbeDidNotLeave(t *testing.T) {
 	expect("no route", newProbeSender(t), false, unrouted, live)
 
 	s := newProbeSender(t)
-	s.Know(&control.Peer{RPC: live, Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort(live)}, {UDP: netip.MustParseAddrPort(unrouted)}}})
+	s.AddPeer(&control.Peer{RPC: live, Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort(live)}, {UDP: netip.MustParseAddrPort(unrouted)}}})
 	expect("no route on one of two rails", s, true, live)
 
 	overflows := uint64(0)

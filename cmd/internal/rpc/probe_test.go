@@ -16,17 +16,17 @@ import (
 )
 
 // probeAll probes the addresses and returns the ones that answered, in the order of the reports.
-func knocked(addresses ...string) (answered []string) {
+func probeAll(addresses ...string) (answered []string) {
 	s := NewSender(nil, zerolog.Nop())
 	defer s.Close()
 	s.prober.neighborOverflows = func() uint64 { return 0 } // other tests on this host share the real count
-	s.Knock(addresses, func(address string) { answered = append(answered, address) })
-	s.Finish()
+	s.Probe(addresses, func(address string) { answered = append(answered, address) })
+	s.Flush()
 	return answered
 }
 
 // closedPort returns a loopback port without a listener.
-func nobodysPort(t *testing.T) uint16 {
+func closedPort(t *testing.T) uint16 {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	defer l.Close()
@@ -34,34 +34,34 @@ func nobodysPort(t *testing.T) uint16 {
 }
 
 // A host answers a probe whether or not the port is open. An invalid address is skipped.
-func TestKnock(t *testing.T) {
+func TestProbeDetectsOpenAndClosedPorts(t *testing.T) {
 	open, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	defer open.Close()
-	want := []string{open.Addr().String(), fmt.Sprintf("127.0.0.1:%d", nobodysPort(t))}
-	if got := knocked(want[0], "n01", want[1]); !slices.Equal(got, want) {
+	want := []string{open.Addr().String(), fmt.Sprintf("127.0.0.1:%d", closedPort(t))}
+	if got := probeAll(want[0], "n01", want[1]); !slices.Equal(got, want) {
 		t.Errorf("%v answered, want %v", got, want)
 	}
 }
 
 // The last addresses of a round are witnesses, which are known to be alive, and their answers make the round count.
 // They must therefore not be reported before the probes to all other hosts have left, however many hosts there are.
-func TestKnocksKeepTheirOrder(t *testing.T) {
-	port := nobodysPort(t)
+func TestProbeAnswersKeepTheirOrder(t *testing.T) {
+	port := closedPort(t)
 	var hosts []string
-	for at := netip.MustParseAddr("127.0.0.1"); len(hosts) <= knocksMax; at = at.Next() {
+	for at := netip.MustParseAddr("127.0.0.1"); len(hosts) <= probeSocketsMax; at = at.Next() {
 		hosts = append(hosts, netip.AddrPortFrom(at, port).String())
 	}
-	if got := knocked(hosts...); !slices.Equal(got, hosts) {
+	if got := probeAll(hosts...); !slices.Equal(got, hosts) {
 		t.Errorf("%d of %d hosts answered, starting with %v", len(got), len(hosts), got[:min(len(got), 3)])
 	}
 }
 
-func TestKnockWakesNoDaemon(t *testing.T) {
-	l, err := (&net.ListenConfig{Control: sleepThroughKnocks}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+func TestProbeDoesNotWakeDaemon(t *testing.T) {
+	l, err := (&net.ListenConfig{Control: deferAccept}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	defer l.Close()
-	if got := knocked(l.Addr().String()); len(got) != 1 {
+	if got := probeAll(l.Addr().String()); len(got) != 1 {
 		t.Fatalf("%v answered", got)
 	}
 	caller, err := net.Dial("tcp", l.Addr().String())

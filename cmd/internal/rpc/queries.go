@@ -23,11 +23,11 @@ func get[D any](ctx context.Context, s *Sender, to, path string, max int64) (*D,
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	return answered[D](s, r, max)
+	return query[D](s, r, max)
 }
 
 // query sends r and decodes a JSON response of at most max bytes.
-func answered[D any](s *Sender, r *http.Request, max int64) (*D, error) {
+func query[D any](s *Sender, r *http.Request, max int64) (*D, error) {
 	answer, err := s.client.Do(r)
 	if err != nil {
 		return nil, err // The error already names the method and the address.
@@ -35,7 +35,7 @@ func answered[D any](s *Sender, r *http.Request, max int64) (*D, error) {
 	to := r.URL.Host
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
+		why, _ := io.ReadAll(io.LimitReader(answer.Body, errorTextMax))
 		return nil, fmt.Errorf("query %s: %s: %s", to, answer.Status, bytes.TrimSpace(why))
 	}
 	d := new(D)
@@ -46,7 +46,7 @@ func answered[D any](s *Sender, r *http.Request, max int64) (*D, error) {
 }
 
 // authenticated wraps serve so that it rejects clients without a current cluster key.
-func (s *Server) known(serve http.HandlerFunc) http.HandlerFunc {
+func (s *Server) authenticated(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if _, err := s.Identity.peerName(r.TLS); err != nil {
 			w.Header().Set("Connection", "close")
@@ -58,7 +58,7 @@ func (s *Server) known(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 // replyOrError responds with document, or with status 409 and the error's text if err is not nil.
-func replyUnless(err error, w http.ResponseWriter, document any) {
+func replyOrError(err error, w http.ResponseWriter, document any) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
@@ -100,7 +100,7 @@ const (
 )
 
 // QueryViews asks a peer which view each node in a scope holds.
-func (s *Sender) Ask(ctx context.Context, to string, of Scope) (*publish.VerifyDocument, error) {
+func (s *Sender) QueryViews(ctx context.Context, to string, of Scope) (*publish.VerifyDocument, error) {
 	most := int64(heldMax)
 	if of == OfNode {
 		most = heldOneMax
@@ -109,14 +109,14 @@ func (s *Sender) Ask(ctx context.Context, to string, of Scope) (*publish.VerifyD
 }
 
 // serveViews handles HeldPath.
-func (s *Server) held(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveViews(w http.ResponseWriter, r *http.Request) {
 	of, err := scopeOf(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	d, err := s.Held(r.Context(), of)
-	replyUnless(err, w, d)
+	d, err := s.Views(r.Context(), of)
+	replyOrError(err, w, d)
 }
 
 // ChangePath is the path of the query for the event that a leader recorded about one of its view changes.
@@ -133,13 +133,13 @@ type Change struct {
 }
 
 // QueryChange asks a leader for its event about a view change.
-func (s *Sender) AskChange(ctx context.Context, leader string, c Change) (*publish.EventDocument, error) {
+func (s *Sender) QueryChange(ctx context.Context, leader string, c Change) (*publish.EventDocument, error) {
 	q := url.Values{"instance": {strconv.FormatUint(uint64(c.Instance), 10)}, "to": {strconv.FormatUint(c.To, 10)}, "hash": {c.Hash}}
 	return get[publish.EventDocument](ctx, s, leader, ChangePath+"?"+q.Encode(), changeMax)
 }
 
 // serveChange handles ChangePath.
-func (s *Server) change(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveChange(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	instance, err := strconv.ParseUint(q.Get("instance"), 10, 32)
 	if err != nil {
@@ -151,7 +151,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("invalid to=%.80q: want a view number", q.Get("to")), http.StatusBadRequest)
 		return
 	}
-	d, err := s.Led(r.Context(), Change{Instance: uint32(instance), To: to, Hash: q.Get("hash")})
+	d, err := s.Change(r.Context(), Change{Instance: uint32(instance), To: to, Hash: q.Get("hash")})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusNotFound)
 		return
@@ -166,14 +166,14 @@ const StructurePath = "/rpc/v1/structure"
 const structureMax = 64 << 10
 
 // QueryStructure asks a peer for the group leaders and the top-level voters.
-func (s *Sender) AskStructure(ctx context.Context, to string) (*publish.Structure, error) {
+func (s *Sender) QueryStructure(ctx context.Context, to string) (*publish.Structure, error) {
 	return get[publish.Structure](ctx, s, to, StructurePath, structureMax)
 }
 
 // serveStructure handles StructurePath.
-func (s *Server) structure(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) serveStructure(w http.ResponseWriter, _ *http.Request) {
 	d, err := s.Structure()
-	replyUnless(err, w, d)
+	replyOrError(err, w, d)
 }
 
 // SincePath is the path of the query for the times at which nodes joined and left.
@@ -184,10 +184,10 @@ const sinceMax = 8 << 20
 
 // MemberTimes is a daemon's view together with the times at which nodes joined and left, which are not part of the
 // agreed state. Times are Unix milliseconds, and 0 means unknown.
-type Since struct {
-	View []byte  `json:"view"` // the view, in the format of view.Parse
-	Came []int64 `json:"came"` // the join time of each member of View
-	Gone []Gone  `json:"gone"`
+type MemberTimes struct {
+	View   []byte  `json:"view"` // the view, in the format of view.Parse
+	Joined []int64 `json:"came"` // the join time of each member of View
+	Gone   []Gone  `json:"gone"`
 }
 
 // Gone describes a former member.
@@ -198,14 +198,14 @@ type Gone struct {
 }
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.
-func (s *Sender) AskSince(ctx context.Context, to string) (*Since, error) {
-	return get[Since](ctx, s, to, SincePath, sinceMax)
+func (s *Sender) QueryMemberTimes(ctx context.Context, to string) (*MemberTimes, error) {
+	return get[MemberTimes](ctx, s, to, SincePath, sinceMax)
 }
 
 // serveMemberTimes handles SincePath.
-func (s *Server) since(w http.ResponseWriter, _ *http.Request) {
-	d, err := s.Since()
-	replyUnless(err, w, d)
+func (s *Server) serveMemberTimes(w http.ResponseWriter, _ *http.Request) {
+	d, err := s.MemberTimes()
+	replyOrError(err, w, d)
 }
 
 // MachinesPath is the path of the query for the status of VMs.
@@ -225,7 +225,7 @@ func (s *Sender) AskMachines(ctx context.Context, to string, of Scope) ([]publis
 }
 
 // serveMachines handles MachinesPath.
-func (s *Server) machines(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveMachines(w http.ResponseWriter, r *http.Request) {
 	of, err := scopeOf(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -249,7 +249,7 @@ func (s *Sender) AskBridge(ctx context.Context, to string) ([]netip.Addr, error)
 }
 
 // serveBridge handles BridgePath.
-func (s *Server) bridge(w http.ResponseWriter, _ *http.Request) { reply(w, s.Bridge()) }
+func (s *Server) serveBridge(w http.ResponseWriter, _ *http.Request) { reply(w, s.Bridge()) }
 
 // ConsolePath is the path at which a host relays the console of one of its VMs. The daemon on the user's host has
 // already authorized the user.
@@ -274,11 +274,11 @@ func (s *Sender) AskConsole(ctx context.Context, to, machine string) (io.ReadWri
 	if answer.StatusCode == http.StatusNotFound {
 		return nil, errors.New("the rollcalld on the VM's host is too old to relay consoles")
 	}
-	why, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
+	why, _ := io.ReadAll(io.LimitReader(answer.Body, errorTextMax))
 	return nil, errors.New(string(bytes.TrimSpace(why)))
 }
 
-func (s *Server) console(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveConsole(w http.ResponseWriter, r *http.Request) {
 	machine, err := s.Console(r.Context(), r.URL.Query().Get("machine"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
@@ -295,20 +295,20 @@ const expectedMax = 4 << 20
 
 // announcedHeader is set on every response. It holds the time of the newest announcement that the server knows, in Unix
 // milliseconds, or 0 if there is none. Release 79ca8ad does not send it.
-const heardHeader = "Rollcall-Expected"
+const announcedHeader = "Rollcall-Expected"
 
 // Announcements holds all maintenance announcements that a daemon knows.
-type Expected struct {
-	Heard time.Time `json:"heard"` // the time of the newest announcement
-	Said  []Said    `json:"said"`
+type Announcements struct {
+	LastAnnounced time.Time      `json:"heard"` // the time of the newest announcement
+	Down          []Announcement `json:"said"`
 
 	// Outages are the announced network outages. They have a list of their own, because 06af87a would interpret entries
 	// of Down as nodes that are down.
-	Outages []Said `json:"outages,omitempty"`
+	Outages []Announcement `json:"outages,omitempty"`
 }
 
 // Announcement is one announcement by an operator about a set of nodes.
-type Said struct {
+type Announcement struct {
 	Nodes string `json:"nodes"` // a hostlist expression
 	publish.Expected
 	// Forget is the time at which this announcement and all that it replaced have ended.
@@ -316,13 +316,13 @@ type Said struct {
 }
 
 // FetchAnnouncements returns all announcements that a peer knows.
-func (s *Sender) AskExpected(ctx context.Context, to string) (*Expected, error) {
-	return get[Expected](ctx, s, to, ExpectedPath, expectedMax)
+func (s *Sender) FetchAnnouncements(ctx context.Context, to string) (*Announcements, error) {
+	return get[Announcements](ctx, s, to, ExpectedPath, expectedMax)
 }
 
 // PushAnnouncements sends announcements to a peer, which forwards them to all nodes in a scope. The result lists the
 // nodes that were reached.
-func (s *Sender) TellExpected(ctx context.Context, to string, of Scope, all *Expected) (*publish.VerifyDocument, error) {
+func (s *Sender) PushAnnouncements(ctx context.Context, to string, of Scope, all *Announcements) (*publish.VerifyDocument, error) {
 	body, err := json.Marshal(all)
 	if err != nil {
 		return nil, fmt.Errorf("encode announcements: %w", err)
@@ -331,16 +331,18 @@ func (s *Sender) TellExpected(ctx context.Context, to string, of Scope, all *Exp
 	if err != nil {
 		return nil, fmt.Errorf("send announcements to %s: %w", to, err)
 	}
-	return answered[publish.VerifyDocument](s, r, heldMax)
+	return query[publish.VerifyDocument](s, r, heldMax)
 }
 
 // serveAnnouncements handles a GET of ExpectedPath.
-func (s *Server) expected(w http.ResponseWriter, _ *http.Request) { reply(w, s.Expected()) }
+func (s *Server) serveAnnouncements(w http.ResponseWriter, _ *http.Request) {
+	reply(w, s.Announcements())
+}
 
 // receiveAnnouncements handles a POST to ExpectedPath.
-func (s *Server) tellExpected(w http.ResponseWriter, r *http.Request) {
+func (s *Server) receiveAnnouncements(w http.ResponseWriter, r *http.Request) {
 	of, err := scopeOf(r)
-	var all Expected
+	var all Announcements
 	if err == nil {
 		err = json.NewDecoder(http.MaxBytesReader(w, r.Body, expectedMax)).Decode(&all)
 	}
@@ -348,31 +350,31 @@ func (s *Server) tellExpected(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	d, err := s.TakeExpected(r.Context(), of, &all)
-	replyUnless(err, w, d)
+	d, err := s.SpreadAnnouncements(r.Context(), of, &all)
+	replyOrError(err, w, d)
 }
 
 // withAnnouncedHeader wraps h so that every response carries announcedHeader.
-func (s *Server) telling(h http.Handler) http.Handler {
+func (s *Server) withAnnouncedHeader(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.Heard != nil {
-			w.Header().Set(heardHeader, strconv.FormatInt(s.Heard().UnixMilli(), 10))
+		if s.LastAnnounced != nil {
+			w.Header().Set(announcedHeader, strconv.FormatInt(s.LastAnnounced().UnixMilli(), 10))
 		}
 		h.ServeHTTP(w, r)
 	})
 }
 
 // observingTransport passes the announcedHeader of every response to Sender.OnAnnounced.
-type listening struct {
+type observingTransport struct {
 	sender *Sender
 	*http.Transport
 }
 
-func (l *listening) RoundTrip(r *http.Request) (*http.Response, error) {
+func (l *observingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	answer, err := l.Transport.RoundTrip(bindDial(r))
-	if err == nil && l.sender.Heard != nil {
-		if at, err := strconv.ParseInt(answer.Header.Get(heardHeader), 10, 64); err == nil {
-			l.sender.Heard(r.URL.Host, time.UnixMilli(at))
+	if err == nil && l.sender.OnAnnounced != nil {
+		if at, err := strconv.ParseInt(answer.Header.Get(announcedHeader), 10, 64); err == nil {
+			l.sender.OnAnnounced(r.URL.Host, time.UnixMilli(at))
 		}
 	}
 	return answer, err

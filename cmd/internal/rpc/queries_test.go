@@ -22,10 +22,10 @@ import (
 	"rollcall/view/publish"
 )
 
-func TestHeldIsAskedWithTheKey(t *testing.T) {
+func TestViewsQueryRequiresKey(t *testing.T) {
 	k := key.Generate()
 	server, addr, _ := serve(t, k)
-	server.Held = func(_ context.Context, of Scope) (*publish.VerifyDocument, error) {
+	server.Views = func(_ context.Context, of Scope) (*publish.VerifyDocument, error) {
 		if of == OfCluster {
 			return nil, errors.New("this node is in no group yet")
 		}
@@ -33,18 +33,18 @@ func TestHeldIsAskedWithTheKey(t *testing.T) {
 	}
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	if d, err := sender.Ask(t.Context(), addr, OfGroup); err != nil || d.Cluster != "group" || len(d.Silent) != 1 {
+	if d, err := sender.QueryViews(t.Context(), addr, OfGroup); err != nil || d.Cluster != "group" || len(d.Silent) != 1 {
 		t.Errorf("got %+v, %v", d, err)
 	}
-	if _, err := sender.Ask(t.Context(), addr, OfCluster); err == nil || !strings.Contains(err.Error(), "in no group yet") {
+	if _, err := sender.QueryViews(t.Context(), addr, OfCluster); err == nil || !strings.Contains(err.Error(), "in no group yet") {
 		t.Errorf("got %v, want the server's error", err)
 	}
-	if _, err := sender.Ask(t.Context(), addr, "everything"); err == nil || !strings.Contains(err.Error(), "node, group or cluster") {
+	if _, err := sender.QueryViews(t.Context(), addr, "everything"); err == nil || !strings.Contains(err.Error(), "node, group or cluster") {
 		t.Errorf("got %v for an invalid scope", err)
 	}
 	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer stranger.Close()
-	if _, err := stranger.Ask(t.Context(), addr, OfNode); err == nil {
+	if _, err := stranger.QueryViews(t.Context(), addr, OfNode); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
 	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+HeldPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
@@ -52,11 +52,11 @@ func TestHeldIsAskedWithTheKey(t *testing.T) {
 	}
 }
 
-func TestChangeIsAskedWithTheKey(t *testing.T) {
+func TestChangeQueryRequiresKey(t *testing.T) {
 	k := key.Generate()
 	server, addr, _ := serve(t, k)
 	want := Change{Instance: 3, To: 1 << 40, Hash: publish.Hex(77)}
-	server.Led = func(_ context.Context, c Change) (*publish.EventDocument, error) {
+	server.Change = func(_ context.Context, c Change) (*publish.EventDocument, error) {
 		if c != want {
 			return nil, errors.New("this node did not lead that change")
 		}
@@ -65,15 +65,15 @@ func TestChangeIsAskedWithTheKey(t *testing.T) {
 	own := identity(t, k, "tofu", "cn002")
 	sender := NewSender(own, zerolog.Nop())
 	defer sender.Close()
-	if d, err := sender.AskChange(t.Context(), addr, want); err != nil || d.RoundsUsed != 1 {
+	if d, err := sender.QueryChange(t.Context(), addr, want); err != nil || d.RoundsUsed != 1 {
 		t.Errorf("got %+v, %v", d, err)
 	}
-	if _, err := sender.AskChange(t.Context(), addr, Change{}); err == nil || !strings.Contains(err.Error(), "did not lead") {
+	if _, err := sender.QueryChange(t.Context(), addr, Change{}); err == nil || !strings.Contains(err.Error(), "did not lead") {
 		t.Errorf("got %v, want the server's error", err)
 	}
 	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer stranger.Close()
-	if _, err := stranger.AskChange(t.Context(), addr, want); err == nil {
+	if _, err := stranger.QueryChange(t.Context(), addr, want); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
 	for _, query := range []string{"", "?instance=1", "?instance=-1&to=2", "?instance=4294967296&to=2", "?instance=1&to=x"} {
@@ -83,23 +83,23 @@ func TestChangeIsAskedWithTheKey(t *testing.T) {
 	}
 }
 
-func TestStructureIsAskedWithTheKey(t *testing.T) {
+func TestStructureQueryRequiresKey(t *testing.T) {
 	k := key.Generate()
 	server, addr, _ := serve(t, k)
 	want := &publish.Structure{Leaders: map[uint16]string{0: "cn001", 247: "cn900"}, Seats: []string{"cn001"}}
 	server.Structure = func() (*publish.Structure, error) { return want, nil }
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	if d, err := sender.AskStructure(t.Context(), addr); err != nil || !cmp.Equal(d, want) {
+	if d, err := sender.QueryStructure(t.Context(), addr); err != nil || !cmp.Equal(d, want) {
 		t.Errorf("got %+v, %v", d, err)
 	}
 	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer stranger.Close()
-	if _, err := stranger.AskStructure(t.Context(), addr); err == nil {
+	if _, err := stranger.QueryStructure(t.Context(), addr); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
 	server.Structure = func() (*publish.Structure, error) { return nil, errors.New("not a top-level member") }
-	if _, err := sender.AskStructure(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "not a top-level member") {
+	if _, err := sender.QueryStructure(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "not a top-level member") {
 		t.Errorf("got %v, want the server's error", err)
 	}
 }
@@ -114,7 +114,7 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 		"wizard": `{"kind":"join","cluster":"tofu","wizard":1,"from":{"name":"cn002","rpc":"a:1"}}`,
 		"broom":  `{"kind":"join","cluster":"tofu","from":{"name":"cn002","rpc":"a:1","broom":{"x":1}}}`,
 	} {
-		s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message, func()) error { t.Error("taken"); return nil }, Log: zerolog.Nop()}
+		s := &Server{Cluster: "tofu", Identity: id, Deliver: func(control.Message, func()) error { t.Error("taken"); return nil }, Log: zerolog.Nop()}
 		r := httptest.NewRequest("POST", Path, strings.NewReader(text))
 		r.TLS = peer
 		w := httptest.NewRecorder()
@@ -134,7 +134,7 @@ func TestNewerMessageIsRefusedByName(t *testing.T) {
 		if m.Kind = kind; !warned {
 			m.Cluster = "miso" // The server understands this message, but rejects it.
 		}
-		sender.complain(addr, &m, sender.call(t.Context(), addr, &payload{message: m}))
+		sender.reportFailure(addr, &m, sender.call(t.Context(), addr, &payload{message: m}))
 		var line struct{ Level, Error, To, Kind string }
 		if log.Len() > 0 != warned {
 			t.Errorf("%s: logged %q", kind, &log)
@@ -169,25 +169,25 @@ func TestNewerAnswerIsRead(t *testing.T) {
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	addr := l.Addr().String()
-	if d, err := sender.AskStructure(t.Context(), addr); err != nil || d.Leaders[0] != "cn001" {
+	if d, err := sender.QueryStructure(t.Context(), addr); err != nil || d.Leaders[0] != "cn001" {
 		t.Errorf("structure: %+v, %v", d, err)
 	}
-	if d, err := sender.AskChange(t.Context(), addr, Change{}); err != nil || d.RoundsUsed != 1 || len(d.Evidence) != 1 || d.Evidence[0].Name != "cn003" {
+	if d, err := sender.QueryChange(t.Context(), addr, Change{}); err != nil || d.RoundsUsed != 1 || len(d.Evidence) != 1 || d.Evidence[0].Name != "cn003" {
 		t.Errorf("change: %+v, %v", d, err)
 	}
-	if d, err := sender.Ask(t.Context(), addr, OfNode); err != nil || d.Asked != 2 || len(d.Views) != 1 || d.Views[0].Epoch != 7 {
+	if d, err := sender.QueryViews(t.Context(), addr, OfNode); err != nil || d.Asked != 2 || len(d.Views) != 1 || d.Views[0].Epoch != 7 {
 		t.Errorf("held: %+v, %v", d, err)
 	}
 }
 
 // Releases 79ca8ad and a77cee4 reject a record with unknown fields, so the sender retries in their format.
-func TestOlderDaemonIsToldInItsForm(t *testing.T) {
+func TestOlderDaemonGetsOldFormat(t *testing.T) {
 	k := key.Generate()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	taken := make(chan string, 4)
 	older := &http.Server{TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		text, err := io.ReadAll(unpack(r.Body, r.Header.Get("Content-Encoding")))
+		text, err := io.ReadAll(decompress(r.Body, r.Header.Get("Content-Encoding")))
 		if err != nil || bytes.Contains(text, []byte(`"settled"`)) || bytes.Contains(text, []byte(`"lost"`)) || bytes.Contains(text, []byte(`"generation"`)) {
 			http.Error(w, `not a message: json: unknown field "generation"`, http.StatusBadRequest)
 			return
@@ -217,15 +217,15 @@ func TestOlderDaemonIsToldInItsForm(t *testing.T) {
 
 // Pushing and fetching announcements requires the cluster key. Every response, to any RPC, carries the time of the
 // server's newest announcement.
-func TestExpectedIsToldAndHeard(t *testing.T) {
+func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 	k := key.Generate()
 	server, addr, taken := serve(t, k)
 	at := time.UnixMilli(1_766_000_000_123)
-	known := &Expected{Heard: at, Said: []Said{{Nodes: "cn[001-004]", Expected: publish.Expected{Why: "DIMMs", Until: at.Add(time.Hour)}}}}
-	server.Expected, server.Heard = func() *Expected { return known }, func() time.Time { return at }
-	var told *Expected
-	server.TakeExpected = func(_ context.Context, of Scope, all *Expected) (*publish.VerifyDocument, error) {
-		if told = all; of == OfCluster {
+	known := &Announcements{LastAnnounced: at, Down: []Announcement{{Nodes: "cn[001-004]", Expected: publish.Expected{Why: "DIMMs", Until: at.Add(time.Hour)}}}}
+	server.Announcements, server.LastAnnounced = func() *Announcements { return known }, func() time.Time { return at }
+	var received *Announcements
+	server.SpreadAnnouncements = func(_ context.Context, of Scope, all *Announcements) (*publish.VerifyDocument, error) {
+		if received = all; of == OfCluster {
 			return nil, errors.New("in no group yet")
 		}
 		return &publish.VerifyDocument{Silent: []string{"cn009"}}, nil
@@ -233,18 +233,18 @@ func TestExpectedIsToldAndHeard(t *testing.T) {
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	heard := make(chan time.Time, 9)
-	sender.Heard = func(from string, at time.Time) {
+	sender.OnAnnounced = func(from string, at time.Time) {
 		if from == addr {
 			heard <- at
 		}
 	}
-	if got, err := sender.AskExpected(t.Context(), addr); err != nil || !cmp.Equal(got, known) {
+	if got, err := sender.FetchAnnouncements(t.Context(), addr); err != nil || !cmp.Equal(got, known) {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if d, err := sender.TellExpected(t.Context(), addr, OfGroup, known); err != nil || !cmp.Equal(told, known) || len(d.Silent) != 1 {
-		t.Errorf("the server received %+v; the client got %+v, %v", told, d, err)
+	if d, err := sender.PushAnnouncements(t.Context(), addr, OfGroup, known); err != nil || !cmp.Equal(received, known) || len(d.Silent) != 1 {
+		t.Errorf("the server received %+v; the client got %+v, %v", received, d, err)
 	}
-	if _, err := sender.TellExpected(t.Context(), addr, OfCluster, known); err == nil || !strings.Contains(err.Error(), "in no group yet") {
+	if _, err := sender.PushAnnouncements(t.Context(), addr, OfCluster, known); err == nil || !strings.Contains(err.Error(), "in no group yet") {
 		t.Errorf("got %v, want the server's error", err)
 	}
 	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})

@@ -57,7 +57,7 @@ func topicOf(p *payload) topic {
 }
 
 func isLargeContent(m *control.Message) bool {
-	return m.Content != nil && (m.Content.Parts > 1 || len(m.Content.Body) >= packMin)
+	return m.Content != nil && (m.Content.Parts > 1 || len(m.Content.Body) >= compressMin)
 }
 
 // isComplete reports whether all parts of the transfer have been added.

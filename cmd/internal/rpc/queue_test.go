@@ -24,7 +24,7 @@ func content(level uint8, seq uint64, parts, size int) (all []control.Message) {
 
 func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
 	type messages = []control.Message
-	large := func(seq uint64) messages { return content(1, seq, 2, packMin) }
+	large := func(seq uint64) messages { return content(1, seq, 2, compressMin) }
 	roster := func(level uint8, group uint16, epoch uint64) messages {
 		return messages{{Kind: control.MessageRoster, Level: level, Group: group, Epoch: epoch, Roster: &control.Roster{}}}
 	}
@@ -48,7 +48,7 @@ func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
 		"newer full view":        {sent: []messages{large(1), large(2)}, want: []int{1}},
 		"repeated full view":     {sent: []messages{large(1), large(1)}, want: []int{0}},
 		"full view in flight":    {sent: []messages{large(1), large(1), large(2), large(3)}, inFlight: true, want: []int{0, 3}},
-		"view and group state":   {sent: []messages{large(1), content(0, 1, 2, packMin)}, want: []int{0, 1}},
+		"view and group state":   {sent: []messages{large(1), content(0, 1, 2, compressMin)}, want: []int{0, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var q queue
@@ -82,7 +82,7 @@ func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
 func TestFailureDropsRemainingPartsAndStaleMessages(t *testing.T) {
 	var q queue
 	now := time.Now()
-	for _, m := range content(1, 1, 3, packMin) {
+	for _, m := range content(1, 1, 3, compressMin) {
 		q.add(&payload{message: m}, now)
 	}
 	fresh := &payload{message: control.Message{Kind: control.MessageLeave}}
@@ -141,7 +141,7 @@ func TestSharedContentIsEncodedOnce(t *testing.T) {
 	var cache payloads
 	bodies := map[*byte]bool{}
 	for range control.Slots { // each receiver's request produces an equal copy
-		for _, m := range content(1, 1, 3, packMin) {
+		for _, m := range content(1, 1, 3, compressMin) {
 			p := cache.of(&m)
 			if _, err := p.request(t.Context(), "a:1"); err != nil {
 				t.Fatal(err)

@@ -25,13 +25,13 @@ const (
 )
 
 // railTableMax is the maximum number of peers in a railTable. A full table is cleared.
-const waysMax = 1 << 16
+const railTableMax = 1 << 16
 
 // railTable maps the RPC address of each multi-rail peer to its addresses on all rails. The address that worked last
 // comes first.
-type ways struct {
-	mu sync.Mutex
-	of map[string][]string
+type railTable struct {
+	mu        sync.Mutex
+	byAddress map[string][]string
 
 	local net.Addr // the source of all connections; nil lets the kernel choose
 
@@ -40,7 +40,7 @@ type ways struct {
 
 // add records the rails of a peer. If the peer's RPC address is on its first rail, the peer listens on the same port on
 // every rail. Otherwise the address was configured explicitly and is the only one.
-func (w *ways) know(p *control.Peer) {
+func (w *railTable) add(p *control.Peer) {
 	at, err := netip.ParseAddrPort(p.RPC)
 	if err != nil || len(p.Rails) < 2 || p.Rails[0].UDP.Addr() != at.Addr() {
 		return
@@ -53,23 +53,23 @@ func (w *ways) know(p *control.Peer) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.of == nil || len(w.of) >= waysMax {
-		w.of = map[string][]string{}
+	if w.byAddress == nil || len(w.byAddress) >= railTableMax {
+		w.byAddress = map[string][]string{}
 	}
-	if known := w.of[p.RPC]; !sameWays(known, all) {
-		w.of[p.RPC] = all
+	if known := w.byAddress[p.RPC]; !sameAddresses(known, all) {
+		w.byAddress[p.RPC] = all
 	}
 }
 
 // sameAddresses reports whether a and b contain the same addresses, in any order.
-func sameWays(a, b []string) bool {
+func sameAddresses(a, b []string) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(s string) bool { return !slices.Contains(b, s) })
 }
 
-func (w *ways) to(address string) []string {
+func (w *railTable) addresses(address string) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if all := w.of[address]; all != nil {
+	if all := w.byAddress[address]; all != nil {
 		return slices.Clone(all)
 	}
 	return []string{address}
@@ -77,42 +77,42 @@ func (w *ways) to(address string) []string {
 
 // anyMultiRail reports whether any peer is known to have several rails. If so, other peers may turn out to have several
 // too.
-func (w *ways) any() bool {
+func (w *railTable) anyMultiRail() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.of) > 0
+	return len(w.byAddress) > 0
 }
 
-func (w *ways) several(address string) bool { return len(w.to(address)) > 1 }
+func (w *railTable) isMultiRail(address string) bool { return len(w.addresses(address)) > 1 }
 
 // prefer moves the address that has just worked to the front of a peer's list.
-func (w *ways) prefer(address, way string) {
+func (w *railTable) prefer(address, railAddress string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if all := w.of[address]; all != nil && all[0] != way {
-		rest := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == way })
-		w.of[address] = append([]string{way}, rest...)
+	if all := w.byAddress[address]; all != nil && all[0] != railAddress {
+		rest := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == railAddress })
+		w.byAddress[address] = append([]string{railAddress}, rest...)
 	}
 }
 
 // dial tries the peer's addresses in order and returns the first connection that succeeds.
-func (w *ways) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (w *railTable) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var errs []error
 	all, err := w.resolve(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	for i, way := range all {
+	for i, railAddress := range all {
 		d := net.Dialer{Timeout: dialTimeout, LocalAddr: w.local}
-		if w.any() {
-			d.Control = noticeStalls
+		if w.anyMultiRail() {
+			d.Control = setUserTimeout
 		}
 		if i < len(all)-1 {
 			d.Timeout = tryTimeout
 		}
-		c, err := d.DialContext(ctx, network, way)
+		c, err := d.DialContext(ctx, network, railAddress)
 		if err == nil {
-			w.prefer(address, way)
+			w.prefer(address, railAddress)
 			return c, nil
 		}
 		errs = append(errs, err)
@@ -121,7 +121,7 @@ func (w *ways) dial(ctx context.Context, network, address string) (net.Conn, err
 }
 
 // setUserTimeout sets TCP_USER_TIMEOUT, so that a connection fails soon after its rail does.
-func noticeStalls(_, _ string, c syscall.RawConn) error {
+func setUserTimeout(_, _ string, c syscall.RawConn) error {
 	var err error
 	if e := c.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stallTimeout.Milliseconds()))

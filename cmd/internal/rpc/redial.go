@@ -12,7 +12,7 @@ import (
 const lostAfter = 50 * time.Millisecond
 
 // errPeerIsBack cancels a connection attempt that is considered lost.
-var errBack = errors.New("the peer is reachable again")
+var errPeerIsBack = errors.New("the peer is reachable again")
 
 // attempts tracks the connection attempts in progress, so that they can be restarted. TCP waits a second before it
 // retransmits a SYN that a dead host ignored. All messages to that host wait behind the attempt, including those that
@@ -34,7 +34,7 @@ func (a *attempts) connect(ctx context.Context, address string, try func(context
 	done := a.begin(address, &attempt{time.Now(), end})
 	c, err := try(first)
 	done()
-	if err != nil && errors.Is(context.Cause(first), errBack) {
+	if err != nil && errors.Is(context.Cause(first), errPeerIsBack) {
 		return try(ctx)
 	}
 	return c, err
@@ -58,10 +58,10 @@ func (a *attempts) begin(address string, one *attempt) (done func()) {
 
 // peerIsUp records that the daemon at address has sent a message. It cancels a pending attempt that is at least
 // lostAfter old.
-func (a *attempts) calledBy(address string, now time.Time) {
+func (a *attempts) peerIsUp(address string, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if one := a.to[address]; one != nil && now.Sub(one.began) >= lostAfter {
-		one.end(errBack)
+		one.end(errPeerIsBack)
 	}
 }

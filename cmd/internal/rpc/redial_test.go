@@ -10,7 +10,7 @@ import (
 
 // A connection attempt without an answer restarts as soon as that peer sends a message. An attempt that has just begun
 // does not restart, and neither does an attempt to another peer.
-func TestConnectsAnewToWhoCalls(t *testing.T) {
+func TestDialRestartsWhenPeerReturns(t *testing.T) {
 	unanswered := errors.New("no answer")
 	for _, c := range []struct {
 		caller string
@@ -25,7 +25,7 @@ func TestConnectsAnewToWhoCalls(t *testing.T) {
 		began, tries := time.Now(), 0
 		_, err := a.connect(t.Context(), "a:1", func(ctx context.Context) (net.Conn, error) {
 			tries++
-			a.calledBy(c.caller, began.Add(c.after))
+			a.peerIsUp(c.caller, began.Add(c.after))
 			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			}

@@ -7,8 +7,8 @@ import (
 
 // resolve returns the addresses at which a daemon is tried, in order. A host name is resolved here rather than by the
 // dialer, whose timeout is shorter than the delay that one dead name server causes.
-func (w *ways) resolve(ctx context.Context, address string) ([]string, error) {
-	all := w.to(address)
+func (w *railTable) resolve(ctx context.Context, address string) ([]string, error) {
+	all := w.addresses(address)
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || len(all) > 1 { // the addresses of several rails are numeric
 		return all, nil

@@ -19,7 +19,7 @@ func TestDialWithDeadNameServer(t *testing.T) {
 	defer l.Close()
 	_, port, err := net.SplitHostPort(l.Addr().String())
 	must.Do(t, err)
-	var w ways
+	var w railTable
 	w.names.Source = func(ctx context.Context, _ string) ([]netip.Addr, error) {
 		time.Sleep(dialTimeout * 3 / 2)
 		return []netip.Addr{netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("127.0.0.1")}, ctx.Err()

@@ -19,7 +19,7 @@ import (
 
 const (
 	sendTimeout  = 5 * time.Second // for one message, including its connection
-	complaintMax = 256             // bytes of an error text from another daemon
+	errorTextMax = 256             // bytes of an error text from another daemon
 )
 
 // Sender sends messages without a guarantee of delivery. Each destination has its own queue and goroutine, so a dead or
@@ -27,27 +27,27 @@ const (
 type Sender struct {
 	// OnAnnounced is called for each response, with the time of the newest maintenance announcement that the peer
 	// knows. It may be nil, and must be set before the first RPC.
-	Heard func(from string, at time.Time)
+	OnAnnounced func(from string, at time.Time)
 
 	// Deliver receives the answers that arrive in the HTTP response to a join, like Server.Deliver. It must be set
 	// before the first RPC. If it is nil, the sender does not ask for such answers.
-	Take func(m control.Message, processed func()) error
+	Deliver func(m control.Message, processed func()) error
 
-	identity *Identity
-	client   http.Client
-	lasting  http.Client // for messages to peers with a persistent connection
-	replying http.Client // for low-priority replies, so that their connections evict no others
-	standing standing
-	context  context.Context
-	cancel   context.CancelFunc
-	log      zerolog.Logger
-	done     sync.WaitGroup
-	ways     ways
-	peers    peers
-	attempts attempts
-	payloads payloads
-	failing  failing
-	deaf     failing // the peers that report that they cannot connect to this daemon
+	identity         *Identity
+	client           http.Client
+	persistentClient http.Client // for messages to peers with a persistent connection
+	replyClient      http.Client // for low-priority replies, so that their connections evict no others
+	persistent       persistentPeers
+	context          context.Context
+	cancel           context.CancelFunc
+	log              zerolog.Logger
+	done             sync.WaitGroup
+	rails            railTable
+	peers            peers
+	attempts         attempts
+	payloads         payloads
+	failing          failureTable
+	inboundFailures  failureTable // the peers that report that they cannot connect to this daemon
 
 	gate, replyGate sync.Mutex // see gatedConn
 	replyRate       rateLimit
@@ -71,19 +71,19 @@ func NewSender(id *Identity, log zerolog.Logger) *Sender {
 		log:      log.Sample(&zerolog.LevelSampler{WarnSampler: &zerolog.BurstSampler{Burst: 5, Period: time.Minute}}),
 		joins:    map[string]*openJoin{},
 	}
-	s.client, s.lasting = s.newClient(keepAlive, idleMax), s.newClient(standingFor, idleMax)
-	s.replying = s.newClient(keepAlive, replyIdleMax)
+	s.client, s.persistentClient = s.newClient(idleClientTimeout, idleMax), s.newClient(persistentFor, idleMax)
+	s.replyClient = s.newClient(idleClientTimeout, replyIdleMax)
 	return s
 }
 
 // AddPeer records the rails of a peer. If the peer's RPC address does not answer, the sender tries its other rails.
-func (s *Sender) Know(p *control.Peer) { s.ways.know(p) }
+func (s *Sender) AddPeer(p *control.Peer) { s.rails.add(p) }
 
 // ReceivedFrom must be called when a message from p arrives. It records p's rails like AddPeer. Because p is evidently
 // up, it also ends the backoff for p and restarts a stale connection attempt.
-func (s *Sender) CalledBy(p *control.Peer) {
-	s.Know(p)
-	s.attempts.calledBy(p.RPC, time.Now())
+func (s *Sender) ReceivedFrom(p *control.Peer) {
+	s.AddPeer(p)
+	s.attempts.peerIsUp(p.RPC, time.Now())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if box := s.outboxes.find(p.RPC); box != nil {
@@ -94,8 +94,8 @@ func (s *Sender) CalledBy(p *control.Peer) {
 // Reconnect closes all idle connections. Call it after the keys or the local addresses have changed.
 func (s *Sender) Reconnect() {
 	s.client.CloseIdleConnections()
-	s.lasting.CloseIdleConnections()
-	s.replying.CloseIdleConnections()
+	s.persistentClient.CloseIdleConnections()
+	s.replyClient.CloseIdleConnections()
 }
 
 // Counts returns the numbers of delivered and undelivered messages.
@@ -116,7 +116,7 @@ func (s *Sender) Send(l control.Envelope) {
 	s.failed.Add(uint64(evicted + dropped))
 	if !box.running {
 		box.running = true
-		s.done.Go(func() { s.deliver(box) })
+		s.done.Go(func() { s.drain(box) })
 	}
 }
 
@@ -127,7 +127,7 @@ func (s *Sender) isLowPriorityReply(to string, m *control.Message) bool {
 }
 
 // Flush waits until every queued message has been delivered or has failed.
-func (s *Sender) Finish() { s.done.Wait() }
+func (s *Sender) Flush() { s.done.Wait() }
 
 // Close drops all queued messages and cancels the RPCs in progress.
 func (s *Sender) Close() {
@@ -139,7 +139,7 @@ func (s *Sender) Close() {
 }
 
 // drain sends the messages of one outbox until it is empty or evicted.
-func (s *Sender) deliver(box *outbox) {
+func (s *Sender) drain(box *outbox) {
 	for {
 		p, wait := s.next(box)
 		switch {
@@ -177,20 +177,20 @@ func (s *Sender) next(box *outbox) (p *payload, wait time.Duration) {
 // attempt sends one message and records the result.
 func (s *Sender) attempt(box *outbox, p *payload) {
 	err := s.call(box.ctx, box.to, p)
-	if isNetworkError(err) && s.ways.several(box.to) { // the connection may have used a rail that has died
+	if isNetworkError(err) && s.rails.isMultiRail(box.to) { // the connection may have used a rail that has died
 		err = s.call(box.ctx, box.to, p)
 	}
 	s.mu.Lock()
 	dropped := box.end(err, time.Now())
 	s.mu.Unlock()
 	if err == nil {
-		s.failing.note(box.to, nil)
+		s.failing.record(box.to, nil)
 		s.sent.Add(1)
 		return
 	}
 	s.failed.Add(uint64(1 + dropped))
 	if box.ctx.Err() == nil && !errors.Is(err, errOverloaded) { // otherwise the destination is not at fault
-		s.complain(box.to, &p.message, err)
+		s.reportFailure(box.to, &p.message, err)
 	}
 }
 
@@ -201,17 +201,17 @@ func isNetworkError(err error) bool {
 }
 
 // rejectedError is the response of a peer that rejected a message.
-type notTaken struct {
+type rejectedError struct {
 	to, why string
 	status  int
 }
 
-func (e *notTaken) Error() string {
+func (e *rejectedError) Error() string {
 	return fmt.Sprintf("RPC to %s: %d %s: %s", e.to, e.status, http.StatusText(e.status), e.why)
 }
 
 // reportFailure records and logs a message that was not delivered.
-func (s *Sender) complain(to string, m *control.Message, err error) {
+func (s *Sender) reportFailure(to string, m *control.Message, err error) {
 	level := zerolog.DebugLevel
 	err, wrong := explain(err)
 	if wrong {
@@ -220,7 +220,7 @@ func (s *Sender) complain(to string, m *control.Message, err error) {
 	if s.peers.hasAddress(to) {
 		s.failing.makeRoom(to)
 	}
-	s.failing.note(to, err)
+	s.failing.record(to, err)
 	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
 }
 
@@ -235,7 +235,7 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	if err != nil {
 		return err
 	}
-	inline := p.message.Kind == control.MessageJoin && s.Take != nil
+	inline := p.message.Kind == control.MessageJoin && s.Deliver != nil
 	if inline {
 		r.Header.Set(inlineHeader, "1")
 	}
@@ -244,15 +244,15 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 		return err // The error already names the method and the address.
 	}
 	defer answer.Body.Close()
-	s.heedBack(to, answer)
+	s.readUnreachedHeader(to, answer)
 	switch {
 	case answer.StatusCode == http.StatusNoContent:
 		return nil
 	case answer.StatusCode == http.StatusOK && inline:
-		return s.takeInline(to, answer)
+		return s.deliverInline(to, answer)
 	}
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, complaintMax))
-	return &notTaken{to, string(bytes.TrimSpace(text)), answer.StatusCode}
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, errorTextMax))
+	return &rejectedError{to, string(bytes.TrimSpace(text)), answer.StatusCode}
 }
 
 // route chooses the connection pool for a message, and the purpose of a connection that has to be opened for it.
@@ -262,10 +262,10 @@ func (s *Sender) route(to string, m *control.Message) (*http.Client, purpose) {
 		why = forRequest
 	}
 	switch {
-	case s.standing.has(to, time.Now()):
-		return &s.lasting, forPriority
+	case s.persistent.has(to, time.Now()):
+		return &s.persistentClient, forPriority
 	case s.isLowPriorityReply(to, m):
-		return &s.replying, forReply
+		return &s.replyClient, forReply
 	}
 	return &s.client, why
 }

@@ -41,7 +41,7 @@ func TestLargestContentArrives(t *testing.T) {
 	}
 }
 
-func TestLongMessagesArePacked(t *testing.T) {
+func TestLargeMessagesAreCompressed(t *testing.T) {
 	k := key.Generate()
 	_, addr, taken := serve(t, k)
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
@@ -56,42 +56,42 @@ func TestLongMessagesArePacked(t *testing.T) {
 		t.Error("a different roster arrived")
 	}
 	body := []byte(strings.Repeat("cn001 ", 2000))
-	if b, packed := pack(body); !packed || len(b) > len(body)/10 {
+	if b, compressed := compress(body); !compressed || len(b) > len(body)/10 {
 		t.Errorf("%d bytes became %d", len(body), len(b))
 	}
-	if b, packed := pack(body[:100]); packed || len(b) != 100 {
+	if b, compressed := compress(body[:100]); compressed || len(b) != 100 {
 		t.Error("a short message was compressed")
 	}
 }
 
 // Decompression stops at the message size limit, however far the input would expand.
-func TestUnpackStops(t *testing.T) {
+func TestDecompressStopsAtSizeLimit(t *testing.T) {
 	var bomb bytes.Buffer
 	z := gzip.NewWriter(&bomb)
 	for range 64 {
 		z.Write(make([]byte, control.MessageMax))
 	}
 	z.Close()
-	n, err := io.Copy(io.Discard, unpack(&bomb, "gzip"))
-	if !errors.Is(err, errLarge) || n > control.MessageMax+1 {
+	n, err := io.Copy(io.Discard, decompress(&bomb, "gzip"))
+	if !errors.Is(err, errTooLarge) || n > control.MessageMax+1 {
 		t.Errorf("decompressed %d bytes, error %v", n, err)
 	}
 	for _, bad := range []string{"", "not compressed at all"} {
-		if _, err := io.ReadAll(unpack(strings.NewReader(bad), "gzip")); err == nil {
+		if _, err := io.ReadAll(decompress(strings.NewReader(bad), "gzip")); err == nil {
 			t.Errorf("%q was decompressed without an error", bad)
 		}
 	}
-	if b, err := io.ReadAll(unpack(strings.NewReader("plain"), "")); err != nil || string(b) != "plain" {
+	if b, err := io.ReadAll(decompress(strings.NewReader("plain"), "")); err != nil || string(b) != "plain" {
 		t.Errorf("plain: %q, %v", b, err)
 	}
 }
 
-func FuzzUnpack(f *testing.F) {
-	b, _ := pack([]byte(strings.Repeat("seed ", packMin)))
+func FuzzDecompress(f *testing.F) {
+	b, _ := compress([]byte(strings.Repeat("seed ", compressMin)))
 	f.Add(b)
 	f.Add([]byte{0x1f, 0x8b})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if n, _ := io.Copy(io.Discard, unpack(bytes.NewReader(b), "gzip")); n > control.MessageMax+1 {
+		if n, _ := io.Copy(io.Discard, decompress(bytes.NewReader(b), "gzip")); n > control.MessageMax+1 {
 			t.Errorf("decompressed %d bytes", n)
 		}
 	})

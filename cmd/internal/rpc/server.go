@@ -27,21 +27,21 @@ const Path = "/rpc/v1/message"
 // These limits bound the resources that a client can use.
 const (
 	headerMax   = 4 << 10
-	readTimeout = 5 * time.Second // for the header and the body of a request
-	idleTimeout = 2 * standingFor // longer than the time for which a client keeps a persistent connection
+	readTimeout = 5 * time.Second   // for the header and the body of a request
+	idleTimeout = 2 * persistentFor // longer than the time for which a client keeps a persistent connection
 )
 
 // Server receives messages and answers queries from other daemons. Its function fields supply the answers.
 type Server struct {
 	Cluster  string
 	Identity *Identity
-	Held     func(context.Context, Scope) (*publish.VerifyDocument, error)
+	Views    func(context.Context, Scope) (*publish.VerifyDocument, error)
 	// Change returns the event for a view change that this node led.
-	Led func(context.Context, Change) (*publish.EventDocument, error)
+	Change func(context.Context, Change) (*publish.EventDocument, error)
 	// Structure returns the group leaders and the top-level voters, if this node knows them.
 	Structure func() (*publish.Structure, error)
 	// MemberTimes returns the times at which nodes joined and left.
-	Since func() (*Since, error)
+	MemberTimes func() (*MemberTimes, error)
 	// Machines returns the status of the VMs in a scope.
 	Machines func(context.Context, Scope) []publish.MachineReport
 	// Bridge returns this host's addresses on the VM bridge.
@@ -50,14 +50,14 @@ type Server struct {
 	Console func(context.Context, string) (io.ReadWriteCloser, error)
 	Disks   publish.DiskManager // the retained disks of this host
 	// LastError returns why RPCs to an address fail, or "" if they do not.
-	Unreached func(address string) (why string)
+	LastError func(address string) (why string)
 	// ConnectBack opens a persistent connection to a peer that has requested one.
-	KeepBack func(address string)
-	Log      zerolog.Logger
+	ConnectBack func(address string)
+	Log         zerolog.Logger
 
 	// Deliver passes a message to the daemon and must not block. Its error is returned to the client. If it returns
 	// nil, the daemon must call processed once, after it has sent the messages that this one causes.
-	Take func(m control.Message, processed func()) error
+	Deliver func(m control.Message, processed func()) error
 
 	// Sender is the sender of the same daemon. It knows which hosts have priority, and supplies the answers to joins. If
 	// it is nil, no host has priority by its address and all answers are sent as separate messages.
@@ -65,23 +65,23 @@ type Server struct {
 
 	// Announcements returns all known maintenance announcements, and LastAnnounced returns the time of the newest.
 	// SpreadAnnouncements merges a peer's announcements and forwards them to a scope.
-	Expected     func() *Expected
-	Heard        func() time.Time
-	TakeExpected func(context.Context, Scope, *Expected) (*publish.VerifyDocument, error)
+	Announcements       func() *Announcements
+	LastAnnounced       func() time.Time
+	SpreadAnnouncements func(context.Context, Scope, *Announcements) (*publish.VerifyDocument, error)
 
-	inbound inbound
-	rate    rateLimit  // of low-priority handshakes
-	gate    sync.Mutex // for low-priority handshakes; see gatedConn
-	taken   atomic.Uint64
-	refused atomic.Uint64
+	inbound  inbound
+	rate     rateLimit  // of low-priority handshakes
+	gate     sync.Mutex // for low-priority handshakes; see gatedConn
+	accepted atomic.Uint64
+	rejected atomic.Uint64
 }
 
 // Counts returns the number of accepted messages and the number of rejected RPCs, including failed TLS handshakes.
-func (s *Server) Counts() (taken, refused uint64) { return s.taken.Load(), s.refused.Load() }
+func (s *Server) Counts() (taken, refused uint64) { return s.accepted.Load(), s.rejected.Load() }
 
 // Listen opens a TCP listener for RPCs.
 func Listen(addr string) (net.Listener, error) {
-	l, err := (&net.ListenConfig{Control: sleepThroughKnocks}).Listen(context.Background(), "tcp", addr)
+	l, err := (&net.ListenConfig{Control: deferAccept}).Listen(context.Background(), "tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("listen for RPCs: %w; stop the program that uses the port (see ss -ltnp), or change the rpc setting", err)
 	}
@@ -120,35 +120,35 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+Path, func(w http.ResponseWriter, r *http.Request) {
-		if code, err := s.message(w, r); err != nil {
-			s.refused.Add(1)
+		if code, err := s.serveMessage(w, r); err != nil {
+			s.rejected.Add(1)
 			http.Error(w, err.Error(), code)
 		}
 	})
-	mux.HandleFunc("GET "+HeldPath, s.known(s.held))
-	mux.HandleFunc("GET "+ChangePath, s.known(s.change))
-	mux.HandleFunc("GET "+StructurePath, s.known(s.structure))
-	mux.HandleFunc("GET "+SincePath, s.known(s.since))
-	mux.HandleFunc("GET "+MachinesPath, s.known(s.machines))
-	mux.HandleFunc("GET "+BridgePath, s.known(s.bridge))
-	mux.HandleFunc("GET "+DisksPath, s.known(s.disks))
-	mux.HandleFunc("POST "+DisksPath, s.known(s.changeDisk))
-	mux.HandleFunc("GET "+ConsolePath, s.known(s.console))
-	mux.HandleFunc("GET "+ExpectedPath, s.known(s.expected))
-	mux.HandleFunc("POST "+ExpectedPath, s.known(s.tellExpected))
-	return s.touched(s.telling(mux))
+	mux.HandleFunc("GET "+HeldPath, s.authenticated(s.serveViews))
+	mux.HandleFunc("GET "+ChangePath, s.authenticated(s.serveChange))
+	mux.HandleFunc("GET "+StructurePath, s.authenticated(s.serveStructure))
+	mux.HandleFunc("GET "+SincePath, s.authenticated(s.serveMemberTimes))
+	mux.HandleFunc("GET "+MachinesPath, s.authenticated(s.serveMachines))
+	mux.HandleFunc("GET "+BridgePath, s.authenticated(s.serveBridge))
+	mux.HandleFunc("GET "+DisksPath, s.authenticated(s.serveDisks))
+	mux.HandleFunc("POST "+DisksPath, s.authenticated(s.serveChangeDisk))
+	mux.HandleFunc("GET "+ConsolePath, s.authenticated(s.serveConsole))
+	mux.HandleFunc("GET "+ExpectedPath, s.authenticated(s.serveAnnouncements))
+	mux.HandleFunc("POST "+ExpectedPath, s.authenticated(s.receiveAnnouncements))
+	return s.withKeepAlive(s.withAnnouncedHeader(mux))
 }
 
-func (s *Server) message(w http.ResponseWriter, r *http.Request) (code int, err error) {
+func (s *Server) serveMessage(w http.ResponseWriter, r *http.Request) (code int, err error) {
 	peer, err := s.Identity.peerName(r.TLS)
 	if err != nil {
 		w.Header().Set("Connection", "close")
 		return http.StatusForbidden, err
 	}
-	m, err := decode(unpack(http.MaxBytesReader(w, r.Body, control.MessageMax), r.Header.Get("Content-Encoding")))
+	m, err := decode(decompress(http.MaxBytesReader(w, r.Body, control.MessageMax), r.Header.Get("Content-Encoding")))
 	var large *http.MaxBytesError
 	switch {
-	case errors.As(err, &large), errors.Is(err, errLarge):
+	case errors.As(err, &large), errors.Is(err, errTooLarge):
 		return http.StatusRequestEntityTooLarge, fmt.Errorf("the message is larger than %d bytes", control.MessageMax)
 	case err != nil:
 		return http.StatusBadRequest, err
@@ -157,15 +157,15 @@ func (s *Server) message(w http.ResponseWriter, r *http.Request) (code int, err 
 	case m.From.Name != peer:
 		return http.StatusForbidden, fmt.Errorf("the message is from %s, but the certificate belongs to %s", m.From.Name, peer)
 	}
-	s.tellBack(w, m.From.RPC)
+	s.setUnreachedHeader(w, m.From.RPC)
 	if !Deferrable(&m) {
 		s.promote(r)
 	}
-	answer, err := s.take(r, m)
+	answer, err := s.deliver(r, m)
 	if err != nil {
 		return http.StatusServiceUnavailable, err
 	}
-	s.taken.Add(1)
+	s.accepted.Add(1)
 	if answer != nil {
 		reply(w, answer)
 	} else {

@@ -42,7 +42,7 @@ func serve(t *testing.T, k key.Key) (*Server, string, <-chan control.Message) {
 	s := &Server{
 		Cluster:  "tofu",
 		Identity: identity(t, k, "tofu", "cn001"),
-		Take:     func(m control.Message, _ func()) error { taken <- m; return nil },
+		Deliver:  func(m control.Message, _ func()) error { taken <- m; return nil },
 		Log:      zerolog.Nop(),
 	}
 	l, err := Listen("127.0.0.1:0")
@@ -103,18 +103,18 @@ func TestAnotherRailIsTried(t *testing.T) {
 			id := identity(t, k, "tofu", "cn002")
 			sender := NewSender(id, zerolog.Nop())
 			defer sender.Close()
-			sender.Know(&p)
+			sender.AddPeer(&p)
 			conn, err := sender.dial(t.Context(), "tcp", dead.String())
 			if (err == nil) != c.want {
 				t.Fatalf("RPC to %s: %v", dead, err)
 			}
 			if err == nil {
 				conn.Close()
-				if got := sender.ways.to(dead.String()); got[0] != addr {
+				if got := sender.rails.addresses(dead.String()); got[0] != addr {
 					t.Errorf("next dial order is %v, want %s first", got, addr)
 				}
-				sender.Know(&p)
-				if got := sender.ways.to(dead.String()); got[0] != addr {
+				sender.AddPeer(&p)
+				if got := sender.rails.addresses(dead.String()); got[0] != addr {
 					t.Errorf("AddPeer reset the dial order to %v", got)
 				}
 			}
@@ -122,7 +122,7 @@ func TestAnotherRailIsTried(t *testing.T) {
 	}
 }
 
-func TestWithoutTheKeyNobodyGetsIn(t *testing.T) {
+func TestPeerWithoutKeyIsRejected(t *testing.T) {
 	k := key.Generate()
 	for name, id := range map[string]*Identity{
 		"another key":     identity(t, key.Generate(), "tofu", "cn002"),
@@ -142,7 +142,7 @@ func TestWithoutTheKeyNobodyGetsIn(t *testing.T) {
 			if _, err := post(blind, "https://"+addr+Path, m); err == nil {
 				t.Error("the server answered a client without the key")
 			}
-			refusals(t, server, 2)
+			awaitRejections(t, server, 2)
 			if len(taken) != 0 {
 				t.Error("the server accepted a message")
 			}
@@ -168,7 +168,7 @@ func TestOnlyMutualTLS13(t *testing.T) {
 	if _, err := post(old, "https://"+addr+Path, hello("cn002")); err == nil {
 		t.Error("TLS 1.2 was answered")
 	}
-	refusals(t, server, 3)
+	awaitRejections(t, server, 3)
 	if len(taken) != 0 {
 		t.Error("the server accepted a message")
 	}
@@ -214,10 +214,10 @@ func TestBadMessagesAreRefused(t *testing.T) {
 	}
 }
 
-func TestBusyServerSaysSo(t *testing.T) {
+func TestBusyServerReturnsUnavailable(t *testing.T) {
 	k := key.Generate()
 	id := identity(t, k, "tofu", "cn002")
-	s := &Server{Cluster: "tofu", Identity: id, Take: func(control.Message, func()) error { return errors.New("try again") }, Log: zerolog.Nop()}
+	s := &Server{Cluster: "tofu", Identity: id, Deliver: func(control.Message, func()) error { return errors.New("try again") }, Log: zerolog.Nop()}
 	r := httptest.NewRequest("POST", Path, bytes.NewReader([]byte(join(hello("cn002")))))
 	r.TLS = verified(t, id)
 	w := httptest.NewRecorder()
@@ -264,7 +264,7 @@ func FuzzMessage(f *testing.F) {
 	peer := verified(f, id)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var took *control.Message
-		s := &Server{Cluster: "tofu", Identity: id, Take: func(m control.Message, _ func()) error { took = &m; return nil }, Log: zerolog.Nop()}
+		s := &Server{Cluster: "tofu", Identity: id, Deliver: func(m control.Message, _ func()) error { took = &m; return nil }, Log: zerolog.Nop()}
 		r := httptest.NewRequest("POST", Path, bytes.NewReader(body))
 		r.TLS = peer
 		w := httptest.NewRecorder()
@@ -329,7 +329,7 @@ func join(messages ...control.Message) string {
 
 // awaitRejections waits until the server has counted n rejections. The server counts a rejection after the client has
 // seen it.
-func refusals(t *testing.T, s *Server, n uint64) {
+func awaitRejections(t *testing.T, s *Server, n uint64) {
 	t.Helper()
 	end := time.Now().Add(time.Minute)
 	for {
@@ -358,12 +358,12 @@ func TestFailingAddresses(t *testing.T) {
 	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || !strings.Contains(l[0].Why, "connection refused") || strings.Contains(l[0].Why, "https:") {
 		t.Fatalf("Failing() = %+v", l)
 	}
-	sender.failing.note(address, nil)
+	sender.failing.record(address, nil)
 	if l := sender.Failing(); len(l) != 0 {
 		t.Errorf("after a success, Failing() = %+v", l)
 	}
 	for i := range 2 * failingMax {
-		sender.failing.note(string(rune('a'+i)), net.ErrClosed)
+		sender.failing.record(string(rune('a'+i)), net.ErrClosed)
 	}
 	if n := len(sender.Failing()); n != failingMax {
 		t.Errorf("%d addresses, want at most %d", n, failingMax)
@@ -371,11 +371,11 @@ func TestFailingAddresses(t *testing.T) {
 }
 
 // The response to a message reports that the receiver cannot connect back to the sender, for as long as that is true.
-func TestDeafDaemon(t *testing.T) {
+func TestInboundFailureIsReported(t *testing.T) {
 	k := key.Generate()
 	server, address, _ := serve(t, k)
 	m, why := hello("cn002"), "dial tcp:\nconnection refused"
-	server.Unreached = func(of string) string {
+	server.LastError = func(of string) string {
 		if of != m.From.RPC {
 			t.Errorf("the server looked up the address %q", of)
 		}
@@ -384,14 +384,14 @@ func TestDeafDaemon(t *testing.T) {
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	sender.Send(control.Envelope{To: address, Message: m})
-	sender.Finish()
-	if l := sender.Deaf(); len(l) != 1 || l[0].Address != address || l[0].Why != "dial tcp: connection refused" {
+	sender.Flush()
+	if l := sender.InboundFailures(); len(l) != 1 || l[0].Address != address || l[0].Why != "dial tcp: connection refused" {
 		t.Errorf("InboundFailures() = %+v", l)
 	}
 	why = ""
 	sender.Send(control.Envelope{To: address, Message: m})
-	sender.Finish()
-	if l := sender.Deaf(); len(l) != 0 {
+	sender.Flush()
+	if l := sender.InboundFailures(); len(l) != 0 {
 		t.Errorf("after the failure ended, InboundFailures() = %+v", l)
 	}
 }

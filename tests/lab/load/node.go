@@ -44,12 +44,12 @@ func (p *player) open(ctx context.Context, cfg control.HostConfig, at netip.Addr
 	p.sender.BindTo(at.Addr())
 	p.sender.SetContacts(cfg.Contacts)
 	if !c.Direct {
-		p.sender.Take = p.take
+		p.sender.Deliver = p.take
 	}
 	if c.Unreachable {
 		err = dropConnections(ctx, at)
 	} else {
-		err = p.serve(ctx, &testbridge.RPCServer{Cluster: cfg.Cluster, Identity: identity, Take: p.take, Sender: p.sender, Log: zerolog.Nop()}, at)
+		err = p.serve(ctx, &testbridge.RPCServer{Cluster: cfg.Cluster, Identity: identity, Deliver: p.take, Sender: p.sender, Log: zerolog.Nop()}, at)
 	}
 	if err != nil {
 		return fmt.Errorf("open the port of %s: %w", cfg.Self.Name, err)
@@ -101,7 +101,7 @@ func dropConnections(ctx context.Context, at netip.AddrPort) error {
 // take processes a message from a real daemon.
 func (p *player) take(m control.Message, processed func()) error {
 	defer processed()
-	p.sender.CalledBy(&m.From)
+	p.sender.ReceivedFrom(&m.From)
 	if m.Kind == control.MessageAnswer {
 		p.crowd.answers.Add(1)
 	}

@@ -28,7 +28,7 @@ type Source struct {
 	*survey.Survey
 	*history.Records
 	*vms.Hosting
-	Down     *maintenance.Nodes
+	Down     *maintenance.Store
 	Measured *Measured
 	Daemon   Daemon
 }
@@ -67,12 +67,12 @@ type Waiting struct {
 
 // NewWaiting is for a daemon that waits for something since a while; code is for programs.
 func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting {
-	b := &snapshot.Board{Config: cfg, Register: func() control.Register { return control.Register{} }, Now: dataplane.Now}
-	b.Show(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
-	around := &survey.Survey{Board: b}
+	b := &snapshot.State{Config: cfg, Register: func() control.Register { return control.Register{} }, Now: dataplane.Now}
+	b.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
+	around := &survey.Survey{State: b}
 	s := &Source{
 		Survey: around, Records: &history.Records{Survey: around}, Hosting: vms.New(around, func() bool { return false }, nil),
-		Down: &maintenance.Nodes{}, Measured: NewMeasured(), Daemon: &idle{started: time.Now()},
+		Down: &maintenance.Store{}, Measured: NewMeasured(), Daemon: &idle{started: time.Now()},
 	}
 	return &Waiting{Source: s, what: what, code: code, since: since}
 }
@@ -120,7 +120,7 @@ var errIdle = errors.New("the daemon waits, and takes no orders yet")
 
 // Look implements publish.Looker. It also has the view arrive that the kernel knows of already: no other one is valid.
 func (s *Source) Look(ctx context.Context) {
-	seen, within := s.Seen(), lookWithin
+	seen, within := s.Host(), lookWithin
 	switch {
 	case s.Stuck.Text() != "": // the loop may wait for that
 	case seen == nil, s.Installed() == nil && s.Behind():
@@ -131,7 +131,7 @@ func (s *Source) Look(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	_ = s.Daemon.Order(ctx, publish.Order{}, control.HostInput{}) // a loop that is too busy is awake
-	for changed := s.Changed(); s.Seen() == nil || s.Behind(); changed = s.Changed() {
+	for changed := s.Changed(); s.Host() == nil || s.Behind(); changed = s.Changed() {
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -21,7 +21,7 @@ import (
 
 // markAnnounced adds the operators' announcements to a document.
 func (s *Source) markAnnounced(d *publish.Document) {
-	words, now := s.Down.Words(), time.Now()
+	words, now := s.Down.Snapshot(), time.Now()
 	if len(words.Down) > 0 {
 		d.Expect(func(name string) *publish.Expected { return words.Down.Node(name, now) })
 	}
@@ -40,7 +40,7 @@ func (s *Source) markAnnounced(d *publish.Document) {
 
 // Expected implements publish.Expecter.
 func (s *Source) Expected() (list []publish.ExpectedNodes) {
-	words, now := s.Down.Words(), time.Now()
+	words, now := s.Down.Snapshot(), time.Now()
 	for _, announced := range []maintenance.Announcements{words.Down, words.Outages} {
 		for said, names := range announced.Nodes() {
 			if now.Before(said.Until) {
@@ -54,7 +54,7 @@ func (s *Source) Expected() (list []publish.ExpectedNodes) {
 
 // Expect implements publish.Expecter.
 func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []string, err error) {
-	words, now := s.Down.Words(), time.Now()
+	words, now := s.Down.Snapshot(), time.Now()
 	if err := s.expectable(&o, words, now); err != nil {
 		return nil, err
 	}
@@ -63,12 +63,12 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 			return nil, err
 		}
 	}
-	if err := s.Down.Take(s.announcement(&o, words, now)); err != nil {
+	if err := s.Down.Merge(s.announcement(&o, words, now)); err != nil {
 		return nil, err
 	}
 	all := s.Down.All()
-	told, err := s.Everybody(ctx, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
-		return s.Down.Tell(ctx, daemon, of, all)
+	told, err := s.Broadcast(ctx, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
+		return s.Down.Push(ctx, daemon, of, all)
 	})
 	switch {
 	case err != nil:
@@ -80,13 +80,13 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 }
 
 // announcement converts a request into the record that daemons exchange.
-func (s *Source) announcement(o *publish.Expectation, words *maintenance.Words, now time.Time) *rpc.Expected {
+func (s *Source) announcement(o *publish.Expectation, words *maintenance.Snapshot, now time.Time) *rpc.Announcements {
 	at := now.Truncate(time.Millisecond)
-	if !at.After(words.Heard) { // The last announcement came from a node whose clock is ahead.
-		at = words.Heard.Add(time.Millisecond)
+	if !at.After(words.LastAnnounced) { // The last announcement came from a node whose clock is ahead.
+		at = words.LastAnnounced.Add(time.Millisecond)
 	}
 	until := now.Add(o.For).Truncate(time.Millisecond)
-	said := rpc.Said{
+	said := rpc.Announcement{
 		Nodes:    hostlist.Fold(o.Nodes),
 		Expected: publish.Expected{Until: until, Why: o.Why, By: userName(o.By.UID) + "@" + s.Config.Node, At: at, Outage: o.Outage},
 		Forget:   until,
@@ -101,13 +101,13 @@ func (s *Source) announcement(o *publish.Expectation, words *maintenance.Words, 
 		}
 	}
 	if o.Outage {
-		return &rpc.Expected{Heard: at, Outages: []rpc.Said{said}}
+		return &rpc.Announcements{LastAnnounced: at, Outages: []rpc.Announcement{said}}
 	}
-	return &rpc.Expected{Heard: at, Said: []rpc.Said{said}}
+	return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{said}}
 }
 
 // ofKind returns the announcements of the kind that a request changes.
-func ofKind(words *maintenance.Words, o *publish.Expectation) maintenance.Announcements {
+func ofKind(words *maintenance.Snapshot, o *publish.Expectation) maintenance.Announcements {
 	if o.Outage {
 		return words.Outages
 	}
@@ -116,7 +116,7 @@ func ofKind(words *maintenance.Words, o *publish.Expectation) maintenance.Announ
 
 // expectable returns an error if a request names unknown nodes, or ends an announcement that does not exist. If the
 // request ends an outage, expectable removes the nodes that have none from it.
-func (s *Source) expectable(o *publish.Expectation, words *maintenance.Words, now time.Time) error {
+func (s *Source) expectable(o *publish.Expectation, words *maintenance.Snapshot, now time.Time) error {
 	known := map[string]bool{}
 	for _, m := range s.View().Members {
 		known[m.Name] = true
@@ -155,7 +155,7 @@ func (s *Source) without(ctx context.Context, o *publish.Expectation) (warnings 
 	if in == nil {
 		return nil, snapshot.ErrNoView
 	}
-	words, now := s.Down.Words(), time.Now()
+	words, now := s.Down.Snapshot(), time.Now()
 	ordered := map[string]bool{}
 	for _, name := range o.Nodes {
 		ordered[name] = true

@@ -53,7 +53,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
 	d.Key, d.NextKey = signing(&r)
-	seen := s.Seen()
+	seen := s.Host()
 	if seen == nil {
 		return d
 	}
@@ -77,7 +77,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		if i := slices.IndexFunc(seen.Members, func(m snapshot.Member) bool { return m.Slot == seat.Slot }); i >= 0 {
 			addHeard(&e, &seen.Members[i], seen)
 		}
-		came, _ := in.Came(view.Identity{Name: seat.Name, Group: d.Group, Slot: seat.Slot, Incarnation: seat.Incarnation})
+		came, _ := in.JoinedAt(view.Identity{Name: seat.Name, Group: d.Group, Slot: seat.Slot, Incarnation: seat.Incarnation})
 		e.Since = seen.Since(e.Name, e.State, came)
 		e.LostRails = s.lostRails(own, seat.Slot)
 		if seat.Name == s.Config.Node {
@@ -124,10 +124,10 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 	}
 	var members control.Bitmap
 	for _, m := range held.Members {
-		came, _ := in.Came(m)
+		came, _ := in.JoinedAt(m)
 		members.Set(m.Slot)
 		d.Members = append(d.Members, publish.GroupEntry{
-			Name: m.Name, Slot: m.Slot, State: state, Since: s.Seen().Since(m.Name, state, came), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
+			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, came), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
 		})
 	}
 	d.Ballot, d.Accepted, d.Committed, d.Quorum = fmt.Sprintf("%d.-.-", held.Generation), held.Seq, held.Seq, quorum(members)
@@ -183,7 +183,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	}
 	if m.Incarnation != "" {
 		d.Role = "member"
-		if name == v.Leader || m.Group == s.Config.Own().ID && name == s.Own().Leader {
+		if name == v.Leader || m.Group == s.Config.Own().ID && name == s.GroupStatus().Leader {
 			d.Role = "leader"
 		}
 	}
@@ -193,8 +193,8 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 			d.GroupEntry = e
 		}
 	}
-	if seat := s.Seat(name); seat != nil && d.Group == s.Config.Own().ID {
-		d.RPC, d.Addresses, d.Wire = seat.RPC, addresses(seat), s.Seen().Wire(seat.Slot)
+	if seat := s.RosterEntry(name); seat != nil && d.Group == s.Config.Own().ID {
+		d.RPC, d.Addresses, d.Wire = seat.RPC, addresses(seat), s.Host().Wire(seat.Slot)
 	}
 	if name == s.Config.Node {
 		own := s.Status(ctx)
@@ -257,8 +257,8 @@ func (s *Source) rails(about []dataplane.OnRail) []publish.Rail {
 	list := make([]publish.Rail, len(about))
 	for i, r := range about {
 		list[i] = publish.Rail{Interface: r.Interface, Address: r.Address, Attach: r.Attach}
-		for _, seat := range s.Seats() {
-			if s.Own().LostRails[i].Has(seat.Slot) {
+		for _, seat := range s.RosterEntries() {
+			if s.GroupStatus().LostRails[i].Has(seat.Slot) {
 				list[i].LostTo = append(list[i].LostTo, seat.Name)
 			}
 		}

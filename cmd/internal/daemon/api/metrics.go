@@ -84,7 +84,7 @@ func (m metrics) view(out telling) {
 const hashCut = 64 - 53
 
 func (m metrics) roles(out telling) {
-	seen := m.Seen()
+	seen := m.Host()
 	if seen == nil {
 		return
 	}
@@ -111,7 +111,7 @@ func (m metrics) lead() (root bool, led map[uint16]string) {
 	if len(m.Config.Groups) == 1 {
 		return m.leadsGroup(), nil
 	}
-	above, err := m.KnownAbove()
+	above, err := m.LocalStructure()
 	if err != nil || above.Root != m.Config.Node {
 		return false, nil
 	}
@@ -119,7 +119,7 @@ func (m metrics) lead() (root bool, led map[uint16]string) {
 }
 
 func (m metrics) leadsGroup() bool {
-	seen := m.Seen()
+	seen := m.Host()
 	return seen != nil && seen.Status.Group.Role == "leader" && seen.Status.Group.Roster != nil
 }
 

@@ -61,13 +61,13 @@ func TestMetrics(t *testing.T) {
 	s.Daemon.(*still).is.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
 		{Interface: "hsn0", Attach: "native"}, {Interface: "eth1", Attach: "tc"},
 	}}
-	s.Seen().Members[0].RTTNS = 150_000
+	s.Host().Members[0].RTTNS = 150_000
 	for _, passed := range []uint64{5, 7, 1} { // it was started anew
 		if err := s.Report([]publish.MachineReport{{ID: 8, Frames: map[string]uint64{"passed": passed, "strange": 2}}}); err != nil {
 			t.Error(err)
 		}
 	}
-	s.Seen().Status.Group.LostRails[1] = control.Of(1)
+	s.Host().Status.Group.LostRails[1] = control.Of(1)
 	s.Down = planned(s.Survey, "cn002")
 	at := func(ms int) control.Time { return control.Time(time.Duration(ms) * time.Millisecond) }
 	s.Measured.Note(&control.Event{Kind: control.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
@@ -119,7 +119,7 @@ func inManual(t *testing.T, metrics string) {
 // TestMetricsOfFew: only a leader tells of its group, and a daemon that waits tells that it has no view.
 func TestMetricsOfFew(t *testing.T) {
 	s, _, _ := newSource()
-	s.Seen().Status.Group.Role = "follower"
+	s.Host().Status.Group.Role = "follower"
 	if text := scrape(t, s); strings.Contains(text, "\nrollcall_member") || !strings.Contains(text, `rollcall_view_members{cluster="tofu"} 3`) {
 		t.Errorf("of a follower:\n%s", text)
 	}
@@ -133,9 +133,9 @@ func TestMetricsOfFew(t *testing.T) {
 // TestRootTellsOfGroupsWithoutLeader, such as a rack that has no power, and of no other: their leaders do.
 func TestRootTellsOfGroupsWithoutLeader(t *testing.T) {
 	s := answering(snapshottest.TwoGroups())
-	snapshottest.Seated(s.Board)
+	snapshottest.MakeVoter(s.State)
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6", Nodes: []string{"en001", "en002", "en003"}})
-	snapshottest.SetGone(s.Board, snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}}, snapshot.Departed{Identity: view.Identity{Name: "en002", Group: 6}})
+	snapshottest.SetGone(s.State, snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}}, snapshot.Departed{Identity: view.Identity{Name: "en002", Group: 6}})
 	s.Down = planned(s.Survey, "en002")
 	groups := func() string {
 		return strings.Join(regexp.MustCompile(`(?m)^rollcall_members\{.*group="(\w+)",state="alive"\}`).FindAllString(scrape(t, s), -1), "\n")
@@ -143,8 +143,8 @@ func TestRootTellsOfGroupsWithoutLeader(t *testing.T) {
 	if told := groups(); !strings.Contains(told, "group4") || strings.Contains(told, "rack6") || strings.Contains(told, "group5") {
 		t.Errorf("the leader of a group that is not the root tells of\n%s", told)
 	}
-	s.Seen().Status.Places[control.SeatAt(1)].Leader = "cn001"
-	s.Seen().Status.Group.Role = "follower"
+	s.Host().Status.Places[control.SeatAt(1)].Leader = "cn001"
+	s.Host().Status.Group.Role = "follower"
 	if told := groups(); strings.Contains(told, "group4") || !strings.Contains(told, "rack6") || strings.Contains(told, "group5") {
 		t.Errorf("the root, which leads no group, tells of\n%s", told)
 	}
@@ -179,7 +179,7 @@ func TestMachinesAreTold(t *testing.T) {
 	if diff := cmp.Diff([]string{runs, waits}, told()); diff != "" {
 		t.Errorf("by the root, -want +got:\n%s", diff)
 	}
-	s.Seen().Status.Group.Role = "follower"
+	s.Host().Status.Group.Role = "follower"
 	if diff := cmp.Diff([]string{runs}, told()); diff != "" {
 		t.Errorf("by another host, -want +got:\n%s", diff)
 	}

@@ -24,7 +24,7 @@ func (s *Source) Do(ctx context.Context, o publish.Order) error {
 
 // order translates an order, or says why it makes no sense here.
 func (s *Source) order(o publish.Order) (control.HostInput, error) {
-	role, stays := s.Own().Role, !s.Daemon.Health().Out.IsZero()
+	role, stays := s.GroupStatus().Role, !s.Daemon.Health().Out.IsZero()
 	switch o.Verb {
 	case publish.Leave:
 		if role == "left" && (o.UntilStart || stays) {
@@ -53,7 +53,7 @@ func (s *Source) order(o publish.Order) (control.HostInput, error) {
 		if len(s.Config.Groups) == 1 {
 			return control.HostInput{}, errors.New("this cluster has one group and no seats above it: rollcall found --abandon is its decree")
 		}
-		if seen := s.Seen(); seen == nil || !seen.Seated() {
+		if seen := s.Host(); seen == nil || !seen.IsVoter() {
 			return control.HostInput{}, errors.New("this node has no seat above the groups: order it on one that has, as founders do; rollcall status shows its places")
 		}
 		return control.HostInput{Order: control.OrderRecover}, nil

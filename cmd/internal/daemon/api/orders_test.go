@@ -45,7 +45,7 @@ func TestOrders(t *testing.T) {
 	} {
 		s, r, _ := newSource()
 		r.State, r.LeaseUntil, r.UpperUntil = test.state, control.MaxTime, control.MaxTime
-		s.Show(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: test.role}}})
+		s.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: test.role}}})
 		var got control.HostInput
 		is := s.Daemon.(*still)
 		is.gives = func(in control.HostInput) error { got = in; return nil }
@@ -79,7 +79,7 @@ func TestRecoverIsRefused(t *testing.T) {
 	if err := s.Do(t.Context(), order); err == nil || !strings.Contains(err.Error(), "no seat") {
 		t.Errorf("without a seat: %v", err)
 	}
-	s.Seen().Status.Places[control.SeatAt(1)].Role = "follower"
+	s.Host().Status.Places[control.SeatAt(1)].Role = "follower"
 	if err := s.Do(t.Context(), order); !errors.Is(err, refused) {
 		t.Errorf("while somebody leads: %v", err)
 	}
@@ -140,14 +140,14 @@ func TestNoQuestionMeetsAnOldView(t *testing.T) {
 func TestNewDaemonTellsNoOldStory(t *testing.T) {
 	s, _, _ := newSource()
 	is := s.Daemon.(*still)
-	seen, in := s.Seen(), s.Installed()
-	s.Show(nil)
+	seen, in := s.Host(), s.Installed()
+	s.SetHost(nil)
 	s.Install(nil)
 	is.gives = func(control.HostInput) error {
 		time.AfterFunc(2*lookWithin, func() {
 			s.Install(in)
 			s.Raise()
-			s.Show(seen)
+			s.SetHost(seen)
 			s.Raise()
 		})
 		return nil
@@ -162,12 +162,12 @@ func TestNewDaemonTellsNoOldStory(t *testing.T) {
 // Then it is over.
 func TestExpectedNodesArePlanned(t *testing.T) {
 	s, _, _ := newSource()
-	s.Down.Tell = func(context.Context, string, rpc.Scope, *rpc.Expected) (*publish.VerifyDocument, error) {
+	s.Down.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
 		return nil, errors.New("no route to host")
 	}
-	seen := *s.Seen()
+	seen := *s.Host()
 	seen.Register.Committed.Members = control.Of(0, 1)
-	s.Show(&seen)
+	s.SetHost(&seen)
 	warnings, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002", "cn005", "cn006"}, For: time.Hour, Why: "DIMMs"})
 	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "cn002 could not be told") {
 		t.Errorf("%v, %q", err, warnings)
@@ -204,7 +204,7 @@ func TestQuorumWithout(t *testing.T) {
 		three.Config.Groups[i] = config.Group{ID: uint16(i), Nodes: nodes}
 	}
 	three.Install(snapshot.NewView(three.Epochs.View(7)).After(nil))
-	at := three.Seen().Status.At(control.SeatAt(1))
+	at := three.Host().Status.At(control.SeatAt(1))
 	at.Leader, at.Roster, at.Members = "a1", &control.Roster{}, control.Bitmap{}
 	for slot, name := range map[uint16]string{0: "a1", 1: "b1", 2: "c1", control.FirstSeat: "a1", control.FirstSeat + 1: "b1", control.FirstSeat + 2: "c1"} {
 		at.Roster.Seats = append(at.Roster.Seats, control.Seat{Slot: slot, Peer: control.Peer{Name: name}})
@@ -247,11 +247,11 @@ func TestQuorumWithout(t *testing.T) {
 }
 
 // planned is a daemon's knowledge that these nodes will be down for an hour.
-func planned(s *survey.Survey, nodes ...string) *maintenance.Nodes {
+func planned(s *survey.Survey, nodes ...string) *maintenance.Store {
 	e, now := maintenance.New(s, zerolog.Nop(), func(_, _ []string) {}), time.Now()
 	until := now.Add(time.Hour)
 	for _, name := range nodes {
-		_ = e.Take(&rpc.Expected{Said: []rpc.Said{{Nodes: name, Expected: publish.Expected{At: now, Until: until}, Forget: until}}})
+		_ = e.Merge(&rpc.Announcements{Down: []rpc.Announcement{{Nodes: name, Expected: publish.Expected{At: now, Until: until}, Forget: until}}})
 	}
 	return e
 }

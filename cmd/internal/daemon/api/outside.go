@@ -23,7 +23,7 @@ func (s *Source) others(seen *snapshot.Host, flat *view.View, gone []snapshot.De
 	}
 	if len(gone) > 0 {
 		r := s.Register()
-		o.addGone(gone, s.WhoLeft(), snapshot.FormAnew(&r))
+		o.addGone(gone, s.GracefulLeavers(), snapshot.ReformTime(&r))
 	}
 	for name, group := range o.configured {
 		if !o.known[name] { // these names are unique, so they need not be recorded as listed

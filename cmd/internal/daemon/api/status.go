@@ -53,7 +53,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	if r.State != control.RegisterVacant && r.BeatAt != 0 { // timing is the leader's
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
-	seen, in := s.Seen(), s.Installed()
+	seen, in := s.Host(), s.Installed()
 	reason := awaitingStart
 	if seen != nil {
 		own := &seen.Status.Group
@@ -61,7 +61,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Roster = publish.Hex(seen.Register.Rosters[0])
 		d.Waiting, d.Places = seen.Status.Waiting, places(&seen.Status)
 	}
-	d.Unreached = inVain(h.Failing, s.Seats())
+	d.Unreached = inVain(h.Failing, s.RosterEntries())
 	if in != nil {
 		d.Instance, d.Epoch = in.Cluster.Instance, in.Cluster.Epoch()
 		var left time.Duration
@@ -88,7 +88,7 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 	case !d.Valid:
 		return awaitingView
 	}
-	return s.awaited(ctx, s.Seen(), s.Installed())
+	return s.awaited(ctx, s.Host(), s.Installed())
 }
 
 // inVain lists the daemons that this one called in vain of late, by name where a roster or the address tells it.
@@ -140,16 +140,16 @@ func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.
 	var absent, unseated []*config.Group
 	seated := map[string]bool{}
 	free := 0
-	if at := seen.Above(); at != nil {
+	if at := seen.UpperStatus(); at != nil {
 		free = control.SeatsWanted
-		for _, seat := range snapshot.SeatsOf(at.Roster, at.Members) {
+		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
 			if seat.Slot >= control.FirstSeat {
 				seated[seat.Name] = true
 				free--
 			}
 		}
 	}
-	dead := in.Dead(snapshot.FormAnew(&seen.Register))
+	dead := in.DeadGroups(snapshot.ReformTime(&seen.Register))
 	for i := range s.Config.Groups {
 		g := &s.Config.Groups[i]
 		switch held := in.Cluster.Group(g.ID); {

@@ -23,9 +23,9 @@ import (
 func TestLostRails(t *testing.T) {
 	s, _, _ := newSource()
 	s.Config.Interfaces = []string{"hsn0", "eth1"}
-	seen := *s.Seen()
+	seen := *s.Host()
 	seen.Status.Group.LostRails[1] = control.Of(1, 2)
-	s.Show(&seen)
+	s.SetHost(&seen)
 	if d, ok := s.Node(t.Context(), "cn003"); !ok || !slices.Equal(d.LostRails, []string{"eth1"}) {
 		t.Errorf("node cn003: %+v", d)
 	}
@@ -43,9 +43,9 @@ func TestLostRails(t *testing.T) {
 func TestStatusOfARemovedNode(t *testing.T) {
 	s, r, _ := newSource()
 	*r = control.Register{}
-	seen := *s.Seen()
+	seen := *s.Host()
 	seen.Status.Group.Instance, seen.Status.Group.Role = 0, "absent"
-	s.Show(&seen)
+	s.SetHost(&seen)
 	if d := s.Status(t.Context()); d.Instance != 2 || d.Epoch != 7 || d.Valid {
 		t.Errorf("instance %d, epoch %d, valid %v; want the view 2.7, not valid", d.Instance, d.Epoch, d.Valid)
 	}
@@ -62,9 +62,9 @@ func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 		}
 	}
 	said("", "")
-	snapshottest.Seated(s.Board)
+	snapshottest.MakeVoter(s.State)
 	said("", "")
-	above := &s.Seen().Status.Places[control.SeatAt(1)]
+	above := &s.Host().Status.Places[control.SeatAt(1)]
 	above.Members.Clear(control.FirstSeat + 1) // dn003's
 	said("group_seats", "seats for 1 of 2 groups: group5")
 	for slot := uint16(control.FirstSeat); slot < control.Slots; slot++ { // none is free
@@ -75,18 +75,18 @@ func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6"}, config.Group{ID: 7, Name: "rack7"})
 	said("groups", "1 of 4 groups: rack7") // rack6 was lost before this node joined, as the roster above its group says
 	gone := snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}, At: time.Now(), Whole: true}
-	snapshottest.SetGone(s.Board, gone)
+	snapshottest.SetGone(s.State, gone)
 	said("groups", "2 of 4 groups: rack[6-7]") // it may be formed anew
-	gone.At = gone.At.Add(-snapshot.FormAnew(&s.Seen().Register))
-	snapshottest.SetGone(s.Board, gone)
+	gone.At = gone.At.Add(-snapshot.ReformTime(&s.Host().Register))
+	snapshottest.SetGone(s.State, gone)
 	said("groups", "1 of 4 groups: rack7")
 	gone.Whole = false // it was back, and left the view again as this node was away
-	snapshottest.SetGone(s.Board, gone)
+	snapshottest.SetGone(s.State, gone)
 	said("groups", "1 of 4 groups: rack7")
-	snapshottest.SetGone(s.Board)
+	snapshottest.SetGone(s.State)
 	*above = control.Status{} // who has no place above its group asks
 	var asked []string
-	s.AskStructure = func(_ context.Context, daemon string) (*publish.Structure, error) {
+	s.QueryStructure = func(_ context.Context, daemon string) (*publish.Structure, error) {
 		if asked = append(asked, daemon); len(asked) == 1 {
 			return nil, errors.New("silent")
 		}
@@ -96,12 +96,12 @@ func TestStatusTellsWhatTheClusterAwaits(t *testing.T) {
 	if diff := cmp.Diff([]string{"cn002:1", "contact:1"}, asked); diff != "" {
 		t.Errorf("asked, -want +got:\n%s", diff)
 	}
-	s.AskStructure = func(context.Context, string) (*publish.Structure, error) { return nil, errors.New("silent") }
+	s.QueryStructure = func(context.Context, string) (*publish.Structure, error) { return nil, errors.New("silent") }
 	said("groups", "2 of 4 groups: rack[6-7]")
-	s.Seen().Status.Group.SetReason(awaiting.Join.Reason("any text"))
+	s.Host().Status.Group.SetReason(awaiting.Join.Reason("any text"))
 	said("join", "any text")
 	s.Register = func() control.Register { return control.Register{} }
-	s.Seen().Status.Group.SetReason(awaiting.Reason{})
+	s.Host().Status.Group.SetReason(awaiting.Reason{})
 	said("view", awaitingView.Text)
 }
 

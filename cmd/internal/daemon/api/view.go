@@ -33,7 +33,7 @@ func (s *Source) membersOf(g *config.Group) []publish.Member {
 
 // document describes a view, and those of the groups who are not in it.
 func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Document {
-	seen := s.Seen()
+	seen := s.Host()
 	valid, left := s.Lease(in.Cluster)
 	own := s.Config.Own().ID
 	state := func(m view.Identity) view.State {
@@ -52,7 +52,7 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 	if in.Cluster != nil {
 		d.Hash = publish.Hex(in.Cluster.Hash())
 	}
-	s.FindSince(in)
+	s.FetchMemberTimes(in)
 	for i, came := range in.Since() {
 		m := &d.Members[i]
 		if m.State != view.Alive { // also this node, where it left

@@ -54,10 +54,10 @@ func (attended) Attended() bool { return true }
 func (attended) Runs(uint64) bool { return false }
 
 // answering has a daemon answer that knows what is on a board.
-func answering(b *snapshot.Board) *Source {
-	around := &survey.Survey{Board: b}
+func answering(b *snapshot.State) *Source {
+	around := &survey.Survey{State: b}
 	return &Source{
-		Survey: around, Records: &history.Records{Survey: around, AskSince: func(context.Context, string) (*rpc.Since, error) { return nil, errors.New("nobody there") }},
+		Survey: around, Records: &history.Records{Survey: around, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("nobody there") }},
 		Hosting: &vms.Hosting{Survey: around, Hands: attended{}}, Down: planned(around), Measured: NewMeasured(),
 		Daemon: &still{is: Health{
 			Plane: dataplane.Description{Plane: "socket"}, Taken: 40, Refused: 2, Sent: 30, Failed: 1,
@@ -67,7 +67,7 @@ func answering(b *snapshot.Board) *Source {
 }
 
 func newSource() (*Source, *control.Register, *control.Time) {
-	b, r, now := snapshottest.Tofu()
+	b, r, now := snapshottest.OneGroup()
 	return answering(b), r, now
 }
 
@@ -169,9 +169,9 @@ func TestOwnGroupIsKnown(t *testing.T) {
 	if d := s.View(); d.Valid || !strings.HasPrefix(states(d), "cn001:alive cn002:stale cn003:suspect ") {
 		t.Errorf("cut off: valid %v, %s", d.Valid, states(d))
 	}
-	seen := *s.Seen()
+	seen := *s.Host()
 	seen.Register.Committed = control.Commit{Seq: 8, Members: control.Of(0, 1)}
-	s.Show(&seen)
+	s.SetHost(&seen)
 	if got := states(s.View()); !strings.HasPrefix(got, "cn001:alive cn002:stale cn003:gone ") {
 		t.Errorf("one removed since: %s", got)
 	}
@@ -224,23 +224,23 @@ func TestLostGroupIsUnknown(t *testing.T) {
 	check("lost again", "dn001:gone dn002:unknown dn003:gone")
 	gone := s.Installed().Gone()
 	for i := range gone {
-		gone[i].At = gone[i].At.Add(-snapshot.FormAnew(r))
+		gone[i].At = gone[i].At.Add(-snapshot.ReformTime(r))
 	}
-	snapshottest.SetGone(s.Board, gone...)
+	snapshottest.SetGone(s.State, gone...)
 	check("nobody formed it", "dn001:gone dn002:gone dn003:gone")
 }
 
 func TestBeforeTheFirstView(t *testing.T) {
 	s, _, _ := newSource()
-	roster := *s.Seen()
+	roster := *s.Host()
 	s.Install(nil)
-	s.Show(nil)
+	s.SetHost(nil)
 	d := s.View()
 	if d.Valid || d.Cluster != "tofu" || d.Instance != 0 || d.Counts[view.Absent] != 6 {
 		t.Errorf("got %+v", d)
 	}
 	roster.Register, roster.Status.Group.Past = control.Register{}, nil // of before the host was started anew
-	s.Show(&roster)
+	s.SetHost(&roster)
 	if d := s.View(); d.Counts[view.Absent] != 6 {
 		t.Errorf("with an old roster: %+v", d)
 	}
@@ -253,7 +253,7 @@ func TestBeforeTheFirstView(t *testing.T) {
 	if _, err := s.Diff(1, 2); !errors.Is(err, snapshot.ErrNoView) {
 		t.Errorf("diff: %v", err)
 	}
-	s.Show(nil)
+	s.SetHost(nil)
 	if g := s.ownGroup(); len(g.Members) != 0 || g.Group != 4 {
 		t.Errorf("group %+v", g)
 	}
@@ -303,7 +303,7 @@ func TestTreeTellsWhoLeads(t *testing.T) {
 	told := &publish.Structure{Root: "dn001", Leaders: map[uint16]string{4: "cn001", 5: "dn002"}, Seats: []string{"cn001", "dn001"}}
 	asking := func(daemon string) *Source {
 		s := answering(snapshottest.TwoGroups())
-		s.AskStructure = func(_ context.Context, at string) (*publish.Structure, error) {
+		s.QueryStructure = func(_ context.Context, at string) (*publish.Structure, error) {
 			if at != daemon {
 				return nil, errors.New("nobody there")
 			}
@@ -312,7 +312,7 @@ func TestTreeTellsWhoLeads(t *testing.T) {
 		return s
 	}
 	itself := asking("")
-	snapshottest.Seated(itself.Board)
+	snapshottest.MakeVoter(itself.State)
 	cut := asking("cn002:1")
 	cut.Register = func() control.Register { return control.Register{} }
 	for name, tc := range map[string]struct {
@@ -366,7 +366,7 @@ func TestWhoLeftOtherGroups(t *testing.T) {
 	s.Config.Groups[1].ID, s.Config.Groups[2].ID = 1, 2
 	s.Config.Groups[1].Nodes, s.Config.Groups[2].Nodes = []string{"b1", "b2"}, []string{"c1", "c2"}
 	asked := 0
-	s.AskChange = func(_ context.Context, leader string, c rpc.Change) (*publish.EventDocument, error) {
+	s.QueryChange = func(_ context.Context, leader string, c rpc.Change) (*publish.EventDocument, error) {
 		asked++
 		return &publish.EventDocument{To: c.To, CommitNS: 5, Evidence: []publish.Evidence{{Name: "b2", Left: true}, {Name: "c2"}}}, nil
 	}
@@ -374,7 +374,7 @@ func TestWhoLeftOtherGroups(t *testing.T) {
 	s.Add(publish.EventDocument{Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1, Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"}})
 	states := func() map[string]view.State {
 		of := map[string]view.State{}
-		for _, m := range s.others(s.Seen(), in.Flat(), in.Gone(), s.Config.Groups) {
+		for _, m := range s.others(s.Host(), in.Flat(), in.Gone(), s.Config.Groups) {
 			of[m.Name] = m.State
 		}
 		return of
@@ -393,15 +393,15 @@ func TestWhoLeftOtherGroups(t *testing.T) {
 func TestDocumentsTellSinceWhen(t *testing.T) {
 	s, _, _ := newSource()
 	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn005"}, At: time.UnixMilli(3000)}})
-	seen := *s.Seen()
+	seen := *s.Host()
 	seen.Status.Group.Members = control.Of(0, 1, 2)
 	seen.Status.Group.States[0] = view.Alive
 	before := seen
 	before.Status.Group.States[1] = view.Alive
-	before.Stand(nil, 1000)
-	seen.Stand(&before, 2000)
+	before.TrackStates(nil, 1000)
+	seen.TrackStates(&before, 2000)
 	s.Install(&in)
-	s.Show(&seen)
+	s.SetHost(&seen)
 	want := map[string]int64{"cn001": 1, "cn002": 2, "cn005": 3}
 	check := func(where, name string, since time.Time) {
 		t.Helper()
@@ -433,7 +433,7 @@ func TestSinceOthersKnow(t *testing.T) {
 	o, _, _ := newSource()
 	o.Install(o.Installed().WithHistory([]snapshot.Moment{1000, 2000, 3000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4}, At: time.UnixMilli(4000)}}))
 	s.Config.Contacts = []string{"cn002:1"}
-	s.AskSince = func(context.Context, string) (*rpc.Since, error) { return o.TellSince() }
+	s.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return o.MemberTimes() }
 	told := s.Changed()
 	if got := states(s.View()); !strings.HasSuffix(got, "cn006:absent") {
 		t.Errorf("before it asked: %s", got)

@@ -20,47 +20,48 @@ import (
 	"rollcall/view/publish"
 )
 
-// An epoch of several groups says by itself which of them changed. Why they did their leaders know, and who has a place
-// above them only those who have one. The root gathers both for its own record. Others are told when somebody asks them
-// for events: so an epoch costs nobody a call.
+// In a cluster with several groups, an epoch shows which groups changed, but not why. Only the group leaders know the
+// reasons, and only members of the top level know how that level changed. The root gathers both for its own event.
+// Other nodes fetch that event only when a client requests events, so an epoch causes no RPCs on them.
 
 const (
-	explainMax    = 64              // epochs at a time, the newest
-	explainWithin = 2 * time.Second // all of them
-	explainTries  = 2               // for each, lest an old daemon above be asked for ever
+	explainMax     = 64              // the number of epochs that one call of Explain completes, newest first
+	explainTimeout = 2 * time.Second // the time limit for one call of Explain
+	explainTries   = 2               // the attempts per epoch, because an older release may never answer
 )
 
-// ofSeveral reports whether a record is of an epoch of several groups.
-func ofSeveral(e *publish.EventDocument) bool {
+// isMultiGroupEpoch reports whether e records an epoch of a cluster with several groups.
+func isMultiGroupEpoch(e *publish.EventDocument) bool {
 	return e.Top && e.Level > 0 && e.Kind == control.EventInstalled.String()
 }
 
-// Placed are those who have places above the groups, by slot.
-type Placed map[uint16]string
+// TopMembers maps the slots of the top level to node names. It contains the group leaders and the voters.
+type TopMembers map[uint16]string
 
-// PlacedIn are those of a roster who have the slots of members.
-func PlacedIn(r *control.Roster, members control.Bitmap) Placed {
-	p := Placed{}
-	for _, seat := range snapshot.SeatsOf(r, members) {
+// TopMembersIn returns the roster's entries whose slots are in members.
+func TopMembersIn(r *control.Roster, members control.Bitmap) TopMembers {
+	p := TopMembers{}
+	for _, seat := range snapshot.EntriesIn(r, members) {
 		p[seat.Slot] = seat.Name
 	}
 	return p
 }
 
-// since tells in words who has which place now and had not before; nothing where either is not known.
-func (p Placed) since(before Placed) string {
+// describeChanges describes the new group leaders and the changes among the voters. It returns "" if either side is
+// unknown.
+func (p TopMembers) describeChanges(before TopMembers) string {
 	if p == nil || before == nil {
 		return ""
 	}
 	var given, gone, led []string
 	for slot := range uint16(control.Slots) {
-		now, was := p[slot], before[slot]
+		now, previous := p[slot], before[slot]
 		switch {
-		case now == was:
+		case now == previous:
 		case slot < control.FirstSeat && now != "":
 			led = append(led, fmt.Sprintf("group %d led by %s", slot, now))
 		case slot >= control.FirstSeat:
-			given, gone = append(given, now), append(gone, was)
+			given, gone = append(given, now), append(gone, previous)
 		}
 	}
 	var parts []string
@@ -75,10 +76,11 @@ func (p Placed) since(before Placed) string {
 	return strings.Join(append(parts, led...), "; ")
 }
 
-const firstEpoch = "the first epoch that this node has"
+const firstEpoch = "first epoch seen by this node"
 
-// became says what an epoch changed, where the record says at most why. Places is who got or lost places above.
-func (s *Records) became(e *publish.EventDocument, places string) string {
+// describeEpoch returns what changed in an epoch, followed by the event's own reason, if it has one. places describes
+// the changes at the top level.
+func (s *Records) describeEpoch(e *publish.EventDocument, places string) string {
 	if e.From == 0 {
 		return cmp.Or(e.Why, firstEpoch)
 	}
@@ -88,30 +90,31 @@ func (s *Records) became(e *publish.EventDocument, places string) string {
 			what = groups
 		}
 	}
-	what = cmp.Or(what, "places above the groups changed")
+	what = cmp.Or(what, "top-level membership changed")
 	if e.Why == "" || e.Why == what {
 		return what
 	}
 	return what + ": " + e.Why
 }
 
-// askGroups completes the root's record of an epoch by those of the groups that removed members.
-func (s *Records) askGroups(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
-	from, to, at := s.Epochs.View(e.From), s.Epochs.View(e.To), s.Seen().Above()
+// queryGroups completes the root's event for an epoch with the reasons and the evidence of the groups that removed
+// members.
+func (s *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
+	from, to, at := s.Epochs.View(e.From), s.Epochs.View(e.To), s.Host().UpperStatus()
 	if from == nil || to == nil || at == nil {
 		return e, nil
 	}
-	leaders, changed := PlacedIn(at.Roster, at.Members), without(e.Removed, from.Top, to.Top)
+	leaders, changed := TopMembersIn(at.Roster, at.Members), groupsThatRemoved(e.Removed, from.Top, to.Top)
 	records := make([]*publish.EventDocument, len(changed))
 	var asked errgroup.Group
-	asked.SetLimit(survey.AsksAtOnce)
+	asked.SetLimit(survey.MaxParallel)
 	for i, g := range changed {
 		asked.Go(func() (err error) {
 			c := rpc.Change{Instance: e.Instance, To: g.Seq, Hash: publish.Hex(g.Digest)}
 			if leader := at.Roster.Named(leaders[g.Number]); leader != nil && leader.Name != s.Config.Node {
-				records[i], err = s.AskChange(ctx, leader.RPC, c)
+				records[i], err = s.QueryChange(ctx, leader.RPC, c)
 			} else {
-				records[i], err = s.Led(ctx, c)
+				records[i], err = s.Change(ctx, c)
 			}
 			return err
 		})
@@ -136,28 +139,29 @@ func (s *Records) askGroups(ctx context.Context, e *publish.EventDocument) (*pub
 	return &full, nil
 }
 
-// without are the groups of an epoch that go on without some of these nodes.
-func without(removed []string, from, to *view.Group) (changed []*view.Group) {
+// groupsThatRemoved returns the groups that are in both epochs with the same generation, and that contained one of the
+// removed nodes.
+func groupsThatRemoved(removed []string, from, to *view.Group) (changed []*view.Group) {
 	among := map[string]bool{}
 	for _, name := range removed {
 		among[name] = true
 	}
 	for _, g := range to.Below {
-		was := from.Of(g.Number)
-		if was != nil && was.Generation == g.Generation && was.Digest != g.Digest &&
-			slices.ContainsFunc(was.Members, func(m view.Identity) bool { return among[m.Name] }) {
+		previous := from.Of(g.Number)
+		if previous != nil && previous.Generation == g.Generation && previous.Digest != g.Digest &&
+			slices.ContainsFunc(previous.Members, func(m view.Identity) bool { return among[m.Name] }) {
 			changed = append(changed, g)
 		}
 	}
 	return changed
 }
 
-// Explain implements publish.Explainer: epochs that others decided are told by the root, which a node without a place
-// above the groups asks through its group's leader.
+// Explain implements publish.Explainer. It completes the events for epochs that another node decided by querying the
+// root. A node outside the top level sends the query through its group leader.
 func (s *Records) Explain(ctx context.Context, since uint64) {
-	ctx, cancel := context.WithTimeout(ctx, explainWithin)
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	forgot := map[string]bool{} // roots whose daemons do not know an epoch, nor then those before it
+	forgot := map[string]bool{} // the roots that failed to explain an epoch
 	asked := 0
 	for _, e := range slices.Backward(s.history.since(since)) {
 		if !s.unexplained(&e) {
@@ -172,13 +176,13 @@ func (s *Records) Explain(ctx context.Context, since uint64) {
 }
 
 func (s *Records) unexplained(e *publish.EventDocument) bool {
-	return ofSeveral(e) && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node && s.history.tries(e.Number, 0) < explainTries
+	return isMultiGroupEpoch(e) && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node && s.history.tries(e.Number, 0) < explainTries
 }
 
-// explain asks for one record, and reports whether it completed this node's own.
+// explain queries the root's event for one epoch, and reports whether it completed the local event.
 func (s *Records) explain(ctx context.Context, e publish.EventDocument) bool {
-	from, leader := s.Own(), s.Own().Leader
-	if at := s.Seen().Above(); at != nil {
+	from, leader := s.GroupStatus(), s.GroupStatus().Leader
+	if at := s.Host().UpperStatus(); at != nil {
 		from, leader = at, e.Leader
 	}
 	if from.Roster == nil || leader == s.Config.Node {
@@ -188,22 +192,23 @@ func (s *Records) explain(ctx context.Context, e publish.EventDocument) bool {
 	if peer == nil {
 		return false
 	}
-	led, err := s.AskChange(ctx, peer.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
+	led, err := s.QueryChange(ctx, peer.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
 	if err != nil {
 		return false
 	}
 	why := e.Why
 	adopt(&e, led)
-	if led.From == 0 { // its daemon began with this epoch, and cannot tell what became different
+	if led.From == 0 { // The root's daemon started in this epoch, so it does not know what changed.
 		e.Why = why
 	}
 	s.history.complete(e)
 	return true
 }
 
-// passOn has the root's record of an epoch for a member of this node's group that asks, where this node has none yet.
-func (s *Records) passOn(ctx context.Context, c rpc.Change) {
-	if s.Seen().Above() == nil {
+// fetchForMember completes the local event for an epoch that a member of this node's group has queried. It does nothing
+// unless this node is in the top level.
+func (s *Records) fetchForMember(ctx context.Context, c rpc.Change) {
+	if s.Host().UpperStatus() == nil {
 		return
 	}
 	list := s.history.since(0)
@@ -215,27 +220,29 @@ func (s *Records) passOn(ctx context.Context, c rpc.Change) {
 	}
 }
 
-// Led finds the record of a change that this node led or was told of, or waits a moment until there is one.
-func (s *Records) Led(ctx context.Context, c rpc.Change) (*publish.EventDocument, error) {
-	ctx, cancel := context.WithTimeout(ctx, noteWithin)
+// Change returns the complete event for a view change that this node led or has fetched. It waits up to eventWait for
+// the event to be recorded.
+func (s *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocument, error) {
+	ctx, cancel := context.WithTimeout(ctx, eventWait)
 	defer cancel()
-	s.passOn(ctx, c)
+	s.fetchForMember(ctx, c)
 	for {
-		noted := s.recorder.noted.Changed()
-		if e := s.ledSoFar(c); e != nil {
+		noted := s.recorder.added.Changed()
+		if e := s.findChange(c); e != nil {
 			return e, nil
 		}
 		select {
 		case <-noted:
 		case <-ctx.Done():
-			return nil, errors.New("this node did not lead that change, or has forgotten it")
+			return nil, errors.New("this node did not lead that change, or no longer has its event")
 		}
 	}
 }
 
-// ledSoFar looks also among the records that another one keeps from being shown.
-func (s *Records) ledSoFar(c rpc.Change) *publish.EventDocument {
-	for _, list := range [][]publish.EventDocument{s.recorder.own(), s.history.since(0)} {
+// findChange returns the complete event for a view change, or nil. It also searches events that are queued behind an
+// incomplete one.
+func (s *Records) findChange(c rpc.Change) *publish.EventDocument {
+	for _, list := range [][]publish.EventDocument{s.recorder.queuedComplete(), s.history.since(0)} {
 		for i := len(list) - 1; i >= 0; i-- {
 			if e := &list[i]; e.Kind == control.EventInstalled.String() && e.CommitNS != 0 &&
 				e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash {
@@ -246,23 +253,23 @@ func (s *Records) ledSoFar(c rpc.Change) *publish.EventDocument {
 	return nil
 }
 
-// askLeader asks the leader that a record names for its own of the same change.
-func (s *Records) askLeader(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
-	if ofSeveral(e) {
-		return s.askGroups(ctx, e)
+// queryLeader fetches the event for the same change from the leader that e names.
+func (s *Records) queryLeader(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
+	if isMultiGroupEpoch(e) {
+		return s.queryGroups(ctx, e)
 	}
-	leader := s.Seat(e.Leader)
+	leader := s.RosterEntry(e.Leader)
 	if leader == nil {
-		return nil, fmt.Errorf("no roster names %s yet", e.Leader)
+		return nil, fmt.Errorf("node %s is not in the roster yet", e.Leader)
 	}
-	return s.AskChange(ctx, leader.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
+	return s.QueryChange(ctx, leader.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
 }
 
-// Members of a group know who left it by order: they heard the goodbye. Others learn it from the records of epochs,
-// which are asked for when somebody looks at a view that lacks nodes.
+// The members of a group know which of them left gracefully, because they received the leave message. Other nodes learn
+// it from the events for epochs, which they fetch when a client reads a view with missing nodes.
 
-// leftByOrder are those of whom the newest record says that they said goodbye.
-func (s *Records) leftByOrder() map[string]bool {
+// leftGracefully reports for each removed node whether its newest event says that it left gracefully.
+func (s *Records) leftGracefully() map[string]bool {
 	left := map[string]bool{}
 	for _, e := range s.history.since(0) {
 		for _, w := range e.Evidence {
@@ -272,22 +279,22 @@ func (s *Records) leftByOrder() map[string]bool {
 	return left
 }
 
-// WhoLeft are those of whom it is known that they left by order. Where records lack that, others are asked, and those
-// who watch are told.
-func (s *Records) WhoLeft() map[string]bool {
-	s.askWhoLeft()
-	return s.leftByOrder()
+// GracefulLeavers returns the nodes that are known to have left gracefully. It also starts to complete any events that
+// lack this information.
+func (s *Records) GracefulLeavers() map[string]bool {
+	s.explainRemovals()
+	return s.leftGracefully()
 }
 
-// askWhoLeft completes the records of removals in the background, and tells those who watch.
-func (s *Records) askWhoLeft() {
+// explainRemovals completes the events for removals in the background, and then notifies watchers.
+func (s *Records) explainRemovals() {
 	lacks := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && s.unexplained(&e) }
-	if !slices.ContainsFunc(s.history.since(0), lacks) || !s.asking.CompareAndSwap(false, true) {
+	if !slices.ContainsFunc(s.history.since(0), lacks) || !s.explaining.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
-		defer s.asking.Store(false)
-		time.Sleep(time.Duration(s.Rank()) * askApart) // lest all of a group ask at once
+		defer s.explaining.Store(false)
+		time.Sleep(time.Duration(s.Rank()) * queryStagger) // Stagger the queries of the group's members.
 		s.Explain(context.Background(), 0)
 		s.Raise()
 	}()

@@ -9,35 +9,38 @@ import (
 	"rollcall/view/publish"
 )
 
-// How a leader is asked why it changed the view.
+// These constants control how a member queries the leader for the reason of a view change.
 const (
-	askAfter   = 100 * time.Millisecond // the change, when nobody is in a hurry any more: each call makes a connection
-	askApart   = time.Millisecond       // between members, lest all of a group call at once
-	askTries   = 2                      // the call may be lost, or the leader's daemon be starting anew
-	askAgain   = 200 * time.Millisecond
-	askWithin  = 1400 * time.Millisecond // each; so long a record waits for the answer, and what happened later with it
-	noteWithin = time.Second             // a beat may tell of a decision before the leader's own record does
+	// queryDelay postpones the query until the failover is over, because each query needs a new connection.
+	queryDelay = 100 * time.Millisecond
+	// queryStagger is the delay per slot, so that the members do not all query simultaneously.
+	queryStagger    = time.Millisecond
+	queryTries      = 2 // queryTries allows for a lost RPC or a restart of the leader's daemon.
+	queryRetryDelay = 200 * time.Millisecond
+	// queryTimeout limits each attempt. The event and all later events stay hidden meanwhile.
+	queryTimeout = 1400 * time.Millisecond
+	// eventWait is needed because a heartbeat can announce a decision before the leader has recorded its event.
+	eventWait = time.Second
 )
 
-// recorder writes down what happened, in order. Of a change that another node led, that one alone
-// knows the evidence, the rounds and the times of the decision: it is asked for them before the
-// record is shown.
+// recorder passes events to the log in order. For a view change that another node led, only that leader knows the
+// evidence, the number of rounds and the decision times. The recorder queries them before it publishes the event.
 type recorder struct {
-	show func(publish.EventDocument)
-	// ask returns the leader's record of the same change.
-	ask  func(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error)
-	rank func() int // how many members ask before this one
+	publish func(publish.EventDocument)
+	// query returns the leader's event for the same change.
+	query func(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error)
+	rank  func() int // returns the number of members that query before this one
 
-	noted publish.Signal // something was added
+	added publish.Signal // raised when an event is added
 
 	mu    sync.Mutex
-	queue []*recorded // not shown yet
+	queue []*queuedEvent // the events that have not been published yet
 	more  chan struct{}
 }
 
-type recorded struct {
+type queuedEvent struct {
 	event    publish.EventDocument
-	complete chan struct{} // closed when the event is not going to change; nil: it never was to
+	complete chan struct{} // closed when the event is final; nil if it was final from the start
 }
 
 func newRecorder(
@@ -45,61 +48,61 @@ func newRecorder(
 	ask func(context.Context, *publish.EventDocument) (*publish.EventDocument, error),
 	rank func() int,
 ) *recorder {
-	return &recorder{show: show, ask: ask, rank: rank, more: make(chan struct{}, 1)}
+	return &recorder{publish: show, query: ask, rank: rank, more: make(chan struct{}, 1)}
 }
 
-// add never waits.
+// add records an event. It does not block.
 func (r *recorder) add(e publish.EventDocument) {
-	defer r.noted.Raise()
+	defer r.added.Raise()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	of := &recorded{event: e}
+	queued := &queuedEvent{event: e}
 	switch {
-	case lacks(&e):
-		of.complete = make(chan struct{})
-		go r.complete(of)
+	case isIncomplete(&e):
+		queued.complete = make(chan struct{})
+		go r.complete(queued)
 	case len(r.queue) == 0:
-		r.show(e)
+		r.publish(e)
 		return
 	}
-	r.queue = append(r.queue, of)
+	r.queue = append(r.queue, queued)
 	select {
 	case r.more <- struct{}{}:
 	default:
 	}
 }
 
-// lacks reports whether a record is of a change of the own group that another node led, or of an epoch that this node
-// led and for which other groups removed members.
-func lacks(e *publish.EventDocument) bool {
-	if ofSeveral(e) {
+// isIncomplete reports whether an event needs details from another node. That applies to a change of this node's group
+// that another node led, and to an epoch that this node led and in which members were removed.
+func isIncomplete(e *publish.EventDocument) bool {
+	if isMultiGroupEpoch(e) {
 		return e.From != 0 && e.Leader == e.Node && len(e.Removed) > 0
 	}
 	return e.Level == 0 && e.Kind == control.EventInstalled.String() && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node
 }
 
-// complete asks, and once more where that failed.
-func (r *recorder) complete(of *recorded) {
-	defer close(of.complete)
-	e := of.event
-	wait := askAfter + time.Duration(r.rank())*askApart
-	for range askTries {
+// complete queries the missing details of an event, with up to queryTries attempts.
+func (r *recorder) complete(queued *queuedEvent) {
+	defer close(queued.complete)
+	e := queued.event
+	wait := queryDelay + time.Duration(r.rank())*queryStagger
+	for range queryTries {
 		time.Sleep(wait)
-		ctx, cancel := context.WithTimeout(context.Background(), askWithin)
-		led, err := r.ask(ctx, &e)
+		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
+		led, err := r.query(ctx, &e)
 		cancel()
 		if err == nil {
 			adopt(&e, led)
 			r.mu.Lock()
-			of.event = e
+			queued.event = e
 			r.mu.Unlock()
 			return
 		}
-		wait = askAgain
+		wait = queryRetryDelay
 	}
 }
 
-// run shows the records that wait until ctx ends.
+// run publishes queued events as they become final, until ctx ends.
 func (r *recorder) run(ctx context.Context) {
 	for {
 		select {
@@ -107,7 +110,7 @@ func (r *recorder) run(ctx context.Context) {
 			return
 		case <-r.more:
 		}
-		for next := r.first(); next != nil; next = r.shown(next) {
+		for next := r.first(); next != nil; next = r.publishFirst(next) {
 			if next.complete == nil {
 				continue
 			}
@@ -120,7 +123,7 @@ func (r *recorder) run(ctx context.Context) {
 	}
 }
 
-func (r *recorder) first() *recorded {
+func (r *recorder) first() *queuedEvent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.queue) == 0 {
@@ -129,38 +132,39 @@ func (r *recorder) first() *recorded {
 	return r.queue[0]
 }
 
-// shown shows the first of the queue, and returns the next.
-func (r *recorder) shown(first *recorded) *recorded {
+// publishFirst publishes the first event of the queue and returns the next one.
+func (r *recorder) publishFirst(first *queuedEvent) *queuedEvent {
 	r.mu.Lock()
-	r.show(first.event)
+	r.publish(first.event)
 	r.queue = r.queue[1:]
 	r.mu.Unlock()
 	return r.first()
 }
 
-// rest shows what still waits, as it is: the daemon ends.
-func (r *recorder) rest() {
-	for next := r.first(); next != nil; next = r.shown(next) {
+// flush publishes all queued events, complete or not. It is called at shutdown.
+func (r *recorder) flush() {
+	for next := r.first(); next != nil; next = r.publishFirst(next) {
 	}
 }
 
-// own lists the records that wait though nothing of them does.
-func (r *recorder) own() (list []publish.EventDocument) {
+// queuedComplete returns the queued events that need no query, and only wait for an earlier event.
+func (r *recorder) queuedComplete() (list []publish.EventDocument) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, of := range r.queue {
-		if of.complete == nil {
-			list = append(list, of.event)
+	for _, queued := range r.queue {
+		if queued.complete == nil {
+			list = append(list, queued.event)
 		}
 	}
 	return list
 }
 
-// adopt takes over what only the leader knows.
+// adopt copies the fields that only the leader knows from led to e.
 func adopt(e, led *publish.EventDocument) {
 	e.Why, e.Evidence, e.RoundsUsed = led.Why, led.Evidence, led.RoundsUsed
 	e.LastEvidenceNS, e.VerdictNS, e.CommitNS = led.LastEvidenceNS, led.VerdictNS, led.CommitNS
-	if e.From == 0 && led.From != 0 { // this daemon began with it, and lists all members: not what the leader tells of
+	// This daemon's first view lists all members as joined, so the leader's reason does not apply.
+	if e.From == 0 && led.From != 0 {
 		e.Why = firstEpoch
 	}
 }

@@ -18,8 +18,8 @@ func installedBy(leader string, to uint64) publish.EventDocument {
 	return publish.EventDocument{Kind: "installed", Node: "cn002", Leader: leader, Instance: 1, To: to, Hash: publish.Hex(to), InstallNS: 50}
 }
 
-// record plays the events through a recorder whose leader answers as told, and returns what was
-// shown, and after how long.
+// record passes events through a recorder whose queries are answered by ask. It returns the published events and the
+// delay of each.
 func record(t *testing.T, events []publish.EventDocument, ask func(int, *publish.EventDocument) (*publish.EventDocument, error)) (shown []publish.EventDocument, at []time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -42,7 +42,7 @@ func record(t *testing.T, events []publish.EventDocument, ask func(int, *publish
 	return shown, at
 }
 
-func TestTheLeaderTellsWhy(t *testing.T) {
+func TestEventIsCompletedByLeader(t *testing.T) {
 	led := &publish.EventDocument{
 		Why: "5 rounds unanswered", RoundsUsed: 1, LastEvidenceNS: 10, VerdictNS: 20, CommitNS: 30, InstallNS: 31, Node: "cn001",
 		Evidence: []publish.Evidence{{Name: "cn003", Missed: 5}},
@@ -56,18 +56,18 @@ func TestTheLeaderTellsWhy(t *testing.T) {
 		})
 	e := shown[0]
 	if e.Why != led.Why || e.RoundsUsed != 1 || e.LastEvidenceNS != 10 || e.VerdictNS != 20 || e.CommitNS != 30 || len(e.Evidence) != 1 {
-		t.Errorf("the record lacks what the leader told: %+v", e)
+		t.Errorf("the event lacks the leader's details: %+v", e)
 	}
 	if e.Node != "cn002" || e.InstallNS != 50 {
-		t.Errorf("the record lost what is this node's own: %+v", e)
+		t.Errorf("the event lost its local fields: %+v", e)
 	}
-	if at[0] != askAfter+3*askApart+askAgain || shown[1].Kind != "suspect" || at[1] != at[0] {
-		t.Errorf("shown %v after %v, want the change when it was answered and the suspicion after it", shown, at)
+	if at[0] != queryDelay+3*queryStagger+queryRetryDelay || shown[1].Kind != "suspect" || at[1] != at[0] {
+		t.Errorf("published %v after %v, want the change once the leader answered, followed by the suspicion", shown, at)
 	}
 }
 
-// TestAFirstViewHasNoReason: a daemon that was restarted begins with a view that lists everybody, of whom the leader
-// let one in.
+// The first view of a restarted daemon lists all members as joined. The leader's reason, which is about one node, must
+// not be attached to it.
 func TestAFirstViewHasNoReason(t *testing.T) {
 	for from, want := range map[uint64]string{0: firstEpoch, 7: "asked to join"} {
 		e := installedBy("cn001", 8)
@@ -81,7 +81,7 @@ func TestAFirstViewHasNoReason(t *testing.T) {
 	}
 }
 
-func TestASilentLeaderHoldsNothingUpForLong(t *testing.T) {
+func TestSilentLeaderDelaysEventsBriefly(t *testing.T) {
 	events := []publish.EventDocument{installedBy("cn001", 8), installedBy("cn001", 9), installedBy("cn001", 10)}
 	var asked atomic.Int32
 	shown, at := record(t, events, func(int, *publish.EventDocument) (*publish.EventDocument, error) {
@@ -89,32 +89,32 @@ func TestASilentLeaderHoldsNothingUpForLong(t *testing.T) {
 		return nil, errors.New("connection refused")
 	})
 	for i := range events {
-		if want := askAfter + 3*askApart + askAgain; shown[i].To != events[i].To || shown[i].CommitNS != 0 || at[i] != want {
-			t.Errorf("event %d: %+v after %v, want it as it was after %v", i, shown[i], at[i], want)
+		if want := queryDelay + 3*queryStagger + queryRetryDelay; shown[i].To != events[i].To || shown[i].CommitNS != 0 || at[i] != want {
+			t.Errorf("event %d: %+v after %v, want it unchanged after %v", i, shown[i], at[i], want)
 		}
 	}
-	if n := int(asked.Load()); n != askTries*len(events) {
-		t.Errorf("asked %d times about %d changes, want %d times each", n, len(events), askTries)
+	if n := int(asked.Load()); n != queryTries*len(events) {
+		t.Errorf("asked %d times about %d changes, want %d times each", n, len(events), queryTries)
 	}
 }
 
-func TestOthersAreNotAskedForNothing(t *testing.T) {
+func TestCompleteEventsCauseNoQuery(t *testing.T) {
 	own, known := installedBy("cn002", 8), installedBy("cn001", 9)
 	known.CommitNS = 1
 	_, at := record(t, []publish.EventDocument{own, known, installedBy("", 10), {Kind: "removed", Leader: "cn001"}},
 		func(_ int, e *publish.EventDocument) (*publish.EventDocument, error) {
 			t.Errorf("asked about %+v", e)
-			return nil, errors.New("why me?")
+			return nil, errors.New("unexpected query")
 		})
 	if at[3] != 0 {
-		t.Errorf("shown after %v", at)
+		t.Errorf("published after %v", at)
 	}
 }
 
-// TestLed: who led a change tells others before it may show the record itself.
-func TestLed(t *testing.T) {
+// A leader answers queries about its change even while the event is still queued behind another one.
+func TestChangeFindsQueuedEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Records{Survey: &survey.Survey{Board: &snapshot.Board{}}}
+		s := &Records{Survey: &survey.Survey{State: &snapshot.State{}}}
 		dead := func(context.Context, *publish.EventDocument) (*publish.EventDocument, error) {
 			return nil, errors.New("connection refused")
 		}
@@ -124,10 +124,10 @@ func TestLed(t *testing.T) {
 			e := installedBy("cn002", to)
 			e.CommitNS = to
 			s.recorder.add(e)
-			s.recorder.add(installedBy("cn001", 10*to)) // keeps what comes after it from being shown
+			s.recorder.add(installedBy("cn001", 10*to)) // This incomplete event blocks the ones after it.
 		}
 		for _, to := range []uint64{7, 8} {
-			if e, err := s.Led(t.Context(), change(to)); err != nil || e.CommitNS != to {
+			if e, err := s.Change(t.Context(), change(to)); err != nil || e.CommitNS != to {
 				t.Errorf("got %+v, %v", e, err)
 			}
 		}
@@ -139,13 +139,13 @@ func TestLed(t *testing.T) {
 		wrong := change(8)
 		wrong.Hash = publish.Hex(7)
 		for _, c := range []rpc.Change{change(70), change(9), other, wrong} {
-			if e, err := s.Led(t.Context(), c); err == nil {
+			if e, err := s.Change(t.Context(), c); err == nil {
 				t.Errorf("%+v: got %+v", c, e)
 			}
 		}
 		early := make(chan error)
 		go func() {
-			_, err := s.Led(t.Context(), change(9))
+			_, err := s.Change(t.Context(), change(9))
 			early <- err
 		}()
 		synctest.Wait()
@@ -153,7 +153,7 @@ func TestLed(t *testing.T) {
 		e.CommitNS = 9
 		s.recorder.add(e)
 		if err := <-early; err != nil {
-			t.Errorf("asked before it was noted: %v", err)
+			t.Errorf("query before the event was recorded: %v", err)
 		}
 	})
 }

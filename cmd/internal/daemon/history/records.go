@@ -19,127 +19,136 @@ import (
 	"rollcall/view/publish"
 )
 
-// Records are what happened to this node and its cluster, with what other daemons know of it, and since when others are
-// here. The next daemon goes on with them.
+// Records holds the events of this node and its cluster, and the times at which nodes joined and left. Both survive a
+// restart of the daemon.
 type Records struct {
 	*survey.Survey
-	log       zerolog.Logger
-	AskChange func(ctx context.Context, leader string, c rpc.Change) (*publish.EventDocument, error)
-	AskSince  func(ctx context.Context, daemon string) (*rpc.Since, error)
+	log              zerolog.Logger
+	QueryChange      func(ctx context.Context, leader string, c rpc.Change) (*publish.EventDocument, error)
+	QueryMemberTimes func(ctx context.Context, daemon string) (*rpc.MemberTimes, error)
 
 	recorder *recorder
-	history  history
-	places   Placed // above the groups, by the view installed last; nil: this node has none there
-	placed   Placed // likewise, by the epoch that was recorded last
+	history  eventLog
+	// topMembers is the top level as of the last installed view. It is nil if this node is not a member of that level.
+	topMembers         TopMembers
+	recordedTopMembers TopMembers // recordedTopMembers is the top level as of the last recorded epoch.
 
-	earlier   *snapshot.View        // by the daemon before this one, until this one installs a view; nil: not known
-	meanwhile *publish.DiffDocument // what changed between the two
+	// previousView is the previous daemon's last view. It is nil if that is unknown, or once this daemon has installed
+	// a view.
+	previousView *snapshot.View
+	// missedChanges is the difference between previousView and this daemon's first view.
+	missedChanges *publish.DiffDocument
 
-	asking      atomic.Bool // for what is lacking in the history
-	askingSince atomic.Bool // since when others are here
-	sinceAsked  atomic.Int32
+	explaining    atomic.Bool // whether explainRemovals is running
+	fetchingTimes atomic.Bool // whether FetchMemberTimes is running
+	timesFetched  atomic.Int32
 }
 
-// New goes on with what the daemon before left on disk.
+// New returns Records with the state that the previous daemon saved.
 func New(s *survey.Survey, log zerolog.Logger) *Records {
-	r := &Records{Survey: s, log: log, earlier: loadSince(s.Config.StateDir, s.Config.Cluster)}
-	r.recorder = newRecorder(r.Add, r.askLeader, r.Rank)
-	r.history.begin(s.Config.StateDir, s.Config.Cluster, time.Now())
+	r := &Records{Survey: s, log: log, previousView: loadMemberTimes(s.Config.StateDir, s.Config.Cluster)}
+	r.recorder = newRecorder(r.Add, r.queryLeader, r.Rank)
+	r.history.load(s.Config.StateDir, s.Config.Cluster, time.Now())
 	return r
 }
 
-// Run completes records, and keeps them on disk, until ctx ends.
+// Run completes events and writes them to disk until ctx ends.
 func (s *Records) Run(ctx context.Context) {
 	var completing sync.WaitGroup
 	defer completing.Wait()
 	completing.Go(func() { s.recorder.run(ctx) })
-	s.history.keep(ctx, s.forgets)
+	s.history.runWriter(ctx, s.logSaveError)
 }
 
-// End leaves for the next daemon what is not on disk yet.
-func (s *Records) End() {
-	s.recorder.rest()
+// Close writes the remaining events and the member times to disk.
+func (s *Records) Close() {
+	s.recorder.flush()
 	if err := s.history.flush(); err != nil {
-		s.forgets(err)
+		s.logSaveError(err)
 	}
-	if err := s.saveSince(); err != nil {
-		s.log.Warn().Err(err).Msg("the next daemon will not know since when others are here")
+	if err := s.saveMemberTimes(); err != nil {
+		s.log.Warn().Err(err).Msg("failed to save the times at which nodes joined")
 	}
 }
 
-func (s *Records) forgets(err error) {
-	s.log.Warn().Err(err).Msg("the next daemon will not know what happened before it")
+func (s *Records) logSaveError(err error) {
+	s.log.Warn().Err(err).Msg("failed to save events; they will be lost when the daemon restarts")
 }
 
-// Follow puts a view on the board, with who came and went, and who has places above the groups by it. Of a first view
-// it tells who went since the daemon before. That first view is one that the host has had for long, or the first since
-// an earlier daemon ended: either way the host reports that all members came, at that moment.
-func (s *Records) Follow(next *snapshot.View, places Placed) (removed []string) {
-	s.places = places
-	before := cmp.Or(s.Installed(), s.earlier)
-	if before == nil && s.founded(next.Cluster.Instance) {
-		before = snapshot.Recorded(&view.View{Instance: next.Cluster.Instance}, nil, nil) // nobody came before it
+// InstallView adds the join and leave times to a view and publishes it, with the top-level members as of that view. For
+// a daemon's first view it returns the nodes that were removed since the previous daemon's last view.
+//
+// The protocol reports all members of a daemon's first view as having just joined, even if the host has held that view
+// for a long time. InstallView corrects that from the saved state.
+func (s *Records) InstallView(next *snapshot.View, places TopMembers) (removed []string) {
+	s.topMembers = places
+	before := cmp.Or(s.Installed(), s.previousView)
+	if before == nil && s.bootstrapped(next.Cluster.Instance) {
+		// This daemon bootstrapped the instance, so there were no earlier members.
+		before = snapshot.Recorded(&view.View{Instance: next.Cluster.Instance}, nil, nil)
 	}
 	in := next.After(before)
 	if s.Installed() == nil {
-		in = s.resumed(in)
-		s.Epochs.Resume(s.earlier)
-		if s.meanwhile = in.Meanwhile(s.earlier); s.meanwhile != nil {
-			removed = s.meanwhile.Removed
+		in = s.withOriginalTime(in)
+		s.Epochs.Resume(s.previousView)
+		if s.missedChanges = in.ChangesSince(s.previousView); s.missedChanges != nil {
+			removed = s.missedChanges.Removed
 		}
 	}
 	s.Install(in)
-	s.earlier = nil
+	s.previousView = nil
 	s.Epochs.Add(in.Cluster)
 	return removed
 }
 
-// resumed is a first view with the moment at which the host installed it, if an earlier daemon recorded that.
-func (s *Records) resumed(in *snapshot.View) *snapshot.View {
-	was := s.history.installed(in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash()))
-	if was == nil {
+// withOriginalTime returns a daemon's first view with the time at which the host originally installed it, if a previous
+// daemon recorded that.
+func (s *Records) withOriginalTime(in *snapshot.View) *snapshot.View {
+	previous := s.history.installed(in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash()))
+	if previous == nil {
 		return in
 	}
 	since := *in
-	since.At = was.At
-	if ago := uint64(s.Now().Since(control.Time(was.InstallNS))); ago < in.MonoNS {
+	since.At = previous.At
+	if ago := uint64(s.Now().Since(control.Time(previous.InstallNS))); ago < in.MonoNS {
 		since.MonoNS -= ago
 	}
 	return &since
 }
 
-// Event records what the host tells; hash is that of the view installed, or 0.
+// Event records a protocol event. hash is the hash of the installed view, or 0 for other kinds of event.
 func (s *Records) Event(e *control.Event, hash uint64) {
 	d := s.eventDocument(e, hash, s.Now(), time.Now())
-	if ofSeveral(&d) {
-		before := s.placed
-		s.placed = s.places
-		d.Why = s.became(&d, s.placed.since(before))
+	if isMultiGroupEpoch(&d) {
+		before := s.recordedTopMembers
+		s.recordedTopMembers = s.topMembers
+		d.Why = s.describeEpoch(&d, s.recordedTopMembers.describeChanges(before))
 	}
 	if in := s.Installed(); in != nil && d.Hash == publish.Hex(in.Cluster.Hash()) {
 		d.At = in.At
 	}
-	if s.resume(&d) {
+	if s.adjustFirstView(&d) {
 		s.recorder.add(d)
 	}
 }
 
-// resume has the record of a first view tell what happened, and reports whether anything did.
-func (s *Records) resume(d *publish.EventDocument) bool {
+// adjustFirstView rewrites the event for a daemon's first view so that it lists only the changes since the previous
+// daemon. It returns false if the view has already been recorded.
+func (s *Records) adjustFirstView(d *publish.EventDocument) bool {
 	if d.Kind != control.EventInstalled.String() || d.From != 0 || d.Hash == "" {
 		return true
 	}
 	if s.history.installed(d.Instance, d.To, d.Hash) != nil {
 		return false
 	}
-	if c := s.meanwhile; c != nil && d.Top && d.To == c.To {
+	if c := s.missedChanges; c != nil && d.Top && d.To == c.To {
 		d.From, d.Joined, d.Removed = c.From, slices.Concat(c.Joined, c.Restarted), slices.Concat(c.Removed, c.Restarted)
 	}
 	return true
 }
 
-// eventDocument describes an event for users. Now is the time at the wall clock's reading wall; hash
-// that of the view installed, or 0.
+// eventDocument converts a protocol event to its API form. now and wall are the same instant on the protocol's clock
+// and on the wall clock. hash is the hash of the installed view, or 0.
 func (s *Records) eventDocument(e *control.Event, hash uint64, now control.Time, wall time.Time) publish.EventDocument {
 	d := publish.EventDocument{
 		Kind: e.Kind.String(), At: wall.Add(-now.Since(e.At)), AtNS: uint64(e.At), Node: s.Config.Node,
@@ -149,7 +158,7 @@ func (s *Records) eventDocument(e *control.Event, hash uint64, now control.Time,
 		LastEvidenceNS: uint64(e.Missed), VerdictNS: uint64(e.Verdict), CommitNS: uint64(e.Commit), InstallNS: uint64(e.Install),
 	}
 	if e.Kind == control.EventSuspect {
-		d.Removed, d.Suspected = nil, e.Removed // they are members still
+		d.Removed, d.Suspected = nil, e.Removed // Suspected nodes are still members.
 	}
 	if e.Kind == control.EventRailLost || e.Kind == control.EventRailBack {
 		d.Rail = s.Config.Interfaces[e.Rail]
@@ -169,7 +178,7 @@ func (s *Records) eventDocument(e *control.Event, hash uint64, now control.Time,
 // Events implements publish.Source.
 func (s *Records) Events(since uint64) []publish.EventDocument { return s.history.since(since) }
 
-// Add adds a record to the history.
+// Add appends an event to the log and notifies watchers.
 func (s *Records) Add(e publish.EventDocument) {
 	s.history.add(e)
 	s.Raise()

@@ -1,9 +1,10 @@
-// Package hooks has programs of the site run when the view of a node changes.
+// Package hooks runs the site's hook programs when the node's view changes.
 //
-// The membership never waits for them. What changed is queued, and told in order; where programs are slower than the
-// cluster, what waits is told as one change, which says so. The programs are children of a process of its own, the
-// runner: the daemon's threads have real-time priority and are the last to be killed when memory runs out, and nothing
-// of that is for a program of the site.
+// The protocol never waits for a hook. Changes are queued and delivered in order. If the hooks fall too far behind, the
+// newest changes are merged into one, which states how many it covers.
+//
+// Hooks are children of a separate process, the runner (runner.go). The daemon has real-time priority and is protected
+// from the OOM killer, and hooks must inherit neither.
 package hooks
 
 import (
@@ -27,85 +28,87 @@ import (
 	"rollcall/view/publish"
 )
 
-// waitingMax is how many changes wait before the newest are told as one.
+// waitingMax is the length of the queue. Further changes are merged into its last entry.
 const waitingMax = 64
 
-// The events.
+// These are the values of Change.Event.
 const (
-	eventView    = "view"    // the node installed a view
-	eventValid   = "valid"   // it may trust its view again, or for the first time
-	eventInvalid = "invalid" // it may not: it is cut off, or out
+	eventView    = "view"    // The node installed a view.
+	eventValid   = "valid"   // The node's view became valid.
+	eventInvalid = "invalid" // The view became invalid, because the node is partitioned or was removed.
 )
 
-// Change is what a program reads on its standard input.
+// Change is the JSON document that a hook receives on its standard input.
 type Change struct {
-	Event string `json:"event"` // view | valid | invalid
+	Event string `json:"event"` // "view", "valid" or "invalid"
 	publish.DiffDocument
-	Node    string `json:"node"` // where the program runs
+	Node    string `json:"node"` // the node on which the hook runs
 	Leader  string `json:"leader"`
 	Valid   bool   `json:"valid"`
-	Changes int    `json:"changes"` // how many are told as this one; 1, unless the programs are too slow
+	Changes int    `json:"changes"` // the number of merged changes; 1 unless the hooks are too slow
 }
 
-// Options say what to run, and for whom.
+// Options configures Hooks.
 type Options struct {
-	Path    string        // of a program, or of a folder of them
-	Timeout time.Duration // for each program
+	Path    string        // a program, or a directory of programs
+	Timeout time.Duration // the time limit for each program
 	Node    string
-	Socket  string // of the daemon's API
+	Socket  string // the path of the daemon's API socket
 	Log     zerolog.Logger
-	Ran     func(failed bool) // is told of every program that ran
+	Ran     func(failed bool) // called after each program has run
 }
 
-// Hooks has the programs told. View and Valid are for the daemon's loop, and return at once.
+// Hooks queues view changes and runs the programs for each. The daemon's event loop calls View and Valid, which do not
+// block.
 type Hooks struct {
 	Options
 
-	mu      sync.Mutex
-	missed  []string // who went between the last view of an earlier daemon and the first of this one
-	last    moment
+	mu sync.Mutex
+	// missed lists the nodes that were removed between the previous daemon's last view and this daemon's first.
+	missed  []string
+	last    viewState
 	waiting []change
-	more    chan struct{} // has room for one
+	more    chan struct{} // wakes Run; buffered
 	runner  runner
 }
 
-// moment is what the node held at one time.
-type moment struct {
-	view  *view.ClusterView // nil: none yet
+// viewState is the node's view and its validity at one point in time.
+type viewState struct {
+	view  *view.ClusterView // nil before the first view
 	valid bool
 }
 
-// change is the way from one moment to another.
+// change is a transition between two states.
 type change struct {
-	from, to moment
+	from, to viewState
 	changes  int
 }
 
-// New is ready for the first view of a node.
+// New returns a Hooks that has not seen a view yet.
 func New(o Options) *Hooks { return &Hooks{Options: o, more: make(chan struct{}, 1)} }
 
-// Missed notes who went before the first view, since a daemon had told programs of them.
+// Missed records the nodes that were removed while no daemon was running. They are reported with the first view.
 func (h *Hooks) Missed(removed []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.missed = removed
 }
 
-// View notes that the node installed a view.
+// View queues the installation of a view.
 func (h *Hooks) View(v *view.ClusterView) {
-	h.note(func(m *moment) { m.view = v })
+	h.enqueue(func(m *viewState) { m.view = v })
 }
 
-// Valid notes that the node may trust its view from now on, or no longer.
+// Valid queues a change of the view's validity.
 func (h *Hooks) Valid(valid bool) {
-	h.note(func(m *moment) { m.valid = valid })
+	h.enqueue(func(m *viewState) { m.valid = valid })
 }
 
-func (h *Hooks) note(what func(*moment)) {
+func (h *Hooks) enqueue(update func(*viewState)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.last
-	what(&now)
+	update(&now)
 	if n := len(h.waiting); n == waitingMax {
 		h.waiting[n-1].to = now
 		h.waiting[n-1].changes++
@@ -130,9 +133,9 @@ func (h *Hooks) next() (c change, ok bool) {
 	return c, true
 }
 
-// Run tells the programs of each change until ctx ends.
+// Run runs the hooks for each queued change until ctx ends.
 func (h *Hooks) Run(ctx context.Context) {
-	defer h.runner.end()
+	defer h.runner.stop()
 	for {
 		select {
 		case <-h.more:
@@ -140,21 +143,21 @@ func (h *Hooks) Run(ctx context.Context) {
 			return
 		}
 		for c, ok := h.next(); ok && ctx.Err() == nil; c, ok = h.next() {
-			h.tell(ctx, &c)
+			h.runAll(ctx, &c)
 		}
 	}
 }
 
-// tell has every program run for a change, one after another.
-func (h *Hooks) tell(ctx context.Context, c *change) {
+// runAll runs every program for one change, sequentially.
+func (h *Hooks) runAll(ctx context.Context, c *change) {
 	programs, err := programsAt(h.Path)
 	if err != nil {
-		h.Log.Warn().Err(err).Msg("a hook does not run")
+		h.Log.Warn().Err(err).Msg("skipped a hook")
 	}
 	if len(programs) == 0 {
 		return
 	}
-	o := order{Programs: programs, Change: h.describe(c), Socket: h.Socket, Timeout: h.Timeout}
+	o := job{Programs: programs, Change: h.describe(c), Socket: h.Socket, Timeout: h.Timeout}
 	if c.to.view != nil {
 		o.top = c.to.view.Top
 	}
@@ -167,7 +170,7 @@ func (h *Hooks) tell(ctx context.Context, c *change) {
 			line = h.Log.Warn().Str("failure", r.Failure)
 		}
 		line.Str("program", r.Program).Str("event", o.Change.Event).Uint64("epoch", o.Change.To).Str("output", r.Output).
-			Stringer("took", r.Took.Round(time.Millisecond)).Msg("a hook ran")
+			Stringer("took", r.Took.Round(time.Millisecond)).Msg("hook finished")
 		h.Ran(r.Failure != "")
 	}
 	if err := h.runner.run(ctx, &o, ended); err != nil && ctx.Err() == nil {
@@ -191,18 +194,18 @@ func (h *Hooks) describe(c *change) *Change {
 		d.Removed = append(d.Removed, h.missed...)
 		h.mu.Unlock()
 	}
-	if from.Instance != to.Instance { // whose epochs are others
+	if from.Instance != to.Instance { // Epochs of different instances are not comparable.
 		d.From = 0
 	}
 	return d
 }
 
-// variableMax is how long a variable may be: the kernel refuses programs with one of 128 KiB.
+// variableMax is the maximum length of an environment variable. execve fails if one reaches 128 KiB.
 const variableMax = 128<<10 - 64
 
-// environment is all that a program finds in its environment. A list that would be too long is left out: an empty one
-// would say that there is nobody.
-func (o *order) environment(members []string) []string {
+// environment returns the complete environment of a hook. A node list that is too long is omitted, because an empty
+// value would mean that there are no such nodes.
+func (o *job) environment(members []string) []string {
 	d := o.Change
 	list := []string{
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -228,15 +231,15 @@ func (o *order) environment(members []string) []string {
 	return list
 }
 
-// programsAt lists what is to run: the program at path or, where that is a folder, the programs in it by name. What
-// others than the daemon's user could change or replace does not run, and is told in the error.
+// programsAt returns the program at path, or the programs in that directory sorted by name. It skips programs that
+// users other than the daemon's could modify or replace, and reports them in the error.
 func programsAt(path string) (programs []string, err error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && path == config.DefaultHooks:
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("look for hooks: %w", err)
+		return nil, fmt.Errorf("find hooks: %w", err)
 	case !info.IsDir():
 		if err := trusted.Path(path); err != nil {
 			return nil, err
@@ -248,16 +251,17 @@ func programsAt(path string) (programs []string, err error) {
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return nil, fmt.Errorf("look for hooks: %w", err)
+		return nil, fmt.Errorf("find hooks: %w", err)
 	}
 	var refused []error
 	for _, e := range entries {
 		at := filepath.Join(path, e.Name())
 		info, err := os.Stat(at)
-		if err != nil && e.Type() == fs.ModeSymlink && !leftover(e.Name()) { // a service sees no /home, and its own /tmp
-			refused = append(refused, fmt.Errorf("follow the link: %w; have it lead to what the daemon sees", err))
+		// The systemd service cannot see /home and has a private /tmp.
+		if err != nil && e.Type() == fs.ModeSymlink && !isLeftover(e.Name()) {
+			refused = append(refused, fmt.Errorf("follow the symbolic link: %w; point it at a file that the daemon can access", err))
 		}
-		if leftover(e.Name()) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
+		if isLeftover(e.Name()) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 			continue
 		}
 		if err := trusted.Path(at); err != nil {
@@ -269,7 +273,7 @@ func programsAt(path string) (programs []string, err error) {
 	return programs, errors.Join(refused...)
 }
 
-// leftover tells files that editors and package managers leave beside others.
-func leftover(name string) bool {
+// isLeftover reports whether name looks like a hidden file, or a backup made by an editor or a package manager.
+func isLeftover(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.HasSuffix(name, "~") || strings.Contains(name, ".dpkg-") || strings.Contains(name, ".rpm")
 }

@@ -27,22 +27,22 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// ran is a line of the log.
-type ran struct {
+// logLine is the log entry for one run of a hook.
+type logLine struct {
 	Program, Event, Output, Failure, Error string
 	Epoch                                  uint64
 }
 
-// site is a folder of hooks, and what the log has of them.
-type site struct {
+// fixture is a directory of hooks and the log of their runs.
+type fixture struct {
 	*Hooks
 	t    *testing.T
 	log  bytes.Buffer
 	ends chan bool
 }
 
-func newSite(t *testing.T, scripts ...string) *site {
-	s := &site{t: t, ends: make(chan bool, 1000)}
+func newFixture(t *testing.T, scripts ...string) *fixture {
+	s := &fixture{t: t, ends: make(chan bool, 1000)}
 	dir := t.TempDir()
 	must.Do(t, os.Chmod(dir, 0o755))
 	s.Hooks = New(Options{
@@ -55,17 +55,17 @@ func newSite(t *testing.T, scripts ...string) *site {
 	return s
 }
 
-func (s *site) write(name, script string, mode os.FileMode) {
+func (s *fixture) write(name, script string, mode os.FileMode) {
 	s.t.Helper()
 	path := filepath.Join(s.Path, name)
 	must.Do(s.t, os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), mode))
-	if err := os.Chmod(path, mode); err != nil { // whatever the umask
+	if err := os.Chmod(path, mode); err != nil { // WriteFile applies the umask.
 		s.t.Fatal(err)
 	}
 }
 
-// after runs the hooks until so many programs have ended, and gives what the log says.
-func (s *site) after(ends int) (lines []ran) {
+// runUntil runs the hooks until the given number of programs have finished, and returns the log entries.
+func (s *fixture) runUntil(ends int) (lines []logLine) {
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan struct{})
@@ -76,7 +76,7 @@ func (s *site) after(ends int) (lines []ran) {
 	cancel()
 	<-done
 	for line := range strings.Lines(s.log.String()) {
-		var r ran
+		var r logLine
 		must.Do(s.t, json.Unmarshal([]byte(line), &r))
 		lines = append(lines, r)
 	}
@@ -92,12 +92,12 @@ func epoch(n uint64, names ...string) *view.ClusterView {
 	return &view.ClusterView{Cluster: "tofu", Instance: 1, Leader: "cn001", Top: view.Leaf(v)}
 }
 
-func TestProgramsAreToldWhatChanged(t *testing.T) {
-	s := newSite(t, "env | grep ROLLCALL_ | sort", "cat")
+func TestProgramsReceiveTheChange(t *testing.T) {
+	s := newFixture(t, "env | grep ROLLCALL_ | sort", "cat")
 	s.View(epoch(1, "cn001", "cn002", "cn003"))
 	s.Valid(true)
 	s.View(epoch(2, "cn001", "cn003"))
-	got := s.after(6)
+	got := s.runUntil(6)
 	if len(got) != 6 {
 		t.Fatalf("%d programs ran: %+v", len(got), got)
 	}
@@ -130,34 +130,35 @@ ROLLCALL_VALID=1`
 	}
 }
 
-// TestSlowProgramsMissNothing: what waits too long is told as one change, which has all that changed.
+// If the queue overflows, the newest changes are merged into one that contains all of their differences.
 func TestSlowProgramsMissNothing(t *testing.T) {
-	s := newSite(t, `echo "$ROLLCALL_CHANGES $ROLLCALL_EPOCH +$ROLLCALL_JOINED -$ROLLCALL_REMOVED"`)
+	s := newFixture(t, `echo "$ROLLCALL_CHANGES $ROLLCALL_EPOCH +$ROLLCALL_JOINED -$ROLLCALL_REMOVED"`)
 	const changes = waitingMax + 10
 	for n := range uint64(changes) {
 		s.View(epoch(n+1, "cn001", fmt.Sprintf("cn%03d", n+100)))
 	}
-	got := s.after(waitingMax)
+	got := s.runUntil(waitingMax)
 	if want := "1 2 +cn101 -cn100"; got[1].Output != want {
-		t.Errorf("the second is told %q, want %q", got[1].Output, want)
+		t.Errorf("the second run got %q, want %q", got[1].Output, want)
 	}
 	last := fmt.Sprintf("11 %d +cn%d -cn%d", changes, changes+99, waitingMax+98)
 	if got[waitingMax-1].Output != last {
-		t.Errorf("the last is told %q, want %q", got[waitingMax-1].Output, last)
+		t.Errorf("the last run got %q, want %q", got[waitingMax-1].Output, last)
 	}
 }
 
-func TestFailuresAreTold(t *testing.T) {
-	lasting := fmt.Sprintf("tail --pid %d -f /dev/null & echo goes on", os.Getpid()) // as long as the tests
-	s := newSite(t, "echo no such host >&2; exit 3", "sleep 1000 & sleep 1000", lasting)
+func TestFailuresAreLogged(t *testing.T) {
+	// The child lives as long as the test process.
+	lasting := fmt.Sprintf("tail --pid %d -f /dev/null & echo still running", os.Getpid())
+	s := newFixture(t, "echo no such host >&2; exit 3", "sleep 1000 & sleep 1000", lasting)
 	must.Do(t, os.WriteFile(filepath.Join(s.Path, "03"), []byte("echo no interpreter"), 0o755))
 	s.Timeout = 500 * time.Millisecond
 	s.View(epoch(1, "cn001"))
-	got := s.after(4)
-	for i, want := range []ran{
+	got := s.runUntil(4)
+	for i, want := range []logLine{
 		{Output: "no such host", Failure: "exit status 3"},
-		{Failure: "it took longer than 500ms"},
-		{Output: "goes on"},
+		{Failure: "timed out after 500ms"},
+		{Output: "still running"},
 		{Failure: "#!/bin/sh"},
 	} {
 		if got[i].Output != want.Output || !strings.Contains(got[i].Failure, want.Failure) || (want.Failure == "") != (got[i].Failure == "") {
@@ -166,28 +167,28 @@ func TestFailuresAreTold(t *testing.T) {
 	}
 }
 
-// TestProgramsAreOrdinary: they have nothing of the daemon's priority, nor its files.
-func TestProgramsAreOrdinary(t *testing.T) {
+// Hooks inherit neither the daemon's priority nor its open files.
+func TestProgramsDoNotInheritPrivileges(t *testing.T) {
 	if err := schedule.RoundRobin(1).Process(); err != nil {
-		t.Skip("needs to have a real-time priority: ", err)
+		t.Skip("the test needs real-time priority: ", err)
 	}
 	defer schedule.Nice(0).Process()
-	s := newSite(t, `awk '{print $40, $41}' /proc/self/stat; cat /proc/self/oom_score_adj; ls /proc/self/fd | tr "\n" " "; pwd`)
+	s := newFixture(t, `awk '{print $40, $41}' /proc/self/stat; cat /proc/self/oom_score_adj; ls /proc/self/fd | tr "\n" " "; pwd`)
 	s.View(epoch(1, "cn001"))
-	if got := s.after(1)[0].Output; got != "0 0\n0\n0 1 2 3 /" { // 3 is what ls lists
-		t.Errorf("priority and policy, oom_score_adj, files, folder: %q", got)
+	if got := s.runUntil(1)[0].Output; got != "0 0\n0\n0 1 2 3 /" { // ls opens descriptor 3 itself.
+		t.Errorf("priority and policy, oom_score_adj, open files, directory: %q", got)
 	}
 }
 
-// TestRunnerIsReplaced: the next program runs though somebody killed what runs them.
+// If the runner was killed, the next hook starts a new one.
 func TestRunnerIsReplaced(t *testing.T) {
 	var r runner
-	defer r.end()
-	o := &order{Programs: []string{"/bin/true"}, Change: &Change{}, Timeout: time.Minute}
+	defer r.stop()
+	o := &job{Programs: []string{"/bin/true"}, Change: &Change{}, Timeout: time.Minute}
 	for range 2 {
-		var told report
-		if err := r.run(t.Context(), o, func(r *report) { told = *r }); err != nil || told.Program != "/bin/true" || told.Failure != "" {
-			t.Fatal(told, err)
+		var result report
+		if err := r.run(t.Context(), o, func(r *report) { result = *r }); err != nil || result.Program != "/bin/true" || result.Failure != "" {
+			t.Fatal(result, err)
 		}
 		must.Do(t, r.process.Process.Kill())
 		if _, err := r.process.Process.Wait(); err != nil {
@@ -197,7 +198,7 @@ func TestRunnerIsReplaced(t *testing.T) {
 }
 
 func TestWhichProgramsRun(t *testing.T) {
-	s := newSite(t, "")
+	s := newFixture(t, "")
 	for name, mode := range map[string]os.FileMode{"10-mail.sh": 0o755, "notes.txt": 0o644, ".hidden": 0o755, "00~": 0o755, "00.dpkg-old": 0o755, "open": 0o777} {
 		s.write(name, "", mode)
 	}
@@ -209,26 +210,26 @@ func TestWhichProgramsRun(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if err == nil || !strings.Contains(err.Error(), "chmod go-w "+s.Path+"/open") {
-		t.Errorf("of a program that anybody may change: %v", err)
+		t.Errorf("with a world-writable program: %v", err)
 	}
 	one := filepath.Join(s.Path, "00")
 	if got, err := programsAt(one); err != nil || !slices.Equal(got, []string{one}) {
-		t.Errorf("of a single program: %q, %v", got, err)
+		t.Errorf("with a single program: %q, %v", got, err)
 	}
 	if got, err := programsAt(filepath.Join(s.Path, "open")); err == nil || len(got) > 0 {
-		t.Errorf("of a single program that anybody may change: %q, %v", got, err)
+		t.Errorf("with a single world-writable program: %q, %v", got, err)
 	}
 	shared := filepath.Join(t.TempDir(), "shared")
 	must.Do(t, errors.Join(os.Mkdir(shared, 0o755), os.WriteFile(shared+"/run", nil, 0o755), os.Chmod(shared, 0o777), os.Symlink(shared+"/run", s.Path+"/20-link")))
 	if got, err := programsAt(s.Path); len(got) != 2 || !strings.Contains(err.Error(), "chmod go-w "+shared) {
-		t.Errorf("with a link into a folder that anybody may write: %q, %v", got, err)
+		t.Errorf("with a link into a world-writable directory: %q, %v", got, err)
 	}
 	must.Do(t, os.Rename(shared, shared+"-away"))
 	if got, err := programsAt(s.Path); len(got) != 2 || !strings.Contains(err.Error(), s.Path+"/20-link: no such file") {
-		t.Errorf("with a link that leads nowhere: %q, %v", got, err)
+		t.Errorf("with a broken link: %q, %v", got, err)
 	}
 	if _, err := programsAt(filepath.Join(s.Path, "none")); err == nil {
-		t.Error("a path that was configured and does not exist is no error")
+		t.Error("a configured path that does not exist caused no error")
 	}
 }
 
@@ -240,7 +241,7 @@ func TestManualHasVariables(t *testing.T) {
 	for _, name := range regexp.MustCompile(`ROLLCALL_[A-Z]+`).FindAllString(string(page), -1) {
 		told[name] = true
 	}
-	for _, variable := range (&order{Change: &Change{}}).environment(nil) {
+	for _, variable := range (&job{Change: &Change{}}).environment(nil) {
 		if name, _, _ := strings.Cut(variable, "="); name != "PATH" && !told[name] {
 			t.Errorf("the manual lacks %s", name)
 		} else {

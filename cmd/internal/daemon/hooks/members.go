@@ -10,16 +10,16 @@ type groupNames map[uint16][]string
 // changedGroups returns the names in each group that differs between from and to. A group that was removed has none.
 func changedGroups(from, to *view.Group) groupNames {
 	changed := groupNames{}
-	for was, is := range view.ChangedLeaves(from, to) {
-		if is == nil {
-			changed[was.Number] = nil
+	for previous, current := range view.ChangedLeaves(from, to) {
+		if current == nil {
+			changed[previous.Number] = nil
 			continue
 		}
-		names := make([]string, len(is.Members))
-		for i := range is.Members {
-			names[i] = is.Members[i].Name
+		names := make([]string, len(current.Members))
+		for i := range current.Members {
+			names[i] = current.Members[i].Name
 		}
-		changed[is.Number] = names
+		changed[current.Number] = names
 	}
 	return changed
 }

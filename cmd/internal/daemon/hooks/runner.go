@@ -21,77 +21,78 @@ import (
 	"rollcall/view"
 )
 
-// runnerName is how the daemon's program is called where it is to run hooks.
+// runnerName is the argv[0] with which the daemon starts its own executable as the runner.
 const runnerName = "rollcalld-hooks"
 
-// order has the runner tell programs of a change, one after another. A report is how one of them did.
-type order struct {
+// job asks the runner to run the programs for one change, sequentially. The runner sends one report per program.
+type job struct {
 	Programs []string
 	Change   *Change
-	Groups   groupNames // the groups that changed since the previous order to the same runner
+	Groups   groupNames // the groups that changed since the previous job of the same runner
 	Socket   string
-	Timeout  time.Duration // for each
+	Timeout  time.Duration // the time limit for each program
 
 	top *view.Group // in the daemon, the state of the whole cluster; nil if there is no view
 }
 
 type report struct {
 	Program string
-	Failure string // empty: it exited with 0
-	Output  string // how it began
+	Failure string // empty if the program exited with status 0
+	Output  string // the start of its standard output and standard error
 	Took    time.Duration
 }
 
 const (
-	outputMax = 4 << 10         // bytes that are told of what a program says
-	farewell  = 2 * time.Second // from asking a program to end until it is killed
+	outputMax = 4 << 10         // the number of output bytes that are logged
+	killDelay = 2 * time.Second // the time between SIGTERM and SIGKILL
 )
 
-// runner is the process that runs programs, for as long as the daemon runs.
+// runner is the daemon's handle on the runner process. The process starts with the first job and lives as long as the
+// daemon.
 type runner struct {
 	process *exec.Cmd
-	orders  io.WriteCloser
+	jobs    io.WriteCloser
 	reports io.ReadCloser
-	known   *view.Group // the state of the cluster in the last order; nil before the first
+	known   *view.Group // the state of the cluster in the last job; nil before the first
 }
 
-// run has an order carried out, by a new runner where there is none, and returns when all programs have ended or ctx
-// has. Ended is told of each.
-func (r *runner) run(ctx context.Context, o *order, ended func(*report)) error {
-	if r.give(o) != nil { // the last one was killed
-		r.end()
-		if err := r.give(o); err != nil {
-			return fmt.Errorf("start what runs hooks: %w", err)
+// run sends a job to the runner, which it starts if necessary. It calls ended for each program, and returns when all
+// have finished or ctx ends.
+func (r *runner) run(ctx context.Context, o *job, ended func(*report)) error {
+	if r.send(o) != nil { // The previous runner was killed.
+		r.stop()
+		if err := r.send(o); err != nil {
+			return fmt.Errorf("start the hook runner: %w", err)
 		}
 	}
 	reports := r.reports
 	defer context.AfterFunc(ctx, func() { reports.Close() })()
 	in := json.NewDecoder(reports)
 	for range o.Programs {
-		var told report
-		if err := in.Decode(&told); err != nil {
-			r.end()
-			return fmt.Errorf("what runs hooks has ended: %w", err)
+		var result report
+		if err := in.Decode(&result); err != nil {
+			r.stop()
+			return fmt.Errorf("the hook runner exited: %w", err)
 		}
-		ended(&told)
+		ended(&result)
 	}
 	return nil
 }
 
-func (r *runner) give(o *order) error {
+func (r *runner) send(o *job) error {
 	if r.process == nil {
 		if err := r.start(); err != nil {
 			return err
 		}
 	}
 	o.Groups, r.known = changedGroups(r.known, o.top), o.top
-	return json.NewEncoder(r.orders).Encode(o)
+	return json.NewEncoder(r.jobs).Encode(o)
 }
 
 func (r *runner) start() (err error) {
-	c := exec.Command("/proc/self/exe") // the same program, though another may be installed by now
+	c := exec.Command("/proc/self/exe") // This is the running binary, even if an upgrade has replaced the file.
 	c.Args, c.Dir, c.Env, c.Stderr = []string{runnerName}, "/", []string{}, os.Stderr
-	if r.orders, err = c.StdinPipe(); err != nil {
+	if r.jobs, err = c.StdinPipe(); err != nil {
 		return err
 	}
 	if r.reports, err = c.StdoutPipe(); err != nil {
@@ -104,18 +105,19 @@ func (r *runner) start() (err error) {
 	return nil
 }
 
-// end lets the runner go: it ends by itself, after the program that runs.
-func (r *runner) end() {
+// stop closes the pipes to the runner. The runner exits when its current program has finished.
+func (r *runner) stop() {
 	if r.process == nil {
 		return
 	}
-	r.orders.Close()
+	r.jobs.Close()
 	r.reports.Close()
 	go r.process.Wait()
 	*r = runner{}
 }
 
-// BecomeRunner makes the runner of a process that was started as one, and does not return then. Call it first of all.
+// BecomeRunner runs the runner and exits if this process was started as one. Otherwise it returns immediately. It must
+// be the first call in main.
 func BecomeRunner() {
 	if os.Args[0] != runnerName {
 		return
@@ -127,70 +129,70 @@ func BecomeRunner() {
 	os.Exit(0)
 }
 
-// serve carries out orders until there are no more.
-func serve(orders io.Reader, reports io.Writer) error {
+// serve executes jobs until its input ends.
+func serve(jobs io.Reader, reports io.Writer) error {
 	if err := schedule.Nice(0).Process(); err != nil {
 		return err
 	}
-	// Files that the daemon was started with are none of the programs' business.
+	// Hooks must not inherit the descriptors with which the daemon was started.
 	if err := unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil {
-		return fmt.Errorf("close files of the daemon: %w", err)
+		return fmt.Errorf("close the daemon's file descriptors: %w", err)
 	}
-	// Where it is not allowed, memory runs out as it may.
+	// Drop the daemon's OOM protection. If that fails, the hooks run anyway.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("0"), 0)
-	in, out := json.NewDecoder(orders), json.NewEncoder(reports)
+	in, out := json.NewDecoder(jobs), json.NewEncoder(reports)
 	members := groupNames{}
 	for {
-		var o order
+		var o job
 		if err := in.Decode(&o); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
-			return fmt.Errorf("read what hook to run: %w", err)
+			return fmt.Errorf("read the next hook job: %w", err)
 		}
 		input, err := json.Marshal(o.Change)
 		if err != nil {
-			return fmt.Errorf("describe a change: %w", err)
+			return fmt.Errorf("encode the change: %w", err)
 		}
 		maps.Copy(members, o.Groups)
 		environment := o.environment(members.all())
 		for _, program := range o.Programs {
-			if err := out.Encode(o.tell(program, environment, append(input, '\n'))); err != nil {
-				return nil // the daemon is gone
+			if err := out.Encode(o.execute(program, environment, append(input, '\n'))); err != nil {
+				return nil // The daemon has exited.
 			}
 		}
 	}
 }
 
-// tell runs a program, in a process group of its own.
-func (o *order) tell(program string, environment []string, input []byte) report {
+// execute runs one program in a process group of its own.
+func (o *job) execute(program string, environment []string, input []byte) report {
 	ctx, cancel := context.WithTimeout(context.Background(), o.Timeout)
 	defer cancel()
-	var said beginning
+	var output prefixBuffer
 	c := exec.CommandContext(ctx, program)
-	c.Dir, c.Env, c.Stdin, c.Stdout, c.Stderr = "/", environment, bytes.NewReader(input), &said, &said
+	c.Dir, c.Env, c.Stdin, c.Stdout, c.Stderr = "/", environment, bytes.NewReader(input), &output, &output
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGTERM) }
-	c.WaitDelay = farewell
+	c.WaitDelay = killDelay
 	began := time.Now()
 	err := c.Run()
-	r := report{Program: program, Output: strings.TrimSpace(strings.ToValidUTF8(string(said), "?")), Took: time.Since(began)}
+	r := report{Program: program, Output: strings.TrimSpace(strings.ToValidUTF8(string(output), "?")), Took: time.Since(began)}
 	switch {
-	case errors.Is(err, exec.ErrWaitDelay): // what it left running may go on
+	case errors.Is(err, exec.ErrWaitDelay): // The hook has exited, and its background processes may continue.
 	case ctx.Err() != nil && c.Process != nil:
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)
-		r.Failure = fmt.Sprintf("it took longer than %v", o.Timeout)
+		r.Failure = fmt.Sprintf("timed out after %v", o.Timeout)
 	case errors.Is(err, syscall.ENOEXEC):
-		r.Failure = err.Error() + ": let a script begin with #!/bin/sh"
+		r.Failure = err.Error() + "; a script must start with a line such as #!/bin/sh"
 	case err != nil:
 		r.Failure = err.Error()
 	}
 	return r
 }
 
-// beginning keeps the first bytes that are written, and takes the rest.
-type beginning []byte
+// prefixBuffer keeps the first outputMax bytes that are written to it, and discards the rest.
+type prefixBuffer []byte
 
-func (b *beginning) Write(p []byte) (int, error) {
+func (b *prefixBuffer) Write(p []byte) (int, error) {
 	*b = append(*b, p[:min(len(p), outputMax-len(*b))]...)
 	return len(p), nil
 }

@@ -11,28 +11,28 @@ import (
 	"rollcall/view/publish"
 )
 
-// Announcements maps each node to its newest announcement of one kind. An announcement that has ended is kept until
-// its Forget time, because a daemon that missed it could otherwise bring back the one that it replaced. The map is
-// never modified once it is in use.
-type Announcements map[string]*rpc.Said
+// Announcements maps each node to its newest announcement of one kind. An announcement that has ended is kept until its
+// Forget time, because a daemon that missed it could otherwise bring back the one that it replaced. The map is never
+// modified once it is in use.
+type Announcements map[string]*rpc.Announcement
 
 // merge returns the announcements of a and list, without those that can be forgotten.
-func (a Announcements) merge(list []rpc.Said, now time.Time) (Announcements, error) {
+func (a Announcements) merge(list []rpc.Announcement, now time.Time) (Announcements, error) {
 	next := make(Announcements, len(a))
-	for name, said := range a {
-		if now.Before(said.Forget) {
-			next[name] = said
+	for name, entry := range a {
+		if now.Before(entry.Forget) {
+			next[name] = entry
 		}
 	}
 	for i := range list {
-		said := &list[i]
-		names, err := hostlist.Expand(said.Nodes)
+		entry := &list[i]
+		names, err := hostlist.Expand(entry.Nodes)
 		if err != nil {
 			return nil, fmt.Errorf("read the nodes of an announcement: %w", err)
 		}
 		for _, name := range names {
-			if before := next[name]; now.Before(said.Forget) && (before == nil || before.At.Before(said.At)) {
-				next[name] = said
+			if before := next[name]; now.Before(entry.Forget) && (before == nil || before.At.Before(entry.At)) {
+				next[name] = entry
 			}
 		}
 	}
@@ -41,16 +41,16 @@ func (a Announcements) merge(list []rpc.Said, now time.Time) (Announcements, err
 
 // Node returns the announcement that applies to a node now, or nil.
 func (a Announcements) Node(name string, now time.Time) *publish.Expected {
-	if said := a[name]; said != nil && now.Before(said.Until) {
-		return &said.Expected
+	if entry := a[name]; entry != nil && now.Before(entry.Until) {
+		return &entry.Expected
 	}
 	return nil
 }
 
 // Ended returns when a node's announcement ended. It returns the zero time if none is known or it still applies.
 func (a Announcements) Ended(name string, now time.Time) time.Time {
-	if said := a[name]; said != nil && !now.Before(said.Until) {
-		return said.Until
+	if entry := a[name]; entry != nil && !now.Before(entry.Until) {
+		return entry.Until
 	}
 	return time.Time{}
 }
@@ -58,8 +58,8 @@ func (a Announcements) Ended(name string, now time.Time) time.Time {
 // active returns the nodes to which an announcement applies now, in no particular order.
 func (a Announcements) active(now time.Time) []string {
 	names := []string{}
-	for name, said := range a {
-		if now.Before(said.Until) {
+	for name, entry := range a {
+		if now.Before(entry.Until) {
 			names = append(names, name)
 		}
 	}
@@ -69,31 +69,31 @@ func (a Announcements) active(now time.Time) []string {
 // nextEnd returns when the first announcement that applies now ends, or limit if that is earlier. The zero time means
 // never.
 func (a Announcements) nextEnd(now, limit time.Time) time.Time {
-	for _, said := range a {
-		if now.Before(said.Until) && (limit.IsZero() || said.Until.Before(limit)) {
-			limit = said.Until
+	for _, entry := range a {
+		if now.Before(entry.Until) && (limit.IsZero() || entry.Until.Before(limit)) {
+			limit = entry.Until
 		}
 	}
 	return limit
 }
 
 // Nodes returns, for each announcement, the nodes for which it is the newest.
-func (a Announcements) Nodes() map[*rpc.Said][]string {
-	nodes := map[*rpc.Said][]string{}
-	for name, said := range a {
-		nodes[said] = append(nodes[said], name)
+func (a Announcements) Nodes() map[*rpc.Announcement][]string {
+	nodes := map[*rpc.Announcement][]string{}
+	for name, entry := range a {
+		nodes[entry] = append(nodes[entry], name)
 	}
 	return nodes
 }
 
 // list returns the announcements in the form that daemons exchange and store, oldest first.
-func (a Announcements) list() []rpc.Said {
-	list := []rpc.Said{}
-	for said, names := range a.Nodes() {
-		one := *said
+func (a Announcements) list() []rpc.Announcement {
+	list := []rpc.Announcement{}
+	for entry, names := range a.Nodes() {
+		one := *entry
 		one.Nodes = hostlist.Fold(names)
 		list = append(list, one)
 	}
-	slices.SortFunc(list, func(a, b rpc.Said) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Nodes, b.Nodes)) })
+	slices.SortFunc(list, func(a, b rpc.Announcement) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Nodes, b.Nodes)) })
 	return list
 }

@@ -8,19 +8,20 @@ import (
 	"rollcall/view/publish"
 )
 
-// epochsMax is how many views are kept to be compared. What two of them have in common
-// they share.
+// epochsMax is the number of views that are kept for diffs. Views share the groups that they have in common, so each
+// one costs little memory.
 const epochsMax = 64
 
-// Epochs are the views of the current instance that this node installed last.
+// Epochs holds the most recently installed views of the current cluster instance.
 type Epochs struct {
 	mu    sync.Mutex
-	views []*view.ClusterView // the oldest first
+	views []*view.ClusterView // oldest first
 
-	earlier *view.View // the last of the daemon before this one; nil: not known, or long ago
+	// earlier is the previous daemon's last view. It is nil if that view is unknown or has been evicted.
+	earlier *view.View
 }
 
-// Resume keeps the view with which an earlier daemon ended: programs ask what changed since.
+// Resume adds the previous daemon's last view, so that clients can ask what has changed since then.
 func (e *Epochs) Resume(earlier *View) {
 	if earlier != nil {
 		e.mu.Lock()
@@ -29,7 +30,7 @@ func (e *Epochs) Resume(earlier *View) {
 	}
 }
 
-// Add keeps one more view, and forgets those of another instance.
+// Add appends a view. It discards the views of any other instance.
 func (e *Epochs) Add(v *view.ClusterView) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -57,7 +58,8 @@ func (e *Epochs) View(epoch uint64) *view.ClusterView {
 	return nil
 }
 
-// find returns the view of an epoch as one list, or nil.
+// find returns the view of an epoch as a flat list, or nil. Unlike View, it also considers the previous daemon's last
+// view.
 func (e *Epochs) find(epoch uint64) *view.View {
 	if v := e.View(epoch); v != nil {
 		return v.Flat()
@@ -70,7 +72,7 @@ func (e *Epochs) find(epoch uint64) *view.View {
 	return nil
 }
 
-// span is from which epoch to which views are held; 0 without any.
+// span returns the oldest and the newest epoch, or zeros if there are no views.
 func (e *Epochs) span() (first, last uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -81,21 +83,21 @@ func (e *Epochs) span() (first, last uint64) {
 }
 
 // Diff implements publish.Source.
-func (b *Board) Diff(from, to uint64) (publish.DiffDocument, error) {
-	if was, is := b.Epochs.View(from), b.Epochs.View(to); was != nil && is != nil {
-		return publish.NewDiff(view.Differing(was, is)), nil
+func (b *State) Diff(from, to uint64) (publish.DiffDocument, error) {
+	if previous, current := b.Epochs.View(from), b.Epochs.View(to); previous != nil && current != nil {
+		return publish.NewDiff(view.Differing(previous, current)), nil
 	}
-	was, is := b.Epochs.find(from), b.Epochs.find(to)
-	if was == nil || is == nil {
+	previous, current := b.Epochs.find(from), b.Epochs.find(to)
+	if previous == nil || current == nil {
 		missing := from
-		if was != nil {
+		if previous != nil {
 			missing = to
 		}
 		first, last := b.Epochs.span()
 		if last == 0 {
 			return publish.DiffDocument{}, ErrNoView
 		}
-		return publish.DiffDocument{}, fmt.Errorf("this node does not hold epoch %d: it has some of %d to %d", missing, first, last)
+		return publish.DiffDocument{}, fmt.Errorf("this node does not hold epoch %d; it holds some of the epochs from %d to %d", missing, first, last)
 	}
-	return publish.NewDiff(was, is), nil
+	return publish.NewDiff(previous, current), nil
 }

@@ -47,8 +47,8 @@ func (h *histories) put(g *groupHistory) {
 	}
 }
 
-// came returns the time at which m joined, and whether m is a member.
-func (g *groupHistory) came(m view.Identity) (Moment, bool) {
+// joinedAt returns the time at which m joined, and whether m is a member.
+func (g *groupHistory) joinedAt(m view.Identity) (Moment, bool) {
 	i, found := slices.BinarySearchFunc(g.members, m.Slot, func(o view.Identity, slot uint16) int { return cmp.Compare(o.Slot, slot) })
 	if !found || g.members[i] != m {
 		return 0, false
@@ -60,22 +60,22 @@ func (g *groupHistory) came(m view.Identity) (Moment, bool) {
 // leftAt. Of a group whose digest did not change, advance reads nothing but the digest.
 func (h histories) advance(v *view.ClusterView, joinedAt Moment, leftAt time.Time) histories {
 	next := slices.Clone(h)
-	var was, is view.View // the members that differ
+	var previous, current view.View // the members that differ
 	for g := range v.Top.Leaves() {
 		if old := h.find(g.Number); old.digest == 0 || old.digest != g.Digest {
-			next.put(old.update(g, joinedAt, &was, &is))
+			next.put(old.update(g, joinedAt, &previous, &current))
 		}
 	}
 	for _, old := range h {
 		if len(old.members) > 0 && v.Group(old.number) == nil {
-			was.Members = append(was.Members, old.members...)
+			previous.Members = append(previous.Members, old.members...)
 			next.put(&groupHistory{number: old.number, gone: old.gone})
 		}
 	}
 	if len(h) == 0 {
 		return next // no node can have left or returned
 	}
-	d := view.Compare(&was, &is)
+	d := view.Compare(&previous, &current)
 	next.forget(d.Joined)
 	next.remember(d.Removed, leftAt)
 	return next
@@ -83,22 +83,22 @@ func (h histories) advance(v *view.ClusterView, joinedAt Moment, leftAt time.Tim
 
 // update returns the history with the group's new state. It appends the members that only the old state contains to
 // was, and those that only the new state contains to is.
-func (g *groupHistory) update(state *view.Group, joinedAt Moment, was, is *view.View) *groupHistory {
+func (g *groupHistory) update(state *view.Group, joinedAt Moment, previous, current *view.View) *groupHistory {
 	next := &groupHistory{number: g.number, digest: state.Digest, members: state.Members, since: make([]Moment, len(state.Members)), gone: g.gone}
 	old := 0
 	for i, m := range state.Members {
 		for ; old < len(g.members) && g.members[old].Slot <= m.Slot && g.members[old] != m; old++ {
-			was.Members = append(was.Members, g.members[old])
+			previous.Members = append(previous.Members, g.members[old])
 		}
 		if old < len(g.members) && g.members[old] == m {
 			next.since[i] = g.since[old]
 			old++
 		} else {
 			next.since[i] = joinedAt
-			is.Members = append(is.Members, m)
+			current.Members = append(current.Members, m)
 		}
 	}
-	was.Members = append(was.Members, g.members[old:]...)
+	previous.Members = append(previous.Members, g.members[old:]...)
 	if slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole }) { // the group is back
 		next.gone = slices.Clone(g.gone)
 		for i := range next.gone {

@@ -51,13 +51,13 @@ func (h *flatHistory) check(t *rapid.T, in *View) {
 	var since []Moment
 	for _, m := range h.flat.Members {
 		since = append(since, h.since[m])
-		if came, there := in.Came(m); !there || came != h.since[m] {
-			t.Fatalf("%v came at %d (%t), want %d", m, came, there, h.since[m])
+		if came, found := in.JoinedAt(m); !found || came != h.since[m] {
+			t.Fatalf("%v came at %d (%t), want %d", m, came, found, h.since[m])
 		}
 	}
 	byName := cmpopts.SortSlices(func(a, b Departed) bool { return strings.Compare(a.Name, b.Name) < 0 })
 	want := []any{h.flat, since, slices.Collect(maps.Values(h.gone)), slices.Contains(since, 0)}
-	if diff := cmp.Diff(want, []any{in.Flat(), in.Since(), in.Gone(), in.LacksSince()}, byName, cmpopts.EquateEmpty()); diff != "" {
+	if diff := cmp.Diff(want, []any{in.Flat(), in.Since(), in.Gone(), in.HasUnknownJoinTimes()}, byName, cmpopts.EquateEmpty()); diff != "" {
 		t.Fatal(diff)
 	}
 }
@@ -108,7 +108,7 @@ func TestIncrementalHistoryMatchesFullComparison(t *testing.T) {
 			next.At = time.UnixMilli(int64(epoch + 1))
 			in, want = next.After(in), want.after(next.Cluster, next.At)
 			if rapid.Bool().Draw(t, "learn") {
-				in = in.Learn(in)
+				in = in.MergeHistory(in)
 			}
 			installed[in] = want
 		}

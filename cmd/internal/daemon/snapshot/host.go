@@ -8,20 +8,22 @@ import (
 	"rollcall/view"
 )
 
-// Host is the host as its loop last saw it. It never changes.
+// Host is an immutable snapshot of this node's protocol state.
 type Host struct {
 	At       control.Time
 	Status   control.HostStatus
-	Register control.Register // of level 0, as all that follows
+	Register control.Register // Register and the fields below it describe level 0, the node's own group.
 	Asking   control.Asking
-	Members  []Member // what this node heard, where it asks
+	// Members holds the last heartbeat reply of each member. It is only filled on a node that collects replies, such as
+	// the leader.
+	Members []Member
 
-	standings map[string]standing // of the group's nodes, by name
+	stateTimes map[string]stateTime // stateTimes holds the state of each node of the group, by name.
 }
 
-// Above is this host's place in the group above its own, the seat rather than the slot of the group that
-// it leads; nil: it has none there yet.
-func (s *Host) Above() *control.Status {
+// UpperStatus returns this node's status at level 1, the group of leaders, or nil if it is not a member there. If the
+// node is both a voter and a group leader, the result is its status as a voter.
+func (s *Host) UpperStatus() *control.Status {
 	if s == nil {
 		return nil
 	}
@@ -33,14 +35,14 @@ func (s *Host) Above() *control.Status {
 	return nil
 }
 
-// Seated reports whether this host votes above its group.
-func (s *Host) Seated() bool {
+// IsVoter reports whether this node votes at level 1.
+func (s *Host) IsVoter() bool {
 	role := s.Status.At(control.SeatAt(1)).Role
 	return role != "" && role != "absent"
 }
 
-// States are how those fare who have slots in the own group, members and others, as the kernel's maps tell it
-// (view.State).
+// States returns the view.State of each slot in this node's group, in the form that the kernel's maps store. It
+// includes former members and nodes that are joining.
 func (s *Host) States() (states [control.Slots]uint32) {
 	own := &s.Status.Group
 	for slot, state := range own.States {
@@ -54,21 +56,21 @@ func (s *Host) States() (states [control.Slots]uint32) {
 			states[seat.Slot] = uint32(p.State)
 		}
 	}
-	coming := s.Register.Accepted.New.Minus(own.Members)
-	for slot := coming.First(); slot < control.Slots; slot = coming.Next(slot + 1) {
+	joining := s.Register.Accepted.New.Minus(own.Members)
+	for slot := joining.First(); slot < control.Slots; slot = joining.Next(slot + 1) {
 		states[slot] = uint32(view.Joining)
 	}
 	return states
 }
 
-// Member is what a control.Member says to people.
+// Member summarizes the last heartbeat reply of one member, for display.
 type Member struct {
 	Slot        uint16
 	EchoAt      control.Time
-	Round       uint64 // highest answered; 0: none
+	Round       uint64 // the highest round that the member answered; 0 if none
 	DaemonAgeMS uint32
-	Exited      bool // its daemon's process is no more, as its kernel says
-	Relayed     bool // its newest answer came through another member only
+	Exited      bool // whether the member's kernel reports that its daemon has exited
+	Relayed     bool // whether the newest reply arrived only through another member
 	RTTNS       uint64
 	Accepted    uint64
 	Committed   uint64
@@ -76,20 +78,21 @@ type Member struct {
 	Wire        [2]int
 }
 
-// Heard is what a tally has of a slot.
-func Heard(slot uint16, t *control.Tally) Member {
+// MemberFromTally extracts the data of one slot from the leader's tally.
+func MemberFromTally(slot uint16, t *control.Tally) Member {
 	m, h := &t.Members[slot], &t.Heard[slot]
-	said := Member{
+	member := Member{
 		Slot: slot, EchoAt: h.EchoAt, Round: h.Round, Relayed: t.Relayed.Has(slot), DaemonAgeMS: control.NoAgent, RTTNS: m.RTTNS,
 		Accepted: m.Accepted.Seq, Committed: m.Committed, Keys: m.Keys, Wire: [2]int{int(m.WireMin), int(m.WireMax)},
 	}
 	if h.EchoAt != 0 {
-		said.DaemonAgeMS, said.Exited = m.AgentAgeMS, m.Health&control.HealthOrphaned != 0
+		member.DaemonAgeMS, member.Exited = m.AgentAgeMS, m.Health&control.HealthOrphaned != 0
 	}
-	return said
+	return member
 }
 
-// Wire is which frame versions a slot speaks, as far as this node heard.
+// Wire returns the lowest and the highest frame version that the member in a slot supports, or zeros if they are
+// unknown.
 func (s *Host) Wire(slot uint16) [2]int {
 	for i := range s.Members {
 		if s.Members[i].Slot == slot {
@@ -99,15 +102,16 @@ func (s *Host) Wire(slot uint16) [2]int {
 	return [2]int{}
 }
 
-// Views tell when nodes came and went. How those of this node's own group fared in between, its snapshots do.
+// Views record when nodes joined and left. For the nodes of this node's own group, snapshots also record the state
+// changes in between.
 
-// Moment is one of the wall clock, in milliseconds; 0: not known.
+// Moment is a wall clock time in Unix milliseconds. The zero value means unknown.
 type Moment int64
 
-// MomentOf is that of a time.
+// MomentOf converts a time to a Moment.
 func MomentOf(t time.Time) Moment { return Moment(t.UnixMilli()) }
 
-// Time is zero where the moment is not known.
+// Time converts m to a time.Time, which is zero if m is unknown.
 func (m Moment) Time() time.Time {
 	if m == 0 {
 		return time.Time{}
@@ -115,43 +119,45 @@ func (m Moment) Time() time.Time {
 	return time.UnixMilli(int64(m))
 }
 
-// standing is how a node of the own group fares, and since when; 0: since before this daemon looked.
-type standing struct {
+// stateTime is the state of a node and the time at which the node entered it. The time is 0 if the node was already in
+// that state when this daemon first saw it.
+type stateTime struct {
 	state view.State
 	since Moment
-	alive Moment // since when it is alive, though it may have missed rounds
+	alive Moment // alive is the time since which the node has been alive, ignoring periods in which it was suspect.
 }
 
-// Stand gives the standings at a snapshot that comes after another, or is the first.
-func (s *Host) Stand(before *Host, now Moment) {
+// TrackStates computes when each node entered its state, by comparing s with the previous snapshot, which may be nil.
+// It must be called before s is published.
+func (s *Host) TrackStates(before *Host, now Moment) {
 	own := &s.Status.Group
 	if before != nil {
-		s.standings = before.standings
-		was := &before.Status.Group
-		if own.States == was.States && own.Members == was.Members && own.Roster == was.Roster && slices.Equal(own.Past, was.Past) {
+		s.stateTimes = before.stateTimes
+		previous := &before.Status.Group
+		if own.States == previous.States && own.Members == previous.Members && own.Roster == previous.Roster && slices.Equal(own.Past, previous.Past) {
 			return
 		}
 	}
 	if own.Roster == nil {
 		return
 	}
-	standings := make(map[string]standing, len(s.standings))
+	stateTimes := make(map[string]stateTime, len(s.stateTimes))
 	for _, p := range own.Past {
-		standings[p.Name] = s.standings[p.Name].become(p.State, now)
+		stateTimes[p.Name] = s.stateTimes[p.Name].transition(p.State, now)
 	}
-	for _, seat := range SeatsOf(own.Roster, own.Members) {
-		standings[seat.Name] = s.standings[seat.Name].become(own.States[seat.Slot], now)
+	for _, seat := range EntriesIn(own.Roster, own.Members) {
+		stateTimes[seat.Name] = s.stateTimes[seat.Name].transition(own.States[seat.Slot], now)
 	}
-	s.standings = standings
+	s.stateTimes = stateTimes
 }
 
-// become is the standing of a node that is in a state now. While nobody can tell, it stays as it was.
-func (s standing) become(state view.State, now Moment) standing {
+// transition returns the stateTime after the node was observed in state. The state view.Unknown changes nothing.
+func (s stateTime) transition(state view.State, now Moment) stateTime {
 	switch {
 	case state == s.state, state == view.Unknown:
 		return s
 	case s.state == view.Unknown:
-		return standing{state: state}
+		return stateTime{state: state}
 	case state == view.Alive && s.state != view.Suspect, state == view.Suspect && s.state != view.Alive:
 		s.alive = now
 	}
@@ -162,11 +168,11 @@ func (s standing) become(state view.State, now Moment) standing {
 	return s
 }
 
-// Since is when a node came into its state; moved is when it came into the view, or went.
+// Since returns the time at which a node entered state. moved is the time at which the node joined or left the view.
 func (s *Host) Since(name string, state view.State, moved Moment) time.Time {
 	var changed Moment
-	if s != nil && s.standings[name].state == state {
-		changed = s.standings[name].since
+	if s != nil && s.stateTimes[name].state == state {
+		changed = s.stateTimes[name].since
 	}
 	switch state {
 	case view.Alive, view.Gone, view.Left, view.Quarantined:
@@ -175,10 +181,10 @@ func (s *Host) Since(name string, state view.State, moved Moment) time.Time {
 	return changed.Time()
 }
 
-// SeatsOf are those in a roster that have the slots of a set.
-func SeatsOf(r *control.Roster, of control.Bitmap) (list []control.Seat) {
+// EntriesIn returns the roster entries whose slots are in a set.
+func EntriesIn(r *control.Roster, slots control.Bitmap) (list []control.Seat) {
 	for _, seat := range r.Seats {
-		if of.Has(seat.Slot) {
+		if slots.Has(seat.Slot) {
 			list = append(list, seat)
 		}
 	}

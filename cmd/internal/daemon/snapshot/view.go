@@ -12,7 +12,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// GoneMax is how many nodes are remembered to be gone.
+// GoneMax is the maximum number of departed nodes that are reported.
 const GoneMax = 1 << 16
 
 // View is an installed view, with the times at which its nodes joined and left. It is immutable once installed.
@@ -43,7 +43,8 @@ func Recorded(flat *view.View, since []Moment, gone []Departed) *View {
 // After records which nodes joined and left since the previous view, and returns in. If before is nil, the times at
 // which the members joined are unknown.
 func (in *View) After(before *View) *View {
-	in.MonoNS = Monotonic() - uint64(time.Since(in.At)) // not before the view is published: it is a system call
+	// Reading the clock is a system call, so it is deferred until the view has been published.
+	in.MonoNS = Monotonic() - uint64(time.Since(in.At))
 	var previous histories
 	var joinedAt Moment
 	if before != nil {
@@ -51,7 +52,8 @@ func (in *View) After(before *View) *View {
 	}
 	if v := in.Cluster; before != nil && before.header.Instance == v.Instance {
 		previous = before.groups
-		if was := before.Cluster; was != nil && was.Epoch() == v.Epoch() && was.Hash() == v.Hash() { // it has another leader
+		// Only the leader has changed.
+		if previous := before.Cluster; previous != nil && previous.Epoch() == v.Epoch() && previous.Hash() == v.Hash() {
 			in.At, in.MonoNS = before.At, before.MonoNS
 		}
 	}
@@ -107,8 +109,8 @@ func (in *View) Since() []Moment {
 	return since
 }
 
-// LacksSince reports whether the time at which a member joined is unknown for any member.
-func (in *View) LacksSince() bool {
+// HasUnknownJoinTimes reports whether the time at which a member joined is unknown for any member.
+func (in *View) HasUnknownJoinTimes() bool {
 	return slices.ContainsFunc(in.groups, func(g *groupHistory) bool { return slices.Contains(g.since, 0) })
 }
 
@@ -121,57 +123,58 @@ func (in *View) Gone() (gone []Departed) {
 	return gone[max(0, len(gone)-GoneMax):]
 }
 
-// Came is when a member came into the view, if it is there.
-func (in *View) Came(m view.Identity) (at Moment, there bool) {
+// JoinedAt returns the time at which m joined, and whether m is a member. The receiver may be nil.
+func (in *View) JoinedAt(m view.Identity) (at Moment, found bool) {
 	if in == nil {
 		return 0, false
 	}
-	return in.groups.find(m.Group).came(m)
+	return in.groups.find(m.Group).joinedAt(m)
 }
 
-// Departed is a node that was in an earlier view and is in none since, as it was then.
+// Departed is a former member that has not returned, with the identity that it had.
 type Departed struct {
 	view.Identity
 	At    time.Time
-	Whole bool // with all of its group, which is not back
-	Left  bool // in good order, as another daemon said
+	Whole bool // whether its whole group left the view and has not returned
+	Left  bool // whether another daemon reported that it left gracefully
 }
 
-// State is what is known of it. A group that left as a whole lost its leader, be it that all are dead, that
-// those left have no quorum, or that it is cut off: how its nodes fare nobody knows until they are
-// formed anew, or do not come to be.
-func (m *Departed) State(formed time.Duration) view.State {
-	if m.Whole && time.Since(m.At) < formed {
+// State returns the state to show for the node. If a whole group left the view, its nodes may have failed, lost their
+// quorum or been partitioned. Their state is therefore unknown until reformTime has passed without the group being
+// re-formed.
+func (m *Departed) State(reformTime time.Duration) view.State {
+	if m.Whole && time.Since(m.At) < reformTime {
 		return view.Unknown
 	}
 	return view.Gone
 }
 
-// Dead are the groups that left as a whole, and that nobody formed anew in time: nothing more is expected of them.
-func (in *View) Dead(formed time.Duration) map[uint16]bool {
+// DeadGroups returns the groups that left the view as a whole and were not re-formed within reformTime.
+func (in *View) DeadGroups(reformTime time.Duration) map[uint16]bool {
 	groups := map[uint16]bool{}
 	for _, g := range in.groups {
-		if len(g.members) == 0 && slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole && m.State(formed) == view.Gone }) {
+		if len(g.members) == 0 && slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole && m.State(reformTime) == view.Gone }) {
 			groups[g.number] = true
 		}
 	}
 	return groups
 }
 
-// MayReturn reports whether a group is in the view, or left it as a whole a short while ago and may be formed anew.
-func (in *View) MayReturn(group uint16, formed time.Duration) bool {
+// MayReturn reports whether a group is in the view, or left it as a whole less than reformTime ago.
+func (in *View) MayReturn(group uint16, reformTime time.Duration) bool {
 	return in == nil || in.Cluster.Group(group) != nil || slices.ContainsFunc(in.groups.find(group).gone, func(m Departed) bool {
-		return m.Whole && m.State(formed) == view.Unknown
+		return m.Whole && m.State(reformTime) == view.Unknown
 	})
 }
 
-// FormAnew is how long it takes at most, by this node's register, until those left of a group that lost its
-// quorum are formed anew: they take their leader for silent after 2(k+1) intervals, and ask ever more
-// seldom for who knows.
-func FormAnew(r *control.Register) time.Duration { return 2*r.Calm() + 10*time.Second }
+// ReformTime returns an upper bound on the time that the survivors of a group need to re-form it after losing their
+// quorum. They consider their leader silent after 2(k+1) intervals, where k is the number of rounds that a node may
+// miss, and then retry with a growing backoff.
+func ReformTime(r *control.Register) time.Duration { return 2*r.Calm() + 10*time.Second }
 
-// Meanwhile is what changed since the last view of the daemon before this one; nil: nothing, or it is not known.
-func (in *View) Meanwhile(earlier *View) *publish.DiffDocument {
+// ChangesSince returns the difference from the previous daemon's last view. It returns nil if that view is unknown,
+// belongs to another instance or is not older.
+func (in *View) ChangesSince(earlier *View) *publish.DiffDocument {
 	if earlier == nil || earlier.header.Instance != in.header.Instance || earlier.header.Epoch >= in.header.Epoch {
 		return nil
 	}
@@ -179,8 +182,8 @@ func (in *View) Meanwhile(earlier *View) *publish.DiffDocument {
 	return &d
 }
 
-// Learn is the same view with what another daemon knows and this one does not.
-func (in *View) Learn(other *View) *View {
+// MergeHistory returns a copy of the view with the join times and departures that only other knows.
+func (in *View) MergeHistory(other *View) *View {
 	if other == nil || other.header.Instance != in.header.Instance {
 		return in
 	}
@@ -188,7 +191,7 @@ func (in *View) Learn(other *View) *View {
 	known := map[string]bool{}
 	for i, m := range in.Flat().Members {
 		known[m.Name] = true
-		if came, there := other.Came(m); there && since[i] == 0 {
+		if came, found := other.JoinedAt(m); found && since[i] == 0 {
 			since[i] = came
 		}
 	}
@@ -203,7 +206,7 @@ func (in *View) Learn(other *View) *View {
 	return in.WithHistory(since, gone)
 }
 
-// Leaves are the groups of nodes in an epoch.
+// Leaves returns the level 0 groups of a cluster view.
 func Leaves(top *view.Group) []*view.Group {
 	if top.Level == 0 {
 		return []*view.Group{top}
@@ -211,8 +214,8 @@ func Leaves(top *view.Group) []*view.Group {
 	return top.Below
 }
 
-// Monotonic reads CLOCK_MONOTONIC. Go's scheduler is not told of the call: it would wake the monitor thread in each
-// daemon that is about to publish a view, where many share the processors.
+// Monotonic reads CLOCK_MONOTONIC in nanoseconds. It uses a raw system call, because a regular one would wake the Go
+// runtime's monitor thread just when the daemon is about to publish a view.
 func Monotonic() uint64 {
 	var ts unix.Timespec
 	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, uintptr(unsafe.Pointer(&ts)), 0); err != 0 {

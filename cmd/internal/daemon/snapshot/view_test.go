@@ -11,7 +11,7 @@ import (
 )
 
 func TestDiffOfEpochs(t *testing.T) {
-	s := &Board{}
+	s := &State{}
 	at := func(instance uint32, epoch uint64, names ...string) {
 		v := &view.View{Cluster: "tofu", Instance: instance, Group: 4, Epoch: epoch}
 		for slot, name := range names {
@@ -35,13 +35,13 @@ func TestDiffOfEpochs(t *testing.T) {
 		at(2, epoch+3, "cn001")
 	}
 	if first, last := s.Epochs.span(); last-first != epochsMax-1 || last != epochsMax+2 {
-		t.Errorf("held are %d to %d", first, last)
+		t.Errorf("epochs %d to %d are held", first, last)
 	}
 }
 
-// A whole group is lost, a member of another restarts and one joins: the difference is of all groups together.
+// A diff covers all groups. Here one group is lost entirely, while in another one node restarts and one joins.
 func TestDiffOfGroups(t *testing.T) {
-	s := &Board{}
+	s := &State{}
 	at := func(epoch uint64, groups ...*view.Group) {
 		s.Epochs.Add(&view.ClusterView{Cluster: "tofu", Instance: 2, Top: view.Compose("tofu", 2, 1, 0, 0, epoch, groups)})
 	}
@@ -67,12 +67,12 @@ func TestDiffOfGroups(t *testing.T) {
 	}
 }
 
-// TestStatesOfSlots: who was removed is told as gone, and who is about to be let in as joining; a member that
-// was removed before is what it is now.
+// A removed node is shown as gone, and a node in the proposed view as joining. A member that was removed in the past is
+// shown with its current state.
 func TestStatesOfSlots(t *testing.T) {
 	s := &Host{}
 	if s.States() != [control.Slots]uint32{} {
-		t.Error("slots have states before anybody has a slot")
+		t.Error("slots have states although there is no roster")
 	}
 	own := &s.Status.Group
 	own.Roster = &control.Roster{Seats: []control.Seat{
@@ -89,15 +89,15 @@ func TestStatesOfSlots(t *testing.T) {
 	}
 }
 
-// TestSinceWhen: a node is in its state since it came into it. Rounds that it missed, and times when nobody could tell,
-// end nothing.
-func TestSinceWhen(t *testing.T) {
+// A node's state time is the time at which it entered that state. Periods in which the node was suspect or unknown do
+// not reset the time since which it has been alive.
+func TestStateTimes(t *testing.T) {
 	roster := &control.Roster{Seats: []control.Seat{{Peer: control.Peer{Name: "cn001"}, Slot: 0}}}
 	var last *Host
 	for _, step := range []struct {
 		at    Moment
 		state view.State
-		want  int64 // 0: not known
+		want  int64 // 0 if unknown
 	}{
 		{10, view.Alive, 0}, {20, view.Suspect, 20}, {30, view.Alive, 0}, {40, view.Stale, 40}, {50, view.Alive, 50},
 		{60, view.Unknown, 0}, {70, view.Alive, 50}, {80, view.Stale, 80}, {90, view.Suspect, 90}, {100, view.Alive, 90},
@@ -111,13 +111,13 @@ func TestSinceWhen(t *testing.T) {
 		} else {
 			own.Members, own.States[0] = control.Of(0), step.state
 		}
-		s.Stand(last, step.at)
+		s.TrackStates(last, step.at)
 		last = s
 		if got := s.Since("cn001", step.state, 0); got != Moment(step.want).Time() {
 			t.Errorf("at %d: %v since %v, want %d", step.at, step.state, got, step.want)
 		}
 	}
 	if got := last.Since("cn001", view.Alive, 140); got != Moment(140).Time() {
-		t.Errorf("started anew at 140, alive since %v", got)
+		t.Errorf("the node rejoined at 140, but is alive since %v", got)
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"rollcall/view"
 )
 
-// wholeOf is a record that has all that one can have.
-func wholeOf(instance uint32) control.InstanceRecord {
+// fullRecord returns a record that uses the fields of both formats.
+func fullRecord(instance uint32) control.InstanceRecord {
 	a, b := control.Voter{Name: "cn001", RPC: "10.0.0.1:7746"}, control.Voter{Name: "cn002", RPC: "10.0.0.2:7746"}
 	return control.InstanceRecord{
 		Instance: instance, Generation: 2, Epoch: 9, Voters: []control.Voter{a}, Anchor: []control.Voter{a, b}, Joiners: []control.Voter{b},
@@ -31,8 +31,8 @@ func wholeOf(instance uint32) control.InstanceRecord {
 	}
 }
 
-// firstForm is what the first releases read, and write.
-type firstForm struct {
+// oldRecord is the record type of releases 79ca8ad and a77cee4.
+type oldRecord struct {
 	Instance uint32          `json:"instance"`
 	Epoch    uint64          `json:"epoch"`
 	Voters   []control.Voter `json:"voters"`
@@ -47,20 +47,20 @@ type firstForm struct {
 	Virtual []byte `json:"virtual,omitempty"`
 }
 
-// TestRecordGoesBackAndForth between this version and the first releases.
-func TestRecordGoesBackAndForth(t *testing.T) {
+// The record survives a downgrade to release 79ca8ad or a77cee4, and the upgrade that follows.
+func TestRecordSurvivesDowngrade(t *testing.T) {
 	dir := t.TempDir()
-	want := wholeOf(4)
+	want := fullRecord(4)
 	must.Do(t, saveRecord(dir, &want))
 	text, err := os.ReadFile(filepath.Join(dir, RecordFile))
 	must.Do(t, err)
-	var first firstForm
-	if err := strict(text, &first); err != nil {
-		t.Fatalf("an earlier release cannot read %s: %v", text, err)
+	var first oldRecord
+	if err := decodeStrict(text, &first); err != nil {
+		t.Fatalf("an older release cannot read %s: %v", text, err)
 	}
 	if first.Instance != 4 || first.Epoch != 9 || len(first.Voters) != 1 || len(first.Joiners) != 1 || first.Tried != 5 ||
 		len(first.Votes) != 1 || first.Votes[0].Instance != 5 {
-		t.Errorf("an earlier release reads %+v", first)
+		t.Errorf("an older release reads %+v", first)
 	}
 
 	write := func(text string) control.InstanceRecord {
@@ -71,18 +71,18 @@ func TestRecordGoesBackAndForth(t *testing.T) {
 	}
 	later := write(`{"instance":4,"epoch":12,"voters":[{"name":"cn003","rpc":"a:1"}],"closed":true}`)
 	if later.Epoch != 12 || !later.Closed || later.Voters[0].Name != "cn003" || len(later.Anchor) != 0 || len(later.Votes) != 2 {
-		t.Errorf("after an earlier release had the host: %+v", later)
+		t.Errorf("after an older release updated the record: %+v", later)
 	}
 	if r := write(`{"instance":5,"epoch":1,"voters":[{"name":"cn003","rpc":"a:1"}],"closed":false}`); r.Instance != 5 || r.Generation > 1 || len(r.Votes) != 0 {
-		t.Errorf("after an earlier release founded the next instance: %+v", r)
+		t.Errorf("after an older release bootstrapped the next instance: %+v", r)
 	}
 }
 
-// TestRecordHalfSaved: power fails when one of the two files is written. The older one adds nothing.
+// If the power fails between the writes of the two files, the outdated file is ignored.
 func TestRecordHalfSaved(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, RecordFile)
-	closed, want := wholeOf(4), wholeOf(4)
+	closed, want := fullRecord(4), fullRecord(4)
 	closed.Closed = true
 	must.Do(t, saveRecord(dir, &closed))
 	before, err := os.ReadFile(path)
@@ -95,13 +95,13 @@ func TestRecordHalfSaved(t *testing.T) {
 	}
 }
 
-func TestRecordOutlivesTheDaemon(t *testing.T) {
+func TestRecordSurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	if r, err := LoadRecord(dir); err != nil || r.Instance != 0 {
 		t.Fatalf("without a record: %+v, %v", r, err)
 	}
 	for i := range uint32(3) {
-		want := wholeOf(i)
+		want := fullRecord(i)
 		must.Do(t, saveRecord(dir, &want))
 		got, err := LoadRecord(dir)
 		must.Do(t, err)
@@ -115,7 +115,7 @@ func TestRecordOutlivesTheDaemon(t *testing.T) {
 	}
 }
 
-func TestDamagedRecordIsNoRecord(t *testing.T) {
+func TestDamagedRecordIsAnError(t *testing.T) {
 	for _, file := range []string{RecordFile, WholeRecordFile} {
 		testDamagedRecord(t, t.TempDir(), file)
 	}
@@ -138,7 +138,7 @@ func TestSaveRecordReplaces(t *testing.T) {
 		t.Errorf("got %+v, %v", r, err)
 	}
 	if err := saveRecord(filepath.Join(dir, "none"), &control.InstanceRecord{}); err == nil {
-		t.Error("saved into a directory that is not there")
+		t.Error("saving into a missing directory succeeded")
 	}
 }
 
@@ -146,7 +146,7 @@ func TestRostersAreKept(t *testing.T) {
 	dir := t.TempDir()
 	none := [control.Places][]*control.Roster{}
 	if diff := cmp.Diff(none, loadRosters(dir)); diff != "" {
-		t.Error("a roster out of nothing")
+		t.Error("loaded a roster from an empty directory")
 	}
 	want := &control.Roster{Seats: []control.Seat{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
 	held := none
@@ -165,7 +165,7 @@ func TestRostersAreKept(t *testing.T) {
 	}
 }
 
-// TestDeparturesAreKept for the next daemon, but not for the next boot, whose clock begins anew.
+// Departures survive a restart of the daemon, but not a reboot, which resets their clock.
 func TestDeparturesAreKept(t *testing.T) {
 	dir := t.TempDir()
 	want := []control.Departure{{Name: "cn001", State: view.Left}, {Name: "cn002", State: view.Quarantined, Removed: []control.Time{5, 6}, Held: 9, Times: 1}}
@@ -176,9 +176,9 @@ func TestDeparturesAreKept(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(dir, departuresFile))
 	must.Do(t, err)
 	for name, bad := range map[string][]byte{
-		"another boot": bytes.Replace(text, []byte(BootID()), []byte("another"), 1),
-		"a broken one": text[:len(text)/2],
-		"another form": []byte(`{"boot":"` + BootID() + `","departures":[{"name":"cn001","state":"left","later":1}]}`),
+		"another boot":     bytes.Replace(text, []byte(BootID()), []byte("another"), 1),
+		"a truncated file": text[:len(text)/2],
+		"an unknown field": []byte(`{"boot":"` + BootID() + `","departures":[{"name":"cn001","state":"left","later":1}]}`),
 	} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, departuresFile), bad, 0o600))
 		if got := loadDepartures(dir); got != nil {
@@ -193,13 +193,13 @@ func FuzzState(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r control.InstanceRecord
 		if err := parseRecord(b, &r, &r); err == nil && len(r.Voters) > control.FoundersMax {
-			t.Errorf("took a record of %d voters", len(r.Voters))
+			t.Errorf("accepted a record with %d voters", len(r.Voters))
 		}
 		if held, err := parseRosters(b); err == nil {
 			for _, l := range held {
 				for _, r := range l {
 					if err := r.Validate(); err != nil {
-						t.Errorf("took an invalid roster: %v", err)
+						t.Errorf("accepted an invalid roster: %v", err)
 					}
 				}
 			}
@@ -207,45 +207,45 @@ func FuzzState(f *testing.F) {
 	})
 }
 
-// TestForget: the next daemon finds nothing of who the node was, though that had been kept for it.
-func TestForget(t *testing.T) {
+// After Clear, the next daemon finds none of the rosters that had been saved.
+func TestClearDiscardsSavedCache(t *testing.T) {
 	cfg := &config.Config{StateDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "rollcall.sock")}
-	was := Memory{}
-	was.Held[0] = []*control.Roster{{Seats: []control.Seat{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
-	if err := was.save(cfg); err != nil || LoadMemory(cfg).Held[0] == nil {
-		t.Fatalf("kept %+v, %v", LoadMemory(cfg), err)
+	saved := Cache{}
+	saved.Held[0] = []*control.Roster{{Seats: []control.Seat{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+	if err := saved.save(cfg); err != nil || LoadCache(cfg).Held[0] == nil {
+		t.Fatalf("kept %+v, %v", LoadCache(cfg), err)
 	}
-	p := NewKeeper(cfg, zerolog.Nop(), was)
-	p.Forget()
+	p := NewCacheWriter(cfg, zerolog.Nop(), saved)
+	p.Clear()
 	close(p.unsaved)
-	p.Save()
-	if held := LoadMemory(cfg).Held[0]; held != nil {
+	p.Run()
+	if held := LoadCache(cfg).Held[0]; held != nil {
 		t.Errorf("the next daemon finds %+v", held)
 	}
 }
 
-// TestMemoryFindsRoom: the next daemon knows the newest rosters though state_dir took none of late.
-func TestMemoryFindsRoom(t *testing.T) {
+// The next daemon finds the newest rosters even if state_dir was not writable.
+func TestCacheFallsBackToRunDirectory(t *testing.T) {
 	there := t.TempDir()
 	cfg := &config.Config{Socket: filepath.Join(t.TempDir(), "rollcall.sock")}
 	for i, dir := range []string{there, filepath.Join(there, "gone"), there} {
 		cfg.StateDir = dir
-		is := Memory{Departures: []control.Departure{{Name: "cn002", Times: i}}}
-		is.Held[0] = []*control.Roster{{Seats: []control.Seat{{Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
-		must.Do(t, is.save(cfg))
-		next := LoadMemory(cfg)
-		if len(next.Held[0]) != 1 || next.Held[0][0].Version() != is.Held[0][0].Version() || len(next.Departures) != 1 || next.Departures[0].Times != i {
-			t.Errorf("saved to %s: the next daemon knows %+v", dir, next)
+		current := Cache{Departures: []control.Departure{{Name: "cn002", Times: i}}}
+		current.Held[0] = []*control.Roster{{Seats: []control.Seat{{Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+		must.Do(t, current.save(cfg))
+		next := LoadCache(cfg)
+		if len(next.Held[0]) != 1 || next.Held[0][0].Version() != current.Held[0][0].Version() || len(next.Departures) != 1 || next.Departures[0].Times != i {
+			t.Errorf("after saving to %s, the next daemon loads %+v", dir, next)
 		}
 	}
 	if files, _ := os.ReadDir(runDir(cfg)); len(files) != 0 {
-		t.Errorf("left what is older: %v", files)
+		t.Errorf("outdated files remain in the run directory: %v", files)
 	}
 }
 
-// A host that loses its power while it writes leaves a file each time. Those of others stay, and what may still be
-// written to.
-func TestAbandonedFilesGo(t *testing.T) {
+// A power failure during a write leaves a temporary file behind. RemoveAbandoned deletes those, but keeps unrelated
+// files and files that may still be in use.
+func TestAbandonedFilesAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	const young = ".rosters.json.77"
 	stays := map[string]bool{
@@ -262,7 +262,7 @@ func TestAbandonedFilesGo(t *testing.T) {
 	RemoveAbandoned(dir)
 	for name, want := range stays {
 		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
-			t.Errorf("%s is there: %v", name, err == nil)
+			t.Errorf("%s exists: %v", name, err == nil)
 		}
 	}
 }

@@ -1,5 +1,6 @@
-// Package survey asks other daemons, along the tree of groups, for what a node cannot know itself: who holds which
-// view, and who leads.
+// Package survey queries other daemons for information that one node does not have: which view each node holds, and
+// which nodes lead. A query fans out along the hierarchy, first to the group leaders and from each leader to its
+// members.
 package survey
 
 import (
@@ -22,51 +23,51 @@ import (
 	"rollcall/view/publish"
 )
 
-// Survey asks other daemons for what this one does not know.
+// Survey sends queries to other daemons and combines their answers.
 type Survey struct {
-	*snapshot.Board
-	Ask          func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
-	AskStructure func(ctx context.Context, daemon string) (*publish.Structure, error)
+	*snapshot.State
+	QueryViews     func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
+	QueryStructure func(ctx context.Context, daemon string) (*publish.Structure, error)
 }
 
-// AsksAtOnce bounds how many daemons one node asks at a time.
-const AsksAtOnce = 32
+// MaxParallel is the maximum number of daemons that one node queries at the same time.
+const MaxParallel = 32
 
-// Patience is how long a daemon is waited for that is asked for its part, and how long all are that are
-// asked for theirs: who gathers answers sooner than its asker gives up, so one daemon that hangs takes
-// nobody's answer along.
-var Patience = map[rpc.Scope]struct{ One, All time.Duration }{
+// Timeouts holds, for each scope, the time to wait for one daemon's answer and the time to wait for all of them. A
+// daemon that gathers answers gives up before its own client does, so one hung daemon cannot cause the other answers to
+// be lost.
+var Timeouts = map[rpc.Scope]struct{ One, All time.Duration }{
 	rpc.OfNode:    {One: time.Second, All: 2 * time.Second},
 	rpc.OfGroup:   {One: 2500 * time.Millisecond, All: 3500 * time.Millisecond},
 	rpc.OfCluster: {One: 4700 * time.Millisecond},
 }
 
-// errand is what a daemon is called for: to say which views its part of the cluster holds, and maybe to be told
-// something.
-type errand func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
+// request is an RPC that a daemon applies to a scope. It returns the views that the nodes of that scope hold, and may
+// also deliver data to them.
+type request func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
 
 // Verify implements publish.Source.
 func (s *Survey) Verify(ctx context.Context) (publish.VerifyDocument, error) {
-	return s.Everybody(ctx, s.Ask)
+	return s.Broadcast(ctx, s.QueryViews)
 }
 
-// Everybody calls all daemons along the tree, so that none has to know more addresses than its rosters have. Where the
-// one who leads the way is silent, others are called.
-func (s *Survey) Everybody(ctx context.Context, call errand) (publish.VerifyDocument, error) {
-	seen := s.Seen()
-	if seen == nil || seen.Status.Group.Roster == nil || s.Installed() == nil {
+// Broadcast sends a request to all daemons along the hierarchy, so no daemon needs addresses beyond its own rosters. If
+// a leader does not answer, other nodes are tried in its place.
+func (s *Survey) Broadcast(ctx context.Context, call request) (publish.VerifyDocument, error) {
+	host := s.Host()
+	if host == nil || host.Status.Group.Roster == nil || s.Installed() == nil {
 		return publish.VerifyDocument{}, snapshot.ErrNoView
 	}
 	var d *publish.VerifyDocument
 	var err error
-	if len(s.Config.Groups) > 1 && seen.Above() == nil {
-		ctx, cancel := context.WithTimeout(ctx, Patience[rpc.OfCluster].One)
+	if len(s.Config.Groups) > 1 && host.UpperStatus() == nil {
+		ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.OfCluster].One)
 		defer cancel()
-		d, err = InTurn(ctx, s.Above(), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
-			return s.askPart(ctx, daemon, rpc.OfCluster, call)
+		d, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
+			return s.queryScope(ctx, daemon, rpc.OfCluster, call)
 		})
 	} else {
-		d, err = s.Reach(ctx, rpc.OfCluster, call)
+		d, err = s.FanOut(ctx, rpc.OfCluster, call)
 	}
 	if err != nil {
 		return publish.VerifyDocument{}, err
@@ -74,50 +75,50 @@ func (s *Survey) Everybody(ctx context.Context, call errand) (publish.VerifyDocu
 	return *d, nil
 }
 
-var errNoGroup = errors.New("this node is in no group yet: rollcall status says what it waits for")
+var errNoGroup = errors.New("this node is not in a group yet; run `rollcall status` to see what it is waiting for")
 
-// Held gathers which views the nodes of a part of the cluster hold, this one among them.
-func (s *Survey) Held(ctx context.Context, of rpc.Scope) (*publish.VerifyDocument, error) {
-	return s.Reach(ctx, of, s.Ask)
+// Views returns the views that the nodes of a scope hold, including this node's.
+func (s *Survey) Views(ctx context.Context, of rpc.Scope) (*publish.VerifyDocument, error) {
+	return s.FanOut(ctx, of, s.QueryViews)
 }
 
-// Reach calls a part of the cluster, this node among it.
-func (s *Survey) Reach(ctx context.Context, of rpc.Scope, call errand) (*publish.VerifyDocument, error) {
+// FanOut sends a request to all nodes of a scope, and adds this node's own answer.
+func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publish.VerifyDocument, error) {
 	d := &publish.VerifyDocument{Schema: publish.Schema, Cluster: s.Config.Cluster, Views: []publish.Verdict{}, Silent: []string{}}
 	if of == rpc.OfNode {
 		s.addOwn(d)
-		return Settle(d), nil
+		return Finalize(d), nil
 	}
-	seen := s.Seen()
-	if seen == nil || seen.Status.Group.Roster == nil {
+	host := s.Host()
+	if host == nil || host.Status.Group.Roster == nil {
 		return nil, errNoGroup
 	}
 	if of == rpc.OfGroup || len(s.Config.Groups) == 1 {
-		s.gather(ctx, d, snapshot.SeatsOf(seen.Status.Group.Roster, seen.Register.Committed.Members), rpc.OfNode, call)
-		return Settle(d), nil
+		s.gather(ctx, d, snapshot.EntriesIn(host.Status.Group.Roster, host.Register.Committed.Members), rpc.OfNode, call)
+		return Finalize(d), nil
 	}
-	at := seen.Above()
+	at := host.UpperStatus()
 	if at == nil {
-		leader := seen.Status.Group.Roster.Named(seen.Status.Group.Leader)
+		leader := host.Status.Group.Roster.Named(host.Status.Group.Leader)
 		if leader == nil || leader.Name == s.Config.Node {
-			return nil, errors.New("the leader of this group has no place in the level above yet")
+			return nil, errors.New("the leader of this group has not joined the top level yet")
 		}
-		return s.askPart(ctx, leader.Peer, rpc.OfCluster, call)
+		return s.queryScope(ctx, leader.Peer, rpc.OfCluster, call)
 	}
-	leaders := slices.DeleteFunc(snapshot.SeatsOf(at.Roster, at.Members), func(seat control.Seat) bool { return seat.Slot >= control.FirstSeat })
+	leaders := slices.DeleteFunc(snapshot.EntriesIn(at.Roster, at.Members), func(seat control.Seat) bool { return seat.Slot >= control.FirstSeat })
 	s.gather(ctx, d, leaders, rpc.OfGroup, call)
-	return Settle(d), nil
+	return Finalize(d), nil
 }
 
-// gather asks each member of a group for its part.
-func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members []control.Seat, part rpc.Scope, call errand) {
-	ctx, cancel := context.WithTimeout(ctx, Patience[part].All)
+// gather sends the request to each of the members, and merges their answers into d.
+func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members []control.Seat, part rpc.Scope, call request) {
+	ctx, cancel := context.WithTimeout(ctx, Timeouts[part].All)
 	defer cancel()
-	AskEach(members, func(member control.Seat) *publish.VerifyDocument {
-		ctx, cancel := context.WithTimeout(ctx, Patience[part].One)
+	QueryAll(members, func(member control.Seat) *publish.VerifyDocument {
+		ctx, cancel := context.WithTimeout(ctx, Timeouts[part].One)
 		defer cancel()
-		got, _ := InTurn(ctx, s.Speakers(member, part), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
-			return s.askPart(ctx, daemon, part, call)
+		got, _ := FirstAnswer(ctx, s.Delegates(member, part), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
+			return s.queryScope(ctx, daemon, part, call)
 		})
 		return got
 	}, func(member control.Seat, got *publish.VerifyDocument) {
@@ -128,7 +129,7 @@ func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members 
 	})
 }
 
-// namesOf are the nodes of whom nothing is known when a peer does not answer for its part.
+// namesOf returns the nodes to report as silent if peer does not answer for its scope.
 func (s *Survey) namesOf(peer control.Seat, part rpc.Scope) []string {
 	in := s.Installed()
 	if part == rpc.OfNode || in == nil {
@@ -154,7 +155,7 @@ func (s *Survey) addOwn(d *publish.VerifyDocument) {
 	Merge(d, &publish.VerifyDocument{Views: []publish.Verdict{v}})
 }
 
-// Merge adds what a part of the cluster said.
+// Merge adds the answer for one part of the cluster to d.
 func Merge(d, part *publish.VerifyDocument) {
 	for _, v := range part.Views {
 		i := slices.IndexFunc(d.Views, func(o publish.Verdict) bool {
@@ -169,8 +170,8 @@ func Merge(d, part *publish.VerifyDocument) {
 	d.Silent = append(d.Silent, part.Silent...)
 }
 
-// Settle orders what was gathered and judges it.
-func Settle(d *publish.VerifyDocument) *publish.VerifyDocument {
+// Finalize sorts the merged answers, counts the nodes and checks whether their views agree.
+func Finalize(d *publish.VerifyDocument) *publish.VerifyDocument {
 	d.Agree, d.Asked = true, len(d.Silent)
 	d.Silent = hostlist.Sorted(d.Silent)
 	slices.SortFunc(d.Views, func(a, b publish.Verdict) int {
@@ -195,65 +196,66 @@ func Settle(d *publish.VerifyDocument) *publish.VerifyDocument {
 	return d
 }
 
-// Structure is who leads the cluster and its groups and has seats above them. Only who has a place above its group
-// knows of others; who has none asks.
+// Structure returns the cluster leader, the group leaders and the top-level voters. Only members of the top level know
+// them, so any other node sends a query.
 func (s *Survey) Structure(ctx context.Context) publish.Structure {
-	seen := s.Seen()
-	if seen == nil {
+	host := s.Host()
+	if host == nil {
 		return publish.Structure{}
 	}
-	led := publish.Structure{}
+	structure := publish.Structure{}
 	if len(s.Config.Groups) > 1 {
-		told, err := s.KnownAbove()
+		remote, err := s.LocalStructure()
 		if err != nil {
-			told, err = InTurn(ctx, s.Above(), func(ctx context.Context, p control.Peer) (*publish.Structure, error) {
-				ctx, cancel := context.WithTimeout(ctx, Patience[rpc.OfNode].One)
+			remote, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, p control.Peer) (*publish.Structure, error) {
+				ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.OfNode].One)
 				defer cancel()
-				return s.AskStructure(ctx, p.RPC)
+				return s.QueryStructure(ctx, p.RPC)
 			})
 		}
 		if err == nil {
-			led = *told
+			structure = *remote
 		}
 	}
-	if led.Leaders == nil {
-		led.Leaders = map[uint16]string{}
+	if structure.Leaders == nil {
+		structure.Leaders = map[uint16]string{}
 	}
-	if leader := seen.Status.Group.Leader; leader != "" {
-		led.Leaders[s.Config.Own().ID] = leader
+	if leader := host.Status.Group.Leader; leader != "" {
+		structure.Leaders[s.Config.Own().ID] = leader
 	}
-	return led
+	return structure
 }
 
-// KnownAbove is the structure by what this host knows itself.
-func (s *Survey) KnownAbove() (*publish.Structure, error) {
-	seen, in := s.Seen(), s.Installed()
-	at := seen.Above()
+// LocalStructure returns the structure from this node's own state. It fails unless the node is a member of the top
+// level.
+func (s *Survey) LocalStructure() (*publish.Structure, error) {
+	host, in := s.Host(), s.Installed()
+	at := host.UpperStatus()
 	if at == nil {
-		return nil, errors.New("this node has no place above its group")
+		return nil, errors.New("this node is not a member of the top level")
 	}
-	led := &publish.Structure{Root: at.Leader, Leaders: map[uint16]string{}}
+	structure := &publish.Structure{Root: at.Leader, Leaders: map[uint16]string{}}
 	for _, seat := range at.Roster.Seats {
 		switch {
-		case !at.Members.Has(seat.Slot) && seat.Slot < control.FirstSeat && !in.MayReturn(seat.Slot, snapshot.FormAnew(&seen.Register)):
-			led.Lost = append(led.Lost, seat.Slot)
+		case !at.Members.Has(seat.Slot) && seat.Slot < control.FirstSeat && !in.MayReturn(seat.Slot, snapshot.ReformTime(&host.Register)):
+			structure.Lost = append(structure.Lost, seat.Slot)
 		case !at.Members.Has(seat.Slot):
 		case seat.Slot < control.FirstSeat:
-			led.Leaders[seat.Slot] = seat.Name
+			structure.Leaders[seat.Slot] = seat.Name
 		default:
-			led.Seats = append(led.Seats, seat.Name)
+			structure.Seats = append(structure.Seats, seat.Name)
 		}
 	}
-	return led, nil
+	return structure, nil
 }
 
-// standInsMax is how many members of a group are called by their names where its leader does not answer.
+// standInsMax is the number of members that are tried by host name if their leader does not answer.
 const standInsMax = 3
 
-// InTurn asks daemons one after the other until one answers.
-func InTurn[D any](ctx context.Context, daemons []control.Peer, ask func(context.Context, control.Peer) (*D, error)) (*D, error) {
+// FirstAnswer queries the daemons in order, and returns the first successful answer.
+func FirstAnswer[D any](ctx context.Context, daemons []control.Peer, ask func(context.Context, control.Peer) (*D, error)) (*D, error) {
 	if len(daemons) == 0 {
-		return nil, errors.New("this node knows nobody to ask")
+		return nil, errors.New("this node knows no daemon to query")
 	}
 	var errs []error
 	for _, daemon := range daemons {
@@ -266,11 +268,12 @@ func InTurn[D any](ctx context.Context, daemons []control.Peer, ask func(context
 	return nil, errors.Join(errs...)
 }
 
-// AskEach asks members, many at a time, and takes their answers one after the other.
-func AskEach[D any](members []control.Seat, ask func(control.Seat) D, take func(control.Seat, D)) {
+// QueryAll runs ask for all members, up to MaxParallel at a time. It passes each result to take, and never runs two
+// calls of take concurrently.
+func QueryAll[D any](members []control.Seat, ask func(control.Seat) D, take func(control.Seat, D)) {
 	var mu sync.Mutex
 	var asked errgroup.Group
-	asked.SetLimit(AsksAtOnce)
+	asked.SetLimit(MaxParallel)
 	for _, member := range members {
 		asked.Go(func() error {
 			answer := ask(member)
@@ -283,10 +286,10 @@ func AskEach[D any](members []control.Seat, ask func(control.Seat) D, take func(
 	_ = asked.Wait()
 }
 
-// Above are the daemons that may know more of the cluster than this node: the leader of its group, then the
-// contacts, of whom no name is known.
-func (s *Survey) Above() (daemons []control.Peer) {
-	if leader := s.Seat(s.Own().Leader); leader != nil && leader.Name != s.Config.Node {
+// Upstream returns the daemons that may know more about the cluster than this node: first its group leader, then the
+// configured contacts. The contacts have no names.
+func (s *Survey) Upstream() (daemons []control.Peer) {
+	if leader := s.RosterEntry(s.GroupStatus().Leader); leader != nil && leader.Name != s.Config.Node {
 		daemons = append(daemons, leader.Peer)
 	}
 	for _, at := range s.Config.Contacts {
@@ -297,69 +300,69 @@ func (s *Survey) Above() (daemons []control.Peer) {
 	return daemons
 }
 
-// Speakers are those who can be asked for a member's part: the member itself and, where it leads a group, others of
-// that in its place. Those that have seats above come first, whose addresses are known for that, then some under their
-// names.
-func (s *Survey) Speakers(member control.Seat, part rpc.Scope) []control.Peer {
+// Delegates returns the daemons that can answer for a member's scope, starting with the member itself. For a group
+// leader it adds other members of that group: first the top-level voters, whose addresses are known, and then up to
+// standInsMax others by host name.
+func (s *Survey) Delegates(member control.Seat, part rpc.Scope) []control.Peer {
 	daemons := []control.Peer{member.Peer}
 	if part != rpc.OfGroup {
 		return daemons
 	}
-	in, at := s.Installed(), s.Seen().Above()
+	in, at := s.Installed(), s.Host().UpperStatus()
 	if in == nil || at == nil || in.Cluster.Group(member.Slot) == nil {
 		return daemons
 	}
 	seated := map[string]control.Peer{}
-	for _, seat := range snapshot.SeatsOf(at.Roster, at.Members) {
+	for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
 		seated[seat.Name] = seat.Peer
 	}
-	var called []control.Peer
+	var byName []control.Peer
 	for _, m := range in.Cluster.Group(member.Slot).Members {
 		switch peer, ok := seated[m.Name]; {
 		case m.Name == member.Name:
 		case ok:
 			daemons = append(daemons, peer)
-		case len(called) < standInsMax:
-			called = append(called, control.Peer{Name: m.Name, RPC: net.JoinHostPort(m.Name, strconv.Itoa(int(s.Config.RPC.Port())))})
+		case len(byName) < standInsMax:
+			byName = append(byName, control.Peer{Name: m.Name, RPC: net.JoinHostPort(m.Name, strconv.Itoa(int(s.Config.RPC.Port())))})
 		}
 	}
-	return append(daemons, called...)
+	return append(daemons, byName...)
 }
 
-// askPart calls a daemon for its part of the cluster; one that gathers it from others is first asked whether
-// it is there at all, which is answered at once.
-func (s *Survey) askPart(ctx context.Context, daemon control.Peer, part rpc.Scope, call errand) (*publish.VerifyDocument, error) {
+// queryScope sends the request for a scope to one daemon. If the daemon must gather answers from other nodes, which can
+// take seconds, queryScope first checks that it is reachable.
+func (s *Survey) queryScope(ctx context.Context, daemon control.Peer, part rpc.Scope, call request) (*publish.VerifyDocument, error) {
 	if daemon.Name == s.Config.Node {
-		return s.Reach(ctx, part, call)
+		return s.FanOut(ctx, part, call)
 	}
 	if part != rpc.OfNode {
-		if err := s.there(ctx, daemon); err != nil {
+		if err := s.checkPeer(ctx, daemon); err != nil {
 			return nil, err
 		}
 	}
 	return call(ctx, daemon.RPC, part)
 }
 
-// there reports why a daemon is not there, or not the one that it is taken for.
-func (s *Survey) there(ctx context.Context, daemon control.Peer) error {
-	ctx, cancel := context.WithTimeout(ctx, Patience[rpc.OfNode].One)
+// checkPeer returns an error if the daemon is unreachable or is not the expected node.
+func (s *Survey) checkPeer(ctx context.Context, daemon control.Peer) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.OfNode].One)
 	defer cancel()
-	d, err := s.Ask(ctx, daemon.RPC, rpc.OfNode)
+	d, err := s.QueryViews(ctx, daemon.RPC, rpc.OfNode)
 	switch {
 	case err != nil:
 		return err
 	case len(d.Views) != 1 || len(d.Views[0].Nodes) != 1:
-		return fmt.Errorf("ask %s which view it holds: it answers for %d", daemon.RPC, len(d.Views))
+		return fmt.Errorf("query %s for its view: got %d views, want one view of one node", daemon.RPC, len(d.Views))
 	}
 	if name := d.Views[0].Nodes[0]; name == s.Config.Node || daemon.Name != "" && name != daemon.Name {
-		return fmt.Errorf("ask %s at %s: %s answers", daemon.Name, daemon.RPC, name)
+		return fmt.Errorf("query %s at %s: node %s answered instead", daemon.Name, daemon.RPC, name)
 	}
 	return nil
 }
 
-// DaemonOf is where the daemon of a node is called: members of other groups are known by their names alone.
+// DaemonOf returns the RPC address of a node. For a node in another group, the address is built from the node's name.
 func (s *Survey) DaemonOf(name string) control.Peer {
-	if seat := s.Seat(name); seat != nil {
+	if seat := s.RosterEntry(name); seat != nil {
 		return seat.Peer
 	}
 	return control.Peer{Name: name, RPC: net.JoinHostPort(name, strconv.Itoa(int(s.Config.RPC.Port())))}

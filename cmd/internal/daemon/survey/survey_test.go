@@ -19,22 +19,22 @@ func answered(epoch uint64, hash string, nodes ...string) *publish.VerifyDocumen
 	return &publish.VerifyDocument{Views: []publish.Verdict{{Instance: 2, Epoch: epoch, Hash: hash, Valid: true, Nodes: nodes}}}
 }
 
-// TestVerifyAsksTheGroup asks the two other members of the view, of whom one does not answer.
+// Verify queries the two other members of the view, one of which does not answer.
 func TestVerifyAsksTheGroup(t *testing.T) {
-	b, _, _ := snapshottest.Tofu()
-	s := &Survey{Board: b}
+	b, _, _ := snapshottest.OneGroup()
+	s := &Survey{State: b}
 	own := publish.Hex(s.Installed().Cluster.Hash())
-	roster := s.Seen().Status.Group.Roster
+	roster := s.Host().Status.Group.Roster
 	for i := range roster.Seats {
 		roster.Seats[i].RPC = roster.Seats[i].Name
 	}
 	other := own
-	s.Ask = func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
+	s.QueryViews = func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
 		if of != rpc.OfNode || daemon == "cn001" || daemon > "cn003" {
 			t.Errorf("asked %s for its %s", daemon, of)
 		}
 		if daemon == "cn003" {
-			return nil, errors.New("nobody there")
+			return nil, errors.New("unreachable")
 		}
 		return answered(7, other, "cn002"), nil
 	}
@@ -50,11 +50,12 @@ func TestVerifyAsksTheGroup(t *testing.T) {
 	}
 	other = publish.Hex(1)
 	if d, err := s.Verify(t.Context()); err != nil || d.Agree || len(d.Views) != 2 {
-		t.Errorf("different content for one epoch: %+v, %v", d, err)
+		t.Errorf("different hashes for one epoch: %+v, %v", d, err)
 	}
 }
 
-// daemons answer at their addresses that they are there, under the names given, and what the test has for their parts.
+// daemons returns a fake QueryViews. The map at gives the node name at each reachable address, and parts gives the
+// answer for each address and scope.
 func daemons(t *testing.T, at map[string]string, parts map[string]*publish.VerifyDocument) func(context.Context, string, rpc.Scope) (*publish.VerifyDocument, error) {
 	return func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
 		name, ok := at[daemon]
@@ -63,67 +64,67 @@ func daemons(t *testing.T, at map[string]string, parts map[string]*publish.Verif
 		}
 		switch {
 		case !ok:
-			return nil, errors.New("nobody there")
+			return nil, errors.New("unreachable")
 		case of == rpc.OfNode:
 			return answered(41, "x", name), nil
 		}
 		if d := parts[daemon+" "+string(of)]; d != nil {
 			return d, nil
 		}
-		return nil, errors.New("no place above yet")
+		return nil, errors.New("not in the top level yet")
 	}
 }
 
-// TestVerifyFollowsTheTree: a member of one group of several has its leader ask, and where that is silent,
-// or is somebody else by now, the contacts.
+// In a cluster with several groups, a member sends the query to its leader. If the leader is silent or its address now
+// belongs to another node, the member tries the contacts.
 func TestVerifyFollowsTheTree(t *testing.T) {
 	all := answered(41, "x", "cn001", "cn002", "dn001")
 	for name, tc := range map[string]struct{ there, answers string }{
 		"its leader": {"cn002:1=cn002", "cn002:1"},
 		"a contact":  {"contact:1=cn003", "contact:1"},
-		// after a stranger, itself, and one without a place
+		// The first three addresses lead to the wrong node, to this node itself, and to a node outside the top level.
 		"the third contact": {"cn002:1=cn009 contact:1=cn001 contact:2=cn003 contact:3=dn001", "contact:3"},
 	} {
-		s := &Survey{Board: snapshottest.TwoGroups()}
+		s := &Survey{State: snapshottest.TwoGroups()}
 		at := map[string]string{}
 		for _, daemon := range strings.Fields(tc.there) {
 			address, name, _ := strings.Cut(daemon, "=")
 			at[address] = name
 		}
-		s.Ask = daemons(t, at, map[string]*publish.VerifyDocument{tc.answers + " cluster": all})
+		s.QueryViews = daemons(t, at, map[string]*publish.VerifyDocument{tc.answers + " cluster": all})
 		if d, err := s.Verify(t.Context()); err != nil || len(d.Views) != 1 || len(d.Views[0].Nodes) != 3 {
 			t.Errorf("by %s: %+v, %v", name, d, err)
 		}
-		if d, err := s.Held(t.Context(), rpc.OfCluster); (err == nil) != (name == "its leader") {
-			t.Errorf("asked by a daemon, that %s answers: %+v, %v", name, d, err)
+		if d, err := s.Views(t.Context(), rpc.OfCluster); (err == nil) != (name == "its leader") {
+			t.Errorf("query from a daemon, answered by %s: %+v, %v", name, d, err)
 		}
 	}
-	s := &Survey{Board: snapshottest.TwoGroups()}
-	s.Ask = daemons(t, nil, nil)
+	s := &Survey{State: snapshottest.TwoGroups()}
+	s.QueryViews = daemons(t, nil, nil)
 	if d, err := s.Verify(t.Context()); err == nil {
-		t.Errorf("by nobody: %+v", d)
+		t.Errorf("without any reachable daemon: %+v", d)
 	}
 }
 
-// TestVerifyAsksStandIns: a group whose leader is silent is asked through another member, one that has a seat or
-// one that is called by its name; of a group none of whose members answers, all are silent.
+// If a group leader is silent, the query goes to a top-level voter of that group or to a member by host name. If no
+// member answers, the whole group is reported as silent.
 func TestVerifyAsksStandIns(t *testing.T) {
 	own, other := answered(41, "x", "cn001", "cn002"), answered(41, "x", "dn002", "dn003")
 	other.Silent = []string{"dn001"}
 	for name, tc := range map[string]struct{ there, answers, silent string }{
 		"the leader":           {"dn001:1=dn001", "dn001:1", "dn001"},
-		"the member of a seat": {"dn003:1=dn003", "dn003:1", "dn001"},
+		"a voter":              {"dn003:1=dn003", "dn003:1", "dn001"},
 		"a member by its name": {"dn002:7746=dn002", "dn002:7746", "dn001"},
 		"a stranger":           {"dn002:7746=fn001", "dn002:7746", "dn001 dn002 dn003"},
 		"nobody":               {"", "", "dn001 dn002 dn003"},
 	} {
-		s := &Survey{Board: snapshottest.TwoGroups()}
-		snapshottest.Seated(s.Board)
+		s := &Survey{State: snapshottest.TwoGroups()}
+		snapshottest.MakeVoter(s.State)
 		at := map[string]string{"cn002:1": "cn002"}
 		if address, name, ok := strings.Cut(tc.there, "="); ok {
 			at[address] = name
 		}
-		s.Ask = daemons(t, at, map[string]*publish.VerifyDocument{"cn002:1 group": own, tc.answers + " group": other})
+		s.QueryViews = daemons(t, at, map[string]*publish.VerifyDocument{"cn002:1 group": own, tc.answers + " group": other})
 		d, err := s.Verify(t.Context())
 		if err != nil || d.Asked != 5 || !cmp.Equal(d.Silent, strings.Fields(tc.silent)) {
 			t.Errorf("%s answers: %+v, %v", name, d, err)
@@ -131,17 +132,16 @@ func TestVerifyAsksStandIns(t *testing.T) {
 	}
 }
 
-// TestVerifyWaitsForNobody: daemons that hang are silent, and those that answer are heard before whoever
-// asked gives up.
-func TestVerifyWaitsForNobody(t *testing.T) {
+// A hung daemon is reported as silent, and the other answers arrive before the client gives up.
+func TestVerifyTimesOutHungDaemons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, _, _ := snapshottest.Tofu()
-		s := &Survey{Board: b}
-		roster := s.Seen().Status.Group.Roster
+		b, _, _ := snapshottest.OneGroup()
+		s := &Survey{State: b}
+		roster := s.Host().Status.Group.Roster
 		for i := range roster.Seats {
 			roster.Seats[i].RPC = roster.Seats[i].Name
 		}
-		s.Ask = func(ctx context.Context, daemon string, _ rpc.Scope) (*publish.VerifyDocument, error) {
+		s.QueryViews = func(ctx context.Context, daemon string, _ rpc.Scope) (*publish.VerifyDocument, error) {
 			if daemon == "cn002" {
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -153,14 +153,14 @@ func TestVerifyWaitsForNobody(t *testing.T) {
 		if err != nil || !cmp.Equal(d.Silent, []string{"cn002"}) || d.Asked != 3 {
 			t.Errorf("%+v, %v", d, err)
 		}
-		if took := time.Since(began); took != Patience[rpc.OfNode].One {
+		if took := time.Since(began); took != Timeouts[rpc.OfNode].One {
 			t.Errorf("took %v", took)
 		}
 	})
 	for _, part := range []rpc.Scope{rpc.OfNode, rpc.OfGroup} {
 		above := map[rpc.Scope]rpc.Scope{rpc.OfNode: rpc.OfGroup, rpc.OfGroup: rpc.OfCluster}[part]
-		if p := Patience[part]; p.One > p.All || p.All >= Patience[above].One {
-			t.Errorf("who asks for the %s waits %v, who gathers it %v", above, Patience[above].One, p.All)
+		if p := Timeouts[part]; p.One > p.All || p.All >= Timeouts[above].One {
+			t.Errorf("a client of scope %s waits %v, but gathering the answers may take %v", above, Timeouts[above].One, p.All)
 		}
 	}
 }

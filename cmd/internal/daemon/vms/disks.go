@@ -40,7 +40,7 @@ func (socket localDisks) ChangeDisk(ctx context.Context, r publish.DiskRequest) 
 
 // disksOf lists the retained disks of one host.
 func (s *Hosting) disksOf(ctx context.Context, host string) ([]publish.RetainedDisk, error) {
-	ctx, cancel := context.WithTimeout(ctx, survey.Patience[rpc.OfNode].All)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
 	defer cancel()
 	if host == s.Config.Node {
 		d, err := s.LocalDisks.RetainedDisks(ctx)
@@ -84,7 +84,7 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 		disks []publish.RetainedDisk
 		err   error
 	}
-	survey.AskEach(hosts, func(host control.Seat) (a answer) {
+	survey.QueryAll(hosts, func(host control.Seat) (a answer) {
 		a.disks, a.err = s.disksOf(ctx, host.Name)
 		return a
 	}, func(host control.Seat, a answer) {

@@ -159,9 +159,9 @@ func (s *Hosting) faresHere(t *virtual.Table) map[uint64]publish.MachineReport {
 
 // faresWithin is how long those are waited for who are asked for their part. A host waits for its guests itself.
 var faresWithin = map[rpc.Scope]time.Duration{
-	rpc.OfNode:    survey.Patience[rpc.OfGroup].One,
-	rpc.OfGroup:   survey.Patience[rpc.OfGroup].All,
-	rpc.OfCluster: survey.Patience[rpc.OfCluster].One,
+	rpc.OfNode:    survey.Timeouts[rpc.OfGroup].One,
+	rpc.OfGroup:   survey.Timeouts[rpc.OfGroup].All,
+	rpc.OfCluster: survey.Timeouts[rpc.OfCluster].One,
 }
 
 // fares gathers how the machines of a part of the cluster fare, by ID. The hosts are asked along the tree, as for the
@@ -171,7 +171,7 @@ func (s *Hosting) fares(ctx context.Context, of rpc.Scope) map[uint64]publish.Ma
 	peers, part := s.hostsAsked(of)
 	ctx, cancel := context.WithTimeout(ctx, faresWithin[part])
 	defer cancel()
-	survey.AskEach(peers, func(peer control.Seat) []publish.MachineReport {
+	survey.QueryAll(peers, func(peer control.Seat) []publish.MachineReport {
 		return s.faresAt(ctx, peer, part)
 	}, func(_ control.Seat, machines []publish.MachineReport) {
 		for _, m := range machines {
@@ -184,7 +184,7 @@ func (s *Hosting) fares(ctx context.Context, of rpc.Scope) map[uint64]publish.Ma
 // hostsAsked are the daemons to ask about a part of the cluster, and of whom each is asked.
 func (s *Hosting) hostsAsked(of rpc.Scope) (peers []control.Seat, part rpc.Scope) {
 	self := []control.Seat{{Peer: control.Peer{Name: s.Config.Node}}}
-	own := s.Own()
+	own := s.GroupStatus()
 	if of == rpc.OfNode || own.Roster == nil {
 		return self, rpc.OfNode
 	}
@@ -197,8 +197,8 @@ func (s *Hosting) hostsAsked(of rpc.Scope) (peers []control.Seat, part rpc.Scope
 		}
 		return peers, rpc.OfNode
 	}
-	if at := s.Seen().Above(); at != nil {
-		for _, seat := range snapshot.SeatsOf(at.Roster, at.Members) {
+	if at := s.Host().UpperStatus(); at != nil {
+		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
 			if seat.Slot < control.FirstSeat {
 				peers = append(peers, seat)
 			}
@@ -213,7 +213,7 @@ func (s *Hosting) hostsAsked(of rpc.Scope) (peers []control.Seat, part rpc.Scope
 
 // faresAt asks one of them; where the leader of a group does not answer, others of the group in its place.
 func (s *Hosting) faresAt(ctx context.Context, peer control.Seat, part rpc.Scope) []publish.MachineReport {
-	machines, err := survey.InTurn(ctx, s.Speakers(peer, part), func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
+	machines, err := survey.FirstAnswer(ctx, s.Delegates(peer, part), func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
 		if daemon.Name == s.Config.Node {
 			here := s.Machines(ctx, part)
 			return &here, nil
@@ -252,7 +252,7 @@ func hostsOf(t *virtual.Table) map[string]bool {
 func (s *Hosting) machinesHere(ctx context.Context) []publish.MachineReport {
 	t := s.Table()
 	fares := s.faresHere(t)
-	patient, cancel := context.WithTimeout(ctx, survey.Patience[rpc.OfNode].All)
+	patient, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
 	defer cancel()
 	brief, cancel := context.WithTimeout(patient, silentTime)
 	defer cancel()
@@ -346,7 +346,7 @@ func verdictOf(ctx context.Context, c *virtual.Cluster, m *publish.VirtualMachin
 		return nil
 	}
 	defer sender.Close()
-	d, err := sender.Ask(ctx, daemonAt(m.Address), rpc.OfNode)
+	d, err := sender.QueryViews(ctx, daemonAt(m.Address), rpc.OfNode)
 	if err != nil || len(d.Views) != 1 || !slices.Equal(d.Views[0].Nodes, []string{m.Name}) {
 		return nil
 	}

@@ -26,8 +26,8 @@ import (
 // hostingSource is cn001, where mpi1 runs; mpi2 runs on cn002.
 func hostingSource(t *testing.T) *Hosting {
 	t.Helper()
-	b, _, _ := snapshottest.Tofu()
-	s := &Hosting{Survey: &survey.Survey{Board: b}, Hands: &fakeHands{attended: true}, fenced: func() bool { return true }}
+	b, _, _ := snapshottest.OneGroup()
+	s := &Hosting{Survey: &survey.Survey{State: b}, Hands: &fakeHands{attended: true}, fenced: func() bool { return true }}
 	v, _ := providing(t)
 	v.Hosts = []string{"cn001", "cn002"}
 	s.Config.Virtual = *v
@@ -168,7 +168,7 @@ func TestTakenByHosts(t *testing.T) {
 // TestMachinesBeforeTheFirstLook: a daemon that knows of no group yet still tells of its own machines.
 func TestMachinesBeforeTheFirstLook(t *testing.T) {
 	s := hostingSource(t)
-	s.Show(nil)
+	s.SetHost(nil)
 	must.Do(t, s.Report([]publish.MachineReport{{ID: 1, State: publish.MachineFailed}}))
 	if told := s.Machines(t.Context(), rpc.OfGroup); len(told) != 1 || told[0].ID != 1 {
 		t.Errorf("told %+v", told)
@@ -195,7 +195,7 @@ func TestVirtualOutside(t *testing.T) {
 	if d, err := s.Virtual(t.Context()); err != nil || d.Outdated {
 		t.Errorf("a member is told to be outdated: %+v, %v", d, err)
 	}
-	s.Seen().Status.Group.Role = "left"
+	s.Host().Status.Group.Role = "left"
 	s.Now = func() control.Time { return control.MaxTime }
 	if d, err := s.Virtual(t.Context()); err != nil || !d.Outdated {
 		t.Errorf("told %+v, %v", d, err)

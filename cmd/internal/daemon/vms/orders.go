@@ -36,7 +36,7 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		return errNoMachines
 	case in == nil:
 		return snapshot.ErrNoView
-	case s.Own().Role == "left":
+	case s.GroupStatus().Role == "left":
 		return errors.New("this node has left the cluster: order it on a member")
 	}
 	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
@@ -205,7 +205,7 @@ func (s *Hosting) AtBridge() (own []netip.Addr) {
 
 // takenByHosts are the addresses at bridges of all hosts in a view that answer.
 func (s *Hosting) takenByHosts(ctx context.Context, in *view.Group) (taken []netip.Addr) {
-	ctx, cancel := context.WithTimeout(ctx, survey.Patience[rpc.OfNode].All)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
 	defer cancel()
 	var hosts []control.Seat
 	for _, g := range snapshot.Leaves(in) {
@@ -215,7 +215,7 @@ func (s *Hosting) takenByHosts(ctx context.Context, in *view.Group) (taken []net
 			}
 		}
 	}
-	survey.AskEach(hosts, func(host control.Seat) []netip.Addr {
+	survey.QueryAll(hosts, func(host control.Seat) []netip.Addr {
 		if host.Name == s.Config.Node {
 			return s.AtBridge()
 		}

@@ -42,7 +42,7 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 				held.Silent = append(held.Silent, m.Name)
 			}
 		}
-		survey.Settle(held)
+		survey.Finalize(held)
 		c.Views, c.Silent = held.Views, held.Silent
 		d.Clusters = append(d.Clusters, c)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func TestHistoryKeepsTheNewest(t *testing.T) {
-	var h history
+	var h eventLog
 	if got := h.since(0); len(got) != 0 {
 		t.Errorf("an empty history has %d events", len(got))
 	}
@@ -39,20 +39,20 @@ func TestHistoryKeepsTheNewest(t *testing.T) {
 		t.Errorf("after the last: %d events", len(got))
 	}
 	if got := h.since(last + 100); len(got) != len(all) {
-		t.Errorf("after one that was never given: %d events, not all", len(got))
+		t.Errorf("after an unassigned number: got %d events, want all", len(got))
 	}
 }
 
-// TestHistoryOutlivesTheDaemon: who asks for what came after the last event seen misses nothing and gets nothing twice,
-// whatever became of the daemon, its disk and its clock.
-func TestHistoryOutlivesTheDaemon(t *testing.T) {
+// A client that requests the events after the last one it saw gets each available event exactly once, whatever happened
+// to the daemon, its disk or its clock.
+func TestEventLogSurvivesRestart(t *testing.T) {
 	boot := statedir.BootID
 	defer func() { statedir.BootID = boot }()
 	now, cluster := time.Now(), "tofu"
 	for _, c := range []struct {
 		what  string
 		after func(file string)
-		want  string // of what the next daemon tells after the first event
+		want  string // the Why of each event that the next daemon returns after the first
 	}{
 		{"a restart", func(string) {}, "b+ c d"},
 		{"a clock that was set back", func(string) { now = now.Add(-time.Hour) }, "b+ c d"},
@@ -62,8 +62,8 @@ func TestHistoryOutlivesTheDaemon(t *testing.T) {
 		{"a reboot", func(string) { statedir.BootID = func() string { return "another" } }, "d"},
 	} {
 		dir := t.TempDir()
-		var h history
-		h.begin(dir, cluster, now)
+		var h eventLog
+		h.load(dir, cluster, now)
 		for _, why := range []string{"a", "b", "c"} {
 			h.add(publish.EventDocument{Why: why})
 			now = now.Add(10 * time.Millisecond)
@@ -79,22 +79,22 @@ func TestHistoryOutlivesTheDaemon(t *testing.T) {
 		must.Do(t, h.flush())
 		c.after(h.file)
 
-		var next history
-		next.begin(dir, cluster, now)
+		var next eventLog
+		next.load(dir, cluster, now)
 		next.add(publish.EventDocument{Why: "d"})
-		var told []string
+		var reported []string
 		for _, e := range next.since(all[0].Number) {
-			told = append(told, e.Why)
+			reported = append(reported, e.Why)
 		}
-		if got := strings.Join(told, " "); got != c.want {
-			t.Errorf("after %s: told %q, want %q", c.what, got, c.want)
+		if got := strings.Join(reported, " "); got != c.want {
+			t.Errorf("after %s: got %q, want %q", c.what, got, c.want)
 		}
 		if got := next.since(all[2].Number); len(got) != 1 || got[0].Why != "d" {
-			t.Errorf("after %s: since the last %+v", c.what, got)
+			t.Errorf("after %s: the events after the last known one are %+v", c.what, got)
 		}
 		must.Do(t, next.flush())
-		var third history
-		third.begin(dir, cluster, now)
+		var third eventLog
+		third.load(dir, cluster, now)
 		if diff := cmp.Diff(next.since(0), third.since(0)); diff != "" {
 			t.Errorf("after %s, and another restart (-want +got):\n%s", c.what, diff)
 		}
@@ -102,7 +102,7 @@ func TestHistoryOutlivesTheDaemon(t *testing.T) {
 	}
 }
 
-// halve cuts the last line in two, and the one of the same event before it away.
+// halve truncates the last line of the file, and deletes the earlier line for the same event.
 func halve(t *testing.T, file string) {
 	b, err := os.ReadFile(file)
 	must.Do(t, err)
@@ -111,11 +111,11 @@ func halve(t *testing.T, file string) {
 	must.Do(t, os.WriteFile(file, []byte(lines[0]+lines[1]+lines[3]+last[:len(last)/2]), 0o600))
 }
 
-// TestHistoryOnDiskIsBounded: the file has the newest events when it was written anew.
+// The events file stays within its size limit, and keeps the newest events when it is rewritten.
 func TestHistoryOnDiskIsBounded(t *testing.T) {
 	const cluster = "tofu"
-	var h history
-	h.begin(t.TempDir(), cluster, time.Now())
+	var h eventLog
+	h.load(t.TempDir(), cluster, time.Now())
 	long := strings.Repeat("x", 10<<10)
 	for range 2 * eventsMax / len(long) {
 		h.add(publish.EventDocument{Why: long})
@@ -125,8 +125,8 @@ func TestHistoryOnDiskIsBounded(t *testing.T) {
 	if err != nil || info.Size() > eventsMax+2*int64(len(long)) {
 		t.Errorf("%d bytes, %v", info.Size(), err)
 	}
-	var next history
-	next.begin(filepath.Dir(h.file), cluster, time.Now())
+	var next eventLog
+	next.load(filepath.Dir(h.file), cluster, time.Now())
 	if got := next.since(0); len(got) < 100 || got[len(got)-1].Number != h.last {
 		t.Errorf("%d events are left", len(got))
 	}

@@ -12,11 +12,11 @@ import (
 	"rollcall/view/publish"
 )
 
-// Events that took the last of a small disk would keep the founder's record out for good.
-func TestEventsLeaveRoom(t *testing.T) {
+// Events must not fill a small disk, because the founder's record could then never be written.
+func TestEventsLeaveFreeDiskSpace(t *testing.T) {
 	dir := must.Mount(t, "tmpfs", "size=1088k")
-	var h history
-	h.begin(dir, "tofu", time.Now())
+	var h eventLog
+	h.load(dir, "tofu", time.Now())
 	saved := 0
 	for range 2000 {
 		h.add(publish.EventDocument{Kind: "installed", Why: strings.Repeat("x", 200)})
@@ -32,10 +32,10 @@ func TestEventsLeaveRoom(t *testing.T) {
 	must.Do(t, os.WriteFile(filepath.Join(dir, "record"), make([]byte, disk.Spare-16<<10), 0o600))
 }
 
-// Hosts without a disk may have their files in a ramfs, which says that nothing is free.
+// A diskless host may keep its files in a ramfs, which reports no free space. Events must still be saved.
 func TestEventsInMemoryWithoutSize(t *testing.T) {
-	var h history
-	h.begin(must.Mount(t, "ramfs", ""), "tofu", time.Now())
+	var h eventLog
+	h.load(must.Mount(t, "ramfs", ""), "tofu", time.Now())
 	h.add(publish.EventDocument{Kind: "installed"})
 	must.Do(t, h.flush())
 }

@@ -1,4 +1,4 @@
-// Package snapshottest has boards of small clusters, for the tests of those who read them.
+// Package snapshottest builds the snapshot.State of small example clusters for tests.
 package snapshottest
 
 import (
@@ -13,16 +13,16 @@ import (
 	"rollcall/view"
 )
 
-// Tofu is the board of node cn001 of six, in view 7 with cn002 and cn003, its lease valid until 1000 ms. The register
-// and the clock are what the test makes them.
-func Tofu() (*snapshot.Board, *control.Register, *control.Time) {
+// OneGroup returns the state of node cn001 in cluster tofu, which has six configured nodes. View 7 contains cn001 to
+// cn003, and the lease ends at 1000 ms. A test may modify the returned register and clock.
+func OneGroup() (*snapshot.State, *control.Register, *control.Time) {
 	r := &control.Register{
 		Keys: control.KeyIDs{0x10, 0x21}, Key: 1, Newest: 0,
 		State: control.RegisterMember, Instance: 2, Incarnation: 0xabc, LeaseUntil: 1000 * control.Time(time.Millisecond), UpperUntil: control.MaxTime,
 		Committed: control.Commit{Seq: 7, Members: control.Of(0, 1, 2)}, Accepted: control.Proposal{Seq: 8, New: control.Of(0, 1, 2, 3)},
 	}
 	now := control.Time(900 * time.Millisecond)
-	b := &snapshot.Board{
+	b := &snapshot.State{
 		Config: &config.Config{
 			Cluster: "tofu", Node: "cn001", StateDir: "/nonexistent", Founders: []string{"cn001"}, File: "f",
 			Groups: []config.Group{{ID: 4, Nodes: []string{"cn001", "cn002", "cn003", "cn004", "cn005", "cn006"}}},
@@ -41,7 +41,7 @@ func Tofu() (*snapshot.Board, *control.Register, *control.Time) {
 	seen.Status.Group.States[2] = view.Suspect
 	seen.Asking.Round = 20
 	seen.Members = []snapshot.Member{{Slot: 2, Round: 15, Keys: control.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2}, EchoAt: 800 * control.Time(time.Millisecond), DaemonAgeMS: control.NoAgent}}
-	b.Show(seen)
+	b.SetHost(seen)
 	v := &view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Leader: "cn001"}
 	for slot, name := range []string{"cn001", "cn002", "cn003"} {
 		v.Members = append(v.Members, view.Identity{Name: name, Group: 4, Slot: uint16(slot), Incarnation: uint64(slot) + 1})
@@ -52,14 +52,14 @@ func Tofu() (*snapshot.Board, *control.Register, *control.Time) {
 	return b, r, &now
 }
 
-// TwoGroups is tofu with groups 4, its own, and 5; cn002 leads it.
-func TwoGroups() *snapshot.Board {
-	b, r, _ := Tofu()
+// TwoGroups extends OneGroup to groups 4 and 5. The node is in group 4, which cn002 leads.
+func TwoGroups() *snapshot.State {
+	b, r, _ := OneGroup()
 	r.Epoch = 41
 	b.Config.Groups = append(b.Config.Groups, config.Group{ID: 5, Nodes: []string{"dn001", "dn002", "dn003"}})
 	b.Config.RPC = netip.MustParseAddrPort("10.0.0.1:7746")
 	b.Config.Contacts = []string{"contact:1", "contact:2", "contact:3"}
-	seen := b.Seen()
+	seen := b.Host()
 	seen.Status.Group.Roster.Seats[1].RPC = "cn002:1"
 	seen.Status.Group.Leader = "cn002"
 	in := func(group uint16, names ...string) *view.Group {
@@ -74,13 +74,13 @@ func TwoGroups() *snapshot.Board {
 	return b
 }
 
-// Seated gives the host of twoGroups a seat above them.
-func Seated(b *snapshot.Board) {
-	above := &b.Seen().Status.Places[control.SeatAt(1)]
+// MakeVoter makes the node of TwoGroups a voter at level 1.
+func MakeVoter(b *snapshot.State) {
+	above := &b.Host().Status.Places[control.SeatAt(1)]
 	above.Roster = &control.Roster{Seats: []control.Seat{
 		{Slot: 4, Peer: control.Peer{Name: "cn002", RPC: "cn002:1"}},
 		{Slot: 5, Peer: control.Peer{Name: "dn001", RPC: "dn001:1"}},
-		{Slot: 6, Peer: control.Peer{Name: "en001", RPC: "never"}}, // of a group that is gone
+		{Slot: 6, Peer: control.Peer{Name: "en001", RPC: "never"}}, // Group 6 is no longer in the view.
 		{Slot: control.FirstSeat, Peer: control.Peer{Name: "cn001", RPC: "never"}},
 		{Slot: control.FirstSeat + 1, Peer: control.Peer{Name: "dn003", RPC: "dn003:1"}},
 		{Slot: control.FirstSeat + 2, Peer: control.Peer{Name: "en001", RPC: "never"}},
@@ -88,10 +88,10 @@ func Seated(b *snapshot.Board) {
 	above.Members, above.Leader = control.Of(4, 5, control.FirstSeat, control.FirstSeat+1), "dn003"
 }
 
-// ThreeGroups is the board of a node of three groups of two, a1 to c2, in which b2 and c2 left with epoch 8; above says
-// whether the node has a place above them.
-func ThreeGroups(node string, above bool) *snapshot.Board {
-	b := &snapshot.Board{Config: &config.Config{Node: node, StateDir: "/nonexistent", Groups: make([]config.Group, 3)}, Register: func() (r control.Register) { return r }}
+// ThreeGroups returns the state of a node in a cluster with three groups of two nodes, a1 to c2. Nodes b2 and c2 left
+// in epoch 8. If above is true, the node is a member of level 1.
+func ThreeGroups(node string, above bool) *snapshot.State {
+	b := &snapshot.State{Config: &config.Config{Node: node, StateDir: "/nonexistent", Groups: make([]config.Group, 3)}, Register: func() (r control.Register) { return r }}
 	content := func(epoch uint64, names ...string) *view.ClusterView {
 		var below []*view.Group
 		for g, letter := range []string{"a", "b", "c"} {
@@ -125,12 +125,12 @@ func ThreeGroups(node string, above bool) *snapshot.Board {
 		at := seen.Status.At(control.LeaderAt(1))
 		at.Roster, at.Members = roster("a1", "b1", "c1")
 	}
-	b.Show(seen)
+	b.SetHost(seen)
 	return b
 }
 
 // SetGone replaces the departed nodes of the installed view.
-func SetGone(b *snapshot.Board, gone ...snapshot.Departed) {
+func SetGone(b *snapshot.State, gone ...snapshot.Departed) {
 	in := b.Installed()
 	b.Install(in.WithHistory(in.Since(), gone))
 }

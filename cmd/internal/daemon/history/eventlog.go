@@ -1,0 +1,250 @@
+// Package history records the events of a node and its cluster, in memory and on disk. It also tracks when each node
+// joined and left.
+//
+// Only the leader that decided a view change knows the reason and the evidence, so other nodes complete their events by
+// querying it. Read records.go first. recorder.go handles changes within a group, and reasons.go handles the epochs of
+// a cluster with several groups.
+package history
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/disk"
+	"rollcall/control"
+	"rollcall/view/publish"
+)
+
+// historyMax is the maximum number of events in memory.
+const historyMax = 1024
+
+// eventLog stores the newest events. Event numbers increase monotonically, even across restarts of the daemon.
+type eventLog struct {
+	mu          sync.Mutex
+	events      []publish.EventDocument // oldest first
+	startNumber uint64                  // the number that precedes this daemon's first event
+	last        uint64
+	tried       map[uint64]int // the number of attempts to complete an event, by event number
+
+	file    string                  // the path of the events file; empty if events are not saved
+	cluster string                  // the name of the cluster
+	unsaved []publish.EventDocument // the events that are not in the file yet
+	more    publish.Signal          // raised when unsaved grows
+}
+
+func (h *eventLog) add(e publish.EventDocument) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.last++
+	e.Number = h.last
+	h.put(e)
+	h.save(e)
+}
+
+// put appends an event that already has a number.
+func (h *eventLog) put(e publish.EventDocument) {
+	if len(h.events) == historyMax {
+		// Copy, because readers hold slices of the old array.
+		h.events = append(h.events[:0:0], h.events[historyMax/4:]...)
+		maps.DeleteFunc(h.tried, func(number uint64, _ int) bool { return number < h.events[0].Number })
+	}
+	h.events = append(h.events, e)
+}
+
+// complete replaces the event that has the same number as e.
+func (h *eventLog) complete(e publish.EventDocument) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if at, found := h.find(e.Number); found {
+		h.events = slices.Clone(h.events) // Copy, because readers hold slices of the old array.
+		h.events[at] = e
+		h.save(e)
+	}
+}
+
+// find returns the index at which an event number is or would be, and whether it is present.
+func (h *eventLog) find(number uint64) (at int, found bool) {
+	return slices.BinarySearchFunc(h.events, number, func(e publish.EventDocument, n uint64) int { return cmp.Compare(e.Number, n) })
+}
+
+// tries adds more to the number of attempts to complete an event, and returns the total.
+func (h *eventLog) tries(number uint64, more int) int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if more > 0 && h.tried == nil {
+		h.tried = map[uint64]int{}
+	}
+	if more > 0 {
+		h.tried[number] += more
+	}
+	return h.tried[number]
+}
+
+// since returns the events after number. The caller must not modify them. If number has not been assigned yet, it comes
+// from a previous daemon that ran before the clock was set back, and since returns all events.
+func (h *eventLog) since(number uint64) []publish.EventDocument {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if number > h.last {
+		number = 0
+	}
+	first, _ := h.find(number + 1)
+	return h.events[first:len(h.events):len(h.events)]
+}
+
+// own returns the events since this daemon started.
+func (h *eventLog) own() []publish.EventDocument { return h.since(h.startNumber) }
+
+// installed returns the event for the installation of a view, or nil. The hash distinguishes views of different groups
+// that have the same number.
+func (h *eventLog) installed(instance uint32, number uint64, hash string) *publish.EventDocument {
+	for _, e := range slices.Backward(h.since(0)) {
+		if e.Kind == control.EventInstalled.String() && e.Instance == instance && e.To == number && e.Hash == hash {
+			return &e
+		}
+	}
+	return nil
+}
+
+// The events file contains one event per line, oldest first. An event that was completed later appears a second time. A
+// partial line from a power failure is skipped.
+
+// eventsMax is the size in bytes above which the file is rewritten with only the newest events, at most half that size.
+const eventsMax = statedir.SizeMax / 2
+
+// storedEvent is one line of the events file. Its nanosecond times use the boot clock, so it is only loaded within the
+// same boot and the same cluster.
+type storedEvent struct {
+	Boot    string `json:"boot"`
+	Cluster string `json:"cluster"`
+	publish.EventDocument
+}
+
+// load reads the events of previous daemons. Their last event number may be lost, for example on a diskless host.
+// Numbering therefore resumes no lower than the current Unix time in milliseconds, which a previous daemon could only
+// have passed by recording more than one event per millisecond.
+func (h *eventLog) load(dir, cluster string, now time.Time) {
+	h.file, h.cluster = filepath.Join(dir, statedir.EventsFile), cluster
+	b, _ := statedir.Read(dir, statedir.EventsFile)
+	boot := statedir.BootID()
+	for line := range bytes.Lines(b) {
+		var e storedEvent
+		if json.Unmarshal(line, &e) != nil || e.Number == 0 {
+			continue
+		}
+		if at, found := h.find(e.Number); found {
+			h.events[at] = e.EventDocument
+		} else if e.Boot == boot && e.Cluster == cluster && e.Number > h.last {
+			h.put(e.EventDocument)
+		}
+		h.last = max(h.last, e.Number)
+	}
+	h.last = max(h.last, uint64(now.UnixMilli()))
+	h.startNumber = h.last
+}
+
+// NodeThatLeft returns the name of the node that left the cluster at the given time, according to the events stored in
+// dir. It returns "" if no stored event shows that.
+func NodeThatLeft(dir string, at time.Time) string {
+	b, _ := statedir.Read(dir, statedir.EventsFile)
+	for line := range bytes.Lines(b) {
+		var e storedEvent
+		if json.Unmarshal(line, &e) == nil && e.Kind == control.EventLeft.String() && e.At.Sub(at).Abs() < time.Minute {
+			return e.Node
+		}
+	}
+	return ""
+}
+
+// save queues an event for writing. The caller must hold h.mu.
+func (h *eventLog) save(e publish.EventDocument) {
+	if h.file != "" {
+		h.unsaved = append(h.unsaved, e)
+		h.more.Raise()
+	}
+}
+
+// runWriter writes queued events until ctx ends. It calls failed for the first error of a series. The caller must then
+// flush the remaining events.
+func (h *eventLog) runWriter(ctx context.Context, failed func(error)) {
+	failing := false
+	for {
+		more := h.more.Changed()
+		err := h.flush()
+		if err != nil && !failing {
+			failed(err)
+		}
+		failing = err != nil
+		select {
+		case <-more:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (h *eventLog) flush() error {
+	h.mu.Lock()
+	unsaved, all := h.unsaved, h.events
+	h.unsaved = nil
+	h.mu.Unlock()
+	if len(unsaved) == 0 {
+		return nil
+	}
+	info, err := os.Stat(h.file)
+	if err == nil && info.Size() > eventsMax {
+		err = disk.Replace(h.file, newest(h.lines(all), eventsMax/2), statedir.Mode)
+	} else if err = disk.LeaveRoom(filepath.Dir(h.file)); err == nil {
+		err = appendTo(h.file, h.lines(unsaved))
+	}
+	if err != nil {
+		return fmt.Errorf("save events: %w", err)
+	}
+	return nil
+}
+
+func (h *eventLog) lines(events []publish.EventDocument) []byte {
+	var b bytes.Buffer
+	out, boot := json.NewEncoder(&b), statedir.BootID()
+	for _, e := range events {
+		_ = out.Encode(storedEvent{boot, h.cluster, e}) // Encoding plain fields into a buffer cannot fail.
+	}
+	return b.Bytes()
+}
+
+// newest returns the last complete lines that fit in limit bytes.
+func newest(lines []byte, limit int) []byte {
+	if len(lines) <= limit {
+		return lines
+	}
+	rest := lines[len(lines)-limit:]
+	return rest[bytes.IndexByte(rest, '\n')+1:]
+}
+
+// appendTo appends lines to a file. If a power failure left a partial line, it starts a new line first.
+func appendTo(file string, lines []byte) error {
+	f, err := os.OpenFile(file, os.O_RDWR|os.O_APPEND|os.O_CREATE, statedir.Mode)
+	if err != nil {
+		return err
+	}
+	last := []byte{'\n'}
+	if info, err := f.Stat(); err == nil && info.Size() > 0 {
+		_, _ = f.ReadAt(last, info.Size()-1)
+	}
+	if last[0] != '\n' {
+		lines = append([]byte{'\n'}, lines...)
+	}
+	_, err = f.Write(lines)
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,126 @@
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// A daemon does not know when the members of its first view joined. If the previous daemon stopped gracefully, it saved
+// those times. Otherwise the daemon queries its peers: immediately in a small cluster, where the answer is short, and
+// on a client's first request in a large one.
+
+const (
+	SmallCluster     = control.Slots // the maximum number of nodes in a small cluster
+	memberTimesTries = 3             // the number of fetches; the peers may not know the times either
+	memberTimesPeers = 4             // the number of peers that one fetch queries
+)
+
+// bootstrapped reports whether this daemon recorded the bootstrap of an instance.
+func (s *Records) bootstrapped(instance uint32) bool {
+	return slices.ContainsFunc(s.history.own(), func(e publish.EventDocument) bool {
+		return e.Kind == control.EventFounded.String() && e.Top && e.Instance == instance
+	})
+}
+
+// MemberTimes returns the join and leave times in the form that daemons exchange and store.
+func (s *Records) MemberTimes() (*rpc.MemberTimes, error) {
+	in := s.Installed()
+	if in == nil {
+		return nil, snapshot.ErrNoView
+	}
+	left := s.leftGracefully()
+	b, err := in.Flat().AppendBinary(nil)
+	d := &rpc.MemberTimes{View: b, Joined: make([]int64, in.Len()), Gone: []rpc.Gone{}}
+	for i, at := range in.Since() {
+		d.Joined[i] = int64(at)
+	}
+	for _, m := range in.Gone() {
+		d.Gone = append(d.Gone, rpc.Gone{Identity: m.Identity, At: int64(snapshot.MomentOf(m.At)), Left: m.Left || left[m.Name]})
+	}
+	return d, err
+}
+
+// parseMemberTimes converts d to a view with history. It returns nil if d is invalid or belongs to another cluster.
+func parseMemberTimes(d *rpc.MemberTimes, cluster string) *snapshot.View {
+	flat, err := view.Parse(d.View)
+	if err != nil || flat.Cluster != cluster || len(flat.Members) != len(d.Joined) || len(d.Gone) > snapshot.GoneMax {
+		return nil
+	}
+	var since []snapshot.Moment
+	var gone []snapshot.Departed
+	for _, at := range d.Joined {
+		since = append(since, snapshot.Moment(at))
+	}
+	for _, m := range d.Gone {
+		gone = append(gone, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left})
+	}
+	return snapshot.Recorded(flat, since, gone)
+}
+
+// FetchMemberTimes queries peers in the background if the join time of any member is unknown.
+func (s *Records) FetchMemberTimes(in *snapshot.View) {
+	seen := s.Host()
+	if in == nil || !in.HasUnknownJoinTimes() || seen == nil || s.timesFetched.Load() >= memberTimesTries || !s.fetchingTimes.CompareAndSwap(false, true) {
+		return
+	}
+	s.timesFetched.Add(1)
+	daemons := s.Upstream()
+	go func() {
+		defer s.fetchingTimes.Store(false)
+		time.Sleep(time.Duration(s.Rank()) * queryStagger) // Stagger the queries of the group's members.
+		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.OfGroup].One)
+		defer cancel()
+		for _, daemon := range daemons[:min(len(daemons), memberTimesPeers)] {
+			now := s.Installed()
+			if !now.HasUnknownJoinTimes() {
+				break
+			}
+			if reported, err := s.QueryMemberTimes(ctx, daemon.RPC); err == nil {
+				s.ReplaceView(now, now.MergeHistory(parseMemberTimes(reported, s.Config.Cluster)))
+			}
+		}
+		s.Raise()
+	}()
+}
+
+// storedMemberTimes is the content of statedir.SinceFile. It is valid only within one boot.
+type storedMemberTimes struct {
+	Boot string `json:"boot"`
+	*rpc.MemberTimes
+}
+
+func (s *Records) saveMemberTimes() error {
+	reported, err := s.MemberTimes()
+	if errors.Is(err, snapshot.ErrNoView) {
+		return nil
+	}
+	if err == nil {
+		err = statedir.Save(s.Config.StateDir, statedir.SinceFile, storedMemberTimes{statedir.BootID(), reported})
+	}
+	if err != nil {
+		return fmt.Errorf("save the times at which nodes joined: %w", err)
+	}
+	return nil
+}
+
+// loadMemberTimes returns the last view that this host saved for the cluster in this boot, or nil.
+func loadMemberTimes(dir, cluster string) *snapshot.View {
+	b, err := statedir.Read(dir, statedir.SinceFile)
+	kept := storedMemberTimes{MemberTimes: &rpc.MemberTimes{}}
+	if err != nil || json.Unmarshal(b, &kept) != nil || kept.Boot != statedir.BootID() {
+		return nil
+	}
+	return parseMemberTimes(kept.MemberTimes, cluster)
+}

@@ -1,0 +1,116 @@
+// Package snapshot holds the state that the daemon's event loop publishes to its other goroutines: the status of the
+// host and the installed views. Published values are immutable, so readers need no locks. Read state.go first.
+package snapshot
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/control"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// State holds the values that the event loop published last. Any goroutine may read it without waiting for the loop.
+type State struct {
+	publish.Signal // Signal is raised whenever the state changes.
+
+	Config *config.Config
+	// Register reads the current acceptor state from the data plane. It is not cached, because the kernel extends the
+	// lease while the loop sleeps.
+	Register func() control.Register
+	Now      func() control.Time
+	Epochs   Epochs
+	Stuck    Notice // Stuck describes what blocks the event loop, if anything does.
+
+	host atomic.Pointer[Host]
+	view atomic.Pointer[View]
+}
+
+// Notice is an optional line of text that any goroutine may set or read.
+type Notice struct{ text atomic.Pointer[string] }
+
+// Set replaces the text. An empty string clears the notice.
+func (n *Notice) Set(text string) { n.text.Store(&text) }
+
+// Text returns the text, or "" if the notice is not set.
+func (n *Notice) Text() string {
+	if text := n.text.Load(); text != nil {
+		return *text
+	}
+	return ""
+}
+
+// ErrNoView is returned by queries that need a view before the node has installed one.
+var ErrNoView = errors.New("this node has no view yet; run `rollcall status` to see what it is waiting for")
+
+// Host returns the latest snapshot of the host, or nil before the first one.
+func (b *State) Host() *Host { return b.host.Load() }
+
+// SetHost publishes a snapshot of the host.
+func (b *State) SetHost(s *Host) { b.host.Store(s) }
+
+// Installed returns the newest view, or nil before the first one.
+func (b *State) Installed() *View { return b.view.Load() }
+
+// Install publishes a view.
+func (b *State) Install(in *View) { b.view.Store(in) }
+
+// ReplaceView swaps current for a copy with a more complete history. It does nothing if another view has been installed
+// meanwhile.
+func (b *State) ReplaceView(current, extended *View) { b.view.CompareAndSwap(current, extended) }
+
+// Lease reports whether v may be trusted now, and for how much longer. In a cluster with several groups, the register
+// learns the current epoch from heartbeats.
+func (b *State) Lease(v *view.ClusterView) (valid bool, left time.Duration) {
+	r, now := b.Register(), b.Now()
+	if v == nil || !r.Valid(now) || r.Instance != v.Instance {
+		return false, 0
+	}
+	if v.Top.Level == 0 && r.Committed.Seq > v.Epoch() || v.Top.Level > 0 && r.Outdates(v.Epoch(), v.Hash()) {
+		return false, 0
+	}
+	return true, min(r.LeaseUntil, r.UpperUntil).Since(now)
+}
+
+// Behind reports whether the kernel knows of a newer view than the installed one.
+func (b *State) Behind() bool {
+	if r := b.Register(); !r.Valid(b.Now()) {
+		return false
+	}
+	in := b.Installed()
+	if in == nil {
+		return true
+	}
+	valid, _ := b.Lease(in.Cluster)
+	return !valid
+}
+
+// GroupStatus returns this node's status in its own group. The result is empty before the first snapshot.
+func (b *State) GroupStatus() *control.Status {
+	if host := b.Host(); host != nil {
+		return &host.Status.Group
+	}
+	return &control.Status{}
+}
+
+// Rank returns this node's slot number. Members use it to stagger their requests.
+func (b *State) Rank() int { return int(b.GroupStatus().Slot) }
+
+// RosterEntries returns the roster of this node's group, or nil if it is not known.
+func (b *State) RosterEntries() []control.Seat {
+	if own := b.GroupStatus(); own.Roster != nil {
+		return own.Roster.Seats
+	}
+	return nil
+}
+
+// RosterEntry returns the named node's entry in that roster, or nil.
+func (b *State) RosterEntry(name string) *control.Seat {
+	if own := b.GroupStatus(); own.Roster != nil {
+		return own.Roster.Named(name)
+	}
+	return nil
+}

@@ -1,0 +1,195 @@
+package statedir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/control"
+)
+
+// Cache is the protocol state that a restarted daemon reuses within the same boot. Safety does not depend on it, but
+// availability does: if all daemons restart simultaneously and none has the roster of the committed view, the cluster
+// is lost. If state_dir is full, the cache is therefore written to the run directory.
+type Cache struct {
+	Held       [control.Places][]*control.Roster
+	Departures []control.Departure
+}
+
+// Retry is the time between attempts to write to a failing disk.
+const Retry = time.Second
+
+// CacheWriter holds the current Cache and writes it to disk in the background.
+type CacheWriter struct {
+	Cache
+	cfg     *config.Config
+	log     zerolog.Logger
+	unsaved chan Cache // the newest state that has not been written yet
+}
+
+// NewCacheWriter returns a CacheWriter with the initial state m.
+func NewCacheWriter(cfg *config.Config, log zerolog.Logger, m Cache) *CacheWriter {
+	return &CacheWriter{Cache: m, cfg: cfg, log: log, unsaved: make(chan Cache, 1)}
+}
+
+// Schedule queues the current state for writing, replacing any state that is still queued.
+func (k *CacheWriter) Schedule() {
+	select {
+	case <-k.unsaved:
+	default:
+	}
+	k.unsaved <- k.Cache
+}
+
+// Close makes Run return.
+func (k *CacheWriter) Close() { close(k.unsaved) }
+
+// Clear discards the cache in memory and on disk.
+func (k *CacheWriter) Clear() {
+	k.Cache = Cache{}
+	k.Schedule()
+}
+
+// Run writes the queued states until Close is called. It retries failed writes.
+func (k *CacheWriter) Run() {
+	failing := false
+	for m, more := <-k.unsaved; more; {
+		err := m.save(k.cfg)
+		if err != nil && !failing {
+			k.log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
+		}
+		again := (<-chan time.Time)(nil)
+		if failing = err != nil; failing {
+			again = time.After(Retry)
+		}
+		select {
+		case newer, open := <-k.unsaved:
+			m, more = newer, open
+		case <-again:
+		}
+	}
+}
+
+// LoadCache reads the cache. Parts that are missing or invalid are left empty.
+func LoadCache(cfg *config.Config) Cache {
+	dir := cfg.StateDir
+	if _, err := os.Stat(filepath.Join(runDir(cfg), rostersFile)); err == nil {
+		dir = runDir(cfg)
+	}
+	return Cache{loadRosters(dir), loadDepartures(dir)}
+}
+
+func (m *Cache) save(cfg *config.Config) error {
+	run := runDir(cfg)
+	full := m.saveIn(cfg.StateDir)
+	if full != nil {
+		if err := m.saveIn(run); err != nil {
+			return errors.Join(full, err)
+		}
+		return nil
+	}
+	for _, file := range []string{rostersFile, departuresFile} { // Copies in the run directory are now outdated.
+		if err := os.Remove(filepath.Join(run, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Cache) saveIn(dir string) error {
+	return errors.Join(saveRosters(dir, &m.Held), saveDepartures(dir, m.Departures))
+}
+
+// runDir returns the directory of the API socket, which a reboot empties.
+func runDir(cfg *config.Config) string { return filepath.Dir(cfg.Socket) }
+
+// placeRosters is an entry of rostersFile. It holds the rosters of one membership (control.Place).
+type placeRosters struct {
+	Place   control.Place     `json:"place"`
+	Rosters []*control.Roster `json:"rosters"`
+}
+
+// loadRosters returns the saved rosters, or none if they are unreadable. The daemon then fetches them from its peers.
+func loadRosters(dir string) (held [control.Places][]*control.Roster) {
+	b, err := Read(dir, rostersFile)
+	if err == nil {
+		held, err = parseRosters(b)
+	}
+	if err != nil {
+		return [control.Places][]*control.Roster{}
+	}
+	return held
+}
+
+func parseRosters(b []byte) (held [control.Places][]*control.Roster, err error) {
+	var l []placeRosters
+	if err := decodeStrict(b, &l); err != nil {
+		return held, err
+	}
+	for _, p := range l {
+		if p.Place >= control.Places || held[p.Place] != nil || len(p.Rosters) > control.HeldRosters {
+			return held, fmt.Errorf("invalid entry with %d rosters for place %d: want at most %d rosters, and each of the %d places only once", len(p.Rosters), p.Place, control.HeldRosters, control.Places)
+		}
+		for _, r := range p.Rosters {
+			if r == nil {
+				return held, errors.New("a roster is null")
+			}
+			if err := r.Validate(); err != nil {
+				return held, err
+			}
+		}
+		held[p.Place] = p.Rosters
+	}
+	return held, nil
+}
+
+// saveRosters writes the rosters. It does not sync, because they describe the registers, which a reboot clears anyway.
+func saveRosters(dir string, held *[control.Places][]*control.Roster) error {
+	l := []placeRosters{}
+	for p, rosters := range held {
+		if len(rosters) > 0 {
+			l = append(l, placeRosters{control.Place(p), rosters})
+		}
+	}
+	if err := Save(dir, rostersFile, l); err != nil {
+		return fmt.Errorf("save the rosters: %w", err)
+	}
+	return nil
+}
+
+// departures is the content of departuresFile. Its times use the boot clock, so it is valid only within one boot.
+type departures struct {
+	Boot string              `json:"boot"`
+	Of   []control.Departure `json:"departures"`
+}
+
+// BootID returns the kernel's ID of the current boot. Tests replace it.
+var BootID = func() string {
+	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(b))
+}
+
+// loadDepartures returns the saved former members, or nil if they are unreadable or from another boot. Nodes that left
+// gracefully are then shown as gone.
+func loadDepartures(dir string) []control.Departure {
+	b, err := Read(dir, departuresFile)
+	var d departures
+	if err != nil || decodeStrict(b, &d) != nil || d.Boot != BootID() || len(d.Of) > control.DeparturesMax {
+		return nil
+	}
+	return d.Of
+}
+
+func saveDepartures(dir string, of []control.Departure) error {
+	if err := Save(dir, departuresFile, departures{BootID(), of}); err != nil {
+		return fmt.Errorf("save the group's former members: %w", err)
+	}
+	return nil
+}

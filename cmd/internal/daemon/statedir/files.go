@@ -1,0 +1,72 @@
+package statedir
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"rollcall/cmd/internal/disk"
+	"rollcall/control"
+)
+
+// These constants describe the files in state_dir.
+const (
+	RecordFile      = "instance"             // the founder's record in the old format; see compat.go
+	WholeRecordFile = "record.json"          // the complete founder's record
+	rostersFile     = "rosters.json"         // the rosters, which map slots to nodes
+	departuresFile  = "departures.json"      // the former members of the group, and why they left
+	ExpectedFile    = "expected.json"        // the maintenance announcements
+	LeftFile        = "left.json"            // exists if an operator told this node to leave and stay out
+	SinceFile       = "since.json"           // the times at which nodes joined and left
+	EventsFile      = "events.jsonl"         // the event log
+	SizeMax         = 8 * control.MessageMax // the size limit of a file in bytes; a view of 63,488 nodes fits
+	Mode            = 0o600                  // the permissions of all files
+)
+
+// RemoveAbandoned deletes the temporary files of interrupted writes. A founder may need the space for its record.
+func RemoveAbandoned(dir string) {
+	for _, file := range []string{RecordFile, WholeRecordFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile} {
+		disk.RemoveAbandoned(filepath.Join(dir, file))
+	}
+}
+
+// decodeStrict decodes exactly one JSON value, and rejects unknown fields.
+func decodeStrict(b []byte, v any) error {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if err := d.Decode(v); err != nil {
+		return err
+	}
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return errors.New("more than one JSON value")
+	}
+	return nil
+}
+
+// Save atomically replaces a file with v in JSON. It does not sync, so it is only for data that may be lost in a power
+// failure.
+func Save(dir, file string, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return disk.Replace(filepath.Join(dir, file), append(b, '\n'), Mode)
+}
+
+// Read returns the content of a file in dir. It fails if the file is larger than SizeMax.
+func Read(dir, file string) ([]byte, error) {
+	f, err := os.Open(filepath.Join(dir, file))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, SizeMax+1))
+	if err == nil && len(b) > SizeMax {
+		err = fmt.Errorf("read %s: longer than %d bytes", f.Name(), SizeMax)
+	}
+	return b, err
+}
