@@ -393,9 +393,9 @@ func measurePeer(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, prog
 	if err != nil {
 		return nil, err
 	}
-	defer p.End(syscall.SIGKILL, c.Names()...)
-	for !p.Settled(ctx) {
-		if err := cmp.Or(p.Missing(), ctx.Err()); err != nil || time.Since(began) > peerWithin {
+	defer p.Terminate(syscall.SIGKILL, c.Names()...)
+	for !p.Converged(ctx) {
+		if err := cmp.Or(p.CheckRunning(), ctx.Err()); err != nil || time.Since(began) > peerWithin {
 			return nil, errors.Join(fmt.Errorf("%s: not all know of each other after %v", r.program, time.Since(began)), err)
 		}
 	}
@@ -419,8 +419,8 @@ func (r *peerResult) crash(ctx context.Context, c *cluster.Cluster, w *cluster.W
 	if err != nil {
 		return err
 	}
-	p.End(syscall.SIGKILL, victim)
-	at := p.Found(ctx, victim, fault)
+	p.Terminate(syscall.SIGKILL, victim)
+	at := p.WaitForRemoval(ctx, victim, fault)
 	if at == 0 {
 		return errors.New("nobody noticed")
 	}
@@ -431,7 +431,7 @@ func (r *peerResult) crash(ctx context.Context, c *cluster.Cluster, w *cluster.W
 	if err := p.Start(victim); err != nil {
 		return err
 	}
-	p.Settled(ctx)
+	p.Converged(ctx)
 	return nil
 }
 

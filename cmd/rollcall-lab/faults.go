@@ -100,7 +100,7 @@ func startCommand(verb, short string, start func(*cluster.Cluster, []string) err
 		}
 		ctx, cancel := patient(ctx, len(names))
 		defer cancel()
-		return c.Answering(ctx, names...)
+		return c.WaitForAPI(ctx, names...)
 	})
 }
 
@@ -133,7 +133,7 @@ frame and its answer both get through in (1-PERCENT/100) squared of all cases. "
 			if err != nil || percent < 0 || percent > 100 {
 				return fmt.Errorf("PERCENT %q: a number from 0 to 100", args[1])
 			}
-			share := uint32(math.Round(percent * netlab.Whole / 100))
+			share := uint32(math.Round(percent * netlab.TotalLoss / 100))
 			return withNodes(lab, args[:1], func(c *cluster.Cluster, names []string) error {
 				there, back := share, share
 				switch {
@@ -143,9 +143,9 @@ frame and its answer both get through in (1-PERCENT/100) squared of all cases. "
 					there = 0
 				}
 				if rail == allRails {
-					return c.Lose(there, back, names...)
+					return c.SetLoss(there, back, names...)
 				}
-				return c.LoseRail(rail, there, back, names...)
+				return c.SetRailLoss(rail, there, back, names...)
 			})
 		},
 	}

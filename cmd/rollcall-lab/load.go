@@ -84,9 +84,9 @@ func (s *loadScenario) report(ctx context.Context, w io.Writer, o load.Options) 
 // playCommand is the child process of the load command.
 func playCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:    load.PlayCommand,
+		Use:    load.SimulateCommand,
 		Hidden: true,
 		Args:   cobra.NoArgs,
-		RunE:   func(c *cobra.Command, _ []string) error { return load.Play(c.Context(), os.Stdin, c.OutOrStdout()) },
+		RunE:   func(c *cobra.Command, _ []string) error { return load.Simulate(c.Context(), os.Stdin, c.OutOrStdout()) },
 	}
 }

@@ -205,7 +205,7 @@ func (h *hosting) comesBack(ctx context.Context, name string) error {
 	if err := h.cluster.HealRail(0, name); err != nil {
 		return err
 	}
-	if _, err := h.watch.Settled(ctx, h.alive...); err != nil {
+	if _, err := h.watch.AllAlive(ctx, h.alive...); err != nil {
 		return err
 	}
 	if err := h.ended(ctx, name); err != nil {

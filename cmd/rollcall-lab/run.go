@@ -144,7 +144,7 @@ func (s *story) rejoin(ctx context.Context, names ...string) error {
 		return err
 	}
 	s.alive = append(s.alive, names...)
-	d, err := s.watch.Settled(ctx, s.alive...)
+	d, err := s.watch.AllAlive(ctx, s.alive...)
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (s *story) suffer(ctx context.Context, f fault) error {
 
 // crash does what the fault is, and waits until the others have removed the victims. It tells what they had before.
 func (s *story) crash(ctx context.Context, f fault) (r *cluster.Removal, victims []string, before *publish.Document, err error) {
-	if err = s.cluster.Seated(ctx); err != nil {
+	if err = s.cluster.WaitForSeats(ctx); err != nil {
 		return nil, nil, nil, err
 	}
 	if victims, err = f.victims(ctx); err != nil {
@@ -260,7 +260,7 @@ func (s *story) comeBack(ctx context.Context, before *publish.Document, names []
 	if err != nil {
 		return 0, err
 	}
-	d, err := s.watch.Settled(ctx, s.alive...)
+	d, err := s.watch.AllAlive(ctx, s.alive...)
 	if err != nil {
 		return 0, err
 	}

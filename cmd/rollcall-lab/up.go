@@ -162,7 +162,7 @@ func agree(ctx context.Context, c *cluster.Cluster) (*publish.Document, error) {
 	if err := c.Start(c.Names()...); err != nil {
 		return nil, err
 	}
-	if err := c.Answering(ctx, c.Names()...); err != nil {
+	if err := c.WaitForAPI(ctx, c.Names()...); err != nil {
 		return nil, err
 	}
 	w, err := c.Watch(c.Names()...)
@@ -170,7 +170,7 @@ func agree(ctx context.Context, c *cluster.Cluster) (*publish.Document, error) {
 		return nil, err
 	}
 	defer w.Stop()
-	return w.Settled(ctx, c.Names()...)
+	return w.AllAlive(ctx, c.Names()...)
 }
 
 // hints says what to try in a standing cluster.

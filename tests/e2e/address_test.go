@@ -46,7 +46,7 @@ func TestAddressesChange(t *testing.T) {
 	t.Parallel()
 	r := standByInterface(t, cluster.Options{Nodes: 5, AttachOf: map[string]string{"n05": "socket"}, Interval: 50 * time.Millisecond, Quarantine: 9})
 	for _, name := range []string{"n04", "n05", r.first.Leader} {
-		before := incarnations(r.watch.Sight(r.Names()[0]).View)[name]
+		before := incarnations(r.watch.State(r.Names()[0]).View)[name]
 		n, err := r.Node(name)
 		r.must(err)
 		old := n.IPv4.String()
@@ -56,10 +56,10 @@ func TestAddressesChange(t *testing.T) {
 		r.eventually(n, "serves its new address", func(d *publish.StatusDocument) bool {
 			return d.Valid && d.Address == other+":7746" && len(d.Warnings) == 0
 		})
-		r.must(r.watch.UntilAll(r.bounded(), "all know it by another incarnation", r.Names(), func(all map[string]cluster.Sight) bool {
+		r.must(r.watch.UntilAll(r.bounded(), "all know it by another incarnation", r.Names(), func(all map[string]cluster.NodeState) bool {
 			return cluster.Agree(all, r.Names()) && incarnations(all[r.Names()[0]].View)[name] != before
 		}))
-		r.until("tells why it left", []string{name}, func(s cluster.Sight) bool {
+		r.until("tells why it left", []string{name}, func(s cluster.NodeState) bool {
 			return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool {
 				return (e.Kind == "left" || e.Kind == "removed") && (name == "n05" || strings.Contains(e.Why, other))
 			})

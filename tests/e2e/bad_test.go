@@ -100,7 +100,7 @@ func duplicateName(t T, r *rig) {
 	refusedConfig(t, r, n, good)
 	r.must(os.WriteFile(n.Config(), []byte(bad), 0o644))
 	r.must(r.Boot(victim))
-	r.until("it answers", []string{victim}, func(s cluster.Sight) bool { return s.View != nil })
+	r.until("it answers", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil })
 	for why := ""; !strings.Contains(why, "renamed"); {
 		why = r.awaiting(n)
 	}
@@ -118,7 +118,7 @@ func refusedConfig(t T, r *rig, n *cluster.Node, good []byte) {
 	r.must(os.WriteFile(n.Config(), append([]byte("no_such_key = 1\n"), good...), 0o644))
 	err := r.Boot(n.Name)
 	if err == nil { // it was quicker than the daemon
-		err = r.Answering(r.bounded(), n.Name)
+		err = r.WaitForAPI(r.bounded(), n.Name)
 	}
 	if err == nil || !strings.Contains(err.Error(), n.Name) || !strings.Contains(err.Error(), "no_such_key") {
 		t.Errorf("the daemon of %s was refused: %v", n.Name, err)

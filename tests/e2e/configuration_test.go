@@ -48,12 +48,12 @@ func (r *rig) restart(atOnce bool, nodes ...string) {
 // consist waits until the nodes agree on a view of exactly these members, and name nobody beside them.
 func (r *rig) consist(what string, nodes, members []string) *publish.Document {
 	r.Helper()
-	r.must(r.watch.UntilAll(r.bounded(), what, nodes, func(sights map[string]cluster.Sight) bool {
+	r.must(r.watch.UntilAll(r.bounded(), what, nodes, func(sights map[string]cluster.NodeState) bool {
 		return cluster.Agree(sights, members) && !slices.ContainsFunc(nodes, func(name string) bool {
 			return len(sights[name].View.Members) != len(members)
 		})
 	}))
-	return r.watch.Sight(nodes[0]).View
+	return r.watch.State(nodes[0]).View
 }
 
 // The manual's steps for a cluster that grows, shrinks, and has nodes renamed, its port changed and a founder replaced
@@ -83,7 +83,7 @@ func TestConfigurationChanges(t *testing.T) {
 	}
 
 	r.ask(0, "n06", "leave") // removed
-	r.must(r.End(syscall.SIGTERM, "n06"))
+	r.must(r.Terminate(syscall.SIGTERM, "n06"))
 	r.configure(`^nodes .*`, `nodes = "n[01-05]"`)
 	r.restart(true, first...)
 	r.consist("nobody expects the sixth", first, first)
@@ -110,7 +110,7 @@ func TestConfigurationChanges(t *testing.T) {
 	r.must(r.Kill(left...))
 	left = []string{"n01", "n04", "n05"}
 	r.must(r.Boot(left...)) // the next founder's word is needed
-	r.until("they found the next instance", left, func(s cluster.Sight) bool {
+	r.until("they found the next instance", left, func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && slices.Equal(cluster.Members(s.View), []string{"n01", "n04", "x05"})
 	})
 }

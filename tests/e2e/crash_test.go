@@ -121,12 +121,12 @@ func testQuarantine(t T) {
 	r.must(r.Kill(victim))
 	r.agreed(r.without(victim)...)
 	r.must(r.Boot(victim))
-	r.until("told that it is quarantined", []string{victim}, func(s cluster.Sight) bool {
+	r.until("told that it is quarantined", []string{victim}, func(s cluster.NodeState) bool {
 		return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool {
 			return e.Kind == "refused" && strings.Contains(e.Why, "rollcall readmit "+victim)
 		})
 	})
-	if d := r.watch.Sight(other).View; state(d, victim) != "quarantined" || d.Counts[view.Quarantined] != 1 {
+	if d := r.watch.State(other).View; state(d, victim) != "quarantined" || d.Counts[view.Quarantined] != 1 {
 		t.Errorf("%s sees it %s", other, state(d, victim))
 	}
 	n, err := r.Node(other)
@@ -152,7 +152,7 @@ func testFourCrashesOneView(t T) {
 	survivors := r.without(victims...)
 	r.agreed(survivors...)
 	for _, name := range survivors {
-		if got := installs(r.watch.Sight(name), fault); len(got) != 1 {
+		if got := installs(r.watch.State(name), fault); len(got) != 1 {
 			t.Errorf("%s installed %d views: %+v", name, len(got), got)
 		}
 	}
@@ -167,7 +167,7 @@ func TestQuickRebootIsNoticed(t *testing.T) {
 	r.must(r.Kill(victim))
 	r.must(r.Boot(victim))
 	old := incarnations(r.first)[victim]
-	r.until("the rebooted node is back", r.Names(), func(s cluster.Sight) bool {
+	r.until("the rebooted node is back", r.Names(), func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && incarnations(s.View)[victim] != "" && incarnations(s.View)[victim] != old
 	})
 	d := r.agreed(r.Names()...)
@@ -177,7 +177,7 @@ func TestQuickRebootIsNoticed(t *testing.T) {
 	}
 	told := 0
 	for _, name := range r.without(victim) {
-		for _, e := range r.watch.Sight(name).Events {
+		for _, e := range r.watch.State(name).Events {
 			if !slices.Contains(e.Removed, victim) {
 				continue
 			}

@@ -28,7 +28,7 @@ func (r *rig) unchanged() {
 func (r *rig) nobodyRemoved(after control.Time) {
 	r.Helper()
 	for _, name := range r.Names() {
-		for _, e := range installs(r.watch.Sight(name), after) {
+		for _, e := range installs(r.watch.State(name), after) {
 			if len(e.Removed) > 0 {
 				r.Errorf("%s installed view %d without %v: %s", name, e.To, e.Removed, e.Why)
 			}
@@ -45,16 +45,16 @@ func testAgentStopKeepsNode(t T) {
 	began, victim := dataplane.Now(), r.members(1)[0]
 	r.must(r.Signal(syscall.SIGSTOP, victim))
 	others := r.without(victim)
-	r.until("the stopped daemon's node is stale", others, func(s cluster.Sight) bool {
+	r.until("the stopped daemon's node is stale", others, func(s cluster.NodeState) bool {
 		return s.View != nil && state(s.View, victim) == "stale"
 	})
 	for _, name := range others {
-		if d := r.watch.Sight(name).View; d == nil || d.Epoch != r.first.Epoch {
+		if d := r.watch.State(name).View; d == nil || d.Epoch != r.first.Epoch {
 			t.Errorf("%s went on to another view: %+v", name, d)
 		}
 	}
 	r.must(r.Signal(syscall.SIGCONT, victim))
-	r.until("it is alive again", others, func(s cluster.Sight) bool {
+	r.until("it is alive again", others, func(s cluster.NodeState) bool {
 		return s.View != nil && state(s.View, victim) == "alive"
 	})
 	r.unchanged()
@@ -72,7 +72,7 @@ func testStaleRemoved(t T) {
 	others := r.without(victim)
 	r.agreed(others...)
 	for _, name := range others {
-		for _, e := range installs(r.watch.Sight(name), 0) {
+		for _, e := range installs(r.watch.State(name), 0) {
 			if len(e.Removed) > 0 && (!slices.Equal(e.Removed, []string{victim}) || e.Evidence != nil && e.Why != "daemon silent beyond its grace") {
 				t.Errorf("%s removed %v: %s", name, e.Removed, e.Why)
 			}
@@ -96,7 +96,7 @@ func TestKernelKeepsBeat(t *testing.T) {
 			func(r *rig, name string) error { return r.Signal(syscall.SIGCONT, name) },
 		},
 		"killed": {
-			func(r *rig, name string) error { return r.End(syscall.SIGKILL, name) },
+			func(r *rig, name string) error { return r.Terminate(syscall.SIGKILL, name) },
 			func(r *rig, name string) error { return r.Start(name) },
 		},
 	} {
@@ -106,16 +106,16 @@ func TestKernelKeepsBeat(t *testing.T) {
 			began, leader := dataplane.Now(), r.first.Leader
 			others := r.without(leader)
 			r.must(c.halt(r, leader))
-			r.until("the leader's daemon is silent", others, func(s cluster.Sight) bool {
+			r.until("the leader's daemon is silent", others, func(s cluster.NodeState) bool {
 				return s.View != nil && state(s.View, leader) == "stale"
 			})
 			for _, name := range others {
-				if d := r.watch.Sight(name).View; d == nil || !d.Valid || d.Leader != leader || d.Epoch != r.first.Epoch {
+				if d := r.watch.State(name).View; d == nil || !d.Valid || d.Leader != leader || d.Epoch != r.first.Epoch {
 					t.Errorf("%s went on without the leader's daemon: %+v", name, d)
 				}
 			}
 			r.must(c.resume(r, leader))
-			r.until("it is alive again", others, func(s cluster.Sight) bool {
+			r.until("it is alive again", others, func(s cluster.NodeState) bool {
 				return s.View != nil && state(s.View, leader) == "alive"
 			})
 			r.unchanged()
@@ -134,7 +134,7 @@ func testLeaderAgentStoppedInACrash(t T) {
 	r.must(r.Signal(syscall.SIGSTOP, old))
 	_, err := r.Crash(victim)
 	r.must(err)
-	r.until("the crash is decided on", r.without(old, victim), func(s cluster.Sight) bool {
+	r.until("the crash is decided on", r.without(old, victim), func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && s.View.Leader != old && incarnations(s.View)[victim] == ""
 	})
 	r.must(r.Signal(syscall.SIGCONT, old))
@@ -159,16 +159,16 @@ func testLeaderAgentStopMovesLeadership(t T) {
 	began, old := dataplane.Now(), r.first.Leader
 	others := r.without(old)
 	r.must(r.Signal(syscall.SIGSTOP, old))
-	r.until("another node leads", others, func(s cluster.Sight) bool {
+	r.until("another node leads", others, func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && s.View.Leader != old && s.View.Leader != ""
 	})
 	for _, name := range others {
-		if d := r.watch.Sight(name).View; d == nil || incarnations(d)[old] != incarnations(r.first)[old] {
+		if d := r.watch.State(name).View; d == nil || incarnations(d)[old] != incarnations(r.first)[old] {
 			t.Errorf("%s lost the old leader: %+v", name, d)
 		}
 	}
 	r.must(r.Signal(syscall.SIGCONT, old))
-	r.until("the old leader follows", []string{old}, func(s cluster.Sight) bool {
+	r.until("the old leader follows", []string{old}, func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && s.View.Leader != old
 	})
 	r.unchanged()
@@ -186,11 +186,11 @@ func TestAgentRestartAdopts(t *testing.T) {
 			r := lend(t)
 			began := dataplane.Now()
 			for _, victim := range []string{r.members(1)[0], r.first.Leader} {
-				r.must(r.End(syscall.SIGKILL, victim))
+				r.must(r.Terminate(syscall.SIGKILL, victim))
 				if victim != r.first.Leader {
 					r.exitTold(r.first.Leader, victim)
 				}
-				r.until("its end is seen", []string{victim}, func(s cluster.Sight) bool { return s.View == nil && s.Err != nil })
+				r.until("its end is seen", []string{victim}, func(s cluster.NodeState) bool { return s.View == nil && s.Err != nil })
 				r.must(r.Start(victim))
 				r.unchanged()
 				n, err := r.Node(victim)

@@ -79,7 +79,7 @@ func TestFullDisks(t *testing.T) {
 			}
 			waits(false)
 			for _, kind := range []string{"disk_lost", "disk_back"} {
-				r.until(kind, founders, func(s cluster.Sight) bool {
+				r.until(kind, founders, func(s cluster.NodeState) bool {
 					return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool { return e.Kind == kind })
 				})
 			}

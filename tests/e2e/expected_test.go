@@ -36,10 +36,10 @@ func testExpectedDown(t T) {
 	r.must(err)
 	left := r.without(victim)
 	r.removed(fault, victim)
-	planned := func(s cluster.Sight) bool { return s.Err == nil && state(s.View, victim) == "planned" }
+	planned := func(s cluster.NodeState) bool { return s.Err == nil && state(s.View, victim) == "planned" }
 	r.until("the node is planned", left, planned)
 	r.must(r.Restart(other))
-	r.must(r.Answering(r.bounded(), other))
+	r.must(r.WaitForAPI(r.bounded(), other))
 	r.until("a daemon that was restarted shows it, too", []string{other}, planned)
 	for _, name := range left {
 		if out := says(name, "expect"); !strings.Contains(out, "@"+other) || !strings.Contains(out, "new DIMMs") {
@@ -75,7 +75,7 @@ func TestBootIdentityTellsRebootFromOutage(t *testing.T) {
 	victim, observer := m[0], m[1]
 	rejoined := func(before publish.Member) (now publish.Member) {
 		t.Helper()
-		r.until("the node is in the view with a new incarnation", []string{observer}, func(s cluster.Sight) bool {
+		r.until("the node is in the view with a new incarnation", []string{observer}, func(s cluster.NodeState) bool {
 			if s.Err != nil {
 				return false
 			}
@@ -87,7 +87,7 @@ func TestBootIdentityTellsRebootFromOutage(t *testing.T) {
 	first := rejoined(publish.Member{})
 
 	r.must(r.Cut(netlab.Closed, victim))
-	r.until("the node is removed", []string{observer}, func(s cluster.Sight) bool { return s.Err == nil && state(s.View, victim) == "gone" })
+	r.until("the node is removed", []string{observer}, func(s cluster.NodeState) bool { return s.Err == nil && state(s.View, victim) == "gone" })
 	r.must(r.Heal(victim))
 	if second := rejoined(first); second.Boot == "" || second.Boot != first.Boot {
 		t.Errorf("an outage changed the boot identity from %q to %q", first.Boot, second.Boot)

@@ -101,7 +101,7 @@ func testGroupsLoseAndRegain(t T) {
 	// Of leaders whose daemons are away, their kernels lead on: of their groups all others are asked.
 	lost := []string{leaders[n.Segment], leaders[(n.Segment+1)%len(leaders)]}
 	r.must(r.Signal(syscall.SIGSTOP, lost[0]))
-	r.must(r.End(syscall.SIGKILL, lost[1]))
+	r.must(r.Terminate(syscall.SIGKILL, lost[1]))
 	if v, err = n.Client().Verify(r.bounded()); err != nil || !v.Agree || v.Asked != len(r.Names()) || !slices.Equal(v.Silent, slices.Sorted(slices.Values(lost))) {
 		t.Errorf("without the daemons of %v: %+v, %v", lost, v, err)
 	}

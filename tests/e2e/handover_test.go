@@ -20,7 +20,7 @@ func TestNodesChangePlaneInPlace(t *testing.T) {
 	r := build(t, cluster.Options{Nodes: 3, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10})
 	t.Cleanup(r.end)
 	r.fabric()
-	current := r.Nodes()[0].Build()
+	current := r.Nodes()[0].Binary()
 	type step struct{ daemon, attach, plane string }
 	steps := []step{{current, "socket", "socket"}, {current, "auto", "kernel"}, {current, "socket", "socket"}}
 	if *socketRelease != "" {
@@ -32,7 +32,7 @@ func TestNodesChangePlaneInPlace(t *testing.T) {
 		config, err := os.ReadFile(n.Config())
 		r.must(err)
 		r.must(os.WriteFile(n.Config(), bytes.Replace(config, []byte(`= "`+attach+`"`), []byte(`= "`+s.attach+`"`), 1), 0))
-		n.Install(s.daemon)
+		n.SetBinary(s.daemon)
 	}
 	for _, n := range r.Nodes() {
 		prepare(n, steps[0])
@@ -45,7 +45,7 @@ func TestNodesChangePlaneInPlace(t *testing.T) {
 			prepare(n, s)
 			began := time.Now()
 			r.must(r.Restart(n.Name))
-			r.must(r.Answering(r.bounded(), n.Name))
+			r.must(r.WaitForAPI(r.bounded(), n.Name))
 			t.Logf("%s restarted on the %s plane in %v", n.Name, s.plane, time.Since(began))
 			if d := r.status(n.Name); d.Plane != s.plane || !d.Adopted {
 				t.Fatalf("%s: plane %s, adopted %v; want %s with the previous registers", n.Name, d.Plane, d.Adopted, s.plane)

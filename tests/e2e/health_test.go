@@ -167,11 +167,11 @@ func testDuplicateClusterIsNamed(t T) {
 	if after := r.agreed(first...); after.Instance != before.Instance || after.Hash != before.Hash {
 		t.Errorf("the first cluster went from view %d.%d to %d.%d", before.Instance, before.Epoch, after.Instance, after.Epoch)
 	}
-	r.until("an event names the other cluster", second, func(s cluster.Sight) bool {
+	r.until("an event names the other cluster", second, func(s cluster.NodeState) bool {
 		return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool { return e.Kind == "refused" })
 	})
 	for _, name := range second {
-		if views := installs(r.watch.Sight(name), 0); len(views) > 0 {
+		if views := installs(r.watch.State(name), 0); len(views) > 0 {
 			t.Errorf("%s installed a view next to the first cluster: %+v", name, views[0])
 		}
 	}

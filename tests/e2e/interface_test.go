@@ -106,8 +106,8 @@ func testNoEthernetHeaders(t T) {
 	if d := r.status(n.Name); d.Plane != "kernel" || d.Attach != "tc" || len(d.Refused) != 0 {
 		t.Errorf("status: plane %s, attach %s, refused %q", d.Plane, d.Attach, d.Refused)
 	}
-	r.must(r.End(syscall.SIGKILL, n.Name))
-	r.until("the node is stale", r.without(n.Name), func(s cluster.Sight) bool { return s.View != nil && state(s.View, n.Name) == "stale" })
+	r.must(r.Terminate(syscall.SIGKILL, n.Name))
+	r.until("the node is stale", r.without(n.Name), func(s cluster.NodeState) bool { return s.View != nil && state(s.View, n.Name) == "stale" })
 	r.must(r.Start(n.Name))
 	if was, is := incarnations(r.first), incarnations(r.agreed(r.Names()...)); !maps.Equal(was, is) {
 		t.Errorf("the incarnations changed from %v to %v", was, is)
@@ -160,6 +160,6 @@ func testDoorOvertaken(t T) {
 		return d.Valid && slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "greedy") && strings.Contains(w, "was hung in again") })
 	})
 	if now := r.agreed(r.Names()...); now.Epoch != r.first.Epoch {
-		t.Errorf("epoch %d, was %d: %+v", now.Epoch, r.first.Epoch, r.watch.Sight(r.first.Leader).Events)
+		t.Errorf("epoch %d, was %d: %+v", now.Epoch, r.first.Epoch, r.watch.State(r.first.Leader).Events)
 	}
 }

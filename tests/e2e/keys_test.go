@@ -118,7 +118,7 @@ func testKeyRotation(t T) {
 				t.Errorf("%s refused %d frames as %s though no key was retired yet", name, refused, reason)
 			}
 		}
-		if d := r.watch.Sight(name).View; d == nil || d.Epoch != r.first.Epoch {
+		if d := r.watch.State(name).View; d == nil || d.Epoch != r.first.Epoch {
 			t.Errorf("%s went on to another view: %+v", name, d)
 		}
 	}
@@ -139,7 +139,7 @@ func testKeyRotation(t T) {
 	r.unchanged()
 	r.nobodyRemoved(began)
 	for _, name := range r.Names() {
-		for _, e := range r.watch.Sight(name).Events {
+		for _, e := range r.watch.State(name).Events {
 			if len(e.Suspected) > 0 && control.Time(e.AtNS) > began {
 				t.Errorf("%s suspected %v", name, e.Suspected)
 			}

@@ -21,7 +21,7 @@ func TestLargestGroup(t *testing.T) {
 	began := time.Now()
 	founders, others := r.Names()[:3], r.Names()[3:]
 	r.must(r.Start(others...))
-	r.must(r.Answering(r.bounded(), others...))
+	r.must(r.WaitForAPI(r.bounded(), others...))
 	r.must(r.Start(founders...)) // last, so that all other nodes ask to join at the same time
 	started := time.Now()
 	r.first = r.agreed(r.Names()...)

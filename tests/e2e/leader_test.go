@@ -39,7 +39,7 @@ func testLostClockFramesAreReplaced(t T) {
 	}
 	r.unchanged()
 	r.nobodyRemoved(began)
-	if d := r.watch.Sight(leader).View; d.Epoch != r.first.Epoch || d.Leader != leader {
+	if d := r.watch.State(leader).View; d.Epoch != r.first.Epoch || d.Leader != leader {
 		t.Errorf("view %d of %s became %d of %s", r.first.Epoch, leader, d.Epoch, d.Leader)
 	}
 }

@@ -14,16 +14,16 @@ import (
 // node that loses everything either way is removed, and the same fault at nothing does nothing.
 func TestLossAtTheBridge(t *testing.T) {
 	for name, loss := range map[string]struct{ to, from uint32 }{
-		"to the node":   {netlab.Whole, 0},
-		"from the node": {0, netlab.Whole},
+		"to the node":   {netlab.TotalLoss, 0},
+		"from the node": {0, netlab.TotalLoss},
 	} {
 		t.Run(name, retryOnStall(func(t T) {
 			r := share(t)
 			victims := r.members(2)
 			victim, spared := victims[0], victims[1]
-			r.must(r.Lose(0, 0, spared))
+			r.must(r.SetLoss(0, 0, spared))
 			fault := dataplane.Now()
-			r.must(r.Lose(loss.to, loss.from, victim))
+			r.must(r.SetLoss(loss.to, loss.from, victim))
 			story := r.removed(fault, victim)
 			if got := story.Record.Removed; len(got) != 1 || got[0] != victim {
 				t.Errorf("removed %v, want just %s", got, victim)
@@ -50,7 +50,7 @@ func (r *rig) lossKeepsNode() {
 		return n
 	}
 	before := relayed()
-	r.must(r.Lose(netlab.Whole/5, netlab.Whole/5, victim))
+	r.must(r.SetLoss(netlab.TotalLoss/5, netlab.TotalLoss/5, victim))
 	for ctx := r.bounded(); relayed() < before+10; time.Sleep(100 * time.Millisecond) { // nobody tells of counters
 		r.must(context.Cause(ctx))
 	}

@@ -53,7 +53,7 @@ dir = "`+folder+`"
 	}
 	placed := func(what string, names []string, count int) {
 		t.Helper()
-		r.until(what, names, func(cluster.Sight) bool {
+		r.until(what, names, func(cluster.NodeState) bool {
 			for _, name := range names {
 				n, err := r.Node(name)
 				r.must(err)
@@ -85,7 +85,7 @@ dir = "`+folder+`"
 		t.Errorf("while a stopped machine still runs: %+v", l)
 	}
 	r.must(host.Client().Report(r.bounded(), runs[1:]))
-	r.until("a machine that has ended has no host", []string{host.Name}, func(cluster.Sight) bool {
+	r.until("a machine that has ended has no host", []string{host.Name}, func(cluster.NodeState) bool {
 		l := r.machines(host)
 		return l[0].Host == "" && l[0].State == publish.MachineStopped && l[1].State == publish.MachineRuns
 	})

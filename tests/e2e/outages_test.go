@@ -82,12 +82,12 @@ func (r *rig) liveThrough(parts ...string) {
 		_, root := r.seats()
 		text = strings.NewReplacer("ROOT", root, "LEADER", group[0], "MEMBER", group[1]).Replace(text)
 	}
-	var told scenarios.Story
+	var told scenarios.Scenario
 	for part := range strings.SplitSeq(text, "|") {
 		story, err := scenarios.Parse(part)
 		r.must(err)
 		for _, step := range story {
-			if err := r.Happen(r.bounded(), step); err != nil {
+			if err := r.ApplyStep(r.bounded(), step); err != nil {
 				r.Fatalf("%s: %v", text, err)
 			}
 		}

@@ -58,7 +58,7 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 			if reader.Valid() {
 				t.Error("the reader still says valid after the others committed")
 			}
-			r.until("it says so itself", []string{victim}, func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+			r.until("it says so itself", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 			if out, code := r.rollcall(n, "view"); code != 2 {
 				t.Errorf("exit code %d of: %s", code, out)
 			}
@@ -82,12 +82,12 @@ func TestNoQuorumNoView(t *testing.T) {
 	cut := r.members(len(r.Names())/2 + 1)
 	fault := dataplane.Now()
 	r.must(r.Cut(netlab.Closed, cut...))
-	r.until("nobody trusts its view", r.Names(), func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+	r.until("nobody trusts its view", r.Names(), func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 	for _, n := range r.Nodes() {
 		r.awaiting(n)
 	}
 	for _, name := range r.Names() {
-		if got := installs(r.watch.Sight(name), fault); len(got) > 0 {
+		if got := installs(r.watch.State(name), fault); len(got) > 0 {
 			t.Errorf("%s installed %+v", name, got)
 		}
 	}
@@ -119,9 +119,9 @@ func TestSplitOneSideGoesOn(t *testing.T) {
 	fault := dataplane.Now()
 	r.must(r.Partition(minority))
 	d := r.agreed(majority...)
-	r.until("the others do not trust their view", minority, func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+	r.until("the others do not trust their view", minority, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 	for _, name := range minority {
-		if got := installs(r.watch.Sight(name), fault); len(got) > 0 {
+		if got := installs(r.watch.State(name), fault); len(got) > 0 {
 			t.Errorf("%s installed %+v without a quorum", name, got)
 		}
 	}
@@ -148,12 +148,12 @@ func TestFoundersRebooted(t *testing.T) {
 				for _, f := range founders {
 					n, err := r.Node(f)
 					r.must(err)
-					r.until(f+" answers", []string{f}, func(s cluster.Sight) bool { return s.View != nil })
+					r.until(f+" answers", []string{f}, func(s cluster.NodeState) bool { return s.View != nil })
 					t.Logf("%s waits for %s", f, r.awaiting(n))
 				}
 				time.Sleep(4 * r.Options().FoundWait) // long enough for those who would found
 				for _, f := range founders {
-					if d := r.watch.Sight(f).View; d == nil || d.Instance != 0 {
+					if d := r.watch.State(f).View; d == nil || d.Instance != 0 {
 						t.Errorf("%s installed a view: %+v", f, d)
 					}
 				}
@@ -164,7 +164,7 @@ func TestFoundersRebooted(t *testing.T) {
 				t.Errorf("came back to view %d.%d, the others were at %d.%d", d.Instance, d.Epoch, rest.Instance, rest.Epoch)
 			}
 			for _, name := range r.Names() {
-				found := slices.ContainsFunc(r.watch.Sight(name).Events, func(e publish.EventDocument) bool { return e.Instance > r.first.Instance })
+				found := slices.ContainsFunc(r.watch.State(name).Events, func(e publish.EventDocument) bool { return e.Instance > r.first.Instance })
 				if found {
 					t.Errorf("%s knows of a second instance", name)
 				}

@@ -72,12 +72,12 @@ func testPingInRunningCluster(t T) {
 	r.ping(from, []string{"n04"}, 1, "socket", "socket")
 	r.ping("n04", []string{peer}, 0, "kernel", "kernel")
 
-	r.must(r.LoseRail(1, netlab.Whole/2, 0, peer))
+	r.must(r.SetRailLoss(1, netlab.TotalLoss/2, 0, peer))
 	if rails := r.ping(from, []string{peer}, 1, "kernel", "kernel"); rails[0].Received != 50 || rails[1].Received == 50 {
 		t.Errorf("half of the frames on the second rail are lost, but ping reports %+v", rails)
 	}
 	r.ping(from, []string{peer, "--max-loss", "99"}, 0, "kernel", "kernel")
-	r.must(r.LoseRail(1, netlab.Whole, 0, peer))
+	r.must(r.SetRailLoss(1, netlab.TotalLoss, 0, peer))
 	r.ping(from, []string{peer}, 4, "kernel", "none")
 	r.must(r.HealRail(1, peer))
 
@@ -101,7 +101,7 @@ func TestPingBeforeClusterForms(t *testing.T) {
 			r := build(t, o)
 			t.Cleanup(r.end)
 			r.must(r.Start("n02"))
-			r.must(r.Answering(r.bounded(), "n02"))
+			r.must(r.WaitForAPI(r.bounded(), "n02"))
 			n, err := r.Node("n02")
 			r.must(err)
 			peer := []string{n.IPv4.String()}
@@ -111,7 +111,7 @@ func TestPingBeforeClusterForms(t *testing.T) {
 			if rail := r.ping("n01", peer, 0, "kernel")[0]; rail.DaemonExited || rail.Transport != o.Transport {
 				t.Errorf("while the daemon runs: %+v", rail)
 			}
-			r.must(r.End(syscall.SIGKILL, "n02"))
+			r.must(r.Terminate(syscall.SIGKILL, "n02"))
 			for ctx := r.bounded(); !r.ping("n01", peer, 0, "kernel")[0].DaemonExited; { // the kernel notices a moment later
 				r.must(ctx.Err())
 			}

@@ -31,7 +31,7 @@ func TestOneProcessor(t *testing.T) {
 			t.Cleanup(r.end)
 			only := confined(t, filepath.Join(binaries, "rollcalld"))
 			for _, n := range r.Nodes() {
-				n.Install(only)
+				n.SetBinary(only)
 			}
 			r.must(r.Start(r.Names()...))
 			r.first = r.agreed(r.Names()...)

@@ -56,7 +56,7 @@ func testProgramOutlivesDaemon(t T) {
 	ask("wait -1")
 	says(fmt.Sprint("epoch ", r.first.Epoch))
 
-	r.must(r.End(syscall.SIGKILL, host))
+	r.must(r.Terminate(syscall.SIGKILL, host))
 	ask("show")
 	says(current)
 	ask("wait -1")

@@ -28,7 +28,7 @@ func testDeadRail(t T) {
 	r.must(r.CutRail(0, netlab.Closed, r.Names()...))
 	r.told("rail_lost", r.without(r.first.Leader), r.first.Leader)
 	for _, name := range r.Names() {
-		s := r.watch.Sight(name)
+		s := r.watch.State(name)
 		if !s.View.Valid || len(installs(s, began)) > 0 {
 			t.Errorf("%s: a dead rail brought another view: %+v", name, s.View)
 		}
@@ -41,7 +41,7 @@ func testDeadRail(t T) {
 	}
 	r.reboot(m) // daemons call each other by the rail that is left
 
-	leader := r.watch.Sight(m).View.Leader // another by now, if the machine was busy
+	leader := r.watch.State(m).View.Leader // another by now, if the machine was busy
 	r.must(r.HealRail(0, r.Names()...))
 	r.told("rail_back", r.without(leader, m), leader)
 	r.agreed(r.Names()...)
@@ -51,7 +51,7 @@ func testDeadRail(t T) {
 // that it happened to all of whom it is about, itself or those that it leads.
 func (r *rig) told(kind string, whom []string, names ...string) {
 	r.Helper()
-	r.until(kind, names, func(s cluster.Sight) bool {
+	r.until(kind, names, func(s cluster.NodeState) bool {
 		last := map[string]string{}
 		for _, e := range s.Events {
 			if e.Rail == "eth0" {
@@ -90,7 +90,7 @@ func testDeadRailOfGroups(t T) {
 		}
 	}
 	for _, name := range r.Names() {
-		if s := r.watch.Sight(name); !s.View.Valid || len(installs(s, began)) > 0 {
+		if s := r.watch.State(name); !s.View.Valid || len(installs(s, began)) > 0 {
 			t.Errorf("%s: a dead rail brought another view: %+v", name, s.View)
 		}
 	}

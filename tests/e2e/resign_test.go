@@ -24,7 +24,7 @@ func TestLeaderResigns(t *testing.T) {
 		r.must(err)
 		record := filepath.Join(n.Dir, "state", "instance")
 		if what == "told to stop" {
-			r.must(r.End(syscall.SIGTERM, old))
+			r.must(r.Terminate(syscall.SIGTERM, old))
 		} else { // nothing can take the place of a folder that is not empty
 			for err := errors.New("the daemon may write it anew"); err != nil; { // until the folder was quicker
 				r.must(os.RemoveAll(record))
@@ -34,7 +34,7 @@ func TestLeaderResigns(t *testing.T) {
 		r.must(r.Clear(victim))
 		r.must(r.Boot(victim))
 		began := time.Now()
-		r.until("the crashed node is back", r.without(old), func(s cluster.Sight) bool {
+		r.until("the crashed node is back", r.without(old), func(s cluster.NodeState) bool {
 			return s.View != nil && s.View.Valid && s.View.Leader != old && incarnations(s.View)[victim] != ""
 		})
 		if took := time.Since(began); took > 15*time.Second {

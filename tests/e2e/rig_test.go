@@ -59,7 +59,7 @@ func prepared(m *testing.M) int {
 		return 1
 	}
 	binaries = dir
-	undo, err := cluster.TakeTurns()
+	undo, err := cluster.ShortenTimeslice()
 	if unready = err; unready != nil {
 		return m.Run()
 	}
@@ -115,7 +115,7 @@ func share(t T) *rig {
 		}
 	})
 	var err error
-	r.first, err = r.watch.Settled(r.bounded(), r.Names()...)
+	r.first, err = r.watch.AllAlive(r.bounded(), r.Names()...)
 	r.must(err)
 	r.written(r.first)
 	return r
@@ -217,20 +217,20 @@ func (r *rig) agreed(names ...string) *publish.Document {
 // which that is so: who lost a seat knows it before others have heard of that.
 func (r *rig) seated() {
 	r.Helper()
-	r.must(r.Seated(r.bounded()))
+	r.must(r.WaitForSeats(r.bounded()))
 	var newest uint64
 	for _, name := range r.Names() {
 		newest = max(newest, r.status(name).Epoch)
 	}
-	r.must(r.watch.UntilAll(r.bounded(), "all nodes show the epoch of the seats", r.Names(), func(sights map[string]cluster.Sight) bool {
+	r.must(r.watch.UntilAll(r.bounded(), "all nodes show the epoch of the seats", r.Names(), func(sights map[string]cluster.NodeState) bool {
 		return cluster.Agree(sights, r.Names()) && sights[r.Names()[0]].View.Epoch >= newest
 	}))
 }
 
 // until waits for a condition on each of the named nodes.
-func (r *rig) until(what string, names []string, ok func(cluster.Sight) bool) {
+func (r *rig) until(what string, names []string, ok func(cluster.NodeState) bool) {
 	r.Helper()
-	r.must(r.watch.Until(r.bounded(), what, names, func(_ string, s cluster.Sight) bool { return ok(s) }))
+	r.must(r.watch.Until(r.bounded(), what, names, func(_ string, s cluster.NodeState) bool { return ok(s) }))
 }
 
 // without is all names but some.
@@ -284,7 +284,7 @@ func (r *rig) crashOne(victim string, rounds int) *cluster.Removal {
 		r.Errorf("times out of order: fault %d, then %+v", fault, *e)
 	}
 	for _, name := range r.without(victim) {
-		if own := installs(r.watch.Sight(name), fault)[0]; !slices.Equal(own.Evidence, e.Evidence) || own.RoundsUsed != rounds || own.CommitNS != e.CommitNS {
+		if own := installs(r.watch.State(name), fault)[0]; !slices.Equal(own.Evidence, e.Evidence) || own.RoundsUsed != rounds || own.CommitNS != e.CommitNS {
 			r.Errorf("%s's record of the change is not its leader's:\n%+v\n%+v", name, own, *e)
 		}
 	}
@@ -293,7 +293,7 @@ func (r *rig) crashOne(victim string, rounds int) *cluster.Removal {
 }
 
 // installs are the views that a node installed after a moment.
-func installs(s cluster.Sight, after control.Time) []publish.EventDocument {
+func installs(s cluster.NodeState, after control.Time) []publish.EventDocument {
 	return slices.DeleteFunc(slices.Clone(s.Events), func(e publish.EventDocument) bool {
 		return e.Kind != "installed" || control.Time(e.InstallNS) <= after
 	})

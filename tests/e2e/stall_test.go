@@ -30,7 +30,7 @@ func testNetworkStallRemovesNoRack(t T) {
 	// The first stall moves the leadership to high slots. Those win the elections after the second stall again.
 	for _, length := range []time.Duration{time.Second, stall} {
 		r.must(r.Cut(netlab.Closed, r.Names()...))
-		r.until("the views are invalid", r.Names(), func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+		r.until("the views are invalid", r.Names(), func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 		time.Sleep(length)
 		r.must(r.Heal(r.Names()...))
 		r.agreed(r.Names()...)
@@ -41,7 +41,7 @@ func testNetworkStallRemovesNoRack(t T) {
 		t.Errorf("the incarnations changed from %v to %v", before, after)
 	}
 	for _, name := range r.Names() {
-		for _, e := range installs(r.watch.Sight(name), began) {
+		for _, e := range installs(r.watch.State(name), began) {
 			if len(e.Removed) > 0 {
 				t.Fatalf("%s installed view %d of level %d without %v: %s", name, e.To, e.Level, e.Removed, e.Why)
 			}

@@ -67,7 +67,7 @@ func (r *rig) epochs() {
 	}
 	hashes := map[number]string{}
 	for _, name := range r.Names() {
-		for _, e := range r.watch.Sight(name).Events {
+		for _, e := range r.watch.State(name).Events {
 			if e.Kind != "installed" || e.Hash == "" {
 				continue
 			}
@@ -134,7 +134,7 @@ func TestStructureFails(t *testing.T) {
 		names := r.away()
 		n, err := r.Node(names[1])
 		r.must(err)
-		before := incarnations(r.watch.Sight(names[1]).View)
+		before := incarnations(r.watch.State(names[1]).View)
 		fault := dataplane.Now()
 		r.must(r.Network().SetUplink(n.Segment, netlab.Closed))
 		story := r.removed(fault, names...)
@@ -153,9 +153,9 @@ func TestStructureFails(t *testing.T) {
 			})
 		}
 		rest := r.without(names...)
-		r.until("those cut off know of their own group only", names, func(s cluster.Sight) bool { return s.View != nil && unknown(s.View, rest) })
+		r.until("those cut off know of their own group only", names, func(s cluster.NodeState) bool { return s.View != nil && unknown(s.View, rest) })
 		r.agreed(rest...)
-		r.until("nobody knows of those cut off", rest, func(s cluster.Sight) bool { return s.View != nil && unknown(s.View, names) })
+		r.until("nobody knows of those cut off", rest, func(s cluster.NodeState) bool { return s.View != nil && unknown(s.View, names) })
 		if out, code := r.rollcall(n, "view"); code != 2 {
 			t.Errorf("exit code %d of: %s", code, out)
 		}
@@ -176,7 +176,7 @@ func TestStructureFails(t *testing.T) {
 		_, err := r.Crash(victims...)
 		r.must(err)
 		survivors := r.without(victims...)
-		r.until("nobody's view is valid", survivors, func(s cluster.Sight) bool { return s.View != nil && !s.View.Valid })
+		r.until("nobody's view is valid", survivors, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 		n, err := r.Node(left[0])
 		r.must(err)
 		r.eventually(n, "promises of a quorum", func(d *publish.StatusDocument) bool {

@@ -27,7 +27,7 @@ func TestMixedReleases(t *testing.T) {
 			t.Cleanup(r.end)
 			for _, n := range r.Nodes() {
 				if slices.Contains(released, n.Name) {
-					n.Install(*releasedDaemon)
+					n.SetBinary(*releasedDaemon)
 				}
 			}
 			r.must(r.Start(r.Names()...))
@@ -49,12 +49,12 @@ func TestMixedReleases(t *testing.T) {
 func (r *rig) rollTo(daemon string) {
 	before := r.agreed(r.Names()...)
 	for _, n := range r.Nodes() {
-		if n.Build() == daemon {
+		if n.Binary() == daemon {
 			continue
 		}
-		n.Install(daemon)
+		n.SetBinary(daemon)
 		r.must(r.Restart(n.Name))
-		r.must(r.Answering(r.bounded(), n.Name))
+		r.must(r.WaitForAPI(r.bounded(), n.Name))
 		for i, m := range r.agreed(r.Names()...).Members {
 			if m.Incarnation != before.Members[i].Incarnation {
 				r.Fatalf("%s was removed while %s changed to %s", m.Name, n.Name, daemon)

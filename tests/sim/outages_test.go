@@ -21,7 +21,7 @@ var verbs = map[string]func(*host){
 
 // befall has a story happen. Soon all agree, and who was not away has the same incarnation, if its group had a quorum
 // all the time.
-func (s stage) befall(story scenarios.Story) {
+func (s stage) befall(story scenarios.Scenario) {
 	s.t.Helper()
 	was := map[*host]uint64{}
 	for _, h := range s.hosts {

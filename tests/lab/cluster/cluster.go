@@ -32,14 +32,14 @@ type Node struct {
 	Lab string
 	Dir string // Dir contains the node's configuration, log, API socket and state directory.
 
-	build string
+	binary string
 }
 
 // Binary returns the path of the rollcalld that the node runs the next time its daemon starts.
-func (n *Node) Build() string { return n.build }
+func (n *Node) Binary() string { return n.binary }
 
 // SetBinary selects the rollcalld that this process runs when it next starts the node's daemon.
-func (n *Node) Install(path string) { n.build = path }
+func (n *Node) SetBinary(path string) { n.binary = path }
 
 // Socket returns the path of the daemon's API socket.
 func (n *Node) Socket() string { return filepath.Join(n.Dir, "rollcall.sock") }
@@ -82,14 +82,14 @@ type Cluster struct {
 // Build creates the network and the files of a cluster, but does not start any daemon. If it fails, it removes
 // everything that it created.
 func Build(o Options) (*Cluster, error) {
-	if err := o.settle(); err != nil {
+	if err := o.resolveSize(); err != nil {
 		return nil, err
 	}
 	network := o.network()
 	if err := network.Validate(); err != nil {
 		return nil, err
 	}
-	if err := o.complete(); err != nil {
+	if err := o.setDefaults(); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(stateRoot, 0o755); err != nil {
@@ -109,7 +109,7 @@ func Build(o Options) (*Cluster, error) {
 
 func build(o Options, network netlab.Config) (*Cluster, error) {
 	// Write the state first, so that Down can find the rest if this process is killed.
-	if err := writeJSON(filepath.Join(labDir(o.Lab), "state.json"), state{Options: o, Maker: maker()}); err != nil {
+	if err := writeJSON(filepath.Join(labDir(o.Lab), "state.json"), state{Options: o, Maker: currentProcess()}); err != nil {
 		return nil, err
 	}
 	if _, err := testbridge.CreateKey(keyFile(o.Lab)); err != nil {
@@ -141,7 +141,7 @@ func build(o Options, network netlab.Config) (*Cluster, error) {
 func newCluster(o Options, n *netlab.Network) *Cluster {
 	c := &Cluster{options: o, network: n}
 	for _, node := range n.Nodes() {
-		c.nodes = append(c.nodes, &Node{Node: node, Lab: o.Lab, Dir: filepath.Join(labDir(o.Lab), node.Name), build: o.Daemon})
+		c.nodes = append(c.nodes, &Node{Node: node, Lab: o.Lab, Dir: filepath.Join(labDir(o.Lab), node.Name), binary: o.Daemon})
 	}
 	return c
 }
@@ -225,7 +225,7 @@ type state struct {
 	Maker process `json:"maker"`
 }
 
-func maker() process {
+func currentProcess() process {
 	p, err := identify(os.Getpid())
 	if err != nil {
 		return process{}
@@ -264,7 +264,7 @@ func writeJSON(path string, v any) error {
 }
 
 // ErrInUse means that another running process owns the lab.
-var ErrHeld = errors.New("in use")
+var ErrInUse = errors.New("in use")
 
 // Down kills the cluster's processes and removes its namespaces, pins and files.
 func (c *Cluster) Down() error {
@@ -279,7 +279,7 @@ func Down(lab string) error {
 	if err == nil && s.Options.Tied && s.Maker.PID != os.Getpid() {
 		if h, err := s.Maker.open(); err == nil {
 			h.close()
-			return fmt.Errorf("lab %s: %w: process %d will remove it when it exits", lab, ErrHeld, s.Maker.PID)
+			return fmt.Errorf("lab %s: %w: process %d will remove it when it exits", lab, ErrInUse, s.Maker.PID)
 		}
 	}
 	return remove(lab)
@@ -294,22 +294,22 @@ func remove(lab string) error {
 	}
 	var errs []error
 	var nodes []*Node
-	var holds []handle
+	var handles []handle
 	for _, d := range dirs {
 		n := &Node{Node: netlab.Node{Name: d.Name()}, Lab: lab, Dir: filepath.Join(labDir(lab), d.Name())}
 		nodes = append(nodes, n)
-		if h, err := n.hold(); err == nil {
-			holds = append(holds, h)
+		if h, err := n.openDaemon(); err == nil {
+			handles = append(handles, h)
 			errs = append(errs, h.signal(syscall.SIGKILL))
 		}
 	}
-	for _, h := range holds {
-		errs = append(errs, h.wait(patience))
+	for _, h := range handles {
+		errs = append(errs, h.wait(exitTimeout))
 		h.close()
 	}
 	for _, n := range nodes {
 		if _, err := os.Stat(n.Machines()); err == nil {
-			errs = append(errs, n.endAll())
+			errs = append(errs, n.killAll())
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -326,7 +326,7 @@ func remove(lab string) error {
 
 // Labs returns the names of all labs on this host, including partly created and partly removed ones.
 func Labs() ([]string, error) {
-	labs, err := netlab.Remains()
+	labs, err := netlab.List()
 	if err != nil {
 		return nil, err
 	}

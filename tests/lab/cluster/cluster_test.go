@@ -22,10 +22,10 @@ import (
 )
 
 // fakeDaemonEnv is the environment variable that makes the test binary act as a fake rollcalld.
-const pretendDaemon = "ROLLCALL_TEST_PRETEND_DAEMON"
+const fakeDaemonEnv = "ROLLCALL_TEST_PRETEND_DAEMON"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(pretendDaemon) != "" {
+	if os.Getenv(fakeDaemonEnv) != "" {
 		end := make(chan os.Signal, 1)
 		signal.Notify(end, syscall.SIGTERM)
 		fmt.Println("started with", os.Args[1:])
@@ -42,14 +42,14 @@ func up(t *testing.T, nodes int) *Cluster { return upTied(t, nodes, false) }
 func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		missing(t, "root is required to create network namespaces")
+		skipOrFail(t, "root is required to create network namespaces")
 	}
-	t.Setenv(pretendDaemon, "1")
+	t.Setenv(fakeDaemonEnv, "1")
 	self, err := os.Executable()
 	must.Do(t, err)
 	c, err := Up(Options{Lab: fmt.Sprintf("u%d", os.Getpid()), Nodes: nodes, Daemon: self, Tied: tied})
 	if err != nil {
-		missing(t, err.Error())
+		skipOrFail(t, err.Error())
 	}
 	t.Cleanup(func() {
 		if err := c.Down(); err != nil {
@@ -58,7 +58,7 @@ func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 		if _, err := os.Stat(labDir(c.options.Lab)); !os.IsNotExist(err) {
 			t.Errorf("the state directory was not removed: %v", err)
 		}
-		labs, err := netlab.Remains()
+		labs, err := netlab.List()
 		if err != nil || strings.Contains(strings.Join(labs, " "), c.options.Lab) {
 			t.Errorf("the pins were not removed: %v, %v", labs, err)
 		}
@@ -66,7 +66,7 @@ func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 	return c
 }
 
-func missing(t *testing.T, why string) {
+func skipOrFail(t *testing.T, why string) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
 		t.Fatal(why)
@@ -119,7 +119,7 @@ func TestTiedDaemonsOutliveThreads(t *testing.T) {
 	}
 }
 
-func TestFaultsOfDaemons(t *testing.T) {
+func TestDaemonStateAfterEachFault(t *testing.T) {
 	c := up(t, 3)
 	n := c.Nodes()[1]
 	first := n.PID()
@@ -131,7 +131,7 @@ func TestFaultsOfDaemons(t *testing.T) {
 		{"stop", func(names ...string) error { return c.Signal(syscall.SIGSTOP, names...) }, "stopped"},
 		{"cont", func(names ...string) error { return c.Signal(syscall.SIGCONT, names...) }, "running"},
 		{"restart", c.Restart, "running"},
-		{"end", func(names ...string) error { return c.End(syscall.SIGKILL, names...) }, "ended"},
+		{"end", func(names ...string) error { return c.Terminate(syscall.SIGKILL, names...) }, "ended"},
 		{"restart", c.Restart, "running"},
 		{"halt", func(names ...string) error { _, err := c.Halt(names...); return err }, "stopped"},
 		{"kill", c.Kill, "off"},
@@ -175,14 +175,14 @@ func TestFaultsOfDaemons(t *testing.T) {
 // await polls until the daemon is in the wanted state. There is no event to wait for when a process is stopped.
 func await(t *testing.T, n *Node, want string) {
 	t.Helper()
-	for end := time.Now().Add(patience); n.Daemon() != want; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(exitTimeout); n.Daemon() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%s is %s, want %s", n.Name, n.Daemon(), want)
 		}
 	}
 }
 
-func TestAnotherProcessWithTheNumberIsNotTheDaemon(t *testing.T) {
+func TestReusedPIDIsNotTheDaemon(t *testing.T) {
 	p, err := identify(os.Getpid())
 	must.Do(t, err)
 	n := &Node{Dir: t.TempDir()}
@@ -196,12 +196,12 @@ func TestAnotherProcessWithTheNumberIsNotTheDaemon(t *testing.T) {
 	}
 	p.Start--
 	must.Do(t, writeJSON(n.pidFile(), p))
-	if _, err := n.hold(); n.PID() != 0 || !errors.Is(err, errEnded) {
+	if _, err := n.openDaemon(); n.PID() != 0 || !errors.Is(err, errNotRunning) {
 		t.Errorf("a process with a different start time was mistaken for the daemon: %v", err)
 	}
 }
 
-func TestDownFindsWhatACrashLeft(t *testing.T) {
+func TestDownRemovesAbandonedLab(t *testing.T) {
 	c := up(t, 3)
 	lab := c.options.Lab
 	pid := c.Nodes()[0].PID()
@@ -216,13 +216,13 @@ func TestDownFindsWhatACrashLeft(t *testing.T) {
 	must.Do(t, err)
 	s.Options.Tied, s.Maker = true, parent // Pretend that the parent process owns the lab.
 	must.Do(t, writeJSON(filepath.Join(labDir(lab), "state.json"), s))
-	if err := Down(lab); !errors.Is(err, ErrHeld) {
+	if err := Down(lab); !errors.Is(err, ErrInUse) {
 		t.Errorf("Down of a lab that another process owns returned %v, want ErrInUse", err)
 	}
 	s.Maker.Start-- // Pretend that the owner has exited.
 	must.Do(t, writeJSON(filepath.Join(labDir(lab), "state.json"), s))
 	must.Do(t, Down(lab))
-	if _, err := identify(pid); !errors.Is(err, errEnded) {
+	if _, err := identify(pid); !errors.Is(err, errNotRunning) {
 		t.Errorf("a daemon is still running: %v", err)
 	}
 	if _, err := Find(lab); !errors.Is(err, os.ErrNotExist) {
@@ -250,9 +250,9 @@ func TestFindSeesTheSameCluster(t *testing.T) {
 	}
 }
 
-func TestDaemonThatEndsAtOnceIsNamed(t *testing.T) {
+func TestUpReportsMissingBinary(t *testing.T) {
 	if os.Geteuid() != 0 {
-		missing(t, "root is required to create network namespaces")
+		skipOrFail(t, "root is required to create network namespaces")
 	}
 	_, err := Up(Options{Lab: fmt.Sprintf("v%d", os.Getpid()), Nodes: 2, Daemon: "/nonexistent/rollcalld"})
 	if err == nil || !strings.Contains(err.Error(), "/nonexistent/rollcalld") {
@@ -264,7 +264,7 @@ func TestDaemonThatEndsAtOnceIsNamed(t *testing.T) {
 }
 
 // TestBuildRejectsUnknownVMHost checks that Build fails if Options.Machines names a node that does not exist.
-func TestMachinesOnNodes(t *testing.T) {
+func TestBuildRejectsUnknownVMHost(t *testing.T) {
 	_, err := Build(Options{Lab: fmt.Sprintf("w%d", os.Getpid()), Nodes: 2, Machines: []string{"n03"}, Daemon: "none"})
 	if err == nil || !strings.Contains(err.Error(), `no node "n03"`) {
 		t.Error(err)
@@ -273,39 +273,39 @@ func TestMachinesOnNodes(t *testing.T) {
 
 // TestDefaultInterval checks that the default is the shortest interval that the CPUs can sustain, or the longest
 // candidate if they can sustain none.
-func TestFittingIntervals(t *testing.T) {
-	keepsUp := func(nodes, processors int, interval time.Duration) bool {
-		return float64(nodes)/interval.Seconds() <= float64(load*processors)
+func TestDefaultInterval(t *testing.T) {
+	keepsUp := func(nodes, cpus int, interval time.Duration) bool {
+		return float64(nodes)/interval.Seconds() <= float64(heartbeatsPerCPU*cpus)
 	}
-	for _, processors := range []int{1, 2, 64} {
+	for _, cpus := range []int{1, 2, 64} {
 		last := time.Duration(0)
 		for nodes := 1; nodes <= 4096; nodes *= 2 {
-			got := fitting(nodes, processors)
+			got := defaultInterval(nodes, cpus)
 			if got < last {
-				t.Errorf("%d nodes on %d CPUs get %v, but fewer nodes get %v", nodes, processors, got, last)
+				t.Errorf("%d nodes on %d CPUs get %v, but fewer nodes get %v", nodes, cpus, got, last)
 			}
 			last = got
 			for _, i := range intervals {
-				if shorter := i < got; shorter && keepsUp(nodes, processors, i) || i == got && !keepsUp(nodes, processors, i) && got != intervals[len(intervals)-1] {
-					t.Errorf("%d nodes on %d CPUs get %v, which is wrong given candidate %v", nodes, processors, got, i)
+				if shorter := i < got; shorter && keepsUp(nodes, cpus, i) || i == got && !keepsUp(nodes, cpus, i) && got != intervals[len(intervals)-1] {
+					t.Errorf("%d nodes on %d CPUs get %v, which is wrong given candidate %v", nodes, cpus, got, i)
 				}
 			}
 		}
-		if first := fitting(1, processors); first != intervals[0] {
-			t.Errorf("one node on %d CPUs gets %v, want the shortest interval", processors, first)
+		if first := defaultInterval(1, cpus); first != intervals[0] {
+			t.Errorf("one node on %d CPUs gets %v, want the shortest interval", cpus, first)
 		}
 	}
-	if got, last := fitting(1<<20, 1), intervals[len(intervals)-1]; got != last {
+	if got, last := defaultInterval(1<<20, 1), intervals[len(intervals)-1]; got != last {
 		t.Errorf("an overloaded CPU gets %v, want the longest interval", got)
 	}
 }
 
 // exitMainThreadEnv is the environment variable that makes the test binary exit its main thread immediately. The other
 // threads exit when standard input is closed.
-const firstThreadEnds = "ROLLCALL_TEST_FIRST_THREAD_ENDS"
+const exitMainThreadEnv = "ROLLCALL_TEST_FIRST_THREAD_ENDS"
 
 func init() { // init runs on the main thread.
-	if os.Getenv(firstThreadEnds) == "" {
+	if os.Getenv(exitMainThreadEnv) == "" {
 		return
 	}
 	runtime.GOMAXPROCS(2) // One P is lost together with the thread.
@@ -318,16 +318,16 @@ func init() { // init runs on the main thread.
 
 // TestProcessRunsUntilLastThreadExits checks that a process whose main thread has exited still counts as running,
 // because its other threads keep its sockets open.
-func TestEndsWithItsLastThread(t *testing.T) {
+func TestProcessRunsUntilLastThreadExits(t *testing.T) {
 	self, err := os.Executable()
 	must.Do(t, err)
 	d := exec.Command(self)
-	d.Env = append(os.Environ(), firstThreadEnds+"=1")
+	d.Env = append(os.Environ(), exitMainThreadEnv+"=1")
 	in, err := d.StdinPipe()
 	must.Do(t, err)
 	must.Do(t, d.Start())
 	// Poll, because there is no event for the exit of a thread.
-	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(exitTimeout); ; time.Sleep(time.Millisecond) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", d.Process.Pid))
 		if err != nil || time.Now().After(end) {
 			t.Fatalf("the main thread did not exit: %s, %v", stat, err)
@@ -344,8 +344,8 @@ func TestEndsWithItsLastThread(t *testing.T) {
 	must.Do(t, err)
 	defer h.close()
 	in.Close()
-	must.Do(t, h.wait(patience))
-	if _, err := p.open(); !errors.Is(err, errEnded) { // The process has not been reaped yet.
+	must.Do(t, h.wait(exitTimeout))
+	if _, err := p.open(); !errors.Is(err, errNotRunning) { // The process has not been reaped yet.
 		t.Errorf("open returned %v after all threads exited, want errNotRunning", err)
 	}
 	if err := d.Wait(); err != nil {

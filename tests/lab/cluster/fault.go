@@ -16,7 +16,7 @@ import (
 )
 
 // exitTimeout is how long a daemon may take to exit.
-const patience = 20 * time.Second
+const exitTimeout = 20 * time.Second
 
 // Start starts the daemons of the named nodes. Each daemon adopts any state that its predecessor left in the kernel.
 func (c *Cluster) Start(names ...string) error {
@@ -25,8 +25,8 @@ func (c *Cluster) Start(names ...string) error {
 
 // WaitForAPI waits until the daemons of the named nodes answer API requests. If a daemon exits instead, the error
 // includes its last log line.
-func (c *Cluster) Answering(ctx context.Context, names ...string) error {
-	return c.each(names, func(n *Node) error { return n.answers(ctx) })
+func (c *Cluster) WaitForAPI(ctx context.Context, names ...string) error {
+	return c.each(names, func(n *Node) error { return n.waitForAPI(ctx) })
 }
 
 // Crash simultaneously disconnects the named nodes and kills their daemons, and returns the time of the fault. Their
@@ -44,9 +44,9 @@ func (c *Cluster) Halt(names ...string) (at control.Time, err error) {
 
 // silence disconnects the named nodes and sends a signal to their daemons.
 func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, err error) {
-	holds := make([]handle, 0, len(names))
+	handles := make([]handle, 0, len(names))
 	defer func() {
-		for _, h := range holds {
+		for _, h := range handles {
 			h.close()
 		}
 	}()
@@ -55,24 +55,24 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 		if err != nil {
 			return 0, err
 		}
-		h, err := n.hold()
-		if errors.Is(err, errEnded) {
+		h, err := n.openDaemon()
+		if errors.Is(err, errNotRunning) {
 			continue // Disconnect the node anyway, because its BPF programs may still reply.
 		}
 		if err != nil {
 			return 0, err
 		}
-		holds = append(holds, h)
+		handles = append(handles, h)
 	}
 	at = dataplane.Now()
 	if err := c.network.SetGate(netlab.Closed, names...); err != nil {
 		return 0, err
 	}
-	for _, h := range holds {
+	for _, h := range handles {
 		err = errors.Join(err, h.signal(s))
 	}
 	if c.options.Machines != nil {
-		err = errors.Join(err, c.each(names, (*Node).endAll))
+		err = errors.Join(err, c.each(names, (*Node).killAll))
 	}
 	return at, err
 }
@@ -80,7 +80,7 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 // Clear removes the kernel state of crashed nodes: their namespaces, devices, programs and pins.
 func (c *Cluster) Clear(names ...string) error {
 	return c.each(names, func(n *Node) error {
-		if err := n.await(); err != nil {
+		if err := n.awaitExit(); err != nil {
 			return err
 		}
 		if err := c.network.Unplug(n.Name); err != nil {
@@ -131,9 +131,9 @@ func (c *Cluster) Boot(names ...string) error {
 
 // Signal sends a signal to the daemons of the named nodes. If one of them is not running, it signals none.
 func (c *Cluster) Signal(s syscall.Signal, names ...string) error {
-	var holds []handle
+	var handles []handle
 	defer func() {
-		for _, h := range holds {
+		for _, h := range handles {
 			h.close()
 		}
 	}()
@@ -142,14 +142,14 @@ func (c *Cluster) Signal(s syscall.Signal, names ...string) error {
 		if err != nil {
 			return err
 		}
-		h, err := n.hold()
+		h, err := n.openDaemon()
 		if err != nil {
 			return err
 		}
-		holds = append(holds, h)
+		handles = append(handles, h)
 	}
 	var err error
-	for _, h := range holds {
+	for _, h := range handles {
 		err = errors.Join(err, h.signal(s))
 	}
 	return err
@@ -157,9 +157,9 @@ func (c *Cluster) Signal(s syscall.Signal, names ...string) error {
 
 // Terminate sends a signal to the daemons of the named nodes and waits for them to exit. Their BPF programs continue to
 // reply to heartbeats.
-func (c *Cluster) End(s syscall.Signal, names ...string) error {
+func (c *Cluster) Terminate(s syscall.Signal, names ...string) error {
 	return c.each(names, func(n *Node) error {
-		h, err := n.hold()
+		h, err := n.openDaemon()
 		if err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ func (c *Cluster) End(s syscall.Signal, names ...string) error {
 		if err := errors.Join(h.signal(s), h.signal(syscall.SIGCONT)); err != nil {
 			return err
 		}
-		return h.wait(patience)
+		return h.wait(exitTimeout)
 	})
 }
 
@@ -192,7 +192,7 @@ func (c *Cluster) Respawn(s syscall.Signal, names ...string) error {
 			running = append(running, name)
 		}
 	}
-	if err := c.End(s, running...); err != nil {
+	if err := c.Terminate(s, running...); err != nil {
 		return err
 	}
 	return c.Start(names...)
@@ -209,7 +209,7 @@ func (c *Cluster) CutRail(rail int, way netlab.Gate, names ...string) error {
 }
 
 // SetRailLoss is like SetLoss, but affects only one rail.
-func (c *Cluster) LoseRail(rail int, to, from uint32, names ...string) error {
+func (c *Cluster) SetRailLoss(rail int, to, from uint32, names ...string) error {
 	return c.network.ChangeRail(rail, func(l *netlab.Link) { l.LossTo, l.LossFrom = to, from }, names...)
 }
 
@@ -230,7 +230,7 @@ func (c *Cluster) Partition(sets ...[]string) error {
 
 // SetLoss makes the links of the named nodes drop random frames. The loss rates to and from each node are in
 // thousandths.
-func (c *Cluster) Lose(to, from uint32, names ...string) error {
+func (c *Cluster) SetLoss(to, from uint32, names ...string) error {
 	return c.network.Change(func(l *netlab.Link) { l.LossTo, l.LossFrom = to, from }, names...)
 }
 
@@ -241,7 +241,7 @@ func (c *Cluster) Flip(period time.Duration, names ...string) error {
 }
 
 // Heal removes all faults from the links of the named nodes, including partitions.
-func (c *Cluster) Heal(names ...string) error { return c.network.Mend(names...) }
+func (c *Cluster) Heal(names ...string) error { return c.network.Heal(names...) }
 
 // Leave shuts the named nodes down gracefully. Each node leaves the cluster, its daemon exits, and its kernel state is
 // removed.
@@ -255,7 +255,7 @@ func (c *Cluster) Leave(ctx context.Context, names ...string) error {
 		if err := <-left; err != nil {
 			return err
 		}
-		if err := c.End(syscall.SIGTERM, n.Name); err != nil {
+		if err := c.Terminate(syscall.SIGTERM, n.Name); err != nil {
 			return err
 		}
 		return c.Clear(n.Name)
@@ -277,16 +277,16 @@ func (n *Node) awaitRole(ctx context.Context, role string) error {
 }
 
 // awaitExit waits until the node's daemon has exited.
-func (n *Node) await() error {
-	h, err := n.hold()
-	if errors.Is(err, errEnded) {
+func (n *Node) awaitExit() error {
+	h, err := n.openDaemon()
+	if errors.Is(err, errNotRunning) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	defer h.close()
-	return h.wait(patience)
+	return h.wait(exitTimeout)
 }
 
 // each calls f for every named node, several at a time.
@@ -308,15 +308,15 @@ var verbs = map[string]func(context.Context, *Cluster, []string) error{
 		return c.Cut(netlab.Closed, names...)
 	},
 	"heal":  func(_ context.Context, c *Cluster, names []string) error { return c.Heal(names...) },
-	"leave": ordered(publish.Leave),
-	"join":  ordered(publish.Join),
+	"leave": operatorCommand(publish.Leave),
+	"join":  operatorCommand(publish.Join),
 }
 
 // operatorCommand returns a function that sends an operator command to nodes. The function returns as soon as the
 // daemons have accepted the command, because leaving can take a long time.
-func ordered(verb publish.Verb) func(context.Context, *Cluster, []string) error {
+func operatorCommand(verb publish.Verb) func(context.Context, *Cluster, []string) error {
 	return func(ctx context.Context, c *Cluster, names []string) error {
-		if err := c.Answering(ctx, names...); err != nil {
+		if err := c.WaitForAPI(ctx, names...); err != nil {
 			return err
 		}
 		return c.Network().Each(names, func(name string) error {
@@ -330,7 +330,7 @@ func ordered(verb publish.Verb) func(context.Context, *Cluster, []string) error 
 }
 
 // ApplyStep applies one step of a scenario to the cluster.
-func (c *Cluster) Happen(ctx context.Context, s scenarios.Step) error {
+func (c *Cluster) ApplyStep(ctx context.Context, s scenarios.Step) error {
 	if s.Verb == "" {
 		select {
 		case <-time.After(s.Pause):
@@ -340,7 +340,7 @@ func (c *Cluster) Happen(ctx context.Context, s scenarios.Step) error {
 		}
 	}
 	if err := verbs[s.Verb](ctx, c, s.Names); err != nil {
-		return fmt.Errorf("%s: %w", scenarios.Story{s}, err)
+		return fmt.Errorf("%s: %w", scenarios.Scenario{s}, err)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // CapturedFrame is a protocol frame that was captured on the bridge.
-type Seen struct {
+type CapturedFrame struct {
 	Node  string // Node is the node from whose port the frame arrived.
 	At    control.Time
 	Frame control.Frame
@@ -26,14 +26,14 @@ type Frames struct {
 	stop func() (uint32, error)
 
 	mu   sync.Mutex
-	seen []Seen
+	seen []CapturedFrame
 }
 
 // Record starts recording frames. The caller must call Stop.
 func (c *Cluster) Record() (*Frames, error) {
 	f := new(Frames)
 	var err error
-	f.stop, err = c.capture(func(s Seen) {
+	f.stop, err = c.capture(func(s CapturedFrame) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.seen = append(f.seen, s)
@@ -46,14 +46,14 @@ func (c *Cluster) Record() (*Frames, error) {
 
 // Sample captures frames until it has limit of them or the timeout expires. Unlike Record, it tolerates gaps in the
 // capture.
-func (c *Cluster) Sample(ctx context.Context, enough int, within time.Duration) ([]Seen, error) {
-	var seen []Seen
+func (c *Cluster) Sample(ctx context.Context, limit int, timeout time.Duration) ([]CapturedFrame, error) {
+	var seen []CapturedFrame
 	full := make(chan struct{})
-	stop, err := c.capture(func(s Seen) {
-		if len(seen) == enough {
+	stop, err := c.capture(func(s CapturedFrame) {
+		if len(seen) == limit {
 			return
 		}
-		if seen = append(seen, s); len(seen) == enough {
+		if seen = append(seen, s); len(seen) == limit {
 			close(full)
 		}
 	})
@@ -62,7 +62,7 @@ func (c *Cluster) Sample(ctx context.Context, enough int, within time.Duration) 
 	}
 	select {
 	case <-full:
-	case <-time.After(within):
+	case <-time.After(timeout):
 	case <-ctx.Done():
 	}
 	if _, err := stop(); err != nil {
@@ -72,7 +72,7 @@ func (c *Cluster) Sample(ctx context.Context, enough int, within time.Duration) 
 }
 
 // capture calls handle for each protocol frame, in order, until the caller calls stop.
-func (c *Cluster) capture(handle func(Seen)) (stop func() (lost uint32, err error), err error) {
+func (c *Cluster) capture(handle func(CapturedFrame)) (stop func() (lost uint32, err error), err error) {
 	keys, err := c.Keys()
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (c *Cluster) capture(handle func(Seen)) (stop func() (lost uint32, err erro
 	return c.network.Capture(func(p netlab.Packet) {
 		// Ignore all other traffic.
 		if frame, why := dataplane.ParseFrame(payload(p.Data), keys); why == control.ReasonNone {
-			handle(Seen{Node: p.Node, At: control.Time(p.At), Frame: frame})
+			handle(CapturedFrame{Node: p.Node, At: control.Time(p.At), Frame: frame})
 		}
 	})
 }
@@ -95,7 +95,7 @@ func (f *Frames) Stop() error {
 }
 
 // All returns the frames recorded so far, in order.
-func (f *Frames) All() []Seen {
+func (f *Frames) All() []CapturedFrame {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.seen[:len(f.seen):len(f.seen)]
@@ -146,7 +146,7 @@ func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 			frames = append(frames, &s.Frame)
 		}
 	}
-	rounds, last := map[round]bool{}, quorateIn(frames, seq)
+	rounds, last := map[round]bool{}, quorumRound(frames, seq)
 	for _, m := range frames {
 		switch {
 		case m.Kind == control.KindPrepare:
@@ -168,7 +168,7 @@ func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 
 // quorumRound returns the last round that contributed a necessary vote for view seq, or math.MaxUint64 if the votes do
 // not form a joint quorum.
-func quorateIn(frames []*control.Frame, seq uint64) (round uint64) {
+func quorumRound(frames []*control.Frame, seq uint64) (round uint64) {
 	var voters control.Bitmap
 	var beat *control.Frame
 	for _, m := range frames {

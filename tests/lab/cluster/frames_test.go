@@ -11,12 +11,12 @@ import (
 // 4. The leader needs two votes besides its own.
 func TestExchangeCountsRounds(t *testing.T) {
 	ballot := control.NewBallot(0, 2, 0)
-	frame := func(m control.Frame) []Seen { return []Seen{{Frame: m}} }
-	beat := func(round, seq, committed uint64) []Seen {
+	frame := func(m control.Frame) []CapturedFrame { return []CapturedFrame{{Frame: m}} }
+	beat := func(round, seq, committed uint64) []CapturedFrame {
 		ask := control.Ask{Seq: seq, Committed: committed, New: control.Of(0, 1, 2, 3), Old: control.Of(0, 1, 2, 3, 4)}
 		return frame(control.Frame{Kind: control.KindBeat, Ballot: ballot, Round: round, Ask: ask})
 	}
-	echoes := func(round, seq uint64, from ...uint16) (all []Seen) {
+	echoes := func(round, seq uint64, from ...uint16) (all []CapturedFrame) {
 		for _, slot := range from {
 			reply := control.Reply{Accepted: control.Proposal{Ballot: ballot, Seq: seq}}
 			all = append(all, frame(control.Frame{Kind: control.KindEcho, Ballot: ballot, Round: round, From: slot, Reply: reply})...)
@@ -24,9 +24,9 @@ func TestExchangeCountsRounds(t *testing.T) {
 		return all
 	}
 	before := slices.Concat(beat(3, 7, 7), echoes(3, 7, 1, 2, 3))
-	told := slices.Concat(beat(9, 8, 8), echoes(9, 8, 1, 2, 3))
+	committed := slices.Concat(beat(9, 8, 8), echoes(9, 8, 1, 2, 3))
 	for name, tc := range map[string]struct {
-		seen []Seen
+		seen []CapturedFrame
 		want Exchange
 	}{
 		"quorum in the first round": {slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3)), Exchange{Rounds: 1, Beats: 1, Echoes: 3}},
@@ -53,7 +53,7 @@ func TestExchangeCountsRounds(t *testing.T) {
 			Exchange{Rounds: 2, Prepares: 1, Promises: 1, Beats: 1, Echoes: 2},
 		},
 	} {
-		f := Frames{seen: slices.Concat(before, tc.seen, told)}
+		f := Frames{seen: slices.Concat(before, tc.seen, committed)}
 		if got := f.Exchange(ballot.String(), 8); got != tc.want {
 			t.Errorf("%s: got %#v, want %#v", name, got, tc.want)
 		}

@@ -69,16 +69,16 @@ const foundersMax = 3
 
 // heartbeatsPerCPU is the number of heartbeats per second, with their replies, that one CPU can process while it also
 // runs the daemons.
-const load = 1600
+const heartbeatsPerCPU = 1600
 
 // intervals lists the candidates for the default interval.
 var intervals = []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond}
 
 // defaultInterval returns the shortest interval that the CPUs can sustain for the given number of nodes, or the longest
 // candidate if they can sustain none.
-func fitting(nodes, processors int) time.Duration {
+func defaultInterval(nodes, cpus int) time.Duration {
 	for _, i := range intervals {
-		if float64(nodes)/i.Seconds() <= float64(load*processors) {
+		if float64(nodes)/i.Seconds() <= float64(heartbeatsPerCPU*cpus) {
 			return i
 		}
 	}
@@ -91,13 +91,13 @@ func fitting(nodes, processors int) time.Duration {
 // The daemons load at real-time priority, which delays RPCs. It delays disk writes even more, because the kernel's
 // writeback threads have normal priority; writing a record has taken up to 2.2 s. Two founders that cannot communicate
 // for that long might both propose instance 1, and would then have to bootstrap another instance.
-func quiet(nodes, processors int) time.Duration {
-	const loads = 250 * time.Millisecond // This is the CPU time that each daemon needs.
-	return min(max(500*time.Millisecond, time.Duration(nodes)*loads/time.Duration(processors)), 10*time.Second)
+func defaultFoundWait(nodes, cpus int) time.Duration {
+	const loadTime = 250 * time.Millisecond // This is the CPU time that each daemon needs.
+	return min(max(500*time.Millisecond, time.Duration(nodes)*loadTime/time.Duration(cpus)), 10*time.Second)
 }
 
 // resolveSize computes the number of nodes and validates the size of the cluster.
-func (o *Options) settle() error {
+func (o *Options) resolveSize() error {
 	if o.Groups == 0 {
 		o.Groups = 1
 	}
@@ -117,8 +117,8 @@ func (o *Options) settle() error {
 	return nil
 }
 
-func (o *Options) complete() error {
-	o.Interval = cmp.Or(o.Interval, fitting(o.Nodes, runtime.NumCPU()))
+func (o *Options) setDefaults() error {
+	o.Interval = cmp.Or(o.Interval, defaultInterval(o.Nodes, runtime.NumCPU()))
 	o.Rounds = cmp.Or(o.Rounds, 5)
 	o.Attach = cmp.Or(o.Attach, "native")
 	o.Transport = cmp.Or(o.Transport, "udp")
@@ -133,7 +133,7 @@ func (o *Options) complete() error {
 		}
 	}
 	// The daemon requires found_wait to be longer than the time for which a leader may be silent.
-	o.FoundWait = cmp.Or(o.FoundWait, max(quiet(o.Nodes, runtime.NumCPU()), 2*time.Duration(o.Rounds+1)*o.Interval))
+	o.FoundWait = cmp.Or(o.FoundWait, max(defaultFoundWait(o.Nodes, runtime.NumCPU()), 2*time.Duration(o.Rounds+1)*o.Interval))
 	if o.Daemon == "" {
 		path, err := findDaemon()
 		if err != nil {
@@ -156,7 +156,7 @@ func (o *Options) network() netlab.Config {
 		c.PerSegment = o.PerGroup
 	}
 	if o.Machines != nil {
-		c.Rails = o.machinesRail() + 1
+		c.Rails = o.vmRail() + 1
 	}
 	width := max(2, len(fmt.Sprint(o.Nodes)))
 	for i := range o.Nodes {
@@ -198,7 +198,7 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 	}
 	groups := make([][]string, o.Groups)
 	var founders, contacts []string
-	found := func(n *netlab.Node) {
+	addFounder := func(n *netlab.Node) {
 		if len(founders) < foundersMax {
 			founders = append(founders, n.Name)
 			for rail := range max(o.Rails, 1) {
@@ -211,7 +211,7 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 		n := &all[i]
 		// With several groups, the founders are the first node of each group.
 		if len(groups) == 1 || len(groups[n.Segment]) == 0 {
-			found(n)
+			addFounder(n)
 		}
 		groups[n.Segment] = append(groups[n.Segment], n.Name)
 	}
@@ -254,7 +254,7 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 		}
 	}
 	if o.Machines != nil {
-		b.WriteString(n.virtual(o))
+		b.WriteString(n.virtualSection(o))
 	}
 	return b.String()
 }

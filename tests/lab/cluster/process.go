@@ -27,14 +27,14 @@ type process struct {
 }
 
 // errNotRunning means that a process has exited.
-var errEnded = errors.New("not running")
+var errNotRunning = errors.New("not running")
 
 // identify returns the identity of the running process with the given PID. A process counts as running until its last
 // thread exits, because its sockets stay open until then, even if the main thread is already a zombie.
 func identify(pid int) (process, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return process{}, fmt.Errorf("process %d: %w", pid, errEnded)
+		return process{}, fmt.Errorf("process %d: %w", pid, errNotRunning)
 	}
 	// The command name in parentheses can contain any character. After it, field 1 is the state, field 18 the number of
 	// threads and field 20 the start time. See proc_pid_stat(5).
@@ -47,7 +47,7 @@ func identify(pid int) (process, error) {
 		return process{}, fmt.Errorf("process %d: read number of threads: %w", pid, err)
 	}
 	if gone := fields[0][0] == 'Z' || fields[0][0] == 'X'; gone && threads <= 1 {
-		return process{}, fmt.Errorf("process %d: %w", pid, errEnded)
+		return process{}, fmt.Errorf("process %d: %w", pid, errNotRunning)
 	}
 	start, err := strconv.ParseUint(string(fields[19]), 10, 64)
 	if err != nil {
@@ -62,16 +62,16 @@ type handle int
 // open returns a handle for the process, or errNotRunning.
 func (p process) open() (handle, error) {
 	if p.PID <= 0 {
-		return -1, errEnded
+		return -1, errNotRunning
 	}
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if err != nil {
-		return -1, fmt.Errorf("process %d: %w", p.PID, errEnded)
+		return -1, fmt.Errorf("process %d: %w", p.PID, errNotRunning)
 	}
 	now, err := identify(p.PID)
 	if err != nil || now != p {
 		unix.Close(fd)
-		return -1, fmt.Errorf("process %d: %w", p.PID, errEnded)
+		return -1, fmt.Errorf("process %d: %w", p.PID, errNotRunning)
 	}
 	return handle(fd), nil
 }
@@ -106,7 +106,7 @@ func (n *Node) pidFile() string { return filepath.Join(n.Dir, "pid") }
 
 // process returns the identity of the node's current or most recent daemon.
 func (n *Node) process() (process, error) {
-	p, err := recorded(n.pidFile())
+	p, err := readPIDFile(n.pidFile())
 	if err != nil {
 		return p, fmt.Errorf("daemon of %s: %w", n.Name, err)
 	}
@@ -114,10 +114,10 @@ func (n *Node) process() (process, error) {
 }
 
 // readPIDFile returns the process identity that a file contains.
-func recorded(file string) (p process, err error) {
+func readPIDFile(file string) (p process, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
-		return p, errEnded
+		return p, errNotRunning
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &p)
@@ -129,21 +129,21 @@ func recorded(file string) (p process, err error) {
 }
 
 // openDaemon returns a handle for the node's running daemon.
-func (n *Node) hold() (handle, error) {
+func (n *Node) openDaemon() (handle, error) {
 	p, err := n.process()
 	if err != nil {
 		return -1, err
 	}
 	h, err := p.open()
 	if err != nil {
-		return -1, fmt.Errorf("daemon of %s: %w", n.Name, errEnded)
+		return -1, fmt.Errorf("daemon of %s: %w", n.Name, errNotRunning)
 	}
 	return h, nil
 }
 
 // PID returns the process ID of the node's daemon, or 0 if it is not running.
 func (n *Node) PID() int {
-	h, err := n.hold()
+	h, err := n.openDaemon()
 	if err != nil {
 		return 0
 	}
@@ -174,7 +174,7 @@ func (c *Cluster) spawn(n *Node) error {
 	if pid := n.PID(); pid != 0 {
 		return fmt.Errorf("the daemon is already running as process %d", pid)
 	}
-	d, err := c.launch(n, n.build, n.Log())
+	d, err := c.launch(n, n.binary, n.Log())
 	if err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (c *Cluster) spawn(n *Node) error {
 	if err != nil {
 		d.Process.Kill()
 		testbridge.Reap(d)
-		return n.diedSaying()
+		return n.startupError()
 	}
 	go testbridge.Reap(d) // Avoid leaving a zombie.
 	return nil
@@ -196,14 +196,14 @@ func (c *Cluster) spawn(n *Node) error {
 
 // launch starts a program in the node's namespace and passes it the node's configuration file.
 func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
-	said, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
+	logFile, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
 	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	defer said.Close()
+	defer logFile.Close()
 	d := exec.Command(program, "--config", n.Config())
-	d.Dir, d.Env = "/", append(os.Environ(), n.mark())
-	d.Stdout, d.Stderr = said, said
+	d.Dir, d.Env = "/", append(os.Environ(), n.envMarker())
+	d.Stdout, d.Stderr = logFile, logFile
 	d.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if c.options.Tied {
 		d.SysProcAttr.Pdeathsig = syscall.SIGKILL
@@ -220,13 +220,13 @@ func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 }
 
 // waitForAPI waits until the node's daemon answers a status request. It fails if the daemon exits first.
-func (n *Node) answers(ctx context.Context) error {
-	h, err := n.hold()
+func (n *Node) waitForAPI(ctx context.Context) error {
+	h, err := n.openDaemon()
 	if err != nil {
-		return n.diedSaying()
+		return n.startupError()
 	}
 	defer h.close()
-	const apart = 20 * time.Millisecond // Poll, because there is no event to wait for.
+	const pollInterval = 20 * time.Millisecond // Poll, because there is no event to wait for.
 	for client := n.Client(); ; {
 		_, err := client.Status(ctx)
 		switch {
@@ -234,14 +234,14 @@ func (n *Node) answers(ctx context.Context) error {
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("the daemon does not answer at %s: %w; last log line: %s", n.Socket(), context.Cause(ctx), n.LogTail(1))
-		case h.wait(apart) == nil:
-			return n.diedSaying()
+		case h.wait(pollInterval) == nil:
+			return n.startupError()
 		}
 	}
 }
 
 // startupError returns the error for a daemon that exited during startup.
-func (n *Node) diedSaying() error {
+func (n *Node) startupError() error {
 	return fmt.Errorf("the daemon exited during startup; last log line: %s", n.LogTail(1))
 }
 
@@ -282,20 +282,20 @@ func (n *Node) Daemon() string {
 }
 
 // timesliceSysctl holds the SCHED_RR time slice in milliseconds. It applies to the whole host.
-const turns = "/proc/sys/kernel/sched_rr_timeslice_ms"
+const timesliceSysctl = "/proc/sys/kernel/sched_rr_timeslice_ms"
 
 // ShortenTimeslice sets the host's SCHED_RR time slice to 2 ms, so that the leader's daemon gets a CPU in time while
 // other daemons load their BPF programs. The returned function restores the previous value.
-func TakeTurns() (undo func() error, err error) {
-	was, err := os.ReadFile(turns)
+func ShortenTimeslice() (undo func() error, err error) {
+	previous, err := os.ReadFile(timesliceSysctl)
 	if err != nil {
 		return nil, fmt.Errorf("read the SCHED_RR time slice: %w", err)
 	}
-	if err := os.WriteFile(turns, []byte("2"), 0); err != nil {
+	if err := os.WriteFile(timesliceSysctl, []byte("2"), 0); err != nil {
 		return nil, fmt.Errorf("shorten the SCHED_RR time slice: %w", err)
 	}
 	return func() error {
-		if err := os.WriteFile(turns, was, 0); err != nil {
+		if err := os.WriteFile(timesliceSysctl, previous, 0); err != nil {
 			return fmt.Errorf("restore the SCHED_RR time slice: %w", err)
 		}
 		return nil

@@ -17,13 +17,13 @@ import (
 // reply must go to the router's MAC address and to the leader's IP address.
 func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 	if os.Geteuid() != 0 {
-		missing(t, "root is required to create network namespaces")
+		skipOrFail(t, "root is required to create network namespaces")
 	}
 	for name, ipv6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
 			c, err := Build(Options{Lab: fmt.Sprintf("r%d", os.Getpid()), Groups: 2, PerGroup: 2, IPv6: ipv6, Daemon: "none"})
 			if err != nil {
-				missing(t, err.Error())
+				skipOrFail(t, err.Error())
 			}
 			t.Cleanup(func() {
 				if err := c.Down(); err != nil {

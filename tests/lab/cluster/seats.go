@@ -13,20 +13,20 @@ import (
 // WaitForSeats waits until the assignment of top-level seats is stable, so that no further epoch will be committed to
 // change it. In that state all seats belong to running nodes, they are spread evenly over the groups, and every running
 // founder has one.
-func (c *Cluster) Seated(ctx context.Context) error {
-	var last map[int]seated
+func (c *Cluster) WaitForSeats(ctx context.Context) error {
+	var last map[int]groupSeats
 	for {
 		groups := c.seats(ctx)
-		if c.spread(groups) {
+		if c.seatsStable(groups) {
 			return nil
 		}
 		if ctx.Err() != nil {
 			var names []string
-			awaits := false
+			pending := false
 			for _, in := range last {
-				names, awaits = append(names, in.names...), awaits || in.awaits
+				names, pending = append(names, in.names...), pending || in.pending
 			}
-			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t", control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), awaits)
+			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t", control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), pending)
 		}
 		last = groups
 		pause(ctx)
@@ -34,11 +34,11 @@ func (c *Cluster) Seated(ctx context.Context) error {
 }
 
 // seatsStable reports whether no node is about to gain or lose a seat.
-func (c *Cluster) spread(groups map[int]seated) bool {
+func (c *Cluster) seatsStable(groups map[int]groupSeats) bool {
 	up, all, fewest, most := 0, 0, control.SeatsWanted, 0
 	for segment, in := range groups {
 		founder := c.founderOf(segment)
-		if in.awaits || slices.Contains(in.up, founder) && !slices.Contains(in.names, founder) {
+		if in.pending || slices.Contains(in.up, founder) && !slices.Contains(in.names, founder) {
 			return false
 		}
 		up, all, most = up+len(in.up), all+len(in.names), max(most, len(in.names))
@@ -58,16 +58,16 @@ func (c *Cluster) founderOf(segment int) string {
 }
 
 // groupSeats describes the top-level voters of one group.
-type seated struct {
-	up     []string // up lists the nodes whose daemons answer.
-	names  []string // names lists the nodes that have a seat.
-	awaits bool     // pending is set if a node that has or has requested a seat is still waiting for something.
+type groupSeats struct {
+	up      []string // up lists the nodes whose daemons answer.
+	names   []string // names lists the nodes that have a seat.
+	pending bool     // pending is set if a node that has or has requested a seat is still waiting for something.
 }
 
 // seats returns the top-level voters of each group.
-func (c *Cluster) seats(ctx context.Context) map[int]seated {
+func (c *Cluster) seats(ctx context.Context) map[int]groupSeats {
 	var mu sync.Mutex
-	seats := map[int]seated{}
+	seats := map[int]groupSeats{}
 	_ = c.each(c.Names(), func(n *Node) error {
 		d, err := n.Client().Status(ctx)
 		if err != nil {
@@ -81,7 +81,7 @@ func (c *Cluster) seats(ctx context.Context) map[int]seated {
 			if p.Seat && p.Role != "absent" {
 				in.names = append(in.names, n.Name)
 			}
-			in.awaits = in.awaits || p.Seat && p.Awaiting != ""
+			in.pending = in.pending || p.Seat && p.Awaiting != ""
 		}
 		seats[n.Segment] = in
 		return nil

@@ -17,7 +17,7 @@ import (
 	"rollcall/view/hostlist"
 )
 
-const machinesBridge = "machines"
+const vmBridge = "machines"
 
 // Images returns the world-readable directory of boot images for the cluster's VMs.
 func (c *Cluster) Images() string { return imagesDir(c.options.Lab) }
@@ -33,10 +33,10 @@ func (n *Node) vmdFile() string { return filepath.Join(n.Dir, "vmd.pid") }
 func (n *Node) VMDLog() string { return filepath.Join(n.Dir, "vmd.log") }
 
 // vmRail returns the number of the rail that carries VM traffic. It follows the rails that the daemons use.
-func (o *Options) machinesRail() int { return max(o.Rails, 1) }
+func (o *Options) vmRail() int { return max(o.Rails, 1) }
 
 // virtualSection returns the [virtual] section of the node's configuration.
-func (n *Node) virtual(o *Options) string {
+func (n *Node) virtualSection(o *Options) string {
 	disks := ""
 	if o.Disks {
 		disks = fmt.Sprintf("disks     = %q\n", filepath.Join(labDir(n.Lab), "disks"))
@@ -50,20 +50,20 @@ cpus      = 8
 memory    = "2G"
 images    = %q
 dir       = %q
-%s`, hostlist.Fold(o.Machines), machinesBridge, imagesDir(n.Lab), n.Machines(), disks)
+%s`, hostlist.Fold(o.Machines), vmBridge, imagesDir(n.Lab), n.Machines(), disks)
 }
 
 // StartVMD starts rollcall-vmd on the named nodes.
 func (c *Cluster) StartVMD(names ...string) error {
 	return c.each(names, func(n *Node) error {
-		if err := c.network.Inside(n.Name, func() error { return addMachinesBridge(n, c.options.machinesRail()) }); err != nil {
+		if err := c.network.Inside(n.Name, func() error { return addVMBridge(n, c.options.vmRail()) }); err != nil {
 			return err
 		}
 		// VMs run as other users, which must be able to traverse the directory.
 		if err := os.Chmod(n.Dir, 0o711); err != nil {
 			return fmt.Errorf("make the node's directory accessible to VMs: %w", err)
 		}
-		d, err := c.launch(n, filepath.Join(filepath.Dir(n.build), "rollcall-vmd"), n.VMDLog())
+		d, err := c.launch(n, filepath.Join(filepath.Dir(n.binary), "rollcall-vmd"), n.VMDLog())
 		if err != nil {
 			return err
 		}
@@ -77,9 +77,9 @@ func (c *Cluster) StartVMD(names ...string) error {
 }
 
 // StopVMD stops rollcall-vmd on the named nodes. Their VMs keep running.
-func (c *Cluster) EndVMD(names ...string) error {
+func (c *Cluster) StopVMD(names ...string) error {
 	return c.each(names, func(n *Node) error {
-		p, err := recorded(n.vmdFile())
+		p, err := readPIDFile(n.vmdFile())
 		if err != nil {
 			return err
 		}
@@ -91,20 +91,20 @@ func (c *Cluster) EndVMD(names ...string) error {
 		if err := h.signal(syscall.SIGTERM); err != nil {
 			return err
 		}
-		return h.wait(patience)
+		return h.wait(exitTimeout)
 	})
 }
 
 // addVMBridge creates the bridge that connects the node's VMs to those of other nodes, unless it exists. The caller
 // must be in the node's namespace.
-func addMachinesBridge(n *Node, rail int) error {
+func addVMBridge(n *Node, rail int) error {
 	on := n.OnRail(rail)
 	port, err := netlink.LinkByName(on.Interface())
 	if err != nil {
 		return fmt.Errorf("find %s: %w", on.Interface(), err)
 	}
 	snooping := false // Multicast snooping would stop forwarding to VMs that are silent.
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: machinesBridge}, MulticastSnooping: &snooping}
+	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: vmBridge}, MulticastSnooping: &snooping}
 	if err := netlink.LinkAdd(bridge); errors.Is(err, unix.EEXIST) {
 		return nil
 	} else if err != nil {
@@ -118,20 +118,20 @@ func addMachinesBridge(n *Node, rail int) error {
 }
 
 // envMarker returns the environment entry that every process started on the node has, and that its children inherit.
-func (n *Node) mark() string { return "ROLLCALL_LAB_NODE=" + n.Lab + "/" + n.Name }
+func (n *Node) envMarker() string { return "ROLLCALL_LAB_NODE=" + n.Lab + "/" + n.Name }
 
 // killAll kills every process on the node. This includes VMs, which outlive the rollcall-vmd that started them.
-func (n *Node) endAll() error {
+func (n *Node) killAll() error {
 	for {
-		holds, err := n.marked()
-		if err != nil || len(holds) == 0 {
+		handles, err := n.markedProcesses()
+		if err != nil || len(handles) == 0 {
 			return err
 		}
-		for _, h := range holds {
+		for _, h := range handles {
 			err = errors.Join(err, h.signal(syscall.SIGKILL))
 		}
-		for _, h := range holds {
-			err = errors.Join(err, h.wait(patience))
+		for _, h := range handles {
+			err = errors.Join(err, h.wait(exitTimeout))
 			h.close()
 		}
 		if err != nil {
@@ -141,7 +141,7 @@ func (n *Node) endAll() error {
 }
 
 // markedProcesses returns handles for the processes whose environment contains the node's marker.
-func (n *Node) marked() (holds []handle, err error) {
+func (n *Node) markedProcesses() (handles []handle, err error) {
 	all, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
@@ -156,12 +156,12 @@ func (n *Node) marked() (holds []handle, err error) {
 			continue
 		}
 		environment, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "environ"))
-		if err != nil || !bytes.Contains(append([]byte{0}, environment...), []byte("\x00"+n.mark()+"\x00")) {
+		if err != nil || !bytes.Contains(append([]byte{0}, environment...), []byte("\x00"+n.envMarker()+"\x00")) {
 			continue
 		}
 		if h, err := p.open(); err == nil {
-			holds = append(holds, h)
+			handles = append(handles, h)
 		}
 	}
-	return holds, nil
+	return handles, nil
 }

@@ -15,10 +15,10 @@ import (
 )
 
 // retryInterval is the time between attempts to reach a daemon. There is no event for a daemon starting to listen.
-const retry = 20 * time.Millisecond
+const retryInterval = 20 * time.Millisecond
 
 // NodeState is what a node's daemon has reported. View is nil while the daemon is unreachable.
-type Sight struct {
+type NodeState struct {
 	View   *publish.Document
 	Events []publish.EventDocument // Events holds all events since the watch started, across daemon restarts.
 	Err    error                   // Err is the reason why the daemon is unreachable.
@@ -26,25 +26,25 @@ type Sight struct {
 
 // Watch follows the view stream and the event stream of each node.
 type Watch struct {
-	nodes   map[string]*Node
-	placing bool // hasVMs is set if nodes host VMs. A placement can then cause a new epoch at any time.
+	nodes  map[string]*Node
+	hasVMs bool // hasVMs is set if nodes host VMs. A placement can then cause a new epoch at any time.
 
 	stopViews, stopEvents func()
 
 	mu      sync.Mutex
-	sights  map[string]*Sight
+	states  map[string]*NodeState
 	changed chan struct{} // changed is closed at the next change.
 }
 
 // Watch starts following the named nodes. The caller must call Stop.
 func (c *Cluster) Watch(names ...string) (*Watch, error) {
-	w := &Watch{placing: len(c.options.Machines) > 0, nodes: map[string]*Node{}, sights: map[string]*Sight{}, changed: make(chan struct{})}
+	w := &Watch{hasVMs: len(c.options.Machines) > 0, nodes: map[string]*Node{}, states: map[string]*NodeState{}, changed: make(chan struct{})}
 	for _, name := range names {
 		n, err := c.Node(name)
 		if err != nil {
 			return nil, err
 		}
-		w.nodes[name], w.sights[name] = n, &Sight{}
+		w.nodes[name], w.states[name] = n, &NodeState{}
 	}
 	w.stopViews, w.stopEvents = w.follow(w.views), w.follow(w.events)
 	return w, nil
@@ -74,7 +74,7 @@ func (w *Watch) Stop() {
 func (w *Watch) EventsOnly() (resume func()) {
 	w.stopViews()
 	for name := range w.nodes {
-		w.note(name, func(s *Sight) { s.View, s.Err = nil, nil })
+		w.update(name, func(s *NodeState) { s.View, s.Err = nil, nil })
 	}
 	return func() { w.stopViews = w.follow(w.views) }
 }
@@ -82,7 +82,7 @@ func (w *Watch) EventsOnly() (resume func()) {
 func (w *Watch) views(ctx context.Context, n *Node) {
 	for ctx.Err() == nil {
 		for d, err := range n.Client().Watch(ctx) {
-			w.note(n.Name, func(s *Sight) { s.View, s.Err = d, err })
+			w.update(n.Name, func(s *NodeState) { s.View, s.Err = d, err })
 		}
 		pause(ctx)
 	}
@@ -91,19 +91,19 @@ func (w *Watch) views(ctx context.Context, n *Node) {
 // events follows a node's event stream. It identifies an event by its number and time, because a restarted daemon
 // reuses numbers.
 func (w *Watch) events(ctx context.Context, n *Node) {
-	type told struct {
+	type committed struct {
 		number uint64
 		at     uint64
 	}
-	known := map[told]bool{}
+	known := map[committed]bool{}
 	for ctx.Err() == nil {
 		for e, err := range n.Client().Follow(ctx, 0) {
 			if err != nil {
 				break
 			}
-			if is := (told{e.Number, e.AtNS}); !known[is] {
+			if is := (committed{e.Number, e.AtNS}); !known[is] {
 				known[is] = true
-				w.note(n.Name, func(s *Sight) { s.Events = append(s.Events, *e) })
+				w.update(n.Name, func(s *NodeState) { s.Events = append(s.Events, *e) })
 			}
 		}
 		pause(ctx)
@@ -113,34 +113,34 @@ func (w *Watch) events(ctx context.Context, n *Node) {
 func pause(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(retry):
+	case <-time.After(retryInterval):
 	}
 }
 
-func (w *Watch) note(name string, change func(*Sight)) {
+func (w *Watch) update(name string, change func(*NodeState)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	change(w.sights[name])
+	change(w.states[name])
 	close(w.changed)
 	w.changed = make(chan struct{})
 }
 
 // State returns what the node has reported so far.
-func (w *Watch) Sight(name string) Sight {
+func (w *Watch) State(name string) NodeState {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.sights[name]
+	s := w.states[name]
 	if s == nil {
-		return Sight{Err: fmt.Errorf("node %s is not being watched", name)}
+		return NodeState{Err: fmt.Errorf("node %s is not being watched", name)}
 	}
-	return Sight{View: s.View, Events: slices.Clip(s.Events), Err: s.Err}
+	return NodeState{View: s.View, Events: slices.Clip(s.Events), Err: s.Err}
 }
 
 // Until waits until ok returns true for each of the named nodes. It fails if ctx is done or if the daemon of one of
 // these nodes exits. The error includes what, which describes the condition, and the state of the nodes.
-func (w *Watch) Until(ctx context.Context, what string, names []string, ok func(name string, s Sight) bool) error {
-	return w.UntilAll(ctx, what, names, func(sights map[string]Sight) bool {
-		for name, s := range sights {
+func (w *Watch) Until(ctx context.Context, what string, names []string, ok func(name string, s NodeState) bool) error {
+	return w.UntilAll(ctx, what, names, func(states map[string]NodeState) bool {
+		for name, s := range states {
 			if !ok(name, s) {
 				return false
 			}
@@ -150,32 +150,32 @@ func (w *Watch) Until(ctx context.Context, what string, names []string, ok func(
 }
 
 // UntilAll is like Until, but evaluates one condition over all the named nodes.
-func (w *Watch) UntilAll(ctx context.Context, what string, names []string, ok func(map[string]Sight) bool) error {
+func (w *Watch) UntilAll(ctx context.Context, what string, names []string, ok func(map[string]NodeState) bool) error {
 	for {
 		w.mu.Lock()
 		changed := w.changed
 		w.mu.Unlock()
-		sights := make(map[string]Sight, len(names))
+		states := make(map[string]NodeState, len(names))
 		for _, name := range names {
-			sights[name] = w.Sight(name)
+			states[name] = w.State(name)
 		}
-		if ok(sights) {
+		if ok(states) {
 			return nil
 		}
-		if ended := w.ended(sights); ended != nil {
+		if ended := w.exitedDaemon(states); ended != nil {
 			return fmt.Errorf("wait until %s: %w", what, ended)
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s: %w\n%s", what, context.Cause(ctx), w.tell(names, sights))
+			return fmt.Errorf("wait until %s: %w\n%s", what, context.Cause(ctx), w.describe(names, states))
 		}
 	}
 }
 
 // exitedDaemon returns an error if one of the unreachable daemons has exited.
-func (w *Watch) ended(sights map[string]Sight) error {
-	for name, s := range sights {
+func (w *Watch) exitedDaemon(states map[string]NodeState) error {
+	for name, s := range states {
 		n := w.nodes[name]
 		if s.Err == nil || n == nil {
 			continue
@@ -188,10 +188,10 @@ func (w *Watch) ended(sights map[string]Sight) error {
 }
 
 // describe formats the last state of each node.
-func (w *Watch) tell(names []string, sights map[string]Sight) string {
+func (w *Watch) describe(names []string, states map[string]NodeState) string {
 	var b strings.Builder
 	for _, name := range names {
-		s := sights[name]
+		s := states[name]
 		switch d := s.View; {
 		case d == nil && s.Err != nil:
 			fmt.Fprintf(&b, "  %s: %v; its log ends with:\n%s\n", name, s.Err, w.nodes[name].LogTail(3))
@@ -218,10 +218,10 @@ func Members(d *publish.Document) []string {
 }
 
 // Agree reports whether all nodes have the same valid view, with exactly the given members.
-func Agree(sights map[string]Sight, members []string) bool {
+func Agree(states map[string]NodeState, members []string) bool {
 	want := slices.Sorted(slices.Values(members))
 	var first *publish.Document
-	for _, s := range sights {
+	for _, s := range states {
 		d := s.View
 		switch {
 		case d == nil || !d.Valid || d.Epoch == 0:
@@ -245,23 +245,23 @@ func (w *Watch) Agreed(ctx context.Context, names ...string) (*publish.Document,
 }
 
 // AllAlive is like Agreed, but also waits until every node reports all members as alive.
-func (w *Watch) Settled(ctx context.Context, names ...string) (*publish.Document, error) {
+func (w *Watch) AllAlive(ctx context.Context, names ...string) (*publish.Document, error) {
 	return w.agreed(ctx, "report each other as alive", names, func(d *publish.Document) bool { return d.Counts[view.Alive] == len(names) })
 }
 
 func (w *Watch) agreed(ctx context.Context, what string, names []string, also func(*publish.Document) bool) (*publish.Document, error) {
 	var d *publish.Document
 	what = fmt.Sprintf("%d nodes %s", len(names), what)
-	err := w.UntilAll(ctx, what, names, func(sights map[string]Sight) bool {
-		if !Agree(sights, names) {
+	err := w.UntilAll(ctx, what, names, func(states map[string]NodeState) bool {
+		if !Agree(states, names) {
 			return false
 		}
-		for _, s := range sights {
+		for _, s := range states {
 			if !also(s.View) {
 				return false
 			}
 		}
-		d = sights[names[0]].View
+		d = states[names[0]].View
 		return true
 	})
 	return d, err
@@ -302,21 +302,21 @@ func (r *Removal) Since(t control.Time) time.Duration { return t.Since(r.Fault) 
 // an error if the survivors installed conflicting views.
 func (w *Watch) Removed(ctx context.Context, fault control.Time, crashed, survivors []string) (*Removal, error) {
 	var r *Removal
-	var wrong error
+	var conflict error
 	what := fmt.Sprintf("%d nodes have removed %s", len(survivors), hostlist.Fold(crashed))
-	group := slices.ContainsFunc(survivors, func(n string) bool { return w.together(n, crashed[0]) })
-	err := w.UntilAll(ctx, what, survivors, func(sights map[string]Sight) bool {
-		r, wrong = removal(fault, crashed, group, w.placing, sights)
-		return r != nil || wrong != nil
+	group := slices.ContainsFunc(survivors, func(n string) bool { return w.sameGroup(n, crashed[0]) })
+	err := w.UntilAll(ctx, what, survivors, func(states map[string]NodeState) bool {
+		r, conflict = removal(fault, crashed, group, w.hasVMs, states)
+		return r != nil || conflict != nil
 	})
 	if err == nil {
-		err = wrong
+		err = conflict
 	}
 	return r, err
 }
 
 // sameGroup reports whether two nodes are in the same group.
-func (w *Watch) together(a, b string) bool {
+func (w *Watch) sameGroup(a, b string) bool {
 	x, y := w.nodes[a], w.nodes[b]
 	return x != nil && y != nil && x.Segment == y.Segment
 }
@@ -324,10 +324,10 @@ func (w *Watch) together(a, b string) bool {
 // removal builds a Removal from the survivors' events. It returns nil, nil until every survivor has installed the epoch
 // and the root has reported the commit. If group is set, the crashed nodes' group has survivors, and its leader must
 // have reported a commit too.
-func removal(fault control.Time, crashed []string, group, placing bool, sights map[string]Sight) (*Removal, error) {
+func removal(fault control.Time, crashed []string, group, hasVMs bool, states map[string]NodeState) (*Removal, error) {
 	r := &Removal{Fault: fault}
 	var first *publish.EventDocument
-	for name, s := range sights {
+	for name, s := range states {
 		var installed *publish.EventDocument
 		for i := range s.Events {
 			e := &s.Events[i]
@@ -353,7 +353,7 @@ func removal(fault control.Time, crashed []string, group, placing bool, sights m
 		}
 		// A node can skip an epoch if the cluster has several groups or places VMs, so the survivors' epoch numbers may
 		// differ in those cases.
-		if e := installed; e.Instance != first.Instance || e.Level == 0 && !placing && e.To != first.To || e.To == first.To && e.Hash != first.Hash {
+		if e := installed; e.Instance != first.Instance || e.Level == 0 && !hasVMs && e.To != first.To || e.To == first.To && e.Hash != first.Hash {
 			return nil, fmt.Errorf("survivors disagree: %s installed %d.%d %s, %s installed %d.%d %s",
 				first.Node, first.Instance, first.To, first.Hash, e.Node, e.Instance, e.To, e.Hash)
 		}

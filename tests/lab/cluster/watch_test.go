@@ -14,7 +14,7 @@ import (
 )
 
 // fakeDaemon serves the view and the events that a test sets.
-type daemon struct {
+type fakeDaemon struct {
 	publish.Source // Source is nil, because the tests call no other method.
 	publish.Signal
 	mu     sync.Mutex
@@ -22,15 +22,15 @@ type daemon struct {
 	events []publish.EventDocument
 }
 
-func (d *daemon) View() publish.Document { d.mu.Lock(); defer d.mu.Unlock(); return d.view }
-func (d *daemon) Events(since uint64) []publish.EventDocument {
+func (d *fakeDaemon) View() publish.Document { d.mu.Lock(); defer d.mu.Unlock(); return d.view }
+func (d *fakeDaemon) Events(since uint64) []publish.EventDocument {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.events[min(since, uint64(len(d.events))):]
 }
-func (d *daemon) Changed() <-chan struct{} { return d.Signal.Changed() }
+func (d *fakeDaemon) Changed() <-chan struct{} { return d.Signal.Changed() }
 
-func (d *daemon) say(v publish.Document, events ...publish.EventDocument) {
+func (d *fakeDaemon) publish(v publish.Document, events ...publish.EventDocument) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.view = v
@@ -42,7 +42,7 @@ func (d *daemon) say(v publish.Document, events ...publish.EventDocument) {
 }
 
 // serve serves the fake daemon on the node's socket until ctx is done.
-func (d *daemon) serve(ctx context.Context, t *testing.T, n *Node) (done chan struct{}) {
+func (d *fakeDaemon) serve(ctx context.Context, t *testing.T, n *Node) (done chan struct{}) {
 	t.Helper()
 	l, err := publish.Listen(n.Socket())
 	must.Do(t, err)
@@ -54,13 +54,13 @@ func (d *daemon) serve(ctx context.Context, t *testing.T, n *Node) (done chan st
 	return done
 }
 
-func fakes(t *testing.T, names ...string) (*Cluster, map[string]*daemon) {
+func fakes(t *testing.T, names ...string) (*Cluster, map[string]*fakeDaemon) {
 	t.Helper()
-	c, all := new(Cluster), map[string]*daemon{}
+	c, all := new(Cluster), map[string]*fakeDaemon{}
 	for _, name := range names {
 		n := &Node{Dir: t.TempDir()}
 		n.Name = name
-		d := new(daemon)
+		d := new(fakeDaemon)
 		d.serve(t.Context(), t, n)
 		c.nodes, all[name] = append(c.nodes, n), d
 	}
@@ -82,17 +82,17 @@ func TestAgreedWaitsForTheLast(t *testing.T) {
 	w, err := c.Watch("a", "b", "c")
 	must.Do(t, err)
 	defer w.Stop()
-	all["a"].say(document(3, "a", "b", "c"))
-	all["b"].say(document(3, "a", "b", "c"))
-	all["c"].say(document(2, "a", "b", "c"))
-	behind := func(s map[string]Sight) bool { return s["c"].View != nil && s["c"].View.Epoch == 2 }
+	all["a"].publish(document(3, "a", "b", "c"))
+	all["b"].publish(document(3, "a", "b", "c"))
+	all["c"].publish(document(2, "a", "b", "c"))
+	behind := func(s map[string]NodeState) bool { return s["c"].View != nil && s["c"].View.Epoch == 2 }
 	must.Do(t, w.UntilAll(t.Context(), "c reports epoch 2", []string{"c"}, behind))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := w.Agreed(ctx, "a", "b", "c"); err == nil || !strings.Contains(err.Error(), "c: instance 1 epoch 2") {
 		t.Errorf("Agreed returned %v, want an error that names the lagging node", err)
 	}
-	all["c"].say(document(3, "a", "b", "c"))
+	all["c"].publish(document(3, "a", "b", "c"))
 	if d, err := w.Agreed(t.Context(), "a", "b", "c"); err != nil || d.Epoch != 3 {
 		t.Errorf("%v, %v", d, err)
 	}
@@ -105,13 +105,13 @@ func TestEventsOnly(t *testing.T) {
 	w, err := c.Watch("a")
 	must.Do(t, err)
 	defer w.Stop()
-	all["a"].say(document(1, "a"))
+	all["a"].publish(document(1, "a"))
 	_, err = w.Agreed(t.Context(), "a")
 	must.Do(t, err)
 	resume := w.EventsOnly()
-	all["a"].say(document(2, "a"), publish.EventDocument{Kind: "installed", AtNS: 1})
-	must.Do(t, w.Until(t.Context(), "the event arrives", []string{"a"}, func(_ string, s Sight) bool { return len(s.Events) == 1 }))
-	if d := w.Sight("a").View; d != nil {
+	all["a"].publish(document(2, "a"), publish.EventDocument{Kind: "installed", AtNS: 1})
+	must.Do(t, w.Until(t.Context(), "the event arrives", []string{"a"}, func(_ string, s NodeState) bool { return len(s.Events) == 1 }))
+	if d := w.State("a").View; d != nil {
 		t.Errorf("the paused watch has epoch %d", d.Epoch)
 	}
 	resume()
@@ -121,10 +121,10 @@ func TestEventsOnly(t *testing.T) {
 }
 
 func TestAgree(t *testing.T) {
-	sights := func(docs ...publish.Document) map[string]Sight {
-		m := map[string]Sight{}
+	states := func(docs ...publish.Document) map[string]NodeState {
+		m := map[string]NodeState{}
 		for i := range docs {
-			m[string(rune('a'+i))] = Sight{View: &docs[i]}
+			m[string(rune('a'+i))] = NodeState{View: &docs[i]}
 		}
 		return m
 	}
@@ -132,24 +132,24 @@ func TestAgree(t *testing.T) {
 	ended, otherHash, otherEpoch := good, good, good
 	ended.Valid, otherHash.Hash, otherEpoch.Epoch = false, "0", 4
 	for name, tc := range map[string]struct {
-		sights map[string]Sight
+		states map[string]NodeState
 		want   bool
 	}{
-		"same":          {sights(good, good), true},
-		"lease expired": {sights(good, ended), false},
-		"other hash":    {sights(good, otherHash), false},
-		"other epoch":   {sights(good, otherEpoch), false},
-		"other member":  {sights(good, document(3, "a", "c")), false},
-		"no view yet":   {map[string]Sight{"a": {View: &good}, "b": {}}, false},
+		"same":          {states(good, good), true},
+		"lease expired": {states(good, ended), false},
+		"other hash":    {states(good, otherHash), false},
+		"other epoch":   {states(good, otherEpoch), false},
+		"other member":  {states(good, document(3, "a", "c")), false},
+		"no view yet":   {map[string]NodeState{"a": {View: &good}, "b": {}}, false},
 		"nobody":        {nil, false},
 	} {
-		if got := Agree(tc.sights, []string{"b", "a"}); got != tc.want {
+		if got := Agree(tc.states, []string{"b", "a"}); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
 
-func TestRemovedTellsTheStory(t *testing.T) {
+func TestRemovedCombinesEvents(t *testing.T) {
 	c, all := fakes(t, "a", "b")
 	w, err := c.Watch("a", "b")
 	must.Do(t, err)
@@ -159,8 +159,8 @@ func TestRemovedTellsTheStory(t *testing.T) {
 	}
 	decided := installed("a", 1500, "c")
 	decided.VerdictNS, decided.CommitNS, decided.RoundsUsed = 1300, 1400, 1
-	all["a"].say(publish.Document{}, installed("a", 900, "c"), decided) // The first event precedes the fault.
-	all["b"].say(publish.Document{}, installed("b", 1700, "c"))
+	all["a"].publish(publish.Document{}, installed("a", 900, "c"), decided) // The first event precedes the fault.
+	all["b"].publish(publish.Document{}, installed("b", 1700, "c"))
 	r, err := w.Removed(t.Context(), 1000, []string{"c"}, []string{"a", "b"})
 	must.Do(t, err)
 	if r.First() != (Install{"a", 1500}) || r.Last() != (Install{"b", 1700}) || r.Since(r.Last().At) != 700 || r.Record.RoundsUsed != 1 {
@@ -169,8 +169,8 @@ func TestRemovedTellsTheStory(t *testing.T) {
 
 	other := installed("b", 2700, "d")
 	other.Hash = "g"
-	all["a"].say(publish.Document{}, installed("a", 2600, "d"))
-	all["b"].say(publish.Document{}, other)
+	all["a"].publish(publish.Document{}, installed("a", 2600, "d"))
+	all["b"].publish(publish.Document{}, other)
 	if _, err := w.Removed(t.Context(), 2000, []string{"d"}, []string{"a", "b"}); err == nil || !strings.Contains(err.Error(), "disagree") {
 		t.Errorf("Removed returned %v for two different views of one epoch", err)
 	}
@@ -186,22 +186,22 @@ func TestWatchOutlivesADaemon(t *testing.T) {
 	event := publish.EventDocument{Kind: "founded", AtNS: 1}
 	for life := uint64(1); life <= 3; life++ {
 		ctx, end := context.WithCancel(t.Context())
-		d := new(daemon)
+		d := new(fakeDaemon)
 		event.AtNS = life
-		d.say(document(life, "a"), event)
+		d.publish(document(life, "a"), event)
 		done := d.serve(ctx, t, n)
-		err := w.Until(t.Context(), "the daemon is reachable", []string{"a"}, func(_ string, s Sight) bool {
+		err := w.Until(t.Context(), "the daemon is reachable", []string{"a"}, func(_ string, s NodeState) bool {
 			return s.View != nil && s.View.Epoch == life && len(s.Events) == int(life)
 		})
 		must.Do(t, err)
 		end()
 		<-done
-		err = w.Until(t.Context(), "the daemon is unreachable", []string{"a"}, func(_ string, s Sight) bool { return s.View == nil && s.Err != nil })
+		err = w.Until(t.Context(), "the daemon is unreachable", []string{"a"}, func(_ string, s NodeState) bool { return s.View == nil && s.Err != nil })
 		must.Do(t, err)
 	}
 }
 
-func TestEndedDaemonEndsTheWait(t *testing.T) {
+func TestWaitFailsIfDaemonExits(t *testing.T) {
 	n := &Node{Dir: t.TempDir()}
 	n.Name = "a"
 	must.Do(t, writeJSON(filepath.Join(n.Dir, "pid"), process{PID: 1 << 30, Start: 1}))

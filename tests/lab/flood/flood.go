@@ -50,9 +50,9 @@ func (r *Result) Refused() (n uint64) {
 
 const (
 	// captureTime, plus ten rounds, is how long to capture frames to forge or replay.
-	listen = 200 * time.Millisecond
-	most   = 512 // packetsMax limits the number of distinct packets.
-	burst  = 64  // burst is the number of packets to send between checks of the clock.
+	captureTime = 200 * time.Millisecond
+	packetsMax  = 512 // packetsMax limits the number of distinct packets.
+	burst       = 64  // burst is the number of packets to send between checks of the clock.
 )
 
 // Send floods node to from the namespace of node from for the given time.
@@ -103,7 +103,7 @@ func Send(ctx context.Context, c *cluster.Cluster, kind, from, to string, during
 func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte, err error) {
 	switch kind {
 	case "garbage":
-		for range most {
+		for range packetsMax {
 			b := make([]byte, 1+rand.IntN(2*dataplane.FrameLen))
 			if rand.IntN(2) == 0 {
 				b = make([]byte, dataplane.FrameLen)
@@ -128,7 +128,7 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 			crand.Read(keys.Slots[number][:])
 		}
 	}
-	seen, err := c.Sample(ctx, most, listen+10*c.Options().Interval)
+	seen, err := c.Sample(ctx, packetsMax, captureTime+10*c.Options().Interval)
 	if err != nil {
 		return nil, err
 	}

@@ -17,26 +17,26 @@ import (
 )
 
 // waitTimeout limits each wait for the real daemons and for the simulator process.
-const patience = 90 * time.Second
+const waitTimeout = 90 * time.Second
 
 // lab is a cluster of three groups of three real nodes, whose configuration also lists the simulated nodes. The first
 // node of each real group is a founder.
 type lab struct {
 	*cluster.Cluster
-	options  Options
-	played   int
-	founders []string
-	watch    *cluster.Watch
+	options   Options
+	simulated int
+	founders  []string
+	watch     *cluster.Watch
 
-	crowd    *exec.Cmd // simulator is nil until the simulated nodes have been started.
-	errors   bytes.Buffer
-	requests *json.Encoder
-	replies  *json.Decoder
+	simulator *exec.Cmd // simulator is nil until the simulated nodes have been started.
+	errors    bytes.Buffer
+	requests  *json.Encoder
+	replies   *json.Decoder
 }
 
 // build creates the lab without starting any process.
-func build(o Options, played int) (*lab, error) {
-	if err := checkCount(played); err != nil {
+func build(o Options, simulated int) (*lab, error) {
+	if err := checkCount(simulated); err != nil {
 		return nil, err
 	}
 	c, err := cluster.Build(cluster.Options{
@@ -45,11 +45,11 @@ func build(o Options, played int) (*lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &lab{Cluster: c, options: o, played: played}
+	l := &lab{Cluster: c, options: o, simulated: simulated}
 	for _, group := range c.Groups() {
 		l.founders = append(l.founders, group[0])
 	}
-	if err = l.addPlayedGroups(); err == nil {
+	if err = l.addSimulatedGroups(); err == nil {
 		l.watch, err = c.Watch(c.Names()...)
 	}
 	if err != nil {
@@ -59,11 +59,11 @@ func build(o Options, played int) (*lab, error) {
 }
 
 // addSimulatedGroups appends the simulated nodes to the configuration of each real node.
-func (l *lab) addPlayedGroups() error {
+func (l *lab) addSimulatedGroups() error {
 	var groups []byte
-	for g := range groupsOf(l.played) {
-		first, last := g*control.Slots, min((g+1)*control.Slots, l.played)-1
-		groups = fmt.Appendf(groups, "\n[[group]]\nid = %d\nnodes = \"p[%s-%s]\"\n", len(l.founders)+g, playedName(first)[1:], playedName(last)[1:])
+	for g := range groupsOf(l.simulated) {
+		first, last := g*control.Slots, min((g+1)*control.Slots, l.simulated)-1
+		groups = fmt.Appendf(groups, "\n[[group]]\nid = %d\nnodes = \"p[%s-%s]\"\n", len(l.founders)+g, simulatedName(first)[1:], simulatedName(last)[1:])
 	}
 	for _, n := range l.Nodes() {
 		text, err := os.ReadFile(n.Config())
@@ -79,47 +79,47 @@ func (l *lab) addPlayedGroups() error {
 
 // startSimulator starts the simulator process and waits until all its nodes have booted. The process is killed when ctx
 // is done.
-func (l *lab) startCrowd(ctx context.Context, unreachable bool) error {
-	c := exec.CommandContext(ctx, l.options.Program, PlayCommand)
+func (l *lab) startSimulator(ctx context.Context, unreachable bool) error {
+	c := exec.CommandContext(ctx, l.options.Program, SimulateCommand)
 	c.Stderr, c.SysProcAttr = &l.errors, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, inErr := c.StdinPipe()
 	out, outErr := c.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {
 		return fmt.Errorf("connect to the simulator: %w", err)
 	}
-	if err := l.Network().StartCrowd(c); err != nil {
+	if err := l.Network().StartSimulator(c); err != nil {
 		return fmt.Errorf("start the simulator: %w", err)
 	}
-	l.crowd, l.requests, l.replies = c, json.NewEncoder(in), json.NewDecoder(out)
-	_, err := l.askCrowd(Crowd{Config: l.Nodes()[0].Config(), Nodes: l.played, Direct: l.options.Direct, Unreachable: unreachable})
+	l.simulator, l.requests, l.replies = c, json.NewEncoder(in), json.NewDecoder(out)
+	_, err := l.askSimulator(SimulatorConfig{Config: l.Nodes()[0].Config(), Nodes: l.simulated, Direct: l.options.Direct, Unreachable: unreachable})
 	return err
 }
 
 // askSimulator sends a request to the simulator process and returns its reply.
-func (l *lab) askCrowd(request any) (t Traffic, err error) {
-	process := l.crowd.Process
-	defer time.AfterFunc(patience+time.Duration(l.played)*bootEvery, func() { process.Kill() }).Stop()
+func (l *lab) askSimulator(request any) (t Traffic, err error) {
+	process := l.simulator.Process
+	defer time.AfterFunc(waitTimeout+time.Duration(l.simulated)*bootEvery, func() { process.Kill() }).Stop()
 	if err = l.requests.Encode(request); err == nil {
 		err = l.replies.Decode(&t)
 	}
 	if err != nil {
-		l.stopCrowd()
+		l.stopSimulator()
 		return t, fmt.Errorf("the simulator does not answer: %w: %s", err, strings.TrimSpace(l.errors.String()))
 	}
 	return t, nil
 }
 
-func (l *lab) stopCrowd() {
-	if l.crowd != nil {
-		l.crowd.Process.Kill()
-		l.crowd.Wait()
-		l.crowd = nil
+func (l *lab) stopSimulator() {
+	if l.simulator != nil {
+		l.simulator.Process.Kill()
+		l.simulator.Wait()
+		l.simulator = nil
 	}
 }
 
 // agree waits until the named nodes show the same valid view, of which they are the only members.
 func (l *lab) agree(ctx context.Context, names []string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 	defer cancel()
 	_, err := l.watch.Agreed(ctx, names...)
 	return err
@@ -127,7 +127,7 @@ func (l *lab) agree(ctx context.Context, names []string) error {
 
 // down kills all processes and removes the lab.
 func (l *lab) down() error {
-	l.stopCrowd()
+	l.stopSimulator()
 	l.watch.Stop()
 	return l.Down()
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // SimulateCommand is the subcommand of Options.Program that calls Simulate.
-const PlayCommand = "load-nodes"
+const SimulateCommand = "load-nodes"
 
 // rejoins is the number of measurements that Rejoin takes.
 const rejoins = 3
@@ -45,7 +45,7 @@ type Result struct {
 // start of the last founder until all three are in one view.
 func ColdStart(ctx context.Context, o Options, waiting int) (*Result, error) {
 	return run(ctx, o, waiting, func(l *lab) ([]time.Duration, error) {
-		if err := l.startCrowd(ctx, false); err != nil {
+		if err := l.startSimulator(ctx, false); err != nil {
 			return nil, err
 		}
 		var began time.Time
@@ -74,7 +74,7 @@ func Rejoin(ctx context.Context, o Options, unreachable int) (*Result, error) {
 		if err := l.agree(ctx, l.Names()); err != nil {
 			return nil, err
 		}
-		if err := l.startCrowd(ctx, true); err != nil {
+		if err := l.startSimulator(ctx, true); err != nil {
 			return nil, err
 		}
 		for i := range rejoins {
@@ -92,7 +92,7 @@ func Rejoin(ctx context.Context, o Options, unreachable int) (*Result, error) {
 
 // reboot takes a node out gracefully, boots it again, and returns how long it needed to rejoin.
 func (l *lab) reboot(ctx context.Context, name string) (time.Duration, error) {
-	leaving, cancel := context.WithTimeout(ctx, patience)
+	leaving, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	if err := l.Leave(leaving, name); err != nil {
 		return 0, err
@@ -117,8 +117,8 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 // run builds a lab, runs a scenario in it, collects the counters and removes the lab.
-func run(ctx context.Context, o Options, played int, scenario func(*lab) ([]time.Duration, error)) (r *Result, err error) {
-	l, err := build(o, played)
+func run(ctx context.Context, o Options, simulated int, scenario func(*lab) ([]time.Duration, error)) (r *Result, err error) {
+	l, err := build(o, simulated)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func run(ctx context.Context, o Options, played int, scenario func(*lab) ([]time
 	if r.Took, err = scenario(l); err != nil {
 		return nil, err
 	}
-	if r.Traffic, err = l.askCrowd(nil); err != nil {
+	if r.Traffic, err = l.askSimulator(nil); err != nil {
 		return nil, err
 	}
 	for _, name := range l.founders {
@@ -140,7 +140,7 @@ func run(ctx context.Context, o Options, played int, scenario func(*lab) ([]time
 
 // measure includes one founder's counters in the result.
 func (l *lab) measure(ctx context.Context, name string, r *Result) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	n, err := l.Node(name)
 	if err != nil {

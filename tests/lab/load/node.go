@@ -22,9 +22,9 @@ import (
 
 // simulatedNode is a control.Host with its own RPC sender, server, address and certificate. It has no data plane, so it
 // ignores offers of a slot and keeps asking to join.
-type player struct {
-	crowd  *crowd
-	sender *testbridge.RPCSender
+type simulatedNode struct {
+	simulator *simulator
+	sender    *testbridge.RPCSender
 
 	mu        sync.Mutex
 	host      *control.Host
@@ -34,8 +34,8 @@ type player struct {
 }
 
 // open creates the node and opens its port until ctx ends. The node sends nothing before it boots.
-func (p *player) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
-	c := p.crowd
+func (p *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
+	c := p.simulator
 	identity, err := testbridge.NewRPCIdentity(c.ring, cfg.Cluster, cfg.Self.Name)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (p *player) open(ctx context.Context, cfg control.HostConfig, at netip.Addr
 }
 
 // bootAt schedules the node's first step.
-func (p *player) bootAt(at control.Time) {
+func (p *simulatedNode) bootAt(at control.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.booted = at
@@ -73,10 +73,10 @@ func (p *player) bootAt(at control.Time) {
 }
 
 // serve opens the node's port until ctx ends.
-func (p *player) serve(ctx context.Context, server *testbridge.RPCServer, at netip.AddrPort) error {
+func (p *simulatedNode) serve(ctx context.Context, server *testbridge.RPCServer, at netip.AddrPort) error {
 	l, err := testbridge.ListenRPC(at.String())
 	if err == nil {
-		go func() { p.crowd.fail(server.Serve(ctx, l)) }()
+		go func() { p.simulator.fail(server.Serve(ctx, l)) }()
 	}
 	return err
 }
@@ -99,11 +99,11 @@ func dropConnections(ctx context.Context, at netip.AddrPort) error {
 }
 
 // take processes a message from a real daemon.
-func (p *player) take(m control.Message, processed func()) error {
+func (p *simulatedNode) take(m control.Message, processed func()) error {
 	defer processed()
 	p.sender.ReceivedFrom(&m.From)
 	if m.Kind == control.MessageAnswer {
-		p.crowd.answers.Add(1)
+		p.simulator.answers.Add(1)
 	}
 	if m.Kind == control.MessageAnswer || m.Kind == control.MessageJoin {
 		p.step(&m)
@@ -112,7 +112,7 @@ func (p *player) take(m control.Message, processed func()) error {
 }
 
 // step runs the daemon's logic once, with a message or for a deadline, and sends the resulting messages.
-func (p *player) step(m *control.Message) {
+func (p *simulatedNode) step(m *control.Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := dataplane.Now()
@@ -128,12 +128,12 @@ func (p *player) step(m *control.Message) {
 
 // send sends a message. Messages between simulated nodes stay in memory, because they cost the founders of a real
 // cluster nothing, whereas here their TLS handshakes would saturate the host.
-func (p *player) send(e control.Envelope) {
-	switch other := p.crowd.players[e.To]; {
+func (p *simulatedNode) send(e control.Envelope) {
+	switch other := p.simulator.nodes[e.To]; {
 	case other == nil:
-		p.crowd.requests.Add(1)
+		p.simulator.requests.Add(1)
 		p.sender.Send(e)
-	case !p.crowd.Unreachable:
+	case !p.simulator.Unreachable:
 		go other.step(&e.Message)
 	}
 }

@@ -22,17 +22,17 @@ import (
 // Limits for the simulated nodes.
 const (
 	// SimulatedMax is the largest number of simulated nodes.
-	PlayedMax = 60_000
+	SimulatedMax = 60_000
 
 	// simulatorLifetime is the time after which the simulator process exits by itself.
-	crowdLife = 10 * time.Minute
-	bootEvery = time.Millisecond // bootEvery is the time between the boots of two simulated nodes.
+	simulatorLifetime = 10 * time.Minute
+	bootEvery         = time.Millisecond // bootEvery is the time between the boots of two simulated nodes.
 	// spareFiles is the number of descriptors for connections, besides one listener per node.
-	filesBeyond = 4096
+	spareFiles = 4096
 )
 
 // SimulatorConfig describes the simulated nodes.
-type Crowd struct {
+type SimulatorConfig struct {
 	// Config is the path of a real node's configuration, whose last groups list the simulated nodes.
 	Config      string `json:"config"`
 	Nodes       int    `json:"nodes"`       // Nodes is the number of simulated nodes.
@@ -50,33 +50,33 @@ type Traffic struct {
 }
 
 // simulator is the state of the process that simulates the nodes.
-type crowd struct {
-	Crowd
+type simulator struct {
+	SimulatorConfig
 	cfg  *testbridge.Config
 	ring testbridge.KeyRing
 	keys *dataplane.Keys
 	// nodes is keyed by RPC address and by "name:port". It does not change after the first boot.
-	players map[string]*player
-	fail    context.CancelCauseFunc
+	nodes map[string]*simulatedNode
+	fail  context.CancelCauseFunc
 
 	requests, answers atomic.Uint64
 }
 
-func playedName(i int) string { return fmt.Sprintf("p%05d", i+1) }
+func simulatedName(i int) string { return fmt.Sprintf("p%05d", i+1) }
 
-func playedAddress(i int) netip.AddrPort {
-	a := netlab.CrowdPrefix.Addr().As4()
+func simulatedAddress(i int) netip.AddrPort {
+	a := netlab.SimulatedPrefix.Addr().As4()
 	a[2], a[3] = byte(1+i/control.Slots), byte(i)
 	return netip.AddrPortFrom(netip.AddrFrom4(a), dataplane.DefaultPort)
 }
 
 // Simulate is the main function of the simulator process. It reads a SimulatorConfig as JSON and boots the nodes. Then
 // it writes their Traffic as JSON, and again for each further JSON value that it reads, until the input ends.
-func Play(ctx context.Context, in io.Reader, out io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, crowdLife)
+func Simulate(ctx context.Context, in io.Reader, out io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, simulatorLifetime)
 	defer cancel()
-	c, requests := &crowd{}, json.NewDecoder(in)
-	if err := requests.Decode(&c.Crowd); err != nil {
+	c, requests := &simulator{}, json.NewDecoder(in)
+	if err := requests.Decode(&c.SimulatorConfig); err != nil {
 		return fmt.Errorf("read the simulator's configuration: %w; use rollcall-lab load", err)
 	}
 	ctx, c.fail = context.WithCancelCause(ctx)
@@ -105,7 +105,7 @@ func Play(ctx context.Context, in io.Reader, out io.Writer) error {
 }
 
 // prepare reads the configuration and allocates the nodes.
-func (c *crowd) prepare() (err error) {
+func (c *simulator) prepare() (err error) {
 	if err := checkCount(c.Nodes); err != nil {
 		return err
 	}
@@ -115,11 +115,11 @@ func (c *crowd) prepare() (err error) {
 	if c.ring, err = testbridge.LoadKey(c.cfg.KeyFile); err != nil {
 		return err
 	}
-	c.players = map[string]*player{}
+	c.nodes = map[string]*simulatedNode{}
 	for i := range c.Nodes {
-		p := &player{crowd: c}
-		c.players[playedAddress(i).String()] = p
-		c.players[net.JoinHostPort(playedName(i), strconv.Itoa(dataplane.DefaultPort))] = p
+		p := &simulatedNode{simulator: c}
+		c.nodes[simulatedAddress(i).String()] = p
+		c.nodes[net.JoinHostPort(simulatedName(i), strconv.Itoa(dataplane.DefaultPort))] = p
 	}
 	c.keys, err = c.ring.Frames()
 	return err
@@ -127,28 +127,28 @@ func (c *crowd) prepare() (err error) {
 
 // checkCount returns an error if this process cannot simulate the given number of nodes.
 func checkCount(nodes int) error {
-	if nodes < 1 || nodes > PlayedMax {
-		return fmt.Errorf("cannot simulate %d nodes: the number must be from 1 to %d", nodes, PlayedMax)
+	if nodes < 1 || nodes > SimulatedMax {
+		return fmt.Errorf("cannot simulate %d nodes: the number must be from 1 to %d", nodes, SimulatedMax)
 	}
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return fmt.Errorf("read the limit on open files: %w", err)
 	}
-	if need := uint64(nodes + filesBeyond); files.Max < need {
+	if need := uint64(nodes + spareFiles); files.Max < need {
 		return fmt.Errorf("cannot simulate %d nodes with a limit of %d open files; raise the limit with: ulimit -n %d", nodes, files.Max, need)
 	}
 	return nil
 }
 
 // open creates all nodes. It runs before the first one boots, because the running nodes would slow it down.
-func (c *crowd) open(ctx context.Context) error {
+func (c *simulator) open(ctx context.Context) error {
 	shared := c.sharedConfig()
 	groups := c.cfg.Groups[len(c.cfg.Groups)-groupsOf(c.Nodes):]
 	for i := range c.Nodes {
-		cfg, at, group := shared, playedAddress(i), &groups[i/control.Slots]
+		cfg, at, group := shared, simulatedAddress(i), &groups[i/control.Slots]
 		cfg.Group, cfg.Allowed = group.ID, group.Nodes
-		cfg.Self = control.Peer{Name: playedName(i), RPC: at.String(), Rails: []control.Endpoint{{UDP: at}}}
-		if err := c.players[at.String()].open(ctx, cfg, at); err != nil {
+		cfg.Self = control.Peer{Name: simulatedName(i), RPC: at.String(), Rails: []control.Endpoint{{UDP: at}}}
+		if err := c.nodes[at.String()].open(ctx, cfg, at); err != nil {
 			return err
 		}
 	}
@@ -156,10 +156,10 @@ func (c *crowd) open(ctx context.Context) error {
 }
 
 // boot starts the nodes one after the other, and returns when the last has started.
-func (c *crowd) boot(ctx context.Context) {
+func (c *simulator) boot(ctx context.Context) {
 	first := dataplane.Now()
 	for i := range c.Nodes {
-		c.players[playedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
+		c.nodes[simulatedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
 	}
 	pause(ctx, time.Duration(c.Nodes)*bootEvery)
 }
@@ -167,7 +167,7 @@ func (c *crowd) boot(ctx context.Context) {
 func groupsOf(nodes int) int { return (nodes + control.Slots - 1) / control.Slots }
 
 // sharedConfig returns the settings that joining depends on and that are equal for all simulated nodes.
-func (c *crowd) sharedConfig() control.HostConfig {
+func (c *simulator) sharedConfig() control.HostConfig {
 	cfg := c.cfg
 	h := control.HostConfig{Top: 1, Config: control.Config{
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Founders: cfg.Founders, Contacts: cfg.Contacts,

@@ -50,30 +50,30 @@ type Link struct {
 }
 
 // TotalLoss is the loss rate that drops every frame.
-const Whole = 1000
+const TotalLoss = 1000
 
 // String lists the link's faults as "rollcall-lab status" shows them, also in its JSON output.
 func (l Link) String() string {
-	var wrong []string
+	var faults []string
 	if l.Gate != Open {
-		wrong = append(wrong, l.Gate.String())
+		faults = append(faults, l.Gate.String())
 	}
 	if l.Side != 0 {
-		wrong = append(wrong, fmt.Sprintf("side %d", l.Side))
+		faults = append(faults, fmt.Sprintf("side %d", l.Side))
 	}
 	if l.LossTo != 0 {
-		wrong = append(wrong, fmt.Sprintf("loses %g%% to it", float64(l.LossTo)/10))
+		faults = append(faults, fmt.Sprintf("loses %g%% to it", float64(l.LossTo)/10))
 	}
 	if l.LossFrom != 0 {
-		wrong = append(wrong, fmt.Sprintf("loses %g%% from it", float64(l.LossFrom)/10))
+		faults = append(faults, fmt.Sprintf("loses %g%% from it", float64(l.LossFrom)/10))
 	}
 	if l.Flip != 0 {
-		wrong = append(wrong, fmt.Sprintf("flips every %v", time.Duration(l.Flip)))
+		faults = append(faults, fmt.Sprintf("flips every %v", time.Duration(l.Flip)))
 	}
-	if len(wrong) == 0 {
+	if len(faults) == 0 {
 		return Open.String()
 	}
-	return strings.Join(wrong, ", ")
+	return strings.Join(faults, ", ")
 }
 
 // gates holds the BPF map and programs that implement the gates of all ports.
@@ -230,7 +230,7 @@ func faults(closed Gate, loss int16) asm.Instructions {
 		asm.LoadMem(asm.R7, asm.R8, loss, asm.Word).WithSymbol("steady"),
 		asm.JEq.Imm(asm.R7, 0, "lossless"),
 		asm.FnGetPrandomU32.Call(),
-		asm.Mod.Imm(asm.R0, Whole),
+		asm.Mod.Imm(asm.R0, TotalLoss),
 		asm.JLT.Reg(asm.R0, asm.R7, "drop"),
 
 		asm.Mov.Imm(asm.R0, 0).WithSymbol("lossless"),

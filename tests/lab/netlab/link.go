@@ -35,7 +35,7 @@ func (n *Node) portName() string {
 
 // addBridges creates the bridges. The caller must be in their namespace.
 func (n *Network) addBridges() error {
-	if err := errors.Join(withoutIPv6("all", "default"), withoutBridgeFilter()); err != nil {
+	if err := errors.Join(disableIPv6("all", "default"), disableBridgeFilter()); err != nil {
 		return err
 	}
 	for i := range n.config.segments() {
@@ -77,7 +77,7 @@ func (n *Network) Plug(name string) error {
 	}
 	return makeNamespace(node.Namespace, func() error {
 		if !node.IPv6.IsValid() {
-			if err := withoutIPv6("all", "default"); err != nil {
+			if err := disableIPv6("all", "default"); err != nil {
 				return err
 			}
 		}
@@ -127,7 +127,7 @@ func (n *Network) addLink(l linkEnds) error {
 		if err := netlink.LinkAdd(port); err != nil {
 			return fmt.Errorf("add port: %w", err)
 		}
-		if err := tagInFrame(l.name); err != nil {
+		if err := disableVLANOffload(l.name); err != nil {
 			return err
 		}
 		if err := n.gates.attach(port); err != nil {
@@ -143,14 +143,14 @@ func (n *Network) addLink(l linkEnds) error {
 // configure assigns addresses and routes to the node's interface. The caller must be in the node's namespace.
 func (n *Node) configure() error {
 	bits := [2]int{16, 64}
-	if n.segment.of > 1 {
+	if n.segment.total > 1 {
 		bits[0] = 24
 	}
 	addrs := []netip.Prefix{netip.PrefixFrom(n.IPv4, bits[0])}
 	if n.IPv6.IsValid() {
 		addrs = append(addrs, netip.PrefixFrom(n.IPv6, bits[1]))
 	}
-	if err := bringUp(n.Interface(), addrs); err != nil || n.segment.of == 1 {
+	if err := bringUp(n.Interface(), addrs); err != nil || n.segment.total == 1 {
 		return err
 	}
 	return n.addRoutes()
@@ -201,7 +201,7 @@ func (n *Network) Unplug(name string) error {
 }
 
 // disableIPv6 disables IPv6 on interfaces in the caller's namespace, so that they send no unsolicited packets.
-func withoutIPv6(interfaces ...string) error {
+func disableIPv6(interfaces ...string) error {
 	for _, i := range interfaces {
 		path := filepath.Join("/proc/sys/net/ipv6/conf", i, "disable_ipv6")
 		if err := os.WriteFile(path, []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -213,7 +213,7 @@ func withoutIPv6(interfaces ...string) error {
 
 // disableBridgeFilter stops the bridges in the caller's namespace from passing frames to netfilter, which they do if
 // br_netfilter is loaded. The namespace has no rules, so that would only waste CPU time.
-func withoutBridgeFilter() error {
+func disableBridgeFilter() error {
 	for _, family := range []string{"arp", "ip", "ip6"} {
 		path := "/proc/sys/net/bridge/bridge-nf-call-" + family + "tables"
 		if err := os.WriteFile(path, []byte("0"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -232,7 +232,7 @@ const (
 
 // disableVLANOffload makes a port insert VLAN tags into the frame, as they appear on a cable. By default veth carries
 // them as metadata, which XDP programs cannot see. The caller must be in the port's namespace.
-func tagInFrame(port string) error {
+func disableVLANOffload(port string) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("open socket: %w", err)

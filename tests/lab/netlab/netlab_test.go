@@ -25,7 +25,7 @@ import (
 )
 
 // waitTimeout limits how long a test waits for an expected event.
-const patience = 10 * time.Second
+const waitTimeout = 10 * time.Second
 
 const testEtherType = 0x88b6
 
@@ -42,11 +42,11 @@ func build(t *testing.T, nodes int, ipv6 bool) *Network {
 func buildFrom(t *testing.T, c Config) *Network {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		missing(t, "root is required to create network namespaces")
+		skipOrFail(t, "root is required to create network namespaces")
 	}
 	n, err := Create(c)
 	if err != nil {
-		missing(t, err.Error())
+		skipOrFail(t, err.Error())
 	}
 	t.Cleanup(func() {
 		n.Close()
@@ -64,7 +64,7 @@ func buildFrom(t *testing.T, c Config) *Network {
 	return n
 }
 
-func missing(t *testing.T, why string) {
+func skipOrFail(t *testing.T, why string) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
 		t.Fatal(why)
@@ -168,7 +168,7 @@ func bounce(t *testing.T, n *Network, name string) {
 // comes up.
 func exchange(t *testing.T, w *wire, to net.HardwareAddr, number uint32) bool {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
 		w.send(t, to, number)
 		for {
 			got, ok := w.next(t, 100*time.Millisecond)
@@ -199,7 +199,7 @@ func TestNativeXDPAnswersAcrossTheBridge(t *testing.T) {
 func (w *wire) passed(t *testing.T, to *wire, number *uint32) (passed bool) {
 	t.Helper()
 	tried := *number
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
 		*number++
 		w.send(t, to.node.MAC, *number)
 		for {
@@ -217,7 +217,7 @@ func (w *wire) passed(t *testing.T, to *wire, number *uint32) (passed bool) {
 	return false
 }
 
-func TestBridgesDoWithoutThePacketFilter(t *testing.T) {
+func TestBridgesBypassNetfilter(t *testing.T) {
 	const setting = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	ofHost, err := os.ReadFile(setting)
 	if err != nil {
@@ -277,7 +277,7 @@ func TestGatesCloseOneWay(t *testing.T) {
 	}
 }
 
-func TestSidesKeepApart(t *testing.T) {
+func TestSplitIsolatesSides(t *testing.T) {
 	n := build(t, 4, false)
 	var wires []*wire
 	for _, name := range n.Names() {
@@ -320,7 +320,7 @@ func TestSidesKeepApart(t *testing.T) {
 	}
 }
 
-func TestPluggedAgainTheLinkIsNew(t *testing.T) {
+func TestPlugCreatesNewLink(t *testing.T) {
 	n := build(t, 2, true)
 	w := open(t, n, "n01")
 	node, _ := n.Node("n02")
@@ -351,7 +351,7 @@ func TestPluggedAgainTheLinkIsNew(t *testing.T) {
 	}
 }
 
-func TestProcessesTalkTCP(t *testing.T) {
+func TestTCPBetweenNodes(t *testing.T) {
 	n := build(t, 2, true)
 	server, _ := n.Node("n02")
 	for _, ip := range []net.IP{server.IPv4.AsSlice(), server.IPv6.AsSlice()} {
@@ -379,7 +379,7 @@ func TestProcessesTalkTCP(t *testing.T) {
 			t.Fatalf("dial %s: %v", address, err)
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(patience))
+		c.SetDeadline(time.Now().Add(waitTimeout))
 		sent := bytes.Repeat([]byte("rollcall"), 1<<14)
 		go c.Write(sent)
 		got := make([]byte, len(sent))
@@ -437,7 +437,7 @@ func TestCaptureSeesEachFrameOnce(t *testing.T) {
 	a.send(t, b.node.MAC, 99)
 	select {
 	case <-done:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the last frame was not captured")
 	}
 	lost, err := stop()
@@ -488,7 +488,7 @@ func TestIPNetnsFindsTheNamespaces(t *testing.T) {
 	}
 	n := build(t, 2, false)
 	node, _ := n.Node("n01")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, ip, "netns", "exec", node.Namespace, ip, "-br", "address", "show", Interface).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), node.IPv4.String()+"/16") {
@@ -498,17 +498,17 @@ func TestIPNetnsFindsTheNamespaces(t *testing.T) {
 
 // TestRemoveAfterIPNetnsAdd checks that a namespace can still be removed if the lab was the first to use /run/netns and
 // ip-netns(8) used it afterwards.
-func TestIPNetnsComesLater(t *testing.T) {
+func TestRemoveAfterIPNetnsAdd(t *testing.T) {
 	ip, err := exec.LookPath("ip")
 	if err != nil {
 		t.Skip("the ip command is not installed (Debian package iproute2)")
 	}
 	if os.Geteuid() != 0 {
-		missing(t, "root is required to create network namespaces")
+		skipOrFail(t, "root is required to create network namespaces")
 	}
 	const within = "ROLLCALL_TEST_OWN_RUN"
 	if os.Getenv(within) == "" { // Run in a new mount namespace, in which /run can be as empty as after a boot.
-		c := exec.Command("/proc/self/exe", "-test.run=^TestIPNetnsComesLater$")
+		c := exec.Command("/proc/self/exe", "-test.run=^TestRemoveAfterIPNetnsAdd$")
 		c.Env = append(os.Environ(), within+"=1")
 		c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 		if out, err := c.CombinedOutput(); err != nil {
@@ -560,12 +560,12 @@ func TestLossEachWay(t *testing.T) {
 			number++
 			from.send(t, to.node.MAC, number)
 		}
-		must.Do(t, n.Mend("n02"))
+		must.Do(t, n.Heal("n02"))
 		number++
 		from.send(t, to.node.MAC, number)
 		count := 0
 		for {
-			got, ok := to.next(t, patience)
+			got, ok := to.next(t, waitTimeout)
 			switch {
 			case !ok:
 				t.Fatalf("%s cannot reach %s through the healed link", from.node.Name, to.node.Name)
@@ -586,10 +586,10 @@ func TestLossEachWay(t *testing.T) {
 		allPassed, somePassed bool // Whether all or some frames from the node arrive.
 	}{
 		{0, 0, true, true, true, true},
-		{Whole, 0, false, false, true, true},
-		{0, Whole, true, true, false, false},
-		{Whole / 2, 0, false, true, true, true},
-		{0, Whole / 2, true, true, false, true},
+		{TotalLoss, 0, false, false, true, true},
+		{0, TotalLoss, true, true, false, false},
+		{TotalLoss / 2, 0, false, true, true, true},
+		{0, TotalLoss / 2, true, true, false, true},
 	} {
 		must.Do(t, n.Change(func(l *Link) { l.LossTo, l.LossFrom = tc.to, tc.from }, "n02"))
 		if got := received(a, b); (got == many) != tc.allHeard || (got > 0) != tc.someHeard {
@@ -605,7 +605,7 @@ func TestLossEachWay(t *testing.T) {
 func exchangeBoth(t *testing.T, a, b *wire) bool {
 	t.Helper()
 	reaches := func(from, to *wire) bool {
-		for end := time.Now().Add(patience); time.Now().Before(end); {
+		for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
 			from.send(t, to.node.MAC, 0)
 			if _, ok := to.next(t, 100*time.Millisecond); ok {
 				return true
@@ -637,11 +637,11 @@ func TestFlippingLink(t *testing.T) {
 		a.send(t, b.node.MAC, uint32(i+1))
 		time.Sleep(period / 8)
 	}
-	must.Do(t, n.Mend("n02"))
+	must.Do(t, n.Heal("n02"))
 	a.send(t, b.node.MAC, sent+1)
 	closed, opened := 0, 0
 	for {
-		number, ok := b.next(t, patience)
+		number, ok := b.next(t, waitTimeout)
 		if !ok {
 			t.Fatal("no frame passed the healed link")
 		}
@@ -662,14 +662,14 @@ func TestFlippingLink(t *testing.T) {
 	}
 }
 
-func TestLinkSaysWhatIsWrong(t *testing.T) {
+func TestLinkStringListsFaults(t *testing.T) {
 	for _, tc := range []struct {
 		link Link
 		want string
 	}{
 		{Link{}, "open"},
 		{Link{Gate: ClosedOut, Side: 2}, "closed out, side 2"},
-		{Link{LossTo: 55, LossFrom: Whole}, "loses 5.5% to it, loses 100% from it"},
+		{Link{LossTo: 55, LossFrom: TotalLoss}, "loses 5.5% to it, loses 100% from it"},
 		{Link{Flip: uint64(time.Second)}, "flips every 1s"},
 	} {
 		if got := tc.link.String(); got != tc.want {

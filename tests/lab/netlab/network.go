@@ -95,7 +95,7 @@ func (c *Config) node(i int) Node {
 	}
 	s, place := c.segmentOf(i)
 	node.Segment, node.segment = s.number, s
-	if s.of > 1 {
+	if s.total > 1 {
 		four, six := s.address(place)
 		node.IPv4, node.IPv6 = four.Addr(), six.Addr()
 	}
@@ -178,7 +178,7 @@ func Remove(lab string) error {
 
 // List returns the names of the networks that have pins on this host. That includes incomplete networks, because Create
 // creates the pins first and Remove deletes them last.
-func Remains() ([]string, error) {
+func List() ([]string, error) {
 	entries, err := os.ReadDir(bpffs)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("list networks: %w", err)
@@ -211,15 +211,15 @@ func (n *Network) Node(name string) (Node, error) {
 // Each calls f for every named node, several at a time, and joins the errors.
 func (n *Network) Each(names []string, f func(node string) error) error {
 	errs := make([]error, len(names))
-	room := make(chan struct{}, 16)
+	semaphore := make(chan struct{}, 16)
 	var wg sync.WaitGroup
 	for i, name := range names {
-		room <- struct{}{}
+		semaphore <- struct{}{}
 		wg.Go(func() {
 			if err := f(name); err != nil {
 				errs[i] = fmt.Errorf("node %s: %w", name, err)
 			}
-			<-room
+			<-semaphore
 		})
 	}
 	wg.Wait()
@@ -243,7 +243,7 @@ func (n *Network) Split(side uint8, names ...string) error {
 }
 
 // Heal simultaneously removes all faults from the links of the named nodes.
-func (n *Network) Mend(names ...string) error {
+func (n *Network) Heal(names ...string) error {
 	return n.Change(func(l *Link) { *l = Link{} }, names...)
 }
 
@@ -308,7 +308,7 @@ func (n Node) OnRail(rail int) Node {
 	if rail == 0 {
 		return n
 	}
-	n.rail, n.segment = rail, segment{of: 1}
+	n.rail, n.segment = rail, segment{total: 1}
 	hi, lo, net77 := byte(n.Number>>8), byte(n.Number), 77+byte(rail)
 	n.IPv4 = netip.AddrFrom4([4]byte{10, net77, hi, lo})
 	if n.IPv6.IsValid() {

@@ -17,7 +17,7 @@ const routerName = "router"
 func (n *Network) addRouter() error {
 	return makeNamespace(Namespace(n.config.Lab, routerName), func() error {
 		if !n.config.IPv6 {
-			if err := withoutIPv6("all", "default"); err != nil {
+			if err := disableIPv6("all", "default"); err != nil {
 				return err
 			}
 		}
@@ -101,7 +101,7 @@ const (
 // segment is one bridge with its nodes and, in a network with several segments, its link to the router.
 type segment struct {
 	number int // number starts at 0.
-	of     int // total is the number of segments in the network.
+	total  int // total is the number of segments in the network.
 }
 
 // segments returns the number of segments.
@@ -137,7 +137,7 @@ func (s segment) uplink() int { return firstPort + MaxNodes + MaxSegments + s.nu
 const maxIndex = firstPort + MaxNodes + 2*MaxSegments + (MaxRails-1)*railIndexes
 
 func (s segment) bridgeName() string {
-	if s.of == 1 {
+	if s.total == 1 {
 		return bridgeName
 	}
 	return bridgeName + strconv.Itoa(s.number)

@@ -68,7 +68,7 @@ func ping(t *testing.T, c *net.UDPConn, to netip.AddrPort, number byte, within t
 // reaches pings until it gets an answer. Datagrams can be lost while a port comes up.
 func reaches(t *testing.T, c *net.UDPConn, to netip.AddrPort) bool {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
 		if ping(t, c, to, 1, 100*time.Millisecond) {
 			return true
 		}

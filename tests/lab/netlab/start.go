@@ -34,7 +34,7 @@ func (n *Network) Start(name string, c *exec.Cmd) error { return n.start(name, c
 
 // StartBooted is like Start, but gives the command the node's own boot ID and hosts file.
 func (n *Network) StartBooted(name string, boot Boot, c *exec.Cmd) error {
-	return n.start(name, func() error { return boot.during(c.Start) })
+	return n.start(name, func() error { return boot.run(c.Start) })
 }
 
 func (n *Network) start(name string, f func() error) error {
@@ -69,7 +69,7 @@ const kvm = "/dev/kvm"
 // run calls f in a new mount namespace in which the node's files replace the host's. The calling thread must be locked,
 // and afterwards no longer shares its working directory with other threads. Later unmounts on the host propagate to the
 // processes that f starts.
-func (b Boot) during(f func() error) error {
+func (b Boot) run(f func() error) error {
 	home, err := os.Open(ownMounts)
 	if err != nil {
 		return fmt.Errorf("open own mount namespace: %w", err)

@@ -59,7 +59,7 @@ func Run(c *cluster.Cluster, program string) (*Peers, error) {
 	}
 	p := &Peers{cluster: c, program: words[0], args: words[1:], agents: map[string]*agent{}, changed: make(chan struct{})}
 	if err := p.Start(c.Names()...); err != nil {
-		p.End(syscall.SIGKILL, c.Names()...)
+		p.Terminate(syscall.SIGKILL, c.Names()...)
 		return nil, err
 	}
 	return p, nil
@@ -71,7 +71,7 @@ func (p *Peers) Start(names ...string) error {
 		return nil
 	}
 	var contacts []string
-	for _, n := range p.cluster.Nodes()[:contacted] { // The first nodes are rarely crashed.
+	for _, n := range p.cluster.Nodes()[:contactCount] { // The first nodes are rarely crashed.
 		contacts = append(contacts, n.IPv4.String())
 	}
 	var errs []error
@@ -160,11 +160,11 @@ func (p *Peers) PIDs() []int {
 
 // Converged waits until every agent lists every node, and reports whether that happened before the timeout. A timeout
 // is not an error, because the other service is not under test.
-func (p *Peers) Settled(ctx context.Context) bool {
+func (p *Peers) Converged(ctx context.Context) bool {
 	if p == nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	return p.until(ctx, func() bool {
 		for _, a := range p.agents {
@@ -177,10 +177,10 @@ func (p *Peers) Settled(ctx context.Context) bool {
 }
 
 // contactCount is the number of nodes that agents use to join. These are the first nodes of the lab.
-const contacted = 3
+const contactCount = 3
 
 // waitTimeout limits each wait for the agents.
-const patience = 10 * time.Second
+const waitTimeout = 10 * time.Second
 
 // Signal sends a signal to the agents of the named nodes.
 func (p *Peers) Signal(s syscall.Signal, names ...string) {
@@ -198,7 +198,7 @@ func (p *Peers) Signal(s syscall.Signal, names ...string) {
 }
 
 // Terminate sends a signal to the agents of the named nodes and waits for them to exit.
-func (p *Peers) End(s syscall.Signal, names ...string) {
+func (p *Peers) Terminate(s syscall.Signal, names ...string) {
 	if p == nil {
 		return
 	}
@@ -215,7 +215,7 @@ func (p *Peers) End(s syscall.Signal, names ...string) {
 }
 
 // CheckRunning returns an error if an agent has exited unexpectedly.
-func (p *Peers) Missing() error {
+func (p *Peers) CheckRunning() error {
 	if p == nil {
 		return nil
 	}
@@ -240,11 +240,11 @@ func (p *Peers) Removals(after control.Time) []Removal {
 
 // WaitForRemoval waits until another agent has removed the victim, and returns the time of the removal. It returns 0 on
 // timeout.
-func (p *Peers) Found(ctx context.Context, victim string, fault control.Time) (at control.Time) {
+func (p *Peers) WaitForRemoval(ctx context.Context, victim string, fault control.Time) (at control.Time) {
 	if p == nil {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	p.until(ctx, func() bool {
 		for _, r := range p.removed {

@@ -8,21 +8,21 @@ import (
 )
 
 // TestNilPeersDoNothing checks that the methods of a nil *Peers are no-ops.
-func TestNoPeers(t *testing.T) {
+func TestNilPeersDoNothing(t *testing.T) {
 	p, err := Run(nil, "")
 	if p != nil || err != nil {
 		t.Fatal(p, err)
 	}
 	p.Signal(0, "n01")
-	p.End(0, "n01")
-	p.Settled(t.Context())
-	if p.Start("n01") != nil || p.Found(t.Context(), "n01", 0) != 0 || p.Missing() != nil {
+	p.Terminate(0, "n01")
+	p.Converged(t.Context())
+	if p.Start("n01") != nil || p.WaitForRemoval(t.Context(), "n01", 0) != 0 || p.CheckRunning() != nil {
 		t.Error("a method of a nil *Peers returned a nonzero result")
 	}
 }
 
 // TestProgramResolvesRelativePath checks that the path becomes absolute, and that a missing program is rejected.
-func TestPeerProgram(t *testing.T) {
+func TestProgramResolvesRelativePath(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	if err := os.WriteFile("agent", nil, 0o755); err != nil {

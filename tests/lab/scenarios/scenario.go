@@ -23,10 +23,10 @@ type Step struct {
 }
 
 // Scenario is a sequence of steps. An example of its text form is "off n[01,05]; 300ms; on n05".
-type Story []Step
+type Scenario []Step
 
 // Parse parses the text form of a scenario.
-func Parse(text string) (s Story, err error) {
+func Parse(text string) (s Scenario, err error) {
 	for step := range strings.SplitSeq(text, ";") {
 		verb, list, acts := strings.Cut(strings.TrimSpace(step), " ")
 		if !acts {
@@ -50,7 +50,7 @@ func Parse(text string) (s Story, err error) {
 }
 
 // String returns the text form that Parse accepts.
-func (s Story) String() string {
+func (s Scenario) String() string {
 	var steps []string
 	for _, step := range s {
 		if step.Verb == "" {
@@ -63,7 +63,7 @@ func (s Story) String() string {
 }
 
 // Away returns the nodes that lose power or leave at some point, and those that have not returned at the end.
-func (s Story) Away() (ever, still []string) {
+func (s Scenario) Away() (ever, still []string) {
 	for _, step := range s {
 		switch step.Verb {
 		case "off", "leave":
@@ -78,12 +78,12 @@ func (s Story) Away() (ever, still []string) {
 
 // Random returns a scenario in which a random set of nodes lose power or leave, and all of them return. Each node's
 // times are chosen independently, so some coincide.
-func Random(r *rand.Rand, hosts []string) (s Story) {
+func Random(r *rand.Rand, hosts []string) (s Scenario) {
 	const (
 		slot  = 250 * time.Millisecond
 		slots = 12 // Nodes go down within 3 s, and stay down for up to 3 s.
 	)
-	var moments [2*slots + 1]Story
+	var moments [2*slots + 1]Scenario
 	at := func(moment int, verb, name string) {
 		for i := range moments[moment] {
 			if step := &moments[moment][i]; step.Verb == verb {

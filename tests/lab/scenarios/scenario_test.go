@@ -9,7 +9,7 @@ import (
 	"rollcall/view/hostlist"
 )
 
-func TestStory(t *testing.T) {
+func TestParse(t *testing.T) {
 	const text = "off n[01,05]; 300ms; on n01; leave n[02-04]; join n03"
 	s, err := Parse(text)
 	if err != nil || s.String() != text {

@@ -22,13 +22,13 @@ func TestWorstStallOfASpan(t *testing.T) {
 
 // TestWatchLeavesNoGaps checks the recording of a thread that wakes up on time, then early because of a signal, and
 // then late. The delay must count whether the thread was asleep or awake.
-func TestNoTimeGoesUnseen(t *testing.T) {
+func TestWatchLeavesNoGaps(t *testing.T) {
 	const ms = control.Time(time.Millisecond)
 	s := new(Recorder)
-	wakings := []control.Time{1 * ms, 3 * ms / 2, 9 * ms, 10 * ms}
+	wakeups := []control.Time{1 * ms, 3 * ms / 2, 9 * ms, 10 * ms}
 	s.watch(0, func(control.Time) (woke control.Time) {
-		woke, wakings = wakings[0], wakings[1:]
-		s.end.Store(len(wakings) == 0)
+		woke, wakeups = wakeups[0], wakeups[1:]
+		s.end.Store(len(wakeups) == 0)
 		return woke
 	})
 	if want := []Lateness{{1 * ms, 0}, {2 * ms, 7 * time.Millisecond}, {10 * ms, 0}}; !slices.Equal(s.late, want) {

@@ -15,12 +15,12 @@ import (
 
 // crash records a deliberate crash of a node.
 type crash struct {
-	victim string
-	fault  control.Time
-	back   control.Time // rebooted is the time of the next boot, or 0 before that.
-	found  control.Time // removed is the time at which the removal was committed, or 0 if it never was.
+	victim   string
+	fault    control.Time
+	rebooted control.Time // rebooted is the time of the next boot, or 0 before that.
+	removed  control.Time // removed is the time at which the removal was committed, or 0 if it never was.
 
-	foundByPeers control.Time // removedByPeers is the time of the first removal by the other service, or 0.
+	removedByPeers control.Time // removedByPeers is the time of the first removal by the other service, or 0.
 }
 
 // removal is a view change that removed a node.
@@ -38,7 +38,7 @@ func (r *removal) since() control.Time {
 }
 
 // findings summarizes the events of one scenario.
-type account struct {
+type findings struct {
 	live     []removal               // live lists the removals of nodes that were alive and reachable.
 	excused  []removal               // excused lists the removals of nodes that the fault made unreachable.
 	elected  []publish.EventDocument // elected lists the elections in chronological order.
@@ -48,7 +48,7 @@ type account struct {
 }
 
 // viewID identifies a view of a group or of the cluster.
-type number struct {
+type viewID struct {
 	instance uint32
 	level    uint8
 	group    uint16
@@ -57,8 +57,8 @@ type number struct {
 	generation string // generation is set for a group's view, because numbering restarts in each generation.
 }
 
-func numberOf(e *publish.EventDocument) number {
-	n := number{instance: e.Instance, level: e.Level, group: e.Group, epoch: e.To}
+func viewIDOf(e *publish.EventDocument) viewID {
+	n := viewID{instance: e.Instance, level: e.Level, group: e.Group, epoch: e.To}
 	if !e.Top {
 		n.generation, _, _ = strings.Cut(e.Ballot, ".")
 	}
@@ -67,16 +67,16 @@ func numberOf(e *publish.EventDocument) number {
 
 // audit classifies the events since the given time. Each crash explains one removal. Any other removal counts as that
 // of a live node unless excused returns true for it.
-func audit(events map[string][]publish.EventDocument, from control.Time, crashes []crash, excused func(*removal) bool) account {
-	var a account
-	hashes := map[number]map[string][]string{}
-	removals := map[number]map[string]publish.EventDocument{}
+func audit(events map[string][]publish.EventDocument, from control.Time, crashes []crash, excused func(*removal) bool) findings {
+	var a findings
+	hashes := map[viewID]map[string][]string{}
+	removals := map[viewID]map[string]publish.EventDocument{}
 	// inGroups maps each node to the group leaders' events that removed it.
 	inGroups := map[string][]publish.EventDocument{}
 	epochs := epochsOf(events)
 	for _, node := range slices.Sorted(maps.Keys(events)) {
 		for _, e := range events[node] {
-			n := numberOf(&e)
+			n := viewIDOf(&e)
 			// Look for conflicting views in all events, including earlier ones.
 			if e.Kind == "installed" && e.Hash != "" {
 				if hashes[n] == nil {
@@ -184,7 +184,7 @@ func withEvidence(e publish.EventDocument, inGroup []publish.EventDocument) publ
 }
 
 // electedWithin counts the elections in a time range.
-func (a *account) electedWithin(from, to control.Time) (n int) {
+func (a *findings) electedWithin(from, to control.Time) (n int) {
 	for i := range a.elected {
 		if at := control.Time(a.elected[i].AtNS); !at.Before(from) && at.Before(to) {
 			n++
@@ -197,25 +197,25 @@ func (a *account) electedWithin(from, to control.Time) (n int) {
 // incarnation is removed when the new one contacts the leader, so the removal may come shortly after the reboot.
 func (c *crash) explains(r *removal) bool {
 	const reboot = 5 * time.Second
-	return c.victim == r.node && c.fault.Before(r.at()) && (c.back == 0 || r.since().Before(c.back.Add(reboot)))
+	return c.victim == r.node && c.fault.Before(r.at()) && (c.rebooted == 0 || r.since().Before(c.rebooted.Add(reboot)))
 }
 
 // intervals returns the time from the crash to the commit of the removal, in heartbeat intervals.
 func (c *crash) intervals(interval time.Duration) float64 {
-	return float64(c.found.Since(c.fault)) / float64(interval)
+	return float64(c.removed.Since(c.fault)) / float64(interval)
 }
 
 // auditPeers returns the live, reachable nodes that the other service removed. It ignores removals by agents that the
 // fault affects.
-func auditPeers(removals []peers.Removal, crashes []crash, touched, excused func(node string) bool) []string {
+func auditPeers(removals []peers.Removal, crashes []crash, affected, excused func(node string) bool) []string {
 	var live []string
 	for _, r := range removals {
 		crashed := slices.ContainsFunc(crashes, func(c crash) bool {
-			const rumour = 2 * time.Second // This allows gossip to spread the news of the node's return.
+			const gossipDelay = 2 * time.Second // This allows gossip to spread the news of the node's return.
 			mine := c.victim == r.Node || c.victim == r.By
-			return mine && c.fault.Before(r.At) && (c.back == 0 || r.At.Before(c.back.Add(rumour)))
+			return mine && c.fault.Before(r.At) && (c.rebooted == 0 || r.At.Before(c.rebooted.Add(gossipDelay)))
 		})
-		if !crashed && !excused(r.Node) && !touched(r.By) && !slices.Contains(live, r.Node) {
+		if !crashed && !excused(r.Node) && !affected(r.By) && !slices.Contains(live, r.Node) {
 			live = append(live, r.Node)
 		}
 	}

@@ -40,7 +40,7 @@ func TestAudit(t *testing.T) {
 		"n01": {before, elected, crashed, alive, cut},
 		"n02": {follower(crashed), follower(alive), elected, follower(cut)},
 		"n05": {late},
-	}, second, []crash{{victim: "n08", fault: second + 1e6, back: second + 100e6}}, func(r *removal) bool { return r.node == "n04" })
+	}, second, []crash{{victim: "n08", fault: second + 1e6, rebooted: second + 100e6}}, func(r *removal) bool { return r.node == "n04" })
 	if len(a.live) != 1 || a.live[0].node != "n03" || a.live[0].VerdictNS == 0 || len(a.excused) != 1 || a.excused[0].node != "n04" {
 		t.Errorf("live %+v, excused %+v", a.live, a.excused)
 	}
@@ -76,7 +76,7 @@ func TestAuditOfGroups(t *testing.T) {
 
 // TestCrashExplains checks that a crash only explains removals between the fault and shortly after the reboot.
 func TestCrashExplains(t *testing.T) {
-	c := crash{victim: "n08", fault: second, back: second.Add(time.Second)}
+	c := crash{victim: "n08", fault: second, rebooted: second.Add(time.Second)}
 	for _, tc := range []struct {
 		node string
 		at   control.Time
@@ -100,7 +100,7 @@ func TestCrashExplains(t *testing.T) {
 func TestAuditAfterReturn(t *testing.T) {
 	gone, again := installed(second+60e6, 1, 2, "bb", "n08"), installed(second+900e6, 3, 4, "dd", "n08")
 	a := audit(map[string][]publish.EventDocument{"n01": {gone, again}}, second,
-		[]crash{{victim: "n08", fault: second + 1e6, back: second + 100e6}}, func(*removal) bool { return false })
+		[]crash{{victim: "n08", fault: second + 1e6, rebooted: second + 100e6}}, func(*removal) bool { return false })
 	if len(a.live) != 1 || a.live[0].To != 4 {
 		t.Errorf("live %+v", a.live)
 	}
@@ -118,83 +118,83 @@ func TestAuditSeesSplits(t *testing.T) {
 }
 
 // checkedResult returns the result of a scenario in which n08 crashed, and both n08 and the live node n03 were removed.
-func judged(o cluster.Options, late ...stalls.Lateness) *result {
+func checkedResult(o cluster.Options, late ...stalls.Lateness) *result {
 	r := &result{options: o, began: second, stalls: stalls.Recorded(late...)}
-	r.crashes = []crash{{victim: "n08", fault: second, found: second.Add(9 * o.Interval)}}
+	r.crashes = []crash{{victim: "n08", fault: second, removed: second.Add(9 * o.Interval)}}
 	gone := installed(second.Add(9*o.Interval), 2, 3, "bb", "n08")
 	gone.Removed = append(gone.Removed, "n03")
 	gone.LastEvidenceNS = uint64(second.Add(4 * o.Interval))
-	r.judge(map[string][]publish.EventDocument{"n01": {gone}})
+	r.check(map[string][]publish.EventDocument{"n01": {gone}})
 	return r
 }
 
 // TestCheckAllowsForHostStalls checks when a stall of the host turns a violation into a note. A removal needs a stall
 // of at least k-1 intervals. A late removal needs a stall as long as the delay, unless the interval is short.
-func TestJudge(t *testing.T) {
+func TestCheckAllowsForHostStalls(t *testing.T) {
 	quick, slow := cluster.Options{Interval: time.Millisecond, Rounds: 5}, cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 	for name, tc := range map[string]struct {
-		got         *result
-		wrong, told int
+		got               *result
+		violations, notes int
 	}{
-		"1 ms, no stall":             {judged(quick), 1, 1},
-		"1 ms, short stall":          {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: time.Millisecond}), 1, 1},
-		"1 ms, stall of k-2 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 3 * time.Millisecond}), 1, 1},
-		"1 ms, stall of k-1 rounds":  {judged(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 4 * time.Millisecond}), 0, 2},
-		"1 ms, earlier stall":        {judged(quick, stalls.Lateness{At: second - 9e6, By: 4 * time.Millisecond}), 1, 1},
-		"10 ms, short stall":         {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 9 * time.Millisecond}), 2, 0},
-		"10 ms, stall of k-2 rounds": {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 30 * time.Millisecond}), 1, 1},
-		"10 ms, stall of k-1 rounds": {judged(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 40 * time.Millisecond}), 0, 2},
-		"10 ms, earlier stall":       {judged(slow, stalls.Lateness{At: second.Add(-time.Millisecond), By: 40 * time.Millisecond}), 1, 1},
-		"10 ms, no stall":            {judged(slow), 2, 0},
+		"1 ms, no stall":             {checkedResult(quick), 1, 1},
+		"1 ms, short stall":          {checkedResult(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: time.Millisecond}), 1, 1},
+		"1 ms, stall of k-2 rounds":  {checkedResult(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 3 * time.Millisecond}), 1, 1},
+		"1 ms, stall of k-1 rounds":  {checkedResult(quick, stalls.Lateness{At: second.Add(5 * time.Millisecond), By: 4 * time.Millisecond}), 0, 2},
+		"1 ms, earlier stall":        {checkedResult(quick, stalls.Lateness{At: second - 9e6, By: 4 * time.Millisecond}), 1, 1},
+		"10 ms, short stall":         {checkedResult(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 9 * time.Millisecond}), 2, 0},
+		"10 ms, stall of k-2 rounds": {checkedResult(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 30 * time.Millisecond}), 1, 1},
+		"10 ms, stall of k-1 rounds": {checkedResult(slow, stalls.Lateness{At: second.Add(50 * time.Millisecond), By: 40 * time.Millisecond}), 0, 2},
+		"10 ms, earlier stall":       {checkedResult(slow, stalls.Lateness{At: second.Add(-time.Millisecond), By: 40 * time.Millisecond}), 1, 1},
+		"10 ms, no stall":            {checkedResult(slow), 2, 0},
 	} {
-		if len(tc.got.wrong) != tc.wrong || len(tc.got.told) != tc.told || len(tc.got.excuses) != tc.told {
-			t.Errorf("%s: violations %q, notes %q", name, tc.got.wrong, tc.got.told)
+		if len(tc.got.violations) != tc.violations || len(tc.got.notes) != tc.notes || len(tc.got.excuses) != tc.notes {
+			t.Errorf("%s: violations %q, notes %q", name, tc.got.violations, tc.got.notes)
 		}
 	}
 }
 
 // TestCheckWithoutEvidence checks a removal that a new leader completed. Its event has no evidence, so the check must
 // consider stalls in the preceding k rounds.
-func TestJudgeWithoutEvidence(t *testing.T) {
+func TestCheckWithoutEvidence(t *testing.T) {
 	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
-	for endedBefore, wrong := range map[time.Duration]int{time.Millisecond: 0, 49 * time.Millisecond: 0, 51 * time.Millisecond: 1} {
+	for endedBefore, violations := range map[time.Duration]int{time.Millisecond: 0, 49 * time.Millisecond: 0, 51 * time.Millisecond: 1} {
 		const lasts = 100 * time.Millisecond
 		r := &result{scenario: scenario{runsAlone: true}, options: o}
 		r.stalls = stalls.Recorded(stalls.Lateness{At: second.Add(-endedBefore - lasts), By: lasts})
 		gone := installed(second, 2, 3, "bb", "n03")
 		gone.VerdictNS, gone.LastEvidenceNS = 0, 0
-		if r.judge(map[string][]publish.EventDocument{"n01": {gone}}); len(r.wrong) != wrong {
-			t.Errorf("stall that ended %v before the removal: violations %q", endedBefore, r.wrong)
+		if r.check(map[string][]publish.EventDocument{"n01": {gone}}); len(r.violations) != violations {
+			t.Errorf("stall that ended %v before the removal: violations %q", endedBefore, r.violations)
 		}
 	}
 }
 
 // TestCheckRequiresCrash checks that a scenario fails if no node was crashed, because it then proves nothing about
 // detection.
-func TestJudgeWantsCrash(t *testing.T) {
+func TestCheckRequiresCrash(t *testing.T) {
 	r := &result{options: cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}, began: second, stalls: stalls.Recorded()}
-	if r.judge(nil); len(r.wrong) != 1 {
-		t.Errorf("wrong %q", r.wrong)
+	if r.check(nil); len(r.violations) != 1 {
+		t.Errorf("wrong %q", r.violations)
 	}
 }
 
 // TestCheckFlood checks that a flood fails if too few of its frames were rejected, which means that they were lost or
 // accepted.
-func TestFloodCounted(t *testing.T) {
+func TestCheckFlood(t *testing.T) {
 	for _, tc := range []struct {
 		sent, refused, taken uint64
 		ok                   bool
 	}{{100, 100, 7, true}, {100, 96, 0, true}, {100, 80, 0, false}, {100, 0, 100, false}, {0, 0, 9, false}} {
 		r := flood.Result{Sent: tc.sent, Counted: map[string]uint64{"bad_tag": tc.refused, "beat_taken": tc.taken}}
-		if err := counted("forged", &r); (err == nil) != tc.ok {
+		if err := checkFlood("forged", &r); (err == nil) != tc.ok {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}
 }
 
-func TestDemanded(t *testing.T) {
+func TestRequiredRestarts(t *testing.T) {
 	for during, want := range map[time.Duration]int{time.Hour: 100, time.Minute: 100, 31500 * time.Millisecond: 50, 5 * time.Second: 3, time.Second: 1} {
-		if got := demanded(during); got != want {
+		if got := requiredRestarts(during); got != want {
 			t.Errorf("requiredRestarts(%v) = %d, want %d", during, got, want)
 		}
 	}
@@ -204,28 +204,28 @@ func TestDemanded(t *testing.T) {
 // the election.
 func TestVerdictWaitsForLeader(t *testing.T) {
 	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
-	for intervals, wrong := range map[time.Duration]int{20: 0, 40: 1} {
+	for intervals, violations := range map[time.Duration]int{20: 0, 40: 1} {
 		for _, tc := range []struct {
-			elected   control.Time
-			movesLead bool
-			stall     time.Duration
-			excused   bool
+			elected       control.Time
+			changesLeader bool
+			stall         time.Duration
+			excused       bool
 		}{
 			{second + 50e6, true, 0, true},
 			{second - 50e6, true, 0, false},
 			{second + 50e6, false, 0, false},
 			{second + 50e6, false, 40 * time.Millisecond, true},
 		} {
-			r := &result{scenario: scenario{movesLead: tc.movesLead}, options: o, began: second - 100e6}
+			r := &result{scenario: scenario{changesLeader: tc.changesLeader}, options: o, began: second - 100e6}
 			r.stalls = stalls.Recorded(stalls.Lateness{At: second + 45e6, By: tc.stall})
-			r.crashes = []crash{{victim: "n08", fault: second, found: second.Add(intervals * o.Interval)}}
-			r.judge(map[string][]publish.EventDocument{"n01": {{Kind: "elected", AtNS: uint64(tc.elected), Instance: 1, Ballot: "1.2.1"}}})
-			want := wrong
+			r.crashes = []crash{{victim: "n08", fault: second, removed: second.Add(intervals * o.Interval)}}
+			r.check(map[string][]publish.EventDocument{"n01": {{Kind: "elected", AtNS: uint64(tc.elected), Instance: 1, Ballot: "1.2.1"}}})
+			want := violations
 			if !tc.excused {
 				want = 1
 			}
-			if len(r.wrong) != want {
-				t.Errorf("after %d intervals, %+v: %q", intervals, tc, r.wrong)
+			if len(r.violations) != want {
+				t.Errorf("after %d intervals, %+v: %q", intervals, tc, r.violations)
 			}
 		}
 	}
@@ -242,7 +242,7 @@ func TestScenariosHaveNames(t *testing.T) {
 }
 
 func TestResultLine(t *testing.T) {
-	r := judged(cluster.Options{Interval: time.Millisecond, Rounds: 5})
+	r := checkedResult(cluster.Options{Interval: time.Millisecond, Rounds: 5})
 	r.name, r.counters = "trouble", map[string]int{"restarts": 3}
 	var b strings.Builder
 	r.print(&b, true)
@@ -254,7 +254,7 @@ func TestResultLine(t *testing.T) {
 }
 
 func TestFailureIsOneLine(t *testing.T) {
-	r := &result{scenario: scenario{name: "trouble"}, wrong: []string{"crash: not noticed; log:\nline", "split"}}
+	r := &result{scenario: scenario{name: "trouble"}, violations: []string{"crash: not noticed; log:\nline", "split"}}
 	if got, want := r.failure(), "trouble: crash: not noticed; log: (and 1 more)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -266,8 +266,8 @@ func TestQuarantines(t *testing.T) {
 	event := func(kind, node string) publish.EventDocument {
 		return publish.EventDocument{Kind: kind, AtNS: uint64(second + 1), Nodes: []string{node}}
 	}
-	removed := func(n int) *account {
-		a := account{live: []removal{{node: "n06"}}}
+	removed := func(n int) *findings {
+		a := findings{live: []removal{{node: "n06"}}}
 		for range n {
 			a.excused = append(a.excused, removal{"n04", publish.EventDocument{CommitNS: uint64(10 * second)}})
 		}
@@ -277,11 +277,11 @@ func TestQuarantines(t *testing.T) {
 	early := held
 	early.AtNS = uint64(second - 1)
 	for _, c := range []struct {
-		what     string
-		events   []publish.EventDocument
-		removals int
-		flapped  int
-		wrong    string
+		what       string
+		events     []publish.EventDocument
+		removals   int
+		flapped    int
+		violations string
 	}{
 		{"removed twice", nil, 2, 0, ""},
 		{"held", []publish.EventDocument{held, held}, 3, 1, ""},
@@ -295,28 +295,28 @@ func TestQuarantines(t *testing.T) {
 		{"readmitted but never quarantined", []publish.EventDocument{event("readmitted", "n05")}, 0, 0, ""},
 		{"healthy node quarantined", []publish.EventDocument{event("quarantined", "n05")}, 0, 0, "n05 was quarantined"},
 	} {
-		list, wrong := quarantines(map[string][]publish.EventDocument{"n01": c.events, "n02": nil}, second, 3, removed(c.removals), []crash{{victim: "n08"}}, []string{"n04"})
-		if len(list) != c.flapped || (c.wrong == "") != (len(wrong) == 0) || !strings.Contains(strings.Join(wrong, ";"), c.wrong) {
-			t.Errorf("%s: quarantined %v, violations %q", c.what, list, wrong)
+		list, violations := checkQuarantines(map[string][]publish.EventDocument{"n01": c.events, "n02": nil}, second, 3, removed(c.removals), []crash{{victim: "n08"}}, []string{"n04"})
+		if len(list) != c.flapped || (c.violations == "") != (len(violations) == 0) || !strings.Contains(strings.Join(violations, ";"), c.violations) {
+			t.Errorf("%s: quarantined %v, violations %q", c.what, list, violations)
 		}
 	}
 }
 
 func TestSharedRemovalsNeedNoQuarantine(t *testing.T) {
 	r := removal{"n04", publish.EventDocument{CommitNS: uint64(10 * second)}}
-	a := &account{excused: []removal{r, r, r}}
-	if _, wrong := quarantines(nil, second, 3, a, []crash{{victim: "n08", found: 11 * second}}, []string{"n04"}); wrong != nil {
-		t.Errorf("n04 was removed within a second of a crashed node, so it needs no quarantine; got violations %q", wrong)
+	a := &findings{excused: []removal{r, r, r}}
+	if _, violations := checkQuarantines(nil, second, 3, a, []crash{{victim: "n08", removed: 11 * second}}, []string{"n04"}); violations != nil {
+		t.Errorf("n04 was removed within a second of a crashed node, so it needs no quarantine; got violations %q", violations)
 	}
 }
 
-func TestQuarantineIsTold(t *testing.T) {
+func TestDescribeQuarantinedNode(t *testing.T) {
 	for removals, want := range map[int]string{
 		1: "n05 quarantined after 3 removals, 1 of them in this scenario",
 		3: "n05 quarantined after 3 removals",
 		5: "n05 quarantined after 3 removals, removed 5 times in all",
 	} {
-		if got := (flapped{"n05", removals}).describe(3); got != want {
+		if got := (quarantinedNode{"n05", removals}).describe(3); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -326,7 +326,7 @@ func TestQuarantineIsTold(t *testing.T) {
 // agents are ignored.
 func TestAuditPeers(t *testing.T) {
 	at := func(d time.Duration) control.Time { return second.Add(d) }
-	crashes := []crash{{victim: "n08", fault: at(0), back: at(time.Second)}}
+	crashes := []crash{{victim: "n08", fault: at(0), rebooted: at(time.Second)}}
 	got := auditPeers([]peers.Removal{
 		{By: "n01", Node: "n08", At: at(500 * time.Millisecond)},
 		{By: "n01", Node: "n08", At: at(time.Minute)}, // This is long after the reboot.

@@ -19,19 +19,19 @@ import (
 // live, reachable nodes that were removed, and the time from a crash to the commit of the removal. For the other
 // service, it shows the time to the first removal by any agent.
 func Ladder(ctx context.Context, out, details io.Writer, p Plan, recorder *stalls.Recorder) (err error) {
-	if err := p.find(); err != nil {
+	if err := p.findPrograms(); err != nil {
 		return err
 	}
-	kernel := stand{plan: p, recorder: recorder}
+	kernel := runner{plan: p, recorder: recorder}
 	p.Peer, p.Options.Attach, p.Options.Lab = "", "socket", p.Options.Lab+"s"
-	socket := stand{plan: p, recorder: recorder}
+	socket := runner{plan: p, recorder: recorder}
 	defer func() { err = errors.Join(err, kernel.down(), socket.down()) }()
-	head(details, kernel.plan)
+	printHeader(details, kernel.plan)
 	fmt.Fprint(out, "| fault | kernel plane | socket plane | peer |\n|---|---|---|---|\n")
-	for _, scenario := range p.chosen() {
+	for _, scenario := range p.selected() {
 		var rung [2]*result
-		for i, s := range []*stand{&kernel, &socket} {
-			if rung[i], err = s.endure(ctx, scenario); err != nil {
+		for i, s := range []*runner{&kernel, &socket} {
+			if rung[i], err = s.run(ctx, scenario); err != nil {
 				return err
 			}
 			rung[i].print(details, p.Elections)
@@ -46,14 +46,14 @@ func (r *result) cell() string {
 	var took []time.Duration
 	never := 0
 	for i := range r.crashes {
-		if c := &r.crashes[i]; c.found != 0 {
-			took = append(took, c.found.Since(c.fault))
+		if c := &r.crashes[i]; c.removed != 0 {
+			took = append(took, c.removed.Since(c.fault))
 		} else {
 			never++
 		}
 	}
-	text := cell(len(r.account.live), took, never)
-	if n := len(r.account.excused); n > 0 {
+	text := cell(len(r.findings.live), took, never)
+	if n := len(r.findings.excused); n > 0 {
 		text += fmt.Sprintf("; %d unreachable removed", n)
 	}
 	if n := r.counters[restartsDone]; n > 0 {
@@ -68,9 +68,9 @@ func (r *result) peersCell() string {
 	never := 0
 	for i := range r.crashes {
 		switch c := &r.crashes[i]; {
-		case c.foundByPeers != 0:
-			took = append(took, c.foundByPeers.Since(c.fault))
-		case c.back != 0:
+		case c.removedByPeers != 0:
+			took = append(took, c.removedByPeers.Since(c.fault))
+		case c.rebooted != 0:
 			never++
 		}
 	}
@@ -85,7 +85,7 @@ func cell(removed int, took []time.Duration, never int) string {
 		for _, d := range took {
 			least, most = min(least, d), max(most, d)
 		}
-		text += ", " + span(least, most)
+		text += ", " + formatRange(least, most)
 	case never == 0:
 		text += ", no crash"
 	}
@@ -96,7 +96,7 @@ func cell(removed int, took []time.Duration, never int) string {
 }
 
 // formatRange formats a range of durations, such as "52 to 61 ms".
-func span(least, most time.Duration) string {
+func formatRange(least, most time.Duration) string {
 	form := func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 	if most < time.Second {
 		form = func(d time.Duration) string { return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds()) }

@@ -22,7 +22,7 @@ type networkPart struct {
 
 // networkParts returns the parts of the network that serve a node, and those that serve all nodes. Each group has its
 // own switch. The lab cuts an uplink in both directions only.
-func (f *field) networkParts(node string) []networkPart {
+func (f *trial) networkParts(node string) []networkPart {
 	c, groups := f.cluster, f.cluster.Groups()
 	ports := func(names ...string) func(netlab.Gate) error {
 		return func(way netlab.Gate) error { return c.Cut(way, names...) }
@@ -42,11 +42,11 @@ func (f *field) networkParts(node string) []networkPart {
 
 // networkStalls stalls each part of the network in turn, until the scenario ends and at least once. A stall lasts from
 // 0.1 s to the length of the scenario, but at most a minute.
-func networkStalls(ctx context.Context, f *field) error {
+func networkStalls(ctx context.Context, f *trial) error {
 	const shortest = 100 * time.Millisecond
 	random, names := rand.New(rand.NewPCG(f.plan.Seed, 1)), f.cluster.Names()
-	longest, whole := min(f.plan.During, time.Minute), context.WithoutCancel(ctx)
-	defer f.letBackIn(whole, names...)()
+	longest, uncanceled := min(f.plan.During, time.Minute), context.WithoutCancel(ctx)
+	defer f.autoReadmit(uncanceled, names...)()
 	for first := true; ctx.Err() == nil; first = false {
 		for _, part := range f.networkParts(names[random.IntN(len(names))]) {
 			if !first && ctx.Err() != nil {
@@ -57,10 +57,10 @@ func networkStalls(ctx context.Context, f *field) error {
 			for i := range lengths {
 				lengths[i] = time.Duration(float64(shortest) * math.Pow(float64(longest)/float64(shortest), random.Float64()))
 			}
-			if err := f.stallPart(whole, part, way, lengths); err != nil {
+			if err := f.stallPart(uncanceled, part, way, lengths); err != nil {
 				return fmt.Errorf("stall %s (%v) for %v: %w", part.name, way, lengths, err)
 			}
-			f.note("stalls", len(lengths))
+			f.count("stalls", len(lengths))
 		}
 	}
 	return nil
@@ -68,14 +68,14 @@ func networkStalls(ctx context.Context, f *field) error {
 
 // stallPart stalls a part of the network once for each length, with short pauses between the stalls. Afterwards all
 // nodes must share one view again, and only the victims may have new incarnations.
-func (f *field) stallPart(ctx context.Context, part networkPart, way netlab.Gate, lengths []time.Duration) error {
+func (f *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate, lengths []time.Duration) error {
 	const pause = 300 * time.Millisecond
-	before, err := f.seatedAndSettled(ctx)
+	before, err := f.waitForSeatsAndView(ctx)
 	if err != nil {
 		return err
 	}
 	for _, length := range lengths {
-		f.unreachable(part.victims...)
+		f.beginOutage(part.victims...)
 		if err := part.cut(way); err != nil {
 			return err
 		}
@@ -83,25 +83,25 @@ func (f *field) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 		if err := f.cluster.Heal(f.cluster.Names()...); err != nil {
 			return err
 		}
-		f.reachable(part.victims...)
+		f.endOutage(part.victims...)
 		sleep(ctx, pause)
 	}
-	after, err := f.settled(ctx)
+	after, err := f.waitAllAlive(ctx)
 	if err != nil {
 		return err
 	}
-	return keptIncarnations(before, after, part.victims)
+	return checkIncarnations(before, after, part.victims)
 }
 
 // waitForSeatsAndView waits until the seats are spread over the groups and all nodes share one valid view. Until then
 // one group may hold half of the seats, and its stall would leave the others without a quorum.
-func (f *field) seatedAndSettled(ctx context.Context) (*publish.Document, error) {
+func (f *trial) waitForSeatsAndView(ctx context.Context) (*publish.Document, error) {
 	if len(f.cluster.Groups()) > 1 {
-		ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
+		ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 		defer cancel()
-		if err := f.cluster.Seated(ctx); err != nil {
+		if err := f.cluster.WaitForSeats(ctx); err != nil {
 			return nil, err
 		}
 	}
-	return f.settled(ctx)
+	return f.waitAllAlive(ctx)
 }

@@ -17,8 +17,8 @@ type outage struct {
 type outages []outage
 
 // beginOutage records that the named nodes have become unreachable.
-func (f *field) unreachable(names ...string) {
-	f.touch(names...)
+func (f *trial) beginOutage(names ...string) {
+	f.markAffected(names...)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range names {
@@ -27,7 +27,7 @@ func (f *field) unreachable(names ...string) {
 }
 
 // endOutage records that the named nodes are reachable again.
-func (f *field) reachable(names ...string) {
+func (f *trial) endOutage(names ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.outages {

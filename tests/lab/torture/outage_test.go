@@ -49,25 +49,25 @@ func TestVerdictAfterStallIsNotExcused(t *testing.T) {
 }
 
 // TestEndOutage checks that endOutage ends only the current outages of the named nodes.
-func TestReachable(t *testing.T) {
-	f := new(field)
-	f.unreachable("n01", "n02")
-	f.reachable("n02", "n03")
-	f.unreachable("n02")
+func TestEndOutage(t *testing.T) {
+	f := new(trial)
+	f.beginOutage("n01", "n02")
+	f.endOutage("n02", "n03")
+	f.beginOutage("n02")
 	ended := map[string]int{}
 	for _, o := range f.outages {
 		if o.until != control.Time(0) {
 			ended[o.node]++
 		}
 	}
-	if len(f.outages) != 3 || ended["n01"] != 0 || ended["n02"] != 1 || !f.isTouched("n01") {
+	if len(f.outages) != 3 || ended["n01"] != 0 || ended["n02"] != 1 || !f.isAffected("n01") {
 		t.Errorf("%+v", f.outages)
 	}
 }
 
 // TestCheckStaysOut checks that a node that was removed for a lossy link must stay out of the view while the loss
 // continues.
-func TestStaysOut(t *testing.T) {
+func TestCheckStaysOut(t *testing.T) {
 	for _, tc := range []struct {
 		removals int
 		state    view.State
@@ -76,7 +76,7 @@ func TestStaysOut(t *testing.T) {
 		{1, view.Gone, true}, {1, view.Probation, true}, {1, view.Alive, false}, {1, view.Joining, false},
 		{2, view.Probation, false}, {3, view.Quarantined, true},
 	} {
-		if err := staysOut("n04", tc.removals, tc.state); (err == nil) != tc.ok {
+		if err := checkStaysOut("n04", tc.removals, tc.state); (err == nil) != tc.ok {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}

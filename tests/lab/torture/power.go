@@ -14,38 +14,38 @@ import (
 
 // convergeTimeout is how long the nodes may take to agree after the last one returns. It includes the time to load the
 // BPF programs.
-const together = 15 * time.Second
+const convergeTimeout = 15 * time.Second
 
 // randomOutages repeatedly makes random nodes lose power or leave, and return. Each time, all nodes must share one
 // valid view soon after the last one is back.
-func powerless(ctx context.Context, f *field) error {
+func randomOutages(ctx context.Context, f *trial) error {
 	random, names := rand.New(rand.NewPCG(f.plan.Seed, 0)), f.cluster.Names()
-	whole := context.WithoutCancel(ctx)
-	defer f.letBackIn(whole, names...)()
+	uncanceled := context.WithoutCancel(ctx)
+	defer f.autoReadmit(uncanceled, names...)()
 	for ctx.Err() == nil {
-		story := scenarios.Random(random, names)
-		if err := f.liveThrough(whole, story); err != nil {
-			return fmt.Errorf("%s: %w", story, err)
+		steps := scenarios.Random(random, names)
+		if err := f.runOutages(uncanceled, steps); err != nil {
+			return fmt.Errorf("%s: %w", steps, err)
 		}
-		f.note("outages", 1)
+		f.count("outages", 1)
 	}
 	return nil
 }
 
 // runOutages applies a scenario and checks that the cluster recovers.
-func (f *field) liveThrough(ctx context.Context, story scenarios.Story) error {
-	before, err := f.settled(ctx)
+func (f *trial) runOutages(ctx context.Context, steps scenarios.Scenario) error {
+	before, err := f.waitAllAlive(ctx)
 	if err != nil {
 		return err
 	}
-	away, _ := story.Away()
+	away, _ := steps.Away()
 	lost := withoutQuorum(f.cluster.Groups(), away)
-	f.unreachable(lost...)
-	for _, step := range story {
+	f.beginOutage(lost...)
+	for _, step := range steps {
 		if step.Verb == "off" {
-			f.peers.End(syscall.SIGKILL, step.Names...)
+			f.peers.Terminate(syscall.SIGKILL, step.Names...)
 		}
-		if err := f.cluster.Happen(ctx, step); err != nil {
+		if err := f.cluster.ApplyStep(ctx, step); err != nil {
 			return err
 		}
 		if step.Verb == "on" {
@@ -54,19 +54,19 @@ func (f *field) liveThrough(ctx context.Context, story scenarios.Story) error {
 			}
 		}
 	}
-	after, err := f.settled(ctx)
+	after, err := f.waitAllAlive(ctx)
 	if err != nil {
 		return err
 	}
-	f.reachable(f.cluster.Names()...)
-	return keptIncarnations(before, after, lost)
+	f.endOutage(f.cluster.Names()...)
+	return checkIncarnations(before, after, lost)
 }
 
 // waitAllAlive waits until all nodes share one valid view and report each other as alive.
-func (f *field) settled(ctx context.Context) (*publish.Document, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, together, fmt.Errorf("timed out after %v", together))
+func (f *trial) waitAllAlive(ctx context.Context) (*publish.Document, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, convergeTimeout, fmt.Errorf("timed out after %v", convergeTimeout))
 	defer cancel()
-	return f.watch.Settled(ctx, f.cluster.Names()...)
+	return f.watch.AllAlive(ctx, f.cluster.Names()...)
 }
 
 // withoutQuorum returns the nodes in away, plus all other members of groups that may lose their quorum without them.
@@ -83,7 +83,7 @@ func withoutQuorum(groups [][]string, away []string) (names []string) {
 }
 
 // checkIncarnations returns an error if a node that is not listed in lost has a new incarnation.
-func keptIncarnations(before, after *publish.Document, lost []string) error {
+func checkIncarnations(before, after *publish.Document, lost []string) error {
 	now := map[string]string{}
 	for _, m := range after.Members {
 		now[m.Name] = m.Incarnation

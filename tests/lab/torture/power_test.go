@@ -15,14 +15,14 @@ func TestWithoutQuorum(t *testing.T) {
 	}
 }
 
-func TestKeptIncarnations(t *testing.T) {
+func TestCheckIncarnations(t *testing.T) {
 	view := func(first, second string) *publish.Document {
 		return &publish.Document{Members: []publish.Member{{Name: "n01", Incarnation: first}, {Name: "n02", Incarnation: second}}}
 	}
-	if err := keptIncarnations(view("a", "b"), view("a", "c"), []string{"n02"}); err != nil {
+	if err := checkIncarnations(view("a", "b"), view("a", "c"), []string{"n02"}); err != nil {
 		t.Error(err)
 	}
-	if keptIncarnations(view("a", "b"), view("a", "c"), []string{"n01"}) == nil {
+	if checkIncarnations(view("a", "b"), view("a", "c"), []string{"n01"}) == nil {
 		t.Error("a new incarnation of n02 was accepted although n02 never went down")
 	}
 }

@@ -13,8 +13,8 @@ import (
 //
 // Most of the node's RPCs are lost too. Once a join request reaches the leader, the node is on probation. If quarantine
 // is disabled, removals are not counted and there is no probation, so there is nothing to check.
-func (f *field) keptOut(name string, since control.Time) error {
-	s := f.watch.Sight(f.leading())
+func (f *trial) checkLossyNode(name string, since control.Time) error {
+	s := f.watch.State(f.currentLeader())
 	if s.View == nil {
 		return fmt.Errorf("cannot check the state of %s because there is no leader", name)
 	}
@@ -33,15 +33,15 @@ func (f *field) keptOut(name string, since control.Time) error {
 			state = m.State
 		}
 	}
-	f.note("removed and now "+state.String(), 1)
+	f.count("removed and now "+state.String(), 1)
 	if f.cluster.Options().Quarantine == 0 {
 		return nil
 	}
-	return staysOut(name, removals, state)
+	return checkStaysOut(name, removals, state)
 }
 
 // checkStaysOut returns an error if the state is wrong for a lossy node with the given number of removals.
-func staysOut(name string, removals int, state view.State) error {
+func checkStaysOut(name string, removals int, state view.State) error {
 	switch state {
 	case view.Gone, view.Absent, view.Probation, view.Quarantined:
 	default:

@@ -14,13 +14,13 @@ import (
 
 // autoReadmit acts as an operator who readmits quarantined nodes, until stop is called or ctx is done. It readmits the
 // named nodes and the nodes that this scenario crashed, because the lab caused their failures.
-func (f *field) letBackIn(ctx context.Context, names ...string) (stop func()) {
+func (f *trial) autoReadmit(ctx context.Context, names ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
 		for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
-			for _, asked := range f.spokesmen() {
-				for _, name := range f.held(asked) {
+			for _, asked := range f.nodesWithValidView() {
+				for _, name := range f.quarantinedBy(asked) {
 					if slices.Contains(names, name) || f.wasCrashed(name) {
 						f.readmit(ctx, asked, name)
 					}
@@ -36,16 +36,16 @@ func (f *field) letBackIn(ctx context.Context, names ...string) (stop func()) {
 
 // nodesWithValidView returns the nodes that have a valid view. All of them must be asked about quarantine, because only
 // a node's own group knows about it, and after an outage not even every member does.
-func (f *field) spokesmen() []string {
+func (f *trial) nodesWithValidView() []string {
 	return slices.DeleteFunc(slices.Clone(f.cluster.Names()), func(name string) bool {
-		d := f.watch.Sight(name).View
+		d := f.watch.State(name).View
 		return d == nil || !d.Valid
 	})
 }
 
 // quarantinedBy returns the nodes that the given node reports as quarantined.
-func (f *field) held(by string) (names []string) {
-	if d := f.watch.Sight(by).View; d != nil {
+func (f *trial) quarantinedBy(by string) (names []string) {
+	if d := f.watch.State(by).View; d != nil {
 		for _, m := range d.Members {
 			if m.State == view.Quarantined {
 				names = append(names, m.Name)
@@ -57,7 +57,7 @@ func (f *field) held(by string) (names []string) {
 
 // readmit asks one node to readmit another. It ignores errors, because the caller retries while the node is in
 // quarantine.
-func (f *field) readmit(ctx context.Context, asked, name string) {
+func (f *trial) readmit(ctx context.Context, asked, name string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if n, err := f.cluster.Node(asked); err == nil {
@@ -66,14 +66,14 @@ func (f *field) readmit(ctx context.Context, asked, name string) {
 }
 
 // quarantinedNode is a node that was quarantined during a scenario.
-type flapped struct {
+type quarantinedNode struct {
 	node     string
 	removals int // removals counts the node's removals during outages in this scenario.
 }
 
 // describe reports that the node was quarantined after limit removals. Some of those may have happened in earlier
 // scenarios, and more may have followed after the node was readmitted.
-func (f flapped) describe(limit int) string {
+func (f quarantinedNode) describe(limit int) string {
 	s := fmt.Sprintf("%s quarantined after %d removals", f.node, limit)
 	switch {
 	case f.removals < limit:
@@ -89,16 +89,16 @@ func (f flapped) describe(limit int) string {
 const sharedWithin = 2 * time.Second
 
 // mayBeShared reports whether another node failed, or a leader was elected, at about the time of a removal.
-func (a *account) mayBeShared(r *removal, crashes []crash) bool {
+func (a *findings) mayBeShared(r *removal, crashes []crash) bool {
 	near := func(at control.Time) bool { return r.at().Since(at).Abs() <= sharedWithin }
 	return slices.ContainsFunc(slices.Concat(a.live, a.excused), func(o removal) bool { return o.node != r.node && near(o.at()) }) ||
-		slices.ContainsFunc(crashes, func(c crash) bool { return c.found != 0 && near(c.found) }) ||
+		slices.ContainsFunc(crashes, func(c crash) bool { return c.removed != 0 && near(c.removed) }) ||
 		slices.ContainsFunc(a.elected, func(e publish.EventDocument) bool { return near(control.Time(e.AtNS)) })
 }
 
 // checkQuarantines checks the quarantine events since the given time. Only nodes whose removal is justified may be
 // quarantined, and they may return only when an operator readmits them.
-func quarantines(events map[string][]publish.EventDocument, from control.Time, limit int, a *account, crashes []crash, excused []string) (list []flapped, wrong []string) {
+func checkQuarantines(events map[string][]publish.EventDocument, from control.Time, limit int, a *findings, crashes []crash, excused []string) (list []quarantinedNode, violations []string) {
 	held, readmitted := map[string]bool{}, map[string]bool{}
 	for _, recorded := range events {
 		for _, e := range recorded {
@@ -125,12 +125,12 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 	}
 	for _, name := range excused {
 		if n := own[name]; limit > 0 && n >= limit && !held[name] {
-			wrong = append(wrong, fmt.Sprintf("%s was removed %d times but was not quarantined", name, n))
+			violations = append(violations, fmt.Sprintf("%s was removed %d times but was not quarantined", name, n))
 		} else if limit > 0 && n > limit && !readmitted[name] {
-			wrong = append(wrong, fmt.Sprintf("%s was removed %d times, although it should have been quarantined after %d removals", name, n, limit))
+			violations = append(violations, fmt.Sprintf("%s was removed %d times, although it should have been quarantined after %d removals", name, n, limit))
 		}
 		if held[name] {
-			list = append(list, flapped{name, removals[name]})
+			list = append(list, quarantinedNode{name, removals[name]})
 			delete(held, name)
 		}
 	}
@@ -141,8 +141,8 @@ func quarantines(events map[string][]publish.EventDocument, from control.Time, l
 		delete(held, a.live[i].node)
 	}
 	for name := range held {
-		wrong = append(wrong, name+" was quarantined for no reason")
+		violations = append(violations, name+" was quarantined for no reason")
 	}
-	slices.Sort(wrong)
-	return list, wrong
+	slices.Sort(violations)
+	return list, violations
 }

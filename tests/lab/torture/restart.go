@@ -21,29 +21,29 @@ const restartsDone = "restarts"
 
 // requiredRestarts returns the minimum number of restarts for a scenario of the given length. Below one minute, it is
 // proportional to the time that remains after the first daemons have restarted.
-func demanded(during time.Duration) int {
+func requiredRestarts(during time.Duration) int {
 	const first = 3 * time.Second // The first restarts can take this long on a busy host.
 	return max(1, int(restarts*(min(during, time.Minute)-first)/(time.Minute-first)))
 }
 
 // restarted continuously restarts daemons, three at a time. It alternates between graceful restarts and SIGKILL. If the
 // plan has a second build, each graceful restart switches builds.
-func restarted(ctx context.Context, f *field) error {
+func restarted(ctx context.Context, f *trial) error {
 	const atOnce = 3
-	names, err := f.members(ctx, len(f.exposed())-1)
+	names, err := f.members(ctx, len(f.faultCandidates())-1)
 	if err != nil {
 		return err
 	}
 	own := len(names) / atOnce // Each worker has its own nodes.
-	demand := demanded(f.plan.During)
+	demand := requiredRestarts(f.plan.During)
 	var wg sync.WaitGroup
 	errs := make([]error, atOnce)
 	for w := range atOnce {
 		wg.Go(func() {
 			for i := 0; i*atOnce+w < restarts; i++ {
-				again := f.crashed
+				again := f.killAndRestart
 				if (i%own+i/own)%2 == 0 {
-					again = f.upgraded
+					again = f.restartGracefully
 				}
 				err := again(ctx, names[w*own+i%own])
 				if ctx.Err() != nil {
@@ -53,7 +53,7 @@ func restarted(ctx context.Context, f *field) error {
 					errs[w] = err
 					return
 				}
-				f.note(restartsDone, 1)
+				f.count(restartsDone, 1)
 			}
 		})
 	}
@@ -66,12 +66,12 @@ func restarted(ctx context.Context, f *field) error {
 }
 
 // killAndRestart kills a node's daemon and starts it again.
-func (f *field) crashed(ctx context.Context, name string) error {
+func (f *trial) killAndRestart(ctx context.Context, name string) error {
 	return f.restart(ctx, syscall.SIGKILL, name)
 }
 
 // restartGracefully restarts a node's daemon with SIGTERM. If the plan has a second build, the daemon switches builds.
-func (f *field) upgraded(ctx context.Context, name string) error {
+func (f *trial) restartGracefully(ctx context.Context, name string) error {
 	if f.plan.Upgrade == "" {
 		return f.restart(ctx, syscall.SIGTERM, name)
 	}
@@ -84,10 +84,10 @@ func (f *field) upgraded(ctx context.Context, name string) error {
 		return err
 	}
 	build := f.plan.Upgrade
-	if n.Build() == build {
+	if n.Binary() == build {
 		build = f.cluster.Options().Daemon
 	}
-	n.Install(build)
+	n.SetBinary(build)
 	if err := f.restart(ctx, syscall.SIGTERM, name); err != nil {
 		return err
 	}
@@ -98,12 +98,12 @@ func (f *field) upgraded(ctx context.Context, name string) error {
 	if after.Version == before.Version {
 		return fmt.Errorf("%s still runs version %s after its upgrade to %s", name, after.Version, build)
 	}
-	f.note("upgrades", 1)
+	f.count("upgrades", 1)
 	return nil
 }
 
 // upgradePath checks that the second build exists and returns its absolute path.
-func upgrade(path string) (string, error) {
+func upgradePath(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
@@ -118,22 +118,22 @@ func upgrade(path string) (string, error) {
 }
 
 // restart terminates a node's daemon with a signal, starts it again, and waits until it has a valid view.
-func (f *field) restart(ctx context.Context, s syscall.Signal, name string) error {
-	until := func(what string, ok func(cluster.Sight) bool) error {
-		return f.watch.UntilAll(ctx, name+what, nil, func(map[string]cluster.Sight) bool { return ok(f.watch.Sight(name)) })
+func (f *trial) restart(ctx context.Context, s syscall.Signal, name string) error {
+	until := func(what string, ok func(cluster.NodeState) bool) error {
+		return f.watch.UntilAll(ctx, name+what, nil, func(map[string]cluster.NodeState) bool { return ok(f.watch.State(name)) })
 	}
-	if err := f.cluster.End(s, name); err != nil {
+	if err := f.cluster.Terminate(s, name); err != nil {
 		return err
 	}
-	f.peers.End(s, name)
+	f.peers.Terminate(s, name)
 	if err := f.peers.Start(name); err != nil {
 		return err
 	}
-	if err := until(" has exited", func(s cluster.Sight) bool { return s.View == nil && s.Err != nil }); err != nil {
+	if err := until(" has exited", func(s cluster.NodeState) bool { return s.View == nil && s.Err != nil }); err != nil {
 		return err
 	}
 	if err := f.cluster.Start(name); err != nil {
 		return err
 	}
-	return until(" has a valid view again", func(s cluster.Sight) bool { return s.View != nil && s.View.Valid })
+	return until(" has a valid view again", func(s cluster.NodeState) bool { return s.View != nil && s.View.Valid })
 }

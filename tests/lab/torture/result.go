@@ -17,18 +17,18 @@ import (
 // result is the outcome of one scenario.
 type result struct {
 	scenario
-	options  cluster.Options
-	began    control.Time
-	ended    control.Time
-	crashes  []crash
-	outages  outages
-	counters map[string]int
-	stalls   *stalls.Recorder
-	account  account
-	flapped  []flapped
-	excuses  []string // excuses holds a short reason for each excused violation.
-	told     []string // notes holds the details of the excused violations.
-	wrong    []string // violations holds the reasons why the scenario failed.
+	options     cluster.Options
+	began       control.Time
+	ended       control.Time
+	crashes     []crash
+	outages     outages
+	counters    map[string]int
+	stalls      *stalls.Recorder
+	findings    findings
+	quarantined []quarantinedNode
+	excuses     []string // excuses holds a short reason for each excused violation.
+	notes       []string // notes holds the details of the excused violations.
+	violations  []string // violations holds the reasons why the scenario failed.
 
 	compared bool
 	peers    []string // peers lists the live nodes that the other service removed.
@@ -36,77 +36,77 @@ type result struct {
 
 // strictInterval is the shortest interval at which detection time is checked. At this interval and above, only a stall
 // or a leader change excuses a late removal. A busy host cannot keep shorter intervals reliably.
-const strict = 10 * time.Millisecond
+const strictInterval = 10 * time.Millisecond
 
 // check finds the violations in the nodes' events.
-func (r *result) judge(events map[string][]publish.EventDocument) {
-	r.account = audit(events, r.began, r.crashes, func(m *removal) bool {
-		return r.outages.explain(m, r.oneLeft()) && (!r.stallsNetwork || r.outages.lastUntilVerdict(m, r.move()+verdictLag))
+func (r *result) check(events map[string][]publish.EventDocument) {
+	r.findings = audit(events, r.began, r.crashes, func(m *removal) bool {
+		return r.outages.explain(m, r.excusingStall()) && (!r.stallsNetwork || r.outages.lastUntilVerdict(m, r.leaderChangeDelay()+verdictLag))
 	})
 	var held []string
 	limit := r.options.Quarantine
 	if r.runsAlone {
 		limit = 0 // A leader that fails can lose its count of removals.
 	}
-	r.flapped, held = quarantines(events, r.began, limit, &r.account, r.crashes, r.outages.nodes())
-	r.wrong = append(r.wrong, held...)
-	for _, split := range r.account.splits {
-		r.wrong = append(r.wrong, "conflicting views: "+split)
+	r.quarantined, held = checkQuarantines(events, r.began, limit, &r.findings, r.crashes, r.outages.nodes())
+	r.violations = append(r.violations, held...)
+	for _, split := range r.findings.splits {
+		r.violations = append(r.violations, "conflicting views: "+split)
 	}
-	for i := range r.account.live {
-		m := &r.account.live[i]
+	for i := range r.findings.live {
+		m := &r.findings.live[i]
 		// Not every event includes the evidence.
 		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at())
 		line := fmt.Sprintf("%s removed from view %d.%d by %s, %s after the fault: %s; longest host stall %s",
 			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
-		if stall >= r.oneLeft() {
+		if stall >= r.excusingStall() {
 			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
 		} else {
-			r.wrong = append(r.wrong, line)
+			r.violations = append(r.violations, line)
 		}
 	}
 	if len(r.crashes) == 0 && !r.runsAlone {
-		r.wrong = append(r.wrong, "no node was crashed")
+		r.violations = append(r.violations, "no node was crashed")
 	}
 	for i := range r.crashes {
 		c := &r.crashes[i]
-		if c.found == 0 {
+		if c.removed == 0 {
 			continue // This has already been reported as an error.
 		}
-		stall := r.stalls.Worst(c.fault, c.found)
-		late := c.found.Since(c.fault) - r.bound()
+		stall := r.stalls.Worst(c.fault, c.removed)
+		late := c.removed.Since(c.fault) - r.bound()
 		if late <= 0 {
 			continue
 		}
 		line := fmt.Sprintf("removal of crashed node %s was committed after %.1f intervals; longest host stall %s", c.victim, c.intervals(r.options.Interval), milliseconds(stall))
 		by, held := "a stall of "+milliseconds(stall), stall
-		if moves := r.account.electedWithin(c.fault, c.found); moves > 0 {
+		if moves := r.findings.electedWithin(c.fault, c.removed); moves > 0 {
 			line += fmt.Sprintf("; the leader changed %d times", moves)
-			if r.mayMove(stall) { // Otherwise the leader change is no excuse, because it should not have happened.
+			if r.leaderMayChange(stall) { // Otherwise the leader change is no excuse, because it should not have happened.
 				by += fmt.Sprintf(" and %d leader changes", moves)
-				held += time.Duration(moves) * r.move()
+				held += time.Duration(moves) * r.leaderChangeDelay()
 			}
 		}
 		switch {
 		case late <= held:
 			r.excuse(line, "delay of %s in removing %s excused by %s", milliseconds(late), c.victim, by)
-		case r.options.Interval < strict:
+		case r.options.Interval < strictInterval:
 			r.excuse(line, "removal of %[2]s was %[1]s late (not checked at %[3]v)", milliseconds(late), c.victim, r.options.Interval)
 		default:
-			r.wrong = append(r.wrong, line)
+			r.violations = append(r.violations, line)
 		}
 	}
 }
 
 // leaderMayChange reports whether a leader change is acceptable while a crash is being detected. It always is in a
 // cluster with several groups, because each group has its own leader.
-func (r *result) mayMove(stall time.Duration) bool {
-	return r.movesLead || r.options.Groups > 1 || stall >= r.oneLeft()
+func (r *result) leaderMayChange(stall time.Duration) bool {
+	return r.changesLeader || r.options.Groups > 1 || stall >= r.excusingStall()
 }
 
 // excuse records an excused violation with its details and a short reason.
 func (r *result) excuse(line, short string, args ...any) {
-	r.told, r.excuses = append(r.told, line), append(r.excuses, fmt.Sprintf(short, args...))
+	r.notes, r.excuses = append(r.notes, line), append(r.excuses, fmt.Sprintf(short, args...))
 }
 
 // silence returns the minimum time between a member's first missed round and its removal.
@@ -117,7 +117,7 @@ func (r *result) silence() time.Duration {
 // excusingStall returns the length of a host stall that leaves a member one missed round away from removal. A stall
 // means that a CPU does not run at all, and neither does the node whose frames it was processing. No failure detector
 // can distinguish that from a crash.
-func (r *result) oneLeft() time.Duration {
+func (r *result) excusingStall() time.Duration {
 	return time.Duration(r.options.Rounds-1) * r.options.Interval
 }
 
@@ -129,13 +129,13 @@ func (r *result) bound() time.Duration {
 // leaderChangeDelay returns how long a leader change can delay a removal. That is the silence until the candidates
 // stand for election one after another, plus the rounds that the new leader must count again. If the old leader's
 // daemon was unresponsive, another k rounds passed before the silence.
-func (r *result) move() time.Duration {
+func (r *result) leaderChangeDelay() time.Duration {
 	return time.Duration(2*r.options.Rounds+4) * r.options.Interval
 }
 
 const columns = "%-36s %8s %8s %7s %7s  %-16s %9s  %s\n"
 
-func head(out io.Writer, p Plan) {
+func printHeader(out io.Writer, p Plan) {
 	o := p.Options
 	if o.Groups > 1 {
 		fmt.Fprintf(out, "%d groups of ", o.Groups)
@@ -150,14 +150,14 @@ func head(out io.Writer, p Plan) {
 func (r *result) print(out io.Writer, elections bool) {
 	var took []string
 	for i := range r.crashes {
-		if c := &r.crashes[i]; c.found != 0 {
+		if c := &r.crashes[i]; c.removed != 0 {
 			took = append(took, fmt.Sprintf("%.1f", c.intervals(r.options.Interval)))
 		} else {
 			took = append(took, "never")
 		}
 	}
 	verdict := "ok"
-	if len(r.wrong) > 0 {
+	if len(r.violations) > 0 {
 		verdict = "FAILED"
 	}
 	if r.compared {
@@ -166,34 +166,34 @@ func (r *result) print(out io.Writer, elections bool) {
 	for _, what := range slices.Sorted(maps.Keys(r.counters)) {
 		verdict += fmt.Sprintf(", %d %s", r.counters[what], what)
 	}
-	for _, f := range r.flapped {
+	for _, f := range r.quarantined {
 		verdict += ", " + f.describe(r.options.Quarantine)
 	}
 	for _, excuse := range r.excuses {
 		verdict += "; " + excuse
 	}
-	a := &r.account
+	a := &r.findings
 	fmt.Fprintf(out, columns, r.name, fmt.Sprint(len(a.live)), fmt.Sprint(len(a.excused)), fmt.Sprint(len(a.elected)), fmt.Sprint(a.views),
 		strings.Join(took, " "), milliseconds(r.stalls.Worst(r.began, r.ended)), verdict)
-	told := append(slices.Clone(r.wrong), r.told...)
+	notes := append(slices.Clone(r.violations), r.notes...)
 	if elections {
 		for i := range a.elected {
 			e := &a.elected[i]
 			at := control.Time(e.AtNS)
 			silence := at.Add(-time.Duration(r.options.Rounds+2) * r.options.Interval)
-			told = append(told, fmt.Sprintf("%s elected (ballot %s) %s after the fault: %s; longest preceding host stall %s",
+			notes = append(notes, fmt.Sprintf("%s elected (ballot %s) %s after the fault: %s; longest preceding host stall %s",
 				e.Leader, e.Ballot, at.Since(r.began).Round(time.Millisecond), e.Why, milliseconds(r.stalls.Worst(silence, at))))
 		}
 	}
-	for _, s := range told {
+	for _, s := range notes {
 		fmt.Fprintln(out, "    "+strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n    "))
 	}
 }
 
 // failure returns one line with the first violation and the number of further ones.
 func (r *result) failure() string {
-	line, _, _ := strings.Cut(r.wrong[0], "\n")
-	if more := len(r.wrong) - 1; more > 0 {
+	line, _, _ := strings.Cut(r.violations[0], "\n")
+	if more := len(r.violations) - 1; more > 0 {
 		line += fmt.Sprintf(" (and %d more)", more)
 	}
 	return r.name + ": " + line

@@ -41,26 +41,26 @@ func Prepare() (undo func() error, err error) {
 	if err := testbridge.RoundRobin(priority).Process(); err != nil {
 		return nil, err
 	}
-	return cluster.TakeTurns()
+	return cluster.ShortenTimeslice()
 }
 
 // Run runs the selected scenarios and prints one line for each. The error repeats the failures, so that they appear at
 // the end of a long log.
 func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) (err error) {
-	if err := p.find(); err != nil {
+	if err := p.findPrograms(); err != nil {
 		return err
 	}
-	s := stand{plan: p, recorder: recorder}
+	s := runner{plan: p, recorder: recorder}
 	defer func() { err = errors.Join(err, s.down()) }()
-	head(out, p)
+	printHeader(out, p)
 	var failed []string
-	for _, scenario := range p.chosen() {
-		r, err := s.endure(ctx, scenario)
+	for _, scenario := range p.selected() {
+		r, err := s.run(ctx, scenario)
 		if err != nil {
 			return err
 		}
 		r.print(out, p.Elections)
-		if len(r.wrong) > 0 {
+		if len(r.violations) > 0 {
 			failed = append(failed, r.failure())
 		}
 	}
@@ -71,22 +71,22 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 }
 
 // findPrograms checks that the programs named in the plan exist.
-func (p *Plan) find() (err error) {
+func (p *Plan) findPrograms() (err error) {
 	if _, err = peers.Program(p.Peer); err == nil {
-		p.Upgrade, err = upgrade(p.Upgrade)
+		p.Upgrade, err = upgradePath(p.Upgrade)
 	}
 	return err
 }
 
 // selected returns the scenarios that the plan selects.
-func (p *Plan) chosen() []scenario {
+func (p *Plan) selected() []scenario {
 	return slices.DeleteFunc(allScenarios(), func(s scenario) bool {
 		return p.Scenarios != nil && !p.Scenarios.MatchString(s.name)
 	})
 }
 
 // runner runs scenarios. It reuses one cluster until a scenario fails.
-type stand struct {
+type runner struct {
 	plan     Plan
 	recorder *stalls.Recorder
 	target   *target
@@ -94,7 +94,7 @@ type stand struct {
 
 // run runs one scenario. Violations are part of the result. An error means that the cluster could not be created or
 // removed, or that ctx is done.
-func (s *stand) endure(ctx context.Context, next scenario) (r *result, err error) {
+func (s *runner) run(ctx context.Context, next scenario) (r *result, err error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -103,13 +103,13 @@ func (s *stand) endure(ctx context.Context, next scenario) (r *result, err error
 			return nil, err
 		}
 	}
-	if r = endure(ctx, s.target, next, s.plan, s.recorder); len(r.wrong) > 0 {
+	if r = runScenario(ctx, s.target, next, s.plan, s.recorder); len(r.violations) > 0 {
 		err = s.down() // Give the next scenario a healthy cluster.
 	}
 	return r, err
 }
 
-func (s *stand) down() error {
+func (s *runner) down() error {
 	err := s.target.down()
 	s.target = nil
 	return err
@@ -143,17 +143,17 @@ func (t *target) down() error {
 	if t.watch != nil {
 		t.watch.Stop()
 	}
-	t.peers.End(syscall.SIGKILL, t.cluster.Names()...)
+	t.peers.Terminate(syscall.SIGKILL, t.cluster.Names()...)
 	return t.cluster.Down()
 }
 
 // runScenario runs one scenario on a target and checks the outcome.
-func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls.Recorder) *result {
-	f := &field{target: t, plan: p, counters: map[string]int{}}
+func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls.Recorder) *result {
+	f := &trial{target: t, plan: p, counters: map[string]int{}}
 	r := &result{scenario: s, options: t.cluster.Options(), stalls: recorder}
 	fail := func(what string, err error) {
 		if err != nil {
-			r.wrong = append(r.wrong, fmt.Sprintf("%s: %v", what, err))
+			r.violations = append(r.violations, fmt.Sprintf("%s: %v", what, err))
 		}
 	}
 	if err := f.recover(ctx); err != nil {
@@ -169,8 +169,8 @@ func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls
 	if s.runsAlone {
 		sleep(during, p.During)
 	} else {
-		stop := f.letBackIn(during)
-		fail("crash", f.crashAlong(during, p.During))
+		stop := f.autoReadmit(during)
+		fail("crash", f.crashRepeatedly(during, p.During))
 		stop()
 	}
 	cancel()
@@ -178,11 +178,11 @@ func endure(ctx context.Context, t *target, s scenario, p Plan, recorder *stalls
 	fail("the cluster did not recover after the fault", f.recover(ctx))
 	r.ended = dataplane.Now()
 	r.crashes, r.counters, r.outages = f.crashes, f.counters, f.outages
-	r.judge(f.events())
+	r.check(f.events())
 	if t.peers != nil {
-		fail("peers", t.peers.Missing())
+		fail("peers", t.peers.CheckRunning())
 		r.compared = true
-		r.peers = auditPeers(t.peers.Removals(r.began), f.crashes, f.isTouched, f.outages.has)
+		r.peers = auditPeers(t.peers.Removals(r.began), f.crashes, f.isAffected, f.outages.has)
 	}
 	return r
 }

@@ -15,9 +15,9 @@ type scenario struct {
 	name string
 	// run applies the fault until ctx is done. It does not need to heal links or to resume or restart daemons, because
 	// the caller does that afterwards.
-	run func(ctx context.Context, f *field) error
+	run func(ctx context.Context, f *trial) error
 	// changesLeader is set if the fault can depose the leader, so that a removal may have to wait for an election.
-	movesLead bool
+	changesLeader bool
 	// runsAlone is set if the fault can hit any node or all nodes, so that no other node is crashed meanwhile.
 	runsAlone bool
 	// stallsNetwork is set if no leader may decide on a removal once the nodes are reachable again (G12).
@@ -26,7 +26,7 @@ type scenario struct {
 
 // allScenarios returns all scenarios. Do not change their names, because users select them with --scenario.
 func allScenarios() []scenario {
-	all := []scenario{{name: "nothing", run: func(ctx context.Context, _ *field) error { <-ctx.Done(); return nil }}}
+	all := []scenario{{name: "nothing", run: func(ctx context.Context, _ *trial) error { <-ctx.Done(); return nil }}}
 	cpus := runtime.NumCPU()
 	for _, load := range []struct{ kind, name string }{
 		{"busy", "busy threads"}, {"nice", "nice -20 threads"}, {"fifo", "SCHED_FIFO threads"},
@@ -39,26 +39,26 @@ func allScenarios() []scenario {
 		scenario{name: "timer storm on all CPUs", run: loaded("timers", cpus)},
 		scenario{name: "a third of the daemons stopped", run: stopped},
 		scenario{name: "the leader's daemon stopped", run: leaderStopped},
-		scenario{name: "5 % loss at one node", run: lossy((*field).member, 50, 50)},
-		scenario{name: "20 % loss at one node", run: lossy((*field).member, 200, 200)},
-		scenario{name: "80 % loss to one node", run: lossy((*field).member, 800, 0)},
-		scenario{name: "80 % loss from one node", run: lossy((*field).member, 0, 800)},
-		scenario{name: "80 % loss to the leader", run: lossy((*field).leader, 800, 0), movesLead: true},
-		scenario{name: "80 % loss from the leader", run: lossy((*field).leader, 0, 800), movesLead: true},
+		scenario{name: "5 % loss at one node", run: lossy((*trial).member, 50, 50)},
+		scenario{name: "20 % loss at one node", run: lossy((*trial).member, 200, 200)},
+		scenario{name: "80 % loss to one node", run: lossy((*trial).member, 800, 0)},
+		scenario{name: "80 % loss from one node", run: lossy((*trial).member, 0, 800)},
+		scenario{name: "80 % loss to the leader", run: lossy((*trial).leader, 800, 0), changesLeader: true},
+		scenario{name: "80 % loss from the leader", run: lossy((*trial).leader, 0, 800), changesLeader: true},
 		scenario{name: "a link down 1 s, up 1 s", run: flipping},
-		scenario{name: "partition 11/5, and heal", run: partitioned, movesLead: true},
+		scenario{name: "partition 11/5, and heal", run: partitioned, changesLeader: true},
 		scenario{name: "daemons restarted in a row", run: restarted},
-		scenario{name: "a member flooded", run: flooded((*field).member)},
-		scenario{name: "the leader flooded", run: flooded((*field).leader)},
+		scenario{name: "a member flooded", run: flooded((*trial).member)},
+		scenario{name: "the leader flooded", run: flooded((*trial).leader)},
 		scenario{name: "network stalls", run: networkStalls, runsAlone: true, stallsNetwork: true},
-		scenario{name: "outages of any hosts", run: powerless, runsAlone: true},
+		scenario{name: "outages of any hosts", run: randomOutages, runsAlone: true},
 	)
 }
 
 // loaded returns a fault that runs a CPU load on the given number of CPUs.
-func loaded(kind string, cpus int) func(context.Context, *field) error {
-	return func(ctx context.Context, f *field) error {
-		_, err := f.lab(ctx, "hog", kind, "--cpus", fmt.Sprint(cpus), "--for", hour.String())
+func loaded(kind string, cpus int) func(context.Context, *trial) error {
+	return func(ctx context.Context, f *trial) error {
+		_, err := f.runLabCommand(ctx, "hog", kind, "--cpus", fmt.Sprint(cpus), "--for", hour.String())
 		return err
 	}
 }
@@ -67,7 +67,7 @@ func loaded(kind string, cpus int) func(context.Context, *field) error {
 const hour = time.Hour
 
 // stopped suspends the daemons of a third of the nodes, excluding the leader.
-func stopped(ctx context.Context, f *field) error {
+func stopped(ctx context.Context, f *trial) error {
 	names, err := f.members(ctx, len(f.cluster.Names())/3)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func stopped(ctx context.Context, f *field) error {
 	return f.stop(ctx, names...)
 }
 
-func leaderStopped(ctx context.Context, f *field) error {
+func leaderStopped(ctx context.Context, f *trial) error {
 	leader, err := f.leader(ctx)
 	if err != nil {
 		return err
@@ -85,30 +85,30 @@ func leaderStopped(ctx context.Context, f *field) error {
 
 // lossy returns a fault that drops frames to and from one node, at rates given in thousandths. The node may be removed
 // if it loses more than half of its frames.
-func lossy(target func(*field, context.Context) (string, error), to, from uint32) func(context.Context, *field) error {
-	return func(ctx context.Context, f *field) error {
+func lossy(target func(*trial, context.Context) (string, error), to, from uint32) func(context.Context, *trial) error {
+	return func(ctx context.Context, f *trial) error {
 		name, err := target(f, ctx)
 		if err != nil {
 			return err
 		}
-		f.touch(name)
+		f.markAffected(name)
 		unreachable := max(to, from) > 500
 		since := dataplane.Now()
 		if unreachable {
-			f.unreachable(name)
+			f.beginOutage(name)
 		}
-		if err := f.cluster.Lose(to, from, name); err != nil {
+		if err := f.cluster.SetLoss(to, from, name); err != nil {
 			return err
 		}
 		<-ctx.Done()
 		if unreachable {
-			return f.keptOut(name, since)
+			return f.checkLossyNode(name, since)
 		}
 		return nil
 	}
 }
 
-func flipping(ctx context.Context, f *field) error {
+func flipping(ctx context.Context, f *trial) error {
 	name, err := f.member(ctx)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func flipping(ctx context.Context, f *field) error {
 // minority returns a set of nodes without a quorum that includes the leader. In a cluster with several groups it
 // returns a whole group, because the rest of a partly isolated group might lose its quorum too. That is the leader's
 // group, or the first group if the leader is in the group of the crash victims.
-func (f *field) minority(ctx context.Context) ([]string, error) {
+func (f *trial) minority(ctx context.Context) ([]string, error) {
 	leader, err := f.leader(ctx)
 	if err != nil {
 		return nil, err
@@ -144,15 +144,15 @@ func (f *field) minority(ctx context.Context) ([]string, error) {
 }
 
 // partitioned repeatedly isolates a minority and heals the partition.
-func partitioned(ctx context.Context, f *field) error {
+func partitioned(ctx context.Context, f *trial) error {
 	minority, err := f.minority(ctx)
 	if err != nil {
 		return err
 	}
 	// Otherwise the minority would be in quarantine after the third partition.
-	defer f.letBackIn(ctx, minority...)()
+	defer f.autoReadmit(ctx, minority...)()
 	for ctx.Err() == nil {
-		f.unreachable(minority...)
+		f.beginOutage(minority...)
 		if err := f.cluster.Partition(minority); err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func partitioned(ctx context.Context, f *field) error {
 		if err := f.cluster.Heal(minority...); err != nil {
 			return err
 		}
-		f.reachable(minority...)
+		f.endOutage(minority...)
 		sleep(ctx, 3*time.Second)
 	}
 	return nil

@@ -30,41 +30,41 @@ const PerGroupMin = victims + 1
 const victims = 3
 
 // trial is the state of one scenario while it runs on a target.
-type field struct {
+type trial struct {
 	*target
 	plan Plan
 
 	mu       sync.Mutex
-	touched  []string // affected lists the nodes to which the fault is applied.
+	affected []string // affected lists the nodes to which the fault is applied.
 	outages  outages  // outages records when the fault made nodes unreachable.
 	crashes  []crash
 	counters map[string]int
 }
 
-func (f *field) touch(names ...string) {
+func (f *trial) markAffected(names ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.touched = append(f.touched, names...)
+	f.affected = append(f.affected, names...)
 }
 
-func (f *field) isTouched(name string) bool {
+func (f *trial) isAffected(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Contains(f.touched, name)
+	return slices.Contains(f.affected, name)
 }
 
 // count adds to a counter that is printed with the result.
-func (f *field) note(what string, n int) {
+func (f *trial) count(what string, n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counters[what] += n
 }
 
 // currentLeader returns the leader according to the largest number of valid views, or "" if there is none.
-func (f *field) leading() string {
+func (f *trial) currentLeader() string {
 	votes, best := map[string]int{}, ""
 	for _, name := range f.cluster.Names() {
-		if d := f.watch.Sight(name).View; d != nil && d.Valid && d.Leader != "" {
+		if d := f.watch.State(name).View; d != nil && d.Valid && d.Leader != "" {
 			votes[d.Leader]++
 			if best == "" || votes[d.Leader] > votes[best] {
 				best = d.Leader
@@ -75,9 +75,9 @@ func (f *field) leading() string {
 }
 
 // leader waits until the cluster has a leader and returns its name.
-func (f *field) leader(ctx context.Context) (name string, err error) {
-	err = f.watch.UntilAll(ctx, "the cluster has a leader", nil, func(map[string]cluster.Sight) bool {
-		name = f.leading()
+func (f *trial) leader(ctx context.Context) (name string, err error) {
+	err = f.watch.UntilAll(ctx, "the cluster has a leader", nil, func(map[string]cluster.NodeState) bool {
+		name = f.currentLeader()
 		return name != ""
 	})
 	return name, err
@@ -85,17 +85,17 @@ func (f *field) leader(ctx context.Context) (name string, err error) {
 
 // crashCandidates returns the last nodes of the last group that the fault does not affect. A small group might not
 // survive two failures, and a fault that targets the leader can hit any group.
-func (f *field) spared() []string {
+func (f *trial) crashCandidates() []string {
 	groups := f.cluster.Groups()
 	last := len(groups) - 1
-	for last > 0 && slices.ContainsFunc(groups[last], f.isTouched) {
+	for last > 0 && slices.ContainsFunc(groups[last], f.isAffected) {
 		last--
 	}
 	return groups[last][len(groups[last])-victims:]
 }
 
 // faultCandidates returns the nodes to which a fault may be applied, unless it specifically targets the leader.
-func (f *field) exposed() []string {
+func (f *trial) faultCandidates() []string {
 	if groups := f.cluster.Groups(); len(groups) > 1 {
 		return slices.Concat(groups[:len(groups)-1]...)
 	}
@@ -104,21 +104,21 @@ func (f *field) exposed() []string {
 }
 
 // members selects n nodes that are neither the leader nor affected yet, and marks them as affected.
-func (f *field) members(ctx context.Context, n int) ([]string, error) {
+func (f *trial) members(ctx context.Context, n int) ([]string, error) {
 	leader, err := f.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	names := slices.DeleteFunc(f.exposed(), func(name string) bool { return name == leader || f.isTouched(name) })
+	names := slices.DeleteFunc(f.faultCandidates(), func(name string) bool { return name == leader || f.isAffected(name) })
 	if len(names) < n {
 		return nil, fmt.Errorf("%d nodes are too few for this scenario", len(f.cluster.Names()))
 	}
 	names = names[len(names)-n:]
-	f.touch(names...)
+	f.markAffected(names...)
 	return names, nil
 }
 
-func (f *field) member(ctx context.Context) (string, error) {
+func (f *trial) member(ctx context.Context) (string, error) {
 	names, err := f.members(ctx, 1)
 	if err != nil {
 		return "", err
@@ -127,8 +127,8 @@ func (f *field) member(ctx context.Context) (string, error) {
 }
 
 // stop suspends the daemons of the named nodes until the scenario ends.
-func (f *field) stop(ctx context.Context, names ...string) error {
-	f.touch(names...)
+func (f *trial) stop(ctx context.Context, names ...string) error {
+	f.markAffected(names...)
 	if err := f.cluster.Signal(syscall.SIGSTOP, names...); err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (f *field) stop(ctx context.Context, names ...string) error {
 
 // runLabCommand runs a subcommand of this program in a child process and returns its output. The process is killed when
 // ctx is done.
-func (f *field) lab(ctx context.Context, args ...string) ([]byte, error) {
+func (f *trial) runLabCommand(ctx context.Context, args ...string) ([]byte, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
@@ -148,52 +148,52 @@ func (f *field) lab(ctx context.Context, args ...string) ([]byte, error) {
 	c := exec.CommandContext(ctx, self, args...)
 	node := f.cluster.Names()[0] // Any node will do. Network.Start is used because it resets the child's priority.
 	var out bytes.Buffer
-	complaints := new(peers.Output)
-	c.Stdout, c.Stderr = &out, complaints
+	stderr := new(peers.Output)
+	c.Stdout, c.Stderr = &out, stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	err = f.cluster.Network().Start(node, c)
 	if err == nil {
 		err = testbridge.Reap(c)
 	}
 	if err != nil && ctx.Err() == nil {
-		return nil, fmt.Errorf("%s: %w: %s", args[0], err, complaints)
+		return nil, fmt.Errorf("%s: %w: %s", args[0], err, stderr)
 	}
 	return out.Bytes(), nil
 }
 
 // crashOne crashes a node, waits until its removal is committed, and boots it again.
-func (f *field) crashOne(ctx context.Context, victim string) error {
+func (f *trial) crashOne(ctx context.Context, victim string) error {
 	fault, err := f.cluster.Crash(victim)
 	if err != nil {
 		return err
 	}
-	f.peers.End(syscall.SIGKILL, victim)
+	f.peers.Terminate(syscall.SIGKILL, victim)
 	f.mu.Lock()
 	f.crashes = append(f.crashes, crash{victim: victim, fault: fault})
 	f.mu.Unlock()
-	found, err := f.found(ctx, victim, fault)
+	found, err := f.waitForRemoval(ctx, victim, fault)
 	if err != nil {
 		return err
 	}
-	foundByPeers := f.peers.Found(ctx, victim, fault)
+	removedByPeers := f.peers.WaitForRemoval(ctx, victim, fault)
 	if err := f.cluster.Clear(victim); err != nil {
 		return err
 	}
 	f.mu.Lock()
 	c := &f.crashes[len(f.crashes)-1]
-	c.found, c.foundByPeers, c.back = found, foundByPeers, dataplane.Now()
+	c.removed, c.removedByPeers, c.rebooted = found, removedByPeers, dataplane.Now()
 	f.mu.Unlock()
 	return f.boot(victim)
 }
 
-func (f *field) wasCrashed(name string) bool {
+func (f *trial) wasCrashed(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.ContainsFunc(f.crashes, func(c crash) bool { return c.victim == name })
 }
 
 // boot restarts a crashed node and its agent.
-func (f *field) boot(name string) error {
+func (f *trial) boot(name string) error {
 	if err := f.cluster.Boot(name); err != nil {
 		return err
 	}
@@ -202,12 +202,12 @@ func (f *field) boot(name string) error {
 
 // crashRepeatedly crashes one node after another while the scenario lasts. If no node could be crashed in that time, it
 // keeps trying for up to waitTimeout.
-func (f *field) crashAlong(ctx context.Context, during time.Duration) error {
+func (f *trial) crashRepeatedly(ctx context.Context, during time.Duration) error {
 	pause, began := max(during/6, 2*time.Second), time.Now()
 	sleep(ctx, min(during/2, time.Second)) // Let the fault start first.
 	for ctx.Err() == nil {
 		left := during - time.Since(began)
-		if left <= 0 && (len(f.crashes) > 0 || left < -patience) {
+		if left <= 0 && (len(f.crashes) > 0 || left < -waitTimeout) {
 			break
 		}
 		victim := f.victim()
@@ -225,14 +225,14 @@ func (f *field) crashAlong(ctx context.Context, during time.Duration) error {
 
 // victim picks the next node to crash. It returns "" if no candidate is alive, because a daemon can take a while to
 // rejoin under CPU load.
-func (f *field) victim() string {
-	leader := f.leading()
-	d := f.watch.Sight(leader).View
+func (f *trial) victim() string {
+	leader := f.currentLeader()
+	d := f.watch.State(leader).View
 	if d == nil {
 		return ""
 	}
-	pool := slices.DeleteFunc(slices.Clone(f.spared()), func(name string) bool {
-		return name == leader || f.leadsGroup(name) || f.isTouched(name) || !slices.ContainsFunc(d.Members, func(m publish.Member) bool {
+	pool := slices.DeleteFunc(slices.Clone(f.crashCandidates()), func(name string) bool {
+		return name == leader || f.leadsGroup(name) || f.isAffected(name) || !slices.ContainsFunc(d.Members, func(m publish.Member) bool {
 			return m.Name == name && m.Incarnation != "" && m.State == view.Alive
 		})
 	})
@@ -245,7 +245,7 @@ func (f *field) victim() string {
 }
 
 // leadsGroup reports whether a node considers itself the leader of its group.
-func (f *field) leadsGroup(name string) bool {
+func (f *trial) leadsGroup(name string) bool {
 	if f.cluster.Options().Groups == 1 {
 		return false // The only leader is the cluster leader, which the caller already excludes.
 	}
@@ -261,12 +261,12 @@ func (f *field) leadsGroup(name string) bool {
 
 // waitForRemoval waits until a node reports the commit of the victim's removal, and returns the commit time. It does
 // not use the time of the verdict, because a new leader that completes a removal has no verdict of its own.
-func (f *field) found(ctx context.Context, victim string, fault control.Time) (at control.Time, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
+func (f *trial) waitForRemoval(ctx context.Context, victim string, fault control.Time) (at control.Time, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 	defer cancel()
-	err = f.watch.UntilAll(ctx, victim+" is removed after its crash", nil, func(map[string]cluster.Sight) bool {
+	err = f.watch.UntilAll(ctx, victim+" is removed after its crash", nil, func(map[string]cluster.NodeState) bool {
 		for _, name := range f.cluster.Names() {
-			for _, e := range f.watch.Sight(name).Events {
+			for _, e := range f.watch.State(name).Events {
 				if e.Kind == "installed" && fault.Before(control.Time(e.CommitNS)) && slices.Contains(e.Removed, victim) {
 					at = control.Time(e.CommitNS)
 					return true
@@ -276,16 +276,16 @@ func (f *field) found(ctx context.Context, victim string, fault control.Time) (a
 		return false
 	})
 	if err != nil {
-		err = fmt.Errorf("%w; %s", err, f.told(victim))
+		err = fmt.Errorf("%w; %s", err, f.diagnose(victim))
 	}
 	return at, err
 }
 
 // diagnose describes what the leader knows about a node that it should have removed.
-func (f *field) told(victim string) string {
+func (f *trial) diagnose(victim string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	leader := f.leading()
+	leader := f.currentLeader()
 	n, err := f.cluster.Node(leader)
 	if err != nil {
 		return "there is no leader"
@@ -303,33 +303,33 @@ func (f *field) told(victim string) string {
 }
 
 // events returns the events received so far from each node.
-func (f *field) events() map[string][]publish.EventDocument {
+func (f *trial) events() map[string][]publish.EventDocument {
 	all := map[string][]publish.EventDocument{}
 	for _, name := range f.cluster.Names() {
-		all[name] = f.watch.Sight(name).Events
+		all[name] = f.watch.State(name).Events
 	}
 	return all
 }
 
 // recover undoes all faults and waits until all nodes agree again. The timeout grows with the length of the scenario,
 // because a failed probation can last about as long as the fault did.
-func (f *field) recover(ctx context.Context) error {
-	patience := patience + f.plan.During
+func (f *trial) recover(ctx context.Context) error {
+	patience := waitTimeout + f.plan.During
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
 	defer cancel()
 	c := f.cluster
 	if err := c.Heal(c.Names()...); err != nil {
 		return err
 	}
-	f.reachable(c.Names()...)
+	f.endOutage(c.Names()...)
 	for _, n := range c.Nodes() {
 		var err error
 		switch n.Daemon() {
 		case "stopped":
 			err = c.Signal(syscall.SIGCONT, n.Name)
 		case "ended":
-			if i := slices.IndexFunc(f.crashes, func(x crash) bool { return x.victim == n.Name && x.back == 0 }); i >= 0 {
-				f.crashes[i].back = dataplane.Now()
+			if i := slices.IndexFunc(f.crashes, func(x crash) bool { return x.victim == n.Name && x.rebooted == 0 }); i >= 0 {
+				f.crashes[i].rebooted = dataplane.Now()
 				err = f.boot(n.Name)
 			} else {
 				err = c.Start(n.Name)
@@ -341,15 +341,15 @@ func (f *field) recover(ctx context.Context) error {
 			return err
 		}
 	}
-	stop := f.letBackIn(ctx, c.Names()...)
-	_, err := f.watch.Settled(ctx, c.Names()...)
+	stop := f.autoReadmit(ctx, c.Names()...)
+	_, err := f.watch.AllAlive(ctx, c.Names()...)
 	stop()
-	f.peers.Settled(ctx)
+	f.peers.Converged(ctx)
 	return err
 }
 
 // waitTimeout limits how long to wait for an expected event.
-const patience = 30 * time.Second
+const waitTimeout = 30 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) {
 	select {

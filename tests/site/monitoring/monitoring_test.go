@@ -117,7 +117,7 @@ func lab(t *testing.T, o cluster.Options) *cluster.Cluster {
 			t.Error(err)
 		}
 	})
-	must.Do(t, c.Answering(t.Context(), c.Names()...))
+	must.Do(t, c.WaitForAPI(t.Context(), c.Names()...))
 	return c
 }
 

@@ -67,7 +67,7 @@ func TestDisk(t *testing.T) {
 	goesOn("it was stopped")
 	h.must(h.lab.Kill(h.name))
 	h.must(h.lab.Boot(h.name))
-	h.must(h.lab.Answering(t.Context(), h.name))
+	h.must(h.lab.WaitForAPI(t.Context(), h.name))
 	h.rollcall("wait", h.name, "alive")
 	h.beginHands()
 	goesOn("a power cut")

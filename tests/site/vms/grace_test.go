@@ -143,6 +143,6 @@ func (h *host) restartVMDWith(name, line string) {
 	config, err := os.ReadFile(n.Config())
 	h.must(err)
 	h.must(os.WriteFile(n.Config(), []byte(strings.Replace(string(config), "[virtual]\n", "[virtual]\n"+line+"\n", 1)), 0o644))
-	h.must(h.lab.EndVMD(name))
+	h.must(h.lab.StopVMD(name))
 	h.must(h.lab.StartVMD(name))
 }

@@ -83,7 +83,7 @@ func standWith(t *testing.T, o cluster.Options) *host {
 	node := h.lab.Nodes()[0]
 	h.Network, h.name, h.dir, h.images = h.lab.Network(), node.Name, node.Dir, h.lab.Images()
 	h.must(kernel(t).Node(t.Context(), h.images, service))
-	h.must(h.lab.Answering(t.Context(), h.lab.Names()...))
+	h.must(h.lab.WaitForAPI(t.Context(), h.lab.Names()...))
 	h.rollcall("wait", strings.Join(h.lab.Names(), ","), "alive")
 	return h
 }
@@ -169,7 +169,7 @@ func (h *host) beginHands(names ...string) (end func()) {
 	})
 	return func() {
 		h.Helper()
-		h.must(h.lab.EndVMD(names...))
+		h.must(h.lab.StopVMD(names...))
 	}
 }
 

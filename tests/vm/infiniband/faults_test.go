@@ -43,9 +43,9 @@ func TestUpgrade(t *testing.T) {
 		if s := r.status(t, n.Name); s.Plane != "socket" {
 			t.Fatalf("%s starts on the %s plane", n.Name, s.Plane)
 		}
-		n.Install("/bin/rollcalld")
+		n.SetBinary("/bin/rollcalld")
 		must.Do(t, r.Restart(n.Name))
-		must.Do(t, r.Answering(bounded(t), n.Name))
+		must.Do(t, r.WaitForAPI(bounded(t), n.Name))
 		time.Sleep(outage)
 		if now := r.settled(t); now.Instance != first.Instance {
 			t.Errorf("after the upgrade of %s, the instance is %d", n.Name, now.Instance)
@@ -114,10 +114,10 @@ func address(n *cluster.Node) netip.Addr {
 func (r *rig) killMemberDaemon(t *testing.T) {
 	_, member := r.roles(t)
 	r.undisturbed(t, func(l *leases) {
-		must.Do(t, r.End(syscall.SIGKILL, member))
+		must.Do(t, r.Terminate(syscall.SIGKILL, member))
 		l.observe(outage, poll)
 		must.Do(t, r.Start(member))
-		must.Do(t, r.Answering(bounded(t), member))
+		must.Do(t, r.WaitForAPI(bounded(t), member))
 	})
 }
 

@@ -77,7 +77,7 @@ func bounded(t *testing.T) context.Context {
 // settled waits until all nodes see each other alive in one valid view, and returns that view.
 func (r *rig) settled(t *testing.T) *publish.Document {
 	t.Helper()
-	d, err := r.watch.Settled(bounded(t), r.Names()...)
+	d, err := r.watch.AllAlive(bounded(t), r.Names()...)
 	must.Do(t, err)
 	return d
 }

@@ -80,7 +80,7 @@ func show(ctx context.Context) error {
 	if err := c.Start(c.Names()...); err != nil {
 		return err
 	}
-	view, err := watch.Settled(ctx, c.Names()...)
+	view, err := watch.AllAlive(ctx, c.Names()...)
 	if err != nil {
 		return err
 	}
@@ -102,16 +102,16 @@ const outage = 3 * time.Second
 
 func killDaemon(ctx context.Context, c *infiniband.Cluster, watch *cluster.Watch, member string) error {
 	fmt.Printf("\nThe daemon of %s is killed, and started again after %v.\n", member, outage)
-	if err := c.End(syscall.SIGKILL, member); err != nil {
+	if err := c.Terminate(syscall.SIGKILL, member); err != nil {
 		return err
 	}
 	time.Sleep(outage)
-	away := watch.Sight(c.Without(member)[0]).View
+	away := watch.State(c.Without(member)[0]).View
 	if err := c.Start(member); err != nil || away == nil {
 		return errors.Join(errors.New("a daemon does not run"), err)
 	}
 	fmt.Printf("Its kernel answers meanwhile: the view has epoch %d and the members %v.\n", away.Epoch, cluster.Members(away))
-	_, err := watch.Settled(ctx, c.Names()...)
+	_, err := watch.AllAlive(ctx, c.Names()...)
 	return err
 }
 
