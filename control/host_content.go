@@ -25,10 +25,7 @@ type content struct {
 	knownOf  uint32
 	wants    wanting
 	last     [Levels]*view.Group // of the groups led, what their members were told
-	before   [Levels]*view.Group // … or had when this host was elected
-	tellAt   [Levels]Time        // … and when they are told of a content that they can deduce; 0: there is none
-	tried    deduction           // from current, by this host
-	foreseen deduction           // … and to it, by the members of the groups led
+	tellAt   [Levels]Time        // by level, when the postponed epoch is sent (see tellsLater); 0 if there is none
 	table    namedTable          // of virtual clusters, of current
 	trusted  trustedEpoch
 	joined   joinedBody
@@ -240,7 +237,6 @@ func (c *content) inform(h *places) {
 			c.learn(h, instance, g, nil)
 		}
 	}
-	c.deduce(h, instance)
 	c.remindRoot(h)
 	c.catchUp(h)
 	c.show(h)
@@ -259,13 +255,13 @@ func (c *content) remindRoot(h *places) {
 // handDown tells the members of the groups that this host leads what the newest epoch holds.
 func (c *content) handDown(h *places) {
 	if c.current == nil {
-		c.last, c.before = [Levels]*view.Group{}, [Levels]*view.Group{}
+		c.last = [Levels]*view.Group{}
 		return
 	}
 	for level := uint8(0); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		if n == nil {
-			c.last[level], c.before[level], c.tellAt[level] = nil, nil, 0
+			c.last[level], c.tellAt[level] = nil, 0
 			continue
 		}
 		if !n.lead.decided || c.last[level] == c.current.Top || c.tellsLater(h, level, n) {
@@ -382,48 +378,9 @@ func (c *content) topLeader(h *places) string {
 	return c.root
 }
 
-// After a crash time is short, and a message to each daemon takes a handshake. So whoever knows the epoch before works
-// out by itself which node or group is missing from the next one: beats tell its digest (view.Group.Successor). The
-// messages follow when others are not in a hurry any more, for those who could not, and with the name of who leads.
-
-// tellAfter is how long after a content that can be deduced the messages with it leave: before those ask who could not
-// deduce it (wantAfter).
+// tellAfter is how long a new leader delays resending an epoch that its members probably have already. It is shorter
+// than wantAfter, so a member that does lack the epoch receives it before it asks.
 const tellAfter = wantAfter / 2
-
-// deduce works out the newest epoch of which registers know, if it is one failure away from the current one.
-func (c *content) deduce(h *places, instance uint32) {
-	known, digest := h.knownEpoch(instance)
-	if c.current == nil || c.current.Epoch() >= known {
-		return
-	}
-	if digest == 0 || c.tried.is(c.current.Top, digest) {
-		return
-	}
-	if g := c.tried.of(h, c.current.Top, known, digest); g != nil {
-		c.foreseen = c.tried
-		c.learn(h, instance, g, nil)
-		if !holds(g, c.root) {
-			c.root = "" // the next message names another
-		}
-	}
-}
-
-// deduction is a try to work out the content with a digest from an earlier one.
-type deduction struct {
-	from  *view.Group
-	to    uint64
-	found *view.Group // nil: in vain
-}
-
-func (d *deduction) is(from *view.Group, to uint64) bool { return d.from == from && d.to == to }
-
-// of is view.Group.Successor, which each step asks for anew while messages wait.
-func (d *deduction) of(h *places, from *view.Group, seq, digest uint64) *view.Group {
-	if !d.is(from, digest) {
-		*d = deduction{from, digest, from.Successor(h.cfg.Cluster, h.instance(), seq, digest)}
-	}
-	return d.found
-}
 
 func holds(g *view.Group, name string) bool {
 	for m := range g.All() {
@@ -434,17 +391,13 @@ func holds(g *view.Group, name string) bool {
 	return false
 }
 
-// tellsLater reports whether the members of a group that this host leads can wait for the message with the current
-// content: they can deduce it from what they were told last, or it is older than this host's lead.
+// tellsLater reports whether the leader n should postpone sending the current epoch to its members. It postpones only
+// an epoch that it knew before it was elected, because the previous leader has probably sent it, and because the
+// messages would delay those that complete the change of leader.
 func (c *content) tellsLater(h *places, level uint8, n *Node) bool {
-	at, now := &c.tellAt[level], c.current.Top
-	if c.learntAt.Before(n.lead.elected) {
-		c.before[level] = now
-	}
-	last := cmp.Or(c.last[level], c.before[level])
-	known := last == now || last != nil && c.foreseen.of(h, last, now.Seq, now.Digest) != nil
+	at := &c.tellAt[level]
 	switch {
-	case !known:
+	case c.last[level] != nil || !c.learntAt.Before(n.lead.elected):
 		*at = 0
 		return false
 	case h.groupWaits(): // for messages, which these would hold up

@@ -52,7 +52,8 @@ func (h *Host) Status(now Time, r *[Places]Register) HostStatus {
 	return s
 }
 
-// awaiting returns what the host is waiting for. It combines the reasons of the node at level 0 and of the top-level seat.
+// awaiting returns what the host is waiting for. It combines the reasons of the node at level 0 and of the top-level
+// seat.
 func (h *Host) awaiting(now Time, r *[Places]Register, s *HostStatus) awaiting.Reason {
 	seat := SeatAt(h.cfg.Top)
 	own, top := s.Group.Reason(), s.Places[seat].Reason()

@@ -2,14 +2,17 @@ package view
 
 import "slices"
 
-// deduceMost bounds what Successor hashes, in bytes: a millisecond of a processor at most.
-const deduceMost = 512 << 10
+// maxGuessBytes limits how many bytes Successor hashes. It amounts to about one millisecond of CPU time.
+const maxGuessBytes = 512 << 10
 
-// Successor is the content of the top group with that seq and digest, where it is what one failure made of g: the same
-// groups, one group less, or one member less in one of them. Whoever knows g and the digest can tell by itself what
-// happened. It is nil where something else did, or where there are too many nodes to try them all.
+// Successor reconstructs the next state of the top group g from its sequence number and digest. It tries every state
+// that at most one failure can produce: no change, one group fewer, or one member fewer in one group. It returns nil if
+// none of these matches the digest, or if the cluster is too large to try them all.
+//
+// Deprecated: Successor works only for single failures in clusters of up to about 250 nodes. Use Between and
+// Delta.Apply to transfer a change.
 func (g *Group) Successor(cluster string, instance uint32, seq, digest uint64) *Group {
-	if g.Level == 0 || g.costOfDeducing() > deduceMost {
+	if g.Level == 0 || g.guessCost() > maxGuessBytes {
 		return nil
 	}
 	next := *g
@@ -18,20 +21,20 @@ func (g *Group) Successor(cluster string, instance uint32, seq, digest uint64) *
 		next.Digest = next.hash(cluster, instance)
 		return next.Digest == digest
 	}
-	if fits() || next.lose(cluster, instance, fits) {
+	if fits() || next.tryRemovals(cluster, instance, fits) {
 		return &next
 	}
 	return nil
 }
 
-// lose takes one group or one member after the other from a copy of a group, and stops where that fits. Every daemon
-// does so when time is short: all tries share their memory.
-func (g *Group) lose(cluster string, instance uint32, fits func() bool) bool {
+// tryRemovals removes each group or member from g in turn, and stops as soon as fits returns true. It modifies g, which
+// must be a copy. All attempts share their memory.
+func (g *Group) tryRemovals(cluster string, instance uint32, fits func() bool) bool {
 	if g.Level == 0 {
-		return loseOne(&g.Members, fits)
+		return tryWithoutEach(&g.Members, fits)
 	}
 	below := g.Below
-	if loseOne(&g.Below, fits) {
+	if tryWithoutEach(&g.Below, fits) {
 		return true
 	}
 	g.Below = slices.Clone(below)
@@ -40,7 +43,7 @@ func (g *Group) lose(cluster string, instance uint32, fits func() bool) bool {
 		*next = *old
 		next.Seq++
 		g.Below[i] = next
-		if next.lose(cluster, instance, func() bool { next.Digest = next.hash(cluster, instance); return fits() }) {
+		if next.tryRemovals(cluster, instance, func() bool { next.Digest = next.hash(cluster, instance); return fits() }) {
 			return true
 		}
 		g.Below[i] = old
@@ -48,8 +51,8 @@ func (g *Group) lose(cluster string, instance uint32, fits func() bool) bool {
 	return false
 }
 
-// loseOne replaces a list by one that lacks each element in turn, until that fits.
-func loseOne[T any](l *[]T, fits func() bool) bool {
+// tryWithoutEach sets *l to a copy that lacks each element in turn, and stops as soon as fits returns true.
+func tryWithoutEach[T any](l *[]T, fits func() bool) bool {
 	all := *l
 	if len(all) == 0 {
 		return false
@@ -64,13 +67,13 @@ func loseOne[T any](l *[]T, fits func() bool) bool {
 	return true
 }
 
-// costOfDeducing is how many bytes all variants of the group take to hash, about.
-func (g *Group) costOfDeducing() int {
-	const entry = 32 // a member, or a group below
+// guessCost estimates how many bytes Successor has to hash to try all variants of g.
+func (g *Group) guessCost() int {
+	const entry = 32 // approximate bytes per member or child group
 	own := entry * (len(g.Members) + len(g.Below))
 	cost := own * len(g.Members)
 	for _, o := range g.Below {
-		cost += o.costOfDeducing() + own*(1+o.Len())
+		cost += o.guessCost() + own*(1+o.Len())
 	}
 	return cost
 }

@@ -48,8 +48,8 @@ func TestManualPageIsUpToDate(t *testing.T) {
 	}
 }
 
-// TestEveryCodeIsDocumentedAndUsed checks that each constant appears in Table, and that product code outside this package
-// builds a reason with it. The tests of that code check that each code is used in the right situation.
+// TestEveryCodeIsDocumentedAndUsed checks that each constant appears in Table, and that product code outside this
+// package builds a reason with it. The tests of that code check that each code is used in the right situation.
 func TestEveryCodeIsDocumentedAndUsed(t *testing.T) {
 	var source strings.Builder
 	for _, dir := range []string{"..", "../../cmd/internal/daemon"} {

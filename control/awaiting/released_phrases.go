@@ -10,7 +10,8 @@ import "strings"
 // this file are part of the wire format and must never be reworded.
 
 // releasedPhrases lists the codes that can be sent in an RPC, each with the phrases by which release 06af87a recognizes
-// it. Encode sends the first phrase. If a text contains the phrases of several codes, the earliest code in the list wins.
+// it. Encode sends the first phrase. If a text contains the phrases of several codes, the earliest code in the list
+// wins.
 var releasedPhrases = []struct {
 	code    Code
 	phrases []string

@@ -2,7 +2,8 @@ package virtual
 
 import "testing"
 
-// TestUnlistedHostKeepsReleasedValue checks that the value that released daemons send is recognized and is not displayed.
+// TestUnlistedHostKeepsReleasedValue checks that the value that released daemons send is recognized and is not
+// displayed.
 func TestUnlistedHostKeepsReleasedValue(t *testing.T) {
 	const released = "it is not among the hosts of [virtual] any more"
 	if o := (Order{Kind: OrderAway, Why: released}); !o.HostIsUnlisted() {

@@ -173,7 +173,7 @@ func TestFormerLeaderSpeaksForItself(t *testing.T) {
 }
 
 // TestToldInTime: how many rounds it takes until everybody has the view without those who crashed does not depend on
-// how long a round is. Only a leader's successor waits for messages, from its group to the one above and back.
+// how long a round is. The messages that distribute the new epoch, and those that replace a leader, add a fixed time.
 func TestToldInTime(t *testing.T) {
 	const call = 2 * time.Millisecond
 	for _, tc := range []struct {
@@ -185,7 +185,7 @@ func TestToldInTime(t *testing.T) {
 		{"a member", 6.9, 0, func(w stage, group uint16) []*host {
 			return []*host{w.other(group)}
 		}},
-		{"a group's leader", 7, 2, func(w stage, group uint16) []*host { return []*host{w.leaderOf(0, group)} }},
+		{"a group's leader", 7, 3, func(w stage, group uint16) []*host { return []*host{w.leaderOf(0, group)} }},
 		{"the root", 12.5, 2, func(w stage, _ uint16) []*host { return []*host{w.leaderOf(1, 0)} }},
 		{"a group", 11.5, 0, func(w stage, group uint16) []*host { return w.in(group) }},
 	} {

@@ -54,7 +54,12 @@ func TestCallsOfASuccessor(t *testing.T) {
 	w := preferring(t, 4, time.Millisecond, "g0n0")
 	for range 4 { // with a seat, and without
 		gone, epochs := w.leaderOf(0, 3), w.Epochs
-		got := kindsAbove(w.untilOut(gone))
+		all := w.during(func() {
+			gone.powerOff()
+			w.told(w.Now, []*host{w.leaderOf(1, 0)})
+		})
+		// The messages that distribute the new epoch are not part of the change of leader.
+		got := kindsAbove(slices.DeleteFunc(all, func(m sent) bool { return m.Message.Kind == control.MessageContent && m.Message.Level == 1 }))
 		delete(got, control.MessageRoster)
 		delete(got, control.MessageFetch)
 		if w.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
@@ -92,9 +97,8 @@ func TestCallsToANewRoot(t *testing.T) {
 func TestOneContentAHost(t *testing.T) {
 	w := preferring(t, 4, time.Millisecond, "g0n0")
 	root, gone := w.leaderOf(1, 0), w.other(3)
-	w.untilOut(gone)
 	var to []string
-	for _, m := range w.during(func() { w.Run(time.Second) }) {
+	for _, m := range append(w.untilOut(gone), w.during(func() { w.Run(time.Second) })...) {
 		if m.by == root && m.Message.Kind == control.MessageContent && m.To[:2] != "g0" {
 			to = append(to, m.To)
 		}

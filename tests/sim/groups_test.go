@@ -401,8 +401,9 @@ func TestHalfGroupCrash(t *testing.T) {
 	was := incarnations(left)
 	intervals, epochs := w.crash(60*time.Second, gone...)
 	t.Logf("told everywhere after %.2f intervals, in %d epochs; left out, by epoch: %v", intervals, epochs, w.ledger.epochs.leftOut)
-	// Without the group, with the next voter, with who forms it anew, with what it is then; only the last has those left.
-	if epochs != 4 || intervals > 50 || len(w.ledger.epochs.leftOut) != 3 {
+	// The epochs remove the group, admit the node that re-forms it, and add its members. Only the last contains all
+	// survivors.
+	if epochs != 3 || intervals > 50 || len(w.ledger.epochs.leftOut) != 2 {
 		t.Errorf("%.2f intervals, %d epochs, left out %v", intervals, epochs, w.ledger.epochs.leftOut)
 	}
 	for i, h := range left {

@@ -120,7 +120,8 @@ func TestStatsDocument(t *testing.T) {
 	}
 }
 
-// TestStatusReportsDaemonProblemsWithCodes checks the codes of the reasons that arise in the daemon, outside the protocol.
+// TestStatusReportsDaemonProblemsWithCodes checks the codes of the reasons that arise in the daemon, outside the
+// protocol.
 func TestStatusReportsDaemonProblemsWithCodes(t *testing.T) {
 	s, r, _ := newSource()
 	expect := func(want string) {
