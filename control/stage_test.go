@@ -89,7 +89,7 @@ func newStage(t *testing.T, n, founders int) *stage {
 	s := &stage{t: t, views: map[[2]uint64]uint64{}}
 	for i := range n {
 		h := &host{s: s, id: i, name: fmt.Sprintf("n%d", i), kernel: control.NewKernel(1)}
-		h.clock = world.Clock{Offset: uint64(time.Duration(i+1) * time.Hour), Rate: world.Truly, Stops: world.Never}
+		h.clock = world.Clock{Offset: uint64(time.Duration(i+1) * time.Hour), Rate: world.ExactRate, Stops: world.Never}
 		h.reg, h.tally = h.kernel.Registers[0], h.kernel.Tallies[0]
 		h.peer = control.Peer{Name: h.name, RPC: h.name + ":7746"}
 		h.peer.Rails = []control.Endpoint{{UDP: netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 7746)}}
@@ -136,7 +136,7 @@ func (s *stage) run(end time.Duration, stop func() bool) bool {
 
 func (h *host) Clock() control.Time { return h.clock.At(h.s.Now) }
 
-func (h *host) Draw(control.Place) uint64 {
+func (h *host) NewIncarnation(control.Place) uint64 {
 	h.drawn++
 	return control.IncarnationOf(h.boots, uint32(h.id+1)*100+h.drawn)
 }
@@ -145,7 +145,7 @@ func (h *host) boot() {
 	h.up = true
 	h.boots++
 	h.kernel.Reset()
-	h.reg.Incarnation = h.Draw(0)
+	h.reg.Incarnation = h.NewIncarnation(0)
 	h.kernel.Apply(&h.keys)
 	h.rosters, h.routes, h.valid = nil, [control.Slots]*host{}, false
 	h.said, h.machines = told{}, machines{given: h.machines.given}
@@ -249,16 +249,16 @@ func (h *host) Served(_ uint8, commanded bool) {
 	}
 }
 
-func (h *host) Asks(o *control.Outgoing) {
+func (h *host) ObserveRequest(o *control.Outgoing) {
 	h.tellAsk(o)
 	if h.asked = o.Frame; o.Frame.Kind != control.KindBeat {
 		h.sent = o.Frame.Sent
 	}
 }
 
-func (h *host) Write(r *control.InstanceRecord) { h.record = *r }
-func (h *host) Ring(string)                     {} // there is no group below to ask
-func (h *host) Keep(held control.PlaceRosters)  { h.rosters = held.Rosters }
+func (h *host) Write(r *control.InstanceRecord)       { h.record = *r }
+func (h *host) ProbeTCP(string)                       {} // there is no group below to ask
+func (h *host) KeepRosters(held control.PlaceRosters) { h.rosters = held.Rosters }
 
 // Route forgets nobody: who is in no roster any more is still told so.
 func (h *host) Route(_ uint8, r *control.Roster) {
@@ -267,7 +267,7 @@ func (h *host) Route(_ uint8, r *control.Roster) {
 	}
 }
 
-func (h *host) Show(out *control.HostOutput) {
+func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.Group != nil {
 		h.tellView(out.Events, out.Group)
 		h.publish(out.Group)
@@ -305,7 +305,7 @@ func (h *host) Beat(level uint8) {
 	h.pace()
 }
 
-func (h *host) Cast(f control.Frame, to control.Bitmap) {
+func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 	for slot := to.First(); slot < control.Slots; slot = to.Next(slot + 1) {
 		f.To = f.For(slot)
 		h.sendTo(slot, f)
@@ -381,7 +381,7 @@ func (h *host) watchLease() {
 }
 
 // Post sends a message as the bytes it is on the wire; a call needs both directions.
-func (h *host) Post(l *control.Envelope) {
+func (h *host) SendMessage(l *control.Envelope) {
 	h.tellMessage(l)
 	body, err := json.Marshal(&l.Message)
 	if err != nil {

@@ -239,13 +239,13 @@ func (w *World) step(h *host, in control.HostInput) {
 func (a acting) Write(r *control.InstanceRecord) { a.record = *r }
 
 // Ring records a TCP probe for a stall walk to answer. In other walks and in searches no host answers.
-func (a acting) Ring(rpc string) {
+func (a acting) ProbeTCP(rpc string) {
 	if a.w.probes != nil {
 		a.w.probes = append(a.w.probes, tcpProbe{a.id, number(rpc)})
 	}
 }
 
-func (a acting) Show(out *control.HostOutput) {
+func (a acting) ObserveOutput(out *control.HostOutput) {
 	w, h := a.w, a.host
 	if out.Group != nil && w.top > 0 {
 		w.see(formed(h, out.Group))
@@ -321,9 +321,9 @@ type acting struct {
 
 var _ world.Host = acting{}
 
-func (a acting) Clock() control.Time       { return a.clock }
-func (a acting) Draw(control.Place) uint64 { return a.draw() }
-func (a acting) Wake()                     {} // daemons look when the explorer has them
+func (a acting) Clock() control.Time                 { return a.clock }
+func (a acting) NewIncarnation(control.Place) uint64 { return a.draw() }
+func (a acting) Wake()                               {} // daemons look when the explorer has them
 
 // Kernel lays out what the host keeps, and Served has it take back what became of that.
 func (a acting) Kernel(level uint8) *control.Kernel {
@@ -346,13 +346,13 @@ func (a acting) Served(level uint8, _ bool) {
 	}
 }
 
-func (a acting) Asks(o *control.Outgoing) {
+func (a acting) ObserveRequest(o *control.Outgoing) {
 	if o.Frame.Kind != control.KindBeat {
 		a.sent = a.clock
 	}
 }
 
-func (a acting) Cast(f control.Frame, to control.Bitmap) {
+func (a acting) SendFrame(f control.Frame, to control.Bitmap) {
 	for s := to.First(); s < control.Slots; s = to.Next(s + 1) {
 		if at := a.kept[f.Level].routes[index(s)]; at >= 0 {
 			f.To = f.For(s)
@@ -367,7 +367,7 @@ func (a acting) Beat(level uint8) {
 	}
 }
 
-func (a acting) Keep(r control.PlaceRosters) {
+func (a acting) KeepRosters(r control.PlaceRosters) {
 	a.held[r.Place] = slices.Clone(r.Rosters)
 	a.w.rosters[r.Rosters[0].Version()] = r.Rosters[0]
 }
@@ -424,7 +424,7 @@ func (w *World) send(h *host, to int, f control.Frame) {
 	w.parcels = append(w.parcels, parcel{from: h.id, to: to, frame: &f})
 }
 
-func (a acting) Post(l *control.Envelope) {
+func (a acting) SendMessage(l *control.Envelope) {
 	w, h, m := a.w, a.host, l.Message
 	if err := m.Validate(); err != nil {
 		w.see(broken(h, "contract", "n%d sends a bad message: %v", h.id, err))

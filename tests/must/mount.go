@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mount returns a directory with a file system of its own.
+// Mount mounts a new file system on a temporary directory and returns the directory. If the mount fails, Mount skips
+// the test, or fails it if ROLLCALL_REQUIRE_BPF is 1.
 func Mount(t *testing.T, kind, options string) string {
 	t.Helper()
 	dir := t.TempDir()

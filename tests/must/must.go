@@ -1,13 +1,13 @@
-// Package must is for what a test cannot go on without.
+// Package must provides helpers for setup steps that a test cannot continue without.
 package must
 
-// Test is a test or benchmark, of package testing or rapid.
+// Test is implemented by the tests and benchmarks of packages testing and rapid.
 type Test interface {
 	Helper()
 	Fatal(args ...any)
 }
 
-// Do ends the test, at the caller's line, where something failed that is not what it is about.
+// Do fails the test at the caller's line if err is not nil. Use it for errors that are not the subject of the test.
 func Do(t Test, err error) {
 	if err != nil {
 		t.Helper()

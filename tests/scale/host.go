@@ -93,7 +93,7 @@ func (w *World) resolve(address string) *host {
 func (h *host) Clock() control.Time                { return control.Time(h.w.Now) + 3600*second }
 func (h *host) until(t control.Time) time.Duration { return t.Since(h.Clock()) }
 
-func (h *host) Draw(control.Place) uint64 {
+func (h *host) NewIncarnation(control.Place) uint64 {
 	h.draws++
 	return uint64(h.id+1)<<24 | 1<<23 | h.draws<<1 | 1
 }
@@ -148,7 +148,7 @@ func (h *host) boot() {
 	h.happens()
 	h.up = true
 	h.boots++
-	h.reg = control.Register{Incarnation: h.Draw(0)}
+	h.reg = control.Register{Incarnation: h.NewIncarnation(0)}
 	h.w.watch.up(h)
 	h.start()
 	h.poke()
@@ -355,7 +355,7 @@ func (h *host) Wake() {
 
 // Asks has all hear a beat by the network, the host's own register in the group too: the model of idle groups counts on
 // it that no two levels hear anything in the same instant.
-func (h *host) Asks(o *control.Outgoing) {
+func (h *host) ObserveRequest(o *control.Outgoing) {
 	if o.Frame.Kind == control.KindBeat {
 		h.w.hear, o.To = o.To, control.Bitmap{}
 		return
@@ -368,7 +368,7 @@ func (h *host) Asks(o *control.Outgoing) {
 
 func (h *host) Write(r *control.InstanceRecord) { h.record = r }
 
-func (h *host) Keep(r control.PlaceRosters) {
+func (h *host) KeepRosters(r control.PlaceRosters) {
 	h.held[r.Place] = slices.Clone(r.Rosters)
 	if r.Place.Votes() {
 		h.rosters[r.Place.Level()] = r.Rosters[0]
@@ -381,7 +381,7 @@ func (h *host) Route(level uint8, r *control.Roster) {
 	}
 }
 
-func (h *host) Show(out *control.HostOutput) {
+func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.Group != nil || out.View != nil && h.above != nil {
 		h.rpc.keepConnections()
 	}

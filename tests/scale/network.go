@@ -48,7 +48,7 @@ func (w *World) batch() *batch {
 func (w *World) done(b *batch) { w.batches = append(w.batches, b) }
 
 // An ask that another is to pass on is for its To alone.
-func (h *host) Cast(f control.Frame, to control.Bitmap) {
+func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 	if f.Kind == control.KindBeat && f.To == control.ToAll {
 		to = h.w.hear
 	}
@@ -187,7 +187,7 @@ func (h *host) took(level uint8, was [2]control.Time) {
 }
 
 // Ring has the kernel of a host answer.
-func (h *host) Ring(rpc string) {
+func (h *host) ProbeTCP(rpc string) {
 	to := h.w.resolve(rpc)
 	if !to.up || to.firewalled || h.w.lost(h, to) || h.w.lost(to, h) {
 		return

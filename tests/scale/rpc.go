@@ -125,7 +125,7 @@ func (e *endpoint) outbox(address string) *outbox {
 }
 
 // Post implements world.Host.
-func (h *host) Post(l *control.Envelope) {
+func (h *host) SendMessage(l *control.Envelope) {
 	m := h.w.newMessage(&l.Message)
 	if !h.rpc.answerInline(l.To, m) {
 		h.rpc.outbox(l.To).send(m)

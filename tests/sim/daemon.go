@@ -417,7 +417,7 @@ func (h *host) order(c control.Command) {
 
 func (h *host) Write(r *control.InstanceRecord) { h.save(r) }
 
-func (h *host) Keep(held control.PlaceRosters) {
+func (h *host) KeepRosters(held control.PlaceRosters) {
 	newest := held.Rosters[0]
 	if err := newest.Validate(); err != nil {
 		h.w.fail("contract", "%s gives a bad roster: %v", h.name, err)
@@ -430,7 +430,7 @@ func (h *host) Keep(held control.PlaceRosters) {
 }
 
 // Show has the checkers see what a daemon publishes.
-func (h *host) Show(out *control.HostOutput) {
+func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.Group != nil {
 		h.w.ledger.installed(h, out.Group)
 	}

@@ -58,9 +58,9 @@ func newHost(w *World, id int) *host {
 			MAC: [6]byte{2, 0, 0, rail, byte(id >> 8), byte(id)},
 		})
 	}
-	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1, Rate: world.Truly, Stops: world.Never}
+	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1, Rate: world.ExactRate, Stops: world.Never}
 	if w.Drift > 0 {
-		h.clock.Rate = world.Truly - w.Drift + w.rng.Uint64N(2*w.Drift+1)
+		h.clock.Rate = world.ExactRate - w.Drift + w.rng.Uint64N(2*w.Drift+1)
 	}
 	return h
 }
@@ -105,7 +105,7 @@ func (h *host) powerOn() {
 	h.life = h.w.rng.Uint32()
 	h.kernel.Reset()
 	for p := range h.w.places() {
-		h.kernel.Registers[p].Incarnation = h.Draw(p)
+		h.kernel.Registers[p].Incarnation = h.NewIncarnation(p)
 	}
 	h.watched, h.held, h.routes = false, [control.Places][]*control.Roster{}, world.Routes[host]{}
 	h.led, h.lease, h.pause, h.clock.Stops = record{}, leaseTruth{}, pause{}, world.Never
@@ -114,7 +114,7 @@ func (h *host) powerOn() {
 	h.startDaemon()
 }
 
-func (h *host) Draw(p control.Place) uint64 {
+func (h *host) NewIncarnation(p control.Place) uint64 {
 	drawn := control.IncarnationOf(h.life, h.w.rng.Uint32())
 	h.w.command.Incarnation = drawn
 	if p == 0 {
@@ -221,7 +221,7 @@ func (h *host) Served(level uint8, commanded bool) {
 	h.watch()
 }
 
-func (h *host) Asks(o *control.Outgoing) {
+func (h *host) ObserveRequest(o *control.Outgoing) {
 	f := &o.Frame
 	if f.Kind != control.KindBeat {
 		h.daemon.sent = f.Sent
@@ -238,7 +238,7 @@ func (h *host) Route(level uint8, r *control.Roster) {
 	h.routes.Name(level, r, func(e *control.Entry) *host { return h.w.hostOf(e.RPC) })
 }
 
-func (h *host) Cast(f control.Frame, to control.Bitmap) {
+func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 	if h.w.Multicast && f.Level == 0 && f.Kind == control.KindBeat && to.Len() > 1 {
 		for _, other := range h.w.hosts {
 			if other != h && other.group == h.group {

@@ -94,7 +94,7 @@ func (n *network) carry(from, to *host, f control.Frame) {
 }
 
 // Post sends a message: a call over TCP needs both directions.
-func (h *host) Post(l *control.Envelope) {
+func (h *host) SendMessage(l *control.Envelope) {
 	w := h.w
 	w.Messages++
 	body, err := json.Marshal(&l.Message)
@@ -119,7 +119,7 @@ func (h *host) Post(l *control.Envelope) {
 }
 
 // Ring has the kernel of a host answer, which does so whether its daemon runs or not.
-func (h *host) Ring(rpc string) {
+func (h *host) ProbeTCP(rpc string) {
 	w, to, life := h.w, h.w.hostOf(rpc), h.daemon.life
 	if to == nil || h.cannotProbe || w.chance(w.Loss) {
 		return

@@ -1,12 +1,13 @@
-// Package world has what simulated clusters are made of, whoever simulates them: random runs and stories (tests/sim),
-// clusters of many thousands (tests/scale), explorers of every order of events (tests/explore), and the stories told in
-// control/testdata.
+// Package world provides the building blocks that all simulations of a cluster share. Its users are the randomized
+// simulator (tests/sim), the large-cluster simulator (tests/scale), the model checker (tests/explore) and the
+// transcript tests in control/testdata. Read host.go first.
 //
-// A host serves frames by control.Kernel, and control.Carry has it carry out what its daemon decides: by Driver,
-// on whatever world has it as a Host. What differs is what each of them is for. Frames are lost and late one by one in
-// sim; many are one event in scale, which makes it fast; the explorer has no time, and hosts that can be copied. So
-// each has a network of its own. Timeline and Clock are for those in which time passes.
+// A simulated host serves frames with control.Kernel. Each simulation implements Host, and Driver adapts that to
+// control.Carry, which executes the output of the daemon. The simulations do not share a network model, because they
+// have different needs: sim drops and delays frames one by one, scale merges many frames into one event for speed, and
+// explore has no notion of time and must be able to copy hosts. Timeline and Clock serve the simulations that model
+// time.
 //
-// Checkers share how votes add up to decisions, the lives of a cluster, and (package machines) who runs which virtual
-// machine.
+// The invariant checkers share Vote, which adds votes up to a decision, and Life, which identifies one lifetime of the
+// cluster. Package machines checks which host runs which VM.
 package world

@@ -2,30 +2,34 @@ package world
 
 import "rollcall/control"
 
-// Host is a host as one world keeps it: its clock and kernel, the network that it is on, and who looks on. What it does
-// with them is the same in every world, and below.
+// Host is a simulated host: its clock, its kernel, its network and the checkers that observe it. Driver and Beat
+// implement the behavior that is the same in every simulation on top of this interface.
 type Host interface {
 	Clock() control.Time
-	Draw(control.Place) uint64 // an incarnation that nobody had
+	NewIncarnation(control.Place) uint64 // NewIncarnation returns an incarnation that has not been used before.
 
-	// Kernel serves a level until Served, which looks at what became of that level, by a command or by frames.
+	// Kernel returns the kernel so that the caller can apply a command or frames to one level. The caller must then
+	// call Served, which lets the checkers inspect the changes to that level.
 	Kernel(level uint8) *control.Kernel
 	Served(level uint8, commanded bool)
-	Wake() // has the daemon look where the kernel gives it a reason to
+	Wake() // Wake schedules a step of the daemon if the kernel has raised a wake-up.
 
-	Asks(*control.Outgoing)                  // takes note of an ask, which nobody else has yet
-	Cast(f control.Frame, to control.Bitmap) // gives the network an ask for each of these slots
-	Beat(level uint8)                        // has a beat leave by the function below, and sees to the next
+	// ObserveRequest records a request frame before any register receives it.
+	ObserveRequest(*control.Outgoing)
+	SendFrame(f control.Frame, to control.Bitmap) // SendFrame sends a copy of a request frame to each of the slots.
+	// Beat sends a heartbeat with the package's Beat function and schedules the next one.
+	Beat(level uint8)
 
-	Write(*control.InstanceRecord)        // to its disk
-	Keep(control.PlaceRosters)            // for the next daemon
-	Route(level uint8, r *control.Roster) // has asks to the slots of a level go to whom it names
-	Post(*control.Envelope)
-	Ring(address string) // knocks there
-	Show(*control.HostOutput)
+	Write(*control.InstanceRecord)    // Write stores a founder's record on the host's disk.
+	KeepRosters(control.PlaceRosters) // KeepRosters stores rosters where a restarted daemon finds them.
+	// Route directs frames for the slots of a level to the hosts that the roster lists.
+	Route(level uint8, r *control.Roster)
+	SendMessage(*control.Envelope)
+	ProbeTCP(address string) // ProbeTCP sends a TCP probe to the address.
+	ObserveOutput(*control.HostOutput)
 }
 
-// Driver carries out on a host what its daemon decides. What is written is on disk at once.
+// Driver executes a daemon's output on a Host. Writes reach the disk immediately.
 type Driver struct{ Host }
 
 var _ control.Driver = Driver{}
@@ -35,7 +39,7 @@ func (d Driver) Written() error { return nil }
 
 // Hold implements control.Driver.
 func (d Driver) Hold(held control.PlaceRosters) error {
-	d.Keep(held)
+	d.KeepRosters(held)
 	if level, newest := held.Place.Level(), held.Rosters[0]; held.Place.Votes() {
 		d.Kernel(level).Name(level, newest)
 		d.Served(level, false)
@@ -47,7 +51,7 @@ func (d Driver) Hold(held control.PlaceRosters) error {
 // Command implements control.Driver.
 func (d Driver) Command(c control.Command) error {
 	if c.Kind == control.CommandVacate {
-		c.Incarnation = d.Draw(c.Place())
+		c.Incarnation = d.NewIncarnation(c.Place())
 	}
 	d.Kernel(c.Level).Apply(&c)
 	d.Served(c.Level, true)
@@ -55,43 +59,43 @@ func (d Driver) Command(c control.Command) error {
 	return nil
 }
 
-// Send implements control.Driver. The host's own registers have an ask before it leaves.
+// Send implements control.Driver. The host's own registers process a request before it is sent.
 func (d Driver) Send(asks []control.Outgoing) error {
 	for i := range asks {
 		o := &asks[i]
 		o.Frame.Sent = d.Clock()
-		d.Asks(o)
+		d.ObserveRequest(o)
 		others := d.Kernel(o.Place.Level()).Ask(o.Frame.Sent, o)
 		d.Served(o.Place.Level(), false)
 		d.Wake()
-		d.Cast(o.Frame, others)
+		d.SendFrame(o.Frame, others)
 	}
 	return nil
 }
 
 // Message implements control.Driver.
 func (d Driver) Message(m control.Envelope) error {
-	d.Post(&m)
+	d.SendMessage(&m)
 	return nil
 }
 
 // Knock implements control.Driver.
 func (d Driver) Knock(addresses []string) error {
 	for _, a := range addresses {
-		d.Ring(a)
+		d.ProbeTCP(a)
 	}
 	return nil
 }
 
 // Publish implements control.Driver.
 func (d Driver) Publish(out *control.HostOutput) error {
-	d.Show(out)
+	d.ObserveOutput(out)
 	return nil
 }
 
-// Beat has the beat of a level leave that is due or ordered, and reports whether one was. With aided, those in doubt
-// are asked again.
-func Beat(h Host, level uint8, aided bool) (sent bool) {
+// Beat sends the heartbeat of a level if one is due or was requested, and reports whether it sent one. If retry is set,
+// Beat also sends the retries for members that missed the previous round.
+func Beat(h Host, level uint8, retry bool) (sent bool) {
 	k := h.Kernel(level)
 	if k.Tallies[level].Beating == 0 {
 		h.Wake()
@@ -99,26 +103,26 @@ func Beat(h Host, level uint8, aided bool) (sent bool) {
 	}
 	o, sent := k.Beat(h.Clock(), level)
 	if sent {
-		h.Asks(&o)
-		o.To = k.Ask(o.Frame.Sent, &o) // it may be for another register of this host
+		h.ObserveRequest(&o)
+		o.To = k.Ask(o.Frame.Sent, &o) // The heartbeat may also address another register of this host.
 	}
 	h.Served(level, false)
 	if sent {
-		h.Cast(o.Frame, o.To)
+		h.SendFrame(o.Frame, o.To)
 	}
-	if sent && aided {
-		for _, again := range k.Tallies[level].Retries(o.Frame) {
-			h.Cast(again, control.Of(again.Hop()))
+	if sent && retry {
+		for _, frame := range k.Tallies[level].Retries(o.Frame) {
+			h.SendFrame(frame, control.Of(frame.Hop()))
 		}
 	}
 	h.Wake()
 	return sent
 }
 
-// Routes tell which host is in each slot of each level.
+// Routes maps each slot of each level to a host.
 type Routes[H any] [control.Levels]*[control.Slots]*H
 
-// Name follows the roster of a level.
+// Name replaces the routes of a level with those of a roster.
 func (r *Routes[H]) Name(level uint8, of *control.Roster, host func(*control.Entry) *H) {
 	r[level] = new([control.Slots]*H)
 	for i := range of.Seats {
@@ -126,7 +130,7 @@ func (r *Routes[H]) Name(level uint8, of *control.Roster, host func(*control.Ent
 	}
 }
 
-// To is the host in a slot, or nil.
+// To returns the host in a slot, or nil.
 func (r *Routes[H]) To(level uint8, slot uint16) *H {
 	if int(level) >= len(r) || r[level] == nil || slot >= control.Slots {
 		return nil

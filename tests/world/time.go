@@ -7,16 +7,17 @@ import (
 	"rollcall/control"
 )
 
-// Never is later than everything.
+// Never is later than any event.
 const Never = time.Duration(1<<63 - 1)
 
-// Call is the kind of an event that is a function. Worlds have their own from 0 on.
+// Call is the kind of an event that calls a function. Each simulation numbers its own kinds from 0.
 const Call = 255
 
-// Event is a value, so that nothing is allocated for most. What its parts mean says the kind.
+// Event is an entry of a Timeline. It is a plain value, so most events need no allocation. Kind determines the meaning
+// of Arg, Host and Place.
 type Event struct {
 	At    time.Duration
-	order uint64 // equal times happen in the order of scheduling
+	order uint64 // order breaks ties, so that simultaneous events run in the order in which they were scheduled.
 	Arg   uint32
 	Host  uint32
 	Kind  uint8
@@ -25,8 +26,8 @@ type Event struct {
 
 func (e *Event) before(o *Event) bool { return e.At < o.At || e.At == o.At && e.order < o.order }
 
-// Timeline is the true time of a world, which no host sees, and what is to happen in it: a 4-ary heap, which is
-// shallower than a binary one, and whose children share two cache lines.
+// Timeline holds the true time of a simulation, which no host can read, and the queue of future events. The queue is a
+// 4-ary heap, because that is shallower than a binary heap and the children of a node fit into two cache lines.
 type Timeline struct {
 	Now   time.Duration
 	heap  []Event
@@ -34,7 +35,7 @@ type Timeline struct {
 	calls Slab[func()]
 }
 
-// Push has an event happen.
+// Push schedules an event.
 func (t *Timeline) Push(e Event) {
 	t.order++
 	e.order = t.order
@@ -51,15 +52,15 @@ func (t *Timeline) Push(e Event) {
 	t.heap[i] = e
 }
 
-// After has a function called when d has passed.
+// After schedules a call of do after d.
 func (t *Timeline) After(d time.Duration, do func()) {
 	t.Push(Event{At: t.Now + max(d, 0), Kind: Call, Arg: t.calls.Put(do)})
 }
 
-// Call does what such an event is.
+// Call runs the function of an event of kind Call.
 func (t *Timeline) Call(e *Event) { t.calls.Take(e.Arg)() }
 
-// Next goes on to the next event, unless none happens by end.
+// Next removes the earliest event and advances Now to its time. It returns false if no event is due by end.
 func (t *Timeline) Next(end time.Duration) (e Event, ok bool) {
 	if len(t.heap) == 0 || t.heap[0].At > end {
 		return e, false
@@ -98,13 +99,13 @@ func (t *Timeline) pop() Event {
 	return top
 }
 
-// Slab keeps what events point to and reuses the places of what was taken out.
+// Slab stores the values that events refer to by index. It reuses the indexes of removed values.
 type Slab[T any] struct {
 	items []T
 	free  []uint32
 }
 
-// Put gives a thing its number.
+// Put stores a value and returns its index.
 func (s *Slab[T]) Put(v T) uint32 {
 	if n := len(s.free); n > 0 {
 		i := s.free[n-1]
@@ -116,7 +117,7 @@ func (s *Slab[T]) Put(v T) uint32 {
 	return uint32(len(s.items) - 1)
 }
 
-// Take gives what has that number, which is free again.
+// Take removes and returns the value at an index.
 func (s *Slab[T]) Take(i uint32) T {
 	v := s.items[i]
 	var zero T
@@ -125,24 +126,25 @@ func (s *Slab[T]) Take(i uint32) T {
 	return v
 }
 
-// Clock is a host's CLOCK_BOOTTIME: it began somewhere and runs a little fast or slow.
+// Clock models a host's CLOCK_BOOTTIME, which has an arbitrary offset and runs slightly fast or slow.
 type Clock struct {
-	Offset uint64 // reading when the world began
-	Rate   uint64 // nanoseconds in a million true ones
+	Offset uint64 // Offset is the reading at the start of the simulation.
+	Rate   uint64 // Rate is the number of nanoseconds that the clock advances in a million true nanoseconds.
 
-	Stood time.Duration // for so long it stood still: the machine was paused
-	Stops time.Duration // since when it does; Never: it runs
+	// PausedFor is the total length of the pauses that have ended. The clock of a paused VM does not advance.
+	Stood time.Duration
+	Stops time.Duration // PausedAt is the start of the current pause, or Never if the clock is running.
 }
 
-// Truly is the rate of a clock that is right.
-const Truly = 1_000_000
+// ExactRate is the Rate of a clock without drift.
+const ExactRate = 1_000_000
 
-// At reads the clock.
+// At returns the reading of the clock at true time t.
 func (c Clock) At(t time.Duration) control.Time {
-	return control.Time(c.Offset + scale(uint64(min(t, c.Stops)-c.Stood), c.Rate, Truly))
+	return control.Time(c.Offset + scale(uint64(min(t, c.Stops)-c.Stood), c.Rate, ExactRate))
 }
 
-// When is the first instant at which the clock reads at least t, if it does not stand still until then.
+// When returns the first true time at which the clock reads at least t, assuming that it is not paused until then.
 func (c Clock) When(t control.Time) time.Duration {
 	c.Stops = Never
 	if uint64(t) <= c.Offset {
@@ -152,14 +154,14 @@ func (c Clock) When(t control.Time) time.Duration {
 	if local > uint64(Never)/2 {
 		return Never
 	}
-	i := time.Duration(scale(local, Truly, c.Rate)) + c.Stood
+	i := time.Duration(scale(local, ExactRate, c.Rate)) + c.Stood
 	for c.At(i) < t {
 		i++
 	}
 	return i
 }
 
-// scale gives v*mul/div without overflow in between.
+// scale returns v*mul/div. The intermediate product cannot overflow.
 func scale(v, mul, div uint64) uint64 {
 	hi, lo := bits.Mul64(v, mul)
 	q, _ := bits.Div64(hi, lo, div)

@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestTimelineOrder: what is due first happens first, and of two things at once the one that was pushed first.
+// TestTimelineOrder checks that events run in order of time, and simultaneous events in the order in which they were
+// pushed.
 func TestTimelineOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var line Timeline
@@ -17,12 +18,12 @@ func TestTimelineOrder(t *testing.T) {
 		pop := func() {
 			first := 0
 			for i := range waiting {
-				if waiting[i].At < waiting[first].At { // equal times: the earlier pushed comes first
+				if waiting[i].At < waiting[first].At { // On a tie, the event that was pushed first wins.
 					first = i
 				}
 			}
 			if got, ok := line.Next(Never); !ok || got.At != waiting[first].At || got.Arg != waiting[first].Arg {
-				t.Fatalf("event %d at %d came, want %d at %d", got.Arg, got.At, waiting[first].Arg, waiting[first].At)
+				t.Fatalf("got event %d at %d, want %d at %d", got.Arg, got.At, waiting[first].Arg, waiting[first].At)
 			}
 			waiting = append(waiting[:first], waiting[first+1:]...)
 		}
@@ -39,23 +40,23 @@ func TestTimelineOrder(t *testing.T) {
 			pop()
 		}
 		if e, ok := line.Next(Never); ok {
-			t.Fatalf("%+v is left", e)
+			t.Fatalf("unexpected extra event %+v", e)
 		}
 	})
 }
 
-// TestClock: when is the first instant at which a clock reads a time, whatever its rate.
-func TestClock(t *testing.T) {
+// TestClockWhenInvertsAt checks, for any rate, that When returns the first instant at which the clock shows a reading.
+func TestClockWhenInvertsAt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := Clock{Offset: rapid.Uint64Range(1, 1<<42).Draw(t, "offset"), Rate: rapid.Uint64Range(900_000, 1_100_000).Draw(t, "rate"), Stops: Never}
 		at := time.Duration(rapid.Int64Range(1, 1<<50).Draw(t, "at"))
 		read := c.At(at)
 		first := c.When(read)
 		if first > at || c.At(first) != read || first > 0 && c.At(first-1) >= read {
-			t.Fatalf("reads %d at %d, and first at %d", read, at, first)
+			t.Fatalf("the clock reads %d at %d, but When returns %d", read, at, first)
 		}
 		if c.When(control.MaxTime) != Never {
-			t.Fatalf("reads the end of time at %d", c.When(control.MaxTime))
+			t.Fatalf("When(MaxTime) = %d, want Never", c.When(control.MaxTime))
 		}
 	})
 }

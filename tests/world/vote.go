@@ -2,29 +2,30 @@ package world
 
 import "rollcall/control"
 
-// Life is an instance of the cluster and a generation of its top. One lives (G3).
+// Life identifies one lifetime of the cluster: an instance and a generation of its top level. At most one life may be
+// active (G3).
 type Life struct {
 	Instance   uint32
 	Generation uint16
 }
 
-// Before reports whether another life came later.
+// Before reports whether l is earlier than o.
 func (l Life) Before(o Life) bool {
 	return l.Instance < o.Instance || l.Instance == o.Instance && l.Generation < o.Generation
 }
 
-// LifeOf is that in which a register takes part.
+// LifeOf returns the life in which a register takes part.
 func LifeOf(r *control.Register) Life { return Life{r.Instance, r.Committed.Ballot.Generation()} }
 
-// Vote is a proposal as it was first accepted somewhere, and who accepted it.
+// Vote holds a proposal, in the form in which a register first accepted it, and the slots that have accepted it.
 type Vote struct {
 	control.Proposal
 	Voters control.Bitmap
-	Late   control.Bitmap // of these, who voted after a later life of the cluster had begun
+	Late   control.Bitmap // Late is the subset of Voters that voted after a later life of the cluster had begun.
 }
 
-// Is reports whether somebody accepted that proposal: a ballot proposes one thing under one number (G1). It may have
-// become its own anchor meanwhile.
+// Is reports whether a is the same proposal, as G1 requires of two proposals with one ballot and sequence number. The
+// proposal may have become its own anchor since it was first accepted.
 func (v *Vote) Is(a control.Proposal) bool {
 	if a.Old == a.New {
 		a.Old = v.Old
@@ -40,13 +41,14 @@ func (v *Vote) Cast(slot uint16, late bool) {
 	}
 }
 
-// Decided reports whether a quorum accepted it. What a quorum is says the checker.
+// Decided reports whether a joint quorum of the anchor and the new view has accepted the proposal. The caller defines
+// what a quorum is.
 func (v *Vote) Decided(quorum func(have, of control.Bitmap) bool) bool {
 	return quorum(v.Voters, v.Old) && quorum(v.Voters, v.New)
 }
 
-// DecidedLate reports whether those who voted late would decide it alone. With fewer votes since then nobody can trust
-// it.
+// DecidedLate reports whether the late votes alone form a joint quorum. With fewer late votes, no node can get a lease
+// on the view.
 func (v *Vote) DecidedLate(quorum func(have, of control.Bitmap) bool) bool {
 	return quorum(v.Late, v.Old) && quorum(v.Late, v.New)
 }
