@@ -91,23 +91,27 @@ type route struct {
 	method string
 	params []string // query parameters known
 	body   bool     // it has one, which serve reads
+	// public allows the route to be served to unauthenticated clients on the network. Do not set it for a route that
+	// changes anything, contacts every daemon, or reveals secrets such as the keys of virtual clusters.
+	public bool
 	serve  func(*Server, http.ResponseWriter, *http.Request, url.Values)
 }
 
+// routes is the only list of the API's paths.
 var routes = map[string]route{
-	"/v1/view":        {method: http.MethodGet, serve: (*Server).view},
-	"/v1/group":       {method: http.MethodGet, params: []string{"group"}, serve: (*Server).group},
-	"/v1/tree":        {method: http.MethodGet, serve: (*Server).tree},
-	"/v1/diff":        {method: http.MethodGet, params: []string{"from", "to"}, serve: (*Server).diff},
+	"/v1/view":        {method: http.MethodGet, public: true, serve: (*Server).view},
+	"/v1/group":       {method: http.MethodGet, public: true, params: []string{"group"}, serve: (*Server).group},
+	"/v1/tree":        {method: http.MethodGet, public: true, serve: (*Server).tree},
+	"/v1/diff":        {method: http.MethodGet, public: true, params: []string{"from", "to"}, serve: (*Server).diff},
 	"/v1/verify":      {method: http.MethodGet, serve: (*Server).verify},
-	"/v1/status":      {method: http.MethodGet, serve: (*Server).status},
-	"/v1/node":        {method: http.MethodGet, params: []string{"name"}, serve: (*Server).node},
-	"/v1/stats":       {method: http.MethodGet, serve: answer(func(s Source) any { return s.Stats() })},
-	"/v1/version":     {method: http.MethodGet, serve: answer(func(s Source) any { return s.Version() })},
+	"/v1/status":      {method: http.MethodGet, public: true, serve: (*Server).status},
+	"/v1/node":        {method: http.MethodGet, public: true, params: []string{"name"}, serve: (*Server).node},
+	"/v1/stats":       {method: http.MethodGet, public: true, serve: answer(func(s Source) any { return s.Stats() })},
+	"/v1/version":     {method: http.MethodGet, public: true, serve: answer(func(s Source) any { return s.Version() })},
 	"/v1/expected":    {method: http.MethodGet, serve: (*Server).expected},
 	"/v1/expect":      {method: http.MethodPost, body: true, serve: (*Server).expect},
-	"/v1/watch":       {method: http.MethodGet, params: []string{"changes"}, serve: (*Server).watch},
-	"/v1/events":      {method: http.MethodGet, params: []string{"since", "follow"}, serve: (*Server).events},
+	"/v1/watch":       {method: http.MethodGet, public: true, params: []string{"changes"}, serve: (*Server).watch},
+	"/v1/events":      {method: http.MethodGet, public: true, params: []string{"since", "follow"}, serve: (*Server).events},
 	"/v1/leave":       {method: http.MethodPost, params: []string{"until_start"}, serve: order(Leave)},
 	"/v1/join":        {method: http.MethodPost, serve: order(Join)},
 	"/v1/shutdown":    {method: http.MethodPost, serve: order(Shutdown)},
@@ -125,7 +129,20 @@ var routes = map[string]route{
 	"/v1/virtual-disk":    {method: http.MethodPost, body: true, serve: (*Server).diskRequest},
 }
 
-const paths = "/v1/view, /v1/group, /v1/node, /v1/tree, /v1/diff, /v1/verify, /v1/watch, /v1/status, /v1/events, /v1/stats, /v1/virtual, /v1/expected, /v1/version"
+// PublicPaths returns the paths of the API that are safe to serve to unauthenticated clients on the network, in
+// alphabetical order. A Server does not enforce this by itself, so the caller must route only these paths to it.
+func PublicPaths() []string { return pathsOf(func(r route) bool { return r.public }) }
+
+// pathsOf returns the sorted paths of the routes for which match returns true.
+func pathsOf(match func(route) bool) (paths []string) {
+	for path, r := range routes {
+		if match(r) {
+			paths = append(paths, path)
+		}
+	}
+	slices.Sort(paths)
+	return paths
+}
 
 // ServeHTTP answers one request. Those that did not come through Serve have no peer and may
 // only read.
@@ -137,7 +154,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	h, ok := routes[r.URL.Path]
 	if !ok {
-		refuse(w, http.StatusNotFound, "no such path %.80q: ask for %s", r.URL.Path, paths)
+		known := pathsOf(func(r route) bool { return r.method == http.MethodGet })
+		refuse(w, http.StatusNotFound, "no such path %.80q; the paths for GET are %s", r.URL.Path, strings.Join(known, ", "))
 		return
 	}
 	if r.Method != h.method {

@@ -82,17 +82,11 @@ func listenAhead(ctx context.Context, address string) (net.Listener, error) {
 	return c.Listen(ctx, "tcp", address)
 }
 
-// readable are the questions of the API that anybody may ask over HTTP. Verify asks every daemon, and answers about
-// virtual clusters have their keys: such questions are for the unix socket.
-var readable = []string{
-	"/v1/view", "/v1/watch", "/v1/status", "/v1/node", "/v1/group", "/v1/tree", "/v1/diff", "/v1/events", "/v1/stats", "/v1/version",
-}
-
 // httpRoutes is all that there is at the address of the key http. No order can be given there.
 func httpRoutes(api publish.Source, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	questions := compressed(&publish.Server{Source: api})
-	for _, path := range readable {
+	for _, path := range publish.PublicPaths() {
 		mux.Handle(path, questions)
 	}
 	mux.HandleFunc("/v1/", elsewhere)
