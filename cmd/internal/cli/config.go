@@ -75,7 +75,7 @@ func (a *app) inventory(c *config.Config) error {
 		Prefer   string         `json:"prefer,omitempty"`
 		Avoid    string         `json:"avoid,omitempty"`
 		Groups   []checkedGroup `json:"groups"`
-	}{c.Cluster, 0, c.OfOneNode(), hostlist.Fold(c.Founders), hostlist.Fold(c.Prefer), hostlist.Fold(c.Avoid), nil}
+	}{c.Cluster, 0, c.NodeSpecificKeys(), hostlist.Fold(c.Founders), hostlist.Fold(c.Prefer), hostlist.Fold(c.Avoid), nil}
 	rows := make([][]string, len(c.Groups))
 	for i := range c.Groups {
 		g := &c.Groups[i]
@@ -92,7 +92,7 @@ func (a *app) inventory(c *config.Config) error {
 		groups = "group"
 	}
 	good := "good"
-	if keys := c.OfOneNode(); len(keys) > 0 {
+	if keys := c.NodeSpecificKeys(); len(keys) > 0 {
 		good = fmt.Sprintf("for %s alone, since it sets %s: leave that out of the file for all nodes. Else good", c.Node, strings.Join(keys, ", "))
 	}
 	a.note("%s: %s: cluster %s, %d nodes in %d %s, founders %s", c.File, good, c.Cluster, doc.Count, len(doc.Groups), groups, doc.Founders)

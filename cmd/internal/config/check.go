@@ -19,47 +19,47 @@ import (
 	"rollcall/view/publish"
 )
 
-// check completes what was decoded and says what is impossible in it.
+// check fills in the derived fields of a decoded configuration and records every invalid setting.
 func (p *problems) check(c *Config) {
 	c.transport = c.Transport
-	p.identity(c)
-	p.timing(c)
-	p.plane(c)
-	p.paths(c)
-	inventory := p.inventory(c)
-	if p.use == forGroups {
+	p.checkIdentity(c)
+	p.checkTiming(c)
+	p.checkDataPlane(c)
+	p.checkPaths(c)
+	inventory := p.checkInventory(c)
+	if p.purpose == forGroups {
 		return
 	}
 	p.checkRootLoad(c)
-	p.founders(c, inventory)
-	p.leaders(c)
-	p.calls(c)
+	p.checkFounders(c, inventory)
+	p.checkLeaders(c)
+	p.checkRPC(c)
 	p.checkVirtual(c)
 }
 
-func (p *problems) identity(c *Config) {
+func (p *problems) checkIdentity(c *Config) {
 	switch {
 	case c.Cluster == "":
-		p.at("cluster", `missing; name the cluster, for example cluster = "tofu"`)
+		p.atKey("cluster", `missing; name the cluster, for example cluster = "tofu"`)
 	case len(c.Cluster) > 32 || strings.Trim(c.Cluster, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
-		p.at("cluster", "bad name %.80q; 1 to 32 of a-z, 0-9 and -", c.Cluster)
+		p.atKey("cluster", "bad name %.80q; use 1 to 32 characters from a-z, 0-9 and -", c.Cluster)
 	}
 	c.named = c.Node != ""
 	if !c.named {
 		if c.host, c.Node = hostName(); c.Node == "" {
-			p.at("node", "this host has no name yet; give it one, or name the node")
+			p.atKey("node", "this host has no name yet; set the host name, or set node")
 			return
 		}
 	}
 	if err := control.ValidName(c.Node); err != nil {
-		p.at("node", "%v", err)
+		p.atKey("node", "%v", err)
 	}
 }
 
-func (p *problems) timing(c *Config) {
+func (p *problems) checkTiming(c *Config) {
 	i := slices.IndexFunc(profiles, func(p profile) bool { return p.name == c.Profile })
 	if i < 0 {
-		p.at("profile", "no profile %.80q; safe, fast or extreme", c.Profile)
+		p.atKey("profile", "unknown profile %.80q; use safe, fast or extreme", c.Profile)
 		return
 	}
 	if c.Interval != 0 || c.Rounds != 0 {
@@ -71,147 +71,148 @@ func (p *problems) timing(c *Config) {
 	if c.Rounds == 0 {
 		c.Rounds = profiles[i].rounds
 	}
-	patience := 2 * time.Duration(c.Rounds+1) * c.Interval // outlasts the silence of any leader that is not dead
-	p.atLeast("found_wait", c.FoundWait, patience)
-	p.atLeast("agent_grace", c.AgentGrace, patience)
+	minimum := 2 * time.Duration(c.Rounds+1) * c.Interval // No live leader is silent for this long.
+	p.atLeast("found_wait", c.FoundWait, minimum)
+	p.atLeast("agent_grace", c.AgentGrace, minimum)
 	p.oneOf("on_stale", c.OnStale, "report", "remove")
 	p.oneOf("log_level", c.LogLevel, "debug", "info", "warn", "error")
 }
 
 func (p *problems) atLeast(key string, d, least time.Duration) {
 	if d < least {
-		p.at(key, "%v is too short for these rounds; at least %v", d, least)
+		p.atKey(key, "%v is too short for the configured interval and rounds; use at least %v", d, least)
 	}
 }
 
 func (p *problems) oneOf(key, value string, allowed ...string) {
 	if !slices.Contains(allowed, value) {
-		p.at(key, "no such choice %.80q; one of %s", value, strings.Join(allowed, ", "))
+		p.atKey(key, "invalid value %.80q; use one of %s", value, strings.Join(allowed, ", "))
 	}
 }
 
-func (p *problems) plane(c *Config) {
+func (p *problems) checkDataPlane(c *Config) {
 	switch {
 	case len(c.Interfaces) == 0:
-		p.at("interfaces", `missing; name the network interface to serve, for example interfaces = ["eth0"]`)
+		p.atKey("interfaces", `missing; name the network interface for heartbeats, for example interfaces = ["eth0"]`)
 	case len(c.Interfaces) > control.RailsMax:
-		p.at("interfaces", "%d interfaces; at most %d", len(c.Interfaces), control.RailsMax)
+		p.atKey("interfaces", "%d interfaces; at most %d are allowed", len(c.Interfaces), control.RailsMax)
 	case len(c.Addresses) > 0 && len(c.Addresses) != len(c.Interfaces):
-		p.at("address", "%d addresses for %d interfaces; give one for each, separated by commas, or none", len(c.Addresses), len(c.Interfaces))
+		p.atKey("address", "%d addresses for %d interfaces; give one for each, separated by commas, or none", len(c.Addresses), len(c.Interfaces))
 	}
 	for i, name := range c.Interfaces {
 		if slices.Contains(c.Interfaces[:i], name) {
-			p.at("interfaces", "%.80s is named twice; each rail is an interface of its own", name)
+			p.atKey("interfaces", "%.80s is listed twice; each rail needs its own interface", name)
 		}
 		if err := validInterface(name); err != nil {
-			p.at("interfaces", "%v", err)
+			p.atKey("interfaces", "%v", err)
 		}
 	}
 	p.oneOf("attach", c.Attach, dataplane.AttachAuto, dataplane.AttachNative, dataplane.AttachTC, dataplane.AttachGeneric, dataplane.AttachSocket)
 	p.oneOf("pacer", c.Pacer, dataplane.PacerAuto, dataplane.PacerKernel, dataplane.PacerThread)
 	p.oneOf("ksoftirqd", c.Ksoftirqd, KsoftirqdAuto, KsoftirqdRaise, KsoftirqdLeave)
 	if c.Pacer == dataplane.PacerKernel && c.Attach == dataplane.AttachSocket {
-		p.at("pacer", "attach %q has no program that could keep the beat; choose pacer %q", c.Attach, dataplane.PacerAuto)
+		p.atKey("pacer", "attach %q loads no BPF program, so the kernel cannot send heartbeats; set pacer to %q", c.Attach, dataplane.PacerAuto)
 	}
 	p.oneOf("transport", c.Transport, dataplane.TransportUDP, dataplane.TransportEther)
 	switch c.EtherType {
 	case 0x0800, 0x0806, 0x86dd, 0x8100, 0x88a8:
-		p.at("ethertype", "%#04x is taken by IP, ARP or VLANs; the default %#04x is free for local use", c.EtherType, dataplane.DefaultEtherType)
+		p.atKey("ethertype", "%#04x is used by IP, ARP or VLANs; the default %#04x is reserved for local use", c.EtherType, dataplane.DefaultEtherType)
 	}
 }
 
-func (p *problems) paths(c *Config) {
+func (p *problems) checkPaths(c *Config) {
 	for _, at := range []struct{ key, path string }{
 		{"key_file", c.KeyFile}, {"socket", c.Socket}, {"state_dir", c.StateDir}, {"pin_dir", c.PinDir}, {"hooks", c.Hooks},
 	} {
 		if !filepath.IsAbs(at.path) || strings.ContainsRune(at.path, 0) {
-			p.at(at.key, "%.80q is not an absolute path", at.path)
+			p.atKey(at.key, "%.80q is not an absolute path", at.path)
 		}
 	}
 	if len(c.Socket) > publish.SocketPathMax {
-		p.at("socket", "path of %d bytes; a unix socket's has at most %d", len(c.Socket), publish.SocketPathMax)
+		p.atKey("socket", "the path has %d bytes; a Unix socket allows at most %d", len(c.Socket), publish.SocketPathMax)
 	}
 }
 
-// inventory expands the groups and returns the group of each node, by name.
-func (p *problems) inventory(c *Config) map[string]int {
+// checkInventory expands the node lists of all groups and identifies this node. It returns the index of each node's
+// group, by node name.
+func (p *problems) checkInventory(c *Config) map[string]int {
 	owner := map[string]int{}
 	p.hosts = names.Hosts{}
 	if len(c.Groups) == 0 {
-		p.at("group", "none; add a [[group]] with id and nodes")
+		p.atKey("group", "none; add a [[group]] with id and nodes")
 		return owner
 	}
 	for i := range c.Groups {
 		g := &c.Groups[i]
-		if !g.numbered {
-			p.in(i, "id", "missing; number the group, 0 to %d", GroupsMax-1)
+		if !g.hasID {
+			p.inGroup(i, "id", "missing; give the group an id from 0 to %d", GroupsMax-1)
 		}
 		for j := range i {
-			if g.numbered && c.Groups[j].numbered && c.Groups[j].ID == g.ID {
-				p.in(i, "id", "%d is the id of an earlier group too", g.ID)
+			if g.hasID && c.Groups[j].hasID && c.Groups[j].ID == g.ID {
+				p.inGroup(i, "id", "%d is already the id of another group", g.ID)
 			}
 			if g.Name != "" && c.Groups[j].Name == g.Name {
-				p.in(i, "name", "%q is the name of an earlier group too", g.Name)
+				p.inGroup(i, "name", "%q is already the name of another group", g.Name)
 			}
 		}
 		if g.Name != "" {
 			if err := control.ValidName(g.Name); err != nil {
-				p.in(i, "name", "bad name %.80q; letters, digits, '-', '.', '_' only", g.Name)
+				p.inGroup(i, "name", "bad name %.80q; use only letters, digits, '-', '.' and '_'", g.Name)
 			}
 		}
 		if g.Transport != "" && g.Transport != dataplane.TransportUDP && g.Transport != dataplane.TransportEther {
-			p.in(i, "transport", "no such choice %.80q; one of udp, ether", g.Transport)
+			p.inGroup(i, "transport", "invalid value %.80q; use one of udp, ether", g.Transport)
 		}
-		p.members(c, i, owner)
+		p.checkGroupNodes(c, i, owner)
 	}
 	c.Node = cmp.Or(p.hosts.Find(c.host), p.hosts.Find(c.Node), c.Node)
-	if _, ok := owner[c.Node]; !ok && p.use != forNode && len(c.Groups[0].Nodes) > 0 {
+	if _, ok := owner[c.Node]; !ok && p.purpose != forNode && len(c.Groups[0].Nodes) > 0 {
 		c.Node = c.Groups[0].Nodes[0]
 	}
-	p.impostor(c)
+	p.checkNodeMatchesHost(c)
 	if own, ok := owner[c.Node]; !ok {
-		p.at("node", "%s is in no group; add it to the nodes of a [[group]], or name the node as the inventory does%s", c.Node, p.like(c.Node))
+		p.atKey("node", "%s is in no group; add it to the nodes of a [[group]], or set node to its name in the inventory%s", c.Node, p.suggestNode(c.Node))
 	} else if _, set := p.flags["transport"]; !set {
 		c.Transport = c.TransportOf(&c.Groups[own])
 	}
 	return owner
 }
 
-// impostor says when the file would have this host take the place of another node, as it does on all hosts but one
-// where a file for all of them names a node. Whoever means it says so with a flag, or has several daemons on this host,
-// each with a name and a socket of its own.
-func (p *problems) impostor(c *Config) {
-	if _, meant := p.flags["node"]; meant || !c.named || c.Socket != publish.DefaultSocket || p.use == forGroups {
+// checkNodeMatchesHost records a problem if the file would make this host impersonate another node. That happens on
+// every host but one if a shared file sets the key node. The mismatch is accepted if the name comes from a flag, or if
+// the daemon has its own socket, because several daemons may run on one host.
+func (p *problems) checkNodeMatchesHost(c *Config) {
+	if _, fromFlag := p.flags["node"]; fromFlag || !c.named || c.Socket != publish.DefaultSocket || p.purpose == forGroups {
 		return
 	}
 	full, short := hostName()
-	if is := cmp.Or(p.hosts.Find(full), p.hosts.Find(short)); is != "" && is != c.Node {
-		p.at("node", "this host is %s by its name, and would take the place of %s; leave node out of a file for all nodes, or start rollcalld with --node where it is meant", is, c.Node)
+	if hostNode := cmp.Or(p.hosts.Find(full), p.hosts.Find(short)); hostNode != "" && hostNode != c.Node {
+		p.atKey("node", "this host is named %s, but would run as node %s; remove node from a file that all nodes share, or start rollcalld with --node if this is intended", hostNode, c.Node)
 	}
 }
 
-func (p *problems) members(c *Config, i int, owner map[string]int) {
+func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) {
 	g := &c.Groups[i]
 	if g.nodes == "" {
-		p.in(i, "nodes", `missing; name the group's nodes, for example nodes = "cn[001-064]"`)
+		p.inGroup(i, "nodes", `missing; list the group's nodes, for example nodes = "cn[001-064]"`)
 		return
 	}
 	var err error
 	if g.Nodes, err = expand(g.nodes); err != nil {
-		p.in(i, "nodes", "%v", err)
+		p.inGroup(i, "nodes", "%v", err)
 		return
 	}
 	switch n := len(g.Nodes); {
 	case n > GroupNodesMax:
-		p.in(i, "nodes", "%d nodes, at most %d; split the group", n, GroupNodesMax)
-	case n > membersQuick && c.Interval < quick:
-		p.in(i, "nodes", "%d nodes, with rounds every %v at most %d; split the group or choose profile fast", n, c.Interval, membersQuick)
+		p.inGroup(i, "nodes", "%d nodes, but at most %d are allowed; split the group", n, GroupNodesMax)
+	case n > shortIntervalNodesMax && c.Interval < shortInterval:
+		p.inGroup(i, "nodes", "%d nodes, but an interval of %v allows at most %d; split the group or use profile fast", n, c.Interval, shortIntervalNodesMax)
 	}
 	for _, name := range g.Nodes {
 		if j, taken := owner[name]; taken && j == i {
-			p.in(i, "nodes", "%s is named twice", name)
+			p.inGroup(i, "nodes", "%s is listed twice", name)
 		} else if taken {
-			p.in(i, "nodes", "%s is in group %d already", name, c.Groups[j].ID)
+			p.inGroup(i, "nodes", "%s is already in group %d", name, c.Groups[j].ID)
 		} else {
 			p.nodes = append(p.nodes, name)
 			p.hosts.Add(name)
@@ -220,20 +221,20 @@ func (p *problems) members(c *Config, i int, owner map[string]int) {
 	}
 }
 
-// founders of a cluster of several groups are spread over them as evenly as can be: one group must not take away more
-// of them than has to be.
-func (p *problems) founders(c *Config, inventory map[string]int) {
+// checkFounders expands and validates the founders. In a cluster of several groups they must be spread as evenly as
+// possible, so that the loss of one group takes as few founders as possible.
+func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 	if c.founders == "" {
-		p.at("founders", `missing; name the nodes that may found the cluster, for example founders = "cn[001-003]"`)
+		p.atKey("founders", `missing; list the nodes that may bootstrap the cluster, for example founders = "cn[001-003]"`)
 		return
 	}
-	c.Founders = p.listed("founders", c.founders)
+	c.Founders = p.expandKnownNodes("founders", c.founders)
 	most, why := control.FoundersMax, "three or five are enough"
 	if len(c.Groups) > 1 {
-		most, why = control.SeatsWanted, "each takes a seat above the groups"
+		most, why = control.SeatsWanted, "each founder takes one of the seats at the top level"
 	}
 	if len(c.Founders) > most {
-		p.at("founders", "%d nodes, at most %d; %s", len(c.Founders), most, why)
+		p.atKey("founders", "%d nodes, but at most %d are allowed; %s", len(c.Founders), most, why)
 		return
 	}
 	if len(c.Groups) < 2 {
@@ -248,87 +249,89 @@ func (p *problems) founders(c *Config, inventory map[string]int) {
 	fewest := slices.MinFunc(in, func(a, b []string) int { return len(a) - len(b) })
 	for group, names := range in {
 		if len(names) > len(fewest)+1 {
-			p.at("founders", "%s and %s are both in group %d; choose founders of different groups", names[0], names[1], c.Groups[group].ID)
+			p.atKey("founders", "%s and %s are both in group %d; choose founders from different groups", names[0], names[1], c.Groups[group].ID)
 		}
 	}
 }
 
-// leaders settles who should lead and who should not.
-func (p *problems) leaders(c *Config) {
-	c.Prefer = p.listed("prefer", c.prefer)
-	c.Avoid = p.listed("avoid", c.avoid)
+// checkLeaders expands prefer and avoid, which must not overlap.
+func (p *problems) checkLeaders(c *Config) {
+	c.Prefer = p.expandKnownNodes("prefer", c.prefer)
+	c.Avoid = p.expandKnownNodes("avoid", c.avoid)
 	preferred := map[string]bool{}
 	for _, name := range c.Prefer {
 		preferred[name] = true
 	}
 	for _, name := range c.Avoid {
 		if preferred[name] {
-			p.at("avoid", "%s is in prefer too; leave it out of one", name)
+			p.atKey("avoid", "%s is also in prefer; remove it from one of the two", name)
 		}
 	}
 }
 
-// listed expands the hostlist of a key, whose names must be in the inventory, and are given as they are there.
-func (p *problems) listed(key, given string) []string {
+// expandKnownNodes expands the hostlist of a key. Every name must be in the inventory, and is returned as the inventory
+// spells it.
+func (p *problems) expandKnownNodes(key, given string) []string {
 	if given == "" {
 		return nil
 	}
 	list, err := expand(given)
 	if err != nil {
-		p.at(key, "%v", err)
+		p.atKey(key, "%v", err)
 		return nil
 	}
 	seen := map[string]bool{}
 	for i, name := range list {
 		node := p.hosts.Find(name)
 		if node == "" {
-			p.at(key, "%s is in no group%s", name, p.like(name))
+			p.atKey(key, "%s is in no group%s", name, p.suggestNode(name))
 			node = name
 		}
 		if seen[node] {
-			p.at(key, "%s is named twice", name)
+			p.atKey(key, "%s is listed twice", name)
 		}
 		seen[node], list[i] = true, node
 	}
 	return list
 }
 
-// like ends what is said of a name that no node has. Few problems are told, so few names are looked for.
-func (p *problems) like(name string) string {
+// suggestNode returns a "did you mean" suffix for an unknown node name. It skips the search if the problem would not be
+// shown anyway.
+func (p *problems) suggestNode(name string) string {
 	if len(p.found) >= problemsMax {
 		return ""
 	}
 	return names.Suggest(name, p.nodes)
 }
 
-// calls settles where daemons are called: this one, and those to ask first.
-func (p *problems) calls(c *Config) {
+// checkRPC parses this daemon's RPC address and the contacts, which default to the founders.
+func (p *problems) checkRPC(c *Config) {
 	host, port, err := splitHostPort(c.rpc)
 	if err != nil {
-		p.at("rpc", "%v", err)
+		p.atKey("rpc", "%v", err)
 		return
 	}
 	var addr netip.Addr
 	if host != "" {
 		if addr, err = netip.ParseAddr(host); err != nil || addr.Zone() != "" || addr.IsUnspecified() {
-			p.at("rpc", `bad address %.80q; an address of this host, or none, as in ":7746", for the interface's`, host)
+			p.atKey("rpc", `bad address %.80q; give an IP address of this host, or only a port, as in ":7746"`, host)
 			return
 		}
 	}
 	c.RPC = netip.AddrPortFrom(addr.Unmap(), port)
-	p.http(c)
+	p.checkHTTP(c)
 	c.Contacts = slices.Clone(c.contacts)
 	for _, contact := range c.contacts {
 		host, _, err := splitHostPort(contact)
 		if err != nil {
-			p.at("contacts", "%v", err)
+			p.atKey("contacts", "%v", err)
 			continue
 		}
 		if _, err := netip.ParseAddr(host); err == nil {
 			continue
 		}
 		if p.hosts.Find(host) == "" {
-			p.at("contacts", "%.80s is in no group and no address%s", contact, p.like(host))
+			p.atKey("contacts", "%.80s is neither a node of any group nor an IP address%s", contact, p.suggestNode(host))
 		}
 	}
 	if len(c.contacts) == 0 {
@@ -338,8 +341,9 @@ func (p *problems) calls(c *Config) {
 	}
 }
 
-// http settles where anybody may read. It may be an address that only some of the hosts have.
-func (p *problems) http(c *Config) {
+// checkHTTP validates the address of the read-only HTTP server. It does not check that this host has the address,
+// because only some hosts may have it.
+func (p *problems) checkHTTP(c *Config) {
 	if c.HTTP == "" {
 		return
 	}
@@ -352,9 +356,9 @@ func (p *problems) http(c *Config) {
 	}
 	switch {
 	case err != nil:
-		p.at("http", `bad address %.80q; an address of this host and a port, as in "10.0.0.1:7747", or the port alone, as in ":7747"`, c.HTTP)
+		p.atKey("http", `bad address %.80q; give an IP address of this host and a port, as in "10.0.0.1:7747", or only a port, as in ":7747"`, c.HTTP)
 	case port == c.RPC.Port():
-		p.at("http", "port %d is that of rpc; choose another", port)
+		p.atKey("http", "port %d is already used by rpc; choose another port", port)
 	}
 }
 
@@ -371,14 +375,14 @@ func splitHostPort(s string) (host string, port uint16, err error) {
 	return host, port, nil
 }
 
-// expand gives the valid names of a hostlist.
+// expand expands a hostlist. It fails if the list is empty or contains an invalid name.
 func expand(list string) ([]string, error) {
 	names, err := hostlist.Expand(list)
 	if err != nil {
 		return nil, err
 	}
 	if len(names) == 0 {
-		return nil, errors.New("names no node")
+		return nil, errors.New("the list contains no node")
 	}
 	for _, name := range names {
 		if err := control.ValidName(name); err != nil {

@@ -1,9 +1,11 @@
-// Package config reads the configuration that serves a whole cluster: one strict TOML file,
-// the same on every node, whose keys the flags of rollcalld override.
+// Package config reads rollcall.toml, the configuration file that all nodes of a cluster share. The flags of rollcalld
+// override its top-level keys.
 //
-// Whatever is wrong is told at once, each problem with the file, the line and what to do
-// about it; a file with a problem configures nothing. Unknown keys are problems, so that a
-// misspelt one never falls back to its default in silence.
+// Parsing is strict. All problems are reported together, each with its file, its line and a remedy, and a file with any
+// problem is rejected. An unknown key is a problem, so a misspelled key never silently falls back to its default.
+//
+// Start with Config in config.go. keys.go and virtual.go define the keys, decode.go reads them, check.go validates
+// them, and reference.go documents them for operators.
 package config
 
 import (
@@ -24,96 +26,102 @@ import (
 	"rollcall/view/publish"
 )
 
-// DefaultPath is where the configuration is unless --config says otherwise.
+// DefaultPath is the configuration file that is used unless --config names another.
 const DefaultPath = "/etc/rollcall/rollcall.toml"
 
-// Registers is where a daemon that answers frames itself keeps its registers until the host reboots: beside its socket,
-// where no other daemon can be.
+// Registers returns the file in which the socket data plane keeps its registers (acceptor state) until the host
+// reboots. The file is next to the API socket, so no two daemons share it.
 func Registers(socket string) string { return filepath.Join(filepath.Dir(socket), "registers") }
 
-// DefaultHooks is where programs are that run when the view changes, unless the configuration says otherwise. It need
-// not exist.
+// DefaultHooks is the default directory of the programs that run when the view changes. It need not exist.
 const DefaultHooks = "/etc/rollcall/hooks.d"
 
-// DefaultPriority is the daemon's until a configuration was read.
+// DefaultPriority is the default real-time priority. The daemon also uses it until it has read its configuration.
 const DefaultPriority = 50
 
-// Limits of what a configuration says.
+// Limits of a configuration.
 const (
-	fileMax       = 1 << 20 // bytes
-	LineMax       = 8 << 10 // bytes; the decoder takes forever over a dotted key of 100,000 parts
+	fileMax = 1 << 20 // fileMax is the maximum size of the file in bytes.
+	// LineMax is the maximum length of a line in bytes. It exists because the TOML decoder is extremely slow on a
+	// dotted key with 100,000 parts.
+	LineMax       = 8 << 10
 	GroupsMax     = control.PerBranch
 	GroupNodesMax = control.Slots
-	membersQuick  = 64 // members of a group whose rounds follow each other faster than quick
-	quick         = 5 * time.Millisecond
+	// shortIntervalNodesMax is the maximum size of a group if the interval is below shortInterval.
+	shortIntervalNodesMax = 64
+	shortInterval         = 5 * time.Millisecond
 )
 
-// What becomes of the kernel's threads ksoftirqd: a real-time priority where packets wait for them, always, or never.
+// The values of the key ksoftirqd. The daemon gives the ksoftirqd threads a real-time priority only on kernels that
+// need it (auto), always (raise), or never (leave).
 const (
 	KsoftirqdAuto  = "auto"
 	KsoftirqdRaise = "raise"
 	KsoftirqdLeave = "leave"
 )
 
-// Config is one node's configuration. All times are whole microseconds.
+// Config is the configuration of one node. All durations are whole microseconds. reference.go describes each key in
+// full.
 type Config struct {
-	File       string // where it was read
+	File       string // File is the path from which the configuration was read.
 	Cluster    string
 	Node       string
-	Interfaces []string // by rail: one to control.RailsMax
-	Profile    string   // safe | fast | extreme, or custom where interval or rounds say otherwise
+	Interfaces []string // Interfaces holds one name for each rail, at most control.RailsMax.
+	Profile    string   // Profile is safe, fast or extreme, or custom if interval or rounds is set.
 	Interval   time.Duration
 	Rounds     int
 	Attach     string
-	Pacer      string // auto | kernel | thread
-	Transport  string // of the node's own group; other levels use UDP
+	Pacer      string // Pacer is auto, kernel or thread.
+	Transport  string // Transport applies to this node's group. Higher levels always use UDP.
 	KeyFile    string
-	Founders   []string // names, in the order given; in different groups where there are several
-	Prefer     []string // names of those who should lead
-	Avoid      []string // names of those who should not lead while anybody else can
-	Contacts   []string // host:port; never empty
+	Founders   []string // Founders holds node names in the order of the file.
+	Prefer     []string // Prefer names the nodes that should lead.
+	Avoid      []string // Avoid names the nodes that should lead only if no other node can.
+	Contacts   []string // Contacts holds HOST:PORT addresses. It is never empty.
 	RPC        netip.AddrPort
 	Socket     string
-	HTTP       string // [ADDRESS]:PORT where anybody may read; empty: nowhere
+	HTTP       string // HTTP is the [ADDRESS]:PORT of the read-only server, or empty to disable it.
 	StateDir   string
 	PinDir     string
 	AgentGrace time.Duration
-	OnStale    string // report | remove
-	Quarantine int    // removals within ten minutes after which a node is kept out, 0: never
+	OnStale    string // OnStale is report or remove.
+	// Quarantine is the number of removals within ten minutes that quarantines a node. 0 disables quarantine.
+	Quarantine int
 	FoundWait  time.Duration
 	JoinWindow time.Duration
-	Hooks      string        // a program, or a folder of them, to run when the view changes
-	HookTime   time.Duration // for each of them
-	LogLevel   string        // debug | info | warn | error
+	Hooks      string        // Hooks is a program, or a directory of programs, to run when the view changes.
+	HookTime   time.Duration // HookTime is the timeout of each hook.
+	LogLevel   string        // LogLevel is debug, info, warn or error.
 	EtherType  uint16
-	Port       uint16 // UDP
+	Port       uint16 // Port is the UDP port of frames.
 	DSCP       uint8
-	Addresses  []netip.Addr // the interfaces' own to use; if empty, the daemon chooses them
-	Priority   int          // SCHED_RR priority of the daemon; 0: leave the scheduler alone
-	Ksoftirqd  string       // auto | raise | leave
-	Groups     []Group
-	Virtual    Virtual
+	// Addresses holds the local address of each interface. If it is empty, the daemon chooses them.
+	Addresses []netip.Addr
+	Priority  int    // Priority is the daemon's SCHED_RR priority. 0 leaves its scheduling unchanged.
+	Ksoftirqd string // Ksoftirqd is auto, raise or leave.
+	Groups    []Group
+	Virtual   Virtual
 
 	// GracePeriod is how long a node must be out of the view before anything irreversible is done to it.
 	GracePeriod time.Duration
 
-	host                    string // this one's name with its domain, where it names the node
-	named                   bool   // the node, by file or flag
-	transport               string // the cluster's
-	founders, prefer, avoid string // hostlists as given
+	host                    string // host is the full host name, if the node's name is derived from it.
+	named                   bool   // named is true if the file or a flag sets the node's name.
+	transport               string // transport is the cluster-wide default transport.
+	founders, prefer, avoid string // These are the unexpanded hostlists.
 	contacts                []string
 	rpc                     string
 }
 
-// Group is one [[group]] of the inventory.
+// Group is one [[group]] table. All groups together are called the inventory.
 type Group struct {
 	ID        uint16
 	Name      string
-	Nodes     []string // in the order given
-	Transport string   // empty: the cluster's
+	Nodes     []string // Nodes holds the names in the order of the file.
+	Transport string   // Transport is empty if the group uses the cluster's transport.
 
-	nodes    string // as given
-	numbered bool   // an id was given
+	nodes string // nodes is the unexpanded hostlist.
+	hasID bool   // hasID is true if the table sets id.
 }
 
 // profile is a named pair of interval and rounds.
@@ -132,8 +140,8 @@ var profiles = []profile{
 // DefaultQuarantine is the default value of the key quarantine.
 const DefaultQuarantine = 3
 
-// defaults returns the configuration that an empty file gives, which is not a valid one.
-// A zero interval, zero rounds and empty lists stand for "not given".
+// defaults returns the configuration of an empty file, which is not valid. A zero interval, zero rounds and empty lists
+// mean that the key is not set.
 func defaults() *Config {
 	return &Config{
 		Profile:    "safe",
@@ -163,14 +171,15 @@ func defaults() *Config {
 	}
 }
 
-// Load reads the file and applies what the flags set, by key. A list in a flag is
-// separated by commas. Beside an error comes what can be told all the same: who runs here, where to ask it, and
-// which files it would read. No node runs with that.
+// Load reads a file and applies flags, which maps key names to values. A flag separates list items with commas.
+//
+// On failure, Load also returns a partial configuration with the node's name and the paths of its socket, key file and
+// state directory. The daemon uses it to report the error, and must not run with it.
 func Load(path string, flags map[string]string) (*Config, error) {
 	text, err := read(path)
 	if err != nil {
-		told, _ := Parse(path, nil, flags)
-		return told, fmt.Errorf("%w; give another with --config", err)
+		partial, _ := Parse(path, nil, flags)
+		return partial, fmt.Errorf("%w; use --config to name another file", err)
 	}
 	return Parse(path, text, flags)
 }
@@ -188,13 +197,13 @@ func read(path string) ([]byte, error) {
 	return text, nil
 }
 
-// Parse is Load for text that was read already; path only names it in errors.
+// Parse is like Load for text that has already been read. It uses path only in error messages.
 func Parse(path string, text []byte, flags map[string]string) (*Config, error) {
 	return parse(path, text, flags, forNode)
 }
 
-// Inventory reads the file as Load does, for no node in particular: on a host that is none
-// of the cluster's it gives the configuration of the first node of the first group.
+// Inventory is like Load, but does not require this host to be a node. On any other host it returns the configuration
+// of the first node of the first group.
 func Inventory(path string) (*Config, error) {
 	text, err := read(path)
 	if err != nil {
@@ -203,8 +212,8 @@ func Inventory(path string) (*Config, error) {
 	return parse(path, text, nil, forCluster)
 }
 
-// Groups reads the groups of a file that is about to get more of them: the nodes that its other keys name may be
-// among those to come.
+// Groups reads the groups of a file to which more groups are about to be added. Other keys may therefore name nodes
+// that are in no group yet.
 func Groups(path string) ([]Group, error) {
 	text, err := read(path)
 	if err != nil {
@@ -214,22 +223,22 @@ func Groups(path string) ([]Group, error) {
 	return c.Groups, err
 }
 
-// Check says what is wrong with a text that is to become a configuration, for no node in
-// particular; path only names it in errors.
+// Check validates the text of a configuration without requiring this host to be a node. It uses path only in error
+// messages.
 func Check(path string, text []byte) error {
 	_, err := parse(path, text, nil, forCluster)
 	return err
 }
 
-// Sections returns the text of a configuration up to its first [[group]], and that of each, with the comment right
-// above it.
+// Sections splits a configuration file into the text before the first [[group]] and the text of each group. A comment
+// directly above a group belongs to that group.
 func Sections(path string) (head string, groups []string, err error) {
 	text, err := read(path)
 	if err != nil {
 		return "", nil, err
 	}
 	sections := []string{""}
-	above := "" // a comment that may be the next group's
+	above := "" // These comment lines may belong to the next group.
 	for line := range strings.Lines(string(text)) {
 		last := &sections[len(sections)-1]
 		switch {
@@ -245,35 +254,35 @@ func Sections(path string) (head string, groups []string, err error) {
 	}
 	sections[len(sections)-1] += above
 	if len(sections) == 1 {
-		return "", nil, fmt.Errorf("%s: no line [[group]]; write groups that way", path)
+		return "", nil, fmt.Errorf("%s: found no [[group]] line; write each group as a [[group]] table", path)
 	}
 	return sections[0], sections[1:], nil
 }
 
-func parse(path string, text []byte, flags map[string]string, use use) (*Config, error) {
+func parse(path string, text []byte, flags map[string]string, purpose purpose) (*Config, error) {
 	c := defaults()
 	c.File = path
 	if len(text) > fileMax {
-		return c.told(), fmt.Errorf("%s: longer than %d bytes; fold node names into hostlists such as cn[001-064]", path, fileMax)
+		return c.partial(), fmt.Errorf("%s: longer than %d bytes; fold node names into hostlists such as cn[001-064]", path, fileMax)
 	}
-	p := &problems{path: path, lines: bytes.Split(text, []byte("\n")), flags: flags, use: use}
+	p := &problems{path: path, lines: bytes.Split(text, []byte("\n")), flags: flags, purpose: purpose}
 	for i, l := range p.lines {
 		if len(l) > LineMax {
-			return c.told(), fmt.Errorf("%s:%d: line of %d bytes, at most %d; fold node names into hostlists such as cn[001-064]", path, i+1, len(l), LineMax)
+			return c.partial(), fmt.Errorf("%s:%d: the line has %d bytes, but at most %d are allowed; fold node names into hostlists such as cn[001-064]", path, i+1, len(l), LineMax)
 		}
 	}
 	p.decode(c, text)
-	if p.none() { // what was not understood cannot be judged
+	if p.empty() { // Validation would report misleading problems after a decoding error.
 		p.check(c)
 	}
 	if err := p.err(); err != nil {
-		return c.told(), err
+		return c.partial(), err
 	}
 	return c, nil
 }
 
-// told is what a wrong configuration is still good for: telling people, where they ask, that it is wrong.
-func (c *Config) told() *Config {
+// partial returns the parts of an invalid configuration that the daemon needs to report the error through its API.
+func (c *Config) partial() *Config {
 	t := defaults()
 	t.File, t.Cluster, t.Node, t.Groups = c.File, c.Cluster, c.Node, c.Groups
 	if t.Node == "" {
@@ -287,17 +296,17 @@ func (c *Config) told() *Config {
 	return t
 }
 
-// hostName is the host's name, and the same without its domain. Both are empty where it has none.
+// hostName returns the host name with and without its domain. Both are empty if the host has no name.
 func hostName() (full, short string) {
 	full, err := os.Hostname()
-	if err != nil || full == "(none)" { // as the kernel calls it until it is told
+	if err != nil || full == "(none)" { // The kernel returns "(none)" until a name is set.
 		return "", ""
 	}
 	short, _, _ = strings.Cut(full, ".")
 	return full, short
 }
 
-// Own returns the group that the node belongs to, an empty one where it is in none.
+// Own returns this node's group, or an empty group if the node is in none.
 func (c *Config) Own() *Group {
 	for i := range c.Groups {
 		if slices.Contains(c.Groups[i].Nodes, c.Node) {
@@ -307,7 +316,7 @@ func (c *Config) Own() *Group {
 	return &Group{}
 }
 
-// Size is how many nodes the inventory has.
+// Size returns the number of nodes in the inventory.
 func (c *Config) Size() int {
 	n := 0
 	for i := range c.Groups {
@@ -316,15 +325,15 @@ func (c *Config) Size() int {
 	return n
 }
 
-// TransportOf is the transport of a group's frames.
+// TransportOf returns the transport of a group's frames.
 func (c *Config) TransportOf(g *Group) string { return cmp.Or(g.Transport, c.transport) }
 
 // Founder reports whether the node is one of the founders.
 func (c *Config) Founder() bool { return slices.Contains(c.Founders, c.Node) }
 
-// OfOneNode names the keys that were given and can be right for one node alone, where there are several: a file that
-// has them is no file for the whole cluster.
-func (c *Config) OfOneNode() (keys []string) {
+// NodeSpecificKeys returns the keys that are set and can be correct for only one node. A file with such keys cannot be
+// shared by all nodes. The result is empty for a cluster of one node.
+func (c *Config) NodeSpecificKeys() (keys []string) {
 	if c.Size() < 2 {
 		return nil
 	}
@@ -340,7 +349,7 @@ func (c *Config) OfOneNode() (keys []string) {
 	return keys
 }
 
-// String says in one line what the node would run.
+// String summarizes the node's configuration in one line.
 func (c *Config) String() string {
 	g := c.Own()
 	var b strings.Builder
@@ -353,7 +362,8 @@ func (c *Config) String() string {
 	return b.String()
 }
 
-// Changed names the keys whose values another configuration has otherwise, groups as one.
+// Changed returns the top-level keys whose values differ in other. Any difference between the groups is reported as
+// "group".
 func (c *Config) Changed(other *Config) (keys []string) {
 	for i := range Keys {
 		if k := &Keys[i]; k.show(c) != k.show(other) {

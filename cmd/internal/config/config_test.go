@@ -19,7 +19,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// good is a whole valid file; tests change one line of it.
+// good is a complete, valid file. Tests change one line of it.
 const good = `cluster    = "tofu"
 node       = "cn001"
 interfaces = ["hsn0"]
@@ -48,7 +48,7 @@ func TestDefaults(t *testing.T) {
 		t.Errorf("founder %v, group %+v", c.Founder(), c.Own())
 	}
 	if c.FoundWait != 10*time.Second || c.JoinWindow != 250*time.Millisecond || c.Priority != 50 || c.EtherType != 0x88b5 {
-		t.Errorf("defaults are off: %+v", c)
+		t.Errorf("unexpected defaults: %+v", c)
 	}
 }
 
@@ -107,112 +107,112 @@ group = [{id = 3, nodes = "a,b", transport = "ether"}]
 }
 
 func TestProblemsNameFileLineAndRemedy(t *testing.T) {
-	top := func(line string) string { return line + "\n" + good } // at line 1
+	top := func(line string) string { return line + "\n" + good } // The new key is on line 1.
 	swap := func(old, new string) string {
 		if !strings.Contains(good, old) {
 			t.Fatalf("no %q to replace", old)
 		}
 		return strings.Replace(good, old, new, 1)
 	}
-	more := func(table string) string { return good + "\n" + table } // from line 12
+	more := func(table string) string { return good + "\n" + table } // The new table starts on line 12.
 	for name, test := range map[string]struct{ text, want string }{
-		"unknown key":           {top(`wizard = "10ms"`), `f:1: wizard: unknown key; the keys are cluster, node,`},
-		"key in capitals":       {swap("cluster ", "Cluster "), `f:1: Cluster: unknown key`},
-		"unknown table":         {more("[wizard]\nx = 1"), `f:12: wizard: unknown key`},
-		"unknown group key":     {swap("name  =", "label ="), `f:9: group 0: label: unknown key; the keys are id,`},
-		"syntax":                {swap(`"hsn0"]`, `"hsn0"`), `f:4: `},
-		"key twice":             {top(`cluster = "miso"`), `f:2: `},
-		"wrong type":            {swap(`"fast"`, `5`), `f:4: profile: must be a string in quotes`},
-		"wrong type in list":    {swap(`["hsn0"]`, `[1]`), `f:3: interfaces: must be an array of strings`},
-		"no list":               {swap(`["hsn0"]`, `"hsn0"`), `f:3: interfaces: must be an array of strings`},
-		"empty":                 {swap(`"cn001"`, `""`), `f:2: node: empty; leave the key out`},
-		"no cluster":            {strings.Replace(good, `cluster    = "tofu"`, "", 1), `f: cluster: missing`},
-		"cluster name":          {swap(`"tofu"`, `"Tofu"`), `f:1: cluster: bad name "Tofu"; 1 to 32 of a-z`},
-		"cluster name long":     {swap(`"tofu"`, `"`+strings.Repeat("t", 33)+`"`), `f:1: cluster: bad name`},
-		"node name":             {swap(`"cn001"`, `"cn/1"`), `f:2: node: bad node name`},
-		"node in no group":      {swap(`"cn001"`, `"cn999"`), `f:2: node: cn999 is in no group; add it`},
-		"no interface":          {swap(`["hsn0"]`, `[]`), `f:3: interfaces: `},
-		"five interfaces":       {swap(`["hsn0"]`, `["a", "b", "c", "d", "e"]`), `f:3: interfaces: 5 interfaces; at most 4`},
-		"an interface twice":    {swap(`["hsn0"]`, `["a", "b", "a"]`), `f:3: interfaces: a is named twice`},
-		"too few addresses":     {top(`address = "10.0.0.1,10.1.0.1"`), `f:1: address: 2 addresses for 1 interfaces; give one for each`},
-		"interface name":        {swap(`["hsn0"]`, `["a-name-of-16-char"]`), `f:3: interfaces: "a-name-of-16-char" is no name of an interface`},
-		"profile":               {swap(`"fast"`, `"quick"`), `f:4: profile: no profile "quick"; safe, fast or extreme`},
-		"rounds low":            {top("rounds = 1"), `f:1: rounds: 1 is out of range; 4 to 32`},
-		"rounds high":           {top("rounds = 33"), `f:1: rounds: 33 is out of range; 4 to 32`},
-		"interval without unit": {top(`interval = "10"`), `f:1: interval: bad duration "10"; write for example 10ms`},
-		"interval as integer":   {top("interval = 10"), `f:1: interval: must be a string in quotes`},
-		"interval low":          {top(`interval = "999us"`), `f:1: interval: 999µs is out of range; 1ms to 10s`},
-		"interval zero":         {top(`interval = "0s"`), `f:1: interval: 0s is out of range`},
-		"interval negative":     {top(`interval = "-1s"`), `f:1: interval: -1s is out of range`},
-		"interval fraction":     {top(`interval = "1500001ns"`), `f:1: interval: 1.500001ms is not a whole number of microseconds`},
-		"found_wait short":      {top(`found_wait = "100ms"`), `f:1: found_wait: 100ms is too short for these rounds; at least 120ms`},
-		"agent_grace short":     {top(`agent_grace = "0s"`), `f:1: agent_grace: 0s is out of range`},
-		"join_window long":      {top(`join_window = "11s"`), `f:1: join_window: 11s is out of range`},
-		"on_stale":              {top(`on_stale = "reboot"`), `f:1: on_stale: no such choice "reboot"; one of report, remove`},
-		"attach":                {top(`attach = "ebpf"`), `f:1: attach: no such choice "ebpf"; one of auto, native`},
-		"pacer":                 {top(`pacer = "cron"`), `f:1: pacer: no such choice "cron"; one of auto, kernel`},
-		"pacer of a socket":     {top("attach = \"socket\"\npacer = \"kernel\""), `f:2: pacer: attach "socket" has no program that could keep the beat; choose pacer "auto"`},
-		"transport":             {top(`transport = "tcp"`), `f:1: transport: no such choice "tcp"`},
-		"log_level":             {top(`log_level = "loud"`), `f:1: log_level: no such choice`},
-		"ethertype of IP":       {top("ethertype = 0x0800"), `f:1: ethertype: 0x0800 is taken by IP`},
-		"ethertype length":      {top("ethertype = 1500"), `f:1: ethertype: 1500 is out of range`},
-		"port":                  {top("port = 65536"), `f:1: port: 65536 is out of range; 1 to 65535`},
-		"dscp":                  {top("dscp = 64"), `f:1: dscp: 64 is out of range`},
-		"address":               {top(`address = "10.0.0.1/24"`), `f:1: address: bad address "10.0.0.1/24"; write one`},
-		"priority":              {top("priority = 100"), `f:1: priority: 100 is out of range; 0 to 99`},
-		"relative path":         {top(`state_dir = "state"`), `f:1: state_dir: "state" is not an absolute path`},
-		"long socket":           {top(`socket = "/` + strings.Repeat("s", 107) + `"`), `f:1: socket: path of 108 bytes`},
-		"rpc":                   {top(`rpc = "7746"`), `f:1: rpc: bad address "7746"; write HOST:PORT`},
-		"http":                  {top(`http = "7747"`), `f:1: http: bad address "7747"; an address of this host and a port`},
-		"http name":             {top(`http = "cn001:7747"`), `f:1: http: bad address "cn001:7747"`},
-		"http zone":             {top(`http = "[fe80::1%eth0]:7747"`), `f:1: http: bad address`},
-		"http is rpc":           {top(`http = ":7746"`), `f:1: http: port 7746 is that of rpc`},
-		"rpc port zero":         {top(`rpc = ":0"`), `f:1: rpc: bad address ":0"`},
-		"rpc name":              {top(`rpc = "cn001:7746"`), `f:1: rpc: bad address "cn001"`},
-		"contact unknown":       {top(`contacts = ["cn065:7746"]`), `f:1: contacts: cn065:7746 is in no group and no address`},
-		"contact without port":  {top(`contacts = ["cn001"]`), `f:1: contacts: bad address "cn001"`},
-		"no founders":           {strings.Replace(good, `founders   = "cn[001-003]"`, "", 1), `f: founders: missing`},
-		"founder unknown":       {swap("cn[001-003]", "cn[064-065]"), `f:5: founders: cn065 is in no group`},
-		"founders blank":        {swap("cn[001-003]", " "), `f:5: founders: names no node`},
-		"nodes blank":           {swap("cn[001-064]", " "), `f:10: group 0: nodes: names no node`},
-		"founders bad":          {swap("cn[001-003]", "cn[001-"), `f:5: founders: `},
-		"no groups":             {strings.Split(good, "\n[[group]]")[0], `f: group: none; add a [[group]] with id and nodes`},
-		"group as table":        {strings.Replace(good, "[[group]]", "[group]", 1), `f:7: group: must be written as [[group]]`},
-		"group without id":      {strings.Replace(good, "id    = 0\n", "", 1), `f:7: group: id: missing; number the group`},
-		"group id":              {swap("id    = 0", "id = 248"), `f:8: group 248: id: 248 is out of range; 0 to 247`},
-		"group without nodes":   {strings.Replace(good, `nodes = "cn[001-064]"`, "", 1), `f:7: group 0: nodes: missing`},
-		"hostlist":              {swap("cn[001-064]", "cn[001-064"), `f:10: group 0: nodes: `},
-		"hostlist name":         {swap("cn[001-064]", "cn001,c/2"), `f:10: group 0: nodes: `},
-		"group too large":       {swap("cn[001-064]", "cn[001-257]"), `f:10: group 0: nodes: 257 nodes, at most 256; split the group`},
-		"group id twice":        {more("[[group]]\nid = 0\nnodes = \"x1\""), `f:13: group 0: id: 0 is the id of an earlier group too`},
-		"group name twice":      {more("[[group]]\nid = 1\nname = \"rack0\"\nnodes = \"x1\""), `f:14: group 1: name: "rack0" is the name of an earlier group too`},
-		"node in two groups":    {more("[[group]]\nid = 1\nnodes = \"cn064\""), `f:14: group 1: nodes: cn064 is in group 0 already`},
-		"node twice":            {swap(`"cn[001-064]"`, `"cn001,cn002,cn003,cn002"`), `f:10: group 0: nodes: cn002 is named twice`},
-		"group transport":       {more("[[group]]\nid = 1\nnodes = \"x1\"\ntransport = \"x\""), `f:15: group 1: transport: no such choice "x"`},
-		"extreme":               {strings.Replace(swap("[001-064]", "[001-065]"), "fast", "extreme", 1), `f:10: group 0: nodes: 65 nodes, with rounds every 1ms at most 64`},
-		"founders in one group": {more("[[group]]\nid = 1\nnodes = \"x1\""), `f:5: founders: cn001 and cn002 are both in group 0; choose founders of different groups`},
+		"unknown key":              {top(`wizard = "10ms"`), `f:1: wizard: unknown key; the keys are cluster, node,`},
+		"key in capitals":          {swap("cluster ", "Cluster "), `f:1: Cluster: unknown key`},
+		"unknown table":            {more("[wizard]\nx = 1"), `f:12: wizard: unknown key`},
+		"unknown group key":        {swap("name  =", "label ="), `f:9: group 0: label: unknown key; the keys are id,`},
+		"syntax":                   {swap(`"hsn0"]`, `"hsn0"`), `f:4: `},
+		"key twice":                {top(`cluster = "miso"`), `f:2: `},
+		"wrong type":               {swap(`"fast"`, `5`), `f:4: profile: must be a string in quotes`},
+		"wrong type in list":       {swap(`["hsn0"]`, `[1]`), `f:3: interfaces: must be an array of strings`},
+		"no list":                  {swap(`["hsn0"]`, `"hsn0"`), `f:3: interfaces: must be an array of strings`},
+		"empty":                    {swap(`"cn001"`, `""`), `f:2: node: empty; remove the key`},
+		"no cluster":               {strings.Replace(good, `cluster    = "tofu"`, "", 1), `f: cluster: missing`},
+		"cluster name":             {swap(`"tofu"`, `"Tofu"`), `f:1: cluster: bad name "Tofu"; use 1 to 32 characters from a-z`},
+		"cluster name long":        {swap(`"tofu"`, `"`+strings.Repeat("t", 33)+`"`), `f:1: cluster: bad name`},
+		"node name":                {swap(`"cn001"`, `"cn/1"`), `f:2: node: bad node name`},
+		"node in no group":         {swap(`"cn001"`, `"cn999"`), `f:2: node: cn999 is in no group; add it`},
+		"no interface":             {swap(`["hsn0"]`, `[]`), `f:3: interfaces: `},
+		"five interfaces":          {swap(`["hsn0"]`, `["a", "b", "c", "d", "e"]`), `f:3: interfaces: 5 interfaces; at most 4`},
+		"an interface twice":       {swap(`["hsn0"]`, `["a", "b", "a"]`), `f:3: interfaces: a is listed twice`},
+		"too few addresses":        {top(`address = "10.0.0.1,10.1.0.1"`), `f:1: address: 2 addresses for 1 interfaces; give one for each`},
+		"interface name":           {swap(`["hsn0"]`, `["a-name-of-16-char"]`), `f:3: interfaces: "a-name-of-16-char" is not a valid interface name`},
+		"profile":                  {swap(`"fast"`, `"quick"`), `f:4: profile: unknown profile "quick"; use safe, fast or extreme`},
+		"rounds low":               {top("rounds = 1"), `f:1: rounds: 1 is out of range; use 4 to 32`},
+		"rounds high":              {top("rounds = 33"), `f:1: rounds: 33 is out of range; use 4 to 32`},
+		"interval without unit":    {top(`interval = "10"`), `f:1: interval: bad duration "10"; write for example 10ms`},
+		"interval as integer":      {top("interval = 10"), `f:1: interval: must be a string in quotes`},
+		"interval low":             {top(`interval = "999us"`), `f:1: interval: 999µs is out of range; use 1ms to 10s`},
+		"interval zero":            {top(`interval = "0s"`), `f:1: interval: 0s is out of range`},
+		"interval negative":        {top(`interval = "-1s"`), `f:1: interval: -1s is out of range`},
+		"interval fraction":        {top(`interval = "1500001ns"`), `f:1: interval: 1.500001ms is not a whole number of microseconds`},
+		"found_wait short":         {top(`found_wait = "100ms"`), `f:1: found_wait: 100ms is too short for the configured interval and rounds; use at least 120ms`},
+		"agent_grace short":        {top(`agent_grace = "0s"`), `f:1: agent_grace: 0s is out of range`},
+		"join_window long":         {top(`join_window = "11s"`), `f:1: join_window: 11s is out of range`},
+		"on_stale":                 {top(`on_stale = "reboot"`), `f:1: on_stale: invalid value "reboot"; use one of report, remove`},
+		"attach":                   {top(`attach = "ebpf"`), `f:1: attach: invalid value "ebpf"; use one of auto, native`},
+		"pacer":                    {top(`pacer = "cron"`), `f:1: pacer: invalid value "cron"; use one of auto, kernel`},
+		"kernel pacer with socket": {top("attach = \"socket\"\npacer = \"kernel\""), `f:2: pacer: attach "socket" loads no BPF program, so the kernel cannot send heartbeats; set pacer to "auto"`},
+		"transport":                {top(`transport = "tcp"`), `f:1: transport: invalid value "tcp"`},
+		"log_level":                {top(`log_level = "loud"`), `f:1: log_level: invalid value`},
+		"ethertype of IP":          {top("ethertype = 0x0800"), `f:1: ethertype: 0x0800 is used by IP`},
+		"ethertype length":         {top("ethertype = 1500"), `f:1: ethertype: 1500 is out of range`},
+		"port":                     {top("port = 65536"), `f:1: port: 65536 is out of range; use 1 to 65535`},
+		"dscp":                     {top("dscp = 64"), `f:1: dscp: 64 is out of range`},
+		"address":                  {top(`address = "10.0.0.1/24"`), `f:1: address: bad address "10.0.0.1/24"; give an address`},
+		"priority":                 {top("priority = 100"), `f:1: priority: 100 is out of range; use 0 to 99`},
+		"relative path":            {top(`state_dir = "state"`), `f:1: state_dir: "state" is not an absolute path`},
+		"long socket":              {top(`socket = "/` + strings.Repeat("s", 107) + `"`), `f:1: socket: the path has 108 bytes`},
+		"rpc":                      {top(`rpc = "7746"`), `f:1: rpc: bad address "7746"; write HOST:PORT`},
+		"http":                     {top(`http = "7747"`), `f:1: http: bad address "7747"; give an IP address of this host and a port`},
+		"http name":                {top(`http = "cn001:7747"`), `f:1: http: bad address "cn001:7747"`},
+		"http zone":                {top(`http = "[fe80::1%eth0]:7747"`), `f:1: http: bad address`},
+		"http is rpc":              {top(`http = ":7746"`), `f:1: http: port 7746 is already used by rpc`},
+		"rpc port zero":            {top(`rpc = ":0"`), `f:1: rpc: bad address ":0"`},
+		"rpc name":                 {top(`rpc = "cn001:7746"`), `f:1: rpc: bad address "cn001"`},
+		"contact unknown":          {top(`contacts = ["cn065:7746"]`), `f:1: contacts: cn065:7746 is neither a node of any group nor an IP address`},
+		"contact without port":     {top(`contacts = ["cn001"]`), `f:1: contacts: bad address "cn001"`},
+		"no founders":              {strings.Replace(good, `founders   = "cn[001-003]"`, "", 1), `f: founders: missing`},
+		"founder unknown":          {swap("cn[001-003]", "cn[064-065]"), `f:5: founders: cn065 is in no group`},
+		"founders blank":           {swap("cn[001-003]", " "), `f:5: founders: the list contains no node`},
+		"nodes blank":              {swap("cn[001-064]", " "), `f:10: group 0: nodes: the list contains no node`},
+		"founders bad":             {swap("cn[001-003]", "cn[001-"), `f:5: founders: `},
+		"no groups":                {strings.Split(good, "\n[[group]]")[0], `f: group: none; add a [[group]] with id and nodes`},
+		"group as table":           {strings.Replace(good, "[[group]]", "[group]", 1), `f:7: group: must be written as [[group]]`},
+		"group without id":         {strings.Replace(good, "id    = 0\n", "", 1), `f:7: group: id: missing; give the group an id`},
+		"group id":                 {swap("id    = 0", "id = 248"), `f:8: group 248: id: 248 is out of range; use 0 to 247`},
+		"group without nodes":      {strings.Replace(good, `nodes = "cn[001-064]"`, "", 1), `f:7: group 0: nodes: missing`},
+		"hostlist":                 {swap("cn[001-064]", "cn[001-064"), `f:10: group 0: nodes: `},
+		"hostlist name":            {swap("cn[001-064]", "cn001,c/2"), `f:10: group 0: nodes: `},
+		"group too large":          {swap("cn[001-064]", "cn[001-257]"), `f:10: group 0: nodes: 257 nodes, but at most 256 are allowed; split the group`},
+		"group id twice":           {more("[[group]]\nid = 0\nnodes = \"x1\""), `f:13: group 0: id: 0 is already the id of another group`},
+		"group name twice":         {more("[[group]]\nid = 1\nname = \"rack0\"\nnodes = \"x1\""), `f:14: group 1: name: "rack0" is already the name of another group`},
+		"node in two groups":       {more("[[group]]\nid = 1\nnodes = \"cn064\""), `f:14: group 1: nodes: cn064 is already in group 0`},
+		"node twice":               {swap(`"cn[001-064]"`, `"cn001,cn002,cn003,cn002"`), `f:10: group 0: nodes: cn002 is listed twice`},
+		"group transport":          {more("[[group]]\nid = 1\nnodes = \"x1\"\ntransport = \"x\""), `f:15: group 1: transport: invalid value "x"`},
+		"extreme":                  {strings.Replace(swap("[001-064]", "[001-065]"), "fast", "extreme", 1), `f:10: group 0: nodes: 65 nodes, but an interval of 1ms allows at most 64`},
+		"founders in one group":    {more("[[group]]\nid = 1\nnodes = \"x1\""), `f:5: founders: cn001 and cn002 are both in group 0; choose founders from different groups`},
 		"more founders than seats": {strings.Replace(good, "cn[001-003]", "cn[001-008]", 1) + "[[group]]\nid = 1\nnodes = \"x1\"",
-			`f:5: founders: 8 nodes, at most 7; each takes a seat above the groups`},
-		"founder twice":    {swap("cn[001-003]", "cn001,cn001"), `f:5: founders: cn001 is named twice`},
+			`f:5: founders: 8 nodes, but at most 7 are allowed; each founder takes one of the seats`},
+		"founder twice":    {swap("cn[001-003]", "cn001,cn001"), `f:5: founders: cn001 is listed twice`},
 		"prefer unknown":   {top(`prefer = "cn[064-065]"`), `f:1: prefer: cn065 is in no group`},
 		"avoid bad":        {top(`avoid = "cn[1"`), `f:1: avoid: hostlist: `},
-		"avoid and prefer": {top("avoid = \"cn001\"\nprefer = \"cn001\""), `f:1: avoid: cn001 is in prefer too; leave it out of one`},
-		"long line":        {swap("cn[001-003]", strings.Repeat("c", LineMax)), `f:5: line of 8`},
+		"avoid and prefer": {top("avoid = \"cn001\"\nprefer = \"cn001\""), `f:1: avoid: cn001 is also in prefer; remove it from one`},
+		"long line":        {swap("cn[001-003]", strings.Repeat("c", LineMax)), `f:5: the line has 8`},
 		"not UTF-8":        {top("cluster = \"\xff\""), `f:1: `},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Parse("f", []byte(test.text), nil)
 			if err == nil {
-				t.Fatal("taken")
+				t.Fatal("the file was accepted")
 			}
 			if !strings.Contains(err.Error(), test.want) {
-				t.Errorf("got:\n%v\nwant in it:\n%s", err, test.want)
+				t.Errorf("got:\n%v\nwant it to contain:\n%s", err, test.want)
 			}
 		})
 	}
 }
 
-func TestAllProblemsAtOnce(t *testing.T) {
+func TestAllProblemsAreReportedTogether(t *testing.T) {
 	text := strings.Replace(strings.Replace(good, "fast", "quick", 1), "tofu", "TOFU", 1)
 	_, err := Parse("f", []byte(text), nil)
 	if n := strings.Count(fmt.Sprint(err), "\n") + 1; err == nil || n != 2 {
@@ -223,7 +223,7 @@ func TestAllProblemsAtOnce(t *testing.T) {
 		fmt.Fprintf(&many, "x%d = 1\n", i)
 	}
 	_, err = Parse("f", []byte(many.String()+good), nil)
-	if n := strings.Count(fmt.Sprint(err), "\n") + 1; err == nil || n != problemsMax+1 || !strings.Contains(err.Error(), "80 problems more") {
+	if n := strings.Count(fmt.Sprint(err), "\n") + 1; err == nil || n != problemsMax+1 || !strings.Contains(err.Error(), "80 more problems") {
 		t.Errorf("got %d lines:\n%v", n, err)
 	}
 }
@@ -240,7 +240,7 @@ func TestFlagsOverrideKeys(t *testing.T) {
 		{"interval", "5", `--interval: bad duration "5"`},
 		{"key_file", "k", `--key-file: "k" is not an absolute path`},
 		{"rounds", "x", `--rounds: bad integer "x"`},
-		{"wizard", "x", `no key "wizard" to set`},
+		{"wizard", "x", `cannot set unknown key "wizard"`},
 	} {
 		if _, err := Parse("f", []byte(good), map[string]string{test.key: test.value}); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want %s", test.key, err, test.want)
@@ -266,7 +266,7 @@ func TestSeveralGroups(t *testing.T) {
 	}
 }
 
-// TestInventory reads a file on a host that is none of the cluster's.
+// TestInventory checks that a file can be read on a host that is not a node of the cluster.
 func TestInventory(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.toml")
 	text := strings.Replace(good, `node       = "cn001"`, "", 1)
@@ -279,7 +279,7 @@ func TestInventory(t *testing.T) {
 		t.Errorf("head %q, groups %q, %v", head, groups, err)
 	}
 	if err := Check("f", []byte("cluster = 1")); err == nil {
-		t.Error("a bad text was taken")
+		t.Error("an invalid file was accepted")
 	}
 }
 
@@ -312,12 +312,12 @@ func FuzzParse(f *testing.F) {
 		}
 		if g := c.Own(); g == nil || len(g.Nodes) > GroupNodesMax || c.Interval < time.Millisecond || c.Rounds < 2 || c.Rounds > 32 ||
 			len(c.Founders) == 0 || len(c.Contacts) == 0 || c.RPC.Port() == 0 || len(c.Interfaces) == 0 || len(c.Interfaces) > control.RailsMax {
-			t.Errorf("took an impossible configuration: %+v", c)
+			t.Errorf("accepted an invalid configuration: %+v", c)
 		}
 	})
 }
 
-// TestDefaultsAreShown: what a key says is its default, given as a flag, changes nothing.
+// TestDefaultsAreShown checks that passing each displayed default as a flag changes nothing.
 func TestDefaultsAreShown(t *testing.T) {
 	c, shown := defaults(), 0
 	for i := range Keys {
@@ -333,8 +333,7 @@ func TestDefaultsAreShown(t *testing.T) {
 	}
 }
 
-// TestChanged names what a file has otherwise than before, by its keys. Another way to write the same nodes is no
-// change.
+// TestChanged checks that Changed names the keys that differ. Another spelling of the same nodes is not a change.
 func TestChanged(t *testing.T) {
 	before, err := Parse("rollcall.toml", []byte(good), nil)
 	must.Do(t, err)
@@ -355,9 +354,9 @@ func TestChanged(t *testing.T) {
 	}
 }
 
-// TestNamesMeanNodes: the keys of a file may name nodes otherwise than the inventory does, where one alone can be
-// meant, and get its names.
-func TestNamesMeanNodes(t *testing.T) {
+// TestNodeNamesMatchInventory checks that keys may spell a node's name differently from the inventory if the match is
+// unambiguous, and that the inventory's spelling is used.
+func TestNodeNamesMatchInventory(t *testing.T) {
 	for inventory, nodes := range map[string][]string{
 		"cn[001-003]":                     {"cn001", "cn002", "cn003"},
 		"CN[001-003]":                     {"CN001", "CN002", "CN003"},
@@ -380,8 +379,8 @@ func TestNamesMeanNodes(t *testing.T) {
 	}
 }
 
-// TestHostMeansNode: so may the host, by its name with its domain first.
-func TestHostMeansNode(t *testing.T) {
+// TestHostNameMatchesInventory checks that the host name selects a node in the same way.
+func TestHostNameMatchesInventory(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil {
 		t.Skip(err)
@@ -405,8 +404,8 @@ func TestHostMeansNode(t *testing.T) {
 	}
 }
 
-// TestWrongNamesHaveLikeOnes: of a name that no node has the nearest one is told.
-func TestWrongNamesHaveLikeOnes(t *testing.T) {
+// TestUnknownNodeSuggestsSimilarName checks that the error for an unknown node suggests the closest name.
+func TestUnknownNodeSuggestsSimilarName(t *testing.T) {
 	for was, now := range map[string]string{`"cn001"`: `"cn1"`, `"cn[001-003]"`: `"cn[1-3]"`} {
 		_, err := Parse("f", []byte(strings.Replace(good, was, now, 1)), nil)
 		if err == nil || !strings.Contains(err.Error(), `did you mean "cn001"?`) {
@@ -415,9 +414,9 @@ func TestWrongNamesHaveLikeOnes(t *testing.T) {
 	}
 }
 
-// TestFileForAllNamesNode: a file that names a node is wrong on the host of another, whoever reads it there. It may
-// name one where the host's name means none, or where a flag or a socket of its own says that this is meant.
-func TestFileForAllNamesNode(t *testing.T) {
+// TestSharedFileMustNotSetNode checks that a file that sets node is rejected on another node's host. It is accepted if
+// the host name matches no node, if a flag sets the name, or if the daemon has its own socket.
+func TestSharedFileMustNotSetNode(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil {
 		t.Skip(err)
@@ -429,7 +428,7 @@ func TestFileForAllNamesNode(t *testing.T) {
 		flags map[string]string
 		wrong bool
 	}{
-		"on another's host":         {text: text, wrong: true},
+		"on another node's host":    {text: text, wrong: true},
 		"on its host":               {text: strings.Replace(text, `"cn001"`, `"`+host+`"`, 1)},
 		"on its host, with domain":  {text: strings.Replace(text, `"cn001"`, `"`+strings.ToUpper(host)+`.some.example"`, 1)},
 		"on a host of another name": {text: good},
@@ -437,7 +436,7 @@ func TestFileForAllNamesNode(t *testing.T) {
 		"several daemons on a host": {text: "socket = \"/run/second\"\n" + text},
 	} {
 		_, err := Parse("f", []byte(test.text), test.flags)
-		if said := err != nil && strings.Contains(err.Error(), "f:2: node: this host is "+host+" by its name"); said != test.wrong || err != nil && !said {
+		if reported := err != nil && strings.Contains(err.Error(), "f:2: node: this host is named "+host+", but would run as"); reported != test.wrong || err != nil && !reported {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := Check("f", []byte(test.text)); test.flags == nil && (err != nil) != test.wrong {
@@ -446,8 +445,8 @@ func TestFileForAllNamesNode(t *testing.T) {
 	}
 }
 
-// TestUnknownKeySuggests: of an unknown key the error names the known one that was likely meant, or lists all where
-// none is near.
+// TestUnknownKeySuggests checks that the error for an unknown key suggests the closest key, or lists all keys if none
+// is close.
 func TestUnknownKeySuggests(t *testing.T) {
 	top := func(line string) string { return line + "\n" + good }
 	in := func(line string) string { return good + line + "\n" }
@@ -469,7 +468,7 @@ func TestUnknownKeySuggests(t *testing.T) {
 	} {
 		_, err := Parse("f", []byte(c.text), nil)
 		if err == nil {
-			t.Errorf("taken: %s", c.ends)
+			t.Errorf("accepted, want the error %s", c.ends)
 			continue
 		}
 		first, _, _ := strings.Cut(c.ends, "…")
@@ -485,8 +484,8 @@ func TestUnknownKeySuggests(t *testing.T) {
 			t.Errorf("got:\n%v\nwant a line: %s", err, c.ends)
 		}
 	}
-	if _, err := Parse("f", []byte(good), map[string]string{"roundz": "9"}); err == nil || !strings.HasSuffix(err.Error(), `no key "roundz" to set: did you mean "rounds"?`) {
-		t.Errorf("of a flag: %v", err)
+	if _, err := Parse("f", []byte(good), map[string]string{"roundz": "9"}); err == nil || !strings.HasSuffix(err.Error(), `cannot set unknown key "roundz": did you mean "rounds"?`) {
+		t.Errorf("unknown flag: %v", err)
 	}
 }
 
@@ -526,13 +525,13 @@ balance   = "10m"
 		t.Error(diff)
 	}
 	if !c.VirtualHost() {
-		t.Error("n1 runs machines, and does not know")
+		t.Error("n1 is in hosts, but VirtualHost returns false")
 	}
 	if c, err = Parse("f", []byte(small), as); err != nil || c.VirtualHost() {
-		t.Errorf("without the section it is a host of machines, or an error: %v", err)
+		t.Errorf("without [virtual], want no error and no VM host; got error %v", err)
 	}
 
-	for text, said := range map[string]string{
+	for text, reported := range map[string]string{
 		"[virtual]":                                                 "f:7: virtual: hosts: missing",
 		"[virtual]\nhosts = 1":                                      "f:8: virtual: hosts: must be a string",
 		"[virtual]\nbrigde = \"br0\"":                               "f:8: virtual: brigde: unknown key",
@@ -547,11 +546,11 @@ balance   = "10m"
 		host + "hosts = \"n1\"\nreserved = \"10.78.0.9-10.78.1.1\"": "f:13: virtual: reserved: 10.78.0.9-10.78.1.1 is not in 10.78.0.0/24",
 		host + "hosts = \"n1\"\nimages = \"here\"":                  "f:13: virtual: images: \"here\" is not an absolute path",
 		host + "hosts = \"n1\"\ndisks = \"here\"":                   "f:13: virtual: disks: \"here\" is not an absolute path",
-		host + "hosts = \"n1\"\ndriver = \"xen\"":                   "f:13: virtual: driver: no such choice \"xen\"; one of qemu, libvirt",
+		host + "hosts = \"n1\"\ndriver = \"xen\"":                   "f:13: virtual: driver: invalid value \"xen\"; use one of qemu, libvirt",
 		"[[virtual]]": "f:7: virtual: must be written as [virtual]",
 	} {
-		if _, err := Parse("f", []byte(small+text), as); err == nil || !strings.Contains(err.Error(), said) {
-			t.Errorf("%s\ngives %v\nwant %s", text, err, said)
+		if _, err := Parse("f", []byte(small+text), as); err == nil || !strings.Contains(err.Error(), reported) {
+			t.Errorf("%s\ngives %v\nwant %s", text, err, reported)
 		}
 	}
 }
@@ -577,7 +576,7 @@ func TestParseSize(t *testing.T) {
 	}
 	for _, text := range []string{"", "G", "2X", "2GG", "-1", "2.5G", "16777216T", "99999999999999999999", "2G2", "2Bi"} {
 		if n, err := ParseSize(text); err == nil {
-			t.Errorf("%q is taken for %d", text, n)
+			t.Errorf("%q was accepted as %d", text, n)
 		}
 	}
 }

@@ -17,42 +17,42 @@ import (
 	"rollcall/cmd/internal/names"
 )
 
-// problemsMax is how many problems are told at once.
+// problemsMax is the maximum number of problems that are reported together.
 const problemsMax = 20
 
-// problems collects what is wrong with a configuration, with the place of each.
+// problems collects the errors in a configuration, each with its location.
 type problems struct {
-	path  string
-	lines [][]byte
-	flags map[string]string
-	use   use
-	found []error
+	path    string
+	lines   [][]byte
+	flags   map[string]string
+	purpose purpose
+	found   []error
 
-	ids   []string    // of the groups, as far as they were given
-	nodes []string    // of the inventory
-	hosts names.Hosts // the same
+	ids   []string    // ids holds the id of each group as text, or "" if it is missing.
+	nodes []string    // nodes holds all names in the inventory.
+	hosts names.Hosts // hosts indexes the same names.
 }
 
-// use is what a file is read for, and so what has to be right in it.
-type use uint8
+// purpose says why a file is read, which determines how strictly it is checked.
+type purpose uint8
 
 const (
-	forNode    use = iota // this host is to run by it
-	forCluster            // it is for no node in particular
-	forGroups             // likewise, and its keys may name nodes that are in no group yet
+	forNode    purpose = iota // This host will run with the file.
+	forCluster                // This host need not be a node.
+	forGroups                 // As forCluster, and keys may name nodes that are in no group yet.
 )
 
-func (p *problems) none() bool { return len(p.found) == 0 }
+func (p *problems) empty() bool { return len(p.found) == 0 }
 
 func (p *problems) err() error {
 	if n := len(p.found); n > problemsMax {
-		p.found = append(p.found[:problemsMax], fmt.Errorf("%s: and %d problems more", p.path, n-problemsMax))
+		p.found = append(p.found[:problemsMax], fmt.Errorf("%s: and %d more problems", p.path, n-problemsMax))
 	}
 	return errors.Join(p.found...)
 }
 
-// at adds a problem of a top-level key, told with the flag where a flag set it.
-func (p *problems) at(key, format string, args ...any) {
+// atKey records a problem with a top-level key. If a flag set the key, the message names the flag.
+func (p *problems) atKey(key, format string, args ...any) {
 	what := fmt.Sprintf(format, args...)
 	if _, ok := p.flags[key]; ok {
 		p.found = append(p.found, fmt.Errorf("--%s: %s", strings.ReplaceAll(key, "_", "-"), what))
@@ -61,8 +61,8 @@ func (p *problems) at(key, format string, args ...any) {
 	p.add(p.line(atTop, key), key, what)
 }
 
-// in adds a problem of a key of the group'th [[group]], which is called by its id.
-func (p *problems) in(group int, key, format string, args ...any) {
+// inGroup records a problem with a key of the [[group]] at the given index. The message names the group by its id.
+func (p *problems) inGroup(group int, key, format string, args ...any) {
 	p.add(p.line(group, key), strings.TrimSpace("group "+p.ids[group])+": "+key, fmt.Sprintf(format, args...))
 }
 
@@ -81,17 +81,16 @@ var (
 	keyOfLine   = regexp.MustCompile(`^\s*["']?([A-Za-z0-9_-]+)["']?\s*[.=]`)
 )
 
-// Where a key is that is in no [[group]].
+// These values identify the tables other than [[group]], which are identified by their index.
 const (
 	atTop = -1 - iota
 	inVirtual
 	elsewhere
 )
 
-// line finds the line of a key, in the group'th [[group]] or where else it belongs; of a
-// key that is not there, that of its table; 0 at the top. The decoder does not say where
-// a key was, so this reads the lines again and is right for everything but keys that
-// are written inside a multi-line string.
+// line returns the line number of a key in the given table. If the key is missing, it returns the line of the table's
+// header, or 0 for the top level. The TOML decoder does not report positions, so line scans the text again. The result
+// can be wrong if a multi-line string contains something that looks like a key.
 func (p *problems) line(table int, key string) int {
 	at, groups, found := atTop, 0, 0
 	for i, l := range p.lines {
@@ -119,7 +118,7 @@ func (p *problems) line(table int, key string) int {
 	return found
 }
 
-// decode reads the file's text, then the flags, into c.
+// decode reads the text of the file and the flags into c.
 func (p *problems) decode(c *Config, text []byte) {
 	var doc map[string]any
 	if _, err := toml.NewDecoder(bytes.NewReader(text)).Decode(&doc); err != nil {
@@ -142,33 +141,33 @@ func (p *problems) decode(c *Config, text []byte) {
 		if s, set := flags[k.Name]; set {
 			delete(flags, k.Name)
 			if err := k.set(c, s); err != nil {
-				p.at(k.Name, "%v", err)
+				p.atKey(k.Name, "%v", err)
 			}
-			continue // the file's value does not matter then
+			continue // The flag overrides the file, even if the file's value is invalid.
 		}
 		if !ok {
 			continue
 		}
-		if s, err := plain(value, k.kind); err != nil {
-			p.at(k.Name, "%v", err)
+		if s, err := flagText(value, k.kind); err != nil {
+			p.atKey(k.Name, "%v", err)
 		} else if err := k.set(c, s); err != nil {
-			p.at(k.Name, "%v", err)
+			p.atKey(k.Name, "%v", err)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
-		p.found = append(p.found, fmt.Errorf("no key %.80q to set%s", name, names.Suggest(name, keys)))
+		p.found = append(p.found, fmt.Errorf("cannot set unknown key %.80q%s", name, names.Suggest(name, keys)))
 	}
-	p.groups(c, doc)
+	p.decodeGroups(c, doc)
 	delete(doc, "group")
-	p.virtual(c, doc)
+	p.decodeVirtual(c, doc)
 	for _, name := range slices.Sorted(maps.Keys(doc)) {
 		near := names.Suggest(name, append(keys, "virtual", "group"))
-		p.add(p.anywhere(name), name, "unknown key"+cmp.Or(near, "; the keys are "+strings.Join(keys, ", ")+", [virtual] and [[group]]"))
+		p.add(p.findAnywhere(name), name, "unknown key"+cmp.Or(near, "; the keys are "+strings.Join(keys, ", ")+", [virtual] and [[group]]"))
 	}
 }
 
-// anywhere finds the line of a key or table that has no place in the file.
-func (p *problems) anywhere(name string) int {
+// findAnywhere returns the line number of an unexpected key or table, or 0 if it finds none.
+func (p *problems) findAnywhere(name string) int {
 	if n := p.line(atTop, name); n > 0 {
 		return n
 	}
@@ -180,29 +179,29 @@ func (p *problems) anywhere(name string) int {
 	return 0
 }
 
-func (p *problems) groups(c *Config, doc map[string]any) {
+func (p *problems) decodeGroups(c *Config, doc map[string]any) {
 	tables, err := tablesOf(doc["group"])
 	if err != nil {
-		p.add(p.anywhere("group"), "group", err.Error())
+		p.add(p.findAnywhere("group"), "group", err.Error())
 		return
 	}
 	if len(tables) > GroupsMax {
-		p.at("group", "%d groups, at most %d", len(tables), GroupsMax)
+		p.atKey("group", "%d groups, but at most %d are allowed", len(tables), GroupsMax)
 		return
 	}
 	c.Groups, p.ids = make([]Group, len(tables)), make([]string, len(tables))
 	for i, t := range tables {
 		id, given := t["id"]
-		c.Groups[i].numbered = given
+		c.Groups[i].hasID = given
 		if number, whole := id.(int64); whole {
 			p.ids[i] = strconv.FormatInt(number, 10)
 		}
-		take(t, groupKeys, &c.Groups[i], func(key, format string, args ...any) { p.in(i, key, format, args...) })
+		decodeTable(t, groupKeys, &c.Groups[i], func(key, format string, args ...any) { p.inGroup(i, key, format, args...) })
 	}
 }
 
-// take sets what a table has for some keys, and tells of what is wrong, other keys too.
-func take[T any](table map[string]any, keys []key[T], to *T, wrong func(key, format string, args ...any)) {
+// decodeTable stores the values of a table in to. It calls report for each invalid value and each unknown key.
+func decodeTable[T any](table map[string]any, keys []key[T], to *T, report func(key, format string, args ...any)) {
 	var known []string
 	for _, k := range keys {
 		known = append(known, k.name)
@@ -211,20 +210,20 @@ func take[T any](table map[string]any, keys []key[T], to *T, wrong func(key, for
 		if !given {
 			continue
 		}
-		s, err := plain(value, k.kind)
+		s, err := flagText(value, k.kind)
 		if err == nil {
 			err = k.set(to, s)
 		}
 		if err != nil {
-			wrong(k.name, "%v", err)
+			report(k.name, "%v", err)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(table)) {
-		wrong(name, "unknown key%s", cmp.Or(names.Suggest(name, known), "; the keys are "+strings.Join(known, ", ")))
+		report(name, "unknown key%s", cmp.Or(names.Suggest(name, known), "; the keys are "+strings.Join(known, ", ")))
 	}
 }
 
-// tablesOf takes [[group]] tables, and the same written as an inline array.
+// tablesOf accepts [[group]] tables or the equivalent inline array.
 func tablesOf(v any) ([]map[string]any, error) {
 	switch v := v.(type) {
 	case nil:
@@ -245,8 +244,8 @@ func tablesOf(v any) ([]map[string]any, error) {
 	return nil, errors.New("must be written as [[group]]")
 }
 
-// plain gives a decoded value as the text that a flag would set.
-func plain(v any, k kind) (string, error) {
+// flagText converts a decoded TOML value to the text that the corresponding flag would take.
+func flagText(v any, k kind) (string, error) {
 	switch v := v.(type) {
 	case string:
 		if k == text {
@@ -267,7 +266,7 @@ func plain(v any, k kind) (string, error) {
 				return "", errors.New("must be " + kindNames[k])
 			}
 			if s == "" || strings.Contains(s, ",") {
-				return "", fmt.Errorf("bad entry %.80q; one name each, none with a comma", s)
+				return "", fmt.Errorf("bad entry %.80q; each entry must be one name, without commas", s)
 			}
 			ss[i] = s
 		}
@@ -276,7 +275,7 @@ func plain(v any, k kind) (string, error) {
 	return "", errors.New("must be " + kindNames[k])
 }
 
-// ParseSize reads a number of bytes as people write it: 2G, 512M or 2GiB, in powers of 1024.
+// ParseSize parses a size such as 2G, 512M or 2GiB and returns it in bytes. Units are powers of 1024.
 func ParseSize(s string) (uint64, error) {
 	digits := strings.TrimRight(s, "KMGTiBkmgtb ")
 	n, err := strconv.ParseUint(digits, 10, 64)

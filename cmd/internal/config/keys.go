@@ -11,8 +11,8 @@ import (
 	"rollcall/view"
 )
 
-// Key describes one key of the file; rollcalld has a flag of the same name for each, with
-// dashes for underscores. What a flag's value is called stands in back quotes in Usage.
+// Key describes a top-level key. rollcalld has a flag of the same name for each, with dashes for underscores. Usage is
+// the flag's help text, in which back quotes mark the placeholder for the value.
 type Key struct {
 	Name  string
 	Usage string
@@ -20,68 +20,71 @@ type Key struct {
 	field[Config]
 }
 
-// Default is what the key is without being given, as a flag would say it; empty where that depends on other
-// keys or on the host.
+// Default returns the key's default in the syntax of its flag. It is empty if there is no default, or if the default
+// depends on other keys or on the host.
 func (k *Key) Default() string { return k.show(defaults()) }
 
-// field is where a value goes.
+// field parses and formats one setting of a T.
 type field[T any] struct {
 	set  func(*T, string) error
 	show func(*T) string
+
+	// limits is the valid range of a number or duration, for the reference. It is empty for other types.
+	limits string
 }
 
-// kind is the TOML type that a key wants.
+// kind is the TOML type of a key.
 type kind uint8
 
 const (
 	text   kind = iota
-	number      // integer
-	list        // array of strings; set takes them separated by commas
+	number      // A TOML integer.
+	list        // An array of strings, which set receives separated by commas.
 )
 
 var kindNames = [...]string{"a string in quotes", "an integer", "an array of strings"}
 
-var etherType = integer(func(c *Config) *uint16 { return &c.EtherType }, 0x600, 0xffff)
+var etherType = integerField(func(c *Config) *uint16 { return &c.EtherType }, 0x600, 0xffff)
 
-// Keys are the keys of the file beside [[group]], in the order in which they are told.
+// Keys lists the top-level keys in the order in which help and errors show them.
 var Keys = []Key{
-	{"cluster", "`name` of the cluster, 1 to 32 of a-z, 0-9 and -", text, word(func(c *Config) *string { return &c.Cluster })},
-	{"node", "`name` of this node; default: the host's, as the groups have it", text, word(func(c *Config) *string { return &c.Node })},
-	{"interfaces", "network `interfaces` to serve, one on each rail, separated by commas", list, words(func(c *Config) *[]string { return &c.Interfaces })},
-	{"profile", "`profile`: safe (100ms x 5), fast (10ms x 5) or extreme (1ms x 5)", text, word(func(c *Config) *string { return &c.Profile })},
-	{"interval", "`time` between rounds, 1ms to 10s; overrides the profile's", text, span(func(c *Config) *time.Duration { return &c.Interval }, time.Millisecond, 10*time.Second)},
-	{"rounds", "unanswered `rounds` before a removal, 4 to 32; overrides the profile's", number, integer(func(c *Config) *int { return &c.Rounds }, 4, 32)},
-	{"attach", "`how` to serve frames: auto, native, tc, generic or socket", text, word(func(c *Config) *string { return &c.Attach })},
-	{"pacer", "`who` keeps a leader's beat: auto, kernel or thread", text, word(func(c *Config) *string { return &c.Pacer })},
-	{"transport", "`how` frames travel: udp or ether", text, word(func(c *Config) *string { return &c.Transport })},
-	{"key_file", "`file` of the cluster's key", text, word(func(c *Config) *string { return &c.KeyFile })},
-	{"founders", "`hostlist` of the nodes that may found the cluster", text, word(func(c *Config) *string { return &c.founders })},
-	{"prefer", "`hostlist` of the nodes that should lead", text, word(func(c *Config) *string { return &c.prefer })},
-	{"avoid", "`hostlist` of the nodes that should not lead while others can", text, word(func(c *Config) *string { return &c.avoid })},
-	{"contacts", "`HOST:PORT` of daemons to ask first, separated by commas; default: the founders", list, words(func(c *Config) *[]string { return &c.contacts })},
-	{"rpc", "`[ADDRESS]:PORT` for calls between daemons; without an address, the interfaces' own", text, word(func(c *Config) *string { return &c.rpc })},
-	{"socket", "`path` of the API's unix socket", text, word(func(c *Config) *string { return &c.Socket })},
-	{"http", "`[ADDRESS]:PORT` where anybody may read, over HTTP; default: nowhere", text, word(func(c *Config) *string { return &c.HTTP })},
-	{"state_dir", "`directory` where a founder keeps the cluster's record", text, word(func(c *Config) *string { return &c.StateDir })},
-	{"pin_dir", "`directory` of the pins, on a BPF file system", text, word(func(c *Config) *string { return &c.PinDir })},
-	{"agent_grace", "`time` for which a daemon may be silent before on_stale applies", text, span(func(c *Config) *time.Duration { return &c.AgentGrace }, time.Second, time.Hour)},
-	{"on_stale", "`what` becomes of a node with a silent daemon: report or remove", text, word(func(c *Config) *string { return &c.OnStale })},
-	{"grace_period", "`time` that a node must be out of the view before its jobs are ended or its VMs start without their disks", text, span(func(c *Config) *time.Duration { return &c.GracePeriod }, 0, view.MaxGracePeriod)},
-	{"quarantine", "`number` of a node's own failures within ten minutes after which it is excluded for a while, 0: never", number, integer(func(c *Config) *int { return &c.Quarantine }, 0, 100)},
-	{"found_wait", "`time` that founders wait for who does not answer", text, span(func(c *Config) *time.Duration { return &c.FoundWait }, 0, time.Hour)},
-	{"join_window", "`time` within which joins share one view", text, span(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second)},
-	{"hooks", "`path` of a program to run when the view changes, or of a folder of them", text, word(func(c *Config) *string { return &c.Hooks })},
-	{"hook_timeout", "`time` that such a program may take", text, span(func(c *Config) *time.Duration { return &c.HookTime }, time.Second, time.Hour)},
-	{"log_level", "`level`: debug, info, warn or error", text, word(func(c *Config) *string { return &c.LogLevel })},
-	{"ethertype", "`EtherType` of frames with transport ether", number, field[Config]{etherType.set, func(c *Config) string { return fmt.Sprintf("%#x", c.EtherType) }}},
-	{"port", "UDP `port` of frames with transport udp", number, integer(func(c *Config) *uint16 { return &c.Port }, 1, 65535)},
-	{"dscp", "`DSCP` of frames with transport udp", number, integer(func(c *Config) *uint8 { return &c.DSCP }, 0, 63)},
-	{"address", "the interfaces' own `addresses` to use, one for each, separated by commas; default: a global address of each, preferably a static one", text, field[Config]{setAddresses, showAddresses}},
-	{"ksoftirqd", "`what` to do with the kernel's threads ksoftirqd: auto, raise or leave", text, word(func(c *Config) *string { return &c.Ksoftirqd })},
-	{"priority", "real-time `priority` of the daemon, 0: do not set", number, integer(func(c *Config) *int { return &c.Priority }, 0, 99)},
+	{"cluster", "`NAME` of the cluster: 1 to 32 characters from a-z, 0-9 and -", text, stringField(func(c *Config) *string { return &c.Cluster })},
+	{"node", "`NAME` of this node (default: the node that matches the host name)", text, stringField(func(c *Config) *string { return &c.Node })},
+	{"interfaces", "comma-separated `LIST` of network interfaces, one for each rail", list, listField(func(c *Config) *[]string { return &c.Interfaces })},
+	{"profile", "timing `PROFILE`: safe, fast or extreme (a heartbeat every 100ms, 10ms or 1ms)", text, stringField(func(c *Config) *string { return &c.Profile })},
+	{"interval", "`DURATION` between heartbeats, 1ms to 10s; overrides the profile", text, durationField(func(c *Config) *time.Duration { return &c.Interval }, time.Millisecond, 10*time.Second)},
+	{"rounds", "`NUMBER` of missed heartbeats that removes a node, 4 to 32; overrides the profile", number, integerField(func(c *Config) *int { return &c.Rounds }, 4, 32)},
+	{"attach", "`MODE` of answering heartbeats: auto, native, tc, generic or socket", text, stringField(func(c *Config) *string { return &c.Attach })},
+	{"pacer", "`MODE` of sending a leader's heartbeats: auto, kernel or thread", text, stringField(func(c *Config) *string { return &c.Pacer })},
+	{"transport", "`PROTOCOL` that carries frames: udp or ether", text, stringField(func(c *Config) *string { return &c.Transport })},
+	{"key_file", "`FILE` that holds the cluster key", text, stringField(func(c *Config) *string { return &c.KeyFile })},
+	{"founders", "`NODESET` of the nodes that may bootstrap the cluster", text, stringField(func(c *Config) *string { return &c.founders })},
+	{"prefer", "`NODESET` of the nodes that should lead", text, stringField(func(c *Config) *string { return &c.prefer })},
+	{"avoid", "`NODESET` of the nodes that should lead only if no other node can", text, stringField(func(c *Config) *string { return &c.avoid })},
+	{"contacts", "comma-separated `HOST:PORT` addresses to contact first (default: the founders)", list, listField(func(c *Config) *[]string { return &c.contacts })},
+	{"rpc", "`[ADDRESS]:PORT` for RPCs between daemons; without an address, listen on each rail", text, stringField(func(c *Config) *string { return &c.rpc })},
+	{"socket", "`PATH` of the API's Unix socket", text, stringField(func(c *Config) *string { return &c.Socket })},
+	{"http", "`[ADDRESS]:PORT` of the read-only HTTP server (default: disabled)", text, stringField(func(c *Config) *string { return &c.HTTP })},
+	{"state_dir", "`DIRECTORY` for state that must survive a reboot", text, stringField(func(c *Config) *string { return &c.StateDir })},
+	{"pin_dir", "`DIRECTORY` on a BPF file system for pinned programs and maps", text, stringField(func(c *Config) *string { return &c.PinDir })},
+	{"agent_grace", "`DURATION` for which a daemon may be silent before on_stale applies", text, durationField(func(c *Config) *time.Duration { return &c.AgentGrace }, time.Second, time.Hour)},
+	{"on_stale", "`ACTION` for a node whose daemon is silent: report or remove", text, stringField(func(c *Config) *string { return &c.OnStale })},
+	{"grace_period", "`DURATION` that a node must be out of the view before its jobs are ended or its VMs start without their disks", text, durationField(func(c *Config) *time.Duration { return &c.GracePeriod }, 0, view.MaxGracePeriod)},
+	{"quarantine", "`NUMBER` of failures within ten minutes that temporarily excludes a node; 0 disables quarantine", number, integerField(func(c *Config) *int { return &c.Quarantine }, 0, 100)},
+	{"found_wait", "`DURATION` for which the founders wait for missing nodes before they bootstrap", text, durationField(func(c *Config) *time.Duration { return &c.FoundWait }, 0, time.Hour)},
+	{"join_window", "`DURATION` within which joining nodes are admitted in one view change", text, durationField(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second)},
+	{"hooks", "`PATH` of a program, or a directory of programs, to run when the view changes", text, stringField(func(c *Config) *string { return &c.Hooks })},
+	{"hook_timeout", "maximum `DURATION` of one hook", text, durationField(func(c *Config) *time.Duration { return &c.HookTime }, time.Second, time.Hour)},
+	{"log_level", "log `LEVEL`: debug, info, warn or error", text, stringField(func(c *Config) *string { return &c.LogLevel })},
+	{"ethertype", "`ETHERTYPE` of frames with transport ether", number, field[Config]{set: etherType.set, show: func(c *Config) string { return fmt.Sprintf("%#x", c.EtherType) }}},
+	{"port", "UDP `PORT` of frames with transport udp", number, integerField(func(c *Config) *uint16 { return &c.Port }, 1, 65535)},
+	{"dscp", "`DSCP` of frames with transport udp", number, integerField(func(c *Config) *uint8 { return &c.DSCP }, 0, 63)},
+	{"address", "comma-separated `LIST` of local addresses, one for each interface (default: a global address of each)", text, field[Config]{set: setAddresses, show: showAddresses}},
+	{"ksoftirqd", "`MODE` for the priority of the ksoftirqd threads: auto, raise or leave", text, stringField(func(c *Config) *string { return &c.Ksoftirqd })},
+	{"priority", "real-time `PRIORITY` of the daemon; 0 leaves its scheduling unchanged", number, integerField(func(c *Config) *int { return &c.Priority }, 0, 99)},
 }
 
-// key is one of a table in the file.
+// key describes a key of the [[group]] or [virtual] table.
 type key[T any] struct {
 	name string
 	kind kind
@@ -89,35 +92,35 @@ type key[T any] struct {
 }
 
 var groupKeys = []key[Group]{
-	{"id", number, integer(func(g *Group) *uint16 { return &g.ID }, 0, GroupsMax-1)},
-	{"name", text, word(func(g *Group) *string { return &g.Name })},
-	{"nodes", text, word(func(g *Group) *string { return &g.nodes })},
-	{"transport", text, word(func(g *Group) *string { return &g.Transport })},
+	{"id", number, integerField(func(g *Group) *uint16 { return &g.ID }, 0, GroupsMax-1)},
+	{"name", text, stringField(func(g *Group) *string { return &g.Name })},
+	{"nodes", text, stringField(func(g *Group) *string { return &g.nodes })},
+	{"transport", text, stringField(func(g *Group) *string { return &g.Transport })},
 }
 
-func word[T any](at func(*T) *string) field[T] {
+func stringField[T any](at func(*T) *string) field[T] {
 	set := func(t *T, s string) error {
 		if s == "" {
-			return errors.New("empty; leave the key out or give it a value")
+			return errors.New("empty; remove the key or give it a value")
 		}
 		*at(t) = s
 		return nil
 	}
-	return field[T]{set, func(t *T) string { return *at(t) }}
+	return field[T]{set: set, show: func(t *T) string { return *at(t) }}
 }
 
-func words(at func(*Config) *[]string) field[Config] {
+func listField(at func(*Config) *[]string) field[Config] {
 	set := func(c *Config, s string) error {
 		if s == "" {
-			return errors.New("empty; leave the key out or give it a value")
+			return errors.New("empty; remove the key or give it a value")
 		}
 		*at(c) = strings.Split(s, ",")
 		return nil
 	}
-	return field[Config]{set, func(c *Config) string { return strings.Join(*at(c), ",") }}
+	return field[Config]{set: set, show: func(c *Config) string { return strings.Join(*at(c), ",") }}
 }
 
-func span[T any](at func(*T) *time.Duration, lo, hi time.Duration) field[T] {
+func durationField[T any](at func(*T) *time.Duration, lo, hi time.Duration) field[T] {
 	set := func(t *T, s string) error {
 		d, err := time.ParseDuration(s)
 		if err != nil {
@@ -125,32 +128,32 @@ func span[T any](at func(*T) *time.Duration, lo, hi time.Duration) field[T] {
 		}
 		switch {
 		case d < lo || d > hi:
-			return fmt.Errorf("%v is out of range; %v to %v", d, lo, hi)
+			return fmt.Errorf("%v is out of range; use %v to %v", d, lo, hi)
 		case d%time.Microsecond != 0:
 			return fmt.Errorf("%v is not a whole number of microseconds", d)
 		}
 		*at(t) = d
 		return nil
 	}
-	return field[T]{set, func(t *T) string { return unlessZero(*at(t)) }}
+	return field[T]{set: set, show: func(t *T) string { return unlessZero(*at(t)) }, limits: formatDuration(lo) + " to " + formatDuration(hi)}
 }
 
-func integer[T any, N int | uint8 | uint16](at func(*T) *N, lo, hi int64) field[T] {
+func integerField[T any, N int | uint8 | uint16](at func(*T) *N, lo, hi int64) field[T] {
 	set := func(t *T, s string) error {
 		n, err := strconv.ParseInt(s, 0, 64)
 		if err != nil {
 			return fmt.Errorf("bad integer %.80q", s)
 		}
 		if n < lo || n > hi {
-			return fmt.Errorf("%s is out of range; %d to %d", s, lo, hi)
+			return fmt.Errorf("%s is out of range; use %d to %d", s, lo, hi)
 		}
 		*at(t) = N(n)
 		return nil
 	}
-	return field[T]{set, func(t *T) string { return unlessZero(*at(t)) }}
+	return field[T]{set: set, show: func(t *T) string { return unlessZero(*at(t)) }, limits: fmt.Sprintf("%d to %d", lo, hi)}
 }
 
-// unlessZero shows a number, or nothing where it was not given.
+// unlessZero formats a number, or returns "" if it is zero and therefore unset.
 func unlessZero[N comparable](n N) string {
 	if n == *new(N) {
 		return ""
@@ -171,7 +174,7 @@ func setAddresses(c *Config, s string) error {
 	for one := range strings.SplitSeq(s, ",") {
 		a, err := netip.ParseAddr(strings.TrimSpace(one))
 		if err != nil || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast() {
-			return fmt.Errorf("bad address %.80q; write one that the interface has, without its prefix length", one)
+			return fmt.Errorf("bad address %.80q; give an address of the interface, without its prefix length", one)
 		}
 		c.Addresses = append(c.Addresses, a.Unmap())
 	}

@@ -16,32 +16,35 @@ import (
 	"rollcall/view/publish"
 )
 
-// VirtualFolderMax is how many bytes the path of the folder for virtual machines may have: sockets are in it.
+// VirtualFolderMax is the maximum length in bytes of Virtual.Dir. The directory contains Unix sockets, whose paths are
+// limited.
 const VirtualFolderMax = 64
 
-// Virtual is the section [virtual]: which hosts run virtual machines, and what each of them gives.
+// Virtual is the [virtual] table, which says which hosts run VMs and which resources each host offers.
 type Virtual struct {
-	Hosts       []string       // names; none: no host runs any
-	Bridge      string         // where machines are plugged in
-	Addresses   netip.Prefix   // of the machines
-	Reserved    []virtual.Span // of these, those that no machine gets
-	Gateway     netip.Addr     // their way elsewhere; invalid: none
-	Nameservers []netip.Addr   // whom machines ask for names; none: those of their host
-	CPUs        int            // processors that machines of a host have together
-	Memory      uint64         // bytes, likewise
-	Images      string         // directory of all that machines may boot
-	Dir         string         // where a host keeps what its machines need while they run
-	Disks       string         // directory of machines' disks, which hosts share; empty: they do not
-	Driver      string         // what runs machines
-	Consoles    string         // group that may use the machines' consoles; empty: root alone
-	Port        int            // of TCP, where a host takes machines that run from others
-	Balance     time.Duration  // how long hosts stay the same until machines are moved to be evenly spread; 0: never
+	Hosts       []string       // Hosts names the nodes that run VMs. It is empty if the table is missing.
+	Bridge      string         // Bridge is the Linux bridge to which VMs are connected.
+	Addresses   netip.Prefix   // Addresses is the network from which VMs get their addresses.
+	Reserved    []virtual.Span // Reserved lists the parts of Addresses that no VM gets.
+	Gateway     netip.Addr     // Gateway is the VMs' default route. It is invalid if they have none.
+	Nameservers []netip.Addr   // Nameservers is empty if VMs use the name servers of their host.
+	CPUs        int            // CPUs is the number of CPUs that each host offers to all its VMs together.
+	Memory      uint64         // Memory is the number of bytes that each host offers to all its VMs together.
+	Images      string         // Images is the directory of the files that VMs may boot.
+	Dir         string         // Dir is the directory in which a host keeps the files of its VMs.
+	Disks       string         // Disks is the shared directory of VM disks. It is empty if disks are local.
+	Driver      string         // Driver is DriverQEMU or DriverLibvirt.
+	// Consoles is the Unix group that may use VM consoles. If it is empty, only root may.
+	Consoles string
+	Port     int // Port is the TCP port on which a host accepts live migrations.
+	// Balance is how long the set of hosts must be stable before VMs are rebalanced. 0 disables rebalancing.
+	Balance time.Duration
 
 	// RetainDisks is how long a host keeps the old disk of a VM that has been restarted elsewhere. 0 means forever.
 	RetainDisks time.Duration
 
-	hosts string         // as given
-	grace *time.Duration // overrides Config.GracePeriod; nil if the key is not set
+	hosts string         // hosts is the unexpanded hostlist.
+	grace *time.Duration // grace overrides Config.GracePeriod. It is nil if the key is not set.
 }
 
 // The default and the maximum of retain_disks.
@@ -58,35 +61,39 @@ func (c *Config) VirtualGracePeriod() time.Duration {
 	return c.GracePeriod
 }
 
-// The drivers: QEMU by itself, or through the host's libvirt.
+// The values of the key driver: run QEMU directly, or through the host's libvirt.
 const (
 	DriverQEMU    = "qemu"
 	DriverLibvirt = "libvirt"
 )
 
+func virtualDefaults() Virtual {
+	return Virtual{Images: "/var/lib/rollcall-images", Dir: VirtualDir, Driver: DriverQEMU, Port: 7748, RetainDisks: DefaultRetainDisks}
+}
+
 var virtualKeys = []key[Virtual]{
-	{"hosts", text, word(func(v *Virtual) *string { return &v.hosts })},
-	{"bridge", text, word(func(v *Virtual) *string { return &v.Bridge })},
-	{"addresses", text, field[Virtual]{setPrefix, func(v *Virtual) string { return v.Addresses.String() }}},
-	{"reserved", text, field[Virtual]{setReserved, showReserved}},
-	{"gateway", text, field[Virtual]{setGateway, func(v *Virtual) string { return v.Gateway.String() }}},
-	{"nameservers", text, field[Virtual]{setNameservers, showNameservers}},
-	{"cpus", number, integer(func(v *Virtual) *int { return &v.CPUs }, 1, 1<<16)},
-	{"memory", text, field[Virtual]{setMemory, func(v *Virtual) string { return strconv.FormatUint(v.Memory, 10) }}},
-	{"images", text, word(func(v *Virtual) *string { return &v.Images })},
-	{"dir", text, word(func(v *Virtual) *string { return &v.Dir })},
-	{"disks", text, word(func(v *Virtual) *string { return &v.Disks })},
-	{"driver", text, word(func(v *Virtual) *string { return &v.Driver })},
-	{"consoles", text, word(func(v *Virtual) *string { return &v.Consoles })},
-	{"port", number, integer(func(v *Virtual) *int { return &v.Port }, 1, 1<<16-1)},
-	{"balance", text, span(func(v *Virtual) *time.Duration { return &v.Balance }, time.Second, 24*time.Hour)},
-	{"grace_period", text, field[Virtual]{setGrace, showGrace}},
-	{"retain_disks", text, field[Virtual]{setRetainDisks, showRetainDisks}},
+	{"hosts", text, stringField(func(v *Virtual) *string { return &v.hosts })},
+	{"bridge", text, stringField(func(v *Virtual) *string { return &v.Bridge })},
+	{"addresses", text, field[Virtual]{set: setPrefix, show: func(v *Virtual) string { return v.Addresses.String() }}},
+	{"reserved", text, field[Virtual]{set: setReserved, show: showReserved}},
+	{"gateway", text, field[Virtual]{set: setGateway, show: func(v *Virtual) string { return v.Gateway.String() }}},
+	{"nameservers", text, field[Virtual]{set: setNameservers, show: showNameservers}},
+	{"cpus", number, integerField(func(v *Virtual) *int { return &v.CPUs }, 1, 1<<16)},
+	{"memory", text, field[Virtual]{set: setMemory, show: func(v *Virtual) string { return strconv.FormatUint(v.Memory, 10) }}},
+	{"images", text, stringField(func(v *Virtual) *string { return &v.Images })},
+	{"dir", text, stringField(func(v *Virtual) *string { return &v.Dir })},
+	{"disks", text, stringField(func(v *Virtual) *string { return &v.Disks })},
+	{"driver", text, stringField(func(v *Virtual) *string { return &v.Driver })},
+	{"consoles", text, stringField(func(v *Virtual) *string { return &v.Consoles })},
+	{"port", number, integerField(func(v *Virtual) *int { return &v.Port }, 1, 1<<16-1)},
+	{"balance", text, durationField(func(v *Virtual) *time.Duration { return &v.Balance }, time.Second, 24*time.Hour)},
+	{"grace_period", text, field[Virtual]{set: setGrace, show: showGrace}},
+	{"retain_disks", text, field[Virtual]{set: setRetainDisks, show: showRetainDisks}},
 }
 
 func setGrace(v *Virtual, s string) error {
 	v.grace = new(time.Duration)
-	return span(func(v *Virtual) *time.Duration { return v.grace }, 0, view.MaxGracePeriod).set(v, s)
+	return durationField(func(v *Virtual) *time.Duration { return v.grace }, 0, view.MaxGracePeriod).set(v, s)
 }
 
 func showGrace(v *Virtual) string {
@@ -103,7 +110,7 @@ func setRetainDisks(v *Virtual, s string) error {
 		v.RetainDisks = 0
 		return nil
 	}
-	if err := span(func(v *Virtual) *time.Duration { return &v.RetainDisks }, time.Second, maxRetainDisks).set(v, s); err != nil {
+	if err := durationField(func(v *Virtual) *time.Duration { return &v.RetainDisks }, time.Second, maxRetainDisks).set(v, s); err != nil {
 		return fmt.Errorf("%w, or %s", err, forever)
 	}
 	return nil
@@ -119,7 +126,7 @@ func showRetainDisks(v *Virtual) string {
 func setPrefix(v *Virtual, s string) (err error) {
 	v.Addresses, err = netip.ParsePrefix(s)
 	if err != nil || !v.Addresses.Addr().Is4() || v.Addresses.Bits() < 8 || v.Addresses.Bits() > 29 || v.Addresses != v.Addresses.Masked() {
-		return fmt.Errorf("bad network %.80q; write one of IPv4 with 8 addresses or more, for example 10.78.0.0/16", s)
+		return fmt.Errorf("bad network %.80q; give an IPv4 network with a prefix length of 8 to 29, for example 10.78.0.0/16", s)
 	}
 	return nil
 }
@@ -131,7 +138,7 @@ func setGateway(v *Virtual, s string) (err error) {
 	return nil
 }
 
-// NameserversMax is how many a machine's resolver asks.
+// NameserversMax is the number of name servers that a VM's resolver uses.
 const NameserversMax = 3
 
 func setNameservers(v *Virtual, s string) error {
@@ -139,10 +146,10 @@ func setNameservers(v *Virtual, s string) error {
 	for part := range strings.FieldsFuncSeq(s, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
 		a, err := netip.ParseAddr(part)
 		if err != nil || !a.Is4() {
-			return fmt.Errorf("bad address %.80q; write those of IPv4, with commas between", part)
+			return fmt.Errorf("bad address %.80q; give IPv4 addresses, separated by commas", part)
 		}
 		if v.Nameservers = append(v.Nameservers, a); len(v.Nameservers) > NameserversMax {
-			return fmt.Errorf("more than %d, and nobody would ask the others", NameserversMax)
+			return fmt.Errorf("more than %d name servers; a resolver ignores the rest", NameserversMax)
 		}
 	}
 	return nil
@@ -161,44 +168,44 @@ func setMemory(v *Virtual, s string) (err error) {
 	return err
 }
 
-// MachineDevice is the network device of a virtual machine on its host, which is there as long as the machine's
-// process.
+// MachineDevice returns the name of a VM's network device on its host. The device exists as long as the VM's process
+// does.
 func MachineDevice(id uint64) string { return "vm" + strconv.FormatUint(id, 10) }
 
-// ConsoleSocket is where a host's rollcall-vmd leads to the consoles of machines, beside the API's socket.
+// ConsoleSocket returns the socket on which rollcall-vmd serves VM consoles. It is next to the API socket.
 func (c *Config) ConsoleSocket() string { return filepath.Join(filepath.Dir(c.Socket), "console.sock") }
 
-// VirtualDir is where a host keeps its machines unless the configuration says otherwise.
+// VirtualDir is the default of Virtual.Dir.
 const VirtualDir = "/var/lib/rollcall-vmd"
 
-// VirtualHost reports whether the node runs virtual machines.
+// VirtualHost reports whether this node runs VMs.
 func (c *Config) VirtualHost() bool { return slices.Contains(c.Virtual.Hosts, c.Node) }
 
-// OfMachines reports whether this is the configuration of a virtual cluster's machines, which has the names of all that
-// may ever come.
+// OfMachines reports whether this is the generated configuration of a virtual cluster. Such a configuration lists every
+// VM that the cluster could ever have.
 func (c *Config) OfMachines() bool {
 	return len(c.Groups) == 1 && c.Groups[0].nodes == fmt.Sprintf("%s[1-%d]", c.Cluster, publish.VirtualMachinesMax)
 }
 
-// inVirtual adds a problem of a key of [virtual].
+// inVirtual records a problem with a key of [virtual].
 func (p *problems) inVirtual(key, format string, args ...any) {
 	p.add(p.line(inVirtual, key), "virtual: "+key, fmt.Sprintf(format, args...))
 }
 
-// virtual reads the section, if there is one.
-func (p *problems) virtual(c *Config, doc map[string]any) {
+// decodeVirtual reads the [virtual] table, if there is one.
+func (p *problems) decodeVirtual(c *Config, doc map[string]any) {
 	section, given := doc["virtual"]
 	delete(doc, "virtual")
 	if !given {
 		return
 	}
-	c.Virtual = Virtual{Images: "/var/lib/rollcall-images", Dir: VirtualDir, Driver: DriverQEMU, Port: 7748, RetainDisks: DefaultRetainDisks}
+	c.Virtual = virtualDefaults()
 	t, ok := section.(map[string]any)
 	if !ok {
-		p.add(p.anywhere("virtual"), "virtual", "must be written as [virtual]")
+		p.add(p.findAnywhere("virtual"), "virtual", "must be written as [virtual]")
 		return
 	}
-	take(t, virtualKeys, &c.Virtual, p.inVirtual)
+	decodeTable(t, virtualKeys, &c.Virtual, p.inVirtual)
 	for _, must := range []struct {
 		key, example string
 		missing      bool
@@ -209,19 +216,19 @@ func (p *problems) virtual(c *Config, doc map[string]any) {
 		{"cpus", "cpus = 14", c.Virtual.CPUs == 0},
 		{"memory", `memory = "48G"`, c.Virtual.Memory == 0},
 	} {
-		if must.missing && p.none() {
-			p.inVirtual(must.key, "missing; say for example %s", must.example)
+		if must.missing && p.empty() {
+			p.inVirtual(must.key, "missing; set for example %s", must.example)
 		}
 	}
 }
 
-// checkVirtual says what is impossible in the section.
+// checkVirtual validates the [virtual] table.
 func (p *problems) checkVirtual(c *Config) {
 	v := &c.Virtual
 	if v.hosts == "" {
 		return
 	}
-	v.Hosts = p.listed("virtual", v.hosts)
+	v.Hosts = p.expandKnownNodes("virtual", v.hosts)
 	if err := validInterface(v.Bridge); err != nil {
 		p.inVirtual("bridge", "%v", err)
 	}
@@ -239,24 +246,24 @@ func (p *problems) checkVirtual(c *Config) {
 		}
 	}
 	if v.Driver != DriverQEMU && v.Driver != DriverLibvirt {
-		p.inVirtual("driver", "no such choice %.80q; one of %s, %s", v.Driver, DriverQEMU, DriverLibvirt)
+		p.inVirtual("driver", "invalid value %.80q; use one of %s, %s", v.Driver, DriverQEMU, DriverLibvirt)
 	}
 	if len(v.Dir) > VirtualFolderMax {
-		p.inVirtual("dir", "path of %d bytes, at most %d: sockets are in it", len(v.Dir), VirtualFolderMax)
+		p.inVirtual("dir", "the path has %d bytes, but at most %d are allowed because it contains sockets", len(v.Dir), VirtualFolderMax)
 	}
 }
 
 func validInterface(name string) error {
 	if name == "" || len(name) > 15 || strings.ContainsAny(name, "/: \t\n") || name == "." || name == ".." {
-		return errors.New(strconv.Quote(name[:min(len(name), 80)]) + " is no name of an interface; see: ip link")
+		return errors.New(strconv.Quote(name[:min(len(name), 80)]) + " is not a valid interface name; ip link lists the interfaces")
 	}
 	return nil
 }
 
-// reservedMax bounds how many spans of addresses may be reserved.
+// reservedMax is the maximum number of reserved address ranges.
 const reservedMax = 1024
 
-// setReserved reads addresses, networks, and spans as in 10.78.0.1-10.78.0.20, between commas.
+// setReserved parses a comma-separated list of addresses, networks and ranges such as 10.78.0.1-10.78.0.20.
 func setReserved(v *Virtual, text string) error {
 	v.Reserved = nil
 	for part := range strings.SplitSeq(text, ",") {
@@ -265,10 +272,10 @@ func setReserved(v *Virtual, text string) error {
 		}
 		s, ok := readSpan(part)
 		if !ok {
-			return fmt.Errorf("bad addresses %.80q; write for example 10.78.0.1-10.78.0.20, or 10.78.0.0/24, or both with a comma between", part)
+			return fmt.Errorf("bad addresses %.80q; write for example 10.78.0.1-10.78.0.20 or 10.78.0.0/24, and separate several with commas", part)
 		}
 		if v.Reserved = append(v.Reserved, s); len(v.Reserved) > reservedMax {
-			return fmt.Errorf("more than %d parts; write neighbours as in 10.78.0.1-10.78.0.20", reservedMax)
+			return fmt.Errorf("more than %d entries; combine adjacent addresses, as in 10.78.0.1-10.78.0.20", reservedMax)
 		}
 	}
 	return nil

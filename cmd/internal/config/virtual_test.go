@@ -28,7 +28,7 @@ func TestVirtualGracePeriodAndRetention(t *testing.T) {
 		}
 	}
 	for section, want := range map[string]string{
-		`retain_disks = "0s"`:  "retain_disks: 0s is out of range; 1s to 8760h0m0s, or forever",
+		`retain_disks = "0s"`:  "retain_disks: 0s is out of range; use 1s to 8760h0m0s, or forever",
 		`grace_period = "-1s"`: "grace_period: -1s is out of range",
 	} {
 		if _, err := parse("", section); err == nil || !strings.Contains(err.Error(), want) {

@@ -1,0 +1,28 @@
+// Package cli implements the rollcall command.
+//
+// Start with run.go, which builds the command tree and maps errors to exit codes. arguments.go, selection.go and
+// output.go hold the code that all commands share. Each command is in the file of the same name, and its helpers are in
+// files with that prefix. The exceptions are membership.go (leave, join, shutdown, found, readmit and recover) and
+// compare.go (diff and verify).
+package cli
+
+import (
+	"context"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/cmd/internal/names"
+)
+
+// Run executes a command line with the process's standard streams and environment, and returns the exit code.
+func Run(ctx context.Context, args []string) int {
+	env := environment{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, lookup: names.System}
+	return run(ctx, env, args)
+}
+
+// Command returns the command tree for generating documentation. Its defaults do not depend on the environment.
+func Command() *cobra.Command {
+	a := &app{environment: environment{getenv: func(string) string { return "" }}}
+	return a.root()
+}
