@@ -4,7 +4,4 @@ package cli
 
 import "rollcall/cmd/internal/manual"
 
-func init() {
-	a := &app{environment: environment{getenv: func(string) string { return "" }}}
-	manual.Write(a.root(), "1")
-}
+func init() { manual.Write(Command(), "1") }
