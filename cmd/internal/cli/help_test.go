@@ -2,6 +2,7 @@ package cli
 
 import (
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -109,31 +110,69 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// TestManualHasCommands: the manual has every command, and its pages for operators name no other.
-func TestManualHasCommands(t *testing.T) {
-	table, err := os.ReadFile("../../rollcall/README.md")
-	must.Do(t, err)
-	var text []byte
-	for _, page := range []string{"../../rollcall/README.md", "../../README.md", "../../rollcalld/README.md", "../../rollcall-vmd/README.md", "../monitoring/README.md", "slurm/README.md"} {
-		b, err := os.ReadFile(page)
+// TestManualShowsRealCommands checks that the commands, subcommands and long flags that README.md and the pages below
+// docs/ show exist. A test in package manual checks that the reference lists every command.
+func TestManualShowsRealCommands(t *testing.T) {
+	pages := []string{"../../../README.md"}
+	must.Do(t, filepath.WalkDir("../../../docs", func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(path) == ".md" {
+			pages = append(pages, path)
+		}
+		return err
+	}))
+	root, checked := Command(), 0
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
 		must.Do(t, err)
-		text = append(text, b...)
-	}
-	known := map[string]bool{}
-	for _, c := range commands(t)[1:] {
-		known[c.Name()] = true
-		if len(c.Commands()) > 0 { // told by those below it
-			continue
-		}
-		if !regexp.MustCompile("(?m)^\\| [^|]*`([a-z]+ )?" + c.Name() + "[ `]").Match(table) {
-			t.Errorf("the manual's table has no %s", c.CommandPath())
+		for _, words := range shownCommands(string(text)) {
+			checked++
+			if word := unknownWord(root, words); word != "" {
+				t.Errorf("%s shows rollcall %s, but %s does not exist", page, strings.Join(words, " "), word)
+			}
 		}
 	}
-	for _, used := range regexp.MustCompile("(?m)(?:`|^    )rollcall ([a-z]+)").FindAllSubmatch(text, -1) {
-		if !known[string(used[1])] {
-			t.Errorf("the manual uses rollcall %s, which does not exist", used[1])
+	if checked < 100 {
+		t.Errorf("found only %d commands in the manual", checked)
+	}
+}
+
+var (
+	inlineCommand = regexp.MustCompile("`rollcall ([a-z][^`|#;&)]*)")
+	blockCommand  = regexp.MustCompile(`^\s*(?:[$#] )?(?:sudo )?rollcall ([a-z][^|#;&)]*)`)
+	lowercaseWord = regexp.MustCompile(`^[a-z]+$`)
+)
+
+// shownCommands returns the arguments of each rollcall command in the inline code and code blocks of a Markdown page.
+func shownCommands(page string) (found [][]string) {
+	fenced := false
+	for line := range strings.Lines(page) {
+		if strings.HasPrefix(strings.TrimSpace(line), "```") {
+			fenced = !fenced
+		}
+		matches := inlineCommand.FindAllStringSubmatch(line, -1)
+		if fenced || strings.HasPrefix(line, "    ") {
+			matches = append(matches, blockCommand.FindAllStringSubmatch(line, -1)...)
+		}
+		for _, m := range matches {
+			found = append(found, strings.Fields(m[1]))
 		}
 	}
+	return found
+}
+
+// unknownWord returns the first subcommand or long flag in words that does not exist, or "" if all exist.
+func unknownWord(root *cobra.Command, words []string) string {
+	c, rest, _ := root.Find(words)
+	if c.HasSubCommands() && len(rest) > 0 && lowercaseWord.MatchString(rest[0]) && rest[0] != "help" {
+		return rest[0]
+	}
+	for _, word := range rest {
+		name, isFlag := strings.CutPrefix(word, "--")
+		if name, _, _ = strings.Cut(name, "="); isFlag && name != "help" && c.Flag(name) == nil {
+			return word
+		}
+	}
+	return ""
 }
 
 // TestExamplesAreGood has the product check every configuration that is installed as an example.

@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,56 +13,41 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestHandbook: the manual that is installed has its pages beside each other, and every link leads to one of them.
-func TestHandbook(t *testing.T) {
+// TestHandbookLinksResolve checks that every relative link in the installed manual leads to an installed file.
+func TestHandbookLinksResolve(t *testing.T) {
 	dir := t.TempDir()
 	must.Do(t, Handbook("../../..", dir))
-	pages, err := filepath.Glob(dir + "/*.md")
-	if err != nil || len(pages) < 9 {
-		t.Fatalf("pages %q, %v", pages, err)
-	}
-	links := 0
-	for _, page := range pages {
+	pages, links := 0, 0
+	must.Do(t, filepath.WalkDir(dir, func(page string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(page) != ".md" {
+			return err
+		}
+		pages++
 		text, err := os.ReadFile(page)
-		must.Do(t, err)
 		for _, m := range regexp.MustCompile(`\]\(([^)#]+)`).FindAllStringSubmatch(string(text), -1) {
 			links++
-			if _, err := os.Stat(filepath.Join(dir, m[1])); err != nil && !strings.Contains(m[1], "://") {
+			if _, err := os.Stat(filepath.Join(filepath.Dir(page), m[1])); err != nil && !strings.Contains(m[1], "://") {
 				t.Errorf("%s: %v", filepath.Base(page), err)
 			}
 		}
-	}
-	if links < 20 {
-		t.Errorf("%d links are left", links)
-	}
-}
-
-// TestConfigurationHasKeys: so has rollcall.toml(5) every key, and what is written there is shown.
-func TestConfigurationHasKeys(t *testing.T) {
-	page := Configuration("# see -x \\ 'y'\n.not a request\n")
-	for _, k := range config.Keys {
-		if !strings.Contains(page, "\n.TP\n\\fB"+k.Name+"\\fP\n") {
-			t.Errorf("no %s", k.Name)
-		}
-	}
-	if !strings.Contains(page, "\n# see \\-x \\e \\(aqy\\(aq\n\\&.not a request\n") {
-		t.Errorf("the example is\n%s", page[strings.Index(page, ".nf"):])
+		return err
+	}))
+	if pages < 9 || links < 20 {
+		t.Errorf("only %d pages with %d links were installed", pages, links)
 	}
 }
 
-// TestHandbookIncludesDocs checks that the pages below docs/ are installed without overwriting another page, and that
-// links to them and from them still work.
-func TestHandbookIncludesDocs(t *testing.T) {
+// TestHandbookKeepsTree checks that files keep their paths, and that only links that leave docs become plain text.
+func TestHandbookKeepsTree(t *testing.T) {
+	const inside = "[a](../README.md#top) [b](#here) [c](https://example.org/../../..) ![d](plot.svg)"
 	tree, dir := t.TempDir(), t.TempDir()
 	sources, want := fstest.MapFS{}, map[string]string{}
-	for _, page := range []struct{ source, text, name, installed string }{
-		{"cmd/README.md", "[a](../docs/networks.md#priority)", "README.md", "[a](networks.md#priority)"},
-		{"cmd/internal/cli/slurm/README.md", "[b](../../../../docs/slurm.md)", "slurm.md", "[b](docs-slurm.md)"},
-		{"docs/slurm.md", "[c](../cmd/internal/cli/slurm/README.md)", "docs-slurm.md", "[c](slurm.md)"},
-		{"docs/networks.md", "[d](howto/recover.md) [e](../Makefile)", "networks.md", "[d](howto-recover.md) e"},
-		{"docs/howto/recover.md", "[f](../../cmd/README.md)", "howto-recover.md", "[f](README.md)"},
+	for _, file := range []struct{ name, text, installed string }{
+		{"docs/README.md", "[a](design/rpc.md) [b](../README.md#top)", "[a](design/rpc.md) b"},
+		{"docs/design/rpc.md", inside + " [`[virtual]`](../../cmd/x.go) [e](../..)", inside + " `[virtual]` e"},
+		{"docs/design/plot.svg", "[a](../../b)", "[a](../../b)"},
 	} {
-		sources[page.source], want[page.name] = &fstest.MapFile{Data: []byte(page.text)}, page.installed
+		sources[file.name], want[file.name] = &fstest.MapFile{Data: []byte(file.text)}, file.installed
 	}
 	must.Do(t, os.CopyFS(tree, sources))
 	must.Do(t, Handbook(tree, dir))
@@ -69,5 +55,42 @@ func TestHandbookIncludesDocs(t *testing.T) {
 		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != text {
 			t.Errorf("%s contains %q (%v), want %q", name, got, err, text)
 		}
+	}
+}
+
+// TestManPageAndExampleListEveryKey checks that rollcall.toml(5) and the example show the keys of all tables.
+func TestManPageAndExampleListEveryKey(t *testing.T) {
+	example, err := os.ReadFile("../packaging/rollcall.toml")
+	must.Do(t, err)
+	tables := config.Reference()
+	exampleSections := regexp.MustCompile(`(?m)^(?:# )?\[.*\]$`).Split(string(example), -1)
+	manSections := strings.Split(Configuration(""), "\n.SH ")[3:]
+	for i, table := range tables {
+		section := exampleSections[map[string]int{"": 0, "virtual.": 1, "group.": 2}[table.Prefix]]
+		for _, k := range table.Keys {
+			if !strings.Contains(manSections[i], "\n.TP\n\\fB"+k.Name+"\\fP\n") {
+				t.Errorf("the man page lacks %s%s", table.Prefix, k.Name)
+			}
+			if !regexp.MustCompile(`(?m)^(# ?)?` + k.Name + ` *= `).MatchString(section) {
+				t.Errorf("the example lacks %s%s", table.Prefix, k.Name)
+			}
+		}
+	}
+}
+
+func TestExampleIsValidWithVirtualEnabled(t *testing.T) {
+	example, err := os.ReadFile("../packaging/rollcall.toml")
+	must.Do(t, err)
+	enabled := regexp.MustCompile(`(?m)^# (\[virtual\]$|\w+ *= )`).ReplaceAll(example, []byte("$1"))
+	c, err := config.Parse("rollcall.toml", enabled, map[string]string{"node": "cn001"})
+	if err != nil || !c.VirtualHost() {
+		t.Errorf("cn001 is not a VM host, or the file is invalid: %v", err)
+	}
+}
+
+func TestManPageEscapesExample(t *testing.T) {
+	page := Configuration("# see -x \\ 'y'\n.not a request\n")
+	if !strings.Contains(page, "\n# see \\-x \\e \\(aqy\\(aq\n\\&.not a request\n") {
+		t.Errorf("the example is\n%s", page[strings.Index(page, ".nf"):])
 	}
 }

@@ -28,7 +28,9 @@ changed() { # is a configuration that differs from ours
 }
 
 put() {
-	case $3 in
+	local file
+	case $2:$3 in
+	*/:*/) find "$2" -type f -printf '%P\n' | while read -r file; do install -D -m "$1" "$2$file" "$3$file"; done ;;
 	*/) install -D -m "$1" -t "$3" $2 ;;
 	*) changed "$2" "$3" || install -D -m "$1" "$2" "$3" ;;
 	esac
@@ -37,8 +39,13 @@ put() {
 }
 
 remove() {
-	local file
-	case $3 in
+	local file files
+	case $2:$3 in
+	*/:*/)
+		[[ -d $3 ]] || return 0
+		mapfile -t files < <(find "$3" -type f)
+		set -- "${files[@]}"
+		;;
 	*/) set -- "$3"${2##*/} ;;
 	*)
 		if changed "$2" "$3"; then return; fi
@@ -72,9 +79,7 @@ case ${1-} in
 	[[ $PREFIX = /usr ]] || ! packaged /usr/sbin/rollcalld || package=yes
 	[[ $package ]] || here removing.sh remove
 	each remove
-	for folder in share/doc/rollcall/manual share/doc/rollcall; do
-		[[ ! -d $DESTDIR$PREFIX/$folder ]] || rmdir --ignore-fail-on-non-empty "$DESTDIR$PREFIX/$folder"
-	done
+	[[ ! -d $DESTDIR$PREFIX/share/doc/rollcall ]] || find "$DESTDIR$PREFIX/share/doc/rollcall" -type d -empty -delete
 	if [[ $package ]]; then
 		for unit in /etc/systemd/system/*.wants/rollcall{d,-slurm,-vmd}.service; do
 			[[ ! -L $unit || -e $unit ]] || systemctl --quiet reenable "${unit##*/}"

@@ -55,7 +55,7 @@ func expectManual(t *testing.T, dir string) {
 		must.Do(t, err)
 		pages[name] = string(text)
 	}
-	if pages["/networks.md"] == "" {
+	if pages["/README.md"] == "" || pages["/reference/cli.md"] == "" {
 		t.Errorf("%s lacks the pages of docs/", dir)
 	}
 	for _, broken := range tidy.CheckLinks(pages, func(string) bool { return false }) {

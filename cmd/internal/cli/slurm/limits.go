@@ -51,9 +51,13 @@ func (s *Share) UnmarshalText(b []byte) error {
 	return nil
 }
 
+func defaultLimits() Limits {
+	return Limits{Most: Share{percent: 10}, Within: 5 * time.Minute, StateDir: "/var/lib/rollcall-slurm"}
+}
+
 // ReadLimits reads the file; where there is none, a tenth may be set DOWN within five minutes.
 func ReadLimits(path string) (Limits, error) {
-	l := Limits{Most: Share{percent: 10}, Within: 5 * time.Minute, StateDir: "/var/lib/rollcall-slurm"}
+	l := defaultLimits()
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l, nil

@@ -1,0 +1,34 @@
+package slurm
+
+import (
+	"fmt"
+
+	"rollcall/cmd/internal/config"
+)
+
+// Reference documents the keys of slurm.toml for docs/reference/configuration.md.
+func Reference() config.Table {
+	defaults := defaultLimits()
+	return config.Table{
+		Title:  "The file slurm.toml",
+		Prefix: "slurm.toml: ",
+		Intro:  "`rollcall slurm` reads `" + LimitsPath + "`, or the file given with `--config`, when it starts. The file and all its keys are optional.",
+		Keys: []config.KeyDoc{{
+			Name: "most", Type: "integer or percentage", Default: fmt.Sprintf("`%d%%`", defaults.Most.percent),
+			Text: `The number of nodes that may be set DOWN within the window without confirmation. A percentage refers to the
+				nodes that both Slurm and Rollcall know, and is rounded up. A low limit protects jobs if a switch fails, but you
+				must run rollcall slurm confirm after a large real failure.`,
+		}, {
+			Name: "within", Type: "duration", Default: "`" + defaults.Within.String() + "`", Limits: "more than 0s, at most 24h",
+			Text: `The window of the rate limit. A longer window also catches a fault that moves from switch to switch, but
+				unrelated crashes then reach the limit sooner.`,
+		}, {
+			Name: "grace_period", Type: "duration", Default: "`grace_period` in `rollcall.toml`", Limits: "0s to 1h",
+			Text: `How long a node must be out of the view before it is set DOWN. A shorter period requeues the jobs of a crashed
+				node sooner, but also ends jobs during shorter network outages.`,
+		}, {
+			Name: "state_dir", Type: "absolute path", Default: "`" + defaults.StateDir + "`",
+			Text: `The directory that records which nodes were set DOWN, so that the rate limit survives a restart of the service.`,
+		}},
+	}
+}
