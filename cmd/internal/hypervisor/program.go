@@ -1,4 +1,4 @@
-// Package hypervisor finds the program that runs virtual machines.
+// Package hypervisor locates the QEMU executable.
 package hypervisor
 
 import (
@@ -7,15 +7,15 @@ import (
 	"os/exec"
 )
 
-// programs are qemu's names, the second one that of RHEL and what is made of it.
+// programs lists the names of the QEMU executable. RHEL and its derivatives use the second.
 var programs = []string{"qemu-system-x86_64", "/usr/libexec/qemu-kvm"}
 
-// Program finds qemu on this host.
+// Program returns the path of QEMU on this host.
 func Program() (string, error) {
 	for _, name := range programs {
 		if path, err := exec.LookPath(name); err == nil || errors.Is(err, exec.ErrDot) {
 			return path, err
 		}
 	}
-	return "", fmt.Errorf("there is neither %s nor %s: install QEMU", programs[0], programs[1])
+	return "", fmt.Errorf("found neither %s nor %s: install QEMU", programs[0], programs[1])
 }

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// TestProgram finds qemu in the PATH, or else where RHEL has it.
+// TestProgram checks that Program prefers QEMU on the PATH and falls back to RHEL's location.
 func TestProgram(t *testing.T) {
 	dir, rhel := t.TempDir(), filepath.Join(t.TempDir(), filepath.Base(programs[1]))
 	defer func(before []string) { programs = before }(programs)
 	programs = []string{programs[0], rhel}
 	t.Setenv("PATH", dir)
 	if path, err := Program(); err == nil {
-		t.Errorf("without any it is %s", path)
+		t.Errorf("found %s although QEMU is not installed", path)
 	}
 	for _, path := range []string{rhel, filepath.Join(dir, programs[0])} {
 		if err := os.WriteFile(path, []byte("#!/bin/sh\n"), 0o755); err != nil {

@@ -1,4 +1,4 @@
-// Package image tells what a file is that machines are to boot.
+// Package image validates the files that a VM boots from: disk images, kernels and cloud-init user data.
 package image
 
 import (
@@ -14,27 +14,27 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Image is the content of a disk, in a file.
+// Image describes a disk image.
 type Image struct {
 	Format Format
-	Size   uint64 // of the disk, in bytes
-	Boots  bool   // it may have a boot loader; only of raw ones it is known where they have none
+	Size   uint64 // Size is the virtual size of the disk in bytes.
+	Boots  bool   // Boots is false if the image is known to have no boot loader. Only raw images are checked.
 }
 
-// Format is how the disk is written down, in qemu's words.
+// Format is QEMU's name for an image format.
 type Format string
 
-// The formats.
+// These are the supported formats.
 const (
 	QCOW2 Format = "qcow2"
 	Raw   Format = "raw"
 )
 
-// sector is the smallest part of a disk.
+// sector is the size of a disk sector in bytes.
 const sector = 512
 
-// begin reads the first sectors of a file, with zeros after its end, and gives its size.
-func begin(path string, sectors int) (first []byte, size int64, err error) {
+// readHead returns the first sectors of a file, padded with zeros if the file is shorter, and the size of the file.
+func readHead(path string, sectors int) (first []byte, size int64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, 0, err
@@ -51,45 +51,45 @@ func begin(path string, sectors int) (first []byte, size int64, err error) {
 	return first, info.Size(), nil
 }
 
-// Kernel reports why a file is no kernel that a machine boots directly: neither one of Linux, by its boot protocol
-// (x86/boot of the kernel's documentation), nor an ELF file.
-func Kernel(path string) error {
-	first, _, err := begin(path, 2)
+// CheckKernel returns an error unless QEMU can boot the file directly. It accepts ELF files, and files with the header
+// of the Linux x86 boot protocol (x86/boot in the kernel's documentation).
+func CheckKernel(path string) error {
+	first, _, err := readHead(path, 2)
 	if err == nil && string(first[0x202:0x206]) != "HdrS" && string(first[:4]) != "\x7fELF" {
-		err = fmt.Errorf("%s is no kernel: give one as distributions have it in /boot, such as vmlinuz", path)
+		err = fmt.Errorf("%s is not a kernel: use a file like /boot/vmlinuz from a Linux distribution", path)
 	}
 	return err
 }
 
-// Inspect reads the beginning of an image.
+// Inspect determines the format and size of a disk image from its first sector.
 func Inspect(path string) (Image, error) {
-	first, size, err := begin(path, 1)
+	first, size, err := readHead(path, 1)
 	if err != nil {
 		return Image{}, err
 	}
-	// qemu's docs/interop/qcow2: magic, version, then in the fourth field from there the size.
+	// A qcow2 header starts with this magic number and has the virtual size at offset 24 (docs/interop/qcow2 in QEMU).
 	if string(first[:4]) == "QFI\xfb" {
 		return Image{QCOW2, binary.BigEndian.Uint64(first[24:]), true}, nil
 	}
 	if size == 0 || size%sector != 0 {
-		return Image{}, fmt.Errorf("%s is no image of a disk, in the format qcow2 or raw: qemu-img convert makes one of others", path)
+		return Image{}, fmt.Errorf("%s is not a qcow2 or raw disk image: convert other formats with qemu-img convert", path)
 	}
 	return Image{Raw, uint64(size), first[510] == 0x55 && first[511] == 0xaa}, nil
 }
 
-// UserDataMax bounds what a user may tell cloud-init in an image, in bytes.
+// UserDataMax is the maximum size of cloud-init user data in bytes.
 const UserDataMax = 1 << 20
 
-// Kinds of user data, by how they begin. cloud-init ignores whatever begins otherwise.
+// cloud-init recognizes the kind of user data by its first line, and ignores data of an unknown kind.
 const (
 	cloudConfig  = "#cloud-config"
-	cloudArchive = "#cloud-config-archive" // a list of parts
-	cloudPatch   = "#cloud-config-jsonp"   // likewise, of changes
+	cloudArchive = "#cloud-config-archive" // cloudArchive introduces a list of parts.
+	cloudPatch   = "#cloud-config-jsonp"   // cloudPatch introduces a list of JSON patches.
 )
 
 var userDataKinds = []string{cloudConfig, "#!", "#include", "#cloud-boothook", "#part-handler", "## template: jinja"}
 
-// UserData reads what cloud-init is to do, and reports why it would do nothing of it.
+// UserData reads a cloud-init user data file. It returns an error if cloud-init would ignore the contents.
 func UserData(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -98,11 +98,12 @@ func UserData(path string) ([]byte, error) {
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, UserDataMax+1))
 	if err == nil && len(text) > UserDataMax {
-		err = fmt.Errorf("it has more than %d bytes", UserDataMax)
+		err = fmt.Errorf("it is larger than %d bytes", UserDataMax)
 	}
-	text = bytes.TrimPrefix(text, []byte("\ufeff")) // as some editors begin a file, and cloud-init does not expect
+	// Some editors write a byte order mark, which cloud-init does not expect.
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	if err == nil {
-		err = understood(text)
+		err = checkUserData(text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("user data %s: %w", path, err)
@@ -110,47 +111,48 @@ func UserData(path string) ([]byte, error) {
 	return text, nil
 }
 
-// understood reports why cloud-init would not take a text.
-func understood(text []byte) error {
+// checkUserData returns an error if cloud-init would ignore the text, which may be compressed with gzip.
+func checkUserData(text []byte) error {
 	if z, err := gzip.NewReader(bytes.NewReader(text)); err == nil {
 		if text, err = io.ReadAll(io.LimitReader(z, UserDataMax)); err != nil {
-			return fmt.Errorf("unpack it: %w", err)
+			return fmt.Errorf("decompress: %w", err)
 		}
 	}
-	begins := strings.ToLower(string(text[:min(len(text), 4096)]))
-	if strings.Contains(begins, "mime-version:") { // each part says what it is
+	head := strings.ToLower(string(text[:min(len(text), 4096)]))
+	if strings.Contains(head, "mime-version:") { // Each part of a MIME message declares its own kind.
 		return nil
 	}
-	begins = strings.TrimSpace(begins)
-	if begins == "" {
+	head = strings.TrimSpace(head)
+	if head == "" {
 		return nil
 	}
 	for _, kind := range userDataKinds {
-		if !strings.HasPrefix(begins, kind) {
+		if !strings.HasPrefix(head, kind) {
 			continue
 		}
 		if kind == cloudConfig {
-			return validYAML(text, !strings.HasPrefix(begins, cloudArchive) && !strings.HasPrefix(begins, cloudPatch))
+			return checkYAML(text, !strings.HasPrefix(head, cloudArchive) && !strings.HasPrefix(head, cloudPatch))
 		}
 		return nil
 	}
 	return fmt.Errorf("cloud-init would ignore it: its first line must be %s, or begin with #! for a script", cloudConfig)
 }
 
-// validYAML reports why a text is not the YAML that it should be: keys with values, or a list.
-func validYAML(text []byte, keys bool) error {
+// checkYAML returns an error unless text is a single YAML document. If wantMapping is set, the document must be a
+// mapping or empty.
+func checkYAML(text []byte, wantMapping bool) error {
 	var document yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(&document); errors.Is(err, io.EOF) {
-		return nil // comments alone
+		return nil // The text has only comments.
 	} else if err != nil {
 		return fmt.Errorf("cloud-init would ignore it: %w", err)
 	}
 	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return errors.New("cloud-init would ignore it: it has more than one document")
 	}
-	if kind := document.Content[0].Kind; keys && kind != yaml.MappingNode && document.Content[0].Tag != "!!null" {
-		return errors.New("cloud-init would ignore it: after the first line it has no keys, as in packages: [git]")
+	if kind := document.Content[0].Kind; wantMapping && kind != yaml.MappingNode && document.Content[0].Tag != "!!null" {
+		return errors.New("cloud-init would ignore it: the first line must be followed by keys, such as packages: [git]")
 	}
 	return nil
 }

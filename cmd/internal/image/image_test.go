@@ -24,32 +24,33 @@ func TestInspect(t *testing.T) {
 		sectors[512:]: {Raw, 1024, false},
 	} {
 		if got, err := inspect(text); got != want || err != nil {
-			t.Errorf("%.40q is %+v, %v; want %+v", text, got, err, want)
+			t.Errorf("Inspect(%.40q) = %+v, %v; want %+v", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "#cloud-config\n", sectors[1:]} {
-		if got, err := inspect(text); err == nil || !strings.Contains(err.Error(), "is no image") {
+		if got, err := inspect(text); err == nil || !strings.Contains(err.Error(), "is not a qcow2 or raw disk image") {
 			t.Errorf("%.40q is %+v, %v", text, got, err)
 		}
 	}
 	if _, err := Inspect(path + "2"); err == nil {
-		t.Error("a file that is not there is an image")
+		t.Error("Inspect succeeded for a missing file")
 	}
 }
 
-func TestKernel(t *testing.T) {
+func TestCheckKernel(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "vmlinuz")
-	for text, is := range map[string]bool{
+	for text, valid := range map[string]bool{
 		strings.Repeat("\x00", 0x202) + "HdrS": true, "\x7fELF": true, "": false, "070701": false, "\x1f\x8b": false,
 	} {
 		must.Do(t, os.WriteFile(path, []byte(text), 0o600))
-		if err := Kernel(path); (err == nil) != is {
+		if err := CheckKernel(path); (err == nil) != valid {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 }
 
-// TestUserData goes by what cloud-init 22.4 did with these.
+// TestUserData checks that UserData accepts the inputs that cloud-init 22.4 processed, and rejects those that it
+// ignored.
 func TestUserData(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "user-data")
 	read := func(text string) ([]byte, error) {
@@ -71,20 +72,20 @@ func TestUserData(t *testing.T) {
 		}
 	}
 	if got, err := read("\ufeff#cloud-config\n"); err != nil || string(got) != "#cloud-config\n" {
-		t.Errorf("what an editor put first stays: %q, %v", got, err)
+		t.Errorf("the byte order mark was not removed: %q, %v", got, err)
 	}
 	for text, why := range map[string]string{
 		"users:\n  - name: ops\n":                    "first line must be #cloud-config",
 		"# mine\n#cloud-config\nusers: []\n":         "first line must be #cloud-config",
 		"#cloud-config\nusers:\n\t- name: ops\n":     "would ignore it: yaml: line",
-		"#cloud-config\n- name: ops\n":               "has no keys",
+		"#cloud-config\n- name: ops\n":               "must be followed by keys",
 		"#cloud-config\na: 1\n---\nb: 1\n":           "more than one document",
-		strings.Repeat("#", UserDataMax+1):           "more than 1048576 bytes",
-		packed.String()[:packed.Len()-12]:            "unpack it",
+		strings.Repeat("#", UserDataMax+1):           "larger than 1048576 bytes",
+		packed.String()[:packed.Len()-12]:            "decompress",
 		"#\x00c\x00l\x00o\x00u\x00d\x00-\x00c\x00\n": "first line must be #cloud-config",
 	} {
 		if got, err := read(text); err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("%.40q gives %.40q, %v; want %s", text, got, err, why)
+			t.Errorf("UserData(%.40q) = %.40q, %v; want an error with %q", text, got, err, why)
 		}
 	}
 }

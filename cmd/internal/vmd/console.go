@@ -19,77 +19,81 @@ import (
 	"rollcall/view/publish"
 )
 
-// usedFile in a machine's folder says that somebody has typed at its console since it was started. What is printed from
-// then on may be secret, and last words are for everybody on a host.
-const usedFile = "used"
+// consoleUsedFile exists in a VM's directory if a user has typed at its console since the VM started. Later output may
+// contain secrets, so it is withheld from the VM's status, which every user on the host can read.
+const consoleUsedFile = "used"
 
-func (m *machine) used() { _ = os.WriteFile(filepath.Join(m.folder, usedFile), nil, 0o600) }
+func (m *vm) markConsoleUsed() { _ = os.WriteFile(filepath.Join(m.dir, consoleUsedFile), nil, 0o600) }
 
-// words are the last ones of what the machine said, as far as everybody may know them.
-func (m *machine) words(ctx context.Context, most int) string {
-	said := m.now.Said(ctx)
-	if _, err := os.Stat(filepath.Join(m.folder, usedFile)); err == nil {
-		return cmp.Or(panicIn(said), "somebody has used its console: what it says is for those who may")
+// publicOutput returns up to limit bytes of the last console output, for the VM's status. If the console has been used,
+// it returns only a kernel panic message or a placeholder.
+func (m *vm) publicOutput(ctx context.Context, limit int) string {
+	output := m.guest.ConsoleOutput(ctx)
+	if _, err := os.Stat(filepath.Join(m.dir, consoleUsedFile)); err == nil {
+		return cmp.Or(panicLine(output), "console output is hidden because a user has typed at the console; use rollcall vc console")
 	}
-	return lastWords(said, most)
+	return lastOutput(output, limit)
 }
 
-// panicIn is the line in which a kernel says why it gives up; empty: there is none. What comes after it is a trace of
-// calls.
-func panicIn(said string) string {
-	at := strings.LastIndex(said, "Kernel panic - not syncing")
+// panicLine returns the last kernel panic message in the output, without the stack trace that follows it. It returns ""
+// if there is none.
+func panicLine(output string) string {
+	at := strings.LastIndex(output, "Kernel panic - not syncing")
 	if at < 0 {
 		return ""
 	}
-	line, _, _ := strings.Cut(said[at:], "\n")
+	line, _, _ := strings.Cut(output[at:], "\n")
 	return strings.TrimSpace(line)
 }
 
-// lastWords is the end of what a console said, as text.
-func lastWords(said string, most int) string {
-	said = console.Text(said)
-	if reason := panicIn(said); reason != "" {
-		said = said[:strings.LastIndex(said, reason)+len(reason)]
+// lastOutput returns the last limit bytes of console output as plain text. After a kernel panic, the result ends with
+// the panic message instead of the stack trace.
+func lastOutput(output string, limit int) string {
+	output = console.Text(output)
+	if reason := panicLine(output); reason != "" {
+		output = output[:strings.LastIndex(output, reason)+len(reason)]
 	}
-	said = strings.TrimSpace(said)
-	return strings.ToValidUTF8(said[max(0, len(said)-most):], "")
+	output = strings.TrimSpace(output)
+	return strings.ToValidUTF8(output[max(0, len(output)-limit):], "")
 }
 
-// Nobody is to wait for the console of another machine, which has so long to answer.
-const listenTime = time.Second
+// consoleTimeout limits how long reading one VM's console may delay the other VMs. It is also the shortest polling
+// interval.
+const consoleTimeout = time.Second
 
-// listen notes what a running machine says, and returns when to listen again: soon while it boots, since people wait
-// for that.
-func (m *machine) listen(ctx context.Context) time.Duration {
-	if time.Until(m.listens) <= 0 {
-		ctx, cancel := context.WithTimeout(ctx, listenTime)
+// pollConsole copies a running VM's last console output into its report if a poll is due, and returns the time until
+// the next poll. The interval grows with the VM's uptime, because users watch a VM most closely while it boots.
+func (m *vm) pollConsole(ctx context.Context) time.Duration {
+	if time.Until(m.nextPoll) <= 0 {
+		ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 		defer cancel()
-		m.report.Why = m.words(ctx, wordsRunning)
-		m.listens = time.Now().Add(min(max(listenTime, time.Since(m.report.Since)/2), retryLast))
+		m.report.Why = m.publicOutput(ctx, runningOutputMax)
+		m.nextPoll = time.Now().Add(min(max(consoleTimeout, time.Since(m.report.Since)/2), retryMax))
 	}
-	return time.Until(m.listens)
+	return time.Until(m.nextPoll)
 }
 
-// consoles are those of the machines that run here. This host's rollcalld leads to them, and says who may use them.
+// consoles holds the consoles of the VMs that run on this host. The local rollcalld authorizes users and forwards their
+// connections here.
 type consoles struct {
-	mu sync.Mutex
-	of map[string]*console.Shared // by the machine's name
+	mu     sync.Mutex
+	byName map[string]*console.Shared // byName is keyed by the VM's name.
 }
 
-// add takes a machine in until it has ended, if it has a console.
-func (c *consoles) add(ctx context.Context, m *machine) {
-	of, has := m.now.(console.Machine)
-	if !has {
+// add registers the console of a VM, if it has one, until the VM exits.
+func (c *consoles) add(ctx context.Context, m *vm) {
+	guest, ok := m.guest.(console.Machine)
+	if !ok {
 		return
 	}
-	name, _, _ := strings.Cut(filepath.Base(m.folder), ".")
-	shared, ended := &console.Shared{Machine: of, Typed: sync.OnceFunc(m.used)}, m.now.Ended()
+	name, _, _ := strings.Cut(filepath.Base(m.dir), ".")
+	shared, ended := &console.Shared{Machine: guest, OnInput: sync.OnceFunc(m.markConsoleUsed)}, m.guest.Ended()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.of == nil {
-		c.of = map[string]*console.Shared{}
+	if c.byName == nil {
+		c.byName = map[string]*console.Shared{}
 	}
-	c.of[name] = shared
+	c.byName[name] = shared
 	go func() {
 		select {
 		case <-ended:
@@ -98,19 +102,19 @@ func (c *consoles) add(ctx context.Context, m *machine) {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.of[name] == shared { // else there is another one of that name by now
-			delete(c.of, name)
+		if c.byName[name] == shared { // A newer VM may have taken the name.
+			delete(c.byName, name)
 		}
 	}()
 }
 
-func (c *consoles) named(name string) *console.Shared {
+func (c *consoles) lookup(name string) *console.Shared {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.of[name]
+	return c.byName[name]
 }
 
-// serve lets root reach the consoles and the retained disks at a socket, until ctx ends.
+// serve serves the consoles and the retained disks on a socket that only root can use, until ctx is canceled.
 func (c *consoles) serve(ctx context.Context, path string, disks publish.DiskManager) error {
 	mux := http.NewServeMux()
 	mux.Handle("/", c)
@@ -121,20 +125,20 @@ func (c *consoles) serve(ctx context.Context, path string, disks publish.DiskMan
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, shared := range c.of {
+	for _, shared := range c.byName {
 		shared.Close()
 	}
 	return err
 }
 
-// shareConsoles lets people look at them, until it is told to stop.
-func (h *hands) shareConsoles(ctx context.Context) (stop func()) {
+// startSocketServer runs consoles.serve in the background until stop is called.
+func (rec *reconciler) startSocketServer(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		if err := h.consoles.serve(ctx, h.socket, h); err != nil {
-			h.log.Warn().Err(err).Msg("failed to serve the consoles and the retained disks")
+		if err := rec.consoles.serve(ctx, rec.socket, rec); err != nil {
+			rec.log.Warn().Err(err).Msg("failed to serve the consoles and the retained disks")
 		}
 	}()
 	return func() {
@@ -143,7 +147,7 @@ func (h *hands) shareConsoles(ctx context.Context) (stop func()) {
 	}
 }
 
-// listenForRoot listens at a unix socket that nobody else can connect to.
+// listenForRoot listens on a Unix socket that only this process's user, normally root, can connect to.
 func listenForRoot(ctx context.Context, path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
@@ -151,17 +155,17 @@ func listenForRoot(ctx context.Context, path string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	closed := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) (err error) {
+	private := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) (err error) {
 		return errors.Join(socket.Control(func(fd uintptr) { err = syscall.Fchmod(int(fd), 0o600) }), err)
 	}}
-	return closed.Listen(ctx, "unix", path)
+	return private.Listen(ctx, "unix", path)
 }
 
-// ServeHTTP implements http.Handler: it answers publish.Client.Console.
+// ServeHTTP implements http.Handler. It is the server side of publish.Client.Console.
 func (c *consoles) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("machine")
-	err := errors.New("it does not run here now")
-	if shared := c.named(name); shared != nil {
+	err := errors.New("the VM is not running on this host")
+	if shared := c.lookup(name); shared != nil {
 		err = shared.Join(r.Context(), func() (net.Conn, error) { return publish.SwitchToConsole(w) })
 	}
 	if err != nil {

@@ -48,7 +48,7 @@ func command() *cobra.Command {
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*hands).run) },
+		RunE:          func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).run) },
 	}
 	c.AddCommand(&cobra.Command{
 		Use:   "end",
@@ -56,7 +56,7 @@ func command() *cobra.Command {
 		Long: `End all virtual machines of this host. Their disks are kept. Stop the service first. If the host
 still has a lease when the service is started again, the service restarts the machines.`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*hands).end) },
+		RunE: func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).stopAll) },
 	})
 	c.CompletionOptions.DisableDefaultCmd = true
 	c.SetHelpCommand(&cobra.Command{Hidden: true})
@@ -65,7 +65,7 @@ still has a lease when the service is started again, the service restarts the ma
 	return c
 }
 
-func run(ctx context.Context, path string, do func(*hands, context.Context) error) error {
+func run(ctx context.Context, path string, do func(*reconciler, context.Context) error) error {
 	cfg, err := config.Load(path, nil)
 	if err != nil {
 		return err
@@ -74,25 +74,25 @@ func run(ctx context.Context, path string, do func(*hands, context.Context) erro
 	var last error // once no machine is left, on a host that is to have none
 	if !cfg.VirtualHost() {
 		last = errors.New(cfg.Node + " runs no virtual machines: name it in hosts of [virtual] in " + cfg.File + ", or stop this service")
-		if left, err := machinesIn(dir); err != nil || len(left) == 0 {
+		if left, err := listVMDirs(dir); err != nil || len(left) == 0 {
 			return last
 		}
 	}
-	held, err := hold(dir)
+	held, err := lockDir(dir)
 	if err != nil {
 		return err
 	}
 	defer held.Close()
 	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
-	driver := &emulator{Config: cfg, log: log, tried: map[string]qemu.Accelerator{}}
+	driver := &qemuDriver{Config: cfg, log: log, accelerators: map[string]qemu.Accelerator{}}
 	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd looks after machines")
-	h := &hands{
-		dir: dir, disks: disksOf(cfg), driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, last: last,
+	rec := &reconciler{
+		dir: dir, disks: sharedDisksOf(cfg), driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: last,
 		node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile,
 	}
-	h.retention.period = cfg.Virtual.RetainDisks
+	rec.retention.period = cfg.Virtual.RetainDisks
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
-		h.listens = ":" + strconv.Itoa(cfg.Virtual.Port)
+		rec.listenAddr = ":" + strconv.Itoa(cfg.Virtual.Port)
 	}
-	return do(h, ctx)
+	return do(rec, ctx)
 }

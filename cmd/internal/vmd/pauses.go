@@ -12,89 +12,92 @@ import (
 	"rollcall/view/publish"
 )
 
-// vouchFor is for how long at most this host answers for a machine that is paused. Then its virtual cluster removes it,
-// like any that is silent.
-const vouchFor = 5 * time.Minute
+// freezeLimit is the longest time for which this host answers heartbeats on behalf of a paused VM. After that, the
+// virtual cluster removes the VM like any other unresponsive node.
+const freezeLimit = 5 * time.Minute
 
-// pausing is a running machine whose driver hears when somebody pauses it.
-type pausing interface {
-	// FollowPauses calls f with whether the machine is paused, at once and each time that this changes.
+// pauseNotifier is implemented by a runningVM that can report when it is paused.
+type pauseNotifier interface {
+	// FollowPauses calls f immediately with whether the VM is paused, and again after every change.
 	FollowPauses(f func(paused bool))
 }
 
-// standIn has this host's kernel answer for a machine whenever that is paused, and the loop look again.
-func (h *hands) standIn(m *machine) {
-	m.paused = new(atomic.Pointer[time.Time])
-	device, since := deviceOf(m.report.ID), m.paused
-	if p, hears := m.now.(pausing); hears {
+// trackPauses makes this host's kernel answer heartbeats on behalf of the VM whenever the VM is paused. Each change
+// also triggers a reconciliation.
+func (rec *reconciler) trackPauses(m *vm) {
+	m.pausedSince = new(atomic.Pointer[time.Time])
+	device, since := deviceOf(m.report.ID), m.pausedSince
+	if p, ok := m.guest.(pauseNotifier); ok {
 		p.FollowPauses(func(paused bool) {
 			var err error
 			if now := time.Now(); paused {
-				err = dataplane.Freeze(device, vouchFor)
+				err = dataplane.Freeze(device, freezeLimit)
 				since.Store(&now)
 			} else {
 				err = dataplane.Thaw(device)
 				since.Store(nil)
 			}
 			if err != nil {
-				h.log.Error().Err(err).Bool("paused", paused).Msg("the fence of a machine does not know whether that is paused")
+				rec.log.Error().Err(err).Bool("paused", paused).Msg("failed to update the paused state in the VM's fence")
 			}
-			h.wake()
+			rec.wake()
 		})
 	}
 }
 
-// told is the machine's report, as it fares now.
-func (m *machine) told() publish.MachineReport {
+// currentReport returns the VM's report, with the state overridden if the VM is paused.
+func (m *vm) currentReport() publish.MachineReport {
 	r := m.report
-	if m.now != nil {
-		if since := m.paused.Load(); since != nil {
-			r.State, r.Since, r.Why = publish.MachinePaused, *since, m.full
+	if m.guest != nil {
+		if since := m.pausedSince.Load(); since != nil {
+			r.State, r.Since, r.Why = publish.MachinePaused, *since, m.pauseReason
 		}
 	}
 	return r
 }
 
-// needing is a running machine that stands still when there is no room to write to its disk.
-type needing interface {
-	Full(ctx context.Context) bool // whether it does
-	Continue(ctx context.Context) error
+// diskFullPauser is implemented by a runningVM that pauses when there is no space to write to its disk.
+type diskFullPauser interface {
+	DiskFull(ctx context.Context) bool // DiskFull reports whether the VM is paused for that reason.
+	Resume(ctx context.Context) error
 }
 
-// A machine without room goes on as soon as there is so much, in bytes. That is looked at so often.
+// A VM that was paused by a full disk resumes once freeSpaceMin bytes are free. The free space is checked every
+// freeSpaceInterval.
 const (
-	roomLeast = 16 << 20
-	roomEvery = 5 * time.Second
+	freeSpaceMin      = 16 << 20
+	freeSpaceInterval = 5 * time.Second
 )
 
-// makeGoOn has a machine go on that stood still without room, once there is some. It returns when to look again.
-func (h *hands) makeGoOn(ctx context.Context, m *machine) time.Duration {
-	was := m.full
-	m.full = ""
-	n, can := m.now.(needing)
-	if !can || m.paused.Load() == nil {
-		return retryLast
+// resumeIfSpace resumes a VM that was paused by a full disk if there is free space again. It returns the time until it
+// should be called again.
+func (rec *reconciler) resumeIfSpace(ctx context.Context, m *vm) time.Duration {
+	previous := m.pauseReason
+	m.pauseReason = ""
+	n, ok := m.guest.(diskFullPauser)
+	if !ok || m.pausedSince.Load() == nil {
+		return retryMax
 	}
-	ctx, cancel := context.WithTimeout(ctx, listenTime)
+	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 	defer cancel()
-	if !n.Full(ctx) {
-		return retryLast // somebody paused it
+	if !n.DiskFull(ctx) {
+		return retryMax // The VM was paused for another reason, for example by an operator.
 	}
-	var at unix.Statfs_t
-	err := unix.Statfs(m.folder, &at)
-	free := at.Bavail * uint64(at.Bsize)
-	if err == nil && free >= roomLeast {
-		if err = n.Continue(ctx); err == nil {
-			h.log.Info().Str("folder", m.folder).Msg("a machine goes on: there is room for its disk")
-			return roomEvery
+	var stat unix.Statfs_t
+	err := unix.Statfs(m.dir, &stat)
+	free := stat.Bavail * uint64(stat.Bsize)
+	if err == nil && free >= freeSpaceMin {
+		if err = n.Resume(ctx); err == nil {
+			rec.log.Info().Str("folder", m.dir).Msg("VM resumed because disk space is available again")
+			return freeSpaceInterval
 		}
 	}
-	m.full = fmt.Sprintf("no room for its disk: %s has %d MiB left; it goes on when there are %d", h.dir, free>>20, roomLeast>>20)
+	m.pauseReason = fmt.Sprintf("no space for its disk: %s has %d MiB free; the VM resumes when %d MiB are free", rec.dir, free>>20, freeSpaceMin>>20)
 	if err != nil {
-		m.full = "no room was left for its disk, and it does not go on: " + err.Error()
+		m.pauseReason = "its disk ran out of space, and it failed to resume: " + err.Error()
 	}
-	if was == "" {
-		h.log.Warn().Str("folder", m.folder).Msg("a machine stands still: " + m.full)
+	if previous == "" {
+		rec.log.Warn().Str("folder", m.dir).Msg("VM paused: " + m.pauseReason)
 	}
-	return roomEvery
+	return freeSpaceInterval
 }

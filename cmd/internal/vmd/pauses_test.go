@@ -9,41 +9,42 @@ import (
 	"rollcall/view/publish"
 )
 
-// fullMachine is one that stands still for lack of room, until it is told to go on.
-type fullMachine struct {
-	*fakeMachine
+// pausedVM is a fake VM that is paused until Resume succeeds.
+type pausedVM struct {
+	*fakeVM
 	full   bool
 	refuse error
 	follow func(bool)
 }
 
-func (m *fullMachine) FollowPauses(f func(bool)) { m.follow = f; f(true) }
-func (m *fullMachine) Full(context.Context) bool { return m.full }
-func (m *fullMachine) Continue(context.Context) error {
+func (m *pausedVM) FollowPauses(f func(bool))     { m.follow = f; f(true) }
+func (m *pausedVM) DiskFull(context.Context) bool { return m.full }
+func (m *pausedVM) Resume(context.Context) error {
 	if m.refuse == nil {
 		m.follow(false)
 	}
 	return m.refuse
 }
 
-// TestMakeGoOn: a machine that stood still without room goes on when there is some; one that somebody paused does not.
-func TestMakeGoOn(t *testing.T) {
-	dir, d := t.TempDir(), &fakeDriver{runs: map[string]*fakeMachine{}}
-	h := standing(t, dir, d)
+// TestOnlyDiskFullPausesAreResumed checks that a VM paused by a full disk resumes when there is space, and that a VM
+// paused by an operator does not.
+func TestOnlyDiskFullPausesAreResumed(t *testing.T) {
+	dir, d := t.TempDir(), &fakeDriver{runs: map[string]*fakeVM{}}
+	rec := newTestReconciler(t, dir, d)
 	for _, c := range []struct {
 		name  string
-		now   fullMachine
+		now   pausedVM
 		state publish.MachineState
 		why   string
 	}{
-		{"full", fullMachine{full: true}, publish.MachineRuns, ""},
-		{"paused by somebody", fullMachine{}, publish.MachinePaused, ""},
-		{"refusing", fullMachine{full: true, refuse: errors.New("no lock")}, publish.MachinePaused, "does not go on: no lock"},
+		{"full", pausedVM{full: true}, publish.MachineRuns, ""},
+		{"paused by an operator", pausedVM{}, publish.MachinePaused, ""},
+		{"refusing", pausedVM{full: true, refuse: errors.New("no lock")}, publish.MachinePaused, "failed to resume: no lock"},
 	} {
-		m := &machine{folder: dir, now: &c.now, report: publish.MachineReport{State: publish.MachineRuns}}
-		h.standIn(m)
-		h.makeGoOn(t.Context(), m)
-		if r := m.told(); r.State != c.state || !strings.HasSuffix(r.Why, c.why) || (r.Why == "") != (c.why == "") {
+		m := &vm{dir: dir, guest: &c.now, report: publish.MachineReport{State: publish.MachineRuns}}
+		rec.trackPauses(m)
+		rec.resumeIfSpace(t.Context(), m)
+		if r := m.currentReport(); r.State != c.state || !strings.HasSuffix(r.Why, c.why) || (r.Why == "") != (c.why == "") {
 			t.Errorf("%s: %+v", c.name, r)
 		}
 	}

@@ -24,22 +24,22 @@ const retainedDir = "retained"
 
 var retainedFile = regexp.MustCompile(`^([a-z][a-z0-9-]*)\.([0-9]{1,19})\.([0-9]{1,12})\.([0-9a-f]{8})\.qcow2$`)
 
-// discardFolder removes the directory of a VM, but retains the disk in it. If that fails, nothing is removed.
-func discardFolder(folder string) error {
-	if err := retainDisk(folder); err != nil {
+// discardVMDir removes the directory of a VM, but retains the disk in it. If that fails, nothing is removed.
+func discardVMDir(vmDir string) error {
+	if err := retainDisk(vmDir); err != nil {
 		return err
 	}
-	return os.RemoveAll(folder)
+	return os.RemoveAll(vmDir)
 }
 
 // retainDisk moves the disk in the directory of a VM, if there is one, to the retained disks.
-func retainDisk(folder string) error {
-	disk := filepath.Join(folder, diskFile)
+func retainDisk(vmDir string) error {
+	disk := filepath.Join(vmDir, diskFile)
 	if info, err := os.Lstat(disk); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
 		return nil
 	}
-	dir := filepath.Join(filepath.Dir(folder), retainedDir)
-	name := fmt.Sprintf("%s.%d.%08x.qcow2", filepath.Base(folder), time.Now().Unix(), rand.Uint32())
+	dir := filepath.Join(filepath.Dir(vmDir), retainedDir)
+	name := fmt.Sprintf("%s.%d.%08x.qcow2", filepath.Base(vmDir), time.Now().Unix(), rand.Uint32())
 	err := os.MkdirAll(dir, 0o700)
 	if err == nil {
 		err = renameDurably(disk, filepath.Join(dir, name))
@@ -70,8 +70,8 @@ func syncDir(path string) error {
 
 // retainedDisks is the set of disks that a host retains.
 type retainedDisks struct {
-	dir    string        // contains the directories of the VMs
-	period time.Duration // after which a disk expires; 0 means never
+	dir    string        // dir contains the directories of the VMs.
+	period time.Duration // period is the time after which a disk expires, or 0 for never.
 }
 
 // list returns the retained disks. It ignores files that retainDisk did not name.
@@ -88,7 +88,7 @@ func (r retainedDisks) list() ([]publish.RetainedDisk, error) {
 		if !named || err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		const blockSize = 512 // the unit of st_blocks
+		const blockSize = 512 // This is the unit of st_blocks.
 		d.Path, d.Bytes = filepath.Join(dir, f.Name()), uint64(info.Sys().(*syscall.Stat_t).Blocks)*blockSize
 		if r.period != 0 {
 			d.Expires = d.Since.Add(r.period)
@@ -104,7 +104,7 @@ func parseRetained(file string) (publish.RetainedDisk, bool) {
 	if parts == nil {
 		return publish.RetainedDisk{}, false
 	}
-	id, _ := strconv.ParseUint(parts[2], 10, 64) // the expression admits no number that overflows
+	id, _ := strconv.ParseUint(parts[2], 10, 64) // The pattern admits no number that overflows.
 	seconds, _ := strconv.ParseInt(parts[3], 10, 64)
 	return publish.RetainedDisk{Name: parts[1] + "." + parts[4], Machine: parts[1], MachineID: id, Since: time.Unix(seconds, 0).UTC()}, true
 }
@@ -134,11 +134,11 @@ func (r retainedDisks) remove(d *publish.RetainedDisk) error {
 
 // restore makes a retained disk the disk of its VM, which must not run. A disk that the VM has here is retained.
 func (r retainedDisks) restore(d *publish.RetainedDisk) error {
-	folder := folderOf(r.dir, d.Machine, d.MachineID)
-	if err := errors.Join(retainDisk(folder), makeFolder(folder)); err != nil {
+	vmDir := vmDirPath(r.dir, d.Machine, d.MachineID)
+	if err := errors.Join(retainDisk(vmDir), makeDir(vmDir)); err != nil {
 		return err
 	}
-	if err := renameDurably(d.Path, filepath.Join(folder, diskFile)); err != nil {
+	if err := renameDurably(d.Path, filepath.Join(vmDir, diskFile)); err != nil {
 		return fmt.Errorf("restore the retained disk %s: %w", d.Name, err)
 	}
 	r.removeDirIfEmpty()

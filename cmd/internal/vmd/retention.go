@@ -18,28 +18,29 @@ const expiryDelay = time.Minute
 type retention struct {
 	retainedDisks
 	requests chan diskRequest
-	allowed  time.Time       // since when the daemon has allowed expiry; zero if it does not
-	logged   map[string]bool // the names of the disks that have been logged
+	// allowed is the time since which the daemon has allowed expiry, or zero if it does not allow it.
+	allowed time.Time
+	logged  map[string]bool // logged holds the names of the disks that have been logged.
 }
 
 // expireDisks logs newly retained disks and deletes expired ones. It returns when it should be called again.
-func (h *hands) expireDisks(wanted *publish.HostedDocument, now time.Time) time.Duration {
-	r, next := &h.retention, retryLast
-	if !wanted.ExpireDisks || h.silent.Load() {
+func (rec *reconciler) expireDisks(desired *publish.HostedDocument, now time.Time) time.Duration {
+	r, next := &rec.retention, retryMax
+	if !desired.ExpireDisks || rec.daemonLost.Load() {
 		r.allowed = time.Time{}
 	} else if r.allowed.IsZero() {
 		r.allowed = now
 	}
 	disks, err := r.list()
 	if err != nil {
-		h.log.Error().Err(err).Send()
+		rec.log.Error().Err(err).Send()
 	}
 	logged := r.logged
 	r.logged = map[string]bool{}
 	for i := range disks {
 		d := &disks[i]
 		if r.logged[d.Name] = true; !logged[d.Name] {
-			h.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("retaining a disk that the VM no longer uses")
+			rec.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("retaining a disk that the VM no longer uses")
 		}
 		if d.Expires.IsZero() || r.allowed.IsZero() {
 			continue
@@ -47,9 +48,9 @@ func (h *hands) expireDisks(wanted *publish.HostedDocument, now time.Time) time.
 		if left := max(d.Expires.Sub(now), r.allowed.Add(min(expiryDelay, r.period)).Sub(now)); left > 0 {
 			next = min(next, left)
 		} else if err := r.remove(d); err != nil {
-			h.log.Error().Err(err).Send()
+			rec.log.Error().Err(err).Send()
 		} else {
-			h.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("deleted a retained disk because it has expired")
+			rec.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("deleted a retained disk because it has expired")
 		}
 	}
 	return next
@@ -75,17 +76,17 @@ func (e notStoppedError) Error() string {
 }
 
 // RetainedDisks implements publish.DiskManager.
-func (h *hands) RetainedDisks(context.Context) (publish.DisksDocument, error) {
-	disks, err := h.retention.list()
+func (rec *reconciler) RetainedDisks(context.Context) (publish.DisksDocument, error) {
+	disks, err := rec.retention.list()
 	return publish.DisksDocument{Schema: publish.Schema, Disks: disks}, err
 }
 
 // ChangeDisk implements publish.DiskManager.
-func (h *hands) ChangeDisk(ctx context.Context, r publish.DiskRequest) error {
+func (rec *reconciler) ChangeDisk(ctx context.Context, r publish.DiskRequest) error {
 	for deadline := time.Now().Add(restoreWait); ; time.Sleep(restoreRetry) {
 		request := diskRequest{r, make(chan error, 1)}
 		select {
-		case h.retention.requests <- request:
+		case rec.retention.requests <- request:
 		case <-ctx.Done():
 			return fmt.Errorf("%s the retained disk %.80s: rollcall-vmd is busy: %w", r.Kind, r.Disk, ctx.Err())
 		}
@@ -97,31 +98,31 @@ func (h *hands) ChangeDisk(ctx context.Context, r publish.DiskRequest) error {
 }
 
 // applyDiskRequest deletes or restores a retained disk. wanted is nil if the daemon has not answered yet.
-func (h *hands) applyDiskRequest(r publish.DiskRequest, wanted *publish.HostedDocument) error {
-	d, err := h.retention.find(r.Disk)
+func (rec *reconciler) applyDiskRequest(r publish.DiskRequest, desired *publish.HostedDocument) error {
+	d, err := rec.retention.find(r.Disk)
 	if err != nil {
 		return err
 	}
 	if r.Kind == publish.DiskDelete {
-		err = h.retention.remove(d)
+		err = rec.retention.remove(d)
 	} else {
-		err = h.restoreDisk(d, wanted)
+		err = rec.restoreDisk(d, desired)
 	}
 	if err == nil {
-		h.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Str("request", r.Kind).Msg("changed a retained disk at the operator's request")
+		rec.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Str("request", r.Kind).Msg("changed a retained disk at the operator's request")
 	}
 	return err
 }
 
 // restoreDisk gives a retained disk back to its VM. The cluster must have agreed that the VM's disk is on this host,
 // because otherwise the reconciler would retain the disk again.
-func (h *hands) restoreDisk(d *publish.RetainedDisk, wanted *publish.HostedDocument) error {
-	m := h.machines[d.MachineID]
-	if wanted == nil || !wanted.Valid || !slices.Contains(wanted.Keep, d.MachineID) || m != nil && m.now != nil {
+func (rec *reconciler) restoreDisk(d *publish.RetainedDisk, desired *publish.HostedDocument) error {
+	m := rec.vms[d.MachineID]
+	if desired == nil || !desired.Valid || !slices.Contains(desired.Keep, d.MachineID) || m != nil && m.guest != nil {
 		return notStoppedError(d.Machine)
 	}
 	if m == nil {
-		h.machines[d.MachineID] = &machine{folder: folderOf(h.dir, d.Machine, d.MachineID), report: publish.MachineReport{ID: d.MachineID}}
+		rec.vms[d.MachineID] = &vm{dir: vmDirPath(rec.dir, d.Machine, d.MachineID), report: publish.MachineReport{ID: d.MachineID}}
 	}
-	return h.retention.restore(d)
+	return rec.retention.restore(d)
 }

@@ -14,22 +14,22 @@ import (
 
 // diskHost is a host on which the VM mpi2, with the ID 8, runs and has written "data" to its disk.
 type diskHost struct {
-	*hands
+	*reconciler
 	t    *testing.T
 	fake *fakeDriver
 	disk string
 }
 
 func newDiskHost(t *testing.T) *diskHost {
-	d := &fakeDriver{runs: map[string]*fakeMachine{}}
-	h := &diskHost{hands: standing(t, t.TempDir(), d), t: t, fake: d}
+	d := &fakeDriver{runs: map[string]*fakeVM{}}
+	h := &diskHost{reconciler: newTestReconciler(t, t.TempDir(), d), t: t, fake: d}
 	h.apply(assigned(1, ""))
-	h.disk = filepath.Join(h.machines[8].folder, diskFile)
+	h.disk = filepath.Join(h.vms[8].dir, diskFile)
 	must.Do(t, os.WriteFile(h.disk, []byte("data"), 0o600))
 	return h
 }
 
-func (h *diskHost) apply(d *publish.HostedDocument) { h.settle(h.t.Context(), d, false) }
+func (h *diskHost) apply(d *publish.HostedDocument) { h.reconcile(h.t.Context(), d, false) }
 
 // unassigned says that the host, in the given incarnation, should run nothing.
 func unassigned(incarnation uint64) *publish.HostedDocument {
@@ -41,7 +41,7 @@ func unassigned(incarnation uint64) *publish.HostedDocument {
 // assigned says that the host should run mpi2, which last ran on the host ranOn if that is not empty.
 func assigned(incarnation uint64, ranOn string) *publish.HostedDocument {
 	d := unassigned(incarnation)
-	d.Clusters = []publish.HostedCluster{*pair()}
+	d.Clusters = []publish.HostedCluster{*twoVMCluster()}
 	d.Clusters[0].Machines[1].Disk = ranOn
 	return d
 }
@@ -78,15 +78,15 @@ func TestEveryPathRetainsTheDisk(t *testing.T) {
 		"the VM returns from another host": func(h *diskHost) { h.apply(assigned(2, "n3")) },
 		"the VM returns after a power cut": func(h *diskHost) {
 			clear(h.fake.runs)
-			h.hands = standing(h.t, h.dir, h.fake)
+			h.reconciler = newTestReconciler(h.t, h.dir, h.fake)
 			h.apply(assigned(2, "n3"))
 		},
 		"a process without a fencing token is found": func(h *diskHost) {
-			must.Do(h.t, os.Remove(filepath.Join(h.machines[8].folder, rightFile)))
-			h.hands = standing(h.t, h.dir, h.fake)
+			must.Do(h.t, os.Remove(filepath.Join(h.vms[8].dir, tokenFile)))
+			h.reconciler = newTestReconciler(h.t, h.dir, h.fake)
 		},
-		"a live migration is cancelled": func(h *diskHost) {
-			must.Do(h.t, h.dismiss(&arrival{parcel: parcel{ID: 8}, name: "mpi2", now: h.machines[8].now}))
+		"a live migration is canceled": func(h *diskHost) {
+			must.Do(h.t, h.discardIncoming(&incomingMigration{migrationOffer: migrationOffer{ID: 8}, name: "mpi2", guest: h.vms[8].guest}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestDeletedVMLeavesNoDisk(t *testing.T) {
 
 func TestEndKeepsDisks(t *testing.T) {
 	h := newDiskHost(t)
-	must.Do(t, h.end(t.Context()))
+	must.Do(t, h.stopAll(t.Context()))
 	if len(h.fake.runs) != 0 {
 		t.Error("the VM still runs")
 	}
@@ -135,11 +135,11 @@ func TestGuestContinuesWhileItsVMWaits(t *testing.T) {
 	h := newDiskHost(t)
 	waits := unassigned(2)
 	waits.Keep, waits.Wait = []uint64{8}, []uint64{8}
-	if h.apply(waits); len(h.fake.runs) != 1 || len(h.fake.guarded) != 0 {
-		t.Fatalf("%d guests run, and the fence was opened for %v", len(h.fake.runs), h.fake.guarded)
+	if h.apply(waits); len(h.fake.runs) != 1 || len(h.fake.fenced) != 0 {
+		t.Fatalf("%d guests run, and the fence was opened for %v", len(h.fake.runs), h.fake.fenced)
 	}
-	if h.apply(assigned(2, "")); h.fake.started != 1 || len(h.fake.guarded) != 1 {
-		t.Fatalf("the VM was started %d times, and the fence was opened for %v", h.fake.started, h.fake.guarded)
+	if h.apply(assigned(2, "")); h.fake.started != 1 || len(h.fake.fenced) != 1 {
+		t.Fatalf("the VM was started %d times, and the fence was opened for %v", h.fake.started, h.fake.fenced)
 	}
 	if h.apply(waits); len(h.fake.runs) != 0 {
 		t.Error("an unassigned guest runs behind an open fence")
@@ -151,11 +151,11 @@ func TestRetainedDisksExpire(t *testing.T) {
 	h := newDiskHost(t)
 	h.apply(unassigned(2))
 	allowed, maintenance, now := &publish.HostedDocument{ExpireDisks: true}, &publish.HostedDocument{}, time.Now()
-	after := func(d time.Duration, wanted *publish.HostedDocument) { now = now.Add(d); h.expireDisks(wanted, now) }
+	after := func(d time.Duration, desired *publish.HostedDocument) { now = now.Add(d); h.expireDisks(desired, now) }
 
 	after(0, allowed)
 	h.expireDisks(allowed, now.AddDate(10, 0, 0))
-	h.expectRetained("data") // the period is 0, which means forever
+	h.expectRetained("data") // The period is 0, which means forever.
 	h.retention.period = time.Hour
 	after(59*time.Minute, allowed)
 	after(time.Hour, maintenance)

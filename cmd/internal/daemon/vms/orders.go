@@ -165,7 +165,7 @@ func bootable(images string, host bool, s *virtual.Spec) error {
 		}
 	}
 	if s.Kernel != "" && host {
-		if err := image.Kernel(s.Kernel); err != nil {
+		if err := image.CheckKernel(s.Kernel); err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 		}
 	}

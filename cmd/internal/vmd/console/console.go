@@ -1,7 +1,8 @@
-// Package console lets several people see what a machine prints, and type there.
+// Package console shares the serial console of a VM among several viewers, all of whom can read and type.
 //
-// A machine is asked for its console only while somebody looks. Whoever joins gets what it printed before, as text
-// without codes for the screen: a screen would answer some of them, to the machine.
+// The connection to the console is open only while there is at least one viewer. A new viewer first receives the recent
+// output with terminal escape sequences removed. Otherwise the viewer's terminal would answer some of those sequences,
+// and the answers would reach the VM as input.
 package console
 
 import (
@@ -17,187 +18,189 @@ import (
 	"rollcall/view/publish"
 )
 
-// Line leads to the console of a machine.
-type Line interface {
+// Conn is a connection to the console of a VM.
+type Conn interface {
 	io.ReadWriter
-	// HangUp has Read give what was printed until then, and end.
+	// HangUp closes the connection. Read returns the output that was printed until then, and then fails.
 	HangUp()
 }
 
-// Machine is one with a console.
+// Machine is a VM that has a console.
 type Machine interface {
-	// Console opens a line, with what the machine printed before. There is one at a time.
-	Console(ctx context.Context) (said string, line Line, err error)
+	// Console connects to the console, and also returns the recent output. Only one connection may be open at a time.
+	Console(ctx context.Context) (said string, line Conn, err error)
 }
 
-// Limits of those who look at one console.
+// These limits apply to each console.
 const (
 	viewersMax = 16
-	behindMost = time.Second // for which one who does not read holds the machine up, until it is let go
-	saidMax    = 64 << 10    // bytes of what was printed before that are kept
+	// writeTimeout is how long a viewer that does not read may block the VM's output before it is disconnected.
+	writeTimeout = time.Second
+	historyMax   = 64 << 10 // historyMax is how many bytes of recent output are kept.
 )
 
-// Shared is the console of a machine, for all who look at it.
+// Shared multiplexes the console of one VM to its viewers.
 type Shared struct {
 	Machine
-	Typed func() // called before anything is typed; nil: nobody wants to know
+	OnInput func() // OnInput, if not nil, is called before any input is passed to the VM.
 
-	turn sync.Mutex // of who comes and goes: the first one opens the line, the last one hangs up
-	over chan struct{}
+	// joinMu serializes joining and leaving. The first viewer opens the connection, and the last one closes it.
+	joinMu        sync.Mutex
+	broadcastDone chan struct{}
 
 	mu      sync.Mutex
-	line    Line // nil: nobody looks, or the machine has ended
-	said    []byte
+	conn    Conn // conn is nil if there are no viewers or the VM has exited.
+	history []byte
 	viewers map[net.Conn]struct{}
 }
 
-var errMany = errors.New("too many look at it already")
+var errTooManyViewers = errors.New("the console has too many viewers")
 
-// Join shows the console at the other end of a connection, which is accepted once there is a line, and types what comes
-// from there, until that end closes or the machine ends.
+// Join adds a viewer. It connects to the console if necessary, and then calls accept to obtain the viewer's connection.
+// It relays output and input until the viewer disconnects or the VM exits.
 func (s *Shared) Join(ctx context.Context, accept func() (net.Conn, error)) error {
-	line, viewer, err := s.enter(ctx, accept)
+	conn, viewer, err := s.addViewer(ctx, accept)
 	if err != nil {
 		return err
 	}
-	_, _ = io.Copy(typing{line, s.Typed}, viewer)
-	s.leave(viewer)
+	_, _ = io.Copy(inputWriter{conn, s.OnInput}, viewer)
+	s.removeViewer(viewer)
 	return nil
 }
 
-// typing passes on what is typed.
-type typing struct {
+// inputWriter forwards a viewer's input to the VM, and calls onInput before each write.
+type inputWriter struct {
 	io.Writer
-	told func()
+	onInput func()
 }
 
-func (t typing) Write(b []byte) (int, error) {
-	if t.told != nil {
-		t.told()
+func (t inputWriter) Write(b []byte) (int, error) {
+	if t.onInput != nil {
+		t.onInput()
 	}
 	return t.Writer.Write(b)
 }
 
-func (s *Shared) enter(ctx context.Context, accept func() (net.Conn, error)) (Line, net.Conn, error) {
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	line, looking := s.looked()
-	if looking >= viewersMax {
-		return nil, nil, errMany
+func (s *Shared) addViewer(ctx context.Context, accept func() (net.Conn, error)) (Conn, net.Conn, error) {
+	s.joinMu.Lock()
+	defer s.joinMu.Unlock()
+	conn, count := s.state()
+	if count >= viewersMax {
+		return nil, nil, errTooManyViewers
 	}
-	if line == nil {
-		said, opened, err := s.Console(ctx)
+	if conn == nil {
+		history, opened, err := s.Console(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
-		line, s.over = opened, make(chan struct{})
-		s.line, s.said, s.viewers = line, []byte(said), map[net.Conn]struct{}{}
-		go s.show(line, s.over)
+		conn, s.broadcastDone = opened, make(chan struct{})
+		s.conn, s.history, s.viewers = conn, []byte(history), map[net.Conn]struct{}{}
+		go s.broadcast(conn, s.broadcastDone)
 	}
 	viewer, err := accept()
 	if err != nil {
-		s.hangUpUnlooked()
+		s.hangUpIfIdle()
 		return nil, nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.viewers[viewer] = struct{}{}
-	s.tell(viewer, append([]byte(Text(string(s.said))), publish.ConsoleNow))
-	if s.line == nil { // it has just ended
+	s.send(viewer, append([]byte(Text(string(s.history))), publish.ConsoleNow))
+	if s.conn == nil { // The VM has just exited.
 		viewer.Close()
 	}
-	return line, viewer, nil
+	return conn, viewer, nil
 }
 
-// looked gives the line that there is, and how many look.
-func (s *Shared) looked() (Line, int) {
+// state returns the console connection, which may be nil, and the number of viewers.
+func (s *Shared) state() (Conn, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.line, len(s.viewers)
+	return s.conn, len(s.viewers)
 }
 
-func (s *Shared) leave(viewer net.Conn) {
+func (s *Shared) removeViewer(viewer net.Conn) {
 	viewer.Close()
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.joinMu.Lock()
+	defer s.joinMu.Unlock()
 	s.mu.Lock()
 	delete(s.viewers, viewer)
 	s.mu.Unlock()
-	s.hangUpUnlooked()
+	s.hangUpIfIdle()
 }
 
-// Close lets go of all who look, and of the machine.
+// Close disconnects all viewers and closes the console connection.
 func (s *Shared) Close() {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.joinMu.Lock()
+	defer s.joinMu.Unlock()
 	s.mu.Lock()
 	for viewer := range s.viewers {
 		viewer.Close()
 	}
 	clear(s.viewers)
 	s.mu.Unlock()
-	s.hangUpUnlooked()
+	s.hangUpIfIdle()
 }
 
-// hangUpUnlooked lets go of the line when nobody looks. The caller has the turn.
-func (s *Shared) hangUpUnlooked() {
-	if line, looking := s.looked(); line != nil && looking == 0 {
-		line.HangUp()
-		<-s.over
+// hangUpIfIdle closes the console connection if there are no viewers. The caller must hold joinMu.
+func (s *Shared) hangUpIfIdle() {
+	if conn, count := s.state(); conn != nil && count == 0 {
+		conn.HangUp()
+		<-s.broadcastDone
 	}
 }
 
-// show passes on what the machine prints, until its line ends.
-func (s *Shared) show(line Line, over chan<- struct{}) {
-	defer close(over)
+// broadcast copies the VM's output to all viewers until the console connection ends.
+func (s *Shared) broadcast(conn Conn, done chan<- struct{}) {
+	defer close(done)
 	b := make([]byte, 4<<10)
-	for s.showNext(line, b) {
+	for s.broadcastNext(conn, b) {
 	}
 }
 
-func (s *Shared) showNext(line Line, b []byte) (more bool) {
-	n, err := line.Read(b)
+func (s *Shared) broadcastNext(conn Conn, b []byte) (more bool) {
+	n, err := conn.Read(b)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.said = append(s.said, b[:n]...)
-	s.said = s.said[max(0, len(s.said)-saidMax):]
+	s.history = append(s.history, b[:n]...)
+	s.history = s.history[max(0, len(s.history)-historyMax):]
 	for viewer := range s.viewers {
 		if n > 0 {
-			s.tell(viewer, b[:n])
+			s.send(viewer, b[:n])
 		}
 		if err != nil {
 			viewer.Close()
 		}
 	}
 	if err != nil {
-		s.line = nil
+		s.conn = nil
 	}
 	return err == nil
 }
 
-// tell shows something to one who looks. Who does not read is let go, for the machine waits meanwhile. The caller has
-// the lock.
-func (s *Shared) tell(viewer net.Conn, said []byte) {
-	_ = viewer.SetWriteDeadline(time.Now().Add(behindMost))
-	if _, err := viewer.Write(said); err != nil {
+// send writes output to one viewer. It disconnects a viewer that does not read in time, because the VM's output is
+// blocked meanwhile. The caller must hold mu.
+func (s *Shared) send(viewer net.Conn, output []byte) {
+	_ = viewer.SetWriteDeadline(time.Now().Add(writeTimeout))
+	if _, err := viewer.Write(output); err != nil {
 		viewer.Close()
 		delete(s.viewers, viewer)
 	}
 }
 
-// codes are those by which programs colour a screen and move on it (ECMA-48).
-var codes = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|[ -/]*[0-~])`)
+// escapeSequences matches the ECMA-48 sequences that set colors and move the cursor.
+var escapeSequences = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|[ -/]*[0-~])`)
 
-// ends are those of lines, of which some programs and some terminals each add a part.
-var ends = regexp.MustCompile(`\r+\n`)
+// lineEndings matches a newline after any number of carriage returns. Programs and terminal drivers may each add one.
+var lineEndings = regexp.MustCompile(`\r+\n`)
 
-// Text is what a console said, without codes for a screen.
-func Text(said string) string {
-	said = ends.ReplaceAllString(codes.ReplaceAllString(said, ""), "\n")
+// Text removes escape sequences and most control characters from console output, and normalizes its line endings.
+func Text(output string) string {
+	output = lineEndings.ReplaceAllString(escapeSequences.ReplaceAllString(output, ""), "\n")
 	return strings.Map(func(r rune) rune {
 		if r < ' ' && !strings.ContainsRune("\t\n\r\b", r) || r == 0x7f {
 			return -1
 		}
 		return r
-	}, said)
+	}, output)
 }

@@ -13,33 +13,33 @@ import (
 	"rollcall/view/publish"
 )
 
-// machine prints what a test writes at the other end of its line.
-type machine struct {
-	said   string
-	lines  chan net.Conn
-	hungUp chan struct{}
+// fakeVM prints whatever the test writes to the far end of its console connection.
+type fakeVM struct {
+	history string
+	conns   chan net.Conn
+	hungUp  chan struct{}
 }
 
-type line struct {
+type fakeConn struct {
 	net.Conn
-	of *machine
+	vm *fakeVM
 }
 
-func (l line) HangUp() {
+func (l fakeConn) HangUp() {
 	l.Close()
-	l.of.hungUp <- struct{}{}
+	l.vm.hungUp <- struct{}{}
 }
 
-func (m *machine) Console(context.Context) (string, Line, error) {
-	if m.said == "" {
-		return "", nil, errors.New("it has none")
+func (m *fakeVM) Console(context.Context) (string, Conn, error) {
+	if m.history == "" {
+		return "", nil, errors.New("no console")
 	}
 	here, there := net.Pipe()
-	m.lines <- there
-	return m.said, line{here, m}, nil
+	m.conns <- there
+	return m.history, fakeConn{here, m}, nil
 }
 
-// viewer is one who looks at a console.
+// viewer is the client side of a call to Join.
 type viewer struct {
 	*testing.T
 	net.Conn
@@ -47,7 +47,7 @@ type viewer struct {
 	left    chan error
 }
 
-func look(t *testing.T, s *Shared) *viewer {
+func join(t *testing.T, s *Shared) *viewer {
 	t.Helper()
 	here, there := net.Pipe()
 	v := &viewer{t, there, bufio.NewReader(there), make(chan error, 1)}
@@ -58,84 +58,84 @@ func look(t *testing.T, s *Shared) *viewer {
 	return v
 }
 
-func (v *viewer) sees(want string) {
+func (v *viewer) expect(want string) {
 	v.Helper()
 	b := make([]byte, len(want))
 	if _, err := io.ReadFull(v.printed, b); err != nil || string(b) != want {
-		v.Fatalf("sees %q, %v, want %q", b, err, want)
+		v.Fatalf("read %q, %v; want %q", b, err, want)
 	}
 }
 
-// TestShared: two people see the same, and both type. The machine is let go when the last one leaves, and lets go of
-// them when it ends.
-func TestShared(t *testing.T) {
-	m := &machine{"\x1bc\x1b[1mboots\x1b[0m\x1b[6n\r\n", make(chan net.Conn, 1), make(chan struct{}, 1)}
+// TestViewersShareConsole checks that two viewers see the same output and can both type. The console connection closes
+// when the last viewer leaves, and viewers are disconnected when the VM exits.
+func TestViewersShareConsole(t *testing.T) {
+	m := &fakeVM{"\x1bc\x1b[1mboots\x1b[0m\x1b[6n\r\n", make(chan net.Conn, 1), make(chan struct{}, 1)}
 	s := &Shared{Machine: m}
 	now := string(rune(publish.ConsoleNow))
-	first := look(t, s)
-	first.sees("boots\n" + now)
-	at := <-m.lines
-	if _, err := io.WriteString(at, "\x1b[1mlogin: "); err != nil {
+	first := join(t, s)
+	first.expect("boots\n" + now)
+	guest := <-m.conns
+	if _, err := io.WriteString(guest, "\x1b[1mlogin: "); err != nil {
 		t.Fatal(err)
 	}
-	first.sees("\x1b[1mlogin: ")
-	second := look(t, s)
-	second.sees("boots\nlogin: " + now)
+	first.expect("\x1b[1mlogin: ")
+	second := join(t, s)
+	second.expect("boots\nlogin: " + now)
 	for _, v := range []*viewer{first, second} {
 		go io.WriteString(v, "root")
 		b := make([]byte, 4)
-		if _, err := io.ReadFull(at, b); err != nil || string(b) != "root" {
-			t.Errorf("the machine is typed %q, %v", b, err)
+		if _, err := io.ReadFull(guest, b); err != nil || string(b) != "root" {
+			t.Errorf("the VM received %q, %v; want root", b, err)
 		}
 	}
 	first.Close()
 	if err := <-first.left; err != nil {
 		t.Error(err)
 	}
-	go io.WriteString(at, "$ ")
-	second.sees("$ ")
+	go io.WriteString(guest, "$ ")
+	second.expect("$ ")
 	second.Close()
 	<-m.hungUp
 	<-second.left
 
-	third := look(t, s)
-	third.sees("boots\n" + now)
-	(<-m.lines).Close()
+	third := join(t, s)
+	third.expect("boots\n" + now)
+	(<-m.conns).Close()
 	if _, err := third.printed.ReadByte(); !errors.Is(err, io.EOF) {
-		t.Errorf("after the machine's end: %v", err)
+		t.Errorf("read after the VM exited: %v, want EOF", err)
 	}
 	if err := <-third.left; err != nil {
 		t.Error(err)
 	}
 
-	m.said = ""
-	if err := <-look(t, s).left; err == nil {
-		t.Error("a machine without a console has one")
+	m.history = ""
+	if err := <-join(t, s).left; err == nil {
+		t.Error("Join succeeded for a VM without a console")
 	}
 }
 
-// TestSlowViewer: one who does not read does not keep the machine from printing.
-func TestSlowViewer(t *testing.T) {
-	m := &machine{"boots", make(chan net.Conn, 1), make(chan struct{}, 1)}
+// TestSlowViewerIsDisconnected checks that a viewer that does not read cannot block the VM's output.
+func TestSlowViewerIsDisconnected(t *testing.T) {
+	m := &fakeVM{"boots", make(chan net.Conn, 1), make(chan struct{}, 1)}
 	s := &Shared{Machine: m}
-	slow := look(t, s)
-	slow.sees("boots" + string(rune(publish.ConsoleNow)))
-	at := <-m.lines
-	_ = at.SetDeadline(time.Now().Add(time.Minute))
-	if _, err := io.WriteString(at, strings.Repeat("x", 1<<10)); err != nil {
+	slow := join(t, s)
+	slow.expect("boots" + string(rune(publish.ConsoleNow)))
+	guest := <-m.conns
+	_ = guest.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := io.WriteString(guest, strings.Repeat("x", 1<<10)); err != nil {
 		t.Fatal(err)
 	}
-	<-slow.left // without having closed
+	<-slow.left // Join returns although the viewer has not closed its connection.
 	<-m.hungUp
 }
 
 func TestText(t *testing.T) {
-	for said, want := range map[string]string{
+	for output, want := range map[string]string{
 		"\x1b[2J\x1b[01;01H\x1b[=3hBooting\r\r\n": "Booting\n",
 		"10 %\r20 %\x00\a\x7f\t\xff":              "10 %\r20 %\t\uFFFD",
 	} {
-		if got := Text(said); got != want {
-			t.Errorf("%q is %q, want %q", said, got, want)
+		if got := Text(output); got != want {
+			t.Errorf("Text(%q) = %q, want %q", output, got, want)
 		}
 	}
 }

@@ -13,73 +13,76 @@ import (
 	"github.com/digitalocean/go-libvirt/socket/dialers"
 )
 
-// sockets are where libvirt's own clients look for its driver of QEMU: that is a daemon of its own, or a part of
-// libvirtd. The first that is there counts.
+// sockets are the paths at which libvirt's own clients look for its QEMU driver, which is either the modular daemon
+// virtqemud or part of libvirtd. The first path that exists is used.
 var sockets = []string{"/run/libvirt/virtqemud-sock", "/run/libvirt/libvirt-sock"}
 
 const (
-	answerTime    = time.Minute // on a busy host, until a machine has started or ended
-	reconnectTime = time.Second
+	callTimeout       = time.Minute // callTimeout allows a busy host enough time to start or destroy a domain.
+	reconnectInterval = time.Second
 )
 
-// Host is the libvirt of this host. It may be restarted: machines go on, and are looked after again.
+// Host is a client of the local libvirt daemon. If that daemon restarts, the VMs keep running, and Host reconnects and
+// resumes monitoring them. The zero value is ready to use.
 type Host struct {
-	machines sync.Map // that run as far as is known, *Machine by rpc.UUID
+	machines sync.Map // machines maps an rpc.UUID to the *Machine of each VM that is believed to be running.
 
 	mu   sync.Mutex
-	line *line // the last one
+	conn *connection // conn is the most recent connection, which may have failed.
 }
 
-// line is a connection to libvirt.
-type line struct {
+// connection is a connection to libvirt. Its context is canceled when the connection fails.
+type connection struct {
 	*rpc.Libvirt
 	net.Conn
-	over context.Context
-	end  context.CancelFunc
+	ctx  context.Context
+	fail context.CancelFunc
 }
 
-// Read ends the line where nothing more can be read. The library alone does not always notice.
-func (l *line) Read(b []byte) (int, error) {
+// Read marks the connection as failed after a read error, because the client library does not always notice one.
+func (l *connection) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b)
 	if err != nil {
-		l.end()
+		l.fail()
 	}
 	return n, err
 }
 
-// Write ends the line where nothing can be written any more, which may be noticed before there is nothing to read.
-func (l *line) Write(b []byte) (int, error) {
+// Write marks the connection as failed after a write error, which may occur before any read fails.
+func (l *connection) Write(b []byte) (int, error) {
 	n, err := l.Conn.Write(b)
 	if err != nil {
-		l.end()
+		l.fail()
 	}
 	return n, err
 }
 
-// ErrSilent is in the errors of whatever libvirt was asked in vain. Nobody knows then whether it did it.
-var ErrSilent = errors.New("libvirt does not answer")
+// ErrUnavailable is wrapped by the error of every call that libvirt did not answer. The caller cannot know whether such
+// a call took effect.
+var ErrUnavailable = errors.New("libvirt is not responding")
 
-// do has libvirt do something.
+// do calls f with a connected client, and gives up after callTimeout.
 func (h *Host) do(ctx context.Context, f func(*rpc.Libvirt) error) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	l, err := h.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { l.Conn.Close() })() // its calls cannot be given up otherwise
-	if err = f(l.Libvirt); err != nil && l.over.Err() != nil {
-		return fmt.Errorf("%w: %w", ErrSilent, err)
+	// Closing the connection is the only way to cancel a call.
+	defer context.AfterFunc(ctx, func() { l.Conn.Close() })()
+	if err = f(l.Libvirt); err != nil && l.ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return err
 }
 
-// connect gives the line that there is, or a new one.
-func (h *Host) connect(ctx context.Context) (*line, error) {
+// connect returns the current connection, or opens a new one if that has failed.
+func (h *Host) connect(ctx context.Context) (*connection, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.line != nil && h.line.over.Err() == nil {
-		return h.line, nil
+	if h.conn != nil && h.conn.ctx.Err() == nil {
+		return h.conn, nil
 	}
 	path := sockets[len(sockets)-1]
 	for _, s := range sockets {
@@ -91,41 +94,42 @@ func (h *Host) connect(ctx context.Context) (*line, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrSilent, err)
+		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	l := &line{Conn: conn}
-	l.over, l.end = context.WithCancel(context.Background())
+	l := &connection{Conn: conn}
+	l.ctx, l.fail = context.WithCancel(context.Background())
 	l.Libvirt = rpc.NewWithDialer(dialers.NewAlreadyConnected(l))
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var events <-chan rpc.DomainEventLifecycleMsg
 	if err = l.ConnectToURI(rpc.QEMUSystem); err == nil {
-		events, err = l.LifecycleEvents(l.over)
+		events, err = l.LifecycleEvents(l.ctx)
 	}
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("%w at %s: %w", ErrSilent, path, err)
+		return nil, fmt.Errorf("%w at %s: %w", ErrUnavailable, path, err)
 	}
-	h.line = l
-	go h.listen(events)
+	h.conn = l
+	go h.watchEvents(events)
 	return l, nil
 }
 
-// listen looks at machines when libvirt says that something happened to them, and at all of them whenever it is back.
-func (h *Host) listen(events <-chan rpc.DomainEventLifecycleMsg) {
+// watchEvents refreshes all VMs once, because events may have been missed before this connection, and then refreshes
+// each VM for which libvirt sends a lifecycle event. When the connection ends, it retries until it has reconnected.
+func (h *Host) watchEvents(events <-chan rpc.DomainEventLifecycleMsg) {
 	h.machines.Range(func(_, m any) bool {
-		m.(*Machine).look()
+		m.(*Machine).refresh()
 		return true
 	})
 	for e := range events {
 		if m, ours := h.machines.Load(e.Dom.UUID); ours {
 			m := m.(*Machine)
 			if e.Event == int32(rpc.DomainEventSuspended) {
-				m.Hear(true) // it may go on by now
+				m.SetPaused(true) // Record the pause now, because the VM may have resumed by the time of the refresh.
 			}
-			m.look()
+			m.refresh()
 		}
 	}
 	for h.do(context.Background(), func(*rpc.Libvirt) error { return nil }) != nil {
-		time.Sleep(reconnectTime)
+		time.Sleep(reconnectInterval)
 	}
 }

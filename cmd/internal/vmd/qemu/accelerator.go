@@ -13,72 +13,74 @@ import (
 	"time"
 )
 
-// Accelerator is what runs the instructions of a machine.
+// Accelerator is the QEMU backend that executes a VM's instructions.
 type Accelerator string
 
-// The accelerators.
+// These are the supported accelerators.
 const (
-	Emulated Accelerator = "tcg" // everywhere, some 20 times slower
-	KVM      Accelerator = "kvm" // the host's processor
+	Emulated Accelerator = "tcg" // Emulated works on every host, but is about 20 times slower than KVM.
+	KVM      Accelerator = "kvm" // KVM runs the guest on the host's CPU.
 )
 
-// kvmDevice is there where the host's kernel has KVM; whether a machine can use it is another question.
+// kvmDevice exists if the host's kernel supports KVM. That does not prove that a given guest can use it.
 const kvmDevice = "/dev/kvm"
 
-// tryTime is how long a kernel may take until it finds no file system. With KVM it takes a second or two.
-const tryTime = 30 * time.Second
+// trialTimeout is how long a trial VM may take to reach its kernel panic. With KVM it takes a second or two.
+const trialTimeout = 30 * time.Second
 
-// Try reports why machines with a kernel do not run with an accelerator: one boots, without a file system, until the
-// kernel panics for the lack of that. Without a kernel the processor alone is asked. The folder must be there; the
-// user is as in Options.
-func Try(ctx context.Context, folder, kernel string, user uint32, by Accelerator) error {
-	if _, err := os.Stat(kvmDevice); by == KVM && err != nil {
+// Try returns an error if the kernel does not run with the given accelerator. It boots the kernel without a root file
+// system and expects the resulting panic. If kernel is empty, it only checks the CPU's features. The directory must
+// exist, and user has the same meaning as Options.User.
+func Try(ctx context.Context, dir, kernel string, user uint32, accel Accelerator) error {
+	if _, err := os.Stat(kvmDevice); accel == KVM && err != nil {
 		return err
 	}
 	if kernel == "" {
-		return by.processor()
+		return accel.checkCPU()
 	}
-	m, err := Start(ctx, folder, Trial(kernel, user, by), nil)
+	m, err := Start(ctx, dir, Trial(kernel, user, accel), nil)
 	if err != nil {
 		return err
 	}
-	return Boots(ctx, m)
+	return AwaitTrial(ctx, m)
 }
 
-// Trial is a machine that has a kernel alone.
-func Trial(kernel string, user uint32, by Accelerator) Options {
-	return Options{Name: "try", User: user, Kernel: kernel, Processors: 1, Megabytes: 256, Accelerator: by}
+// Trial returns the options of a trial VM, which has only a kernel.
+func Trial(kernel string, user uint32, accel Accelerator) Options {
+	return Options{Name: "try", User: user, Kernel: kernel, CPUs: 1, Megabytes: 256, Accelerator: accel}
 }
 
-// Boots reports why a trial does not come as far as it can, and ends it.
-func Boots(ctx context.Context, m interface {
+// AwaitTrial waits for a trial VM to reach its kernel panic, and returns an error if it does not. It always kills the
+// VM.
+func AwaitTrial(ctx context.Context, m interface {
 	Ended() <-chan struct{}
-	Said(ctx context.Context) string
+	ConsoleOutput(ctx context.Context) string
 	Kill() error
 }) (err error) {
 	select {
 	case <-m.Ended():
-	case <-time.After(tryTime):
-		err = fmt.Errorf("a kernel does not boot within %v", tryTime)
+	case <-time.After(trialTimeout):
+		err = fmt.Errorf("the kernel did not boot within %v", trialTimeout)
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	if said := m.Said(ctx); err == nil && !strings.Contains(said, "Kernel panic") {
-		err = fmt.Errorf("a kernel does not come to its end: %q", said[max(0, len(said)-200):])
+	if output := m.ConsoleOutput(ctx); err == nil && !strings.Contains(output, "Kernel panic") {
+		err = fmt.Errorf("the kernel stopped before the end of its boot: %q", output[max(0, len(output)-200):])
 	}
 	return errors.Join(err, m.Kill())
 }
 
-// processor reports what this host's lacks. KVM may be there without it, and then runs only kernels made for that.
-func (a Accelerator) processor() error {
-	about, err := os.ReadFile("/proc/cpuinfo")
-	if a != KVM || err != nil || bytes.Contains(about, []byte(" vmx ")) || bytes.Contains(about, []byte(" svm ")) {
+// checkCPU returns an error if the accelerator is KVM and the CPU lacks hardware virtualization. KVM can be present
+// without it, but then runs only specially built kernels.
+func (a Accelerator) checkCPU() error {
+	cpuinfo, err := os.ReadFile("/proc/cpuinfo")
+	if a != KVM || err != nil || bytes.Contains(cpuinfo, []byte(" vmx ")) || bytes.Contains(cpuinfo, []byte(" svm ")) {
 		return err
 	}
-	return errors.New("the processor has neither vmx nor svm, or they are switched off")
+	return errors.New("the CPU supports neither vmx nor svm, or they are disabled")
 }
 
-// Groups are those that a machine's process needs beside its own.
+// Groups returns the supplementary groups that QEMU needs to use the accelerator.
 func (a Accelerator) Groups() []uint32 {
 	if info, err := os.Stat(kvmDevice); a == KVM && err == nil {
 		return []uint32{info.Sys().(*syscall.Stat_t).Gid}
@@ -86,40 +88,42 @@ func (a Accelerator) Groups() []uint32 {
 	return nil
 }
 
-// Processor describes that of this host, as far as machines notice: two hosts with the same can hand them to each other
-// as they run. Emulated ones count its time; others also use what it is capable of.
-func (a Accelerator) Processor() string {
-	about, _ := os.ReadFile("/proc/cpuinfo")
-	is := map[string]string{}
-	for line := range strings.Lines(string(about)) {
+// CPUDescription describes the host's CPU as a guest sees it. Live migration requires the same description on both
+// hosts. An emulated guest depends only on the CPU model, whose time stamp counter it uses. A KVM guest also depends on
+// the feature flags. The result is compared with that of other releases, so its format must not change.
+func (a Accelerator) CPUDescription() string {
+	cpuinfo, _ := os.ReadFile("/proc/cpuinfo")
+	fields := map[string]string{}
+	for line := range strings.Lines(string(cpuinfo)) {
 		name, value, _ := strings.Cut(line, ":")
-		is[strings.TrimSpace(name)] = strings.TrimSpace(value)
+		fields[strings.TrimSpace(name)] = strings.TrimSpace(value)
 	}
 	if a == Emulated {
-		return is["model name"]
+		return fields["model name"]
 	}
-	flags := strings.Fields(is["flags"])
+	flags := strings.Fields(fields["flags"])
 	slices.Sort(flags)
-	return is["model name"] + " with " + strings.Join(flags, " ")
+	return fields["model name"] + " with " + strings.Join(flags, " ")
 }
 
-// EmulatedClock is what a kernel must be told that runs on an emulated processor. While the host is busy, timers are
-// too late for its checks: it would panic, or give up the clock that is quick to read.
+// EmulatedClock returns the kernel parameters that an emulated guest needs. On a busy host, timer interrupts arrive too
+// late for the kernel's checks. Without these parameters it would panic, or switch from the TSC to a slower clock
+// source.
 func EmulatedClock() string {
 	return fmt.Sprintf("no_timer_check tsc=reliable tsc_early_khz=%d", ticksPerMS())
 }
 
-// ticksPerMS is how quickly the processor counts. Kernels measure that when they boot; while the host is busy they can
-// be wrong by much, and their clocks with them.
+// ticksPerMS returns the frequency of the time stamp counter in kHz. A guest would calibrate it at boot, but on a busy
+// host the result, and thus the guest's clock, can be far off.
 var ticksPerMS = sync.OnceValue(func() int64 {
-	began, first := reading()
+	began, first := sampleClocks()
 	time.Sleep(100 * time.Millisecond)
-	ended, last := reading()
+	ended, last := sampleClocks()
 	return int64(last-first) * int64(time.Millisecond) / int64(ended.Sub(began))
 })
 
-// reading reads the clock and the counter at the same time.
-func reading() (time.Time, uint64) {
+// sampleClocks reads the monotonic clock and the time stamp counter within 10 microseconds of each other.
+func sampleClocks() (time.Time, uint64) {
 	for {
 		before := time.Now()
 		t := ticks()

@@ -10,28 +10,32 @@ import (
 	"strconv"
 )
 
-// Options say what a machine is like. Files whose paths do not begin with / are in its folder, and become the user's.
+// Options describes a VM. Relative paths refer to the VM's directory, and Start gives those files to User.
 type Options struct {
-	Name       string // one that control.ValidName takes
-	User       uint32 // number of a user that has nothing else: qemu runs as that, since its guest is a stranger
-	Kernel     string // file that is booted, and everybody may read; empty: the disk's boot loader is
-	Initrd     string // for the kernel; empty: none
-	Command    string // the kernel's command line, beside what this package needs there
-	Disk       string // file in the format qcow2; empty: none
-	Seed       string // file that the machine finds as another disk, and cannot change; empty: none
-	Processors int
-	Megabytes  int
-	MAC        net.HardwareAddr
-	MTU        int // of its network card, where that is less than an Ethernet's usual 1500; else 0
+	Name string // Name must satisfy control.ValidName.
+	// User is the UID and GID under which QEMU runs. It must be dedicated to this VM, because the guest is untrusted.
+	User      uint32
+	Kernel    string // Kernel is a world-readable kernel to boot. If it is empty, the disk's boot loader runs.
+	Initrd    string // Initrd is the initramfs for Kernel, or empty.
+	Command   string // Command is appended to the kernel parameters that this package sets.
+	Disk      string // Disk is a qcow2 file, or empty.
+	Seed      string // Seed is a file that the guest sees as an additional read-only disk, or empty.
+	CPUs      int
+	Megabytes int
+	MAC       net.HardwareAddr
+	MTU       int // MTU is the MTU of the network interface if that is below 1500, and otherwise 0.
 
-	Type string   // of machine, as Machine.Type has it; empty: the newest that this host's qemu has
-	From *os.File // where all of a machine comes from that stands still until Continue; nil: it boots
+	// Type is a machine type as returned by Machine.MachineType. Empty selects the newest q35 version.
+	Type string
+	// From, if not nil, carries an incoming live migration. The VM then does not boot, and stays paused until Resume.
+	From *os.File
 
 	Accelerator Accelerator
-	Began       func(pid int) // called before the process is qemu; nil: nobody
+	// OnSpawn, if not nil, is called with the ID of the new process before that process executes QEMU.
+	OnSpawn func(pid int)
 }
 
-// Descriptors that a machine inherits.
+// QEMU inherits these file descriptors.
 const (
 	monitorFD  = 3
 	tapFD      = 4
@@ -39,35 +43,38 @@ const (
 	fromFD     = 6
 )
 
-// consoleSize is how much of what a machine said is kept: more than a kernel says that panics.
+// consoleSize is how many bytes of console output are kept. It exceeds the length of a kernel panic message.
 const consoleSize = 64 << 10
 
-// arguments are those of qemu. Files are named by arguments of their own, which qemu takes as they are.
+// arguments returns QEMU's command line. Each file name is a separate argument or a JSON string, so QEMU does not
+// interpret any characters in it.
 func (o *Options) arguments() []string {
-	processor := "host"
+	cpu := "host"
 	if o.Accelerator == Emulated {
-		processor = "max"
+		cpu = "max"
 	}
 	args := []string{
 		"-name", o.Name, "-nodefaults", "-no-user-config", "-display", "none",
-		"-accel", string(o.Accelerator), "-cpu", processor,
-		"-smp", strconv.Itoa(o.Processors), "-m", strconv.Itoa(o.Megabytes),
+		"-accel", string(o.Accelerator), "-cpu", cpu,
+		"-smp", strconv.Itoa(o.CPUs), "-m", strconv.Itoa(o.Megabytes),
 		"-device", "virtio-rng-pci",
 		"-chardev", fmt.Sprintf("ringbuf,id=console,size=%d", consoleSize), "-serial", "chardev:console",
 		"-chardev", fmt.Sprintf("socket,id=monitor,fd=%d,server=on,wait=off", monitorFD), "-mon", "chardev=monitor,mode=control",
 		"-chardev", fmt.Sprintf("socket,id=operator,fd=%d,server=on,wait=off", operatorFD), "-mon", "chardev=operator,mode=control",
-		// It stays when it has switched itself off, for its last words. A restart is one by the host.
+		// QEMU stays alive after the guest powers off or reboots, so that the console output can still be read. Only
+		// rollcall-vmd restarts a VM.
 		"-action", "reboot=shutdown,shutdown=pause",
 		"-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny",
 	}
-	kind := cmp.Or(o.Type, "q35")
+	machineType := cmp.Or(o.Type, "q35")
 	if o.From != nil {
 		args = append(args, "-S", "-incoming", "defer")
 	}
 	if o.Kernel != "" {
-		args = append(args, "-machine", kind, "-kernel", o.Kernel, "-append", o.CommandLine())
+		args = append(args, "-machine", machineType, "-kernel", o.Kernel, "-append", o.CommandLine())
 	} else {
-		args = append(args, "-machine", kind+",graphics=off") // boot loaders speak to the console
+		// Send the output of the firmware and the boot loader to the serial console.
+		args = append(args, "-machine", machineType+",graphics=off")
 	}
 	if o.Initrd != "" {
 		args = append(args, "-initrd", o.Initrd)
@@ -83,12 +90,12 @@ func (o *Options) arguments() []string {
 		if o.MTU != 0 {
 			card["host_mtu"] = o.MTU
 		}
-		args = append(args, "-netdev", fmt.Sprintf("tap,id=net,fd=%d", tapFD), "-device", inJSON(card))
+		args = append(args, "-netdev", fmt.Sprintf("tap,id=net,fd=%d", tapFD), "-device", toJSON(card))
 	}
 	return args
 }
 
-// CommandLine is the whole one of the machine's kernel.
+// CommandLine returns the complete command line of the guest's kernel.
 func (o *Options) CommandLine() string {
 	clock := ""
 	if o.Accelerator == Emulated {
@@ -97,32 +104,32 @@ func (o *Options) CommandLine() string {
 	return "console=ttyS0 panic=-1 net.ifnames=0 " + clock + " " + o.Command
 }
 
-// drive gives a machine its next one. Space that the machine frees is the host's again.
-func drive(name, format, path string, fixed bool) []string {
-	file := map[string]any{"driver": "file", "filename": path, "read-only": fixed, "discard": "unmap"}
+// drive returns the arguments that add a virtio disk. Blocks that the guest discards are freed on the host.
+func drive(name, format, path string, readOnly bool) []string {
+	file := map[string]any{"driver": "file", "filename": path, "read-only": readOnly, "discard": "unmap"}
 	return []string{
-		"-blockdev", inJSON(map[string]any{"node-name": name, "driver": format, "file": file, "read-only": fixed, "discard": "unmap"}),
-		"-device", inJSON(map[string]any{"driver": "virtio-blk-pci", "drive": name}),
+		"-blockdev", toJSON(map[string]any{"node-name": name, "driver": format, "file": file, "read-only": readOnly, "discard": "unmap"}),
+		"-device", toJSON(map[string]any{"driver": "virtio-blk-pci", "drive": name}),
 	}
 }
 
-func inJSON(v any) string {
+func toJSON(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
-		panic("write an argument of qemu: " + err.Error()) // strings and numbers only
+		panic("encode a QEMU argument: " + err.Error()) // The callers pass only strings, numbers and booleans.
 	}
 	return string(text)
 }
 
-// Address tells a machine on its kernel's command line who it is, in the form of the kernel's documentation
-// (admin-guide/nfs/nfsroot), which initramfs-tools, dracut and systemd-network-generator understand. That has room for
-// two name servers.
-func Address(name string, at netip.Prefix, gateway netip.Addr, nameservers ...netip.Addr) string {
-	by := ""
+// Address returns the ip= kernel parameter that sets a guest's host name and network configuration. The format is
+// defined in the kernel's admin-guide/nfs/nfsroot, and is understood by initramfs-tools, dracut and
+// systemd-network-generator. It holds at most two name servers.
+func Address(name string, addr netip.Prefix, gateway netip.Addr, nameservers ...netip.Addr) string {
+	accel := ""
 	if gateway.IsValid() {
-		by = gateway.String()
+		accel = gateway.String()
 	}
-	text := fmt.Sprintf("ip=%s::%s:%s:%s:eth0:off", at.Addr(), by, net.IP(net.CIDRMask(at.Bits(), at.Addr().BitLen())), name)
+	text := fmt.Sprintf("ip=%s::%s:%s:%s:eth0:off", addr.Addr(), accel, net.IP(net.CIDRMask(addr.Bits(), addr.Addr().BitLen())), name)
 	for _, server := range nameservers[:min(len(nameservers), 2)] {
 		text += ":" + server.String()
 	}

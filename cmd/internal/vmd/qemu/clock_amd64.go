@@ -1,4 +1,4 @@
 package qemu
 
-// ticks reads the processor's counter of time, which machines have too.
+// ticks reads the CPU's time stamp counter, which guests also use.
 func ticks() uint64

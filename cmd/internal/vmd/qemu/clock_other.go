@@ -2,4 +2,4 @@
 
 package qemu
 
-func ticks() uint64 { panic("machines need a host with an x86-64 processor") }
+func ticks() uint64 { panic("VMs require an x86-64 host") }

@@ -14,55 +14,55 @@ import (
 	"rollcall/cmd/internal/vmd/console"
 )
 
-// Qemu keeps what a console prints in a buffer, from where it is fetched now and then. While somebody looks, the
-// console is at a socket in its place. So it needs nobody who reads, and has a line also where the machine was started
-// by an earlier version.
+// QEMU normally writes console output to a ring buffer, which this package drains from time to time. While the console
+// has viewers, the chardev-change command replaces the ring buffer with a socket. The console therefore needs no
+// permanent reader, and can be opened without any special arguments at the VM's start.
 
-// consoleName is that of the console, and of the socket for it, in qemu.
+// consoleName is the ID of the console's character device in QEMU, and also the name of the socket passed for it.
 const consoleName = "console"
 
-// line is one to a machine's console.
-type line struct {
+// consoleConn is a connection to a VM's console.
+type consoleConn struct {
 	net.Conn
-	of   *Machine
-	over chan struct{} // closed when all is read
-	end  func()        // closes it
+	vm          *Machine
+	drained     chan struct{} // drained is closed when all output has been read.
+	markDrained func()        // markDrained closes drained, and may be called more than once.
 
 	mu      sync.Mutex
-	printed []byte // what came, and is not in the machine's folder yet
+	printed []byte // printed is output that has been read but not yet saved to consoleFile.
 }
 
 // Console implements console.Machine.
-func (m *Machine) Console(ctx context.Context) (said string, _ console.Line, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+func (m *Machine) Console(ctx context.Context) (output string, _ console.Conn, err error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	if err := m.listen(ctx); err != nil {
+	if err := m.lockConsole(ctx); err != nil {
 		return "", nil, err
 	}
-	defer m.listened()
-	before, err := m.hear(ctx)
+	defer m.unlockConsole()
+	before, err := m.collectOutput(ctx)
 	if err == nil {
-		m.line, err = m.open(ctx)
+		m.consoleConn, err = m.openConsole(ctx)
 	}
 	if err != nil {
 		return "", nil, fmt.Errorf("open the console: %w", err)
 	}
-	return string(before), m.line, nil
+	return string(before), m.consoleConn, nil
 }
 
-// listen waits until nobody else hears the console.
-func (m *Machine) listen(ctx context.Context) error {
+// lockConsole waits for exclusive access to the console's state.
+func (m *Machine) lockConsole(ctx context.Context) error {
 	select {
-	case m.hearing <- struct{}{}:
+	case m.consoleLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("hear the console: %w", context.Cause(ctx))
+		return fmt.Errorf("wait for access to the console: %w", context.Cause(ctx))
 	}
 }
 
-func (m *Machine) listened() { <-m.hearing }
+func (m *Machine) unlockConsole() { <-m.consoleLock }
 
-func (m *Machine) open(ctx context.Context) (*line, error) {
+func (m *Machine) openConsole(ctx context.Context) (*consoleConn, error) {
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -74,8 +74,8 @@ func (m *Machine) open(ctx context.Context) (*line, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = m.monitor.give(ctx, consoleName, there); err == nil {
-		err = m.connect(ctx, "socket", map[string]any{
+	if err = m.monitor.passFile(ctx, consoleName, there); err == nil {
+		err = m.setConsoleBackend(ctx, "socket", map[string]any{
 			"addr": map[string]any{"type": "fd", "data": map[string]any{"str": consoleName}}, "server": false,
 		})
 	}
@@ -83,37 +83,37 @@ func (m *Machine) open(ctx context.Context) (*line, error) {
 		conn.Close()
 		return nil, err
 	}
-	l := &line{Conn: conn, of: m, over: make(chan struct{})}
-	l.end = sync.OnceFunc(func() { close(l.over) })
+	l := &consoleConn{Conn: conn, vm: m, drained: make(chan struct{})}
+	l.markDrained = sync.OnceFunc(func() { close(l.drained) })
 	return l, nil
 }
 
-// connect has the console at something else from now on.
-func (m *Machine) connect(ctx context.Context, kind string, to map[string]any) error {
+// setConsoleBackend switches the console to another character device backend.
+func (m *Machine) setConsoleBackend(ctx context.Context, kind string, to map[string]any) error {
 	arguments := map[string]any{"id": consoleName, "backend": map[string]any{"type": kind, "data": to}}
 	return m.monitor.do(ctx, "chardev-change", arguments, nil)
 }
 
-// disconnect has qemu keep what the console prints.
-func (m *Machine) disconnect(ctx context.Context) error {
-	return m.connect(ctx, "ringbuf", map[string]any{"size": consoleSize})
+// useRingBuffer switches the console back to QEMU's ring buffer.
+func (m *Machine) useRingBuffer(ctx context.Context) error {
+	return m.setConsoleBackend(ctx, "ringbuf", map[string]any{"size": consoleSize})
 }
 
-// Read implements console.Line.
-func (l *line) Read(b []byte) (int, error) {
+// Read implements console.Conn.
+func (l *consoleConn) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.printed = append(l.printed, b[:n]...)
 	l.printed = l.printed[max(0, len(l.printed)-consoleSize):]
 	if err != nil {
-		l.end()
+		l.markDrained()
 	}
 	return n, err
 }
 
-// take gives what was printed since it was asked last.
-func (l *line) take() []byte {
+// take returns the output that has been read since the previous call.
+func (l *consoleConn) take() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	printed := l.printed
@@ -121,75 +121,77 @@ func (l *line) take() []byte {
 	return printed
 }
 
-// HangUp implements console.Line.
-func (l *line) HangUp() {
-	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
+// HangUp implements console.Conn.
+func (l *consoleConn) HangUp() {
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
-	if l.of.listen(ctx) != nil {
+	if l.vm.lockConsole(ctx) != nil {
 		l.Close()
 		return
 	}
-	defer l.of.listened()
-	if l.of.line == l {
-		l.of.hangUp(ctx)
+	defer l.vm.unlockConsole()
+	if l.vm.consoleConn == l {
+		l.vm.hangUp(ctx)
 	}
 }
 
-// hangUp ends the line when all is read that the machine printed. The caller listens.
+// hangUp closes the console connection after all pending output has been read. The caller must hold the console lock.
 func (m *Machine) hangUp(ctx context.Context) {
-	_ = m.disconnect(ctx) // qemu closes its end, or has when it is gone
+	_ = m.useRingBuffer(ctx) // This makes QEMU close its end. If QEMU has exited, that end is closed already.
 	select {
-	case <-m.line.over:
+	case <-m.consoleConn.drained:
 	case <-ctx.Done():
 	}
-	m.line.Close()
-	<-m.line.over
-	_, _ = m.hear(ctx)
-	m.line = nil
+	m.consoleConn.Close()
+	<-m.consoleConn.drained
+	_, _ = m.collectOutput(ctx)
+	m.consoleConn = nil
 }
 
-// heard gives what the console said last; of a machine that has ended all that it said.
-func (m *Machine) heard(ctx context.Context) ([]byte, error) {
-	if err := m.listen(ctx); err != nil {
+// readOutput returns the most recent console output. If the VM has ended, it first drains any open connection, so that
+// the output is complete.
+func (m *Machine) readOutput(ctx context.Context) ([]byte, error) {
+	if err := m.lockConsole(ctx); err != nil {
 		return nil, err
 	}
-	defer m.listened()
+	defer m.unlockConsole()
 	select {
 	case <-m.ended:
-		if m.line != nil {
+		if m.consoleConn != nil {
 			m.hangUp(ctx)
 		}
 	default:
 	}
-	return m.hear(ctx)
+	return m.collectOutput(ctx)
 }
 
-// hear gives what the console said last, of which the machine's folder has what was fetched before: qemu forgets what
-// it has told. The caller listens.
-func (m *Machine) hear(ctx context.Context) (said []byte, err error) {
-	path := filepath.Join(m.folder, consoleFile)
-	said, _ = os.ReadFile(path)
+// collectOutput appends new console output to consoleFile and returns the file's contents. The file is needed because
+// reading QEMU's ring buffer empties it. The caller must hold the console lock.
+func (m *Machine) collectOutput(ctx context.Context) (output []byte, err error) {
+	path := filepath.Join(m.dir, consoleFile)
+	output, _ = os.ReadFile(path)
 	var more []byte
-	if m.line != nil {
-		more = m.line.take()
+	if m.consoleConn != nil {
+		more = m.consoleConn.take()
 	} else {
-		more, err = m.fetch(ctx)
+		more, err = m.drainRingBuffer(ctx)
 	}
 	if len(more) > 0 {
-		said = append(said, more...)
-		said = said[max(0, len(said)-consoleSize):]
-		_ = os.WriteFile(path, said, 0o600)
+		output = append(output, more...)
+		output = output[max(0, len(output)-consoleSize):]
+		_ = os.WriteFile(path, output, 0o600)
 	}
-	return said, err
+	return output, err
 }
 
-// fetch has qemu tell what it kept.
-func (m *Machine) fetch(ctx context.Context) ([]byte, error) {
+// drainRingBuffer reads and empties QEMU's ring buffer.
+func (m *Machine) drainRingBuffer(ctx context.Context) ([]byte, error) {
 	var text string
 	arguments := map[string]any{"device": consoleName, "size": consoleSize, "format": "base64"}
 	err := m.monitor.do(ctx, "ringbuf-read", arguments, &text)
-	if err != nil && ctx.Err() == nil && !errors.Is(err, errGone) { // who had a line was killed
-		return nil, m.disconnect(ctx)
+	// There is no ring buffer, because an earlier process was killed while the console was open.
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errDisconnected) {
+		return nil, m.useRingBuffer(ctx)
 	}
 	if err != nil {
 		return nil, err

@@ -17,11 +17,11 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestMain lets this program be qemu, and the process that starts it and is killed.
+// TestMain lets the test binary also act as a fake QEMU, and as a process that starts QEMU and then crashes.
 func TestMain(m *testing.M) {
 	switch filepath.Base(os.Args[0]) {
 	case "qemu-system-x86_64":
-		beQEMU()
+		runFakeQEMU()
 	case "starter":
 		startAndCrash(os.Args[1], os.Args[2])
 	default:
@@ -29,8 +29,9 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// beQEMU answers every command, to one after the other. It ends by itself where a test has failed to end it.
-func beQEMU() {
+// runFakeQEMU serves one monitor connection at a time and answers every command. It exits after two minutes in case a
+// test fails to kill it.
+func runFakeQEMU() {
 	time.AfterFunc(2*time.Minute, func() { os.Exit(1) })
 	l, err := net.FileListener(os.NewFile(monitorFD, "monitor"))
 	for err == nil {
@@ -49,28 +50,28 @@ func beQEMU() {
 	fmt.Fprintln(os.Stderr, err)
 }
 
-func startAndCrash(folder, when string) {
-	o := Options{Name: "mpi1", Began: func(int) {
-		if when == beforeNote {
+func startAndCrash(dir, when string) {
+	o := Options{Name: "mpi1", OnSpawn: func(int) {
+		if when == beforeRecord {
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		}
 	}}
-	_, err := start(context.Background(), folder, o, os.NewFile(3, "tap"))
+	_, err := start(context.Background(), dir, o, os.NewFile(3, "tap"))
 	fmt.Println(err)
 	_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 }
 
-// When the starter is killed.
+// These are the points at which the starter crashes.
 const (
-	beforeNote = "before it is noted which process it is"
-	afterStart = "when it has started"
+	beforeRecord = "before the process is recorded"
+	afterStart   = "after the start"
 )
 
-// beThem has this program be found as qemu and as its starter.
-func beThem(t *testing.T) {
+// installFakes puts the test binary on the PATH as both QEMU and the starter.
+func installFakes(t *testing.T) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("needs root: machines have users of their own")
+		t.Skip("needs root, because each VM runs as its own user")
 	}
 	self, err := os.Executable()
 	must.Do(t, err)
@@ -81,26 +82,28 @@ func beThem(t *testing.T) {
 	t.Setenv("PATH", programs)
 }
 
-// TestCrash: whenever the process is killed that starts a machine, the next one finds the machine, or none is left.
-func TestCrash(t *testing.T) {
-	beThem(t)
-	for when, runs := range map[string]bool{beforeNote: false, afterStart: true} {
+// TestCrashDuringStartLeaksNoVM checks that if the starting process crashes, the next process either adopts the VM or
+// finds that nothing is left of it.
+func TestCrashDuringStartLeaksNoVM(t *testing.T) {
+	installFakes(t)
+	for when, alive := range map[string]bool{beforeRecord: false, afterStart: true} {
 		t.Run(when, func(t *testing.T) {
-			folder := t.TempDir()
-			held, tap, err := os.Pipe() // nobody has the tap any more when there is nothing more to read
+			dir := t.TempDir()
+			// A pipe stands in for the tap device. It reads EOF once no process has it open.
+			held, tap, err := os.Pipe()
 			must.Do(t, err)
 			defer held.Close()
-			c := exec.Command("starter", folder, when)
+			c := exec.Command("starter", dir, when)
 			c.ExtraFiles = []*os.File{tap}
-			said, err := c.Output()
+			output, err := c.Output()
 			tap.Close()
-			if killed := new(exec.ExitError); !errors.As(err, &killed) || runs != (string(said) == "<nil>\n") {
-				t.Fatalf("it was to be killed: %v, and said %s", err, said)
+			if killed := new(exec.ExitError); !errors.As(err, &killed) || alive != (string(output) == "<nil>\n") {
+				t.Fatalf("the starter should have been killed: %v, output %s", err, output)
 			}
-			m, err := Adopt(t.Context(), folder)
-			if runs && err == nil {
+			m, err := Adopt(t.Context(), dir)
+			if alive && err == nil {
 				err = m.Kill()
-			} else if !runs && errors.Is(err, ErrNone) {
+			} else if !alive && errors.Is(err, ErrNotRunning) {
 				err = nil
 			}
 			if err != nil {
@@ -108,34 +111,34 @@ func TestCrash(t *testing.T) {
 			}
 			_ = held.SetReadDeadline(time.Now().Add(time.Minute))
 			if _, err := held.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-				t.Errorf("somebody has the tap still: %v", err)
+				t.Errorf("a process still has the tap device open: %v", err)
 			}
 		})
 	}
 }
 
-// TestHanging: a machine whose process hangs is found, and looked after as soon as it goes on.
-func TestHanging(t *testing.T) {
-	beThem(t)
-	folder := t.TempDir()
+// TestAdoptHungQEMU checks that a VM whose QEMU hangs is adopted, and can be controlled once QEMU continues.
+func TestAdoptHungQEMU(t *testing.T) {
+	installFakes(t)
+	dir := t.TempDir()
 	_, tap, err := os.Pipe()
 	must.Do(t, err)
 	defer tap.Close()
-	first, err := start(t.Context(), folder, Options{Name: "mpi1"}, tap)
+	first, err := start(t.Context(), dir, Options{Name: "mpi1"}, tap)
 	must.Do(t, err)
-	first.monitor.conn.Close() // it talks to one at a time
+	first.monitor.conn.Close() // QEMU serves one monitor connection at a time.
 	must.Do(t, syscall.Kill(first.process.PID, syscall.SIGSTOP))
 	brief, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	m, err := Adopt(brief, folder)
+	m, err := Adopt(brief, dir)
 	if err != nil {
 		t.Fatal(errors.Join(err, first.Kill()))
 	}
 	if err := syscall.Kill(m.process.PID, syscall.SIGCONT); err != nil {
 		t.Error(err)
 	}
-	if runs, err := m.runs(t.Context()); !runs || err != nil {
-		t.Errorf("it runs: %v, %v", runs, err)
+	if alive, err := m.isAlive(t.Context()); !alive || err != nil {
+		t.Errorf("isAlive = %v, %v; want true", alive, err)
 	}
 	if err := m.Kill(); err != nil {
 		t.Error(err)
@@ -143,12 +146,12 @@ func TestHanging(t *testing.T) {
 	<-m.Ended()
 }
 
-// TestNoted: what a power cut left of a note is none, and no machine's process.
-func TestNoted(t *testing.T) {
-	folder := t.TempDir()
+// TestAdoptIgnoresCorruptProcessFile checks that a process file damaged by a power cut counts as no process.
+func TestAdoptIgnoresCorruptProcessFile(t *testing.T) {
+	dir := t.TempDir()
 	for _, text := range []string{"", "\x00\x00", `{"pid": 1`} {
-		must.Do(t, os.WriteFile(filepath.Join(folder, processFile), []byte(text), 0o600))
-		if m, err := Adopt(t.Context(), folder); !errors.Is(err, ErrNone) {
+		must.Do(t, os.WriteFile(filepath.Join(dir, processFile), []byte(text), 0o600))
+		if m, err := Adopt(t.Context(), dir); !errors.Is(err, ErrNotRunning) {
 			t.Errorf("%q: found %v, %v", text, m, err)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 	"rollcall/cmd/internal/image"
 )
 
-// CreateDisk makes a disk that begins as an image is, and keeps only what is written to it. It has the size of the
-// image, or more, and belongs to a machine's user. The file is there when it is whole; if another host makes it in the
-// meantime, that one's is.
+// CreateDisk creates a copy-on-write qcow2 disk at path, backed by the image from and owned by user. The disk has the
+// given size, or that of the image if the image is larger. The file appears atomically. If another host creates it
+// first, that host's file is kept.
 func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32) error {
-	is, err := image.Inspect(from)
+	base, err := image.Inspect(from)
 	if err != nil {
 		return fmt.Errorf("create disk: %w", err)
 	}
@@ -28,24 +28,25 @@ func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32
 		return fmt.Errorf("create disk: %w", err)
 	}
 	f.Close()
-	begun := f.Name()
-	defer os.Remove(begun)
-	c := exec.CommandContext(ctx, "qemu-img", "create", "-q", "-f", string(image.QCOW2), "-b", from, "-F", string(is.Format),
-		begun, strconv.FormatUint(max(size, is.Size), 10))
-	if said, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("create disk: %w: %s", err, bytes.TrimSpace(said))
+	temp := f.Name()
+	defer os.Remove(temp)
+	c := exec.CommandContext(ctx, "qemu-img", "create", "-q", "-f", string(image.QCOW2), "-b", from, "-F", string(base.Format),
+		temp, strconv.FormatUint(max(size, base.Size), 10))
+	if output, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("create disk: %w: %s", err, bytes.TrimSpace(output))
 	}
-	if has, err := os.Stat(path); err == nil && has.Size() == 0 { // a power cut left that of an earlier start
+	// A power cut during an earlier start left an empty file.
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
 		_ = os.Remove(path)
 	}
-	err = errors.Join(os.Chmod(begun, 0o600), os.Chown(begun, int(user), int(user)), os.Link(begun, path))
+	err = errors.Join(os.Chmod(temp, 0o600), os.Chown(temp, int(user), int(user)), os.Link(temp, path))
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create disk: %w", err)
 	}
 	return nil
 }
 
-// Locked reports whether a machine did not start because the disk that it is to have is another one's still.
+// Locked reports whether a start failed because another QEMU process still holds the lock on the VM's disk.
 func Locked(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "Failed to get ") && strings.Contains(err.Error(), "\" lock")
 }

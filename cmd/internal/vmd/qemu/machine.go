@@ -1,10 +1,11 @@
-// Package qemu runs virtual machines as processes of qemu-system-x86_64, by its monitor protocol QMP.
+// Package qemu runs VMs as qemu-system-x86_64 processes and controls them through QMP, the QEMU Machine Protocol. Start
+// reading at machine.go.
 //
-// A machine outlives the process that started it: Adopt finds it again by its folder, where its monitor's socket is and
-// a note of which process it is. One that switched itself off, or whose kernel panicked, stays as it is until Kill, so
-// that what its console said last can be read.
+// A VM outlives the process that started it. Adopt finds it again through its directory, which contains the monitor
+// socket and a record of the QEMU process. If the guest powers off or panics, QEMU stays alive until Kill, so that the
+// last console output can be read.
 //
-// What users wrote reaches qemu as whole arguments or as JSON, where no character has a meaning.
+// User-supplied values reach QEMU only as separate arguments or as JSON strings, so they cannot inject options.
 package qemu
 
 import (
@@ -27,54 +28,55 @@ import (
 	"rollcall/cmd/internal/hypervisor"
 )
 
-// FolderMax is how many bytes the path of a machine's folder may have: a unix socket's path is short.
-const FolderMax = 107 - len("/"+monitorFile)
+// DirMax is the maximum length in bytes of the path of a VM's directory. It follows from the limit on Unix socket
+// paths.
+const DirMax = 107 - len("/"+monitorFile)
 
-// OperatorFile in a machine's folder is a monitor that root may use, to pause the machine or for a snapshot.
+// OperatorFile is a second QMP socket in the VM's directory. Root can use it to pause the VM or to take a snapshot.
 const OperatorFile = "qmp"
 
-// Files of a machine's folder.
+// These files are in the VM's directory.
 const (
 	monitorFile = "monitor"
-	consoleFile = "console" // what the machine said, as far as it was asked for
-	saidFile    = "said"    // by qemu itself
+	consoleFile = "console" // consoleFile holds the console output that has been collected so far.
+	logFile     = "said"    // logFile holds QEMU's own standard output and standard error.
 )
 
-// What qemu may take on a busy host, until it answers and until it has ended.
+// These timeouts allow QEMU on a busy host enough time to answer a command and to exit.
 const (
-	answerTime = 30 * time.Second
-	endTime    = 10 * time.Second
+	commandTimeout = 30 * time.Second
+	exitTimeout    = 10 * time.Second
 )
 
-// Machine is one whose process was there when this one began to look after it.
+// Machine is a VM whose QEMU process this process has started or adopted.
 type Machine struct {
-	folder  string
-	process process
-	monitor *monitor
-	ended   chan struct{}
-	end     func()      // closes it
-	broken  atomic.Bool // qemu cannot run it any further
+	dir           string
+	process       process
+	monitor       *monitor
+	ended         chan struct{}
+	markEnded     func()      // markEnded closes ended, and may be called more than once.
+	internalError atomic.Bool // internalError is set if QEMU has stopped the VM because of an internal error.
 	Pauses
 
-	hearing chan struct{} // has room for who hears the console
-	line    *line         // nil: nobody looks at it
+	consoleLock chan struct{} // consoleLock is a semaphore that guards consoleConn and consoleFile.
+	consoleConn *consoleConn  // consoleConn is nil if the console has no viewers.
 }
 
-// Start starts a machine, whose folder must be there and have no other; everybody may pass through it. It inherits the
-// tap device, if it has a network card.
-func Start(ctx context.Context, folder string, o Options, tap *os.File) (*Machine, error) {
-	m, err := start(ctx, folder, o, tap)
+// Start starts a VM. Its directory must exist, be searchable by all users, and belong to no other VM. If the VM has a
+// network interface, QEMU inherits tap.
+func Start(ctx context.Context, dir string, o Options, tap *os.File) (*Machine, error) {
+	m, err := start(ctx, dir, o, tap)
 	if err != nil {
-		return nil, fmt.Errorf("start machine %s: %w", o.Name, err)
+		return nil, fmt.Errorf("start VM %s: %w", o.Name, err)
 	}
 	return m, nil
 }
 
-// Own gives the machine's user those files that are in its folder.
-func (o *Options) Own(folder string) error {
+// Chown makes o.User the owner of the initrd, the disk and the seed, if they are in the VM's directory.
+func (o *Options) Chown(dir string) error {
 	for _, file := range []string{o.Initrd, o.Disk, o.Seed} {
 		if file != "" && !filepath.IsAbs(file) {
-			if err := os.Chown(filepath.Join(folder, file), int(o.User), int(o.User)); err != nil {
+			if err := os.Chown(filepath.Join(dir, file), int(o.User), int(o.User)); err != nil {
 				return err
 			}
 		}
@@ -82,74 +84,76 @@ func (o *Options) Own(folder string) error {
 	return nil
 }
 
-// gate is a shell that becomes qemu when it is told to: by then it is noted who it is. If this process is killed before
-// that, the shell ends, and nothing is left that nobody would find.
-const gate = `read -r go && exec "$@" </dev/null`
+// gateScript waits for a line of input and then executes QEMU. start sends that line only after it has recorded the
+// process. If start crashes earlier, the shell exits, so there is never a QEMU process that Adopt cannot find.
+const gateScript = `read -r go && exec "$@" </dev/null`
 
-func start(ctx context.Context, folder string, o Options, tap *os.File) (*Machine, error) {
-	if err := o.Own(folder); err != nil {
+func start(ctx context.Context, dir string, o Options, tap *os.File) (*Machine, error) {
+	if err := o.Chown(dir); err != nil {
 		return nil, err
 	}
-	socket, err := listen(filepath.Join(folder, monitorFile))
+	socket, err := listen(filepath.Join(dir, monitorFile))
 	if err != nil {
 		return nil, err
 	}
 	defer socket.Close()
-	operator, err := listen(filepath.Join(folder, OperatorFile))
+	operator, err := listen(filepath.Join(dir, OperatorFile))
 	if err != nil {
 		return nil, err
 	}
 	defer operator.Close()
-	if err := os.Remove(filepath.Join(folder, consoleFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(dir, consoleFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	said, err := os.Create(filepath.Join(folder, saidFile))
+	output, err := os.Create(filepath.Join(dir, logFile))
 	if err != nil {
 		return nil, err
 	}
-	defer said.Close()
+	defer output.Close()
 
 	program, err := hypervisor.Program()
 	if err != nil {
 		return nil, err
 	}
-	c := exec.Command("/bin/sh", append([]string{"-c", gate, "sh", program}, o.arguments()...)...)
-	c.Dir, c.Stdout, c.Stderr = folder, said, said
-	c.ExtraFiles = []*os.File{socket, tap, operator, o.From} // monitorFD, tapFD, operatorFD, fromFD
+	c := exec.Command("/bin/sh", append([]string{"-c", gateScript, "sh", program}, o.arguments()...)...)
+	c.Dir, c.Stdout, c.Stderr = dir, output, output
+	// These become monitorFD, tapFD, operatorFD and fromFD.
+	c.ExtraFiles = []*os.File{socket, tap, operator, o.From}
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: o.User, Gid: o.User, Groups: o.Accelerator.Groups()}}
-	opening, err := c.StdinPipe()
+	stdin, err := c.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
 	if err := c.Start(); err != nil {
 		return nil, err
 	}
-	socket.Close() // with it open here, nobody would notice that qemu has ended before it answers
-	if o.Began != nil {
-		o.Began(c.Process.Pid)
+	// If the listener stayed open here, connecting would succeed and then hang after an early exit of QEMU.
+	socket.Close()
+	if o.OnSpawn != nil {
+		o.OnSpawn(c.Process.Pid)
 	}
 	p, err := identify(c.Process.Pid)
 	if err == nil {
-		err = p.note(folder)
+		err = p.save(dir)
 	}
 	if err == nil {
-		_, err = opening.Write([]byte("\n"))
+		_, err = stdin.Write([]byte("\n"))
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Process.Kill(), c.Wait())
 	}
-	go func() { _ = c.Wait() }() // its end is seen by the monitor
-	m, err := attach(ctx, folder, p)
+	go func() { _ = c.Wait() }() // Reap the process. The monitor connection detects its exit.
+	m, err := attach(ctx, dir, p)
 	if err != nil {
-		if words, _ := os.ReadFile(said.Name()); len(bytes.TrimSpace(words)) > 0 {
-			err = errors.New(string(bytes.TrimSpace(words)))
+		if qemuLog, _ := os.ReadFile(output.Name()); len(bytes.TrimSpace(qemuLog)) > 0 {
+			err = errors.New(string(bytes.TrimSpace(qemuLog)))
 		}
-		return nil, errors.Join(err, p.kill(endTime))
+		return nil, errors.Join(err, p.kill(exitTimeout))
 	}
 	return m, nil
 }
 
-// listen makes the monitor's socket before qemu is there, so that nobody has to wait for it.
+// listen creates a monitor socket before QEMU starts, so that clients need not wait for the socket to appear.
 func listen(path string) (*os.File, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -163,151 +167,158 @@ func listen(path string) (*os.File, error) {
 	return l.File()
 }
 
-// ErrNone is what Adopt answers for a folder whose machine's process is no more.
-var ErrNone = errors.New("no machine runs there")
+// ErrNotRunning is returned by Adopt if the directory has no running VM.
+var ErrNotRunning = errors.New("the VM is not running")
 
-// Adopt looks after a machine that an earlier process started.
-func Adopt(ctx context.Context, folder string) (*Machine, error) {
-	p, err := noted(folder)
+// Adopt takes over a VM that an earlier process started.
+func Adopt(ctx context.Context, dir string) (*Machine, error) {
+	p, err := loadProcess(dir)
 	if err != nil {
-		return nil, fmt.Errorf("adopt the machine in %s: %w", folder, err)
+		return nil, fmt.Errorf("adopt the VM in %s: %w", dir, err)
 	}
 	fd, err := p.open()
 	if err != nil {
-		return nil, ErrNone
+		return nil, ErrNotRunning
 	}
 	syscall.Close(fd)
-	m, err := attach(ctx, folder, p)
-	if errors.Is(err, errGone) || errors.Is(err, syscall.ECONNREFUSED) { // it is about to end
-		if err = p.kill(endTime); err == nil {
-			return nil, ErrNone
+	m, err := attach(ctx, dir, p)
+	if errors.Is(err, errDisconnected) || errors.Is(err, syscall.ECONNREFUSED) { // QEMU is exiting.
+		if err = p.kill(exitTimeout); err == nil {
+			return nil, ErrNotRunning
 		}
 	}
-	if errors.Is(err, context.DeadlineExceeded) && m != nil { // it hangs, as on a disk that is away, and may go on
+	// QEMU hangs, for example on unreachable storage, and may recover.
+	if errors.Is(err, context.DeadlineExceeded) && m != nil {
 		return m, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("adopt the machine in %s: %w", folder, err)
+		return nil, fmt.Errorf("adopt the VM in %s: %w", dir, err)
 	}
 	return m, nil
 }
 
-// attach connects to the monitor of a process that is there. If that does not answer in time, there is a machine and an
-// error: what it was asked waits for it.
-func attach(ctx context.Context, folder string, p process) (*Machine, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTime, fmt.Errorf("qemu does not answer: %w", context.DeadlineExceeded))
+// attach connects to the monitor of a running QEMU process. If QEMU does not answer in time, attach returns both a
+// Machine and an error. The pending commands then complete when QEMU recovers.
+func attach(ctx context.Context, dir string, p process) (*Machine, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("QEMU is not responding: %w", context.DeadlineExceeded))
 	defer cancel()
 	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", filepath.Join(folder, monitorFile))
+	conn, err := d.DialContext(ctx, "unix", filepath.Join(dir, monitorFile))
 	if err != nil {
 		return nil, err
 	}
-	m := &Machine{folder: folder, process: p, ended: make(chan struct{}), hearing: make(chan struct{}, 1)}
-	m.end = sync.OnceFunc(func() { close(m.ended) })
-	if m.monitor, err = attend(ctx, conn, m.event); m.monitor == nil {
+	m := &Machine{dir: dir, process: p, ended: make(chan struct{}), consoleLock: make(chan struct{}, 1)}
+	m.markEnded = sync.OnceFunc(func() { close(m.ended) })
+	if m.monitor, err = newMonitor(ctx, conn, m.handleEvent); m.monitor == nil {
 		return nil, err
 	}
 	go func() {
-		<-m.monitor.over
-		m.end()
+		<-m.monitor.closed
+		m.markEnded()
 	}()
 	if err != nil {
-		go m.look(context.WithoutCancel(ctx))
+		go m.refresh(context.WithoutCancel(ctx))
 		return m, err
 	}
-	m.look(ctx)
+	m.refresh(ctx)
 	return m, nil
 }
 
-func (m *Machine) event(name string) {
+func (m *Machine) handleEvent(name string) {
 	switch name {
 	case "SHUTDOWN":
-		m.end()
+		m.markEnded()
 	case "STOP":
 		select {
-		case <-m.ended: // it stops for good then
+		case <-m.ended: // This STOP follows a shutdown and is not a pause.
 		default:
-			m.Hear(true)
-			go m.look(context.Background()) // qemu stops what it cannot run, too; this one reads the answer
+			m.SetPaused(true)
+			// QEMU also sends STOP after an internal error. The query needs its own goroutine, because this one reads
+			// the response.
+			go m.refresh(context.Background())
 		}
 	case "RESUME":
-		m.Hear(false)
+		m.SetPaused(false)
 	}
 }
 
-// look notices that the machine does not go on, although its process is there.
-func (m *Machine) look(ctx context.Context) {
-	if runs, err := m.runs(ctx); err == nil && !runs {
-		m.end()
+// refresh marks the VM as ended if QEMU is alive but the guest cannot continue.
+func (m *Machine) refresh(ctx context.Context) {
+	if alive, err := m.isAlive(ctx); err == nil && !alive {
+		m.markEnded()
 	}
 }
 
-// What qemu says of machines that stand still, in its words.
+// These are QMP run states of a stopped VM.
 const (
-	wordFull   = "io-error"       // something could not be written to a disk; it is tried again when the machine goes on
-	WordBroken = "internal-error" // it can only be started anew
+	// statusIOError means that a disk write failed. QEMU retries it when the VM resumes.
+	statusIOError       = "io-error"
+	StatusInternalError = "internal-error" // StatusInternalError means that the VM cannot continue and must be restarted.
 )
 
-// status is how a machine fares.
+// status is the result of the query-status command.
 type status struct {
-	Word    string `json:"status"`
+	State   string `json:"status"`
 	Running bool   `json:"running"`
 }
 
-// runs asks whether it goes on, or at least could.
-func (m *Machine) runs(ctx context.Context) (bool, error) {
+// isAlive reports whether the guest is running or can be resumed.
+func (m *Machine) isAlive(ctx context.Context) (bool, error) {
 	var now status
 	err := m.monitor.do(ctx, "query-status", nil, &now)
-	m.broken.Store(now.Word == WordBroken)
-	runs := now.Word != "shutdown" && now.Word != "guest-panicked" && now.Word != WordBroken
-	m.learn(err == nil && runs && !now.Running)
-	return runs, err
+	m.internalError.Store(now.State == StatusInternalError)
+	alive := now.State != "shutdown" && now.State != "guest-panicked" && now.State != StatusInternalError
+	m.setInitial(err == nil && alive && !now.Running)
+	return alive, err
 }
 
-// Full reports whether the machine stands still because there was no room to write to its disk.
-func (m *Machine) Full(ctx context.Context) bool {
+// DiskFull reports whether the VM is paused because of an I/O error, which usually means that the file system is full.
+func (m *Machine) DiskFull(ctx context.Context) bool {
 	var now status
-	return m.monitor.do(ctx, "query-status", nil, &now) == nil && now.Word == wordFull
+	return m.monitor.do(ctx, "query-status", nil, &now) == nil && now.State == statusIOError
 }
 
-// Continue has a machine go on that stands still.
-func (m *Machine) Continue(ctx context.Context) error { return m.monitor.do(ctx, "cont", nil, nil) }
+// Resume resumes a paused VM.
+func (m *Machine) Resume(ctx context.Context) error { return m.monitor.do(ctx, "cont", nil, nil) }
 
-// Ended is closed when the machine has switched itself off, restarted or panicked, or when its process is gone.
+// Ended returns a channel that is closed when the guest powers off, reboots or panics, or when QEMU exits.
 func (m *Machine) Ended() <-chan struct{} { return m.ended }
 
-// Said gives what the machine's console said last, or qemu itself if that is gone and has a reason.
-func (m *Machine) Said(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+// ConsoleOutput returns the VM's most recent console output. If the console cannot be read and QEMU has printed a
+// message of its own, it returns that message instead.
+func (m *Machine) ConsoleOutput(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	said, err := m.heard(ctx)
-	if own, _ := os.ReadFile(filepath.Join(m.folder, saidFile)); err != nil && len(own) > 0 {
-		said = own
+	output, err := m.readOutput(ctx)
+	if qemuLog, _ := os.ReadFile(filepath.Join(m.dir, logFile)); err != nil && len(qemuLog) > 0 {
+		output = qemuLog
 	}
-	if m.broken.Load() {
-		own, _ := os.ReadFile(filepath.Join(m.folder, saidFile)) // its first line says why, and then come all registers
-		reason, _, _ := bytes.Cut(own, []byte("\n"))
-		said = fmt.Appendf(said, "\nqemu cannot run it any further: %s", cmp.Or(string(reason), WordBroken))
+	if m.internalError.Load() {
+		// The first line has the reason. A dump of the CPU registers follows.
+		qemuLog, _ := os.ReadFile(filepath.Join(m.dir, logFile))
+		reason, _, _ := bytes.Cut(qemuLog, []byte("\n"))
+		output = fmt.Appendf(output, "\nQEMU stopped the VM after an internal error: %s", cmp.Or(string(reason), StatusInternalError))
 	}
-	return strings.ToValidUTF8(string(said), "?")
+	return strings.ToValidUTF8(string(output), "?")
 }
 
-// Kill takes the power away from the machine, and waits for its end.
-func (m *Machine) Kill() error { return m.process.kill(endTime) }
+// Kill powers the VM off and waits for QEMU to exit.
+func (m *Machine) Kill() error { return m.process.kill(exitTimeout) }
 
-// Pauses are those of a machine, whoever gives the order: by a monitor of their own, or for a snapshot.
+// Pauses tracks whether a VM is paused, regardless of what paused it. The libvirt driver uses it too.
 type Pauses struct {
 	mu     sync.Mutex
 	paused bool
-	heard  bool // of one, or that one ended: that is newer than what was asked before
-	follow func(paused bool)
+	// sawEvent is set once SetPaused has been called. Events take precedence over query results, which may be older.
+	sawEvent bool
+	follow   func(paused bool)
 }
 
-// Hear takes that the machine was paused, or goes on.
-func (p *Pauses) Hear(paused bool) {
+// SetPaused records that the VM was paused or resumed.
+func (p *Pauses) SetPaused(paused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.heard = true
+	p.sawEvent = true
 	if p.paused != paused {
 		p.paused = paused
 		if p.follow != nil {
@@ -316,16 +327,16 @@ func (p *Pauses) Hear(paused bool) {
 	}
 }
 
-// learn takes an answer to whether the machine is paused, unless something was heard meanwhile.
-func (p *Pauses) learn(paused bool) {
+// setInitial records the result of a status query, unless an event has already been seen.
+func (p *Pauses) setInitial(paused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.heard {
+	if !p.sawEvent {
 		p.paused = paused
 	}
 }
 
-// FollowPauses calls f with whether the machine is paused, at once and each time that this changes.
+// FollowPauses calls f immediately with whether the VM is paused, and again after every change.
 func (p *Pauses) FollowPauses(f func(paused bool)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

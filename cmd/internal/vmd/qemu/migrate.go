@@ -13,46 +13,48 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A machine goes to another host as it runs: Send there writes what Options.From reads here. When all of it has come,
-// it stands still on both sides, and whoever has the say lets one of them go on, by Continue. Disks are open to one
-// process at a time, and the other would not go on.
+// In a live migration, Send on the source host writes the stream that Options.From supplies on the destination host.
+// When the transfer is complete, the VM is paused on both hosts, and the caller resumes one copy with Resume. Only one
+// QEMU process at a time can hold the lock on a disk, so the other copy of a VM with a disk could not resume.
 
-// Type is the exact type of machine, which it has to be wherever it goes on.
-func (m *Machine) Type(ctx context.Context) (string, error) {
+// MachineType returns the VM's exact QEMU machine type, which the destination of a live migration must also use.
+func (m *Machine) MachineType(ctx context.Context) (string, error) {
 	kind := ""
 	err := m.monitor.do(ctx, "qom-get", map[string]any{"path": "/machine", "property": "type"}, &kind)
 	return strings.TrimSuffix(kind, "-machine"), err
 }
 
-// Receive returns when all of a machine that was started with From has come.
+// Receive waits until a VM that was started with Options.From has received its complete state.
 func (m *Machine) Receive(ctx context.Context) error {
-	err := m.enable(ctx, "late-block-activate") // its disk is the other process's until it goes on
+	err := m.enableCapability(ctx, "late-block-activate") // Leave the disk to the source until this copy resumes.
 	if err == nil {
 		err = m.monitor.do(ctx, "migrate-incoming", map[string]any{"uri": fmt.Sprintf("fd:%d", fromFD)}, nil)
 	}
 	if err == nil {
-		err = m.moved(ctx)
+		err = m.awaitMigration(ctx)
 	}
-	if errors.Is(err, errGone) {
-		if words, _ := os.ReadFile(m.folder + "/" + saidFile); len(words) > 0 {
-			err = errors.New(strings.TrimSpace(string(words)))
+	if errors.Is(err, errDisconnected) {
+		if qemuLog, _ := os.ReadFile(m.dir + "/" + logFile); len(qemuLog) > 0 {
+			err = errors.New(strings.TrimSpace(string(qemuLog)))
 		}
 	}
 	return err
 }
 
-// Send writes the machine to another host, and returns when it stands still here. Where it fails, the machine goes on.
+// Send writes the VM's state to the destination, and returns when the VM is paused here. If the migration fails, the VM
+// keeps running.
 func (m *Machine) Send(ctx context.Context, to io.Writer) error {
-	ours, theirs, err := Pair()
+	ours, theirs, err := SocketPair()
 	if err != nil {
 		return err
 	}
 	defer ours.Close()
 	defer theirs.Close()
 	const name = "leaving"
-	err = m.enable(ctx, "auto-converge") // one that changes its memory quicker than the network takes it is slowed down
+	// Throttle a guest that dirties memory faster than the network can carry it.
+	err = m.enableCapability(ctx, "auto-converge")
 	if err == nil {
-		err = m.monitor.give(ctx, name, theirs)
+		err = m.monitor.passFile(ctx, name, theirs)
 	}
 	if err == nil {
 		err = m.monitor.do(ctx, "migrate", map[string]any{"uri": "fd:" + name}, nil)
@@ -60,17 +62,17 @@ func (m *Machine) Send(ctx context.Context, to io.Writer) error {
 	if err != nil {
 		return err
 	}
-	theirs.Close() // else its end would not be seen
-	_, cut := io.Copy(to, ours)
+	theirs.Close() // Otherwise the copy below would never see EOF.
+	_, copyErr := io.Copy(to, ours)
 	ours.Close()
-	if cut != nil {
+	if copyErr != nil {
 		_ = m.monitor.do(context.WithoutCancel(ctx), "migrate_cancel", nil, nil)
 	}
-	return errors.Join(cut, m.moved(context.WithoutCancel(ctx)))
+	return errors.Join(copyErr, m.awaitMigration(context.WithoutCancel(ctx)))
 }
 
-// Pair are the two ends of a connection, for a process that gets one of them.
-func Pair() (ours net.Conn, theirs *os.File, err error) {
+// SocketPair returns both ends of a Unix socket pair. The second end is a file, so that it can be passed to QEMU.
+func SocketPair() (ours net.Conn, theirs *os.File, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, err
@@ -84,14 +86,14 @@ func Pair() (ours net.Conn, theirs *os.File, err error) {
 	return ours, theirs, nil
 }
 
-func (m *Machine) enable(ctx context.Context, capability string) error {
+func (m *Machine) enableCapability(ctx context.Context, capability string) error {
 	return m.monitor.do(ctx, "migrate-set-capabilities", map[string]any{
 		"capabilities": []map[string]any{{"capability": capability, "state": true}},
 	}, nil)
 }
 
-// moved waits for the end of a migration that was begun, and gives what went wrong.
-func (m *Machine) moved(ctx context.Context) error {
+// awaitMigration waits for the current migration to finish, and returns an error if it failed.
+func (m *Machine) awaitMigration(ctx context.Context) error {
 	for {
 		var now struct {
 			Status string `json:"status"`
@@ -104,7 +106,7 @@ func (m *Machine) moved(ctx context.Context) error {
 		case "completed":
 			return nil
 		case "failed", "cancelled":
-			return fmt.Errorf("qemu says that it %s: %s", now.Status, now.Why)
+			return fmt.Errorf("QEMU reports the migration as %s: %s", now.Status, now.Why)
 		}
 		select {
 		case <-time.After(10 * time.Millisecond):
@@ -114,8 +116,8 @@ func (m *Machine) moved(ctx context.Context) error {
 	}
 }
 
-// Gone reports whether all of the machine was written to another host, and it stands still here.
-func (m *Machine) Gone(ctx context.Context) bool {
+// Migrated reports whether the VM is paused here because its complete state has been sent to another host.
+func (m *Machine) Migrated(ctx context.Context) bool {
 	var now status
-	return m.monitor.do(ctx, "query-status", nil, &now) == nil && now.Word == "postmigrate"
+	return m.monitor.do(ctx, "query-status", nil, &now) == nil && now.State == "postmigrate"
 }

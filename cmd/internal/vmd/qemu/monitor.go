@@ -11,18 +11,18 @@ import (
 	"syscall"
 )
 
-// monitor speaks QMP, qemu's own protocol: commands and their answers as JSON, and events between them.
+// monitor is a QMP client. QMP carries JSON commands and responses, interleaved with events.
 type monitor struct {
-	conn  net.Conn
-	event func(name string) // called for each
-	over  chan struct{}     // closed when qemu hangs up
+	conn    net.Conn
+	onEvent func(name string) // onEvent is called for each event.
+	closed  chan struct{}     // closed is closed when the connection ends.
 
 	mu      sync.Mutex
-	last    uint64
-	awaited map[uint64]chan<- message
+	lastID  uint64
+	pending map[uint64]chan<- message
 }
 
-// message is anything that qemu says. Its greeting has none of these.
+// message is a response or an event from QEMU. The initial greeting has none of these fields.
 type message struct {
 	Event  string          `json:"event"`
 	ID     uint64          `json:"id"`
@@ -33,14 +33,14 @@ type message struct {
 	} `json:"error"`
 }
 
-// errGone is what commands end with when qemu has.
-var errGone = errors.New("qemu has hung up")
+// errDisconnected is wrapped by the error of a command if the connection to QEMU has ended.
+var errDisconnected = errors.New("QEMU closed the monitor connection")
 
-// attend greets qemu at the other end of a connection, and goes on listening to it, also where it takes too long to
-// answer.
-func attend(ctx context.Context, conn net.Conn, event func(string)) (*monitor, error) {
-	m := &monitor{conn: conn, event: event, over: make(chan struct{}), awaited: map[uint64]chan<- message{}}
-	go m.listen()
+// newMonitor starts reading from conn and negotiates QMP capabilities. If the negotiation times out, it returns the
+// error together with a usable monitor.
+func newMonitor(ctx context.Context, conn net.Conn, event func(string)) (*monitor, error) {
+	m := &monitor{conn: conn, onEvent: event, closed: make(chan struct{}), pending: map[uint64]chan<- message{}}
+	go m.readLoop()
 	err := m.do(ctx, "qmp_capabilities", nil, nil)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		conn.Close()
@@ -49,52 +49,52 @@ func attend(ctx context.Context, conn net.Conn, event func(string)) (*monitor, e
 	return m, err
 }
 
-func (m *monitor) listen() {
-	defer close(m.over)
+func (m *monitor) readLoop() {
+	defer close(m.closed)
 	for d := json.NewDecoder(m.conn); ; {
-		var said message
-		if d.Decode(&said) != nil {
+		var output message
+		if d.Decode(&output) != nil {
 			m.conn.Close()
 			return
 		}
-		if said.Event != "" {
-			m.event(said.Event)
+		if output.Event != "" {
+			m.onEvent(output.Event)
 			continue
 		}
 		m.mu.Lock()
-		asker := m.awaited[said.ID]
-		delete(m.awaited, said.ID)
+		caller := m.pending[output.ID]
+		delete(m.pending, output.ID)
 		m.mu.Unlock()
-		if asker != nil {
-			asker <- said
+		if caller != nil {
+			caller <- output
 		}
 	}
 }
 
-// do gives a command, and reads its answer into a value if there is one.
-func (m *monitor) do(ctx context.Context, command string, arguments, into any) error {
-	return m.ask(ctx, m.conn.Write, command, arguments, into)
+// do runs a command and, if result is not nil, decodes the response into it.
+func (m *monitor) do(ctx context.Context, command string, arguments, result any) error {
+	return m.roundTrip(ctx, m.conn.Write, command, arguments, result)
 }
 
-// give lets qemu have a file, under a name.
-func (m *monitor) give(ctx context.Context, name string, f *os.File) error {
+// passFile passes a file descriptor to QEMU under the given name.
+func (m *monitor) passFile(ctx context.Context, name string, f *os.File) error {
 	write := func(line []byte) (int, error) {
 		conn, ok := m.conn.(*net.UnixConn)
 		if !ok {
-			return 0, errors.New("no unix socket")
+			return 0, errors.New("the monitor is not a Unix socket")
 		}
 		n, _, err := conn.WriteMsgUnix(line, syscall.UnixRights(int(f.Fd())), nil)
 		return n, err
 	}
-	return m.ask(ctx, write, "getfd", map[string]any{"fdname": name}, nil)
+	return m.roundTrip(ctx, write, "getfd", map[string]any{"fdname": name}, nil)
 }
 
-func (m *monitor) ask(ctx context.Context, write func([]byte) (int, error), command string, arguments, into any) error {
+func (m *monitor) roundTrip(ctx context.Context, write func([]byte) (int, error), command string, arguments, result any) error {
 	answer := make(chan message, 1)
 	m.mu.Lock()
-	m.last++
-	id := m.last
-	m.awaited[id] = answer
+	m.lastID++
+	id := m.lastID
+	m.pending[id] = answer
 	line, err := json.Marshal(struct {
 		Execute   string `json:"execute"`
 		Arguments any    `json:"arguments,omitempty"`
@@ -107,24 +107,24 @@ func (m *monitor) ask(ctx context.Context, write func([]byte) (int, error), comm
 	defer func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		delete(m.awaited, id)
+		delete(m.pending, id)
 	}()
 	if err != nil {
-		return fmt.Errorf("%s: %w", command, errors.Join(errGone, err))
+		return fmt.Errorf("%s: %w", command, errors.Join(errDisconnected, err))
 	}
 	select {
-	case said := <-answer:
+	case output := <-answer:
 		switch {
-		case said.Error != nil:
-			return fmt.Errorf("%s: %s", command, said.Error.Desc)
-		case into != nil:
-			if err := json.Unmarshal(said.Return, into); err != nil {
-				return fmt.Errorf("%s: read the answer: %w", command, err)
+		case output.Error != nil:
+			return fmt.Errorf("%s: %s", command, output.Error.Desc)
+		case result != nil:
+			if err := json.Unmarshal(output.Return, result); err != nil {
+				return fmt.Errorf("%s: decode the response: %w", command, err)
 			}
 		}
 		return nil
-	case <-m.over:
-		return fmt.Errorf("%s: %w", command, errGone)
+	case <-m.closed:
+		return fmt.Errorf("%s: %w", command, errDisconnected)
 	case <-ctx.Done():
 		return fmt.Errorf("%s: %w", command, context.Cause(ctx))
 	}

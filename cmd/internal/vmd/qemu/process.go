@@ -17,14 +17,14 @@ import (
 	"rollcall/cmd/internal/disk"
 )
 
-// process names one for good: its number alone may be given to another once it has ended.
+// process identifies a process uniquely. The PID alone is not enough, because the kernel reuses it.
 type process struct {
 	PID  int    `json:"pid"`
-	Born string `json:"born"` // ticks of the clock from the kernel's start to its own
-	Boot string `json:"boot"` // the kernel's
+	Born string `json:"born"` // Born is the start time of the process, in clock ticks since boot.
+	Boot string `json:"boot"` // Boot is the kernel's boot ID.
 }
 
-// identify notes which process has a number now.
+// identify returns the identity of the process that currently has the given PID.
 func identify(pid int) (process, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -34,7 +34,8 @@ func identify(pid int) (process, error) {
 	if err != nil {
 		return process{}, err
 	}
-	const startTime = 22 // of the fields of proc_pid_stat(5); the second, in brackets, may have spaces
+	// startTime is the field number in proc_pid_stat(5). Field 2 is in parentheses and may contain spaces.
+	const startTime = 22
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) <= startTime-3 {
 		return process{}, fmt.Errorf("/proc/%d/stat: %d fields", pid, len(fields))
@@ -42,29 +43,29 @@ func identify(pid int) (process, error) {
 	return process{pid, fields[startTime-3], string(bytes.TrimSpace(boot))}, nil
 }
 
-// processFile in a machine's folder says which process is the machine's.
+// processFile, in a VM's directory, holds the identity of the VM's QEMU process.
 const processFile = "process"
 
-// note writes down in a machine's folder that the process is the machine's.
-func (p process) note(folder string) error {
+// save writes the identity of the process to the VM's directory.
+func (p process) save(dir string) error {
 	text, err := json.Marshal(p)
 	if err == nil {
-		err = disk.Replace(filepath.Join(folder, processFile), text, 0o600)
+		err = disk.Replace(filepath.Join(dir, processFile), text, 0o600)
 	}
 	return err
 }
 
-// noted reads which process is that of a machine. It is none, which cannot be opened, where nothing was noted, or where
-// a power cut left the note empty.
-func noted(folder string) (p process, err error) {
-	text, err := os.ReadFile(filepath.Join(folder, processFile))
+// loadProcess reads the identity of a VM's process. If the file is missing or was damaged by a power cut, it returns
+// the zero process, for which open fails.
+func loadProcess(dir string) (p process, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, processFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && json.Unmarshal(text, &p) != nil {
 		return process{}, nil
 	}
 	return p, err
 }
 
-// open gives a descriptor of the process, which stays its own; an error if it is no more.
+// open returns a pidfd for the process, or an error if the process no longer exists.
 func (p process) open() (fd int, err error) {
 	if fd, err = unix.PidfdOpen(p.PID, 0); err != nil {
 		return -1, err
@@ -76,8 +77,8 @@ func (p process) open() (fd int, err error) {
 	return fd, nil
 }
 
-// kill ends the process, and waits for that. One that has ended is no error.
-func (p process) kill(patience time.Duration) error {
+// kill kills the process and waits for it to exit. It is not an error if the process has already exited.
+func (p process) kill(timeout time.Duration) error {
 	fd, err := p.open()
 	if err != nil {
 		return nil
@@ -86,10 +87,10 @@ func (p process) kill(patience time.Duration) error {
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("kill process %d: %w", p.PID, err)
 	}
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(timeout); ; {
 		left := time.Until(deadline)
 		if left <= 0 {
-			return errors.New("process " + strconv.Itoa(p.PID) + " was killed and has not ended yet: does it wait for a disk?")
+			return errors.New("process " + strconv.Itoa(p.PID) + " was killed but has not exited yet; it may be blocked on disk I/O")
 		}
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(left.Milliseconds())+1)
 		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {

@@ -16,8 +16,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestProcess tells a process from a later one of the same number.
-func TestProcess(t *testing.T) {
+// TestKillChecksProcessIdentity checks that kill spares a different process that has the same PID.
+func TestKillChecksProcessIdentity(t *testing.T) {
 	c := exec.Command("sleep", "100")
 	must.Do(t, c.Start())
 	ended := make(chan error)
@@ -31,7 +31,7 @@ func TestProcess(t *testing.T) {
 	}
 	select {
 	case <-ended:
-		t.Fatal("a process was killed that is another one")
+		t.Fatal("a different process with the same PID was killed")
 	default:
 	}
 	if err := p.kill(time.Minute); err != nil {
@@ -39,11 +39,11 @@ func TestProcess(t *testing.T) {
 	}
 	<-ended
 	if err := p.kill(time.Second); err != nil {
-		t.Errorf("one that has ended: %v", err)
+		t.Errorf("kill of an exited process: %v", err)
 	}
 }
 
-// TestMonitor talks to a qemu that says events between its answers.
+// TestMonitor checks responses, errors, timeouts and disconnection against a fake QEMU that also sends events.
 func TestMonitor(t *testing.T) {
 	here, there := net.Pipe()
 	go func() {
@@ -63,50 +63,50 @@ func TestMonitor(t *testing.T) {
 		}
 	}()
 	events := make(chan string, 1)
-	m, err := attend(t.Context(), here, func(name string) { events <- name })
+	m, err := newMonitor(t.Context(), here, func(name string) { events <- name })
 	must.Do(t, err)
 	var now struct{ Status string }
 	if err := m.do(t.Context(), "query-status", nil, &now); err != nil || now.Status != "shutdown" || <-events != "SHUTDOWN" {
-		t.Errorf("the status is %+v, %v", now, err)
+		t.Errorf("query-status = %+v, %v; want shutdown", now, err)
 	}
 	if err := m.do(t.Context(), "no-such", nil, nil); err == nil || err.Error() != "no-such: never heard of it" {
-		t.Errorf("a wrong command: %v", err)
+		t.Errorf("unexpected error for an unknown command: %v", err)
 	}
 	late, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := m.do(late, "silence", nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("without an answer: %v", err)
+		t.Errorf("unanswered command: %v, want a timeout", err)
 	}
-	if err := m.do(t.Context(), "quit", nil, nil); !errors.Is(err, errGone) {
-		t.Errorf("when qemu ends: %v", err)
+	if err := m.do(t.Context(), "quit", nil, nil); !errors.Is(err, errDisconnected) {
+		t.Errorf("command during which QEMU exits: %v, want errDisconnected", err)
 	}
-	if err := m.do(t.Context(), "query-status", nil, nil); !errors.Is(err, errGone) {
-		t.Errorf("after qemu has ended: %v", err)
+	if err := m.do(t.Context(), "query-status", nil, nil); !errors.Is(err, errDisconnected) {
+		t.Errorf("command after QEMU exited: %v, want errDisconnected", err)
 	}
 }
 
-// FuzzMonitor survives whatever comes from the other end.
+// FuzzMonitor checks that the monitor survives arbitrary input.
 func FuzzMonitor(f *testing.F) {
 	f.Add([]byte(`{"QMP": {}} {"return": {}, "id": 1} {"event": "STOP"} {"error": {}, "id": 7} []`))
-	f.Fuzz(func(t *testing.T, said []byte) {
+	f.Fuzz(func(t *testing.T, output []byte) {
 		here, there := net.Pipe()
 		go io.Copy(io.Discard, there)
 		go func() {
-			_, _ = there.Write(said)
+			_, _ = there.Write(output)
 			there.Close()
 		}()
-		if m, err := attend(t.Context(), here, func(string) {}); err == nil {
-			<-m.over
+		if m, err := newMonitor(t.Context(), here, func(string) {}); err == nil {
+			<-m.closed
 		}
 	})
 }
 
 func TestAddress(t *testing.T) {
-	at, by := netip.MustParsePrefix("10.78.1.7/20"), netip.MustParseAddr("10.78.0.1")
-	if got := Address("mpi1", at, by); got != "ip=10.78.1.7::10.78.0.1:255.255.240.0:mpi1:eth0:off" {
+	at, accel := netip.MustParsePrefix("10.78.1.7/20"), netip.MustParseAddr("10.78.0.1")
+	if got := Address("mpi1", at, accel); got != "ip=10.78.1.7::10.78.0.1:255.255.240.0:mpi1:eth0:off" {
 		t.Error(got)
 	}
-	if got := Address("mpi1", at, by, by, by, by); got != "ip=10.78.1.7::10.78.0.1:255.255.240.0:mpi1:eth0:off:10.78.0.1:10.78.0.1" {
+	if got := Address("mpi1", at, accel, accel, accel, accel); got != "ip=10.78.1.7::10.78.0.1:255.255.240.0:mpi1:eth0:off:10.78.0.1:10.78.0.1" {
 		t.Error(got)
 	}
 	if got := Address("mpi1", at, netip.Addr{}); got != "ip=10.78.1.7:::255.255.240.0:mpi1:eth0:off" {

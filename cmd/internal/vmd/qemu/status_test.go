@@ -14,13 +14,13 @@ import (
 	"rollcall/tests/must"
 )
 
-// stopping is a machine that qemu stopped by itself, and says why.
-func stopping(t *testing.T, why string) *Machine {
+// stoppedVM returns a VM whose fake QEMU stops it with the given run state after the first status query.
+func stoppedVM(t *testing.T, why string) *Machine {
 	t.Helper()
-	folder := t.TempDir()
-	l, err := net.Listen("unix", filepath.Join(folder, monitorFile))
+	dir := t.TempDir()
+	l, err := net.Listen("unix", filepath.Join(dir, monitorFile))
 	if err == nil {
-		err = os.WriteFile(filepath.Join(folder, saidFile), []byte("KVM internal error. Suberror: 1\nEAX=00000000\n"), 0o600)
+		err = os.WriteFile(filepath.Join(dir, logFile), []byte("KVM internal error. Suberror: 1\nEAX=00000000\n"), 0o600)
 	}
 	must.Do(t, err)
 	t.Cleanup(func() { l.Close() })
@@ -54,60 +54,61 @@ func stopping(t *testing.T, why string) *Machine {
 			}
 		}
 	}()
-	m, err := attach(t.Context(), folder, process{})
+	m, err := attach(t.Context(), dir, process{})
 	must.Do(t, err)
 	return m
 }
 
-// TestBroken: a machine that qemu cannot run any further has ended, and says why.
-func TestBroken(t *testing.T) {
-	m := stopping(t, WordBroken)
+// TestInternalErrorEndsVM checks that a VM with a QEMU internal error counts as ended, and that its output has the
+// reason.
+func TestInternalErrorEndsVM(t *testing.T) {
+	m := stoppedVM(t, StatusInternalError)
 	select {
 	case <-m.Ended():
 	case <-time.After(time.Minute):
-		t.Fatal("it waits for ever")
+		t.Fatal("the VM was not reported as ended")
 	}
-	if said := m.Said(t.Context()); !strings.HasSuffix(said, "KVM internal error. Suberror: 1") {
-		t.Errorf("it said %q", said)
+	if output := m.ConsoleOutput(t.Context()); !strings.HasSuffix(output, "KVM internal error. Suberror: 1") {
+		t.Errorf("the console output %q lacks QEMU's error", output)
 	}
 }
 
-// TestFull: a machine that cannot write to its disk is there still, and goes on when it is told to.
-func TestFull(t *testing.T) {
-	m := stopping(t, wordFull)
+// TestFullDiskPausesVM checks that a VM that cannot write to its disk counts as paused, and can be resumed.
+func TestFullDiskPausesVM(t *testing.T) {
+	m := stoppedVM(t, statusIOError)
 	paused := make(chan bool, 3)
 	m.FollowPauses(func(is bool) { paused <- is })
-	for is := range paused { // at once, it may not be
+	for is := range paused { // The first call may come before the pause.
 		if is {
 			break
 		}
 	}
-	if !m.Full(t.Context()) {
-		t.Error("nobody knows that it needs room")
+	if !m.DiskFull(t.Context()) {
+		t.Error("DiskFull = false, want true")
 	}
-	if err := m.Continue(t.Context()); err != nil || <-paused {
-		t.Errorf("it does not go on: %v", err)
+	if err := m.Resume(t.Context()); err != nil || <-paused {
+		t.Errorf("the VM did not resume: %v", err)
 	}
 	select {
 	case <-m.Ended():
-		t.Error("it is taken for one that ended")
+		t.Error("the paused VM was reported as ended")
 	default:
 	}
 }
 
-// TestPauses tells of each pause once, and goes by what was heard rather than by an answer that may be older.
-func TestPauses(t *testing.T) {
+// TestPausesReportsEachChangeOnce also checks that events take precedence over query results.
+func TestPausesReportsEachChangeOnce(t *testing.T) {
 	var p Pauses
-	p.learn(true)
-	var told []bool
-	p.FollowPauses(func(paused bool) { told = append(told, paused) })
-	p.Hear(true)
-	p.Hear(false)
-	p.learn(true)
-	p.Hear(false)
-	p.Hear(true)
-	p.Hear(false)
-	if want := []bool{true, false, true, false}; !slices.Equal(told, want) {
-		t.Errorf("told %v, want %v", told, want)
+	p.setInitial(true)
+	var reported []bool
+	p.FollowPauses(func(paused bool) { reported = append(reported, paused) })
+	p.SetPaused(true)
+	p.SetPaused(false)
+	p.setInitial(true)
+	p.SetPaused(false)
+	p.SetPaused(true)
+	p.SetPaused(false)
+	if want := []bool{true, false, true, false}; !slices.Equal(reported, want) {
+		t.Errorf("reported %v, want %v", reported, want)
 	}
 }

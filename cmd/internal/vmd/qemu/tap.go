@@ -9,17 +9,19 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// tapMAC is the highest address that a device may have. A bridge takes the lowest one of its ports: one of a machine's
-// would be another with each machine, and whoever knows the host by the old one would lose it.
+// tapMAC is the highest unicast MAC address. A bridge adopts the lowest address among its ports. With a lower tap
+// address, the host's address could change whenever a VM starts or stops, and peers that had cached it would lose
+// contact.
 var tapMAC = net.HardwareAddr{0xfe, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// Tap makes a device at a bridge, for the network card of a machine. It is there as long as somebody has the file open.
-// The bridge stays as it is: it also takes the lowest MTU of its ports.
+// Tap creates a tap device for a VM and attaches it to a bridge. The device exists as long as a process has the
+// returned file open. It gets the bridge's MTU, because a bridge adopts the lowest MTU among its ports.
 func Tap(name, bridge string) (*os.File, error) {
 	tap := &netlink.Tuntap{
-		LinkAttrs:  netlink.LinkAttrs{Name: name},
-		Mode:       netlink.TUNTAP_MODE_TAP,
-		Flags:      netlink.TUNTAP_NO_PI, // and no header for offloads: guests' drivers refuse XDP beside those
+		LinkAttrs: netlink.LinkAttrs{Name: name},
+		Mode:      netlink.TUNTAP_MODE_TAP,
+		// No vnet header is requested, because the guest's driver refuses XDP programs if offloads are enabled.
+		Flags:      netlink.TUNTAP_NO_PI,
 		NonPersist: true,
 		Queues:     1,
 	}
@@ -39,10 +41,10 @@ func Tap(name, bridge string) (*os.File, error) {
 	for _, f := range tap.Fds {
 		f.Close()
 	}
-	return nil, fmt.Errorf("make tap device %s at bridge %s: %w", name, bridge, err)
+	return nil, fmt.Errorf("create tap device %s on bridge %s: %w", name, bridge, err)
 }
 
-// Unplug takes a machine's device from its bridge, until Plug.
+// Unplug detaches a tap device from its bridge.
 func Unplug(name string) error {
 	tap, err := netlink.LinkByName(name)
 	if err == nil {
@@ -54,7 +56,7 @@ func Unplug(name string) error {
 	return nil
 }
 
-// Plug has a machine's device at a bridge.
+// Plug attaches a tap device to a bridge.
 func Plug(name, bridge string) error {
 	tap, err := netlink.LinkByName(name)
 	var to netlink.Link
@@ -65,7 +67,7 @@ func Plug(name, bridge string) error {
 		err = netlink.LinkSetMaster(tap, to)
 	}
 	if err != nil {
-		return fmt.Errorf("plug %s in at bridge %s: %w", name, bridge, err)
+		return fmt.Errorf("attach %s to bridge %s: %w", name, bridge, err)
 	}
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestConfine: a machine that is started again has a scope of its own, even if the last one is still there.
-// tests/site/packages runs this on a host with systemd.
+// TestConfine checks that a restarted VM gets a new scope even if its previous scope still exists. tests/site/packages
+// runs this test on a host with systemd.
 func TestConfine(t *testing.T) {
 	if os.Getenv("ROLLCALL_SITE") != "1" {
 		t.Skip("needs a host with systemd: make test-site")
@@ -25,7 +25,7 @@ func TestConfine(t *testing.T) {
 		must.Do(t, confine(t.Context(), process.Process.Pid, c, &publish.VirtualMachine{Name: "mpi1", ID: 7}, qemu.Emulated))
 		group, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", process.Process.Pid))
 		if want := fmt.Sprintf("/rollcall.slice/rollcall-vm-mpi1-%d.scope\n", process.Process.Pid); err != nil || !strings.HasSuffix(string(group), want) {
-			t.Errorf("its control group is %q, error %v; want %q", group, err, want)
+			t.Errorf("the cgroup is %q, error %v; want %q", group, err, want)
 		}
 	}
 }

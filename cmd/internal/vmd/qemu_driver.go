@@ -1,0 +1,288 @@
+package vmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"time"
+
+	systemd "github.com/coreos/go-systemd/v22/dbus"
+	"github.com/coreos/go-systemd/v22/util"
+	"github.com/godbus/dbus/v5"
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/vmd/libvirt"
+	"rollcall/cmd/internal/vmd/qemu"
+	"rollcall/dataplane"
+	"rollcall/view/publish"
+)
+
+// qemuDriver runs VMs with QEMU, either directly or through libvirt.
+type qemuDriver struct {
+	*config.Config
+	log     zerolog.Logger
+	trialMu sync.Mutex
+	// accelerators caches the fastest working accelerator for each kernel path. It is guarded by trialMu.
+	accelerators map[string]qemu.Accelerator
+	libvirt      libvirt.Host
+}
+
+// Each VM runs under its own UID from this range, which systemd's UIDS-GIDS document lists as unused.
+const (
+	firstUser = 0x70000000
+	users     = 0x10000000
+)
+
+// userOf returns the UID of a VM, which is the same on all hosts.
+func userOf(id uint64) uint32 { return firstUser + uint32(id%users) }
+
+// sharedDisksOf returns this cluster's directory on the shared storage, which several clusters may use.
+func sharedDisksOf(c *config.Config) sharedDisks {
+	if c.Virtual.Disks == "" {
+		return ""
+	}
+	return sharedDisks(filepath.Join(c.Virtual.Disks, c.Cluster))
+}
+
+// Start implements driver.
+func (e *qemuDriver) Start(ctx context.Context, vmDir string, o *assignment) (runningVM, error) {
+	return e.launch(ctx, vmDir, o, nil)
+}
+
+// launch starts a VM. The VM boots if from is nil, and otherwise waits for an incoming live migration.
+func (e *qemuDriver) launch(ctx context.Context, vmDir string, o *assignment, from *incomingMigration) (runningVM, error) {
+	c, m := o.cluster, o.spec
+	addr, err := netip.ParsePrefix(m.Address)
+	if err != nil {
+		return nil, fmt.Errorf("address of %s: %w", m.Name, err)
+	}
+	p, err := prepareBootFiles(ctx, vmDir, o, readSiteNetwork(&e.Virtual), sharedDisksOf(e.Config))
+	if err != nil {
+		return nil, err
+	}
+	accel, err := e.accelerator(ctx, c.Kernel)
+	if err == nil && from != nil {
+		err = from.checkCompatible(accel)
+	}
+	if err != nil {
+		return nil, err
+	}
+	tap, err := qemu.Tap(deviceOf(m.ID), e.Virtual.Bridge)
+	if err != nil {
+		return nil, err
+	}
+	defer tap.Close()
+	mtu, err := reducedMTU(deviceOf(m.ID))
+	if err != nil {
+		return nil, err
+	}
+	if from != nil {
+		err = qemu.Unplug(deviceOf(m.ID))
+	}
+	if err := errors.Join(err, e.Fence(o)); err != nil {
+		return nil, err
+	}
+	options := qemu.Options{
+		Name: m.Name, User: userOf(m.ID),
+		Kernel: p.kernel, Initrd: p.initrd, Command: p.command, Disk: p.disk, Seed: p.seed,
+		CPUs: c.CPUs, Megabytes: int(c.Memory >> 20),
+		MAC: macOf(addr.Addr()), MTU: mtu, Accelerator: accel,
+	}
+	if from != nil {
+		options.Type, options.From = from.Type, from.stream
+	}
+	if e.Virtual.Driver == config.DriverLibvirt {
+		return asRunningVM(e.libvirt.Start(ctx, vmDir, options, deviceOf(m.ID), tap))
+	}
+	options.OnSpawn = func(pid int) {
+		if err := confine(ctx, pid, c, m, accel); err != nil {
+			e.log.Warn().Err(err).Msg("failed to create a systemd scope; the VM runs without resource limits")
+		}
+	}
+	return asRunningVM(qemu.Start(ctx, vmDir, options, tap))
+}
+
+// Receive implements migrationDriver.
+func (e *qemuDriver) Receive(ctx context.Context, vmDir string, o *assignment, from *incomingMigration) (runningVM, error) {
+	if e.Virtual.Driver != config.DriverQEMU {
+		return nil, errors.New("the destination runs its VMs with libvirt")
+	}
+	if o.cluster.Image != "" && !diskExists(sharedDisksOf(e.Config).path(vmDir)) {
+		return nil, errors.New("the destination cannot find the VM's disk: check that disks in [virtual] is the same storage on all hosts")
+	}
+	return e.launch(ctx, vmDir, o, from)
+}
+
+// Plug implements migrationDriver.
+func (e *qemuDriver) Plug(id uint64) error { return qemu.Plug(deviceOf(id), e.Virtual.Bridge) }
+
+// Accelerator implements migrationDriver.
+func (e *qemuDriver) Accelerator(ctx context.Context, o *assignment) (qemu.Accelerator, error) {
+	return e.accelerator(ctx, o.cluster.Kernel)
+}
+
+// reducedMTU returns the MTU of a device if it is below the 1500 bytes that guests assume, as when tunnels connect the
+// bridges. Otherwise it returns 0.
+func reducedMTU(device string) (int, error) {
+	const usual = 1500
+	iface, err := net.InterfaceByName(device)
+	if err != nil {
+		return 0, fmt.Errorf("find the MTU of %s: %w", device, err)
+	}
+	if iface.MTU < usual {
+		return iface.MTU, nil
+	}
+	return 0, nil
+}
+
+// asRunningVM converts a concrete result to the interface. After an error it returns a nil interface, instead of an
+// interface that holds a nil pointer.
+func asRunningVM[M runningVM](m M, err error) (runningVM, error) {
+	if err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// accelerator returns the fastest accelerator with which a kernel runs on this host. The first call for each kernel
+// boots a trial VM. kernel is empty for a VM that boots the kernel inside its image, which cannot be tried.
+func (e *qemuDriver) accelerator(ctx context.Context, kernel string) (qemu.Accelerator, error) {
+	e.trialMu.Lock()
+	defer e.trialMu.Unlock()
+	if accel, known := e.accelerators[kernel]; known {
+		return accel, nil
+	}
+	vmDir, accel := vmDirPath(e.Virtual.Dir, "try", trialID), qemu.KVM
+	defer os.RemoveAll(vmDir)
+	err := makeDir(vmDir)
+	try := qemu.Try
+	if e.Virtual.Driver == config.DriverLibvirt {
+		try = e.libvirt.Try
+	}
+	if err == nil {
+		err = try(ctx, vmDir, kernel, firstUser, accel)
+	}
+	if err != nil && (ctx.Err() != nil || errors.Is(err, libvirt.ErrUnavailable)) {
+		return "", err // This failure says nothing about the kernel, so it is not cached.
+	}
+	if err != nil {
+		accel = qemu.Emulated
+		e.log.Warn().Err(err).Str("kernel", kernel).Msg("KVM does not work with this kernel; its VMs will be emulated, which is slow")
+	}
+	e.accelerators[kernel] = accel
+	return accel, nil
+}
+
+// Fence implements driver.
+func (e *qemuDriver) Fence(o *assignment) error {
+	addr, err := netip.ParsePrefix(o.spec.Address)
+	if err != nil {
+		return fmt.Errorf("address of %s: %w", o.spec.Name, err)
+	}
+	f := dataplane.Fence{MAC: macOf(addr.Addr()), Address: addr.Addr()}
+	ring, err := key.Parse([]byte(o.cluster.Key))
+	if err == nil {
+		f.Keys, err = ring.Frames()
+	}
+	if err != nil {
+		return fmt.Errorf("key of virtual cluster %s: %w", o.cluster.Name, err)
+	}
+	if o.token != nil {
+		incarnation, err := strconv.ParseUint(o.token.Incarnation, 16, 64)
+		if err != nil {
+			return fmt.Errorf("incarnation %q of this host: %w", o.token.Incarnation, err)
+		}
+		f.Right = &dataplane.Right{PinDir: e.PinDir, Cluster: e.Cluster, Incarnation: incarnation, Generation: o.token.Generation}
+	}
+	return f.Hang(deviceOf(o.spec.ID))
+}
+
+// macOf derives a VM's MAC address from its IPv4 address, so that both are equally unique.
+func macOf(addr netip.Addr) net.HardwareAddr {
+	four := addr.As4()
+	return append(net.HardwareAddr{0x02, 0x76}, four[:]...)
+}
+
+// Frames implements driver.
+func (e *qemuDriver) Frames(id uint64) map[string]uint64 {
+	c, err := dataplane.CountFenced(deviceOf(id))
+	if err != nil {
+		return nil // The VM has just exited.
+	}
+	return map[string]uint64{"passed": c.Passed, "strange": c.Strange, "closed": c.Closed, "frozen": c.Frozen}
+}
+
+func deviceOf(id uint64) string { return config.MachineDevice(id) }
+
+// Adopt implements driver. It tries both backends, because a VM keeps the one that started it even if the configuration
+// has changed since.
+func (e *qemuDriver) Adopt(ctx context.Context, vmDir string) (runningVM, error) {
+	m, err := asRunningVM(qemu.Adopt(ctx, vmDir))
+	if errors.Is(err, qemu.ErrNotRunning) {
+		m, err = asRunningVM(e.libvirt.Adopt(ctx, vmDir, func(why error) {
+			e.log.Warn().Err(why).Str("folder", vmDir).Msg("waiting for libvirt to report whether the VM is running")
+		}))
+	}
+	if errors.Is(err, qemu.ErrNotRunning) {
+		return nil, nil
+	}
+	return m, err
+}
+
+// QEMU needs these resources in addition to those of its guest.
+const (
+	overhead = 512 << 20 // overhead is memory in bytes.
+	// translationCache is additional memory in bytes for an emulated VM. It is QEMU's default size for translated code.
+	translationCache = 1 << 30
+	overheadCPU      = 1 // overheadCPU is the number of CPUs for disk and network I/O.
+)
+
+// scopeTimeout allows systemd on a busy host enough time to create a scope.
+const scopeTimeout = 10 * time.Second
+
+// confine moves a VM's process into a cgroup of its own, with limits derived from the VM's size. The cgroup is a
+// transient systemd scope. A cgroup below that of this service would prevent the service from restarting.
+func confine(ctx context.Context, pid int, c *publish.HostedCluster, m *publish.VirtualMachine, accel qemu.Accelerator) error {
+	if !util.IsRunningSystemd() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, scopeTimeout)
+	defer cancel()
+	conn, err := systemd.NewSystemdConnectionContext(ctx)
+	if err != nil {
+		return fmt.Errorf("confine VM %s: connect to systemd: %w", m.Name, err)
+	}
+	defer conn.Close()
+	memory := c.Memory + overhead
+	if accel == qemu.Emulated {
+		memory += translationCache
+	}
+	done := make(chan string, 1)
+	_, err = conn.StartTransientUnitContext(ctx, fmt.Sprintf("rollcall-vm-%s-%d.scope", m.Name, pid), "fail", []systemd.Property{
+		systemd.PropDescription("Virtual machine " + m.Name), systemd.PropSlice("rollcall.slice"), systemd.PropPids(uint32(pid)),
+		{Name: "CollectMode", Value: dbus.MakeVariant("inactive-or-failed")},
+		{Name: "MemoryMax", Value: dbus.MakeVariant(memory)},
+		{Name: "CPUQuotaPerSecUSec", Value: dbus.MakeVariant(uint64(c.CPUs+overheadCPU) * 1e6)},
+		{Name: "CPUWeight", Value: dbus.MakeVariant(uint64(min(100*c.CPUs, 10000)))},
+	}, done)
+	if err != nil {
+		return fmt.Errorf("confine VM %s: %w", m.Name, err)
+	}
+	select {
+	case result := <-done:
+		if result != "done" {
+			return fmt.Errorf("confine VM %s: the systemd job ended with result %q", m.Name, result)
+		}
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("confine VM %s: %w", m.Name, ctx.Err())
+	}
+}

@@ -1,0 +1,289 @@
+package vmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"rollcall/cmd/internal/vmd/qemu"
+	"rollcall/view/publish"
+)
+
+// driver starts and fences VMs. Start may be called for several VMs concurrently. Each VM has its own directory, which
+// is empty at the first start and contains the files of the previous run at a restart.
+type driver interface {
+	// Start starts a VM with its fence in place.
+	Start(ctx context.Context, vmDir string, o *assignment) (runningVM, error)
+	// Fence attaches or updates the VM's fence. The fence passes only frames from the VM's own addresses, and only
+	// while the fencing token of the assignment is valid.
+	Fence(o *assignment) error
+	// Adopt returns the VM that an earlier process started in the directory, or nil if none is running.
+	Adopt(ctx context.Context, vmDir string) (runningVM, error)
+	// Frames returns the fence's counters for a running VM, in the form of publish.MachineReport.Frames.
+	Frames(id uint64) map[string]uint64
+}
+
+// assignment describes a VM that this host should run.
+type assignment struct {
+	cluster *publish.HostedCluster
+	spec    *publish.VirtualMachine
+	// token is the fencing token, which identifies the host's current membership in the view. It is nil if the host's
+	// kernel cannot detect the end of the lease.
+	token *publish.Right
+}
+
+// runningVM is a VM that a driver has started or adopted.
+type runningVM interface {
+	Ended() <-chan struct{}                   // Ended returns a channel that is closed when the VM exits.
+	ConsoleOutput(ctx context.Context) string // ConsoleOutput returns the most recent console output.
+	Kill() error                              // Kill stops the VM and releases its process and tap device.
+}
+
+// vm is the reconciler's state for a VM that this host should run or has not cleaned up yet.
+type vm struct {
+	dir      string
+	guest    runningVM      // guest is nil if the VM is not running.
+	token    *publish.Right // token is the fencing token under which the VM runs.
+	report   publish.MachineReport
+	retryAt  time.Time
+	nextPoll time.Time // nextPoll is when the console should be read next.
+	// pausedSince holds the time at which the running VM was paused, or nil if it is not paused.
+	pausedSince  *atomic.Pointer[time.Time]
+	pauseReason  string             // pauseReason is set while the VM is paused because of a full disk.
+	exitedUnseen bool               // exitedUnseen is set if the VM exited while rollcall-vmd was not running.
+	outgoing     *outgoingMigration // outgoing is the live migration to another host, or nil.
+}
+
+// A VM that exits or fails to start is restarted with exponential backoff from retryMin to retryMax. The backoff resets
+// if the VM has run for stableUptime. After startsMax starts this host gives up, so that another host can try.
+const (
+	retryMin     = time.Second
+	retryMax     = time.Minute
+	stableUptime = 5 * time.Minute
+	// These starts take about two minutes, which allows time for bridges and shared storage to appear.
+	startsMax = 8
+)
+
+// These limit the console output in a report, in bytes. The limit for running VMs is lower because there may be many.
+const (
+	exitOutputMax    = 1000
+	runningOutputMax = 200
+)
+
+// start starts the VM and records the outcome in its report. The VM reuses its disk, unless another host has run it
+// since.
+func (m *vm) start(ctx context.Context, d driver, o *assignment) {
+	err := m.useToken(o)
+	if err == nil {
+		err = os.Chtimes(filepath.Join(m.dir, tokenFile), time.Time{}, time.Now())
+	}
+	if err == nil {
+		m.guest, err = d.Start(ctx, m.dir, o)
+	}
+	if qemu.Locked(err) { // Neither the VM nor this host is at fault, so this does not count as a start.
+		if m.report.State != publish.MachineWaits {
+			m.report.State, m.report.Since = publish.MachineWaits, time.Now()
+		}
+		m.report.Why, m.retryAt = "its disk is still locked by its previous host", time.Now().Add(retryMin)
+		return
+	}
+	m.report.Starts++
+	if err != nil {
+		m.recordFailure(err.Error())
+		return
+	}
+	_ = m.recordStart(m.restartReason(o)) // The VM runs even if the reason cannot be saved.
+	m.report.State, m.report.Since, m.report.Why = publish.MachineRuns, time.Now(), ""
+	m.nextPoll = time.Now().Add(consoleTimeout)
+}
+
+// useToken records the fencing token of the assignment in the VM's directory. If the token has changed and another host
+// has run the VM since, it first discards the directory, because the disk in it is out of date.
+func (m *vm) useToken(o *assignment) error {
+	encoded, err := json.Marshal(o.token)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(m.dir, tokenFile)
+	if before, _ := os.ReadFile(path); !bytes.Equal(before, encoded) {
+		if o.spec.Disk != "" {
+			err = discardVMDir(m.dir)
+		}
+		if err = errors.Join(err, makeDir(m.dir)); err == nil {
+			err = os.WriteFile(path, encoded, 0o600)
+		}
+	}
+	if err == nil {
+		m.token = o.token
+	}
+	return err
+}
+
+// tokenFile, in a VM's directory, holds the fencing token under which the VM runs. Its modification time is the time of
+// the start. It is removed when this host stops managing the VM, after which other hosts may run the VM.
+const tokenFile = "right"
+
+// adopt takes over the VM in m.dir if an earlier process left it running.
+func (m *vm) adopt(ctx context.Context, d driver) (err error) {
+	if m.guest, err = d.Adopt(ctx, m.dir); err != nil {
+		return err
+	}
+	m.loadHistory()
+	if m.guest == nil {
+		return m.stop()
+	}
+	encoded, err := os.ReadFile(filepath.Join(m.dir, tokenFile))
+	if errors.Is(err, fs.ErrNotExist) { // This is an incoming migration that was never handed over to this host.
+		return m.discard()
+	}
+	if err == nil {
+		err = json.Unmarshal(encoded, &m.token)
+	}
+	var started fs.FileInfo
+	if err == nil {
+		started, err = os.Stat(filepath.Join(m.dir, tokenFile))
+	}
+	if err != nil {
+		return fmt.Errorf("adopt the VM in %s: %w", m.dir, err)
+	}
+	m.report.State, m.report.Since, m.report.Starts = publish.MachineRuns, started.ModTime(), 1
+	return nil
+}
+
+// hasStaleToken reports whether the VM's fencing token differs from the current one. If it does, the VM is fenced off,
+// and another host may have run it since.
+func (m *vm) hasStaleToken(current *publish.Right) bool {
+	return (m.token == nil) != (current == nil) || m.token != nil && *m.token != *current
+}
+
+// setOrdered records the number of the operator's latest start command. A new number resets the backoff of a VM that is
+// not running.
+func (m *vm) setOrdered(accel uint64) {
+	if m.guest == nil && m.report.Ordered != accel {
+		m.report.Starts, m.report.GivenUp, m.retryAt = 0, false, time.Time{}
+	}
+	m.report.Ordered = accel
+}
+
+// recordFailure records why the VM is not running, and schedules the next start.
+func (m *vm) recordFailure(why string) {
+	if m.report.State == publish.MachineRuns && time.Since(m.report.Since) > stableUptime {
+		m.report.Starts = 1
+	}
+	m.report.State, m.report.Since, m.report.Why = publish.MachineFailed, time.Now(), why
+	m.report.GivenUp = m.report.Starts >= startsMax
+	m.retryAt = time.Now().Add(min(retryMin<<min(m.report.Starts-1, 10), retryMax))
+}
+
+// checkExit cleans up and records a failure if the VM has exited.
+func (m *vm) checkExit(ctx context.Context) {
+	if m.guest == nil {
+		return
+	}
+	select {
+	case <-m.guest.Ended():
+	default:
+		return
+	}
+	why := "it exited without any console output"
+	if output := m.publicOutput(ctx, exitOutputMax); output != "" {
+		why = "it exited; last console output: " + output
+	}
+	if err := m.guest.Kill(); err != nil {
+		why += "; " + err.Error()
+	} else {
+		m.guest = nil
+	}
+	m.recordFailure(why)
+}
+
+// stop powers the VM off if it is running, and leaves its disk in place.
+func (m *vm) stop() error {
+	if m.guest != nil {
+		if err := m.guest.Kill(); err != nil {
+			return fmt.Errorf("stop the VM in %s: %w", m.dir, err)
+		}
+		m.guest = nil
+	}
+	m.report, m.retryAt, m.outgoing = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil
+	if err := os.Remove(filepath.Join(m.dir, tokenFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove the fencing token of a stopped VM: %w", err)
+	}
+	return nil
+}
+
+// discard stops the VM and removes its directory, but retains its disk.
+func (m *vm) discard() error {
+	if err := m.stop(); err != nil {
+		return err
+	}
+	return discardVMDir(m.dir)
+}
+
+// remove stops the VM and deletes its directory, including the disk. It is only for VMs that no longer exist.
+func (m *vm) remove() error {
+	if err := m.stop(); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(m.dir); err != nil {
+		return fmt.Errorf("remove the directory of a VM: %w", err)
+	}
+	return nil
+}
+
+// makeDir creates a directory that all users can traverse but not list, because each VM runs as a different user.
+func makeDir(path string) error {
+	return errors.Join(os.MkdirAll(path, 0o711), os.Chmod(path, 0o711)) // Chmod overrides the umask.
+}
+
+// trialID is the ID of a trial VM, which only tests whether a kernel boots. No real VM has this ID.
+const trialID = 0
+
+// vmDirPath returns the path of a VM's directory. The name is there for operators, and adoption uses the ID.
+func vmDirPath(dir, name string, id uint64) string {
+	return filepath.Join(dir, fmt.Sprintf("%s.%d", name, id))
+}
+
+// restartReasonFile, in a VM's directory, holds the reason for the latest restart, so that the next rollcall-vmd can
+// report it.
+const restartReasonFile = "anew"
+
+// restartReason returns why the VM is being restarted, or "" if this is its first start.
+func (m *vm) restartReason(o *assignment) string {
+	switch {
+	case m.report.State == publish.MachineFailed:
+		return m.report.Why
+	case o.spec.Anew != "":
+		return o.spec.Anew
+	case m.exitedUnseen:
+		return "it exited while rollcall-vmd was not running, for example because the host was powered off"
+	case o.spec.Ordered != 0:
+		return "it was started at the operator's request after a stop"
+	}
+	return ""
+}
+
+// recordStart saves the restart reason, and marks the new console as unused.
+func (m *vm) recordStart(why string) error {
+	m.report.Anew, m.exitedUnseen = why, false
+	_ = os.Remove(filepath.Join(m.dir, consoleUsedFile))
+	return os.WriteFile(filepath.Join(m.dir, restartReasonFile), []byte(why), 0o600)
+}
+
+// loadHistory restores the restart reason of an adopted VM, and detects whether the VM exited while rollcall-vmd was
+// not running.
+func (m *vm) loadHistory() {
+	why, _ := os.ReadFile(filepath.Join(m.dir, restartReasonFile))
+	_, err := os.Stat(filepath.Join(m.dir, tokenFile))
+	m.exitedUnseen = m.guest == nil && !errors.Is(err, fs.ErrNotExist)
+	if m.guest != nil {
+		m.report.Anew = string(why)
+	}
+}
