@@ -1,8 +1,3 @@
-// Rollcall-vmd runs the virtual machines of a host. It asks the host's rollcalld what should run, compares that with
-// what does, and acts. It is a process of its own, because a machine must not inherit the daemon's real-time priority,
-// locked memory or sandbox.
-//
-// Machines go on while it is restarted, and while the daemon is.
 package vmd
 
 import (
@@ -42,8 +37,9 @@ func command() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rollcall-vmd",
 		Short: "Run the virtual machines of this host",
-		Long: `Run the virtual machines that this host's rollcalld says it should run. It needs the section
-[virtual] in the configuration. Stopping it ends no machine.`,
+		Long: `Run the virtual machines (VMs) that the cluster has assigned to this host. rollcall-vmd gets its
+assignments from the local rollcalld, and requires a [virtual] section in the configuration file.
+VMs keep running if rollcall-vmd is stopped or restarted.`,
 		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -52,30 +48,32 @@ func command() *cobra.Command {
 	}
 	c.AddCommand(&cobra.Command{
 		Use:   "end",
-		Short: "End all virtual machines of this host",
-		Long: `End all virtual machines of this host. Their disks are kept. Stop the service first. If the host
-still has a lease when the service is started again, the service restarts the machines.`,
+		Short: "Power off all virtual machines on this host",
+		Long: `Power off all virtual machines on this host. Their disks are kept. Stop the rollcall-vmd service
+first. When the service is started again, it restarts the VMs that are still assigned to this host.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).stopAll) },
 	})
 	c.CompletionOptions.DisableDefaultCmd = true
 	c.SetHelpCommand(&cobra.Command{Hidden: true})
 	c.SetVersionTemplate("rollcall-vmd {{.Version}}\n")
-	c.PersistentFlags().StringVar(&path, "config", config.DefaultPath, "configuration `file`, the same as rollcalld's")
+	c.PersistentFlags().StringVar(&path, "config", config.DefaultPath, "configuration `file`, which must be the one that rollcalld uses")
 	return c
 }
 
+// run builds a reconciler from the configuration file at path, locks the directory for VMs, and calls do.
 func run(ctx context.Context, path string, do func(*reconciler, context.Context) error) error {
 	cfg, err := config.Load(path, nil)
 	if err != nil {
 		return err
 	}
 	dir := cmp.Or(cfg.Virtual.Dir, config.VirtualDir)
-	var last error // once no machine is left, on a host that is to have none
+	// A node that is no longer a VM host keeps running until its remaining VMs are gone.
+	var exitErr error
 	if !cfg.VirtualHost() {
-		last = errors.New(cfg.Node + " runs no virtual machines: name it in hosts of [virtual] in " + cfg.File + ", or stop this service")
+		exitErr = errors.New(cfg.Node + " is not a VM host: add it to hosts in the [virtual] section of " + cfg.File + ", or stop this service")
 		if left, err := listVMDirs(dir); err != nil || len(left) == 0 {
-			return last
+			return exitErr
 		}
 	}
 	held, err := lockDir(dir)
@@ -85,9 +83,9 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	defer held.Close()
 	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
 	driver := &qemuDriver{Config: cfg, log: log, accelerators: map[string]qemu.Accelerator{}}
-	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd looks after machines")
+	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
 	rec := &reconciler{
-		dir: dir, disks: sharedDisksOf(cfg), driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: last,
+		dir: dir, disks: sharedDisksOf(cfg), driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
 		node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile,
 	}
 	rec.retention.period = cfg.Virtual.RetainDisks

@@ -31,8 +31,8 @@ type fakeGuest struct {
 	paused bool
 }
 
-func (d *fakeMigrationDriver) Start(ctx context.Context, vmDir string, o *assignment) (runningVM, error) {
-	m, err := d.fakeDriver.Start(ctx, vmDir, o)
+func (d *fakeMigrationDriver) Start(ctx context.Context, vmDir string, a *assignment) (runningVM, error) {
+	m, err := d.fakeDriver.Start(ctx, vmDir, a)
 	if err != nil {
 		return nil, err
 	}

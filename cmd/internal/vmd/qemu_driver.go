@@ -10,11 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	"time"
 
-	systemd "github.com/coreos/go-systemd/v22/dbus"
-	"github.com/coreos/go-systemd/v22/util"
-	"github.com/godbus/dbus/v5"
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
@@ -22,7 +18,6 @@ import (
 	"rollcall/cmd/internal/vmd/libvirt"
 	"rollcall/cmd/internal/vmd/qemu"
 	"rollcall/dataplane"
-	"rollcall/view/publish"
 )
 
 // qemuDriver runs VMs with QEMU, either directly or through libvirt.
@@ -34,6 +29,16 @@ type qemuDriver struct {
 	accelerators map[string]qemu.Accelerator
 	libvirt      libvirt.Host
 }
+
+// The reconciler detects these optional capabilities with type assertions, which would silently fail after a rename.
+var (
+	_ migrationDriver = (*qemuDriver)(nil)
+	_ migratable      = (*qemu.Machine)(nil)
+	_ pauseNotifier   = (*qemu.Machine)(nil)
+	_ pauseNotifier   = (*libvirt.Machine)(nil)
+	_ diskFullPauser  = (*qemu.Machine)(nil)
+	_ diskFullPauser  = (*libvirt.Machine)(nil)
+)
 
 // Each VM runs under its own UID from this range, which systemd's UIDS-GIDS document lists as unused.
 const (
@@ -53,18 +58,18 @@ func sharedDisksOf(c *config.Config) sharedDisks {
 }
 
 // Start implements driver.
-func (e *qemuDriver) Start(ctx context.Context, vmDir string, o *assignment) (runningVM, error) {
-	return e.launch(ctx, vmDir, o, nil)
+func (e *qemuDriver) Start(ctx context.Context, vmDir string, a *assignment) (runningVM, error) {
+	return e.launch(ctx, vmDir, a, nil)
 }
 
 // launch starts a VM. The VM boots if from is nil, and otherwise waits for an incoming live migration.
-func (e *qemuDriver) launch(ctx context.Context, vmDir string, o *assignment, from *incomingMigration) (runningVM, error) {
-	c, m := o.cluster, o.spec
+func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, from *incomingMigration) (runningVM, error) {
+	c, m := a.cluster, a.spec
 	addr, err := netip.ParsePrefix(m.Address)
 	if err != nil {
 		return nil, fmt.Errorf("address of %s: %w", m.Name, err)
 	}
-	p, err := prepareBootFiles(ctx, vmDir, o, readSiteNetwork(&e.Virtual), sharedDisksOf(e.Config))
+	p, err := prepareBootFiles(ctx, vmDir, a, readSiteNetwork(&e.Virtual), sharedDisksOf(e.Config))
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +92,7 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, o *assignment, fr
 	if from != nil {
 		err = qemu.Unplug(deviceOf(m.ID))
 	}
-	if err := errors.Join(err, e.Fence(o)); err != nil {
+	if err := errors.Join(err, e.Fence(a)); err != nil {
 		return nil, err
 	}
 	options := qemu.Options{
@@ -111,22 +116,22 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, o *assignment, fr
 }
 
 // Receive implements migrationDriver.
-func (e *qemuDriver) Receive(ctx context.Context, vmDir string, o *assignment, from *incomingMigration) (runningVM, error) {
+func (e *qemuDriver) Receive(ctx context.Context, vmDir string, a *assignment, from *incomingMigration) (runningVM, error) {
 	if e.Virtual.Driver != config.DriverQEMU {
 		return nil, errors.New("the destination runs its VMs with libvirt")
 	}
-	if o.cluster.Image != "" && !diskExists(sharedDisksOf(e.Config).path(vmDir)) {
+	if a.cluster.Image != "" && !diskExists(sharedDisksOf(e.Config).path(vmDir)) {
 		return nil, errors.New("the destination cannot find the VM's disk: check that disks in [virtual] is the same storage on all hosts")
 	}
-	return e.launch(ctx, vmDir, o, from)
+	return e.launch(ctx, vmDir, a, from)
 }
 
 // Plug implements migrationDriver.
 func (e *qemuDriver) Plug(id uint64) error { return qemu.Plug(deviceOf(id), e.Virtual.Bridge) }
 
 // Accelerator implements migrationDriver.
-func (e *qemuDriver) Accelerator(ctx context.Context, o *assignment) (qemu.Accelerator, error) {
-	return e.accelerator(ctx, o.cluster.Kernel)
+func (e *qemuDriver) Accelerator(ctx context.Context, a *assignment) (qemu.Accelerator, error) {
+	return e.accelerator(ctx, a.cluster.Kernel)
 }
 
 // reducedMTU returns the MTU of a device if it is below the 1500 bytes that guests assume, as when tunnels connect the
@@ -182,27 +187,27 @@ func (e *qemuDriver) accelerator(ctx context.Context, kernel string) (qemu.Accel
 }
 
 // Fence implements driver.
-func (e *qemuDriver) Fence(o *assignment) error {
-	addr, err := netip.ParsePrefix(o.spec.Address)
+func (e *qemuDriver) Fence(a *assignment) error {
+	addr, err := netip.ParsePrefix(a.spec.Address)
 	if err != nil {
-		return fmt.Errorf("address of %s: %w", o.spec.Name, err)
+		return fmt.Errorf("address of %s: %w", a.spec.Name, err)
 	}
 	f := dataplane.Fence{MAC: macOf(addr.Addr()), Address: addr.Addr()}
-	ring, err := key.Parse([]byte(o.cluster.Key))
+	ring, err := key.Parse([]byte(a.cluster.Key))
 	if err == nil {
 		f.Keys, err = ring.Frames()
 	}
 	if err != nil {
-		return fmt.Errorf("key of virtual cluster %s: %w", o.cluster.Name, err)
+		return fmt.Errorf("key of virtual cluster %s: %w", a.cluster.Name, err)
 	}
-	if o.token != nil {
-		incarnation, err := strconv.ParseUint(o.token.Incarnation, 16, 64)
+	if a.token != nil {
+		incarnation, err := strconv.ParseUint(a.token.Incarnation, 16, 64)
 		if err != nil {
-			return fmt.Errorf("incarnation %q of this host: %w", o.token.Incarnation, err)
+			return fmt.Errorf("incarnation %q of this host: %w", a.token.Incarnation, err)
 		}
-		f.Right = &dataplane.Right{PinDir: e.PinDir, Cluster: e.Cluster, Incarnation: incarnation, Generation: o.token.Generation}
+		f.Right = &dataplane.Right{PinDir: e.PinDir, Cluster: e.Cluster, Incarnation: incarnation, Generation: a.token.Generation}
 	}
-	return f.Hang(deviceOf(o.spec.ID))
+	return f.Hang(deviceOf(a.spec.ID))
 }
 
 // macOf derives a VM's MAC address from its IPv4 address, so that both are equally unique.
@@ -235,54 +240,4 @@ func (e *qemuDriver) Adopt(ctx context.Context, vmDir string) (runningVM, error)
 		return nil, nil
 	}
 	return m, err
-}
-
-// QEMU needs these resources in addition to those of its guest.
-const (
-	overhead = 512 << 20 // overhead is memory in bytes.
-	// translationCache is additional memory in bytes for an emulated VM. It is QEMU's default size for translated code.
-	translationCache = 1 << 30
-	overheadCPU      = 1 // overheadCPU is the number of CPUs for disk and network I/O.
-)
-
-// scopeTimeout allows systemd on a busy host enough time to create a scope.
-const scopeTimeout = 10 * time.Second
-
-// confine moves a VM's process into a cgroup of its own, with limits derived from the VM's size. The cgroup is a
-// transient systemd scope. A cgroup below that of this service would prevent the service from restarting.
-func confine(ctx context.Context, pid int, c *publish.HostedCluster, m *publish.VirtualMachine, accel qemu.Accelerator) error {
-	if !util.IsRunningSystemd() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, scopeTimeout)
-	defer cancel()
-	conn, err := systemd.NewSystemdConnectionContext(ctx)
-	if err != nil {
-		return fmt.Errorf("confine VM %s: connect to systemd: %w", m.Name, err)
-	}
-	defer conn.Close()
-	memory := c.Memory + overhead
-	if accel == qemu.Emulated {
-		memory += translationCache
-	}
-	done := make(chan string, 1)
-	_, err = conn.StartTransientUnitContext(ctx, fmt.Sprintf("rollcall-vm-%s-%d.scope", m.Name, pid), "fail", []systemd.Property{
-		systemd.PropDescription("Virtual machine " + m.Name), systemd.PropSlice("rollcall.slice"), systemd.PropPids(uint32(pid)),
-		{Name: "CollectMode", Value: dbus.MakeVariant("inactive-or-failed")},
-		{Name: "MemoryMax", Value: dbus.MakeVariant(memory)},
-		{Name: "CPUQuotaPerSecUSec", Value: dbus.MakeVariant(uint64(c.CPUs+overheadCPU) * 1e6)},
-		{Name: "CPUWeight", Value: dbus.MakeVariant(uint64(min(100*c.CPUs, 10000)))},
-	}, done)
-	if err != nil {
-		return fmt.Errorf("confine VM %s: %w", m.Name, err)
-	}
-	select {
-	case result := <-done:
-		if result != "done" {
-			return fmt.Errorf("confine VM %s: the systemd job ended with result %q", m.Name, result)
-		}
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("confine VM %s: %w", m.Name, ctx.Err())
-	}
 }

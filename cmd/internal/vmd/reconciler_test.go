@@ -30,8 +30,8 @@ type fakeVM struct {
 	ended  chan struct{}
 }
 
-func (d *fakeDriver) Fence(o *assignment) error {
-	d.fenced = append(d.fenced, o.token)
+func (d *fakeDriver) Fence(a *assignment) error {
+	d.fenced = append(d.fenced, a.token)
 	return nil
 }
 
@@ -258,7 +258,7 @@ func TestRetryDueDuringPassIsNotDelayed(t *testing.T) {
 	rec := newTestReconciler(t, t.TempDir(), d)
 	both := twoVMCluster()
 	both.Here = []string{"mpi1", "mpi2"}
-	rec.vms[7] = &vm{dir: vmDirPath(rec.dir, "mpi1", 7), retryAt: time.Now().Add(time.Hour)}
+	rec.track("mpi1", 7).retryAt = time.Now().Add(time.Hour)
 	d.onStart = func() { rec.vms[7].retryAt = time.Now() }
 	desired := &publish.HostedDocument{Valid: true, Clusters: []publish.HostedCluster{*both}}
 	if next := rec.reconcile(t.Context(), desired, false); next > 0 || d.started != 1 {

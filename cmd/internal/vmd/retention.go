@@ -33,7 +33,7 @@ func (rec *reconciler) expireDisks(desired *publish.HostedDocument, now time.Tim
 	}
 	disks, err := r.list()
 	if err != nil {
-		rec.log.Error().Err(err).Send()
+		rec.log.Error().Err(err).Msg("failed to check the retained disks for expiry")
 	}
 	logged := r.logged
 	r.logged = map[string]bool{}
@@ -48,7 +48,7 @@ func (rec *reconciler) expireDisks(desired *publish.HostedDocument, now time.Tim
 		if left := max(d.Expires.Sub(now), r.allowed.Add(min(expiryDelay, r.period)).Sub(now)); left > 0 {
 			next = min(next, left)
 		} else if err := r.remove(d); err != nil {
-			rec.log.Error().Err(err).Send()
+			rec.log.Error().Err(err).Msg("failed to delete an expired disk")
 		} else {
 			rec.log.Info().Str("machine", d.Machine).Str("disk", d.Name).Msg("deleted a retained disk because it has expired")
 		}
@@ -121,8 +121,6 @@ func (rec *reconciler) restoreDisk(d *publish.RetainedDisk, desired *publish.Hos
 	if desired == nil || !desired.Valid || !slices.Contains(desired.Keep, d.MachineID) || m != nil && m.guest != nil {
 		return notStoppedError(d.Machine)
 	}
-	if m == nil {
-		rec.vms[d.MachineID] = &vm{dir: vmDirPath(rec.dir, d.Machine, d.MachineID), report: publish.MachineReport{ID: d.MachineID}}
-	}
+	rec.track(d.Machine, d.MachineID)
 	return rec.retention.restore(d)
 }

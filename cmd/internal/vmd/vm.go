@@ -16,36 +16,6 @@ import (
 	"rollcall/view/publish"
 )
 
-// driver starts and fences VMs. Start may be called for several VMs concurrently. Each VM has its own directory, which
-// is empty at the first start and contains the files of the previous run at a restart.
-type driver interface {
-	// Start starts a VM with its fence in place.
-	Start(ctx context.Context, vmDir string, o *assignment) (runningVM, error)
-	// Fence attaches or updates the VM's fence. The fence passes only frames from the VM's own addresses, and only
-	// while the fencing token of the assignment is valid.
-	Fence(o *assignment) error
-	// Adopt returns the VM that an earlier process started in the directory, or nil if none is running.
-	Adopt(ctx context.Context, vmDir string) (runningVM, error)
-	// Frames returns the fence's counters for a running VM, in the form of publish.MachineReport.Frames.
-	Frames(id uint64) map[string]uint64
-}
-
-// assignment describes a VM that this host should run.
-type assignment struct {
-	cluster *publish.HostedCluster
-	spec    *publish.VirtualMachine
-	// token is the fencing token, which identifies the host's current membership in the view. It is nil if the host's
-	// kernel cannot detect the end of the lease.
-	token *publish.Right
-}
-
-// runningVM is a VM that a driver has started or adopted.
-type runningVM interface {
-	Ended() <-chan struct{}                   // Ended returns a channel that is closed when the VM exits.
-	ConsoleOutput(ctx context.Context) string // ConsoleOutput returns the most recent console output.
-	Kill() error                              // Kill stops the VM and releases its process and tap device.
-}
-
 // vm is the reconciler's state for a VM that this host should run or has not cleaned up yet.
 type vm struct {
 	dir      string
@@ -79,13 +49,13 @@ const (
 
 // start starts the VM and records the outcome in its report. The VM reuses its disk, unless another host has run it
 // since.
-func (m *vm) start(ctx context.Context, d driver, o *assignment) {
-	err := m.useToken(o)
+func (m *vm) start(ctx context.Context, d driver, a *assignment) {
+	err := m.useToken(a)
 	if err == nil {
 		err = os.Chtimes(filepath.Join(m.dir, tokenFile), time.Time{}, time.Now())
 	}
 	if err == nil {
-		m.guest, err = d.Start(ctx, m.dir, o)
+		m.guest, err = d.Start(ctx, m.dir, a)
 	}
 	if qemu.Locked(err) { // Neither the VM nor this host is at fault, so this does not count as a start.
 		if m.report.State != publish.MachineWaits {
@@ -99,21 +69,21 @@ func (m *vm) start(ctx context.Context, d driver, o *assignment) {
 		m.recordFailure(err.Error())
 		return
 	}
-	_ = m.recordStart(m.restartReason(o)) // The VM runs even if the reason cannot be saved.
+	_ = m.recordStart(m.restartReason(a)) // The VM runs even if the reason cannot be saved.
 	m.report.State, m.report.Since, m.report.Why = publish.MachineRuns, time.Now(), ""
 	m.nextPoll = time.Now().Add(consoleTimeout)
 }
 
 // useToken records the fencing token of the assignment in the VM's directory. If the token has changed and another host
 // has run the VM since, it first discards the directory, because the disk in it is out of date.
-func (m *vm) useToken(o *assignment) error {
-	encoded, err := json.Marshal(o.token)
+func (m *vm) useToken(a *assignment) error {
+	encoded, err := json.Marshal(a.token)
 	if err != nil {
 		return err
 	}
 	path := filepath.Join(m.dir, tokenFile)
 	if before, _ := os.ReadFile(path); !bytes.Equal(before, encoded) {
-		if o.spec.Disk != "" {
+		if a.spec.Disk != "" {
 			err = discardVMDir(m.dir)
 		}
 		if err = errors.Join(err, makeDir(m.dir)); err == nil {
@@ -121,7 +91,7 @@ func (m *vm) useToken(o *assignment) error {
 		}
 	}
 	if err == nil {
-		m.token = o.token
+		m.token = a.token
 	}
 	return err
 }
@@ -238,33 +208,20 @@ func (m *vm) remove() error {
 	return nil
 }
 
-// makeDir creates a directory that all users can traverse but not list, because each VM runs as a different user.
-func makeDir(path string) error {
-	return errors.Join(os.MkdirAll(path, 0o711), os.Chmod(path, 0o711)) // Chmod overrides the umask.
-}
-
-// trialID is the ID of a trial VM, which only tests whether a kernel boots. No real VM has this ID.
-const trialID = 0
-
-// vmDirPath returns the path of a VM's directory. The name is there for operators, and adoption uses the ID.
-func vmDirPath(dir, name string, id uint64) string {
-	return filepath.Join(dir, fmt.Sprintf("%s.%d", name, id))
-}
-
 // restartReasonFile, in a VM's directory, holds the reason for the latest restart, so that the next rollcall-vmd can
 // report it.
 const restartReasonFile = "anew"
 
 // restartReason returns why the VM is being restarted, or "" if this is its first start.
-func (m *vm) restartReason(o *assignment) string {
+func (m *vm) restartReason(a *assignment) string {
 	switch {
 	case m.report.State == publish.MachineFailed:
 		return m.report.Why
-	case o.spec.Anew != "":
-		return o.spec.Anew
+	case a.spec.Anew != "":
+		return a.spec.Anew
 	case m.exitedUnseen:
 		return "it exited while rollcall-vmd was not running, for example because the host was powered off"
-	case o.spec.Ordered != 0:
+	case a.spec.Ordered != 0:
 		return "it was started at the operator's request after a stop"
 	}
 	return ""

@@ -95,7 +95,7 @@ func TestFullDisk(t *testing.T) {
 	h.beginHands()
 	h.rollcall("vc", "create", "full", "--image", "writer.img", "--disk", "1G", "--memory", "64M")
 	h.awaits("it stands still, and says why", "full", func(c *publish.VirtualCluster) bool {
-		return c.Machines[0].State == publish.MachinePaused && strings.Contains(c.Machines[0].Why, "no room for its disk")
+		return c.Machines[0].State == publish.MachinePaused && strings.Contains(c.Machines[0].Why, "no space for its disk")
 	})
 	h.must(unix.Mount("", machines, "", unix.MS_REMOUNT, "size=1G"))
 	h.awaits("it goes on", "full", func(c *publish.VirtualCluster) bool {
