@@ -1,35 +1,36 @@
-// What is known of the cluster: the newest document, and its nodes.
+// This module holds the page's model of the cluster: the newest view document and the state of each node.
 
 const natural = new Intl.Collator('en', { numeric: true }).compare;
 
 export class Cluster {
-	about = null; // the newest document; its members are those told last
-	nodes = new Map(); // by name: {name, group, state}, to which the picture adds a place
-	names = new Map(); // of groups, by number
+	about = null; // the newest document, which may list only the members that changed
+	nodes = new Map(); // name -> {name, group, state}; the layout adds x and y
+	names = new Map(); // group number -> group name
 
-	// take gives the nodes that fare otherwise than before; null: others are there, so all have to find a place anew.
-	take(document) {
+	// update applies a document and returns the nodes whose state changed. It returns null if the set of nodes changed,
+	// in which case the layout must be recomputed.
+	update(document) {
 		this.about = document;
 		const changed = [];
 		const listed = document.changes ? this.nodes : new Map();
-		let others = false;
+		let needsLayout = false;
 		for (const { name, group, state } of document.members) {
 			let node = this.nodes.get(name);
 			if (!node || node.group !== group) {
 				node = { name, group, state };
-				others = true;
+				needsLayout = true;
 			} else if (node.state !== state) {
 				node.state = state;
 				changed.push(node);
 			}
 			listed.set(name, node);
 		}
-		others ||= listed.size !== this.nodes.size;
+		needsLayout ||= listed.size !== this.nodes.size;
 		this.nodes = listed;
-		return others ? null : changed;
+		return needsLayout ? null : changed;
 	}
 
-	// blocks are the groups that have nodes, in the order of their numbers, and the nodes of each by name.
+	// blocks returns the non-empty groups sorted by number, each with its nodes sorted by name.
 	blocks() {
 		const blocks = new Map();
 		for (const node of this.nodes.values()) {

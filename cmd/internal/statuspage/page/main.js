@@ -1,10 +1,10 @@
-// Puts the page together: the stream of changes goes into the cluster, and from there onto the page.
+// This is the page's entry point. It feeds the API's stream of changes into the model, and redraws from the model.
 
 import { Cluster } from './cluster.js';
 import { Selection } from './selection.js';
 import { Squares } from './squares.js';
 import { ask, watch } from './stream.js';
-import { headline, latest, legend } from './words.js';
+import { headline, latest, legend } from './header.js';
 
 const cluster = new Cluster();
 const squares = new Squares(document.querySelector('canvas'));
@@ -13,12 +13,12 @@ const count = legend((state) => {
 	squares.only = state;
 	squares.paint();
 });
-let room = { width: 0, height: 0 }; // for the picture
-let version; // of this page
-let heard = new Date();
+let room = { width: 0, height: 0 }; // the space available for the canvas
+let version; // the ETag of this page
+let lastUpdate = new Date();
 
-// begin asks for what the stream does not tell: the names of groups, and whether the daemon has another version of this
-// page by now, as after an upgrade.
+// begin runs before each connection to the stream. It fetches the group names, which the stream lacks, and reloads the
+// page if an upgrade of the daemon has changed it.
 async function begin(signal) {
 	const [page, tree] = await Promise.all([ask('./', signal), ask('v1/tree', signal)]);
 	const tag = page.headers.get('ETag');
@@ -29,8 +29,8 @@ async function begin(signal) {
 }
 
 function take(document) {
-	heard = new Date();
-	const changed = cluster.take(document);
+	lastUpdate = new Date();
+	const changed = cluster.update(document);
 	headline(document);
 	count(document.counts);
 	if (!changed) {
@@ -39,17 +39,17 @@ function take(document) {
 		squares.draw(changed);
 		latest(changed);
 	}
-	if (!changed || changed.includes(selection.node)) selection.tell();
+	if (!changed || changed.includes(selection.node)) selection.loadDetails();
 }
 
-// arrange is for other nodes, or another window.
+// arrange recomputes the layout after the set of nodes or the size of the window has changed.
 function arrange() {
 	if (!cluster.nodes.size) return;
 	squares.show(cluster.blocks(), room);
 	selection.show();
 }
 
-watch(begin, take, (refusal) => headline(cluster.about, { heard, refusal }));
+watch(begin, take, (refusal) => headline(cluster.about, { lastUpdate, refusal }));
 new ResizeObserver(([{ contentRect }]) => {
 	room = contentRect;
 	arrange();

@@ -1,9 +1,9 @@
-// The node that somebody selected: how it fares, since when and why, in the words of the API. All of it is text.
+// This module shows the details of the selected node. Data from the API is always inserted as text, never as HTML.
 
 import { ask } from './stream.js';
-import { when } from './words.js';
+import { when } from './header.js';
 
-// describe fills the section: at once with what the picture knows, then with what the daemon tells.
+// describe fills the section immediately from the model, and again when the daemon has returned the node's details.
 export async function describe(section, { name, state }, group, signal) {
 	const fill = (rows, events) => section.replaceChildren(element('h2', name), list(rows), history(events, name));
 	const known = [['state', state], ['group', group]];
@@ -20,8 +20,8 @@ export async function describe(section, { name, state }, group, signal) {
 			const { until, why, by } = node.outage;
 			known.push(['expected', `network outage until ${when(until)}: ${why} (${by})`]);
 		}
-		if (last) known.push(['why', tell(last, name)]);
-		else if (state !== 'alive') known.push(['why', 'the node asked keeps no event about it']);
+		if (last) known.push(['why', describeEvent(last, name)]);
+		else if (state !== 'alive') known.push(['why', 'this daemon has no event for the node']);
 		fill(known, before);
 	} catch (why) {
 		if (!signal.aborted) fill([...known, ['why', `no answer: ${why.message}`]], []);
@@ -36,12 +36,12 @@ function list(rows) {
 
 function history(events, name) {
 	const ol = document.createElement('ol');
-	for (const e of events) ol.append(element('li', `${when(e.at)}  ${tell(e, name)}`));
+	for (const e of events) ol.append(element('li', `${when(e.at)}  ${describeEvent(e, name)}`));
 	return ol;
 }
 
-// tell says what an event meant for a node.
-function tell(event, name) {
+// describeEvent returns what an event meant for one node.
+function describeEvent(event, name) {
 	const what = ['joined', 'removed', 'suspected'].find((change) => event[change]?.includes(name)) ?? event.kind;
 	const why = event.evidence?.find((e) => e.name === name)?.why || event.why;
 	return [what, event.to && event.top ? `in epoch ${event.to}` : '', why ? `(${why})` : ''].filter(Boolean).join(' ');

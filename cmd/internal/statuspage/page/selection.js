@@ -1,9 +1,9 @@
-// One node may be selected: by a click, by the arrow keys, or by its name.
+// This module lets the user select one node, with the mouse, the arrow keys or the search field.
 
 import { describe } from './node.js';
 
 const arrows = { ArrowRight: [1, 0], ArrowLeft: [-1, 0], ArrowDown: [0, 1], ArrowUp: [0, -1] };
-const pause = 150; // ms before the daemon is asked, lest it is for each node that the keys pass
+const pause = 150; // ms to wait before fetching details, so that moving with the arrow keys sends few requests
 
 export class Selection {
 	node = null;
@@ -26,13 +26,13 @@ export class Selection {
 		canvas.addEventListener('keydown', (e) => {
 			if (!arrows[e.key]) return;
 			e.preventDefault();
-			this.select(this.node ? squares.beside(this.node, ...arrows[e.key]) : squares.nodes[0]);
+			this.select(this.node ? squares.neighbor(this.node, ...arrows[e.key]) : squares.nodes[0]);
 		});
 		document.addEventListener('keydown', (e) => e.key === 'Escape' && this.select(null));
 		this.search(document.getElementById('search'));
 	}
 
-	// search selects the first node whose name has the text; Enter goes on to the next.
+	// search selects the best match among the nodes whose name contains the text. Enter selects the next match.
 	search(form) {
 		const [input, output] = [form.querySelector('input'), form.querySelector('output')];
 		let found = [];
@@ -53,10 +53,10 @@ export class Selection {
 	select(node) {
 		this.node = node ?? null;
 		this.show();
-		this.tell();
+		this.loadDetails();
 	}
 
-	// show puts the mark on the selected node, wherever that is now.
+	// show moves the selection frame to the current position of the selected node.
 	show() {
 		this.node = this.cluster.nodes.get(this.node?.name) ?? null;
 		this.mark.hidden = this.section.hidden = !this.node;
@@ -69,8 +69,8 @@ export class Selection {
 		this.mark.scrollIntoView({ block: 'nearest' });
 	}
 
-	// tell has the daemon asked about the selected node.
-	tell() {
+	// loadDetails fetches the details of the selected node, and cancels any earlier request.
+	loadDetails() {
 		this.asking.abort();
 		this.asking = new AbortController();
 		if (!this.node) return;

@@ -1,6 +1,7 @@
-// The picture itself, on a canvas: all of it when it has to be arranged anew, else only the squares that changed.
+// This module draws the squares on a canvas. It redraws everything after a layout change, and otherwise only the
+// squares whose state changed.
 
-import { arrange } from './places.js';
+import { arrange } from './layout.js';
 import { states } from './states.js';
 
 const font = 'system-ui, sans-serif';
@@ -9,11 +10,11 @@ export class Squares {
 	constructor(canvas) {
 		this.canvas = canvas;
 		this.pen = canvas.getContext('2d');
-		this.only = null; // a state: the others are pale
+		this.only = null; // if set, the nodes in all other states are faded
 		this.nodes = [];
 	}
 
-	// show arranges the blocks in the room that the page has for them, in pixels of the page.
+	// show lays out and draws the blocks. room is the available space in CSS pixels.
 	show(blocks, room) {
 		const scale = (this.scale = window.devicePixelRatio || 1);
 		this.nodes = blocks.flatMap((b) => b.nodes);
@@ -31,32 +32,32 @@ export class Squares {
 		this.paint();
 	}
 
-	// paint draws everything, in the colours of the page's style.
+	// paint draws everything, in the colors of the page's style.
 	paint() {
 		if (!this.grid) return;
 		const style = getComputedStyle(document.documentElement);
-		const colour = (name) => style.getPropertyValue(`--${name}`).trim();
-		this.colours = Object.fromEntries(Object.keys(states).map((state) => [state, colour(state)]));
-		this.marks = Object.fromEntries(Object.keys(states).map((state) => [state, JSON.parse(colour(`${state}-mark`))]));
-		this.pen.fillStyle = colour('ground');
+		const color = (name) => style.getPropertyValue(`--${name}`).trim();
+		this.colors = Object.fromEntries(Object.keys(states).map((state) => [state, color(state)]));
+		this.marks = Object.fromEntries(Object.keys(states).map((state) => [state, JSON.parse(color(`${state}-mark`))]));
+		this.pen.fillStyle = color('ground');
 		this.pen.fillRect(0, 0, this.canvas.width, this.canvas.height);
-		this.pen.fillStyle = colour('quiet');
+		this.pen.fillStyle = color('quiet');
 		this.pen.font = this.label;
 		this.pen.textBaseline = 'top';
 		this.pen.textAlign = 'left';
 		for (const { name, x, y } of this.grid.labels) this.pen.fillText(name, x, y);
-		this.ground = colour('ground');
+		this.ground = color('ground');
 		this.draw(this.nodes);
 	}
 
 	draw(nodes) {
 		const { pen, scale, side } = this;
 		const written = side >= 72 * scale;
-		const marked = side >= 8 * scale; // in smaller squares nobody could read it
-		for (const [state, colour] of Object.entries(this.colours)) {
+		const marked = side >= 8 * scale; // a mark is unreadable in smaller squares
+		for (const [state, color] of Object.entries(this.colors)) {
 			const alike = nodes.filter((n) => n.state === state);
 			const meant = !this.only || this.only === state;
-			pen.fillStyle = meant ? colour : pale(colour, this.ground);
+			pen.fillStyle = meant ? color : pale(color, this.ground);
 			for (const { x, y } of alike) pen.fillRect(x, y, side, side);
 			if (!marked || !(written || meant)) continue;
 			pen.fillStyle = ink(pen.fillStyle);
@@ -67,7 +68,7 @@ export class Squares {
 		}
 	}
 
-	// mark tells a state to who sees no colours.
+	// mark draws the symbol of a state, for users who cannot distinguish the colors.
 	mark(text, x, y, side) {
 		if (!text) return;
 		const { pen } = this;
@@ -77,7 +78,7 @@ export class Squares {
 		pen.fillText(text, x, y, side);
 	}
 
-	// write puts a node's name and state into its square, around the middle.
+	// write draws a node's name and state, centered on x and y.
 	write(name, state, x, y, side) {
 		const { pen } = this;
 		pen.textAlign = 'center';
@@ -88,15 +89,15 @@ export class Squares {
 		pen.fillText(state, x, y + side * 0.12, side * 0.9);
 	}
 
-	// at finds the node at a place of the page, relative to the canvas.
+	// at returns the node at a position, given in CSS pixels relative to the canvas.
 	at(left, top) {
 		const { scale, grid } = this;
 		const [x, y] = [left * scale, top * scale];
 		return this.nodes.find((n) => x >= n.x && x < n.x + grid.side && y >= n.y && y < n.y + grid.side);
 	}
 
-	// beside finds the next node in a direction: the nearest, where straight on counts for more.
-	beside(node, right, down) {
+	// neighbor returns the nearest node in a direction, preferring nodes in a straight line.
+	neighbor(node, right, down) {
 		let best = node;
 		let least = Infinity;
 		for (const n of this.nodes) {
@@ -110,23 +111,23 @@ export class Squares {
 		return best;
 	}
 
-	// box is where a node is on the page, relative to the canvas.
+	// box returns the position and size of a node's square, in CSS pixels relative to the canvas.
 	box({ x, y }) {
 		const { scale, side } = this;
 		return { left: x / scale, top: y / scale, side: side / scale };
 	}
 }
 
-const parts = (colour) => [1, 3, 5].map((i) => parseInt(colour.slice(i, i + 2), 16)); // of #rrggbb
+const parts = (color) => [1, 3, 5].map((i) => parseInt(color.slice(i, i + 2), 16)); // the components of #rrggbb
 
-// ink is black or white, whichever is read better on a colour.
-function ink(colour) {
-	const [r, g, b] = parts(colour);
+// ink returns black or white, whichever is more readable on a color.
+function ink(color) {
+	const [r, g, b] = parts(color);
 	return 0.3 * r + 0.59 * g + 0.11 * b > 140 ? '#000000' : '#ffffff';
 }
 
-// pale is a colour that is hardly there.
-function pale(colour, ground) {
-	const [from, to] = [parts(ground), parts(colour)];
+// pale blends a color into the background.
+function pale(color, ground) {
+	const [from, to] = [parts(ground), parts(color)];
 	return `rgb(${from.map((v, i) => v + 0.2 * (to[i] - v)).join(' ')})`;
 }

@@ -1,18 +1,18 @@
-// The states of a node, in the order in which tables list them. page.css has a colour for each.
+// states describes each node state, in the order of view.State. page.css defines a color for each.
 export const states = {
-	unknown: 'nobody can tell here',
+	unknown: 'this node cannot determine the state',
 	alive: 'in the view; its kernel and its daemon answer',
-	stale: 'its kernel answers, its daemon is silent',
-	suspect: 'it missed rounds, and is still in the view',
-	joining: 'about to be let in',
+	stale: 'its kernel answers, but its daemon does not',
+	suspect: 'missed heartbeats, but is still in the view',
+	joining: 'about to be admitted',
 	gone: 'removed',
-	left: 'left by order, or was switched off or rebooted',
+	left: 'left gracefully, by command, shutdown or reboot',
 	planned: 'absent as announced',
-	absent: 'in the inventory, and in no view so far',
-	quarantined: 'removed too often, and kept out',
-	probation: 'removed, and asks to come back: its link is being tried',
-	frozen: 'a virtual machine that is paused; its host answers for it',
+	absent: 'in the configuration, but has not been in a view yet',
+	quarantined: 'removed too often, and temporarily excluded',
+	probation: 'removed and asking to rejoin; its link is being tested',
+	frozen: 'a paused VM whose host answers for it',
 };
 
-// here are those who answer, as in the headline of rollcall tree.
+// here lists the states that count as present, as in the headline of rollcall tree.
 export const here = ['alive', 'stale'];

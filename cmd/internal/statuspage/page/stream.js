@@ -1,16 +1,17 @@
-// The stream of changes of the API. It is read again by itself after whatever ended it, and not while nobody looks.
+// This module reads the API's stream of changes. It reconnects automatically, and disconnects while the page is hidden.
 
-const patience = 12_000; // ms of silence; a daemon that lives sends a line every 5 s
-const pause = 2_000; // ms until it is asked again
+const timeout = 12_000; // ms without data; a running daemon sends a line every 5 s
+const pause = 2_000; // ms before reconnecting
 
-// ask gives the answer to a question, or fails: where it was refused, with the reason and the status as cause.
+// ask fetches a URL and returns the response. If the server rejects the request, ask throws an error with the reason
+// as its message and the HTTP status as its cause.
 export async function ask(question, signal) {
 	const answer = await fetch(question, { signal });
 	if (answer.ok) return answer;
 	throw new Error(await reason(answer), { cause: answer.status });
 }
 
-// reason is what a refusal says. A proxy's is a page, of which the status tells enough.
+// reason extracts the error message from a response. For a proxy's HTML error page, it returns only the status.
 async function reason(answer) {
 	const kind = answer.headers.get('Content-Type') ?? '';
 	if (kind.startsWith('application/json')) return (await answer.json()).error;
@@ -18,11 +19,11 @@ async function reason(answer) {
 	return `${answer.status} ${answer.statusText}`;
 }
 
-// watch has each document taken, after begin has asked what it needs, and tells when there is no answer, and the
-// daemon's reason if it gave one.
+// watch calls begin before each connection and take for each document. When the connection fails, it calls lost with
+// the server's error message, if there is one.
 export async function watch(begin, take, lost) {
 	for (;;) {
-		await seen();
+		await visible();
 		const why = await read(begin, take).catch((e) => e);
 		if (document.hidden) continue;
 		console.warn(why);
@@ -31,16 +32,16 @@ export async function watch(begin, take, lost) {
 	}
 }
 
-// seen waits until somebody can see the page.
-function seen() {
+// visible resolves when the page is visible.
+function visible() {
 	return new Promise((done) => {
-		const look = () => {
+		const check = () => {
 			if (document.hidden) return;
-			document.removeEventListener('visibilitychange', look);
+			document.removeEventListener('visibilitychange', check);
 			done();
 		};
-		document.addEventListener('visibilitychange', look);
-		look();
+		document.addEventListener('visibilitychange', check);
+		check();
 	});
 }
 
@@ -49,20 +50,20 @@ async function read(begin, take) {
 	const hide = () => document.hidden && end.abort();
 	document.addEventListener('visibilitychange', hide);
 	let silence;
-	const heard = () => {
+	const resetTimeout = () => {
 		clearTimeout(silence);
-		silence = setTimeout(() => end.abort(), patience);
+		silence = setTimeout(() => end.abort(), timeout);
 	};
 	try {
-		heard();
+		resetTimeout();
 		await begin(end.signal);
 		const answer = await ask('v1/watch?changes=1', end.signal);
 		const text = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-		let line = []; // a large cluster's comes in many pieces
+		let line = []; // in a large cluster, one line arrives in many chunks
 		for (;;) {
 			const { done, value } = await text.read();
 			if (done) return;
-			heard();
+			resetTimeout();
 			const [rest, ...next] = value.split('\n');
 			line.push(rest);
 			for (const first of next) {

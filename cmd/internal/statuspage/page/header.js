@@ -1,4 +1,4 @@
-// What the page says in words: the headline, the legend with its counts, the latest change.
+// This module renders the text of the page: the headline, the legend with its counts, and the latest change.
 
 import { here, states } from './states.js';
 
@@ -7,30 +7,30 @@ const clock = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const day = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
 const by = (id) => document.getElementById(id);
 
-// when tells a time of day, and the day where it is not today.
+// when formats a time of day, with the date unless it is today.
 export function when(time) {
 	const [at, today] = [new Date(time), new Date()];
 	return at.toDateString() === today.toDateString() ? clock.format(at) : `${day.format(at)}, ${clock.format(at)}`;
 }
 
-// headline says how much of the cluster is there, or why nobody can tell. about is the newest document; lost tells of a
-// daemon that does not answer when it was heard last, and its reason if it gave one.
+// headline shows how many nodes are present, or why that is unknown. about is the newest document. lost is set if the
+// daemon does not answer, and holds the time of the last update and the server's error message, if there is one.
 export function headline(about, lost) {
 	const asked = location.host;
 	let [trust, title, more] = ['valid', '', ''];
 	if (lost) {
 		trust = 'silent';
 		title = 'No answer';
-		const why = lost.refusal ? `${asked} says: ${lost.refusal}` : `the daemon at ${asked} is silent`;
-		more = `${why}; the picture is of ${when(lost.heard)}`;
+		const why = lost.refusal ? `${asked} says: ${lost.refusal}` : `the daemon at ${asked} does not answer`;
+		more = `${why}; last update: ${when(lost.lastUpdate)}`;
 	} else if (!about.instance) {
 		trust = 'invalid';
 		title = 'No view yet';
-		more = `${about.cluster} · the node at ${asked} waits: rollcall status says there for what`;
+		more = `${about.cluster} · the node at ${asked} is waiting; run rollcall status on it to see why`;
 	} else if (!about.valid) {
 		trust = 'invalid';
 		title = 'View not valid';
-		more = `${about.cluster} · epoch ${number.format(about.epoch)} · the node at ${asked} may be cut off: ask another one`;
+		more = `${about.cluster} · epoch ${number.format(about.epoch)} · the node at ${asked} may be partitioned; try another node`;
 	} else {
 		const all = Object.values(about.counts).reduce((sum, n) => sum + n, 0);
 		const there = here.reduce((sum, state) => sum + about.counts[state], 0);
@@ -39,11 +39,11 @@ export function headline(about, lost) {
 	}
 	document.body.dataset.trust = trust;
 	document.title = `${title} · Rollcall`;
-	if (by('headline').textContent !== title) by('headline').textContent = title; // it is read out when it is written
+	if (by('headline').textContent !== title) by('headline').textContent = title; // screen readers announce every write
 	by('view').textContent = more;
 }
 
-// legend makes a button for each state, to see only its nodes, and gives a function that shows the counts.
+// legend creates a filter button for each state. It returns a function that updates the counts.
 export function legend(choose) {
 	let only = null;
 	const entries = Object.entries(states).map(([state, meaning]) => {
@@ -51,7 +51,7 @@ export function legend(choose) {
 		const [count, item] = [document.createElement('b'), document.createElement('li')];
 		button.title = meaning;
 		button.setAttribute('aria-pressed', false);
-		button.style.setProperty('--colour', `var(--${state})`);
+		button.style.setProperty('--color', `var(--${state})`);
 		button.style.setProperty('--mark', `var(--${state}-mark)`);
 		button.append(count, ` ${state}`);
 		button.addEventListener('click', () => {
@@ -72,7 +72,7 @@ export function legend(choose) {
 	};
 }
 
-// latest names those who changed last.
+// latest shows the nodes whose state changed most recently.
 export function latest(nodes) {
 	const parts = Object.keys(states).map((state) => {
 		const names = nodes.filter((n) => n.state === state).map((n) => n.name);

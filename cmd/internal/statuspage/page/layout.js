@@ -1,14 +1,14 @@
-// Where the squares are. All lengths are in pixels of the screen, so that edges are sharp.
+// This module computes the position of each square. Lengths are in device pixels, so that edges are sharp.
 
-const largest = 240; // side of a square in a small cluster, in pixels of the page
-const smallest = 3; // of the screen; where not even these fit, the page scrolls
+const largest = 240; // the maximum side of a square, in CSS pixels
+const smallest = 3; // the minimum side, in device pixels; if the squares still do not fit, the page scrolls
 
-// arrange finds the largest squares with which all blocks fit into the room, gives each node its place (x, y), and
-// tells of the whole: {side, width, height, labels}. text tells how high a block's name is, and how wide.
+// arrange finds the largest squares with which all blocks fit into room, and sets x and y of each node. It returns
+// {side, width, height, labels}. text provides the height of a label and a function that measures its width.
 export function arrange(blocks, room, scale, text) {
 	const named = fit(blocks, room, scale, text);
 	const bare = fit(blocks, room, scale, { height: 0, width: () => 0 });
-	const grid = named.side >= 0.75 * bare.side ? named : bare; // names are worth somewhat smaller squares
+	const grid = named.side >= 0.75 * bare.side ? named : bare; // labels may shrink the squares by a quarter
 	const labels = [];
 	blocks.forEach((block, i) => {
 		const at = grid.blocks[i];
@@ -37,8 +37,8 @@ function fit(blocks, room, scale, text) {
 	return best.worth ? best : lay(sizes, smallest, Math.ceil(Math.sqrt(sizes[0])), room.width, scale, 0);
 }
 
-// shapesOf are the numbers of columns that a block of so many nodes may have. Their merit is 1 at most: less for each
-// place that stays empty in the last row and, where there are many blocks, for one that is far from square.
+// shapesOf returns the possible column counts of a block, best first. The merit of a shape is at most 1. It is reduced
+// for empty cells in the last row and, if there are several blocks, for a shape that is far from square.
 function shapesOf(nodes, blocks) {
 	return Array.from({ length: nodes }, (_, i) => {
 		const columns = i + 1;
@@ -49,12 +49,12 @@ function shapesOf(nodes, blocks) {
 	}).sort((a, b) => b.merit - a.merit);
 }
 
-// lay puts blocks of so many columns side by side, row after row. Where there are several rows they fill the width.
+// lay positions the blocks in rows. If there are several rows, the blocks are spread over the full width.
 function lay(sizes, side, columns, width, scale, label) {
 	const gap = Math.round(Math.min(24 * scale, Math.max(5 * scale, 0.4 * side)));
 	const block = columns * side;
 	const most = Math.max(1, Math.floor((width + gap) / (block + gap)));
-	const across = Math.ceil(sizes.length / Math.ceil(sizes.length / most)); // no row much shorter than the others
+	const across = Math.ceil(sizes.length / Math.ceil(sizes.length / most)); // balance the lengths of the rows
 	const step = across > 1 && sizes.length > across ? (width - block) / (across - 1) : block + gap;
 	const blocks = [];
 	let y = 0;

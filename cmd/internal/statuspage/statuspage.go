@@ -1,5 +1,6 @@
-// Package statuspage serves a page that shows the cluster as a picture: a square for each node. The page draws what it
-// reads from the API at the same address, so the daemon keeps nothing for it, and does nothing while nobody looks.
+// Package statuspage serves the status page, which draws each node of the cluster as a square. The page runs in the
+// browser and reads the API at the same address, so the daemon keeps no state for it and does no work while it is
+// closed. Its source is in the directory page; read main.js first.
 package statuspage
 
 import (
@@ -13,30 +14,31 @@ import (
 //go:embed page
 var embedded embed.FS
 
-// policy lets the page load what the daemon serves, and nothing else: no inline script, no other host.
+// policy is the Content-Security-Policy. It forbids inline scripts and resources from other hosts.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// Handler serves the page at / and, beside it, the files that it is made of. The API must be at the same address.
+// Handler serves the page at / and its files next to it. The API must be served at the same address.
 func Handler() http.Handler {
 	page, err := fs.Sub(embedded, "page")
 	if err != nil {
-		panic(err) // the name above is a valid one
+		panic(err) // The name is a valid path.
 	}
-	files, tag := http.FileServerFS(page), tagOf(page)
+	files, tag := http.FileServerFS(page), etagOf(page)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Cache-Control", "no-cache") // it is asked for each time, and sent again after an upgrade
+		// Browsers revalidate each time, so they get the new files after an upgrade.
+		h.Set("Cache-Control", "no-cache")
 		h.Set("ETag", tag)
 		files.ServeHTTP(w, r)
 	})
 }
 
-// tagOf is the same for all files of the page, so that no browser mixes those of two versions for long.
-func tagOf(page fs.FS) string {
+// etagOf returns one ETag for all files of the page, so that a browser does not keep a mix of two versions.
+func etagOf(page fs.FS) string {
 	sum := sha256.New()
 	err := fs.WalkDir(page, ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -47,7 +49,7 @@ func tagOf(page fs.FS) string {
 		return err
 	})
 	if err != nil {
-		panic(err) // it is a part of this program
+		panic(err) // Reading embedded files cannot fail.
 	}
 	return fmt.Sprintf(`"%x"`, sum.Sum(nil)[:12])
 }

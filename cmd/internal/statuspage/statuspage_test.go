@@ -34,16 +34,16 @@ func TestPageIsSentOnce(t *testing.T) {
 			t.Errorf("%s: policy %q", path, policy)
 		}
 		if again := ask(http.MethodGet, path, first.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
-			t.Errorf("%s once more: %s", path, again.Status)
+			t.Errorf("%s with its ETag: %s", path, again.Status)
 		}
 	}
 	if none := ask(http.MethodGet, "/none.js", ""); none.StatusCode != http.StatusNotFound || none.Header.Get("ETag") != "" {
-		t.Errorf("what is not there: %s, tag %q", none.Status, none.Header.Get("ETag"))
+		t.Errorf("missing file: %s, ETag %q", none.Status, none.Header.Get("ETag"))
 	}
 }
 
-// texts are the files of the page.
-func texts(t *testing.T) map[string]string {
+// pageFiles returns the content of each file of the page.
+func pageFiles(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	err := fs.WalkDir(embedded, ".", func(path string, d fs.DirEntry, err error) error {
@@ -58,10 +58,10 @@ func texts(t *testing.T) map[string]string {
 	return all
 }
 
-// TestPageWritesTextOnly: nothing in the page makes HTML of what it was told, or names another host.
+// The page never interprets data as HTML or code, and never refers to another host.
 func TestPageWritesTextOnly(t *testing.T) {
 	refused := regexp.MustCompile(`(?i)innerHTML|outerHTML|insertAdjacentHTML|document\.write|DOMParser|\beval\b|(https?:)?//[a-z0-9]+\.`)
-	for name, text := range texts(t) {
+	for name, text := range pageFiles(t) {
 		text = strings.ReplaceAll(text, `xmlns="http://www.w3.org/2000/svg"`, "")
 		if found := refused.FindString(text); found != "" {
 			t.Errorf("%s has %q", name, found)
@@ -69,9 +69,9 @@ func TestPageWritesTextOnly(t *testing.T) {
 	}
 }
 
-// TestPageKnowsEveryState has a meaning and two colours for each, in the order of tables.
+// The page has a description and two colors for every state, in the order of view.State.
 func TestPageKnowsEveryState(t *testing.T) {
-	files := texts(t)
+	files := pageFiles(t)
 	known := regexp.MustCompile(`(?m)^\t([a-z]+): '`).FindAllStringSubmatch(files["states.js"], -1)
 	if len(known) != int(view.States) {
 		t.Fatalf("the page knows %d states, there are %d", len(known), view.States)
@@ -81,18 +81,19 @@ func TestPageKnowsEveryState(t *testing.T) {
 			t.Errorf("state %d is %s, the page has %s", s, s, known[s][1])
 		}
 		if n := len(regexp.MustCompile(`--`+s.String()+`: #[0-9a-f]{6};`).FindAllString(files["page.css"], -1)); n != 2 {
-			t.Errorf("%d colours for %s, want one for light and one for dark", n, s)
+			t.Errorf("%d colors for %s, want one for the light theme and one for the dark theme", n, s)
 		}
 	}
 }
 
-// TestStatesDifferWithoutColours: alive is lighter or darker than each other state, and each of those has a mark.
-func TestStatesDifferWithoutColours(t *testing.T) {
-	css := texts(t)["page.css"]
+// States can be distinguished without color vision: alive differs from every other state in lightness, and each state
+// has its own mark.
+func TestStatesDifferWithoutColors(t *testing.T) {
+	css := pageFiles(t)["page.css"]
 	for _, scheme := range strings.SplitN(css, "prefers-color-scheme: dark", 2) {
 		light := map[string]float64{}
-		for _, colour := range regexp.MustCompile(`--([a-z]+): #([0-9a-f]{6});`).FindAllStringSubmatch(scheme, -1) {
-			light[colour[1]] = luminance(t, colour[2])
+		for _, color := range regexp.MustCompile(`--([a-z]+): #([0-9a-f]{6});`).FindAllStringSubmatch(scheme, -1) {
+			light[color[1]] = luminance(t, color[2])
 		}
 		alive := light[view.Alive.String()] + 0.05
 		for s := range view.States {
@@ -114,10 +115,10 @@ func TestStatesDifferWithoutColours(t *testing.T) {
 	}
 }
 
-// luminance is that of a colour rrggbb, as the accessibility guidelines for the web reckon it.
-func luminance(t *testing.T, colour string) (sum float64) {
+// luminance returns the relative luminance of the color rrggbb, as WCAG defines it.
+func luminance(t *testing.T, color string) (sum float64) {
 	t.Helper()
-	n, err := strconv.ParseUint(colour, 16, 32)
+	n, err := strconv.ParseUint(color, 16, 32)
 	must.Do(t, err)
 	for i, weight := range []float64{0.0722, 0.7152, 0.2126} {
 		v := float64(n>>(8*i)&0xff) / 255
