@@ -1,11 +1,13 @@
-# Alert rules for Prometheus. Thresholds and times are meant to be changed; README.md beside this file has the metrics.
-# Where targets have a label "cluster" or "node" of their own, Prometheus calls Rollcall's exported_cluster and
-# exported_node: the rules know both.
+# Alert rules for Prometheus. Adjust the thresholds and durations to your site.
+# The manual describes the metrics in docs/reference/metrics.md.
+# If a scrape target has its own "cluster" or "node" label, Prometheus renames Rollcall's labels to exported_cluster
+# and exported_node. The rules handle both forms.
 groups:
   - name: rollcall
     rules:
-      # Who should be in the view and is not. Of a virtual cluster the hosts know that: it has names for more machines
-      # than there are, and some may be stopped. Daemons before rollcall_virtual do not say whether they are of one.
+      # The nodes that should be in the view but are not. Virtual clusters are excluded, because they reserve more names
+      # than they have VMs, and some VMs may be stopped; their hosts report them instead. Absent nodes are not counted
+      # if the daemon is too old to export rollcall_virtual.
       - record: rollcall:missing_nodes
         expr: |
           sum by (cluster, exported_cluster, group) (
@@ -19,9 +21,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} missing in {{ $labels.group }}"
-          description: "rollcall view has their names, rollcall events the reasons. Who is down by order does not count."
+          description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
 
-      # All are missing where nobody has a valid view any more.
+      # If no node has a valid view, all nodes count as missing.
       - alert: RollcallManyNodesMissing
         expr: |
           sum by (cluster, exported_cluster) (rollcall:missing_nodes) / max by (cluster, exported_cluster) (rollcall_nodes) > 0.1
@@ -30,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value | humanizePercentage }} of the nodes are not in the view"
-          description: "A switch or the power of several racks may have failed. rollcall tree --down shows where. Who is down by order does not count."
+          description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
       - alert: RollcallNodeCutOff
         expr: |
@@ -43,7 +45,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} has no valid view"
-          description: "It is cut off from the others, or waits to come in. rollcall status on it says what it waits for."
+          description: "The node is partitioned from the cluster or is waiting to join. Run rollcall status on it to see the reason."
 
       - alert: RollcallDaemonsSilent
         expr: |
@@ -53,9 +55,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} silent daemons in {{ $labels.group }}"
-          description: "The kernels of these nodes answer, their daemons do not. rollcall view -s stale has their names."
+          description: "The kernels of these nodes answer heartbeats, but their daemons are stopped or hung. Run rollcall view -s stale for their names."
 
-      # Who is cut off or left may hold a view of long ago, or of an earlier instance with higher numbers.
+      # Only valid views are compared. A node that is partitioned or has left may hold an old view, or a view of an
+      # earlier instance with a higher epoch.
       - alert: RollcallViewBehind
         expr: |
           max by (cluster, exported_cluster) (rollcall_view_epoch and rollcall_view_valid == 1) - on (cluster, exported_cluster) group_right ()
@@ -64,7 +67,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} is {{ $value }} views behind"
-          description: "rollcall verify asks every daemon which view it holds."
+          description: "Run rollcall verify to see which view each daemon holds."
 
       - alert: RollcallViewsDisagree
         expr: |
@@ -77,8 +80,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: nodes hold different views under one number"
-          description: "This must never happen. Save what rollcall verify and rollcall events say, and report it."
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: nodes hold different views for the same epoch"
+          description: "This must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
 
       - alert: RollcallRailLost
         expr: rollcall_rail_lost_members > 0
@@ -86,9 +89,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.interface }} of {{ $labels.instance }} does not reach {{ $value }} members"
-          description: "Another interface still does. rollcall status on that node names them."
+          description: "The members are still reachable over another interface. Run rollcall status on that node for their names."
 
-      # A node that is rebooted by order makes two views, and changes the numbers of those who are down by order twice.
+      # A planned reboot causes two views, and also two changes in the count of left or planned nodes, which cancel out.
       - alert: RollcallUnsteady
         expr: |
           max by (cluster, exported_cluster) (changes(rollcall_view_epoch[1h]))
@@ -96,14 +99,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} new views within an hour"
-          description: "Nodes come and go, one after another. rollcall events says which, and why."
+          description: "Nodes keep leaving and rejoining. Run rollcall events to see which nodes and why."
 
       - alert: RollcallForeignFrames
         expr: sum by (cluster, exported_cluster, instance) (rate(rollcall_frames_total{reason=~"bad_tag|unknown_key"}[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} is sent frames that are signed with another key"
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} receives frames that are signed with a different key"
           description: "A node has an old key file, or another cluster uses the same port."
 
       - alert: RollcallWarning
@@ -112,32 +115,32 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} has {{ $value }} warnings"
-          description: "rollcall status on it says what keeps a promise from holding there, and what to do."
+          description: "Run rollcall status on the node to see the warnings and how to fix them."
 
       - alert: RollcallHookFailed
         expr: increase(rollcall_hooks_total{result="failed"}[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: a hook failed on {{ $labels.instance }}"
-          description: "The log of rollcalld has what it said."
+          description: "The hook's output is in the log of rollcalld."
 
       - alert: RollcallMachinesDown
         expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines{state=~"waits|failed"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} machines of {{ $labels.virtual }} do not run"
-          description: "rollcall vc show has their names, and why."
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are not running"
+          description: "Run rollcall vc show for their names and the reasons."
 
       - alert: RollcallMachinesAlone
         expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_alone) > 0
         for: 30m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} machines of {{ $labels.virtual }} have nowhere to go if their host fails"
-          description: "The other hosts have no room for them. rollcall vc room shows what each has left."
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} cannot be restarted elsewhere if their host fails"
+          description: "No other host has capacity for them. Run rollcall vc room to see the free capacity of each host."
 
-      # Where Prometheus reads the machines, too.
+      # This rule works only if Prometheus also scrapes the daemons inside the VMs.
       - alert: RollcallMachinesSilent
         expr: |
           sum by (cluster, exported_cluster, virtual) (rollcall_machines{state="runs"}) - on (virtual) group_left () max by (virtual) (
@@ -146,10 +149,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} machines of {{ $labels.virtual }} run, and are not in its view"
-          description: "rollcall vc show has their names, and what their consoles say."
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are running but are not in its view"
+          description: "Run rollcall vc show for their names and their last console output."
 
-      # Whether a node is down by order is known where the target begins with the node's name, as cn007:7747 does.
+      # This alert is suppressed for planned downtime only if the target's address starts with the node name, as in
+      # cn007:7747.
       - alert: RollcallDaemonUnreachable
         expr: |
           up{job="rollcall"} == 0 unless on (job, instance) (
@@ -160,4 +164,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
-          description: "Its node is down, or rollcalld, or the address of the key http is another."
+          description: "The node or rollcalld is down, or the http setting does not match the scrape target."

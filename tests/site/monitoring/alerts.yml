@@ -27,21 +27,21 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, group: rack0}
             exp_annotations:
               summary: "tofu: 1 missing in rack0"
-              description: "rollcall view has their names, rollcall events the reasons. Who is down by order does not count."
+              description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
       - eval_time: 8m
         alertname: RollcallManyNodesMissing
         exp_alerts:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 33.33% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. rollcall tree --down shows where. Who is down by order does not count."
+              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
       - eval_time: 12m
         alertname: RollcallDaemonUnreachable
         exp_alerts:
           - exp_labels: {severity: warning, job: rollcall, instance: "cn002:7747"}
             exp_annotations:
               summary: "cn002:7747 does not answer Prometheus"
-              description: "Its node is down, or rollcalld, or the address of the key http is another."
+              description: "The node or rollcalld is down, or the http setting does not match the scrape target."
 
   - name: a node is cut off, and another is behind
     interval: 1m
@@ -62,14 +62,14 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, instance: b}
             exp_annotations:
               summary: "tofu: b has no valid view"
-              description: "It is cut off from the others, or waits to come in. rollcall status on it says what it waits for."
+              description: "The node is partitioned from the cluster or is waiting to join. Run rollcall status on it to see the reason."
       - eval_time: 10m
         alertname: RollcallViewBehind
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, instance: c}
             exp_annotations:
               summary: "tofu: c is 2 views behind"
-              description: "rollcall verify asks every daemon which view it holds."
+              description: "Run rollcall verify to see which view each daemon holds."
 
   - name: two clusters, of which one disagrees with itself once its nodes have the same epoch
     interval: 1m
@@ -90,8 +90,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
-              summary: "tofu: nodes hold different views under one number"
-              description: "This must never happen. Save what rollcall verify and rollcall events say, and report it."
+              summary: "tofu: nodes hold different views for the same epoch"
+              description: "This must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
 
   - name: troubles of nodes that stay in the view
     interval: 1m
@@ -115,20 +115,20 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, group: rack0}
             exp_annotations:
               summary: "tofu: 2 silent daemons in rack0"
-              description: "The kernels of these nodes answer, their daemons do not. rollcall view -s stale has their names."
+              description: "The kernels of these nodes answer heartbeats, but their daemons are stopped or hung. Run rollcall view -s stale for their names."
       - eval_time: 15m
         alertname: RollcallRailLost
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, interface: ib0, instance: a}
             exp_annotations:
               summary: "tofu: ib0 of a does not reach 3 members"
-              description: "Another interface still does. rollcall status on that node names them."
+              description: "The members are still reachable over another interface. Run rollcall status on that node for their names."
       - eval_time: 20m
         alertname: RollcallForeignFrames
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, instance: a}
             exp_annotations:
-              summary: "tofu: a is sent frames that are signed with another key"
+              summary: "tofu: a receives frames that are signed with a different key"
               description: "A node has an old key file, or another cluster uses the same port."
       - eval_time: 20m
         alertname: RollcallWarning
@@ -136,14 +136,14 @@ tests:
           - exp_labels: {severity: info, cluster: tofu, instance: a}
             exp_annotations:
               summary: "tofu: a has 1 warnings"
-              description: "rollcall status on it says what keeps a promise from holding there, and what to do."
+              description: "Run rollcall status on the node to see the warnings and how to fix them."
       - eval_time: 35m
         alertname: RollcallHookFailed
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, instance: a, result: failed}
             exp_annotations:
               summary: "tofu: a hook failed on a"
-              description: "The log of rollcalld has what it said."
+              description: "The hook's output is in the log of rollcalld."
 
   - name: a cluster whose nodes come and go, and one that lost a node
     interval: 30s
@@ -157,7 +157,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu}
             exp_annotations:
               summary: "tofu: 120 new views within an hour"
-              description: "Nodes come and go, one after another. rollcall events says which, and why."
+              description: "Nodes keep leaving and rejoining. Run rollcall events to see which nodes and why."
 
   # Prometheus calls our label exported_cluster then. The virtual cluster has names for more machines than there
   # are, and two are stopped by order.
@@ -200,18 +200,18 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, group: rack1}
             exp_annotations:
               summary: "tofu: 8 missing in rack1"
-              description: "rollcall view has their names, rollcall events the reasons. Who is down by order does not count."
+              description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
       - eval_time: 10m
         alertname: RollcallManyNodesMissing
         exp_alerts:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 12.5% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. rollcall tree --down shows where. Who is down by order does not count."
+              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
           - exp_labels: {severity: critical, cluster: other}
             exp_annotations:
               summary: "other: 100% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. rollcall tree --down shows where. Who is down by order does not count."
+              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
   # cn002 is switched off, cn003's daemon is stopped, cn004 has no network, cn005 left and holds a view of an earlier instance.
   - name: planned work on nodes, with targets that have labels cluster and node of their own
@@ -280,20 +280,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
             exp_annotations:
-              summary: "tofu: 2 machines of mpi do not run"
-              description: "rollcall vc show has their names, and why."
+              summary: "tofu: 2 VMs of mpi are not running"
+              description: "Run rollcall vc show for their names and the reasons."
       - {eval_time: 29m, alertname: RollcallMachinesAlone}
       - eval_time: 40m
         alertname: RollcallMachinesAlone
         exp_alerts:
           - exp_labels: {severity: info, cluster: tofu, virtual: mpi}
             exp_annotations:
-              summary: "tofu: 1 machines of mpi have nowhere to go if their host fails"
-              description: "The other hosts have no room for them. rollcall vc room shows what each has left."
+              summary: "tofu: 1 VMs of mpi cannot be restarted elsewhere if their host fails"
+              description: "No other host has capacity for them. Run rollcall vc room to see the free capacity of each host."
       - eval_time: 15m
         alertname: RollcallMachinesSilent
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
             exp_annotations:
-              summary: "tofu: 1 machines of mpi run, and are not in its view"
-              description: "rollcall vc show has their names, and what their consoles say."
+              summary: "tofu: 1 VMs of mpi are running but are not in its view"
+              description: "Run rollcall vc show for their names and their last console output."
