@@ -124,11 +124,11 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 	d.performer = &performer{
 		views:  views{log: log, board: around.State, publisher: publisher, notifier: newNotifier(), records: history.New(around, log)},
 		keeper: statedir.NewCacheWriter(p.cfg, log, statedir.Cache{Held: p.control.Held, Departures: p.control.Departures}),
-		plane:  plane, sender: d.sender, measured: api.NewMeasured(), warnings: newTroubles(around.State, d.sender, log),
+		plane:  plane, sender: d.sender, measured: api.NewInstruments(), warnings: newTroubles(around.State, d.sender, log),
 	}
 	d.records.QueryChange, d.records.QueryMemberTimes = d.sender.QueryChange, d.sender.QueryMemberTimes
 	d.hooks = hooks.New(hooks.Options{
-		Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: d.measured.Hook,
+		Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: d.measured.ObserveHook,
 	})
 	d.sender.SetContacts(p.control.Contacts)
 	for place, rosters := range p.control.Held {
@@ -179,7 +179,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, may granted,
 		ConnectBack: d.sender.ConnectBack, Sender: d.sender, Deliver: d.take,
 	}
 	d.sender.Deliver = d.take
-	d.answers = &api.Source{Survey: around, Records: d.records, Hosting: d.hosting, Down: d.expected, Measured: d.measured, Daemon: d}
+	d.answers = &api.Source{Survey: around, Records: d.records, Hosting: d.hosting, Maintenance: d.expected, Instruments: d.measured, Daemon: d}
 	return d, nil
 }
 
@@ -227,10 +227,10 @@ func (d *daemon) Health() api.Health {
 	about, n := d.plane.Describe(), &d.loop.counts
 	h := api.Health{
 		Plane: about, Started: d.started, Realtime: d.may.realtime, Locked: d.may.locked,
-		Warnings: d.warnings.all(&about), Uncalled: d.warnings.uncalled(0), Out: d.warnings.stayed.out(), Failing: d.sender.Failing(),
-		Wakes: n.wakes.Load(), Steps: n.steps.Load(), Asks: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
+		Warnings: d.warnings.all(&about), InboundFailure: d.warnings.uncalled(0), LeftAt: d.warnings.stayed.out(), Failing: d.sender.Failing(),
+		Wakes: n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}
-	h.Taken, h.Refused = d.called.Counts()
+	h.Accepted, h.Refused = d.called.Counts()
 	h.Sent, h.Failed = d.sender.Counts()
 	return h
 }
@@ -238,8 +238,8 @@ func (d *daemon) Health() api.Health {
 // Frames implements api.Daemon.
 func (d *daemon) Frames() [control.Reasons]uint64 { return d.plane.Stats() }
 
-// Unreadable implements api.Daemon.
-func (d *daemon) Unreadable(why string) { d.warnings.unreadable.Set(why) }
+// SetHTTPWarning implements api.Daemon.
+func (d *daemon) SetHTTPWarning(why string) { d.warnings.unreadable.Set(why) }
 
 // Reload implements api.Daemon.
 func (d *daemon) Reload() error {

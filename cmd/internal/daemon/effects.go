@@ -26,7 +26,7 @@ type performer struct {
 	hosting  *vms.Hosting
 	expected *maintenance.Store
 	warnings *troubles
-	measured *api.Measured
+	measured *api.Instruments
 }
 
 func (p *performer) record(r *control.InstanceRecord) error {
@@ -71,7 +71,7 @@ func (p *performer) provide(t *virtual.Table) { p.hosting.Know(t) }
 func (p *performer) ordered(outcomes []control.VirtualOutcome) { p.hosting.Ordered(outcomes) }
 
 func (p *performer) event(e *control.Event, hash uint64) {
-	p.measured.Note(e)
+	p.measured.ObserveEvent(e)
 	p.records.Event(e, hash)
 	logEvent(p.log, e, p.board.Config.Interfaces)
 }

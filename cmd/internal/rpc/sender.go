@@ -224,11 +224,13 @@ func (s *Sender) reportFailure(to string, m *control.Message, err error) {
 	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
 }
 
-// call sends one message. If the peer rejects it as malformed, call retries in the format of releases 79ca8ad and a77cee4.
+// call sends one message. If the peer rejects it as malformed, call retries in the format of releases 79ca8ad and
+// a77cee4.
 func (s *Sender) call(ctx context.Context, to string, p *payload) error {
 	return s.retryInOldFormat(ctx, to, p, s.post(ctx, to, p))
 }
 
+// post sends one message in one HTTP request.
 func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	client, why := s.route(to, &p.message)
 	r, err := p.request(withPurpose(ctx, why), to)

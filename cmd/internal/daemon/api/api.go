@@ -1,6 +1,8 @@
-// Package api answers the API, over the daemon's socket and over HTTP: from what the loop last showed (package
-// snapshot), and from the rooms beside this one that have a matter of their own. It gives orders through Daemon, and
-// touches nothing else of the process.
+// Package api implements the daemon's API and its Prometheus metrics, on the Unix socket and over HTTP. Package publish
+// defines the routes and the documents; this package fills the documents in.
+//
+// It reads the state that the event loop has published (package snapshot), and uses the packages history, maintenance,
+// survey and vms. Its only other access to the daemon is the Daemon interface. Read api.go first, and then view.go.
 package api
 
 import (
@@ -22,42 +24,48 @@ import (
 	"rollcall/view/publish"
 )
 
-// Source answers the API by what the loop last showed, and by the kernel's word where something must be true at the
-// moment. It never waits for the loop but for orders, and for a look at what is old.
+// Source implements publish.Source. It answers from the state that the event loop published last, and reads the
+// kernel's register for values that must be current, such as the lease. It waits for the loop only to execute a command
+// or to refresh stale state.
 type Source struct {
 	*survey.Survey
 	*history.Records
 	*vms.Hosting
-	Down     *maintenance.Store
-	Measured *Measured
-	Daemon   Daemon
+	Maintenance *maintenance.Store
+	Instruments *Instruments
+	Daemon      Daemon
 }
 
-// Daemon is the process that the API is a part of.
+// Daemon is the part of the daemon that the API may call.
 type Daemon interface {
-	Health() Health                  // at this moment
-	Frames() [control.Reasons]uint64 // that there were, by what became of them
-	// Order has the loop take an order, and returns when it did, or why it does not.
+	Health() Health                  // Health returns the daemon's current status.
+	Frames() [control.Reasons]uint64 // Frames returns the data plane's frame counters, by outcome.
+	// Order passes an operator command to the event loop. It returns when the loop has processed the command, or with
+	// the reason why the command was refused.
 	Order(ctx context.Context, o publish.Order, in control.HostInput) error
-	Reload() error         // of the key file
-	Unreadable(why string) // nobody is served at the address of the key http; empty: it is over
+	Reload() error // Reload reads the key file again.
+	// SetHTTPWarning reports why the HTTP address cannot be served. An empty string clears the warning.
+	SetHTTPWarning(why string)
 }
 
-// Health is how a daemon itself fares.
+// Health is the status of the daemon process.
 type Health struct {
 	Plane            dataplane.Description
 	Started          time.Time
 	Realtime, Locked bool
 	Warnings         []string
-	Uncalled         string        // why others cannot call it; empty: they can
-	Out              time.Time     // since when the node is to stay out of the cluster; zero: it is not
-	Failing          []rpc.Failing // who was called in vain of late
+	InboundFailure   string        // why peers cannot connect to this daemon; empty if they can
+	LeftAt           time.Time     // when an operator told the node to leave; zero if the node may join
+	Failing          []rpc.Failing // the peers whose RPCs have failed recently
 
-	Wakes, Steps, Asks, Messages, Views uint64 // of the loop
-	Taken, Refused, Sent, Failed        uint64 // calls
+	// These are the event loop's counters. FramesSent excludes heartbeats.
+	Wakes, Steps, FramesSent, Messages, Views uint64
+	// These are the RPC counters: inbound messages that were accepted or rejected, and outbound ones that were
+	// delivered or failed.
+	Accepted, Refused, Sent, Failed uint64
 }
 
-// Waiting answers the API of a daemon that has no plane yet: of a node that is absent.
+// Waiting serves the API of a daemon that cannot start yet and has no data plane. It shows the node as absent.
 type Waiting struct {
 	*Source
 	what  string
@@ -65,19 +73,20 @@ type Waiting struct {
 	since time.Time
 }
 
-// NewWaiting is for a daemon that waits for something since a while; code is for programs.
+// NewWaiting returns the API of a daemon that has been waiting for what since the given time. code is the
+// machine-readable form of what.
 func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting {
 	b := &snapshot.State{Config: cfg, Register: func() control.Register { return control.Register{} }, Now: dataplane.Now}
 	b.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
-	around := &survey.Survey{State: b}
+	surveyor := &survey.Survey{State: b}
 	s := &Source{
-		Survey: around, Records: &history.Records{Survey: around}, Hosting: vms.New(around, func() bool { return false }, nil),
-		Down: &maintenance.Store{}, Measured: NewMeasured(), Daemon: &idle{started: time.Now()},
+		Survey: surveyor, Records: &history.Records{Survey: surveyor}, Hosting: vms.New(surveyor, func() bool { return false }, nil),
+		Maintenance: &maintenance.Store{}, Instruments: NewInstruments(), Daemon: &idle{started: time.Now()},
 	}
 	return &Waiting{Source: s, what: what, code: code, since: since}
 }
 
-// Serve answers until ctx ends.
+// Serve handles requests until ctx ends.
 func (w *Waiting) Serve(ctx context.Context, socket net.Listener) error {
 	return w.serve(ctx, socket, w)
 }
@@ -91,18 +100,18 @@ func (w *Waiting) Status(ctx context.Context) publish.StatusDocument {
 
 // Do implements publish.Source.
 func (w *Waiting) Do(context.Context, publish.Order) error {
-	return fmt.Errorf("the daemon takes no orders yet, it waits: %s", w.what)
+	return fmt.Errorf("the daemon cannot accept commands yet because it is waiting to start: %s", w.what)
 }
 
-// idle is a daemon that waits: it does nothing.
+// idle implements Daemon for a daemon that has not started yet.
 type idle struct {
-	started time.Time
-	trouble snapshot.Notice
+	started     time.Time
+	httpWarning snapshot.Notice
 }
 
 func (i *idle) Health() Health {
 	h := Health{Started: i.started}
-	if why := i.trouble.Text(); why != "" {
+	if why := i.httpWarning.Text(); why != "" {
 		h.Warnings = []string{why}
 	}
 	return h
@@ -110,27 +119,29 @@ func (i *idle) Health() Health {
 
 func (*idle) Frames() (n [control.Reasons]uint64) { return n }
 
-func (i *idle) Unreadable(why string) { i.trouble.Set(why) }
+func (i *idle) SetHTTPWarning(why string) { i.httpWarning.Set(why) }
 
 func (*idle) Reload() error { return errIdle }
 
 func (*idle) Order(context.Context, publish.Order, control.HostInput) error { return errIdle }
 
-var errIdle = errors.New("the daemon waits, and takes no orders yet")
+var errIdle = errors.New("the daemon cannot accept commands yet because it is waiting to start")
 
-// Look implements publish.Looker. It also has the view arrive that the kernel knows of already: no other one is valid.
+// Look implements publish.Looker. It wakes the event loop if the published state is stale. If the kernel already knows
+// of a newer view, Look also waits for the loop to install it, because the older one is no longer valid.
 func (s *Source) Look(ctx context.Context) {
-	seen, within := s.Host(), lookWithin
+	host, timeout := s.Host(), refreshTimeout
 	switch {
-	case s.Stuck.Text() != "": // the loop may wait for that
-	case seen == nil, s.Installed() == nil && s.Behind():
-		within = beginWithin // else all would be told as absent
-	case s.Now().Since(seen.At) < freshFor && !s.Behind():
+	case s.Stuck.Text() != "": // The loop may be blocked, so use the short timeout.
+	case host == nil, s.Installed() == nil && s.Behind():
+		timeout = startupTimeout // Without a longer wait, all nodes would be shown as absent.
+	case s.Now().Since(host.At) < freshFor && !s.Behind():
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_ = s.Daemon.Order(ctx, publish.Order{}, control.HostInput{}) // a loop that is too busy is awake
+	// An error means that the loop is busy, so it is already awake.
+	_ = s.Daemon.Order(ctx, publish.Order{}, control.HostInput{})
 	for changed := s.Changed(); s.Host() == nil || s.Behind(); changed = s.Changed() {
 		select {
 		case <-changed:
@@ -141,7 +152,7 @@ func (s *Source) Look(ctx context.Context) {
 }
 
 const (
-	freshFor    = time.Second            // what was seen is told for so long without another look
-	lookWithin  = 250 * time.Millisecond // that a question waits for it
-	beginWithin = 2 * time.Second        // likewise, for what a daemon that has just begun finds in its kernel
+	freshFor       = time.Second            // how long a snapshot is served without a refresh
+	refreshTimeout = 250 * time.Millisecond // how long a request waits for a refresh
+	startupTimeout = 2 * time.Second        // the same, while a new daemon loads its state from the kernel
 )

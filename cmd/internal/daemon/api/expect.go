@@ -21,17 +21,17 @@ import (
 
 // markAnnounced adds the operators' announcements to a document.
 func (s *Source) markAnnounced(d *publish.Document) {
-	words, now := s.Down.Snapshot(), time.Now()
-	if len(words.Down) > 0 {
-		d.Expect(func(name string) *publish.Expected { return words.Down.Node(name, now) })
+	announcements, now := s.Maintenance.Snapshot(), time.Now()
+	if len(announcements.Down) > 0 {
+		d.Expect(func(name string) *publish.Expected { return announcements.Down.Node(name, now) })
 	}
-	if len(words.Outages) == 0 {
+	if len(announcements.Outages) == 0 {
 		return
 	}
-	d.ExpectOutage(func(name string) *publish.Expected { return words.Outages.Node(name, now) })
+	d.ExpectOutage(func(name string) *publish.Expected { return announcements.Outages.Node(name, now) })
 	for i := range d.Members { // The grace period of a node that is still out starts when its announced outage ends.
 		if m := &d.Members[i]; m.State.Removed() {
-			if ended := words.Outages.Ended(m.Name, now); ended.After(m.Since) {
+			if ended := announcements.Outages.Ended(m.Name, now); ended.After(m.Since) {
 				m.Since = ended
 			}
 		}
@@ -40,11 +40,11 @@ func (s *Source) markAnnounced(d *publish.Document) {
 
 // Expected implements publish.Expecter.
 func (s *Source) Expected() (list []publish.ExpectedNodes) {
-	words, now := s.Down.Snapshot(), time.Now()
-	for _, announced := range []maintenance.Announcements{words.Down, words.Outages} {
-		for said, names := range announced.Nodes() {
-			if now.Before(said.Until) {
-				list = append(list, publish.ExpectedNodes{Nodes: hostlist.Sorted(names), Expected: said.Expected})
+	announcements, now := s.Maintenance.Snapshot(), time.Now()
+	for _, announced := range []maintenance.Announcements{announcements.Down, announcements.Outages} {
+		for entry, names := range announced.Nodes() {
+			if now.Before(entry.Until) {
+				list = append(list, publish.ExpectedNodes{Nodes: hostlist.Sorted(names), Expected: entry.Expected})
 			}
 		}
 	}
@@ -54,80 +54,80 @@ func (s *Source) Expected() (list []publish.ExpectedNodes) {
 
 // Expect implements publish.Expecter.
 func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []string, err error) {
-	words, now := s.Down.Snapshot(), time.Now()
-	if err := s.expectable(&o, words, now); err != nil {
+	announcements, now := s.Maintenance.Snapshot(), time.Now()
+	if err := s.validateExpectation(&o, announcements, now); err != nil {
 		return nil, err
 	}
 	if o.For > 0 && !o.Outage { // An outage costs no quorum permanently, because its nodes keep their registers.
-		if warnings, err = s.without(ctx, &o); err != nil {
+		if warnings, err = s.checkQuorum(ctx, &o); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.Down.Merge(s.announcement(&o, words, now)); err != nil {
+	if err := s.Maintenance.Merge(s.announcement(&o, announcements, now)); err != nil {
 		return nil, err
 	}
-	all := s.Down.All()
-	told, err := s.Broadcast(ctx, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
-		return s.Down.Push(ctx, daemon, of, all)
+	all := s.Maintenance.All()
+	reported, err := s.Broadcast(ctx, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
+		return s.Maintenance.Push(ctx, daemon, of, all)
 	})
 	switch {
 	case err != nil:
-		warnings = append(warnings, fmt.Sprintf("this node alone knows so far, and others will once daemons call each other: %v", err))
-	case len(told.Silent) > 0:
-		warnings = append(warnings, fmt.Sprintf("%s could not be told, and will know once daemons there and here call each other", hostlist.Fold(told.Silent)))
+		warnings = append(warnings, fmt.Sprintf("only this node has the announcement so far; the others will get it when the daemons next communicate: %v", err))
+	case len(reported.Silent) > 0:
+		warnings = append(warnings, fmt.Sprintf("%s could not be reached, and will get the announcement when the daemons next communicate", hostlist.Fold(reported.Silent)))
 	}
 	return warnings, nil
 }
 
 // announcement converts a request into the record that daemons exchange.
-func (s *Source) announcement(o *publish.Expectation, words *maintenance.Snapshot, now time.Time) *rpc.Announcements {
+func (s *Source) announcement(o *publish.Expectation, announcements *maintenance.Snapshot, now time.Time) *rpc.Announcements {
 	at := now.Truncate(time.Millisecond)
-	if !at.After(words.LastAnnounced) { // The last announcement came from a node whose clock is ahead.
-		at = words.LastAnnounced.Add(time.Millisecond)
+	if !at.After(announcements.LastAnnounced) { // The last announcement came from a node whose clock is ahead.
+		at = announcements.LastAnnounced.Add(time.Millisecond)
 	}
 	until := now.Add(o.For).Truncate(time.Millisecond)
-	said := rpc.Announcement{
+	entry := rpc.Announcement{
 		Nodes:    hostlist.Fold(o.Nodes),
 		Expected: publish.Expected{Until: until, Why: o.Why, By: userName(o.By.UID) + "@" + s.Config.Node, At: at, Outage: o.Outage},
 		Forget:   until,
 	}
 	if o.Outage { // Grace periods are counted from its end.
-		said.Forget = until.Add(view.MaxGracePeriod)
+		entry.Forget = until.Add(view.MaxGracePeriod)
 	}
-	replaced := ofKind(words, o)
+	replaced := ofKind(announcements, o)
 	for _, name := range o.Nodes {
-		if before := replaced[name]; before != nil && before.Forget.After(said.Forget) {
-			said.Forget = before.Forget
+		if before := replaced[name]; before != nil && before.Forget.After(entry.Forget) {
+			entry.Forget = before.Forget
 		}
 	}
 	if o.Outage {
-		return &rpc.Announcements{LastAnnounced: at, Outages: []rpc.Announcement{said}}
+		return &rpc.Announcements{LastAnnounced: at, Outages: []rpc.Announcement{entry}}
 	}
-	return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{said}}
+	return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{entry}}
 }
 
 // ofKind returns the announcements of the kind that a request changes.
-func ofKind(words *maintenance.Snapshot, o *publish.Expectation) maintenance.Announcements {
+func ofKind(announcements *maintenance.Snapshot, o *publish.Expectation) maintenance.Announcements {
 	if o.Outage {
-		return words.Outages
+		return announcements.Outages
 	}
-	return words.Down
+	return announcements.Down
 }
 
-// expectable returns an error if a request names unknown nodes, or ends an announcement that does not exist. If the
-// request ends an outage, expectable removes the nodes that have none from it.
-func (s *Source) expectable(o *publish.Expectation, words *maintenance.Snapshot, now time.Time) error {
+// validateExpectation returns an error if a request names unknown nodes, or ends an announcement that does not exist.
+// If the request ends an outage, validateExpectation removes the nodes that have none from it.
+func (s *Source) validateExpectation(o *publish.Expectation, announcements *maintenance.Snapshot, now time.Time) error {
 	known := map[string]bool{}
 	for _, m := range s.View().Members {
 		known[m.Name] = true
 	}
-	if unknown := only(o.Nodes, func(name string) bool { return !known[name] }); len(unknown) > 0 {
-		return fmt.Errorf("no node %.200s: rollcall view has the names", hostlist.Fold(unknown))
+	if unknown := filter(o.Nodes, func(name string) bool { return !known[name] }); len(unknown) > 0 {
+		return fmt.Errorf("no node %.200s; run `rollcall view` to list the nodes", hostlist.Fold(unknown))
 	}
 	if o.For > 0 {
 		return nil
 	}
-	announced := only(o.Nodes, func(name string) bool { return ofKind(words, o).Node(name, now) != nil })
+	announced := filter(o.Nodes, func(name string) bool { return ofKind(announcements, o).Node(name, now) != nil })
 	switch {
 	case len(announced) > 0 && o.Outage: // Ending an outage restarts grace periods, which must not affect other nodes.
 		o.Nodes = announced
@@ -139,7 +139,7 @@ func (s *Source) expectable(o *publish.Expectation, words *maintenance.Snapshot,
 	return nil
 }
 
-// userName is who gives an order, or the number where the host has no name for it.
+// userName returns the name of a user, or the numeric ID if the host has no name for it.
 func userName(uid uint32) string {
 	id := strconv.FormatUint(uint64(uid), 10)
 	if u, err := user.LookupId(id); err == nil {
@@ -148,27 +148,27 @@ func userName(uid uint32) string {
 	return id
 }
 
-// without tells what the cluster would lack if nodes went, together with those that are expected to be down already.
-// Where it could not go on, that is an error unless the order is forced.
-func (s *Source) without(ctx context.Context, o *publish.Expectation) (warnings []string, err error) {
+// checkQuorum returns warnings about the effects of taking down the requested nodes together with the nodes that are
+// already expected to be down. If the cluster would lose its quorum, it returns an error unless the request is forced.
+func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warnings []string, err error) {
 	in := s.Installed()
 	if in == nil {
 		return nil, snapshot.ErrNoView
 	}
-	words, now := s.Down.Snapshot(), time.Now()
-	ordered := map[string]bool{}
+	announcements, now := s.Maintenance.Snapshot(), time.Now()
+	requested := map[string]bool{}
 	for _, name := range o.Nodes {
-		ordered[name] = true
+		requested[name] = true
 	}
-	among := func(name string) bool { return ordered[name] }
-	down := func(name string) bool { return ordered[name] || words.Down.Node(name, now) != nil }
-	// most reports whether most of some names would be down, by this order.
-	most := func(names []string) bool {
-		return slices.ContainsFunc(names, among) && 2*len(only(names, down)) >= len(names)
+	isRequested := func(name string) bool { return requested[name] }
+	down := func(name string) bool { return requested[name] || announcements.Down.Node(name, now) != nil }
+	// losesMajority reports whether the request affects names and would leave at least half of them down.
+	losesMajority := func(names []string) bool {
+		return slices.ContainsFunc(names, isRequested) && 2*len(filter(names, down)) >= len(names)
 	}
-	led := s.Structure(ctx)
-	if leaders := only(slices.Collect(maps.Values(led.Leaders)), among); len(leaders) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s leads: others that are well for ten seconds take over; rollcall tree shows who leads", hostlist.Fold(leaders)))
+	structure := s.Structure(ctx)
+	if leaders := filter(slices.Collect(maps.Values(structure.Leaders)), isRequested); len(leaders) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s leads; leadership moves to a node that has been healthy for ten seconds; run `rollcall tree` to see the leaders", hostlist.Fold(leaders)))
 	}
 	var fatal []string
 	for _, g := range snapshot.Leaves(in.Cluster.Top) {
@@ -176,32 +176,32 @@ func (s *Source) without(ctx context.Context, o *publish.Expectation) (warnings 
 		for _, m := range g.Members {
 			names = append(names, m.Name)
 		}
-		switch left := len(names) - len(only(names, down)); {
-		case !most(names):
+		switch left := len(names) - len(filter(names, down)); {
+		case !losesMajority(names):
 		case len(s.Config.Groups) == 1:
 			fatal = append(fatal, fmt.Sprintf("%d of its %d nodes would be left", left, len(names)))
 		case left > 0:
-			warnings = append(warnings, fmt.Sprintf("group %s would lose its quorum if they went at once: %d of its %d nodes would be left, and out until it is formed anew",
+			warnings = append(warnings, fmt.Sprintf("group %s would lose its quorum if the nodes went down simultaneously: %d of its %d nodes would be left, and would be out of the view until the group is re-formed",
 				s.label(g.Number), left, len(names)))
 		}
 	}
-	if most(led.Seats) {
-		fatal = append(fatal, fmt.Sprintf("%s of its seats %s would be down", hostlist.Fold(only(led.Seats, down)), hostlist.Fold(led.Seats)))
+	if losesMajority(structure.Seats) {
+		fatal = append(fatal, fmt.Sprintf("%s of its voters %s would be down", hostlist.Fold(filter(structure.Seats, down)), hostlist.Fold(structure.Seats)))
 	}
-	if most(s.Config.Founders) {
-		warnings = append(warnings, fmt.Sprintf("founders would be down (%s): no cluster can begin without most of them", hostlist.Fold(only(s.Config.Founders, down))))
+	if losesMajority(s.Config.Founders) {
+		warnings = append(warnings, fmt.Sprintf("founders would be down (%s); a cluster cannot bootstrap without a majority of the founders", hostlist.Fold(filter(s.Config.Founders, down))))
 	}
 	if len(fatal) == 0 {
 		return warnings, nil
 	}
-	what := "the cluster would lose its quorum if they went at once: " + strings.Join(fatal, ", ")
+	what := "the cluster would lose its quorum if the nodes went down simultaneously: " + strings.Join(fatal, ", ")
 	if o.Force {
 		return append(warnings, what), nil
 	}
-	return nil, errors.New(what + "; take them down in turns, or give --force where each leaves in order, as by rollcall leave or poweroff")
+	return nil, errors.New(what + "; take them down a few at a time, or use --force if each node leaves gracefully, as with `rollcall leave` or poweroff")
 }
 
-func only(names []string, which func(string) bool) (list []string) {
+func filter(names []string, which func(string) bool) (list []string) {
 	for _, name := range names {
 		if which(name) {
 			list = append(list, name)

@@ -18,13 +18,13 @@ import (
 // announcement ends, and its grace period starts only then.
 func TestAnnouncedOutagePostponesTheGracePeriod(t *testing.T) {
 	s, _, _ := newSource()
-	s.Down.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
+	s.Maintenance.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
 		return &publish.VerifyDocument{}, nil
 	}
-	seen := *s.Host()
-	seen.Register.Committed.Members = control.Of(0, 1)
-	seen.Status.Group.Past = nil
-	s.SetHost(&seen)
+	host := *s.Host()
+	host.Register.Committed.Members = control.Of(0, 1)
+	host.Status.Group.Past = nil
+	s.SetHost(&host)
 	in := s.Installed()
 	s.Install(in.WithHistory(in.Since(), []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4, Slot: 5}, At: time.Now().Add(-time.Hour)}}))
 	removed := func() publish.Member { d := s.View(); return d.Members[len(d.Members)-1] }

@@ -41,10 +41,10 @@ func (s *Source) find(which string) (*config.Group, error) {
 			return g, nil
 		}
 	}
-	return nil, fmt.Errorf("no group %q: rollcall tree -o wide lists them", which)
+	return nil, fmt.Errorf("no group %q; run `rollcall tree -o wide` to list the groups", which)
 }
 
-// ownGroup is the group as this node's kernel and daemon see it.
+// ownGroup describes this node's group, from the kernel's register and the last snapshot.
 func (s *Source) ownGroup() publish.GroupDocument {
 	r := s.Register()
 	d := publish.GroupDocument{
@@ -52,12 +52,12 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
 		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
-	d.Key, d.NextKey = signing(&r)
-	seen := s.Host()
-	if seen == nil {
+	d.Key, d.NextKey = signingKeys(&r)
+	host := s.Host()
+	if host == nil {
 		return d
 	}
-	own, in := &seen.Status.Group, s.Installed()
+	own, in := &host.Status.Group, s.Installed()
 	d.Role, d.Leader = own.Role, own.Leader
 	if own.Roster == nil {
 		return d
@@ -74,11 +74,11 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		if !r.Committed.Members.Has(seat.Slot) {
 			e.State = view.Joining
 		}
-		if i := slices.IndexFunc(seen.Members, func(m snapshot.Member) bool { return m.Slot == seat.Slot }); i >= 0 {
-			addHeard(&e, &seen.Members[i], seen)
+		if i := slices.IndexFunc(host.Members, func(m snapshot.Member) bool { return m.Slot == seat.Slot }); i >= 0 {
+			addReplyDetails(&e, &host.Members[i], host)
 		}
-		came, _ := in.JoinedAt(view.Identity{Name: seat.Name, Group: d.Group, Slot: seat.Slot, Incarnation: seat.Incarnation})
-		e.Since = seen.Since(e.Name, e.State, came)
+		joinedAt, _ := in.JoinedAt(view.Identity{Name: seat.Name, Group: d.Group, Slot: seat.Slot, Incarnation: seat.Incarnation})
+		e.Since = host.Since(e.Name, e.State, joinedAt)
 		e.LostRails = s.lostRails(own, seat.Slot)
 		if seat.Name == s.Config.Node {
 			e.Keys = keyIDs(&r.Keys)
@@ -88,22 +88,22 @@ func (s *Source) ownGroup() publish.GroupDocument {
 	return d
 }
 
-func addHeard(e *publish.GroupEntry, m *snapshot.Member, seen *snapshot.Host) {
+func addReplyDetails(e *publish.GroupEntry, m *snapshot.Member, host *snapshot.Host) {
 	e.Relayed = m.Relayed
 	e.RTTNS, e.Accepted, e.Committed, e.Keys = m.RTTNS, m.Accepted, m.Committed, keyIDs(&m.Keys)
 	if m.EchoAt != 0 {
-		e.EchoAgeMS = seen.At.Since(m.EchoAt).Milliseconds()
+		e.EchoAgeMS = host.At.Since(m.EchoAt).Milliseconds()
 	}
 	e.AgentExited = m.Exited
 	if m.DaemonAgeMS != control.NoAgent {
 		e.AgentAgeMS = int64(m.DaemonAgeMS)
 	}
-	if m.Round != 0 && seen.Asking.Preparing == 0 && seen.Asking.Round > m.Round+1 {
-		e.Missed = int(seen.Asking.Round - m.Round - 1) // the newest round may still be under way
+	if m.Round != 0 && host.Asking.Preparing == 0 && host.Asking.Round > m.Round+1 {
+		e.Missed = int(host.Asking.Round - m.Round - 1) // The newest round may still be in progress.
 	}
 }
 
-// otherGroup is what the cluster view says of a group.
+// otherGroup describes another group, from the cluster's view.
 func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 	in := s.Installed()
 	if in == nil {
@@ -124,17 +124,18 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 	}
 	var members control.Bitmap
 	for _, m := range held.Members {
-		came, _ := in.JoinedAt(m)
+		joinedAt, _ := in.JoinedAt(m)
 		members.Set(m.Slot)
 		d.Members = append(d.Members, publish.GroupEntry{
-			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, came), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
+			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, joinedAt), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
 		})
 	}
 	d.Ballot, d.Accepted, d.Committed, d.Quorum = fmt.Sprintf("%d.-.-", held.Generation), held.Seq, held.Seq, quorum(members)
 	return d, nil
 }
 
-// quorum is how many votes decide for the members, at most.
+// quorum returns the number of votes that is always enough for a decision. Exactly half of the members is also enough
+// if it includes the lowest slot.
 func quorum(members control.Bitmap) int {
 	n := members.Len()
 	if n == 0 {
@@ -155,11 +156,11 @@ func addresses(seat *control.Seat) []string {
 	return list
 }
 
-// eventsOfNode is how many events of one node are told at most.
+// eventsOfNode is the maximum number of events in a node's document.
 const eventsOfNode = 16
 
-// befallen are the kinds of event that are about the node that has them, and name nobody.
-var befallen = []string{control.EventRemoved.String(), control.EventLost.String(), control.EventLeft.String(), control.EventRefused.String()}
+// selfEventKinds lists the kinds of event that concern the recording node itself, and therefore name no node.
+var selfEventKinds = []string{control.EventRemoved.String(), control.EventLost.String(), control.EventLeft.String(), control.EventRefused.String()}
 
 // Node implements publish.Source.
 func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
@@ -187,9 +188,9 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 			d.Role = "leader"
 		}
 	}
-	for _, e := range s.ownGroup().Members { // of nodes of other groups no more is known here
+	for _, e := range s.ownGroup().Members { // Details are available only for nodes of this node's group.
 		if e.Name == name {
-			e.State, e.Since = m.State, m.Since // the lease may have ended since the group was looked at
+			e.State, e.Since = m.State, m.Since // The lease may have expired since the snapshot was taken.
 			d.GroupEntry = e
 		}
 	}
@@ -203,7 +204,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	return d, true
 }
 
-// denied is what this node refused.
+// denied returns the counts of frames and RPCs that this node rejected.
 func (s *Source) denied() *publish.Denied {
 	d := &publish.Denied{Frames: map[string]uint64{}}
 	d.Calls = s.Daemon.Health().Refused
@@ -215,11 +216,11 @@ func (s *Source) denied() *publish.Denied {
 	return d
 }
 
-// eventsOf are the newest events that name a node, and of this one what befell itself.
+// eventsOf returns the newest events that name a node. For the local node it includes the events of selfEventKinds.
 func (s *Source) eventsOf(name string) []publish.EventDocument {
 	list := []publish.EventDocument{}
 	for _, e := range s.Events(0) {
-		itself := name == s.Config.Node && e.Level == 0 && slices.Contains(befallen, e.Kind)
+		itself := name == s.Config.Node && e.Level == 0 && slices.Contains(selfEventKinds, e.Kind)
 		if itself || slices.Contains(e.Joined, name) || slices.Contains(e.Removed, name) || slices.Contains(e.Suspected, name) || slices.Contains(e.Nodes, name) {
 			list = append(list, e)
 		}
@@ -227,8 +228,8 @@ func (s *Source) eventsOf(name string) []publish.EventDocument {
 	return list[max(0, len(list)-eventsOfNode):]
 }
 
-// signing is the id of the key that signs this node's frames, and of the one that is to sign next.
-func signing(r *control.Register) (key, next string) {
+// signingKeys returns the ID of the key that signs this node's frames, and during a rotation the ID of the next key.
+func signingKeys(r *control.Register) (key, next string) {
 	if r.Newest != r.Key {
 		next = keyID(r.Keys[r.Newest%control.KeySlots])
 	}
@@ -252,7 +253,7 @@ func keyIDs(ids *control.KeyIDs) []string {
 	return list
 }
 
-// rails is how the interfaces fare.
+// rails describes each interface, including the members that it no longer reaches.
 func (s *Source) rails(about []dataplane.OnRail) []publish.Rail {
 	list := make([]publish.Rail, len(about))
 	for i, r := range about {
@@ -266,7 +267,7 @@ func (s *Source) rails(about []dataplane.OnRail) []publish.Rail {
 	return list
 }
 
-// lostRails names the rails that a slot of the own group lost.
+// lostRails returns the local interfaces over which the member in a slot is unreachable.
 func (s *Source) lostRails(own *control.Status, slot uint16) (list []string) {
 	for rail, name := range s.Config.Interfaces {
 		if own.LostRails[rail].Has(slot) {

@@ -16,7 +16,7 @@ func TestGroupDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	if same, err := s.Group(t.Context(), publish.GroupLabel("", 4)); err != nil || !cmp.Equal(same, g) {
-		t.Errorf("as the tree names it: %+v, %v", same, err)
+		t.Errorf("lookup by the group's label: %+v, %v", same, err)
 	}
 	if g.Committed != 7 || g.Accepted != 8 || g.Quorum != 2 || g.Leader != "cn001" || len(g.Members) != 4 {
 		t.Fatalf("got %+v", g)
@@ -64,7 +64,7 @@ func TestNodeDocument(t *testing.T) {
 		t.Errorf("absent %+v", d)
 	}
 	if _, ok = s.Node(t.Context(), "cn007"); ok {
-		t.Error("a node that is in no inventory is known")
+		t.Error("a node that is not in the configuration was found")
 	}
 	*now *= 2
 	if d, _ = s.Node(t.Context(), "cn003"); d.State != view.Unknown {

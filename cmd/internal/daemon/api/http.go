@@ -19,22 +19,22 @@ import (
 	"rollcall/view/publish"
 )
 
-// Limits of what those who read over HTTP may have of the daemon at once.
+// These constants limit the concurrent use of the HTTP listener.
 const (
 	httpConnections = 128
-	httpWatchers    = 32 // who are told of what changes
-	httpAnswers     = 3  // that are made at a time
+	httpWatchers    = 32 // streaming requests
+	httpRequests    = 3  // other requests that are processed at the same time
 )
 
-// listenAgain is how long an address that cannot be had is left alone.
-const listenAgain = 30 * time.Second
+// listenRetryDelay is the time between attempts to listen on the HTTP address.
+const listenRetryDelay = 30 * time.Second
 
-// Serve answers at the socket, and at the address of the key http, until ctx ends.
+// Serve handles requests on the Unix socket and on the configured HTTP address until ctx ends.
 func (s *Source) Serve(ctx context.Context, socket net.Listener) error {
 	return s.serve(ctx, socket, s)
 }
 
-// serve has api speak for s.
+// serve is Serve with a separate publish.Source, which lets Waiting override some methods of s.
 func (s *Source) serve(ctx context.Context, socket net.Listener, api publish.Source) error {
 	var others sync.WaitGroup
 	defer others.Wait()
@@ -45,32 +45,33 @@ func (s *Source) serve(ctx context.Context, socket net.Listener, api publish.Sou
 	return (&publish.Server{Source: api, Metrics: metrics, ConsoleGroup: s.Config.Virtual.Consoles}).Serve(ctx, socket)
 }
 
-// serveHTTP lets anybody read at the configured address, until ctx ends. The node's membership does not depend on it:
-// what fails is a warning, and tried again.
+// serveHTTP serves read-only requests on the configured address, without authentication, until ctx ends. Membership
+// does not depend on it, so a failure only causes a warning and a retry.
 func (s *Source) serveHTTP(ctx context.Context, api publish.Source, metrics http.Handler) {
 	if s.Config.HTTP == "" {
 		return
 	}
 	for {
-		l, err := listenAhead(ctx, s.Config.HTTP)
+		l, err := listenFreeBind(ctx, s.Config.HTTP)
 		if err == nil {
-			s.Daemon.Unreadable("")
+			s.Daemon.SetHTTPWarning("")
 			err = publish.Serve(ctx, publish.Limited(l, httpConnections), httpRoutes(api, metrics))
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		s.Daemon.Unreadable(fmt.Sprintf("nobody can read at http = %q: %v", s.Config.HTTP, err))
+		s.Daemon.SetHTTPWarning(fmt.Sprintf("failed to serve HTTP at http = %q: %v", s.Config.HTTP, err))
 		select {
-		case <-time.After(listenAgain):
+		case <-time.After(listenRetryDelay):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// listenAhead listens also at an address that the host does not have yet, or never: one file serves the whole cluster.
-func listenAhead(ctx context.Context, address string) (net.Listener, error) {
+// listenFreeBind listens with IP_FREEBIND, so the host does not need to have the address. It may get the address later,
+// or never, because all nodes share one configuration file.
+func listenFreeBind(ctx context.Context, address string) (net.Listener, error) {
 	c := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
 		var failed error
 		err := socket.Control(func(fd uintptr) { failed = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_FREEBIND, 1) })
@@ -82,24 +83,25 @@ func listenAhead(ctx context.Context, address string) (net.Listener, error) {
 	return c.Listen(ctx, "tcp", address)
 }
 
-// httpRoutes is all that there is at the address of the key http. No order can be given there.
+// httpRoutes returns the handler for the HTTP address. It accepts no commands.
 func httpRoutes(api publish.Source, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	questions := compressed(&publish.Server{Source: api})
 	for _, path := range publish.PublicPaths() {
 		mux.Handle(path, questions)
 	}
-	mux.HandleFunc("/v1/", elsewhere)
+	mux.HandleFunc("/v1/", notOverHTTP)
 	mux.Handle("GET /metrics", metrics)
 	page := statuspage.Handler()
 	mux.Handle("GET /{$}", page)
 	mux.Handle("GET /{file}", page)
 
-	answers := unhurried(httpAnswers, mux)
-	watching := &publish.Server{Source: share(api)}
+	answers := throttled(httpRequests, mux)
+	watching := &publish.Server{Source: newSharedSource(api)}
 	lines := http.NewServeMux()
 	lines.Handle("/v1/watch", compressed(watching))
-	lines.Handle("/v1/events", watching) // short ones, of which the first may be long in coming
+	// Not compressed, because events are short and the first may take a long time.
+	lines.Handle("/v1/events", watching)
 	streams := atMost(httpWatchers, lines)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && (r.URL.Path == "/v1/watch" || r.URL.Path == "/v1/events" && r.URL.Query().Get("follow") == "1") {
@@ -110,16 +112,16 @@ func httpRoutes(api publish.Source, metrics http.Handler) http.Handler {
 	})
 }
 
-// elsewhere answers what the API does not have here as the API does.
-func elsewhere(w http.ResponseWriter, r *http.Request) {
+// notOverHTTP responds with status 404 and an error in the API's format.
+func notOverHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusNotFound)
-	why := fmt.Sprintf("%.80q is not answered over the network: ask on the host, by rollcall or the daemon's socket", r.URL.Path)
+	why := fmt.Sprintf("%.80q is not available over the network; use rollcall or the daemon's Unix socket on the host", r.URL.Path)
 	_ = json.NewEncoder(w).Encode(publish.ErrorDocument{Error: why})
 }
 
-// compressed has h answer compressed where that is long and the client takes it: a large cluster's view has megabytes,
-// mostly names. It is done quickly, not well, and a stream keeps no memory for it between its lines.
+// compressed wraps h with gzip for long responses, if the client accepts it. The view of a large cluster has megabytes,
+// mostly of names. Stateless compression favors speed over ratio, and an idle stream holds no compressor memory.
 func compressed(h http.Handler) http.Handler {
 	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), gzhttp.CompressionLevel(gzip.StatelessCompression))
 	if err != nil {
@@ -128,22 +130,23 @@ func compressed(h http.Handler) http.Handler {
 	return wrap(h)
 }
 
-// Answers are made with the daemon's real-time priority, before every job of the node, and over HTTP anybody may ask
-// for them. So that takes a share of a processor at most: after each piece of work follows a rest.
+// The daemon builds responses at real-time priority, ahead of every job on the node, and any host may send HTTP
+// requests. Requests are therefore throttled: each one is followed by a pause, which limits the daemon's CPU use.
 
 const (
-	restTimes    = 19                    // as long as the work took
-	restMin      = 50 * time.Millisecond // a request costs more than its answer
-	restMax      = time.Second           // and the answer may have waited for another node
-	answerWithin = 10 * time.Second
+	pauseFactor    = 19                    // the pause as a multiple of the time that the request took
+	pauseMin       = 50 * time.Millisecond // a minimum, because a request costs more than its handler
+	pauseMax       = time.Second           // a maximum, because the handler may have waited for another node
+	requestTimeout = 10 * time.Second
 )
 
-func restAfter(began time.Time) time.Duration {
-	return min(max(restTimes*time.Since(began), restMin), restMax)
+func pauseAfter(began time.Time) time.Duration {
+	return min(max(pauseFactor*time.Since(began), pauseMin), pauseMax)
 }
 
-// unhurried has h make so many answers at a time, with a rest after each. Who reads slowly keeps nobody waiting.
-func unhurried(atOnce int, h http.Handler) http.Handler {
+// throttled runs h for at most atOnce requests at a time, with a pause after each. Responses are buffered, so a slow
+// client does not delay the others.
+func throttled(atOnce int, h http.Handler) http.Handler {
 	turns := make(chan struct{}, atOnce)
 	paced := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -152,37 +155,37 @@ func unhurried(atOnce int, h http.Handler) http.Handler {
 			return
 		}
 		began := time.Now()
-		defer func() { time.AfterFunc(restAfter(began), func() { <-turns }) }()
+		defer func() { time.AfterFunc(pauseAfter(began), func() { <-turns }) }()
 		h.ServeHTTP(w, r)
 	})
-	answer := http.TimeoutHandler(paced, answerWithin, inWords("too many ask: try again, or ask another node"))
+	answer := http.TimeoutHandler(paced, requestTimeout, errorBody("too many requests; try again, or use another node"))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := http.NewResponseController(w) // a recorder in a test has no deadlines to set
-		_, _ = c.SetReadDeadline(time.Time{}), c.SetWriteDeadline(time.Now().Add(3*answerWithin))
-		answer.ServeHTTP(&refusals{w}, r)
+		c := http.NewResponseController(w) // Errors are ignored, because a test's recorder has no deadlines.
+		_, _ = c.SetReadDeadline(time.Time{}), c.SetWriteDeadline(time.Now().Add(3*requestTimeout))
+		answer.ServeHTTP(&jsonErrorWriter{w}, r)
 	})
 }
 
-// inWords is an answer that is none, as the API gives it.
-func inWords(why string) string {
+// errorBody returns an error response in the API's JSON format.
+func errorBody(why string) string {
 	b, err := json.Marshal(publish.ErrorDocument{Error: why})
 	if err != nil {
-		panic(err) // it is one string
+		panic(err) // Encoding a string cannot fail.
 	}
 	return string(b)
 }
 
-// refusals names the kind of those that http.TimeoutHandler gives.
-type refusals struct{ http.ResponseWriter }
+// jsonErrorWriter sets the content type of the error that http.TimeoutHandler writes.
+type jsonErrorWriter struct{ http.ResponseWriter }
 
-func (w *refusals) WriteHeader(status int) {
+func (w *jsonErrorWriter) WriteHeader(status int) {
 	if status == http.StatusServiceUnavailable {
 		w.Header().Set("Content-Type", "application/json")
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// atMost has h answer so many requests at once, and turns others away.
+// atMost runs h for at most n requests at a time, and rejects the others.
 func atMost(n int, h http.Handler) http.Handler {
 	answering := make(chan struct{}, n)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -193,37 +196,40 @@ func atMost(n int, h http.Handler) http.Handler {
 		default:
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusServiceUnavailable)
-			_, _ = io.WriteString(w, inWords(fmt.Sprintf("%d others watch already: try again, or ask another node", n)))
+			_, _ = io.WriteString(w, errorBody(fmt.Sprintf("the limit of %d watchers is reached; try again, or use another node", n)))
 		}
 	})
 }
 
-// shared makes one view for all who watch, with a rest before the next.
-type shared struct {
+// sharedSource builds one view document for all concurrent watchers, and pauses before it builds the next.
+type sharedSource struct {
 	publish.Source
 
-	turn  chan struct{} // has room for one
+	turn  chan struct{} // a mutex
 	view  publish.Document
-	began time.Time // when it was made
-	rest  time.Duration
+	began time.Time // when building view began
+	pause time.Duration
 }
 
-func share(s publish.Source) *shared { return &shared{Source: s, turn: make(chan struct{}, 1)} }
+func newSharedSource(s publish.Source) *sharedSource {
+	return &sharedSource{Source: s, turn: make(chan struct{}, 1)}
+}
 
-// View implements publish.Source. It waits for a rest to end, and is never older than the question.
-func (s *shared) View() publish.Document {
+// View implements publish.Source. It waits for the pause to end, and never returns a document that is older than the
+// call.
+func (s *sharedSource) View() publish.Document {
 	asked := time.Now()
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
 	if !s.began.Before(asked) {
 		return s.view
 	}
-	time.Sleep(s.rest - time.Since(s.began))
+	time.Sleep(s.pause - time.Since(s.began))
 	s.began = time.Now()
 	if l, ok := s.Source.(publish.Looker); ok {
 		l.Look(context.Background())
 	}
 	s.view = s.Source.View()
-	s.rest = time.Since(s.began) + restAfter(s.began)
+	s.pause = time.Since(s.began) + pauseAfter(s.began)
 	return s.view
 }

@@ -21,16 +21,16 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestHTTPAddressMayComeLate: the host need not have the address yet.
+// The daemon can listen on an address that the host does not have yet.
 func TestHTTPAddressMayComeLate(t *testing.T) {
 	for _, at := range []string{"192.0.2.1:0", "[2001:db8::1]:0"} {
-		l, err := listenAhead(t.Context(), at)
+		l, err := listenFreeBind(t.Context(), at)
 		must.Do(t, err)
 		l.Close()
 	}
 }
 
-// TestHTTPRoutes: anybody may read there, and nobody order.
+// The HTTP address allows reading but no commands.
 func TestHTTPRoutes(t *testing.T) {
 	s := NewWaiting(&config.Config{Node: "n1", Cluster: "solo"}, "its address", "other", time.Now())
 	at := httptest.NewServer(httpRoutes(s, metricsHandler(s.Source)))
@@ -55,12 +55,12 @@ func TestHTTPRoutes(t *testing.T) {
 		}
 		got.Body.Close()
 		if got.StatusCode != want || err != nil || want != http.StatusOK && refused.Error == "" {
-			t.Errorf("%s: %s, %+v, %v; want %d, and why", request, got.Status, refused, err, want)
+			t.Errorf("%s: %s, %+v, %v; want %d with a reason", request, got.Status, refused, err, want)
 		}
 	}
 }
 
-// TestHTTPAddressInUse: what another program has is told of, and nothing else happens.
+// If another program uses the HTTP address, the daemon only reports a warning.
 func TestHTTPAddressInUse(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
@@ -82,15 +82,15 @@ func TestHTTPAddressInUse(t *testing.T) {
 	<-served
 }
 
-func (s *slow) View() publish.Document {
+func (s *slowSource) View() publish.Document {
 	s.views++
 	n := s.views
 	time.Sleep(100 * time.Millisecond)
 	return publish.Document{Epoch: uint64(n)}
 }
 
-// asked has an answer as it is sent, whatever the client would do with it.
-func asked(t *testing.T, question string) *http.Response {
+// getRaw sends a request that accepts gzip, and returns the response without decompressing it.
+func getRaw(t *testing.T, question string) *http.Response {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, question, nil)
 	must.Do(t, err)
@@ -101,8 +101,8 @@ func asked(t *testing.T, question string) *http.Response {
 	return answer
 }
 
-// TestLargeAnswersAreCompressed, also the first line of a stream, which comes at once. Nothing else waits for more to
-// be sent with it.
+// Large responses are compressed, including the first line of a stream. That line is flushed immediately, and so are
+// the headers of an empty stream.
 func TestLargeAnswersAreCompressed(t *testing.T) {
 	s := NewWaiting(&config.Config{Node: "cn00001", Cluster: "tofu", Groups: []config.Group{{}}}, "its interface", "other", time.Now())
 	for n := range 1000 {
@@ -111,7 +111,7 @@ func TestLargeAnswersAreCompressed(t *testing.T) {
 	at := httptest.NewServer(httpRoutes(s, metricsHandler(s.Source)))
 	t.Cleanup(at.Close)
 	for _, path := range []string{"/v1/view", "/v1/tree", "/v1/watch", "/v1/watch?changes=1"} {
-		answer := asked(t, at.URL+path)
+		answer := getRaw(t, at.URL+path)
 		if how := answer.Header.Get("Content-Encoding"); how != "gzip" {
 			t.Errorf("%s: Content-Encoding %q", path, how)
 			continue
@@ -124,16 +124,16 @@ func TestLargeAnswersAreCompressed(t *testing.T) {
 			t.Errorf("%s: %.80q, %v", path, line, err)
 		}
 	}
-	if answer := asked(t, at.URL+"/v1/events?follow=1"); answer.StatusCode != http.StatusOK || answer.Header.Get("X-Accel-Buffering") != "no" {
-		t.Errorf("events to come: %s, %v", answer.Status, answer.Header)
+	if answer := getRaw(t, at.URL+"/v1/events?follow=1"); answer.StatusCode != http.StatusOK || answer.Header.Get("X-Accel-Buffering") != "no" {
+		t.Errorf("event stream: %s, %v", answer.Status, answer.Header)
 	}
-	version := asked(t, at.URL+"/v1/version")
+	version := getRaw(t, at.URL+"/v1/version")
 	if text, err := io.ReadAll(version.Body); err != nil || !json.Valid(text) {
 		t.Errorf("a short answer: %q, %v", text, err)
 	}
 }
 
-func TestAtMostTurnsOthersAway(t *testing.T) {
+func TestAtMostRejectsExcessRequests(t *testing.T) {
 	asked, answer := make(chan struct{}), make(chan struct{})
 	h := atMost(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		asked <- struct{}{}
@@ -143,7 +143,7 @@ func TestAtMostTurnsOthersAway(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 		if w.Code != http.StatusOK {
-			refused(t, w, "1 others watch already")
+			checkRejection(t, w, "limit of 1 watchers")
 		}
 		return w.Code
 	}
@@ -163,8 +163,8 @@ func TestAtMostTurnsOthersAway(t *testing.T) {
 	}
 }
 
-// refused checks that a refusal is one of the API.
-func refused(t *testing.T, w *httptest.ResponseRecorder, want string) {
+// checkRejection checks that a response is a JSON error that contains want.
+func checkRejection(t *testing.T, w *httptest.ResponseRecorder, want string) {
 	t.Helper()
 	var e publish.ErrorDocument
 	if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || !strings.Contains(e.Error, want) || w.Header().Get("Content-Type") != "application/json" {
@@ -172,25 +172,25 @@ func refused(t *testing.T, w *httptest.ResponseRecorder, want string) {
 	}
 }
 
-// TestTooManyAsk: who waits for too long is told so.
-func TestTooManyAsk(t *testing.T) {
+// A request that times out gets an error in the API's format.
+func TestThrottledRequestTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := unhurried(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(2 * answerWithin) }))
+		h := throttled(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(2 * requestTimeout) }))
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
-		if refused(t, w, "too many ask"); w.Code != http.StatusServiceUnavailable {
+		if checkRejection(t, w, "too many requests"); w.Code != http.StatusServiceUnavailable {
 			t.Errorf("answered with %d", w.Code)
 		}
-		time.Sleep(2 * answerWithin)
+		time.Sleep(2 * requestTimeout)
 	})
 }
 
-// TestHTTPTakesAShare: however many ask, most of the time is rest.
-func TestHTTPTakesAShare(t *testing.T) {
+// However many clients send requests, the handler runs for only a small share of the time.
+func TestThrottlingLimitsCPUShare(t *testing.T) {
 	const work, span = 10 * time.Millisecond, 10 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		var answers int
-		h := unhurried(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		h := throttled(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			answers++
 			time.Sleep(work)
 		}))
@@ -205,23 +205,23 @@ func TestHTTPTakesAShare(t *testing.T) {
 			})
 		}
 		asking.Wait()
-		if most := int(span / work / (restTimes + 1)); answers > most+1 || answers < most-1 {
+		if most := int(span / work / (pauseFactor + 1)); answers > most+1 || answers < most-1 {
 			t.Errorf("%d answers in %v, want about %d", answers, span, most)
 		}
-		time.Sleep(time.Second) // the last rest
+		time.Sleep(time.Second) // Let the last pause end.
 	})
 }
 
-// slow takes a while for its view.
-type slow struct {
+// slowSource takes 100 ms to build a view.
+type slowSource struct {
 	publish.Source
 	views int
 }
 
-// TestWatchersShareViews: all who ask at once have one view, which is not older than their question.
+// Concurrent watchers share one view document, which is never older than their request.
 func TestWatchersShareViews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := share(&slow{})
+		s := newSharedSource(&slowSource{})
 		ask := func(want uint64, after time.Duration) {
 			began := time.Now()
 			var asking sync.WaitGroup
@@ -238,6 +238,6 @@ func TestWatchersShareViews(t *testing.T) {
 			}
 		}
 		ask(1, 100*time.Millisecond)
-		ask(2, restMax+100*time.Millisecond)
+		ask(2, pauseMax+100*time.Millisecond)
 	})
 }

@@ -17,12 +17,12 @@ import (
 	"rollcall/view/publish"
 )
 
-// metricsHandler answers /metrics. All of it is made up when it is asked for, but what a decision took.
+// metricsHandler serves /metrics. Values are computed for each scrape, except for those in Instruments.
 func metricsHandler(s *Source) http.Handler {
 	registry := prometheus.NewRegistry()
 	ours := prometheus.WrapRegistererWith(prometheus.Labels{"cluster": strings.ToValidUTF8(s.Config.Cluster, "?")}, registry)
 	ours.MustRegister(metrics{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	ours.MustRegister(s.Measured.all()...)
+	ours.MustRegister(s.Instruments.all()...)
 	answer := promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, DisableCompression: true})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.Look(r.Context())
@@ -30,8 +30,9 @@ func metricsHandler(s *Source) http.Handler {
 	})
 }
 
-// metrics tells Prometheus what the daemon knows. A cluster has as many daemons as nodes: each tells of itself and its
-// view, and of the nodes of a group its leader alone, or the root where it has none.
+// metrics is the Prometheus collector. Every node has a daemon, so the series per daemon must not grow with the
+// cluster. Each daemon reports only itself and its view. The nodes of a group are reported by the group's leader, or by
+// the root if the group has none.
 type metrics struct{ *Source }
 
 // Describe implements prometheus.Collector.
@@ -43,71 +44,72 @@ func (m metrics) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m metrics) Collect(to chan<- prometheus.Metric) {
-	out := telling(to)
+	out := sink(to)
 	own := m.Config.Own()
 	h := m.Daemon.Health()
 	about := &h.Plane
-	out.tell(buildInfo, 1, version.String())
-	out.tell(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
-	out.tell(isMachine, number(m.Config.OfMachines()))
-	out.tell(warnings, float64(len(h.Warnings)))
+	out.emit(buildInfo, 1, version.String())
+	out.emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
+	out.emit(isMachine, boolValue(m.Config.OfMachines()))
+	out.emit(warnings, float64(len(h.Warnings)))
 	for _, r := range m.rails(about.Rails) {
-		out.tell(railInfo, 1, r.Interface, r.Attach)
-		out.tell(railLost, float64(len(r.LostTo)), r.Interface)
+		out.emit(railInfo, 1, r.Interface, r.Attach)
+		out.emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)
 	m.roles(out)
-	for _, g := range m.groupsTold() {
+	for _, g := range m.reportedGroups() {
 		m.group(out, g)
 	}
 	m.machines(out)
 	m.counters(out, &h)
 }
 
-func (m metrics) view(out telling) {
-	out.tell(nodes, float64(m.Config.Size()))
+func (m metrics) view(out sink) {
+	out.emit(nodes, float64(m.Config.Size()))
 	in := m.Installed()
 	if in == nil {
-		out.tell(viewValid, 0)
+		out.emit(viewValid, 0)
 		return
 	}
 	valid, _ := m.Lease(in.Cluster)
-	out.tell(viewValid, number(valid))
-	out.tell(viewInstance, float64(in.Cluster.Instance))
-	out.tell(viewEpoch, float64(in.Cluster.Epoch()))
-	out.tell(viewHash, float64(in.Cluster.Hash()>>hashCut))
-	out.tell(viewMembers, float64(in.Len()))
-	out.tell(viewInstalled, float64(in.At.UnixMilli())/1000)
+	out.emit(viewValid, boolValue(valid))
+	out.emit(viewInstance, float64(in.Cluster.Instance))
+	out.emit(viewEpoch, float64(in.Cluster.Epoch()))
+	out.emit(viewHash, float64(in.Cluster.Hash()>>hashCut))
+	out.emit(viewMembers, float64(in.Len()))
+	out.emit(viewInstalled, float64(in.At.UnixMilli())/1000)
 }
 
-// hashCut leaves as many bits of a hash as a number of Prometheus holds.
+// hashCut is the shift that reduces a hash to the 53 bits that a float64 holds exactly.
 const hashCut = 64 - 53
 
-func (m metrics) roles(out telling) {
-	seen := m.Host()
-	if seen == nil {
+func (m metrics) roles(out sink) {
+	host := m.Host()
+	if host == nil {
 		return
 	}
-	own := &seen.Status.Group
-	out.tell(awaitingGauge, number(own.Awaiting != ""))
-	out.tell(byOrder, number(own.Role == "left"))
+	own := &host.Status.Group
+	out.emit(awaitingGauge, boolValue(own.Awaiting != ""))
+	out.emit(leftGauge, boolValue(own.Role == "left"))
 	for p := range control.Place(control.Places) {
-		if at := seen.Status.At(p); p.Votes() && at.Role != "" {
-			out.tell(leader, number(at.Role == "leader"), strconv.Itoa(int(p.Level())))
+		if at := host.Status.At(p); p.Votes() && at.Role != "" {
+			out.emit(leader, boolValue(at.Role == "leader"), strconv.Itoa(int(p.Level())))
 		}
 	}
 	if !m.leadsGroup() {
 		return
 	}
-	for _, heard := range seen.Members {
-		if seat := own.Roster.At(heard.Slot); seat != nil && heard.RTTNS > 0 {
-			out.tell(roundTrip, time.Duration(heard.RTTNS).Seconds(), seat.Name)
+	for _, reply := range host.Members {
+		if seat := own.Roster.At(reply.Slot); seat != nil && reply.RTTNS > 0 {
+			out.emit(roundTrip, time.Duration(reply.RTTNS).Seconds(), seat.Name)
 		}
 	}
 }
 
-// lead tells whether this node is the root, who tells what nobody else can, and then also which groups have leaders.
-func (m metrics) lead() (root bool, led map[uint16]string) {
+// rootLeaders reports whether this node is the root. If it is, and there are several groups, it also returns their
+// leaders.
+func (m metrics) rootLeaders() (root bool, leaders map[uint16]string) {
 	if len(m.Config.Groups) == 1 {
 		return m.leadsGroup(), nil
 	}
@@ -119,86 +121,86 @@ func (m metrics) lead() (root bool, led map[uint16]string) {
 }
 
 func (m metrics) leadsGroup() bool {
-	seen := m.Host()
-	return seen != nil && seen.Status.Group.Role == "leader" && seen.Status.Group.Roster != nil
+	host := m.Host()
+	return host != nil && host.Status.Group.Role == "leader" && host.Status.Group.Roster != nil
 }
 
-// groupsTold are those of whose nodes this one tells: its own where it leads that, and where it is the root those
-// without a leader, such as a rack that has no power.
-func (m metrics) groupsTold() (groups []*config.Group) {
+// reportedGroups returns the groups whose nodes this node reports. A leader reports its own group. The root also
+// reports the groups without a leader, such as a rack without power.
+func (m metrics) reportedGroups() (groups []*config.Group) {
 	own, leads := m.Config.Own(), m.leadsGroup()
-	root, led := m.lead()
+	root, leaders := m.rootLeaders()
 	for i := range m.Config.Groups {
 		g := &m.Config.Groups[i]
-		if g.ID == own.ID && leads || root && led[g.ID] == "" {
+		if g.ID == own.ID && leads || root && leaders[g.ID] == "" {
 			groups = append(groups, g)
 		}
 	}
 	return groups
 }
 
-func (m metrics) group(out telling, g *config.Group) {
+func (m metrics) group(out sink, g *config.Group) {
 	name, list := publish.GroupLabel(g.Name, g.ID), m.membersOf(g)
 	for state, n := range publish.Count(list) {
-		out.tell(members, float64(n), name, state.String())
+		out.emit(members, float64(n), name, state.String())
 	}
 	for _, member := range list {
 		if member.State != view.Alive {
-			out.tell(memberState, 1, member.Name, member.State.String())
+			out.emit(memberState, 1, member.Name, member.State.String())
 		}
 		if member.Expected != nil || member.Outage != nil {
-			out.tell(expectedDown, 1, name, member.Name, member.State.String())
+			out.emit(expectedDown, 1, name, member.Name, member.State.String())
 		}
 	}
 }
 
-// machines are those of virtual clusters that this host is to run, and where it is the root those that have no host.
-func (m metrics) machines(out telling) {
-	root, _ := m.lead()
+// machines reports the VMs that are assigned to this host. The root also reports the VMs that have no host.
+func (m metrics) machines(out sink) {
+	root, _ := m.rootLeaders()
 	for virtual, counts := range m.States(root) {
 		for state, n := range counts {
-			out.tell(virtualMachines, float64(n), virtual, string(state))
+			out.emit(virtualMachines, float64(n), virtual, string(state))
 		}
 	}
 	for virtual, n := range m.Alone() {
-		out.tell(machinesAlone, float64(n), virtual)
+		out.emit(machinesAlone, float64(n), virtual)
 	}
 	if room := m.Room(); room != nil {
-		out.tell(machineCPUs, float64(room.CPUsLeft))
-		out.tell(machineMemory, float64(room.MemoryLeft))
+		out.emit(machineCPUs, float64(room.CPUsLeft))
+		out.emit(machineMemory, float64(room.MemoryLeft))
 	}
 }
 
-func (m metrics) counters(out telling, h *Health) {
+func (m metrics) counters(out sink, h *Health) {
 	for reason, n := range m.Daemon.Frames() {
 		if n > 0 && control.Reason(reason) != control.ReasonNone {
-			out.tell(frames, float64(n), control.Reason(reason).String())
+			out.emit(frames, float64(n), control.Reason(reason).String())
 		}
 	}
 	for reason, n := range m.Counted() {
-		out.tell(machineFrames, float64(n), reason)
+		out.emit(machineFrames, float64(n), reason)
 	}
-	for result, n := range map[string]uint64{"taken": h.Taken, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {
-		out.tell(called, float64(n), result)
+	for result, n := range map[string]uint64{"taken": h.Accepted, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {
+		out.emit(rpcs, float64(n), result)
 	}
-	out.tell(wakes, float64(h.Wakes))
-	out.tell(unreached, float64(len(h.Failing)))
+	out.emit(wakes, float64(h.Wakes))
+	out.emit(unreached, float64(len(h.Failing)))
 }
 
-func number(is bool) float64 {
-	if is {
+func boolValue(b bool) float64 {
+	if b {
 		return 1
 	}
 	return 0
 }
 
-// metric is what one is called, and whether it only grows.
+// metric is the descriptor and the type of a metric.
 type metric struct {
 	*prometheus.Desc
 	kind prometheus.ValueType
 }
 
-// described are all that are made up when somebody asks.
+// described lists all metrics that are computed for each scrape.
 var described []metric
 
 func gauge(name, help string, labels ...string) metric {
@@ -216,72 +218,72 @@ func describe(kind prometheus.ValueType, name, help string, labels []string) met
 }
 
 var (
-	buildInfo     = gauge("build_info", "The daemon's version.", "version")
-	nodeInfo      = gauge("node_info", "The node, its group, and how it serves frames.", "node", "group", "plane", "transport")
-	awaitingGauge = gauge("awaiting", "1 while this node waits for something; rollcall status says for what.")
-	byOrder       = gauge("left", "1 while this node is out of the cluster by order.")
-	isMachine     = gauge("virtual", "1 where this node is a machine of a virtual cluster: its hosts know whether it should run.")
-	warnings      = gauge("warnings", "Warnings that rollcall status has.")
-	unreached     = gauge("unreached_daemons", "Daemons that this one called in vain of late.")
-	wakes         = counter("wakes_total", "Times that the daemon's main thread woke up.")
+	buildInfo     = gauge("build_info", "Always 1. The label holds the daemon's version.", "version")
+	nodeInfo      = gauge("node_info", "Always 1. The labels identify the node, its group, its data plane and its transport.", "node", "group", "plane", "transport")
+	awaitingGauge = gauge("awaiting", "1 while this node is waiting for something, otherwise 0. Run rollcall status to see the reason.")
+	leftGauge     = gauge("left", "1 while this node is out of the cluster at an operator's request, otherwise 0.")
+	isMachine     = gauge("virtual", "1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
+	warnings      = gauge("warnings", "Number of warnings that rollcall status shows.")
+	unreached     = gauge("unreached_daemons", "Number of daemons to which RPCs from this daemon have failed recently.")
+	wakes         = counter("wakes_total", "Number of times that the daemon's event loop has woken up.")
 
-	nodes         = gauge("nodes", "Nodes that the configuration has.")
-	viewValid     = gauge("view_valid", "1 while this node may trust its view.")
-	viewInstance  = gauge("view_instance", "Instance of the cluster that the view is of.")
-	viewEpoch     = gauge("view_epoch", "Number of the view.")
-	viewHash      = gauge("view_hash", "The first 53 bits of the view's hash: the same on all nodes with the same epoch.")
-	viewMembers   = gauge("view_members", "Nodes in the view, of all groups.")
-	viewInstalled = gauge("view_installed_timestamp_seconds", "When this node installed the view.")
+	nodes         = gauge("nodes", "Number of nodes in the configuration.")
+	viewValid     = gauge("view_valid", "1 while this node's view is valid, otherwise 0.")
+	viewInstance  = gauge("view_instance", "Cluster instance to which this node's view belongs.")
+	viewEpoch     = gauge("view_epoch", "Epoch (sequence number) of this node's view.")
+	viewHash      = gauge("view_hash", "First 53 bits of the view's hash. All nodes with the same epoch report the same value.")
+	viewMembers   = gauge("view_members", "Number of nodes in the view, across all groups.")
+	viewInstalled = gauge("view_installed_timestamp_seconds", "Unix time at which this node installed its view.")
 
-	members      = gauge("members", "Nodes of a group by state, told by its leader, or by the root where it has none.", "group", "state")
-	leader       = gauge("leader", "1 where this node leads: at level 0 its group, above that groups of groups.", "level")
-	memberState  = gauge("member_state", "1 for each node of a group that is not alive, told as rollcall_members is.", "node", "state")
+	members      = gauge("members", "Number of nodes in a group, by state. Reported by the group's leader, or by the cluster leader if the group has none.", "group", "state")
+	leader       = gauge("leader", "1 if this node is the leader at a level, otherwise 0. Level 0 is its own group, and level 1 is the group of all group leaders.", "level")
+	memberState  = gauge("member_state", "1 for each node that is not alive. Reported by the same nodes as rollcall_members.", "node", "state")
 	expectedDown = gauge("expected_down", "1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.", "group", "node", "state")
-	roundTrip    = gauge("heartbeat_rtt_seconds", "How long a member's last answer took, told by its group's leader.", "node")
+	roundTrip    = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
-	railInfo        = gauge("rail_info", "An interface that is served, and how.", "interface", "attach")
-	railLost        = gauge("rail_lost_members", "Members that this interface does not reach while another one does.", "interface")
-	frames          = counter("frames_total", "Frames by what became of them; what never happened is left out.", "reason")
-	machineFrames   = counter("machine_frames_total", "Frames that this host's virtual machines sent, by what became of them: passed, strange, closed or frozen.", "reason")
-	virtualMachines = gauge("machines", "Virtual machines by state, told by the host that is to run them, or by the root where they have none.", "virtual", "state")
-	machinesAlone   = gauge("machines_alone", "Virtual machines of this host that no other one has room for if it fails.", "virtual")
-	machineCPUs     = gauge("machine_cpus_left", "Processors that this host has left for virtual machines, beside those for machines that it would take over.")
-	machineMemory   = gauge("machine_memory_left_bytes", "Memory that it has left for them, likewise.")
-	called          = counter("calls_total", "Calls between daemons: taken and refused here, sent to others and failed.", "result")
+	railInfo        = gauge("rail_info", "Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
+	railLost        = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another.", "interface")
+	frames          = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
+	machineFrames   = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
+	virtualMachines = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")
+	machinesAlone   = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
+	machineCPUs     = gauge("machine_cpus_left", "Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
+	machineMemory   = gauge("machine_memory_left_bytes", "Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
+	rpcs            = counter("calls_total", "Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
 )
 
-// telling is where the metrics go.
-type telling chan<- prometheus.Metric
+// sink receives the samples of one scrape.
+type sink chan<- prometheus.Metric
 
-func (to telling) tell(m metric, value float64, labels ...string) {
-	for i := range labels { // a daemon that waits for a better configuration tells of a wrong one
+func (to sink) emit(m metric, value float64, labels ...string) {
+	for i := range labels { // A daemon that waits for a valid configuration may have invalid names.
 		labels[i] = strings.ToValidUTF8(labels[i], "?")
 	}
 	to <- prometheus.MustNewConstMetric(m.Desc, m.kind, value, labels...)
 }
 
-// Measured is what has to be noted when it happens.
-type Measured struct {
+// Instruments holds the metrics that must be updated when an event happens.
+type Instruments struct {
 	events, hooks     *prometheus.CounterVec
 	detection, change *prometheus.HistogramVec
 }
 
-// NewMeasured returns one that has measured nothing.
-func NewMeasured() *Measured {
+// NewInstruments returns Instruments with all counters at zero.
+func NewInstruments() *Instruments {
 	durations := func(name, help string) *prometheus.HistogramVec {
 		return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rollcall_" + name + "_duration_seconds", Help: help, Buckets: prometheus.ExponentialBuckets(0.001, 2, 13),
 		}, []string{"level"})
 	}
-	m := &Measured{
+	m := &Instruments{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "rollcall_events_total", Help: "Events since the daemon started, by kind; rollcall events tells of them.",
+			Name: "rollcall_events_total", Help: "Number of events since the daemon started, by kind. Run rollcall events to see them.",
 		}, []string{"kind"}),
 		hooks: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "rollcall_hooks_total", Help: "Programs run because the view changed, by result: ok or failed.",
+			Name: "rollcall_hooks_total", Help: "Number of hook programs that have run, by result: ok or failed.",
 		}, []string{"result"}),
-		detection: durations("detection", "From the first missed round to the decision to remove, where this node led."),
-		change:    durations("view_change", "From the decision to change a view until the votes were complete, where this node led."),
+		detection: durations("detection", "Time from a member's first missed round to the decision to remove it, for changes that this node led."),
+		change:    durations("view_change", "Time from the decision to change the view until a quorum had voted, for changes that this node led."),
 	}
 	m.hooks.WithLabelValues("ok")
 	m.hooks.WithLabelValues("failed")
@@ -293,12 +295,12 @@ func NewMeasured() *Measured {
 	return m
 }
 
-func (m *Measured) all() []prometheus.Collector {
+func (m *Instruments) all() []prometheus.Collector {
 	return []prometheus.Collector{m.events, m.hooks, m.detection, m.change}
 }
 
-// Note counts an event, and what a decision took that this node led.
-func (m *Measured) Note(e *control.Event) {
+// ObserveEvent counts an event. For a view change that this node led, it also records the durations.
+func (m *Instruments) ObserveEvent(e *control.Event) {
 	m.events.WithLabelValues(e.Kind.String()).Inc()
 	if e.Kind != control.EventInstalled || e.Commit == 0 || e.Verdict == 0 {
 		return
@@ -310,8 +312,8 @@ func (m *Measured) Note(e *control.Event) {
 	}
 }
 
-// Hook counts a program that ran.
-func (m *Measured) Hook(failed bool) {
+// ObserveHook counts one run of a hook program.
+func (m *Instruments) ObserveHook(failed bool) {
 	result := "ok"
 	if failed {
 		result = "failed"

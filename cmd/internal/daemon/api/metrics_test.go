@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -28,7 +27,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// hostingMachines is cn001, where mpi1 runs; mpi2 runs on cn002.
+// hostingMachines returns the API of cn001, which hosts the VM mpi1. The VM mpi2 is on cn002.
 func hostingMachines(t *testing.T) *Source {
 	t.Helper()
 	s, _, _ := newSource()
@@ -54,99 +53,74 @@ func scrape(t *testing.T, s *Source) string {
 	return w.Body.String()
 }
 
-// TestMetrics compares what a leader tells with testdata/metrics.
-// go test ./cmd/internal/daemon/api -run TestMetrics -rewrite writes it as it is now.
-func TestMetrics(t *testing.T) {
+// busyLeader returns the API of a leader that has a value for every metric.
+func busyLeader(t *testing.T) *Source {
+	t.Helper()
 	s := hostingMachines(t)
-	s.Daemon.(*still).is.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
+	s.Daemon.(*fakeDaemon).health.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
 		{Interface: "hsn0", Attach: "native"}, {Interface: "eth1", Attach: "tc"},
 	}}
 	s.Host().Members[0].RTTNS = 150_000
-	for _, passed := range []uint64{5, 7, 1} { // it was started anew
+	for _, passed := range []uint64{5, 7, 1} { // The counter drops because the VM restarted.
 		if err := s.Report([]publish.MachineReport{{ID: 8, Frames: map[string]uint64{"passed": passed, "strange": 2}}}); err != nil {
 			t.Error(err)
 		}
 	}
 	s.Host().Status.Group.LostRails[1] = control.Of(1)
-	s.Down = planned(s.Survey, "cn002")
+	s.Maintenance = planned(s.Survey, "cn002")
 	at := func(ms int) control.Time { return control.Time(time.Duration(ms) * time.Millisecond) }
-	s.Measured.Note(&control.Event{Kind: control.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
-	s.Measured.Note(&control.Event{Kind: control.EventInstalled}) // another led
-	text := scrape(t, s)
+	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
+	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled}) // Another node led this change.
+	return s
+}
+
+// TestMetrics compares a leader's metrics with testdata/metrics. Run it with -rewrite to update the file.
+func TestMetrics(t *testing.T) {
+	text := scrape(t, busyLeader(t))
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
 	if err != nil || len(problems) > 0 {
 		t.Errorf("%v, %v", problems, err)
 	}
 	ofProcess := regexp.MustCompile(`(?m)^(# \w+ )?process_.*\n`)
 	if !ofProcess.MatchString(text) {
-		t.Error("nothing is told of the process")
+		t.Error("the process metrics are missing")
 	}
 	text = strings.Replace(ofProcess.ReplaceAllString(text, ""), version.String(), "VERSION", 1)
 	datadriven.RunTest(t, "testdata/metrics", func(*testing.T, *datadriven.TestData) string { return text })
-	inManual(t, text)
 }
 
-// inManual holds the manual's table to the metrics: their names, labels and what they say of themselves.
-func inManual(t *testing.T, metrics string) {
-	page, err := os.ReadFile("../../monitoring/README.md")
-	must.Do(t, err)
-	rows := map[string]bool{}
-	for line := range strings.Lines(string(page)) {
-		if strings.HasPrefix(line, "| `rollcall_") {
-			rows[strings.TrimSpace(line)] = true
-		}
-	}
-	for _, help := range regexp.MustCompile(`(?m)^# HELP (\w+) (.*)$`).FindAllStringSubmatch(metrics, -1) {
-		name := help[1]
-		series := regexp.MustCompile(`(?m)^` + name + `(?:_count)?\{(.*)\}`).FindStringSubmatch(metrics)
-		var labels []string
-		for _, label := range regexp.MustCompile(`(\w+)="`).FindAllStringSubmatch(series[1], -1) {
-			if label[1] != "cluster" {
-				labels = append(labels, "`"+label[1]+"`")
-			}
-		}
-		row := strings.ReplaceAll(fmt.Sprintf("| `%s` | %s | %s |", name, strings.Join(labels, ", "), help[2]), "  ", " ")
-		if !rows[row] {
-			t.Errorf("the manual lacks\n%s", row)
-		}
-		delete(rows, row)
-	}
-	for row := range rows {
-		t.Errorf("the manual tells of what is not there:\n%s", row)
-	}
-}
-
-// TestMetricsOfFew: only a leader tells of its group, and a daemon that waits tells that it has no view.
-func TestMetricsOfFew(t *testing.T) {
+// Only a leader reports the nodes of its group. A daemon that is waiting to start reports that it has no valid view.
+func TestMetricsOfFollowerAndWaitingDaemon(t *testing.T) {
 	s, _, _ := newSource()
 	s.Host().Status.Group.Role = "follower"
 	if text := scrape(t, s); strings.Contains(text, "\nrollcall_member") || !strings.Contains(text, `rollcall_view_members{cluster="tofu"} 3`) {
-		t.Errorf("of a follower:\n%s", text)
+		t.Errorf("metrics of a follower:\n%s", text)
 	}
 	waits := NewWaiting(s.Config, "an interface", "other", time.Now())
 	if text := scrape(t, waits.Source); !strings.Contains(text, `rollcall_view_valid{cluster="tofu"} 0`) || !strings.Contains(text, `rollcall_awaiting{cluster="tofu"} 1`) {
-		t.Errorf("of a daemon that waits:\n%s", text)
+		t.Errorf("metrics of a waiting daemon:\n%s", text)
 	}
-	scrape(t, NewWaiting(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a better configuration", "other", time.Now()).Source)
+	scrape(t, NewWaiting(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a valid configuration", "other", time.Now()).Source)
 }
 
-// TestRootTellsOfGroupsWithoutLeader, such as a rack that has no power, and of no other: their leaders do.
-func TestRootTellsOfGroupsWithoutLeader(t *testing.T) {
-	s := answering(snapshottest.TwoGroups())
+// The root reports the groups that have no leader, such as a rack without power. It leaves the other groups to their
+// leaders.
+func TestRootReportsGroupsWithoutLeader(t *testing.T) {
+	s := sourceFor(snapshottest.TwoGroups())
 	snapshottest.MakeVoter(s.State)
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6", Nodes: []string{"en001", "en002", "en003"}})
 	snapshottest.SetGone(s.State, snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}}, snapshot.Departed{Identity: view.Identity{Name: "en002", Group: 6}})
-	s.Down = planned(s.Survey, "en002")
+	s.Maintenance = planned(s.Survey, "en002")
 	groups := func() string {
 		return strings.Join(regexp.MustCompile(`(?m)^rollcall_members\{.*group="(\w+)",state="alive"\}`).FindAllString(scrape(t, s), -1), "\n")
 	}
-	if told := groups(); !strings.Contains(told, "group4") || strings.Contains(told, "rack6") || strings.Contains(told, "group5") {
-		t.Errorf("the leader of a group that is not the root tells of\n%s", told)
+	if reported := groups(); !strings.Contains(reported, "group4") || strings.Contains(reported, "rack6") || strings.Contains(reported, "group5") {
+		t.Errorf("a group leader that is not the root reports\n%s", reported)
 	}
 	s.Host().Status.Places[control.SeatAt(1)].Leader = "cn001"
 	s.Host().Status.Group.Role = "follower"
-	if told := groups(); strings.Contains(told, "group4") || !strings.Contains(told, "rack6") || strings.Contains(told, "group5") {
-		t.Errorf("the root, which leads no group, tells of\n%s", told)
+	if reported := groups(); strings.Contains(reported, "group4") || !strings.Contains(reported, "rack6") || strings.Contains(reported, "group5") {
+		t.Errorf("a root that leads no group reports\n%s", reported)
 	}
 	text := scrape(t, s)
 	for _, want := range []string{
@@ -158,35 +132,36 @@ func TestRootTellsOfGroupsWithoutLeader(t *testing.T) {
 		`rollcall_expected_down{cluster="tofu",group="rack6",node="en002",state="planned"} 1`,
 	} {
 		if !strings.Contains(text, want+"\n") {
-			t.Errorf("it does not tell %s", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }
 
-// TestMachinesAreTold by the host that is to run them, and by the root where they have none.
-func TestMachinesAreTold(t *testing.T) {
+// A VM is reported by its assigned host, or by the root if it has none.
+func TestVMsAreReportedOnce(t *testing.T) {
 	s := hostingMachines(t)
 	must.Do(t, s.Report([]publish.MachineReport{{ID: 1, State: publish.MachineRuns}}))
 	table := *s.Table()
 	table.Clusters = slices.Clone(table.Clusters)
 	c := &table.Clusters[0]
-	c.Machines = append(slices.Clone(c.Machines), virtual.Machine{ID: 3, Number: 3}) // nobody has room
+	// No host has capacity for this VM.
+	c.Machines = append(slices.Clone(c.Machines), virtual.Machine{ID: 3, Number: 3})
 	s.Know(&table)
-	told := func() []string {
+	reported := func() []string {
 		return regexp.MustCompile(`(?m)^rollcall_machines\{.*`).FindAllString(scrape(t, s), -1)
 	}
 	runs, waits := `rollcall_machines{cluster="tofu",state="runs",virtual="mpi"} 1`, `rollcall_machines{cluster="tofu",state="waits",virtual="mpi"} 1`
-	if diff := cmp.Diff([]string{runs, waits}, told()); diff != "" {
+	if diff := cmp.Diff([]string{runs, waits}, reported()); diff != "" {
 		t.Errorf("by the root, -want +got:\n%s", diff)
 	}
 	s.Host().Status.Group.Role = "follower"
-	if diff := cmp.Diff([]string{runs}, told()); diff != "" {
+	if diff := cmp.Diff([]string{runs}, reported()); diff != "" {
 		t.Errorf("by another host, -want +got:\n%s", diff)
 	}
 }
 
-// TestMonitoringAsksWhatExists: alert rules and dashboard name no metric that the daemon does not have.
-func TestMonitoringAsksWhatExists(t *testing.T) {
+// The alert rules and the dashboard use only metrics that the daemon exports.
+func TestMonitoringUsesOnlyExistingMetrics(t *testing.T) {
 	golden, err := os.ReadFile("testdata/metrics")
 	must.Do(t, err)
 	for _, path := range []string{"../../monitoring/alerts.yml", "../../monitoring/dashboard.json"} {
@@ -194,11 +169,11 @@ func TestMonitoringAsksWhatExists(t *testing.T) {
 		must.Do(t, err)
 		names := regexp.MustCompile(`\brollcall_\w+`).FindAllString(string(text), -1)
 		if len(names) == 0 {
-			t.Errorf("%s asks for nothing", path)
+			t.Errorf("%s uses no metric", path)
 		}
 		for _, name := range names {
 			if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).Match(golden) {
-				t.Errorf("%s asks for %s, which does not exist", path, name)
+				t.Errorf("%s uses %s, which does not exist", path, name)
 			}
 		}
 	}

@@ -48,20 +48,20 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)
-	d.Key, _ = signing(&r)
+	d.Key, _ = signingKeys(&r)
 	d.Keys = keyIDs(&r.Keys)
-	if r.State != control.RegisterVacant && r.BeatAt != 0 { // timing is the leader's
+	if r.State != control.RegisterVacant && r.BeatAt != 0 { // A member uses the timing of its leader.
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
-	seen, in := s.Host(), s.Installed()
+	host, in := s.Host(), s.Installed()
 	reason := awaitingStart
-	if seen != nil {
-		own := &seen.Status.Group
+	if host != nil {
+		own := &host.Status.Group
 		d.Role, d.Leader, d.Slot, reason = own.Role, own.Leader, own.Slot, own.Reason()
-		d.Roster = publish.Hex(seen.Register.Rosters[0])
-		d.Waiting, d.Places = seen.Status.Waiting, places(&seen.Status)
+		d.Roster = publish.Hex(host.Register.Rosters[0])
+		d.Waiting, d.Places = host.Status.Waiting, places(&host.Status)
 	}
-	d.Unreached = inVain(h.Failing, s.RosterEntries())
+	d.Unreached = unreachedPeers(h.Failing, s.RosterEntries())
 	if in != nil {
 		d.Instance, d.Epoch = in.Cluster.Instance, in.Cluster.Epoch()
 		var left time.Duration
@@ -77,22 +77,23 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 // reason that the protocol reports. If the node itself is healthy, awaiting reports what the cluster lacks.
 func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.StatusDocument, h *Health) awaiting.Reason {
 	switch diskError := s.Stuck.Text(); {
-	case h.Uncalled != "" && !d.Valid && d.Role != "left":
-		return awaiting.NoInboundRPC.Reason(h.Uncalled) // The node cannot receive the answer that it is waiting for.
+	case h.InboundFailure != "" && !d.Valid && d.Role != "left":
+		return awaiting.NoInboundRPC.Reason(h.InboundFailure) // The node cannot receive the answer that it is waiting for.
 	case diskError != "":
 		return awaiting.Disk.Reason(diskError)
-	case d.Role == "left" && !h.Out.IsZero():
-		return own.Append(": the node left on " + h.Out.Format(time.DateTime) + " and will not rejoin by itself")
+	case d.Role == "left" && !h.LeftAt.IsZero():
+		return own.Append(": the node left on " + h.LeftAt.Format(time.DateTime) + " and will not rejoin by itself")
 	case !own.IsZero():
 		return own
 	case !d.Valid:
 		return awaitingView
 	}
-	return s.awaited(ctx, s.Host(), s.Installed())
+	return s.clusterReason(ctx, s.Host(), s.Installed())
 }
 
-// inVain lists the daemons that this one called in vain of late, by name where a roster or the address tells it.
-func inVain(failing []rpc.Failing, seats []control.Seat) (list []publish.Call) {
+// unreachedPeers lists the peers whose RPCs have failed recently. It takes a peer's name from the roster, or from its
+// address if that is a host name.
+func unreachedPeers(failing []rpc.Failing, seats []control.Seat) (list []publish.Call) {
 	names := map[string]string{}
 	for _, seat := range seats {
 		names[seat.RPC] = seat.Name
@@ -107,7 +108,7 @@ func inVain(failing []rpc.Failing, seats []control.Seat) (list []publish.Call) {
 	return list
 }
 
-// places are those that a host has above its own group.
+// places lists the node's memberships above level 0.
 func places(s *control.HostStatus) []publish.Place {
 	list := []publish.Place{}
 	for p := range control.Place(control.Places) {
@@ -133,14 +134,13 @@ func pacing(p *dataplane.Pacing) publish.Pacing {
 	return d
 }
 
-// awaited says what the cluster lacks where this node itself waits for nothing: first the groups that
-// are not in the view, except those that are dead; then, if this node has a place above its group,
-// the groups without a seat.
-func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.View) awaiting.Reason {
+// clusterReason returns what the cluster is waiting for. It first reports groups that are not in the view, except for
+// dead ones. On a member of the top level, it then reports groups without a voter if a seat is free.
+func (s *Source) clusterReason(ctx context.Context, host *snapshot.Host, in *snapshot.View) awaiting.Reason {
 	var absent, unseated []*config.Group
 	seated := map[string]bool{}
 	free := 0
-	if at := seen.UpperStatus(); at != nil {
+	if at := host.UpperStatus(); at != nil {
 		free = control.SeatsWanted
 		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
 			if seat.Slot >= control.FirstSeat {
@@ -149,7 +149,7 @@ func (s *Source) awaited(ctx context.Context, seen *snapshot.Host, in *snapshot.
 			}
 		}
 	}
-	dead := in.DeadGroups(snapshot.ReformTime(&seen.Register))
+	dead := in.DeadGroups(snapshot.ReformTime(&host.Register))
 	for i := range s.Config.Groups {
 		g := &s.Config.Groups[i]
 		switch held := in.Cluster.Group(g.ID); {
@@ -181,14 +181,14 @@ func labels(groups []*config.Group) string {
 	return hostlist.Fold(l)
 }
 
-// Stats implements publish.Source. The context switches are those of all threads that the
-// daemon has and had.
+// Stats implements publish.Source. The context switch counts cover all threads of the daemon, including those that have
+// exited.
 func (s *Source) Stats() publish.StatsDocument {
 	h := s.Daemon.Health()
 	d := publish.StatsDocument{
 		Schema: publish.Schema, Node: s.Config.Node, Plane: h.Plane.Plane, MonoNS: snapshot.Monotonic(), Frames: make(map[string]uint64, control.Reasons),
-		Wakes: h.Wakes, Steps: h.Steps, Sent: h.Asks, Letters: h.Messages, Views: h.Views,
-		Taken: h.Taken, Denied: h.Refused, Failed: h.Failed,
+		Wakes: h.Wakes, Steps: h.Steps, Sent: h.FramesSent, Letters: h.Messages, Views: h.Views,
+		Taken: h.Accepted, Denied: h.Refused, Failed: h.Failed,
 	}
 	for reason, n := range s.Daemon.Frames() {
 		if control.Reason(reason) != control.ReasonNone {

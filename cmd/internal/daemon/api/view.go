@@ -21,44 +21,45 @@ func (s *Source) View() publish.Document {
 	return s.document(in, s.Config.Groups)
 }
 
-// membersOf is the part of View that is about one group.
+// membersOf returns the entries of View for one group.
 func (s *Source) membersOf(g *config.Group) []publish.Member {
 	part := &snapshot.View{}
 	if in := s.Installed(); in != nil {
 		part = in.Of(g.ID)
 	}
 	d := s.document(part, []config.Group{*g})
-	return slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.Group != g.ID }) // who joins this node's
+	// document also lists nodes that are joining this node's group.
+	return slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.Group != g.ID })
 }
 
-// document describes a view, and those of the groups who are not in it.
+// document describes a view, and the nodes of the given groups that are not in it.
 func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Document {
-	seen := s.Host()
+	host := s.Host()
 	valid, left := s.Lease(in.Cluster)
 	own := s.Config.Own().ID
 	state := func(m view.Identity) view.State {
 		switch {
 		case m.Name == s.Config.Node:
-			return s.self(seen)
+			return s.ownState(host)
 		case m.Group == own:
-			return s.beside(m, seen, in)
+			return s.peerState(m, host, in)
 		case !valid:
 			return view.Unknown
 		}
-		return view.Alive // how they fare is known in their group
+		return view.Alive // Only the node's own group knows whether it is stale or suspect.
 	}
 	flat := in.Flat()
-	d := newDocument(flat, state, s.others(seen, flat, in.Gone(), groups))
+	d := newDocument(flat, state, s.nonMembers(host, flat, in.Gone(), groups))
 	if in.Cluster != nil {
 		d.Hash = publish.Hex(in.Cluster.Hash())
 	}
 	s.FetchMemberTimes(in)
-	for i, came := range in.Since() {
+	for i, joinedAt := range in.Since() {
 		m := &d.Members[i]
-		if m.State != view.Alive { // also this node, where it left
-			came = 0
+		if m.State != view.Alive { // This includes the local node after it has left.
+			joinedAt = 0
 		}
-		m.Since = seen.Since(m.Name, m.State, came)
+		m.Since = host.Since(m.Name, m.State, joinedAt)
 	}
 	s.markAnnounced(&d)
 	d.GracePeriodMS = new(s.Config.GracePeriod.Milliseconds())
@@ -66,36 +67,36 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 	return d
 }
 
-// self is how this node fares, which it alone knows for sure.
-func (s *Source) self(seen *snapshot.Host) view.State {
+// ownState returns the state of the local node.
+func (s *Source) ownState(host *snapshot.Host) view.State {
 	switch {
-	case seen != nil && seen.Status.Group.Role == "left":
+	case host != nil && host.Status.Group.Role == "left":
 		return view.Left
 	case s.Register().State != control.RegisterMember:
-		return view.Joining // the view is one that this node was in before
+		return view.Joining // The view dates from an earlier membership of this node.
 	}
 	return view.Alive
 }
 
-// beside is how a member of the view fares that is in this node's own group, which knows it though it may be
-// cut off from all others.
-func (s *Source) beside(m view.Identity, seen *snapshot.Host, in *snapshot.View) view.State {
+// peerState returns the state of another member of this node's group. The group knows that state even while it is
+// partitioned from the rest of the cluster.
+func (s *Source) peerState(m view.Identity, host *snapshot.Host, in *snapshot.View) view.State {
 	r := s.Register()
 	switch {
-	case seen == nil || !r.Leased(s.Now()) || r.Instance != in.Cluster.Instance:
+	case host == nil || !r.Leased(s.Now()) || r.Instance != in.Cluster.Instance:
 		return view.Unknown
-	case !seen.Register.Committed.Members.Has(m.Slot) && seen.Register.Committed.Seq > in.Cluster.Group(m.Group).Seq:
-		return view.Gone // and the cluster does not know yet
+	case !host.Register.Committed.Members.Has(m.Slot) && host.Register.Committed.Seq > in.Cluster.Group(m.Group).Seq:
+		return view.Gone // The cluster's view does not show the removal yet.
 	}
-	return seen.Status.Group.States[m.Slot]
+	return host.Status.Group.States[m.Slot]
 }
 
 // Tree implements publish.Source.
 func (s *Source) Tree(ctx context.Context) publish.TreeDocument {
 	d := s.View()
-	var led publish.Structure
+	var structure publish.Structure
 	if d.Valid {
-		led = s.Structure(ctx)
+		structure = s.Structure(ctx)
 	}
 	in := s.Installed()
 	groups := make([]publish.TreeBranch, 0, len(s.Config.Groups))
@@ -110,5 +111,5 @@ func (s *Source) Tree(ctx context.Context) publish.TreeDocument {
 		groups = append(groups, b)
 	}
 	slices.SortFunc(groups, func(a, b publish.TreeBranch) int { return cmp.Compare(a.Group, b.Group) })
-	return publish.NewTree(&d, groups, led)
+	return publish.NewTree(&d, groups, structure)
 }

@@ -21,46 +21,46 @@ import (
 	"rollcall/view/publish"
 )
 
-// still is a daemon that does what the test says.
-type still struct {
-	is    Health
-	gives func(control.HostInput) error
+// fakeDaemon implements Daemon with values that the test supplies.
+type fakeDaemon struct {
+	health  Health
+	onOrder func(control.HostInput) error
 }
 
-func (s *still) Health() Health { return s.is }
+func (s *fakeDaemon) Health() Health { return s.health }
 
-func (s *still) Unreadable(string) {}
+func (s *fakeDaemon) SetHTTPWarning(string) {}
 
-func (s *still) Reload() error { return nil }
+func (s *fakeDaemon) Reload() error { return nil }
 
-func (s *still) Frames() (n [control.Reasons]uint64) {
+func (s *fakeDaemon) Frames() (n [control.Reasons]uint64) {
 	n[control.ReasonBadTag], n[control.ReasonBeatRepeated] = 3, 1
 	return n
 }
 
-func (s *still) Order(_ context.Context, o publish.Order, in control.HostInput) error {
-	err := s.gives(in)
+func (s *fakeDaemon) Order(_ context.Context, o publish.Order, in control.HostInput) error {
+	err := s.onOrder(in)
 	if err == nil && in.Order == control.OrderLeave && !o.UntilStart {
-		s.is.Out = time.Now()
+		s.health.LeftAt = time.Now()
 	}
 	return err
 }
 
-// attended is a host on which rollcall-vmd runs, and no machine.
+// attended represents a host on which rollcall-vmd runs but has no VMs.
 type attended struct{}
 
 func (attended) Attended() bool { return true }
 
 func (attended) Runs(uint64) bool { return false }
 
-// answering has a daemon answer that knows what is on a board.
-func answering(b *snapshot.State) *Source {
-	around := &survey.Survey{State: b}
+// sourceFor returns a Source that answers from the given state.
+func sourceFor(b *snapshot.State) *Source {
+	surveyor := &survey.Survey{State: b}
 	return &Source{
-		Survey: around, Records: &history.Records{Survey: around, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("nobody there") }},
-		Hosting: &vms.Hosting{Survey: around, Hands: attended{}}, Down: planned(around), Measured: NewMeasured(),
-		Daemon: &still{is: Health{
-			Plane: dataplane.Description{Plane: "socket"}, Taken: 40, Refused: 2, Sent: 30, Failed: 1,
+		Survey: surveyor, Records: &history.Records{Survey: surveyor, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") }},
+		Hosting: &vms.Hosting{Survey: surveyor, Hands: attended{}}, Maintenance: planned(surveyor), Instruments: NewInstruments(),
+		Daemon: &fakeDaemon{health: Health{
+			Plane: dataplane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
 			Failing: []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}},
 		}},
 	}
@@ -68,10 +68,10 @@ func answering(b *snapshot.State) *Source {
 
 func newSource() (*Source, *control.Register, *control.Time) {
 	b, r, now := snapshottest.OneGroup()
-	return answering(b), r, now
+	return sourceFor(b), r, now
 }
 
-// states gives a document's members as name:state.
+// states formats a document's members as name:state.
 func states(d publish.Document) string {
 	var list []string
 	for _, m := range d.Members {
@@ -91,7 +91,7 @@ func TestViewDocument(t *testing.T) {
 		t.Errorf("states %s, want %s", got, want)
 	}
 
-	*now = r.LeaseUntil // nobody told the loop, and yet
+	*now = r.LeaseUntil // The lease expires without waking the loop.
 	d = s.View()
 	if d.Valid || d.LeaseMS != 0 {
 		t.Errorf("valid %v for %d ms after the lease ended", d.Valid, d.LeaseMS)
@@ -116,8 +116,8 @@ func TestValidIsOnlyTheRegistersOwnView(t *testing.T) {
 	}
 }
 
-// TestClusterView is the same node in a cluster of two groups, of which the register knows the epoch
-// by the beats.
+// In a cluster with two groups, the view is valid only while it matches the epoch and the digest that heartbeats
+// announce.
 func TestClusterView(t *testing.T) {
 	s, r, _ := newSource()
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 5, Nodes: []string{"dn001", "dn002", "dn003"}})
@@ -145,33 +145,33 @@ func TestClusterView(t *testing.T) {
 	}
 	r.EpochDigest = s.Installed().Cluster.Hash()
 	if d := s.View(); !d.Valid {
-		t.Error("not valid when beats tell the digest")
+		t.Error("the view is invalid although heartbeats announce its digest")
 	}
 	r.EpochDigest++
 	if d := s.View(); d.Valid {
-		t.Error("valid when beats tell another digest")
+		t.Error("the view is valid although heartbeats announce another digest")
 	}
 	r.Epoch, r.EpochDigest = r.Epoch+1, 0
 	if d := s.View(); d.Valid || !strings.HasPrefix(states(d), "cn001:alive cn002:stale cn003:suspect dn001:unknown ") {
 		t.Errorf("an epoch later: valid %v, %s", d.Valid, states(d))
 	}
-	s.Install(snapshot.NewView(other("dn001", "dn002")).After(s.Installed())) // back
+	s.Install(snapshot.NewView(other("dn001", "dn002")).After(s.Installed())) // dn002 returns.
 	if got := states(s.View()); !strings.HasSuffix(got, "dn002:alive cn004:joining cn005:left cn006:absent dn003:absent") {
 		t.Errorf("states %s", got)
 	}
 }
 
-// TestOwnGroupIsKnown: a node whose group is cut off from all others knows how that fares, as long as it has a
-// leader, and who is in it no longer.
+// In a group that is partitioned from the cluster, a node still reports the states of the group's members, including
+// removals, as long as the group has a leader.
 func TestOwnGroupIsKnown(t *testing.T) {
 	s, r, now := newSource()
 	r.UpperUntil = 0
 	if d := s.View(); d.Valid || !strings.HasPrefix(states(d), "cn001:alive cn002:stale cn003:suspect ") {
 		t.Errorf("cut off: valid %v, %s", d.Valid, states(d))
 	}
-	seen := *s.Host()
-	seen.Register.Committed = control.Commit{Seq: 8, Members: control.Of(0, 1)}
-	s.SetHost(&seen)
+	host := *s.Host()
+	host.Register.Committed = control.Commit{Seq: 8, Members: control.Of(0, 1)}
+	s.SetHost(&host)
 	if got := states(s.View()); !strings.HasPrefix(got, "cn001:alive cn002:stale cn003:gone ") {
 		t.Errorf("one removed since: %s", got)
 	}
@@ -181,8 +181,8 @@ func TestOwnGroupIsKnown(t *testing.T) {
 	}
 }
 
-// TestLostGroupIsUnknown: the nodes of a group that left the view as a whole are unknown as long as it may be
-// formed anew; if it is, or nobody forms it, those that are not in it are gone.
+// The nodes of a group that left the view as a whole are unknown while the group may still be re-formed. Once it has
+// been re-formed, or that time has passed, its missing nodes are gone.
 func TestLostGroupIsUnknown(t *testing.T) {
 	s, r, _ := newSource()
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 5, Nodes: []string{"dn001", "dn002", "dn003"}})
@@ -219,7 +219,7 @@ func TestLostGroupIsUnknown(t *testing.T) {
 	install()
 	check("the group is lost", "dn001:unknown dn002:unknown dn003:gone")
 	install("dn002")
-	check("formed anew", "dn002:alive dn001:gone dn003:gone")
+	check("re-formed", "dn002:alive dn001:gone dn003:gone")
 	install()
 	check("lost again", "dn001:gone dn002:unknown dn003:gone")
 	gone := s.Installed().Gone()
@@ -227,7 +227,7 @@ func TestLostGroupIsUnknown(t *testing.T) {
 		gone[i].At = gone[i].At.Add(-snapshot.ReformTime(r))
 	}
 	snapshottest.SetGone(s.State, gone...)
-	check("nobody formed it", "dn001:gone dn002:gone dn003:gone")
+	check("not re-formed in time", "dn001:gone dn002:gone dn003:gone")
 }
 
 func TestBeforeTheFirstView(t *testing.T) {
@@ -239,7 +239,8 @@ func TestBeforeTheFirstView(t *testing.T) {
 	if d.Valid || d.Cluster != "tofu" || d.Instance != 0 || d.Counts[view.Absent] != 6 {
 		t.Errorf("got %+v", d)
 	}
-	roster.Register, roster.Status.Group.Past = control.Register{}, nil // of before the host was started anew
+	// The roster is from before the host rebooted.
+	roster.Register, roster.Status.Group.Past = control.Register{}, nil
 	s.SetHost(&roster)
 	if d := s.View(); d.Counts[view.Absent] != 6 {
 		t.Errorf("with an old roster: %+v", d)
@@ -262,9 +263,9 @@ func TestBeforeTheFirstView(t *testing.T) {
 	}
 }
 
-// TestTakenOutIsNotExpected: nobody expects a node that the configuration has no more, or has in another group, but one
-// that is about to come in may be newer than it.
-func TestTakenOutIsNotExpected(t *testing.T) {
+// A non-member is not listed in a group if the configuration no longer has it there. A joining node is listed anyway,
+// because it may be newer than the configuration.
+func TestUnconfiguredNodesAreNotListed(t *testing.T) {
 	s, _, _ := newSource()
 	s.Config.Groups = []config.Group{{ID: 4, Nodes: []string{"cn001", "cn002", "cn003"}}, {ID: 5, Nodes: []string{"cn005"}}}
 	if d := s.View(); states(d) != "cn001:alive cn002:stale cn003:suspect cn004:joining cn005:absent" || d.Members[4].Group != 5 {
@@ -272,7 +273,7 @@ func TestTakenOutIsNotExpected(t *testing.T) {
 	}
 }
 
-// BenchmarkView is what a daemon of the largest cluster spends once a second while somebody watches.
+// BenchmarkView measures the work that a daemon in the largest cluster does once per second while a client is watching.
 func BenchmarkView(b *testing.B) {
 	s, r, _ := newSource()
 	s.Config.Groups = nil
@@ -297,17 +298,18 @@ func BenchmarkView(b *testing.B) {
 	}
 }
 
-// TestTreeTellsWhoLeads: who has a place above its group knows, others ask their leader or a contact, since the view of
-// an epoch names whoever led then; of a view that is not valid nobody tells.
-func TestTreeTellsWhoLeads(t *testing.T) {
-	told := &publish.Structure{Root: "dn001", Leaders: map[uint16]string{4: "cn001", 5: "dn002"}, Seats: []string{"cn001", "dn001"}}
+// The tree shows the current leaders, because a view only names the leader at the time of its epoch. A member of the
+// top level knows them, and other nodes query their leader or a contact. Without a valid view, the tree shows no group
+// leaders.
+func TestTreeShowsCurrentLeaders(t *testing.T) {
+	reported := &publish.Structure{Root: "dn001", Leaders: map[uint16]string{4: "cn001", 5: "dn002"}, Seats: []string{"cn001", "dn001"}}
 	asking := func(daemon string) *Source {
-		s := answering(snapshottest.TwoGroups())
+		s := sourceFor(snapshottest.TwoGroups())
 		s.QueryStructure = func(_ context.Context, at string) (*publish.Structure, error) {
 			if at != daemon {
-				return nil, errors.New("nobody there")
+				return nil, errors.New("unreachable")
 			}
-			return told, nil
+			return reported, nil
 		}
 		return s
 	}
@@ -328,7 +330,7 @@ func TestTreeTellsWhoLeads(t *testing.T) {
 	} {
 		d := tc.s.Tree(t.Context())
 		if d.Leader != tc.root || d.Groups[0].Leader != tc.own || d.Groups[1].Leader != tc.other || strings.Join(d.Seats, " ") != tc.seats {
-			t.Errorf("told by %s: %+v", name, d)
+			t.Errorf("source %s: %+v", name, d)
 		}
 	}
 }
@@ -337,7 +339,7 @@ func TestTreeAndOtherGroups(t *testing.T) {
 	s, r, _ := newSource()
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 1, Name: "rack1", Nodes: []string{"dn001", "dn002"}})
 	if _, err := s.Group(t.Context(), "rack2"); err == nil {
-		t.Error("there is a rack2")
+		t.Error("the nonexistent group rack2 was found")
 	}
 	if tree := s.Tree(t.Context()); tree.State != publish.Degraded || tree.Here != 2 || tree.Nodes != 8 || tree.Groups[0].Group != 1 || tree.Groups[0].State != publish.Lost {
 		t.Errorf("tree %+v", tree)
@@ -359,10 +361,9 @@ func TestTreeAndOtherGroups(t *testing.T) {
 	}
 }
 
-// TestWhoLeftOtherGroups: a node learns from the record of an epoch which nodes of other groups said goodbye, and shows
-// them so once it knows.
-func TestWhoLeftOtherGroups(t *testing.T) {
-	s := answering(snapshottest.ThreeGroups("a2", false))
+// A node learns from the event for an epoch which nodes of other groups left gracefully, and then shows them as left.
+func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
+	s := sourceFor(snapshottest.ThreeGroups("a2", false))
 	s.Config.Groups[1].ID, s.Config.Groups[2].ID = 1, 2
 	s.Config.Groups[1].Nodes, s.Config.Groups[2].Nodes = []string{"b1", "b2"}, []string{"c1", "c2"}
 	asked := 0
@@ -374,34 +375,34 @@ func TestWhoLeftOtherGroups(t *testing.T) {
 	s.Add(publish.EventDocument{Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1, Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"}})
 	states := func() map[string]view.State {
 		of := map[string]view.State{}
-		for _, m := range s.others(s.Host(), in.Flat(), in.Gone(), s.Config.Groups) {
+		for _, m := range s.nonMembers(s.Host(), in.Flat(), in.Gone(), s.Config.Groups) {
 			of[m.Name] = m.State
 		}
 		return of
 	}
-	told := s.Changed()
+	reported := s.Changed()
 	if of := states(); of["b2"] != view.Gone || of["c2"] != view.Gone {
-		t.Errorf("before it could ask: %v", of)
+		t.Errorf("before the query: %v", of)
 	}
-	<-told
+	<-reported
 	if of := states(); of["b2"] != view.Left || of["c2"] != view.Gone || asked != 1 {
-		t.Errorf("after %d calls: %v", asked, of)
+		t.Errorf("after %d queries: %v", asked, of)
 	}
 }
 
-// TestDocumentsTellSinceWhen: the view, the group and a node say the same.
-func TestDocumentsTellSinceWhen(t *testing.T) {
+// The view, group and node documents report the same state times.
+func TestDocumentsAgreeOnStateTimes(t *testing.T) {
 	s, _, _ := newSource()
 	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn005"}, At: time.UnixMilli(3000)}})
-	seen := *s.Host()
-	seen.Status.Group.Members = control.Of(0, 1, 2)
-	seen.Status.Group.States[0] = view.Alive
-	before := seen
+	host := *s.Host()
+	host.Status.Group.Members = control.Of(0, 1, 2)
+	host.Status.Group.States[0] = view.Alive
+	before := host
 	before.Status.Group.States[1] = view.Alive
 	before.TrackStates(nil, 1000)
-	seen.TrackStates(&before, 2000)
+	host.TrackStates(&before, 2000)
 	s.Install(&in)
-	s.SetHost(&seen)
+	s.SetHost(&host)
 	want := map[string]int64{"cn001": 1, "cn002": 2, "cn005": 3}
 	check := func(where, name string, since time.Time) {
 		t.Helper()
@@ -420,27 +421,26 @@ func TestDocumentsTellSinceWhen(t *testing.T) {
 			check("group", m.Name, m.Since)
 		}
 	}
-	seen.Status.Group.Role = "left"
+	host.Status.Group.Role = "left"
 	if m := s.View().Members[0]; m.State != view.Left || !m.Since.IsZero() {
-		t.Errorf("a node that left, and sees its last view, is %v since %v", m.State, m.Since)
+		t.Errorf("in its last view, a node that left is %v since %v", m.State, m.Since)
 	}
 }
 
-// TestSinceOthersKnow: a daemon that came later asks others since when all are here, and who went before it, once
-// somebody looks.
-func TestSinceOthersKnow(t *testing.T) {
+// A daemon that started late fetches the join and leave times from its peers when a client requests the view.
+func TestMemberTimesAreFetchedFromPeers(t *testing.T) {
 	s, _, _ := newSource()
 	o, _, _ := newSource()
 	o.Install(o.Installed().WithHistory([]snapshot.Moment{1000, 2000, 3000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4}, At: time.UnixMilli(4000)}}))
 	s.Config.Contacts = []string{"cn002:1"}
 	s.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return o.MemberTimes() }
-	told := s.Changed()
+	reported := s.Changed()
 	if got := states(s.View()); !strings.HasSuffix(got, "cn006:absent") {
-		t.Errorf("before it asked: %s", got)
+		t.Errorf("before the query: %s", got)
 	}
-	<-told
+	<-reported
 	d := s.View()
 	if got := states(d); !strings.HasSuffix(got, "cn006:gone") || !d.Members[5].Since.Equal(time.UnixMilli(4000)) || !d.Members[0].Since.Equal(time.UnixMilli(1000)) {
-		t.Errorf("once it knows: %s, %+v", got, d.Members)
+		t.Errorf("after the query: %s, %+v", got, d.Members)
 	}
 }

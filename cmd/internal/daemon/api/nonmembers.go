@@ -12,14 +12,14 @@ import (
 	"rollcall/view/publish"
 )
 
-// others are the nodes of the groups that are known but not in the view.
-func (s *Source) others(seen *snapshot.Host, flat *view.View, gone []snapshot.Departed, groups []config.Group) []publish.Member {
-	o := newOutside(seen, flat, groups)
+// nonMembers returns the known nodes of the given groups that are not in the view.
+func (s *Source) nonMembers(host *snapshot.Host, flat *view.View, gone []snapshot.Departed, groups []config.Group) []publish.Member {
+	o := newNonMemberList(host, flat, groups)
 	for i := range gone {
-		o.went[gone[i].Name] = snapshot.MomentOf(gone[i].At)
+		o.leftAt[gone[i].Name] = snapshot.MomentOf(gone[i].At)
 	}
-	if seen != nil {
-		o.addBeside(s.Config.Own().ID, flat != nil)
+	if host != nil {
+		o.addOwnGroup(s.Config.Own().ID, flat != nil)
 	}
 	if len(gone) > 0 {
 		r := s.Register()
@@ -36,21 +36,21 @@ func (s *Source) others(seen *snapshot.Host, flat *view.View, gone []snapshot.De
 	return o.list
 }
 
-// outside lists nodes that are not in a view, each by what is said of it first.
-type outside struct {
-	seen       *snapshot.Host
+// nonMemberList collects nodes that are not in the view. If a node is added twice, the first state wins.
+type nonMemberList struct {
+	host       *snapshot.Host
 	known      map[string]bool   // of the nodes that might be listed, those that are in the view or already listed
 	configured map[string]uint16 // the group of each configured node that the view does not have in that group
-	went       map[string]snapshot.Moment
+	leftAt     map[string]snapshot.Moment
 	list       []publish.Member
 }
 
-// newOutside finds the nodes that might have to be listed. Its maps contain only those nodes, because maps of all nodes
+// newNonMemberList finds the nodes that might have to be listed. Its maps contain only those nodes, because maps of all nodes
 // would take 5 MB for each request in the largest cluster. Flat is nil if there is no view.
-func newOutside(seen *snapshot.Host, flat *view.View, groups []config.Group) *outside {
+func newNonMemberList(host *snapshot.Host, flat *view.View, groups []config.Group) *nonMemberList {
 	members := cmp.Or(flat, &view.View{}).Members
 	missing := (&config.Config{Groups: groups}).Size() - len(members)
-	o := &outside{seen: seen, known: map[string]bool{}, configured: make(map[string]uint16, max(missing, 0)), went: map[string]snapshot.Moment{}}
+	o := &nonMemberList{host: host, known: map[string]bool{}, configured: make(map[string]uint16, max(missing, 0)), leftAt: map[string]snapshot.Moment{}}
 	present := map[string]bool{}
 	for i := range groups {
 		g := &groups[i]
@@ -66,8 +66,8 @@ func newOutside(seen *snapshot.Host, flat *view.View, groups []config.Group) *ou
 		}
 	}
 	inRoster := map[string]bool{}
-	if seen != nil && seen.Status.Group.Roster != nil {
-		for _, seat := range seen.Status.Group.Roster.Seats {
+	if host != nil && host.Status.Group.Roster != nil {
+		for _, seat := range host.Status.Group.Roster.Seats {
 			inRoster[seat.Name] = true
 		}
 	}
@@ -95,9 +95,9 @@ func newDocument(flat *view.View, state func(view.Identity) view.State, others [
 	return d
 }
 
-// add lists a node. Nobody expects one that the configuration has no more, or has in another group; but who is about to
-// come in may be newer than it.
-func (o *outside) add(group uint16, name string, slot uint16, state view.State) {
+// add lists a node. It skips a node that the configuration no longer has in that group, unless the node is joining,
+// because a joining node may be newer than the local configuration.
+func (o *nonMemberList) add(group uint16, name string, slot uint16, state view.State) {
 	if at, ok := o.configured[name]; o.known[name] || state != view.Joining && (!ok || at != group) {
 		return
 	}
@@ -105,14 +105,14 @@ func (o *outside) add(group uint16, name string, slot uint16, state view.State) 
 	o.list = append(o.list, o.member(group, name, slot, state))
 }
 
-func (o *outside) member(group uint16, name string, slot uint16, state view.State) publish.Member {
-	return publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: o.seen.Since(name, state, o.went[name])}
+func (o *nonMemberList) member(group uint16, name string, slot uint16, state view.State) publish.Member {
+	return publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: o.host.Since(name, state, o.leftAt[name])}
 }
 
-// addBeside lists those whom this node's group knows; viewed: this node has had a view.
-func (o *outside) addBeside(own uint16, viewed bool) {
-	roster := cmp.Or(o.seen.Status.Group.Roster, &control.Roster{})
-	for _, p := range o.seen.Status.Group.Past {
+// addOwnGroup lists the non-members that this node's group knows. hasView says whether this node has installed a view.
+func (o *nonMemberList) addOwnGroup(own uint16, hasView bool) {
+	roster := cmp.Or(o.host.Status.Group.Roster, &control.Roster{})
+	for _, p := range o.host.Status.Group.Past {
 		var slot uint16
 		if seat := roster.Named(p.Name); seat != nil {
 			slot = seat.Slot
@@ -122,20 +122,20 @@ func (o *outside) addBeside(own uint16, viewed bool) {
 	for i := range roster.Seats {
 		seat := &roster.Seats[i]
 		switch {
-		case o.seen.Register.Accepted.New.Has(seat.Slot):
+		case o.host.Register.Accepted.New.Has(seat.Slot):
 			o.add(own, seat.Name, seat.Slot, view.Joining)
-		case viewed:
-			o.add(own, seat.Name, seat.Slot, view.Gone) // was a member once, before this node was
-		default: // the roster may be of an instance before this host's boot
+		case hasView:
+			o.add(own, seat.Name, seat.Slot, view.Gone) // The node was a member before this node joined.
+		default: // The roster may be from an instance before this host booted.
 		}
 	}
 }
 
-// addGone lists those who were in an earlier view.
-func (o *outside) addGone(gone []snapshot.Departed, left map[string]bool, formed time.Duration) {
+// addGone lists the nodes that were in an earlier view.
+func (o *nonMemberList) addGone(gone []snapshot.Departed, left map[string]bool, reformTime time.Duration) {
 	for i := range gone {
 		m := &gone[i]
-		state := m.State(formed)
+		state := m.State(reformTime)
 		if state == view.Gone && (m.Left || left[m.Name]) {
 			state = view.Left
 		}

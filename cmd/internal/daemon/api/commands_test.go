@@ -21,7 +21,7 @@ import (
 	"rollcall/view/publish"
 )
 
-func TestOrders(t *testing.T) {
+func TestCommandsAreValidated(t *testing.T) {
 	for _, test := range []struct {
 		role  string
 		state control.RegisterState
@@ -30,58 +30,59 @@ func TestOrders(t *testing.T) {
 		fails string
 	}{
 		{"leader", control.RegisterMember, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""},
-		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave, UntilStart: true}, 0, "left already"},
-		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""}, // to stay out
+		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave, UntilStart: true}, 0, "already left"},
+		// This makes the leave permanent.
+		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""},
 		{"left", control.RegisterVacant, publish.Order{Verb: publish.Join}, control.OrderJoin, ""},
 		{"leader", control.RegisterMember, publish.Order{Verb: publish.Join}, 0, "has not left"},
-		// It may be on its way out.
+		// The node may be about to leave.
 		{"candidate", control.RegisterJoining, publish.Order{Verb: publish.Join}, control.OrderJoin, ""},
 		{"leader", control.RegisterMember, publish.Order{Verb: publish.Shutdown}, control.OrderShutdown, ""},
-		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "no member"},
+		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "not a member"},
 		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, control.OrderAbandon, ""},
-		{"leader", control.RegisterMember, publish.Order{Verb: publish.Found}, 0, "nothing to found"},
+		{"leader", control.RegisterMember, publish.Order{Verb: publish.Found}, 0, "nothing to bootstrap"},
 		{"leader", control.RegisterMember, publish.Order{Verb: publish.Recover}, 0, "one group"},
-		{"leader", control.RegisterMember, publish.Order{Verb: "dance"}, 0, "no order"},
+		{"leader", control.RegisterMember, publish.Order{Verb: "dance"}, 0, "unknown command"},
 	} {
 		s, r, _ := newSource()
 		r.State, r.LeaseUntil, r.UpperUntil = test.state, control.MaxTime, control.MaxTime
 		s.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: test.role}}})
 		var got control.HostInput
-		is := s.Daemon.(*still)
-		is.gives = func(in control.HostInput) error { got = in; return nil }
+		daemon := s.Daemon.(*fakeDaemon)
+		daemon.onOrder = func(in control.HostInput) error { got = in; return nil }
 		err := s.Do(t.Context(), test.order)
 		if got.Order != test.want || got.Abandon != test.order.Abandon && err == nil {
-			t.Errorf("%s while %s: ordered %+v", test.order.Verb, test.role, got)
+			t.Errorf("%s while %s: the loop received %+v", test.order.Verb, test.role, got)
 		}
 		if (err == nil) != (test.fails == "") || err != nil && !strings.Contains(err.Error(), test.fails) {
 			t.Errorf("%s while %s: %v", test.order.Verb, test.role, err)
 		}
-		if stays := got.Order == control.OrderLeave; is.is.Out.IsZero() == stays {
-			t.Errorf("%s while %s: out since %v", test.order.Verb, test.role, is.is.Out)
+		if stays := got.Order == control.OrderLeave; daemon.health.LeftAt.IsZero() == stays {
+			t.Errorf("%s while %s: out since %v", test.order.Verb, test.role, daemon.health.LeftAt)
 		}
 		if err := s.Do(t.Context(), test.order); test.role == "left" && test.order.Verb == publish.Leave && err == nil {
-			t.Error("it left twice")
+			t.Error("a second leave command was accepted")
 		}
 	}
 }
 
-// TestRecoverIsRefused: whoever has no seat cannot recover the cluster, and what the host has against it is told.
+// Only a top-level voter accepts the recover command. If the protocol refuses it, the client gets the reason.
 func TestRecoverIsRefused(t *testing.T) {
-	s := answering(snapshottest.TwoGroups())
-	refused := errors.New("somebody leads")
-	s.Daemon.(*still).gives = func(in control.HostInput) error {
+	s := sourceFor(snapshottest.TwoGroups())
+	refused := errors.New("a leader exists")
+	s.Daemon.(*fakeDaemon).onOrder = func(in control.HostInput) error {
 		if in.Order != control.OrderRecover {
 			t.Errorf("ordered %v", in.Order)
 		}
 		return refused
 	}
 	order := publish.Order{Verb: publish.Recover}
-	if err := s.Do(t.Context(), order); err == nil || !strings.Contains(err.Error(), "no seat") {
+	if err := s.Do(t.Context(), order); err == nil || !strings.Contains(err.Error(), "not a top-level voter") {
 		t.Errorf("without a seat: %v", err)
 	}
 	s.Host().Status.Places[control.SeatAt(1)].Role = "follower"
 	if err := s.Do(t.Context(), order); !errors.Is(err, refused) {
-		t.Errorf("while somebody leads: %v", err)
+		t.Errorf("while a leader exists: %v", err)
 	}
 	refused = nil
 	if err := s.Do(t.Context(), order); err != nil {
@@ -89,14 +90,14 @@ func TestRecoverIsRefused(t *testing.T) {
 	}
 }
 
-// TestNoQuestionMeetsAnOldView: a question that comes between the kernel's word of a new view and its installation is
-// answered from the new one, not told that none is valid.
-func TestNoQuestionMeetsAnOldView(t *testing.T) {
+// A request may arrive after the kernel has learned of a new view but before the daemon has installed it. The request
+// must wait for the new view instead of reporting an invalid one.
+func TestRequestWaitsForNewView(t *testing.T) {
 	s, r, _ := newSource()
-	is := s.Daemon.(*still)
+	daemon := s.Daemon.(*fakeDaemon)
 	old := s.Installed()
-	is.gives = func(control.HostInput) error {
-		t.Error("woke a daemon that had nothing to tell")
+	daemon.onOrder = func(control.HostInput) error {
+		t.Error("the loop was woken although the state is current")
 		return errors.New("too busy")
 	}
 	s.Look(t.Context())
@@ -107,9 +108,9 @@ func TestNoQuestionMeetsAnOldView(t *testing.T) {
 	if s.View().Valid {
 		t.Fatal("a view is valid though the kernel knows of a newer one")
 	}
-	is.gives = func(control.HostInput) error {
-		time.AfterFunc(time.Millisecond, func() { // the node may have to ask others for it
-			s.Raise() // which tells of something else
+	daemon.onOrder = func(control.HostInput) error {
+		time.AfterFunc(time.Millisecond, func() { // The node may have to fetch the view from a peer.
+			s.Raise() // This notification is about something else.
 			s.Install(snapshot.NewView(&view.ClusterView{Cluster: next.Cluster, Instance: next.Instance, Top: view.Leaf(&next)}).After(old))
 			s.Raise()
 		})
@@ -120,34 +121,34 @@ func TestNoQuestionMeetsAnOldView(t *testing.T) {
 		t.Errorf("epoch %d, valid: %v", d.Epoch, d.Valid)
 	}
 
-	r.Committed.Seq++ // never comes
-	is.gives = func(control.HostInput) error { return errors.New("too busy") }
+	r.Committed.Seq++ // This view never arrives.
+	daemon.onOrder = func(control.HostInput) error { return errors.New("too busy") }
 	began := time.Now()
 	s.Look(t.Context())
-	if took := time.Since(began); took < lookWithin || s.View().Valid {
+	if took := time.Since(began); took < refreshTimeout || s.View().Valid {
 		t.Errorf("gave up after %v", took)
 	}
-	r.State = control.RegisterVacant // there is no newer view to wait for
-	is.gives = func(control.HostInput) error {
-		t.Error("woke a daemon whose view is no longer valid")
+	r.State = control.RegisterVacant // There is no newer view to wait for.
+	daemon.onOrder = func(control.HostInput) error {
+		t.Error("the loop was woken although there is no view to wait for")
 		return errors.New("too busy")
 	}
 	s.Look(t.Context())
 }
 
-// TestNewDaemonTellsNoOldStory: who asks a daemon in its first moments waits for what its kernel knows. It is not told
-// that all are absent.
-func TestNewDaemonTellsNoOldStory(t *testing.T) {
+// A request to a daemon that has just started waits until the daemon has loaded the kernel's state, instead of showing
+// all nodes as absent.
+func TestRequestWaitsForStartingDaemon(t *testing.T) {
 	s, _, _ := newSource()
-	is := s.Daemon.(*still)
-	seen, in := s.Host(), s.Installed()
+	daemon := s.Daemon.(*fakeDaemon)
+	host, in := s.Host(), s.Installed()
 	s.SetHost(nil)
 	s.Install(nil)
-	is.gives = func(control.HostInput) error {
-		time.AfterFunc(2*lookWithin, func() {
+	daemon.onOrder = func(control.HostInput) error {
+		time.AfterFunc(2*refreshTimeout, func() {
 			s.Install(in)
 			s.Raise()
-			s.SetHost(seen)
+			s.SetHost(host)
 			s.Raise()
 		})
 		return nil
@@ -158,18 +159,18 @@ func TestNewDaemonTellsNoOldStory(t *testing.T) {
 	}
 }
 
-// TestExpectedNodesArePlanned: of those that are expected to be down, who went is planned, and who is there is alive.
-// Then it is over.
+// A node that is expected to be down is shown as planned only if it is out of the view. Clearing the announcement
+// restores its normal state.
 func TestExpectedNodesArePlanned(t *testing.T) {
 	s, _, _ := newSource()
-	s.Down.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
+	s.Maintenance.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
 		return nil, errors.New("no route to host")
 	}
-	seen := *s.Host()
-	seen.Register.Committed.Members = control.Of(0, 1)
-	s.SetHost(&seen)
+	host := *s.Host()
+	host.Register.Committed.Members = control.Of(0, 1)
+	s.SetHost(&host)
 	warnings, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002", "cn005", "cn006"}, For: time.Hour, Why: "DIMMs"})
-	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "cn002 could not be told") {
+	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "cn002 could not be reached") {
 		t.Errorf("%v, %q", err, warnings)
 	}
 	d := s.View()
@@ -190,16 +191,16 @@ func TestExpectedNodesArePlanned(t *testing.T) {
 	}
 	for _, o := range []publish.Expectation{{Nodes: []string{"cn002"}}, {Nodes: []string{"cn009"}, For: time.Hour}} {
 		if _, err := s.Expect(t.Context(), o); err == nil {
-			t.Errorf("%+v was taken", o)
+			t.Errorf("%+v was accepted", o)
 		}
 	}
 }
 
-// TestQuorumWithout: an order that would cost a group its quorum is warned of, one that would cost the cluster's is
-// refused unless it is forced. Who is expected to be down already counts.
-func TestQuorumWithout(t *testing.T) {
+// An announcement that would cost a group its quorum causes a warning. One that would cost the cluster its quorum is
+// refused unless it is forced. Nodes that are already expected to be down count too.
+func TestAnnouncementChecksQuorum(t *testing.T) {
 	one, _, _ := newSource()
-	three := answering(snapshottest.ThreeGroups("a1", true))
+	three := sourceFor(snapshottest.ThreeGroups("a1", true))
 	for i, nodes := range [][]string{{"a1", "a2"}, {"b1", "b2"}, {"c1", "c2"}} {
 		three.Config.Groups[i] = config.Group{ID: uint16(i), Nodes: nodes}
 	}
@@ -214,7 +215,8 @@ func TestQuorumWithout(t *testing.T) {
 		s       *Source
 		nodes   string
 		already string
-		want    string // parts of the warnings, in order; with "refused" of the error
+		// want lists parts of the warnings in order, or parts of the error if it starts with "refused".
+		want string
 	}{
 		{one, "cn003", "", ""},
 		{one, "cn001", "", "cn001 leads; founders would be down (cn001)"},
@@ -223,16 +225,16 @@ func TestQuorumWithout(t *testing.T) {
 		{three, "a2", "", "group0 would lose its quorum"},
 		{three, "a2", "a1", ""},
 		{three, "a1 a2", "", "a1 leads"},
-		{three, "a1", "b1", "refused; a1,b1 of its seats a1,b1,c1 would be down"},
+		{three, "a1", "b1", "refused; a1,b1 of its voters a1,b1,c1 would be down"},
 	} {
-		c.s.Down = planned(c.s.Survey, strings.Fields(c.already)...)
+		c.s.Maintenance = planned(c.s.Survey, strings.Fields(c.already)...)
 		o := publish.Expectation{Nodes: strings.Fields(c.nodes), For: time.Hour}
-		warnings, err := c.s.without(t.Context(), &o)
+		warnings, err := c.s.checkQuorum(t.Context(), &o)
 		got := strings.Join(warnings, "\n")
 		if err != nil {
 			got = "refused: " + err.Error()
 			o.Force = true
-			if forced, err := c.s.without(t.Context(), &o); err != nil || !strings.Contains(strings.Join(forced, "\n"), "the cluster would lose its quorum") {
+			if forced, err := c.s.checkQuorum(t.Context(), &o); err != nil || !strings.Contains(strings.Join(forced, "\n"), "the cluster would lose its quorum") {
 				t.Errorf("%s, forced: %v, %q", c.nodes, err, forced)
 			}
 		}
@@ -246,7 +248,7 @@ func TestQuorumWithout(t *testing.T) {
 	}
 }
 
-// planned is a daemon's knowledge that these nodes will be down for an hour.
+// planned returns a store in which the nodes are expected to be down for an hour.
 func planned(s *survey.Survey, nodes ...string) *maintenance.Store {
 	e, now := maintenance.New(s, zerolog.Nop(), func(_, _ []string) {}), time.Now()
 	until := now.Add(time.Hour)
