@@ -22,59 +22,61 @@ import (
 	"rollcall/view/publish"
 )
 
-// benchPlan is what to measure: every number of nodes with every interval.
-type benchPlan struct {
-	nodes     []int
-	intervals []time.Duration
-	groups    int // into which the most of them are divided as well; fewer than 3: they are not
-	trials    int
-	options   cluster.Options
-	peer      string // program to compare with; empty: none
+// Plan describes a benchmark, which measures every combination of Nodes and Intervals.
+type Plan struct {
+	Nodes     []int
+	Intervals []time.Duration
+	// Groups is the number of groups into which the largest cluster is also divided. Values below 3 skip that.
+	Groups  int
+	Trials  int
+	Options cluster.Options
+	Peer    string // Peer is the command line of a membership service to compare with, or empty.
 }
 
-// trialWithin bounds a crash and the victim's return.
-const trialWithin = 30 * time.Second
+// trialTimeout limits the time for one crash and the victim's return.
+const trialTimeout = 30 * time.Second
 
 func benchCommand() *cobra.Command {
 	// Quarantine is off because every trial crashes one of the same few nodes.
-	p := benchPlan{options: cluster.Options{Tied: true, NoQuarantine: true}}
+	p := Plan{Options: cluster.Options{Tied: true, NoQuarantine: true}}
 	c := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure crashes, and what daemons cost, beside this machine's floor and stalls",
+		Short: "Measure failure detection time and the daemons' CPU usage",
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return bench(c.Context(), c.OutOrStdout(), p) },
 	}
 	f := c.Flags()
-	f.IntSliceVar(&p.nodes, "nodes", []int{8, 16, 32}, "how many nodes; several are measured in turn")
-	f.DurationSliceVar(&p.intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond}, "`time` between rounds; several are measured in turn")
-	f.IntVar(&p.groups, "groups", 4, "measure the largest cluster in so many groups as well, 0: not")
-	f.IntVar(&p.trials, "trials", 30, "crashes of each kind; a third of them where there are groups")
-	f.IntVar(&p.options.Rounds, "rounds", 5, "unanswered rounds before a removal")
-	f.StringVar(&p.options.Attach, "attach", "native", "how frames are served: native, tc, generic or socket")
-	f.StringVar(&p.peer, "peer", "", "path, and arguments, of another membership service to measure on the same nodes, as tests/memberlist is")
-	f.StringVar(&p.options.Daemon, "daemon", "", "path of rollcalld (default: beside this program, or in the PATH)")
-	nameFlag(f, &p.options.Lab, "bench")
+	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes to measure, separated by commas")
+	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond}, "`time` between heartbeat rounds; separate several values with commas")
+	f.IntVar(&p.Groups, "groups", 4, "also measure the largest cluster divided into this many groups; 0 skips that")
+	f.IntVar(&p.Trials, "trials", 30, "number of crashes of each kind; clusters with groups use a third as many")
+	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
+	f.StringVar(&p.Options.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket")
+	f.StringVar(&p.Peer, "peer", "", "path and arguments of another membership service to measure on the same nodes, such as tests/memberlist")
+	f.StringVar(&p.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
+	nameFlag(f, &p.Options.Lab, "bench")
 	return c
 }
 
-func bench(ctx context.Context, out io.Writer, p benchPlan) error {
-	if p.trials < 1 {
-		return fmt.Errorf("--trials %d: at least 1", p.trials)
+// Run runs the benchmark and prints a report for each cluster.
+func bench(ctx context.Context, out io.Writer, p Plan) error {
+	if p.Trials < 1 {
+		return fmt.Errorf("invalid --trials %d: must be at least 1", p.Trials)
 	}
 	s := stalls.Record()
 	defer s.Stop()
-	if _, err := peers.Program(p.peer); err != nil {
+	if _, err := peers.Program(p.Peer); err != nil {
 		return err
 	}
-	for i, interval := range p.intervals {
-		peer := p.peer
-		if i > 0 { // our interval is nothing to it
+	for i, interval := range p.Intervals {
+		peer := p.Peer
+		if i > 0 { // Measure the other service only once, because our interval does not affect it.
 			peer = ""
 		}
-		for _, nodes := range p.nodes {
-			o := p.options
+		for _, nodes := range p.Nodes {
+			o := p.Options
 			o.Nodes, o.Interval = nodes, interval
-			r, err := measure(ctx, out, o, p.trials, peer, s)
+			r, err := measure(ctx, out, o, p.Trials, peer, s)
 			if err != nil {
 				return fmt.Errorf("%d nodes, %v x %d: %w", nodes, interval, o.Rounds, err)
 			}
@@ -82,53 +84,53 @@ func bench(ctx context.Context, out io.Writer, p benchPlan) error {
 				return err
 			}
 		}
-		if p.groups < 3 {
+		if p.Groups < 3 {
 			continue
 		}
-		o := p.options
-		o.Groups, o.PerGroup, o.Interval = p.groups, slices.Max(p.nodes)/p.groups, interval
-		if o.PerGroup < 3 { // too few to crash
+		o := p.Options
+		o.Groups, o.PerGroup, o.Interval = p.Groups, slices.Max(p.Nodes)/p.Groups, interval
+		if o.PerGroup < 3 { // Such a group would lose its quorum in a crash.
 			continue
 		}
-		if err := benchGroups(ctx, out, o, max(p.trials/3, 1), s); err != nil {
+		if err := benchGroups(ctx, out, o, max(p.Trials/3, 1), s); err != nil {
 			return fmt.Errorf("%d groups of %d nodes, %v x %d: %w", o.Groups, o.PerGroup, interval, o.Rounds, err)
 		}
 	}
 	return nil
 }
 
-// trial is one crash of a member.
+// trial is the measurement of one crash of a member.
 type trial struct {
 	victim  string
 	removal *cluster.Removal
-	stall   time.Duration // the machine's worst meanwhile
-	back    time.Duration // from the victim's boot until all agree
+	stall   time.Duration // stall is the longest stall of the host during the removal.
+	rejoin  time.Duration // rejoin is the time from the victim's boot until all nodes agree.
 }
 
-// result is what was measured of one kind of cluster.
+// result holds the measurements for one cluster with a single group.
 type result struct {
 	options cluster.Options
 	trials  []trial
-	floor   sample // of exchanges an interval apart
-	best    sample // of exchanges back to back
+	floor   sample // floor holds the times of probe exchanges that are one interval apart.
+	best    sample // best holds the times of back-to-back probe exchanges.
 	stalls  sample
-	daemons burden
-	peer    *peerResult // nil: none was asked for
+	daemons overhead
+	peer    *peerResult // peer is nil if no other service was measured.
 }
 
-// measure makes a cluster, crashes one member after the other, and brings each back.
+// measure creates a cluster, and crashes and reboots one member after another.
 func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, peer string, s *stalls.Recorder) (r *result, err error) {
 	if o.Nodes < 3 {
-		return nil, errors.New("at least 3 nodes")
+		return nil, errors.New("the benchmark requires at least 3 nodes")
 	}
 	s.Reset()
-	c, d, err := stand(ctx, out, o)
+	c, d, err := Launch(ctx, out, o)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Down()) }()
 	r = &result{options: c.Options()}
-	if r.daemons, err = weigh(ctx, pidsOf(c)); err != nil {
+	if r.daemons, err = measureOverhead(ctx, DaemonPIDs(c)); err != nil {
 		return nil, err
 	}
 	w, err := c.Watch(c.Names()...)
@@ -136,7 +138,7 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 		return nil, err
 	}
 	defer w.Stop()
-	if d, err = afterRest(ctx, out, c, w, d); err != nil {
+	if d, err = viewAfterIdle(ctx, out, c, w, d); err != nil {
 		return nil, err
 	}
 	if r.floor, err = floor(c, d, r.options.Interval); err != nil {
@@ -164,32 +166,32 @@ func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, 
 	return r, err
 }
 
-// afterRest is the view that a cluster has when it was left alone for a while. It says so where that is another than
-// before: nothing befell anybody.
-func afterRest(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cluster.Watch, before *publish.Document) (*publish.Document, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
+// viewAfterIdle returns the cluster's view after an idle period. It prints a warning if the view has changed, because
+// no fault was injected.
+func viewAfterIdle(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cluster.Watch, before *publish.Document) (*publish.Document, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
 	defer cancel()
 	d, err := w.Agreed(ctx, c.Names()...)
 	if err == nil && d.Hash != before.Hash {
-		_, err = fmt.Fprintf(out, "the view changed at rest: from %d.%d to %d.%d\n\n", before.Instance, before.Epoch, d.Instance, d.Epoch)
+		_, err = fmt.Fprintf(out, "warning: the view changed from %d.%d to %d.%d while the cluster was idle\n\n", before.Instance, before.Epoch, d.Instance, d.Epoch)
 	}
 	return d, err
 }
 
 func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch) (d *publish.Document, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
+	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
 	defer cancel()
-	if t.removal, err = timeCrash(ctx, c, w, []string{t.victim}, without(c.Names(), t.victim)); err != nil {
+	if t.removal, err = Measure(ctx, c, w, []string{t.victim}, Without(c.Names(), t.victim)); err != nil {
 		return nil, err
 	}
-	d, t.back, err = back(ctx, c, w, t.victim)
+	d, t.rejoin, err = Reboot(ctx, c, w, t.victim)
 	return d, err
 }
 
-// timeCrash has the victims crash when nothing else goes on, and waits until the survivors have removed them.
-func timeCrash(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims, survivors []string) (*cluster.Removal, error) {
+// Measure waits until the daemons are idle, halts the victims, and waits until the survivors have removed them.
+func Measure(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims, survivors []string) (*cluster.Removal, error) {
 	defer w.EventsOnly()()
-	if err := atRest(ctx, c); err != nil {
+	if err := WaitIdle(ctx, c); err != nil {
 		return nil, err
 	}
 	fault, err := c.Halt(victims...)
@@ -199,8 +201,9 @@ func timeCrash(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victim
 	return w.Removed(ctx, fault, victims, survivors)
 }
 
-// back boots nodes that crashed, and tells how long it took from then until all agree.
-func back(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims ...string) (*publish.Document, time.Duration, error) {
+// Reboot boots crashed nodes. It returns the view on which all nodes then agree, and the time from the boot until they
+// do.
+func Reboot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims ...string) (*publish.Document, time.Duration, error) {
 	if err := c.Kill(victims...); err != nil {
 		return nil, 0, err
 	}
@@ -212,8 +215,8 @@ func back(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, victims ...
 	return d, time.Since(began), err
 }
 
-// of measures something in every trial.
-func (r *result) of(f func(*cluster.Removal) time.Duration) sample {
+// collect applies f to the removal of every trial.
+func (r *result) collect(f func(*cluster.Removal) time.Duration) sample {
 	var s sample
 	for _, t := range r.trials {
 		s = append(s, f(t.removal))
@@ -222,65 +225,65 @@ func (r *result) of(f func(*cluster.Removal) time.Duration) sample {
 }
 
 func (r *result) first() sample {
-	return r.of(func(m *cluster.Removal) time.Duration { return m.Since(m.First().At) })
+	return r.collect(func(m *cluster.Removal) time.Duration { return m.Since(m.First().At) })
 }
 
 func (r *result) last() sample {
-	return r.of(func(m *cluster.Removal) time.Duration { return m.Since(m.Last().At) })
+	return r.collect(func(m *cluster.Removal) time.Duration { return m.Since(m.Last().At) })
 }
 
-func (r *result) decision() sample {
-	return r.of(func(m *cluster.Removal) time.Duration {
+func (r *result) commitDelay() sample {
+	return r.collect(func(m *cluster.Removal) time.Duration {
 		return control.Time(m.Record.CommitNS).Since(control.Time(m.Record.VerdictNS))
 	})
 }
 
-func (r *result) spread() sample {
-	return r.of(func(m *cluster.Removal) time.Duration { return m.Last().At.Since(control.Time(m.Record.VerdictNS)) })
+func (r *result) propagation() sample {
+	return r.collect(func(m *cluster.Removal) time.Duration { return m.Last().At.Since(control.Time(m.Record.VerdictNS)) })
 }
 
-func (r *result) back() (s sample) {
+func (r *result) rejoin() (s sample) {
 	for _, t := range r.trials {
-		s = append(s, t.back)
+		s = append(s, t.rejoin)
 	}
 	return s
 }
 
-// bound is within what time the last survivor should have the view.
+// bound returns the time after a crash by which the last survivor should have the new view.
 func (r *result) bound() time.Duration {
 	return time.Duration(r.options.Rounds+2)*r.options.Interval + 2*time.Millisecond
 }
 
 func (r *result) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "%d nodes, %v x %d, %d crashes\tp50\tp90\tmax\t\n", r.options.Nodes, r.options.Interval, r.options.Rounds, len(r.trials))
+	fmt.Fprintf(w, "%d nodes, interval %v, %d rounds, %d crashes\tp50\tp90\tmax\t\n", r.options.Nodes, r.options.Interval, r.options.Rounds, len(r.trials))
 	for _, row := range []struct {
 		what string
 		of   sample
 	}{
-		{"crash to first survivor", r.first()},
-		{"crash to last survivor", r.last()},
-		{"verdict to commit", r.decision()},
-		{"verdict to last survivor", r.spread()},
-		{"boot to everybody's view", r.back()},
-		{fmt.Sprintf("floor: %d probes and answers, once an interval", r.options.Nodes-1), r.floor},
-		{"the same, back to back", r.best},
-		{"this machine's timer stalls", r.stalls},
+		{"crash to first node updated", r.first()},
+		{"crash to last node updated", r.last()},
+		{"declared failed to commit", r.commitDelay()},
+		{"declared failed to last node updated", r.propagation()},
+		{"boot to agreement", r.rejoin()},
+		{fmt.Sprintf("floor: %d probes and replies, once per interval", r.options.Nodes-1), r.floor},
+		{"floor: the same, back to back", r.best},
+		{"timer delays on this host", r.stalls},
 	} {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n", row.what, milliseconds(row.of.at(0.5)), milliseconds(row.of.at(0.9)), milliseconds(row.of.at(1)))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n", row.what, milliseconds(row.of.quantile(0.5)), milliseconds(row.of.quantile(0.9)), milliseconds(row.of.quantile(1)))
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	if err := burdens(out, &r.daemons, r.peer); err != nil {
+	if err := printOverhead(out, &r.daemons, r.peer); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "last survivor within %s at p90: %s; verdict to commit within twice the floor at p50: %s\n",
-		milliseconds(r.bound()), yes(r.last().at(0.9) <= r.bound()), yes(r.decision().at(0.5) <= 2*r.floor.at(0.5)))
+	fmt.Fprintf(out, "last node updated within %s at p90: %s; commit within twice the floor at p50: %s\n",
+		milliseconds(r.bound()), yes(r.last().quantile(0.9) <= r.bound()), yes(r.commitDelay().quantile(0.5) <= 2*r.floor.quantile(0.5)))
 	for i, t := range r.trials {
 		took := t.removal.Since(t.removal.Last().At)
 		if took > r.bound() {
-			fmt.Fprintf(out, "outlier: crash %d, of %s: last survivor after %s; longest stall meanwhile %s\n",
+			fmt.Fprintf(out, "outlier: crash %d (%s): last node updated after %s; longest host stall %s\n",
 				i+1, t.victim, milliseconds(took), milliseconds(t.stall))
 		}
 	}
@@ -295,21 +298,21 @@ func yes(b bool) string {
 	return "NO"
 }
 
-// hit is what was measured of one kind of crash in a cluster of groups.
-type hit struct {
-	fault
-	decided sample // from the crash to the epoch without the victims
-	last    sample // … to the last survivor
-	back    sample // from their boot until all agree
-	stalls  sample // the machine's worst meanwhile
-	others  int    // live nodes that an epoch was without
+// groupResult holds the measurements for one kind of crash in a cluster with several groups.
+type groupResult struct {
+	GroupFault
+	committed sample // committed holds the times from the crash to the commit of the epoch without the victims.
+	last      sample // last holds the times from the crash until the last survivor installed that epoch.
+	rejoin    sample // rejoin holds the times from the victims' boot until all nodes agreed.
+	stalls    sample // stalls holds the longest stall of the host during each removal.
+	others    int    // others counts the live nodes that were removed together with the victims.
 }
 
-// benchGroups makes a cluster of several groups, has members, leaders and groups crash by turns, and prints how long
-// that was news to somebody.
+// runGroups creates a cluster with several groups, crashes members, leaders and whole groups, and prints how long each
+// removal took to reach all nodes.
 func benchGroups(ctx context.Context, out io.Writer, o cluster.Options, trials int, s *stalls.Recorder) (err error) {
 	s.Reset()
-	c, d, err := stand(ctx, out, o)
+	c, d, err := Launch(ctx, out, o)
 	if err != nil {
 		return err
 	}
@@ -319,51 +322,51 @@ func benchGroups(ctx context.Context, out io.Writer, o cluster.Options, trials i
 		return err
 	}
 	defer w.Stop()
-	least, err := floor(c, d, c.Options().Interval)
+	floorTimes, err := floor(c, d, c.Options().Interval)
 	if err != nil {
 		return err
 	}
-	tale := &story{cluster: c, watch: w, out: io.Discard, first: d, alive: c.Names()}
-	var hits []*hit
-	for _, f := range tale.faults() {
-		h := &hit{fault: f}
+	tale := &session{cluster: c, watch: w, out: io.Discard, first: d, alive: c.Names()}
+	var results []*groupResult
+	for _, f := range tale.Faults() {
+		h := &groupResult{GroupFault: f}
 		for i := range trials {
 			if err := tale.measure(ctx, h, s); err != nil {
-				return fmt.Errorf("crash %d of %s: %w", i+1, f.what, err)
+				return fmt.Errorf("crash %d of %s: %w", i+1, f.Name, err)
 			}
 		}
-		hits = append(hits, h)
+		results = append(results, h)
 	}
-	return printHits(out, c.Options(), hits, least)
+	return printGroupResults(out, c.Options(), results, floorTimes)
 }
 
-// measure has the victims crash once, and brings them back.
-func (s *story) measure(ctx context.Context, h *hit, stalls *stalls.Recorder) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, groupsWithin, fmt.Errorf("not within %v", groupsWithin))
+// measure crashes the victims once, reboots them, and records the times.
+func (s *session) measure(ctx context.Context, h *groupResult, stalls *stalls.Recorder) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, GroupTimeout, fmt.Errorf("timed out after %v", GroupTimeout))
 	defer cancel()
-	r, victims, before, err := s.crash(ctx, h.fault)
+	r, victims, before, err := s.Crash(ctx, h.GroupFault)
 	if err != nil {
 		return err
 	}
-	h.decided = append(h.decided, r.Decided())
+	h.committed = append(h.committed, r.Decided())
 	h.last = append(h.last, r.Since(r.Last().At))
 	h.stalls = append(h.stalls, stalls.Worst(r.Fault, r.Last().At))
-	h.others += len(without(r.Epoch.Removed, victims...))
-	took, err := s.comeBack(ctx, before, victims)
-	h.back = append(h.back, took)
+	h.others += len(Without(r.Epoch.Removed, victims...))
+	took, err := s.Rejoin(ctx, before, victims)
+	h.rejoin = append(h.rejoin, took)
 	return err
 }
 
-func printHits(out io.Writer, o cluster.Options, hits []*hit, least sample) error {
+func printGroupResults(out io.Writer, o cluster.Options, results []*groupResult, floorTimes sample) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "%d groups of %d nodes, %v x %d\tcrashes\tto the epoch, p50 / p90 / max\tto the last survivor\tback after, p50\tlongest stall\tothers removed\t\n", o.Groups, o.PerGroup, o.Interval, o.Rounds)
+	fmt.Fprintf(w, "%d groups of %d nodes, interval %v, %d rounds\tcrashes\tto commit, p50 / p90 / max\tto last node updated\trejoin, p50\tlongest stall\tfalse removals\t\n", o.Groups, o.PerGroup, o.Interval, o.Rounds)
 	three := func(s sample) string {
-		return fmt.Sprintf("%s / %s / %s", milliseconds(s.at(0.5)), milliseconds(s.at(0.9)), milliseconds(s.at(1)))
+		return fmt.Sprintf("%s / %s / %s", milliseconds(s.quantile(0.5)), milliseconds(s.quantile(0.9)), milliseconds(s.quantile(1)))
 	}
-	for _, h := range hits {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t\n", h.what, len(h.last), three(h.decided), three(h.last), milliseconds(h.back.at(0.5)), milliseconds(h.stalls.at(1)), h.others)
+	for _, h := range results {
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t\n", h.Name, len(h.last), three(h.committed), three(h.last), milliseconds(h.rejoin.quantile(0.5)), milliseconds(h.stalls.quantile(1)), h.others)
 	}
-	fmt.Fprintf(w, "floor: %d probes and answers\t\t%s\t\t\t\t\t\n", o.Groups*o.PerGroup-1, three(least))
+	fmt.Fprintf(w, "floor: %d probes and replies\t\t%s\t\t\t\t\t\n", o.Groups*o.PerGroup-1, three(floorTimes))
 	if err := w.Flush(); err != nil {
 		return err
 	}
@@ -371,19 +374,19 @@ func printHits(out io.Writer, o cluster.Options, hits []*hit, least sample) erro
 	return err
 }
 
-// peerTrials is how many nodes crash to see how soon another service notices.
+// peerTrials is the number of crashes with which the other service is measured.
 const peerTrials = 5
 
-// peerWithin is how long another service may take to agree. What gossip has missed, memberlist's agents learn when they
-// exchange their lists, every 15 s.
-const peerWithin = time.Minute
+// peerTimeout is how long the other service may take to converge. If gossip misses an update, memberlist's agents only
+// learn it from their full state exchange, which runs every 15 s.
+const peerTimeout = time.Minute
 
-// peerResult is what was measured of another membership service on the nodes of a cluster, whose daemons are at rest.
+// peerResult holds the measurements of another membership service, which runs next to idle Rollcall daemons.
 type peerResult struct {
-	program string
-	agreed  time.Duration // from nothing until each had all in its list
-	burden  burden
-	found   sample // from a crash until the first removed the node
+	program  string
+	agreed   time.Duration // agreed is the time from the start until every agent listed every node.
+	overhead overhead
+	detected sample // detected holds the times from a crash to the first removal by any agent.
 }
 
 func measurePeer(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, program string) (r *peerResult, err error) {
@@ -395,16 +398,16 @@ func measurePeer(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, prog
 	}
 	defer p.Terminate(syscall.SIGKILL, c.Names()...)
 	for !p.Converged(ctx) {
-		if err := cmp.Or(p.CheckRunning(), ctx.Err()); err != nil || time.Since(began) > peerWithin {
-			return nil, errors.Join(fmt.Errorf("%s: not all know of each other after %v", r.program, time.Since(began)), err)
+		if err := cmp.Or(p.CheckRunning(), ctx.Err()); err != nil || time.Since(began) > peerTimeout {
+			return nil, errors.Join(fmt.Errorf("%s did not converge within %v", r.program, time.Since(began)), err)
 		}
 	}
 	r.agreed = time.Since(began)
-	if r.burden, err = weigh(ctx, p.PIDs()); err != nil {
+	if r.overhead, err = measureOverhead(ctx, p.PIDs()); err != nil {
 		return nil, err
 	}
 	for i := range peerTrials {
-		victim := c.Names()[len(c.Names())-1-i%2] // they join by the first ones
+		victim := c.Names()[len(c.Names())-1-i%2] // Avoid the first nodes, which are the agents' contacts.
 		if err := r.crash(ctx, c, w, p, victim); err != nil {
 			return nil, fmt.Errorf("%s, crash of %s: %w", r.program, victim, err)
 		}
@@ -413,7 +416,7 @@ func measurePeer(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, prog
 }
 
 func (r *peerResult) crash(ctx context.Context, c *cluster.Cluster, w *cluster.Watch, p *peers.Peers, victim string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, trialWithin, fmt.Errorf("not within %v", trialWithin))
+	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
 	defer cancel()
 	fault, err := c.Crash(victim)
 	if err != nil {
@@ -422,10 +425,10 @@ func (r *peerResult) crash(ctx context.Context, c *cluster.Cluster, w *cluster.W
 	p.Terminate(syscall.SIGKILL, victim)
 	at := p.WaitForRemoval(ctx, victim, fault)
 	if at == 0 {
-		return errors.New("nobody noticed")
+		return errors.New("no agent detected the crash")
 	}
-	r.found = append(r.found, at.Since(fault))
-	if _, _, err := back(ctx, c, w, victim); err != nil {
+	r.detected = append(r.detected, at.Since(fault))
+	if _, _, err := Reboot(ctx, c, w, victim); err != nil {
 		return err
 	}
 	if err := p.Start(victim); err != nil {
@@ -435,11 +438,12 @@ func (r *peerResult) crash(ctx context.Context, c *cluster.Cluster, w *cluster.W
 	return nil
 }
 
-// sample is a set of measured times.
+// sample is a set of measured durations.
 type sample []time.Duration
 
-// at gives the value that the fraction q of the sample does not exceed; 1 gives the largest.
-func (s sample) at(q float64) time.Duration {
+// quantile returns the smallest value that is at least as large as the fraction q of the sample, or 0 if the sample is
+// empty.
+func (s sample) quantile(q float64) time.Duration {
 	if len(s) == 0 {
 		return 0
 	}

@@ -20,38 +20,39 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// cost is what a process has taken from its host, since it began or in a second.
-type cost struct {
-	processor time.Duration
-	switches  float64 // between threads
+// Usage is the resource usage of a process, either since it started or per second.
+type Usage struct {
+	CPU      time.Duration
+	Switches float64 // Switches counts context switches.
 }
 
-func costOf(pid int) (c cost, err error) {
+func total(pid int) (c Usage, err error) {
 	var ts unix.Timespec
-	const scheduled = 2 // CPUCLOCK_SCHED: see clock_getcpuclockid(3)
+	const scheduled = 2 // CPUCLOCK_SCHED; see clock_getcpuclockid(3).
 	if err := unix.ClockGettime(int32(^pid<<3|scheduled), &ts); err != nil {
-		return c, fmt.Errorf("read the processor time of process %d: %w", pid, err)
+		return c, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
 	}
-	c.processor = time.Duration(ts.Nano())
+	c.CPU = time.Duration(ts.Nano())
 	switches, err := contextSwitches(pid)
-	c.switches = float64(switches)
+	c.Switches = float64(switches)
 	return c, err
 }
 
-func costsOf(pids []int) ([]cost, error) {
-	costs := make([]cost, len(pids))
+// Totals returns the usage of each process since it started.
+func Totals(pids []int) ([]Usage, error) {
+	costs := make([]Usage, len(pids))
 	for i, pid := range pids {
 		var err error
-		if costs[i], err = costOf(pid); err != nil {
+		if costs[i], err = total(pid); err != nil {
 			return nil, err
 		}
 	}
 	return costs, nil
 }
 
-// costsIn is what each process takes in a second, in the mean of a span.
-func costsIn(ctx context.Context, span time.Duration, pids []int) ([]cost, error) {
-	before, err := costsOf(pids)
+// Rates returns the average usage per second of each process during the given time.
+func Rates(ctx context.Context, span time.Duration, pids []int) ([]Usage, error) {
+	before, err := Totals(pids)
 	if err != nil {
 		return nil, err
 	}
@@ -61,36 +62,40 @@ func costsIn(ctx context.Context, span time.Duration, pids []int) ([]cost, error
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	after, err := costsOf(pids)
+	after, err := Totals(pids)
 	seconds := time.Since(began).Seconds()
 	for i := range after {
-		after[i].processor = time.Duration(float64(after[i].processor-before[i].processor) / seconds)
-		after[i].switches = max(0, after[i].switches-before[i].switches) / seconds // threads that ended took theirs along
+		after[i].CPU = time.Duration(float64(after[i].CPU-before[i].CPU) / seconds)
+		// The count drops when a thread exits.
+		after[i].Switches = max(0, after[i].Switches-before[i].Switches) / seconds
 	}
 	return after, err
 }
 
-// pidsOf are those of a cluster's daemons.
-func pidsOf(c *cluster.Cluster) (pids []int) {
+// DaemonPIDs returns the process IDs of a cluster's daemons.
+func DaemonPIDs(c *cluster.Cluster) (pids []int) {
 	for _, n := range c.Nodes() {
 		pids = append(pids, n.PID())
 	}
 	return pids
 }
 
-// atRest returns when the daemons together have next to nothing to do. After a host's return they write down and tell
-// of it, and make the connections that the next crash will need: each on its own host, but here on the same few
-// processors. No event tells when that is over.
-func atRest(ctx context.Context, c *cluster.Cluster) error {
-	const span, busy = 100 * time.Millisecond, 50 * time.Millisecond // … in a second
+// WaitIdle waits until the daemons of a cluster use almost no CPU time.
+//
+// After a node rejoins, each daemon writes and publishes the new view and opens the connections that it will need at
+// the next failure. In a lab that work competes for a few CPUs and would distort the next measurement. No event signals
+// its end.
+func WaitIdle(ctx context.Context, c *cluster.Cluster) error {
+	// busy is the limit for the daemons' total CPU time per second.
+	const span, busy = 100 * time.Millisecond, 50 * time.Millisecond
 	for {
-		costs, err := costsIn(ctx, span, pidsOf(c))
+		costs, err := Rates(ctx, span, DaemonPIDs(c))
 		if err != nil {
-			return fmt.Errorf("wait until the daemons are at rest: %w", cmp.Or(context.Cause(ctx), err))
+			return fmt.Errorf("wait until the daemons are idle: %w", cmp.Or(context.Cause(ctx), err))
 		}
 		var sum time.Duration
 		for _, one := range costs {
-			sum += one.processor
+			sum += one.CPU
 		}
 		if sum < busy {
 			return nil
@@ -98,18 +103,17 @@ func atRest(ctx context.Context, c *cluster.Cluster) error {
 	}
 }
 
-// contextSwitches sums up those of all threads of a process. A thread that ends takes its
-// own along.
+// contextSwitches returns the total number of context switches of a process's current threads.
 func contextSwitches(pid int) (uint64, error) {
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 	if err != nil || len(tasks) == 0 {
-		return 0, fmt.Errorf("count context switches: process %d has ended", pid)
+		return 0, fmt.Errorf("count context switches: process %d has exited", pid)
 	}
 	sum := uint64(0)
 	for _, task := range tasks {
 		b, err := os.ReadFile(task)
 		if err != nil {
-			continue // the thread has ended
+			continue // The thread has exited.
 		}
 		for line := range bytes.Lines(b) {
 			name, value, _ := bytes.Cut(line, []byte(":"))
@@ -125,57 +129,58 @@ func contextSwitches(pid int) (uint64, error) {
 	return sum, nil
 }
 
-// burden is what the processes of a service cost the nodes of a cluster.
-type burden struct {
-	start []cost // until all agreed
-	rest  []cost // in a second while nothing happens
+// overhead is the resource usage of a service's process on each node.
+type overhead struct {
+	start []Usage // start is the total until all nodes agreed.
+	idle  []Usage // idle is the usage per second while nothing happens.
 }
 
 const (
-	calm     = 25 * time.Second // after which daemons have closed the connections that the start took
-	restSpan = 20 * time.Second // several naps of a daemon
+	// idleAfter is when the daemons have closed the connections that they opened during startup.
+	idleAfter = 25 * time.Second
+	idleSpan  = 20 * time.Second // idleSpan covers several periodic wakeups of a daemon.
 )
 
-// weigh measures processes that have just agreed.
-func weigh(ctx context.Context, pids []int) (b burden, err error) {
-	if b.start, err = costsOf(pids); err != nil {
+// measureOverhead measures processes that have just reached agreement.
+func measureOverhead(ctx context.Context, pids []int) (b overhead, err error) {
+	if b.start, err = Totals(pids); err != nil {
 		return b, err
 	}
 	select {
-	case <-time.After(calm):
+	case <-time.After(idleAfter):
 	case <-ctx.Done():
 		return b, ctx.Err()
 	}
-	b.rest, err = costsIn(ctx, restSpan, pids)
+	b.idle, err = Rates(ctx, idleSpan, pids)
 	return b, err
 }
 
-// row tells what a node's process takes: the median, and the most.
-func (b *burden) row(name string) string {
+// row formats the median and the maximum over all nodes as a table row.
+func (b *overhead) row(name string) string {
 	var start, rest sample
 	var switches []float64
 	for i := range b.start {
-		start, rest = append(start, b.start[i].processor), append(rest, b.rest[i].processor)
-		switches = append(switches, b.rest[i].switches)
+		start, rest = append(start, b.start[i].CPU), append(rest, b.idle[i].CPU)
+		switches = append(switches, b.idle[i].Switches)
 	}
 	slices.Sort(switches)
-	return fmt.Sprintf("%s\t%s / %s\t%s / %s\t%.0f / %.0f\t\n", name, milliseconds(start.at(0.5)), milliseconds(start.at(1)),
-		milliseconds(rest.at(0.5)), milliseconds(rest.at(1)), switches[(len(switches)-1)/2], switches[len(switches)-1])
+	return fmt.Sprintf("%s\t%s / %s\t%s / %s\t%.0f / %.0f\t\n", name, milliseconds(start.quantile(0.5)), milliseconds(start.quantile(1)),
+		milliseconds(rest.quantile(0.5)), milliseconds(rest.quantile(1)), switches[(len(switches)-1)/2], switches[len(switches)-1])
 }
 
-// burdens prints what daemons cost, and what another service does.
-func burdens(out io.Writer, daemons *burden, peer *peerResult) error {
+// printOverhead prints the resource usage of the daemons and, if peer is not nil, of the other service.
+func printOverhead(out io.Writer, daemons *overhead, peer *peerResult) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "a node's processor time, p50 / max\tto start\ta second at rest\tcontext switches a second\t")
+	fmt.Fprintln(w, "usage per node, p50 / max\tCPU time to start\tidle CPU time/s\tidle context switches/s\t")
 	fmt.Fprint(w, daemons.row("rollcalld"))
 	if peer != nil {
-		fmt.Fprint(w, peer.burden.row(peer.program))
+		fmt.Fprint(w, peer.overhead.row(peer.program))
 	}
 	if err := w.Flush(); err != nil || peer == nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "%s: all agree after %s; crash to first removal %s at p50, %s at most\n",
-		peer.program, milliseconds(peer.agreed), milliseconds(peer.found.at(0.5)), milliseconds(peer.found.at(1)))
+	_, err := fmt.Fprintf(out, "%s: converged after %s; crash to first removal %s at p50, %s at most\n",
+		peer.program, milliseconds(peer.agreed), milliseconds(peer.detected.quantile(0.5)), milliseconds(peer.detected.quantile(1)))
 	return err
 }
 
@@ -184,37 +189,38 @@ func switchesCommand() *cobra.Command {
 	var span time.Duration
 	c := &cobra.Command{
 		Use:   "switches",
-		Short: "Print the context switches and the processor time of every daemon, per second",
+		Short: "Show the context switches and CPU time per second of each daemon",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if span < time.Second {
-				return fmt.Errorf("--span %v: at least 1s", span)
+				return fmt.Errorf("invalid --span %v: must be at least 1s", span)
 			}
 			k, err := cluster.Find(lab)
 			if err != nil {
 				return err
 			}
 			defer k.Close()
-			return switches(c.Context(), c.OutOrStdout(), k, span)
+			return PrintRates(c.Context(), c.OutOrStdout(), k, span)
 		},
 	}
 	nameFlag(c.Flags(), &lab, "lab")
-	c.Flags().DurationVar(&span, "span", 10*time.Second, "how long to count")
+	c.Flags().DurationVar(&span, "span", 10*time.Second, "how long to measure")
 	return c
 }
 
-// switches counts over the span, and prints those first that lead, the root before the leaders of groups.
-func switches(ctx context.Context, out io.Writer, c *cluster.Cluster, span time.Duration) error {
+// PrintRates measures the daemons for the given time and prints a table. The cluster leader comes first, followed by
+// the group leaders.
+func PrintRates(ctx context.Context, out io.Writer, c *cluster.Cluster, span time.Duration) error {
 	list, err := status(ctx, c)
 	if err != nil {
 		return err
 	}
-	list = slices.DeleteFunc(list, func(s nodeStatus) bool { return s.PID == 0 })
+	list = slices.DeleteFunc(list, func(s NodeStatus) bool { return s.PID == 0 })
 	pids := make([]int, len(list))
 	for i := range list {
 		pids[i] = list[i].PID
 	}
-	costs, err := costsIn(ctx, span, pids)
+	costs, err := Rates(ctx, span, pids)
 	if err != nil {
 		return err
 	}
@@ -230,7 +236,7 @@ func switches(ctx context.Context, out io.Writer, c *cluster.Cluster, span time.
 		if len(list[i].Leads) > 0 {
 			levels = strings.Trim(fmt.Sprint(list[i].Leads), "[]")
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%.2f\t\n", list[i].Name, list[i].Role, levels, costs[i].switches, float64(costs[i].processor)/1e6)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%.2f\t\n", list[i].Name, list[i].Role, levels, costs[i].Switches, float64(costs[i].CPU)/1e6)
 	}
 	return w.Flush()
 }

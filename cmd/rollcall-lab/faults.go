@@ -26,23 +26,23 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// faultCommands are those that do something to named nodes.
+// faultCommands returns the commands that inject or remove faults on named nodes.
 func faultCommands() []*cobra.Command {
 	oneWay, cutRail := "", allRails
-	cut := faultCommand("cut", "Cut the links of nodes, both ways or one way", func(c *cluster.Cluster, names []string) error {
+	cut := faultCommand("cut", "Block the network links of nodes in one or both directions", func(c *cluster.Cluster, names []string) error {
 		way, ok := map[string]netlab.Gate{"": netlab.Closed, "in": netlab.ClosedIn, "out": netlab.ClosedOut}[oneWay]
 		switch {
 		case !ok:
-			return fmt.Errorf("--one-way %q: in (nothing reaches the node) or out (nothing it sends arrives)", oneWay)
+			return fmt.Errorf("invalid --one-way %q: use in (drop frames to the nodes) or out (drop frames from the nodes)", oneWay)
 		case cutRail == allRails:
 			return c.Cut(way, names...)
 		}
 		return c.CutRail(cutRail, way, names...)
 	})
-	cut.Flags().StringVar(&oneWay, "one-way", "", "in: nothing reaches the nodes; out: nothing they send arrives")
+	cut.Flags().StringVar(&oneWay, "one-way", "", "block one `direction` only: in (frames to the nodes) or out (frames from the nodes)")
 	railFlag(cut, &cutRail)
 	healRail := allRails
-	heal := faultCommand("heal", "Take every fault from the links of nodes", func(c *cluster.Cluster, names []string) error {
+	heal := faultCommand("heal", "Remove all network faults from nodes", func(c *cluster.Cluster, names []string) error {
 		if healRail == allRails {
 			return c.Heal(names...)
 		}
@@ -50,26 +50,26 @@ func faultCommands() []*cobra.Command {
 	})
 	railFlag(heal, &healRail)
 	crash := false
-	restart := startCommand("restart", "Start the daemons of nodes again; those that run are ended before", func(c *cluster.Cluster, names []string) error {
+	restart := startCommand("restart", "Restart the daemons of nodes, or start them if they have exited", func(c *cluster.Cluster, names []string) error {
 		if crash {
 			return c.Respawn(syscall.SIGKILL, names...)
 		}
 		return c.Restart(names...)
 	})
-	restart.Flags().BoolVar(&crash, "crash", false, "end them with SIGKILL")
+	restart.Flags().BoolVar(&crash, "crash", false, "kill the daemons with SIGKILL instead of stopping them gracefully")
 	return []*cobra.Command{
-		faultCommand("kill", "Crash nodes: link, daemon and kernel state are gone in the same instant",
+		faultCommand("kill", "Crash nodes as if they had lost power",
 			func(c *cluster.Cluster, names []string) error { return c.Kill(names...) }),
-		startCommand("boot", "Bring crashed nodes back, each with a new incarnation",
+		startCommand("boot", "Boot crashed nodes, which rejoin with new incarnations",
 			func(c *cluster.Cluster, names []string) error {
 				if err := c.Boot(names...); err != nil {
 					return err
 				}
 				return provide(c, names...)
 			}),
-		faultCommand("stop", "Stop the daemons of nodes (SIGSTOP); their kernels go on",
+		faultCommand("stop", "Suspend the daemons of nodes (SIGSTOP); their BPF programs keep running",
 			func(c *cluster.Cluster, names []string) error { return c.Signal(syscall.SIGSTOP, names...) }),
-		faultCommand("cont", "Let stopped daemons go on (SIGCONT)",
+		faultCommand("cont", "Resume suspended daemons (SIGCONT)",
 			func(c *cluster.Cluster, names []string) error { return c.Signal(syscall.SIGCONT, names...) }),
 		restart,
 		cut,
@@ -80,25 +80,25 @@ func faultCommands() []*cobra.Command {
 	}
 }
 
-// allRails as a rail is every one.
+// allRails is the value of --rail that selects every rail.
 const allRails = -1
 
 func railFlag(c *cobra.Command, rail *int) {
-	c.Flags().IntVar(rail, "rail", *rail, "only the links on this rail, 0 the first (default: on all)")
-	c.Flags().Lookup("rail").DefValue = "0" // which help takes for none, and leaves out
+	c.Flags().IntVar(rail, "rail", *rail, "affect only this rail, counting from 0 (default: all rails)")
+	c.Flags().Lookup("rail").DefValue = "0" // This keeps the help text from showing "default -1".
 }
 
 func faultCommand(verb, short string, do func(*cluster.Cluster, []string) error) *cobra.Command {
 	return nodesCommand(verb, short, func(_ context.Context, c *cluster.Cluster, names []string) error { return do(c, names) })
 }
 
-// startCommand starts daemons, and has succeeded when they answer.
+// startCommand returns a command that starts daemons and waits until they answer API requests.
 func startCommand(verb, short string, start func(*cluster.Cluster, []string) error) *cobra.Command {
 	return nodesCommand(verb, short, func(ctx context.Context, c *cluster.Cluster, names []string) error {
 		if err := start(c, names); err != nil {
 			return err
 		}
-		ctx, cancel := patient(ctx, len(names))
+		ctx, cancel := WithStartupTimeout(ctx, len(names))
 		defer cancel()
 		return c.WaitForAPI(ctx, names...)
 	})
@@ -109,7 +109,7 @@ func nodesCommand(verb, short string, do func(context.Context, *cluster.Cluster,
 	c := &cobra.Command{
 		Use:   verb + " NODES",
 		Short: short,
-		Long:  short + ". NODES is a hostlist such as n03 or n[03-05,09].",
+		Long:  short + ".\n\nNODES is a hostlist such as n03 or n[03-05,09].",
 		RunE: func(c *cobra.Command, args []string) error {
 			return withNodes(lab, args, func(k *cluster.Cluster, names []string) error { return do(c.Context(), k, names) })
 		},
@@ -124,14 +124,13 @@ func lossCommand() *cobra.Command {
 	rail := allRails
 	c := &cobra.Command{
 		Use:   "loss NODES PERCENT",
-		Short: "Lose frames of nodes by chance, both ways or one way",
-		Long: `Lose PERCENT of the frames to and from NODES, a hostlist such as n[03-05], by chance. A
-frame and its answer both get through in (1-PERCENT/100) squared of all cases. "heal" ends it.`,
-		Args: cobra.ExactArgs(2),
+		Short: "Drop random frames on the links of nodes",
+		Long:  "Drop PERCENT percent of the frames to and from NODES at random, until you run \"heal\".\nNODES is a hostlist such as n[03-05].\n\nThe loss applies to each direction separately. For example, at 20 percent a heartbeat and its\nreply both arrive in 64 percent of the rounds.",
+		Args:  cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			percent, err := strconv.ParseFloat(args[1], 64)
 			if err != nil || percent < 0 || percent > 100 {
-				return fmt.Errorf("PERCENT %q: a number from 0 to 100", args[1])
+				return fmt.Errorf("invalid PERCENT %q: must be a number from 0 to 100", args[1])
 			}
 			share := uint32(math.Round(percent * netlab.TotalLoss / 100))
 			return withNodes(lab, args[:1], func(c *cluster.Cluster, names []string) error {
@@ -149,8 +148,8 @@ frame and its answer both get through in (1-PERCENT/100) squared of all cases. "
 			})
 		},
 	}
-	c.Flags().BoolVar(&to, "to", false, "lose only frames to the nodes")
-	c.Flags().BoolVar(&from, "from", false, "lose only frames from the nodes")
+	c.Flags().BoolVar(&to, "to", false, "drop only frames to the nodes")
+	c.Flags().BoolVar(&from, "from", false, "drop only frames from the nodes")
 	railFlag(c, &rail)
 	nameFlag(c.Flags(), &lab, "lab")
 	return c
@@ -160,14 +159,13 @@ func flipCommand() *cobra.Command {
 	var lab string
 	c := &cobra.Command{
 		Use:   "flip NODES PERIOD",
-		Short: "Close the links of nodes for a period, open them for one, and so on",
-		Long: `Close the links of NODES, a hostlist such as n[03-05], for PERIOD (1s, 200ms, …), open them
-for as long, and so on until "heal".`,
-		Args: cobra.ExactArgs(2),
+		Short: "Make the links of nodes flap",
+		Long:  "Block the links of NODES for PERIOD, unblock them for PERIOD, and repeat until you run \"heal\".\nNODES is a hostlist such as n[03-05], and PERIOD is a duration such as 1s or 200ms.",
+		Args:  cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			period, err := time.ParseDuration(args[1])
 			if err != nil || period <= 0 {
-				return fmt.Errorf("PERIOD %q: write for example 1s", args[1])
+				return fmt.Errorf("invalid PERIOD %q: must be a positive duration such as 1s", args[1])
 			}
 			return withNodes(lab, args[:1], func(c *cluster.Cluster, names []string) error { return c.Flip(period, names...) })
 		},
@@ -180,10 +178,8 @@ func partitionCommand() *cobra.Command {
 	var lab string
 	c := &cobra.Command{
 		Use:   "partition NODES [NODES …]",
-		Short: "Split the network: each set of nodes reaches only itself",
-		Long: `Split the network into sides that do not reach each other: one for each NODES, a hostlist
-such as n[03-05], and one for all that are not named. "heal" brings nodes back.
-The router between groups is not named: nodes of several groups reach each other only on its side.`,
+		Short: "Split the network into sides that cannot reach each other",
+		Long:  "Split the network into sides that cannot reach each other, until you run \"heal\". Each NODES\nargument is a hostlist such as n[03-05] and forms one side. The remaining nodes form another side.\n\nThe router stays with the remaining nodes, so nodes in different groups can reach each other\nonly on that side.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withNodes(lab, args, func(c *cluster.Cluster, _ []string) error {
 				sets := make([][]string, len(args))
@@ -201,14 +197,14 @@ The router between groups is not named: nodes of several groups reach each other
 	return c
 }
 
-// withNodes finds the lab and checks that it has the nodes before anything is done to one.
+// withNodes opens the lab, expands the hostlists in args, and calls do if all of the nodes exist.
 func withNodes(lab string, args []string, do func(*cluster.Cluster, []string) error) error {
 	list, err := hostlist.Expand(strings.Join(args, " "))
 	if err != nil {
 		return err
 	}
 	if len(list) == 0 {
-		return errors.New("an empty set of nodes; name at least one")
+		return errors.New("no nodes given; name at least one")
 	}
 	c, err := cluster.Find(lab)
 	if err != nil {
@@ -228,15 +224,12 @@ func floodCommand() *cobra.Command {
 	during := 10 * time.Second
 	c := &cobra.Command{
 		Use:   "flood NODE KIND",
-		Short: "Send a node frames that it must not serve, as many as one CPU can",
-		Long: `Send NODE frames that it must not serve, as many as one CPU can, and print what the node
-counted meanwhile, its regular frames as well. KIND is garbage (random bytes), forged (frames
-of the cluster signed with another key), foreign (frames of another cluster that has the same
-key) or replayed (frames that crossed the bridge before).`,
-		Args: cobra.ExactArgs(2),
+		Short: "Flood a node with invalid frames",
+		Long:  "Send invalid frames to NODE as fast as one CPU can, and print the node's frame counters for that\ntime. The counters include regular traffic. KIND is one of:\n\n" + "  garbage   random bytes\n  forged    the cluster's frames, signed with a different key\n" + "  foreign   frames of a different cluster that has the same key\n  replayed  frames that recently crossed the bridge",
+		Args:  cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
-				return fmt.Errorf("--output %q: table or json", output)
+				return fmt.Errorf("invalid --output %q: use table or json", output)
 			}
 			k, err := cluster.Find(lab)
 			if err != nil {
@@ -244,9 +237,9 @@ key) or replayed (frames that crossed the bridge before).`,
 			}
 			defer k.Close()
 			if from == "" {
-				names := without(k.Names(), args[0])
+				names := Without(k.Names(), args[0])
 				if len(names) == 0 {
-					return fmt.Errorf("lab %s has no other node to flood %s from", lab, args[0])
+					return fmt.Errorf("lab %s has no other node from which to flood %s", lab, args[0])
 				}
 				from = names[len(names)-1]
 			}
@@ -261,14 +254,15 @@ key) or replayed (frames that crossed the bridge before).`,
 		},
 	}
 	nameFlag(c.Flags(), &lab, "lab")
-	c.Flags().DurationVar(&during, "for", during, "how long")
-	c.Flags().StringVarP(&output, "output", "o", "table", "table or json")
-	c.Flags().StringVar(&from, "from", "", "the node that sends (default: the last other one)")
+	c.Flags().DurationVar(&during, "for", during, "how long to send")
+	c.Flags().StringVarP(&output, "output", "o", "table", "output `format`: table or json")
+	c.Flags().StringVar(&from, "from", "", "`node` that sends the frames (default: the last node other than NODE)")
 	return c
 }
 
+// Print writes a summary of the flood and a table of the target's counters.
 func flooded(out io.Writer, target string, r *flood.Result) error {
-	fmt.Fprintf(out, "sent %d frames, %d different ones, in %v, %.0f a second; %s counted\n\n", r.Sent, r.Packets, r.Took.Round(time.Millisecond), float64(r.Sent)/r.Took.Seconds(), target)
+	fmt.Fprintf(out, "Sent %d frames (%d distinct) in %v, or %.0f per second. %s counted:\n\n", r.Sent, r.Packets, r.Took.Round(time.Millisecond), float64(r.Sent)/r.Took.Seconds(), target)
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "REASON\tFRAMES")
 	for _, reason := range slices.Sorted(maps.Keys(r.Counted)) {
@@ -281,15 +275,13 @@ func hogCommand() *cobra.Command {
 	during, cpus := 10*time.Second, runtime.NumCPU()
 	c := &cobra.Command{
 		Use:   "hog KIND",
-		Short: "Starve this machine of processor time for a while",
-		Long: fmt.Sprintf(`Starve this machine of processor time for a while, as badly written jobs do: the first
---cpus of its CPUs are kept busy by two threads each (busy), two of nice -20 (nice) or one of
-SCHED_FIFO priority %d (fifo), or woken up by timers all the time (timers).`, hog.Priority),
-		Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return hog.Run(args[0], cpus, during) },
+		Short: "Starve this host of CPU time",
+		Long:  fmt.Sprintf("Starve this host of CPU time, as a badly behaved job would. KIND selects the load on each of the\nfirst --cpus CPUs:\n\n"+"  busy    two busy threads\n  nice    two busy threads at nice -20\n"+"  fifo    one busy thread at SCHED_FIFO priority %d\n  timers  threads that timers wake constantly", hog.Priority),
+		Args:  cobra.ExactArgs(1),
+		RunE:  func(_ *cobra.Command, args []string) error { return hog.Run(args[0], cpus, during) },
 	}
 	c.ValidArgs = hog.Kinds()
-	c.Flags().DurationVar(&during, "for", during, "how long")
-	c.Flags().IntVar(&cpus, "cpus", cpus, "how many CPUs")
+	c.Flags().DurationVar(&during, "for", during, "how long to run")
+	c.Flags().IntVar(&cpus, "cpus", cpus, "number of CPUs to load")
 	return c
 }

@@ -16,17 +16,18 @@ import (
 	"rollcall/view/publish"
 )
 
-// exchanges is how often the floor is measured.
+// exchanges is the number of samples in a measurement of the floor.
 const exchanges = 100
 
-// errUnanswered says that frames of an exchange were lost.
+// errUnanswered means that a frame of an exchange was lost.
 var errUnanswered = errors.New("a probe was not answered")
 
-// floor measures what no protocol on this machine can beat: a real-time thread in the
-// leader's namespace sends one signed probe to every other member and reads all the answers.
-// Probes have the size and the path of beats, and change nothing. The thread is idle before
-// each exchange: after an interval it finds cold caches and sleeping processors, as a leader
-// does; after none, everything at its best.
+// floor measures a lower bound for one round of any protocol on this host. A real-time thread in the leader's namespace
+// sends a signed probe to every other member and reads all replies. Probes have the same size and path as heartbeats,
+// but change no state.
+//
+// The thread sleeps for idle before each exchange. After one heartbeat interval it finds cold caches and sleeping CPUs,
+// as a leader does. An idle time of zero measures the best case.
 func floor(c *cluster.Cluster, d *publish.Document, idle time.Duration) (sample, error) {
 	keys, err := c.Keys()
 	if err != nil {
@@ -80,10 +81,10 @@ func floor(c *cluster.Cluster, d *publish.Document, idle time.Duration) (sample,
 				continue
 			}
 			if err == unix.EAGAIN {
-				return 0, fmt.Errorf("%w: %d of %d were", errUnanswered, answered, len(targets))
+				return 0, fmt.Errorf("%w: got %d of %d replies", errUnanswered, answered, len(targets))
 			}
 			if err != nil {
-				return 0, fmt.Errorf("read answer: %w", err)
+				return 0, fmt.Errorf("read reply: %w", err)
 			}
 			if a, why := dataplane.ParseFrame(answer[:n], keys); why == control.ReasonNone && a.Round == number {
 				answered++
@@ -93,12 +94,12 @@ func floor(c *cluster.Cluster, d *publish.Document, idle time.Duration) (sample,
 	}
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread()         // never unlocked: the thread ends with its priority
-		_ = schedule.FIFO(50).Thread() // where that is not allowed, the floor is higher
+		runtime.LockOSThread()         // Never unlock, so that the thread and its priority end with the goroutine.
+		_ = schedule.FIFO(50).Thread() // Without permission to use SCHED_FIFO, the floor is only higher.
 		lost := 0
 		for number := uint64(1); len(result) < exchanges; number++ {
 			sleep := unix.NsecToTimespec(int64(idle))
-			_ = unix.ClockNanosleep(unix.CLOCK_BOOTTIME, 0, &sleep, nil) // a shorter one does no harm
+			_ = unix.ClockNanosleep(unix.CLOCK_BOOTTIME, 0, &sleep, nil) // An interrupted sleep does no harm.
 			took, err := round(number)
 			if errors.Is(err, errUnanswered) && lost < exchanges/10 {
 				lost++
@@ -115,8 +116,8 @@ func floor(c *cluster.Cluster, d *publish.Document, idle time.Duration) (sample,
 	return result, <-done
 }
 
-// probeSocket opens a UDP socket with a port of its own: answers to it pass the leader's
-// program, which takes those to the port of the protocol. The caller is in the namespace.
+// probeSocket opens a UDP socket on an ephemeral port. The leader's BPF program only consumes frames for the protocol's
+// port, so replies reach this socket. The caller must be in the leader's namespace.
 func probeSocket(ipv6 bool) (int, error) {
 	family := unix.AF_INET
 	if ipv6 {
@@ -126,15 +127,15 @@ func probeSocket(ipv6 bool) (int, error) {
 	if err != nil {
 		return -1, fmt.Errorf("open socket: %w", err)
 	}
-	// All answers are there before the first is read.
+	// The buffer must hold all replies, because they arrive before the first one is read.
 	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 16<<20); err != nil {
 		unix.Close(fd)
-		return -1, fmt.Errorf("make room for the answers: %w", err)
+		return -1, fmt.Errorf("enlarge receive buffer: %w", err)
 	}
 	within := unix.NsecToTimeval((200 * time.Millisecond).Nanoseconds())
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &within); err != nil {
 		unix.Close(fd)
-		return -1, fmt.Errorf("set timeout of socket: %w", err)
+		return -1, fmt.Errorf("set socket timeout: %w", err)
 	}
 	return fd, nil
 }

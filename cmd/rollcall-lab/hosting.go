@@ -22,19 +22,19 @@ import (
 	"rollcall/view/publish"
 )
 
-// lookAgain is how long to wait until who tells nobody of changes is asked again.
-const lookAgain = 50 * time.Millisecond
+// pollInterval is the time between checks of state that has no change notification.
+const pollInterval = 50 * time.Millisecond
 
-// hosting is a story of hosts and their virtual machines.
-type hosting struct {
-	*story
-	spared   string                   // a host that does not fail
-	machines []publish.VirtualMachine // as it told last, by number
+// vmSession is a demo with VMs.
+type vmSession struct {
+	*session
+	spared string                   // spared is a host that the demo does not fail.
+	vms    []publish.VirtualMachine // vms is the state that the spared host last reported, ordered by VM number.
 }
 
-// create orders machines, and returns when all run. One comes before the others, which join it: emulated machines that
-// found a cluster together, on few processors, keep each other waiting.
-func (h *hosting) create(ctx context.Context, count int) error {
+// create creates count VMs and waits until all of them are running. It starts one VM first and lets the others join it,
+// because emulated VMs that bootstrap a cluster together on a few CPUs slow each other down.
+func (h *vmSession) create(ctx context.Context, count int) error {
 	const name = "mpi"
 	order := publish.VirtualOrder{Kind: "create", Spec: &publish.VirtualSpec{
 		Name: name, Count: 1, Kernel: "vmlinuz", Initrd: "node.img", CPUs: 1, Memory: 256 << 20,
@@ -42,25 +42,25 @@ func (h *hosting) create(ctx context.Context, count int) error {
 	if err := h.client(h.spared).Provide(ctx, order); err != nil {
 		return err
 	}
-	if err := h.until(ctx, "the first machine runs", h.allRun); err != nil {
+	if err := h.until(ctx, "the first VM is running", h.allRun); err != nil {
 		return err
 	}
-	h.spared = h.machines[0].Host
-	if _, err := h.guest().has(ctx, 1); err != nil {
+	h.spared = h.vms[0].Host
+	if _, err := h.observer().waitForView(ctx, 1); err != nil {
 		return err
 	}
 	if err := h.client(h.spared).Provide(ctx, publish.VirtualOrder{Kind: "scale", Names: name, Count: count}); err != nil {
 		return err
 	}
-	return h.until(ctx, "all machines run", h.allRun)
+	return h.until(ctx, "all VMs are running", h.allRun)
 }
 
-func (h *hosting) allRun() bool {
-	return !slices.ContainsFunc(h.machines, func(m publish.VirtualMachine) bool { return m.State != publish.MachineRuns })
+func (h *vmSession) allRun() bool {
+	return !slices.ContainsFunc(h.vms, func(m publish.VirtualMachine) bool { return m.State != publish.MachineRuns })
 }
 
-// node is one of the cluster's, as machines name it.
-func (h *hosting) node(name string) *cluster.Node {
+// node returns the lab node with the given name, which must exist.
+func (h *vmSession) node(name string) *cluster.Node {
 	n, err := h.cluster.Node(name)
 	if err != nil {
 		panic(err)
@@ -68,38 +68,38 @@ func (h *hosting) node(name string) *cluster.Node {
 	return n
 }
 
-func (h *hosting) client(host string) *publish.Client { return h.node(host).Client() }
+func (h *vmSession) client(host string) *publish.Client { return h.node(host).Client() }
 
-// look asks how the machines fare.
-func (h *hosting) look(ctx context.Context) error {
+// refresh updates h.vms.
+func (h *vmSession) refresh(ctx context.Context) error {
 	d, err := h.client(h.spared).Virtual(ctx)
 	if err != nil {
 		return err
 	}
-	h.machines = d.Clusters[0].Machines
+	h.vms = d.Clusters[0].Machines
 	return nil
 }
 
-// until looks at the machines until they are as expected.
-func (h *hosting) until(ctx context.Context, what string, is func() bool) error {
+// until polls the VMs until ok returns true.
+func (h *vmSession) until(ctx context.Context, what string, ok func() bool) error {
 	for {
-		if err := h.look(ctx); err != nil {
+		if err := h.refresh(ctx); err != nil {
 			return fmt.Errorf("wait until %s: %w", what, err)
 		}
-		if is() {
+		if ok() {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s: %w: %+v", what, context.Cause(ctx), h.machines)
-		case <-time.After(lookAgain):
+			return fmt.Errorf("wait until %s: %w: %+v", what, context.Cause(ctx), h.vms)
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// on lists the machines of a host.
-func (h *hosting) on(host string) (names []string) {
-	for _, m := range h.machines {
+// vmsOn returns the names of the VMs on a host.
+func (h *vmSession) vmsOn(host string) (names []string) {
+	for _, m := range h.vms {
 		if m.Host == host {
 			names = append(names, m.Name)
 		}
@@ -107,17 +107,17 @@ func (h *hosting) on(host string) (names []string) {
 	return names
 }
 
-// start is that of a machine's process on another host.
-type start struct {
-	machine, host string
-	at            control.Time
+// vmStart records when a VM's process was started on a new host.
+type vmStart struct {
+	vm, host string
+	at       control.Time
 }
 
-// startedElsewhere returns when machines run on other hosts than the one that lost them.
-func (h *hosting) startedElsewhere(ctx context.Context, names []string, from string) (starts []start, err error) {
+// waitForFailover waits until the named VMs are running on hosts other than from.
+func (h *vmSession) waitForFailover(ctx context.Context, names []string, from string) (starts []vmStart, err error) {
 	var moved []publish.VirtualMachine
-	if err := h.until(ctx, hostlist.Fold(names)+" run on other hosts", func() bool {
-		moved = slices.DeleteFunc(slices.Clone(h.machines), func(m publish.VirtualMachine) bool {
+	if err := h.until(ctx, hostlist.Fold(names)+" are running on other hosts", func() bool {
+		moved = slices.DeleteFunc(slices.Clone(h.vms), func(m publish.VirtualMachine) bool {
 			return !slices.Contains(names, m.Name) || m.Host == from || m.State != publish.MachineRuns
 		})
 		return len(moved) == len(names)
@@ -125,18 +125,18 @@ func (h *hosting) startedElsewhere(ctx context.Context, names []string, from str
 		return nil, err
 	}
 	for _, m := range moved {
-		at, err := h.born(&m)
+		at, err := h.startTime(&m)
 		if err != nil {
 			return nil, fmt.Errorf("find the process of %s: %w", m.Name, err)
 		}
-		starts = append(starts, start{m.Name, m.Host, at})
+		starts = append(starts, vmStart{m.Name, m.Host, at})
 	}
 	return starts, nil
 }
 
-// born is when a machine's process was started, by rollcall-vmd's note of it.
-func (h *hosting) born(m *publish.VirtualMachine) (control.Time, error) {
-	const tick = 10 * time.Millisecond // of proc_pid_stat(5)
+// startTime returns the start time of a VM's process, as recorded by rollcall-vmd.
+func (h *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
+	const tick = 10 * time.Millisecond // This is the clock tick of proc_pid_stat(5).
 	note, err := os.ReadFile(filepath.Join(h.node(m.Host).Machines(), fmt.Sprintf("%s.%d", m.Name, m.ID), "process"))
 	if err != nil {
 		return 0, err
@@ -149,10 +149,10 @@ func (h *hosting) born(m *publish.VirtualMachine) (control.Time, error) {
 	return control.Time(ticks * uint64(tick)), err
 }
 
-// guest is a machine of the spared host, whose own daemon is asked for its view.
-func (h *hosting) guest() *guest {
-	name := h.on(h.spared)[0]
-	return &guest{name: name, at: h.address(name), http: http.Client{Transport: &http.Transport{
+// observer returns a client for the Rollcall daemon inside a VM on the spared host.
+func (h *vmSession) observer() *observer {
+	name := h.vmsOn(h.spared)[0]
+	return &observer{name: name, at: h.address(name), http: http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (c net.Conn, err error) {
 			err = h.cluster.Network().Inside(h.spared, func() error {
 				c, err = new(net.Dialer).DialContext(ctx, network, address)
@@ -164,16 +164,16 @@ func (h *hosting) guest() *guest {
 	}}}
 }
 
-// address is that of a machine.
-func (h *hosting) address(name string) netip.Addr {
-	i := slices.IndexFunc(h.machines, func(m publish.VirtualMachine) bool { return m.Name == name })
-	return netip.MustParsePrefix(h.machines[i].Address).Addr()
+// address returns the IP address of a VM.
+func (h *vmSession) address(name string) netip.Addr {
+	i := slices.IndexFunc(h.vms, func(m publish.VirtualMachine) bool { return m.Name == name })
+	return netip.MustParsePrefix(h.vms[i].Address).Addr()
 }
 
-// dropped counts what machines sent after their host had no right to run them any more.
-func (h *hosting) dropped(host string, names []string) (dropped uint64, err error) {
+// fencedFrames returns the number of frames from the named VMs that the host's fence has dropped.
+func (h *vmSession) fencedFrames(host string, names []string) (dropped uint64, err error) {
 	err = h.cluster.Network().Inside(host, func() error {
-		for _, m := range h.machines {
+		for _, m := range h.vms {
 			if !slices.Contains(names, m.Name) {
 				continue
 			}
@@ -188,8 +188,8 @@ func (h *hosting) dropped(host string, names []string) (dropped uint64, err erro
 	return dropped, err
 }
 
-// ended returns when nothing is left of machines on a host.
-func (h *hosting) ended(ctx context.Context, host string) error {
+// waitForVMsStopped waits until a host has no VMs left.
+func (h *vmSession) waitForVMsStopped(ctx context.Context, host string) error {
 	for {
 		left, err := os.ReadDir(h.node(host).Machines())
 		if err != nil || len(left) == 0 {
@@ -197,39 +197,39 @@ func (h *hosting) ended(ctx context.Context, host string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s has ended its old machines: %w", host, context.Cause(ctx))
-		case <-time.After(lookAgain):
+			return fmt.Errorf("wait until %s has stopped its old VMs: %w", host, context.Cause(ctx))
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// guest is a machine that is asked for its view.
-type guest struct {
+// observer reads the view of the Rollcall cluster that runs inside the VMs.
+type observer struct {
 	name string
 	at   netip.Addr
 	http http.Client
 }
 
-// has follows the view that the machine has, until it has as many members as are wanted and none of others.
-func (g *guest) has(ctx context.Context, members int, others ...string) (*publish.Document, error) {
+// waitForView waits until the VM's view has the given number of members and contains none of the excluded nodes.
+func (g *observer) waitForView(ctx context.Context, members int, excluded ...string) (*publish.Document, error) {
 	for {
 		d, err := g.follow(ctx, func(d *publish.Document) bool {
 			names := cluster.Members(d)
-			return len(names) == members && !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(others, name) })
+			return len(names) == members && !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(excluded, name) })
 		})
 		if err == nil {
 			return d, nil
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("wait until %s has a view of %d: %w: %w", g.name, members, context.Cause(ctx), err)
-		case <-time.After(lookAgain): // it boots
+			return nil, fmt.Errorf("wait until %s has a view with %d members: %w: %w", g.name, members, context.Cause(ctx), err)
+		case <-time.After(pollInterval): // The VM may still be booting.
 		}
 	}
 }
 
-// follow reads views until one is as expected.
-func (g *guest) follow(ctx context.Context, is func(*publish.Document) bool) (*publish.Document, error) {
+// follow reads views until ok accepts one.
+func (g *observer) follow(ctx context.Context, ok func(*publish.Document) bool) (*publish.Document, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+g.at.String()+":7747/v1/watch", nil)
 	if err != nil {
 		return nil, err
@@ -244,47 +244,48 @@ func (g *guest) follow(ctx context.Context, is func(*publish.Document) bool) (*p
 		if err := views.Decode(d); err != nil {
 			return nil, err
 		}
-		if is(d) {
+		if ok(d) {
 			return d, nil
 		}
 	}
 }
 
-// absence is how long machines were missing in the others' view.
+// absence records when VMs left and rejoined the view of the other VMs.
 type absence struct {
 	gone, back     *publish.Document
 	goneAt, backAt control.Time
 	err            error
 }
 
-// misses tells when machines, of so many, go and come back in the view that this one has.
-func (g *guest) misses(ctx context.Context, machines int, lost []string) <-chan absence {
-	told := make(chan absence, 1)
+// watchAbsence reports when the lost VMs leave the observer's view, and when all total VMs are in it again.
+func (g *observer) watchAbsence(ctx context.Context, total int, lost []string) <-chan absence {
+	result := make(chan absence, 1)
 	go func() {
 		var a absence
-		if a.gone, a.err = g.has(ctx, machines-len(lost), lost...); a.err == nil {
+		if a.gone, a.err = g.waitForView(ctx, total-len(lost), lost...); a.err == nil {
 			a.goneAt = dataplane.Now()
-			a.back, a.err = g.has(ctx, machines)
+			a.back, a.err = g.waitForView(ctx, total)
 			a.backAt = dataplane.Now()
 		}
-		told <- a
+		result <- a
 	}()
-	return told
+	return result
 }
 
-// lastFrame notes when the machines of a host were heard last. The capture alone writes it, until it was stopped.
+// lastFrame records when the last frame from a host's VMs was captured. Only the capture may access it until the
+// capture is stopped.
 type lastFrame struct {
 	last   control.Time
 	frames int
-	steady chan struct{} // closed when so many came that the next is due
+	steady chan struct{} // steady is closed once frames are arriving regularly.
 }
 
-// steadyFrames are more than machines send that nobody calls.
+// steadyFrames is more frames than VMs would send if they were not being pinged.
 const steadyFrames = 100
 
-// note takes frames that have the hardware address of a machine.
-func (l *lastFrame) note(p netlab.Packet) {
-	const from = 6 // in an Ethernet header
+// record counts a packet if its source MAC address belongs to a VM.
+func (l *lastFrame) record(p netlab.Packet) {
+	const from = 6 // This is the offset of the source address in an Ethernet header.
 	if len(p.Data) < from+2 || p.Data[from] != 0x02 || p.Data[from+1] != 0x76 {
 		return
 	}
@@ -294,16 +295,16 @@ func (l *lastFrame) note(p netlab.Packet) {
 	}
 }
 
-// callOften has machines answer a ping every few milliseconds until stop is called, so that it shows when they fall
-// silent.
-func (h *hosting) callOften(names []string) (stop func(), err error) {
-	const apart = 5 * time.Millisecond
+// pingContinuously pings the named VMs every few milliseconds until stop is called, so that a capture shows exactly
+// when they fall silent.
+func (h *vmSession) pingContinuously(names []string) (stop func(), err error) {
+	const period = 5 * time.Millisecond
 	var from net.PacketConn
 	if err := h.cluster.Network().Inside(h.spared, func() (err error) {
 		from, err = net.ListenPacket("ip4:icmp", "0.0.0.0")
 		return err
 	}); err != nil {
-		return nil, fmt.Errorf("call machines: %w", err)
+		return nil, fmt.Errorf("ping VMs: %w", err)
 	}
 	var to []*net.IPAddr
 	for _, name := range names {
@@ -312,11 +313,11 @@ func (h *hosting) callOften(names []string) (stop func(), err error) {
 	over, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		echo := []byte{8, 0, 0, 0, 0, 0, 0, 0} // RFC 792: type, code, checksum
+		echo := []byte{8, 0, 0, 0, 0, 0, 0, 0} // ICMP echo request (RFC 792): type, code, checksum.
 		binary.BigEndian.PutUint16(echo[2:], ^uint16(8<<8))
-		for again := time.NewTicker(apart); ; {
+		for again := time.NewTicker(period); ; {
 			for _, machine := range to {
-				_, _ = from.WriteTo(echo, machine) // what is lost is sent again
+				_, _ = from.WriteTo(echo, machine) // Ignore errors, because the next ping follows shortly.
 			}
 			select {
 			case <-over:

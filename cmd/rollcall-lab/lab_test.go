@@ -13,7 +13,7 @@ import (
 	"rollcall/view/publish"
 )
 
-func TestSample(t *testing.T) {
+func TestQuantile(t *testing.T) {
 	var s sample
 	for i := 30; i > 0; i-- {
 		s = append(s, time.Duration(i))
@@ -22,15 +22,15 @@ func TestSample(t *testing.T) {
 		q    float64
 		want time.Duration
 	}{{0.5, 15}, {0.9, 27}, {1, 30}, {0, 1}} {
-		if got := s.at(tc.q); got != tc.want {
-			t.Errorf("at %v: %d, want %d", tc.q, got, tc.want)
+		if got := s.quantile(tc.q); got != tc.want {
+			t.Errorf("quantile(%v) = %d, want %d", tc.q, got, tc.want)
 		}
 	}
-	if got := sample(nil).at(0.5); got != 0 {
-		t.Errorf("of nothing: %v", got)
+	if got := sample(nil).quantile(0.5); got != 0 {
+		t.Errorf("the median of an empty sample is %v, want 0", got)
 	}
-	if got := (sample{7}).at(0.9); got != 7 {
-		t.Errorf("of one: %v", got)
+	if got := (sample{7}).quantile(0.9); got != 7 {
+		t.Errorf("the quantile of a single value is %v, want 7", got)
 	}
 }
 
@@ -53,11 +53,11 @@ func TestContextSwitchesGrow(t *testing.T) {
 		t.Errorf("%d, then %d, %v", before, after, err)
 	}
 	if _, err := contextSwitches(1 << 30); err == nil {
-		t.Error("counted those of no process")
+		t.Error("contextSwitches succeeded for a process that does not exist")
 	}
 }
 
-func story4() *cluster.Removal {
+func exampleRemoval() *cluster.Removal {
 	r := &cluster.Removal{
 		Fault: 1_000_000,
 		Record: publish.EventDocument{
@@ -72,7 +72,7 @@ func story4() *cluster.Removal {
 
 func TestTimeline(t *testing.T) {
 	var b bytes.Buffer
-	must.Do(t, timeline(&b, story4(), cluster.Exchange{Rounds: 1, Beats: 2, Echoes: 2}))
+	must.Do(t, printTimeline(&b, exampleRemoval(), cluster.Exchange{Rounds: 1, Beats: 2, Echoes: 2}))
 	const want = `  fault                 0.00 ms  link closed, daemon halted
   first missed round    3.00 ms  sent by n01
   verdict              51.00 ms  5 rounds unanswered
@@ -87,14 +87,14 @@ func TestTimeline(t *testing.T) {
 }
 
 func TestGroupsTimeline(t *testing.T) {
-	r := story4()
+	r := exampleRemoval()
 	r.Record.Group, r.Record.Top = 3, false
 	r.Epoch = publish.EventDocument{
 		Instance: 1, Level: 1, Top: true, From: 8, To: 9, Hash: "00000000000000bb", Ballot: "0.2.249", Leader: "n09",
 		Removed: []string{"n04"}, Why: "group 3 removed members", RoundsUsed: 1, VerdictNS: 52_260_000, CommitNS: 52_290_000,
 	}
 	var b bytes.Buffer
-	must.Do(t, groupsTimeline(&b, r))
+	must.Do(t, printGroupsTimeline(&b, r))
 	const want = `  fault                     0.00 ms  link closed, daemon halted
   first missed round        3.00 ms  sent by n01
   verdict                  51.00 ms  5 rounds unanswered
@@ -107,10 +107,10 @@ func TestGroupsTimeline(t *testing.T) {
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &b, want)
 	}
-	r.Record = r.Epoch // the whole group is gone
+	r.Record = r.Epoch // The whole group has failed.
 	b.Reset()
-	must.Do(t, groupsTimeline(&b, r))
-	if got := b.String(); strings.Contains(got, "in the group") || !strings.Contains(got, "1  at the top\n") {
+	must.Do(t, printGroupsTimeline(&b, r))
+	if got := b.String(); strings.Contains(got, "group view") || !strings.Contains(got, "1  at the top level\n") {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -118,23 +118,23 @@ func TestGroupsTimeline(t *testing.T) {
 func TestBenchNamesOutliers(t *testing.T) {
 	r := &result{
 		options: cluster.Options{Nodes: 4, Interval: 5 * time.Millisecond, Rounds: 5},
-		trials:  []trial{{victim: "n04", removal: story4(), stall: 14 * time.Millisecond}},
+		trials:  []trial{{victim: "n04", removal: exampleRemoval(), stall: 14 * time.Millisecond}},
 		floor:   sample{200 * time.Microsecond}, stalls: sample{time.Millisecond},
-		daemons: burden{start: []cost{{processor: 300 * time.Millisecond}}, rest: []cost{{time.Millisecond, 9}}},
+		daemons: overhead{start: []Usage{{CPU: 300 * time.Millisecond}}, idle: []Usage{{time.Millisecond, 9}}},
 		peer: &peerResult{
-			program: "other", agreed: time.Second, found: sample{600 * time.Millisecond},
-			burden: burden{start: []cost{{}, {}}, rest: []cost{{20 * time.Millisecond, 600}, {10 * time.Millisecond, 500}}},
+			program: "other", agreed: time.Second, detected: sample{600 * time.Millisecond},
+			overhead: overhead{start: []Usage{{}, {}}, idle: []Usage{{20 * time.Millisecond, 600}, {10 * time.Millisecond, 500}}},
 		},
 	}
 	var b bytes.Buffer
 	must.Do(t, r.print(&b))
 	for _, want := range []string{
-		"4 nodes, 5ms x 5, 1 crashes",
+		"4 nodes, interval 5ms, 5 rounds, 1 crashes",
 		"rollcalld  300.00 ms / 300.00 ms    1.00 ms / 1.00 ms                      9 / 9",
 		"other      0.00 ms / 0.00 ms  10.00 ms / 20.00 ms                  500 / 600",
-		"other: all agree after 1000.00 ms; crash to first removal 600.00 ms at p50, 600.00 ms at most",
-		"last survivor within 37.00 ms at p90: NO", "twice the floor at p50: yes",
-		"outlier: crash 1, of n04: last survivor after 52.00 ms; longest stall meanwhile 14.00 ms",
+		"other: converged after 1000.00 ms; crash to first removal 600.00 ms at p50, 600.00 ms at most",
+		"last node updated within 37.00 ms at p90: NO", "twice the floor at p50: yes",
+		"outlier: crash 1 (n04): last node updated after 52.00 ms; longest host stall 14.00 ms",
 	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, &b)
@@ -142,9 +142,9 @@ func TestBenchNamesOutliers(t *testing.T) {
 	}
 }
 
-func TestWrongUseIsAnError(t *testing.T) {
+func TestInvalidArgumentsFail(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("without root every use is refused alike")
+		t.Skip("without root, every command fails with the same error")
 	}
 	const lab = "wronguse"
 	for _, args := range []string{
@@ -155,7 +155,7 @@ func TestWrongUseIsAnError(t *testing.T) {
 		"torture --scenario [", "torture --interval often",
 	} {
 		words := strings.Fields(args)
-		if words[0] != "hog" && !slices.Contains(words, "--name") { // another lab may stand on this machine
+		if words[0] != "hog" && !slices.Contains(words, "--name") { // Do not touch another lab on this host.
 			words = append(words, "--name", lab)
 		}
 		var out bytes.Buffer
@@ -169,24 +169,25 @@ func TestWrongUseIsAnError(t *testing.T) {
 	labs, err := cluster.Labs()
 	must.Do(t, err)
 	if slices.Contains(labs, lab) {
-		t.Errorf("lab %s is left", lab)
+		t.Errorf("lab %s was not removed", lab)
 	}
 }
 
-// TestDownEndsOneLab: without a name the command means the lab that "up" makes without one.
-func TestDownEndsOneLab(t *testing.T) {
+// TestDownRemovesOneLab checks that down removes only the named lab, and that its default name is the same as that of
+// up.
+func TestDownRemovesOneLab(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root to make network namespaces")
+		t.Skip("root is required to create network namespaces")
 	}
 	self, err := os.Executable()
 	must.Do(t, err)
-	standing := func() []string {
+	existing := func() []string {
 		labs, err := cluster.Labs()
 		must.Do(t, err)
 		return labs
 	}
-	if slices.Contains(standing(), "lab") {
-		t.Skip("somebody's lab stands on this machine")
+	if slices.Contains(existing(), "lab") {
+		t.Skip("a lab with the default name already exists on this host")
 	}
 	for _, lab := range []string{"lab", "downa", "downb"} {
 		c, err := cluster.Build(cluster.Options{Lab: lab, Nodes: 2, Daemon: self})
@@ -196,44 +197,45 @@ func TestDownEndsOneLab(t *testing.T) {
 	}
 	for _, step := range []struct {
 		args       []string
-		says       string
+		output     string
 		gone, left string
 	}{
-		{[]string{"down"}, "took down lab\n", "lab", "downa"},
-		{[]string{"down"}, "no lab is called lab; there are: ", "lab", "downa"},
-		{[]string{"down", "--name", "downa"}, "took down downa\n", "downa", "downb"},
+		{[]string{"down"}, "removed lab lab\n", "lab", "downa"},
+		{[]string{"down"}, "lab lab not found; existing labs: ", "lab", "downa"},
+		{[]string{"down", "--name", "downa"}, "removed lab downa\n", "downa", "downb"},
 	} {
 		var out bytes.Buffer
 		root := command(&out)
 		root.SetArgs(step.args)
-		if err := root.ExecuteContext(t.Context()); err != nil || !strings.HasPrefix(out.String(), step.says) {
+		if err := root.ExecuteContext(t.Context()); err != nil || !strings.HasPrefix(out.String(), step.output) {
 			t.Errorf("%v: %v, said %q", step.args, err, &out)
 		}
-		if labs := standing(); slices.Contains(labs, step.gone) || !slices.Contains(labs, step.left) {
-			t.Errorf("after %v there are %v", step.args, labs)
+		if labs := existing(); slices.Contains(labs, step.gone) || !slices.Contains(labs, step.left) {
+			t.Errorf("after %v, the labs are %v", step.args, labs)
 		}
 	}
 }
 
-// What a process costs counts all that it does, and nothing that it waits for.
-func TestCost(t *testing.T) {
-	busy := func(during time.Duration, what func()) cost {
-		before, err := costOf(os.Getpid())
+// TestTotalCountsOnlyWork checks that CPU time grows while a process computes but not while it sleeps, and that
+// sleeping causes context switches.
+func TestTotalCountsOnlyWork(t *testing.T) {
+	busy := func(during time.Duration, what func()) Usage {
+		before, err := total(os.Getpid())
 		must.Do(t, err)
 		for began := time.Now(); time.Since(began) < during; {
 			what()
 		}
-		after, err := costOf(os.Getpid())
+		after, err := total(os.Getpid())
 		must.Do(t, err)
-		return cost{after.processor - before.processor, after.switches - before.switches}
+		return Usage{after.CPU - before.CPU, after.Switches - before.Switches}
 	}
 	const span = 100 * time.Millisecond
 	works := busy(span, func() {})
 	waits := busy(span, func() { time.Sleep(time.Millisecond) })
-	if works.processor <= waits.processor || waits.switches < 20 {
-		t.Errorf("at work %v, at rest %v", works, waits)
+	if works.CPU <= waits.CPU || waits.Switches < 20 {
+		t.Errorf("usage while busy %v, while sleeping %v", works, waits)
 	}
-	if _, err := costOf(1 << 30); err == nil {
-		t.Error("a process that does not exist costs something")
+	if _, err := total(1 << 30); err == nil {
+		t.Error("total succeeded for a process that does not exist")
 	}
 }

@@ -1,6 +1,7 @@
-// Command rollcall-lab runs a cluster of real daemons in network namespaces on one machine,
-// lets nodes fail in every way that hosts do, and shows and measures what the others make
-// of it. It needs root, touches nothing outside namespaces of its own, and cleans up.
+// Command rollcall-lab runs a cluster of real daemons in network namespaces on one host, injects faults, and shows or
+// measures how the cluster responds. It requires root, and does not change the host's own network interfaces.
+//
+// This package only defines the commands and their flags. The logic is in the packages below tests/lab.
 package main
 
 import (
@@ -29,25 +30,25 @@ func main() {
 	}
 }
 
-// command builds the tree of commands, which write to out.
+// command returns the root command. All subcommands write to out.
 func command(out io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "rollcall-lab",
-		Short:         "Run a cluster on one machine, break it, and measure it",
+		Short:         "Run a Rollcall cluster on one host, inject faults, and measure the results",
 		Version:       version.String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
 			c.SetOut(out)
 			if os.Geteuid() != 0 {
-				return errors.New("needs root: it makes network namespaces and loads BPF programs")
+				return errors.New("must run as root to create network namespaces and load BPF programs")
 			}
 			return nil
 		},
 	}
 	root.SetOut(out)
 	root.AddCommand(upCommand(), downCommand(), statusCommand(), switchesCommand(), runCommand(), machinesCommand(), benchCommand(), hogCommand(), floodCommand(), tortureCommand(), ladderCommand())
-	root.AddCommand(loadCommand(), playCommand())
+	root.AddCommand(loadCommand(), simulateCommand())
 	root.AddCommand(faultCommands()...)
 	return root
 }

@@ -16,24 +16,23 @@ import (
 	"rollcall/view/publish"
 )
 
-// runWithin bounds the whole demonstration.
-const runWithin = 55 * time.Second
+// runTimeout limits the demo with one group.
+const runTimeout = 55 * time.Second
 
 func runCommand() *cobra.Command {
 	o := cluster.Options{Tied: true}
 	c := &cobra.Command{
 		Use:   "run",
-		Short: "Show a cluster lose a node and its leader, and get them back",
-		Long: `Show a cluster lose a node and its leader, and get them back; with --groups, a member, the leader
-of a group, the leader of the cluster and a whole group, one after the other.`,
-		Args: cobra.NoArgs,
+		Short: "Demonstrate how a cluster handles the crash of a member and of its leader",
+		Long:  "Start a cluster, crash a member and then the leader, and reboot both. For each crash, print a\ntimeline of the node's removal. The lab is removed at the end.\n\n" + "With --groups, crash and reboot a member, a group leader, the cluster leader and a whole group,\none after another.",
+		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.Groups > 1 {
 				return runGroups(c.Context(), c.OutOrStdout(), o)
 			}
-			ctx, cancel := context.WithTimeoutCause(c.Context(), runWithin, fmt.Errorf("not within %v", runWithin))
+			ctx, cancel := context.WithTimeoutCause(c.Context(), runTimeout, fmt.Errorf("timed out after %v", runTimeout))
 			defer cancel()
-			return run(ctx, c.OutOrStdout(), o)
+			return runOneGroup(ctx, c.OutOrStdout(), o)
 		},
 	}
 	optionFlags(c.Flags(), &o)
@@ -41,17 +40,17 @@ of a group, the leader of the cluster and a whole group, one after the other.`,
 	return c
 }
 
-// demonstrate makes a cluster, shows it, tells a story of it and takes it down again.
-func demonstrate(ctx context.Context, out io.Writer, o cluster.Options, tell func(*story) error) (err error) {
+// withSession creates a cluster, prints its view, calls steps, and removes the cluster.
+func withSession(ctx context.Context, out io.Writer, o cluster.Options, steps func(*session) error) (err error) {
 	began := time.Now()
-	c, d, err := stand(ctx, out, o)
+	c, d, err := Launch(ctx, out, o)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		err = errors.Join(err, c.Down())
 		if err == nil {
-			fmt.Fprintf(out, "\nAll is gone again; it took %v.\n", time.Since(began).Round(time.Millisecond))
+			fmt.Fprintf(out, "\nDone in %v. All lab processes and namespaces have been removed.\n", time.Since(began).Round(time.Millisecond))
 		}
 	}()
 	if err := publish.Table(out, d); err != nil {
@@ -62,23 +61,23 @@ func demonstrate(ctx context.Context, out io.Writer, o cluster.Options, tell fun
 		return err
 	}
 	defer w.Stop()
-	return tell(&story{cluster: c, watch: w, out: out, first: d, alive: c.Names()})
+	return steps(&session{cluster: c, watch: w, out: out, first: d, alive: c.Names()})
 }
 
-// run is the demonstration with one group; its error says what did not happen.
-func run(ctx context.Context, out io.Writer, o cluster.Options) error {
+// runOneGroup crashes a member and then the leader, and reboots both.
+func runOneGroup(ctx context.Context, out io.Writer, o cluster.Options) error {
 	if o.Nodes < 4 {
-		return fmt.Errorf("--nodes %d: at least 4, two of which crash", o.Nodes)
+		return fmt.Errorf("invalid --nodes %d: the demo crashes two nodes, so it requires at least 4", o.Nodes)
 	}
-	return demonstrate(ctx, out, o, func(s *story) error {
+	return withSession(ctx, out, o, func(s *session) error {
 		leader, member := s.first.Leader, s.alive[len(s.alive)-1]
 		if member == leader {
 			member = s.alive[len(s.alive)-2]
 		}
-		if err := s.lose(ctx, member, leader, 1); err != nil {
+		if err := s.crashNode(ctx, member, leader, 1); err != nil {
 			return fmt.Errorf("crash of member %s: %w", member, err)
 		}
-		if err := s.lose(ctx, leader, leader, 2); err != nil {
+		if err := s.crashNode(ctx, leader, leader, 2); err != nil {
 			return fmt.Errorf("crash of leader %s: %w", leader, err)
 		}
 		if err := s.rejoin(ctx, member, leader); err != nil {
@@ -88,22 +87,23 @@ func run(ctx context.Context, out io.Writer, o cluster.Options) error {
 	})
 }
 
-// story is a demonstration under way.
-type story struct {
+// session is the state of a running demo.
+type session struct {
 	cluster *cluster.Cluster
 	watch   *cluster.Watch
 	out     io.Writer
-	first   *publish.Document // before anything happened
+	first   *publish.Document // first is the view before any fault.
 	alive   []string
 }
 
-// lose crashes a node and shows how the others remove it, in the given number of rounds.
-func (s *story) lose(ctx context.Context, victim, leader string, rounds int) error {
+// crashNode crashes a node and prints the timeline of its removal, which must take the given number of consensus
+// rounds.
+func (s *session) crashNode(ctx context.Context, victim, leader string, rounds int) error {
 	frames, err := s.cluster.Record()
 	if err != nil {
 		return err
 	}
-	survivors := without(s.alive, victim)
+	survivors := Without(s.alive, victim)
 	fault, err := s.cluster.Halt(victim)
 	if err != nil {
 		return errors.Join(err, frames.Stop())
@@ -121,24 +121,24 @@ func (s *story) lose(ctx context.Context, victim, leader string, rounds int) err
 	if victim == leader {
 		role = "the leader"
 	}
-	fmt.Fprintf(s.out, "\nCrash of %s, %s:\n\n", victim, role)
-	if err := timeline(s.out, r, x); err != nil {
+	fmt.Fprintf(s.out, "\nCrashed %s, %s. Times are measured from the crash:\n\n", victim, role)
+	if err := printTimeline(s.out, r, x); err != nil {
 		return err
 	}
 	switch {
 	case !slices.Equal(r.Record.Removed, []string{victim}):
-		return fmt.Errorf("removed %s, and not just %s", strings.Join(r.Record.Removed, ","), victim)
+		return fmt.Errorf("the cluster removed %s, but should have removed only %s", strings.Join(r.Record.Removed, ","), victim)
 	case r.Record.RoundsUsed != rounds:
-		return fmt.Errorf("took %d rounds, not %d", r.Record.RoundsUsed, rounds)
+		return fmt.Errorf("the leader used %d consensus rounds instead of %d", r.Record.RoundsUsed, rounds)
 	case x.Rounds != rounds:
-		return fmt.Errorf("frames of %d rounds crossed the bridge, not of %d", x.Rounds, rounds)
+		return fmt.Errorf("the capture shows %d consensus rounds instead of %d", x.Rounds, rounds)
 	}
 	_, err = s.watch.Agreed(ctx, s.alive...)
 	return err
 }
 
-// rejoin boots crashed nodes and shows the view with them.
-func (s *story) rejoin(ctx context.Context, names ...string) error {
+// rejoin boots crashed nodes and prints the view that includes them again.
+func (s *session) rejoin(ctx context.Context, names ...string) error {
 	began := time.Now()
 	if err := s.cluster.Boot(names...); err != nil {
 		return err
@@ -149,17 +149,17 @@ func (s *story) rejoin(ctx context.Context, names ...string) error {
 		return err
 	}
 	for _, m := range d.Members {
-		if slices.Contains(names, m.Name) && m.Incarnation == incarnation(s.first, m.Name) {
-			return fmt.Errorf("%s has its old incarnation %s", m.Name, m.Incarnation)
+		if slices.Contains(names, m.Name) && m.Incarnation == Incarnation(s.first, m.Name) {
+			return fmt.Errorf("%s still has its old incarnation %s", m.Name, m.Incarnation)
 		}
 	}
-	fmt.Fprintf(s.out, "\nBack after %v, with new incarnations: %s\n\n",
+	fmt.Fprintf(s.out, "\nRebooted %[2]s. After %[1]v, all nodes agreed on a view with the new incarnations:\n\n",
 		time.Since(began).Round(time.Millisecond), strings.Join(names, " and "))
 	return publish.Table(s.out, d)
 }
 
-// incarnation finds that of a node in a view.
-func incarnation(d *publish.Document, name string) string {
+// Incarnation returns a node's incarnation in a view, or "" if the node is not a member.
+func Incarnation(d *publish.Document, name string) string {
 	for _, m := range d.Members {
 		if m.Name == name {
 			return m.Incarnation
@@ -168,58 +168,59 @@ func incarnation(d *publish.Document, name string) string {
 	return ""
 }
 
-// without are all names but some.
-func without(names []string, some ...string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(some, n) })
+// Without returns a copy of names that lacks the excluded names.
+func Without(names []string, excluded ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(excluded, n) })
 }
 
-// groupsWithin bounds each fault of the demonstration, and the return of who crashed.
-const groupsWithin = 60 * time.Second
+// GroupTimeout is the time to allow for one GroupFault, including the victims' return.
+const GroupTimeout = 60 * time.Second
 
-// runGroups is the demonstration with several groups: a member, a group's leader, the leader of
-// the cluster and a whole group crash in turn, and come back. Its error says what did not happen.
+// runGroups crashes and reboots a member, a group leader, the cluster leader and a whole group, one after another.
 func runGroups(ctx context.Context, out io.Writer, o cluster.Options) error {
 	if o.Groups < 3 || o.PerGroup < 3 {
-		return fmt.Errorf("--groups %d --per-group %d: at least 3 of 3, so that more than half of all that vote stay whoever crashes", o.Groups, o.PerGroup)
+		return fmt.Errorf("invalid --groups %d --per-group %d: both must be at least 3, so that a majority of voters survives each crash", o.Groups, o.PerGroup)
 	}
-	return demonstrate(ctx, out, o, func(s *story) error {
-		for _, f := range s.faults() {
-			if err := s.suffer(ctx, f); err != nil {
-				return fmt.Errorf("crash of %s: %w", f.what, err)
+	return withSession(ctx, out, o, func(s *session) error {
+		for _, f := range s.Faults() {
+			if err := s.showGroupFault(ctx, f); err != nil {
+				return fmt.Errorf("crash of %s: %w", f.Name, err)
 			}
 		}
 		return nil
 	})
 }
 
-// faults are those of a cluster of groups.
-func (s *story) faults() []fault {
-	return []fault{
+// Faults returns the kinds of crash for a cluster with several groups.
+func (s *session) Faults() []GroupFault {
+	return []GroupFault{
 		{"a member", 1, 1, s.member},
-		{"a group's leader", 2, 1, s.groupLeader},
-		{"the leader of the cluster", 2, 2, s.root},
+		{"a group leader", 2, 1, s.groupLeader},
+		{"the cluster leader", 2, 2, s.root},
 		{"a whole group", 0, 1, s.group},
 	}
 }
 
-// fault is a crash of some nodes of a cluster of groups.
-type fault struct {
-	what          string
-	inGroup, atop int // in how many rounds it is to be decided at most, in the group and at the top
-	victims       func(context.Context) ([]string, error)
+// GroupFault is a kind of crash in a cluster with several groups.
+type GroupFault struct {
+	Name string
+	// GroupRounds and TopRounds are the most consensus rounds that the removal may take in the group and at the top
+	// level. GroupRounds is 0 if no member of the group survives.
+	GroupRounds, TopRounds int
+	victims                func(context.Context) ([]string, error)
 }
 
-// suffer crashes nodes, shows how the others remove them, and brings them back.
-func (s *story) suffer(ctx context.Context, f fault) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, groupsWithin, fmt.Errorf("not within %v", groupsWithin))
+// showGroupFault crashes the fault's victims, prints the timeline of their removal, and reboots them.
+func (s *session) showGroupFault(ctx context.Context, f GroupFault) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, GroupTimeout, fmt.Errorf("timed out after %v", GroupTimeout))
 	defer cancel()
-	r, victims, before, err := s.crash(ctx, f)
+	r, victims, before, err := s.Crash(ctx, f)
 	if err != nil {
 		return err
 	}
-	survivors := without(s.alive, victims...)
-	fmt.Fprintf(s.out, "\nCrash of %s, %s:\n\n", hostlist.Fold(victims), f.what)
-	if err := groupsTimeline(s.out, r); err != nil {
+	survivors := Without(s.alive, victims...)
+	fmt.Fprintf(s.out, "\nCrashed %s, %s. Times are measured from the crash:\n\n", hostlist.Fold(victims), f.Name)
+	if err := printGroupsTimeline(s.out, r); err != nil {
 		return err
 	}
 	if _, err := s.watch.Agreed(ctx, survivors...); err != nil {
@@ -228,19 +229,20 @@ func (s *story) suffer(ctx context.Context, f fault) error {
 	gone := slices.Sorted(slices.Values(r.Epoch.Removed))
 	switch {
 	case !slices.Equal(gone, victims):
-		return fmt.Errorf("removed %s, and not just %s", hostlist.Fold(gone), hostlist.Fold(victims))
-	case f.inGroup > 0 && (r.Record.RoundsUsed == 0 || r.Record.RoundsUsed > f.inGroup):
-		// the cluster's leader may lead its group, or not: then one round does
-		return fmt.Errorf("took %d rounds in the group, not %d", r.Record.RoundsUsed, f.inGroup)
-	case r.Epoch.RoundsUsed > f.atop:
-		return fmt.Errorf("took %d rounds at the top, not %d", r.Epoch.RoundsUsed, f.atop)
+		return fmt.Errorf("the cluster removed %s, but should have removed exactly %s", hostlist.Fold(gone), hostlist.Fold(victims))
+	case f.GroupRounds > 0 && (r.Record.RoundsUsed == 0 || r.Record.RoundsUsed > f.GroupRounds):
+		// This is only an upper limit. If the cluster leader does not lead its own group, one round is enough.
+		return fmt.Errorf("the group used %d consensus rounds instead of 1 to %d", r.Record.RoundsUsed, f.GroupRounds)
+	case r.Epoch.RoundsUsed > f.TopRounds:
+		return fmt.Errorf("the top level used %d consensus rounds instead of at most %d", r.Epoch.RoundsUsed, f.TopRounds)
 	}
-	_, err = s.comeBack(ctx, before, victims)
+	_, err = s.Rejoin(ctx, before, victims)
 	return err
 }
 
-// crash does what the fault is, and waits until the others have removed the victims. It tells what they had before.
-func (s *story) crash(ctx context.Context, f fault) (r *cluster.Removal, victims []string, before *publish.Document, err error) {
+// Crash crashes the fault's victims and waits until the other nodes have removed them. It also returns the view from
+// before the crash.
+func (s *session) Crash(ctx context.Context, f GroupFault) (r *cluster.Removal, victims []string, before *publish.Document, err error) {
 	if err = s.cluster.WaitForSeats(ctx); err != nil {
 		return nil, nil, nil, err
 	}
@@ -250,13 +252,14 @@ func (s *story) crash(ctx context.Context, f fault) (r *cluster.Removal, victims
 	if before, err = s.watch.Agreed(ctx, s.alive...); err != nil {
 		return nil, nil, nil, err
 	}
-	r, err = timeCrash(ctx, s.cluster, s.watch, victims, without(s.alive, victims...))
+	r, err = Measure(ctx, s.cluster, s.watch, victims, Without(s.alive, victims...))
 	return r, victims, before, err
 }
 
-// comeBack boots crashed nodes, waits until all see each other alive again, and tells after how long they agreed.
-func (s *story) comeBack(ctx context.Context, before *publish.Document, names []string) (time.Duration, error) {
-	_, took, err := back(ctx, s.cluster, s.watch, names...)
+// Rejoin reboots crashed nodes, waits until all nodes report each other as alive, and checks that the rebooted nodes
+// have new incarnations. It returns the view and the time that the nodes took to agree.
+func (s *session) Rejoin(ctx context.Context, before *publish.Document, names []string) (time.Duration, error) {
+	_, took, err := Reboot(ctx, s.cluster, s.watch, names...)
 	if err != nil {
 		return 0, err
 	}
@@ -265,16 +268,16 @@ func (s *story) comeBack(ctx context.Context, before *publish.Document, names []
 		return 0, err
 	}
 	for _, name := range names {
-		if incarnation(d, name) == incarnation(before, name) {
-			return 0, fmt.Errorf("%s has its old incarnation", name)
+		if Incarnation(d, name) == Incarnation(before, name) {
+			return 0, fmt.Errorf("%s still has its old incarnation", name)
 		}
 	}
-	_, err = fmt.Fprintf(s.out, "  back in epoch %d, with new incarnations, after %v\n", d.Epoch, took.Round(time.Millisecond))
+	_, err = fmt.Fprintf(s.out, "\nRebooted %[3]s. After %[2]v, all nodes agreed on epoch %[1]d with the new incarnations.\n", d.Epoch, took.Round(time.Millisecond))
 	return took, err
 }
 
-// root is the leader of the cluster.
-func (s *story) root(ctx context.Context) ([]string, error) {
+// root returns the cluster leader.
+func (s *session) root(ctx context.Context) ([]string, error) {
 	d, err := s.watch.Agreed(ctx, s.alive...)
 	if err != nil {
 		return nil, err
@@ -282,8 +285,8 @@ func (s *story) root(ctx context.Context) ([]string, error) {
 	return []string{d.Leader}, nil
 }
 
-// elsewhere gives the names of a group that the cluster's leader is not in, and its leader.
-func (s *story) elsewhere(ctx context.Context) (names []string, leader string, err error) {
+// otherGroup returns the members and the leader of a group that does not contain the cluster leader.
+func (s *session) otherGroup(ctx context.Context) (names []string, leader string, err error) {
 	root, err := s.root(ctx)
 	if err != nil {
 		return nil, "", err
@@ -304,8 +307,8 @@ func (s *story) elsewhere(ctx context.Context) (names []string, leader string, e
 	return names, d.Leader, nil
 }
 
-func (s *story) member(ctx context.Context) ([]string, error) {
-	names, leader, err := s.elsewhere(ctx)
+func (s *session) member(ctx context.Context) ([]string, error) {
+	names, leader, err := s.otherGroup(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -313,12 +316,12 @@ func (s *story) member(ctx context.Context) ([]string, error) {
 	return names[i : i+1], nil
 }
 
-func (s *story) groupLeader(ctx context.Context) ([]string, error) {
-	_, leader, err := s.elsewhere(ctx)
+func (s *session) groupLeader(ctx context.Context) ([]string, error) {
+	_, leader, err := s.otherGroup(ctx)
 	return []string{leader}, err
 }
 
-func (s *story) group(ctx context.Context) ([]string, error) {
-	names, _, err := s.elsewhere(ctx)
+func (s *session) group(ctx context.Context) ([]string, error) {
+	names, _, err := s.otherGroup(ctx)
 	return names, err
 }

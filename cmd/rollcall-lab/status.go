@@ -15,39 +15,39 @@ import (
 	"rollcall/view/publish"
 )
 
-// nodeStatus is what the lab knows of a node, and what its daemon says.
-type nodeStatus struct {
+// NodeStatus combines what the lab knows about a node with what the node's daemon reports.
+type NodeStatus struct {
 	Name      string `json:"name"`
 	Address   string `json:"address"`
 	MAC       string `json:"mac"`
 	Namespace string `json:"namespace"`
-	Daemon    string `json:"daemon"` // running | stopped | ended | off
-	Link      string `json:"link"`   // open, or what is wrong with it
-	PID       int    `json:"pid"`    // 0: none
+	Daemon    string `json:"daemon"` // Daemon is running, stopped, ended or off; see Node.Daemon.
+	Link      string `json:"link"`   // Link is "open" or a list of faults.
+	PID       int    `json:"pid"`    // PID is 0 if the daemon is not running.
 	Socket    string `json:"socket"`
 	PinDir    string `json:"pin_dir"`
 	Config    string `json:"config"`
 	Log       string `json:"log"`
-	Role      string `json:"role,omitempty"`  // the rest as the daemon says, if it answers
-	Leads     []int  `json:"leads,omitempty"` // levels
+	Role      string `json:"role,omitempty"`  // Role and the following fields are set only if the daemon answers.
+	Leads     []int  `json:"leads,omitempty"` // Leads lists the levels that the node leads.
 	Attach    string `json:"attach,omitempty"`
 	Instance  uint32 `json:"instance"`
 	Epoch     uint64 `json:"epoch"`
 	Valid     bool   `json:"valid"`
 }
 
-// answerWithin bounds the wait for daemons, some of which may be stopped.
-const answerWithin = time.Second
+// statusTimeout limits the wait for the daemons, some of which may be suspended.
+const statusTimeout = time.Second
 
 func statusCommand() *cobra.Command {
 	var lab, output string
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "List the nodes of a cluster",
+		Short: "Show the state of each node in a lab",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
-				return fmt.Errorf("--output %q: table or json", output)
+				return fmt.Errorf("invalid --output %q: use table or json", output)
 			}
 			k, err := cluster.Find(lab)
 			if err != nil {
@@ -63,18 +63,19 @@ func statusCommand() *cobra.Command {
 				e.SetIndent("", "  ")
 				return e.Encode(list)
 			}
-			return statusTable(c.OutOrStdout(), list)
+			return PrintStatus(c.OutOrStdout(), list)
 		},
 	}
 	nameFlag(c.Flags(), &lab, "lab")
-	c.Flags().StringVarP(&output, "output", "o", "table", "table or json")
+	c.Flags().StringVarP(&output, "output", "o", "table", "output `format`: table or json")
 	return c
 }
 
-func status(ctx context.Context, c *cluster.Cluster) ([]nodeStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// Status returns the status of every node.
+func status(ctx context.Context, c *cluster.Cluster) ([]NodeStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	list := make([]nodeStatus, len(c.Nodes()))
+	list := make([]NodeStatus, len(c.Nodes()))
 	var wg sync.WaitGroup
 	for i, n := range c.Nodes() {
 		link, err := c.Network().Link(n.Name)
@@ -82,7 +83,7 @@ func status(ctx context.Context, c *cluster.Cluster) ([]nodeStatus, error) {
 			return nil, err
 		}
 		s := &list[i]
-		*s = nodeStatus{
+		*s = NodeStatus{
 			Name: n.Name, Address: n.IPv4.String(), MAC: n.MAC.String(), Namespace: n.Namespace,
 			Daemon: n.Daemon(), Link: link.String(), PID: n.PID(),
 			Socket: n.Socket(), PinDir: n.PinDir(), Config: n.Config(), Log: n.Log(),
@@ -90,7 +91,7 @@ func status(ctx context.Context, c *cluster.Cluster) ([]nodeStatus, error) {
 		wg.Go(func() {
 			if d, err := n.Client().Status(ctx); err == nil {
 				s.Role, s.Attach, s.Instance, s.Epoch, s.Valid = d.Role, d.Attach, d.Instance, d.Epoch, d.Valid
-				s.Leads = leads(d)
+				s.Leads = ledLevels(d)
 			}
 		})
 	}
@@ -98,8 +99,8 @@ func status(ctx context.Context, c *cluster.Cluster) ([]nodeStatus, error) {
 	return list, nil
 }
 
-// leads are the levels that a node leads.
-func leads(d *publish.StatusDocument) (levels []int) {
+// ledLevels returns the levels that a node leads.
+func ledLevels(d *publish.StatusDocument) (levels []int) {
 	if d.Role == "leader" {
 		levels = append(levels, 0)
 	}
@@ -111,7 +112,8 @@ func leads(d *publish.StatusDocument) (levels []int) {
 	return levels
 }
 
-func statusTable(out io.Writer, list []nodeStatus) error {
+// PrintStatus writes the status of the nodes as a table.
+func PrintStatus(out io.Writer, list []NodeStatus) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "NODE\tADDRESS\tDAEMON\tPID\tLINK\tROLE\tATTACH\tVIEW\tVALID")
 	for _, s := range list {

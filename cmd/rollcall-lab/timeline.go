@@ -10,75 +10,75 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// timeline prints how nodes of a cluster of one group were removed.
-func timeline(out io.Writer, r *cluster.Removal, x cluster.Exchange) error {
+// printTimeline prints the steps of a removal in a cluster with one group.
+func printTimeline(out io.Writer, r *cluster.Removal, x cluster.Exchange) error {
 	e := &r.Record
-	l := newLines(out, r, "link closed, daemon halted")
+	l := newTimeline(out, r, "link cut and daemon halted")
 	l.missed()
 	l.verdict()
-	l.at("committed", control.Time(e.CommitNS), fmt.Sprintf("view %d.%d after %d.%d, ballot %s", e.Instance, e.To, e.Instance, e.From, e.Ballot))
+	l.at("committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d", e.Instance, e.To, e.Instance, e.From, e.Ballot))
 	l.installs()
-	fmt.Fprintf(l, "  rounds used\t%9d\t%s\n", e.RoundsUsed, x)
+	fmt.Fprintf(l, "  consensus rounds\t%9d\t%s\n", e.RoundsUsed, x)
 	return l.Flush()
 }
 
-// groupsTimeline prints how nodes of a cluster of several groups were removed: by their group,
-// whose leader told the top's, or with their whole group by the top's.
-func groupsTimeline(out io.Writer, r *cluster.Removal) error {
-	e, rounds := &r.Epoch, "at the top"
-	l := newLines(out, r, "link closed, daemon halted")
+// printGroupsTimeline prints the steps of a removal in a cluster with several groups. Either the group removed the
+// nodes and its leader notified the root, or the root removed the whole group.
+func printGroupsTimeline(out io.Writer, r *cluster.Removal) error {
+	e, rounds := &r.Epoch, "at the top level"
+	l := newTimeline(out, r, "link cut and daemon halted")
 	l.missed()
 	l.verdict()
 	if g := &r.Record; !g.Top {
-		l.at("committed in the group", control.Time(g.CommitNS), fmt.Sprintf("number %d of group %d after %d, ballot %s", g.To, g.Group, g.From, g.Ballot))
-		rounds += fmt.Sprintf(", and %d in the group", g.RoundsUsed)
+		l.at("group view committed", control.Time(g.CommitNS), fmt.Sprintf("view %d of group %d replaces view %d", g.To, g.Group, g.From, g.Ballot))
+		rounds += fmt.Sprintf(", after %d in the group", g.RoundsUsed)
 	}
-	l.at("committed at the top", control.Time(e.CommitNS), fmt.Sprintf("epoch %d.%d after %d.%d, ballot %s, by %s", e.Instance, e.To, e.Instance, e.From, e.Ballot, e.Leader))
+	l.at("cluster view committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d, led by %s", e.Instance, e.To, e.Instance, e.From, e.Ballot, e.Leader))
 	l.installs()
-	fmt.Fprintf(l, "  rounds used\t%9d\t%s\n", e.RoundsUsed, rounds)
+	fmt.Fprintf(l, "  consensus rounds\t%9d\t%s\n", e.RoundsUsed, rounds)
 	return l.Flush()
 }
 
-// lines are those of a timeline. Times count from the fault.
-type lines struct {
+// timeline writes the lines of a timeline. Times are relative to the fault.
+type timeline struct {
 	*tabwriter.Writer
 	*cluster.Removal
 }
 
-func newLines(out io.Writer, r *cluster.Removal, fault string) lines {
-	l := lines{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), r}
+func newTimeline(out io.Writer, r *cluster.Removal, fault string) timeline {
+	l := timeline{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), r}
 	l.at("fault", r.Fault, fault)
 	return l
 }
 
-func (l lines) at(what string, at control.Time, note string) {
+func (l timeline) at(what string, at control.Time, note string) {
 	fmt.Fprintf(l, "  %s\t%9s\t%s\n", what, milliseconds(l.Since(at)), note)
 }
 
-func (l lines) missed() {
+func (l timeline) missed() {
 	if l.Record.LastEvidenceNS != 0 {
-		l.at("first missed round", control.Time(l.Record.LastEvidenceNS), "sent by "+l.Record.Leader)
+		l.at("first missed heartbeat", control.Time(l.Record.LastEvidenceNS), "sent by "+l.Record.Leader)
 	}
 }
 
-func (l lines) verdict() {
+func (l timeline) verdict() {
 	if l.Record.VerdictNS != 0 {
 		l.at("verdict", control.Time(l.Record.VerdictNS), l.Record.Why)
 	}
 }
 
-// placed tells of the view that left a host out, and of its machines, which others run by that.
-func (l lines) placed(starts []start) {
+// failover writes the lines for the view that removed a host, and for the restart of each of its VMs.
+func (l timeline) failover(starts []vmStart) {
 	l.verdict()
-	l.at("committed", control.Time(l.Record.CommitNS), fmt.Sprintf("view %d.%d, which says who runs its machines", l.Record.Instance, l.Record.To))
+	l.at("committed", control.Time(l.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", l.Record.Instance, l.Record.To))
 	for _, s := range starts {
-		l.at("process of "+s.machine, s.at, "on "+s.host)
+		l.at("restarted "+s.vm, s.at, "on "+s.host)
 	}
 }
 
-func (l lines) installs() {
-	l.at("first survivor", l.First().At, l.First().Node)
-	l.at("last survivor", l.Last().At, fmt.Sprintf("%s, of %d with the same hash %s", l.Last().Node, len(l.Installs), l.Epoch.Hash))
+func (l timeline) installs() {
+	l.at("first node updated", l.First().At, l.First().Node)
+	l.at("last node updated", l.Last().At, fmt.Sprintf("%s; all %d survivors have view hash %s", l.Last().Node, len(l.Installs), l.Epoch.Hash))
 }
 
 func milliseconds(d time.Duration) string {

@@ -24,37 +24,38 @@ import (
 	"rollcall/view/publish"
 )
 
-// settled bounds how long a new cluster may take to agree: the kernel verifies the programs of every node
-// anew, and daemons that come in call each other while others still load theirs. Two busy processors brought 256 nodes
-// to agree in 34 s, 0.20 s of a processor for each; other work may take most of these.
-func settled(nodes int) time.Duration {
+// startupTimeout returns how long a new cluster may take to agree. The kernel verifies the BPF programs of each node
+// separately, and the first daemons exchange RPCs while others are still loading. On two CPUs, 256 nodes have agreed
+// after 34 s, using 0.20 s of CPU time each. The timeout is far longer, because other work may take most of the CPU
+// time.
+func startupTimeout(nodes int) time.Duration {
 	const each = 5 * time.Second
 	return 30*time.Second + time.Duration(nodes)*each/time.Duration(runtime.NumCPU())
 }
 
-// patient bounds a wait for so many nodes whose daemons start.
-func patient(ctx context.Context, nodes int) (context.Context, context.CancelFunc) {
-	within := settled(nodes)
-	return context.WithTimeoutCause(ctx, within, fmt.Errorf("not within %v", within))
+// WithStartupTimeout returns a context that allows enough time for the given number of daemons to start.
+func WithStartupTimeout(ctx context.Context, nodes int) (context.Context, context.CancelFunc) {
+	within := startupTimeout(nodes)
+	return context.WithTimeoutCause(ctx, within, fmt.Errorf("timed out after %v", within))
 }
 
 // optionFlags adds the flags that describe a cluster.
 func optionFlags(f *pflag.FlagSet, o *cluster.Options) {
-	f.IntVar(&o.Nodes, "nodes", 16, "how many nodes")
-	f.IntVar(&o.Groups, "groups", 1, "how many groups, each on a bridge of its own, joined by a router")
-	f.IntVar(&o.PerGroup, "per-group", 0, "how many nodes in each group, instead of --nodes")
-	f.DurationVar(&o.Interval, "interval", 0, "time between rounds (default: 10ms, or what so many nodes can keep up on this machine)")
-	f.IntVar(&o.Rounds, "rounds", 5, "unanswered rounds before a removal")
-	f.Var(quarantineFlag{o}, "quarantine", "`removals` within ten minutes after which a node is kept out, 0: never")
-	f.StringVar(&o.Pacer, "pacer", "auto", "who keeps a leader's beat: auto, kernel or thread")
-	f.StringVar(&o.Attach, "attach", "native", "how frames are served: native, tc, generic or socket")
-	f.StringVar(&o.Transport, "transport", "udp", "udp or ether")
-	f.IntSliceVar(&o.EtherOf, "ether-of", nil, "groups that use ether beside others that use udp, by number from 0")
-	f.DurationVar(&o.FoundWait, "found-wait", 0, "`time` that founders wait for who does not answer (default: what interval and nodes allow)")
-	f.IntVar(&o.Rails, "rails", 1, "how many interfaces each node has, each on a bridge of its own")
-	f.BoolVar(&o.IPv6, "ipv6", false, "frames over IPv6")
-	f.StringVar(&o.Extra, "extra", "", "more of every node's configuration, such as 'prefer = \"n02\"'")
-	f.StringVar(&o.Daemon, "daemon", "", "path of rollcalld (default: beside this program, or in the PATH)")
+	f.IntVar(&o.Nodes, "nodes", 16, "number of nodes")
+	f.IntVar(&o.Groups, "groups", 1, "number of groups; each has its own bridge, and a router connects them")
+	f.IntVar(&o.PerGroup, "per-group", 0, "number of nodes in each group; overrides --nodes")
+	f.DurationVar(&o.Interval, "interval", 0, "time between heartbeat rounds (default: 10ms, or longer if this host cannot sustain that)")
+	f.IntVar(&o.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
+	f.Var(quarantineFlag{o}, "quarantine", "number of `removals` in ten minutes after which a node is quarantined; 0 disables quarantine")
+	f.StringVar(&o.Pacer, "pacer", "auto", "what sends the leader's heartbeats: auto, kernel or thread")
+	f.StringVar(&o.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket")
+	f.StringVar(&o.Transport, "transport", "udp", "transport for frames: udp or ether")
+	f.IntSliceVar(&o.EtherOf, "ether-of", nil, "`groups` that use the ether transport while the others use udp, counting from 0")
+	f.DurationVar(&o.FoundWait, "found-wait", 0, "`time` that founders wait for nodes that do not answer (default: depends on --interval and --nodes)")
+	f.IntVar(&o.Rails, "rails", 1, "number of network interfaces per node, each on its own bridge")
+	f.BoolVar(&o.IPv6, "ipv6", false, "send frames over IPv6")
+	f.StringVar(&o.Extra, "extra", "", "additional configuration `lines` for every node, such as 'prefer = \"n02\"'")
+	f.StringVar(&o.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
 }
 
 // quarantineFlag is the value of --quarantine. As in the daemon's configuration, 0 turns quarantine off.
@@ -82,7 +83,7 @@ func (f quarantineFlag) String() string {
 func (quarantineFlag) Type() string { return "int" }
 
 func nameFlag(f *pflag.FlagSet, name *string, lab string) {
-	f.StringVar(name, "name", lab, "name of the lab, 1 to 16 lower-case letters and digits")
+	f.StringVar(name, "name", lab, "name of the lab: 1 to 16 lowercase letters and digits")
 }
 
 func upCommand() *cobra.Command {
@@ -90,7 +91,7 @@ func upCommand() *cobra.Command {
 	machines := ""
 	c := &cobra.Command{
 		Use:   "up",
-		Short: "Make a cluster and leave it standing",
+		Short: "Start a cluster and leave it running",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if o.Disks = machines != ""; o.Disks {
@@ -104,60 +105,60 @@ func upCommand() *cobra.Command {
 	}
 	optionFlags(c.Flags(), &o)
 	nameFlag(c.Flags(), &o.Lab, "lab")
-	c.Flags().StringVar(&machines, "machines", "", "`nodes` that run virtual machines, whose disks they share")
-	c.Flags().BoolVar(&o.Tied, "foreground", false, "stay, and take the cluster down on Ctrl-C")
+	c.Flags().StringVar(&machines, "machines", "", "`nodes` that host VMs, with shared storage for disks")
+	c.Flags().BoolVar(&o.Tied, "foreground", false, "stay in the foreground, and remove the lab on Ctrl-C")
 	return c
 }
 
 func up(ctx context.Context, out io.Writer, o cluster.Options) (err error) {
-	c, d, err := stand(ctx, out, o)
+	c, d, err := Launch(ctx, out, o)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(publish.Table(out, d), provide(c)); err != nil {
 		return errors.Join(err, c.Down())
 	}
-	hints(out, c)
+	printHints(out, c)
 	if !o.Tied {
 		c.Close()
 		return nil
 	}
-	fmt.Fprintln(out, "\nCtrl-C takes it down.")
+	fmt.Fprintln(out, "\nPress Ctrl-C to remove the lab.")
 	<-ctx.Done()
 	return c.Down()
 }
 
-// made says what a cluster is made of.
+// describe returns the size and the heartbeat interval of the cluster as a phrase.
 func made(c *cluster.Cluster) string {
 	o := c.Options()
 	s := fmt.Sprintf("%d nodes", o.Nodes)
 	if o.Groups > 1 {
 		s += fmt.Sprintf(" in %d groups", o.Groups)
 	}
-	return s + fmt.Sprintf(", rounds every %v,", o.Interval)
+	return s + fmt.Sprintf(" with a heartbeat every %v", o.Interval)
 }
 
-// stand makes a cluster and waits until it agrees; when that fails nothing is left of it. It says at once of what the
-// cluster is made: that may be why it fails.
-func stand(ctx context.Context, out io.Writer, o cluster.Options) (*cluster.Cluster, *publish.Document, error) {
+// Launch creates a cluster, starts it, and waits until all nodes agree. It returns their view and writes progress
+// messages to out. If it fails, it removes everything that it created.
+func Launch(ctx context.Context, out io.Writer, o cluster.Options) (*cluster.Cluster, *publish.Document, error) {
 	began := time.Now()
 	c, err := cluster.Build(o)
 	if err != nil {
 		return nil, nil, err
 	}
 	fmt.Fprint(out, made(c))
-	d, err := agree(ctx, c)
+	d, err := startAndAgree(ctx, c)
 	if err != nil {
 		fmt.Fprintln(out, " do not agree")
 		return nil, nil, errors.Join(err, c.Down())
 	}
-	fmt.Fprintf(out, " agree after %v:\n\n", time.Since(began).Round(time.Millisecond))
+	fmt.Fprintf(out, "All nodes agreed on the membership after %v.\n\n", time.Since(began).Round(time.Millisecond))
 	return c, d, nil
 }
 
-// agree starts the daemons of a cluster and waits until all have the same view.
-func agree(ctx context.Context, c *cluster.Cluster) (*publish.Document, error) {
-	ctx, cancel := patient(ctx, len(c.Names()))
+// startAndAgree starts all daemons and waits until they share one view.
+func startAndAgree(ctx context.Context, c *cluster.Cluster) (*publish.Document, error) {
+	ctx, cancel := WithStartupTimeout(ctx, len(c.Names()))
 	defer cancel()
 	if err := c.Start(c.Names()...); err != nil {
 		return nil, err
@@ -173,8 +174,8 @@ func agree(ctx context.Context, c *cluster.Cluster) (*publish.Document, error) {
 	return w.AllAlive(ctx, c.Names()...)
 }
 
-// hints says what to try in a standing cluster.
-func hints(out io.Writer, c *cluster.Cluster) {
+// printHints prints commands to try on a running cluster.
+func printHints(out io.Writer, c *cluster.Cluster) {
 	o := c.Options()
 	name := ""
 	if o.Lab != "lab" {
@@ -192,15 +193,15 @@ Try:
   %[7]srollcall-lab switches%[3]s
   %[7]srollcall-lab status%[3]s
   %[7]srollcall-lab down%[3]s
-`, first.Socket(), last.Name, name, first.PinDir(), o.Lab, first.Namespace, calledFrom(os.Args[0]))
+`, first.Socket(), last.Name, name, first.PinDir(), o.Lab, first.Namespace, commandDir(os.Args[0]))
 	if len(o.Machines) > 0 {
-		fmt.Fprintf(out, "  %srollcall --socket %s vc create mpi --count 2 %s\n", calledFrom(os.Args[0]), first.Socket(), bootable(c))
+		fmt.Fprintf(out, "  %srollcall --socket %s vc create mpi --count 2 %s\n", commandDir(os.Args[0]), first.Socket(), bootArguments(c))
 	}
 }
 
-// calledFrom is the directory by which a command was called, with its slash, empty where the
-// PATH found it.
-func calledFrom(command string) string {
+// commandDir returns the directory part of a command as it was invoked, with the trailing slash. It is empty if the
+// command was found in PATH.
+func commandDir(command string) string {
 	return command[:strings.LastIndexByte(command, '/')+1]
 }
 
@@ -209,21 +210,18 @@ func downCommand() *cobra.Command {
 	all := false
 	c := &cobra.Command{
 		Use:   "down [NODES]",
-		Short: "Take a cluster down, or shut nodes down in order",
-		Long: `Without NODES, takes the cluster down that --name gives, also what a run left that crashed. With
---all it takes down every one on this machine that no running process takes care of. With NODES (a
-hostlist such as n[03-05]), these nodes leave their cluster and are shut down; "boot" brings them
-back.`,
-		Args: cobra.ArbitraryArgs,
+		Short: "Remove a lab, or shut nodes down gracefully",
+		Long:  "Without NODES, remove the lab selected by --name, even if the process that created it crashed.\nWith --all, remove every lab on this host, except those that a running process owns.\n\n" + "With NODES, a hostlist such as n[03-05], make those nodes leave the cluster and shut them down.\nUse \"boot\" to start them again.",
+		Args:  cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case all && (len(args) > 0 || c.Flags().Changed("name")):
-				return errors.New("--all takes down every lab: leave out NODES and --name")
+				return errors.New("--all cannot be combined with NODES or --name")
 			case all:
 				return downAll(c.OutOrStdout())
 			case len(args) > 0:
 				return withNodes(lab, args, func(k *cluster.Cluster, names []string) error {
-					ctx, cancel := patient(c.Context(), len(names))
+					ctx, cancel := WithStartupTimeout(c.Context(), len(names))
 					defer cancel()
 					return k.Leave(ctx, names...)
 				})
@@ -232,20 +230,20 @@ back.`,
 		},
 	}
 	nameFlag(c.Flags(), &lab, "lab")
-	c.Flags().BoolVar(&all, "all", false, "every lab on this machine")
+	c.Flags().BoolVar(&all, "all", false, "remove every lab on this host")
 	return c
 }
 
-// down takes one lab down, and tells of others where there is none of this name.
+// down removes one lab. If there is no such lab, it lists the existing ones.
 func down(out io.Writer, lab string) error {
 	labs, err := cluster.Labs()
 	if err != nil {
 		return err
 	}
 	if !slices.Contains(labs, lab) {
-		fmt.Fprintf(out, "no lab is called %s", lab)
+		fmt.Fprintf(out, "lab %s not found", lab)
 		if len(labs) > 0 {
-			fmt.Fprintf(out, "; there are: %s", strings.Join(labs, ", "))
+			fmt.Fprintf(out, "; existing labs: %s", strings.Join(labs, ", "))
 		}
 		fmt.Fprintln(out)
 		return nil
@@ -253,11 +251,11 @@ func down(out io.Writer, lab string) error {
 	if err := cluster.Down(lab); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "took down %s\n", lab)
+	fmt.Fprintf(out, "removed lab %s\n", lab)
 	return nil
 }
 
-// downAll takes down what no running process takes care of.
+// downAll removes every lab that no running process owns.
 func downAll(out io.Writer) error {
 	labs, err := cluster.Labs()
 	errs := []error{err}
@@ -267,10 +265,11 @@ func downAll(out io.Writer) error {
 	return errors.Join(errs...)
 }
 
-// madeImages is the folder of what make bin/machines has made for virtual machines to boot.
-func madeImages() string { return filepath.Join(calledFrom(os.Args[0]), "machines") }
+// defaultImages returns the directory in which "make bin/machines" puts the VM boot images.
+func defaultImages() string { return filepath.Join(commandDir(os.Args[0]), "machines") }
 
-// provide has those of these nodes run virtual machines that are to; without names, all.
+// StartVMHosts starts rollcall-vmd on those of the named nodes that host VMs, or on all VM hosts if no names are given.
+// If the directory images exists, it first copies the boot images from there.
 func provide(c *cluster.Cluster, names ...string) error {
 	hosts := slices.Clone(c.Options().Machines)
 	if len(names) > 0 {
@@ -280,21 +279,22 @@ func provide(c *cluster.Cluster, names ...string) error {
 		return nil
 	}
 	err := os.MkdirAll(c.Images(), 0o755)
-	if _, made := os.Stat(madeImages()); err == nil && made == nil {
-		if err = os.CopyFS(c.Images(), os.DirFS(madeImages())); errors.Is(err, fs.ErrExist) { // since the first start
+	if _, made := os.Stat(defaultImages()); err == nil && made == nil {
+		// An earlier call has copied them.
+		if err = os.CopyFS(c.Images(), os.DirFS(defaultImages())); errors.Is(err, fs.ErrExist) {
 			err = nil
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("copy what machines boot: %w", err)
+		return fmt.Errorf("copy the VM boot images: %w", err)
 	}
 	return c.StartVMD(hosts...)
 }
 
-// bootable says what machines can boot, as arguments of vc create.
-func bootable(c *cluster.Cluster) string {
+// bootArguments returns example arguments for "rollcall vc create" that select a boot image.
+func bootArguments(c *cluster.Cluster) string {
 	if _, err := os.Stat(filepath.Join(c.Images(), "node.img")); err == nil {
 		return "--kernel vmlinuz --initrd node.img --memory 512M"
 	}
-	return "--image IMAGE      from " + c.Images() + ", or run make bin/machines before"
+	return "--image IMAGE      # IMAGE is a file in " + c.Images() + ", or run \"make bin/machines\" first"
 }
