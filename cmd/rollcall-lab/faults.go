@@ -5,15 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"math"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,7 +61,7 @@ func faultCommands() []*cobra.Command {
 				if err := c.Boot(names...); err != nil {
 					return err
 				}
-				return provide(c, names...)
+				return c.StartVMHosts(defaultImages(), names...)
 			}),
 		faultCommand("stop", "Suspend the daemons of nodes (SIGSTOP); their BPF programs keep running",
 			func(c *cluster.Cluster, names []string) error { return c.Signal(syscall.SIGSTOP, names...) }),
@@ -98,7 +94,7 @@ func startCommand(verb, short string, start func(*cluster.Cluster, []string) err
 		if err := start(c, names); err != nil {
 			return err
 		}
-		ctx, cancel := WithStartupTimeout(ctx, len(names))
+		ctx, cancel := cluster.WithStartupTimeout(ctx, len(names))
 		defer cancel()
 		return c.WaitForAPI(ctx, names...)
 	})
@@ -237,7 +233,7 @@ func floodCommand() *cobra.Command {
 			}
 			defer k.Close()
 			if from == "" {
-				names := Without(k.Names(), args[0])
+				names := cluster.Without(k.Names(), args[0])
 				if len(names) == 0 {
 					return fmt.Errorf("lab %s has no other node from which to flood %s", lab, args[0])
 				}
@@ -250,7 +246,7 @@ func floodCommand() *cobra.Command {
 			if output == "json" {
 				return json.NewEncoder(c.OutOrStdout()).Encode(r)
 			}
-			return flooded(c.OutOrStdout(), args[0], r)
+			return r.Print(c.OutOrStdout(), args[0])
 		},
 	}
 	nameFlag(c.Flags(), &lab, "lab")
@@ -258,17 +254,6 @@ func floodCommand() *cobra.Command {
 	c.Flags().StringVarP(&output, "output", "o", "table", "output `format`: table or json")
 	c.Flags().StringVar(&from, "from", "", "`node` that sends the frames (default: the last node other than NODE)")
 	return c
-}
-
-// Print writes a summary of the flood and a table of the target's counters.
-func flooded(out io.Writer, target string, r *flood.Result) error {
-	fmt.Fprintf(out, "Sent %d frames (%d distinct) in %v, or %.0f per second. %s counted:\n\n", r.Sent, r.Packets, r.Took.Round(time.Millisecond), float64(r.Sent)/r.Took.Seconds(), target)
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "REASON\tFRAMES")
-	for _, reason := range slices.Sorted(maps.Keys(r.Counted)) {
-		fmt.Fprintf(w, "%s\t%d\n", strings.ReplaceAll(reason, "_", " "), r.Counted[reason])
-	}
-	return w.Flush()
 }
 
 func hogCommand() *cobra.Command {

@@ -80,16 +80,25 @@ func tortureCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "torture",
 		Short: "Run a cluster through many kinds of fault and check its guarantees",
-		Long: `Let a cluster live through faults of every kind while members crash in between, and count
-live nodes that were removed, moves of the leadership and view changes. The exit status is 1
-when a node was removed that lived and could be reached, two nodes had different views of one
-epoch, or a crash took long to notice, and no stall of this machine explains it; and when a
-scenario did not do what it is for: no node crashed, too few daemons were restarted (100 in 60
-seconds, in proportion in less), frames of a flood were not counted as refused, a node that was
-removed for its lossy link was let in again while it lost most frames, or after outages of any hosts
-not all were soon in one view, or one that kept its power had another incarnation. Network stalls
-last from 0.1 s to --seconds, at most 60 s. They may remove only the nodes that they cut off from
-a quorum, and only while they last.`,
+		Long: `Run a cluster through many kinds of fault while members crash, and count the removals of live
+nodes, the leader changes and the view changes.
+
+The exit status is 1 if any of the following happens and no stall of this host explains it:
+
+  - A live, reachable node is removed.
+  - Two nodes have different views of one epoch.
+  - A crash is detected too late.
+  - A node that was removed for packet loss is admitted again while it still loses most frames.
+  - After an outage, the nodes do not soon share one view, or a node that kept its power has
+    a new incarnation.
+  - A network stall removes a node that it did not cut off from a quorum, or removes a node after
+    the stall has ended. Stalls last from 0.1 s to --seconds, but at most 60 s.
+
+The exit status is also 1 if a scenario fails to test what it should: no node was crashed, the
+frames of a flood were not counted as rejected, or too few daemons were restarted (100 are required
+in 60 seconds, and proportionally fewer in a shorter scenario).
+
+While it runs, this command sets the host-wide sysctl kernel.sched_rr_timeslice_ms to 2.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return o.run(func(r *stalls.Recorder) (err error) {

@@ -6,14 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -23,21 +20,6 @@ import (
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
-
-// startupTimeout returns how long a new cluster may take to agree. The kernel verifies the BPF programs of each node
-// separately, and the first daemons exchange RPCs while others are still loading. On two CPUs, 256 nodes have agreed
-// after 34 s, using 0.20 s of CPU time each. The timeout is far longer, because other work may take most of the CPU
-// time.
-func startupTimeout(nodes int) time.Duration {
-	const each = 5 * time.Second
-	return 30*time.Second + time.Duration(nodes)*each/time.Duration(runtime.NumCPU())
-}
-
-// WithStartupTimeout returns a context that allows enough time for the given number of daemons to start.
-func WithStartupTimeout(ctx context.Context, nodes int) (context.Context, context.CancelFunc) {
-	within := startupTimeout(nodes)
-	return context.WithTimeoutCause(ctx, within, fmt.Errorf("timed out after %v", within))
-}
 
 // optionFlags adds the flags that describe a cluster.
 func optionFlags(f *pflag.FlagSet, o *cluster.Options) {
@@ -111,11 +93,11 @@ func upCommand() *cobra.Command {
 }
 
 func up(ctx context.Context, out io.Writer, o cluster.Options) (err error) {
-	c, d, err := Launch(ctx, out, o)
+	c, d, err := cluster.Launch(ctx, out, o)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(publish.Table(out, d), provide(c)); err != nil {
+	if err := errors.Join(publish.Table(out, d), c.StartVMHosts(defaultImages())); err != nil {
 		return errors.Join(err, c.Down())
 	}
 	printHints(out, c)
@@ -128,52 +110,6 @@ func up(ctx context.Context, out io.Writer, o cluster.Options) (err error) {
 	return c.Down()
 }
 
-// describe returns the size and the heartbeat interval of the cluster as a phrase.
-func made(c *cluster.Cluster) string {
-	o := c.Options()
-	s := fmt.Sprintf("%d nodes", o.Nodes)
-	if o.Groups > 1 {
-		s += fmt.Sprintf(" in %d groups", o.Groups)
-	}
-	return s + fmt.Sprintf(" with a heartbeat every %v", o.Interval)
-}
-
-// Launch creates a cluster, starts it, and waits until all nodes agree. It returns their view and writes progress
-// messages to out. If it fails, it removes everything that it created.
-func Launch(ctx context.Context, out io.Writer, o cluster.Options) (*cluster.Cluster, *publish.Document, error) {
-	began := time.Now()
-	c, err := cluster.Build(o)
-	if err != nil {
-		return nil, nil, err
-	}
-	fmt.Fprint(out, made(c))
-	d, err := startAndAgree(ctx, c)
-	if err != nil {
-		fmt.Fprintln(out, " do not agree")
-		return nil, nil, errors.Join(err, c.Down())
-	}
-	fmt.Fprintf(out, "All nodes agreed on the membership after %v.\n\n", time.Since(began).Round(time.Millisecond))
-	return c, d, nil
-}
-
-// startAndAgree starts all daemons and waits until they share one view.
-func startAndAgree(ctx context.Context, c *cluster.Cluster) (*publish.Document, error) {
-	ctx, cancel := WithStartupTimeout(ctx, len(c.Names()))
-	defer cancel()
-	if err := c.Start(c.Names()...); err != nil {
-		return nil, err
-	}
-	if err := c.WaitForAPI(ctx, c.Names()...); err != nil {
-		return nil, err
-	}
-	w, err := c.Watch(c.Names()...)
-	if err != nil {
-		return nil, err
-	}
-	defer w.Stop()
-	return w.AllAlive(ctx, c.Names()...)
-}
-
 // printHints prints commands to try on a running cluster.
 func printHints(out io.Writer, c *cluster.Cluster) {
 	o := c.Options()
@@ -183,10 +119,10 @@ func printHints(out io.Writer, c *cluster.Cluster) {
 	}
 	first, last := c.Nodes()[0], c.Nodes()[len(c.Nodes())-1]
 	fmt.Fprintf(out, `
-Try:
+Commands to try:
   %[7]srollcall --socket %[1]s view
   %[7]srollcall --socket %[1]s watch &
-  %[7]srollcall-lab kill %[2]s%[3]s      and boot, stop, cont, restart, cut, heal
+  %[7]srollcall-lab kill %[2]s%[3]s      # also: boot, stop, cont, restart, cut, heal
   %[7]srollcall --socket %[1]s events -o wide
   bpftool map dump pinned %[4]s/%[5]s/rc_group
   ip netns exec %[6]s ip address
@@ -221,7 +157,7 @@ func downCommand() *cobra.Command {
 				return downAll(c.OutOrStdout())
 			case len(args) > 0:
 				return withNodes(lab, args, func(k *cluster.Cluster, names []string) error {
-					ctx, cancel := WithStartupTimeout(c.Context(), len(names))
+					ctx, cancel := cluster.WithStartupTimeout(c.Context(), len(names))
 					defer cancel()
 					return k.Leave(ctx, names...)
 				})
@@ -267,29 +203,6 @@ func downAll(out io.Writer) error {
 
 // defaultImages returns the directory in which "make bin/machines" puts the VM boot images.
 func defaultImages() string { return filepath.Join(commandDir(os.Args[0]), "machines") }
-
-// StartVMHosts starts rollcall-vmd on those of the named nodes that host VMs, or on all VM hosts if no names are given.
-// If the directory images exists, it first copies the boot images from there.
-func provide(c *cluster.Cluster, names ...string) error {
-	hosts := slices.Clone(c.Options().Machines)
-	if len(names) > 0 {
-		hosts = slices.DeleteFunc(hosts, func(host string) bool { return !slices.Contains(names, host) })
-	}
-	if len(hosts) == 0 {
-		return nil
-	}
-	err := os.MkdirAll(c.Images(), 0o755)
-	if _, made := os.Stat(defaultImages()); err == nil && made == nil {
-		// An earlier call has copied them.
-		if err = os.CopyFS(c.Images(), os.DirFS(defaultImages())); errors.Is(err, fs.ErrExist) {
-			err = nil
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("copy the VM boot images: %w", err)
-	}
-	return c.StartVMD(hosts...)
-}
 
 // bootArguments returns example arguments for "rollcall vc create" that select a boot image.
 func bootArguments(c *cluster.Cluster) string {

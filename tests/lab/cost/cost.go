@@ -1,4 +1,5 @@
-package main
+// Package cost measures the CPU time and the context switches of the processes in a lab.
+package cost
 
 import (
 	"bytes"
@@ -14,7 +15,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
@@ -129,93 +129,14 @@ func contextSwitches(pid int) (uint64, error) {
 	return sum, nil
 }
 
-// overhead is the resource usage of a service's process on each node.
-type overhead struct {
-	start []Usage // start is the total until all nodes agreed.
-	idle  []Usage // idle is the usage per second while nothing happens.
-}
-
-const (
-	// idleAfter is when the daemons have closed the connections that they opened during startup.
-	idleAfter = 25 * time.Second
-	idleSpan  = 20 * time.Second // idleSpan covers several periodic wakeups of a daemon.
-)
-
-// measureOverhead measures processes that have just reached agreement.
-func measureOverhead(ctx context.Context, pids []int) (b overhead, err error) {
-	if b.start, err = Totals(pids); err != nil {
-		return b, err
-	}
-	select {
-	case <-time.After(idleAfter):
-	case <-ctx.Done():
-		return b, ctx.Err()
-	}
-	b.idle, err = Rates(ctx, idleSpan, pids)
-	return b, err
-}
-
-// row formats the median and the maximum over all nodes as a table row.
-func (b *overhead) row(name string) string {
-	var start, rest sample
-	var switches []float64
-	for i := range b.start {
-		start, rest = append(start, b.start[i].CPU), append(rest, b.idle[i].CPU)
-		switches = append(switches, b.idle[i].Switches)
-	}
-	slices.Sort(switches)
-	return fmt.Sprintf("%s\t%s / %s\t%s / %s\t%.0f / %.0f\t\n", name, milliseconds(start.quantile(0.5)), milliseconds(start.quantile(1)),
-		milliseconds(rest.quantile(0.5)), milliseconds(rest.quantile(1)), switches[(len(switches)-1)/2], switches[len(switches)-1])
-}
-
-// printOverhead prints the resource usage of the daemons and, if peer is not nil, of the other service.
-func printOverhead(out io.Writer, daemons *overhead, peer *peerResult) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "usage per node, p50 / max\tCPU time to start\tidle CPU time/s\tidle context switches/s\t")
-	fmt.Fprint(w, daemons.row("rollcalld"))
-	if peer != nil {
-		fmt.Fprint(w, peer.overhead.row(peer.program))
-	}
-	if err := w.Flush(); err != nil || peer == nil {
-		return err
-	}
-	_, err := fmt.Fprintf(out, "%s: converged after %s; crash to first removal %s at p50, %s at most\n",
-		peer.program, milliseconds(peer.agreed), milliseconds(peer.detected.quantile(0.5)), milliseconds(peer.detected.quantile(1)))
-	return err
-}
-
-func switchesCommand() *cobra.Command {
-	var lab string
-	var span time.Duration
-	c := &cobra.Command{
-		Use:   "switches",
-		Short: "Show the context switches and CPU time per second of each daemon",
-		Args:  cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if span < time.Second {
-				return fmt.Errorf("invalid --span %v: must be at least 1s", span)
-			}
-			k, err := cluster.Find(lab)
-			if err != nil {
-				return err
-			}
-			defer k.Close()
-			return PrintRates(c.Context(), c.OutOrStdout(), k, span)
-		},
-	}
-	nameFlag(c.Flags(), &lab, "lab")
-	c.Flags().DurationVar(&span, "span", 10*time.Second, "how long to measure")
-	return c
-}
-
 // PrintRates measures the daemons for the given time and prints a table. The cluster leader comes first, followed by
 // the group leaders.
 func PrintRates(ctx context.Context, out io.Writer, c *cluster.Cluster, span time.Duration) error {
-	list, err := status(ctx, c)
+	list, err := c.Status(ctx)
 	if err != nil {
 		return err
 	}
-	list = slices.DeleteFunc(list, func(s NodeStatus) bool { return s.PID == 0 })
+	list = slices.DeleteFunc(list, func(s cluster.NodeStatus) bool { return s.PID == 0 })
 	pids := make([]int, len(list))
 	for i := range list {
 		pids[i] = list[i].PID

@@ -1,14 +1,13 @@
-package main
+package demo
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"rollcall/control"
 	"rollcall/dataplane"
@@ -23,33 +22,20 @@ const vmsTimeout = 8 * time.Minute
 
 const vmsPerHost = 2
 
-func machinesCommand() *cobra.Command {
-	images := ""
-	o := cluster.Options{Nodes: 3, Machines: []string{"n01", "n02", "n03"}, Interval: 10 * time.Millisecond, Tied: true}
-	c := &cobra.Command{
-		Use:   "machines",
-		Short: "Demonstrate VM failover after a host crash and after a network failure",
-		Long:  "Run a virtual cluster of six VMs on three hosts, and demonstrate two failures:\n\n" + "  1. A host crashes, and the other hosts restart its VMs.\n" + "  2. A host is disconnected from the other hosts. Its VMs keep running, but the host blocks their\n     traffic before the other hosts restart them.\n\n" + "The VMs always use emulated CPUs, even if KVM is available.",
-		Args:  cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if _, err := os.Stat(images); err != nil {
-				return fmt.Errorf("find the VM boot images: %w; build them with: make run-machines", err)
-			}
-			ctx, cancel := context.WithTimeoutCause(c.Context(), vmsTimeout, fmt.Errorf("timed out after %v", vmsTimeout))
-			defer cancel()
-			return withSession(ctx, c.OutOrStdout(), o, func(s *session) error {
-				if err := os.CopyFS(s.cluster.Images(), os.DirFS(images)); err != nil {
-					return fmt.Errorf("copy the VM boot images: %w", err)
-				}
-				return failVMHosts(ctx, s)
-			})
-		},
+// VMs demonstrates VM failover on a cluster in which every node hosts VMs. The directory images must contain the files
+// vmlinuz and node.img.
+func VMs(ctx context.Context, out io.Writer, o cluster.Options, images string) error {
+	if _, err := os.Stat(images); err != nil {
+		return fmt.Errorf("find the VM boot images: %w; build them with: make run-machines", err)
 	}
-	nameFlag(c.Flags(), &o.Lab, "machines")
-	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall-vmd must be in the same directory (default: next to this program, or in PATH)")
-	c.Flags().StringVar(&images, "images", defaultImages(),
-		"`directory` with vmlinuz and node.img; the image must run rollcalld with http = \":7747\"")
-	return c
+	ctx, cancel := context.WithTimeoutCause(ctx, vmsTimeout, fmt.Errorf("timed out after %v", vmsTimeout))
+	defer cancel()
+	return withSession(ctx, out, o, func(s *session) error {
+		if err := os.CopyFS(s.cluster.Images(), os.DirFS(images)); err != nil {
+			return fmt.Errorf("copy the VM boot images: %w", err)
+		}
+		return failVMHosts(ctx, s)
+	})
 }
 
 // failVMHosts creates the VMs, and then crashes one host and disconnects another.
@@ -81,7 +67,7 @@ func failVMHosts(ctx context.Context, s *session) error {
 			h.spared = m.Host
 		}
 	}
-	others := Without(hosts, h.spared)
+	others := cluster.Without(hosts, h.spared)
 	if others[0] == s.first.Leader { // Do not crash the leader, because that takes an extra round.
 		slices.Reverse(others)
 	}
@@ -110,7 +96,7 @@ func (h *vmSession) crash(ctx context.Context, victim string) error {
 	if err != nil {
 		return err
 	}
-	h.alive = Without(h.alive, victim)
+	h.alive = cluster.Without(h.alive, victim)
 	r, err := h.watch.Removed(ctx, fault, []string{victim}, h.alive)
 	if err != nil {
 		return err
@@ -128,7 +114,7 @@ func (h *vmSession) crash(ctx context.Context, victim string) error {
 	l.missed()
 	l.failover(starts)
 	l.at("VMs removed", own.goneAt, fmt.Sprintf("from the VMs' own cluster, in epoch %d", own.gone.Epoch))
-	l.at("again", own.backAt, fmt.Sprintf("after rebooting, in epoch %d", own.back.Epoch))
+	l.at("VMs rejoined", own.backAt, fmt.Sprintf("after rebooting, in epoch %d", own.back.Epoch))
 	return errors.Join(l.Flush(), h.cluster.Clear(victim))
 }
 
@@ -189,7 +175,7 @@ func (h *vmSession) cutAndWait(ctx context.Context, victim string, lost []string
 	}
 	fault = dataplane.Now()
 	if err = h.cluster.CutRail(0, netlab.Closed, victim); err == nil {
-		r, err = h.watch.Removed(ctx, fault, []string{victim}, Without(h.alive, victim))
+		r, err = h.watch.Removed(ctx, fault, []string{victim}, cluster.Without(h.alive, victim))
 	}
 	if err == nil {
 		starts, err = h.waitForFailover(ctx, lost, victim)

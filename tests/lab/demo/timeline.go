@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"fmt"
@@ -16,7 +16,7 @@ func printTimeline(out io.Writer, r *cluster.Removal, x cluster.Exchange) error 
 	l := newTimeline(out, r, "link cut and daemon halted")
 	l.missed()
 	l.verdict()
-	l.at("committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d", e.Instance, e.To, e.Instance, e.From, e.Ballot))
+	l.at("new view committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d", e.To, e.From))
 	l.installs()
 	fmt.Fprintf(l, "  consensus rounds\t%9d\t%s\n", e.RoundsUsed, x)
 	return l.Flush()
@@ -30,10 +30,10 @@ func printGroupsTimeline(out io.Writer, r *cluster.Removal) error {
 	l.missed()
 	l.verdict()
 	if g := &r.Record; !g.Top {
-		l.at("group view committed", control.Time(g.CommitNS), fmt.Sprintf("view %d of group %d replaces view %d", g.To, g.Group, g.From, g.Ballot))
+		l.at("group view committed", control.Time(g.CommitNS), fmt.Sprintf("view %d of group %d replaces view %d", g.To, g.Group, g.From))
 		rounds += fmt.Sprintf(", after %d in the group", g.RoundsUsed)
 	}
-	l.at("cluster view committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d, led by %s", e.Instance, e.To, e.Instance, e.From, e.Ballot, e.Leader))
+	l.at("cluster view committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d, led by %s", e.To, e.From, e.Leader))
 	l.installs()
 	fmt.Fprintf(l, "  consensus rounds\t%9d\t%s\n", e.RoundsUsed, rounds)
 	return l.Flush()
@@ -47,7 +47,7 @@ type timeline struct {
 
 func newTimeline(out io.Writer, r *cluster.Removal, fault string) timeline {
 	l := timeline{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), r}
-	l.at("fault", r.Fault, fault)
+	l.at("failure", r.Fault, fault)
 	return l
 }
 
@@ -63,14 +63,14 @@ func (l timeline) missed() {
 
 func (l timeline) verdict() {
 	if l.Record.VerdictNS != 0 {
-		l.at("verdict", control.Time(l.Record.VerdictNS), l.Record.Why)
+		l.at("declared failed", control.Time(l.Record.VerdictNS), l.Record.Why)
 	}
 }
 
 // failover writes the lines for the view that removed a host, and for the restart of each of its VMs.
 func (l timeline) failover(starts []vmStart) {
 	l.verdict()
-	l.at("committed", control.Time(l.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", l.Record.Instance, l.Record.To))
+	l.at("new view committed", control.Time(l.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", l.Record.To))
 	for _, s := range starts {
 		l.at("restarted "+s.vm, s.at, "on "+s.host)
 	}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/demo"
+)
+
+func runCommand() *cobra.Command {
+	o := cluster.Options{Tied: true}
+	c := &cobra.Command{
+		Use:   "run",
+		Short: "Demonstrate how a cluster handles the crash of a member and of its leader",
+		Long:  "Start a cluster, crash a member and then the leader, and reboot both. For each crash, print a\ntimeline of the node's removal. The lab is removed at the end.\n\n" + "With --groups, crash and reboot a member, a group leader, the cluster leader and a whole group,\none after another.",
+		Args:  cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return demo.Run(c.Context(), c.OutOrStdout(), o)
+		},
+	}
+	optionFlags(c.Flags(), &o)
+	nameFlag(c.Flags(), &o.Lab, "run")
+	return c
+}
+
+func machinesCommand() *cobra.Command {
+	images := ""
+	o := cluster.Options{Nodes: 3, Machines: []string{"n01", "n02", "n03"}, Interval: 10 * time.Millisecond, Tied: true}
+	c := &cobra.Command{
+		Use:   "machines",
+		Short: "Demonstrate VM failover after a host crash and after a network failure",
+		Long:  "Run a virtual cluster of six VMs on three hosts, and demonstrate two failures:\n\n" + "  1. A host crashes, and the other hosts restart its VMs.\n" + "  2. A host is disconnected from the other hosts. Its VMs keep running, but the host blocks their\n     traffic before the other hosts restart them.\n\n" + "The VMs always use emulated CPUs, even if KVM is available.",
+		Args:  cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return demo.VMs(c.Context(), c.OutOrStdout(), o, images)
+		},
+	}
+	nameFlag(c.Flags(), &o.Lab, "machines")
+	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall-vmd must be in the same directory (default: next to this program, or in PATH)")
+	c.Flags().StringVar(&images, "images", defaultImages(),
+		"`directory` with vmlinuz and node.img; the image must run rollcalld with http = \":7747\"")
+	return c
+}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/tests/lab/bench"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/cost"
+	"rollcall/tests/lab/load"
+)
+
+func benchCommand() *cobra.Command {
+	// Quarantine is off because every trial crashes one of the same few nodes.
+	p := bench.Plan{Options: cluster.Options{Tied: true, NoQuarantine: true}}
+	c := &cobra.Command{
+		Use:   "bench",
+		Short: "Measure failure detection time and the daemons' CPU usage",
+		Args:  cobra.NoArgs,
+		RunE:  func(c *cobra.Command, _ []string) error { return bench.Run(c.Context(), c.OutOrStdout(), p) },
+	}
+	f := c.Flags()
+	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes to measure, separated by commas")
+	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond}, "`time` between heartbeat rounds; separate several values with commas")
+	f.IntVar(&p.Groups, "groups", 4, "also measure the largest cluster divided into this many groups; 0 skips that")
+	f.IntVar(&p.Trials, "trials", 30, "number of crashes of each kind; clusters with groups use a third as many")
+	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
+	f.StringVar(&p.Options.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket")
+	f.StringVar(&p.Peer, "peer", "", "path and arguments of another membership service to measure on the same nodes, such as tests/memberlist")
+	f.StringVar(&p.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
+	nameFlag(f, &p.Options.Lab, "bench")
+	return c
+}
+
+func switchesCommand() *cobra.Command {
+	var lab string
+	var span time.Duration
+	c := &cobra.Command{
+		Use:   "switches",
+		Short: "Show the context switches and CPU time per second of each daemon",
+		Args:  cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if span < time.Second {
+				return fmt.Errorf("invalid --span %v: must be at least 1s", span)
+			}
+			k, err := cluster.Find(lab)
+			if err != nil {
+				return err
+			}
+			defer k.Close()
+			return cost.PrintRates(c.Context(), c.OutOrStdout(), k, span)
+		},
+	}
+	nameFlag(c.Flags(), &lab, "lab")
+	c.Flags().DurationVar(&span, "span", 10*time.Second, "how long to measure")
+	return c
+}
+
+func loadCommand() *cobra.Command {
+	var o load.Options
+	var waiting, unreachable int
+	c := &cobra.Command{
+		Use:   "load",
+		Short: "Measure real founders and leaders while thousands of simulated nodes ask to join",
+		Long:  "Run real daemons while one process simulates thousands of other nodes with the daemon's own join\nlogic and RPC code. There are two scenarios, and the command fails if either takes too long:\n\n" + "  1. The simulated nodes boot before the founders, which must agree within 20 s.\n" + "  2. The simulated nodes drop all connections, and a real node that reboots must rejoin within 2 s.",
+		Args:  cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			if o.Pause < 0 || o.Pause > load.PauseMax {
+				return fmt.Errorf("--pause %v: the time must be from 0 to %v", o.Pause, load.PauseMax)
+			}
+			if o.Program, err = os.Executable(); err != nil {
+				return fmt.Errorf("find this program: %w", err)
+			}
+			return load.Report(c.Context(), c.OutOrStdout(), o, waiting, unreachable)
+		},
+	}
+	f := c.Flags()
+	f.IntVar(&waiting, "waiting", 10_000, "`nodes` that boot before the founders; 0 skips the scenario")
+	f.IntVar(&unreachable, "unreachable", 2000, "`nodes` to which connections are dropped; 0 skips the scenario")
+	f.BoolVar(&o.Direct, "direct", false, "make every simulated node contact the founders itself and wait for a call back, as in release 06af87a")
+	f.DurationVar(&o.Pause, "pause", 5*time.Second, "`time` under load between the starts of two founders, and before each reboot")
+	f.DurationVar(&o.FoundWait, "found-wait", 10*time.Second, "`time` that founders wait for nodes that do not answer")
+	f.StringVar(&o.Lab, "name", "load", "name of the lab")
+	f.StringVar(&o.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
+	return c
+}
+
+// simulateCommand returns the hidden command that the load command runs as a child process.
+func simulateCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:    load.SimulateCommand,
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE:   func(c *cobra.Command, _ []string) error { return load.Simulate(c.Context(), os.Stdin, c.OutOrStdout()) },
+	}
+}

@@ -1,0 +1,28 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// sample is a set of measured durations.
+type sample []time.Duration
+
+// quantile returns the smallest value that is at least as large as the fraction q of the sample, or 0 if the sample is
+// empty.
+func (s sample) quantile(q float64) time.Duration {
+	if len(s) == 0 {
+		return 0
+	}
+	sorted := slices.Sorted(slices.Values(s))
+	i := int(q * float64(len(sorted)))
+	if float64(i) < q*float64(len(sorted)) {
+		i++
+	}
+	return sorted[min(max(i-1, 0), len(sorted)-1)]
+}
+
+func milliseconds(d time.Duration) string {
+	return fmt.Sprintf("%.2f ms", float64(d)/float64(time.Millisecond))
+}
