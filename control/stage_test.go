@@ -89,7 +89,7 @@ func newStage(t *testing.T, n, founders int) *stage {
 	s := &stage{t: t, views: map[[2]uint64]uint64{}}
 	for i := range n {
 		h := &host{s: s, id: i, name: fmt.Sprintf("n%d", i), kernel: control.NewKernel(1)}
-		h.clock = world.Clock{Offset: uint64(time.Duration(i+1) * time.Hour), Rate: world.ExactRate, Stops: world.Never}
+		h.clock = world.Clock{Offset: uint64(time.Duration(i+1) * time.Hour), Rate: world.ExactRate, PausedAt: world.Never}
 		h.reg, h.tally = h.kernel.Registers[0], h.kernel.Tallies[0]
 		h.peer = control.Peer{Name: h.name, RPC: h.name + ":7746"}
 		h.peer.Rails = []control.Endpoint{{UDP: netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 7746)}}

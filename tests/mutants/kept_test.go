@@ -7,12 +7,12 @@ var kept = []mutant{
 	{
 		name:    "probes of two silences are added up",
 		patches: []patch{{"follower.go", "if !w.on || w.since != n.reg.BeatAt {", "if !w.on || w.leader != n.reg.Leader() {"}},
-		check:   "sim TestProbesOfOneSilence", breaks: "G5",
+		check:   "sim TestProbesOfEarlierSilenceAreNoEvidence", breaks: "G5",
 	},
 	{
 		name:    "a probe counts from when it was decided on",
 		patches: []patch{{"follower.go", "w.probes[0].left, w.leaving = max(w.probes[0].left, at), false", "w.leaving = false"}, probesWithoutQuorum, oldProbes},
-		check:   "sim TestProbesCountFromLeaving", breaks: "and n00 answers",
+		check:   "sim TestProbesCountFromSendTime", breaks: "although n00 answers",
 	},
 	{
 		name: "who did not vote in time is not in the first view",
@@ -41,7 +41,7 @@ var kept = []mutant{
 	{
 		name:    "who follows another ballot is part of the quorum that answers",
 		patches: []patch{{"rules/sweep.go", "h.Strayed == 0 && h.Aligned", "h.Aligned"}},
-		check:   "sim TestRefusedLeaderFallsSilent", breaks: "does not get the lead",
+		check:   "sim TestRefusedLeaderStopsHeartbeats", breaks: "was not elected",
 	},
 	{
 		name:    "a missing roster is asked of the leader only",
@@ -63,12 +63,12 @@ var kept = []mutant{
 		patches: []patch{{"rules/command.go",
 			"c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt)",
 			"h.EchoAt == 1"}},
-		check: "stored", breaks: "G4", run: "echo-before-order.json",
+		check: "stored", breaks: "G4", run: "reply-before-command.json",
 	},
 	{
 		name:    "a leaving founder transfers the leadership of a view that no member knows",
 		patches: []patch{{"found.go", "n.handOverAt = n.now.Add(2 * askEvery)", "n.handOverAt = n.now"}},
-		check:   "stored", breaks: "liveness", run: "leaving-founder-begins.json",
+		check:   "stored", breaks: "liveness", run: "leaving-founder-bootstraps.json",
 	},
 	{
 		name:    "a group is formed again with incarnations that its members were told to discard",
@@ -93,7 +93,7 @@ var kept = []mutant{
 	{
 		name:    "members vote for joiners only once their daemons hold the roster",
 		patches: []patch{{"rules/register.go", "holds || r.staysIn(f)", "holds"}},
-		check:   "sim TestGroupGoesOnWithoutRoot", breaks: "not back after",
+		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "has not rejoined after",
 	},
 	{
 		name:    "a member votes for a later view though it lacks the roster, which may give its slot to another",
@@ -103,12 +103,12 @@ var kept = []mutant{
 	{
 		name:    "nobody tells a leader above that another leads a group below",
 		patches: []patch{{"node_claims.go", "n.reg.Below.Seq < told.Seq || n.reg.Below.Group != told.Group", "false"}},
-		check:   "sim TestGroupGoesOnWithoutRoot", breaks: "told after",
+		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "the view arrived after",
 	},
 	{
 		name:    "who fell is removed though it answered before the cut",
 		patches: []patch{{"leader_detect.go", "	t.failed = t.failed.And(silent.Or(t.rebooted))\n", "	_ = silent\n"}},
-		check:   "stored", breaks: "G5", run: "answer-before-cut.json",
+		check:   "stored", breaks: "G5", run: "reply-before-removal.json",
 	},
 	{
 		name:    "who fell is removed as long as it is in doubt, though it answered one of the last rounds",
@@ -152,7 +152,7 @@ var kept = []mutant{
 			{"found_record.go", "Instance: o.Instance, Tried: o.Instance,", "Instance: o.Instance, Closed: o.Closed, Tried: o.Instance,"},
 			{"found_record.go", "return l.instance < r.Instance ||", "return l.instance < r.Instance || l.instance == r.Instance && r.Closed ||"},
 		},
-		check: "sim TestClosedByOne", breaks: "it is back: did not happen",
+		check: "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
 	},
 	{
 		name:    "what joiners answered long ago counts as long as others are called",
@@ -207,12 +207,12 @@ var kept = []mutant{
 	{
 		name:    "founders that all answer and know of no instance wait for nobody, whoever else lives",
 		patches: []patch{{"found.go", "return f.allWait(n)", "return true"}},
-		check:   "sim TestFoundersReinstalled", breaks: "G1",
+		check:   "sim TestReinstalledFoundersJoinRunningCluster", breaks: "G1",
 	},
 	{
 		name:    "founders that were all told to end the instance wait for nobody, whoever else lives",
 		patches: []patch{{"found.go", "return 2*gone <= len(of.Voters)", "return false"}},
-		check:   "sim TestClosedHereAlone", breaks: "G3",
+		check:   "sim TestMinorityShutdownStartsNoSecondInstance", breaks: "G3",
 	},
 	{
 		name:    "votes count though other voters were heard of since they were asked for",
@@ -264,17 +264,17 @@ var kept = []mutant{
 	{
 		name:    "a silent leader's group is taken for gone, whoever of it answers",
 		patches: []patch{{"host_knock.go", "return Decides(0, k.answered.Minus(k.lost), k.members)", "return false"}},
-		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
+		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
 		name:    "a group goes with the leader that gives its slot up",
 		patches: []patch{{"leader_admit.go", "case n.cfg.Level == 1 && s.Slot < FirstSeat:", "case false:"}},
-		check:   "sim TestFormerLeaderSpeaksForItself", breaks: "its group is left out",
+		check:   "sim TestGroupStaysWhenLeaderReleasesSlot", breaks: "its whole group was removed",
 	},
 	{
 		name:    "a group's next leader is taken for the one that gave its slot up",
 		patches: []patch{{"leader_detect.go", "	t.retired = t.retired.Minus(slots)\n", ""}},
-		check:   "sim TestLeaderLeaves", breaks: "left out that live",
+		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
 	},
 	{
 		name:    "an epoch holds what the holder of a group's slot does not know",
@@ -319,12 +319,12 @@ var kept = []mutant{
 	{
 		name:    "a silent leader's group waits for messages only",
 		patches: []patch{{"leader_above.go", "n.now.Since(since) < max(patience, l.leaderPatience(n))", "n.now.Since(since) < min(patience, 200*time.Millisecond)"}},
-		check:   "sim TestSuccessorIsNotHeard", breaks: "left out that live, by epoch",
+		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
 		name:    "a leader whose daemon was stopped gives its slot up at once",
 		patches: []patch{{"host_represent.go", "	case h.now.Since(since) < patience:\n", "	case h.now.Since(since) < 0*patience:\n"}},
-		check:   "sim TestHalfGroupCrash", breaks: "left out, by epoch",
+		check:   "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
 	},
 	{
 		name:    "who led a group once takes its slot by the ballot of who leads it",
@@ -421,7 +421,7 @@ var kept = []mutant{
 	{
 		name:    "the last member leaves though others are still to be told that they are out",
 		patches: []patch{{"node.go", "	case others.Empty() && n.tally.Round < l.tell && !l.parted.Empty():", "	case false:"}},
-		check:   "sim TestLastTells", breaks: "both left: did not happen",
+		check:   "sim TestLastMemberAnnouncesRemovalBeforeLeaving", breaks: "timed out waiting until both nodes have left",
 	},
 	{
 		name:    "a founder founds though a member of its group answers",
@@ -431,7 +431,7 @@ var kept = []mutant{
 	{
 		name:    "the goodbye of a group's leader is taken for its group's",
 		patches: []patch{{"leader_detect.go", "l.goodbyes.Has(s) && !l.withheld.from.Has(s)", "l.goodbyes.Has(s)"}},
-		check:   "sim TestLeaderLeaves", breaks: "G4",
+		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "G4",
 	},
 	{
 		name:    "who was let in again is out when it hears that it had been out",
@@ -441,7 +441,7 @@ var kept = []mutant{
 	{
 		name:    "daemons that stop one after the other hand the lead on before leases are extended",
 		patches: []patch{{"node.go", " || n.now.Since(n.lead.elected) < n.reg.Calm() {", " {"}},
-		check:   "sim TestAllStopInOrder", breaks: "is not valid",
+		check:   "sim TestGroupKeepsLeaderWhenAllDaemonsStop", breaks: "is not valid",
 	},
 	{
 		name:    "who is out of the group keeps its roster to itself",
@@ -456,12 +456,12 @@ var kept = []mutant{
 	{
 		name:    "a goodbye outlives its holder's slot",
 		patches: []patch{{"leader_detect.go", "t.goodbyes.Minus(slots)", "t.goodbyes"}},
-		check:   "sim TestLeaderLeaves", breaks: "left out that live",
+		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
 	},
 	{
 		name:    "who asked for a group is remembered after it is formed",
 		patches: []patch{{"host_orphans.go", "leader := l.formed(h, o.level, o.group)", "leader := \"\""}},
-		check:   "sim TestCutOffAfterFormed", breaks: "is another incarnation, or in another generation",
+		check:   "sim TestYoungGroupIsNotReformedAfterPartition", breaks: "has a new incarnation or generation",
 	},
 	{
 		name:    "a leader with a seat to give turns while a join is under way",
@@ -476,12 +476,12 @@ var kept = []mutant{
 	{
 		name:    "a group is formed anew at once by who asks first, though others of it live",
 		patches: []patch{{"host_orphans.go", "wait = max(wait, n.reg.LostAfter())", "_ = wait"}},
-		check:   "sim TestLastOfGroupKeepsItsPlace", breaks: "has another incarnation",
+		check:   "sim TestLastSurvivorKeepsIncarnation", breaks: "has a new incarnation",
 	},
 	{
 		name:    "founders wait for no answer that comes late",
 		patches: []patch{{"found.go", "!f.allVotersAnswered(n, known, 4*every) && ", "false && "}},
-		check:   "sim TestSlowAnswersKeepPlaces", breaks: "in instance 2, after",
+		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
 		name:    "a former leader has its group's slot by the ballot of the next one",
@@ -506,12 +506,12 @@ var kept = []mutant{
 	{
 		name:    "a group's next leader that lost its contacts is not told who leads above",
 		patches: []patch{{"host_knock.go", "		k.pointOut(h, doors)\n", ""}},
-		check:   "sim TestNextLeaderKnowsNobody", breaks: "do not agree within",
+		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
 	},
 	{
 		name:    "a young cluster leaves its first seats alone for seconds",
 		patches: []patch{{"host_seats.go", "if free > l.foundersAway(n.member) {", "if false {"}},
-		check:   "sim TestYoungClusterLosesItsRoot", breaks: "do not agree within",
+		check:   "sim TestYoungClusterSurvivesLossOfFounders", breaks: "do not agree within",
 	},
 	{
 		name:    "beats that begin again end at once where no quorum answered the last",
@@ -521,7 +521,7 @@ var kept = []mutant{
 	{
 		name:    "a roster under vote is sent once",
 		patches: []patch{{"leader_admit.go", "	if !l.decided { // a member that lacks the roster can not vote\n		l.pushRosters(n)\n", "	if !l.decided {\n"}},
-		check:   "sim TestFirstRosterLost", breaks: "instances were founded until one stood",
+		check:   "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
 	},
 	{
 		name:    "whoever stood goes on asking while somebody beats",
@@ -536,7 +536,7 @@ var kept = []mutant{
 	{
 		name:    "whoever sees that its slot was given to another stays",
 		patches: []patch{{"join.go", "n.reg.State == RegisterMember && n.givenAway(m.Roster)", "false"}},
-		check:   "sim TestSlotGivenAgain", breaks: "G4 at ",
+		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 at ",
 	},
 	{
 		name:    "registers of another instance tell of epochs",
@@ -551,7 +551,7 @@ var kept = []mutant{
 	{
 		name:    "who leads a group of a branch that is lost can not be named to form that anew",
 		patches: []patch{{"host_places.go", "for l := level + 1; l <= h.cfg.Top; l++ {", "for l := level + 1; l <= 1; l++ {"}},
-		check:   "sim TestBranchLost", breaks: "do not agree within",
+		check:   "sim TestBranchLosesOnlyVoter", breaks: "do not agree within",
 	},
 	{
 		name:    "a later generation takes the slot of the earlier one at once",
@@ -566,37 +566,37 @@ var kept = []mutant{
 	{
 		name:    "a group's next leader is turned away while the one before is about to have the slot",
 		patches: []patch{{"leader_above.go", "(m.Holds || !l.adm.outdoneBy(slot, ballot))", "true"}},
-		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for the slot: told after",
+		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
 	},
 	{
 		name:    "who is about to have a group's slot is waited for though its successor has asked",
 		patches: []patch{{"leader_above.go", "			b.Clear(p.slot)\n", ""}},
-		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for the slot: told after",
+		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
 	},
 	{
 		name:    "a group without a leader above waits for who is to take a seat as anybody does",
 		patches: []patch{{"leader_above.go", "		b = b.Minus(Voters(n.cfg.Level, b))\n", ""}},
-		check:   "sim TestSuccessorIsLostAsWell", breaks: "lost when it asks for a seat: told after",
+		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for a seat: the view arrived after",
 	},
 	{
 		name:    "a group's leader that is elected above asks itself for the slot only when it is due",
 		patches: []patch{{"host.go", "here && !n.leaderHere", "false"}},
-		check:   "sim TestOneHeirToBoth", breaks: "told everywhere after",
+		check:   "sim TestOneNodeSucceedsRootAtBothLevels", breaks: "the view reached all nodes after",
 	},
 	{
 		name:    "contents that all can do without are handed down while a group waits for its slot",
 		patches: []patch{{"host_content.go", "case h.groupWaits():", "case false:"}},
-		check:   "sim TestContentsWaitForTheSlot", breaks: "handed down while a group waited",
+		check:   "sim TestStateDistributionWaitsForSlot", breaks: "distributed while a group waited",
 	},
 	{
 		name:    "seats are offered while all take in who is gone",
 		patches: []patch{{"host_seats.go", "n.branch.shrank &&", "false &&"}},
-		check:   "sim TestCallsOfASuccessor", breaks: "invite:1",
+		check:   "sim TestSuccessorMessageCount", breaks: "invite:1",
 	},
 	{
 		name:    "each redirect has a successor ask again",
 		patches: []patch{{"join.go", "slices.Contains(j.pending, to) &&", "false &&"}},
-		check:   "sim TestCallsOfASuccessor", breaks: "the messages were",
+		check:   "sim TestSuccessorMessageCount", breaks: "the messages were",
 	},
 	{
 		name:    "a successor asks all that it knows of at once",
@@ -606,32 +606,32 @@ var kept = []mutant{
 	{
 		name:    "daemons say that they hold a roster where their kernels say so sooner",
 		patches: []patch{{"join.go", "if !n.echoesInTime() {", "if true {"}},
-		check:   "sim TestCallsOfASuccessor", breaks: "the messages were",
+		check:   "sim TestSuccessorMessageCount", breaks: "the messages were",
 	},
 	{
 		name:    "a successor is told to wait, and the roster queues behind that",
 		patches: []patch{{"leader_above.go", "!l.decided || l.adm.roster != nil || !l.inView().Has(slot)", "true"}},
-		check:   "sim TestCallsOfASuccessor", breaks: "answer:3",
+		check:   "sim TestSuccessorMessageCount", breaks: "answer:3",
 	},
 	{
 		name:    "who was told to wait asks the same daemon again when that leads",
 		patches: []patch{{"join.go", "[]string{rpc}, askEvery", "[]string{rpc}, answerWithin"}},
-		check:   "sim TestCallsToANewRoot", breaks: "asked 2 times",
+		check:   "sim TestMessagesToNewRoot", breaks: "asked 2 times",
 	},
 	{
 		name:    "groups tell a new root what the epoch has",
 		patches: []patch{{"host_represent.go", " || c.inEpoch(h, g)", ""}},
-		check:   "sim TestCallsToANewRoot", breaks: "decided long ago",
+		check:   "sim TestMessagesToNewRoot", breaks: "resends old state of its group",
 	},
 	{
 		name:    "a host gets a content for each of its slots",
 		patches: []patch{{"host_content.go", "n.withOther(to, entry.RPC)", "append(to, entry.RPC)"}},
-		check:   "sim TestOneContentAHost", breaks: "want each once",
+		check:   "sim TestRootSendsStateOncePerHost", breaks: "want each address once",
 	},
 	{
 		name:    "a former leader that missed one probe too few has all k rounds",
 		patches: []patch{{"leader_detect.go", "case missed > 0 &&", "case false &&"}},
-		check:   "sim TestDeputiesWakeLate", breaks: "want the election and one round",
+		check:   "sim TestLateSuccessorNeedsOneExtraRound", breaks: "want the election and one round",
 	},
 	{
 		name:    "a leader that found a view under way names its anchor as the voters of the epoch before",
@@ -641,17 +641,17 @@ var kept = []mutant{
 	{
 		name:    "who is about to come in takes beats to the whole group for a sign that it is known",
 		patches: []patch{{"join.go", "(n.cfg.Level == 0 || n.reg.Accepted.Seq == 0)", "n.cfg.Level > 0 && n.reg.Accepted.Seq == 0"}},
-		check:   "sim TestLeaderLostAsOneJoins", breaks: "do not agree within 4s",
+		check:   "sim TestLeaderCrashesDuringJoin", breaks: "do not agree within 4s",
 	},
 	{
 		name:    "the leader of a branch with one group finds nobody to pass an invitation to",
 		patches: []patch{{"host_seats.go", "level > 0 && len(others) == 0", "level == m.Level"}},
-		check:   "sim TestThreeLevels", breaks: "messages at rest",
+		check:   "sim TestThreeLevels", breaks: "messages in an idle cluster",
 	},
 	{
 		name:    "a kernel's answer does not tell who holds a roster",
 		patches: []patch{{"leader_admit.go", "	l.hearHolders(n)\n", ""}},
-		check:   "sim TestCallsOfASuccessor", breaks: "do not agree",
+		check:   "sim TestSuccessorMessageCount", breaks: "do not agree",
 	},
 	{
 		name:    "who answers before the last probe has left is asked again through others",
@@ -661,22 +661,22 @@ var kept = []mutant{
 	{
 		name:    "the root knows no doors of its own group",
 		patches: []patch{{"host_knock.go", "	v.learnOwnDoors(h)\n", ""}},
-		check:   "sim TestRootKnocksAtItsOwnGroup", breaks: "the group was out after",
+		check:   "sim TestRootProbesItsOwnGroup", breaks: "the group was removed after",
 	},
 	{
 		name:    "a former leader that holds a register for its group's slot is told to wait",
 		patches: []patch{{"leader_above.go", "case m.Holds: //", "case m.Holds && !l.inView().Has(slot): //"}},
-		check:   "sim TestFormerLeaderComesToRest", breaks: "has not given up the slot",
+		check:   "sim TestFormerLeaderBecomesIdle", breaks: "has not given up the slot",
 	},
 	{
 		name:    "knocks wait for the rounds that a level has for leases",
 		patches: []patch{{"rules/sweep.go", "max(k-2*int(level), 0)", "k"}},
-		check:   "sim TestGroupCrash", breaks: "told everywhere after",
+		check:   "sim TestGroupCrash", breaks: "the view reached all nodes after",
 	},
 	{
 		name:    "a leader that was just elected has no more time than others",
 		patches: []patch{{"leader.go", "		least = patienceAtFirst\n", ""}},
-		check:   "sim TestLeadDoesNotGoRound", breaks: "all agree: false",
+		check:   "sim TestBusyNewLeaderKeepsLeadership", breaks: "all agree: false",
 	},
 	{
 		name:    "who is expected to be down leads as it is preferred",

@@ -106,8 +106,8 @@ func TestMutantsApply(t *testing.T) {
 	}
 }
 
-// TestStoredRuns: for each run in tests/sim/testdata a mutant undoes the rule that came of it.
-func TestStoredRuns(t *testing.T) {
+// TestStoredRunsHaveMutants: for each run in tests/sim/testdata a mutant undoes the rule that came of it.
+func TestStoredRunsHaveMutants(t *testing.T) {
 	files, err := filepath.Glob("../sim/testdata/*.json")
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ var quarantines = []mutant{
 	{
 		name:    "a leader ignores the end of its lease",
 		patches: []patch{{"node_shared_failures.go", "(unanswered || n.now", "(false && unanswered || n.now"}},
-		check:   "sim TestSwitchStallsQuarantineNobody", breaks: "G13",
+		check:   "sim TestSwitchStallsQuarantineNoNode", breaks: "G13",
 	},
 	{
 		name:    "a leader whose port returns late is counted",

@@ -35,12 +35,12 @@ var returns = []mutant{
 	{
 		name:    "who has to wait with leaving keeps the dead in the view",
 		patches: []patch{{"leader_detect.go", "if l.awaitsFounders(n, able.Minus(out)) {", "if false {"}},
-		check:   "sim TestLeaveKeepsNobodyIn", breaks: "the dead are out: did not happen",
+		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "timed out waiting until the crashed nodes are removed",
 	},
 	{
 		name:    "who gave its seat up, and has yet to get out of its group, tells founders that the cluster lives",
 		patches: []patch{{"member.go", "(n.role == roleAbsent || n.role == roleLeft) && n.elsewhere != 0", "n.role == roleAbsent && n.elsewhere != 0"}},
-		check:   "sim TestLeaveKeepsNobodyIn", breaks: "15 hosts do not agree",
+		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "15 hosts do not agree",
 	},
 	{
 		name:    "who is about to have a group's slot gives up when it reads who had it",

@@ -58,19 +58,19 @@ var mutants = []mutant{
 				"	byRail"},
 			{"join.go", "n.reg.State == RegisterMember && n.givenAway(m.Roster)", "false"},
 		},
-		check: "sim TestSlotGivenAgain", breaks: "G1 at ",
+		check: "sim TestReassignedSlotIgnoresOldHolder", breaks: "G1 at ",
 	},
 	{
 		name: "echoes of the wrong incarnation are heard",
 		patches: []patch{{"rules/tally.go",
 			"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",
 			"	byRail"}},
-		check: "sim TestSpeaksForNobodyElse", breaks: "the new one is removed: did not happen",
+		check: "sim TestOldSlotHolderDoesNotMaskCrash", breaks: "timed out waiting until the new holder is removed",
 	},
 	{
 		name:    "a lease is extended though the register does not know the decided view",
 		patches: []patch{{"rules/lease.go", "r.State == RegisterMember && r.knowsDecided(f)", "r.State == RegisterMember"}},
-		check:   "sim TestSlotGivenAgain", breaks: "G4 at ",
+		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 at ",
 	},
 	{
 		name: "votes counted with the wrong incarnation: promises",
@@ -131,7 +131,7 @@ var mutants = []mutant{
 	{
 		name:    "the root hears by echoes alone who is gone from a group",
 		patches: []patch{{"host_represent.go", "h.cfg.Interval < messageTakes", "h.cfg.Interval > 0"}},
-		check:   "sim TestMemberCrash", breaks: "told everywhere after",
+		check:   "sim TestMemberCrash", breaks: "the view reached all nodes after",
 	},
 	{
 		name:    "the cluster's lease handed down without its quorum",
@@ -182,21 +182,21 @@ var mutants = []mutant{
 			{"rules/round.go", "if s.Lost || !t.mayBeat(now, r) {", "if !t.mayBeat(now, r) {"},
 			{"node.go", "if !s.Lost {", "if true {"},
 		},
-		check: "sim TestLeaderDeaf", breaks: "leadership moves: did not happen",
+		check: "sim TestDeafLeaderStopsHeartbeats", breaks: "timed out waiting until leadership moves",
 	},
 	{
 		name: "the kernel beats on for a daemon that is gone",
 		patches: []patch{{"rules/round.go",
 			"now.Since(r.AgentAt) <= time.Duration(t.GraceNS)",
 			"t.GraceNS > 0"}},
-		check: "sim TestLeaderStale", breaks: "leadership moves: did not happen",
+		check: "sim TestStaleLeaderIsReplaced", breaks: "timed out waiting until leadership moves",
 	},
 	{
 		name: "the kernel beats on while the fallen wait for a daemon that does not look",
 		patches: []patch{{"rules/round.go",
 			"if t.waitedTooLong(&s, r.AgentAt) {",
 			"if false {"}},
-		check: "sim TestLeaderAway", breaks: "the crash is decided on: did not happen",
+		check: "sim TestAbsentLeaderIsReplacedOnFailure", breaks: "timed out waiting until the crashed node is removed",
 	},
 	{
 		name: "the accused are removed though they answered the next leader",
@@ -217,7 +217,7 @@ var mutants = []mutant{
 			{"rules/command.go", "if t.Away != 0 && !another {", "if false {"},
 			{"node.go", "case t.Ballot == l.ballot && t.Away != 0:", "case false:"},
 		},
-		check: "sim TestLeaderGivesUpForGood", breaks: "decided seq",
+		check: "sim TestResignedBallotStaysSilent", breaks: "decided seq",
 	},
 	{
 		name:    "nobody is asked again",
@@ -232,12 +232,12 @@ var mutants = []mutant{
 	{
 		name:    "a leader that only some can reach keeps the lead",
 		patches: []patch{{"node.go", "l.ownLinkFailing(n.member) &&", "false &&"}},
-		check:   "sim TestLeaderAils", breaks: "the lead moves: did not happen",
+		check:   "sim TestLeaderWithBadLinkTransfersLeadership", breaks: "timed out waiting until leadership moves",
 	},
 	{
 		name:    "silence accuses while most are in doubt",
 		patches: []patch{{"leader_detect.go", " && !unsure {", " {"}, {"leader_detect.go", "	unsure := l.ownLinkInDoubt(n)\n", ""}},
-		check:   "sim TestLeaderLoses", breaks: "where the link of 0 fails",
+		check:   "sim TestLeaderWithLossyLinkRemovesNoMember", breaks: "although the faulty link belongs to slot 0",
 	},
 	{
 		name:    "silence accuses as soon as most are in no doubt",
@@ -247,7 +247,7 @@ var mutants = []mutant{
 	{
 		name:    "deputies probe directly only",
 		patches: []patch{{"follower.go", "		w.probeAgain(n, others, probe)\n", ""}},
-		check:   "sim TestSuccessorOneWay", breaks: "removals [{",
+		check:   "sim TestSuccessorProbesOldLeaderIndirectly", breaks: "removals [{",
 	},
 	{
 		name: "an order to remove whose daemon is silent is carried out though that is back",
@@ -261,21 +261,21 @@ var mutants = []mutant{
 		patches: []patch{{"leader_admit.go",
 			"m.Inquiry != (Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&",
 			"q.At >= 0 &&"}},
-		check: "sim TestLateRequest", breaks: "G5",
+		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
 	},
 	{
 		name: "leaders of groups vote above level 0",
 		patches: []patch{{"rules/quorum.go",
 			"if level == 0 {",
 			"if level < Levels {"}},
-		check: "sim TestSeatsDecide", breaks: "hosts do not agree within",
+		check: "sim TestOnlyVotersDecidePartition", breaks: "hosts do not agree within",
 	},
 	{
 		name: "who recovers goes on in the generation that lost its quorum",
 		patches: []patch{{"found_decree.go",
 			"n.begin(NewBallot(n.reg.Promised.Generation()+1, 1, n.reg.Slot)",
 			"n.begin(NewBallot(n.reg.Promised.Generation(), n.reg.Promised.Term()+1, n.reg.Slot)"}},
-		check: "sim TestRecover", breaks: "generation 1 at the top, recovered once",
+		check: "sim TestRecoverAfterQuorumLoss", breaks: "in generation 1 after one recovery",
 	},
 	{
 		name: "who is taken along into a later generation is thought to be taking its roster yet",
@@ -287,7 +287,7 @@ var mutants = []mutant{
 	{
 		name:    "what founders wait for is forgotten before they are asked again",
 		patches: []patch{{"found_waiting.go", "time.Duration(2+len(c.Contacts)) * askMost", "2 * askMost"}},
-		check:   "sim TestStartsApart", breaks: "a founder: none of the 3 founders answers",
+		check:   "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
 		name: "votes of leaders of groups count above level 0",
@@ -309,7 +309,7 @@ var mutants = []mutant{
 	{
 		name:    "a seat too many is kept",
 		patches: []patch{{"leader_detect.go", ".Or(l.surplusSeats(n))", ""}},
-		check:   "sim TestFounderHasItsSeatAgain", breaks: "seats are not spread",
+		check:   "sim TestReturningFounderRegainsSeat", breaks: "seats are not balanced",
 	},
 	{
 		name: "a group is decreed before that is decided",

@@ -66,7 +66,7 @@ var stalls = []mutant{
 	{
 		name:    "a stall uses up the time that founders leave for an election",
 		patches: []patch{{"found_again.go", "min(f.quiet(n), n.now.Since(e.since))", "f.quiet(n)"}},
-		check:   "sim TestLongStallKeepsTheGeneration", breaks: "began again",
+		check:   "sim TestLongStallKeepsTheGeneration", breaks: "the top level restarted",
 	},
 	{
 		name:    "a group that was unreachable stays gone",

@@ -45,12 +45,12 @@ var virtuals = []mutant{
 	{
 		name:    "a host that can run no machines gets more",
 		patches: []patch{{"node_virtual.go", "slices.BinarySearch(t.Away, m.Name); away {", "slices.BinarySearch(t.Away, m.Name); false && away {"}},
-		check:   "sim TestHostsAway", breaks: "the others run all machines",
+		check:   "sim TestUnavailableHostsGetNoVMs", breaks: "timed out waiting until the other hosts run all VMs",
 	},
 	{
 		name:    "a drained host gets more machines",
 		patches: []patch{{"node_virtual.go", "slices.BinarySearch(t.Drained, m.Name); drained {", "slices.BinarySearch(t.Drained, m.Name); false && drained {"}},
-		check:   "sim TestDrain", breaks: "a drained host got",
+		check:   "sim TestDrainedHostGetsNoVMs", breaks: "a drained host got",
 	},
 	{
 		name:    "a host's word on a move counts for the next one",
@@ -109,7 +109,7 @@ var virtuals = []mutant{
 	{
 		name:    "an order is confirmed that most founders do not have on disk",
 		patches: []patch{{"leader_admit.go", " || !l.ordersKept(n, a.holders)", ""}},
-		check:   "sim TestOrderWaitsForFounders", breaks: "decided seq",
+		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
 		name:    "founders keep no table",
@@ -129,7 +129,7 @@ var virtuals = []mutant{
 	{
 		name:    "who led before a pause confirms what was so then",
 		patches: []patch{{"leader_virtual.go", "!l.followedSince(n, w.round)", "false"}},
-		check:   "sim TestLeaderStoodStill", breaks: "does not lead",
+		check:   "sim TestDeposedLeaderConfirmsNoVMCommand", breaks: "a deposed leader confirmed",
 	},
 	{
 		name:    "an order is confirmed by the next view, whatever its table has",
@@ -149,22 +149,22 @@ var virtuals = []mutant{
 	{
 		name:    "a cluster is recovered with groups of which nothing is known",
 		patches: []patch{{"found_decree.go", "	if len(r.Virtual) > 0 { // this node may", "	if false { // this node may"}},
-		check:   "sim TestRecoverWithMachines", breaks: "under which its hosts had machines",
+		check:   "sim TestRecoverWithVMs", breaks: "in which its hosts ran VMs",
 	},
 	{
 		name:    "an order that waits for founders keeps a group from its leader",
 		patches: []patch{{"leader_admit.go", " && !(a.table && l.awaitsLeader())", ""}},
-		check:   "sim TestLeaderBeforeOrder", breaks: "the group waits",
+		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
 		name:    "after a power cut those that boot first get all machines",
 		patches: []patch{{"leader_virtual.go", "	return l.virtual.missing\n", "	return false\n"}},
-		check:   "sim TestMachinesAfterPowerCut", breaks: "now map",
+		check:   "sim TestPlacementSurvivesPowerFailure", breaks: "the placement changed",
 	},
 	{
 		name:    "the root does not ask whether all daemons of a group read a table",
 		patches: []patch{{"leader_virtual.go", "n.branch != nil && len(old) > 0", "false"}},
-		check:   "sim TestOldDaemonInGroup", breaks: "refused",
+		check:   "sim TestOldDaemonInGroupBlocksVMCommand", breaks: "got refusal",
 	},
 	{
 		name:    "a machine that is paused is silent, whoever vouches for it",

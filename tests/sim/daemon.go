@@ -16,59 +16,62 @@ type daemonState uint8
 const (
 	daemonDead daemonState = iota
 	daemonRunning
-	daemonStopped // SIGSTOP
+	daemonStopped // stopped by SIGSTOP
 )
 
 var daemonStateNames = [...]string{"dead", "running", "stopped"}
 
-// daemon is the daemon on a host.
+// daemon is the simulated rollcalld process of a host.
 type daemon struct {
 	*control.Host
-	state   daemonState
-	life    uint32             // counts daemons over all boots
-	view    *view.ClusterView  // last installed
-	stall   time.Duration      // starved until then
-	token   uint32             // of the turn that is due
-	due     time.Duration      // when; never: no turn is in the queue
-	poked   bool               // a turn is wanted though nothing happened
-	wakes   control.Wakes      // since the last step
-	inbox   []*control.Message //
-	order   control.Order      //
-	out     control.HostOutput // what of it is not carried out
-	part    part               // of out, the last that it began to carry out
-	busy    bool               // out is not carried out whole
-	waits   bool               // … since it was interrupted, or waits for its disk
-	spun    int                // steps within the interval that began at spinAt
-	spinAt  time.Duration
-	decree  uint32       // Input.Abandon
-	sent    control.Time // Input.Sent
-	orders  []control.VirtualOrder
-	answers []string // to knocks
-	steps   int
+	state daemonState
+	// id numbers the daemon processes of the host across all boots. Events carry it, so that a new daemon ignores those
+	// of its predecessor.
+	id           uint32
+	view         *view.ClusterView // view is the view that the daemon published last.
+	starvedUntil time.Duration     // starvedUntil is the time until which the daemon gets no CPU.
+	token        uint32            // token identifies the scheduled step. Step events with another token are obsolete.
+	due          time.Duration     // due is the time of the scheduled step, or world.Never if there is none.
+	poked        bool              // poked requests a step even if there is no input.
+	wakes        control.Wakes     // wakes holds the kernel's wake-ups since the last step.
+	inbox        []*control.Message
+	order        control.Order
+	out          control.HostOutput // out is the part of the last output that has not been executed yet.
+	part         part               // part is the part of out whose execution started last.
+	busy         bool               // busy is set until out has been executed completely.
+	suspended    bool               // suspended is set while the execution of out is interrupted or waits for the disk.
+	// recentSteps counts the steps in the interval that started at recentSince. It detects busy loops.
+	recentSteps int
+	recentSince time.Duration
+	abandon     uint32       // abandon is the next value of HostInput.Abandon.
+	sent        control.Time // sent is the next value of HostInput.Sent.
+	orders      []control.VirtualOrder
+	answers     []string // answers holds the addresses that have answered a TCP probe since the last step.
+	steps       int
 
-	lacks uint16 // bits of health: it is of an earlier version
+	missingHealth uint16 // missingHealth holds health bits that the daemon does not report, to imitate an older release.
 
-	writing *control.InstanceRecord // on its way to the disk
-	next    *control.InstanceRecord // the newest of those that wait for it
+	writing *control.InstanceRecord // writing is the record that is being written to the disk, or nil.
+	next    *control.InstanceRecord // next is the newest record that waits for that write to finish, or nil.
 }
 
-// startDaemon starts the daemon; the register it finds is the one the last left.
+// startDaemon starts a daemon, which adopts the registers that its predecessor left in the kernel.
 func (h *host) startDaemon() {
 	if !h.up || h.daemon.state != daemonDead {
 		return
 	}
-	h.leaves = false // the order died with the daemon that had it
-	life := h.daemon.life + 1
-	h.daemon = daemon{state: daemonRunning, life: life, token: h.daemon.token, due: world.Never, poked: true}
-	h.w.tell(h.id, "start", "%s", h.describe())
+	h.leaving = false // A leave command does not survive the daemon that received it.
+	life := h.daemon.id + 1
+	h.daemon = daemon{state: daemonRunning, id: life, token: h.daemon.token, due: world.Never, poked: true}
+	h.w.tracef(h.id, "start", "%s", h.describe())
 	h.daemon.Host = control.NewHost(h.config())
 	h.kernel.Wakes = control.Wakes{}
 	h.stamp(life)
-	h.plan()
-	h.pace()
+	h.scheduleStep()
+	h.scheduleBeat()
 }
 
-// config is what the daemon is started with.
+// config returns the configuration for a new daemon.
 func (h *host) config() control.HostConfig {
 	w := h.w
 	c := control.Config{
@@ -102,84 +105,85 @@ func (h *host) config() control.HostConfig {
 	return control.HostConfig{Config: c, Top: w.Top, Held: h.held}
 }
 
-// killDaemon ends the daemon between two instructions; the register serves on.
+// killDaemon kills the daemon abruptly. The kernel keeps answering frames.
 func (h *host) killDaemon() {
 	if h.daemon.state == daemonDead {
 		return
 	}
-	h.w.tell(h.id, "kill", "")
-	h.daemon = daemon{life: h.daemon.life, token: h.daemon.token + 1, due: world.Never}
+	h.w.tracef(h.id, "kill", "")
+	h.daemon = daemon{id: h.daemon.id, token: h.daemon.token + 1, due: world.Never}
 }
 
-// stopDaemon is SIGSTOP.
+// stopDaemon simulates SIGSTOP.
 func (h *host) stopDaemon() {
 	if h.daemon.state == daemonRunning {
-		h.w.tell(h.id, "stop", "")
+		h.w.tracef(h.id, "stop", "")
 		h.daemon.state = daemonStopped
 	}
 }
 
-// contDaemon is SIGCONT.
+// contDaemon simulates SIGCONT.
 func (h *host) contDaemon() {
 	if h.daemon.state == daemonStopped {
-		h.w.tell(h.id, "cont", "")
+		h.w.tracef(h.id, "cont", "")
 		h.daemon.state = daemonRunning
-		h.stamp(h.daemon.life)
-		h.plan()
-		h.pace()
+		h.stamp(h.daemon.id)
+		h.scheduleStep()
+		h.scheduleBeat()
 	}
 }
 
-// starve keeps the CPU from the daemon for d.
+// starve denies the daemon CPU time for d.
 func (h *host) starve(d time.Duration) {
 	if h.daemon.state == daemonRunning {
-		h.w.tell(h.id, "stall", "%v", d)
-		h.daemon.stall = max(h.daemon.stall, h.w.Now+d)
+		h.w.tracef(h.id, "stall", "%v", d)
+		h.daemon.starvedUntil = max(h.daemon.starvedUntil, h.w.Now+d)
 	}
 }
 
-// command gives the daemon an operator's order.
+// command delivers an operator command to the daemon.
 func (h *host) command(o control.Order, abandon uint32) {
 	if h.daemon.state == daemonDead {
 		return
 	}
-	h.w.tell(h.id, "order", "%d", o)
+	h.w.tracef(h.id, "order", "%d", o)
 	switch o {
 	case control.OrderLeave:
-		h.leaves, h.farewell = true, true
+		h.leaving, h.announcedLeave = true, true
 	case control.OrderJoin:
-		h.leaves = false
+		h.leaving = false
 	}
-	h.daemon.order, h.daemon.decree, h.daemon.poked = o, abandon, true
-	h.plan()
+	h.daemon.order, h.daemon.abandon, h.daemon.poked = o, abandon, true
+	h.scheduleStep()
 }
 
-// stamp is the daemon's sign of life, whatever else it does.
+// stamp refreshes the daemon's liveness timestamp in the kernel and schedules the next refresh. It runs independently
+// of the daemon's steps.
 func (h *host) stamp(life uint32) {
 	a := &h.daemon
-	if !h.up || a.life != life || a.state != daemonRunning {
+	if !h.up || a.id != life || a.state != daemonRunning {
 		return
 	}
-	if a.stall <= h.w.Now {
-		h.signs()
+	if a.starvedUntil <= h.w.Now {
+		h.refreshHealth()
 	}
-	h.later(h.w.Now+control.Nap(h.w.AgentGrace), eventStamp, life)
+	h.schedule(h.w.Now+control.Nap(h.w.AgentGrace), eventStamp, life)
 }
 
-func (h *host) signs() {
-	health := h.daemon.Health() &^ h.daemon.lacks
+func (h *host) refreshHealth() {
+	health := h.daemon.Health() &^ h.daemon.missingHealth
 	h.kernel.Stamp(h.Clock(), control.DaemonHealth(health, control.Nap(h.w.AgentGrace)))
 }
 
 func (h *host) Wake() {
-	if why := h.kernel.Wakes.Take(); why.Any() && h.daemon.state != daemonDead {
-		h.daemon.wakes.Join(&why)
-		h.plan()
+	if reason := h.kernel.Wakes.Take(); reason.Any() && h.daemon.state != daemonDead {
+		h.daemon.wakes.Join(&reason)
+		h.scheduleStep()
 	}
 }
 
-// plan puts the daemon's next turn into the queue.
-func (h *host) plan() {
+// scheduleStep schedules the daemon's next step.
+func (h *host) scheduleStep() {
 	a := &h.daemon
 	if !h.up || a.state != daemonRunning || a.busy {
 		return
@@ -195,32 +199,32 @@ func (h *host) plan() {
 		a.due = world.Never
 		return
 	}
-	at = max(at, a.stall)
-	if a.due != world.Never && a.due <= at+h.w.Nap && a.due >= at && a.due > h.w.Now {
+	at = max(at, a.starvedUntil)
+	if a.due != world.Never && a.due <= at+h.w.StepDelay && a.due >= at && a.due > h.w.Now {
 		return
 	}
-	at += h.w.upto(h.w.Nap)
+	at += h.w.upto(h.w.StepDelay)
 	a.token++
 	a.due = at
-	h.later(at, eventStep, a.token)
+	h.schedule(at, eventStep, a.token)
 }
 
-// turn is the daemon's: it steps, unless something came between.
-func (h *host) turn(token uint32) {
+// stepDue handles a step event. The daemon steps unless the event is obsolete or the daemon cannot run.
+func (h *host) stepDue(token uint32) {
 	a := &h.daemon
 	if !h.up || a.state != daemonRunning || a.busy || token != a.token {
 		return
 	}
 	a.due = world.Never
-	if a.stall > h.w.Now {
-		h.plan()
+	if a.starvedUntil > h.w.Now {
+		h.scheduleStep()
 		return
 	}
-	if h.w.Now-a.spinAt > h.w.Interval {
-		a.spinAt, a.spun = h.w.Now, 0
+	if h.w.Now-a.recentSince > h.w.Interval {
+		a.recentSince, a.recentSteps = h.w.Now, 0
 	}
-	if a.spun++; a.spun > 1000+100*len(h.w.hosts) {
-		h.w.fail("contract", "%s stepped %d times within an interval", h.name, a.spun)
+	if a.recentSteps++; a.recentSteps > 1000+100*len(h.w.hosts) {
+		h.w.fail("contract", "%s stepped %d times within an interval", h.name, a.recentSteps)
 		return
 	}
 	h.step()
@@ -229,11 +233,11 @@ func (h *host) turn(token uint32) {
 func (h *host) step() {
 	a := &h.daemon
 	now := h.Clock()
-	h.signs()
+	h.refreshHealth()
 	h.snapshot()
 	in := control.HostInput{
 		Registers: &h.w.seen.registers, Tallies: &h.w.seen.tallies,
-		Wakes: a.wakes.Take(), Sent: a.sent, Unsaved: a.writing != nil, Order: a.order, Abandon: a.decree, Answered: a.answers,
+		Wakes: a.wakes.Take(), Sent: a.sent, Unsaved: a.writing != nil, Order: a.order, Abandon: a.abandon, Answered: a.answers,
 	}
 	if len(a.inbox) > 0 {
 		in.Message = a.inbox[0]
@@ -243,28 +247,29 @@ func (h *host) step() {
 		in.Virtual = &a.orders[0]
 		a.orders = a.orders[1:]
 	}
-	a.order, a.decree, a.answers, a.poked = control.OrderNone, 0, nil, false
+	a.order, a.abandon, a.answers, a.poked = control.OrderNone, 0, nil, false
 	h.w.Steps++
 	a.steps++
 	out := a.Step(now, in)
-	if h.w.lie != nil {
-		h.w.lie(h, &in, &out)
+	if h.w.afterStep != nil {
+		h.w.afterStep(h, &in, &out)
 	}
 	if h.w.seen.registers[0] != *h.reg {
-		h.w.fail("contract", "%s: Step wrote to the register it was shown", h.name)
+		h.w.fail("contract", "%s: Step wrote to the register that it was given as input", h.name)
 	}
 	a.out, a.part, a.busy = out, partRecord, true
-	h.carry()
+	h.execute()
 }
 
-// snapshot is what a daemon sees of a kernel. All steps share it.
+// snapshot is a daemon's copy of its kernel's state. All steps of all hosts reuse one snapshot.
 type snapshot struct {
 	registers [control.Places]control.Register
 	tallies   [control.Levels]*control.Tally
-	members   [control.Levels]control.Bitmap // of the tallies, that are not empty
+	// members holds, for each tally, the slots whose entries are filled in.
+	members [control.Levels]control.Bitmap
 }
 
-// registers copies them, as a plane does.
+// registers copies the registers into the snapshot, as a data plane does.
 func (h *host) registers() *[control.Places]control.Register {
 	for p := range h.w.places() {
 		h.w.seen.registers[p] = *h.kernel.Registers[p]
@@ -272,8 +277,8 @@ func (h *host) registers() *[control.Places]control.Register {
 	return &h.w.seen.registers
 }
 
-// snapshot copies the registers, what was asked, and of the members the slots that the daemon wants to see,
-// as a plane does; what it did not ask for it finds empty.
+// snapshot copies the registers and tallies, as a data plane does. It copies only the member entries that the daemon
+// watches, and leaves the other entries empty.
 func (h *host) snapshot() {
 	h.registers()
 	seen := &h.w.seen
@@ -291,11 +296,11 @@ func (h *host) snapshot() {
 	}
 }
 
-// part is one of those of an output before which a daemon may be interrupted for long, stopped, or killed.
+// part identifies a part of a step's output. The daemon may be interrupted, stopped or killed between two parts.
 type part uint8
 
 const (
-	partRecord part = iota // before which it is not
+	partRecord part = iota // The daemon is never interrupted before this part.
 	partRosters
 	partCommands
 	partFrames
@@ -305,21 +310,22 @@ const (
 
 var errInterrupted = errors.New("interrupted")
 
-// carry carries out what is left of the output.
-func (h *host) carry() {
+// execute executes the rest of the daemon's output.
+func (h *host) execute() {
 	a := &h.daemon
 	if control.Carry(&a.out, driver{world.Driver{Host: h}, h}) != nil {
-		a.waits = true
+		a.suspended = true
 		return
 	}
 	a.busy = false
 	a.out = control.HostOutput{}
-	h.plan()
-	h.pace()
+	h.scheduleStep()
+	h.scheduleBeat()
 }
 
-// begins has the daemon be interrupted before a part of its output, or not.
-func (h *host) begins(p part) error {
+// beginPart decides at random whether to interrupt the daemon before a part of its output, and returns errInterrupted
+// if so.
+func (h *host) beginPart(p part) error {
 	a := &h.daemon
 	if h.w.failure != nil {
 		return errInterrupted
@@ -331,26 +337,26 @@ func (h *host) begins(p part) error {
 	if !h.w.chance(h.w.Preempt) {
 		return nil
 	}
-	h.later(h.w.Now+h.w.upto(h.w.PreemptMax), eventCarry, a.life)
-	h.w.tell(h.id, "preempt", "before part %d", p)
+	h.schedule(h.w.Now+h.w.upto(h.w.PreemptMax), eventResume, a.id)
+	h.w.tracef(h.id, "preempt", "before part %d", p)
 	return errInterrupted
 }
 
-// resume goes on after an interruption, when the daemon may.
+// resume continues an interrupted output as soon as the daemon can run.
 func (h *host) resume(life uint32) {
 	a := &h.daemon
-	if !h.up || a.life != life || !a.busy || !a.waits {
+	if !h.up || a.id != life || !a.busy || !a.suspended {
 		return
 	}
-	if a.state == daemonStopped || a.stall > h.w.Now {
-		h.later(max(a.stall, h.w.Now+h.w.Interval), eventCarry, life)
+	if a.state == daemonStopped || a.starvedUntil > h.w.Now {
+		h.schedule(max(a.starvedUntil, h.w.Now+h.w.Interval), eventResume, life)
 		return
 	}
-	a.waits = false
-	h.carry()
+	a.suspended = false
+	h.execute()
 }
 
-// driver is interrupted now and then.
+// driver is a world.Driver that is interrupted at random.
 type driver struct {
 	world.Driver
 	h *host
@@ -367,7 +373,7 @@ func (d driver) Written() error {
 
 // Hold implements control.Driver.
 func (d driver) Hold(held control.PlaceRosters) error {
-	if err := d.h.begins(partRosters); err != nil {
+	if err := d.h.beginPart(partRosters); err != nil {
 		return err
 	}
 	return d.Driver.Hold(held)
@@ -375,16 +381,16 @@ func (d driver) Hold(held control.PlaceRosters) error {
 
 // Command implements control.Driver.
 func (d driver) Command(c control.Command) error {
-	if err := d.h.begins(partCommands); err != nil {
+	if err := d.h.beginPart(partCommands); err != nil {
 		return err
 	}
-	d.h.order(c)
+	d.h.applyCommand(c)
 	return nil
 }
 
 // Send implements control.Driver.
 func (d driver) Send(asks []control.Outgoing) error {
-	if err := d.h.begins(partFrames); err != nil {
+	if err := d.h.beginPart(partFrames); err != nil {
 		return err
 	}
 	return d.Driver.Send(asks)
@@ -392,7 +398,7 @@ func (d driver) Send(asks []control.Outgoing) error {
 
 // Message implements control.Driver.
 func (d driver) Message(m control.Envelope) error {
-	if err := d.h.begins(partMessages); err != nil {
+	if err := d.h.beginPart(partMessages); err != nil {
 		return err
 	}
 	return d.Driver.Message(m)
@@ -401,18 +407,18 @@ func (d driver) Message(m control.Envelope) error {
 // Publish implements control.Driver.
 func (d driver) Publish(out *control.HostOutput) error {
 	if out.Group != nil || out.View != nil {
-		if err := d.h.begins(partView); err != nil {
+		if err := d.h.beginPart(partView); err != nil {
 			return err
 		}
 	}
 	return d.Driver.Publish(out)
 }
 
-// order gives the kernel a command.
-func (h *host) order(c control.Command) {
+// applyCommand passes a command to the kernel.
+func (h *host) applyCommand(c control.Command) {
 	h.w.command = c
-	_ = world.Driver{Host: h}.Command(c) // which does not fail
-	h.pace()
+	_ = world.Driver{Host: h}.Command(c) // Command never fails.
+	h.scheduleBeat()
 }
 
 func (h *host) Write(r *control.InstanceRecord) { h.save(r) }
@@ -420,16 +426,16 @@ func (h *host) Write(r *control.InstanceRecord) { h.save(r) }
 func (h *host) KeepRosters(held control.PlaceRosters) {
 	newest := held.Rosters[0]
 	if err := newest.Validate(); err != nil {
-		h.w.fail("contract", "%s gives a bad roster: %v", h.name, err)
+		h.w.fail("contract", "%s stores an invalid roster: %v", h.name, err)
 	}
-	h.w.tell(h.id, "roster", "%s", describeRoster(newest))
+	h.w.tracef(h.id, "roster", "%s", describeRoster(newest))
 	h.held[held.Place] = held.Rosters
 	for _, r := range held.Rosters {
-		h.w.ledger.name(r)
+		h.w.ledger.addRoster(r)
 	}
 }
 
-// Show has the checkers see what a daemon publishes.
+// ObserveOutput passes everything that a daemon publishes to the checkers.
 func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.Group != nil {
 		h.w.ledger.installed(h, out.Group)
@@ -437,7 +443,7 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.View != nil {
 		before := h.daemon.view
 		h.daemon.view = out.View
-		h.w.ledger.shown(h, before, out.View)
+		h.w.ledger.checkEpoch(h, before, out.View)
 		h.w.reach.published(h.w, out.View)
 	}
 	if out.Virtual != nil {
@@ -445,16 +451,16 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 	}
 	for i := range out.Events {
 		if h.w.trace != nil {
-			h.w.tell(h.id, "event", "%s", describeEvent(&out.Events[i]))
+			h.w.tracef(h.id, "event", "%s", describeEvent(&out.Events[i]))
 		}
-		h.w.ledger.happened(h, &out.Events[i])
+		h.w.ledger.observeEvent(h, &out.Events[i])
 	}
 	for _, o := range out.Outcomes {
 		h.w.machines.Ordered(h.machines, o)
 	}
 }
 
-// save has a founder's record written, which takes Options.Disk. What is on its way is lost with the daemon.
+// save starts writing a founder's record, which takes Options.Disk. An unfinished write is lost if the daemon dies.
 func (h *host) save(r *control.InstanceRecord) {
 	a := &h.daemon
 	switch {
@@ -464,14 +470,14 @@ func (h *host) save(r *control.InstanceRecord) {
 		a.next = r
 	default:
 		a.writing = r
-		h.later(h.w.Now+h.w.Disk, eventSaved, a.life)
+		h.schedule(h.w.Now+h.w.Disk, eventSaved, a.id)
 	}
 }
 
-// saved is when a record is on disk: the daemon hears of it, and goes on if it waits for that.
+// saved completes a write. It notifies the daemon, and resumes its output if that was waiting for the write.
 func (h *host) saved(life uint32) {
 	a := &h.daemon
-	if !h.up || a.life != life || a.state == daemonDead {
+	if !h.up || a.id != life || a.state == daemonDead {
 		return
 	}
 	h.write(a.writing)
@@ -486,21 +492,21 @@ func (h *host) saved(life uint32) {
 		h.resume(life)
 		return
 	}
-	h.plan()
+	h.scheduleStep()
 }
 
-// record is what a founder has on disk.
+// record returns the founder's record from the disk.
 func (h *host) record() (r control.InstanceRecord) {
 	if h.disk != nil {
-		_ = json.Unmarshal(h.disk, &r) // written by write
+		_ = json.Unmarshal(h.disk, &r) // write stored valid JSON.
 	}
 	return r
 }
 
-// write replaces the record on disk.
+// write replaces the record on the disk.
 func (h *host) write(r *control.InstanceRecord) {
-	was := h.record()
-	h.recorded(&was, r)
-	h.disk, _ = json.Marshal(r) // a struct of plain fields
-	h.w.tell(h.id, "record", "%s", h.disk)
+	before := h.record()
+	h.checkRecord(&before, r)
+	h.disk, _ = json.Marshal(r) // A struct of plain fields always encodes.
+	h.w.tracef(h.id, "record", "%s", h.disk)
 }

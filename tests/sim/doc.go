@@ -1,30 +1,32 @@
-// Package sim runs whole clusters in one goroutine, deterministically: a seed decides
-// everything, the options of the run included, so that a run that broke a guarantee is
-// replayed exactly from its seed. A cluster has one group, or several (Options.Groups).
+// Package sim is a deterministic simulator that runs whole clusters of the real control code in one goroutine. A seed
+// determines everything, including the options of the run, so a run that violates a guarantee can be replayed exactly.
+// A cluster has one group or several (Options.Groups). Read run.go first, then world.go, host.go and daemon.go. The
+// guarantees (G1, V1 and so on) are defined in docs/design/guarantees.md, and ledger.go lists the checker for each.
 //
-// A host is a clock with its own rate and offset, a kernel part (a control.Kernel, which answers
-// frames at once whatever the daemon does), a daemon (a control.Host, stepped at its deadlines
-// and when it is woken, a little late as the scheduler of a busy machine would) and a disk. The
-// daemon may be starved, stopped, killed and restarted, even between two parts of one output;
-// the host may lose its power. Between
-// the hosts lies a network that loses, repeats, delays, reorders and cuts frames and messages.
+// A simulated host has a clock with its own rate and offset, a kernel, a daemon and a disk. The kernel is a
+// control.Kernel, which answers frames immediately regardless of the daemon's state. The daemon is a control.Host. It
+// steps at its deadlines and when the kernel wakes it, with a small scheduling delay. The daemon can be starved,
+// stopped, killed and restarted, even between two parts of one output, and the host can lose power. The network drops,
+// duplicates, delays, reorders and blocks frames and messages.
 //
-// A random run has two phases. In the safety phase anything goes wrong that the options
-// allow, and after every event the checkers compare what happened with the guarantees of
-// package control. Then the faults end, and the liveness phase asks that those who are left agree
-// on one valid view of themselves within a bound: a random core of one group, or all hosts of several.
+// A random run has two phases. The safety phase injects any faults that the options allow, and the checkers verify the
+// guarantees after every event. The liveness phase ends the faults and requires the remaining hosts to agree on one
+// valid view of themselves within a time limit. These hosts are called the core. The core is a random subset of a
+// single group, or all hosts if there are several groups.
 //
-// In runs of class Stalls only the network stalls (stall.go), and every removal is compared with the true state of the
-// network (reach.go). Those runs have no liveness phase, because all nodes must be back soon after the last stall.
+// Runs of class Stalls inject only network stalls (stall.go), and compare every removal with the true state of the
+// network (check_stalls.go). They have no liveness phase, because all nodes must be back soon after the last stall.
 //
-// What goes wrong in the safety phase is a plan, drawn from the seed before the run begins. Mishaps
-// can so be left out one by one: Shrink finds a small run that breaks the same guarantee, and
-// testdata keeps such runs with their stories, whatever seeds come to mean later. Each fails where the
-// rule is undone that came of it, which tests/mutants shows.
+// The faults of the safety phase form a plan that is drawn from the seed before the run starts. Shrink can therefore
+// drop them one by one to find a small run that violates the same guarantee. The directory testdata stores such runs
+// with their full options, so they survive changes to the way options are drawn. Package tests/mutants checks that each
+// stored run fails without the rule that fixed it.
 //
-//	go test ./tests/sim                                          # stories, stored runs, fixed seeds
+// The package's tests also include scripted scenarios, which use the helpers in scenario_test.go.
+//
+//	go test ./tests/sim # scenarios, stored runs and fixed seeds
 //	go test ./tests/sim -timeout 0 -run TestSeeds -v -args -seconds 600 # fresh seeds for ten minutes
-//	go test ./tests/sim -v -run TestSeeds$ -args -seed 1234 -trace # one run, one line an event
-//	go test ./tests/sim -run TestSeedsOfGroups -args -seed 1234 -shrink # the smallest run that breaks the same
+//	go test ./tests/sim -v -run TestSeeds$ -args -seed 1234 -trace # one run, with one line per event
+//	go test ./tests/sim -run TestSeedsOfGroups -args -seed 1234 -shrink # minimize a failing run
 //	go test ./tests/sim -run TestStored -args -stored testdata/NAME.json -trace
 package sim

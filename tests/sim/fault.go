@@ -8,44 +8,44 @@ import (
 	"rollcall/control"
 )
 
-// Fault is something that goes wrong, or right again.
+// Fault is a kind of failure or repair.
 type Fault uint8
 
 const (
-	faultCrash    Fault = iota // power cut
-	faultBoot                  // power back
-	faultStop                  // SIGSTOP
-	faultCont                  // SIGCONT
-	faultKill                  // daemon dies
-	faultStart                 // daemon comes back
-	faultStall                 // daemon gets no CPU for a while
-	faultOneWay                // one direction between two hosts cut
-	faultIsolate               // a host cut off
-	faultSplit                 // two sides
-	faultFlip                  // a link that works and does not, in turns
-	faultClog                  // a link that holds everything up for a while, and lets it go at once
-	faultLossy                 // a link that loses most, one way
-	faultSwizzle               // some hosts clogged one by one, freed in another order
-	faultHeal                  // all links work
-	faultLeave                 // an operator takes a node out
-	faultJoin                  // and lets it come back
-	faultBlackout              // some hosts lose their power at once, and get it back by and by
-	faultNetwork               // part of the network stalls
-	faults                     // how many there are
+	faultCrash    Fault = iota // A host loses power.
+	faultBoot                  // One host regains power.
+	faultStop                  // A daemon gets SIGSTOP.
+	faultCont                  // All daemons get SIGCONT.
+	faultKill                  // A daemon is killed.
+	faultStart                 // All dead daemons restart.
+	faultStall                 // A daemon gets no CPU time for a while.
+	faultOneWay                // One direction between two hosts is cut.
+	faultIsolate               // A host is cut off from all others.
+	faultSplit                 // The network is partitioned into two sides.
+	faultFlip                  // A link goes up and down periodically.
+	faultClog                  // A link holds all traffic for a while and then releases it in a burst.
+	faultLossy                 // One direction of a link drops frames at random.
+	faultSwizzle               // Some hosts are cut off one by one, and reconnected in another order.
+	faultHeal                  // All links are repaired.
+	faultLeave                 // An operator tells a node to leave.
+	faultJoin                  // An operator tells all nodes that left to rejoin.
+	faultBlackout              // Some hosts lose power simultaneously and regain it one by one.
+	faultNetwork               // Part of the network stalls.
+	numFaults                  // numFaults is the number of kinds.
 )
 
-var faultNames = [faults]string{
+var faultNames = [numFaults]string{
 	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate", "split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
 	"network",
 }
 
-// String gives the fault's name as traces show it.
+// String returns the name of the fault as it appears in traces.
 func (f Fault) String() string { return faultNames[f] }
 
-// MarshalText and UnmarshalText write the fault's name into a stored run.
+// MarshalText encodes the fault by name, for stored runs.
 func (f Fault) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
-// UnmarshalText reads the name of a fault.
+// UnmarshalText decodes the name of a fault.
 func (f *Fault) UnmarshalText(name []byte) error {
 	for i := range faultNames {
 		if faultNames[i] == string(name) {
@@ -53,43 +53,45 @@ func (f *Fault) UnmarshalText(name []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("read fault: no fault is called %q", name)
+	return fmt.Errorf("unknown fault %q", name)
 }
 
-// Mishap is a fault and all that chance has to do with it, so that one can be left out of a run
-// without another becoming a different one.
-type Mishap struct {
-	At    time.Duration // since the safety phase began
+// Injection is one fault of a plan, with all its random parameters. Because the parameters are fixed, dropping one
+// injection from a plan does not change the others.
+type Injection struct {
+	At    time.Duration // At is the time since the start of the safety phase.
 	Fault Fault
-	A, B  int     // hosts: the victim, and the other end of the link
-	For   float64 // of the longest time, or of the most
-	Which uint64  `json:",omitempty"` // a bit a host: the side of a split, or the victims
-	Stall *Stall  `json:",omitempty"` // set for faultNetwork
+	A, B  int     // A is the affected host, and B is the other end of the link.
+	For   float64 // For is the severity, as a fraction of the fault's maximum duration or loss rate.
+	// Which has one bit per host. It selects one side of a partition, or the affected hosts.
+	Which uint64 `json:",omitempty"`
+	Stall *Stall `json:",omitempty"` // Stall is set for faultNetwork.
 }
 
-// String gives the mishap as traces show it.
-func (m Mishap) String() string {
+// String describes the injection for traces.
+func (m Injection) String() string {
 	if m.Stall != nil {
 		return fmt.Sprintf("%v stall at n%02d: %v", m.At, m.A, m.Stall)
 	}
 	return fmt.Sprintf("%v %s n%02d n%02d", m.At, m.Fault, m.A, m.B)
 }
 
-// drawPlan draws what goes wrong in the safety phase.
-func (o *Options) drawPlan() []Mishap {
+// drawPlan draws the faults of the safety phase.
+func (o *Options) drawPlan() []Injection {
 	r := rand.New(rand.NewPCG(o.Seed, 0x6661756c7473))
-	plan := []Mishap{}
+	plan := []Injection{}
 	at := time.Duration(0)
 	for {
 		at += 1 + time.Duration(r.Int64N(max(2*int64(o.FaultEvery), 1)))
 		if at >= time.Duration(o.Safety)*o.Interval {
 			return plan
 		}
-		m := Mishap{At: at, Fault: o.drawFault(r), A: r.IntN(o.Hosts), B: r.IntN(o.Hosts), For: r.Float64()}
+		m := Injection{At: at, Fault: o.drawFault(r), A: r.IntN(o.Hosts), B: r.IntN(o.Hosts), For: r.Float64()}
 		if m.Fault == faultSplit || m.Fault == faultSwizzle || m.Fault == faultBlackout {
 			m.Which = r.Uint64()
-			if n := len(o.Groups); m.Fault == faultSplit && n > 0 && m.For < 0.7 { // whole groups are apart
-				m.Which = o.members(m.Which)
+			// Partition along group boundaries.
+			if n := len(o.Groups); m.Fault == faultSplit && n > 0 && m.For < 0.7 {
+				m.Which = o.hostsOfGroups(m.Which)
 			}
 		}
 		if m.Fault == faultNetwork {
@@ -99,8 +101,8 @@ func (o *Options) drawPlan() []Mishap {
 	}
 }
 
-// members are the hosts of the groups whose bits are set, a bit a host.
-func (o *Options) members(groups uint64) (hosts uint64) {
+// hostsOfGroups converts a bit mask of groups to a bit mask of their hosts.
+func (o *Options) hostsOfGroups(groups uint64) (hosts uint64) {
 	for id := range o.Hosts {
 		hosts |= groups >> (id * len(o.Groups) / o.Hosts) & 1 << id
 	}
@@ -121,24 +123,25 @@ func (o *Options) drawFault(r *rand.Rand) Fault {
 	return faultHeal
 }
 
-// misfortune schedules what the plan says.
-func (w *World) misfortune() {
+// schedulePlan schedules the injections of the plan. It draws a plan if there is none.
+func (w *World) schedulePlan() {
 	if w.Plan == nil {
 		w.Plan = w.drawPlan()
 	}
 	for _, m := range w.Plan {
-		w.After(m.At, func() { w.unlessOver(func() { w.inflict(m) }) })
+		w.After(m.At, func() { w.inSafetyPhase(func() { w.inject(m) }) })
 	}
 }
 
-// inflict lets a mishap happen.
-func (w *World) inflict(m Mishap) {
+// inject applies one injection.
+func (w *World) inject(m Injection) {
 	h := w.hosts[m.A]
 	part := func(most time.Duration) time.Duration { return max(1, time.Duration(m.For*float64(most))) }
-	w.tell(m.A, "fault", "%v", m)
+	w.tracef(m.A, "fault", "%v", m)
 	switch m.Fault {
 	case faultCrash:
-		if w.Top < 2 || w.agreed(w.hosts) { // no daemon has three levels; there one dies when all are well
+		// Three levels exist only in simulation, where a host crashes only while the cluster is healthy.
+		if w.Top < 2 || w.agreed(w.hosts) {
 			h.powerOff()
 		}
 	case faultBoot:
@@ -169,11 +172,11 @@ func (w *World) inflict(m Mishap) {
 	case faultSplit:
 		w.split(m.Which)
 	case faultFlip:
-		w.net.some(m.A, m.B).flip = part(10 * w.Interval)
+		w.net.randomLink(m.A, m.B).flip = part(10 * w.Interval)
 	case faultClog:
 		w.clog(m.A, m.B, part(8*w.Interval))
 	case faultLossy:
-		w.lose(m.A, m.B, m.For)
+		w.setLoss(m.A, m.B, m.For)
 	case faultSwizzle:
 		w.swizzle(m.Which, part(10*w.Interval))
 	case faultBlackout:
@@ -186,21 +189,21 @@ func (w *World) inflict(m Mishap) {
 		h.command(control.OrderLeave, 0)
 	case faultJoin:
 		for _, h := range w.hosts {
-			if h.leaves {
+			if h.leaving {
 				h.command(control.OrderJoin, 0)
 			}
 		}
 	}
 }
 
-// unlessOver does what belongs to the safety phase, if that still lasts.
-func (w *World) unlessOver(f func()) {
-	if !w.over {
+// inSafetyPhase calls f unless the safety phase has ended.
+func (w *World) inSafetyPhase(f func()) {
+	if !w.safetyOver {
 		f()
 	}
 }
 
-// split cuts the hosts into two sides.
+// split partitions the network between the hosts in the bit mask and the rest.
 func (w *World) split(side uint64) {
 	var there []*host
 	for i, h := range w.hosts {
@@ -208,35 +211,36 @@ func (w *World) split(side uint64) {
 			there = append(there, h)
 		}
 	}
-	w.divide(there...)
+	w.partition(there...)
 }
 
-// lose has a link lose frames by chance, or all links to a host where both ends are one.
-func (w *World) lose(from, to int, p float64) {
+// setLoss makes a link drop frames with probability p. If from equals to, it affects the links from all hosts to that
+// host.
+func (w *World) setLoss(from, to int, p float64) {
 	for other := range w.hosts {
 		if other == from || from == to {
-			w.net.some(other, to).loss = p
+			w.net.randomLink(other, to).loss = p
 		}
 	}
 }
 
-// blackout cuts the power of some hosts in one instant, and gives it back to one after the other.
+// blackout powers off some hosts simultaneously, and powers each on again after a random delay.
 func (w *World) blackout(victims uint64, longest time.Duration) {
 	for id, h := range w.hosts {
 		if victims>>id&1 == 1 {
 			h.powerOff()
-			w.After(w.upto(longest), func() { w.unlessOver(h.powerOn) })
+			w.After(w.upto(longest), func() { w.inSafetyPhase(h.powerOn) })
 		}
 	}
 }
 
-// swizzle cuts some hosts off one after the other and lets them back in another order.
+// swizzle cuts some hosts off one by one, and reconnects them in another order.
 func (w *World) swizzle(victims uint64, longest time.Duration) {
 	for id := range w.hosts {
 		if victims>>id&1 == 1 {
 			cut, back := w.upto(longest), longest+w.upto(longest)
-			w.After(cut, func() { w.unlessOver(func() { w.isolate(id, true) }) })
-			w.After(back, func() { w.unlessOver(func() { w.isolate(id, false) }) })
+			w.After(cut, func() { w.inSafetyPhase(func() { w.isolate(id, true) }) })
+			w.After(back, func() { w.inSafetyPhase(func() { w.isolate(id, false) }) })
 		}
 	}
 }

@@ -13,32 +13,32 @@ import (
 const testGrace = 10 * time.Second
 
 // withLocalDisks starts one group of five, or several groups of three, with one VM on each host.
-func withLocalDisks(t *testing.T, groups int, grace time.Duration) stage {
+func withLocalDisks(t *testing.T, groups int, grace time.Duration) scenario {
 	t.Helper()
-	o, start := defaults(11), standAs
+	o, start := defaults(11), startGroupWith
 	if groups > 1 {
-		o, start = several(groups, 3), cluster
+		o, start = multiGroup(groups, 3), startCluster
 	}
 	o.Virtual, o.LocalDisks, o.Grace = true, true, grace
 	o.Kernel = true // so that a root whose daemon is frozen stays the root
 	s := start(t, o)
 	s.machines.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
-	s.runs(len(s.hosts), s.hosts...)
+	s.awaitVMs(len(s.hosts), s.hosts...)
 	s.Run(time.Second)
 	return s
 }
 
 // inEachLayout runs a test with one group and with three.
-func inEachLayout(t *testing.T, grace time.Duration, test func(t *testing.T, s stage)) {
+func inEachLayout(t *testing.T, grace time.Duration, test func(t *testing.T, s scenario)) {
 	t.Run("one group", func(t *testing.T) { test(t, withLocalDisks(t, 1, grace)) })
 	t.Run("three groups", func(t *testing.T) { test(t, withLocalDisks(t, 3, grace)) })
 }
 
-func (s stage) root() *host { return s.leaderOf(s.Top, 0) }
+func (s scenario) root() *host { return s.leaderOf(s.Top, 0) }
 
 // bystander returns a host that leads nothing.
-func (s stage) bystander() *host {
-	for _, h := range s.but(s.root()) {
+func (s scenario) bystander() *host {
+	for _, h := range s.except(s.root()) {
 		if s.leaderOf(0, h.group) != h {
 			return h
 		}
@@ -47,30 +47,30 @@ func (s stage) bystander() *host {
 }
 
 // keepsVMsInPlace runs a fault, and expects that afterwards all hosts are back with the VMs that they had.
-func (s stage) keepsVMsInPlace(fault func()) {
+func (s scenario) keepsVMsInPlace(fault func()) {
 	s.t.Helper()
-	before := s.homes(s.hosts[0])
+	before := s.placement(s.hosts[0])
 	fault()
 	s.net.heal()
 	s.agree(s.hosts, time.Minute)
 	s.Run(2 * testGrace)
-	s.runs(len(s.hosts), s.hosts...)
-	if after := s.homes(s.hosts[0]); !maps.Equal(before, after) {
+	s.awaitVMs(len(s.hosts), s.hosts...)
+	if after := s.placement(s.hosts[0]); !maps.Equal(before, after) {
 		s.t.Errorf("VMs lost their disks: they were on %v and are on %v", before, after)
 	}
 }
 
 // cutOff separates hosts from the others, and returns when they are out of the view.
-func (s stage) cutOff(hosts ...*host) {
+func (s scenario) cutOff(hosts ...*host) {
 	s.t.Helper()
-	s.divide(hosts...)
-	s.agree(s.but(hosts...), time.Minute)
+	s.partition(hosts...)
+	s.agree(s.except(hosts...), time.Minute)
 }
 
 // restartsAfter expects that the VMs of the absent hosts run elsewhere after the given time, give or take a second.
-func (s stage) restartsAfter(d time.Duration, absent ...*host) {
+func (s scenario) restartsAfter(d time.Duration, absent ...*host) {
 	s.t.Helper()
-	restarted := func() bool { return s.machinesRun(s.but(absent...), len(s.hosts)) }
+	restarted := func() bool { return s.vmsRun(s.except(absent...), len(s.hosts)) }
 	if d > time.Second && s.Until(d-time.Second, restarted) {
 		s.t.Fatalf("VMs lost their disks in less than %v", d-time.Second)
 	}
@@ -79,19 +79,19 @@ func (s stage) restartsAfter(d time.Duration, absent ...*host) {
 	}
 }
 
-func (s stage) announceMaintenance(names ...string) {
+func (s scenario) announceMaintenance(names ...string) {
 	for _, h := range s.hosts {
 		if h.daemon.state != daemonDead {
 			h.daemon.ExpectOutage(names)
 			h.daemon.poked = true
-			h.plan()
+			h.scheduleStep()
 		}
 	}
 	s.Run(time.Second)
 }
 
 func TestVMWaitsForItsHost(t *testing.T) {
-	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s scenario) {
 		h := s.bystander()
 		for range 3 { // the outages add up to more than the grace period
 			s.keepsVMsInPlace(func() { s.cutOff(h); s.Run(testGrace / 2) })
@@ -102,14 +102,14 @@ func TestVMWaitsForItsHost(t *testing.T) {
 }
 
 func TestVMReturnsToItsRebootedHost(t *testing.T) {
-	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s scenario) {
 		h := s.bystander()
 		s.keepsVMsInPlace(func() { h.powerOff(); s.Run(testGrace / 2); h.powerOn() })
 	})
 }
 
 func TestVMReturnsToItsDrainedHost(t *testing.T) {
-	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s scenario) {
 		h := s.bystander()
 		s.machines.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
 		s.expect("the host is drained", func() bool { return len(h.machines.Table().Drained) == 1 })
@@ -119,15 +119,15 @@ func TestVMReturnsToItsDrainedHost(t *testing.T) {
 
 func TestVMsWaitForTheirGroup(t *testing.T) {
 	s := withLocalDisks(t, 3, testGrace)
-	group := s.in((s.root().group + 1) % 3)
+	group := s.hostsIn((s.root().group + 1) % 3)
 	s.keepsVMsInPlace(func() { s.cutOff(group...); s.Run(testGrace / 4) })
-	group = s.in((s.root().group + 1) % 3)
+	group = s.hostsIn((s.root().group + 1) % 3)
 	s.cutOff(group...)
 	s.restartsAfter(testGrace, group...)
 }
 
 func TestNewRootRestartsTheGracePeriod(t *testing.T) {
-	inEachLayout(t, testGrace, func(t *testing.T, s stage) {
+	inEachLayout(t, testGrace, func(t *testing.T, s scenario) {
 		h, root := s.bystander(), s.root()
 		s.cutOff(h)
 		s.Run(testGrace / 2)
@@ -139,7 +139,7 @@ func TestNewRootRestartsTheGracePeriod(t *testing.T) {
 
 // A host cannot rejoin while the whole network stalls or the root's daemon is frozen, so that time does not count.
 func TestStallDoesNotCountAsGracePeriod(t *testing.T) {
-	inEachLayout(t, testGrace, func(_ *testing.T, s stage) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s scenario) {
 		s.keepsVMsInPlace(func() {
 			s.cutOff(s.bystander())
 			for _, h := range s.hosts {
@@ -160,7 +160,7 @@ func TestStallDoesNotCountAsGracePeriod(t *testing.T) {
 
 func TestMaintenanceSuspendsTheGracePeriod(t *testing.T) {
 	for _, grace := range []time.Duration{testGrace, 0} {
-		inEachLayout(t, grace, func(_ *testing.T, s stage) {
+		inEachLayout(t, grace, func(_ *testing.T, s scenario) {
 			h := s.bystander()
 			s.announceMaintenance(h.name)
 			s.keepsVMsInPlace(func() { s.cutOff(h); s.Run(3 * testGrace) })
@@ -186,7 +186,7 @@ func TestOperatorEndsTheGracePeriod(t *testing.T) {
 	s := withLocalDisks(t, 1, time.Hour)
 	h := s.bystander()
 	s.cutOff(h)
-	s.Grace = 0 // for the checker, which does not know the operator's wish
+	s.Grace = 0 // The checker does not know that the operator ended the grace period.
 	s.machines.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc"})
 	s.restartsAfter(0, h)
 }
@@ -198,7 +198,7 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 		s.machines.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 			Name: "diskless", Count: 5, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
 		}})
-		s.expect("the order is confirmed", func() bool { return s.machines.Fate("diskless") == vms.There })
+		s.expect("the command is confirmed", func() bool { return s.machines.Fate("diskless") == vms.There })
 		for _, c := range s.hosts[0].machines.Table().Clusters {
 			for _, m := range c.Machines {
 				if (m.Next != "") != want[c.Name] {
@@ -213,15 +213,15 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 func TestNoGracePeriodWithADaemonThatLacksHealthDisks(t *testing.T) {
 	s := withLocalDisks(t, 1, testGrace)
 	old, gone := s.followers(2)[0], s.followers(2)[1]
-	old.daemon.lacks = control.HealthDisks
-	old.signs()
+	old.daemon.missingHealth = control.HealthDisks
+	old.refreshHealth()
 	s.Run(time.Second)
 	s.Only = "V1" // V5 and V6 do not hold with such a daemon
 	s.cutOff(gone)
 	s.restartsAfter(0, gone)
 }
 
-// TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and orders.
+// TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and operator commands.
 func TestSeedsWithLocalDisks(t *testing.T) {
 	playSeeds(t, func(seed uint64) Options {
 		o := Draw(seed)

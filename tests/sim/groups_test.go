@@ -10,49 +10,50 @@ import (
 	"rollcall/control"
 )
 
-// cluster is a world in which a whole cluster stands.
-func cluster(t *testing.T, o Options) stage {
+// startCluster starts a cluster of several groups and waits until it is stable.
+func startCluster(t *testing.T, o Options) scenario {
 	t.Helper()
-	w := set(t, o)
+	w := newScenario(t, o)
 	each(w.hosts, (*host).powerOn)
 	w.agree(w.hosts, 60*time.Second)
-	// until the seats are filled
+	// Wait until all seats are filled.
 	w.Until(10*time.Second, func() bool { return w.seats() == min(len(w.hosts), 7) })
 	w.Run(2 * time.Second)
 	w.agree(w.hosts, 5*time.Second)
 	return w
 }
 
-// preferring is a cluster of groups of four whose calls take half a millisecond, and in which these should lead.
-func preferring(t *testing.T, groups int, interval time.Duration, leaders ...string) stage {
+// startWithLeaders starts a cluster of groups of four in which the named hosts are the preferred leaders. RPCs take up
+// to half a millisecond.
+func startWithLeaders(t *testing.T, groups int, interval time.Duration, leaders ...string) scenario {
 	t.Helper()
-	o := several(groups, 4)
+	o := multiGroup(groups, 4)
 	o.Prefer = leaders
-	o.timed(interval, time.Millisecond/2)
-	return cluster(t, o)
+	o.setTiming(interval, time.Millisecond/2)
+	return startCluster(t, o)
 }
 
-// within lets time pass until something is so, at most d, and reports whether it was. It looks sixteen times an
-// interval, since stories count these.
-func (s stage) within(d time.Duration, is func() bool) bool {
+// within advances time until the condition holds, by at most d, and reports whether it holds. It polls sixteen times
+// per interval, because scenarios measure fractions of an interval.
+func (s scenario) within(d time.Duration, holds func() bool) bool {
 	for end := s.Now + d; s.Now < end && s.failure == nil; s.until(min(end, s.Now+max(s.Interval/16, 1)), nil) {
-		if is() {
+		if holds() {
 			return true
 		}
 	}
-	return s.failure == nil && is()
+	return s.failure == nil && holds()
 }
 
-// agree waits until these hosts, and no others, are in one view that all of them trust.
-func (s stage) agree(hosts []*host, within time.Duration) {
+// agree waits until the hosts share one valid view that contains exactly these hosts.
+func (s scenario) agree(hosts []*host, within time.Duration) {
 	s.t.Helper()
 	if !s.within(within, func() bool { return s.agreed(hosts) }) && s.failure == nil {
 		s.t.Fatalf("seed %d, at %v: %d hosts do not agree within %v\n%s", s.Seed, s.Now, len(hosts), within, s.Describe())
 	}
 }
 
-// in lists the hosts of a group.
-func (s stage) in(group uint16) (l []*host) {
+// hostsIn returns the hosts of a group.
+func (s scenario) hostsIn(group uint16) (l []*host) {
 	for _, h := range s.hosts {
 		if h.group == group {
 			l = append(l, h)
@@ -61,25 +62,26 @@ func (s stage) in(group uint16) (l []*host) {
 	return l
 }
 
-// mute cuts or restores all that a host sends.
-func (s stage) mute(h *host, cut bool) {
-	for _, other := range s.but(h) {
+// mute cuts or restores all outgoing links of a host.
+func (s scenario) mute(h *host, cut bool) {
+	for _, other := range s.except(h) {
 		s.cut(h.id, other.id, cut)
 	}
 }
 
-// told lets time pass until all these show a view that lacks one host, and gives the intervals since then.
-func (s stage) told(since time.Duration, all []*host) float64 {
-	s.within(time.Minute, func() bool { return shown(all, len(s.hosts)-1) })
+// awaitRemoval advances time until all the given hosts publish a view that lacks one host of the cluster. It returns
+// the number of intervals that have passed after since.
+func (s scenario) awaitRemoval(since time.Duration, all []*host) float64 {
+	s.within(time.Minute, func() bool { return allShowSize(all, len(s.hosts)-1) })
 	return float64(s.Now-since) / float64(s.Interval)
 }
 
-// shown reports whether all these show a view of so many.
-func shown(by []*host, members int) bool {
+// allShowSize reports whether all the hosts publish a view with the given number of members.
+func allShowSize(by []*host, members int) bool {
 	return !slices.ContainsFunc(by, func(h *host) bool { return h.daemon.view == nil || h.daemon.view.Top.Len() != members })
 }
 
-// incarnations are those of hosts as they are now.
+// incarnations returns the current incarnations of the hosts.
 func incarnations(hosts []*host) (l []uint64) {
 	for _, h := range hosts {
 		l = append(l, h.reg.Incarnation)
@@ -87,90 +89,91 @@ func incarnations(hosts []*host) (l []uint64) {
 	return l
 }
 
-// seated are the slots of those who vote at the top, as its leader sees it.
-func (s stage) seated() (seats control.Bitmap) {
+// voterSlots returns the slots of the voters at the top level, according to the root.
+func (s scenario) voterSlots() (seats control.Bitmap) {
 	if root := s.leaderOf(s.Top, 0); root != nil {
 		seats = control.Voters(s.Top, root.kernel.Registers[control.SeatAt(s.Top)].Committed.Members)
 	}
 	return seats
 }
 
-func (s stage) seats() int { return s.seated().Len() }
+func (s scenario) seats() int { return s.voterSlots().Len() }
 
-// noneLeftOut fails where an epoch is without somebody who was in the one before, and lives.
-func (s stage) noneLeftOut(format string, args ...any) {
+// expectNoLiveRemoved fails the test if an epoch lacks a live node that an earlier epoch contained.
+func (s scenario) expectNoLiveRemoved(format string, args ...any) {
 	s.t.Helper()
-	if all := s.ledger.epochs.leftOut; len(all) > 0 {
-		s.t.Errorf(format+"left out that live, by epoch: %v", append(args, all)...)
+	if all := s.ledger.epochs.liveRemoved; len(all) > 0 {
+		s.t.Errorf(format+"live nodes were removed (count by epoch): %v", append(args, all)...)
 	}
 }
 
-// crash switches hosts off at once, and waits for the epoch without them; it tells after how many
-// intervals, and how many epochs were installed meanwhile.
-func (s stage) crash(within time.Duration, gone ...*host) (intervals float64, epochs int) {
+// crash powers off the hosts simultaneously and waits for the epoch without them. It returns the number of intervals
+// and of epochs that this took.
+func (s scenario) crash(within time.Duration, gone ...*host) (intervals float64, epochs int) {
 	s.t.Helper()
-	clear(s.ledger.epochs.leftOut)
+	clear(s.ledger.epochs.liveRemoved)
 	before, at := s.Epochs, s.Now
 	each(gone, (*host).powerOff)
-	s.agree(s.but(gone...), within)
+	s.agree(s.except(gone...), within)
 	return float64(s.Now-at) / float64(s.Interval), s.Epochs - before
 }
 
-// lose is a crash that everybody has to know of after at most so many intervals and epochs, none of
-// them without somebody who lives.
-func (s stage) lose(intervals float64, epochs int, gone ...*host) {
+// expectRemoval crashes the hosts. It requires all other hosts to have the new view within the given numbers of
+// intervals and epochs, and no live node to be removed.
+func (s scenario) expectRemoval(intervals float64, epochs int, gone ...*host) {
 	s.t.Helper()
 	took, n := s.crash(30*time.Second, gone...)
 	if took > intervals || n > epochs {
-		s.t.Errorf("told everywhere after %.2f intervals, in %d epochs; want at most %v and %d", took, n, intervals, epochs)
+		s.t.Errorf("the view reached all nodes after %.2f intervals and %d epochs, want at most %v and %d", took, n, intervals, epochs)
 	}
-	s.noneLeftOut("")
+	s.expectNoLiveRemoved("")
 }
 
-func TestFound(t *testing.T) {
-	w := cluster(t, several(3, 4))
+func TestBootstrapFillsSeats(t *testing.T) {
+	w := startCluster(t, multiGroup(3, 4))
 	if w.seats() != 7 {
 		t.Errorf("%d seats, want 7", w.seats())
 	}
 	for _, h := range w.hosts {
 		if r := h.reg; r.Epoch != h.daemon.view.Epoch() || r.EpochDigest != h.daemon.view.Hash() {
-			t.Errorf("%s is told of epoch %d, digest %x; it shows %d, %x", h.name, r.Epoch, r.EpochDigest, h.daemon.view.Epoch(), h.daemon.view.Hash())
+			t.Errorf("heartbeats to %s announce epoch %d, digest %x, but it publishes %d, %x", h.name, r.Epoch, r.EpochDigest, h.daemon.view.Epoch(), h.daemon.view.Hash())
 		}
 	}
-	t.Logf("stands after %v: epoch %d, %d frames, %d messages", w.Now, w.hosts[0].daemon.view.Epoch(), w.Frames, w.Messages)
+	t.Logf("stable after %v: epoch %d, %d frames, %d messages", w.Now, w.hosts[0].daemon.view.Epoch(), w.Frames, w.Messages)
 }
 
-// TestRests: where nothing happens nobody steps but for housekeeping, the root no more than others.
-func TestRests(t *testing.T) {
+// TestIdleClusterIsQuiet checks that the daemons of an idle cluster, including the root, step only for housekeeping and
+// send no messages.
+func TestIdleClusterIsQuiet(t *testing.T) {
 	const seconds = 10
-	w := cluster(t, several(3, 4))
+	w := startCluster(t, multiGroup(3, 4))
 	before := w.Steps
 	w.Run(seconds * time.Second)
 	if n := w.Steps - before; n > seconds*len(w.hosts)*5/4 {
 		t.Errorf("%d hosts took %d steps in %d s", len(w.hosts), n, seconds)
 	}
-	w.noMessages(seconds * time.Second)
+	w.expectNoMessages(seconds * time.Second)
 }
 
-// noMessages lets time pass, in which no daemon is to send a message.
-func (s stage) noMessages(d time.Duration) {
+// expectNoMessages advances time by d and fails the test if a daemon sends a message.
+func (s scenario) expectNoMessages(d time.Duration) {
 	s.t.Helper()
 	sent := map[string]int{}
-	s.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		for i := range out.Messages {
 			sent[h.name+": "+string(out.Messages[i].Message.Kind)]++
 		}
 	}
 	s.Run(d)
-	if s.lie = nil; len(sent) > 0 {
-		s.t.Errorf("messages at rest: %v", sent)
+	if s.afterStep = nil; len(sent) > 0 {
+		s.t.Errorf("messages in an idle cluster: %v", sent)
 	}
 }
 
-// TestBootsWithoutSpinning: while a cluster boots nobody steps much more often than it is told
-// something, though the root has no group yet and is the one to form it.
+// TestBootsWithoutSpinning checks that daemons do not step much more often than they receive messages while a cluster
+// boots. This includes the time in which the root has yet to form its own group.
 func TestBootsWithoutSpinning(t *testing.T) {
-	w := set(t, several(3, 4))
+	w := newScenario(t, multiGroup(3, 4))
 	each(w.hosts, (*host).powerOn)
 	w.agree(w.hosts, 60*time.Second)
 	seconds := int(w.Now/time.Second) + 1
@@ -180,9 +183,9 @@ func TestBootsWithoutSpinning(t *testing.T) {
 	}
 }
 
-// TestFoundInAnyOrder: hosts that come long after each other, founders last.
-func TestFoundInAnyOrder(t *testing.T) {
-	w := set(t, several(3, 4))
+// TestBootstrapInReverseOrder starts the hosts several seconds apart, with the founders last.
+func TestBootstrapInReverseOrder(t *testing.T) {
+	w := newScenario(t, multiGroup(3, 4))
 	for _, h := range slices.Backward(w.hosts) {
 		h.powerOn()
 		w.Run(7 * time.Second)
@@ -190,22 +193,22 @@ func TestFoundInAnyOrder(t *testing.T) {
 	w.agree(w.hosts, 60*time.Second)
 }
 
-// TestEpochsWhileBooting: whatever the order of starts, the root lets in at once all who asked within a while: an epoch
-// that nobody leaves comes no sooner than 100 ms after the one before, if anybody was in that.
+// TestEpochsWhileBooting checks that the root admits groups in batches for any order of starts. An epoch that removes
+// no member must come at least 100 ms after the previous one, unless that was empty.
 func TestEpochsWhileBooting(t *testing.T) {
 	for seed := range uint64(4) {
-		o := several(12, 4)
+		o := multiGroup(12, 4)
 		o.Seed = seed
-		w := set(t, o)
+		w := newScenario(t, o)
 		random := rand.New(rand.NewPCG(seed, 1))
 		epochs, last := 0, -time.Second
-		w.decided = func(level uint8, p control.Proposal) {
+		w.afterDecision = func(level uint8, p control.Proposal) {
 			if level == 0 {
 				return
 			}
 			epochs++
 			if p.Old.Minus(p.New).Empty() && w.Epochs > 0 && w.Now-last < 100*time.Millisecond {
-				t.Errorf("seed %d: epoch %d at %v, the one before at %v", seed, p.Seq, w.Now, last)
+				t.Errorf("seed %d: epoch %d at %v, the previous one at %v", seed, p.Seq, w.Now, last)
 			}
 			last = w.Now
 		}
@@ -214,7 +217,7 @@ func TestEpochsWhileBooting(t *testing.T) {
 			w.Run(time.Duration(random.Int64N(int64(time.Second))))
 		}
 		w.agree(w.hosts, 60*time.Second)
-		w.Run(15 * time.Second) // until the seats are filled
+		w.Run(15 * time.Second) // Wait until all seats are filled.
 		t.Logf("seed %d: %d epochs, the last after %v; %d seats", seed, epochs, last, w.seats())
 		if w.seats() != 7 {
 			t.Errorf("seed %d: %d seats of 7", seed, w.seats())
@@ -223,54 +226,56 @@ func TestEpochsWhileBooting(t *testing.T) {
 }
 
 func TestMemberCrash(t *testing.T) {
-	w := cluster(t, several(3, 4))
-	victim := w.other(1)
-	w.lose(6.2, 1, victim)
+	w := startCluster(t, multiGroup(3, 4))
+	victim := w.followerIn(1)
+	w.expectRemoval(6.2, 1, victim)
 	victim.powerOn()
 	w.agree(w.hosts, 20*time.Second)
 }
 
 func TestLeaderCrash(t *testing.T) {
-	w := cluster(t, several(3, 4))
+	w := startCluster(t, multiGroup(3, 4))
 	root := w.leaderOf(1, 0)
 	victim := w.leaderOf(0, (root.group+1)%3)
-	w.lose(7.2, 2, victim) // where in a round it happens, and whether leases have to wait for the next beat
+	// The limit allows for the timing of the crash within a round, and for leases that wait for the next heartbeat.
+	w.expectRemoval(7.2, 2, victim)
 	victim.powerOn()
 	w.agree(w.hosts, 20*time.Second)
 }
 
 func TestRootCrash(t *testing.T) {
-	w := cluster(t, several(3, 4))
+	w := startCluster(t, multiGroup(3, 4))
 	root := w.leaderOf(1, 0)
-	w.lose(9, 3, root)
+	w.expectRemoval(9, 3, root)
 	root.powerOn()
 	w.agree(w.hosts, 20*time.Second)
 }
 
-// TestOneHeirToBoth: who comes next in the root's group comes next at the top as well. It asks for the group's slot
-// before it leads there, and is sent to itself.
-func TestOneHeirToBoth(t *testing.T) {
-	w := preferring(t, 3, 10*time.Millisecond, "g0n0", "g0n1")
-	root, heir := w.in(0)[0], w.in(0)[1]
-	if w.leaderOf(1, 0) != root || w.leaderOf(0, 0) != root || !slices.Contains(w.voters(), heir) {
-		t.Fatalf("want %s to lead, and %s to have a seat:\n%s", root.name, heir.name, w.Describe())
+// TestOneNodeSucceedsRootAtBothLevels covers a node that is next in line both in the root's group and at the top level.
+// It asks for its group's slot before it leads the top level, and is redirected to itself.
+func TestOneNodeSucceedsRootAtBothLevels(t *testing.T) {
+	w := startWithLeaders(t, 3, 10*time.Millisecond, "g0n0", "g0n1")
+	root, successor := w.hostsIn(0)[0], w.hostsIn(0)[1]
+	if w.leaderOf(1, 0) != root || w.leaderOf(0, 0) != root || !slices.Contains(w.voters(), successor) {
+		t.Fatalf("want %s to lead, and %s to have a seat:\n%s", root.name, successor.name, w.Describe())
 	}
-	w.lose(10, 3, root)
-	if w.leaderOf(1, 0) != heir || w.leaderOf(0, 0) != heir {
-		t.Errorf("want %s to lead its group and the cluster:\n%s", heir.name, w.Describe())
+	w.expectRemoval(10, 3, root)
+	if w.leaderOf(1, 0) != successor || w.leaderOf(0, 0) != successor {
+		t.Errorf("want %s to lead its group and the cluster:\n%s", successor.name, w.Describe())
 	}
 }
 
-// TestContentsWaitForTheSlot: a group's next leader waits long for its slot above. Messages that all can do without
-// would take a handshake each, and the processor from those that the group waits for.
-func TestContentsWaitForTheSlot(t *testing.T) {
-	o := several(3, 4)
-	o.timed(10*time.Millisecond, time.Millisecond/2)
-	w := cluster(t, o)
+// TestStateDistributionWaitsForSlot delays a group's new leader while it asks for its slot at level 1. The root must
+// not distribute group state meanwhile, because each of these optional messages costs a TLS handshake and takes CPU
+// time from the messages that the group waits for.
+func TestStateDistributionWaitsForSlot(t *testing.T) {
+	o := multiGroup(3, 4)
+	o.setTiming(10*time.Millisecond, time.Millisecond/2)
+	w := startCluster(t, o)
 	root := w.leaderOf(1, 0)
 	var heldUp bool
 	var early, late int
-	w.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
 			switch m := &e.Message; {
 			case m.Kind == control.MessageContent && m.Level == 1 && heldUp:
@@ -285,38 +290,38 @@ func TestContentsWaitForTheSlot(t *testing.T) {
 	root.powerOff()
 	w.Run(200 * time.Millisecond)
 	heldUp = false
-	w.agree(w.but(root), time.Second)
+	w.agree(w.except(root), time.Second)
 	w.Run(time.Second)
 	if early > 0 || late == 0 {
-		t.Errorf("%d contents were handed down while a group waited, %d after", early, late)
+		t.Errorf("%d group states were distributed while a group waited, and %d afterward", early, late)
 	}
-	for _, h := range w.but(root) {
+	for _, h := range w.except(root) {
 		if got, want := h.daemon.view.Leader, w.leaderOf(1, 0).name; got != want {
-			t.Errorf("%s says that %q leads, want %s", h.name, got, want)
+			t.Errorf("%s reports %q as the leader, want %s", h.name, got, want)
 		}
 	}
 }
 
-func TestRootAndDeputyCrash(t *testing.T) {
-	w := cluster(t, several(5, 3))
+func TestRootAndSuccessorCrash(t *testing.T) {
+	w := startCluster(t, multiGroup(5, 3))
 	root := w.leaderOf(1, 0)
-	var deputy *host
+	var next *host
 	for _, h := range w.hosts {
-		if r := h.kernel.Registers[3]; h != root && r.State != 0 && (deputy == nil || r.Slot < deputy.kernel.Registers[3].Slot) {
-			deputy = h
+		if r := h.kernel.Registers[3]; h != root && r.State != 0 && (next == nil || r.Slot < next.kernel.Registers[3].Slot) {
+			next = h
 		}
 	}
-	w.lose(10, 3, root, deputy)
+	w.expectRemoval(10, 3, root, next)
 	root.powerOn()
-	deputy.powerOn()
+	next.powerOn()
 	w.agree(w.hosts, 20*time.Second)
 }
 
-// TestSeatsDecide: of two sides the one with most seats goes on, though most groups, and the root,
-// are on the other: leaders of groups do not vote.
-func TestSeatsDecide(t *testing.T) {
+// TestOnlyVotersDecidePartition checks that the side with a majority of the seats continues, even if the root and most
+// groups are on the other side. Group leaders do not vote at level 1.
+func TestOnlyVotersDecidePartition(t *testing.T) {
 	const groups = 12
-	w := cluster(t, several(groups, 3))
+	w := startCluster(t, multiGroup(groups, 3))
 	root := w.leaderOf(1, 0)
 	seats, voters := w.seats(), 0
 	there := map[uint16]bool{}
@@ -327,7 +332,7 @@ func TestSeatsDecide(t *testing.T) {
 		}
 	}
 	if 2*voters <= seats || 2*(voters+len(there)) >= seats+groups {
-		t.Fatalf("%d of %d seats and %d of %d groups", voters, seats, len(there), groups)
+		t.Fatalf("invalid test setup: one side has %d of %d seats and %d of %d groups", voters, seats, len(there), groups)
 	}
 	var rest, gone []*host
 	for _, h := range w.hosts {
@@ -337,11 +342,11 @@ func TestSeatsDecide(t *testing.T) {
 			gone = append(gone, h)
 		}
 	}
-	w.divide(rest...)
+	w.partition(rest...)
 	w.agree(rest, 60*time.Second)
 	for _, h := range gone {
 		if h.reg.Valid(h.Clock()) {
-			t.Errorf("%s trusts its view on the side of few seats", h.name)
+			t.Errorf("%s has a valid view on the side with a minority of the seats", h.name)
 		}
 	}
 	w.net.heal()
@@ -349,18 +354,18 @@ func TestSeatsDecide(t *testing.T) {
 }
 
 func TestGroupCrash(t *testing.T) {
-	w := cluster(t, several(4, 3))
+	w := startCluster(t, multiGroup(4, 3))
 	root := w.leaderOf(1, 0)
-	group := w.in((root.group + 1) % 4)
-	w.lose(8.5, 1, group...)
+	group := w.hostsIn((root.group + 1) % 4)
+	w.expectRemoval(8.5, 1, group...)
 	each(group, (*host).powerOn)
 	w.agree(w.hosts, 30*time.Second)
 }
 
-// TestHalfTheGroupsCrash: of four groups two are gone at once, with half of the seats, so that most do not answer the
-// leader of the top: it does not pass the lead on before it may remove them, whatever the interval.
+// TestHalfTheGroupsCrash crashes two of four groups, with half of the seats, so most members of level 1 stop answering
+// the root. The root must not transfer the leadership before it is allowed to remove them.
 func TestHalfTheGroupsCrash(t *testing.T) {
-	w := cluster(t, several(4, 2))
+	w := startCluster(t, multiGroup(4, 2))
 	root := w.leaderOf(1, 0)
 	var gone, rest []*host
 	for _, h := range w.hosts {
@@ -374,21 +379,21 @@ func TestHalfTheGroupsCrash(t *testing.T) {
 	w.agree(rest, 10*time.Second)
 }
 
-// TestRootsGroupCrash: the group that the root belongs to dies with it.
+// TestRootsGroupCrash crashes the root together with its whole group.
 func TestRootsGroupCrash(t *testing.T) {
-	w := cluster(t, several(4, 3))
-	group := w.in(w.leaderOf(1, 0).group)
-	w.lose(12.5, 1, group...)
+	w := startCluster(t, multiGroup(4, 3))
+	group := w.hostsIn(w.leaderOf(1, 0).group)
+	w.expectRemoval(12.5, 1, group...)
 	each(group, (*host).powerOn)
 	w.agree(w.hosts, 30*time.Second)
 }
 
-// TestHalfGroupCrash: those left have no quorum, and are a group again by decree, as the same
-// incarnations.
-func TestHalfGroupCrash(t *testing.T) {
-	w := cluster(t, several(3, 4))
+// TestGroupWithoutQuorumIsReformed crashes half of a group, so the survivors have no quorum. The root must re-form the
+// group, and the survivors must keep their incarnations.
+func TestGroupWithoutQuorumIsReformed(t *testing.T) {
+	w := startCluster(t, multiGroup(3, 4))
 	root := w.leaderOf(1, 0)
-	group := w.in((root.group + 1) % 3)
+	group := w.hostsIn((root.group + 1) % 3)
 	var gone []*host
 	lead := w.leaderOf(0, group[0].group)
 	gone = append(gone, lead)
@@ -398,52 +403,53 @@ func TestHalfGroupCrash(t *testing.T) {
 		}
 	}
 	left := slices.DeleteFunc(slices.Clone(group), func(h *host) bool { return slices.Contains(gone, h) })
-	was := incarnations(left)
+	before := incarnations(left)
 	intervals, epochs := w.crash(60*time.Second, gone...)
-	t.Logf("told everywhere after %.2f intervals, in %d epochs; left out, by epoch: %v", intervals, epochs, w.ledger.epochs.leftOut)
+	t.Logf("the view reached all nodes after %.2f intervals and %d epochs; live nodes missing from each epoch: %v", intervals, epochs, w.ledger.epochs.liveRemoved)
 	// The epochs remove the group, admit the node that re-forms it, and add its members. Only the last contains all
 	// survivors.
-	if epochs != 3 || intervals > 50 || len(w.ledger.epochs.leftOut) != 2 {
-		t.Errorf("%.2f intervals, %d epochs, left out %v", intervals, epochs, w.ledger.epochs.leftOut)
+	if epochs != 3 || intervals > 50 || len(w.ledger.epochs.liveRemoved) != 2 {
+		t.Errorf("%.2f intervals, %d epochs, live nodes removed %v", intervals, epochs, w.ledger.epochs.liveRemoved)
 	}
 	for i, h := range left {
-		if h.reg.Incarnation != was[i] || h.reg.Promised.Generation() != 2 {
-			t.Errorf("%s has ballot %v, incarnation %x, was %x", h.name, h.reg.Promised, h.reg.Incarnation, was[i])
+		if h.reg.Incarnation != before[i] || h.reg.Promised.Generation() != 2 {
+			t.Errorf("%s has ballot %v and incarnation %x, want generation 2 and %x", h.name, h.reg.Promised, h.reg.Incarnation, before[i])
 		}
 	}
 	each(gone, (*host).powerOn)
 	w.agree(w.hosts, 30*time.Second)
 }
 
-// TestGroupCutOff: it goes on by itself and nothing there is valid; healed, it is back as it was.
+// TestGroupCutOff checks that an isolated group keeps running without a valid view, and returns with the same
+// incarnations when the network is repaired.
 func TestGroupCutOff(t *testing.T) {
-	w := cluster(t, several(4, 3))
+	w := startCluster(t, multiGroup(4, 3))
 	root := w.leaderOf(1, 0)
-	group := w.in((root.group + 1) % 4)
-	was := incarnations(group)
-	w.divide(group...)
-	w.agree(w.but(group...), 30*time.Second)
+	group := w.hostsIn((root.group + 1) % 4)
+	before := incarnations(group)
+	w.partition(group...)
+	w.agree(w.except(group...), 30*time.Second)
 	for _, h := range group {
 		if h.reg.Valid(h.Clock()) || h.reg.LeaseUntil < h.Clock() {
-			t.Errorf("cut off: %s", h.describe())
+			t.Errorf("a node of the isolated group has a valid view or has lost its group's lease: %s", h.describe())
 		}
 		if h.status().AwaitingCode != "isolated" {
-			t.Errorf("%s does not say that it is isolated", h.name)
+			t.Errorf("%s does not report that it is isolated", h.name)
 		}
 	}
 	w.net.heal()
 	w.agree(w.hosts, 30*time.Second)
-	if is := incarnations(group); !slices.Equal(is, was) {
-		t.Errorf("incarnations %x, were %x", is, was)
+	if after := incarnations(group); !slices.Equal(after, before) {
+		t.Errorf("got incarnations %x, want %x", after, before)
 	}
 }
 
-// TestSplitGroup: half of a group is cut off with its leader, the other half is formed anew; when
-// the network is whole again there is one group.
+// TestSplitGroup cuts off a group's leader with a majority of the group, so the root re-forms the group from the rest.
+// After the network is repaired, there must be one group again.
 func TestSplitGroup(t *testing.T) {
-	w := cluster(t, several(3, 5))
+	w := startCluster(t, multiGroup(3, 5))
 	root := w.leaderOf(1, 0)
-	group := w.in((root.group + 1) % 3)
+	group := w.hostsIn((root.group + 1) % 3)
 	lead := w.leaderOf(0, group[0].group)
 	away := []*host{lead}
 	for _, h := range group {
@@ -451,14 +457,14 @@ func TestSplitGroup(t *testing.T) {
 			away = append(away, h)
 		}
 	}
-	w.divide(away...)
-	w.agree(w.but(away...), 60*time.Second)
+	w.partition(away...)
+	w.agree(w.except(away...), 60*time.Second)
 	w.net.heal()
 	w.agree(w.hosts, 60*time.Second)
 }
 
 func TestDaemonsOfGroupsRestarted(t *testing.T) {
-	w := cluster(t, several(3, 3))
+	w := startCluster(t, multiGroup(3, 3))
 	epoch := w.hosts[0].daemon.view.Epoch()
 	for _, h := range w.hosts {
 		h.killDaemon()
@@ -468,56 +474,56 @@ func TestDaemonsOfGroupsRestarted(t *testing.T) {
 	t.Logf("epoch %d, then %d", epoch, w.hosts[0].daemon.view.Epoch())
 }
 
-// TestThreeLevels: groups of two branches.
+// TestThreeLevels runs a cluster of three levels. A branch is a group of level 1 together with the groups below it.
 func TestThreeLevels(t *testing.T) {
-	o := several(5, 2)
+	o := multiGroup(5, 2)
 	o.Groups, o.Founders, o.Top = []uint16{0, 1, 248, 249, 500}, 3, 2
-	w := cluster(t, o)
-	w.lose(8, 1, w.other(249))
+	w := startCluster(t, o)
+	w.expectRemoval(8, 1, w.followerIn(249))
 	w.Run(20 * time.Second)
-	w.noMessages(5 * time.Second)
+	w.expectNoMessages(5 * time.Second)
 }
 
-// TestBranchLeaderCrash: who leads a group of level 1 that is not the top leads one of its groups as
-// well. Their next leaders have to know each other before anything can be decided there.
+// TestBranchLeaderCrash crashes the leader of a branch, which also leads one of the branch's groups. The two successors
+// must learn of each other before the branch can decide anything.
 func TestBranchLeaderCrash(t *testing.T) {
-	o := several(5, 3)
+	o := multiGroup(5, 3)
 	o.Groups, o.Founders, o.Top = []uint16{0, 1, 248, 249, 250}, 2, 2
-	w := cluster(t, o)
+	w := startCluster(t, o)
 	victim := w.leaderOf(1, 1)
 	if victim == w.leaderOf(2, 0) {
 		victim = w.leaderOf(1, 0)
 	}
-	w.lose(30, 4, victim)
+	w.expectRemoval(30, 4, victim)
 }
 
-// branches is a story of three levels.
+// branches returns the options of a cluster with three levels.
 func branches(groups int) Options {
-	o := several(groups, 3)
+	o := multiGroup(groups, 3)
 	o.Founders = 2
 	o.Top, o.Groups = 2, []uint16{0, 248, 1, 249}[:groups]
 	return o
 }
 
-// TestBranchLost: a branch loses its only seat with its leader, while the group below has a new leader, which
-// forms the branch anew.
-func TestBranchLost(t *testing.T) {
-	w := cluster(t, branches(3))
+// TestBranchLosesOnlyVoter crashes a branch's leader, which holds its only seat. The new leader of the group below must
+// re-form the branch.
+func TestBranchLosesOnlyVoter(t *testing.T) {
+	w := startCluster(t, branches(3))
 	victim := w.leaderOf(1, 1)
 	if victim == nil {
-		t.Fatal("nobody leads the branch")
+		t.Fatal("the branch has no leader")
 	}
 	victim.powerOff()
-	w.agree(w.but(victim), 60*time.Second)
+	w.agree(w.except(victim), 60*time.Second)
 	victim.powerOn()
 	w.agree(w.hosts, 60*time.Second)
 }
 
-// TestBranchForgets: all of a branch is lost at once, and nobody who comes back knows which generations its groups had.
-// It has the fewer votes at the top.
-func TestBranchForgets(t *testing.T) {
-	w := cluster(t, branches(4))
-	branch, other := slices.Concat(w.in(248), w.in(249)), slices.Concat(w.in(0), w.in(1))
+// TestWholeBranchReboots crashes the branch that has fewer votes at the top level. It must rejoin, although none of its
+// nodes remembers the generations of its groups.
+func TestWholeBranchReboots(t *testing.T) {
+	w := startCluster(t, branches(4))
+	branch, other := slices.Concat(w.hostsIn(248), w.hostsIn(249)), slices.Concat(w.hostsIn(0), w.hostsIn(1))
 	votes := 0
 	for _, h := range w.voters() {
 		if slices.Contains(branch, h) {
@@ -527,34 +533,34 @@ func TestBranchForgets(t *testing.T) {
 	if 2*votes > len(w.voters()) {
 		branch = other
 	}
-	w.lose(48, 1, branch...)
+	w.expectRemoval(48, 1, branch...)
 	each(branch, (*host).powerOn)
 	w.agree(w.hosts, 60*time.Second)
 }
 
-// TestRootCutOff: the root is cut off with its group. It beats on for k rounds, as one does whom nobody answers, but
-// hands no lease down meanwhile: by whatever clocks, when the others' first epoch without the group is decided,
-// nobody in it trusts its view any more.
+// TestRootCutOff cuts off the root with its group. Like any leader without replies, it sends heartbeats for k more
+// rounds, but it must not extend the leases of the level below. Despite clock drift, no node of the group may have a
+// valid view once the first epoch without the group is decided.
 func TestRootCutOff(t *testing.T) {
 	for s := range uint64(8) {
-		o := several(3, 2)
+		o := multiGroup(3, 2)
 		o.Seed, o.Drift = s, 100_000
-		w := cluster(t, o)
-		cut := w.in(w.leaderOf(1, 0).group)
-		w.divide(cut...)
-		w.agree(w.but(cut...), 30*time.Second)
+		w := startCluster(t, o)
+		cut := w.hostsIn(w.leaderOf(1, 0).group)
+		w.partition(cut...)
+		w.agree(w.except(cut...), 30*time.Second)
 	}
 }
 
-// TestRecover: the top has no quorum on either side of a partition, and the operator has one node go
-// on without the others. Those of the old view that come back have registers of it, and a minority;
-// none of them leads, and all are one cluster again.
-func TestRecover(t *testing.T) {
-	w := cluster(t, several(5, 2))
+// TestRecoverAfterQuorumLoss leaves the top level without a quorum on either side of a partition, and runs "rollcall
+// recover" on one node. The old voters that return still have their registers, but they are a minority. None of them
+// may lead, and all nodes must form one cluster again.
+func TestRecoverAfterQuorumLoss(t *testing.T) {
+	w := startCluster(t, multiGroup(5, 2))
 	if w.seats() != 7 {
 		t.Fatalf("%d seats, want 7", w.seats())
 	}
-	gone := append(w.in(1), w.in(2)...)
+	gone := append(w.hostsIn(1), w.hostsIn(2)...)
 	each(gone, (*host).powerOff)
 	var here, apart []*host
 	for _, h := range w.hosts {
@@ -565,9 +571,9 @@ func TestRecover(t *testing.T) {
 			here = append(here, h)
 		}
 	}
-	w.divide(apart...)
+	w.partition(apart...)
 	seat := control.SeatAt(w.Top)
-	var at *host // where the order is given
+	var at *host // at is the host that gets the command.
 	for _, h := range here {
 		if h.kernel.Registers[seat].State == control.RegisterMember {
 			at = h
@@ -577,53 +583,54 @@ func TestRecover(t *testing.T) {
 	epochs := w.Epochs
 	w.Run(5 * time.Minute)
 	if w.Epochs != epochs {
-		t.Fatal("somebody goes on without a quorum: this shows nothing")
+		t.Fatal("invalid test setup: the cluster made progress without a quorum")
 	}
 	for _, h := range w.hosts {
 		if h.up && h.reg.Valid(h.Clock()) {
-			t.Errorf("%s trusts its view", h.name)
+			t.Errorf("%s has a valid view without a quorum", h.name)
 		}
 	}
 	if awaits := at.status().Awaiting; !strings.Contains(awaits, "rollcall recover") {
 		t.Errorf("%s awaits %q", at.name, awaits)
 	}
 
-	w.decided = func(level uint8, p control.Proposal) {
+	w.afterDecision = func(level uint8, p control.Proposal) {
 		if level == w.Top && p.Ballot.Generation() != 2 {
-			t.Errorf("%v/%d is decided at the top, after the recovery", p.Ballot, p.Seq)
+			t.Errorf("the top level decided %v/%d after the recovery", p.Ballot, p.Seq)
 		}
 	}
 	at.command(control.OrderRecover, 0)
-	w.agree(here, 20*w.Interval) // without those who crashed and those cut off
+	w.agree(here, 20*w.Interval) // The view excludes both the crashed and the partitioned hosts.
 	w.Run(time.Minute)
 	for _, h := range apart {
 		if h.reg.Valid(h.Clock()) {
-			t.Errorf("%s trusts its view while the others went on", h.name)
+			t.Errorf("%s has a valid view although the other side has recovered", h.name)
 		}
 	}
 	w.net.heal()
-	w.agree(w.but(gone...), 60*time.Second)
+	w.agree(w.except(gone...), 60*time.Second)
 	each(gone, (*host).powerOn)
 	w.agree(w.hosts, 60*time.Second)
 	if g := at.kernel.Registers[seat].Promised.Generation(); g != 2 {
-		t.Errorf("generation %d at the top, recovered once", g)
+		t.Errorf("the top level is in generation %d after one recovery, want 2", g)
 	}
 }
 
-// TestCallees: whoever would have to call others if a leader fell silent names them, and nobody else does.
+// TestCallees checks that a daemon lists the peers that it would have to contact if a leader failed, and that daemons
+// without such a role list none.
 func TestCallees(t *testing.T) {
-	w := cluster(t, several(3, 5))
+	w := startCluster(t, multiGroup(3, 5))
 	root := w.leaderOf(1, 0)
-	var above []string // who has a place above the groups
+	var above []string // above holds the addresses of the members of level 1.
 	for _, h := range w.hosts {
 		if h.kernel.Registers[2].State != 0 || h.kernel.Registers[3].State != 0 {
 			above = append(above, h.name+":7746")
 		}
 	}
-	var heirs []string
+	var successors []string
 	for _, g := range w.Groups {
 		leader := w.leaderOf(0, g)
-		heirs = append(heirs, slices.MinFunc(slices.DeleteFunc(w.in(g), func(h *host) bool { return h == leader }), func(a, b *host) int {
+		successors = append(successors, slices.MinFunc(slices.DeleteFunc(w.hostsIn(g), func(h *host) bool { return h == leader }), func(a, b *host) int {
 			return int((a.reg.Slot-leader.reg.Slot)%control.Slots) - int((b.reg.Slot-leader.reg.Slot)%control.Slots)
 		}).peer.RPC)
 	}
@@ -634,21 +641,21 @@ func TestCallees(t *testing.T) {
 		lacks := func(rpc string) bool { return rpc != self && !slices.Contains(callees, rpc) }
 		switch {
 		case h == root && slices.ContainsFunc(above, lacks):
-			t.Errorf("the root %s names %v, want all others of %v", h.name, callees, above)
-		case h == root && slices.ContainsFunc(callees, func(rpc string) bool { return !slices.Contains(slices.Concat(above, heirs), rpc) }):
-			t.Errorf("the root %s names %v, want none but %v and %v", h.name, callees, above, heirs)
-		case slices.Contains(w.voters(), h) && slices.ContainsFunc(heirs, lacks):
-			t.Errorf("%s has a seat and names %v, want %v among them, who lead their groups next", h.name, callees, heirs)
+			t.Errorf("the root %s lists %v, want all other members of %v", h.name, callees, above)
+		case h == root && slices.ContainsFunc(callees, func(rpc string) bool { return !slices.Contains(slices.Concat(above, successors), rpc) }):
+			t.Errorf("the root %s lists %v, want only %v and %v", h.name, callees, above, successors)
+		case slices.Contains(w.voters(), h) && slices.ContainsFunc(successors, lacks):
+			t.Errorf("the voter %s lists %v, want it to include the successors of the group leaders, %v", h.name, callees, successors)
 		case h != root && slices.Contains(above, self) && !slices.Contains(callees, root.peer.RPC):
-			t.Errorf("%s names %v, want the root among them", h.name, callees)
+			t.Errorf("%s lists %v, want it to include the root", h.name, callees)
 		case len(callees) == 0:
 			quiet++
 		}
 		if slices.Contains(callees, self) {
-			t.Errorf("%s names itself", h.name)
+			t.Errorf("%s lists itself", h.name)
 		}
 	}
 	if want := len(w.hosts) - len(above); quiet < want-3 || quiet == 0 {
-		t.Errorf("%d hosts name nobody, want all %d without a place above but those who lead next", quiet, want)
+		t.Errorf("%d hosts list no peer, want all %d hosts outside level 1 except the successors", quiet, want)
 	}
 }

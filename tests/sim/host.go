@@ -9,42 +9,45 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// host is one machine. What is in it but the disk and the name ends with its power.
+// host is one simulated computer. Only its name and its disk survive a power failure.
 type host struct {
 	w     *World
 	id    int
-	rank  int    // the lowest are founders, and those that everybody is told of
-	group uint16 // at level 0
+	rank  int    // rank orders the hosts. Founders and contacts have the lowest ranks.
+	group uint16 // group is the host's group at level 0.
 	name  string
 	peer  control.Peer
 	clock world.Clock
-	disk  []byte // what a founder wrote down
+	disk  []byte // disk holds a founder's encoded record.
 
-	up      bool
-	boot    uint32 // counts power-ups
-	kernel  *control.Kernel
-	reg     *control.Register                 // of place 0
-	tally   *control.Tally                    // of level 0
-	held    [control.Places][]*control.Roster // kept beside the registers, so that a new daemon finds them
-	watched bool                              // a silence event is in the queue
-	pacing  uint32                            // token of the beat that is in the queue
-	routes  world.Routes[host]
-	daemon  daemon
+	up     bool
+	boot   uint32 // boot counts the boots of the host.
+	kernel *control.Kernel
+	reg    *control.Register // reg is the register of level 0.
+	tally  *control.Tally    // tally is the tally of level 0.
+	// held stores rosters next to the registers, where a restarted daemon finds them.
+	held    [control.Places][]*control.Roster
+	watched bool // watched is set while an eventSilence is scheduled.
+	// beatToken identifies the scheduled heartbeat. Events with another token are obsolete.
+	beatToken uint32
+	routes    world.Routes[host]
+	daemon    daemon
 
-	takes []bool // by the number of the key that signs a frame; nil: nobody looks at keys
+	// acceptsKey is indexed by the number of the key that signs a frame. If it is nil, keys are not checked.
+	acceptsKey []bool
 
-	pause       pause
-	unheard     bool // its messages are lost
-	cannotProbe bool // its TCP probes do not leave
+	pause        pause
+	dropMessages bool // dropMessages makes the network drop all messages that the host sends.
+	cannotProbe  bool // cannotProbe prevents the host's TCP probes from being sent.
 
-	machines *vms.Host // what it runs, whatever becomes of its daemon
+	machines *vms.Host // machines tracks the VMs that the host runs, independently of its daemon.
 
-	led      record // of the rounds by which this host led its group, for the checkers
-	lease    leaseTruth
-	life     uint32 // number of this boot, in its incarnations
-	newest   uint64 // incarnation that was drawn last for place 0, be the host off since
-	leaves   bool   // its daemon was told to leave the cluster
-	farewell bool   // some daemon of this incarnation was
+	led            ballotRecord // led records the rounds in which this host led its group, for the checkers.
+	lease          leaseTruth
+	bootID         uint32 // bootID is the boot identity that all incarnations of this boot contain.
+	newest         uint64 // newest is the last incarnation drawn for level 0. It is kept while the host is off.
+	leaving        bool   // leaving is set if the current daemon received a leave command.
+	announcedLeave bool   // announcedLeave is set if any daemon of the current incarnation received a leave command.
 }
 
 func newHost(w *World, id int) *host {
@@ -58,15 +61,15 @@ func newHost(w *World, id int) *host {
 			MAC: [6]byte{2, 0, 0, rail, byte(id >> 8), byte(id)},
 		})
 	}
-	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1, Rate: world.ExactRate, Stops: world.Never}
+	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1, Rate: world.ExactRate, PausedAt: world.Never}
 	if w.Drift > 0 {
 		h.clock.Rate = world.ExactRate - w.Drift + w.rng.Uint64N(2*w.Drift+1)
 	}
 	return h
 }
 
-// named is the host of that name, or nil.
-func (w *World) named(name string) *host {
+// hostNamed returns the host with the given name, or nil.
+func (w *World) hostNamed(name string) *host {
 	for _, h := range w.hosts {
 		if h.name == name {
 			return h
@@ -75,7 +78,7 @@ func (w *World) named(name string) *host {
 	return nil
 }
 
-// hostOf is the host of a daemon's address, or nil.
+// hostOf returns the host with the given RPC address, or nil.
 func (w *World) hostOf(rpc string) *host {
 	for _, h := range w.hosts {
 		if h.peer.RPC == rpc {
@@ -86,36 +89,36 @@ func (w *World) hostOf(rpc string) *host {
 }
 func (h *host) Clock() control.Time { return h.clock.At(h.w.Now) }
 
-// later has something happen on the host.
-func (h *host) later(at time.Duration, what uint8, arg uint32) {
+// schedule schedules an event on the host.
+func (h *host) schedule(at time.Duration, what uint8, arg uint32) {
 	h.w.Push(world.Event{At: at, Kind: what, Host: uint32(h.id), Arg: arg})
 }
 
-// places are those that a host of this cluster may have.
+// places returns the number of registers that a host of this cluster can use.
 func (w *World) places() control.Place { return control.SeatAt(w.Top) + 1 }
 
-// powerOn boots the host: new registers with new incarnations, the old disk, a daemon.
+// powerOn boots the host. It resets the registers, draws new incarnations and starts a daemon. The disk is kept.
 func (h *host) powerOn() {
 	if h.up {
 		return
 	}
 	h.up = true
 	h.boot++
-	h.farewell = false
-	h.life = h.w.rng.Uint32()
+	h.announcedLeave = false
+	h.bootID = h.w.rng.Uint32()
 	h.kernel.Reset()
 	for p := range h.w.places() {
 		h.kernel.Registers[p].Incarnation = h.NewIncarnation(p)
 	}
 	h.watched, h.held, h.routes = false, [control.Places][]*control.Roster{}, world.Routes[host]{}
-	h.led, h.lease, h.pause, h.clock.Stops = record{}, leaseTruth{}, pause{}, world.Never
+	h.led, h.lease, h.pause, h.clock.PausedAt = ballotRecord{}, leaseTruth{}, pause{}, world.Never
 	h.machines.Ends()
-	h.w.tell(h.id, "boot", "incarnation %x", h.reg.Incarnation)
+	h.w.tracef(h.id, "boot", "incarnation %x", h.reg.Incarnation)
 	h.startDaemon()
 }
 
 func (h *host) NewIncarnation(p control.Place) uint64 {
-	drawn := control.IncarnationOf(h.life, h.w.rng.Uint32())
+	drawn := control.IncarnationOf(h.bootID, h.w.rng.Uint32())
 	h.w.command.Incarnation = drawn
 	if p == 0 {
 		h.newest = drawn
@@ -123,12 +126,12 @@ func (h *host) NewIncarnation(p control.Place) uint64 {
 	return drawn
 }
 
-// powerOff ends everything on the host but its disk.
+// powerOff discards all state of the host except its disk.
 func (h *host) powerOff() {
 	if !h.up {
 		return
 	}
-	h.w.tell(h.id, "crash", "%s", h.describe())
+	h.w.tracef(h.id, "crash", "%s", h.describe())
 	h.killDaemon()
 	h.up = false
 	for p := range h.w.places() {
@@ -137,48 +140,48 @@ func (h *host) powerOff() {
 	h.lease = leaseTruth{}
 }
 
-// receive is the kernel's part in a frame: it happens at once, whatever the daemon does.
+// receive processes a frame in the kernel. This happens immediately, regardless of the daemon's state.
 func (h *host) receive(fl *flight) {
 	if !h.up {
 		return
 	}
 	if h.pause.on {
-		h.standIn(fl)
+		h.answerForPaused(fl)
 		return
 	}
 	f := &fl.frame
-	if h.takes != nil && !h.takes[f.Key] {
-		h.w.frame(h, fl, control.ReasonUnknownKey)
+	if h.acceptsKey != nil && !h.acceptsKey[f.Key] {
+		h.w.traceFrame(h, fl, control.ReasonUnknownKey)
 		return
 	}
-	if ask := f.Kind == control.KindBeat || f.Kind == control.KindPrepare || f.Kind == control.KindProbe || f.Kind == control.KindHandOver; ask && h.w.tamper != nil {
-		h.w.tamper(h, f)
+	if ask := f.Kind == control.KindBeat || f.Kind == control.KindPrepare || f.Kind == control.KindProbe || f.Kind == control.KindHandOver; ask && h.w.beforeRequest != nil {
+		h.w.beforeRequest(h, f)
 	}
 	now, level, from, round := h.Clock(), f.Level, f.From, f.Round
 	p, o := h.Kernel(level).Serve(now, f)
-	if h.w.counted != nil && o.Reason == control.ReasonEchoTaken {
-		h.w.counted(h, p)
+	if h.w.afterReply != nil && o.Reason == control.ReasonEchoTaken {
+		h.w.afterReply(h, p)
 	}
 	if level == 0 {
-		h.led.heard(o.Reason, from, round, now)
+		h.led.received(o.Reason, from, round, now)
 	}
-	h.w.frame(h, fl, o.Reason)
+	h.w.traceFrame(h, fl, o.Reason)
 	h.Served(level, false)
 	if to := h.routes.To(level, f.To); o.PassOn && to != nil {
-		h.w.net.carry(h, to, *f)
+		h.w.net.transmit(h, to, *f)
 	}
 	if o.Reply {
-		h.w.net.carry(h, fl.from, *f)
+		h.w.net.transmit(h, fl.from, *f)
 	}
 	h.Wake()
 }
 
-// watch arms the silence watch when a beat was taken and no watch runs: once per silence,
-// not per beat.
+// watch arms the timer that detects a silent leader, unless it is already armed. The timer is not reset by each
+// heartbeat; it rearms itself when it fires.
 func (h *host) watch() {
 	if at := h.kernel.SilentAt(); !h.watched && at != control.MaxTime {
 		h.watched = true
-		h.later(h.clock.When(at), eventSilence, h.boot)
+		h.schedule(h.clock.When(at), eventSilence, h.boot)
 	}
 }
 
@@ -195,29 +198,29 @@ func (h *host) silence(boot uint32) {
 var _ world.Host = (*host)(nil)
 
 func (h *host) Kernel(level uint8) *control.Kernel {
-	h.w.was = h.marks(level)
+	h.w.before = h.marks(level)
 	return h.kernel
 }
 
-// Served has the checkers look at what became of registers, and at what a daemon orders.
+// Served runs the checkers on the changed registers, and on the daemon's command if there was one.
 func (h *host) Served(level uint8, commanded bool) {
 	if commanded {
 		by := &h.w.command
 		if h.w.trace != nil {
-			h.w.tell(h.id, "command", "%s", describeCommand(by))
+			h.w.tracef(h.id, "command", "%s", describeCommand(by))
 		}
 		if by.Kind == control.CommandAsk && level == 0 {
 			h.led.campaign(by.Ballot, h.reg)
 		}
-		h.judge(by)
+		h.checkProposal(by)
 		if by.Kind == control.CommandVacate {
 			if by.Place() == 0 {
-				h.lease, h.farewell = leaseTruth{}, h.leaves
+				h.lease, h.announcedLeave = leaseTruth{}, h.leaving
 			}
 			return
 		}
 	}
-	h.changed(level, h.w.was)
+	h.checkChanges(level, h.w.before)
 	h.watch()
 }
 
@@ -229,7 +232,7 @@ func (h *host) ObserveRequest(o *control.Outgoing) {
 	if o.Place.Level() == 0 {
 		h.led.sent(f, o.To, h.reg, f.Sent, h.tally.Interval())
 		if f.Flags&control.FlagAway != 0 {
-			h.accuse(f)
+			h.checkAccusations(f)
 		}
 	}
 }
@@ -252,7 +255,7 @@ func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 		if other := h.routes.To(f.Level, s); other != nil {
 			h.w.net.send(h, other, f)
 		} else {
-			h.w.Unnamed++
+			h.w.Unroutable++
 		}
 	}
 }
@@ -260,42 +263,42 @@ func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 func (h *host) Beat(level uint8) {
 	t := h.kernel.Tallies[level]
 	beats := t.Beating
-	if sent := world.Beat(h, level, !h.w.Unaided); !sent && t.Beating != beats {
-		h.w.tell(h.id, "silent", "beats of level %d end after round %d", level, t.Round)
+	if sent := world.Beat(h, level, !h.w.NoRetries); !sent && t.Beating != beats {
+		h.w.tracef(h.id, "silent", "heartbeats of level %d end after round %d", level, t.Round)
 	}
 }
 
-// pace puts the next beat into the queue. Where the kernel keeps the time, it leaves whatever the
-// daemon does; a thread of the daemon is starved, stopped and killed with it, and does nothing
-// while it carries out what a step decided.
-func (h *host) pace() {
-	h.pacing++
+// scheduleBeat schedules the next heartbeat. If the kernel paces heartbeats, they are sent regardless of the daemon's
+// state. Otherwise a thread of the daemon paces them. That thread is starved, stopped and killed with the daemon, and
+// it sends nothing while the daemon executes an output.
+func (h *host) scheduleBeat() {
+	h.beatToken++
 	due := h.kernel.Due()
-	if due == control.MaxTime || !h.keepsTime() {
+	if due == control.MaxTime || !h.hasPacer() {
 		return
 	}
 	at := max(h.clock.When(due), h.w.Now)
 	if !h.w.Kernel {
-		at = max(at, h.daemon.stall)
+		at = max(at, h.daemon.starvedUntil)
 	}
-	at += h.w.upto(h.w.Tick)
-	h.later(at, eventBeat, h.pacing)
+	at += h.w.upto(h.w.BeatDelay)
+	h.schedule(at, eventBeat, h.beatToken)
 }
 
-// keepsTime reports whether there is anybody now who keeps the time, if not starved.
-func (h *host) keepsTime() bool {
+// hasPacer reports whether the kernel or a daemon thread can send heartbeats now. It ignores starvation.
+func (h *host) hasPacer() bool {
 	return h.up && (h.w.Kernel || h.daemon.state == daemonRunning && !h.daemon.busy)
 }
 
-// beatDue sends the beats whose time has come.
+// beatDue sends the heartbeats that are due.
 func (h *host) beatDue(token uint32) {
-	if token != h.pacing || !h.keepsTime() {
+	if token != h.beatToken || !h.hasPacer() {
 		return
 	}
-	if h.w.Kernel || h.daemon.stall <= h.w.Now {
+	if h.w.Kernel || h.daemon.starvedUntil <= h.w.Now {
 		for level := range h.w.Top + 1 {
 			h.Beat(level)
 		}
 	}
-	h.pace()
+	h.scheduleBeat()
 }

@@ -11,32 +11,33 @@ import (
 
 // link is one direction between two hosts.
 type link struct {
-	cut   bool
-	flip  time.Duration // period with which it works and does not; 0: always works
-	clear time.Duration // what is sent before arrives after: clogged
-	loss  float64       // of a frame
+	cut bool
+	// flip is the time for which the link is alternately up and down. If it is 0, the link stays up.
+	flip         time.Duration
+	cloggedUntil time.Duration // cloggedUntil is the time until which the link holds back all traffic.
+	loss         float64       // loss is the probability that the link drops a frame.
 }
 
-// works reports whether a frame that leaves now gets through.
+// works reports whether the link is up at the given time.
 func (l *link) works(now time.Duration) bool {
 	return !l.cut && (l.flip == 0 || now/l.flip%2 == 0)
 }
 
-// flight is a frame on its way.
+// flight is a frame in transit.
 type flight struct {
 	frame control.Frame
 	from  *host
 }
 
-// message is a message on its way to a daemon, as bytes: nothing is shared by accident.
+// message is a message in transit. It is encoded, so that sender and receiver cannot share memory by accident.
 type message struct {
 	body []byte
 }
 
-// network is all that lies between the hosts.
+// network connects the hosts.
 type network struct {
 	w       *World
-	links   []link // (rail*hosts + from)*hosts + to
+	links   []link // links is indexed by (rail*hosts + from)*hosts + to.
 	stalls  stalls
 	flights world.Slab[flight]
 }
@@ -51,8 +52,8 @@ func (n *network) link(rail, from, to int) *link {
 	return &n.links[(rail*n.w.Hosts+from)*n.w.Hosts+to]
 }
 
-// some is a link of the two, on any rail: faults of one leave the others as they are.
-func (n *network) some(from, to int) *link {
+// randomLink returns the link between two hosts on a random rail, so that a fault leaves the other rails intact.
+func (n *network) randomLink(from, to int) *link {
 	rail := 0
 	if n.w.Rails > 1 {
 		rail = n.w.rng.IntN(n.w.Rails)
@@ -60,23 +61,23 @@ func (n *network) some(from, to int) *link {
 	return n.link(rail, from, to)
 }
 
-// heal ends all faults of links.
+// heal repairs all links.
 func (n *network) heal() { clear(n.links) }
 
-// send gives an ask to the network, by every rail.
+// send sends a request frame on every rail.
 func (n *network) send(from, to *host, f control.Frame) {
 	for rail := range n.w.Rails {
 		f.Rail = uint8(rail)
-		n.carry(from, to, f)
+		n.transmit(from, to, f)
 	}
 }
 
-// carry gives a frame to one rail of the network, which owes nobody anything.
-func (n *network) carry(from, to *host, f control.Frame) {
+// transmit sends a frame on one rail, which may drop, duplicate or delay it.
+func (n *network) transmit(from, to *host, f control.Frame) {
 	w := n.w
 	w.Frames++
 	copies := 1
-	if w.chance(w.Twice) {
+	if w.chance(w.Duplicate) {
 		copies = 2
 	}
 	l := n.link(int(f.Rail), from.id, to.id)
@@ -88,52 +89,52 @@ func (n *network) carry(from, to *host, f control.Frame) {
 		if w.chance(w.Late) {
 			d += w.upto(w.LateMax)
 		}
-		at := max(w.Now, l.clear) + d
-		to.later(at, eventFrame, n.flights.Put(flight{f, from}))
+		at := max(w.Now, l.cloggedUntil) + d
+		to.schedule(at, eventFrame, n.flights.Put(flight{f, from}))
 	}
 }
 
-// Post sends a message: a call over TCP needs both directions.
+// SendMessage sends a message. An RPC uses TCP, so it needs both directions of a link.
 func (h *host) SendMessage(l *control.Envelope) {
 	w := h.w
 	w.Messages++
 	body, err := json.Marshal(&l.Message)
 	if err != nil || len(body) > control.MessageMax {
-		w.fail("contract", "%s sends a message of %d bytes that cannot be written: %v", h.name, len(body), err)
+		w.fail("contract", "%s sends a message of %d bytes that is too large or cannot be encoded: %v", h.name, len(body), err)
 		return
 	}
 	if w.trace != nil {
-		w.tell(h.id, "message", "to %s: %s", l.To, describeMessage(&l.Message))
+		w.tracef(h.id, "message", "to %s: %s", l.To, describeMessage(&l.Message))
 	}
 	to := w.hostOf(l.To)
 	if to == nil {
-		w.fail("contract", "%s writes to %q, which is nobody's address", h.name, l.To)
+		w.fail("contract", "%s sends a message to the unknown address %q", h.name, l.To)
 		return
 	}
-	there, back := w.net.way(h.id, to.id)
-	if there == nil || h.unheard || w.chance(w.MessageLoss) || w.net.delays(h, to, message{body}) {
+	there, back := w.net.path(h.id, to.id)
+	if there == nil || h.dropMessages || w.chance(w.MessageLoss) || w.net.delays(h, to, message{body}) {
 		return
 	}
-	at := max(w.Now, there.clear, back.clear) + w.Latency + w.upto(w.Talk)
-	to.later(at, eventMessage, w.messages.Put(message{body}))
+	at := max(w.Now, there.cloggedUntil, back.cloggedUntil) + w.Latency + w.upto(w.MessageDelay)
+	to.schedule(at, eventMessage, w.messages.Put(message{body}))
 }
 
-// Ring has the kernel of a host answer, which does so whether its daemon runs or not.
+// ProbeTCP sends a TCP probe. The target's kernel answers it even if no daemon runs there.
 func (h *host) ProbeTCP(rpc string) {
-	w, to, life := h.w, h.w.hostOf(rpc), h.daemon.life
+	w, to, life := h.w, h.w.hostOf(rpc), h.daemon.id
 	if to == nil || h.cannotProbe || w.chance(w.Loss) {
 		return
 	}
 	w.After(2*w.Latency, func() {
-		if there, _ := w.net.way(h.id, to.id); there != nil && !w.net.stalls.separates(h, to) && to.up && !to.pause.on && h.daemon.life == life {
+		if there, _ := w.net.path(h.id, to.id); there != nil && !w.net.stalls.separates(h, to) && to.up && !to.pause.on && h.daemon.id == life {
 			h.daemon.answers = append(h.daemon.answers, rpc)
-			h.plan()
+			h.scheduleStep()
 		}
 	})
 }
 
-// way is the first rail's that works both ways; nil: none does.
-func (n *network) way(from, to int) (there, back *link) {
+// path returns both links of the first rail that works in both directions, or nil if no rail does.
+func (n *network) path(from, to int) (there, back *link) {
 	for rail := range n.w.Rails {
 		there, back = n.link(rail, from, to), n.link(rail, to, from)
 		if there.works(n.w.Now) && back.works(n.w.Now) {
@@ -143,37 +144,37 @@ func (n *network) way(from, to int) (there, back *link) {
 	return nil, nil
 }
 
-// inboxMax bounds what waits for a starved daemon; a daemon bounds its queue too.
+// inboxMax limits the messages that wait for a starved daemon. The real daemon also limits its queue.
 const inboxMax = 256
 
-// read hands a message to the daemon, or loses it.
-func (h *host) read(l *message) {
+// deliver puts a message into the daemon's inbox, or drops it.
+func (h *host) deliver(l *message) {
 	a := &h.daemon
 	if !h.up || h.pause.on || a.state == daemonDead || len(a.inbox) >= inboxMax || a.state == daemonStopped && h.w.chance(0.5) {
 		return
 	}
 	m := new(control.Message)
 	if err := json.Unmarshal(l.body, m); err != nil {
-		h.w.fail("contract", "%s cannot read %s: %v", h.name, clip(l.body), err)
+		h.w.fail("contract", "%s cannot decode %s: %v", h.name, clip(l.body), err)
 		return
 	}
 	if err := m.Validate(); err != nil {
-		h.w.fail("contract", "%s was sent a message that is not valid: %v", h.name, err)
+		h.w.fail("contract", "%s received a message that is not valid: %v", h.name, err)
 		return
 	}
 	a.inbox = append(a.inbox, m)
-	h.plan()
+	h.scheduleStep()
 }
 
-// cut cuts or restores one direction, on all rails.
+// cut cuts or restores one direction between two hosts on all rails.
 func (w *World) cut(from, to int, cut bool) {
 	for rail := range w.Rails {
 		w.net.link(rail, from, to).cut = cut
 	}
 }
 
-// divide cuts these hosts off from all others; each side is whole.
-func (w *World) divide(there ...*host) {
+// partition cuts the given hosts off from all others, and restores the links within each side.
+func (w *World) partition(there ...*host) {
 	for from, a := range w.hosts {
 		for to, b := range w.hosts {
 			w.cut(from, to, slices.Contains(there, a) != slices.Contains(there, b))
@@ -191,7 +192,7 @@ func (w *World) isolate(id int, cut bool) {
 	}
 }
 
-// clog holds up everything between two hosts, one way, for d.
+// clog holds back the traffic from one host to another for d, on a random rail.
 func (w *World) clog(from, to int, d time.Duration) {
-	w.net.some(from, to).clear = w.Now + d
+	w.net.randomLink(from, to).cloggedUntil = w.Now + d
 }

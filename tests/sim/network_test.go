@@ -7,49 +7,49 @@ import (
 	"rollcall/control"
 )
 
-// TestRails: the first rail dies at one host, then everywhere, and nobody is removed; a crash
-// meanwhile takes one round; the leader tells of all of it.
-func TestRails(t *testing.T) {
+// TestRailFailureRemovesNoNode cuts the first rail at one host and then at all hosts. No node may be removed, a crash
+// meanwhile must take one round, and the leader must report the lost rails.
+func TestRailFailureRemovesNoNode(t *testing.T) {
 	o := defaults(1)
 	o.Hosts, o.Contacts, o.Rails = 6, 6, 2
-	s := set(t, o)
+	s := newScenario(t, o)
 	each(s.hosts, (*host).powerOn)
 	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
 	removals, leader := s.removals(), s.leader()
-	told := func(who ...*host) func() bool {
-		return func() bool { return leader.lostRails()[0] == slotsOf(who...) }
+	reports := func(hosts ...*host) func() bool {
+		return func() bool { return leader.lostRails()[0] == slotsOf(hosts...) }
 	}
 	one := s.followers(1)[0]
 	s.cutRail(0, one, true)
-	s.expect("the leader tells of it", told(one))
+	s.expect("the leader reports the lost rail", reports(one))
 	s.cutRail(0, one, false)
-	s.expect("… and that it is back", told())
+	s.expect("the leader reports that the rail is back", reports())
 	for _, h := range s.hosts {
 		s.cutRail(0, h, true)
 	}
-	s.expect("the leader tells of all", told(s.but(leader)...))
-	s.quiet(300)
+	s.expect("the leader reports the lost rail for all members", reports(s.except(leader)...))
+	s.expectNoDecision(300)
 	gone := slotsOf(one)
 	one.powerOff()
-	s.expect("the others agree", func() bool { return s.agreed(s.but(one)) })
-	s.onlyRemoval(removals(), 1, gone)
+	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(one)) })
+	s.expectOneRemoval(removals(), 1, gone)
 	s.net.heal()
-	s.expect("the rail is back", told())
+	s.expect("the rail is back", reports())
 }
 
-// TestLossOnTwoRails: frames are lost on both, so many that one rail alone could not be told from a
-// crash within the time; who answers by either stays.
+// TestLossOnTwoRails drops so many frames on both rails that a single rail would cause false removals. A member must
+// stay as long as it answers on either rail.
 func TestLossOnTwoRails(t *testing.T) {
 	o := defaults(2)
-	o.Rails, o.Loss, o.Unaided = 2, 0.1, true
-	s := set(t, o)
+	o.Rails, o.Loss, o.NoRetries = 2, 0.1, true
+	s := newScenario(t, o)
 	each(s.hosts, (*host).powerOn)
 	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
-	s.quiet(3000)
+	s.expectNoDecision(3000)
 }
 
 // cutRail cuts or restores all links of a host on one rail.
-func (s stage) cutRail(rail int, h *host, cut bool) {
+func (s scenario) cutRail(rail int, h *host, cut bool) {
 	for _, other := range s.hosts {
 		if other != h {
 			s.net.link(rail, h.id, other.id).cut = cut
@@ -58,66 +58,67 @@ func (s stage) cutRail(rail int, h *host, cut bool) {
 	}
 }
 
-// lostRails is who lost which rail, as the host's daemon says.
+// lostRails returns, for each rail, the slots that the host's daemon reports as unreachable on it.
 func (h *host) lostRails() [control.RailsMax]control.Bitmap {
 	return h.status().LostRails
 }
 
-// The keys of a rotation, by number: the old one, and the next.
+// These are the key files at the three stages of a key rotation.
 var oldKey, bothKeys, nextKey = control.KeyIDs{0x10}, control.KeyIDs{0x10, 0x21}, control.KeyIDs{0, 0x21}
 
-// readKeys has a host follow a key file: it takes frames of some keys and tells of some.
-func (h *host) readKeys(told control.KeyIDs, takes ...bool) {
-	h.takes = takes
-	c := control.Command{Kind: control.CommandKeys, Keys: told}
-	if told[1] != 0 {
+// readKeys simulates reading a key file. The host advertises the given keys, and accepts frames signed with key i if
+// accepts[i] is true.
+func (h *host) readKeys(advertised control.KeyIDs, accepts ...bool) {
+	h.acceptsKey = accepts
+	c := control.Command{Kind: control.CommandKeys, Keys: advertised}
+	if advertised[1] != 0 {
 		c.Newest = 1
 	}
-	if told[0] == 0 {
+	if advertised[0] == 0 {
 		c.Key = 1
 	}
-	h.order(c)
-	h.daemon.poked = true // it looks after it has read a file
-	h.plan()
+	h.applyCommand(c)
+	h.daemon.poked = true // The daemon steps after it has read the file.
+	h.scheduleStep()
 }
 
-// sometime does something on every host, each at a moment of its own within some intervals.
-func (s stage) sometime(intervals int, do func(*host)) {
+// atRandomTimes calls do for every host, each at a random time within the given number of intervals.
+func (s scenario) atRandomTimes(intervals int, do func(*host)) {
 	for _, h := range s.hosts {
 		s.After(s.upto(time.Duration(intervals)*s.Interval), func() { do(h) })
 	}
 }
 
-// keyed raises a group with the old key under weather that starves daemons and loses frames now and
-// then, though never a whole window of them.
-func keyed(t *testing.T, seed uint64) stage {
+// startWithOldKey starts a group that uses the old key. It enables background faults that interrupt daemons and drop
+// some frames, but too few to cause a removal.
+func startWithOldKey(t *testing.T, seed uint64) scenario {
 	o := defaults(seed)
 	o.Hosts, o.Drift = 3+int(seed%5), 50_000
-	s := set(t, o)
+	s := newScenario(t, o)
 	for _, h := range s.hosts {
 		h.powerOn()
 		h.readKeys(oldKey, true, false)
 	}
 	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
-	s.Weather = Weather{Loss: 0.01, Twice: 0.05, Preempt: 0.1, PreemptMax: 5 * o.Interval}
+	s.Noise = Noise{Loss: 0.01, Duplicate: 0.05, Preempt: 0.1, PreemptMax: 5 * o.Interval}
 	return s
 }
 
-// TestKeyRotation replaces the key of many groups, each file at a moment of its own, while leaders
-// are stopped and others elected: nobody is removed, everybody ends up with the next key alone, and
-// so does whoever leads next.
+// TestKeyRotation rotates the key in many groups. Each host reads its key file at a random time, while leaders are
+// stopped and replaced. No node may be removed, and every node, including the next leader, must end up using only the
+// new key.
 func TestKeyRotation(t *testing.T) {
 	for seed := range uint64(60) {
-		s := keyed(t, seed)
+		s := startWithOldKey(t, seed)
 		removals := s.removals()
-		s.sometime(150, func(h *host) { h.readKeys(bothKeys, true, true) })
-		s.sometime(300, func(h *host) {
+		s.atRandomTimes(150, func(h *host) { h.readKeys(bothKeys, true, true) })
+		s.atRandomTimes(300, func(h *host) {
 			if h == s.leader() {
 				h.stopDaemon()
 				s.After(60*s.Interval, h.contDaemon)
 			}
 		})
-		s.expect("all sign with the next key", func() bool {
+		s.expect("all nodes sign with the new key", func() bool {
 			for _, h := range s.hosts {
 				if h.reg.Key != 1 {
 					return false
@@ -125,7 +126,7 @@ func TestKeyRotation(t *testing.T) {
 			}
 			return true
 		})
-		s.sometime(150, func(h *host) {
+		s.atRandomTimes(150, func(h *host) {
 			h.readKeys(nextKey, true, true)
 			s.After(100*s.Interval, func() { h.readKeys(nextKey, false, true) })
 		})
@@ -135,25 +136,26 @@ func TestKeyRotation(t *testing.T) {
 		if got := removals(); len(got) != 0 {
 			t.Fatalf("seed %d: removed %+v\n%s", seed, got, s.Describe())
 		}
-		s.Weather = Weather{}
+		s.Noise = Noise{}
 		s.expect("all agree", func() bool { return s.agreed(s.hosts) })
 		lead := s.leader()
 		lead.powerOff()
-		s.expect("the others agree", func() bool { return s.agreed(s.but(lead)) })
+		s.expect("the other nodes agree", func() bool { return s.agreed(s.except(lead)) })
 	}
 }
 
-// TestKeyRotationNeedsAll: a member that says it holds the next key, and does not, is lost when
-// the leader turns; so the runs above would notice a leader that did not wait.
-func TestKeyRotationNeedsAll(t *testing.T) {
-	s := keyed(t, 4)
-	liar, removals := s.followers(1)[0], s.removals()
-	slot := control.Of(liar.reg.Slot)
+// TestKeyRotationRemovesMemberWithoutKey checks that a member which advertises the new key but does not accept it is
+// removed when the leader switches keys. This proves that TestKeyRotation would detect a leader that switches too
+// early.
+func TestKeyRotationRemovesMemberWithoutKey(t *testing.T) {
+	s := startWithOldKey(t, 4)
+	keyless, removals := s.followers(1)[0], s.removals()
+	slot := control.Of(keyless.reg.Slot)
 	for _, h := range s.hosts {
-		h.readKeys(bothKeys, true, h != liar)
+		h.readKeys(bothKeys, true, h != keyless)
 	}
-	s.expect("the others agree", func() bool { return s.agreed(s.but(liar)) })
+	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(keyless)) })
 	if got := removals(); len(got) != 1 || got[0].gone != slot {
-		t.Errorf("removed %+v, want the one without the key", got)
+		t.Errorf("removals %+v, want only the member without the key", got)
 	}
 }

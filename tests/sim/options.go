@@ -8,96 +8,111 @@ import (
 	"rollcall/control"
 )
 
-// Class says what kind of trouble a run has, and so what may be demanded of it.
+// Class determines which faults a run injects, and therefore which guarantees it can check.
 type Class uint8
 
-// The classes of run.
+// These are the classes of runs.
 const (
-	Chaos  Class = iota // anything: safety always, progress afterwards
-	Starve              // only daemons suffer: nobody is ever removed
-	Calm                // single crashes in a faultless network: one round, one cut
-	Stalls              // only the network stalls: a removal needs a quorum that could not reach the node
+	Chaos  Class = iota // Chaos injects any fault. Safety must always hold, and progress must resume afterward.
+	Starve              // Starve injects faults only into daemons. No node may be removed.
+	Calm                // Calm injects only crashes. Each removal must take one round and one view.
+	// Stalls injects only network stalls. A removal needs a quorum that could not reach the node.
+	Stalls
 )
 
 var classNames = [...]string{"chaos", "starve", "calm", "stalls"}
 
-// String gives the class as traces show it.
+// String returns the name of the class as it appears in traces.
 func (c Class) String() string { return classNames[c] }
 
-// Weather is the trouble that is in the air all the time.
-type Weather struct {
-	Loss        float64 // of a frame
-	Twice       float64 // a frame arrives twice
-	Late        float64 // a frame is held up, uniform up to LateMax
+// Noise holds the background faults that apply throughout the safety phase.
+type Noise struct {
+	Loss        float64 // Loss is the probability that a frame is dropped.
+	Duplicate   float64 // Duplicate is the probability that a frame arrives twice.
+	Late        float64 // Late is the probability that a frame is delayed by a uniform time of up to LateMax.
 	LateMax     time.Duration
 	MessageLoss float64
-	Preempt     float64 // a daemon is interrupted between two parts of an output …
-	PreemptMax  time.Duration
+	// Preempt is the probability that a daemon is interrupted between two parts of an output, for up to PreemptMax.
+	Preempt    float64
+	PreemptMax time.Duration
 }
 
-// Options are everything that a run is made of beside its seed. Draw gives those of a
-// random run; scripted scenarios write their own.
+// Options defines a run. Draw returns the options of a random run, and scripted scenarios set their own. Fields without
+// a comment match those of control.Config.
 type Options struct {
 	Seed  uint64
 	Class Class
 
-	Hosts      int
-	Groups     []uint16 `json:",omitempty"` // numbers of those that share the hosts evenly; none: there is one
-	Sizes      []int    `json:",omitempty"` // hosts in each group, if they are not shared evenly
-	Top        uint8    `json:",omitempty"` // the highest level: 0 where there is one group
-	Prefer     []string `json:",omitempty"` // who should lead
-	Avoid      []string `json:",omitempty"` // who should not
-	Founders   int      // of several groups, the first of each
-	Contacts   int      // how many hosts, founders first, everybody is told of
+	Hosts int
+	// Groups lists the group numbers. If it is empty, the cluster has one group.
+	Groups []uint16 `json:",omitempty"`
+	// Sizes lists the number of hosts in each group. If it is nil, the hosts are divided evenly.
+	Sizes  []int    `json:",omitempty"`
+	Top    uint8    `json:",omitempty"` // Top is the highest level, which is 0 in a cluster of one group.
+	Prefer []string `json:",omitempty"` // Prefer lists the preferred leaders.
+	Avoid  []string `json:",omitempty"` // Avoid lists the nodes that should not lead.
+	// Founders is the number of founders. They are spread over the groups, starting with the first host of each.
+	Founders   int
+	Contacts   int // Contacts is the number of hosts, founders first, whose addresses every node knows.
 	Interval   time.Duration
 	Rounds     int
 	JoinWindow time.Duration
 	FoundWait  time.Duration
-	AskMost    time.Duration `json:",omitempty"` // as nodes of a larger cluster have it
-	Relays     bool          `json:",omitempty"` // whether several groups follow the rules of a large cluster
+	// AskMost limits the backoff of join requests, as it does in large clusters.
+	AskMost    time.Duration `json:",omitempty"`
+	Relays     bool          `json:",omitempty"` // Relays makes several groups follow the rules of a large cluster.
 	AgentGrace time.Duration
-	Quarantine int  `json:",omitempty"` // as in control.Config
-	OnStale    bool // remove whose daemon is silent for longer
-	Kernel     bool // the kernel keeps the time of beats, not a thread of the daemon
-	Multicast  bool // beats to several members of a group of nodes reach all its hosts
-	Rails      int  // networks that every host is on
+	Quarantine int  `json:",omitempty"`
+	OnStale    bool // OnStale removes a node whose daemon is silent for longer than AgentGrace.
+	Kernel     bool // Kernel makes the kernel pace heartbeats, instead of a thread of the daemon.
+	Multicast  bool // Multicast delivers a level 0 heartbeat for several members to all hosts of the group.
+	Rails      int  // Rails is the number of networks that connect all hosts.
 
-	Drift   uint64        // clocks are at most this many millionths wrong
-	Latency time.Duration // of every frame
-	Jitter  time.Duration // on top, uniform
-	Talk    time.Duration // of a message, uniform up to
-	Nap     time.Duration // between a daemon's wake-up and its step, uniform up to
-	Tick    time.Duration // by which a beat may be late, uniform up to
-	Disk    time.Duration // until a founder's record is on disk, while its daemon goes on
+	Drift        uint64        // Drift is the maximum error of a clock's rate, in parts per million.
+	Latency      time.Duration // Latency is the minimum delay of a frame.
+	Jitter       time.Duration // Jitter is the maximum random delay that is added to Latency.
+	MessageDelay time.Duration // MessageDelay is the maximum random delay of a message.
+	StepDelay    time.Duration // StepDelay is the maximum random delay between a daemon's wake-up and its step.
+	BeatDelay    time.Duration // BeatDelay is the maximum random delay of a heartbeat.
+	// Disk is the time that a founder needs to write its record. The daemon keeps running meanwhile.
+	Disk time.Duration
 
-	Weather
+	Noise
 
-	Faults     [faults]float64 `json:",omitzero"` // weights, of which a plan is drawn where there is none
-	FaultEvery time.Duration   // mean
-	Plan       []Mishap        // of the safety phase; nil: drawn from the seed
-	Unaided    bool            // nobody is asked again: what that would hide is seen
-	Settle     bool            // trouble begins only when the group stands
-	Safety     int             // intervals of the safety phase
-	Virtual    bool            // the hosts run virtual machines, about which orders are given
-	LocalDisks bool            `json:",omitzero"` // the hosts do not share the disks of their VMs
-	Grace      time.Duration   `json:",omitzero"` // for which VMs with local disks wait for their hosts
-	Pauses     bool            // the hosts are virtual machines, and paused now and then
+	// Faults holds the weight of each kind of fault, which is used if Plan is nil.
+	Faults     [numFaults]float64 `json:",omitzero"`
+	FaultEvery time.Duration      // FaultEvery is the mean time between two faults.
+	// Plan lists the faults of the safety phase. If it is nil, a plan is drawn from the seed.
+	Plan      []Injection
+	NoRetries bool // NoRetries disables heartbeat retries, which could hide bugs.
+	Settle    bool // Settle delays all faults until the cluster has formed.
+	Safety    int  // Safety is the length of the safety phase in intervals.
+	Virtual   bool // Virtual makes the hosts run VMs and receive random commands for them.
+	// LocalDisks means that the hosts do not share the disks of their VMs.
+	LocalDisks bool `json:",omitzero"`
+	// Grace is the time for which VMs with local disks wait for their hosts.
+	Grace  time.Duration `json:",omitzero"`
+	Pauses bool          // Pauses treats the hosts themselves as VMs, and pauses them at random.
 
-	Only string // the guarantee that is checked, and no other; empty: all
+	Only string // Only restricts the checkers to one guarantee. If it is empty, all are checked.
 
 	hooks
 }
 
-// hooks are where tests break a rule, or look on.
+// hooks let tests observe a run or break a rule.
 type hooks struct {
-	tamper  func(h *host, f *control.Frame)                               // before an ask comes to a register
-	counted func(h *host, p control.Place)                                // after an echo came to a tally
-	lie     func(h *host, in *control.HostInput, out *control.HostOutput) // after a daemon decided
-	decided func(level uint8, p control.Proposal)                         // after a quorum did
+	// beforeRequest is called before a register processes a request frame.
+	beforeRequest func(h *host, f *control.Frame)
+	// afterReply is called after a tally has counted a heartbeat reply.
+	afterReply func(h *host, p control.Place)
+	// afterStep is called after a daemon's step, before its output is executed.
+	afterStep func(h *host, in *control.HostInput, out *control.HostOutput)
+	// afterDecision is called when a quorum has accepted a proposal.
+	afterDecision func(level uint8, p control.Proposal)
 }
 
-// identify says which group a host is in, its name, and its rank: among founders, the first of each group come before
-// the second.
+// identify returns the rank, group and name of a host. The first hosts of all groups rank before the second host of any
+// group.
 func (o *Options) identify(id int) (rank int, group uint16, name string) {
 	n := len(o.Groups)
 	if n == 0 {
@@ -115,19 +130,19 @@ func (o *Options) identify(id int) (rank int, group uint16, name string) {
 
 func nameIn(group uint16, i int) string { return fmt.Sprintf("g%dn%d", group, i) }
 
-// defaults are those of a small group in a faultless network.
+// defaults returns the options of a small group in a fault-free network.
 func defaults(seed uint64) Options {
 	i := 10 * time.Millisecond
 	return Options{
 		Seed: seed, Hosts: 5, Founders: 3, Contacts: 3, Rails: 1,
 		Interval: i, Rounds: 5, JoinWindow: 2 * i, FoundWait: 2 * time.Second, AgentGrace: 30 * time.Second,
-		Latency: i / 100, Jitter: i / 100, Talk: i / 5, Nap: i / 100, Tick: i / 100,
+		Latency: i / 100, Jitter: i / 100, MessageDelay: i / 5, StepDelay: i / 100, BeatDelay: i / 100,
 		Settle: true, Safety: 400,
 	}
 }
 
-// several are the options of so many groups of so many hosts each in a faultless network.
-func several(groups, perGroup int) Options {
+// multiGroup returns the options of a cluster of equally sized groups in a fault-free network.
+func multiGroup(groups, perGroup int) Options {
 	o := defaults(1)
 	o.Hosts, o.Top = groups*perGroup, 1
 	o.Founders = min(groups, 3)
@@ -136,19 +151,19 @@ func several(groups, perGroup int) Options {
 		o.Groups = append(o.Groups, uint16(g))
 	}
 	o.JoinWindow = 250 * time.Millisecond
-	o.timed(100*time.Millisecond, 5*time.Millisecond)
+	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
 	return o
 }
 
-// timed sets how long a round is, with what else is short beside it, and how long a message takes at most, or a record
-// to the disk.
-func (o *Options) timed(interval, call time.Duration) {
-	o.Interval, o.Latency, o.Jitter, o.Nap, o.Tick = interval, interval/100, 0, interval/1000, 0
-	o.Talk, o.Disk = call, call
+// setTiming sets the interval and the short delays that scale with it. rpc becomes both the maximum delay of a message
+// and the duration of a disk write.
+func (o *Options) setTiming(interval, rpc time.Duration) {
+	o.Interval, o.Latency, o.Jitter, o.StepDelay, o.BeatDelay = interval, interval/100, 0, interval/1000, 0
+	o.MessageDelay, o.Disk = rpc, rpc
 }
 
-// Draw gives the options of the random run that belongs to the seed. Each kind of trouble is
-// on in about half of the runs only: what all together would hide, some subset shows.
+// Draw returns the options of the random single-group run for a seed. Each kind of fault is enabled in only about half
+// of the runs (swarm testing), because a subset of faults can expose bugs that all of them together would hide.
 func Draw(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 0x6f7074696f6e73))
 	coin := func() bool { return r.IntN(2) == 0 }
@@ -175,9 +190,9 @@ func Draw(seed uint64) Options {
 	o.FoundWait = time.Second + time.Duration(r.IntN(int(9*time.Second)))
 	o.Drift = uint64(upto(100_000))
 	o.Latency, o.Jitter = time.Duration(1+r.IntN(int(i/50))), time.Duration(1+r.IntN(int(i/20)))
-	o.Talk, o.Nap = time.Duration(1+r.IntN(int(i))), time.Duration(1+r.IntN(int(i/20)))
-	o.Tick = time.Duration(1 + r.IntN(int(i/8)))
-	if r.IntN(3) == 0 { // short enough to pass while a daemon stands still
+	o.MessageDelay, o.StepDelay = time.Duration(1+r.IntN(int(i))), time.Duration(1+r.IntN(int(i/20)))
+	o.BeatDelay = time.Duration(1 + r.IntN(int(i/8)))
+	if r.IntN(3) == 0 { // Use a grace period that is short enough to expire while a daemon is stopped.
 		o.AgentGrace = time.Second + time.Duration(20+r.IntN(100))*i
 	}
 	o.Safety = 200 + r.IntN(800)
@@ -186,7 +201,7 @@ func Draw(seed uint64) Options {
 	switch n := r.IntN(10); {
 	case n < 6:
 		o.Class = Chaos
-		o.Loss, o.Twice, o.Late, o.MessageLoss = upto(0.4), upto(0.1), upto(0.3), upto(0.3)
+		o.Loss, o.Duplicate, o.Late, o.MessageLoss = upto(0.4), upto(0.1), upto(0.3), upto(0.3)
 		o.LateMax = time.Duration(r.IntN(int(5 * i)))
 		o.Preempt, o.PreemptMax = upto(0.2), time.Duration(1+r.IntN(int(15*i)))
 		for f := range faultBlackout {
@@ -211,27 +226,28 @@ func Draw(seed uint64) Options {
 		o.Settle = true
 		o.Hosts = max(o.Hosts, 4)
 		o.Contacts = o.Hosts
-		o.Nap, o.Tick = max(o.Nap/4, 1), max(o.Tick/4, 1)
+		o.StepDelay, o.BeatDelay = max(o.StepDelay/4, 1), max(o.BeatDelay/4, 1)
 		o.FaultEvery = time.Duration(20*o.Rounds) * i
 	}
 	if o.Class == Chaos && seed%3 != 0 {
 		o.Faults[faultBlackout] = float64(seed%7) / 14
 	}
-	o.Unaided = seed%2 == 1
+	o.NoRetries = seed%2 == 1
 	o.Virtual = seed%5 == 1 && o.Class != Calm
 	o.Pauses = seed%5 == 2 && o.Class != Calm
 	if r.IntN(8) == 0 {
 		o.Rails = 2
 	}
 	if r.IntN(3) == 0 {
-		// A proposal to found waits for FoundWait/2, in which records are written one after the other.
+		// A bootstrap proposal times out after FoundWait/2, and several records must be written one after another in
+		// that time.
 		o.Disk = min(time.Duration(1+r.IntN(int(30*i))), o.FoundWait/16)
 	}
 	return o
 }
 
-// DrawGroups gives the options of the random run of a cluster of several groups that belongs to the seed. A fifth of
-// these clusters has three levels.
+// DrawGroups returns the options of the random multi-group run for a seed. One in five of these clusters has three
+// levels.
 func DrawGroups(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 0x67726f757073))
 	coin := func() bool { return r.IntN(2) == 0 }
@@ -241,22 +257,22 @@ func DrawGroups(seed uint64) Options {
 		}
 		return r.Float64() * most
 	}
-	o := several(2+r.IntN(3), 2+r.IntN(3))
+	o := multiGroup(2+r.IntN(3), 2+r.IntN(3))
 	o.Seed = seed
 	o.Founders = 1 + r.IntN(len(o.Groups))
 	o.Contacts = o.Founders
 	i := []time.Duration{10 * time.Millisecond, 100 * time.Millisecond}[r.IntN(2)]
-	o.timed(i, time.Duration(1+r.IntN(int(i/2))))
-	o.Jitter, o.Tick = time.Duration(r.IntN(int(i/10))), time.Duration(r.IntN(int(i/10)))
-	o.Loss, o.Twice, o.Late, o.MessageLoss = upto(0.2), upto(0.1), upto(0.1), upto(0.2)
+	o.setTiming(i, time.Duration(1+r.IntN(int(i/2))))
+	o.Jitter, o.BeatDelay = time.Duration(r.IntN(int(i/10))), time.Duration(r.IntN(int(i/10)))
+	o.Loss, o.Duplicate, o.Late, o.MessageLoss = upto(0.2), upto(0.1), upto(0.1), upto(0.2)
 	o.LateMax = time.Duration(r.IntN(int(5 * i)))
 	o.Preempt, o.PreemptMax = upto(0.1), time.Duration(1+r.IntN(int(5*i)))
 	o.Drift = uint64(upto(80_000))
-	o.Kernel, o.Unaided, o.Multicast = coin(), seed%2 == 1, seed%7 < 2
+	o.Kernel, o.NoRetries, o.Multicast = coin(), seed%2 == 1, seed%7 < 2
 	if r.IntN(8) == 0 {
 		o.Rails = 2
 	}
-	for f := range faultNetwork { // DrawStalls adds that one
+	for f := range faultNetwork { // Only DrawStalls enables faultNetwork.
 		o.Faults[f] = upto(1)
 	}
 	o.Faults[faultHeal], o.Faults[faultBoot], o.Faults[faultBlackout] = 0.3+r.Float64(), 0.3+r.Float64(), r.Float64()
@@ -265,13 +281,13 @@ func DrawGroups(seed uint64) Options {
 		o.Top, o.Groups = 2, []uint16{0, 248, 1, 249}[:len(o.Groups)]
 		o.Faults[faultBlackout], o.Faults[faultLeave] = 0, 0
 	}
-	o.vary(r)
+	o.drawPreferences(r)
 	o.Virtual = o.Top == 1 && seed%3 != 0
 	return o
 }
 
-// vary draws who should lead.
-func (o *Options) vary(r *rand.Rand) {
+// drawPreferences draws the nodes that are preferred or avoided as leaders.
+func (o *Options) drawPreferences(r *rand.Rand) {
 	if r.IntN(3) == 0 {
 		return
 	}
@@ -286,16 +302,16 @@ func (o *Options) vary(r *rand.Rand) {
 	}
 }
 
-// String lists the options, so that a reader of a trace knows what the run is made of.
+// String describes the options for the first line of a trace.
 func (o Options) String() string {
 	several := ""
 	if len(o.Groups) > 0 {
-		several = fmt.Sprintf(" in groups %d of sizes %d below level %d, led by %v, not by %v", o.Groups, o.Sizes, o.Top, o.Prefer, o.Avoid)
+		several = fmt.Sprintf(" in groups %d of sizes %d, top level %d, prefer %v, avoid %v", o.Groups, o.Sizes, o.Top, o.Prefer, o.Avoid)
 	}
-	s := fmt.Sprintf("seed %d %s: %d hosts%s, %d founders, %d contacts, %v x %d, join window %v, found wait %v, drift %d ppm, multicast %v, rails %d, kernel %v, settle %v, unaided %v, virtual machines %v, pauses %v, daemons removed %v after %v",
-		o.Seed, o.Class, o.Hosts, several, o.Founders, o.Contacts, o.Interval, o.Rounds, o.JoinWindow, o.FoundWait, o.Drift, o.Multicast, o.Rails, o.Kernel, o.Settle, o.Unaided, o.Virtual, o.Pauses, o.OnStale, o.AgentGrace)
-	s += fmt.Sprintf("; latency %v+%v, messages %v, nap %v, tick %v, disk %v, loss %.2f, twice %.2f, late %.2f up to %v, messages lost %.2f, preempted %.2f up to %v",
-		o.Latency, o.Jitter, o.Talk, o.Nap, o.Tick, o.Disk, o.Loss, o.Twice, o.Late, o.LateMax, o.MessageLoss, o.Preempt, o.PreemptMax)
+	s := fmt.Sprintf("seed %d %s: %d hosts%s, %d founders, %d contacts, %v x %d, join window %v, found wait %v, drift %d ppm, multicast %v, rails %d, kernel %v, settle %v, no retries %v, VMs %v, pauses %v, remove stale %v after %v",
+		o.Seed, o.Class, o.Hosts, several, o.Founders, o.Contacts, o.Interval, o.Rounds, o.JoinWindow, o.FoundWait, o.Drift, o.Multicast, o.Rails, o.Kernel, o.Settle, o.NoRetries, o.Virtual, o.Pauses, o.OnStale, o.AgentGrace)
+	s += fmt.Sprintf("; latency %v+%v, message delay %v, step delay %v, heartbeat delay %v, disk %v, loss %.2f, duplicate %.2f, late %.2f up to %v, message loss %.2f, preempt %.2f up to %v",
+		o.Latency, o.Jitter, o.MessageDelay, o.StepDelay, o.BeatDelay, o.Disk, o.Loss, o.Duplicate, o.Late, o.LateMax, o.MessageLoss, o.Preempt, o.PreemptMax)
 	if o.Plan != nil {
 		return s + fmt.Sprintf("; planned: %v", o.Plan)
 	}

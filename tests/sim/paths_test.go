@@ -10,7 +10,7 @@ import (
 
 // In each group three followers probe all other members, and the next leader is one of them.
 func TestElectionProbesComeFromSuccessors(t *testing.T) {
-	w := cluster(t, several(3, 6))
+	w := startCluster(t, multiGroup(3, 6))
 	probers := func(level uint8, among []*host) (found []*host) {
 		for _, h := range among {
 			for _, p := range h.daemon.ElectionProbes() {
@@ -30,7 +30,7 @@ func TestElectionProbesComeFromSuccessors(t *testing.T) {
 		t.Errorf("%d hosts probe the top group, want 3", len(found))
 	}
 	group := w.Groups[1]
-	leader, successors := w.leaderOf(0, group), probers(0, w.in(group))
+	leader, successors := w.leaderOf(0, group), probers(0, w.hostsIn(group))
 	if len(successors) != 3 || slices.Contains(successors, leader) {
 		t.Fatalf("%d hosts probe group %d, want 3 followers", len(successors), group)
 	}

@@ -7,23 +7,24 @@ import (
 
 // The daemon withholds the witnesses' answers if a probe did not leave, so to the protocol no probe is answered at all.
 func TestUnsentProbesAreNoEvidence(t *testing.T) {
-	o := several(4, 4)
+	o := multiGroup(4, 4)
 	o.Kernel = true
-	o.timed(10*time.Millisecond, time.Millisecond/2)
-	w := cluster(t, o)
+	o.setTiming(10*time.Millisecond, time.Millisecond/2)
+	w := startCluster(t, o)
 	root := w.leaderOf(1, 0)
 	root.cannotProbe = true
 
 	leader := w.leaderOf(0, (root.group+1)%3)
-	clear(w.ledger.epochs.leftOut)
+	clear(w.ledger.epochs.liveRemoved)
 	leader.powerOff()
-	w.MessageLoss = 1 // the next leader is late
+	w.MessageLoss = 1 // The new leader's messages arrive late.
 	w.Run(4 * time.Second)
 	w.MessageLoss = 0
-	w.agree(w.but(leader), 20*time.Second)
-	w.noneLeftOut("")
+	w.agree(w.except(leader), 20*time.Second)
+	w.expectNoLiveRemoved("")
 
-	dead := append(w.in((root.group+2)%3), leader) // a dead group is still removed, only later
+	// A dead group must still be removed, although that takes longer.
+	dead := append(w.hostsIn((root.group+2)%3), leader)
 	each(dead[:len(dead)-1], (*host).powerOff)
-	w.agree(w.but(dead...), 20*time.Second)
+	w.agree(w.except(dead...), 20*time.Second)
 }

@@ -11,15 +11,15 @@ import (
 
 var quarantineSeeds = flag.Uint64("quarantine-seeds", 60, "how many seeds TestSwitchStallsQuarantineNobody runs")
 
-// TestSwitchStallsQuarantineNobody stalls a switch, an uplink or the whole network, in one direction or both. The ports
+// TestSwitchStallsQuarantineNoNode stalls a switch, an uplink or the whole network, in one direction or both. The ports
 // stop together, but one of them returns late. The limit is one removal, so no removal may count (G13).
-func TestSwitchStallsQuarantineNobody(t *testing.T) {
+func TestSwitchStallsQuarantineNoNode(t *testing.T) {
 	for seed := uint64(1); seed <= *quarantineSeeds; seed++ {
 		r := rand.New(rand.NewPCG(seed, 13))
-		o := several(3, 3+r.IntN(3))
-		o.timed(100*time.Millisecond, time.Millisecond)
+		o := multiGroup(3, 3+r.IntN(3))
+		o.setTiming(100*time.Millisecond, time.Millisecond)
 		o.Seed, o.Quarantine, o.Kernel, o.Virtual = seed, 1, r.IntN(2) == 0, r.IntN(2) == 0
-		w := cluster(t, o)
+		w := startCluster(t, o)
 		stall, at := o.drawStall(r), w.hosts[r.IntN(len(w.hosts))]
 		if stall.Scope == ScopeLink {
 			stall.Scope = ScopeSwitch
@@ -33,7 +33,7 @@ func TestSwitchStallsQuarantineNobody(t *testing.T) {
 		if (stall.Scope == ScopeSwitch || stall.Scope == ScopeNetwork) && !looksLikeCrash {
 			w.stall(at, Stall{Scope: ScopeLink, Direction: stall.Direction, Length: stall.Length + 2*time.Second})
 		}
-		w.lie = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 			for _, e := range out.Events {
 				if e.Kind == control.EventQuarantined {
 					t.Errorf("G13: seed %d, %v at %s: %s quarantines %v", seed, stall, at.name, h.name, e.Nodes)

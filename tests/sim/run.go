@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -9,30 +10,30 @@ import (
 	"time"
 )
 
-// Outcome is the class of a run's end.
+// Outcome classifies the end of a run.
 type Outcome string
 
-// The outcomes.
+// These are the possible outcomes.
 const (
 	Passed   Outcome = "passed"
-	Excused  Outcome = "excused"  // no quorum was left, so no progress was owed
-	Safety   Outcome = "safety"   // a guarantee was broken
-	Liveness Outcome = "liveness" // a healthy core did not agree in time
-	Crash    Outcome = "crash"    // the code panicked
+	Excused  Outcome = "excused"  // No quorum remained, so progress was not required.
+	Safety   Outcome = "safety"   // A safety guarantee was violated.
+	Liveness Outcome = "liveness" // A healthy core did not agree in time.
+	Crash    Outcome = "crash"    // The code panicked.
 )
 
-// Result is what a run came to.
+// Result describes a finished run.
 type Result struct {
 	Options
 	Stats
 	Outcome   Outcome
 	Violation *Violation
-	Final     string        // every host at the end
-	Took      time.Duration // true time of the liveness phase
+	Final     string        // Final describes the state of every host at the end.
+	Took      time.Duration // Took is the true duration of the liveness phase.
 	Simulated time.Duration
 }
 
-// Run does one random run.
+// Run performs one run. If trace is not nil, it receives one line per event.
 func Run(o Options, trace func(line string)) (res Result) {
 	w := New(o, trace)
 	res.Options, res.Outcome = o, Passed
@@ -46,24 +47,24 @@ func Run(o Options, trace func(line string)) (res Result) {
 			res.Final = w.Describe()
 		}
 	}()
-	w.tell(-1, "options", "%s", o)
+	w.tracef(-1, "options", "%s", o)
 	if o.Settle {
-		w.Weather = Weather{}
+		w.Noise = Noise{}
 	}
 	for _, h := range w.hosts {
-		w.After(w.upto(o.FoundWait), func() { w.unlessOver(h.powerOn) })
+		w.After(w.upto(o.FoundWait), func() { w.inSafetyPhase(h.powerOn) })
 	}
 	switch {
-	case o.Settle && !w.Until(w.patience(), func() bool { return w.agreed(w.hosts) }):
-		res.Outcome = w.verdict("no cluster was founded")
+	case o.Settle && !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) }):
+		res.Outcome = w.failToAgree("the cluster did not bootstrap")
 	case o.Class == Calm:
-		res.Outcome = w.calm()
+		res.Outcome = w.runCalm()
 	default:
-		w.Weather = o.Weather
+		w.Noise = o.Noise
 		end := w.Now + time.Duration(o.Safety)*o.Interval
-		w.misfortune()
-		w.orderMachines()
-		w.pauseHosts()
+		w.schedulePlan()
+		w.scheduleVMCommands()
+		w.schedulePauses()
 		res.Options = w.Options
 		if w.until(end, nil); w.failure != nil {
 			res.Outcome = Safety
@@ -74,23 +75,23 @@ func Run(o Options, trace func(line string)) (res Result) {
 			break
 		}
 		began := w.Now
-		res.Outcome = w.recovery()
+		res.Outcome = w.runLivenessPhase()
 		res.Took = w.Now - began
 	}
 	return res
 }
 
-// Stored is a run in testdata: what broke a guarantee once, and does again where the rule is undone that
-// came of it. It says what it is made of, so that it stays the same when seeds come to mean other runs.
+// Stored is a run in testdata. It once violated a guarantee, and does so again without the rule that fixed it. It
+// contains the full options, so that it does not depend on how options are drawn from seeds.
 type Stored struct {
-	Story   string
-	Breaks  string // the guarantee, where the rule is undone
-	Options Options
+	Description string
+	Breaks      string // Breaks is the guarantee that the run violates without the rule.
+	Options     Options
 }
 
-// dice is how many seeds a stored run is repeated with, from its own on: where the code sends one frame
-// more, the same dice fall on other frames.
-const dice = 100
+// replaySeeds is the number of consecutive seeds with which a stored run is replayed. One seed is not enough, because a
+// change that sends one more frame shifts all later random draws.
+const replaySeeds = 100
 
 // Load reads a stored run.
 func Load(file string) (*Stored, error) {
@@ -99,16 +100,18 @@ func Load(file string) (*Stored, error) {
 		return nil, fmt.Errorf("read stored run: %w", err)
 	}
 	s := new(Stored)
-	if err := json.Unmarshal(text, s); err != nil {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields() // Otherwise renaming an option would silently change the run.
+	if err := decoder.Decode(s); err != nil {
 		return nil, fmt.Errorf("read stored run %s: %w", file, err)
 	}
 	return s, nil
 }
 
-// Replay repeats the run until it breaks something, or all dice are cast.
+// Replay repeats the run with consecutive seeds until it violates a guarantee, at most replaySeeds times.
 func (s *Stored) Replay(trace func(line string)) (r Result) {
 	o := s.Options
-	for range dice {
+	for range replaySeeds {
 		if r = Run(o, trace); r.Violation != nil {
 			break
 		}
@@ -117,60 +120,60 @@ func (s *Stored) Replay(trace func(line string)) (r Result) {
 	return r
 }
 
-// Keep shrinks a run that breaks something and gives it as testdata has it; nil where nothing broke.
-func Keep(o Options, tries int) *Stored {
+// Minimize shrinks a failing run and returns it in the format of testdata. It returns nil if the run does not fail.
+func Minimize(o Options, tries int) *Stored {
 	o, r := Shrink(o, tries)
 	if r.Violation == nil {
 		return nil
 	}
-	return &Stored{Story: fmt.Sprint(r.Violation), Breaks: r.Violation.Guarantee, Options: o}
+	return &Stored{Description: fmt.Sprint(r.Violation), Breaks: r.Violation.Guarantee, Options: o}
 }
 
-// String is the run as a file of testdata.
+// String encodes the run as a file for testdata.
 func (s *Stored) String() string {
 	text, err := json.MarshalIndent(s, "", "  ")
-	if err != nil { // of plain fields
+	if err != nil { // A struct of plain fields always encodes.
 		panic(err)
 	}
 	return string(text)
 }
 
-// shrinking looks for a smaller run that breaks the same guarantee.
-type shrinking struct {
+// shrinker searches for a smaller run that violates the same guarantee.
+type shrinker struct {
 	best      Options
 	guarantee string
 	outcome   Outcome
-	end       time.Duration // when the best run broke it
-	tries     int           // left
+	end       time.Duration // end is the time of the violation in the best run.
+	tries     int           // tries is the number of runs that remain in the budget.
 }
 
-// reseeds is how many other dice a smaller run gets: with one mishap less the same dice fall on
-// other frames.
+// reseeds is the number of seeds with which a smaller run is tried. Dropping an injection shifts all later random
+// draws, so the original seed may no longer fail.
 const reseeds = 3
 
-// Shrink leaves out of a run that broke a guarantee what it can do without: mishaps, hosts,
-// weather, time. It gives up after so many tries; a run that breaks nothing it returns as it is.
+// Shrink removes injections, hosts, noise and time from a failing run for as long as it violates the same guarantee. It
+// stops after the given number of tries. A run that does not fail is returned unchanged.
 func Shrink(o Options, tries int) (Options, Result) {
 	r := Run(o, nil)
 	if r.Violation == nil {
 		return o, r
 	}
-	s := shrinking{best: r.Options, guarantee: r.Violation.Guarantee, outcome: r.Outcome, end: r.Violation.At, tries: tries}
-	if s.best.Plan == nil { // it never came to the safety phase
-		s.best.Plan = []Mishap{}
+	s := shrinker{best: r.Options, guarantee: r.Violation.Guarantee, outcome: r.Outcome, end: r.Violation.At, tries: tries}
+	if s.best.Plan == nil { // The run failed before the safety phase.
+		s.best.Plan = []Injection{}
 	}
-	s.best.Faults = [faults]float64{} // they are in the plan
+	s.best.Faults = [numFaults]float64{} // The plan replaces the weights.
 	for smaller := true; smaller && s.tries > 0; {
 		smaller = s.fewerHosts()
-		smaller = s.fewerMishaps() || smaller
-		smaller = s.fairWeather() || smaller
+		smaller = s.fewerInjections() || smaller
+		smaller = s.lessNoise() || smaller
 		smaller = s.shorter() || smaller
 	}
 	return s.best, Run(s.best, nil)
 }
 
-// holds reports whether the options still break the guarantee, and keeps them if so.
-func (s *shrinking) holds(o Options) bool {
+// stillFails reports whether the options still violate the guarantee, and keeps them as the best run if so.
+func (s *shrinker) stillFails(o Options) bool {
 	for range reseeds {
 		if s.tries--; s.tries < 0 {
 			return false
@@ -184,14 +187,14 @@ func (s *shrinking) holds(o Options) bool {
 	return false
 }
 
-// fewerMishaps leaves out halves of the plan, then quarters, down to single mishaps.
-func (s *shrinking) fewerMishaps() (smaller bool) {
+// fewerInjections drops halves of the plan, then quarters, and so on down to single injections.
+func (s *shrinker) fewerInjections() (smaller bool) {
 	for size := len(s.best.Plan); size > 0; size /= 2 {
 		for from := 0; from < len(s.best.Plan); {
 			o := s.best
 			// An empty plan must not be nil, because Run would draw a new one.
 			o.Plan = slices.Delete(slices.Clone(o.Plan), from, min(from+size, len(o.Plan)))
-			if s.holds(o) {
+			if s.stillFails(o) {
 				smaller = true
 			} else {
 				from += size
@@ -201,14 +204,14 @@ func (s *shrinking) fewerMishaps() (smaller bool) {
 	return smaller
 }
 
-// fewerHosts does without the last hosts.
-func (s *shrinking) fewerHosts() (smaller bool) {
+// fewerHosts drops hosts from the end.
+func (s *shrinker) fewerHosts() (smaller bool) {
 	for s.best.Hosts > 1 && s.best.Sizes == nil {
 		o := s.best
 		o.Hosts--
 		o.Founders, o.Contacts = min(o.Founders, o.Hosts), min(o.Contacts, o.Hosts)
-		o.Plan = slices.DeleteFunc(slices.Clone(o.Plan), func(m Mishap) bool { return m.A >= o.Hosts || m.B >= o.Hosts })
-		if !s.holds(o) {
+		o.Plan = slices.DeleteFunc(slices.Clone(o.Plan), func(m Injection) bool { return m.A >= o.Hosts || m.B >= o.Hosts })
+		if !s.stillFails(o) {
 			return smaller
 		}
 		smaller = true
@@ -216,11 +219,11 @@ func (s *shrinking) fewerHosts() (smaller bool) {
 	return smaller
 }
 
-// fairWeather ends one kind of trouble after the other.
-func (s *shrinking) fairWeather() (smaller bool) {
+// lessNoise disables background faults and optional features one at a time.
+func (s *shrinker) lessNoise() (smaller bool) {
 	for _, end := range []func(o *Options){
 		func(o *Options) { o.Loss = 0 },
-		func(o *Options) { o.Twice = 0 },
+		func(o *Options) { o.Duplicate = 0 },
 		func(o *Options) { o.Late = 0 },
 		func(o *Options) { o.MessageLoss = 0 },
 		func(o *Options) { o.Preempt = 0 },
@@ -235,18 +238,18 @@ func (s *shrinking) fairWeather() (smaller bool) {
 	} {
 		o := s.best
 		end(&o)
-		was, is := s.best, o
-		was.Plan, is.Plan = nil, nil
-		smaller = was.String() != is.String() && s.holds(o) || smaller
+		before, after := s.best, o
+		before.Plan, after.Plan = nil, nil
+		smaller = before.String() != after.String() && s.stillFails(o) || smaller
 	}
 	return smaller
 }
 
-// shorter ends the safety phase where it no longer matters.
-func (s *shrinking) shorter() bool {
+// shorter halves the safety phase.
+func (s *shrinker) shorter() bool {
 	o := s.best
 	o.Safety /= 2
 	end := time.Duration(o.Safety) * o.Interval
-	o.Plan = slices.DeleteFunc(slices.Clone(o.Plan), func(m Mishap) bool { return m.At >= end })
-	return o.Safety > 0 && s.holds(o)
+	o.Plan = slices.DeleteFunc(slices.Clone(o.Plan), func(m Injection) bool { return m.At >= end })
+	return o.Safety > 0 && s.stillFails(o)
 }

@@ -12,18 +12,18 @@ import (
 )
 
 var (
-	flagSeed    = flag.Uint64("seed", 0, "run this seed alone")
+	flagSeed    = flag.Uint64("seed", 0, "run only this seed")
 	flagFrom    = flag.Uint64("from", 1, "the first of the fixed seeds")
-	flagSeeds   = flag.Int("seeds", 0, "run this many fresh seeds instead of the fixed ones, however long it takes")
-	flagNodes   = flag.Int("nodes", 0, "hosts in every run; 0: the seed decides")
-	flagSeconds = flag.Float64("seconds", 0, "how long to run fresh seeds, instead of the fixed ones")
-	flagShrink  = flag.Bool("shrink", false, "with -seed: leave out of the run what it can do without and still break the same guarantee; print it as testdata has it")
-	flagStored  = flag.String("stored", "", "run this file of testdata alone")
-	flagTrace   = flag.Bool("trace", false, "with -seed: print one line an event")
+	flagSeeds   = flag.Int("seeds", 0, "run this many fresh seeds instead of the fixed ones, without a time limit")
+	flagNodes   = flag.Int("nodes", 0, "number of hosts in every run; if 0, the seed determines it")
+	flagSeconds = flag.Float64("seconds", 0, "run fresh seeds for this many seconds instead of the fixed ones")
+	flagShrink  = flag.Bool("shrink", false, "with -seed: minimize the failing run and print it in the format of testdata")
+	flagStored  = flag.String("stored", "", "run only this file from testdata")
+	flagTrace   = flag.Bool("trace", false, "with -seed: print one line per event")
 )
 
-// fixed is how many seeds, from 1 on, run in every test. A test that anybody runs must give the
-// same answer every time; looking for new trouble is `make soak`.
+// These are the numbers of seeds, starting at 1, that the tests run by default. The seeds are fixed so that the tests
+// are reproducible. Use "make soak" to search for new failures.
 const (
 	fixed         = 3000
 	fixedOfGroups = 150
@@ -37,8 +37,8 @@ func tracer() func(string) {
 	return func(line string) { fmt.Println(line) }
 }
 
-// drawn gives the options of the run that belongs to a seed.
-type drawn func(seed uint64) Options
+// drawFunc returns the options of the run for a seed.
+type drawFunc func(seed uint64) Options
 
 func draw(seed uint64) Options {
 	o := Draw(seed)
@@ -50,16 +50,16 @@ func draw(seed uint64) Options {
 	return o
 }
 
-// TestSeeds plays random runs of one group.
+// TestSeeds checks the guarantees in random runs of one group.
 func TestSeeds(t *testing.T) { playSeeds(t, draw, fixed) }
 
-// TestSeedsOfGroups plays those of several.
+// TestSeedsOfGroups checks the guarantees in random runs of several groups.
 func TestSeedsOfGroups(t *testing.T) { playSeeds(t, DrawGroups, fixedOfGroups) }
 
 // TestSeedsOfStalls plays random runs in which the network stalls.
 func TestSeedsOfStalls(t *testing.T) { playSeeds(t, DrawStalls, fixedOfStalls) }
 
-func playSeed(t *testing.T, draw drawn, seed uint64, trace func(string)) Result {
+func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
 	if res.Violation != nil {
@@ -72,8 +72,8 @@ func playSeed(t *testing.T, draw drawn, seed uint64, trace func(string)) Result 
 	return res
 }
 
-// playSeeds runs the seed that was asked for, fresh ones, or the fixed ones.
-func playSeeds(t *testing.T, draw drawn, fixed int) {
+// playSeeds runs the seed that the flags select, fresh seeds, or the fixed seeds.
+func playSeeds(t *testing.T, draw drawFunc, fixed int) {
 	if *flagSeed != 0 {
 		if *flagShrink {
 			shrinkSeed(t, draw(*flagSeed))
@@ -84,8 +84,8 @@ func playSeeds(t *testing.T, draw drawn, fixed int) {
 	}
 	began := time.Now()
 	next := seeds(*flagSeconds, *flagSeeds, fixed)
-	sum := tally{ends: map[Outcome]int{}}
-	var lock sync.Mutex // of next and sum
+	sum := totals{ends: map[Outcome]int{}}
+	var lock sync.Mutex // lock protects next and sum.
 	var runs sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		runs.Go(func() {
@@ -105,15 +105,16 @@ func playSeeds(t *testing.T, draw drawn, fixed int) {
 	}
 	runs.Wait()
 	if excused := sum.ends[Excused]; sum.runs >= 100 && 10*excused > sum.runs {
-		t.Errorf("%d of %d runs owed no progress: too many to say that groups make it", excused, sum.runs)
+		t.Errorf("%d of %d runs did not require progress, which is too many to test liveness", excused, sum.runs)
 	}
 	spent := time.Since(began).Seconds()
-	t.Logf("%d runs %v, %v simulated: %d steps, %d events, %d frames, %d views, %d removals, %d elections, %d unnamed asks; %.0f steps/s, %.0f events/s",
-		sum.runs, sum.ends, sum.simulated.Round(time.Second), sum.Steps, sum.Events, sum.Frames, sum.Views, sum.Removals, sum.Elections, sum.Unnamed,
+	t.Logf("%d runs %v, %v simulated: %d steps, %d events, %d frames, %d views, %d removals, %d elections, %d unroutable frames; %.0f steps/s, %.0f events/s",
+		sum.runs, sum.ends, sum.simulated.Round(time.Second), sum.Steps, sum.Events, sum.Frames, sum.Views, sum.Removals, sum.Elections, sum.Unroutable,
 		float64(sum.Steps)/spent, float64(sum.Events)/spent)
 }
 
-// seeds yields fresh seeds, so many or for so long, or the fixed ones where neither was asked for.
+// seeds returns an iterator over fresh seeds, limited by count or by time. If both limits are 0, it iterates over the
+// fixed seeds.
 func seeds(seconds float64, fresh, fixed int) func() (uint64, bool) {
 	first, most, began := rand.Uint64()>>16, fresh, time.Now()
 	if seconds == 0 && fresh == 0 {
@@ -126,18 +127,18 @@ func seeds(seconds float64, fresh, fixed int) func() (uint64, bool) {
 	}
 }
 
-// shrinkSeed prints the smallest run found that breaks what this one breaks.
+// shrinkSeed prints the smallest run that it can find with the same violation.
 func shrinkSeed(t *testing.T, o Options) {
-	s := Keep(o, 3000)
+	s := Minimize(o, 3000)
 	if s == nil {
-		t.Fatalf("seed %d breaks nothing", o.Seed)
+		t.Fatalf("seed %d violates no guarantee", o.Seed)
 	}
 	fmt.Println(s)
-	t.Errorf("seed %d, shrunk: %s\n%v", o.Seed, s.Story, s.Options)
+	t.Errorf("seed %d, shrunk: %s\n%v", o.Seed, s.Description, s.Options)
 }
 
-// TestStored repeats the runs in testdata, which break nothing any more. That they do where their rules
-// are undone tests/mutants shows.
+// TestStored replays the runs in testdata, which must pass. Package tests/mutants checks that each fails without the
+// rule that fixed it.
 func TestStored(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.json")
 	if err != nil {
@@ -155,16 +156,16 @@ func TestStored(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r := s.Replay(tracer()); r.Violation != nil {
-			t.Errorf("%s: %v\n%s\nonce: %s", file, r.Violation, r.Final, s.Story)
+			t.Errorf("%s: %v\n%s\nonce: %s", file, r.Violation, r.Final, s.Description)
 		}
 	}
 }
 
-// TestShrink: a run that breaks a guarantee for one reason among many is cut down to it.
+// TestShrink checks that a run with many irrelevant faults is reduced to the cause of its violation.
 func TestShrink(t *testing.T) {
-	draw := func(seed uint64) Options { // nodes publish a view again once it was succeeded
+	draw := func(seed uint64) Options { // In these runs, nodes publish an old view again.
 		o := Draw(seed)
-		o.lie = repeat()
+		o.afterStep = republishFirstView()
 		return o
 	}
 	seed := uint64(1)
@@ -175,34 +176,34 @@ func TestShrink(t *testing.T) {
 	if after.Violation == nil || after.Violation.Guarantee != before.Violation.Guarantee {
 		t.Fatalf("%v became %v", before.Violation, after.Violation)
 	}
-	if o.Hosts > 3 || len(o.Plan) > 1 || o.Weather != (Weather{LateMax: o.LateMax, PreemptMax: o.PreemptMax}) {
-		t.Errorf("not small: %v", o)
+	if o.Hosts > 3 || len(o.Plan) > 1 || o.Noise != (Noise{LateMax: o.LateMax, PreemptMax: o.PreemptMax}) {
+		t.Errorf("the shrunk run is not minimal: %v", o)
 	}
 }
 
-// TestShrinkKeepsAnEmptyPlan shrinks a run that fails without any mishap. The run must not get a new random plan when
-// its last mishap is dropped.
+// TestShrinkKeepsAnEmptyPlan shrinks a run that fails without any injection. The run must not get a new random plan
+// when its last injection is dropped.
 func TestShrinkKeepsAnEmptyPlan(t *testing.T) {
 	o := Draw(1)
-	for seed := uint64(1); o.lie == nil || Run(o, nil).Violation == nil; seed++ {
+	for seed := uint64(1); o.afterStep == nil || Run(o, nil).Violation == nil; seed++ {
 		o = Draw(seed)
-		o.lie, o.Plan = repeat(), []Mishap{{At: time.Hour, Fault: faultHeal}}
+		o.afterStep, o.Plan = republishFirstView(), []Injection{{At: time.Hour, Fault: faultHeal}}
 	}
-	s := shrinking{best: o, guarantee: Run(o, nil).Violation.Guarantee, outcome: Safety, tries: reseeds}
-	if !s.fewerMishaps() || s.best.Plan == nil || len(s.best.Plan) > 0 {
+	s := shrinker{best: o, guarantee: Run(o, nil).Violation.Guarantee, outcome: Safety, tries: reseeds}
+	if !s.fewerInjections() || s.best.Plan == nil || len(s.best.Plan) > 0 {
 		t.Errorf("the plan is %#v, want an empty one that is not nil", s.best.Plan)
 	}
 }
 
-// tally adds up what runs did.
-type tally struct {
+// totals sums the statistics of several runs.
+type totals struct {
 	Stats
 	runs      int
 	simulated time.Duration
 	ends      map[Outcome]int
 }
 
-func (s *tally) add(r Result) {
+func (s *totals) add(r Result) {
 	s.runs++
 	s.simulated += r.Simulated
 	s.ends[r.Outcome]++
@@ -212,11 +213,11 @@ func (s *tally) add(r Result) {
 	s.Views += r.Views
 	s.Removals += r.Removals
 	s.Elections += r.Elections
-	s.Unnamed += r.Unnamed
+	s.Unroutable += r.Unroutable
 }
 
-// TestReplay runs seeds twice: a run that cannot be repeated explains nothing.
-func TestReplay(t *testing.T) {
+// TestRunsAreDeterministic checks that two runs of one seed produce the same trace.
+func TestRunsAreDeterministic(t *testing.T) {
 	for seed := uint64(100); seed < 104; seed++ {
 		var first, second []string
 		Run(Draw(seed), func(l string) { first = append(first, l) })

@@ -178,7 +178,7 @@ func (n *network) retransmit(c *connection, from, to *host) {
 		c.queue = nil
 	case !n.stalls.separates(from, to):
 		for i, m := range c.queue {
-			to.later(w.Now+time.Duration(i+1)*w.Latency, eventMessage, w.messages.Put(m))
+			to.schedule(w.Now+time.Duration(i+1)*w.Latency, eventMessage, w.messages.Put(m))
 		}
 		c.queue = nil
 	case c.backoff == backoffMax:
@@ -210,14 +210,14 @@ func DrawStalls(seed uint64) Options {
 	if r.IntN(16) == 0 { // these runs cost ten times as much
 		i = 10 * time.Millisecond
 	}
-	o.timed(i, time.Duration(1+r.IntN(int(i/5))))
-	o.Jitter, o.Tick = time.Duration(r.IntN(int(i/50))), time.Duration(r.IntN(int(i/20)))
+	o.setTiming(i, time.Duration(1+r.IntN(int(i/5))))
+	o.Jitter, o.BeatDelay = time.Duration(r.IntN(int(i/50))), time.Duration(r.IntN(int(i/20)))
 	o.Kernel, o.Multicast, o.Virtual = r.IntN(2) == 0, r.IntN(2) == 0, r.IntN(3) == 0
-	o.vary(r)
-	o.Plan = []Mishap{}
+	o.drawPreferences(r)
+	o.Plan = []Injection{}
 	at := logUniform(r, time.Second, 10*time.Second)
 	for range 1 + r.IntN(5) {
-		m := Mishap{At: at, Fault: faultNetwork, A: r.IntN(o.Hosts), Stall: o.drawStall(r)}
+		m := Injection{At: at, Fault: faultNetwork, A: r.IntN(o.Hosts), Stall: o.drawStall(r)}
 		o.Plan, o.Safety = append(o.Plan, m), int(at/i)+1
 		if at += logUniform(r, stallMin, 20*time.Second); r.IntN(5) > 0 { // one stall in five may overlap the previous one
 			at += m.Stall.Length
@@ -247,7 +247,7 @@ func drawLayout(r *rand.Rand) Options {
 
 // layout returns the options of a fault-free cluster with groups of the given sizes.
 func layout(sizes ...int) Options {
-	o := several(len(sizes), 0)
+	o := multiGroup(len(sizes), 0)
 	for _, size := range sizes {
 		o.Hosts += size
 	}

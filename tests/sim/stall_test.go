@@ -8,38 +8,38 @@ import (
 )
 
 // stallScenario runs a script once for each seed on a new cluster with groups of the given sizes. The checker in
-// reach.go judges every removal, and all nodes must share one view at the end.
-func stallScenario(t *testing.T, seeds uint64, sizes []int, script func(w stage)) {
+// check_stalls.go verifies every removal, and all nodes must share one view at the end.
+func stallScenario(t *testing.T, seeds uint64, sizes []int, script func(w scenario)) {
 	t.Helper()
 	for seed := uint64(1); seed <= seeds; seed++ {
 		o := layout(sizes...)
 		o.Seed, o.Class, o.Kernel, o.Jitter = seed, Stalls, true, o.Latency
-		w := set(t, o)
+		w := newScenario(t, o)
 		each(w.hosts, (*host).powerOn)
 		w.agree(w.hosts, time.Minute)
-		w.Run(5*time.Second + w.upto(w.Interval)) // until all seats are given
+		w.Run(5*time.Second + w.upto(w.Interval)) // Wait until all seats are filled.
 		script(w)
 		if w.outlastStalls(); w.failure != nil {
-			t.Fatalf("seed %d: %v", seed, w.noticed())
+			t.Fatalf("seed %d: %v", seed, w.takeViolation())
 		}
 	}
 }
 
 // stallLinks stalls the links of some hosts, starting now.
-func (s stage) stallLinks(length time.Duration, hosts ...*host) {
+func (s scenario) stallLinks(length time.Duration, hosts ...*host) {
 	each(hosts, func(h *host) { s.stall(h, Stall{Scope: ScopeLink, Length: length}) })
 }
 
 // intervals converts a number of intervals to a duration.
-func (s stage) intervals(n float64) time.Duration { return time.Duration(n * float64(s.Interval)) }
+func (s scenario) intervals(n float64) time.Duration { return time.Duration(n * float64(s.Interval)) }
 
 // TestNetworkStallRemovesNoNode stalls every port at once, so no quorum exists and the checker accepts no removal. No
 // deposed leader may give up the slot of its group either.
 func TestNetworkStallRemovesNoNode(t *testing.T) {
 	for _, sizes := range [][]int{{5}, {3, 3, 3}, {2, 2, 2}, {1, 1, 1}, {1, 2, 5}} {
-		stallScenario(t, 2, sizes, func(w stage) {
+		stallScenario(t, 2, sizes, func(w scenario) {
 			for _, length := range []time.Duration{450 * time.Millisecond, time.Second, 10 * time.Second} {
-				for _, m := range w.during(func() {
+				for _, m := range w.messagesDuring(func() {
 					w.stall(nil, Stall{Scope: ScopeNetwork, Length: length, Skew: w.Interval})
 					w.Run(length)
 				}) {
@@ -56,7 +56,7 @@ func TestNetworkStallRemovesNoNode(t *testing.T) {
 // TestLongStallKeepsTheGeneration checks that the founders leave the seats time to elect a leader after a stall that
 // lasted much longer than found_wait. The top level elects slowly here, because its frames return a second after TCP.
 func TestLongStallKeepsTheGeneration(t *testing.T) {
-	stallScenario(t, 1, []int{3, 3, 3}, func(w stage) {
+	stallScenario(t, 1, []int{3, 3, 3}, func(w scenario) {
 		w.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
 		w.Run(19 * time.Second)
 		w.Loss = 1
@@ -64,7 +64,7 @@ func TestLongStallKeepsTheGeneration(t *testing.T) {
 		w.Loss = 0
 		w.Run(5 * time.Second)
 		if g := w.ledger.head.generation; g != 1 {
-			t.Errorf("the top level began again, in generation %d", g)
+			t.Errorf("the top level restarted in generation %d", g)
 		}
 	})
 }
@@ -73,12 +73,12 @@ func TestLongStallKeepsTheGeneration(t *testing.T) {
 // members return before the root has found the group gone, and may elect the same leader again.
 func TestReelectedLeaderKeepsItsGroup(t *testing.T) {
 	reelected := 0
-	stallScenario(t, 8, []int{3, 3, 3}, func(w stage) {
+	stallScenario(t, 8, []int{3, 3, 3}, func(w scenario) {
 		w.stall(nil, Stall{Scope: ScopeNetwork, Length: time.Second}) // Higher slots win, now and after the next stall.
 		w.Run(4 * time.Second)
 		group := (w.leaderOf(1, 0).group + 1) % 3
 		leader := w.leaderOf(0, group)
-		for _, h := range w.in(group) {
+		for _, h := range w.hostsIn(group) {
 			if h != leader {
 				w.stallLinks(w.intervals(29), h)
 			}
@@ -95,7 +95,7 @@ func TestReelectedLeaderKeepsItsGroup(t *testing.T) {
 // TestRoundsWithoutQuorumAreNoEvidence stalls most members for almost k rounds. One of them returns a round later than
 // the others, so it misses k rounds, but a quorum has missed it for only one.
 func TestRoundsWithoutQuorumAreNoEvidence(t *testing.T) {
-	stallScenario(t, 4, []int{5}, func(w stage) {
+	stallScenario(t, 4, []int{5}, func(w scenario) {
 		members := w.followers(3)
 		w.stallLinks(w.intervals(3.9), members[:2]...)
 		w.stallLinks(w.intervals(5.3), members[2])
@@ -105,7 +105,7 @@ func TestRoundsWithoutQuorumAreNoEvidence(t *testing.T) {
 // TestNoRemovalIsProposedDuringANetworkStall stalls one member's link, and the whole network just before that member
 // would be removed. The leader is still waiting for a second member that is in doubt.
 func TestNoRemovalIsProposedDuringANetworkStall(t *testing.T) {
-	stallScenario(t, 4, []int{7}, func(w stage) {
+	stallScenario(t, 4, []int{7}, func(w scenario) {
 		members := w.followers(2)
 		w.stallLinks(w.intervals(12), members[0])
 		w.Run(w.intervals(2))
@@ -118,7 +118,7 @@ func TestNoRemovalIsProposedDuringANetworkStall(t *testing.T) {
 // TestProbesWithoutQuorumAreNoEvidence stalls the leader and two members, while the other two probe them. The leader
 // returns a little more than a round after the election.
 func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
-	stallScenario(t, 6, []int{5}, func(w stage) {
+	stallScenario(t, 6, []int{5}, func(w scenario) {
 		w.stallLinks(w.intervals(6), w.followers(4)[2:]...)
 		w.stallLinks(w.intervals(7.4), w.leader())
 	})
@@ -127,7 +127,7 @@ func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
 // TestOldProbesAreNoEvidence stalls the leader's link, and then the whole network just before the election. All ports
 // return at the same time.
 func TestOldProbesAreNoEvidence(t *testing.T) {
-	stallScenario(t, 20, []int{4}, func(w stage) {
+	stallScenario(t, 20, []int{4}, func(w scenario) {
 		leader := w.leader()
 		w.Run(leader.clock.When(leader.tally.DueAt) - w.Now + w.intervals(0.1))
 		w.stallLinks(w.intervals(25.5), leader)
@@ -139,7 +139,7 @@ func TestOldProbesAreNoEvidence(t *testing.T) {
 // TestPairWaitsForALatePort stalls all ports. One node's port returns a little later than that of its partner, which is
 // a quorum by itself and has counted missed rounds throughout.
 func TestPairWaitsForALatePort(t *testing.T) {
-	stallScenario(t, 6, []int{2, 2, 2}, func(w stage) {
+	stallScenario(t, 6, []int{2, 2, 2}, func(w scenario) {
 		w.stall(nil, Stall{Scope: ScopeNetwork, Length: 3 * time.Second})
 		for _, h := range w.hosts {
 			if h.reg.Slot == 1 {
@@ -158,8 +158,8 @@ func TestPairWaitsForALatePort(t *testing.T) {
 // partner was the root.
 func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 	for _, root := range []bool{false, true} {
-		w := cluster(t, layout(2, 2, 2))
-		victim := w.in(1)[1]
+		w := startCluster(t, layout(2, 2, 2))
+		victim := w.hostsIn(1)[1]
 		if root {
 			w.leaderOf(1, 0).handRootTo(victim)
 			w.Run(2 * time.Second)
@@ -189,10 +189,10 @@ func (h *host) handRootTo(next *host) {
 func TestStallCheckerRejectsUnjustifiedRemovals(t *testing.T) {
 	o := layout(3, 3, 3)
 	o.Class = Stalls
-	w := cluster(t, o)
+	w := startCluster(t, o)
 	w.isolate(len(w.hosts)-1, true)
 	w.Run(2 * time.Second)
-	if v := w.noticed(); v == nil || v.Guarantee != "G12" {
+	if v := w.takeViolation(); v == nil || v.Guarantee != "G12" {
 		t.Errorf("the checker reported %v, want G12", v)
 	}
 }

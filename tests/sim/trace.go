@@ -11,8 +11,8 @@ import (
 
 var kindNames = [...]string{"?", "beat", "echo", "prepare", "promise", "probe", "answer", "handover"}
 
-// frame tells of a frame that arrived.
-func (w *World) frame(to *host, fl *flight, why control.Reason) {
+// traceFrame traces the arrival of a frame.
+func (w *World) traceFrame(to *host, fl *flight, reason control.Reason) {
 	if w.trace == nil {
 		return
 	}
@@ -21,10 +21,10 @@ func (w *World) frame(to *host, fl *flight, why control.Reason) {
 	if k := int(f.Kind); k < len(kindNames) {
 		kind = kindNames[k]
 	}
-	w.tell(to.id, kind, "from %-5s %-10v round %-5d %s", fl.from.name, f.Ballot, f.Round, why)
+	w.tracef(to.id, kind, "from %-5s %-10v round %-5d %s", fl.from.name, f.Ballot, f.Round, reason)
 }
 
-// describe shows what a host holds.
+// describe summarizes the state of a host's daemon and its level 0 register.
 func (h *host) describe() string {
 	r := h.reg
 	return fmt.Sprintf("daemon %s, register %d.%d of instance %d slot %d: promised %v accepted %v/%d %s committed %d %s lease %v",
@@ -32,12 +32,12 @@ func (h *host) describe() string {
 		slots(r.Accepted.New), r.Committed.Seq, slots(r.Committed.Members), r.Valid(h.Clock()))
 }
 
-// status is what the host's daemon says of itself.
+// status returns the daemon's status for its level 0 group.
 func (h *host) status() control.Status {
 	return h.daemon.Status(h.Clock(), h.registers()).Group
 }
 
-// Describe shows every host, a line each, for whoever reads why a run failed.
+// Describe returns one line about each host, for failure messages.
 func (w *World) Describe() string {
 	var b strings.Builder
 	for _, h := range w.hosts {

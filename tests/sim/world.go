@@ -12,50 +12,54 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// World is a cluster of hosts, the network between them and the checkers that watch them.
+// World is a simulated cluster: its hosts, its network and its checkers.
 type World struct {
 	Options
 	Stats
 	world.Timeline
 	rng      *rand.Rand
 	hosts    []*host
-	ranked   []*host // founders, other contacts, the rest
+	ranked   []*host // ranked lists the founders, then the other contacts, then the remaining hosts.
 	net      network
 	messages world.Slab[message]
 	ledger   ledger
 	reach    reach
 	machines *vms.Truth
-	accused  map[givenUp]control.Bitmap
+	accused  map[resignedLeader]control.Bitmap
 	trace    func(line string)
 	seen     snapshot
-	was      [2]mark         // what the registers of a level held that a kernel serves
-	command  control.Command // that it carries out
-	over     bool            // the safety phase is
-	late     time.Duration   // the longest that a frame of that phase may be on its way
-	failure  *Violation
+	// before holds the marks of the level that a kernel is currently serving, from before the change.
+	before     [2]mark
+	command    control.Command // command is the command that a kernel is currently applying.
+	safetyOver bool            // safetyOver is set when the safety phase has ended.
+	// maxTransit is the longest time that a frame from the safety phase can stay in transit.
+	maxTransit time.Duration
+	failure    *Violation
 }
 
-// Stats count what happened in a run.
+// Stats counts the events of a run.
 type Stats struct {
 	Events, Steps, Frames, Messages int
 	Views, Removals, Elections      int
-	Epochs                          int // views of a cluster of several groups
-	Unnamed                         int // asks to slots that the roster did not name
+	Epochs                          int // Epochs counts the cluster views if there are several groups.
+	// Unroutable counts the request frames for slots that the roster did not list.
+	Unroutable int
 }
 
-// Violation is a guarantee that a run broke, or a bound that it did not keep.
+// Violation describes a violated guarantee or an exceeded time limit.
 type Violation struct {
-	Guarantee string // G1..G9, G12, V1..V4, contract, crash, liveness
+	// Guarantee is G1 to G9, G12, V1 to V6, "contract" (misuse of the host interface), "crash" or "liveness".
+	Guarantee string
 	At        time.Duration
 	What      string
 }
 
-// Error tells which guarantee was broken, when and how.
+// Error describes which guarantee was violated, when and how.
 func (v *Violation) Error() string {
 	return fmt.Sprintf("%s at %v: %s", v.Guarantee, v.At, v.What)
 }
 
-// New makes a world of hosts that are all switched off.
+// New returns a world whose hosts are all powered off.
 func New(o Options, trace func(line string)) *World {
 	o.Rails = max(o.Rails, 1)
 	w := &World{Options: o, trace: trace}
@@ -69,23 +73,23 @@ func New(o Options, trace func(line string)) *World {
 		w.hosts = append(w.hosts, newHost(w, i))
 	}
 	w.ranked = slices.SortedStableFunc(slices.Values(w.hosts), func(a, b *host) int { return cmp.Compare(a.rank, b.rank) })
-	w.provide()
+	w.setUpVMs()
 	return w
 }
 
-// panicked is no guarantee, but breaks whatever is looked for.
+// panicked is the Guarantee of a run that panicked. It is reported regardless of Options.Only.
 const panicked = "crash"
 
-// fail records the first violation; the run ends with it.
+// fail records the first violation, which ends the run.
 func (w *World) fail(guarantee, format string, args ...any) {
 	if w.failure == nil && (w.Only == "" || w.Only == guarantee || guarantee == panicked) {
 		w.failure = &Violation{Guarantee: guarantee, At: w.Now, What: fmt.Sprintf(format, args...)}
-		w.tell(-1, "VIOLATION", "%s: %s", guarantee, w.failure.What)
+		w.tracef(-1, "VIOLATION", "%s: %s", guarantee, w.failure.What)
 	}
 }
 
-// tell writes one line of the trace: true time, host, what, details.
-func (w *World) tell(host int, what, format string, args ...any) {
+// tracef writes one line of the trace, with the true time, the host, the kind of event and its details.
+func (w *World) tracef(host int, what, format string, args ...any) {
 	if w.trace == nil {
 		return
 	}
@@ -96,21 +100,21 @@ func (w *World) tell(host int, what, format string, args ...any) {
 	w.trace(fmt.Sprintf("%13.6fms %-5s %-10s %s", float64(w.Now)/1e6, name, what, fmt.Sprintf(format, args...)))
 }
 
-// upto draws a duration of 1 ns to d.
+// upto draws a duration between 1 ns and d.
 func (w *World) upto(d time.Duration) time.Duration {
 	return time.Duration(1 + w.rng.Int64N(max(int64(d), 1)))
 }
 
-// chance is true with the probability p.
+// chance returns true with probability p.
 func (w *World) chance(p float64) bool { return p > 0 && w.rng.Float64() < p }
 
-// Run lets the given time pass and reports whether no guarantee was broken so far.
+// Run advances time by d, and reports whether no guarantee has been violated so far.
 func (w *World) Run(d time.Duration) bool {
 	return w.until(w.Now+d, nil)
 }
 
-// Until lets time pass until the condition holds, at most d, and reports whether it did.
-// It asks once an interval.
+// Until advances time until the condition holds, by at most d, and reports whether it holds. It polls once per
+// interval.
 func (w *World) Until(d time.Duration, holds func() bool) bool {
 	end := w.Now + d
 	for w.Now < end && w.failure == nil {
@@ -122,7 +126,7 @@ func (w *World) Until(d time.Duration, holds func() bool) bool {
 	return w.failure == nil && holds()
 }
 
-// until handles all events before end, or until stop says so after one of them.
+// until handles all events before end. It returns early if stop returns true after an event.
 func (w *World) until(end time.Duration, stop func() bool) bool {
 	for w.failure == nil {
 		e, ok := w.Next(end - 1)
@@ -141,34 +145,34 @@ func (w *World) until(end time.Duration, stop func() bool) bool {
 	return w.failure == nil
 }
 
-// What happens to hosts, beside calls.
+// These are the kinds of events besides world.Call.
 const (
-	eventStep    = iota // a daemon's turn; its token
-	eventCarry          // an interrupted daemon goes on; its life
-	eventFrame          // a flight arrives
-	eventMessage        // and a message
-	eventSilence        // a host's silence watch; the boot
-	eventStamp          // a daemon's sign of life; its life
-	eventBeat           // a leader's next beat is due; its token
-	eventSaved          // a record is on disk; the daemon's life
+	eventStep    = iota // A daemon steps. Arg is the step's token.
+	eventResume         // An interrupted daemon resumes. Arg is the daemon's id.
+	eventFrame          // A frame arrives. Arg is its index in network.flights.
+	eventMessage        // A message arrives. Arg is its index in World.messages.
+	eventSilence        // The timer that detects a silent leader fires. Arg is the host's boot count.
+	eventStamp          // A daemon refreshes its liveness timestamp. Arg is the daemon's id.
+	eventBeat           // A heartbeat is due. Arg is its token.
+	eventSaved          // A disk write completes. Arg is the daemon's id.
 )
 
 func (w *World) handle(e world.Event) {
 	h := w.hosts[e.Host]
-	if h.waits(e) {
+	if h.holdIfPaused(e) {
 		return
 	}
 	switch e.Kind {
 	case eventStep:
-		h.turn(e.Arg)
-	case eventCarry:
+		h.stepDue(e.Arg)
+	case eventResume:
 		h.resume(e.Arg)
 	case eventFrame:
 		fl := w.net.flights.Take(e.Arg)
 		h.receive(&fl)
 	case eventMessage:
 		l := w.messages.Take(e.Arg)
-		h.read(&l)
+		h.deliver(&l)
 	case eventSilence:
 		h.silence(e.Arg)
 	case eventStamp:

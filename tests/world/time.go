@@ -132,8 +132,8 @@ type Clock struct {
 	Rate   uint64 // Rate is the number of nanoseconds that the clock advances in a million true nanoseconds.
 
 	// PausedFor is the total length of the pauses that have ended. The clock of a paused VM does not advance.
-	Stood time.Duration
-	Stops time.Duration // PausedAt is the start of the current pause, or Never if the clock is running.
+	PausedFor time.Duration
+	PausedAt  time.Duration // PausedAt is the start of the current pause, or Never if the clock is running.
 }
 
 // ExactRate is the Rate of a clock without drift.
@@ -141,12 +141,12 @@ const ExactRate = 1_000_000
 
 // At returns the reading of the clock at true time t.
 func (c Clock) At(t time.Duration) control.Time {
-	return control.Time(c.Offset + scale(uint64(min(t, c.Stops)-c.Stood), c.Rate, ExactRate))
+	return control.Time(c.Offset + scale(uint64(min(t, c.PausedAt)-c.PausedFor), c.Rate, ExactRate))
 }
 
 // When returns the first true time at which the clock reads at least t, assuming that it is not paused until then.
 func (c Clock) When(t control.Time) time.Duration {
-	c.Stops = Never
+	c.PausedAt = Never
 	if uint64(t) <= c.Offset {
 		return 0
 	}
@@ -154,7 +154,7 @@ func (c Clock) When(t control.Time) time.Duration {
 	if local > uint64(Never)/2 {
 		return Never
 	}
-	i := time.Duration(scale(local, ExactRate, c.Rate)) + c.Stood
+	i := time.Duration(scale(local, ExactRate, c.Rate)) + c.PausedFor
 	for c.At(i) < t {
 		i++
 	}

@@ -59,7 +59,7 @@ func main() {
 		if broken != nil && *shrink {
 			o := draw(*from + tried - 1)
 			o.Only = *only
-			fmt.Println(sim.Keep(o, 1000))
+			fmt.Println(sim.Minimize(o, 1000))
 		}
 	case "stored":
 		broken, tried = replay(*file, say), 1

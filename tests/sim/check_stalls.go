@@ -36,7 +36,7 @@ func (r *reach) record(w *World) {
 	for id, h := range w.hosts {
 		p.side[id] = slices.IndexFunc(w.hosts, func(other *host) bool { return !w.net.stalls.separates(h, other) })
 	}
-	w.tell(-1, "sides", "%v", p.side)
+	w.tracef(-1, "sides", "%v", p.side)
 	r.periods = append(r.periods, p)
 }
 
@@ -53,7 +53,7 @@ func (l *ledger) electorateOf(of groupKey) electorate {
 	if c := l.last[of]; c != nil {
 		e.members = c.proposal.New
 		for _, s := range l.rosters[c.proposal.Roster].Seats {
-			e.hosts[s.Slot] = l.w.named(s.Name)
+			e.hosts[s.Slot] = l.w.hostNamed(s.Name)
 		}
 	}
 	return e
@@ -78,8 +78,8 @@ func (e electorate) quorumSide(p *period) int {
 // alone reports whether the side has a single host.
 func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:], side) }
 
-// judgeRemovals applies rule 1 to a proposal that no leader has made before.
-func (l *ledger) judgeRemovals(of groupKey, p *control.Proposal) {
+// checkStallRemovals applies rule 1 to a proposal that no leader has made before.
+func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
 	w, last := l.w, l.last[of]
 	if w.Class != Stalls || last == nil || last.generation != p.Ballot.Generation() || last.seq >= p.Seq {
 		return
@@ -88,25 +88,25 @@ func (l *ledger) judgeRemovals(of groupKey, p *control.Proposal) {
 	gone := last.proposal.New.Minus(p.New)
 	for slot := gone.First(); slot < control.Slots; slot = gone.Next(slot + 1) {
 		if of.level == 0 {
-			l.judgeNode(top, l.electorateOf(of), l.rosters[last.proposal.Roster].At(slot))
+			l.checkNodeRemoval(top, l.electorateOf(of), l.rosters[last.proposal.Roster].At(slot))
 		} else if slot < control.FirstSeat {
-			l.judgeGroup(top, groupKey{of.instance, 0, slot})
+			l.checkGroupRemoval(top, groupKey{of.instance, 0, slot})
 		}
 	}
 }
 
-// judgeNode requires that a quorum of the node's group could not reach it. One host that can reach no other is such a
+// checkNodeRemoval requires that a quorum of the node's group could not reach it. One host that can reach no other is such a
 // quorum only if it also decides for the whole cluster.
-func (l *ledger) judgeNode(top, group electorate, node *control.Entry) {
-	h := l.w.named(node.Name)
+func (l *ledger) checkNodeRemoval(top, group electorate, node *control.Entry) {
+	h := l.w.hostNamed(node.Name)
 	l.requireUnreachable(node.Name, []uint64{node.Incarnation}, func(p *period) bool {
 		side := group.quorumSide(p)
 		return side >= 0 && side != p.side[h.id] && (!p.alone(side) || side == top.quorumSide(p))
 	})
 }
 
-// judgeGroup requires that a quorum of the seats could not reach a quorum of the group.
-func (l *ledger) judgeGroup(top electorate, of groupKey) {
+// checkGroupRemoval requires that a quorum of the seats could not reach a quorum of the group.
+func (l *ledger) checkGroupRemoval(top electorate, of groupKey) {
 	var incarnations []uint64
 	if v := l.w.reach.latest; v != nil && v.Group(of.group) != nil {
 		for m := range v.Group(of.group).All() {
@@ -196,7 +196,7 @@ const rejoinWithin = 9 * time.Second
 // may have started has expired. It returns how long the nodes took to agree.
 func (w *World) outlastStalls() (Outcome, time.Duration) {
 	w.until(max(w.Now, w.net.stalls.end)+2*w.Interval, nil)
-	w.over = true
+	w.safetyOver = true
 	began := w.Now
 	if !w.Until(rejoinWithin, func() bool { return w.agreed(w.hosts) }) {
 		w.fail("G12", "the nodes do not share a valid view %v after the last stall", rejoinWithin)

@@ -1,0 +1,355 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"rollcall/control"
+)
+
+// roundsKept is the number of a leader's rounds that the removal checker keeps.
+const roundsKept = 128
+
+// round records one heartbeat that a leader sent, and the replies that reached the leader.
+type round struct {
+	number uint64
+	sent   control.Time
+	// counted is false for an extra heartbeat that only announces a decision between two regular rounds.
+	counted bool
+	asked   control.Bitmap
+	heard   control.Bitmap
+	vouched control.Bitmap // vouched holds the paused VMs whose physical hosts answered on their behalf.
+}
+
+// probeRound records one round of probes that a follower sent after its leader fell silent. Indirect probes to members
+// that missed the previous round count as part of it.
+type probeRound struct {
+	sent  control.Time
+	asked control.Bitmap
+}
+
+// ballotRecord records what really happened under one ballot of a leader or candidate, and to the probes that preceded
+// it. It is built independently of the tally, so that the checker can verify the daemon's evidence for a removal (G5).
+type ballotRecord struct {
+	ballot        control.Ballot
+	previous      control.Ballot // previous is the ballot of the leader that this host followed before.
+	lastBeatAt    control.Time   // lastBeatAt is when this host accepted the last heartbeat of that leader.
+	lastRound     uint64         // lastRound is the number of the latest round.
+	lastCountedAt control.Time   // lastCountedAt is when the latest counted round was sent.
+	rounds        [roundsKept]round
+	promised      control.Bitmap // promised holds the slots whose promise or refusal has arrived.
+	seq           uint64         // seq is the sequence number of the current proposal.
+	carried       int            // carried is the number of rounds that have carried that proposal.
+
+	probes   [16]probeRound // probes holds the latest probe rounds, newest first.
+	answered [control.Slots]control.Time
+}
+
+// begin resets the record for a new ballot. It keeps the history of probes.
+func (r *ballotRecord) begin(ballot control.Ballot, g *control.Register) {
+	*r = ballotRecord{ballot: ballot, previous: g.BeatBallot, lastBeatAt: g.BeatAt, probes: r.probes, answered: r.answered}
+}
+
+// campaign starts the record of a campaign, unless that campaign is already running. A new campaign can reuse the
+// ballot of an earlier one that no peer heard of, if this host followed another leader in between.
+func (r *ballotRecord) campaign(ballot control.Ballot, g *control.Register) {
+	if ballot != r.ballot || g.BeatAt > r.lastBeatAt {
+		r.begin(ballot, g)
+	}
+}
+
+// sent records an outgoing request frame.
+func (r *ballotRecord) sent(f *control.Frame, to control.Bitmap, g *control.Register, now control.Time, interval time.Duration) {
+	switch f.Kind {
+	case control.KindProbe:
+		if f.Flags&control.FlagRelay == 0 {
+			copy(r.probes[1:], r.probes[:])
+			r.probes[0] = probeRound{now, to}
+		}
+	case control.KindBeat:
+		if f.Ballot != r.ballot {
+			r.begin(f.Ballot, g)
+		}
+		if f.Round > r.lastRound {
+			x := round{number: f.Round, sent: now, asked: to, counted: r.lastCountedAt == 0 || now.Since(r.lastCountedAt) >= interval-interval/4}
+			if x.counted {
+				r.lastCountedAt = now
+			}
+			if r.lastRound = f.Round; f.Ask.Seq != r.seq {
+				r.seq, r.carried = f.Ask.Seq, 0
+			}
+			r.carried++
+			r.rounds[f.Round%roundsKept] = x
+		}
+	}
+}
+
+// carried returns the number of heartbeats that have carried a proposal so far.
+func (w *World) carried(p *control.Proposal) int {
+	for _, h := range w.hosts {
+		if h.led.ballot == p.Ballot && h.led.seq == p.Seq {
+			return h.led.carried
+		}
+	}
+	return 0
+}
+
+// received records a reply that the tally accepted.
+func (r *ballotRecord) received(reason control.Reason, from uint16, number uint64, now control.Time) {
+	x := &r.rounds[number%roundsKept]
+	switch reason {
+	case control.ReasonEchoTaken, control.ReasonRelayedEcho:
+		if x.number == number {
+			x.heard.Set(from)
+		}
+	case control.ReasonPromiseTaken:
+		r.promised.Set(from)
+	case control.ReasonAnswerTaken:
+		// The answer is to a heartbeat. The round field of a probe holds a time and matches no round.
+		if r.answered[from] = now; number != 0 && x.number == number {
+			x.vouched.Set(from)
+		}
+	}
+}
+
+// minRoundAge returns the age from which an unanswered round counts as missed. It is one interval minus the jitter that
+// the leader's schedule may have.
+func minRoundAge(interval time.Duration) time.Duration { return interval - interval/8 }
+
+// missed returns the number of rounds that count against slot m since its last reply, and whether m ever replied under
+// this ballot. A round counts if it addressed m, is old enough, and was answered by another member. The last condition
+// is waived in a group of two, which has no other member. If m never replied, the probes that it missed before the
+// election count too.
+func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interval time.Duration) (n int, ever bool) {
+	for i := r.lastRound; i > 0 && r.lastRound-i < roundsKept; i-- {
+		x := &r.rounds[i%roundsKept]
+		if x.number != i {
+			break
+		}
+		if x.heard.Or(x.vouched).Has(m) {
+			return n, true
+		}
+		others := x.heard
+		others.Clear(self)
+		if x.counted && x.asked.Has(m) && now.Since(x.sent) >= minRoundAge(interval) && (two || !others.Empty()) {
+			n++
+		}
+	}
+	if r.promised.Has(m) {
+		return n, true
+	}
+	return n + r.missedProbes(m), false
+}
+
+// missedProbes returns the number of probe rounds since the previous leader fell silent that m left unanswered while
+// another member answered.
+func (r *ballotRecord) missedProbes(m uint16) (n int) {
+	var last control.Time
+	for s, at := range r.answered {
+		if s != int(m) && at > last {
+			last = at
+		}
+	}
+	for _, p := range r.probes {
+		if p.asked.Has(m) && p.sent > r.lastBeatAt && p.sent > r.answered[m] && p.sent < last {
+			n++
+		}
+	}
+	return n
+}
+
+// checkProposal checks G5 for a view that a daemon has just proposed: a member that answered one of the last k counted
+// rounds must not be removed for silence.
+func (h *host) checkProposal(c *control.Command) {
+	if c.Level > 0 {
+		return
+	}
+	gone := h.w.ledger.removedBy(viewKey{groupOf(h.reg), c.Ballot.Generation(), c.Seq}, &control.Proposal{New: c.New, Old: c.Old})
+	if t := h.tally; t.Away != 0 || t.Ballot != c.Ballot || t.Seq != c.Seq || t.New != c.New {
+		return // The tally refused the command.
+	}
+	if c.Kind != control.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
+		return
+	}
+	for m := gone.First(); m < control.Slots; m = gone.Next(m + 1) {
+		h.checkRemoval(c, m, c.New.Or(gone).Len() == 2)
+	}
+}
+
+// resignedLeader identifies a leader whose kernel gave up the leadership because its daemon did not respond.
+type resignedLeader struct {
+	groupKey
+	ballot control.Ballot
+}
+
+// checkAccusations checks the final heartbeat of a resignedLeader. Each member that the heartbeat reports as failed
+// must have missed k rounds.
+func (h *host) checkAccusations(f *control.Frame) {
+	accused, k := f.Ask.Stale, int(f.Ask.Rounds)
+	voters := f.Ask.New
+	if f.Ask.Committed != f.Ask.Seq {
+		voters = voters.Or(f.Ask.Old)
+	}
+	for m := accused.First(); m < control.Slots; m = accused.Next(m + 1) {
+		if n, _ := h.led.missed(m, h.reg.Slot, voters.Len() == 2, h.Clock(), h.tally.Interval()); n < k {
+			h.w.fail("G5", "%s resigns and reports slot %d as failed after %d counted missed rounds, want %d", h.name, m, n, k)
+		}
+	}
+	if h.w.accused == nil {
+		h.w.accused = map[resignedLeader]control.Bitmap{}
+	}
+	h.w.accused[resignedLeader{groupOf(h.reg), f.Ballot}] = accused
+}
+
+// alreadyProposed reports whether any leader has proposed the same members under this sequence number before.
+func (l *ledger) alreadyProposed(of groupKey, c *control.Command) bool {
+	for _, members := range l.proposed[viewKey{of, c.Ballot.Generation(), c.Seq}] {
+		if members == c.New {
+			return true
+		}
+	}
+	return false
+}
+
+// checkRemoval checks the evidence for removing slot m. If pair is set, the group had only two members.
+func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
+	if h.w.OnStale && time.Duration(h.tally.Heard[m].AgentAgeMS)*time.Millisecond > h.w.AgentGrace {
+		return // The member's kernel reports that its daemon has been silent for longer than the configured limit.
+	}
+	name, isMember := "slot "+slots(control.Of(m)), false
+	if other := h.routes.To(0, m); other != nil {
+		name = other.name
+		if other.announcedLeave || other.newest != h.tally.Members[m].Expected {
+			return // The member announced that it leaves, or it has a new incarnation.
+		}
+		isMember = other.reg.State == control.RegisterMember && groupOf(other.reg) == groupOf(h.reg)
+	}
+	k, interval := int(c.Beats.Rounds), c.Beats.Interval()
+	n, ever := h.led.missed(m, h.reg.Slot, pair, h.Clock(), interval)
+	if at := h.led.answered[m]; !ever && at <= h.led.lastBeatAt && h.w.accused[resignedLeader{groupOf(h.reg), h.led.previous}].Has(m) {
+		n = max(n, k) // The member missed k rounds of the previous leader, as checkAccusations has verified.
+	}
+	if m == h.led.previous.Slot() && !ever {
+		// Removing the previous leader takes this many probe rounds. They may be unevenly spaced if the daemon was
+		// interrupted.
+		half := (k + 1) / 2
+		at := h.led.answered[m]
+		if at != 0 && h.Clock().Since(at) < time.Duration(half)*interval && h.led.missedProbes(m) < half {
+			h.w.fail("G5", "%s, now leading with ballot %v, removes the previous leader %s, whose kernel answered", h.name, c.Ballot, name)
+		}
+		return
+	}
+	if n < k {
+		guarantee := "G5"
+		if h.tally.Frozen.Has(m) {
+			guarantee = "V4"
+		}
+		h.w.fail(guarantee, "%s removes %s in %v/%d, round %d, after %d counted missed rounds, want %d",
+			h.name, name, c.Ballot, c.Seq, h.led.lastRound, n, k)
+	}
+	if h.w.Class == Starve && isMember {
+		h.w.fail("G5", "%s removes %s although only daemons were starved", h.name, name)
+	}
+}
+
+// The rest of this file checks G6 and G7: a removal takes one heartbeat round, and hosts that fail together are removed
+// in one view.
+
+// runCalm performs a run of class Calm. It repeatedly waits for a healthy cluster, crashes some hosts simultaneously,
+// and checks G6 and G7.
+func (w *World) runCalm() Outcome {
+	for range 4 {
+		if !w.Until(w.timeout(), w.allHoldRoster) {
+			return w.failToAgree("some hosts do not hold the roster of their view")
+		}
+		maxVictims := (len(w.hosts) - 1) / 2
+		victims := w.rng.Perm(len(w.hosts))[:1+w.rng.IntN(maxVictims)]
+		lead, withLeader := w.leader(), false
+		var rest []*host
+		before := len(w.ledger.removals)
+		hit := make([]bool, len(w.hosts))
+		for _, id := range victims {
+			hit[id] = true
+			withLeader = withLeader || w.hosts[id] == lead
+		}
+		if !w.quorate(hit) {
+			continue
+		}
+		for id, h := range w.hosts {
+			if hit[id] {
+				h.powerOff()
+			} else {
+				rest = append(rest, h)
+			}
+		}
+		if !w.Until(w.timeout(), func() bool { return w.agreed(rest) }) {
+			return w.failToAgree(fmt.Sprintf("the survivors did not agree after the crash of %v", victims))
+		}
+		if w.checkRemovalViews(w.ledger.removals[before:], len(victims), withLeader); w.failure != nil {
+			return Safety
+		}
+		for _, h := range w.hosts {
+			h.powerOn()
+		}
+		if !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) }) {
+			return w.failToAgree("the crashed hosts did not rejoin")
+		}
+	}
+	if w.failure != nil {
+		return Safety
+	}
+	return Passed
+}
+
+// allHoldRoster reports whether every host can vote for any next view. A founder installs a view at once, but holds its
+// roster only when the founder's record is on disk.
+func (w *World) allHoldRoster() bool {
+	return !slices.ContainsFunc(w.hosts, func(h *host) bool { return !h.reg.Holds(h.reg.Committed.Roster) })
+}
+
+// checkRemovalViews checks the view changes that removed hosts which crashed simultaneously.
+func (w *World) checkRemovalViews(removals []removal, victims int, withLeader bool) {
+	minRounds, maxRounds, maxViews := 1, 1, 1
+	if withLeader { // The successor needs one more round for the prepare phase.
+		maxRounds = 2
+		if victims > 1 { // The successor may detect the other failures only under its own ballot.
+			maxViews = 2
+		} else {
+			minRounds = 2
+		}
+	}
+	if len(removals) > maxViews {
+		w.fail("G7", "%d hosts that crashed simultaneously were removed in %d views", victims, len(removals))
+	}
+	for i := range removals {
+		if r := &removals[i]; r.carried != 1 {
+			w.fail("G6", "%d heartbeats carried the removal of %s before it was decided, want 1", r.carried, slots(r.gone))
+		}
+	}
+	// The count is 0 if one leader started the removal and another finished it.
+	if r := removals[0].rounds; r != 0 && (r < minRounds || r > maxRounds) {
+		w.fail("G6", "the leader reports that the removal of %s took %d rounds, want %d", slots(removals[0].gone), r, maxRounds)
+	}
+}
+
+// leader returns the host that considers itself the leader of group 0, or nil.
+func (w *World) leader() *host { return w.leaderOf(0, 0) }
+
+// leaderOf returns the host that considers itself the leader of a group, or nil. If several do, it returns the one with
+// the highest ballot.
+func (w *World) leaderOf(level uint8, group uint16) *host {
+	var best *host
+	var ballot control.Ballot
+	p := control.SeatAt(level)
+	for _, h := range w.hosts {
+		r := h.kernel.Registers[p]
+		if !h.up || h.daemon.state == daemonDead || r.Group != group || r.Promised.Slot() != r.Slot || best != nil && r.Promised <= ballot {
+			continue
+		}
+		if s := h.daemon.Status(h.Clock(), h.registers()); s.At(p).Role == "leader" {
+			best, ballot = h, r.Promised
+		}
+	}
+	return best
+}
