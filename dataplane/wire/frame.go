@@ -1,4 +1,5 @@
-// Package wire is the form of frames, as bpf/wire.h defines it for the kernel's programs, and the keys that sign them.
+// Package wire encodes, decodes and signs frames, and derives their keys. bpf/packet/wire.h defines the same format for
+// the BPF programs.
 package wire
 
 import (
@@ -9,11 +10,11 @@ import (
 )
 
 const (
-	FrameLen = 288        // bytes of every frame
+	FrameLen = 288        // the length of every frame, in bytes
 	magic    = 0x52434c31 // "RCL1"
 )
 
-// Where those fields are that are looked at alone. The tag covers everything but itself.
+// The offsets of the fields that are accessed without decoding the frame. The tag covers every byte except its own.
 const (
 	AtVersion = 4
 	AtKind    = 5
@@ -22,20 +23,19 @@ const (
 	AtKey     = 34
 )
 
-// AppendFrame appends f as it goes on the wire, signed with the key that it names.
+// AppendFrame appends the wire encoding of f to b, signed with the key in slot f.Key.
 func AppendFrame(b []byte, f *rules.Frame, keys *Keys) []byte {
 	var w [FrameLen]byte
 	binary.BigEndian.PutUint32(w[:], magic)
 	w[AtVersion] = rules.WireVersion
-	(&form{bytes: &w, write: true}).frame(f)
+	(&codec{bytes: &w, write: true}).frame(f)
 	keys.Seal(&w)
 	return append(b, w[:]...)
 }
 
-// ParseFrame reads a frame and says what is wrong with it: ReasonNone when it has the right
-// length, magic and version, a known kind, a key that is held and a good tag, checked in this order; of a frame
-// that is wrong in several ways the first counts. A wrong magic counts as a wrong version.
-// Whom the frame concerns (cluster, instance, group, slot) is the caller's to check, after this.
+// ParseFrame verifies and decodes a frame. It checks the length, the magic and version, the kind, the key and the tag,
+// in that order. It returns the reason for the first check that fails, or ReasonNone. A wrong magic counts as a wrong
+// version. The caller must then check the cluster, instance, group and slot.
 func ParseFrame(b []byte, keys *Keys) (f rules.Frame, why rules.Reason) {
 	if len(b) != FrameLen {
 		return f, rules.ReasonBadLength
@@ -49,17 +49,17 @@ func ParseFrame(b []byte, keys *Keys) (f rules.Frame, why rules.Reason) {
 	if !keys.Has(b[AtKey]) {
 		return f, rules.ReasonUnknownKey
 	}
-	if !signed(b, keys) {
+	if !hasValidTag(b, keys) {
 		return f, rules.ReasonBadTag
 	}
-	(&form{bytes: (*[FrameLen]byte)(b)}).frame(&f)
+	(&codec{bytes: (*[FrameLen]byte)(b)}).frame(&f)
 	return f, rules.ReasonNone
 }
 
-// Addressee is the slot that a signed frame is addressed to, or rules.ToAll.
+// Addressee returns the destination slot of an encoded frame, or rules.ToAll.
 func Addressee(frame []byte) uint16 { return binary.BigEndian.Uint16(frame[AtTo:]) }
 
-// IsAsk reports whether frames of the kind carry an Ask; the others carry a Reply.
+// IsAsk reports whether frames of this kind are requests, which carry an Ask. All other frames carry a Reply.
 func IsAsk(k rules.Kind) bool {
 	switch k {
 	case rules.KindBeat, rules.KindPrepare, rules.KindProbe, rules.KindHandOver:
@@ -68,25 +68,25 @@ func IsAsk(k rules.Kind) bool {
 	return false
 }
 
-// signed reports whether the frame's tag is that of the key it names.
-func signed(b []byte, keys *Keys) bool {
+// hasValidTag reports whether the frame's tag matches the key in the frame's key slot.
+func hasValidTag(b []byte, keys *Keys) bool {
 	w := [FrameLen]byte(b)
 	tag := binary.BigEndian.Uint64(w[AtTag:])
 	binary.BigEndian.PutUint64(w[AtTag:], 0)
 	return keys.tag(w[AtKey], &w) == tag
 }
 
-// form goes over the fields of a frame in the order in which they lie on the wire, and writes or reads each.
-type form struct {
+// codec visits the fields of a frame in wire order, and either writes or reads each one.
+type codec struct {
 	bytes *[FrameLen]byte
-	at    int // the next field
+	at    int // the offset of the next field
 	write bool
 }
 
-func (w *form) skip(bytes int) { w.at += bytes }
+func (w *codec) skip(bytes int) { w.at += bytes }
 
-// number is the next field, big endian.
-func number[T ~uint8 | ~uint16 | ~uint32 | ~uint64](w *form, v *T) {
+// number writes or reads the next field as a big-endian integer.
+func number[T ~uint8 | ~uint16 | ~uint32 | ~uint64](w *codec, v *T) {
 	size := int(unsafe.Sizeof(*v))
 	b := w.bytes[w.at:][:size]
 	w.at += size
@@ -110,14 +110,14 @@ func number[T ~uint8 | ~uint16 | ~uint32 | ~uint64](w *form, v *T) {
 	}
 }
 
-func (w *form) bitmap(m *rules.Bitmap) {
+func (w *codec) bitmap(m *rules.Bitmap) {
 	for i := range m {
 		number(w, &m[i])
 	}
 }
 
-// frame is struct rc_frame of bpf/wire.h.
-func (w *form) frame(f *rules.Frame) {
+// frame visits the fields of struct rc_frame in bpf/packet/wire.h.
+func (w *codec) frame(f *rules.Frame) {
 	w.skip(AtKind)
 	number(w, &f.Kind)
 	number(w, &f.Level)
@@ -142,7 +142,7 @@ func (w *form) frame(f *rules.Frame) {
 	}
 }
 
-func (w *form) ask(a *rules.Ask, beat bool) {
+func (w *codec) ask(a *rules.Ask, beat bool) {
 	number(w, &a.Seq)
 	number(w, &a.Committed)
 	number(w, &a.Digest)
@@ -165,7 +165,7 @@ func (w *form) ask(a *rules.Ask, beat bool) {
 	w.bitmap(&a.Stale)
 }
 
-func (w *form) reply(r *rules.Reply) {
+func (w *codec) reply(r *rules.Reply) {
 	number(w, &r.Incarnation)
 	number(w, &r.Promised)
 	number(w, &r.Accepted.Ballot)

@@ -14,8 +14,7 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// What an implementation of SipHash-2-4 and HKDF apart from this package gives for the
-// frames and secrets of the tests, 32 bytes a line.
+// These vectors were computed with an independent implementation of SipHash-2-4 and HKDF. Each line has 32 bytes.
 const beatHex = `
 52434c310101000040c0a019ef545fe411223344556677880000000301020007
 ffff0000000000000001000000090007000000000000002a0000011f71fb04cb
@@ -43,7 +42,7 @@ const (
 	tofuID     = 0x0ef5f5f2f6da3f5d
 )
 
-// reportPadding lets cmp look past the unnamed padding of a report.
+// reportPadding lets cmp compare a Report despite its unexported padding.
 var reportPadding = cmp.AllowUnexported(rules.Report{})
 
 var vectors = []struct {
@@ -79,7 +78,7 @@ func TestFrameVectors(t *testing.T) {
 	}
 }
 
-// rows prints bytes as the vectors do, for a readable difference.
+// rows formats bytes like the vectors, to make diffs readable.
 func rows(b []byte) (s []string) {
 	for i := 0; i < len(b); i += 32 {
 		s = append(s, fmt.Sprintf("%3d %x", i, b[i:min(i+32, len(b))]))
@@ -151,7 +150,7 @@ func TestFrameRoundTrip(t *testing.T) {
 	})
 }
 
-// TestEveryBitIsSigned flips each bit of a frame: none of them may be flipped unseen.
+// TestEveryBitIsSigned checks that flipping any single bit of a frame is detected.
 func TestEveryBitIsSigned(t *testing.T) {
 	for _, v := range vectors {
 		f, keys := v.frame(), planetest.Keys()
@@ -173,13 +172,13 @@ func TestEveryBitIsSigned(t *testing.T) {
 				t.Errorf("%s with bit %d of byte %d flipped: %v, want %v", v.name, bit%8, bit/8, why, want)
 			}
 			if got != (rules.Frame{}) {
-				t.Errorf("%s with byte %d changed: a part of it was returned", v.name, bit/8)
+				t.Errorf("%s with byte %d changed: ParseFrame returned a partial frame", v.name, bit/8)
 			}
 		}
 	}
 }
 
-func TestFrameOfAnyOtherLength(t *testing.T) {
+func TestFrameOfWrongLengthIsRejected(t *testing.T) {
 	f, keys := planetest.Beat(), planetest.Keys()
 	good := wire.AppendFrame(nil, &f, keys)
 	long := append(good[:wire.FrameLen:wire.FrameLen], make([]byte, 2*wire.FrameLen)...)
@@ -194,13 +193,13 @@ func TestFrameOfAnyOtherLength(t *testing.T) {
 	}
 }
 
-func TestFirstFaultCounts(t *testing.T) {
+func TestFirstFailedCheckIsReported(t *testing.T) {
 	f, keys := planetest.Beat(), planetest.Keys()
 	b := wire.AppendFrame(nil, &f, keys)
 	b[wire.AtTag] ^= 1
 	for _, step := range []struct {
-		spoil func()
-		want  rules.Reason
+		corrupt func()
+		want    rules.Reason
 	}{
 		{func() {}, rules.ReasonBadTag},
 		{func() { b[wire.AtKey] = wire.KeySlots }, rules.ReasonUnknownKey},
@@ -208,7 +207,7 @@ func TestFirstFaultCounts(t *testing.T) {
 		{func() { b[wire.AtVersion]++ }, rules.ReasonBadVersion},
 		{func() { b = b[1:] }, rules.ReasonBadLength},
 	} {
-		step.spoil()
+		step.corrupt()
 		if _, why := wire.ParseFrame(b, keys); why != step.want {
 			t.Errorf("got %v, want %v", why, step.want)
 		}
@@ -219,7 +218,7 @@ func TestReservedBytesAreIgnored(t *testing.T) {
 	ask, reply, keys := planetest.Beat(), planetest.Echo(), planetest.Keys()
 	for _, c := range []struct {
 		frame rules.Frame
-		zero  [][2]int // from, to
+		zero  [][2]int // the start and end offsets of reserved bytes
 	}{
 		{ask, [][2]int{{35, 36}, {38, 40}, {118, 120}}},
 		{reply, [][2]int{{35, 36}, {38, 40}, {264, wire.FrameLen}}},
@@ -241,8 +240,8 @@ func TestReservedBytesAreIgnored(t *testing.T) {
 	}
 }
 
-// FuzzParseFrame reads any bytes. With seal they are signed first, so that the fuzzer gets
-// past the tag; a frame that is taken must come out again as it went in.
+// FuzzParseFrame parses arbitrary bytes. If seal is true, they are signed first, so that the fuzzer gets past the tag.
+// An accepted frame must survive a round trip.
 func FuzzParseFrame(f *testing.F) {
 	keys := planetest.Keys()
 	for _, v := range vectors {
@@ -265,23 +264,23 @@ func FuzzParseFrame(f *testing.F) {
 		}
 		if why != rules.ReasonNone {
 			if got != (rules.Frame{}) {
-				t.Fatalf("%v, yet a part of the frame was returned", why)
+				t.Fatalf("ParseFrame returned a partial frame with reason %v", why)
 			}
 			return
 		}
 		again, why := wire.ParseFrame(wire.AppendFrame(nil, &got, keys), keys)
 		if why != rules.ReasonNone || again != got {
-			t.Fatalf("written and read again: %v\n%+v\n%+v", why, got, again)
+			t.Fatalf("round trip failed: %v\n%+v\n%+v", why, got, again)
 		}
 	})
 }
 
 func BenchmarkAppendFrame(b *testing.B) {
 	f, keys := planetest.Beat(), planetest.Keys()
-	room := make([]byte, 0, wire.FrameLen)
+	buf := make([]byte, 0, wire.FrameLen)
 	b.ReportAllocs()
 	for b.Loop() {
-		room = wire.AppendFrame(room[:0], &f, keys)
+		buf = wire.AppendFrame(buf[:0], &f, keys)
 	}
 }
 

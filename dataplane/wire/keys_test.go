@@ -10,20 +10,20 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// derived is the key of frames that comes of a secret.
+// derived returns the frame key that is derived from a secret.
 func derived(secret []byte) [16]byte {
 	keys, _ := wire.NewKeys(secret)
 	return keys.Slots[keys.First]
 }
 
 func TestKeyDerivation(t *testing.T) {
-	// HKDF (RFC 5869) with SHA-256, no salt, computed apart from this package.
+	// The expected value is HKDF (RFC 5869) with SHA-256 and no salt, from an independent implementation.
 	key := derived(bytes.Repeat([]byte{0x0b}, 32))
 	if got, want := hex.EncodeToString(key[:]), derivedHex; got != want {
 		t.Errorf("derived key %s, want %s", got, want)
 	}
 	if other := derived(bytes.Repeat([]byte{0x0c}, 32)); other == key {
-		t.Error("two secrets gave one key")
+		t.Error("two different secrets produced the same key")
 	}
 	keys, err := wire.NewKeys(bytes.Repeat([]byte{0x0b}, 32))
 	if number := wire.KeyNumber(wire.KeyID(bytes.Repeat([]byte{0x0b}, 32))); err != nil || keys.Slots[number] != key || keys.First != number || keys.Has(1-number) {
@@ -31,15 +31,15 @@ func TestKeyDerivation(t *testing.T) {
 	}
 }
 
-// TestKeyNumbers: a key's number is its own, whatever its place in the file.
-func TestKeyNumbers(t *testing.T) {
-	var of [wire.KeySlots][][]byte // secrets by number
-	for i := byte(1); len(of[0]) < 2 || len(of[1]) < 2; i++ {
+// TestKeyNumberIsIndependentOfOrder checks that a key's number does not depend on its position in the file.
+func TestKeyNumberIsIndependentOfOrder(t *testing.T) {
+	var secrets [wire.KeySlots][][]byte // secrets by number
+	for i := byte(1); len(secrets[0]) < 2 || len(secrets[1]) < 2; i++ {
 		secret := bytes.Repeat([]byte{i}, 32)
 		number := wire.KeyNumber(wire.KeyID(secret))
-		of[number] = append(of[number], secret)
+		secrets[number] = append(secrets[number], secret)
 	}
-	a, b := of[0][0], of[1][0]
+	a, b := secrets[0][0], secrets[1][0]
 	for _, c := range [][2][]byte{{a, b}, {b, a}} {
 		keys, err := wire.NewKeys(c[0], c[1])
 		if err != nil {
@@ -49,11 +49,11 @@ func TestKeyNumbers(t *testing.T) {
 			t.Errorf("keys are not in the slots of their numbers: %+v", keys)
 		}
 		if keys.First != wire.KeyNumber(wire.KeyID(c[0])) || keys.Newest != wire.KeyNumber(wire.KeyID(c[1])) {
-			t.Errorf("first %d, newest %d: not as in the file", keys.First, keys.Newest)
+			t.Errorf("First is %d and Newest is %d, which does not match the file's order", keys.First, keys.Newest)
 		}
 	}
-	if _, err := wire.NewKeys(of[1][0], of[1][1]); err == nil {
-		t.Error("took two keys with the same number")
+	if _, err := wire.NewKeys(secrets[1][0], secrets[1][1]); err == nil {
+		t.Error("NewKeys accepted two keys with the same number")
 	}
 }
 
@@ -63,36 +63,36 @@ func TestClusterID(t *testing.T) {
 	}
 }
 
-// TestKeyRotation: who holds both keys takes frames of either, who holds one takes its own,
-// and a key that was taken out is counted as such.
+// TestKeyRotation checks that a node accepts frames signed with any key that it holds, and counts other key slots as
+// unknown.
 func TestKeyRotation(t *testing.T) {
 	both := planetest.Keys()
 	oldOnly := &wire.Keys{Slots: [wire.KeySlots][16]byte{both.Slots[0]}}
 	newOnly := &wire.Keys{Slots: [wire.KeySlots][16]byte{1: both.Slots[1]}}
 	another := &wire.Keys{Slots: [wire.KeySlots][16]byte{both.Slots[1], both.Slots[0]}}
 	for _, c := range []struct {
-		name   string
-		signer *wire.Keys
-		key    uint8
-		taker  *wire.Keys
-		want   rules.Reason
+		name     string
+		signer   *wire.Keys
+		key      uint8
+		receiver *wire.Keys
+		want     rules.Reason
 	}{
-		{"both keys take the old one's frames", oldOnly, 0, both, rules.ReasonNone},
-		{"both keys take the new one's frames", newOnly, 1, both, rules.ReasonNone},
-		{"the new key alone takes no old frame", oldOnly, 0, newOnly, rules.ReasonUnknownKey},
-		{"the old key alone takes no new frame", newOnly, 1, oldOnly, rules.ReasonUnknownKey},
-		{"a key in another slot is another key", another, 1, both, rules.ReasonBadTag},
+		{"a node with both keys accepts the old key", oldOnly, 0, both, rules.ReasonNone},
+		{"a node with both keys accepts the new key", newOnly, 1, both, rules.ReasonNone},
+		{"a node with the new key rejects the old key", oldOnly, 0, newOnly, rules.ReasonUnknownKey},
+		{"a node with the old key rejects the new key", newOnly, 1, oldOnly, rules.ReasonUnknownKey},
+		{"a key in the wrong slot is rejected", another, 1, both, rules.ReasonBadTag},
 	} {
 		frame := planetest.Beat()
 		frame.Key = c.key
-		if _, why := wire.ParseFrame(wire.AppendFrame(nil, &frame, c.signer), c.taker); why != c.want {
+		if _, why := wire.ParseFrame(wire.AppendFrame(nil, &frame, c.signer), c.receiver); why != c.want {
 			t.Errorf("%s: %v, want %v", c.name, why, c.want)
 		}
 	}
 }
 
-// TestEmptyKeySlot: whoever signs with sixteen zero bytes has not got the key.
-func TestEmptyKeySlot(t *testing.T) {
+// TestEmptyKeySlotIsRejected checks that a frame that is signed with an all-zero key does not match an empty slot.
+func TestEmptyKeySlotIsRejected(t *testing.T) {
 	keys := &wire.Keys{Slots: [wire.KeySlots][16]byte{planetest.Keys().Slots[0]}}
 	frame := planetest.Beat()
 	frame.Key = 1
