@@ -31,71 +31,74 @@ func LocalEndpoints(opt Options) ([]rules.Endpoint, error) {
 			return nil, err
 		}
 	}
-	return all, apart(&opt, all)
+	return all, checkRailsDistinct(&opt, all)
 }
 
-// apart says which rails could not be told from each other by the address that a frame came to.
-func apart(opt *Options, all []rules.Endpoint) error {
+// checkRailsDistinct returns an error if two rails cannot be distinguished by a frame's destination address.
+func checkRailsDistinct(opt *Options, all []rules.Endpoint) error {
 	for i := range all {
 		for j := range i {
 			one, other := opt.Rails[j].Interface, opt.Rails[i].Interface
 			switch {
 			case one == other:
-				return fmt.Errorf("interface %s is named twice: each rail is an interface of its own", one)
+				return fmt.Errorf("interface %s is listed twice: each rail needs its own interface", one)
 			case all[i].UDP.IsValid() && all[i].UDP == all[j].UDP:
-				return fmt.Errorf("interfaces %s and %s have the same address %s: rails are told apart by it", one, other, all[i].UDP.Addr())
+				return fmt.Errorf("interfaces %s and %s have the same address %s: each rail needs its own address", one, other, all[i].UDP.Addr())
 			case opt.Transport == TransportEther && all[i].MAC == all[j].MAC:
-				return fmt.Errorf("interfaces %s and %s have the same hardware address: over Ethernet rails are told apart by it, choose transport %q", one, other, TransportUDP)
+				return fmt.Errorf("interfaces %s and %s have the same hardware address, but over Ethernet each rail needs its own: choose transport %q", one, other, TransportUDP)
 			}
 		}
 	}
 	return nil
 }
 
-// standing is how well an address serves others to reach this node by; of equals the first is taken.
-type standing uint8
+// addressRank rates how suitable an address is as this node's address. Higher is better, and the first of equal
+// addresses wins.
+type addressRank uint8
 
 const (
-	useless   standing = iota // from elsewhere, or for now
-	ofService                 // it moves to another host with the service that it belongs to
-	forAWhile                 // on its way out, for IPv6 privacy, or beside another one of the same network
-	bySLAAC                   // the host made it up from a router's prefix, so names rarely resolve to it
-	byDHCPv6
-	ofHost
-	known // the one that others know this node by
+	rankUnusable  addressRank = iota // not global, or duplicate address detection failed
+	rankService                      // a service address, which may move to another host
+	rankTemporary                    // deprecated, temporary (IPv6 privacy) or secondary
+	rankSLAAC                        // generated from a router's prefix, so names rarely resolve to it
+	rankDHCPv6
+	rankHost
+	rankKnown // the address that peers already know this node by
 )
 
-// standingOf tells an address of the host from one that keepalived, pacemaker or an administrator lends it for a
-// service: those are for ever, and have a network of their own alone, or a label of their own. An address that DHCP
-// gives may be alone in its network, too, and is not for ever.
-func standingOf(a *netlink.Addr) standing {
+// rankOf rates an address. It recognizes a service address, such as one from keepalived, pacemaker or an administrator,
+// by its label or because it is a permanent address with a full-length prefix. An address from DHCP may also have a
+// full-length prefix, but is not permanent.
+func rankOf(a *netlink.Addr) addressRank {
 	ones, bits := a.Mask.Size()
 	switch {
 	case a.Flags&unix.IFA_F_DADFAILED != 0, a.Scope != unix.RT_SCOPE_UNIVERSE:
-		return useless
+		return rankUnusable
 	case ones == bits && a.Flags&unix.IFA_F_PERMANENT != 0, strings.Contains(a.Label, ":"):
-		return ofService
-	case a.Flags&(unix.IFA_F_DEPRECATED|unix.IFA_F_TEMPORARY) != 0: // the latter stands for IFA_F_SECONDARY, too
-		return forAWhile
+		return rankService
+	// IFA_F_TEMPORARY has the same value as IFA_F_SECONDARY.
+	case a.Flags&(unix.IFA_F_DEPRECATED|unix.IFA_F_TEMPORARY) != 0:
+		return rankTemporary
 	case a.IP.To4() != nil || a.Flags&unix.IFA_F_PERMANENT != 0:
-		return ofHost
+		return rankHost
 	case ones == bits:
-		return byDHCPv6
+		return rankDHCPv6
 	}
-	return bySLAAC
+	return rankSLAAC
 }
 
-// localAddress finds the interface's address: want, where that is valid, else its own, IPv4 before IPv6. While the best
-// address is tentative, the error is a MissingError, because the node would keep a lesser address that it took now.
+// localAddress returns want if it is valid and the interface has it. If want is not valid, it returns the interface's
+// best address, preferring IPv4 to IPv6. While the best address is tentative, the error is a MissingError, because the
+// node would otherwise keep a worse address.
 func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		list, err := listAddresses(link, family)
 		if err != nil {
 			return netip.Addr{}, err
 		}
-		best, of := bestAddress(slices.DeleteFunc(slices.Clone(list), isTentative), want, home)
-		if coming, better := bestAddress(list, want, home); better > of {
-			return netip.Addr{}, &MissingError{fmt.Sprintf("address %s of interface %s is still tentative", coming, link.Name),
+		best, rank := bestAddress(slices.DeleteFunc(slices.Clone(list), isTentative), want, home)
+		if pending, pendingRank := bestAddress(list, want, home); pendingRank > rank {
+			return netip.Addr{}, &MissingError{fmt.Sprintf("address %s of interface %s is still tentative", pending, link.Name),
 				"duplicate address detection ends a second or two after the interface has a carrier"}
 		}
 		if best.IsValid() {
@@ -103,18 +106,18 @@ func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 		}
 	}
 	if want.IsValid() {
-		return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no address %s, which the configuration names for this node alone", link.Name, want),
-			"leave `address` out of a file for all nodes, or give the interface that one"}
+		return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no address %s, which the configuration requires", link.Name, want),
+			"add the address to the interface, or remove `address` if the file is shared by all nodes"}
 	}
-	return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no global address", link.Name), "give it one, or choose transport \"" + TransportEther + "\""}
+	return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no global address", link.Name), "add one, or choose transport \"" + TransportEther + "\"" + TransportEther + "\""}
 }
 
-// findAddress finds want, or where that is not valid the address of a family that others should use, and tells how well
-// it serves. It is not valid where there is none. Home is the one that others know this node by, if any.
-func findAddress(link Link, family int, want, home netip.Addr) (best netip.Addr, of standing, err error) {
+// findAddress returns want, or the best address of the family if want is not valid, together with its rank. The result
+// is invalid if there is no such address. home is the address that peers know this node by, if any.
+func findAddress(link Link, family int, want, home netip.Addr) (best netip.Addr, rank addressRank, err error) {
 	list, err := listAddresses(link, family)
-	best, of = bestAddress(slices.DeleteFunc(list, isTentative), want, home)
-	return best, of, err
+	best, rank = bestAddress(slices.DeleteFunc(list, isTentative), want, home)
+	return best, rank, err
 }
 
 func listAddresses(link Link, family int) ([]netlink.Addr, error) {
@@ -132,27 +135,27 @@ func listAddresses(link Link, family int) ([]netlink.Addr, error) {
 func isTentative(a netlink.Addr) bool { return a.Flags&unix.IFA_F_TENTATIVE != 0 }
 
 // bestAddress makes the choice of findAddress from a list.
-func bestAddress(list []netlink.Addr, want, home netip.Addr) (best netip.Addr, of standing) {
+func bestAddress(list []netlink.Addr, want, home netip.Addr) (best netip.Addr, bestRank addressRank) {
 	for i := range list {
 		a := &list[i]
 		ip, _ := netip.AddrFromSlice(a.IP)
 		ip = ip.Unmap()
-		is := standingOf(a)
+		rank := rankOf(a)
 		if want.IsValid() {
-			there := want == ip || a.Scope == unix.RT_SCOPE_HOST && a.IPNet.Contains(want.AsSlice()) // as all of 127.0.0.0/8
-			if there {
-				return want, is
+			found := want == ip || a.Scope == unix.RT_SCOPE_HOST && a.IPNet.Contains(want.AsSlice()) // Loopback has all of 127.0.0.0/8.
+			if found {
+				return want, rank
 			}
 			continue
 		}
-		if ip == home && is > ofService {
-			is = known
+		if ip == home && rank > rankService {
+			rank = rankKnown
 		}
-		if is > of {
-			best, of = ip, is
+		if rank > bestRank {
+			best, bestRank = ip, rank
 		}
 	}
-	return best, of
+	return best, bestRank
 }
 
 func familyOf(a netip.Addr) int {

@@ -14,11 +14,11 @@ import (
 	"rollcall/tests/must"
 )
 
-// Of the addresses of an interface that is chosen which others can use longest.
-func TestLocalAddressLasts(t *testing.T) {
+// TestLongestLivedAddressIsPreferred checks that a deprecated address is chosen only if there is no better one.
+func TestLongestLivedAddressIsPreferred(t *testing.T) {
 	w := planetest.NewWire(t)
 	planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.AddrDel(l, planetest.Address(w.Addrs[0].String()+"/24")) })
-	ends := func(cidr string) {
+	addDeprecated := func(cidr string) {
 		planetest.Change(t, planetest.Interface, func(l netlink.Link) error {
 			old := planetest.Address(cidr)
 			old.Flags, old.PreferedLft, old.ValidLft = unix.IFA_F_NODAD, 0, 1000
@@ -32,14 +32,14 @@ func TestLocalAddressLasts(t *testing.T) {
 			t.Errorf("%s: %v, %v", why, at, err)
 		}
 	}
-	ends("fd77::1/64")
-	chosen("fd77::1", "an address on its way out is better than none")
+	addDeprecated("fd77::1/64")
+	chosen("fd77::1", "a deprecated address is better than none")
 	if err := planetest.AddAddress(planetest.Interface, "fd77::5/64"); err != nil {
 		t.Fatal(err)
 	}
-	chosen("fd77::5", "one that stays is better")
-	ends("fd77::8/64")
-	chosen("fd77::5", "whichever the kernel lists first")
+	chosen("fd77::5", "a permanent address is better than a deprecated one")
+	addDeprecated("fd77::8/64")
+	chosen("fd77::5", "the order in the kernel's list does not matter")
 }
 
 // TestStaticIPv6AddressIsPreferred adds ever better addresses to an interface, each followed by a lesser one, which
@@ -74,11 +74,11 @@ func TestStaticIPv6AddressIsPreferred(t *testing.T) {
 	must.Do(t, os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/dad_transmits", []byte("0"), 0))
 	add(slaac+"/64", unix.IFA_F_NODAD|unix.IFA_F_MANAGETEMPADDR, 14400, 86400) // the kernel adds a temporary address
 	add("fd78::dead/64", unix.IFA_F_NODAD, 0, 86400)
-	expect(slaac, netip.Addr{}, "beside a temporary and a deprecated address")
+	expect(slaac, netip.Addr{}, "with a temporary and a deprecated address")
 
 	add("fd78::d/128", unix.IFA_F_NODAD, 14400, 86400)
 	add("fd79::ff:fe00:1/64", unix.IFA_F_NODAD, 14400, 86400)
-	expect("fd78::d", netip.Addr{}, "DHCPv6 beside SLAAC")
+	expect("fd78::d", netip.Addr{}, "with DHCPv6 and SLAAC addresses")
 
 	must.Do(t, os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/dad_transmits", []byte("1000"), 0))
 	add("fd78::2/64", 0, 0, 0)
@@ -89,6 +89,6 @@ func TestStaticIPv6AddressIsPreferred(t *testing.T) {
 
 	add("fd78::1/64", unix.IFA_F_NODAD, 0, 0)
 	add("fd7a::ff:fe00:1/64", unix.IFA_F_NODAD, 14400, 86400)
-	expect("fd78::1", netip.Addr{}, "a static address beside all others")
+	expect("fd78::1", netip.Addr{}, "with a static address and all other kinds")
 	expect(slaac, netip.MustParseAddr(slaac), "a node that is known by its SLAAC address keeps it")
 }

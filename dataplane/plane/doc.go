@@ -1,24 +1,26 @@
-// Package plane is what the planes of packages kernel and socket share: the interface by which a daemon drives either,
-// with its options and what a plane says of itself.
+// Package plane contains what the kernel and socket data planes share: the Plane interface through which the daemon
+// drives them, its options, its status report, and the sockets for sending. Start with plane.go.
 //
-// A plane has eight registers, one for each rules.Place, and a tally for each of the four levels: the node's slot in
-// its own group, and at the levels above a slot of the group that it leads and a seat. Frames say which they are for.
-// Above level 0 they travel over UDP, through routers, whatever transport the own group has.
+// A data plane has eight registers (Paxos acceptor states), one for each rules.Place, and one tally for each of the
+// four levels. At level 0 a node has one register, for its slot in its own group. At each higher level it can have two:
+// one as the leader of a lower group, and one for a seat (a voting slot). Each frame identifies its register. Above
+// level 0, frames always use UDP and may cross routers, regardless of the transport of level 0.
 //
 // # Rails
 //
-// A plane serves one to four interfaces, the rails of package control/rules (rail.go there). Each has addresses and,
-// for what the daemon sends, a transport of its own; registers and tallies are those of all. The rail of a frame is the
-// one to whose address it came, so rails are networks of their own: of two interfaces in one network, the kernel
-// answers for both addresses at either, unless arp_ignore keeps it from that.
+// A data plane serves one to four interfaces, called rails (see control/rules/rail.go). Each rail has its own addresses
+// and its own transport, while all rails share the registers and tallies. A frame's destination address determines its
+// rail, so each rail must be a separate network. If two interfaces are in the same network, the kernel answers ARP
+// requests for both addresses on either one, unless arp_ignore prevents that.
 //
-// Devices and addresses may change under a plane (binding.go). It goes on with what the interface's name stands for by
-// now, tells what is wrong for as long as it is, and by Description where others reach the node from then on.
+// Devices and addresses may change while a data plane runs (see link.go). The data plane follows the device that
+// currently has the configured name. Its Description carries a warning for as long as a problem lasts, and gives the
+// endpoints at which peers can now reach the node.
 //
 // # Wakes
 //
-// A wake is a reason to look, never a message: register and tally say the rest, and reasons may come joined or once too
-// often. Two stand for something heard and are never made up: WakeHandOver and WakeInstance. When the kernel's ring of
-// events overflows, and after an adoption, Wait reports all the others that can be; the two are repeated by those who
-// caused them.
+// A wake is a reason for the daemon to read the register and the tally, which hold the details. Wakes may be merged or
+// spurious. The exceptions are WakeHandOver and WakeInstance, which stand for a received frame and are never spurious.
+// After the kernel's event ring overflows, and after pinned state is adopted, Wait reports every other wake that could
+// apply. If one of the two exceptions is lost, the peer that caused it repeats its frame.
 package plane

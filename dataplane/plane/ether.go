@@ -13,29 +13,29 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// sendPatience is how long a full queue of the interface may hold up one Send. A queue
-// that is full for longer (a paused link) loses the rest of the frames, as a wire does.
-const sendPatience = 20 * time.Millisecond
+// sendTimeout limits how long a full transmit queue can block one Send. If the queue stays full for longer, as on a
+// paused link, the remaining frames are lost.
+const sendTimeout = 20 * time.Millisecond
 
-const EtherHeader = 14 // destination, source, EtherType
+const EtherHeader = 14 // EtherHeader is the length in bytes of the destination, source and EtherType.
 
-// Ether sends frames right behind the EtherType.
+// Ether is the Transport that sends frames directly over Ethernet, without IP.
 type Ether struct {
-	out      *rawSender
-	rail     int
-	Link     Link
-	requests int // socket for requests, of the network namespace it was opened in
-	cluster  uint64
-	Joined   [6]byte // multicast address of the group; zero: none
-	group    net.Addr
-	peers    [rules.Slots]net.Addr
-	fanOut   fanOut
+	out         *rawSender
+	rail        int
+	Link        Link
+	ioctlSocket int // a socket for ioctls, in the network namespace of the device
+	cluster     uint64
+	Joined      [6]byte // the group's multicast address, or zero if none is joined
+	group       net.Addr
+	peers       [rules.Slots]net.Addr
+	fanOut      fanOut
 }
 
-// OpenEther opens the transport of a rail at its device.
+// OpenEther opens the Ethernet transport of a rail.
 func OpenEther(link Link, opt *Options, rail int) (*Ether, error) {
 	if link.MAC == [6]byte{} {
-		return nil, fmt.Errorf("open interface %s: it has no Ethernet address, choose transport %q", link.Name, TransportUDP)
+		return nil, fmt.Errorf("interface %s has no Ethernet address: choose transport %q", link.Name, TransportUDP)
 	}
 	requests, err := RequestSocket()
 	if err != nil {
@@ -46,7 +46,7 @@ func OpenEther(link Link, opt *Options, rail int) (*Ether, error) {
 		unix.Close(requests)
 		return nil, err
 	}
-	return &Ether{rail: rail, out: out, Link: link, requests: requests, cluster: opt.ClusterID}, nil
+	return &Ether{rail: rail, out: out, Link: link, ioctlSocket: requests, cluster: opt.ClusterID}, nil
 }
 
 // SetGroup implements Transport.
@@ -58,7 +58,7 @@ func (e *Ether) SetGroup(group uint16) error {
 	if err := e.LeaveGroup(); err != nil {
 		return err
 	}
-	if err := Multicast(e.requests, unix.SIOCADDMULTI, e.Link.Name, mac); err != nil {
+	if err := Multicast(e.ioctlSocket, unix.SIOCADDMULTI, e.Link.Name, mac); err != nil {
 		return fmt.Errorf("join %s on %s (needs CAP_NET_ADMIN): %w", net.HardwareAddr(mac[:]), e.Link.Name, err)
 	}
 	e.Joined, e.group = mac, rawAddr(mac)
@@ -72,7 +72,7 @@ func (e *Ether) LeaveGroup() error {
 		return nil
 	}
 	e.Joined, e.group = [6]byte{}, nil
-	if err := Multicast(e.requests, unix.SIOCDELMULTI, e.Link.Name, mac); err != nil {
+	if err := Multicast(e.ioctlSocket, unix.SIOCDELMULTI, e.Link.Name, mac); err != nil {
 		return fmt.Errorf("leave %s on %s: %w", net.HardwareAddr(mac[:]), e.Link.Name, err)
 	}
 	return nil
@@ -99,7 +99,7 @@ func (e *Ether) Send(level uint8, frame []byte, to rules.Bitmap) error {
 	if level != 0 {
 		return ErrNoAddress
 	}
-	if err := e.out.within(sendPatience); err != nil {
+	if err := e.out.setTimeout(sendTimeout); err != nil {
 		return fmt.Errorf("send on %s: %w", e.Link.Name, err)
 	}
 	if wire.Addressee(frame) == rules.ToAll && e.group != nil {
@@ -118,7 +118,7 @@ func (e *Ether) Send(level uint8, frame []byte, to rules.Bitmap) error {
 
 // SendTo sends a frame to a hardware address.
 func (e *Ether) SendTo(mac [6]byte, frame []byte) error {
-	if err := e.out.within(sendPatience); err != nil {
+	if err := e.out.setTimeout(sendTimeout); err != nil {
 		return err
 	}
 	return e.out.write(frame, rawAddr(mac))
@@ -126,18 +126,18 @@ func (e *Ether) SendTo(mac [6]byte, frame []byte) error {
 
 // Close implements Transport.
 func (e *Ether) Close() error {
-	unix.Close(e.requests)
+	unix.Close(e.ioctlSocket)
 	return e.out.close()
 }
 
-// RequestSocket opens a socket for requests to interfaces of the calling thread's network namespace.
+// RequestSocket opens a socket for ioctls on the interfaces of the calling thread's network namespace.
 func RequestSocket() (int, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	return fd, os.NewSyscallError("socket", err)
 }
 
-// Multicast adds an address to those the interface receives, or takes it away. The
-// kernel keeps it for the interface, not for a socket: it outlives the process.
+// Multicast adds a multicast address to an interface (SIOCADDMULTI) or removes it (SIOCDELMULTI). The membership
+// belongs to the interface and not to the socket, so it outlives the process.
 func Multicast(fd int, request uint, ifname string, mac [6]byte) error {
 	var req struct {
 		name   [unix.IFNAMSIZ]byte
@@ -152,7 +152,7 @@ func Multicast(fd int, request uint, ifname string, mac [6]byte) error {
 		return nil
 	}
 	if request == unix.SIOCDELMULTI && errno == unix.ENOENT {
-		return nil // gone already, perhaps with an earlier incarnation of the interface
+		return nil // It is already gone, perhaps because the interface was recreated.
 	}
 	return os.NewSyscallError("ioctl", errno)
 }

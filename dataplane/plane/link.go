@@ -13,23 +13,23 @@ import (
 	"rollcall/control/rules"
 )
 
-// Link is what a plane needs to know of its interface.
+// Link holds the properties of a network interface that a data plane needs.
 type Link struct {
 	Name    string
 	Index   int
-	Kind    string // of device, as `ip -details link` shows it: veth, bond, vlan, …; device: a real one
-	Header  string // of its packets: ether, infiniband, …
+	Kind    string // the type in `ip -details link`, such as veth or bond, or "device" for hardware
+	Header  string // the link-layer header type, such as ether or infiniband
 	MAC     [6]byte
 	MTU     int
-	Up      bool // as the administrator wants it
-	Carrier bool // up, and somebody is at the other end
+	Up      bool // administratively up
+	Carrier bool // up, and with a carrier
 }
 
-// FindLink reads the interface from the kernel. Its error is a MissingError where there is none.
+// FindLink looks up an interface by name. The error is a MissingError if the interface does not exist.
 func FindLink(name string) (Link, error) {
 	l, err := netlink.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		return Link{}, &MissingError{"interface " + name + " does not exist", "name one that `ip link` shows"}
+		return Link{}, &MissingError{"interface " + name + " does not exist", "choose an interface that `ip link` lists"}
 	}
 	if err != nil {
 		return Link{}, fmt.Errorf("read interface %s: %w", name, err)
@@ -37,20 +37,21 @@ func FindLink(name string) (Link, error) {
 	return LinkOf(l), nil
 }
 
-// LinkOf is what a plane needs to know of an interface that was read.
+// LinkOf converts a netlink.Link to a Link.
 func LinkOf(l netlink.Link) Link {
 	a := l.Attrs()
 	out := Link{
 		Name: a.Name, Index: a.Index, Kind: l.Type(), Header: a.EncapType, MTU: a.MTU, Up: a.RawFlags&unix.IFF_UP != 0,
 		Carrier: a.RawFlags&unix.IFF_UP != 0 && a.RawFlags&unix.IFF_LOWER_UP != 0,
 	}
-	if len(a.HardwareAddr) == len(out.MAC) { // InfiniBand has longer ones
+	if len(a.HardwareAddr) == len(out.MAC) { // InfiniBand addresses are longer.
 		copy(out.MAC[:], a.HardwareAddr)
 	}
 	return out
 }
 
-// MissingError says that an interface, or its address, is not there. It may come: WatchLinks tells when to look again.
+// MissingError reports that an interface or its address does not exist. It may appear later, and WatchLinks signals
+// when to check again.
 type MissingError struct {
 	What   string // for example "interface ib0 does not exist"
 	Remedy string
@@ -58,8 +59,8 @@ type MissingError struct {
 
 func (e *MissingError) Error() string { return e.What + ": " + e.Remedy }
 
-// WatchLinks returns a channel on which something comes after interfaces or addresses of this host changed, until
-// ctx ends. It is closed when the kernel tells no more.
+// WatchLinks returns a channel that receives a value after this host's interfaces or addresses change, until ctx ends.
+// The channel is closed when the netlink subscription ends.
 func WatchLinks(ctx context.Context) (<-chan struct{}, error) {
 	links, addresses := make(chan netlink.LinkUpdate), make(chan netlink.AddrUpdate)
 	if err := netlink.LinkSubscribe(links, ctx.Done()); err != nil {
@@ -71,90 +72,93 @@ func WatchLinks(ctx context.Context) (<-chan struct{}, error) {
 	changed := make(chan struct{}, 1)
 	go func() {
 		defer close(changed)
-		for told := true; told; {
+		for open := true; open; {
 			select {
-			case _, told = <-links:
-			case _, told = <-addresses:
+			case _, open = <-links:
+			case _, open = <-addresses:
 			}
 			select {
 			case changed <- struct{}{}:
-			default: // it was not looked at since the last
+			default: // A notification is already pending.
 			}
 		}
 	}()
 	return changed, nil
 }
 
-// Binding is what ties a rail to this host: its device and, where UDP is spoken, the address on it. Both may change
-// while the rail is served.
+// Binding is the device that a rail uses and, for UDP, the address on that device. Both may change while the rail is in
+// use.
 type Binding struct {
 	Link    Link
-	Address netip.Addr // invalid: none is needed
-	home    netip.Addr // the own one, to which the rail returns when it took another meanwhile; invalid: it never had one
-	asked   bool       // the options name the address: no other will do
-	away    rules.Time // since when the device has been without the address; 0: it has it
+	Address netip.Addr // invalid if the rail needs no address
+	// home is the host's own address, to which the rail returns after using a substitute. It is invalid if the rail has
+	// never had one.
+	home       netip.Addr
+	configured bool       // configured is true if the options specify the address, so that no substitute is allowed.
+	lostAt     rules.Time // lostAt is when the device lost the address, or 0 if the device has it.
 }
 
-// LookAgain is how often a rail is looked at with which something is wrong, beside when the kernel tells of a change.
+// LookAgain is how often a rail with a problem is checked, in addition to checks after netlink notifications.
 const LookAgain = time.Second
 
-// Follow looks after the bindings of all rails: rebind is called for each that has to be another, and warn for each
-// with what is wrong there, if anything is. It returns when to look again; 0: when the kernel tells of a change.
-func Follow(rails []Rail, of func(rail int) *Binding, rebind func(rail int, next Binding) error, warn func(cause string, err error)) (again rules.Time) {
+// Follow refreshes the bindings of all rails. It calls rebind for each rail whose device or address has changed, and
+// warn for every rail with its current problem or nil. It returns the time of the next check, or 0 if no check is
+// needed before the next netlink notification.
+func Follow(rails []Rail, bindingOf func(rail int) *Binding, rebind func(rail int, next Binding) error, warn func(cause string, err error)) (again rules.Time) {
 	now := Now()
 	for rail := range rails {
-		is := of(rail)
-		next, wrong := is.look(rails[rail].Interface, now)
-		if next.is(is) {
-			*is = next
+		current := bindingOf(rail)
+		next, problem := current.refresh(rails[rail].Interface, now)
+		if next.equivalent(current) {
+			*current = next
 		} else if err := rebind(rail, next); err != nil {
-			wrong = err
+			problem = err
 		}
-		if wrong != nil {
+		if problem != nil {
 			again = now.Add(LookAgain)
 		}
-		warn(fmt.Sprintf("rail %d", rail), wrong)
+		warn(fmt.Sprintf("rail %d", rail), problem)
 	}
 	return again
 }
 
-// BindingChanges are the netlink groups that tell when to look again.
+// BindingChanges are the netlink groups whose notifications can affect a binding.
 const BindingChanges = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR
 
-// addressPatience is how long an address may be away before the rail takes another one of the device: who manages
-// the network takes addresses away and gives them back when a lease is renewed, or its configuration read again.
-const addressPatience = time.Second
+// addressGrace is how long an address may be missing before the rail switches to another address of the device. Network
+// managers briefly remove addresses when they renew a lease or reload their configuration.
+const addressGrace = time.Second
 
-// Bind binds a rail for the first time. The error is a MissingError where device or address may come yet.
+// Bind creates a rail's initial binding. The error is a MissingError if the device or the address may still appear.
 func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 	link, err := FindLink(r.Interface)
 	if err != nil {
 		return Binding{}, err
 	}
-	b := Binding{Link: link, asked: r.Address.IsValid()}
+	b := Binding{Link: link, configured: r.Address.IsValid()}
 	b.Address, err = localAddress(link, r.Address, r.Known)
-	if missing := (*MissingError)(nil); errors.As(err, &missing) && !needsAddress && !b.asked {
-		err = nil // daemons may be called at another
+	if missing := (*MissingError)(nil); errors.As(err, &missing) && !needsAddress && !b.configured {
+		err = nil // RPCs can use another address.
 	}
 	if b.Address.IsValid() {
-		if _, of, failed := findAddress(link, familyOf(b.Address), b.Address, netip.Addr{}); failed == nil {
-			b.settle(of)
+		if _, rank, failed := findAddress(link, familyOf(b.Address), b.Address, netip.Addr{}); failed == nil {
+			b.setHomeOnce(rank)
 		}
 	}
 	return b, err
 }
 
-// look is the binding as it should be by now. The error says what is wrong with the device, and what to do about it:
-// then the binding stays as it is as far as it must, since what was lost may come back.
-func (b Binding) look(name string, now rules.Time) (Binding, error) {
+// refresh returns the binding that matches the host's current state. The error describes a problem with the device, and
+// its remedy. In that case the binding changes as little as possible, because the lost device or address may return.
+func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
 	link, err := FindLink(name)
 	if missing := (*MissingError)(nil); errors.As(err, &missing) {
-		l, gone := netlink.LinkByIndex(b.Link.Index)
-		if gone != nil {
+		l, lookupErr := netlink.LinkByIndex(b.Link.Index)
+		if lookupErr != nil {
 			return b, missing
 		}
 		b.Link = LinkOf(l)
-		return b, fmt.Errorf("interface %s is called %s by now: the daemon keeps to it, and will miss it when it is started again; name %s as interface, or give it the name back: `ip link property add dev %[2]s altname %[1]s`",
+		return b, fmt.Errorf("interface %s was renamed to %s: the daemon still uses it, but will not find it after a restart; set interface to %s, or restore the old name: `ip link property add dev %[2]s altname %[1]s`",
 			name, b.Link.Name, b.Link.Name)
 	}
 	if err != nil {
@@ -162,7 +166,7 @@ func (b Binding) look(name string, now rules.Time) (Binding, error) {
 	}
 	b.Link = link
 	if b.Address.IsValid() {
-		if err := b.lookForAddress(now); err != nil {
+		if err := b.refreshAddress(now); err != nil {
 			return b, err
 		}
 	}
@@ -170,63 +174,66 @@ func (b Binding) look(name string, now rules.Time) (Binding, error) {
 	case !link.Up:
 		return b, fmt.Errorf("interface %s is down: `ip link set dev %[1]s up`", link.Name)
 	case !link.Carrier:
-		return b, fmt.Errorf("interface %s has no carrier: look after its cable and the other end", link.Name)
+		return b, fmt.Errorf("interface %s has no carrier: check its cable and the port at the other end", link.Name)
 	}
 	return b, nil
 }
 
-// lookForAddress takes another address of the device once the own one has been away for long enough, and the own one
-// again when it is back. What belongs to a service is no address of this node: it would leave the cluster with it.
-func (b *Binding) lookForAddress(now rules.Time) error {
-	if b.asked {
+// refreshAddress switches to another address of the device after the current one has been missing for addressGrace, and
+// switches back when the home address returns. It does not switch from a home address to a service address, because the
+// node would leave the cluster when the service moves.
+func (b *Binding) refreshAddress(now rules.Time) error {
+	if b.configured {
 		_, err := localAddress(b.Link, b.Address, netip.Addr{})
 		return err
 	}
-	family := familyOf(b.Address) // the others speak the same version of IP
-	there, is, err := findAddress(b.Link, family, b.Address, netip.Addr{})
+	family := familyOf(b.Address) // Peers use the same IP version.
+	current, currentRank, err := findAddress(b.Link, family, b.Address, netip.Addr{})
 	if err != nil {
 		return err
 	}
-	best, of, err := findAddress(b.Link, family, netip.Addr{}, b.home)
+	best, bestRank, err := findAddress(b.Link, family, netip.Addr{}, b.home)
 	switch {
 	case err != nil:
 		return err
-	case there.IsValid() && (best == there || best != b.home && is > ofService):
-		b.away = 0
+	case current.IsValid() && (best == current || best != b.home && currentRank > rankService):
+		b.lostAt = 0
 		return nil
-	case there.IsValid() || best == b.home && best.IsValid(): // there is a better one
+	case current.IsValid() || best == b.home && best.IsValid(): // A better address is available.
 	case !best.IsValid():
-		return fmt.Errorf("interface %s has lost its address %s, and has no other: see who manages it (DHCP, NetworkManager, systemd-networkd)", b.Link.Name, b.Address)
-	case of == ofService && b.home.IsValid():
-		return fmt.Errorf("interface %s has lost its address %s: see who manages it (DHCP, NetworkManager, systemd-networkd). "+
-			"%s seems to belong to a service, and this node does not take it: where it is the node's own, restart rollcalld", b.Link.Name, b.Address, best)
-	case b.away == 0:
-		b.away = now
+		return fmt.Errorf("interface %s has lost its address %s, and has no other: check the service that manages it (DHCP, NetworkManager, systemd-networkd)", b.Link.Name, b.Address)
+	case bestRank == rankService && b.home.IsValid():
+		return fmt.Errorf("interface %s has lost its address %s: check the service that manages it (DHCP, NetworkManager, systemd-networkd). "+
+			"%s seems to belong to a service, so this node does not use it: if it is the node's own address, restart rollcalld", b.Link.Name, b.Address, best)
+	case b.lostAt == 0:
+		b.lostAt = now
 		fallthrough
-	case now.Since(b.away) < addressPatience:
-		return fmt.Errorf("interface %s has lost its address %s: this node takes %s unless it comes back", b.Link.Name, b.Address, best)
+	case now.Since(b.lostAt) < addressGrace:
+		return fmt.Errorf("interface %s has lost its address %s: this node will switch to %s unless the address returns", b.Link.Name, b.Address, best)
 	}
-	b.Address, b.away = best, 0
-	b.settle(of)
+	b.Address, b.lostAt = best, 0
+	b.setHomeOnce(bestRank)
 	return nil
 }
 
-// settle makes the address the rail's own, if it is the first that may be.
-func (b *Binding) settle(of standing) {
-	if !b.home.IsValid() && of > ofService {
+// setHomeOnce makes the current address the home address, if there is none yet and it is not a service address.
+func (b *Binding) setHomeOnce(rank addressRank) {
+	if !b.home.IsValid() && rank > rankService {
 		b.home = b.Address
 	}
 }
 
-// is reports whether nothing that depends on one binding has to change for the other.
-func (b *Binding) is(other *Binding) bool { return b.sameDevice(other) && b.sameAddress(other) }
+// equivalent reports whether everything that depends on one binding remains valid for the other.
+func (b *Binding) equivalent(other *Binding) bool { return b.sameDevice(other) && b.sameAddress(other) }
 
-// sameDevice reports whether sockets of the device, and what goes by its name or hardware address, stay good.
+// sameDevice reports whether the device's index, name and hardware address are unchanged, so that its sockets remain
+// valid.
 func (b *Binding) sameDevice(other *Binding) bool {
 	return b.Link.Index == other.Link.Index && b.Link.Name == other.Link.Name && b.Link.MAC == other.Link.MAC
 }
 
-// sameAddress reports whether a socket of the address stays good: a link-local one belongs to its device.
+// sameAddress reports whether a socket that is bound to the address remains valid. A link-local address is tied to its
+// device.
 func (b *Binding) sameAddress(other *Binding) bool {
 	return b.Address == other.Address && (b.Link.Index == other.Link.Index || !b.Address.IsLinkLocalUnicast())
 }

@@ -1,7 +1,7 @@
 package plane
 
 // LinkLayer lists the properties of a device type that matter to Rollcall. Link.Layer is the only place that maps
-// device types to these properties. Its counterpart in the BPF programs is bpf/link.h.
+// device types to these properties. Its counterpart in the BPF programs is bpf/packet/link.h.
 type LinkLayer struct {
 	// Ethernet is true if packets start with an Ethernet header. Other devices carry UDP frames only, take only TC
 	// programs, and leave it to the kernel's neighbor table to address the next hop.

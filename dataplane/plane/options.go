@@ -12,29 +12,29 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// The ways to attach, and what Options.Attach may say.
+// The attach modes, which are the values of Options.Attach.
 const (
-	AttachAuto    = "auto"    // native where that costs nothing, then tc, then socket
+	AttachAuto    = "auto"    // native if it does not disturb traffic, otherwise tc, otherwise socket
 	AttachNative  = "native"  // XDP in the driver
-	AttachTC      = "tc"      // traffic control, ingress
-	AttachGeneric = "generic" // XDP behind the driver
-	AttachSocket  = "socket"  // no program: frames are served in user space
+	AttachTC      = "tc"      // a traffic control (TC) ingress program
+	AttachGeneric = "generic" // generic XDP, which runs after the driver
+	AttachSocket  = "socket"  // no BPF program: the daemon answers frames
 )
 
-// The pacers: who keeps a leader's beat, and what Options.Pacer may say.
+// The pacers, which are the values of Options.Pacer. The pacer triggers a leader's heartbeats.
 const (
-	PacerAuto   = "auto"   // the kernel, else the thread
-	PacerKernel = "kernel" // a clock in the kernel, whatever the daemon does
-	PacerThread = "thread" // the thread that drives the node
+	PacerAuto   = "auto"   // the kernel if possible, otherwise the thread
+	PacerKernel = "kernel" // a clock in the kernel, independent of the daemon
+	PacerThread = "thread" // the daemon's thread that calls Wait
 )
 
-// The transports, and what Options.Transport may say.
+// The transports, which are the values of Options.Transport.
 const (
 	TransportUDP   = "udp"
 	TransportEther = "ether"
 )
 
-// What Options say when they say nothing.
+// The defaults of Options.
 const (
 	DefaultPort      = 7746
 	DefaultEtherType = 0x88b5
@@ -48,37 +48,48 @@ const (
 // traffic in this host's transmit queues, and is the highest priority that needs no privilege.
 const Priority = 6
 
-// Options say how a plane serves frames. Zero fields have the defaults above, but DSCP: its zero is meant.
+// Options configure a data plane. WithDefaults replaces zero fields with the defaults above, except for DSCP, where
+// zero is a valid value.
 type Options struct {
-	Cluster   string // the directory of pins has its name
-	ClusterID uint64 // as frames carry it; default: ClusterID(Cluster)
-	Rails     []Rail // the networks that the node is on, one to rules.RailsMax
+	Cluster   string // the cluster's name, which is also the name of its pin directory
+	ClusterID uint64 // the cluster's ID in frames; the default is wire.ClusterID(Cluster)
+	Rails     []Rail // the node's networks, from 1 to rules.RailsMax
 	Port      uint16
 	EtherType uint16
 	DSCP      int    // 0..63
-	Transport string // of the own group
-	Routed    bool   // there are levels above the own group, which speak UDP
+	Transport string // the transport of level 0
+	Routed    bool   // true if there are levels above 0, which always use UDP
 	Attach    string
-	Claimed   bool          // nobody else serves these interfaces: doors that no pins hold are a dead daemon's, and go
-	Keys      *wire.Keys    // Plane.SetKeys replaces them
-	PinDir    string        // on a mounted bpffs; the pins are in PinDir/Cluster
-	Registers string        // file where the socket plane keeps its registers until the host reboots; empty: nowhere
-	Pacer     string        // who keeps the beat where this node leads; the socket plane has the thread alone
-	Interval  time.Duration // between its rounds, for the clock to be ready; commands say what counts
-	ViewSize  int           // bytes of the page that views are published in, a multiple of the page size
-	Nap       time.Duration // between two stamps of a daemon that is well, at most
-	RunsVMs   bool          // true if the fences of VMs may depend on the kernel's register
+	// Claimed is true if the caller knows that no other daemon serves these interfaces. Entry programs without pins
+	// then belong to a dead daemon, and are detached.
+	Claimed bool
+	Keys    *wire.Keys // the initial keys, which Plane.SetKeys replaces
+	PinDir  string     // a directory on a BPF file system; the pins are in PinDir/Cluster
+	// Registers is the file in which the socket data plane saves its registers until the host reboots. If it is empty,
+	// they are not saved.
+	Registers string
+	// Pacer selects what triggers heartbeats while this node leads. The socket data plane supports only the thread.
+	Pacer string
+	// Interval is the expected heartbeat interval, used to prepare the clock. Commands set the actual interval.
+	Interval time.Duration
+	// ViewSize is the size in bytes of the memory in which views are published. It must be a multiple of the page size.
+	ViewSize int
+	Nap      time.Duration // Nap is the maximum time between two calls of Stamp by a healthy daemon.
+	RunsVMs  bool          // RunsVMs is true if the fences of VMs may depend on the kernel's register.
 }
 
-// Rail is an interface of this node, and so one of the networks that all nodes are on: that which
-// the same Rail of the others is on. Package control/rules says what for (rail.go).
+// Rail is this node's interface on one of the networks that connect all nodes. Rails with the same index on different
+// nodes must be on the same network. control/rules/rail.go explains their purpose.
 type Rail struct {
 	Interface string
-	Address   netip.Addr // the interface's own; default: its first global one that seems to be the host's
-	Known     netip.Addr // others know this node by it: it is preferred to others where none is asked for
+	// Address must be an address of the interface. The default is its first global address that is not a service
+	// address.
+	Address netip.Addr
+	// Known is the address that peers already know this node by. It is preferred if Address is not set.
+	Known netip.Addr
 }
 
-// WithDefaults fills the zero fields and says what is impossible in the others.
+// WithDefaults returns the options with defaults filled in, or an error if an option is invalid.
 func (o Options) WithDefaults() (Options, error) {
 	setDefault(&o.Port, DefaultPort)
 	setDefault(&o.EtherType, DefaultEtherType)
@@ -89,37 +100,37 @@ func (o Options) WithDefaults() (Options, error) {
 	setDefault(&o.Interval, DefaultInterval)
 	setDefault(&o.PinDir, DefaultPinDir)
 	setDefault(&o.ViewSize, DefaultViewSize)
-	o.Rails = slices.Clone(o.Rails) // whose addresses are filled in
+	o.Rails = slices.Clone(o.Rails) // Callers fill in the addresses later.
 	switch {
 	case o.Cluster == "":
-		return o, errors.New("open plane: no cluster name")
+		return o, errors.New("data plane options: the cluster name is empty")
 	case len(o.Rails) == 0 || len(o.Rails) > rules.RailsMax:
-		return o, fmt.Errorf("open plane: %d interfaces: must be 1 to %d", len(o.Rails), rules.RailsMax)
+		return o, fmt.Errorf("data plane options: %d interfaces: must be 1 to %d", len(o.Rails), rules.RailsMax)
 	case slices.ContainsFunc(o.Rails, func(r Rail) bool { return r.Interface == "" }):
-		return o, errors.New("open plane: an interface without a name")
+		return o, errors.New("data plane options: an interface name is empty")
 	case !slices.Contains([]string{AttachAuto, AttachNative, AttachTC, AttachGeneric, AttachSocket}, o.Attach):
-		return o, fmt.Errorf("open plane: attach %q: must be auto, native, tc, generic or socket", o.Attach)
+		return o, fmt.Errorf("data plane options: attach %q: must be auto, native, tc, generic or socket", o.Attach)
 	case !slices.Contains([]string{PacerAuto, PacerKernel, PacerThread}, o.Pacer):
-		return o, fmt.Errorf("open plane: pacer %q: must be auto, kernel or thread", o.Pacer)
+		return o, fmt.Errorf("data plane options: pacer %q: must be auto, kernel or thread", o.Pacer)
 	case o.Pacer == PacerKernel && o.Attach == AttachSocket:
-		return o, fmt.Errorf("open plane: pacer %q: attach %q has none, choose pacer %q", o.Pacer, o.Attach, PacerAuto)
+		return o, fmt.Errorf("data plane options: pacer %q is not available with attach %q: choose pacer %q", o.Pacer, o.Attach, PacerAuto)
 	case o.Interval < 0:
-		return o, fmt.Errorf("open plane: interval %v: must be positive", o.Interval)
+		return o, fmt.Errorf("data plane options: interval %v: must be positive", o.Interval)
 	case o.Transport != TransportUDP && o.Transport != TransportEther:
-		return o, fmt.Errorf("open plane: transport %q: must be udp or ether", o.Transport)
+		return o, fmt.Errorf("data plane options: transport %q: must be udp or ether", o.Transport)
 	case o.DSCP < 0 || o.DSCP > 63:
-		return o, fmt.Errorf("open plane: dscp %d: must be 0 to 63", o.DSCP)
+		return o, fmt.Errorf("data plane options: dscp %d: must be 0 to 63", o.DSCP)
 	case o.EtherType < 0x600:
-		return o, fmt.Errorf("open plane: ethertype %#x: must be 0x600 or more", o.EtherType)
+		return o, fmt.Errorf("data plane options: ethertype %#x: must be 0x600 or more", o.EtherType)
 	case o.Keys == nil || !o.Keys.Has(o.Keys.First):
-		return o, errors.New("open plane: no key to sign with: make one with `rollcall keygen` and name it as key_file")
+		return o, errors.New("data plane options: no signing key: create one with `rollcall keygen` and set key_file")
 	case o.ViewSize < 0 || o.ViewSize%os.Getpagesize() != 0:
-		return o, fmt.Errorf("open plane: view size %d: must be a multiple of %d", o.ViewSize, os.Getpagesize())
+		return o, fmt.Errorf("data plane options: view size %d: must be a multiple of %d", o.ViewSize, os.Getpagesize())
 	}
 	return o, nil
 }
 
-// UsesUDP reports whether frames of some level travel over UDP.
+// UsesUDP reports whether any level sends frames over UDP.
 func (o *Options) UsesUDP() bool { return o.Transport == TransportUDP || o.Routed }
 
 func setDefault[T comparable](field *T, value T) {

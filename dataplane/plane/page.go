@@ -18,14 +18,13 @@ import (
 	"rollcall/control/rules"
 )
 
-// Page is memory that this process writes and others map read-only.
+// Page is shared memory that this process writes and other processes map read-only.
 type Page struct {
-	FD    int // read-only
+	FD    int // a read-only descriptor
 	Bytes []byte
 }
 
-// NewPage makes a page. It is sealed: nobody else will ever write or shrink it, whatever
-// rights a process has that got hold of the descriptor.
+// NewPage creates a page. The page is sealed, so no other process can write or resize it, whatever its privileges.
 func NewPage(name string, size int) (*Page, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -33,7 +32,7 @@ func NewPage(name string, size int) (*Page, error) {
 	}
 	defer unix.Close(fd)
 	if err := unix.Ftruncate(fd, int64(size)); err != nil {
-		return nil, fmt.Errorf("size page %s: %w", name, err)
+		return nil, fmt.Errorf("set the size of page %s: %w", name, err)
 	}
 	b, err := unix.Mmap(fd, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
@@ -52,7 +51,7 @@ func NewPage(name string, size int) (*Page, error) {
 	return &Page{FD: reader, Bytes: b}, nil
 }
 
-// Close ends the page for this process; whoever mapped it keeps what it says.
+// Close releases the page in this process. Existing mappings in other processes keep their contents.
 func (p *Page) Close() error {
 	err := os.NewSyscallError("munmap", unix.Munmap(p.Bytes))
 	p.Bytes = nil
@@ -62,11 +61,12 @@ func (p *Page) Close() error {
 	return err
 }
 
-// PublishWords copies a value that begins with a version to where others read it at the same time: the version there is
-// odd while the words change, and goes up with every change. The atomic stores come in order on every architecture.
+// PublishWords copies a value into memory that other processes read concurrently. The value must start with a uint32
+// version, which acts as a sequence lock: it is odd during the copy, and increases with every call. Atomic stores keep
+// their order on every architecture.
 func PublishWords[T any](to, from *T) {
 	version := (*uint32)(unsafe.Pointer(to))
-	// The first word shares its bytes with the version, so its second half goes alone.
+	// The version occupies half of the first word, so the other half is stored separately.
 	second := unsafe.Sizeof(*version)
 	atomic.AddUint32(version, 1)
 	atomic.StoreUint32((*uint32)(unsafe.Add(unsafe.Pointer(to), second)), *(*uint32)(unsafe.Add(unsafe.Pointer(from), second)))
@@ -79,22 +79,22 @@ func PublishWords[T any](to, from *T) {
 	atomic.AddUint32(version, 1)
 }
 
-// NewIncarnation draws the number of a register's life. It names the boot of the host, by which a leader
-// tells a register that ended with its kernel from one that was given up.
+// NewIncarnation returns a random incarnation for a register. It includes a hash of the boot ID, so that a leader can
+// distinguish a register that was lost in a reboot from one that was vacated.
 func NewIncarnation() uint64 {
 	var b [4]byte
 	rand.Read(b[:]) // never fails
-	return rules.IncarnationOf(boot(), binary.NativeEndian.Uint32(b[:]))
+	return rules.IncarnationOf(bootHash(), binary.NativeEndian.Uint32(b[:]))
 }
 
-// BootID is the kernel's random name of this boot; empty where it cannot be read.
+// BootID returns the kernel's random ID of the current boot, or "" if it cannot be read.
 var BootID = sync.OnceValue(func() string {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(id))
 })
 
-// boot is the same, shortened; zero where it cannot be read.
-var boot = sync.OnceValue(func() uint32 {
+// bootHash returns a 32-bit hash of BootID, or 0 if the ID cannot be read.
+var bootHash = sync.OnceValue(func() uint32 {
 	if BootID() == "" {
 		return 0
 	}
@@ -103,10 +103,10 @@ var boot = sync.OnceValue(func() uint32 {
 	return h.Sum32()
 })
 
-// ErrServed: a running daemon holds what was to be opened.
+// ErrServed reports that a running daemon already uses the state that was to be opened.
 var ErrServed = errors.New("already served")
 
-// LockHolder finds who holds the lock on a file.
+// LockHolder returns the process ID that holds the flock on a file, or "unknown".
 func LockHolder(f *os.File) string {
 	var st unix.Stat_t
 	locks, err := os.Open("/proc/locks")
@@ -116,7 +116,7 @@ func LockHolder(f *os.File) string {
 	defer locks.Close()
 	want := fmt.Sprintf("%02x:%02x:%d", unix.Major(st.Dev), unix.Minor(st.Dev), st.Ino)
 	for s := bufio.NewScanner(locks); s.Scan(); {
-		// 1: FLOCK  ADVISORY  WRITE 1234 00:1f:56 0 EOF
+		// Example line: 1: FLOCK ADVISORY WRITE 1234 00:1f:56 0 EOF
 		if w := strings.Fields(s.Text()); len(w) > 5 && w[1] == "FLOCK" && w[5] == want {
 			return w[4]
 		}
@@ -124,12 +124,12 @@ func LockHolder(f *os.File) string {
 	return "unknown"
 }
 
-// Layout is where registers have their fields, offset and size, by their names after those of the structs around them:
-// accepted.seq. Versions may differ in that, and what a field means belongs to its name.
+// Layout maps each field of a register to its offset and size in bytes. Nested fields have dotted names, such as
+// "accepted.seq". Releases may place fields differently, but a name always keeps its meaning.
 type Layout map[string][2]uint32
 
-// Carry copies every field that the other layout has too. One that grew or shrank cannot be carried: its meaning has
-// changed.
+// Carry migrates a register: it copies every field that both layouts have from read to written. It fails if a field's
+// size differs, because the field's meaning must then have changed.
 func (to Layout) Carry(written []byte, from Layout, read []byte) error {
 	for name, t := range to {
 		f, ok := from[name]
@@ -137,17 +137,17 @@ func (to Layout) Carry(written []byte, from Layout, read []byte) error {
 			continue
 		}
 		if f[1] != t[1] {
-			return fmt.Errorf("field %s had %d bytes and has %d", name, f[1], t[1])
+			return fmt.Errorf("field %s had %d bytes and now has %d", name, f[1], t[1])
 		}
 		if uint64(f[0])+uint64(f[1]) > uint64(len(read)) {
-			return fmt.Errorf("field %s is not within the value", name)
+			return fmt.Errorf("field %s extends beyond the register", name)
 		}
 		copy(written[t[0]:][:t[1]], read[f[0]:])
 	}
 	return nil
 }
 
-// BytesOf is the memory of a value without pointers.
+// BytesOf returns the memory of a value, which must not contain pointers.
 func BytesOf[T any](v *T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(v)), unsafe.Sizeof(*v))
 }

@@ -5,76 +5,76 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// Plane is where frames are served. It has a register for each rules.Place and a tally for each level. All methods
-// belong to the goroutine that drives the node, except Interrupt, Stats and Describe, which any goroutine may call.
+// Plane is a data plane: it sends, receives and answers frames. It has a register for each rules.Place and a tally for
+// each level. Only the goroutine that drives the node may call its methods, except for Interrupt, Stats and Describe,
+// which any goroutine may call.
 type Plane interface {
 	// Now reads CLOCK_BOOTTIME.
 	Now() rules.Time
 
-	// Wait blocks until the deadline, an Interrupt or a reason to look at a register or
-	// tally, and returns those reasons; after a mere deadline or Interrupt there are none.
-	// A plane watches the leaders by itself: WakeSilent comes from here, never from a deadline.
-	// While it blocks it sends the beats that are due, unless the kernel keeps their time.
+	// Wait blocks until the deadline, an Interrupt, or a change in a register or tally that needs the daemon's
+	// attention. It returns the wake reasons, which are empty after a deadline or an Interrupt alone. The data plane
+	// detects silent leaders itself and reports WakeSilent, so the caller needs no deadline for that. While Wait
+	// blocks, it sends the heartbeats that are due, unless the kernel's clock does.
 	Wait(deadline rules.Time) (Wakes, error)
 
-	// Snapshot copies the register of a place and, unless t is nil, what the level's tally says of the slots in of,
-	// perhaps of others as well. It makes no system call.
+	// Snapshot copies the register at p into r. If t is not nil, it also copies the level's tally, including at least
+	// the members whose slots are in of. It makes no system call.
 	Snapshot(p rules.Place, r *rules.Register, t *rules.Tally, of rules.Bitmap)
 
-	// Apply carries out one command, to its Place, in one step. For CommandVacate the plane draws
-	// the new incarnation. A beat that CommandBeat wants at once has left when Apply returns.
+	// Apply executes one command atomically on the command's Place. For CommandVacate, the data plane generates the new
+	// incarnation. If a CommandBeat requests an immediate heartbeat, it has been sent when Apply returns.
 	Apply(c rules.Command) error
 
-	// Trouble is why the last beats could not be sent to some; nil: they could.
+	// Trouble returns the error from sending the latest heartbeats, or nil if they were sent to all members.
 	Trouble() error
 
-	// Name tells the plane who has which slot of the own group at a level: whose answers count, and where asks go.
+	// Name sets the roster of this node's group at a level. The roster determines whose replies count and where
+	// requests are sent.
 	Name(level uint8, r *rules.Roster) error
 
-	// Send stamps and signs each ask, delivers it to the own registers and tally where To
-	// has own slots, then sends it to the others. A frame that cannot be sent to one
-	// slot does not keep the others from theirs; the first error is returned.
+	// Send timestamps and signs each request, delivers it to the local registers among its recipients, and then sends
+	// it to the other recipients. It continues after a failure, and returns the first error.
 	Send(out []rules.Outgoing) error
 
-	// SetKeys replaces the keys that frames are signed with and taken under. It refuses with
-	// ErrKeySigns to be without the one that signs the group's frames; then nothing has changed.
+	// SetKeys replaces the keys that sign and verify frames. If k lacks the key that currently signs the group's
+	// frames, SetKeys returns ErrKeySigns and changes nothing.
 	SetKeys(k *wire.Keys) error
 
-	// Stamp tells all registers that the daemon is alive and how it feels. It also does the plane's
-	// housekeeping: call it soon after Wait has returned, and before Options.Nap is over.
+	// Stamp records in all registers that the daemon is alive, along with its health bits. It also does the data
+	// plane's housekeeping, so call it soon after Wait returns and at least once per Options.Nap.
 	Stamp(health uint16)
 
-	// Show writes the state of each named slot of level 0 for those who read the pinned maps.
+	// Show records the state of each occupied slot of level 0, for tools that read the pinned maps.
 	Show(states *[rules.Slots]uint32)
 
 	// Interrupt makes the Wait in progress, or the next one, return.
 	Interrupt()
 
-	// Stats counts frames by rules.Reason since the register's creation.
+	// Stats returns the number of frames for each rules.Reason since the register was created.
 	Stats() [rules.Reasons]uint64
 
-	// Describe tells how frames are served and why not in a better way.
+	// Describe reports how frames are served, and why any better mode is unavailable.
 	Describe() Description
 
-	// Pages returns what a reader of the view needs mapped: the page to publish views
-	// in, and where the register's lease stands.
+	// Pages returns the shared memory that clients map: the published view, and the register that holds the lease.
 	Pages() Pages
 
-	// Close lets go of everything that should not outlive the daemon. What is pinned goes on
-	// serving frames; Detach ends that.
+	// Close releases everything that should not outlive the daemon. Pinned programs keep answering frames until Detach
+	// is called.
 	Close() error
 }
 
-// Wakes are reasons to look, by place.
+// Wakes holds the reasons to wake the daemon, for each place.
 type Wakes = rules.Wakes
 
-// Confirmable are the wakes whose reason can be read in the register and tally: to report them once too often costs
-// nothing. Hand-over and a higher instance are only heard. If such an event is lost, the one who caused it says it
-// again, while a made-up one would start an election or leave the cluster.
+// Confirmable are the wake reasons that the daemon can confirm by reading the register and the tally, so reporting them
+// spuriously is harmless. WakeHandOver and WakeInstance leave no such trace. If one of them is lost, the peer repeats
+// its frame, whereas a spurious one would start an election or make the node leave the cluster.
 const Confirmable = rules.WakeCommitted | rules.WakeRemoved | rules.WakeRoster |
 	rules.WakeQuorum | rules.WakePromise | rules.WakeOutbid | rules.WakeRounds | rules.WakeNews
 
-// Overdue is what may have to be told of a register, by what it says.
+// Overdue returns the wake reasons to report for a register after events may have been lost.
 func Overdue(p rules.Place, r *rules.Register, now rules.Time) rules.Wake {
 	switch {
 	case p > 0 && r.State == rules.RegisterVacant:
@@ -85,10 +85,10 @@ func Overdue(p rules.Place, r *rules.Register, now rules.Time) rules.Wake {
 	return Confirmable
 }
 
-// Pages are two files that a reader maps read-only: descriptors that stay open until Close.
+// Pages describes two files that clients map read-only. The descriptors stay open until Close.
 type Pages struct {
-	View         int    // file descriptor; len(ViewPage) bytes, also mapped at ViewPage for the publisher
-	ViewPage     []byte // writable
-	Register     int    // file descriptor; RegisterSize bytes: the rules.Register of level 0 at offset 0
+	View         int    // the descriptor of the published view, which is len(ViewPage) bytes long
+	ViewPage     []byte // the publisher's writable mapping of View
+	Register     int    // the descriptor of RegisterSize bytes that start with the rules.Register of level 0
 	RegisterSize int
 }

@@ -14,32 +14,33 @@ import (
 	"rollcall/control/rules"
 )
 
-// Now reads CLOCK_BOOTTIME, the clock of all times in registers, tallies and frames. The
-// kernel's programs read the same one (bpf_ktime_get_boot_ns).
+// Now reads CLOCK_BOOTTIME, which registers, tallies and frames use for all times. The BPF programs read the same clock
+// with bpf_ktime_get_boot_ns.
 func Now() rules.Time {
 	var ts unix.Timespec
-	// Without telling Go's scheduler, as runOnce.
+	// The call never blocks, so RawSyscall avoids the cost of notifying Go's scheduler.
 	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0); err != 0 {
-		panic("read CLOCK_BOOTTIME: " + err.Error()) // in every kernel since 2.6.39
+		panic("read CLOCK_BOOTTIME: " + err.Error()) // Linux has had it since 2.6.39.
 	}
 	return rules.Time(ts.Nano())
 }
 
-// Poller is what the daemon's goroutine waits by: for input, for a time, and for whoever interrupts it.
+// Poller lets the daemon's goroutine wait for input, a deadline or an interrupt.
 //
-// It waits in Go's own poller. A thread that blocks in a system call keeps one of the few places where Go code runs,
-// and the runtime's monitor would wake every 20 us until it has taken that back.
+// It waits in Go's network poller and not in a system call. A thread that blocks in a system call holds on to one of
+// the runtime's few Ps, and the runtime's monitor thread would wake every 20 us until it has taken that P back.
 type Poller struct {
-	epoll *os.File // of all that is watched; Go's poller tells when something is ready there
+	epoll *os.File // epoll contains all watched descriptors. Go's poller reports when it is readable.
 	conn  syscall.RawConn
-	timer int // Go's timers count whole milliseconds here, and not while the host is suspended
-	ready []unix.EpollEvent
-	room  [16]unix.EpollEvent
-	at    rules.Time // when the last wait ended
-	just  time.Time  // after at, so that now is never ahead
+	// timer is a timerfd. Go's timers have only millisecond resolution here, and stop while the host is suspended.
+	timer    int
+	ready    []unix.EpollEvent
+	events   [16]unix.EpollEvent
+	bootTime rules.Time // CLOCK_BOOTTIME at the last Look
+	goTime   time.Time  // Go's clock, read after bootTime so that Now never runs ahead
 }
 
-// NewPoller makes a poller that watches nothing yet.
+// NewPoller returns a poller that watches no descriptor yet.
 func NewPoller() (*Poller, error) {
 	timer, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
 	if err != nil {
@@ -49,7 +50,7 @@ func NewPoller() (*Poller, error) {
 	p.Look()
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err == nil {
-		err = unix.SetNonblock(fd, true) // else Go would not watch it
+		err = unix.SetNonblock(fd, true) // Go only polls nonblocking files.
 		p.epoll = os.NewFile(uintptr(fd), "epoll")
 	}
 	if err == nil {
@@ -65,7 +66,7 @@ func NewPoller() (*Poller, error) {
 	return p, nil
 }
 
-// Watch has wait return when the descriptor has input, until that is closed.
+// Watch makes Wait return whenever the descriptor is readable. Closing the descriptor ends the watch.
 func (p *Poller) Watch(fd int) error {
 	var err error
 	failed := p.conn.Control(func(epoll uintptr) {
@@ -77,14 +78,15 @@ func (p *Poller) Watch(fd int) error {
 	return nil
 }
 
-// Wait returns when a descriptor has input, the deadline has come or somebody interrupts. rules.MaxTime is no deadline.
+// Wait returns when a descriptor is readable, the deadline passes or Interrupt is called. rules.MaxTime means no
+// deadline.
 func (p *Poller) Wait(deadline rules.Time) (interrupted bool, err error) {
 	late := p.Now() >= deadline
 	if !late {
-		// The thread may go on with other goroutines now. Those of daemons that share the processor, and were woken
-		// by the same frame, come first.
+		// This thread may now run other goroutines. Yield first, so that other daemons on this CPU that were woken by
+		// the same frame run before those goroutines.
 		unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
-		var at unix.ItimerSpec // of zeros: never
+		var at unix.ItimerSpec // The zero value disarms the timer.
 		if deadline != rules.MaxTime {
 			at.Value = unix.NsecToTimespec(int64(min(deadline, math.MaxInt64)))
 		}
@@ -93,34 +95,35 @@ func (p *Poller) Wait(deadline rules.Time) (interrupted bool, err error) {
 		}
 	}
 	var failed error
-	take := func(epoll uintptr) {
-		n, _, err := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, epoll, uintptr(unsafe.Pointer(&p.room)), uintptr(len(p.room)), 0, 0, 0)
-		if p.ready = p.room[:0]; err != 0 {
+	collect := func(epoll uintptr) {
+		n, _, err := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, epoll, uintptr(unsafe.Pointer(&p.events)), uintptr(len(p.events)), 0, 0, 0)
+		if p.ready = p.events[:0]; err != 0 {
 			failed = err
 			return
 		}
-		p.ready = p.room[:n]
+		p.ready = p.events[:n]
 	}
 	err = p.conn.Read(func(epoll uintptr) bool {
-		take(epoll)
+		collect(epoll)
 		return late || len(p.ready) > 0 || failed != nil
 	})
 	if interrupted = errors.Is(err, os.ErrDeadlineExceeded); interrupted {
 		p.epoll.SetReadDeadline(time.Time{})
-		err = p.conn.Control(take) // those who interrupt all the time must not keep input waiting
+		err = p.conn.Control(collect) // Frequent interrupts must not starve input.
 	}
 	p.Look()
 	return interrupted, errors.Join(err, failed)
 }
 
-// Look reads the clock. What it is later follows without a system call, which would take longer than most of what a
-// daemon does when it wakes. That stands still while the host is suspended: who has slept looks again.
-func (p *Poller) Look() { p.at, p.just = Now(), time.Now() }
+// Look reads CLOCK_BOOTTIME. Now extrapolates from that reading, because a system call would take longer than most of
+// the work that the daemon does when it wakes. The extrapolation stops while the host is suspended, so call Look again
+// after sleeping.
+func (p *Poller) Look() { p.bootTime, p.goTime = Now(), time.Now() }
 
-// Now is the time since the last look, which every wait ends with.
-func (p *Poller) Now() rules.Time { return p.at.Add(time.Since(p.just)) }
+// Now returns the current time, extrapolated from the last Look. Every Wait ends with a Look.
+func (p *Poller) Now() rules.Time { return p.bootTime.Add(time.Since(p.goTime)) }
 
-// Has reports whether a descriptor had input, or an error to tell, when the last wait ended.
+// Has reports whether a descriptor was readable or had an error when the last Wait returned.
 func (p *Poller) Has(fd int) bool {
 	for i := range p.ready {
 		if p.ready[i].Fd == int32(fd) {
@@ -133,35 +136,35 @@ func (p *Poller) Has(fd int) bool {
 // Interrupt makes the wait in progress, or the next one, return. Any goroutine may call it at any time.
 func (p *Poller) Interrupt() { p.epoll.SetReadDeadline(time.Unix(1, 0)) }
 
-// Close belongs to the goroutine that waits. Interrupting does no harm afterwards.
+// Close must be called by the goroutine that calls Wait. Calling Interrupt afterwards is harmless.
 func (p *Poller) Close() {
-	p.epoll.Close() // nil has nothing to close
+	p.epoll.Close() // This is safe for a nil file.
 	if p.timer >= 0 {
 		unix.Close(p.timer)
 		p.timer = -1
 	}
 }
 
-// Watcher hears of changes that the kernel tells by netlink.
+// Watcher receives netlink notifications about network changes.
 type Watcher struct {
-	FD   int
-	room [16 << 10]byte
+	FD  int
+	buf [16 << 10]byte
 }
 
-// NewWatcher watches what unix.RTMGRP_… name, in the thread's network namespace.
+// NewWatcher subscribes to the given unix.RTMGRP groups in the calling thread's network namespace.
 func NewWatcher(groups uint32) (*Watcher, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
-		return nil, fmt.Errorf("watch the network: %w", err)
+		return nil, fmt.Errorf("open a netlink socket: %w", err)
 	}
 	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups}); err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("watch the network: %w", err)
+		return nil, fmt.Errorf("subscribe to network changes: %w", err)
 	}
 	return &Watcher{FD: fd}, nil
 }
 
-// Clear forgets what was told: that something changed is all there is to know.
+// Clear discards all pending notifications, for callers that only need to know that something changed.
 func (w *Watcher) Clear() {
 	for {
 		_, err := w.receive()
@@ -171,8 +174,8 @@ func (w *Watcher) Clear() {
 	}
 }
 
-// Each hands out the changes since the last time, by kind and body. It reports whether some were lost.
-func (w *Watcher) Each(take func(kind uint16, body []byte)) (lost bool) {
+// Each calls handle with the type and body of every pending notification. It reports whether any were lost.
+func (w *Watcher) Each(handle func(kind uint16, body []byte)) (lost bool) {
 	for {
 		n, err := w.receive()
 		switch {
@@ -182,18 +185,18 @@ func (w *Watcher) Each(take func(kind uint16, body []byte)) (lost bool) {
 		case err != nil:
 			return lost
 		default:
-			messages, err := syscall.ParseNetlinkMessage(w.room[:n])
+			messages, err := syscall.ParseNetlinkMessage(w.buf[:n])
 			lost = lost || err != nil
 			for _, m := range messages {
-				take(m.Header.Type, m.Data)
+				handle(m.Header.Type, m.Data)
 			}
 		}
 	}
 }
 
-// receive never waits, so Go's scheduler is not told of the call: see runOnce.
+// receive never blocks, so it uses a raw system call, which avoids notifying Go's scheduler.
 func (w *Watcher) receive() (int, error) {
-	n, _, err := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(w.FD), uintptr(unsafe.Pointer(&w.room)), uintptr(len(w.room)), unix.MSG_DONTWAIT, 0, 0)
+	n, _, err := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(w.FD), uintptr(unsafe.Pointer(&w.buf)), uintptr(len(w.buf)), unix.MSG_DONTWAIT, 0, 0)
 	if err != 0 {
 		return 0, err
 	}

@@ -11,8 +11,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// A poller waits for its deadline, for input and for who interrupts it, each as often as they come, and for nothing
-// less.
+// TestPoller checks that Wait returns for every deadline, input and interrupt, and never early.
 func TestPoller(t *testing.T) {
 	p, err := plane.NewPoller()
 	must.Do(t, err)
@@ -30,29 +29,29 @@ func TestPoller(t *testing.T) {
 			t.Errorf("interrupted: %v, input: %v; want %v, %v", got, p.Has(pipe[0]), interrupted, input)
 		}
 	}
-	room := make([]byte, 8)
+	buf := make([]byte, 8)
 	for range 100 {
 		deadline := plane.Now().Add(200 * time.Microsecond)
 		wait(deadline, false, false)
 		if now := plane.Now(); now < deadline {
-			t.Errorf("waited until %d, to %d", now, deadline)
+			t.Errorf("Wait returned at %d, before its deadline %d", now, deadline)
 		}
 		go p.Interrupt()
 		wait(rules.MaxTime, true, false)
 		go unix.Write(pipe[1], []byte{1})
 		wait(rules.MaxTime, false, true)
-		wait(rules.MaxTime, false, true) // it is still there
+		wait(rules.MaxTime, false, true) // The input has not been read yet.
 		p.Interrupt()
 		p.Interrupt()
 		wait(rules.MaxTime, true, true)
-		unix.Read(pipe[0], room)
+		unix.Read(pipe[0], buf)
 		wait(0, false, false)
 	}
 	p.Close()
 	p.Interrupt()
 	for _, deadline := range []rules.Time{0, rules.MaxTime} {
 		if _, err := p.Wait(deadline); err == nil {
-			t.Error("a closed poller waits")
+			t.Error("Wait succeeded on a closed poller")
 		}
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rawSender sends Ethernet frames of one EtherType out of one interface. Only this file
-// knows the package that does so, since that one has a successor (mdlayher/packet).
+// rawSender sends Ethernet frames of one EtherType on one interface. Only this file imports mdlayher/raw, so that it
+// can easily be replaced by its successor, mdlayher/packet.
 type rawSender struct {
-	conn  *raw.Conn
-	again time.Duration // that one of the writes may take once more
+	conn         *raw.Conn
+	retryTimeout time.Duration // the timeout for one retry, or 0 once the retry is used
 }
 
-// openRaw opens a sender on the interface. It never receives: the package keeps its
-// descriptor to itself, so nobody could wait for it together with others.
+// openRaw opens a sender on the interface. The sender never receives, because package raw hides its descriptor, which
+// therefore cannot be polled together with others.
 func openRaw(link Link, etherType uint16) (*rawSender, error) {
 	ifi := &net.Interface{Index: link.Index, Name: link.Name}
 	drop := []bpf.RawInstruction{{Op: unix.BPF_RET | unix.BPF_K, K: 0}}
@@ -50,22 +50,23 @@ func setRawPriority(conn *raw.Conn) error {
 	return errors.Join(failed, err)
 }
 
-// rawAddr is a MAC address in the form that write takes.
+// rawAddr converts a MAC address to the type that write takes.
 func rawAddr(mac [6]byte) net.Addr { return &raw.Addr{HardwareAddr: mac[:]} }
 
-// within bounds the time that the writes from now on may take together, and what one of them may take once more.
-func (s *rawSender) within(d time.Duration) error {
-	s.again = d
+// setTimeout limits the total time of the following writes to d, and allows one retry of the same length.
+func (s *rawSender) setTimeout(d time.Duration) error {
+	s.retryTimeout = d
 	return s.conn.SetWriteDeadline(time.Now().Add(d))
 }
 
-// write sends the frame with an Ethernet header before it. A deadline that passed while this thread had no processor
-// says nothing of the queue, and kept the frame from leaving at all: so it is set anew, once.
+// write sends the frame with an Ethernet header. If the deadline has passed, it retries once with a new deadline. The
+// deadline may have expired while this thread was not running, in which case the queue is not full and the frame was
+// never tried.
 func (s *rawSender) write(frame []byte, to net.Addr) error {
 	_, err := s.conn.WriteTo(frame, to)
-	if errors.Is(err, os.ErrDeadlineExceeded) && s.again > 0 {
-		err = s.conn.SetWriteDeadline(time.Now().Add(s.again))
-		if s.again = 0; err == nil {
+	if errors.Is(err, os.ErrDeadlineExceeded) && s.retryTimeout > 0 {
+		err = s.conn.SetWriteDeadline(time.Now().Add(s.retryTimeout))
+		if s.retryTimeout = 0; err == nil {
 			_, err = s.conn.WriteTo(frame, to)
 		}
 	}

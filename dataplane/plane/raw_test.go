@@ -8,8 +8,9 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestRawSendsLate: who is kept from his processor between setting the deadline and sending sends all the same.
-func TestRawSendsLate(t *testing.T) {
+// TestRawRetriesAfterExpiredDeadline checks that a frame is sent even if the thread is descheduled between setting the
+// deadline and writing.
+func TestRawRetriesAfterExpiredDeadline(t *testing.T) {
 	lo, err := FindLink("lo")
 	must.Do(t, err)
 	s, err := openRaw(lo, DefaultEtherType)
@@ -20,10 +21,10 @@ func TestRawSendsLate(t *testing.T) {
 		t.Skip(err)
 	}
 	defer s.close()
-	must.Do(t, s.within(time.Nanosecond))
+	must.Do(t, s.setTimeout(time.Nanosecond))
 	time.Sleep(time.Millisecond)
-	s.again = time.Minute
+	s.retryTimeout = time.Minute
 	if err := s.write(make([]byte, 64), rawAddr([6]byte{})); err != nil {
-		t.Errorf("a frame whose deadline had passed: %v", err)
+		t.Errorf("write after the deadline: %v", err)
 	}
 }

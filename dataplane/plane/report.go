@@ -15,32 +15,34 @@ import (
 	"rollcall/control/rules"
 )
 
-// Description is what `rollcall status` shows of a plane.
+// Description is the status of a data plane, as shown by `rollcall status`.
 type Description struct {
 	Plane     string   `json:"plane"`     // kernel | socket
-	Attach    string   `json:"attach"`    // native | tc | generic | socket; to the first rail
+	Attach    string   `json:"attach"`    // the first rail's mode: native, tc, generic or socket
 	Transport string   `json:"transport"` // udp | ether
 	Rails     []OnRail `json:"rails"`
-	Adopted   bool     `json:"adopted"`           // pinned state of an earlier daemon was taken over
-	GaveUp    string   `json:"gave_up,omitempty"` // cluster whose pins went, against the options
-	PinDir    string   `json:"pin_dir,omitempty"`
-	Refused   []string `json:"refused,omitempty"` // better ways tried, and why they failed
-	Pacing    Pacing   `json:"pacing"`
-	// Warnings are what keeps a promise from holding here, each with what to do about it. Warning is the first.
+	Adopted   bool     `json:"adopted"` // true if an earlier daemon's state was reused
+	// GaveUp is the cluster whose pins were removed because they did not match the options.
+	GaveUp  string   `json:"gave_up,omitempty"`
+	PinDir  string   `json:"pin_dir,omitempty"`
+	Refused []string `json:"refused,omitempty"` // better modes that were tried, and why each failed
+	Pacing  Pacing   `json:"pacing"`
+	// Warnings lists the problems that weaken a guarantee on this node, each with its remedy. Warning is the first of
+	// them.
 	Warnings []string `json:"warnings,omitempty"`
 	Warning  string   `json:"warning,omitempty"`
 }
 
-// OnRail is how a plane serves one rail.
+// OnRail describes how a data plane serves one rail.
 type OnRail struct {
 	Interface string `json:"interface"`
-	Address   string `json:"address"` // of frames: IP address and port, or over Ethernet the hardware address
+	Address   string `json:"address"` // the IP address and port, or the MAC address over Ethernet
 	Attach    string `json:"attach"`
 
-	At rules.Endpoint `json:"-"` // where others reach this node by now
+	At rules.Endpoint `json:"-"` // the endpoint at which peers currently reach this node
 }
 
-// DescribeRail is how a plane serves a rail at a device, before any door hangs there.
+// DescribeRail describes a rail on a device before any entry program is attached.
 func DescribeRail(opt *Options, rail int, link Link) OnRail {
 	about := OnRail{Interface: link.Name, Address: net.HardwareAddr(link.MAC[:]).String(), Attach: AttachSocket}
 	about.At.MAC = link.MAC
@@ -53,46 +55,46 @@ func DescribeRail(opt *Options, rail int, link Link) OnRail {
 	return about
 }
 
-// Pacing tells who keeps the beat of a leader, and how well the kernel's clock does.
+// Pacing describes what triggers a leader's heartbeats, and how accurate the kernel's clock is.
 type Pacing struct {
 	Pacer    string        // kernel | thread
-	Refused  string        // why it is not the kernel
-	Ticking  bool          // the clock runs: this node leads
-	CPU      int           // where the clock ticked last, or the thread sent a beat; -1: it never did
-	Ticks    uint64        // so far
-	Interval time.Duration // between ticks
-	Late     time.Duration // by how much more than that the last tick came after the one before
-	Latest   time.Duration // the worst since the clock was started
-	Lost     uint64        // clock frames that were lost, and replaced by this daemon
-	Levels   []PacedLevel  // that this node leads
+	Refused  string        // why the kernel's clock is not used
+	Ticking  bool          // true while the clock runs, which it does only on a leader
+	CPU      int           // the CPU of the last tick or of the thread's last heartbeat, or -1
+	Ticks    uint64        // the total number of ticks
+	Interval time.Duration // the time between ticks
+	Late     time.Duration // how much the last gap between ticks exceeded Interval
+	Latest   time.Duration // the maximum of Late since the clock started
+	Lost     uint64        // the number of lost clock frames that this daemon replaced
+	Levels   []PacedLevel  // the levels that this node leads
 }
 
-// PacedLevel tells how many beats of a level left, whether or not this node led all the time.
+// PacedLevel counts the heartbeats sent at one level, over all periods in which this node led it.
 type PacedLevel struct {
 	Level    uint8
 	Interval time.Duration
-	Kernel   uint64 // by the kernel's clock, since the register was made
-	Thread   uint64 // by the thread, since it was started
+	Kernel   uint64 // sent by the kernel's clock since the register was created
+	Thread   uint64 // sent by the thread since the daemon started
 }
 
-// ByConfiguration is Pacing.Refused where the options want the thread.
+// ByConfiguration is the value of Pacing.Refused if the options select PacerThread.
 const ByConfiguration = "by configuration"
 
-// Report is what a plane says of itself. Others may ask while the plane's thread changes it.
+// Report holds a data plane's Description. Other goroutines may read it while the data plane's goroutine updates it.
 type Report struct {
 	mu       sync.Mutex
 	About    Description
-	warnings map[string]string // by cause: what keeps the plane from what it promises, and what to do about it
+	warnings map[string]string // the current warnings, by cause
 }
 
-// Change changes what the plane says of itself.
+// Change updates the description under the lock.
 func (r *Report) Change(how func(d *Description)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	how(&r.About)
 }
 
-// Warn notes what is wrong for a cause until it is called again for that; nil: nothing is any more.
+// Warn sets the warning for a cause, or clears it if err is nil.
 func (r *Report) Warn(cause string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,7 +108,7 @@ func (r *Report) Warn(cause string, err error) {
 	r.warnings[cause] = err.Error()
 }
 
-// Description is what there is to say by now.
+// Description returns a copy of the current description, including the warnings.
 func (r *Report) Description() Description {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,10 +123,10 @@ func (r *Report) Description() Description {
 	return about
 }
 
-// Processor remembers where a thread ran when it did something last. Any thread may ask for it.
-type Processor struct{ seen atomic.Int32 } // its number and 1
+// Processor records the CPU on which an action last ran. It is safe for concurrent use.
+type Processor struct{ seen atomic.Int32 } // the CPU number plus 1
 
-// Note remembers the calling thread's.
+// Note records the calling thread's CPU.
 func (p *Processor) Note() {
 	var cpu uint32
 	if _, _, failed := unix.RawSyscall(unix.SYS_GETCPU, uintptr(unsafe.Pointer(&cpu)), 0, 0); failed == 0 {
@@ -132,5 +134,5 @@ func (p *Processor) Note() {
 	}
 }
 
-// Last is its number, or -1 where nothing was done yet.
+// Last returns the recorded CPU, or -1 if Note was never called.
 func (p *Processor) Last() int { return int(p.seen.Load()) - 1 }

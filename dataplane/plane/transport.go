@@ -12,30 +12,29 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// Transport is how signed asks leave by one rail, or by all. It belongs to one thread, never blocks, and never
-// receives.
+// Transport sends signed requests on one rail or on all rails. It is not safe for concurrent use, and it never
+// receives. Only the Ethernet transport can block, for a bounded time (see sendTimeout).
 type Transport interface {
-	// SetGroup says which group of level 0 this node belongs to. Over Ethernet it joins the
-	// group's multicast address, which outlives the process, and leaves the one before.
+	// SetGroup sets this node's group at level 0. Over Ethernet, it leaves the previous group's multicast address and
+	// joins the new one. The membership outlives the process.
 	SetGroup(group uint16) error
 
-	// LeaveGroup leaves what SetGroup joined.
+	// LeaveGroup leaves the multicast address that SetGroup joined.
 	LeaveGroup() error
 
-	// SetPeers says where each slot of a level is reached.
+	// SetPeers sets the addresses of a level's slots from its roster.
 	SetPeers(level uint8, r *rules.Roster)
 
-	// Send sends a frame to every slot in to of a level: one by one, or, over Ethernet and when the frame is addressed
-	// to rules.ToAll, once to the group's multicast address. A slot that cannot be sent to does not keep the others
-	// from their frame; the first error is returned.
+	// Send sends a frame to each of a level's slots in to. Over Ethernet, a frame that is addressed to rules.ToAll is
+	// sent once to the group's multicast address instead. Send continues after a failure, and returns the first error.
 	Send(level uint8, frame []byte, to rules.Bitmap) error
 
-	// Close leaves the group joined: the kernel may go on answering in it.
+	// Close does not leave the multicast group, because the kernel may continue to answer heartbeats.
 	Close() error
 }
 
-// GroupMAC is the multicast address of a group on one rail's Ethernet: locally administered, and away
-// from the 33:33 of IPv6. Two clusters that hash alike hear each other's frames and drop them.
+// GroupMAC returns a group's multicast address on one rail. The address is locally administered, and outside the 33:33
+// range of IPv6. If the addresses of two clusters collide, each receives the other's frames and drops them.
 func GroupMAC(cluster uint64, level uint8, group uint16, rail int) [6]byte {
 	b := binary.BigEndian.AppendUint64([]byte("rollcall group "), cluster)
 	b = append(b, level)
@@ -44,12 +43,12 @@ func GroupMAC(cluster uint64, level uint8, group uint16, rail int) [6]byte {
 	return [6]byte{0x07, h[0], h[1], h[2], h[3], h[4] + byte(rail)}
 }
 
-// sendError tells which slot an ask could not be sent to.
+// sendError adds the destination slot to a send error.
 func sendError(slot uint16, err error) error {
 	return fmt.Errorf("send to slot %d: %w", slot, err)
 }
 
-// Rails is the transport of all rails, by number: what is sent leaves by each that its addressee has.
+// Rails is a Transport that sends on all rails. It is indexed by rail number.
 type Rails []Transport
 
 // SetGroup implements Transport.
@@ -67,8 +66,8 @@ func (all Rails) SetPeers(level uint8, r *rules.Roster) {
 	}
 }
 
-// Send returns the first error of the first rail. By the others those that have fewer rails are not
-// to be reached, which is no fault; what else goes wrong there is told where the first rail is well.
+// Send implements Transport, and returns the error of the lowest rail that failed. A recipient may have fewer rails
+// than this node, so ErrNoAddress counts only on rail 0.
 func (all Rails) Send(level uint8, frame []byte, to rules.Bitmap) (first error) {
 	for rail, t := range all {
 		err := t.Send(level, frame, to)
@@ -94,8 +93,7 @@ func (all Rails) each(do func(Transport) error) error {
 	return errors.Join(errs...)
 }
 
-// Mixed is that of a node whose group uses Ethernet, below others that may be anywhere:
-// level 0 goes over Ethernet, all above it over UDP.
+// Mixed is a Transport that uses Ethernet at level 0 and UDP at all higher levels.
 type Mixed struct {
 	*Ether
 	Above *UDP
@@ -121,13 +119,13 @@ func (m *Mixed) Send(level uint8, frame []byte, to rules.Bitmap) error {
 // Close implements Transport.
 func (m *Mixed) Close() error { return errors.Join(m.Ether.Close(), m.Above.Close()) }
 
-// Sockets open the parts that a rail's transport may have.
+// Sockets holds the functions that open the parts of a rail's transport.
 type Sockets struct {
 	Ether func() (*Ether, error)
 	UDP   func() (*UDP, error)
 }
 
-// DeafSockets hear nothing, since a kernel program serves the frames.
+// DeafSockets returns send-only sockets, for use when a BPF program receives the frames.
 func DeafSockets(link Link, opt *Options, rail int) *Sockets {
 	return &Sockets{
 		func() (*Ether, error) { return OpenEther(link, opt, rail) },
@@ -136,7 +134,7 @@ func DeafSockets(link Link, opt *Options, rail int) *Sockets {
 			if err != nil {
 				return nil, err
 			}
-			if err := u.deafen(); err != nil {
+			if err := u.dropInput(); err != nil {
 				u.Close()
 				return nil, err
 			}
@@ -145,7 +143,7 @@ func DeafSockets(link Link, opt *Options, rail int) *Sockets {
 	}
 }
 
-// Open opens the transport that the options ask for.
+// Open opens the transport that the options select.
 func (open *Sockets) Open(opt *Options) (Transport, error) {
 	var u *UDP
 	var err error
@@ -169,27 +167,27 @@ func (open *Sockets) Open(opt *Options) (Transport, error) {
 	return nil, err
 }
 
-// Reopen is a rail's transport with those parts opened anew that belong to a device, or to an address, which is another
-// by now. What stays good stays open: there can be one socket of an address and port. On error the transport is one
-// that can be reopened again.
-func (open *Sockets) Reopen(t Transport, was, now *Binding) (Transport, error) {
+// Reopen returns a rail's transport after a change of binding, with the affected sockets reopened. Unaffected sockets
+// stay open, because only one socket can be bound to an address and port. After an error, the returned transport can be
+// passed to Reopen again.
+func (open *Sockets) Reopen(t Transport, previous, current *Binding) (Transport, error) {
 	switch old := t.(type) {
 	case *Ether:
-		if !now.sameDevice(was) {
+		if !current.sameDevice(previous) {
 			return replace(old, open.Ether)
 		}
 	case *UDP:
-		if !now.sameAddress(was) {
+		if !current.sameAddress(previous) {
 			return replace(old, open.UDP)
 		}
 	case *Mixed:
 		var err error
-		if !now.sameDevice(was) {
+		if !current.sameDevice(previous) {
 			if old.Ether, err = replace(old.Ether, open.Ether); err != nil {
 				return t, err
 			}
 		}
-		if !now.sameAddress(was) {
+		if !current.sameAddress(previous) {
 			old.Above, err = replace(old.Above, open.UDP)
 		}
 		return t, err
@@ -206,17 +204,18 @@ func replace[T Transport](old T, open func() (T, error)) (T, error) {
 	return next, nil
 }
 
-// Parcel is a frame as it leaves: to slots of other hosts, and to one of the own, whose register has it before they do.
+// Parcel is one frame and its recipients. If Own is true, a local register is also a recipient, and must get the frame
+// first.
 type Parcel struct {
 	Frame rules.Frame
-	To    rules.Bitmap // without the own slot
-	At    rules.Place  // whose slot that is
+	To    rules.Bitmap // the remote recipients
+	At    rules.Place  // the place of the local register
 	Own   bool
 }
 
-// Parcels gives what an ask leaves as, that for own registers first. At level 0 it is one frame.
-// Above it what is addressed to all is taken by the registers of those who lead the groups
-// below, so each seat is asked by a frame of its own. Members are those that the level's roster names.
+// Parcels splits a request into the frames to send, starting with those that have a local recipient. At level 0 there
+// is one frame. Above level 0, a frame that is addressed to all members goes to the registers of group leaders, so each
+// seat gets a separate frame. members holds the members in the level's roster.
 func Parcels(out *rules.Outgoing, own *[rules.Places]rules.Register, members *[rules.Slots]rules.Member) []Parcel {
 	level := out.Place.Level()
 	claim := func(f rules.Frame, to rules.Bitmap, p rules.Place) Parcel {
@@ -252,7 +251,7 @@ func Parcels(out *rules.Outgoing, own *[rules.Places]rules.Register, members *[r
 	return all
 }
 
-// Retry asks those in doubt again for the beat that has just left.
+// Retry resends the heartbeat that was just sent to the members that missed a round, directly and through relays.
 func Retry(by Transport, a *rules.Asking, beat rules.Frame, keys *wire.Keys) error {
 	var first error
 	for _, f := range a.Retries(beat) {

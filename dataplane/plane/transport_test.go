@@ -25,7 +25,7 @@ func openTransport(t testing.TB, opt plane.Options) plane.Transport {
 	return tr
 }
 
-// listen opens a socket that hears what is sent to the address.
+// listen opens a UDP socket that receives on the address in opt.
 func listen(t testing.TB, opt plane.Options) *plane.UDP {
 	t.Helper()
 	opt, err := opt.WithDefaults()
@@ -36,8 +36,8 @@ func listen(t testing.TB, opt plane.Options) *plane.UDP {
 	return u
 }
 
-// waiting counts the frames in a queue, and empties it.
-func waiting(t testing.TB, u *plane.UDP) (n int) {
+// drainFrames empties a socket's queue and returns the number of frames that were in it.
+func drainFrames(t testing.TB, u *plane.UDP) (n int) {
 	t.Helper()
 	for {
 		_, _, err := unix.Recvfrom(u.Socket, make([]byte, wire.FrameLen), unix.MSG_DONTWAIT)
@@ -49,7 +49,7 @@ func waiting(t testing.TB, u *plane.UDP) (n int) {
 	}
 }
 
-func udpSeat(slot uint16, address string, port uint16) rules.Entry {
+func udpEntry(slot uint16, address string, port uint16) rules.Entry {
 	s := rules.Entry{Slot: slot}
 	s.Rails = []rules.Endpoint{{UDP: netip.AddrPortFrom(netip.MustParseAddr(address), port)}}
 	return s
@@ -65,64 +65,65 @@ func TestUDPReachesEverySlot(t *testing.T) {
 			self := planetest.UDPOptions(t, family.self)
 			tr := openTransport(t, self)
 			var roster rules.Roster
-			var ears []*plane.UDP
+			var listeners []*plane.UDP
 			for slot := range uint16(3) {
 				opt := planetest.UDPOptions(t, family.other)
-				ears = append(ears, listen(t, opt))
-				roster.Seats = append(roster.Seats, udpSeat(slot, family.other, opt.Port))
+				listeners = append(listeners, listen(t, opt))
+				roster.Seats = append(roster.Seats, udpEntry(slot, family.other, opt.Port))
 			}
 			tr.SetPeers(0, &roster)
 			f := planetest.Beat()
 			must.Do(t, tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0, 2)))
 			for slot, want := range []int{1, 0, 1} {
-				if got := waiting(t, ears[slot]); got != want {
-					t.Errorf("slot %d has %d frames, want %d", slot, got, want)
+				if got := drainFrames(t, listeners[slot]); got != want {
+					t.Errorf("slot %d received %d frames, want %d", slot, got, want)
 				}
 			}
 		})
 	}
 }
 
-func TestUDPSlotsThatCannotBeReached(t *testing.T) {
+func TestUDPContinuesPastUnreachableSlots(t *testing.T) {
 	tr := openTransport(t, planetest.UDPOptions(t, "127.0.0.1"))
 	live := planetest.UDPOptions(t, "127.0.0.2")
-	heard := listen(t, live)
+	listener := listen(t, live)
 	roster := rules.Roster{Seats: []rules.Entry{
-		{Slot: 0},                                  // no rail
-		udpSeat(1, "fd00::1", plane.DefaultPort),   // another family
-		udpSeat(2, "240.0.0.1", plane.DefaultPort), // no route from the loopback's address
-		udpSeat(3, "127.0.0.2", live.Port),
-		udpSeat(4, "127.0.0.3", live.Port), // nobody there: the kernel answers with an ICMP error
+		{Slot: 0}, // no rail
+		udpEntry(1, "fd00::1", plane.DefaultPort),   // a different address family
+		udpEntry(2, "240.0.0.1", plane.DefaultPort), // no route from the loopback address
+		udpEntry(3, "127.0.0.2", live.Port),
+		udpEntry(4, "127.0.0.3", live.Port), // no listener, so the kernel returns an ICMP error
 	}}
 	tr.SetPeers(0, &roster)
 	f := planetest.Beat()
 	for range 3 {
 		err := tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0, 1, 2, 3, 4))
 		if !errors.Is(err, plane.ErrNoAddress) || !strings.Contains(err.Error(), "slot 0") {
-			t.Errorf("error %v: want that of slot 0, the first", err)
+			t.Errorf("got error %v, want the error of slot 0", err)
 		}
 		if err := tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(4, 3)); err != nil {
-			t.Errorf("send to a slot where nobody listens, and to one that lives: %v", err)
+			t.Errorf("send to a slot without a listener and to a live slot: %v", err)
 		}
 	}
-	if got := waiting(t, heard); got != 6 {
-		t.Errorf("the slot that lives has %d frames, want 6", got)
+	if got := drainFrames(t, listener); got != 6 {
+		t.Errorf("the live slot received %d frames, want 6", got)
 	}
 	if err := tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(200)); err == nil {
-		t.Error("a slot that no roster names was sent to")
+		t.Error("sending to a slot that is not in the roster succeeded")
 	}
 }
 
-// TestUDPTransportHearsNothing: where a kernel program serves the frames, a queue that nobody reads would fill up.
-func TestUDPTransportHearsNothing(t *testing.T) {
+// TestSendOnlyUDPQueuesNothing checks that the kernel data plane's socket drops all input, because nothing reads its
+// queue.
+func TestSendOnlyUDPQueuesNothing(t *testing.T) {
 	opt := planetest.UDPOptions(t, "127.0.0.1")
-	deaf := openTransport(t, opt)
+	sendOnly := openTransport(t, opt)
 	other := openTransport(t, planetest.UDPOptions(t, "127.0.0.2"))
-	other.SetPeers(0, &rules.Roster{Seats: []rules.Entry{udpSeat(0, "127.0.0.1", opt.Port)}})
+	other.SetPeers(0, &rules.Roster{Seats: []rules.Entry{udpEntry(0, "127.0.0.1", opt.Port)}})
 	f := planetest.Beat()
 	must.Do(t, other.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0)))
-	if got := waiting(t, deaf.(plane.Rails)[0].(*plane.UDP)); got != 0 {
-		t.Errorf("%d frames in the queue of a transport", got)
+	if got := drainFrames(t, sendOnly.(plane.Rails)[0].(*plane.UDP)); got != 0 {
+		t.Errorf("a send-only socket queued %d frames", got)
 	}
 }
 
@@ -137,16 +138,16 @@ func TestUDPMarksFrames(t *testing.T) {
 		opt := planetest.UDPOptions(t, c.address)
 		opt.DSCP = plane.DefaultDSCP
 		to := planetest.UDPOptions(t, c.address)
-		heard := listen(t, to)
-		must.Do(t, unix.SetsockoptInt(heard.Socket, c.level, c.ask, 1))
+		listener := listen(t, to)
+		must.Do(t, unix.SetsockoptInt(listener.Socket, c.level, c.ask, 1))
 		tr := openTransport(t, opt)
-		tr.SetPeers(0, &rules.Roster{Seats: []rules.Entry{udpSeat(0, c.address, to.Port)}})
+		tr.SetPeers(0, &rules.Roster{Seats: []rules.Entry{udpEntry(0, c.address, to.Port)}})
 		f := planetest.Beat()
 		must.Do(t, tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0)))
-		said := make([]byte, 128)
-		_, n, _, _, err := unix.Recvmsg(heard.Socket, make([]byte, wire.FrameLen), said, unix.MSG_DONTWAIT)
+		control := make([]byte, 128)
+		_, n, _, _, err := unix.Recvmsg(listener.Socket, make([]byte, wire.FrameLen), control, unix.MSG_DONTWAIT)
 		must.Do(t, err)
-		messages, err := unix.ParseSocketControlMessage(said[:n])
+		messages, err := unix.ParseSocketControlMessage(control[:n])
 		if err != nil || len(messages) != 1 || messages[0].Header.Type != int32(c.class) {
 			t.Fatalf("control messages %v, %v", messages, err)
 		}
@@ -156,7 +157,7 @@ func TestUDPMarksFrames(t *testing.T) {
 	}
 }
 
-func TestOpenRailsRefuses(t *testing.T) {
+func TestOpenRailsRejectsInvalidOptions(t *testing.T) {
 	taken := planetest.UDPOptions(t, "127.0.0.1")
 	openTransport(t, taken)
 	good := func() plane.Options { return planetest.UDPOptions(t, "127.0.0.1") }
@@ -165,10 +166,10 @@ func TestOpenRailsRefuses(t *testing.T) {
 		opt        func() plane.Options
 	}{
 		{"a second daemon", "another rollcalld", func() plane.Options { return taken }},
-		{"somebody else's address", "no interface of this host", func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("192.0.2.1"); return o }},
-		{"no address", "no address of one node", func() plane.Options { o := good(); o.Rails[0].Address = netip.Addr{}; return o }},
-		{"any address", "no address of one node", func() plane.Options { o := good(); o.Rails[0].Address = netip.IPv4Unspecified(); return o }},
-		{"a group's address", "no address of one node", func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("224.0.0.1"); return o }},
+		{"a foreign address", "no interface of this host", func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("192.0.2.1"); return o }},
+		{"no address", "not a unicast address", func() plane.Options { o := good(); o.Rails[0].Address = netip.Addr{}; return o }},
+		{"the unspecified address", "not a unicast address", func() plane.Options { o := good(); o.Rails[0].Address = netip.IPv4Unspecified(); return o }},
+		{"a multicast address", "not a unicast address", func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("224.0.0.1"); return o }},
 		{"unknown transport", "transport", func() plane.Options { o := good(); o.Transport = "smoke"; return o }},
 		{"no key", "keygen", func() plane.Options { o := good(); o.Keys = nil; return o }},
 		{"an empty key", "keygen", func() plane.Options { o := good(); o.Keys = &wire.Keys{}; return o }},
@@ -178,7 +179,7 @@ func TestOpenRailsRefuses(t *testing.T) {
 			o.Rails = []plane.Rail{{Interface: "none0", Address: netip.MustParseAddr("fe80::1")}}
 			return o
 		}},
-		{"ethernet on no interface", "none0", func() plane.Options {
+		{"Ethernet on a missing interface", "none0", func() plane.Options {
 			o := good()
 			o.Transport, o.Rails = plane.TransportEther, []plane.Rail{{Interface: "none0"}}
 			return o
@@ -190,17 +191,17 @@ func TestOpenRailsRefuses(t *testing.T) {
 			tr.Close()
 			t.Errorf("%s: opened", c.name)
 		} else if !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %q does not say %q", c.name, err, c.want)
+			t.Errorf("%s: error %q does not contain %q", c.name, err, c.want)
 		}
 	}
 }
 
-// TestDeadNeighboursKeepNobodyWaiting: frames to a host whose neighbour address the kernel
-// cannot find stay in memory for seconds, charged to the socket they were sent from.
-func TestDeadNeighboursKeepNobodyWaiting(t *testing.T) {
+// TestDeadNeighborsDoNotBlockSending checks that live peers still get their frames while many peers are dead. The
+// kernel queues frames for unresolved neighbors for seconds, and charges them to the sending socket.
+func TestDeadNeighborsDoNotBlockSending(t *testing.T) {
 	_, hosts := planetest.NewSegment(t, 2)
 	var tr plane.Transport
-	var heard *plane.UDP
+	var listener *plane.UDP
 	opt := plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: "eth0", Address: netip.MustParseAddr("10.99.0.1")}}, Keys: planetest.Keys()}
 	hosts[0].Do(t, func() (err error) {
 		if err := planetest.AddAddress("eth0", "10.99.0.1/16"); err != nil {
@@ -215,13 +216,13 @@ func TestDeadNeighboursKeepNobodyWaiting(t *testing.T) {
 			return err
 		}
 		opt.Rails[0].Address = netip.MustParseAddr("10.99.0.2")
-		heard = listen(t, opt)
-		return unix.SetsockoptInt(heard.Socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20)
+		listener = listen(t, opt)
+		return unix.SetsockoptInt(listener.Socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20)
 	})
-	roster := &rules.Roster{Seats: []rules.Entry{udpSeat(0, "10.99.0.2", plane.DefaultPort)}}
+	roster := &rules.Roster{Seats: []rules.Entry{udpEntry(0, "10.99.0.2", plane.DefaultPort)}}
 	var dead rules.Bitmap
 	for slot := range uint16(40) {
-		roster.Seats = append(roster.Seats, udpSeat(slot+1, netip.AddrFrom4([4]byte{10, 99, 1, byte(slot + 1)}).String(), plane.DefaultPort))
+		roster.Seats = append(roster.Seats, udpEntry(slot+1, netip.AddrFrom4([4]byte{10, 99, 1, byte(slot + 1)}).String(), plane.DefaultPort))
 		dead.Set(slot + 1)
 	}
 	tr.SetPeers(0, roster)
@@ -233,8 +234,8 @@ func TestDeadNeighboursKeepNobodyWaiting(t *testing.T) {
 	}
 	got := 0
 	for got < rounds {
-		planetest.AwaitInput(t, heard.Socket)
-		got += waiting(t, heard)
+		planetest.AwaitInput(t, listener.Socket)
+		got += drainFrames(t, listener)
 	}
 }
 
@@ -258,7 +259,7 @@ func TestGroupMAC(t *testing.T) {
 	}
 }
 
-// memberships reads the multicast addresses that eth0 receives.
+// memberships returns the multicast addresses of the thread's network namespace.
 func memberships() (string, error) {
 	b, err := os.ReadFile("/proc/thread-self/net/dev_mcast")
 	return string(b), err
@@ -296,7 +297,7 @@ func TestEtherMembershipOutlivesTheTransport(t *testing.T) {
 			return err
 		}
 		if !joined(0, 2) {
-			t.Error("the membership ended with the transport")
+			t.Error("closing the transport ended the membership")
 		}
 		second, err := planetest.OpenRails(opt)
 		if err != nil {

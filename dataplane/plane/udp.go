@@ -11,34 +11,34 @@ import (
 	"rollcall/control/rules"
 )
 
-// UDP is a socket bound to this node's address on a rail, and port.
+// UDP is the Transport that sends from a socket bound to this node's address and port on one rail.
 type UDP struct {
 	rail   int
 	Socket int
-	four   bool   // IPv4
-	scope  uint32 // interface of link-local IPv6 peers
+	isIPv4 bool
+	scope  uint32 // the interface index for link-local IPv6 peers
 	peers  [rules.Levels][rules.Slots]unix.Sockaddr
 
 	fanOuts [rules.Levels]fanOut
 }
 
-// ErrNoAddress is why a slot is not sent to whose rails this transport does not reach.
-var ErrNoAddress = errors.New("the roster names no address that this transport reaches")
+// ErrNoAddress reports that the roster has no address for a slot that this transport can send to.
+var ErrNoAddress = errors.New("the roster has no address for this transport")
 
-// sendBuffer is room for what the kernel holds back for peers whose neighbour address it
-// is still asking for. It charges those frames to the socket, about 200 kB a peer: with the
-// usual buffer one dead peer would keep the living from their beats.
+// sendBuffer is large enough for the frames that the kernel queues while it resolves neighbors. The kernel charges
+// those frames to the socket, about 200 kB per peer. With the default buffer, one dead peer would block the heartbeats
+// to all live peers.
 const sendBuffer = rules.Slots * 256 << 10
 
 // OpenUDP binds a socket to the address of a rail.
 func OpenUDP(opt *Options, rail int) (*UDP, error) {
 	address := opt.Rails[rail].Address
 	if !address.IsValid() || address.IsUnspecified() || address.IsMulticast() {
-		return nil, fmt.Errorf("open udp socket: %q is no address of one node", address)
+		return nil, fmt.Errorf("open udp socket: %q is not a unicast address", address)
 	}
 	local := netip.AddrPortFrom(address.Unmap(), opt.Port)
-	u := &UDP{rail: rail, four: local.Addr().Is4()}
-	if local.Addr().IsLinkLocalUnicast() && !u.four {
+	u := &UDP{rail: rail, isIPv4: local.Addr().Is4()}
+	if local.Addr().IsLinkLocalUnicast() && !u.isIPv4 {
 		name := opt.Rails[rail].Interface
 		if zone := address.Zone(); zone != "" {
 			name = zone
@@ -50,7 +50,7 @@ func OpenUDP(opt *Options, rail int) (*UDP, error) {
 		u.scope = uint32(link.Index)
 	}
 	family := unix.AF_INET
-	if !u.four {
+	if !u.isIPv4 {
 		family = unix.AF_INET6
 	}
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_UDP)
@@ -58,7 +58,7 @@ func OpenUDP(opt *Options, rail int) (*UDP, error) {
 		return nil, fmt.Errorf("open udp socket on %s: %w", local, err)
 	}
 	u.Socket = fd
-	if err := u.set(opt.DSCP); err != nil {
+	if err := u.setOptions(opt.DSCP); err != nil {
 		unix.Close(fd)
 		return nil, fmt.Errorf("open udp socket on %s: %w", local, err)
 	}
@@ -66,19 +66,19 @@ func OpenUDP(opt *Options, rail int) (*UDP, error) {
 		unix.Close(fd)
 		switch {
 		case errors.Is(err, unix.EADDRINUSE):
-			err = fmt.Errorf("%w: another rollcalld serves it, stop that one or give another port", err)
+			err = fmt.Errorf("%w: another rollcalld is using it: stop that daemon or choose another port", err)
 		case errors.Is(err, unix.EADDRNOTAVAIL):
-			err = fmt.Errorf("%w: no interface of this host has it", err)
+			err = fmt.Errorf("%w: no interface of this host has this address", err)
 		}
 		return nil, fmt.Errorf("bind udp socket to %s: %w", local, err)
 	}
 	return u, nil
 }
 
-// set sets how datagrams leave.
-func (u *UDP) set(dscp int) error {
+// setOptions sets the socket's DSCP, priority and send buffer.
+func (u *UDP) setOptions(dscp int) error {
 	level, class := unix.IPPROTO_IP, unix.IP_TOS
-	if !u.four {
+	if !u.isIPv4 {
 		level, class = unix.IPPROTO_IPV6, unix.IPV6_TCLASS
 		if err := unix.SetsockoptInt(u.Socket, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1); err != nil {
 			return fmt.Errorf("set IPV6_V6ONLY: %w", err)
@@ -94,31 +94,31 @@ func (u *UDP) set(dscp int) error {
 	if unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer) == nil {
 		return nil
 	}
-	// Without the privilege the kernel gives what its limit allows.
+	// Without CAP_NET_ADMIN, the kernel caps the size at net.core.wmem_max.
 	if err := unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_SNDBUF, sendBuffer); err != nil {
 		return fmt.Errorf("set send buffer: %w", err)
 	}
 	return nil
 }
 
-// deafen keeps the socket's queue empty where a kernel program serves the frames.
-func (u *UDP) deafen() error {
+// dropInput attaches a filter that drops all input, for use when a BPF program receives the frames.
+func (u *UDP) dropInput() error {
 	drop := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
 	err := unix.SetsockoptSockFprog(u.Socket, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
 		&unix.SockFprog{Len: uint16(len(drop)), Filter: &drop[0]})
 	if err != nil {
-		return fmt.Errorf("attach the filter that drops everything to the udp socket: %w", err)
+		return fmt.Errorf("attach a drop-all filter to the udp socket: %w", err)
 	}
 	return nil
 }
 
-// sockaddr is the address as the socket's family writes it; nil if it cannot.
+// sockaddr converts an address for this socket. It returns nil if the address is invalid or of another family.
 func (u *UDP) sockaddr(a netip.AddrPort) unix.Sockaddr {
 	addr := a.Addr().Unmap()
-	if !a.IsValid() || addr.Is4() != u.four {
+	if !a.IsValid() || addr.Is4() != u.isIPv4 {
 		return nil
 	}
-	if u.four {
+	if u.isIPv4 {
 		return &unix.SockaddrInet4{Port: int(a.Port()), Addr: addr.As4()}
 	}
 	sa := &unix.SockaddrInet6{Port: int(a.Port()), Addr: addr.As16()}
@@ -156,7 +156,7 @@ func (u *UDP) Send(level uint8, frame []byte, to rules.Bitmap) error {
 	})
 }
 
-// Write never waits: a full queue is an error like others.
+// Write sends one datagram without blocking. A full queue is an error.
 func (u *UDP) Write(frame []byte, to unix.Sockaddr) error {
 	return unix.Sendto(u.Socket, frame, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, to)
 }
