@@ -5,6 +5,7 @@ import (
 	"rollcall/dataplane/wire"
 )
 
+// Keys returns two fixed test keys.
 func Keys() *wire.Keys {
 	return &wire.Keys{Slots: [wire.KeySlots][16]byte{
 		{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15},
@@ -12,6 +13,7 @@ func Keys() *wire.Keys {
 	}}
 }
 
+// Beat returns a sample heartbeat.
 func Beat() rules.Frame {
 	return rules.Frame{
 		Kind: rules.KindBeat, Cluster: 0x1122334455667788, Instance: 3, Group: 0x0102, From: 7, To: rules.ToAll,
@@ -24,6 +26,7 @@ func Beat() rules.Frame {
 	}
 }
 
+// Echo returns a sample heartbeat reply.
 func Echo() rules.Frame {
 	return rules.Frame{
 		Kind: rules.KindEcho, Level: 1, Cluster: 0x1122334455667788, Instance: 3, Group: 0x0102, From: 12, To: 7,
@@ -41,7 +44,8 @@ func Echo() rules.Frame {
 	}
 }
 
-// Seal makes the tag of 288 bytes good, whatever else is wrong with them.
+// Seal gives a frame a valid tag, even if it is otherwise malformed. It does nothing if the length or the key slot is
+// invalid.
 func Seal(b []byte, keys *wire.Keys) {
 	if len(b) == wire.FrameLen && keys.Has(b[wire.AtKey]) {
 		keys.Seal((*[wire.FrameLen]byte)(b))

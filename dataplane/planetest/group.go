@@ -1,4 +1,4 @@
-// Package planetest is what tests of the planes stand on: networks of their own, and groups of planes of any kind.
+// Package planetest provides fixtures for data plane tests: private networks, and groups of data planes of any kind.
 package planetest
 
 import (
@@ -16,17 +16,17 @@ import (
 	"rollcall/tests/must"
 )
 
-// What groups of tests are, and where those who lead them have their registers above.
+// The identity of test groups, and the places of the registers at level 1.
 const (
 	TestCluster  = "test"
 	TestInstance = 4
 	TestGroup    = 3
 
-	LeaderPlace = rules.Place(2) // of level 1
+	LeaderPlace = rules.Place(2)
 	SeatPlace   = rules.Place(3)
 )
 
-// Group is a group of planes of any kind; the leader has slot 0.
+// Group is a group of data planes of any kind. The leader has slot 0.
 type Group struct {
 	T      testing.TB
 	Planes []plane.Plane
@@ -35,7 +35,7 @@ type Group struct {
 	Round  uint64
 }
 
-// NewGroup opens n planes by open, and gives each its slot.
+// NewGroup opens n data planes with open, and joins each in the slot of its index.
 func NewGroup(t testing.TB, n int, open func(i int) plane.Plane) *Group {
 	t.Helper()
 	g := &Group{T: t, Ballot: rules.NewBallot(0, 1, 0)}
@@ -52,7 +52,7 @@ func NewGroup(t testing.TB, n int, open func(i int) plane.Plane) *Group {
 	return g
 }
 
-// Endpoints are where a plane says that others reach it, by rail.
+// Endpoints returns a data plane's endpoint on each rail.
 func Endpoints(p plane.Plane) (at []rules.Endpoint) {
 	for _, r := range p.Describe().Rails {
 		at = append(at, r.At)
@@ -60,22 +60,23 @@ func Endpoints(p plane.Plane) (at []rules.Endpoint) {
 	return at
 }
 
-// Join gives a plane a slot in a group, and what a member has to know of the others.
-func Join(t testing.TB, p plane.Plane, as rules.Command, r *rules.Roster) {
+// Join makes a data plane join a group, and gives it the roster.
+func Join(t testing.TB, p plane.Plane, join rules.Command, r *rules.Roster) {
 	t.Helper()
-	if as.Kind = rules.CommandJoin; p.Apply(as) != nil {
-		t.Fatalf("%+v was refused", as)
+	if join.Kind = rules.CommandJoin; p.Apply(join) != nil {
+		t.Fatalf("command %+v failed", join)
 	}
-	Tell(t, p, as.Place(), r)
+	Tell(t, p, join.Place(), r)
 }
 
-// Tell has a member hold another roster of its group.
+// Tell gives a member a new roster of its group.
 func Tell(t testing.TB, p plane.Plane, at rules.Place, r *rules.Roster) {
 	t.Helper()
 	hold := rules.Command{Kind: rules.CommandHold, Level: at.Level(), Seat: at.Seat(), Rosters: [rules.HeldRosters]uint64{r.Version()}}
 	must.Do(t, errors.Join(p.Apply(hold), p.Name(at.Level(), r)))
 }
 
+// Everybody returns the slots of all members.
 func (g *Group) Everybody() (b rules.Bitmap) {
 	for i := range g.Planes {
 		b.Set(uint16(i))
@@ -83,11 +84,13 @@ func (g *Group) Everybody() (b rules.Bitmap) {
 	return b
 }
 
+// Register returns a copy of member i's register.
 func (g *Group) Register(i int) rules.Register {
 	r, _ := g.Look(i)
 	return r
 }
 
+// Look returns copies of member i's register and tally.
 func (g *Group) Look(i int) (rules.Register, *rules.Tally) {
 	var r rules.Register
 	t := new(rules.Tally)
@@ -95,9 +98,9 @@ func (g *Group) Look(i int) (rules.Register, *rules.Tally) {
 	return r, t
 }
 
-// Ask is a frame of the leader's to all.
+// Ask builds a request from the leader to all members.
 func (g *Group) Ask(kind rules.Kind, a rules.Ask) rules.Outgoing {
-	a.IntervalUS, a.Rounds, a.LeaseUS, a.UpperUS = 1e9, 5, 35e8, rules.NoUpper // no test is as slow
+	a.IntervalUS, a.Rounds, a.LeaseUS, a.UpperUS = 1e9, 5, 35e8, rules.NoUpper // longer than any test
 	f := rules.Frame{
 		Kind: kind, Cluster: wire.ClusterID(TestCluster), Instance: TestInstance, Group: TestGroup,
 		From: g.Ballot.Slot(), To: rules.ToAll, Ballot: g.Ballot, Round: g.Round, Ask: a,
@@ -111,7 +114,7 @@ func (g *Group) Send(o rules.Outgoing) {
 	must.Do(g.T, g.Planes[0].Send([]rules.Outgoing{o}))
 }
 
-// Beat has the leader send the next round's beat at once.
+// Beat makes the leader send the next round's heartbeat immediately.
 func (g *Group) Beat(a rules.Ask) {
 	g.T.Helper()
 	g.Round++
@@ -120,22 +123,22 @@ func (g *Group) Beat(a rules.Ask) {
 		Kind: rules.CommandBeat, Now: 1, Ballot: g.Ballot, Seq: a.Seq, New: g.Everybody(), Old: g.Everybody(), WindowNS: uint64(Patience),
 		Beats: rules.Beats{
 			Committed: a.Committed, Digest: a.Digest, Roster: g.Roster.Version(), Epoch: a.Epoch, EpochDigest: a.EpochDigest,
-			GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5, // no test is as slow
+			GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5, // longer than any test
 		},
 	}
 	must.Do(g.T, errors.Join(g.Planes[0].Apply(c), g.Planes[0].Trouble()))
 }
 
-// ServeUntil lets plane i serve frames until done says so; it returns the wakes.
+// ServeUntil lets data plane i serve frames until done returns true. It returns the wake reasons of place 0.
 func (g *Group) ServeUntil(i int, what string, done func(r *rules.Register, t *rules.Tally) bool) (wake rules.Wake) {
 	g.T.Helper()
 	for end := plane.Now().Add(Patience); ; {
 		r, t := g.Look(i)
 		deadline := plane.Now().Add(1e6)
 		if done(&r, t) {
-			deadline = 0 // what the kernel served meanwhile is still to be told
+			deadline = 0 // Collect the wakes for frames that the kernel has served meanwhile.
 		} else if plane.Now() > end {
-			g.T.Fatalf("plane %d: %s did not happen; counters %v", i, what, Counted(g.Planes[i]))
+			g.T.Fatalf("plane %d: timed out waiting for %s; counters %v", i, what, Counted(g.Planes[i]))
 		}
 		w, err := g.Planes[i].Wait(deadline)
 		must.Do(g.T, err)
@@ -145,7 +148,7 @@ func (g *Group) ServeUntil(i int, what string, done func(r *rules.Register, t *r
 	}
 }
 
-// Counted names the counters that are not zero.
+// Counted returns the nonzero frame counters, by name.
 func Counted(p plane.Plane) map[string]uint64 {
 	m := map[string]uint64{}
 	for reason, n := range p.Stats() {
@@ -156,13 +159,14 @@ func Counted(p plane.Plane) map[string]uint64 {
 	return m
 }
 
-// Local is a plane that waits in its own namespace, where it looks after the doors.
+// Local wraps a data plane so that Wait runs in its network namespace, where it checks the entry programs.
 type Local struct {
 	plane.Plane
 	Host *Namespace
 	T    *testing.T
 }
 
+// Wait implements plane.Plane.
 func (l *Local) Wait(deadline rules.Time) (w plane.Wakes, err error) {
 	l.Host.Do(l.T, func() error {
 		w, err = l.Plane.Wait(deadline)
@@ -171,29 +175,30 @@ func (l *Local) Wait(deadline rules.Time) (w plane.Wakes, err error) {
 	return w, err
 }
 
-// Options are options for the end that the thread is in.
+// Options returns options for the end of a Wire that the thread is in.
 func Options(pins string) plane.Options {
 	keys := &wire.Keys{}
 	keys.Slots[0] = [16]byte{1, 2, 3, 4}
 	return plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: Interface}}, Keys: keys, PinDir: pins, Pacer: plane.PacerThread, ViewSize: 64 << 10, DSCP: plane.DefaultDSCP}
 }
 
-// UDPOptions are those of a node on the loopback; the tests share its addresses and no port.
+// UDPOptions returns options for a node on the loopback interface. Tests share the addresses, but each gets its own
+// port.
 func UDPOptions(t testing.TB, address string) plane.Options {
 	t.Helper()
 	return plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: "lo", Address: netip.MustParseAddr(address)}}, Port: freePort(t), Keys: Keys()}
 }
 
-// DescribedAs waits until a plane says of itself what is to come.
-func DescribedAs(t *testing.T, p plane.Plane, what string, so func(*plane.Description) bool) plane.Description {
+// DescribedAs drives a data plane until its description satisfies ok, and returns that description.
+func DescribedAs(t *testing.T, p plane.Plane, what string, ok func(*plane.Description) bool) plane.Description {
 	t.Helper()
 	for end := plane.Now().Add(Patience); ; {
 		d := p.Describe()
-		if so(&d) {
+		if ok(&d) {
 			return d
 		}
 		if plane.Now() > end {
-			t.Fatalf("%s: not so: %+v", what, d)
+			t.Fatalf("timed out waiting for %s: %+v", what, d)
 		}
 		if _, err := p.Wait(plane.Now().Add(10 * time.Millisecond)); err != nil {
 			t.Fatal(err)
@@ -202,14 +207,15 @@ func DescribedAs(t *testing.T, p plane.Plane, what string, so func(*plane.Descri
 	}
 }
 
-// Warns looks for a text in the warnings.
+// Warns returns a predicate that reports whether a warning contains the text.
 func Warns(text string) func(*plane.Description) bool {
 	return func(d *plane.Description) bool {
 		return slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, text) })
 	}
 }
 
-// Agree plays an election, a round that decides a view, and one that tells of it.
+// Agree runs an election, a round that commits a view, a round that announces the commit, and a round that grants
+// leases. It checks the wakes and counters of all members.
 func Agree(t *testing.T, g *Group) {
 	all := g.Everybody()
 	others := all.Minus(rules.Of(0))
@@ -231,11 +237,11 @@ func Agree(t *testing.T, g *Group) {
 	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
 		wake := g.ServeUntil(int(s), "the proposal", func(r *rules.Register, _ *rules.Tally) bool { return r.Accepted.Seq == 1 })
 		if wake != 0 {
-			t.Errorf("a beat woke the daemon of slot %d for %b", s, wake)
+			t.Errorf("a heartbeat woke the daemon of slot %d for %b", s, wake)
 		}
 	}
 	if wake := g.ServeUntil(0, "the votes", func(_ *rules.Register, t *rules.Tally) bool { return t.Votes == all }); wake != rules.WakeQuorum {
-		t.Errorf("votes woke the leader for %b, want one quorum", wake)
+		t.Errorf("votes woke the leader for %b, want only WakeQuorum", wake)
 	}
 
 	g.Beat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Heard1: all, Epoch: 1})
@@ -251,10 +257,10 @@ func Agree(t *testing.T, g *Group) {
 	for i := range g.Planes {
 		wake := g.ServeUntil(i, "the lease", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round && r.Valid(plane.Now()) })
 		if wake != 0 {
-			t.Errorf("a beat with nothing new woke plane %d for %b", i, wake)
+			t.Errorf("a heartbeat without changes woke plane %d for %b", i, wake)
 		}
 	}
-	g.ServeUntil(0, "all echoes", func(_ *rules.Register, t *rules.Tally) bool {
+	g.ServeUntil(0, "all heartbeat replies", func(_ *rules.Register, t *rules.Tally) bool {
 		for i := range g.Planes {
 			if t.Members[i].Round != g.Round {
 				return false
@@ -273,12 +279,12 @@ func Agree(t *testing.T, g *Group) {
 			t.Errorf("plane %d counted %v, want %v", i, got, expect)
 		}
 		if cpu := p.Describe().Pacing.CPU; (cpu >= 0) != (i == 0) {
-			t.Errorf("plane %d, of which the first beats, did so last on CPU %d", i, cpu)
+			t.Errorf("plane %d reports CPU %d for its last heartbeat, but plane 0 and no other sends heartbeats", i, cpu)
 		}
 	}
 }
 
-// OpenRails opens the transport of all rails.
+// OpenRails opens a send-only transport for all rails.
 func OpenRails(opt plane.Options) (plane.Transport, error) {
 	opt, err := opt.WithDefaults()
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// Need skips a test that needs privileges which are not there; where ROLLCALL_REQUIRE_BPF=1 promises them, it fails.
+// Need skips the test if err is not nil, because a privilege is missing. If ROLLCALL_REQUIRE_BPF is 1, it fails the
+// test instead.
 func Need(t testing.TB, why string, err error) {
 	t.Helper()
 	if err == nil {
@@ -31,7 +32,7 @@ func Need(t testing.TB, why string, err error) {
 	t.Skipf("%s: %v", why, err)
 }
 
-// NeedBPF skips a test that needs BPF where there is none, and fails it where the environment says that there must be.
+// NeedBPF calls Need with the result of creating a BPF map.
 func NeedBPF(t testing.TB) {
 	t.Helper()
 	err := rlimit.RemoveMemlock()
@@ -41,10 +42,10 @@ func NeedBPF(t testing.TB) {
 			m.Close()
 		}
 	}
-	Need(t, "make a BPF map (needs root, or CAP_BPF and CAP_NET_ADMIN)", err)
+	Need(t, "create a BPF map (needs root, or CAP_BPF and CAP_NET_ADMIN)", err)
 }
 
-// PinDir mounts a BPF file system of the test's own and names a directory to be made in it.
+// PinDir mounts a private BPF file system, and returns the path of a directory in it that does not exist yet.
 func PinDir(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,13 +57,13 @@ func PinDir(t testing.TB) string {
 // Interface is the name of either end of a Wire.
 const Interface = "rc0"
 
-// Wire is two network namespaces joined by a veth pair, an end called rc0 in each.
+// Wire is two network namespaces that are joined by a veth pair. Both ends are named rc0.
 type Wire struct {
 	ends  [2]*Namespace
 	Addrs [2]netip.Addr
 }
 
-// NewWire makes a wire. From here on the test stays on one thread, which dies with it.
+// NewWire creates a Wire. From then on the test stays on one thread, which starts in the namespace of end 0.
 func NewWire(t testing.TB) *Wire {
 	t.Helper()
 	lockThread(t)
@@ -79,14 +80,14 @@ func lockThread(t testing.TB) {
 	t.Helper()
 	runtime.LockOSThread()
 	home, err := unix.Open(ownNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	Need(t, "open the own network namespace", err)
+	Need(t, "open the test's network namespace", err)
 	t.Cleanup(func() {
 		unix.Setns(home, unix.CLONE_NEWNET)
 		unix.Close(home)
 	})
 }
 
-// Plug makes the veth pair and gives both ends their addresses.
+// Plug creates the veth pair and assigns the addresses of both ends.
 func (w *Wire) Plug(t testing.TB) {
 	t.Helper()
 	w.Enter(t, 0)
@@ -94,7 +95,7 @@ func (w *Wire) Plug(t testing.TB) {
 		LinkAttrs: netlink.LinkAttrs{Name: Interface}, PeerName: Interface, PeerNamespace: netlink.NsFd(w.ends[1].fd),
 	}
 	if err := netlink.LinkAdd(veth); err != nil {
-		t.Fatal("make veth pair:", err)
+		t.Fatal("create veth pair:", err)
 	}
 	for i := range w.ends {
 		w.Enter(t, i)
@@ -104,7 +105,7 @@ func (w *Wire) Plug(t testing.TB) {
 	w.Enter(t, 0)
 }
 
-// Six is the IPv6 address of an end.
+// Six returns the IPv6 address of an end.
 func (w *Wire) Six(i int) netip.Addr {
 	return netip.AddrFrom16([16]byte{0xfd, 0x77, 15: byte(i + 1)})
 }
@@ -119,10 +120,10 @@ func (w *Wire) Enter(t testing.TB, i int) {
 
 const ownNamespace = "/proc/thread-self/ns/net"
 
-// Namespace is a network namespace of the test's own, with its loopback up.
+// Namespace is a private network namespace whose loopback interface is up.
 type Namespace struct{ fd int }
 
-// NewNamespace makes one, or skips the test where that is not allowed.
+// NewNamespace creates a namespace, or skips the test if that is not permitted.
 func NewNamespace(t testing.TB) *Namespace {
 	t.Helper()
 	n := &Namespace{fd: -1}
@@ -137,12 +138,12 @@ func NewNamespace(t testing.TB) *Namespace {
 		n.fd = fd
 		return LinkUp("lo")
 	})
-	Need(t, "make a network namespace (needs root)", err)
+	Need(t, "create a network namespace (needs root)", err)
 	t.Cleanup(func() { unix.Close(n.fd) })
 	return n
 }
 
-// Do calls f on a thread that is in the namespace. Sockets stay where they were opened.
+// Do calls f on a thread in the namespace. Sockets that f opens stay in that namespace.
 func (n *Namespace) Do(t testing.TB, f func() error) {
 	t.Helper()
 	err := onThread(func() error {
@@ -154,7 +155,7 @@ func (n *Namespace) Do(t testing.TB, f func() error) {
 	must.Do(t, err)
 }
 
-// onThread calls f on a thread that ends with it.
+// onThread calls f on a new thread, which exits afterwards.
 func onThread(f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -164,7 +165,7 @@ func onThread(f func() error) error {
 	return <-done
 }
 
-// NewSegment makes a bridge with a namespace at each of n ports, where the interface is called eth0.
+// NewSegment creates n namespaces and connects them to a bridge, each through an interface named eth0.
 func NewSegment(t testing.TB, n int) (bridge *Namespace, hosts []*Namespace) {
 	t.Helper()
 	for range n {
@@ -173,7 +174,7 @@ func NewSegment(t testing.TB, n int) (bridge *Namespace, hosts []*Namespace) {
 	return NewBridge(t, hosts, "eth0"), hosts
 }
 
-// NewBridge makes a bridge with a namespace at each port, where the interface has the name given.
+// NewBridge creates a bridge and connects each namespace to it through an interface with the given name.
 func NewBridge(t testing.TB, hosts []*Namespace, name string) *Namespace {
 	t.Helper()
 	bridge := NewNamespace(t)
@@ -198,8 +199,8 @@ func NewBridge(t testing.TB, hosts []*Namespace, name string) *Namespace {
 	return bridge
 }
 
-// awaitCarrier returns when n ports of this thread's namespace have their carrier: a
-// bridge forwards nothing before it was told, a moment after the other end came up.
+// awaitCarrier waits until n bridge ports in this thread's namespace have a carrier. The bridge starts to forward only
+// then, a moment after the other end comes up.
 func awaitCarrier(n int) error {
 	updates, done := make(chan netlink.LinkUpdate, 64), make(chan struct{})
 	defer close(done)
@@ -220,7 +221,7 @@ func awaitCarrier(n int) error {
 	return nil
 }
 
-// LinkUp sets an interface of this thread's namespace up.
+// LinkUp brings up an interface in this thread's namespace.
 func LinkUp(name string) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
@@ -229,7 +230,7 @@ func LinkUp(name string) error {
 	return netlink.LinkSetUp(l)
 }
 
-// AddAddress gives an interface of this thread's namespace an address.
+// AddAddress adds an address to an interface in this thread's namespace.
 func AddAddress(name, cidr string) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
@@ -240,13 +241,13 @@ func AddAddress(name, cidr string) error {
 	return netlink.AddrReplace(l, a)
 }
 
-// AddVeth makes an interface whose other end is in the same namespace.
+// AddVeth creates a veth pair with both ends in this thread's namespace.
 func AddVeth(name string) error {
 	veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: name + "peer"}
 	return errors.Join(netlink.LinkAdd(veth), LinkUp(name), LinkUp(veth.PeerName))
 }
 
-// Change does something to the interface of the end that the thread is in, which has the name given.
+// Change calls how for the named interface in this thread's namespace.
 func Change(t *testing.T, name string, how func(netlink.Link) error) {
 	t.Helper()
 	l, err := netlink.LinkByName(name)
@@ -258,7 +259,7 @@ func Change(t *testing.T, name string, how func(netlink.Link) error) {
 	}
 }
 
-// Address is how netlink has an address and its network.
+// Address parses an address in CIDR notation, and panics if it is invalid.
 func Address(cidr string) *netlink.Addr {
 	a, err := netlink.ParseAddr(cidr)
 	if err != nil {
@@ -267,10 +268,10 @@ func Address(cidr string) *netlink.Addr {
 	return a
 }
 
-// Patience bounds how long a test waits for what must come.
+// Patience is the timeout for events that a test expects.
 const Patience = 10 * time.Second
 
-// freePort finds a port that is free at all of this host's addresses.
+// freePort returns a UDP port that is free on all of this host's addresses.
 func freePort(t testing.TB) uint16 {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -282,12 +283,12 @@ func freePort(t testing.TB) uint16 {
 	return uint16(sa.(*unix.SockaddrInet6).Port)
 }
 
-// AddTun makes a device of packets without Ethernet headers (tun) or with them (tap).
+// AddTun creates a tun device (without Ethernet headers) or a tap device (with them).
 func AddTun(t *testing.T, mode netlink.TuntapMode) plane.Rail {
 	t.Helper()
 	name := "tun0"
 	if err := netlink.LinkAdd(&netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: mode, Flags: netlink.TUNTAP_DEFAULTS}); err != nil {
-		Need(t, "make a tun device", err)
+		Need(t, "create a tun device", err)
 	}
 	for _, err := range []error{LinkUp(name), AddAddress(name, "10.99.0.1/24")} {
 		must.Do(t, err)
@@ -295,13 +296,13 @@ func AddTun(t *testing.T, mode netlink.TuntapMode) plane.Rail {
 	return plane.Rail{Interface: name, Address: netip.MustParseAddr("10.99.0.1")}
 }
 
-// AwaitInput waits until a descriptor has input.
+// AwaitInput waits until a descriptor is readable.
 func AwaitInput(t testing.TB, fd int) {
 	t.Helper()
 	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 	for end := time.Now().Add(Patience); fds[0].Revents == 0; {
 		if _, err := unix.Poll(fds, int(Patience.Milliseconds())); err != nil && !errors.Is(err, unix.EINTR) || time.Now().After(end) {
-			t.Fatalf("nothing has arrived: %v", err)
+			t.Fatalf("no input arrived: %v", err)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func NewTunSwitch(t testing.TB, n int) *TunSwitch {
 		tun := &netlink.Tuntap{
 			LinkAttrs: netlink.LinkAttrs{Name: Interface}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
 		}
-		Need(t, "make a tun device", netlink.LinkAdd(tun))
+		Need(t, "create a tun device", netlink.LinkAdd(tun))
 		t.Cleanup(func() { tun.Fds[0].Close() })
 		s.ports = append(s.ports, tun.Fds[0])
 		must.Do(t, errors.Join(AddAddress(Interface, s.Four(i).String()+"/24"), AddAddress(Interface, s.Six(i).String()+"/64"), LinkUp(Interface)))
