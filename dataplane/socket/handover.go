@@ -9,7 +9,7 @@ import (
 // ReadRegisters returns the registers that a socket plane of the cluster left in the file path during this boot, or nil
 // if it left none.
 func ReadRegisters(path, cluster string) (*[rules.Places]rules.Register, error) {
-	registers, file, err := openKept(path, cluster)
+	registers, file, err := openRegisterFile(path, cluster)
 	if file != nil {
 		err = file.close()
 	}
@@ -21,7 +21,7 @@ func ReadRegisters(path, cluster string) (*[rules.Places]rules.Register, error) 
 
 // WriteRegisters writes registers to the file path, so that the next socket plane of the cluster continues with them.
 func WriteRegisters(path, cluster string, registers *[rules.Places]rules.Register) error {
-	file, err := makeKept(path, cluster, registers)
+	file, err := createRegisterFile(path, cluster, registers)
 	if err != nil {
 		return fmt.Errorf("write the socket plane's registers: %w", err)
 	}

@@ -1,10 +1,10 @@
-// Package socket is the plane that serves frames in the daemon, by the rules of package control/rules: without
-// privilege and on any kernel, but only while the daemon gets the processor.
+// Package socket implements the data plane that answers frames in the daemon, using the rules in package control/rules.
+// It needs no privileges and works on any kernel, but it answers only while the daemon gets CPU time.
 //
-// Its registers stay, in a file that it maps (kept.go): none of its answers leaves before what it says is there. A
-// daemon that is killed while it writes leaves the register as it was, another version finds fields by their names, and
-// the file tells of which boot it is. Nothing answers until the next daemon does. Tallies do not stay: who led stands
-// for election when it is back, and asks anew.
+// Registers survive a restart of the daemon in a mapped file (registerfile.go), and no reply is sent before the state
+// that it reveals is saved. A write that is interrupted leaves the previous state intact. The file records its layout
+// and its boot ID. No frames are answered while the daemon is down. Tallies are not saved, so a restarted leader runs
+// for election again.
 package socket
 
 import (
@@ -22,38 +22,38 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// Plane is the plane without a kernel program: the thread that calls Wait answers the
-// frames, by the rules of package control/rules. It answers only while the daemon gets CPU time. Its registers outlive
-// it where Options.Registers says; else every opening is a new incarnation.
+// Plane is the socket data plane. The goroutine that calls Wait answers the frames. If Options.Registers is empty,
+// every Open starts a new incarnation.
 type Plane struct {
-	report    plane.Report
-	opt       plane.Options
-	registers [rules.Places]rules.Register
-	tallies   [rules.Levels]rules.Tally
-	relays    [rules.Levels]rules.Relays
-	kernel    *rules.Kernel // of these three
-	kept      *kept         // nil: the registers end with this process
-	keepAt    rules.Time    // when to try again to keep them; 0: they are, or need not be
-	keys      *wire.Keys
-	out       plane.Rails
-	ears      []ear
-	bindings  []plane.Binding // of the rails
-	watcher   *plane.Watcher
-	healAt    rules.Time                  // something is wrong with a rail: when to look again; 0: all are well
-	rosters   [rules.Levels]*rules.Roster // the last ones named
-	poller    *plane.Poller
-	trouble   [rules.Levels]error // with sending the last beats
-	beatOn    plane.Processor     // the last of them
-	stats     [rules.Reasons]atomic.Uint64
-	shared    *plane.Page // the register of level 0, for readers
-	view      *plane.Page
-	heard     [frameRoom]byte
-	frame     []byte // room to sign in
+	report      plane.Report
+	opt         plane.Options
+	registers   [rules.Places]rules.Register
+	tallies     [rules.Levels]rules.Tally
+	relays      [rules.Levels]rules.Relays
+	kernel      *rules.Kernel // applies the rules to the three fields above
+	file        *registerFile // nil if the registers are not being saved
+	saveRetryAt rules.Time    // when to retry creating the file, or 0
+	keys        *wire.Keys
+	out         plane.Rails
+	receivers   []receiver
+	bindings    []plane.Binding // indexed by rail
+	watcher     *plane.Watcher
+	recheckAt   rules.Time                  // when to check a faulty rail again, or 0
+	rosters     [rules.Levels]*rules.Roster // the latest roster of each level
+	poller      *plane.Poller
+	sendErrs    [rules.Levels]error // the send error of each level's last heartbeat
+	beatCPU     plane.Processor     // the CPU that sent the last heartbeat
+	stats       [rules.Reasons]atomic.Uint64
+	shared      *plane.Page // a copy of the level 0 register, for clients
+	view        *plane.Page
+	receiveBuf  [receiveBufferLen]byte
+	frame       []byte // a buffer for encoding frames
 }
 
 var _ plane.Plane = (*Plane)(nil)
 
-// Open opens a socket plane. It needs no privilege for udp; CAP_NET_RAW and CAP_NET_ADMIN for ether.
+// Open opens a socket data plane. The UDP transport needs no privileges. The Ethernet transport needs CAP_NET_RAW and
+// CAP_NET_ADMIN.
 func Open(opt plane.Options) (*Plane, error) {
 	opt, err := opt.WithDefaults()
 	if err != nil {
@@ -61,13 +61,13 @@ func Open(opt plane.Options) (*Plane, error) {
 	}
 	s := &Plane{opt: opt, keys: opt.Keys}
 	s.kernel = rules.KernelOf(&s.registers, &s.tallies, &s.relays)
-	s.report.About = plane.Description{Plane: "socket", Attach: plane.AttachSocket, Transport: opt.Transport, Pacing: plane.Pacing{Pacer: plane.PacerThread, Refused: "the socket plane has no clock"}}
+	s.report.About = plane.Description{Plane: "socket", Attach: plane.AttachSocket, Transport: opt.Transport, Pacing: plane.Pacing{Pacer: plane.PacerThread, Refused: "the socket data plane has no kernel clock"}}
 	err = s.open(&s.opt)
 	if err == nil {
 		err = s.adopt()
 	}
 	if err == nil {
-		err = s.tellKeys()
+		err = s.applyKeys()
 	}
 	if err != nil {
 		s.Close()
@@ -76,13 +76,14 @@ func Open(opt plane.Options) (*Plane, error) {
 	return s, nil
 }
 
-// InsteadOfKernel notes that this plane serves though the kernel held pins of a cluster, which went, or though the
-// kernel's plane was wanted, which was refused: then this one does not keep what the other promises.
+// InsteadOfKernel records that this data plane replaces the kernel data plane. detached is the cluster whose pins were
+// removed, if any. refused is the error from opening the kernel data plane, if any, and causes a warning about the
+// weaker guarantees.
 func (s *Plane) InsteadOfKernel(gaveUp string, refused error) {
 	s.report.About.GaveUp = gaveUp
 	if refused != nil {
 		s.report.About.Refused = append(s.report.About.Refused, refused.Error())
-		s.report.Warn("plane", fmt.Errorf("the daemon itself answers frames, not the kernel, so this node may be removed while its processors are busy: %w; attach %q says that this is meant", refused, plane.AttachSocket))
+		s.report.Warn("plane", fmt.Errorf("the daemon answers heartbeats instead of the kernel, so this node may be removed while its CPUs are busy: %w; set attach to %q if this is intended", refused, plane.AttachSocket))
 	}
 }
 
@@ -117,7 +118,7 @@ func (s *Plane) open(opt *plane.Options) (err error) {
 	return err
 }
 
-// sockets open the transport of a rail, with its ears.
+// sockets returns functions that open a rail's transport together with its receivers.
 func (s *Plane) sockets(link plane.Link, opt *plane.Options, rail int) *plane.Sockets {
 	return &plane.Sockets{
 		Ether: func() (*plane.Ether, error) { return s.openEther(link, opt, rail) },
@@ -130,7 +131,7 @@ func (s *Plane) openUDP(opt *plane.Options, rail int) (*plane.UDP, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.listen(&udpEar{u, rail}); err != nil {
+	if err := s.listen(&udpReceiver{u, rail}); err != nil {
 		u.Close()
 		return nil, err
 	}
@@ -142,7 +143,7 @@ func (s *Plane) openEther(link plane.Link, opt *plane.Options, rail int) (*plane
 	if err != nil {
 		return nil, err
 	}
-	in, err := openEtherEar(e, opt.EtherType, rail)
+	in, err := openEtherReceiver(e, opt.EtherType, rail)
 	if err == nil {
 		if err = s.listen(in); err != nil {
 			in.close()
@@ -192,8 +193,8 @@ func (s *Plane) Apply(c rules.Command) error {
 		c.Incarnation = plane.NewIncarnation()
 	}
 	s.kernel.Apply(&c)
-	s.keep(p)
-	s.beatWhatIsDue(0)
+	s.save(p)
+	s.sendDueBeats(0)
 	s.publish()
 	return nil
 }
@@ -206,10 +207,10 @@ func (s *Plane) SetKeys(keys *wire.Keys) error {
 		}
 	}
 	s.keys = keys
-	return s.tellKeys()
+	return s.applyKeys()
 }
 
-func (s *Plane) tellKeys() error {
+func (s *Plane) applyKeys() error {
 	for p := range s.registers {
 		if err := s.Apply(s.keys.Command(rules.Place(p))); err != nil {
 			return err
@@ -240,8 +241,8 @@ func (s *Plane) send(out *rules.Outgoing) error {
 	ask, level := *out, out.Place.Level()
 	ask.Frame.Sent = cmp.Or(ask.Frame.Sent, plane.Now())
 	ask.To = s.kernel.Ask(ask.Frame.Sent, &ask)
-	s.keep(rules.LeaderAt(level))
-	s.keep(rules.SeatAt(level))
+	s.save(rules.LeaderAt(level))
+	s.save(rules.SeatAt(level))
 	var first error
 	for _, a := range plane.Parcels(&ask, &s.registers, &s.tallies[level].Members) {
 		s.frame = wire.AppendFrame(s.frame[:0], &a.Frame, s.keys)
@@ -255,11 +256,11 @@ func (s *Plane) Stamp(health uint16) {
 	now := plane.Now()
 	s.kernel.Stamp(now, rules.DaemonHealth(health, s.opt.Nap))
 	s.publish()
-	if s.healAt != 0 && !now.Before(s.healAt) {
-		s.heal()
+	if s.recheckAt != 0 && !now.Before(s.recheckAt) {
+		s.refreshRails()
 	}
-	if s.keepAt != 0 && !now.Before(s.keepAt) {
-		_ = s.keepAll() // told by a warning
+	if s.saveRetryAt != 0 && !now.Before(s.saveRetryAt) {
+		_ = s.saveAll() // A warning reports the failure.
 	}
 }
 
@@ -281,7 +282,7 @@ func (s *Plane) Stats() (counts [rules.Reasons]uint64) {
 // Describe implements Plane.
 func (s *Plane) Describe() plane.Description {
 	d := s.report.Description()
-	d.Pacing.CPU = s.beatOn.Last()
+	d.Pacing.CPU = s.beatCPU.Last()
 	return d
 }
 
@@ -290,15 +291,15 @@ func (s *Plane) Pages() plane.Pages {
 	return plane.Pages{View: s.view.FD, ViewPage: s.view.Bytes, Register: s.shared.FD, RegisterSize: len(s.shared.Bytes)}
 }
 
-// publish brings the page that readers map up to the register.
+// publish copies the level 0 register to the page that clients map.
 func (s *Plane) publish() {
 	plane.PublishWords((*rules.Register)(unsafe.Pointer(&s.shared.Bytes[0])), &s.registers[0])
 }
 
-// Close implements Plane. The group address of an Ethernet interface stays joined.
+// Close implements Plane. An Ethernet interface stays in the group's multicast address.
 func (s *Plane) Close() error {
 	var errs []error
-	for _, e := range s.ears {
+	for _, e := range s.receivers {
 		errs = append(errs, e.close())
 	}
 	if s.watcher != nil {
@@ -308,8 +309,8 @@ func (s *Plane) Close() error {
 	if s.poller != nil {
 		s.poller.Close()
 	}
-	if s.kept != nil {
-		errs = append(errs, s.kept.close())
+	if s.file != nil {
+		errs = append(errs, s.file.close())
 	}
 	for _, p := range []*plane.Page{s.shared, s.view} {
 		if p != nil {
@@ -317,13 +318,13 @@ func (s *Plane) Close() error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("close socket plane: %w", err)
+		return fmt.Errorf("close the socket data plane: %w", err)
 	}
 	return nil
 }
 
-// beatWhatIsDue sends the beats whose time has come, and those that were ordered.
-func (s *Plane) beatWhatIsDue(now rules.Time) {
+// sendDueBeats sends the heartbeats that are due or were requested.
+func (s *Plane) sendDueBeats(now rules.Time) {
 	for level := range s.tallies {
 		if now >= s.tallies[level].Due() {
 			s.beat(uint8(level))
@@ -331,34 +332,34 @@ func (s *Plane) beatWhatIsDue(now rules.Time) {
 	}
 }
 
-// beat sends the beat of a level that is due or ordered, if one is.
+// beat sends a level's heartbeat and its retries, if one is due or was requested.
 func (s *Plane) beat(level uint8) {
 	beat, sent := s.kernel.Beat(plane.Now(), level)
 	if !sent {
 		return
 	}
-	s.beatOn.Note()
+	s.beatCPU.Note()
 	s.publish()
-	s.trouble[level] = errors.Join(s.send(&beat), plane.Retry(s.out, &s.tallies[level].Asking, beat.Frame, s.keys))
+	s.sendErrs[level] = errors.Join(s.send(&beat), plane.Retry(s.out, &s.tallies[level].Asking, beat.Frame, s.keys))
 }
 
 // Trouble implements Plane.
-func (s *Plane) Trouble() error { return cmp.Or(s.trouble[:]...) }
+func (s *Plane) Trouble() error { return cmp.Or(s.sendErrs[:]...) }
 
-// heal does for the socket plane what it does for the kernel's.
-func (s *Plane) heal() {
-	s.healAt = plane.Follow(s.opt.Rails, func(rail int) *plane.Binding { return &s.bindings[rail] }, s.rebind, s.report.Warn)
+// refreshRails adapts to changed devices and addresses.
+func (s *Plane) refreshRails() {
+	s.recheckAt = plane.Follow(s.opt.Rails, func(rail int) *plane.Binding { return &s.bindings[rail] }, s.rebind, s.report.Warn)
 }
 
 func (s *Plane) rebind(rail int, next plane.Binding) (err error) {
-	own, is := &s.opt.Rails[rail], &s.bindings[rail]
-	was := *is
+	own, current := &s.opt.Rails[rail], &s.bindings[rail]
+	previous := *current
 	own.Address = next.Address
-	if s.out[rail], err = s.sockets(next.Link, &s.opt, rail).Reopen(s.out[rail], &was, &next); err != nil {
-		own.Address = was.Address
+	if s.out[rail], err = s.sockets(next.Link, &s.opt, rail).Reopen(s.out[rail], &previous, &next); err != nil {
+		own.Address = previous.Address
 		return err
 	}
-	*is = next
+	*current = next
 	for level, roster := range s.rosters {
 		if roster != nil {
 			s.out[rail].SetPeers(uint8(level), roster)
@@ -371,31 +372,31 @@ func (s *Plane) rebind(rail int, next plane.Binding) (err error) {
 	return nil
 }
 
-// listen puts an ear in the place of the one that its rail had for the same kind of frames.
-func (s *Plane) listen(e ear) error {
-	if err := errors.Join(enlarge(e.descriptor()), s.poller.Watch(e.descriptor())); err != nil {
+// listen adds a receiver, replacing the rail's previous receiver of the same transport.
+func (s *Plane) listen(e receiver) error {
+	if err := errors.Join(enlargeReceiveBuffer(e.descriptor()), s.poller.Watch(e.descriptor())); err != nil {
 		return err
 	}
-	_, ether := e.(*etherEar)
-	for i, old := range s.ears {
-		if _, same := old.(*etherEar); old.number() == e.number() && same == ether {
+	_, ether := e.(*etherReceiver)
+	for i, old := range s.receivers {
+		if _, same := old.(*etherReceiver); old.railNumber() == e.railNumber() && same == ether {
 			old.close()
-			s.ears[i] = e
+			s.receivers[i] = e
 			return nil
 		}
 	}
-	s.ears = append(s.ears, e)
+	s.receivers = append(s.receivers, e)
 	return nil
 }
 
-// framesAtOnce is how many frames are served before the daemon is heard again: four rounds of
-// a full group. A flood must not keep the daemon from its deadlines.
-const framesAtOnce = 4 * rules.Slots
+// maxBatch is the number of frames that are served before Wait checks its deadline: four rounds of a full group. A
+// flood must not make the daemon miss its deadlines.
+const maxBatch = 4 * rules.Slots
 
-// Wait implements Plane. Frames are served here and nowhere else, and beats that are due leave.
+// Wait implements Plane. It is the only method that answers received frames.
 func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
-	if s.healAt != 0 { // by Stamp
-		deadline = min(deadline, s.healAt)
+	if s.recheckAt != 0 { // Stamp does the check.
+		deadline = min(deadline, s.recheckAt)
 	}
 	for {
 		until := min(deadline, s.kernel.SilentAt(), s.kernel.Due())
@@ -406,7 +407,7 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		if err != nil {
 			return plane.Wakes{}, fmt.Errorf("wait for frames: %w", err)
 		}
-		for _, e := range s.ears {
+		for _, e := range s.receivers {
 			if s.poller.Has(e.descriptor()) {
 				if err := s.drain(e); err != nil {
 					return plane.Wakes{}, err
@@ -415,10 +416,10 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		}
 		if s.poller.Has(s.watcher.FD) {
 			s.watcher.Clear()
-			s.heal()
+			s.refreshRails()
 		}
 		now := plane.Now()
-		s.beatWhatIsDue(now)
+		s.sendDueBeats(now)
 		s.kernel.TellSilence(now)
 		if s.kernel.Wakes.Any() || interrupted || now >= deadline {
 			return s.kernel.Wakes.Take(), nil
@@ -426,30 +427,30 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 	}
 }
 
-// drain serves the frames that have arrived at an ear.
-func (s *Plane) drain(at ear) error {
+// drain serves up to maxBatch frames from a receiver.
+func (s *Plane) drain(in receiver) error {
 	defer s.publish()
-	for range framesAtOnce {
-		frame, from, why, err := at.hear(&s.heard)
+	for range maxBatch {
+		frame, from, why, err := in.receive(&s.receiveBuf)
 		switch {
 		case errors.Is(err, unix.EAGAIN):
 			return nil
 		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ENETDOWN):
-			continue // told once; when the link comes back, so do the frames
+			continue // ENETDOWN is reported once, and frames resume when the link is back.
 		case err != nil:
 			return fmt.Errorf("receive frames: %w", err)
 		case why != rules.ReasonNone:
 			s.stats[why].Add(1)
 			continue
 		}
-		p, o, reply := Serve(plane.Now(), at.number(), s.kernel, s.keys, frame, s.frame[:0])
+		p, o, reply := Serve(plane.Now(), in.railNumber(), s.kernel, s.keys, frame, s.frame[:0])
 		s.frame = reply
-		s.keep(p) // before anybody hears of a vote or promise
+		s.save(p) // Save a vote or promise before revealing it.
 		switch {
 		case o.Reply:
-			at.answer(reply, from) // one that cannot leave is as one lost on the way
+			in.answer(reply, from) // A failed send is treated like packet loss.
 		case o.PassOn:
-			if errors.Is(s.out[at.number()].Send(p.Level(), reply, rules.Of(wire.Addressee(reply))), plane.ErrNoAddress) {
+			if errors.Is(s.out[in.railNumber()].Send(p.Level(), reply, rules.Of(wire.Addressee(reply))), plane.ErrNoAddress) {
 				o.Reason = rules.ReasonNoWay
 			}
 		}
@@ -458,21 +459,21 @@ func (s *Plane) drain(at ear) error {
 	return nil
 }
 
-// Serve does with the bytes of a frame, which came by a rail, what the kernel's program does with them, at the place
-// that it is addressed to, or that it travels through. When the outcome says so, what is to
-// leave is appended to room: the reply, signed with the key of the ask, or the frame as it came.
-func Serve(now rules.Time, rail int, by *rules.Kernel, keys *wire.Keys, frame, room []byte) (rules.Place, rules.Outcome, []byte) {
+// Serve processes an encoded frame that arrived on a rail, exactly as the BPF program would. It returns the place of
+// the register that is the frame's destination or relay. If the outcome calls for sending, Serve appends the outgoing
+// frame to buf: either the reply, signed with the request's key, or the unchanged frame to relay.
+func Serve(now rules.Time, rail int, by *rules.Kernel, keys *wire.Keys, frame, buf []byte) (rules.Place, rules.Outcome, []byte) {
 	f, why := wire.ParseFrame(frame, keys)
 	if why != rules.ReasonNone {
-		return 0, rules.Outcome{Reason: why}, room
+		return 0, rules.Outcome{Reason: why}, buf
 	}
 	f.Rail = uint8(rail)
 	p, o := by.Serve(now, &f)
 	switch {
 	case o.Reply:
-		room = wire.AppendFrame(room, &f, keys)
+		buf = wire.AppendFrame(buf, &f, keys)
 	case o.PassOn:
-		room = append(room, frame...)
+		buf = append(buf, frame...)
 	}
-	return p, o, room
+	return p, o, buf
 }

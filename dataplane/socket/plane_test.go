@@ -24,15 +24,15 @@ func TestSocketGroups(t *testing.T) {
 	t.Run("three over Ethernet", func(t *testing.T) { planetest.Agree(t, etherGroup(t, 3)) })
 }
 
-// socketOf is plane i of a group of socket planes.
+// socketOf returns member i of a group of socket data planes.
 func socketOf(g *planetest.Group, i int) *Plane { return g.Planes[i].(*Plane) }
 
-func TestSocketTellsOneSlotAlone(t *testing.T) {
-	t.Run("udp", func(t *testing.T) { tellOneSlot(t, udpGroup(t, 3, loopback4)) })
-	t.Run("ether", func(t *testing.T) { tellOneSlot(t, etherGroup(t, 3)) })
+func TestSocketUnicastReachesOneSlot(t *testing.T) {
+	t.Run("udp", func(t *testing.T) { probeOneSlot(t, udpGroup(t, 3, loopback4)) })
+	t.Run("ether", func(t *testing.T) { probeOneSlot(t, etherGroup(t, 3)) })
 }
 
-func tellOneSlot(t *testing.T, g *planetest.Group) {
+func probeOneSlot(t *testing.T, g *planetest.Group) {
 	o := g.Ask(rules.KindProbe, rules.Ask{})
 	o.To, o.Frame.To = rules.Of(2), 2
 	g.Send(o)
@@ -43,26 +43,27 @@ func tellOneSlot(t *testing.T, g *planetest.Group) {
 		t.Fatal(err)
 	}
 	want := g.Planes[1].Stats()
-	want[rules.ReasonBadDestination] = 0 // a switch that has not learnt the address floods
+	want[rules.ReasonBadDestination] = 0 // A switch floods frames for addresses that it has not learned.
 	if want != [rules.Reasons]uint64{} {
-		t.Errorf("the slot that was not asked counted %v", planetest.Counted(g.Planes[1]))
+		t.Errorf("the slot that was not probed counted %v", planetest.Counted(g.Planes[1]))
 	}
 }
 
-// TestSocketAnswersWithTheKeyAsked: while a key is being replaced, who asks may not have the new one yet.
-func TestSocketAnswersWithTheKeyAsked(t *testing.T) {
+// TestSocketRepliesWithRequestKey checks that a reply is signed with the request's key, because during a rotation the
+// requester may not have the new key yet.
+func TestSocketRepliesWithRequestKey(t *testing.T) {
 	g := udpGroup(t, 1, loopback4)
-	asker := newAsker(t, socketOf(g, 0))
+	c := newClient(t, socketOf(g, 0))
 	for slot := range uint8(wire.KeySlots) {
 		f := g.Ask(rules.KindProbe, rules.Ask{}).Frame
 		f.Key = slot
-		asker.send(wire.AppendFrame(nil, &f, planetest.Keys()))
+		c.send(wire.AppendFrame(nil, &f, planetest.Keys()))
 		g.ServeUntil(0, "the probe", func(*rules.Register, *rules.Tally) bool {
 			return g.Planes[0].Stats()[rules.ReasonProbeAnswered] == uint64(slot)+1
 		})
-		answer := asker.receive()
+		answer := c.receive()
 		if _, why := wire.ParseFrame(answer, planetest.Keys()); why != rules.ReasonNone || answer[wire.AtKey] != slot {
-			t.Errorf("answer signed with key %d: %v; asked with key %d", answer[wire.AtKey], why, slot)
+			t.Errorf("the reply is signed with key %d (%v), but the request used key %d", answer[wire.AtKey], why, slot)
 		}
 	}
 }
@@ -70,32 +71,32 @@ func TestSocketAnswersWithTheKeyAsked(t *testing.T) {
 func TestSocketIncarnations(t *testing.T) {
 	opt := planetest.UDPOptions(t, "127.0.0.1")
 	seen := map[uint64]bool{0: true}
-	see := func(s *Plane, when string) {
+	expectNew := func(s *Plane, when string) {
 		var r rules.Register
 		s.Snapshot(0, &r, new(rules.Tally), rules.Bitmap{})
 		if seen[r.Incarnation] {
-			t.Errorf("%s: incarnation %#x is not a new one", when, r.Incarnation)
+			t.Errorf("%s: incarnation %#x is not new", when, r.Incarnation)
 		}
 		seen[r.Incarnation] = true
 	}
 	for range 3 {
 		s, err := Open(opt)
 		must.Do(t, err)
-		see(s, "opened")
+		expectNew(s, "opened")
 		must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
-		see(s, "vacated")
+		expectNew(s, "vacated")
 		must.Do(t, s.Close())
-		s.Interrupt() // late, and harmless
+		s.Interrupt() // This must be harmless after Close.
 	}
 }
 
-func TestSocketSendTellsTheFirstFailure(t *testing.T) {
+func TestSocketSendReturnsFirstError(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
 	o := g.Ask(rules.KindProbe, rules.Ask{})
 	o.To.Set(9)
 	err := g.Planes[0].Send([]rules.Outgoing{o, g.Ask(rules.KindProbe, rules.Ask{})})
 	if !errors.Is(err, plane.ErrNoAddress) {
-		t.Errorf("error %v, want that slot 9 has no address", err)
+		t.Errorf("got error %v, want ErrNoAddress for slot 9", err)
 	}
 	g.ServeUntil(1, "both probes", func(*rules.Register, *rules.Tally) bool {
 		return g.Planes[1].Stats()[rules.ReasonProbeAnswered] == 2
@@ -114,7 +115,7 @@ func TestSocketPages(t *testing.T) {
 		t.Helper()
 		got, want := *mapped, g.Register(1)
 		if got.Version&1 != 0 || got.Version == 0 {
-			t.Errorf("%s: version %d of the page at rest", when, got.Version)
+			t.Errorf("%s: the idle page has version %d, want an even, nonzero version", when, got.Version)
 		}
 		if got.Version = 0; got != want {
 			t.Errorf("%s: the page has\n%+v\nthe register\n%+v", when, got, want)
@@ -127,8 +128,8 @@ func TestSocketPages(t *testing.T) {
 	}
 	check("stamped")
 	g.Beat(rules.Ask{Seq: 1})
-	g.ServeUntil(1, "the beat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
-	check("after a beat")
+	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
+	check("after a heartbeat")
 
 	p.ViewPage[0] = 42
 	view, err := unix.Mmap(p.View, 0, len(p.ViewPage), unix.PROT_READ, unix.MAP_SHARED)
@@ -142,7 +143,7 @@ func TestSocketPages(t *testing.T) {
 			t.Errorf("a reader of the %s page mapped it for writing", name)
 		}
 		if err := unix.Ftruncate(fd, 0); err == nil {
-			t.Errorf("a reader of the %s page took it away from the others", name)
+			t.Errorf("a reader of the %s page truncated it", name)
 		}
 		again, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", fd), unix.O_RDWR, 0)
 		if err != nil {
@@ -155,7 +156,7 @@ func TestSocketPages(t *testing.T) {
 	}
 }
 
-// udpGroup opens planes at addresses of the loopback.
+// udpGroup opens a group of data planes on loopback addresses.
 func udpGroup(t testing.TB, n int, address func(i int) string) *planetest.Group {
 	t.Helper()
 	return planetest.NewGroup(t, n, func(i int) plane.Plane {
@@ -169,7 +170,7 @@ func loopback4(i int) string { return fmt.Sprintf("127.0.0.%d", i+1) }
 
 func loopback6(int) string { return "::1" }
 
-// etherGroup opens planes in namespaces at one bridge.
+// etherGroup opens a group of data planes in namespaces that share a bridge.
 func etherGroup(t *testing.T, n int) *planetest.Group {
 	t.Helper()
 	_, hosts := planetest.NewSegment(t, n)

@@ -14,37 +14,37 @@ import (
 	"rollcall/tests/must"
 )
 
-// asker is a socket of somebody who sends what he likes.
-type asker struct {
+// client is a socket that sends arbitrary bytes to a data plane.
+type client struct {
 	t  *testing.T
 	fd int
 }
 
-// newAsker opens a socket that sends to the plane, over IPv4.
-func newAsker(t *testing.T, s *Plane) *asker {
+// newClient opens a socket that sends to the data plane over IPv4.
+func newClient(t *testing.T, s *Plane) *client {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	must.Do(t, err)
 	t.Cleanup(func() { unix.Close(fd) })
 	at := netip.MustParseAddrPort(s.Describe().Rails[0].Address)
 	must.Do(t, unix.Connect(fd, &unix.SockaddrInet4{Port: int(at.Port()), Addr: at.Addr().As4()}))
-	return &asker{t: t, fd: fd}
+	return &client{t: t, fd: fd}
 }
 
-func (a *asker) send(b []byte) {
+func (a *client) send(b []byte) {
 	a.t.Helper()
 	must.Do(a.t, unix.Send(a.fd, b, 0))
 }
 
-// receive waits for an answer.
-func (a *asker) receive() []byte {
+// receive waits for a reply.
+func (a *client) receive() []byte {
 	a.t.Helper()
 	planetest.AwaitInput(a.t, a.fd)
-	return a.got()
+	return a.poll()
 }
 
-// got returns the answer that is there, or nil.
-func (a *asker) got() []byte {
+// poll returns a queued reply, or nil.
+func (a *client) poll() []byte {
 	a.t.Helper()
 	b := make([]byte, 2*wire.FrameLen)
 	n, _, err := unix.Recvfrom(a.fd, b, unix.MSG_DONTWAIT)
@@ -55,7 +55,7 @@ func (a *asker) got() []byte {
 	return b[:n]
 }
 
-// wrongFrames are frames that must change nothing but one counter.
+// wrongFrames returns frames that must change nothing except one counter.
 func wrongFrames(g *planetest.Group) []struct {
 	name  string
 	frame []byte
@@ -70,7 +70,7 @@ func wrongFrames(g *planetest.Group) []struct {
 		change(&f)
 		return wire.AppendFrame(nil, &f, keys)
 	}
-	spoilt := func(change func(b []byte)) []byte {
+	corrupted := func(change func(b []byte)) []byte {
 		b := wire.AppendFrame(nil, &beat, keys)
 		change(b)
 		planetest.Seal(b, keys)
@@ -87,34 +87,34 @@ func wrongFrames(g *planetest.Group) []struct {
 		{"a byte short", good[:wire.FrameLen-1], rules.ReasonBadLength},
 		{"a byte long", append(good[:wire.FrameLen:wire.FrameLen], 0), rules.ReasonBadLength},
 		{"much too long", make([]byte, 9000), rules.ReasonBadLength},
-		{"another protocol", spoilt(func(b []byte) { b[0] = 'X' }), rules.ReasonBadVersion},
-		{"another version", spoilt(func(b []byte) { b[wire.AtVersion] = 2 }), rules.ReasonBadVersion},
-		{"kind 0", spoilt(func(b []byte) { b[wire.AtKind] = 0 }), rules.ReasonBadKind},
-		{"kind 8", spoilt(func(b []byte) { b[wire.AtKind] = 8 }), rules.ReasonBadKind},
+		{"another protocol", corrupted(func(b []byte) { b[0] = 'X' }), rules.ReasonBadVersion},
+		{"another version", corrupted(func(b []byte) { b[wire.AtVersion] = 2 }), rules.ReasonBadVersion},
+		{"kind 0", corrupted(func(b []byte) { b[wire.AtKind] = 0 }), rules.ReasonBadKind},
+		{"kind 8", corrupted(func(b []byte) { b[wire.AtKind] = 8 }), rules.ReasonBadKind},
 		{"no tag", func() []byte { b := append([]byte(nil), good...); clear(b[wire.AtTag : wire.AtTag+8]); return b }(), rules.ReasonBadTag},
 		{"another key", wire.AppendFrame(nil, &beat, stranger), rules.ReasonBadTag},
-		{"changed on the way", func() []byte { b := append([]byte(nil), good...); b[wire.FrameLen-1]++; return b }(), rules.ReasonBadTag},
-		{"a key slot that is none", spoilt(func(b []byte) { b[wire.AtKey] = 2 }), rules.ReasonUnknownKey},
+		{"corrupted in transit", func() []byte { b := append([]byte(nil), good...); b[wire.FrameLen-1]++; return b }(), rules.ReasonBadTag},
+		{"a nonexistent key slot", corrupted(func(b []byte) { b[wire.AtKey] = 2 }), rules.ReasonUnknownKey},
 		{"another cluster", with(beat, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
 		{"an earlier instance", with(beat, func(f *rules.Frame) { f.Instance-- }), rules.ReasonBadInstance},
 		{"another level", with(beat, func(f *rules.Frame) { f.Level++ }), rules.ReasonNotMember},
 		{"another group", with(beat, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
 		{"another slot", with(beat, func(f *rules.Frame) { f.To = 2 }), rules.ReasonBadSlot},
-		{"a hand-over of somebody's who does not lead", with(beat, func(f *rules.Frame) { f.Kind = rules.KindHandOver; f.Ballot++ }), rules.ReasonOldBallot},
-		{"an echo while nothing is asked", with(echo, func(*rules.Frame) {}), rules.ReasonNotAsking},
-		{"a promise while nothing is asked", with(echo, func(f *rules.Frame) { f.Kind = rules.KindPromise }), rules.ReasonNotAsking},
-		{"an answer out of time", with(echo, func(f *rules.Frame) { f.Kind = rules.KindAnswer }), rules.ReasonStale},
-		{"an echo from nobody's slot", with(echo, func(f *rules.Frame) { f.From = 200 }), rules.ReasonBadSlot},
-		{"an echo from no slot", with(echo, func(f *rules.Frame) { f.From = 300 }), rules.ReasonBadSlot},
-		{"an echo of another cluster", with(echo, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
-		{"an echo of another group", with(echo, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
-		{"an echo to another slot", with(echo, func(f *rules.Frame) { f.To = 0 }), rules.ReasonBadSlot},
+		{"a leadership transfer from a non-leader", with(beat, func(f *rules.Frame) { f.Kind = rules.KindHandOver; f.Ballot++ }), rules.ReasonOldBallot},
+		{"an unsolicited heartbeat reply", with(echo, func(*rules.Frame) {}), rules.ReasonNotAsking},
+		{"an unsolicited promise", with(echo, func(f *rules.Frame) { f.Kind = rules.KindPromise }), rules.ReasonNotAsking},
+		{"a late probe reply", with(echo, func(f *rules.Frame) { f.Kind = rules.KindAnswer }), rules.ReasonStale},
+		{"a heartbeat reply from an empty slot", with(echo, func(f *rules.Frame) { f.From = 200 }), rules.ReasonBadSlot},
+		{"a heartbeat reply from a slot out of range", with(echo, func(f *rules.Frame) { f.From = 300 }), rules.ReasonBadSlot},
+		{"a heartbeat reply from another cluster", with(echo, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
+		{"a heartbeat reply from another group", with(echo, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
+		{"a heartbeat reply to another slot", with(echo, func(f *rules.Frame) { f.To = 0 }), rules.ReasonBadSlot},
 	}
 }
 
 func TestSocketCountsWrongFrames(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
-	s, a := socketOf(g, 1), newAsker(t, socketOf(g, 1))
+	s, a := socketOf(g, 1), newClient(t, socketOf(g, 1))
 	for _, c := range wrongFrames(g) {
 		r, tally := g.Look(1)
 		before := s.Stats()
@@ -128,29 +128,29 @@ func TestSocketCountsWrongFrames(t *testing.T) {
 		if after, t2 := g.Look(1); after != r || *t2 != *tally {
 			t.Errorf("%s: the register or the tally changed", c.name)
 		}
-		if b := a.got(); b != nil {
+		if b := a.poll(); b != nil {
 			t.Errorf("%s: answered", c.name)
 		}
 	}
 }
 
-// TestSocketReplay sends a beat again that was taken: it counts, and extends no lease.
+// TestSocketReplay checks that a replayed heartbeat is counted, is not answered and extends no lease.
 func TestSocketReplay(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
-	s, a := socketOf(g, 1), newAsker(t, socketOf(g, 1))
+	s, a := socketOf(g, 1), newClient(t, socketOf(g, 1))
 	g.Round = 1
 	o := g.Ask(rules.KindBeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version(), Heard1: g.Everybody()})
 	frame := wire.AppendFrame(nil, &o.Frame, planetest.Keys())
 	a.send(frame)
-	g.ServeUntil(1, "the beat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == 1 })
+	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == 1 })
 	if a.receive() == nil {
-		t.Fatal("no echo")
+		t.Fatal("no heartbeat reply")
 	}
 	before := g.Register(1)
 	a.send(frame)
 	g.ServeUntil(1, "the replay", func(*rules.Register, *rules.Tally) bool { return s.Stats()[rules.ReasonOldRound] == 1 })
-	if after := g.Register(1); after != before || a.got() != nil {
-		t.Error("a replayed beat changed the register or was answered")
+	if after := g.Register(1); after != before || a.poll() != nil {
+		t.Error("a replayed heartbeat changed the register or was answered")
 	}
 }
 
@@ -159,7 +159,7 @@ func TestSocketHigherInstanceWakes(t *testing.T) {
 	before := g.Register(1)
 	f := g.Ask(rules.KindBeat, rules.Ask{}).Frame
 	f.Instance++
-	newAsker(t, socketOf(g, 1)).send(wire.AppendFrame(nil, &f, planetest.Keys()))
+	newClient(t, socketOf(g, 1)).send(wire.AppendFrame(nil, &f, planetest.Keys()))
 	wake, err := g.Planes[1].Wait(plane.Now().Add(planetest.Patience))
 	if err != nil || wake != (plane.Wakes{rules.WakeInstance}) {
 		t.Errorf("woken for %b, %v", wake, err)
@@ -169,17 +169,17 @@ func TestSocketHigherInstanceWakes(t *testing.T) {
 	}
 }
 
-// TestSocketVacant: a node without a group answers nobody.
-func TestSocketVacant(t *testing.T) {
+// TestVacantSocketAnswersNothing checks that a node without a group answers no frame.
+func TestVacantSocketAnswersNothing(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
-	s, a := socketOf(g, 1), newAsker(t, socketOf(g, 1))
+	s, a := socketOf(g, 1), newClient(t, socketOf(g, 1))
 	must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
 	for n, kind := range []rules.Kind{rules.KindBeat, rules.KindPrepare, rules.KindProbe, rules.KindHandOver, rules.KindEcho} {
 		f := g.Ask(kind, rules.Ask{}).Frame
 		a.send(wire.AppendFrame(nil, &f, planetest.Keys()))
 		g.ServeUntil(1, "the frame", func(*rules.Register, *rules.Tally) bool { return s.Stats()[rules.ReasonNotMember] == uint64(n)+1 })
 	}
-	if a.got() != nil {
+	if a.poll() != nil {
 		t.Error("a vacant register answered")
 	}
 }
@@ -188,13 +188,13 @@ func TestSocketInterrupt(t *testing.T) {
 	g := udpGroup(t, 1, loopback4)
 	s := socketOf(g, 0)
 	for range 2 {
-		s.Interrupt() // before: the next Wait returns; two are one
+		s.Interrupt() // Two interrupts before Wait make it return once.
 		s.Interrupt()
 		if wake, err := s.Wait(rules.MaxTime); wake.Any() || err != nil {
 			t.Fatalf("interrupted: %b, %v", wake, err)
 		}
 	}
-	go s.Interrupt() // during, as far as the scheduler has it
+	go s.Interrupt() // This probably interrupts a Wait in progress.
 	if wake, err := s.Wait(rules.MaxTime); wake.Any() || err != nil {
 		t.Fatalf("interrupted: %b, %v", wake, err)
 	}
@@ -204,7 +204,7 @@ func TestSocketInterrupt(t *testing.T) {
 	}
 }
 
-func TestSocketTellsOfSilenceOnce(t *testing.T) {
+func TestSocketReportsSilenceOnce(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
 	member := socketOf(g, 1)
 	for silence := range 3 {
@@ -212,7 +212,7 @@ func TestSocketTellsOfSilenceOnce(t *testing.T) {
 		o := g.Ask(rules.KindBeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version()})
 		o.Frame.Ask.IntervalUS, o.Frame.Ask.Rounds = 2000, 5
 		g.Send(o)
-		wake := g.ServeUntil(1, "the beat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
+		wake := g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
 		beat := g.Register(1).BeatAt
 		var err error
 		if wake == 0 {
@@ -224,10 +224,10 @@ func TestSocketTellsOfSilenceOnce(t *testing.T) {
 			t.Fatalf("silence %d: woken for %b, %v", silence, wake, err)
 		}
 		if after := plane.Now().Since(beat); after < 6e6 {
-			t.Errorf("silence %d: told after %v, want three intervals of 2ms", silence, after)
+			t.Errorf("silence %d: reported after %v, want three intervals of 2ms", silence, after)
 		}
 		if wake, err := member.Wait(plane.Now().Add(10e6)); wake.Any() || err != nil {
-			t.Errorf("silence %d: told again: %b, %v", silence, wake, err)
+			t.Errorf("silence %d: reported twice: %b, %v", silence, wake, err)
 		}
 	}
 	must.Do(t, member.Apply(rules.Command{Kind: rules.CommandVacate}))
@@ -236,8 +236,8 @@ func TestSocketTellsOfSilenceOnce(t *testing.T) {
 	}
 }
 
-// TestSocketServesOverdueBeatsFirst: a node that was kept from the CPU has its leader's
-// beats waiting, and must not call it silent.
+// TestSocketServesOverdueBeatsFirst checks that a node that was starved of CPU processes its queued heartbeats before
+// it declares the leader silent.
 func TestSocketServesOverdueBeatsFirst(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
 	beat := func() {
@@ -247,7 +247,7 @@ func TestSocketServesOverdueBeatsFirst(t *testing.T) {
 		g.Send(o)
 	}
 	beat()
-	g.ServeUntil(1, "the beat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
+	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
 	s := socketOf(g, 1)
 	s.registers[0].BeatAt -= rules.Time(3600e9) // an hour of starvation
 	beat()
@@ -257,11 +257,11 @@ func TestSocketServesOverdueBeatsFirst(t *testing.T) {
 	}
 }
 
-// TestSocketFlood: Wait keeps its deadline however many frames there are.
+// TestSocketFlood checks that Wait meets its deadline regardless of how many frames are queued.
 func TestSocketFlood(t *testing.T) {
 	g := udpGroup(t, 1, loopback4)
-	s, a := socketOf(g, 0), newAsker(t, socketOf(g, 0))
-	for range 2 * framesAtOnce {
+	s, a := socketOf(g, 0), newClient(t, socketOf(g, 0))
+	for range 2 * maxBatch {
 		a.send([]byte("flood"))
 	}
 	for before := uint64(0); ; {
@@ -269,21 +269,21 @@ func TestSocketFlood(t *testing.T) {
 			t.Fatalf("woken for %b, %v", wake, err)
 		}
 		now := s.Stats()[rules.ReasonBadLength]
-		if now-before > framesAtOnce {
-			t.Errorf("%d frames were served before the deadline was looked at", now-before)
+		if now-before > maxBatch {
+			t.Errorf("%d frames were served before the deadline was checked", now-before)
 		}
 		if now == before {
 			break
 		}
 		before = now
 	}
-	if got := s.Stats()[rules.ReasonBadLength]; got <= framesAtOnce {
-		t.Errorf("only %d frames arrived: the flood was none", got)
+	if got := s.Stats()[rules.ReasonBadLength]; got <= maxBatch {
+		t.Errorf("only %d frames arrived, which is too few for the test", got)
 	}
 }
 
-// FuzzSocketServe hands any bytes to a register and tally in the midst of a round. What is
-// not served must leave both as they were.
+// FuzzSocketServe passes arbitrary bytes to registers and tallies in the middle of a round. A rejected frame must not
+// change them.
 func FuzzSocketServe(f *testing.F) {
 	keys := planetest.Keys()
 	for _, frame := range []rules.Frame{planetest.Beat(), planetest.Echo()} {
@@ -336,8 +336,8 @@ func FuzzSocketServe(f *testing.F) {
 	})
 }
 
-// fuzzRegisters are those of a member that leads, at level 0 and in a seat of level 1: both
-// registers and tallies have much to lose.
+// fuzzRegisters returns the state of a member that leads level 0 and, from a seat, level 1. Unwanted changes are
+// therefore possible in both the registers and the tallies.
 func fuzzRegisters() (*[rules.Places]rules.Register, *[rules.Levels]rules.Tally) {
 	registers, tallies := new([rules.Places]rules.Register), new([rules.Levels]rules.Tally)
 	for p, slot := range map[rules.Place]uint16{0: 1, 2: 1, 3: rules.FirstSeat} {
@@ -374,21 +374,21 @@ func BenchmarkSocketServe(b *testing.B) {
 	registers, tallies := fuzzRegisters()
 	f := planetest.Beat()
 	f.Cluster, f.Instance, f.Group, f.From, f.To, f.Ballot, f.Ask.Roster = 1, 1, 1, 0, 1, rules.NewBallot(0, 2, 0), 7
-	room := make([]byte, 0, wire.FrameLen)
+	buf := make([]byte, 0, wire.FrameLen)
 	b.ReportAllocs()
 	for round := uint64(1); b.Loop(); round++ {
 		b.StopTimer()
 		f.Round = round
 		frame := wire.AppendFrame(nil, &f, keys)
 		b.StartTimer()
-		if _, o, _ := Serve(5e9, 0, rules.KernelOf(registers, tallies, new([rules.Levels]rules.Relays)), keys, frame, room); !o.Reply {
+		if _, o, _ := Serve(5e9, 0, rules.KernelOf(registers, tallies, new([rules.Levels]rules.Relays)), keys, frame, buf); !o.Reply {
 			b.Fatal(o.Reason)
 		}
 	}
 }
 
-// BenchmarkSocketRound is one beat, its echo and the taking of it, all on one thread: what two
-// nodes spend together, the kernel's part over the loopback included.
+// BenchmarkSocketRound measures one heartbeat, its reply and the counting of that reply on a single thread. The result
+// is the combined cost for two nodes, including the kernel's loopback path.
 func BenchmarkSocketRound(b *testing.B) {
 	g := udpGroup(b, 2, loopback4)
 	b.ReportAllocs()
@@ -401,6 +401,6 @@ func BenchmarkSocketRound(b *testing.B) {
 		}
 	}
 	if got := g.Planes[0].Stats()[rules.ReasonEchoTaken]; got != g.Round {
-		b.Errorf("%d of %d rounds were echoed", got, g.Round)
+		b.Errorf("%d of %d rounds were answered", got, g.Round)
 	}
 }

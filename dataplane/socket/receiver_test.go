@@ -17,18 +17,18 @@ import (
 	"rollcall/tests/must"
 )
 
-// wireTap sends packets as they are out of an interface.
-type wireTap struct {
+// injector sends raw packets on an interface.
+type injector struct {
 	t       *testing.T
 	fd      int
 	ifindex int
 	mac     [6]byte
 }
 
-// newWireTap opens a tap on eth0 of the host.
-func newWireTap(t *testing.T, host *planetest.Namespace) *wireTap {
+// newInjector opens an injector on the host's eth0.
+func newInjector(t *testing.T, host *planetest.Namespace) *injector {
 	t.Helper()
-	w := &wireTap{t: t}
+	w := &injector{t: t}
 	host.Do(t, func() error {
 		link, err := plane.FindLink("eth0")
 		if err != nil {
@@ -42,8 +42,8 @@ func newWireTap(t *testing.T, host *planetest.Namespace) *wireTap {
 	return w
 }
 
-// send sends the frame to a MAC address, with a VLAN tag where that is not zero.
-func (w *wireTap) send(to [6]byte, vlan uint32, frame []byte) {
+// send sends the frame to a MAC address, with a VLAN tag if vlan is not zero.
+func (w *injector) send(to [6]byte, vlan uint32, frame []byte) {
 	w.t.Helper()
 	b := append(append([]byte(nil), to[:]...), w.mac[:]...)
 	if vlan != 0 {
@@ -53,21 +53,21 @@ func (w *wireTap) send(to [6]byte, vlan uint32, frame []byte) {
 	must.Do(w.t, unix.Sendto(w.fd, append(b, frame...), 0, &unix.SockaddrLinklayer{Ifindex: w.ifindex}))
 }
 
-// tapped is a group of one over Ethernet, and a tap on another host of its segment.
-func tapped(t *testing.T) (*planetest.Group, *planetest.Namespace, *wireTap) {
+// groupWithInjector returns a one-member Ethernet group, its host, and an injector on another host of the same segment.
+func groupWithInjector(t *testing.T) (*planetest.Group, *planetest.Namespace, *injector) {
 	t.Helper()
 	_, hosts := planetest.NewSegment(t, 2)
 	g := planetest.NewGroup(t, 1, func(int) plane.Plane { return openEtherPlane(t, hosts[0]) })
-	return g, hosts[0], newWireTap(t, hosts[1])
+	return g, hosts[0], newInjector(t, hosts[1])
 }
 
 func TestSocketEtherDestinations(t *testing.T) {
-	g, _, tap := tapped(t)
+	g, _, tap := groupWithInjector(t)
 	own := g.Roster.Seats[0].Rails[0].MAC
 	group := plane.GroupMAC(wire.ClusterID(planetest.TestCluster), 0, planetest.TestGroup, 0)
 	other := own
 	other[5]++
-	everybody := [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+	broadcast := [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 	const (
 		vlan7  = 0x8100_0007
 		prio5  = 0x8100_a000 // no VLAN, only a priority
@@ -86,12 +86,12 @@ func TestSocketEtherDestinations(t *testing.T) {
 		{"to the group", group, 0, frame, served},
 		{"to another host, flooded", other, 0, frame, rules.ReasonBadDestination},
 		{"to another group", plane.GroupMAC(wire.ClusterID(planetest.TestCluster), 0, planetest.TestGroup+1, 0), 0, frame, rules.ReasonBadDestination},
-		{"to everybody", everybody, 0, frame, rules.ReasonBadDestination},
+		{"broadcast", broadcast, 0, frame, rules.ReasonBadDestination},
 		{"in a VLAN", own, vlan7, frame, rules.ReasonVLANTagged},
 		{"in a VLAN, to the group", group, vlan7, frame, rules.ReasonVLANTagged},
 		{"with a priority", own, prio5, frame, served},
-		{"with bytes behind it", own, 0, append(frame[:wire.FrameLen:wire.FrameLen], 0), rules.ReasonBadLength},
-		{"cut short", own, 0, frame[:60], rules.ReasonBadLength},
+		{"with trailing bytes", own, 0, append(frame[:wire.FrameLen:wire.FrameLen], 0), rules.ReasonBadLength},
+		{"truncated", own, 0, frame[:60], rules.ReasonBadLength},
 		{"empty", own, 0, nil, rules.ReasonBadLength},
 	} {
 		before, want := g.Planes[0].Stats(), g.Planes[0].Stats()
@@ -108,9 +108,9 @@ func TestSocketEtherDestinations(t *testing.T) {
 	}
 }
 
-// TestSocketEtherSurvivesItsLink: an interface that goes down and up is served again.
-func TestSocketEtherSurvivesItsLink(t *testing.T) {
-	g, host, tap := tapped(t)
+// TestSocketEtherSurvivesLinkFlap checks that frames are served again after the interface goes down and up.
+func TestSocketEtherSurvivesLinkFlap(t *testing.T) {
+	g, host, tap := groupWithInjector(t)
 	probe := g.Ask(rules.KindProbe, rules.Ask{}).Frame
 	frame := wire.AppendFrame(nil, &probe, planetest.Keys())
 	host.Do(t, func() error {
@@ -120,7 +120,7 @@ func TestSocketEtherSurvivesItsLink(t *testing.T) {
 		}
 		return netlink.LinkSetDown(l)
 	})
-	for range 3 { // the socket says once that the link is down; that must not end the plane
+	for range 3 { // The socket reports ENETDOWN once, which must not stop the data plane.
 		if wake, err := g.Planes[0].Wait(0); wake.Any() || err != nil {
 			t.Fatalf("link down: woken for %b, %v", wake, err)
 		}
@@ -128,21 +128,22 @@ func TestSocketEtherSurvivesItsLink(t *testing.T) {
 	o := g.Ask(rules.KindBeat, rules.Ask{})
 	o.To.Set(1)
 	if err := g.Planes[0].Send([]rules.Outgoing{o}); err == nil {
-		t.Error("link down: a beat was sent")
+		t.Error("link down: sending a heartbeat succeeded")
 	}
 	host.Do(t, func() error { return planetest.LinkUp("eth0") })
 	for end := plane.Now().Add(planetest.Patience); g.Planes[0].Stats()[rules.ReasonProbeAnswered] == 0; {
 		if plane.Now() > end {
-			t.Fatalf("nothing is heard since the link came back: %v", planetest.Counted(g.Planes[0]))
+			t.Fatalf("no frame was received after the link came back: %v", planetest.Counted(g.Planes[0]))
 		}
-		tap.send(g.Roster.Seats[0].Rails[0].MAC, 0, frame) // lost until the bridge has seen the carrier
+		tap.send(g.Roster.Seats[0].Rails[0].MAC, 0, frame) // Frames are lost until the bridge notices the carrier.
 		if _, err := g.Planes[0].Wait(plane.Now().Add(1e6)); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestEtherBeatIsOneFrame: what is for all leaves once, to the group's address, whoever the slots may be.
+// TestEtherBeatIsOneFrame checks that a frame for all members is sent once, to the multicast address, regardless of the
+// slots.
 func TestEtherBeatIsOneFrame(t *testing.T) {
 	_, hosts := planetest.NewSegment(t, 2)
 	g := planetest.NewGroup(t, 1, func(int) plane.Plane { return openEtherPlane(t, hosts[0]) })
@@ -160,10 +161,10 @@ func TestEtherBeatIsOneFrame(t *testing.T) {
 	must.Do(t, tr.Send(0, all, rules.Of(0, 5, 9)))
 	probe.To = 0
 	if err := tr.Send(0, wire.AppendFrame(nil, &probe, planetest.Keys()), rules.Of(0)); !errors.Is(err, plane.ErrNoAddress) {
-		t.Errorf("a frame for one slot that no roster names: %v", err)
+		t.Errorf("a frame for a slot that is not in the roster: got error %v", err)
 	}
 	if err := tr.Send(0, all, rules.Bitmap{}); err != nil {
-		t.Errorf("a frame for nobody: %v", err)
+		t.Errorf("a frame without recipients: %v", err)
 	}
 	tr.SetPeers(0, &g.Roster)
 	must.Do(t, tr.Send(0, wire.AppendFrame(nil, &probe, planetest.Keys()), rules.Of(0)))
@@ -171,6 +172,6 @@ func TestEtherBeatIsOneFrame(t *testing.T) {
 		return g.Planes[0].Stats()[rules.ReasonProbeAnswered] >= 2
 	})
 	if got := fmt.Sprint(planetest.Counted(g.Planes[0])); got != "map[probe_answered:2]" {
-		t.Errorf("counted %s, want one probe by multicast and one alone", got)
+		t.Errorf("counted %s, want one multicast probe and one unicast probe", got)
 	}
 }
