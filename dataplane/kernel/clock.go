@@ -19,19 +19,19 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// clockFrames is how many frames go round on a clock: two, so that the loss of one stops nothing.
+// clockFrames is the number of frames that circulate in a clock. With two, losing one does not stop the clock.
 const clockFrames = 2
 
-// clockOrdered is the number of a frame that ticks once, at once: RC_ORDERED_MARK.
-const clockOrdered = clockFrames
+// immediateFrame is the number of the frame that causes one extra tick (RC_IMMEDIATE_MARK).
+const immediateFrame = clockFrames
 
-// Marks of bpf/pace.h: of the first clock frame, and by which the daemon has the program send that.
+// These are RC_CLOCK_MARK and RC_SEED_MARK in bpf/clock/pace.h.
 const (
 	clockMark = 0x52434c00
 	seedMark  = 0x52434d00
 )
 
-// pace is struct rc_pace of bpf/pace.h: the clock's settings, and what it did.
+// pace has the layout of struct rc_pace in bpf/clock/pace.h, which documents the clock's settings and statistics.
 type pace struct {
 	IntervalNS uint64
 	Clock      uint32
@@ -52,26 +52,25 @@ type pace struct {
 	Strange    uint64
 }
 
-// clock ticks in the kernel: frames go round on a pair of veth devices of our own, out of
-// the end called wait, where a token bucket lets one go each interval, into the end called
-// tick, where a program sends what is due and puts them back. It runs on without a daemon,
-// whatever else the processors do, and ends when the program finds nothing to be sent. There is one for all
-// levels, which ticks as often as the one of those that this node leads whose rounds are the shortest.
+// clock triggers heartbeats inside the kernel. Frames circulate on a private veth pair. On the device called wait, a
+// token bucket releases one frame per interval. On the device called tick, rc_tick sends the heartbeats that are due
+// and puts the frame back. The clock runs without a daemon and regardless of CPU load, and stops when this node no
+// longer leads. One clock serves all levels, and ticks at the shortest of their intervals.
 //
-// The devices are small: too small for IPv6, so that no other traffic appears there.
+// The devices' MTU is too small for IPv6, which keeps other traffic off them.
 type clock struct {
 	tick, wait string
-	owner      string // alias of the devices, by which they are known to be ours
-	length     int    // of a clock frame: of a beat, with its header
+	owner      string // the devices' alias, which marks them as ours
+	length     int    // the length of a clock frame, which is a heartbeat with its headers
 	program    *ebpf.Program
 	pace       *pace
 	mapped     []byte
 	frame      []byte
-	seeded     rules.Time    // when the last frame was put into circulation
-	lost       atomic.Uint64 // frames that did not come round, and were replaced
+	seeded     rules.Time    // when a frame was last injected
+	lost       atomic.Uint64 // the number of lost frames that were replaced
 }
 
-// clockNames are the names of a cluster's devices, which fit where 15 characters do.
+// clockNames returns the names of a cluster's clock devices, which fit the limit of 15 characters.
 func clockNames(cluster string) (tick, wait string) {
 	h := fnv.New32a()
 	h.Write([]byte(cluster))
@@ -81,18 +80,18 @@ func clockNames(cluster string) (tick, wait string) {
 
 func clockOwner(pins string) string { return "clock of rollcall, " + pins }
 
-// newClock makes the clock of the cluster whose pins are in a directory, or finds it there.
-// A new one is set to the interval, and does not run yet.
+// newClock creates or adopts the clock of the cluster whose pins are in the given directory. A new clock is set to the
+// interval, but does not run yet.
 func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType uint16, interval time.Duration) (*clock, error) {
 	c := &clock{owner: clockOwner(pins), program: coll.Programs[progTick]}
 	c.tick, c.wait = clockNames(filepath.Base(pins))
-	above := byEther(0, [6]byte{}, [6]byte{}, etherType) // beats of the levels above 0 are the longest
+	above := etherPeer(0, [6]byte{}, [6]byte{}, etherType) // Heartbeats above level 0 have the longest headers.
 	switch {
 	case transports&transportUDP4 != 0:
-		above = byEther(0, [6]byte{}, [6]byte{}, unix.ETH_P_IP)
+		above = etherPeer(0, [6]byte{}, [6]byte{}, unix.ETH_P_IP)
 		above.length += ip4Header + udpHeader
 	case transports&transportUDP6 != 0:
-		above = byEther(0, [6]byte{}, [6]byte{}, unix.ETH_P_IPV6)
+		above = etherPeer(0, [6]byte{}, [6]byte{}, unix.ETH_P_IPV6)
 		above.length += ip6Header + udpHeader
 	}
 	own := above.length
@@ -103,12 +102,12 @@ func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType u
 	c.frame = append(above.header[:above.length:above.length], make([]byte, wire.FrameLen)...)
 	var err error
 	if c.mapped, err = mapPages(coll.Maps[mapPace], unsafe.Sizeof(pace{}), unix.PROT_WRITE); err != nil {
-		return nil, fmt.Errorf("map the pages of %s: %w", mapPace, err)
+		return nil, fmt.Errorf("mmap %s: %w", mapPace, err)
 	}
 	c.pace = (*pace)(unsafe.Pointer(&c.mapped[0]))
 	atomic.StoreUint32(&c.pace.Headers[0], own)
 	atomic.StoreUint32(&c.pace.Headers[1], above.length)
-	if c.pace.IntervalNS == 0 { // else it was found, and may tick
+	if c.pace.IntervalNS == 0 { // An adopted clock may be ticking, and keeps its interval.
 		c.pace.IntervalNS = uint64(tickInterval(interval))
 	}
 	if err := c.build(); err != nil {
@@ -120,21 +119,21 @@ func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType u
 
 func (c *clock) close() { unix.Munmap(c.mapped) }
 
-// build makes what is missing of the clock, or is not as it should be.
+// build creates or repairs the clock's devices, filter and queue.
 func (c *clock) build() error {
 	tick, wait, err := c.devices()
 	if err != nil {
 		return err
 	}
 	for _, l := range []netlink.Link{tick, wait} {
-		if l.Attrs().Alias == "" { // made a moment ago, perhaps by a daemon that did not come further
+		if l.Attrs().Alias == "" { // The device is new, or a daemon died right after creating it.
 			if err := netlink.LinkSetAlias(l, c.owner); err != nil {
-				return fmt.Errorf("mark %s as ours: %w", l.Attrs().Name, err)
+				return fmt.Errorf("set the alias of %s: %w", l.Attrs().Name, err)
 			}
 		}
 		if mtu := c.length - plane.EtherHeader; l.Attrs().MTU != mtu {
 			if err := netlink.LinkSetMTU(l, mtu); err != nil {
-				return fmt.Errorf("set the size of packets on %s: %w", l.Attrs().Name, err)
+				return fmt.Errorf("set the MTU of %s: %w", l.Attrs().Name, err)
 			}
 		}
 		if l.Attrs().RawFlags&unix.IFF_UP == 0 {
@@ -148,42 +147,42 @@ func (c *clock) build() error {
 	}
 	atomic.StoreUint32(&c.pace.Tick, uint32(tick.Attrs().Index))
 	atomic.StoreUint32(&c.pace.Clock, uint32(wait.Attrs().Index))
-	return c.restrain(wait.Attrs().Index)
+	return c.installBucket(wait.Attrs().Index)
 }
 
-// devices finds both ends of the pair, or makes it.
+// devices returns both ends of the veth pair, and creates the pair if necessary.
 func (c *clock) devices() (tick, wait netlink.Link, err error) {
 	mtu := c.length - plane.EtherHeader
 	if _, err = netlink.LinkByName(c.tick); errors.As(err, &netlink.LinkNotFoundError{}) {
-		pair := netlink.NewVeth(netlink.NewLinkAttrs()) // the kernel logs a queue length of 0 as a mistake
+		pair := netlink.NewVeth(netlink.NewLinkAttrs()) // The kernel logs a warning if the queue length is 0.
 		pair.Name, pair.MTU, pair.PeerName, pair.PeerMTU = c.tick, mtu, c.wait, uint32(mtu)
 		err = netlink.LinkAdd(pair)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("make the veth pair %s, %s: %w", c.tick, c.wait, err)
+		return nil, nil, fmt.Errorf("create the veth pair %s, %s: %w", c.tick, c.wait, err)
 	}
-	if tick, err = c.own(c.tick); err != nil {
+	if tick, err = c.findDevice(c.tick); err != nil {
 		return nil, nil, err
 	}
-	wait, err = c.own(c.wait)
+	wait, err = c.findDevice(c.wait)
 	return tick, wait, err
 }
 
-// own finds a device that is ours.
-func (c *clock) own(name string) (netlink.Link, error) {
+// findDevice returns a clock device, or an error if a foreign device has its name.
+func (c *clock) findDevice(name string) (netlink.Link, error) {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
-		return nil, fmt.Errorf("look at the clock's device %s: %w", name, err)
+		return nil, fmt.Errorf("look up the clock device %s: %w", name, err)
 	}
 	if a := l.Attrs().Alias; a != "" && a != c.owner {
-		return nil, fmt.Errorf("interface %s is not ours: rename it, or choose pacer %q", name, plane.PacerThread)
+		return nil, fmt.Errorf("interface %s does not belong to Rollcall: rename it, or choose pacer %q", name, plane.PacerThread)
 	}
 	return l, nil
 }
 
-// restrain has frames leave once an interval. The bucket holds a little more than a frame needs: a tick that was late
-// does not delay the next, which comes a tenth of an interval earlier at most.
-func (c *clock) restrain(ifindex int) error {
+// installBucket installs the token bucket that releases one frame per interval. The bucket holds 10% more than one
+// frame, so a late tick does not delay the next one, which comes at most a tenth of an interval early.
+func (c *clock) installBucket(ifindex int) error {
 	interval := max(time.Duration(atomic.LoadUint64(&c.pace.IntervalNS)), time.Microsecond)
 	rate := max((uint64(c.length)*uint64(time.Second)+uint64(interval)/2)/uint64(interval), 1)
 	bucket := &netlink.Tbf{
@@ -193,12 +192,12 @@ func (c *clock) restrain(ifindex int) error {
 		Buffer:     netlink.Xmittime(rate, uint32(c.length+(c.length+9)/10)),
 	}
 	err := netlink.QdiscReplace(bucket)
-	if err != nil { // perhaps another kind of queue is in its place
+	if err != nil { // A qdisc of another type may be in the way.
 		netlink.QdiscDel(bucket)
 		err = netlink.QdiscReplace(bucket)
 	}
 	if err != nil {
-		return fmt.Errorf("have the queue of %s let a frame go every %v: %w", c.wait, interval, err)
+		return fmt.Errorf("configure the token bucket of %s for an interval of %v: %w", c.wait, interval, err)
 	}
 	return nil
 }
@@ -220,15 +219,14 @@ func (c *clock) set(interval time.Duration) error {
 	if atomic.SwapUint64(&c.pace.IntervalNS, uint64(interval)) == uint64(interval) {
 		return nil
 	}
-	return c.restrain(int(atomic.LoadUint32(&c.pace.Clock)))
+	return c.installBucket(int(atomic.LoadUint32(&c.pace.Clock)))
 }
 
-// run keeps the clock going, or starts it. Frames that are lost are replaced; when that does not help, whatever
-// somebody did to the devices is put right.
+// run starts the clock or keeps it running. It replaces lost frames, and repairs the devices if that does not help.
 func (c *clock) run(now rules.Time) error {
 	interval := time.Duration(atomic.LoadUint64(&c.pace.IntervalNS))
-	patience := 2 * clockFrames * interval // twice the time that a frame takes to come round
-	if now.Since(c.seeded) < patience {
+	timeout := 2 * clockFrames * interval // twice the time of one frame's round trip
+	if now.Since(c.seeded) < timeout {
 		return nil
 	}
 	if !c.ticking(now) && c.seeded != 0 {
@@ -238,7 +236,7 @@ func (c *clock) run(now rules.Time) error {
 	}
 	for i := range c.pace.FrameAt {
 		switch at := rules.Time(atomic.LoadUint64((*uint64)(&c.pace.FrameAt[i]))); {
-		case at != 0 && now.Since(at) < patience:
+		case at != 0 && now.Since(at) < timeout:
 			continue
 		case at != 0:
 			c.lost.Add(1)
@@ -251,27 +249,28 @@ func (c *clock) run(now rules.Time) error {
 	return nil
 }
 
-// seed puts a clock frame into circulation. It is a program that sends it: a frame sent by a socket
-// would keep that, and the network namespace, for as long as it goes round. A queue that takes none (above 0, codes of
-// linux/netdevice.h) is full of frames that the processors were too busy to let come round.
+// seed injects a clock frame. The BPF program sends the frame, because a frame from a socket would keep the socket and
+// its network namespace alive for as long as it circulates. A positive result is a NET_XMIT code from linux/netdevice.h
+// and is not an error: the queue is full of frames that busy CPUs have delayed.
 func (c *clock) seed(i int) error {
 	ret, err := runOnce(c.program, c.frame, nil, &skb{mark: uint32(seedMark + i)})
 	if code := int32(ret); err == nil && code < 0 {
 		err = unix.Errno(-code)
 	}
 	if err != nil {
-		return fmt.Errorf("put a clock frame into circulation on %s: %w", c.wait, err)
+		return fmt.Errorf("inject a clock frame on %s: %w", c.wait, err)
 	}
 	return nil
 }
 
-// ticking reports whether the clock runs.
+// ticking reports whether the clock has ticked within the last two intervals.
 func (c *clock) ticking(now rules.Time) bool {
 	at := rules.Time(atomic.LoadUint64((*uint64)(&c.pace.TickAt)))
 	return at != 0 && now.Since(at) < clockFrames*time.Duration(atomic.LoadUint64(&c.pace.IntervalNS))
 }
 
-// removeClock removes the devices of the cluster whose pins are in a directory, and with them all that hangs there.
+// removeClock deletes the clock devices of the cluster whose pins are in the given directory, along with their filter
+// and queue.
 func removeClock(pins string) error {
 	tick, _ := clockNames(filepath.Base(pins))
 	l, err := netlink.LinkByName(tick)
@@ -282,7 +281,7 @@ func removeClock(pins string) error {
 		err = netlink.LinkDel(l)
 	}
 	if err != nil && !errors.Is(err, unix.ENODEV) && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove the clock's device %s: %w", tick, err)
+		return fmt.Errorf("remove the clock device %s: %w", tick, err)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 
 const clockInterval = 5 * time.Millisecond
 
-// clockBeats orders beats of a decided view.
+// clockBeats returns a command that starts heartbeats for a committed view.
 func clockBeats(roster *rules.Roster) rules.Command {
 	c := beatCommand(roster, both)
 	c.Beats.Committed, c.Beats.IntervalUS = 1, uint32(clockInterval/time.Microsecond)
@@ -30,7 +30,7 @@ func clockBeats(roster *rules.Roster) rules.Command {
 }
 
 // newTestClock starts the clock of a leader.
-func newTestClock(t *testing.T) (*station, *clock) {
+func newTestClock(t *testing.T) (*testNode, *clock) {
 	t.Helper()
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	w.Enter(t, 0)
@@ -39,26 +39,26 @@ func newTestClock(t *testing.T) (*station, *clock) {
 	return leader, leader.clock
 }
 
-// awaitTicks runs the clock until it has ticked so many times more, and returns how long that took.
+// awaitTicks runs the clock for n more ticks, and returns how long that took.
 func (c *clock) awaitTicks(t *testing.T, n uint64) time.Duration {
 	t.Helper()
 	start := plane.Now()
 	for from := c.pace.Ticks; c.pace.Ticks < from+n; {
 		must.Do(t, c.run(plane.Now()))
 		if plane.Now().Since(start) > 20*time.Second {
-			t.Fatalf("%d ticks of %d: %+v", c.pace.Ticks-from, n, *c.pace)
+			t.Fatalf("only %d of %d ticks: %+v", c.pace.Ticks-from, n, *c.pace)
 		}
 		time.Sleep(clockInterval)
 	}
 	return plane.Now().Since(start)
 }
 
-// TestClock ticks once an interval, never faster, with both frames.
-func TestClock(t *testing.T) {
+// TestClockTicksOncePerInterval checks that the clock uses both frames and never ticks faster than its interval.
+func TestClockTicksOncePerInterval(t *testing.T) {
 	_, c := newTestClock(t)
 	for _, name := range []string{c.tick, c.wait} {
-		if l, err := c.own(name); err != nil || l.Attrs().TxQLen == 0 {
-			t.Errorf("%s has no length of its queue, which the kernel logs as a mistake: %v", name, err)
+		if l, err := c.findDevice(name); err != nil || l.Attrs().TxQLen == 0 {
+			t.Errorf("%s has a queue length of 0, for which the kernel logs a warning: %v", name, err)
 		}
 	}
 	c.awaitTicks(t, 2)
@@ -69,7 +69,7 @@ func TestClock(t *testing.T) {
 	}
 	for i, at := range c.pace.FrameAt {
 		if c.pace.TickAt.Since(at) > 4*clockInterval && at.Since(before.TickAt) < 50*clockInterval {
-			t.Errorf("frame %d came round last at %d, the clock ticked at %d", i, at, c.pace.TickAt)
+			t.Errorf("frame %d last ticked at %d, but the clock last ticked at %d", i, at, c.pace.TickAt)
 		}
 	}
 	if !c.ticking(c.pace.TickAt) {
@@ -77,10 +77,10 @@ func TestClock(t *testing.T) {
 	}
 }
 
-// TestClockRepairs goes on whatever is taken away from it.
-func TestClockRepairs(t *testing.T) {
+// TestClockIsRepaired checks that the clock recovers from the removal of any of its parts.
+func TestClockIsRepaired(t *testing.T) {
 	for name, harm := range map[string]func(t *testing.T, c *clock){
-		"frames": func(t *testing.T, c *clock) { // a new queue is empty
+		"frames": func(t *testing.T, c *clock) { // Replacing the queue drops the frames.
 			bucket := c.bucket(t)
 			must.Do(t, netlink.QdiscDel(bucket))
 			must.Do(t, netlink.QdiscAdd(bucket))
@@ -115,8 +115,8 @@ func TestClockRepairs(t *testing.T) {
 	}
 }
 
-// TestClockWithoutQueue does not go round and round when nothing holds its frames back.
-func TestClockWithoutQueue(t *testing.T) {
+// TestClockStopsWithoutQueue checks that frames do not circulate endlessly if the token bucket is missing.
+func TestClockStopsWithoutQueue(t *testing.T) {
 	_, c := newTestClock(t)
 	c.awaitTicks(t, 3)
 	must.Do(t, netlink.QdiscDel(c.bucket(t)))
@@ -127,18 +127,18 @@ func TestClockWithoutQueue(t *testing.T) {
 	before := *c.pace
 	time.Sleep(10 * clockInterval)
 	if *c.pace != before {
-		t.Errorf("goes on: %+v, was %+v", *c.pace, before)
+		t.Errorf("the clock is still running: %+v, was %+v", *c.pace, before)
 	}
 }
 
-// TestClockStops lets the frames go when nobody leads, and starts again.
-func TestClockStops(t *testing.T) {
+// TestClockRunsOnlyWhileLeading checks that the clock stops when the node stops leading, and can be restarted.
+func TestClockRunsOnlyWhileLeading(t *testing.T) {
 	leader, c := newTestClock(t)
 	c.awaitTicks(t, 3)
 	must.Do(t, leader.Apply(rules.Command{Kind: rules.CommandAsk}))
 	for c.pace.FrameAt != [clockFrames]rules.Time{} {
 		if c.pace.Ticks > 1000 {
-			t.Fatalf("goes on: %+v", *c.pace)
+			t.Fatalf("the clock is still running: %+v", *c.pace)
 		}
 		time.Sleep(clockInterval)
 	}
@@ -146,15 +146,15 @@ func TestClockStops(t *testing.T) {
 	c.awaitTicks(t, 3)
 }
 
-// TestClockAdopted is taken over while it ticks, with another interval.
-func TestClockAdopted(t *testing.T) {
+// TestRunningClockIsAdopted adopts a clock while it ticks, and changes its interval.
+func TestRunningClockIsAdopted(t *testing.T) {
 	leader, c := newTestClock(t)
 	c.awaitTicks(t, 3)
 	next, err := newClock(leader.coll, leader.report.About.PinDir, leader.rails[0].host.transports, leader.opt.EtherType, clockInterval)
 	must.Do(t, err)
 	defer next.close()
 	if !next.ticking(plane.Now()) {
-		t.Errorf("found pace: %+v", *next.pace)
+		t.Errorf("the adopted clock is not ticking: %+v", *next.pace)
 	}
 	must.Do(t, next.set(2*clockInterval))
 	next.awaitTicks(t, 3)
@@ -164,24 +164,24 @@ func TestClockAdopted(t *testing.T) {
 	}
 }
 
-// TestClockKeepsOff leaves a device alone that only has its name.
-func TestClockKeepsOff(t *testing.T) {
+// TestClockLeavesForeignDevice checks that a foreign device with the clock's name is neither used nor deleted.
+func TestClockLeavesForeignDevice(t *testing.T) {
 	_, pair, _ := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	s := pair[1]
 	tick, _ := clockNames(s.opt.Cluster)
 	must.Do(t, removeClock(s.report.About.PinDir))
 	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: tick}, PeerName: "other"}))
-	must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "somebody's"))
+	must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "foreign"))
 	_, err := newClock(s.coll, s.report.About.PinDir, s.rails[0].host.transports, s.opt.EtherType, clockInterval)
-	if err == nil || !strings.Contains(err.Error(), tick+" is not ours") {
-		t.Errorf("clock on somebody's device: %v", err)
+	if err == nil || !strings.Contains(err.Error(), tick+" does not belong to Rollcall") {
+		t.Errorf("creating the clock on a foreign device: got error %v", err)
 	}
 	must.Do(t, removeClock(s.report.About.PinDir))
 	linkOf(t, tick)
 }
 
-// TestClockDetached leaves no device behind.
-func TestClockDetached(t *testing.T) {
+// TestDetachRemovesClock checks that Detach leaves no clock device behind.
+func TestDetachRemovesClock(t *testing.T) {
 	leader, c := newTestClock(t)
 	c.awaitTicks(t, 3)
 	must.Do(t, leader.Close())
@@ -190,12 +190,12 @@ func TestClockDetached(t *testing.T) {
 	must.Do(t, err)
 	for _, l := range links {
 		if strings.HasPrefix(l.Attrs().Name, "rc-") {
-			t.Errorf("device %s is left", l.Attrs().Name)
+			t.Errorf("device %s still exists", l.Attrs().Name)
 		}
 	}
 }
 
-// bucket finds the clock's queue.
+// bucket returns the clock's token bucket.
 func (c *clock) bucket(t *testing.T) *netlink.Tbf {
 	t.Helper()
 	list, err := netlink.QdiscList(linkOf(t, c.wait))
@@ -209,20 +209,20 @@ func (c *clock) bucket(t *testing.T) *netlink.Tbf {
 	return nil
 }
 
-// TestClockFramesLost: when both clock frames are lost and with them the beats, the leader's own silence
-// timer ends the daemon's wait, which has no deadline of its own. The thread then sends the beat that is due,
-// and the daemon's sign of life starts the clock anew; it is told that frames were lost.
-func TestClockFramesLost(t *testing.T) {
+// TestLostClockFramesAreReplaced drops both clock frames, which stops the heartbeats. The leader's own silence timer
+// must then wake the daemon, which has no deadline. The thread must send the overdue heartbeat, and Stamp must restart
+// the clock and count the lost frames.
+func TestLostClockFramesAreReplaced(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	w.Enter(t, 0)
 	leader, c := pair[0], clockBeats(roster)
-	interval := 20 * clockInterval // long enough to be asleep before the clock is missed
+	interval := 20 * clockInterval // long enough for the daemon to fall asleep before the loss shows
 	c.Beats.IntervalUS = uint32(interval / time.Microsecond)
 	leader.Stamp(0)
 	must.Do(t, leader.Apply(c))
-	leader.watch()
+	leader.startPendingTimers()
 	leader.clock.awaitTicks(t, 3)
-	for wakes := (plane.Wakes{1}); wakes.Any(); { // all that came of the start
+	for wakes := (plane.Wakes{1}); wakes.Any(); { // Discard the wakes from starting up.
 		var err error
 		if wakes, err = leader.Wait(plane.Now()); err != nil {
 			t.Fatal(err)
@@ -230,32 +230,32 @@ func TestClockFramesLost(t *testing.T) {
 		leader.Stamp(0)
 	}
 	if lost := leader.Describe().Pacing.Lost; lost != 0 {
-		t.Fatalf("%d clock frames were lost before any was taken away", lost)
+		t.Fatalf("%d clock frames were lost before the test dropped any", lost)
 	}
 
-	bucket := leader.clock.bucket(t) // a new one is empty
+	bucket := leader.clock.bucket(t) // Replacing the queue drops the frames.
 	must.Do(t, netlink.QdiscDel(bucket))
 	must.Do(t, netlink.QdiscAdd(bucket))
-	last, _ := leader.look(rules.Bitmap{})
-	ticks, deadline := leader.clock.pace.Ticks, plane.Now().Add(longEnough)
+	last, _ := leader.state(rules.Bitmap{})
+	ticks, deadline := leader.clock.pace.Ticks, plane.Now().Add(testTimeout)
 	wakes, err := leader.Wait(deadline)
 	for err == nil && wakes[0]&rules.WakeSilent == 0 && plane.Now() < deadline {
-		wakes, err = leader.Wait(deadline) // without a sign of life, which would start the clock
+		wakes, err = leader.Wait(deadline) // Do not call Stamp, which would restart the clock.
 	}
 	if silent := plane.Now().Since(last.BeatAt); err != nil || wakes[0]&rules.WakeSilent == 0 || silent < 3*interval {
-		t.Fatalf("woken by %v %v after the last beat of the clock, want %v after ceil(k/2) intervals: %v; pace %+v", wakes, silent, rules.WakeSilent, err, *leader.clock.pace)
+		t.Fatalf("woken by %v %v after the clock's last heartbeat, want %v after ceil(k/2) intervals: %v; pace %+v", wakes, silent, rules.WakeSilent, err, *leader.clock.pace)
 	}
-	if r, _ := leader.look(rules.Bitmap{}); r.BeatRound == last.BeatRound {
-		t.Error("the daemon, which is awake, lets no beat leave in the place of the clock")
+	if r, _ := leader.state(rules.Bitmap{}); r.BeatRound == last.BeatRound {
+		t.Error("the thread sent no heartbeat while the clock was stopped")
 	}
-	for { // until both are replaced: of the second it is not known at once that it is lost
+	for { // Wait until both frames are replaced. The second loss is detected later.
 		leader.Stamp(0)
 		d := leader.Describe().Pacing
 		if leader.clock.pace.Ticks >= ticks+5 && d.Lost == clockFrames && d.Ticking && d.Pacer == plane.PacerKernel {
 			return
 		}
 		if plane.Now() > deadline || d.Lost > clockFrames {
-			t.Fatalf("the clock does not go on as before: %+v; pace %+v", d, *leader.clock.pace)
+			t.Fatalf("the clock did not recover: %+v; pace %+v", d, *leader.clock.pace)
 		}
 		if _, err := leader.Wait(plane.Now().Add(interval)); err != nil {
 			t.Fatal(err)
@@ -263,17 +263,17 @@ func TestClockFramesLost(t *testing.T) {
 	}
 }
 
-// TestKernelPaces has the kernel beat, count the answers, and stop when the daemon is silent for
-// too long, while the daemon does nothing.
-func TestKernelPaces(t *testing.T) {
+// TestKernelSendsHeartbeats checks that the kernel sends heartbeats and counts replies while the daemon is idle, and
+// stops when the daemon has been silent for too long.
+func TestKernelSendsHeartbeats(t *testing.T) {
 	for i, travel := range []string{"udp4", "udp6", plane.TransportEther} {
 		t.Run(travel, func(t *testing.T) {
 			w, pair, roster := newPair(t, func(end int, o *plane.Options) {
-				travelBy(travel, end, o)
+				useTransport(travel, end, o)
 				o.Pacer = plane.PacerKernel
 			})
 			w.Enter(t, 0)
-			cpu := stayOn(t, i)
+			cpu := pinToCPU(t, i)
 			leader, member := pair[0], pair[1]
 			c := beatCommand(roster, both)
 			c.Beats.Committed = 1
@@ -281,29 +281,29 @@ func TestKernelPaces(t *testing.T) {
 			leader.Stamp(0)
 			must.Do(t, leader.Apply(c))
 			at := func() (uint64, uint64) {
-				_, tally := leader.look(both)
-				r, _ := member.look(both)
+				_, tally := leader.state(both)
+				r, _ := member.state(both)
 				return tally.QuorumAt, r.BeatRound
 			}
 			for quorum, round := at(); quorum < 40 || round < 40; quorum, round = at() {
-				if _, tally := leader.look(both); tally.Beating == 0 || plane.Now().Since(tally.CountedAt) > 10*time.Second {
+				if _, tally := leader.state(both); tally.Beating == 0 || plane.Now().Since(tally.CountedAt) > 10*time.Second {
 					t.Fatalf("quorum at round %d, member at round %d; %+v; member %v", quorum, round, *leader.clock.pace, planetest.Counted(member))
 				}
 				time.Sleep(clockInterval)
 			}
 			if d := leader.Describe(); d.Pacing.Pacer != plane.PacerKernel || !d.Pacing.Ticking || d.Pacing.Interval != clockInterval || d.Pacing.CPU != cpu {
-				t.Errorf("pacing, begun on CPU %d: %+v", cpu, d.Pacing)
+				t.Errorf("clock started on CPU %d: unexpected pacing %+v", cpu, d.Pacing)
 			}
 			if p := leader.clock.pace; p.Beats[0] == 0 || p.Unsent != 0 || p.Strange != 0 {
 				t.Errorf("pace: %+v", *p)
 			}
 			if at := leader.due(); at != rules.MaxTime {
-				t.Errorf("the thread, too, has a beat due at %d", at)
+				t.Errorf("the thread also has a heartbeat due at %d", at)
 			}
-			leader.orderByClock(t, c)
-			leader.waitFor(t, rules.WakeRounds) // the daemon, which does not stamp, has been silent for too long
-			if _, tally := leader.look(both); tally.Beating != 0 {
-				t.Error("beats go on without a daemon")
+			leader.requestBeatByClock(t, c)
+			leader.waitFor(t, rules.WakeRounds) // The test does not call Stamp, so the grace period expires.
+			if _, tally := leader.state(both); tally.Beating != 0 {
+				t.Error("heartbeats continue after the daemon's grace period")
 			}
 			for leader.clock.ticking(plane.Now()) {
 				time.Sleep(clockInterval)
@@ -312,48 +312,50 @@ func TestKernelPaces(t *testing.T) {
 	}
 }
 
-// orderByClock has a beat leave at once, which takes the thread no beat of its own unless the clock was late.
-func (s *station) orderByClock(t *testing.T, c rules.Command) {
+// requestBeatByClock checks that an immediate heartbeat is sent by the clock and not by the thread. It tries several
+// times, because the clock may be late.
+func (s *testNode) requestBeatByClock(t *testing.T, c rules.Command) {
 	t.Helper()
 	c.Now = 1
 	for range 10 {
-		_, was := s.look(both)
-		byThread := s.beaten[0].Load()
+		_, before := s.state(both)
+		byThread := s.threadBeats[0].Load()
 		must.Do(t, s.Apply(c))
-		if _, is := s.look(both); is.Ordered != 0 || is.Round == was.Round {
-			t.Fatalf("the order of a beat left round %d at %d, ordered %d", was.Round, is.Round, is.Ordered)
+		if _, after := s.state(both); after.Ordered != 0 || after.Round == before.Round {
+			t.Fatalf("after requesting a heartbeat in round %d, the round is %d and Ordered is %d", before.Round, after.Round, after.Ordered)
 		}
-		if s.beaten[0].Load() == byThread {
+		if s.threadBeats[0].Load() == byThread {
 			return
 		}
 	}
-	t.Error("the thread sent each beat that was ordered")
+	t.Error("the thread sent every requested heartbeat")
 }
 
-// stayOn keeps this thread on one of the processors, and says which: those that it may run on in turn. The clock ticks
-// where it was begun.
-func stayOn(t *testing.T, turn int) (cpu int) {
+// pinToCPU pins this thread to one of its allowed CPUs, selected by turn, and returns that CPU. The clock ticks on the
+// CPU where it was started.
+func pinToCPU(t *testing.T, turn int) (cpu int) {
 	t.Helper()
-	var may, one unix.CPUSet
-	must.Do(t, unix.SchedGetaffinity(0, &may))
-	for left := turn % may.Count(); left > 0 || !may.IsSet(cpu); cpu++ {
-		if may.IsSet(cpu) {
+	var allowed, one unix.CPUSet
+	must.Do(t, unix.SchedGetaffinity(0, &allowed))
+	for left := turn % allowed.Count(); left > 0 || !allowed.IsSet(cpu); cpu++ {
+		if allowed.IsSet(cpu) {
 			left--
 		}
 	}
 	one.Set(cpu)
 	must.Do(t, unix.SchedSetaffinity(0, &one))
 	t.Cleanup(func() {
-		if err := unix.SchedSetaffinity(0, &may); err != nil {
+		if err := unix.SchedSetaffinity(0, &allowed); err != nil {
 			t.Error(err)
 		}
 	})
 	return cpu
 }
 
-// above puts a pair of hosts into a group of level 1: host i leads group i, so it has slot i, and
-// has seat i; others have more seats there. It returns the order to beat there, for the host of the first seat.
-func (pair pairOf) above(t *testing.T, roster *rules.Roster, more ...rules.Entry) rules.Command {
+// joinUpperLevel puts a pair of hosts into a group at level 1. Host i leads group i, so it has slot i, and it also
+// holds seat i. more lists further roster entries. It returns the command that makes the first seat's host send
+// heartbeats.
+func (pair nodePair) joinUpperLevel(t *testing.T, roster *rules.Roster, more ...rules.Entry) rules.Command {
 	t.Helper()
 	upper := &rules.Roster{}
 	for _, p := range []rules.Place{planetest.LeaderPlace, planetest.SeatPlace} {
@@ -381,9 +383,9 @@ func (pair pairOf) above(t *testing.T, roster *rules.Roster, more ...rules.Entry
 	return c
 }
 
-// TestKernelWithoutClock: where the clock cannot be had, for a device that has the name of one of its own here, the
-// thread keeps the beat, and both that and why are told; who demands the clock is refused.
-func TestKernelWithoutClock(t *testing.T) {
+// TestThreadPacesWithoutClock blocks the clock with a foreign device of the same name. With pacer auto, the thread must
+// send the heartbeats and the description must give the reason. With pacer kernel, Open must fail.
+func TestThreadPacesWithoutClock(t *testing.T) {
 	var taken plane.Options
 	w, pair, roster := newPair(t, func(end int, o *plane.Options) {
 		o.Attach, o.Pacer = plane.AttachTC, plane.PacerAuto
@@ -393,12 +395,12 @@ func TestKernelWithoutClock(t *testing.T) {
 		taken = *o
 		tick, _ := clockNames(o.Cluster)
 		must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: tick}, PeerName: "other"}))
-		must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "somebody's"))
+		must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "foreign"))
 	})
 	w.Enter(t, 0)
 	leader, member := pair[0], pair[1]
 	if p := leader.Describe().Pacing; p.CPU != -1 {
-		t.Errorf("it sent no beat yet, and did so on CPU %d", p.CPU)
+		t.Errorf("CPU is %d before the first heartbeat, want -1", p.CPU)
 	}
 	must.Do(t, leader.Apply(clockBeats(roster)))
 	for end, round := plane.Now().Add(planetest.Patience), uint64(0); round < 10; {
@@ -406,13 +408,13 @@ func TestKernelWithoutClock(t *testing.T) {
 		if _, err := leader.Wait(plane.Now().Add(clockInterval)); err != nil {
 			t.Fatal(err)
 		}
-		r, _ := member.look(both)
+		r, _ := member.state(both)
 		if round = r.BeatRound; plane.Now() > end {
-			t.Fatalf("the member took no more than round %d; counters %v", round, planetest.Counted(member))
+			t.Fatalf("the member only reached round %d; counters %v", round, planetest.Counted(member))
 		}
 	}
 	p := leader.Describe().Pacing
-	if p.Pacer != plane.PacerThread || !strings.Contains(p.Refused, "is not ours") || p.CPU < 0 || p.Ticking {
+	if p.Pacer != plane.PacerThread || !strings.Contains(p.Refused, "does not belong to Rollcall") || p.CPU < 0 || p.Ticking {
 		t.Errorf("pacing %+v", p)
 	}
 	if len(p.Levels) != 1 || p.Levels[0].Thread < 10 || p.Levels[0].Kernel != 0 {
@@ -422,13 +424,13 @@ func TestKernelWithoutClock(t *testing.T) {
 	taken.Pacer = plane.PacerKernel
 	if k, err := Open(taken); err == nil {
 		k.Close()
-		t.Error("the kernel's clock was demanded, and left out")
-	} else if !strings.Contains(err.Error(), "is not ours") {
+		t.Error("Open succeeded with pacer kernel although the clock is unavailable")
+	} else if !strings.Contains(err.Error(), "does not belong to Rollcall") {
 		t.Error(err)
 	}
 }
 
-type pairOf [2]*station
+type nodePair [2]*testNode
 
 func slotAbove(p rules.Place, host int) uint16 {
 	if p.Votes() {
@@ -437,19 +439,19 @@ func slotAbove(p rules.Place, host int) uint16 {
 	return uint16(host)
 }
 
-// TestKernelPacesLevels has one clock keep the beats of two levels, the upper half as often: those
-// who lead groups have theirs, the own register of that slot too, and each seat has its own.
-func TestKernelPacesLevels(t *testing.T) {
+// TestOneClockPacesTwoLevels checks that one clock drives two levels, the upper one at half the rate. Every group
+// leader's register, including the local one, and every seat must receive heartbeats.
+func TestOneClockPacesTwoLevels(t *testing.T) {
 	for _, travel := range []string{"udp4", "udp6", plane.TransportEther} {
 		t.Run(travel, func(t *testing.T) {
-			w, stations, roster := newPair(t, func(end int, o *plane.Options) {
-				travelBy(travel, end, o)
+			w, nodes, roster := newPair(t, func(end int, o *plane.Options) {
+				useTransport(travel, end, o)
 				o.Pacer, o.Routed = plane.PacerKernel, true
 			})
 			w.Enter(t, 0)
-			pair := pairOf(stations)
+			pair := nodePair(nodes)
 			leader := pair[0]
-			lower, upper := beatCommand(roster, both), pair.above(t, roster)
+			lower, upper := beatCommand(roster, both), pair.joinUpperLevel(t, roster)
 			for i, c := range []*rules.Command{&lower, &upper} {
 				c.Now, c.Beats.Committed = 0, 1
 				c.Beats.IntervalUS = uint32(clockInterval/time.Microsecond) << i
@@ -459,12 +461,13 @@ func TestKernelPacesLevels(t *testing.T) {
 			}
 			began := plane.Now()
 			must.Do(t, errors.Join(leader.Apply(upper), leader.Apply(lower)))
-			// least is the round that all registers of a level have taken, and a quorum answered.
-			least := func(level uint8) uint64 {
+			// minRound returns the latest round that all registers of a level have received and that a quorum has
+			// answered.
+			minRound := func(level uint8) uint64 {
 				var tally rules.Tally
 				leader.Snapshot(rules.SeatAt(level), &rules.Register{}, &tally, rules.Bitmap{})
 				if tally.Beating == 0 {
-					t.Fatalf("level %d beats no more: %+v", level, *leader.clock.pace)
+					t.Fatalf("level %d stopped sending heartbeats: %+v", level, *leader.clock.pace)
 				}
 				round := tally.QuorumAt
 				for _, s := range pair {
@@ -476,9 +479,9 @@ func TestKernelPacesLevels(t *testing.T) {
 				}
 				return round
 			}
-			for end := plane.Now().Add(planetest.Patience); least(0) < 40 || least(1) < 20; {
+			for end := plane.Now().Add(planetest.Patience); minRound(0) < 40 || minRound(1) < 20; {
 				if plane.Now() > end {
-					t.Fatalf("round %d below, %d above: %+v; counters %v", least(0), least(1), *leader.clock.pace, planetest.Counted(pair[1]))
+					t.Fatalf("round %d below, %d above: %+v; counters %v", minRound(0), minRound(1), *leader.clock.pace, planetest.Counted(pair[1]))
 				}
 				time.Sleep(clockInterval)
 			}
@@ -495,91 +498,94 @@ func TestKernelPacesLevels(t *testing.T) {
 				t.Errorf("pace: %+v", *p)
 			}
 			if at := leader.due(); at != rules.MaxTime {
-				t.Errorf("the thread, too, has a beat due at %d", at)
+				t.Errorf("the thread also has a heartbeat due at %d", at)
 			}
-			// Of whom nobody gave up the lead above, the clock goes on as slowly as it may.
+			// When only the upper level remains, the clock slows down to that level's interval.
 			must.Do(t, leader.Apply(rules.Command{Kind: rules.CommandAsk}))
 			leader.Stamp(0)
 			if d := leader.Describe().Pacing; len(d.Levels) != 1 || d.Interval != 2*clockInterval {
-				t.Errorf("pacing above alone: %+v", d)
+				t.Errorf("pacing with only the upper level: %+v", d)
 			}
 		})
 	}
 }
 
-// TestKernelAsksAgain has the kernel beat for a group of which one member never answers, over Ethernet and one level
-// above over UDP: in each round what rules.Asking.Retries says leaves for it, and for those who are to pass it on.
-func TestKernelAsksAgain(t *testing.T) {
+// TestKernelRetriesSilentMember runs a group in which one member never answers, over Ethernet at level 0 and over UDP
+// at level 1. The direct and relayed retries of a round must match rules.Asking.Retries.
+func TestKernelRetriesSilentMember(t *testing.T) {
 	for travel, level := range map[string]uint8{plane.TransportEther: 0, "udp4": 1, "udp6": 1} {
 		t.Run(travel, func(t *testing.T) {
-			w, stations, roster := newPair(t, func(end int, o *plane.Options) {
-				travelBy(travel, end, o)
+			w, nodes, roster := newPair(t, func(end int, o *plane.Options) {
+				useTransport(travel, end, o)
 				o.Pacer, o.Routed = plane.PacerKernel, level > 0
 			})
 			w.Enter(t, 0)
-			pair, silent := pairOf(stations), silentSeat(roster)
+			pair, silent := nodePair(nodes), silentEntry(roster)
 			leader := pair[0]
-			nobody := silent.Rails[0]
+			silentEnd := silent.Rails[0]
 			must.Do(t, netlink.NeighSet(&netlink.Neigh{
-				LinkIndex: leader.rails[0].Link.Index, IP: nobody.UDP.Addr().AsSlice(), State: netlink.NUD_PERMANENT, HardwareAddr: nobody.MAC[:],
+				LinkIndex: leader.rails[0].Link.Index, IP: silentEnd.UDP.Addr().AsSlice(), State: netlink.NUD_PERMANENT, HardwareAddr: silentEnd.MAC[:],
 			}))
 			var c rules.Command
 			helpers := rules.Of(1)
 			if level == 0 {
-				c = pair.beside(t, roster.With(silent))
+				c = pair.setRoster(t, roster.With(silent))
 			} else {
-				c = pair.above(t, roster, silent)
+				c = pair.joinUpperLevel(t, roster, silent)
 				c.Beats.Kin = rules.Of(slotAbove(planetest.LeaderPlace, 0), slotAbove(planetest.SeatPlace, 0))
 				helpers.Set(slotAbove(planetest.SeatPlace, 1))
 			}
-			leader.leadsTo(t, int(level)*rules.Slots+int(silent.Slot), nobody.MAC)
-			line := overhear(t)
-			c.Beats.Committed, c.Beats.Rounds = 1, 60 // so long does nothing wait for this test, which may be starved
-			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(longEnough)
+			leader.awaitNextHop(t, int(level)*rules.Slots+int(silent.Slot), silentEnd.MAC)
+			tap := startCapture(t)
+			c.Beats.Committed, c.Beats.Rounds = 1, 60 // Allow many rounds, because the test may be starved of CPU.
+			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(testTimeout)
 			leader.Stamp(0)
 			must.Do(t, leader.Apply(c))
 
-			// Which rounds the member at the other end answers in time is up to the machine: enough
-			// of them are those in which it helps. The way that the kernel finds takes a moment longer.
+			// The live member is a helper only in rounds that it answers in time, which depends on the host's load, so
+			// the test waits for enough such rounds. Frames that go through the kernel's routing arrive slightly later,
+			// so they are sorted.
 			byHop := func(a, b rules.Frame) int { return cmp.Compare(a.Hop(), b.Hop()) }
 			helped := rules.Asking{Doubtful: rules.Of(silent.Slot), Helpers: helpers}
-			var again []rules.Frame
+			var retries []rules.Frame
 			var beat rules.Frame
 			seen := uint64(0)
 			for rounds := 0; rounds < 5; {
-				f := line.beat(t, leader)
-				leader.Stamp(0) // its daemon looks
+				f := tap.beat(t, leader)
+				leader.Stamp(0) // Show that the daemon is responsive.
 				switch {
 				case f.Round > 1000:
-					t.Fatalf("after round %d only %d in which what should left again; last %+v", f.Round, rounds, again)
-				case level > 0 && f.To == slotAbove(planetest.SeatPlace, 1): // who votes there has a beat of its own
+					t.Fatalf("after %d rounds, only %d had the expected retries; last %+v", f.Round, rounds, retries)
+				// A seat gets its own heartbeat, which is not a retry.
+				case level > 0 && f.To == slotAbove(planetest.SeatPlace, 1):
 				case f.To != rules.ToAll:
-					again = append(again, f)
+					retries = append(retries, f)
 					seen++
 				case f.Round != beat.Round:
 					want := helped.Retries(beat)
-					slices.SortFunc(again, byHop)
+					slices.SortFunc(retries, byHop)
 					slices.SortFunc(want, byHop)
-					if len(again) > 0 && slices.Equal(again, want) {
+					if len(retries) > 0 && slices.Equal(retries, want) {
 						rounds++
 					}
-					beat, again = f, again[:0]
+					beat, retries = f, retries[:0]
 				}
 			}
 			if p := leader.clock.pace; p.Retries < seen || p.Unsent != 0 {
-				t.Errorf("%d frames left again; pace: %+v", seen, *p)
+				t.Errorf("%d retries were captured; pace: %+v", seen, *p)
 			}
 			var tally rules.Tally
 			leader.Snapshot(rules.SeatAt(level), &rules.Register{}, &tally, rules.Bitmap{})
 			if !tally.Doubtful.Has(silent.Slot) {
-				t.Errorf("in doubt are %v", tally.Doubtful)
+				t.Errorf("Doubtful is %v, want it to include the silent member", tally.Doubtful)
 			}
 		})
 	}
 }
 
-// beside has a pair of hosts hold the roster of their group. It returns the order to beat for all of it.
-func (pair pairOf) beside(t *testing.T, roster *rules.Roster) rules.Command {
+// setRoster gives both hosts a new roster of their group. It returns the command that sends heartbeats to all its
+// members.
+func (pair nodePair) setRoster(t *testing.T, roster *rules.Roster) rules.Command {
 	t.Helper()
 	var all rules.Bitmap
 	for i := range roster.Seats {
@@ -591,23 +597,23 @@ func (pair pairOf) beside(t *testing.T, roster *rules.Roster) rules.Command {
 	return beatCommand(roster, all)
 }
 
-// silentSeat is the seat of slot 2, whose addresses are nobody's.
-func silentSeat(roster *rules.Roster) rules.Entry {
+// silentEntry returns a roster entry for slot 2 with addresses that no host has.
+func silentEntry(roster *rules.Roster) rules.Entry {
 	at := slices.Clone(roster.Seats[1].Rails)
 	at[0].MAC = [6]byte{2, 9}
 	at[0].UDP = netip.AddrPortFrom(at[0].UDP.Addr().Next(), at[0].UDP.Port())
 	return rules.Entry{Slot: 2, Peer: rules.Peer{Name: "cn003", Incarnation: 5, RPC: "x:1", Rails: at}}
 }
 
-// beat is the next beat that leaves the leader. One that is for a single slot goes where that
-// slot, or the one that passes it on, is.
-func (l line) beat(t *testing.T, leader *station) rules.Frame {
+// beat returns the next heartbeat that the leader sends. If it is for a single slot, beat checks that it is addressed
+// to that slot or to its relay.
+func (l capture) beat(t *testing.T, leader *testNode) rules.Frame {
 	t.Helper()
 	b := make([]byte, 2048)
 	for {
 		n, from, err := unix.Recvfrom(int(l), b, 0)
 		if err != nil {
-			t.Fatalf("no beat leaves: %v; pace %+v", err, *leader.clock.pace)
+			t.Fatalf("no heartbeat was sent: %v; pace %+v", err, *leader.clock.pace)
 		}
 		if at, ok := from.(*unix.SockaddrLinklayer); !ok || at.Pkttype != unix.PACKET_OUTGOING || n < wire.FrameLen {
 			continue
@@ -617,17 +623,17 @@ func (l line) beat(t *testing.T, leader *station) rules.Frame {
 			continue
 		}
 		if f.To != rules.ToAll {
-			p := leader.ready(t, int(f.Level)*rules.Slots+int(f.Hop()))
+			p := leader.peerEntry(t, int(f.Level)*rules.Slots+int(f.Hop()))
 			header, want := b[:n-wire.FrameLen], p.header[:p.length]
 			if len(header) != len(want) || [6]byte(header) != [6]byte(want) || !bytes.Equal(destination(header), destination(want)) {
-				t.Errorf("to % x, slot %d is at % x", header, f.Hop(), want)
+				t.Errorf("sent with header % x, but slot %d has header % x", header, f.Hop(), want)
 			}
 		}
 		return f
 	}
 }
 
-// destination is the addresses and ports of an untagged header before a frame, nothing over Ethernet.
+// destination returns the addresses and ports in an untagged UDP header, or nil for an Ethernet header.
 func destination(header []byte) []byte {
 	switch len(header) {
 	case overUDP4.at():

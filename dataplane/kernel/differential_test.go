@@ -18,10 +18,9 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// TestDifferential gives the kernel program and the rules of package control/rules the same random
-// frames, orders and daemon's writes, and compares after each what was done, what was
-// answered, what is held, what was counted and whom it woke. A run is repeated by setting
-// ROLLCALL_SEED to the number that it printed; ROLLCALL_STEPS says how many frames each door gets.
+// TestDifferential feeds the same random frames, commands and daemon writes to the BPF programs and to package
+// control/rules. After each step it compares the verdict, the reply, the state, the counters and the wakes. To repeat a
+// run, set ROLLCALL_SEED to the printed number. ROLLCALL_STEPS sets the number of frames per entry program.
 func TestDifferential(t *testing.T) {
 	planetest.NeedBPF(t)
 	steps := 550_000
@@ -30,8 +29,8 @@ func TestDifferential(t *testing.T) {
 	}
 	steps = int(fromEnvironment(t, "ROLLCALL_STEPS", uint64(steps)))
 	seed := fromEnvironment(t, "ROLLCALL_SEED", uint64(time.Now().UnixNano()))
-	for i, door := range testDoors {
-		t.Run(door.name, func(t *testing.T) {
+	for i, entry := range testEntries {
+		t.Run(entry.name, func(t *testing.T) {
 			t.Parallel()
 			t.Logf("ROLLCALL_SEED=%d ROLLCALL_STEPS=%d", seed, steps)
 			d := newDifferential(openTestKernel(t), i, seed)
@@ -56,37 +55,37 @@ func fromEnvironment(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// differential drives the kernel program and its model side by side.
+// differential drives the BPF programs and their Go model side by side.
 type differential struct {
 	*testKernel
 	generator
-	door   int
-	frames int
-	beats  int
-	woken  rules.Wake // every reason seen
-	doing  any        // for the report of a difference
+	entryIndex int
+	frames     int
+	beats      int
+	woken      rules.Wake // every wake reason seen so far
+	input      any        // the current input, for failure messages
 }
 
-func newDifferential(k *testKernel, door int, seed uint64) *differential {
-	d := &differential{testKernel: k, door: door}
-	d.rng = rand.New(rand.NewPCG(seed, uint64(door)))
-	d.model, d.wholeIP = &model{}, testDoors[door].name == "tc"
+func newDifferential(k *testKernel, entryIndex int, seed uint64) *differential {
+	d := &differential{testKernel: k, entryIndex: entryIndex}
+	d.rng = rand.New(rand.NewPCG(seed, uint64(entryIndex)))
+	d.model, d.wholeIP = &model{}, testEntries[entryIndex].name == "tc"
 	d.now = rules.Time(1 << 40)
 	return d
 }
 
 func (d *differential) step() {
-	d.pass()
+	d.advanceTime()
 	d.setTime(d.now)
 	switch n := d.rng.IntN(100); {
 	case n < 76:
 		d.packet()
 	case n < 80:
-		d.ownAsk()
+		d.localRequest()
 	case n < 86:
 		d.beat()
 	case n < 94:
-		d.order()
+		d.applyCommand()
 	default:
 		d.daemon()
 	}
@@ -96,16 +95,16 @@ func (d *differential) step() {
 	}
 }
 
-// packet has both serve one packet.
+// packet passes one packet to both implementations.
 func (d *differential) packet() {
 	b := d.aPacket()
-	d.doing = b
+	d.input = b
 	d.frames++
 	verdict, want := d.serve(d.now, b)
-	door := testDoors[d.door]
-	action, out := d.run(door.program, b)
-	if want := [...]uint32{passed: door.pass, dropped: door.drop, sent: door.send}[verdict]; action != want {
-		d.fatalf("the kernel program returned %d, want %d", action, want)
+	entry := testEntries[d.entryIndex]
+	action, out := d.run(entry.program, b)
+	if want := [...]uint32{passed: entry.pass, dropped: entry.drop, sent: entry.send}[verdict]; action != want {
+		d.fatalf("the BPF program returned %d, want %d", action, want)
 	}
 	if !bytes.Equal(out, want) {
 		d.fatalf("bytes (-want +got):\n%s", cmp.Diff(want, out))
@@ -117,7 +116,7 @@ func (d *differential) compareEvent() {
 	d.woken |= d.model.event.wake
 	if d.model.event.wake == 0 {
 		if e, ok := d.testKernel.event(0); ok {
-			d.fatalf("the kernel program woke the daemon: %+v", e)
+			d.fatalf("the BPF program unexpectedly woke the daemon: %+v", e)
 		}
 		return
 	}
@@ -126,29 +125,29 @@ func (d *differential) compareEvent() {
 	}
 }
 
-// ownAsk has both hand an ask of the node's own to its own register and tally.
-func (d *differential) ownAsk() {
+// localRequest makes both implementations deliver one of the node's own requests to its register and tally.
+func (d *differential) localRequest() {
 	i := d.anIndex()
 	r, t := &d.registers[i], &d.tallies[i/2]
-	f := d.anAsk(i)
+	f := d.aRequest(i)
 	if d.chance(80) {
 		f.From, f.Ballot, f.Round = r.Slot, t.Ballot, t.Round
 	}
-	asked := wire.AppendFrame(nil, &f, &twinKeys)
-	d.doing = f
+	asked := wire.AppendFrame(nil, &f, &testKeys)
+	d.input = f
 	f.Sent = d.now
 	want := rules.Deliver(d.now, r, t, f)
 	reason, wake, out := d.deliver(i, asked)
 	if reason != want.Reason || wake != want.Wake {
 		d.fatalf("delivered: %v, wake %b; want %v, wake %b", reason, wake, want.Reason, want.Wake)
 	}
-	if frame := wire.AppendFrame(nil, &f, &twinKeys); !bytes.Equal(out, frame) {
+	if frame := wire.AppendFrame(nil, &f, &testKeys); !bytes.Equal(out, frame) {
 		d.fatalf("frame to send (-want +got):\n%s", cmp.Diff(frame, out))
 	}
 	d.compareMember(i/2, r.Slot)
 }
 
-// beat has both make the next round, of a leader whose daemon mostly lives.
+// beat makes both implementations build the next heartbeat, usually with a live daemon.
 func (d *differential) beat() {
 	i := d.anIndex()
 	r, t := &d.registers[i], &d.tallies[i/2]
@@ -160,24 +159,24 @@ func (d *differential) beat() {
 		d.now = due + rules.Time(d.rng.IntN(100_000)) - 50_000
 		d.setTime(d.now)
 	}
-	d.doing = "beat"
+	d.input = "beat"
 	f, to, wake, sent := t.Beat(d.now, r, d.above(i))
 	back, out := d.testKernel.beat(i)
 	if sent != (back.sent == 1) || wake != rules.Wake(back.wake) {
-		d.fatalf("beat: sent %d, wake %b; want %v, wake %b", back.sent, back.wake, sent, wake)
+		d.fatalf("heartbeat: sent %d, wake %b; want %v, wake %b", back.sent, back.wake, sent, wake)
 	}
 	d.woken |= wake
 	if sent {
 		d.beats++
-		if frame := wire.AppendFrame(nil, &f, &twinKeys); !bytes.Equal(out, frame) || back.to != to {
-			d.fatalf("beat to %v, want %v (-want +got):\n%s", back.to, to, cmp.Diff(frame, out))
+		if frame := wire.AppendFrame(nil, &f, &testKeys); !bytes.Equal(out, frame) || back.to != to {
+			d.fatalf("heartbeat to %v, want %v (-want +got):\n%s", back.to, to, cmp.Diff(frame, out))
 		}
 	}
 	d.compareTally(i / 2)
 	d.compareMember(i/2, r.Slot)
 }
 
-// above is the register of the group's slot in the level above; the top has none.
+// above returns the register of the group's leader at the next level, or nil at the top level.
 func (d *differential) above(i int) *rules.Register {
 	if up := (i/2 + 1) * 2; up < len(d.registers) {
 		return &d.registers[up]
@@ -185,24 +184,24 @@ func (d *differential) above(i int) *rules.Register {
 	return nil
 }
 
-func (d *differential) order() {
+func (d *differential) applyCommand() {
 	i := d.anIndex()
 	c := d.aCommand(i)
-	d.doing = c
+	d.input = c
 	rules.Apply(&c, &d.registers[i], &d.tallies[i/2])
 	d.command(i, &c)
 	d.compareTally(i / 2)
 }
 
-// daemon writes, as the daemon does, what is its alone to write.
+// daemon writes the fields that only the daemon writes.
 func (d *differential) daemon() {
 	i, level, slot := d.anIndex(), d.rng.IntN(4), d.aSlot()%rules.Slots
-	d.doing = "daemon"
+	d.input = "daemon"
 	own, kernel := &d.registers[i], d.register(i)
 	switch d.rng.IntN(4) {
-	case 3: // it comes and goes, which the kernel takes its time for
+	case 3: // The daemon exits or starts. This is rare, because it is slow in the kernel.
 		if d.chance(1) {
-			d.comesOrGoes()
+			d.toggleDaemon()
 		}
 	case 0:
 		own.AgentAt, own.Health = d.now-rules.Time(d.rng.IntN(3)*1_234_567), rules.DaemonHealth(uint16(d.rng.IntN(9)), time.Duration(d.rng.IntN(3))*time.Millisecond)
@@ -213,7 +212,7 @@ func (d *differential) daemon() {
 		m.State, m.Name[0] = uint32(d.rng.IntN(5)), byte(d.rng.IntN(99))
 		to := d.member(level, int(slot))
 		to.Expected, to.State, to.Name = m.Expected, m.State, m.Name
-	case 2: // an upgrade freezes the register, and gives it back
+	case 2: // Freeze or restore the register, as during a migration.
 		if own.State == rules.RegisterFrozen {
 			own.State = d.thawed[i]
 		} else if d.chance(30) {
@@ -223,10 +222,10 @@ func (d *differential) daemon() {
 	}
 }
 
-// comesOrGoes has a daemon's process end, or another begin.
-func (d *differential) comesOrGoes() {
+// toggleDaemon simulates the daemon's exit, or the start of a new daemon.
+func (d *differential) toggleDaemon() {
 	d.model.orphaned ^= 1
-	hook := strings.TrimSuffix(testDoors[d.door].program, "door")
+	hook := strings.TrimSuffix(testEntries[d.entryIndex].program, "door")
 	if d.model.orphaned == 0 {
 		d.put(hook+"agent", 0, d.coll.Programs[hook+"serve"])
 	} else if err := d.coll.Maps[hook+"agent"].Delete(uint32(0)); err != nil {
@@ -234,7 +233,7 @@ func (d *differential) comesOrGoes() {
 	}
 }
 
-// memory is the bytes of a struct behind its version.
+// memory returns the bytes of a struct after its version field.
 func memory[T any](v *T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(v)), unsafe.Sizeof(*v))[4:]
 }
@@ -262,7 +261,7 @@ func (d *differential) compare() {
 	d.compareMember(d.lastLevel, d.lastFrom)
 }
 
-// compareTally compares all that a tally heard.
+// compareTally compares the reply history of all slots.
 func (d *differential) compareTally(level int) {
 	if got := d.tally(level); got.Heard != d.tallies[level].Heard {
 		d.fatalf("heard (-want +got):\n%s", cmp.Diff(d.tallies[level].Heard, got.Heard))
@@ -276,7 +275,7 @@ func (d *differential) compareMember(level int, slot uint16) {
 		}
 		same(d, "member", level*rules.Slots+int(slot), &d.tallies[level].Members[slot], d.member(level, int(slot)))
 		if want, got := &d.relays[level][slot], d.relay(level, int(slot)); *want != *got {
-			d.fatalf("passed on for %d.%d (-want +got):\n%s", level, slot, cmp.Diff(*want, *got))
+			d.fatalf("relay record of %d.%d (-want +got):\n%s", level, slot, cmp.Diff(*want, *got))
 		}
 	}
 }
@@ -292,11 +291,11 @@ func (d *differential) compareMembers() {
 
 func (d *differential) fatalf(format string, args ...any) {
 	d.Helper()
-	d.Logf("after %d frames, doing %+v", d.frames, d.doing)
+	d.Logf("after %d frames, with input %+v", d.frames, d.input)
 	d.Fatalf(format, args...)
 }
 
-// coverage fails when the frames were so dull that the comparison says little.
+// coverage fails the test if some outcome or wake reason was too rare for the comparison to be meaningful.
 func (d *differential) coverage(steps int) {
 	for why := rules.ReasonNone + 1; why < rules.Reasons; why++ {
 		if n := d.model.stats[why]; n < uint64(steps/2000) {
@@ -304,9 +303,9 @@ func (d *differential) coverage(steps int) {
 		}
 	}
 	if d.beats < steps/1000 {
-		d.Errorf("only %d beats left", d.beats)
+		d.Errorf("only %d heartbeats were sent", d.beats)
 	}
 	if all := rules.WakeNews<<1 - 1; d.woken|rules.WakeSilent != all {
-		d.Errorf("woke for %b only, want %b", d.woken|rules.WakeSilent, all)
+		d.Errorf("saw only the wake reasons %b, want %b", d.woken|rules.WakeSilent, all)
 	}
 }

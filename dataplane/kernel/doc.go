@@ -1,52 +1,56 @@
-// Package kernel is the plane whose frames the kernel serves by itself. It keeps registers and tallies in BPF maps. A
-// program at the interface, the door, recognises frames and tail-calls the frame logic, which answers asks and adds up
-// answers; no process is scheduled for it. The daemon's part is small:
+// Package kernel implements the data plane in which BPF programs answer frames, so that no process has to be scheduled.
+// Registers (Paxos acceptor state) and tallies (the leader's vote counts) live in BPF maps. An entry program on each
+// interface recognizes frames and makes a tail call to the frame logic, which answers requests and counts replies. The
+// programs are in bpf/, where entry programs have "door" in their names.
 //
-//   - It loads the programs, but those for a hook where no door hangs, fills the maps and attaches the door last.
-//   - It reads register and tally by mmap, without a system call, copying again when a
-//     version shows that the kernel wrote meanwhile. It stores each member's name,
-//     expected incarnation and state the same way.
-//   - rc_group is frozen, so that the register can be given to everybody to map and nobody
-//     but programs can write it. A small program stamps the daemon's two fields in it. The
-//     page of views is sealed memory: the kernel maps no BPF map for those who may only read.
-//   - Everything else it has done by program rc_tick, run through BPF_PROG_TEST_RUN,
-//     under the lock that the frame logic takes too: commands, the delivery of its own asks to
-//     its own register before they leave, and a leader's next beat, which Wait sends when it is due.
+// Start with open.go and plane.go. The daemon's part is small:
 //
-// # What stays
+//   - It loads the programs, fills the maps and attaches the entry programs last. It loads the XDP or TC programs only
+//     if it uses that hook.
+//   - It reads registers and tallies through mmap under a sequence lock, without a system call. It writes each member's
+//     name, expected incarnation and state through mmap too.
+//   - It makes all other changes by running rc_tick with BPF_PROG_TEST_RUN, which takes the same lock as the frame
+//     logic (operation.go). These changes are commands, the local delivery of its own requests, and building a
+//     heartbeat.
 //
-// Maps and doors are pinned under PinDir/Cluster. When the daemon exits, crashes or is upgraded, the kernel goes on
-// answering, and echoes tell how long the daemon has been silent. The next daemon adopts the pins: same incarnation,
-// same promises. It puts its own programs behind the door by replacing the entries of two pinned program arrays; the
-// device is not touched, unless the configuration has another port or EtherType, which the doors themselves know
-// (record.go). Keys are not pinned. Whatever must be pinned together is built beside its place and renamed, so
-// that a crash leaves all of it or nothing. A pinned layout that the programs do not know is carried over field by
-// field, by the names in its type information. Detach ends all of it.
+// The map rc_group is frozen, so that any client can map the register and only BPF programs can write it. A small
+// program writes the daemon's two fields. Views are published in sealed memory instead of a map, because the kernel
+// does not mmap a BPF map through a read-only descriptor.
 //
-// One daemon at a time holds the lock of a cluster's pins.
+// # Pinned state
 //
-// # Ways to attach
+// Maps and attachments are pinned under PinDir/Cluster (pin.go). When the daemon exits, crashes or is upgraded, the
+// kernel keeps answering, and its replies report how long the daemon has been silent. The next daemon adopts the pins,
+// and so keeps the node's incarnation and promises. It installs its own programs by replacing the entries of pinned
+// program arrays. It does not touch the device unless the port or the EtherType has changed, because those are
+// constants in the entry programs (record.go).
 //
-// auto takes native XDP where hanging it in leaves the traffic alone, else TC; Description.Refused tells why a better
-// way was refused. On a veth device native replies vanish unless the other end runs a native program as well, so auto
-// looks at the other end, and takes TC where it sees none. Generic XDP is taken only when asked for. A device without
-// Ethernet headers, such as IPoIB, always takes TC, with an entry program of its own (attachment.go).
+// Keys are not pinned. Pins that belong together are created under a temporary name and then renamed, so a crash leaves
+// all of them or none. If the pinned maps have another layout, the registers are migrated by field name (layout.go).
+// older_releases.go handles what specific releases leave behind. A lock ensures that only one daemon uses a cluster's
+// pins. Detach removes everything.
 //
-// A door hangs by a BPF link, of XDP or tcx, or before Linux 6.6 by a filter of a clsact qdisc. None replaces
-// what is there, but at TC ours comes first: it lets pass what is not ours, and others may not. The daemon
-// looks after it whenever it wakes, when the kernel tells of changes and when nobody is heard, and hangs it in again
-// when somebody took it off or came before it.
+// # Attach modes
 //
-// # Who keeps the beat
+// Mode auto uses native XDP if attaching it does not interrupt traffic, and TC otherwise. Description.Refused explains
+// why a better mode was not used. On a veth device, native XDP replies are lost unless the peer also runs a native XDP
+// program, so auto checks the peer. Generic XDP is used only on request. A device without Ethernet headers, such as
+// IPoIB, always uses TC, with its own entry program (attachmode.go).
 //
-// A leader's beats are sent by the kernel: a clock of its own ticks once an interval and a program sends what is due,
-// at every level that this node leads, whether the daemon gets a processor or not, until its grace is over. The clock
-// runs only where this node leads, as often as the level with the shortest rounds needs it. It is two frames on a pair
-// of veth devices behind a token bucket; the daemon puts in new ones where they are lost and repairs what somebody took
-// away. Where it cannot be had, and until it ticks, the thread in Wait sends what is due; Description.Pacing says which
-// it is, on which processor it did so last, and why. What a decision cannot wait for is the thread's always.
+// An entry program is attached through an XDP link, a tcx link or, before Linux 6.6, a filter on a clsact qdisc. It
+// never replaces another tool's program. On TC it must run first, because it passes all other traffic while other
+// programs may not. The daemon checks the attachment periodically, after netlink notifications, and when peers fall
+// silent. It reattaches the program if it was detached or is no longer first (attach.go).
 //
-// Programs send by headers that the daemon keeps ready, in rc_peer, from roster, routes and neighbours.
-// It hears of changes of those when it wakes: every few seconds, and as soon as somebody missed rounds. Programs need
-// not wait for that: what a slot did not answer they send again by the way that the kernel finds by itself.
+// # Sending heartbeats
+//
+// The kernel sends a leader's heartbeats at every level that this node leads, whether or not the daemon gets CPU time,
+// until the daemon's grace period expires. A clock, which consists of two frames that circulate through a token bucket
+// on a veth pair, ticks at the shortest interval of those levels (clock.go). It runs only while this node leads. The
+// daemon replaces lost clock frames and repairs the devices. If the clock is unavailable or not ticking yet, the thread
+// in Wait sends the heartbeats. Description.Pacing reports which of the two is in use, and why.
+//
+// The programs use headers that the daemon prepares in rc_peer from the roster, the routes and the neighbor table
+// (peers.go). Route changes wake the daemon, while neighbor changes are applied the next time it is awake. The programs
+// do not depend on that, because they send retries through the kernel's own routing.
 package kernel

@@ -13,64 +13,65 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// strange is a door at an interface that no pins of this daemon hold.
-type strange struct {
-	program ebpf.ProgramID
-	known   bool   // to be a door, by its name
-	off     string // the command that takes it off
-	remove  func() error
+// foundProgram is a program that is attached to an interface and may be a Rollcall entry program.
+type foundProgram struct {
+	program       ebpf.ProgramID
+	isEntry       bool   // true if its name identifies it as an entry program
+	detachCommand string // the shell command that detaches it
+	remove        func() error
 }
 
-// evict takes off the doors that daemons which are no more left at an interface. A filter outlives its pins when their
-// BPF file system goes, as that of a container does, and a link does where another was mounted over it. They lead
-// nowhere, or to the registers of a node that nobody drives, and would keep frames from ours. Where pins in reach hold
-// a door the kernel still answers for a node of another cluster, which this interface serves no longer. Only who has it
-// to himself (Options.Claimed) knows that nobody lives behind them.
-func (k *Plane) evict(r *ownRail) error {
-	found, err := doorsOn(r.Link)
+// evict detaches the entry programs that dead daemons left on an interface, because they would consume this daemon's
+// frames.
+//
+// A filter outlives its pins if their BPF file system is unmounted, as in a container, and a link does if another file
+// system is mounted over them. If the pins are still reachable, the program belongs to another cluster, which evict
+// detaches completely. It does either only with Options.Claimed, because otherwise the program's daemon may be alive.
+func (k *Plane) evict(r *railState) error {
+	found, err := attachedPrograms(r.Link)
 	if err != nil {
 		return err
 	}
 	for _, s := range found {
 		switch owner := clusterOf(k.opt.PinDir, s.program); {
-		case owner == k.opt.Cluster, owner == "" && !s.known:
+		case owner == k.opt.Cluster, owner == "" && !s.isEntry:
 		case owner != "" && k.opt.Claimed:
 			if err := Detach(k.opt.PinDir, owner); err != nil {
 				return err
 			}
 			k.report.Change(func(d *plane.Description) { d.GaveUp = owner })
 		case owner != "":
-			return fmt.Errorf("interface %s has the door of cluster %s: run `rollcall detach --cluster %s`", r.Link.Name, owner, owner)
+			return fmt.Errorf("interface %s already has a Rollcall program attached for cluster %s: run `rollcall detach --cluster %s`", r.Link.Name, owner, owner)
 		case !k.opt.Claimed:
-			return fmt.Errorf("interface %s has the door of another rollcalld, %s: stop that one, and take off what it left with %s",
-				r.Link.Name, programName(uint32(s.program)), s.off)
+			return fmt.Errorf("interface %s already has a program of another rollcalld attached, %s: stop that daemon, and detach the program with %s",
+				r.Link.Name, programName(uint32(s.program)), s.detachCommand)
 		default:
 			if err := s.remove(); err != nil {
-				return fmt.Errorf("take off the door that a dead rollcalld left at interface %s: %w; do it with %s", r.Link.Name, err, s.off)
+				return fmt.Errorf("detach the program that a dead rollcalld left on interface %s: %w; detach it with %s", r.Link.Name, err, s.detachCommand)
 			}
 		}
 	}
 	return nil
 }
 
-// doorsOn finds what may be doors at an interface. Filters have our name; those of links are seen with CAP_SYS_ADMIN
-// only.
-func doorsOn(on plane.Link) (found []strange, err error) {
+// attachedPrograms returns the programs on an interface that may be entry programs. Filters are recognized by their
+// name. Reading the name of a link's program requires CAP_SYS_ADMIN.
+func attachedPrograms(on plane.Link) (found []foundProgram, err error) {
 	l, err := netlink.LinkByIndex(on.Index)
 	if err != nil {
 		return nil, fmt.Errorf("read interface %s: %w", on.Name, err)
 	}
 	if x := l.Attrs().Xdp; x != nil && x.Attached {
 		id, _ := xdpLink(on.Index, x.ProgId)
-		found = append(found, strange{ebpf.ProgramID(x.ProgId), isDoor(x.ProgId), linkOff(id), func() error { return endLink(id) }})
+		found = append(found, foundProgram{ebpf.ProgramID(x.ProgId), isEntryProgram(x.ProgId), linkDetachCommand(id), func() error { return detachLink(id) }})
 	}
-	line, err := tcxLine(on.Index)
+	programs, err := tcxPrograms(on.Index)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range line {
+	for _, p := range programs {
 		id, _ := p.LinkID()
-		found = append(found, strange{p.ID, isDoor(uint32(p.ID)), linkOff(id), func() error { return endLink(id) }})
+		found = append(found, foundProgram{p.ID, isEntryProgram(uint32(p.ID)), linkDetachCommand(id), func() error { return detachLink(id) }})
 	}
 	list, err := Filters(on.Index, netlink.HANDLE_MIN_INGRESS)
 	if err != nil {
@@ -79,20 +80,20 @@ func doorsOn(on plane.Link) (found []strange, err error) {
 	for _, f := range list {
 		if b, ok := f.(*netlink.BpfFilter); ok && b.Name == filterName {
 			off := fmt.Sprintf("`tc filter del dev %s ingress pref %d handle %d bpf`", on.Name, b.Priority, b.Handle)
-			found = append(found, strange{ebpf.ProgramID(b.Id), true, off, func() error { return netlink.FilterDel(f) }})
+			found = append(found, foundProgram{ebpf.ProgramID(b.Id), true, off, func() error { return netlink.FilterDel(f) }})
 		}
 	}
 	return found, nil
 }
 
-func isDoor(program uint32) bool {
+func isEntryProgram(program uint32) bool {
 	name, _, _ := strings.Cut(programName(program), " ")
-	return name == progXDPDoor || name == progTCDoor || name == progTCIPDoor
+	return name == progXDPEntry || name == progTCEntry || name == progTCIPEntry
 }
 
-func linkOff(id link.ID) string { return fmt.Sprintf("`bpftool link detach id %d`", id) }
+func linkDetachCommand(id link.ID) string { return fmt.Sprintf("`bpftool link detach id %d`", id) }
 
-func endLink(id link.ID) error {
+func detachLink(id link.ID) error {
 	l, err := link.NewFromID(id)
 	if err != nil {
 		return err
@@ -101,7 +102,7 @@ func endLink(id link.ID) error {
 	return l.Detach()
 }
 
-// clusterOf names the cluster whose pins hold a door; empty: none in this directory does.
+// clusterOf returns the cluster under pinDir whose pins refer to the program, or "" if there is none.
 func clusterOf(pinDir string, program ebpf.ProgramID) string {
 	clusters, err := Clusters(pinDir)
 	if err != nil {
@@ -123,7 +124,7 @@ func clusterOf(pinDir string, program ebpf.ProgramID) string {
 	return ""
 }
 
-// pinnedLink tells which program a pinned link holds.
+// pinnedLink returns the ID of a pinned link's program.
 func pinnedLink(path string) (ebpf.ProgramID, error) {
 	l, err := link.LoadPinnedLink(path, nil)
 	if err != nil {

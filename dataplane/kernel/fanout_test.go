@@ -33,23 +33,23 @@ func captureLoopback(t *testing.T) int {
 // If a queue drops the end of each burst, no member may be at the end in every round.
 func TestHeartbeatsLeaveInRotatingOrder(t *testing.T) {
 	const firstPort, destinationPort = 20000, plane.EtherHeader + ip4Header + 2
-	k := openTestKernelBy(t, false)
+	k := openTestKernelWithClock(t, false)
 	w, _, _ := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	socket := captureLoopback(t)
 	k.put("rc_host", 1, make([]byte, len(plane.BytesOf(&hosts[1])))) // one rail
-	var way peer
+	var header peer
 	for slot := range uint16(rules.Slots) { // the port identifies the slot
-		way = byUDP(1, hostMAC, peerMAC, netip.AddrPortFrom(netip.AddrFrom4(hostIP4), plane.DefaultPort), netip.AddrPortFrom(netip.AddrFrom4(peerIP4), firstPort+slot), 0)
-		k.put(mapPeer, int(slot)*rules.RailsMax, way)
+		header = udpPeer(1, hostMAC, peerMAC, netip.AddrPortFrom(netip.AddrFrom4(hostIP4), plane.DefaultPort), netip.AddrPortFrom(netip.AddrFrom4(peerIP4), firstPort+slot), 0)
+		k.put(mapPeer, int(slot)*rules.RailsMax, header)
 	}
 	k.put(mapPeer, int(ownSlot)*rules.RailsMax, peer{}) // no broadcast
-	k.put("rc_pace", 0, &pace{Headers: [2]uint32{way.length, way.length}, Clock: 1, Tick: 1})
+	k.put("rc_pace", 0, &pace{Headers: [2]uint32{header.length, header.length}, Clock: 1, Tick: 1})
 	tally, early := k.lead(rules.Slots), rules.Of(ownSlot)
-	packet := make([]byte, int(way.length)+wire.FrameLen)
+	packet := make([]byte, int(header.length)+wire.FrameLen)
 	for round := range 4 {
-		answered(tally)
-		_, err := k.coll.Programs[progTick].Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + clockOrdered}})
+		answerLastRound(tally)
+		_, err := k.coll.Programs[progTick].Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
 		must.Do(t, err)
 		var order []uint16
 		for frame := make([]byte, 1500); ; {

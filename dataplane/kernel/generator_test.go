@@ -9,18 +9,18 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// generator makes frames and orders that the model's state makes interesting: what a healthy
-// group would send, what almost fits, and what does not fit at all.
+// generator produces random frames and commands based on the model's state: inputs that a healthy group would send,
+// inputs that are slightly wrong, and garbage.
 type generator struct {
 	*model
 	rng       *rand.Rand
 	now       rules.Time
 	thawed    [8]rules.RegisterState
-	wholeIP   bool // cut no IP header: the kernel runs no TC program on such packets
+	wholeIP   bool // Never truncate the IP header, because the kernel would not run a TC program.
 	last      []byte
-	echoes    uint64 // taken so far
-	rail      int    // by which it came
-	lastLevel int    // whom the last frame was about
+	echoes    uint64 // the number of heartbeat replies accepted so far
+	rail      int    // the rail of the last packet
+	lastLevel int    // the level and sender of the last frame
 	lastFrom  uint16
 }
 
@@ -28,10 +28,10 @@ func pick[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
 func (g *generator) chance(percent int) bool { return g.rng.IntN(100) < percent }
 
-// pass lets time pass, rarely backwards.
-func (g *generator) pass() {
+// advanceTime moves the clock, occasionally backward.
+func (g *generator) advanceTime() {
 	switch n := g.rng.IntN(1000); {
-	case n < 20: // to the moment at which a register is calm again
+	case n < 20: // Jump to the end of a register's election hold-off.
 		r := &g.registers[g.anIndex()]
 		g.now = r.BeatAt.Add(r.Calm())
 	case n < 970:
@@ -45,7 +45,7 @@ func (g *generator) pass() {
 	}
 }
 
-// near is a number close to n, mostly n itself.
+// near returns a number close to n, usually n itself.
 func (g *generator) near(n uint64) uint64 {
 	switch g.rng.IntN(16) {
 	case 0:
@@ -64,7 +64,7 @@ func (g *generator) near(n uint64) uint64 {
 	return n
 }
 
-// anIndex is that of a register: mostly one of the two lowest levels.
+// anIndex returns the index of a register, usually at one of the two lowest levels.
 func (g *generator) anIndex() int { return pick(g.rng, 0, 0, 0, 0, 2, 2, 3, 3, g.rng.IntN(8)) }
 
 func (g *generator) aSlot() uint16 {
@@ -98,14 +98,14 @@ func (g *generator) aBallot(near ...rules.Ballot) rules.Ballot {
 	case 3:
 		b = pick(g.rng, 0, b+1, rules.Ballot(g.rng.Uint64()))
 	}
-	if b>>60 != 0 && g.chance(95) { // the highest ballots end all contests
+	if b>>60 != 0 && g.chance(95) { // A very high ballot would block all later elections.
 		b = near[0]
 	}
 	return b
 }
 
-// aHead addresses a frame to a register.
-func (g *generator) aHead(i int) rules.Frame {
+// aHeader returns a frame whose header addresses register i.
+func (g *generator) aHeader(i int) rules.Frame {
 	r := &g.registers[i]
 	f := rules.Frame{
 		Level: r.Level, Cluster: r.Cluster, Instance: r.Instance, Group: r.Group, From: g.aMember(), To: r.Slot,
@@ -137,9 +137,9 @@ func (g *generator) aHead(i int) rules.Frame {
 	return f
 }
 
-func (g *generator) anAsk(i int) rules.Frame {
+func (g *generator) aRequest(i int) rules.Frame {
 	r, t := &g.registers[i], &g.tallies[i/2]
-	f := g.aHead(i)
+	f := g.aHeader(i)
 	a := &f.Ask
 	f.Kind = pick(g.rng, rules.KindBeat, rules.KindBeat, rules.KindBeat, rules.KindBeat, rules.KindPrepare, rules.KindProbe)
 	if g.chance(5) {
@@ -161,23 +161,23 @@ func (g *generator) anAsk(i int) rules.Frame {
 	if g.chance(40) {
 		f.Ballot = g.aBallot(r.Promised, r.Promised, r.BeatBallot, t.Ballot, r.Accepted.Ballot)
 	}
-	if f.Kind == rules.KindPrepare && g.chance(60) { // a candidate's first
+	if f.Kind == rules.KindPrepare && g.chance(60) { // a new candidate's ballot
 		f.Ballot = r.Promised + 1<<16
 	}
-	if f.Kind == rules.KindBeat && g.chance(60) { // the leader's next
+	if f.Kind == rules.KindBeat && g.chance(60) { // the leader's next round
 		f.Round = r.BeatRound + 1
 		a.Seq = r.Accepted.Seq + uint64(g.rng.IntN(2))
 		a.Committed = a.Seq - uint64(g.rng.IntN(2))
 	}
 	if g.chance(25) {
-		g.travel(i, &f, f.From)
+		g.relayThrough(i, &f, f.From)
 	}
 	return f
 }
 
-func (g *generator) anAnswer(i int) rules.Frame {
+func (g *generator) aReply(i int) rules.Frame {
 	t := &g.tallies[i/2]
-	f := g.aHead(i)
+	f := g.aHeader(i)
 	if f.From >= rules.Slots && g.chance(90) {
 		f.From = g.aMember()
 	}
@@ -190,8 +190,8 @@ func (g *generator) anAnswer(i int) rules.Frame {
 	if g.chance(20) {
 		f.Ballot = g.aBallot(t.Ballot, t.Outbid)
 	}
-	wordful := 60 + uint64(g.rng.IntN(8)) // about as many rounds as a word has bits
-	f.Round = pick(g.rng, t.Round, t.Round, h.Round+1, g.near(h.Round), g.near(t.Round), h.Round-uint64(g.rng.IntN(70)), h.Round-wordful, h.Round+wordful)
+	historyLen := 60 + uint64(g.rng.IntN(8)) // about the length of the 64-bit history
+	f.Round = pick(g.rng, t.Round, t.Round, h.Round+1, g.near(h.Round), g.near(t.Round), h.Round-uint64(g.rng.IntN(70)), h.Round-historyLen, h.Round+historyLen)
 	f.Sent = g.now - rules.Time(g.near(pick(g.rng, t.WindowNS, uint64(g.rng.IntN(int(t.WindowNS)+2)))))
 	f.Reply = rules.Reply{
 		Incarnation: m.Expected, Promised: t.Ballot, Committed: g.near(t.Seq), Roster: g.rng.Uint64(), SilenceUS: g.rng.Uint32(),
@@ -215,44 +215,44 @@ func (g *generator) anAnswer(i int) rules.Frame {
 		f.Reply.Accepted.Ballot, f.Reply.Accepted.Seq = g.aBallot(t.Ballot), g.near(t.Seq)
 	}
 	if g.chance(25) {
-		g.travel(i, &f, f.To)
+		g.relayThrough(i, &f, f.To)
 	}
 	return f
 }
 
-// travel has a frame to or from the asker travel through a member.
-func (g *generator) travel(i int, f *rules.Frame, asker uint16) {
+// relayThrough turns a frame from or to the requester into a relayed frame.
+func (g *generator) relayThrough(i int, f *rules.Frame, requester uint16) {
 	r := &g.registers[i]
 	f.Flags |= rules.FlagRelay
 	f.Via = pick(g.rng, r.Slot, r.Slot, r.Slot, r.Slot, g.aSlot())
 	if g.chance(45) {
-		return // it is at its end
+		return // This node is the final destination.
 	}
 	other := f.To
-	if f.To == asker {
+	if f.To == requester {
 		other = f.From
 	}
 	if g.chance(90) {
 		others := r.Committed.Members
 		others.Clear(r.Slot)
-		asker = g.oneOf(others)
-		others.Clear(asker)
+		requester = g.oneOf(others)
+		others.Clear(requester)
 		other = g.oneOf(others)
 	}
-	x := &g.relays[i/2][asker%rules.Slots]
+	x := &g.relays[i/2][requester%rules.Slots]
 	if wire.IsAsk(f.Kind) {
-		f.From, f.To = asker, other
+		f.From, f.To = requester, other
 		f.Ballot, f.Round = r.Promised, g.near(pick(g.rng, x.Round, x.Round+1))
 		return
 	}
 	if g.chance(80) {
 		other = g.oneOf(x.Asked)
 	}
-	f.From, f.To = other, asker
+	f.From, f.To = other, requester
 	f.Ballot, f.Round = x.Ballot, g.near(x.Round)
 }
 
-// oneOf is a slot of the set, or any where that is empty.
+// oneOf returns a random slot of the set, or any slot if the set is empty.
 func (g *generator) oneOf(b rules.Bitmap) uint16 {
 	slot := g.aMember()
 	for s, n := b.First(), 1; s < rules.Slots; s, n = b.Next(s+1), n+1 {
@@ -263,30 +263,31 @@ func (g *generator) oneOf(b rules.Bitmap) uint16 {
 	return slot
 }
 
-// aPacket carries a frame, or what became of one.
+// aPacket returns a packet with a frame, which may be corrupted.
 func (g *generator) aPacket() []byte {
 	i := g.anIndex()
 	var f rules.Frame
 	if g.chance(45) {
-		f = g.anAnswer(i)
+		f = g.aReply(i)
 	} else {
-		f = g.anAsk(i)
+		f = g.aRequest(i)
 	}
-	frame := wire.AppendFrame(nil, &f, &twinKeys)
+	frame := wire.AppendFrame(nil, &f, &testKeys)
 	g.rail = (g.rail + 1) % len(hosts)
 	if taken := g.stats[rules.ReasonEchoTaken]; taken != g.echoes || g.last != nil && g.chance(2) {
-		frame, g.echoes = g.last, taken // once more, by the other rail
+		frame, g.echoes = g.last, taken // Repeat the last frame on the other rail.
 	}
 	g.last = frame
-	if g.chance(4) { // anything at all, well signed
+	if g.chance(4) { // garbage with a valid tag
 		frame = g.garbled(frame)
 		frame[wire.AtKey] = f.Key
-		twinKeys.Seal((*[wire.FrameLen]byte)(frame))
+		testKeys.Seal((*[wire.FrameLen]byte)(frame))
 	}
-	g.lastLevel, g.lastFrom = int(frame[6]), uint16(frame[30])<<8|uint16(frame[31]) // as bpf/wire.h has them
+	// offsets from bpf/packet/wire.h
+	g.lastLevel, g.lastFrom = int(frame[6]), uint16(frame[30])<<8|uint16(frame[31])
 	over := pick(g.rng, carriers...)
 	if f.Flags&rules.FlagRelay != 0 && g.chance(80) {
-		over = [...]carrier{overEther, overUDP4, overUDP6, overEther}[f.To%4] // see wayBy
+		over = [...]carrier{overEther, overUDP4, overUDP6, overEther}[f.To%4] // see testPeer
 	}
 	b := packetBy(g.rail, over, frame)
 	if over == overEther && g.chance(50) {
@@ -295,9 +296,9 @@ func (g *generator) aPacket() []byte {
 	switch n := g.rng.IntN(100); {
 	case n < 2:
 		b = g.garbled(b)
-	case n < 3: // a number that no key has
+	case n < 3: // an invalid key number
 		b[over.at()+wire.AtKey] = wire.KeySlots + byte(g.rng.IntN(256-wire.KeySlots))
-	case n < 6: // in the headers
+	case n < 6: // Corrupt the headers.
 		b[g.rng.IntN(over.at()+8)] = byte(g.rng.Uint32())
 	case n < 7:
 		shortest := 14
@@ -329,10 +330,10 @@ func (g *generator) garbled(b []byte) []byte {
 	return b
 }
 
-// incarnationOf is that of whoever is in a slot.
+// incarnationOf returns the incarnation of the member in a slot.
 func incarnationOf(slot int) uint64 { return 0x1000 + uint64(slot) }
 
-// aCommand keeps most registers in a group, and most tallies asking.
+// aCommand returns a command that usually keeps the register in a group and the tally active.
 func (g *generator) aCommand(i int) rules.Command {
 	r, t := &g.registers[i], &g.tallies[i/2]
 	c := rules.Command{
@@ -366,12 +367,12 @@ func (g *generator) aCommand(i int) rules.Command {
 	case r.State == rules.RegisterOut && g.chance(60) || g.chance(3):
 		c.Kind = rules.CommandVacate
 	case g.chance(3):
-		c.Kind = rules.CommandJoin // refused: it has a place
+		c.Kind = rules.CommandJoin // The register ignores this if it is not vacant.
 	}
 	return c
 }
 
-// slotFor is a slot of the kind that the register is for.
+// slotFor returns a slot for register i: a seat if i is odd, and an ordinary slot otherwise.
 func (g *generator) slotFor(i int) uint16 {
 	if i%2 == 1 {
 		return 248 + uint16(g.rng.IntN(8))

@@ -32,7 +32,7 @@ func (k *Plane) fillRegisters() error {
 
 func (k *Plane) fillRegister(p rules.Place) error {
 	if k.predecessor == nil { // Rosters distinguish a host's two slots at a level by their incarnations.
-		return k.channel.apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat(), Incarnation: plane.NewIncarnation()})
+		return k.ops.apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat(), Incarnation: plane.NewIncarnation()})
 	}
 	r := k.predecessor.Registers[p]
 	r.Version = 0 // An odd version would make readers wait for a write to end.
@@ -45,9 +45,9 @@ func (k *Plane) fillRegister(p rules.Place) error {
 	return nil
 }
 
-// succeed starts to answer with the predecessor's registers. Until now the programs had no keys.
-func (k *Plane) succeed() error {
-	if err := k.regroup(); err != nil {
+// takeOver starts to answer with the predecessor's registers. Until now the programs had no keys.
+func (k *Plane) takeOver() error {
+	if err := k.rejoinGroup(); err != nil {
 		return err
 	}
 	if err := k.predecessor.Release(); err != nil {
@@ -77,12 +77,12 @@ func DetachRegisters(pinDir, cluster string) (*[rules.Places]rules.Register, err
 
 // openRegisters opens the registers that are pinned in dir.
 func openRegisters(dir string) (registers, error) {
-	record, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapDoor), nil)
+	record, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapRecord), nil)
 	if err != nil {
 		return registers{}, err
 	}
 	defer record.Close()
-	d, err := readDoor(record, 0)
+	d, err := readRecord(record, 0)
 	if err != nil {
 		return registers{}, err
 	}
@@ -97,7 +97,7 @@ func openRegisters(dir string) (registers, error) {
 	return r, err
 }
 
-// finalRegisters reads registers whose programs were detached, after those that still ran have ended.
+// finalRegisters reads the registers after their programs were detached. It first waits for running programs to finish.
 func finalRegisters(from registers) (*[rules.Places]rules.Register, error) {
 	spec, err := readObject()
 	if err != nil {
@@ -107,7 +107,7 @@ func finalRegisters(from registers) (*[rules.Places]rules.Register, error) {
 	if err != nil {
 		return nil, err
 	}
-	running, err := newGrace()
+	running, err := newRCUBarrier()
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// What the tests' host is: the addresses, on two rails, and the keys of both slots.
+// The test host's addresses on two rails, and its two keys.
 var (
 	hostMAC   = [6]byte{2, 0, 0, 0, 0, 1}
 	hostGroup = [6]byte{7, 0x52, 0x43, 0, 0, 0}
@@ -29,11 +29,11 @@ var (
 		{mac: hostMAC, groupMAC: hostGroup, transports: 7, ip4: hostIP4, ip6: hostIP6},
 		{mac: [6]byte{2, 0, 0, 0, 1, 1}, groupMAC: [6]byte{7, 0x52, 0x43, 0, 0, 1}, transports: 7, ip4: [4]byte{10, 1, 2, 4}, ip6: [16]byte{0xfd, 0x52, 15: 4}},
 	}
-	twinKeys = wire.Keys{Slots: [wire.KeySlots][16]byte{{1, 2, 3}, {4, 5, 6, 15: 7}}}
+	testKeys = wire.Keys{Slots: [wire.KeySlots][16]byte{{1, 2, 3}, {4, 5, 6, 15: 7}}}
 )
 
-// testDoors are the two ways in, and what their verdicts are called there.
-var testDoors = []struct {
+// testEntries lists the XDP and TC entry programs, with their return codes for each verdict.
+var testEntries = []struct {
 	name, program    string
 	pass, drop, send uint32
 }{
@@ -41,8 +41,8 @@ var testDoors = []struct {
 	{"tc", "rc_tc_door", 0xffffffff, 2, 7},
 }
 
-// testKernel is the C program under test with all its state mapped. By the test's clock
-// time stands still between calls of setTime.
+// testKernel holds the loaded BPF programs, with all their state mapped into memory. With the test clock, time advances
+// only through setTime.
 type testKernel struct {
 	testing.TB
 	coll      *ebpf.Collection
@@ -55,16 +55,16 @@ type testKernel struct {
 	ring      *ringbuf.Reader
 	record    ringbuf.Record
 	out       []byte
-	order     []byte
+	opBuf     []byte
 }
 
 func openTestKernel(t testing.TB) *testKernel {
 	t.Helper()
-	return openTestKernelBy(t, true)
+	return openTestKernelWithClock(t, true)
 }
 
-// openTestKernelBy loads a kernel program that goes by the test's clock, or by the real one.
-func openTestKernelBy(t testing.TB, testClock bool) *testKernel {
+// openTestKernelWithClock loads the BPF programs with either the test clock or the real clock.
+func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 	t.Helper()
 	planetest.NeedBPF(t)
 	spec, err := readObject()
@@ -75,7 +75,7 @@ func openTestKernelBy(t testing.TB, testClock bool) *testKernel {
 	}
 	coll, err := ebpf.NewCollection(spec)
 	if err != nil {
-		t.Fatalf("load the kernel program: %+v", err)
+		t.Fatalf("load the BPF programs: %+v", err)
 	}
 	t.Cleanup(coll.Close)
 	k := &testKernel{TB: t, coll: coll, out: make([]byte, 4096)}
@@ -94,12 +94,12 @@ func openTestKernelBy(t testing.TB, testClock bool) *testKernel {
 	for rail, own := range hosts {
 		k.put("rc_host", rail, plane.BytesOf(&own))
 		for at := range rules.Levels * rules.Slots {
-			if p, ok := wayBy(rail, uint16(at%rules.Slots)); ok {
+			if p, ok := testPeer(rail, uint16(at%rules.Slots)); ok {
 				k.put(mapPeer, at*rules.RailsMax+rail, p)
 			}
 		}
 	}
-	for i, secret := range twinKeys.Slots {
+	for i, secret := range testKeys.Slots {
 		k0, k1 := wire.KeyWords(secret)
 		k.put("rc_key", i, plane.BytesOf(&key{k0: k0, k1: k1, present: 1}))
 	}
@@ -126,7 +126,7 @@ func (k *testKernel) put(name string, index int, value any) {
 	}
 }
 
-// entry is one value of an array that is mapped.
+// entry returns one value of a mapped array.
 func entry[T any](mapped []byte, index int) *T {
 	var v T
 	return (*T)(unsafe.Pointer(&mapped[index*int(unsafe.Sizeof(v))]))
@@ -152,7 +152,7 @@ func (k *testKernel) member(level, slot int) *rules.Member {
 
 func (k *testKernel) setTime(now rules.Time) { *entry[rules.Time](k.clockMap, 0) = now }
 
-// run gives a packet to a program. The bytes it returns are valid until the next call.
+// run runs a program on a packet. The returned bytes are valid until the next call.
 func (k *testKernel) run(program string, packet []byte) (uint32, []byte) {
 	opt := ebpf.RunOptions{Data: packet, DataOut: k.out[:cap(k.out)]}
 	ret, err := k.coll.Programs[program].Run(&opt)
@@ -162,47 +162,47 @@ func (k *testKernel) run(program string, packet []byte) (uint32, []byte) {
 	return ret, opt.DataOut
 }
 
-// testOrder is struct rc_order.
-type testOrder struct {
+// testOp has the layout of struct rc_op_header.
+type testOp struct {
 	op, level, seat, reason, wake, sent uint32
 	to                                  rules.Bitmap
 }
 
-// give carries out an order; what follows the order's head comes back.
-func (k *testKernel) give(o testOrder, body []byte) (testOrder, []byte) {
+// execute runs an operation, and returns the resulting header and body.
+func (k *testKernel) execute(o testOp, body []byte) (testOp, []byte) {
 	k.Helper()
-	k.order = append(append(k.order[:0], unsafe.Slice((*byte)(unsafe.Pointer(&o)), unsafe.Sizeof(o))...), body...)
-	ret, out := k.run(progTick, k.order)
+	k.opBuf = append(append(k.opBuf[:0], unsafe.Slice((*byte)(unsafe.Pointer(&o)), unsafe.Sizeof(o))...), body...)
+	ret, out := k.run(progTick, k.opBuf)
 	if ret != 0 {
-		k.Fatalf("order %+v was not carried out", o)
+		k.Fatalf("operation %+v failed", o)
 	}
-	back := *(*testOrder)(unsafe.Pointer(&out[0]))
+	back := *(*testOp)(unsafe.Pointer(&out[0]))
 	return back, out[unsafe.Sizeof(o):]
 }
 
-// command is rules.Apply, in the kernel.
+// command runs the BPF version of rules.Apply.
 func (k *testKernel) command(index int, c *rules.Command) {
 	k.Helper()
 	b := unsafe.Slice((*byte)(unsafe.Pointer(c)), unsafe.Sizeof(*c))
-	k.give(testOrder{op: 1, level: uint32(index / 2), seat: uint32(index % 2)}, b)
+	k.execute(testOp{op: 1, level: uint32(index / 2), seat: uint32(index % 2)}, b)
 }
 
-// deliver is rules.Deliver, in the kernel; it returns the frame as it is ready to leave.
+// deliver runs the BPF version of rules.Deliver, and returns the frame that is ready to send.
 func (k *testKernel) deliver(index int, frame []byte) (rules.Reason, rules.Wake, []byte) {
 	k.Helper()
 	body := append(append([]byte(nil), frame...), make([]byte, wire.FrameLen)...)
-	back, out := k.give(testOrder{op: 2, level: uint32(index / 2), seat: uint32(index % 2)}, body)
+	back, out := k.execute(testOp{op: 2, level: uint32(index / 2), seat: uint32(index % 2)}, body)
 	return rules.Reason(back.reason), rules.Wake(back.wake), out[:wire.FrameLen]
 }
 
-// beat is rules.Tally.Beat, in the kernel; it returns the frame as it is ready to leave.
-func (k *testKernel) beat(index int) (testOrder, []byte) {
+// beat runs the BPF version of rules.Tally.Beat, and returns the frame that is ready to send.
+func (k *testKernel) beat(index int) (testOp, []byte) {
 	k.Helper()
-	back, out := k.give(testOrder{op: 4, level: uint32(index / 2), seat: uint32(index % 2)}, make([]byte, 2*wire.FrameLen))
+	back, out := k.execute(testOp{op: 4, level: uint32(index / 2), seat: uint32(index % 2)}, make([]byte, 2*wire.FrameLen))
 	return back, out[:wire.FrameLen]
 }
 
-// testEvent is struct rc_event.
+// testEvent has the layout of struct rc_event.
 type testEvent struct {
 	wake   rules.Wake
 	place  uint32
@@ -211,8 +211,8 @@ type testEvent struct {
 	seq    uint64
 }
 
-// event returns the next event that a frame caused, or false when there is none. What the
-// silence timer says, which goes by real time, it passes over.
+// event returns the next event that a frame caused, or false if there is none. It skips the events of the silence
+// timer, which runs in real time.
 func (k *testKernel) event(wait time.Duration) (testEvent, bool) {
 	for {
 		if e, ok := k.anyEvent(wait); !ok || e.wake != rules.WakeSilent {
@@ -221,7 +221,7 @@ func (k *testKernel) event(wait time.Duration) (testEvent, bool) {
 	}
 }
 
-// anyEvent returns the next event, or false when none comes in time.
+// anyEvent returns the next event, or false if none arrives in time.
 func (k *testKernel) anyEvent(wait time.Duration) (testEvent, bool) {
 	if wait == 0 && k.ring.AvailableBytes() == 0 {
 		return testEvent{}, false

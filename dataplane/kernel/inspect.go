@@ -20,20 +20,20 @@ import (
 	"rollcall/view"
 )
 
-// Pinned is what the kernel holds for one group, read from the pinned maps. No daemon needs to be running.
+// Pinned is the state of a node's level 0 group, read from the pinned maps. Reading it needs no running daemon.
 type Pinned struct {
-	Cluster  string // the directory's name
+	Cluster  string // the name of the pin directory
 	At       rules.Time
 	Register rules.Register
 	Members  [rules.Slots]rules.Member
 	Frames   [rules.Reasons]uint64
 }
 
-// Clusters names the clusters that have pins under pinDir.
+// Clusters lists the clusters that have pins under pinDir.
 func Clusters(pinDir string) ([]string, error) {
 	entries, err := os.ReadDir(pinDir)
 	if err != nil {
-		return nil, fmt.Errorf("list pinned clusters: %w; is pin_dir right, and its bpffs mounted in this mount namespace?", err)
+		return nil, fmt.Errorf("list pinned clusters: %w; check pin_dir, and that its BPF file system is mounted in this mount namespace", err)
 	}
 	var names []string
 	for _, e := range entries {
@@ -78,8 +78,8 @@ func Inspect(pinDir, cluster string) (*Pinned, error) {
 	return p, nil
 }
 
-// View is the view that the register knows to be decided, or nil where there is none yet.
-// The names are those of the newest roster that the daemon wrote down.
+// View returns the register's last committed view, or nil if there is none. The names come from the latest roster that
+// the daemon stored.
 func (p *Pinned) View() *view.View {
 	r := &p.Register
 	if r.Committed.Seq == 0 {
@@ -97,7 +97,7 @@ func (p *Pinned) View() *view.View {
 	return v
 }
 
-// Name is what the slot's node is called; empty: nobody has it.
+// Name returns the name of the node in a slot, or "" if the slot is empty.
 func (p *Pinned) Name(slot uint16) string {
 	if slot >= rules.Slots {
 		return ""
@@ -110,7 +110,7 @@ func readPin(path string, read func(*ebpf.Map) error) error {
 	m, err := ebpf.LoadPinnedMap(path, &ebpf.LoadPinOptions{ReadOnly: true})
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("open pinned map %s: no such pin: this node has no kernel state, or pin_dir is another", path)
+		return fmt.Errorf("open pinned map %s: no such pin: this node has no kernel state, or pin_dir is wrong", path)
 	case errors.Is(err, unix.EPERM), errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("open pinned map %s: %w; run it as root", path, err)
 	case err != nil:
@@ -123,17 +123,16 @@ func readPin(path string, read func(*ebpf.Map) error) error {
 	return nil
 }
 
-// readTries bounds the attempts to read a value that the kernel changes meanwhile: a write
-// lasts well under a microsecond.
+// readTries limits the attempts to read a value that the kernel is changing. A write takes well under a microsecond.
 const readTries = 1000
 
-// readVersioned copies an entry that begins with a version, which is odd while the kernel writes. Two copies with the
-// same even version prove that nothing was written between their beginnings, so the first is whole.
+// readVersioned copies an entry that starts with a sequence lock, using system calls. If two consecutive copies have
+// the same even version, nothing was written between their starts, so the first copy is consistent.
 func readVersioned[T any](m *ebpf.Map, key uint32, to *T) error {
 	if size := unsafe.Sizeof(*to); uintptr(m.ValueSize()) != size {
-		return fmt.Errorf("an entry has %d bytes, expected %d: another version of rollcalld made it", m.ValueSize(), size)
+		return fmt.Errorf("an entry has %d bytes, expected %d: another release of rollcalld created it", m.ValueSize(), size)
 	}
-	// The values are made of words of 8 bytes, and []uint64 gives them their alignment.
+	// The values consist of 8-byte words, and []uint64 guarantees their alignment.
 	words := func() []uint64 { return make([]uint64, unsafe.Sizeof(*to)/8) }
 	first, second := words(), words()
 	raw := func(w []uint64) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(&w[0])), len(w)*8) }
@@ -153,64 +152,64 @@ func readVersioned[T any](m *ebpf.Map, key uint32, to *T) error {
 	return fmt.Errorf("entry %d: changes too fast to be read", key)
 }
 
-// Takes says why a daemon that has these keys could not go on with what the kernel holds.
+// Takes returns an error if a daemon with these keys could not adopt the pinned state.
 func (p *Pinned) Takes(k *wire.Keys) error { return k.MayReplace(&p.Register) }
 
-// Device is what matters of a network interface before anything is attached to it.
+// Device holds the properties of a network interface that affect attaching to it.
 type Device struct {
 	Name     string
 	Up       bool
 	Carrier  bool
-	Ethernet bool // its packets have Ethernet headers
+	Ethernet bool // true if its packets have Ethernet headers
 	MTU      int
-	Driver   string // or the kind of a virtual device
-	XDP      string // name and number of the program on its XDP hook; empty: the hook is free
-	XDPOff   string // the command that takes that program off
-	Door     string // name and number of the program by which a daemon of ours hears frames there; empty: none does
-	Fragile  bool   // attaching native XDP may interrupt all its traffic
-	Inner    bool   // a bridge that leads to nothing but containers and virtual machines of this host
+	Driver   string // the driver, or the type of a virtual device
+	XDP      string // the name and ID of its XDP program, or "" if it has none
+	XDPOff   string // the shell command that detaches that program
+	Door     string // the name and ID of Rollcall's entry program on it, or "" if it has none
+	Fragile  bool   // true if attaching native XDP may interrupt all its traffic
+	Inner    bool   // true for a bridge whose ports lead only to local containers and VMs
 
 	Layer plane.LinkLayer // the properties of its device type
 }
 
-// InspectDevice looks at a network interface of this network namespace.
+// InspectDevice returns the properties of an interface in this network namespace.
 func InspectDevice(name string) (*Device, error) {
 	l, err := netlink.LinkByName(name)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
-		return nil, fmt.Errorf("no interface %s here: ip -br link lists those there are", name)
+		return nil, fmt.Errorf("no interface %s here: run `ip -br link` to list the interfaces", name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("inspect interface %s: %w", name, err)
 	}
 	a, link := l.Attrs(), plane.LinkOf(l)
 	d := &Device{
-		Name: name, MTU: a.MTU, Driver: driverOf(&link), Ethernet: link.Layer().Ethernet, Fragile: fragile(&link),
+		Name: name, MTU: a.MTU, Driver: driverOf(&link), Ethernet: link.Layer().Ethernet, Fragile: nativeMayDisrupt(&link),
 		Layer:   link.Layer(),
-		Inner:   inner(l),
+		Inner:   isLocalBridge(l),
 		Up:      a.RawFlags&unix.IFF_UP != 0,
 		Carrier: a.RawFlags&unix.IFF_LOWER_UP != 0,
 	}
 	if a.Xdp != nil && a.Xdp.Attached {
-		d.XDP, d.XDPOff = onXDP(name)
+		d.XDP, d.XDPOff = describeXDP(name)
 	}
-	found, _ := doorsOn(link) // none are seen without CAP_NET_ADMIN
+	found, _ := attachedPrograms(link) // Without CAP_NET_ADMIN, none are visible.
 	for _, s := range found {
-		if s.known && d.Door == "" {
+		if s.isEntry && d.Door == "" {
 			d.Door = programName(uint32(s.program))
 		}
 	}
 	return d, nil
 }
 
-// inner reports whether all ports of a bridge are ways to something on this host.
-func inner(bridge netlink.Link) bool {
+// isLocalBridge reports whether a link is a bridge whose ports are all veth or tap devices.
+func isLocalBridge(bridge netlink.Link) bool {
 	links, err := netlink.LinkList()
 	return bridge.Type() == "bridge" && err == nil && !slices.ContainsFunc(links, func(l netlink.Link) bool {
 		return l.Attrs().MasterIndex == bridge.Attrs().Index && l.Type() != "veth" && l.Type() != "tuntap"
 	})
 }
 
-// programName names a loaded program, by number alone where it may not be looked at.
+// programName returns a loaded program's name and ID, or only its ID if the name cannot be read.
 func programName(id uint32) string {
 	p, err := ebpf.NewProgramFromID(ebpf.ProgramID(id))
 	if err != nil {
@@ -224,7 +223,7 @@ func programName(id uint32) string {
 	return fmt.Sprintf("%s (program %d)", info.Name, id)
 }
 
-// OnBPFFS reports whether path, or the nearest directory above it that exists, is on a mounted BPF filesystem.
+// OnBPFFS reports whether path, or its nearest existing ancestor, is on a BPF file system.
 func OnBPFFS(path string) (bool, error) {
 	for {
 		var s unix.Statfs_t
@@ -236,6 +235,6 @@ func OnBPFFS(path string) (bool, error) {
 			path = parent
 			continue
 		}
-		return false, fmt.Errorf("look at %s: %w", path, err)
+		return false, fmt.Errorf("statfs %s: %w", path, err)
 	}
 }

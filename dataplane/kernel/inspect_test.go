@@ -16,7 +16,7 @@ import (
 	"rollcall/view"
 )
 
-// pinInspectMaps pins the maps that Inspect reads, holding what a member's would.
+// pinInspectMaps creates and pins the maps that Inspect reads.
 func pinInspectMaps(t *testing.T, pinDir, cluster string) map[string]*ebpf.Map {
 	t.Helper()
 	spec, err := readObject()
@@ -47,7 +47,7 @@ func TestInspectReadsPinnedMaps(t *testing.T) {
 		t.Skip("needs a bpffs at /sys/fs/bpf: make test mounts it")
 	}
 	maps := pinInspectMaps(t, pinDir, "tofu")
-	// slot 200 campaigns
+	// Slot 200 is a candidate, and slot 1 is the leader.
 	r := rules.Register{State: rules.RegisterMember, Instance: 3, Group: 4, Slot: 1, Promised: rules.NewBallot(6, 9, 200), BeatBallot: rules.NewBallot(5, 6, 1)}
 	r.Committed = rules.Commit{Ballot: r.BeatBallot, Seq: 17, Members: rules.Of(1, 200)}
 	put(t, maps[MapGroup], 0, &r)
@@ -78,7 +78,7 @@ func TestInspectReadsPinnedMaps(t *testing.T) {
 		t.Error(diff)
 	}
 
-	r.Version = 7 // the kernel is writing, for ever
+	r.Version = 7 // An odd version simulates a write that never ends.
 	put(t, maps[MapGroup], 0, &r)
 	if _, err := Inspect(pinDir, "tofu"); err == nil || !strings.Contains(err.Error(), "changes too fast") {
 		t.Errorf("half-written register: error %v", err)
@@ -91,13 +91,13 @@ func TestInspectNamesWhatIsMissing(t *testing.T) {
 		t.Errorf("no pins: error %v", err)
 	}
 	if _, err := Clusters(filepath.Join(dir, "nowhere")); err == nil {
-		t.Error("a missing pin_dir is no error")
+		t.Error("Clusters succeeded for a missing pin_dir")
 	}
 	if clusters, err := Clusters(dir); err != nil || clusters != nil {
 		t.Errorf("an empty pin_dir: %v, error %v", clusters, err)
 	}
 	if on, err := OnBPFFS(filepath.Join(dir, "not", "yet")); err != nil || on {
-		t.Errorf("a directory to be made on another file system: %v, error %v", on, err)
+		t.Errorf("OnBPFFS for a missing directory on another file system: %v, error %v", on, err)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestFeatures(t *testing.T) {
 	planetest.NeedBPF(t)
 	for _, f := range Features() {
 		if f.Err != nil {
-			t.Errorf("%s, which this kernel's programs load with: %v", f.Name, f.Err)
+			t.Errorf("the probe for %s failed, although this kernel loads the programs: %v", f.Name, f.Err)
 		}
 	}
 }

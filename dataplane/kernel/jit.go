@@ -22,7 +22,7 @@ func since(amd64, arm64 string) string {
 	return amd64
 }
 
-// fetchingAtomic returns a program with an atomic addition that returns the old value, as bpf/state.h uses.
+// fetchingAtomic returns a program with an atomic addition that returns the old value, as in bpf/state/primitives.h.
 func fetchingAtomic(*ebpf.Map) asm.Instructions {
 	add := asm.FetchAdd.Mem(asm.RFP, asm.R0, asm.DWord, -8)
 	add.Constant = unix.BPF_FETCH // package asm encodes a plain addition without this
@@ -66,7 +66,7 @@ func probeProgram(build func(programs *ebpf.Map) asm.Instructions) error {
 // instruction and the kernel has no interpreter.
 const errNotCompiled = syscall.Errno(524)
 
-// classifyProbe tells a missing feature from a probe that was not allowed to run.
+// classifyProbe distinguishes a missing feature from a probe that was not allowed to run.
 func classifyProbe(err error) error {
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, errNotCompiled) {
 		return fmt.Errorf("%w: %w", ErrMissing, err)

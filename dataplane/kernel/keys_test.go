@@ -13,7 +13,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// The key files of a rotation. Both keys are told of by ids whose last bits are their numbers.
+// The key sets during a rotation. The lowest bit of each key's ID is its number.
 var (
 	oldKey  = &wire.Keys{Slots: [wire.KeySlots][16]byte{{1, 2}}, IDs: rules.KeyIDs{0x10}}
 	newKey  = &wire.Keys{Slots: [wire.KeySlots][16]byte{1: {3, 4}}, IDs: rules.KeyIDs{1: 0x21}, First: 1, Newest: 1}
@@ -21,8 +21,8 @@ var (
 	allKeys = []*wire.Keys{oldKey, newKey, anyKey}
 )
 
-// TestKernelKeys rotates the key of a kernel that serves: no frame is lost, no key is let go
-// of that signs, and what was signed with a retired key counts as that.
+// TestKernelKeys rotates the key of a running kernel data plane. No frame may be lost, the signing key cannot be
+// removed, and frames with a retired key count as unknown_key.
 func TestKernelKeys(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Keys = plane.AttachTC, oldKey })
 	w.Enter(t, 0)
@@ -33,51 +33,52 @@ func TestKernelKeys(t *testing.T) {
 		round++
 		leader.Stamp(0)
 		c := beatCommand(roster, both)
-		c.Beats.Key, c.Beats.IntervalUS = key, 1_000_000_000 // no other follows
+		c.Beats.Key, c.Beats.IntervalUS = key, 1_000_000_000 // so long that no other heartbeat follows
 		must.Do(t, errors.Join(leader.Apply(c), leader.Trouble()))
 	}
 	until := func(what string, ok func() bool) {
 		t.Helper()
 		for end := leader.Now().Add(10 * time.Second); !ok(); {
 			if _, err := leader.Wait(leader.Now().Add(time.Millisecond)); err != nil || end.Before(leader.Now()) {
-				t.Fatalf("%s of %d: not in time, %v; the member counts %v", what, round, err, planetest.Counted(member))
+				t.Fatalf("timed out waiting for the %s %d: %v; the member counted %v", what, round, err, planetest.Counted(member))
 			}
 		}
 	}
-	answered := func(key uint8, told *wire.Keys) { // the next round, by a member that tells of its keys
+	// The member must answer the next round and advertise these keys.
+	answered := func(key uint8, advertised *wire.Keys) {
 		t.Helper()
 		send(key)
-		until("answer to round", func() bool {
-			_, tally := leader.look(both)
-			return tally.Members[1].Round == round && tally.Members[1].Keys == told.IDs
+		until("reply to round", func() bool {
+			_, tally := leader.state(both)
+			return tally.Members[1].Round == round && tally.Members[1].Keys == advertised.IDs
 		})
 	}
-	set := func(s *station, keys *wire.Keys) {
+	set := func(s *testNode, keys *wire.Keys) {
 		t.Helper()
 		must.Do(t, s.SetKeys(keys))
 	}
 	answered(0, oldKey)
 	if err := member.SetKeys(newKey); !errors.Is(err, wire.ErrKeySigns) {
-		t.Errorf("let go of the key that signs: %v", err)
+		t.Errorf("removing the signing key: got error %v, want ErrKeySigns", err)
 	}
 	set(leader, anyKey)
 	set(member, anyKey)
 	answered(0, anyKey)
 	answered(1, anyKey)
 	for _, s := range pair {
-		if r, _ := s.look(both); r.Key != 1 {
+		if r, _ := s.state(both); r.Key != 1 {
 			t.Errorf("slot %d signs with key %d", s.slot, r.Key)
 		}
 	}
 	if err := member.SetKeys(oldKey); !errors.Is(err, wire.ErrKeySigns) {
-		t.Errorf("let go of the key that signs: %v", err)
+		t.Errorf("removing the signing key: got error %v, want ErrKeySigns", err)
 	}
 	set(member, newKey)
 	send(0)
-	until("refusal of round", func() bool { return member.Stats()[rules.ReasonUnknownKey] == 1 })
+	until("rejection of round", func() bool { return member.Stats()[rules.ReasonUnknownKey] == 1 })
 	answered(1, newKey)
 
-	// A daemon that is started with a file from before the rotation leaves everything as it is.
+	// A daemon that starts with a key file from before the rotation must fail and change nothing.
 	member.Close()
 	w.Enter(t, 1)
 	opt := member.opt
@@ -86,13 +87,13 @@ func TestKernelKeys(t *testing.T) {
 		if err == nil {
 			k.Close()
 		}
-		t.Fatalf("adopted the register without its key: %v", err)
+		t.Fatalf("opening without the signing key: got error %v, want ErrKeySigns", err)
 	}
 	w.Enter(t, 0)
 	answered(1, newKey)
 	w.Enter(t, 1)
 	opt.Keys = newKey
-	member = &station{Plane: openKernel(t, opt), slot: 1}
+	member = &testNode{Plane: openKernel(t, opt), slot: 1}
 	if !member.Describe().Adopted {
 		t.Error("pinned state was not adopted")
 	}
@@ -100,24 +101,24 @@ func TestKernelKeys(t *testing.T) {
 	answered(1, newKey)
 }
 
-// TestKeysThatServe: a host in a group may hold any keys but not be without the one that
-// signs; outside of one it may hold what it likes.
-func TestKeysThatServe(t *testing.T) {
-	withdrawn := &wire.Keys{Slots: anyKey.Slots, IDs: oldKey.IDs} // the new one is still taken
+// TestMayReplaceRequiresSigningKey checks that a member must keep the key that signs, while a vacant register accepts
+// any keys.
+func TestMayReplaceRequiresSigningKey(t *testing.T) {
+	withdrawn := &wire.Keys{Slots: anyKey.Slots, IDs: oldKey.IDs} // The new key is accepted but not advertised.
 	for _, c := range []struct {
 		name string
 		r    rules.Register
 		keys *wire.Keys
 		want bool
 	}{
-		{"the old one signs, both held", rules.Register{Keys: oldKey.IDs}, anyKey, true},
-		{"the old one signs, new one alone", rules.Register{Keys: anyKey.IDs}, newKey, false},
-		{"the new one signs, old one alone", rules.Register{Keys: anyKey.IDs, Key: 1}, oldKey, false},
-		{"the new one signs, new one alone", rules.Register{Keys: anyKey.IDs, Key: 1}, newKey, true},
-		{"the signing one is withdrawn", rules.Register{Keys: anyKey.IDs, Key: 1}, withdrawn, false},
-		{"one was withdrawn, and came to sign", rules.Register{Keys: oldKey.IDs, Key: 1}, oldKey, false},
+		{"old key signs, both are held", rules.Register{Keys: oldKey.IDs}, anyKey, true},
+		{"old key signs, only the new one is held", rules.Register{Keys: anyKey.IDs}, newKey, false},
+		{"new key signs, only the old one is held", rules.Register{Keys: anyKey.IDs, Key: 1}, oldKey, false},
+		{"new key signs, only the new one is held", rules.Register{Keys: anyKey.IDs, Key: 1}, newKey, true},
+		{"the signing key is withdrawn", rules.Register{Keys: anyKey.IDs, Key: 1}, withdrawn, false},
+		{"a withdrawn key started signing", rules.Register{Keys: oldKey.IDs, Key: 1}, oldKey, false},
 		{"another key of the same number", rules.Register{Keys: rules.KeyIDs{0x12}}, oldKey, false},
-		{"a register of before there were ids", rules.Register{}, newKey, true},
+		{"a register without key IDs", rules.Register{}, newKey, true},
 	} {
 		c.r.State = rules.RegisterMember
 		if err := c.keys.MayReplace(&c.r); (err == nil) != c.want {
@@ -132,7 +133,7 @@ func TestKeysThatServe(t *testing.T) {
 	}
 }
 
-// TestPinsAreClosed: no other user gets at a pin, and the keys have none.
+// TestPinsAreClosed checks that other users cannot access the pins, and that the keys are not pinned.
 func TestPinsAreClosed(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))

@@ -21,8 +21,8 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// layoutOf is a hash of everything that must be equal for programs to take over pinned
-// maps: sizes, and of the values the names and places of all fields.
+// layoutOf hashes everything that must match for programs to reuse pinned maps: the maps' types and sizes, and the name
+// and offset of every field in their values.
 func layoutOf(spec *ebpf.CollectionSpec) uint64 {
 	h := fnv.New64a()
 	for _, name := range slices.Sorted(slices.Values(pinned)) {
@@ -57,18 +57,18 @@ func hashType(h hash.Hash, t btf.Type) {
 	}
 }
 
-// mapLayout is pinned beside the registers: where their fields are, for a version that has them elsewhere. The kernel
-// knows it too, but tells it to CAP_SYS_ADMIN alone.
+// mapLayout is pinned next to the registers and lists their fields, so that a release with another layout can migrate
+// them. The kernel has the same information as BTF, but reading it requires CAP_SYS_ADMIN.
 const mapLayout = "rc_layout"
 
-// layoutRow is a value of mapLayout.
+// layoutRow is one value of mapLayout, and describes one field.
 type layoutRow struct {
-	Map          uint32 // id of the map of registers that has the field
+	Map          uint32 // the ID of the register map that has the field
 	Offset, Size uint32
 	Name         [52]byte
 }
 
-// fieldsOf is the layout of a register's type, without what only fills it up.
+// fieldsOf returns the layout of a register's BTF type, without padding fields.
 func fieldsOf(t btf.Type) (plane.Layout, error) {
 	s, ok := btf.UnderlyingType(t).(*btf.Struct)
 	if !ok {
@@ -91,13 +91,13 @@ func fieldsOf(t btf.Type) (plane.Layout, error) {
 	return all, nil
 }
 
-// registers are a map of them, and its layout.
+// registers is a map of registers together with its layout.
 type registers struct {
 	*ebpf.Map
 	fields plane.Layout
 }
 
-// id tells the map from all others until the host reboots, and its pin is gone.
+// id returns the map's ID, which is unique until the next reboot, when the pins disappear too.
 func (r registers) id() (uint32, error) {
 	info, err := r.Info()
 	if err != nil {
@@ -107,10 +107,10 @@ func (r registers) id() (uint32, error) {
 	return uint32(id), nil
 }
 
-// layoutRows are what mapLayout has of some maps.
-func layoutRows(of []registers) ([]layoutRow, error) {
+// layoutRows returns the rows of mapLayout that describe the given maps.
+func layoutRows(registerMaps []registers) ([]layoutRow, error) {
 	var all []layoutRow
-	for _, r := range of {
+	for _, r := range registerMaps {
 		id, err := r.id()
 		if err != nil {
 			return nil, err
@@ -118,7 +118,7 @@ func layoutRows(of []registers) ([]layoutRow, error) {
 		for _, name := range slices.Sorted(maps.Keys(r.fields)) {
 			row := layoutRow{Map: id, Offset: r.fields[name][0], Size: r.fields[name][1]}
 			if copy(row.Name[:], name) < len(name) {
-				return nil, fmt.Errorf("field %s: at most %d bytes of a name can be kept", name, len(row.Name))
+				return nil, fmt.Errorf("field %s: the name is longer than %d bytes", name, len(row.Name))
 			}
 			all = append(all, row)
 		}
@@ -126,10 +126,10 @@ func layoutRows(of []registers) ([]layoutRow, error) {
 	return all, nil
 }
 
-// pinLayout keeps the layout of one map of registers, or of two while one takes the other's place: whichever
-// a crash leaves pinned can be read.
-func pinLayout(dir string, of ...registers) error {
-	want, err := layoutRows(of)
+// pinLayout pins the layout of one register map, or of both maps during a migration. Whichever map a crash leaves
+// pinned can then be read.
+func pinLayout(dir string, registerMaps ...registers) error {
+	want, err := layoutRows(registerMaps)
 	if err != nil {
 		return err
 	}
@@ -162,12 +162,12 @@ func newLayout(entries uint32) (*ebpf.Map, error) {
 		Name: mapLayout, Type: ebpf.Array, KeySize: 4, ValueSize: value.Size, MaxEntries: entries, Key: u32, Value: value,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make map %s: %w", mapLayout, err)
+		return nil, fmt.Errorf("create map %s: %w", mapLayout, err)
 	}
 	return m, nil
 }
 
-// readLayout reads what pinLayout kept; nothing where there is none.
+// readLayout returns the rows that pinLayout stored, or nil if there is no such pin.
 func readLayout(dir string) ([]layoutRow, error) {
 	m, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapLayout), nil)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -186,8 +186,8 @@ func readLayout(dir string) ([]layoutRow, error) {
 	return all, nil
 }
 
-// pinnedRegisters finds the layout of the map that is pinned in dir, of whose maps the door says that they are of
-// the given one.
+// pinnedRegisters returns the register map m, which is pinned in dir, together with its layout. layout is the hash from
+// the attach record.
 func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) {
 	r := registers{m, plane.Layout{}}
 	id, err := r.id()
@@ -204,20 +204,20 @@ func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) 
 			r.fields[string(name)] = [2]uint32{row.Offset, row.Size}
 		}
 	}
-	if len(r.fields) == 0 && layout == firstLayout {
-		r.fields = firstFields
+	if len(r.fields) == 0 && layout == layout79ca8ad {
+		r.fields = fields79ca8ad
 	}
 	if len(r.fields) == 0 {
-		return r, fmt.Errorf("nothing says where the fields of %s are that another version left (layout %016x): run `rollcall detach` and rejoin as a new incarnation", MapGroup, layout)
+		return r, fmt.Errorf("the pinned map %s is from a release with an unknown layout (%016x): run `rollcall detach` and rejoin as a new incarnation", MapGroup, layout)
 	}
 	return r, nil
 }
 
-// firstLayout is the layout of the version that did not keep it beside the registers yet, and firstFields is where
-// they have their fields.
-const firstLayout = 0x9b50e641ccbaa19d
+// layout79ca8ad is the layout hash of release 79ca8ad, which does not pin mapLayout. fields79ca8ad is the layout of its
+// registers.
+const layout79ca8ad = 0x9b50e641ccbaa19d
 
-var firstFields = plane.Layout{
+var fields79ca8ad = plane.Layout{
 	"version": {0, 4}, "state": {4, 4}, "cluster": {8, 8}, "incarnation": {16, 8}, "instance": {24, 4},
 	"group": {28, 2}, "slot": {30, 2}, "level": {32, 1}, "key": {33, 1}, "newest": {34, 1},
 	"keys": {40, 8}, "rosters": {48, 32}, "promised": {80, 8}, "accepted.ballot": {88, 8},
@@ -233,29 +233,29 @@ var firstFields = plane.Layout{
 	"away": {536, 4}, "agent_at": {544, 8}, "health": {552, 4}, "orphaned": {556, 4},
 }
 
-// carry moves the registers from maps of another layout to those of this build. What a field
-// means belongs to its name, so it goes by the names that both layouts have.
+// migrate copies the registers from pinned maps of another layout into new maps, and pins those instead. It matches
+// fields by name, because a name always keeps its meaning.
 //
-// From the moment that the doors lead nowhere until they lead to this build's programs the node answers nothing: for
-// about as long as the kernel takes to see all running programs end, some 20 ms, which rounds of 10 ms and more
-// forgive. A crash on the way leaves maps of both layouts, and carrying again puts that right.
-func (k *Plane) carry(old map[string]*ebpf.Map, d door, spec *ebpf.CollectionSpec) error {
+// The node answers no frames from the removal of the old programs until the new ones are installed. That takes about as
+// long as one RCU grace period, about 20 ms, which intervals of 10 ms and more tolerate. A crash during the migration
+// leaves maps of both layouts, and the next migration repairs that.
+func (k *Plane) migrate(old map[string]*ebpf.Map, d attachRecord, spec *ebpf.CollectionSpec) error {
 	dir := k.report.About.PinDir
-	doors := map[string]*ebpf.Map{mapXDPProgs: old[mapXDPProgs], mapTCProgs: old[mapTCProgs]}
-	if err := k.load(spec, doors); err != nil {
+	entryTargets := map[string]*ebpf.Map{mapXDPProgs: old[mapXDPProgs], mapTCProgs: old[mapTCProgs]}
+	if err := k.load(spec, entryTargets); err != nil {
 		return err
 	}
-	wait, err := newGrace()
+	barrier, err := newRCUBarrier()
 	if err != nil {
 		return err
 	}
-	defer wait.close()
+	defer barrier.close()
 	from, err := pinnedRegisters(dir, old[MapGroup], d.Layout)
 	if err != nil {
 		return err
 	}
-	all, err := carried(from, k.registers)
-	if err != nil { // while nothing has been touched
+	all, err := convertRegisters(from, k.registers)
+	if err != nil { // Fail before anything has been changed.
 		return err
 	}
 	for _, r := range all {
@@ -263,18 +263,18 @@ func (k *Plane) carry(old map[string]*ebpf.Map, d door, spec *ebpf.CollectionSpe
 			return err
 		}
 	}
-	if err := removeClock(dir); err != nil { // it beats by the old register
+	if err := removeClock(dir); err != nil { // The clock would send heartbeats from the old register.
 		return err
 	}
-	for name, m := range doors {
+	for name, m := range entryTargets {
 		if err := m.Delete(uint32(0)); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return fmt.Errorf("stop the old programs behind %s: %w", name, err)
+			return fmt.Errorf("remove the old programs from %s: %w", name, err)
 		}
 	}
-	if err := wait.wait(); err != nil {
+	if err := barrier.wait(); err != nil {
 		return err
 	}
-	if all, err = carried(from, k.registers); err != nil {
+	if all, err = convertRegisters(from, k.registers); err != nil {
 		return err
 	}
 	for p, r := range all {
@@ -283,13 +283,13 @@ func (k *Plane) carry(old map[string]*ebpf.Map, d door, spec *ebpf.CollectionSpe
 		}
 	}
 	if err := k.registers.Freeze(); err != nil {
-		return fmt.Errorf("keep everybody else from writing the register: %w", err)
+		return fmt.Errorf("freeze the register map: %w", err)
 	}
 	if err := pinLayout(dir, from, k.registers); err != nil {
 		return err
 	}
 	for _, name := range pinned {
-		if doors[name] != nil {
+		if entryTargets[name] != nil {
 			continue
 		}
 		if err := replacePin(dir, name, k.coll.Maps[name]); err != nil {
@@ -297,11 +297,11 @@ func (k *Plane) carry(old map[string]*ebpf.Map, d door, spec *ebpf.CollectionSpe
 		}
 	}
 	d.Layout = layoutOf(spec)
-	return writeDoor(k.door, 0, d)
+	return writeRecord(k.record, 0, d)
 }
 
-// carried reads the registers and gives them in the layout of the other map.
-func carried(from, to registers) ([][]byte, error) {
+// convertRegisters reads the registers in from, and returns them in the layout of to.
+func convertRegisters(from, to registers) ([][]byte, error) {
 	var all [][]byte
 	for p := range min(from.MaxEntries(), to.MaxEntries()) {
 		read, written := make([]byte, from.ValueSize()), make([]byte, to.ValueSize())
@@ -309,41 +309,41 @@ func carried(from, to registers) ([][]byte, error) {
 			return nil, fmt.Errorf("read register %d in the old layout: %w", p, err)
 		}
 		if err := to.fields.Carry(written, from.fields, read); err != nil {
-			return nil, fmt.Errorf("carry register %d over from another layout: %w: run `rollcall detach` and rejoin as a new incarnation", p, err)
+			return nil, fmt.Errorf("migrate register %d to the new layout: %w: run `rollcall detach` and rejoin as a new incarnation", p, err)
 		}
 		all = append(all, written)
 	}
 	return all, nil
 }
 
-// grace waits until every program that runs now has ended. The kernel does so when an
-// entry of an array of maps is replaced.
-type grace struct {
+// rcuBarrier waits until all BPF programs that are currently running have finished. It relies on the RCU grace period
+// that the kernel waits for when an entry in an array of maps is replaced.
+type rcuBarrier struct {
 	outer, inner *ebpf.Map
 }
 
-func newGrace() (*grace, error) {
+func newRCUBarrier() (*rcuBarrier, error) {
 	in := &ebpf.MapSpec{Type: ebpf.Array, KeySize: 4, ValueSize: 4, MaxEntries: 1}
 	inner, err := ebpf.NewMap(in)
 	if err != nil {
-		return nil, fmt.Errorf("make a map to wait with: %w", err)
+		return nil, fmt.Errorf("create a map for the RCU barrier: %w", err)
 	}
 	outer, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.ArrayOfMaps, KeySize: 4, ValueSize: 4, MaxEntries: 1, InnerMap: in})
 	if err != nil {
 		inner.Close()
-		return nil, fmt.Errorf("make a map to wait with: %w", err)
+		return nil, fmt.Errorf("create a map for the RCU barrier: %w", err)
 	}
-	return &grace{outer: outer, inner: inner}, nil
+	return &rcuBarrier{outer: outer, inner: inner}, nil
 }
 
-func (g *grace) wait() error {
+func (g *rcuBarrier) wait() error {
 	if err := g.outer.Put(uint32(0), g.inner); err != nil {
 		return fmt.Errorf("wait for running programs: %w", err)
 	}
 	return nil
 }
 
-func (g *grace) close() {
+func (g *rcuBarrier) close() {
 	g.outer.Close()
 	g.inner.Close()
 }

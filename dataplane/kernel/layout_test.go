@@ -18,7 +18,7 @@ import (
 	"rollcall/view"
 )
 
-// sharedField is one field of a struct, with those of the structs in it spread out.
+// sharedField is one field of a struct whose nested structs have been flattened.
 type sharedField struct {
 	name         string
 	offset, size uint32
@@ -28,12 +28,12 @@ func (f sharedField) String() string {
 	return fmt.Sprintf("%s at %d, %d bytes", f.name, f.offset, f.size)
 }
 
-// plain makes names of C and Go comparable. Padding, which Go calls _ and C zero, is left out.
-func plain(name string) string {
+// normalize makes C and Go field names comparable.
+func normalize(name string) string {
 	name = strings.ToLower(strings.ReplaceAll(name, "_", ""))
 	switch name {
 	case "new", "old":
-		return name + "members" // words of C++ headers and hard to grep for
+		return name + "members" // C uses longer names, because "new" is a C++ keyword.
 	}
 	return name
 }
@@ -55,7 +55,7 @@ func fieldsOfC(t *testing.T, typ btf.Type, prefix string, base uint32) (fields [
 		}
 		size, err := btf.Sizeof(m.Type)
 		must.Do(t, err)
-		name, at := prefix+plain(m.Name), base+m.Offset.Bytes()
+		name, at := prefix+normalize(m.Name), base+m.Offset.Bytes()
 		if _, union := btf.UnderlyingType(m.Type).(*btf.Union); union {
 			fields = append(fields, fieldsOfC(t, m.Type, prefix, at)...)
 			continue
@@ -75,8 +75,8 @@ func fieldsOfGo(typ reflect.Type, prefix string, base uint32) (fields []sharedFi
 		if f.Name == "_" {
 			continue
 		}
-		name, at := prefix+plain(f.Name), base+uint32(f.Offset)
-		if f.Type == reflect.TypeFor[rules.Asking]() { // C has its fields in the struct around it
+		name, at := prefix+normalize(f.Name), base+uint32(f.Offset)
+		if f.Type == reflect.TypeFor[rules.Asking]() { // C declares these fields directly in the enclosing struct.
 			fields = append(fields, fieldsOfGo(f.Type, prefix, at)...)
 			continue
 		}
@@ -110,7 +110,7 @@ func TestSharedStructs(t *testing.T) {
 		"rc_report":    rules.Report{},
 		"rc_echoed":    rules.Echoed{},
 		"rc_command":   rules.Command{},
-		"rc_op_header": testOrder{},
+		"rc_op_header": testOp{},
 		"rc_event":     testEvent{},
 		"rc_peer":      peer{},
 		"rc_relay":     rules.Relay{},
@@ -136,7 +136,8 @@ func TestSharedStructs(t *testing.T) {
 	}
 }
 
-// TestWireLayout fills one field of a frame after the other, where C has it, and looks which the codec reads it as.
+// TestWireLayout sets each field of a frame at its offset in C, and checks that the Go codec reads it as the same
+// field.
 func TestWireLayout(t *testing.T) {
 	types, keys := kernelTypes(t), planetest.Keys()
 	short := func(name string) string { return strings.TrimSuffix(strings.ReplaceAll(name, ".", ""), "members") }
@@ -183,7 +184,7 @@ func TestWireLayout(t *testing.T) {
 	}
 }
 
-// fieldAt is the memory of a field of a struct.
+// fieldAt returns the bytes of a struct's field.
 func fieldAt(v reflect.Value, f sharedField) []byte {
 	whole := reflect.New(v.Type())
 	whole.Elem().Set(v)
@@ -196,7 +197,7 @@ func TestEnums(t *testing.T) {
 	check := func(c, prefix string, count int, name func(int) string) {
 		var e *btf.Enum
 		must.Do(t, types.TypeByName(c, &e))
-		if len(e.Values) != count+1 { // the last counts them
+		if len(e.Values) != count+1 { // The last C value is the count.
 			t.Errorf("%s has %d values, Go has %d", c, len(e.Values)-1, count)
 		}
 		for i, v := range e.Values[:min(count, len(e.Values))] {

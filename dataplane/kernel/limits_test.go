@@ -20,18 +20,18 @@ import (
 	"rollcall/tests/must"
 )
 
-// What the verifier allows, and how much of it the programs may use. Another kernel, or another compiler, counts a
-// little differently: what is close to a limit here is refused somewhere.
+// These are the verifier's limits, and the share of them that the programs may use. Other kernels and compilers count
+// slightly differently, so a program that is close to a limit here would be rejected somewhere else.
 const (
 	stackLimit  = 512
 	stackSpare  = 64
 	stepsLimit  = 1_000_000
-	stepsMost   = stepsLimit / 10
+	stepsBudget = stepsLimit / 10
 	framesLimit = 8
 )
 
-// TestProgramsLoad has the kernel that it runs on take every program, one by one, and tells what that cost. It needs
-// nothing but BPF, so that it also runs as a compiled test in a small virtual machine.
+// TestProgramsLoad loads each program into the running kernel, and checks the cost of verifying it. It needs only BPF,
+// so that it can also run as a compiled test in a small VM.
 func TestProgramsLoad(t *testing.T) {
 	planetest.NeedBPF(t)
 	for _, name := range sortedPrograms(builtIn(t)) {
@@ -57,13 +57,13 @@ func TestProgramsLoad(t *testing.T) {
 			p := coll.Programs[name]
 			info, err := p.Info()
 			must.Do(t, err)
-			steps, told := info.VerifiedInstructions()
-			if !told {
-				t.Fatal("the kernel does not tell how many instructions it verified")
+			steps, reported := info.VerifiedInstructions()
+			if !reported {
+				t.Fatal("the kernel does not report how many instructions it verified")
 			}
 			t.Logf("%d instructions verified in %v", steps, took.Round(time.Millisecond))
-			if steps > stepsMost {
-				t.Errorf("the verifier took %d steps of %d, and %d are meant to be enough", steps, stepsLimit, stepsMost)
+			if steps > stepsBudget {
+				t.Errorf("the verifier took %d of its %d steps, want at most %d", steps, stepsLimit, stepsBudget)
 			}
 			compareStacks(t, p.VerifierLog, stacksOf(spec.Programs[name]))
 		})
@@ -71,14 +71,14 @@ func TestProgramsLoad(t *testing.T) {
 	t.Run("rc_forward", testForwarderLoads)
 }
 
-// The verifier tells the stacks of all functions in one line or, as Linux 7.3 does, has a line for each.
+// The verifier logs the stack depths of all functions either on one line or, as in Linux 7.3, on one line each.
 var (
 	stacksInLine = regexp.MustCompile(`(?m)^stack depth ([0-9+]+)`)
 	stackByLine  = regexp.MustCompile(`(?m)^subprog [0-9]+ .* stack ([0-9]+)$`)
 )
 
-// toldStacks are the bytes of stack that the verifier counted for each function.
-func toldStacks(log string) (depths []string) {
+// loggedStackDepths returns the stack depth in bytes that the verifier logged for each function.
+func loggedStackDepths(log string) (depths []string) {
 	if found := stacksInLine.FindStringSubmatch(log); found != nil {
 		return strings.Split(found[1], "+")
 	}
@@ -88,25 +88,25 @@ func toldStacks(log string) (depths []string) {
 	return depths
 }
 
-// compareStacks checks what was computed of the object with what the kernel says about the same functions.
+// compareStacks compares the stack depths computed from the object with those that the verifier logged.
 func compareStacks(t *testing.T, log string, functions []function) {
 	t.Helper()
-	depths := toldStacks(log)
+	depths := loggedStackDepths(log)
 	if depths == nil {
-		t.Fatalf("the verifier does not tell how much stack it counted: %q", log)
+		t.Fatalf("the verifier's log has no stack depths: %q", log)
 	}
 	for i, f := range functions {
 		if i >= len(depths) {
 			t.Fatalf("the kernel knows %d functions, the object has %d", len(depths), len(functions))
 		}
 		if depths[i] != strconv.Itoa(f.stack) {
-			t.Errorf("%s uses %s bytes of stack, and %d were computed", f.name, depths[i], f.stack)
+			t.Errorf("%s uses %s bytes of stack, but the test computed %d", f.name, depths[i], f.stack)
 		}
 	}
 }
 
-// TestProgramsLeaveStack computes how much stack the deepest calls need, as kernels such as 6.1 do: they round each
-// frame up to 32 bytes.
+// TestProgramsLeaveStack checks that the deepest call chain leaves a stack margin. It rounds each frame up to 32 bytes,
+// as kernels such as 6.1 do.
 func TestProgramsLeaveStack(t *testing.T) {
 	spec := builtIn(t)
 	for _, name := range sortedPrograms(spec) {
@@ -115,13 +115,13 @@ func TestProgramsLeaveStack(t *testing.T) {
 			stack, path := deepest(functions, root, nil)
 			t.Logf("%s: %d bytes by %s", name, stack, strings.Join(path, ", "))
 			if stack > stackLimit-stackSpare {
-				t.Errorf("%s needs %d bytes of stack, more than %d less a margin of %d, by %v", name, stack, stackLimit, stackSpare, path)
+				t.Errorf("%s needs %d bytes of stack, more than %d minus a margin of %d, through %v", name, stack, stackLimit, stackSpare, path)
 			}
 		}
 	}
 }
 
-// builtIn is the object that this build carries, with the XDP programs as most kernels take them.
+// builtIn returns the embedded object, with BPF_F_XDP_HAS_FRAGS cleared so that most kernels accept it.
 func builtIn(t *testing.T) *ebpf.CollectionSpec {
 	t.Helper()
 	spec, err := readObject()
@@ -135,15 +135,15 @@ func builtIn(t *testing.T) *ebpf.CollectionSpec {
 	return spec
 }
 
-// function is one of a program, in the order of its instructions.
+// function is one function of a BPF program.
 type function struct {
 	name     string
 	stack    int      // bytes
-	calls    []string // functions that run on top of it
-	callback bool     // the kernel calls it, on a stack of its own
+	calls    []string // the functions that it calls
+	callback bool     // true if the kernel calls it, on a separate stack
 }
 
-// stacksOf finds the functions of a program and how far below its frame pointer each reaches.
+// stacksOf returns a program's functions in instruction order, each with its stack depth.
 func stacksOf(p *ebpf.ProgramSpec) (functions []function) {
 	var callbacks []string
 	var copied [asm.R10 + 1]bool // registers that hold the frame pointer
@@ -165,7 +165,7 @@ func stacksOf(p *ebpf.ProgramSpec) (functions []function) {
 		case op == asm.Add.Op(asm.ImmSource) && copied[ins.Dst]:
 			reach = -int(ins.Constant)
 		}
-		f.stack = max(f.stack, (reach+7)/8*8) // it is counted by slots of 8
+		f.stack = max(f.stack, (reach+7)/8*8) // The verifier counts slots of 8 bytes.
 		if ins.OpCode.Class().IsALU() || ins.OpCode.Class().IsLoad() {
 			copied[ins.Dst] = ins.OpCode == asm.Mov.Op(asm.RegSource) && copied[ins.Src]
 		}
@@ -178,7 +178,7 @@ func stacksOf(p *ebpf.ProgramSpec) (functions []function) {
 	return functions
 }
 
-// roots are the functions with which a stack begins.
+// roots returns the functions that start a call stack.
 func roots(functions []function) (names []string) {
 	for i, f := range functions {
 		if i == 0 || f.callback {
@@ -188,7 +188,7 @@ func roots(functions []function) (names []string) {
 	return names
 }
 
-// deepest follows the calls that need the most stack.
+// deepest returns the call chain that needs the most stack, and its size.
 func deepest(functions []function, name string, above []string) (stack int, path []string) {
 	if len(above) == framesLimit {
 		panic(fmt.Sprintf("more than %d calls deep: %v", framesLimit, above))

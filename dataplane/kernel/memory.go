@@ -13,7 +13,7 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// pages are the maps that the daemon reads and writes without a system call.
+// pages holds the mmapped BPF maps, which the daemon reads and writes without a system call.
 type pages struct {
 	registers *[rules.Places]rules.Register
 	tallies   *[rules.Levels]tallyPage
@@ -21,13 +21,13 @@ type pages struct {
 	mapped    [][]byte
 }
 
-// tallyPage is struct rc_tally of bpf/maps.h: a rules.Tally up to its members.
+// tallyPage has the layout of struct rc_tally in bpf/state/maps.h. It is a rules.Tally without Members.
 type tallyPage struct {
 	rules.Asking
 	Heard [rules.Slots]rules.Heard
 }
 
-// openPages maps the pinned registers and tallies.
+// openPages maps the registers, tallies and members into memory.
 func openPages(maps map[string]*ebpf.Map) (*pages, error) {
 	p := &pages{}
 	for _, m := range []struct {
@@ -43,7 +43,7 @@ func openPages(maps map[string]*ebpf.Map) (*pages, error) {
 		b, err := mapPages(maps[m.name], m.value, m.write)
 		if err != nil {
 			p.close()
-			return nil, fmt.Errorf("map the pages of %s: %w", m.name, err)
+			return nil, fmt.Errorf("mmap %s: %w", m.name, err)
 		}
 		p.mapped = append(p.mapped, b)
 		m.take(b)
@@ -51,7 +51,7 @@ func openPages(maps map[string]*ebpf.Map) (*pages, error) {
 	return p, nil
 }
 
-// mapPages maps all values of an array of values of the given size.
+// mapPages maps a whole BPF array into memory, after checking that its values have the given size.
 func mapPages(m *ebpf.Map, value uintptr, write int) ([]byte, error) {
 	if uintptr(m.ValueSize()) != value || value%8 != 0 {
 		return nil, fmt.Errorf("a value has %d bytes, expected %d", m.ValueSize(), value)
@@ -68,8 +68,8 @@ func (p *pages) close() {
 	p.mapped = nil
 }
 
-// snapshot copies a value that begins with a version, which is odd while the kernel writes.
-// The kernel writes with interrupts off, so trying again ends.
+// snapshot copies a value that starts with a sequence lock, which is odd during a write. The retry loop is short,
+// because the kernel writes with interrupts disabled.
 func snapshot[T any](to, from *T) {
 	version := (*uint32)(unsafe.Pointer(from))
 	for {
@@ -82,15 +82,15 @@ func snapshot[T any](to, from *T) {
 	}
 }
 
-// copyWords copies n bytes, a multiple of 8, by atomic loads: these are neither torn nor
-// moved past the load of the version that follows, on any architecture.
+// copyWords copies n bytes, a multiple of 8, with atomic loads. On every architecture, those loads are neither torn nor
+// reordered after the final load of the version.
 func copyWords(to, from unsafe.Pointer, n uintptr) {
 	for i := uintptr(0); i < n; i += 8 {
 		*(*uint64)(unsafe.Add(to, i)) = atomic.LoadUint64((*uint64)(unsafe.Add(from, i)))
 	}
 }
 
-// event is struct rc_event of bpf/maps.h.
+// event has the layout of struct rc_event in bpf/state/maps.h.
 type event struct {
 	wake   uint32
 	place  uint32
@@ -99,14 +99,14 @@ type event struct {
 	seq    uint64
 }
 
-// ring reads a BPF ring buffer in place. It is not package ringbuf, whose reader waits by
-// an epoll of its own where Wait needs one wait for everything and nanoseconds.
+// ring reads a BPF ring buffer in place. Package ringbuf is not suitable, because its reader waits on a private epoll,
+// while Wait needs a single wait for all descriptors with a nanosecond deadline.
 type ring struct {
 	fd       int
 	size     uint64
 	consumer *uint64
 	producer *uint64
-	data     []byte // mapped twice over, so that no record is cut in two
+	data     []byte // mapped twice in a row, so that records never wrap around
 	mapped   [2][]byte
 }
 
@@ -115,11 +115,11 @@ func openRing(m *ebpf.Map) (*ring, error) {
 	r := &ring{fd: m.FD(), size: uint64(size)}
 	var err error
 	if r.mapped[0], err = unix.Mmap(r.fd, 0, page, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
-		return nil, fmt.Errorf("map the event ring: %w", err)
+		return nil, fmt.Errorf("mmap the event ring: %w", err)
 	}
 	if r.mapped[1], err = unix.Mmap(r.fd, int64(page), page+2*size, unix.PROT_READ, unix.MAP_SHARED); err != nil {
 		r.close()
-		return nil, fmt.Errorf("map the event ring: %w", err)
+		return nil, fmt.Errorf("mmap the event ring: %w", err)
 	}
 	r.consumer = (*uint64)(unsafe.Pointer(&r.mapped[0][0]))
 	r.producer = (*uint64)(unsafe.Pointer(&r.mapped[1][0]))
@@ -135,8 +135,9 @@ func (r *ring) close() {
 	}
 }
 
-// drain takes all events and joins their wakes, place by place. It reports whether any may have been lost: the kernel
-// loses one only while the ring is full of events not yet taken, and the drain that follows takes about a full ring.
+// drain consumes all events and merges their wake reasons by place. It also reports whether events may have been lost.
+// The kernel drops events only while the ring is full, so a loss is possible only if this call consumed about a full
+// ring.
 func (r *ring) drain() (wakes plane.Wakes, lost bool) {
 	const (
 		header  = 8
@@ -150,7 +151,7 @@ func (r *ring) drain() (wakes plane.Wakes, lost bool) {
 		head := unsafe.Pointer(&r.data[at&(r.size-1)])
 		n := atomic.LoadUint32((*uint32)(head))
 		if n&busy != 0 {
-			break // being written at this moment: the next poll returns at once
+			break // The record is still being written, and the next poll returns immediately.
 		}
 		length := uint64(n &^ discard)
 		if n&discard == 0 && length >= uint64(unsafe.Sizeof(event{})) {

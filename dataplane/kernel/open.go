@@ -13,8 +13,8 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// Open takes over what an earlier daemon of the cluster left pinned, or creates it, and
-// attaches the door to the interface last, when the programs know everything they need.
+// Open opens the kernel data plane. It adopts the state that an earlier daemon of the cluster pinned, or creates new
+// state. It attaches the entry programs last, when the maps are fully initialized.
 func Open(opt plane.Options) (*Plane, error) { return OpenAfter(opt, nil) }
 
 // OpenAfter is like Open, but if nothing is pinned, it continues with the registers of the predecessor, which may be
@@ -26,10 +26,10 @@ func OpenAfter(opt plane.Options, predecessor *Predecessor) (*Plane, error) {
 	}
 	k := &Plane{opt: opt, predecessor: predecessor}
 	err = k.open()
-	k.carries, k.predecessor = nil, nil
+	k.openSpec, k.predecessor = nil, nil
 	if err != nil {
 		k.Close()
-		return nil, fmt.Errorf("open kernel plane: %w", hint(err))
+		return nil, fmt.Errorf("open the kernel data plane: %w", addRemedy(err))
 	}
 	return k, nil
 }
@@ -65,7 +65,7 @@ func (k *Plane) open() (err error) {
 		err = k.serve(dir)
 	}
 	if err == nil && k.predecessor != nil {
-		err = k.succeed()
+		err = k.takeOver()
 	}
 	if err != nil {
 		removePins(dir) // No peer relies on these registers yet.
@@ -76,7 +76,7 @@ func (k *Plane) open() (err error) {
 	return err
 }
 
-// serve attaches what packets come by.
+// serve starts the clock and attaches the entry programs and forwarders.
 func (k *Plane) serve(dir string) error {
 	if err := k.openPacer(); err != nil {
 		return err
@@ -88,9 +88,9 @@ func (k *Plane) serve(dir string) error {
 	return nil
 }
 
-// create makes new maps and pins them.
+// create creates new maps and pins them.
 func (k *Plane) create(dir string) error {
-	frags := takesFrags()
+	frags := supportsXDPFrags()
 	spec, err := k.spec(frags)
 	if err != nil {
 		return err
@@ -98,48 +98,48 @@ func (k *Plane) create(dir string) error {
 	if err := k.load(spec, nil); err != nil {
 		return err
 	}
-	d := door{Layout: layoutOf(spec)}
+	d := attachRecord{Layout: layoutOf(spec)}
 	if frags {
 		d.Frags = 1
 	}
-	if k.door, err = newDoor(); err != nil {
+	if k.record, err = newRecordMap(); err != nil {
 		return err
 	}
-	if err := writeDoor(k.door, 0, d); err != nil {
+	if err := writeRecord(k.record, 0, d); err != nil {
 		return err
 	}
 	if err := k.fillRegisters(); err != nil {
 		return err
 	}
-	if err := k.tellKeys(k.opt.Keys); err != nil {
+	if err := k.advertiseKeys(k.opt.Keys); err != nil {
 		return err
 	}
 	if err := k.coll.Maps[MapGroup].Freeze(); err != nil {
-		return fmt.Errorf("keep everybody else from writing the register: %w", err)
+		return fmt.Errorf("freeze the register map: %w", err)
 	}
-	if err := pinAll(dir, k.coll.Maps, k.door); err != nil {
+	if err := pinAll(dir, k.coll.Maps, k.record); err != nil {
 		return err
 	}
 	if err := pinLayout(k.report.About.PinDir, k.registers); err != nil {
 		return err
 	}
-	return k.equip()
+	return k.openHandles()
 }
 
-// adopt takes over pinned maps, and puts this build's programs behind the doors.
+// adopt reuses the pinned maps, and installs this build's programs behind the entry programs.
 func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 	var err error
-	if k.door, err = old[mapDoor].Clone(); err != nil {
-		return fmt.Errorf("open %s: %w", mapDoor, err)
+	if k.record, err = old[mapRecord].Clone(); err != nil {
+		return fmt.Errorf("open %s: %w", mapRecord, err)
 	}
-	if k.door, err = widened(k.door, k.report.About.PinDir); err != nil {
+	if k.record, err = widenRecord(k.record, k.report.About.PinDir); err != nil {
 		return err
 	}
-	if k.hooks, err = hooksOf(k.door); err != nil {
+	if k.hooks, err = hooksOf(k.record); err != nil {
 		return err
 	}
 	k.keepForwardersServed()
-	d, err := readDoor(k.door, 0)
+	d, err := readRecord(k.record, 0)
 	if err != nil {
 		return err
 	}
@@ -154,25 +154,25 @@ func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 		}
 		err = k.load(spec, keep)
 	} else {
-		err = k.carry(old, d, spec)
+		err = k.migrate(old, d, spec)
 	}
 	if err != nil {
 		return err
 	}
 	k.report.About.Adopted = true
-	if err := k.equip(); err != nil {
+	if err := k.openHandles(); err != nil {
 		return err
 	}
 	if err := k.checkKeys(k.opt.Keys); err != nil {
 		return err
 	}
-	if err := k.regroup(); err != nil {
+	if err := k.rejoinGroup(); err != nil {
 		return err
 	}
-	if err := k.enterHooks(); err != nil {
+	if err := k.installHooks(); err != nil {
 		return err
 	}
-	if err := k.tellKeys(k.opt.Keys); err != nil {
+	if err := k.advertiseKeys(k.opt.Keys); err != nil {
 		return err
 	}
 	if err := pinLayout(k.report.About.PinDir, k.registers); err != nil {
@@ -185,14 +185,14 @@ func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 // resumeWatching reports what happened to adopted registers while no daemon ran, and starts their silence timers.
 func (k *Plane) resumeWatching() {
 	k.pending = k.overdue()
-	for p := range k.unwatched {
-		k.unwatched[p] = true
+	for p := range k.timerPending {
+		k.timerPending[p] = true
 	}
-	k.watch()
+	k.startPendingTimers()
 }
 
-// equip gives the daemon its own ways to the maps.
-func (k *Plane) equip() (err error) {
+// openHandles opens the daemon's side of the data plane: the mapped maps, the poller, the view page and the sockets.
+func (k *Plane) openHandles() (err error) {
 	if k.pages, err = openPages(k.coll.Maps); err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func (k *Plane) equip() (err error) {
 	return nil
 }
 
-// host is struct rc_host of bpf/maps.h: where this host is reached by one rail.
+// host has the layout of struct rc_host in bpf/state/maps.h. It holds this host's addresses on one rail.
 type host struct {
 	mac        [6]byte
 	groupMAC   [6]byte
@@ -247,25 +247,25 @@ const (
 	transportUDP6  = 4
 )
 
-// builtInPrograms reads the programs and maps that this build carries. Programs that share a program array must
-// agree on frags, so all XDP ones get the same.
+// builtInPrograms returns the embedded programs and maps. frags sets BPF_F_XDP_HAS_FRAGS on all XDP programs, because
+// programs that share a program array must agree on that flag.
 func builtInPrograms(frags bool) (*ebpf.CollectionSpec, error) {
 	spec, err := readObject()
 	if err != nil {
-		return nil, fmt.Errorf("read the built-in kernel programs: %w", err)
+		return nil, fmt.Errorf("read the embedded BPF programs: %w", err)
 	}
-	for _, name := range []string{progXDPDoor, progXDPEnter, progXDPServe} {
+	for _, name := range []string{progXDPEntry, progXDPDispatch, progXDPServe} {
 		p := spec.Programs[name]
 		p.Flags &^= unix.BPF_F_XDP_HAS_FRAGS
 		if frags {
 			p.Flags |= unix.BPF_F_XDP_HAS_FRAGS
 		}
 	}
-	delete(spec.Maps, "rc_view") // views are published in memory that readers may be given
+	delete(spec.Maps, "rc_view") // Views are published in sealed memory, which clients can map.
 	return spec, nil
 }
 
-// spec is what this build carries, fitted to the options.
+// spec returns the embedded programs, configured with the port and EtherType.
 func (k *Plane) spec(frags bool) (*ebpf.CollectionSpec, error) {
 	spec, err := builtInPrograms(frags)
 	if err != nil {
@@ -273,14 +273,14 @@ func (k *Plane) spec(frags bool) (*ebpf.CollectionSpec, error) {
 	}
 	for name, value := range map[string]any{"rc_port": k.opt.Port, "rc_ethertype": k.opt.EtherType} {
 		if err := spec.Variables[name].Set(value); err != nil {
-			return nil, fmt.Errorf("set %s of the kernel programs: %w", name, err)
+			return nil, fmt.Errorf("set %s in the BPF programs: %w", name, err)
 		}
 	}
 	return spec, nil
 }
 
-// takesFrags tries whether the kernel has XDP programs for frames in several buffers, which large MTUs need.
-func takesFrags() bool {
+// supportsXDPFrags probes for multi-buffer XDP, which devices with a large MTU require.
+func supportsXDPFrags() bool {
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Type:         ebpf.XDP,
 		Flags:        unix.BPF_F_XDP_HAS_FRAGS,
@@ -294,21 +294,22 @@ func takesFrags() bool {
 	return true
 }
 
-// load loads maps, taking over those given, and the programs for the hooks in use, and fills what no pin keeps.
+// load creates the maps, reusing those in keep, and loads rc_tick and the programs of the hooks in use. It then fills
+// the maps that are not pinned.
 func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err error) {
-	k.carries = spec
+	k.openSpec = spec
 	programs := []string{progTick}
 	for _, h := range k.hooks {
 		programs = append(programs, h.programs...)
 	}
-	if k.coll, err = loadPrograms(only(spec, programs...), keep); err != nil {
+	if k.coll, err = loadPrograms(withPrograms(spec, programs...), keep); err != nil {
 		return err
 	}
 	k.registers.Map = k.coll.Maps[MapGroup]
 	if k.registers.fields, err = fieldsOf(spec.Maps[MapGroup].Value); err != nil {
 		return err
 	}
-	if k.predecessor == nil { // Otherwise succeed adds the keys.
+	if k.predecessor == nil { // Otherwise takeOver adds the keys.
 		if err := PutKeys(k.coll.Maps[MapKey], k.opt.Keys, true); err != nil {
 			return err
 		}
@@ -319,18 +320,18 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 			return err
 		}
 	}
-	k.channel.program = k.coll.Programs[progTick]
+	k.ops.program = k.coll.Programs[progTick]
 	return nil
 }
 
-func (k *Plane) putHost(r *ownRail) error {
+func (k *Plane) putHost(r *railState) error {
 	if err := k.coll.Maps[mapHost].Put(uint32(r.number), plane.BytesOf(&r.host)); err != nil {
-		return fmt.Errorf("give the own addresses to the kernel: %w", err)
+		return fmt.Errorf("write this host's addresses to the BPF map: %w", err)
 	}
 	return nil
 }
 
-// hostOf says what the programs are to answer to by a rail: only the transports in use.
+// hostOf returns the addresses that the programs accept on a rail, for the transports in use.
 func hostOf(link plane.Link, opt *plane.Options, rail int) host {
 	h := host{mac: link.MAC}
 	if !link.Layer().Ethernet {
@@ -353,8 +354,8 @@ func hostOf(link plane.Link, opt *plane.Options, rail int) host {
 	return h
 }
 
-// answerFor lets the programs take what is sent to a group's multicast address.
-func (k *Plane) answerFor(group uint16) error {
+// acceptMulticast makes the programs accept and use a group's multicast address.
+func (k *Plane) acceptMulticast(group uint16) error {
 	if k.opt.Transport != plane.TransportEther {
 		return nil
 	}
@@ -363,21 +364,21 @@ func (k *Plane) answerFor(group uint16) error {
 		if err := k.putHost(r); err != nil {
 			return err
 		}
-		if err := r.peers.join(r.host.groupMAC); err != nil {
+		if err := r.peers.setMulticast(r.host.groupMAC); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// The kernel's programs are compiled once, here, and committed: building Rollcall needs no C compiler. After a change
-// in ../../bpf run go generate, which needs clang 14 or later, llvm-strip and the headers of libbpf.
+// object holds the compiled BPF programs. It is committed, so that building Rollcall needs no C compiler. After a
+// change in bpf/, run `make generate`, which needs clang 14 or later, llvm-strip and the libbpf headers.
 //
 //go:generate ../../bpf/compile.sh rollcall rollcall_bpfel.o
 //go:embed rollcall_bpfel.o
 var object []byte
 
-// readObject reads the programs and maps that this build carries.
+// readObject parses the embedded programs and maps.
 func readObject() (*ebpf.CollectionSpec, error) {
 	return ebpf.LoadCollectionSpecFromReader(bytes.NewReader(object))
 }

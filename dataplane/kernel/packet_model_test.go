@@ -12,10 +12,10 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// A second implementation of what stands around the rules: bpf/parse.h and bpf/serve.h in
-// plain Go, for the tests to compare with.
+// This file is a Go model of the packet handling around the rules (bpf/packet/parse.h and serve.h), which the tests
+// compare with the BPF programs.
 
-// verdict is what becomes of a packet.
+// verdict is the action that a program takes on a packet.
 type verdict int
 
 const (
@@ -24,7 +24,7 @@ const (
 	sent
 )
 
-// carrier is how a frame travels.
+// carrier is the transport of a frame.
 type carrier int
 
 const (
@@ -37,7 +37,7 @@ var carriers = []carrier{overEther, overUDP4, overUDP6}
 
 func (t carrier) String() string { return [...]string{"ether", "udp4", "udp6"}[t] }
 
-// at is where a frame begins in its packet.
+// at returns the offset of the frame in its packet.
 func (t carrier) at() int { return [...]int{14, 42, 62}[t] }
 
 var (
@@ -46,7 +46,7 @@ var (
 	peerIP6 = [16]byte{0xfd, 0x52, 15: 9}
 )
 
-// packet carries a payload from the peer to the tests' host, by the first rail.
+// packet builds a packet from the peer to the test host on the first rail.
 func packet(t carrier, payload []byte) []byte { return packetBy(0, t, payload) }
 
 func packetBy(rail int, t carrier, payload []byte) []byte {
@@ -101,25 +101,25 @@ func udp6Sum(ip, udp []byte) uint16 {
 	return 0xffff
 }
 
-// model is what the kernel program should do and hold.
+// model holds the state that the BPF programs are expected to have.
 type model struct {
 	registers [rules.Places]rules.Register
 	tallies   [rules.Levels]rules.Tally
 	relays    [rules.Levels]rules.Relays
 	stats     [rules.Reasons]uint64
-	orphaned  uint32    // 1: no daemon lives
-	event     testEvent // what the last frame woke the daemon with; zero: nothing
+	orphaned  uint32    // 1 if the daemon has exited
+	event     testEvent // the event that the last frame caused, or zero
 }
 
-// found is how a packet looks to the doors.
-type found struct {
+// parsed is what an entry program finds in a packet.
+type parsed struct {
 	carrier carrier
 	ours    bool
 	tagged  bool
 	whole   bool
 }
 
-func find(b []byte) (f found) {
+func find(b []byte) (f parsed) {
 	if len(b) < 14 {
 		return f
 	}
@@ -153,7 +153,7 @@ func find(b []byte) (f found) {
 	return f
 }
 
-// railOf is the rail that the packet is addressed to, -1 where there is none.
+// railOf returns the rail that the packet is addressed to, or -1.
 func railOf(b []byte, t carrier) int {
 	return slices.IndexFunc(hosts[:], func(own host) bool {
 		switch mac := bytes.Equal(b[:6], own.mac[:]); t {
@@ -167,8 +167,8 @@ func railOf(b []byte, t carrier) int {
 	})
 }
 
-// turn makes of a packet the one that carries the reply back.
-func turn(rail int, b []byte, t carrier, reply []byte) []byte {
+// replyPacket builds the packet that carries the reply to b.
+func replyPacket(rail int, b []byte, t carrier, reply []byte) []byte {
 	out := slices.Clone(b)
 	copy(out[t.at():], reply)
 	copy(out, b[6:12])
@@ -190,7 +190,7 @@ func turn(rail int, b []byte, t carrier, reply []byte) []byte {
 	return out
 }
 
-// untagged is the packet without its one tag, where that names no VLAN but a priority.
+// untagged removes a packet's only VLAN tag if the tag has ID 0.
 func untagged(b []byte) []byte {
 	tag := func(at int) bool {
 		kind := binary.BigEndian.Uint16(b[at:])
@@ -202,7 +202,7 @@ func untagged(b []byte) []byte {
 	return b
 }
 
-// serve takes one packet; the bytes are what it becomes.
+// serve processes one packet, and returns the verdict and the resulting packet.
 func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 	m.event = testEvent{}
 	f := find(b)
@@ -228,11 +228,11 @@ func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 		return dropped, b
 	}
 	frame := b[f.carrier.at():][:wire.FrameLen]
-	switch ping, _ := wire.ParseFrame(frame, &twinKeys); {
+	switch ping, _ := wire.ParseFrame(frame, &testKeys); {
 	case ping.IsPing():
 		count(rules.ReasonProbeAnswered)
 		ping.AnswerPing(rules.HealthKernel | uint16(m.orphaned)*rules.HealthOrphaned)
-		return sent, turn(rail, b, f.carrier, signedFrame(ping))
+		return sent, replyPacket(rail, b, f.carrier, signedFrame(ping))
 	case ping.IsPingReply():
 		count(rules.ReasonAnswerTaken)
 		return passed, b
@@ -249,11 +249,11 @@ func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 	if !o.Reply {
 		return dropped, b
 	}
-	return sent, turn(rail, b, f.carrier, reply)
+	return sent, replyPacket(rail, b, f.carrier, reply)
 }
 
-// wayBy is what leads to a slot by a rail in these tests, if anything does; the transport goes by the slot.
-func wayBy(rail int, slot uint16) (p peer, ok bool) {
+// testPeer returns the header for a slot on a rail, if it has one. The slot number determines the transport.
+func testPeer(rail int, slot uint16) (p peer, ok bool) {
 	own := &hosts[rail]
 	from := netip.AddrPortFrom(netip.AddrFrom4(own.ip4), plane.DefaultPort)
 	to := netip.AddrPortFrom(netip.AddrFrom4(peerIP4), plane.DefaultPort)
@@ -263,18 +263,18 @@ func wayBy(rail int, slot uint16) (p peer, ok bool) {
 	mac[3], mac[4] = byte(rail), byte(slot)
 	switch slot % 4 {
 	case 0:
-		return byEther(1, own.mac, mac, plane.DefaultEtherType), true
+		return etherPeer(1, own.mac, mac, plane.DefaultEtherType), true
 	case 1:
-		return byUDP(1, own.mac, mac, from, to, 48), true
+		return udpPeer(1, own.mac, mac, from, to, 48), true
 	case 2:
-		return byUDP(1, own.mac, mac, from6, to6, 48), true
+		return udpPeer(1, own.mac, mac, from6, to6, 48), true
 	}
 	return peer{}, false
 }
 
-// passOn is the packet that carries a frame, and what is behind it, on to the slot it names.
+// passOn builds the packet that relays a frame, and any trailing bytes, to its destination slot.
 func passOn(rail int, t carrier, payload []byte) ([]byte, bool) {
-	p, ok := wayBy(rail, wire.Addressee(payload))
+	p, ok := testPeer(rail, wire.Addressee(payload))
 	if !ok || int(p.length) != t.at() {
 		return nil, false
 	}
@@ -286,14 +286,14 @@ func passOn(rail int, t carrier, payload []byte) ([]byte, bool) {
 }
 
 func (m *model) apply(now rules.Time, rail int, frame []byte) (rules.Outcome, []byte) {
-	if f, why := wire.ParseFrame(frame, &twinKeys); why == rules.ReasonNone && f.Level < rules.Levels {
+	if f, why := wire.ParseFrame(frame, &testKeys); why == rules.ReasonNone && f.Level < rules.Levels {
 		if !m.registers[rules.PlaceOf(f.Level, f.Via)].Passes(&f) {
 			m.registers[rules.PlaceOf(f.Level, f.To)].Orphaned = m.orphaned
 		}
 	}
-	p, o, reply := socket.Serve(now, rail, rules.KernelOf(&m.registers, &m.tallies, &m.relays), &twinKeys, frame, nil)
+	p, o, reply := socket.Serve(now, rail, rules.KernelOf(&m.registers, &m.tallies, &m.relays), &testKeys, frame, nil)
 	if o.Wake != 0 {
-		f, _ := wire.ParseFrame(frame, &twinKeys)
+		f, _ := wire.ParseFrame(frame, &testKeys)
 		m.event = testEvent{wake: o.Wake, place: uint32(p), at: now, ballot: f.Ballot, seq: m.registers[p].Committed.Seq}
 		if !wire.IsAsk(f.Kind) && o.Reason != rules.ReasonHigherInstance {
 			m.event.seq = m.tallies[f.Level].Seq

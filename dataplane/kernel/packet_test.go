@@ -25,7 +25,7 @@ const (
 	packetTime     = rules.Time(1_000_000_000)
 )
 
-// goodBeat is a beat that a joining register in slot 5 of group 7 takes.
+// goodBeat returns a heartbeat that a joining register in slot 5 of group 7 accepts.
 func goodBeat() rules.Frame {
 	return rules.Frame{
 		Kind: rules.KindBeat, Cluster: packetCluster, Instance: packetInstance, Group: 7,
@@ -39,7 +39,7 @@ func goodBeat() rules.Frame {
 	}
 }
 
-// goodEcho answers the round-10 beat of this host, which leads in slot 5, from slot 2.
+// goodEcho returns slot 2's reply to the heartbeat of round 10 from this host, which leads in slot 5.
 func goodEcho() rules.Frame {
 	ballot := rules.NewBallot(1, 1, ownSlot)
 	return rules.Frame{
@@ -53,8 +53,8 @@ func goodEcho() rules.Frame {
 	}
 }
 
-// place gives the kernel a register in slot 5 of group 7, and a tally that asks as its leader.
-func (k *testKernel) place() {
+// joinGroup sets up a register in slot 5 of group 7, and a tally for leading that group.
+func (k *testKernel) joinGroup() {
 	k.setTime(packetTime)
 	k.command(0, &rules.Command{Kind: rules.CommandVacate, Incarnation: 0xabc})
 	k.command(0, &rules.Command{Kind: rules.CommandJoin, Cluster: packetCluster, Instance: packetInstance, Group: 7, Slot: ownSlot})
@@ -67,7 +67,7 @@ func (k *testKernel) place() {
 	k.tally(0).Round = 10
 }
 
-func signedFrame(f rules.Frame) []byte { return wire.AppendFrame(nil, &f, &twinKeys) }
+func signedFrame(f rules.Frame) []byte { return wire.AppendFrame(nil, &f, &testKeys) }
 
 // overwrite replaces bytes of a packet.
 func overwrite(at int, with ...byte) func([]byte, carrier) []byte {
@@ -77,7 +77,7 @@ func overwrite(at int, with ...byte) func([]byte, carrier) []byte {
 	}
 }
 
-// inFrame replaces bytes of the frame in a packet, without signing it anew.
+// inFrame replaces bytes of the frame in a packet, without updating the tag.
 func inFrame(at int, with ...byte) func([]byte, carrier) []byte {
 	return func(b []byte, t carrier) []byte {
 		copy(b[t.at()+at:], with)
@@ -85,7 +85,7 @@ func inFrame(at int, with ...byte) func([]byte, carrier) []byte {
 	}
 }
 
-// reframe carries the beat after a change, signed.
+// reframe builds a packet with a modified and correctly signed heartbeat.
 func reframe(change func(*rules.Frame)) func([]byte, carrier) []byte {
 	return func(_ []byte, t carrier) []byte {
 		f := goodBeat()
@@ -94,7 +94,7 @@ func reframe(change func(*rules.Frame)) func([]byte, carrier) []byte {
 	}
 }
 
-// prioritized puts a tag in front that names no VLAN, only a priority.
+// prioritized inserts a VLAN tag with ID 0, which only carries a priority.
 func prioritized(b []byte, _ carrier) []byte { return slices.Insert(b, 12, 0x81, 0x00, 0xe0, 0) }
 
 func vlan(tags int) func([]byte, carrier) []byte {
@@ -106,10 +106,11 @@ func vlan(tags int) func([]byte, carrier) []byte {
 	}
 }
 
-// packetCases are a good beat and what one change makes of it. Reason none: not counted, since not ours.
+// packetCases each apply one change to a valid heartbeat. A case without a reason is not a Rollcall frame, and is not
+// counted.
 var packetCases = []struct {
 	name   string
-	only   []carrier // all when empty
+	only   []carrier // empty for all transports
 	change func([]byte, carrier) []byte
 	want   verdict
 	reason rules.Reason
@@ -119,14 +120,14 @@ var packetCases = []struct {
 	{name: "roster missing", change: reframe(func(f *rules.Frame) { f.Ask.Roster++ }), want: sent, reason: rules.ReasonRosterMissing},
 	{name: "probe", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindProbe }), want: sent, reason: rules.ReasonProbeAnswered},
 	{name: "prepare", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindPrepare }), want: sent, reason: rules.ReasonPromised},
-	{name: "hand-over to a joining node", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindHandOver }), want: dropped, reason: rules.ReasonOldBallot},
+	{name: "leadership transfer to a joining node", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindHandOver }), want: dropped, reason: rules.ReasonOldBallot},
 	{name: "second key", change: func(_ []byte, t carrier) []byte {
 		f := goodBeat()
 		f.Key = 1
-		return packet(t, wire.AppendFrame(nil, &f, &twinKeys))
+		return packet(t, wire.AppendFrame(nil, &f, &testKeys))
 	}, want: sent, reason: rules.ReasonBeatTaken},
 	{name: "group address", only: []carrier{overEther}, change: overwrite(0, hostGroup[:]...), want: sent, reason: rules.ReasonBeatTaken},
-	{name: "trailer behind the datagram", only: []carrier{overUDP4, overUDP6}, change: func(b []byte, _ carrier) []byte { return append(b, 1, 2) }, want: sent, reason: rules.ReasonBeatTaken},
+	{name: "trailing bytes after the datagram", only: []carrier{overUDP4, overUDP6}, change: func(b []byte, _ carrier) []byte { return append(b, 1, 2) }, want: sent, reason: rules.ReasonBeatTaken},
 
 	{name: "another ethertype", only: []carrier{overEther}, change: overwrite(12, 0x88, 0xb6), want: passed},
 	{name: "another port", only: []carrier{overUDP4}, change: overwrite(36, 0x1e, 0x43), want: passed},
@@ -152,7 +153,7 @@ var packetCases = []struct {
 	{name: "short", change: func(b []byte, t carrier) []byte { return packet(t, b[t.at():len(b)-1]) }, want: dropped, reason: rules.ReasonBadLength},
 	{name: "long", change: func(b []byte, t carrier) []byte { return packet(t, append(b[t.at():], 0)) }, want: dropped, reason: rules.ReasonBadLength},
 	{name: "empty", change: func(b []byte, t carrier) []byte { return packet(t, nil) }, want: dropped, reason: rules.ReasonBadLength},
-	{name: "cut off", change: func(b []byte, _ carrier) []byte { return b[:len(b)-1] }, want: dropped, reason: rules.ReasonBadLength},
+	{name: "truncated", change: func(b []byte, _ carrier) []byte { return b[:len(b)-1] }, want: dropped, reason: rules.ReasonBadLength},
 	{name: "lengths disagree", only: []carrier{overUDP4}, change: overwrite(16, 1, 0), want: dropped, reason: rules.ReasonBadLength},
 	{name: "lengths disagree", only: []carrier{overUDP6}, change: overwrite(18, 1, 0), want: dropped, reason: rules.ReasonBadLength},
 	{name: "magic", change: inFrame(0, 'r'), want: dropped, reason: rules.ReasonBadVersion},
@@ -173,36 +174,36 @@ var packetCases = []struct {
 	{name: "no such slot", change: reframe(func(f *rules.Frame) { f.To = 300 }), want: dropped, reason: rules.ReasonBadSlot},
 
 	{name: "echo", change: func(_ []byte, t carrier) []byte { return packet(t, signedFrame(goodEcho())) }, want: dropped, reason: rules.ReasonEchoTaken},
-	{name: "promise unasked", change: func(_ []byte, t carrier) []byte {
+	{name: "unsolicited promise", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.Kind = rules.KindPromise
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonNotAsking},
-	{name: "through a member, at its end", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = ownSlot, rules.FlagRelay, 1 }), want: sent, reason: rules.ReasonBeatTaken},
-	{name: "through another member", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, 1 }), want: dropped, reason: rules.ReasonBadSlot},
-	{name: "to pass on, before any view", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, ownSlot }), want: dropped, reason: rules.ReasonBadSlot},
+	{name: "relayed to this node", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = ownSlot, rules.FlagRelay, 1 }), want: sent, reason: rules.ReasonBeatTaken},
+	{name: "relayed by another member", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, 1 }), want: dropped, reason: rules.ReasonBadSlot},
+	{name: "relay request before any view", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, ownSlot }), want: dropped, reason: rules.ReasonBadSlot},
 
 	{name: "answer", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.Kind = rules.KindAnswer
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonAnswerTaken},
-	{name: "echo of a stranger", change: func(_ []byte, t carrier) []byte {
+	{name: "reply from another incarnation", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.Reply.Incarnation++
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonStranger},
-	{name: "echo from nobody's slot", change: func(_ []byte, t carrier) []byte {
+	{name: "reply from an empty slot", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.From = 9
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonBadSlot},
-	{name: "echo from no slot", change: func(_ []byte, t carrier) []byte {
+	{name: "reply from a slot out of range", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.From = 256
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonBadSlot},
-	{name: "echo to a round not sent", change: func(_ []byte, t carrier) []byte {
+	{name: "reply to a future round", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.Round++
 		return packet(t, signedFrame(f))
@@ -211,23 +212,23 @@ var packetCases = []struct {
 
 func TestKernelPackets(t *testing.T) {
 	k := openTestKernel(t)
-	for _, door := range testDoors {
+	for _, entry := range testEntries {
 		for _, c := range packetCases {
 			on := c.only
 			if len(on) == 0 {
 				on = carriers
 			}
 			for _, tr := range on {
-				t.Run(door.name+"/"+tr.String()+"/"+c.name, func(t *testing.T) {
+				t.Run(entry.name+"/"+tr.String()+"/"+c.name, func(t *testing.T) {
 					k.TB = t
-					k.place()
+					k.joinGroup()
 					b := packet(tr, signedFrame(goodBeat()))
 					if c.change != nil {
 						b = c.change(b, tr)
 					}
 					before := *k.counters()
-					action, out := k.run(door.program, b)
-					want := [...]uint32{passed: door.pass, dropped: door.drop, sent: door.send}[c.want]
+					action, out := k.run(entry.program, b)
+					want := [...]uint32{passed: entry.pass, dropped: entry.drop, sent: entry.send}[c.want]
 					if action != want {
 						t.Errorf("action %d, want %d", action, want)
 					}
@@ -246,24 +247,24 @@ func TestKernelPackets(t *testing.T) {
 	}
 }
 
-// TestKernelAnswer compares the answer to the good beat with one composed by hand.
+// TestKernelAnswer compares the reply to a valid heartbeat with one that is written out by hand.
 func TestKernelAnswer(t *testing.T) {
 	k := openTestKernel(t)
-	for _, door := range testDoors {
+	for _, entry := range testEntries {
 		for _, tr := range carriers {
 			for _, tag := range []string{"", "/tagged"} {
-				t.Run(door.name+"/"+tr.String()+tag, func(t *testing.T) {
+				t.Run(entry.name+"/"+tr.String()+tag, func(t *testing.T) {
 					k.TB = t
-					k.place()
+					k.joinGroup()
 					beat := goodBeat()
 					ask := packet(tr, signedFrame(beat))
 					if tag != "" {
 						ask = prioritized(ask, tr)
 					}
-					_, out := k.run(door.program, ask)
-					got, why := wire.ParseFrame(out[tr.at():], &twinKeys)
+					_, out := k.run(entry.program, ask)
+					got, why := wire.ParseFrame(out[tr.at():], &testKeys)
 					if why != rules.ReasonNone {
-						t.Fatalf("the answer is no good frame: %v", why)
+						t.Fatalf("the reply is not a valid frame: %v", why)
 					}
 					a := beat.Ask
 					want := rules.Frame{
@@ -276,7 +277,7 @@ func TestKernelAnswer(t *testing.T) {
 						},
 					}
 					if diff := cmp.Diff(want, got); diff != "" {
-						t.Errorf("answer (-want +got):\n%s", diff)
+						t.Errorf("reply (-want +got):\n%s", diff)
 					}
 					checkHeaders(t, tr, out)
 					if s := k.register(0).State; s != rules.RegisterMember {
@@ -288,7 +289,7 @@ func TestKernelAnswer(t *testing.T) {
 	}
 }
 
-// checkHeaders looks at what carries an answer from the tests' host to the peer.
+// checkHeaders checks the headers of a reply from the test host to the peer.
 func checkHeaders(t *testing.T, tr carrier, b []byte) {
 	t.Helper()
 	if len(b) != tr.at()+wire.FrameLen || !bytes.Equal(b[:6], peerMAC[:]) || !bytes.Equal(b[6:12], hostMAC[:]) {
@@ -315,66 +316,66 @@ func checkHeaders(t *testing.T, tr carrier, b []byte) {
 	}
 }
 
-// longEnough bounds a wait for something that must come; nothing is asserted about when.
-const longEnough = 20 * time.Second
+// testTimeout limits the wait for an expected event. The tests assert nothing about how soon it happens.
+const testTimeout = 20 * time.Second
 
-// TestKernelSilence shows that the kernel tells of a silent leader by itself: once for each
-// beat that stays the last, and not before ceil(k/2) intervals have passed.
-func TestKernelSilence(t *testing.T) {
-	k := openTestKernelBy(t, false)
-	watch := func() { k.give(testOrder{op: 3}, nil) }
-	k.place()
+// TestKernelReportsSilentLeader checks that the kernel reports a silent leader once per silence, and not before
+// ceil(k/2) intervals have passed.
+func TestKernelReportsSilentLeader(t *testing.T) {
+	k := openTestKernelWithClock(t, false)
+	watch := func() { k.execute(testOp{op: 3}, nil) }
+	k.joinGroup()
 	watch()
-	patience := 3 * time.Millisecond
+	timeout := 3 * time.Millisecond
 	beat := func(round uint64) {
 		f := goodBeat()
 		f.Round, f.Ask.IntervalUS, f.Ask.Rounds = round, 1000, 5
 		if action, _ := k.run("rc_xdp_door", packet(overEther, signedFrame(f))); action != 3 {
-			t.Fatalf("beat %d was not answered", round)
+			t.Fatalf("heartbeat %d was not answered", round)
 		}
 	}
-	silence := func(who string) {
+	silence := func(when string) {
 		t.Helper()
 		for {
-			e, ok := k.anyEvent(longEnough)
+			e, ok := k.anyEvent(testTimeout)
 			if !ok {
-				t.Fatalf("%s: silence was not told", who)
+				t.Fatalf("%s: the silence was not reported", when)
 			}
 			if e.wake != rules.WakeSilent {
-				continue // the beat's own
+				continue // The heartbeat itself caused this event.
 			}
 			r := k.register(0)
-			if e.at.Since(r.BeatAt) < patience || e.ballot != r.Promised || e.seq != r.Committed.Seq {
-				t.Fatalf("%s: told %+v of the beat at %d", who, e, r.BeatAt)
+			if e.at.Since(r.BeatAt) < timeout || e.ballot != r.Promised || e.seq != r.Committed.Seq {
+				t.Fatalf("%s: unexpected event %+v for the heartbeat at %d", when, e, r.BeatAt)
 			}
 			return
 		}
 	}
 	beat(11)
-	silence("first beat")
+	silence("first heartbeat")
 	beat(12)
-	silence("second beat") // and nothing between: the first was told once
+	silence("second heartbeat") // The first silence must not be reported again.
 
-	// Out of the group nobody is watched; a join watches again.
-	k.place()
+	// The timer stops while the register is vacant, and must work again after a join.
+	k.joinGroup()
 	watch()
 	beat(11)
 	silence("after a new join")
 
-	// A timer that runs already takes over the callback of the program that says so.
+	// A running timer switches to the callback of the program that restarts it.
 	watch()
 	beat(12)
-	silence("after a new watch")
+	silence("after restarting the timer")
 	if e, ok := k.anyEvent(0); ok {
 		t.Errorf("one event too many: %+v", e)
 	}
 }
 
-// TestKernelConcurrent has frames and the daemon's orders change a register from two threads
-// while a third reads it by mmap: every copy it takes is of one moment.
-func TestKernelConcurrent(t *testing.T) {
+// TestRegisterSnapshotsAreConsistent changes a register from two threads, with frames and with operations, while a
+// third thread reads it through mmap. Every snapshot must be consistent.
+func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 	k := openTestKernel(t)
-	k.place()
+	k.joinGroup()
 	rounds := uint64(20_000)
 	if testing.Short() {
 		rounds = 2_000
@@ -389,15 +390,15 @@ func TestKernelConcurrent(t *testing.T) {
 	var done atomic.Bool
 	var taken atomic.Uint64
 	writers.Go(func() { // frames
-		door, out := k.coll.Programs["rc_xdp_door"], make([]byte, 4096)
+		entry, out := k.coll.Programs["rc_xdp_door"], make([]byte, 4096)
 		for round := uint64(11); round < rounds; round += 2 {
-			if _, err := door.Run(&ebpf.RunOptions{Data: packet(overEther, signedFrame(beat(round))), DataOut: out}); err != nil {
+			if _, err := entry.Run(&ebpf.RunOptions{Data: packet(overEther, signedFrame(beat(round))), DataOut: out}); err != nil {
 				t.Error(err)
 				return
 			}
 		}
 	})
-	writers.Go(func() { // the daemon's own; harness methods belong to this thread
+	writers.Go(func() { // operations; only this goroutine may use the harness
 		for round := uint64(12); round < rounds; round += 2 {
 			if why, _, _ := k.deliver(0, signedFrame(beat(round))); why == rules.ReasonBeatTaken {
 				taken.Add(1)
@@ -413,7 +414,7 @@ func TestKernelConcurrent(t *testing.T) {
 			whole := a.Seq == 0 || r.BeatRound == a.Seq && r.Epoch == a.Seq && a.Digest == a.Seq && a.New[3] == a.Seq &&
 				r.Echoed[0].Round == a.Seq
 			if !whole {
-				t.Errorf("a register of two moments: beat %d, epoch %d, accepted %+v", r.BeatRound, r.Epoch, *a)
+				t.Errorf("torn snapshot: round %d, epoch %d, accepted %+v", r.BeatRound, r.Epoch, *a)
 				return
 			}
 		}
@@ -423,38 +424,38 @@ func TestKernelConcurrent(t *testing.T) {
 	reader.Wait()
 	n := k.counters()[rules.ReasonBeatTaken] + taken.Load()
 	if n == 0 || copies == 0 {
-		t.Errorf("%d beats taken, %d copies compared: that shows nothing", n, copies)
+		t.Errorf("%d heartbeats were accepted and %d snapshots compared, want some of each", n, copies)
 	}
 	if r := k.register(0); r.Version%2 != 0 || r.BeatRound < rounds-2 {
 		t.Errorf("in the end: version %d, round %d", r.Version, r.BeatRound)
 	}
 }
 
-// relayed is what a leader in slot 2 asks the member in slot to, through the member in slot via.
+// relayed returns a request from the leader in slot 2 to slot to, through the member in slot via.
 func relayed(kind rules.Kind, round uint64, via, to uint16) rules.Frame {
 	f := goodBeat()
 	f.Kind, f.Round, f.Flags, f.Via, f.To = kind, round, rules.FlagRelay, via, to
 	return f
 }
 
-// TestKernelRelay has the kernel program pass frames on, and refuse to.
+// TestKernelRelay checks which frames the BPF program relays and which it rejects.
 func TestKernelRelay(t *testing.T) {
 	k := openTestKernel(t)
-	const ether, udp4, udp6, nowhere = 200, 1, 254, 3 // see wayBy
+	const ether, udp4, udp6, nowhere = 200, 1, 254, 3 // see testPeer
 	answer := func(f rules.Frame) rules.Frame {
-		f.Kind, f.From, f.To = f.Kind+1, f.To, f.From // an ask's answer is the next kind
+		f.Kind, f.From, f.To = f.Kind+1, f.To, f.From // Each request's kind is followed by the kind of its reply.
 		f.Ask = rules.Ask{}
 		return f
 	}
-	for _, door := range testDoors {
-		t.Run(door.name, func(t *testing.T) {
+	for _, entry := range testEntries {
+		t.Run(entry.name, func(t *testing.T) {
 			k.TB = t
-			k.place()
+			k.joinGroup()
 			*k.relay(0, int(leaderSlot)) = rules.Relay{}
 			b := goodBeat()
 			b.Ask.New = rules.Of(1, 2, 3, 5, 200, 254)
 			b.Ask.Committed = b.Ask.Seq
-			k.run(door.program, packet(overEther, signedFrame(b)))
+			k.run(entry.program, packet(overEther, signedFrame(b)))
 			ask := relayed(rules.KindBeat, 11, ownSlot, ether)
 			for _, c := range []struct {
 				name string
@@ -463,42 +464,42 @@ func TestKernelRelay(t *testing.T) {
 				want rules.Reason
 			}{
 				{"a beat", overEther, ask, rules.ReasonRelayed},
-				{"the same again", overEther, ask, rules.ReasonReplayed},
-				{"its echo", overUDP6, answer(ask), rules.ReasonRelayed},
-				{"its echo again", overUDP6, answer(ask), rules.ReasonReplayed},
-				{"to another", overUDP4, relayed(rules.KindBeat, 11, ownSlot, udp4), rules.ReasonRelayed},
-				{"to a third", overUDP6, relayed(rules.KindBeat, 11, ownSlot, udp6), rules.ReasonRelayed},
-				{"by another transport", overUDP4, relayed(rules.KindBeat, 12, ownSlot, ether), rules.ReasonNoWay},
-				{"to where no way leads", overEther, relayed(rules.KindBeat, 12, ownSlot, nowhere), rules.ReasonNoWay},
-				{"of an old round", overEther, ask, rules.ReasonOldRound},
-				{"an echo that nobody asked for", overUDP6, answer(relayed(rules.KindBeat, 12, ownSlot, udp6)), rules.ReasonNotAsking},
+				{"a duplicate heartbeat", overEther, ask, rules.ReasonReplayed},
+				{"its reply", overUDP6, answer(ask), rules.ReasonRelayed},
+				{"a duplicate reply", overUDP6, answer(ask), rules.ReasonReplayed},
+				{"to a second member", overUDP4, relayed(rules.KindBeat, 11, ownSlot, udp4), rules.ReasonRelayed},
+				{"to a third member", overUDP6, relayed(rules.KindBeat, 11, ownSlot, udp6), rules.ReasonRelayed},
+				{"to a member on another transport", overUDP4, relayed(rules.KindBeat, 12, ownSlot, ether), rules.ReasonNoWay},
+				{"to a member without an address", overEther, relayed(rules.KindBeat, 12, ownSlot, nowhere), rules.ReasonNoWay},
+				{"from an old round", overEther, ask, rules.ReasonOldRound},
+				{"an unsolicited reply", overUDP6, answer(relayed(rules.KindBeat, 12, ownSlot, udp6)), rules.ReasonNotAsking},
 				{"a probe", overEther, relayed(rules.KindProbe, 13, ownSlot, ether), rules.ReasonRelayed},
 				{"a prepare", overEther, relayed(rules.KindPrepare, 14, ownSlot, ether), rules.ReasonBadKind},
-				{"to nobody", overEther, relayed(rules.KindBeat, 14, ownSlot, 9), rules.ReasonBadSlot},
+				{"to a non-member", overEther, relayed(rules.KindBeat, 14, ownSlot, 9), rules.ReasonBadSlot},
 				{"to all", overEther, relayed(rules.KindBeat, 14, ownSlot, rules.ToAll), rules.ReasonBadSlot},
 				{"back to its sender", overEther, relayed(rules.KindBeat, 14, ownSlot, leaderSlot), rules.ReasonBadSlot},
-				{"through another", overEther, relayed(rules.KindBeat, 14, 1, ether), rules.ReasonBadSlot},
-				{"to this one", overEther, relayed(rules.KindProbe, 14, 1, ownSlot), rules.ReasonProbeAnswered},
+				{"through another relay", overEther, relayed(rules.KindBeat, 14, 1, ether), rules.ReasonBadSlot},
+				{"to this node", overEther, relayed(rules.KindProbe, 14, 1, ownSlot), rules.ReasonProbeAnswered},
 			} {
 				in := signedFrame(c.f)
 				before := *k.counters()
-				action, out := k.run(door.program, packet(c.over, in))
+				action, out := k.run(entry.program, packet(c.over, in))
 				before[c.want]++
 				if *k.counters() != before {
-					t.Errorf("%s: not counted as %v alone", c.name, c.want)
+					t.Errorf("%s: want only the counter %v to change", c.name, c.want)
 				}
 				switch {
 				case c.want == rules.ReasonRelayed:
 					want, _ := passOn(0, c.over, in)
-					if action != door.send || !bytes.Equal(out, want) {
+					if action != entry.send || !bytes.Equal(out, want) {
 						t.Errorf("%s: action %d\n%x, want\n%x", c.name, action, out, want)
 					}
 				case c.want == rules.ReasonProbeAnswered:
-					f, _ := wire.ParseFrame(out[c.over.at():], &twinKeys)
-					if action != door.send || f.Flags != rules.FlagRelay || f.Via != 1 || f.To != leaderSlot {
-						t.Errorf("%s: action %d, the answer does not go back as the ask came: %+v", c.name, action, f)
+					f, _ := wire.ParseFrame(out[c.over.at():], &testKeys)
+					if action != entry.send || f.Flags != rules.FlagRelay || f.Via != 1 || f.To != leaderSlot {
+						t.Errorf("%s: action %d, the reply does not return through the same relay: %+v", c.name, action, f)
 					}
-				case action != door.drop:
+				case action != entry.drop:
 					t.Errorf("%s: action %d, want it dropped", c.name, action)
 				}
 			}
@@ -506,15 +507,15 @@ func TestKernelRelay(t *testing.T) {
 	}
 }
 
-// TestKernelRepeats answers the last beat again where it is for this slot alone.
-func TestKernelRepeats(t *testing.T) {
+// TestKernelAnswersRetry checks that a repeated heartbeat is answered again only if it is addressed to this slot alone.
+func TestKernelAnswersRetry(t *testing.T) {
 	k := openTestKernel(t)
-	k.place()
+	k.joinGroup()
 	run := func(to uint16) rules.Frame {
 		f := goodBeat()
 		f.To = to
-		_, out := k.run(testDoors[0].program, packet(overEther, signedFrame(f)))
-		f, _ = wire.ParseFrame(out[14:], &twinKeys)
+		_, out := k.run(testEntries[0].program, packet(overEther, signedFrame(f)))
+		f, _ = wire.ParseFrame(out[14:], &testKeys)
 		return f
 	}
 	first := run(rules.ToAll)
@@ -523,9 +524,9 @@ func TestKernelRepeats(t *testing.T) {
 		t.Errorf("answered %+v, then %+v", first, again)
 	}
 	if got := *k.register(0); got.Echoed != register.Echoed || got.LeaseUntil != register.LeaseUntil || got.BeatAt != register.BeatAt {
-		t.Errorf("the register took the beat twice: %+v, then %+v", register, got)
+		t.Errorf("the register applied the heartbeat twice: %+v, then %+v", register, got)
 	}
 	if run(rules.ToAll); k.counters()[rules.ReasonOldRound] != 1 {
-		t.Error("a beat for all was answered twice")
+		t.Error("a heartbeat to all members was answered twice")
 	}
 }

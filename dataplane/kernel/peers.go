@@ -16,49 +16,49 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// peers keeps one rail's part of rc_peer up to date: for every slot the header that leads a frame there, so that
-// programs can send. It looks up the route to a slot when a roster names the slot and when a route that covers it
-// changes, and it resolves hardware addresses that are not known. An address that is no longer known stays: it is most
-// probably still right.
+// peers maintains one rail's entries in rc_peer, which hold the headers that the programs need to send to each slot. It
+// looks up a slot's route when the slot appears in a roster and when a route that covers it changes, and it resolves
+// unknown hardware addresses. It keeps a hardware address that the kernel has forgotten, because the address is most
+// likely still correct.
 type peers struct {
-	to      *ebpf.Map
-	opt     *plane.Options
-	rail    int
-	own     netip.Addr // this node's address on the rail
-	link    plane.Link
-	group   [6]byte                           // multicast address of the own group; zero: none, or not over Ethernet
-	slots   [rules.Levels * rules.Slots]reach // level * 256 + slot
-	written [rules.Levels * rules.Slots]peer  // what the map holds, once all was written
-	wrote   bool
-	changes *plane.Watcher // of neighbours; it never wakes the daemon
-	routes  *plane.Watcher // wakes the daemon, which then calls followRoutes
-	stale   bool           // changes were lost, or could not be applied
-	missing bool           // hardware addresses, when they were asked for last
-	checked rules.Time
-	renewed rules.Time // when routes were read, or neighbours asked for, last
+	peerMap   *ebpf.Map
+	opt       *plane.Options
+	rail      int
+	own       netip.Addr // this node's address on the rail
+	link      plane.Link
+	group     [6]byte                              // the group's multicast address, or zero
+	slots     [rules.Levels * rules.Slots]peerPath // indexed by level * 256 + slot
+	written   [rules.Levels * rules.Slots]peer     // the map's contents, if synced is true
+	synced    bool
+	neighbors *plane.Watcher // neighbor changes, which never wake the daemon
+	routes    *plane.Watcher // route changes, which wake the daemon
+	stale     bool           // true if changes were lost or could not be applied
+	missing   bool           // true if the last resolveMissing found unknown addresses
+	checked   rules.Time
+	renewed   rules.Time // when routes or neighbors were last refreshed
 }
 
-// reach is how a slot is reached.
-type reach struct {
-	at      rules.Endpoint
-	named   bool
-	routed  bool // since it was named
-	self    bool
-	gateway bool       // hop is a gateway, and the kernel has a route through it
-	out     plane.Link // device that frames leave by
-	hop     netip.Addr // whose hardware address they need; invalid: the slot's own, or nobody's
-	mac     [6]byte    // zero: not known
-	why     error      // it is not reached by programs
+// peerPath describes how frames reach one slot.
+type peerPath struct {
+	at       rules.Endpoint
+	inRoster bool
+	routed   bool // true once the route has been looked up
+	self     bool
+	gateway  bool       // true if hop is a gateway and the kernel has a route through it
+	out      plane.Link // the outgoing device
+	hop      netip.Addr // the next hop; invalid over Ethernet and for this node
+	mac      [6]byte    // the next hop's hardware address, or zero if unknown
+	err      error      // why the programs cannot reach the slot, or nil
 }
 
-// checkPeers is how often at most what the kernel learnt is looked at. It wakes nobody:
-// neighbours come and go all the time.
-const checkPeers = 100 * time.Millisecond
+// neighborPollInterval is the minimum time between two reads of neighbor notifications. Those notifications do not wake
+// the daemon, because they are too frequent.
+const neighborPollInterval = 100 * time.Millisecond
 
-// renewPeers is how often at most routes are read, and unknown neighbours asked for.
-const renewPeers = time.Second
+// peerRefreshInterval is the minimum time between two attempts to reread all routes or to resolve unknown neighbors.
+const peerRefreshInterval = time.Second
 
-func newPeers(m *ebpf.Map, opt *plane.Options, r *ownRail) (*peers, error) {
+func newPeers(m *ebpf.Map, opt *plane.Options, r *railState) (*peers, error) {
 	w, err := plane.NewWatcher(unix.RTMGRP_NEIGH)
 	if err != nil {
 		return nil, err
@@ -68,85 +68,86 @@ func newPeers(m *ebpf.Map, opt *plane.Options, r *ownRail) (*peers, error) {
 		w.Close()
 		return nil, err
 	}
-	return &peers{to: m, opt: opt, rail: r.number, own: opt.Rails[r.number].Address, link: r.Link, changes: w, routes: routes}, nil
+	return &peers{peerMap: m, opt: opt, rail: r.number, own: opt.Rails[r.number].Address, link: r.Link, neighbors: w, routes: routes}, nil
 }
 
-// name says who has which slot of a level.
-func (p *peers) name(level uint8, r *rules.Roster) error {
+// setRoster updates the slots of a level.
+func (p *peers) setRoster(level uint8, r *rules.Roster) error {
 	own := p.slots[int(level)*rules.Slots:][:rules.Slots]
 	for slot := range own {
-		switch was, s := &own[slot], r.At(uint16(slot)); {
+		switch path, s := &own[slot], r.At(uint16(slot)); {
 		case s == nil || len(s.Rails) <= p.rail:
-			*was = reach{}
-		case !was.named || was.at != s.Rails[p.rail]:
-			*was = reach{at: s.Rails[p.rail], named: true}
+			*path = peerPath{}
+		case !path.inRoster || path.at != s.Rails[p.rail]:
+			*path = peerPath{at: s.Rails[p.rail], inRoster: true}
 		}
 	}
-	return p.find(func(s *reach) bool { return !s.routed || s.why != nil })
+	return p.resolve(func(s *peerPath) bool { return !s.routed || s.err != nil })
 }
 
-// rebind says that the rail is tied to another device, or address, or to what its device has become.
+// rebind applies a change of the rail's device or address.
 func (p *peers) rebind(to *plane.Binding) error {
-	other := p.link.MAC != to.Link.MAC
+	macChanged := p.link.MAC != to.Link.MAC
 	p.link, p.own = to.Link, to.Address
 	if err := p.reroute(); err != nil {
 		return err
 	}
-	if other {
+	if macChanged {
 		p.announce()
 	}
 	return nil
 }
 
-// join says what address leads to all members of the group.
-func (p *peers) join(group [6]byte) error {
+// setMulticast sets the address that reaches all members of the group.
+func (p *peers) setMulticast(group [6]byte) error {
 	p.group = group
 	return p.write()
 }
 
-// reroute finds out for every slot where frames leave, and for whom.
-func (p *peers) reroute() error { return p.find(func(*reach) bool { return true }) }
+// reroute looks up the route of every slot.
+func (p *peers) reroute() error { return p.resolve(func(*peerPath) bool { return true }) }
 
-// find does so for the slots that need it. A leader waits for that, and each takes a question to the kernel.
-func (p *peers) find(needed func(*reach) bool) error {
+// resolve looks up the routes of the slots for which needed returns true, and updates the map. It skips the other
+// slots, because each lookup is a netlink request that a leader has to wait for.
+func (p *peers) resolve(needed func(*peerPath) bool) error {
 	found := false
 	for slot := range p.slots {
-		if s := &p.slots[slot]; s.named && needed(s) {
-			p.route(s, p.ether(slot))
+		if s := &p.slots[slot]; s.inRoster && needed(s) {
+			p.route(s, p.usesEthernet(slot))
 			s.routed, found = true, true
 		}
 	}
 	if found {
-		if err := p.learn(); err != nil {
+		if err := p.readNeighbors(); err != nil {
 			return err
 		}
-		p.ask()
+		p.resolveMissing()
 	}
 	return p.write()
 }
 
-// ether reports whether frames to a slot go over Ethernet, as those to the own group may.
-func (p *peers) ether(slot int) bool {
+// usesEthernet reports whether frames to a slot use the Ethernet transport, which only level 0 can.
+func (p *peers) usesEthernet(slot int) bool {
 	return p.opt.Transport == plane.TransportEther && slot < rules.Slots
 }
 
-// route finds the way to a slot. Where there is none any more, as while an address or a link is away, the last one
-// stays: what the kernel sends by it may arrive all the same.
-func (p *peers) route(s *reach, ether bool) {
-	s.gateway = false // without a route, the kernel could not send for us
-	was := *s
+// route updates the path to a slot. If there is currently no route, for example while an address or a link is down, it
+// keeps the previous path, which may still deliver frames.
+func (p *peers) route(s *peerPath, ether bool) {
+	s.gateway = false // Without a route, the kernel could not route for the programs.
+	previous := *s
 	p.lookUp(s, ether)
-	switch known := was.hop.IsValid() && was.why == nil; {
-	case known && s.why != nil:
-		*s = was
-	case known && (s.hop != was.hop || s.out.Index != was.out.Index):
-		s.mac = [6]byte{} // that of the previous next hop
+	switch known := previous.hop.IsValid() && previous.err == nil; {
+	case known && s.err != nil:
+		*s = previous
+	case known && (s.hop != previous.hop || s.out.Index != previous.out.Index):
+		s.mac = [6]byte{} // It belongs to the previous next hop.
 	}
 }
 
-// lookUp asks the kernel for the device and the next hop by which a slot is reached.
-func (p *peers) lookUp(s *reach, ether bool) {
-	s.self, s.hop, s.out, s.why = false, netip.Addr{}, p.link, nil
+// lookUp asks the kernel for a slot's outgoing device and next hop.
+func (p *peers) lookUp(s *peerPath, ether bool) {
+	s.self, s.hop, s.out, s.err = false, netip.Addr{}, p.link, nil
 	if ether {
 		s.self, s.mac = s.at.MAC == p.link.MAC, s.at.MAC
 		return
@@ -156,7 +157,7 @@ func (p *peers) lookUp(s *reach, ether bool) {
 		return
 	}
 	if !addr.IsValid() || addr.Is4() != p.own.Is4() {
-		s.why = plane.ErrNoAddress
+		s.err = plane.ErrNoAddress
 		return
 	}
 	how := &netlink.RouteGetOptions{SrcAddr: p.own.AsSlice()}
@@ -165,7 +166,7 @@ func (p *peers) lookUp(s *reach, ether bool) {
 	}
 	found, err := netlink.RouteGetWithOptions(addr.AsSlice(), how)
 	if err != nil || len(found) == 0 {
-		s.why = fmt.Errorf("no route to %s: %w", addr, err)
+		s.err = fmt.Errorf("no route to %s: %w", addr, err)
 		return
 	}
 	s.hop = addr
@@ -174,48 +175,48 @@ func (p *peers) lookUp(s *reach, ether bool) {
 	}
 	if found[0].LinkIndex == p.link.Index {
 		if s.hop == addr && s.mac == [6]byte{} && p.link.Layer().Ethernet {
-			s.mac = s.at.MAC // until the kernel's own word
+			s.mac = s.at.MAC // Use the roster's address until the neighbor table has one.
 		}
 		return
 	}
 	l, err := netlink.LinkByIndex(found[0].LinkIndex)
 	if err != nil {
-		s.why = fmt.Errorf("route to %s: %w", addr, err)
+		s.err = fmt.Errorf("route to %s: %w", addr, err)
 		return
 	}
 	s.out = plane.LinkOf(l)
 }
 
-// learn takes the hardware addresses that the kernel knows.
-func (p *peers) learn() error {
+// readNeighbors copies the hardware addresses from the kernel's neighbor table.
+func (p *peers) readNeighbors() error {
 	if !p.opt.UsesUDP() {
 		return nil
 	}
 	list, err := netlink.NeighList(0, netlink.FAMILY_ALL) // an IPv4 route may have an IPv6 gateway
 	if err != nil {
-		return fmt.Errorf("read neighbours: %w", err)
+		return fmt.Errorf("list neighbors: %w", err)
 	}
-	type neighbour struct {
+	type neighbor struct {
 		link int
 		addr netip.Addr
 	}
-	known := make(map[neighbour][6]byte, len(list))
+	known := make(map[neighbor][6]byte, len(list))
 	for i := range list {
-		if addr, mac, ok := knownAs(&list[i]); ok {
-			known[neighbour{list[i].LinkIndex, addr}] = mac
+		if addr, mac, ok := neighborAddresses(&list[i]); ok {
+			known[neighbor{list[i].LinkIndex, addr}] = mac
 		}
 	}
 	for slot := range p.slots {
 		s := &p.slots[slot]
-		if mac, ok := known[neighbour{s.out.Index, s.hop}]; ok {
+		if mac, ok := known[neighbor{s.out.Index, s.hop}]; ok {
 			s.mac = mac
 		}
 	}
 	return nil
 }
 
-// knownAs returns a neighbour's two addresses; false where the kernel does not know one.
-func knownAs(n *netlink.Neigh) (netip.Addr, [6]byte, bool) {
+// neighborAddresses returns a neighbor's IP and hardware addresses, or false if the entry is unresolved.
+func neighborAddresses(n *netlink.Neigh) (netip.Addr, [6]byte, bool) {
 	const known = netlink.NUD_REACHABLE | netlink.NUD_STALE | netlink.NUD_DELAY | netlink.NUD_PROBE | netlink.NUD_PERMANENT
 	addr, ok := netip.AddrFromSlice(n.IP)
 	if !ok || n.State&known == 0 || len(n.HardwareAddr) != 6 {
@@ -224,135 +225,137 @@ func knownAs(n *netlink.Neigh) (netip.Addr, [6]byte, bool) {
 	return addr.Unmap(), [6]byte(n.HardwareAddr), true
 }
 
-// ask has the kernel ask for the hardware addresses that are missing. The answers come as changes of neighbours.
-func (p *peers) ask() {
+// resolveMissing makes the kernel resolve the unknown hardware addresses. The results arrive as neighbor notifications.
+func (p *peers) resolveMissing() {
 	p.missing = false
 	for slot := range p.slots {
-		if s := &p.slots[slot]; s.hop.IsValid() && s.why == nil && s.mac == [6]byte{} && s.out.Layer().Ethernet {
+		if s := &p.slots[slot]; s.hop.IsValid() && s.err == nil && s.mac == [6]byte{} && s.out.Layer().Ethernet {
 			p.missing = true
-			askFor(s.out.Index, s.hop)
+			resolveNeighbor(s.out.Index, s.hop)
 		}
 	}
 }
 
-// askFor has the kernel ask for a neighbour. It fails where that is done already.
-func askFor(link int, neighbour netip.Addr) {
-	netlink.NeighSet(&netlink.Neigh{LinkIndex: link, IP: neighbour.AsSlice(), State: netlink.NUD_NONE, Flags: netlink.NTF_USE})
+// resolveNeighbor makes the kernel resolve a neighbor. It ignores the error that occurs if resolution is already in
+// progress.
+func resolveNeighbor(link int, neighbor netip.Addr) {
+	netlink.NeighSet(&netlink.Neigh{LinkIndex: link, IP: neighbor.AsSlice(), State: netlink.NUD_NONE, Flags: netlink.NTF_USE})
 }
 
-// follow takes in what the kernel learnt of neighbours and routes since the last time. What goes wrong is tried again.
+// follow applies the neighbor and route changes since the last call. A later call retries anything that fails.
 func (p *peers) follow(now rules.Time) {
-	if now.Since(p.checked) < checkPeers {
+	if now.Since(p.checked) < neighborPollInterval {
 		return
 	}
 	p.checked = now
-	p.followRoutes() // a daemon that is always busy never waits
-	news := false
-	lost := p.changes.Each(func(kind uint16, body []byte) {
+	p.followRoutes() // A daemon that is always busy never blocks in Wait.
+	changed := false
+	lost := p.neighbors.Each(func(kind uint16, body []byte) {
 		if kind != unix.RTM_NEWNEIGH {
 			return
 		}
 		if n, err := netlink.NeighDeserialize(body); err == nil {
-			news = p.learnt(n) || news
+			changed = p.updateNeighbor(n) || changed
 		}
 	})
 	p.stale = p.stale || lost
-	if now.Since(p.renewed) >= renewPeers {
+	if now.Since(p.renewed) >= peerRefreshInterval {
 		p.renewed = now
 		if p.stale {
 			p.stale = p.reroute() != nil
 			return
 		}
-		if p.missing { // else a daemon that wakes would go through all slots, more than it looks at otherwise
-			p.ask()
+		if p.missing { // Scanning all slots would cost more than the rest of a wake-up.
+			p.resolveMissing()
 		}
 	}
-	if news {
+	if changed {
 		p.stale = p.write() != nil || p.stale
 	}
 }
 
-func (p *peers) learnt(n *netlink.Neigh) (news bool) {
-	addr, mac, ok := knownAs(n)
+func (p *peers) updateNeighbor(n *netlink.Neigh) (changed bool) {
+	addr, mac, ok := neighborAddresses(n)
 	if !ok {
 		return false
 	}
 	for slot := range p.slots {
 		if s := &p.slots[slot]; s.hop == addr && s.out.Index == n.LinkIndex && s.mac != mac {
-			s.mac, news = mac, true
+			s.mac, changed = mac, true
 		}
 	}
-	return news
+	return changed
 }
 
-// write gives the programs what has changed.
+// write writes the changed headers to the map.
 func (p *peers) write() error {
 	for slot := range p.slots {
-		now := p.header(&p.slots[slot], p.ether(slot))
-		if p.wrote && p.written[slot] == now {
+		now := p.header(&p.slots[slot], p.usesEthernet(slot))
+		if p.synced && p.written[slot] == now {
 			continue
 		}
 		p.written[slot] = now
-		if err := p.to.Put(uint32(slot*rules.RailsMax+p.rail), plane.BytesOf(&p.written[slot])); err != nil {
-			p.wrote = false
-			return fmt.Errorf("tell the kernel how slot %d is reached: %w", slot, err)
+		if err := p.peerMap.Put(uint32(slot*rules.RailsMax+p.rail), plane.BytesOf(&p.written[slot])); err != nil {
+			p.synced = false
+			return fmt.Errorf("write the header of slot %d to the BPF map: %w", slot, err)
 		}
 	}
-	p.wrote = true
+	p.synced = true
 	return nil
 }
 
-// header is what leads frames to the slot. That of the own slot, which nobody has to send to,
-// leads to all of the group. Over UDP it may lack the hardware address: programs then have the kernel find that.
-func (p *peers) header(s *reach, ether bool) peer {
+// header builds the header for a slot. Over Ethernet, this node's own slot gets the header for the group's multicast
+// address. A UDP header may lack the hardware address, in which case the programs send through the kernel's routing.
+func (p *peers) header(s *peerPath, ether bool) peer {
 	switch {
-	case !s.named || s.why != nil:
+	case !s.inRoster || s.err != nil:
 		return peer{}
 	case ether && s.self:
 		if p.group == [6]byte{} {
 			return peer{}
 		}
-		return byEther(p.link.Index, p.link.MAC, p.group, p.opt.EtherType)
+		return etherPeer(p.link.Index, p.link.MAC, p.group, p.opt.EtherType)
 	case s.self, ether && s.mac == [6]byte{}:
 		return peer{}
 	case ether:
-		return byEther(p.link.Index, p.link.MAC, s.mac, p.opt.EtherType)
+		return etherPeer(p.link.Index, p.link.MAC, s.mac, p.opt.EtherType)
 	}
 	from := netip.AddrPortFrom(p.own, p.opt.Port)
-	to := byUDP(s.out.Index, s.out.MAC, s.mac, from, netip.AddrPortFrom(s.at.UDP.Addr().Unmap(), s.at.UDP.Port()), p.opt.DSCP)
+	to := udpPeer(s.out.Index, s.out.MAC, s.mac, from, netip.AddrPortFrom(s.at.UDP.Addr().Unmap(), s.at.UDP.Port()), p.opt.DSCP)
 	if s.gateway {
 		to.header[viaGatewayAt] = 1
 	}
 	return to
 }
 
-func (p *peers) close() error { return errors.Join(p.changes.Close(), p.routes.Close()) }
+func (p *peers) close() error { return errors.Join(p.neighbors.Close(), p.routes.Close()) }
 
-// announce has the others learn the hardware address of this node, which is another by now: they take it from whoever
-// asks them for theirs. What is lost they find out when they look for this node.
+// announce updates the peers' neighbor tables after this node's hardware address has changed. It sends each peer an
+// address request, from which the peer learns the sender's address. A peer that misses the request recovers when it
+// next resolves this node.
 func (p *peers) announce() {
 	var others []netip.Addr
 	for slot := range p.slots {
 		s := &p.slots[slot]
-		neighbour := s.hop
-		if !neighbour.IsValid() { // daemons call each other also where frames need no address
-			neighbour = s.at.UDP.Addr().Unmap()
+		neighbor := s.hop
+		if !neighbor.IsValid() { // RPCs use IP even if frames do not.
+			neighbor = s.at.UDP.Addr().Unmap()
 		}
 		switch {
-		case !s.named || s.self || !neighbour.IsValid():
-		case neighbour.Is4():
-			askFor(p.link.Index, neighbour)
+		case !s.inRoster || s.self || !neighbor.IsValid():
+		case neighbor.Is4():
+			resolveNeighbor(p.link.Index, neighbor)
 		default:
-			others = append(others, neighbour)
+			others = append(others, neighbor)
 		}
 	}
 	_ = solicit(p.link, p.own, others)
 }
 
-// solicit asks neighbours for their hardware addresses as the kernel does (RFC 4861, 4.3), but from an address of one's
-// own choice. The kernel's questions come from the link-local one where nothing waits for the answer.
-func solicit(link plane.Link, own netip.Addr, neighbours []netip.Addr) error {
-	if len(neighbours) == 0 {
+// solicit sends IPv6 neighbor solicitations (RFC 4861, section 4.3) from the given source address. The kernel's own
+// solicitations would use the link-local address, unless a packet is waiting for the answer.
+func solicit(link plane.Link, own netip.Addr, neighbors []netip.Addr) error {
+	if len(neighbors) == 0 {
 		return nil
 	}
 	fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_ICMPV6)
@@ -360,7 +363,7 @@ func solicit(link plane.Link, own netip.Addr, neighbours []netip.Addr) error {
 		return fmt.Errorf("open icmp socket: %w", err)
 	}
 	defer unix.Close(fd)
-	const hops = 255 // less is not believed
+	const hops = 255 // Receivers ignore any lower hop limit.
 	for option, value := range map[int]int{unix.IPV6_MULTICAST_HOPS: hops, unix.IPV6_MULTICAST_IF: link.Index} {
 		if err := unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, option, value); err != nil {
 			return fmt.Errorf("set up icmp socket: %w", err)
@@ -369,20 +372,20 @@ func solicit(link plane.Link, own netip.Addr, neighbours []netip.Addr) error {
 	if err := unix.Bind(fd, &unix.SockaddrInet6{Addr: own.As16(), ZoneId: uint32(link.Index)}); err != nil {
 		return fmt.Errorf("bind icmp socket to %s: %w", own, err)
 	}
-	for _, neighbour := range neighbours {
+	for _, neighbor := range neighbors {
 		const solicitation, sourceLink = 135, 1
-		target := neighbour.As16()
-		question := append([]byte{solicitation, 7: 0}, target[:]...) // the kernel fills in the sum
+		target := neighbor.As16()
+		question := append([]byte{solicitation, 7: 0}, target[:]...) // The kernel fills in the checksum.
 		question = append(append(question, sourceLink, 1), link.MAC[:]...)
 		node := [16]byte{0xff, 0x02, 11: 1, 12: 0xff, 13: target[13], 14: target[14], 15: target[15]}
 		if err := unix.Sendto(fd, question, unix.MSG_DONTWAIT, &unix.SockaddrInet6{Addr: node, ZoneId: uint32(link.Index)}); err != nil {
-			return fmt.Errorf("ask for %s: %w", neighbour, err)
+			return fmt.Errorf("solicit neighbor %s: %w", neighbor, err)
 		}
 	}
 	return nil
 }
 
-// peer is struct rc_peer of bpf/peer.h: what leads a frame to a slot.
+// peer has the layout of struct rc_peer in bpf/packet/peer.h. It holds the headers for one slot.
 type peer struct {
 	ifindex   uint32
 	transport uint32
@@ -400,8 +403,8 @@ const (
 	viaGatewayAt = 63 // the byte of peer.header that rc_via_gateway reads
 )
 
-// byEther leads a frame to a hardware address.
-func byEther(ifindex int, from, to [6]byte, etherType uint16) peer {
+// etherPeer builds the header for the Ethernet transport.
+func etherPeer(ifindex int, from, to [6]byte, etherType uint16) peer {
 	p := peer{ifindex: uint32(ifindex), transport: transportEther, length: plane.EtherHeader}
 	b := append(p.header[:0], to[:]...)
 	b = append(b, from[:]...)
@@ -409,10 +412,10 @@ func byEther(ifindex int, from, to [6]byte, etherType uint16) peer {
 	return p
 }
 
-// byUDP leads a frame to an address and port, by way of a hardware address.
-func byUDP(ifindex int, fromMAC, toMAC [6]byte, from, to netip.AddrPort, dscp int) peer {
+// udpPeer builds the Ethernet, IP and UDP headers for the UDP transport.
+func udpPeer(ifindex int, fromMAC, toMAC [6]byte, from, to netip.AddrPort, dscp int) peer {
 	if from.Addr().Is4() {
-		p := byEther(ifindex, fromMAC, toMAC, unix.ETH_P_IP)
+		p := etherPeer(ifindex, fromMAC, toMAC, unix.ETH_P_IP)
 		p.transport, p.length = transportUDP4, plane.EtherHeader+ip4Header+udpHeader
 		b := p.header[plane.EtherHeader:]
 		b[0], b[1] = 0x45, byte(dscp<<2)
@@ -424,7 +427,7 @@ func byUDP(ifindex int, fromMAC, toMAC [6]byte, from, to netip.AddrPort, dscp in
 		putUDP(b[ip4Header:], from, to)
 		return p
 	}
-	p := byEther(ifindex, fromMAC, toMAC, unix.ETH_P_IPV6)
+	p := etherPeer(ifindex, fromMAC, toMAC, unix.ETH_P_IPV6)
 	p.transport, p.length = transportUDP6, plane.EtherHeader+ip6Header+udpHeader
 	b := p.header[plane.EtherHeader:]
 	binary.BigEndian.PutUint32(b, 6<<28|uint32(dscp)<<22)
@@ -449,7 +452,7 @@ func put4(b []byte, a netip.Addr) { four := a.As4(); copy(b, four[:]) }
 
 func put6(b []byte, a netip.Addr) { six := a.As16(); copy(b, six[:]) }
 
-// sumOf adds up 16-bit words as they lie in memory, which is how the kernel does.
+// sumOf adds 16-bit words in native byte order, as the kernel does.
 func sumOf(b []byte) (s uint32) {
 	for ; len(b) > 1; b = b[2:] {
 		s += uint32(binary.NativeEndian.Uint16(b))

@@ -17,17 +17,17 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// pinned are the maps that outlive the daemon. Keys do not: they are in the programs' reach
-// but under no name. A file system of pins takes no other files, and no dots in names.
+// pinned lists the maps that outlive the daemon. The key map is not pinned, so only the programs can reach it. A BPF
+// file system accepts no regular files, and no dots in names.
 var pinned = []string{
 	MapGroup, mapTally, mapMember, mapLock, mapTimer, mapEvents, mapStats, mapXDPProgs, mapTCProgs, mapXDPLogic, mapTCLogic, mapPeer, mapPace,
 }
 
-// PinPath is where a cluster's pins are. Names of clusters have no underscore, so that
-// the paths of the lock and of pins under construction are free.
+// PinPath returns the directory of a cluster's pins. Cluster names contain no underscore, so the names of the lock and
+// of temporary directories cannot collide with them.
 func PinPath(pinDir, cluster string) string { return filepath.Join(pinDir, cluster) }
 
-// preparePinDir makes the directory of all clusters, on a bpffs.
+// preparePinDir creates the parent directory of all clusters' pins, which must be on a BPF file system.
 func preparePinDir(pinDir string) error {
 	mounted, err := OnBPFFS(pinDir)
 	if err != nil {
@@ -41,21 +41,21 @@ func preparePinDir(pinDir string) error {
 		return fmt.Errorf("pin directory %s is not on a BPF file system: run `mount -t bpf bpf %s`", pinDir, at)
 	}
 	if err := os.MkdirAll(pinDir, 0o750); err != nil {
-		return fmt.Errorf("make pin directory %s: %w", pinDir, err)
+		return fmt.Errorf("create pin directory %s: %w", pinDir, err)
 	}
 	return nil
 }
 
-// lockPins keeps a second daemon off the cluster's pins for as long as the file is open.
+// lockPins locks a cluster's pins against other daemons until the returned file is closed.
 func lockPins(pinDir, cluster string) (*os.File, error) {
 	path := PinPath(pinDir, cluster) + "_lock"
 	for {
 		if err := os.MkdirAll(path, 0o750); err != nil {
-			return nil, fmt.Errorf("make lock: %w", err)
+			return nil, fmt.Errorf("create lock: %w", err)
 		}
 		f, err := os.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // unlocked and removed just now
+			continue // The previous holder has just removed it.
 		}
 		if err != nil {
 			return nil, fmt.Errorf("open lock: %w", err)
@@ -72,32 +72,32 @@ func lockPins(pinDir, cluster string) (*os.File, error) {
 		locked, err := f.Stat()
 		if err != nil {
 			f.Close()
-			return nil, fmt.Errorf("look at lock: %w", err)
+			return nil, fmt.Errorf("stat lock: %w", err)
 		}
 		if found, err := os.Stat(path); err == nil && os.SameFile(locked, found) {
 			return f, nil
 		}
-		f.Close() // removed between open and lock
+		f.Close() // It was removed between Open and Flock.
 	}
 }
 
-// unlockPins removes a lock that nothing is pinned behind any more, and the directory of all clusters when it is empty.
+// unlockPins removes the lock of a cluster that has no pins left, and the parent directory if it is then empty.
 func unlockPins(lock *os.File) {
 	os.Remove(lock.Name())
 	os.Remove(filepath.Dir(lock.Name()))
 	lock.Close()
 }
 
-// loadPins opens the pinned maps of an earlier daemon, or returns none where there are none.
+// loadPins opens the pinned maps of an earlier daemon. It returns nil if there are none.
 func loadPins(dir string) (map[string]*ebpf.Map, error) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	maps := make(map[string]*ebpf.Map)
-	for _, name := range append([]string{mapDoor}, pinned...) {
+	for _, name := range append([]string{mapRecord}, pinned...) {
 		m, err := ebpf.LoadPinnedMap(filepath.Join(dir, name), nil)
-		if errors.Is(err, fs.ErrNotExist) && !slices.Contains([]string{mapDoor, MapGroup, mapXDPProgs, mapTCProgs}, name) {
-			continue // of a version that had none: another layout, which is carried over
+		if errors.Is(err, fs.ErrNotExist) && !slices.Contains([]string{mapRecord, MapGroup, mapXDPProgs, mapTCProgs}, name) {
+			continue // The pins have another layout, which adopt migrates.
 		}
 		if err != nil {
 			closeMaps(maps)
@@ -114,17 +114,17 @@ func closeMaps(maps map[string]*ebpf.Map) {
 	}
 }
 
-// pinAll pins the maps in a directory that appears complete or not at all.
-func pinAll(dir string, maps map[string]*ebpf.Map, door *ebpf.Map) error {
+// pinAll pins the maps in a directory that appears atomically.
+func pinAll(dir string, maps map[string]*ebpf.Map, record *ebpf.Map) error {
 	next := dir + "_new"
 	if err := os.RemoveAll(next); err != nil {
-		return fmt.Errorf("remove what an unfinished start left: %w", err)
+		return fmt.Errorf("remove the leftovers of an interrupted start: %w", err)
 	}
 	if err := os.Mkdir(next, 0o750); err != nil {
-		return fmt.Errorf("make pin directory: %w", err)
+		return fmt.Errorf("create pin directory: %w", err)
 	}
-	if err := door.Pin(filepath.Join(next, mapDoor)); err != nil {
-		return fmt.Errorf("pin %s: %w", mapDoor, err)
+	if err := record.Pin(filepath.Join(next, mapRecord)); err != nil {
+		return fmt.Errorf("pin %s: %w", mapRecord, err)
 	}
 	for _, name := range pinned {
 		if err := maps[name].Pin(filepath.Join(next, name)); err != nil {
@@ -132,29 +132,29 @@ func pinAll(dir string, maps map[string]*ebpf.Map, door *ebpf.Map) error {
 		}
 	}
 	if err := os.Rename(next, dir); err != nil {
-		return fmt.Errorf("put pins in place: %w", err)
+		return fmt.Errorf("rename the new pin directory: %w", err)
 	}
 	return nil
 }
 
-// replacePin has a name in dir lead to another map, at once.
+// replacePin atomically pins m under a name in dir, replacing any existing pin.
 func replacePin(dir, name string, m *ebpf.Map) error {
 	next := filepath.Join(dir, name+"_next")
 	if err := os.RemoveAll(next); err != nil {
-		return fmt.Errorf("remove what an unfinished start left: %w", err)
+		return fmt.Errorf("remove the leftovers of an interrupted start: %w", err)
 	}
 	if err := m.Pin(next); err != nil {
 		return fmt.Errorf("pin %s: %w", name, err)
 	}
 	if err := os.Rename(next, filepath.Join(dir, name)); err != nil {
-		return fmt.Errorf("put the pin of %s in place: %w", name, err)
+		return fmt.Errorf("rename the new pin of %s: %w", name, err)
 	}
 	return nil
 }
 
-// Detach ends what a cluster's daemon left in the kernel: door, filter, the qdisc where it
-// was ours and is empty, multicast address, pins. The node answers no frame from then on.
-// It is to be called in the network namespace of the interface, while no daemon runs.
+// Detach removes everything that a cluster's daemon left in the kernel: the entry programs, the forwarders, the clock,
+// the multicast membership, the pins, and the qdisc if Rollcall created it and it is empty. The node then answers no
+// frames. Detach must be called in the interface's network namespace, and fails while a daemon is running.
 func Detach(pinDir, cluster string) error {
 	dir := PinPath(pinDir, cluster)
 	if _, err := os.Stat(dir); err != nil {
@@ -172,7 +172,7 @@ func Detach(pinDir, cluster string) error {
 	return nil
 }
 
-// DetachAll detaches every cluster that is pinned under pinDir, and tells which they were.
+// DetachAll detaches every cluster that is pinned under pinDir, and returns the names of those that it detached.
 func DetachAll(pinDir string) ([]string, error) {
 	entries, err := os.ReadDir(pinDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -196,19 +196,19 @@ func DetachAll(pinDir string) ([]string, error) {
 	return done, errors.Join(errs...)
 }
 
-// removePins takes off the door and removes the pins; the caller holds the lock.
+// removePins does the work of Detach. The caller must hold the lock.
 func removePins(dir string) error {
-	m, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapDoor), nil)
+	m, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapRecord), nil)
 	if err != nil {
-		return fmt.Errorf("open the record of what is attached: %w", err)
+		return fmt.Errorf("open the attach record: %w", err)
 	}
 	defer m.Close()
 	for rail := range int(m.MaxEntries()) {
-		d, err := readDoor(m, rail)
+		d, err := readRecord(m, rail)
 		if err != nil {
 			return err
 		}
-		if err := removeDoor(dir, rail, &d); err != nil {
+		if err := detachRail(dir, rail, &d); err != nil {
 			return err
 		}
 		if err := leaveMulticast(dir, rail, d); err != nil {
@@ -227,9 +227,9 @@ func removePins(dir string) error {
 	return nil
 }
 
-// removeDoor takes the door of a rail off its interface, which may be gone by now, by whichever way it hangs: after
-// an upgrade or the opposite there may be two.
-func removeDoor(dir string, rail int, d *door) error {
+// detachRail detaches a rail's entry program in every mode, because there may be two after an upgrade or a rollback.
+// The interface may no longer exist.
+func detachRail(dir string, rail int, d *attachRecord) error {
 	for _, pin := range []string{pinXDPLink, pinTCXLink} {
 		if err := removeLink(filepath.Join(dir, pinOf(pin, rail))); err != nil {
 			return err
@@ -238,12 +238,12 @@ func removeDoor(dir string, rail int, d *door) error {
 	if err := removeFilter(dir, rail, d); err != nil {
 		return err
 	}
-	d.Attach = attachedNot
+	d.Attach = modeNone
 	return nil
 }
 
-// leaveMulticast takes the group's address, which the register tells, off a rail's interface.
-func leaveMulticast(dir string, rail int, d door) error {
+// leaveMulticast removes the multicast address of the register's group from a rail's interface.
+func leaveMulticast(dir string, rail int, d attachRecord) error {
 	m, err := ebpf.LoadPinnedMap(filepath.Join(dir, MapGroup), nil)
 	if err != nil {
 		return fmt.Errorf("open the register: %w", err)
@@ -251,7 +251,7 @@ func leaveMulticast(dir string, rail int, d door) error {
 	defer m.Close()
 	var r rules.Register
 	if int(m.ValueSize()) != len(plane.BytesOf(&r)) {
-		return nil // of another layout: an address too many does no harm
+		return nil // The layout differs, and a leftover address is harmless.
 	}
 	if err := m.Lookup(uint32(0), plane.BytesOf(&r)); err != nil {
 		return fmt.Errorf("read the register: %w", err)

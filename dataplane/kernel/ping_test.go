@@ -20,17 +20,17 @@ func TestPingChangesNothing(t *testing.T) {
 
 	for _, state := range []string{"vacant", "in a group"} {
 		registers, tallies := bytes.Clone(k.groupMap), bytes.Clone(k.tallyMap)
-		for _, door := range testDoors {
+		for _, entry := range testEntries {
 			for _, by := range carriers {
 				in := packet(by, signedFrame(ping))
-				if verdict, out := k.run(door.program, in); verdict != door.send || !bytes.Equal(out, turn(0, in, by, signedFrame(reply))) {
-					t.Errorf("%s, %s, %s: a ping gets verdict %d and reply % x", state, door.name, by, verdict, out)
+				if verdict, out := k.run(entry.program, in); verdict != entry.send || !bytes.Equal(out, replyPacket(0, in, by, signedFrame(reply))) {
+					t.Errorf("%s, %s, %s: a ping gets verdict %d and reply % x", state, entry.name, by, verdict, out)
 				}
-				if verdict, _ := k.run(door.program, packet(by, forged)); verdict != door.drop {
-					t.Errorf("%s, %s, %s: a ping with a bad tag gets verdict %d", state, door.name, by, verdict)
+				if verdict, _ := k.run(entry.program, packet(by, forged)); verdict != entry.drop {
+					t.Errorf("%s, %s, %s: a ping with a bad tag gets verdict %d", state, entry.name, by, verdict)
 				}
-				if verdict, _ := k.run(door.program, packet(by, signedFrame(reply))); verdict != door.pass {
-					t.Errorf("%s, %s, %s: a reply gets verdict %d, and does not reach the sender of the ping", state, door.name, by, verdict)
+				if verdict, _ := k.run(entry.program, packet(by, signedFrame(reply))); verdict != entry.pass {
+					t.Errorf("%s, %s, %s: a reply gets verdict %d, and does not reach the sender of the ping", state, entry.name, by, verdict)
 				}
 			}
 		}
@@ -40,6 +40,6 @@ func TestPingChangesNothing(t *testing.T) {
 		if e, woken := k.event(0); woken {
 			t.Errorf("%s: pings woke the daemon: %+v", state, e)
 		}
-		k.place()
+		k.joinGroup()
 	}
 }

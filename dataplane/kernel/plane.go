@@ -15,7 +15,7 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// The maps of bpf/maps.h.
+// The names of the maps in bpf/.
 const (
 	MapGroup    = "rc_group"
 	mapTally    = "rc_tally"
@@ -32,57 +32,57 @@ const (
 	mapTCProgs  = "rc_tc_progs"
 	mapXDPLogic = "rc_xdp_logic"
 	mapTCLogic  = "rc_tc_logic"
-	mapXDPAgent = "rc_xdp_agent" // not pinned: emptied when this process ends
+	mapXDPAgent = "rc_xdp_agent" // not pinned, so the kernel empties it when this process exits
 	mapTCAgent  = "rc_tc_agent"
 )
 
-// The programs of bpf/.
+// The names of the programs in bpf/rollcall.bpf.c, which describes their roles.
 const (
-	progXDPDoor  = "rc_xdp_door"
-	progTCDoor   = "rc_tc_door"
-	progXDPEnter = "rc_xdp_enter"
-	progTCEnter  = "rc_tc_enter"
-	progXDPServe = "rc_xdp_serve"
-	progTCServe  = "rc_tc_serve"
-	progTick     = "rc_tick"
+	progXDPEntry    = "rc_xdp_door"
+	progTCEntry     = "rc_tc_door"
+	progXDPDispatch = "rc_xdp_enter"
+	progTCDispatch  = "rc_tc_enter"
+	progXDPServe    = "rc_xdp_serve"
+	progTCServe     = "rc_tc_serve"
+	progTick        = "rc_tick"
 )
 
-// Plane is the plane whose frames the kernel serves by itself.
+// Plane is the kernel data plane, in which BPF programs answer frames.
 type Plane struct {
-	report    plane.Report
-	opt       plane.Options
-	rails     []*ownRail
-	transport plane.Rails // of the same
-	lock      *os.File
-	coll      *ebpf.Collection
-	carries   *ebpf.CollectionSpec // what this build carries, while the plane is opened
-	hooks     []*hook              // that doors may hang at
-	registers registers            // that its programs work with
-	door      *ebpf.Map            // record of what is attached
-	pages     *pages
-	events    *ring
-	poller    *plane.Poller
-	channel   channel
-	view      *plane.Page
-	stamper   *stamper
-	pending   plane.Wakes         // raised by own asks; the next Wait reports them
-	trouble   [rules.Levels]error // with sending the last beats
-	scratch   [wire.FrameLen]byte
-	watcher   *plane.Watcher
-	healAt    rules.Time                  // something is wrong with a rail: when to look again; 0: all are well
-	rosters   [rules.Levels]*rules.Roster // the last ones named
-	clock     *clock                      // nil: the thread keeps the beat
-	beaten    [rules.Levels]atomic.Uint64 // beats that the thread sent
-	beatOn    plane.Processor             // the last of them
-	closed    bool
+	report      plane.Report
+	opt         plane.Options
+	rails       []*railState
+	transport   plane.Rails // the send-only sockets of the rails
+	lock        *os.File
+	coll        *ebpf.Collection
+	openSpec    *ebpf.CollectionSpec // the embedded programs, cached only during Open
+	hooks       []*hook              // the hooks whose programs are loaded
+	registers   registers            // the map rc_group and its layout
+	record      *ebpf.Map            // the attach record (record.go)
+	pages       *pages
+	events      *ring
+	poller      *plane.Poller
+	ops         opRunner
+	view        *plane.Page
+	stamper     *stamper
+	pending     plane.Wakes         // wakes from this node's own requests, for the next Wait
+	sendErrs    [rules.Levels]error // the send error of each level's last heartbeat
+	scratch     [wire.FrameLen]byte
+	watcher     *plane.Watcher
+	recheckAt   rules.Time                  // when to check a faulty rail again, or 0
+	rosters     [rules.Levels]*rules.Roster // the latest roster of each level
+	clock       *clock                      // nil if the thread sends the heartbeats
+	threadBeats [rules.Levels]atomic.Uint64 // the number of heartbeats that the thread sent
+	beatCPU     plane.Processor             // the CPU on which the thread sent the last one
+	closed      bool
 
 	forwarders forwarders
 
-	// unwatched are the places whose silence timers are yet to be started. The kernel was seen to refuse one for the
-	// moment (6.18, two of six daemons that joined at once); it is asked for again until it is there.
-	unwatched [rules.Places]bool
+	// timerPending marks the places whose silence timers have not started yet. The kernel may temporarily refuse to
+	// start a timer (seen on Linux 6.18), so Stamp retries until it succeeds.
+	timerPending [rules.Places]bool
 
-	predecessor *Predecessor // is set only while the plane is being opened with the registers of a socket plane
+	predecessor *Predecessor // set only while opening with the registers of a socket data plane
 }
 
 var _ plane.Plane = (*Plane)(nil)
@@ -97,7 +97,7 @@ func (k *Plane) Snapshot(p rules.Place, r *rules.Register, t *rules.Tally, of ru
 		return
 	}
 	level := p.Level()
-	if of.Empty() { // who asks nobody hears nobody, and has no reason to go through all slots
+	if of.Empty() { // Skip the per-slot history, which a follower does not need.
 		snapshot(&t.Asking, &k.pages.tallies[level].Asking)
 		return
 	}
@@ -119,7 +119,7 @@ func (k *Plane) Stats() (counts [rules.Reasons]uint64) {
 	m := k.coll.Maps[mapStats]
 	for i := range uint32(rules.Reasons) {
 		if err := m.Lookup(&i, &counts[i]); err != nil {
-			return counts // the plane is closed
+			return counts // The data plane is closed.
 		}
 	}
 	return counts
@@ -128,7 +128,7 @@ func (k *Plane) Stats() (counts [rules.Reasons]uint64) {
 // Describe implements Plane.
 func (k *Plane) Describe() plane.Description {
 	d := k.report.Description()
-	k.paced(&d.Pacing)
+	k.describePacing(&d.Pacing)
 	return d
 }
 
@@ -142,7 +142,7 @@ func (k *Plane) Pages() plane.Pages {
 	}
 }
 
-// Close implements Plane. The door, and all that is pinned, stays.
+// Close implements Plane. The entry programs stay attached, and the pins remain.
 func (k *Plane) Close() error {
 	if k.closed {
 		return nil
@@ -172,13 +172,13 @@ func (k *Plane) Close() error {
 		k.clock.close()
 	}
 	for _, r := range k.rails {
-		r.held.close()
+		r.handle.close()
 		if r.peers != nil {
 			errs = append(errs, r.peers.close())
 		}
 	}
-	if k.door != nil {
-		errs = append(errs, k.door.Close())
+	if k.record != nil {
+		errs = append(errs, k.record.Close())
 	}
 	if k.coll != nil {
 		k.coll.Close()
@@ -187,20 +187,20 @@ func (k *Plane) Close() error {
 		errs = append(errs, k.lock.Close())
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("close kernel plane: %w", err)
+		return fmt.Errorf("close the kernel data plane: %w", err)
 	}
 	return nil
 }
 
 // Wait implements Plane.
 func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
-	if wakes := k.wakes(); wakes.Any() {
+	if wakes := k.takeWakes(); wakes.Any() {
 		k.poller.Look()
 		return wakes, nil
 	}
 	now := k.Now()
-	k.keepDoors(now) // now that nothing else calls
-	deadline = min(deadline, k.mendAt(now))
+	k.maintainAttachments(now) // There is no more urgent work.
+	deadline = min(deadline, k.nextRepairAt(now))
 	for {
 		interrupted, err := k.poller.Wait(min(deadline, k.due()))
 		if err != nil {
@@ -208,20 +208,20 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		}
 		if k.poller.Has(k.watcher.FD) {
 			k.watcher.Clear()
-			k.heal()
-			k.lookAtDoors()
+			k.refreshRails()
+			k.checkAttachmentsNow()
 		}
 		k.followRoutes()
-		k.beatWhatIsDue(k.Now())
-		// An event that is still being written is none yet.
-		if wakes := k.wakes(); wakes.Any() || interrupted || k.Now() >= deadline {
+		k.sendDueBeats(k.Now())
+		// The ring may be readable while its event is still being written, in which case the loop continues.
+		if wakes := k.takeWakes(); wakes.Any() || interrupted || k.Now() >= deadline {
 			return wakes, nil
 		}
 	}
 }
 
-// wakes takes what there is to report.
-func (k *Plane) wakes() plane.Wakes {
+// takeWakes returns and clears the wake reasons that have accumulated.
+func (k *Plane) takeWakes() plane.Wakes {
 	wakes, lost := k.events.drain()
 	if lost {
 		overdue := k.overdue()
@@ -230,15 +230,15 @@ func (k *Plane) wakes() plane.Wakes {
 	wakes.Join(&k.pending)
 	k.pending = plane.Wakes{}
 	for _, w := range wakes {
-		if w&(rules.WakeSilent|rules.WakeRounds) != 0 { // whoever hears nobody may be deaf
-			k.doubtDoors()
+		if w&(rules.WakeSilent|rules.WakeRounds) != 0 { // Silence may mean that the entry program was detached.
+			k.scheduleAttachCheck()
 		}
 	}
 	return wakes
 }
 
-// overdue finds the wakes to report when events were lost, or taken by a daemon that is no
-// more. The kernel tells of a silence only once.
+// overdue returns the wakes to report after events were lost or were consumed by an earlier daemon. This is necessary
+// because the kernel reports each silence only once.
 func (k *Plane) overdue() (wakes plane.Wakes) {
 	for p := range wakes {
 		var r rules.Register
@@ -263,38 +263,38 @@ func (k *Plane) Apply(c rules.Command) error {
 		}
 	}
 	if c.Kind == rules.CommandJoin && p == 0 {
-		if err := k.takePart(c.Group); err != nil {
+		if err := k.joinGroup(c.Group); err != nil {
 			return err
 		}
 	}
-	if err := k.channel.apply(c); err != nil {
+	if err := k.ops.apply(c); err != nil {
 		return err
 	}
 	switch {
 	case c.Kind == rules.CommandJoin:
-		k.unwatched[p] = true
-		k.watch()
+		k.timerPending[p] = true
+		k.startPendingTimers()
 	case c.Kind == rules.CommandBeat:
 		if c.Now != 0 {
 			k.beatNow(p)
 		}
-		k.keepPace()
+		k.maintainClock()
 	}
 	return nil
 }
 
-// takePart lets the transport and the programs take part in a group of level 0.
-func (k *Plane) takePart(group uint16) error {
+// joinGroup makes the transport and the programs use the multicast address of a level 0 group.
+func (k *Plane) joinGroup(group uint16) error {
 	if err := k.transport.SetGroup(group); err != nil {
 		return fmt.Errorf("join group %d: %w", group, err)
 	}
-	return k.answerFor(group)
+	return k.acceptMulticast(group)
 }
 
-// watch starts the silence timers that do not run.
-func (k *Plane) watch() {
-	for p := range k.unwatched {
-		k.unwatched[p] = k.unwatched[p] && k.channel.watch(rules.Place(p)) != nil
+// startPendingTimers tries to start the silence timers that are not running yet.
+func (k *Plane) startPendingTimers() {
+	for p := range k.timerPending {
+		k.timerPending[p] = k.timerPending[p] && k.ops.startSilenceTimer(rules.Place(p)) != nil
 	}
 }
 
@@ -313,7 +313,7 @@ func (k *Plane) send(from rules.Place, a *plane.Parcel) error {
 	var signed []byte
 	var first error
 	if a.Own {
-		b, wake, err := k.channel.deliver(a.At, &a.Frame, k.opt.Keys)
+		b, wake, err := k.ops.deliver(a.At, &a.Frame, k.opt.Keys)
 		k.pending.Delivered(from, a.At, wake)
 		signed, first = b, err
 	}
@@ -337,13 +337,13 @@ func (k *Plane) Name(level uint8, r *rules.Roster) error {
 			copy(name[:len(name)-1], s.Name)
 			expected = s.Incarnation
 		}
-		atomic.StoreUint64(&m.Expected, expected) // others read it meanwhile
+		atomic.StoreUint64(&m.Expected, expected) // The programs read this concurrently.
 		m.Name = name
 	}
 	k.rosters[level] = r
 	k.transport.SetPeers(level, r)
 	for _, rail := range k.rails {
-		if err := rail.peers.name(level, r); err != nil {
+		if err := rail.peers.setRoster(level, r); err != nil {
 			return err
 		}
 	}
@@ -352,27 +352,27 @@ func (k *Plane) Name(level uint8, r *rules.Roster) error {
 
 // Stamp implements Plane.
 func (k *Plane) Stamp(health uint16) {
-	// It fails only when the plane is closed.
+	// This fails only if the data plane is closed.
 	runOnce(k.stamper.program, k.stamper.packet[:], nil, &skb{mark: rules.DaemonHealth(health, k.opt.Nap)})
-	k.watch()
-	if k.healAt != 0 && !k.Now().Before(k.healAt) {
-		k.heal()
+	k.startPendingTimers()
+	if k.recheckAt != 0 && !k.Now().Before(k.recheckAt) {
+		k.refreshRails()
 	}
 	for _, r := range k.rails {
 		r.peers.follow(k.Now())
 	}
-	k.keepPace()
+	k.maintainClock()
 }
 
-// key is struct rc_key of bpf/maps.h.
+// key has the layout of struct rc_key in bpf/state/maps.h.
 type key struct {
 	k0, k1  uint64
 	present uint32
 	_       uint32
 }
 
-// SetKeys implements Plane. No member is told of a key before the programs take it, and each is
-// told that it is gone before they no longer do.
+// SetKeys implements Plane. It installs a new key before advertising it, and stops advertising an old key before
+// removing it.
 func (k *Plane) SetKeys(keys *wire.Keys) error {
 	if err := k.checkKeys(keys); err != nil {
 		return err
@@ -380,14 +380,15 @@ func (k *Plane) SetKeys(keys *wire.Keys) error {
 	if err := PutKeys(k.coll.Maps[MapKey], keys, true); err != nil {
 		return err
 	}
-	if err := k.tellKeys(keys); err != nil {
+	if err := k.advertiseKeys(keys); err != nil {
 		return err
 	}
 	k.opt.Keys = keys
 	return PutKeys(k.coll.Maps[MapKey], keys, false)
 }
 
-// PutKeys gives programs the keys that are present, or takes away those that are not.
+// PutKeys updates a key map. If present is true, it writes the keys that k has. Otherwise it clears the slots that k
+// leaves empty.
 func PutKeys(in *ebpf.Map, k *wire.Keys, present bool) error {
 	for slot, secret := range k.Slots {
 		if k.Has(uint8(slot)) != present {
@@ -399,13 +400,13 @@ func PutKeys(in *ebpf.Map, k *wire.Keys, present bool) error {
 			e.k0, e.k1 = wire.KeyWords(secret)
 		}
 		if err := in.Put(uint32(slot), plane.BytesOf(&e)); err != nil {
-			return fmt.Errorf("tell the kernel of key %d: %w", slot, err)
+			return fmt.Errorf("write key %d to the BPF map: %w", slot, err)
 		}
 	}
 	return nil
 }
 
-// checkKeys reports whether the host can go on in all its groups with these keys.
+// checkKeys returns an error unless keys includes the signing key of every group that this host is in.
 func (k *Plane) checkKeys(keys *wire.Keys) error {
 	for p := range k.pages.registers {
 		var r rules.Register
@@ -417,10 +418,10 @@ func (k *Plane) checkKeys(keys *wire.Keys) error {
 	return nil
 }
 
-// tellKeys tells every register of the keys.
-func (k *Plane) tellKeys(keys *wire.Keys) error {
+// advertiseKeys records the key IDs in every register, whose replies advertise them.
+func (k *Plane) advertiseKeys(keys *wire.Keys) error {
 	for p := range rules.Place(rules.Places) {
-		if err := k.channel.apply(keys.Command(p)); err != nil {
+		if err := k.ops.apply(keys.Command(p)); err != nil {
 			return err
 		}
 	}

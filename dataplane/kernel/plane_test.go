@@ -21,8 +21,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestKernelRound has a leader's beat answered by the other kernel, whichever way it travels
-// and wherever the door hangs, and finds the echoes added up and the leader's daemon woken.
+// TestKernelRound checks, for every transport and attach mode, that the other kernel answers a heartbeat, that the
+// replies are counted, and that the quorum wakes the leader's daemon.
 func TestKernelRound(t *testing.T) {
 	for _, attach := range []string{plane.AttachNative, plane.AttachTC, plane.AttachGeneric} {
 		for _, travel := range []string{"udp4", "udp6", plane.TransportEther} {
@@ -44,7 +44,7 @@ func TestKernelRound(t *testing.T) {
 				}
 				leader.beat(t, roster)
 				leader.waitFor(t, rules.WakeQuorum)
-				r, tally := leader.look(both)
+				r, tally := leader.state(both)
 				if tally.Votes != both || tally.Quorate != 1 || tally.Round != 1 {
 					t.Errorf("tally: votes %v quorate %d round %d", tally.Votes, tally.Quorate, tally.Round)
 				}
@@ -57,34 +57,35 @@ func TestKernelRound(t *testing.T) {
 						t.Errorf("slot %d: %+v, %+v; counters %v", slot, m, h, planetest.Counted(pair[slot]))
 					}
 				}
-				r, _ = member.look(both)
+				r, _ = member.state(both)
 				if r.Promised != rules.NewBallot(0, 1, 0) || r.Accepted.Seq != 1 || r.BeatRound != 1 {
 					t.Errorf("member's register: %+v", r)
 				}
 				if n := member.Stats()[rules.ReasonBeatTaken]; n != 1 {
-					t.Errorf("member took %d beats: %v", n, planetest.Counted(member))
+					t.Errorf("the member accepted %d heartbeats, want 1: %v", n, planetest.Counted(member))
 				}
 			})
 		}
 	}
 }
 
-// TestKernelAdopt closes a plane and opens it again: same incarnation, same promises, the door never off.
+// TestKernelAdopt closes and reopens a data plane. The node must answer in between, and keep its incarnation and
+// promises.
 func TestKernelAdopt(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	leader, member := pair[0], pair[1]
 	if member.Describe().Adopted {
-		t.Error("a new plane says that it adopted something")
+		t.Error("a new data plane reports Adopted")
 	}
 	must.Do(t, member.Close())
 	leader.beat(t, roster)
-	leader.waitFor(t, rules.WakeQuorum) // the member's kernel voted while it had no daemon
-	before, _ := leader.look(both)
+	leader.waitFor(t, rules.WakeQuorum) // The member's kernel voted without a daemon.
+	before, _ := leader.state(both)
 
 	w.Enter(t, 1)
-	again := &station{Plane: openKernel(t, member.opt), slot: 1}
-	r, _ := again.look(both)
+	again := &testNode{Plane: openKernel(t, member.opt), slot: 1}
+	r, _ := again.state(both)
 	if !again.Describe().Adopted {
 		t.Error("pinned state was not adopted")
 	}
@@ -96,22 +97,23 @@ func TestKernelAdopt(t *testing.T) {
 	}
 	w.Enter(t, 0)
 	leader.beat(t, roster)
-	again.waitFor(t, rules.WakeSilent) // the leader stops: the adopted timer tells
+	again.waitFor(t, rules.WakeSilent) // The leader stops, and the adopted timer reports it.
 }
 
-// TestKernelVacate draws another incarnation and forgets the group.
+// TestKernelVacate checks that vacating leaves the group and generates a new incarnation.
 func TestKernelVacate(t *testing.T) {
 	_, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	s := pair[1]
 	must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
-	r, _ := s.look(both)
+	r, _ := s.state(both)
 	if r.State != rules.RegisterVacant || r.Incarnation == 0 || r.Incarnation == roster.Seats[1].Incarnation {
 		t.Errorf("vacated register: %+v", r)
 	}
 }
 
-// TestKernelSecondAgent refuses a second daemon on the same pins, and names the first.
-func TestKernelSecondAgent(t *testing.T) {
+// TestKernelRejectsSecondDaemon checks that a second daemon cannot use the same pins or interface, and that the error
+// identifies the first.
+func TestKernelRejectsSecondDaemon(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachAuto
@@ -122,32 +124,34 @@ func TestKernelSecondAgent(t *testing.T) {
 	}
 	opt.PinDir = planetest.PinDir(t)
 	opt.Attach = plane.AttachTC
-	opt.Transport = plane.TransportEther // the port is taken too
+	opt.Transport = plane.TransportEther // The UDP port is in use too.
 	if _, err = Open(opt); err == nil || !strings.Contains(err.Error(), "rc_tc_door") {
-		t.Fatalf("second door on the interface: %v", err)
+		t.Fatalf("attaching a second entry program to the interface: got error %v", err)
 	}
 	if _, err := os.Stat(opt.PinDir); err == nil {
-		t.Error("a refused start left something pinned")
+		t.Error("a failed Open left pins behind")
 	}
 }
 
-// TestKernelHookTaken names the program that is in the way and what takes it off, and auto goes around it.
-func TestKernelHookTaken(t *testing.T) {
+// TestOccupiedXDPHook checks that the error names the program on the hook and the command that detaches it, and that
+// mode auto falls back to TC.
+func TestOccupiedXDPHook(t *testing.T) {
 	planetest.NewWire(t)
-	program := pass(t)
+	program := attachPassAll(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachNative
 	_, err := Open(opt)
 	if err == nil || !strings.Contains(err.Error(), "pass_all") || !strings.Contains(err.Error(), "`bpftool link detach id ") {
-		t.Fatalf("taken hook: %v", err)
+		t.Fatalf("occupied hook: got error %v", err)
 	}
-	second := railAt(t, 1)
+	second := addRail(t, 1)
 	l := linkOf(t, second.Interface)
-	if err := netlink.LinkSetXdpFdWithFlags(l, program.FD(), nl.XDP_FLAGS_DRV_MODE); err != nil { // as ip does
+	// Attach without a link, as `ip link` does.
+	if err := netlink.LinkSetXdpFdWithFlags(l, program.FD(), nl.XDP_FLAGS_DRV_MODE); err != nil {
 		t.Fatal(err)
 	}
-	if who, off := onXDP(second.Interface); !strings.HasPrefix(who, "pass_all ") || off != "`ip link set dev rail1 xdp off`" {
-		t.Errorf("held by no link: %s, off by %s", who, off)
+	if who, off := describeXDP(second.Interface); !strings.HasPrefix(who, "pass_all ") || off != "`ip link set dev rail1 xdp off`" {
+		t.Errorf("without a link: got program %s and command %s", who, off)
 	}
 	opt.Attach = plane.AttachAuto
 	k := openKernel(t, opt)
@@ -156,17 +160,17 @@ func TestKernelHookTaken(t *testing.T) {
 	}
 }
 
-// TestKernelNoHook says so when a device has no native hook, and auto goes around it.
-func TestKernelNoHook(t *testing.T) {
+// TestDeviceWithoutNativeXDP checks the error for a device without native XDP, and that mode auto falls back to TC.
+func TestDeviceWithoutNativeXDP(t *testing.T) {
 	planetest.NewWire(t)
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
 	if err := netlink.LinkAdd(bridge); err != nil {
-		t.Fatal("make a bridge:", err)
+		t.Fatal("create a bridge:", err)
 	}
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Rails, opt.Transport, opt.Attach = []plane.Rail{{Interface: "br0"}}, plane.TransportEther, plane.AttachNative
 	_, err := Open(opt)
-	if err == nil || !strings.Contains(err.Error(), "no such hook") {
+	if err == nil || !strings.Contains(err.Error(), "does not support this XDP mode") {
 		t.Fatalf("native on a bridge: %v", err)
 	}
 	opt.Attach = plane.AttachAuto
@@ -176,7 +180,7 @@ func TestKernelNoHook(t *testing.T) {
 	}
 }
 
-// TestKernelNativeOnVeth does as it is told, and says where the replies go.
+// TestKernelNativeOnVeth checks that native mode is used on request, with a warning that replies are lost.
 func TestKernelNativeOnVeth(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
@@ -191,7 +195,7 @@ func TestKernelNativeOnVeth(t *testing.T) {
 	}
 }
 
-// TestKernelAutoOnVeth takes native XDP only where the other end lets replies through.
+// TestKernelAutoOnVeth checks that mode auto uses native XDP only if the veth peer can receive the replies.
 func TestKernelAutoOnVeth(t *testing.T) {
 	t.Run("bare", func(t *testing.T) {
 		planetest.NewWire(t)
@@ -203,7 +207,7 @@ func TestKernelAutoOnVeth(t *testing.T) {
 	t.Run("passing", func(t *testing.T) {
 		w := planetest.NewWire(t)
 		w.Enter(t, 1)
-		pass(t)
+		attachPassAll(t)
 		w.Enter(t, 0)
 		k := openKernel(t, planetest.Options(planetest.PinDir(t)))
 		if d := k.Describe(); d.Attach != plane.AttachNative || len(d.Refused) != 0 || d.Warning != "" {
@@ -212,37 +216,37 @@ func TestKernelAutoOnVeth(t *testing.T) {
 	})
 }
 
-// TestKernelOverflow fills the ring of events; what may have been lost is reported, but
-// nothing is made up that was only heard.
+// TestKernelOverflow overflows the event ring. Wait must report all confirmable wake reasons, and no others.
 func TestKernelOverflow(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	leader, member := pair[0], pair[1]
-	if err := member.Apply(rules.Command{Kind: rules.CommandHold}); err != nil { // holds no roster
+	// Drop the roster, so that every heartbeat causes an event.
+	if err := member.Apply(rules.Command{Kind: rules.CommandHold}); err != nil {
 		t.Fatal(err)
 	}
 	for round := uint64(1); round <= 3000; round++ {
-		b := asked(leader, roster, round)
+		b := beatRequest(leader, roster, round)
 		b.To = rules.Of(1)
-		b.Frame.Ask.IntervalUS = 100_000_000 // never silent
+		b.Frame.Ask.IntervalUS = 100_000_000 // so long that the leader never counts as silent
 		must.Do(t, leader.Send([]rules.Outgoing{b}))
 	}
 	if n := member.Stats()[rules.ReasonRosterMissing]; n != 3000 {
-		t.Fatalf("%d beats arrived: %v", n, planetest.Counted(member))
+		t.Fatalf("%d heartbeats arrived: %v", n, planetest.Counted(member))
 	}
 	wake, err := member.Wait(member.Now())
 	if err != nil || wake != (plane.Wakes{plane.Confirmable}) {
 		t.Errorf("wake %#x, want %#x; %v", wake, plane.Confirmable, err)
 	}
 	if wake, err = member.Wait(member.Now()); wake.Any() || err != nil {
-		t.Errorf("wake %#x after all events were taken; %v", wake, err)
+		t.Errorf("wake %#x after all events were consumed; %v", wake, err)
 	}
-	if wake, _ := member.look(rules.Bitmap{}); wake.BeatRound != 3000 {
+	if wake, _ := member.state(rules.Bitmap{}); wake.BeatRound != 3000 {
 		t.Errorf("last round %d", wake.BeatRound)
 	}
 }
 
-// TestKernelInterrupt ends a wait without a deadline, from another goroutine.
+// TestKernelInterrupt checks that another goroutine can interrupt a Wait without a deadline.
 func TestKernelInterrupt(t *testing.T) {
 	planetest.NewWire(t)
 	k := openKernel(t, planetest.Options(planetest.PinDir(t)))
@@ -251,10 +255,10 @@ func TestKernelInterrupt(t *testing.T) {
 		t.Errorf("wake %#x, %v", wake, err)
 	}
 	k.Close()
-	k.Interrupt() // a late one finds nobody
+	k.Interrupt() // This must be harmless after Close.
 }
 
-// TestKernelPages shows readers, by descriptors that they cannot write through, what the kernel and the daemon wrote.
+// TestKernelPages checks that clients can read the register and the view, but cannot write them.
 func TestKernelPages(t *testing.T) {
 	planetest.NewWire(t)
 	k := openKernel(t, planetest.Options(planetest.PinDir(t)))
@@ -272,7 +276,7 @@ func TestKernelPages(t *testing.T) {
 		}},
 	} {
 		if _, err := unix.Mmap(c.fd, 0, c.size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err == nil {
-			t.Error("a reader may write")
+			t.Error("a client mapped the page for writing")
 		}
 		b, err := unix.Mmap(c.fd, 0, c.size, unix.PROT_READ, unix.MAP_SHARED)
 		must.Do(t, err)
@@ -283,41 +287,42 @@ func TestKernelPages(t *testing.T) {
 	}
 }
 
-// TestKernelName names slots, and takes the names away again.
+// TestKernelName checks that Name sets and clears the members' names and incarnations.
 func TestKernelName(t *testing.T) {
 	_, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	s := pair[0]
 	states := [rules.Slots]uint32{1: 3}
 	s.Show(&states)
-	_, tally := s.look(both)
+	_, tally := s.state(both)
 	m := &tally.Members[1]
 	if m.Expected != roster.Seats[1].Incarnation || strings.TrimRight(string(m.Name[:]), "\x00") != "cn002" || m.State != 3 {
 		t.Errorf("named member: %+v", m)
 	}
 	must.Do(t, s.Name(0, &rules.Roster{Seats: roster.Seats[:1]}))
-	_, tally = s.look(both)
+	_, tally = s.state(both)
 	if m := &tally.Members[1]; m.Expected != 0 || m.Name != [64]byte{} {
-		t.Errorf("member whose name was taken away: %+v", m)
+		t.Errorf("member that was removed from the roster: %+v", m)
 	}
 }
 
-// TestKernelUnreachable keeps the others from nothing when one slot cannot be sent to.
-func TestKernelUnreachable(t *testing.T) {
+// TestKernelContinuesPastUnreachableSlot checks that one slot without an address does not block the heartbeats to the
+// others.
+func TestKernelContinuesPastUnreachableSlot(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	leader := pair[0]
 	leader.Stamp(0)
-	if err := leader.Apply(beatCommand(roster, rules.Of(0, 1, 9))); err != nil { // slot 9 is nobody's
+	if err := leader.Apply(beatCommand(roster, rules.Of(0, 1, 9))); err != nil { // Slot 9 is not in the roster.
 		t.Fatal(err)
 	}
 	if err := leader.Trouble(); err == nil || !strings.Contains(err.Error(), "slot 9") {
-		t.Errorf("sent to a slot without an address: %v", err)
+		t.Errorf("sending to a slot without an address: got error %v", err)
 	}
 	leader.waitFor(t, rules.WakeQuorum)
 }
 
-// TestKernelRefusals says what is wrong and what to do, and leaves nothing behind.
-func TestKernelRefusals(t *testing.T) {
+// TestOpenErrorsGiveRemedies checks that Open's errors state the problem and the remedy, and that nothing stays pinned.
+func TestOpenErrorsGiveRemedies(t *testing.T) {
 	planetest.NewWire(t)
 	pins := planetest.PinDir(t)
 	for _, c := range []struct {
@@ -341,7 +346,7 @@ func TestKernelRefusals(t *testing.T) {
 		}
 		for _, word := range c.words {
 			if !strings.Contains(err.Error(), word) {
-				t.Errorf("%s: %q does not say %q", c.name, err, word)
+				t.Errorf("%s: error %q does not contain %q", c.name, err, word)
 			}
 		}
 	}
@@ -350,7 +355,7 @@ func TestKernelRefusals(t *testing.T) {
 	}
 }
 
-// TestKernelUnprivileged names what is missing.
+// TestKernelUnprivileged checks that the error lists the required capabilities.
 func TestKernelUnprivileged(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
@@ -358,7 +363,7 @@ func TestKernelUnprivileged(t *testing.T) {
 	here, err := netns.Get()
 	must.Do(t, err)
 	defer here.Close()
-	go func() { // on a thread of its own, which becomes nobody and is thrown away
+	go func() { // Use a separate thread, which drops its privileges and is then discarded.
 		runtime.LockOSThread()
 		if err := netns.Set(here); err != nil {
 			errs <- err
@@ -383,7 +388,7 @@ func BenchmarkKernelDeliver(b *testing.B) {
 	must.Do(b, k.Apply(rules.Command{Kind: rules.CommandJoin, Cluster: k.opt.ClusterID, Instance: 1}))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, _, err := k.channel.deliver(0, &f, k.opt.Keys); err != nil {
+		if _, _, err := k.ops.deliver(0, &f, k.opt.Keys); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -428,7 +433,7 @@ func BenchmarkKernelStamp(b *testing.B) {
 	}
 }
 
-// TestKernelAdoptsAllPlaces: the next daemon finds every register as the last one left it.
+// TestKernelAdoptsAllPlaces checks that the next daemon finds every register unchanged.
 func TestKernelAdoptsAllPlaces(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
@@ -462,9 +467,9 @@ func TestKernelAdoptsAllPlaces(t *testing.T) {
 	}
 }
 
-// TestKernelOrphaned has echoes tell when the member's daemon is no more, by whatever door they
-// come, and when there is one again.
-func TestKernelOrphaned(t *testing.T) {
+// TestRepliesReportDaemonExit checks, for XDP and TC, that heartbeat replies report when the member's daemon has exited
+// and when it is back.
+func TestRepliesReportDaemonExit(t *testing.T) {
 	for _, attach := range []string{plane.AttachNative, plane.AttachTC} {
 		t.Run(attach, func(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = attach })
@@ -477,16 +482,16 @@ func TestKernelOrphaned(t *testing.T) {
 				for end := plane.Now().Add(10 * time.Second); plane.Now().Before(end); {
 					round++
 					leader.beat(t, roster)
-					_, tally := leader.look(both)
+					_, tally := leader.state(both)
 					if m := &tally.Members[1]; m.Round == round && (m.Health&rules.HealthOrphaned != 0) == orphaned {
 						return
 					}
 					time.Sleep(time.Millisecond)
 				}
-				t.Fatalf("round %d: orphaned %v is not told; counters %v", round, orphaned, planetest.Counted(leader))
+				t.Fatalf("round %d: no reply had HealthOrphaned = %v; counters %v", round, orphaned, planetest.Counted(leader))
 			}
 			await(false)
-			if err := member.Close(); err != nil { // as the process's end does, it closes the descriptors
+			if err := member.Close(); err != nil { // This closes the descriptors, as an exit would.
 				t.Fatal(err)
 			}
 			await(true)

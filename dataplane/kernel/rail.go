@@ -8,20 +8,20 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// ownRail is what the kernel plane has of one rail.
-type ownRail struct {
+// railState is the kernel data plane's state for one rail.
+type railState struct {
 	plane.Binding
 	number int
 	host   host
 	peers  *peers
 
-	held     hold     // the door
-	outdated bool     // it may know frames by other numbers than the configured ones
-	refused  []string // ways to attach that are better than that one, and why they are not taken
-	kept     keeping
+	handle   attachHandle // the entry program's link or filter
+	outdated bool         // true if the entry program may have an old port or EtherType
+	refused  []string     // the better attach modes that failed, with the reasons
+	reattach reattachState
 }
 
-// findRails looks at the interfaces.
+// findRails binds each configured rail to its device and address.
 func (k *Plane) findRails() error {
 	for number := range k.opt.Rails {
 		own := &k.opt.Rails[number]
@@ -29,52 +29,52 @@ func (k *Plane) findRails() error {
 		if err != nil {
 			return err
 		}
-		if _, err := attachmentsFor(&b.Link, &k.opt); err != nil {
+		if _, err := attachModesFor(&b.Link, &k.opt); err != nil {
 			return err
 		}
 		own.Address = b.Address
-		k.rails = append(k.rails, &ownRail{Binding: b, number: number})
+		k.rails = append(k.rails, &railState{Binding: b, number: number})
 		k.report.About.Rails = append(k.report.About.Rails, plane.DescribeRail(&k.opt, number, b.Link))
 	}
 	return nil
 }
 
-// says is what is wrong with a rail, the first being the only one mostly.
-func (r *ownRail) says(err error) string {
+// describeError formats an error of this rail. It omits the interface name for rail 0, which is usually the only rail.
+func (r *railState) describeError(err error) string {
 	if r.number == 0 {
 		return err.Error()
 	}
 	return fmt.Sprintf("%s: %v", r.Link.Name, err)
 }
 
-// oneLength refuses rails of which beats are not of the same length: a clock's frame, in which the
-// beat is made, has room for one kind of header.
-func (k *Plane) oneLength() error {
+// checkSameIPVersion returns an error if the rails' headers differ in length. Heartbeats are built in the clock frame,
+// which has room for only one kind of header.
+func (k *Plane) checkSameIPVersion() error {
 	for _, r := range k.rails {
 		if k.opt.UsesUDP() && r.host.transports != k.rails[0].host.transports {
-			return errors.New("the interfaces have addresses of different versions of IP, and the clock makes headers of one")
+			return errors.New("the interfaces use different IP versions, but the kernel's clock supports only one at a time")
 		}
 	}
 	return nil
 }
 
-// heal brings everything that depends on the devices of the rails, and on the addresses there, in line with what they
-// are by now: a driver was loaded anew, an interface renamed, a bond took another hardware address, DHCP gave another
-// address. The register has not noticed. What goes wrong is told by Describe, and tried again.
-func (k *Plane) heal() {
-	k.healAt = plane.Follow(k.opt.Rails, func(rail int) *plane.Binding { return &k.rails[rail].Binding }, k.rebind, k.report.Warn)
+// refreshRails adapts to changes of the rails' devices and addresses, such as a reloaded driver, a renamed interface, a
+// bond with a new hardware address, or a new DHCP address. The registers are not affected. Failures become warnings,
+// and are retried.
+func (k *Plane) refreshRails() {
+	k.recheckAt = plane.Follow(k.opt.Rails, func(rail int) *plane.Binding { return &k.rails[rail].Binding }, k.rebind, k.report.Warn)
 	k.keepForwarders()
 }
 
-// rebind moves a rail to another device, or address. Where it fails the binding stays as it was, so that all of it is
-// tried again.
+// rebind moves a rail to another device or address. On failure it restores the old binding, so that the whole change is
+// retried.
 func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 	r, own := k.rails[rail], &k.opt.Rails[rail]
-	was := r.Binding
+	previous := r.Binding
 	r.Binding, own.Address = next, next.Address
 	defer func() {
 		if err != nil {
-			r.Binding, own.Address = was, was.Address
+			r.Binding, own.Address = previous, previous.Address
 		}
 	}()
 	group := r.host.groupMAC
@@ -83,7 +83,7 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 	if err := k.putHost(r); err != nil {
 		return err
 	}
-	if k.transport[rail], err = plane.DeafSockets(next.Link, &k.opt, rail).Reopen(k.transport[rail], &was, &next); err != nil {
+	if k.transport[rail], err = plane.DeafSockets(next.Link, &k.opt, rail).Reopen(k.transport[rail], &previous, &next); err != nil {
 		return err
 	}
 	for level, roster := range k.rosters {
@@ -91,7 +91,7 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 			k.transport[rail].SetPeers(uint8(level), roster)
 		}
 	}
-	if err := k.regroup(); err != nil {
+	if err := k.rejoinGroup(); err != nil {
 		return err
 	}
 	if err := r.peers.rebind(&next); err != nil {
@@ -103,18 +103,18 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 		d.Rails[rail].Attach = attach
 	})
 	// A bond keeps its index when it takes the type of its first port.
-	if next.Link.Index == was.Link.Index && next.Link.Layer() == was.Link.Layer() {
+	if next.Link.Index == previous.Link.Index && next.Link.Layer() == previous.Link.Layer() {
 		return nil
 	}
 	return k.attach(k.report.About.PinDir)
 }
 
-// regroup lets the transport and the programs take part in the group of the register of level 0.
-func (k *Plane) regroup() error {
+// rejoinGroup calls joinGroup for the group in the level 0 register, unless the register is vacant.
+func (k *Plane) rejoinGroup() error {
 	var r rules.Register
 	snapshot(&r, &k.pages.registers[0])
 	if r.State == rules.RegisterVacant {
 		return nil
 	}
-	return k.takePart(r.Group)
+	return k.joinGroup(r.Group)
 }

@@ -35,7 +35,7 @@ func (p *peers) followRoutes() {
 	if len(changed) == 0 {
 		return
 	}
-	err := p.find(func(s *reach) bool {
+	err := p.resolve(func(s *peerPath) bool {
 		return slices.ContainsFunc(changed, func(to netip.Prefix) bool {
 			return to.Contains(s.at.UDP.Addr().Unmap()) || to.Contains(s.hop) || to.Contains(p.own)
 		})

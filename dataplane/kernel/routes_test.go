@@ -24,7 +24,7 @@ type routedGroup struct {
 }
 
 // newRoutedGroup connects the leader, 10.77.1.1, to the router's eth0, and the members to its eth1. The router's
-// addresses end in 254. The leader's kernel sends heartbeats, and no daemon looks after any of the planes.
+// addresses end in 254. The leader's kernel sends heartbeats, and no daemon drives any of the data planes.
 func newRoutedGroup(t *testing.T) *routedGroup {
 	t.Helper()
 	leader, router := planetest.NewNamespace(t), planetest.NewNamespace(t)
@@ -139,7 +139,7 @@ func TestRouteChangeWakesDaemon(t *testing.T) {
 		must.Do(t, step.change(&step.route))
 		_, err := leader.Wait(leader.Now().Add(time.Millisecond))
 		must.Do(t, err)
-		if p := leader.ready(t, 200); int(p.ifindex) != step.device || [6]byte(p.header[:6]) != step.mac || p.header[viaGatewayAt] != step.viaGateway {
+		if p := leader.peerEntry(t, 200); int(p.ifindex) != step.device || [6]byte(p.header[:6]) != step.mac || p.header[viaGatewayAt] != step.viaGateway {
 			t.Errorf("%s: the header for device %d is % x", step.name, p.ifindex, p.header)
 		}
 	}

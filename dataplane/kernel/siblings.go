@@ -63,8 +63,8 @@ func (k *Plane) wantedForwarders() (wanted []forwarder, err error) {
 	return wanted, nil
 }
 
-// keepForwardersServed makes a daemon that takes over pinned maps load the TC programs if forwarders need them.
-// Otherwise it would clear the previous daemon's programs, and forwarded frames would go unanswered for a moment.
+// keepForwardersServed makes a daemon that adopts pinned maps load the TC programs if forwarders need them. Otherwise
+// it would clear the previous daemon's programs, and forwarded frames would go unanswered for a moment.
 func (k *Plane) keepForwardersServed() {
 	if wanted, _ := k.wantedForwarders(); len(wanted) > 0 && !slices.Contains(k.hooks, hookTC) {
 		k.hooks = append(k.hooks, hookTC)
@@ -72,11 +72,11 @@ func (k *Plane) keepForwardersServed() {
 }
 
 // keepForwarders attaches the forwarders that are missing and removes those that are no longer needed. A failure is
-// reported as a warning, and heal tries again.
+// reported as a warning, and refreshRails tries again.
 func (k *Plane) keepForwarders() {
 	postponed, err := k.reconcileForwarders(plane.Now())
-	if (postponed || err != nil) && k.healAt == 0 {
-		k.healAt = plane.Now().Add(plane.LookAgain)
+	if (postponed || err != nil) && k.recheckAt == 0 {
+		k.recheckAt = plane.Now().Add(plane.LookAgain)
 	}
 	if postponed {
 		return // the last warning still applies

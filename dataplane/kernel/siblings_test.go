@@ -36,12 +36,12 @@ func kernelAnswers(t *testing.T, to netip.Addr, keys *wire.Keys) bool {
 	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, plane.DefaultPort)))
 	must.Do(t, err)
 	defer c.Close()
-	ping, room := rules.NewPing(0, 0, 1, 1), make([]byte, wire.FrameLen)
+	ping, buf := rules.NewPing(0, 0, 1, 1), make([]byte, wire.FrameLen)
 	for end := time.Now().Add(planetest.Patience); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		_, _ = c.Write(wire.AppendFrame(nil, &ping, keys))
 		must.Do(t, c.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
-		if n, err := c.Read(room); err == nil {
-			reply, _ := wire.ParseFrame(room[:n], keys)
+		if n, err := c.Read(buf); err == nil {
+			reply, _ := wire.ParseFrame(buf[:n], keys)
 			return reply.Reply.Health&rules.HealthKernel != 0
 		}
 	}
@@ -60,7 +60,7 @@ func TestFramesAtSiblingAreAnswered(t *testing.T) {
 			w := planetest.NewWire(t)
 			w.Enter(t, 1)
 			opt := planetest.Options(planetest.PinDir(t))
-			travelBy(c.travel, 1, &opt)
+			useTransport(c.travel, 1, &opt)
 			opt.Attach = c.attach
 			k := openKernel(t, opt)
 			address := k.rails[0].Address
@@ -97,7 +97,7 @@ func TestFramesAtSiblingAreAnswered(t *testing.T) {
 func TestTwoRailsInOneSubnet(t *testing.T) {
 	for name, filters := range map[string]bool{"tcx": false, "filters": true} {
 		t.Run(name, func(t *testing.T) {
-			hangFilters(t, filters)
+			useFilters(t, filters)
 			w := planetest.NewWire(t)
 			w.Enter(t, 1)
 			mac := net.HardwareAddr{2, 0x77, 0, 0, 1, 2}
@@ -106,7 +106,7 @@ func TestTwoRailsInOneSubnet(t *testing.T) {
 			opt := planetest.Options(planetest.PinDir(t))
 			opt.Attach, opt.Rails = plane.AttachTC, append(opt.Rails, plane.Rail{Interface: "second"})
 			for _, r := range openKernel(t, opt).rails {
-				if err := r.held.misses(r.Link.Index); err != nil || countForwarders(t, r.Link.Name) != 1 {
+				if err := r.handle.check(r.Link.Index); err != nil || countForwarders(t, r.Link.Name) != 1 {
 					t.Errorf("%s has %d forwarders, and its entry program: %v", r.Link.Name, countForwarders(t, r.Link.Name), err)
 				}
 			}

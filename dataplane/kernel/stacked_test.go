@@ -37,7 +37,7 @@ func TestStackedTunnelIsServed(t *testing.T) {
 	})
 	w.Enter(t, 0)
 	pair[0].beat(t, roster)
-	pair[0].hears(t, 1, 1)
+	pair[0].awaitReply(t, 1, 1)
 }
 
 // The wire drops the frames of both ends unless their VLAN tag has the priority that the egress map assigns to 6.

@@ -15,48 +15,48 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-func (k *Plane) hangXDP(dir string, r *ownRail, way attachment) error {
-	mode := link.XDPDriverMode
-	if way == attachedGeneric {
-		mode = link.XDPGenericMode
+func (k *Plane) attachXDP(dir string, r *railState, mode attachMode) error {
+	flags := link.XDPDriverMode
+	if mode == modeGeneric {
+		flags = link.XDPGenericMode
 	}
 	pin := filepath.Join(dir, pinOf(pinXDPLink, r.number))
 	if err := removeLink(pin); err != nil {
 		return err
 	}
-	l, err := link.AttachXDP(link.XDPOptions{Program: k.coll.Programs[progXDPDoor], Interface: r.Link.Index, Flags: mode})
+	l, err := link.AttachXDP(link.XDPOptions{Program: k.coll.Programs[progXDPEntry], Interface: r.Link.Index, Flags: flags})
 	switch {
 	case errors.Is(err, unix.EBUSY), errors.Is(err, unix.EEXIST):
-		who, off := onXDP(r.Link.Name)
-		return fmt.Errorf("the XDP hook is taken by %s: take that off with %s, or choose attach %q", who, off, plane.AttachTC)
+		program, detachCommand := describeXDP(r.Link.Name)
+		return fmt.Errorf("the XDP hook is taken by %s: detach it with %s, or choose attach %q", program, detachCommand, plane.AttachTC)
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, ebpf.ErrNotSupported):
-		return fmt.Errorf("the device or its driver has no such hook: %v", err)
+		return fmt.Errorf("the device or its driver does not support this XDP mode: %v", err)
 	case err != nil:
 		return err
 	}
-	return r.held.pin(l, pin)
+	return r.handle.pin(l, pin)
 }
 
-// onXDP names the XDP program of an interface, and the command that takes it off: `ip link` cannot where a BPF link
-// holds the program. Which of the two does is seen with CAP_SYS_ADMIN only.
-func onXDP(ifname string) (program, off string) {
+// describeXDP returns the name of an interface's XDP program, and the shell command that detaches it. `ip link` cannot
+// detach a program that a BPF link holds, and finding out whether there is such a link requires CAP_SYS_ADMIN.
+func describeXDP(ifname string) (program, detachCommand string) {
 	byName := fmt.Sprintf("`ip link set dev %s xdp off`", ifname)
 	l, err := netlink.LinkByName(ifname)
 	if err != nil || l.Attrs().Xdp == nil || !l.Attrs().Xdp.Attached {
-		return "a program that cannot be seen", byName
+		return "an unknown program", byName
 	}
 	id := l.Attrs().Xdp.ProgId
 	switch held, err := xdpLink(l.Attrs().Index, id); {
 	case err != nil:
-		return programName(id), byName + " or, where a BPF link holds it, `bpftool link detach id` and the number that `bpftool link` shows"
+		return programName(id), byName + " or, if a BPF link holds it, `bpftool link detach id` with the ID that `bpftool link` shows"
 	case held != 0:
-		return programName(id), linkOff(held)
+		return programName(id), linkDetachCommand(held)
 	}
 	return programName(id), byName
 }
 
-// xdpLink finds the BPF link that holds the XDP program of an interface; 0: none does. Interfaces of other network
-// namespaces may have the same index, but not for the same program.
+// xdpLink returns the BPF link that holds an interface's XDP program, or 0 if there is none. It also compares the
+// program, because interfaces in other network namespaces may have the same index.
 func xdpLink(ifindex int, program uint32) (link.ID, error) {
 	all := new(link.Iterator)
 	defer all.Close()
@@ -69,22 +69,22 @@ func xdpLink(ifindex int, program uint32) (link.ID, error) {
 	return 0, all.Err()
 }
 
-// fragile reports whether hanging in native XDP may interrupt all traffic of an interface. Drivers make their queues
-// anew for it: i40e resets the port (i40e_xdp_setup), mlx5 replaces all channels and gives up LRO (mlx5e_xdp_set),
-// bnxt closes and opens the device (bnxt_xdp_set), virtio_net flushes its buffers and gives up merged packets
-// (virtnet_xdp_set). Only where that is known not to happen is it done unasked.
-func fragile(l *plane.Link) bool { return l.Kind != "veth" }
+// nativeMayDisrupt reports whether attaching native XDP may interrupt all traffic on an interface. Many drivers
+// recreate their queues: i40e resets the port (i40e_xdp_setup), mlx5 replaces all channels and disables LRO
+// (mlx5e_xdp_set), bnxt closes and reopens the device (bnxt_xdp_set), and virtio_net flushes its buffers and disables
+// packet merging (virtnet_xdp_set). Only veth is known to be safe.
+func nativeMayDisrupt(l *plane.Link) bool { return l.Kind != "veth" }
 
-// nativeHarms says why native XDP is not hung in unasked; nil: it may be.
-func nativeHarms(l *plane.Link) error {
-	if !fragile(l) {
-		return vethReplies(l.Name)
+// checkNativeSafe returns the reason why mode auto must not use native XDP, or nil.
+func checkNativeSafe(l *plane.Link) error {
+	if !nativeMayDisrupt(l) {
+		return checkVethPeer(l.Name)
 	}
-	return fmt.Errorf("it may interrupt all traffic of %s, whose driver %s makes its queues anew for it: attach %q has it all the same",
+	return fmt.Errorf("it may interrupt all traffic on %s, because driver %s recreates its queues: set attach to %q to use it anyway",
 		l.Name, driverOf(l), plane.AttachNative)
 }
 
-// driverOf names the driver of an interface, or the kind of a virtual one that tells of none.
+// driverOf returns the driver of an interface, or its type if it reports no driver.
 func driverOf(l *plane.Link) string {
 	fd, err := plane.RequestSocket()
 	if err != nil {
@@ -98,10 +98,9 @@ func driverOf(l *plane.Link) string {
 	return unix.ByteSliceToString(info.Driver[:])
 }
 
-// vethReplies says why a native program on a veth device could not send its replies: veth
-// drops them silently unless the other end runs a native program too. It returns nil
-// for other devices, and where the other end is seen to run one.
-func vethReplies(name string) error {
+// checkVethPeer returns an error if native XDP replies on a veth device may be lost. veth silently drops them unless
+// the other end also runs a native XDP program. It returns nil for other devices.
+func checkVethPeer(name string) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
 		return fmt.Errorf("read interface %s: %w", name, err)
@@ -112,16 +111,15 @@ func vethReplies(name string) error {
 	}
 	peer, err := linkAt(a.NetNsID, a.ParentIndex)
 	if err != nil {
-		return fmt.Errorf("replies from veth %s may be lost: its other end is out of sight: %w", name, err)
+		return fmt.Errorf("replies from veth %s may be lost: failed to inspect its other end: %w", name, err)
 	}
 	if x := peer.Attrs().Xdp; x == nil || !x.Attached || x.AttachMode != nl.XDP_ATTACHED_DRV {
-		return fmt.Errorf("replies from veth %s would be lost: attach a native XDP program, one that passes will do, to its other end %s", name, peer.Attrs().Name)
+		return fmt.Errorf("replies from veth %s would be lost: attach any native XDP program, even one that only passes packets, to its other end %s", name, peer.Attrs().Name)
 	}
 	return nil
 }
 
-// linkAt reads a link by index in another network namespace, which the kernel knows by the
-// number nsid here; -1 is this namespace.
+// linkAt reads a link by its index in the network namespace with the ID nsid. An ID of -1 means this namespace.
 func linkAt(nsid, index int) (netlink.Link, error) {
 	const targetNetNSID = 46 // IFLA_TARGET_NETNSID
 	req := nl.NewNetlinkRequest(unix.RTM_GETLINK, 0)
@@ -136,7 +134,7 @@ func linkAt(nsid, index int) (netlink.Link, error) {
 		return nil, fmt.Errorf("read link %d: %w", index, err)
 	}
 	if len(out) != 1 {
-		return nil, fmt.Errorf("read link %d: %d answers", index, len(out))
+		return nil, fmt.Errorf("read link %d: got %d replies, want 1", index, len(out))
 	}
 	return netlink.LinkDeserialize(nil, out[0])
 }

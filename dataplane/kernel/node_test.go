@@ -16,7 +16,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// linkOf is an interface of the end that the thread is in.
+// linkOf returns an interface in this thread's namespace.
 func linkOf(t testing.TB, name string) netlink.Link {
 	t.Helper()
 	l, err := netlink.LinkByName(name)
@@ -24,7 +24,7 @@ func linkOf(t testing.TB, name string) netlink.Link {
 	return l
 }
 
-// program makes one that has the same answer to every packet.
+// program loads a program that returns the same result for every packet.
 func program(t testing.TB, kind ebpf.ProgramType, name string, answer int32) *ebpf.Program {
 	t.Helper()
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
@@ -35,8 +35,9 @@ func program(t testing.TB, kind ebpf.ProgramType, name string, answer int32) *eb
 	return p
 }
 
-// pass attaches a native XDP program that lets everything through to the interface of the end that the thread is in.
-func pass(t testing.TB) *ebpf.Program {
+// attachPassAll attaches a native XDP program that passes everything to the wire's interface in this thread's
+// namespace.
+func attachPassAll(t testing.TB) *ebpf.Program {
 	t.Helper()
 	p := program(t, ebpf.XDP, "pass_all", 2)
 	held, err := link.AttachXDP(link.XDPOptions{Program: p, Interface: linkOf(t, planetest.Interface).Attrs().Index, Flags: link.XDPDriverMode})
@@ -45,13 +46,13 @@ func pass(t testing.TB) *ebpf.Program {
 	return p
 }
 
-// hangFilters has the test's doors hang as before Linux 6.6, or as the kernel can.
-func hangFilters(t testing.TB, filters bool) {
+// useFilters sets whether the test attaches with filters, as before Linux 6.6, even if the kernel has tcx.
+func useFilters(t testing.TB, filters bool) {
 	withoutTCX = filters
 	t.Cleanup(func() { withoutTCX = false })
 }
 
-// openKernel opens a plane that the test closes, and detaches, at its end.
+// openKernel opens a data plane that is closed when the test ends.
 func openKernel(t testing.TB, opt plane.Options) *Plane {
 	t.Helper()
 	k, err := Open(opt)
@@ -60,24 +61,24 @@ func openKernel(t testing.TB, opt plane.Options) *Plane {
 	return k
 }
 
-// station is a kernel plane in a group of two.
-type station struct {
+// testNode is a kernel data plane in a small test group.
+type testNode struct {
 	*Plane
 	end  int
 	slot uint16
 }
 
-// newPair opens a plane at each end of a wire and gives them slots 0 and 1 of a group.
-func newPair(t *testing.T, change func(end int, o *plane.Options)) (*planetest.Wire, [2]*station, *rules.Roster) {
+// newPair opens a data plane at each end of a wire, and joins them to a group in slots 0 and 1.
+func newPair(t *testing.T, change func(end int, o *plane.Options)) (*planetest.Wire, [2]*testNode, *rules.Roster) {
 	t.Helper()
 	w := planetest.NewWire(t)
 	roster := &rules.Roster{}
-	var pair [2]*station
+	var pair [2]*testNode
 	for i := range pair {
 		w.Enter(t, i)
 		opt := planetest.Options(planetest.PinDir(t))
 		change(i, &opt)
-		pair[i] = &station{Plane: openKernel(t, opt), end: i, slot: uint16(i)}
+		pair[i] = &testNode{Plane: openKernel(t, opt), end: i, slot: uint16(i)}
 		roster.Seats = append(roster.Seats, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
 			Name: []string{"cn001", "cn002"}[i], Incarnation: pair[i].incarnation(), RPC: "x:1", Rails: planetest.Endpoints(pair[i]),
 		}})
@@ -89,19 +90,19 @@ func newPair(t *testing.T, change func(end int, o *plane.Options)) (*planetest.W
 	return w, pair, roster
 }
 
-func (s *station) incarnation() uint64 {
-	r, _ := s.look(rules.Bitmap{})
+func (s *testNode) incarnation() uint64 {
+	r, _ := s.state(rules.Bitmap{})
 	return r.Incarnation
 }
 
-func (s *station) look(of rules.Bitmap) (*rules.Register, *rules.Tally) {
+func (s *testNode) state(of rules.Bitmap) (*rules.Register, *rules.Tally) {
 	r, tally := &rules.Register{}, &rules.Tally{}
 	s.Snapshot(0, r, tally, of)
 	return r, tally
 }
 
-// waitFor waits until a wake carries the bit, for longer than any healthy answer takes.
-func (s *station) waitFor(t *testing.T, bit rules.Wake) {
+// waitFor waits up to 10 s for a wake of place 0 that has the given bit.
+func (s *testNode) waitFor(t *testing.T, bit rules.Wake) {
 	t.Helper()
 	end := s.Now().Add(10 * time.Second)
 	for s.Now().Before(end) {
@@ -116,7 +117,7 @@ func (s *station) waitFor(t *testing.T, bit rules.Wake) {
 
 var both = rules.Of(0, 1)
 
-// beatCommand orders beats of a leader in slot 0, the first at once.
+// beatCommand returns a command that makes slot 0 send heartbeats, the first one immediately.
 func beatCommand(roster *rules.Roster, to rules.Bitmap) rules.Command {
 	return rules.Command{
 		Kind: rules.CommandBeat, Now: 1, Ballot: rules.NewBallot(0, 1, 0), Seq: 1, New: to, Old: to, WindowNS: uint64(time.Second),
@@ -127,15 +128,15 @@ func beatCommand(roster *rules.Roster, to rules.Bitmap) rules.Command {
 	}
 }
 
-// beat has a leader in slot 0 send its next beat to both at once.
-func (s *station) beat(t *testing.T, roster *rules.Roster) {
+// beat makes the leader in slot 0 send its next heartbeat to both members immediately.
+func (s *testNode) beat(t *testing.T, roster *rules.Roster) {
 	t.Helper()
 	s.Stamp(0)
 	must.Do(t, errors.Join(s.Apply(beatCommand(roster, both)), s.Trouble()))
 }
 
-// asked is a beat as it might come from slot 0.
-func asked(s *station, roster *rules.Roster, round uint64) rules.Outgoing {
+// beatRequest builds a heartbeat from slot 0 by hand.
+func beatRequest(s *testNode, roster *rules.Roster, round uint64) rules.Outgoing {
 	return rules.Outgoing{To: both, Frame: rules.Frame{
 		Kind: rules.KindBeat, Cluster: s.opt.ClusterID, Instance: 1, From: 0, To: rules.ToAll,
 		Ballot: rules.NewBallot(0, 1, 0), Round: round,

@@ -14,73 +14,74 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hold is what keeps a rail's door at its interface: a link of XDP or tcx, or a filter. The link stays open, so that
-// the door outlives a BPF file system that is unmounted under a running daemon.
-type hold struct {
+// attachHandle refers to the XDP link, tcx link or filter that attaches a rail's entry program. The link stays open, so
+// that the program stays attached if the BPF file system is unmounted while the daemon runs.
+type attachHandle struct {
 	link   link.Link
 	filter ebpf.ProgramID
 }
 
-// open finds what the pins of a recorded door say; without them it stays as it is.
-func (h *hold) open(dir string, rail int, d door) {
+// open points the handle at the pinned link or filter of a recorded attachment. If there is no pin, the handle is
+// unchanged.
+func (h *attachHandle) open(dir string, rail int, d attachRecord) {
 	pin := pinTCXLink
-	if d.Attach != attachedTC {
+	if d.Attach != modeTC {
 		pin = pinXDPLink
 	}
 	if l, err := link.LoadPinnedLink(filepath.Join(dir, pinOf(pin, rail)), nil); err == nil {
-		h.take(l)
+		h.setLink(l)
 		return
 	}
-	if id, err := pinnedFilter(dir, rail); err == nil && d.Attach == attachedTC {
+	if id, err := pinnedFilter(dir, rail); err == nil && d.Attach == modeTC {
 		h.close()
 		h.filter = id
 	}
 }
 
-func (h *hold) take(l link.Link) {
+func (h *attachHandle) setLink(l link.Link) {
 	h.close()
 	h.link = l
 }
 
-func (h *hold) close() {
+func (h *attachHandle) close() {
 	if h.link != nil {
 		h.link.Close()
 	}
-	*h = hold{}
+	*h = attachHandle{}
 }
 
-// misses says why frames that arrive at the interface do not come by the door first; nil: they do. A device that was
-// made anew has lost it, and whoever manages a hook may take it off, or hang in a program before it that keeps
-// everything to itself.
-func (h *hold) misses(ifindex int) error {
+// check returns an error unless the entry program is attached and is the first to see incoming packets. Recreating the
+// device detaches the program. Another tool may also detach it, or put a program in front of it that consumes all
+// packets.
+func (h *attachHandle) check(ifindex int) error {
 	if h.link == nil {
-		return h.filterMisses(ifindex)
+		return h.checkFilter(ifindex)
 	}
 	info, err := h.link.Info()
 	if err != nil {
-		return fmt.Errorf("look at the door: %w", err)
+		return fmt.Errorf("inspect the entry program's link: %w", err)
 	}
 	if x := info.XDP(); x != nil && int(x.Ifindex) == ifindex {
 		return nil
 	}
 	if x := info.TCX(); x == nil || int(x.Ifindex) != ifindex {
-		return errOff
+		return errDetached
 	}
-	line, err := tcxLine(ifindex)
+	programs, err := tcxPrograms(ifindex)
 	if err != nil {
 		return err
 	}
 	var before []string
-	for _, p := range line {
+	for _, p := range programs {
 		if id, _ := p.LinkID(); id == info.ID {
-			return overtaken(before)
+			return displacedError(before)
 		}
 		before = append(before, programName(uint32(p.ID)))
 	}
-	return errOff
+	return errDetached
 }
 
-func (h *hold) filterMisses(ifindex int) error {
+func (h *attachHandle) checkFilter(ifindex int) error {
 	list, err := Filters(ifindex, netlink.HANDLE_MIN_INGRESS)
 	if err != nil {
 		return err
@@ -90,103 +91,105 @@ func (h *hold) filterMisses(ifindex int) error {
 		b, ok := f.(*netlink.BpfFilter)
 		switch {
 		case !ok || b.Protocol != unix.ETH_P_ALL || b.Priority > firstPriority && b.Id != int(h.filter):
-			continue // nobody comes before those
+			continue // This filter cannot hide frames from ours.
 		case h.filter != 0 && b.Id == int(h.filter):
-			return overtaken(before)
+			return displacedError(before)
 		}
 		before = append(before, "filter "+b.Name)
 	}
-	return errOff
+	return errDetached
 }
 
-var errOff = errors.New("somebody took the door off")
+var errDetached = errors.New("Rollcall's BPF program was detached")
 
-func overtaken(before []string) error {
+func displacedError(before []string) error {
 	if before == nil {
 		return nil
 	}
-	return fmt.Errorf("%s came before the door, and may keep frames from it", strings.Join(before, ", "))
+	return fmt.Errorf("Rollcall's BPF program was displaced by %s, which may hide frames from it", strings.Join(before, ", "))
 }
 
-// tcxLine lists the programs that frames arriving at an interface come by, the first one first.
-func tcxLine(ifindex int) ([]link.AttachedProgram, error) {
+// tcxPrograms lists an interface's tcx ingress programs in the order in which they run.
+func tcxPrograms(ifindex int) ([]link.AttachedProgram, error) {
 	found, err := link.QueryPrograms(link.QueryOptions{Target: ifindex, Attach: ebpf.AttachTCXIngress})
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENODEV) {
-		return nil, nil // before Linux 6.6, or the device is gone
+		return nil, nil // The kernel is older than 6.6, or the device is gone.
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the programs at the interface: %w", err)
+		return nil, fmt.Errorf("list the interface's tcx programs: %w", err)
 	}
 	return found.Programs, nil
 }
 
-// pin has a link outlive this process.
-func (h *hold) pin(l link.Link, path string) error {
+// pin pins a link so that it outlives this process, and stores it in the handle.
+func (h *attachHandle) pin(l link.Link, path string) error {
 	if err := l.Pin(path); err != nil {
 		l.Close()
 		return fmt.Errorf("pin the link: %w", err)
 	}
-	h.take(l)
+	h.setLink(l)
 	return nil
 }
 
-// removeLink ends a pinned link, whoever has it open.
+// removeLink detaches and unpins a link, even if a process has it open.
 func removeLink(path string) error {
 	l, err := link.LoadPinnedLink(path, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("open the pinned link of the door: %w", err)
+		return fmt.Errorf("open the entry program's pinned link: %w", err)
 	}
 	defer l.Close()
 	if err := errors.Join(l.Detach(), os.Remove(path)); err != nil {
-		return fmt.Errorf("take the door off: %w", err)
+		return fmt.Errorf("detach the entry program: %w", err)
 	}
 	return nil
 }
 
-// filterName is what `tc filter show` calls our filter.
+// filterName is the name of Rollcall's filter in `tc filter show`.
 const filterName = "rollcall"
 
-// Where our filter hangs. Filters of the first priority run in the order of their coming, the newest first. The
-// first handle is not for us: Cilium replaces whatever has it (upsertTCProgram in its pkg/datapath/loader).
+// These are the priority and handle of Rollcall's filter. Among filters of the same priority, the newest runs first.
+// Handle 1 is avoided, because Cilium replaces any filter that has it (upsertTCProgram in its pkg/datapath/loader).
 const (
 	firstPriority = 1
 	filterHandle  = 0x7263
 )
 
-// hangTC hangs in the door where all that arrives comes by it first: with tcx, which Linux has since 6.6 and no manager
-// of qdiscs and filters can touch, else as a filter. What hung there before goes last, so that no frame is missed.
-func (k *Plane) hangTC(dir string, r *ownRail, d *door) error {
-	tcx := k.hangTCX(dir, r)
+// attachTC attaches the entry program in front of all other TC programs. It prefers tcx (Linux 6.6), which tools that
+// manage qdiscs and filters cannot disturb, and falls back to a filter. After attaching with tcx it removes the old
+// filter, in that order so that no frame is missed.
+func (k *Plane) attachTC(dir string, r *railState, d *attachRecord) error {
+	tcx := k.attachTCX(dir, r)
 	if tcx == nil {
 		return removeFilter(dir, r.number, d)
 	}
-	err := k.hangFilter(dir, r, d)
+	err := k.attachFilter(dir, r, d)
 	if err != nil && !errors.Is(tcx, ebpf.ErrNotSupported) {
 		return errors.Join(tcx, err)
 	}
 	return err
 }
 
-// settle leaves one door where versions before and after this one hung in theirs, in the best place. Earlier ones know
-// of filters and XDP alone, and so hang in another door behind a link of tcx. None does harm where it is.
-func (k *Plane) settle(dir string, r *ownRail, d *door) {
-	if d.Attach != attachedTC {
+// removeDuplicateEntry leaves exactly one entry program on a rail, and upgrades a filter to tcx if it can. Release
+// 79ca8ad does not know tcx, so after a rollback it adds a filter or an XDP link next to the tcx link. Errors are
+// ignored, because the duplicate is harmless.
+func (k *Plane) removeDuplicateEntry(dir string, r *railState, d *attachRecord) {
+	if d.Attach != modeTC {
 		removeLink(filepath.Join(dir, pinOf(pinTCXLink, r.number)))
-	} else if r.held.link == nil && k.hangTCX(dir, r) != nil {
+	} else if r.handle.link == nil && k.attachTCX(dir, r) != nil {
 		return
 	}
 	if removeFilter(dir, r.number, d) == nil {
-		writeDoor(k.door, r.number, *d) // else there is one qdisc more to look at when the door is taken off
+		writeRecord(k.record, r.number, *d) // If this fails, Detach only checks one more qdisc.
 	}
 }
 
-// withoutTCX has doors hang as before Linux 6.6, for tests.
+// withoutTCX lets tests simulate a kernel older than Linux 6.6.
 var withoutTCX bool
 
-func (k *Plane) hangTCX(dir string, r *ownRail) error {
+func (k *Plane) attachTCX(dir string, r *railState) error {
 	if withoutTCX {
 		return ebpf.ErrNotSupported
 	}
@@ -195,15 +198,15 @@ func (k *Plane) hangTCX(dir string, r *ownRail) error {
 		return err
 	}
 	l, err := link.AttachTCX(link.TCXOptions{
-		Program: k.coll.Programs[r.tcDoor()], Interface: r.Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
+		Program: k.coll.Programs[r.tcEntryProgram()], Interface: r.Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
 	})
 	if err != nil {
 		return err
 	}
-	return r.held.pin(l, pin)
+	return r.handle.pin(l, pin)
 }
 
-func (k *Plane) hangFilter(dir string, r *ownRail, d *door) error {
+func (k *Plane) attachFilter(dir string, r *railState, d *attachRecord) error {
 	if err := removeFilter(dir, r.number, d); err != nil {
 		return err
 	}
@@ -214,13 +217,13 @@ func (k *Plane) hangFilter(dir string, r *ownRail, d *door) error {
 	if err == nil {
 		d.Clsact = 1
 	}
-	program, err := k.coll.Programs[r.tcDoor()].Clone() // which has a pin of its own
+	program, err := k.coll.Programs[r.tcEntryProgram()].Clone() // The clone gets its own pin.
 	if err != nil {
-		return fmt.Errorf("open the TC door: %w", err)
+		return fmt.Errorf("clone the TC entry program: %w", err)
 	}
 	defer program.Close()
-	if err := program.Pin(filepath.Join(dir, pinOf(pinTCDoor, r.number))); err != nil {
-		return fmt.Errorf("pin the TC door: %w", err)
+	if err := program.Pin(filepath.Join(dir, pinOf(pinTCFilter, r.number))); err != nil {
+		return fmt.Errorf("pin the TC entry program: %w", err)
 	}
 	f := &netlink.BpfFilter{
 		FilterAttrs: netlink.FilterAttrs{
@@ -230,7 +233,7 @@ func (k *Plane) hangFilter(dir string, r *ownRail, d *door) error {
 		Fd: program.FD(), Name: filterName, DirectAction: true,
 	}
 	if err := netlink.FilterAdd(f); err != nil {
-		f.Priority, f.Handle = 0, 0 // filters of another kind have the first place: the kernel finds one
+		f.Priority, f.Handle = 0, 0 // Another filter type has priority 1, so let the kernel choose.
 		if err := netlink.FilterAdd(f); err != nil {
 			return fmt.Errorf("add TC filter: %w", err)
 		}
@@ -239,32 +242,32 @@ func (k *Plane) hangFilter(dir string, r *ownRail, d *door) error {
 	if err != nil {
 		return err
 	}
-	r.held.close()
-	r.held.filter = id
+	r.handle.close()
+	r.handle.filter = id
 	return nil
 }
 
 func programID(p *ebpf.Program) (ebpf.ProgramID, error) {
 	info, err := p.Info()
 	if err != nil {
-		return 0, fmt.Errorf("read the TC door: %w", err)
+		return 0, fmt.Errorf("read the TC program's ID: %w", err)
 	}
 	id, _ := info.ID()
 	return id, nil
 }
 
-// pinnedFilter tells which program a rail's filter runs.
+// pinnedFilter returns the ID of the program in a rail's filter.
 func pinnedFilter(dir string, rail int) (ebpf.ProgramID, error) {
-	p, err := ebpf.LoadPinnedProgram(filepath.Join(dir, pinOf(pinTCDoor, rail)), nil)
+	p, err := ebpf.LoadPinnedProgram(filepath.Join(dir, pinOf(pinTCFilter, rail)), nil)
 	if err != nil {
-		return 0, fmt.Errorf("open the pinned TC door: %w", err)
+		return 0, fmt.Errorf("open the pinned TC entry program: %w", err)
 	}
 	defer p.Close()
 	return programID(p)
 }
 
-// removeFilter takes off a rail's filter, and the qdisc where that was ours; there may be none.
-func removeFilter(dir string, rail int, d *door) error {
+// removeFilter removes a rail's filter, if there is one, and then calls removeQdisc.
+func removeFilter(dir string, rail int, d *attachRecord) error {
 	id, err := pinnedFilter(dir, rail)
 	if errors.Is(err, fs.ErrNotExist) {
 		return removeQdisc(d)
@@ -283,20 +286,21 @@ func removeFilter(dir string, rail int, d *door) error {
 			}
 		}
 	}
-	if err := os.Remove(filepath.Join(dir, pinOf(pinTCDoor, rail))); err != nil {
-		return fmt.Errorf("unpin the TC door: %w", err)
+	if err := os.Remove(filepath.Join(dir, pinOf(pinTCFilter, rail))); err != nil {
+		return fmt.Errorf("unpin the TC entry program: %w", err)
 	}
 	return removeQdisc(d)
 }
 
-// clsact is the qdisc at an interface by which frames come that arrive or leave there.
+// clsact describes the qdisc that holds an interface's ingress and egress filters.
 func clsact(ifindex int) netlink.Qdisc {
 	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: ifindex, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
 	}}
 }
 
-// ReplaceFilter hangs a program in at one side of an interface, in the place of the one that has the handle.
+// ReplaceFilter attaches a program to the ingress or egress side of an interface, replacing any filter with the same
+// handle.
 func ReplaceFilter(ifindex int, side, handle uint32, program *ebpf.Program, name string) error {
 	if err := netlink.QdiscAdd(clsact(ifindex)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("add qdisc clsact: %w", err)
@@ -311,7 +315,7 @@ func ReplaceFilter(ifindex int, side, handle uint32, program *ebpf.Program, name
 	return nil
 }
 
-// Filters lists the filters at one side of an interface; none where there is no qdisc.
+// Filters lists the filters on the ingress or egress side of an interface. It returns nil if there is no clsact qdisc.
 func Filters(ifindex int, side uint32) ([]netlink.Filter, error) {
 	list, err := netlink.FilterList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: ifindex}}, side)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) {
@@ -323,8 +327,8 @@ func Filters(ifindex int, side uint32) ([]netlink.Filter, error) {
 	return list, nil
 }
 
-// removeQdisc removes the clsact qdisc where it is ours and nobody else uses it.
-func removeQdisc(d *door) error {
+// removeQdisc removes the clsact qdisc if Rollcall created it and it has no filters left.
+func removeQdisc(d *attachRecord) error {
 	if d.Clsact == 0 {
 		return nil
 	}

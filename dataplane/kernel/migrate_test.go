@@ -17,56 +17,57 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestKernelCarry starts on the pins of a version whose register had another layout, with what the service is let do:
-// it is the same incarnation with the same promises, and the kernel answers again.
-func TestKernelCarry(t *testing.T) {
+// TestKernelMigratesRegisters starts with the systemd service's capabilities on pins whose registers have another
+// layout. The node must keep its incarnation and promises, and the kernel must answer again.
+func TestKernelMigratesRegisters(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	leader, member := pair[0], pair[1]
 	leader.beat(t, roster)
 	leader.waitFor(t, rules.WakeQuorum)
-	before, _ := member.look(both)
+	before, _ := member.state(both)
 	must.Do(t, member.Close())
 	pinOther(t, member.report.About.PinDir, otherRegister(t), before)
 
 	w.Enter(t, 1)
-	again := &station{Plane: openAsService(t, member.opt), slot: 1}
-	after, _ := again.look(both)
+	restarted := &testNode{Plane: openAsService(t, member.opt), slot: 1}
+	after, _ := restarted.state(both)
 	want := *before
-	want.Stale = rules.Bitmap{} // the other version had no such field
+	want.Stale = rules.Bitmap{} // The other layout lacks this field.
 	if *after != want {
-		t.Errorf("carried register:\n%+v, want\n%+v", *after, want)
+		t.Errorf("migrated register:\n%+v, want\n%+v", *after, want)
 	}
-	must.Do(t, again.Name(0, roster))
+	must.Do(t, restarted.Name(0, roster))
 	w.Enter(t, 0)
 	leader.beat(t, roster)
-	again.waitFor(t, rules.WakeSilent) // the timer was carried too: the beat came, no other did
-	if r, _ := again.look(both); r.BeatRound != 2 {
-		t.Errorf("after the carry the member took no beat: %v", planetest.Counted(again))
+	restarted.waitFor(t, rules.WakeSilent) // The silence timer also works after the migration.
+	if r, _ := restarted.state(both); r.BeatRound != 2 {
+		t.Errorf("the member accepted no heartbeat after the migration: %v", planetest.Counted(restarted))
 	}
-	again.Close()
+	restarted.Close()
 	w.Enter(t, 1)
 	third := openAsService(t, member.opt)
 	if r := &third.pages.registers[0]; r.Incarnation != want.Incarnation || r.BeatRound != 2 {
-		t.Errorf("adopted after the carry: %+v", r)
+		t.Errorf("register adopted after the migration: %+v", r)
 	}
 	third.Close()
 
-	// A crash in the middle of it: the register's pin is the new one, and the door tells of the old layout.
-	door := openDoor(t, member.report.About.PinDir)
-	d, err := readDoor(door, 0)
+	// Simulate a crash during the migration: the new register map is pinned, but the attach record has the old layout
+	// hash.
+	record := openRecord(t, member.report.About.PinDir)
+	d, err := readRecord(record, 0)
 	if err == nil {
 		d.Layout++
-		err = writeDoor(door, 0, d)
+		err = writeRecord(record, 0, d)
 	}
 	must.Do(t, err)
 	fourth := openAsService(t, member.opt)
 	if r := &fourth.pages.registers[0]; r.Incarnation != want.Incarnation || r.BeatRound != 2 {
-		t.Errorf("carried again after a crash: %+v", r)
+		t.Errorf("register migrated again after a crash: %+v", r)
 	}
 }
 
-// openAsService opens a plane with the capabilities that the unit gives, and no others.
+// openAsService opens a data plane with only the capabilities that the systemd unit grants.
 func openAsService(t *testing.T, opt plane.Options) *Plane {
 	t.Helper()
 	text, err := os.ReadFile("../../cmd/internal/packaging/rollcalld.service")
@@ -79,7 +80,8 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	}
 	all := [2]unix.CapUserData{}
 	self := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	if err := unix.Capget(&self, &all[0]); err != nil { // of the test's thread, which it keeps: see planetest.NewWire
+	// Capabilities are per thread, and planetest.NewWire has locked this thread.
+	if err := unix.Capget(&self, &all[0]); err != nil {
 		t.Fatal(err)
 	}
 	few := all
@@ -87,7 +89,7 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	for _, name := range strings.Fields(list) {
 		bit, known := bits[name]
 		if !known {
-			t.Fatalf("the unit gives %s, which this test does not know", name)
+			t.Fatalf("the unit grants %s, which this test does not know", name)
 		}
 		few[bit/32].Effective |= 1 << (bit % 32)
 	}
@@ -98,43 +100,45 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	return openKernel(t, opt)
 }
 
-// TestFirstLayout: where the version that kept no layout has its fields, as long as this one has them there too.
-func TestFirstLayout(t *testing.T) {
+// TestLayout79ca8ad checks that this build's register fields equal fields79ca8ad exactly if its layout hash equals
+// layout79ca8ad.
+func TestLayout79ca8ad(t *testing.T) {
 	k := &Plane{}
 	spec, err := k.spec(false)
 	must.Do(t, err)
 	fields, err := fieldsOf(spec.Maps[MapGroup].Value)
 	must.Do(t, err)
-	if same := maps.Equal(fields, firstFields); same != (layoutOf(spec) == firstLayout) {
-		t.Errorf("layout %#x has its fields at\n%v, the first one, %#x, at\n%v", layoutOf(spec), fields, uint64(firstLayout), firstFields)
+	if same := maps.Equal(fields, fields79ca8ad); same != (layoutOf(spec) == layout79ca8ad) {
+		t.Errorf("layout %#x has the fields\n%v, and layout %#x of release 79ca8ad has\n%v", layoutOf(spec), fields, uint64(layout79ca8ad), fields79ca8ad)
 	}
 }
 
-// TestLayoutUnknown: registers beside which nothing is kept are read only if they are of the first layout.
-func TestLayoutUnknown(t *testing.T) {
+// TestUnknownLayoutIsRejected checks that registers without a pinned layout are read only if they come from release
+// 79ca8ad.
+func TestUnknownLayoutIsRejected(t *testing.T) {
 	k := openTestKernel(t)
 	dir := planetest.PinDir(t)
 	must.Do(t, os.Mkdir(dir, 0o700))
 	m := k.coll.Maps[MapGroup]
-	if r, err := pinnedRegisters(dir, m, firstLayout); err != nil || !maps.Equal(r.fields, firstFields) {
-		t.Errorf("first layout: %v, %v", r.fields, err)
+	if r, err := pinnedRegisters(dir, m, layout79ca8ad); err != nil || !maps.Equal(r.fields, fields79ca8ad) {
+		t.Errorf("layout of release 79ca8ad: %v, %v", r.fields, err)
 	}
-	if _, err := pinnedRegisters(dir, m, firstLayout+1); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
+	if _, err := pinnedRegisters(dir, m, layout79ca8ad+1); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
 		t.Errorf("another: %v", err)
 	}
 	some := plane.Layout{"state": {4, 4}, "cluster": {8, 8}}
 	must.Do(t, pinLayout(dir, registers{k.coll.Maps[mapTally], plane.Layout{"version": {0, 4}}}, registers{m, some}))
-	if r, err := pinnedRegisters(dir, m, firstLayout+1); err != nil || !maps.Equal(r.fields, some) {
-		t.Errorf("one of two that are kept: %v, %v", r.fields, err)
+	if r, err := pinnedRegisters(dir, m, layout79ca8ad+1); err != nil || !maps.Equal(r.fields, some) {
+		t.Errorf("one of two pinned layouts: %v, %v", r.fields, err)
 	}
 }
 
-// TestKernelCarryRefuses leaves everything as it was when a field has changed its size: the
-// old programs go on answering.
-func TestKernelCarryRefuses(t *testing.T) {
+// TestMigrationRejectsResizedField checks that a migration changes nothing if a field's size differs, so that the old
+// programs keep answering.
+func TestMigrationRejectsResizedField(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	leader, member := pair[0], pair[1]
-	before, _ := member.look(both)
+	before, _ := member.state(both)
 	must.Do(t, member.Close())
 	other := otherRegister(t)
 	for i := range other.Members {
@@ -144,15 +148,15 @@ func TestKernelCarryRefuses(t *testing.T) {
 	}
 	pinOther(t, member.report.About.PinDir, other, before)
 	w.Enter(t, 1)
-	if _, err := Open(member.opt); err == nil || !strings.Contains(err.Error(), "field promised had 4 bytes and has 8") {
-		t.Fatalf("carried a field that grew: %v", err)
+	if _, err := Open(member.opt); err == nil || !strings.Contains(err.Error(), "field promised had 4 bytes and now has 8") {
+		t.Fatalf("migrating a field that grew: got error %v", err)
 	}
 	w.Enter(t, 0)
 	leader.beat(t, roster)
 	leader.waitFor(t, rules.WakeQuorum)
 }
 
-// otherRegister is the register's type with a field more at its front and without stale.
+// otherRegister returns the register's type with an extra first field and without the field stale.
 func otherRegister(t *testing.T) *btf.Struct {
 	t.Helper()
 	spec, err := readObject()
@@ -169,7 +173,7 @@ func otherRegister(t *testing.T) *btf.Struct {
 	return other
 }
 
-// pinOther replaces the pinned register by one of the other type, as a version would have left it.
+// pinOther replaces the pinned register map with one of another type, as another release would leave it.
 func pinOther(t *testing.T, dir string, typ *btf.Struct, r *rules.Register) {
 	t.Helper()
 	m, err := ebpf.NewMap(&ebpf.MapSpec{
@@ -186,16 +190,16 @@ func pinOther(t *testing.T, dir string, typ *btf.Struct, r *rules.Register) {
 		err = pinLayout(dir, registers{m, fields})
 	}
 	must.Do(t, err)
-	record := openDoor(t, dir)
-	d, err := readDoor(record, 0)
+	record := openRecord(t, dir)
+	d, err := readRecord(record, 0)
 	must.Do(t, err)
 	d.Layout++
-	must.Do(t, writeDoor(record, 0, d))
+	must.Do(t, writeRecord(record, 0, d))
 }
 
-func openDoor(t *testing.T, dir string) *ebpf.Map {
+func openRecord(t *testing.T, dir string) *ebpf.Map {
 	t.Helper()
-	m, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapDoor), nil)
+	m, err := ebpf.LoadPinnedMap(filepath.Join(dir, mapRecord), nil)
 	must.Do(t, err)
 	t.Cleanup(func() { m.Close() })
 	return m

@@ -22,10 +22,10 @@ import (
 	"rollcall/tests/must"
 )
 
-// greedy is a TC program that keeps all frames from those after it.
+// greedy returns a TC program that hides all packets from later programs.
 func greedy(t testing.TB) *ebpf.Program { return program(t, ebpf.SchedCLS, "greedy", 0) }
 
-// greedyFilter hangs it in as Cilium does.
+// greedyFilter attaches greedy in the way that Cilium attaches its filters.
 func greedyFilter(t testing.TB) {
 	t.Helper()
 	l := linkOf(t, planetest.Interface)
@@ -44,9 +44,9 @@ func deleteQdisc(t testing.TB) {
 	must.Do(t, netlink.QdiscDel(clsact(l.Attrs().Index)))
 }
 
-// TestKernelKeepsDoors: whatever other managers of the same hook do to a node's door, it answers on. The kernel tells
-// of some of it, silence of the rest.
-func TestKernelKeepsDoors(t *testing.T) {
+// TestKernelReattachesEntryProgram checks that a node keeps answering whatever another tool does to its entry program.
+// Some changes cause a netlink notification, and the others are detected through silence.
+func TestKernelReattachesEntryProgram(t *testing.T) {
 	for _, c := range []struct {
 		name, attach string
 		filters      bool
@@ -71,25 +71,25 @@ func TestKernelKeepsDoors(t *testing.T) {
 		}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			hangFilters(t, c.filters)
+			useFilters(t, c.filters)
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = c.attach })
 			leader, member := pair[0], pair[1]
 			w.Enter(t, 0)
 			leader.beat(t, roster)
-			leader.hears(t, 1, 1)
+			leader.awaitReply(t, 1, 1)
 			w.Enter(t, 1)
-			door := member.rails[0]
-			door.kept.looked = plane.Now().Add(time.Hour) // nothing is found by chance
+			rail := member.rails[0]
+			rail.reattach.checkedAt = plane.Now().Add(time.Hour) // Prevent the periodic check.
 			c.harm(t, member.Plane)
-			if lost := door.held.misses(door.Link.Index); (lost == nil) != c.harmless {
-				t.Fatalf("the door is seen to be lost: %v", lost)
+			if lost := rail.handle.check(rail.Link.Index); (lost == nil) != c.harmless {
+				t.Fatalf("unexpected result of the attachment check: %v", lost)
 			}
-			planetest.DescribedAs(t, member, "the door hangs again", func(d *plane.Description) bool {
-				return door.held.misses(door.Link.Index) == nil && d.Attach == c.attach && planetest.Warns("was hung in again")(d) != c.harmless
+			planetest.DescribedAs(t, member, "the reattachment", func(d *plane.Description) bool {
+				return rail.handle.check(rail.Link.Index) == nil && d.Attach == c.attach && planetest.Warns("was reattached")(d) != c.harmless
 			})
 			w.Enter(t, 0)
 			leader.beat(t, roster)
-			leader.hears(t, 1, 2)
+			leader.awaitReply(t, 1, 2)
 			w.Enter(t, 1)
 			must.Do(t, member.Close())
 			must.Do(t, Detach(member.opt.PinDir, member.opt.Cluster))
@@ -97,26 +97,26 @@ func TestKernelKeepsDoors(t *testing.T) {
 	}
 }
 
-// TestKernelGivesWay: a manager that takes the door off now and then, as one that looks after its settings does, finds
-// it hung in again each time, and is told of; one that does so at once is not fought for ever.
-func TestKernelGivesWay(t *testing.T) {
+// TestKernelBacksOffReattaching checks that an occasional removal of the entry program is repaired immediately, with a
+// warning, and that the daemon backs off if every reattachment is undone.
+func TestKernelBacksOffReattaching(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachTC
-	hangFilters(t, true)
+	useFilters(t, true)
 	k := openKernel(t, opt)
 	now := plane.Now()
 	step := func() bool {
 		now = now.Add(time.Second)
-		k.keepDoors(now)
-		return k.rails[0].held.misses(k.rails[0].Link.Index) == nil
+		k.maintainAttachments(now)
+		return k.rails[0].handle.check(k.rails[0].Link.Index) == nil
 	}
 	for range 10 {
 		deleteQdisc(t)
 		if !step() {
-			t.Fatal("not hung in again at once")
+			t.Fatal("the program was not reattached immediately")
 		}
-		if w := k.Describe().Warnings; len(w) != 1 || !strings.Contains(w[0], "was hung in again") {
+		if w := k.Describe().Warnings; len(w) != 1 || !strings.Contains(w[0], "was reattached") {
 			t.Errorf("warnings: %q", w)
 		}
 		for range 30 {
@@ -125,7 +125,7 @@ func TestKernelGivesWay(t *testing.T) {
 	}
 	again := 0
 	for range 600 {
-		if k.rails[0].held.misses(k.rails[0].Link.Index) == nil {
+		if k.rails[0].handle.check(k.rails[0].Link.Index) == nil {
 			deleteQdisc(t)
 		}
 		if step() {
@@ -133,7 +133,7 @@ func TestKernelGivesWay(t *testing.T) {
 		}
 	}
 	if again < 10 || again > 20 {
-		t.Errorf("hung in %d times within 10 minutes of somebody who takes it off each second", again)
+		t.Errorf("reattached %d times in 10 minutes of removals every second, want 10 to 20", again)
 	}
 	if w := k.Describe().Warnings; len(w) != 1 || !strings.Contains(w[0], "may be removed") {
 		t.Errorf("warnings: %q", w)
@@ -146,8 +146,8 @@ func TestKernelGivesWay(t *testing.T) {
 	}
 }
 
-// TestKernelMindsReplies: whoever takes the program off the other end of a veth pair silences a native door.
-func TestKernelMindsReplies(t *testing.T) {
+// TestKernelWarnsOfLostVethReplies checks that native XDP warns while the veth peer has no XDP program.
+func TestKernelWarnsOfLostVethReplies(t *testing.T) {
 	w := planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachNative
@@ -160,13 +160,13 @@ func TestKernelMindsReplies(t *testing.T) {
 		w.Enter(t, 1)
 		planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.LinkSetXdpFdWithFlags(l, c.fd, nl.XDP_FLAGS_DRV_MODE) })
 		w.Enter(t, 0)
-		planetest.DescribedAs(t, k, "the other end has another program", func(d *plane.Description) bool { return planetest.Warns("replies from veth rc0")(d) == c.lost })
+		planetest.DescribedAs(t, k, "the warning to follow the peer's program", func(d *plane.Description) bool { return planetest.Warns("replies from veth rc0")(d) == c.lost })
 	}
 }
 
-// TestKernelEvicts: a door whose pins went with their BPF file system does not keep the next daemon from the kernel's
-// plane, where that has the interface to itself; nor does one whose pins were hidden.
-func TestKernelEvicts(t *testing.T) {
+// TestKernelEvictsStaleEntryProgram checks that an entry program whose pins were unmounted or hidden does not block the
+// next daemon, provided that the daemon has claimed the interface.
+func TestKernelEvictsStaleEntryProgram(t *testing.T) {
 	for _, c := range []struct {
 		name, attach, next string
 		filters, gone      bool
@@ -180,33 +180,33 @@ func TestKernelEvicts(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := planetest.NewWire(t)
 			w.Enter(t, 1)
-			pass(t) // else replies of native XDP are lost, which is another warning
+			attachPassAll(t) // Avoid the unrelated warning about lost native XDP replies.
 			w.Enter(t, 0)
 			opt := planetest.Options(planetest.PinDir(t))
 			opt.Attach = c.attach
-			hangFilters(t, c.filters)
+			useFilters(t, c.filters)
 			openKernel(t, opt).Close()
 			if c.gone {
 				unmount(t, opt.PinDir)
 			}
 			opt.PinDir, opt.Attach = planetest.PinDir(t), c.next
 			if _, err := Open(opt); err == nil || !strings.Contains(err.Error(), "another rollcalld") {
-				t.Errorf("somebody else may live behind the door: %v", err)
+				t.Errorf("opening without claiming the interface: got error %v", err)
 			}
 			opt.Claimed = true
 			if d := openKernel(t, opt).Describe(); len(d.Warnings) != 0 {
-				t.Errorf("described as %+v", d)
+				t.Errorf("unexpected description: %+v", d)
 			}
-			if n := doorsAt(t, planetest.Interface); n != 1 {
-				t.Errorf("%d doors", n)
+			if n := countAttached(t, planetest.Interface); n != 1 {
+				t.Errorf("%d entry programs", n)
 			}
 		})
 	}
 }
 
-// TestKernelLeavesClusters: what pins hold is the door of a node that the kernel still answers for. It goes where the
-// interface is another cluster's by now, and that is said.
-func TestKernelLeavesClusters(t *testing.T) {
+// TestKernelDetachesOtherCluster covers an interface with the pinned entry program of another cluster. A daemon that
+// has claimed the interface detaches that cluster and reports it, unless that cluster's daemon is running.
+func TestKernelDetachesOtherCluster(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachTC
@@ -214,19 +214,19 @@ func TestKernelLeavesClusters(t *testing.T) {
 	other := opt
 	other.Cluster, other.Port = "other", 7800
 	if _, err := Open(other); err == nil || !strings.Contains(err.Error(), "`rollcall detach --cluster test`") {
-		t.Errorf("the other cluster's door: %v", err)
+		t.Errorf("opening without claiming the interface: got error %v", err)
 	}
 	other.Claimed = true
 	if _, err := Open(other); err == nil || !strings.Contains(err.Error(), "another rollcalld") {
-		t.Errorf("a running daemon's door: %v", err)
+		t.Errorf("opening while the other cluster's daemon runs: got error %v", err)
 	}
 	first.Close()
 	if d := openKernel(t, other).Describe(); d.GaveUp != opt.Cluster {
-		t.Errorf("described as %+v", d)
+		t.Errorf("unexpected description: %+v", d)
 	}
 	_, err := os.Stat(PinPath(opt.PinDir, opt.Cluster))
-	if n := doorsAt(t, planetest.Interface); n != 1 || err == nil {
-		t.Errorf("%d doors; the first cluster's pins: %v", n, err)
+	if n := countAttached(t, planetest.Interface); n != 1 || err == nil {
+		t.Errorf("%d entry programs; the first cluster's pins: %v", n, err)
 	}
 }
 
@@ -237,38 +237,38 @@ func unmount(t *testing.T, pinDir string) {
 	}
 }
 
-// earlier hangs in a door as versions do that know of no tcx, in the place of one that their record tells of and their
-// pins do not have.
-func earlier(t *testing.T, k *Plane, way attachment) {
+// attachLike79ca8ad attaches an entry program as release 79ca8ad does when it finds a tcx link, which it does not
+// recognize.
+func attachLike79ca8ad(t *testing.T, k *Plane, mode attachMode) {
 	t.Helper()
 	dir, at := k.report.About.PinDir, k.rails[0].Link.Index
-	d := door{Ifindex: uint32(at), Attach: way}
-	errs := []error{k.openHook(way.hook())}
-	if way == attachedNative {
-		l, err := link.AttachXDP(link.XDPOptions{Program: k.coll.Programs[progXDPDoor], Interface: at, Flags: link.XDPDriverMode})
+	d := attachRecord{Ifindex: uint32(at), Attach: mode}
+	errs := []error{k.openHook(mode.hook())}
+	if mode == modeNative {
+		l, err := link.AttachXDP(link.XDPOptions{Program: k.coll.Programs[progXDPEntry], Interface: at, Flags: link.XDPDriverMode})
 		must.Do(t, err)
 		defer l.Close()
 		errs = append(errs, l.Pin(filepath.Join(dir, pinXDPLink)))
 	} else {
 		d.Clsact = 1
-		p, err := k.coll.Programs[progTCDoor].Clone()
+		p, err := k.coll.Programs[progTCEntry].Clone()
 		must.Do(t, err)
 		defer p.Close()
-		errs = append(errs, p.Pin(filepath.Join(dir, pinTCDoor)), netlink.QdiscAdd(clsact(at)), netlink.FilterAdd(&netlink.BpfFilter{
+		errs = append(errs, p.Pin(filepath.Join(dir, pinTCFilter)), netlink.QdiscAdd(clsact(at)), netlink.FilterAdd(&netlink.BpfFilter{
 			FilterAttrs: netlink.FilterAttrs{LinkIndex: at, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1},
 			Fd:          p.FD(), Name: filterName, DirectAction: true,
 		}))
 	}
-	old, err := readDoor(k.door, 0)
+	old, err := readRecord(k.record, 0)
 	d.Layout, d.Frags = old.Layout, old.Frags
-	must.Do(t, errors.Join(append(errs, err, writeDoor(k.door, 0, d))...))
+	must.Do(t, errors.Join(append(errs, err, writeRecord(k.record, 0, d))...))
 }
 
-// hears waits until a member has answered the beat of a round.
-func (s *station) hears(t *testing.T, slot int, round uint64) {
+// awaitReply waits until a member has answered the heartbeat of a round.
+func (s *testNode) awaitReply(t *testing.T, slot int, round uint64) {
 	t.Helper()
 	for end := plane.Now().Add(planetest.Patience); ; {
-		if _, tally := s.look(rules.Of(uint16(slot))); tally.Members[slot].Round == round {
+		if _, tally := s.state(rules.Of(uint16(slot))); tally.Members[slot].Round == round {
 			return
 		}
 		if plane.Now() > end {
@@ -278,64 +278,64 @@ func (s *station) hears(t *testing.T, slot int, round uint64) {
 	}
 }
 
-// TestKernelDoorsOfVersions: a node that goes back to a version without tcx has two doors, and answers once. The next
-// daemon leaves one of them.
-func TestKernelDoorsOfVersions(t *testing.T) {
-	for _, way := range []attachment{attachedTC, attachedNative} {
-		t.Run(way.String(), func(t *testing.T) {
+// TestRollbackTo79ca8adLeavesOneEntryProgram checks that a node that has two entry programs after a rollback to release
+// 79ca8ad answers each heartbeat once, and that the next daemon removes one of them.
+func TestRollbackTo79ca8adLeavesOneEntryProgram(t *testing.T) {
+	for _, mode := range []attachMode{modeTC, modeNative} {
+		t.Run(mode.String(), func(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 			leader, member := pair[0], pair[1]
-			if member.rails[0].held.link == nil {
-				t.Skip("this kernel has no tcx, which Linux has since 6.6")
+			if member.rails[0].handle.link == nil {
+				t.Skip("this kernel lacks tcx, which needs Linux 6.6")
 			}
 			w.Enter(t, 0)
-			pass(t) // else replies of native XDP are lost
+			attachPassAll(t) // Otherwise native XDP replies are lost.
 			w.Enter(t, 1)
-			earlier(t, member.Plane, way)
+			attachLike79ca8ad(t, member.Plane, mode)
 			w.Enter(t, 0)
 			const rounds = 5
 			for round := range uint64(rounds) {
 				leader.beat(t, roster)
-				leader.hears(t, 1, round+1)
+				leader.awaitReply(t, 1, round+1)
 			}
 			if got := leader.Stats(); got != [rules.Reasons]uint64{rules.ReasonEchoTaken: rounds} {
-				t.Errorf("the leader heard %v in %d rounds", planetest.Counted(leader), rounds)
+				t.Errorf("the leader counted %v in %d rounds", planetest.Counted(leader), rounds)
 			}
 			if got := member.Stats(); got != [rules.Reasons]uint64{rules.ReasonBeatTaken: rounds} {
-				t.Errorf("the member heard %v in %d rounds", planetest.Counted(member), rounds)
+				t.Errorf("the member counted %v in %d rounds", planetest.Counted(member), rounds)
 			}
 			w.Enter(t, 1)
 			member.Close()
 			opt := member.opt
 			opt.Attach = plane.AttachAuto
 			k := openKernel(t, opt)
-			if d := k.Describe(); !d.Adopted || d.Attach != way.String() || len(d.Warnings) != 0 {
-				t.Errorf("described as %+v", d)
+			if d := k.Describe(); !d.Adopted || d.Attach != mode.String() || len(d.Warnings) != 0 {
+				t.Errorf("unexpected description: %+v", d)
 			}
-			if n := doorsAt(t, planetest.Interface); n != 1 {
-				t.Errorf("%d doors", n)
+			if n := countAttached(t, planetest.Interface); n != 1 {
+				t.Errorf("%d entry programs", n)
 			}
 			k.Close()
 			must.Do(t, Detach(opt.PinDir, opt.Cluster))
-			if n := doorsAt(t, planetest.Interface); n != 0 {
-				t.Errorf("%d doors after detaching", n)
+			if n := countAttached(t, planetest.Interface); n != 0 {
+				t.Errorf("%d entry programs after detaching", n)
 			}
 		})
 	}
 }
 
-// TestOpenSparesTraffic: a driver that makes its queues anew for native XDP is not asked for it unless the
-// configuration does; a door of that kind that hangs already stays.
-func TestOpenSparesTraffic(t *testing.T) {
+// TestAutoAvoidsDisruptiveNativeXDP checks that mode auto does not attach native XDP to a driver that would reset its
+// queues, but keeps an existing native attachment.
+func TestAutoAvoidsDisruptiveNativeXDP(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Rails = []plane.Rail{planetest.AddTun(t, netlink.TUNTAP_MODE_TAP)}
 	k := openKernel(t, opt)
 	if d := k.Describe(); d.Attach != plane.AttachTC || len(d.Refused) != 1 || !strings.Contains(d.Refused[0], "driver tun") || len(d.Warnings) != 0 {
-		t.Errorf("described as %+v", d)
+		t.Errorf("unexpected description: %+v", d)
 	}
-	if d, err := InspectDevice("tun0"); err != nil || !strings.HasPrefix(d.Door, progTCDoor+" ") || !d.Fragile {
-		t.Errorf("seen from outside: %+v, %v", d, err)
+	if d, err := InspectDevice("tun0"); err != nil || !strings.HasPrefix(d.Door, progTCEntry+" ") || !d.Fragile {
+		t.Errorf("InspectDevice returned %+v, %v", d, err)
 	}
 	k.Close()
 	opt.Attach = plane.AttachNative
@@ -346,14 +346,14 @@ func TestOpenSparesTraffic(t *testing.T) {
 	}
 }
 
-// TestKernelLoadsOneHook: where no door hangs nothing is loaded, and what an earlier daemon had there ends, since it
-// still holds that daemon's keys.
+// TestKernelLoadsOneHook checks that the programs of an unused hook are not loaded, and that an earlier daemon's
+// programs are removed from it, because they hold that daemon's keys.
 func TestKernelLoadsOneHook(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachTC
 	k := openKernel(t, opt)
-	leads := func(k *Plane, array string) bool {
+	isInstalled := func(k *Plane, array string) bool {
 		t.Helper()
 		var program uint32
 		err := k.coll.Maps[array].Lookup(uint32(0), &program)
@@ -362,41 +362,41 @@ func TestKernelLoadsOneHook(t *testing.T) {
 		}
 		return err == nil
 	}
-	if leads(k, mapXDPProgs) || !leads(k, mapTCProgs) {
-		t.Fatal("a daemon with doors of TC loads what serves those of XDP, or not its own")
+	if isInstalled(k, mapXDPProgs) || !isInstalled(k, mapTCProgs) {
+		t.Fatal("a daemon that uses TC must install the TC programs and not the XDP programs")
 	}
-	if err := k.openHook(hookXDP); err != nil { // as earlier versions do
+	if err := k.openHook(hookXDP); err != nil { // Release 79ca8ad loads both hooks.
 		t.Fatal(err)
 	}
-	if !leads(k, mapXDPProgs) || !leads(k, mapXDPLogic) {
-		t.Fatal("nothing is behind the doors of a hook that is ready")
+	if !isInstalled(k, mapXDPProgs) || !isInstalled(k, mapXDPLogic) {
+		t.Fatal("openHook did not install the XDP programs")
 	}
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
 	}
 	k = openKernel(t, opt)
-	if leads(k, mapXDPProgs) || leads(k, mapXDPLogic) {
-		t.Error("the programs of an earlier daemon stay where no door hangs")
+	if isInstalled(k, mapXDPProgs) || isInstalled(k, mapXDPLogic) {
+		t.Error("an earlier daemon's programs remain on an unused hook")
 	}
-	if !leads(k, mapTCProgs) || !leads(k, mapTCLogic) {
-		t.Error("the doors that hang lead nowhere")
+	if !isInstalled(k, mapTCProgs) || !isInstalled(k, mapTCLogic) {
+		t.Error("the attached entry program has no tail call target")
 	}
 }
 
-// TestKernelDetach leaves the interface and the file system as they were.
-func TestKernelDetach(t *testing.T) {
+// TestDetachRemovesEverything checks that Detach restores the interface and the file system.
+func TestDetachRemovesEverything(t *testing.T) {
 	for _, attach := range []string{plane.AttachNative, plane.AttachTC, plane.AttachGeneric} {
 		t.Run(attach, func(t *testing.T) {
 			w, pair, _ := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Transport = attach, plane.TransportEther })
 			w.Enter(t, 1)
 			s := pair[1]
 			group := plane.GroupMAC(s.opt.ClusterID, 0, 0, 0)
-			if !hears(t, group) {
+			if !hasMulticast(t, group) {
 				t.Error("the group's multicast address is not joined")
 			}
 			served := fmt.Sprintf("(pid %d) serves cluster %s here: stop it first", os.Getpid(), s.opt.Cluster)
 			if err := Detach(s.opt.PinDir, s.opt.Cluster); err == nil || !strings.Contains(err.Error(), served) {
-				t.Errorf("detached under a running daemon: %v, want %s", err, served)
+				t.Errorf("Detach while the daemon runs: got error %v, want %s", err, served)
 			}
 			must.Do(t, s.Close())
 			done, err := DetachAll(s.opt.PinDir)
@@ -406,7 +406,7 @@ func TestKernelDetach(t *testing.T) {
 			if _, err := os.Stat(s.opt.PinDir); err == nil {
 				t.Error("the pin directory is still there")
 			}
-			if hears(t, group) {
+			if hasMulticast(t, group) {
 				t.Error("the group's multicast address is still joined")
 			}
 			l := linkOf(t, planetest.Interface)
@@ -424,9 +424,9 @@ func TestKernelDetach(t *testing.T) {
 	}
 }
 
-// TestKernelDetachKeepsOthers leaves alone a qdisc that was there before, and one that
-// somebody else uses by now; a filter that has the first place keeps it.
-func TestKernelDetachKeepsOthers(t *testing.T) {
+// TestDetachKeepsForeignFilters checks that Detach keeps a qdisc that existed before or that another filter now uses,
+// and keeps that filter.
+func TestDetachKeepsForeignFilters(t *testing.T) {
 	for _, first := range []bool{true, false} {
 		planetest.NewWire(t)
 		next := program(t, ebpf.SchedCLS, "next", -1)
@@ -442,7 +442,7 @@ func TestKernelDetachKeepsOthers(t *testing.T) {
 		}
 		opt := planetest.Options(planetest.PinDir(t))
 		opt.Attach = plane.AttachTC
-		hangFilters(t, true)
+		useFilters(t, true)
 		if first {
 			must.Do(t, netlink.FilterAdd(other))
 		}
@@ -455,13 +455,13 @@ func TestKernelDetachKeepsOthers(t *testing.T) {
 		must.Do(t, Detach(opt.PinDir, opt.Cluster))
 		left, err := netlink.FilterList(l, netlink.HANDLE_MIN_INGRESS)
 		if err != nil || len(left) != 1 || left[0].(*netlink.BpfFilter).Name != "other" {
-			t.Errorf("qdisc before us %v: filters left: %v %v", first, left, err)
+			t.Errorf("qdisc existed before: %v; remaining filters: %v %v", first, left, err)
 		}
 	}
 }
 
-// hears reports whether the interface takes a multicast address.
-func hears(t *testing.T, mac [6]byte) bool {
+// hasMulticast reports whether the interface has joined a multicast address.
+func hasMulticast(t *testing.T, mac [6]byte) bool {
 	t.Helper()
 	b, err := os.ReadFile("/proc/thread-self/net/dev_mcast")
 	must.Do(t, err)
@@ -478,10 +478,10 @@ func hexOf(mac [6]byte) string {
 	return s.String()
 }
 
-// TestKernelOtherNumbers: a daemon whose configuration has another port and EtherType takes over what the kernel holds,
-// and the doors that hang know frames by them from then on, whichever way they hang. So they do after a version that
-// wrote no numbers down.
-func TestKernelOtherNumbers(t *testing.T) {
+// TestKernelAdoptsWithNewPortAndEtherType checks that a daemon with another port and EtherType adopts the pins and
+// updates the entry programs in every attach mode. This must also work after release 79ca8ad, which does not pin
+// mapNumbers.
+func TestKernelAdoptsWithNewPortAndEtherType(t *testing.T) {
 	for _, c := range []struct {
 		attach, transport string
 		filters, earlier  bool
@@ -491,7 +491,7 @@ func TestKernelOtherNumbers(t *testing.T) {
 		{plane.AttachTC, plane.TransportEther, true, false},
 	} {
 		t.Run(fmt.Sprintf("%s/%s filters %v", c.attach, c.transport, c.filters), func(t *testing.T) {
-			hangFilters(t, c.filters)
+			useFilters(t, c.filters)
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Transport = c.attach, c.transport })
 			for i, s := range pair {
 				w.Enter(t, i)
@@ -500,10 +500,10 @@ func TestKernelOtherNumbers(t *testing.T) {
 					t.Fatalf("no pin %s", pin)
 				}
 				s.opt.Port, s.opt.EtherType = 7800, 0x88b6
-				pair[i] = &station{Plane: openKernel(t, s.opt), slot: s.slot}
+				pair[i] = &testNode{Plane: openKernel(t, s.opt), slot: s.slot}
 				roster.Seats[i].Rails = planetest.Endpoints(pair[i])
-				if n := doorsAt(t, planetest.Interface); n != 1 {
-					t.Errorf("%d doors", n)
+				if n := countAttached(t, planetest.Interface); n != 1 {
+					t.Errorf("%d entry programs", n)
 				}
 			}
 			for _, s := range pair {
@@ -519,9 +519,9 @@ func TestKernelOtherNumbers(t *testing.T) {
 	}
 }
 
-// TestKernelHeal makes the device anew under two running planes: both get their doors back
-// and go on as the same incarnations.
-func TestKernelHeal(t *testing.T) {
+// TestKernelSurvivesRecreatedDevice recreates the device under two running data planes. Both must reattach and keep
+// their incarnations.
+func TestKernelSurvivesRecreatedDevice(t *testing.T) {
 	for _, c := range []struct {
 		attach, transport string
 		routed            bool
@@ -533,7 +533,7 @@ func TestKernelHeal(t *testing.T) {
 			w.Enter(t, 0)
 			l := linkOf(t, planetest.Interface)
 			must.Do(t, netlink.LinkDel(l))
-			for i, s := range pair { // nothing to heal yet
+			for i, s := range pair { // The device is still missing.
 				w.Enter(t, i)
 				if _, err := s.Wait(s.Now()); err != nil {
 					t.Fatal(err)
@@ -564,7 +564,7 @@ func TestKernelHeal(t *testing.T) {
 	}
 }
 
-// TestKernelLargeMTU: jumbo frames may come to a device under its door, and go again.
+// TestKernelLargeMTU checks that the MTU can be raised to jumbo frames and lowered again while a program is attached.
 func TestKernelLargeMTU(t *testing.T) {
 	for _, attach := range []string{plane.AttachNative, plane.AttachTC} {
 		t.Run(attach, func(t *testing.T) {
@@ -576,33 +576,33 @@ func TestKernelLargeMTU(t *testing.T) {
 				}
 				for end, s := range pair {
 					w.Enter(t, end)
-					planetest.DescribedAs(t, s, "another MTU", func(d *plane.Description) bool { return len(d.Warnings) == 0 && d.Attach == attach })
+					planetest.DescribedAs(t, s, "the new MTU", func(d *plane.Description) bool { return len(d.Warnings) == 0 && d.Attach == attach })
 				}
 				w.Enter(t, 0)
 				pair[0].beat(t, roster)
-				pair[0].hears(t, 1, uint64(round)+1)
+				pair[0].awaitReply(t, 1, uint64(round)+1)
 			}
 		})
 	}
 }
 
-// TestKernelHearsByOtherDevice has a member take another hardware address, and its leader lose its own address and
-// routes: beats arrive and are answered all the same.
-func TestKernelHearsByOtherDevice(t *testing.T) {
+// TestKernelSurvivesAddressChanges changes a member's hardware address, and checks that heartbeats are still answered.
+// It then removes the leader's address and routes, and checks that the leader keeps its header for the member.
+func TestKernelSurvivesAddressChanges(t *testing.T) {
 	for _, travel := range []string{"udp4", "udp6"} {
 		t.Run(travel, func(t *testing.T) {
-			w, pair, roster := newPair(t, func(end int, o *plane.Options) { travelBy(travel, end, o) })
+			w, pair, roster := newPair(t, func(end int, o *plane.Options) { useTransport(travel, end, o) })
 			leader, member := pair[0], pair[1]
 			w.Enter(t, 1)
 			mac := [6]byte{2, 0, 0, 0, 0, 0x66}
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.LinkSetHardwareAddr(l, mac[:]) })
-			planetest.DescribedAs(t, member, "another hardware address", func(d *plane.Description) bool { return d.Rails[0].At.MAC == mac })
+			planetest.DescribedAs(t, member, "the new hardware address", func(d *plane.Description) bool { return d.Rails[0].At.MAC == mac })
 			w.Enter(t, 0)
-			leader.leadsTo(t, 1, mac)
+			leader.awaitNextHop(t, 1, mac)
 			leader.beat(t, roster)
 			leader.waitFor(t, rules.WakeQuorum)
 
-			ready := leader.ready(t, 1)
+			ready := leader.peerEntry(t, 1)
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error {
 				own, err := netlink.AddrList(l, map[string]int{"udp4": netlink.FAMILY_V4, "udp6": netlink.FAMILY_V6}[travel])
 				for i := range own {
@@ -612,34 +612,34 @@ func TestKernelHearsByOtherDevice(t *testing.T) {
 				}
 				return err
 			})
-			planetest.DescribedAs(t, leader, "the leader's address is away", func(d *plane.Description) bool { return len(d.Warnings) > 0 })
-			leader.rails[0].peers.checked, leader.rails[0].peers.renewed = 0, 0 // it looks at once
+			planetest.DescribedAs(t, leader, "the loss of the leader's address", func(d *plane.Description) bool { return len(d.Warnings) > 0 })
+			leader.rails[0].peers.checked, leader.rails[0].peers.renewed = 0, 0 // Force an immediate check.
 			leader.Stamp(0)
-			if now := leader.ready(t, 1); now != ready {
-				t.Errorf("what leads to the member was % x, and is % x", ready.header, now.header)
+			if now := leader.peerEntry(t, 1); now != ready {
+				t.Errorf("the member's header changed from % x to % x", ready.header, now.header)
 			}
 		})
 	}
 }
 
-// TestKernelDoorsOfRails: every rail has a door; the next daemon takes off those of interfaces that
-// are no rails any more, and hangs in what is missing, whatever the order; detaching ends all.
-func TestKernelDoorsOfRails(t *testing.T) {
+// TestKernelAttachesToEveryRail checks that each restart attaches to exactly the configured rails, in any order, and
+// that Detach removes all entry programs.
+func TestKernelAttachesToEveryRail(t *testing.T) {
 	for _, attach := range []string{plane.AttachNative, plane.AttachTC, "filter"} {
 		t.Run(attach, func(t *testing.T) {
 			planetest.NewWire(t)
-			second, third := railAt(t, 1), railAt(t, 2)
+			second, third := addRail(t, 1), addRail(t, 2)
 			first := plane.Rail{Interface: planetest.Interface}
 			opt := planetest.Options(planetest.PinDir(t))
 			if opt.Attach = attach; attach == "filter" {
 				attach, opt.Attach = plane.AttachTC, plane.AttachTC
-				hangFilters(t, true)
+				useFilters(t, true)
 			}
 			var incarnation uint64
 			for _, rails := range [][]plane.Rail{{first}, {first, second}, {second, first}, {third, second}, {second}, {first, second, third}} {
 				opt.Rails = rails
 				k := openKernel(t, opt)
-				s := station{Plane: k}
+				s := testNode{Plane: k}
 				if incarnation == 0 {
 					incarnation = s.incarnation()
 				}
@@ -659,52 +659,53 @@ func TestKernelDoorsOfRails(t *testing.T) {
 							want = 1
 						}
 					}
-					if got := doorsAt(t, r.Interface); got != want {
-						t.Errorf("rails %v: %d doors at %s, want %d", rails, got, r.Interface, want)
+					if got := countAttached(t, r.Interface); got != want {
+						t.Errorf("rails %v: %d entry programs on %s, want %d", rails, got, r.Interface, want)
 					}
 				}
 				must.Do(t, k.Close())
 			}
 			must.Do(t, Detach(opt.PinDir, opt.Cluster))
 			for _, r := range []plane.Rail{first, second, third} {
-				if got := doorsAt(t, r.Interface); got != 0 {
-					t.Errorf("%d doors at %s after detaching", got, r.Interface)
+				if got := countAttached(t, r.Interface); got != 0 {
+					t.Errorf("%d entry programs on %s after detaching", got, r.Interface)
 				}
 			}
 		})
 	}
 }
 
-// TestKernelWidensRecord: what a version that knew one rail recorded is taken over, and its door stays where it hangs.
+// TestKernelWidensRecord checks that an attach record with room for only one rail is adopted, and that its entry
+// program stays attached.
 func TestKernelWidensRecord(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachTC
 	k := openKernel(t, opt)
-	d, err := readDoor(k.door, 0)
+	d, err := readRecord(k.record, 0)
 	must.Do(t, err)
 	k.Close()
-	narrow, err := ebpf.NewMap(&ebpf.MapSpec{Name: mapDoor, Type: ebpf.Array, KeySize: 4, ValueSize: uint32(len(plane.BytesOf(&d))), MaxEntries: 1})
+	narrow, err := ebpf.NewMap(&ebpf.MapSpec{Name: mapRecord, Type: ebpf.Array, KeySize: 4, ValueSize: uint32(len(plane.BytesOf(&d))), MaxEntries: 1})
 	must.Do(t, err)
 	defer narrow.Close()
-	path := filepath.Join(PinPath(opt.PinDir, opt.Cluster), mapDoor)
-	for _, err := range []error{writeDoor(narrow, 0, d), os.Remove(path), narrow.Pin(path)} {
+	path := filepath.Join(PinPath(opt.PinDir, opt.Cluster), mapRecord)
+	for _, err := range []error{writeRecord(narrow, 0, d), os.Remove(path), narrow.Pin(path)} {
 		must.Do(t, err)
 	}
-	opt.Rails = append(opt.Rails, railAt(t, 1))
+	opt.Rails = append(opt.Rails, addRail(t, 1))
 	k = openKernel(t, opt)
-	if !k.Describe().Adopted || doorsAt(t, planetest.Interface) != 1 || doorsAt(t, opt.Rails[1].Interface) != 1 {
-		t.Errorf("taken over: %+v", k.Describe())
+	if !k.Describe().Adopted || countAttached(t, planetest.Interface) != 1 || countAttached(t, opt.Rails[1].Interface) != 1 {
+		t.Errorf("description after adoption: %+v", k.Describe())
 	}
 	k.Close()
 	must.Do(t, Detach(opt.PinDir, opt.Cluster))
-	if n := doorsAt(t, planetest.Interface) + doorsAt(t, opt.Rails[1].Interface); n != 0 {
-		t.Errorf("%d doors after detaching", n)
+	if n := countAttached(t, planetest.Interface) + countAttached(t, opt.Rails[1].Interface); n != 0 {
+		t.Errorf("%d entry programs after detaching", n)
 	}
 }
 
-// railAt makes an interface in this thread's namespace that is to be a rail.
-func railAt(t *testing.T, number byte) plane.Rail {
+// addRail creates an interface for a rail in this thread's namespace.
+func addRail(t *testing.T, number byte) plane.Rail {
 	t.Helper()
 	name := fmt.Sprintf("rail%d", number)
 	must.Do(t, planetest.AddVeth(name))
@@ -712,8 +713,8 @@ func railAt(t *testing.T, number byte) plane.Rail {
 	return plane.Rail{Interface: name}
 }
 
-// doorsAt counts the programs that hang at an interface, by XDP or TC.
-func doorsAt(t *testing.T, name string) (n int) {
+// countAttached counts the XDP and TC ingress programs on an interface.
+func countAttached(t *testing.T, name string) (n int) {
 	t.Helper()
 	l := linkOf(t, name)
 	if x := l.Attrs().Xdp; x != nil && x.Attached {
@@ -723,29 +724,29 @@ func doorsAt(t *testing.T, name string) (n int) {
 	if err != nil && err != unix.EINVAL && err != unix.ENOENT {
 		t.Fatal(err)
 	}
-	line, err := tcxLine(l.Attrs().Index)
+	programs, err := tcxPrograms(l.Attrs().Index)
 	must.Do(t, err)
-	return n + len(list) + len(line)
+	return n + len(list) + len(programs)
 }
 
-// TestKernelClockOfOneLength: a clock's frame has room for headers of one version of IP.
-func TestKernelClockOfOneLength(t *testing.T) {
+// TestClockRejectsMixedIPVersions checks that the clock is not used if the rails have different IP versions.
+func TestClockRejectsMixedIPVersions(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
-	six := railAt(t, 1)
+	six := addRail(t, 1)
 	must.Do(t, planetest.AddAddress(six.Interface, "fd88::1/64"))
 	six.Address = netip.MustParseAddr("fd88::1")
 	opt.Rails, opt.Attach, opt.Pacer = append(opt.Rails, six), plane.AttachTC, plane.PacerAuto
 	k := openKernel(t, opt)
-	if p := k.Describe().Pacing; p.Pacer != plane.PacerThread || !strings.Contains(p.Refused, "versions of IP") {
+	if p := k.Describe().Pacing; p.Pacer != plane.PacerThread || !strings.Contains(p.Refused, "different IP versions") {
 		t.Errorf("pacing %+v", p)
 	}
 	k.Close()
 	opt.Pacer = plane.PacerKernel
 	if k, err := Open(opt); err == nil {
 		k.Close()
-		t.Error("the kernel's clock was demanded, and left out")
-	} else if !strings.Contains(err.Error(), "versions of IP") {
+		t.Error("Open succeeded with pacer kernel although the clock is unavailable")
+	} else if !strings.Contains(err.Error(), "different IP versions") {
 		t.Error(err)
 	}
 	must.Do(t, Detach(opt.PinDir, opt.Cluster))

@@ -21,30 +21,30 @@ import (
 // tunGroup is a group of three kernel planes on devices without an Ethernet header. The plane in slot 0 leads.
 type tunGroup struct {
 	*planetest.TunSwitch
-	stations [3]*station
-	roster   rules.Roster
+	nodes  [3]*testNode
+	roster rules.Roster
 }
 
 func newTunGroup(t *testing.T, six bool) *tunGroup {
 	t.Helper()
 	g := &tunGroup{TunSwitch: planetest.NewTunSwitch(t, 3)}
-	for i := range g.stations {
+	for i := range g.nodes {
 		g.Enter(t, i)
 		opt := planetest.Options(planetest.PinDir(t))
 		opt.Pacer = plane.PacerKernel
 		if six {
 			opt.Rails[0].Address = g.Six(i)
 		}
-		s := &station{Plane: openKernel(t, opt), slot: uint16(i)}
+		s := &testNode{Plane: openKernel(t, opt), slot: uint16(i)}
 		if d := s.Describe(); d.Attach != plane.AttachTC || len(d.Refused)+len(d.Warnings) != 0 {
 			t.Fatalf("attach auto resulted in %+v", d)
 		}
-		g.stations[i] = s
+		g.nodes[i] = s
 		g.roster.Seats = append(g.roster.Seats, rules.Entry{Slot: s.slot, Peer: rules.Peer{
 			Name: fmt.Sprint("cn", i), Incarnation: s.incarnation(), RPC: "x:1", Rails: planetest.Endpoints(s),
 		}})
 	}
-	for i, s := range g.stations {
+	for i, s := range g.nodes {
 		g.Enter(t, i)
 		planetest.Join(t, s, rules.Command{Cluster: s.opt.ClusterID, Instance: 1, Slot: s.slot}, &g.roster)
 	}
@@ -57,16 +57,16 @@ func (g *tunGroup) lead(t *testing.T) {
 	g.Enter(t, 0)
 	c := beatCommand(&g.roster, rules.Of(0, 1, 2))
 	c.Beats.Committed, c.Beats.Rounds, c.Beats.IntervalUS = 1, 60, 100_000 // The switch may stall for 6 s.
-	g.stations[0].Stamp(0)
-	must.Do(t, g.stations[0].Apply(c))
+	g.nodes[0].Stamp(0)
+	must.Do(t, g.nodes[0].Apply(c))
 }
 
 // awaitCount waits until the plane has counted n more frames with the given reason. It does not call Wait, so the
 // plane's thread neither sends frames nor moves its entry program.
-func (s *station) awaitCount(t *testing.T, reason rules.Reason, n uint64) {
+func (s *testNode) awaitCount(t *testing.T, reason rules.Reason, n uint64) {
 	t.Helper()
 	n += s.Stats()[reason]
-	for end := time.Now().Add(longEnough); s.Stats()[reason] < n; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); s.Stats()[reason] < n; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("slot %d did not count %d frames as %v: %v", s.slot, n, reason, planetest.Counted(s))
 		}
@@ -98,28 +98,28 @@ func prependLinkHeader(t *testing.T, length int32) {
 	must.Do(t, ReplaceFilter(linkOf(t, planetest.Interface).Attrs().Index, netlink.HANDLE_MIN_INGRESS, 1, p, "link-header"))
 }
 
-// The lengths are those of tunnels (0), IPoIB (24) and hfi1 (48), and the edge cases of bpf/link.h.
+// The lengths are those of tunnels (0), IPoIB (24) and hfi1 (48), and the edge cases of bpf/packet/link.h.
 func TestKernelServesAnyLinkHeader(t *testing.T) {
 	for _, c := range []struct {
 		length int32
 		six    bool
 	}{{0, false}, {0, true}, {24, false}, {24, true}, {48, false}, {48, true}, {4, false}, {14, true}, {15, false}, {128, true}} {
 		t.Run(fmt.Sprintf("%d bytes, IPv6 %v", c.length, c.six), func(t *testing.T) {
-			hangFilters(t, c.length > 0)
+			useFilters(t, c.length > 0)
 			g := newTunGroup(t, c.six)
-			for i := range g.stations {
+			for i := range g.nodes {
 				if g.Enter(t, i); c.length > 0 {
 					prependLinkHeader(t, c.length)
 				}
 			}
 			g.lead(t)
-			leader, member := g.stations[0], g.stations[2]
+			leader, member := g.nodes[0], g.nodes[2]
 			member.awaitCount(t, rules.ReasonBeatTaken, 2)
 			leader.awaitCount(t, rules.ReasonEchoTaken, 2)
 
 			g.Block(0, 2)
 			leader.awaitCount(t, rules.ReasonRelayedEcho, 1)
-			if n := leader.beaten[0].Load(); n > 1 {
+			if n := leader.threadBeats[0].Load(); n > 1 {
 				t.Errorf("the leader's thread sent %d heartbeats, want only the first", n)
 			}
 		})
@@ -129,27 +129,27 @@ func TestKernelServesAnyLinkHeader(t *testing.T) {
 func TestKernelAnswersOnIPDeviceUntilDetached(t *testing.T) {
 	for _, filters := range []bool{false, true} {
 		t.Run(fmt.Sprint("filters ", filters), func(t *testing.T) {
-			hangFilters(t, filters)
+			useFilters(t, filters)
 			g := newTunGroup(t, false)
 			g.lead(t)
 			g.Enter(t, 1)
-			member := g.stations[1]
-			filter := member.rails[0].held.filter
+			member := g.nodes[1]
+			filter := member.rails[0].handle.filter
 			member.Close()
-			g.stations[2].Close()
-			g.stations[0].awaitCount(t, rules.ReasonEchoTaken, 6)
+			g.nodes[2].Close()
+			g.nodes[0].awaitCount(t, rules.ReasonEchoTaken, 6)
 
-			member = &station{Plane: openKernel(t, member.opt)}
+			member = &testNode{Plane: openKernel(t, member.opt)}
 			member.awaitCount(t, rules.ReasonBeatTaken, 3)
 			if !member.Describe().Adopted || member.incarnation() != g.roster.Seats[1].Incarnation {
 				t.Errorf("the restarted plane has a new incarnation: %+v", member.Describe())
 			}
-			if n := doorsAt(t, planetest.Interface); n != 1 || member.rails[0].held.filter != filter {
-				t.Errorf("the restart left %d entry programs, and filter %d in place of %d", n, member.rails[0].held.filter, filter)
+			if n := countAttached(t, planetest.Interface); n != 1 || member.rails[0].handle.filter != filter {
+				t.Errorf("the restart left %d entry programs, and filter %d in place of %d", n, member.rails[0].handle.filter, filter)
 			}
 
 			must.Do(t, errors.Join(member.Close(), Detach(member.opt.PinDir, member.opt.Cluster)))
-			if n := doorsAt(t, planetest.Interface); n != 0 {
+			if n := countAttached(t, planetest.Interface); n != 0 {
 				t.Errorf("detaching left %d entry programs", n)
 			}
 		})
@@ -157,19 +157,19 @@ func TestKernelAnswersOnIPDeviceUntilDetached(t *testing.T) {
 }
 
 // Release 79ca8ad leaves the entry program for Ethernet on devices that have no Ethernet header.
-func TestKernelReplacesEthernetDoorOnIPDevice(t *testing.T) {
+func TestKernelReplacesEthernetEntryOnIPDevice(t *testing.T) {
 	for _, filters := range []bool{false, true} {
 		t.Run(fmt.Sprint("filters ", filters), func(t *testing.T) {
-			hangFilters(t, filters)
+			useFilters(t, filters)
 			g := newTunGroup(t, false)
 			g.Enter(t, 1)
-			member := g.stations[1]
+			member := g.nodes[1]
 			dir, r := member.report.About.PinDir, member.rails[0]
-			d, err := readDoor(member.door, 0)
+			d, err := readRecord(member.record, 0)
 			r.Link.Header = "ether"
-			must.Do(t, errors.Join(err, member.renew(dir, r, &d), member.Close()))
+			must.Do(t, errors.Join(err, member.replaceEntryProgram(dir, r, &d), member.Close()))
 
-			member = &station{Plane: openKernel(t, member.opt)}
+			member = &testNode{Plane: openKernel(t, member.opt)}
 			g.lead(t)
 			member.awaitCount(t, rules.ReasonBeatTaken, 3)
 		})
@@ -178,11 +178,11 @@ func TestKernelReplacesEthernetDoorOnIPDevice(t *testing.T) {
 
 // Datagrams that are not frames for this host must reach the stack unchanged, or be dropped and counted.
 func TestKernelLeavesOtherTrafficOnIPDevice(t *testing.T) {
-	hangFilters(t, true)
+	useFilters(t, true)
 	g := newTunGroup(t, false)
 	g.Enter(t, 1)
 	prependLinkHeader(t, 24)
-	member := g.stations[1]
+	member := g.nodes[1]
 	otherPort := netip.AddrPortFrom(g.Four(1), plane.DefaultPort+1)
 	otherAddress := netip.AddrPortFrom(g.Six(1), plane.DefaultPort)
 	payload := signedFrame(goodBeat())
@@ -201,7 +201,7 @@ func TestKernelLeavesOtherTrafficOnIPDevice(t *testing.T) {
 		must.Do(t, err)
 		defer c.Close()
 		send(to, payload)
-		must.Do(t, c.SetReadDeadline(time.Now().Add(longEnough)))
+		must.Do(t, c.SetReadDeadline(time.Now().Add(testTimeout)))
 		got := make([]byte, 1500)
 		if n, err := c.Read(got); err != nil || string(got[:n]) != string(payload) {
 			t.Errorf("the datagram to %v arrived as %x, %v", to, got[:n], err)
@@ -221,19 +221,19 @@ func TestKernelRepliesHavePriority(t *testing.T) {
 			dropUnless(t, skbPriority, 6)
 			w.Enter(t, 0)
 			pair[0].beat(t, roster)
-			pair[0].hears(t, 1, 1)
+			pair[0].awaitReply(t, 1, 1)
 		})
 	}
 	t.Run("relays without an Ethernet header", func(t *testing.T) {
 		g := newTunGroup(t, false)
-		for i := range g.stations {
+		for i := range g.nodes {
 			g.Enter(t, i)
 			dropUnless(t, skbPriority, 6)
 		}
 		g.lead(t)
-		g.stations[2].awaitCount(t, rules.ReasonBeatTaken, 2)
+		g.nodes[2].awaitCount(t, rules.ReasonBeatTaken, 2)
 		g.Block(0, 2)
-		g.stations[0].awaitCount(t, rules.ReasonRelayedEcho, 1)
+		g.nodes[0].awaitCount(t, rules.ReasonRelayedEcho, 1)
 	})
 }
 

@@ -18,12 +18,12 @@ import (
 	"rollcall/dataplane/plane"
 )
 
-// RefusedError says why the running kernel does not take the programs of the kernel plane, and what to do.
+// RefusedError explains why the running kernel rejects the BPF programs, and what to do about it.
 type RefusedError struct {
 	Reason  string // for example "BPF timers are missing in Linux 5.10.0"
 	Remedy  string
-	Program string   // that the verifier refused; empty: it did not come to that
-	Log     []string // the verifier's last words about it
+	Program string   // the program that the verifier rejected, or "" for other failures
+	Log     []string // the last lines of the verifier's log
 	cause   error
 }
 
@@ -31,11 +31,11 @@ func (e *RefusedError) Error() string { return e.Reason + ": " + e.Remedy }
 
 func (e *RefusedError) Unwrap() error { return e.cause }
 
-// Try has the running kernel take the programs of the kernel plane, as they are when the daemon starts, and lets
-// go of them. It returns how long that took, or a *RefusedError.
+// Try loads all BPF programs of the kernel data plane and unloads them again. It returns how long loading took, or a
+// *RefusedError.
 func Try() (time.Duration, error) {
 	began := time.Now()
-	spec, err := builtInPrograms(takesFrags())
+	spec, err := builtInPrograms(supportsXDPFrags())
 	if err != nil {
 		return 0, err
 	}
@@ -48,38 +48,37 @@ func Try() (time.Duration, error) {
 	return took, nil
 }
 
-// loadPrograms gives programs and maps to the kernel, but for the maps to keep.
+// loadPrograms loads the programs and creates their maps, reusing the maps in keep.
 func loadPrograms(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (*ebpf.Collection, error) {
 	coll, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{MapReplacements: keep})
 	if err != nil {
-		return nil, whyRefused(err, kernelRelease(), missingFeatures(), missingCapabilities())
+		return nil, explainLoadError(err, kernelRelease(), missingFeatures(), missingCapabilities())
 	}
 	return coll, nil
 }
 
-// whyRefused finds the reason behind the error with which a kernel refused something of the kernel plane. What that
-// names is often only where a lack was noticed first, so what the kernel is missing comes before all else, and then
-// the capabilities that this process is missing.
-func whyRefused(err error, release string, features, capabilities []string) error {
+// explainLoadError finds the root cause of a load error. The error itself often shows only where a problem was first
+// noticed, so missing kernel features take precedence, followed by missing capabilities.
+func explainLoadError(err error, release string, features, capabilities []string) error {
 	refused := &RefusedError{cause: err}
 	verifier := (*ebpf.VerifierError)(nil)
 	forbidden := errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES)
 	switch {
 	case len(features) > 0:
 		refused.Reason = fmt.Sprintf("%s are missing in Linux %s", strings.Join(features, " and "), release)
-		refused.Remedy = "Linux 6.1 or later has all that is needed, if its BPF JIT is on (net.core.bpf_jit_enable); until then " + onlySocket
+		refused.Remedy = "use Linux 6.1 or later with the BPF JIT enabled (net.core.bpf_jit_enable); until then " + onlySocket + onlySocket
 	case forbidden && len(capabilities) > 0:
-		refused.Reason = "this process may not load the kernel programs without " + strings.Join(capabilities, " and ")
-		refused.Remedy = "run it as root, or grant that"
+		refused.Reason = "this process cannot load the BPF programs without " + strings.Join(capabilities, " and ")
+		refused.Remedy = "run it as root, or grant the missing capabilities"
 	case errors.Is(err, unix.EPERM):
-		refused.Reason = "the kernel lets not even root load BPF programs here"
-		refused.Remedy = "a container or /sys/kernel/security/lockdown may be why; else " + onlySocket
+		refused.Reason = "the kernel does not allow even root to load BPF programs here"
+		refused.Remedy = "check for a container or /sys/kernel/security/lockdown; otherwise " + onlySocket
 	case errors.As(err, &verifier):
-		refused.Program, refused.Log = refusedProgram(err), lastWords(verifier.Log)
-		refused.Reason = fmt.Sprintf("the verifier of Linux %s refuses program %s: %s", release, refused.Program, refused.Log[len(refused.Log)-1])
-		refused.Remedy = "run a kernel that Rollcall was tried on (6.1, 6.12, 6.18, 7.3), or else " + onlySocket
+		refused.Program, refused.Log = rejectedProgram(err), verifierReason(verifier.Log)
+		refused.Reason = fmt.Sprintf("the verifier of Linux %s rejects program %s: %s", release, refused.Program, refused.Log[len(refused.Log)-1])
+		refused.Remedy = "run a kernel that Rollcall is tested on (6.1, 6.12, 6.18, 7.3); otherwise " + onlySocket
 	default:
-		refused.Reason = fmt.Sprintf("Linux %s does not take the kernel programs: %v", release, err)
+		refused.Reason = fmt.Sprintf("Linux %s rejects the BPF programs: %v", release, err)
 		refused.Remedy = onlySocket
 	}
 	return refused
@@ -87,28 +86,29 @@ func whyRefused(err error, release string, features, capabilities []string) erro
 
 const onlySocket = "only attach = \"socket\" works"
 
-// refusedProgram finds in the words of an error which program it is about.
-func refusedProgram(err error) string {
+// rejectedProgram extracts the program's name from a load error.
+func rejectedProgram(err error) string {
 	_, after, _ := strings.Cut(err.Error(), "program ")
 	name, _, _ := strings.Cut(after, ":")
 	return name
 }
 
-// statistics are the lines with which a verifier's log ends, whatever became of the program.
+// statistics matches the summary lines that end every verifier log.
 var statistics = regexp.MustCompile(`^(processed |verification time |stack depth |subprog [0-9]+ .* insns_self )`)
 
-// lastWords are the lines of a verifier's log that say what it did not like, and there is always one.
-func lastWords(log []string) []string {
+// verifierReason returns the last lines of a verifier log, which give the reason for the rejection. It returns at least
+// one line.
+func verifierReason(log []string) []string {
 	log = slices.DeleteFunc(slices.Clone(log), func(line string) bool {
 		return strings.TrimSpace(line) == "" || statistics.MatchString(line)
 	})
 	if len(log) == 0 {
-		return []string{"it does not say why"}
+		return []string{"the verifier gave no reason"}
 	}
 	return log[max(0, len(log)-5):]
 }
 
-// missingFeatures names what the kernel plane needs and the running kernel does not have.
+// missingFeatures lists the required features that the running kernel lacks.
 func missingFeatures() (names []string) {
 	for _, f := range Features() {
 		if errors.Is(f.Err, ErrMissing) {
@@ -118,8 +118,8 @@ func missingFeatures() (names []string) {
 	return names
 }
 
-// missingCapabilities names those that loading the programs takes, and this process does not have. Without
-// CAP_PERFMON the verifier lets no program compute with pointers.
+// missingCapabilities lists the capabilities that loading needs and this process lacks. Without CAP_PERFMON, the
+// verifier forbids pointer arithmetic.
 func missingCapabilities() (names []string) {
 	for _, c := range []struct {
 		name   string
@@ -135,32 +135,32 @@ func missingCapabilities() (names []string) {
 func kernelRelease() string {
 	var u unix.Utsname
 	if unix.Uname(&u) != nil {
-		return "of this host"
+		return "(unknown release)"
 	}
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// hint tells what to do about the usual reasons that a kernel refuses something.
-func hint(err error) error {
+// addRemedy adds advice to common permission and support errors.
+func addRemedy(err error) error {
 	switch {
-	case errors.As(err, new(*RefusedError)): // says so itself
+	case errors.As(err, new(*RefusedError)): // It already has a remedy.
 		return err
 	case errors.Is(err, unix.EPERM), errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
-		return fmt.Errorf("%w: run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN and a pin directory of one's own", err)
+		return fmt.Errorf("%w: run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN and a pin directory that this user owns", err)
 	case errors.Is(err, ebpf.ErrNotSupported), errors.Is(err, unix.ENOSYS):
-		return fmt.Errorf("%w: this kernel was built without it; choose attach %q", err, plane.AttachSocket)
+		return fmt.Errorf("%w: this kernel was built without that feature; choose attach %q", err, plane.AttachSocket)
 	}
 	return err
 }
 
-// Feature is something that the kernel plane needs of the kernel.
+// Feature is a kernel feature that the kernel data plane needs.
 type Feature struct {
 	Name  string
-	Since string // Linux version that has it first
-	Err   error  // nil: it is there; else ErrMissing or what kept the probe from running
+	Since string // the first Linux version that has it
+	Err   error  // nil if present, ErrMissing if absent, or the error that prevented the probe
 }
 
-// ErrMissing says that the kernel does not have a feature.
+// ErrMissing reports that the kernel lacks a feature.
 var ErrMissing = ebpf.ErrNotSupported
 
 // Features probes the running kernel. It needs CAP_BPF and CAP_NET_ADMIN, or root.
@@ -178,13 +178,13 @@ func Features() []Feature {
 	}
 }
 
-// Capable reports whether this process has a capability, such as unix.CAP_BPF, or another that stands for it too.
+// Capable reports whether this process has a capability, such as unix.CAP_BPF, or another that implies it.
 func Capable(capability int) bool {
-	var has [2]unix.CapUserData // the lower and the upper half of all
+	var has [2]unix.CapUserData // the low and high 32 bits
 	if err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &has[0]); err != nil {
-		return true // the kernel tells, where it is refused something
+		return true // Assume so. A later system call reports a missing capability.
 	}
 	holds := func(c int) bool { return has[c/32].Effective>>(c%32)&1 == 1 }
-	ofAdmins := capability == unix.CAP_BPF || capability == unix.CAP_PERFMON
-	return holds(capability) || ofAdmins && holds(unix.CAP_SYS_ADMIN)
+	impliedByAdmin := capability == unix.CAP_BPF || capability == unix.CAP_PERFMON
+	return holds(capability) || impliedByAdmin && holds(unix.CAP_SYS_ADMIN)
 }
