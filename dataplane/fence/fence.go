@@ -1,6 +1,6 @@
-// Package fence keeps a virtual machine to its own addresses, and has it heard only as long as its host has the right
-// to run it. While the machine is paused the host answers its virtual cluster in its stead. The rules are in
-// bpf/fence.bpf.c.
+// Package fence filters the network traffic of a VM. A fence drops packets with spoofed source addresses, and drops all
+// packets once the host has lost its right to run the VM. While the VM is paused, the fence answers the heartbeats of
+// its virtual cluster. The BPF programs are in bpf/fence.bpf.c.
 package fence
 
 import (
@@ -23,28 +23,31 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// Fence binds the network device of a virtual machine to the machine's addresses: whatever else the machine sends is
-// dropped. It goes with the device.
+// Fence configures the filter on a VM's network device, which drops every packet that does not come from the VM's
+// addresses. The filter is removed together with the device.
 type Fence struct {
 	MAC     net.HardwareAddr
-	Address netip.Addr // IPv4
-	Right   *Right     // until when it is open; nil: for good
-	Keys    *wire.Keys // of the machine's virtual cluster, for the time while it is paused; nil: nobody answers for it
+	Address netip.Addr // an IPv4 address
+	Right   *Right     // Right limits how long the fence stays open. If it is nil, the fence never closes.
+	// Keys are the keys of the VM's virtual cluster, which the host needs to answer for the paused VM. If Keys is nil,
+	// the host does not answer frames.
+	Keys *wire.Keys
 }
 
-// Right is a host's right to run a machine. It ends with the lease under which it was given, and never comes back.
+// Right is the fencing token that allows a host to run a VM. It is valid only while the host has a lease under the same
+// incarnation and generation, so it never becomes valid again after the host is removed.
 type Right struct {
-	PinDir, Cluster string // where the kernel's register is
-	Incarnation     uint64 // of the host, as the view has it that gave it the machine
-	Generation      uint16 // of its group, likewise
+	PinDir, Cluster string // the location of the kernel's pinned register
+	Incarnation     uint64 // the host's incarnation in the view that assigned the VM to it
+	Generation      uint16 // the generation of the host's group in that view
 }
 
-// Counts counts frames that a machine sent, by what became of them.
+// Counts counts the packets that a VM sent, by outcome.
 type Counts struct {
 	Passed  uint64 `json:"passed"`
-	Strange uint64 `json:"strange"` // dropped: they did not come from its own addresses
-	Closed  uint64 `json:"closed"`  // dropped: the host had no right to run it any more
-	Frozen  uint64 `json:"frozen"`  // dropped: the machine had been paused, and its own lease may have ended since
+	Strange uint64 `json:"strange"` // dropped because the source address was spoofed
+	Closed  uint64 `json:"closed"`  // dropped because the host had lost its right to run the VM
+	Frozen  uint64 `json:"frozen"`  // dropped because the VM's own lease may have expired during a pause
 }
 
 const (
@@ -56,59 +59,59 @@ const (
 	fenceHandle = 0x7263
 )
 
-// Hang puts the fence on a device, in the place of one that is there: it goes on counting, and the machine may be
-// paused.
+// Hang attaches the fence to a device. If it replaces an existing fence, the counters and the pause state are
+// preserved.
 func (f *Fence) Hang(device string) error {
-	known := map[string]*ebpf.Map{}
+	existing := map[string]*ebpf.Map{}
 	for _, name := range []string{mapFenced, mapFrozen} {
 		before, err := fenceMap(device, name)
 		if err == nil {
 			defer before.Close()
-			known[name] = before
+			existing[name] = before
 		} else if !errors.Is(err, errNoFence) {
 			return err
 		}
 	}
-	coll, err := f.load(known)
+	coll, err := f.load(existing)
 	if err != nil {
 		return fmt.Errorf("fence %s: %w", device, err)
 	}
-	defer coll.Close() // the filter keeps what it needs
-	at, err := netlink.LinkByName(device)
+	defer coll.Close() // The filter holds its own references.
+	link, err := netlink.LinkByName(device)
 	if err != nil {
 		return fmt.Errorf("fence %s: %w", device, err)
 	}
 	for program, side := range map[string]uint32{progFence: netlink.HANDLE_MIN_INGRESS, progStandIn: netlink.HANDLE_MIN_EGRESS} {
-		if err := kernel.ReplaceFilter(at.Attrs().Index, side, fenceHandle, coll.Programs[program], fenceFilter); err != nil {
+		if err := kernel.ReplaceFilter(link.Attrs().Index, side, fenceHandle, coll.Programs[program], fenceFilter); err != nil {
 			return fmt.Errorf("fence %s: %w", device, err)
 		}
 	}
 	return nil
 }
 
-// The programs are compiled as those of package kernel are.
+// object holds the compiled BPF programs.
 //
 //go:generate ../../bpf/compile.sh fence fence_bpfel.o
 //go:embed fence_bpfel.o
 var object []byte
 
-// readObject reads the programs and maps that this build carries.
+// readObject parses the embedded programs and maps.
 func readObject() (*ebpf.CollectionSpec, error) {
 	return ebpf.LoadCollectionSpecFromReader(bytes.NewReader(object))
 }
 
-// load loads the programs with their maps, of which some are there before, and with the host's own register where that
-// decides.
-func (f *Fence) load(before map[string]*ebpf.Map) (*ebpf.Collection, error) {
+// load loads the programs, reusing the existing maps. If the fence has a Right, the programs also use the host's pinned
+// register.
+func (f *Fence) load(existing map[string]*ebpf.Map) (*ebpf.Collection, error) {
 	spec, err := readObject()
 	if err != nil {
-		return nil, fmt.Errorf("read the built-in program: %w", err)
+		return nil, fmt.Errorf("read the embedded BPF program: %w", err)
 	}
 	if len(f.MAC) != 6 || !f.Address.Is4() {
-		return nil, fmt.Errorf("bad addresses %v, %v", f.MAC, f.Address)
+		return nil, fmt.Errorf("invalid VM addresses %v and %v: need a MAC address and an IPv4 address", f.MAC, f.Address)
 	}
-	given := map[string]*ebpf.Map{}
-	maps.Copy(given, before)
+	replacements := map[string]*ebpf.Map{}
+	maps.Copy(replacements, existing)
 	values := map[string]any{"rc_fence_mac": [6]byte(f.MAC), "rc_fence_ip": f.Address.As4()}
 	if f.Right != nil {
 		values["rc_fence_host"], values["rc_fence_generation"] = f.Right.Incarnation, f.Right.Generation
@@ -117,21 +120,21 @@ func (f *Fence) load(before map[string]*ebpf.Map) (*ebpf.Collection, error) {
 			return nil, fmt.Errorf("open the host's register: %w", err)
 		}
 		defer register.Close()
-		given[kernel.MapGroup] = register
+		replacements[kernel.MapGroup] = register
 	}
 	for name, value := range values {
 		if err := spec.Variables[name].Set(value); err != nil {
 			return nil, fmt.Errorf("set %s: %w", name, err)
 		}
 	}
-	for name := range spec.Maps { // the header declares those of all programs
+	for name := range spec.Maps { // The shared header declares the maps of all programs.
 		if name != kernel.MapGroup && name != mapFenced && name != mapFrozen && name != kernel.MapKey && name != ".rodata" {
 			delete(spec.Maps, name)
 		}
 	}
-	coll, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{MapReplacements: given})
+	coll, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{MapReplacements: replacements})
 	if errors.Is(err, ebpf.ErrMapIncompatible) {
-		return nil, fmt.Errorf("rollcalld is of another version: %w", err)
+		return nil, fmt.Errorf("the running rollcalld is from an incompatible release: %w", err)
 	}
 	if err != nil || f.Keys == nil {
 		return coll, err
@@ -143,7 +146,7 @@ func (f *Fence) load(before map[string]*ebpf.Map) (*ebpf.Collection, error) {
 	return coll, nil
 }
 
-// Count reads what became of the frames of the machine at a device.
+// Count returns the counters of the fence on a device.
 func Count(device string) (c Counts, err error) {
 	counts, err := fenceMap(device, mapFenced)
 	if err != nil {
@@ -158,16 +161,16 @@ func Count(device string) (c Counts, err error) {
 	return c, nil
 }
 
-// errNoFence is what fenceMap ends with where no fence hangs that has the map.
-var errNoFence = errors.New("there is none")
+// errNoFence is the error of fenceMap if the device has no fence with the requested map.
+var errNoFence = errors.New("no fence is attached")
 
-// fenceMap opens a map of the fence at a device.
+// fenceMap opens a map of the fence on a device.
 func fenceMap(device, name string) (*ebpf.Map, error) {
-	at, err := netlink.LinkByName(device)
+	link, err := netlink.LinkByName(device)
 	if err != nil {
 		return nil, fmt.Errorf("fence of %s: %w", device, err)
 	}
-	list, err := kernel.Filters(at.Attrs().Index, netlink.HANDLE_MIN_INGRESS)
+	list, err := kernel.Filters(link.Attrs().Index, netlink.HANDLE_MIN_INGRESS)
 	if err != nil {
 		return nil, fmt.Errorf("fence of %s: %w", device, err)
 	}
@@ -181,7 +184,7 @@ func fenceMap(device, name string) (*ebpf.Map, error) {
 	return nil, fmt.Errorf("fence of %s: %w", device, errNoFence)
 }
 
-// mapOf opens a map that a program uses; nil: it uses none of that name.
+// mapOf opens one of a program's maps by name. It returns nil if the program has no such map.
 func mapOf(id ebpf.ProgramID, name string) (*ebpf.Map, error) {
 	program, err := ebpf.NewProgramFromID(id)
 	if err != nil {
@@ -206,7 +209,7 @@ func mapOf(id ebpf.ProgramID, name string) (*ebpf.Map, error) {
 	return nil, nil
 }
 
-// frozen is struct rc_frozen of bpf/frozen.h.
+// frozen has the layout of struct rc_frozen in bpf/vm/paused.h.
 type frozen struct {
 	VouchedUntil rules.Time
 	ShutUntil    rules.Time
@@ -214,8 +217,8 @@ type frozen struct {
 	Slot, Known  uint16
 }
 
-// Freeze says that the machine behind a fence is paused. For so long, from when it is first said, the host answers its
-// virtual cluster in its stead.
+// Freeze marks the VM behind a fence as paused. The host then answers the VM's virtual cluster for at most vouch.
+// Further calls during the same pause do not extend that time.
 func Freeze(device string, vouch time.Duration) error {
 	return changeFrozen(device, func(f *frozen) {
 		if f.VouchedUntil == 0 {
@@ -224,17 +227,18 @@ func Freeze(device string, vouch time.Duration) error {
 	})
 }
 
-// shutLeast is for how long a fence stays shut at least after a pause. No beat may have told how long leases are.
-const shutLeast = time.Second
+// minClosedAfterPause is the minimum time for which a fence stays closed after a pause. It applies if the fence has
+// seen no heartbeat and so does not know the lease duration.
+const minClosedAfterPause = time.Second
 
-// Thaw says that the machine goes on, if it was paused. The fence stays shut until every lease has ended by the
-// machine's own clock that it may have had before, which is within the length of a lease. It is given twice that: the
-// machine may be slow, and first has to take a beat that had waited for it.
+// Thaw marks a paused VM as resumed. The fence stays closed until any lease from before the pause has expired by the
+// VM's own clock, which takes at most one lease duration. Thaw allows twice that, because the VM may be slow and may
+// first process a queued heartbeat.
 func Thaw(device string) error {
 	return changeFrozen(device, func(f *frozen) {
 		if f.VouchedUntil != 0 {
 			lease := time.Duration(f.LeaseUS) * time.Microsecond
-			f.VouchedUntil, f.ShutUntil = 0, plane.Now().Add(max(2*lease, shutLeast))
+			f.VouchedUntil, f.ShutUntil = 0, plane.Now().Add(max(2*lease, minClosedAfterPause))
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// What a machine sends, by its hardware address 2:76:10:78:0:7 and IPv4 address 10.78.0.7.
+// The addresses of the fenced VM, and packets that it sends.
 var (
 	fencedMAC = net.HardwareAddr{2, 0x76, 10, 78, 0, 7}
 	fencedIP  = netip.AddrFrom4([4]byte{10, 78, 0, 7})
@@ -32,30 +32,30 @@ func ethernet(from net.HardwareAddr, kind uint16) []byte {
 	return slices.Concat([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, from, []byte{byte(kind >> 8), byte(kind)})
 }
 
-// with is a frame with another byte.
+// with returns a copy of a frame with one byte changed.
 func with(frame []byte, at int, b byte) []byte {
 	other := slices.Clone(frame)
 	other[at] = b
 	return other
 }
 
-func TestFence(t *testing.T) {
+func TestFenceDropsSpoofedPackets(t *testing.T) {
 	planetest.NeedBPF(t)
 	passes := fence(t, &Fence{MAC: fencedMAC, Address: fencedIP})
 	for name, c := range map[string]struct {
 		frame []byte
 		want  bool
 	}{
-		"a packet":                      {packetOut, true},
-		"an ARP packet":                 {arpOut, true},
-		"another hardware address":      {with(packetOut, 11, 8), false},
-		"another address":               {with(packetOut, 29, 8), false},
-		"ARP for another address":       {with(arpOut, 31, 8), false},
-		"ARP for another's card":        {with(arpOut, 27, 8), false},
-		"IPv6":                          {with(with(packetOut, 12, 0x86), 13, 0xdd), false},
-		"a frame that says where it is": {with(with(packetOut, 12, 0x81), 13, 0), false},
-		"a frame of the hosts":          {with(with(packetOut, 12, 0x88), 13, 0xb5), false},
-		"ARP that ends too early":       {arpOut[:38], false},
+		"a packet":                          {packetOut, true},
+		"an ARP packet":                     {arpOut, true},
+		"a spoofed MAC address":             {with(packetOut, 11, 8), false},
+		"a spoofed IP address":              {with(packetOut, 29, 8), false},
+		"ARP with a spoofed IP address":     {with(arpOut, 31, 8), false},
+		"ARP with a spoofed MAC address":    {with(arpOut, 27, 8), false},
+		"IPv6":                              {with(with(packetOut, 12, 0x86), 13, 0xdd), false},
+		"a VLAN-tagged frame":               {with(with(packetOut, 12, 0x81), 13, 0), false},
+		"a frame with Rollcall's EtherType": {with(with(packetOut, 12, 0x88), 13, 0xb5), false},
+		"a truncated ARP packet":            {arpOut[:38], false},
 	} {
 		if got := passes(c.frame); got != c.want {
 			t.Errorf("%s passes: %v", name, got)
@@ -63,8 +63,8 @@ func TestFence(t *testing.T) {
 	}
 }
 
-// TestFenceCloses: the fence is open while the host has its lease, and for good closed after the view has been without
-// the host.
+// TestFenceCloses checks that the fence is open while the host has its lease, and stays closed after the host was
+// removed from the view.
 func TestFenceCloses(t *testing.T) {
 	planetest.NeedBPF(t)
 	pins := planetest.PinDir(t)
@@ -83,11 +83,11 @@ func TestFenceCloses(t *testing.T) {
 		want   bool
 	}{
 		{"a member", func(*rules.Register) {}, true},
-		{"its lease has ended", func(r *rules.Register) { r.LeaseUntil = now }, false},
-		{"the lease above has ended", func(r *rules.Register) { r.UpperUntil = now }, false},
-		{"it is out", func(r *rules.Register) { r.State = rules.RegisterOut }, false},
-		{"it came back as another", func(r *rules.Register) { r.Incarnation++ }, false},
-		{"its group was formed anew", func(r *rules.Register) { r.Committed.Ballot = rules.NewBallot(4, 1, 1) }, false},
+		{"the lease has expired", func(r *rules.Register) { r.LeaseUntil = now }, false},
+		{"the upper lease has expired", func(r *rules.Register) { r.UpperUntil = now }, false},
+		{"the host was removed", func(r *rules.Register) { r.State = rules.RegisterOut }, false},
+		{"the host rejoined with a new incarnation", func(r *rules.Register) { r.Incarnation++ }, false},
+		{"the group was re-formed", func(r *rules.Register) { r.Committed.Ballot = rules.NewBallot(4, 1, 1) }, false},
 		{"a later leader", func(r *rules.Register) { r.Committed.Ballot = rules.NewBallot(3, 9, 7) }, true},
 	} {
 		r := member
@@ -99,7 +99,7 @@ func TestFenceCloses(t *testing.T) {
 	}
 }
 
-// pinRegister pins what the fence has to know of a host's kernel plane.
+// pinRegister pins a register map, which is the only part of the kernel data plane that the fence needs.
 func pinRegister(t *testing.T, pinDir, cluster string) *ebpf.Map {
 	t.Helper()
 	spec, err := readObject()
@@ -111,7 +111,7 @@ func pinRegister(t *testing.T, pinDir, cluster string) *ebpf.Map {
 	return m
 }
 
-// fence loads a fence, and says of frames whether it lets them pass.
+// fence loads a fence, and returns a function that reports whether a frame passes it.
 func fence(t *testing.T, f *Fence) func(frame []byte) bool {
 	t.Helper()
 	coll, err := f.load(nil)
@@ -129,37 +129,38 @@ func fence(t *testing.T, f *Fence) func(frame []byte) bool {
 	}
 }
 
-// TestFenceHangs counts what a device takes in; one fence takes the place of another, and goes on counting.
-func TestFenceHangs(t *testing.T) {
+// TestReplacedFenceKeepsCounters checks that an attached fence counts packets, and that its replacement keeps the
+// counters.
+func TestReplacedFenceKeepsCounters(t *testing.T) {
 	planetest.NeedBPF(t)
 	w := planetest.NewWire(t)
 	if _, err := Count(planetest.Interface); err == nil {
-		t.Error("a fence that is not there has counters")
+		t.Error("Count succeeded without a fence")
 	}
 	w.Enter(t, 1)
-	machine, err := netlink.LinkByName(planetest.Interface)
+	vm, err := netlink.LinkByName(planetest.Interface)
 	must.Do(t, err)
 	from, err := net.Dial("udp", netip.AddrPortFrom(w.Addrs[0], 9).String())
 	must.Do(t, err)
 	defer from.Close()
 	w.Enter(t, 0)
-	passed := uint64(0) // the last fence
+	passed := uint64(0) // the count of the previous fence
 	for _, c := range []struct {
 		fence  Fence
 		counts func(Counts) (right, wrong uint64)
 	}{
-		// the kernel at the other end may speak IPv6 as well, which is strange
-		{Fence{MAC: machine.Attrs().HardwareAddr, Address: w.Addrs[1]}, func(c Counts) (uint64, uint64) { return c.Passed, c.Closed }},
-		{Fence{MAC: machine.Attrs().HardwareAddr, Address: w.Addrs[0]}, func(c Counts) (uint64, uint64) { return c.Strange, c.Passed - passed + c.Closed }},
+		// The kernel at the other end may also send IPv6 packets, which count as spoofed.
+		{Fence{MAC: vm.Attrs().HardwareAddr, Address: w.Addrs[1]}, func(c Counts) (uint64, uint64) { return c.Passed, c.Closed }},
+		{Fence{MAC: vm.Attrs().HardwareAddr, Address: w.Addrs[0]}, func(c Counts) (uint64, uint64) { return c.Strange, c.Passed - passed + c.Closed }},
 	} {
 		must.Do(t, c.fence.Hang(planetest.Interface))
 		if before, err := Count(planetest.Interface); err != nil || before.Passed < passed {
-			t.Fatalf("%d frames had passed, and it begins with %+v, %v", passed, before, err)
+			t.Fatalf("%d frames had passed, but the new fence starts with %+v, %v", passed, before, err)
 		} else {
 			passed = before.Passed
 		}
-		for deadline := time.Now().Add(10 * time.Second); ; { // frames may leave later, when an address is known
-			_, _ = from.Write([]byte("x")) // nobody listens there, and says so
+		for deadline := time.Now().Add(10 * time.Second); ; { // Packets may be delayed by address resolution.
+			_, _ = from.Write([]byte("x")) // The port is closed, so errors are expected.
 			counted, err := Count(planetest.Interface)
 			must.Do(t, err)
 			if right, wrong := c.counts(counted); right > 0 && wrong == 0 {
@@ -171,7 +172,7 @@ func TestFenceHangs(t *testing.T) {
 		}
 	}
 	if list, err := kernel.Filters(indexOf(t), netlink.HANDLE_MIN_INGRESS); err != nil || len(list) != 1 {
-		t.Errorf("%d fences hang there, %v", len(list), err)
+		t.Errorf("%d fences are attached (%v), want 1", len(list), err)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// Another machine of the virtual cluster.
+// The addresses of another VM in the virtual cluster.
 var (
 	otherMAC = net.HardwareAddr{2, 0x76, 10, 78, 0, 9}
 	otherIP  = netip.AddrFrom4([4]byte{10, 78, 0, 9})
@@ -30,7 +30,7 @@ const (
 	tcRedirects = 7
 )
 
-// standIn is the fence of a machine, and what it does with packets of either side.
+// standIn is a loaded fence, whose programs a test can run on packets in either direction.
 type standIn struct {
 	*testing.T
 	*ebpf.Collection
@@ -57,7 +57,7 @@ func (s *standIn) set(f frozen) {
 	must.Do(s, s.Maps[mapFrozen].Put(uint32(0), plane.BytesOf(&f)))
 }
 
-// datagram carries a frame between two machines.
+// datagram builds a packet that carries a frame between two VMs.
 func datagram(fromMAC, toMAC net.HardwareAddr, from, to netip.Addr, f *rules.Frame) []byte {
 	const port, length = plane.DefaultPort, 8 + wire.FrameLen
 	ip := []byte{0x45, 0, (20 + length) >> 8, (20 + length) & 0xff, 0, 0, 0x40, 0, 64, 17, 0, 0}
@@ -65,30 +65,31 @@ func datagram(fromMAC, toMAC net.HardwareAddr, from, to netip.Addr, f *rules.Fra
 	return wire.AppendFrame(slices.Concat(toMAC, fromMAC, []byte{8, 0}, ip, from.AsSlice(), to.AsSlice(), udp), f, planetest.Keys())
 }
 
-func toMachine(f *rules.Frame) []byte { return datagram(otherMAC, fencedMAC, otherIP, fencedIP, f) }
+func toVM(f *rules.Frame) []byte { return datagram(otherMAC, fencedMAC, otherIP, fencedIP, f) }
 
-func fromMachine(f *rules.Frame) []byte { return datagram(fencedMAC, otherMAC, fencedIP, otherIP, f) }
+func fromVM(f *rules.Frame) []byte { return datagram(fencedMAC, otherMAC, fencedIP, otherIP, f) }
 
-// TestStandInAnswers compares what the host's kernel makes of frames for a paused machine with rules.AnswerFrozen,
-// which says what it should. The machine's last frame has told its slot.
+// TestStandInAnswers compares the host's replies for a paused VM with the specification, rules.Frame.AnswerFrozen. The
+// fence learns the VM's slot from the VM's last frame.
 func TestStandInAnswers(t *testing.T) {
 	s := newStandIn(t)
 	const slot = 3
 	rng := rand.New(rand.NewPCG(1, 2))
-	if verdict, _ := s.run(progFence, fromMachine(&rules.Frame{Kind: rules.KindEcho, From: slot})); verdict != tcPasses {
-		t.Fatalf("the machine's own frame: %#x", verdict)
+	if verdict, _ := s.run(progFence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot})); verdict != tcPasses {
+		t.Fatalf("the VM's own frame: verdict %#x", verdict)
 	}
-	s.run(progFence, fromMachine(&rules.Frame{Kind: rules.KindEcho, From: slot + 1, Flags: rules.FlagRelay})) // another's
-	var is frozen
-	if err := s.Maps[mapFrozen].Lookup(uint32(0), plane.BytesOf(&is)); err != nil || is.Slot != slot || is.Known != 1 {
-		t.Fatalf("known of the machine: %+v, %v", is, err)
+	// relayed for another member
+	s.run(progFence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot + 1, Flags: rules.FlagRelay}))
+	var state frozen
+	if err := s.Maps[mapFrozen].Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.Slot != slot || state.Known != 1 {
+		t.Fatalf("the fence did not learn the VM's slot: %+v, %v", state, err)
 	}
-	beat := toMachine(&rules.Frame{Kind: rules.KindBeat, To: rules.ToAll, Ask: rules.Ask{LeaseUS: 9}})
+	beat := toVM(&rules.Frame{Kind: rules.KindBeat, To: rules.ToAll, Ask: rules.Ask{LeaseUS: 9}})
 	if verdict, out := s.run(progStandIn, beat); verdict != tcPasses || !slices.Equal(out, beat) {
-		t.Errorf("a beat to a machine that runs: %#x", verdict)
+		t.Errorf("a heartbeat to a running VM: verdict %#x", verdict)
 	}
-	is.VouchedUntil = plane.Now().Add(time.Hour)
-	s.set(is)
+	state.VouchedUntil = plane.Now().Add(time.Hour)
+	s.set(state)
 	answered := 0
 	for range 2000 {
 		f := rules.Frame{
@@ -99,7 +100,7 @@ func TestStandInAnswers(t *testing.T) {
 		if wire.IsAsk(f.Kind) {
 			f.Ask = rules.Ask{Seq: rng.Uint64(), New: rules.Bitmap{rng.Uint64()}, Stale: rules.Bitmap{3: rng.Uint64()}}
 		}
-		packet := toMachine(&f)
+		packet := toVM(&f)
 		verdict, out := s.run(progStandIn, packet)
 		if !f.AnswerFrozen(slot) {
 			if verdict != tcDrops {
@@ -108,71 +109,71 @@ func TestStandInAnswers(t *testing.T) {
 			continue
 		}
 		answered++
-		if want := fromMachine(&f); verdict != tcRedirects || !slices.Equal(out, want) {
+		if want := fromVM(&f); verdict != tcRedirects || !slices.Equal(out, want) {
 			t.Fatalf("%+v: %#x (-want +got):\n%s", f, verdict, cmp.Diff(want, out))
 		}
 		if verdict, _ := s.run(progFence, out); verdict != tcPasses {
-			t.Fatalf("the fence stops the host's own answer: %#x", verdict)
+			t.Fatalf("the fence drops the host's reply: verdict %#x", verdict)
 		}
 	}
 	if answered < 500 {
 		t.Errorf("answered %d", answered)
 	}
 	s.run(progStandIn, beat)
-	if err := s.Maps[mapFrozen].Lookup(uint32(0), plane.BytesOf(&is)); err != nil || is.LeaseUS != 9 {
-		t.Errorf("after a beat it knows %+v, %v", is, err)
+	if err := s.Maps[mapFrozen].Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.LeaseUS != 9 {
+		t.Errorf("the fence did not learn the lease duration: %+v, %v", state, err)
 	}
 	forged := slices.Clone(beat)
 	forged[len(forged)-1]++
 	if verdict, out := s.run(progStandIn, forged); verdict != tcPasses || !slices.Equal(out, forged) {
-		t.Errorf("a frame that nobody signed: %#x", verdict)
+		t.Errorf("a frame with a bad tag: verdict %#x", verdict)
 	}
-	is.VouchedUntil = 1
-	s.set(is)
+	state.VouchedUntil = 1
+	s.set(state)
 	if verdict, _ := s.run(progStandIn, beat); verdict != tcDrops {
-		t.Errorf("a beat when nobody vouches for the machine any more: %#x", verdict)
+		t.Errorf("a heartbeat after the host stopped answering for the VM: verdict %#x", verdict)
 	}
 }
 
-// TestStandInTellsAddress has somebody look for the hardware address of a paused machine.
-func TestStandInTellsAddress(t *testing.T) {
+// TestStandInAnswersARP checks that the host answers ARP requests for a paused VM.
+func TestStandInAnswersARP(t *testing.T) {
 	s := newStandIn(t)
 	arp := func(from, to net.HardwareAddr, operation byte, fromIP, toIP netip.Addr, asked []byte) []byte {
 		return slices.Concat(to, from, []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, operation}, from, fromIP.AsSlice(), asked, toIP.AsSlice())
 	}
-	everybody, unknown := net.HardwareAddr{255, 255, 255, 255, 255, 255}, make([]byte, 6)
+	broadcast, unknown := net.HardwareAddr{255, 255, 255, 255, 255, 255}, make([]byte, 6)
 	s.set(frozen{VouchedUntil: plane.Now().Add(time.Hour), ShutUntil: rules.MaxTime})
-	verdict, out := s.run(progStandIn, arp(otherMAC, everybody, 1, otherIP, fencedIP, unknown))
+	verdict, out := s.run(progStandIn, arp(otherMAC, broadcast, 1, otherIP, fencedIP, unknown))
 	if want := arp(fencedMAC, otherMAC, 2, fencedIP, otherIP, otherMAC); verdict != tcRedirects || !slices.Equal(out, want) {
 		t.Errorf("%#x (-want +got):\n%s", verdict, cmp.Diff(want, out))
 	}
 	if verdict, _ := s.run(progFence, out); verdict != tcPasses {
-		t.Errorf("the fence stops the answer: %#x", verdict)
+		t.Errorf("the fence drops the ARP reply: verdict %#x", verdict)
 	}
-	if verdict, _ := s.run(progStandIn, arp(otherMAC, everybody, 1, otherIP, otherIP, unknown)); verdict != tcPasses {
-		t.Errorf("who looks for another: %#x", verdict)
+	if verdict, _ := s.run(progStandIn, arp(otherMAC, broadcast, 1, otherIP, otherIP, unknown)); verdict != tcPasses {
+		t.Errorf("an ARP request for another address: verdict %#x", verdict)
 	}
 }
 
-// TestFenceShutAfterPause: until its old leases have surely ended, a machine that goes on is heard by its virtual
-// cluster alone.
-func TestFenceShutAfterPause(t *testing.T) {
+// TestFenceStaysClosedAfterPause checks that a resumed VM can send only Rollcall frames and ARP until its old leases
+// have certainly expired.
+func TestFenceStaysClosedAfterPause(t *testing.T) {
 	s := newStandIn(t)
-	beat := fromMachine(&rules.Frame{Kind: rules.KindBeat})
+	beat := fromVM(&rules.Frame{Kind: rules.KindBeat})
 	forged := slices.Clone(beat)
 	forged[len(forged)-1]++
 	for _, c := range []struct {
 		name   string
-		is     frozen
+		state  frozen
 		others uint32
 	}{
 		{"never paused", frozen{}, tcPasses},
 		{"paused", frozen{VouchedUntil: 1, ShutUntil: rules.MaxTime}, tcDrops},
-		{"goes on", frozen{ShutUntil: plane.Now().Add(time.Hour)}, tcDrops},
-		{"went on long ago", frozen{ShutUntil: plane.Now()}, tcPasses},
+		{"just resumed", frozen{ShutUntil: plane.Now().Add(time.Hour)}, tcDrops},
+		{"resumed long ago", frozen{ShutUntil: plane.Now()}, tcPasses},
 	} {
-		s.set(c.is)
-		for what, p := range map[string][]byte{"a packet": packetOut, "a frame that nobody signed": forged} {
+		s.set(c.state)
+		for what, p := range map[string][]byte{"a packet": packetOut, "a frame with a bad tag": forged} {
 			if verdict, _ := s.run(progFence, p); verdict != c.others {
 				t.Errorf("%s: %s: %#x", c.name, what, verdict)
 			}
@@ -185,12 +186,12 @@ func TestFenceShutAfterPause(t *testing.T) {
 	}
 }
 
-// TestFreeze has a machine be paused at a device, and its fence be hung anew meanwhile.
-func TestFreeze(t *testing.T) {
+// TestFreezeAndThaw pauses and resumes a VM, and checks that replacing the fence preserves the pause state.
+func TestFreezeAndThaw(t *testing.T) {
 	planetest.NeedBPF(t)
 	w := planetest.NewWire(t)
 	w.Enter(t, 0)
-	known := func() (f frozen) {
+	readState := func() (f frozen) {
 		t.Helper()
 		m, err := fenceMap(planetest.Interface, mapFrozen)
 		must.Do(t, err)
@@ -199,32 +200,32 @@ func TestFreeze(t *testing.T) {
 		return f
 	}
 	if err := Freeze(planetest.Interface, time.Minute); err == nil {
-		t.Error("a machine without a fence is paused")
+		t.Error("Freeze succeeded without a fence")
 	}
 	fence := Fence{MAC: fencedMAC, Address: fencedIP, Keys: planetest.Keys()}
 	must.Do(t, fence.Hang(planetest.Interface))
 	must.Do(t, Thaw(planetest.Interface))
-	if f := known(); f != (frozen{}) {
-		t.Errorf("it went on without having been paused: %+v", f)
+	if f := readState(); f != (frozen{}) {
+		t.Errorf("Thaw changed the state of a VM that was not paused: %+v", f)
 	}
 	must.Do(t, Freeze(planetest.Interface, time.Minute))
-	paused := known()
+	paused := readState()
 	if left := paused.VouchedUntil.Since(plane.Now()); left <= 0 || left > time.Minute || paused.ShutUntil != rules.MaxTime {
 		t.Errorf("paused: %+v", paused)
 	}
 	must.Do(t, fence.Hang(planetest.Interface))
 	must.Do(t, Freeze(planetest.Interface, time.Hour))
-	if f := known(); f != paused {
-		t.Errorf("paused once more: %+v, was %+v", f, paused)
+	if f := readState(); f != paused {
+		t.Errorf("a second Freeze changed the state to %+v, was %+v", f, paused)
 	}
 	must.Do(t, Thaw(planetest.Interface))
-	if f := known(); f.VouchedUntil != 0 || f.ShutUntil <= plane.Now() || f.ShutUntil > plane.Now().Add(shutLeast) {
-		t.Errorf("goes on: %+v", f)
+	if f := readState(); f.VouchedUntil != 0 || f.ShutUntil <= plane.Now() || f.ShutUntil > plane.Now().Add(minClosedAfterPause) {
+		t.Errorf("state after Thaw: %+v", f)
 	}
 	must.Do(t, changeFrozen(planetest.Interface, func(f *frozen) { f.LeaseUS = 60e6 }))
 	must.Do(t, Freeze(planetest.Interface, time.Minute))
 	must.Do(t, Thaw(planetest.Interface))
-	if f := known(); f.ShutUntil <= plane.Now().Add(time.Minute) {
-		t.Errorf("goes on where leases last a minute: %+v", f)
+	if f := readState(); f.ShutUntil <= plane.Now().Add(time.Minute) {
+		t.Errorf("state after Thaw with a lease of one minute: %+v", f)
 	}
 }
