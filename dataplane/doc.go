@@ -1,16 +1,17 @@
-// Package dataplane serves frames: it is where a node's registers and tallies live, and how
-// asks leave. Everything that decides is in package control/rules.
+// Package dataplane sends, receives and answers frames, the fixed-size packets that carry heartbeats, votes and probes.
+// A data plane stores a node's registers (Paxos acceptor state) and tallies (the leader's vote counts). The rules that
+// it applies are specified in package control/rules.
 //
-// There are two planes behind the interface Plane. They speak the same frames, obey the same rules (those of
-// rules.Register and rules.Tally) and mix in one group. Open takes the kernel's where it can.
+// Two data planes implement the Plane interface. They use the same frames and the same rules, so one group can contain
+// both kinds. Open chooses the kernel data plane if it is available.
 //
-//   - Package kernel has the kernel answer, by the programs in bpf/, whether or not the daemon gets a processor.
-//   - Package socket answers in the daemon: without privilege and on any kernel.
-//   - Package plane is what both share: the interface and its options, rails and their addresses, how frames leave, and
-//     what the daemon's thread waits by.
-//   - Package wire is the form of frames, and their keys.
-//   - Package fence keeps virtual machines to their addresses.
-//   - Package planetest is what their tests stand on.
+//   - Package kernel answers frames with the BPF programs in bpf/, whether or not the daemon gets CPU time.
+//   - Package socket answers frames in the daemon. It needs no privileges and works on any kernel.
+//   - Package plane holds the shared code: the interface and its options, rails and their addresses, the transports,
+//     and the poller.
+//   - Package wire encodes and signs frames.
+//   - Package fence filters the network traffic of VMs.
+//   - Package planetest provides test fixtures.
 //
-// Programs outside this module import this package alone: names.go has what they use of the others.
+// Programs outside this module should import only this package. names.go re-exports the names that they need.
 package dataplane

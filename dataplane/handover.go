@@ -18,7 +18,7 @@ func openKernel(opt Options) (*kernel.Plane, error) {
 		_, err := socket.Forget(opt.Registers)
 		return err
 	}
-	if !held(opt) {
+	if !isPinned(opt) {
 		registers, err := socket.ReadRegisters(opt.Registers, opt.Cluster)
 		if errors.Is(err, plane.ErrServed) {
 			return nil, err
@@ -45,7 +45,7 @@ func leaveKernel(opt Options) error {
 	}
 	registers, err := kernel.DetachRegisters(opt.PinDir, opt.Cluster)
 	if err != nil {
-		return fmt.Errorf("open socket plane where the kernel answers: %w", err)
+		return fmt.Errorf("failed to detach the kernel data plane before opening the socket data plane: %w", err)
 	}
 	// The fences of VMs close when the kernel's register is no longer updated. Their host must therefore leave the
 	// view, so that other hosts restart them.

@@ -49,15 +49,15 @@ func (g *switchingGroup) open(t *testing.T) (p plane.Plane) {
 	return &planetest.Local{Plane: p, Host: g.host, T: t}
 }
 
-// reopen restarts the plane in slot 1 with another way to attach, and reports whether it kept its identity and votes.
+// reopen restarts the plane in slot 1 in another attach mode, and reports whether it kept its identity and votes.
 func (g *switchingGroup) reopen(t *testing.T, attach string) bool {
-	was := g.Register(1)
+	before := g.Register(1)
 	must.Do(t, g.Planes[1].Close())
 	g.opt.Attach = attach
 	g.Planes[1] = g.open(t)
-	is := g.Register(1)
-	return is.Incarnation == was.Incarnation && is.Promised == was.Promised && is.Accepted == was.Accepted &&
-		is.Committed == was.Committed && is.BeatRound == was.BeatRound && g.Planes[1].Describe().Adopted
+	after := g.Register(1)
+	return after.Incarnation == before.Incarnation && after.Promised == before.Promised && after.Accepted == before.Accepted &&
+		after.Committed == before.Committed && after.BeatRound == before.BeatRound && g.Planes[1].Describe().Adopted
 }
 
 func TestRegistersMoveBetweenPlanes(t *testing.T) {
@@ -67,8 +67,8 @@ func TestRegistersMoveBetweenPlanes(t *testing.T) {
 			t.Fatalf("attach %s: the register is now %+v", attach, g.Register(1))
 		}
 		_, err := os.Stat(g.opt.Registers)
-		if inKernel := attach != plane.AttachSocket; held(g.opt) != inKernel || errors.Is(err, fs.ErrNotExist) != inKernel {
-			t.Errorf("attach %s: want one copy of the registers; pinned: %v, file: %v", attach, held(g.opt), err)
+		if inKernel := attach != plane.AttachSocket; isPinned(g.opt) != inKernel || errors.Is(err, fs.ErrNotExist) != inKernel {
+			t.Errorf("attach %s: want one copy of the registers; pinned: %v, file: %v", attach, isPinned(g.opt), err)
 		}
 		g.Beat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Epoch: 1})
 		g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
@@ -89,7 +89,7 @@ func TestRegistersStayWithSocketIfKernelFails(t *testing.T) {
 	g := newSwitchingGroup(t, plane.AttachSocket)
 	g.opt.Pacer = plane.PacerKernel
 	g.host.Do(t, func() error {
-		const clock = "rc-afd071e5-t" // of the cluster "test"
+		const clock = "rc-afd071e5-t" // the clock's device name for the cluster "test"
 		return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: clock}})
 	})
 	if !g.reopen(t, plane.AttachAuto) || g.Planes[1].Describe().Plane != "socket" {

@@ -12,7 +12,7 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// What programs use of the packages below this one. Each is explained there.
+// These aliases re-export the types of the subpackages, which document them.
 type (
 	Plane        = plane.Plane
 	Wakes        = plane.Wakes
@@ -43,7 +43,7 @@ type (
 	Fenced = fence.Counts
 )
 
-// The ways to attach, the pacers and the transports, as Options have them, and what these say when they say nothing.
+// These constants are the values of Options.Attach, Options.Pacer and Options.Transport, and the defaults of Options.
 const (
 	AttachAuto    = plane.AttachAuto
 	AttachNative  = plane.AttachNative
@@ -66,90 +66,91 @@ const (
 	DefaultPinDir    = plane.DefaultPinDir
 )
 
-// Sizes of frames and of their keys, and what Pacing.Refused says where the options want the thread.
+// These constants re-export the frame length, the number of key slots, and the value of Pacing.Refused that means that
+// the options selected the thread pacer.
 const (
 	FrameLen        = wire.FrameLen
 	KeySlots        = wire.KeySlots
 	ByConfiguration = plane.ByConfiguration
 )
 
-// What errors may be.
+// These errors can be tested with errors.Is.
 var (
 	ErrKeySigns = wire.ErrKeySigns
 	ErrMissing  = kernel.ErrMissing
 )
 
-// Now is plane.Now: CLOCK_BOOTTIME, the clock of all times in registers, tallies and frames.
+// Now returns the time of CLOCK_BOOTTIME, which registers, tallies and frames use. See plane.Now.
 func Now() rules.Time { return plane.Now() }
 
-// FindLink is plane.FindLink: what a plane needs to know of an interface.
+// FindLink returns the properties of a network interface. See plane.FindLink.
 func FindLink(name string) (Link, error) { return plane.FindLink(name) }
 
-// LocalEndpoints is plane.LocalEndpoints: where the others reach this node by what opt says, by rail.
+// LocalEndpoints returns the endpoint at which peers reach this node on each rail. See plane.LocalEndpoints.
 func LocalEndpoints(opt Options) ([]rules.Endpoint, error) { return plane.LocalEndpoints(opt) }
 
-// WatchLinks is plane.WatchLinks: something comes after interfaces or addresses of this host changed, until ctx ends.
+// WatchLinks returns a channel that signals changes to interfaces and addresses. See plane.WatchLinks.
 func WatchLinks(ctx context.Context) (<-chan struct{}, error) { return plane.WatchLinks(ctx) }
 
-// AppendFrame is wire.AppendFrame: f as it goes on the wire, signed.
+// AppendFrame appends the signed wire encoding of f to b. See wire.AppendFrame.
 func AppendFrame(b []byte, f *rules.Frame, keys *Keys) []byte { return wire.AppendFrame(b, f, keys) }
 
-// ParseFrame is wire.ParseFrame: the frame in b, and what is wrong with it.
+// ParseFrame verifies and decodes a frame. See wire.ParseFrame.
 func ParseFrame(b []byte, keys *Keys) (rules.Frame, rules.Reason) { return wire.ParseFrame(b, keys) }
 
-// NewKeys is wire.NewKeys: the keys that come of the secrets of a key file, the newest last.
+// NewKeys derives frame keys from the secrets of a key file, given oldest first. See wire.NewKeys.
 func NewKeys(secrets ...[]byte) (*Keys, error) { return wire.NewKeys(secrets...) }
 
-// KeyID is wire.KeyID: what may be said of a secret in public.
+// KeyID returns the public identifier of a secret. See wire.KeyID.
 func KeyID(secret []byte) uint32 { return wire.KeyID(secret) }
 
-// KeyNumber is wire.KeyNumber: the number of the key with an id.
+// KeyNumber returns the key slot that belongs to a key ID. See wire.KeyNumber.
 func KeyNumber(id uint32) uint8 { return wire.KeyNumber(id) }
 
-// ClusterID is wire.ClusterID: the number that frames carry in place of the cluster's name.
+// ClusterID returns the number that identifies a cluster in frames. See wire.ClusterID.
 func ClusterID(name string) uint64 { return wire.ClusterID(name) }
 
-// OpenKernel is kernel.Open: the plane whose frames the kernel serves, and no other.
+// OpenKernel opens the kernel data plane, without falling back to the socket data plane. See kernel.Open.
 func OpenKernel(opt Options) (*Kernel, error) { return kernel.Open(opt) }
 
-// TryKernel is kernel.Try: whether the running kernel takes the programs, and how long that takes.
+// TryKernel checks that the kernel accepts the BPF programs, and returns how long loading took. See kernel.Try.
 func TryKernel() (time.Duration, error) { return kernel.Try() }
 
-// Clusters is kernel.Clusters: those that have pins under pinDir.
+// Clusters lists the clusters that have pins under pinDir. See kernel.Clusters.
 func Clusters(pinDir string) ([]string, error) { return kernel.Clusters(pinDir) }
 
-// Inspect is kernel.Inspect: what the kernel holds for a cluster, whether or not a daemon runs.
+// Inspect reads a cluster's pinned state, whether or not a daemon is running. See kernel.Inspect.
 func Inspect(pinDir, cluster string) (*Pinned, error) { return kernel.Inspect(pinDir, cluster) }
 
-// Detach is kernel.Detach: it ends what a cluster's daemon left in the kernel.
+// Detach removes everything that a cluster's daemon left in the kernel. See kernel.Detach.
 func Detach(pinDir, cluster string) error { return kernel.Detach(pinDir, cluster) }
 
-// DetachAll is kernel.DetachAll: Detach for every cluster that is pinned under pinDir.
+// DetachAll calls Detach for every cluster that is pinned under pinDir. See kernel.DetachAll.
 func DetachAll(pinDir string) ([]string, error) { return kernel.DetachAll(pinDir) }
 
-// InspectDevice is kernel.InspectDevice: what matters of an interface before anything is attached to it.
+// InspectDevice returns the properties of an interface that affect attaching. See kernel.InspectDevice.
 func InspectDevice(name string) (*Device, error) { return kernel.InspectDevice(name) }
 
-// OnBPFFS is kernel.OnBPFFS: whether a path is on a mounted BPF filesystem.
+// OnBPFFS reports whether a path is on a mounted BPF file system. See kernel.OnBPFFS.
 func OnBPFFS(path string) (bool, error) { return kernel.OnBPFFS(path) }
 
-// Features is kernel.Features: what the kernel plane needs of the kernel, and whether it is there.
+// Features probes the kernel features that the kernel data plane needs. See kernel.Features.
 func Features() []Feature { return kernel.Features() }
 
-// Capable is kernel.Capable: whether this process has a capability, or one that stands for it.
+// Capable reports whether this process has a capability, or one that implies it. See kernel.Capable.
 func Capable(capability int) bool { return kernel.Capable(capability) }
 
-// OpenSocket is socket.Open: the plane that serves frames in this process.
+// OpenSocket opens the socket data plane. See socket.Open.
 func OpenSocket(opt Options) (*Socket, error) { return socket.Open(opt) }
 
-// Forget is socket.Forget: it removes what a socket plane kept.
+// Forget removes the register file of a socket data plane. See socket.Forget.
 func Forget(path string) (bool, error) { return socket.Forget(path) }
 
-// CountFenced is fence.Count: what became of the frames of the machine at a device.
+// CountFenced returns the counters of the fence on a VM's device. See fence.Count.
 func CountFenced(device string) (Fenced, error) { return fence.Count(device) }
 
-// Freeze is fence.Freeze: the machine at a device is paused, and for so long the host answers in its stead.
+// Freeze marks the VM on a device as paused, so that the host answers for it for at most vouch. See fence.Freeze.
 func Freeze(device string, vouch time.Duration) error { return fence.Freeze(device, vouch) }
 
-// Thaw is fence.Thaw: the machine at a device goes on.
+// Thaw marks the VM on a device as resumed. See fence.Thaw.
 func Thaw(device string) error { return fence.Thaw(device) }

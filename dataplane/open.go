@@ -10,42 +10,46 @@ import (
 	"rollcall/dataplane/socket"
 )
 
-// Open opens the plane that the options ask for. With attach auto that is the kernel plane, or, where the kernel
-// refuses it, the socket plane, whose Description says why. It does not step down where the kernel holds a register of
-// this cluster: that one has made promises, and its door would take the frames that the socket plane waits for. Where
-// the options ask for the socket plane, and nobody else serves the interfaces, the kernel plane is detached.
-// The registers move with the node in both directions (handover.go).
+// Open opens the data plane that the options select.
+//
+// With AttachAuto, Open tries the kernel data plane first. If that fails, it falls back to the socket data plane, whose
+// Description gives the reason. It does not fall back if the kernel holds a register of this cluster, because that
+// register has made promises, and its entry program would consume the frames that the socket data plane waits for.
+//
+// With AttachSocket, Open detaches a pinned kernel data plane, provided that opt.Claimed is set. The registers move
+// with the node in both directions (see handover.go).
 func Open(opt Options) (Plane, error) {
 	opt, err := opt.WithDefaults()
 	if err != nil {
 		return nil, err
 	}
 	if opt.Attach == AttachSocket {
-		gaveUp := ""
+		detached := ""
 		switch {
-		case !held(opt):
+		case !isPinned(opt):
 		case !opt.Claimed:
-			return nil, fmt.Errorf("open socket plane: the kernel serves cluster %s already: run `rollcall detach` first", opt.Cluster)
+			return nil, fmt.Errorf("cannot open the socket data plane: the kernel is already serving cluster %s: run `rollcall detach` first", opt.Cluster)
 		default:
 			if err := leaveKernel(opt); err != nil {
 				return nil, err
 			}
-			gaveUp = opt.Cluster
+			detached = opt.Cluster
 		}
-		return openInstead(opt, gaveUp, nil)
+		return openSocketFallback(opt, detached, nil)
 	}
 	k, refused := openKernel(opt)
 	if refused == nil {
 		return k, nil
 	}
-	if opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed) || held(opt) {
+	if opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed) || isPinned(opt) {
 		return nil, refused
 	}
-	return openInstead(opt, "", refused)
+	return openSocketFallback(opt, "", refused)
 }
 
-// openInstead opens the socket plane where the kernel's was, or was wanted.
-func openInstead(opt Options, gaveUp string, refused error) (Plane, error) {
+// openSocketFallback opens the socket data plane, and records which cluster was detached or why the kernel data plane
+// failed.
+func openSocketFallback(opt Options, gaveUp string, refused error) (Plane, error) {
 	s, err := socket.Open(opt)
 	if err != nil {
 		return nil, errors.Join(err, refused)
@@ -54,8 +58,8 @@ func openInstead(opt Options, gaveUp string, refused error) (Plane, error) {
 	return s, nil
 }
 
-// held reports whether the kernel holds a register of the cluster.
-func held(opt Options) bool {
+// isPinned reports whether the kernel holds a pinned register of the cluster.
+func isPinned(opt Options) bool {
 	_, err := os.Stat(kernel.PinPath(opt.PinDir, opt.Cluster))
 	return err == nil
 }

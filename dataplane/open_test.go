@@ -14,7 +14,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// mustOpenKernel opens a kernel plane that may be closed before the test ends.
+// mustOpenKernel opens a kernel data plane, which the test may close early.
 func mustOpenKernel(t *testing.T, opt plane.Options) *kernel.Plane {
 	t.Helper()
 	k, err := kernel.Open(opt)
@@ -42,14 +42,14 @@ func TestOpenWithoutEthernetNeedsTCAndUDP(t *testing.T) {
 	must.Do(t, err)
 	defer p.Close()
 	if d := p.Describe(); d.Plane != "kernel" || d.Rails[1].Attach != plane.AttachTC || len(d.Warnings) != 0 {
-		t.Errorf("described as %+v", d)
+		t.Errorf("unexpected description: %+v", d)
 	}
 }
 
-// TestOpenWarnsOfSocket: nobody asked for the plane that answers only while the daemon has a processor.
-func TestOpenWarnsOfSocket(t *testing.T) {
+// TestOpenWarnsOfFallback checks that Open warns about the socket data plane only if it was not requested.
+func TestOpenWarnsOfFallback(t *testing.T) {
 	planetest.NewWire(t)
-	opt := planetest.Options(t.TempDir()) // no BPF file system
+	opt := planetest.Options(t.TempDir()) // not a BPF file system
 	for attach, warnings := range map[string]int{plane.AttachAuto: 1, plane.AttachSocket: 0} {
 		opt.Attach = attach
 		p, err := Open(opt)
@@ -61,9 +61,9 @@ func TestOpenWarnsOfSocket(t *testing.T) {
 	}
 }
 
-// TestOpenStepsDown serves frames by a socket where the kernel plane is refused, says why, and
-// does not where the kernel holds a register.
-func TestOpenStepsDown(t *testing.T) {
+// TestOpenFallsBackToSocket checks that Open falls back to the socket data plane and gives the reason, but does not
+// open it while the kernel holds a register.
+func TestOpenFallsBackToSocket(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(filepath.Join(t.TempDir(), "pins")) // not a bpffs
 	p, err := Open(opt)
@@ -78,27 +78,28 @@ func TestOpenStepsDown(t *testing.T) {
 	mustOpenKernel(t, opt).Close()
 	opt.Attach = plane.AttachSocket
 	if _, err := Open(opt); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
-		t.Errorf("socket plane beside a kernel's register: %v", err)
+		t.Errorf("opening the socket data plane while a register is pinned: got error %v", err)
 	}
 }
 
-// TestSocketAfterKernel: a daemon that is to answer frames itself has the kernel answer no longer.
-func TestSocketAfterKernel(t *testing.T) {
+// TestOpenSocketDetachesKernel checks that selecting the socket data plane detaches the kernel data plane of an earlier
+// daemon.
+func TestOpenSocketDetachesKernel(t *testing.T) {
 	planetest.NewWire(t)
 	opt := planetest.Options(planetest.PinDir(t))
 	first := mustOpenKernel(t, opt)
 	opt.Attach, opt.Claimed = plane.AttachSocket, true
 	if _, err := Open(opt); err == nil || !strings.Contains(err.Error(), "another rollcalld") {
-		t.Errorf("beside a running daemon: %v", err)
+		t.Errorf("opening while another daemon is running: got error %v", err)
 	}
 	first.Close()
 	p, err := Open(opt)
 	must.Do(t, err)
 	defer p.Close()
-	if d := p.Describe(); d.Plane != "socket" || d.GaveUp != opt.Cluster || held(opt) {
-		t.Errorf("described as %+v", d)
+	if d := p.Describe(); d.Plane != "socket" || d.GaveUp != opt.Cluster || isPinned(opt) {
+		t.Errorf("unexpected description: %+v", d)
 	}
 	if d, err := kernel.InspectDevice(planetest.Interface); err != nil || d.Door != "" {
-		t.Errorf("the kernel's door: %+v, %v", d, err)
+		t.Errorf("want no entry program on the device, got %+v, %v", d, err)
 	}
 }

@@ -15,8 +15,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestMixedGroups: in one group some nodes serve frames in the kernel, others by a socket.
-// A group's view must not depend on which, nor on which of them leads.
+// TestMixedGroups checks that a group of kernel and socket data planes agrees on a view, whichever kind leads.
 func TestMixedGroups(t *testing.T) {
 	for _, c := range []struct {
 		name, transport string
@@ -37,11 +36,12 @@ func TestMixedGroups(t *testing.T) {
 	}
 }
 
-// openAt opens a plane in a namespace, at its interfaces eth0, eth1 and so on, where host i has addresses of its own.
+// openAt opens a data plane in a namespace on the interfaces eth0, eth1 and so on, with the addresses of host i.
 func openAt(t *testing.T, host *planetest.Namespace, i, rails int, opt plane.Options) (p plane.Plane) {
 	t.Helper()
 	opt.Cluster, opt.Port, opt.Keys, opt.PinDir = planetest.TestCluster, plane.DefaultPort, planetest.Keys(), planetest.PinDir(t)
-	opt.Pacer = plane.PacerThread // a clock would be made where the test is, not where the interface is
+	// The kernel's clock would be created in the test's namespace, not in the interface's.
+	opt.Pacer = plane.PacerThread
 	host.Do(t, func() (err error) {
 		for rail := range rails {
 			r := plane.Rail{Interface: fmt.Sprintf("eth%d", rail), Address: netip.AddrFrom4([4]byte{10, 99, byte(rail), byte(i + 1)})}
@@ -56,8 +56,8 @@ func openAt(t *testing.T, host *planetest.Namespace, i, rails int, opt plane.Opt
 	return &planetest.Local{Plane: p, Host: host, T: t}
 }
 
-// TestRails has beats leave by two rails and be answered by both, then by the one that is left at a
-// member, then by both again: its answers never fail to come.
+// TestRails checks that a member answers on both rails, on the remaining rail while one link is down, and on both again
+// afterwards. No heartbeat may go unanswered.
 func TestRails(t *testing.T) {
 	for _, c := range []struct {
 		name, transport string
@@ -77,11 +77,11 @@ func TestRails(t *testing.T) {
 			g := planetest.NewGroup(t, len(c.attach), func(i int) plane.Plane {
 				return openAt(t, hosts[i], i, 2, plane.Options{Transport: c.transport, Attach: c.attach[i]})
 			})
-			answeredBy(g, 1, true, true)
+			awaitRepliesOnRails(g, 1, true, true)
 			setLink(t, hosts[1], "eth0", netlink.LinkSetDown)
-			answeredBy(g, 1, false, true)
+			awaitRepliesOnRails(g, 1, false, true)
 			setLink(t, hosts[1], "eth0", netlink.LinkSetUp)
-			answeredBy(g, 1, true, true)
+			awaitRepliesOnRails(g, 1, true, true)
 		})
 	}
 }
@@ -97,9 +97,9 @@ func setLink(t *testing.T, host *planetest.Namespace, name string, set func(netl
 	})
 }
 
-// answeredBy has the leader beat until a member has answered a beat by exactly the rails named. All others answer
-// every beat by both.
-func answeredBy(g *planetest.Group, member int, rails ...bool) {
+// awaitRepliesOnRails sends heartbeats until the member answers one on exactly the given rails. Every member must
+// answer every heartbeat.
+func awaitRepliesOnRails(g *planetest.Group, member int, rails ...bool) {
 	g.T.Helper()
 	for end := plane.Now().Add(planetest.Patience); ; {
 		g.Beat(rules.Ask{Seq: 1})
@@ -107,7 +107,7 @@ func answeredBy(g *planetest.Group, member int, rails ...bool) {
 		for i := range g.Planes[1:] {
 			g.ServeUntil(i+1, "a beat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == round })
 		}
-		g.ServeUntil(0, "an answer of each", func(_ *rules.Register, t *rules.Tally) bool {
+		g.ServeUntil(0, "a reply from every member", func(_ *rules.Register, t *rules.Tally) bool {
 			for s := range g.Planes[1:] {
 				if t.Heard[s+1].Round != round {
 					return false
@@ -117,33 +117,33 @@ func answeredBy(g *planetest.Group, member int, rails ...bool) {
 		})
 		r, _ := g.Look(member)
 		_, t := g.Look(0)
-		as := true
+		matches := true
 		for rail, want := range rails {
-			as = as && (t.Heard[member].Rails[rail] == round) == want && (r.BeatRails[rail] == round) == want
+			matches = matches && (t.Heard[member].Rails[rail] == round) == want && (r.BeatRails[rail] == round) == want
 		}
-		if as {
+		if matches {
 			return
 		}
 		if plane.Now() > end {
-			g.T.Fatalf("round %d: member %d heard of rounds %v and was heard of %v; want answers by %v; counters %v",
+			g.T.Fatalf("round %d: member %d received rounds %v and answered rounds %v, by rail; want replies on rails %v; counters %v",
 				round, member, r.BeatRails, t.Heard[member].Rails, rails, planetest.Counted(g.Planes[0]))
 		}
 	}
 }
 
-// upper is level 1 of a small cluster on one segment: host i leads group i, so it has slot i, and
-// it has seat i. The host of the first seat leads.
-type upper struct {
+// upperGroup is level 1 of a small cluster on one segment. Host i leads group i, so it has slot i, and it also holds
+// seat i. The host with the first seat is the leader.
+type upperGroup struct {
 	planes []plane.Plane
 	roster *rules.Roster
 	ballot rules.Ballot
 }
 
-func newUpper(t *testing.T, transport string, attach []string) *upper {
+func newUpperGroup(t *testing.T, transport string, attach []string) *upperGroup {
 	t.Helper()
 	planetest.NeedBPF(t)
 	_, hosts := planetest.NewSegment(t, len(attach))
-	u := &upper{roster: &rules.Roster{}, ballot: rules.NewBallot(0, 1, rules.FirstSeat)}
+	u := &upperGroup{roster: &rules.Roster{}, ballot: rules.NewBallot(0, 1, rules.FirstSeat)}
 	var seats []rules.Entry
 	incarnations := map[uint64]bool{}
 	for i, how := range attach {
@@ -154,7 +154,7 @@ func newUpper(t *testing.T, transport string, attach []string) *upper {
 			var r rules.Register
 			p.Snapshot(place, &r, nil, rules.Bitmap{})
 			if r.Incarnation == 0 || incarnations[r.Incarnation] {
-				t.Errorf("incarnation %x of place %d of host %d is not its own", r.Incarnation, place, i)
+				t.Errorf("incarnation %x of place %d on host %d is zero or not unique", r.Incarnation, place, i)
 			}
 			incarnations[r.Incarnation] = true
 			seat := rules.Entry{Slot: slot, Peer: rules.Peer{
@@ -167,7 +167,7 @@ func newUpper(t *testing.T, transport string, attach []string) *upper {
 			}
 		}
 	}
-	u.roster.Seats = append(u.roster.Seats, seats...) // in order of slots
+	u.roster.Seats = append(u.roster.Seats, seats...) // sorted by slot
 	for i, p := range u.planes {
 		for place, slot := range map[rules.Place]uint16{planetest.LeaderPlace: uint16(i), planetest.SeatPlace: rules.FirstSeat + uint16(i)} {
 			as := rules.Command{Level: 1, Seat: place.Seat(), Cluster: wire.ClusterID(planetest.TestCluster), Instance: planetest.TestInstance, Slot: slot}
@@ -177,25 +177,25 @@ func newUpper(t *testing.T, transport string, attach []string) *upper {
 	return u
 }
 
-func (u *upper) everybody() (b rules.Bitmap) {
+func (u *upperGroup) allSlots() (b rules.Bitmap) {
 	for i := range u.roster.Seats {
 		b.Set(u.roster.Seats[i].Slot)
 	}
 	return b
 }
 
-// beat orders a beat that leaves at once.
-func (u *upper) beat() rules.Command {
-	all := u.everybody()
+// beat returns a command that sends a heartbeat immediately.
+func (u *upperGroup) beat() rules.Command {
+	all := u.allSlots()
 	return rules.Command{
 		Kind: rules.CommandBeat, Level: 1, Seat: 1, Now: 1, Ballot: u.ballot, Seq: 1, New: all, Old: all, WindowNS: 1e9,
 		Beats: rules.Beats{Digest: 77, Roster: u.roster.Version(), GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5},
 	}
 }
 
-// TestLevelAboveGroups lets every place of level 1 answer one beat: seats and leaders of groups, on
-// the leader's own host and on others, over UDP whatever the own group's transport is.
-func TestLevelAboveGroups(t *testing.T) {
+// TestUpperLevelRegistersAllVote checks that every register of level 1 answers a heartbeat: seats and group leaders, on
+// the leader's own host and on other hosts. Level 1 uses UDP regardless of the transport of level 0.
+func TestUpperLevelRegistersAllVote(t *testing.T) {
 	for _, c := range []struct {
 		name, transport string
 		attach          []string
@@ -206,14 +206,14 @@ func TestLevelAboveGroups(t *testing.T) {
 		{"socket above Ethernet", plane.TransportEther, []string{plane.AttachSocket, plane.AttachTC}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			u := newUpper(t, c.transport, c.attach)
+			u := newUpperGroup(t, c.transport, c.attach)
 			leader := u.planes[0]
 			leader.Stamp(0)
 			var wakes [2]plane.Wakes
 			var tally rules.Tally
-			for end := plane.Now().Add(planetest.Patience); tally.Votes != u.everybody(); {
+			for end := plane.Now().Add(planetest.Patience); tally.Votes != u.allSlots(); {
 				if plane.Now() > end {
-					t.Fatalf("votes of %v only; counters %v and %v", tally.Votes, planetest.Counted(u.planes[0]), planetest.Counted(u.planes[1]))
+					t.Fatalf("only %v voted; counters %v and %v", tally.Votes, planetest.Counted(u.planes[0]), planetest.Counted(u.planes[1]))
 				}
 				must.Do(t, errors.Join(leader.Apply(u.beat()), leader.Trouble()))
 				for _, i := range []int{1, 0, 1, 0} {
@@ -222,17 +222,17 @@ func TestLevelAboveGroups(t *testing.T) {
 					wakes[i].Join(&w)
 				}
 				var r rules.Register
-				leader.Snapshot(planetest.SeatPlace, &r, &tally, u.everybody())
+				leader.Snapshot(planetest.SeatPlace, &r, &tally, u.allSlots())
 			}
 			if wakes[0][planetest.SeatPlace]&rules.WakeQuorum == 0 || wakes[0][planetest.LeaderPlace]&rules.WakeQuorum != 0 {
-				t.Errorf("woken for %b", wakes[0])
+				t.Errorf("unexpected wake reasons %b", wakes[0])
 			}
 			for i, p := range u.planes {
 				for place := range rules.Place(rules.Places) {
 					var r rules.Register
 					p.Snapshot(place, &r, nil, rules.Bitmap{})
 					if took := r.Accepted.Digest == 77; took != (place == planetest.LeaderPlace || place == planetest.SeatPlace) {
-						t.Errorf("host %d, place %d: took the beat: %v", i, place, took)
+						t.Errorf("host %d, place %d: accepted the heartbeat: %v", i, place, took)
 					}
 				}
 			}
@@ -240,12 +240,12 @@ func TestLevelAboveGroups(t *testing.T) {
 	}
 }
 
-// TestSuccessorHasItsSlot: who leads the level above still has the slot of a group that it led, and whose next leader
-// the roster names by now. The beat is for that one.
-func TestSuccessorHasItsSlot(t *testing.T) {
+// TestUpperHeartbeatGoesToSuccessor covers a leader of level 1 that still has a register for a group that it used to
+// lead. The roster lists the group's new leader in that slot, so the heartbeat must go to the new leader.
+func TestUpperHeartbeatGoesToSuccessor(t *testing.T) {
 	for _, attach := range []string{plane.AttachTC, plane.AttachSocket} {
 		t.Run(attach, func(t *testing.T) {
-			u := newUpper(t, plane.TransportUDP, []string{attach, plane.AttachSocket})
+			u := newUpperGroup(t, plane.TransportUDP, []string{attach, plane.AttachSocket})
 			former, successor := u.planes[0], u.planes[1]
 			for _, c := range []rules.Command{
 				{Kind: rules.CommandVacate, Level: 1},
@@ -265,7 +265,7 @@ func TestSuccessorHasItsSlot(t *testing.T) {
 			former.Stamp(0)
 			for end := plane.Now().Add(planetest.Patience); r.Accepted.Digest != 77; successor.Snapshot(planetest.LeaderPlace, &r, nil, rules.Bitmap{}) {
 				if plane.Now() > end {
-					t.Fatalf("the next leader of the group has no beat; counters %v and %v", planetest.Counted(former), planetest.Counted(successor))
+					t.Fatalf("the group's new leader received no heartbeat; counters %v and %v", planetest.Counted(former), planetest.Counted(successor))
 				}
 				must.Do(t, errors.Join(former.Apply(u.beat()), former.Trouble()))
 				if _, err := successor.Wait(plane.Now().Add(5e6)); err != nil {
@@ -273,17 +273,18 @@ func TestSuccessorHasItsSlot(t *testing.T) {
 				}
 			}
 			if former.Snapshot(planetest.LeaderPlace, &r, nil, rules.Bitmap{}); r.Accepted.Digest == 77 {
-				t.Error("the former leader took the beat for its successor's slot")
+				t.Error("the former leader accepted the heartbeat for its successor's slot")
 			}
 		})
 	}
 }
 
-// TestVacatedLeaderLeavesTheAsking: whoever loses the slot of its group above goes on asking from its seat.
-func TestVacatedLeaderLeavesTheAsking(t *testing.T) {
-	u := newUpper(t, plane.TransportUDP, []string{plane.AttachTC, plane.AttachSocket})
+// TestOnlyVacatingSeatClearsTally checks that a node that loses its group's slot at level 1 keeps the tally of its
+// seat.
+func TestOnlyVacatingSeatClearsTally(t *testing.T) {
+	u := newUpperGroup(t, plane.TransportUDP, []string{plane.AttachTC, plane.AttachSocket})
 	for i, p := range u.planes {
-		ask := rules.Command{Kind: rules.CommandAsk, Level: 1, Seat: 1, Ballot: u.ballot, Seq: 1, New: u.everybody(), Old: u.everybody(), WindowNS: 1e9}
+		ask := rules.Command{Kind: rules.CommandAsk, Level: 1, Seat: 1, Ballot: u.ballot, Seq: 1, New: u.allSlots(), Old: u.allSlots(), WindowNS: 1e9}
 		must.Do(t, p.Apply(ask))
 		for seat, want := range []rules.Ballot{u.ballot, 0} {
 			must.Do(t, p.Apply(rules.Command{Kind: rules.CommandVacate, Level: 1, Seat: uint8(seat)}))
@@ -292,14 +293,14 @@ func TestVacatedLeaderLeavesTheAsking(t *testing.T) {
 			place := planetest.LeaderPlace + rules.Place(seat)
 			p.Snapshot(place, &r, &tally, rules.Bitmap{})
 			if r.State != rules.RegisterVacant || tally.Ballot != want {
-				t.Errorf("plane %d: place %d is in state %d, the level asks under %v, want %v", i, place, r.State, tally.Ballot, want)
+				t.Errorf("plane %d: place %d is in state %d and the tally has ballot %v, want vacant and %v", i, place, r.State, tally.Ballot, want)
 			}
 		}
 	}
 }
 
-// Whatever becomes of a rail's device and its address, both planes serve what is there, or say what is wrong for as
-// long as it is.
+// TestPlanesFollowTheirDevice checks that both data planes adapt to changes of a rail's device and address, and warn
+// for as long as a problem lasts.
 func TestPlanesFollowTheirDevice(t *testing.T) {
 	for _, attach := range []string{plane.AttachSocket, plane.AttachTC} {
 		t.Run(attach, func(t *testing.T) {
@@ -310,46 +311,46 @@ func TestPlanesFollowTheirDevice(t *testing.T) {
 			must.Do(t, err)
 			t.Cleanup(func() { p.Close() })
 			at := netip.AddrPortFrom(w.Addrs[0], plane.DefaultPort)
-			well := func(what string) plane.Description {
+			awaitHealthy := func(what string) plane.Description {
 				t.Helper()
 				return planetest.DescribedAs(t, p, what, func(d *plane.Description) bool {
 					return len(d.Warnings) == 0 && d.Rails[0].At.UDP == at && d.Rails[0].Interface == planetest.Interface && d.Attach == attach
 				})
 			}
-			well("at first")
+			awaitHealthy("the initial state")
 
 			mac := [6]byte{2, 0, 0, 0, 0, 0x55}
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.LinkSetHardwareAddr(l, mac[:]) })
-			planetest.DescribedAs(t, p, "another hardware address", func(d *plane.Description) bool { return d.Rails[0].At.MAC == mac })
+			planetest.DescribedAs(t, p, "a changed MAC address", func(d *plane.Description) bool { return d.Rails[0].At.MAC == mac })
 
 			planetest.Change(t, planetest.Interface, netlink.LinkSetDown)
 			planetest.DescribedAs(t, p, "a link that is down", planetest.Warns("rc0 is down: `ip link set"))
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.LinkSetName(l, "ens3") })
 			planetest.Change(t, "ens3", netlink.LinkSetUp)
-			planetest.DescribedAs(t, p, "another name", planetest.Warns("rc0 is called ens3"))
+			planetest.DescribedAs(t, p, "a renamed device", planetest.Warns("rc0 was renamed to ens3"))
 			planetest.Change(t, "ens3", func(l netlink.Link) error { return netlink.LinkAddAltName(l, planetest.Interface) })
-			planetest.DescribedAs(t, p, "its name beside another", func(d *plane.Description) bool { return len(d.Warnings) == 0 && d.Rails[0].Interface == "ens3" })
+			planetest.DescribedAs(t, p, "the old name as an alternative name", func(d *plane.Description) bool { return len(d.Warnings) == 0 && d.Rails[0].Interface == "ens3" })
 			planetest.Change(t, "ens3", func(l netlink.Link) error { return netlink.LinkDelAltName(l, planetest.Interface) })
 			planetest.Change(t, "ens3", netlink.LinkSetDown)
 			planetest.Change(t, "ens3", func(l netlink.Link) error { return netlink.LinkSetName(l, planetest.Interface) })
 			planetest.Change(t, planetest.Interface, netlink.LinkSetUp)
-			well("its name again")
+			awaitHealthy("the restored name")
 
 			own := planetest.Address(w.Addrs[0].String() + "/24")
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.AddrDel(l, own) })
-			planetest.DescribedAs(t, p, "an address that is away", planetest.Warns("rc0 has lost its address 10.77.0.1, and has no other"))
+			planetest.DescribedAs(t, p, "a removed address", planetest.Warns("rc0 has lost its address 10.77.0.1, and has no other"))
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.AddrAdd(l, own) })
-			well("its address again")
+			awaitHealthy("the restored address")
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.AddrDel(l, own) })
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.AddrAdd(l, planetest.Address("10.77.0.9/24")) })
 			at = netip.MustParseAddrPort("10.77.0.9:7746")
-			well("another address")
+			awaitHealthy("a replaced address")
 
 			planetest.Change(t, planetest.Interface, netlink.LinkDel)
-			planetest.DescribedAs(t, p, "no device", planetest.Warns("rc0 does not exist"))
-			w.Plug(t) // with the address that it had first
+			planetest.DescribedAs(t, p, "a deleted device", planetest.Warns("rc0 does not exist"))
+			w.Plug(t) // with its original address
 			at = netip.AddrPortFrom(w.Addrs[0], plane.DefaultPort)
-			well("the device anew")
+			awaitHealthy("a recreated device")
 		})
 	}
 }
