@@ -157,7 +157,7 @@ func testDoorOvertaken(t T) {
 	}
 	defer l.Close()
 	r.eventually(n, "tells who came before its door", func(d *publish.StatusDocument) bool {
-		return d.Valid && slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "greedy") && strings.Contains(w, "was hung in again") })
+		return d.Valid && slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "greedy") && strings.Contains(w, "was reattached") })
 	})
 	if now := r.agreed(r.Names()...); now.Epoch != r.first.Epoch {
 		t.Errorf("epoch %d, was %d: %+v", now.Epoch, r.first.Epoch, r.watch.State(r.first.Leader).Events)

@@ -84,7 +84,7 @@ func found(t *testing.T, series string) *group {
 
 // loads has the kernel's verifier judge all programs.
 func (g *group) loads(t *testing.T) {
-	for binary, test := range map[string]string{"kernel.test": "TestProgramsLoad", "fence.test": "TestFence"} {
+	for binary, test := range map[string]string{"kernel.test": "TestProgramsLoad", "fence.test": "TestFenceDropsSpoofedPackets"} {
 		out := g.run(t, g.machines[0], "env", "ROLLCALL_REQUIRE_BPF=1", binary, "-test.v", "-test.run=^"+test+"$")
 		if !strings.Contains(out, "--- PASS: "+test) {
 			t.Errorf("no %s: %s", test, out)

@@ -191,7 +191,7 @@ func TestDoctorBeforeStart(t *testing.T) {
 	for name, c := range map[string]struct{ line, check, verdict, says string }{
 		"a port that is taken":    {"rpc = \"" + taken.Addr().String() + "\"", "ports", verdictFail, "address already in use"},
 		"another node's address":  {`rpc = "192.0.2.1:7746"`, "ports", verdictFail, `rpc = ":7746"`},
-		"another node's own":      {`address = "192.0.2.1"`, "address", verdictFail, "leave `address` out of a file for all nodes"},
+		"another node's own":      {`address = "192.0.2.1"`, "address", verdictFail, "remove `address` if the file is shared by all nodes"},
 		"a founder's folder":      {fmt.Sprintf("state_dir = %q", others), "state", verdictFail, "cannot be written"},
 		"a folder that will come": {fmt.Sprintf("state_dir = %q", dir+"/state/of/it"), "state", verdictOK, ""},
 	} {
