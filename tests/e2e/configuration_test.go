@@ -13,7 +13,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// configure changes every node's file: what matches becomes the text.
+// configure replaces the matches of pattern with text in every node's configuration file.
 func (r *rig) configure(pattern, text string) {
 	r.Helper()
 	for _, n := range r.Nodes() {
@@ -23,16 +23,16 @@ func (r *rig) configure(pattern, text string) {
 
 func (r *rig) rewrite(n *cluster.Node, pattern, text string) {
 	r.Helper()
-	was, err := os.ReadFile(n.Config())
+	previous, err := os.ReadFile(n.Config())
 	r.must(err)
-	is := regexp.MustCompile("(?m)"+pattern).ReplaceAllString(string(was), text)
-	if is == string(was) {
-		r.Fatalf("the configuration of %s has nothing like %s:\n%s", n.Name, pattern, was)
+	got := regexp.MustCompile("(?m)"+pattern).ReplaceAllString(string(previous), text)
+	if got == string(previous) {
+		r.Fatalf("the configuration of %s does not match %s:\n%s", n.Name, pattern, previous)
 	}
-	r.must(os.WriteFile(n.Config(), []byte(is), 0o644))
+	r.must(os.WriteFile(n.Config(), []byte(got), 0o644))
 }
 
-// restart has the daemons of the nodes read their files, all at once or one after the other.
+// restart restarts the nodes' daemons, simultaneously or one at a time, so that they read their configuration.
 func (r *rig) restart(atOnce bool, nodes ...string) {
 	r.Helper()
 	if atOnce {
@@ -45,86 +45,86 @@ func (r *rig) restart(atOnce bool, nodes ...string) {
 	}
 }
 
-// consist waits until the nodes agree on a view of exactly these members, and name nobody beside them.
-func (r *rig) consist(what string, nodes, members []string) *publish.Document {
+// waitForInventory waits until the nodes agree on a view with exactly the given members, and list no absent nodes.
+func (r *rig) waitForInventory(what string, nodes, members []string) *publish.Document {
 	r.Helper()
-	r.must(r.watch.UntilAll(r.bounded(), what, nodes, func(sights map[string]cluster.NodeState) bool {
-		return cluster.Agree(sights, members) && !slices.ContainsFunc(nodes, func(name string) bool {
-			return len(sights[name].View.Members) != len(members)
+	r.must(r.watch.UntilAll(r.waitContext(), what, nodes, func(states map[string]cluster.NodeState) bool {
+		return cluster.Agree(states, members) && !slices.ContainsFunc(nodes, func(name string) bool {
+			return len(states[name].View.Members) != len(members)
 		})
 	}))
 	return r.watch.State(nodes[0]).View
 }
 
-// The manual's steps for a cluster that grows, shrinks, and has nodes renamed, its port changed and a founder replaced
-// for good: after each, those in the files are the members, and nobody else is expected.
+// TestConfigurationChanges follows the manual's procedures to add, remove and rename a node, change the port, and
+// replace a founder permanently. After each one, the members must be exactly the configured nodes.
 func TestConfigurationChanges(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 6, Interval: 50 * time.Millisecond, FoundWait: time.Second})
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	all, first := r.Names(), r.Names()[:5]
 	r.configure(`^nodes .*`, `nodes = "n[01-05]"`)
 	r.must(r.Start(first...))
-	before := incarnations(r.consist("five stand", first, first))
+	before := incarnations(r.waitForInventory("five nodes form a cluster", first, first))
 
-	r.configure(`^nodes .*`, `nodes = "n[01-06]"`) // added
+	r.configure(`^nodes .*`, `nodes = "n[01-06]"`) // Add a node.
 	last, err := r.Node("n05")
 	r.must(err)
 	r.must(r.Signal(syscall.SIGHUP, last.Name))
-	r.eventually(last, "tells of the change", func(d *publish.StatusDocument) bool {
+	r.eventually(last, "the daemon warns that its configuration has changed", func(d *publish.StatusDocument) bool {
 		return slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "(group): restart rollcalld") })
 	})
 	r.restart(false, first...)
 	r.must(r.Start("n06"))
-	for name, is := range incarnations(r.consist("the sixth is let in", all, all)) {
-		if before[name] != "" && before[name] != is {
-			t.Errorf("%s joined anew, though nothing of it changed", name)
+	for name, got := range incarnations(r.waitForInventory("the sixth node is admitted", all, all)) {
+		if before[name] != "" && before[name] != got {
+			t.Errorf("%s rejoined although its own settings did not change", name)
 		}
 	}
 
-	r.ask(0, "n06", "leave") // removed
+	r.run(0, "n06", "leave") // Remove a node.
 	r.must(r.Terminate(syscall.SIGTERM, "n06"))
 	r.configure(`^nodes .*`, `nodes = "n[01-05]"`)
 	r.restart(true, first...)
-	r.consist("nobody expects the sixth", first, first)
+	r.waitForInventory("no node lists the sixth node", first, first)
 
 	renamed := []string{"n01", "n02", "n03", "n04", "x05"}
 	r.configure(`^nodes .*`, `nodes = "n[01-04],x05"`)
 	r.rewrite(last, `^node .*`, `node = "x05"`)
 	r.restart(true, first...)
-	r.consist("all know it by its next name", first, renamed)
+	r.waitForInventory("all nodes use the new name", first, renamed)
 
 	r.configure(`^transport .*`, "transport = \"udp\"\nport = 7800")
 	r.restart(true, first...)
-	r.consist("they use another port", first, renamed)
+	r.waitForInventory("the cluster forms on the new port", first, renamed)
 	r.configure(`^port .*`, "port = 7801")
 	r.restart(false, first...)
-	r.consist("they use another port, one after the other", first, renamed)
+	r.waitForInventory("the cluster forms on the new port after a rolling restart", first, renamed)
 
-	r.must(r.Kill("n03")) // a founder, for good
+	r.must(r.Kill("n03")) // Replace a founder permanently.
 	r.configure(`^founders .*`, `founders = "n01,n02,n04"`)
 	r.configure(`^nodes .*`, `nodes = "n[01-02,04],x05"`)
 	left := []string{"n01", "n02", "n04", "n05"}
 	r.restart(true, left...)
-	r.consist("nobody expects the founder", left, []string{"n01", "n02", "n04", "x05"})
+	r.waitForInventory("no node lists the old founder", left, []string{"n01", "n02", "n04", "x05"})
 	r.must(r.Kill(left...))
 	left = []string{"n01", "n04", "n05"}
-	r.must(r.Boot(left...)) // the next founder's word is needed
-	r.until("they found the next instance", left, func(s cluster.NodeState) bool {
+	r.must(r.Boot(left...)) // A bootstrap now depends on the new founder.
+	r.until("the nodes bootstrap a new instance", left, func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && slices.Equal(cluster.Members(s.View), []string{"n01", "n04", "x05"})
 	})
 }
 
-// A node that the files have in another group leaves the one and joins the other, also if it leads and is a founder.
-// Where several groups become one, the cluster begins anew by itself.
+// TestGroupsChange checks that a node moves to the group that the configuration assigns it to, even if it is a leader
+// and a founder. If several groups are merged into one, the cluster must bootstrap a new instance by itself.
 func TestGroupsChange(t *testing.T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: 50 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: 50 * time.Millisecond})
 	r.configure(`"n\[01-03\]"`, `"n[01-04]"`)
 	r.configure(`"n\[04-06\]"`, `"n[05-06]"`)
 	r.configure(`^founders .*`, `founders = "n01,n05"`)
 	r.restart(true, r.Names()...)
-	d := r.consist("n04 moved", r.Names(), r.Names())
+	d := r.waitForInventory("n04 moved", r.Names(), r.Names())
 	for _, m := range d.Members {
 		if in := m.Group == 0; in != (m.Name <= "n04") {
 			t.Errorf("%s is in group %d", m.Name, m.Group)
@@ -132,7 +132,7 @@ func TestGroupsChange(t *testing.T) {
 	}
 	r.configure(`(?s)\[\[group\]\].*`, "[[group]]\nid = 0\nnodes = \"n[01-06]\"\n")
 	r.restart(true, r.Names()...)
-	if next := r.consist("one group", r.Names(), r.Names()); next.Instance <= d.Instance {
-		t.Errorf("instance %d after %d", next.Instance, d.Instance)
+	if next := r.waitForInventory("the groups are merged", r.Names(), r.Names()); next.Instance <= d.Instance {
+		t.Errorf("the instance is %d, want more than %d", next.Instance, d.Instance)
 	}
 }

@@ -12,34 +12,37 @@ import (
 	"rollcall/view/publish"
 )
 
-// nextView reports whether a record is of the view after a number. One number is left out where the founders had yet to
-// write that view down.
-func nextView(e *publish.EventDocument, after uint64) bool {
+// isNextView reports whether an event installs the view that follows the given epoch. The leader skips one number if
+// the founders had not yet written that epoch to disk.
+func isNextView(e *publish.EventDocument, after uint64) bool {
 	return e.From == after && (e.To == after+1 || e.To == after+2)
 }
 
-// After a crash every survivor installs the same next view, in one round.
+// TestCrashOneRound checks that after a crash every survivor installs the same next view, which is committed in one
+// round.
 func TestCrashOneRound(t *testing.T) { retryOnStall(testCrashOneRound)(t) }
 
 func testCrashOneRound(t T) {
-	r := share(t)
+	r := sharedCluster(t)
 	victim := r.members(1)[0]
-	story := r.crashOne(victim, 1)
-	if !nextView(&story.Record, r.first.Epoch) {
-		t.Errorf("view %d after %d, want the one after %d", story.Record.To, story.Record.From, r.first.Epoch)
+	removal := r.crashOne(victim, 1)
+	if !isNextView(&removal.Record, r.first.Epoch) {
+		t.Errorf("epoch %d replaced %d, want the successor of %d", removal.Record.To, removal.Record.From, r.first.Epoch)
 	}
-	if got := len(story.Installs); got != len(r.Names())-1 {
-		t.Errorf("%d survivors installed it", got)
+	if got := len(removal.Installs); got != len(r.Names())-1 {
+		t.Errorf("only %d survivors installed the view", got)
 	}
 	r.reboot(victim)
 }
 
-// Nobody who asks while the view changes hears that none is valid: the answer is the old view, or the new one.
+// TestAnswersWhileTheViewChanges checks that a query during a view change returns either the old or the new view, and
+// never an invalid one.
 func TestAnswersWhileTheViewChanges(t *testing.T) { retryOnStall(testAnswersWhileTheViewChanges)(t) }
 
 func testAnswersWhileTheViewChanges(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 4, Interval: 100 * time.Millisecond}) // so long that no stall ends a lease
+	// The interval is long enough that no stall expires a lease.
+	r := startCluster(t, cluster.Options{Nodes: 4, Interval: 100 * time.Millisecond})
 	victim := r.members(1)[0]
 	over := make(chan struct{})
 	var asking sync.WaitGroup
@@ -57,7 +60,7 @@ func testAnswersWhileTheViewChanges(t T) {
 				case <-time.After(time.Millisecond):
 				}
 				if d, err := client.View(t.Context()); err != nil || !d.Valid {
-					t.Errorf("answer %d of %s: %v, %+v", asked, name, err, d)
+					t.Errorf("query %d to %s: %v, %+v", asked, name, err, d)
 					return
 				}
 			}
@@ -69,25 +72,25 @@ func testAnswersWhileTheViewChanges(t T) {
 	r.agreed(r.Names()...)
 }
 
-// A dead leader costs two rounds: the prepare, and its successor's first own view, which
-// drops it and nobody else.
+// TestLeaderCrashTwoRounds checks that removing a crashed leader takes two rounds: the successor's prepare, and its
+// first view, which removes only the old leader.
 func TestLeaderCrashTwoRounds(t *testing.T) { retryOnStall(testLeaderCrashTwoRounds)(t) }
 
 func testLeaderCrashTwoRounds(t T) {
-	r := share(t)
+	r := sharedCluster(t)
 	old := r.first.Leader
-	story := r.crashOne(old, 2)
-	if story.Record.Leader == old || !nextView(&story.Record, r.first.Epoch) {
-		t.Errorf("%s leads in view %d after %d, want another in the one after %d", story.Record.Leader, story.Record.To, story.Record.From, r.first.Epoch)
+	removal := r.crashOne(old, 2)
+	if removal.Record.Leader == old || !isNextView(&removal.Record, r.first.Epoch) {
+		t.Errorf("%s leads epoch %d, which replaced %d; want a new leader in the successor of %d", removal.Record.Leader, removal.Record.To, removal.Record.From, r.first.Epoch)
 	}
 	r.reboot(old)
 }
 
-// A crashed node comes back with a new incarnation, in the same instance.
+// TestCrashedNodeRejoins checks that a crashed node rejoins the same instance with a new incarnation.
 func TestCrashedNodeRejoins(t *testing.T) { retryOnStall(testCrashedNodeRejoins)(t) }
 
 func testCrashedNodeRejoins(t T) {
-	r := share(t)
+	r := sharedCluster(t)
 	victims := []string{r.members(1)[0], r.first.Leader}
 	for i, victim := range victims {
 		r.must(r.Kill(victim))
@@ -96,23 +99,23 @@ func testCrashedNodeRejoins(t T) {
 	r.must(r.Boot(victims...))
 	d := r.agreed(r.Names()...)
 	if d.Instance != r.first.Instance || d.Epoch <= r.first.Epoch {
-		t.Errorf("came back to view %d.%d after %d.%d", d.Instance, d.Epoch, r.first.Instance, r.first.Epoch)
+		t.Errorf("the view is %d.%d, want a later epoch of the same instance as %d.%d", d.Instance, d.Epoch, r.first.Instance, r.first.Epoch)
 	}
 	before, after := incarnations(r.first), incarnations(d)
 	for _, name := range r.Names() {
 		if changed := before[name] != after[name]; changed != slices.Contains(victims, name) {
-			t.Errorf("%s had incarnation %s, has %s", name, before[name], after[name])
+			t.Errorf("%s: the incarnation was %s and is now %s", name, before[name], after[name])
 		}
 	}
 }
 
-// A node that is removed again and again is kept out until it is readmitted, by an order that any
-// member takes.
+// TestQuarantine checks that a node that is removed repeatedly is quarantined, and that an operator can readmit it
+// through any member.
 func TestQuarantine(t *testing.T) { retryOnStall(testQuarantine)(t) }
 
 func testQuarantine(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 4, Quarantine: 2, Interval: 50 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 4, Quarantine: 2, Interval: 50 * time.Millisecond})
 	victim, other := r.members(2)[1], r.members(2)[0]
 	r.must(r.Kill(victim))
 	r.agreed(r.without(victim)...)
@@ -121,13 +124,13 @@ func testQuarantine(t T) {
 	r.must(r.Kill(victim))
 	r.agreed(r.without(victim)...)
 	r.must(r.Boot(victim))
-	r.until("told that it is quarantined", []string{victim}, func(s cluster.NodeState) bool {
+	r.until("the node learns that it is quarantined", []string{victim}, func(s cluster.NodeState) bool {
 		return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool {
 			return e.Kind == "refused" && strings.Contains(e.Why, "rollcall readmit "+victim)
 		})
 	})
 	if d := r.watch.State(other).View; state(d, victim) != "quarantined" || d.Counts[view.Quarantined] != 1 {
-		t.Errorf("%s sees it %s", other, state(d, victim))
+		t.Errorf("%s reports the node as %s, want quarantined", other, state(d, victim))
 	}
 	n, err := r.Node(other)
 	r.must(err)
@@ -137,16 +140,16 @@ func testQuarantine(t T) {
 	r.agreed(r.Names()...)
 }
 
-// Four nodes that crash in the same instant are one view change.
+// TestFourCrashesOneView checks that four simultaneous crashes cause a single view change.
 func TestFourCrashesOneView(t *testing.T) { retryOnStall(testFourCrashesOneView)(t) }
 
 func testFourCrashesOneView(t T) {
-	r := share(t)
+	r := sharedCluster(t)
 	victims := r.members(4)
 	fault, err := r.Crash(victims...)
 	r.must(err)
-	story := r.removed(fault, victims...)
-	if got := slices.Sorted(slices.Values(story.Record.Removed)); !slices.Equal(got, victims) {
+	removal := r.removed(fault, victims...)
+	if got := slices.Sorted(slices.Values(removal.Record.Removed)); !slices.Equal(got, victims) {
 		t.Errorf("removed %v in one view, want %v", got, victims)
 	}
 	survivors := r.without(victims...)
@@ -159,37 +162,38 @@ func testFourCrashesOneView(t T) {
 	r.reboot(victims...)
 }
 
-// A node that reboots faster than it is missed is told apart by its incarnation, and removed for that.
+// TestQuickRebootIsNoticed checks that a node that reboots before the failure detector times out is removed because of
+// its new incarnation.
 func TestQuickRebootIsNoticed(t *testing.T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 5, Interval: time.Second})
+	r := startCluster(t, cluster.Options{Nodes: 5, Interval: time.Second})
 	victim := r.members(1)[0]
 	r.must(r.Kill(victim))
 	r.must(r.Boot(victim))
 	old := incarnations(r.first)[victim]
-	r.until("the rebooted node is back", r.Names(), func(s cluster.NodeState) bool {
+	r.until("the rebooted node has rejoined", r.Names(), func(s cluster.NodeState) bool {
 		return s.View != nil && s.View.Valid && incarnations(s.View)[victim] != "" && incarnations(s.View)[victim] != old
 	})
 	d := r.agreed(r.Names()...)
 	if d.Instance != r.first.Instance || d.Epoch < r.first.Epoch+2 {
-		t.Errorf("view %d.%d after %d.%d: it must go out in one view and come back in a later one",
+		t.Errorf("view %d.%d follows %d.%d, want one view that removes the node and a later one that admits it",
 			d.Instance, d.Epoch, r.first.Instance, r.first.Epoch)
 	}
-	told := 0
+	explanations := 0
 	for _, name := range r.without(victim) {
 		for _, e := range r.watch.State(name).Events {
 			if !slices.Contains(e.Removed, victim) {
 				continue
 			}
 			for _, why := range e.Evidence {
-				told++
+				explanations++
 				if why.Why != "rebooted" || why.Missed >= r.Options().Rounds {
 					t.Errorf("%s: %s was removed because of %+v, want a reboot and fewer than %d rounds unanswered", name, victim, why, r.Options().Rounds)
 				}
 			}
 		}
 	}
-	if told == 0 {
-		t.Errorf("nobody tells why %s was removed", victim)
+	if explanations == 0 {
+		t.Errorf("no event explains why %s was removed", victim)
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// smallDisk gives a node that is yet to start a disk for its state that can be filled.
+// smallDisk mounts a small tmpfs on the state directory of a node that has not started yet. It returns functions that
+// fill the file system and free the space again.
 func (r *rig) smallDisk(name string) (fill, empty func()) {
 	r.Helper()
 	n, err := r.Node(name)
@@ -27,23 +28,25 @@ func (r *rig) smallDisk(name string) (fill, empty func()) {
 	filler := filepath.Join(dir, "filler")
 	return func() {
 		if err := os.WriteFile(filler, make([]byte, 128<<10), 0o600); !errors.Is(err, unix.ENOSPC) {
-			r.Fatalf("filled the disk of %s: %v", name, err)
+			r.Fatalf("filling the disk of %s returned %v, want ENOSPC", name, err)
 		}
 	}, func() { r.must(os.Remove(filler)) }
 }
 
-// TestFullDisks: founders whose disks are full stay, say so, and go on as soon as there is room; also one that is
-// started again meanwhile. Only what has to be on disk first waits.
+// TestFullDisks checks that founders whose disks are full stay in the view, report the problem, and recover as soon as
+// there is space. That includes a founder that restarts in the meantime. Only changes that must first be written to
+// disk have to wait.
 func TestFullDisks(t *testing.T) {
 	for _, o := range []cluster.Options{
 		{Nodes: 5, Attach: "native"},
-		{Nodes: 5, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10}, // which forgive a slow start
+		// This timeout tolerates a slow restart.
+		{Nodes: 5, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10},
 	} {
 		t.Run(o.Attach, func(t *testing.T) {
 			t.Parallel()
 			r := build(t, o)
-			t.Cleanup(r.end)
-			founders, goer := r.Names()[:3], r.Names()[4]
+			t.Cleanup(r.cleanup)
+			founders, leaver := r.Names()[:3], r.Names()[4]
 			var fill, empty []func()
 			for _, name := range founders {
 				f, e := r.smallDisk(name)
@@ -54,17 +57,17 @@ func TestFullDisks(t *testing.T) {
 			for _, f := range fill {
 				f()
 			}
-			n, err := r.Node(goer)
+			n, err := r.Node(leaver)
 			r.must(err)
 			if out, code := r.rollcall(n, "leave"); code != 0 {
 				t.Fatalf("leave: %d, %s", code, out)
 			}
-			r.agreed(r.without(goer)...)
+			r.agreed(r.without(leaver)...)
 			waits := func(does bool) {
 				for _, name := range founders {
 					n, err := r.Node(name)
 					r.must(err)
-					r.eventually(n, "it says whether its disk is full", func(d *publish.StatusDocument) bool {
+					r.eventually(n, "the status shows whether the disk is full", func(d *publish.StatusDocument) bool {
 						return strings.Contains(d.Awaiting, "its disk: save the founder's record") == does
 					})
 				}
@@ -72,7 +75,7 @@ func TestFullDisks(t *testing.T) {
 			waits(true)
 			r.must(r.Respawn(syscall.SIGKILL, founders[0]))
 			waits(true)
-			r.agreed(r.without(goer)...)
+			r.agreed(r.without(leaver)...)
 
 			for _, e := range empty {
 				e()
@@ -87,7 +90,7 @@ func TestFullDisks(t *testing.T) {
 				t.Fatalf("join: %d, %s", code, out)
 			}
 			if d := r.agreed(r.Names()...); d.Instance != r.first.Instance {
-				t.Errorf("instance %d, was %d", d.Instance, r.first.Instance)
+				t.Errorf("the instance is %d, want it unchanged at %d", d.Instance, r.first.Instance)
 			}
 		})
 	}

@@ -11,27 +11,27 @@ import (
 	"rollcall/view/publish"
 )
 
-// A node that an operator said will be down is planned on every node once it crashed, and so it stays though a daemon
-// is restarted. When it is back it knows that it was expected to be down, and once that is taken back, nobody expects
-// it. Every node can tell why it went.
+// TestExpectedDown checks "rollcall expect down". After the node crashes, every other node must show it as planned,
+// even after a daemon restart, and must be able to explain its removal. After it rejoins, the node must know about the
+// expectation too, and "expect clear" must remove it everywhere.
 func TestExpectedDown(t *testing.T) { retryOnStall(testExpectedDown)(t) }
 
 func testExpectedDown(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond})
 	m := r.members(2)
 	victim, other := m[0], m[1]
-	says := func(on string, args ...string) string {
+	run := func(on string, args ...string) string {
 		t.Helper()
 		n, err := r.Node(on)
 		r.must(err)
 		out, code := r.rollcall(n, args...)
 		if code != 0 {
-			t.Fatalf("%s: rollcall %v exits with %d", on, args, code)
+			t.Fatalf("%s: rollcall %v exited with code %d", on, args, code)
 		}
 		return out
 	}
-	says(other, "expect", "down", victim, "--for", "1h", "--reason", "new DIMMs")
+	run(other, "expect", "down", victim, "--for", "1h", "--reason", "new DIMMs")
 	fault, err := r.Crash(victim)
 	r.must(err)
 	left := r.without(victim)
@@ -39,29 +39,29 @@ func testExpectedDown(t T) {
 	planned := func(s cluster.NodeState) bool { return s.Err == nil && state(s.View, victim) == "planned" }
 	r.until("the node is planned", left, planned)
 	r.must(r.Restart(other))
-	r.must(r.WaitForAPI(r.bounded(), other))
-	r.until("a daemon that was restarted shows it, too", []string{other}, planned)
+	r.must(r.WaitForAPI(r.waitContext(), other))
+	r.until("the restarted daemon also shows the node as planned", []string{other}, planned)
 	for _, name := range left {
-		if out := says(name, "expect"); !strings.Contains(out, "@"+other) || !strings.Contains(out, "new DIMMs") {
+		if out := run(name, "expect"); !strings.Contains(out, "@"+other) || !strings.Contains(out, "new DIMMs") {
 			t.Errorf("%s expects:\n%s", name, out)
 		}
 	}
 	for _, name := range r.without(victim, other) {
-		out := says(name, "why", victim)
+		out := run(name, "why", victim)
 		for _, part := range []string{"planned since", "removed", "missed", "verdict   by n0", "decided in 1 round"} {
 			if !strings.Contains(out, part) {
-				t.Errorf("%s does not say %q of why:\n%s", name, part, out)
+				t.Errorf("the output of why on %s lacks %q:\n%s", name, part, out)
 			}
 		}
 	}
 
 	r.reboot(victim)
-	if out := says(victim, "expect", "-o", "nodeset"); strings.TrimSpace(out) != victim {
-		t.Errorf("back again, %s expects %q to be down", victim, out)
+	if out := run(victim, "expect", "-o", "nodeset"); strings.TrimSpace(out) != victim {
+		t.Errorf("after rejoining, %s expects %q to be down, want itself", victim, out)
 	}
-	says(victim, "expect", "clear", victim)
+	run(victim, "expect", "clear", victim)
 	for _, name := range r.Names() {
-		if out := says(name, "expect", "-o", "nodeset"); out != "" {
+		if out := run(name, "expect", "-o", "nodeset"); out != "" {
 			t.Errorf("%s still expects %q to be down", name, out)
 		}
 	}
@@ -70,7 +70,7 @@ func testExpectedDown(t T) {
 // A node that rejoins after a network outage has a new incarnation and the same boot identity. A reboot changes both.
 func TestBootIdentityTellsRebootFromOutage(t *testing.T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
 	m := r.members(2)
 	victim, observer := m[0], m[1]
 	rejoined := func(before publish.Member) (now publish.Member) {

@@ -18,8 +18,8 @@ var socketRelease = flag.String("socket-release", "", "rollcalld of release 06af
 func TestNodesChangePlaneInPlace(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10})
-	t.Cleanup(r.end)
-	r.fabric()
+	t.Cleanup(r.cleanup)
+	r.useTunDevices()
 	current := r.Nodes()[0].Binary()
 	type step struct{ daemon, attach, plane string }
 	steps := []step{{current, "socket", "socket"}, {current, "auto", "kernel"}, {current, "socket", "socket"}}
@@ -38,20 +38,20 @@ func TestNodesChangePlaneInPlace(t *testing.T) {
 		prepare(n, steps[0])
 	}
 	r.must(r.Start(r.Names()...))
-	was := incarnations(r.agreed(r.Names()...))
+	previous := incarnations(r.agreed(r.Names()...))
 	for i, s := range steps[1:] {
 		attach = steps[i].attach
 		for _, n := range r.Nodes() {
 			prepare(n, s)
 			began := time.Now()
 			r.must(r.Restart(n.Name))
-			r.must(r.WaitForAPI(r.bounded(), n.Name))
+			r.must(r.WaitForAPI(r.waitContext(), n.Name))
 			t.Logf("%s restarted on the %s plane in %v", n.Name, s.plane, time.Since(began))
 			if d := r.status(n.Name); d.Plane != s.plane || !d.Adopted {
 				t.Fatalf("%s: plane %s, adopted %v; want %s with the previous registers", n.Name, d.Plane, d.Adopted, s.plane)
 			}
-			if is := incarnations(r.agreed(r.Names()...)); !maps.Equal(is, was) {
-				t.Fatalf("after %s moved to the %s plane, the incarnations are %v, were %v", n.Name, s.plane, is, was)
+			if got := incarnations(r.agreed(r.Names()...)); !maps.Equal(got, previous) {
+				t.Fatalf("after %s moved to the %s plane, the incarnations are %v, were %v", n.Name, s.plane, got, previous)
 			}
 		}
 	}

@@ -29,10 +29,10 @@ func TestOutagesQuarantineNobody(t *testing.T) { retryOnStall(testOutagesQuarant
 
 func testOutagesQuarantineNobody(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond, Quarantine: 1})
-	r.seated()
-	r.written(r.agreed(r.Names()...))
-	rack := r.away()
+	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond, Quarantine: 1})
+	r.waitForSeats()
+	r.waitForAnchor(r.agreed(r.Names()...))
+	rack := r.otherGroup()
 	late := rack[2]
 
 	t.Log("the switch of a group stalls, and one port returns late")
@@ -44,7 +44,7 @@ func testOutagesQuarantineNobody(t T) {
 	r.agreed(r.Names()...)
 
 	t.Log("a node is reset while it is expected to be down")
-	r.seated()
+	r.waitForSeats()
 	victim := r.Groups()[(r.named(late).Segment+2)%3][2]
 	if out, code := r.rollcall(r.named(late), "expect", "down", victim, "--for", "1h", "--reason", "firmware"); code != 0 {
 		t.Fatalf("expect down: exit code %d: %s", code, out)
@@ -55,7 +55,7 @@ func testOutagesQuarantineNobody(t T) {
 	r.agreed(r.Names()...)
 
 	t.Log("a daemon hangs, which the check of another group must report")
-	r.seated()
+	r.waitForSeats()
 	r.must(r.Signal(syscall.SIGSTOP, late))
 	if out, code := r.rollcall(r.named(victim), "check", "--warning", "5%", "--timeout", "30s"); code != 1 || !strings.Contains(out, "nodes stale: "+late) {
 		t.Errorf("the daemon of %s hangs, but check exits with %d: %s", late, code, out)
@@ -69,7 +69,7 @@ func (r *rig) hangDisk(name string) (release func()) {
 	r.Helper()
 	dir, epoch := filepath.Join(r.named(name).Dir, "state"), r.status(name).Epoch
 	path := filepath.Join(dir, testbridge.RecordFile)
-	for ctx := r.bounded(); ; time.Sleep(10 * time.Millisecond) { // A write in progress would replace the FIFO.
+	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) { // A write in progress would replace the FIFO.
 		record, err := testbridge.LoadRecord(dir)
 		r.must(err)
 		if record.Epoch >= epoch && record.Settled {
@@ -92,7 +92,7 @@ func TestHangingDiskCostsNoView(t *testing.T) { retryOnStall(testHangingDiskCost
 
 func testHangingDiskCostsNoView(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 4, Interval: 100 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 4, Interval: 100 * time.Millisecond})
 	founder, victim := r.without(r.first.Leader)[1], "n04"
 	defer r.hangDisk(founder)()
 	r.must(r.Kill(victim))
@@ -104,7 +104,7 @@ func testHangingDiskCostsNoView(t T) {
 // If the disks of all founders hang, no node is admitted. The node that waits and the founders' checks must say why.
 func TestHangingDisksAreReported(t *testing.T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 5, Interval: 100 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 5, Interval: 100 * time.Millisecond})
 	founders, victim := r.Names()[:3], "n05"
 	var releases []func()
 	for _, name := range founders {
@@ -131,7 +131,7 @@ func TestHangingDisksAreReported(t *testing.T) {
 // duplicates builds two clusters of three nodes with the same name and key on one Ethernet, and starts no daemon.
 func duplicates(t T) (r *rig, first, second []string) {
 	r = build(t, cluster.Options{Nodes: 6, Transport: "ether", Interval: 100 * time.Millisecond, AttachOf: map[string]string{"n05": "socket"}})
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	first, second = r.Names()[:3], r.Names()[3:]
 	for _, names := range [][]string{first, second} {
 		var contacts []string
@@ -195,7 +195,7 @@ func testConnectedDuplicatesAreNamed(t T) {
 		out, code := r.rollcall(n, "check")
 		return code == 2 && strings.Contains(out, "another cluster named "+r.Options().Lab)
 	}
-	for ctx := r.bounded(); !slices.ContainsFunc(r.Nodes(), named); time.Sleep(time.Second) {
+	for ctx := r.waitContext(); !slices.ContainsFunc(r.Nodes(), named); time.Sleep(time.Second) {
 		r.must(context.Cause(ctx))
 	}
 }

@@ -24,10 +24,11 @@ import (
 	"rollcall/view/publish"
 )
 
-// Daemons that start before their interfaces are there say so, and join when they come, on both planes.
+// TestInterfacesComeLate checks, for both data planes, that a daemon that starts before its interface exists reports
+// that, and joins when the interface appears.
 func TestInterfacesComeLate(t *testing.T) {
 	r := build(t, cluster.Options{Nodes: 3, AttachOf: map[string]string{"n02": "socket"}})
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	planes := map[string]string{"n02": "socket", "n03": "kernel"}
 	for name := range planes {
 		r.ip(name, "link", "set", "eth0", "down")
@@ -37,7 +38,7 @@ func TestInterfacesComeLate(t *testing.T) {
 	for name := range planes {
 		n, err := r.Node(name)
 		r.must(err)
-		r.eventually(n, "waits for its interface", func(d *publish.StatusDocument) bool {
+		r.eventually(n, "the daemon waits for its interface", func(d *publish.StatusDocument) bool {
 			return d.Awaiting == "interface eth0 does not exist" && d.Plane == ""
 		})
 		r.ip(name, "link", "set", "away0", "name", "eth0")
@@ -46,14 +47,14 @@ func TestInterfacesComeLate(t *testing.T) {
 	r.agreed(r.Names()...)
 	for name, plane := range planes {
 		if d := r.status(name); d.Plane != plane {
-			t.Errorf("%s came to the %s plane", name, d.Plane)
+			t.Errorf("%s uses the wrong data plane: %s", name, d.Plane)
 		}
 	}
 }
 
-// fabric replaces the interfaces of all nodes by such without Ethernet headers, as InfiniBand has them, and carries the
-// packets between them.
-func (r *rig) fabric() {
+// useTunDevices replaces each node's interface with a tun device, which like IP over InfiniBand has no Ethernet header.
+// It forwards packets between the devices.
+func (r *rig) useTunDevices() {
 	r.Helper()
 	ports := map[[4]byte]*os.File{}
 	for _, n := range r.Nodes() {
@@ -97,8 +98,8 @@ func TestNoEthernetHeaders(t *testing.T) { retryOnStall(testNoEthernetHeaders)(t
 func testNoEthernetHeaders(t T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Attach: "auto", Interval: 200 * time.Millisecond})
-	t.Cleanup(r.end)
-	r.fabric()
+	t.Cleanup(r.cleanup)
+	r.useTunDevices()
 	r.must(r.Start(r.Names()...))
 	r.first = r.agreed(r.Names()...)
 	n, err := r.Node(r.members(1)[0])
@@ -109,14 +110,14 @@ func testNoEthernetHeaders(t T) {
 	r.must(r.Terminate(syscall.SIGKILL, n.Name))
 	r.until("the node is stale", r.without(n.Name), func(s cluster.NodeState) bool { return s.View != nil && state(s.View, n.Name) == "stale" })
 	r.must(r.Start(n.Name))
-	if was, is := incarnations(r.first), incarnations(r.agreed(r.Names()...)); !maps.Equal(was, is) {
-		t.Errorf("the incarnations changed from %v to %v", was, is)
+	if previous, got := incarnations(r.first), incarnations(r.agreed(r.Names()...)); !maps.Equal(previous, got) {
+		t.Errorf("the incarnations changed from %v to %v", previous, got)
 	}
 	var out bytes.Buffer
 	doctor := exec.Command(filepath.Join(binaries, "rollcall"), "doctor", "--config", n.Config(), "-o", "json")
 	doctor.Stdout = &out
 	r.must(r.Network().Start(n.Name, doctor))
-	doctor.Wait() // its status tells of all that it finds
+	doctor.Wait() // Ignore the exit status, which also reflects unrelated checks.
 	var found []struct{ Check, Verdict, What string }
 	r.must(json.Unmarshal(out.Bytes(), &found))
 	for check, want := range map[string]string{"interface": "the kernel answers", "fabric": "a busy CPU can silence"} {
@@ -128,13 +129,13 @@ func testNoEthernetHeaders(t T) {
 	}
 }
 
-// Somebody who hangs in a program before a node's door, and keeps all frames from it, is overtaken before the node is
-// removed; its status tells of it.
-func TestDoorOvertaken(t *testing.T) { retryOnStall(testDoorOvertaken)(t) }
+// TestEntryProgramReattached attaches a foreign TC program ahead of Rollcall's entry program, so that it receives no
+// frames. The daemon must move its program to the front before the node is removed, and must report a warning.
+func TestEntryProgramReattached(t *testing.T) { retryOnStall(testEntryProgramReattached)(t) }
 
-func testDoorOvertaken(t T) {
+func testEntryProgramReattached(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 3, Attach: "tc", Interval: 200 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 3, Attach: "tc", Interval: 200 * time.Millisecond})
 	victim := r.members(1)[0]
 	n, err := r.Node(victim)
 	r.must(err)
@@ -151,15 +152,15 @@ func testDoorOvertaken(t T) {
 		}
 		return err
 	}); errors.Is(err, ebpf.ErrNotSupported) {
-		t.Skip("this kernel has no tcx, which Linux has since 6.6: ", err)
+		t.Skip("this kernel lacks tcx, which requires Linux 6.6: ", err)
 	} else if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	r.eventually(n, "tells who came before its door", func(d *publish.StatusDocument) bool {
+	r.eventually(n, "the status names the program that was attached first", func(d *publish.StatusDocument) bool {
 		return d.Valid && slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "greedy") && strings.Contains(w, "was reattached") })
 	})
 	if now := r.agreed(r.Names()...); now.Epoch != r.first.Epoch {
-		t.Errorf("epoch %d, was %d: %+v", now.Epoch, r.first.Epoch, r.watch.State(r.first.Leader).Events)
+		t.Errorf("the epoch is %d, want it unchanged at %d: %+v", now.Epoch, r.first.Epoch, r.watch.State(r.first.Leader).Events)
 	}
 }

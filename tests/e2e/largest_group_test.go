@@ -17,16 +17,16 @@ func TestLargestGroup(t *testing.T) {
 		t.Skip("run `make test-256`")
 	}
 	r := build(t, cluster.Options{Nodes: *largestGroup, Interval: 100 * time.Millisecond, Attach: "tc"})
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	began := time.Now()
 	founders, others := r.Names()[:3], r.Names()[3:]
 	r.must(r.Start(others...))
-	r.must(r.WaitForAPI(r.bounded(), others...))
-	r.must(r.Start(founders...)) // last, so that all other nodes ask to join at the same time
+	r.must(r.WaitForAPI(r.waitContext(), others...))
+	r.must(r.Start(founders...)) // Start them last, so that all other nodes ask to join at the same time.
 	started := time.Now()
 	r.first = r.agreed(r.Names()...)
 	t.Logf("%d daemons started in %v and agreed on epoch %d %v later", *largestGroup, started.Sub(began), r.first.Epoch, time.Since(started))
-	r.written(r.first)
+	r.waitForAnchor(r.first)
 
 	var crashed []string
 	for _, victim := range []string{r.members(1)[0], r.first.Leader} {

@@ -13,20 +13,20 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// When both frames of the clock that keeps the leader's beat are lost, the daemon puts in others: nobody
-// notices, and the status says how many were lost.
+// TestLostClockFramesAreReplaced drops both frames of the in-kernel clock that triggers the leader's heartbeats. The
+// daemon must replace them without a view change, and must count them in its status.
 func TestLostClockFramesAreReplaced(t *testing.T) { retryOnStall(testLostClockFramesAreReplaced)(t) }
 
 func testLostClockFramesAreReplaced(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
 	began, leader := dataplane.Now(), r.first.Leader
 	n, err := r.Node(leader)
 	r.must(err)
 	before := r.status(leader).Pacing
 	var emptied time.Time
-	for ctx := r.bounded(); ; time.Sleep(10 * time.Millisecond) { // no event tells
-		if time.Since(emptied) > 2*time.Second { // again where one of them was just on its way
+	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) { // Poll, because there is no event for this.
+		if time.Since(emptied) > 2*time.Second { // Repeat, in case a frame was in flight and not in the queue.
 			r.must(r.Network().Inside(leader, emptyBucket))
 			emptied = time.Now()
 		}
@@ -37,14 +37,14 @@ func testLostClockFramesAreReplaced(t T) {
 		}
 		r.must(context.Cause(ctx))
 	}
-	r.unchanged()
-	r.nobodyRemoved(began)
+	r.checkMembersUnchanged()
+	r.checkNoRemovals(began)
 	if d := r.watch.State(leader).View; d.Epoch != r.first.Epoch || d.Leader != leader {
-		t.Errorf("view %d of %s became %d of %s", r.first.Epoch, leader, d.Epoch, d.Leader)
+		t.Errorf("the view changed from epoch %d with leader %s to epoch %d with leader %s", r.first.Epoch, leader, d.Epoch, d.Leader)
 	}
 }
 
-// emptyBucket drops what waits in the token bucket of the caller's network namespace: the clock's frames.
+// emptyBucket drops the clock's frames by re-creating the token bucket qdisc in the caller's network namespace.
 func emptyBucket() error {
 	all, err := netlink.QdiscList(nil)
 	if err != nil {
@@ -55,11 +55,12 @@ func emptyBucket() error {
 			if err := netlink.QdiscDel(bucket); err != nil {
 				return err
 			}
-			if err := netlink.QdiscAdd(bucket); !errors.Is(err, unix.EEXIST) { // else the daemon was quicker
+			// EEXIST means that the daemon re-created it first.
+			if err := netlink.QdiscAdd(bucket); !errors.Is(err, unix.EEXIST) {
 				return err
 			}
 			return nil
 		}
 	}
-	return errors.New("no token bucket, through which a clock would go")
+	return errors.New("the clock's token bucket qdisc was not found")
 }

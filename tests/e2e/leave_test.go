@@ -9,8 +9,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestLeaveOutlivesReboots: a node that left by order stays out until it is told to join, whatever is started again;
-// one that left because its host is switched off comes back with it.
+// TestLeaveOutlivesReboots checks that a node that left at the operator's request stays out across restarts and reboots
+// until "rollcall join". A node that left with --until-start must rejoin when its daemon starts.
 func TestLeaveOutlivesReboots(t *testing.T) {
 	for _, o := range []cluster.Options{
 		{Nodes: 5, Interval: 50 * time.Millisecond},
@@ -18,12 +18,12 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 	} {
 		t.Run(o.Attach, func(t *testing.T) {
 			t.Parallel()
-			r := stand(t, o)
+			r := startCluster(t, o)
 			if o.Groups > 1 {
-				r.seated()
+				r.waitForSeats()
 			}
 			founder, other := r.Names()[0], r.Names()[len(r.Names())-1]
-			order := func(name string, args ...string) {
+			command := func(name string, args ...string) {
 				t.Helper()
 				n, err := r.Node(name)
 				r.must(err)
@@ -32,8 +32,8 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 				}
 			}
 			stay := r.without(founder, other)
-			order(founder, "leave")
-			order(other, "leave")
+			command(founder, "leave")
+			command(other, "leave")
 			for what, again := range map[string]func(...string) error{
 				"restart": r.Restart,
 				"reboot": func(names ...string) error {
@@ -56,13 +56,13 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 				}
 				r.agreed(stay...)
 			}
-			order(founder, "join")
-			order(other, "join")
+			command(founder, "join")
+			command(other, "join")
 			r.agreed(r.Names()...)
-			r.must(r.Restart(other)) // it may be in the cluster again
+			r.must(r.Restart(other)) // After join, a restart must not keep the node out.
 			r.agreed(r.Names()...)
 
-			order(other, "leave", "--until-start")
+			command(other, "leave", "--until-start")
 			r.agreed(r.without(other)...)
 			r.must(r.Restart(other))
 			r.agreed(r.Names()...)

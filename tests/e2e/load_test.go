@@ -12,22 +12,22 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestCrowdOfNodes loads real daemons with played nodes that behave like those of 06af87a. The sizes are just above
-// the limits of that release, which are 1,024 connections and 512 destinations. make load runs the full sizes and
+// TestSimulatedLoad loads real daemons with simulated nodes that behave like release 06af87a. The sizes are just above
+// the limits of that release, which are 1,024 connections and 512 destinations. "make load" runs the full sizes and
 // checks the times.
-func TestCrowdOfNodes(t *testing.T) {
-	if unready != nil {
+func TestSimulatedLoad(t *testing.T) {
+	if setupErr != nil {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(unready)
+			t.Fatal(setupErr)
 		}
-		t.Skip(unready)
+		t.Skip(setupErr)
 	}
 	program := filepath.Join(t.TempDir(), "rollcall-lab")
 	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "rollcall/cmd/rollcall-lab").CombinedOutput(); err != nil {
 		t.Fatalf("build the lab: %v\n%s", err, out)
 	}
 	options := func(pause time.Duration) load.Options {
-		return load.Options{Lab: lab(), Daemon: filepath.Join(binaries, "rollcalld"), Program: program, Direct: true, Pause: pause}
+		return load.Options{Lab: newLabName(), Daemon: filepath.Join(binaries, "rollcalld"), Program: program, Direct: true, Pause: pause}
 	}
 
 	t.Run("founders start behind waiting nodes", func(t *testing.T) {
@@ -47,7 +47,8 @@ func TestCrowdOfNodes(t *testing.T) {
 		if r.Requests < nodes || r.Traffic.Answers > 0 {
 			t.Errorf("the busiest founder got %d requests, and %d were answered; want many and none", r.Requests, r.Traffic.Answers)
 		}
-		if fastest := slices.Min(r.Took); fastest > 15*time.Second { // the fastest, so that a busy machine does not matter
+		// Use the fastest time, so that a busy host does not matter.
+		if fastest := slices.Min(r.Took); fastest > 15*time.Second {
 			t.Errorf("rejoining took at least %v", fastest)
 		}
 	})

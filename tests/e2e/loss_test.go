@@ -10,22 +10,22 @@ import (
 	"rollcall/tests/lab/netlab"
 )
 
-// What the lab loses at the bridge's end of a link is lost to the XDP program behind it: a
-// node that loses everything either way is removed, and the same fault at nothing does nothing.
+// TestLossAtTheBridge checks that the lab's packet loss also applies to a node's XDP program. A node with total loss in
+// either direction must be removed, and a loss rate of zero must have no effect.
 func TestLossAtTheBridge(t *testing.T) {
 	for name, loss := range map[string]struct{ to, from uint32 }{
 		"to the node":   {netlab.TotalLoss, 0},
 		"from the node": {0, netlab.TotalLoss},
 	} {
 		t.Run(name, retryOnStall(func(t T) {
-			r := share(t)
+			r := sharedCluster(t)
 			victims := r.members(2)
 			victim, spared := victims[0], victims[1]
 			r.must(r.SetLoss(0, 0, spared))
 			fault := dataplane.Now()
 			r.must(r.SetLoss(loss.to, loss.from, victim))
-			story := r.removed(fault, victim)
-			if got := story.Record.Removed; len(got) != 1 || got[0] != victim {
+			removal := r.removed(fault, victim)
+			if got := removal.Record.Removed; len(got) != 1 || got[0] != victim {
 				t.Errorf("removed %v, want just %s", got, victim)
 			}
 			r.agreed(r.without(victim)...)
@@ -35,26 +35,29 @@ func TestLossAtTheBridge(t *testing.T) {
 	}
 }
 
-// A node whose link loses a fifth of all frames, each way, misses five rounds in a row every few
-// seconds. It stays, since whoever missed one is asked again, through others as well.
-func TestLossKeepsNode(t *testing.T) { retryOnStall(func(t T) { share(t).lossKeepsNode() })(t) }
+// TestLossKeepsNode checks that a node with 20% loss in each direction stays in the view. Without retries it would miss
+// five consecutive rounds every few seconds, but the leader probes it again after each miss, also indirectly through
+// other members.
+func TestLossKeepsNode(t *testing.T) { retryOnStall(func(t T) { sharedCluster(t).lossKeepsNode() })(t) }
 
-// lossKeepsNode has a node lose frames until ten of its answers came through others.
+// lossKeepsNode applies loss to a member until ten of its replies have been relayed, and checks that it was not
+// removed.
 func (r *rig) lossKeepsNode() {
 	r.Helper()
 	began, victim := dataplane.Now(), r.members(1)[0]
 	relayed := func() (n uint64) {
-		for _, counted := range r.frames() {
+		for _, counted := range r.frameCounts() {
 			n += counted[control.ReasonRelayedEcho.String()]
 		}
 		return n
 	}
 	before := relayed()
 	r.must(r.SetLoss(netlab.TotalLoss/5, netlab.TotalLoss/5, victim))
-	for ctx := r.bounded(); relayed() < before+10; time.Sleep(100 * time.Millisecond) { // nobody tells of counters
+	// Poll, because counters have no stream.
+	for ctx := r.waitContext(); relayed() < before+10; time.Sleep(100 * time.Millisecond) {
 		r.must(context.Cause(ctx))
 	}
 	r.must(r.Heal(victim))
-	r.unchanged()
-	r.nobodyRemoved(began)
+	r.checkMembersUnchanged()
+	r.checkNoRemovals(began)
 }

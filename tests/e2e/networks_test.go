@@ -18,7 +18,7 @@ func TestSecondInterfaceInSubnet(t *testing.T) { retryOnStall(testSecondInterfac
 func testSecondInterfaceInSubnet(t T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 4, Attach: "tc", AttachOf: map[string]string{"n03": "native", "n04": "socket"}, Interval: 100 * time.Millisecond})
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	for i, n := range r.Nodes() {
 		mac := net.HardwareAddr{2, 0x77, 9, 9, 9, byte(i)}.String()
 		r.ip(n.Name, "link", "add", "second", "link", "eth0", "address", mac, "up", "type", "macvlan")

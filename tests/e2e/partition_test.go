@@ -16,7 +16,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// register reads a node's register where its kernel keeps it.
+// register reads a node's acceptor state from its pinned BPF map.
 func (r *rig) register(n *cluster.Node) control.Register {
 	r.Helper()
 	m, err := ebpf.LoadPinnedMap(filepath.Join(n.PinDir(), r.Options().Lab, "rc_group"), &ebpf.LoadPinOptions{ReadOnly: true})
@@ -30,15 +30,15 @@ func (r *rig) register(n *cluster.Node) control.Register {
 	return *(*control.Register)(unsafe.Pointer(&b[0]))
 }
 
-// A node that is cut off knows from its own clock that its view has ended before the others
-// commit one without it; healed, it rejoins as a new incarnation.
+// TestCutNodeKnowsFirst checks that a disconnected node's lease expires before the other nodes commit a view without
+// it. When the link is healed, the node must rejoin with a new incarnation.
 func TestCutNodeKnowsFirst(t *testing.T) {
 	for name, pick := range map[string]func(*rig) string{
 		"member": func(r *rig) string { return r.members(1)[0] },
 		"leader": func(r *rig) string { return r.first.Leader },
 	} {
 		t.Run(name, retryOnStall(func(t T) {
-			r := share(t)
+			r := sharedCluster(t)
 			victim := pick(r)
 			n, err := r.Node(victim)
 			r.must(err)
@@ -51,38 +51,39 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 
 			fault := dataplane.Now()
 			r.must(r.Cut(netlab.Closed, victim))
-			story := r.removed(fault, victim)
-			if until := r.register(n).LeaseUntil; until == 0 || uint64(until) >= story.Record.CommitNS {
-				t.Errorf("the lease ended at %d, the others committed at %d", until, story.Record.CommitNS)
+			removal := r.removed(fault, victim)
+			if until := r.register(n).LeaseUntil; until == 0 || uint64(until) >= removal.Record.CommitNS {
+				t.Errorf("the lease expired at %d, but the other nodes committed at %d", until, removal.Record.CommitNS)
 			}
 			if reader.Valid() {
-				t.Error("the reader still says valid after the others committed")
+				t.Error("the reader still reports a valid view after the other nodes committed")
 			}
-			r.until("it says so itself", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
+			r.until("the node reports that its view is invalid", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 			if out, code := r.rollcall(n, "view"); code != 2 {
-				t.Errorf("exit code %d of: %s", code, out)
+				t.Errorf("view exited with code %d, want 2: %s", code, out)
 			}
 
 			old := incarnations(r.first)[victim]
 			r.must(r.Heal(victim))
 			d := r.agreed(r.Names()...)
-			if is := incarnations(d)[victim]; is == old || d.Instance != r.first.Instance {
-				t.Errorf("rejoined instance %d as %s, was %s in %d", d.Instance, is, old, r.first.Instance)
+			if got := incarnations(d)[victim]; got == old || d.Instance != r.first.Instance {
+				t.Errorf("the node rejoined instance %d with incarnation %s; it had incarnation %s in instance %d", d.Instance, got, old, r.first.Instance)
 			}
 			if _, code := r.rollcall(n, "view"); code != 0 {
-				t.Errorf("exit code %d after it rejoined", code)
+				t.Errorf("view exited with code %d after the node rejoined", code)
 			}
 		}))
 	}
 }
 
-// Without a quorum nobody installs anything and everybody says so; with one it goes on.
+// TestNoQuorumNoView checks that without a quorum no node installs a view and every node reports what it is waiting
+// for. The same instance must continue when the quorum returns.
 func TestNoQuorumNoView(t *testing.T) {
-	r := share(t)
+	r := sharedCluster(t)
 	cut := r.members(len(r.Names())/2 + 1)
 	fault := dataplane.Now()
 	r.must(r.Cut(netlab.Closed, cut...))
-	r.until("nobody trusts its view", r.Names(), func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
+	r.until("all views are invalid", r.Names(), func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 	for _, n := range r.Nodes() {
 		r.awaiting(n)
 	}
@@ -94,14 +95,14 @@ func TestNoQuorumNoView(t *testing.T) {
 	r.must(r.Heal(cut...))
 	d := r.agreed(r.Names()...)
 	if d.Instance != r.first.Instance || d.Epoch < r.first.Epoch {
-		t.Errorf("went on in view %d.%d after %d.%d", d.Instance, d.Epoch, r.first.Instance, r.first.Epoch)
+		t.Errorf("the cluster continued in view %d.%d after %d.%d", d.Instance, d.Epoch, r.first.Instance, r.first.Epoch)
 	}
 }
 
-// awaiting waits until the node says what it waits for. Status has no stream of its own.
+// awaiting polls the node's status until it reports that it is waiting for something, and returns that text.
 func (r *rig) awaiting(n *cluster.Node) string {
 	r.Helper()
-	for ctx := r.bounded(); ; {
+	for ctx := r.waitContext(); ; {
 		d, err := n.Client().Status(ctx)
 		r.must(err)
 		if d.Awaiting != "" {
@@ -111,15 +112,16 @@ func (r *rig) awaiting(n *cluster.Node) string {
 	}
 }
 
-// Of two sides the one with the quorum goes on, and the other comes back to it.
-func TestSplitOneSideGoesOn(t *testing.T) {
-	r := share(t)
+// TestPartitionMajorityContinues checks that only the side with a quorum commits views during a partition, and that the
+// other side rejoins it afterwards.
+func TestPartitionMajorityContinues(t *testing.T) {
+	r := sharedCluster(t)
 	minority := append(r.members(2), r.first.Leader)
 	majority := r.without(minority...)
 	fault := dataplane.Now()
 	r.must(r.Partition(minority))
 	d := r.agreed(majority...)
-	r.until("the others do not trust their view", minority, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
+	r.until("the minority's views are invalid", minority, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 	for _, name := range minority {
 		if got := installs(r.watch.State(name), fault); len(got) > 0 {
 			t.Errorf("%s installed %+v without a quorum", name, got)
@@ -127,17 +129,17 @@ func TestSplitOneSideGoesOn(t *testing.T) {
 	}
 	r.must(r.Heal(minority...))
 	if healed := r.agreed(r.Names()...); healed.Instance != d.Instance || healed.Epoch <= d.Epoch {
-		t.Errorf("came together in view %d.%d after %d.%d", healed.Instance, healed.Epoch, d.Instance, d.Epoch)
+		t.Errorf("the sides merged in view %d.%d after %d.%d", healed.Instance, healed.Epoch, d.Instance, d.Epoch)
 	}
 }
 
-// Founders that reboot together, cut off from the running cluster or not, never found a
-// second one.
+// TestFoundersRebooted checks that founders that reboot together never bootstrap a second cluster, even if they cannot
+// reach the running one.
 func TestFoundersRebooted(t *testing.T) {
 	founders := []string{"n01", "n02", "n03"}
 	for name, apart := range map[string]bool{"connected": false, "cut off": true} {
 		t.Run(name, func(t *testing.T) {
-			r := share(t)
+			r := sharedCluster(t)
 			if apart {
 				r.must(r.Partition(founders))
 			}
@@ -151,7 +153,7 @@ func TestFoundersRebooted(t *testing.T) {
 					r.until(f+" answers", []string{f}, func(s cluster.NodeState) bool { return s.View != nil })
 					t.Logf("%s waits for %s", f, r.awaiting(n))
 				}
-				time.Sleep(4 * r.Options().FoundWait) // long enough for those who would found
+				time.Sleep(4 * r.Options().FoundWait) // This is long enough for a wrong bootstrap to happen.
 				for _, f := range founders {
 					if d := r.watch.State(f).View; d == nil || d.Instance != 0 {
 						t.Errorf("%s installed a view: %+v", f, d)
@@ -161,12 +163,12 @@ func TestFoundersRebooted(t *testing.T) {
 			}
 			d := r.agreed(r.Names()...)
 			if d.Instance != r.first.Instance || d.Epoch <= rest.Epoch {
-				t.Errorf("came back to view %d.%d, the others were at %d.%d", d.Instance, d.Epoch, rest.Instance, rest.Epoch)
+				t.Errorf("the founders rejoined in view %d.%d, but the other nodes were at %d.%d", d.Instance, d.Epoch, rest.Instance, rest.Epoch)
 			}
 			for _, name := range r.Names() {
 				found := slices.ContainsFunc(r.watch.State(name).Events, func(e publish.EventDocument) bool { return e.Instance > r.first.Instance })
 				if found {
-					t.Errorf("%s knows of a second instance", name)
+					t.Errorf("%s has an event from a second instance", name)
 				}
 			}
 		})

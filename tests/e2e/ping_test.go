@@ -31,10 +31,10 @@ func (r *rig) rollcallOn(node string, result any, args ...string) int {
 	n, err := r.Node(node)
 	r.must(err)
 	var out, errs bytes.Buffer
-	c := exec.CommandContext(r.bounded(), filepath.Join(binaries, "rollcall"), append(args, "--config", n.Config(), "-o", "json")...)
+	c := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append(args, "--config", n.Config(), "-o", "json")...)
 	c.Stdout, c.Stderr = &out, &errs
 	r.must(r.Network().Start(node, c))
-	_ = c.Wait() // the caller judges the exit code
+	_ = c.Wait() // The caller checks the exit code.
 	if err := json.Unmarshal(out.Bytes(), result); err != nil {
 		r.Fatalf("%s: rollcall %v wrote %q and %q: %v", node, args, &out, &errs, err)
 	}
@@ -63,7 +63,7 @@ func TestPingInRunningCluster(t *testing.T) { retryOnStall(testPingInRunningClus
 
 func testPingInRunningCluster(t T) {
 	t.Parallel()
-	r := stand(t, cluster.Options{Nodes: 4, Rails: 2, AttachOf: map[string]string{"n04": "socket"}, Interval: 200 * time.Millisecond})
+	r := startCluster(t, cluster.Options{Nodes: 4, Rails: 2, AttachOf: map[string]string{"n04": "socket"}, Interval: 200 * time.Millisecond})
 	peer, from := "n02", r.first.Leader
 	if from == peer {
 		peer = "n03"
@@ -99,9 +99,9 @@ func TestPingBeforeClusterForms(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := build(t, o)
-			t.Cleanup(r.end)
+			t.Cleanup(r.cleanup)
 			r.must(r.Start("n02"))
-			r.must(r.WaitForAPI(r.bounded(), "n02"))
+			r.must(r.WaitForAPI(r.waitContext(), "n02"))
 			n, err := r.Node("n02")
 			r.must(err)
 			peer := []string{n.IPv4.String()}
@@ -112,7 +112,8 @@ func TestPingBeforeClusterForms(t *testing.T) {
 				t.Errorf("while the daemon runs: %+v", rail)
 			}
 			r.must(r.Terminate(syscall.SIGKILL, "n02"))
-			for ctx := r.bounded(); !r.ping("n01", peer, 0, "kernel")[0].DaemonExited; { // the kernel notices a moment later
+			// The kernel notices the exit a moment later.
+			for ctx := r.waitContext(); !r.ping("n01", peer, 0, "kernel")[0].DaemonExited; {
 				r.must(ctx.Err())
 			}
 		})

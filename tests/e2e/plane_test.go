@@ -7,13 +7,14 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// planes checks who serves frames how, then crashes a member and the leader, which come back.
-func planes(t T, o cluster.Options, attach func(node string) string) *rig {
+// checkPlanes starts a cluster and checks each node's data plane and attach mode. Then it crashes and reboots a member
+// and the leader.
+func checkPlanes(t T, o cluster.Options, attach func(node string) string) *rig {
 	t.Helper()
 	o.Interval = 50 * time.Millisecond
-	r := stand(t, o)
+	r := startCluster(t, o)
 	for _, n := range r.Nodes() {
-		d, err := n.Client().Status(r.bounded())
+		d, err := n.Client().Status(r.waitContext())
 		r.must(err)
 		plane := "kernel"
 		if attach(n.Name) == "socket" {
@@ -35,39 +36,39 @@ func planes(t T, o cluster.Options, attach func(node string) string) *rig {
 
 func always(attach string) func(string) string { return func(string) string { return attach } }
 
-// Kernel and socket planes make one group.
+// TestPlanesMix checks that nodes with the kernel data plane and the socket data plane can form one group.
 func TestPlanesMix(t *testing.T) { retryOnStall(testPlanesMix)(t) }
 
 func testPlanesMix(t T) {
 	of := map[string]string{"n01": "native", "n02": "socket", "n03": "tc", "n04": "socket", "n05": "native"}
-	planes(t, cluster.Options{Nodes: 5, AttachOf: of}, func(node string) string { return of[node] })
+	checkPlanes(t, cluster.Options{Nodes: 5, AttachOf: of}, func(node string) string { return of[node] })
 }
 
 func TestTC(t *testing.T) { retryOnStall(testTC)(t) }
 
 func testTC(t T) {
 	t.Parallel()
-	planes(t, cluster.Options{Nodes: 4, Attach: "tc"}, always("tc"))
+	checkPlanes(t, cluster.Options{Nodes: 4, Attach: "tc"}, always("tc"))
 }
 
 func TestGeneric(t *testing.T) { retryOnStall(testGeneric)(t) }
 
 func testGeneric(t T) {
 	t.Parallel()
-	planes(t, cluster.Options{Nodes: 4, Attach: "generic"}, always("generic"))
+	checkPlanes(t, cluster.Options{Nodes: 4, Attach: "generic"}, always("generic"))
 }
 
 func TestSocket(t *testing.T) { retryOnStall(testSocket)(t) }
 
 func testSocket(t T) {
-	planes(t, cluster.Options{Nodes: 4, Attach: "socket"}, always("socket"))
+	checkPlanes(t, cluster.Options{Nodes: 4, Attach: "socket"}, always("socket"))
 }
 
 func TestEther(t *testing.T) { retryOnStall(testEther)(t) }
 
 func testEther(t T) {
 	t.Parallel()
-	r := planes(t, cluster.Options{Nodes: 5, Transport: "ether"}, always("native"))
+	r := checkPlanes(t, cluster.Options{Nodes: 5, Transport: "ether"}, always("native"))
 	r.first = r.agreed(r.Names()...)
 	r.lossKeepsNode()
 }
@@ -76,5 +77,5 @@ func TestIPv6(t *testing.T) { retryOnStall(testIPv6)(t) }
 
 func testIPv6(t T) {
 	t.Parallel()
-	planes(t, cluster.Options{Nodes: 4, IPv6: true}, always("native"))
+	checkPlanes(t, cluster.Options{Nodes: 4, IPv6: true}, always("native"))
 }

@@ -12,12 +12,12 @@ import (
 	"testing"
 )
 
-// A program in C reads what its daemon and kernel publish, trusts it while the daemon is killed and started again, and
-// is told of the next view by the new one.
+// TestProgramOutlivesDaemon runs a C program that reads the memory-mapped view. The view must stay valid while the
+// daemon is killed and restarted, and the new daemon must notify the program of the next view.
 func TestProgramOutlivesDaemon(t *testing.T) { retryOnStall(testProgramOutlivesDaemon)(t) }
 
 func testProgramOutlivesDaemon(t T) {
-	r := share(t)
+	r := sharedCluster(t)
 	program := filepath.Join(t.TempDir(), "ask")
 	if _, err := exec.LookPath("clang"); err != nil {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
@@ -31,17 +31,17 @@ func testProgramOutlivesDaemon(t T) {
 	host, crashed := r.members(2)[0], r.members(2)[1]
 	n, err := r.Node(host)
 	r.must(err)
-	cmd := exec.CommandContext(r.bounded(), program, n.Socket())
+	cmd := exec.CommandContext(r.waitContext(), program, n.Socket())
 	in, err := cmd.StdinPipe()
 	r.must(err)
 	out, err := cmd.StdoutPipe()
 	r.must(err)
 	r.must(cmd.Start())
 	lines := bufio.NewScanner(out)
-	says := func(want string) {
+	expect := func(want string) {
 		t.Helper()
 		if lines.Scan(); !strings.HasPrefix(lines.Text()+" ", want+" ") {
-			t.Errorf("the program says %q, want %s", lines.Text(), want)
+			t.Errorf("the program printed %q, want %s", lines.Text(), want)
 		}
 	}
 	ask := func(what string) {
@@ -50,24 +50,24 @@ func testProgramOutlivesDaemon(t T) {
 		r.must(err)
 	}
 	current := fmt.Sprintf("valid 1 retired 0 epoch %d instance %d", r.first.Epoch, r.first.Instance)
-	says("open")
+	expect("open")
 	ask("show")
-	says(current)
+	expect(current)
 	ask("wait -1")
-	says(fmt.Sprint("epoch ", r.first.Epoch))
+	expect(fmt.Sprint("epoch ", r.first.Epoch))
 
 	r.must(r.Terminate(syscall.SIGKILL, host))
 	ask("show")
-	says(current)
+	expect(current)
 	ask("wait -1")
 	r.must(r.Start(host))
-	r.unchanged()
+	r.checkMembersUnchanged()
 	fault, err := r.Crash(crashed)
 	r.must(err)
 	next := r.removed(fault, crashed).Record.To
-	says(fmt.Sprint("epoch ", next))
+	expect(fmt.Sprint("epoch ", next))
 	ask("show")
-	says(fmt.Sprintf("valid 1 retired 0 epoch %d instance %d", next, r.first.Instance))
+	expect(fmt.Sprintf("valid 1 retired 0 epoch %d instance %d", next, r.first.Instance))
 	r.must(in.Close())
 	r.must(cmd.Wait())
 	r.reboot(crashed)

@@ -21,35 +21,35 @@ import (
 	"rollcall/view/publish"
 )
 
-// patience bounds how long a test waits for what must happen.
-const patience = 60 * time.Second
+// waitTimeout limits how long a test waits for an expected event.
+const waitTimeout = 60 * time.Second
 
 // manyRemovals is the quarantine limit for a cluster in which tests remove the same node repeatedly. No test reaches
 // the limit, but a node that returns must still pass its probation.
 const manyRemovals = 100
 
-// binaries is where TestMain builds the commands; unready says why no cluster can stand.
+// binaries is the directory in which TestMain builds the commands. setupErr explains why this host cannot run clusters.
 var (
 	binaries string
-	unready  error
+	setupErr error
 )
 
 func TestMain(m *testing.M) {
-	// those that run beside others wait for most of their time
+	// Parallel tests spend most of their time waiting.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
-	os.Exit(prepared(m))
+	os.Exit(runTests(m))
 }
 
-func prepared(m *testing.M) int {
+func runTests(m *testing.M) int {
 	if os.Geteuid() != 0 {
-		unready = errors.New("needs root to make network namespaces and load BPF programs")
+		setupErr = errors.New("root is required to create network namespaces and load BPF programs")
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "rollcall-e2e-")
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "make a place for the commands:", err)
+		fmt.Fprintln(os.Stderr, "create a directory for the commands:", err)
 		return 1
 	}
 	defer os.RemoveAll(dir)
@@ -60,7 +60,7 @@ func prepared(m *testing.M) int {
 	}
 	binaries = dir
 	undo, err := cluster.ShortenTimeslice()
-	if unready = err; unready != nil {
+	if setupErr = err; setupErr != nil {
 		return m.Run()
 	}
 	defer func() {
@@ -68,7 +68,7 @@ func prepared(m *testing.M) int {
 			fmt.Fprintln(os.Stderr, err)
 		}
 	}()
-	unready = netlab.MountBPF()
+	setupErr = netlab.MountBPF()
 	recorder = stalls.Record()
 	defer recorder.Stop()
 	code := m.Run()
@@ -82,25 +82,26 @@ func prepared(m *testing.M) int {
 	return code
 }
 
-// rig is a standing cluster under test.
+// rig is a cluster under test.
 type rig struct {
 	T
 	*cluster.Cluster
 	watch *cluster.Watch
-	first *publish.Document // the view that all agreed on at first
+	first *publish.Document // first is the view on which all nodes agreed when the test started.
 }
 
-// shared is the cluster that tests lend each other, if it stands.
+// shared is the cluster that tests share, or nil if it has not been started.
 var shared *rig
 
 const (
-	sharedNodes     = 9                      // of which five, more than half, are left when four crash at once
-	sharedFoundWait = 500 * time.Millisecond // a test waits for several, that nobody founds
+	sharedNodes = 9 // A majority of five remains when four nodes crash.
+	// This is short because a test waits several times as long to show that no bootstrap happens.
+	sharedFoundWait = 500 * time.Millisecond
 )
 
-// share gives a test that needs nothing special of its cluster one that others had before: all agree and are well,
-// and so they must be when the test ends. One that fails keeps it to its end: the next gets a new one.
-func share(t T) *rig {
+// sharedCluster returns the shared cluster once all nodes agree and are alive. The test must leave it in that state. If
+// the test fails, the cluster is removed and the next test gets a new one.
+func sharedCluster(t T) *rig {
 	t.Helper()
 	if shared == nil {
 		shared = build(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
@@ -111,23 +112,23 @@ func share(t T) *rig {
 	t.Cleanup(func() {
 		if t.Failed() {
 			shared = nil
-			r.end()
+			r.cleanup()
 		}
 	})
 	var err error
-	r.first, err = r.watch.AllAlive(r.bounded(), r.Names()...)
+	r.first, err = r.watch.AllAlive(r.waitContext(), r.Names()...)
 	r.must(err)
-	r.written(r.first)
+	r.waitForAnchor(r.first)
 	return r
 }
 
-// written waits until a founder's disk says that the view is its own anchor. Before, the group shrinks no further than
-// to half of the view before, and some tests have most founders fail at once.
-func (r *rig) written(d *publish.Document) {
+// waitForAnchor waits until a founder has recorded the view on disk as the anchor. Until then the group cannot shrink
+// below half of the previous view, and some tests crash a majority of the founders simultaneously.
+func (r *rig) waitForAnchor(d *publish.Document) {
 	r.Helper()
 	founder, err := r.Node(r.Names()[0])
 	r.must(err)
-	for ctx := r.bounded(); ; time.Sleep(time.Millisecond) { // no event tells
+	for ctx := r.waitContext(); ; time.Sleep(time.Millisecond) { // Poll, because there is no event for this.
 		record, err := testbridge.LoadRecord(filepath.Join(founder.Dir, "state"))
 		r.must(err)
 		if record.Instance == d.Instance && record.Epoch >= d.Epoch && record.Settled {
@@ -139,29 +140,29 @@ func (r *rig) written(d *publish.Document) {
 
 var labs atomic.Int32
 
-// lab names a cluster that no other test of this machine has.
-func lab() string { return fmt.Sprintf("e%dx%d", os.Getpid(), labs.Add(1)) }
+// newLabName returns a lab name that is unique on this host.
+func newLabName() string { return fmt.Sprintf("e%dx%d", os.Getpid(), labs.Add(1)) }
 
-// stand makes a cluster that ends with the test, and waits until all nodes agree.
-func stand(t T, o cluster.Options) *rig {
+// startCluster starts a cluster and waits until all nodes agree. The cluster is removed when the test ends.
+func startCluster(t T, o cluster.Options) *rig {
 	t.Helper()
 	r := build(t, o)
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	r.must(r.Start(r.Names()...))
 	r.first = r.agreed(r.Names()...)
 	return r
 }
 
-// build makes a cluster, and starts no daemon.
+// build creates a cluster without starting any daemon.
 func build(t T, o cluster.Options) *rig {
 	t.Helper()
-	if unready != nil {
+	if setupErr != nil {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(unready)
+			t.Fatal(setupErr)
 		}
-		t.Skip(unready)
+		t.Skip(setupErr)
 	}
-	o.Lab, o.Daemon, o.Tied = lab(), filepath.Join(binaries, "rollcalld"), true
+	o.Lab, o.Daemon, o.Tied = newLabName(), filepath.Join(binaries, "rollcalld"), true
 	c, err := cluster.Build(o)
 	if err != nil {
 		t.Fatal(err)
@@ -174,11 +175,11 @@ func build(t T, o cluster.Options) *rig {
 	return r
 }
 
-// end takes the cluster down, and shows what the daemons said when the test failed.
-func (r *rig) end() {
+// cleanup removes the cluster. If the test has failed, it first logs the end of each daemon's log.
+func (r *rig) cleanup() {
 	if r.Failed() {
 		for _, n := range r.Nodes() {
-			r.Logf("%s (%s) said last:\n%s", n.Name, n.Daemon(), n.LogTail(12))
+			r.Logf("log of %s (%s):\n%s", n.Name, n.Daemon(), n.LogTail(12))
 		}
 	}
 	if err := r.down(); err != nil {
@@ -191,9 +192,9 @@ func (r *rig) down() error {
 	return r.Down()
 }
 
-// bounded is a context for one wait.
-func (r *rig) bounded() context.Context {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), patience, fmt.Errorf("not within %v", patience))
+// waitContext returns a context with the timeout for one wait.
+func (r *rig) waitContext() context.Context {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 	r.Cleanup(cancel)
 	return ctx
 }
@@ -205,46 +206,46 @@ func (r *rig) must(err error) {
 	}
 }
 
-// agreed waits until the named nodes, and no others, are the members of a view that they all have.
+// agreed waits until the named nodes share a valid view in which they are the only members.
 func (r *rig) agreed(names ...string) *publish.Document {
 	r.Helper()
-	d, err := r.watch.Agreed(r.bounded(), names...)
+	d, err := r.watch.Agreed(r.waitContext(), names...)
 	r.must(err)
 	return d
 }
 
-// seated waits until nobody is about to get or to lose a seat above the groups, and all nodes show the epoch in
-// which that is so: who lost a seat knows it before others have heard of that.
-func (r *rig) seated() {
+// waitForSeats waits until the top-level seats are stable and all nodes have installed the epoch that assigns them. The
+// second step is needed because a node learns that it has lost a seat before the other nodes do.
+func (r *rig) waitForSeats() {
 	r.Helper()
-	r.must(r.WaitForSeats(r.bounded()))
+	r.must(r.WaitForSeats(r.waitContext()))
 	var newest uint64
 	for _, name := range r.Names() {
 		newest = max(newest, r.status(name).Epoch)
 	}
-	r.must(r.watch.UntilAll(r.bounded(), "all nodes show the epoch of the seats", r.Names(), func(sights map[string]cluster.NodeState) bool {
-		return cluster.Agree(sights, r.Names()) && sights[r.Names()[0]].View.Epoch >= newest
+	r.must(r.watch.UntilAll(r.waitContext(), "all nodes have the epoch that assigns the seats", r.Names(), func(states map[string]cluster.NodeState) bool {
+		return cluster.Agree(states, r.Names()) && states[r.Names()[0]].View.Epoch >= newest
 	}))
 }
 
-// until waits for a condition on each of the named nodes.
+// until waits until a condition holds on each of the named nodes.
 func (r *rig) until(what string, names []string, ok func(cluster.NodeState) bool) {
 	r.Helper()
-	r.must(r.watch.Until(r.bounded(), what, names, func(_ string, s cluster.NodeState) bool { return ok(s) }))
+	r.must(r.watch.Until(r.waitContext(), what, names, func(_ string, s cluster.NodeState) bool { return ok(s) }))
 }
 
-// without is all names but some.
+// without returns the names of all nodes except the given ones.
 func (r *rig) without(some ...string) []string {
 	return slices.DeleteFunc(slices.Clone(r.Names()), func(n string) bool { return slices.Contains(some, n) })
 }
 
-// members gives n members that do not lead, the last ones.
+// members returns the last n nodes other than the first view's leader.
 func (r *rig) members(n int) []string {
 	names := r.without(r.first.Leader)
 	return names[len(names)-n:]
 }
 
-// reboot brings crashed nodes back.
+// reboot boots crashed nodes and waits until all nodes agree.
 func (r *rig) reboot(names ...string) {
 	r.Helper()
 	r.must(r.Clear(names...))
@@ -252,54 +253,54 @@ func (r *rig) reboot(names ...string) {
 	r.agreed(r.Names()...)
 }
 
-// removed waits until all but the crashed nodes have removed them, and returns the story.
+// removed waits until all other nodes have removed the crashed nodes, and returns the details.
 func (r *rig) removed(fault control.Time, crashed ...string) *cluster.Removal {
 	r.Helper()
-	story, err := r.watch.Removed(r.bounded(), fault, crashed, r.without(crashed...))
+	removal, err := r.watch.Removed(r.waitContext(), fault, crashed, r.without(crashed...))
 	r.must(err)
-	return story
+	return removal
 }
 
-// crashOne crashes a node and checks that exactly it was removed, in so many rounds, in the
-// event record and in frames on the bridge.
+// crashOne crashes a node and checks that only that node is removed. Both the leader's event and the captured frames
+// must show the given number of rounds.
 func (r *rig) crashOne(victim string, rounds int) *cluster.Removal {
 	r.Helper()
 	frames, err := r.Record()
 	r.must(err)
 	fault, err := r.Crash(victim)
 	r.must(err)
-	story := r.removed(fault, victim)
+	removal := r.removed(fault, victim)
 	r.must(frames.Stop())
-	e := &story.Record
+	e := &removal.Record
 	if !slices.Equal(e.Removed, []string{victim}) || len(e.Joined) > 0 {
 		r.Errorf("removed %v, joined %v; want just %s removed", e.Removed, e.Joined, victim)
 	}
 	if e.RoundsUsed != rounds {
-		r.Errorf("the record tells of %d rounds, want %d: %+v", e.RoundsUsed, rounds, *e)
+		r.Errorf("the event reports %d rounds, want %d: %+v", e.RoundsUsed, rounds, *e)
 	}
 	if x := frames.Exchange(e.Ballot, e.To); x.Rounds != rounds {
-		r.Errorf("on the bridge: %v; want %d", x, rounds)
+		r.Errorf("captured %v; want %d rounds", x, rounds)
 	}
-	if e.VerdictNS < uint64(fault) || e.CommitNS < e.VerdictNS || uint64(story.First().At) < e.CommitNS {
+	if e.VerdictNS < uint64(fault) || e.CommitNS < e.VerdictNS || uint64(removal.First().At) < e.CommitNS {
 		r.Errorf("times out of order: fault %d, then %+v", fault, *e)
 	}
 	for _, name := range r.without(victim) {
 		if own := installs(r.watch.State(name), fault)[0]; !slices.Equal(own.Evidence, e.Evidence) || own.RoundsUsed != rounds || own.CommitNS != e.CommitNS {
-			r.Errorf("%s's record of the change is not its leader's:\n%+v\n%+v", name, own, *e)
+			r.Errorf("the event of %s differs from the leader's:\n%+v\n%+v", name, own, *e)
 		}
 	}
 	r.agreed(r.without(victim)...)
-	return story
+	return removal
 }
 
-// installs are the views that a node installed after a moment.
+// installs returns the events for the views that a node installed after the given time.
 func installs(s cluster.NodeState, after control.Time) []publish.EventDocument {
 	return slices.DeleteFunc(slices.Clone(s.Events), func(e publish.EventDocument) bool {
 		return e.Kind != "installed" || control.Time(e.InstallNS) <= after
 	})
 }
 
-// incarnations are those of the view's members, by name.
+// incarnations returns the incarnation of each member of a view.
 func incarnations(d *publish.Document) map[string]string {
 	m := map[string]string{}
 	for _, n := range d.Members {
@@ -310,20 +311,20 @@ func incarnations(d *publish.Document) map[string]string {
 	return m
 }
 
-// state is how a node fares in a view.
+// state returns the state of a node in a view.
 func state(d *publish.Document, name string) string {
 	for _, m := range d.Members {
 		if m.Name == name {
 			return m.State.String()
 		}
 	}
-	return "unheard of"
+	return "not listed"
 }
 
-// rollcall runs the command on a node's daemon and returns its output and exit code.
+// rollcall runs the CLI against a node's daemon and returns its output and exit code.
 func (r *rig) rollcall(n *cluster.Node, args ...string) (string, int) {
 	r.Helper()
-	out, err := exec.CommandContext(r.bounded(), filepath.Join(binaries, "rollcall"), append([]string{"--socket", n.Socket()}, args...)...).Output()
+	out, err := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append([]string{"--socket", n.Socket()}, args...)...).Output()
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		r.Fatal(err)
 	} else if err != nil {

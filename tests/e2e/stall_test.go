@@ -23,8 +23,8 @@ func testNetworkStallRemovesNoRack(t T) {
 		// The root keeps a group without a leader for 10 s, so a wrong removal can come that late.
 		aftermath = 12 * time.Second
 	)
-	r := stand(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond})
-	r.seated()
+	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond})
+	r.waitForSeats()
 	before, began := incarnations(r.agreed(r.Names()...)), dataplane.Now()
 
 	// The first stall moves the leadership to high slots. Those win the elections after the second stall again.

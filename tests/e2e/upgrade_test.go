@@ -24,7 +24,7 @@ func TestMixedReleases(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := build(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 200 * time.Millisecond})
-			t.Cleanup(r.end)
+			t.Cleanup(r.cleanup)
 			for _, n := range r.Nodes() {
 				if slices.Contains(released, n.Name) {
 					n.SetBinary(*releasedDaemon)
@@ -54,7 +54,7 @@ func (r *rig) rollTo(daemon string) {
 		}
 		n.SetBinary(daemon)
 		r.must(r.Restart(n.Name))
-		r.must(r.WaitForAPI(r.bounded(), n.Name))
+		r.must(r.WaitForAPI(r.waitContext(), n.Name))
 		for i, m := range r.agreed(r.Names()...).Members {
 			if m.Incarnation != before.Members[i].Incarnation {
 				r.Fatalf("%s was removed while %s changed to %s", m.Name, n.Name, daemon)

@@ -17,18 +17,19 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// Sites confine their services to one processor. Daemons that share it with each other, and with a busy loop, go on
-// answering while they are asked all the time: no thread of theirs may keep it from one that it waits for itself. What
-// could do so is most often met with the socket plane, which makes several system calls for each frame.
+// TestOneCPU confines all daemons and a busy loop to one CPU, as sites do with their services. The daemons must keep
+// answering continuous queries, so no thread may hold the CPU while it waits for another thread. The test uses the
+// socket data plane, which is the most exposed because it makes several system calls per frame.
 //
-// On that plane a node answers only while its daemon has the processor, and turns last a tick of the kernel at least,
-// 4 ms on many. So at 1 ms a node may miss all its rounds while the two others have theirs: it has to come back.
-func TestOneProcessor(t *testing.T) {
+// With that data plane, a node only replies while its daemon is running, and a time slice lasts at least one kernel
+// tick, often 4 ms. At an interval of 1 ms, a node may therefore miss all its rounds while the other two run. In that
+// case it only has to rejoin.
+func TestOneCPU(t *testing.T) {
 	for _, interval := range []time.Duration{10 * time.Millisecond, time.Millisecond} {
 		t.Run(interval.String(), retryOnStall(func(t T) {
 			// At 1 ms a node may be removed any number of times, and may fail its probation.
 			r := build(t, cluster.Options{Nodes: 3, Interval: interval, Attach: "socket", NoQuarantine: interval == time.Millisecond})
-			t.Cleanup(r.end)
+			t.Cleanup(r.cleanup)
 			only := confined(t, filepath.Join(binaries, "rollcalld"))
 			for _, n := range r.Nodes() {
 				n.SetBinary(only)
@@ -37,23 +38,23 @@ func TestOneProcessor(t *testing.T) {
 			r.first = r.agreed(r.Names()...)
 
 			began := dataplane.Now()
-			busy := exec.CommandContext(r.bounded(), confined(t, "/bin/sh"), "-c", "while :; do :; done")
+			busy := exec.CommandContext(r.waitContext(), confined(t, "/bin/sh"), "-c", "while :; do :; done")
 			r.must(busy.Start())
-			r.question(6 * time.Second)
+			r.queryContinuously(6 * time.Second)
 			r.must(busy.Process.Kill())
 			busy.Wait()
 			if interval == time.Millisecond {
 				r.agreed(r.Names()...)
 				return
 			}
-			r.unchanged()
-			r.nobodyRemoved(began)
+			r.checkMembersUnchanged()
+			r.checkNoRemovals(began)
 		}))
 	}
 }
 
-// confined is a command that runs the program at path on one processor, the first that this process may use. One in Go
-// collects its garbage all the time.
+// confined returns a script that runs a program on the first CPU that this process may use. It also sets GOGC=1, so
+// that a Go program collects garbage constantly.
 func confined(t T, path string) string {
 	t.Helper()
 	var may unix.CPUSet
@@ -71,10 +72,10 @@ func confined(t T, path string) string {
 	return script
 }
 
-// question asks every daemon for its status, one question after the other, and fails when one does not answer.
-func (r *rig) question(during time.Duration) {
+// queryContinuously sends one status request after another to every daemon, and fails the test if one is not answered.
+func (r *rig) queryContinuously(during time.Duration) {
 	r.Helper()
-	ctx := r.bounded()
+	ctx := r.waitContext()
 	end := time.Now().Add(during)
 	errs := make([]error, len(r.Nodes()))
 	var wg sync.WaitGroup

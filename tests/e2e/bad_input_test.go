@@ -23,19 +23,19 @@ import (
 	"rollcall/view/publish"
 )
 
-// Whatever is wrong is named or counted, changes nothing and loses nothing.
+// TestBadInput checks that each kind of invalid input is reported or counted, and does not affect the cluster.
 func TestBadInput(t *testing.T) {
-	t.Run("config", retryOnStall(func(t T) { badConfigs(t, share(t)) }))
-	t.Run("second daemon", retryOnStall(func(t T) { secondDaemon(t, share(t)) }))
-	t.Run("frames", retryOnStall(func(t T) { badFrames(t, share(t)) }))
-	t.Run("duplicate name", retryOnStall(func(t T) { duplicateName(t, share(t)) }))
+	t.Run("config", retryOnStall(func(t T) { badConfigs(t, sharedCluster(t)) }))
+	t.Run("second daemon", retryOnStall(func(t T) { secondDaemon(t, sharedCluster(t)) }))
+	t.Run("frames", retryOnStall(func(t T) { badFrames(t, sharedCluster(t)) }))
+	t.Run("duplicate name", retryOnStall(func(t T) { duplicateName(t, sharedCluster(t)) }))
 }
 
-// same checks that nothing came of it.
-func (r *rig) same(t T) {
+// checkViewUnchanged checks that the cluster still has its first view and leader.
+func (r *rig) checkViewUnchanged(t T) {
 	t.Helper()
 	if d := r.agreed(r.Names()...); d.Epoch != r.first.Epoch || d.Hash != r.first.Hash || d.Leader != r.first.Leader {
-		t.Errorf("view %d %s of %s became %d %s of %s", r.first.Epoch, r.first.Hash, r.first.Leader, d.Epoch, d.Hash, d.Leader)
+		t.Errorf("the view changed from epoch %d (hash %s, leader %s) to epoch %d (hash %s, leader %s)", r.first.Epoch, r.first.Hash, r.first.Leader, d.Epoch, d.Hash, d.Leader)
 	}
 }
 
@@ -50,43 +50,44 @@ func badConfigs(t T, r *rig) {
 	}
 	for name, tc := range map[string]struct{ text, want string }{
 		"unknown key":         {"colour = \"red\"\n" + string(good), "colour"},
-		"impossible interval": {swap(`interval    = "10ms"`, `interval    = "-3ms"`), "interval"},
-		"impossible rounds":   {swap(`rounds      = 5`, `rounds      = 5000`), "rounds"},
+		"invalid interval":    {swap(`interval    = "10ms"`, `interval    = "-3ms"`), "interval"},
+		"invalid rounds":      {swap(`rounds      = 5`, `rounds      = 5000`), "rounds"},
 		"duplicate node":      {swap(`nodes       = "n[`, `nodes       = "n02,n[`), "n02"},
-		"node of no group":    {swap(`node        = "n01"`, `node        = "n77"`), "n77"},
-		"founder of no group": {swap(`founders    = "n01,`, `founders    = "n66,`), "n66"},
+		"node in no group":    {swap(`node        = "n01"`, `node        = "n77"`), "n77"},
+		"founder in no group": {swap(`founders    = "n01,`, `founders    = "n66,`), "n66"},
 		"not TOML":            {"= = =\n", "rollcall.toml"},
 	} {
 		path := filepath.Join(t.TempDir(), "rollcall.toml")
 		r.must(os.WriteFile(path, []byte(tc.text), 0o644))
-		out, err := exec.CommandContext(r.bounded(), filepath.Join(binaries, "rollcalld"), "--check", "--config", path).CombinedOutput()
+		out, err := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcalld"), "--check", "--config", path).CombinedOutput()
 		if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) {
 			t.Errorf("%s: accepted (%v)", name, err)
 		}
 		if !strings.Contains(string(out), path+":") || !strings.Contains(string(out), tc.want) {
-			t.Errorf("%s: names not both %s with a line and %q:\n%s", name, path, tc.want, out)
+			t.Errorf("%s: the output does not contain both %s with a line number and %q:\n%s", name, path, tc.want, out)
 		}
 	}
-	r.same(t)
+	r.checkViewUnchanged(t)
 }
 
 func secondDaemon(t T, r *rig) {
 	n := r.Nodes()[1]
-	var said bytes.Buffer
-	second := exec.CommandContext(r.bounded(), filepath.Join(binaries, "rollcalld"), "--config", n.Config(),
+	var output bytes.Buffer
+	second := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcalld"), "--config", n.Config(),
 		"--socket", filepath.Join(t.TempDir(), "other.sock"))
-	second.Stdout, second.Stderr = &said, &said
+	second.Stdout, second.Stderr = &output, &output
 	r.must(r.Network().Start(n.Name, second))
 	if err := second.Wait(); err == nil {
-		t.Error("a second daemon ended well")
+		t.Error("a second daemon exited with status 0")
 	}
-	if want := fmt.Sprint(n.PID()); !strings.Contains(said.String(), want) || !strings.Contains(said.String(), netlab.Interface) {
-		t.Errorf("names not both %s and process %s:\n%s", netlab.Interface, want, &said)
+	if want := fmt.Sprint(n.PID()); !strings.Contains(output.String(), want) || !strings.Contains(output.String(), netlab.Interface) {
+		t.Errorf("the output does not name both %s and process %s:\n%s", netlab.Interface, want, &output)
 	}
-	r.same(t)
+	r.checkViewUnchanged(t)
 }
 
-// A node that calls itself by another's name waits, and says why; the other stays.
+// duplicateName checks that a node that is configured with another node's name waits and reports why, and that the
+// other node stays in the view.
 func duplicateName(t T, r *rig) {
 	victim := r.members(1)[0]
 	n, err := r.Node(victim)
@@ -100,12 +101,12 @@ func duplicateName(t T, r *rig) {
 	refusedConfig(t, r, n, good)
 	r.must(os.WriteFile(n.Config(), []byte(bad), 0o644))
 	r.must(r.Boot(victim))
-	r.until("it answers", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil })
+	r.until("the daemon answers", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil })
 	for why := ""; !strings.Contains(why, "renamed"); {
 		why = r.awaiting(n)
 	}
 	if d := r.agreed(r.without(victim)...); d.Epoch != rest.Epoch || d.Hash != rest.Hash {
-		t.Errorf("view %d became %d", rest.Epoch, d.Epoch)
+		t.Errorf("the epoch changed from %d to %d", rest.Epoch, d.Epoch)
 	}
 	r.must(r.Kill(victim))
 	r.must(os.WriteFile(n.Config(), good, 0o644))
@@ -113,39 +114,39 @@ func duplicateName(t T, r *rig) {
 	r.agreed(r.Names()...)
 }
 
-// The lab says why a daemon that it started has ended: its configuration has a key that is none.
+// refusedConfig checks that the lab reports why a daemon exited, using a configuration with an unknown key.
 func refusedConfig(t T, r *rig, n *cluster.Node, good []byte) {
 	r.must(os.WriteFile(n.Config(), append([]byte("no_such_key = 1\n"), good...), 0o644))
 	err := r.Boot(n.Name)
-	if err == nil { // it was quicker than the daemon
-		err = r.WaitForAPI(r.bounded(), n.Name)
+	if err == nil { // Boot returned before the daemon exited.
+		err = r.WaitForAPI(r.waitContext(), n.Name)
 	}
 	if err == nil || !strings.Contains(err.Error(), n.Name) || !strings.Contains(err.Error(), "no_such_key") {
-		t.Errorf("the daemon of %s was refused: %v", n.Name, err)
+		t.Errorf("starting %s with an unknown key returned %v, want an error that names both", n.Name, err)
 	}
 }
 
-// intruder sends packets of its own making from one node's place to another.
-type intruder struct {
+// injector sends handcrafted packets from one lab node's namespace to another lab node.
+type injector struct {
 	*rig
 	from, to *cluster.Node
 	socket   int
 	keys     *dataplane.Keys
 	toSlot   uint16
-	other    publish.Member // who is neither
+	other    publish.Member // other is a third node, which the packets claim to come from.
 }
 
-func (i *intruder) probe() control.Frame {
+func (i *injector) probe() control.Frame {
 	return control.Frame{
 		Kind: control.KindProbe, Cluster: dataplane.ClusterID(i.Options().Lab), Instance: i.first.Instance,
 		Key: i.keys.First, From: i.other.Slot, To: i.toSlot, Round: 1, Sent: dataplane.Now(),
 	}
 }
 
-func (i *intruder) sign(f control.Frame) []byte { return dataplane.AppendFrame(nil, &f, i.keys) }
+func (i *injector) sign(f control.Frame) []byte { return dataplane.AppendFrame(nil, &f, i.keys) }
 
-// packet wraps a payload for the wire, to the given IPv4 address.
-func (i *intruder) packet(payload []byte, to [4]byte) []byte {
+// packet wraps a payload in Ethernet, IPv4 and UDP headers with the given destination address.
+func (i *injector) packet(payload []byte, to [4]byte) []byte {
 	ip := make([]byte, 20)
 	ip[0], ip[8], ip[9] = 0x45, 64, 17
 	binary.BigEndian.PutUint16(ip[2:], uint16(28+len(payload)))
@@ -166,7 +167,7 @@ func (i *intruder) packet(payload []byte, to [4]byte) []byte {
 	return append(append(p, 0, 0), payload...)
 }
 
-func (i *intruder) open(t T) {
+func (i *injector) open(t T) {
 	t.Helper()
 	i.must(i.Network().Inside(i.from.Name, func() error {
 		eth, err := net.InterfaceByName(netlab.Interface)
@@ -181,14 +182,14 @@ func (i *intruder) open(t T) {
 	t.Cleanup(func() { unix.Close(i.socket) })
 }
 
-// counted sends a packet and waits until the target has counted it. Counters have no stream.
-func (i *intruder) counted(t T, what string, packet []byte, reason control.Reason) {
+// sendAndCount sends a packet and polls until the target has counted it under the given reason.
+func (i *injector) sendAndCount(t T, what string, packet []byte, reason control.Reason) {
 	t.Helper()
-	before, err := i.to.Client().Stats(i.bounded())
+	before, err := i.to.Client().Stats(i.waitContext())
 	i.must(err)
 	i.must(unix.Send(i.socket, packet, 0))
-	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
-		now, err := i.to.Client().Stats(i.bounded())
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(time.Millisecond) {
+		now, err := i.to.Client().Stats(i.waitContext())
 		i.must(err)
 		if now.Frames[reason.String()] > before.Frames[reason.String()] {
 			return
@@ -200,8 +201,8 @@ func (i *intruder) counted(t T, what string, packet []byte, reason control.Reaso
 	}
 }
 
-// beat catches a beat of the leader to the target as it crosses the bridge.
-func (i *intruder) beat() []byte {
+// captureHeartbeat captures a heartbeat from the leader to the target on the bridge.
+func (i *injector) captureHeartbeat() []byte {
 	i.Helper()
 	var once sync.Once
 	caught := make(chan []byte, 1)
@@ -220,16 +221,16 @@ func (i *intruder) beat() []byte {
 		_, err := stop()
 		i.must(err)
 		return b
-	case <-i.bounded().Done():
-		i.Fatal("no beat crosses the bridge")
+	case <-i.waitContext().Done():
+		i.Fatal("no heartbeat was captured")
 		return nil
 	}
 }
 
-// intrude makes an intruder at one node, who sends to another and says it is a third.
-func (r *rig) intrude(t T, from, to, other string) *intruder {
+// newInjector returns an injector that sends from node from to node to, and claims to be node other.
+func (r *rig) newInjector(t T, from, to, other string) *injector {
 	t.Helper()
-	i := &intruder{rig: r}
+	i := &injector{rig: r}
 	var err error
 	i.from, err = r.Node(from)
 	r.must(err)
@@ -251,12 +252,12 @@ func (r *rig) intrude(t T, from, to, other string) *intruder {
 
 func badFrames(t T, r *rig) {
 	names := r.without(r.first.Leader)
-	i := r.intrude(t, names[0], names[1], names[2])
+	i := r.newInjector(t, names[0], names[1], names[2])
 	third, err := r.Node(names[2])
 	r.must(err)
 	to := i.to.IPv4.As4()
 
-	i.counted(t, "a good probe", i.packet(i.sign(i.probe()), to), control.ReasonProbeAnswered)
+	i.sendAndCount(t, "valid probe", i.packet(i.sign(i.probe()), to), control.ReasonProbeAnswered)
 	frames, err := r.Record()
 	r.must(err)
 	good := i.sign(i.probe())
@@ -273,8 +274,9 @@ func badFrames(t T, r *rig) {
 	plain := i.packet(good, to)
 	tagged := append(bytes.Clone(plain[:12]), 0x81, 0x00, 0x00, 0x07)
 	tagged = append(tagged, plain[12:]...)
-	replayed := i.beat()
-	copy(replayed[6:12], i.from.MAC) // the bridge must not learn that the leader moved
+	replayed := i.captureHeartbeat()
+	// Replace the source MAC address, so that the bridge does not learn a wrong port for the leader.
+	copy(replayed[6:12], i.from.MAC)
 	for _, tc := range []struct {
 		what   string
 		packet []byte
@@ -286,18 +288,18 @@ func badFrames(t T, r *rig) {
 		{"wrong version", patched(4, 99), control.ReasonBadVersion},
 		{"wrong kind", patched(5, 99), control.ReasonBadKind},
 		{"wrong tag", patched(dataplane.FrameLen-1, good[dataplane.FrameLen-1]^1), control.ReasonBadTag},
-		{"a key that is not held", patched(34, 1-i.keys.First), control.ReasonUnknownKey},
-		{"no key's number", patched(34, dataplane.KeySlots), control.ReasonUnknownKey},
+		{"empty key slot", patched(34, 1-i.keys.First), control.ReasonUnknownKey},
+		{"key slot out of range", patched(34, dataplane.KeySlots), control.ReasonUnknownKey},
 		{"another cluster", with(func(f *control.Frame) { f.Cluster++ }), control.ReasonBadCluster},
 		{"an earlier instance", with(func(f *control.Frame) { f.Instance-- }), control.ReasonBadInstance},
 		{"another group", with(func(f *control.Frame) { f.Group++ }), control.ReasonNotMember},
 		{"another slot", with(func(f *control.Frame) { f.To = i.other.Slot }), control.ReasonBadSlot},
 		{"another host's address", i.packet(good, third.IPv4.As4()), control.ReasonBadDestination},
-		{"an answer to nothing", with(func(f *control.Frame) { f.Kind = control.KindEcho }), control.ReasonNotAsking},
+		{"unsolicited reply", with(func(f *control.Frame) { f.Kind = control.KindEcho }), control.ReasonNotAsking},
 		{"replayed", replayed, control.ReasonOldRound},
-		{"in a VLAN", tagged, control.ReasonVLANTagged},
+		{"VLAN tag", tagged, control.ReasonVLANTagged},
 	} {
-		i.counted(t, tc.what, tc.packet, tc.reason)
+		i.sendAndCount(t, tc.what, tc.packet, tc.reason)
 	}
 	r.must(frames.Stop())
 	for _, s := range frames.All() {
@@ -305,5 +307,5 @@ func badFrames(t T, r *rig) {
 			t.Errorf("answered: %+v", s.Frame)
 		}
 	}
-	r.same(t)
+	r.checkViewUnchanged(t)
 }

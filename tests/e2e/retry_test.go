@@ -63,9 +63,9 @@ type attempt struct {
 	ctx      context.Context
 
 	mu       sync.Mutex
-	began    control.Time  // when the test got its cluster
-	interval time.Duration // of that cluster; zero if the test has none yet
-	failedAt control.Time  // when the first failure was reported
+	began    control.Time  // began is when the test got its cluster.
+	interval time.Duration // interval is that cluster's heartbeat interval, or zero if the test has no cluster yet.
+	failedAt control.Time  // failedAt is when the first failure was reported.
 	failures []string
 	cleanups []func()
 }
@@ -161,9 +161,10 @@ func (a *attempt) Context() context.Context { return a.ctx }
 func TestRetryNeedsAStall(t *testing.T) {
 	const interval = 10 * time.Millisecond
 	for name, c := range map[string]struct {
-		stall    time.Duration
-		ended    time.Duration // how long before the test the stall ended; zero if it is still under way
-		failures int           // of the test, before it passes
+		stall time.Duration
+		// ended is how long before the test the stall ended, or zero if it is still under way.
+		ended    time.Duration
+		failures int // failures is the number of attempts that fail before one passes.
 		attempts int
 		fails    bool
 	}{

@@ -12,13 +12,12 @@ import (
 	"rollcall/view/publish"
 )
 
-// A cluster of several groups forms whatever the order in which its nodes start, and any node says
-// meanwhile for whom it waits: first for founders, which start last, and none of which alone
-// may found.
+// TestFoundersStartLast checks that a cluster with several groups forms even if the founders start last. Until then
+// every node must report which founders it is waiting for, and a single founder must not bootstrap the cluster.
 func TestFoundersStartLast(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
-	t.Cleanup(r.end)
+	t.Cleanup(r.cleanup)
 	var founders, others []string
 	for _, names := range r.Groups() {
 		founders, others = append(founders, names[0]), append(others, names[1:]...)
@@ -36,11 +35,11 @@ func TestFoundersStartLast(t *testing.T) {
 		awaits(name, fmt.Sprintf("none of the %d founders answers: %s", len(founders), hostlist.Fold(founders)))
 	}
 	r.must(r.Start(founders[2]))
-	for _, name := range []string{founders[2], others[0], others[1]} { // of several groups
+	for _, name := range []string{founders[2], others[0], others[1]} { // These nodes are in different groups.
 		awaits(name, "no cluster yet", "1 of 3 founders have answered, 2 missing: "+hostlist.Fold(founders[:2]))
 	}
 	if _, code := r.rollcall(r.Nodes()[1], "view"); code != 2 {
-		t.Errorf("exit code %d without a cluster", code)
+		t.Errorf("view exited with code %d before the cluster formed, want 2", code)
 	}
 	r.must(r.Start(founders[1]))
 	d := r.agreed(r.without(founders[0])...)
