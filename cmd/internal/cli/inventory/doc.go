@@ -1,12 +1,15 @@
-// Package inventory plans the groups of a cluster from what describes its network: the
-// racks, each the nodes that share a leaf switch, in the order of the fabric. A rack that is too
-// large becomes several groups, small neighbours under one switch become one, and with an
-// inventory to keep no node ever changes its group.
+// Package inventory plans the groups of a cluster from its network topology, for `rollcall config generate`.
+//
+// The input is a list of racks in the order of the fabric, where a rack is the set of nodes on one leaf switch. A large
+// rack is split into several groups, and small neighbors below the same switch are merged. If there is an existing
+// inventory, no node ever changes its group.
+//
+// slurm.go parses Slurm's topology files, plan.go forms the groups, and write.go formats them as TOML.
 package inventory
 
 // Rack is a set of nodes that share a switch.
 type Rack struct {
-	Name   string // of the switch; empty where only the nodes are known
-	Parent string // the switch above it; empty at the top
+	Name   string // Name is the name of the switch. It is empty if only the nodes are known.
+	Parent string // Parent is the switch above this one. It is empty at the top.
 	Nodes  []string
 }

@@ -16,10 +16,10 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// TestGolden plans groups as the files in testdata say: "slurm", where "topology" may choose one, and "hostlist" from
-// nothing, with "keep" from the groups of the case before.
+// TestGolden plans groups for the cases in testdata. The directives "slurm" and "hostlist" name the input format. The
+// argument "topology" selects a topology, and "keep" extends the groups of the previous case.
 //
-// go test ./cmd/internal/cli/inventory -rewrite writes the output as it is now.
+// To update the files, run go test ./cmd/internal/cli/inventory -rewrite.
 func TestGolden(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var groups []config.Group
@@ -53,9 +53,9 @@ func TestGolden(t *testing.T) {
 	})
 }
 
-// TestKeep checks that whatever becomes of the network, a node that stays keeps its group, every
-// node of the network is in exactly one, and no group is larger than it may be.
-func TestKeep(t *testing.T) {
+// TestExtendKeepsGroups checks, for random changes to the network, that a remaining node keeps its group, that every
+// node is in exactly one group, and that no group is too large.
+func TestExtendKeepsGroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(label string) []Rack {
 			racks := make([]Rack, rapid.IntRange(1, 6).Draw(t, label))
@@ -115,8 +115,8 @@ func groupOf(t *rapid.T, groups []config.Group) map[string]uint16 {
 	return of
 }
 
-// TestLargest plans as many nodes as two levels hold.
-func TestLargest(t *testing.T) {
+// TestPlanLargestCluster checks that the maximum number of nodes can be planned, and that one more cannot.
+func TestPlanLargestCluster(t *testing.T) {
 	racks, err := ReadHostlist("cn[1-63488]")
 	must.Do(t, err)
 	groups, err := Plan(racks, 256)
@@ -135,8 +135,8 @@ func TestLargest(t *testing.T) {
 	}
 }
 
-// TestManySwitches: where each switch would be a group too many, neighbours share one, whatever joins them.
-func TestManySwitches(t *testing.T) {
+// TestPlanMergesManySwitches checks that unrelated neighbors are merged if there are more switches than groups.
+func TestPlanMergesManySwitches(t *testing.T) {
 	var text strings.Builder
 	for i := range 2 * config.GroupsMax {
 		fmt.Fprintf(&text, "SwitchName=s%d Nodes=r%dn[1-18]\n", i, i)
@@ -147,12 +147,12 @@ func TestManySwitches(t *testing.T) {
 		t.Errorf("%d groups, %v", len(groups), err)
 	}
 	if _, err := Plan(racks, 32); err == nil {
-		t.Error("more groups than there may be were planned")
+		t.Error("planned more groups than the limit allows")
 	}
 }
 
-// TestLongNames writes nodes whose names share nothing, so that a line would be longer than the configuration takes.
-func TestLongNames(t *testing.T) {
+// TestFormatWrapsLongLists checks that a list that does not fold is wrapped to fit the configuration's line limit.
+func TestFormatWrapsLongLists(t *testing.T) {
 	var nodes []string
 	for i := range config.GroupNodesMax {
 		nodes = append(nodes, fmt.Sprintf("host-%x-%s-x", uint32(i)*2654435761, strings.Repeat("y", 40)))

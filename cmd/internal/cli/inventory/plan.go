@@ -12,47 +12,47 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Plan makes groups of at most size nodes: whole racks where they fit. Names are unique, or
-// missing where no rack has one.
+// Plan forms groups of at most size nodes, and keeps racks whole if they fit. Each group has a unique name or none.
 func Plan(racks []Rack, size int) ([]config.Group, error) { return plan(racks, size, nil) }
 
-// plan is Plan for what comes beside old groups.
+// plan is like Plan, but leaves room for the existing groups in old and avoids their names.
 func plan(racks []Rack, size int, old []config.Group) ([]config.Group, error) {
 	if size < 1 || size > config.GroupNodesMax {
-		return nil, fmt.Errorf("groups of %d nodes; choose 1 to %d", size, config.GroupNodesMax)
+		return nil, fmt.Errorf("invalid group size %d; use 1 to %d", size, config.GroupNodesMax)
 	}
 	room := config.GroupsMax - len(old)
-	drafts := draw(racks, size, false)
+	drafts := draftGroups(racks, size, false)
 	if len(drafts) > room {
-		drafts = draw(racks, size, true)
+		drafts = draftGroups(racks, size, true)
 	}
 	if len(drafts) > room {
-		return nil, fmt.Errorf("more than %d groups; choose a larger size than %d", config.GroupsMax, size)
+		return nil, fmt.Errorf("more than %d groups would be needed; use a --size larger than %d", config.GroupsMax, size)
 	}
 	groups := make([]config.Group, len(drafts))
 	for i := range drafts {
 		groups[i] = config.Group{ID: uint16(i), Nodes: drafts[i].nodes}
 	}
-	name(groups, drafts, racks, old)
+	nameGroups(groups, drafts, racks, old)
 	return groups, nil
 }
 
-// draft is a group to be: a part of one rack, or several neighbours.
+// draft is a planned group. It holds a part of one rack, or one or more whole neighboring racks.
 type draft struct {
 	parent      string
-	first, last string // racks
-	part        bool   // of a rack that was split
+	first, last string // first and last are the names of the first and the last rack.
+	part        bool   // part is true if the rack was split.
 	nodes       []string
 }
 
-// draw merges small neighbours under one switch, or wherever they are.
-func draw(racks []Rack, size int, wherever bool) []draft {
+// draftGroups splits large racks and merges small neighbors below the same switch. If mergeAny is true, it also merges
+// neighbors below different switches.
+func draftGroups(racks []Rack, size int, mergeAny bool) []draft {
 	var drafts []draft
 	for _, r := range racks {
 		if n := len(drafts); n > 0 {
 			d := &drafts[n-1]
-			beside := wherever || d.parent == r.Parent && r.Parent != ""
-			if beside && !d.part && len(d.nodes)+len(r.Nodes) <= size {
+			neighbors := mergeAny || d.parent == r.Parent && r.Parent != ""
+			if neighbors && !d.part && len(d.nodes)+len(r.Nodes) <= size {
 				d.last, d.nodes = r.Name, append(slices.Clip(d.nodes), r.Nodes...)
 				continue
 			}
@@ -66,9 +66,9 @@ func draw(racks []Rack, size int, wherever bool) []draft {
 	return drafts
 }
 
-// name calls groups by their racks. The parts of a rack are numbered, past names that other racks or groups have; a
-// group that has no name of its own, or one that the configuration does not take, goes by its number.
-func name(groups []config.Group, drafts []draft, racks []Rack, old []config.Group) {
+// nameGroups names groups after their racks. The parts of a split rack get numbered names that no rack or group uses. A
+// group stays unnamed if its name would be ambiguous or invalid.
+func nameGroups(groups []config.Group, drafts []draft, racks []Rack, old []config.Group) {
 	racked, taken := map[string]bool{}, map[string]bool{}
 	for i := range racks {
 		racked[racks[i].Name] = true
@@ -96,11 +96,11 @@ func name(groups []config.Group, drafts []draft, racks []Rack, old []config.Grou
 	}
 }
 
-// Extend is Plan for a cluster that has an inventory: every node stays in its group, groups
-// keep their numbers, and what is new fills the group of its rack before it makes a group. Its
-// notes tell an operator what changed, and what would be elsewhere without the old inventory.
+// Extend is like Plan for a cluster that already has groups. Every node stays in its group and groups keep their ids.
+// New nodes fill the groups of their rack before they form new groups. The notes describe each change, and each node
+// that the topology would now place elsewhere.
 func Extend(old []config.Group, racks []Rack, size int) (groups []config.Group, notes []string, err error) {
-	racks = asBefore(old, racks)
+	racks = withInventoryNames(old, racks)
 	rackOf := map[string]int{}
 	for i := range racks {
 		for _, node := range racks[i].Nodes {
@@ -121,32 +121,32 @@ func Extend(old []config.Group, racks []Rack, size int) (groups []config.Group, 
 			}
 		}
 		if len(gone) > 0 {
-			notes = append(notes, fmt.Sprintf("group %d: %s no longer there", g.ID, hostlist.Fold(gone)))
+			notes = append(notes, fmt.Sprintf("group %d: removed %s", g.ID, hostlist.Fold(gone)))
 		}
 		if len(stay) == 0 {
-			notes = append(notes, fmt.Sprintf("group %d: dropped, no node is left", g.ID))
+			notes = append(notes, fmt.Sprintf("group %d: dropped, because no node is left", g.ID))
 			continue
 		}
 		g.Nodes = stay
 		groups = append(groups, g)
 	}
 	for i := range groups {
-		notes = append(notes, strangers(&groups[i], racks, rackOf)...)
+		notes = append(notes, movedNodeNotes(&groups[i], racks, rackOf)...)
 	}
 	var rest []Rack
 	for i, r := range racks {
-		news := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return placed[node] })
-		for len(news) > 0 {
-			g := roomiest(groups, size, i, rackOf)
+		added := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return placed[node] })
+		for len(added) > 0 {
+			g := groupForRack(groups, size, i, rackOf)
 			if g == nil {
 				break
 			}
-			n := min(len(news), size-len(g.Nodes))
-			notes = append(notes, fmt.Sprintf("group %d: %s new", g.ID, hostlist.Fold(news[:n])))
-			g.Nodes = append(slices.Clip(g.Nodes), news[:n]...)
-			news = news[n:]
+			n := min(len(added), size-len(g.Nodes))
+			notes = append(notes, fmt.Sprintf("group %d: added %s", g.ID, hostlist.Fold(added[:n])))
+			g.Nodes = append(slices.Clip(g.Nodes), added[:n]...)
+			added = added[n:]
 		}
-		if r.Nodes = news; len(news) > 0 {
+		if r.Nodes = added; len(added) > 0 {
 			rest = append(rest, r)
 		}
 	}
@@ -155,19 +155,19 @@ func Extend(old []config.Group, racks []Rack, size int) (groups []config.Group, 
 		return nil, nil, err
 	}
 	for _, g := range more {
-		id, ok := free(taken)
+		id, ok := allocateID(taken)
 		if !ok {
-			return nil, nil, fmt.Errorf("more than %d groups; choose a larger size than %d", config.GroupsMax, size)
+			return nil, nil, fmt.Errorf("more than %d groups would be needed; use a --size larger than %d", config.GroupsMax, size)
 		}
 		g.ID = id
-		notes = append(notes, fmt.Sprintf("group %d: new, %s", g.ID, hostlist.Fold(g.Nodes)))
+		notes = append(notes, fmt.Sprintf("group %d: created with %s", g.ID, hostlist.Fold(g.Nodes)))
 		groups = append(groups, g)
 	}
 	return groups, notes, nil
 }
 
-// asBefore gives nodes the names that they have in the inventory, which may have more or less of their domain.
-func asBefore(old []config.Group, racks []Rack) []Rack {
+// withInventoryNames respells each node as the existing inventory does, which may use a longer or shorter domain.
+func withInventoryNames(old []config.Group, racks []Rack) []Rack {
 	hosts, given := names.Hosts{}, map[string]bool{}
 	for i := range old {
 		for _, node := range old[i].Nodes {
@@ -192,13 +192,13 @@ func asBefore(old []config.Group, racks []Rack) []Rack {
 	return racks
 }
 
-// strangers names the nodes of a group that the network has moved to another rack than most.
-func strangers(g *config.Group, racks []Rack, rackOf map[string]int) (notes []string) {
-	home, _ := mostOf(g, rackOf)
+// movedNodeNotes reports the nodes of a group that are now in a different rack than most of the group.
+func movedNodeNotes(g *config.Group, racks []Rack, rackOf map[string]int) (notes []string) {
+	home, _ := mainRack(g, rackOf)
 	byRack := map[int][]string{}
 	var order []int
 	for _, node := range g.Nodes {
-		// Racks that were merged share a switch and belong together.
+		// Merged racks share a parent switch and belong together.
 		if r := rackOf[node]; r != home && (racks[r].Parent == "" || racks[r].Parent != racks[home].Parent) {
 			if byRack[r] == nil {
 				order = append(order, r)
@@ -207,13 +207,13 @@ func strangers(g *config.Group, racks []Rack, rackOf map[string]int) (notes []st
 		}
 	}
 	for _, r := range order {
-		notes = append(notes, fmt.Sprintf("group %d: %s stays, though the network has it in %s now; to move it, edit the file", g.ID, hostlist.Fold(byRack[r]), racks[r].Name))
+		notes = append(notes, fmt.Sprintf("group %d: keeping %s, although the topology now places it on %s; to move it, edit the file", g.ID, hostlist.Fold(byRack[r]), racks[r].Name))
 	}
 	return notes
 }
 
-// mostOf finds the rack that most nodes of the group are in.
-func mostOf(g *config.Group, rackOf map[string]int) (rack, count int) {
+// mainRack returns the rack that contains the most nodes of the group.
+func mainRack(g *config.Group, rackOf map[string]int) (rack, count int) {
 	counts := map[int]int{}
 	for _, node := range g.Nodes {
 		r := rackOf[node]
@@ -225,8 +225,8 @@ func mostOf(g *config.Group, rackOf map[string]int) (rack, count int) {
 	return rack, count
 }
 
-// roomiest finds the group with room that has the most nodes of the rack.
-func roomiest(groups []config.Group, size, rack int, rackOf map[string]int) *config.Group {
+// groupForRack returns the group that has the most nodes of the rack and is not full, or nil if there is none.
+func groupForRack(groups []config.Group, size, rack int, rackOf map[string]int) *config.Group {
 	var best *config.Group
 	most := 0
 	for i := range groups {
@@ -244,9 +244,9 @@ func roomiest(groups []config.Group, size, rack int, rackOf map[string]int) *con
 	return best
 }
 
-// free takes the lowest number above all that were ever taken, or the lowest free one: a
-// number that had a meaning gets another only when there is no other.
-func free(taken map[uint16]bool) (id uint16, ok bool) {
+// allocateID takes the id after the highest one in use. It reuses a lower id only if no higher one is left, so that an
+// old id rarely gets a new meaning.
+func allocateID(taken map[uint16]bool) (id uint16, ok bool) {
 	next, lowest := 0, -1
 	for n := range config.GroupsMax {
 		if taken[uint16(n)] {
@@ -267,7 +267,7 @@ func free(taken map[uint16]bool) (id uint16, ok bool) {
 	return id, true
 }
 
-// ReadHostlist takes the names of a hostlist as one rack.
+// ReadHostlist returns the nodes of a hostlist as one rack.
 func ReadHostlist(list string) ([]Rack, error) {
 	names, err := hostlist.Expand(list)
 	if err == nil {
@@ -277,7 +277,7 @@ func ReadHostlist(list string) ([]Rack, error) {
 		return nil, err
 	}
 	if len(names) == 0 {
-		return nil, errors.New("hostlist names no node")
+		return nil, errors.New("the hostlist contains no node")
 	}
 	seen := map[string]bool{}
 	var twice []string
@@ -288,7 +288,7 @@ func ReadHostlist(list string) ([]Rack, error) {
 		seen[name] = true
 	}
 	if twice != nil {
-		return nil, fmt.Errorf("hostlist has %.200s more than once; name each node once", hostlist.Fold(twice))
+		return nil, fmt.Errorf("the hostlist contains %.200s more than once; list each node once", hostlist.Fold(twice))
 	}
 	return []Rack{{Nodes: hostlist.Sorted(names)}}, nil
 }

@@ -16,26 +16,26 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// TopologyMax is how many bytes a topology file may have.
+// TopologyMax is the maximum size of a topology file in bytes.
 const TopologyMax = 8 << 20
 
 const switchesMax = 1 << 16
 
-// switchLine is one line of a topology file.
+// switchLine describes one switch, block or ring of a topology file.
 type switchLine struct {
-	number   int // of the line
+	number   int // number is the line number.
 	name     string
-	nodes    []string // of a leaf
-	switches []string // of a switch above others
+	nodes    []string // nodes is set for a leaf switch.
+	switches []string // switches lists the switches directly below this one.
 	parent   string
 }
 
-// ReadSlurm reads a topology.conf of Slurm, for topology/tree (SwitchName=), topology/block (BlockName=) or
-// topology/ring (RingName=), or the same in a topology.yaml, which may have several topologies: that of the name, or
-// without one the cluster's. It returns the leaf switches in the order of the tree.
+// ReadSlurm parses a Slurm topology and returns its leaf switches in tree order. The text is a topology.conf for
+// topology/tree (SwitchName=), topology/block (BlockName=) or topology/ring (RingName=), or the equivalent
+// topology.yaml. In a topology.yaml, the argument topology selects one by name, and "" selects the cluster's default.
 func ReadSlurm(text, topology string) ([]Rack, error) {
 	if len(text) > TopologyMax {
-		return nil, fmt.Errorf("topology of %d bytes, at most %d", len(text), TopologyMax)
+		return nil, fmt.Errorf("the topology has %d bytes, but at most %d are allowed", len(text), TopologyMax)
 	}
 	text, err := decode(text)
 	if err != nil {
@@ -45,34 +45,34 @@ func ReadSlurm(text, topology string) ([]Rack, error) {
 	var lines []switchLine
 	switch {
 	case yamlStart.MatchString(text):
-		if lines, err = p.listed(text, topology); err != nil {
+		if lines, err = p.parseYAML(text, topology); err != nil {
 			return nil, err
 		}
 	case topology != "":
-		return nil, fmt.Errorf("a topology.conf has one topology, and no name for it: leave out %q", topology)
+		return nil, fmt.Errorf("a topology.conf has only one, unnamed topology; remove --topology %q", topology)
 	default:
-		lines = p.switches(text)
+		lines = p.parseConf(text)
 	}
 	known := map[string]*switchLine{}
 	owner := map[string]*switchLine{}
 	for i := range lines {
 		l := &lines[i]
 		if other := known[l.name]; other != nil {
-			p.at(l.number, "%s is described in line %d already", l.name, other.number)
+			p.at(l.number, "%s is already defined in line %d", l.name, other.number)
 			continue
 		}
 		known[l.name] = l
-		p.own(l, owner)
+		p.claimNodes(l, owner)
 	}
 	if len(owner) == 0 && len(p) == 0 {
-		return nil, errors.New("topology names no node; is it a topology.conf with SwitchName= and Nodes=, or a topology.yaml with switch: and nodes:?")
+		return nil, errors.New("the topology contains no node; expected a topology.conf with SwitchName= and Nodes=, or a topology.yaml with switch: and nodes:")
 	}
 	for i := range lines {
 		for _, name := range lines[i].switches {
 			below := known[name]
 			if below == nil {
 				p.at(lines[i].number, "no switch %s%s", name, names.Suggest(name, slices.Sorted(maps.Keys(known))))
-			} else if below.parent == "" { // of several spines the first
+			} else if below.parent == "" { // If there are several spines, the first one is the parent.
 				below.parent = lines[i].name
 			}
 		}
@@ -83,9 +83,10 @@ func ReadSlurm(text, topology string) ([]Rack, error) {
 	return leaves(lines, known), nil
 }
 
-// own gives a switch its nodes, each once, and tells of those that are on others.
-func (p *problems) own(l *switchLine, owner map[string]*switchLine) {
-	var order []string // of the others
+// claimNodes assigns the nodes of l to it and drops duplicates. It records a problem for nodes that are already on
+// another switch.
+func (p *problems) claimNodes(l *switchLine, owner map[string]*switchLine) {
+	var order []string // order lists the other switches as they are first seen.
 	on := map[string][]string{}
 	l.nodes = slices.DeleteFunc(l.nodes, func(node string) bool {
 		other := owner[node]
@@ -104,12 +105,12 @@ func (p *problems) own(l *switchLine, owner map[string]*switchLine) {
 		if len(on[name]) == 1 {
 			are, it = "is", "it"
 		}
-		p.at(l.number, "%s %s on %s already; leave %s on one leaf switch", hostlist.Fold(on[name]), are, name, it)
+		p.at(l.number, "%s %s already on %s; keep %s on only one leaf switch", hostlist.Fold(on[name]), are, name, it)
 	}
 }
 
-// leaves walks the tree from its tops, each switch once, so that neighbours in the fabric
-// follow each other. A ring of switches has no top: what it holds comes last.
+// leaves walks the tree depth-first from its roots, so that neighbors in the fabric are adjacent in the result. A cycle
+// of switches has no root, so its nodes come last.
 func leaves(lines []switchLine, known map[string]*switchLine) []Rack {
 	var racks []Rack
 	seen := map[string]bool{}
@@ -142,8 +143,8 @@ func leaves(lines []switchLine, known map[string]*switchLine) []Rack {
 	return racks
 }
 
-// switches reads the lines that describe switches, blocks or rings.
-func (p *problems) switches(text string) (found []switchLine) {
+// parseConf parses the lines of a topology.conf that define switches, blocks or rings.
+func (p *problems) parseConf(text string) (found []switchLine) {
 	for _, l := range linesOf(text) {
 		s := switchLine{number: l.number}
 		l.pairs(p, func(key, value string) {
@@ -169,33 +170,33 @@ func (l *switchLine) set(key, value string) (err error) {
 	switch strings.ToLower(key) {
 	case "switchname":
 		l.name, err = value, validSwitch(value)
-	case "blockname", "ringname": // those that follow each other are neighbours
+	case "blockname", "ringname": // Consecutive blocks or rings count as neighbors.
 		l.name, l.parent, err = value, strings.ToLower(key), validSwitch(value)
 	case "nodes":
 		if strings.EqualFold(value, "ALL") {
-			return errors.New("Nodes=ALL names no node: write their names")
+			return errors.New("Nodes=ALL is not supported; list the nodes")
 		}
 		if l.nodes, err = hostlist.Expand(value); err == nil {
 			err = validNames(l.nodes)
 		}
 	case "switches":
 		l.switches, err = hostlist.Expand(value)
-	case "linkspeed", "blocksizes": // says nothing about who is where
+	case "linkspeed", "blocksizes": // These keys do not affect the placement of nodes.
 	default:
-		err = fmt.Errorf("unknown key %.80q; known are SwitchName, BlockName, RingName, Nodes, Switches, LinkSpeed and BlockSizes", key)
+		err = fmt.Errorf("unknown key %.80q; the keys are SwitchName, BlockName, RingName, Nodes, Switches, LinkSpeed and BlockSizes", key)
 	}
 	return err
 }
 
-// validSwitch refuses a name that took in what follows it, and so would hide the nodes there.
+// validSwitch rejects a name that has swallowed the rest of its line, because the nodes on that line would be lost.
 func validSwitch(name string) error {
 	if strings.ContainsFunc(name, func(r rune) bool { return r == '=' || unicode.IsSpace(r) }) {
-		return fmt.Errorf("bad name %.80q: look for a quote too many, or a blank that is no plain one", name)
+		return fmt.Errorf("bad name %.80q; check for a stray quote or a non-breaking space", name)
 	}
 	return nil
 }
 
-// validNames says which name could not be a node's.
+// validNames returns an error for the first invalid node name.
 func validNames(names []string) error {
 	for _, name := range names {
 		if err := control.ValidName(name); err != nil {
@@ -205,10 +206,10 @@ func validNames(names []string) error {
 	return nil
 }
 
-// problemsMax is how many problems are told at once.
+// problemsMax is the maximum number of problems that are reported together.
 const problemsMax = 20
 
-// problems are all that is wrong with a topology, so that one look mends it.
+// problems collects the errors in a topology, so that the user can fix them all in one pass.
 type problems []problem
 
 type problem struct {
@@ -220,13 +221,13 @@ func (p *problems) at(line int, format string, args ...any) {
 	*p = append(*p, problem{line, fmt.Sprintf(format, args...)})
 }
 
-// err tells the first problems by line.
+// err returns the first problemsMax problems, sorted by line.
 func (p problems) err() error {
 	slices.SortStableFunc(p, func(a, b problem) int { return a.line - b.line })
 	var errs []error
 	for i, problem := range p {
 		if i == problemsMax {
-			errs = append(errs, fmt.Errorf("and %d problems more", len(p)-i))
+			errs = append(errs, fmt.Errorf("and %d more problems", len(p)-i))
 			break
 		}
 		errs = append(errs, fmt.Errorf("topology line %d: %s", problem.line, problem.what))
@@ -234,20 +235,20 @@ func (p problems) err() error {
 	return errors.Join(errs...)
 }
 
-// others are files that may be taken for a topology, by what is in them.
-var others = []struct {
+// wrongFiles recognizes, by their contents, the files that users mistake for a topology.
+var wrongFiles = []struct {
 	like *regexp.Regexp
 	what string
 }{
-	{regexp.MustCompile(`\x00`), "is no UTF-8 text: save it as UTF-8"},
-	{regexp.MustCompile(`(?im)^\s*\w+Name=\S+ (Level|BlockIndex)=`), "is the output of scontrol show topology, which may be cut short: give topology.conf itself"},
-	{regexp.MustCompile(`(?im)^\s*(NodeName|PartitionName|ClusterName|SlurmctldHost)\s*=`), "is a slurm.conf: give the topology.conf beside it, or the nodes, with --from hostlist"},
+	{regexp.MustCompile(`\x00`), "is not UTF-8 text; save it as UTF-8"},
+	{regexp.MustCompile(`(?im)^\s*\w+Name=\S+ (Level|BlockIndex)=`), "is the output of scontrol show topology, which may be truncated; use topology.conf itself"},
+	{regexp.MustCompile(`(?im)^\s*(NodeName|PartitionName|ClusterName|SlurmctldHost)\s*=`), "is a slurm.conf; use the topology.conf next to it, or list the nodes with --from hostlist"},
 }
 
-// decode gives the text that Slurm would see, or says what the file is instead.
+// decode normalizes line endings and removes a byte order mark. It fails if the text is some other kind of file.
 func decode(text string) (string, error) {
 	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
-	for _, o := range others {
+	for _, o := range wrongFiles {
 		if o.like.MatchString(text) {
 			return "", errors.New("topology " + o.what)
 		}
@@ -255,9 +256,9 @@ func decode(text string) (string, error) {
 	return text, nil
 }
 
-// line is one of a configuration of Slurm, without its comment, and with those that a backslash at the end adds.
+// line is a logical line of a Slurm configuration, without comments and joined with its continuation lines.
 type line struct {
-	number int // of the first
+	number int // number is that of the first physical line.
 	text   string
 }
 
@@ -275,7 +276,7 @@ func linesOf(text string) (list []line) {
 	return list
 }
 
-// beforeComment cuts a line at the first # that no backslash stands before.
+// beforeComment cuts a line at the first # that is not escaped with a backslash.
 func beforeComment(text string) string {
 	for i := range len(text) {
 		if text[i] == '#' && (i == 0 || text[i-1] != '\\') {
@@ -290,17 +291,17 @@ var (
 	include = regexp.MustCompile(`(?i)^include\s+(\S+)`)
 )
 
-// pairs calls each with the keys and values of a line.
+// pairs calls each for every KEY=VALUE pair in the line.
 func (l *line) pairs(p *problems, each func(key, value string)) {
 	rest := strings.TrimSpace(l.text)
 	if file := include.FindStringSubmatch(rest); file != nil {
-		p.at(l.number, "%.80s is not read: put its lines in the place of this one", file[1])
+		p.at(l.number, "Include is not supported; replace this line with the contents of %.80s", file[1])
 		return
 	}
 	for rest != "" {
 		m := pair.FindStringSubmatch(rest)
 		if m == nil {
-			p.at(l.number, "%.80q is not KEY=VALUE; a list with blanks in it needs quotes", strings.Fields(rest)[0])
+			p.at(l.number, "%.80q is not KEY=VALUE; a list that contains spaces needs quotes", strings.Fields(rest)[0])
 			return
 		}
 		each(m[1], m[2]+m[3])
@@ -308,32 +309,33 @@ func (l *line) pairs(p *problems, each func(key, value string)) {
 	}
 }
 
-// yamlMax is how many bytes a topology.yaml may have, which takes longer to read. 63,488 names of 30 letters fit.
+// yamlMax is the maximum size of a topology.yaml in bytes. It is below TopologyMax because YAML is slower to parse, but
+// 63,488 names of 30 characters fit.
 const yamlMax = 2 << 20
 
-// yamlStart is how the first line begins that says something, where a file is a topology.yaml: with a list.
+// yamlStart matches a file whose first significant line starts a YAML document or list.
 var yamlStart = regexp.MustCompile(`\A(\s*(#.*)?\n)*\s*[-\[{%]`)
 
-// kinds are the topologies that name switches, or what is like them, each with the key of its list.
+// kinds lists the topology types that group nodes, each with the key of its list.
 var kinds = [][2]string{{"tree", "switches"}, {"block", "blocks"}, {"ring", "rings"}}
 
-// inConf is what topology.conf calls the keys of such a list.
+// inConf maps the keys of such a list to their names in topology.conf.
 var inConf = map[string]string{
 	"switch": "SwitchName", "block": "BlockName", "ring": "RingName", "children": "Switches", "nodes": "Nodes",
 }
 
-// listed reads the switches, blocks or rings of one topology in a topology.yaml.
-func (p *problems) listed(text, wanted string) ([]switchLine, error) {
+// parseYAML parses the switches, blocks or rings of one topology in a topology.yaml.
+func (p *problems) parseYAML(text, wanted string) ([]switchLine, error) {
 	if len(text) > yamlMax {
-		return nil, fmt.Errorf("topology.yaml of %d bytes, at most %d", len(text), yamlMax)
+		return nil, fmt.Errorf("the topology.yaml has %d bytes, but at most %d are allowed", len(text), yamlMax)
 	}
 	var doc yaml.Node
-	text = strings.ToValidUTF8(text, "\ufffd") // a comment may have been saved otherwise; names have no such letters
+	text = strings.ToValidUTF8(text, "\ufffd") // A comment may use another encoding. Names are always ASCII.
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
 		return nil, fmt.Errorf("topology %s", strings.TrimPrefix(err.Error(), "yaml: "))
 	}
 	if len(doc.Content) == 0 || doc.Content[0].Kind != yaml.SequenceNode {
-		return nil, errors.New("topology is no list of topologies, as a topology.yaml is")
+		return nil, errors.New("a topology.yaml must be a list of topologies")
 	}
 	chosen, err := choose(doc.Content[0].Content, wanted)
 	if err != nil {
@@ -341,15 +343,15 @@ func (p *problems) listed(text, wanted string) ([]switchLine, error) {
 	}
 	for _, kind := range kinds {
 		if of := valueOf(chosen, kind[0]); of != nil {
-			return p.parts(valueOf(of, kind[1])), nil
+			return p.parseYAMLList(valueOf(of, kind[1])), nil
 		}
 	}
-	return nil, fmt.Errorf("topology line %d: %s names no switches: choose another with --topology, or give the nodes, with --from hostlist",
+	return nil, fmt.Errorf("topology line %d: %s defines no switches; select another with --topology, or list the nodes with --from hostlist",
 		chosen.Line, nameOf(chosen))
 }
 
-// choose finds the topology of a name; without one that which Slurm takes for the whole cluster: the first that is
-// marked so, or the first.
+// choose returns the topology with the wanted name. If wanted is empty, it follows Slurm and returns the first topology
+// that is marked cluster_default, or else the first one.
 func choose(topologies []*yaml.Node, wanted string) (*yaml.Node, error) {
 	var all []string
 	var marked *yaml.Node
@@ -381,7 +383,8 @@ func nameOf(topology *yaml.Node) string {
 	return "a topology without a name"
 }
 
-// valueOf is what a map has for a key; nil: nothing, or it is no map. Of several the last counts, as for Slurm.
+// valueOf returns the value of a key, or nil if the key is missing or m is not a mapping. If the key is repeated, the
+// last value counts, as it does for Slurm.
 func valueOf(m *yaml.Node, key string) (value *yaml.Node) {
 	if m == nil || m.Kind != yaml.MappingNode {
 		return nil
@@ -394,8 +397,8 @@ func valueOf(m *yaml.Node, key string) (value *yaml.Node) {
 	return value
 }
 
-// parts reads the list of a topology.
-func (p *problems) parts(list *yaml.Node) (found []switchLine) {
+// parseYAMLList parses the list of switches, blocks or rings of a topology.
+func (p *problems) parseYAMLList(list *yaml.Node) (found []switchLine) {
 	if list == nil {
 		return nil
 	}
@@ -406,17 +409,17 @@ func (p *problems) parts(list *yaml.Node) (found []switchLine) {
 	for _, part := range list.Content {
 		l := switchLine{number: part.Line}
 		if part.Kind != yaml.MappingNode {
-			p.at(part.Line, "%.80q is no switch with a name and nodes", part.Value)
+			p.at(part.Line, "%.80q is not a switch with a name and nodes", part.Value)
 			continue
 		}
 		for i := 0; i < len(part.Content); i += 2 {
 			key, value := part.Content[i], part.Content[i+1]
-			if err := l.take(key.Value, value); err != nil {
+			if err := l.setYAML(key.Value, value); err != nil {
 				p.at(key.Line, "%v", err)
 			}
 		}
 		if l.name == "" {
-			p.at(part.Line, "no name: write switch: NAME, or block: NAME")
+			p.at(part.Line, "no name; write switch: NAME or block: NAME")
 			continue
 		}
 		found = append(found, l)
@@ -424,11 +427,11 @@ func (p *problems) parts(list *yaml.Node) (found []switchLine) {
 	return found
 }
 
-// take sets what a key of topology.yaml says; nodes and children may be a hostlist, or a list of them.
-func (l *switchLine) take(key string, value *yaml.Node) error {
+// setYAML stores the value of a topology.yaml key. The keys nodes and children take a hostlist or a list of hostlists.
+func (l *switchLine) setYAML(key string, value *yaml.Node) error {
 	known, ok := inConf[key]
 	if !ok {
-		return fmt.Errorf("unknown key %.80q; known are switch, block, ring, children and nodes", key)
+		return fmt.Errorf("unknown key %.80q; the keys are switch, block, ring, children and nodes", key)
 	}
 	words := []string{value.Value}
 	if value.Kind == yaml.SequenceNode {

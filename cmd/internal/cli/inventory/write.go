@@ -10,7 +10,7 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Format writes groups as the configuration has them.
+// Format returns groups as [[group]] tables.
 func Format(groups []config.Group) string {
 	var b strings.Builder
 	for i, g := range groups {
@@ -29,10 +29,10 @@ func Format(groups []config.Group) string {
 	return b.String()
 }
 
-// width is where lines end that are too long for one.
+// width is the column at which a long list is wrapped.
 const width = 100
 
-// quoted is a list of nodes as the configuration has it: on several lines where one would be too long.
+// quoted formats a list of nodes as a TOML string. It uses several lines if one would exceed config.LineMax.
 func quoted(nodes []string) string {
 	parts := folded(nodes)
 	if list := strings.Join(parts, ","); len(list)+len(`nodes = ""`) <= config.LineMax {
@@ -53,8 +53,8 @@ func quoted(nodes []string) string {
 	return `"""` + b.String() + `"""`
 }
 
-// folded is the shortest list of the nodes, part by part. The configuration may have text behind a bracket, which Slurm
-// does not read: so names with a domain are folded before it, where that is shorter.
+// folded returns the parts of the shortest hostlist for the nodes. Unlike Slurm, the configuration allows text after a
+// closing bracket, so names are folded in front of their domain if that gives fewer parts.
 func folded(nodes []string) []string {
 	whole := partsOf(hostlist.Fold(nodes))
 	var domains, split []string
@@ -85,28 +85,28 @@ var part = regexp.MustCompile(`(?:[^,\[]|\[[^]]*\])+`)
 
 func partsOf(list string) []string { return part.FindAllString(list, -1) }
 
-// nodesValue is what a [[group]] has for its nodes.
+// nodesValue matches the key nodes of a [[group]] and its value.
 var nodesValue = regexp.MustCompile(`(?m)^(\s*["']?nodes["']?[ \t]*=[ \t]*)("""[\s\S]*?"""|'''[\s\S]*?'''|"[^"\n]*"|'[^'\n]*')`)
 
-// Edit puts groups in the place of old ones in the text of a configuration, which has a section for each. Of the lines
-// that were there only the nodes change. The notes tell of comments that go with their group.
+// Edit replaces the old groups with groups in the text of a configuration. sections holds the text of each old group.
+// In existing text, only the node lists change. The notes report comments that were deleted with their group.
 func Edit(head string, sections []string, old, groups []config.Group) (text string, notes []string, err error) {
 	var b strings.Builder
 	b.WriteString(head)
 	rest := slices.Clone(groups)
-	for i, was := range old {
+	for i, previous := range old {
 		section := sections[i]
-		at := slices.IndexFunc(rest, func(g config.Group) bool { return g.ID == was.ID })
+		at := slices.IndexFunc(rest, func(g config.Group) bool { return g.ID == previous.ID })
 		if at < 0 {
 			if comments := comment.FindAllString(section, -1); comments != nil {
-				notes = append(notes, fmt.Sprintf("group %d: its comments are gone: %.200s", was.ID, strings.Join(comments, " ")))
+				notes = append(notes, fmt.Sprintf("group %d: its comments were removed: %.200s", previous.ID, strings.Join(comments, " ")))
 			}
 			continue
 		}
-		if now := rest[at].Nodes; !slices.Equal(now, was.Nodes) {
+		if now := rest[at].Nodes; !slices.Equal(now, previous.Nodes) {
 			value := nodesValue.FindStringSubmatchIndex(section)
 			if value == nil {
-				return "", nil, fmt.Errorf(`group %d: write its nodes on a line of their own, as in nodes = "cn[001-064]"`, was.ID)
+				return "", nil, fmt.Errorf(`group %d: write its nodes on a separate line, as in nodes = "cn[001-064]"`, previous.ID)
 			}
 			section = section[:value[4]] + quoted(now) + section[value[5]:]
 		}
