@@ -11,19 +11,19 @@ import (
 	"rollcall/view/publish"
 )
 
-// Look is what both sides say at one moment, and what becomes of it.
-type Look struct {
+// Assessment holds the state of Slurm and of Rollcall at one moment, and the verdict for each node.
+type Assessment struct {
 	View      *publish.Document
 	Nodes     []Judged
-	Strangers []string // nodes of Slurm that are none of Rollcall
-	Brake     Brake
-	Warning   error // why the stored state of the rate limit could not be read; nil if it could
+	Strangers []string // Strangers lists the Slurm nodes that match no Rollcall node.
+	RateLimit RateLimit
+	Warning   error // Warning is the error, if any, from reading the stored state of the rate limit.
 
 	removed removals
 }
 
-// Looker looks at a cluster.
-type Looker struct {
+// Assessor compares Slurm's nodes with Rollcall's view.
+type Assessor struct {
 	Client *publish.Client
 	Limits Limits
 	conf   conf
@@ -32,24 +32,25 @@ type Looker struct {
 	recent    ledger
 }
 
-func (l *Looker) init() {
+func (l *Assessor) init() {
 	if l.histories == nil {
 		l.histories, l.recent = histories{}, ledger{}
 	}
 }
 
-// Look asks both sides, and finds out what it depends on. Meanwhile the view may change, and depend on more.
-func (l *Looker) Look(ctx context.Context) (*Look, error) {
-	nodes, err := l.conf.ask(ctx)
+// Assess queries Slurm and the daemon, and probes the slurmds on which a verdict depends. The view may change during
+// the probes and require more of them, so Assess repeats until every verdict is final.
+func (l *Assessor) Assess(ctx context.Context) (*Assessment, error) {
+	nodes, err := l.conf.fetch(ctx)
 	if err != nil {
 		return nil, err
 	}
 	l.init()
-	k := known{answers: map[string]answer{}, histories: l.histories, recent: l.recent}
-	if slices.ContainsFunc(nodes, func(n Node) bool { return n.bySlurm() }) {
-		k.removed = recorded(ctx, l.Client)
+	k := facts{answers: map[string]answer{}, histories: l.histories, recent: l.recent}
+	if slices.ContainsFunc(nodes, func(n Node) bool { return n.downedBySlurm() }) {
+		k.removed = fetchRemovals(ctx, l.Client)
 	}
-	if slices.ContainsFunc(nodes, func(n Node) bool { return n.forgotten() }) {
+	if slices.ContainsFunc(nodes, func(n Node) bool { return n.abandoned() }) {
 		k.machines = machinesOf(ctx, l.Client)
 	}
 	for {
@@ -60,40 +61,40 @@ func (l *Looker) Look(ctx context.Context) (*Look, error) {
 		l.histories.observe(d)
 		warning := l.recent.load(ledgerPath(l.Limits, d.Cluster))
 		l.recent.update(nodes, l.Limits.Within, time.Now())
-		look := decide(nodes, d, k, l.Limits)
-		open := slices.DeleteFunc(look.Of(Unasked), func(j *Judged) bool { return j.Unheard != nil })
+		assessment := decide(nodes, d, k, l.Limits)
+		open := slices.DeleteFunc(assessment.Of(Unprobed), func(j *Judged) bool { return j.ProbeErr != nil })
 		if len(open) == 0 {
-			l.histories.forgetReboots(look)
-			look.Warning = warning
-			return look, nil
+			l.histories.forgetReboots(assessment)
+			assessment.Warning = warning
+			return assessment, nil
 		}
-		k.findOut(ctx, l.Client, open)
+		k.gather(ctx, l.Client, open)
 	}
 }
 
-// known is what was found out besides.
-type known struct {
-	answers  map[string]answer // of slurmds, by the nodes' names
+// facts holds the inputs of a verdict other than the view and Slurm's nodes.
+type facts struct {
+	answers  map[string]answer // answers holds the results of probing slurmd, by Slurm node name.
 	removed  removals
-	machines map[string]bool // the names of virtual ones
+	machines map[string]bool // machines is the set of VM names.
 
 	histories histories
 	recent    ledger
 }
 
-// findOut asks the slurmds of some nodes, and why those that are gone were removed.
-func (k *known) findOut(ctx context.Context, client *publish.Client, open []*Judged) {
+// gather probes the slurmds of the given nodes, and fetches the reasons for those that were removed.
+func (k *facts) gather(ctx context.Context, client *publish.Client, open []*Judged) {
 	var gone []string
 	for _, j := range open {
-		if j.Is.Removed() {
+		if j.MemberState.Removed() {
 			gone = append(gone, j.Member)
 		}
 	}
 	var found sync.WaitGroup
 	if len(gone) > 0 {
-		found.Go(func() { k.removed = removalsOf(ctx, client, gone) })
+		found.Go(func() { k.removed = awaitRemovals(ctx, client, gone) })
 	}
-	maps.Copy(k.answers, ask(ctx, open))
+	maps.Copy(k.answers, probeAll(ctx, open))
 	for _, j := range open {
 		if h, a := k.histories[j.Member], k.answers[j.Name]; h != nil && a.err == nil {
 			h.noteAnswer(a.answers, time.Now())
@@ -102,30 +103,30 @@ func (k *known) findOut(ctx context.Context, client *publish.Client, open []*Jud
 	found.Wait()
 }
 
-// decide judges all nodes. Without a valid view nothing is to be done.
-func decide(nodes []Node, d *publish.Document, k known, limits Limits) *Look {
-	look := &Look{View: d, removed: k.removed}
-	look.match(nodes, k.machines)
+// decide judges all nodes. Without a valid view, every verdict is Fine.
+func decide(nodes []Node, d *publish.Document, k facts, limits Limits) *Assessment {
+	assessment := &Assessment{View: d, removed: k.removed}
+	assessment.match(nodes, k.machines)
 	grace, now := d.GracePeriod(), time.Now()
 	if limits.GracePeriod != nil {
 		grace = *limits.GracePeriod
 	}
-	for i := range look.Nodes {
-		j := &look.Nodes[i]
+	for i := range assessment.Nodes {
+		j := &assessment.Nodes[i]
 		if h := k.histories[j.Member]; h != nil {
 			h.apply(j, grace, now)
 		}
 		if j.Verdict = Fine; d.Valid {
 			j.Verdict = j.judge(&k)
 		}
-		j.Unheard = k.answers[j.Name].err
+		j.ProbeErr = k.answers[j.Name].err
 	}
-	look.Brake = hold(look.Nodes, k.recent, limits)
-	return look
+	assessment.RateLimit = hold(assessment.Nodes, k.recent, limits)
+	return assessment
 }
 
-// Of lists the nodes of a verdict.
-func (l *Look) Of(v Verdict) (list []*Judged) {
+// Of returns the nodes that have the given verdict.
+func (l *Assessment) Of(v Verdict) (list []*Judged) {
 	for i := range l.Nodes {
 		if l.Nodes[i].Verdict == v {
 			list = append(list, &l.Nodes[i])
@@ -134,23 +135,25 @@ func (l *Look) Of(v Verdict) (list []*Judged) {
 	return list
 }
 
-// outdatedBy reports whether a later view has somebody out who was not, or back who was, or whom Rollcall set DOWN.
-func (l *Look) outdatedBy(d *publish.Document) bool {
-	was, down := make(map[string]view.State, len(l.View.Members)), map[string]bool{}
+// outdatedBy reports whether a later view may change a verdict. That is the case if a node was newly removed, or if a
+// node that was removed or set DOWN by Rollcall is up.
+func (l *Assessment) outdatedBy(d *publish.Document) bool {
+	previous, down := make(map[string]view.State, len(l.View.Members)), map[string]bool{}
 	for i := range l.View.Members {
-		was[l.View.Members[i].Name] = l.View.Members[i].State
+		previous[l.View.Members[i].Name] = l.View.Members[i].State
 	}
 	for _, j := range l.Of(Down) {
 		down[j.Member] = true
 	}
 	return slices.ContainsFunc(d.Members, func(m publish.Member) bool {
-		return m.State.Removed() && !was[m.Name].Removed() || well(m.State) && (was[m.Name].Removed() || down[m.Name])
+		return m.State.Removed() && !previous[m.Name].Removed() || isUp(m.State) && (previous[m.Name].Removed() || down[m.Name])
 	})
 }
 
-// updates are the orders that carry out the verdicts, one for each reason, which all that went by one epoch share. What
-// ends a reason tells whether somebody confirmed it. Where somebody else said why a node leaves, that stays.
-func (l *Look) updates(end string) []*update {
+// updates returns the Slurm updates that carry out the verdicts, one for each reason. Nodes that the same epoch removed
+// share a reason. confirmed is true if an operator overrode the rate limit. A draining node keeps the reason that the
+// administrator gave.
+func (l *Assessment) updates(end string) []*update {
 	var list []*update
 	add := func(state, reason string, j *Judged) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
@@ -160,16 +163,17 @@ func (l *Look) updates(end string) []*update {
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
 	for _, j := range l.Of(SetDown) {
-		if j.explained() {
+		if j.drainingWithReason() {
 			add("DOWN", j.Reason, j)
 		} else {
 			add("DOWN", l.removed.reason(j, l.View)+end, j)
 		}
 	}
 	for _, j := range l.Of(Resume) {
-		if j.ours() || j.Machine {
+		if j.downedByRollcall() || j.AbandonedVM {
 			add("RESUME", "", j)
-		} else { // a Slurm that keeps its own reason would give it, and its time, for the next crash as well
+			// Replace Slurm's own reason. Some versions would keep it and show it, with its old time, for the next crash.
+		} else {
 			add("RESUME", reasonOf(l.removed[j.Member].EventDocument), j)
 		}
 	}

@@ -8,14 +8,17 @@ import (
 	"rollcall/view/publish"
 )
 
-// history is what the views so far have shown about one node.
+// history is what the service has learned about one node from the views so far.
 type history struct {
-	boot     string    // boot identity in the last view that listed the node; empty if unknown
-	outSince time.Time // start of its grace period; zero unless it is removed
-	outEpoch uint64    // first epoch seen without the node; 0 while it is in the view
-	graceful bool      // it left the view gracefully, or was expected to be down
-	answered bool      // its slurmd answered the last probe, although the node was removed
-	reboot   uint64    // epoch since which its jobs are lost to a reboot that Slurm may not know of; 0 if there is none
+	// boot is the boot identity in the last view that listed the node, or empty if it is unknown.
+	boot     string
+	outSince time.Time // outSince is the start of the node's grace period. It is zero unless the node is removed.
+	outEpoch uint64    // outEpoch is the first epoch seen without the node, or 0 while the node is in the view.
+	graceful bool      // graceful is true if the node left gracefully or was expected to be down.
+	// answered is true if the node's slurmd answered the last probe although the node was removed.
+	answered bool
+	// reboot is the epoch at which the node lost its jobs to a reboot that Slurm may not know about, or 0.
+	reboot uint64
 }
 
 // histories holds the history of each node, by its name in Rollcall. It starts empty when the service starts, which can
@@ -80,12 +83,12 @@ func (h *history) apply(j *Judged, grace time.Duration, now time.Time) {
 
 // forgetReboots forgets the reboots that need no more action, because the node is out of use, or because its slurmd
 // runs again and reports the reboot to Slurm itself.
-func (all histories) forgetReboots(look *Look) {
-	for i := range look.Nodes {
-		switch j := &look.Nodes[i]; j.Verdict {
-		case SetDown, Held, Unasked, Announced:
+func (all histories) forgetReboots(assessment *Assessment) {
+	for i := range assessment.Nodes {
+		switch j := &assessment.Nodes[i]; j.Verdict {
+		case SetDown, Held, Unprobed, Announced:
 		default:
-			if j.reboot != 0 && look.View.Valid {
+			if j.reboot != 0 && assessment.View.Valid {
 				all[j.Member].reboot = 0
 			}
 		}
@@ -93,7 +96,7 @@ func (all histories) forgetReboots(look *Look) {
 }
 
 // untilGraceEnds returns the time until the first grace period ends, or limit if that is shorter.
-func (l *Look) untilGraceEnds(limit time.Duration) time.Duration {
+func (l *Assessment) untilGraceEnds(limit time.Duration) time.Duration {
 	for _, j := range l.Of(InGrace) {
 		limit = min(limit, time.Until(j.GraceEnds))
 	}

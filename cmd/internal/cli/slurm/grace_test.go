@@ -18,22 +18,22 @@ type watched struct {
 
 func watch() *watched { return &watched{histories: histories{}, limits: Limits{Most: Share{nodes: 1}}} }
 
-// see shows the service the next view, and returns its decision.
-func (w *watched) see(m publish.Member, slurmdAnswers bool) *Look {
+// see passes the next view to the service, and returns its assessment.
+func (w *watched) see(m publish.Member, slurmdAnswers bool) *Assessment {
 	w.epoch++
 	m.Name = "n1"
 	d := &publish.Document{Valid: true, Epoch: w.epoch, At: time.Now(), Members: []publish.Member{m}}
 	w.histories.observe(d)
 	nodes := []Node{{Name: "n1", State: "ALLOCATED"}}
-	k := known{answers: map[string]answer{}, histories: w.histories}
-	look := decide(nodes, d, k, w.limits)
-	if look.Nodes[0].Verdict == Unasked {
+	k := facts{answers: map[string]answer{}, histories: w.histories}
+	assessment := decide(nodes, d, k, w.limits)
+	if assessment.Nodes[0].Verdict == Unprobed {
 		k.answers["n1"] = answer{answers: slurmdAnswers}
 		w.histories["n1"].noteAnswer(slurmdAnswers, time.Now())
-		look = decide(nodes, d, k, w.limits)
+		assessment = decide(nodes, d, k, w.limits)
 	}
-	w.histories.forgetReboots(look)
-	return look
+	w.histories.forgetReboots(assessment)
+	return assessment
 }
 
 func alive(boot string) publish.Member {

@@ -16,63 +16,65 @@ import (
 	"rollcall/view/publish"
 )
 
-// Verdict is what becomes of a node of Slurm.
+// Verdict is the decision about a Slurm node.
 type Verdict uint8
 
 // The verdicts.
 const (
-	SetDown   Verdict = iota // it is gone, and its slurmd is silent
-	Resume                   // it is back after a crash, and its slurmd answers; or a virtual machine that can be started
-	Held                     // to be set DOWN, but too many are at once
-	InGrace                  // it was removed, but its grace period has not ended
-	Announced                // it is away during an announced network outage
-	Awaited                  // Rollcall set it DOWN; it is back, but its slurmd is silent
-	Unasked                  // its slurmd has to be asked before anything is decided, and could not be
-	Down                     // Rollcall set it DOWN, and it is not back
-	Spared                   // it is gone, but its slurmd answers
-	Others                   // somebody else took it out of use
-	Fine                     // there is nothing to do
+	SetDown Verdict = iota // The node is gone and its slurmd is silent.
+	// The node is back after a crash and its slurmd answers, or it is a VM that can be started again.
+	Resume
+	Held      // The node should be set DOWN, but the rate limit holds it.
+	InGrace   // The node was removed, but its grace period has not ended.
+	Announced // The node is away during an announced network outage.
+	Awaited   // Rollcall set the node DOWN. It is back, but its slurmd is silent.
+	// The decision needs a probe of the node's slurmd, which has not run or has failed locally.
+	Unprobed
+	Down   // Rollcall set the node DOWN, and it is not back.
+	Spared // The node is gone, but its slurmd answers.
+	Others // An administrator or Slurm took the node out of use.
+	Fine   // There is nothing to do.
 )
 
-// verdicts are the words of each, for programs and for people.
+// verdicts holds the stable code and the description of each verdict.
 var verdicts = [...][2]string{
 	SetDown:   {"to-down", "to be set DOWN"},
 	Resume:    {"to-resume", "to be resumed"},
-	Held:      {"held", "held: too many at once"},
+	Held:      {"held", "held by the rate limit"},
 	InGrace:   {"grace", "left alone until its grace period ends"},
 	Announced: {"outage", "left alone: its network outage was announced"},
 	Awaited:   {"silent", "back, but its slurmd is silent"},
-	Unasked:   {"unasked", "its slurmd could not be asked"},
+	Unprobed:  {"unasked", "its slurmd could not be probed"},
 	Down:      {"down", "set DOWN by rollcall"},
 	Spared:    {"answers", "left alone: its slurmd answers"},
-	Others:    {"others", "left alone: taken out of use by others"},
+	Others:    {"others", "left alone: not taken out of use by Rollcall"},
 	Fine:      {"fine", "fine"},
 }
 
-// String says it to people.
+// String returns the description for operators.
 func (v Verdict) String() string { return verdicts[v][1] }
 
 // MarshalText implements encoding.TextMarshaler.
 func (v Verdict) MarshalText() ([]byte, error) { return []byte(verdicts[v][0]), nil }
 
-// Judged is a node of Slurm, the one that it is to Rollcall, and what becomes of it.
+// Judged is a Slurm node with the matching Rollcall node (Member) and the verdict.
 type Judged struct {
 	Node
-	Member  string
-	Is      view.State // to Rollcall
-	Machine bool       // a virtual one, forgotten by Slurm
-	Verdict Verdict
-	Unheard error // why its slurmd could not be asked
+	Member      string
+	MemberState view.State // MemberState is the node's state in Rollcall.
+	AbandonedVM bool       // AbandonedVM is true for a VM that Slurm has left DOWN and powered off.
+	Verdict     Verdict
+	ProbeErr    error // ProbeErr says why the node's slurmd could not be probed.
 
-	GraceEnds time.Time // when its grace period ends; zero if none is running
+	GraceEnds time.Time // GraceEnds is the end of the node's grace period, or zero if none is running.
 
-	outage bool   // a network outage is announced for it
-	reboot uint64 // as in history
+	outage bool   // outage is true if a network outage is announced for the node.
+	reboot uint64 // reboot is a copy of history.reboot.
 }
 
-// match finds the node of Rollcall that each node of Slurm is: by the name of its host, or else by its own. Who is none
-// is left out unless there is something to be done about it, and told of as a stranger unless it is of a cloud.
-func (l *Look) match(nodes []Node, machines map[string]bool) {
+// match pairs each Slurm node with a Rollcall node, by NodeHostName or else by NodeName. An unmatched node is kept only
+// if it may need an action. It is also listed in Strangers, unless it is a cloud node.
+func (l *Assessment) match(nodes []Node, machines map[string]bool) {
 	hosts, states := names.Hosts{}, make(map[string]view.State, len(l.View.Members))
 	outages := map[string]bool{}
 	for _, m := range l.View.Members {
@@ -87,51 +89,51 @@ func (l *Look) match(nodes []Node, machines map[string]bool) {
 		if member == "" {
 			member = hosts.Find(n.Name)
 		}
-		if member == "" && !n.ofCloud() {
+		if member == "" && !n.isCloud() {
 			l.Strangers = append(l.Strangers, n.Name)
 		}
-		machine := member == "" && machines[n.Name] && n.forgotten()
-		if member != "" || n.ours() || machine {
-			l.Nodes = append(l.Nodes, Judged{Node: n, Member: member, Is: states[member], Machine: machine, outage: outages[member]})
+		machine := member == "" && machines[n.Name] && n.abandoned()
+		if member != "" || n.downedByRollcall() || machine {
+			l.Nodes = append(l.Nodes, Judged{Node: n, Member: member, MemberState: states[member], AbandonedVM: machine, outage: outages[member]})
 		}
 	}
 }
 
-// judge decides what to do with a node. It is set DOWN only if its slurmd is silent, and it either has been removed for
-// the grace period or has rebooted. A node that left gracefully or is expected to be down is the operator's business.
-func (j *Judged) judge(k *known) Verdict {
-	answering, mute := Spared, SetDown
+// judge decides what to do with a node. A node is set DOWN only if its slurmd is silent, and it either has been removed
+// for the grace period or has rebooted. A node that left gracefully or is expected to be down is left to the operator.
+func (j *Judged) judge(k *facts) Verdict {
+	ifAnswers, ifSilent := Spared, SetDown
 	switch {
-	case j.Machine:
+	case j.AbandonedVM:
 		return Resume
-	case well(j.Is) && (j.ours() || j.bySlurm() && k.removed.explain(j)):
-		answering, mute = Resume, Awaited
-	case well(j.Is) && j.bySlurm():
+	case isUp(j.MemberState) && (j.downedByRollcall() || j.downedBySlurm() && k.removed.explain(j)):
+		ifAnswers, ifSilent = Resume, Awaited
+	case isUp(j.MemberState) && j.downedBySlurm():
 		return Others
-	case j.ours():
+	case j.downedByRollcall():
 		return Down
-	case j.outage && (j.Is == view.Planned || j.Is.Removed() || j.reboot != 0):
+	case j.outage && (j.MemberState == view.Planned || j.MemberState.Removed() || j.reboot != 0):
 		return Announced
-	case well(j.Is) && j.reboot != 0 && j.harmed():
-		answering = Fine // Its slurmd reports the reboot to Slurm.
-	case !j.Is.Removed():
+	case isUp(j.MemberState) && j.reboot != 0 && j.crashAffectsJobs():
+		ifAnswers = Fine // Its slurmd reports the reboot to Slurm.
+	case !j.MemberState.Removed():
 		return Fine
-	case !j.harmed():
+	case !j.crashAffectsJobs():
 		return Others
 	case !j.GraceEnds.IsZero():
 		return InGrace
 	}
 	switch a, asked := k.answers[j.Name]; {
 	case !asked || a.err != nil:
-		return Unasked
+		return Unprobed
 	case a.answers:
-		return answering
+		return ifAnswers
 	}
-	return mute
+	return ifSilent
 }
 
-// well reports whether a node is back, as far as Rollcall can tell.
-func well(s view.State) bool { return s == view.Alive || s == view.Stale }
+// isUp reports whether Rollcall considers a node in this state to be running.
+func isUp(s view.State) bool { return s == view.Alive || s == view.Stale }
 
 const (
 	prefix    = "rollcall: "   // of every reason that Rollcall gives
@@ -151,23 +153,23 @@ const (
 	late     = "ResumeTimeout reached" // of a virtual machine, where no ResumeFailProgram looked after it
 )
 
-// bySlurm reports whether Slurm set the node DOWN by itself, since it was silent or had booted.
-func (n *Node) bySlurm() bool {
+// downedBySlurm reports whether Slurm itself set the node DOWN because it was silent or had rebooted.
+func (n *Node) downedBySlurm() bool {
 	return n.resumable() && (n.Reason == silent || n.Reason == rebooted)
 }
 
-// Why a node was removed its leader is asked by the daemon, which may take a moment.
+// The daemon may need a moment to record a removal, and to fetch its reason from the leader.
 const (
-	recordedWithin  = time.Second
-	explainedWithin = 3 * time.Second
+	recordTimeout  = time.Second
+	explainTimeout = 3 * time.Second
 )
 
-// removals are the last epochs that took nodes out, by the nodes' names.
+// removals holds the last epoch that removed each node, by node name.
 type removals map[string]removal
 
 type removal struct {
 	*publish.EventDocument
-	back time.Time // when the node was in the view again; zero: it is not
+	back time.Time // back is when the node rejoined, or zero if it has not.
 }
 
 func (r removals) add(e *publish.EventDocument) {
@@ -185,7 +187,7 @@ func (r removals) add(e *publish.EventDocument) {
 	}
 }
 
-// of gives the record of a node that is out; nil: there is none.
+// of returns the event that removed a node. It returns nil if there is none or if the node has rejoined.
 func (r removals) of(name string) *publish.EventDocument {
 	if out := r[name]; out.back.IsZero() {
 		return out.EventDocument
@@ -197,8 +199,8 @@ func (r removals) have(nodes []string) bool {
 	return !slices.ContainsFunc(nodes, func(name string) bool { return r.of(name) == nil })
 }
 
-// explain reports whether Slurm set a node DOWN because of a crash that Rollcall saw, from which the node is back. Who
-// left in order did not crash.
+// explain reports whether Slurm set a node DOWN because of a crash that Rollcall saw and from which the node has
+// returned. A graceful departure is not a crash.
 func (r removals) explain(j *Judged) bool {
 	out := r[j.Member]
 	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
@@ -207,9 +209,10 @@ func (r removals) explain(j *Judged) bool {
 	return !j.Set.Before(out.At.Truncate(time.Second)) && (j.Reason == rebooted || !j.Set.After(out.back))
 }
 
-// removalsOf waits a moment for the records of some nodes. Those that the daemon does not have are missing.
-func removalsOf(ctx context.Context, client *publish.Client, nodes []string) removals {
-	following, cancel := context.WithTimeout(ctx, recordedWithin)
+// awaitRemovals briefly waits until the daemon has recorded the removal of the given nodes. Removals that it has not
+// recorded by then are missing from the result.
+func awaitRemovals(ctx context.Context, client *publish.Client, nodes []string) removals {
+	following, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	r := removals{}
 	for e, err := range client.Follow(following, 0) {
@@ -220,16 +223,16 @@ func removalsOf(ctx context.Context, client *publish.Client, nodes []string) rem
 			break
 		}
 	}
-	// Of several groups the reason is found out for who asks for events, not for who follows them.
-	if all := recorded(ctx, client); all != nil {
+	// In a cluster of several groups, the daemon fetches the reasons only for a query, not for a stream of events.
+	if all := fetchRemovals(ctx, client); all != nil {
 		return all
 	}
 	return r
 }
 
-// recorded are the removals that the daemon has; nil: it does not answer.
-func recorded(ctx context.Context, client *publish.Client) removals {
-	ctx, cancel := context.WithTimeout(ctx, explainedWithin)
+// fetchRemovals returns the removals that the daemon has recorded, or nil if it does not answer.
+func fetchRemovals(ctx context.Context, client *publish.Client) removals {
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	events, err := client.Events(ctx, 0)
 	if err != nil {

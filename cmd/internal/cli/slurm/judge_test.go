@@ -14,45 +14,45 @@ import (
 	"rollcall/view/publish"
 )
 
-const set = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:20:13"
+const rollcallReason = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:20:13"
 
-// TestJudge: who is set DOWN, who is resumed, and who is left alone.
+// TestJudge checks which nodes are set DOWN, resumed or left alone.
 func TestJudge(t *testing.T) {
 	yes, no, unheard := &answer{answers: true}, &answer{}, &answer{err: errors.New("too many open files")}
 	for _, c := range []struct {
 		is            view.State
 		state, reason string
-		slurmd        *answer // nil: not asked
+		slurmd        *answer // slurmd is nil if it was not probed.
 		want          Verdict
 	}{
-		{view.Gone, "IDLE", "", nil, Unasked},
-		{view.Gone, "IDLE", "", unheard, Unasked},
+		{view.Gone, "IDLE", "", nil, Unprobed},
+		{view.Gone, "IDLE", "", unheard, Unprobed},
 		{view.Gone, "IDLE", "", no, SetDown},
 		{view.Gone, "ALLOCATED", "", yes, Spared},
 		{view.Gone, "DOWN", "Not responding", no, Others},
-		{view.Gone, "DOWN", set, no, Down},
-		{view.Gone, "DOWN", set, yes, Down},
-		{view.Alive, "DOWN", set, nil, Unasked},
-		{view.Alive, "DOWN", set, yes, Resume},
-		{view.Stale, "DOWN", set, yes, Resume},
-		{view.Alive, "DOWN", set, no, Awaited},
+		{view.Gone, "DOWN", rollcallReason, no, Down},
+		{view.Gone, "DOWN", rollcallReason, yes, Down},
+		{view.Alive, "DOWN", rollcallReason, nil, Unprobed},
+		{view.Alive, "DOWN", rollcallReason, yes, Resume},
+		{view.Stale, "DOWN", rollcallReason, yes, Resume},
+		{view.Alive, "DOWN", rollcallReason, no, Awaited},
 		{view.Alive, "DOWN", "bad DIMM", yes, Fine},
 		{view.Alive, "IDLE", "", no, Fine},
-		{view.Suspect, "DOWN", set, yes, Down},
-		{view.Joining, "DOWN", set, yes, Down},
+		{view.Suspect, "DOWN", rollcallReason, yes, Down},
+		{view.Joining, "DOWN", rollcallReason, yes, Down},
 
-		// Removed too often, it is as dead as after the first time.
+		// A node in quarantine or on probation is treated like any other removed node.
 		{view.Quarantined, "ALLOCATED", "", no, SetDown},
 		{view.Quarantined, "ALLOCATED", "", yes, Spared},
-		{view.Quarantined, "DOWN", set, yes, Down},
+		{view.Quarantined, "DOWN", rollcallReason, yes, Down},
 		{view.Probation, "ALLOCATED", "", no, SetDown},
 
-		// Some versions of Slurm keep a reason when they resume a node.
-		{view.Gone, "ALLOCATED", set, no, SetDown},
+		// Some versions of Slurm keep the reason when they resume a node.
+		{view.Gone, "ALLOCATED", rollcallReason, no, SetDown},
 		{view.Gone, "IDLE", "bad DIMM", no, SetDown},
-		{view.Alive, "IDLE", set, yes, Fine},
+		{view.Alive, "IDLE", rollcallReason, yes, Fine},
 
-		// Who leaves has jobs still, or none.
+		// A draining node is set DOWN only if it still has jobs.
 		{view.Gone, "ALLOCATED+DRAIN", "bad DIMM", no, SetDown},
 		{view.Gone, "ALLOCATED+DRAIN", "bad DIMM", yes, Spared},
 		{view.Gone, "IDLE+COMPLETING+DRAIN", "bad DIMM", no, SetDown},
@@ -61,46 +61,46 @@ func TestJudge(t *testing.T) {
 		{view.Gone, "DOWN+DRAIN", "bad DIMM", no, Others},
 		{view.Alive, "DOWN+DRAIN", "bad DIMM", yes, Fine},
 
-		// A maintenance reservation says nothing about the node.
+		// A maintenance reservation says nothing about the node's health.
 		{view.Gone, "ALLOCATED+MAINTENANCE+RESERVED", "", no, SetDown},
 		{view.Gone, "IDLE+MAINTENANCE+RESERVED", "", no, Others},
-		{view.Gone, "DOWN+MAINTENANCE+RESERVED", set, no, Down},
-		{view.Alive, "DOWN+MAINTENANCE+RESERVED", set, yes, Resume},
+		{view.Gone, "DOWN+MAINTENANCE+RESERVED", rollcallReason, no, Down},
+		{view.Alive, "DOWN+MAINTENANCE+RESERVED", rollcallReason, yes, Resume},
 
-		// Slurm waits for it.
+		// Slurm is waiting for the node to boot.
 		{view.Gone, "ALLOCATED+CLOUD+POWERING_UP", "", no, Others},
 		{view.Gone, "ALLOCATED+REBOOT_ISSUED", "", no, Others},
 
-		// Whoever adds a word has the node in hand.
-		{view.Alive, "DOWN", set + "; bad PSU, keep out", yes, Fine},
-		{view.Alive, "DOWN", set + "\nbad PSU, keep out", yes, Fine},
-		{view.Alive, "DOWN", "bad PSU, keep out; " + set, yes, Fine},
-		{view.Gone, "DOWN", set + "; bad PSU, keep out", no, Others},
-		{view.Alive, "DOWN", set + " : reboot issued", yes, Fine},
-		{view.Alive, "DOWN", set + byOrder, yes, Resume},
+		// An administrator who edits the reason takes over the node.
+		{view.Alive, "DOWN", rollcallReason + "; bad PSU, keep out", yes, Fine},
+		{view.Alive, "DOWN", rollcallReason + "\nbad PSU, keep out", yes, Fine},
+		{view.Alive, "DOWN", "bad PSU, keep out; " + rollcallReason, yes, Fine},
+		{view.Gone, "DOWN", rollcallReason + "; bad PSU, keep out", no, Others},
+		{view.Alive, "DOWN", rollcallReason + " : reboot issued", yes, Fine},
+		{view.Alive, "DOWN", rollcallReason + byOrder, yes, Resume},
 		{view.Alive, "DOWN", "rollcall: gone by epoch 4, 2026-12-21T07:20:13", yes, Resume},
 	} {
-		k := known{answers: map[string]answer{}}
+		k := facts{answers: map[string]answer{}}
 		if c.slurmd != nil {
 			k.answers["n1"] = *c.slurmd
 		}
-		j := Judged{Node: Node{Name: "n1", State: c.state, Reason: c.reason}, Is: c.is}
+		j := Judged{Node: Node{Name: "n1", State: c.state, Reason: c.reason}, MemberState: c.is}
 		if got := j.judge(&k); got != c.want {
 			t.Errorf("%v, %s %q, slurmd %+v: %v, want %v", c.is, c.state, c.reason, c.slurmd, got, c.want)
 		}
 	}
-	// Nothing but a removal is a reason to set a node DOWN.
+	// Only a removal can cause a node to be set DOWN.
 	for is := range view.States {
-		j := Judged{Node: Node{Name: "n1", State: "IDLE"}, Is: is}
-		if got := j.judge(&known{answers: map[string]answer{"n1": {}}}); !is.Removed() && got != Fine {
+		j := Judged{Node: Node{Name: "n1", State: "IDLE"}, MemberState: is}
+		if got := j.judge(&facts{answers: map[string]answer{"n1": {}}}); !is.Removed() && got != Fine {
 			t.Errorf("%v and silent: %v", is, got)
 		}
 	}
 }
 
-// TestUntold: where Slurm set a node DOWN by itself, since nobody told it of a crash, the node is resumed like others
-// that crashed. That needs a record of the crash, before which Slurm said nothing.
-func TestUntold(t *testing.T) {
+// TestNodeDownedBySlurmIsResumedAfterCrash checks that a node that Slurm itself set DOWN is resumed like any other
+// crashed node. That requires a record of a crash that precedes Slurm's reason.
+func TestNodeDownedBySlurmIsResumedAfterCrash(t *testing.T) {
 	crash := time.Date(2026, 12, 21, 7, 0, 0, 900, time.Local)
 	back := crash.Add(10 * time.Minute)
 	for _, c := range []struct {
@@ -111,14 +111,15 @@ func TestUntold(t *testing.T) {
 	}{
 		{reason: rebooted, set: back.Add(time.Minute), want: Resume},
 		{reason: rebooted, set: crash.Truncate(time.Second), want: Resume},
-		{reason: rebooted, set: crash.Add(-time.Hour), want: Others}, // and somebody has left it DOWN since
+		// An administrator has left it DOWN since then.
+		{reason: rebooted, set: crash.Add(-time.Hour), want: Others},
 		{reason: rebooted, set: back.Add(time.Minute), left: true, want: Others},
 		{reason: silent, set: crash.Add(5 * time.Minute), want: Resume},
-		{reason: silent, set: back.Add(time.Minute), want: Others}, // its slurmd alone is dead
+		{reason: silent, set: back.Add(time.Minute), want: Others}, // Only its slurmd is dead.
 		{reason: "bad DIMM", set: back, want: Fine},
 	} {
-		j := Judged{Node: Node{Name: "c1", State: "DOWN", Reason: c.reason, Set: c.set}, Member: "n1", Is: view.Alive}
-		k := known{answers: map[string]answer{"c1": {answers: true}}}
+		j := Judged{Node: Node{Name: "c1", State: "DOWN", Reason: c.reason, Set: c.set}, Member: "n1", MemberState: view.Alive}
+		k := facts{answers: map[string]answer{"c1": {answers: true}}}
 		if got, want := j.judge(&k), min(c.want, Others); c.want != Fine && got != Others {
 			t.Errorf("%+v, without a record: %v, want %v", c, got, want)
 		}
@@ -133,19 +134,19 @@ func TestUntold(t *testing.T) {
 	}
 }
 
-// TestResume: Slurm's own reason does not stay where it would hide the next crash.
-func TestResume(t *testing.T) {
+// TestResumeReplacesSlurmsReason checks that resuming replaces Slurm's own reason, which would hide the next crash.
+func TestResumeReplacesSlurmsReason(t *testing.T) {
 	crash := time.Date(2026, 12, 21, 7, 0, 0, 0, time.Local)
 	removed := removals{}
 	removed.add(&publish.EventDocument{
 		Top: true, Kind: "installed", At: crash, To: 4, Removed: []string{"n1"}, Evidence: []publish.Evidence{{Name: "n1", Why: "5 rounds unanswered"}},
 	})
 	removed.add(&publish.EventDocument{Top: true, Kind: "installed", At: crash.Add(time.Minute), To: 5, Joined: []string{"n1"}})
-	look := decide([]Node{{Name: "n1", State: "DOWN", Reason: rebooted, Set: crash.Add(time.Minute)}, {Name: "n2", State: "DOWN", Reason: set}},
+	assessment := decide([]Node{{Name: "n1", State: "DOWN", Reason: rebooted, Set: crash.Add(time.Minute)}, {Name: "n2", State: "DOWN", Reason: rollcallReason}},
 		document(true, map[string]view.State{"n1": view.Alive, "n2": view.Alive}),
-		known{answers: map[string]answer{"n1": {answers: true}, "n2": {answers: true}}, removed: removed}, Limits{})
+		facts{answers: map[string]answer{"n1": {answers: true}, "n2": {answers: true}}, removed: removed}, Limits{})
 	got := map[string]string{}
-	for _, u := range look.updates("") {
+	for _, u := range assessment.updates("") {
 		got[strings.Join(u.nodes, " ")] = u.state + " " + u.reason
 	}
 	const why = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:00:00"
@@ -154,15 +155,15 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// TestUpdates: who leaves keeps the reason for it, though it is set DOWN.
-func TestUpdates(t *testing.T) {
+// TestDrainingNodeKeepsReason checks that a draining node keeps the administrator's reason when it is set DOWN.
+func TestDrainingNodeKeepsReason(t *testing.T) {
 	d := document(true, map[string]view.State{"n1": view.Gone, "n2": view.Gone, "n3": view.Gone})
-	look := decide([]Node{
+	assessment := decide([]Node{
 		{Name: "n1", State: "ALLOCATED+DRAIN", Reason: "bad DIMM\nin \"slot 3\""}, {Name: "n2", State: "ALLOCATED", Reason: "bad DIMM"},
 		{Name: "n3", State: "ALLOCATED+MAINTENANCE", Reason: "bad DIMM"},
-	}, d, known{answers: map[string]answer{"n1": {}, "n2": {}, "n3": {}}}, Limits{Most: Share{nodes: 3}})
+	}, d, facts{answers: map[string]answer{"n1": {}, "n2": {}, "n3": {}}}, Limits{Most: Share{nodes: 3}})
 	var got []string
-	for _, u := range look.updates(byOrder) {
+	for _, u := range assessment.updates(byOrder) {
 		for _, call := range u.calls() {
 			got = append(got, strings.Join(call, " "))
 		}
@@ -184,27 +185,28 @@ func document(valid bool, states map[string]view.State) *publish.Document {
 	return d
 }
 
-// TestMatch: the name of the host counts, then that of the node, with a domain or without.
+// TestMatch checks that nodes are matched by host name first and by node name second, with or without a domain.
 func TestMatch(t *testing.T) {
 	d := document(true, map[string]view.State{"cn1.example": view.Gone, "CN2": view.Gone, "cn3": view.Gone})
-	look := decide([]Node{
+	assessment := decide([]Node{
 		{Name: "a", Host: "cn1"}, {Name: "cn2", Host: "localhost"}, {Name: "cn3", Host: "cn1.example"}, {Name: "login", Host: "login"},
-		{Name: "old", Host: "old", State: "DOWN", Reason: set}, {Name: "mpi1", Host: "mpi1", State: "IDLE+CLOUD+POWERED_DOWN"},
-	}, d, known{}, Limits{})
+		{Name: "old", Host: "old", State: "DOWN", Reason: rollcallReason}, {Name: "mpi1", Host: "mpi1", State: "IDLE+CLOUD+POWERED_DOWN"},
+	}, d, facts{}, Limits{})
 	got := ""
-	for _, j := range look.Nodes {
+	for _, j := range assessment.Nodes {
 		got += fmt.Sprintf("%s:%s ", j.Name, j.Member)
 	}
 	if want := "a:cn1.example cn2:CN2 cn3:cn1.example old: "; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if !slices.Equal(look.Strangers, []string{"login", "old"}) {
-		t.Errorf("strangers: %q", look.Strangers)
+	if !slices.Equal(assessment.Strangers, []string{"login", "old"}) {
+		t.Errorf("strangers: %q", assessment.Strangers)
 	}
 }
 
-// TestBrake: a tenth of 40 nodes may go within the time; what was confirmed, or is older, does not count.
-func TestBrake(t *testing.T) {
+// TestRateLimit checks that a tenth of 40 nodes may be set DOWN within the window, and that confirmed and older ones do
+// not count.
+func TestRateLimit(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		gone, recent, old, confirmed int
@@ -223,20 +225,20 @@ func TestBrake(t *testing.T) {
 			}
 		}
 		add(c.gone, Node{State: "IDLE"}, view.Gone)
-		add(c.recent, Node{State: "DOWN", Reason: set, Set: now.Add(-time.Minute)}, view.Gone)
-		add(c.old, Node{State: "DOWN", Reason: set, Set: now.Add(-time.Hour)}, view.Gone)
-		add(c.confirmed, Node{State: "DOWN", Reason: set + byOrder, Set: now}, view.Gone)
+		add(c.recent, Node{State: "DOWN", Reason: rollcallReason, Set: now.Add(-time.Minute)}, view.Gone)
+		add(c.old, Node{State: "DOWN", Reason: rollcallReason, Set: now.Add(-time.Hour)}, view.Gone)
+		add(c.confirmed, Node{State: "DOWN", Reason: rollcallReason + byOrder, Set: now}, view.Gone)
 		add(40-len(nodes), Node{State: "IDLE"}, view.Alive)
 		limits := Limits{Most: Share{percent: 10}, Within: 5 * time.Minute}
 		recent := ledger{}
 		recent.update(nodes, limits.Within, now)
-		look := decide(nodes, document(true, states), known{answers: asked, recent: recent}, limits)
-		held, down := len(look.Of(Held)), len(look.Of(SetDown))
-		if held+down != c.gone || (held > 0) != c.held || look.Brake.Recent != c.recent || look.Brake.Held != held {
-			t.Errorf("%+v: %d held, %d to be set DOWN, %v", c, held, down, look.Brake)
+		assessment := decide(nodes, document(true, states), facts{answers: asked, recent: recent}, limits)
+		held, down := len(assessment.Of(Held)), len(assessment.Of(SetDown))
+		if held+down != c.gone || (held > 0) != c.held || assessment.RateLimit.Recent != c.recent || assessment.RateLimit.Held != held {
+			t.Errorf("%+v: %d held, %d to be set DOWN, %v", c, held, down, assessment.RateLimit)
 		}
-		if look := decide(nodes, document(false, states), known{answers: asked}, limits); len(look.updates("")) > 0 {
-			t.Errorf("%+v: something is done without a valid view", c)
+		if assessment := decide(nodes, document(false, states), facts{answers: asked}, limits); len(assessment.updates("")) > 0 {
+			t.Errorf("%+v: got updates without a valid view", c)
 		}
 	}
 }

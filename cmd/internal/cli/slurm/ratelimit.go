@@ -15,22 +15,24 @@ import (
 )
 
 // Brake is the state of the rate limit on setting nodes DOWN.
-type Brake struct {
-	Recent int           `json:"recent"` // nodes set DOWN within the window, including those resumed since
-	Held   int           `json:"held"`   // nodes that wait for the limit or for confirmation
-	Most   int           `json:"most"`   // nodes that may be set DOWN within the window
-	Within time.Duration `json:"-"`      // length of the window
+type RateLimit struct {
+	// Recent counts the nodes set DOWN within the window, including those resumed since.
+	Recent int `json:"recent"`
+	// Held counts the nodes that wait for the window to pass or for confirmation.
+	Held   int           `json:"held"`
+	Most   int           `json:"most"` // Most is the number of nodes that may be set DOWN within the window.
+	Within time.Duration `json:"-"`    // Within is the length of the window.
 }
 
 // String describes the state for operators.
-func (b Brake) String() string {
+func (b RateLimit) String() string {
 	return fmt.Sprintf("%d set DOWN within %v, %d held, at most %d", b.Recent, b.Within, b.Held, b.Most)
 }
 
 // hold applies the rate limit. If the nodes that are due would exceed it, all of them are held. A node counts once,
 // however often it fails within the window.
-func hold(all []Judged, recent ledger, limits Limits) Brake {
-	b := Brake{Recent: len(recent), Most: limits.Most.of(len(all)), Within: limits.Within}
+func hold(all []Judged, recent ledger, limits Limits) RateLimit {
+	b := RateLimit{Recent: len(recent), Most: limits.Most.of(len(all)), Within: limits.Within}
 	var due []*Judged
 	total := len(recent)
 	for i := range all {
@@ -71,7 +73,7 @@ func (l ledger) add(name string, at time.Time) {
 // host, and drops the entries that have left the window.
 func (l ledger) update(nodes []Node, window time.Duration, now time.Time) {
 	for i := range nodes {
-		if n := &nodes[i]; n.ours() && !confirmed(n.Reason) {
+		if n := &nodes[i]; n.downedByRollcall() && !confirmed(n.Reason) {
 			l.add(n.Name, n.Set)
 		}
 	}

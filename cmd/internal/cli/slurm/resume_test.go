@@ -8,32 +8,34 @@ import (
 	"time"
 )
 
-// Slurm has the time of its order in whole seconds, and that of a boot up to a second too early.
-func TestMachineStartsASecondAfterSlurmAsked(t *testing.T) {
+// TestResumeWaitsOneSecond checks the delay in resume.sh. Slurm records its request in whole seconds, and may compute a
+// boot time that is up to a second too early.
+func TestResumeWaitsOneSecond(t *testing.T) {
 	dir := t.TempDir()
-	order := filepath.Join(dir, "order")
+	argsFile := filepath.Join(dir, "order")
 	if err := os.WriteFile(filepath.Join(dir, "rollcall"), []byte("#!/bin/sh\necho \"$@\" >\"$ORDER\"\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	script, err := os.ReadFile("resume.sh") // by the test itself, or its result is kept in the cache when that changes
+	// The test reads the script itself, so that a change to it invalidates the test cache.
+	script, err := os.ReadFile("resume.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
 	resume := exec.Command("sh", "-c", string(script), "rollcall-resume", "mpi[3-5]")
-	resume.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ORDER="+order)
+	resume.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ORDER="+argsFile)
 	asked := time.Now()
 	if err := resume.Run(); err != nil {
 		t.Fatal(err)
 	}
-	if said, err := os.ReadFile(order); err != nil || string(said) != "vc start mpi[3-5]\n" {
-		t.Fatalf("the order is %q: %v", said, err)
+	if got, err := os.ReadFile(argsFile); err != nil || string(got) != "vc start mpi[3-5]\n" {
+		t.Fatalf("rollcall was called with %q: %v", got, err)
 	}
-	given, err := os.Stat(order)
+	given, err := os.Stat(argsFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const tick = 10 * time.Millisecond // of the clock by which files get their times
+	const tick = 10 * time.Millisecond // This is the resolution of file timestamps.
 	if after := given.ModTime().Sub(asked); after < time.Second-tick {
-		t.Errorf("the order was given after %v", after)
+		t.Errorf("rollcall was called after %v", after)
 	}
 }

@@ -25,19 +25,20 @@ import (
 )
 
 const (
-	callMax    = 1000             // nodes of one call: their names fit an argument
-	callWithin = 2 * time.Minute  // scontrol gives up by itself when slurmctld does not answer
-	saidMax    = 300              // bytes of what scontrol says that are told
-	endsWithin = 10 * time.Second // after its output
+	callMax     = 1000            // callMax limits the nodes of one call, so that their names fit in one argument.
+	callTimeout = 2 * time.Minute // scontrol normally gives up sooner if slurmctld does not answer.
+	stderrMax   = 300             // stderrMax limits the bytes of scontrol's error message that are reported.
+	// exitTimeout is how long scontrol's pipes may stay open after it exits or is canceled.
+	exitTimeout = 10 * time.Second
 )
 
-// conf is what slurm.conf says of all nodes.
+// conf holds the settings of slurm.conf that the service needs.
 type conf struct {
 	SlurmdPort, ReturnToService string
 }
 
-// ask has slurmctld tell of all nodes, and of its configuration, which may have changed.
-func (c *conf) ask(ctx context.Context) (nodes []Node, err error) {
+// fetch returns all nodes from slurmctld. It also reloads the configuration, which may have changed.
+func (c *conf) fetch(ctx context.Context) (nodes []Node, err error) {
 	both, ctx := errgroup.WithContext(ctx)
 	both.Go(func() error { return scontrol(ctx, c.read, "show", "config") })
 	both.Go(func() error {
@@ -50,7 +51,7 @@ func (c *conf) ask(ctx context.Context) (nodes []Node, err error) {
 		return nil, err
 	}
 	if len(nodes) == 0 {
-		return nil, errors.New("slurmctld has no nodes, or does not show them to this user")
+		return nil, errors.New("slurmctld has no nodes, or hides them from this user")
 	}
 	for i := range nodes {
 		nodes[i].Port = cmp.Or(nodes[i].Port, c.SlurmdPort)
@@ -75,16 +76,16 @@ func (c *conf) read(out io.Reader) error {
 	return nil
 }
 
-// update is one order to slurmctld.
+// update is one change of node state in Slurm.
 type update struct {
 	nodes  []string
 	state  string
 	reason string
 
-	limited bool // it counts towards the rate limit
+	limited bool // limited is true if the update counts toward the rate limit.
 }
 
-// calls are the arguments of scontrol that carry it out.
+// calls returns the arguments of the scontrol commands that apply the update.
 func (u *update) calls() (calls [][]string) {
 	for some := range slices.Chunk(hostlist.Sorted(u.nodes), callMax) {
 		call := []string{"update", "NodeName=" + hostlist.Fold(some), "State=" + u.state}
@@ -96,7 +97,7 @@ func (u *update) calls() (calls [][]string) {
 	return calls
 }
 
-// quoted has scontrol leave a reason as it is: it takes a quotation mark away at either end.
+// quoted protects a reason from scontrol, which strips one quotation mark from each end.
 func quoted(reason string) string {
 	if strings.HasPrefix(reason, `"`) || strings.HasSuffix(reason, `"`) {
 		return `"` + reason + `"`
@@ -104,15 +105,15 @@ func quoted(reason string) string {
 	return reason
 }
 
-// scontrol runs it, without a shell, and has its output read.
+// scontrol runs scontrol without a shell, and passes its output to read.
 func scontrol(ctx context.Context, read func(io.Reader) error, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, "scontrol", args...)
 	c.Env = append(os.Environ(), "LC_ALL=C", "SLURM_TIME_FORMAT=standard")
-	c.WaitDelay = endsWithin
-	var said bytes.Buffer
-	c.Stderr = &said
+	c.WaitDelay = exitTimeout
+	var stderr bytes.Buffer
+	c.Stderr = &stderr
 	out, err := c.StdoutPipe()
 	if err == nil {
 		err = c.Start()
@@ -123,17 +124,17 @@ func scontrol(ctx context.Context, read func(io.Reader) error, args ...string) e
 	if err != nil {
 		return fmt.Errorf("run scontrol: %w", err)
 	}
-	unread := read(out)
+	readErr := read(out)
 	_, _ = io.Copy(io.Discard, out)
 	if err := c.Wait(); err != nil {
-		return fmt.Errorf("scontrol %s: %w%s", args[0], err, lastOf(said.String()))
+		return fmt.Errorf("scontrol %s: %w%s", args[0], err, errorSuffix(stderr.String()))
 	}
-	return unread
+	return readErr
 }
 
-// lastOf is the end of what scontrol says, which may say the same many times before.
-func lastOf(said string) string {
-	lines := strings.Split(strings.TrimSpace(said), "\n")
+// errorSuffix formats the last line of scontrol's standard error. Earlier lines often repeat the same message.
+func errorSuffix(stderr string) string {
+	lines := strings.Split(strings.TrimSpace(stderr), "\n")
 	last := lines[len(lines)-1]
 	switch {
 	case last == "":
@@ -141,31 +142,31 @@ func lastOf(said string) string {
 	case strings.Contains(last, "denied"):
 		last += ": run this as root or as Slurm's SlurmUser"
 	}
-	return fmt.Sprintf(": %.*s", saidMax, last)
+	return fmt.Sprintf(": %.*s", stderrMax, last)
 }
 
-// Node is what Slurm knows of one of its nodes.
+// Node is a node as Slurm reports it.
 type Node struct {
 	Name    string
-	Host    string // the name that the host has for itself
-	Address string // of its slurmd
+	Host    string // Host is the NodeHostName.
+	Address string // Address is the address of the node's slurmd.
 	Port    string
-	State   string    // as in IDLE+DRAIN
-	Reason  string    // why it is not used
-	Set     time.Time // when the reason was set; zero where Slurm does not say
+	State   string    // State is the state with its flags, such as IDLE+DRAIN.
+	Reason  string    // Reason says why the node is out of use.
+	Set     time.Time // Set is when the reason was set, or zero if Slurm does not report it.
 }
 
-// timeFormat is how Slurm writes times, in the local zone.
+// timeFormat is Slurm's format for local times.
 const timeFormat = "2006-01-02T15:04:05"
 
-// reason is its text, and who set it when.
-var reason = regexp.MustCompile(`^(.*) \[[^\[\]@]*@([^\[\]]*)\]$`)
+// reasonLine matches the text of a reason, followed by the user and the time that Slurm appends.
+var reasonLine = regexp.MustCompile(`^(.*) \[[^\[\]@]*@([^\[\]]*)\]$`)
 
-// further begins each line of a reason but the first.
-const further = "          "
+// continuation is the indentation of every line of a reason except the first.
+const continuation = "          "
 
-// parseNodes reads what `scontrol show node` prints: keys and values, each node from a line that begins with its name.
-// Only a port that is not everybody's is shown.
+// parseNodes parses the output of `scontrol show node`, in which each node starts with a NodeName= line. The output
+// contains a port only if it differs from SlurmdPort.
 func parseNodes(r io.Reader) ([]Node, error) {
 	var nodes []Node
 	var key string
@@ -182,32 +183,32 @@ func parseNodes(r io.Reader) ([]Node, error) {
 			continue
 		}
 		n := &nodes[len(nodes)-1]
-		if more, ok := strings.CutPrefix(line, further); ok && key == "Reason" {
+		if more, ok := strings.CutPrefix(line, continuation); ok && key == "Reason" {
 			n.Reason += "\n" + more
 			continue
 		}
 		var value string
 		switch key, value, _ = strings.Cut(strings.TrimPrefix(line, "   "), "="); key {
 		case "NodeAddr":
-			n.reachedAt(value)
+			n.parseAddress(value)
 		case "State":
 			n.State, _, _ = strings.Cut(value, " ")
 		case "Reason":
 			n.Reason = value
-			if m := reason.FindStringSubmatch(value); m != nil {
+			if m := reasonLine.FindStringSubmatch(value); m != nil {
 				n.Reason = m[1]
 				n.Set, _ = time.ParseInLocation(timeFormat, m[2], time.Local)
 			}
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("read the nodes of Slurm: %w", err)
+		return nil, fmt.Errorf("read Slurm's nodes: %w", err)
 	}
 	return nodes, nil
 }
 
-// reachedAt reads the line of an address, which has the host's name and the port as well.
-func (n *Node) reachedAt(line string) {
+// parseAddress parses the NodeAddr line, which also contains the host name and the port.
+func (n *Node) parseAddress(line string) {
 	var rest string
 	n.Address, rest, _ = strings.Cut(line, " ")
 	for word := range strings.FieldsSeq(rest) {
@@ -220,62 +221,62 @@ func (n *Node) reachedAt(line string) {
 	}
 }
 
-// use is what the words of a state tell together.
-type use uint8
+// stateFlags classifies the words of a Slurm node state.
+type stateFlags uint8
 
 const (
-	serves   use = 1 << iota // Slurm starts jobs there
-	works                    // it has some
-	reserved                 // for maintenance: it takes that reservation's jobs alone
-	leaves                   // it finishes its jobs and takes no more, and its reason says why
-	down                     // nothing runs there
-	off                      // to save power
-	other                    // it reboots, or is about to be switched off or on; and all that only another Slurm knows
+	schedulable stateFlags = 1 << iota // Slurm can start jobs on the node.
+	hasJobs                            // The node has jobs.
+	reserved                           // The node is in a maintenance reservation, and runs only that reservation's jobs.
+	draining                           // The node finishes its jobs and accepts no more. Its reason says why.
+	down                               // The node is DOWN.
+	poweredOff                         // The node is powered off to save energy.
+	otherState                         // The node is rebooting or powering up or down, or its state contains an unknown word.
 )
 
-var words = map[string]use{
-	"IDLE": serves, "UNKNOWN": serves, "NOT_RESPONDING": serves, "RESERVED": serves, "PLANNED": serves, "BLOCKED": serves,
-	"CLOUD": serves, "DYNAMIC_NORM": serves, "DYNAMIC_FUTURE": serves, "PERFCTRS": serves,
-	"ALLOCATED": works, "MIXED": works, "COMPLETING": works,
+var stateWords = map[string]stateFlags{
+	"IDLE": schedulable, "UNKNOWN": schedulable, "NOT_RESPONDING": schedulable, "RESERVED": schedulable, "PLANNED": schedulable, "BLOCKED": schedulable,
+	"CLOUD": schedulable, "DYNAMIC_NORM": schedulable, "DYNAMIC_FUTURE": schedulable, "PERFCTRS": schedulable,
+	"ALLOCATED": hasJobs, "MIXED": hasJobs, "COMPLETING": hasJobs,
 	"MAINTENANCE": reserved, "MAINT": reserved,
-	"DRAIN": leaves, "FAIL": leaves, "INVALID_REG": leaves, "REBOOT_REQUESTED": leaves, "POWER_DOWN": leaves,
-	"DOWN": down, "POWERED_DOWN": off,
+	"DRAIN": draining, "FAIL": draining, "INVALID_REG": draining, "REBOOT_REQUESTED": draining, "POWER_DOWN": draining,
+	"DOWN": down, "POWERED_DOWN": poweredOff,
 }
 
-// use reads the state and its flags. Old versions mark a node that does not answer with a star.
-func (n *Node) use() (u use) {
+// flags classifies the node's state. Old versions of Slurm append a star if the node does not respond.
+func (n *Node) flags() (u stateFlags) {
 	for word := range strings.SplitSeq(n.State, "+") {
-		if tells, ok := words[strings.TrimSuffix(word, "*")]; ok {
-			u |= tells
+		if flag, ok := stateWords[strings.TrimSuffix(word, "*")]; ok {
+			u |= flag
 		} else {
-			u |= other
+			u |= otherState
 		}
 	}
 	return u
 }
 
-// harmed reports whether a crash of the node harms jobs: those that it has, and those that Slurm would start there. A
-// reason alone says nothing of that. Some versions keep it when they resume a node.
-func (n *Node) harmed() bool {
-	u := n.use()
-	return u&^(serves|works) == 0 || u&works != 0 && u&(down|off|other) == 0
+// crashAffectsJobs reports whether a crash would affect jobs that the node has or that Slurm would start on it. It
+// ignores the reason, because some versions of Slurm keep that when they resume a node.
+func (n *Node) crashAffectsJobs() bool {
+	u := n.flags()
+	return u&^(schedulable|hasJobs) == 0 || u&hasJobs != 0 && u&(down|poweredOff|otherState) == 0
 }
 
-// explained reports whether somebody takes the node out of use, and said why.
-func (n *Node) explained() bool { return n.use()&leaves != 0 && n.Reason != "" }
+// drainingWithReason reports whether the node is being taken out of use for a stated reason.
+func (n *Node) drainingWithReason() bool { return n.flags()&draining != 0 && n.Reason != "" }
 
-// resumable reports whether the node is DOWN, and nothing else keeps it from being used.
-func (n *Node) resumable() bool { return n.use()&^(serves|works|reserved) == down }
+// resumable reports whether the node is DOWN and nothing else prevents its use.
+func (n *Node) resumable() bool { return n.flags()&^(schedulable|hasJobs|reserved) == down }
 
-// ours reports whether Rollcall set the node DOWN, and nobody changed that or added a word.
-func (n *Node) ours() bool { return n.resumable() && written.MatchString(n.Reason) }
+// downedByRollcall reports whether Rollcall set the node DOWN, and its state and reason are unchanged since.
+func (n *Node) downedByRollcall() bool { return n.resumable() && written.MatchString(n.Reason) }
 
-// Label is the state in small letters, as sinfo has it.
+// Label returns the state in lower case, as sinfo shows it.
 func (n *Node) Label() string { return strings.ToLower(cmp.Or(n.State, "?")) }
 
-// machinesOf lists the virtual machines, which may be nodes of Slurm. One that dies, or whose host does, is DOWN for
-// Slurm, which switches it off after a while and then leaves it DOWN for good, though it can be started for the next
-// job like all others. A cluster that has no machines says so by an error.
+// machinesOf returns the names of the VMs, which may be Slurm nodes. If a VM or its host dies, Slurm sets the VM DOWN,
+// later powers it off, and never resumes it, although it could be started for the next job. The daemon returns an error
+// if the cluster has no VMs, and the result is then nil.
 func machinesOf(ctx context.Context, client *publish.Client) map[string]bool {
 	d, err := client.Virtual(ctx)
 	if err != nil {
@@ -290,38 +291,38 @@ func machinesOf(ctx context.Context, client *publish.Client) map[string]bool {
 	return names
 }
 
-// ofCloud reports whether Slurm starts the node when it has jobs for it, as it does virtual machines.
-func (n *Node) ofCloud() bool { return slices.Contains(strings.Split(n.State, "+"), "CLOUD") }
+// isCloud reports whether Slurm starts the node on demand, as it does with VMs.
+func (n *Node) isCloud() bool { return slices.Contains(strings.Split(n.State, "+"), "CLOUD") }
 
-// forgotten reports whether Slurm set the node DOWN by itself, and has switched it off since.
-func (n *Node) forgotten() bool {
-	return n.use()&^serves == down|off && (n.Reason == silent || n.Reason == rebooted || n.Reason == late)
+// abandoned reports whether Slurm itself set the node DOWN and has since powered it off.
+func (n *Node) abandoned() bool {
+	return n.flags()&^schedulable == down|poweredOff && (n.Reason == silent || n.Reason == rebooted || n.Reason == late)
 }
 
-// Whether a slurmd answers is asked of itself: Slurm learns late that a node is silent, and asks it no more once it is
-// DOWN. A slurmd that is sent nothing closes the connection, and writes a line about that. One that hangs does not,
-// though its kernel takes the connection.
+// The service probes slurmd directly, because Slurm notices a silent node late and stops checking once it is DOWN. A
+// working slurmd closes a connection on which it receives nothing, and logs a line about it. A hung slurmd does not,
+// although its kernel accepts the connection.
 const (
-	resolveWithin = 2 * time.Second
-	connectWithin = 300 * time.Millisecond // a kernel answers at once
-	closeWithin   = 2 * time.Second        // a busy host takes longer to run slurmd
-	askedAtOnce   = 1024
+	resolveTimeout   = 2 * time.Second
+	connectTimeout   = 300 * time.Millisecond // A kernel answers immediately.
+	closeTimeout     = 2 * time.Second        // A busy host needs longer to schedule slurmd.
+	concurrentProbes = 1024
 )
 
-// answer is what became of asking; an error is this host's own, and tells nothing of the node.
+// answer is the result of a probe. err is a local failure, which says nothing about the node.
 type answer struct {
 	answers bool
 	err     error
 }
 
-// ask asks the slurmds of nodes, by the nodes' names.
-func ask(ctx context.Context, nodes []*Judged) map[string]answer {
+// probeAll probes the slurmds of nodes concurrently, and returns the results by Slurm node name.
+func probeAll(ctx context.Context, nodes []*Judged) map[string]answer {
 	list := make([]answer, len(nodes))
 	var asked errgroup.Group
-	asked.SetLimit(askedAtOnce)
+	asked.SetLimit(concurrentProbes)
 	for i, n := range nodes {
 		asked.Go(func() error {
-			list[i].answers, list[i].err = answers(ctx, &n.Node)
+			list[i].answers, list[i].err = probeNode(ctx, &n.Node)
 			return nil
 		})
 	}
@@ -333,42 +334,42 @@ func ask(ctx context.Context, nodes []*Judged) map[string]answer {
 	return all
 }
 
-// resolver remembers answers that came after resolveWithin, so that a dead name server only delays a check.
+// resolver remembers answers that came after resolveTimeout, so that a dead name server only delays a check.
 var resolver names.Resolver
 
-func answers(ctx context.Context, n *Node) (bool, error) {
-	resolving, cancel := context.WithTimeout(ctx, resolveWithin)
+func probeNode(ctx context.Context, n *Node) (bool, error) {
+	resolving, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	addresses, err := resolver.Lookup(resolving, n.Address)
 	if err != nil {
 		return false, err
 	}
-	for _, address := range addresses { // slurmd listens at one of them
-		if err = knock(ctx, net.JoinHostPort(address.String(), n.Port)); err == nil {
+	for _, address := range addresses { // slurmd listens on one of the addresses.
+		if err = probeAddress(ctx, net.JoinHostPort(address.String(), n.Port)); err == nil {
 			return true, nil
 		}
-		if ctx.Err() != nil || !slices.ContainsFunc(silence, func(s error) bool { return errors.Is(err, s) }) {
+		if ctx.Err() != nil || !slices.ContainsFunc(remoteErrors, func(s error) bool { return errors.Is(err, s) }) {
 			return false, err
 		}
 	}
 	return false, nil
 }
 
-// silence are errors of a connection that tell of the other end.
-var silence = []error{
+// remoteErrors are the connection errors that show that the remote end does not answer.
+var remoteErrors = []error{
 	syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EHOSTUNREACH, syscall.EHOSTDOWN, syscall.ETIMEDOUT,
 	context.DeadlineExceeded, os.ErrDeadlineExceeded,
 }
 
-// knock connects, sends nothing, and waits until the other end has noticed.
-func knock(ctx context.Context, address string) error {
-	dialer := net.Dialer{Timeout: connectWithin}
+// probeAddress connects, sends nothing, and waits until the remote end closes the connection.
+func probeAddress(ctx context.Context, address string) error {
+	dialer := net.Dialer{Timeout: connectTimeout}
 	c, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(closeWithin)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(closeTimeout)); err != nil {
 		return err
 	}
 	if err := c.(*net.TCPConn).CloseWrite(); err != nil {

@@ -15,18 +15,19 @@ import (
 	"rollcall/view"
 )
 
-// TestCalls: many nodes need several calls, each of which fits.
-func TestCalls(t *testing.T) {
+// TestLargeUpdateIsSplit checks that an update of many nodes is split into calls whose arguments fit.
+func TestLargeUpdateIsSplit(t *testing.T) {
 	u := update{state: "DOWN", reason: "rollcall: it's \"gone\""}
 	for i := range 2*callMax + 1 {
-		u.nodes = append(u.nodes, fmt.Sprintf("%s-%d-x", strings.Repeat("n", 50), i)) // which do not fold
+		u.nodes = append(u.nodes, fmt.Sprintf("%s-%d-x", strings.Repeat("n", 50), i)) // These names do not fold.
 	}
 	calls := u.calls()
 	if len(calls) != 3 {
 		t.Errorf("%d calls", len(calls))
 	}
 	for _, call := range calls {
-		if longest := len(call[1]); longest > 128<<10 || call[3] != `Reason="`+u.reason+`"` { // scontrol takes one away
+		// scontrol strips one pair of quotes.
+		if longest := len(call[1]); longest > 128<<10 || call[3] != `Reason="`+u.reason+`"` {
 			t.Errorf("%d bytes of nodes, %q", longest, call[2:])
 		}
 	}
@@ -39,7 +40,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// shown is what scontrol 22.05 prints, shortened.
+// shown is shortened output of scontrol 22.05.
 const shown = `NodeName=n01 Arch=x86_64 CoresPerSocket=1 
    CPUAlloc=0 CPUEfctv=1 CPUTot=1 CPULoad=6.92
    NodeAddr=127.0.0.1 NodeHostName=localhost Port=27001 Version=22.05.8
@@ -84,15 +85,15 @@ func FuzzParseNodes(f *testing.F) {
 			t.Errorf("%d nodes of %d", len(nodes), named)
 		}
 		for _, n := range nodes {
-			if n.harmed() && n.ours() {
-				t.Errorf("%+v is in use, and set DOWN", n)
+			if n.crashAffectsJobs() && n.downedByRollcall() {
+				t.Errorf("%+v counts as both in use and set DOWN", n)
 			}
 		}
 	})
 }
 
-// TestUse: what a crash harms, and what Rollcall may resume.
-func TestUse(t *testing.T) {
+// TestStateFlags checks in which states a crash affects jobs, and in which Rollcall may resume a node.
+func TestStateFlags(t *testing.T) {
 	for state, want := range map[string]struct{ harmed, resumable bool }{
 		"IDLE": {true, false}, "IDLE*": {true, false}, "ALLOCATED+COMPLETING": {true, false}, "MIXED+CLOUD+NOT_RESPONDING": {true, false},
 		"ALLOCATED*+DRAIN": {true, false}, "MIXED+INVALID_REG": {true, false}, "ALLOCATED+POWER_DOWN": {true, false},
@@ -103,14 +104,14 @@ func TestUse(t *testing.T) {
 		"DOWN+DRAIN": {}, "DOWN+INVALID_REG": {}, "DOWN+POWERED_DOWN": {}, "DOWN+SOMETHING_NEW": {}, "DOWN+REBOOT_ISSUED": {},
 	} {
 		n := Node{State: state}
-		if n.harmed() != want.harmed || n.resumable() != want.resumable {
-			t.Errorf("%q: harmed %v, resumable %v", state, n.harmed(), n.resumable())
+		if n.crashAffectsJobs() != want.harmed || n.resumable() != want.resumable {
+			t.Errorf("%q: affects jobs %v, resumable %v", state, n.crashAffectsJobs(), n.resumable())
 		}
 	}
 }
 
-// TestForgotten: a virtual machine that Slurm set DOWN by itself, and switched off, is there for the next job.
-func TestForgotten(t *testing.T) {
+// TestAbandonedVMIsResumed checks that a VM that Slurm set DOWN and powered off is made available for the next job.
+func TestAbandonedVMIsResumed(t *testing.T) {
 	for _, c := range []struct {
 		name, state, reason string
 		resumed             bool
@@ -121,21 +122,23 @@ func TestForgotten(t *testing.T) {
 		{"mpi1", "DOWN+CLOUD+POWERED_DOWN", "bad image", false},
 		{"mpi1", "DOWN+CLOUD+DRAIN+POWERED_DOWN", rebooted, false},
 		{"mpi1", "DOWN+CLOUD+POWERING_DOWN", rebooted, false},
-		{"mpi1", "DOWN+CLOUD", rebooted, false}, // it runs, and jobs there may have ended for a reason
+		// The VM is running, and its jobs may have failed for a real reason.
+		{"mpi1", "DOWN+CLOUD", rebooted, false},
 		{"mpi1", "IDLE+CLOUD+POWERED_DOWN", rebooted, false},
-		{"aws1", "DOWN+CLOUD+POWERED_DOWN", rebooted, false}, // another's
+		{"aws1", "DOWN+CLOUD+POWERED_DOWN", rebooted, false}, // This is not one of Rollcall's VMs.
 	} {
 		nodes := []Node{{Name: c.name, Host: c.name, State: c.state, Reason: c.reason}}
-		look := decide(nodes, document(true, map[string]view.State{"cn1": view.Alive}), known{machines: map[string]bool{"mpi1": true}}, Limits{})
-		list := look.updates("")
+		assessment := decide(nodes, document(true, map[string]view.State{"cn1": view.Alive}), facts{machines: map[string]bool{"mpi1": true}}, Limits{})
+		list := assessment.updates("")
 		if got := len(list) == 1 && list[0].state == "RESUME" && list[0].reason == ""; got != c.resumed {
 			t.Errorf("%+v: %+v", c, list)
 		}
 	}
 }
 
-// TestAsk: a slurmd answers when it closes what was sent nothing. One that hangs does not, though its kernel connects.
-func TestAsk(t *testing.T) {
+// TestProbeAll checks that a slurmd counts as answering only if it closes the connection. The kernel of a hung slurmd
+// still accepts it.
+func TestProbeAll(t *testing.T) {
 	listen := func() *net.TCPListener {
 		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		must.Do(t, err)
@@ -143,7 +146,7 @@ func TestAsk(t *testing.T) {
 		return l
 	}
 	serving, hanging := listen(), listen()
-	ended, err := net.Dial("tcp", hanging.Addr().String()) // has a port where nobody listens
+	ended, err := net.Dial("tcp", hanging.Addr().String()) // This provides a port without a listener.
 	must.Do(t, err)
 	defer ended.Close()
 	go func() {
@@ -158,11 +161,11 @@ func TestAsk(t *testing.T) {
 	}()
 	port := func(a net.Addr) string { return strconv.Itoa(a.(*net.TCPAddr).Port) }
 	began := time.Now()
-	got := ask(t.Context(), []*Judged{
+	got := probeAll(t.Context(), []*Judged{
 		{Node: Node{Name: "serving", Address: "127.0.0.1", Port: port(serving.Addr())}}, {Node: Node{Name: "hanging", Address: "127.0.0.1", Port: port(hanging.Addr())}},
 		{Node: Node{Name: "ended", Address: "127.0.0.1", Port: port(ended.LocalAddr())}}, {Node: Node{Name: "nowhere"}},
 	})
-	if took := time.Since(began); took > 2*closeWithin {
+	if took := time.Since(began); took > 2*closeTimeout {
 		t.Errorf("took %v", took)
 	}
 	if a := got["serving"]; !a.answers || a.err != nil {

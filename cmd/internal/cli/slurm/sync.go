@@ -1,6 +1,9 @@
 // Package slurm sets nodes DOWN in Slurm once Rollcall has lost them, and resumes them when they are back. It decides
-// by the current view and by what slurmctld reports, so any of the three programs can be restarted. It recognizes the
-// nodes that it set DOWN by the reason that it gave. The only state that it stores is that of the rate limit.
+// from the current view and from what slurmctld reports, so any of the three programs can be restarted. It recognizes
+// the nodes that it set DOWN by the reason that it gave. The only state that it stores is that of the rate limit.
+//
+// Start with Judged.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
+// scontrol.go talks to Slurm, and reason.go defines the reason text.
 package slurm
 
 import (
@@ -17,21 +20,22 @@ import (
 	"rollcall/view/publish"
 )
 
-// Slurm tells nobody of changes, and learns late of a node that is back: it is looked at again after a time, and after
-// twice that where nothing happened.
+// Slurm sends no notifications and notices a returning node late, so the service polls it. The interval starts at
+// pollMin and doubles up to pollMax while nothing happens.
 const (
-	lookAgain = time.Second
-	lookMost  = time.Minute
+	pollMin = time.Second
+	pollMax = time.Minute
 )
 
-// Sync has Slurm follow the view.
+// Sync keeps Slurm's node states in line with the view.
 type Sync struct {
-	Looker
-	DryRun io.Writer                        // gets the calls that would be made; nil: they are made
-	Log    func(format string, args ...any) // gets a line for whatever becomes different
+	Assessor
+	// DryRun, if it is not nil, receives the scontrol commands, which are then not run.
+	DryRun io.Writer
+	Log    func(format string, args ...any) // Log receives one line for each change.
 
-	told  map[string]string // the last line of each matter
-	saved ledger            // what was last written to the state directory
+	lastLogged map[string]string // lastLogged holds the last line logged for each topic.
+	saved      ledger            // saved is the ledger that was last written to the state directory.
 }
 
 // Run follows the view until ctx ends.
@@ -39,18 +43,18 @@ func (s *Sync) Run(ctx context.Context) error {
 	s.init()
 	views := make(chan *publish.Document, 1)
 	go s.watch(ctx, views)
-	wait := lookAgain
+	wait := pollMin
 	for ctx.Err() == nil {
-		if s.await(ctx, views, s.pass(ctx), wait) {
-			wait = lookAgain
+		if s.await(ctx, views, s.reconcile(ctx), wait) {
+			wait = pollMin
 		} else {
-			wait = min(2*wait, lookMost)
+			wait = min(2*wait, pollMax)
 		}
 	}
 	return ctx.Err()
 }
 
-// watch passes on the newest view, and comes back to a daemon that was restarted.
+// watch sends the newest view to views, and reconnects if the daemon restarts.
 func (s *Sync) watch(ctx context.Context, views chan *publish.Document) {
 	for ctx.Err() == nil {
 		for d, err := range s.Client.Watch(ctx) {
@@ -58,21 +62,21 @@ func (s *Sync) watch(ctx context.Context, views chan *publish.Document) {
 				break
 			}
 			select {
-			case <-views: // nobody took it yet
+			case <-views: // Drop a view that has not been received yet.
 			default:
 			}
 			views <- d
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(lookAgain):
+		case <-time.After(pollMin):
 		}
 	}
 }
 
-// await returns when the time is up, or before that when a view may lead to another decision than the last look, which
-// it reports. Slurm is not asked at every view: while a cluster starts there are many.
-func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *Look, wait time.Duration) bool {
+// await waits until the time is up, or until a view arrives that may change the last assessment, and reports whether
+// such a view arrived. Other views are skipped, because a starting cluster produces too many to query Slurm for each.
+func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *Assessment, wait time.Duration) bool {
 	if last != nil {
 		wait = last.untilGraceEnds(wait)
 	}
@@ -93,96 +97,96 @@ func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *
 	}
 }
 
-// pass looks once and does what is to be done; nil: something was in the way.
-func (s *Sync) pass(ctx context.Context) *Look {
-	look, err := s.Look(ctx)
-	if err == nil && !look.View.Valid {
+// reconcile assesses the nodes once and applies the verdicts. It returns nil if that failed.
+func (s *Sync) reconcile(ctx context.Context) *Assessment {
+	assessment, err := s.Assess(ctx)
+	if err == nil && !assessment.View.Valid {
 		err = errNotValid
 	}
 	if err == nil {
-		err = s.carryOut(ctx, look.updates(""))
-		s.saveLedger(look)
+		err = s.apply(ctx, assessment.updates(""))
+		s.saveLedger(assessment)
 	}
 	if ctx.Err() != nil {
 		return nil
 	}
 	if err != nil {
-		s.tell("trouble", "does nothing until this is over, and tries again: %v", err)
+		s.logOnce("trouble", "paused, and will retry: %v", err)
 		return nil
 	}
-	if s.told["trouble"] != "" {
-		s.tell("trouble", "")
-		s.Log("goes on")
+	if s.lastLogged["trouble"] != "" {
+		s.logOnce("trouble", "")
+		s.Log("running again")
 	}
-	s.explain(look)
-	return look
+	s.logUnchanged(assessment)
+	return assessment
 }
 
 // saveLedger stores the state of the rate limit if it has changed. If that fails, the service continues with the state
 // in memory.
-func (s *Sync) saveLedger(look *Look) {
-	err := look.Warning
+func (s *Sync) saveLedger(assessment *Assessment) {
+	err := assessment.Warning
 	if s.DryRun == nil && (err != nil || !maps.EqualFunc(s.recent, s.saved, time.Time.Equal)) {
-		if failed := s.recent.save(ledgerPath(s.Limits, look.View.Cluster)); failed != nil {
+		if failed := s.recent.save(ledgerPath(s.Limits, assessment.View.Cluster)); failed != nil {
 			err = failed
 		} else {
 			s.saved = maps.Clone(s.recent)
 		}
 	}
 	if err != nil {
-		s.tell("ledger", "%v", err)
+		s.logOnce("ledger", "%v", err)
 	} else {
-		s.tell("ledger", "")
+		s.logOnce("ledger", "")
 	}
 }
 
-// explain tells why nodes are left as they are.
-func (s *Sync) explain(look *Look) {
-	if look.Brake.Held == 0 && s.told[Held.String()] != "" {
-		s.Log("nobody is held any more")
+// logUnchanged logs why nodes are left as they are.
+func (s *Sync) logUnchanged(assessment *Assessment) {
+	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.String()] != "" {
+		s.Log("no nodes are held anymore")
 	}
-	for _, v := range []Verdict{Held, InGrace, Announced, Awaited, Unasked, Spared, Others} {
-		nodes := look.Of(v)
+	for _, v := range []Verdict{Held, InGrace, Announced, Awaited, Unprobed, Spared, Others} {
+		nodes := assessment.Of(v)
 		if len(nodes) == 0 {
-			s.tell(v.String(), "")
+			s.logOnce(v.String(), "")
 			continue
 		}
 		what := v.String()
 		switch v {
 		case Held:
-			what += fmt.Sprintf(" (%v). If they are dead: rollcall slurm confirm", look.Brake)
-		case Unasked:
-			what += fmt.Sprintf(": %v", nodes[0].Unheard)
+			what += fmt.Sprintf(" (%v). If they have failed, run rollcall slurm confirm", assessment.RateLimit)
+		case Unprobed:
+			what += fmt.Sprintf(": %v", nodes[0].ProbeErr)
 		}
-		s.tell(v.String(), "%.300s: %s", hostlist.Fold(namesOf(nodes)), what)
+		s.logOnce(v.String(), "%.300s: %s", hostlist.Fold(namesOf(nodes)), what)
 	}
-	if len(look.Strangers) > 0 {
-		s.tell("strangers", "%.300s: no nodes of Rollcall, by host name or name", hostlist.Fold(look.Strangers))
+	if len(assessment.Strangers) > 0 {
+		s.logOnce("strangers", "%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(assessment.Strangers))
 	}
 	if s.conf.ReturnToService == "2" {
-		s.tell("returns", "slurm.conf has ReturnToService=2: Slurm takes nodes back by itself, whatever Rollcall says; set 0 or 1")
+		s.logOnce("returns", "slurm.conf sets ReturnToService=2, so Slurm resumes nodes regardless of Rollcall; set it to 0 or 1")
 	}
 }
 
-// tell logs a line about a matter, once.
-func (s *Sync) tell(matter, format string, args ...any) {
-	if line := fmt.Sprintf(format, args...); s.news(matter, line) {
+// logOnce logs a line unless it repeats the last line of its topic. An empty line resets the topic.
+func (s *Sync) logOnce(topic, format string, args ...any) {
+	if line := fmt.Sprintf(format, args...); s.isNew(topic, line) {
 		s.Log("%s", line)
 	}
 }
 
-// news reports whether a line is another than the last one of its matter.
-func (s *Sync) news(matter, line string) bool {
-	if s.told == nil {
-		s.told = map[string]string{}
+// isNew records the line, and reports whether it is neither empty nor a repetition within its topic.
+func (s *Sync) isNew(topic, line string) bool {
+	if s.lastLogged == nil {
+		s.lastLogged = map[string]string{}
 	}
-	was := s.told[matter]
-	s.told[matter] = line
-	return line != "" && line != was
+	previous := s.lastLogged[topic]
+	s.lastLogged[topic] = line
+	return line != "" && line != previous
 }
 
-// carryOut gives the orders, all that it can.
-func (s *Sync) carryOut(ctx context.Context, updates []*update) error {
+// apply runs the updates. It continues after a failure and returns all errors.
+func (s *Sync) apply(ctx context.Context, updates []*update) error {
 	var failed []error
 	for _, u := range updates {
 		for _, call := range u.calls() {
@@ -207,7 +211,7 @@ func (s *Sync) carryOut(ctx context.Context, updates []*update) error {
 
 var bare = regexp.MustCompile(`^[A-Za-z0-9_=,.:-]+$`)
 
-// print writes a call as a shell would take it.
+// print writes a call with shell quoting.
 func (s *Sync) print(call []string) {
 	words := []string{"scontrol"}
 	for _, word := range call {
@@ -216,28 +220,29 @@ func (s *Sync) print(call []string) {
 		}
 		words = append(words, word)
 	}
-	if line := strings.Join(words, " "); s.news(line, line) { // nothing comes of it, so it is due again each time
+	// A dry run changes nothing, so the same call is due on every pass.
+	if line := strings.Join(words, " "); s.isNew(line, line) {
 		fmt.Fprintln(s.DryRun, line)
 	}
 }
 
-// Confirm sets those DOWN at once whom the brake holds, and returns their names.
+// Confirm immediately sets DOWN the nodes that the rate limit holds, and returns their names.
 func (s *Sync) Confirm(ctx context.Context) ([]string, error) {
-	look, err := s.Look(ctx)
+	assessment, err := s.Assess(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !look.View.Valid {
+	if !assessment.View.Valid {
 		return nil, errNotValid
 	}
-	held := look.Of(Held)
+	held := assessment.Of(Held)
 	if len(held) == 0 {
 		return nil, nil
 	}
 	for _, j := range held {
 		j.Verdict = SetDown
 	}
-	return namesOf(held), s.carryOut(ctx, look.updates(byOrder))
+	return namesOf(held), s.apply(ctx, assessment.updates(byOrder))
 }
 
-var errNotValid = errors.New("this node's view is not valid: rollcall status says what it waits for")
+var errNotValid = errors.New("this node's view is not valid; rollcall status shows what it is waiting for")
