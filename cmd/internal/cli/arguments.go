@@ -16,27 +16,27 @@ import (
 	"rollcall/view/publish"
 )
 
-// exactly wants n arguments.
+// exactly requires n arguments.
 func exactly(n int) cobra.PositionalArgs { return arguments(n, n) }
 
-// atMost wants n arguments or fewer.
+// atMost allows up to n arguments.
 func atMost(n int) cobra.PositionalArgs { return arguments(0, n) }
 
-// arguments wants lo to hi of them, and tells the usage where there are more or fewer.
+// arguments requires lo to hi arguments. Its error shows the usage.
 func arguments(lo, hi int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) >= lo && len(args) <= hi {
 			return nil
 		}
 		if c.HasSubCommands() {
-			return fmt.Errorf("unknown command %q%s %s --help lists them", args[0], cmp.Or(like(c, args[0]), ":"), c.CommandPath())
+			return fmt.Errorf("unknown command %q%s %s --help lists the commands", args[0], cmp.Or(suggestCommand(c, args[0]), ":"), c.CommandPath())
 		}
 		return fmt.Errorf("wrong number of arguments (%d); usage: %s", len(args), c.UseLine())
 	}
 }
 
-// like asks for the command that a word may stand for: one misspelt, or what other tools call it.
-func like(c *cobra.Command, word string) string {
+// suggestCommand returns a "did you mean" suffix for a misspelled command, or for the name that other tools use for it.
+func suggestCommand(c *cobra.Command, word string) string {
 	var all []string
 	for _, known := range c.Commands() {
 		if slices.Contains(known.SuggestFor, word) {
@@ -47,43 +47,44 @@ func like(c *cobra.Command, word string) string {
 	return names.Suggest(word, all)
 }
 
-// optional is the argument that may be left out. One that is given and empty is a script's that found no name.
-func optional(args []string) (string, error) {
+// optionalName returns the optional argument, or "" if there is none. An empty argument is an error, because it usually
+// comes from a script whose variable is unset.
+func optionalName(args []string) (string, error) {
 	switch {
 	case len(args) == 0:
 		return "", nil
 	case args[0] == "":
-		return "", errors.New("an empty name: give one, or leave it out for this node's own")
+		return "", errors.New("the name is empty; give a name, or omit the argument to select this node or its group")
 	}
 	return args[0], nil
 }
 
-// completeTime is how long the daemon may take to answer who presses tab.
-const completeTime = 500 * time.Millisecond
+// completionTimeout limits how long shell completion waits for the daemon.
+const completionTimeout = 500 * time.Millisecond
 
-// candidatesMax bounds the words that are offered; shells take seconds over more.
+// candidatesMax limits the number of completions, because shells take seconds to handle more.
 const candidatesMax = 1000
 
-// completer offers the words that an argument or flag may be.
+// completer returns the shell completions of an argument or flag.
 type completer = cobra.CompletionFunc
 
-// oneOf offers a word of a list.
+// oneOf completes one of the given words.
 func oneOf(words ...string) completer {
 	return cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
 }
 
-// someOf offers further words of a list, separated by commas.
+// someOf completes a comma-separated list of the given words.
 func someOf(words ...string) completer {
 	return func(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return further(typed, words), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+		return completeList(typed, words), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	}
 }
 
-// further is what was typed up to the last comma, with each of the words that may come next.
-func further(typed string, words []string) (list []cobra.Completion) {
+// completeList completes the last item of a comma-separated list with the words that the list does not contain yet.
+func completeList(typed string, words []string) (list []cobra.Completion) {
 	before := typed[:strings.LastIndexByte(typed, ',')+1]
 	had := strings.Split(before, ",")
-	for _, w := range starting(typed[len(before):], words) {
+	for _, w := range withPrefix(typed[len(before):], words) {
 		if !slices.Contains(had, w) {
 			list = append(list, before+w)
 		}
@@ -91,8 +92,8 @@ func further(typed string, words []string) (list []cobra.Completion) {
 	return list
 }
 
-// starting are the words that start with what was typed; none where there are too many.
-func starting(typed string, words []string) (list []cobra.Completion) {
+// withPrefix returns the words that start with typed, or nothing if there are more than candidatesMax.
+func withPrefix(typed string, words []string) (list []cobra.Completion) {
 	for _, w := range words {
 		if strings.HasPrefix(w, typed) {
 			list = append(list, w)
@@ -104,8 +105,8 @@ func starting(typed string, words []string) (list []cobra.Completion) {
 	return list
 }
 
-// inTurn offers for each argument what its completer does, and nothing after the last.
-func inTurn(each ...completer) completer {
+// positional uses one completer for each argument, and completes nothing after the last.
+func positional(each ...completer) completer {
 	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) >= len(each) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -114,26 +115,27 @@ func inTurn(each ...completer) completer {
 	}
 }
 
-// files leaves it to the shell to offer files.
+// files lets the shell complete file names.
 func files(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return nil, cobra.ShellCompDirectiveDefault
 }
 
-// offerNode offers the nodes that the daemon knows.
-func (a *app) offerNode(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return starting(typed, a.nodes(c)), cobra.ShellCompDirectiveNoFileComp
+// completeNode completes the name of one node.
+func (a *app) completeNode(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return withPrefix(typed, a.nodeNames(c)), cobra.ShellCompDirectiveNoFileComp
 }
 
-// offerNodes offers a node, or further ones; of those in some states alone where states are given.
-func (a *app) offerNodes(in ...view.State) completer {
+// completeNodes completes a list of nodes. If states are given, it offers only nodes in those states.
+func (a *app) completeNodes(in ...view.State) completer {
 	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return further(typed, a.nodes(c, in...)), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+		return completeList(typed, a.nodeNames(c, in...)), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	}
 }
 
-// nodes are those that the daemon knows. One that cannot be reached offers none.
-func (a *app) nodes(c *cobra.Command, in ...view.State) (names []string) {
-	ctx, cancel := context.WithTimeout(c.Context(), completeTime)
+// nodeNames returns the nodes that the daemon knows, optionally only those in the given states. It returns nothing if
+// the daemon is unreachable.
+func (a *app) nodeNames(c *cobra.Command, in ...view.State) (names []string) {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 	d, err := a.client().View(ctx)
 	if err != nil {
@@ -147,9 +149,9 @@ func (a *app) nodes(c *cobra.Command, in ...view.State) (names []string) {
 	return names
 }
 
-// offerGroup offers the groups of the cluster.
-func (a *app) offerGroup(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(c.Context(), completeTime)
+// completeGroup completes the name of a group.
+func (a *app) completeGroup(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 	var names []string
 	if d, err := a.client().Tree(ctx); err == nil {
@@ -157,24 +159,24 @@ func (a *app) offerGroup(c *cobra.Command, _ []string, typed string) ([]cobra.Co
 			names = append(names, publish.GroupLabel(g.Name, g.Group))
 		}
 	}
-	return starting(typed, names), cobra.ShellCompDirectiveNoFileComp
+	return withPrefix(typed, names), cobra.ShellCompDirectiveNoFileComp
 }
 
-// completes has a flag's value completed.
-func completes(c *cobra.Command, flag string, by completer) {
+// completeFlag registers the completer of a flag's value.
+func completeFlag(c *cobra.Command, flag string, by completer) {
 	if err := c.RegisterFlagCompletionFunc(flag, by); err != nil {
-		panic(err) // no such flag
+		panic(err) // The flag does not exist.
 	}
 }
 
 func (a *app) completionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                   "completion bash|zsh|fish",
-		Short:                 "Write the completion script of a shell",
-		Long:                  "Write a script that completes rollcall's commands and flags in the named shell.",
+		Short:                 "Print a shell completion script",
+		Long:                  "Print a script that makes the given shell complete commands, flags, nodes, groups and states.",
 		Example:               "  rollcall completion bash > /etc/bash_completion.d/rollcall",
 		Args:                  exactly(1),
-		ValidArgsFunction:     inTurn(oneOf("bash", "zsh", "fish")),
+		ValidArgsFunction:     positional(oneOf("bash", "zsh", "fish")),
 		DisableFlagsInUseLine: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			switch args[0] {
@@ -185,7 +187,7 @@ func (a *app) completionCommand() *cobra.Command {
 			case "fish":
 				return c.Root().GenFishCompletion(a.stdout, true)
 			}
-			return fmt.Errorf("shell %q: give bash, zsh or fish", args[0])
+			return fmt.Errorf("unknown shell %q; use bash, zsh or fish", args[0])
 		},
 	}
 }

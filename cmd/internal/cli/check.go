@@ -16,10 +16,11 @@ import (
 	"rollcall/view/publish"
 )
 
-// health is what a plugin for Nagios or Icinga exits with. Where it is not ok, it is an error that was told already.
+// health is the exit code of a Nagios or Icinga plugin. Used as an error, it means that the result has already been
+// printed.
 type health int
 
-// What there is to be.
+// The exit codes of a plugin.
 const (
 	healthOK health = iota
 	healthWarning
@@ -31,18 +32,18 @@ var healthNames = [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
 
 func (h health) Error() string { return healthNames[h] }
 
-// listMax is how many bytes of a list of nodes are told: Nagios may cut a line that is longer than 4 KiB.
+// listMax limits a list of nodes, in bytes, because Nagios may truncate a line that is longer than 4 KiB.
 const listMax = 1024
 
-// pluginFor marks a command whose output and exit code are those of a plugin.
-const pluginFor = "plugin"
+// pluginAnnotation marks a command whose output and exit code follow the plugin conventions.
+const pluginAnnotation = "plugin"
 
 func (a *app) healthCommand() *cobra.Command {
 	var warning, critical limit
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check this node and its view, for Nagios and Icinga",
-		Long: `Report the health of this node and its view in one line with performance data. The exit status
+		Long: `Report the health of this node and its view in one line with performance data. The exit code
 is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
@@ -54,22 +55,23 @@ runs once for the cluster, and omit them from a check that runs on every node. W
 stale node causes a warning, and a cluster of several groups asks every daemon whether it runs.`,
 		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
 		Args:        exactly(0),
-		Annotations: map[string]string{pluginFor: "nagios"},
+		Annotations: map[string]string{pluginAnnotation: "nagios"},
 		RunE: func(c *cobra.Command, _ []string) error {
 			if a.output != outputTable {
-				return errors.New("check has one form of output: leave -o out")
+				return errors.New("check has only one output format; remove -o")
 			}
-			return a.tellHealth(a.health(c.Context(), warning, critical))
+			return a.printHealth(a.health(c.Context(), warning, critical))
 		},
 	}
-	c.Flags().Var(&warning, "warning", "warn when more nodes are missing than this `number`, or percentage such as 5%")
-	c.Flags().Var(&critical, "critical", "the same, for critical")
+	c.Flags().Var(&warning, "warning", "warn if more than `LIMIT` nodes are missing (a number, or a percentage such as 5%)")
+	c.Flags().Var(&critical, "critical", "report critical if more than `LIMIT` nodes are missing")
 	return c
 }
 
-// tellHealth writes the line of a plugin.
-func (a *app) tellHealth(h health, text, data string) error {
-	text = strings.NewReplacer("\n", "; ", "|", "/").Replace(text) // both mean something else there
+// printHealth prints the plugin's result line.
+func (a *app) printHealth(h health, text, data string) error {
+	// Both characters are separators in plugin output.
+	text = strings.NewReplacer("\n", "; ", "|", "/").Replace(text)
 	if data != "" {
 		text += " | " + data
 	}
@@ -82,17 +84,17 @@ func (a *app) tellHealth(h health, text, data string) error {
 	return h
 }
 
-// exitHealth is the exit code of a plugin. What went wrong before there was anything to judge is unknown.
+// exitHealth returns the plugin's exit code. An error that prevented the check is reported as unknown.
 func (a *app) exitHealth(err error) int {
 	var h health
 	if err != nil && !errors.As(err, &h) {
 		h = healthUnknown
-		_ = a.tellHealth(h, err.Error(), "")
+		_ = a.printHealth(h, err.Error(), "")
 	}
 	return int(h)
 }
 
-// findings collects the parts of a plugin's line, and the worst health among them.
+// findings collects the parts of the result line and the worst health among them.
 type findings struct {
 	worst health
 	parts []string
@@ -102,7 +104,7 @@ func (f *findings) add(h health, format string, args ...any) {
 	f.worst, f.parts = max(f.worst, h), append(f.parts, fmt.Sprintf(format, args...))
 }
 
-// health judges the other nodes and then this node.
+// health checks the other nodes and then this node.
 func (a *app) health(ctx context.Context, warning, critical limit) (h health, text, data string) {
 	s, d, err := a.statusAndView(ctx)
 	if err != nil {
@@ -112,7 +114,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.State == view.Absent })
 	}
 	var f findings
-	missing := lacking(d)
+	missing := missingNodes(d)
 	if d.Valid && s.Role != "left" {
 		f.judgeMissing(missing, len(d.Members), warning, critical)
 		staleHealth := healthOK
@@ -136,7 +138,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 }
 
 func (a *app) statusAndView(ctx context.Context) (*publish.StatusDocument, *publish.Document, error) {
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	s, err := a.client().Status(ctx)
 	if err != nil {
@@ -159,22 +161,22 @@ func (f *findings) judgeMissing(missing []string, all int, warning, critical lim
 	f.add(h, "%d of %d nodes missing: %s", len(missing), all, shortened(hostlist.Fold(missing)))
 }
 
-// judgeNode judges the node on which the check runs.
+// judgeNode checks the node on which the command runs.
 func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
 	if len(s.Amiss) > 0 {
-		f.add(healthWarning, "virtual machines do not run: %s", shortened(strings.Join(s.Amiss, "; ")))
+		f.add(healthWarning, "VMs are not running: %s", shortened(strings.Join(s.Amiss, "; ")))
 	}
 	switch {
 	case s.Role == "left":
-		f.add(healthWarning, "%s left by order: rollcall join brings it back", s.Node)
+		f.add(healthWarning, "%s left at the operator's request; run rollcall join to rejoin", s.Node)
 	case !valid && s.Awaiting == "":
 		f.add(healthCritical, "%s has no valid view", s.Node)
 	case !valid:
-		f.add(healthCritical, "%s has no valid view, it awaits %s", s.Node, s.Awaiting)
+		f.add(healthCritical, "%s has no valid view; waiting: %s", s.Node, s.Awaiting)
 	case s.AwaitingCode == string(awaiting.DuplicateCluster):
-		f.add(healthCritical, "%s awaits %s", s.Node, s.Awaiting)
+		f.add(healthCritical, "%s is waiting: %s", s.Node, s.Awaiting)
 	case s.AwaitingCode == string(awaiting.Disk):
-		f.add(healthWarning, "%s (%s) has a valid view, epoch %d, but awaits %s", s.Node, s.Role, s.Epoch, s.Awaiting)
+		f.add(healthWarning, "%s (%s) has a valid view, epoch %d, but is waiting: %s", s.Node, s.Role, s.Epoch, s.Awaiting)
 	default:
 		f.add(healthOK, "%s (%s) has a valid view, epoch %d", s.Node, s.Role, s.Epoch)
 	}
@@ -188,7 +190,7 @@ func (a *app) markStaleInOtherGroups(ctx context.Context, d *publish.Document, s
 	if own < 0 || !slices.ContainsFunc(d.Members, unchecked) {
 		return nil
 	}
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	answers, err := a.client().Verify(ctx)
 	if err != nil {
@@ -225,8 +227,9 @@ func shortened(list string) string {
 	return list
 }
 
-// lacking are the nodes that are not in the view, and not by order nor on their way into it.
-func lacking(d *publish.Document) (names []string) {
+// missingNodes returns the nodes that are out of the view, except those that left gracefully, are expected to be down,
+// or are joining.
+func missingNodes(d *publish.Document) (names []string) {
 	for _, m := range d.Members {
 		switch m.State {
 		case view.Gone, view.Unknown, view.Absent, view.Quarantined, view.Probation:
@@ -236,7 +239,7 @@ func lacking(d *publish.Document) (names []string) {
 	return names
 }
 
-// limit is how many nodes may be missing: a number, or a percentage of all. The zero limit is none.
+// limit is the number or percentage of nodes that may be missing. The zero value means no limit.
 type limit struct {
 	given   string
 	n       float64
@@ -260,7 +263,7 @@ func (l *limit) String() string { return l.given }
 // Type implements pflag.Value.
 func (l *limit) Type() string { return "number" }
 
-// of gives the limit in nodes.
+// of returns the limit as a number of nodes, given the size of the cluster.
 func (l *limit) of(all int) int {
 	if l.percent {
 		return int(l.n * float64(all) / 100)
@@ -270,7 +273,7 @@ func (l *limit) of(all int) int {
 
 func (l *limit) exceeded(missing, all int) bool { return l.given != "" && missing > l.of(all) }
 
-// nodes shows the limit as performance data do.
+// nodes formats the limit for the performance data.
 func (l *limit) nodes(all int) string {
 	if l.given == "" {
 		return ""

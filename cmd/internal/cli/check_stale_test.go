@@ -9,7 +9,7 @@ import (
 )
 
 func TestCheckReportsStaleNodes(t *testing.T) {
-	// The fake's cn002 is stale, and the daemon of cn004 does not answer.
+	// In the fake daemon, cn002 is stale and the daemon of cn004 does not answer.
 	for name, c := range map[string]struct {
 		change func(members []publish.Member)
 		args   []string

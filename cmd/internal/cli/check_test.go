@@ -9,38 +9,38 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestCheckOfNodeThatLeft: who took the node out needs no alarm.
-func TestCheckOfNodeThatLeft(t *testing.T) {
+// TestCheckOnlyWarnsIfNodeLeft checks that a node that the operator took out causes a warning, not a critical result.
+func TestCheckOnlyWarnsIfNodeLeft(t *testing.T) {
 	f := start(t)
-	f.out = true
+	f.left = true
 	r := invoke(t.Context(), f.socket, "check", "--critical", "0")
-	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: cn001 left by order") {
+	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: cn001 left at the operator's request") {
 		t.Error(r)
 	}
 }
 
-// TestCheckInAVirtualCluster misses no machine that never came.
-func TestCheckInAVirtualCluster(t *testing.T) {
+// TestCheckIgnoresUncreatedVMs checks that VMs that were never created do not count as missing.
+func TestCheckIgnoresUncreatedVMs(t *testing.T) {
 	f := start(t)
 	f.set(func(d *publish.Document) {
 		for i := range 252 {
 			d.Members = append(d.Members, publish.Member{Name: fmt.Sprintf("mpi%d", i+5), State: view.Absent})
 		}
 	})
-	f.guest = true
+	f.isVM = true
 	r := invoke(t.Context(), f.socket, "check", "--warning", "0", "--critical", "50%")
 	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: 1 of 4 nodes missing: cn004;") {
 		t.Error(r)
 	}
 }
 
-// TestCheckOfMachines: a host warns of virtual machines that should run there and do not.
-func TestCheckOfMachines(t *testing.T) {
+// TestCheckWarnsOfFailedVMs checks that a host warns about VMs that should run on it but do not.
+func TestCheckWarnsOfFailedVMs(t *testing.T) {
 	f := start(t)
-	f.amiss = []string{"mpi1: no room for its disk", "mpi3: cn001 gave up: Kernel panic"}
+	f.vmProblems = []string{"mpi1: no room for its disk", "mpi3: cn001 gave up: Kernel panic"}
 	r := invoke(t.Context(), f.socket, "check")
 	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: ") ||
-		!strings.Contains(r.out, "virtual machines do not run: mpi1: no room for its disk; mpi3: cn001 gave up") {
+		!strings.Contains(r.out, "VMs are not running: mpi1: no room for its disk; mpi3: cn001 gave up") {
 		t.Error(r)
 	}
 	if r := invoke(t.Context(), f.socket, "status"); !strings.Contains(r.out, "mpi1: no room for its disk") {
@@ -48,7 +48,7 @@ func TestCheckOfMachines(t *testing.T) {
 	}
 }
 
-// FuzzLimit: what is taken is shown as it was given, and never a negative number of nodes.
+// FuzzLimit checks that an accepted limit prints as it was given and is never negative.
 func FuzzLimit(f *testing.F) {
 	for _, s := range []string{"5", "2.5%", "100%", "-1", "1e3", "NaN", "Inf%", "", "%", "0x10", "9999999999999999999"} {
 		f.Add(s)

@@ -15,8 +15,8 @@ func (a *app) diffCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "diff FROM TO",
 		Short: "Show what changed between two epochs",
-		Long: `Show who joined, who was removed and who restarted between two epochs of this instance. A node
-keeps the last 64 views that it installed. -o nodeset lists all nodes concerned.`,
+		Long: `Show which nodes joined, were removed or restarted between two epochs (view numbers) of the running
+cluster. Each node keeps its last 64 views. -o nodeset lists all affected nodes.`,
 		Example: "  rollcall diff 40 44",
 		Args:    exactly(2),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -24,11 +24,11 @@ keeps the last 64 views that it installed. -o nodeset lists all nodes concerned.
 			for i, arg := range args {
 				n, err := strconv.ParseUint(arg, 10, 64)
 				if err != nil || n == 0 {
-					return fmt.Errorf("epoch %q: give a number from 1; rollcall view shows the newest", arg)
+					return fmt.Errorf("invalid epoch %q; give a number of at least 1 (rollcall view shows the current epoch)", arg)
 				}
 				epochs[i] = n
 			}
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			d, err := a.client().Diff(ctx, epochs[0], epochs[1])
 			if err != nil {
@@ -66,16 +66,18 @@ func (a *app) diff(d *publish.DiffDocument) error {
 func (a *app) verifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify",
-		Short: "Ask all daemons which view they hold, and compare",
-		Long: `Ask the daemons of all nodes in the view which view they hold, along the tree of groups. Nodes may
-be an epoch apart for a moment; no two may hold different content for the same epoch: then the
-exit code is 1. Nodes whose daemon does not answer are listed; their kernels may answer all the
-same. A group whose leader's daemon is silent is asked through members that have seats, or that
-can be called by their names.`,
+		Short: "Check that all daemons agree on the view",
+		Long: `Ask the daemon of every node in the view which view it holds, and compare the answers. Nodes may
+briefly be one epoch apart. The exit code is 1 if two nodes hold different views for the same
+epoch, or if no other daemon answers.
+
+Nodes whose daemon does not answer are listed as silent; their kernels may still answer heartbeats.
+The query travels through the group leaders. If a leader's daemon is silent, its group is reached
+through members that are top-level voters or whose names resolve.`,
 		Example: "  rollcall verify\n  rollcall verify -o json | jq .agree",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			d, err := a.client().Verify(ctx)
 			if err != nil {
@@ -85,10 +87,10 @@ can be called by their names.`,
 				return err
 			}
 			if d.Asked > 1 && d.Asked-len(d.Silent) <= 1 {
-				return errors.New("no other node's daemon answered: nothing was compared")
+				return errors.New("no other daemon answered, so nothing was compared")
 			}
 			if !d.Agree {
-				return errors.New("nodes hold different content for the same epoch: this must not be; keep their logs and report it")
+				return errors.New("nodes hold different views for the same epoch; this is a bug, so save their logs and report it")
 			}
 			return nil
 		},

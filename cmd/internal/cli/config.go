@@ -22,8 +22,8 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "config",
-		Short:   "Check the cluster's configuration, or write its groups",
-		Long:    "The configuration is one file for the whole cluster; these commands work without a daemon.",
+		Short:   "Check the configuration or generate its groups",
+		Long:    "Check or generate the configuration file that all nodes share. These commands need no daemon.",
 		Example: "  rollcall config check\n  rollcall config generate --from hostlist 'cn[001-960]'",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -35,13 +35,13 @@ func (a *app) configCommand() *cobra.Command {
 func (a *app) configCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check [FILE]",
-		Short: "Check the configuration for the whole cluster, and list its groups",
-		Long: `Check the file, by default ` + config.DefaultPath + `, as every node will read it, and list its
-groups. This host need not be a node of the cluster. What only a node can tell (its interface, its
-key) is checked there, by rollcalld --check.`,
+		Short: "Check the configuration and list its groups",
+		Long: `Check a configuration file (default: ` + config.DefaultPath + `) and list its groups. This host
+does not need to be a node of the cluster. To also check a node's interfaces and key file, run
+rollcalld --check on that node.`,
 		Example:           "  rollcall config check\n  rollcall config check new.toml",
 		Args:              atMost(1),
-		ValidArgsFunction: inTurn(files),
+		ValidArgsFunction: positional(files),
 		PreRunE:           a.noNodeset,
 		RunE: func(c *cobra.Command, args []string) error {
 			path := config.DefaultPath
@@ -57,20 +57,21 @@ key) is checked there, by rollcalld --check.`,
 	}
 }
 
-// checkedGroup is a line of `rollcall config check`.
+// checkedGroup is one row of the output of `rollcall config check`.
 type checkedGroup struct {
 	ID        uint16 `json:"id"`
 	Name      string `json:"name,omitempty"`
 	Transport string `json:"transport"`
 	Count     int    `json:"count"`
-	Nodes     string `json:"nodes"` // hostlist
+	Nodes     string `json:"nodes"` // Nodes is a hostlist.
 }
 
 func (a *app) inventory(c *config.Config) error {
 	doc := struct {
-		Cluster  string         `json:"cluster"`
-		Count    int            `json:"count"`
-		OneNode  []string       `json:"of_one_node,omitempty"` // keys that make it a file for one node alone
+		Cluster string `json:"cluster"`
+		Count   int    `json:"count"`
+		// OneNode lists the keys that make the file specific to one node.
+		OneNode  []string       `json:"of_one_node,omitempty"`
 		Founders string         `json:"founders"`
 		Prefer   string         `json:"prefer,omitempty"`
 		Avoid    string         `json:"avoid,omitempty"`
@@ -93,18 +94,19 @@ func (a *app) inventory(c *config.Config) error {
 	}
 	good := "good"
 	if keys := c.NodeSpecificKeys(); len(keys) > 0 {
-		good = fmt.Sprintf("for %s alone, since it sets %s: leave that out of the file for all nodes. Else good", c.Node, strings.Join(keys, ", "))
+		good = fmt.Sprintf("valid only for %s, because it sets %s (remove that from a file that all nodes share)", c.Node, strings.Join(keys, ", "))
 	}
 	a.note("%s: %s: cluster %s, %d nodes in %d %s, founders %s", c.File, good, c.Cluster, doc.Count, len(doc.Groups), groups, doc.Founders)
-	if cost := foundersCost(c); cost != "" {
+	if cost := foundersWarning(c); cost != "" {
 		a.note("%s: %s", c.File, cost)
 	}
 	return a.rows([]string{"ID", "NAME", "TRANSPORT", "NNODES", "NODELIST"}, rows)
 }
 
-// foundersCost says what it costs to have these founders, of which a majority has to be there when the cluster
-// begins, or comes back from a power cut; empty: any of them may be lost, and any group.
-func foundersCost(c *config.Config) string {
+// foundersWarning returns a warning if the loss of one founder or one group would leave no majority of founders. A
+// majority is needed to bootstrap the cluster and to recover from a power failure. The result is empty if there is no
+// such risk, or if every node is a founder.
+func foundersWarning(c *config.Config) string {
 	founders, nodes, most := len(c.Founders), 0, 0
 	at := &c.Groups[0]
 	for i := range c.Groups {
@@ -122,10 +124,10 @@ func foundersCost(c *config.Config) string {
 	case nodes <= founders:
 		return ""
 	case founders < 3:
-		return "the cluster can only begin, and come back from a power cut, while all its founders run; with three, one may be missing"
+		return "the cluster can start or recover from a power failure only while all founders are running; with three founders, one may be missing"
 	case len(c.Groups) > 1 && 2*(founders-most) <= founders:
-		return fmt.Sprintf("%d of %d founders are in group %d: the cluster can not begin, or come back from a power cut, without that group; "+
-			"with founders in three groups, any one may be missing", most, founders, at.ID)
+		return fmt.Sprintf("%d of %d founders are in group %d, so the cluster cannot start or recover from a power failure without that group; "+
+			"with founders in three groups, any one group may be missing", most, founders, at.ID)
 	}
 	return ""
 }
@@ -137,21 +139,23 @@ func (a *app) configGenerateCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "generate --from slurm-topology FILE | --from hostlist NODESET",
-		Short: "Write the groups of the configuration",
-		Long: `Write the [[group]] tables of the configuration: one for each leaf switch of Slurm's
-topology.yaml or topology.conf, where large ones are split and small neighbours merged; or a
-hostlist cut in parts of equal size. FILE may be - for standard input, or the folder of slurm.conf,
-of which the file is read that Slurm reads. Of several topologies in a topology.yaml it is the
-cluster's, or the one of --topology.
+		Short: "Generate the groups of the configuration",
+		Long: `Generate the [[group]] tables of the configuration from Slurm's topology or from a hostlist.
 
-With --keep the file's other keys come first and its groups stay as they are, with their comments:
-nodes never change their group, groups keep their numbers, new nodes join the group of their switch
-or make groups of their own. What changes is told on standard error. Nothing is written when the
-result would not be valid.`,
+With slurm-topology, each leaf switch becomes a group. Large switches are split and small neighbors
+are merged. FILE is a topology.yaml, a topology.conf, - for standard input, or the directory of
+slurm.conf, in which case the file that Slurm would read is used. If a topology.yaml defines
+several topologies, the cluster's default is used unless --topology names another.
+
+With hostlist, the nodes are divided into groups of equal size.
+
+With --keep, the command updates an existing file and preserves its other keys and its comments.
+Nodes never change their group and groups keep their ids. A new node joins the group of its switch
+or a new group. Changes are reported on standard error. An invalid result is never written.`,
 		Example: `  rollcall config generate --from slurm-topology /etc/slurm --size 64
   rollcall config generate --from hostlist 'cn[001-960]' --keep rollcall.toml --write rollcall.toml`,
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(files),
+		ValidArgsFunction: positional(files),
 		RunE: func(c *cobra.Command, args []string) error {
 			racks, err := a.readRacks(c.InOrStdin(), from, args[0], topology)
 			if err != nil {
@@ -171,18 +175,18 @@ result would not be valid.`,
 			return nil
 		},
 	}
-	c.Flags().StringVar(&from, "from", "", "`source`: slurm-topology or hostlist")
-	completes(c, "from", oneOf("slurm-topology", "hostlist"))
-	c.Flags().StringVar(&topology, "topology", "", "`name` of the topology to take from a topology.yaml")
-	c.Flags().IntVar(&size, "size", 64, "most nodes of a group, 1 to 256")
-	c.Flags().StringVar(&keep, "keep", "", "`file` whose groups and other keys stay")
-	c.Flags().StringVar(&to, "write", "", "`file` to write to, instead of standard output; its mode, owner and links stay")
-	completes(c, "keep", files)
-	completes(c, "write", files)
+	c.Flags().StringVar(&from, "from", "", "`SOURCE` of the nodes: slurm-topology or hostlist")
+	completeFlag(c, "from", oneOf("slurm-topology", "hostlist"))
+	c.Flags().StringVar(&topology, "topology", "", "`NAME` of the topology to use from a topology.yaml")
+	c.Flags().IntVar(&size, "size", 64, "maximum `NUMBER` of nodes in a group, 1 to 256")
+	c.Flags().StringVar(&keep, "keep", "", "existing configuration `FILE` whose groups and other keys are kept")
+	c.Flags().StringVar(&to, "write", "", "write to `FILE` instead of standard output, keeping its mode, owner and links")
+	completeFlag(c, "keep", files)
+	completeFlag(c, "write", files)
 	return c
 }
 
-// generate gives the new text, of the whole file where there is one to keep.
+// generate returns the new groups as text. If keep names a file, it returns the whole updated file.
 func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, error) {
 	if keep == "" {
 		groups, err := inventory.Plan(racks, size)
@@ -192,7 +196,7 @@ func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, e
 		text := inventory.Format(groups)
 		head := fmt.Sprintf("cluster = \"some\"\ninterfaces = [\"some\"]\nfounders = %q\n", groups[0].Nodes[0])
 		if err := config.Check("generated", []byte(head+text)); err != nil {
-			return "", fmt.Errorf("what would be written is not valid:\n%w", err)
+			return "", fmt.Errorf("the generated groups are not valid:\n%w", err)
 		}
 		return text, nil
 	}
@@ -209,14 +213,14 @@ func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, e
 		return "", err
 	}
 	if len(sections) != len(old) {
-		return "", fmt.Errorf("%s: some group is not written as [[group]]; write all that way", keep)
+		return "", fmt.Errorf("%s: write every group as a [[group]] table", keep)
 	}
 	text, lost, err := inventory.Edit(head, sections, old, groups)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", keep, err)
 	}
 	if err := config.Check("generated", []byte(text)); err != nil {
-		return "", fmt.Errorf("what would be written is not valid; change %s first:\n%w", keep, err)
+		return "", fmt.Errorf("the result would not be valid; correct %s first:\n%w", keep, err)
 	}
 	for _, note := range append(notes, lost...) {
 		a.note("%s", note)
@@ -224,15 +228,15 @@ func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, e
 	return text, nil
 }
 
-// readRacks reads what groups are made of: a hostlist, or a topology of Slurm.
+// readRacks reads the racks from a hostlist or from a Slurm topology.
 func (a *app) readRacks(in io.Reader, from, what, topology string) ([]inventory.Rack, error) {
 	switch {
 	case from == "hostlist" && topology == "":
 		return inventory.ReadHostlist(what)
 	case from == "hostlist":
-		return nil, errors.New("a hostlist has no topologies: leave out --topology")
+		return nil, errors.New("--topology does not apply to a hostlist; remove --topology")
 	case from != "slurm-topology":
-		return nil, errors.New("say what to read: --from slurm-topology FILE, or --from hostlist NODESET")
+		return nil, errors.New("specify the source: --from slurm-topology FILE or --from hostlist NODESET")
 	}
 	if what != "-" {
 		f, err := a.openTopology(what)
@@ -249,7 +253,8 @@ func (a *app) readRacks(in io.Reader, from, what, topology string) ([]inventory.
 	return inventory.ReadSlurm(string(text), topology)
 }
 
-// openTopology opens a file, or of a folder the one that Slurm reads: where there are both, the topology.yaml.
+// openTopology opens a topology file. For a directory, it opens the file that Slurm would read, which is topology.yaml
+// if both files exist.
 func (a *app) openTopology(path string) (*os.File, error) {
 	const preferred, other = "topology.yaml", "topology.conf"
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
@@ -262,7 +267,7 @@ func (a *app) openTopology(path string) (*os.File, error) {
 	if filepath.Base(path) == other {
 		beside := filepath.Join(filepath.Dir(path), preferred)
 		if _, err := os.Stat(beside); err == nil {
-			a.note("%s is read as you say, but Slurm ignores it: it reads %s", path, beside)
+			a.note("reading %s as requested, but Slurm ignores it and reads %s", path, beside)
 		}
 	}
 	return os.Open(path)

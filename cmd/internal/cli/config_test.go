@@ -37,14 +37,14 @@ func TestConfigGenerate(t *testing.T) {
 	}
 
 	keep := []string{"config", "generate", "--from", "hostlist", "--size", "4", "--keep", file, "--write", file}
-	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-9]")...); r.code != exitOK || r.out != "" || !strings.Contains(r.errors, "group 2: new, cn9") {
+	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-9]")...); r.code != exitOK || r.out != "" || !strings.Contains(r.errors, "group 2: created with cn9") {
 		t.Errorf("generate with --keep: %v", r)
 	}
 	want := configHead + made.out + "\n[[group]]\nid    = 2\nnodes = \"cn9\"\n"
 	if text, err := os.ReadFile(file); err != nil || string(text) != want {
 		t.Errorf("wrote, %v:\n%s", err, text)
 	}
-	// A founder that goes makes the file invalid: it stays as it is.
+	// Removing a founder would make the file invalid, so the file must not change.
 	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-4,6-9]")...); r.code != exitError || !strings.Contains(r.errors, "cn5 is in no group") {
 		t.Errorf("generate without a founder: %v", r)
 	}
@@ -53,8 +53,8 @@ func TestConfigGenerate(t *testing.T) {
 	}
 }
 
-// TestConfigFirstGroups: founders of different groups may be named before those groups are written.
-func TestConfigFirstGroups(t *testing.T) {
+// TestConfigGenerateAllowsFutureFounders checks that a file may name founders whose groups are about to be generated.
+func TestConfigGenerateAllowsFutureFounders(t *testing.T) {
 	file := write(t, "rollcall.toml", configHead+"[[group]]\nid = 0\nnodes = \"cn[1-4]\"\n")
 	args := []string{"config", "generate", "--from", "hostlist", "--size", "4", "cn[1-8]", "--keep", file, "--write", file}
 	if r := invoke(t.Context(), "/nowhere", args...); r.code != exitOK {
@@ -65,8 +65,9 @@ func TestConfigFirstGroups(t *testing.T) {
 	}
 }
 
-// TestTopologyThatSlurmReads: of a folder that is the topology.yaml, and who names the other is told.
-func TestTopologyThatSlurmReads(t *testing.T) {
+// TestConfigGenerateReadsSlurmsTopology checks that topology.yaml takes precedence in a directory, and that naming the
+// other file causes a warning.
+func TestConfigGenerateReadsSlurmsTopology(t *testing.T) {
 	conf := write(t, "topology.conf", "SwitchName=old Nodes=cn[1-4]\n")
 	generate := func(args ...string) result {
 		return invoke(t.Context(), "/nowhere", append([]string{"config", "generate", "--from", "slurm-topology"}, args...)...)
@@ -88,7 +89,7 @@ func TestTopologyThatSlurmReads(t *testing.T) {
 	}
 }
 
-func TestConfigBad(t *testing.T) {
+func TestConfigCommandsRejectBadInput(t *testing.T) {
 	file := write(t, "bad.toml", strings.Replace(configHead, "cn5", "cn2", 1)+"[[group]]\nid = 0\nnodes = \"cn[1-4]\"\n[[group]]\nid = 1\nnodes = \"cn5\"\n")
 	for _, test := range []struct {
 		args []string
@@ -96,9 +97,9 @@ func TestConfigBad(t *testing.T) {
 	}{
 		{[]string{"config", "check", file}, "bad.toml:4: founders: cn1 and cn2 are both in group 0"},
 		{[]string{"config", "check", file + ".not"}, "read configuration: "},
-		{[]string{"config", "generate", "cn[1-2]"}, "say what to read"},
+		{[]string{"config", "generate", "cn[1-2]"}, "specify the source"},
 		{[]string{"config", "generate", "--from", "slurm-topology", file + ".not"}, "read topology: "},
-		{[]string{"config", "generate", "--from", "hostlist", "cn[1-5]", "--topology", "a"}, "leave out --topology"},
+		{[]string{"config", "generate", "--from", "hostlist", "cn[1-5]", "--topology", "a"}, "remove --topology"},
 		{[]string{"config", "generate", "--from", "hostlist", "cn[1-5]", "--keep", file}, "both in group 0"},
 	} {
 		if r := invoke(t.Context(), "/nowhere", test.args...); r.code != exitError || r.out != "" || !strings.Contains(r.errors, test.want) {
@@ -107,7 +108,7 @@ func TestConfigBad(t *testing.T) {
 	}
 }
 
-// TestConfigKeepsText: what people wrote in the file stays, but for the nodes that change.
+// TestConfigKeepsText checks that --keep changes nothing in the file except the node lists.
 func TestConfigKeepsText(t *testing.T) {
 	const before = configHead + `
 # the first row
@@ -130,10 +131,10 @@ nodes = "cn[7-8]"
 	for _, ends := range []string{"\n", "\r\n"} {
 		text := func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", ends) }
 		file := write(t, "rollcall.toml", text(before))
-		generate := func(nodes, says string) {
+		generate := func(nodes, message string) {
 			t.Helper()
 			r := invoke(t.Context(), "/nowhere", "config", "generate", "--from", "hostlist", "--size", "4", nodes, "--keep", file, "--write", file)
-			if r.code != exitOK || r.errors != says {
+			if r.code != exitOK || r.errors != message {
 				t.Errorf("%s: %v", nodes, r)
 			}
 		}
@@ -145,16 +146,16 @@ nodes = "cn[7-8]"
 		}
 		generate("cn[1-8]", "")
 		expect(before)
-		generate("cn[1-3,5-8]", "group 0: cn4 no longer there\n")
+		generate("cn[1-3,5-8]", "group 0: removed cn4\n")
 		after := strings.Replace(before, "'cn[1-4]'", `"cn[1-3]"`, 1)
 		expect(after)
-		generate("cn[1-3,5-6,9-17]", `group 2: cn[7-8] no longer there
-group 2: dropped, no node is left
-group 0: cn9 new
-group 1: cn[10-11] new
-group 3: new, cn[12-14]
-group 4: new, cn[15-17]
-group 2: its comments are gone: # call facilities first # the end
+		generate("cn[1-3,5-6,9-17]", `group 2: removed cn[7-8]
+group 2: dropped, because no node is left
+group 0: added cn9
+group 1: added cn[10-11]
+group 3: created with cn[12-14]
+group 4: created with cn[15-17]
+group 2: its comments were removed: # call facilities first # the end
 `)
 		after = strings.NewReplacer(`"cn[1-3]"`, `"cn[1-3,9]"`, "\"\"\"cn5,\ncn6\"\"\"", `"cn[5-6,10-11]"`).Replace(after)
 		after, _, _ = strings.Cut(after, "# call")
@@ -162,8 +163,8 @@ group 2: its comments are gone: # call facilities first # the end
 	}
 }
 
-// TestFoundersCost: so few founders that none may be missing are told, and so many in one group that it may not.
-func TestFoundersCost(t *testing.T) {
+// TestFoundersWarning checks the warnings about too few founders and about too many founders in one group.
+func TestFoundersWarning(t *testing.T) {
 	for _, c := range []struct {
 		founders string
 		groups   []string
@@ -173,8 +174,8 @@ func TestFoundersCost(t *testing.T) {
 		{"a[1-2]", []string{"a[1-2]"}, ""},
 		{"a[1-3]", []string{"a[1-9]"}, ""},
 		{"a1,b1,c1", []string{"a[1-9]", "b[1-9]", "c[1-9]"}, ""},
-		{"a1", []string{"a[1-4]"}, "with three, one may be missing"},
-		{"a1,b1", []string{"a[1-4]", "b[1-4]"}, "with three, one may be missing"},
+		{"a1", []string{"a[1-4]"}, "with three founders, one may be missing"},
+		{"a1,b1", []string{"a[1-4]", "b[1-4]"}, "with three founders, one may be missing"},
 		{"a1,b[1-2]", []string{"a[1-4]", "b[1-4]"}, "2 of 3 founders are in group 1"},
 	} {
 		list := func(names string) []string {
@@ -186,19 +187,20 @@ func TestFoundersCost(t *testing.T) {
 		for i, nodes := range c.groups {
 			conf.Groups = append(conf.Groups, config.Group{ID: uint16(i), Nodes: list(nodes)})
 		}
-		if got := foundersCost(conf); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := foundersWarning(conf); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %q", c, got)
 		}
 	}
 }
 
-// TestConfigOfOneNode: a file is not simply good for the cluster where it has what only one node can have.
-func TestConfigOfOneNode(t *testing.T) {
+// TestConfigCheckReportsNodeSpecificKeys checks that a file with a node-specific key is not reported as good for the
+// whole cluster.
+func TestConfigCheckReportsNodeSpecificKeys(t *testing.T) {
 	groups := "[[group]]\nid = 0\nnodes = \"cn[1-8]\"\n"
 	for _, line := range []string{`node = "cn1"`, `address = "10.0.0.1"`, `rpc = "10.0.0.1:7746"`} {
 		key, _, _ := strings.Cut(line, " ")
 		r := invoke(t.Context(), "/nowhere", "config", "check", write(t, "rollcall.toml", line+"\n"+configHead+groups))
-		if r.code != exitOK || strings.Contains(r.errors, ": good") || !strings.Contains(r.errors, "for cn1 alone, since it sets "+key) {
+		if r.code != exitOK || strings.Contains(r.errors, ": good") || !strings.Contains(r.errors, "valid only for cn1, because it sets "+key) {
 			t.Errorf("%s: %v", line, r)
 		}
 	}

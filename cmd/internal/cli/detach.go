@@ -17,16 +17,18 @@ func (a *app) detachCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "detach --all | --cluster NAME",
-		Short: "Remove what daemons left in the kernel",
-		Long: `Remove the programs, filters, multicast addresses and pins that outlive a daemon, and give the
-kernel's threads the priority that they had. With --all, also what a daemon keeps that answers
-frames itself. The node answers no frame from then on, and the others remove it. Stop the daemon
-first. Only this takes our XDP programs off: ip link cannot.`,
+		Short: "Remove Rollcall's BPF programs and state from the kernel",
+		Long: `Remove the BPF programs, filters, multicast addresses and pins that stay in the kernel after the
+daemon exits, and restore the priority of the ksoftirqd threads. With --all, also delete the state
+of a daemon that ran with attach = "socket".
+
+Stop the daemon first. The node then no longer answers heartbeats, so the cluster removes it.
+Use this command to detach Rollcall's XDP programs, because ip link cannot.`,
 		Example: "  rollcall detach --all\n  rollcall detach --cluster tofu --pin-dir /sys/fs/bpf/rollcall",
 		Args:    exactly(0),
 		RunE: func(*cobra.Command, []string) error {
 			if all == (pins.cluster != "") {
-				return errors.New("say what to detach: --all, or --cluster and its name")
+				return errors.New("specify what to detach: --all or --cluster NAME")
 			}
 			if pins.dir == "" {
 				pins.dir = configuredPinDir()
@@ -36,7 +38,7 @@ first. Only this takes our XDP programs off: ip link cannot.`,
 					return err
 				}
 				a.note("detached cluster %s", pins.cluster)
-				return a.restore(pins.dir)
+				return a.restoreKsoftirqd(pins.dir)
 			}
 			done, err := dataplane.DetachAll(pins.dir)
 			for _, cluster := range done {
@@ -44,27 +46,27 @@ first. Only this takes our XDP programs off: ip link cannot.`,
 			}
 			kept, failed := dataplane.Forget(config.Registers(a.socket))
 			if kept {
-				a.note("forgot what the daemon kept in %s", config.Registers(a.socket))
+				a.note("deleted the daemon's state in %s", config.Registers(a.socket))
 			}
 			if err == nil && len(done) == 0 && !kept {
 				a.note("nothing is pinned under %s", pins.dir)
 			}
-			return errors.Join(err, failed, a.restore(pins.dir))
+			return errors.Join(err, failed, a.restoreKsoftirqd(pins.dir))
 		},
 	}
 	pins.flags(c)
-	c.Flags().BoolVar(&all, "all", false, "detach every cluster that is pinned under pin_dir")
+	c.Flags().BoolVar(&all, "all", false, "detach every cluster that is pinned in the pin directory")
 	return c
 }
 
-// restore gives the kernel's threads back what they had before a daemon raised them, once no cluster needs it.
-func (a *app) restore(pinDir string) error {
+// restoreKsoftirqd restores the original priority of the ksoftirqd threads, unless a cluster is still attached.
+func (a *app) restoreKsoftirqd(pinDir string) error {
 	if left, err := dataplane.Clusters(pinDir); err == nil && len(left) > 0 {
 		return nil
 	}
 	restored, err := softirqd.Restore(softirqd.Record)
 	if restored {
-		a.note("ksoftirqd has the priority that it had")
+		a.note("restored the priority of ksoftirqd")
 	}
 	return err
 }

@@ -28,28 +28,30 @@ import (
 // The verdicts of a check.
 const (
 	verdictOK   = "ok"
-	verdictNote = "note" // works, but not as well as it could
+	verdictNote = "note" // The daemon can run, but there is a risk or a slowdown.
 	verdictFail = "fail"
 )
 
-// finding is the result of one check, with what to do about it.
+// finding is the result of one check. Remedy says how to fix the problem.
 type finding struct {
 	Check   string `json:"check"`
-	Verdict string `json:"verdict"` // ok | note | fail
+	Verdict string `json:"verdict"` // Verdict is ok, note or fail.
 	What    string `json:"what"`
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-func fine(check, what string) finding { return finding{check, verdictOK, what, ""} }
+func okFinding(check, what string) finding { return finding{check, verdictOK, what, ""} }
 
 func (a *app) doctorCommand() *cobra.Command {
 	path := config.DefaultPath
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check whether this host can run the daemon well",
-		Long: `Check the configuration, the key file, the kernel, privileges, the BPF file system, the
-interface and the daemon, and say what to do about whatever is wrong. The exit code is 1 when
-the daemon could not run; a note reports a risk or a slowdown that does not prevent that.`,
+		Short: "Check whether this host is ready to run the daemon",
+		Long: `Check the configuration, the key file, the kernel, privileges, the BPF file system, the network,
+the host's limits and the daemon, and suggest a fix for each problem. Run it as root.
+
+The verdict "fail" means that the daemon cannot run, and makes the exit code 1. The verdict "note"
+reports a risk or a slowdown that does not prevent the daemon from running.`,
 		Example: "  rollcall doctor\n  rollcall doctor --config ./rollcall.toml -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
@@ -57,20 +59,20 @@ the daemon could not run; a note reports a risk or a slowdown that does not prev
 			conf, found := checkConfig(path)
 			found = append(found, checkKernel(conf)...)
 			found = append(found, checkCapabilities()...)
-			found = append(found, checkUnits(unitFolders)...)
+			found = append(found, checkUnits(unitDirs)...)
 			if conf != nil {
 				found = append(found, checkHost(conf)...)
 				found = append(found, a.checkNetwork(c.Context(), conf)...)
 				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
 			}
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			found = append(found, a.checkDaemon(ctx, c.Flags().Changed("socket"), conf)...)
 			return a.showFindings(found)
 		},
 	}
-	c.Flags().StringVar(&path, "config", path, "configuration `file` of the daemon")
-	completes(c, "config", files)
+	c.Flags().StringVar(&path, "config", path, "the daemon's configuration `FILE`")
+	completeFlag(c, "config", files)
 	return c
 }
 
@@ -94,13 +96,14 @@ func (a *app) showFindings(found []finding) error {
 		err = a.rows([]string{"VERDICT", "CHECK", "WHAT"}, rows)
 	}
 	if err == nil && len(failed) > 0 {
-		return errors.New("not fit to run rollcalld: " + strings.Join(failed, ", "))
+		return errors.New("this host cannot run rollcalld; failed checks: " + strings.Join(failed, ", "))
 	}
 	return err
 }
 
 func checkConfig(path string) (c *config.Config, found []finding) {
-	if path != config.DefaultPath { // who starts a daemon with that may be anybody
+	// A daemon with another file may run as any user, so the service's restrictions do not apply.
+	if path != config.DefaultPath {
 		return checkFiles(path)
 	}
 	asService(func() { c, found = checkFiles(path) })
@@ -110,16 +113,16 @@ func checkConfig(path string) (c *config.Config, found []finding) {
 func checkFiles(path string) (*config.Config, []finding) {
 	c, err := config.Load(path, nil)
 	if err != nil {
-		return nil, []finding{{"config", verdictFail, err.Error(), "interface, pins and key were not checked"}}
+		return nil, []finding{{"config", verdictFail, err.Error(), "the interfaces, pins and key were not checked"}}
 	}
-	found := []finding{fine("config", c.String())}
+	found := []finding{okFinding("config", c.String())}
 	if _, err := key.Load(c.KeyFile); err != nil {
 		return c, append(found, finding{"key", verdictFail, err.Error(), ""})
 	}
-	return c, append(found, fine("key", c.KeyFile))
+	return c, append(found, okFinding("key", c.KeyFile))
 }
 
-// capability is one that the daemon uses, and what it is for.
+// capability is a Linux capability that the daemon uses. The field without describes the effect of its absence.
 type capability struct {
 	name    string
 	number  int
@@ -131,7 +134,7 @@ var capabilities = []capability{
 	{"CAP_PERFMON", unix.CAP_PERFMON, "only attach = \"socket\" works"},
 	{"CAP_NET_ADMIN", unix.CAP_NET_ADMIN, "only attach = \"socket\" works"},
 	{"CAP_NET_RAW", unix.CAP_NET_RAW, "transport = \"ether\" does not work"},
-	{"CAP_SYS_NICE", unix.CAP_SYS_NICE, "the daemon has no real-time priority, and a busy host starves it"},
+	{"CAP_SYS_NICE", unix.CAP_SYS_NICE, "the daemon gets no real-time priority, so a busy host can starve it"},
 	{"CAP_IPC_LOCK", unix.CAP_IPC_LOCK, "the daemon's memory may be swapped out"},
 }
 
@@ -144,12 +147,12 @@ func checkCapabilities() []finding {
 		}
 	}
 	if found == nil {
-		return []finding{fine("capabilities", "all that the daemon uses")}
+		return []finding{okFinding("capabilities", "all capabilities that the daemon uses are present")}
 	}
 	return found
 }
 
-// checkHost looks at what the configuration names.
+// checkHost checks the pin directory, the interfaces and the VM settings that the configuration names.
 func checkHost(c *config.Config) []finding {
 	var found []finding
 	switch on, err := dataplane.OnBPFFS(c.PinDir); {
@@ -159,13 +162,13 @@ func checkHost(c *config.Config) []finding {
 	case !on:
 		found = append(found, finding{"bpffs", verdictFail, c.PinDir + " is not on a BPF file system", "run: mount -t bpf bpf /sys/fs/bpf"})
 	default:
-		found = append(found, fine("bpffs", c.PinDir))
+		found = append(found, okFinding("bpffs", c.PinDir))
 	}
 	for _, name := range c.Interfaces {
 		found = append(found, checkInterface(c, name))
 	}
 	found = append(found, checkFabric(c)...)
-	return append(found, checkMachines(c)...)
+	return append(found, checkVMHost(c)...)
 }
 
 // daemonSocket returns the socket that the configuration names, unless the user has given one. c may be nil.
@@ -188,17 +191,17 @@ func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []f
 	}
 	found = append(append(found, judgeDaemon(s)), checkPacer(s)...)
 	if own := version.String(); s.Version != own {
-		found = append(found, finding{"version", verdictNote, fmt.Sprintf("the daemon is %s, and this command %s", s.Version, own),
-			"restart rollcalld; if that does not help, `systemctl cat rollcalld` shows what it starts"})
+		found = append(found, finding{"version", verdictNote, fmt.Sprintf("the daemon's version is %s, but this command's is %s", s.Version, own),
+			"restart rollcalld; if the versions still differ, check which binary `systemctl cat rollcalld` starts"})
 	}
 	for _, w := range s.Warnings {
 		found = append(found, finding{"daemon", verdictNote, w, ""})
 	}
-	return append(found, checkCalls(s)...)
+	return append(found, checkUnreached(s)...)
 }
 
-// checkCalls tells which daemons one that waits called in vain.
-func checkCalls(s *publish.StatusDocument) (found []finding) {
+// checkUnreached reports the daemons that a waiting daemon failed to reach.
+func checkUnreached(s *publish.StatusDocument) (found []finding) {
 	if s.Awaiting == "" {
 		return nil
 	}
@@ -211,30 +214,30 @@ func checkCalls(s *publish.StatusDocument) (found []finding) {
 func judgeDaemon(s *publish.StatusDocument) finding {
 	switch {
 	case s.Awaiting != "" && s.Plane == "":
-		return finding{"daemon", verdictFail, "cannot begin, waits: " + s.Awaiting, ""}
+		return finding{"daemon", verdictFail, "cannot start; waiting: " + s.Awaiting, ""}
 	case s.Awaiting != "":
-		return finding{"daemon", verdictNote, s.Role + ", waits: " + s.Awaiting, ""}
+		return finding{"daemon", verdictNote, s.Role + ", waiting: " + s.Awaiting, ""}
 	case !s.Valid:
-		return finding{"daemon", verdictNote, s.Role + ", its view is not valid", "rollcall events says why"}
+		return finding{"daemon", verdictNote, s.Role + ", but its view is not valid", "run rollcall events to see why"}
 	}
-	return fine("daemon", fmt.Sprintf("%s on %s, pid %d, %s", s.Role, s.Node, s.PID, frames(s)))
+	return okFinding("daemon", fmt.Sprintf("%s on %s, pid %d, %s", s.Role, s.Node, s.PID, frames(s)))
 }
 
-// checkPacer tells where the daemon would have to keep the beat itself, with its thread.
+// checkPacer reports if a daemon thread, instead of the kernel, would send this node's heartbeats when it leads.
 func checkPacer(s *publish.StatusDocument) []finding {
 	switch p := &s.Pacing; {
 	case s.Plane != "kernel":
-		return nil // told by the daemon's line
+		return nil // The daemon's own finding already shows the data plane.
 	case p.Refused == dataplane.ByConfiguration:
-		return []finding{{"pacer", verdictNote, pacer(p), "pacer = \"auto\" lets the kernel keep the beat"}}
+		return []finding{{"pacer", verdictNote, pacer(p), "set pacer = \"auto\" to let the kernel send heartbeats"}}
 	case p.Refused != "":
-		return []finding{{"pacer", verdictNote, pacer(p), "while this node leads, a busy host delays its beats"}}
+		return []finding{{"pacer", verdictNote, pacer(p), "if this node leads, a busy host can delay its heartbeats"}}
 	default:
-		return []finding{fine("pacer", pacer(p))}
+		return []finding{okFinding("pacer", pacer(p))}
 	}
 }
 
-// checkKernel has the kernel take the programs of the kernel plane.
+// checkKernel test-loads the BPF programs of the kernel data plane.
 func checkKernel(c *config.Config) []finding {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
@@ -245,13 +248,14 @@ func checkKernel(c *config.Config) []finding {
 	return judgeKernel(unix.ByteSliceToString(u.Release[:]), needed, took, err)
 }
 
-// judgeKernel tells whether the kernel took the programs; needed: the daemon does not run without them.
+// judgeKernel turns the result of the test load into findings. needed is true if the daemon cannot run without the
+// programs.
 func judgeKernel(release string, needed bool, took time.Duration, err error) []finding {
 	if err == nil {
-		return []finding{fine("kernel", fmt.Sprintf("Linux %s takes all programs, in %v", release, took.Round(time.Millisecond)))}
+		return []finding{okFinding("kernel", fmt.Sprintf("Linux %s loaded all BPF programs in %v", release, took.Round(time.Millisecond)))}
 	}
 	verdict := verdictNote
-	if needed && !errors.Is(err, unix.EPERM) { // which is for whoever asks, and not for the daemon
+	if needed && !errors.Is(err, unix.EPERM) { // EPERM concerns the user who runs doctor, not the daemon.
 		verdict = verdictFail
 	}
 	refused := (*dataplane.RefusedError)(nil)
@@ -265,14 +269,14 @@ func judgeKernel(release string, needed bool, took time.Duration, err error) []f
 	return found
 }
 
-// unitFolders are where systemd looks for a unit, the first ones first.
-var unitFolders = []string{"/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system"}
+// unitDirs are the directories in which systemd looks for a unit, in order of precedence.
+var unitDirs = []string{"/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system"}
 
-// checkUnits tells where there are several units of the daemon: the first hides those that came by a package, or later.
-func checkUnits(folders []string) []finding {
+// checkUnits reports if several copies of the daemon's unit exist, because the first one hides the others.
+func checkUnits(dirs []string) []finding {
 	var units []string
-	for _, folder := range folders {
-		path := filepath.Join(folder, "rollcalld.service")
+	for _, dir := range dirs {
+		path := filepath.Join(dir, "rollcalld.service")
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
 			units = append(units, path)
 		}
@@ -281,54 +285,56 @@ func checkUnits(folders []string) []finding {
 		return nil
 	}
 	return []finding{{"unit", verdictNote, units[0] + " hides " + strings.Join(units[1:], ", "),
-		"unless that is meant, remove it: `make uninstall` does where `make install` brought it"}}
+		"remove it unless this is intended; if `make install` created it, run `make uninstall`"}}
 }
 
-// checkInterface looks at one that the configuration names, and says what attaching to it will do.
+// checkInterface checks a configured interface, and reports how attaching to it would affect it.
 func checkInterface(c *config.Config, name string) finding {
 	d, err := dataplane.InspectDevice(name)
 	if err != nil {
-		return finding{"interface", verdictFail, err.Error(), "set interfaces in the configuration"}
+		return finding{"interface", verdictFail, err.Error(), "correct interfaces in the configuration"}
 	}
 	what := fmt.Sprintf("%s: %s, MTU %d", d.Name, d.Driver, d.MTU)
 	switch {
 	case d.Inner:
-		return finding{"interface", verdictNote, what + ", a bridge for containers or virtual machines of this host",
-			"other hosts have one of their own, often with the same address: name the interface of the network that the nodes share"}
+		return finding{"interface", verdictNote, what + ", a bridge for this host's containers or VMs",
+			"other hosts have a separate one, often with the same address; use the interface of the network that the nodes share"}
 	case !d.Up:
 		return finding{"interface", verdictFail, what + ", down", "run: ip link set " + name + " up"}
 	case !d.Carrier:
-		return finding{"interface", verdictFail, what + ", no carrier", "look at its cable and switch port"}
+		return finding{"interface", verdictFail, what + ", no carrier", "check its cable and switch port"}
 	case !d.Ethernet:
 		return checkWithoutEthernet(c, d, what)
 	case c.Attach == dataplane.AttachSocket:
 	case d.Door != "":
 		what += ", served by " + d.Door
 	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC && d.XDP != "":
-		return finding{"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP, `attach = "tc" works beside it; take it off with ` + d.XDPOff}
+		return finding{"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP, `set attach = "tc", which works next to it, or detach it with ` + d.XDPOff}
 	case c.Attach == dataplane.AttachNative && d.Fragile:
 		return finding{"interface", verdictNote, what + `, attach = "native" may interrupt all its traffic when the daemon first starts`,
-			`start that before anything uses the network, or set attach = "tc"`}
+			`start the daemon before anything uses the network, or set attach = "tc"`}
 	case d.XDP != "":
-		return finding{"interface", verdictNote, what + ", its XDP hook is taken by " + d.XDP, `attach = "tc" works beside it`}
+		return finding{"interface", verdictNote, what + ", its XDP hook is taken by " + d.XDP, `attach = "tc" works next to it`}
 	}
-	return fine("interface", what)
+	return okFinding("interface", what)
 }
 
-// checkStart looks for what would keep a daemon from beginning that does not serve yet: whatever it opens then.
+// checkStart checks the files and ports that the daemon opens when it starts. It applies only while no daemon is
+// serving.
 func checkStart(c *config.Config) (found []finding) {
 	asService(func() { found = append(found, checkState(c)...) })
 	found = append(found, checkHeldKey(c)...)
 	return append(found, checkPorts(c)...)
 }
 
-// asService does something as the service would: as root, but without the right to files of others.
+// asService calls do with the service's file permissions, which are those of root without the capabilities that
+// override file modes.
 func asService(do func()) {
 	const others = 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_DAC_READ_SEARCH
-	runtime.LockOSThread() // capabilities are the thread's
+	runtime.LockOSThread() // Capabilities belong to a thread.
 	defer runtime.UnlockOSThread()
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	var has [2]unix.CapUserData // the lower and the upper half of all
+	var has [2]unix.CapUserData // The kernel splits each capability set into a lower and an upper half.
 	if os.Geteuid() != 0 || unix.Capget(&header, &has[0]) != nil {
 		do()
 		return
@@ -341,14 +347,15 @@ func asService(do func()) {
 	do()
 }
 
-// checkState looks whether the daemon can write what it keeps on disk. A founder must.
+// checkState checks that the daemon can write to its state directory. Only a founder requires that.
 func checkState(c *config.Config) []finding {
-	verdict, without := verdictNote, "this node is no founder, and needs it only to tell more after a restart"
+	verdict, without := verdictNote, "this node is not a founder, so it only loses some history when the daemon restarts"
 	if c.Founder() {
-		verdict, without = verdictFail, "this node is a founder, and keeps the cluster's record there"
+		verdict, without = verdictFail, "this node is a founder and must store the cluster's record there"
 	}
 	dir := c.StateDir
-	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist); _, err = os.Stat(dir) { // the service makes it
+	// The service creates the directory.
+	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist); _, err = os.Stat(dir) {
 		dir = filepath.Dir(dir)
 	}
 	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS); err != nil {
@@ -356,19 +363,19 @@ func checkState(c *config.Config) []finding {
 	}
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err == nil && s.Blocks > 0 && (s.Bfree == 0 || s.Files > 0 && s.Ffree == 0) {
-		return []finding{{"state", verdictNote, fmt.Sprintf("the disk of state_dir %s is full: %s", c.StateDir, without), "make room"}}
+		return []finding{{"state", verdictNote, fmt.Sprintf("the disk of state_dir %s is full: %s", c.StateDir, without), "free some space"}}
 	}
 	if err := disk.LeaveRoom(dir); err != nil {
 		return []finding{{"state", verdictNote, "events are not saved: " + err.Error(), ""}}
 	}
-	return []finding{fine("state", c.StateDir)}
+	return []finding{okFinding("state", c.StateDir)}
 }
 
-// checkHeldKey compares the key file with what an earlier daemon left in the kernel.
+// checkHeldKey checks that the key file contains the signing key that a previous daemon left in the kernel.
 func checkHeldKey(c *config.Config) []finding {
 	ring, err := key.Load(c.KeyFile)
 	if err != nil {
-		return nil // told already
+		return nil // checkFiles has reported the error.
 	}
 	frames, err := ring.Frames()
 	if err != nil {
@@ -376,7 +383,7 @@ func checkHeldKey(c *config.Config) []finding {
 	}
 	held, err := dataplane.Inspect(c.PinDir, c.Cluster)
 	if err != nil {
-		return nil // there is none, or not for whoever asks
+		return nil // Nothing is pinned, or this user may not read it.
 	}
 	if lacks := (*dataplane.KeySignsError)(nil); errors.As(held.Takes(frames), &lacks) {
 		return []finding{{"key", verdictFail, key.Lacks(c.KeyFile, lacks.ID).Error(), ""}}
@@ -384,7 +391,7 @@ func checkHeldKey(c *config.Config) []finding {
 	return nil
 }
 
-// checkPorts looks whether the daemon could listen where the configuration has it.
+// checkPorts checks that the daemon could listen on its configured addresses.
 func checkPorts(c *config.Config) []finding {
 	own, err := dataplane.LocalEndpoints(railOptions(c))
 	if missing := (*dataplane.MissingError)(nil); errors.As(err, &missing) {
@@ -408,11 +415,11 @@ func checkPorts(c *config.Config) []finding {
 		}
 	}
 	if err == nil {
-		return []finding{fine("ports", fmt.Sprintf("%s is free", rpc))}
+		return []finding{okFinding("ports", fmt.Sprintf("%s is free", rpc))}
 	}
-	remedy := fmt.Sprintf("`ss -lntup 'sport = :%d'` shows who has it: stop that, or set another port", rpc.Port())
+	remedy := fmt.Sprintf("find the process with `ss -lntup 'sport = :%d'` and stop it, or configure another port", rpc.Port())
 	if errors.Is(err, unix.EADDRNOTAVAIL) {
-		remedy = fmt.Sprintf("where all nodes have the same configuration, leave the address out of it: rpc = \":%d\"", rpc.Port())
+		remedy = fmt.Sprintf("if all nodes share this file, omit the address: rpc = \":%d\"", rpc.Port())
 	}
 	return []finding{{"ports", verdictFail, err.Error(), remedy}}
 }

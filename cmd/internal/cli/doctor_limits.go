@@ -14,7 +14,7 @@ func checkLimits(c *config.Config, limits hostlimits.Limits) (found []finding) {
 		found = append(found, finding{"limits", verdictNote, low.Problem(), low.Remedy()})
 	}
 	if len(found) == 0 {
-		found = append(found, fine("limits", fmt.Sprintf("neighbor tables, open files and backlogs suffice for a cluster of size %d", c.Size())))
+		found = append(found, okFinding("limits", fmt.Sprintf("neighbor tables, open files and backlogs suffice for a cluster of size %d", c.Size())))
 	}
 	return found
 }

@@ -16,16 +16,16 @@ func checkWithoutEthernet(c *config.Config, d *dataplane.Device, what string) fi
 	case c.Transport != dataplane.TransportUDP:
 		return finding{"interface", verdictFail, what, `set transport = "udp"`}
 	case c.Attach == dataplane.AttachSocket:
-		return fine("interface", what+": the daemon answers, as configured")
+		return okFinding("interface", what+": the daemon answers, as configured")
 	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC:
 		return finding{"interface", verdictFail, what + ", which XDP needs", `set attach = "auto"`}
 	case d.Door != "":
 		what += ", served by " + d.Door
 	}
-	return fine("interface", what+": the kernel answers through TC")
+	return okFinding("interface", what+": the kernel answers through TC")
 }
 
-// checkFabric warns if the node's rails cannot keep the promises of the kernel data plane.
+// checkFabric warns if the node's rails weaken the guarantees of the kernel data plane.
 func checkFabric(c *config.Config) []finding {
 	var devices []*dataplane.Device
 	for _, name := range c.Interfaces {

@@ -96,7 +96,7 @@ func checkSiblings(name string, address netip.Addr) []finding {
 		return nil
 	}
 	if len(answering) == 0 {
-		return []finding{fine("subnet", fmt.Sprintf("%s shares its subnet with %s, but peers learn only its own hardware address", name, strings.Join(all, ", ")))}
+		return []finding{okFinding("subnet", fmt.Sprintf("%s shares its subnet with %s, but peers learn only its own hardware address", name, strings.Join(all, ", ")))}
 	}
 	effect := "Rollcall answers such frames, but this node then depends on both links"
 	if !link.Layer().Ethernet {

@@ -24,7 +24,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// inspect runs the doctor on a configuration and returns its findings by check.
+// inspect runs doctor on a configuration and returns its findings by check.
 func inspect(t *testing.T, socket, text string) (result, map[string]finding) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "rollcall.toml")
@@ -71,7 +71,7 @@ func TestDoctor(t *testing.T) {
 	}
 	r, found = inspect(t, f.socket, configuration(key, "lo"))
 	if r.code != exitOK {
-		t.Errorf("all is well, but exit %d: %v", r.code, r)
+		t.Errorf("exit %d on a healthy host: %v", r.code, r)
 	}
 	for _, check := range []string{"config", "key", "daemon", "pacer"} {
 		if found[check].Verdict != verdictOK {
@@ -80,7 +80,7 @@ func TestDoctor(t *testing.T) {
 	}
 	f.paced = publish.Pacing{Pacer: dataplane.PacerThread, Refused: dataplane.ByConfiguration, CPU: -1}
 	if _, found = inspect(t, f.socket, configuration(key, "lo")); found["pacer"].Verdict != verdictNote || !strings.Contains(found["pacer"].Remedy, "auto") {
-		t.Errorf("beats of the thread: %+v", found["pacer"])
+		t.Errorf("with the thread pacer: %+v", found["pacer"])
 	}
 	must.Do(t, os.Chmod(key, 0o444))
 	if _, found = inspect(t, f.socket, configuration(key, "lo")); !strings.Contains(found["key"].What, "chmod") {
@@ -115,10 +115,10 @@ func TestJudgeKernel(t *testing.T) {
 		err    error
 		want   []finding
 	}{
-		{"taken", true, nil, []finding{fine("kernel", "Linux 9.9 takes all programs, in 64ms")}},
-		{"refused, and the sockets will do", false, refused, append([]finding{why}, log...)},
-		{"refused, and configured", true, refused, append([]finding{asked}, log...)},
-		{"not for whoever asks", true, fmt.Errorf("load: %w", unix.EPERM), []finding{{"kernel", verdictNote, "load: operation not permitted", ""}}},
+		{"taken", true, nil, []finding{okFinding("kernel", "Linux 9.9 loaded all BPF programs in 64ms")}},
+		{"refused, but a socket is allowed", false, refused, append([]finding{why}, log...)},
+		{"refused, and BPF is required", true, refused, append([]finding{asked}, log...)},
+		{"the user lacks privileges", true, fmt.Errorf("load: %w", unix.EPERM), []finding{{"kernel", verdictNote, "load: operation not permitted", ""}}},
 		{"broken", true, errors.New("no object"), []finding{{"kernel", verdictFail, "no object", ""}}},
 	} {
 		if got := judgeKernel("9.9", c.needed, 64*time.Millisecond, c.err); !cmp.Equal(got, c.want) {
@@ -127,10 +127,10 @@ func TestJudgeKernel(t *testing.T) {
 	}
 }
 
-// TestDoctorInterface: before a daemon starts doctor says what attaching to an interface would do to it, and where the
-// kernel cannot answer frames.
+// TestDoctorInterface checks that doctor reports how attaching would affect an interface, and which modes cannot work
+// on it.
 func TestDoctorInterface(t *testing.T) {
-	runtime.LockOSThread() // until the thread ends with the test, and the namespace with that
+	runtime.LockOSThread() // The thread is never unlocked, so it and its namespace end with the test.
 	if _, err := netns.New(); err != nil {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
 			t.Fatal(err)
@@ -146,7 +146,7 @@ func TestDoctorInterface(t *testing.T) {
 		must.Do(t, netlink.LinkSetUp(l))
 	}
 	must.Do(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}))
-	for _, c := range []struct{ name, attach, transport, verdict, says string }{
+	for _, c := range []struct{ name, attach, transport, verdict, message string }{
 		{"foreign0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "the kernel answers"},
 		{"foreign0", dataplane.AttachSocket, dataplane.TransportUDP, verdictOK, "the daemon answers"},
 		{"foreign0", dataplane.AttachTC, dataplane.TransportUDP, verdictOK, "the kernel answers"},
@@ -154,16 +154,16 @@ func TestDoctorInterface(t *testing.T) {
 		{"foreign0", dataplane.AttachAuto, dataplane.TransportEther, verdictFail, `transport = "udp"`},
 		{"nic0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, ""},
 		{"nic0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "interrupt all its traffic"},
-		{"docker0", dataplane.AttachAuto, dataplane.TransportUDP, verdictNote, "other hosts have one of their own"},
+		{"docker0", dataplane.AttachAuto, dataplane.TransportUDP, verdictNote, "other hosts have a separate one"},
 	} {
 		f := checkInterface(&config.Config{Attach: c.attach, Transport: c.transport}, c.name)
-		if f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.says) {
+		if f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.message) {
 			t.Errorf("%s, attach %s, transport %s: %+v", c.name, c.attach, c.transport, f)
 		}
 	}
 }
 
-func TestDoctorSeesLittleRoom(t *testing.T) {
+func TestDoctorReportsLowDiskSpace(t *testing.T) {
 	for size, want := range map[string]string{"512k": verdictNote, "2m": verdictOK} {
 		f := checkState(&config.Config{StateDir: must.Mount(t, "tmpfs", "size="+size)})[0]
 		if f.Verdict != want || strings.Contains(f.What, "events are not saved") != (want == verdictNote) {
@@ -172,7 +172,7 @@ func TestDoctorSeesLittleRoom(t *testing.T) {
 	}
 }
 
-// TestDoctorBeforeStart: what would keep a daemon from beginning is found before there is one.
+// TestDoctorBeforeStart checks that doctor finds problems that would prevent the daemon from starting.
 func TestDoctorBeforeStart(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
@@ -188,12 +188,12 @@ func TestDoctorBeforeStart(t *testing.T) {
 		err = os.Chown(others, 65534, 65534)
 	}
 	must.Do(t, err)
-	for name, c := range map[string]struct{ line, check, verdict, says string }{
-		"a port that is taken":    {"rpc = \"" + taken.Addr().String() + "\"", "ports", verdictFail, "address already in use"},
-		"another node's address":  {`rpc = "192.0.2.1:7746"`, "ports", verdictFail, `rpc = ":7746"`},
-		"another node's own":      {`address = "192.0.2.1"`, "address", verdictFail, "remove `address` if the file is shared by all nodes"},
-		"a founder's folder":      {fmt.Sprintf("state_dir = %q", others), "state", verdictFail, "cannot be written"},
-		"a folder that will come": {fmt.Sprintf("state_dir = %q", dir+"/state/of/it"), "state", verdictOK, ""},
+	for name, c := range map[string]struct{ line, check, verdict, message string }{
+		"a port that is taken":                {"rpc = \"" + taken.Addr().String() + "\"", "ports", verdictFail, "address already in use"},
+		"another node's RPC address":          {`rpc = "192.0.2.1:7746"`, "ports", verdictFail, `rpc = ":7746"`},
+		"another node's address":              {`address = "192.0.2.1"`, "address", verdictFail, "remove `address` if the file is shared by all nodes"},
+		"a founder's read-only directory":     {fmt.Sprintf("state_dir = %q", others), "state", verdictFail, "cannot be written"},
+		"a directory that does not exist yet": {fmt.Sprintf("state_dir = %q", dir+"/state/of/it"), "state", verdictOK, ""},
 	} {
 		text := configuration(secret, "lo")
 		head, _, _ := strings.Cut(c.line, " ")
@@ -204,16 +204,16 @@ func TestDoctorBeforeStart(t *testing.T) {
 			text = "address = \"127.0.0.1\"\n" + text
 		}
 		_, found := inspect(t, filepath.Join(t.TempDir(), "nobody"), c.line+"\n"+text)
-		if f := found[c.check]; f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.says) {
+		if f := found[c.check]; f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.message) {
 			t.Errorf("%s: %+v", name, found)
 		}
 	}
 }
 
-// TestDoctorReadsAsService: files that belong to others are found, which root reads and the service does not.
+// TestDoctorReadsAsService checks that doctor reports a file that root can read but the service cannot.
 func TestDoctorReadsAsService(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root, to give files away")
+		t.Skip("needs root to change the owner of a file")
 	}
 	secret := filepath.Join(t.TempDir(), "key")
 	if _, err := key.Create(secret); err != nil {
@@ -230,20 +230,20 @@ func TestDoctorReadsAsService(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := key.Load(secret); err != nil {
-		t.Errorf("root has lost a right: %v", err)
+		t.Errorf("asService did not restore root's capabilities: %v", err)
 	}
 }
 
-// TestDoctorFindsHiddenUnits: of several units the first is what runs.
+// TestDoctorFindsHiddenUnits checks that doctor reports a unit file that hides another.
 func TestDoctorFindsHiddenUnits(t *testing.T) {
-	folders := []string{t.TempDir(), t.TempDir(), t.TempDir()}
-	for i, folder := range folders[1:] {
-		if found := checkUnits(folders); found != nil {
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	for i, dir := range dirs[1:] {
+		if found := checkUnits(dirs); found != nil {
 			t.Errorf("%d units: %+v", i, found)
 		}
-		must.Do(t, os.WriteFile(folder+"/rollcalld.service", nil, 0o600))
+		must.Do(t, os.WriteFile(dir+"/rollcalld.service", nil, 0o600))
 	}
-	if found := checkUnits(folders); len(found) != 1 || !strings.HasPrefix(found[0].What, folders[1]+"/rollcalld.service hides "+folders[2]) {
+	if found := checkUnits(dirs); len(found) != 1 || !strings.HasPrefix(found[0].What, dirs[1]+"/rollcalld.service hides "+dirs[2]) {
 		t.Errorf("found %+v", found)
 	}
 }

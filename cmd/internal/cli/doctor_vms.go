@@ -16,8 +16,8 @@ import (
 	"rollcall/dataplane"
 )
 
-// checkMachines looks at what virtual machines need of this host. The daemon runs without it, so nothing is a failure.
-func checkMachines(c *config.Config) (found []finding) {
+// checkVMHost checks that this host can run VMs. The daemon runs regardless, so no finding is a failure.
+func checkVMHost(c *config.Config) (found []finding) {
 	if !c.VirtualHost() {
 		return nil
 	}
@@ -28,32 +28,32 @@ func checkMachines(c *config.Config) (found []finding) {
 		}
 	}
 	if found == nil {
-		return []finding{fine("machines", "bridge "+v.Bridge+" and driver "+v.Driver+" are ready")}
+		return []finding{okFinding("machines", "bridge "+v.Bridge+" and driver "+v.Driver+" are ready")}
 	}
 	return found
 }
 
-// checkBridge looks at where machines are plugged in.
+// checkBridge checks the bridge to which VMs are connected.
 func checkBridge(name string) (none finding) {
 	device, err := dataplane.InspectDevice(name)
 	if err != nil {
-		return finding{"machines", verdictNote, err.Error() + "; no machine starts without a bridge", "run: ip link add " + name + " type bridge"}
+		return finding{"machines", verdictNote, err.Error() + "; VMs cannot start without a bridge", "run: ip link add " + name + " type bridge"}
 	}
 	if _, err := os.Stat(filepath.Join("/sys/class/net", name, "bridge")); err != nil {
-		return finding{"machines", verdictNote, name + " is no bridge: no machine starts here", "set bridge in [virtual] of the configuration"}
+		return finding{"machines", verdictNote, name + " is not a bridge, so VMs cannot start here", "correct bridge in the [virtual] table"}
 	}
 	if !device.Up {
 		return finding{"machines", verdictNote, "bridge " + name + " is down", "run: ip link set " + name + " up"}
 	}
 	if learns := learningTime(name); learns > 0 {
 		return finding{"machines", verdictNote,
-			fmt.Sprintf("bridge %s speaks the spanning tree protocol: a machine's network passes nothing for %v after its start", name, learns),
-			"if nothing needs that, run: ip link set " + name + " type bridge stp_state 0"}
+			fmt.Sprintf("bridge %s runs the spanning tree protocol, so a VM has no network for %v after it starts", name, learns),
+			"if you do not need that protocol, run: ip link set " + name + " type bridge stp_state 0"}
 	}
 	return none
 }
 
-// learningTime is for how long a bridge passes nothing to a port that is new.
+// learningTime returns how long a bridge blocks traffic on a new port.
 func learningTime(bridge string) time.Duration {
 	number := func(file string) int {
 		text, _ := os.ReadFile(filepath.Join("/sys/class/net", bridge, "bridge", file))
@@ -63,25 +63,26 @@ func learningTime(bridge string) time.Duration {
 	if number("stp_state") == 0 {
 		return 0
 	}
-	return 2 * time.Duration(number("forward_delay")) * 10 * time.Millisecond // listening, then learning
+	// The port spends one forward delay listening and one learning.
+	return 2 * time.Duration(number("forward_delay")) * 10 * time.Millisecond
 }
 
-// checkPrograms looks for those that run machines.
+// checkPrograms checks that QEMU and qemu-img are installed.
 func checkPrograms(driver string) (none finding) {
 	_, err := hypervisor.Program()
 	if driver == config.DriverLibvirt {
-		err = nil // it knows where its own is
+		err = nil // libvirt finds QEMU by itself.
 	}
 	if err == nil {
 		_, err = exec.LookPath("qemu-img")
 	}
 	if err != nil {
-		return finding{"machines", verdictNote, err.Error(), "Debian's packages are qemu-system-x86 and qemu-utils, RHEL's qemu-kvm and qemu-img"}
+		return finding{"machines", verdictNote, err.Error(), "install qemu-system-x86 and qemu-utils on Debian, or qemu-kvm and qemu-img on RHEL"}
 	}
 	return none
 }
 
-// checkLabel looks whether SELinux lets libvirt's processes have the files of machines.
+// checkLabel checks that SELinux lets libvirt's processes access the files of VMs.
 func checkLabel(dir, driver string) (none finding) {
 	enforces, _ := os.ReadFile("/sys/fs/selinux/enforce")
 	if driver != config.DriverLibvirt || strings.TrimSpace(string(enforces)) != "1" {
@@ -92,29 +93,30 @@ func checkLabel(dir, driver string) (none finding) {
 	return judgeLabel(dir, string(label[:max(0, n)]))
 }
 
-// judgeLabel goes by the type of a label: both QEMU and libvirt's log daemon may write to files of this one.
+// judgeLabel requires the SELinux type that both QEMU and libvirt's log daemon may write to.
 func judgeLabel(dir, label string) (none finding) {
 	const writable = "svirt_image_t"
 	if strings.Contains(label, ":"+writable+":") {
 		return none
 	}
-	return finding{"machines", verdictNote, fmt.Sprintf("SELinux keeps libvirt's machines from %s, whose label is %q", dir, strings.TrimRight(label, "\x00")),
+	return finding{"machines", verdictNote, fmt.Sprintf("SELinux denies libvirt's VMs access to %s, which has the label %q", dir, strings.TrimRight(label, "\x00")),
 		fmt.Sprintf("run: semanage fcontext -a -t %s '%s(/.*)?' && restorecon -R %s", writable, dir, dir)}
 }
 
-// checkLocks looks whether other hosts see the locks of shared disks.
+// checkLocks checks that locks on shared disks are visible to other hosts.
 func checkLocks(disks string) (none finding) {
 	if disks == "" {
 		return none
 	}
 	if _, err := os.Stat(disks); err != nil {
-		return finding{"machines", verdictNote, "the folder for disks that hosts share: " + err.Error(), "mount it, or correct disks in [virtual] of the configuration"}
+		return finding{"machines", verdictNote, "cannot access the directory for shared disks: " + err.Error(), "mount it, or correct disks in the [virtual] table"}
 	}
 	mounts, _ := os.ReadFile("/proc/self/mounts")
 	return judgeLocks(disks, string(mounts))
 }
 
-// judgeLocks finds the mount of a folder in a list of them, as /proc/self/mounts has it. QEMU's locks are POSIX ones.
+// judgeLocks finds the mount that contains disks, and reports options that keep POSIX locks local. QEMU uses such
+// locks. mounts has the format of /proc/self/mounts.
 func judgeLocks(disks, mounts string) (none finding) {
 	at, options := "", ""
 	for line := range strings.Lines(mounts) {
@@ -126,7 +128,7 @@ func judgeLocks(disks, mounts string) (none finding) {
 	}
 	for _, o := range strings.Split(options, ",") {
 		if o == "nolock" || o == "local_lock=all" || o == "local_lock=posix" {
-			return finding{"machines", verdictNote, fmt.Sprintf("%s is mounted with %s: two hosts could write to one disk of a machine", at, o), "mount it without that option"}
+			return finding{"machines", verdictNote, fmt.Sprintf("%s is mounted with %s, so two hosts could write to the same VM disk", at, o), "mount it without that option"}
 		}
 	}
 	return none

@@ -13,9 +13,9 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestDoctorBridge: doctor says what is in machines' way at their bridge.
+// TestDoctorBridge checks that doctor reports each problem with the VMs' bridge.
 func TestDoctorBridge(t *testing.T) {
-	runtime.LockOSThread() // until the thread ends with the test, and the namespaces with that
+	runtime.LockOSThread() // The thread is never unlocked, so it and its namespaces end with the test.
 	_, err := netns.New()
 	if err == nil {
 		err = unix.Unshare(unix.CLONE_NEWNS)
@@ -27,23 +27,23 @@ func TestDoctorBridge(t *testing.T) {
 		t.Skip("needs root, to make a network namespace: ", err)
 	}
 	must.Do(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
-	must.Do(t, unix.Mount("sysfs", "/sys", "sysfs", 0, "")) // of this namespace
-	expect := func(name, says string) {
+	must.Do(t, unix.Mount("sysfs", "/sys", "sysfs", 0, "")) // This sysfs shows the new network namespace.
+	expect := func(name, message string) {
 		t.Helper()
 		f := checkBridge(name)
-		if !strings.Contains(f.What, says) || (says == "") != (f.Verdict == "") {
-			t.Errorf("%s: %+v, want %q", name, f, says)
+		if !strings.Contains(f.What, message) || (message == "") != (f.Verdict == "") {
+			t.Errorf("%s: %+v, want %q", name, f, message)
 		}
 	}
 	expect("br0", "no interface br0 here")
-	expect("lo", "lo is no bridge")
+	expect("lo", "lo is not a bridge")
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
 	must.Do(t, netlink.LinkAdd(bridge))
 	expect("br0", "br0 is down")
 	must.Do(t, netlink.LinkSetUp(bridge))
 	expect("br0", "")
 	must.Do(t, os.WriteFile("/sys/class/net/br0/bridge/stp_state", []byte("1"), 0))
-	expect("br0", "passes nothing for 30s")
+	expect("br0", "has no network for 30s")
 }
 
 func TestJudgeLabel(t *testing.T) {

@@ -15,12 +15,12 @@ import (
 	"rollcall/view/publish"
 )
 
-// eventsFlags is what of the history the user wants to see.
+// eventsFlags selects the events to show.
 type eventsFlags struct {
-	follow bool
-	since  uint64
-	kinds  []string
-	of     selection
+	follow    bool
+	since     uint64
+	kinds     []string
+	selection selection
 }
 
 func (a *app) eventsCommand() *cobra.Command {
@@ -28,46 +28,50 @@ func (a *app) eventsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:        "events",
 		SuggestFor: []string{"log", "history"},
-		Short:      "Show what happened, and why",
-		Long: `Show what happened since the host booted, the oldest first: view changes with who joined
-and who was removed, why, and how many rounds of messages it took; elections; losses. With
--o json each event is one line with all times and the evidence. Where the cluster has several
-groups, G:N stands for number N of group G, which is no epoch. An epoch of several groups says
-which of them changed, and who got or lost a place above them. Reason, evidence and times of a
-change are its leader's, which is asked for them; with --watch, epochs are shown at once, by what
-this node knows itself.`,
+		Short:      "Show the history of view changes and other events",
+		Long: `Show the events since this host booted, oldest first. They include view changes, elections and lost
+quorums. A view change lists the nodes that joined (+) or were removed (-), the reason, and the
+number of rounds that the decision took. A ? marks suspected nodes. With -o json, each event is
+one line with all timestamps and evidence.
+
+In a cluster of several groups, G:N in the EPOCH column means view N of group G, which is not an
+epoch of the cluster. An epoch of the cluster says which groups changed, and which nodes joined or
+left the top level.
+
+The reason, evidence and timing of a change are fetched from the leader that decided it. With
+--watch, epochs are shown immediately, with only the details that this node has.`,
 		Example: `  rollcall events
   rollcall events --kind installed -o wide
   rollcall events --watch -o json | jq --unbuffered -c '[.to, .removed, .rounds_used]'`,
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := f.read(c); err != nil {
+			if err := f.parse(c); err != nil {
 				return err
 			}
 			return a.events(c.Context(), &f)
 		},
 	}
-	watchFlag(c, &f.follow, "go on and show events as they happen")
-	c.Flags().Uint64Var(&f.since, "since", 0, "only events with a higher `number`")
-	c.Flags().StringSliceVar(&f.kinds, "kind", nil, "only these `kinds`, such as installed,elected")
-	f.of.nodesFlag(a, c, "only events that joined, removed or suspected one of these nodes: a `nodeset`")
-	completes(c, "kind", someOf(eventKinds()...))
+	watchFlag(c, &f.follow, "keep running and show new events as they happen")
+	c.Flags().Uint64Var(&f.since, "since", 0, "show only events after event `NUMBER`")
+	c.Flags().StringSliceVar(&f.kinds, "kind", nil, "show only events of these `KINDS`, such as installed,elected")
+	f.selection.nodesFlag(a, c, "show only events about the nodes in `NODESET`")
+	completeFlag(c, "kind", someOf(eventKinds()...))
 	return c
 }
 
-// read judges what the flags said.
-func (f *eventsFlags) read(c *cobra.Command) error {
+// parse validates the flags.
+func (f *eventsFlags) parse(c *cobra.Command) error {
 	all := eventKinds()
 	if c.Flags().Changed("kind") && len(f.kinds) == 0 {
 		f.kinds = []string{""}
 	}
 	for _, kind := range f.kinds {
 		if !slices.Contains(all, kind) {
-			return fmt.Errorf("kind %q: give one of %s", kind, strings.Join(all, ", "))
+			return fmt.Errorf("unknown kind %q; use one of %s", kind, strings.Join(all, ", "))
 		}
 	}
-	return f.of.read(c)
+	return f.selection.parse(c)
 }
 
 func eventKinds() (all []string) {
@@ -77,24 +81,24 @@ func eventKinds() (all []string) {
 	return all
 }
 
-func (f *eventsFlags) takes(e *publish.EventDocument) bool {
+func (f *eventsFlags) matches(e *publish.EventDocument) bool {
 	if f.kinds != nil && !slices.Contains(f.kinds, e.Kind) {
 		return false
 	}
-	return f.of.asked == nil || slices.ContainsFunc(namedBy(e), func(name string) bool { return f.of.nodes[name] })
+	return f.selection.requested == nil || slices.ContainsFunc(nodesOfEvent(e), func(name string) bool { return f.selection.nodes[name] })
 }
 
-// namedBy are the nodes that an event is about.
-func namedBy(e *publish.EventDocument) []string {
+// nodesOfEvent returns the nodes that an event is about.
+func nodesOfEvent(e *publish.EventDocument) []string {
 	return slices.Concat(e.Joined, e.Removed, e.Suspected, e.Nodes)
 }
 
-// settle finds out which nodes are meant, those among them that are in the history alone.
-func (f *eventsFlags) settle(ctx context.Context, a *app) error {
-	if f.of.asked == nil {
+// resolveNodes resolves the selected node names, including nodes that appear only in past events.
+func (f *eventsFlags) resolveNodes(ctx context.Context, a *app) error {
+	if f.selection.requested == nil {
 		return nil
 	}
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	list, err := a.client().Events(ctx, 0)
 	if err != nil {
@@ -102,34 +106,34 @@ func (f *eventsFlags) settle(ctx context.Context, a *app) error {
 	}
 	var past []string
 	for i := range list {
-		past = append(past, namedBy(&list[i])...)
+		past = append(past, nodesOfEvent(&list[i])...)
 	}
-	return a.settle(ctx, &f.of, past...)
+	return a.resolveSelection(ctx, &f.selection, past...)
 }
 
 func (a *app) events(ctx context.Context, f *eventsFlags) error {
-	if err := f.settle(ctx, a); err != nil {
+	if err := f.resolveNodes(ctx, a); err != nil {
 		return err
 	}
 	if !f.follow {
-		ctx, cancel := a.soon(ctx)
+		ctx, cancel := a.withTimeout(ctx)
 		defer cancel()
 		list, err := a.client().Events(ctx, f.since)
 		if err != nil {
 			return err
 		}
-		list = slices.DeleteFunc(list, func(e publish.EventDocument) bool { return !f.takes(&e) })
+		list = slices.DeleteFunc(list, func(e publish.EventDocument) bool { return !f.matches(&e) })
 		return a.printEvents(list, true)
 	}
-	ctx, cancel := a.late(ctx)
+	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
-	a.goesOn = true
+	a.streaming = true
 	first := true
 	for e, err := range a.client().Follow(ctx, f.since) {
 		if err != nil {
 			return err
 		}
-		if !f.takes(e) {
+		if !f.matches(e) {
 			continue
 		}
 		if err := a.printEvents([]publish.EventDocument{*e}, first); err != nil {
@@ -163,7 +167,7 @@ func (a *app) printEvents(list []publish.EventDocument, header bool) error {
 	return a.rows(titles, rows)
 }
 
-// eventTime is how the moment of an event is shown.
+// eventTime is the format of an event's timestamp.
 const eventTime = "2006-01-02T15:04:05.000Z07:00"
 
 func (a *app) eventRow(e *publish.EventDocument) []string {
@@ -171,8 +175,8 @@ func (a *app) eventRow(e *publish.EventDocument) []string {
 		strconv.FormatUint(e.Number, 10), e.At.Format(eventTime), e.Kind,
 		epochs(e), "-", dash(e.Leader), change(e), dash(e.Why),
 	}
-	if e.Level > 0 && e.Kind == control.EventRemoved.String() { // the node itself is in the view as before
-		row[7] = "its place above the groups: " + e.Why
+	if e.Level > 0 && e.Kind == control.EventRemoved.String() { // The node is still in the cluster's view.
+		row[7] = "top-level membership only: " + e.Why
 	}
 	if e.RoundsUsed > 0 {
 		row[4] = strconv.Itoa(e.RoundsUsed)
@@ -184,8 +188,8 @@ func (a *app) eventRow(e *publish.EventDocument) []string {
 	return row
 }
 
-// epochs are the numbers before and after; those of a group that is not the top one, whose
-// numbers are no epochs, with the group's before them.
+// epochs formats the view numbers before and after an event. The numbers of a group below the top level are not epochs,
+// so they get the group's id as a prefix.
 func epochs(e *publish.EventDocument) string {
 	of := ""
 	if !e.Top {

@@ -19,7 +19,7 @@ func (a *app) expectCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:        "expect",
 		SuggestFor: []string{"drain", "maint", "maintenance"},
-		Short:      "Announce that nodes will be down or lose their network, and list announcements",
+		Short:      "Announce or list planned downtime and network maintenance",
 		Long: `List the announcements that apply now: which nodes are expected to be down or to lose their
 network, until when, who announced it, and why.
 
@@ -32,7 +32,7 @@ If it is still out of the view when the announcement ends, it is shown as gone.`
   rollcall expect clear cn003`,
 		Args: exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			list, err := a.client().Expected(ctx)
 			if err != nil {
@@ -46,30 +46,32 @@ If it is still out of the view when the announcement ends, it is shown as gone.`
 }
 
 func (a *app) expectDownCommand() *cobra.Command {
-	var long, why string
+	var duration, why string
 	var force, drain bool
 	c := &cobra.Command{
-		Use:   "down NODESET --for TIME --reason TEXT",
-		Short: "Have everybody know that nodes will be down",
-		Long: `Have every node of the cluster know that these will be down for a while, from now on. Said again,
-the newest word counts. Where one of them leads, another takes over within ten seconds or so, if
-there is one that is not expected to be down. Where a group would lose its quorum without them,
-the command says so; where the cluster would, it refuses without --force.
+		Use:   "down NODESET --for DURATION --reason TEXT",
+		Short: "Announce that nodes will be down",
+		Long: `Announce to the whole cluster that these nodes will be down, starting now. A new announcement
+replaces an earlier one. If one of the nodes leads, it transfers leadership within about ten
+seconds, provided that there is a successor that is not expected to be down.
 
-The command says which virtual machines run there. With --drain, other hosts take them, as they
-run, before it returns. The nodes get no others until rollcall vc undrain.`,
+The command warns if a group would lose its quorum without the nodes. If the whole cluster would,
+it refuses unless you give --force.
+
+The command also lists the VMs on these nodes. With --drain, it live-migrates them before it
+returns, and the nodes get no new VMs until you run rollcall vc undrain.`,
 		Example: `  rollcall expect down cn007 --for 2h --reason DIMMs --drain
   rollcall expect down 'rack3n[01-64]' --for 3d --reason "power"`,
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerNodes()),
+		ValidArgsFunction: positional(a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
-			of, err := parseLong(long)
+			of, err := parseDuration(duration)
 			if err != nil {
 				return err
 			}
 			nodes, err := a.expect(c.Context(), args, false, publish.Expectation{For: of, Why: strings.TrimSpace(why), Force: force})
 			if err == nil && drain {
-				return a.drainSome(c.Context(), nodes)
+				return a.drainHostsAmong(c.Context(), nodes)
 			}
 			if err == nil {
 				a.warnOfMachines(c.Context(), nodes)
@@ -77,18 +79,18 @@ run, before it returns. The nodes get no others until rollcall vc undrain.`,
 			return err
 		},
 	}
-	c.Flags().StringVar(&long, "for", "", "for how `long`, from now on: 90m, 2h, 3d")
-	c.Flags().StringVar(&why, "reason", "", "why, in a `text` for those who wonder")
-	c.Flags().BoolVar(&force, "force", false, "though the cluster would lose its quorum if they went at once")
-	c.Flags().BoolVar(&drain, "drain", false, "have other hosts take the virtual machines of these")
+	c.Flags().StringVar(&duration, "for", "", "`DURATION` of the downtime, starting now, such as 90m, 2h or 3d")
+	c.Flags().StringVar(&why, "reason", "", "`TEXT` that explains the downtime to other operators")
+	c.Flags().BoolVar(&force, "force", false, "announce it even if the cluster would lose its quorum without these nodes")
+	c.Flags().BoolVar(&drain, "drain", false, "live-migrate the VMs of these nodes to other hosts")
 	return c
 }
 
 func (a *app) expectOutageCommand() *cobra.Command {
-	var long, why string
+	var duration, why string
 	var all bool
 	c := &cobra.Command{
-		Use:   "outage {NODESET | --all} --for TIME --reason TEXT",
+		Use:   "outage {NODESET | --all} --for DURATION --reason TEXT",
 		Short: "Announce network maintenance for some nodes or for all",
 		Long: `Announce that nodes may lose their network, starting now. Until the announcement ends, nothing
 irreversible is done to them: rollcall slurm sync does not set them DOWN, their VMs are not started
@@ -99,17 +101,17 @@ ends, its grace period starts then. To end it early, use rollcall expect clear -
 		Example: `  rollcall expect outage 'rack3n[01-64]' --for 20m --reason firmware
   rollcall expect outage --all --for 1h --reason spines`,
 		Args:              atMost(1),
-		ValidArgsFunction: inTurn(a.offerNodes()),
+		ValidArgsFunction: positional(a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
-			of, err := parseLong(long)
+			of, err := parseDuration(duration)
 			if err == nil {
 				_, err = a.expect(c.Context(), args, all, publish.Expectation{For: of, Why: strings.TrimSpace(why), Outage: true})
 			}
 			return err
 		},
 	}
-	c.Flags().StringVar(&long, "for", "", "`duration` of the maintenance, from now: 90m, 2h, 3d")
-	c.Flags().StringVar(&why, "reason", "", "`text` that explains the maintenance to other operators")
+	c.Flags().StringVar(&duration, "for", "", "`DURATION` of the maintenance, starting now, such as 90m, 2h or 3d")
+	c.Flags().StringVar(&why, "reason", "", "`TEXT` that explains the maintenance to other operators")
 	c.Flags().BoolVar(&all, "all", false, "announce it for all nodes of the cluster")
 	return c
 }
@@ -123,7 +125,7 @@ func (a *app) expectClearCommand() *cobra.Command {
 outage. Nodes that are out of the view are shown as gone or left from now on.`,
 		Example:           "  rollcall expect clear cn007\n  rollcall expect clear --all --outage",
 		Args:              atMost(1),
-		ValidArgsFunction: inTurn(a.offerExpected),
+		ValidArgsFunction: positional(a.completeExpected),
 		RunE: func(c *cobra.Command, args []string) error {
 			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage})
 			if err == nil && !outage {
@@ -137,29 +139,29 @@ outage. Nodes that are out of the view are shown as gone or left from now on.`,
 	return c
 }
 
-// tellTime is how long it may take until all daemons were told, though some of them hang.
-const tellTime = 2 * answerTime
+// announceTimeout is long enough for an announcement to reach all daemons even if some of them hang.
+const announceTimeout = 2 * defaultTimeout
 
-// parseLong reads a time that may have days, which have 24 hours.
-func parseLong(text string) (time.Duration, error) {
+// parseDuration parses the value of --for, which may also be a whole number of 24-hour days.
+func parseDuration(text string) (time.Duration, error) {
 	if text == "" {
-		return 0, errors.New("say for how long: --for 2h")
+		return 0, errors.New("specify the duration, for example --for 2h")
 	}
-	long, err := time.ParseDuration(text)
+	duration, err := time.ParseDuration(text)
 	if days, is := strings.CutSuffix(text, "d"); is {
 		var n uint64
 		n, err = strconv.ParseUint(days, 10, 16)
-		long = time.Duration(n) * 24 * time.Hour
+		duration = time.Duration(n) * 24 * time.Hour
 	}
-	if err != nil || long <= 0 {
-		return 0, fmt.Errorf("for %.40q: give a time such as 90m, 2h or 3d", text)
+	if err != nil || duration <= 0 {
+		return 0, fmt.Errorf("invalid --for %.40q; give a duration such as 90m, 2h or 3d", text)
 	}
-	return long, nil
+	return duration, nil
 }
 
 // expect sends an announcement about the node set in args, or about all nodes, and returns the names of the nodes.
 func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Expectation) (nodes []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, tellTime))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, announceTimeout))
 	defer cancel()
 	if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {
 		return nil, err
@@ -186,11 +188,11 @@ func (a *app) announcedNodes(ctx context.Context, args []string, all bool) ([]st
 		}
 		return memberNames(d), nil
 	}
-	nodes, err := some(args[0])
+	nodes, err := expandNonEmpty(args[0])
 	if err != nil {
 		return nil, err
 	}
-	return a.meant(ctx, nodes)
+	return a.resolveNames(ctx, nodes)
 }
 
 func (a *app) printExpected(list []publish.ExpectedNodes) error {
@@ -215,9 +217,9 @@ func (a *app) printExpected(list []publish.ExpectedNodes) error {
 	return a.rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
 }
 
-// offerExpected offers the nodes that are expected to be down.
-func (a *app) offerExpected(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(c.Context(), completeTime)
+// completeExpected completes the nodes that have an announcement.
+func (a *app) completeExpected(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 	var names []string
 	if list, err := a.client().Expected(ctx); err == nil {
@@ -225,5 +227,5 @@ func (a *app) offerExpected(c *cobra.Command, _ []string, typed string) ([]cobra
 			names = append(names, list[i].Nodes...)
 		}
 	}
-	return further(typed, names), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return completeList(typed, names), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }

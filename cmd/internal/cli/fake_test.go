@@ -21,26 +21,26 @@ import (
 	"rollcall/view/publish"
 )
 
-// fake is a daemon without a cluster: it answers what the test sets.
+// fake is a daemon without a cluster. It answers with the data that the test sets.
 type fake struct {
 	publish.Signal
 	socket string
 	stop   func()
 
-	mu     sync.Mutex
-	doc    publish.Document
-	events []publish.EventDocument
-	orders []publish.Order
-	refuse string
-	turned bool   // the next key signs
-	signs  string // the id of another key that does; empty: none
-	silent bool   // so are the daemons of cn003 and cn005
-	paced  publish.Pacing
-	out    bool // by order
-	guest  bool // it is a machine of a virtual cluster
-	amiss  []string
-	rooms  []publish.VirtualHost
-	asked  int // for the view
+	mu           sync.Mutex
+	doc          publish.Document
+	events       []publish.EventDocument
+	requests     []publish.Order
+	refuse       string
+	rotated      bool   // rotated is true if the next key is already signing.
+	signs        string // signs overrides the id of the signing key, unless it is empty.
+	silent       bool   // silent is true if the daemons of cn003 and cn005 do not answer.
+	paced        publish.Pacing
+	left         bool // left is true if the node left at the operator's request.
+	isVM         bool // isVM is true if the node belongs to a virtual cluster.
+	vmProblems   []string
+	hosts        []publish.VirtualHost
+	viewRequests int // viewRequests counts the requests for the view.
 }
 
 // start serves a fake daemon of a group of four nodes until the test ends.
@@ -52,7 +52,7 @@ func start(t *testing.T) *fake {
 	return f
 }
 
-// serve answers until it is stopped.
+// serve answers requests until stop is called.
 func (f *fake) serve(t *testing.T) {
 	t.Helper()
 	l, err := publish.Listen(f.socket)
@@ -63,7 +63,7 @@ func (f *fake) serve(t *testing.T) {
 	done := make(chan error, 1)
 	server := &publish.Server{Source: f}
 	if g, err := user.LookupGroupId(strconv.Itoa(os.Getgid())); err == nil {
-		server.Group, server.ConsoleGroup = g.Name, g.Name // so that orders work without root as well
+		server.Group, server.ConsoleGroup = g.Name, g.Name // This lets the tests send commands without being root.
 	}
 	go func() { done <- server.Serve(ctx, l) }()
 	f.stop = func() {
@@ -74,10 +74,10 @@ func (f *fake) serve(t *testing.T) {
 	}
 }
 
-// second is one of the minute in which everything happens.
+// second returns the given second of the minute in which all fake events happen.
 func second(n int) time.Time { return time.Date(2026, 11, 22, 10, 20, n, 5e6, time.UTC) }
 
-// document is a view of cn001 to cn004, of which cn002 is stale and cn004 was removed.
+// document returns a view of cn001 to cn004, in which cn002 is stale and cn004 was removed.
 func document(epoch uint64) publish.Document {
 	v := &view.View{Cluster: "tofu", Instance: 2, Epoch: epoch, Leader: "cn001"}
 	for i, name := range []string{"cn001", "cn002", "cn003"} {
@@ -90,13 +90,13 @@ func document(epoch uint64) publish.Document {
 		return view.Alive
 	}
 	d := publish.NewDocument(v, state, []publish.Member{{Name: "cn004", Slot: 3, State: view.Gone, Since: second(4)}})
-	d.Members[0].Since, d.Members[1].Since = second(2), second(3) // of cn003 it is not known
+	d.Members[0].Since, d.Members[1].Since = second(2), second(3) // The time is unknown for cn003.
 	d.Valid, d.LeaseMS, d.MonoNS = true, 312, 99
 	d.At = time.Date(2026, 11, 22, 10, 20, 30, 40, time.UTC)
 	return d
 }
 
-// ticking is what the kernel's clock does.
+// ticking returns the status of a healthy kernel pacer.
 func ticking() publish.Pacing {
 	return publish.Pacing{
 		Pacer: "kernel", Ticking: true, CPU: 3, Ticks: 36_000, IntervalUS: 100_000, LateUS: 12, LatestUS: 230,
@@ -121,11 +121,11 @@ func history() []publish.EventDocument {
 func (f *fake) View() publish.Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked++
+	f.viewRequests++
 	return f.doc
 }
 
-// set changes the view and tells those who watch.
+// set changes the view and notifies watchers.
 func (f *fake) set(change func(*publish.Document)) {
 	f.mu.Lock()
 	change(&f.doc)
@@ -155,7 +155,7 @@ func (f *fake) Group(_ context.Context, which string) (publish.GroupDocument, er
 	}
 	g.Members[1].AgentAgeMS, g.Members[1].AgentExited, g.Members[1].Relayed = 45_000, true, true
 	g.Members[1].Keys, g.Members[1].Since = []string{"1f0c22aa"}, second(3)
-	if f.turned {
+	if f.rotated {
 		g.Key, g.NextKey = g.NextKey, ""
 		g.Members[1].Keys = g.Members[0].Keys
 	}
@@ -163,7 +163,7 @@ func (f *fake) Group(_ context.Context, which string) (publish.GroupDocument, er
 		g.Key = f.signs
 	}
 	g.Members[2].EchoAgeMS, g.Members[2].AgentAgeMS, g.Members[2].RTTNS = -1, -1, 0
-	if which == "rack1" { // another
+	if which == "rack1" { // rack1 is not this node's group.
 		g.Group, g.Role, g.Leader, g.Ballot, g.Round = 1, "other", "cn002", "1.-.-", 0
 		for i := range g.Members {
 			m := &g.Members[i]
@@ -174,7 +174,7 @@ func (f *fake) Group(_ context.Context, which string) (publish.GroupDocument, er
 	return g, nil
 }
 
-// Tree is a cluster of five groups of two, of which group 2 lost a node and group 4 both.
+// Tree returns five groups of two nodes. Group 2 has lost one node and group 4 has lost both.
 func (f *fake) Tree(context.Context) publish.TreeDocument {
 	d := f.View()
 	d.Members = nil
@@ -229,12 +229,12 @@ func (f *fake) Status(context.Context) publish.StatusDocument {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	role := "leader"
-	if f.out {
+	if f.left {
 		role = "left"
 	}
 	return publish.StatusDocument{
 		Schema: publish.Schema, Cluster: "tofu", Node: "cn001", Role: role, Instance: 2, Epoch: 7, Leader: "cn001",
-		Key: "1f0c22aa", Keys: []string{"1f0c22aa", "9d31c0e5"}, Virtual: f.guest,
+		Key: "1f0c22aa", Keys: []string{"1f0c22aa", "9d31c0e5"}, Virtual: f.isVM,
 		Places: []publish.Place{
 			{Level: 1, Slot: 3, Role: "follower", Leader: "cn002"},
 			{Level: 1, Slot: 249, Seat: true, Role: "absent", Awaiting: "founder cn002"},
@@ -246,7 +246,7 @@ func (f *fake) Status(context.Context) publish.StatusDocument {
 			{Interface: "hsn0", Address: "10.0.0.1:7746", Attach: "tc"},
 			{Interface: "eth1", Address: "10.1.0.1:7746", Attach: "native", LostTo: []string{"cn003", "cn004"}},
 		},
-		Amiss: f.amiss, Pacing: f.paced,
+		Amiss: f.vmProblems, Pacing: f.paced,
 		PID: 4711, Realtime: true, Started: time.Date(2026, 11, 22, 10, 20, 0, 0, time.UTC), Version: "v0.1.0",
 		Socket: "/run/rollcall/rollcall.sock", Config: "/etc/rollcall/rollcall.toml",
 	}
@@ -301,14 +301,14 @@ func (f *fake) Do(_ context.Context, o publish.Order) error {
 	if f.refuse != "" {
 		return errors.New(f.refuse)
 	}
-	f.orders = append(f.orders, o)
+	f.requests = append(f.requests, o)
 	if o.Verb == publish.Leave {
-		go f.goOut() // takes a round or two
+		go f.leave() // A real node also needs a round or two to leave.
 	}
 	return nil
 }
 
-// maintenance is what is expected of cn004.
+// maintenance returns the announcement for cn004.
 func maintenance() publish.Expected {
 	return publish.Expected{Until: second(0).Add(2 * time.Hour), Why: "new DIMMs", By: "root@cn001", At: second(1)}
 }
@@ -329,21 +329,21 @@ func (f *fake) Expect(_ context.Context, o publish.Expectation) ([]string, error
 	return []string{fmt.Sprintf("%v down for %v, %q, forced: %v", o.Nodes, o.For, o.Why, o.Force)}, nil
 }
 
-func (f *fake) goOut() {
+func (f *fake) leave() {
 	f.mu.Lock()
-	f.out = true
-	f.doc.MonoNS++ // who watches is told of changes alone
+	f.left = true
+	f.doc.MonoNS++ // Watchers are notified only if the document changes.
 	f.mu.Unlock()
 	f.Raise()
 }
 
-// result is what a command line did.
+// result is the outcome of a command line.
 type result struct {
 	code        int
 	out, errors string
 }
 
-// invoke runs one command line as a process would, with the socket of f by environment.
+// invoke runs one command line, with the socket in ROLLCALL_SOCKET.
 func invoke(ctx context.Context, socket string, args ...string) result {
 	var out, errs bytes.Buffer
 	env := environment{stdout: &out, stderr: &errs, getenv: func(name string) string {
@@ -368,7 +368,7 @@ func (r result) String() string {
 	return s + fmt.Sprintf("exit %d\n", r.code)
 }
 
-// Virtual tells of a cluster that runs but for one machine, and of one that is stopped.
+// Virtual returns a running virtual cluster with one failed VM, and a stopped virtual cluster.
 func (f *fake) Virtual(context.Context) (publish.VirtualDocument, error) {
 	spec := func(name string, count int) publish.VirtualSpec {
 		return publish.VirtualSpec{Name: name, Count: count, Kernel: "/images/vmlinuz", CPUs: 2, Memory: 2 << 30}
@@ -377,7 +377,7 @@ func (f *fake) Virtual(context.Context) (publish.VirtualDocument, error) {
 	machine := func(id int, name, host string, state publish.MachineState, why string) publish.VirtualMachine {
 		return publish.VirtualMachine{ID: uint64(id), Name: name, Address: fmt.Sprintf("10.78.0.%d/16", id), Host: host, State: state, Since: since, Starts: 1, Why: why}
 	}
-	return publish.VirtualDocument{Schema: publish.Schema, Hosts: f.rooms, Clusters: []publish.VirtualCluster{
+	return publish.VirtualDocument{Schema: publish.Schema, Hosts: f.hosts, Clusters: []publish.VirtualCluster{
 		{VirtualSpec: spec("mpi", 3), Machines: []publish.VirtualMachine{
 			machine(1, "mpi1", "cn001", publish.MachineRuns, ""), machine(2, "mpi2", "cn002", publish.MachineRuns, ""),
 			machine(3, "mpi3", "cn002", publish.MachineFailed, "it ended; its last words: \x1b[1mboot\r\nKernel panic - not syncing: no init\r\n"),
@@ -386,7 +386,7 @@ func (f *fake) Virtual(context.Context) (publish.VirtualDocument, error) {
 	}}, nil
 }
 
-// Provide says what it was ordered.
+// Provide returns an error that describes the request, so that tests can see it.
 func (f *fake) Provide(_ context.Context, o publish.VirtualOrder) error {
 	spec := ""
 	if o.Spec != nil {
@@ -395,7 +395,7 @@ func (f *fake) Provide(_ context.Context, o publish.VirtualOrder) error {
 	return fmt.Errorf("ordered: %s %q %d%s", o.Kind, o.Names, o.Count, spec)
 }
 
-// Console is that of a machine which ends when it has printed its name.
+// Console returns a console that prints the VM's name and closes.
 func (f *fake) Console(_ context.Context, machine string) (io.ReadWriteCloser, error) {
 	if machine != "mpi1" {
 		return nil, errors.New("there is no such machine")

@@ -17,7 +17,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// follow runs a command whose output the test reads line by line while it goes on.
+// follow starts a command whose output the test reads line by line while it runs.
 func follow(t *testing.T, socket string, args ...string) (lines *bufio.Scanner, stop func() int) {
 	t.Helper()
 	r, w := io.Pipe()
@@ -71,14 +71,14 @@ func TestWatchNodeset(t *testing.T) {
 	stop()
 }
 
-func TestEventsTakeEveryKind(t *testing.T) {
+func TestEventsAcceptEveryKind(t *testing.T) {
 	for k := control.EventInstalled; k < control.EventKinds; k++ {
-		if err := (&eventsFlags{kinds: []string{k.String()}}).read(new(cobra.Command)); k.String() == "" || err != nil {
+		if err := (&eventsFlags{kinds: []string{k.String()}}).parse(new(cobra.Command)); k.String() == "" || err != nil {
 			t.Errorf("kind %d, %q: %v", k, k, err)
 		}
 	}
-	if err := (&eventsFlags{kinds: []string{""}}).read(new(cobra.Command)); err == nil {
-		t.Error("a kind without a name is taken")
+	if err := (&eventsFlags{kinds: []string{""}}).parse(new(cobra.Command)); err == nil {
+		t.Error("an empty kind was accepted")
 	}
 }
 
@@ -102,8 +102,7 @@ func TestWaitEndsWhenTheStateIsReached(t *testing.T) {
 	f := start(t)
 	ended := make(chan result, 1)
 	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn[001-003]", "alive") }()
-	// However the daemon's changes and the start of the wait interleave, only the last of
-	// these views ends it.
+	// Only the last of these views ends the wait, regardless of when the command starts.
 	f.set(func(d *publish.Document) { d.Valid = false })
 	f.set(func(d *publish.Document) {
 		*d = document(8)
@@ -118,8 +117,9 @@ func TestWaitEndsWhenTheStateIsReached(t *testing.T) {
 	}
 }
 
-// TestWhoIsKeptOutIsGone: a node that was removed asks to come back at once, and is then shown as kept out.
-func TestWhoIsKeptOutIsGone(t *testing.T) {
+// TestWaitCountsExcludedNodeAsGone checks that waiting for "gone" accepts quarantine and probation. A removed node may
+// enter these states immediately, because it tries to rejoin.
+func TestWaitCountsExcludedNodeAsGone(t *testing.T) {
 	for state, want := range map[view.State]string{
 		view.Gone: "", view.Quarantined: "", view.Probation: "", view.Alive: "cn001 alive", view.Left: "cn001 left",
 	} {
@@ -130,7 +130,7 @@ func TestWhoIsKeptOutIsGone(t *testing.T) {
 	}
 	d := &publish.Document{Valid: true, Members: []publish.Member{{Name: "cn001", State: view.Gone}}}
 	if missing(d, []string{"cn001"}, view.Quarantined) == "" {
-		t.Error("who is gone is taken for one in quarantine")
+		t.Error("a gone node counts as quarantined")
 	}
 }
 
@@ -165,9 +165,10 @@ func TestStatusRefreshes(t *testing.T) {
 	}
 }
 
-// TestCommandsOutliveTheDaemon: what goes on by itself goes on when the daemon is restarted, as by an upgrade.
+// TestCommandsOutliveTheDaemon checks that commands that keep running continue after the daemon restarts, as it does
+// during an upgrade.
 func TestCommandsOutliveTheDaemon(t *testing.T) {
-	const looks = 4 // more than were under way when the daemon went
+	const looks = 4 // This is more than the refreshes that can be in flight when the daemon stops.
 	for _, c := range []struct{ command, next string }{
 		{"watch", `"epoch":99,`}, {"view --watch", `"epoch":99,`}, {"events --watch", `"number":99,`},
 		{"status --watch", ""}, {"tree --watch", ""}, {"vc list --watch", ""},
@@ -175,15 +176,15 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 		f := start(t)
 		lines, stop := follow(t, f.socket, append(strings.Fields(c.command), "-o", "json")...)
 		if !lines.Scan() {
-			t.Fatalf("%s: ended at once", c.command)
+			t.Fatalf("%s: exited immediately", c.command)
 		}
 		f.stop()
 		f.doc.Epoch, f.events = 99, append(f.events, publish.EventDocument{Number: 99})
 		back := make(chan struct{})
-		time.AfterFunc(2*refresh, func() { f.serve(t); close(back) }) // until then it asks in vain
+		time.AfterFunc(2*refresh, func() { f.serve(t); close(back) }) // Until then, the command's requests fail.
 		for n := 0; c.next != "" || n < looks; n++ {
 			if !lines.Scan() {
-				t.Fatalf("%s: ended with the daemon", c.command)
+				t.Fatalf("%s: exited when the daemon stopped", c.command)
 			}
 			if c.next != "" && strings.Contains(lines.Text(), c.next) {
 				break
@@ -196,13 +197,13 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 	}
 }
 
-// TestWaitOutlivesTheDaemon: neither kind of wait ends before what it waits for has come, or its time.
+// TestWaitOutlivesTheDaemon checks that a restart of the daemon ends neither wait nor vc wait.
 func TestWaitOutlivesTheDaemon(t *testing.T) {
 	f := start(t)
 	ended := make(chan result, 1)
 	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn001", "gone", "-t", "1m") }()
 	f.mu.Lock()
-	for f.asked == 0 {
+	for f.viewRequests == 0 {
 		f.mu.Unlock()
 		time.Sleep(time.Millisecond)
 		f.mu.Lock()
@@ -224,7 +225,7 @@ func TestWaitOutlivesTheDaemon(t *testing.T) {
 	}
 }
 
-// TestSlowReaderOfAPipeGetsTheNewest: one line may have waited in the pipe, and then comes the newest.
+// TestSlowReaderOfAPipeGetsTheNewest checks that a slow reader gets the newest view after at most a few buffered ones.
 func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
 	f := start(t)
 	r, w, err := os.Pipe()
@@ -245,7 +246,7 @@ func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
 	const last = 300
 	for epoch := uint64(8); epoch <= last; epoch++ {
 		f.set(func(d *publish.Document) { *d = document(epoch) })
-		time.Sleep(time.Millisecond) // so that the command hears of most
+		time.Sleep(time.Millisecond) // The pause lets the command see most of the views.
 	}
 	old := 0
 	for text := ""; !strings.Contains(text, `"epoch":300,`); old++ {
@@ -254,7 +255,7 @@ func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
 		}
 	}
 	if old > 4 {
-		t.Errorf("%d views until the newest", old)
+		t.Errorf("read %d views to reach the newest", old)
 	}
 	cancel()
 	<-ended

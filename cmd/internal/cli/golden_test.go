@@ -11,11 +11,11 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestGolden runs the command lines in testdata against a fake daemon. Each case is a line
-// "rollcall" with the arguments below it, "" for an empty one; "daemon" changes what the daemon has to say. What
-// went to standard error is marked, the exit code comes last.
+// TestGolden runs the command lines in testdata against a fake daemon. The directive "rollcall" runs the arguments
+// below it, where "" is an empty argument. The directive "daemon" changes the daemon's answers. The expected output
+// marks the lines of standard error and ends with the exit code.
 //
-// go test ./cmd/internal/cli -rewrite writes the output as it is now.
+// To update the files, run go test ./cmd/internal/cli -run TestGolden -rewrite.
 func TestGolden(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		f := start(t)
@@ -33,7 +33,7 @@ func TestGolden(t *testing.T) {
 			case "daemon":
 				socket = f.socket
 				f.set(func(doc *publish.Document) { *doc = document(7) })
-				f.refuse, f.turned, f.silent, f.paced = "", d.HasArg("turned"), d.HasArg("silent"), ticking()
+				f.refuse, f.rotated, f.silent, f.paced = "", d.HasArg("turned"), d.HasArg("silent"), ticking()
 				switch {
 				case d.HasArg("gone"):
 					socket = filepath.Join(t.TempDir(), "nobody")

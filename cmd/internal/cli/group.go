@@ -20,27 +20,29 @@ func (a *app) groupCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "group [NAME]",
-		Short: "Show a group, slot by slot",
-		Long: `Show this node's group as its kernel and daemon see it, one line for each slot. What members
-answered is known to the leader alone: ask there to see rounds missed, ages and round-trip times.
-With the name or number of another group, show what the cluster view has of that one, and who
-leads it.`,
+		Short: "Show the members of a group in detail",
+		Long: `Show this node's group, with one line for each slot (a member's number in the group). Only the
+group's leader knows about missed heartbeats, reply ages and round-trip times, so run the command
+there to see them. ECHO is the age of the last heartbeat reply, and AGENT is how long the member's
+daemon has been silent.
+
+Given the name or id of another group, show its leader and its members in the cluster's view.`,
 		Example:           "  rollcall group\n  rollcall group rack7\n  rollcall group -o wide -s suspect",
 		Args:              atMost(1),
-		ValidArgsFunction: inTurn(a.offerGroup),
+		ValidArgsFunction: positional(a.completeGroup),
 		RunE: func(c *cobra.Command, args []string) error {
-			which, err := optional(args)
+			which, err := optionalName(args)
 			if err != nil {
 				return err
 			}
-			if err := of.read(c); err != nil {
+			if err := of.parse(c); err != nil {
 				return err
 			}
-			return a.again(c.Context(), watch, func(ctx context.Context) error { return a.group(ctx, which, &of) })
+			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.group(ctx, which, &of) })
 		},
 	}
 	of.flags(a, c)
-	watchFlag(c, &watch, "show it again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
@@ -49,13 +51,13 @@ func (a *app) group(ctx context.Context, which string, of *selection) error {
 	if err != nil {
 		return err
 	}
-	if err := a.settle(ctx, of); err != nil {
+	if err := a.resolveSelection(ctx, of); err != nil {
 		return err
 	}
 	var members []publish.GroupEntry
 	var names []string
 	for _, m := range g.Members {
-		if of.takes(m.Name, m.State) {
+		if of.matches(m.Name, m.State) {
 			members = append(members, m)
 			names = append(names, m.Name)
 		}
@@ -78,7 +80,7 @@ func (a *app) group(ctx context.Context, which string, of *selection) error {
 	if a.output == outputWide {
 		header = append(header, "INCARNATION", "ADDRESSES")
 	}
-	header = append(header, "SINCE") // after those that scripts count on
+	header = append(header, "SINCE") // SINCE comes last so that the columns that scripts read keep their positions.
 	var rows [][]string
 	for i := range members {
 		rows = append(rows, a.groupRow(&members[i]))
@@ -116,7 +118,7 @@ func (a *app) groupRow(m *publish.GroupEntry) []string {
 	return append(row, publish.When(m.Since))
 }
 
-// daemonSeen tells of a node's daemon what its kernel said last.
+// daemonSeen formats what a node's kernel last reported about its daemon.
 func daemonSeen(m *publish.GroupEntry) string {
 	if m.AgentExited {
 		return "exited"
@@ -124,7 +126,7 @@ func daemonSeen(m *publish.GroupEntry) string {
 	return age(m.AgentAgeMS)
 }
 
-// age shows milliseconds of which negative ones mean that nothing was heard.
+// age formats a number of milliseconds. A negative number means that nothing was received.
 func age(ms int64) string {
 	if ms < 0 {
 		return "-"

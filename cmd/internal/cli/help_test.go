@@ -15,7 +15,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// commands lists every command that users can type.
+// commands returns every command that users can type.
 func commands(t *testing.T) []*cobra.Command {
 	t.Helper()
 	a := &app{environment: environment{stdout: io.Discard, stderr: io.Discard, getenv: func(string) string { return "" }}}
@@ -42,7 +42,7 @@ func TestEveryCommandHasHelp(t *testing.T) {
 			}
 		}
 		if strings.HasSuffix(c.Short, ".") {
-			t.Errorf("%s: the summary %q ends with a full stop", c.Name(), c.Short)
+			t.Errorf("%s: the summary %q ends with a period", c.Name(), c.Short)
 		}
 		if !strings.Contains(c.Example, c.CommandPath()) {
 			t.Errorf("%s: the example does not use the command", c.Name())
@@ -59,14 +59,13 @@ func TestEveryCommandHasHelp(t *testing.T) {
 	}
 }
 
-// TestExamplesParse keeps the examples in step with commands and flags: each rollcall in
-// them must name a command and flags that exist.
+// TestExamplesParse checks that every example uses commands and flags that exist.
 func TestExamplesParse(t *testing.T) {
 	for _, c := range commands(t) {
 		for line := range strings.Lines(c.Example) {
-			for _, call := range calls(line) {
+			for _, call := range invocations(line) {
 				if slices.ContainsFunc(call, func(word string) bool { return strings.Contains(word, "[") && word[0] != '\'' }) {
-					t.Errorf("example %q: quote the nodes, which zsh takes for files", strings.TrimSpace(line))
+					t.Errorf("example %q: quote the node set, because zsh treats it as a glob", strings.TrimSpace(line))
 				}
 				a := &app{environment: environment{stdout: io.Discard, stderr: io.Discard, getenv: func(string) string { return "" }}}
 				found, rest, err := a.root().Find(call)
@@ -84,8 +83,8 @@ func TestExamplesParse(t *testing.T) {
 	}
 }
 
-// calls finds the command lines of rollcall in a line of shell.
-func calls(line string) [][]string {
+// invocations returns the arguments of each rollcall command in a line of shell code.
+func invocations(line string) [][]string {
 	var found [][]string
 	line = strings.ReplaceAll(line, "$(hostname -s)", "cn001")
 	for {
@@ -175,8 +174,8 @@ func unknownWord(root *cobra.Command, words []string) string {
 	return ""
 }
 
-// TestExamplesAreGood has the product check every configuration that is installed as an example.
-func TestExamplesAreGood(t *testing.T) {
+// TestExampleConfigurationsAreValid runs config check on every example that is installed.
+func TestExampleConfigurationsAreValid(t *testing.T) {
 	files, err := filepath.Glob("../packaging/*.toml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no examples: %v", err)

@@ -18,17 +18,17 @@ import (
 func (a *app) keygenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen FILE",
-		Short: "Make the secret key of a new cluster",
-		Long: `Draw a new key and write it to a file that only its owner can read. Every node of a
-cluster needs the same file. A file that exists is never overwritten.`,
+		Short: "Create the secret key of a new cluster",
+		Long: `Generate a random key and write it to a file that only its owner can read. Every node of the
+cluster needs the same file. An existing file is never overwritten.`,
 		Example:           "  rollcall keygen /etc/rollcall/cluster.key",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(files),
+		ValidArgsFunction: positional(files),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if _, err := key.Create(args[0]); err != nil {
 				return err
 			}
-			a.note("wrote %s, mode 0400; copy it to every node of the cluster, and nowhere else", args[0])
+			a.note("wrote %s with mode 0400; copy it to every node of the cluster, and keep it secret", args[0])
 			return nil
 		},
 	}
@@ -37,17 +37,17 @@ cluster needs the same file. A file that exists is never overwritten.`,
 func (a *app) keyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "key",
-		Short: "Show the cluster's keys, and replace them",
-		Long: `Show which keys the nodes hold, and replace the cluster's key while it runs:
+		Short: "Show or rotate the cluster key",
+		Long: `Show which keys the nodes hold, or replace the cluster key without downtime:
 
- 1. rollcall key rotate FILE adds a next key to the file. Bring the file to every node, and
-    have every daemon read it: rollcall key reload, or SIGHUP.
- 2. Once every member holds the next key, the leader signs with it. rollcall key status on
-    the leader says whom it waits for.
- 3. rollcall key retire FILE takes the old key out. Bring the file to every node, reload.
-    From then on whoever has only the old key is shut out.
+ 1. Run rollcall key rotate FILE to add the next key to the file. Copy the file to every node,
+    and run rollcall key reload there or send SIGHUP to the daemon.
+ 2. Wait until the next key signs, which happens once every member of a group holds it. On the
+    group's leader, rollcall key status shows the members that still lack it.
+ 3. Run rollcall key retire FILE to remove the old key. Copy the file to every node and reload.
+    From then on, a host that has only the old key is rejected.
 
-A step out of order is refused, and changes nothing.`,
+A step that is run out of order fails and changes nothing.`,
 		Example: "  rollcall key status\n  rollcall key rotate /etc/rollcall/cluster.key",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -57,31 +57,31 @@ A step out of order is refused, and changes nothing.`,
 }
 
 func (a *app) keyReloadCommand() *cobra.Command {
-	return a.orderCommand(publish.ReloadKeys, &cobra.Command{
+	return a.simpleCommand(publish.ReloadKeys, &cobra.Command{
 		Use:   "reload",
-		Short: "Have this node's daemon read its key file again",
-		Long: `Have this node's daemon read its key file again. It takes the keys in the file at once, and
-no longer takes those that left it ten seconds later. It refuses a file without the key that the
-group signs its frames with, and then goes on with the keys that it has.`,
+		Short: "Make this node's daemon reload its key file",
+		Long: `Make this node's daemon reload its key file. The daemon accepts new keys immediately, and stops
+accepting removed keys after ten seconds. If the file lacks the key that signs the group's frames,
+the daemon rejects the file and keeps its current keys.`,
 		Example: "  rollcall key reload\n  pdsh -a rollcall key reload",
-	}, "read; rollcall key status on the leader shows who holds which key")
+	}, "reloaded; run rollcall key status on the leader to see which nodes hold which key")
 }
 
 func (a *app) keyRotateCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rotate FILE",
 		Short: "Add the next key to a key file",
-		Long: `Draw the next key and add it to the key file, whose nodes then take both. This is the first step
-of a rotation; rollcall key --help has them all.`,
+		Long: `Generate the next key and add it to the key file. Nodes that load the file accept both keys. This is
+the first step of a rotation; rollcall key --help lists all steps.`,
 		Example:           "  rollcall key rotate /etc/rollcall/cluster.key",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(files),
+		ValidArgsFunction: positional(files),
 		RunE: func(_ *cobra.Command, args []string) error {
 			r, err := key.Rotate(args[0])
 			if err != nil {
 				return err
 			}
-			a.note("added key %v beside %v; bring %s to every node and run rollcall key reload there", r[1].ID(), r[0].ID(), args[0])
+			a.note("added key %v after %v; copy %s to every node and run rollcall key reload there", r[1].ID(), r[0].ID(), args[0])
 			return nil
 		},
 	}
@@ -90,44 +90,44 @@ of a rotation; rollcall key --help has them all.`,
 func (a *app) keyRetireCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "retire FILE",
-		Short: "Take the old key out of a key file",
-		Long: `Take the key that was replaced out of the key file. This is the last step of a rotation: first
-rollcall key status must say that the next key signs, on the leader of each group. It is refused
-while this node's daemon says that the old one does.`,
+		Short: "Remove the old key from a key file",
+		Long: `Remove the old key from the key file. This is the last step of a rotation. First check with
+rollcall key status on the leader of each group that the next key signs. The command fails if this
+node's daemon reports that the old key still signs.`,
 		Example:           "  rollcall key retire /etc/rollcall/cluster.key",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(files),
+		ValidArgsFunction: positional(files),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := a.mayRetire(c.Context(), args[0]); err != nil {
+			if err := a.checkRetire(c.Context(), args[0]); err != nil {
 				return err
 			}
 			id, err := key.Retire(args[0])
 			if err != nil {
 				return err
 			}
-			a.note("took key %v out; bring %s to every node and run rollcall key reload there", id, args[0])
+			a.note("removed key %v; copy %s to every node and run rollcall key reload there", id, args[0])
 			return nil
 		},
 	}
 }
 
-// mayRetire asks this node's daemon whether the key that would be taken out signs its group's frames. Who keeps the
-// file on a machine without a daemon is told what to look at.
-func (a *app) mayRetire(ctx context.Context, path string) error {
+// checkRetire returns an error if the key that would be removed still signs the frames of this node's group. If this
+// host has no daemon, it prints what the operator must check instead.
+func (a *app) checkRetire(ctx context.Context, path string) error {
 	r, err := key.Load(path)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	g, err := a.client().Group(ctx, "")
 	switch {
 	case errors.Is(err, publish.ErrUnreachable):
-		a.note("no daemon answers here: before you bring the file to any node, rollcall key status must say there that %v does not sign", r[0].ID())
+		a.note("no daemon answers on this host; before you copy the file to a node, check with rollcall key status there that key %v no longer signs", r[0].ID())
 	case err != nil:
 		return fmt.Errorf("ask the daemon which key signs: %w", err)
 	case len(r) > 1 && g.Committed != 0 && g.Key == r[0].ID().String():
-		return fmt.Errorf("retire cluster key %s: %v still signs the frames of this node's group; rollcall key status on its leader says whom the next one waits for", path, r[0].ID())
+		return fmt.Errorf("retire cluster key %s: %v still signs the frames of this node's group; run rollcall key status on the group's leader to see which nodes lack the next key", path, r[0].ID())
 	}
 	return nil
 }
@@ -136,39 +136,41 @@ func (a *app) keyStatusCommand() *cobra.Command {
 	watch := false
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show which keys the members hold, and which one signs",
-		Long: `Show which keys the members of the group hold, and which one signs their frames. What the
-members hold is known to the leader alone: ask there. -o nodeset lists those awaited.`,
+		Short: "Show which keys the members hold and which key signs",
+		Long: `Show which keys the members of this node's group hold, and which key signs their frames. Only the
+group's leader knows the keys of other members, so run the command there. -o nodeset lists the
+members that lack the next key.`,
 		Example: "  rollcall key status\n  rollcall key status -o nodeset",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.again(c.Context(), watch, a.keyStatus)
+			return a.showOrWatch(c.Context(), watch, a.keyStatus)
 		},
 	}
-	watchFlag(c, &watch, "show it again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
-// keyDocument is what `rollcall key status` says of a group.
+// keyDocument is the JSON output of `rollcall key status`.
 type keyDocument struct {
 	Cluster string      `json:"cluster"`
 	Group   uint16      `json:"group"`
 	Leader  string      `json:"leader"`
-	Signs   string      `json:"signs"`          // id of the key that signs
-	Next    string      `json:"next,omitempty"` // id of the one that is to
+	Signs   string      `json:"signs"`          // Signs is the id of the signing key.
+	Next    string      `json:"next,omitempty"` // Next is the id of the key that will sign next.
 	Keys    []keyHolder `json:"keys"`
-	Awaited string      `json:"awaited,omitempty"` // who is not known to hold the next one
+	// Awaited is a hostlist of the members that are not known to hold the next key.
+	Awaited string `json:"awaited,omitempty"`
 }
 
-// keyHolder is a key and who holds it.
+// keyHolder lists the nodes that hold one key.
 type keyHolder struct {
 	ID    string `json:"id"`
-	Use   string `json:"use"` // signs | next | old
+	Use   string `json:"use"` // Use is signs, next or old.
 	Count int    `json:"nnodes"`
 	Nodes string `json:"nodes"`
 }
 
-// keysOf folds the keys of a group's members, the one that signs first, then the next one.
+// keysOf groups the members by key. The signing key comes first and the next key second.
 func keysOf(g *publish.GroupDocument) keyDocument {
 	holders := map[string][]string{g.Key: nil, g.NextKey: nil}
 	ids := []string{g.Key, g.NextKey}
@@ -212,7 +214,7 @@ func (a *app) keyStatus(ctx context.Context) error {
 		return err
 	}
 	if !a.noHeader {
-		fmt.Fprintf(a.stdout, "cluster %s, group %d: %s\n", d.Cluster, d.Group, strings.Join(d.story(g), "; "))
+		fmt.Fprintf(a.stdout, "cluster %s, group %d: %s\n", d.Cluster, d.Group, strings.Join(d.summary(g), "; "))
 	}
 	var rows [][]string
 	for _, k := range d.Keys {
@@ -221,20 +223,20 @@ func (a *app) keyStatus(ctx context.Context) error {
 	return a.rows([]string{"KEY", "USE", "NNODES", "NODELIST"}, rows)
 }
 
-// story says where the rotation stands, and what to do.
-func (d *keyDocument) story(g *publish.GroupDocument) []string {
+// summary describes the progress of a rotation and the next step.
+func (d *keyDocument) summary(g *publish.GroupDocument) []string {
 	if d.Signs == "" {
-		return []string{"no key signs here yet; rollcall status says what this node waits for"}
+		return []string{"no key signs here yet; run rollcall status to see what this node is waiting for"}
 	}
-	said := []string{fmt.Sprintf("key %s signs", dash(d.Signs))}
+	text := []string{fmt.Sprintf("key %s signs", dash(d.Signs))}
 	old := slices.IndexFunc(d.Keys, func(k keyHolder) bool { return k.Use == "old" })
 	switch {
 	case g.Role != "leader":
-		said = append(said, fmt.Sprintf("what the members hold is known to the leader, %s", dash(d.Leader)))
+		text = append(text, fmt.Sprintf("only the leader, %s, knows the keys of the other members", dash(d.Leader)))
 	case d.Next != "":
-		said = append(said, fmt.Sprintf("%s does once all members hold it, awaited: %s", d.Next, dash(d.Awaited)))
+		text = append(text, fmt.Sprintf("%s will sign once all members hold it, still missing on %s", d.Next, dash(d.Awaited)))
 	case old >= 0:
-		said = append(said, fmt.Sprintf("%s may be retired: rollcall key retire FILE", d.Keys[old].ID))
+		text = append(text, fmt.Sprintf("retire %s with rollcall key retire FILE", d.Keys[old].ID))
 	}
-	return said
+	return text
 }

@@ -30,8 +30,8 @@ func TestKeygen(t *testing.T) {
 	}
 }
 
-// TestRetireAsksFirst: a key that signs stays in the file, whose daemons could not start without it.
-func TestRetireAsksFirst(t *testing.T) {
+// TestRetireKeepsSigningKey checks that the signing key cannot be retired, because daemons could not start without it.
+func TestRetireKeepsSigningKey(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "key")
 	if _, err := key.Create(path); err != nil {
 		t.Fatal(err)
@@ -55,11 +55,11 @@ func TestRetireAsksFirst(t *testing.T) {
 	}
 }
 
-// TestNoKeyYet: a node that waits knows neither a key that signs nor a leader to ask.
-func TestNoKeyYet(t *testing.T) {
+// TestKeyStatusBeforeJoin checks that a node that has not joined mentions neither a signing key nor a leader.
+func TestKeyStatusBeforeJoin(t *testing.T) {
 	g := &publish.GroupDocument{Cluster: "tofu", Role: "absent"}
 	d := keysOf(g)
-	if said := strings.Join(d.story(g), "; "); !strings.Contains(said, "rollcall status") || strings.Contains(said, "leader") {
-		t.Errorf("it says %q", said)
+	if text := strings.Join(d.summary(g), "; "); !strings.Contains(text, "rollcall status") || strings.Contains(text, "leader") {
+		t.Errorf("got the summary %q", text)
 	}
 }

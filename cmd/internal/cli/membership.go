@@ -23,20 +23,21 @@ func (a *app) leaveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "leave",
 		Short: "Take this node out of the cluster",
-		Long: `Take this node out of the cluster, and return when it is out: it hands over first if it leads,
-and says goodbye, so that nobody takes it for dead. The daemon goes on running. The
-node stays out, also when its daemon or the host is started again, until join brings it back. Exit
-code 4 where it is not out in time, which is 30 seconds without --timeout; it goes on leaving then.
+		Long: `Remove this node from the cluster gracefully, and return once it is out. If the node leads, it
+first transfers leadership. Other nodes show it as left instead of gone. The daemon keeps running.
+The node stays out until you run rollcall join, even if the daemon or the host restarts.
 
-While the host is being switched off or rebooted, --until-start is meant: that is how the service
-leaves.
+The exit code is 4 if the node is not out within the timeout (default 30s). It then continues to
+leave in the background.
+
+While the host is shutting down or rebooting, --until-start is implied. The systemd unit uses this.
 
 The VMs of this host are restarted elsewhere; those with local disks wait for the grace period.
 With --drain they are live-migrated first, and the node stays if one of them cannot be moved.`,
 		Example: "  rollcall leave\n  rollcall leave --drain\n  rollcall leave --until-start && systemctl stop rollcalld",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			untilStart = untilStart || switchingOff(c.Context())
+			untilStart = untilStart || hostIsShuttingDown(c.Context())
 			if drain {
 				if err := a.drainSelf(c.Context()); err != nil {
 					return fmt.Errorf("this node has not left: %w", err)
@@ -47,12 +48,13 @@ With --drain they are live-migrated first, and the node stays if one of them can
 			return a.leave(c.Context(), untilStart)
 		},
 	}
-	c.Flags().BoolVar(&drain, "drain", false, "have other hosts take the virtual machines of this one before")
-	c.Flags().BoolVar(&untilStart, "until-start", false, "come back when the daemon is started the next time")
+	c.Flags().BoolVar(&drain, "drain", false, "live-migrate this host's VMs to other hosts first")
+	c.Flags().BoolVar(&untilStart, "until-start", false, "rejoin automatically the next time the daemon starts")
 	return c
 }
 
-// drainSelf has this host hand over its virtual machines. It gets others once it is back.
+// drainSelf migrates this host's VMs away. It then undrains the host, so that the host can run VMs again after it
+// rejoins.
 func (a *app) drainSelf(ctx context.Context) error {
 	s, err := a.client().Status(ctx)
 	if err != nil {
@@ -61,43 +63,45 @@ func (a *app) drainSelf(ctx context.Context) error {
 	if err := a.drain(ctx, s.Node); err != nil {
 		return err
 	}
-	return a.provide(ctx, publish.VirtualOrder{Kind: "undrain", Names: s.Node}, "leaving")
+	return a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "undrain", Names: s.Node}, "leaving")
 }
 
-// warnOfOwnMachines says which virtual machines run on this node, which is about to leave.
+// warnOfOwnMachines lists the VMs that run on this node, which is about to leave.
 func (a *app) warnOfOwnMachines(ctx context.Context) {
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	if s, err := a.client().Status(ctx); err == nil { // else leaving tells
+	// If the daemon is unreachable, the leave request reports that.
+	if s, err := a.client().Status(ctx); err == nil {
 		a.warnOfMachines(ctx, []string{s.Node})
 	}
 }
 
-// switchingOff reports whether systemd is about to end this host's boot. A node that leaves then is to come back with
-// the next one.
-func switchingOff(ctx context.Context) bool {
+// hostIsShuttingDown reports whether systemd is shutting down or rebooting this host. A node that leaves at that time
+// should rejoin after the next boot.
+func hostIsShuttingDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // it fails unless all is well
+	// systemctl exits with an error in every state except "running".
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output()
 	return strings.TrimSpace(string(state)) == "stopping"
 }
 
-const leaveTime = 30 * time.Second
+const leaveTimeout = 30 * time.Second
 
 func (a *app) leave(ctx context.Context, untilStart bool) error {
-	within := cmp.Or(a.timeout, leaveTime)
+	within := cmp.Or(a.timeout, leaveTimeout)
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	daemon := a.client()
-	if untilStart { // the next one brings the node back
+	if untilStart { // Do not wait for a restarted daemon, because it would rejoin.
 		daemon = publish.NewClient(a.socket)
 	}
 	if err := daemon.Do(ctx, publish.Order{Verb: publish.Leave, UntilStart: untilStart}); err != nil {
 		return err
 	}
-	for _, err := range daemon.Watch(ctx) { // each time that something changed
+	for _, err := range daemon.Watch(ctx) { // Watch yields after each change.
 		if errors.Is(err, publish.ErrTimeout) {
-			return fmt.Errorf("leave: %w after %v; it goes on, and rollcall status says what this node waits for", publish.ErrTimeout, within)
+			return fmt.Errorf("leave: %w after %v; the node is still leaving, and rollcall status shows what it is waiting for", publish.ErrTimeout, within)
 		}
 		if err != nil {
 			return err
@@ -110,23 +114,26 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 }
 
 func (a *app) joinCommand() *cobra.Command {
-	return a.orderCommand(publish.Join, &cobra.Command{
+	return a.simpleCommand(publish.Join, &cobra.Command{
 		Use:     "join",
-		Short:   "Bring this node back after it left",
-		Long:    "Bring this node back into the cluster after rollcall leave. A node that was removed comes\nback by itself.",
+		Short:   "Rejoin the cluster after rollcall leave",
+		Long:    "Make this node rejoin the cluster after rollcall leave or rollcall shutdown. A node that was\nremoved because it failed rejoins automatically.",
 		Example: "  rollcall join && rollcall wait $(hostname -s) alive -t 10s",
 	}, "joining; rollcall status shows when this node is a member")
 }
 
 func (a *app) shutdownCommand() *cobra.Command {
-	return a.orderCommand(publish.Shutdown, &cobra.Command{
+	return a.simpleCommand(publish.Shutdown, &cobra.Command{
 		Use:   "shutdown",
-		Short: "End the cluster on every node",
-		Long: `End this instance of the cluster in good order, on every node. The founders note that it is
-over, and may found the next one without asking anybody. Daemons go on running: rollcall join on
-every node, or their restart, begins the next instance.`,
+		Short: "Shut down the cluster on every node",
+		Long: `Gracefully end the current instance of the cluster on every node. An instance lasts from bootstrap
+to shutdown. The founders record that it has ended, so they can bootstrap the next one without
+waiting for its members.
+
+The daemons keep running. To start the next instance, run rollcall join on every node or restart
+the daemons.`,
 		Example: "  rollcall shutdown",
-	}, "shutting the cluster down")
+	}, "shutting down the cluster")
 }
 
 func (a *app) foundCommand() *cobra.Command {
@@ -134,44 +141,50 @@ func (a *app) foundCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "found --abandon INSTANCE",
-		Short: "Decree that an instance of the cluster is dead, so that the next can be founded",
-		Long: `Decree, on a founder that is in no cluster, that an instance is dead: most of its members lost
-their state for good, and no quorum will ever answer. The founder then no longer waits for
-it; a majority of the founders has to be told. Members that still hold the old instance join the
-new one. Where the old one lives on elsewhere, this makes a second cluster: while members say that
-they follow a leader in it, the order is refused without --force.`,
+		Short: "Abandon a lost cluster instance so that the founders can bootstrap a new one",
+		Long: `Declare that an instance of the cluster is permanently lost, because most of its members have lost
+their state and it will never have a quorum again. The founder then stops waiting for that
+instance. Run the command on a majority of the founders, while they are in no cluster. Surviving
+members of the old instance join the new one.
+
+Warning: if the old instance is still running elsewhere, this creates a second cluster. The command
+fails while members report that they follow a leader of that instance, unless you give --force.
+See docs/operations/recovery.md.`,
 		Example: "  rollcall status\n  rollcall found --abandon 4",
 	}
-	c.Flags().Uint32Var(&abandon, "abandon", 0, "the `instance` that is dead, and all before it")
-	c.Flags().BoolVar(&force, "force", false, "though members of it live: they will be torn out of their cluster")
-	return a.orderCommandOf(func() (publish.Order, error) {
+	c.Flags().Uint32Var(&abandon, "abandon", 0, "the lost `INSTANCE`; all earlier instances are abandoned too")
+	c.Flags().BoolVar(&force, "force", false, "abandon the instance even if members still run it, which removes them from it")
+	return a.requestCommand(func() (publish.Order, error) {
 		if abandon == 0 {
-			return publish.Order{}, errors.New("say which instance is dead: --abandon and its number; rollcall status shows it")
+			return publish.Order{}, errors.New("specify the lost instance with --abandon INSTANCE; rollcall status shows its number")
 		}
 		return publish.Order{Verb: publish.Found, Abandon: abandon, Force: force}, nil
-	}, c, "ordered; rollcall status shows what this founder still waits for")
+	}, c, "accepted; rollcall status shows what this founder is still waiting for")
 }
 
 func (a *app) readmitCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "readmit NODESET",
-		Short: "Let nodes come back that were removed too often, or whose links were mended",
-		Long: `Let nodes of this node's group come back from quarantine or probation. A node that was removed
-as often as the key quarantine says, three times, within ten minutes is kept out, lest the view
-change for it again and again; one that was removed once, and whose link lost too many probes, is
-tried again after ten seconds, then twenty, and so on. It goes on asking, and is let in as soon
-as it is readmitted. Removals that were announced, or shared with other nodes, do not count.`,
+		Short: "Release nodes from quarantine or probation",
+		Long: `Release nodes of this node's group from quarantine or probation. They rejoin immediately.
+
+A node is quarantined if it fails three times within ten minutes (see the key quarantine), so that
+it cannot keep changing the view. Failures that were announced or shared with other nodes do not
+count. A quarantine also ends by itself after ten minutes, and lasts twice as long each time.
+
+A removed node is on probation while its link loses too many probes. The link is tested again after
+10 seconds, then after 20, and so on.`,
 		Example:           "  rollcall view -s quarantined,probation\n  rollcall readmit cn007",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerNodes(view.Quarantined, view.Probation)),
+		ValidArgsFunction: positional(a.completeNodes(view.Quarantined, view.Probation)),
 		RunE: func(c *cobra.Command, args []string) error {
-			nodes, err := some(args[0])
+			nodes, err := expandNonEmpty(args[0])
 			if err != nil {
 				return err
 			}
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
-			if nodes, err = a.meant(ctx, nodes); err != nil {
+			if nodes, err = a.resolveNames(ctx, nodes); err != nil {
 				return err
 			}
 			for _, node := range nodes {
@@ -179,26 +192,26 @@ as it is readmitted. Removals that were announced, or shared with other nodes, d
 					return err
 				}
 			}
-			a.note("readmitted; rollcall wait %s alive shows when they are members", hostlist.Fold(nodes))
+			a.note("readmitted; rollcall wait %s alive returns once they are members", hostlist.Fold(nodes))
 			return nil
 		},
 	}
 }
 
-// orderCommand makes the command of a verb that has no argument.
-func (a *app) orderCommand(verb publish.Verb, c *cobra.Command, done string) *cobra.Command {
-	return a.orderCommandOf(func() (publish.Order, error) { return publish.Order{Verb: verb}, nil }, c, done)
+// simpleCommand completes c so that it sends a verb without arguments to the daemon and then prints done.
+func (a *app) simpleCommand(verb publish.Verb, c *cobra.Command, done string) *cobra.Command {
+	return a.requestCommand(func() (publish.Order, error) { return publish.Order{Verb: verb}, nil }, c, done)
 }
 
-// orderCommandOf makes the command of an order that its flags settle.
-func (a *app) orderCommandOf(order func() (publish.Order, error), c *cobra.Command, done string) *cobra.Command {
+// requestCommand is like simpleCommand, but builds the request after the flags are parsed.
+func (a *app) requestCommand(order func() (publish.Order, error), c *cobra.Command, done string) *cobra.Command {
 	c.Args = exactly(0)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		o, err := order()
 		if err != nil {
 			return err
 		}
-		ctx, cancel := a.soon(c.Context())
+		ctx, cancel := a.withTimeout(c.Context())
 		defer cancel()
 		if err := a.client().Do(ctx, o); err != nil {
 			return err
@@ -209,29 +222,32 @@ func (a *app) orderCommandOf(order func() (publish.Order, error), c *cobra.Comma
 	return c
 }
 
-// lineMax bounds what is read of an answer that was typed.
+// lineMax limits the length in bytes of a typed confirmation.
 const lineMax = 256
 
 func (a *app) recoverCommand() *cobra.Command {
 	var confirmed string
 	c := &cobra.Command{
 		Use:   "recover",
-		Short: "Decree that the seats which do not answer are dead, so that the cluster goes on without them",
-		Long: `Decree that the cluster goes on with the seats that are left, where most are lost for good and no
-quorum of them will answer. Where the others live on elsewhere, cut off, both sides may go on
-and disagree: make sure that they are down. The name of the cluster has to be typed.`,
+		Short: "Recover from quorum loss by removing unreachable voters",
+		Long: `Force a cluster of several groups to continue with the top-level voters (seats) that remain. Use it
+only if most voters are permanently lost, so that there will never be a quorum again. Run it on a
+node that holds a seat. You must confirm by typing the cluster's name.
+
+Warning: first make sure that the missing voters are really down. If they are only cut off, both
+sides may continue and disagree. See docs/operations/recovery.md.`,
 		Example: "  rollcall status\n  rollcall recover",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.recover(c.Context(), confirmed)
 		},
 	}
-	c.Flags().StringVar(&confirmed, "confirm", "", "the cluster's `name`, instead of typing it")
+	c.Flags().StringVar(&confirmed, "confirm", "", "confirm with the cluster's `NAME` instead of typing it")
 	return c
 }
 
 func (a *app) recover(ctx context.Context, confirmed string) error {
-	ctx, cancel := a.late(ctx) // who types takes time
+	ctx, cancel := a.withOptionalTimeout(ctx) // The user needs time to type.
 	defer cancel()
 	s, err := a.client().Status(ctx)
 	if err != nil {
@@ -240,31 +256,31 @@ func (a *app) recover(ctx context.Context, confirmed string) error {
 	if confirmed == "" {
 		a.note("Node %s: %s", s.Node, describeView(s))
 		if s.Awaiting != "" {
-			a.note("It waits for %s", s.Awaiting)
+			a.note("Waiting: %s", s.Awaiting)
 		}
-		fmt.Fprintf(a.stderr, "Seats that do not answer are declared dead. Type the cluster's name to go on: ")
-		if confirmed, err = a.line(); err != nil {
+		fmt.Fprintf(a.stderr, "Voters that do not answer will be declared failed. Type the cluster's name to continue: ")
+		if confirmed, err = a.readLine(); err != nil {
 			return err
 		}
 	}
 	if confirmed != s.Cluster {
-		return fmt.Errorf("%.80q is not the name of this cluster: nothing was done", confirmed)
+		return fmt.Errorf("%.80q is not the name of this cluster; nothing was changed", confirmed)
 	}
 	if err := a.client().Do(ctx, publish.Order{Verb: publish.Recover}); err != nil {
 		return err
 	}
-	a.note("ordered; rollcall status shows what this node still waits for")
+	a.note("accepted; rollcall status shows what this node is still waiting for")
 	return nil
 }
 
-// line reads what was typed.
-func (a *app) line() (string, error) {
+// readLine reads one line from standard input.
+func (a *app) readLine() (string, error) {
 	if a.stdin == nil {
-		return "", errors.New("nobody to ask: give --confirm and the cluster's name")
+		return "", errors.New("cannot prompt without standard input; give --confirm with the cluster's name")
 	}
 	s, err := bufio.NewReader(io.LimitReader(a.stdin, lineMax)).ReadString('\n')
 	if err != nil && s == "" {
-		return "", fmt.Errorf("nothing was typed: nothing was done (%w)", err)
+		return "", fmt.Errorf("no confirmation was entered, so nothing was changed (%w)", err)
 	}
 	return strings.TrimSpace(s), nil
 }

@@ -10,38 +10,38 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestSwitchingOff: a node that leaves because its host goes down is to come back with it.
-func TestSwitchingOff(t *testing.T) {
+// TestHostIsShuttingDown checks that only systemd's state "stopping" counts as a shutdown.
+func TestHostIsShuttingDown(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	if switchingOff(t.Context()) {
-		t.Error("without systemd")
+	if hostIsShuttingDown(t.Context()) {
+		t.Error("a host without systemd counts as shutting down")
 	}
 	for state, want := range map[string]bool{"stopping": true, "running": false, "degraded": false, "offline": false} {
 		script := "#!/bin/sh\n[ \"$1\" = is-system-running ] && echo " + state + "\nexit 1\n"
 		if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte(script), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if got := switchingOff(t.Context()); got != want {
+		if got := hostIsShuttingDown(t.Context()); got != want {
 			t.Errorf("%s: %v", state, got)
 		}
 	}
 }
 
-// TestRecoverIsTyped: only the cluster's name, typed, gives the order.
-func TestRecoverIsTyped(t *testing.T) {
+// TestRecoverRequiresClusterName checks that recover sends its request only after the user types the cluster's name.
+func TestRecoverRequiresClusterName(t *testing.T) {
 	for typed, ordered := range map[string]bool{"tofu\n": true, " tofu ": true, "yes\n": false, "": false, strings.Repeat("tofu", 100): false} {
 		f := start(t)
 		var out, errs bytes.Buffer
 		env := environment{stdin: strings.NewReader(typed), stdout: &out, stderr: &errs, getenv: func(string) string { return f.socket }}
 		code := run(t.Context(), env, []string{"recover"})
 		f.mu.Lock()
-		if (code == exitOK) != ordered || (len(f.orders) == 1 && f.orders[0].Verb == publish.Recover) != ordered {
-			t.Errorf("typed %.20q: exit %d, orders %v\n%s", typed, code, f.orders, &errs)
+		if (code == exitOK) != ordered || (len(f.requests) == 1 && f.requests[0].Verb == publish.Recover) != ordered {
+			t.Errorf("typed %.20q: exit %d, requests %v\n%s", typed, code, f.requests, &errs)
 		}
 		f.mu.Unlock()
 		if !strings.Contains(errs.String(), "Type the cluster's name") {
-			t.Errorf("asked nothing: %s", &errs)
+			t.Errorf("no prompt was shown: %s", &errs)
 		}
 	}
 }

@@ -20,39 +20,39 @@ func (a *app) nodeCommand() *cobra.Command {
 	watch := false
 	c := &cobra.Command{
 		Use:   "node [NODE]",
-		Short: "Show all that is known of one node",
-		Long: `Show all that this node's daemon knows of one node, by default of itself: who it is, where it
-is reached, how it answers, which keys it holds, and the events that name it; of itself, what it
-refused as well. What others answered is known to the leader alone: ask there.`,
+		Short: "Show the details of one node",
+		Long: `Show what this node's daemon knows about a node, by default about itself: its identity, addresses,
+heartbeat replies, keys and events. For this node, the output also counts rejected frames and RPCs.
+Only a group's leader knows about the replies of other members, so run the command there.`,
 		Example:           "  rollcall node\n  rollcall node cn007 -o wide",
 		Args:              atMost(1),
-		ValidArgsFunction: inTurn(a.offerNode),
+		ValidArgsFunction: positional(a.completeNode),
 		RunE: func(c *cobra.Command, args []string) error {
-			name, err := optional(args)
+			name, err := optionalName(args)
 			if err != nil {
 				return err
 			}
-			return a.again(c.Context(), watch, func(ctx context.Context) error { return a.node(ctx, name) })
+			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.node(ctx, name) })
 		},
 	}
-	watchFlag(c, &watch, "show it again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
-// askNode asks for a node that may be named in another way.
-func (a *app) askNode(ctx context.Context, name string) (*publish.NodeDocument, error) {
+// fetchNode requests a node's details. It also accepts the name in another case or with another domain.
+func (a *app) fetchNode(ctx context.Context, name string) (*publish.NodeDocument, error) {
 	n, err := a.client().Node(ctx, name)
 	if refused := new(publish.APIError); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-		var meant []string
-		if meant, err = a.meant(ctx, []string{name}); err == nil {
-			n, err = a.client().Node(ctx, meant[0])
+		var resolved []string
+		if resolved, err = a.resolveNames(ctx, []string{name}); err == nil {
+			n, err = a.client().Node(ctx, resolved[0])
 		}
 	}
 	return n, err
 }
 
 func (a *app) node(ctx context.Context, name string) error {
-	n, err := a.askNode(ctx, name)
+	n, err := a.fetchNode(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (a *app) node(ctx context.Context, name string) error {
 		{"boot", n.Boot},
 		{"addresses", strings.Join(n.Addresses, ", ")},
 		{"daemon", n.RPC},
-		{"answers", answers(n)},
+		{"answers", describeReplies(n)},
 		{"lost rails", strings.Join(n.LostRails, ", ")},
 		{"keys", heldKeys(n)},
 	}
@@ -117,7 +117,7 @@ func expected(e *publish.Expected) string {
 	return fmt.Sprintf("%s until %s: %s (%s)", what, publish.When(e.Until), e.Why, e.By)
 }
 
-// heldKeys lists the keys of a node; of its own a node knows which one signs.
+// heldKeys lists the keys of a node. For this node, it also marks the signing key.
 func heldKeys(n *publish.NodeDocument) string {
 	if n.Own != nil {
 		return keys(n.Own)
@@ -125,7 +125,7 @@ func heldKeys(n *publish.NodeDocument) string {
 	return strings.Join(n.Keys, ", ")
 }
 
-// denied counts the frames that were refused, by reason, and the calls.
+// denied formats the counts of rejected frames, by reason, and of rejected RPCs.
 func denied(d *publish.Denied) string {
 	var counts []string
 	for _, reason := range slices.Sorted(maps.Keys(d.Frames)) {
@@ -137,20 +137,20 @@ func denied(d *publish.Denied) string {
 	return strings.Join(counts, ", ")
 }
 
-// answers tells what was heard from a node, where this node asks.
-func answers(n *publish.NodeDocument) string {
+// describeReplies describes a node's last heartbeat reply. It returns "" if this node has received none.
+func describeReplies(n *publish.NodeDocument) string {
 	if n.EchoAgeMS < 0 {
 		return ""
 	}
-	said := fmt.Sprintf("%s ago, %d missed since", age(n.EchoAgeMS), n.Missed)
+	text := fmt.Sprintf("%s ago, %d missed since", age(n.EchoAgeMS), n.Missed)
 	if n.Relayed {
-		said += ", through another member"
+		text += ", through another member"
 	}
 	if n.RTTNS != 0 {
-		said += ", round trip " + time.Duration(n.RTTNS).Round(time.Microsecond).String()
+		text += ", round trip " + time.Duration(n.RTTNS).Round(time.Microsecond).String()
 	}
 	if n.AgentExited {
-		return said + ", its daemon has exited"
+		return text + ", its daemon has exited"
 	}
-	return said + ", daemon silent for " + age(n.AgentAgeMS)
+	return text + ", daemon silent for " + age(n.AgentAgeMS)
 }

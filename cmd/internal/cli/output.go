@@ -17,7 +17,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// The formats of output.
+// The values of --output.
 const (
 	outputTable   = "table"
 	outputWide    = "wide"
@@ -27,31 +27,31 @@ const (
 
 var outputs = []string{outputTable, outputWide, outputJSON, outputNodeset}
 
-// check judges the shared flags before any command runs.
-func (a *app) check() error {
+// checkGlobalFlags validates the global flags before any command runs.
+func (a *app) checkGlobalFlags() error {
 	if !slices.Contains(outputs, a.output) {
-		return fmt.Errorf("output format %q: give one of %s", a.output, strings.Join(outputs, ", "))
+		return fmt.Errorf("unknown output format %q; use one of %s", a.output, strings.Join(outputs, ", "))
 	}
 	return nil
 }
 
-// setTimeout reads --timeout. A number alone is seconds, as in ping and curl.
+// setTimeout parses --timeout. A number without a unit means seconds, as it does for ping and curl.
 func (a *app) setTimeout(s string) error {
 	d, err := time.ParseDuration(s)
 	if err != nil {
 		d, err = time.ParseDuration(s + "s")
 	}
 	if err != nil || d < 0 {
-		return errors.New("give a positive time such as 30s")
+		return errors.New("give a positive duration such as 30s")
 	}
 	a.timeout = d
 	return nil
 }
 
-// noNodeset refuses -o nodeset where there are no nodes to list.
+// noNodeset rejects -o nodeset for a command that lists no nodes.
 func (a *app) noNodeset(c *cobra.Command, _ []string) error {
 	if a.output == outputNodeset {
-		return fmt.Errorf("%s lists no nodes: give -o table, wide or json", c.Name())
+		return fmt.Errorf("%s does not support -o nodeset; use table, wide or json", c.Name())
 	}
 	return nil
 }
@@ -66,17 +66,17 @@ func (a *app) json(v any) error {
 	return err
 }
 
-// nodeset writes the folded names on one line, and none for nobody, so that lines can be counted. Where the output goes
-// on, an empty line says that nobody is left.
+// nodeset prints the names as one hostlist. For an empty set it prints nothing, so that scripts can count lines. A
+// streaming command prints an empty line instead, to show that the set became empty.
 func (a *app) nodeset(names []string) error {
-	if len(names) == 0 && !a.goesOn {
+	if len(names) == 0 && !a.streaming {
 		return nil
 	}
 	_, err := fmt.Fprintln(a.stdout, hostlist.Fold(names))
 	return err
 }
 
-// pairs writes "key  value" lines; those with an empty value are left out.
+// pairs prints aligned "key value" lines, and omits those with an empty value.
 func (a *app) pairs(lines [][2]string) error {
 	var rows [][]string
 	for _, l := range lines {
@@ -106,25 +106,25 @@ func (a *app) rows(header []string, rows [][]string) error {
 	return nil
 }
 
-// refresh is how often --watch looks again at what changes without telling.
+// refresh is the polling interval of --watch for data that has no change notifications.
 const refresh = time.Second
 
-// again runs show once, or with --watch until the context ends.
-func (a *app) again(ctx context.Context, watch bool, show func(context.Context) error) error {
+// showOrWatch calls show once or, with --watch, every second until the context ends.
+func (a *app) showOrWatch(ctx context.Context, watch bool, show func(context.Context) error) error {
 	if !watch {
-		ctx, cancel := a.soon(ctx)
+		ctx, cancel := a.withTimeout(ctx)
 		defer cancel()
 		return show(ctx)
 	}
-	ctx, cancel := a.late(ctx)
+	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
-	a.goesOn = true
+	a.streaming = true
 	tick := time.NewTicker(refresh)
 	defer tick.Stop()
-	var answered restarts
+	var answered lastAnswer
 	for {
 		err := show(ctx)
-		if !answered.over(err) {
+		if !answered.shouldPoll(err) {
 			return err
 		}
 		select {
@@ -138,16 +138,17 @@ func (a *app) again(ctx context.Context, watch bool, show func(context.Context) 
 	}
 }
 
-// restarts is when a daemon answered last that is asked again and again.
-type restarts time.Time
+// lastAnswer is the time at which a polled daemon last answered.
+type lastAnswer time.Time
 
-// over reports whether to ask again after an answer or the lack of one: the daemon may be about to be replaced.
-func (r *restarts) over(err error) bool {
+// shouldPoll records the result of a request and reports whether to poll again. It tolerates an unreachable daemon for
+// restartTimeout, because the daemon may be restarting.
+func (r *lastAnswer) shouldPoll(err error) bool {
 	if err == nil {
-		*r = restarts(time.Now())
+		*r = lastAnswer(time.Now())
 		return true
 	}
-	return errors.Is(err, publish.ErrUnreachable) && time.Since(time.Time(*r)) < restartTime
+	return errors.Is(err, publish.ErrUnreachable) && time.Since(time.Time(*r)) < restartTimeout
 }
 
 func watchFlag(c *cobra.Command, watch *bool, how string) {

@@ -30,7 +30,7 @@ type pingFlags struct {
 	config   string
 	count    int
 	interval time.Duration
-	maxLoss  float64 // percent
+	maxLoss  float64 // maxLoss is a percentage.
 }
 
 // pingReport is the JSON output of rollcall ping.
@@ -42,8 +42,8 @@ type pingReport struct {
 type pingRail struct {
 	Interface    string  `json:"interface"`
 	Peer         string  `json:"peer"`
-	Transport    string  `json:"transport"`   // udp | ether
-	AnsweredBy   string  `json:"answered_by"` // kernel | socket | both | none
+	Transport    string  `json:"transport"`   // Transport is udp or ether.
+	AnsweredBy   string  `json:"answered_by"` // AnsweredBy is kernel, socket, both or none.
 	DaemonExited bool    `json:"daemon_exited"`
 	Sent         int     `json:"sent"`
 	Received     int     `json:"received"`
@@ -74,22 +74,22 @@ The exit code is 4 if a rail gets no reply. It is 1 if a rail loses more than --
 a socket answers although the configuration does not say attach = "socket".`,
 		Example:           "  rollcall ping cn002\n  rollcall ping 10.1.0.2 10.2.0.2 --count 6000 -o json",
 		Args:              arguments(1, control.RailsMax),
-		ValidArgsFunction: inTurn(a.offerNode),
+		ValidArgsFunction: positional(a.completeNode),
 		PreRunE:           a.noNodeset,
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := f.check(); err != nil {
 				return err
 			}
-			ctx, cancel := a.late(c.Context())
+			ctx, cancel := a.withOptionalTimeout(c.Context())
 			defer cancel()
 			return a.ping(ctx, f, c.Flags().Changed("socket"), args)
 		},
 	}
-	c.Flags().StringVar(&f.config, "config", config.DefaultPath, "configuration `file` of the daemon")
-	c.Flags().IntVarP(&f.count, "count", "c", 100, "`number` of frames for each rail")
-	c.Flags().DurationVarP(&f.interval, "interval", "i", 10*time.Millisecond, "`time` between two frames")
-	c.Flags().Float64Var(&f.maxLoss, "max-loss", 0, "highest loss that counts as success, in `percent`")
-	completes(c, "config", files)
+	c.Flags().StringVar(&f.config, "config", config.DefaultPath, "the daemon's configuration `FILE`")
+	c.Flags().IntVarP(&f.count, "count", "c", 100, "`NUMBER` of frames to send on each rail")
+	c.Flags().DurationVarP(&f.interval, "interval", "i", 10*time.Millisecond, "`DURATION` between two frames")
+	c.Flags().Float64Var(&f.maxLoss, "max-loss", 0, "highest loss that counts as success, in `PERCENT`")
+	completeFlag(c, "config", files)
 	return c
 }
 
@@ -182,7 +182,7 @@ func (r *pingRail) judge(maxLoss float64, socketIsMeant bool) error {
 	case r.LossPercent > maxLoss:
 		return fmt.Errorf("%d of %d frames to %s on %s got no reply", r.Sent-r.Received, r.Sent, r.Peer, r.Interface)
 	case r.AnsweredBy != "kernel" && !socketIsMeant:
-		return fmt.Errorf("the daemon at %s answered on %s instead of its kernel: `rollcall doctor` there says why", r.Peer, r.Interface)
+		return fmt.Errorf("the daemon at %s answered on %s instead of its kernel; run `rollcall doctor` there to see why", r.Peer, r.Interface)
 	}
 	return nil
 }

@@ -16,28 +16,28 @@ import (
 	"rollcall/view/publish"
 )
 
-// environment is what a run may touch of the process around it.
+// environment holds the parts of the process that commands use, so that tests can replace them.
 type environment struct {
-	stdin          io.Reader // nil: there is none
+	stdin          io.Reader // stdin is nil if there is no input.
 	stdout, stderr io.Writer
 	getenv         func(string) string
 	lookup         func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
-// app is one run: its environment and the flags that all commands share.
+// app holds the environment and the global flags of one invocation.
 type app struct {
 	environment
-	socket   string
-	output   string
-	noHeader bool
-	timeout  time.Duration
-	goesOn   bool // the command shows again what changed, until somebody interrupts it
+	socket    string
+	output    string
+	noHeader  bool
+	timeout   time.Duration
+	streaming bool // streaming is true if the command prints updates until it is interrupted.
 }
 
-// answerTime is how long a daemon may take to answer unless --timeout says otherwise.
-const answerTime = 5 * time.Second
+// defaultTimeout is the time that the daemon has to answer unless --timeout is given.
+const defaultTimeout = 5 * time.Second
 
-// run carries out one command line and returns the exit code.
+// run executes one command line and returns the exit code.
 func run(ctx context.Context, env environment, args []string) int {
 	a := &app{environment: env}
 	root := a.root()
@@ -45,10 +45,11 @@ func run(ctx context.Context, env environment, args []string) int {
 	root.SetOut(env.stdout)
 	root.SetErr(env.stderr)
 	c, err := root.ExecuteContextC(ctx)
-	if c.Annotations[pluginFor] != "" {
+	if c.Annotations[pluginAnnotation] != "" {
 		return a.exitHealth(err)
 	}
-	if errors.Is(err, context.Canceled) && !a.goesOn { // a script must not take it for done
+	// A script must not mistake an interrupted command for a successful one.
+	if errors.Is(err, context.Canceled) && !a.streaming {
 		err = errors.New("interrupted")
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
@@ -60,10 +61,17 @@ func run(ctx context.Context, env environment, args []string) int {
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rollcall",
-		Short: "Show who is in the cluster, and change it",
-		Long: `Rollcall shows what this node's daemon knows of its cluster, and gives it orders.
+		Short: "Inspect and manage a Rollcall cluster",
+		Long: `rollcall shows the cluster as this node's daemon sees it, and sends commands to that daemon. Any
+user may inspect the cluster. Only root and the group rollcall may change it.
 
-Exit codes: 0 ok, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout.`,
+The view is the list of members on which all nodes agree, and its number is the epoch. A NODESET is
+a hostlist such as 'cn[001-064],login1'. Case and domain do not matter if only one node matches.
+
+Results go to standard output and other messages to standard error. Commands that keep running
+survive a restart of the daemon if it is back within a minute.
+
+Exit codes: 0 success, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout.`,
 		Example:           "  rollcall view\n  rollcall view -o nodeset -s alive\n  rollcall wait 'cn[001-064]' alive -t 30s",
 		SilenceUsage:      true,
 		SilenceErrors:     true,
@@ -71,30 +79,30 @@ Exit codes: 0 ok, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout.`,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		Args:              exactly(0),
 		RunE:              func(c *cobra.Command, _ []string) error { return c.Help() },
-		PersistentPreRunE: func(*cobra.Command, []string) error { return a.check() },
+		PersistentPreRunE: func(*cobra.Command, []string) error { return a.checkGlobalFlags() },
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.socket, "socket", cmp.Or(a.getenv("ROLLCALL_SOCKET"), publish.DefaultSocket), "the daemon's `path`; env ROLLCALL_SOCKET")
-	flags.StringVarP(&a.output, "output", "o", outputTable, "`format`: "+strings.Join(outputs, " | "))
-	flags.BoolVar(&a.noHeader, "no-header", false, "leave out the header of tables")
-	flags.FuncP("timeout", "t", "longest `time` to take, such as 30s (default 5s; no limit for watch and wait)", a.setTimeout)
-	completes(root, "output", oneOf(outputs...))
-	completes(root, "socket", files)
+	flags.StringVar(&a.socket, "socket", cmp.Or(a.getenv("ROLLCALL_SOCKET"), publish.DefaultSocket), "`PATH` of the daemon's socket; overrides ROLLCALL_SOCKET")
+	flags.StringVarP(&a.output, "output", "o", outputTable, "output `FORMAT`: "+strings.Join(outputs, ", "))
+	flags.BoolVar(&a.noHeader, "no-header", false, "omit table headers")
+	flags.FuncP("timeout", "t", "give up after `DURATION`, such as 30s (default 5s for most commands; no limit for watch and wait)", a.setTimeout)
+	completeFlag(root, "output", oneOf(outputs...))
+	completeFlag(root, "socket", files)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	for _, g := range []struct {
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{"read", "Commands that read:", []*cobra.Command{
+		{"read", "Inspect the cluster:", []*cobra.Command{
 			a.viewCommand(), a.watchCommand(), a.statusCommand(), a.nodeCommand(), a.whyCommand(), a.groupCommand(), a.treeCommand(),
 			a.diffCommand(), a.verifyCommand(), a.eventsCommand(), a.statsCommand(), a.waitCommand(), a.healthCommand(),
 		}},
-		{"change", "Commands that change the cluster:", []*cobra.Command{
+		{"change", "Change the cluster:", []*cobra.Command{
 			a.leaveCommand(), a.joinCommand(), a.expectCommand(), a.readmitCommand(), a.shutdownCommand(), a.foundCommand(), a.recoverCommand(),
 			a.slurmCommand(),
 			a.vcCommand(),
 		}},
-		{"set up", "Commands that set a node up:", []*cobra.Command{
+		{"set up", "Set up a node:", []*cobra.Command{
 			a.configCommand(), a.keygenCommand(), a.keyCommand(), a.doctorCommand(), a.pingCommand(), a.detachCommand(),
 		}},
 	} {
@@ -108,29 +116,29 @@ Exit codes: 0 ok, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout.`,
 	return root
 }
 
-// restartTime is for how long a command that goes on waits for the next daemon, which the upgrade of a package brings.
-const restartTime = time.Minute
+// restartTimeout is how long a running command waits for the daemon to restart, as it does during an upgrade.
+const restartTimeout = time.Minute
 
-// client asks the daemon, or the next one where it is being restarted.
-func (a *app) client() *publish.Client { return publish.NewClient(a.socket).Patient(restartTime) }
+// client returns an API client that tolerates a restart of the daemon.
+func (a *app) client() *publish.Client { return publish.NewClient(a.socket).Patient(restartTimeout) }
 
-// soon bounds a command that has one answer.
-func (a *app) soon(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeout applies --timeout, or defaultTimeout if that flag is not given.
+func (a *app) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.timeout > 0 {
 		return context.WithTimeout(ctx, a.timeout)
 	}
-	return context.WithTimeout(ctx, answerTime)
+	return context.WithTimeout(ctx, defaultTimeout)
 }
 
-// late bounds a command that goes on by itself, if it was asked to be bounded.
-func (a *app) late(ctx context.Context) (context.Context, context.CancelFunc) {
+// withOptionalTimeout applies --timeout if it is given, and sets no deadline otherwise.
+func (a *app) withOptionalTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.timeout > 0 {
 		return context.WithTimeout(ctx, a.timeout)
 	}
 	return context.WithCancel(ctx)
 }
 
-// note tells the user something that is not data.
+// note prints a message to standard error.
 func (a *app) note(format string, args ...any) {
 	fmt.Fprintf(a.stderr, format+"\n", args...)
 }
@@ -144,14 +152,13 @@ const (
 	exitTimeout     = 4
 )
 
-// errNoView is what a view is answered with that cannot be trusted: none was installed, or
-// its lease has ended.
+// errNoView means that the view cannot be trusted, because none was installed or its lease has expired.
 var errNoView = errors.New("no valid view")
 
-// exitCode says which of the promised codes an error is.
+// exitCode maps an error to one of the documented exit codes.
 func exitCode(err error) int {
 	switch {
-	case err == nil, errors.Is(err, context.Canceled): // Ctrl-C ends a watch well
+	case err == nil, errors.Is(err, context.Canceled): // Ctrl-C is the normal way to end a watch.
 		return exitOK
 	case errors.Is(err, errNoView):
 		return exitNoView

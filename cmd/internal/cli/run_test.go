@@ -24,15 +24,16 @@ func TestExitCodes(t *testing.T) {
 		}
 	}
 	if exitCode(context.Canceled) != exitOK || exitCode(context.DeadlineExceeded) != exitTimeout {
-		t.Error("an interrupt is no error, a deadline is a timeout")
+		t.Error("want exitOK for an interrupt and exitTimeout for a deadline")
 	}
 	if exitCode(&publish.APIError{Status: 403, Message: "not entitled"}) != exitError {
-		t.Error("a refusal is an error")
+		t.Error("want exitError for a rejected request")
 	}
 }
 
-// TestInterrupted: what was interrupted is not done, whatever a script has come next.
-func TestInterrupted(t *testing.T) {
+// TestInterruptedCommandFails checks that an interrupted command exits with an error, so that a script does not
+// continue.
+func TestInterruptedCommandFails(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, args := range [][]string{{"wait", "cn004", "alive"}, {"leave"}, {"vc", "stop", "mpi"}, {"view"}} {
@@ -42,8 +43,8 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// TestTimeoutIsRead: people write seconds as ping and curl take them, or with a unit.
-func TestTimeoutIsRead(t *testing.T) {
+// TestTimeoutAcceptsSecondsAndUnits checks that --timeout accepts plain seconds as well as durations with a unit.
+func TestTimeoutAcceptsSecondsAndUnits(t *testing.T) {
 	for text, want := range map[string]time.Duration{"5": 5 * time.Second, "0.5": time.Second / 2, "1m30s": 90 * time.Second, "0": 0, "-3s": -1, "-3": -1, "soon": -1, "": -1} {
 		a := app{timeout: -1}
 		if err := a.setTimeout(text); a.timeout != want || (err == nil) != (want >= 0) {

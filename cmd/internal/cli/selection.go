@@ -14,40 +14,41 @@ import (
 	"rollcall/view/publish"
 )
 
-// selection is what of a view the user wants to see. The zero selection is everything.
+// selection filters the members of a view by name and by state. The zero value selects all members.
 type selection struct {
-	nodeset string
-	stated  []string
-	asked   []string        // names as given; nil: all nodes, empty: none
-	nodes   map[string]bool // those that asked means, once it was settled
-	states  []view.State
+	nodeset    string
+	stateNames []string
+	// requested holds the names as they were given. Nil selects all nodes, and an empty slice selects none.
+	requested []string
+	nodes     map[string]bool // nodes holds the resolved names. It is nil until resolveIn has run.
+	states    []view.State
 }
 
 func (s *selection) flags(a *app, c *cobra.Command) {
-	s.nodesFlag(a, c, "only these nodes: a `nodeset` such as cn[001-064]; an empty one is nobody")
-	c.Flags().StringSliceVarP(&s.stated, "state", "s", nil, "only nodes in these `states`, such as alive,stale")
-	completes(c, "state", someOf(stateNames()...))
+	s.nodesFlag(a, c, "show only the nodes in `NODESET`; an empty set selects none")
+	c.Flags().StringSliceVarP(&s.stateNames, "state", "s", nil, "show only nodes in these `STATES`, such as alive,stale")
+	completeFlag(c, "state", someOf(stateNames()...))
 }
 
 func (s *selection) nodesFlag(a *app, c *cobra.Command, usage string) {
 	c.Flags().StringVarP(&s.nodeset, "nodes", "w", "", usage)
-	completes(c, "nodes", a.offerNodes())
+	completeFlag(c, "nodes", a.completeNodes())
 }
 
-// read judges what the flags said. One that is given and empty selects nobody, as when a script found no node.
-func (s *selection) read(c *cobra.Command) error {
+// parse validates the flags. An empty --nodes selects no node, because it usually comes from a script that found none.
+func (s *selection) parse(c *cobra.Command) error {
 	if c.Flags().Changed("nodes") {
 		list, err := expand(s.nodeset)
 		if err != nil {
 			return err
 		}
-		s.asked = append([]string{}, list...)
+		s.requested = append([]string{}, list...)
 	}
 	s.states = nil
-	if c.Flags().Changed("state") && len(s.stated) == 0 {
-		s.stated = []string{""}
+	if c.Flags().Changed("state") && len(s.stateNames) == 0 {
+		s.stateNames = []string{""}
 	}
-	for _, word := range s.stated {
+	for _, word := range s.stateNames {
 		state, err := parseState(word)
 		if err != nil {
 			return err
@@ -57,7 +58,7 @@ func (s *selection) read(c *cobra.Command) error {
 	return nil
 }
 
-// expand gives the names of an argument.
+// expand expands a node set that was given as an argument.
 func expand(nodeset string) ([]string, error) {
 	list, err := hostlist.Expand(nodeset)
 	if err != nil {
@@ -66,52 +67,52 @@ func expand(nodeset string) ([]string, error) {
 	return list, nil
 }
 
-// some is expand where there must be a name.
-func some(nodeset string) ([]string, error) {
+// expandNonEmpty is like expand, but rejects an empty set.
+func expandNonEmpty(nodeset string) ([]string, error) {
 	list, err := expand(nodeset)
 	if err == nil && len(list) == 0 {
-		err = fmt.Errorf("nodes %q: an empty set; name at least one node", nodeset)
+		err = fmt.Errorf("the node set %q is empty; name at least one node", nodeset)
 	}
 	return list, err
 }
 
-// settle finds out which nodes of a view, or more, the names mean. Names that no node has are told, and are an error if
-// there is no other.
-func (s *selection) settle(a *app, d *publish.Document, more ...string) error {
-	if s.asked == nil || s.nodes != nil {
+// resolveIn resolves the requested names against the members of d and the names in more. Unknown names cause a warning,
+// or an error if no name is known.
+func (s *selection) resolveIn(a *app, d *publish.Document, more ...string) error {
+	if s.requested == nil || s.nodes != nil {
 		return nil
 	}
-	meant, err := resolve(s.asked, append(memberNames(d), more...))
-	if err != nil && len(meant) > 0 {
+	resolved, err := resolve(s.requested, append(memberNames(d), more...))
+	if err != nil && len(resolved) > 0 {
 		a.note("%v", err)
 		err = nil
 	}
-	s.nodes = make(map[string]bool, len(meant))
-	for _, name := range meant {
+	s.nodes = make(map[string]bool, len(resolved))
+	for _, name := range resolved {
 		s.nodes[name] = true
 	}
 	return err
 }
 
-// settle asks the daemon for the nodes that a selection may mean.
-func (a *app) settle(ctx context.Context, s *selection, more ...string) error {
-	if s.asked == nil || s.nodes != nil {
+// resolveSelection fetches the view and resolves the selection's names against it.
+func (a *app) resolveSelection(ctx context.Context, s *selection, more ...string) error {
+	if s.requested == nil || s.nodes != nil {
 		return nil
 	}
 	d, err := a.client().View(ctx)
 	if err != nil {
 		return err
 	}
-	return s.settle(a, d, more...)
+	return s.resolveIn(a, d, more...)
 }
 
-// meant gives the nodes of the daemon's view that names stand for, or an error if one stands for none.
-func (a *app) meant(ctx context.Context, asked []string) ([]string, error) {
+// resolveNames resolves names against the daemon's view. It returns an error if any name is unknown.
+func (a *app) resolveNames(ctx context.Context, requested []string) ([]string, error) {
 	d, err := a.client().View(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return resolve(asked, memberNames(d))
+	return resolve(requested, memberNames(d))
 }
 
 func memberNames(d *publish.Document) []string {
@@ -122,21 +123,21 @@ func memberNames(d *publish.Document) []string {
 	return list
 }
 
-// resolve gives the nodes that names stand for, and an error with those that stand for none. A daemon that cannot read
-// its configuration knows of nobody: then the names stay as they are.
-func resolve(asked, there []string) (meant []string, err error) {
-	if len(there) == 0 {
-		return asked, nil
+// resolve maps the requested names to known nodes, and returns an error that lists the unknown names. If no node is
+// known, as when the daemon cannot read its configuration, it returns the names unchanged.
+func resolve(requested, all []string) (resolved []string, err error) {
+	if len(all) == 0 {
+		return requested, nil
 	}
-	known := make(map[string]bool, len(there))
-	for _, name := range there {
+	known := make(map[string]bool, len(all))
+	for _, name := range all {
 		known[name] = true
 	}
-	hosts := names.Hosts{} // the same, once a name is written otherwise
+	hosts := names.Hosts{} // The index is built only if a name has no exact match.
 	var unknown []string
-	for _, name := range asked {
+	for _, name := range requested {
 		if known[name] {
-			meant = append(meant, name)
+			resolved = append(resolved, name)
 			continue
 		}
 		if len(hosts) == 0 {
@@ -145,28 +146,29 @@ func resolve(asked, there []string) (meant []string, err error) {
 			}
 		}
 		if node := hosts.Find(name); node != "" {
-			meant = append(meant, node)
+			resolved = append(resolved, node)
 		} else {
 			unknown = append(unknown, name)
 		}
 	}
 	if len(unknown) > 0 {
-		sorted := hostlist.Sorted(there)
+		sorted := hostlist.Sorted(all)
 		i, _ := slices.BinarySearchFunc(sorted, unknown[0], hostlist.Compare)
-		slices.Reverse(sorted[:i]) // of those that are as near by their letters, the one before it in order is meant first
+		// Among equally similar names, prefer the one that sorts just before the unknown name.
+		slices.Reverse(sorted[:i])
 		hint := names.Suggest(unknown[0], sorted)
 		if hint == "" {
-			hint = ": rollcall view has the names"
+			hint = "; rollcall view lists the nodes"
 		}
 		err = fmt.Errorf("no node %.200s%s", hostlist.Fold(unknown), hint)
 	}
-	return meant, err
+	return resolved, err
 }
 
 func parseState(word string) (view.State, error) {
 	var state view.State
 	if err := state.UnmarshalText([]byte(word)); err != nil {
-		return 0, fmt.Errorf("state %q: give one of %s", word, strings.Join(stateNames(), ", "))
+		return 0, fmt.Errorf("unknown state %q; use one of %s", word, strings.Join(stateNames(), ", "))
 	}
 	return state, nil
 }
@@ -178,15 +180,15 @@ func stateNames() (all []string) {
 	return all
 }
 
-func (s *selection) takes(name string, state view.State) bool {
-	return (s.asked == nil || s.nodes[name]) && (s.states == nil || slices.Contains(s.states, state))
+func (s *selection) matches(name string, state view.State) bool {
+	return (s.requested == nil || s.nodes[name]) && (s.states == nil || slices.Contains(s.states, state))
 }
 
-// of returns the document with the selected members alone.
-func (s *selection) of(d publish.Document) publish.Document {
+// filter returns the document with only the selected members.
+func (s *selection) filter(d publish.Document) publish.Document {
 	members := []publish.Member{}
 	for _, m := range d.Members {
-		if s.takes(m.Name, m.State) {
+		if s.matches(m.Name, m.State) {
 			members = append(members, m)
 		}
 	}
@@ -194,11 +196,11 @@ func (s *selection) of(d publish.Document) publish.Document {
 	return d
 }
 
-// names lists the selected members; where no state was asked for, those in the view.
+// names returns the selected members. If no state was requested, it returns only members that are in the view.
 func (s *selection) names(d *publish.Document) []string {
 	var names []string
 	for _, m := range d.Members {
-		if s.takes(m.Name, m.State) && (s.states != nil || m.Incarnation != "") {
+		if s.matches(m.Name, m.State) && (s.states != nil || m.Incarnation != "") {
 			names = append(names, m.Name)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestSelectionIsLinear: ten times the nodes take about ten times as long to select, not a hundred times.
+// TestSelectionIsLinear checks that selecting ten times as many nodes takes about ten times as long, not a hundred
+// times.
 func TestSelectionIsLinear(t *testing.T) {
 	took := func(nodes int) time.Duration {
 		d := &publish.Document{}
@@ -19,13 +20,13 @@ func TestSelectionIsLinear(t *testing.T) {
 		for i := range nodes {
 			name := fmt.Sprintf("cn%05d", i)
 			d.Members = append(d.Members, publish.Member{Name: name})
-			of.asked = append(of.asked, name)
+			of.requested = append(of.requested, name)
 		}
 		began := threadTime(t)
-		if err := of.settle(nil, d); err != nil {
+		if err := of.resolveIn(nil, d); err != nil {
 			t.Fatal(err)
 		}
-		if got := len(of.of(*d).Members); got != nodes {
+		if got := len(of.filter(*d).Members); got != nodes {
 			t.Fatalf("%d of %d nodes selected", got, nodes)
 		}
 		return threadTime(t) - began

@@ -30,8 +30,8 @@ when its slurmd answers again.`,
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.PersistentFlags().String("config", slurm.LimitsPath, "`file` with the rate limit and the grace period")
-	completes(c, "config", files)
+	c.PersistentFlags().String("config", slurm.LimitsPath, "`FILE` that sets the rate limit and the grace period")
+	completeFlag(c, "config", files)
 	c.AddCommand(a.slurmSyncCommand(), a.slurmStatusCommand(), a.slurmConfirmCommand())
 	return c
 }
@@ -46,16 +46,16 @@ func (a *app) withSlurm(c *cobra.Command, do func(context.Context, *slurm.Sync) 
 	if err != nil {
 		return err
 	}
-	ctx, cancel := a.late(c.Context())
+	ctx, cancel := a.withOptionalTimeout(c.Context())
 	defer cancel()
-	return do(ctx, &slurm.Sync{Looker: slurm.Looker{Client: a.client(), Limits: limits}, Log: a.note})
+	return do(ctx, &slurm.Sync{Assessor: slurm.Assessor{Client: a.client(), Limits: limits}, Log: a.note})
 }
 
 func (a *app) slurmSyncCommand() *cobra.Command {
 	var dry bool
 	c := &cobra.Command{
 		Use:   "sync",
-		Short: "Keep setting lost nodes DOWN in Slurm until interrupted",
+		Short: "Set lost nodes DOWN in Slurm until interrupted",
 		Long: `Follow this node's view. A node whose slurmd does not answer is set DOWN in Slurm if it has been
 out of the view for the grace period, or if it has rebooted. The reason begins with "rollcall:".
 When the node is back and its slurmd answers, it is resumed, unless you have edited the reason.
@@ -72,7 +72,7 @@ It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the
 				if dry {
 					s.DryRun = a.stdout
 				}
-				a.goesOn = true
+				a.streaming = true
 				err := s.Run(ctx)
 				if errors.Is(err, context.DeadlineExceeded) {
 					err = fmt.Errorf("follow the view: %w after %v", publish.ErrTimeout, a.timeout)
@@ -81,24 +81,24 @@ It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the
 			})
 		},
 	}
-	c.Flags().BoolVar(&dry, "dry-run", false, "print the calls of scontrol instead of making them")
+	c.Flags().BoolVar(&dry, "dry-run", false, "print the scontrol commands instead of running them")
 	return c
 }
 
 func (a *app) slurmConfirmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "confirm",
-		Short: "Set those DOWN in Slurm whom the brake holds",
-		Long: `When more nodes are gone at once than may be set DOWN without a word from you, rollcall slurm sync
-holds them: the fault may be another one. Look at rollcall slurm status; if they are dead, this
-sets them DOWN.`,
+		Short: "Set the nodes DOWN that the rate limit is holding",
+		Long: `If too many nodes are lost at once, rollcall slurm sync holds them instead of setting them DOWN,
+because the cause may be a network fault. Review the held nodes with rollcall slurm status. If they
+have really failed, run this command to set them DOWN.`,
 		Example: "  rollcall slurm status && rollcall slurm confirm",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.withSlurm(c, func(ctx context.Context, s *slurm.Sync) error {
 				nodes, err := s.Confirm(ctx)
 				if err == nil && len(nodes) == 0 {
-					a.note("nobody is held")
+					a.note("no nodes are held")
 				}
 				return err
 			})
@@ -106,37 +106,37 @@ sets them DOWN.`,
 	}
 }
 
-// slurmStatus is what `rollcall slurm status` says.
+// slurmStatus is the JSON output of `rollcall slurm status`.
 type slurmStatus struct {
-	Schema    int         `json:"schema"`
-	Cluster   string      `json:"cluster"`
-	Instance  uint32      `json:"instance"`
-	Epoch     uint64      `json:"epoch"`
-	Valid     bool        `json:"valid"`
-	Brake     slurm.Brake `json:"brake"`
-	Strangers []string    `json:"strangers"` // nodes of Slurm that are none of Rollcall
-	Nodes     []slurmNode `json:"nodes"`     // those of which there is something to say
+	Schema    int             `json:"schema"`
+	Cluster   string          `json:"cluster"`
+	Instance  uint32          `json:"instance"`
+	Epoch     uint64          `json:"epoch"`
+	Valid     bool            `json:"valid"`
+	Brake     slurm.RateLimit `json:"brake"`
+	Strangers []string        `json:"strangers"` // Strangers lists the Slurm nodes that match no Rollcall node.
+	Nodes     []slurmNode     `json:"nodes"`     // Nodes omits nodes whose verdict is "fine".
 }
 
 // slurmNode is one node in a slurmStatus.
 type slurmNode struct {
-	Name    string        `json:"name"` // in Slurm
-	Node    string        `json:"node"` // in Rollcall
+	Name    string        `json:"name"` // Name is the node's name in Slurm.
+	Node    string        `json:"node"` // Node is its name in Rollcall.
 	State   view.State    `json:"state"`
-	Slurm   string        `json:"slurm"` // its state there
+	Slurm   string        `json:"slurm"` // Slurm is its state in Slurm.
 	Verdict slurm.Verdict `json:"verdict"`
 	Reason  string        `json:"reason,omitempty"`
 
-	GraceEnds time.Time `json:"grace_ends,omitzero"` // with the verdict "grace"
+	GraceEnds time.Time `json:"grace_ends,omitzero"` // GraceEnds is set if the verdict is "grace".
 }
 
 func (a *app) slurmStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show what became of nodes in Slurm, and what is about to",
-		Long: `Show the nodes that are gone, or that Rollcall set DOWN in Slurm, and what becomes of them. It asks
-Slurm, this node's daemon and the slurmds of these nodes; rollcall slurm sync need not run. What
-stays "to be set DOWN" or "to be resumed" tells that it does not.`,
+		Short: "Show the nodes that are, or will be, set DOWN or resumed in Slurm",
+		Long: `Show the nodes that are gone or that Rollcall set DOWN in Slurm, and what happens to each next.
+The command queries Slurm, this node's daemon and the slurmd of each such node, so it works without
+rollcall slurm sync. If a node stays "to be set DOWN" or "to be resumed", check that service.`,
 		Example: "  rollcall slurm status\n  rollcall slurm status -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
@@ -145,40 +145,40 @@ stays "to be set DOWN" or "to be resumed" tells that it does not.`,
 }
 
 func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
-	look, err := s.Look(ctx)
+	assessment, err := s.Assess(ctx)
 	if err != nil {
 		return err
 	}
-	if look.Warning != nil {
-		a.note("%v", look.Warning)
+	if assessment.Warning != nil {
+		a.note("%v", assessment.Warning)
 	}
-	d := look.View
+	d := assessment.View
 	doc := slurmStatus{
-		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, Brake: look.Brake,
-		Strangers: append([]string{}, look.Strangers...), Nodes: []slurmNode{},
+		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, Brake: assessment.RateLimit,
+		Strangers: append([]string{}, assessment.Strangers...), Nodes: []slurmNode{},
 	}
-	for _, j := range look.Nodes {
+	for _, j := range assessment.Nodes {
 		if j.Verdict != slurm.Fine {
-			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.Is, j.Label(), j.Verdict, j.Reason, j.GraceEnds})
+			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.MemberState, j.Label(), j.Verdict, j.Reason, j.GraceEnds})
 		}
 	}
 	if a.output == outputJSON {
 		err = a.json(doc)
 	} else {
-		err = a.slurmTable(&doc, len(look.Nodes))
+		err = a.slurmTable(&doc, len(assessment.Nodes))
 	}
 	if err == nil && !d.Valid {
-		err = fmt.Errorf("%w: nothing is done in Slurm meanwhile", errNoView)
+		err = fmt.Errorf("%w: no changes are made in Slurm until it is valid again", errNoView)
 	}
 	return err
 }
 
-// slurmTable folds the nodes of which the same is to be said.
+// slurmTable prints one row for each set of nodes with the same status.
 func (a *app) slurmTable(doc *slurmStatus, known int) error {
 	if !a.noHeader {
-		a.note("%d nodes of Slurm known to Rollcall; brake: %v", known, doc.Brake)
+		a.note("%d Slurm nodes are known to Rollcall; rate limit: %v", known, doc.Brake)
 		if len(doc.Strangers) > 0 {
-			a.note("%.300s: no nodes of Rollcall, by host name or name", hostlist.Fold(doc.Strangers))
+			a.note("%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(doc.Strangers))
 		}
 	}
 	var kinds []slurmNode

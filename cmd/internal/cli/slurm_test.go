@@ -17,12 +17,12 @@ import (
 	"rollcall/view/publish"
 )
 
-// fakeSlurm is a scontrol in the PATH that shows what the test writes, and notes the orders that it gets. To Rollcall,
-// cn004 is gone.
+// fakeSlurm is a scontrol script in the PATH. It prints the files that the test writes, and records the updates that it
+// receives. In the fake daemon's view, cn004 is gone.
 type fakeSlurm struct {
 	dir     string
-	answers string // the port of a slurmd
-	silent  string // one where nobody listens
+	answers string // answers is a port on which a fake slurmd listens.
+	silent  string // silent is a port without a listener.
 }
 
 func startSlurm(t *testing.T) *fakeSlurm {
@@ -68,7 +68,7 @@ func (f *fakeSlurm) write(t *testing.T, name, text string) {
 	must.Do(t, os.WriteFile(filepath.Join(f.dir, name), []byte(text), 0o700))
 }
 
-// node describes one whose slurmd is at a port.
+// node returns the scontrol output for a node whose slurmd is at the given port.
 func node(name, port, state string) string {
 	return fmt.Sprintf("NodeName=%s Arch=x86_64\n   NodeAddr=127.0.0.1 NodeHostName=%[1]s Port=%s\n   State=%s\n\n", name, port, state)
 }
@@ -82,8 +82,8 @@ func (f *fakeSlurm) calls(t *testing.T) string {
 	return string(b)
 }
 
-// syncUntil runs the service until it says something.
-func (f *fakeSlurm) syncUntil(t *testing.T, socket, says string) {
+// syncUntil runs the service until it logs a line that contains want.
+func (f *fakeSlurm) syncUntil(t *testing.T, socket, want string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -95,11 +95,11 @@ func (f *fakeSlurm) syncUntil(t *testing.T, socket, says string) {
 		w.Close()
 	}()
 	lines := bufio.NewScanner(r)
-	for lines.Scan() && !strings.Contains(lines.Text(), says) {
-		t.Logf("says %s", lines.Text())
+	for lines.Scan() && !strings.Contains(lines.Text(), want) {
+		t.Logf("logged: %s", lines.Text())
 	}
-	if !strings.Contains(lines.Text(), says) {
-		t.Errorf("ended without saying %q", says)
+	if !strings.Contains(lines.Text(), want) {
+		t.Errorf("exited without logging %q", want)
 	}
 	cancel()
 	go io.Copy(io.Discard, r)
@@ -119,7 +119,7 @@ func TestSlurmSync(t *testing.T) {
 	s.write(t, "node", up+node("cn004", s.silent, "ALLOCATED"))
 	const table = `NNODES  NODELIST  ROLLCALL  SLURM      WHAT            REASON
 1       cn004     gone      allocated  to be set DOWN  -
-stderr: 4 nodes of Slurm known to Rollcall; brake: 0 set DOWN within 5m0s, 0 held, at most 1
+stderr: 4 Slurm nodes are known to Rollcall; rate limit: 0 set DOWN within 5m0s, 0 held, at most 1
 exit 0
 `
 	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); r.String() != table {
@@ -132,7 +132,7 @@ exit 0
 	}
 	f.set(func(d *publish.Document) { d.Valid = true })
 	if calls := s.calls(t); calls != "" {
-		t.Errorf("too early: %s", calls)
+		t.Errorf("scontrol update was called too early: %s", calls)
 	}
 
 	s.write(t, "refusal", "slurm_update error: Access/permission denied\n")
@@ -146,7 +146,7 @@ exit 0
 
 const set = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:20:12"
 
-func TestSlurmBack(t *testing.T) {
+func TestSlurmResumesReturnedNodes(t *testing.T) {
 	f, s := start(t), startSlurm(t)
 	s.write(t, "node", node("cn001", s.answers, "DOWN\n   Reason="+set+" [root@2026-12-21T07:20:13]")+
 		node("cn002", s.silent, "DOWN\n   Reason="+set+" [root@2026-12-21T07:20:13]")+
@@ -169,7 +169,7 @@ func TestSlurmDryRun(t *testing.T) {
 	}
 }
 
-func TestSlurmMissing(t *testing.T) {
+func TestSlurmReportsMissingScontrol(t *testing.T) {
 	f := start(t)
 	t.Setenv("PATH", t.TempDir())
 	if r := invoke(t.Context(), f.socket, "slurm", "status"); r.code != exitError || !strings.Contains(r.errors, "no scontrol in the PATH") {

@@ -13,18 +13,19 @@ func (a *app) statsCommand() *cobra.Command {
 	watch := false
 	c := &cobra.Command{
 		Use:   "stats",
-		Short: "Show the counters of this node",
-		Long: `Show what this node and its daemon have done. Frames are counted by what became of them,
-and the count outlives the daemon; those that never happened are shown with -o wide.
-machine_frames are those that this host's virtual machines sent, a minute ago: passed, strange
-(dropped, since they came from other addresses), closed (dropped, since the host's lease had
-ended) and frozen (dropped, since the machine had just been paused).`,
+		Short: "Show this node's counters",
+		Long: `Show the counters of this node and its daemon. Frames are counted by outcome, and these counts
+survive a restart of the daemon. Counters that are zero appear only with -o wide.
+
+machine_frames counts the frames that this host's VMs sent, and may be a minute old. Its outcomes
+are passed, strange (dropped because of a spoofed source address), closed (dropped because the
+host's lease had expired) and frozen (dropped because the VM had just been paused).`,
 		Example: "  rollcall stats\n  rollcall stats -o json | jq .frames.bad_tag",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
-		RunE:    func(c *cobra.Command, _ []string) error { return a.again(c.Context(), watch, a.stats) },
+		RunE:    func(c *cobra.Command, _ []string) error { return a.showOrWatch(c.Context(), watch, a.stats) },
 	}
-	watchFlag(c, &watch, "show them again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 

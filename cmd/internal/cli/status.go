@@ -18,14 +18,14 @@ func (a *app) statusCommand() *cobra.Command {
 	watch := false
 	c := &cobra.Command{
 		Use:     "status",
-		Short:   "Show how this node and its daemon fare",
-		Long:    "Show what this node says of itself: its role, whether its view is valid, how it serves\nframes, and what it waits for.",
+		Short:   "Show the status of this node and its daemon",
+		Long:    "Show this node's role, whether its view is valid, how it answers heartbeats, and what it is\nwaiting for. docs/reference/status-codes.md explains the line \"awaiting\".",
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
-		RunE:    func(c *cobra.Command, _ []string) error { return a.again(c.Context(), watch, a.status) },
+		RunE:    func(c *cobra.Command, _ []string) error { return a.showOrWatch(c.Context(), watch, a.status) },
 	}
-	watchFlag(c, &watch, "show it again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
@@ -45,19 +45,19 @@ func (a *app) status(ctx context.Context) error {
 		{"view", describeView(s)},
 		{"leader", s.Leader},
 	}
-	if s.Awaiting != "" { // else it is the others that lack something
+	if s.Awaiting != "" { // If this node waits for nothing, unreachable peers are not its problem.
 		lines = append(lines, unreached(s.Unreached)...)
 	}
 	for i := range s.Places {
-		lines = append(lines, [2]string{"place", place(&s.Places[i], s.AwaitingCode)})
+		lines = append(lines, [2]string{"place", describePlace(&s.Places[i], s.AwaitingCode)})
 	}
 	lines = append(lines, [2]string{"rounds", rounds(s)}, [2]string{"frames", frames(s)}, [2]string{"pacer", pacer(&s.Pacing)})
 	for _, l := range s.Pacing.Levels {
-		lines = append(lines, [2]string{"beats", beats(l)})
+		lines = append(lines, [2]string{"beats", describeHeartbeats(l)})
 	}
 	for i := range s.Rails {
 		if len(s.Rails) > 1 {
-			lines = append(lines, [2]string{"rail " + strconv.Itoa(i), rail(s, &s.Rails[i])})
+			lines = append(lines, [2]string{"rail " + strconv.Itoa(i), describeRail(s, &s.Rails[i])})
 		}
 	}
 	for _, r := range s.Refused {
@@ -87,7 +87,7 @@ func (a *app) status(ctx context.Context) error {
 	return a.pairs(lines)
 }
 
-// unreachedShown is how many calls in vain are told; JSON has all.
+// unreachedShown limits the number of unreachable peers in text output. JSON output lists all of them.
 const unreachedShown = 4
 
 func unreached(calls []publish.Call) (lines [][2]string) {
@@ -112,29 +112,30 @@ func describeView(s *publish.StatusDocument) string {
 	case s.Instance == 0:
 		return "none"
 	case !s.Valid:
-		return fmt.Sprintf("instance %d, epoch %d, not valid: its lease has ended", s.Instance, s.Epoch)
+		return fmt.Sprintf("instance %d, epoch %d, not valid: its lease has expired", s.Instance, s.Epoch)
 	}
 	return fmt.Sprintf("instance %d, epoch %d, valid for %d ms", s.Instance, s.Epoch, s.LeaseMS)
 }
 
-// place tells of a node's part in a group above its own, and what it awaits there, unless that was told.
-func place(p *publish.Place, told string) string {
+// describePlace describes the node's membership at a level above its group. It includes what the node is waiting for
+// there, unless that has the code shownCode, which was already printed.
+func describePlace(p *publish.Place, shownCode string) string {
 	what := "slot"
 	if p.Seat {
 		what = "seat"
 	}
-	said := fmt.Sprintf("level %d, %s %d: %s", p.Level, what, p.Slot, p.Role)
+	text := fmt.Sprintf("level %d, %s %d: %s", p.Level, what, p.Slot, p.Role)
 	if p.Role == "absent" {
-		said = fmt.Sprintf("level %d, no %s", p.Level, what)
+		text = fmt.Sprintf("level %d, no %s", p.Level, what)
 	}
-	if p.Awaiting != "" && (p.AwaitingCode == "" || p.AwaitingCode != told) { // an earlier daemon gives no code
-		said += ", awaits " + p.Awaiting
+	if p.Awaiting != "" && (p.AwaitingCode == "" || p.AwaitingCode != shownCode) { // A daemon may send no code.
+		text += ", waiting: " + p.Awaiting
 	}
-	return said
+	return text
 }
 
 func rounds(s *publish.StatusDocument) string {
-	if s.IntervalUS == 0 { // its configuration is wrong
+	if s.IntervalUS == 0 { // The daemon's configuration is invalid.
 		return ""
 	}
 	interval := time.Duration(s.IntervalUS) * time.Microsecond
@@ -142,7 +143,7 @@ func rounds(s *publish.StatusDocument) string {
 }
 
 func frames(s *publish.StatusDocument) string {
-	if s.Plane == "" { // it waits for an interface
+	if s.Plane == "" { // The daemon is waiting for an interface.
 		return ""
 	}
 	how := s.Plane
@@ -152,19 +153,19 @@ func frames(s *publish.StatusDocument) string {
 	return strings.TrimSpace(fmt.Sprintf("%s, %s on %s %s", how, s.Transport, s.Interface, s.Address))
 }
 
-// rail tells how one of several interfaces fares.
-func rail(s *publish.StatusDocument, r *publish.Rail) string {
+// describeRail describes the status of one rail.
+func describeRail(s *publish.StatusDocument, r *publish.Rail) string {
 	how := fmt.Sprintf("%s %s, %s", r.Interface, r.Address, r.Attach)
 	switch {
 	case len(r.LostTo) == 1 && r.LostTo[0] == s.Node:
-		how += ", lost: it brings no beats"
+		how += ", lost: no heartbeats arrive on it"
 	case len(r.LostTo) > 0:
 		how += ", lost to " + hostlist.Fold(r.LostTo)
 	}
 	return how
 }
 
-// keys lists what this node holds, the one that signs first.
+// keys lists this node's keys and marks the signing key.
 func keys(s *publish.StatusDocument) string {
 	var held []string
 	for _, id := range s.Keys {
@@ -176,7 +177,7 @@ func keys(s *publish.StatusDocument) string {
 	return strings.Join(held, ", ")
 }
 
-// pacer tells who keeps the beat, and how the clock fares while this node leads.
+// pacer describes which component sends heartbeats, and how punctual it is while this node leads.
 func pacer(p *publish.Pacing) string {
 	switch {
 	case p.Refused != "" && p.CPU >= 0:
@@ -187,15 +188,15 @@ func pacer(p *publish.Pacing) string {
 		return p.Pacer
 	}
 	us := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
-	said := fmt.Sprintf("%s, every %v on CPU %d, %v late, at worst %v", p.Pacer, us(p.IntervalUS), p.CPU, us(p.LateUS), us(p.LatestUS))
+	text := fmt.Sprintf("%s, every %v on CPU %d, %v late, at worst %v", p.Pacer, us(p.IntervalUS), p.CPU, us(p.LateUS), us(p.LatestUS))
 	if p.Lost > 0 {
-		said += fmt.Sprintf("; %d of its frames lost and replaced", p.Lost)
+		text += fmt.Sprintf("; %d of its frames lost and replaced", p.Lost)
 	}
-	return said
+	return text
 }
 
-// beats tells who sent those of a level that this node leads.
-func beats(l publish.PacedLevel) string {
+// describeHeartbeats shows how many heartbeats the kernel and the daemon sent for a level that this node leads.
+func describeHeartbeats(l publish.PacedLevel) string {
 	interval := time.Duration(l.IntervalUS) * time.Microsecond
 	return fmt.Sprintf("level %d, every %v: %d by the kernel, %d by the daemon", l.Level, interval, l.Kernel, l.Thread)
 }

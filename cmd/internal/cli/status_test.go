@@ -9,8 +9,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestUnreached: a node that waits says which daemons it called in vain, but not a page of them.
-func TestUnreached(t *testing.T) {
+// TestUnreachedIsTruncated checks that a waiting node lists only the first few daemons that it failed to reach.
+func TestUnreachedIsTruncated(t *testing.T) {
 	since := time.Date(2026, 11, 22, 10, 20, 0, 0, time.UTC)
 	calls := []publish.Call{{Node: "cn004", Address: "10.0.0.4:7746", Why: "no route to host", Since: since}, {Address: "10.0.0.5:7746", Why: "i/o timeout", Since: since}}
 	want := [][2]string{{"unreached", "cn004 since 10:20:00: no route to host"}, {"unreached", "10.0.0.5:7746 since 10:20:00: i/o timeout"}}
@@ -19,18 +19,18 @@ func TestUnreached(t *testing.T) {
 	}
 	many := unreached(slices.Repeat(calls, 4))
 	if len(many) != unreachedShown+1 || many[unreachedShown][1] != "and 4 more" {
-		t.Errorf("of eight: %q", many)
+		t.Errorf("with eight peers: %q", many)
 	}
 }
 
-// TestDoctorTellsCalls of a daemon that waits; else it is the others that lack something.
-func TestDoctorTellsCalls(t *testing.T) {
+// TestDoctorReportsUnreachedPeers checks that doctor lists unreachable peers only while the daemon is waiting.
+func TestDoctorReportsUnreachedPeers(t *testing.T) {
 	s := &publish.StatusDocument{Unreached: []publish.Call{{Node: "cn004", Why: "no such host"}}}
-	if found := checkCalls(s); found != nil {
-		t.Errorf("it waits for nothing: %+v", found)
+	if found := checkUnreached(s); found != nil {
+		t.Errorf("while not waiting: %+v", found)
 	}
 	s.Awaiting = "founders"
-	if found := checkCalls(s); len(found) != 1 || found[0].Verdict != verdictNote || !strings.Contains(found[0].What, "cn004 since") || !strings.HasSuffix(found[0].What, "no such host") {
-		t.Errorf("it waits for founders: %+v", found)
+	if found := checkUnreached(s); len(found) != 1 || found[0].Verdict != verdictNote || !strings.Contains(found[0].What, "cn004 since") || !strings.HasSuffix(found[0].What, "no such host") {
+		t.Errorf("while waiting for founders: %+v", found)
 	}
 }

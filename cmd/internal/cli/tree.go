@@ -16,24 +16,24 @@ func (a *app) treeCommand() *cobra.Command {
 	var down, summary, watch bool
 	c := &cobra.Command{
 		Use:   "tree",
-		Short: "Show the cluster group by group, and what is down",
-		Long: `Show the root, who has seats above the groups, and how much of each group of the inventory
-is there, led by whom. Groups that are full, or lost, or unknown are folded into one line for each
-state. Nodes that are down or stale are listed below their group; -o wide gives every group a line.
-Leaders of other groups are asked for above; where nobody answers, the tree does without them.
+		Short: "Show the cluster by group, with the nodes that are down",
+		Long: `Show the cluster leader (root), the top-level voters (seats), and each group with its leader and
+its number of members. Nodes that are down or stale are listed below their group. Groups that are
+full, lost or unknown share one line for each state, unless you give -o wide. The leaders of other
+groups are omitted if the top level does not answer.
 
-States: full, degraded (some nodes are down), lost (all are), unknown (this node has no view, or
-none that is valid, or the group lost its leader and may yet be formed anew). The exit code is 2
-when the view is not valid.`,
+A group is full, degraded (some nodes are down), lost (all nodes are down) or unknown. Unknown means
+that this node has no valid view, or that the group has lost its leader and may still be re-formed.
+The exit code is 2 if the view is not valid.`,
 		Example: "  rollcall tree\n  rollcall tree --down\n  rollcall tree --summary --watch",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.again(c.Context(), watch, func(ctx context.Context) error { return a.tree(ctx, down, summary) })
+			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.tree(ctx, down, summary) })
 		},
 	}
-	c.Flags().BoolVar(&down, "down", false, "only groups with nodes that are down")
-	c.Flags().BoolVar(&summary, "summary", false, "only the line about the cluster")
-	watchFlag(c, &watch, "show it again every second")
+	c.Flags().BoolVar(&down, "down", false, "show only groups with nodes that are down")
+	c.Flags().BoolVar(&summary, "summary", false, "show only the summary line for the cluster")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
@@ -61,7 +61,7 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 		_, err = fmt.Fprintln(a.stdout, strings.Join(lines, "\n"))
 	}
 	if err == nil && !t.Valid {
-		err = fmt.Errorf("%w: rollcall status says what this node waits for", errNoView)
+		err = fmt.Errorf("%w: rollcall status shows what this node is waiting for", errNoView)
 	}
 	return err
 }
@@ -82,58 +82,57 @@ func headOfTree(t *publish.TreeDocument) string {
 	return line
 }
 
-// twig is a line of the tree, of one group or several in the same state, and the lines below it.
-type twig struct {
-	groups  []*publish.TreeBranch
-	labels  []string
-	leaders []string
-	here    int
-	nodes   int
-	amiss   []publish.Member // that are down or stale
+// treeRow is one line of the tree and the lines below it. It covers one group, or several groups in the same state.
+type treeRow struct {
+	groups    []*publish.TreeBranch
+	labels    []string
+	leaders   []string
+	here      int
+	nodes     int
+	unhealthy []publish.Member // unhealthy holds the members that are down or stale.
 }
 
-func (w *twig) add(b *publish.TreeBranch) {
+func (w *treeRow) add(b *publish.TreeBranch) {
 	w.groups, w.labels = append(w.groups, b), append(w.labels, publish.GroupLabel(b.Name, b.Group))
-	w.here, w.nodes, w.amiss = w.here+b.Here, w.nodes+b.Nodes, append(append(w.amiss, b.Stale...), b.Down...)
+	w.here, w.nodes, w.unhealthy = w.here+b.Here, w.nodes+b.Nodes, append(append(w.unhealthy, b.Stale...), b.Down...)
 	if b.Leader != "" {
 		w.leaders = append(w.leaders, b.Leader)
 	}
 }
 
-func (w *twig) line() string {
+func (w *treeRow) line() string {
 	first := w.groups[0]
 	line := fmt.Sprintf("%s: %s  %d/%d", hostlist.Fold(w.labels), first.State, w.here, w.nodes)
 	if len(w.leaders) > 0 {
 		line += "  led by " + hostlist.Fold(w.leaders)
 	}
-	if len(w.groups) == 1 && first.Generation > 1 { // it was formed anew
+	if len(w.groups) == 1 && first.Generation > 1 { // The group was re-formed.
 		line += fmt.Sprintf("  generation %d", first.Generation)
 	}
 	return line
 }
 
 // below lists the nodes that are down or stale, by state.
-func (w *twig) below() (lines []string) {
+func (w *treeRow) below() (lines []string) {
 	for s := range view.States {
 		var names []string
-		for _, m := range w.amiss {
+		for _, m := range w.unhealthy {
 			if m.State == s {
 				names = append(names, m.Name)
 			}
 		}
 		if len(names) > 0 {
-			lines = append(lines, fmt.Sprintf("%s  %d  %s%s", s, len(names), hostlist.Fold(names), publish.Since(w.amiss, s)))
+			lines = append(lines, fmt.Sprintf("%s  %d  %s%s", s, len(names), hostlist.Fold(names), publish.Since(w.unhealthy, s)))
 		}
 	}
 	return lines
 }
 
-// branches draws the groups below the cluster's line. Of those that are degraded, or have stale nodes, each has a
-// line; those that are full, lost or unknown are folded into one for each state, at its first group's place, unless all
-// are asked for.
+// branches renders the groups below the cluster's line. A group that is degraded or has stale nodes gets its own row.
+// The other groups share one row for each state, at the position of the first such group, unless all is true.
 func branches(t *publish.TreeDocument, onlyDown, all bool) []string {
-	var twigs []*twig
-	folded := map[publish.BranchState]*twig{}
+	var rows []*treeRow
+	folded := map[publish.BranchState]*treeRow{}
 	for i := range t.Groups {
 		b := &t.Groups[i]
 		if b.State == publish.Full && onlyDown {
@@ -142,22 +141,22 @@ func branches(t *publish.TreeDocument, onlyDown, all bool) []string {
 		alone := all || b.State == publish.Degraded || len(b.Stale) > 0
 		w := folded[b.State]
 		if w == nil || alone {
-			w = new(twig)
-			twigs = append(twigs, w)
+			w = new(treeRow)
+			rows = append(rows, w)
 		}
 		if !alone {
 			folded[b.State] = w
 		}
 		w.add(b)
 	}
-	return draw(twigs)
+	return draw(rows)
 }
 
-func draw(twigs []*twig) []string {
+func draw(rows []*treeRow) []string {
 	var lines []string
-	for i, w := range twigs {
+	for i, w := range rows {
 		branch, trunk := "├─ ", "│  "
-		if i == len(twigs)-1 {
+		if i == len(rows)-1 {
 			branch, trunk = "└─ ", "   "
 		}
 		lines = append(lines, branch+w.line())

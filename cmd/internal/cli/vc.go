@@ -18,19 +18,19 @@ import (
 func (a *app) vcCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "vc",
-		Short: "Show virtual clusters, and change them",
-		Long: `Show virtual clusters, and change them: clusters of virtual machines that run on nodes of this
-one. Each has a key and views of its own, agreed by its machines. The machines of mpi are called
-mpi1, mpi2 and so on.`,
+		Short: "Manage virtual clusters",
+		Long: `Manage virtual clusters. A virtual cluster is a set of VMs that run on the nodes of this cluster.
+Its VMs run rollcalld themselves, with their own key and their own views. The VMs of a cluster
+named mpi are called mpi1, mpi2 and so on.`,
 		Example: "  rollcall vc list\n  rollcall vc show mpi",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.vcListCommand(), a.vcShowCommand(), a.vcWaitCommand(), a.vcRoomCommand(), a.vcConsoleCommand(), a.vcCreateCommand(), a.vcApplyCommand(), a.vcScaleCommand(),
-		a.vcNamesCommand("start", "Start virtual machines that were stopped, or failed", "'mpi[3-5]'"),
-		a.vcNamesCommand("stop", "Stop virtual machines, which keep their disks", "'mpi[3-5]'"),
+		a.vcNamesCommand("start", "Start VMs that are stopped or have failed", "'mpi[3-5]'"),
+		a.vcNamesCommand("stop", "Power off VMs and keep their disks", "'mpi[3-5]'"),
 		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(), a.vcDisksCommand(),
-		a.vcNamesCommand("delete", "Delete virtual clusters, or some of their machines", "mpi"))
+		a.vcNamesCommand("delete", "Delete virtual clusters or individual VMs", "mpi"))
 	return c
 }
 
@@ -39,23 +39,23 @@ func (a *app) vcListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
 		Short: "List the virtual clusters",
-		Long: `List the virtual clusters: how many machines are wanted and run, how many are in the view that
-the machines agreed on, and the hosts that run them. -o nodeset lists the machines that run.`,
+		Long: `List the virtual clusters. For each, show how many VMs are wanted, running and in the cluster's own
+view, and which hosts run them. -o nodeset lists the running VMs.`,
 		Example: "  rollcall vc list\n  rollcall vc list -o json",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.again(c.Context(), watch, a.vcList)
+			return a.showOrWatch(c.Context(), watch, a.vcList)
 		},
 	}
-	watchFlag(c, &watch, "show it again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
-// virtual asks for the virtual clusters, and warns where others may know better.
+// virtual fetches the virtual clusters, and warns if the answer may be out of date.
 func (a *app) virtual(ctx context.Context) (*publish.VirtualDocument, error) {
 	d, err := a.client().Virtual(ctx)
 	if err == nil && d.Outdated {
-		a.note("this node has no valid view: others may have moved its machines, and know better")
+		a.note("this node has no valid view, so this output may be out of date and its VMs may have moved")
 	}
 	return d, err
 }
@@ -72,7 +72,7 @@ func (a *app) vcList(ctx context.Context) error {
 		runs := machinesIn(c, publish.MachineRuns)
 		running = append(running, runs...)
 		members, epoch := "-", "-"
-		if v := agreed(c); v != nil {
+		if v := newestValidView(c); v != nil {
 			members, epoch = strconv.Itoa(len(v.Nodes)), strconv.FormatUint(v.Epoch, 10)
 		}
 		rows = append(rows, []string{c.Name, strconv.Itoa(c.Count), strconv.Itoa(len(runs)), members, epoch, dash(hostlist.Fold(hostsOf(c)))})
@@ -105,9 +105,9 @@ func hostsOf(c *publish.VirtualCluster) (names []string) {
 	return slices.Compact(names)
 }
 
-// agreed is the newest view that machines of a cluster hold and may trust; nil if none said so.
-func agreed(c *publish.VirtualCluster) *publish.Verdict {
-	for i := range c.Views { // the newest comes first
+// newestValidView returns the newest valid view that a cluster's VMs reported, or nil if there is none.
+func newestValidView(c *publish.VirtualCluster) *publish.Verdict {
+	for i := range c.Views { // The views are sorted newest first.
 		if c.Views[i].Valid {
 			return &c.Views[i]
 		}
@@ -119,22 +119,24 @@ func (a *app) vcShowCommand() *cobra.Command {
 	watch := false
 	c := &cobra.Command{
 		Use:   "show NAME",
-		Short: "Show the machines of a virtual cluster, or one of them",
-		Long: `Show the machines of a virtual cluster: where each runs, since when, and why it does not. VIEW
-is the epoch that the machine's own daemon holds. Where that does not answer, WHY is what the
-machine's console said last. -o wide shows as well how often it was started, how many frames were
-dropped that did not come from its own addresses, a minute ago, and why it was last started ANEW.
+		Short: "Show the VMs of a virtual cluster, or one VM",
+		Long: `Show the VMs of a virtual cluster, with the host and the state of each. VIEW is the epoch that the
+VM's own daemon holds. WHY explains why a VM is not running. If its daemon does not answer, WHY is
+the last line on its console.
 
-With the name of a machine, show all that is known of it, with more of its last words.`,
+-o wide adds the number of starts, the number of frames dropped because of a spoofed source address
+(up to a minute old), and the reason for the last restart (ANEW).
+
+Given the name of a VM, show all its details, including more of its last console output.`,
 		Example:           "  rollcall vc show mpi\n  rollcall vc show mpi --watch\n  rollcall vc show mpi3",
 		SuggestFor:        []string{"status", "info"},
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerMachines),
+		ValidArgsFunction: positional(a.completeVMs),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.again(c.Context(), watch, func(ctx context.Context) error { return a.vcShow(ctx, args[0]) })
+			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.vcShow(ctx, args[0]) })
 		},
 	}
-	watchFlag(c, &watch, "show it again every second")
+	watchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
@@ -180,12 +182,12 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 func clusterNamed(d *publish.VirtualDocument, name string) (*publish.VirtualCluster, error) {
 	i := slices.IndexFunc(d.Clusters, func(c publish.VirtualCluster) bool { return c.Name == name })
 	if i < 0 {
-		return nil, fmt.Errorf("no virtual cluster %.80q: rollcall vc list has them", name)
+		return nil, fmt.Errorf("no virtual cluster %.80q; rollcall vc list shows the names", name)
 	}
 	return &d.Clusters[i], nil
 }
 
-// epochsIn are those that the machines of a cluster hold, by their names.
+// epochsIn returns the epoch that each VM of a cluster holds, by VM name.
 func epochsIn(c *publish.VirtualCluster) map[string]string {
 	held := map[string]string{}
 	for _, v := range c.Views {
@@ -198,21 +200,21 @@ func epochsIn(c *publish.VirtualCluster) map[string]string {
 	return held
 }
 
-// offerVirtual offers the names of virtual clusters.
-func (a *app) offerVirtual(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return starting(typed, a.virtualNames(c.Context(), "")), cobra.ShellCompDirectiveNoFileComp
+// completeVirtualCluster completes the name of a virtual cluster.
+func (a *app) completeVirtualCluster(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return withPrefix(typed, a.virtualNames(c.Context(), "")), cobra.ShellCompDirectiveNoFileComp
 }
 
-// offerMachines offers virtual clusters, or further ones, and the machines of one whose name is typed.
-func (a *app) offerMachines(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+// completeVMs completes a list of virtual clusters and VMs.
+func (a *app) completeVMs(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	last := typed[strings.LastIndexByte(typed, ',')+1:]
-	return further(typed, a.virtualNames(c.Context(), last)), cobra.ShellCompDirectiveNoFileComp
+	return completeList(typed, a.virtualNames(c.Context(), last)), cobra.ShellCompDirectiveNoFileComp
 }
 
-// virtualNames are those of the virtual clusters, and of the machines of one whose name was typed, with or without the
-// beginning of a number. A daemon that cannot be reached offers none.
+// virtualNames returns the names of all virtual clusters. If typed is a cluster's name, optionally followed by digits,
+// it also returns that cluster's VMs. It returns nothing if the daemon is unreachable.
 func (a *app) virtualNames(ctx context.Context, typed string) (names []string) {
-	ctx, cancel := context.WithTimeout(ctx, completeTime)
+	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
 	d, err := a.client().Virtual(ctx)
 	if err != nil {
@@ -230,7 +232,7 @@ func (a *app) virtualNames(ctx context.Context, typed string) (names []string) {
 	return names
 }
 
-// machineNamed finds a virtual machine, and its cluster; nil: there is none of that name.
+// machineNamed returns a VM and its cluster, or nil if no VM has that name.
 func machineNamed(d *publish.VirtualDocument, name string) (*publish.VirtualCluster, *publish.VirtualMachine) {
 	for i := range d.Clusters {
 		c := &d.Clusters[i]
@@ -243,7 +245,7 @@ func machineNamed(d *publish.VirtualDocument, name string) (*publish.VirtualClus
 	return nil, nil
 }
 
-// printMachine shows all that is known of a virtual machine.
+// printMachine prints the details of a VM.
 func (a *app) printMachine(c *publish.VirtualCluster, m *publish.VirtualMachine) error {
 	switch a.output {
 	case outputJSON:
@@ -268,23 +270,23 @@ func (a *app) printMachine(c *publish.VirtualCluster, m *publish.VirtualMachine)
 func (a *app) vcWaitCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "wait NAME",
-		Short: "Wait until the machines of a virtual cluster have agreed on a view",
-		Long: `Wait until all machines of a virtual cluster, but for those that are stopped, have agreed on a
-view. With -t it takes no longer, and tells who is missing.`,
+		Short: "Wait until the VMs of a virtual cluster agree on a view",
+		Long: `Wait until all VMs of a virtual cluster, except stopped ones, agree on a view. If --timeout expires
+first, the command lists the missing VMs and exits with code 4.`,
 		Example:           "  rollcall vc wait mpi -t 5m",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerVirtual),
+		ValidArgsFunction: positional(a.completeVirtualCluster),
 		RunE:              func(c *cobra.Command, args []string) error { return a.vcWait(c.Context(), args[0]) },
 	}
 }
 
 func (a *app) vcWait(ctx context.Context, name string) error {
-	ctx, cancel := a.late(ctx)
+	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
 	tick := time.NewTicker(refresh)
 	defer tick.Stop()
 	var missing []string
-	var answered restarts
+	var answered lastAnswer
 	for {
 		d, err := a.client().Virtual(ctx)
 		if err == nil {
@@ -296,7 +298,7 @@ func (a *app) vcWait(ctx context.Context, name string) error {
 				return nil
 			}
 		}
-		if answered.over(err) {
+		if answered.shouldPoll(err) {
 			select {
 			case <-tick.C:
 				continue
@@ -305,16 +307,16 @@ func (a *app) vcWait(ctx context.Context, name string) error {
 			}
 		}
 		if missing != nil && (errors.Is(err, publish.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)) {
-			return fmt.Errorf("wait for %s: %w after %v: %s not in its view; rollcall vc show %s tells more",
+			return fmt.Errorf("wait for %s: %w after %v: %s not in its view; run rollcall vc show %s for details",
 				name, publish.ErrTimeout, a.timeout, hostlist.Fold(missing), name)
 		}
 		return err
 	}
 }
 
-// outOfView are the machines of a cluster that should run, and do not hold the newest view that others may trust.
+// outOfView returns the VMs that should run but do not hold the cluster's newest valid view.
 func outOfView(c *publish.VirtualCluster) (names []string) {
-	v := agreed(c)
+	v := newestValidView(c)
 	for _, m := range c.Machines {
 		if !m.Stopped && (v == nil || !slices.Contains(v.Nodes, m.Name)) {
 			names = append(names, m.Name)
@@ -326,10 +328,11 @@ func outOfView(c *publish.VirtualCluster) (names []string) {
 func (a *app) vcRoomCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "room",
-		Short: "Show what room hosts have left for virtual machines",
-		Long: `Show what room the hosts in the view have left for virtual machines, and whether another one could
-fail: then others start its machines, for which they KEEP room. -o nodeset lists the machines that
-no host has room for if their own fails. No room is kept for VMs that wait for their local disks.`,
+		Short: "Show the hosts' remaining capacity for VMs",
+		Long: `Show how many CPUs and how much memory each host in the view has left, and whether all VMs could
+restart elsewhere if one host failed. KEEPS is the number of VMs for which a host reserves capacity
+as their standby host. No capacity is reserved for VMs that wait for their local disks.
+-o nodeset lists the VMs that no other host could take.`,
 		Example: "  rollcall vc room",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.vcRoom(c.Context()) },
@@ -341,12 +344,12 @@ func (a *app) vcRoom(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	alone := alone(d)
+	unprotected := withoutStandby(d)
 	switch a.output {
 	case outputJSON:
 		return a.json(d.Hosts)
 	case outputNodeset:
-		return a.nodeset(alone)
+		return a.nodeset(unprotected)
 	}
 	var rows [][]string
 	for i := range d.Hosts {
@@ -359,16 +362,16 @@ func (a *app) vcRoom(ctx context.Context) error {
 	if err := a.rows([]string{"HOST", "MACHINES", "KEEPS", "CPUS LEFT", "MEMORY LEFT"}, rows); err != nil {
 		return err
 	}
-	if len(alone) > 0 {
-		a.note("nobody has room for %s if its host fails", hostlist.Fold(alone))
+	if len(unprotected) > 0 {
+		a.note("no other host has capacity for %s after a host failure", hostlist.Fold(unprotected))
 	} else {
-		a.note("any one host may fail: others have room for its machines")
+		a.note("any one host may fail: the other hosts have capacity for its VMs")
 	}
 	return nil
 }
 
-// alone are the machines that nobody would take over, but for those that are to wait for their hosts.
-func alone(d *publish.VirtualDocument) (names []string) {
+// withoutStandby returns the VMs that no host would take over, except those that are configured to wait for their host.
+func withoutStandby(d *publish.VirtualDocument) (names []string) {
 	for i := range d.Clusters {
 		for _, m := range d.Clusters[i].Machines {
 			if !m.Stopped && m.Next == "" && d.Clusters[i].Wait == 0 {
@@ -379,7 +382,7 @@ func alone(d *publish.VirtualDocument) (names []string) {
 	return names
 }
 
-// gigabytes shows memory as users order it, with one digit after the point where there is a rest.
+// gigabytes formats a size in GiB, with one decimal place if it is not a whole number.
 func gigabytes(bytes uint64) string {
 	return strconv.FormatFloat(float64(bytes*10>>30)/10, 'f', -1, 64) + "G"
 }

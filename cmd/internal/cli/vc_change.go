@@ -22,7 +22,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// defaultMemory is what a machine gets unless its user says otherwise.
+// defaultMemory is the memory of a VM unless the user sets it.
 const defaultMemory = "1G"
 
 func (a *app) vcCreateCommand() *cobra.Command {
@@ -30,9 +30,9 @@ func (a *app) vcCreateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a virtual cluster",
-		Long: `Create a virtual cluster, and start its machines. Files are looked for in the hosts' folder for
-images. Nothing is created if one is missing, if no host has room, or if the name is taken by
-another cluster.`,
+		Long: `Create a virtual cluster and start its VMs. File names refer to the hosts' image directory (images
+in [virtual]). Nothing is created if a file is missing, if the hosts lack capacity, or if another
+virtual cluster has the same name.`,
 		Example: `  rollcall vc create mpi --count 8 --image debian.qcow2 --disk 20G --cpus 2 --memory 2G
   rollcall vc create diskless --count 8 --kernel vmlinuz --initrd node.img`,
 		Args: exactly(1),
@@ -47,38 +47,38 @@ another cluster.`,
 			if spec.Wait, err = parseWait(wait); err != nil {
 				return fmt.Errorf("--wait-for-host: %w", err)
 			}
-			return a.provide(c.Context(), publish.VirtualOrder{Kind: "create", Spec: &spec}, "rollcall vc show "+spec.Name+" tells how its machines fare")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "create", Spec: &spec}, "rollcall vc show "+spec.Name+" shows the state of its VMs")
 		},
 	}
 	f := c.Flags()
 	f.SortFlags = false
-	f.IntVar(&spec.Count, "count", 1, "`number` of machines")
-	f.StringVar(&spec.Image, "image", "", "`file` that each machine's disk begins with: qcow2, or raw")
-	f.StringVar(&disk, "disk", "0", "`size` of that disk, such as 20G; 0: the image's")
-	f.StringVar(&spec.UserData, "user-data", "", "`file` for cloud-init in the image")
-	f.StringVar(&spec.Kernel, "kernel", "", "`file` that the machines boot, in place of what the image has")
-	f.StringVar(&spec.Initrd, "initrd", "", "`file` for that kernel: without an image, the machines' file system")
-	f.StringVar(&spec.Append, "append", "", "`words` for that kernel's command line, such as root=/dev/vda1")
-	f.IntVar(&spec.CPUs, "cpus", 1, "`processors` of each machine")
-	f.StringVar(&memory, "memory", defaultMemory, "`size` of each machine's memory, such as 512M")
-	f.IntVar(&spec.MaxPerHost, "max-per-host", 0, "most `machines` of it on one host; 0: no limit")
-	f.StringVar(&spec.Hosts, "hosts", "", "`nodeset` of the hosts that may run them; default: all")
-	f.StringVar(&wait, "wait-for-host", "0s", "`time` for which a machine waits for a host that is gone with its disk, such as\n10m, or forever; then another host starts it anew. The grace period always applies")
+	f.IntVar(&spec.Count, "count", 1, "`NUMBER` of VMs")
+	f.StringVar(&spec.Image, "image", "", "disk image `FILE` (qcow2 or raw) from which each VM's disk starts")
+	f.StringVar(&disk, "disk", "0", "`SIZE` of each VM's disk, such as 20G; 0 uses the size of the image")
+	f.StringVar(&spec.UserData, "user-data", "", "cloud-init user data `FILE`")
+	f.StringVar(&spec.Kernel, "kernel", "", "kernel `FILE` to boot instead of the image's boot loader")
+	f.StringVar(&spec.Initrd, "initrd", "", "initrd `FILE` for --kernel; without --image, it is the root file system")
+	f.StringVar(&spec.Append, "append", "", "`TEXT` to add to the kernel command line, such as root=/dev/vda1")
+	f.IntVar(&spec.CPUs, "cpus", 1, "`NUMBER` of CPUs of each VM")
+	f.StringVar(&memory, "memory", defaultMemory, "`SIZE` of each VM's memory, such as 512M")
+	f.IntVar(&spec.MaxPerHost, "max-per-host", 0, "maximum `NUMBER` of this cluster's VMs on one host; 0 means no limit")
+	f.StringVar(&spec.Hosts, "hosts", "", "`NODESET` of the hosts that may run the VMs (default: all)")
+	f.StringVar(&wait, "wait-for-host", "0s", "`DURATION` (or forever) for which a VM with a local disk waits for its lost host\nbefore it restarts elsewhere from its image; the grace period always applies")
 	for _, file := range []string{"image", "user-data", "kernel", "initrd"} {
-		completes(c, file, files)
+		completeFlag(c, file, files)
 	}
-	completes(c, "hosts", a.offerNodes())
+	completeFlag(c, "hosts", a.completeNodes())
 	return c
 }
 
-// parseWait reads for how long machines wait for hosts that are gone, as VirtualSpec.Wait has it.
+// parseWait parses --wait-for-host into the value of VirtualSpec.Wait, which is in seconds, or -1 for forever.
 func parseWait(s string) (int, error) {
 	if s = strings.ToLower(strings.TrimSpace(s)); s == "forever" {
 		return -1, nil
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil || d < 0 || d%time.Second != 0 {
-		return 0, fmt.Errorf("bad time %.80q; write for example 10m, or forever", s)
+		return 0, fmt.Errorf("bad duration %.80q; write for example 10m, or forever", s)
 	}
 	return int(d / time.Second), nil
 }
@@ -86,53 +86,53 @@ func parseWait(s string) (int, error) {
 func (a *app) vcScaleCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "scale NAME COUNT",
-		Short: "Change how many machines a virtual cluster has",
-		Long: `Change how many machines a virtual cluster has. New ones get the lowest free numbers; those with
-the highest numbers go.`,
+		Short: "Change the number of VMs in a virtual cluster",
+		Long: `Change the number of VMs in a virtual cluster. New VMs get the lowest free numbers. Scaling down
+deletes the VMs with the highest numbers.`,
 		Example:           "  rollcall vc scale mpi 16",
 		Args:              exactly(2),
-		ValidArgsFunction: inTurn(a.offerVirtual),
+		ValidArgsFunction: positional(a.completeVirtualCluster),
 		RunE: func(c *cobra.Command, args []string) error {
 			count, err := strconv.Atoi(args[1])
 			if err != nil {
-				return fmt.Errorf("count %.80q: give a number", args[1])
+				return fmt.Errorf("invalid count %.80q; give a number", args[1])
 			}
-			return a.provide(c.Context(), publish.VirtualOrder{Kind: "scale", Names: args[0], Count: count}, "rollcall vc show "+args[0]+" tells how its machines fare")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "scale", Names: args[0], Count: count}, "rollcall vc show "+args[0]+" shows the state of its VMs")
 		},
 	}
 }
 
-// otherwise is what other tools call the orders.
-var otherwise = map[string][]string{
+// synonyms holds the names that other tools use for these commands.
+var synonyms = map[string][]string{
 	"start": {"resume", "boot"}, "stop": {"suspend", "shutdown"}, "delete": {"remove", "rm", "destroy"},
 }
 
-// vcNamesCommand makes the command of an order about machines that a hostlist names.
+// vcNamesCommand returns a command that acts on the VMs in a node set.
 func (a *app) vcNamesCommand(kind, short, example string) *cobra.Command {
 	return &cobra.Command{
 		Use:               kind + " NODESET",
-		SuggestFor:        otherwise[kind],
+		SuggestFor:        synonyms[kind],
 		Short:             short,
-		Long:              short + ".\n\nThe set names machines, such as mpi[3-5], or whole clusters. Giving the order\nagain changes nothing.",
+		Long:              short + ".\n\nNODESET names VMs, such as mpi[3-5], or whole virtual clusters. It is safe to repeat the command.",
 		Example:           "  rollcall vc " + kind + " " + example,
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerMachines),
+		ValidArgsFunction: positional(a.completeVMs),
 		RunE: func(c *cobra.Command, args []string) error {
-			done := "rollcall vc list tells what runs"
+			done := "rollcall vc list shows what is running"
 			if kind == "delete" {
-				if none := a.withoutMachine(c.Context(), args[0]); len(none) > 0 {
-					done = "there was no " + hostlist.Fold(none)
+				if none := a.unknownVMs(c.Context(), args[0]); len(none) > 0 {
+					done = "not found: " + hostlist.Fold(none)
 				}
 			}
-			return a.provide(c.Context(), publish.VirtualOrder{Kind: kind, Names: args[0]}, done)
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: kind, Names: args[0]}, done)
 		},
 	}
 }
 
-// withoutMachine are the names of a list that no virtual cluster or machine has. Where the daemon does not say, or the
-// list is wrong, there are none.
-func (a *app) withoutMachine(ctx context.Context, list string) []string {
-	ctx, cancel := a.soon(ctx)
+// unknownVMs returns the names in a hostlist that match no virtual cluster and no VM. It returns nothing if the daemon
+// does not answer or the list is invalid.
+func (a *app) unknownVMs(ctx context.Context, list string) []string {
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	d, err := a.client().Virtual(ctx)
 	if err != nil {
@@ -146,24 +146,25 @@ func (a *app) withoutMachine(ctx context.Context, list string) []string {
 	})
 }
 
-// provideTime is longer than a daemon tries to have an order confirmed: it can say more of it.
-const provideTime = 20 * time.Second
+// vmRequestTimeout is longer than the time for which the daemon waits for a request to be confirmed, because the
+// daemon's error is more specific.
+const vmRequestTimeout = 20 * time.Second
 
-func (a *app) provide(ctx context.Context, o publish.VirtualOrder, done string) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, provideTime))
+func (a *app) sendVMRequest(ctx context.Context, o publish.VirtualOrder, done string) error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, vmRequestTimeout))
 	defer cancel()
 	err := a.client().Provide(ctx, o)
 	if errors.Is(err, context.Canceled) || errors.Is(err, publish.ErrTimeout) {
-		a.note("the order may be carried out all the same; give it again to be sure")
+		a.note("the request may still take effect; repeat the command to be sure")
 	}
 	if err != nil {
 		return err
 	}
-	a.note("ordered; %s", done)
+	a.note("accepted; %s", done)
 	return nil
 }
 
-// lastLine is the last line of what a machine said, fit for a table.
+// lastLine returns the last line of console output without control characters, so that it fits in a table.
 func lastLine(words string) string {
 	words = strings.TrimSpace(words)
 	words = words[strings.LastIndexByte(words, '\n')+1:]
@@ -175,16 +176,18 @@ func lastLine(words string) string {
 	}, words)
 }
 
-// specMax bounds the file of a virtual cluster, in bytes: the decoder takes forever over long dotted keys.
+// specMax limits the size in bytes of a virtual cluster's file, because the TOML decoder is extremely slow on long
+// dotted keys.
 const specMax = config.LineMax
 
 func (a *app) vcApplyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "apply FILE",
-		Short: "Have a virtual cluster be as a file says",
-		Long: `Have a virtual cluster be as a file says, whether it is there or not; - is standard input. What
-runs goes on: other files, processors and memory are for machines that are started from then on.
-The file has the flags of create as keys, with _ for -, and the name:
+		Short: "Create or update a virtual cluster from a file",
+		Long: `Create or update a virtual cluster from a TOML file, or from standard input if FILE is -. Running
+VMs are not restarted, so changes to files, CPUs and memory apply when a VM next starts.
+
+The keys are name and the flags of rollcall vc create, with underscores for dashes:
 
   name      = "mpi"
   count     = 8
@@ -194,7 +197,7 @@ The file has the flags of create as keys, with _ for -, and the name:
   memory    = "2G"`,
 		Example:           "  rollcall vc apply mpi.toml",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(files),
+		ValidArgsFunction: positional(files),
 		RunE: func(c *cobra.Command, args []string) error {
 			f := os.Stdin
 			if args[0] != "-" {
@@ -208,12 +211,12 @@ The file has the flags of create as keys, with _ for -, and the name:
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			return a.provide(c.Context(), publish.VirtualOrder{Kind: "apply", Spec: spec}, "rollcall vc show "+spec.Name+" tells how its machines fare")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "apply", Spec: spec}, "rollcall vc show "+spec.Name+" shows the state of its VMs")
 		},
 	}
 }
 
-// readSpec reads the file of a virtual cluster.
+// readSpec parses the file that describes a virtual cluster.
 func readSpec(from io.Reader) (*publish.VirtualSpec, error) {
 	text, err := io.ReadAll(io.LimitReader(from, specMax+1))
 	if err != nil {
@@ -222,7 +225,7 @@ func readSpec(from io.Reader) (*publish.VirtualSpec, error) {
 	if len(text) > specMax {
 		return nil, fmt.Errorf("longer than %d bytes", specMax)
 	}
-	said := struct {
+	file := struct {
 		Name, Image, Disk, Kernel, Initrd, Append, Memory, Hosts string
 
 		UserData    string `toml:"user_data"`
@@ -230,36 +233,36 @@ func readSpec(from io.Reader) (*publish.VirtualSpec, error) {
 		Count, CPUs int
 		MaxPerHost  int `toml:"max_per_host"`
 	}{Count: 1, CPUs: 1, Memory: defaultMemory, Disk: "0", Wait: "0s"}
-	about, err := toml.Decode(string(text), &said)
+	meta, err := toml.Decode(string(text), &file)
 	if syntax := (toml.ParseError{}); errors.As(err, &syntax) {
 		return nil, fmt.Errorf("line %d: %s", syntax.Position.Line, syntax.Message)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if unknown := about.Undecoded(); len(unknown) > 0 {
+	if unknown := meta.Undecoded(); len(unknown) > 0 {
 		keys := []string{"name", "count", "image", "disk", "user_data", "kernel", "initrd", "append", "cpus", "memory", "max_per_host", "hosts", "wait_for_host"}
 		return nil, fmt.Errorf("unknown key %.80s%s", unknown[0], names.Suggest(unknown[0].String(), keys))
 	}
-	if said.Name == "" {
-		return nil, errors.New(`no name; say for example name = "mpi"`)
+	if file.Name == "" {
+		return nil, errors.New(`no name; set for example name = "mpi"`)
 	}
-	memory, err := config.ParseSize(said.Memory)
+	memory, err := config.ParseSize(file.Memory)
 	if err != nil {
 		return nil, fmt.Errorf("memory: %w", err)
 	}
-	disk, err := config.ParseSize(said.Disk)
+	disk, err := config.ParseSize(file.Disk)
 	if err != nil {
 		return nil, fmt.Errorf("disk: %w", err)
 	}
-	wait, err := parseWait(said.Wait)
+	wait, err := parseWait(file.Wait)
 	if err != nil {
 		return nil, fmt.Errorf("wait_for_host: %w", err)
 	}
 	return &publish.VirtualSpec{
-		Name: said.Name, Count: said.Count, Image: said.Image, Disk: disk, UserData: said.UserData,
-		Kernel: said.Kernel, Initrd: said.Initrd, Append: said.Append, CPUs: said.CPUs, Memory: memory,
-		MaxPerHost: said.MaxPerHost, Hosts: said.Hosts, Wait: wait,
+		Name: file.Name, Count: file.Count, Image: file.Image, Disk: disk, UserData: file.UserData,
+		Kernel: file.Kernel, Initrd: file.Initrd, Append: file.Append, CPUs: file.CPUs, Memory: memory,
+		MaxPerHost: file.MaxPerHost, Hosts: file.Hosts, Wait: wait,
 	}, nil
 }
 
@@ -267,49 +270,50 @@ func (a *app) vcMoveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:        "move NODESET [HOST]",
 		SuggestFor: []string{"migrate"},
-		Short:      "Move virtual machines to another host as they run",
-		Long: `Move virtual machines to another host as they run, and wait until they are there. That needs disks
-that the hosts share, or machines without one, and hosts with the same processors.
+		Short:      "Live-migrate VMs to another host",
+		Long: `Live-migrate VMs to HOST, and wait until they have arrived. The VMs must have shared disks or no
+disks, and both hosts must have the same CPU model.
 
-Without a host, start VMs that wait for an absent host on another one, from their image.`,
+Without HOST, end the wait of VMs whose host is gone, and restart them elsewhere from their image.`,
 		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move db1",
 		Args:              arguments(1, 2),
-		ValidArgsFunction: inTurn(a.offerMachines, a.offerNodes()),
+		ValidArgsFunction: positional(a.completeVMs, a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				return a.provide(c.Context(), publish.VirtualOrder{Kind: "move", Names: args[0]}, "rollcall vc list tells what runs")
+				return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "move", Names: args[0]}, "rollcall vc list shows what is running")
 			}
-			err := a.provide(c.Context(), publish.VirtualOrder{Kind: "move", Names: args[0], To: args[1]}, "waiting until the other host has them")
+			err := a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "move", Names: args[0], To: args[1]}, "waiting for the migration to finish")
 			if err != nil {
 				return err
 			}
-			return a.untilMoved(c.Context(), func(c *publish.VirtualCluster, m *publish.VirtualMachine) (bool, error) {
-				if !named(args[0], c, m) || m.Host == args[1] || m.Moving {
+			return a.waitForMigrations(c.Context(), func(c *publish.VirtualCluster, m *publish.VirtualMachine) (bool, error) {
+				if !listIncludes(args[0], c, m) || m.Host == args[1] || m.Moving {
 					return m.Moving, nil
 				}
-				return false, stays(m)
+				return false, notMovedError(m)
 			})
 		},
 	}
 }
 
-// named reports whether a list has a machine, or its whole cluster.
-func named(list string, c *publish.VirtualCluster, m *publish.VirtualMachine) bool {
+// listIncludes reports whether a hostlist names a VM or its whole cluster.
+func listIncludes(list string, c *publish.VirtualCluster, m *publish.VirtualMachine) bool {
 	names, _ := hostlist.Expand(list)
 	return slices.Contains(names, m.Name) || slices.Contains(names, c.Name)
 }
 
-// stays is why a machine is where it was.
-func stays(m *publish.VirtualMachine) error {
+// notMovedError explains why a VM was not migrated.
+func notMovedError(m *publish.VirtualMachine) error {
 	if m.Stays == "" {
-		return fmt.Errorf("%s stays on %s, which does not say why", m.Name, m.Host)
+		return fmt.Errorf("%s stays on %s, which reported no reason", m.Name, m.Host)
 	}
 	return fmt.Errorf("%s stays on %s: %s", m.Name, m.Host, m.Stays)
 }
 
-// untilMoved waits as long as some machine is on its way, and gives what those say that stay.
-func (a *app) untilMoved(ctx context.Context, leaves func(*publish.VirtualCluster, *publish.VirtualMachine) (bool, error)) error {
-	ctx, cancel := a.late(ctx)
+// waitForMigrations polls until check reports that no VM is migrating. It returns the errors of the VMs that were not
+// moved.
+func (a *app) waitForMigrations(ctx context.Context, check func(*publish.VirtualCluster, *publish.VirtualMachine) (bool, error)) error {
+	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
 	tick := time.NewTicker(refresh)
 	defer tick.Stop()
@@ -318,25 +322,25 @@ func (a *app) untilMoved(ctx context.Context, leaves func(*publish.VirtualCluste
 		if err != nil {
 			return err
 		}
-		var on []string
-		var stay error
+		var migrating []string
+		var failures error
 		for i := range d.Clusters {
 			for j := range d.Clusters[i].Machines {
 				m := &d.Clusters[i].Machines[j]
-				is, why := leaves(&d.Clusters[i], m)
-				stay = errors.Join(stay, why)
-				if is {
-					on = append(on, m.Name)
+				moving, why := check(&d.Clusters[i], m)
+				failures = errors.Join(failures, why)
+				if moving {
+					migrating = append(migrating, m.Name)
 				}
 			}
 		}
-		if len(on) == 0 {
-			return stay
+		if len(migrating) == 0 {
+			return failures
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("%w after %v: %s still on the way", publish.ErrTimeout, a.timeout, hostlist.Fold(on))
+			return fmt.Errorf("%w after %v: %s still migrating", publish.ErrTimeout, a.timeout, hostlist.Fold(migrating))
 		}
 	}
 }
@@ -345,33 +349,33 @@ func (a *app) vcDrainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:        "drain HOSTS",
 		SuggestFor: []string{"evacuate", "maintenance"},
-		Short:      "Have hosts run no virtual machines: others take them as they run",
-		Long: `Have hosts run no virtual machines, until rollcall vc undrain: they get no others, and those that
-run there are moved to other hosts as they run. Wait until none is left.
+		Short:      "Live-migrate all VMs away from hosts",
+		Long: `Live-migrate all VMs from these hosts to other hosts, and wait until that is done. The hosts get no
+new VMs until you run rollcall vc undrain.
 
-Machines that can not be moved stay, and go on. They are told with the reason.`,
+A VM that cannot be migrated keeps running where it is, and the command reports the reason.`,
 		Example:           "  rollcall vc drain cn007",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerNodes()),
+		ValidArgsFunction: positional(a.completeNodes()),
 		RunE:              func(c *cobra.Command, args []string) error { return a.drain(c.Context(), args[0]) },
 	}
 }
 
-// drain has hosts hand over their virtual machines, and returns when none is left that can go.
+// drain migrates the VMs of the given hosts away, and returns once no movable VM is left.
 func (a *app) drain(ctx context.Context, list string) error {
 	hosts, err := hostlist.Expand(list)
 	if err != nil {
 		return err
 	}
-	if err := a.provide(ctx, publish.VirtualOrder{Kind: "drain", Names: list}, "waiting until others have their machines"); err != nil {
+	if err := a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "drain", Names: list}, "waiting for the VMs to migrate"); err != nil {
 		return err
 	}
-	return a.untilMoved(ctx, func(_ *publish.VirtualCluster, m *publish.VirtualMachine) (bool, error) {
+	return a.waitForMigrations(ctx, func(_ *publish.VirtualCluster, m *publish.VirtualMachine) (bool, error) {
 		if !slices.Contains(hosts, m.Host) || m.Stopped {
 			return false, nil
 		}
 		if m.Stays != "" && !m.Moving {
-			return false, stays(m)
+			return false, notMovedError(m)
 		}
 		return true, nil
 	})
@@ -380,19 +384,19 @@ func (a *app) drain(ctx context.Context, list string) error {
 func (a *app) vcUndrainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:               "undrain HOSTS",
-		Short:             "Have hosts run virtual machines again",
-		Long:              "Have hosts run virtual machines again that were drained. None comes back by itself.",
+		Short:             "Allow drained hosts to run VMs again",
+		Long:              "Allow drained hosts to run VMs again. VMs do not move back unless balance is set in [virtual].",
 		Example:           "  rollcall vc undrain cn007",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerNodes()),
+		ValidArgsFunction: positional(a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.provide(c.Context(), publish.VirtualOrder{Kind: "undrain", Names: args[0]}, "rollcall vc room tells what room there is")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "undrain", Names: args[0]}, "rollcall vc room shows the available capacity")
 		},
 	}
 }
 
-// drainSome has those of these nodes drained that run virtual machines.
-func (a *app) drainSome(ctx context.Context, nodes []string) error {
+// drainHostsAmong drains those of the given nodes that are VM hosts.
+func (a *app) drainHostsAmong(ctx context.Context, nodes []string) error {
 	d, err := a.virtual(ctx)
 	if err != nil {
 		return err
@@ -409,16 +413,16 @@ func (a *app) drainSome(ctx context.Context, nodes []string) error {
 	if err := a.drain(ctx, hostlist.Fold(hosts)); err != nil {
 		return err
 	}
-	a.note("others have their machines; rollcall vc undrain %s has them run some again", hostlist.Fold(hosts))
+	a.note("the VMs have moved; run rollcall vc undrain %s to allow VMs there again", hostlist.Fold(hosts))
 	return nil
 }
 
-// warnOfMachines says which virtual machines run on nodes that are about to go, if any do.
+// warnOfMachines lists the VMs, if any, that run on nodes that are about to go down.
 func (a *app) warnOfMachines(ctx context.Context, nodes []string) {
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	d, err := a.client().Virtual(ctx)
-	if err != nil { // a cluster without any
+	if err != nil { // The cluster has no VMs.
 		return
 	}
 	var names, on []string
@@ -430,13 +434,13 @@ func (a *app) warnOfMachines(ctx context.Context, nodes []string) {
 		}
 	}
 	if len(names) > 0 {
-		a.note("%s runs %s: with --drain, other hosts take them first, as they run", hostlist.Fold(on), hostlist.Fold(names))
+		a.note("%s runs %s; use --drain to live-migrate VMs first", hostlist.Fold(on), hostlist.Fold(names))
 	}
 }
 
-// remindOfDrained says which of these nodes are to run no virtual machines, though they are expected to be there.
+// remindOfDrained lists those of the given nodes that are still drained although their downtime is over.
 func (a *app) remindOfDrained(ctx context.Context, nodes []string) {
-	ctx, cancel := a.soon(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	d, err := a.client().Virtual(ctx)
 	if err != nil {
@@ -444,6 +448,6 @@ func (a *app) remindOfDrained(ctx context.Context, nodes []string) {
 	}
 	drained := slices.DeleteFunc(d.Drained, func(host string) bool { return !slices.Contains(nodes, host) })
 	if len(drained) > 0 {
-		a.note("%s runs no virtual machines before rollcall vc undrain", hostlist.Fold(drained))
+		a.note("%s: still drained; run rollcall vc undrain to allow VMs there again", hostlist.Fold(drained))
 	}
 }

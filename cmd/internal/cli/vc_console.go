@@ -20,30 +20,30 @@ import (
 func (a *app) vcConsoleCommand() *cobra.Command {
 	leave, log := leaveKey(']'), false
 	c := &cobra.Command{
-		Use:        "console MACHINE",
+		Use:        "console VM",
 		SuggestFor: []string{"terminal", "log", "logs", "tty", "attach"},
-		Short:      "Use the serial console of a virtual machine",
-		Long: `Show what a virtual machine printed last at its serial console and what it prints from now on, and
-type there, whichever host runs it. Ctrl+] leaves the console. It ends when the machine ends or
-moves to another host. Several may use it at once.
+		Short:      "Connect to the serial console of a VM",
+		Long: `Connect to the serial console of a VM on any host, starting with its recent output. Press Ctrl+] to
+disconnect. The session also ends if the VM stops or moves to another host. Several users can be
+connected at the same time.
 
-It is for root, and for members of the group that the key consoles of [virtual] names: whoever has
-a machine's console may come to own the machine. In a script it goes on when its input ends, until
-the machine does or the time given with -t.`,
+Only root and the group named by consoles in [virtual] may use it, because console access can give
+full control of the VM. If standard input is not a terminal, the command keeps printing after the
+input ends, until the VM stops or --timeout expires.`,
 		Example:           "  rollcall vc console mpi3\n  rollcall vc console mpi3 --log | grep -i error",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerMachines),
+		ValidArgsFunction: positional(a.completeVMs),
 		RunE: func(c *cobra.Command, args []string) error {
 			if a.output != outputTable {
-				return errors.New("console has one form of output: leave -o out")
+				return errors.New("console has only one output format; remove -o")
 			}
-			ctx, cancel := a.late(c.Context())
+			ctx, cancel := a.withOptionalTimeout(c.Context())
 			defer cancel()
 			return a.vcConsole(ctx, args[0], leave, log)
 		},
 	}
-	c.Flags().Var(&leave, "leave-key", "`key` that leaves the console together with Ctrl")
-	c.Flags().BoolVar(&log, "log", false, "print what the machine printed last, and end")
+	c.Flags().Var(&leave, "leave-key", "disconnect with Ctrl and this `KEY`")
+	c.Flags().BoolVar(&log, "log", false, "print the recent console output and exit")
 	return c
 }
 
@@ -67,31 +67,32 @@ func (a *app) vcConsole(ctx context.Context, name string, leave leaveKey, log bo
 	if _, err = io.WriteString(a.stdout, before); err != nil {
 		return err
 	}
-	switch left, err := a.speak(console, printed, leave); {
+	switch left, err := a.relayConsole(console, printed, leave); {
 	case ctx.Err() == context.DeadlineExceeded:
 		return fmt.Errorf("console of %s: %w after %v", name, publish.ErrTimeout, a.timeout)
 	case ctx.Err() != nil || err != nil:
 		return cmp.Or(ctx.Err(), err)
 	case !left:
-		a.note("the console of %s has ended; rollcall vc show %s tells how it fares", name, name)
+		a.note("the console of %s has closed; rollcall vc show %s shows the VM's state", name, name)
 	}
 	return nil
 }
 
-// speak shows what is printed, and passes on what is typed, until the console ends or the user has left it.
-func (a *app) speak(console io.ReadWriteCloser, printed io.Reader, leave leaveKey) (left bool, err error) {
+// relayConsole copies the console's output to standard output and the user's input to the console, until the console
+// closes or the user disconnects.
+func (a *app) relayConsole(console io.ReadWriteCloser, printed io.Reader, leave leaveKey) (left bool, err error) {
 	gone := make(chan struct{})
 	terminal, ok := a.stdin.(*os.File)
 	if ok && term.IsTerminal(int(terminal.Fd())) {
 		a.note("\nCtrl+%s leaves this console", &leave)
-		was, err := term.MakeRaw(int(terminal.Fd()))
+		saved, err := term.MakeRaw(int(terminal.Fd()))
 		if err != nil {
 			return false, fmt.Errorf("use the terminal: %w", err)
 		}
-		defer a.note("") // what comes next begins a line
-		defer func() { _ = term.Restore(int(terminal.Fd()), was) }()
+		defer a.note("") // Start the next output on a new line.
+		defer func() { _ = term.Restore(int(terminal.Fd()), saved) }()
 		go func() {
-			typeUntil(console, terminal, leave.code())
+			copyUntilKey(console, terminal, leave.code())
 			close(gone)
 			console.Close()
 		}()
@@ -107,8 +108,8 @@ func (a *app) speak(console io.ReadWriteCloser, printed io.Reader, leave leaveKe
 	}
 }
 
-// typeUntil passes on what is typed until the key comes that leaves, or nothing more.
-func typeUntil(to io.Writer, typed io.Reader, leave byte) {
+// copyUntilKey copies input until it reads the leave key or the input ends.
+func copyUntilKey(to io.Writer, typed io.Reader, leave byte) {
 	b := make([]byte, 1<<10)
 	for {
 		n, err := typed.Read(b)
@@ -119,13 +120,13 @@ func typeUntil(to io.Writer, typed io.Reader, leave byte) {
 	}
 }
 
-// leaveKey is a key that means something else together with Ctrl.
+// leaveKey is the key that disconnects from a console when it is pressed with Ctrl.
 type leaveKey byte
 
-// code is what a terminal sends for it.
+// code returns the byte that a terminal sends for the key.
 func (k *leaveKey) code() byte { return byte(*k) & 0x1f }
 
-// Set implements pflag.Value. Other tools write ^].
+// Set implements pflag.Value. It also accepts the notation ^], which other tools use.
 func (k *leaveKey) Set(s string) error {
 	s = strings.ToUpper(s)
 	if len(s) == 2 && s[0] == '^' {

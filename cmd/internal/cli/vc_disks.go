@@ -14,8 +14,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// diskTime is the default timeout of the disk commands. It is longer than the daemon's, whose errors say more.
-const diskTime = 35 * time.Second
+// diskTimeout is the default timeout of the disk commands. It is longer than the daemon's timeout, whose error is more
+// specific.
+const diskTimeout = 35 * time.Second
 
 func (a *app) vcDisksCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -35,7 +36,7 @@ of each disk on its host, and -o nodeset lists the hosts.`,
 has the disk. The disk that it used until now is retained, so you can go back to it.`,
 		Example:           "  rollcall vc disks restore db1.3f9a1c2e",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerDisks),
+		ValidArgsFunction: positional(a.completeDisks),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.changeDisks(c.Context(), publish.DiskRestore, args)
 		},
@@ -45,7 +46,7 @@ has the disk. The disk that it used until now is retained, so you can go back to
 		Long:              "Delete retained disks before they expire. This cannot be undone.",
 		Example:           "  rollcall vc disks delete db1.3f9a1c2e",
 		Args:              arguments(1, disksAtOnce),
-		ValidArgsFunction: a.offerDisks,
+		ValidArgsFunction: a.completeDisks,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.changeDisks(c.Context(), publish.DiskDelete, args)
 		},
@@ -58,7 +59,7 @@ const disksAtOnce = 1024
 
 // retainedDisks lists the disks, and warns if the list may be incomplete.
 func (a *app) retainedDisks(ctx context.Context) (*publish.DisksDocument, error) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTime))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTimeout))
 	defer cancel()
 	d, err := a.client().RetainedDisks(ctx)
 	if err == nil && len(d.Silent) > 0 {
@@ -138,7 +139,7 @@ func (a *app) changeDisks(ctx context.Context, kind string, names []string) erro
 }
 
 func (a *app) changeDisk(ctx context.Context, kind string, d *publish.RetainedDisk) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTime))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTimeout))
 	defer cancel()
 	if err := a.client().ChangeDisk(ctx, publish.DiskRequest{Kind: kind, Host: d.Host, Disk: d.Name}); err != nil {
 		return err
@@ -151,14 +152,14 @@ func (a *app) changeDisk(ctx context.Context, kind string, d *publish.RetainedDi
 	return nil
 }
 
-// offerDisks completes the names of retained disks.
-func (a *app) offerDisks(c *cobra.Command, _ []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(c.Context(), completeTime)
+// completeDisks completes the names of retained disks.
+func (a *app) completeDisks(c *cobra.Command, _ []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 	if d, err := a.client().RetainedDisks(ctx); err == nil {
 		for i := range d.Disks {
 			names = append(names, d.Disks[i].Name)
 		}
 	}
-	return starting(typed, names), cobra.ShellCompDirectiveNoFileComp
+	return withPrefix(typed, names), cobra.ShellCompDirectiveNoFileComp
 }

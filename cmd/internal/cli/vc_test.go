@@ -8,10 +8,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestRoom says what hosts have left, and whose machines would have no host if theirs failed.
-func TestRoom(t *testing.T) {
+// TestRoomShowsCapacity checks that vc room shows each host's free capacity and the VMs without a standby host.
+func TestRoomShowsCapacity(t *testing.T) {
 	f := start(t)
-	f.rooms = []publish.VirtualHost{
+	f.hosts = []publish.VirtualHost{
 		{Name: "cn001", Machines: 1, CPUs: 14, Memory: 48 << 30, CPUsLeft: 12, MemoryLeft: 46 << 30},
 		{Name: "cn002", Machines: 2, Keeps: 1, CPUs: 14, Memory: 48 << 30, CPUsLeft: 8, MemoryLeft: 42<<30 + 1<<29},
 	}
@@ -20,7 +20,7 @@ cn001  1         0      12 of 14   46G of 48G
 cn002  2         1      8 of 14    42.5G of 48G
 `
 	r := invoke(t.Context(), f.socket, "vc", "room")
-	if r.code != exitOK || r.out != want || r.errors != "nobody has room for mpi[1-3] if its host fails\n" {
+	if r.code != exitOK || r.out != want || r.errors != "no other host has capacity for mpi[1-3] after a host failure\n" {
 		t.Error(r, r.errors)
 	}
 	if r := invoke(t.Context(), f.socket, "vc", "room", "-o", "nodeset"); r.out != "mpi[1-3]\n" {
@@ -28,17 +28,17 @@ cn002  2         1      8 of 14    42.5G of 48G
 	}
 }
 
-// TestExpectDrained: of the nodes that are expected to be down, those are drained that run virtual machines.
-func TestExpectDrained(t *testing.T) {
+// TestExpectDownDrainsOnlyHosts checks that expect down --drain drains only the nodes that are VM hosts.
+func TestExpectDownDrainsOnlyHosts(t *testing.T) {
 	f := start(t)
-	f.rooms = []publish.VirtualHost{{Name: "cn001"}, {Name: "cn002"}}
+	f.hosts = []publish.VirtualHost{{Name: "cn001"}, {Name: "cn002"}}
 	for nodes, want := range map[string]string{
 		"cn[001,003]": "ordered: drain \"cn001\" 0\nexit 1\n",
 		"cn003":       "forced: false\nexit 0\n",
 	} {
-		said := invoke(t.Context(), f.socket, "expect", "down", nodes, "--for", "2h", "--reason", "DIMMs", "--drain").String()
-		if !strings.HasSuffix(said, want) {
-			t.Errorf("%s: it says %q, want %q", nodes, said, want)
+		text := invoke(t.Context(), f.socket, "expect", "down", nodes, "--for", "2h", "--reason", "DIMMs", "--drain").String()
+		if !strings.HasSuffix(text, want) {
+			t.Errorf("%s: got %q, want %q", nodes, text, want)
 		}
 	}
 }
@@ -65,10 +65,10 @@ func TestReadSpec(t *testing.T) {
 		Kernel: "vmlinuz", Initrd: "node.img", Append: "root=/dev/vda1 quiet", CPUs: 2, Memory: 2 << 30, MaxPerHost: 2, Hosts: "cn[001-004]", Wait: 600,
 	}
 	for name, text := range map[string]string{
-		"clean":               wholeSpec,
-		"saved under Windows": "\ufeff" + strings.ReplaceAll(wholeSpec, "\n", "\r\n"),
-		"without a last line": strings.TrimSuffix(wholeSpec, "\n"),
-		"with blanks":         strings.ReplaceAll(wholeSpec, " = ", "\t=  "),
+		"clean":                   wholeSpec,
+		"saved under Windows":     "\ufeff" + strings.ReplaceAll(wholeSpec, "\n", "\r\n"),
+		"without a final newline": strings.TrimSuffix(wholeSpec, "\n"),
+		"with extra white space":  strings.ReplaceAll(wholeSpec, " = ", "\t=  "),
 	} {
 		if got, err := readSpec(strings.NewReader(text)); err != nil || *got != want {
 			t.Errorf("%s: %+v, %v", name, got, err)
@@ -82,7 +82,7 @@ func TestReadSpec(t *testing.T) {
 		"name = \"mpi\"\ncoun = 3":          "unknown key coun",
 		"name = \"mpi\"\n[disc]\nsize = 3":  "unknown key disc",
 		"name = \"mpi\"\ndisk = \"3 fine\"": "disk: bad size",
-		"name = \"mpi\"\nwait_for_host = \"-1s\"": "wait_for_host: bad time",
+		"name = \"mpi\"\nwait_for_host = \"-1s\"": "wait_for_host: bad duration",
 		"name = \"mpi\"\nmemory = \"much\"":       "memory: bad size",
 		"name = \"mpi\"\ncount = \"3\"":           "count",
 		"name = \"mpi\"\ncount = 3 4":             "line 2",
@@ -99,7 +99,7 @@ func FuzzReadSpec(f *testing.F) {
 	f.Add([]byte("name = \"x\"\n[a.b]\nc = [1, {d = 2}]"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if spec, err := readSpec(bytes.NewReader(text)); err == nil && spec.Name == "" {
-			t.Error("a cluster without a name")
+			t.Error("accepted a cluster without a name")
 		}
 	})
 }

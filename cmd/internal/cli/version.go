@@ -12,22 +12,22 @@ import (
 	"rollcall/view/publish"
 )
 
-// versions is what `rollcall version -o json` shows.
+// versions is the JSON output of `rollcall version`.
 type versions struct {
 	Command publish.VersionDocument  `json:"command"`
-	Daemon  *publish.VersionDocument `json:"daemon"` // null: unreachable
+	Daemon  *publish.VersionDocument `json:"daemon"` // Daemon is null if the daemon is unreachable.
 }
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Show the versions of this command and of the daemon",
-		Long:    "Show the versions of this command and of the daemon. It is no error here when the daemon\ncannot be reached.",
+		Long:    "Show the versions of this command and of the daemon. An unreachable daemon is not an error.",
 		Example: "  rollcall version\n  rollcall version -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
 		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			v := versions{Command: publish.VersionDocument{
 				Version: version.String(), Go: runtime.Version(), Schema: publish.Schema,

@@ -19,7 +19,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// The sources of a view.
+// The values of --source.
 const (
 	sourceDaemon = "daemon"
 	sourceKernel = "kernel"
@@ -35,14 +35,15 @@ func (a *app) viewCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:        "view",
 		SuggestFor: []string{"members", "nodes", "list", "ls"},
-		Short:      "Show who is in the cluster",
-		Long: `Show the current view: one line for each state with the nodes in it, or with -o wide one
-line for each node. The exit code is 2 when the view is not valid: none was installed yet, or
-this node's lease has ended, and others may go on without it.
+		Short:      "Show the members of the cluster",
+		Long: `Show the current view, with one line for each state or, with -o wide, one line for each node.
+-o nodeset lists the nodes in the view, or the nodes in the states given with -s. It prints nothing
+if there are none.
 
-With --source kernel the view is read from the pinned maps, also while the daemon is dead.
--o nodeset lists the nodes in the view, or all those in the states of -s; nothing where there is
-none.`,
+The exit code is 2 if the view is not valid. Either this node has not received a view yet, or its
+lease has expired and the cluster may have continued without it.
+
+With --source kernel, the view is read from the pinned BPF maps, which works without the daemon.`,
 		Example: `  rollcall view
   rollcall view -o wide -s stale,suspect
   rollcall view -o json -w 'cn[001-064]'
@@ -50,20 +51,20 @@ none.`,
   rollcall view --source kernel --pin-dir /sys/fs/bpf/rollcall`,
 		Args: exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := of.read(c); err != nil {
+			if err := of.parse(c); err != nil {
 				return err
 			}
 			switch {
 			case source == sourceKernel && watch:
-				return errors.New("the kernel's maps do not tell of changes: leave out --watch or --source kernel")
+				return errors.New("--watch cannot be combined with --source kernel, because BPF maps do not report changes")
 			case source == sourceKernel:
 				return a.kernelView(&pins, &of)
 			case source != sourceDaemon:
-				return fmt.Errorf("source %q: give %s or %s", source, sourceDaemon, sourceKernel)
+				return fmt.Errorf("unknown source %q; use %s or %s", source, sourceDaemon, sourceKernel)
 			case watch:
 				return a.watch(c.Context(), &of)
 			}
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			d, err := a.client().View(ctx)
 			if err != nil {
@@ -74,9 +75,9 @@ none.`,
 	}
 	of.flags(a, c)
 	pins.flags(c)
-	c.Flags().StringVar(&source, "source", sourceDaemon, "`where` to read: "+sourceDaemon+" or "+sourceKernel)
-	completes(c, "source", oneOf(sourceDaemon, sourceKernel))
-	watchFlag(c, &watch, "show it again whenever it changes")
+	c.Flags().StringVar(&source, "source", sourceDaemon, "`SOURCE` of the view: "+sourceDaemon+" or "+sourceKernel)
+	completeFlag(c, "source", oneOf(sourceDaemon, sourceKernel))
+	watchFlag(c, &watch, "print the view again whenever it changes")
 	return c
 }
 
@@ -84,13 +85,13 @@ func (a *app) watchCommand() *cobra.Command {
 	var of selection
 	c := &cobra.Command{
 		Use:   "watch",
-		Short: "Show the view, and again whenever it changes",
-		Long: `Show the current view, then the new one whenever something changed, until interrupted. With
--o json each is one line. What changes faster than it is read is left out but the newest.`,
+		Short: "Print the view whenever it changes",
+		Long: `Print the current view, and print it again after each change until interrupted. With -o json, each
+view is one line. If views change faster than the output is read, only the newest one is printed.`,
 		Example: "  rollcall watch\n  rollcall watch -o json | jq --unbuffered -c '[.epoch, .counts.alive]'",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := of.read(c); err != nil {
+			if err := of.parse(c); err != nil {
 				return err
 			}
 			return a.watch(c.Context(), &of)
@@ -100,11 +101,11 @@ func (a *app) watchCommand() *cobra.Command {
 	return c
 }
 
-// watch shows views as they come. One that is not valid is no reason to stop.
+// watch prints each new view. It continues if a view is not valid.
 func (a *app) watch(ctx context.Context, of *selection) error {
-	ctx, cancel := a.late(ctx)
+	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
-	a.goesOn = true
+	a.streaming = true
 	first := true
 	for v := range newest(a.client().Watch(ctx)) {
 		if v.err != nil {
@@ -117,50 +118,50 @@ func (a *app) watch(ctx context.Context, of *selection) error {
 		if err := a.printView(v.view, of); err != nil {
 			return err
 		}
-		a.taken(ctx)
+		a.waitUntilRead(ctx)
 	}
 	return nil
 }
 
-// showView prints a view and says by its error when it cannot be trusted.
+// showView prints a view, and returns errNoView if the view cannot be trusted.
 func (a *app) showView(d *publish.Document, of *selection) error {
 	if err := a.printView(d, of); err != nil {
 		return err
 	}
 	switch {
 	case d.Instance == 0:
-		return fmt.Errorf("%w: none was installed yet; rollcall status says what this node waits for", errNoView)
+		return fmt.Errorf("%w: none was installed yet; rollcall status shows what this node is waiting for", errNoView)
 	case !d.Valid:
-		return fmt.Errorf("%w: this node's lease has ended, and others may have gone on without it; rollcall status says why", errNoView)
+		return fmt.Errorf("%w: this node's lease has expired, and the cluster may have continued without it; rollcall status shows why", errNoView)
 	}
 	return nil
 }
 
 func (a *app) printView(d *publish.Document, of *selection) error {
-	if err := of.settle(a, d); err != nil {
+	if err := of.resolveIn(a, d); err != nil {
 		return err
 	}
 	switch a.output {
 	case outputNodeset:
 		return a.nodeset(of.names(d))
 	case outputJSON:
-		return a.json(of.of(*d))
+		return a.json(of.filter(*d))
 	}
-	shown := of.of(*d)
+	shown := of.filter(*d)
 	return publish.Text{Wide: a.output == outputWide, NoHeader: a.noHeader}.Write(a.stdout, &shown)
 }
 
-// Who reads slowly what watch shows gets the newest view, not all that waited: they would say that they are valid.
+// A slow reader of watch gets only the newest view, because queued views would wrongly claim to be valid.
 
-// watched is a view, or why there are no more.
-type watched struct {
+// watchResult is a view, or the error that ended the stream.
+type watchResult struct {
 	view *publish.Document
 	err  error
 }
 
-// newest passes on what comes, and of what waits the newest.
-func newest(views iter.Seq2[*publish.Document, error]) <-chan watched {
-	next := make(chan watched, 1)
+// newest forwards views to a channel, and replaces a view that has not been received yet with the newer one.
+func newest(views iter.Seq2[*publish.Document, error]) <-chan watchResult {
+	next := make(chan watchResult, 1)
 	go func() {
 		defer close(next)
 		for d, err := range views {
@@ -168,14 +169,15 @@ func newest(views iter.Seq2[*publish.Document, error]) <-chan watched {
 			case <-next:
 			default:
 			}
-			next <- watched{d, err}
+			next <- watchResult{d, err}
 		}
 	}()
 	return next
 }
 
-// taken returns when all was read that was written to a pipe.
-func (a *app) taken(ctx context.Context) {
+// waitUntilRead blocks until the reader of standard output has emptied the pipe. It returns immediately if the output
+// is not a pipe.
+func (a *app) waitUntilRead(ctx context.Context) {
 	out, ok := a.stdout.(*os.File)
 	for pause := time.Millisecond; ok && ctx.Err() == nil; pause = min(2*pause, time.Second) {
 		if n, err := unix.IoctlGetInt(int(out.Fd()), unix.TIOCINQ); err != nil || n == 0 {
@@ -188,18 +190,18 @@ func (a *app) taken(ctx context.Context) {
 	}
 }
 
-// pins says where pinned maps are.
+// pins locates the pinned BPF maps of a cluster.
 type pins struct {
 	dir     string
 	cluster string
 }
 
 func (p *pins) flags(c *cobra.Command) {
-	c.Flags().StringVar(&p.dir, "pin-dir", "", "the daemon's `pin_dir` (default: what "+config.DefaultPath+" says)")
-	c.Flags().StringVar(&p.cluster, "cluster", "", "`name` of the cluster, where several are pinned")
+	c.Flags().StringVar(&p.dir, "pin-dir", "", "`DIRECTORY` of the pinned BPF maps (default: pin_dir in "+config.DefaultPath+")")
+	c.Flags().StringVar(&p.cluster, "cluster", "", "`NAME` of the cluster, if several are pinned")
 }
 
-// find fills in what the user left out.
+// find fills in the directory and the cluster if the user omitted them.
 func (p *pins) find() error {
 	if p.dir == "" {
 		p.dir = configuredPinDir()
@@ -213,16 +215,15 @@ func (p *pins) find() error {
 	}
 	switch len(clusters) {
 	case 0:
-		return fmt.Errorf("nothing is pinned under %s: no daemon served frames in the kernel here", p.dir)
+		return fmt.Errorf("nothing is pinned under %s; no daemon has attached BPF programs on this host", p.dir)
 	case 1:
 		p.cluster = clusters[0]
 		return nil
 	}
-	return fmt.Errorf("several clusters are pinned under %s: give --cluster, one of %s", p.dir, strings.Join(clusters, ", "))
+	return fmt.Errorf("several clusters are pinned under %s; use --cluster with one of %s", p.dir, strings.Join(clusters, ", "))
 }
 
-// configuredPinDir is what this host's configuration says, or the default where there is
-// none that can be read.
+// configuredPinDir returns pin_dir from this host's configuration, or the default if the configuration cannot be read.
 func configuredPinDir() string {
 	if _, err := os.Stat(config.DefaultPath); err == nil {
 		if c, err := config.Load(config.DefaultPath, nil); err == nil {
@@ -248,8 +249,7 @@ func (a *app) kernelView(p *pins, of *selection) error {
 	return a.showView(d, of)
 }
 
-// kernelDocument describes what the pinned maps say. The warning says why it should not be
-// believed as it stands.
+// kernelDocument builds a view document from the pinned maps. The warning is not empty if the result may be wrong.
 func kernelDocument(k *dataplane.Pinned) (d *publish.Document, warning string) {
 	r := &k.Register
 	v := k.View()
@@ -266,9 +266,9 @@ func kernelDocument(k *dataplane.Pinned) (d *publish.Document, warning string) {
 		doc.Valid = true
 		doc.LeaseMS = min(r.LeaseUntil, r.UpperUntil).Since(k.At).Milliseconds()
 	}
-	// with virtual clusters the digest covers more than the maps have
+	// With virtual clusters, the digest covers more than the maps contain.
 	if v != nil && r.Committed.Digest != 0 && v.Hash() != r.Committed.Digest && !r.Holds(r.Committed.Roster) {
-		warning = "the names in the maps are not those of this view yet: its digest is " + publish.Hex(r.Committed.Digest)
+		warning = "the names in the maps do not match this view yet; its digest is " + publish.Hex(r.Committed.Digest)
 	}
 	return &doc, warning
 }

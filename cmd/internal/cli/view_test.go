@@ -12,7 +12,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// pinnedGroup is what the maps of a node hold: cn001 to cn003, of which cn003 was removed.
+// pinnedGroup returns the pinned maps of a group of cn001 to cn003, from which cn003 was removed.
 func pinnedGroup() *dataplane.Pinned {
 	k := &dataplane.Pinned{Cluster: "tofu", At: 50 * control.Time(time.Second)}
 	r := &k.Register
@@ -46,11 +46,11 @@ func TestKernelDocument(t *testing.T) {
 	}
 }
 
-func TestKernelDocumentDoubts(t *testing.T) {
+func TestKernelDocumentReportsUntrustedMaps(t *testing.T) {
 	k := pinnedGroup()
 	k.Register.Committed.Digest = 1
 	if _, warning := kernelDocument(k); warning == "" {
-		t.Error("names that do not give the digest raise no warning")
+		t.Error("names that do not match the digest cause no warning")
 	}
 	k.Register.LeaseUntil = k.At
 	if d, _ := kernelDocument(k); d.Valid || d.LeaseMS != 0 {

@@ -18,16 +18,17 @@ import (
 func (a *app) waitCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "wait NODESET STATE",
-		Short: "Wait until nodes are in a state",
-		Long: `Wait until every node of the set is in the state, by a view that is valid. With --timeout,
-exit code 4 when that did not happen in time; which nodes are missing is said on standard error.
-A name that no node has is an error at once. Who was removed and is kept out, in quarantine or
-on probation, is gone as well.`,
+		Short: "Wait until nodes reach a state",
+		Long: `Wait until a valid view shows every node of the set in the given state. Nodes in quarantine or on
+probation also count as gone. An unknown node name is an immediate error.
+
+If --timeout expires first, the exit code is 4, and standard error lists the nodes that are in
+another state.`,
 		Example:           "  rollcall wait 'cn[001-064]' alive -t 30s\n  rollcall wait cn007 gone -t 5s && echo cn007 is out",
 		Args:              exactly(2),
-		ValidArgsFunction: inTurn(a.offerNodes(), oneOf(stateNames()...)),
+		ValidArgsFunction: positional(a.completeNodes(), oneOf(stateNames()...)),
 		RunE: func(c *cobra.Command, args []string) error {
-			nodes, err := some(args[0])
+			nodes, err := expandNonEmpty(args[0])
 			if err != nil {
 				return err
 			}
@@ -41,7 +42,7 @@ on probation, is gone as well.`,
 }
 
 func (a *app) wait(ctx context.Context, nodes []string, want view.State) error {
-	ctx, cancel := a.late(ctx)
+	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
 	var last *publish.Document
 	for d, err := range a.client().Watch(ctx) {
@@ -63,8 +64,8 @@ func (a *app) wait(ctx context.Context, nodes []string, want view.State) error {
 	return nil
 }
 
-// missing says which of the nodes are not in the state, and in which they are instead; it is
-// empty when there is nothing left to wait for.
+// missing describes the nodes that are not in the wanted state, with their actual states. It returns "" if there is
+// nothing left to wait for.
 func missing(d *publish.Document, nodes []string, want view.State) string {
 	states := make(map[string]view.State, len(d.Members))
 	for _, m := range d.Members {
@@ -72,7 +73,7 @@ func missing(d *publish.Document, nodes []string, want view.State) string {
 	}
 	instead := make(map[view.State][]string)
 	for _, n := range nodes {
-		s := states[n] // a name that nobody knows is unknown
+		s := states[n] // A name that is not in the document has the state unknown.
 		keptOut := s == view.Quarantined || s == view.Probation
 		if s != want && !(keptOut && want == view.Gone) {
 			instead[s] = append(instead[s], n)

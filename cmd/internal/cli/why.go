@@ -18,24 +18,25 @@ import (
 func (a *app) whyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "why NODE",
-		Short: "Tell why a node is gone, or what trouble it had last",
-		Long: `Tell how a node fares and what its last trouble was: which rounds it missed, on which rail,
-through whom else it was asked, who decided to remove it, and by which view. That is what this
-node's daemons saw since its boot, and what the leader of that time recorded, if it still answers.
--o json has the event with all its evidence. Of a virtual machine it tells what vc show does.`,
+		Short: "Explain why a node is gone, or show its last incident",
+		Long: `Show a node's state and its last incident: which heartbeat rounds it missed, on which rails, which
+other members probed it, which leader removed it, and in which view. The answer combines the events
+that this node recorded since it booted with the records of that leader, if it is reachable.
+
+-o json includes the event with all its evidence. For a VM, the output is that of rollcall vc show.`,
 		Example:           "  rollcall why cn007\n  rollcall why cn007 -o json",
 		Args:              exactly(1),
-		ValidArgsFunction: inTurn(a.offerNode),
+		ValidArgsFunction: positional(a.completeNode),
 		PreRunE:           a.noNodeset,
 		RunE: func(c *cobra.Command, args []string) error {
 			if args[0] == "" {
-				return errors.New("an empty name: give a node's")
+				return errors.New("the name is empty; give the name of a node")
 			}
-			ctx, cancel := a.soon(c.Context())
+			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
-			n, err := a.askNode(ctx, args[0])
+			n, err := a.fetchNode(ctx, args[0])
 			if err == nil {
-				return a.printStory(storyOf(n))
+				return a.printExplanation(explain(n))
 			}
 			if d, none := a.client().Virtual(ctx); none == nil {
 				if c, m := machineNamed(d, args[0]); m != nil {
@@ -47,29 +48,30 @@ node's daemons saw since its boot, and what the leader of that time recorded, if
 	}
 }
 
-// story is why a node is in its state, or what its last trouble was.
-type story struct {
-	Node     string                 `json:"node"`
-	State    view.State             `json:"state"`
-	Since    time.Time              `json:"since,omitzero"`
-	Expected *publish.Expected      `json:"expected,omitempty"`
-	Outage   *publish.Expected      `json:"outage,omitempty"`
-	Trouble  *publish.EventDocument `json:"trouble"`        // its last; null: none is recorded
-	Back     *publish.EventDocument `json:"back,omitempty"` // what ended it
+// explanation is the JSON output of `rollcall why`. It says why a node is in its state, or describes its last incident.
+type explanation struct {
+	Node     string            `json:"node"`
+	State    view.State        `json:"state"`
+	Since    time.Time         `json:"since,omitzero"`
+	Expected *publish.Expected `json:"expected,omitempty"`
+	Outage   *publish.Expected `json:"outage,omitempty"`
+	// Trouble is the last incident, or null if none is recorded.
+	Trouble *publish.EventDocument `json:"trouble"`
+	Back    *publish.EventDocument `json:"back,omitempty"` // Back is the event that ended the incident.
 
-	answers string // that it gave of late
+	answers string // answers describes the node's last heartbeat reply.
 	own     *publish.StatusDocument
 }
 
-func storyOf(n *publish.NodeDocument) *story {
-	s := &story{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
+func explain(n *publish.NodeDocument) *explanation {
+	s := &explanation{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
 	if n.Own == nil {
-		s.answers = answers(n)
+		s.answers = describeReplies(n)
 	}
 	for i := range n.Events {
 		switch e := &n.Events[i]; {
 		case slices.Contains(e.Joined, n.Name):
-			if s.out() {
+			if s.isRemoved() {
 				s.Back = e
 			}
 		case e.Kind == control.EventRailBack.String():
@@ -77,19 +79,20 @@ func storyOf(n *publish.NodeDocument) *story {
 				s.Back = e
 			}
 		case e.Kind == control.EventReadmitted.String():
-		case !s.out(): // else it is about a node that is out already, or the cluster's view after the group's
+		// Later events about a removed node add nothing. They include the cluster's view that follows the group's.
+		case !s.isRemoved():
 			s.Trouble, s.Back = e, nil
 		}
 	}
 	return s
 }
 
-// out reports whether the node was removed, as far as it is told, and did not come back.
-func (s *story) out() bool {
+// isRemoved reports whether the recorded events show that the node was removed and has not rejoined.
+func (s *explanation) isRemoved() bool {
 	return s.Trouble != nil && s.Back == nil && slices.Contains(s.Trouble.Removed, s.Node)
 }
 
-func (a *app) printStory(s *story) error {
+func (a *app) printExplanation(s *explanation) error {
 	if a.output == outputJSON {
 		return a.json(s)
 	}
@@ -106,91 +109,91 @@ func (a *app) printStory(s *story) error {
 	}
 	switch e := s.Trouble; {
 	case e == nil:
-		lines = append(lines, [2]string{"why", s.unseen()})
+		lines = append(lines, [2]string{"why", s.reasonWithoutIncident()})
 	case slices.Contains(e.Removed, s.Node):
-		lines = append(lines, s.removal(e)...)
+		lines = append(lines, s.describeRemoval(e)...)
 	default:
-		lines = append(lines, [2]string{"trouble", trouble(e)})
+		lines = append(lines, [2]string{"trouble", describeIncident(e)})
 	}
 	switch e := s.Back; {
 	case e == nil:
 	case e.Rail != "":
 		lines = append(lines, [2]string{"back", clock(e.At)})
 	default:
-		lines = append(lines, [2]string{"back", fmt.Sprintf("%s, with %s", clock(e.At), decided(e))})
+		lines = append(lines, [2]string{"back", fmt.Sprintf("%s, with %s", clock(e.At), describeDecision(e))})
 	}
 	return a.pairs(lines)
 }
 
-// unseen is what can be said of a node of which no trouble is recorded.
-func (s *story) unseen() string {
+// reasonWithoutIncident explains the state of a node for which no incident is recorded.
+func (s *explanation) reasonWithoutIncident() string {
 	switch s.State {
 	case view.Alive:
-		return "no trouble that this node's daemon knows of"
+		return "this node's daemon has recorded no incident"
 	case view.Stale:
-		return "its kernel answers, and its daemon is silent: look at that daemon"
+		return "its kernel answers, but its daemon is silent; check rollcalld on that node"
 	case view.Frozen:
-		return "it is a virtual machine that is paused: its host answers for it, for five minutes at most"
+		return "it is a paused VM; its host answers for it for up to five minutes"
 	case view.Joining, view.Absent:
-		return "it was in no view that this node had: rollcall status on it says what it waits for"
+		return "this node has never seen it in a view; run rollcall status there to see what it is waiting for"
 	case view.Unknown:
-		return "this node cannot tell: rollcall status says what it waits for"
+		return "unknown on this node; run rollcall status to see what this node is waiting for"
 	}
-	return "this node's daemon did not see it: ask on a node that was here before"
+	return "this node's daemon did not see the change; run this command on a node that has been a member for longer"
 }
 
-// removal tells of the view without a node, and what its leader went by.
-func (s *story) removal(e *publish.EventDocument) [][2]string {
+// describeRemoval describes the view change that removed the node, and the leader's evidence.
+func (s *explanation) describeRemoval(e *publish.EventDocument) [][2]string {
 	i := slices.IndexFunc(e.Evidence, func(v publish.Evidence) bool { return v.Name == s.Node })
 	if i < 0 {
-		return [][2]string{{"removed", clock(e.At)}, {"why", cmp.Or(e.Why, "its leader did not tell why")}, {"view", decided(e)}}
+		return [][2]string{{"removed", clock(e.At)}, {"why", cmp.Or(e.Why, "its leader reported no reason")}, {"view", describeDecision(e)}}
 	}
 	v := &e.Evidence[i]
 	lines := [][2]string{{"removed", clock(e.At)}, {"why", v.Why}}
 	if !v.Left && v.Missed > 0 {
 		lines = append(lines, [2]string{"missed", missed(v)}, [2]string{"rails", rails(v)})
 		if v.Through != "" {
-			lines = append(lines, [2]string{"asked", fmt.Sprintf("in round %d also through %s, in vain", v.Round, v.Through)})
+			lines = append(lines, [2]string{"asked", fmt.Sprintf("in round %d also through %s, without a reply", v.Round, v.Through)})
 		}
 	}
 	verdict := "by " + dash(e.Leader)
 	if after := between(e.LastEvidenceNS, e.VerdictNS); after != "-" {
-		verdict += fmt.Sprintf(", %s after the first round that was missed", after)
+		verdict += fmt.Sprintf(", %s after the first missed round", after)
 	}
-	return append(lines, [2]string{"verdict", verdict}, [2]string{"view", decided(e)})
+	return append(lines, [2]string{"verdict", verdict}, [2]string{"view", describeDecision(e)})
 }
 
-// missed tells which rounds a node left unanswered.
+// missed describes the rounds that a node did not answer.
 func missed(v *publish.Evidence) string {
-	said := fmt.Sprintf("%d rounds", v.Missed)
+	text := fmt.Sprintf("%d rounds", v.Missed)
 	switch since := v.Round - v.Answered; {
-	case v.Round == 0: // an earlier version did not record more
+	case v.Round == 0: // The leader recorded only the count.
 	case v.Answered == 0:
-		said += ", and it answered none of this leader's"
+		text += ", and it never answered this leader"
 	case uint64(v.Missed) == since:
-		said = fmt.Sprintf("rounds %d to %d", v.Answered+1, v.Round)
+		text = fmt.Sprintf("rounds %d to %d", v.Answered+1, v.Round)
 	default:
-		said += fmt.Sprintf(", and it answered last in %d of %d", v.Answered, v.Round)
+		text += fmt.Sprintf(", and it last answered in round %d of %d", v.Answered, v.Round)
 	}
 	if v.Relayed {
-		said += "; the last answer came through another member"
+		text += "; the last answer came through another member"
 	}
-	return said
+	return text
 }
 
-// rails tells for each of several rails when a node answered last by it.
+// rails lists the last round that the node answered on each rail.
 func rails(v *publish.Evidence) string {
-	var said []string
+	var text []string
 	for rail, round := range v.Rails {
 		if round != 0 {
-			said = append(said, fmt.Sprintf("rail %d answered last in round %d", rail, round))
+			text = append(text, fmt.Sprintf("rail %d last answered in round %d", rail, round))
 		}
 	}
-	return strings.Join(said, ", ")
+	return strings.Join(text, ", ")
 }
 
-// decided names a view and how it came about.
-func decided(e *publish.EventDocument) string {
+// describeDecision names a view and describes how it was decided.
+func describeDecision(e *publish.EventDocument) string {
 	view := "epoch " + epochs(e)
 	if !e.Top {
 		view = fmt.Sprintf("view %d of group %d", e.To, e.Group)
@@ -204,23 +207,23 @@ func decided(e *publish.EventDocument) string {
 			view += " and " + took
 		}
 	}
-	if e.Ballot != control.Ballot(0).String() { // of an epoch that others decided it is not known
+	if e.Ballot != control.Ballot(0).String() { // The ballot is unknown if other nodes decided the epoch.
 		view += ", ballot " + e.Ballot
 	}
 	return view
 }
 
-// trouble tells of an event that removed nobody.
-func trouble(e *publish.EventDocument) string {
-	said := clock(e.At) + ": "
+// describeIncident describes an event that removed no node.
+func describeIncident(e *publish.EventDocument) string {
+	text := clock(e.At) + ": "
 	switch e.Kind {
 	case control.EventSuspect.String():
-		return said + "it missed rounds"
+		return text + "it missed rounds"
 	case control.EventRailLost.String():
-		return said + "heard by other rails only, not by " + e.Rail
+		return text + "it answered on other rails, but not on " + e.Rail
 	}
-	return said + strings.TrimSuffix(e.Kind+": "+e.Why, ": ")
+	return text + strings.TrimSuffix(e.Kind+": "+e.Why, ": ")
 }
 
-// clock shows when an event was.
+// clock formats the time of an event.
 func clock(at time.Time) string { return at.Format(eventTime) }
