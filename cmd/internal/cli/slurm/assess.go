@@ -153,12 +153,12 @@ func (l *Assessment) outdatedBy(d *publish.Document) bool {
 // updates returns the Slurm updates that carry out the verdicts, one for each reason. Nodes that the same epoch removed
 // share a reason. confirmed is true if an operator overrode the rate limit. A draining node keeps the reason that the
 // administrator gave.
-func (l *Assessment) updates(end string) []*update {
+func (l *Assessment) updates(confirmed bool) []*update {
 	var list []*update
 	add := func(state, reason string, j *Judged) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
 		if i < 0 {
-			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state == "DOWN" && end != byOrder})
+			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state == "DOWN" && !confirmed})
 		}
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
@@ -166,7 +166,9 @@ func (l *Assessment) updates(end string) []*update {
 		if j.drainingWithReason() {
 			add("DOWN", j.Reason, j)
 		} else {
-			add("DOWN", l.removed.reason(j, l.View)+end, j)
+			r := l.removed.reasonFor(j, l.View)
+			r.confirmed = confirmed
+			add("DOWN", r.String(), j)
 		}
 	}
 	for _, j := range l.Of(Resume) {
@@ -174,7 +176,7 @@ func (l *Assessment) updates(end string) []*update {
 			add("RESUME", "", j)
 			// Replace Slurm's own reason. Some versions would keep it and show it, with its old time, for the next crash.
 		} else {
-			add("RESUME", reasonOf(l.removed[j.Member].EventDocument), j)
+			add("RESUME", reasonOf(l.removed[j.Member].EventDocument).String(), j)
 		}
 	}
 	return list

@@ -93,8 +93,8 @@ func TestReasonNamesTheReboot(t *testing.T) {
 	w := watch()
 	w.see(alive("0000000a"), true)
 	w.see(away(view.Gone, 0), false)
-	reason := w.see(alive("0000000b"), false).updates("")[0].reason
-	if !strings.HasPrefix(reason, "rollcall: rebooted, gone since epoch 2, ") || !written.MatchString(reason) {
+	reason := w.see(alive("0000000b"), false).updates(false)[0].reason
+	if !strings.HasPrefix(reason, "rollcall: rebooted, gone since epoch 2, ") || !isOurs(reason) {
 		t.Errorf("the reason is %q", reason)
 	}
 }

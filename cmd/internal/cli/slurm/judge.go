@@ -3,12 +3,9 @@ package slurm
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"rollcall/cmd/internal/names"
 	"rollcall/control"
@@ -54,8 +51,11 @@ var verdicts = [...][2]string{
 // String returns the description for operators.
 func (v Verdict) String() string { return verdicts[v][1] }
 
+// code returns the stable name of the verdict for programs.
+func (v Verdict) code() string { return verdicts[v][0] }
+
 // MarshalText implements encoding.TextMarshaler.
-func (v Verdict) MarshalText() ([]byte, error) { return []byte(verdicts[v][0]), nil }
+func (v Verdict) MarshalText() ([]byte, error) { return []byte(v.code()), nil }
 
 // Judged is a Slurm node with the matching Rollcall node (Member) and the verdict.
 type Judged struct {
@@ -135,27 +135,10 @@ func (j *Judged) judge(k *facts) Verdict {
 // isUp reports whether Rollcall considers a node in this state to be running.
 func isUp(s view.State) bool { return s == view.Alive || s == view.Stale }
 
-const (
-	prefix    = "rollcall: "   // of every reason that Rollcall gives
-	byOrder   = " (confirmed)" // ends it where an administrator let the brake go
-	reasonMax = 200            // bytes of the leader's words in it
-)
-
-// written is what Rollcall writes. Whoever adds a word to it, or takes one away, has the node in hand.
-var written = regexp.MustCompile(`^` + prefix + `(.+, gone since|gone by) epoch \d+, \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d( \(confirmed\))?$`)
-
-func confirmed(reason string) bool { return strings.HasSuffix(reason, byOrder) }
-
-// What Slurm itself writes where it was not told of a crash.
-const (
-	silent   = "Not responding"
-	rebooted = "Node unexpectedly rebooted"
-	late     = "ResumeTimeout reached" // of a virtual machine, where no ResumeFailProgram looked after it
-)
-
 // downedBySlurm reports whether Slurm itself set the node DOWN because it was silent or had rebooted.
 func (n *Node) downedBySlurm() bool {
-	return n.resumable() && (n.Reason == silent || n.Reason == rebooted)
+	cause := parseSlurmCause(n.Reason)
+	return n.resumable() && (cause == notResponding || cause == unexpectedReboot)
 }
 
 // The daemon may need a moment to record a removal, and to fetch its reason from the leader.
@@ -206,7 +189,7 @@ func (r removals) explain(j *Judged) bool {
 	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
 		return false
 	}
-	return !j.Set.Before(out.At.Truncate(time.Second)) && (j.Reason == rebooted || !j.Set.After(out.back))
+	return !j.Set.Before(out.At.Truncate(time.Second)) && (parseSlurmCause(j.Reason) == unexpectedReboot || !j.Set.After(out.back))
 }
 
 // awaitRemovals briefly waits until the daemon has recorded the removal of the given nodes. Removals that it has not
@@ -245,30 +228,25 @@ func fetchRemovals(ctx context.Context, client *publish.Client) removals {
 	return r
 }
 
-// reason returns the reason to give Slurm: why, by which epoch and when a node was removed. All nodes that one epoch
-// removed get the same text. If the daemon has no record of the removal, the text names the current view.
-func (r removals) reason(j *Judged, d *publish.Document) string {
+// reasonFor returns the reason for setting a node DOWN. All nodes that one epoch removed get the same reason. If the
+// daemon has no record of the removal, the reason names the current view.
+func (r removals) reasonFor(j *Judged, d *publish.Document) reason {
 	if j.reboot != 0 {
-		return fmt.Sprintf("%srebooted, gone since epoch %d, %s", prefix, j.reboot, d.At.Local().Format(timeFormat))
+		return reason{cause: "rebooted", epoch: j.reboot, at: d.At}
 	}
 	if e := r.of(j.Member); e != nil {
 		return reasonOf(e)
 	}
-	return fmt.Sprintf("%sgone by epoch %d, %s", prefix, d.Epoch, d.At.Local().Format(timeFormat))
+	return reason{epoch: d.Epoch, at: d.At}
 }
 
-func reasonOf(e *publish.EventDocument) string {
-	var whys []string
+// reasonOf returns the reason for the nodes that an event removed.
+func reasonOf(e *publish.EventDocument) reason {
+	var causes []string
 	for _, w := range e.Evidence {
-		if !slices.Contains(whys, w.Why) {
-			whys = append(whys, w.Why)
+		if !slices.Contains(causes, w.Why) {
+			causes = append(causes, w.Why)
 		}
 	}
-	why := strings.Map(func(c rune) rune {
-		if unicode.IsPrint(c) {
-			return c
-		}
-		return ' '
-	}, cmp.Or(strings.Join(whys, ", "), e.Why))
-	return fmt.Sprintf("%s%.*s, gone since epoch %d, %s", prefix, reasonMax, why, e.To, e.At.Local().Format(timeFormat))
+	return reason{cause: cmp.Or(strings.Join(causes, ", "), e.Why), epoch: e.To, at: e.At}
 }

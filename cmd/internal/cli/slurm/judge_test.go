@@ -14,6 +14,14 @@ import (
 	"rollcall/view/publish"
 )
 
+// These are reasons as Slurm shows them.
+const (
+	confirmedSuffix = " (confirmed)"
+	silent          = "Not responding"
+	rebooted        = "Node unexpectedly rebooted"
+	late            = "ResumeTimeout reached"
+)
+
 const rollcallReason = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:20:13"
 
 // TestJudge checks which nodes are set DOWN, resumed or left alone.
@@ -77,7 +85,7 @@ func TestJudge(t *testing.T) {
 		{view.Alive, "DOWN", "bad PSU, keep out; " + rollcallReason, yes, Fine},
 		{view.Gone, "DOWN", rollcallReason + "; bad PSU, keep out", no, Others},
 		{view.Alive, "DOWN", rollcallReason + " : reboot issued", yes, Fine},
-		{view.Alive, "DOWN", rollcallReason + byOrder, yes, Resume},
+		{view.Alive, "DOWN", rollcallReason + confirmedSuffix, yes, Resume},
 		{view.Alive, "DOWN", "rollcall: gone by epoch 4, 2026-12-21T07:20:13", yes, Resume},
 	} {
 		k := facts{answers: map[string]answer{}}
@@ -146,11 +154,11 @@ func TestResumeReplacesSlurmsReason(t *testing.T) {
 		document(true, map[string]view.State{"n1": view.Alive, "n2": view.Alive}),
 		facts{answers: map[string]answer{"n1": {answers: true}, "n2": {answers: true}}, removed: removed}, Limits{})
 	got := map[string]string{}
-	for _, u := range assessment.updates("") {
+	for _, u := range assessment.updates(false) {
 		got[strings.Join(u.nodes, " ")] = u.state + " " + u.reason
 	}
 	const why = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:00:00"
-	if len(got) != 2 || got["n1"] != "RESUME "+why || got["n2"] != "RESUME " || !written.MatchString(why) {
+	if len(got) != 2 || got["n1"] != "RESUME "+why || got["n2"] != "RESUME " || !isOurs(why) {
 		t.Errorf("got %q", got)
 	}
 }
@@ -163,14 +171,14 @@ func TestDrainingNodeKeepsReason(t *testing.T) {
 		{Name: "n3", State: "ALLOCATED+MAINTENANCE", Reason: "bad DIMM"},
 	}, d, facts{answers: map[string]answer{"n1": {}, "n2": {}, "n3": {}}}, Limits{Most: Share{nodes: 3}})
 	var got []string
-	for _, u := range assessment.updates(byOrder) {
+	for _, u := range assessment.updates(true) {
 		for _, call := range u.calls() {
 			got = append(got, strings.Join(call, " "))
 		}
 	}
 	want := []string{
 		"update NodeName=n1 State=DOWN Reason=\"bad DIMM\nin \"slot 3\"\"",
-		"update NodeName=n[2-3] State=DOWN Reason=rollcall: gone by epoch 0, " + d.At.Local().Format(timeFormat) + byOrder,
+		"update NodeName=n[2-3] State=DOWN Reason=rollcall: gone by epoch 0, " + d.At.Local().Format(timeFormat) + confirmedSuffix,
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -227,7 +235,7 @@ func TestRateLimit(t *testing.T) {
 		add(c.gone, Node{State: "IDLE"}, view.Gone)
 		add(c.recent, Node{State: "DOWN", Reason: rollcallReason, Set: now.Add(-time.Minute)}, view.Gone)
 		add(c.old, Node{State: "DOWN", Reason: rollcallReason, Set: now.Add(-time.Hour)}, view.Gone)
-		add(c.confirmed, Node{State: "DOWN", Reason: rollcallReason + byOrder, Set: now}, view.Gone)
+		add(c.confirmed, Node{State: "DOWN", Reason: rollcallReason + confirmedSuffix, Set: now}, view.Gone)
 		add(40-len(nodes), Node{State: "IDLE"}, view.Alive)
 		limits := Limits{Most: Share{percent: 10}, Within: 5 * time.Minute}
 		recent := ledger{}
@@ -237,7 +245,7 @@ func TestRateLimit(t *testing.T) {
 		if held+down != c.gone || (held > 0) != c.held || assessment.RateLimit.Recent != c.recent || assessment.RateLimit.Held != held {
 			t.Errorf("%+v: %d held, %d to be set DOWN, %v", c, held, down, assessment.RateLimit)
 		}
-		if assessment := decide(nodes, document(false, states), facts{answers: asked}, limits); len(assessment.updates("")) > 0 {
+		if assessment := decide(nodes, document(false, states), facts{answers: asked}, limits); len(assessment.updates(false)) > 0 {
 			t.Errorf("%+v: got updates without a valid view", c)
 		}
 	}

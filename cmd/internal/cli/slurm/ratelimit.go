@@ -73,7 +73,8 @@ func (l ledger) add(name string, at time.Time) {
 // host, and drops the entries that have left the window.
 func (l ledger) update(nodes []Node, window time.Duration, now time.Time) {
 	for i := range nodes {
-		if n := &nodes[i]; n.downedByRollcall() && !confirmed(n.Reason) {
+		n := &nodes[i]
+		if r, _ := parseReason(n.Reason); n.downedByRollcall() && !r.confirmed {
 			l.add(n.Name, n.Set)
 		}
 	}

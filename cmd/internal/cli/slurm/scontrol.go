@@ -269,7 +269,10 @@ func (n *Node) drainingWithReason() bool { return n.flags()&draining != 0 && n.R
 func (n *Node) resumable() bool { return n.flags()&^(schedulable|hasJobs|reserved) == down }
 
 // downedByRollcall reports whether Rollcall set the node DOWN, and its state and reason are unchanged since.
-func (n *Node) downedByRollcall() bool { return n.resumable() && written.MatchString(n.Reason) }
+func (n *Node) downedByRollcall() bool {
+	_, ours := parseReason(n.Reason)
+	return ours && n.resumable()
+}
 
 // Label returns the state in lower case, as sinfo shows it.
 func (n *Node) Label() string { return strings.ToLower(cmp.Or(n.State, "?")) }
@@ -296,7 +299,7 @@ func (n *Node) isCloud() bool { return slices.Contains(strings.Split(n.State, "+
 
 // abandoned reports whether Slurm itself set the node DOWN and has since powered it off.
 func (n *Node) abandoned() bool {
-	return n.flags()&^schedulable == down|poweredOff && (n.Reason == silent || n.Reason == rebooted || n.Reason == late)
+	return n.flags()&^schedulable == down|poweredOff && parseSlurmCause(n.Reason) != otherCause
 }
 
 // The service probes slurmd directly, because Slurm notices a silent node late and stops checking once it is DOWN. A

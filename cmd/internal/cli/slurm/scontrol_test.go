@@ -129,7 +129,7 @@ func TestAbandonedVMIsResumed(t *testing.T) {
 	} {
 		nodes := []Node{{Name: c.name, Host: c.name, State: c.state, Reason: c.reason}}
 		assessment := decide(nodes, document(true, map[string]view.State{"cn1": view.Alive}), facts{machines: map[string]bool{"mpi1": true}}, Limits{})
-		list := assessment.updates("")
+		list := assessment.updates(false)
 		if got := len(list) == 1 && list[0].state == "RESUME" && list[0].reason == ""; got != c.resumed {
 			t.Errorf("%+v: %+v", c, list)
 		}

@@ -104,7 +104,7 @@ func (s *Sync) reconcile(ctx context.Context) *Assessment {
 		err = errNotValid
 	}
 	if err == nil {
-		err = s.apply(ctx, assessment.updates(""))
+		err = s.apply(ctx, assessment.updates(false))
 		s.saveLedger(assessment)
 	}
 	if ctx.Err() != nil {
@@ -142,13 +142,13 @@ func (s *Sync) saveLedger(assessment *Assessment) {
 
 // logUnchanged logs why nodes are left as they are.
 func (s *Sync) logUnchanged(assessment *Assessment) {
-	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.String()] != "" {
+	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.code()] != "" {
 		s.Log("no nodes are held anymore")
 	}
 	for _, v := range []Verdict{Held, InGrace, Announced, Awaited, Unprobed, Spared, Others} {
 		nodes := assessment.Of(v)
 		if len(nodes) == 0 {
-			s.logOnce(v.String(), "")
+			s.logOnce(v.code(), "")
 			continue
 		}
 		what := v.String()
@@ -158,7 +158,7 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 		case Unprobed:
 			what += fmt.Sprintf(": %v", nodes[0].ProbeErr)
 		}
-		s.logOnce(v.String(), "%.300s: %s", hostlist.Fold(namesOf(nodes)), what)
+		s.logOnce(v.code(), "%.300s: %s", hostlist.Fold(namesOf(nodes)), what)
 	}
 	if len(assessment.Strangers) > 0 {
 		s.logOnce("strangers", "%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(assessment.Strangers))
@@ -242,7 +242,7 @@ func (s *Sync) Confirm(ctx context.Context) ([]string, error) {
 	for _, j := range held {
 		j.Verdict = SetDown
 	}
-	return namesOf(held), s.apply(ctx, assessment.updates(byOrder))
+	return namesOf(held), s.apply(ctx, assessment.updates(true))
 }
 
 var errNotValid = errors.New("this node's view is not valid; rollcall status shows what it is waiting for")
