@@ -28,6 +28,7 @@ type switchLine struct {
 	nodes    []string // nodes is set for a leaf switch.
 	switches []string // switches lists the switches directly below this one.
 	parent   string
+	seen     []string // seen lists the settings that the line has already made.
 }
 
 // ReadSlurm parses a Slurm topology and returns its leaf switches in tree order. The text is a topology.conf for
@@ -166,7 +167,31 @@ func (p *problems) parseConf(text string) (found []switchLine) {
 	return found
 }
 
+// checkRepeated rejects a key that would overwrite an earlier one of the same switch, because nodes would be lost
+// silently. All keys that set the name count as one.
+func (l *switchLine) checkRepeated(key string) error {
+	setting := strings.ToLower(key)
+	switch setting {
+	case "switchname", "blockname", "ringname":
+		setting = "name"
+	case "nodes", "switches":
+	default:
+		return nil
+	}
+	switch {
+	case !slices.Contains(l.seen, setting):
+		l.seen = append(l.seen, setting)
+		return nil
+	case setting == "name":
+		return fmt.Errorf("%s gives %.80s a second name; define each switch separately", key, l.name)
+	}
+	return fmt.Errorf("%s is given twice, and Slurm uses only the last one; merge the two lists", key)
+}
+
 func (l *switchLine) set(key, value string) (err error) {
+	if err := l.checkRepeated(key); err != nil {
+		return err
+	}
 	switch strings.ToLower(key) {
 	case "switchname":
 		l.name, err = value, validSwitch(value)
@@ -341,13 +366,30 @@ func (p *problems) parseYAML(text, wanted string) ([]switchLine, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.checkOnlyOne(chosen, "tree", "block", "ring")
 	for _, kind := range kinds {
 		if of := valueOf(chosen, kind[0]); of != nil {
+			p.checkOnlyOne(of, kind[1])
 			return p.parseYAMLList(valueOf(of, kind[1])), nil
 		}
 	}
 	return nil, fmt.Errorf("topology line %d: %s defines no switches; select another with --topology, or list the nodes with --from hostlist",
 		chosen.Line, nameOf(chosen))
+}
+
+// checkOnlyOne records a problem if a YAML mapping contains more than one of the keys, or one of them twice. Only one
+// value would be read, so the nodes in the others would be lost silently.
+func (p *problems) checkOnlyOne(m *yaml.Node, keys ...string) {
+	var first *yaml.Node
+	for i := 0; m.Kind == yaml.MappingNode && i < len(m.Content); i += 2 {
+		switch key := m.Content[i]; {
+		case !slices.Contains(keys, key.Value):
+		case first == nil:
+			first = key
+		default:
+			p.at(key.Line, "%s conflicts with %s in line %d; keep only one of them", key.Value, first.Value, first.Line)
+		}
+	}
 }
 
 // choose returns the topology with the wanted name. If wanted is empty, it follows Slurm and returns the first topology
@@ -444,7 +486,7 @@ func (l *switchLine) setYAML(key string, value *yaml.Node) error {
 		return fmt.Errorf("%s: write a hostlist such as n[1-16]", key)
 	}
 	if value.Tag == "!!null" {
-		return nil
+		return l.checkRepeated(known)
 	}
 	return l.set(known, strings.Join(words, ","))
 }
