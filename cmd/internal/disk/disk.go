@@ -1,5 +1,5 @@
-// Package disk writes whole files. Whoever reads a file while it is replaced finds the old text or the new
-// one; what could not be written leaves the old one as it was, and nothing beside it.
+// Package disk reads and writes whole files. Replacing a file is atomic: a reader sees either the old or the new
+// contents, and a failed write leaves the old file and no temporary file.
 package disk
 
 import (
@@ -14,36 +14,36 @@ import (
 	"time"
 )
 
-// Create writes a file that was not there before. It is on disk when Create returns. A file that is there
-// already stays as it is, and the error is fs.ErrExist.
+// Create writes a new file and syncs it to disk. If the file exists, Create leaves it unchanged and returns
+// fs.ErrExist.
 func Create(path string, text []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(fill(f, text, mode, true), syncFolder(path)); err != nil {
+	if err = errors.Join(fill(f, text, mode, true), syncDir(path)); err != nil {
 		os.Remove(path)
 	}
 	return err
 }
 
-// Replace writes a file that must outlive the process, not the power: after a power cut it may be the old
-// one, the new one, or empty.
+// Replace atomically writes a file without syncing it. The file survives a crash of the process, but after a power
+// failure it may be the old file, the new one, or empty.
 func Replace(path string, text []byte, mode fs.FileMode) error {
-	return replace(path, text, mode, false, nobodyElse, nobodyElse)
+	return replace(path, text, mode, false, keepOwner, keepOwner)
 }
 
-// ReplaceDurably writes a file that is on disk when ReplaceDurably returns. A power cut before leaves the old
-// one or the new one, whole.
+// ReplaceDurably atomically writes a file and syncs it to disk. A power failure during the call leaves either the
+// complete old file or the complete new one.
 func ReplaceDurably(path string, text []byte, mode fs.FileMode) error {
-	err := replace(path, text, mode, true, nobodyElse, nobodyElse)
+	err := replace(path, text, mode, true, keepOwner, keepOwner)
 	if err == nil {
-		err = syncFolder(path)
+		err = syncDir(path)
 	}
 	return err
 }
 
-// Remove takes a file away, if there is one. It is gone from the disk when Remove returns.
+// Remove deletes a file, if it exists, and syncs the deletion to disk.
 func Remove(path string) error {
 	if err := os.Remove(path); err != nil {
 		if _, gone := os.Lstat(path); gone != nil {
@@ -51,24 +51,25 @@ func Remove(path string) error {
 		}
 		return err
 	}
-	return syncFolder(path)
+	return syncDir(path)
 }
 
-// Rewrite is ReplaceDurably for a file that people look after: it stays where links lead, with its mode and owner; one
-// that is not there yet gets the mode. What has several names, or is no regular file, is written where it is.
+// Rewrite is like ReplaceDurably for a file that operators maintain. It follows symbolic links and keeps the file's
+// mode and owner, so mode applies only to a new file. A file that has several hard links or is not a regular file is
+// overwritten in place, which is neither atomic nor synced.
 func Rewrite(path string, text []byte, mode fs.FileMode) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if to, err := os.Readlink(path); err == nil {
-			return fmt.Errorf("%s leads to %s, which is not there", path, to)
+			return fmt.Errorf("%s is a symbolic link to %s, which does not exist", path, to)
 		}
 		return ReplaceDurably(path, text, mode)
 	}
 	if err != nil {
 		return err
 	}
-	was := info.Sys().(*syscall.Stat_t)
-	if !info.Mode().IsRegular() || was.Nlink > 1 {
+	stat := info.Sys().(*syscall.Stat_t)
+	if !info.Mode().IsRegular() || stat.Nlink > 1 {
 		f, err := os.OpenFile(path, os.O_WRONLY|os.O_TRUNC, 0)
 		if err != nil {
 			return err
@@ -78,19 +79,20 @@ func Rewrite(path string, text []byte, mode fs.FileMode) error {
 	}
 	at, err := filepath.EvalSymlinks(path)
 	if err == nil {
-		err = replace(at, text, info.Mode().Perm(), true, int(was.Uid), int(was.Gid))
+		err = replace(at, text, info.Mode().Perm(), true, int(stat.Uid), int(stat.Gid))
 	}
 	if err == nil {
-		err = syncFolder(at)
+		err = syncDir(at)
 	}
 	return err
 }
 
-const nobodyElse = -1 // as owner: who writes the file
+const keepOwner = -1 // keepOwner makes Chown leave the owner or group unchanged.
 
-// replace writes the new file under a name that nobody else has, since two may replace one at a time.
+// replace writes a temporary file and renames it. The temporary name is unique, because two writers may replace the
+// same file concurrently.
 func replace(path string, text []byte, mode fs.FileMode, sync bool, owner, group int) error {
-	f, err := os.CreateTemp(filepath.Dir(path), unfinished(path)+"*")
+	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix(path)+"*")
 	if err != nil {
 		return err
 	}
@@ -104,19 +106,19 @@ func replace(path string, text []byte, mode fs.FileMode, sync bool, owner, group
 	return err
 }
 
-// unfinished is what a file's next text is called until it is whole; a number follows.
-func unfinished(path string) string { return "." + filepath.Base(path) + "." }
+// tempPrefix returns the prefix of the temporary files for path. A random number follows it.
+func tempPrefix(path string) string { return "." + filepath.Base(path) + "." }
 
-// abandonedAfter is how long nobody has written to such a file that nobody will finish.
+// abandonedAfter is the age at which a temporary file counts as abandoned.
 const abandonedAfter = time.Minute
 
-// RemoveAbandoned takes away what lies beside a file because its writer was killed, or lost its power. What it can not
-// take away harms nobody.
+// RemoveAbandoned deletes the temporary files for path that a crashed writer left behind. It ignores errors, because
+// such files are harmless.
 func RemoveAbandoned(path string) {
 	dir := filepath.Dir(path)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		number, ours := strings.CutPrefix(e.Name(), unfinished(path))
+		number, ours := strings.CutPrefix(e.Name(), tempPrefix(path))
 		if _, err := strconv.ParseUint(number, 10, 32); !ours || err != nil {
 			continue
 		}
@@ -135,8 +137,8 @@ func fill(f *os.File, text []byte, mode fs.FileMode, sync bool) error {
 	return errors.Join(err, f.Close())
 }
 
-// syncFolder has the name of a file on disk.
-func syncFolder(path string) error {
+// syncDir syncs the directory that contains path, which makes the directory entry durable.
+func syncDir(path string) error {
 	d, err := os.Open(filepath.Dir(path))
 	if err != nil {
 		return err

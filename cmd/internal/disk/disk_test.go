@@ -14,8 +14,8 @@ import (
 
 var replacements = map[string]func(string, []byte, fs.FileMode) error{"Replace": Replace, "ReplaceDurably": ReplaceDurably}
 
-// Many replace a file while it is read: it is always one of theirs, whole.
-func TestReplaceIsOneStep(t *testing.T) {
+// TestReplaceIsAtomic checks that a reader always sees one complete version while several writers replace the file.
+func TestReplaceIsAtomic(t *testing.T) {
 	const size, writers, times = 64 << 10, 4, 50
 	for name, replace := range replacements {
 		t.Run(name, func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestReplaceIsOneStep(t *testing.T) {
 			for left := writers; left > 0; {
 				text, err := os.ReadFile(path)
 				if err != nil || len(text) != size || !bytes.Equal(text, bytes.Repeat(text[:1], size)) {
-					t.Errorf("read %d bytes that nobody wrote at once, %v", len(text), err)
+					t.Errorf("read %d bytes that match no single write, %v", len(text), err)
 				}
 				select {
 				case err := <-done:
@@ -45,7 +45,7 @@ func TestReplaceIsOneStep(t *testing.T) {
 				}
 			}
 			if found := list(t, path); len(found) != 1 {
-				t.Errorf("beside the file: %v", found)
+				t.Errorf("the directory contains extra files: %v", found)
 			}
 		})
 	}
@@ -55,7 +55,7 @@ func TestReplaceFails(t *testing.T) {
 	for name, replace := range replacements {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "file")
-			if err := os.Mkdir(path, 0o700); err != nil { // a folder is not replaced by a file
+			if err := os.Mkdir(path, 0o700); err != nil { // A file cannot replace a directory.
 				t.Fatal(err)
 			}
 			if err := replace(path, []byte("new"), 0o600); err == nil {
@@ -68,8 +68,8 @@ func TestReplaceFails(t *testing.T) {
 	}
 }
 
-// The mode is what was asked for, whatever the old one and the umask.
-func TestMode(t *testing.T) {
+// TestModeIsExact checks that a file gets the requested mode regardless of its old mode and the umask.
+func TestModeIsExact(t *testing.T) {
 	for _, mode := range []fs.FileMode{0o400, 0o666} {
 		path := filepath.Join(t.TempDir(), "file")
 		for _, write := range []func(string, []byte, fs.FileMode) error{Create, Replace, ReplaceDurably} {
@@ -81,7 +81,7 @@ func TestMode(t *testing.T) {
 	}
 }
 
-func TestCreateKeepsWhatIsThere(t *testing.T) {
+func TestCreateDoesNotOverwrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	must.Do(t, Create(path, []byte("old"), 0o600))
 	if err := Create(path, []byte("new"), 0o600); !errors.Is(err, fs.ErrExist) {
@@ -99,8 +99,8 @@ func list(t *testing.T, path string) []fs.DirEntry {
 	return found
 }
 
-// TestRewrite: a file that people look after keeps its mode, its owner, and every name that leads to it.
-func TestRewrite(t *testing.T) {
+// TestRewriteKeepsMetadata checks that Rewrite keeps a file's mode, its owner and all links to it.
+func TestRewriteKeepsMetadata(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	must.Do(t, os.WriteFile(at("file"), []byte("old"), 0o640))
@@ -132,7 +132,7 @@ func TestRewrite(t *testing.T) {
 	rewrite("twin", "three")
 
 	if err := Rewrite(at("lost"), []byte("text"), 0o600); err == nil {
-		t.Error("a link that leads nowhere was written to")
+		t.Error("writing through a broken symbolic link succeeded")
 	}
 	if err := Rewrite(at("new"), []byte("text"), 0o600); err != nil {
 		t.Error(err)
