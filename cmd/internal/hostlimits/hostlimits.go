@@ -18,12 +18,12 @@ import (
 // Limits holds the limits of a host. Zero means that a limit does not apply, or that this process cannot read it. For
 // example, netdev_max_backlog is visible only in the initial network namespace.
 type Limits struct {
-	NeighborsIPv4 uint64 // gc_thresh3, if the cluster's interfaces use IPv4
-	NeighborsIPv6 uint64 // gc_thresh3, if they use IPv6
-	OpenFiles     uint64 // the hard RLIMIT_NOFILE of this process; Go raises the soft limit by itself
-	AcceptBacklog uint64 // somaxconn
-	SYNBacklog    uint64 // tcp_max_syn_backlog, which Linux applies only if SYN cookies are off
-	InputBacklog  uint64 // netdev_max_backlog
+	NeighborsIPv4 uint64 // NeighborsIPv4 is gc_thresh3, if the cluster's interfaces use IPv4.
+	NeighborsIPv6 uint64 // NeighborsIPv6 is gc_thresh3, if they use IPv6.
+	OpenFiles     uint64 // OpenFiles is this process's hard RLIMIT_NOFILE. Go raises the soft limit itself.
+	AcceptBacklog uint64 // AcceptBacklog is somaxconn.
+	SYNBacklog    uint64 // SYNBacklog is tcp_max_syn_backlog, which applies only if SYN cookies are off.
+	InputBacklog  uint64 // InputBacklog is netdev_max_backlog.
 }
 
 // Read returns the limits that apply to this process when it runs with the given configuration.
@@ -97,9 +97,9 @@ const (
 
 // Shortfall is a limit that is too low for the cluster.
 type Shortfall struct {
-	Name       string // of the sysctl, or of the systemd setting
+	Name       string // Name is the name of the sysctl or systemd setting.
 	Have, Need uint64
-	Effect     string // what can happen while the limit is too low
+	Effect     string // Effect says what can happen while the limit is too low.
 }
 
 // Problem describes the shortfall.

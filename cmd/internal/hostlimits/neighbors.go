@@ -11,8 +11,8 @@ import (
 
 // NeighborTable describes one of the kernel's neighbor tables, which all network namespaces share.
 type NeighborTable struct {
-	Limit     uint64 // gc_thresh3
-	Overflows uint64 // how often the kernel dropped a packet because it could not add an entry (table_fulls)
+	Limit     uint64 // Limit is gc_thresh3.
+	Overflows uint64 // Overflows counts the packets dropped because the table was full (table_fulls).
 }
 
 // NeighborTables holds the ARP table and the IPv6 neighbor table. A table that the kernel lacks is zero.
@@ -23,7 +23,7 @@ const (
 	sizeofNdtmsg     = 4
 	ndtaThresh3      = 4
 	ndtaStats        = 7
-	tableFullsOffset = 10 * 8 // of ndts_table_fulls in struct ndt_stats
+	tableFullsOffset = 10 * 8 // The offset of ndts_table_fulls in struct ndt_stats.
 )
 
 // ReadNeighborTables queries the kernel through netlink, because /proc shows these values only in the initial network
