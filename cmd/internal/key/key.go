@@ -1,10 +1,9 @@
-// Package key handles the one secret of a cluster: a file that every node holds. From it
-// come the keys that sign frames (package dataplane derives those) and the certificate
-// authority by which daemons know each other.
+// Package key manages the cluster's shared secret, a file that every node holds. The keys that sign frames are derived
+// from it in package dataplane, and so is the certificate authority with which daemons authenticate each other.
 //
-// The file has one line, "rollcall-key-1:" and 64 hexadecimal digits, or while the key is
-// being replaced two: the one in use first, then the next. It is readable by its owner alone.
-// A Key prints as a placeholder, so that no log ever shows it; what may be shown is its ID.
+// Each line of the file is "rollcall-key-1:" followed by 64 hexadecimal digits. The file normally has one line. During
+// a rotation it has two: the current key and then the next one. Only the file's owner may have access to it. A Key
+// prints as a placeholder, so that it never appears in a log; use its ID instead.
 package key
 
 import (
@@ -32,23 +31,23 @@ const prefix = "rollcall-key-1:"
 // Key is the secret that the nodes of a cluster share.
 type Key struct{ secret [Size]byte }
 
-// ID names a key in public. Its last bit is the key's number in frames.
+// ID is the public identifier of a key. Its lowest bit is the key number that frames carry.
 type ID uint32
 
-// String gives an id as every output shows it.
+// String formats the ID as eight hexadecimal digits.
 func (i ID) String() string { return fmt.Sprintf("%08x", uint32(i)) }
 
-// Ring is what a key file holds: the key in use and, while that is being replaced, the next.
+// Ring holds the keys of a key file: the current key and, during a rotation, the next one.
 type Ring []Key
 
-// Generate draws a new key.
+// Generate returns a random key.
 func Generate() Key {
 	var k Key
-	rand.Read(k.secret[:]) // never fails: the runtime ends the program instead
+	rand.Read(k.secret[:]) // Read never returns an error; it terminates the program instead.
 	return k
 }
 
-// next draws a key whose number is free beside k.
+// next returns a random key whose key number differs from that of k.
 func (k Key) next() Key {
 	for {
 		if n := Generate(); n.number() != k.number() {
@@ -57,8 +56,8 @@ func (k Key) next() Key {
 	}
 }
 
-// Parse reads the content of a key file: one or two keys, a line each. Editors and what keeps secrets may have changed
-// the blanks around them.
+// Parse parses the one or two lines of a key file. It ignores surrounding white space, which editors and secret stores
+// may change.
 func Parse(text []byte) (Ring, error) {
 	var r Ring
 	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))
@@ -78,7 +77,7 @@ func Parse(text []byte) (Ring, error) {
 	return r, nil
 }
 
-// Text is what a key file has, and Parse reads.
+// Text returns the contents of a key file, in the format that Parse reads.
 func (r Ring) Text() (text []byte) {
 	for _, k := range r {
 		text = fmt.Appendf(text, "%s%x\n", prefix, k.secret)
@@ -96,7 +95,8 @@ func parseLine(line []byte) (Key, error) {
 		return k, fmt.Errorf("not a key: %d characters after %q, must be %d", len(digits), prefix, 2*Size)
 	}
 	if _, err := hex.Decode(k.secret[:], digits); err != nil {
-		return Key{}, errors.New("not a key: hexadecimal digits only") // err would show a digit of it
+		// The original error would reveal a character of the key.
+		return Key{}, errors.New("not a key: it must contain only hexadecimal digits")
 	}
 	if k == (Key{}) {
 		return k, errors.New("not a key: all digits are zero")
@@ -104,7 +104,7 @@ func parseLine(line []byte) (Key, error) {
 	return k, nil
 }
 
-// Frames are the keys of frames that a ring gives.
+// Frames derives the keys that sign frames.
 func (r Ring) Frames() (*dataplane.Keys, error) {
 	secrets := make([][]byte, len(r))
 	for i := range r {
@@ -127,35 +127,35 @@ func (k Key) ID() ID { return ID(dataplane.KeyID(k.secret[:])) }
 
 func (k Key) number() uint8 { return dataplane.KeyNumber(uint32(k.ID())) }
 
-// Bytes is the secret itself, for derivations that other packages make.
+// Bytes returns the secret, from which other packages derive keys.
 func (k Key) Bytes() []byte { return k.secret[:] }
 
-// Format implements fmt.Formatter: it hides the secret whatever the verb.
+// Format implements fmt.Formatter. It hides the secret for every verb.
 func (k Key) Format(s fmt.State, _ rune) { io.WriteString(s, "cluster key (secret)") }
 
-// Authority derives the key pair of the cluster's certificate authority. Every node that
-// holds the key derives the same one, and so does nobody else.
+// Authority derives the private key of the cluster's certificate authority. Every node that holds the cluster key
+// derives the same one. The HKDF label is part of the protocol and must not change.
 func (k Key) Authority(cluster string) ed25519.PrivateKey {
 	seed, err := hkdf.Key(sha256.New, k.secret[:], nil, "rollcall agent authority "+cluster, ed25519.SeedSize)
 	if err != nil {
-		panic("derive daemon authority: " + err.Error()) // 32 bytes of SHA-256 are always to be had
+		panic("derive daemon authority: " + err.Error()) // HKDF with SHA-256 can always produce 32 bytes.
 	}
 	return ed25519.NewKeyFromSeed(seed)
 }
 
 const (
-	fileMax  = 1 << 10 // bytes
+	fileMax  = 1 << 10 // fileMax is the maximum size of a key file in bytes.
 	fileMode = 0o400
 )
 
-// Load reads a key file. It refuses a file that others than its owner can read or write.
+// Load reads a key file. It rejects a file to which users other than the owner have access.
 func Load(path string) (Ring, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("load cluster key: %w; copy the cluster's key file there, or for a new cluster make one: rollcall keygen %s", err, path)
+		return nil, fmt.Errorf("load cluster key: %w; copy the cluster's key file there, or create one for a new cluster: rollcall keygen %s", err, path)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("load cluster key: %w; it must belong to the user that reads it, for the service: chown root %s", err, path)
+		return nil, fmt.Errorf("load cluster key: %w; the file must belong to the user that reads it, so for the service run: chown root %s", err, path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("load cluster key: %w", err)
@@ -168,7 +168,7 @@ func Load(path string) (Ring, error) {
 	case !info.Mode().IsRegular():
 		return nil, fmt.Errorf("load cluster key %s: not a regular file", path)
 	case info.Mode().Perm()&^0o600 != 0:
-		return nil, fmt.Errorf("load cluster key %s: mode %04o lets others than its owner at it; run: chmod 0400 %s",
+		return nil, fmt.Errorf("load cluster key %s: mode %04o is too permissive; run: chmod 0400 %s",
 			path, info.Mode().Perm(), path)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, fileMax+1))
@@ -176,7 +176,7 @@ func Load(path string) (Ring, error) {
 		return nil, fmt.Errorf("load cluster key: %w", err)
 	}
 	if len(text) > fileMax {
-		return nil, fmt.Errorf("load cluster key %s: more than %d bytes: not a key file", path, fileMax)
+		return nil, fmt.Errorf("load cluster key %s: not a key file, because it is longer than %d bytes", path, fileMax)
 	}
 	r, err := Parse(text)
 	if err != nil {
@@ -185,19 +185,20 @@ func Load(path string) (Ring, error) {
 	return r, nil
 }
 
-// Lacks says what to do about a file without the key by which the node's group signs, as the kernel knows.
+// Lacks returns the error for a key file that lacks the key with which, according to the kernel's state, the node's
+// group signs.
 func Lacks(path string, signs uint32) error {
-	return fmt.Errorf("%s lacks key %v, by which this node's group signs: bring the cluster's key file here; "+
-		"or if that is lost, and all nodes have this new one, run `rollcall detach --all` on every node", path, ID(signs))
+	return fmt.Errorf("%s lacks key %v, which signs the frames of this node's group; copy the cluster's key file here, "+
+		"or, if that file is lost and all nodes have the new one, run `rollcall detach --all` on every node", path, ID(signs))
 }
 
-// Create draws a key and writes it to a new file of mode 0400, synced to disk. It never
-// overwrites a file: a lost key is a lost cluster.
+// Create generates a key and durably writes it to a new file with mode 0400. It never overwrites a file, because a
+// cluster cannot continue without its key.
 func Create(path string) (Key, error) {
 	k := Generate()
 	err := disk.Create(path, Ring{k}.Text(), fileMode)
 	if errors.Is(err, fs.ErrExist) {
-		return Key{}, fmt.Errorf("create cluster key: %w; move it away first if the cluster no longer needs it", err)
+		return Key{}, fmt.Errorf("create cluster key: %w; if the cluster no longer needs that file, move it away first", err)
 	}
 	if err != nil {
 		return Key{}, fmt.Errorf("create cluster key: %w", err)
@@ -205,32 +206,32 @@ func Create(path string) (Key, error) {
 	return k, nil
 }
 
-// Rotate draws the next key and adds it to the file, whose nodes then take both.
+// Rotate generates the next key and adds it to the file. Nodes that load the file accept both keys.
 func Rotate(path string) (Ring, error) {
 	r, err := Load(path)
 	if err != nil {
 		return nil, err
 	}
 	if len(r) > 1 {
-		return nil, fmt.Errorf("rotate cluster key %s: it holds a next key already, %v; retire %v first: rollcall key retire %s", path, r[1].ID(), r[0].ID(), path)
+		return nil, fmt.Errorf("rotate cluster key %s: the file already has a next key, %v; retire %v first: rollcall key retire %s", path, r[1].ID(), r[0].ID(), path)
 	}
 	r = append(r, r[0].next())
 	return r, replace(path, r)
 }
 
-// Retire takes the key that was replaced out of the file.
+// Retire removes the old key from the file.
 func Retire(path string) (retired ID, err error) {
 	r, err := Load(path)
 	if err != nil {
 		return 0, err
 	}
 	if len(r) < 2 {
-		return 0, fmt.Errorf("retire cluster key %s: it holds one key only, %v; add the next one first: rollcall key rotate %s", path, r[0].ID(), path)
+		return 0, fmt.Errorf("retire cluster key %s: the file has only one key, %v; add the next one first: rollcall key rotate %s", path, r[0].ID(), path)
 	}
 	return r[0].ID(), replace(path, r[1:])
 }
 
-// replace puts another ring into a key file.
+// replace writes r to an existing key file.
 func replace(path string, r Ring) error {
 	if err := disk.Rewrite(path, r.Text(), fileMode); err != nil {
 		return fmt.Errorf("write cluster key: %w", err)

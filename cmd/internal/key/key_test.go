@@ -22,7 +22,7 @@ func TestCreatedKeyLoads(t *testing.T) {
 	got, err := Load(path)
 	must.Do(t, err)
 	if len(got) != 1 || got[0] != made {
-		t.Error("loaded another key than was created")
+		t.Error("the loaded key differs from the created one")
 	}
 	if _, err := Create(path); err == nil {
 		t.Error("overwrote a key file")
@@ -32,7 +32,7 @@ func TestCreatedKeyLoads(t *testing.T) {
 	}
 }
 
-// TestRotateAndRetire walks a file through a rotation, and refuses the steps out of order.
+// TestRotateAndRetire checks a whole rotation, and that steps out of order fail.
 func TestRotateAndRetire(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cluster.key")
 	old, err := Create(path)
@@ -100,7 +100,7 @@ func TestParse(t *testing.T) {
 	line := prefix + digits + "\n"
 	for _, text := range []string{line, prefix + digits, line + "\n", prefix + digits + "\r\n", " " + line, "\ufeff" + line} {
 		if r, err := Parse([]byte(text)); err != nil || string(r.Text()) != line {
-			t.Errorf("of %q: %v", text, err)
+			t.Errorf("parse %q: %v", text, err)
 		}
 	}
 	for _, text := range []string{
@@ -110,7 +110,7 @@ func TestParse(t *testing.T) {
 		line + line, line + line + line, line + "\n" + line,
 	} {
 		if _, err := Parse([]byte(text)); err == nil {
-			t.Errorf("took %q", text)
+			t.Errorf("accepted %q", text)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func TestKeyNeverPrints(t *testing.T) {
 func TestAuthority(t *testing.T) {
 	a, b := Generate(), Generate()
 	if a == b {
-		t.Fatal("drew the same key twice")
+		t.Fatal("generated the same key twice")
 	}
 	if !a.Authority("tofu").Equal(a.Authority("tofu")) {
 		t.Error("two derivations of one authority differ")
