@@ -7,24 +7,24 @@ import (
 	"strings"
 )
 
-// Hosts are known host names, by their first label in small letters.
+// Hosts is a set of known host names, indexed by their first label in lower case.
 type Hosts map[string][]string
 
-// Add makes a host name known.
+// Add adds a host name to the set.
 func (h Hosts) Add(name string) {
 	label := label(name)
 	h[label] = append(h[label], name)
 }
 
-// Find returns the known name that is meant: the same one; or else the only one that differs in capitals; or else the
-// only one that has more or less of the domain. It is empty where none or several may be meant.
+// Find returns the known name that name refers to. It tries an exact match, then a match that ignores case, then a
+// match with a longer or shorter domain. It returns "" if nothing matches or if the match is ambiguous.
 func (h Hosts) Find(name string) string {
 	name = strings.TrimSuffix(name, ".")
-	like := h[label(name)]
-	for _, means := range []func(name, known string) bool{same, strings.EqualFold, within} {
+	candidates := h[label(name)]
+	for _, matches := range []func(name, known string) bool{same, strings.EqualFold, sharesPrefix} {
 		found := ""
-		for _, known := range like {
-			if !means(name, known) {
+		for _, known := range candidates {
+			if !matches(name, known) {
 				continue
 			}
 			if found != "" && found != known {
@@ -46,15 +46,15 @@ func label(name string) string {
 
 func same(a, b string) bool { return a == b }
 
-// within reports whether one name is the other and more of its domain.
-func within(a, b string) bool {
+// sharesPrefix reports whether one name is the other followed by more domain labels.
+func sharesPrefix(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a
 	}
 	return len(a) < len(b) && b[len(a)] == '.' && strings.EqualFold(a, b[:len(a)])
 }
 
-// Suggest ends what is said of an unknown name with the known one that was likely meant, if there is one.
+// Suggest returns a "did you mean" suffix for an error about an unknown name, or "" if no known name is similar.
 func Suggest(name string, known []string) string {
 	if near := nearest(name, known); near != "" {
 		return fmt.Sprintf(": did you mean %q?", near)
@@ -62,19 +62,19 @@ func Suggest(name string, known []string) string {
 	return ""
 }
 
-// nearest is the known name that takes the fewest mistakes to be written as name, the first of several, or "" where
-// that would be more than one, and more than one in three letters. Capitals, dashes for underscores as in flags, and
-// zeros before a number are none.
+// nearest returns the first known name with the smallest edit distance to name. It returns "" if that distance is more
+// than one and also more than a third of the length. Case, dashes in place of underscores, and leading zeros are
+// ignored.
 func nearest(name string, known []string) (near string) {
-	name = plain(name)
+	name = normalize(name)
 	least := len(name) + 1
 	for _, k := range known {
-		p := plain(k)
+		p := normalize(k)
 		long := max(len(name), len(p))
 		if long-min(len(name), len(p)) >= least {
-			continue // one mistake a letter too many, or too few
+			continue // The distance is at least the difference in length.
 		}
-		if m := mistakes(name, p); m < least && m <= max(1, long/3) && m < long {
+		if m := editDistance(name, p); m < least && m <= max(1, long/3) && m < long {
 			near, least = k, m
 		}
 	}
@@ -83,13 +83,14 @@ func nearest(name string, known []string) (near string) {
 
 var padding = regexp.MustCompile(`(^|[^0-9])0+([0-9])`)
 
-func plain(name string) string {
+func normalize(name string) string {
 	return padding.ReplaceAllString(strings.ReplaceAll(strings.ToLower(name), "-", "_"), "$1$2")
 }
 
-// mistakes counts the letters that are to be added, left out, changed, or swapped with the next, to make b of a.
-func mistakes(a, b string) int {
-	var before []int // the row of two letters earlier
+// editDistance returns the number of insertions, deletions, substitutions and adjacent transpositions that turn a into
+// b (the optimal string alignment distance).
+func editDistance(a, b string) int {
+	var before []int // before is the row that precedes row.
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

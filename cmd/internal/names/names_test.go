@@ -2,8 +2,8 @@ package names
 
 import "testing"
 
-// TestHosts: a name is the one that it alone can mean.
-func TestHosts(t *testing.T) {
+// TestFindRequiresUnambiguousMatch checks that a name matches only if exactly one known name fits.
+func TestFindRequiresUnambiguousMatch(t *testing.T) {
 	hosts := Hosts{}
 	for _, name := range []string{
 		"cn1", "CN2", "cn3.rack.example", "cn4.a.example", "cn4.b.example", "cn5", "CN5", "cn6", "cn6.example", "sw.1", "sw.2", "cn7", "cn7",
@@ -26,7 +26,7 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// TestSuggest: of host names as well the one that was likely meant is named.
+// TestSuggest checks that the most similar host name is suggested.
 func TestSuggest(t *testing.T) {
 	known := []string{"n01", "n02", "n07", "n17", "login-1", "gpu"}
 	for name, want := range map[string]string{

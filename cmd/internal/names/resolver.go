@@ -18,8 +18,8 @@ const (
 	// freshWithin is how long after the start of a lookup callers wait for it if an earlier answer is known.
 	freshWithin = 100 * time.Millisecond
 
-	maxLookups = 1024    // that run at the same time
-	maxAnswers = 1 << 16 // that are remembered
+	maxLookups = 1024    // maxLookups limits the lookups that run at the same time.
+	maxAnswers = 1 << 16 // maxAnswers limits the answers that are remembered.
 )
 
 // Resolver resolves host names for callers whose deadlines are shorter than the time that a dead name server costs. A
@@ -31,7 +31,7 @@ type Resolver struct {
 
 	mu      sync.Mutex
 	running map[string]*lookup
-	answers map[string][]netip.Addr // the last one for each name
+	answers map[string][]netip.Addr // answers holds the last answer for each name.
 }
 
 // lookup is one query in progress. addresses and err are valid once done is closed.
