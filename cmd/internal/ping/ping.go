@@ -20,18 +20,20 @@ const ReplyTimeout = time.Second
 
 // Path is one rail between this host and a peer.
 type Path struct {
-	Rail int        // index into the options' rails
-	IP   netip.Addr // of the peer; used if MAC is zero
-	MAC  [6]byte    // of the peer, for raw Ethernet frames
+	Rail int        // Rail is an index into the options' rails.
+	IP   netip.Addr // IP is the peer's address. It is used if MAC is zero.
+	MAC  [6]byte    // MAC is the peer's address for raw Ethernet frames.
 }
 
 // Result describes the replies to a run of pings.
 type Result struct {
-	Sent         int
-	RoundTrips   []time.Duration // one for each ping that was answered, the shortest first
-	ByKernel     int             // replies from the BPF program; the others came from the daemon's socket
-	DaemonExited bool            // the BPF program reported in its last reply that the daemon's process has ended
-	SendError    error           // the first one; a ping that could not be sent counts as lost
+	Sent       int
+	RoundTrips []time.Duration // RoundTrips has one entry for each answered ping, shortest first.
+	// ByKernel counts replies from the BPF program. The rest came from the daemon's socket.
+	ByKernel int
+	// DaemonExited is true if the last reply reported that the peer's daemon has exited.
+	DaemonExited bool
+	SendError    error // SendError is the first send error. A ping that was not sent counts as lost.
 }
 
 // Percentile returns the round-trip time that the given percentage of replies did not exceed, or 0 if there were none.
@@ -47,7 +49,7 @@ type run struct {
 	Result
 	socket   *socket
 	opt      *plane.Options
-	id       rules.Ballot // tells our replies from those to other runs
+	id       rules.Ballot // id distinguishes the replies to this run from those to other runs.
 	sentAt   []time.Time
 	answered []bool
 }

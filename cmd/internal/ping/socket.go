@@ -19,8 +19,8 @@ import (
 // the transport's slot 0.
 type socket struct {
 	transport plane.Transport
-	fd        int  // where replies arrive
-	ownsFD    bool // false: the transport closes it
+	fd        int  // fd is the socket on which replies arrive.
+	ownsFD    bool // ownsFD is false if the transport closes fd.
 	frame     [wire.FrameLen + 1]byte
 }
 
