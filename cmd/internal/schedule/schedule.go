@@ -1,4 +1,4 @@
-// Package schedule says how the kernel's scheduler treats threads of this process.
+// Package schedule reads and sets the Linux scheduling policy of threads and processes.
 package schedule
 
 import (
@@ -12,19 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Policy is how a thread is scheduled. Threads that it makes later inherit it.
+// Policy is a scheduling policy with its priority. New threads inherit the policy of the thread that creates them.
 type Policy struct{ attr unix.SchedAttr }
 
-// FIFO runs a thread until it waits or one of a higher priority, 1 to 99, wants its processor.
+// FIFO returns SCHED_FIFO with a priority from 1 to 99. A thread runs until it blocks or a higher priority preempts it.
 func FIFO(priority int) Policy { return policy(unix.SCHED_FIFO, priority, 0) }
 
-// RoundRobin is FIFO, but threads of the same priority take turns.
+// RoundRobin returns SCHED_RR, which is like FIFO except that threads of equal priority take turns.
 func RoundRobin(priority int) Policy { return policy(unix.SCHED_RR, priority, 0) }
 
-// Nice gives a thread its share of the processors, the larger the lower nice is, -20 to 19.
+// Nice returns the normal policy with a nice value from -20 to 19. A lower value gets a larger share of the CPUs.
 func Nice(nice int) Policy { return policy(unix.SCHED_NORMAL, 0, nice) }
 
-// Current is the policy of the calling thread.
+// Current returns the policy of the calling thread.
 func Current() (Policy, error) {
 	a, err := unix.SchedGetAttr(0, 0)
 	if err != nil {
@@ -37,7 +37,7 @@ func policy(kind uint32, priority, nice int) Policy {
 	return Policy{unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: kind, Priority: uint32(priority), Nice: int32(nice)}}
 }
 
-// PolicyOf is what a thread is under.
+// PolicyOf returns the policy of the thread with the given id.
 func PolicyOf(thread int) (Policy, error) {
 	a, err := unix.SchedGetAttr(thread, 0)
 	if err != nil {
@@ -46,7 +46,7 @@ func PolicyOf(thread int) (Policy, error) {
 	return policy(a.Policy, int(a.Priority), int(a.Nice)), nil
 }
 
-// Priority is the real-time priority, 1 to 99, or 0 without one.
+// Priority returns the real-time priority, 1 to 99, or 0 if the policy is not real-time.
 func (p Policy) Priority() int { return int(p.attr.Priority) }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -65,15 +65,14 @@ func (p *Policy) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Thread puts the calling thread under the policy.
+// Thread applies the policy to the calling thread.
 func (p Policy) Thread() error { return p.set(0) }
 
-// Process puts all threads of the process under the policy. A single real-time thread in a
-// Go program would not do: where Go stops the world it waits for its siblings, starved as
-// they may be.
+// Process applies the policy to all threads of this process. A single real-time thread is not enough in a Go program,
+// because it waits for all other threads, even starved ones, whenever the runtime stops the world.
 func (p Policy) Process() error { return p.Of(os.Getpid()) }
 
-// Of puts all threads of another process under the policy.
+// Of applies the policy to all threads of the given process, including threads that start during the call.
 func (p Policy) Of(process int) error {
 	done := map[int]bool{}
 	for {
@@ -105,7 +104,7 @@ func (p Policy) set(thread int) error {
 	return nil
 }
 
-// ForkNormal keeps what the calling thread forks from inheriting its policy.
+// ForkNormal prevents children of the calling thread from inheriting its policy.
 func ForkNormal() error {
 	a, err := unix.SchedGetAttr(0, 0)
 	if err == nil {
@@ -118,13 +117,13 @@ func ForkNormal() error {
 	return nil
 }
 
-// Reap waits for a child, on a thread of ordinary priority. Whoever waits has the kernel forget what /proc
-// shows of the child, which spins while somebody else is at the same: two real-time threads that do so
-// keep both processors of a small machine from the one that they wait for, for minutes.
+// Reap waits for a child on a thread with normal priority. Reaping makes the kernel remove the child's /proc entries,
+// and it spins while another thread does the same. Two real-time threads that spin there can starve the thread that
+// they wait for on a host with two CPUs, for minutes.
 func Reap(child *exec.Cmd) error {
 	ended := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its scheduling
+		runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine and is not reused.
 		lowered := Nice(0).Thread()
 		ended <- errors.Join(lowered, child.Wait())
 	}()

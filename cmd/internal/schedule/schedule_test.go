@@ -31,7 +31,7 @@ func TestThread(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			runtime.LockOSThread() // never unlocked: the thread ends with its policy
+			runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine.
 			if err := tc.policy.Thread(); err != nil {
 				t.Errorf("%s: %v", name, err)
 				return
@@ -44,17 +44,17 @@ func TestThread(t *testing.T) {
 		<-done
 	}
 	if err := FIFO(100).Thread(); err == nil {
-		t.Error("a priority of 100 was taken")
+		t.Error("a priority of 100 was accepted")
 	}
 }
 
-// TestOf changes another process, and says so if there is none.
+// TestOf checks that Of changes another process, and fails if the process does not exist.
 func TestOf(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to raise priorities")
 	}
 	c := exec.Command("cat")
-	if _, err := c.StdinPipe(); err != nil { // which it reads until it is ended
+	if _, err := c.StdinPipe(); err != nil { // The pipe keeps cat running until it is killed.
 		t.Fatal(err)
 	}
 	must.Do(t, c.Start())
@@ -65,7 +65,7 @@ func TestOf(t *testing.T) {
 	c.Process.Kill()
 	c.Wait()
 	if err := RoundRobin(3).Of(c.Process.Pid); err == nil {
-		t.Error("a process that has ended was put under a policy")
+		t.Error("setting the policy of an exited process succeeded")
 	}
 }
 
@@ -76,7 +76,7 @@ func TestForkNormal(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked: the thread ends with its policy
+		runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine.
 		if err := errors.Join(FIFO(7).Thread(), ForkNormal()); err != nil {
 			t.Error(err)
 			return
@@ -86,14 +86,14 @@ func TestForkNormal(t *testing.T) {
 		}
 		out, err := exec.Command("/bin/sh", "-c", "cat /proc/$$/stat").Output()
 		fields := strings.Fields(string(out))
-		if err != nil || len(fields) < 41 || fields[40] != "0" { // policy, by proc(5)
+		if err != nil || len(fields) < 41 || fields[40] != "0" { // This field is the policy; see proc(5).
 			t.Errorf("its child: %s, %v", out, err)
 		}
 	}()
 	<-done
 }
 
-// TestReap: it says how the child ended, as Wait does.
+// TestReap checks that Reap reports the child's exit status as Wait does.
 func TestReap(t *testing.T) {
 	for _, c := range []struct {
 		command string

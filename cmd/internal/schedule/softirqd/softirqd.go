@@ -1,8 +1,8 @@
-// Package softirqd gives the kernel's threads ksoftirqd, one on each processor, a priority before every job's.
+// Package softirqd raises the kernel's per-CPU ksoftirqd threads above the priority of every job.
 //
-// Before Linux 6.5 whatever interrupts leave to be done, packets that arrive too, waits for that thread once it is
-// runnable. It is an ordinary one: a real-time job that never sleeps keeps the processor from it, and the node is
-// silent for as long.
+// Before Linux 6.5, all deferred interrupt work, including received packets, waits for ksoftirqd once that thread is
+// runnable. The thread has normal priority, so a real-time job that never sleeps starves it, and the node stops
+// answering heartbeats.
 package softirqd
 
 import (
@@ -19,17 +19,18 @@ import (
 	"rollcall/cmd/internal/schedule"
 )
 
-// Prefix is how the names of the threads begin.
+// Prefix is the prefix of the threads' names.
 const Prefix = "ksoftirqd/"
 
-// Priority is what Raise gives them: jobs may have any, and newer kernels receive packets whoever runs.
+// Priority is the priority that Raise sets. It is the maximum, because jobs may use any priority, and kernels from 6.5
+// on also receive packets regardless of what is running.
 const Priority = 99
 
-// Record says what the threads had before the first Raise since the host was booted.
+// Record is the file that stores the threads' policies from before the first Raise since boot.
 const Record = "/run/rollcall/ksoftirqd.json"
 
-// Needed reports whether packets wait for the threads with a kernel of that release, as uname gives it. A
-// distribution may have mended its older kernels; of those it is not known.
+// Needed reports whether packets wait for ksoftirqd on a kernel with the given uname release. It cannot detect a fix
+// that a distribution has backported.
 func Needed(release string) bool {
 	var major, minor int
 	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil {
@@ -38,11 +39,11 @@ func Needed(release string) bool {
 	return major < 6 || major == 6 && minor < 5
 }
 
-// Lowest is the real-time priority that all threads of the kernel have whose names begin so, or more; 0: some are
-// ordinary.
+// Lowest returns the lowest real-time priority among the kernel threads whose names start with prefix. It returns 0 if
+// any of them has a normal policy.
 func Lowest(prefix string) (int, error) {
 	lowest := Priority
-	err := each(prefix, func(_ string, thread int) error {
+	err := forEachThread(prefix, func(_ string, thread int) error {
 		now, err := schedule.PolicyOf(thread)
 		lowest = min(lowest, now.Priority())
 		return err
@@ -50,14 +51,15 @@ func Lowest(prefix string) (int, error) {
 	return lowest, err
 }
 
-// Raise puts those with a lower priority under SCHED_FIFO with Priority, and records what they had.
+// Raise gives SCHED_FIFO with Priority to the threads that have a lower priority. It first saves their policies in the
+// file record.
 func Raise(record string) error {
 	before, err := read(record)
 	if err != nil {
 		return err
 	}
 	var low []int
-	err = each(Prefix, func(name string, thread int) error {
+	err = forEachThread(Prefix, func(name string, thread int) error {
 		now, err := schedule.PolicyOf(thread)
 		if err != nil || now.Priority() >= Priority {
 			return err
@@ -89,20 +91,20 @@ func Raise(record string) error {
 	return nil
 }
 
-// Restore gives the threads back what they had, and reports whether there was anything to give back.
+// Restore restores the policies that Raise saved, and reports whether there were any.
 func Restore(record string) (bool, error) {
 	before, err := read(record)
 	if err != nil || len(before) == 0 {
 		return false, err
 	}
-	err = each(Prefix, func(name string, thread int) error {
+	err = forEachThread(Prefix, func(name string, thread int) error {
 		if had, ok := before[name]; ok {
 			return had.Of(thread)
 		}
 		return nil
 	})
 	if err != nil {
-		return false, fmt.Errorf("give ksoftirqd its priority back: %w", err)
+		return false, fmt.Errorf("restore the priority of ksoftirqd: %w", err)
 	}
 	return true, os.Remove(record)
 }
@@ -117,16 +119,16 @@ func read(record string) (map[string]schedule.Policy, error) {
 		err = json.Unmarshal(text, &before)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read what priorities ksoftirqd had: %s: %w", record, err)
+		return nil, fmt.Errorf("read the saved priorities of ksoftirqd: %s: %w", record, err)
 	}
 	return before, nil
 }
 
-// each calls f for the threads of the kernel whose names begin so.
-func each(prefix string, f func(name string, thread int) error) error {
+// forEachThread calls f for each kernel thread whose name starts with prefix.
+func forEachThread(prefix string, f func(name string, thread int) error) error {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
-		return fmt.Errorf("look for threads of the kernel: %w", err)
+		return fmt.Errorf("list kernel threads: %w", err)
 	}
 	found := false
 	for _, e := range entries {
@@ -136,7 +138,7 @@ func each(prefix string, f func(name string, thread int) error) error {
 		}
 		stat, err := os.ReadFile(filepath.Join("/proc", e.Name(), "stat"))
 		if err != nil {
-			continue // it has ended
+			continue // The process has exited.
 		}
 		if name := kernelThread(string(stat)); strings.HasPrefix(name, prefix) {
 			found = true
@@ -146,13 +148,13 @@ func each(prefix string, f func(name string, thread int) error) error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("no thread %s* is to be seen: run this in the host's PID namespace", prefix)
+		return fmt.Errorf("no %s* thread is visible; run this in the host's PID namespace", prefix)
 	}
 	return nil
 }
 
-// kernelThread is the name of a thread of the kernel, by its line in /proc; empty: it is none. Any process may call
-// itself as it likes, but only the kernel's threads are children of process 2.
+// kernelThread returns the name in a /proc/PID/stat line, or "" if the process is not a kernel thread. Any process can
+// choose its name, but only kernel threads are children of process 2.
 func kernelThread(stat string) string {
 	open, end := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
 	if open < 0 || end < open {

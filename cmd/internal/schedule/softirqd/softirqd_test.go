@@ -21,7 +21,7 @@ func TestNeeded(t *testing.T) {
 	}
 }
 
-// A process may take any name, brackets and all; it is no thread of the kernel for that.
+// TestKernelThread checks that a process cannot pass as a kernel thread by choosing its name, even with parentheses.
 func TestKernelThread(t *testing.T) {
 	for stat, want := range map[string]string{
 		"15 (ksoftirqd/0) S 2 0 0 0 -1":             "ksoftirqd/0",
@@ -36,21 +36,21 @@ func TestKernelThread(t *testing.T) {
 	}
 }
 
-// What Raise changes, Restore changes back, also when others raised the threads in between.
-func TestRaise(t *testing.T) {
+// TestRestoreUndoesRaise checks that Restore brings back the original policies, even after a second Raise.
+func TestRestoreUndoesRaise(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to raise priorities")
 	}
 	before, err := policies()
 	if err != nil {
-		t.Skip("this host hides the threads of its kernel: ", err)
+		t.Skip("this host hides its kernel threads: ", err)
 	}
 	record := filepath.Join(t.TempDir(), "run", "ksoftirqd.json")
 	t.Cleanup(func() { Restore(record) })
 	if done, err := Restore(record); done || err != nil {
 		t.Errorf("restored without a record: %v, %v", done, err)
 	}
-	for range 2 { // as a second daemon does
+	for range 2 { // The second call stands for a second daemon.
 		must.Do(t, Raise(record))
 		if lowest, err := Lowest(Prefix); lowest != Priority || err != nil {
 			t.Errorf("the lowest has priority %d, %v", lowest, err)
@@ -64,13 +64,13 @@ func TestRaise(t *testing.T) {
 	}
 	must.Do(t, os.WriteFile(record, []byte("{"), 0o644))
 	if err := Raise(record); err == nil {
-		t.Error("raised them though the record cannot be read")
+		t.Error("Raise succeeded although the record is unreadable")
 	}
 }
 
 func policies() (map[string]schedule.Policy, error) {
 	all := map[string]schedule.Policy{}
-	return all, each(Prefix, func(name string, thread int) (err error) {
+	return all, forEachThread(Prefix, func(name string, thread int) (err error) {
 		all[name], err = schedule.PolicyOf(thread)
 		return err
 	})
