@@ -1,5 +1,4 @@
-// Package trusted tells whether a file is what root meant it to be: whether nobody else can change it, or put another
-// one in its place.
+// Package trusted checks that no unprivileged user can modify or replace a file.
 package trusted
 
 import (
@@ -12,26 +11,28 @@ import (
 	"syscall"
 )
 
-// linksMax is how many links the kernel follows on the way to a file.
+// linksMax is the number of symbolic links that the kernel follows in one path.
 const linksMax = 40
 
-// Path says who beside root and this process's user could change what is at a path: the file or folder itself, or any
-// folder on the way there, also by way of links. Nil: nobody. The error says what to do.
+// Path returns an error if a user other than root or this process's user could change what path refers to. It checks
+// the file or directory itself and every directory on the way to it, following symbolic links. The error includes a
+// remedy.
 func Path(path string) error {
 	if !filepath.IsAbs(path) {
-		folder, err := os.Getwd()
+		cwd, err := os.Getwd()
 		if err != nil {
 			return err
 		}
-		path = folder + "/" + path // not cleaned: .. is another folder where a link led to this one
+		// Do not clean the path, because ".." after a symbolic link is not the lexical parent.
+		path = cwd + "/" + path
 	}
-	at, links := "/", 0 // no link is on the way there
-	for rest := names(path); ; {
+	at, links := "/", 0 // at never contains a symbolic link.
+	for rest := components(path); ; {
 		info, err := os.Lstat(at)
 		if err != nil {
 			return err
 		}
-		shared, err := unchangeable(at, info, len(rest) > 0)
+		shared, err := checkEntry(at, info, len(rest) > 0)
 		if err != nil || len(rest) == 0 {
 			return err
 		}
@@ -44,7 +45,7 @@ func Path(path string) error {
 			at = next
 			continue
 		}
-		if err := owned(next, info); err != nil && shared {
+		if err := checkOwner(next, info); err != nil && shared {
 			return err
 		}
 		if links++; links > linksMax {
@@ -57,35 +58,35 @@ func Path(path string) error {
 		if filepath.IsAbs(to) {
 			at = "/"
 		}
-		rest = append(names(to), rest...)
+		rest = append(components(to), rest...)
 	}
 }
 
-// names are those on a path.
-func names(path string) []string {
+// components splits a path into its names.
+func components(path string) []string {
 	return slices.DeleteFunc(strings.Split(path, "/"), func(name string) bool { return name == "" || name == "." })
 }
 
-// unchangeable judges one file or folder. In a folder with the sticky bit, such as /tmp, others may add files: that
-// harms nobody who is only passing through.
-func unchangeable(path string, info fs.FileInfo, passing bool) (shared bool, err error) {
-	if err := owned(path, info); err != nil {
+// checkEntry checks one file or directory. passing is true for a directory on the way to the target. Such a directory
+// may be writable by others if it has the sticky bit, as /tmp does, and shared is then true.
+func checkEntry(path string, info fs.FileInfo, passing bool) (shared bool, err error) {
+	if err := checkOwner(path, info); err != nil {
 		return false, err
 	}
 	others := info.Mode().Perm() & 0o022
-	if info.Sys().(*syscall.Stat_t).Gid == 0 && passing { // of root's group there is root alone
+	if info.Sys().(*syscall.Stat_t).Gid == 0 && passing { // Root's group is assumed to contain only root.
 		others &= 0o002
 	}
 	if others == 0 || passing && info.Mode()&fs.ModeSticky != 0 {
 		return others != 0, nil
 	}
-	return false, fmt.Errorf("%s can be changed by others (mode %04o): chmod go-w %s", path, info.Mode().Perm(), path)
+	return false, fmt.Errorf("%s can be changed by others (mode %04o); run: chmod go-w %s", path, info.Mode().Perm(), path)
 }
 
-func owned(path string, info fs.FileInfo) error {
+func checkOwner(path string, info fs.FileInfo) error {
 	owner := info.Sys().(*syscall.Stat_t).Uid
 	if owner != 0 && int(owner) != os.Geteuid() {
-		return fmt.Errorf("%s belongs to user %d, who could change it: chown -h root %s", path, owner, path)
+		return fmt.Errorf("%s belongs to user %d, who could change it; run: chown -h root %s", path, owner, path)
 	}
 	return nil
 }

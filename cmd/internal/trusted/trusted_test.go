@@ -9,14 +9,15 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestWhoCouldChangeAFile: a file is as good as every folder on the way to it, and to where links lead.
-func TestWhoCouldChangeAFile(t *testing.T) {
+// TestPathChecksEveryDirectory checks that a file is trusted only if every directory on the way to it is, including
+// those behind symbolic links.
+func TestPathChecksEveryDirectory(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to give files to others")
+		t.Skip("needs root to change the owner of files")
 	}
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
-	folder := func(name string, mode os.FileMode, owner int) {
+	mkdir := func(name string, mode os.FileMode, owner int) {
 		t.Helper()
 		must.Do(t, os.Mkdir(at(name), 0o755))
 		for _, err := range []error{os.WriteFile(at(name+"/run"), nil, 0o755), os.Chown(at(name), owner, owner), os.Chmod(at(name), mode)} {
@@ -28,20 +29,20 @@ func TestWhoCouldChangeAFile(t *testing.T) {
 		must.Do(t, os.Symlink(to, at(name)))
 		must.Do(t, os.Lchown(at(name), owner, owner))
 	}
-	folder("good", 0o755, 0)
-	folder("open", 0o777, 0)
-	folder("sticky", 0o777|os.ModeSticky, 0)
-	folder("group", 0o775, 0)
-	folder("users", 0o755, 1234)
-	folder("good/sub", 0o755, 0)
-	folder("users/sub", 0o755, 0)
+	mkdir("good", 0o755, 0)
+	mkdir("open", 0o777, 0)
+	mkdir("sticky", 0o777|os.ModeSticky, 0)
+	mkdir("group", 0o775, 0)
+	mkdir("users", 0o755, 1234)
+	mkdir("good/sub", 0o755, 0)
+	mkdir("users/sub", 0o755, 0)
 	link("direct", "good/run", 0)
 	link("foreign", "good/run", 1234)
 	link("stray", "open/run", 0)
 	link("home", at("users"), 0)
 	link("back", "good/sub/../run", 0)
 	link("sub", "users/sub", 0)
-	link("aside", "sub/../run", 0) // beside users/sub, not beside the link
+	link("aside", "sub/../run", 0) // This resolves next to users/sub, not next to the link.
 	link("sticky/own", "../good/run", 0)
 	link("sticky/theirs", "../good/run", 1234)
 	link("round", "round", 0)
