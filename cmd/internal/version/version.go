@@ -1,4 +1,4 @@
-// Package version tells which build of the project this is.
+// Package version reports the version of this build.
 package version
 
 import (
@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// stamp is set by the linker: the output of git describe.
+// stamp is the output of git describe. The linker sets it.
 var stamp string
 
-// String is the version that the build was stamped with, or what the go command knows of it.
+// String returns the stamped version, or else the module version that the go command recorded, or else "unknown".
 func String() string {
 	if stamp != "" {
 		return stamp
