@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs the files that are listed beside this script, or with --remove takes away what it installed.
-# DESTDIR and PREFIX are those of `make install`. BINARIES (bin) is the directory that has the commands.
+# Installs the files that are listed in the file "files", or removes them if --remove is given.
+# DESTDIR and PREFIX are as for `make install`. BINARIES (default: bin) is the directory that contains the commands.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
@@ -9,7 +9,8 @@ cd "$(dirname "$0")/../../.."
 	exit 2
 }
 
-each() { # calls $1 with mode, source and target of every line
+# each FUNCTION calls the function with the mode, source and target of every listed file.
+each() {
 	local mode from to
 	while read -r mode from to; do
 		[[ -n $mode && $mode != '#'* ]] || continue
@@ -19,12 +20,14 @@ each() { # calls $1 with mode, source and target of every line
 	done <cmd/internal/packaging/files
 }
 
-packaged() { # is of a package that this host has
+# packaged FILE succeeds if an installed package owns the file.
+packaged() {
 	[[ -z $DESTDIR ]] && { dpkg-query -S "$1" || rpm -qf "$1"; } &>/dev/null
 }
 
-changed() { # is a configuration that differs from ours
-	[[ $2 = "$DESTDIR"/etc/* && -e $2 ]] && ! cmp -s "$1" "$2" && echo "$2 was changed, and stays as it is"
+# changed SOURCE TARGET succeeds if the target is a configuration file that the operator has edited.
+changed() {
+	[[ $2 = "$DESTDIR"/etc/* && -e $2 ]] && ! cmp -s "$1" "$2" && echo "$2 was edited; keeping it"
 }
 
 put() {
@@ -34,7 +37,7 @@ put() {
 	*/) install -D -m "$1" -t "$3" $2 ;;
 	*) changed "$2" "$3" || install -D -m "$1" "$2" "$3" ;;
 	esac
-	# Units name commands by their whole path.
+	# Units contain the absolute paths of the commands.
 	[[ $3 != */systemd/system/ ]] || sed -i -E "s|/usr/(s?bin/rollcall)|$PREFIX/\1|g" "$3${2##*/}"
 }
 
@@ -54,39 +57,39 @@ remove() {
 	esac
 	for file; do
 		[[ -e $file ]] || continue
-		[[ $file != */man/* ]] || grep -q '^\.TH "ROLLCALL.*" "Rollcall" "Rollcall"$' "$file" || continue # another's page
+		[[ $file != */man/* ]] || grep -q '^\.TH "ROLLCALL.*" "Rollcall" "Rollcall"$' "$file" || continue # Not our page.
 		if packaged "$file"; then
-			echo "$file is of a package, and stays"
+			echo "$file belongs to a package; keeping it"
 		else
 			rm -f "$file"
 		fi
 	done
 }
 
-# On this host itself, do what packages do besides.
-here() {
+# run_hook SCRIPT runs a package maintainer script, but only when installing into the running system.
+run_hook() {
 	case $DESTDIR$PREFIX in /usr | /usr/local) PREFIX=${prefix-$PREFIX} "cmd/internal/packaging/$@" ;; esac
 }
 
 case ${1-} in
 '')
 	each put
-	here installed.sh
+	run_hook installed.sh
 	;;
 --remove)
-	# With a package below /usr as well the node goes on, with what that has.
+	# If a package is also installed below /usr, the node keeps running with the package's files.
 	package=
 	[[ $PREFIX = /usr ]] || ! packaged /usr/sbin/rollcalld || package=yes
-	[[ $package ]] || here removing.sh remove
+	[[ $package ]] || run_hook removing.sh remove
 	each remove
 	[[ ! -d $DESTDIR$PREFIX/share/doc/rollcall ]] || find "$DESTDIR$PREFIX/share/doc/rollcall" -type d -empty -delete
 	if [[ $package ]]; then
 		for unit in /etc/systemd/system/*.wants/rollcall{d,-slurm,-vmd}.service; do
 			[[ ! -L $unit || -e $unit ]] || systemctl --quiet reenable "${unit##*/}"
 		done
-		prefix=/usr here installed.sh
+		prefix=/usr run_hook installed.sh
 	else
-		here removed.sh remove
+		run_hook removed.sh remove
 	fi
 	;;
 *)

@@ -1,15 +1,15 @@
 #!/bin/sh
-# Run after files were installed or upgraded below PREFIX, /usr for packages. A daemon that runs is restarted, which
-# removes nobody. Nothing else is started: a node joins its cluster when the operator says so.
+# Runs after files were installed or upgraded below PREFIX (/usr for packages). It restarts services that are running,
+# which does not remove the node from its cluster. It starts nothing else, because the operator decides when to join.
 set -e
 prefix=${PREFIX:-/usr}
 units='rollcalld.service rollcall-slurm.service rollcall-vmd.service'
 
 ! command -v systemd-sysusers >/dev/null || systemd-sysusers rollcall.conf ||
-	echo 'rollcall: there is no group rollcall: root alone may give orders' >&2
-! command -v systemd-tmpfiles >/dev/null || systemd-tmpfiles --create rollcall.conf || true # it says what it lacks
+	echo 'rollcall: failed to create the group rollcall, so only root can change the cluster' >&2
+! command -v systemd-tmpfiles >/dev/null || systemd-tmpfiles --create rollcall.conf || true # It prints its own errors.
 
-# What runs is what systemd and shells find first, and not what was installed last.
+# systemd and shells run the first file in their search path, which may not be the one that was just installed.
 first=
 hides() { [ ! -f "$1" ] || [ ! -f "$2" ] || first="$first $1"; }
 for unit in $units; do
@@ -19,10 +19,10 @@ done
 for command in bin/rollcall sbin/rollcalld sbin/rollcall-vmd; do
 	hides "/usr/local/$command" "/usr/$command"
 done
-[ -z "$first" ] || echo "rollcall: what runs is not all of the package or of one \`make install\`. These hide others of the same name:$first.
-Unless that is meant, remove them: \`make uninstall\` does where \`make install\` brought them." >&2
+[ -z "$first" ] || echo "rollcall: found files from more than one installation. These hide others of the same name:$first.
+Remove them unless this is intended. If \`make install\` created them, run \`make uninstall\`." >&2
 
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
-	systemctl try-restart $units || true # the journal says why
+	systemctl try-restart $units || true # The journal shows any errors.
 fi

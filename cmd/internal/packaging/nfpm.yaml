@@ -1,4 +1,4 @@
-# What packages.sh makes packages from; it sets the variables, and adds the files below share/doc to the contents.
+# The template for packages.sh, which sets the variables and adds the files below share/doc to the contents.
 name: rollcall
 version: ${VERSION}
 release: 1
@@ -6,13 +6,13 @@ arch: ${ARCH}
 section: admin
 maintainer: ${MAINTAINER}
 description: |-
-  Which nodes are here? Membership service for HPC clusters
-  A daemon on every node, whose kernel answers heartbeats by itself, and one
-  view of who is in the cluster.
+  Membership service for HPC clusters
+  Rollcall detects failed nodes and gives every node the same list of members.
+  Heartbeats are answered in the kernel by eBPF programs.
 license: Apache-2.0
 changelog: bin/staging/changelog.yaml
 rpm:
-  buildhost: localhost # not whichever it is: the packages would differ
+  buildhost: localhost # A fixed name keeps the packages reproducible.
 scripts:
   postinstall: cmd/internal/packaging/installed.sh
   preremove: cmd/internal/packaging/removing.sh

@@ -1,11 +1,11 @@
 #!/bin/bash
-# Makes a .deb and an .rpm of the files that `make install` would install. The same commit gives the same bytes.
-# DEBFULLNAME and DEBEMAIL say who answers for them, as for other tools. The commands are taken from BINARIES (bin) and
-# must have been built for GOARCH. The packages are written to BINARIES/packages.
+# Builds a .deb and an .rpm with the files that `make install` would install. The build is reproducible.
+# DEBFULLNAME and DEBEMAIL name the maintainer. The commands are taken from BINARIES (default: bin) and must have been
+# built for GOARCH. The packages are written to BINARIES/packages.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
-nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 # the newest for Go 1.26
+nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 # The newest version that builds with Go 1.26.
 
 tag=$(git describe --tags --abbrev=0 2>/dev/null || echo v0.0.0)
 VERSION=${tag#v}
@@ -27,13 +27,13 @@ find $out/root -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 mv $out/root/usr/share/doc/rollcall $out/doc
 rmdir $out/root/usr/share/doc
 
-# The changelog has the newest commits.
+# The changelog lists the newest commits.
 {
 	TZ=UTC git log -1 --format="- semver: $VERSION%n  date: %cd%n  packager: $MAINTAINER%n  deb: { urgency: medium, distributions: [unstable] }%n  changes:" --date=format-local:%Y-%m-%dT%H:%M:%SZ
 	git log -30 -z --format='%w(74,0,4)%s' | sed -z 's/[\"]/\\&/g; s/\n/\\n/g; s/.*/    - note: "&"/' | tr '\0' '\n'
 } >$out/changelog.yaml
 
-# Only by name do files of an .rpm become what `rpm -qd` lists.
+# `rpm -qd` lists only files that are individually marked as documentation.
 {
 	cat cmd/internal/packaging/nfpm.yaml
 	find $out/doc -type f -printf '  - { src: %p, dst: /usr/share/doc/rollcall/%P, type: doc, packager: rpm }\n' | sort

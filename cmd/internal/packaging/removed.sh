@@ -1,11 +1,11 @@
 #!/bin/sh
-# Run after the package was removed or upgraded. Only dpkg has "purge": rpm leaves configuration, key and state.
+# Runs after the package was removed or upgraded. Only dpkg has "purge"; rpm keeps the configuration, key and state.
 set -e
 case $1 in
 remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload ;;
 purge)
 	if [ -e /usr/local/sbin/rollcalld ]; then
-		echo 'rollcall: configuration, key and state stay: /usr/local/sbin/rollcalld needs them' >&2
+		echo 'rollcall: keeping the configuration, key and state, because /usr/local/sbin/rollcalld needs them' >&2
 		exit 0
 	fi
 	rm -rf /etc/rollcall /var/lib/rollcall /var/lib/rollcall-vmd /var/lib/rollcall-slurm

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Run before files below PREFIX, /usr for packages, are removed, and by packages also before they are upgraded: then $1 is
-# "upgrade" for dpkg, 1 for rpm. The node leaves its cluster in good order, and its kernel answers no more. What fails
-# keeps the package installed.
+# Runs before the files below PREFIX (/usr for packages) are removed. The node leaves its cluster gracefully, and its
+# BPF programs are detached. If this script fails, the package stays installed.
+# Packages also run it before an upgrade, with $1 set to "upgrade" (dpkg) or 1 (rpm). It then does nothing.
 set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
 command -v systemctl >/dev/null || exit 0
@@ -9,7 +9,7 @@ runs=$(systemctl show -P ExecStart rollcalld.service 2>/dev/null | sed -n 's/.*p
 case $runs in
 '' | "${PREFIX:-/usr}/sbin/rollcalld") ;;
 *)
-	echo "rollcall: the service runs $runs, which stays as it is" >&2
+	echo "rollcall: the service runs $runs from another installation; leaving it running" >&2
 	exit 0
 	;;
 esac
@@ -19,10 +19,10 @@ for unit in rollcalld.service rollcall-slurm.service rollcall-vmd.service; do
 done
 [ -n "$units" ] || exit 0
 systemctl --quiet disable $units
-if [ -d /run/systemd/system ] && ! systemd-detect-virt --quiet --chroot; then # in an image, /run may be the host's
+if [ -d /run/systemd/system ] && ! systemd-detect-virt --quiet --chroot; then # In a chroot, /run may be the host's.
 	! systemctl --quiet is-active rollcalld || rollcall leave --until-start -t 10s || true
 	systemctl stop $units
-	timeout 60 rollcall-vmd end 2>/dev/null || true # its machines, which outlive it; most nodes have none
+	timeout 60 rollcall-vmd end 2>/dev/null || true # VMs outlive the service. Most nodes have none.
 	systemctl kill --signal=KILL rollcall-vmd 'rollcall-vm-*.scope' 2>/dev/null || true
 	rollcall detach --all
 	rm -rf /run/rollcall

@@ -1,12 +1,12 @@
 #!/bin/sh
-# Slurm's ResumeFailProgram, as resume.sh is its ResumeProgram: takes back the order to start virtual machines that did
-# not come in time, and has Slurm use them for later jobs. Why they did not come is told to the system's log.
+# Slurm's ResumeFailProgram for nodes that are VMs. It stops the VMs that did not start in time, and resumes them in
+# Slurm so that later jobs can use them. The reason for each failure goes to the system log.
 exec </dev/null >/dev/null 2>&1
 for machine in $(scontrol show hostnames "$1"); do
-	rollcall vc show "$machine" | sed -n "s/^why */$machine did not come: /p"
+	rollcall vc show "$machine" | sed -n "s/^why */$machine did not start: /p"
 done | logger -t rollcall-resume-fail
-said=$(rollcall vc stop "$1" 2>&1)
+output=$(rollcall vc stop "$1" 2>&1)
 stopped=$?
-said="$said $(scontrol update NodeName="$1" State=RESUME 2>&1)" && [ $stopped = 0 ] && exit
-logger -t rollcall-resume-fail "$1: $said"
+output="$output $(scontrol update NodeName="$1" State=RESUME 2>&1)" && [ $stopped = 0 ] && exit
+logger -t rollcall-resume-fail "$1: $output"
 exit 1

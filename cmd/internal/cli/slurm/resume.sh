@@ -1,11 +1,11 @@
 #!/bin/sh
-# Slurm's ResumeProgram where nodes are virtual machines: starts those that it names. Slurm gives it no streams, and
-# writes down its exit status alone, so what goes wrong is told to the system's log.
+# Slurm's ResumeProgram for nodes that are VMs. It starts the named VMs. Slurm provides no standard streams and logs
+# only the exit status, so errors go to the system log.
 exec </dev/null >/dev/null 2>&1
-# Slurm goes on waiting for a node that booted before it was asked to. It tells by the node's uptime, in whole seconds
-# and rounded up, so a machine that boots within a second of the order may seem to have.
+# Slurm keeps waiting for a node that booted before the request. It computes the boot time from the uptime, rounded up
+# to whole seconds, so a VM that boots within a second of the request may seem to have booted before it.
 sleep 1
-said=$(rollcall vc start "$1" 2>&1) && exit
+output=$(rollcall vc start "$1" 2>&1) && exit
 status=$?
-logger -t rollcall-resume "$1: $said"
+logger -t rollcall-resume "$1: $output"
 exit $status

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Slurm's SuspendProgram, as resume.sh is its ResumeProgram: stops the virtual machines that it names.
+# Slurm's SuspendProgram for nodes that are VMs. It stops the named VMs. Errors go to the system log.
 exec </dev/null >/dev/null 2>&1
-said=$(rollcall vc stop "$1" 2>&1) && exit
+output=$(rollcall vc stop "$1" 2>&1) && exit
 status=$?
-logger -t rollcall-suspend "$1: $said"
+logger -t rollcall-suspend "$1: $output"
 exit $status
