@@ -174,8 +174,8 @@ func (l *Assessment) updates(confirmed bool) []*update {
 	for _, j := range l.Of(Resume) {
 		if j.downedByRollcall() || j.AbandonedVM {
 			add("RESUME", "", j)
-			// Replace Slurm's own reason. Some versions would keep it and show it, with its old time, for the next crash.
 		} else {
+			// Replace Slurm's own reason. Some versions would show it again, with its old time, after the next crash.
 			add("RESUME", reasonOf(l.removed[j.Member].EventDocument).String(), j)
 		}
 	}
