@@ -38,12 +38,12 @@ func (h *host) waitsInsteadOfRestarting() {
 	h.does("cp -p /etc/rollcall/cluster.key /run/key")
 	for _, c := range []struct{ cause, says, mend string }{
 		{"chown nobody /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key"},
-		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key", "by which this node's group signs", "cp -p /run/key /etc/rollcall/cluster.key"},
+		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key", "which signs the frames of this node's group", "cp -p /run/key /etc/rollcall/cluster.key"},
 		{"systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'; sleep 1",
 			"address already in use", "systemctl stop squatter"},
 	} {
 		h.does("systemctl stop rollcalld; " + c.cause)
-		if said := h.does("rollcall doctor 2>&1 || true"); !strings.Contains(said, "not fit to run rollcalld") {
+		if said := h.does("rollcall doctor 2>&1 || true"); !strings.Contains(said, "this host cannot run rollcalld") {
 			h.Errorf("%s: %s: before the start doctor says\n%s", h.name, c.cause, said)
 		}
 		h.does("systemctl start rollcalld")

@@ -42,7 +42,7 @@ func TestSync(t *testing.T) {
 	// A crash while slurmctld is away is not lost.
 	r.slurmctld.end(syscall.SIGTERM)
 	r.crash("n03")
-	r.until("the service has noticed", func() bool { return strings.Contains(sync.said.String(), "does nothing until this is over") })
+	r.until("the service has noticed", func() bool { return strings.Contains(sync.said.String(), "paused, and will retry") })
 	r.slurmctld = r.start("n01", "slurmctld", "-D")
 	r.until("slurmctld answers", func() bool { _, err := r.try("scontrol", "ping"); return err == nil })
 	r.until("the node is DOWN", func() bool { return strings.HasPrefix(reason("n03"), "rollcall: ") })

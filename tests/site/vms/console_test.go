@@ -65,7 +65,7 @@ func TestConsole(t *testing.T) {
 	h.awaits("the machine's own daemon has a view", "mpi", agree(1))
 	over := h.types("mpi1", "first")
 	endHands()
-	if said := over(); !strings.Contains(said, "has ended") {
+	if said := over(); !strings.Contains(said, "has closed") {
 		t.Errorf("without rollcall-vmd the console says %q", said)
 	}
 	h.beginHands()
@@ -81,7 +81,7 @@ func TestConsole(t *testing.T) {
 		t.Errorf("the machine said %q", said)
 	}
 	h.rollcall("vc", "delete", "mpi")
-	if said := over(); !strings.Contains(said, "heard third") || !strings.Contains(said, "has ended") {
+	if said := over(); !strings.Contains(said, "heard third") || !strings.Contains(said, "has closed") {
 		t.Errorf("until the machine's end the console says %q", said)
 	}
 	h.gone()
