@@ -141,3 +141,17 @@ func TestRewriteKeepsMetadata(t *testing.T) {
 		t.Errorf("new file: %v, %v", info, err)
 	}
 }
+
+func TestReadAtMostEnforcesLimit(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	if _, err := ReadAtMost(path, 4); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("missing file: got %v", err)
+	}
+	must.Do(t, os.WriteFile(path, []byte("text"), 0o600))
+	if text, err := ReadAtMost(path, 4); err != nil || string(text) != "text" {
+		t.Errorf("file at the limit: got %q, %v", text, err)
+	}
+	if _, err := ReadAtMost(path, 3); err == nil {
+		t.Error("a file above the limit was accepted")
+	}
+}

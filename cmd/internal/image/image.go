@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"rollcall/cmd/internal/disk"
 )
 
 // Image describes a disk image.
@@ -91,21 +93,13 @@ var userDataKinds = []string{cloudConfig, "#!", "#include", "#cloud-boothook", "
 
 // UserData reads a cloud-init user data file. It returns an error if cloud-init would ignore the contents.
 func UserData(path string) ([]byte, error) {
-	f, err := os.Open(path)
+	text, err := disk.ReadAtMost(path, UserDataMax)
 	if err != nil {
 		return nil, fmt.Errorf("read user data: %w", err)
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, UserDataMax+1))
-	if err == nil && len(text) > UserDataMax {
-		err = fmt.Errorf("it is larger than %d bytes", UserDataMax)
-	}
 	// Some editors write a byte order mark, which cloud-init does not expect.
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
-	if err == nil {
-		err = checkUserData(text)
-	}
-	if err != nil {
+	if err := checkUserData(text); err != nil {
 		return nil, fmt.Errorf("user data %s: %w", path, err)
 	}
 	return text, nil

@@ -3,9 +3,7 @@ package slurm
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"rollcall/cmd/internal/disk"
 	"rollcall/view"
 )
 
@@ -60,22 +59,14 @@ func defaultLimits() Limits {
 // ReadLimits reads slurm.toml. If the file does not exist, it returns the defaults.
 func ReadLimits(path string) (Limits, error) {
 	l := defaultLimits()
-	f, err := os.Open(path)
+	text, err := disk.ReadAtMost(path, limitsMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l, nil
 	}
 	if err != nil {
 		return l, fmt.Errorf("read limits: %w", err)
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, limitsMax+1))
-	if err == nil && len(text) > limitsMax {
-		err = fmt.Errorf("longer than %d bytes", limitsMax)
-	}
-	if err == nil {
-		err = l.parse(text)
-	}
-	if err != nil {
+	if err := l.parse(text); err != nil {
 		return l, fmt.Errorf("read limits: %s: %w", path, err)
 	}
 	return l, nil
