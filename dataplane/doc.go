@@ -13,5 +13,6 @@
 //   - Package fence filters the network traffic of VMs.
 //   - Package planetest provides test fixtures.
 //
-// Programs outside this module should import only this package. names.go re-exports the names that they need.
+// names.go re-exports the names that released programs use from these packages. Aliases that Rollcall itself no longer
+// uses are deprecated, but keep working.
 package dataplane

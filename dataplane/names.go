@@ -22,10 +22,8 @@ type (
 	Description  = plane.Description
 	OnRail       = plane.OnRail
 	Pacing       = plane.Pacing
-	PacedLevel   = plane.PacedLevel
 	Link         = plane.Link
 	MissingError = plane.MissingError
-	Transport    = plane.Transport
 
 	Keys          = wire.Keys
 	KeySignsError = wire.KeySignsError
@@ -33,14 +31,23 @@ type (
 	Kernel       = kernel.Plane
 	Pinned       = kernel.Pinned
 	Device       = kernel.Device
-	Feature      = kernel.Feature
 	RefusedError = kernel.RefusedError
-
-	Socket = socket.Plane
 
 	Fence  = fence.Fence
 	Right  = fence.Right
 	Fenced = fence.Counts
+
+	// Deprecated: Use plane.PacedLevel.
+	PacedLevel = plane.PacedLevel
+
+	// Deprecated: Use plane.Transport.
+	Transport = plane.Transport
+
+	// Deprecated: Use kernel.Feature.
+	Feature = kernel.Feature
+
+	// Deprecated: Use socket.Plane.
+	Socket = socket.Plane
 )
 
 // These constants are the values of Options.Attach, Options.Pacer and Options.Transport, and the defaults of Options.
@@ -62,8 +69,10 @@ const (
 	DefaultEtherType = plane.DefaultEtherType
 	DefaultDSCP      = plane.DefaultDSCP
 	DefaultViewSize  = plane.DefaultViewSize
-	DefaultInterval  = plane.DefaultInterval
 	DefaultPinDir    = plane.DefaultPinDir
+
+	// Deprecated: Use plane.DefaultInterval.
+	DefaultInterval = plane.DefaultInterval
 )
 
 // These constants re-export the frame length, the number of key slots, and the value of Pacing.Refused that means that
@@ -77,7 +86,9 @@ const (
 // These errors can be tested with errors.Is.
 var (
 	ErrKeySigns = wire.ErrKeySigns
-	ErrMissing  = kernel.ErrMissing
+
+	// Deprecated: Use kernel.ErrMissing.
+	ErrMissing = kernel.ErrMissing
 )
 
 // Now returns the time of CLOCK_BOOTTIME, which registers, tallies and frames use. See plane.Now.
@@ -135,12 +146,16 @@ func InspectDevice(name string) (*Device, error) { return kernel.InspectDevice(n
 func OnBPFFS(path string) (bool, error) { return kernel.OnBPFFS(path) }
 
 // Features probes the kernel features that the kernel data plane needs. See kernel.Features.
+//
+// Deprecated: Use kernel.Features.
 func Features() []Feature { return kernel.Features() }
 
 // Capable reports whether this process has a capability, or one that implies it. See kernel.Capable.
 func Capable(capability int) bool { return kernel.Capable(capability) }
 
 // OpenSocket opens the socket data plane. See socket.Open.
+//
+// Deprecated: Use socket.Open.
 func OpenSocket(opt Options) (*Socket, error) { return socket.Open(opt) }
 
 // Forget removes the register file of a socket data plane. See socket.Forget.

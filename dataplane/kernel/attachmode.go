@@ -3,9 +3,6 @@ package kernel
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
-
-	"github.com/cilium/ebpf"
 
 	"rollcall/dataplane/plane"
 )
@@ -45,20 +42,4 @@ func (r *railState) tcEntryProgram() string {
 		return progTCEntry
 	}
 	return progTCIPEntry
-}
-
-// mayHaveEthernetEntry reports whether the rail's device has no Ethernet headers but may have the entry program for
-// Ethernet, which finds no frames there. Release 79ca8ad attaches that program to any device, and a bond can change its
-// type.
-func (r *railState) mayHaveEthernetEntry(dir string) bool {
-	if r.Link.Layer().Ethernet {
-		return false
-	}
-	filter, err := ebpf.LoadPinnedProgram(filepath.Join(dir, pinOf(pinTCFilter, r.number)), nil)
-	if err != nil {
-		return true // Looking up a link's program needs CAP_SYS_ADMIN, but replacing that program loses no frame.
-	}
-	defer filter.Close()
-	info, err := filter.Info()
-	return err != nil || info.Name != progTCIPEntry
 }

@@ -213,26 +213,6 @@ func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) 
 	return r, nil
 }
 
-// layout79ca8ad is the layout hash of release 79ca8ad, which does not pin mapLayout. fields79ca8ad is the layout of its
-// registers.
-const layout79ca8ad = 0x9b50e641ccbaa19d
-
-var fields79ca8ad = plane.Layout{
-	"version": {0, 4}, "state": {4, 4}, "cluster": {8, 8}, "incarnation": {16, 8}, "instance": {24, 4},
-	"group": {28, 2}, "slot": {30, 2}, "level": {32, 1}, "key": {33, 1}, "newest": {34, 1},
-	"keys": {40, 8}, "rosters": {48, 32}, "promised": {80, 8}, "accepted.ballot": {88, 8},
-	"accepted.seq": {96, 8}, "accepted.digest": {104, 8}, "accepted.roster": {112, 8},
-	"accepted.new_members.word": {120, 32}, "accepted.old_members.word": {152, 32}, "committed.ballot": {184, 8},
-	"committed.seq": {192, 8}, "committed.digest": {200, 8}, "committed.roster": {208, 8},
-	"committed.members.word": {216, 32}, "epoch": {248, 8}, "epoch_digest": {256, 8}, "beat_ballot": {264, 8},
-	"beat_round": {272, 8}, "beat_at": {280, 8}, "beat_rails": {288, 32}, "echoed": {320, 32},
-	"lease_until": {352, 8}, "upper_until": {360, 8}, "below.seq": {368, 8}, "below.digest": {376, 8},
-	"below.members.word": {384, 32}, "below.generation": {416, 2}, "below.group": {418, 2},
-	"interval_us": {424, 4}, "lease_us": {428, 4}, "rounds": {432, 4},
-	"silence_us": {436, 4}, "heard.word": {440, 32}, "stale.word": {472, 32}, "accused.word": {504, 32},
-	"away": {536, 4}, "agent_at": {544, 8}, "health": {552, 4}, "orphaned": {556, 4},
-}
-
 // migrate copies the registers from pinned maps of another layout into new maps, and pins those instead. It matches
 // fields by name, because a name always keeps its meaning.
 //

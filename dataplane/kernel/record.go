@@ -72,31 +72,6 @@ func newRecordMap() (*ebpf.Map, error) {
 	return m, nil
 }
 
-// widenRecord returns an attach record with room for all rails. It replaces and repins a record with a single entry,
-// which only builds from before release 79ca8ad create.
-func widenRecord(m *ebpf.Map, dir string) (*ebpf.Map, error) {
-	if m.MaxEntries() == rules.RailsMax {
-		return m, nil
-	}
-	d, err := readRecord(m, 0)
-	if err != nil {
-		return m, err
-	}
-	wide, err := newRecordMap()
-	if err != nil {
-		return m, err
-	}
-	if err = writeRecord(wide, 0, d); err == nil {
-		err = replacePin(dir, mapRecord, wide)
-	}
-	if err != nil {
-		wide.Close()
-		return m, fmt.Errorf("enlarge %s for more rails: %w", mapRecord, err)
-	}
-	m.Close()
-	return wide, nil
-}
-
 func readRecord(m *ebpf.Map, rail int) (d attachRecord, err error) {
 	if m.ValueSize() != uint32(unsafe.Sizeof(d)) {
 		return d, fmt.Errorf("read %s: a value has %d bytes, expected %d", mapRecord, m.ValueSize(), unsafe.Sizeof(d))

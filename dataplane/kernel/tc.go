@@ -172,20 +172,6 @@ func (k *Plane) attachTC(dir string, r *railState, d *attachRecord) error {
 	return err
 }
 
-// removeDuplicateEntry leaves exactly one entry program on a rail, and upgrades a filter to tcx if it can. Release
-// 79ca8ad does not know tcx, so after a rollback it adds a filter or an XDP link next to the tcx link. Errors are
-// ignored, because the duplicate is harmless.
-func (k *Plane) removeDuplicateEntry(dir string, r *railState, d *attachRecord) {
-	if d.Attach != modeTC {
-		removeLink(filepath.Join(dir, pinOf(pinTCXLink, r.number)))
-	} else if r.handle.link == nil && k.attachTCX(dir, r) != nil {
-		return
-	}
-	if removeFilter(dir, r.number, d) == nil {
-		writeRecord(k.record, r.number, *d) // If this fails, Detach only checks one more qdisc.
-	}
-}
-
 // withoutTCX lets tests simulate a kernel older than Linux 6.6.
 var withoutTCX bool
 
