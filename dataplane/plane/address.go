@@ -142,7 +142,8 @@ func bestAddress(list []netlink.Addr, want, home netip.Addr) (best netip.Addr, b
 		ip = ip.Unmap()
 		rank := rankOf(a)
 		if want.IsValid() {
-			found := want == ip || a.Scope == unix.RT_SCOPE_HOST && a.IPNet.Contains(want.AsSlice()) // Loopback has all of 127.0.0.0/8.
+			// The loopback interface has every address in 127.0.0.0/8.
+			found := want == ip || a.Scope == unix.RT_SCOPE_HOST && a.IPNet.Contains(want.AsSlice())
 			if found {
 				return want, rank
 			}
