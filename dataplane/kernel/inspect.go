@@ -31,6 +31,9 @@ type Pinned struct {
 
 // Clusters lists the clusters that have pins under pinDir.
 func Clusters(pinDir string) ([]string, error) {
+	if err := checkPinPath(pinDir); err != nil {
+		return nil, err
+	}
 	entries, err := os.ReadDir(pinDir)
 	if err != nil {
 		return nil, fmt.Errorf("list pinned clusters: %w; check pin_dir, and that its BPF file system is mounted in this mount namespace", err)
@@ -47,7 +50,10 @@ func Clusters(pinDir string) ([]string, error) {
 // Inspect reads the pinned maps of a cluster's level-0 group. It needs CAP_BPF, or root.
 func Inspect(pinDir, cluster string) (*Pinned, error) {
 	p := &Pinned{Cluster: cluster, At: plane.Now()}
-	dir := filepath.Join(pinDir, cluster)
+	dir := PinPath(pinDir, cluster)
+	if err := checkPinPath(dir); err != nil {
+		return nil, err
+	}
 	steps := []struct {
 		name string
 		read func(*ebpf.Map) error
@@ -223,8 +229,16 @@ func programName(id uint32) string {
 	return fmt.Sprintf("%s (program %d)", info.Name, id)
 }
 
-// OnBPFFS reports whether path, or its nearest existing ancestor, is on a BPF file system.
+// OnBPFFS reports whether path, or its nearest existing ancestor, is on a BPF file system. It returns an error if
+// that file system cannot hold the path.
 func OnBPFFS(path string) (bool, error) {
+	if err := checkPinPath(path); err != nil {
+		return false, err
+	}
+	return onBPFFS(path)
+}
+
+func onBPFFS(path string) (bool, error) {
 	for {
 		var s unix.Statfs_t
 		err := unix.Statfs(path, &s)

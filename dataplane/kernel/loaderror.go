@@ -145,7 +145,12 @@ func addRemedy(err error) error {
 	switch {
 	case errors.As(err, new(*RefusedError)): // It already has a remedy.
 		return err
-	case errors.Is(err, unix.EPERM), errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
+	case errors.Is(err, unix.EPERM) && os.Geteuid() == 0:
+		if missing := missingCapabilities(); len(missing) > 0 {
+			return fmt.Errorf("%w: grant this process %s", err, strings.Join(missing, " and "))
+		}
+		return fmt.Errorf("%w: this process is root, so check for restrictions by its systemd unit, a container or a security module", err)
+	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
 		return fmt.Errorf("%w: run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN and a pin directory that this user owns", err)
 	case errors.Is(err, ebpf.ErrNotSupported), errors.Is(err, unix.ENOSYS):
 		return fmt.Errorf("%w: this kernel was built without that feature; choose attach %q", err, plane.AttachSocket)

@@ -42,6 +42,9 @@ func (k *Plane) open() (err error) {
 	if err := k.findRails(); err != nil {
 		return err
 	}
+	if err := checkPinPath(k.report.About.PinDir); err != nil {
+		return err
+	}
 	if err := preparePinDir(k.opt.PinDir); err != nil {
 		return err
 	}

@@ -27,6 +27,21 @@ var pinned = []string{
 // of temporary directories cannot collide with them.
 func PinPath(pinDir, cluster string) string { return filepath.Join(pinDir, cluster) }
 
+// checkPinPath returns an error if a name in path contains a dot and is inside a BPF file system. The kernel rejects
+// such a name with EPERM, which would be mistaken for missing privileges. The mount point itself may contain dots.
+func checkPinPath(path string) error {
+	for at := filepath.Clean(path); at != filepath.Dir(at); at = filepath.Dir(at) {
+		name := filepath.Base(at)
+		if name == ".." || !strings.Contains(name, ".") {
+			continue
+		}
+		if inside, _ := onBPFFS(filepath.Dir(at)); inside {
+			return fmt.Errorf("pin directory %s: the name %q contains a dot, which a BPF file system does not allow: choose a name without one", path, name)
+		}
+	}
+	return nil
+}
+
 // preparePinDir creates the parent directory of all clusters' pins, which must be on a BPF file system.
 func preparePinDir(pinDir string) error {
 	mounted, err := OnBPFFS(pinDir)
@@ -157,6 +172,9 @@ func replacePin(dir, name string, m *ebpf.Map) error {
 // frames. Detach must be called in the interface's network namespace, and fails while a daemon is running.
 func Detach(pinDir, cluster string) error {
 	dir := PinPath(pinDir, cluster)
+	if err := checkPinPath(dir); err != nil {
+		return err
+	}
 	if _, err := os.Stat(dir); err != nil {
 		return fmt.Errorf("detach cluster %s: nothing is pinned: %w", cluster, err)
 	}
@@ -174,6 +192,9 @@ func Detach(pinDir, cluster string) error {
 
 // DetachAll detaches every cluster that is pinned under pinDir, and returns the names of those that it detached.
 func DetachAll(pinDir string) ([]string, error) {
+	if err := checkPinPath(pinDir); err != nil {
+		return nil, err
+	}
 	entries, err := os.ReadDir(pinDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
