@@ -86,7 +86,7 @@ func TestAddressOfRailChanges(t *testing.T) {
 	other := old + "9"
 	r.ip(name, "address", "flush", "dev", "eth1")
 	r.ip(name, "address", "add", other+"/16", "dev", "eth1")
-	const unknown = "others do not know the address of eth1"
+	const unknown = "other nodes do not know the new address of eth1"
 	warns := func(d *publish.StatusDocument) bool {
 		return slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, unknown) })
 	}

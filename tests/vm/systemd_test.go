@@ -132,7 +132,7 @@ func (h *host) install(from, to, mode string) {
 // awaits expects that systemd and the product's command say what the daemon waits for.
 func (h *host) awaits(what string) {
 	h.Helper()
-	h.does("until systemctl show -p StatusText rollcalld | grep -q '=waits since .*" + what + "'; do sleep 0.1; done\n" +
+	h.does("until systemctl show -p StatusText rollcalld | grep -q '=waiting since .*" + what + "'; do sleep 0.1; done\n" +
 		"systemctl is-active rollcalld")
 	if s := ask[publish.StatusDocument](h.T, h.rig, h.Machine, "status"); !strings.Contains(s.Awaiting, what) || s.AwaitingSince.IsZero() {
 		h.Errorf("status tells of another thing than %q: %+v", what, s)

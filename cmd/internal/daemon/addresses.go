@@ -19,48 +19,48 @@ import (
 	"rollcall/dataplane"
 )
 
-// moving sees to it that others reach this node when its addresses change. Rosters name a member as it was when it came
-// in, so a node that has none of these addresses left says goodbye and joins anew. One that has some stays: a rail that
-// answers is enough.
-type moving struct {
-	cfg      *config.Config
-	log      zerolog.Logger
-	loop     *loop
-	host     interface{ Move(control.Peer) }
-	plane    interface{ Describe() dataplane.Description }
-	callable *callable
-	sender   *rpc.Sender
-	unknown  *snapshot.Notice
-	stayed   *stayed
-	known    control.Peer // as others know this node, or will when it joins
-	recalled bool         // others call its daemon where the configuration has it listen no more
+// addressTracker keeps this node reachable when its addresses change. A roster lists a member with the addresses that
+// it had when it joined. If none of those is left, the node leaves and rejoins. If some are left it stays, because one
+// working rail is enough.
+type addressTracker struct {
+	cfg        *config.Config
+	log        zerolog.Logger
+	loop       *loop
+	host       interface{ Move(control.Peer) }
+	plane      interface{ Describe() dataplane.Description }
+	listeners  *rpcListeners
+	sender     *rpc.Sender
+	warning    *snapshot.Notice
+	leave      *leaveState
+	known      control.Peer // known is this node as its peers know it, or will know it when it joins.
+	rpcChanged bool         // rpcChanged is set if peers know an RPC address that is no longer configured.
 }
 
-func newMoving(d *daemon, host *control.Host) *moving {
-	m := &moving{cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, plane: d.plane, sender: d.sender, unknown: &d.warnings.unknown, stayed: &d.warnings.stayed, known: d.plan.control.Self}
-	r := d.board.Register()
-	if self := joinedBy(d.plan.control.Held[0], &r); self != nil { // by an earlier daemon
+func newAddressTracker(d *daemon, host *control.Host) *addressTracker {
+	m := &addressTracker{cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, plane: d.plane, sender: d.sender, warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self}
+	r := d.state.Register()
+	if self := joinedAs(d.plan.control.Held[0], &r); self != nil { // The node joined under a previous daemon.
 		m.known = *self
-		m.recalled = !sameCalls(self.RPC, d.plan.control.Self.RPC, m.cfg.RPC.Addr().IsValid())
+		m.rpcChanged = !sameRPCAddress(self.RPC, d.plan.control.Self.RPC, m.cfg.RPC.Addr().IsValid())
 	}
 	return m
 }
 
-// follow looks at the addresses that the plane serves by now. The loop calls it before each step.
-func (m *moving) follow() error {
-	about := m.plane.Describe()
+// check compares the data plane's current addresses with the ones that peers know. The loop calls it before a step.
+func (m *addressTracker) check() error {
+	description := m.plane.Describe()
 	own := m.known
-	own.Rails = make([]control.Endpoint, len(about.Rails))
-	var other, is []string
-	for i, r := range about.Rails {
+	own.Rails = make([]control.Endpoint, len(description.Rails))
+	var changed, added []string
+	for i, r := range description.Rails {
 		own.Rails[i] = r.At
-		if i >= len(m.known.Rails) || !sameEndpoint(about.Transport, r.At, m.known.Rails[i]) {
-			other = append(other, r.Interface)
-			is = append(is, r.Address)
+		if i >= len(m.known.Rails) || !sameEndpoint(description.Transport, r.At, m.known.Rails[i]) {
+			changed = append(changed, r.Interface)
+			added = append(added, r.Address)
 		}
 	}
-	m.unknown.Set("")
-	if len(other) == 0 && !m.recalled && len(m.known.Rails) <= len(about.Rails) {
+	m.warning.Set("")
+	if len(changed) == 0 && !m.rpcChanged && len(m.known.Rails) <= len(description.Rails) {
 		return nil
 	}
 	if at := m.cfg.RPC; at.Addr().IsValid() {
@@ -68,50 +68,50 @@ func (m *moving) follow() error {
 	} else if own.Rails[0].UDP.IsValid() {
 		own.RPC = netip.AddrPortFrom(own.Rails[0].UDP.Addr(), at.Port()).String()
 	}
-	if err := m.callable.follow(daemonAddresses(m.cfg, &own)); err != nil {
-		m.unknown.Set(err.Error())
-		return nil // until the next look
+	if err := m.listeners.update(daemonAddresses(m.cfg, &own)); err != nil {
+		m.warning.Set(err.Error())
+		return nil // The next check tries again.
 	}
 	member := slices.ContainsFunc(m.loop.registers[:], func(r control.Register) bool { return r.State != control.RegisterVacant })
-	if member && !m.recalled && len(other) < len(about.Rails) {
-		what := fmt.Sprintf("do not know the address of %s, %s,", strings.Join(other, ", "), strings.Join(is, ", "))
-		if len(other) == 0 {
-			what = fmt.Sprintf("look for this node on %d interfaces, of which it serves %d,", len(m.known.Rails), len(about.Rails))
+	if member && !m.rpcChanged && len(changed) < len(description.Rails) {
+		what := fmt.Sprintf("do not know the new address of %s (%s)", strings.Join(changed, ", "), strings.Join(added, ", "))
+		if len(changed) == 0 {
+			what = fmt.Sprintf("expect this node on %d interfaces, but it uses %d,", len(m.known.Rails), len(description.Rails))
 		}
-		m.unknown.Set("others " + what + " until this node joins anew: `rollcall leave`, then `rollcall join`")
+		m.warning.Set("other nodes " + what + " until this node rejoins; run `rollcall leave`, then `rollcall join`")
 		return nil
 	}
-	return m.move(own, is, member)
+	return m.move(own, added, member)
 }
 
-// move has others know this node by other addresses. Is are those that are new.
-func (m *moving) move(own control.Peer, is []string, member bool) error {
-	if m.recalled {
-		is = append(is, "calls to "+own.RPC)
+// move switches this node to the addresses in own. A member leaves and rejoins. added lists the new addresses.
+func (m *addressTracker) move(own control.Peer, added []string, member bool) error {
+	if m.rpcChanged {
+		added = append(added, "RPC address "+own.RPC)
 	}
-	m.log.Warn().Str("was", m.known.RPC).Str("is", own.RPC).Strs("addresses", is).Bool("joins_anew", member).Msg("this node has other addresses")
+	m.log.Warn().Str("was", m.known.RPC).Str("is", own.RPC).Strs("addresses", added).Bool("joins_anew", member).Msg("this node's addresses have changed")
 	if member {
-		if err := m.loop.depart("its address is another: " + strings.Join(is, ", ")); err != nil {
+		if err := m.loop.leaveAll("its address changed to " + strings.Join(added, ", ")); err != nil {
 			return err
 		}
 	}
 	m.host.Move(own)
-	m.known, m.recalled = own, false
+	m.known, m.rpcChanged = own, false
 	m.sender.AddPeer(&own)
-	m.sender.Reconnect() // connections of an address that is gone lead nowhere
-	if !member || !m.stayed.out().IsZero() {
+	m.sender.Reconnect() // Connections from the old address are dead.
+	if !member || !m.leave.leftAt().IsZero() {
 		return nil
 	}
 	if err := m.loop.order(control.OrderJoin, ""); err != nil {
 		return err
 	}
-	m.loop.read()
+	m.loop.readRegisters()
 	return nil
 }
 
-// sameCalls reports whether who knows one address of a daemon calls it at the other. Where none is configured the
-// daemon listens on each rail, and the port alone matters.
-func sameCalls(a, b string, configured bool) bool {
+// sameRPCAddress reports whether a peer that knows address a can reach a daemon at address b. If no address is
+// configured, the daemon listens on every rail, so only the port matters.
+func sameRPCAddress(a, b string, configured bool) bool {
 	if configured {
 		return a == b
 	}
@@ -120,14 +120,14 @@ func sameCalls(a, b string, configured bool) bool {
 	return first == second
 }
 
-// sameEndpoint reports whether who knows one reaches the other.
+// sameEndpoint reports whether frames sent to a arrive at b.
 func sameEndpoint(transport string, a, b control.Endpoint) bool {
 	return a.UDP == b.UDP && (transport == dataplane.TransportUDP || a.MAC == b.MAC)
 }
 
-// depart leaves all groups at once, the highest first: goodbye is said and the lead handed over, and no answer waited
-// for, since it might not find this node any more.
-func (l *loop) depart(why string) error {
+// leaveAll leaves all groups immediately, starting at the highest level. It announces the leave and transfers
+// leadership, but waits for no confirmation, because that might no longer reach this node.
+func (l *loop) leaveAll(why string) error {
 	for p := control.Place(control.Places); p > 0; {
 		p--
 		if l.registers[p].State == control.RegisterVacant {
@@ -137,17 +137,17 @@ func (l *loop) depart(why string) error {
 			return err
 		}
 		if err := l.plane.Apply(control.Command{Kind: control.CommandVacate, Level: p.Level(), Seat: p.Seat()}); err != nil {
-			return fmt.Errorf("give up the register of place %d: %w", p, err)
+			return fmt.Errorf("vacate the register of place %d: %w", p, err)
 		}
 	}
-	return l.order(control.OrderNone, why) // the host sees that it is out
+	return l.order(control.OrderNone, why) // This step lets the protocol notice the vacant registers.
 }
 
-// order takes a step for an order of the daemon's own. Why is told of leaving.
+// order runs a step for a command that the daemon itself issues. why is the reason to record if the node leaves.
 func (l *loop) order(o control.Order, why string) error {
 	now := l.plane.Now()
-	l.read()
-	unsaved, _ := l.disk.behind()
+	l.readRegisters()
+	unsaved, _ := l.disk.status()
 	out, err := l.step(now, control.HostInput{Unsaved: unsaved, Order: o})
 	for i := range out.Events {
 		if e := &out.Events[i]; e.Kind == control.EventLeft {
@@ -155,37 +155,37 @@ func (l *loop) order(o control.Order, why string) error {
 		}
 	}
 	if err == nil {
-		l.tell()
+		l.report()
 	}
 	return err
 }
 
-// callable is where other daemons may call this one: the addresses change while it runs.
-type callable struct {
-	context context.Context
-	beside  *errgroup.Group
-	serve   func(context.Context, net.Listener) error
-	at      map[string]context.CancelFunc
+// rpcListeners manages the RPC listeners, whose addresses can change while the daemon runs.
+type rpcListeners struct {
+	context  context.Context
+	services *errgroup.Group
+	serve    func(context.Context, net.Listener) error
+	cancels  map[string]context.CancelFunc
 }
 
-// answer serves an address that is listened at.
-func (c *callable) answer(address string, l net.Listener) {
+// start serves RPCs on a listener.
+func (c *rpcListeners) start(address string, l net.Listener) {
 	ctx, end := context.WithCancel(c.context)
-	c.at[address] = end
-	c.beside.Go(func() error { return c.serve(ctx, l) })
+	c.cancels[address] = end
+	c.services.Go(func() error { return c.serve(ctx, l) })
 }
 
-// follow listens at these addresses, and no longer at others. What cannot be had yet is tried with the next call.
-func (c *callable) follow(addresses []string) error {
-	for address, end := range c.at {
+// update opens and closes listeners so that they match addresses. The next call retries any that failed to open.
+func (c *rpcListeners) update(addresses []string) error {
+	for address, end := range c.cancels {
 		if !slices.Contains(addresses, address) {
 			end()
-			delete(c.at, address)
+			delete(c.cancels, address)
 		}
 	}
 	var errs []error
 	for _, address := range addresses {
-		if c.at[address] != nil {
+		if c.cancels[address] != nil {
 			continue
 		}
 		l, err := rpc.Listen(address)
@@ -193,13 +193,13 @@ func (c *callable) follow(addresses []string) error {
 			errs = append(errs, err)
 			continue
 		}
-		c.answer(address, l)
+		c.start(address, l)
 	}
 	return errors.Join(errs...)
 }
 
-// rails are the interfaces, with the addresses that were asked for, and those by which others know this node from when
-// an earlier daemon ran.
+// rails returns the configured interfaces. Each has its configured address, and the address under which peers know this
+// node from a previous daemon.
 func rails(cfg *config.Config, rosters []*control.Roster) []dataplane.Rail {
 	var known []control.Endpoint
 	if len(rosters) > 0 {
@@ -222,7 +222,7 @@ func rails(cfg *config.Config, rosters []*control.Roster) []dataplane.Rail {
 	return list
 }
 
-// daemonAddresses are where other daemons may call: the address that was given, or one on each rail.
+// daemonAddresses returns the RPC addresses to listen on: the configured one, or else one on each rail.
 func daemonAddresses(cfg *config.Config, self *control.Peer) []string {
 	list := []string{self.RPC}
 	if cfg.RPC.Addr().IsValid() {

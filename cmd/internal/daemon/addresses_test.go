@@ -11,8 +11,8 @@ import (
 	"rollcall/dataplane"
 )
 
-// TestSameCalls: the port decides where the daemon listens on each rail, the whole address where one is configured.
-func TestSameCalls(t *testing.T) {
+// If the daemon listens on every rail, only the port must match. If an address is configured, all of it must.
+func TestSameRPCAddress(t *testing.T) {
 	for _, c := range []struct {
 		a, b       string
 		configured bool
@@ -23,14 +23,14 @@ func TestSameCalls(t *testing.T) {
 		{"10.0.0.1:7746", "10.0.0.2:7746", true, false},
 		{"[fd00::1]:7746", "[fd00::1]:7746", true, true},
 	} {
-		if got := sameCalls(c.a, c.b, c.configured); got != c.same {
+		if got := sameRPCAddress(c.a, c.b, c.configured); got != c.same {
 			t.Errorf("%s and %s, configured %v: %v", c.a, c.b, c.configured, got)
 		}
 	}
 }
 
-// TestRailsKnown: a daemon that is restarted prefers the addresses by which others know its node.
-func TestRailsKnown(t *testing.T) {
+// A restarted daemon prefers the addresses under which its peers know the node.
+func TestRailsPreferKnownAddresses(t *testing.T) {
 	seat := func(name string, ports ...string) (e control.Entry) {
 		e.Name = name
 		for _, p := range ports {
@@ -45,55 +45,55 @@ func TestRailsKnown(t *testing.T) {
 	}
 }
 
-// left is a plane with the register that an earlier daemon left.
-type left struct {
+// pinnedPlane is a data plane with a register that a previous daemon left behind.
+type pinnedPlane struct {
 	dataplane.Plane
 	register control.Register
 }
 
-func (l *left) Snapshot(_ control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
+func (l *pinnedPlane) Snapshot(_ control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
 	*r = l.register
 }
 
-// TestFormer: what the kernel holds is kept where the configuration has the node be the same, else given up as who it
-// was.
-func TestFormer(t *testing.T) {
+// The kernel's state is kept if the configuration describes the same node. Otherwise the node leaves under its previous
+// identity.
+func TestPreviousIdentityIsDetected(t *testing.T) {
 	member := control.Register{State: control.RegisterMember, Group: 4, Slot: 2, Incarnation: 9, BeatBallot: 1, UpperUntil: 77}
 	roster := &control.Roster{Seats: []control.Entry{{Slot: 2, Peer: control.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}}}}
 	for _, c := range []struct {
 		name   string
 		change func(*plan, *control.Register)
-		why    string // a part of it; empty: it is kept
+		why    string // part of the expected reason; empty if the state is kept
 	}{
 		{"the same", func(*plan, *control.Register) {}, ""},
 		{"no register", func(p *plan, r *control.Register) { *r, p.control.Group = control.Register{}, 5 }, ""},
-		{"moved", func(p *plan, _ *control.Register) { p.control.Group = 5 }, "in group 5, no longer in group 4"},
-		{"renamed", func(p *plan, _ *control.Register) { p.control.Self.Name = "dn002" }, "calls it dn002, no longer cn002"},
-		{"no roster at hand", func(p *plan, _ *control.Register) { p.control.Held[0], p.control.Self.Name = nil, "dn002" }, ""},
-		{"groups joined", func(p *plan, _ *control.Register) { p.control.Top = 0 }, "one group, no longer several"},
-		{"group split", func(_ *plan, r *control.Register) { r.UpperUntil = control.MaxTime }, "several groups, no longer one"},
-		{"no beat yet", func(_ *plan, r *control.Register) { r.BeatBallot, r.UpperUntil = 0, control.MaxTime }, ""},
+		{"moved", func(p *plan, _ *control.Register) { p.control.Group = 5 }, "from group 4 to group 5"},
+		{"renamed", func(p *plan, _ *control.Register) { p.control.Self.Name = "dn002" }, "from cn002 to dn002"},
+		{"no saved roster", func(p *plan, _ *control.Register) { p.control.Held[0], p.control.Self.Name = nil, "dn002" }, ""},
+		{"groups merged", func(p *plan, _ *control.Register) { p.control.Top = 0 }, "from several groups to one"},
+		{"group split", func(_ *plan, r *control.Register) { r.UpperUntil = control.MaxTime }, "from one group to several"},
+		{"no heartbeat yet", func(_ *plan, r *control.Register) { r.BeatBallot, r.UpperUntil = 0, control.MaxTime }, ""},
 	} {
 		p := &plan{control: control.HostConfig{Top: 1, Config: control.Config{Group: 4, Self: control.Peer{Name: "cn002", RPC: "10.0.0.3:7746"}}}}
 		p.control.Held[0] = []*control.Roster{roster}
-		plane := &left{register: member}
+		plane := &pinnedPlane{register: member}
 		c.change(p, &plane.register)
-		was := p.former(plane)
+		previous := p.findPreviousIdentity(plane)
 		if c.why == "" {
-			if was != nil {
-				t.Errorf("%s: given up: %s", c.name, was.why)
+			if previous != nil {
+				t.Errorf("%s: the state was discarded: %s", c.name, previous.why)
 			}
 			continue
 		}
-		if was == nil || !strings.Contains(was.why, c.why) || was.Group != 4 || was.Self.Name != "cn002" || was.Self.RPC != "10.0.0.2:7746" {
-			t.Errorf("%s: %+v", c.name, was)
+		if previous == nil || !strings.Contains(previous.why, c.why) || previous.Group != 4 || previous.Self.Name != "cn002" || previous.Self.RPC != "10.0.0.2:7746" {
+			t.Errorf("%s: %+v", c.name, previous)
 		}
 	}
 }
 
-// TestUsurps: a node may have a name that nobody has, and not that of another member.
-func TestUsurps(t *testing.T) {
-	plane := &left{register: control.Register{State: control.RegisterMember, Slot: 2, Incarnation: 9}}
+// A node may be renamed to an unused name, but not to the name of another member.
+func TestNameOfAnotherMemberIsRejected(t *testing.T) {
+	plane := &pinnedPlane{register: control.Register{State: control.RegisterMember, Slot: 2, Incarnation: 9}}
 	roster := &control.Roster{Seats: []control.Entry{
 		{Slot: 1, Peer: control.Peer{Name: "cn001", RPC: "10.0.0.1:7746", Incarnation: 8}},
 		{Slot: 2, Peer: control.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}},
@@ -101,7 +101,7 @@ func TestUsurps(t *testing.T) {
 	for name, wrong := range map[string]bool{"cn001": true, "cn002": false, "dn002": false} {
 		p := &plan{control: control.HostConfig{Config: control.Config{Self: control.Peer{Name: name, RPC: "10.0.0.2:7746"}}}}
 		p.control.Held[0] = []*control.Roster{roster}
-		if err := p.usurps(plane); (err != nil) != wrong || wrong && !strings.Contains(err.Error(), "leave `node` out") {
+		if err := p.checkNameConflict(plane); (err != nil) != wrong || wrong && !strings.Contains(err.Error(), "omit `node`") {
 			t.Errorf("as %s: %v", name, err)
 		}
 	}

@@ -36,14 +36,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// alone tells a test that it runs in a network namespace of its own.
-const alone = "ROLLCALLD_TEST_ALONE"
+// ownNetworkVariable is set in the environment of a test process that has its own network namespace.
+const ownNetworkVariable = "ROLLCALLD_TEST_ALONE"
 
-// inOwnNetwork runs the test again in a process with a network of its own, where lo is all
-// there is, and with a host name of its own, and reports whether this is that process.
+// inOwnNetwork reruns the test in a process with its own host name and network namespace, in which only loopback
+// exists. It reports whether the caller is that process.
 func inOwnNetwork(t *testing.T) bool {
 	t.Helper()
-	if os.Getenv(alone) != "" {
+	if os.Getenv(ownNetworkVariable) != "" {
 		lo, err := netlink.LinkByName("lo")
 		if err == nil {
 			err = netlink.LinkSetUp(lo)
@@ -52,7 +52,7 @@ func inOwnNetwork(t *testing.T) bool {
 		return true
 	}
 	c := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=2m")
-	c.Env = append(os.Environ(), alone+"=1")
+	c.Env = append(os.Environ(), ownNetworkVariable+"=1")
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS, Pdeathsig: syscall.SIGKILL}
 	if os.Getuid() != 0 {
 		c.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
@@ -61,11 +61,11 @@ func inOwnNetwork(t *testing.T) bool {
 	}
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
-	runtime.LockOSThread() // it dies with the thread that starts it
+	runtime.LockOSThread() // Pdeathsig kills the child when the thread that started it exits.
 	defer runtime.UnlockOSThread()
 	if err := c.Start(); err != nil {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatalf("make a network namespace: %v", err)
+			t.Fatalf("create a network namespace: %v", err)
 		}
 		t.Skipf("needs a network namespace: %v", err)
 	}
@@ -75,8 +75,8 @@ func inOwnNetwork(t *testing.T) bool {
 	return false
 }
 
-// lonely is the configuration of a cluster of one, on lo.
-func lonely(t *testing.T) string {
+// singleNodeConfig writes the configuration of a cluster with one founder on loopback, and returns its path.
+func singleNodeConfig(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	if _, err := key.Create(filepath.Join(dir, "key")); err != nil {
@@ -106,13 +106,12 @@ nodes = "n[1-2]"
 	return path
 }
 
-// TestDaemonFromStartToEnd founds a cluster of one on the socket plane and asks it by every
-// way there is.
+// The test bootstraps a single-node cluster on the socket data plane, checks it through every interface, and stops it.
 func TestDaemonFromStartToEnd(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	path := lonely(t)
+	path := singleNodeConfig(t)
 	manager := serviceManager(t)
 	start := func() (*config.Config, context.CancelFunc, <-chan error) {
 		cfg, err := config.Load(path, nil)
@@ -129,13 +128,13 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 		for {
 			select {
 			case err := <-done:
-				t.Fatalf("the daemon ended: %v", err)
+				t.Fatalf("the daemon exited: %v", err)
 			default:
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			for d, err := range c.Watch(ctx) {
 				if err != nil {
-					break // not up yet
+					break // The daemon is not up yet.
 				}
 				if d.Valid {
 					cancel()
@@ -160,7 +159,8 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 	}
 	reader, err := publish.Open(cfg.Socket)
 	must.Do(t, err)
-	for until := time.Now().Add(time.Minute); !reader.Valid(); { // a lease may run out on a busy machine, and is renewed
+	// On a busy host the lease may expire, but it is then renewed.
+	for until := time.Now().Add(time.Minute); !reader.Valid(); {
 		if time.Now().After(until) {
 			t.Fatal("the mapped view is not valid")
 		}
@@ -180,14 +180,14 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 
 	p, err := prepare(cfg)
 	must.Do(t, err)
-	keepsConnectionBack(t, p)
+	checkConnectsBack(t, p)
 
-	// A second daemon on the interface says who is in its way, and harms nobody.
+	// A second daemon on the same interface fails with the PID of the first, and does not disturb it.
 	if err := run(t.Context(), p, zerolog.Nop()); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("another rollcalld (pid %d)", os.Getpid())) {
 		t.Errorf("a second daemon: %v", err)
 	}
 	if !valid(client, done).Valid {
-		t.Error("the first daemon's view is gone")
+		t.Error("the first daemon's view is no longer valid")
 	}
 
 	stop()
@@ -196,37 +196,38 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 	}
 	manager.expect(t, "STOPPING=1")
 	if !reader.Retired() {
-		t.Error("readers are not told to reopen")
+		t.Error("the shared view is not marked as retired")
 	}
-	// as long as the lease runs, which nobody extends on the socket plane
+	// The view stays valid until the lease expires. On the socket data plane, only the daemon extends the lease.
 	for until := time.Now().Add(time.Minute); reader.Valid(); {
 		if time.Now().After(until) {
-			t.Fatal("the mapped view stays valid though nobody extends its lease")
+			t.Fatal("the mapped view stays valid although its lease is not extended")
 		}
 		time.Sleep(time.Millisecond)
 	}
 
-	// The founder's record tells the next one of instance 1.
+	// The founder's record preserves instance 1 for the next daemon.
 	record, err := statedir.LoadRecord(cfg.StateDir)
 	if err != nil || record.Instance != 1 || len(record.Voters) != 1 || record.Voters[0].Name != "n1" {
 		t.Errorf("record %+v, %v", record, err)
 	}
 }
 
-// TestDaemonRunsHooks has a program told of the first view, and counts it.
+// A hook runs for the first view, and again when the view becomes valid.
 func TestDaemonRunsHooks(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	path := lonely(t)
+	path := singleNodeConfig(t)
 	cfg, err := config.Load(path, nil)
 	must.Do(t, err)
 	pipe := filepath.Join(cfg.Hooks, "pipe")
 	must.Do(t, syscall.Mkfifo(pipe, 0o600))
-	reader, err := os.OpenFile(pipe, os.O_RDWR, 0) // with a writer, it does not end between two programs
+	// Opening the FIFO for writing too prevents an EOF between two hooks.
+	reader, err := os.OpenFile(pipe, os.O_RDWR, 0)
 	must.Do(t, err)
 	defer reader.Close()
-	told := bufio.NewScanner(reader)
+	lines := bufio.NewScanner(reader)
 	hook := fmt.Sprintf("#!/bin/sh\necho $ROLLCALL_EVENT $ROLLCALL_NODES > %s\n", pipe)
 	must.Do(t, os.WriteFile(filepath.Join(cfg.Hooks, "tell"), []byte(hook), 0o700))
 	p, err := prepare(cfg)
@@ -235,8 +236,8 @@ func TestDaemonRunsHooks(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- run(ctx, p, zerolog.New(zerolog.NewTestWriter(t))) }()
 	for _, want := range []string{"view n1", "valid n1"} {
-		if told.Scan(); told.Text() != want {
-			t.Errorf("told %q, %v, want %q", told.Text(), told.Err(), want)
+		if lines.Scan(); lines.Text() != want {
+			t.Errorf("the hook got %q, %v; want %q", lines.Text(), lines.Err(), want)
 		}
 	}
 	cancel()
@@ -245,7 +246,7 @@ func TestDaemonRunsHooks(t *testing.T) {
 	}
 }
 
-// serviceManager plays systemd, watchdog and all.
+// serviceManager simulates systemd's notification socket and watchdog.
 func serviceManager(t *testing.T) notifications {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "notify")
@@ -260,7 +261,7 @@ func serviceManager(t *testing.T) notifications {
 
 type notifications struct{ *net.UnixConn }
 
-// expect waits until the daemon says so.
+// expect waits until the daemon sends the notification want.
 func (n notifications) expect(t *testing.T, want string) {
 	t.Helper()
 	b := make([]byte, 1024)
@@ -274,7 +275,7 @@ func (n notifications) expect(t *testing.T, want string) {
 }
 
 func TestStartErrorsNameTheRemedy(t *testing.T) {
-	path := lonely(t)
+	path := singleNodeConfig(t)
 	for name, test := range map[string]struct {
 		flags []string
 		want  string
@@ -292,14 +293,14 @@ func TestStartErrorsNameTheRemedy(t *testing.T) {
 			c.SetArgs(append([]string{"--check", "--config", path}, test.flags...))
 			c.SetOut(&bytes.Buffer{})
 			if err := c.Execute(); err == nil || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("got %v, want in it %q", err, test.want)
+				t.Errorf("got %v, want an error that contains %q", err, test.want)
 			}
 		})
 	}
 }
 
 func TestCheckChangesNothing(t *testing.T) {
-	path := lonely(t)
+	path := singleNodeConfig(t)
 	var out bytes.Buffer
 	c := command()
 	c.SetArgs([]string{"--check", "--config", path})
@@ -316,7 +317,7 @@ func TestCheckChangesNothing(t *testing.T) {
 }
 
 func TestDamagedRecordStopsTheStart(t *testing.T) {
-	path := lonely(t)
+	path := singleNodeConfig(t)
 	state := filepath.Join(filepath.Dir(path), "state")
 	must.Do(t, os.Mkdir(state, 0o700))
 	must.Do(t, os.WriteFile(filepath.Join(state, statedir.RecordFile), []byte("{"), 0o600))
@@ -337,15 +338,15 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestOrderGivesUpOnABusyLoop: whoever orders is told so, and waits no longer than he wants to.
-func TestOrderGivesUpOnABusyLoop(t *testing.T) {
+// A command fails with a clear error if the loop is too busy, and does not block beyond its context.
+func TestCommandFailsOnBusyLoop(t *testing.T) {
 	order := publish.Order{Verb: publish.Leave}
-	// The order is still being written down when the test ends.
-	d := &daemon{performer: &performer{views: views{board: &snapshot.State{}}, warnings: &troubles{stayed: stayed{dir: filepath.Join(t.TempDir(), "none")}}}, loop: newLoop(nil, &stage{}, &stage{})}
+	// The directory does not exist, because left.json may still be written after the test has ended.
+	d := &daemon{effectRunner: &effectRunner{viewPublisher: viewPublisher{state: &snapshot.State{}}, warnings: &warningSet{leave: leaveState{dir: filepath.Join(t.TempDir(), "none")}}}, loop: newLoop(nil, &fakeNode{}, &fakeNode{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := d.Order(ctx, order, control.HostInput{}); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "leave: the daemon is too busy") {
-		t.Errorf("loop that never takes it: %v", err)
+		t.Errorf("with a loop that never runs: %v", err)
 	}
 	for len(d.loop.inbox) < inboxMax {
 		d.loop.inbox <- input{}
@@ -355,8 +356,8 @@ func TestOrderGivesUpOnABusyLoop(t *testing.T) {
 	}
 }
 
-// keepsConnectionBack sees that the daemon of a plan connects to one that keeps a connection to it.
-func keepsConnectionBack(t *testing.T, p *plan) {
+// checkConnectsBack checks that the daemon connects back to a peer that requests a persistent connection.
+func checkConnectsBack(t *testing.T, p *plan) {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	must.Do(t, err)

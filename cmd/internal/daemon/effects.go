@@ -17,107 +17,109 @@ import (
 	"rollcall/view"
 )
 
-// performer carries out the loop's effects.
-type performer struct {
-	views
-	keeper   *statedir.CacheWriter
-	plane    dataplane.Plane
-	sender   *rpc.Sender
-	hosting  *vms.Hosting
-	expected *maintenance.Store
-	warnings *troubles
-	measured *api.Instruments
+// effectRunner implements the effects interface with the daemon's real services.
+type effectRunner struct {
+	viewPublisher
+	cache       *statedir.CacheWriter
+	plane       dataplane.Plane
+	sender      *rpc.Sender
+	hosting     *vms.Hosting
+	maintenance *maintenance.Store
+	warnings    *warningSet
+	instruments *api.Instruments
 }
 
-func (p *performer) record(r *control.InstanceRecord) error {
-	return statedir.OpenFounder(p.board.Config, r)
+func (p *effectRunner) writeRecord(r *control.InstanceRecord) error {
+	return statedir.OpenFounder(p.state.Config, r)
 }
 
-func (p *performer) unwritten(trouble error) {
-	e, awaits := control.Event{Kind: control.EventDiskBack, At: p.board.Now()}, ""
-	if trouble != nil {
-		e.Kind, e.Why = control.EventDiskLost, trouble.Error()
+func (p *effectRunner) reportDiskError(diskErr error) {
+	e, awaits := control.Event{Kind: control.EventDiskBack, At: p.state.Now()}, ""
+	if diskErr != nil {
+		e.Kind, e.Why = control.EventDiskLost, diskErr.Error()
 		awaits = "its disk: " + e.Why
 	}
-	p.board.Stuck.Set(awaits)
+	p.state.Stuck.Set(awaits)
 	p.event(&e, 0)
-	p.board.Raise()
+	p.state.Raise()
 }
 
-func (p *performer) hold(r control.PlaceRosters) {
-	p.keeper.Held[r.Place] = r.Rosters
+func (p *effectRunner) setRosters(r control.PlaceRosters) {
+	p.cache.Held[r.Place] = r.Rosters
 	p.sender.SetRosters(r)
 }
 
-func (p *performer) depart(d []control.Departure) { p.keeper.Departures = d }
+func (p *effectRunner) setDepartures(d []control.Departure) { p.cache.Departures = d }
 
-func (p *performer) remember() { p.keeper.Schedule() }
+func (p *effectRunner) saveCache() { p.cache.Schedule() }
 
-func (p *performer) message(l control.Envelope) { p.sender.Send(l) }
+func (p *effectRunner) send(l control.Envelope) { p.sender.Send(l) }
 
-func (p *performer) knock(addresses []string, answered func(string)) {
+func (p *effectRunner) probe(addresses []string, answered func(string)) {
 	p.sender.Probe(addresses, answered)
 }
 
-func (p *performer) publish(v *view.ClusterView) { p.views.publish(v, p.above()) }
+func (p *effectRunner) publish(v *view.ClusterView) { p.viewPublisher.publish(v, p.topMembers()) }
 
-func (p *performer) install(v *view.ClusterView) {
-	p.views.install(v)
+func (p *effectRunner) install(v *view.ClusterView) {
+	p.viewPublisher.install(v)
 	garbage.CollectAhead()
 }
 
-func (p *performer) provide(t *virtual.Table) { p.hosting.Know(t) }
+func (p *effectRunner) setVMTable(t *virtual.Table) { p.hosting.Know(t) }
 
-func (p *performer) ordered(outcomes []control.VirtualOutcome) { p.hosting.Ordered(outcomes) }
-
-func (p *performer) event(e *control.Event, hash uint64) {
-	p.measured.ObserveEvent(e)
-	p.records.Event(e, hash)
-	logEvent(p.log, e, p.board.Config.Interfaces)
+func (p *effectRunner) finishVMCommands(outcomes []control.VirtualOutcome) {
+	p.hosting.Ordered(outcomes)
 }
 
-// above are those who have places above the groups, where this node has one.
-func (p *performer) above() history.TopMembers {
+func (p *effectRunner) event(e *control.Event, hash uint64) {
+	p.instruments.ObserveEvent(e)
+	p.records.Event(e, hash)
+	logEvent(p.log, e, p.state.Config.Interfaces)
+}
+
+// topMembers returns the members of the top level, or nil if this node is not one of them.
+func (p *effectRunner) topMembers() history.TopMembers {
 	for _, at := range []control.Place{control.SeatAt(1), control.LeaderAt(1)} {
-		if len(p.keeper.Held[at]) == 0 {
+		if len(p.cache.Held[at]) == 0 {
 			continue
 		}
 		var r control.Register
 		p.plane.Snapshot(at, &r, nil, control.Bitmap{})
 		if r.State == control.RegisterMember {
-			return history.TopMembersIn(p.keeper.Held[at][0], r.Committed.Members)
+			return history.TopMembersIn(p.cache.Held[at][0], r.Committed.Members)
 		}
 	}
 	return nil
 }
 
-func (p *performer) troubled(err error) {
+func (p *effectRunner) reportSendError(err error) {
 	if err != nil {
-		p.log.Warn().Err(err).Msg("frames cannot be sent")
+		p.log.Warn().Err(err).Msg("failed to send frames")
 	} else {
-		p.log.Info().Msg("frames can be sent again")
+		p.log.Info().Msg("sending frames works again")
 	}
 }
 
-func (p *performer) look(s *snapshot.Host) {
-	s.TrackStates(p.board.Host(), snapshot.MomentOf(time.Now()))
-	p.board.SetHost(s)
-	if s.Register.Valid(s.At) { // else there are calls that cannot wait
+func (p *effectRunner) publishSnapshot(s *snapshot.Host) {
+	s.TrackStates(p.state.Host(), snapshot.MomentOf(time.Now()))
+	p.state.SetHost(s)
+	if s.Register.Valid(s.At) { // Without a valid lease, more urgent RPCs are pending.
 		p.sender.KeepConnections(s.Status.RPC, s.Status.Callees)
 	}
-	if p.board.Config.Size() <= history.SmallCluster {
-		p.records.FetchMemberTimes(p.board.Installed())
+	if p.state.Config.Size() <= history.SmallCluster {
+		p.records.FetchMemberTimes(p.state.Installed())
 	}
-	p.board.Raise()
+	p.state.Raise()
 }
 
-func (p *performer) tick() {
+func (p *effectRunner) tick() {
 	p.refresh()
-	p.expected.Tick()
-	p.warnings.stayed.pass()
-	p.warnings.receiving.look()
-	about := p.plane.Describe()
-	p.warnings.tell(&about)
+	p.maintenance.Tick()
+	p.warnings.leave.retrySave()
+	p.warnings.receive.checkHotplug()
+	description := p.plane.Describe()
+	p.warnings.logChanges(&description)
 	p.notifier.tick()
 	garbage.CollectAhead()
 }

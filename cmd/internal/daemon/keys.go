@@ -16,26 +16,26 @@ import (
 	"rollcall/dataplane"
 )
 
-// withdrawal is how long a key that left the file is still taken. The leader turns to a key
-// because all members told that they hold it; one that takes it back must first be heard.
-const withdrawal = 10 * time.Second
+// withdrawalDelay is how long a key is still accepted after it was removed from the key file. The leader switches to a
+// key once all members have reported that they hold it, so it needs time to learn that a member has dropped one.
+const withdrawalDelay = 10 * time.Second
 
-// keyring has the plane and the daemon's calls follow the key file. A file that cannot be
-// followed is refused as a whole, and everything stays as it was.
+// keyring applies the key file to the data plane and to the RPC transport. If the file cannot be applied, it is
+// rejected as a whole and the current keys stay in use.
 type keyring struct {
-	file     string
-	log      zerolog.Logger
-	register func() control.Register
-	plane    func(context.Context, *dataplane.Keys) error // replaces the keys of frames
-	calls    func(key.Ring) error                         // replaces the keys of calls
-	wait     time.Duration                                // withdrawal
+	file         string
+	log          zerolog.Logger
+	register     func() control.Register
+	setFrameKeys func(context.Context, *dataplane.Keys) error // replaces the keys that sign frames
+	setRPCKeys   func(key.Ring) error                         // replaces the keys that authenticate RPCs
+	wait         time.Duration                                // withdrawalDelay, except in tests
 
-	mu    sync.Mutex
-	held  key.Ring // taken now: those of the file, then those that are being withdrawn
-	reads int      // how often the file was followed
+	mu      sync.Mutex
+	held    key.Ring // the accepted keys: first those in the file, then those being withdrawn
+	reloads int      // the number of successful reloads
 }
 
-// reload reads the file again and follows it.
+// reload reads the key file and applies it.
 func (k *keyring) reload(ctx context.Context) error {
 	ring, err := key.Load(k.file)
 	if err != nil {
@@ -44,7 +44,7 @@ func (k *keyring) reload(ctx context.Context) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	held := slices.Clone(ring)
-	if k.register().State != control.RegisterVacant { // else nobody relies on what it holds
+	if k.register().State != control.RegisterVacant { // No peer relies on the keys of a node that is in no group.
 		for _, old := range k.held {
 			if !slices.Contains(ring, old) {
 				held = append(held, old)
@@ -53,63 +53,63 @@ func (k *keyring) reload(ctx context.Context) error {
 	}
 	frames, err := held.Frames()
 	if err != nil {
-		return fmt.Errorf("%s: %w; replace one key at a time, and wait %v between", k.file, err, k.wait)
+		return fmt.Errorf("%s: %w; replace one key at a time, and wait %v between changes", k.file, err, k.wait)
 	}
-	told, err := ring.Frames()
+	advertised, err := ring.Frames()
 	if err != nil {
 		return err
 	}
-	frames.IDs, frames.First, frames.Newest = told.IDs, told.First, told.Newest
+	frames.IDs, frames.First, frames.Newest = advertised.IDs, advertised.First, advertised.Newest
 	if err := k.use(ctx, held, frames); err != nil {
 		return err
 	}
-	k.reads++
-	if reads := k.reads; len(held) > len(ring) {
-		time.AfterFunc(k.wait, func() { k.withdraw(ctx, ring, told, reads) })
+	k.reloads++
+	if reads := k.reloads; len(held) > len(ring) {
+		time.AfterFunc(k.wait, func() { k.withdraw(ctx, ring, advertised, reads) })
 	}
-	k.log.Info().Strs("keys", ring.IDs()).Msg("key file read")
+	k.log.Info().Strs("keys", ring.IDs()).Msg("reloaded the key file")
 	return nil
 }
 
-// withdraw drops the keys that are not in the ring, unless the file was read again meanwhile.
+// withdraw drops the keys that are not in ring, unless the file has been reloaded meanwhile.
 func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *dataplane.Keys, reads int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.reads != reads {
+	if k.reloads != reads {
 		return
 	}
 	gone := k.held[len(ring):].IDs()
 	if err := k.use(ctx, ring, frames); err != nil {
 		if ctx.Err() == nil {
-			k.log.Warn().Err(err).Strs("keys", gone).Msg("keys that left the key file are still taken")
+			k.log.Warn().Err(err).Strs("keys", gone).Msg("failed to withdraw keys that were removed from the key file; they are still accepted")
 		}
 		return
 	}
-	k.log.Info().Strs("keys", gone).Msg("keys are no longer taken")
+	k.log.Info().Strs("keys", gone).Msg("withdrew keys")
 }
 
-// use has all parts take the keys, or none.
+// use installs the keys in both the data plane and the RPC transport, or in neither.
 func (k *keyring) use(ctx context.Context, ring key.Ring, frames *dataplane.Keys) error {
-	both := slices.Concat(k.held, ring) // nobody is turned away on the way
-	if err := k.calls(both); err != nil {
+	both := slices.Concat(k.held, ring) // Accept both sets during the switch, so that no peer is rejected.
+	if err := k.setRPCKeys(both); err != nil {
 		return err
 	}
-	if err := k.plane(ctx, frames); err != nil {
-		return errors.Join(fmt.Errorf("follow %s: %w", k.file, err), k.calls(k.held))
+	if err := k.setFrameKeys(ctx, frames); err != nil {
+		return errors.Join(fmt.Errorf("apply %s: %w", k.file, err), k.setRPCKeys(k.held))
 	}
 	k.held = ring
-	return k.calls(ring)
+	return k.setRPCKeys(ring)
 }
 
-// follow reloads, and what else there is to read again, whenever the process gets SIGHUP, until ctx ends.
-func (k *keyring) follow(ctx context.Context, hangups <-chan os.Signal, reload func() error) {
+// reloadOnSignal calls reload for each SIGHUP until ctx ends.
+func (k *keyring) reloadOnSignal(ctx context.Context, hangups <-chan os.Signal, reload func() error) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-hangups:
 			if err := reload(); err != nil {
-				k.log.Error().Err(err).Msg("key file not followed")
+				k.log.Error().Err(err).Msg("failed to reload the key file")
 			}
 		}
 	}

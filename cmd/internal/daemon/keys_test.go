@@ -18,30 +18,30 @@ import (
 	"rollcall/tests/must"
 )
 
-// ringStage plays plane and calls for a keyring.
-type ringStage struct {
+// keyringFixture is a keyring with a fake data plane and a fake RPC transport.
+type keyringFixture struct {
 	*keyring
 	file     string
 	register control.Register
-	frames   chan *dataplane.Keys // as the plane was given them
-	shown    key.Ring             // the calls'
-	refuse   error                // by the plane
+	frames   chan *dataplane.Keys // the keys that the data plane received
+	rpcKeys  key.Ring             // the keys of the RPC transport
+	refuse   error                // the error that the data plane returns
 }
 
-func newRingStage(t *testing.T) *ringStage {
+func newKeyringFixture(t *testing.T) *keyringFixture {
 	t.Helper()
-	s := &ringStage{file: filepath.Join(t.TempDir(), "key"), frames: make(chan *dataplane.Keys, 10)}
+	s := &keyringFixture{file: filepath.Join(t.TempDir(), "key"), frames: make(chan *dataplane.Keys, 10)}
 	if _, err := key.Create(s.file); err != nil {
 		t.Fatal(err)
 	}
 	held, err := key.Load(s.file)
 	must.Do(t, err)
-	s.shown, s.register.State = held, control.RegisterMember
+	s.rpcKeys, s.register.State = held, control.RegisterMember
 	s.keyring = &keyring{
 		file: s.file, log: zerolog.Nop(), held: held, wait: time.Hour,
-		register: func() control.Register { return s.register },
-		calls:    func(r key.Ring) error { s.shown = r; return nil },
-		plane: func(_ context.Context, k *dataplane.Keys) error {
+		register:   func() control.Register { return s.register },
+		setRPCKeys: func(r key.Ring) error { s.rpcKeys = r; return nil },
+		setFrameKeys: func(_ context.Context, k *dataplane.Keys) error {
 			if s.refuse != nil {
 				return s.refuse
 			}
@@ -53,14 +53,14 @@ func newRingStage(t *testing.T) *ringStage {
 }
 
 // rotation adds a key to the file.
-func (s *ringStage) rotation(t *testing.T) key.Ring {
+func (s *keyringFixture) rotation(t *testing.T) key.Ring {
 	t.Helper()
 	r, err := key.Rotate(s.file)
 	must.Do(t, err)
 	return r
 }
 
-func (s *ringStage) follows(t *testing.T) *dataplane.Keys {
+func (s *keyringFixture) mustReload(t *testing.T) *dataplane.Keys {
 	t.Helper()
 	must.Do(t, s.reload(t.Context()))
 	return <-s.frames
@@ -75,37 +75,37 @@ func slots(k *dataplane.Keys) (n int) {
 	return n
 }
 
-// TestKeyringFollowsTheFile through a rotation: a key that left the file is no longer told of
-// at once, but taken for a while.
+// During a rotation, a key that was removed from the file immediately stops being advertised, but is still accepted for
+// a while.
 func TestKeyringFollowsTheFile(t *testing.T) {
-	s := newRingStage(t)
+	s := newKeyringFixture(t)
 	both := s.rotation(t)
-	if k := s.follows(t); slots(k) != 2 || k.IDs != [2]uint32{idOf(both, 0), idOf(both, 1)} {
-		t.Errorf("the plane has %+v", k)
+	if k := s.mustReload(t); slots(k) != 2 || k.IDs != [2]uint32{idOf(both, 0), idOf(both, 1)} {
+		t.Errorf("the data plane has %+v", k)
 	}
-	if !slices.Equal(s.shown, both) {
-		t.Errorf("calls show %v, want %v", s.shown.IDs(), both.IDs())
+	if !slices.Equal(s.rpcKeys, both) {
+		t.Errorf("RPCs use %v, want %v", s.rpcKeys.IDs(), both.IDs())
 	}
 	if _, err := key.Retire(s.file); err != nil {
 		t.Fatal(err)
 	}
 	s.wait = 0
-	told, err := both[1:].Frames()
+	advertised, err := both[1:].Frames()
 	must.Do(t, err)
-	if k := s.follows(t); slots(k) != 2 || k.IDs != told.IDs {
-		t.Errorf("just withdrawn, the plane has %+v", k)
+	if k := s.mustReload(t); slots(k) != 2 || k.IDs != advertised.IDs {
+		t.Errorf("right after the removal, the data plane has %+v", k)
 	}
-	if k := <-s.frames; slots(k) != 1 || k.IDs != told.IDs {
-		t.Errorf("after the withdrawal the plane has %+v", k)
+	if k := <-s.frames; slots(k) != 1 || k.IDs != advertised.IDs {
+		t.Errorf("after the withdrawal, the data plane has %+v", k)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !slices.Equal(s.shown, both[1:]) || !slices.Equal(s.held, both[1:]) {
-		t.Errorf("calls show %v, held %v; want %v", s.shown.IDs(), s.held.IDs(), both[1:].IDs())
+	if !slices.Equal(s.rpcKeys, both[1:]) || !slices.Equal(s.held, both[1:]) {
+		t.Errorf("RPCs use %v and the keyring holds %v; want %v", s.rpcKeys.IDs(), s.held.IDs(), both[1:].IDs())
 	}
 }
 
-// idOf is the id of the key with a number.
+// idOf returns the ID of the key that belongs in the given key slot.
 func idOf(r key.Ring, number uint32) uint32 {
 	for _, k := range r {
 		if uint32(k.ID())%2 == number {
@@ -115,15 +115,15 @@ func idOf(r key.Ring, number uint32) uint32 {
 	return 0
 }
 
-// TestKeyringRefuses files that cannot be followed, and goes on with what it had.
-func TestKeyringRefuses(t *testing.T) {
+// The keyring rejects a file that cannot be applied, and keeps its current keys.
+func TestKeyringRejectsBadFiles(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(t *testing.T, s *ringStage)
+		spoil func(t *testing.T, s *keyringFixture)
 		says  string
 	}{
-		"a file that is none": {func(t *testing.T, s *ringStage) { write(t, s.file, "nonsense\n") }, "not a key"},
-		"a file that is gone": {func(t *testing.T, s *ringStage) { os.Remove(s.file) }, "no such file"},
-		"another key of the same number": {func(t *testing.T, s *ringStage) {
+		"an invalid file": {func(t *testing.T, s *keyringFixture) { write(t, s.file, "nonsense\n") }, "not a key"},
+		"a missing file":  {func(t *testing.T, s *keyringFixture) { os.Remove(s.file) }, "no such file"},
+		"another key for the same slot": {func(t *testing.T, s *keyringFixture) {
 			for {
 				os.Remove(s.file)
 				if k, err := key.Create(s.file); err != nil {
@@ -133,52 +133,52 @@ func TestKeyringRefuses(t *testing.T) {
 				}
 			}
 		}, "one key at a time"},
-		"a file without the key that signs": {func(t *testing.T, s *ringStage) {
+		"a file without the signing key": {func(t *testing.T, s *keyringFixture) {
 			s.rotation(t)
 			s.refuse = dataplane.ErrKeySigns
 		}, "signs"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newRingStage(t)
+			s := newKeyringFixture(t)
 			had := s.held
 			c.spoil(t, s)
 			if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), s.file) {
 				t.Errorf("got %v, want an error that names the file and says %q", err, c.says)
 			}
-			if !slices.Equal(s.held, had) || !slices.Equal(s.shown, had) || len(s.frames) != 0 {
-				t.Errorf("holds %v, shows %v, gave the plane %d", s.held.IDs(), s.shown.IDs(), len(s.frames))
+			if !slices.Equal(s.held, had) || !slices.Equal(s.rpcKeys, had) || len(s.frames) != 0 {
+				t.Errorf("the keyring holds %v, RPCs use %v, and the data plane got %d updates", s.held.IDs(), s.rpcKeys.IDs(), len(s.frames))
 			}
 		})
 	}
 }
 
-// TestKeyTakenBackInTime: the leader turned to the new key before it heard that this node
-// withdrew it, so it stays; and a file that brings it back ends the withdrawal.
-func TestKeyTakenBackInTime(t *testing.T) {
-	s := newRingStage(t)
+// If the leader switches to a key before it learns that this node has dropped it, the withdrawal fails and the key
+// stays. Restoring the key in the file cancels a pending withdrawal.
+func TestSigningKeyIsNotWithdrawn(t *testing.T) {
+	s := newKeyringFixture(t)
 	old := s.held
 	both := s.rotation(t)
-	s.follows(t)
+	s.mustReload(t)
 	text, err := os.ReadFile(s.file)
 	must.Do(t, err)
 	if _, err := key.Retire(s.file); err != nil {
 		t.Fatal(err)
 	}
-	s.follows(t)
+	s.mustReload(t)
 	s.mu.Lock()
-	pending := s.reads
+	pending := s.reloads
 	s.mu.Unlock()
 	s.refuse = dataplane.ErrKeySigns
-	told, err := both[1:].Frames()
+	advertised, err := both[1:].Frames()
 	must.Do(t, err)
-	s.withdraw(t.Context(), both[1:], told, pending)
-	if len(s.held) != 2 || len(s.shown) != 2 {
-		t.Errorf("holds %v, shows %v; want the withdrawn key too, since it signs", s.held.IDs(), s.shown.IDs())
+	s.withdraw(t.Context(), both[1:], advertised, pending)
+	if len(s.held) != 2 || len(s.rpcKeys) != 2 {
+		t.Errorf("the keyring holds %v and RPCs use %v; want the withdrawn key too, because it signs", s.held.IDs(), s.rpcKeys.IDs())
 	}
 	s.refuse = nil
 	write(t, s.file, string(text))
-	s.follows(t)
-	s.withdraw(t.Context(), both[1:], told, pending) // fires late
+	s.mustReload(t)
+	s.withdraw(t.Context(), both[1:], advertised, pending) // The timer fires late.
 	if !slices.Equal(s.held, both) || !slices.Contains(s.held, old[0]) {
 		t.Errorf("holds %v, want both of %v", s.held.IDs(), both.IDs())
 	}

@@ -14,14 +14,14 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// logLines is how many lines wait for a reader of the log that is slower than the daemon.
+// logLines is the number of lines that are buffered for a slow reader of the log.
 const logLines = 4096
 
-// newLog writes JSON to f, or lines for people where that is a terminal. Writing never makes
-// the loop wait: lines that a stuck reader does not take are dropped. Close writes the rest.
+// newLog returns a logger that writes JSON to f, or readable text if f is a terminal. Logging never blocks the loop; if
+// the reader is stuck, lines are dropped. Closing the io.Closer flushes the buffer.
 func newLog(f *os.File, level, node string) (zerolog.Logger, io.Closer) {
 	zerolog.TimeFieldFormat = time.RFC3339Nano
-	// The diode would close what it writes to.
+	// Hide f's Close method, because the diode would call it.
 	w := diode.NewWriter(struct{ io.Writer }{f}, logLines, 0, func(missed int) { fmt.Fprintf(f, "{\"level\":\"warn\",\"message\":\"%d log lines lost\"}\n", missed) })
 	var out io.Writer = w
 	if term.IsTerminal(int(f.Fd())) {
@@ -34,7 +34,7 @@ func newLog(f *os.File, level, node string) (zerolog.Logger, io.Closer) {
 	return zerolog.New(out).Level(l).With().Timestamp().Str("node", node).Logger(), w
 }
 
-// logEvent writes one line for one event, nodes folded into hostlists; rails are named by this node's interfaces.
+// logEvent logs one protocol event. It folds node names into hostlists, and identifies a rail by the local interface.
 func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 	line, message := log.Info(), eventMessages[e.Kind]
 	switch e.Kind {
@@ -42,8 +42,8 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 		control.EventQuarantined, control.EventProbation, control.EventRailLost, control.EventSpent, control.EventDiskLost, control.EventVMFailed:
 		line = log.Warn()
 	}
-	if e.Kind == control.EventRemoved && e.Level != 0 { // the node itself is in the cluster as before
-		line, message = log.Info(), "this node has its seat above the group no longer"
+	if e.Kind == control.EventRemoved && e.Level != 0 { // The node itself is still in the cluster.
+		line, message = log.Info(), "this node is no longer a member of the top level"
 	}
 	line = line.Str("event", e.Kind.String()).Uint32("instance", e.Instance)
 	if e.Level != 0 {
@@ -88,23 +88,23 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 
 var eventMessages = map[control.EventKind]string{
 	control.EventInstalled:   "view installed",
-	control.EventElected:     "this node leads",
-	control.EventDeposed:     "this node leads no longer",
-	control.EventSuspect:     "members are silent",
+	control.EventElected:     "this node became leader",
+	control.EventDeposed:     "this node is no longer leader",
+	control.EventSuspect:     "members are missing heartbeats",
 	control.EventRemoved:     "this node was removed",
-	control.EventLost:        "no quorum",
-	control.EventFounded:     "this node begins a cluster, or a generation of a group",
+	control.EventLost:        "no quorum or no leader answers",
+	control.EventFounded:     "this node bootstrapped a cluster or re-formed a group",
 	control.EventLeft:        "this node left",
-	control.EventQuarantined: "a node is kept out",
-	control.EventReadmitted:  "a node is let in again",
-	control.EventRefused:     "this node was refused",
-	control.EventMismatch:    "a view's content is not what was agreed",
-	control.EventRailLost:    "a rail is lost: it brings no answers, others do",
-	control.EventRailBack:    "a rail is back",
-	control.EventProbation:   "a node is not let in again yet",
-	control.EventSpent:       "a group can not be formed again",
-	control.EventDiskLost:    "the founder's record cannot be written: what has to be on disk first waits",
-	control.EventDiskBack:    "the founder's record is written again",
-	control.EventVMStarted:   "a virtual machine was started",
-	control.EventVMFailed:    "a virtual machine failed",
+	control.EventQuarantined: "quarantined a node",
+	control.EventReadmitted:  "readmitted a node",
+	control.EventRefused:     "a join request or an operator command of this node was refused",
+	control.EventMismatch:    "a view's state does not match the agreed digest",
+	control.EventRailLost:    "lost a rail: it delivers no heartbeat replies, while other rails do",
+	control.EventRailBack:    "a rail works again",
+	control.EventProbation:   "a node is on probation and is not readmitted yet",
+	control.EventSpent:       "a group cannot be re-formed again",
+	control.EventDiskLost:    "failed to write the founder's record; steps that depend on it must wait",
+	control.EventDiskBack:    "writing the founder's record works again",
+	control.EventVMStarted:   "a VM was started",
+	control.EventVMFailed:    "a VM failed",
 }

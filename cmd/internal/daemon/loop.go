@@ -18,17 +18,17 @@ import (
 	"rollcall/view"
 )
 
-// inboxMax is how many messages and orders wait for the loop. Deferrable messages are refused once deferrableMax wait,
-// so that a crowd of joining nodes leaves room for everything else.
+// inboxMax is the number of messages and commands that may wait for the loop. Deferrable messages are refused once
+// deferrableMax are waiting, so that a crowd of joining nodes leaves room for everything else.
 const (
 	inboxMax      = 512
 	deferrableMax = 256
 )
 
-// errBusy is why a message or order was not taken.
-var errBusy = errors.New("too many messages at once; try again")
+// errBusy reports that the loop's inbox is full.
+var errBusy = errors.New("too many pending messages; try again")
 
-// host is the control.Host that the loop drives.
+// host is the part of control.Host, the protocol's state machine, that the loop uses.
 type host interface {
 	Step(control.Time, control.HostInput) control.HostOutput
 	Deadline() control.Time
@@ -43,99 +43,107 @@ type host interface {
 // announced lists the nodes that are expected to be down, and the nodes with an announced network outage.
 type announced struct{ down, outages []string }
 
-// effects are what a step of the host brings about outside the plane. All but record return without waiting.
+// effects performs the results of a step that lie outside the data plane. No method blocks, except for writeRecord. The
+// first group of methods is called during the step. The others are called after the urgent work is done.
 type effects interface {
-	record(*control.InstanceRecord) error // returns when it is on disk; never called by the loop itself
-	hold(control.PlaceRosters)
-	depart([]control.Departure)
-	message(control.Envelope)
-	knock(addresses []string, answered func(address string))
-	provide(*virtual.Table) // who runs which virtual machine in the view that is published next
+	// writeRecord returns when the record is on disk. Only the recordWriter calls it.
+	writeRecord(*control.InstanceRecord) error
+	setRosters(control.PlaceRosters)
+	setDepartures([]control.Departure)
+	send(control.Envelope)
+	probe(addresses []string, answered func(address string))
+	setVMTable(*virtual.Table) // setVMTable supplies the VM placement for the view that is published next.
 	publish(*view.ClusterView)
 
-	remember() // what was to be held, and who departed, for the next daemon
+	saveCache() // saveCache saves the rosters and departures for the next daemon.
 	install(*view.ClusterView)
-	ordered([]control.VirtualOutcome)
-	event(e *control.Event, hash uint64) // of the view installed, 0 with other events
-	validity(valid bool)
-	troubled(sending error)  // nil: no longer
-	unwritten(trouble error) // with the founder's record; nil: no longer
-	look(*snapshot.Host)
+	finishVMCommands([]control.VirtualOutcome)
+	event(e *control.Event, hash uint64) // hash is that of the installed view, or 0 for other events.
+	reportValidity(valid bool)
+	reportSendError(sending error) // called with nil when sending works again
+	reportDiskError(diskErr error) // reports a failure to write the founder's record, or nil when it ends
+	publishSnapshot(*snapshot.Host)
 	tick()
 }
 
-// loop drives the host: the only one that touches host and plane, in one goroutine.
+// loop is the daemon's event loop. It runs in one goroutine, and is the only code that steps the protocol and changes
+// the state of the data plane.
+//
+// Each iteration waits for a wake-up, reads the registers, runs one step and performs its urgent results: commands,
+// frames, messages and the shared view. The rest (the log, hooks, the API's snapshot and the disk) is deferred for
+// reportDelay, so that it does not compete with programs that wait for the view.
 type loop struct {
 	host    host
 	plane   dataplane.Plane
 	effects effects
 	inbox   chan input
-	disk    scribe
+	disk    recordWriter
 
-	// follow sees to it that the host knows by which addresses others reach it, before each step but those that the
-	// plane calls for, which others may wait for; nil: they never change.
-	follow func() error
+	// beforeStep checks for address changes and runs other housekeeping. It is skipped if the data plane caused the
+	// step, because other nodes may be waiting for the result. It may be nil.
+	beforeStep func() error
 
-	answers answers
+	probeAnswers probeAnswers
 
 	overhearer *overhearer
 
 	// announced holds new announcements until the loop passes them to the host. Any goroutine may set it.
 	announced atomic.Pointer[announced]
 
-	registers [control.Places]control.Register
-	tallies   [control.Levels]*control.Tally // of the levels where this host votes
-	shown     [control.Slots]uint32
-	nap       time.Duration // between two ticks, and the longest that it sleeps
-	nextTick  control.Time
-	nextLook  control.Time // at members that were shown as suspect; 0: none were
-	unsaved   bool
-	sentAt    control.Time    // when the last frames had left
-	kept      dataplane.Wakes // that came while a record was written, for the next step
-	valid     bool
-	patience  time.Duration // for how long others have the processors before a new view is told of
-	untold    []untold      // what the last steps brought about, in order
-	tellAt    control.Time  // when to tell, where a view was published since; 0: at once
-	shownAt   control.Time  // when readers had the last view
-	changed   bool          // what others see of this node
-	asking    error         // why the last asks could not be sent
-	sending   error         // the trouble that was told
-	unwritten error         // likewise, with the disk
-	resignAt  control.Time  // when to ask others again to lead, while there is such trouble
-	ending    atomic.Bool   // the daemon was told to stop
+	registers       [control.Places]control.Register
+	tallies         [control.Levels]*control.Tally // nil for a level above 0 at which this node has never voted
+	shownStates     [control.Slots]uint32
+	maxSleep        time.Duration // the time between ticks, which is also the longest sleep
+	nextTick        control.Time
+	nextRecheck     control.Time // when to recheck members that are shown as suspect; 0 if there are none
+	unsaved         bool
+	sentAt          control.Time    // when the last frames were sent
+	deferredWakes   dataplane.Wakes // wake-ups that arrived while the loop waited for the disk
+	valid           bool
+	reportDelay     time.Duration   // how long reporting is deferred after a new view
+	pending         []pendingOutput // the outputs that have not been reported yet, in order
+	reportAt        control.Time    // when to report them; 0 means immediately
+	publishedAt     control.Time    // when the last view was published to readers
+	changed         bool            // whether the published snapshot is out of date
+	lastSendErr     error           // the error of the last Send
+	reportedSendErr error           // the send error that was last reported
+	reportedDiskErr error           // the disk error that was last reported
+	resignAt        control.Time    // when to try again to transfer leadership while the disk fails
+	stopping        atomic.Bool     // whether the daemon is shutting down
 
-	counts struct{ wakes, steps, frames, messages, views atomic.Uint64 } // frames counts asks other than beats
+	counts struct{ wakes, steps, frames, messages, views atomic.Uint64 } // frames excludes heartbeats
 }
 
-// untold is the output of a step that is yet to be told.
-type untold struct {
+// pendingOutput is the output of a step that has not been reported yet.
+type pendingOutput struct {
 	*control.HostOutput
-	shownAt control.Time // when readers had its view
+	publishedAt control.Time // when its view was published to readers
 }
 
-// input is what other goroutines want the host to know.
+// input is a message, command or key change that another goroutine passes to the loop.
 type input struct {
 	control.HostInput
-	taken chan<- error // with room for one: after the step, why the host refused the order, if it did; nil: nobody waits
-	keys  *keysOrder
+	// done receives nil or the reason for a refusal after the step. It must be buffered, and may be nil.
+	done chan<- error
+	keys *keyChange
 
 	processed func() // called after the step has sent its messages; may be nil
 }
 
-// keysOrder has the plane take other keys, and says how that went.
-type keysOrder struct {
+// keyChange asks the loop to replace the data plane's keys.
+type keyChange struct {
 	keys *dataplane.Keys
-	done chan<- error // with room for one
+	done chan<- error // receives the result; must be buffered
 }
 
-func newLoop(h host, p dataplane.Plane, by effects) *loop {
-	l := &loop{host: h, plane: p, effects: by, inbox: make(chan input, inboxMax), nap: time.Second, patience: readersFirst}
+func newLoop(h host, p dataplane.Plane, fx effects) *loop {
+	l := &loop{host: h, plane: p, effects: fx, inbox: make(chan input, inboxMax), maxSleep: time.Second, reportDelay: singleGroupReportDelay}
 	l.tallies[0] = new(control.Tally)
-	l.disk.write, l.disk.wrote = by.record, p.Interrupt
+	l.disk.write, l.disk.wake = fx.writeRecord, p.Interrupt
 	return l
 }
 
-// offer hands an input to the loop from any goroutine, or returns errBusy.
+// offer queues an input for the loop, or returns errBusy. Any goroutine may call it.
 func (l *loop) offer(in input) error {
 	if in.Message != nil && rpc.Deferrable(in.Message) && len(l.inbox) >= deferrableMax {
 		return errBusy
@@ -149,10 +157,10 @@ func (l *loop) offer(in input) error {
 	}
 }
 
-// setKeys replaces the plane's keys, from any goroutine.
+// setKeys replaces the data plane's keys. Any goroutine may call it.
 func (l *loop) setKeys(ctx context.Context, keys *dataplane.Keys) error {
 	done := make(chan error, 1)
-	if err := l.offer(input{keys: &keysOrder{keys, done}}); err != nil {
+	if err := l.offer(input{keys: &keyChange{keys, done}}); err != nil {
 		return err
 	}
 	select {
@@ -163,36 +171,36 @@ func (l *loop) setKeys(ctx context.Context, keys *dataplane.Keys) error {
 	}
 }
 
-// run turns until ctx ends or something fails that a new start may mend. What is pinned
-// keeps serving frames either way.
+// run iterates until ctx ends or an error occurs that only a restart can fix. In both cases the pinned BPF programs
+// keep answering frames.
 func (l *loop) run(ctx context.Context) error {
-	defer l.endWith(ctx)()
+	defer l.stopWaitingOn(ctx)()
 	defer l.overhearer.stop(l.plane)
 	for ctx.Err() == nil {
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			return err
 		}
 	}
 	if err := l.resign(); err != nil {
 		return err
 	}
-	l.tell()
-	return l.saved()
+	l.report()
+	return l.awaitDisk()
 }
 
-// endWith has the loop wait for nothing once ctx ends, until stop is called.
-func (l *loop) endWith(ctx context.Context) (stop func() bool) {
+// stopWaitingOn makes the loop stop waiting when ctx ends. Calling stop cancels that.
+func (l *loop) stopWaitingOn(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
-		l.ending.Store(true)
+		l.stopping.Store(true)
 		l.plane.Interrupt()
 	})
 }
 
-// resign has others lead rather than this host, if they can: the daemon ends, or stands still.
+// resign transfers leadership to another node if possible. It is used at shutdown and when the disk fails.
 func (l *loop) resign() error { return l.order(control.OrderResign, "") }
 
-// turn waits for something to happen, takes one step and carries it out.
-func (l *loop) turn() error {
+// iterate waits for a wake-up or a deadline, runs one step and performs its results.
+func (l *loop) iterate() error {
 	wakes, err := l.plane.Wait(l.deadline())
 	if err != nil {
 		return err
@@ -203,10 +211,10 @@ func (l *loop) turn() error {
 	case in = <-l.inbox:
 	default:
 	}
-	wakes.Join(&l.kept)
-	l.kept = dataplane.Wakes{}
-	in.Wakes, in.Sent, in.Answered = wakes, l.sentAt, l.answers.take()
-	if l.unsaved, err = l.keepUp(); err != nil {
+	wakes.Join(&l.deferredWakes)
+	l.deferredWakes = dataplane.Wakes{}
+	in.Wakes, in.Sent, in.Answered = wakes, l.sentAt, l.probeAnswers.take()
+	if l.unsaved, err = l.checkDisk(); err != nil {
 		return err
 	}
 	in.Unsaved = l.unsaved
@@ -215,13 +223,13 @@ func (l *loop) turn() error {
 	}
 
 	now := l.plane.Now()
-	called := wakes.Any() // others may wait for what comes of it
-	if !called {
+	urgent := wakes.Any() // Other nodes may be waiting for the result of this step.
+	if !urgent {
 		l.plane.Stamp(l.host.Health())
 	}
-	l.read()
-	if l.follow != nil && !called {
-		if err := l.follow(); err != nil {
+	l.readRegisters()
+	if l.beforeStep != nil && !urgent {
+		if err := l.beforeStep(); err != nil {
 			return err
 		}
 	}
@@ -237,39 +245,39 @@ func (l *loop) turn() error {
 	if err != nil {
 		return err
 	}
-	l.changed = l.changed || out.View != nil || out.Group != nil || len(out.Events) > 0 || in.taken != nil || in.keys != nil
-	if out.View != nil && in.taken == nil {
-		return nil // the next turn tells
+	l.changed = l.changed || out.View != nil || out.Group != nil || len(out.Events) > 0 || in.done != nil || in.keys != nil
+	if out.View != nil && in.done == nil {
+		return nil // The next iteration reports the view.
 	}
-	if called {
+	if urgent {
 		l.plane.Stamp(l.host.Health())
 	}
-	l.disk.begin()
-	if in.taken == nil && now.Before(l.tellAt) {
+	l.disk.start()
+	if in.done == nil && now.Before(l.reportAt) {
 		return nil
 	}
-	l.tell()
-	l.show(now)
-	if in.taken != nil {
-		in.taken <- refusal(in.Order, out.Events)
+	l.report()
+	l.updateSnapshot(now)
+	if in.done != nil {
+		in.done <- refusal(in.Order, out.Events)
 	}
 	return nil
 }
 
-// step has the host take a step, and carries it out but for what is to be told.
+// step runs one step of the protocol and performs its urgent results. It queues the rest for report.
 func (l *loop) step(now control.Time, in control.HostInput) (*control.HostOutput, error) {
 	in.Registers, in.Tallies = &l.registers, &l.tallies
 	out := l.host.Step(now, in)
 	l.counts.steps.Add(1)
-	err := l.carry(out)
-	if l.tellAt == 0 && (out.View != nil || out.Group != nil || len(out.Rosters) > 0) {
-		l.tellAt = l.plane.Now().Add(l.patience)
+	err := l.perform(out)
+	if l.reportAt == 0 && (out.View != nil || out.Group != nil || len(out.Rosters) > 0) {
+		l.reportAt = l.plane.Now().Add(l.reportDelay)
 	}
-	l.untold = append(l.untold, untold{&out, l.shownAt})
+	l.pending = append(l.pending, pendingOutput{&out, l.publishedAt})
 	return &out, err
 }
 
-// refusal is why the host did not carry an order out; nil: it does.
+// refusal returns the reason why the protocol refused a command, or nil if it accepted the command.
 func refusal(o control.Order, events []control.Event) error {
 	if o != control.OrderRecover && o != control.OrderAbandon {
 		return nil
@@ -282,9 +290,9 @@ func refusal(o control.Order, events []control.Event) error {
 	return nil
 }
 
-// read copies the registers, and the tallies of the levels where this host votes: above its group
-// few hosts do, and a tally is large.
-func (l *loop) read() {
+// readRegisters copies the registers from the data plane, and the tallies of the levels at which this node votes. A
+// tally is large and few nodes vote above level 0, so those tallies are allocated on demand.
+func (l *loop) readRegisters() {
 	for p := range control.Place(control.Places) {
 		level := p.Level()
 		var t *control.Tally
@@ -299,25 +307,24 @@ func (l *loop) read() {
 	}
 }
 
-// deadline is when to turn again if nothing happens before. A lease that begins, and one that
-// ends after the leader's beats fell silent, are told when that happens, while nobody
-// wakes for those that the kernel extends.
+// deadline returns the time of the next iteration if no wake-up comes first. The loop wakes to report that a lease has
+// begun, or has expired after the leader fell silent. It does not wake while the kernel keeps extending the lease.
 func (l *loop) deadline() control.Time {
-	if len(l.inbox) > 0 || l.kept.Any() || l.answers.any() {
+	if len(l.inbox) > 0 || l.deferredWakes.Any() || l.probeAnswers.any() {
 		return 0
 	}
-	at := min(l.host.Deadline(), max(l.nextTick, l.tellAt))
-	if l.nextLook != 0 {
-		at = min(at, max(l.nextLook, l.tellAt))
+	at := min(l.host.Deadline(), max(l.nextTick, l.reportAt))
+	if l.nextRecheck != 0 {
+		at = min(at, max(l.nextRecheck, l.reportAt))
 	}
-	if l.disk.waits() {
-		at = min(at, l.shownAt.Add(readersFirst))
+	if l.disk.needsStart() {
+		at = min(at, l.publishedAt.Add(singleGroupReportDelay))
 	}
-	if l.unsaved { // a disk that is stuck wakes nobody
-		at = min(at, l.plane.Now().Add(diskPatience/8))
+	if l.unsaved { // Poll, because a hung disk causes no wake-up.
+		at = min(at, l.plane.Now().Add(diskTimeout/8))
 	}
-	if l.tellAt != 0 { // a lease is looked at then, too
-		return min(at, l.tellAt)
+	if l.reportAt != 0 { // That iteration also checks the lease.
+		return min(at, l.reportAt)
 	}
 	r := &l.registers[0]
 	if r.State != control.RegisterMember || r.BeatAt == 0 {
@@ -333,9 +340,9 @@ func (l *loop) deadline() control.Time {
 	return at
 }
 
-// carry carries out what a step decided. An error leaves the rest undone: then a register is not what the host takes it
-// to be, and only a new start brings the two together.
-func (l *loop) carry(out control.HostOutput) error { return control.Carry(&out, l) }
+// perform executes the output of a step. After an error the remaining actions are skipped, so a register may differ
+// from what the protocol assumes. Only a restart makes them consistent again.
+func (l *loop) perform(out control.HostOutput) error { return control.Carry(&out, l) }
 
 var _ control.Driver = (*loop)(nil)
 
@@ -343,30 +350,30 @@ var _ control.Driver = (*loop)(nil)
 func (l *loop) Write(r *control.InstanceRecord) { l.disk.put(r) }
 
 // Written implements control.Driver.
-func (l *loop) Written() error { return l.saved() }
+func (l *loop) Written() error { return l.awaitDisk() }
 
 // Hold implements control.Driver.
 func (l *loop) Hold(held control.PlaceRosters) error {
 	if level := held.Place.Level(); held.Place.Votes() {
 		if err := l.plane.Name(level, held.Rosters[0]); err != nil {
-			return fmt.Errorf("name the slots of the group at level %d: %w", level, err)
+			return fmt.Errorf("load the roster of level %d into the data plane: %w", level, err)
 		}
 	}
-	l.effects.hold(held)
+	l.effects.setRosters(held)
 	return nil
 }
 
 // Command implements control.Driver.
 func (l *loop) Command(c control.Command) error {
 	if err := l.plane.Apply(c); err != nil {
-		return fmt.Errorf("command %d to register %d: %w", c.Kind, c.Place(), err)
+		return fmt.Errorf("apply command %d to register %d: %w", c.Kind, c.Place(), err)
 	}
 	return nil
 }
 
-// Send implements control.Driver. A frame that cannot leave is as one that was lost on its way.
+// Send implements control.Driver. A frame that cannot be sent is treated like one that the network lost.
 func (l *loop) Send(frames []control.Outgoing) error {
-	l.asking = l.plane.Send(frames)
+	l.lastSendErr = l.plane.Send(frames)
 	l.sentAt = l.plane.Now()
 	l.counts.frames.Add(uint64(len(frames)))
 	return nil
@@ -374,151 +381,153 @@ func (l *loop) Send(frames []control.Outgoing) error {
 
 // Message implements control.Driver.
 func (l *loop) Message(m control.Envelope) error {
-	l.effects.message(m)
+	l.effects.send(m)
 	l.counts.messages.Add(1)
 	return nil
 }
 
 // Knock implements control.Driver.
 func (l *loop) Knock(addresses []string) error {
-	l.effects.knock(addresses, l.answered)
+	l.effects.probe(addresses, l.probeAnswered)
 	return nil
 }
 
-// Publish implements control.Driver. What others need not wait for is told later.
+// Publish implements control.Driver. It only publishes the view; report does the rest later.
 func (l *loop) Publish(out *control.HostOutput) error {
-	l.sent(cmp.Or(l.asking, l.plane.Trouble()))
+	l.noteSendError(cmp.Or(l.lastSendErr, l.plane.Trouble()))
 	if out.Departures != nil {
-		l.effects.depart(out.Departures)
+		l.effects.setDepartures(out.Departures)
 	}
-	if out.Virtual != nil { // first: who sees a view takes the table for that one's
-		l.effects.provide(out.Virtual)
+	// The table comes first, because a reader of the view assumes that the current table belongs to it.
+	if out.Virtual != nil {
+		l.effects.setVMTable(out.Virtual)
 	}
 	if out.View != nil {
 		l.effects.publish(out.View)
-		l.shownAt = l.plane.Now()
+		l.publishedAt = l.plane.Now()
 		l.counts.views.Add(1)
 	}
 	return nil
 }
 
-// keepUp reports whether a record is not on disk yet. What needs no disk goes on. Where it fails, or takes long, others
-// are asked to lead, since who leads writes down whom it lets in.
-func (l *loop) keepUp() (unsaved bool, err error) {
-	unsaved, trouble := l.disk.behind()
-	l.written(trouble)
-	if now := l.plane.Now(); trouble != nil && !now.Before(l.resignAt) {
-		l.resignAt = now.Add(diskResign)
+// checkDisk reports whether a record is still waiting to be written. Steps that do not depend on it continue. If the
+// write fails or takes too long, the node transfers leadership, because a leader must record the members that it
+// admits.
+func (l *loop) checkDisk() (unsaved bool, err error) {
+	unsaved, diskErr := l.disk.status()
+	l.noteDiskError(diskErr)
+	if now := l.plane.Now(); diskErr != nil && !now.Before(l.resignAt) {
+		l.resignAt = now.Add(diskResignEvery)
 		err = l.resign()
 	}
 	return unsaved, err
 }
 
-// saved returns when the records are on disk, however long that takes, or when the daemon is to end and they cannot be
-// written. The plane goes on with its part meanwhile, and only the host has to wait.
-func (l *loop) saved() error {
-	l.disk.begin()
+// awaitDisk waits until all records are on disk, however long that takes. It gives up only if the write fails while the
+// daemon is shutting down. The data plane keeps running meanwhile.
+func (l *loop) awaitDisk() error {
+	l.disk.start()
 	for {
-		unsaved, trouble := l.disk.behind()
-		l.written(trouble)
-		if !unsaved || trouble != nil && l.ending.Load() {
-			return trouble
+		unsaved, diskErr := l.disk.status()
+		l.noteDiskError(diskErr)
+		if !unsaved || diskErr != nil && l.stopping.Load() {
+			return diskErr
 		}
-		wakes, err := l.plane.Wait(l.plane.Now().Add(l.nap))
+		wakes, err := l.plane.Wait(l.plane.Now().Add(l.maxSleep))
 		if err != nil {
 			return err
 		}
-		l.kept.Join(&wakes)
+		l.deferredWakes.Join(&wakes)
 		l.tick(l.plane.Now())
-		l.changed = true // others have seen nothing of this node meanwhile
+		l.changed = true // No snapshot was published during the wait.
 	}
 }
 
-// written tells of trouble with the disk when it begins and when it ends.
-func (l *loop) written(trouble error) {
-	if (trouble == nil) != (l.unwritten == nil) {
-		l.effects.unwritten(trouble)
+// noteDiskError reports when disk errors begin and when they end.
+func (l *loop) noteDiskError(diskErr error) {
+	if (diskErr == nil) != (l.reportedDiskErr == nil) {
+		l.effects.reportDiskError(diskErr)
 	}
-	l.unwritten = trouble
+	l.reportedDiskErr = diskErr
 }
 
-// sent tells of trouble with sending when it begins and when it ends.
-func (l *loop) sent(err error) {
-	if (err == nil) != (l.sending == nil) {
-		l.effects.troubled(err)
+// noteSendError reports when send errors begin and when they end.
+func (l *loop) noteSendError(err error) {
+	if (err == nil) != (l.reportedSendErr == nil) {
+		l.effects.reportSendError(err)
 	}
-	l.sending = err
+	l.reportedSendErr = err
 }
 
-// answers are the addresses whose hosts answered a knock, until the next step.
-type answers struct {
-	mu sync.Mutex
-	of []string
+// probeAnswers collects the addresses that answered a TCP probe, until the next step takes them.
+type probeAnswers struct {
+	mu        sync.Mutex
+	addresses []string
 }
 
-// answered has the loop know of an answer, from any goroutine.
-func (l *loop) answered(address string) {
-	l.answers.mu.Lock()
-	l.answers.of = append(l.answers.of, address)
-	l.answers.mu.Unlock()
+// probeAnswered records an answer to a TCP probe and wakes the loop. Any goroutine may call it.
+func (l *loop) probeAnswered(address string) {
+	l.probeAnswers.mu.Lock()
+	l.probeAnswers.addresses = append(l.probeAnswers.addresses, address)
+	l.probeAnswers.mu.Unlock()
 	l.plane.Interrupt()
 }
 
-func (a *answers) any() bool {
+func (a *probeAnswers) any() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.of) > 0
+	return len(a.addresses) > 0
 }
 
-func (a *answers) take() (all []string) {
+func (a *probeAnswers) take() (all []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	all, a.of = a.of, nil
+	all, a.addresses = a.addresses, nil
 	return all
 }
 
-// For how long a daemon that has published a view leaves the processors to the programs that wait for it, and to other
-// daemons that share them, before it goes on to the disk, and to the log and the API. Where there are several groups
-// most daemons have an epoch before the last ones do, which wait for messages.
+// After it has published a view, the daemon leaves the CPU to the programs that wait for the view, and to any other
+// daemons on the same CPUs. Only after this delay does it update the disk, the log and the API. The delay is longer
+// with several groups, because some daemons then need a message before they can install the epoch.
 const (
-	readersFirst = 5 * time.Millisecond
-	groupsFirst  = 50 * time.Millisecond
+	singleGroupReportDelay = 5 * time.Millisecond
+	multiGroupReportDelay  = 50 * time.Millisecond
 )
 
-// suspicion is how long a member is shown as suspect before this daemon looks again. Whether others answered is no
-// reason for the kernel to wake it.
-const suspicion = time.Second
+// suspectRecheck is the time after which the loop rechecks a member that is shown as suspect. The kernel does not wake
+// the daemon when that member answers again.
+const suspectRecheck = time.Second
 
-// tell does what of the last steps nobody else waits for.
-func (l *loop) tell() {
-	all := l.untold
-	l.untold, l.tellAt = nil, 0
-	l.disk.begin()
-	if slices.ContainsFunc(all, func(of untold) bool { return len(of.Rosters) > 0 || of.Departures != nil }) {
-		l.effects.remember()
+// report performs the deferred results of the last steps: saving state, recording views and logging events.
+func (l *loop) report() {
+	all := l.pending
+	l.pending, l.reportAt = nil, 0
+	l.disk.start()
+	if slices.ContainsFunc(all, func(output pendingOutput) bool { return len(output.Rosters) > 0 || output.Departures != nil }) {
+		l.effects.saveCache()
 	}
-	for _, of := range all {
-		l.tellOf(&of)
+	for _, output := range all {
+		l.reportOutput(&output)
 	}
 }
 
-func (l *loop) tellOf(out *untold) {
+func (l *loop) reportOutput(out *pendingOutput) {
 	if out.View != nil {
 		l.effects.install(out.View)
 	}
 	if len(out.Outcomes) > 0 {
-		l.effects.ordered(out.Outcomes)
+		l.effects.finishVMCommands(out.Outcomes)
 	}
 	for i := range out.Events {
 		e := &out.Events[i]
 		if out.View != nil && e.Kind == control.EventInstalled && e.Level == out.View.Top.Level {
-			e.Install = out.shownAt
+			e.Install = out.publishedAt
 		}
 		l.effects.event(e, hashOf(out.HostOutput, e))
 	}
 }
 
-// hashOf is that of the view which an event tells was installed.
+// hashOf returns the hash of the view that an event reports as installed, or 0 for other events.
 func hashOf(out *control.HostOutput, e *control.Event) uint64 {
 	switch {
 	case e.Kind != control.EventInstalled:
@@ -530,39 +539,39 @@ func hashOf(out *control.HostOutput, e *control.Event) uint64 {
 	return 0
 }
 
-// show keeps up to date what others see of this node: at once when something happened,
-// else with every tick.
-func (l *loop) show(now control.Time) {
+// updateSnapshot publishes the node's state for the API and the data plane. It does so if something has changed, and
+// otherwise once per tick.
+func (l *loop) updateSnapshot(now control.Time) {
 	if valid := l.registers[0].Valid(now); valid != l.valid {
 		l.valid, l.changed = valid, true
-		l.effects.validity(valid)
+		l.effects.reportValidity(valid)
 	}
 	due := !now.Before(l.nextTick)
-	if !due && !l.changed && (l.nextLook == 0 || now.Before(l.nextLook)) {
+	if !due && !l.changed && (l.nextRecheck == 0 || now.Before(l.nextRecheck)) {
 		return
 	}
-	l.changed, l.nextLook = false, 0
+	l.changed, l.nextRecheck = false, 0
 	tally := l.tallies[0]
 	s := &snapshot.Host{At: now, Status: l.host.Status(now, &l.registers), Register: l.registers[0], Asking: tally.Asking}
 	if slices.Contains(s.Status.Group.States[:], view.Suspect) {
-		l.nextLook = now.Add(suspicion)
+		l.nextRecheck = now.Add(suspectRecheck)
 	}
 	watch := l.host.Watch(0)
 	for slot := watch.First(); slot < control.Slots; slot = watch.Next(slot + 1) {
 		s.Members = append(s.Members, snapshot.MemberFromTally(slot, tally))
 	}
-	l.effects.look(s)
-	if states := s.States(); states != l.shown {
-		l.shown = states
+	l.effects.publishSnapshot(s)
+	if states := s.States(); states != l.shownStates {
+		l.shownStates = states
 		l.plane.Show(&states)
 	}
 	l.tick(now)
 }
 
-// tick shows once in a nap that the loop turns.
+// tick runs the periodic work, at most once per maxSleep.
 func (l *loop) tick(now control.Time) {
 	if !now.Before(l.nextTick) {
-		l.nextTick = now.Add(l.nap)
+		l.nextTick = now.Add(l.maxSleep)
 		l.effects.tick()
 	}
 }

@@ -17,86 +17,87 @@ import (
 	"rollcall/view"
 )
 
-// stage plays plane, node and effects at once, with a clock that jumps to whatever is waited for.
-type stage struct {
-	dataplane.Plane // nil: what is not played here must not be called
+// fakeNode implements the data plane, the protocol and the effects for tests of the loop. Its clock jumps to each
+// deadline that the loop waits for.
+type fakeNode struct {
+	dataplane.Plane // nil, so that a call of any other method panics
 	trace           []string
 	clock           control.Time
 	due             control.Time
-	every           time.Duration // the node's deadlines; 0: none
+	every           time.Duration // the time between the protocol's deadlines; 0 for none
 	register        control.Register
 	above           [control.Places]control.Register
-	beating         bool               // the leader's beats arrive, all the time
-	out             control.HostOutput // of the next step
+	heartbeats      bool               // whether heartbeats keep arriving
+	out             control.HostOutput // the output of the next step
 	steps           []control.HostInput
 	waits           int
 	interrupts      int
-	told            []bool // validity
-	toldAt          []control.Time
+	validities      []bool // the reported validity changes
+	validityTimes   []control.Time
 	ticks           int
 	watch           control.Bitmap
-	tallies         [control.Levels]*control.Tally // that the last step saw
-	seen            *snapshot.Host
+	tallies         [control.Levels]*control.Tally // the tallies that the last step received
+	snapshot        *snapshot.Host
 	stamps          int
-	suspected       bool          // the member in slot 2 missed rounds
-	installAt       control.Time  // of the last event
-	bell            chan struct{} // Wait blocks on it, where there is one
+	suspected       bool          // whether the member in slot 2 has missed rounds
+	installAt       control.Time  // the Install time of the last event
+	bell            chan struct{} // if not nil, Wait blocks on it
 
 	nameErr, applyErr, sendErr, beatErr error
 
-	disk chan struct{} // the record is on disk when it closes, after three waits; nil: at once
+	disk chan struct{} // If disk is not nil, writing a record blocks until the loop has waited for it three times.
 	wake dataplane.Wakes
 }
 
-func (s *stage) note(format string, args ...any) {
+func (s *fakeNode) note(format string, args ...any) {
 	s.trace = append(s.trace, fmt.Sprintf(format, args...))
 }
 
-func (s *stage) Now() control.Time { return s.clock }
-func (s *stage) Wait(until control.Time) (wakes dataplane.Wakes, err error) {
+func (s *fakeNode) Now() control.Time { return s.clock }
+func (s *fakeNode) Wait(until control.Time) (wakes dataplane.Wakes, err error) {
 	s.waits++
 	if s.bell != nil {
 		<-s.bell
 	}
 	s.clock = max(s.clock, until)
-	if s.disk != nil && s.waits == 1+3 { // the first was the turn's own
+	if s.disk != nil && s.waits == 1+3 { // The first wait is the iteration's own.
 		close(s.disk)
 	}
 	return s.wake, nil
 }
-func (s *stage) Snapshot(p control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
+func (s *fakeNode) Snapshot(p control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
 	if p != 0 {
 		*r = s.above[p]
 		return
 	}
-	if s.beating {
+	if s.heartbeats {
 		s.register = healthy(s.clock)
 	}
 	*r = s.register
 }
-func (s *stage) Apply(c control.Command) error {
+func (s *fakeNode) Apply(c control.Command) error {
 	s.note("apply %d", c.Kind)
 	return s.applyErr
 }
-func (s *stage) Trouble() error { return s.beatErr }
-func (s *stage) Name(level uint8, _ *control.Roster) error {
+func (s *fakeNode) Trouble() error { return s.beatErr }
+func (s *fakeNode) Name(level uint8, _ *control.Roster) error {
 	s.note("name %d", level)
 	return s.nameErr
 }
-func (s *stage) Send(out []control.Outgoing) error {
+func (s *fakeNode) Send(out []control.Outgoing) error {
 	s.note("send %d", len(out))
 	return s.sendErr
 }
-func (s *stage) Stamp(uint16)                { s.stamps++ }
-func (s *stage) Show(*[control.Slots]uint32) { s.note("show") }
-func (s *stage) Interrupt()                  { s.interrupts++; s.ring() }
-func (s *stage) ring() {
+func (s *fakeNode) Stamp(uint16)                { s.stamps++ }
+func (s *fakeNode) Show(*[control.Slots]uint32) { s.note("show") }
+func (s *fakeNode) Interrupt()                  { s.interrupts++; s.ring() }
+func (s *fakeNode) ring() {
 	if s.bell != nil {
 		s.bell <- struct{}{}
 	}
 }
 
-func (s *stage) Step(now control.Time, in control.HostInput) control.HostOutput {
+func (s *fakeNode) Step(now control.Time, in control.HostInput) control.HostOutput {
 	s.tallies = *in.Tallies
 	in.Registers, in.Tallies = nil, nil
 	s.steps = append(s.steps, in)
@@ -108,19 +109,19 @@ func (s *stage) Step(now control.Time, in control.HostInput) control.HostOutput 
 	s.out = control.HostOutput{}
 	return out
 }
-func (s *stage) Deadline() control.Time        { return s.due }
-func (s *stage) ExpectOutage(nodes []string)   { s.note("expect outage %v", nodes) }
-func (s *stage) Overhear(control.Time, uint64) {}
+func (s *fakeNode) Deadline() control.Time        { return s.due }
+func (s *fakeNode) ExpectOutage(nodes []string)   { s.note("expect outage %v", nodes) }
+func (s *fakeNode) Overhear(control.Time, uint64) {}
 
-func (s *stage) Expect(down []string) { s.note("expect %v", down) }
-func (s *stage) Health() uint16       { return control.HealthVirtual | control.HealthDisks }
-func (s *stage) Watch(level uint8) (of control.Bitmap) {
+func (s *fakeNode) Expect(down []string) { s.note("expect %v", down) }
+func (s *fakeNode) Health() uint16       { return control.HealthVirtual | control.HealthDisks }
+func (s *fakeNode) Watch(level uint8) (of control.Bitmap) {
 	if level == 0 {
 		of = s.watch
 	}
 	return of
 }
-func (s *stage) Status(control.Time, *[control.Places]control.Register) (st control.HostStatus) {
+func (s *fakeNode) Status(control.Time, *[control.Places]control.Register) (st control.HostStatus) {
 	st.Group.States[1] = view.Stale
 	if s.suspected {
 		st.Group.States[2] = view.Suspect
@@ -128,35 +129,35 @@ func (s *stage) Status(control.Time, *[control.Places]control.Register) (st cont
 	return st
 }
 
-func (s *stage) record(*control.InstanceRecord) error {
+func (s *fakeNode) writeRecord(*control.InstanceRecord) error {
 	if s.disk != nil {
 		<-s.disk
 	}
 	s.note("record")
 	return nil
 }
-func (s *stage) hold(r control.PlaceRosters)              { s.note("hold %d", r.Place) }
-func (s *stage) depart(l []control.Departure)             { s.note("depart %d", len(l)) }
-func (s *stage) knock(addresses []string, _ func(string)) { s.note("knock at %v", addresses) }
-func (s *stage) message(l control.Envelope)               { s.note("message to %s", l.To) }
-func (s *stage) publish(v *view.ClusterView)              { s.note("publish %d", v.Epoch()) }
-func (s *stage) remember()                                { s.note("remember") }
-func (s *stage) install(v *view.ClusterView)              { s.note("view %d", v.Epoch()) }
-func (s *stage) provide(t *virtual.Table)                 { s.note("provide %d", t.Version) }
-func (s *stage) ordered(o []control.VirtualOutcome)       { s.note("ordered %d", len(o)) }
-func (s *stage) event(e *control.Event, _ uint64) {
+func (s *fakeNode) setRosters(r control.PlaceRosters)           { s.note("hold %d", r.Place) }
+func (s *fakeNode) setDepartures(l []control.Departure)         { s.note("depart %d", len(l)) }
+func (s *fakeNode) probe(addresses []string, _ func(string))    { s.note("probe %v", addresses) }
+func (s *fakeNode) send(l control.Envelope)                     { s.note("message to %s", l.To) }
+func (s *fakeNode) publish(v *view.ClusterView)                 { s.note("publish %d", v.Epoch()) }
+func (s *fakeNode) saveCache()                                  { s.note("remember") }
+func (s *fakeNode) install(v *view.ClusterView)                 { s.note("view %d", v.Epoch()) }
+func (s *fakeNode) setVMTable(t *virtual.Table)                 { s.note("provide %d", t.Version) }
+func (s *fakeNode) finishVMCommands(o []control.VirtualOutcome) { s.note("ordered %d", len(o)) }
+func (s *fakeNode) event(e *control.Event, _ uint64) {
 	s.note("event %v", e.Kind)
 	s.installAt = e.Install
 }
-func (s *stage) validity(valid bool) {
-	s.told, s.toldAt = append(s.told, valid), append(s.toldAt, s.clock)
+func (s *fakeNode) reportValidity(valid bool) {
+	s.validities, s.validityTimes = append(s.validities, valid), append(s.validityTimes, s.clock)
 }
-func (s *stage) troubled(err error)       { s.note("troubled %v", err != nil) }
-func (s *stage) unwritten(err error)      { s.note("unwritten %v", err != nil) }
-func (s *stage) look(seen *snapshot.Host) { s.seen = seen }
-func (s *stage) tick()                    { s.ticks++ }
+func (s *fakeNode) reportSendError(err error)           { s.note("send error %v", err != nil) }
+func (s *fakeNode) reportDiskError(err error)           { s.note("disk error %v", err != nil) }
+func (s *fakeNode) publishSnapshot(seen *snapshot.Host) { s.snapshot = seen }
+func (s *fakeNode) tick()                               { s.ticks++ }
 
-func everything() control.HostOutput {
+func fullOutput() control.HostOutput {
 	rosters := []*control.Roster{{}}
 	return control.HostOutput{
 		Record: &control.InstanceRecord{}, RecordFirst: true,
@@ -169,56 +170,56 @@ func everything() control.HostOutput {
 	}
 }
 
-// TestOutputIsCarriedOutInOrder: what others wait for comes first, and readers of a new view have the processor then.
-func TestOutputIsCarriedOutInOrder(t *testing.T) {
-	s := &stage{}
+// The loop performs the urgent results of a step first, and defers the rest so that readers of a new view get the CPU.
+func TestUrgentOutputComesFirst(t *testing.T) {
+	s := &fakeNode{}
 	l := newLoop(s, s, s)
 	turn := func(want ...string) {
 		t.Helper()
 		s.trace = nil
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(want, s.trace); diff != "" {
-			t.Errorf("carried out (-want +got):\n%s", diff)
+			t.Errorf("actions (-want +got):\n%s", diff)
 		}
 	}
 	turn("show")
-	s.out = everything()
+	s.out = fullOutput()
 	turn("record", "name 0", "hold 0", "hold 2", "name 1", "hold 3", "apply 3", "apply 4", "send 2", "message to a", "message to b", "publish 7")
 	l.nextTick = control.MaxTime
-	if at := s.clock.Add(readersFirst); l.deadline() != at {
-		t.Errorf("tells of the view at %d, not %d", l.deadline(), at)
+	if at := s.clock.Add(singleGroupReportDelay); l.deadline() != at {
+		t.Errorf("the view is reported at %d, want %d", l.deadline(), at)
 	}
-	s.seen = nil
+	s.snapshot = nil
 	turn("remember", "view 7", "event installed")
-	if s.seen == nil {
+	if s.snapshot == nil {
 		t.Error("the API has the state from before the view")
 	}
 }
 
-// TestViewComesBeforeHousekeeping: where the plane calls for a step, a new view waits for nothing that may follow it.
+// If the data plane caused a step, the new view is published before any housekeeping.
 func TestViewComesBeforeHousekeeping(t *testing.T) {
-	s := &stage{clock: 5, wake: dataplane.Wakes{control.WakeCommitted}}
+	s := &fakeNode{clock: 5, wake: dataplane.Wakes{control.WakeCommitted}}
 	l := newLoop(s, s, s)
-	l.follow = func() error { s.note("follow"); return nil }
+	l.beforeStep = func() error { s.note("follow"); return nil }
 	s.out = control.HostOutput{View: &view.ClusterView{Top: &view.Group{Seq: 7}}, Events: []control.Event{{Kind: control.EventInstalled, Install: 1}}}
-	if err := l.turn(); err != nil {
+	if err := l.iterate(); err != nil {
 		t.Fatal(err)
 	}
 	shown := s.clock
 	if diff := cmp.Diff([]string{"publish 7"}, s.trace); diff != "" || s.stamps != 0 {
-		t.Errorf("stamped %d times; carried out (-want +got):\n%s", s.stamps, diff)
+		t.Errorf("stamped %d times; actions (-want +got):\n%s", s.stamps, diff)
 	}
 	s.wake = dataplane.Wakes{}
-	if err := l.turn(); err != nil {
+	if err := l.iterate(); err != nil {
 		t.Fatal(err)
 	}
-	if s.clock != shown.Add(readersFirst) {
-		t.Errorf("told at %d of a view shown at %d", s.clock, shown)
+	if s.clock != shown.Add(singleGroupReportDelay) {
+		t.Errorf("reported at %d a view that was published at %d", s.clock, shown)
 	}
 	if diff := cmp.Diff([]string{"publish 7", "follow", "view 7", "event installed", "show"}, s.trace); diff != "" || s.stamps != 1 {
-		t.Errorf("stamped %d times; carried out (-want +got):\n%s", s.stamps, diff)
+		t.Errorf("stamped %d times; actions (-want +got):\n%s", s.stamps, diff)
 	}
 	if s.installAt != shown {
 		t.Errorf("installed at %d, but readers had the view at %d", s.installAt, shown)
@@ -228,32 +229,32 @@ func TestViewComesBeforeHousekeeping(t *testing.T) {
 func TestFailureLeavesTheRestUndone(t *testing.T) {
 	broken := errors.New("broken")
 	for name, test := range map[string]struct {
-		s    stage
+		s    fakeNode
 		last string
 	}{
-		"name":    {stage{nameErr: broken}, "name 0"},
-		"command": {stage{applyErr: broken}, "apply 3"},
+		"name":    {fakeNode{nameErr: broken}, "name 0"},
+		"command": {fakeNode{applyErr: broken}, "apply 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &test.s
-			s.out = everything()
-			if err := newLoop(s, s, s).turn(); !errors.Is(err, broken) {
-				t.Errorf("turn returned %v", err)
+			s.out = fullOutput()
+			if err := newLoop(s, s, s).iterate(); !errors.Is(err, broken) {
+				t.Errorf("iterate returned %v", err)
 			}
 			if got := s.trace[len(s.trace)-1]; got != test.last {
-				t.Errorf("went on to %q", got)
+				t.Errorf("the last action was %q", got)
 			}
 		})
 	}
 }
 
-func TestTroubleWithSendingIsToldOnce(t *testing.T) {
-	s := &stage{}
+func TestSendErrorIsReportedOnce(t *testing.T) {
+	s := &fakeNode{}
 	l := newLoop(s, s, s)
 	turn := func(err error) {
 		t.Helper()
 		s.sendErr, s.out = err, control.HostOutput{Frames: make([]control.Outgoing, 1), Messages: []control.Envelope{{To: "a"}}}
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -263,34 +264,33 @@ func TestTroubleWithSendingIsToldOnce(t *testing.T) {
 	}
 	turn(nil)
 	got := strings.Join(s.trace, ",")
-	want := "send 1,message to a,show,send 1,message to a,troubled true,send 1,message to a,send 1,message to a,send 1,message to a,troubled false"
+	want := "send 1,message to a,show,send 1,message to a,send error true,send 1,message to a,send 1,message to a,send 1,message to a,send error false"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
 
-// TestSuspicionIsLookedAtAgain: a member that missed a round and answers again is not shown as suspect until something
-// else happens.
-func TestSuspicionIsLookedAtAgain(t *testing.T) {
-	s := &stage{suspected: true}
+// A member that missed a round and then answers again stops being shown as suspect, even if nothing else happens.
+func TestSuspectsAreRechecked(t *testing.T) {
+	s := &fakeNode{suspected: true}
 	l := newLoop(s, s, s)
-	l.nap = time.Hour
+	l.maxSleep = time.Hour
 	for _, want := range []view.State{view.Suspect, view.Suspect, view.Unknown} {
 		s.suspected = want == view.Suspect
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.seen.Status.Group.States[2]; got != want {
+		if got := s.snapshot.Status.Group.States[2]; got != want {
 			t.Errorf("after %v it is shown as %v, want %v", time.Duration(s.clock), got, want)
 		}
 	}
-	if s.clock != control.Time(2*suspicion) || l.deadline() < control.Time(time.Hour) {
-		t.Errorf("looked last at %v, and the next time at %v", time.Duration(s.clock), time.Duration(l.deadline()))
+	if s.clock != control.Time(2*suspectRecheck) || l.deadline() < control.Time(time.Hour) {
+		t.Errorf("the last check was at %v, and the next is at %v", time.Duration(s.clock), time.Duration(l.deadline()))
 	}
 }
 
 func TestJoinsLeaveRoomInTheInbox(t *testing.T) {
-	s := &stage{}
+	s := &fakeNode{}
 	l := newLoop(s, s, s)
 	processed := 0
 	offer := func(kind control.MessageKind) error {
@@ -301,13 +301,13 @@ func TestJoinsLeaveRoomInTheInbox(t *testing.T) {
 	if err := offer(control.MessageVote); err != nil {
 		t.Errorf("a founder's vote behind %d joins: %v", len(l.inbox), err)
 	}
-	if err := l.turn(); err != nil || processed != 1 {
+	if err := l.iterate(); err != nil || processed != 1 {
 		t.Errorf("one turn reported %d messages as processed: %v", processed, err)
 	}
 }
 
 func TestInputsWaitInABoundedQueue(t *testing.T) {
-	s := &stage{}
+	s := &fakeNode{}
 	l := newLoop(s, s, s)
 	for i := range inboxMax {
 		if err := l.offer(input{HostInput: control.HostInput{Abandon: uint32(i)}}); err != nil {
@@ -315,13 +315,13 @@ func TestInputsWaitInABoundedQueue(t *testing.T) {
 		}
 	}
 	if err := l.offer(input{}); !errors.Is(err, errBusy) {
-		t.Errorf("a full queue said %v", err)
+		t.Errorf("a full queue returned %v", err)
 	}
 	if s.interrupts != inboxMax {
 		t.Errorf("%d interrupts for %d inputs", s.interrupts, inboxMax)
 	}
 	for range inboxMax {
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -335,26 +335,26 @@ func TestInputsWaitInABoundedQueue(t *testing.T) {
 	}
 }
 
-// TestOrdersAreAnswered: who gave an order learns that it was taken, or why the host refused it.
-func TestOrdersAreAnswered(t *testing.T) {
-	refused := []control.Event{{Kind: control.EventInstalled, Why: "joined"}, {Kind: control.EventRefused, Why: "somebody leads"}}
+// The sender of a command learns that it was accepted, or why the protocol refused it.
+func TestCommandsAreAnswered(t *testing.T) {
+	refused := []control.Event{{Kind: control.EventInstalled, Why: "joined"}, {Kind: control.EventRefused, Why: "a leader exists"}}
 	for _, tc := range []struct {
 		order  control.Order
 		events []control.Event
 		want   string
 	}{
 		{control.OrderLeave, nil, "<nil>"},
-		{control.OrderLeave, refused, "<nil>"}, // that was about something else
+		{control.OrderLeave, refused, "<nil>"}, // The refusal is unrelated to this command.
 		{control.OrderRecover, refused[:1], "<nil>"},
-		{control.OrderRecover, refused, "somebody leads"},
+		{control.OrderRecover, refused, "a leader exists"},
 	} {
-		s := &stage{out: control.HostOutput{Events: tc.events}}
+		s := &fakeNode{out: control.HostOutput{Events: tc.events}}
 		l := newLoop(s, s, s)
 		taken := make(chan error, 1)
-		if err := l.offer(input{HostInput: control.HostInput{Order: tc.order}, taken: taken}); err != nil {
+		if err := l.offer(input{HostInput: control.HostInput{Order: tc.order}, done: taken}); err != nil {
 			t.Fatal(err)
 		}
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 		if got := fmt.Sprint(<-taken); got != tc.want {
@@ -363,69 +363,69 @@ func TestOrdersAreAnswered(t *testing.T) {
 	}
 }
 
-func TestIdleLoopWakesOnceInANap(t *testing.T) {
-	const naps, nap = 100, 5 * time.Second
-	s := &stage{clock: 1, every: nap, beating: true}
+func TestIdleLoopWakesOncePerMaxSleep(t *testing.T) {
+	const naps, sleep = 100, 5 * time.Second
+	s := &fakeNode{clock: 1, every: sleep, heartbeats: true}
 	l := newLoop(s, s, s)
-	l.nap = nap
-	for s.clock < 1+naps*control.Time(nap) {
-		if err := l.turn(); err != nil {
+	l.maxSleep = sleep
+	for s.clock < 1+naps*control.Time(sleep) {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if s.waits > naps+2 {
-		t.Errorf("%d wake-ups in %d naps", s.waits, naps)
+		t.Errorf("%d wake-ups in %d sleep periods", s.waits, naps)
 	}
 	if s.ticks < naps {
-		t.Errorf("%d ticks in %d naps", s.ticks, naps)
+		t.Errorf("%d ticks in %d sleep periods", s.ticks, naps)
 	}
-	if diff := cmp.Diff([]bool{true}, s.told); diff != "" {
-		t.Errorf("validity told (-want +got):\n%s", diff)
+	if diff := cmp.Diff([]bool{true}, s.validities); diff != "" {
+		t.Errorf("reported validity (-want +got):\n%s", diff)
 	}
 }
 
-func TestEndOfTheLeaseIsToldWhenItComes(t *testing.T) {
+func TestLeaseExpiryIsReportedOnTime(t *testing.T) {
 	const start = control.Time(time.Hour)
-	s := &stage{clock: start, every: time.Second}
+	s := &fakeNode{clock: start, every: time.Second}
 	s.register = healthy(start)
 	l := newLoop(s, s, s)
-	if err := l.turn(); err != nil {
+	if err := l.iterate(); err != nil {
 		t.Fatal(err)
 	}
-	until := s.register.LeaseUntil // no beat arrives any more
+	until := s.register.LeaseUntil // No more heartbeats arrive.
 	s.clock = start.Add(3 * s.register.Interval())
 	for range 3 {
-		if err := l.turn(); err != nil { // the first because the plane noticed the silence
+		if err := l.iterate(); err != nil { // The first iteration stands for the data plane's silence wake-up.
 			t.Fatal(err)
 		}
 	}
-	if diff := cmp.Diff([]bool{true, false}, s.told); diff != "" {
-		t.Fatalf("validity told (-want +got):\n%s", diff)
+	if diff := cmp.Diff([]bool{true, false}, s.validities); diff != "" {
+		t.Fatalf("reported validity (-want +got):\n%s", diff)
 	}
-	if s.toldAt[1] != until {
-		t.Errorf("told %v after the lease ended", s.toldAt[1].Since(until))
+	if s.validityTimes[1] != until {
+		t.Errorf("reported %v after the lease expired", s.validityTimes[1].Since(until))
 	}
 }
 
-func TestBeginOfTheLeaseIsToldWithinAnInterval(t *testing.T) {
-	s := &stage{clock: control.Time(time.Hour), every: time.Second}
+func TestNewLeaseIsReportedWithinAnInterval(t *testing.T) {
+	s := &fakeNode{clock: control.Time(time.Hour), every: time.Second}
 	s.register = healthy(s.clock)
 	s.register.LeaseUntil = 0
 	l := newLoop(s, s, s)
-	if err := l.turn(); err != nil {
+	if err := l.iterate(); err != nil {
 		t.Fatal(err)
 	}
 	granted := s.clock + 1
 	s.register = healthy(granted)
-	if err := l.turn(); err != nil {
+	if err := l.iterate(); err != nil {
 		t.Fatal(err)
 	}
-	if len(s.told) != 1 || s.toldAt[0].Since(granted) > s.register.Interval() {
-		t.Errorf("told %v at %v", s.told, s.toldAt)
+	if len(s.validities) != 1 || s.validityTimes[0].Since(granted) > s.register.Interval() {
+		t.Errorf("reported %v at %v", s.validities, s.validityTimes)
 	}
 }
 
-// healthy is a member's register just after a beat.
+// healthy returns the register of a member that has just received a heartbeat.
 func healthy(now control.Time) control.Register {
 	return control.Register{
 		State: control.RegisterMember, IntervalUS: 10_000, LeaseUS: 35_000, Rounds: 5, BeatAt: now,
@@ -433,26 +433,26 @@ func healthy(now control.Time) control.Register {
 	}
 }
 
-func TestLoopShowsWhatItSees(t *testing.T) {
-	s := &stage{watch: control.Of(3, 5)}
+func TestLoopPublishesSnapshot(t *testing.T) {
+	s := &fakeNode{watch: control.Of(3, 5)}
 	l := newLoop(s, s, s)
 	l.tallies[0].Members[5] = control.Member{AgentAgeMS: 12}
 	l.tallies[0].Heard[5] = control.Heard{EchoAt: 9, Answered: 1, Round: 4}
 	l.tallies[0].Asking.Round = 6
-	if err := l.turn(); err != nil {
+	if err := l.iterate(); err != nil {
 		t.Fatal(err)
 	}
 	want := []snapshot.Member{{Slot: 3, DaemonAgeMS: control.NoAgent}, {Slot: 5, EchoAt: 9, Round: 4, DaemonAgeMS: 12}}
-	if diff := cmp.Diff(want, s.seen.Members, cmp.AllowUnexported(snapshot.Member{})); diff != "" {
+	if diff := cmp.Diff(want, s.snapshot.Members, cmp.AllowUnexported(snapshot.Member{})); diff != "" {
 		t.Errorf("members (-want +got):\n%s", diff)
 	}
-	if s.seen.Asking.Round != 6 || s.seen.Status.Group.States[1] != view.Stale {
-		t.Errorf("snapshot %+v", s.seen.Asking)
+	if s.snapshot.Asking.Round != 6 || s.snapshot.Status.Group.States[1] != view.Stale {
+		t.Errorf("snapshot %+v", s.snapshot.Asking)
 	}
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
-	s := &stage{every: time.Second, bell: make(chan struct{}, 8)}
+	s := &fakeNode{every: time.Second, bell: make(chan struct{}, 8)}
 	l := newLoop(s, s, s)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -464,17 +464,16 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestTalliesAreThoseOfSeats: a host that votes above its group sees what it collects there, and no
-// other host has the memory for it.
-func TestTalliesAreThoseOfSeats(t *testing.T) {
-	s := &stage{}
+// A tally above level 0 is allocated and passed to the protocol only if the node votes at that level.
+func TestOnlyVotersAllocateUpperTallies(t *testing.T) {
+	s := &fakeNode{}
 	l := newLoop(s, s, s)
 	for _, votes := range []bool{false, true} {
 		s.above[2].State = control.RegisterMember
 		if votes {
 			s.above[3].State = control.RegisterJoining
 		}
-		if err := l.turn(); err != nil {
+		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 		if s.tallies[0] == nil || (s.tallies[1] != nil) != votes || s.tallies[2] != nil {

@@ -13,10 +13,10 @@ import (
 	"rollcall/control"
 )
 
-// notifier tells the service manager how the daemon fares, where there is one. Its methods
-// return at once.
+// notifier sends readiness, status and watchdog notifications to systemd, if systemd started the daemon. Only run
+// blocks.
 type notifier struct {
-	watchdog time.Duration // 0: none
+	watchdog time.Duration // the watchdog timeout; 0 if disabled
 	alive    chan struct{}
 	status   chan string
 }
@@ -25,7 +25,7 @@ func newNotifier() *notifier {
 	return &notifier{watchdog: watchdog(), alive: make(chan struct{}, 1), status: make(chan string, 1)}
 }
 
-// watchdog is how long the service manager waits for a sign of life; 0: it waits for none.
+// watchdog returns systemd's watchdog timeout, or 0 if the watchdog is disabled.
 func watchdog() time.Duration {
 	every, err := systemd.SdWatchdogEnabled(false)
 	if err != nil {
@@ -34,10 +34,10 @@ func watchdog() time.Duration {
 	return every
 }
 
-// run talks to the service manager until ctx ends: READY first, so the daemon must be.
+// run sends notifications until ctx ends. It starts with READY, so the daemon must be ready when run is called.
 func (n *notifier) run(ctx context.Context) {
 	_, _ = systemd.SdNotify(false, systemd.SdNotifyReady)
-	if n.watchdog > 0 { // notifyBegins may have changed it
+	if n.watchdog > 0 { // Restore the timeout that notifyStarting may have raised.
 		_, _ = systemd.SdNotify(false, fmt.Sprintf("WATCHDOG_USEC=%d", n.watchdog.Microseconds()))
 	}
 	for {
@@ -53,8 +53,7 @@ func (n *notifier) run(ctx context.Context) {
 	}
 }
 
-// tick says that the loop turns. The loop alone calls it, so that a loop that hangs is
-// found out.
+// tick feeds the watchdog. Only the loop may call it, so that systemd detects a hung loop.
 func (n *notifier) tick() {
 	if n.watchdog == 0 {
 		return
@@ -65,8 +64,8 @@ func (n *notifier) tick() {
 	}
 }
 
-// say replaces what `systemctl status` shows. The loop alone calls it.
-func (n *notifier) say(status string) {
+// setStatus replaces the text that `systemctl status` shows. Only the loop may call it.
+func (n *notifier) setStatus(status string) {
 	select {
 	case <-n.status:
 	default:
@@ -74,39 +73,43 @@ func (n *notifier) say(status string) {
 	n.status <- status
 }
 
-// managed reports whether a service manager started the daemon, waits to hear from it, and starts it again.
-func managed() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
+// isService reports whether a service manager started the daemon and expects notifications.
+func isService() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
 
 const (
-	statusMax = 1024            // bytes of a status; the service manager ignores messages that are too long
-	loading   = 5 * time.Minute // that a busy node may need for the programs, as TimeoutStartSec of the unit
+	// statusMax is the maximum length of a status in bytes. systemd ignores longer messages.
+	statusMax = 1024
+	// loadTimeout is the time that a busy node may need to load the BPF programs. It equals the unit's TimeoutStartSec.
+	loadTimeout = 5 * time.Minute
 )
 
-// notifyWaits says that the daemon is up, and what it waits for before it can do anything.
-func notifyWaits(what string, since time.Time) {
+// notifyWaiting reports the daemon as ready, with a status that says what it is waiting for.
+func notifyWaiting(what string, since time.Time) {
 	what = strings.ToValidUTF8(what[:min(len(what), statusMax)], "")
-	_, _ = systemd.SdNotify(false, fmt.Sprintf("%s\nSTATUS=waits since %s: %s", systemd.SdNotifyReady, since.Format(time.DateTime), what))
+	_, _ = systemd.SdNotify(false, fmt.Sprintf("%s\nSTATUS=waiting since %s: %s", systemd.SdNotifyReady, since.Format(time.DateTime), what))
 }
 
-// notifyBegins says that a daemon that waited does so no longer: it has no loop yet that could tell that it is alive.
-func notifyBegins() {
-	_, _ = systemd.SdNotify(false, fmt.Sprintf("STATUS=begins\nWATCHDOG_USEC=%d", loading.Microseconds()))
+// notifyStarting reports that the wait is over. It also extends the watchdog timeout, because the loop, which feeds the
+// watchdog, is not running yet.
+func notifyStarting() {
+	_, _ = systemd.SdNotify(false, fmt.Sprintf("STATUS=starting\nWATCHDOG_USEC=%d", loadTimeout.Microseconds()))
 }
 
-// notifyAlive is for a daemon that waits.
+// notifyAlive feeds the watchdog while the daemon waits to start.
 func notifyAlive() { _, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog) }
 
-// lookDue tells, until stop, when notifyAlive is due and a look at what no event tells of.
-func lookDue() (due <-chan time.Time, stop func()) {
+// startupTicker returns a ticker for a daemon that waits to start. On each tick the daemon must feed the watchdog, and
+// retry in case of a change that causes no event.
+func startupTicker() (due <-chan time.Time, stop func()) {
 	t := time.NewTicker(cmp.Or(watchdog(), 20*time.Second) / 2)
 	return t.C, t.Stop
 }
 
-// napOf is how long this daemon sleeps at most where nothing wakes it. Then it shows that it lives, and looks at what
-// no event tells of. The service manager, too, sees two signs of life before it starts another daemon.
-func napOf(grace, watchdog time.Duration) time.Duration {
-	if nap := control.Nap(grace); watchdog == 0 || nap < watchdog/2 {
-		return nap
+// maxSleepFor returns the longest time that an idle loop may sleep. After that it must show that it is alive, and poll
+// for changes that cause no event. The result is at most half of the watchdog timeout.
+func maxSleepFor(grace, watchdog time.Duration) time.Duration {
+	if sleep := control.Nap(grace); watchdog == 0 || sleep < watchdog/2 {
+		return sleep
 	}
 	return watchdog / 2
 }

@@ -19,23 +19,25 @@ import (
 	"rollcall/view/publish"
 )
 
-// opened is what a daemon serves with. Whatever is in its way shows when it is opened, and nobody has heard of the
-// daemon then: one that cannot have all of it may wait, and try again.
-type opened struct {
+// resources holds the listeners and the data plane. They are opened before the daemon contacts any peer, so after a
+// failure it can safely wait and retry.
+type resources struct {
 	listeners *listeners
 	plane     dataplane.Plane
-	full      bool // there was no room for the founder's record: there may be soon
+	// diskFull is set if there was no space for the founder's record. The daemon starts anyway and retries the write.
+	diskFull bool
 }
 
-// open opens all of it, or nothing. What is open stays so.
+// open opens all resources, or none of them. It does nothing if they are already open.
 func (p *plan) open() error {
-	if p.opened.plane != nil {
+	if p.resources.plane != nil {
 		return nil
 	}
 	statedir.RemoveAbandoned(p.cfg.StateDir)
 	err := statedir.OpenFounder(p.cfg, &p.control.Record)
-	if errors.Is(err, unix.EROFS) { // a service has its own sight of the file systems, from when it was started
-		return fmt.Errorf("%w; a founder writes there: see that it can, then restart rollcalld", err)
+	// A systemd service keeps the mounts that it had at its start, so waiting would not help.
+	if errors.Is(err, unix.EROFS) {
+		return fmt.Errorf("%w; a founder needs a writable state_dir; fix that, then restart rollcalld", err)
 	}
 	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
 	if err != nil && !full {
@@ -47,9 +49,9 @@ func (p *plan) open() error {
 	}
 	plane, err := dataplane.Open(p.options)
 	if err == nil {
-		p.opened = opened{l, plane, full}
-		if err = resume(plane, &p.control.Held); err == nil {
-			err = p.usurps(plane)
+		p.resources = resources{l, plane, full}
+		if err = restoreRosters(plane, &p.control.Held); err == nil {
+			err = p.checkNameConflict(plane)
 		}
 		if err != nil {
 			p.close()
@@ -63,21 +65,21 @@ func (p *plan) open() error {
 	return err
 }
 
-// close lets go of it; the kernel goes on answering.
+// close releases the resources. The kernel keeps answering heartbeats.
 func (p *plan) close() {
-	p.opened.plane.Close()
-	p.opened.listeners.close()
-	p.opened = opened{}
+	p.resources.plane.Close()
+	p.resources.listeners.close()
+	p.resources = resources{}
 }
 
-// listeners are where the daemon can be reached. No two daemons of a host can have the same.
+// listeners holds the daemon's listening sockets. Two daemons on one host cannot share any of them.
 type listeners struct {
 	api, pages net.Listener
 	daemons    []net.Listener
-	all        []io.Closer // and the claims of the interfaces
+	all        []io.Closer // everything to close, including the locks on the interfaces and on state_dir
 }
 
-// listen opens all of them, or none.
+// listen opens all listeners and takes all locks, or none of them.
 func (p *plan) listen() (_ *listeners, err error) {
 	l := &listeners{}
 	defer func() {
@@ -86,7 +88,7 @@ func (p *plan) listen() (_ *listeners, err error) {
 		}
 	}()
 	for _, name := range p.cfg.Interfaces {
-		c, err := claim(name)
+		c, err := lockInterface(name)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +108,7 @@ func (p *plan) listen() (_ *listeners, err error) {
 		l.daemons = append(l.daemons, daemons)
 	}
 	if p.cfg.Founder() {
-		c, err := claimState(p.cfg.StateDir)
+		c, err := lockStateDir(p.cfg.StateDir)
 		if err != nil {
 			return nil, err
 		}
@@ -122,47 +124,46 @@ func (l *listeners) keep(one net.Listener, err error) (net.Listener, error) {
 	return one, err
 }
 
-// close closes what its server has not closed already: twice harms nobody.
+// close closes all listeners. Closing one that its server has already closed is harmless.
 func (l *listeners) close() {
 	for _, one := range l.all {
 		one.Close()
 	}
 }
 
-// claim makes this process the only rollcalld of the interface. The name belongs to the
-// network namespace, as the interface does, and is free again when the process ends, however
-// it does.
-func claim(iface string) (io.Closer, error) {
+// lockInterface ensures that this process is the only rollcalld on an interface. The lock is an abstract Unix socket.
+// Like the interface it belongs to the network namespace, and the kernel releases it however the process exits.
+func lockInterface(iface string) (io.Closer, error) {
 	name := "@rollcalld/" + iface
 	l, err := net.Listen("unix", name)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("interface %s: another rollcalld (pid %s) serves it; stop that one first", iface, holder(name))
+		return nil, fmt.Errorf("interface %s: another rollcalld (pid %s) is using it; stop that daemon first", iface, listenerPID(name))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("claim interface %s: %w", iface, err)
+		return nil, fmt.Errorf("lock interface %s: %w", iface, err)
 	}
 	return l, nil
 }
 
-// claimState makes this daemon the only one that keeps a founder's record in a folder: two founders that share one, as
-// on a file system that all nodes have, would be one and the same voter. File systems that know no locks are trusted.
-func claimState(dir string) (io.Closer, error) {
+// lockStateDir ensures that no other founder uses the same directory. Two founders that shared a record, for example on
+// a network file system, would act as a single voter. If the file system does not support locks, the check is skipped.
+func lockStateDir(dir string) (io.Closer, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, statedir.Mode)
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		return io.NopCloser(nil), nil // a founder outlives a full disk
+		return io.NopCloser(nil), nil // A full disk must not prevent a founder from starting.
 	}
 	if err != nil {
-		return nil, fmt.Errorf("claim state_dir: %w", err)
+		return nil, fmt.Errorf("lock state_dir: %w", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		f.Close()
-		return nil, fmt.Errorf("state_dir %s is that of another daemon, here or on another node: each founder needs one of its own, on a disk of its own", dir)
+		return nil, fmt.Errorf("state_dir %s is in use by another daemon, on this or another node; each founder needs its own directory on its own disk", dir)
 	}
 	return f, nil
 }
 
-// holder finds the process that listens at a unix socket.
-func holder(name string) string {
+// listenerPID returns the PID of the process that listens on a Unix socket, or "unknown".
+func listenerPID(name string) string {
 	c, err := net.Dial("unix", name)
 	if err != nil {
 		return "unknown"
@@ -181,10 +182,10 @@ func holder(name string) string {
 	return pid
 }
 
-// resume tells a plane that goes on where an earlier daemon stopped who has which slot. An
-// older roster than the register's would make strangers of members; the host will fetch
-// the right one.
-func resume(plane dataplane.Plane, held *[control.Places][]*control.Roster) error {
+// restoreRosters loads the saved rosters into a data plane that was adopted from a previous daemon. It skips a roster
+// that does not match the register, because an outdated one would map slots to the wrong nodes. The protocol then
+// fetches the current roster.
+func restoreRosters(plane dataplane.Plane, held *[control.Places][]*control.Roster) error {
 	for p, rosters := range held {
 		place := control.Place(p)
 		var r control.Register
@@ -193,7 +194,7 @@ func resume(plane dataplane.Plane, held *[control.Places][]*control.Roster) erro
 			continue
 		}
 		if err := plane.Name(place.Level(), rosters[0]); err != nil {
-			return fmt.Errorf("name the slots of the group at level %d: %w", place.Level(), err)
+			return fmt.Errorf("load the roster of level %d into the data plane: %w", place.Level(), err)
 		}
 	}
 	return nil

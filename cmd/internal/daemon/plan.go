@@ -15,21 +15,21 @@ import (
 	"rollcall/dataplane"
 )
 
-// plan is everything that is settled before anything starts.
+// plan holds everything that is derived from the configuration before the daemon starts.
 type plan struct {
-	cfg      *config.Config
-	keys     key.Ring
-	identity *rpc.Identity
-	options  dataplane.Options
-	control  control.HostConfig
-	nap      time.Duration    // for how long the daemon sleeps at most
-	begin    start            // where all of it comes from
-	hangups  <-chan os.Signal // each asks to read the key file again
-	opened   opened
+	cfg       *config.Config
+	keys      key.Ring
+	identity  *rpc.Identity
+	options   dataplane.Options
+	control   control.HostConfig
+	maxSleep  time.Duration    // the longest time that the idle loop sleeps
+	args      arguments        // the command line from which the plan was built
+	hangups   <-chan os.Signal // delivers SIGHUP, which reloads the key file
+	resources resources
 }
 
-// prepare reads what the configuration names and settles the plan. It changes nothing. The error is a
-// dataplane.MissingError where only an interface is missing, or its address.
+// prepare reads the files that the configuration names, and builds the plan. It changes nothing. If only an interface
+// or its address is missing, the error is a dataplane.MissingError.
 func prepare(cfg *config.Config) (*plan, error) {
 	ring, err := key.Load(cfg.KeyFile)
 	if err != nil {
@@ -44,18 +44,18 @@ func prepare(cfg *config.Config) (*plan, error) {
 		return nil, err
 	}
 	before := statedir.LoadCache(cfg)
-	nap := napOf(cfg.AgentGrace, watchdog())
-	p := &plan{cfg: cfg, keys: ring, identity: identity, nap: nap, options: dataplane.Options{
+	sleep := maxSleepFor(cfg.AgentGrace, watchdog())
+	p := &plan{cfg: cfg, keys: ring, identity: identity, maxSleep: sleep, options: dataplane.Options{
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, before.Held[0]),
 		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
 		Transport: cfg.Transport, Attach: cfg.Attach, Claimed: true, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
-		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: nap, RunsVMs: cfg.VirtualHost(),
+		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: sleep, RunsVMs: cfg.VirtualHost(),
 	}}
 	own, err := dataplane.LocalEndpoints(p.options)
 	if err != nil {
 		return nil, err
 	}
-	rpc, err := calledAt(cfg, own)
+	rpc, err := rpcAddress(cfg, own)
 	if err != nil {
 		return nil, err
 	}
@@ -69,22 +69,22 @@ func prepare(cfg *config.Config) (*plan, error) {
 	return p, nil
 }
 
-// calledAt is where other daemons call this one.
-func calledAt(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, error) {
+// rpcAddress returns the address at which peers reach this daemon.
+func rpcAddress(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, error) {
 	rpc := cfg.RPC
 	if !rpc.Addr().IsValid() {
 		rpc = netip.AddrPortFrom(own[0].UDP.Addr(), rpc.Port())
 	}
 	if !rpc.Addr().IsValid() {
 		return rpc, &dataplane.MissingError{
-			What:   fmt.Sprintf("interface %s has no address for calls between daemons", cfg.Interfaces[0]),
-			Remedy: "give it one, or set rpc to one of this host",
+			What:   fmt.Sprintf("interface %s has no address for RPCs between daemons", cfg.Interfaces[0]),
+			Remedy: "assign one, or set rpc to an address of this host",
 		}
 	}
 	return rpc, nil
 }
 
-// hostConfig is what package control is told of the configuration.
+// hostConfig converts the configuration to the form that package control uses.
 func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 	group := cfg.Own()
 	if len(cfg.Groups) > 1 {
@@ -104,14 +104,14 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 	return h
 }
 
-// viewSize is how large the page must be in which views are published: it holds two of all that
-// the inventory has, encoded.
+// viewSize returns the size in bytes of the shared memory in which views are published. It has room for two encoded
+// views of all configured nodes.
 func viewSize(cfg *config.Config) int {
-	const each, around = 16, 4096 // bytes beside a name, and beside all members
-	size := around
+	const perMember, perView = 16, 4096 // the overhead in bytes per member and per view
+	size := perView
 	for i := range cfg.Groups {
 		for _, name := range cfg.Groups[i].Nodes {
-			size += each + len(name)
+			size += perMember + len(name)
 		}
 	}
 	page := os.Getpagesize()

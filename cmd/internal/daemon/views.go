@@ -17,69 +17,70 @@ import (
 	"rollcall/view/publish"
 )
 
-// views shows those that are decided to readers, and tells everybody else of them.
-type views struct {
+// viewPublisher distributes committed views in two stages. publish writes a view to shared memory immediately, and
+// install later passes it to the history, the hooks and systemd.
+type viewPublisher struct {
 	log       zerolog.Logger
-	board     *snapshot.State
+	state     *snapshot.State
 	publisher *publish.Publisher
 	hooks     *hooks.Hooks
 	notifier  *notifier
 	records   *history.Records
-	published []published // that are yet to be installed, in order
-	summary   string      // of the one installed last
+	published []publishedView // the views that are published but not installed yet, in order
+	summary   string          // a one-line description of the last installed view
 }
 
-// published is a view that readers of the mapped one have, or why they do not.
-type published struct {
+// publishedView is a view between the two stages.
+type publishedView struct {
 	*snapshot.View
-	unseen error
-	placed history.TopMembers // above the groups, as it was then
+	err        error
+	topMembers history.TopMembers // the members of the top level when the view was published
 }
 
-// publish has readers see a view; placed are those above the groups by now.
-func (s *views) publish(v *view.ClusterView, placed history.TopMembers) {
-	next := published{View: snapshot.NewView(v), placed: placed}
-	next.unseen = s.publisher.PublishCluster(v, layoutFor(v))
+// publish writes a view to shared memory. placed holds the current members of the top level.
+func (s *viewPublisher) publish(v *view.ClusterView, placed history.TopMembers) {
+	next := publishedView{View: snapshot.NewView(v), topMembers: placed}
+	next.err = s.publisher.PublishCluster(v, layoutFor(v))
 	s.published = append(s.published, next)
 }
 
-func (s *views) install(v *view.ClusterView) {
+func (s *viewPublisher) install(v *view.ClusterView) {
 	next := s.published[0]
 	s.published = s.published[1:]
-	if next.unseen != nil {
-		s.log.Error().Err(next.unseen).Msg("readers of the mapped view see none")
+	if next.err != nil {
+		s.log.Error().Err(next.err).Msg("failed to publish the view in shared memory; readers see no view")
 	}
-	if missed := s.records.InstallView(next.View, next.placed); len(missed) > 0 {
+	if missed := s.records.InstallView(next.View, next.topMembers); len(missed) > 0 {
 		s.hooks.Missed(missed)
 	}
 	s.summary = fmt.Sprintf("epoch %d of instance %d: %d of %d nodes, leader %s",
-		v.Epoch(), v.Instance, next.Len(), s.board.Config.Size(), v.Leader)
-	s.notifier.say(s.summary)
+		v.Epoch(), v.Instance, next.Len(), s.state.Config.Size(), v.Leader)
+	s.notifier.setStatus(s.summary)
 	s.hooks.View(v)
-	s.board.Raise()
+	s.state.Raise()
 }
 
-func (s *views) validity(valid bool) {
+func (s *viewPublisher) reportValidity(valid bool) {
 	if valid {
 		s.log.Info().Msg("the view is valid")
-		s.notifier.say(s.summary)
+		s.notifier.setStatus(s.summary)
 	} else {
-		s.refresh() // the lease may have ended while the host was suspended
-		s.notifier.say("not valid: " + s.summary)
-		s.log.Warn().Msg("the view is no longer valid: no beat of a leader with a quorum extends its lease")
+		s.refresh() // The lease may have expired while the host was suspended.
+		s.notifier.setStatus("not valid: " + s.summary)
+		s.log.Warn().Msg("the view is no longer valid: no leader with a quorum is extending its lease")
 	}
 	s.hooks.Valid(valid)
-	s.board.Raise()
+	s.state.Raise()
 }
 
-func (s *views) refresh() {
+func (s *viewPublisher) refresh() {
 	if err := s.publisher.Refresh(); err != nil {
-		s.log.Error().Err(err).Msg("readers of the mapped view may trust it too long after a suspend")
+		s.log.Error().Err(err).Msg("failed to refresh the shared view; readers may trust it for too long after a suspend")
 	}
 }
 
-// layoutFor is registerLayout for a view whose number the register knows as its group's, or, where
-// there are groups of groups, as the epoch that beats tell of.
+// layoutFor returns the registerLayout with which readers validate v. With one group they compare v with the group's
+// committed view. With several groups they compare it with the epoch that heartbeats announce.
 func layoutFor(v *view.ClusterView) publish.RegisterLayout {
 	l := registerLayout
 	if v.Top.Level > 0 {
@@ -89,7 +90,7 @@ func layoutFor(v *view.ClusterView) publish.RegisterLayout {
 	return l
 }
 
-// registerLayout tells readers of the mapped view where a register keeps its lease.
+// registerLayout gives readers of the shared view the offsets of the register's lease fields.
 var registerLayout = publish.RegisterLayout{
 	Version:    uint32(unsafe.Offsetof(control.Register{}.Version)),
 	State:      uint32(unsafe.Offsetof(control.Register{}.State)),
@@ -102,9 +103,8 @@ var registerLayout = publish.RegisterLayout{
 	Member:     uint32(control.RegisterMember),
 }
 
-// registerPage reads the register from any goroutine, as it is at that moment: in a healthy
-// group the loop sleeps while the kernel extends the lease. It is never unmapped, for nobody
-// knows which request still reads it.
+// registerPage is a read-only mapping of the register. It lets any goroutine read the current lease, which the kernel
+// extends while the loop sleeps. It is never unmapped, because a request might still be reading it.
 type registerPage struct{ mem []byte }
 
 func openRegister(p dataplane.Pages) (*registerPage, error) {
@@ -118,17 +118,16 @@ func openRegister(p dataplane.Pages) (*registerPage, error) {
 	return &registerPage{mem}, nil
 }
 
-// readerPages are the plane's pages as anybody may be given them.
+// readerPages returns the data plane's pages that unprivileged readers may map.
 func readerPages(p dataplane.Pages) publish.Pages {
 	return publish.Pages{View: p.View, ViewSize: len(p.ViewPage), Register: p.Register, RegisterSize: p.RegisterSize}
 }
 
-// readTries bounds the wait for a writer that was stopped half way; it writes for less
-// than a microsecond.
+// readTries limits the retries if a writer was interrupted halfway. A write takes less than a microsecond.
 const readTries = 10000
 
-// read copies the register, all of one moment; when that cannot be had, a vacant one, whose
-// lease is over.
+// read returns a consistent copy of the register, using its version as a seqlock. If that fails, it returns a vacant
+// register, whose lease has expired.
 func (p *registerPage) read() (r control.Register) {
 	const words = unsafe.Sizeof(r) / 8
 	from := (*[words]uint64)(unsafe.Pointer(&p.mem[0]))

@@ -22,7 +22,7 @@ import (
 // largeCluster passes the epochs of a cluster of full groups through everything that a member does with them, from the
 // received delta to the recorded event.
 type largeCluster struct {
-	views
+	viewPublisher
 	full []*view.Group
 	top  *view.Group
 }
@@ -39,10 +39,10 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 	}
 	publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
 	must.Do(t, err)
-	board := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
-	c.views = views{
-		log: zerolog.Nop(), board: board, publisher: publisher, notifier: newNotifier(),
-		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: board}, zerolog.Nop()),
+	state := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
+	c.viewPublisher = viewPublisher{
+		log: zerolog.Nop(), state: state, publisher: publisher, notifier: newNotifier(),
+		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: state}, zerolog.Nop()),
 	}
 	c.receive(t, c.delta(c.full))
 	return c
@@ -74,7 +74,7 @@ func (c *largeCluster) receive(t testing.TB, delta []byte) {
 	e := &control.Event{Kind: control.EventInstalled, Level: 1, From: top.Seq - 1, To: top.Seq, Joined: changes.Joined, Removed: changes.Removed, Leader: "root"}
 	v := &view.ClusterView{Cluster: "tofu", Top: top}
 	c.publish(v, nil)
-	must.Do(t, c.published[0].unseen)
+	must.Do(t, c.published[0].err)
 	c.install(v)
 	c.records.Event(e, v.Hash())
 	c.top = top

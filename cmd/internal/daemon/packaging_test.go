@@ -16,9 +16,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestExampleIsGood reads the example as it is shipped, and again with every key that it
-// only comments on: those must be the defaults.
-func TestExampleIsGood(t *testing.T) {
+// The example configuration is valid, shows every key, and its commented-out values are the real defaults.
+func TestExampleConfigurationShowsDefaults(t *testing.T) {
 	text, err := os.ReadFile("../packaging/rollcall.toml")
 	must.Do(t, err)
 	as := map[string]string{"node": "cn001"}
@@ -32,10 +31,10 @@ func TestExampleIsGood(t *testing.T) {
 	}
 	full, err := config.Parse("rollcall.toml", commented.ReplaceAll(text, []byte("$1")), as)
 	must.Do(t, err)
-	// Their defaults are the host's, the profile's name, and all founders.
+	// These defaults depend on the host, the profile and the founders.
 	full.Addresses, full.Profile, full.Contacts = plain.Addresses, plain.Profile, plain.Contacts
 	if diff := cmp.Diff(show(plain), show(full)); diff != "" {
-		t.Errorf("what the example calls a default is none (-default +shown):\n%s", diff)
+		t.Errorf("the example shows a wrong default (-default +shown):\n%s", diff)
 	}
 }
 
@@ -58,18 +57,20 @@ func TestServiceUnit(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"Unit.StartLimitIntervalSec": "0",
-		"Unit.ConditionPathExists":   "", // the daemon waits for its configuration
+		"Unit.ConditionPathExists":   "", // The daemon waits for its configuration.
 		"Service.Type":               "notify",
-		"Service.StateDirectory":     "", // a root that is read-only would keep it from starting
-		// The only thing before it, and it may fail: no check, since an interface may be late, and the daemon waits.
+		"Service.StateDirectory":     "", // This would prevent a start on a read-only root.
+		// This is the only command before the daemon, and it may fail. There is no --check, because an interface may
+		// appear late and the daemon waits for it.
 		"Service.ExecStartPre":             "-+/usr/bin/install -d -o root -g root -m 0700 /var/lib/rollcall",
 		"Service.Restart":                  "always",
-		"Service.RestartPreventExitStatus": "",    // Go gives a panic the status of a wrong configuration
-		"Service.RuntimeDirectoryPreserve": "yes", // the roster and the pins outlive a restart
-		"Service.CPUSchedulingPolicy":      "",    // a control group without a budget would keep it from starting
-		"Service.ProtectHostname":          "",    // the daemon waits for the host's name
-		"Service.TimeoutStartSec":          strings.TrimSuffix(loading.String(), "0s") + "in",
-		"Install.WantedBy":                 "multi-user.target",
+		"Service.RestartPreventExitStatus": "",    // A Go panic exits with 2, like an invalid configuration.
+		"Service.RuntimeDirectoryPreserve": "yes", // The cached rosters must survive a restart.
+		// This would prevent a start in a cgroup without a real-time budget.
+		"Service.CPUSchedulingPolicy": "",
+		"Service.ProtectHostname":     "", // The daemon must see changes of the host name.
+		"Service.TimeoutStartSec":     strings.TrimSuffix(loadTimeout.String(), "0s") + "in",
+		"Install.WantedBy":            "multi-user.target",
 	} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %q", name, got[name], want)
@@ -84,12 +85,12 @@ func TestServiceUnit(t *testing.T) {
 	}
 	for _, c := range []string{"CAP_BPF", "CAP_PERFMON", "CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SYS_NICE", "CAP_IPC_LOCK"} {
 		if !strings.Contains(got["Service.CapabilityBoundingSet"], c) {
-			t.Errorf("the daemon is not let have %s", c)
+			t.Errorf("the unit does not grant %s", c)
 		}
 	}
 }
 
-// TestServiceUnitVerifies has systemd read the unit: it knows every key, and finds the service confined.
+// systemd accepts every key of the unit, and rates its sandboxing as OK.
 func TestServiceUnitVerifies(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
@@ -98,12 +99,12 @@ func TestServiceUnitVerifies(t *testing.T) {
 	text, err := os.ReadFile("../packaging/rollcalld.service")
 	must.Do(t, err)
 	path := filepath.Join(t.TempDir(), "rollcalld.service")
-	here := strings.Replace(string(text), "/usr/sbin/rollcalld", os.Args[0], 1) // the command must exist
+	here := strings.Replace(string(text), "/usr/sbin/rollcalld", os.Args[0], 1) // The executable must exist.
 	must.Do(t, os.WriteFile(path, []byte(here), 0o644))
 	if out, err := exec.Command(analyze, "verify", "--man=no", path).CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("%v\n%s", err, out)
 	}
-	const exposed = 40 // tenths: "OK" begins there
+	const exposed = 40 // the exposure level in tenths, within the range that systemd rates as "OK"
 	if out, err := exec.Command(analyze, "security", "--offline=true", fmt.Sprint("--threshold=", exposed), path).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -17,32 +17,33 @@ import (
 	"rollcall/tests/must"
 )
 
-// What must not happen before the record is on disk waits for it; the plane goes on meanwhile, and what it
-// tells is not lost.
+// Actions that depend on the record wait until it is on disk. Wake-ups from the data plane during that wait are not
+// lost.
 func TestLoopServesWhileDiskIsBusy(t *testing.T) {
-	s := &stage{disk: make(chan struct{}), out: control.HostOutput{Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}}}}
+	s := &fakeNode{disk: make(chan struct{}), out: control.HostOutput{Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}}}}
 	l := newLoop(s, s, s)
 	s.wake[0] = control.WakeQuorum
-	must.Do(t, l.turn())
+	must.Do(t, l.iterate())
 	if want := []string{"record", "message to a", "show"}; !cmp.Equal(s.trace, want) {
 		t.Errorf("did %v, want %v", s.trace, want)
 	}
 	if s.waits < 4 {
-		t.Errorf("waited %d times, want one for the turn and three for the disk", s.waits)
+		t.Errorf("waited %d times, want once for the iteration and three times for the disk", s.waits)
 	}
 	s.wake = dataplane.Wakes{}
-	must.Do(t, l.turn())
+	must.Do(t, l.iterate())
 	if got := s.steps[1]; got.Wakes[0] != control.WakeQuorum || got.Unsaved {
 		t.Errorf("the next step was woken by %v, want %v; unsaved %v", got.Wakes[0], control.WakeQuorum, got.Unsaved)
 	}
 }
 
-// The rest waits for no disk: steps go on, and are told that the record is not there yet.
-func TestLoopGoesAheadOfDisk(t *testing.T) {
+// Actions that do not depend on the record do not wait. Steps continue, and their input shows that the record is
+// unsaved.
+func TestLoopDoesNotWaitForDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := make(chan struct{})
 		var written []uint32
-		s := &stage{}
+		s := &fakeNode{}
 		l := newLoop(s, s, s)
 		l.disk.write = func(r *control.InstanceRecord) error {
 			<-disk
@@ -52,14 +53,14 @@ func TestLoopGoesAheadOfDisk(t *testing.T) {
 		turn := func(out control.HostOutput) control.HostInput {
 			t.Helper()
 			s.out = out
-			must.Do(t, l.turn())
+			must.Do(t, l.iterate())
 			return s.steps[len(s.steps)-1]
 		}
 		for i := range uint32(3) {
 			if in := turn(control.HostOutput{Record: &control.InstanceRecord{Instance: i}, Messages: []control.Envelope{{To: "a"}}}); in.Unsaved != (i > 0) {
 				t.Errorf("step %d: unsaved %v", i, in.Unsaved)
 			}
-			synctest.Wait() // the first is being written
+			synctest.Wait() // The first record is being written.
 		}
 		if want := []string{"message to a", "show", "message to a", "message to a"}; !cmp.Equal(s.trace, want) {
 			t.Errorf("did %v, want %v", s.trace, want)
@@ -73,18 +74,18 @@ func TestLoopGoesAheadOfDisk(t *testing.T) {
 			t.Errorf("wrote %v, want %v; %d interrupts", written, want, s.interrupts)
 		}
 		if in := turn(control.HostOutput{}); in.Unsaved {
-			t.Error("unsaved though all is on disk")
+			t.Error("the input is marked unsaved although all records are on disk")
 		}
 	})
 }
 
-// TestLoopOutlivesDisk: while a disk takes nothing, steps go on, others are asked to lead, and that is told once. What
-// has to be on disk first, and all after it, waits until there is room.
-func TestLoopOutlivesDisk(t *testing.T) {
+// While the disk is full, steps continue, the node tries to transfer leadership, and the error is reported once. An
+// action that depends on the record, and everything after it, waits until there is space.
+func TestLoopSurvivesFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var room atomic.Bool
 		var tries atomic.Int32
-		s := &stage{}
+		s := &fakeNode{}
 		l := newLoop(s, s, s)
 		l.disk.write = func(*control.InstanceRecord) error {
 			if tries.Add(1); room.Load() {
@@ -95,7 +96,7 @@ func TestLoopOutlivesDisk(t *testing.T) {
 		turn := func(out control.HostOutput, want ...string) {
 			t.Helper()
 			s.trace, s.out = nil, out
-			must.Do(t, l.turn())
+			must.Do(t, l.iterate())
 			if diff := cmp.Diff(want, s.trace); diff != "" {
 				t.Errorf("did (-want +got):\n%s", diff)
 			}
@@ -104,21 +105,21 @@ func TestLoopOutlivesDisk(t *testing.T) {
 		turn(control.HostOutput{Record: &control.InstanceRecord{}, Messages: message}, "message to a", "show")
 		synctest.Wait()
 		s.steps = nil
-		turn(control.HostOutput{}, "unwritten true")
+		turn(control.HostOutput{}, "disk error true")
 		if len(s.steps) != 2 || s.steps[0].Order != control.OrderResign || !s.steps[0].Unsaved || !s.steps[1].Unsaved {
 			t.Errorf("took the steps %+v, want to resign first", s.steps)
 		}
 		turn(control.HostOutput{Messages: message}, "message to a")
 		if len(s.steps) != 3 {
-			t.Errorf("resigned again at once: %+v", s.steps)
+			t.Errorf("resigned again immediately: %+v", s.steps)
 		}
 
 		synctest.Wait()
 		s.bell = make(chan struct{})
-		go func() { s.bell <- struct{}{} }() // the turn's own wait
+		go func() { s.bell <- struct{}{} }() // This ends the iteration's own wait.
 		done := make(chan error)
 		s.trace, s.out = nil, control.HostOutput{Record: &control.InstanceRecord{Instance: 2}, RecordFirst: true, Messages: message}
-		go func() { done <- l.turn() }()
+		go func() { done <- l.iterate() }()
 		time.Sleep(20 * statedir.Retry)
 		synctest.Wait()
 		if len(s.trace) > 0 || tries.Load() < 20 {
@@ -128,18 +129,18 @@ func TestLoopOutlivesDisk(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		if want := []string{"unwritten false", "message to a"}; !cmp.Equal(s.trace, want) {
+		if want := []string{"disk error false", "message to a"}; !cmp.Equal(s.trace, want) {
 			t.Errorf("did %v once there was room, want %v", s.trace, want)
 		}
 	})
 }
 
-// TestLoopEndsThoughDiskIsFull: a daemon that is told to stop says what was not written, and waits no longer.
-func TestLoopEndsThoughDiskIsFull(t *testing.T) {
+// If the disk is full at shutdown, the loop returns the write error instead of waiting.
+func TestLoopStopsDespiteFullDisk(t *testing.T) {
 	full := errors.New("no space left")
-	s := &stage{out: control.HostOutput{Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}}}}
+	s := &fakeNode{out: control.HostOutput{Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}}}}
 	l := newLoop(s, s, s)
-	l.disk.write, l.disk.wrote = func(*control.InstanceRecord) error { return full }, func() {}
+	l.disk.write, l.disk.wake = func(*control.InstanceRecord) error { return full }, func() {}
 	ctx, stop := context.WithCancel(t.Context())
 	time.AfterFunc(10*time.Millisecond, stop)
 	if err := l.run(ctx); !errors.Is(err, full) {
@@ -150,34 +151,34 @@ func TestLoopEndsThoughDiskIsFull(t *testing.T) {
 	}
 }
 
-// TestLoopNoticesStuckDisk: a disk that says nothing is trouble, too, once it took too long.
+// A write that hangs counts as a failure after diskTimeout.
 func TestLoopNoticesStuckDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &stage{disk: make(chan struct{})}
+		s := &fakeNode{disk: make(chan struct{})}
 		l := newLoop(s, s, s)
 		l.disk.put(&control.InstanceRecord{})
-		l.disk.begin()
+		l.disk.start()
 		for _, want := range []bool{false, true} {
-			if unsaved, trouble := l.disk.behind(); !unsaved || (trouble != nil) != want {
-				t.Errorf("unsaved %v, trouble %v, want %v", unsaved, trouble, want)
+			if unsaved, diskErr := l.disk.status(); !unsaved || (diskErr != nil) != want {
+				t.Errorf("unsaved %v, error %v; want an error: %v", unsaved, diskErr, want)
 			}
-			time.Sleep(diskPatience + 1)
+			time.Sleep(diskTimeout + 1)
 		}
-		must.Do(t, l.turn())
-		if want := []string{"unwritten true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Order != control.OrderResign {
+		must.Do(t, l.iterate())
+		if want := []string{"disk error true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Order != control.OrderResign {
 			t.Errorf("did %v in the steps %+v, want to resign", s.trace, s.steps)
 		}
 		close(s.disk)
 		synctest.Wait()
-		if unsaved, trouble := l.disk.behind(); unsaved || trouble != nil {
-			t.Errorf("unsaved %v, trouble %v though all is on disk", unsaved, trouble)
+		if unsaved, diskErr := l.disk.status(); unsaved || diskErr != nil {
+			t.Errorf("unsaved %v, error %v, although all records are on disk", unsaved, diskErr)
 		}
 	})
 }
 
-// A daemon that is told to stop asks others to lead, and does not wait for them.
+// At shutdown, the loop tries to transfer leadership and does not wait for the result.
 func TestLoopResignsAtTheEnd(t *testing.T) {
-	s := &stage{}
+	s := &fakeNode{}
 	l := newLoop(s, s, s)
 	ctx, stop := context.WithCancel(t.Context())
 	stop()

@@ -12,9 +12,9 @@ import (
 	"rollcall/tests/must"
 )
 
-// loadStayed starts a daemon of the named node on a state directory.
-func loadStayed(dir, node string) *stayed {
-	s := &stayed{dir: dir, node: node}
+// loadLeaveState starts a daemon of the named node on a state directory.
+func loadLeaveState(dir, node string) *leaveState {
+	s := &leaveState{dir: dir, node: node}
 	s.load()
 	return s
 }
@@ -27,7 +27,7 @@ const (
 
 func TestCloneOfNodeThatLeftJoins(t *testing.T) {
 	for name, leave := range map[string]func(dir string){
-		"this release": func(dir string) { loadStayed(dir, "n04").set(true) },
+		"this release": func(dir string) { loadLeaveState(dir, "n04").set(true) },
 		"06af87a": func(dir string) {
 			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.LeftFile), []byte(releasedLeft), 0o600))
 			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.EventsFile), []byte(releasedEvents), 0o600))
@@ -36,11 +36,11 @@ func TestCloneOfNodeThatLeftJoins(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			leave(dir)
-			if s := loadStayed(dir, "n04"); s.out().IsZero() || s.cloned.Text() != "" {
-				t.Errorf("the node that left is out since %v, with the warning %q", s.out(), s.cloned.Text())
+			if s := loadLeaveState(dir, "n04"); s.leftAt().IsZero() || s.cloned.Text() != "" {
+				t.Errorf("the node that left is out since %v, with the warning %q", s.leftAt(), s.cloned.Text())
 			}
-			if s := loadStayed(dir, "n05"); !s.out().IsZero() || !strings.Contains(s.cloned.Text(), "copied from n04") {
-				t.Errorf("the clone is out since %v, with the warning %q", s.out(), s.cloned.Text())
+			if s := loadLeaveState(dir, "n05"); !s.leftAt().IsZero() || !strings.Contains(s.cloned.Text(), "copied from n04") {
+				t.Errorf("the clone is out since %v, with the warning %q", s.leftAt(), s.cloned.Text())
 			}
 			if _, err := os.Stat(filepath.Join(dir, statedir.LeftFile)); err == nil {
 				t.Error("the clone kept the file, which would keep it out after a downgrade")
@@ -53,9 +53,9 @@ func TestLeftFileIsCompatible(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, statedir.LeftFile)
 	must.Do(t, os.WriteFile(path, []byte(releasedLeft), 0o600))
-	s, want := loadStayed(dir, "n04"), time.Date(2026, 12, 19, 10, 0, 0, 0, time.UTC)
-	if !s.out().Equal(want) {
-		t.Errorf("a file without an owner keeps the node out since %v, want %v", s.out(), want)
+	s, want := loadLeaveState(dir, "n04"), time.Date(2026, 12, 19, 10, 0, 0, 0, time.UTC)
+	if !s.leftAt().Equal(want) {
+		t.Errorf("a file without an owner keeps the node out since %v, want %v", s.leftAt(), want)
 	}
 	s.set(true)
 	written, err := os.ReadFile(path)

@@ -1,0 +1,157 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/garbage"
+	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/version"
+)
+
+// These are the exit codes for errors.
+const (
+	exitFailed = 1
+	exitUsage  = 2
+)
+
+// Main runs the command with the arguments of this process.
+func Main() {
+	hooks.BecomeRunner()
+	garbage.CollectWhenGrown()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	if err := command().ExecuteContext(ctx); err != nil {
+		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)
+		var failed runtimeError
+		if errors.As(err, &failed) {
+			os.Exit(exitFailed)
+		}
+		os.Exit(exitUsage)
+	}
+}
+
+// runtimeError wraps an error that is not caused by the command line or the configuration. It leads to exitFailed.
+type runtimeError struct{ error }
+
+func (f runtimeError) Unwrap() error { return f.error }
+
+func command() *cobra.Command {
+	var path string
+	var check bool
+	c := &cobra.Command{
+		Use:   "rollcalld",
+		Short: "Run the Rollcall membership daemon on this node",
+		Long: `Run the Rollcall membership daemon on this node. The daemon loads the BPF programs that answer
+heartbeats, agrees with its peers on the view (the list of members), and publishes that view to
+local programs.
+
+SIGTERM and SIGINT stop the daemon. The kernel keeps answering heartbeats, so the node stays in
+the cluster; use "rollcall leave" to take it out. SIGHUP reloads the key file.
+
+As a systemd service (if NOTIFY_SOCKET is set), the daemon does not exit when something prevents
+it from starting. It waits until the problem is fixed, and "systemctl status rollcalld" and
+"rollcall status" show the reason.
+
+Exit codes: 0 after a graceful stop, 1 after a failure, and 2 if the configuration or the command
+line is invalid.`,
+		Example:       "  rollcalld --check\n  rollcalld --config ./rollcall.toml --node cn001",
+		Version:       version.String(),
+		Args:          cobra.NoArgs,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+	}
+	c.SetVersionTemplate("rollcalld {{.Version}}\n")
+	c.Flags().SortFlags = false
+	c.Flags().StringVar(&path, "config", config.DefaultPath, "configuration `FILE`; its top-level keys are also flags, but those in [[group]] and [virtual] are not")
+	c.Flags().BoolVar(&check, "check", false, "check the configuration, print a summary and exit")
+	values := map[string]*string{}
+	for _, k := range config.Keys {
+		values[k.Name] = c.Flags().String(flagName(k.Name), k.Default(), k.Usage)
+	}
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		set := map[string]string{}
+		for key, value := range values {
+			if c.Flags().Changed(flagName(key)) {
+				set[key] = *value
+			}
+		}
+		args := arguments{path, set}
+		if !check {
+			return args.serve(c.Context())
+		}
+		p, _, err := args.loadPlan()
+		if err == nil {
+			fmt.Fprintln(c.OutOrStdout(), p)
+		}
+		return err
+	}
+	return c
+}
+
+// serve waits until the daemon can start, and then runs it until ctx ends.
+func (s *arguments) serve(ctx context.Context) error {
+	runtime.GOMAXPROCS(1) // See maxProcs.
+	restore := raisePriority()
+	defer restore()
+	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
+	p, err := s.awaitPlan(ctx, hangups)
+	switch {
+	case err != nil && ctx.Err() != nil: // The daemon was stopped before it had started.
+		return nil
+	case err != nil:
+		return err
+	}
+	if p.cfg.Priority == 0 {
+		restore()
+	}
+	p.hangups = hangups
+	log, flush := newLog(os.Stderr, p.cfg.LogLevel, p.cfg.Node)
+	defer flush.Close()
+	if err := run(ctx, p, log); err != nil {
+		return runtimeError{err}
+	}
+	return nil
+}
+
+// raisePriority switches to the default real-time priority until the configured one is known. On a fully loaded node,
+// reading the configuration at normal priority could take longer than the daemon may be absent. restore undoes the
+// change. A failure is ignored here, and is logged when setting the configured priority fails too.
+func raisePriority() (restore func()) {
+	previous, err := schedule.Current()
+	if err != nil || setRealtimePriority(config.DefaultPriority) != nil {
+		return func() {}
+	}
+	return func() { _ = previous.Process() }
+}
+
+func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
+
+// String returns the summary that --check prints.
+func (p *plan) String() string {
+	c := p.cfg
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s: good\n%v\n", c.File, c)
+	var at []string
+	for _, own := range p.control.Self.Rails {
+		at = append(at, own.UDP.String())
+	}
+	fmt.Fprintf(&b, "frames at %s, RPC at %s, API at %s\n", strings.Join(at, ", "), p.control.Self.RPC, c.Socket)
+	if c.Founder() {
+		fmt.Fprintf(&b, "founder: record of instance %d in %s\n", p.control.Record.Instance, c.StateDir)
+	}
+	fmt.Fprintf(&b, "founders %v, contacts %v", c.Founders, c.Contacts)
+	return b.String()
+}

@@ -1,0 +1,22 @@
+// Package daemon implements rollcalld. It connects the protocol (package control), which is a state machine without
+// I/O, to the data plane, the network, the disk and the API.
+//
+// Read loop.go first. The event loop is the only goroutine that steps the protocol. It hands the results to effects.go,
+// and publishes immutable snapshots that all other goroutines read. daemon.go builds the parts and starts them. Before
+// that, command.go parses the flags, plan.go interprets the configuration, and startup.go waits for anything that is
+// missing.
+//
+// The subpackages are:
+//
+//   - api: the API and the metrics, on the Unix socket and over HTTP
+//   - history: the event log, and the times at which nodes joined and left
+//   - hooks: the site's programs that run when the view changes
+//   - maintenance: announcements of planned downtime
+//   - snapshot: the state that the loop publishes
+//   - statedir: the files in state_dir
+//   - survey: queries that fan out to other daemons
+//   - vms: the daemon's part in virtual clusters
+//
+// Package rpc carries the messages between daemons. Code that exists only for older releases is in files named
+// compat.go.
+package daemon

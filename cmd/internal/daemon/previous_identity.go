@@ -1,0 +1,104 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/dataplane"
+)
+
+// previousIdentity is the node that the kernel's pinned state describes, if it differs from the configuration in name,
+// group or number of levels. The node must leave under that identity. Otherwise its peers would keep a member that no
+// daemon serves.
+type previousIdentity struct {
+	control.HostConfig
+	why string // how the configuration differs
+}
+
+// joinedAs returns the roster entry that belongs to the register, or nil if none of the rosters has it.
+func joinedAs(rosters []*control.Roster, r *control.Register) *control.Peer {
+	for _, roster := range rosters {
+		if entry := roster.At(r.Slot); r.State != control.RegisterVacant && entry != nil && entry.Incarnation == r.Incarnation {
+			return &entry.Peer
+		}
+	}
+	return nil
+}
+
+// findPreviousIdentity compares the kernel's state with the configuration. It returns nil if they match.
+func (p *plan) findPreviousIdentity(plane dataplane.Plane) *previousIdentity {
+	var r control.Register
+	plane.Snapshot(0, &r, nil, control.Bitmap{})
+	if r.State == control.RegisterVacant {
+		return nil
+	}
+	previous := &previousIdentity{HostConfig: p.control}
+	previous.Group = r.Group
+	if self := joinedAs(p.control.Held[0], &r); self != nil {
+		previous.Self = *self
+	}
+	single := r.UpperUntil == control.MaxTime
+	switch node := p.control.Self.Name; {
+	case previous.Self.Name != node:
+		previous.why = fmt.Sprintf("the configuration renamed it from %[2]s to %[1]s", node, previous.Self.Name)
+	case r.Group != p.control.Group:
+		previous.why = fmt.Sprintf("the configuration moved it from group %[2]d to group %[1]d", p.control.Group, r.Group)
+	case r.BeatBallot != 0 && single && p.control.Top > 0:
+		previous.why, previous.Top = "the configuration changed from one group to several", 0
+	case r.BeatBallot != 0 && !single && p.control.Top == 0:
+		previous.why, previous.Top = "the configuration changed from several groups to one", 1
+	default:
+		return nil
+	}
+	return previous
+}
+
+// checkNameConflict returns an error if the configuration renames this host to the name of another member. That happens
+// if a file that sets `node` is copied to all hosts. Without the check, they would all leave the cluster and try to
+// rejoin as the same node.
+func (p *plan) checkNameConflict(plane dataplane.Plane) error {
+	previous, self := p.findPreviousIdentity(plane), &p.control.Self
+	if previous == nil || previous.Self.Name == self.Name {
+		return nil
+	}
+	for _, seat := range p.control.Held[0][0].Seats {
+		if seat.Name == self.Name && seat.RPC != self.RPC && seat.RPC != previous.Self.RPC {
+			return fmt.Errorf("the configuration names this node %s, but that is another member, at %s; this host is %s; omit `node` from a file that all nodes share. If the other member is permanently gone, run `rollcall detach --all` on this host", self.Name, seat.RPC, previous.Self.Name)
+		}
+	}
+	return nil
+}
+
+// leaveAsPrevious leaves the cluster under the previous identity and vacates all registers. The node then joins with
+// its configured identity.
+func (d *daemon) leaveAsPrevious(ctx context.Context, previous *previousIdentity) error {
+	defer d.loop.stopWaitingOn(ctx)()
+	identity, err := rpc.NewIdentity(d.plan.keys, d.plan.cfg.Cluster, previous.Self.Name)
+	if err != nil {
+		return err
+	}
+	sender := d.effectRunner.sender
+	d.effectRunner.sender = rpc.NewSender(identity, d.log)
+	defer d.effectRunner.sender.Close()
+	d.loop.host = control.NewHost(previous.HostConfig)
+	d.loop.readRegisters()
+	d.log.Warn().Str("why", previous.why).Msg("this node leaves and rejoins")
+	if err := errors.Join(d.loop.leaveAll(previous.why), d.loop.awaitDisk()); err != nil {
+		return err
+	}
+	d.effectRunner.sender.Flush()
+	d.effectRunner.sender = sender
+	d.cache.Clear()
+	// Leaving may have updated the voters in the record.
+	d.plan.control.Record, err = statedir.LoadRecord(d.plan.cfg.StateDir)
+	if err != nil {
+		return err
+	}
+	host := control.NewHost(d.plan.control)
+	d.loop.host, d.addresses.host = host, host
+	return nil
+}
