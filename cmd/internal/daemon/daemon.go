@@ -168,7 +168,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, privileges p
 	d.maintenance.Fetch, d.maintenance.Push, d.sender.OnAnnounced = d.sender.FetchAnnouncements, d.sender.PushAnnouncements, d.maintenance.Sync
 	d.maintenance.Load()
 	d.hosting = vms.New(surveyor, func() bool { return plane.Describe().Plane == "kernel" }, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
-	d.hosting.Happened = func(e *control.Event) {
+	d.hosting.OnEvent = func(e *control.Event) {
 		e.At = surveyor.Now()
 		d.event(e, 0)
 	}
@@ -178,7 +178,7 @@ func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, privileges p
 	d.server = &rpc.Server{
 		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Views: surveyor.Views, Change: d.records.Change, Structure: surveyor.LocalStructure,
 		MemberTimes: d.records.MemberTimes, Announcements: d.maintenance.All, LastAnnounced: d.maintenance.LastAnnounced, SpreadAnnouncements: d.maintenance.Spread,
-		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, LastError: d.sender.LastError, Bridge: d.hosting.AtBridge,
+		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, LastError: d.sender.LastError, Bridge: d.hosting.BridgeAddresses,
 		Disks:       d.hosting.LocalDisks,
 		ConnectBack: d.sender.ConnectBack, Sender: d.sender, Deliver: d.deliver,
 	}
@@ -201,7 +201,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
-	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.Attend, d.hooks.Run} {
+	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run} {
 		services.Go(func() error { run(ctx); return nil })
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })

@@ -66,10 +66,10 @@ func (p *effectRunner) install(v *view.ClusterView) {
 	garbage.CollectAhead()
 }
 
-func (p *effectRunner) setVMTable(t *virtual.Table) { p.hosting.Know(t) }
+func (p *effectRunner) setVMTable(t *virtual.Table) { p.hosting.SetTable(t) }
 
 func (p *effectRunner) finishVMCommands(outcomes []control.VirtualOutcome) {
-	p.hosting.Ordered(outcomes)
+	p.hosting.CompleteOrders(outcomes)
 }
 
 func (p *effectRunner) event(e *control.Event, hash uint64) {

@@ -157,15 +157,15 @@ func (m metrics) group(out sink, g *config.Group) {
 // machines reports the VMs that are assigned to this host. The root also reports the VMs that have no host.
 func (m metrics) machines(out sink) {
 	root, _ := m.rootLeaders()
-	for virtual, counts := range m.States(root) {
+	for virtual, counts := range m.CountStates(root) {
 		for state, n := range counts {
 			out.emit(virtualMachines, float64(n), virtual, string(state))
 		}
 	}
-	for virtual, n := range m.Alone() {
+	for virtual, n := range m.CountWithoutStandby() {
 		out.emit(machinesAlone, float64(n), virtual)
 	}
-	if room := m.Room(); room != nil {
+	if room := m.Capacity(); room != nil {
 		out.emit(machineCPUs, float64(room.CPUsLeft))
 		out.emit(machineMemory, float64(room.MemoryLeft))
 	}
@@ -177,7 +177,7 @@ func (m metrics) counters(out sink, h *Health) {
 			out.emit(frames, float64(n), control.Reason(reason).String())
 		}
 	}
-	for reason, n := range m.Counted() {
+	for reason, n := range m.FrameCounts() {
 		out.emit(machineFrames, float64(n), reason)
 	}
 	for result, n := range map[string]uint64{"taken": h.Accepted, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {

@@ -39,7 +39,7 @@ func hostingMachines(t *testing.T) *Source {
 	for i, host := range s.Config.Virtual.Hosts {
 		table.Clusters[0].Machines[i].Host = host
 	}
-	s.Know(table)
+	s.SetTable(table)
 	return s
 }
 
@@ -146,7 +146,7 @@ func TestVMsAreReportedOnce(t *testing.T) {
 	c := &table.Clusters[0]
 	// No host has capacity for this VM.
 	c.Machines = append(slices.Clone(c.Machines), virtual.Machine{ID: 3, Number: 3})
-	s.Know(&table)
+	s.SetTable(&table)
 	reported := func() []string {
 		return regexp.MustCompile(`(?m)^rollcall_machines\{.*`).FindAllString(scrape(t, s), -1)
 	}

@@ -44,7 +44,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	if d.Warnings = h.Warnings; len(d.Warnings) > 0 {
 		d.Warning = d.Warnings[0]
 	}
-	d.Amiss = s.Amiss()
+	d.Amiss = s.Problems()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)
@@ -195,7 +195,7 @@ func (s *Source) Stats() publish.StatsDocument {
 			d.Frames[control.Reason(reason).String()] = n
 		}
 	}
-	d.MachineFrames = s.Counted()
+	d.MachineFrames = s.FrameCounts()
 	var use unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &use) == nil {
 		d.Voluntary, d.Involuntary = uint64(use.Nvcsw), uint64(use.Nivcsw)

@@ -13,15 +13,15 @@ import (
 // Console implements publish.Consoles.
 func (s *Hosting) Console(ctx context.Context, machine string) (io.ReadWriteCloser, error) {
 	if len(s.Config.Virtual.Hosts) == 0 {
-		return nil, errNoMachines
+		return nil, errNoVMs
 	}
 	switch _, m := s.Table().Machine(machine); {
 	case s.Table().Cluster(machine) != nil:
-		return nil, fmt.Errorf("it is a virtual cluster: name one of its machines, such as %s1", machine)
+		return nil, fmt.Errorf("that is the name of a virtual cluster: name one of its VMs, such as %s1", machine)
 	case m == nil:
-		return nil, errors.New("there is no such virtual machine: rollcall vc list has their clusters")
+		return nil, errors.New("no such VM: rollcall vc list shows the virtual clusters")
 	case m.Host == "" || m.Stopped:
-		return nil, fmt.Errorf("it does not run: rollcall vc show %s says why", machine)
+		return nil, fmt.Errorf("the VM is not running: rollcall vc show %s shows why", machine)
 	case m.Host == s.Config.Node:
 		return s.ConsoleHere(ctx, machine)
 	default:
@@ -29,23 +29,23 @@ func (s *Hosting) Console(ctx context.Context, machine string) (io.ReadWriteClos
 		if err != nil {
 			return nil, err
 		}
-		return s.untilMoved(console, machine, m.Host), nil
+		return s.closeOnMove(console, machine, m.Host), nil
 	}
 }
 
-// ConsoleHere connects that of a machine of this host.
+// ConsoleHere connects to the console of a VM on this host.
 func (s *Hosting) ConsoleHere(ctx context.Context, machine string) (io.ReadWriteCloser, error) {
 	console, err := publish.NewClient(s.Config.ConsoleSocket()).Console(ctx, machine)
 	if errors.Is(err, publish.ErrUnreachable) {
-		return nil, fmt.Errorf("rollcall-vmd does not run on %s, or is of an earlier version", s.Config.Node)
+		return nil, fmt.Errorf("rollcall-vmd is not running on %s, or is too old to serve consoles", s.Config.Node)
 	}
 	return console, err
 }
 
-// untilMoved gives a console that ends when the machine is no longer this host's to run: nothing more is heard of one
-// that died.
-func (s *Hosting) untilMoved(console io.ReadWriteCloser, machine, host string) io.ReadWriteCloser {
-	c := &following{ReadWriteCloser: console, closed: make(chan struct{})}
+// closeOnMove wraps a remote console so that it closes when the VM is no longer assigned to host. A crashed host would
+// never close the connection itself.
+func (s *Hosting) closeOnMove(console io.ReadWriteCloser, machine, host string) io.ReadWriteCloser {
+	c := &watchedConsole{ReadWriteCloser: console, closed: make(chan struct{})}
 	c.close = sync.OnceFunc(func() { close(c.closed) })
 	go func() {
 		defer c.Close()
@@ -64,14 +64,14 @@ func (s *Hosting) untilMoved(console io.ReadWriteCloser, machine, host string) i
 	return c
 }
 
-// following is a console that somebody else may close, too.
-type following struct {
+// watchedConsole is a console that either its user or the goroutine of closeOnMove can close.
+type watchedConsole struct {
 	io.ReadWriteCloser
 	closed chan struct{}
 	close  func()
 }
 
-func (c *following) Close() error {
+func (c *watchedConsole) Close() error {
 	c.close()
 	return c.ReadWriteCloser.Close()
 }

@@ -67,7 +67,7 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 	in := s.Installed()
 	switch {
 	case len(s.Config.Virtual.Hosts) == 0:
-		return d, errNoMachines
+		return d, errNoVMs
 	case in == nil:
 		return d, snapshot.ErrNoView
 	}
@@ -103,9 +103,9 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 	return d, nil
 }
 
-func memberNames(in *view.Group) map[string]bool {
+func memberNames(top *view.Group) map[string]bool {
 	names := map[string]bool{}
-	for _, g := range snapshot.Leaves(in) {
+	for _, g := range snapshot.Leaves(top) {
 		for i := range g.Members {
 			names[g.Members[i].Name] = true
 		}
@@ -117,7 +117,7 @@ func memberNames(in *view.Group) map[string]bool {
 func (s *Hosting) ChangeDisk(ctx context.Context, r publish.DiskRequest) (err error) {
 	switch {
 	case !slices.Contains(s.Config.Virtual.Hosts, r.Host):
-		err = fmt.Errorf("%.80q is not among the hosts of [virtual]", r.Host)
+		err = fmt.Errorf("%.80q is not listed in hosts in the [virtual] section", r.Host)
 	case r.Kind == publish.DiskRestore:
 		err = s.restoreDisk(ctx, r)
 	default:
@@ -136,7 +136,7 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	if err != nil {
 		return err
 	}
-	if err := s.agreed.give(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
+	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
 		return err
 	}
 	if err = s.waitUntilReleased(ctx, name); err == nil {
@@ -145,7 +145,7 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	if err != nil {
 		return fmt.Errorf("%w; %s is stopped and no disk is lost: repeat the command", err, name)
 	}
-	if err := s.agreed.give(ctx, &virtual.Order{Kind: virtual.OrderStart, Names: name}); err != nil {
+	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderStart, Names: name}); err != nil {
 		return fmt.Errorf("the disk is restored, but %s is still stopped: run rollcall vc start %[1]s: %w", name, err)
 	}
 	return nil
@@ -177,7 +177,7 @@ func (s *Hosting) checkRestore(ctx context.Context, r publish.DiskRequest) (name
 		return "", fmt.Errorf("%s cannot run %s because it is drained, full or not allowed to: see rollcall vc room", r.Host, name)
 	}
 	for _, holder := range []string{m.Host, m.Disk} {
-		if holder == "" || holder == r.Host || !isIn(in.Cluster.Top, holder) {
+		if holder == "" || holder == r.Host || !isMember(in.Cluster.Top, holder) {
 			continue
 		}
 		if _, err := s.disksOf(ctx, holder); err != nil {
@@ -187,10 +187,10 @@ func (s *Hosting) checkRestore(ctx context.Context, r publish.DiskRequest) (name
 	return name, nil
 }
 
-// waitUntilReleased waits until the host of a stopped VM has ended it.
+// waitUntilReleased waits until the host of a stopped VM has powered it off.
 func (s *Hosting) waitUntilReleased(ctx context.Context, name string) error {
 	for {
-		changed := s.agreed.news.Changed()
+		changed := s.client.changed.Changed()
 		_, m := s.Table().Machine(name)
 		if m == nil || m.Host == "" {
 			return nil
@@ -198,7 +198,7 @@ func (s *Hosting) waitUntilReleased(ctx context.Context, name string) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s has ended the VM: %w", m.Host, ctx.Err())
+			return fmt.Errorf("wait until %s has powered off the VM: %w", m.Host, ctx.Err())
 		}
 	}
 }

@@ -40,12 +40,12 @@ func (f fakeRemote) ChangeDisk(_ context.Context, _ string, r publish.DiskReques
 // withRetainedDisk is cn001, which retains a disk of mpi2. That VM runs on cn002. The cluster applies orders
 // immediately, and hosts release stopped VMs immediately.
 func withRetainedDisk(t *testing.T) (s *Hosting, local, remote *fakeDisks) {
-	s = hostingSource(t)
+	s = newTestHosting(t)
 	s.Table().Clusters[0].Image = "/images/disk.qcow2"
 	local, remote = &fakeDisks{disks: []publish.RetainedDisk{{Name: "mpi2.00000001", Machine: "mpi2", MachineID: 2}}}, &fakeDisks{}
 	s.LocalDisks, s.RemoteDisks = local, fakeRemote{remote}
-	s.agreed.waiting = map[uint64]chan<- string{}
-	s.agreed.offer = func(in control.HostInput) error {
+	s.client.waiting = map[uint64]chan<- string{}
+	s.client.offer = func(in control.HostInput) error {
 		next, err := s.Table().Give(in.Virtual.Order)
 		must.Do(t, err)
 		next, err = next.Give(&virtual.Order{Kind: virtual.OrderRelease, Names: "mpi", Host: "cn002", Version: next.Version})
@@ -53,8 +53,8 @@ func withRetainedDisk(t *testing.T) (s *Hosting, local, remote *fakeDisks) {
 		next = next.Place(hostsIn(&s.Config.Virtual, s.Installed().Cluster.Top, next))
 		_, err = virtual.Parse(next.Encode())
 		must.Do(t, err)
-		s.Know(next)
-		s.Ordered([]control.VirtualOutcome{{ID: in.Virtual.ID}})
+		s.SetTable(next)
+		s.CompleteOrders([]control.VirtualOutcome{{ID: in.Virtual.ID}})
 		return nil
 	}
 	return s, local, remote

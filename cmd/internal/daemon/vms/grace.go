@@ -14,7 +14,7 @@ func (s *Hosting) inMaintenance(host string) bool { return s.Maintenance != nil 
 
 // waitingFor returns the IDs of the VMs that should run, have no host, and last ran on the given host.
 func waitingFor(t *virtual.Table, host string) (ids []uint64) {
-	for _, m := range each(t) {
+	for _, m := range allVMs(t) {
 		if m.Host == "" && m.Disk == host && !m.Stopped {
 			ids = append(ids, m.ID)
 		}
@@ -26,7 +26,7 @@ func waitingFor(t *virtual.Table, host string) (ids []uint64) {
 // correspond to c.Machines.
 func (s *Hosting) explainWaits(c *virtual.Cluster, described []publish.VirtualMachine) {
 	in, grace := s.Installed(), s.Config.VirtualGracePeriod()
-	if in == nil || !stuck(&s.Config.Virtual, c) {
+	if in == nil || !hasLocalDisks(&s.Config.Virtual, c) {
 		return
 	}
 	members := sync.OnceValue(func() map[string]bool { return memberNames(in.Cluster.Top) })
@@ -50,8 +50,8 @@ func (s *Hosting) explainWaits(c *virtual.Cluster, described []publish.VirtualMa
 // standbys caches the result of Hosting.withStandbys, because a placement of all VMs is expensive.
 type standbys struct {
 	mu     sync.Mutex
-	of     *virtual.Table
-	in     *view.Group
+	table  *virtual.Table
+	view   *view.Group
 	result *virtual.Table
 }
 
@@ -64,8 +64,8 @@ func (s *Hosting) withStandbys(t *virtual.Table) *virtual.Table {
 	}
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	if top := in.Cluster.Top; cache.of != t || cache.in != top {
-		cache.of, cache.in, cache.result = t, top, t.WithStandbys(hostsIn(&s.Config.Virtual, top, t))
+	if top := in.Cluster.Top; cache.table != t || cache.view != top {
+		cache.table, cache.view, cache.result = t, top, t.WithStandbys(hostsIn(&s.Config.Virtual, top, t))
 	}
 	return cache.result
 }

@@ -1,4 +1,16 @@
-// Package vms is a node's part in virtual clusters: which machines it runs, how they fare, and orders about them.
+// Package vms implements rollcalld's part in virtual clusters. It connects three parties: the operator, the table of
+// virtual clusters that the cluster has agreed on (package control/virtual), and the local rollcall-vmd.
+//
+// An order (virtual.Order) is a request to change that table. It is either an operator's command or a host's report on
+// its own VMs.
+//
+// Start reading at hosting.go. The other files cover:
+//
+//   - operator commands: commands.go, validate.go, disks.go and console.go
+//   - the desired state that rollcall-vmd receives: desired.go
+//   - the orders and events that follow from this host's state: reports.go, events.go and availability.go
+//   - live migration, draining and balancing: migration.go and balance.go
+//   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
 package vms
 
 import (
@@ -28,185 +40,193 @@ import (
 	"rollcall/view/publish"
 )
 
-// Hosting is this node's part in virtual clusters: what it runs, and what it has to say of that.
+// Hosting is this node's part in virtual clusters. It implements publish.Provider, publish.Consoles and
+// publish.DiskManager.
 type Hosting struct {
 	*survey.Survey
-	agreed      agreed
-	fenced      func() bool // the kernel cuts machines off in time
+	client      tableClient
+	fenced      func() bool // fenced reports whether this host's kernel can fence VMs off when the lease expires.
 	AskMachines func(ctx context.Context, daemon string, of rpc.Scope) ([]publish.MachineReport, error)
 	AskBridge   func(ctx context.Context, daemon string) ([]netip.Addr, error)
 	AskConsole  func(ctx context.Context, daemon, machine string) (io.ReadWriteCloser, error)
-	Hands       Hands
-	Happened    func(*control.Event) // is told what befalls this host's machines; nil: nobody
+	Local       LocalState
+	OnEvent     func(*control.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
 
-	LocalDisks  publish.DiskManager    // the retained disks of this host
-	RemoteDisks RemoteDisks            // the retained disks of other hosts
-	Maintenance func(host string) bool // reports whether a host is under network maintenance; nil means that none is
+	LocalDisks  publish.DiskManager // LocalDisks manages the retained disks of this host.
+	RemoteDisks RemoteDisks         // RemoteDisks manages the retained disks of other hosts.
+	// Maintenance reports whether a host is under network maintenance. If it is nil, no host is.
+	Maintenance func(host string) bool
 	standbys    standbys
 
-	began    time.Time
-	mu       sync.Mutex
-	reports  map[uint64]publish.MachineReport // what rollcall-vmd said last, by the machine's ID
-	guests   map[uint64]*guest                // likewise
-	frames   map[string]uint64                // of all machines that there were
-	ordering bool
+	started time.Time
+	mu      sync.Mutex
+	reports map[uint64]publish.MachineReport // reports holds the latest reports of rollcall-vmd, by VM ID.
+	// guests holds the latest query to the rollcalld inside each VM, by VM ID.
+	guests map[uint64]*guestQuery
+	// frames holds the cumulative fence counters of all VMs that have run on this host.
+	frames     map[string]uint64
+	submitting bool
 }
 
-// New returns that of a host; offer has the loop know of an order.
+// New returns the Hosting of a node. offer must pass an input to the daemon's event loop.
 func New(s *survey.Survey, fenced func() bool, offer func(control.HostInput) error) *Hosting {
 	return &Hosting{
-		Survey: s, fenced: fenced, agreed: agreed{offer: offer, waiting: map[uint64]chan<- string{}},
-		began: time.Now(), Hands: handsIn(cmp.Or(s.Config.Virtual.Dir, config.VirtualDir)),
+		Survey: s, fenced: fenced, client: tableClient{offer: offer, waiting: map[uint64]chan<- string{}},
+		started: time.Now(), Local: vmdDir(cmp.Or(s.Config.Virtual.Dir, config.VirtualDir)),
 		LocalDisks: localDisks(s.Config.ConsoleSocket()),
 	}
 }
 
-func (s *Hosting) told() map[uint64]publish.MachineReport {
+func (s *Hosting) copyReports() map[uint64]publish.MachineReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.reports)
 }
 
-// Report implements publish.Provider. Stopped machines that run no more free their places, and those on which the host
-// gives up are stopped.
+// Report implements publish.Provider. It records the reports of rollcall-vmd and submits the orders that follow from
+// them, such as releasing a stopped VM that has exited, or stopping a VM on which this host has given up.
 func (s *Hosting) Report(machines []publish.MachineReport) error {
-	fares := make(map[uint64]publish.MachineReport, len(machines))
+	reports := make(map[uint64]publish.MachineReport, len(machines))
 	for _, m := range machines {
-		fares[m.ID] = m
+		reports[m.ID] = m
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.count(fares)
-	for _, e := range befell(s.Table(), s.reports, fares, s.began) {
-		if s.Happened != nil {
-			s.Happened(&e)
+	s.countFrames(reports)
+	for _, e := range vmEvents(s.Table(), s.reports, reports, s.started) {
+		if s.OnEvent != nil {
+			s.OnEvent(&e)
 		}
 	}
-	s.reports = fares
-	maps.DeleteFunc(s.guests, func(id uint64, _ *guest) bool { _, there := fares[id]; return !there })
-	s.order(ordersOf(s.Config.Node, s.Table(), fares))
+	s.reports = reports
+	maps.DeleteFunc(s.guests, func(id uint64, _ *guestQuery) bool { _, there := reports[id]; return !there })
+	s.submitAsync(ordersFromReports(s.Config.Node, s.Table(), reports))
 	s.Raise()
 	return nil
 }
 
-// order gives a host's orders, unless earlier ones are on their way: then it says so again soon. The caller has the
-// lock.
-func (s *Hosting) order(orders []virtual.Order) {
-	if len(orders) > 0 && !s.ordering {
-		s.ordering = true
-		go s.deliver(orders)
+// submitAsync submits this host's orders in the background. If earlier orders are still in flight it drops the new
+// ones, which the next report or host check will produce again. The caller must hold s.mu.
+func (s *Hosting) submitAsync(orders []virtual.Order) {
+	if len(orders) > 0 && !s.submitting {
+		s.submitting = true
+		go s.submitAll(orders)
 	}
 }
 
-// count adds what machines sent since the last report. One that was started anew counts from 0.
-func (s *Hosting) count(fares map[uint64]publish.MachineReport) {
+// countFrames adds the frames that the VMs have sent since the previous report to s.frames. The counters of a restarted
+// VM begin at 0.
+func (s *Hosting) countFrames(reports map[uint64]publish.MachineReport) {
 	if s.frames == nil {
 		s.frames = map[string]uint64{"passed": 0, "strange": 0, "closed": 0, "frozen": 0}
 	}
-	for id, now := range fares {
-		for what, n := range now.Frames {
-			if before := s.reports[id].Frames[what]; before <= n {
+	for id, now := range reports {
+		for outcome, n := range now.Frames {
+			if before := s.reports[id].Frames[outcome]; before <= n {
 				n -= before
 			}
-			s.frames[what] += n
+			s.frames[outcome] += n
 		}
 	}
 }
 
-// Counted are the frames of all machines, by what became of them; nil where none were ever reported.
-func (s *Hosting) Counted() map[string]uint64 {
+// FrameCounts returns the fence counters of all VMs on this host by outcome, or nil if rollcall-vmd has never reported.
+func (s *Hosting) FrameCounts() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.frames)
 }
 
-// endedHere are the machines that were stopped, and that a host does not run any more.
-func endedHere(t *virtual.Table, node string, runs map[uint64]publish.MachineReport) (names []string) {
-	for c, m := range each(t) {
-		if _, there := runs[m.ID]; m.Stopped && m.Host == node && !there {
+// releasableVMs returns the names of the stopped VMs that are assigned to node and that it no longer reports.
+func releasableVMs(t *virtual.Table, node string, reports map[uint64]publish.MachineReport) (names []string) {
+	for c, m := range allVMs(t) {
+		if _, there := reports[m.ID]; m.Stopped && m.Host == node && !there {
 			names = append(names, c.MachineName(m))
 		}
 	}
 	return names
 }
 
-// movedHere are the machines that a host runs, and whose disks another one still keeps for them. Where that one gave up
-// on a machine, it keeps the disk until the machine has run elsewhere for a while.
-func movedHere(t *virtual.Table, node string, runs map[uint64]publish.MachineReport) (names []string) {
+// takenOverVMs returns the names of the VMs that run on node while their previous host still keeps their disk in place.
+// If a host has given up on a VM, the VM must first have run for provenUptime.
+func takenOverVMs(t *virtual.Table, node string, runs map[uint64]publish.MachineReport) (names []string) {
 	home := t.Home(node)
-	for c, m := range each(t) {
+	for c, m := range allVMs(t) {
 		r := runs[m.ID]
-		runs := m.Host == node && !m.Stopped && r.State == publish.MachineRuns && r.Right != nil && *r.Right == *rightOf(home)
-		if m.Disk != "" && runs && (m.Failed.Hosts == 0 || time.Since(r.Since) > triedFor) {
+		runs := m.Host == node && !m.Stopped && r.State == publish.MachineRuns && r.Right != nil && *r.Right == *fencingToken(home)
+		if m.Disk != "" && runs && (m.Failed.Hosts == 0 || time.Since(r.Since) > provenUptime) {
 			names = append(names, c.MachineName(m))
 		}
 	}
 	return names
 }
 
-// triedFor is how long a machine on which another host gave up has to run here until that one forgets its disk.
-const triedFor = time.Minute
+// provenUptime is how long a VM on which another host gave up must run here before that host may set its disk aside.
+const provenUptime = time.Minute
 
-// ordersOf are what a host has to say to the cluster of its machines.
-func ordersOf(node string, t *virtual.Table, runs map[uint64]publish.MachineReport) (orders []virtual.Order) {
-	if ended := endedHere(t, node, runs); len(ended) > 0 {
+// ordersFromReports returns the orders with which a host informs the cluster of what its reports show.
+func ordersFromReports(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
+	if ended := releasableVMs(t, node, reports); len(ended) > 0 {
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRelease, Names: strings.Join(ended, ","), Host: node, Version: t.Version})
 	}
-	for c, m := range each(t) {
-		if r := runs[m.ID]; r.GivenUp && r.Ordered == m.Since && !m.Stopped && m.Host == node {
-			orders = append(orders, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: node, Version: m.Since, Why: shortWhy(r.Why)})
+	for c, m := range allVMs(t) {
+		if r := reports[m.ID]; r.GivenUp && r.Ordered == m.Since && !m.Stopped && m.Host == node {
+			orders = append(orders, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: node, Version: m.Since, Why: shortReason(r.Why)})
 		}
 	}
-	orders = append(orders, movesOf(node, t, runs)...)
-	if moved := movedHere(t, node, runs); len(moved) > 0 { // the last, since leaders of earlier versions refuse it
+	orders = append(orders, migrationOrders(node, t, reports)...)
+	// This order comes last, because a leader of release a77cee4 rejects it.
+	if moved := takenOverVMs(t, node, reports); len(moved) > 0 {
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: node, Version: t.Home(node).Incarnation})
 	}
 	return orders
 }
 
-// shortWhy is the end of what a machine said last, as a table holds it.
-func shortWhy(words string) string {
-	words = strings.ToValidUTF8(strings.TrimSpace(words), "?")
-	words = words[strings.LastIndexByte(words, '\n')+1:]
-	words = strings.Map(func(r rune) rune {
+// shortReason reduces a reason to its last line, as printable UTF-8 of at most virtual.WhyMax bytes, which the table
+// accepts.
+func shortReason(reason string) string {
+	reason = strings.ToValidUTF8(strings.TrimSpace(reason), "?")
+	reason = reason[strings.LastIndexByte(reason, '\n')+1:]
+	reason = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return -1
 		}
 		return r
-	}, words)
-	return strings.ToValidUTF8(words[max(0, len(words)-virtual.WhyMax):], "")
+	}, reason)
+	return strings.ToValidUTF8(reason[max(0, len(reason)-virtual.WhyMax):], "")
 }
 
-// deliver gives these orders. If nobody takes them, the next report leads to them again.
-func (s *Hosting) deliver(orders []virtual.Order) {
-	ctx, cancel := context.WithTimeout(context.Background(), orderTime)
+// submitAll submits orders one by one. It ignores failures, because the next report produces the same orders again.
+func (s *Hosting) submitAll(orders []virtual.Order) {
+	ctx, cancel := context.WithTimeout(context.Background(), submitTimeout)
 	defer cancel()
 	for i := range orders {
-		_ = s.agreed.give(ctx, &orders[i])
+		_ = s.client.submit(ctx, &orders[i])
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ordering = false
+	s.submitting = false
 }
 
-const orderTime = 30 * time.Second
+const submitTimeout = 30 * time.Second
 
-// Know takes the newest table. Who sees a view later takes it for that one's.
-func (s *Hosting) Know(t *virtual.Table) {
-	s.agreed.table.Store(t)
-	s.agreed.news.Raise()
+// SetTable stores the latest table. It must be called before the matching view is published, because a reader of that
+// view assumes that the table is at least as new.
+func (s *Hosting) SetTable(t *virtual.Table) {
+	s.client.table.Store(t)
+	s.client.changed.Raise()
 }
 
-// Table is who runs what, as far as this node knows.
+// Table returns the latest table of virtual clusters that this node knows. It is never nil.
 func (s *Hosting) Table() *virtual.Table {
-	if t := s.agreed.table.Load(); t != nil {
+	if t := s.client.table.Load(); t != nil {
 		return t
 	}
 	return &virtual.Table{}
 }
 
-// each are all machines of a table, with their clusters.
-func each(t *virtual.Table) iter.Seq2[*virtual.Cluster, *virtual.Machine] {
+// allVMs iterates over the VMs of a table, together with their clusters.
+func allVMs(t *virtual.Table) iter.Seq2[*virtual.Cluster, *virtual.Machine] {
 	return func(yield func(*virtual.Cluster, *virtual.Machine) bool) {
 		for i := range t.Clusters {
 			for j := range t.Clusters[i].Machines {
@@ -218,20 +238,22 @@ func each(t *virtual.Table) iter.Seq2[*virtual.Cluster, *virtual.Machine] {
 	}
 }
 
-// agreed is what the cluster agreed about virtual clusters, and the way of orders there.
-type agreed struct {
-	offer func(control.HostInput) error // has the loop know of an order
+// tableClient holds the agreed table, and submits orders that change it.
+type tableClient struct {
+	offer func(control.HostInput) error // offer passes an input to the daemon's event loop.
 
-	table atomic.Pointer[virtual.Table] // who runs what in the newest epoch; nil: there never was a virtual cluster
-	news  publish.Signal                // there is another table
+	// table is the table of the latest epoch, or nil if there has never been a virtual cluster.
+	table   atomic.Pointer[virtual.Table]
+	changed publish.Signal // changed is raised whenever table is replaced.
 
-	mu      sync.Mutex
-	waiting map[uint64]chan<- string // who gave an order, by its ID
+	mu sync.Mutex
+	// waiting maps the ID of each pending order to the channel that receives its outcome.
+	waiting map[uint64]chan<- string
 }
 
-// give has an order carried out: it is kept when give returns, whatever fails from then on. An error may leave open
-// whether it is; then it says so.
-func (a *agreed) give(ctx context.Context, o *virtual.Order) error {
+// submit submits an order and waits for its outcome. If it returns nil, the change is durable. If the outcome is
+// unknown, the error says so.
+func (a *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 	id, done := rand.Uint64(), make(chan string, 1)
 	a.mu.Lock()
 	a.waiting[id] = done
@@ -251,13 +273,13 @@ func (a *agreed) give(ctx context.Context, o *virtual.Order) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("nobody confirmed the order yet, and it may be carried out: give it again to be sure: %w", ctx.Err())
+		return fmt.Errorf("the command has not been confirmed yet and may still take effect; repeat it to be sure: %w", ctx.Err())
 	}
 }
 
-// Ordered passes on what became of orders. The loop calls it.
-func (s *Hosting) Ordered(outcomes []control.VirtualOutcome) {
-	a := &s.agreed
+// CompleteOrders passes the outcomes of orders to the callers that wait for them. The event loop calls it.
+func (s *Hosting) CompleteOrders(outcomes []control.VirtualOutcome) {
+	a := &s.client
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, o := range outcomes {
@@ -268,28 +290,28 @@ func (s *Hosting) Ordered(outcomes []control.VirtualOutcome) {
 	}
 }
 
-// toldStarts is of how many starts in a row events tell: one machine that ends again and again would leave no room for
-// anything else.
-const toldStarts = 2
+// eventStartsMax is the number of consecutive starts of a VM that produce events. Without a limit, a VM in a crash loop
+// would push all other events out of the history.
+const eventStartsMax = 2
 
-// befell tells what happened to this host's machines from one report to the next. Before the first, which has nil
-// before it, that is what happened since this daemon was started.
-func befell(t *virtual.Table, before, now map[uint64]publish.MachineReport, since time.Time) (events []control.Event) {
+// vmEvents returns the events for the changes between two reports of rollcall-vmd. For the first report, before is nil,
+// and only changes after since, the start of this daemon, produce events.
+func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, since time.Time) (events []control.Event) {
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		for j := range c.Machines {
 			r, there := now[c.Machines[j].ID]
-			was, known := before[r.ID]
+			previous, known := before[r.ID]
 			if !there || before == nil && r.Since.Before(since) {
 				continue
 			}
 			e := control.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}
-			often := r.Starts > toldStarts
-			switch ran := was.State == publish.MachineRuns || was.State == publish.MachinePaused; {
-			case r.State == publish.MachineRuns && !(known && ran) && !often:
-				e.Kind, e.Why = control.EventVMStarted, shortWhy(r.Anew)
-			case r.State == publish.MachineFailed && (was.State != publish.MachineFailed && !often || r.GivenUp && !was.GivenUp):
-				e.Kind, e.Why = control.EventVMFailed, shortWhy(r.Why)
+			crashLoop := r.Starts > eventStartsMax
+			switch ran := previous.State == publish.MachineRuns || previous.State == publish.MachinePaused; {
+			case r.State == publish.MachineRuns && !(known && ran) && !crashLoop:
+				e.Kind, e.Why = control.EventVMStarted, shortReason(r.Anew)
+			case r.State == publish.MachineFailed && (previous.State != publish.MachineFailed && !crashLoop || r.GivenUp && !previous.GivenUp):
+				e.Kind, e.Why = control.EventVMFailed, shortReason(r.Why)
 			default:
 				continue
 			}
@@ -299,8 +321,9 @@ func befell(t *virtual.Table, before, now map[uint64]publish.MachineReport, sinc
 	return events
 }
 
-// whyElsewhere is why another host starts a machine than the one that ran it last; empty: it is the same, or the first.
-func whyElsewhere(t *virtual.Table, in *view.Group, m *virtual.Machine) string {
+// relocationReason returns why a VM is starting on a different host than last time. It returns "" if the host is the
+// same or the VM has never run.
+func relocationReason(t *virtual.Table, top *view.Group, m *virtual.Machine) string {
 	_, away := slices.BinarySearch(t.Away, m.Disk)
 	switch {
 	case m.Disk == "" || m.Disk == m.Host:
@@ -308,16 +331,16 @@ func whyElsewhere(t *virtual.Table, in *view.Group, m *virtual.Machine) string {
 	case m.Failed.Last == m.Disk:
 		return m.Disk + " gave up: " + m.Failed.Reason()
 	case away:
-		return m.Disk + ", which ran it, could run no machines: rollcall-vmd did not run there"
-	case !isIn(in, m.Disk):
-		return m.Disk + ", which ran it, was gone: rollcall why " + m.Disk + " tells more"
+		return m.Disk + ", its previous host, could not run VMs because rollcall-vmd was not running there"
+	case !isMember(top, m.Disk):
+		return m.Disk + ", its previous host, left the view: see rollcall why " + m.Disk
 	}
-	return m.Disk + " ran it before"
+	return m.Disk + " was its previous host"
 }
 
-// isIn reports whether an epoch has a member of that name.
-func isIn(in *view.Group, name string) bool {
-	return slices.ContainsFunc(snapshot.Leaves(in), func(g *view.Group) bool {
+// isMember reports whether a view contains the named node.
+func isMember(top *view.Group, name string) bool {
+	return slices.ContainsFunc(snapshot.Leaves(top), func(g *view.Group) bool {
 		return slices.ContainsFunc(g.Members, func(m view.Identity) bool { return m.Name == name })
 	})
 }

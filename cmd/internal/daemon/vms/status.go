@@ -14,29 +14,29 @@ import (
 	"rollcall/view/publish"
 )
 
-var errNoMachines = errors.New("this cluster provides no virtual machines: its configuration has no section [virtual]")
+var errNoVMs = errors.New("this cluster provides no virtual machines: its configuration has no [virtual] section")
 
-// Virtual implements publish.Provider: hosts are asked how their machines fare.
+// Virtual implements publish.Provider. It queries the hosts for the status of their VMs.
 func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) {
 	d := publish.VirtualDocument{Schema: publish.Schema, Clusters: []publish.VirtualCluster{}}
 	if len(s.Config.Virtual.Hosts) == 0 {
-		return d, errNoMachines
+		return d, errNoVMs
 	}
 	t := s.withStandbys(s.Table())
 	if in := s.Installed(); in != nil {
 		valid, _ := s.Lease(in.Cluster)
-		d.Outdated, d.Hosts = !valid, s.rooms(t, in.Cluster.Top)
+		d.Outdated, d.Hosts = !valid, s.capacities(t, in.Cluster.Top)
 	}
 	d.Drained = t.Drained
-	fares := s.fares(ctx, rpc.OfCluster)
+	reports := s.gatherReports(ctx, rpc.OfCluster)
 	for i := range t.Clusters {
 		c := publish.VirtualCluster{VirtualSpec: publish.VirtualSpec(t.Clusters[i].Spec)}
-		c.Machines = tellMachines(&t.Clusters[i], s.Config.Virtual.Addresses, fares)
-		s.tellStuck(&t.Clusters[i], t, c.Machines)
+		c.Machines = describeVMs(&t.Clusters[i], s.Config.Virtual.Addresses, reports)
+		s.explainUndrainable(&t.Clusters[i], t, c.Machines)
 		s.explainWaits(&t.Clusters[i], c.Machines)
 		held := &publish.VerifyDocument{}
 		for _, m := range c.Machines {
-			if v := fares[m.ID].Holds; v != nil {
+			if v := reports[m.ID].Holds; v != nil {
 				survey.Merge(held, &publish.VerifyDocument{Views: []publish.Verdict{*v}})
 			} else if m.State == publish.MachineRuns {
 				held.Silent = append(held.Silent, m.Name)
@@ -49,45 +49,46 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 	return d, nil
 }
 
-// Hosted implements publish.Provider.
+// Hosted implements publish.Provider. It returns the desired state for this host's rollcall-vmd.
 func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	d := publish.HostedDocument{Schema: publish.Schema, Clusters: []publish.HostedCluster{}}
-	if len(s.Config.Virtual.Hosts) == 0 && s.agreed.table.Load() == nil {
-		return d, errNoMachines
+	if len(s.Config.Virtual.Hosts) == 0 && s.client.table.Load() == nil {
+		return d, errNoVMs
 	}
 	several, fenced := len(s.Config.Virtual.Hosts) > 1, s.fenced()
 	if several && !fenced && s.Config.VirtualHost() {
-		return d, errors.New("machines that several hosts may run need a kernel that answers: with attach = \"socket\" nothing would cut them off in time")
+		return d, errors.New("a cluster with several VM hosts requires the kernel data plane: with attach = \"socket\", this host could not fence its VMs")
 	}
 	in := s.Installed()
 	if in == nil {
 		return d, nil
 	}
-	t := s.Table() // which is never older than the view
+	t := s.Table() // The table is never older than the view that was read above.
 	d.Valid, _ = s.Lease(in.Cluster)
-	d.Keep, d.Moves = disksOn(t, s.Config.Node), true
+	d.Keep, d.Moves = keptDisks(t, s.Config.Node), true
 	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
 	home := homeOf(s.Config.Node, s.Config.Own().ID, in.Cluster)
 	if fenced && home != nil {
-		d.Stay = rightOf(home)
+		d.Stay = fencingToken(home)
 	}
 	if several {
 		d.Right = d.Stay
 	}
-	has := t.Home(s.Config.Node)
-	if has == nil || home == nil || *has != *home || len(s.Config.Virtual.Hosts) == 0 { // or they were an earlier stay's
+	assignedTo := t.Home(s.Config.Node)
+	// Assignments to an earlier membership of this host do not count.
+	if assignedTo == nil || home == nil || *assignedTo != *home || len(s.Config.Virtual.Hosts) == 0 {
 		return d, nil
 	}
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
-		machines := tellMachines(c, s.Config.Virtual.Addresses, nil)
+		machines := describeVMs(c, s.Config.Virtual.Addresses, nil)
 		var here, coming []string
 		for j := range machines {
 			switch m := &machines[j]; {
 			case m.Host == s.Config.Node && !m.Stopped:
-				here, m.Anew = append(here, m.Name), whyElsewhere(t, in.Cluster.Top, &c.Machines[j])
+				here, m.Anew = append(here, m.Name), relocationReason(t, in.Cluster.Top, &c.Machines[j])
 				if m.Moving {
-					s.showWay(&d, m.Next)
+					s.addMigrationAddress(&d, m.Next)
 				}
 			case m.Moving && m.Next == s.Config.Node:
 				coming = append(coming, m.Name)
@@ -104,10 +105,10 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	return d, nil
 }
 
-// idsIn are those of all machines.
+// idsIn returns the IDs of all VMs in a table as ranges.
 func idsIn(t *virtual.Table) *publish.VirtualIDs {
 	var ids []uint64
-	for _, m := range each(t) {
+	for _, m := range allVMs(t) {
 		ids = append(ids, m.ID)
 	}
 	slices.Sort(ids)
@@ -122,15 +123,15 @@ func idsIn(t *virtual.Table) *publish.VirtualIDs {
 	return all
 }
 
-// rightOf is the right to run machines that a host has by its stay in the view.
-func rightOf(home *virtual.Home) *publish.Right {
+// fencingToken returns the token under which a host runs VMs during one membership in the view.
+func fencingToken(home *virtual.Home) *publish.Right {
 	return &publish.Right{Incarnation: publish.Hex(home.Incarnation), Generation: home.Generation}
 }
 
-// disksOn are the machines whose disks a host keeps, and which it does not run: they were stopped, or nobody said yet
-// that they run elsewhere.
-func disksOn(t *virtual.Table, host string) (ids []uint64) {
-	for c, m := range each(t) {
+// keptDisks returns the IDs of the VMs whose disks a host must keep in place although it does not run them. These VMs
+// are stopped, or have not yet been reported as running on another host.
+func keptDisks(t *virtual.Table, host string) (ids []uint64) {
+	for c, m := range allVMs(t) {
 		if c.Image != "" && cmp.Or(m.Disk, m.Host) == host && (m.Stopped || m.Host != host) {
 			ids = append(ids, m.ID)
 		}
@@ -138,75 +139,76 @@ func disksOn(t *virtual.Table, host string) (ids []uint64) {
 	return ids
 }
 
-// tellMachines describes the machines of a cluster, and how they fare as far as that is known.
-func tellMachines(c *virtual.Cluster, network netip.Prefix, fares map[uint64]publish.MachineReport) []publish.VirtualMachine {
-	told := make([]publish.VirtualMachine, len(c.Machines))
+// describeVMs describes the VMs of a cluster, with their status from reports. If reports is nil, no host was asked, and
+// a missing report is not treated as a problem.
+func describeVMs(c *virtual.Cluster, network netip.Prefix, reports map[uint64]publish.MachineReport) []publish.VirtualMachine {
+	described := make([]publish.VirtualMachine, len(c.Machines))
 	for i := range c.Machines {
 		m := &c.Machines[i]
-		told[i] = publish.VirtualMachine{
+		described[i] = publish.VirtualMachine{
 			ID: m.ID, Name: c.MachineName(m), Address: netip.PrefixFrom(virtual.AddressOf(m.ID, network), network.Bits()).String(),
 			Host: m.Host, Next: m.Next, Disk: m.Disk, Moving: m.Moving, Stopped: m.Stopped, Ordered: m.Since, State: publish.MachineWaits,
 		}
 		if m.Failed.Hosts > 0 {
-			told[i].Why = m.Failed.Last + " gave up: " + m.Failed.Reason()
+			described[i].Why = m.Failed.Last + " gave up: " + m.Failed.Reason()
 		}
-		if r, runs := fares[m.ID]; runs && r.State != "" && m.Host != "" {
-			told[i].State, told[i].Since, told[i].Starts, told[i].Why, told[i].Strange = r.State, r.Since, r.Starts, r.Why, r.Frames["strange"]
-			told[i].Anew = r.Anew
-			tellMove(&told[i], r.Move)
+		if r, runs := reports[m.ID]; runs && r.State != "" && m.Host != "" {
+			described[i].State, described[i].Since, described[i].Starts, described[i].Why, described[i].Strange = r.State, r.Since, r.Starts, r.Why, r.Frames["strange"]
+			described[i].Anew = r.Anew
+			describeMigration(&described[i], r.Move)
 		} else if m.Stopped && m.Failed.Hosts > 0 {
-			told[i].State = publish.MachineFailed
+			described[i].State = publish.MachineFailed
 		} else if m.Stopped {
-			told[i].State = publish.MachineStopped
-		} else if fares != nil && m.Host != "" {
-			told[i].State, told[i].Why = publish.MachineUnknown, "the rollcalld of "+m.Host+" does not say"
-		} else if fares != nil && c.Wait != 0 && m.Disk != "" {
-			told[i].Why = "it waits for " + m.Disk + ", which is gone, or has no room; rollcall vc move has another host start it"
-		} else if fares != nil && told[i].Why == "" {
-			told[i].Why = "no host that may run it has room"
+			described[i].State = publish.MachineStopped
+		} else if reports != nil && m.Host != "" {
+			described[i].State, described[i].Why = publish.MachineUnknown, "rollcalld on "+m.Host+" did not report its status"
+		} else if reports != nil && c.Wait != 0 && m.Disk != "" {
+			described[i].Why = "it waits for " + m.Disk + ", which is out of the view or has no capacity; run rollcall vc move to start it on another host"
+		} else if reports != nil && described[i].Why == "" {
+			described[i].Why = "no eligible host has capacity"
 		}
 	}
-	return told
+	return described
 }
 
-// Amiss says which virtual machines should run and do not, and why, so that of each one node tells: its host, and of
-// those that no host has whoever leads the cluster. One that was stopped or paused by order is as it should be.
-func (s *Hosting) Amiss() (list []string) {
+// Problems lists the VMs that should be running but are not, with the reasons. Exactly one node reports each VM: its
+// host, or the cluster leader if it has none. A VM that an operator has stopped or paused is not a problem.
+func (s *Hosting) Problems() (list []string) {
 	if len(s.Config.Virtual.Hosts) == 0 {
 		return nil
 	}
 	in, t := s.Installed(), s.Table()
-	fares := s.faresHere(t)
+	reports := s.localReports(t)
 	leads := in != nil && in.Cluster.Leader == s.Config.Node
 	for i := range t.Clusters {
 		c := t.Clusters[i]
-		var own []virtual.Machine // of thousands only these are described
+		var own []virtual.Machine // Describe only these, because there may be thousands of VMs.
 		for _, m := range c.Machines {
 			if (!m.Stopped || m.Failed.Hosts > 0) && (m.Host == s.Config.Node || m.Host == "" && leads) {
 				own = append(own, m)
 			}
 		}
 		c.Machines = own
-		described := tellMachines(&c, s.Config.Virtual.Addresses, fares)
+		described := describeVMs(&c, s.Config.Virtual.Addresses, reports)
 		s.explainWaits(&c, described)
 		for _, m := range described {
 			if m.State != publish.MachineRuns && m.State != publish.MachineMigrates && m.Why != "" {
-				list = append(list, m.Name+": "+shortWhy(m.Why))
+				list = append(list, m.Name+": "+shortReason(m.Why))
 			}
 		}
 	}
 	return list
 }
 
-// States counts by cluster and state the machines of which this host tells: its own, and for the root those without a
+// CountStates counts this host's VMs by cluster and state. On the cluster leader (root), it includes the VMs without a
 // host.
-func (s *Hosting) States(root bool) map[string]map[publish.MachineState]int {
+func (s *Hosting) CountStates(root bool) map[string]map[publish.MachineState]int {
 	t := s.Table()
-	fares, all := s.faresHere(t), map[string]map[publish.MachineState]int{}
+	reports, all := s.localReports(t), map[string]map[publish.MachineState]int{}
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		all[c.Name] = map[publish.MachineState]int{}
-		for _, one := range tellMachines(c, s.Config.Virtual.Addresses, fares) {
+		for _, one := range describeVMs(c, s.Config.Virtual.Addresses, reports) {
 			if one.Host == s.Config.Node || one.Host == "" && root {
 				all[c.Name][one.State]++
 			}
@@ -215,8 +217,9 @@ func (s *Hosting) States(root bool) map[string]map[publish.MachineState]int {
 	return all
 }
 
-// Alone counts by cluster the machines of this host that no other one has room for; nil where there is no other.
-func (s *Hosting) Alone() map[string]int {
+// CountWithoutStandby counts, by cluster, this host's VMs that no other host has the capacity to take over. It returns
+// nil if only one host is configured.
+func (s *Hosting) CountWithoutStandby() map[string]int {
 	if len(s.Config.Virtual.Hosts) < 2 {
 		return nil
 	}
@@ -235,29 +238,29 @@ func (s *Hosting) Alone() map[string]int {
 	return alone
 }
 
-// Room is what this host has left for machines; nil where it is to run none.
-func (s *Hosting) Room() *publish.VirtualHost {
+// Capacity returns this host's total and remaining capacity for VMs, or nil if it is not a VM host in the view.
+func (s *Hosting) Capacity() *publish.VirtualHost {
 	in := s.Installed()
 	if in == nil || !s.Config.VirtualHost() {
 		return nil
 	}
-	rooms := s.rooms(s.withStandbys(s.Table()), in.Cluster.Top)
-	i := slices.IndexFunc(rooms, func(h publish.VirtualHost) bool { return h.Name == s.Config.Node })
+	all := s.capacities(s.withStandbys(s.Table()), in.Cluster.Top)
+	i := slices.IndexFunc(all, func(h publish.VirtualHost) bool { return h.Name == s.Config.Node })
 	if i < 0 {
 		return nil
 	}
-	return &rooms[i]
+	return &all[i]
 }
 
-// rooms are the hosts of a view, by name, with what they have left for virtual machines.
-func (s *Hosting) rooms(t *virtual.Table, in *view.Group) (list []publish.VirtualHost) {
+// capacities returns the capacity of each VM host in a view, sorted by name.
+func (s *Hosting) capacities(t *virtual.Table, top *view.Group) (list []publish.VirtualHost) {
 	v := &s.Config.Virtual
 	runs, keeps := map[string]int{}, map[string]int{}
-	for _, m := range each(t) {
+	for _, m := range allVMs(t) {
 		runs[m.Host]++
 		keeps[m.Next]++
 	}
-	for _, h := range t.Left(hostsIn(v, in, t)) {
+	for _, h := range t.Left(hostsIn(v, top, t)) {
 		list = append(list, publish.VirtualHost{
 			Name: h.Name, Machines: runs[h.Name], Keeps: keeps[h.Name], CPUs: v.CPUs, Memory: v.Memory, CPUsLeft: max(0, h.CPUs), MemoryLeft: h.Memory,
 		})

@@ -23,25 +23,25 @@ import (
 	"rollcall/view/publish"
 )
 
-// ordersOfHosts are what hosts say of their machines.
-var ordersOfHosts = []virtual.OrderKind{
+// hostOnlyOrders are the kinds of order with which hosts report on their VMs. Operators must not submit them.
+var hostOnlyOrders = []virtual.OrderKind{
 	virtual.OrderRelease, virtual.OrderFail, virtual.OrderRun, virtual.OrderAway, virtual.OrderBack, virtual.OrderMoved, virtual.OrderStay,
 }
 
-// Provide implements publish.Provider.
+// Provide implements publish.Provider. It validates an operator's command, submits it, and waits for the outcome.
 func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	in := s.Installed()
 	switch {
 	case len(s.Config.Virtual.Hosts) == 0:
-		return errNoMachines
+		return errNoVMs
 	case in == nil:
 		return snapshot.ErrNoView
 	case s.GroupStatus().Role == "left":
-		return errors.New("this node has left the cluster: order it on a member")
+		return errors.New("this node has left the cluster: run the command on a member")
 	}
 	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
-	if slices.Contains(ordersOfHosts, order.Kind) {
-		return fmt.Errorf("%s is no order of people", order.Kind)
+	if slices.Contains(hostOnlyOrders, order.Kind) {
+		return fmt.Errorf("%s is not an operator command", order.Kind)
 	}
 	if order.Kind == virtual.OrderRestore {
 		return errors.New("a restore needs a retained disk: use rollcall vc disks restore")
@@ -56,60 +56,61 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		order.Spec, order.Key = &spec, string(key.Ring{key.Generate()}.Text())
 	}
 	if order.Spec != nil || order.Kind == virtual.OrderScale {
-		order.Taken = s.takenByHosts(ctx, in.Cluster.Top)
+		order.Taken = s.hostAddresses(ctx, in.Cluster.Top)
 	}
 	unknown := ""
 	if order.Kind == virtual.OrderStart || order.Kind == virtual.OrderStop || order.Kind == virtual.OrderMove {
-		// Slurm names those that it needs now: none of them is to wait because of another that is not there.
+		// Slurm passes all the VMs that it needs in one command, so an unknown name must not hold up the others.
 		if known, others, err := s.Table().Known(order.Names); err == nil && known != "" {
 			order.Names, unknown = known, others
 		}
 	}
-	if err := possible(&s.Config.Virtual, s.Config.VirtualHost(), s.Table(), in.Cluster.Top, &order); err != nil {
+	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), s.Table(), in.Cluster.Top, &order); err != nil {
 		return err
 	}
-	if err := s.agreed.give(ctx, &order); err != nil {
+	if err := s.client.submit(ctx, &order); err != nil {
 		if valid, _ := s.Lease(s.Installed().Cluster); !valid {
-			return fmt.Errorf("this node has no valid view, without which no order counts: %w", err)
+			return fmt.Errorf("this node has no valid view, so it cannot get commands confirmed: %w", err)
 		}
 		return err
 	}
 	if unknown != "" {
-		return fmt.Errorf("%s virtual machines: there is no %.200s; the order stands for the others", order.Kind, unknown)
+		return fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s; the command was applied to the others", order.Kind, unknown)
 	}
 	return nil
 }
 
-// possible reports why an order about virtual clusters cannot be carried out, as far as this node knows, so that
-// nothing is begun in vain. The leader judges what the table alone tells. The view is the newest one.
-func possible(v *config.Virtual, node bool, t *virtual.Table, in *view.Group, o *virtual.Order) error {
-	within := *o
-	within.Network = NetworkOf(v)
+// validateOrder returns an error if this node can already see that an order would fail, so that no part of it takes
+// effect. The leader later repeats the checks that depend only on the table. top is the latest view, and isHost is
+// whether this node is a VM host.
+func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.Group, o *virtual.Order) error {
+	withNetwork := *o
+	withNetwork.Network = NetworkOf(v)
 	count := o.Count
 	if o.Spec != nil {
 		count = o.Spec.Count
 	}
 	if count > publish.VirtualMachinesMax {
-		return fmt.Errorf("%s a virtual cluster: %d machines, at most %d", o.Kind, count, publish.VirtualMachinesMax)
+		return fmt.Errorf("%s a virtual cluster: %d VMs requested, but at most %d are allowed", o.Kind, count, publish.VirtualMachinesMax)
 	}
-	next, err := t.Give(&within)
-	if err = cmp.Or(movable(v, t, o), err); err != nil {
+	next, err := t.Give(&withNetwork)
+	if err = cmp.Or(checkMigration(v, t, o), err); err != nil {
 		return err
 	}
 	if o.Spec != nil {
-		if err := cmp.Or(bootable(v.Images, node, o.Spec), o.Spec.Fits(hostsIn(v, in, t))); err != nil {
+		if err := cmp.Or(checkBootFiles(v.Images, isHost, o.Spec), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(next.Stays(&within, hostsIn(v, in, t)), next.Crowds(t, hostsIn(v, in, t)))
+	return cmp.Or(next.Stays(&withNetwork, hostsIn(v, top, t)), next.Crowds(t, hostsIn(v, top, t)))
 }
 
-// hostsIn are the members of an epoch that run virtual machines.
-func hostsIn(v *config.Virtual, in *view.Group, t *virtual.Table) []virtual.Host {
-	return control.HostsIn(snapshot.Leaves(in), Offers(v), t)
+// hostsIn returns the VM hosts that are members of a view.
+func hostsIn(v *config.Virtual, top *view.Group, t *virtual.Table) []virtual.Host {
+	return control.HostsIn(snapshot.Leaves(top), Offers(v), t)
 }
 
-// homeOf is a host's stay in an epoch; nil: it is not in it.
+// homeOf returns the membership of a host in a view, or nil if the host is not in the view.
 func homeOf(node string, group uint16, in *view.ClusterView) *virtual.Home {
 	if g := in.Group(group); g != nil {
 		for i := range g.Members {
@@ -121,7 +122,7 @@ func homeOf(node string, group uint16, in *view.ClusterView) *virtual.Home {
 	return nil
 }
 
-// Offers are what the hosts of the configuration give to virtual machines.
+// Offers returns the configured VM hosts with the CPUs and memory that each provides.
 func Offers(v *config.Virtual) (hosts []virtual.Host) {
 	for _, name := range v.Hosts {
 		hosts = append(hosts, virtual.Host{Home: virtual.Home{Name: name}, CPUs: v.CPUs, Memory: v.Memory})
@@ -129,7 +130,7 @@ func Offers(v *config.Virtual) (hosts []virtual.Host) {
 	return hosts
 }
 
-// NetworkOf is where machines have their addresses. The gateway has one of them.
+// NetworkOf returns the network from which VMs get their addresses. The gateway's address is reserved.
 func NetworkOf(v *config.Virtual) virtual.Network {
 	n := virtual.Network{Addresses: v.Addresses, Reserved: v.Reserved}
 	if v.Gateway.IsValid() {
@@ -138,38 +139,39 @@ func NetworkOf(v *config.Virtual) virtual.Network {
 	return n
 }
 
-// bootable reports what is wrong with the files that a machine is to boot. Others than those in the folder for images
-// would let whoever may give orders read any file of a host. Whether they are there only a host knows.
-func bootable(images string, host bool, s *virtual.Spec) error {
+// checkBootFiles validates the files that a VM boots from. They must be in the images directory, because otherwise any
+// user who may create VMs could read any file on a host. The files themselves are checked only if this node is a VM
+// host.
+func checkBootFiles(images string, isHost bool, s *virtual.Spec) error {
 	for _, path := range []string{s.Image, s.UserData, s.Kernel, s.Initrd} {
 		if path == "" {
 			continue
 		}
 		if within, err := filepath.Rel(images, path); err != nil || !filepath.IsLocal(within) {
-			return fmt.Errorf("virtual cluster %s: %.200q is not in %s, where images are", s.Name, path, images)
+			return fmt.Errorf("virtual cluster %s: %.200q is not in the images directory %s", s.Name, path, images)
 		}
-		if !host {
+		if !isHost {
 			continue
 		}
 		if info, err := os.Stat(path); err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 		} else if !info.Mode().IsRegular() {
-			return fmt.Errorf("virtual cluster %s: %s is no file", s.Name, path)
+			return fmt.Errorf("virtual cluster %s: %s is not a regular file", s.Name, path)
 		} else if info.Mode()&0o004 == 0 && (path == s.Image || path == s.Kernel) {
-			return fmt.Errorf("virtual cluster %s: not everybody may read %s, and each machine is run by a user of its own: chmod a+r helps", s.Name, path)
+			return fmt.Errorf("virtual cluster %s: %s must be world-readable because each VM runs as its own user: run chmod a+r on it", s.Name, path)
 		}
 	}
-	if s.UserData != "" && host {
+	if s.UserData != "" && isHost {
 		if _, err := image.UserData(s.UserData); err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 		}
 	}
-	if s.Kernel != "" && host {
+	if s.Kernel != "" && isHost {
 		if err := image.CheckKernel(s.Kernel); err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 		}
 	}
-	if s.Image == "" || !host {
+	if s.Image == "" || !isHost {
 		return nil
 	}
 	disk, err := image.Inspect(s.Image)
@@ -177,18 +179,19 @@ func bootable(images string, host bool, s *virtual.Spec) error {
 	case err != nil:
 		return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 	case !disk.Boots && s.Kernel == "":
-		return fmt.Errorf("virtual cluster %s: %s has no boot loader: unpack it if it is packed, or name a kernel", s.Name, s.Image)
+		return fmt.Errorf("virtual cluster %s: %s has no boot loader: decompress it if it is compressed, or specify a kernel", s.Name, s.Image)
 	case s.Disk != 0 && s.Disk < disk.Size:
-		return fmt.Errorf("virtual cluster %s: a disk of %d bytes is too small for %s with %d", s.Name, s.Disk, s.Image, disk.Size)
+		return fmt.Errorf("virtual cluster %s: a disk of %d bytes is too small for %s, which has %d bytes", s.Name, s.Disk, s.Image, disk.Size)
 	}
 	return nil
 }
 
-// Hosts may have addresses at their bridges, by which they reach machines. No machine is to get one of these: so
-// whoever is given an order that may make machines asks the hosts.
+// A host may have an address on its bridge in order to reach the VMs. No VM may get such an address, so the node that
+// receives a command that may create VMs first asks the hosts for their addresses.
 
-// AtBridge are the addresses of this host at its bridge that machines could have. A bridge that is not there has none.
-func (s *Hosting) AtBridge() (own []netip.Addr) {
+// BridgeAddresses returns this host's addresses on its bridge that lie in the VM network. It returns nil if the bridge
+// does not exist.
+func (s *Hosting) BridgeAddresses() (own []netip.Addr) {
 	v := &s.Config.Virtual
 	bridge, err := net.InterfaceByName(v.Bridge)
 	if err != nil {
@@ -203,12 +206,12 @@ func (s *Hosting) AtBridge() (own []netip.Addr) {
 	return own
 }
 
-// takenByHosts are the addresses at bridges of all hosts in a view that answer.
-func (s *Hosting) takenByHosts(ctx context.Context, in *view.Group) (taken []netip.Addr) {
+// hostAddresses returns the bridge addresses of all hosts in a view that answer.
+func (s *Hosting) hostAddresses(ctx context.Context, top *view.Group) (taken []netip.Addr) {
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
 	defer cancel()
 	var hosts []control.Seat
-	for _, g := range snapshot.Leaves(in) {
+	for _, g := range snapshot.Leaves(top) {
 		for i := range g.Members {
 			if name := g.Members[i].Name; slices.Contains(s.Config.Virtual.Hosts, name) {
 				hosts = append(hosts, control.Seat{Peer: s.DaemonOf(name)})
@@ -217,9 +220,10 @@ func (s *Hosting) takenByHosts(ctx context.Context, in *view.Group) (taken []net
 	}
 	survey.QueryAll(hosts, func(host control.Seat) []netip.Addr {
 		if host.Name == s.Config.Node {
-			return s.AtBridge()
+			return s.BridgeAddresses()
 		}
-		at, _ := s.AskBridge(ctx, host.RPC) // what nobody can tell is for reserved in the configuration
+		// The addresses of hosts that may be down must be listed in the reserved setting.
+		at, _ := s.AskBridge(ctx, host.RPC)
 		return at
 	}, func(_ control.Seat, at []netip.Addr) { taken = append(taken, at...) })
 	slices.SortFunc(taken, netip.Addr.Compare)

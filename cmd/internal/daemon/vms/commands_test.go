@@ -1,0 +1,149 @@
+package vms
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/control/virtual"
+	"rollcall/tests/must"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// testConfig returns a [virtual] configuration with a few boot files, and a view that contains the host cn1.
+func testConfig(t *testing.T) (*config.Virtual, *view.Group) {
+	t.Helper()
+	images := t.TempDir()
+	err := errors.Join(
+		os.WriteFile(images+"/vmlinuz", []byte("\x7fELF"), 0o644), os.WriteFile(images+"/secret", nil, 0o600),
+		os.WriteFile(images+"/raw", make([]byte, 1024), 0o644))
+	must.Do(t, err)
+	return &config.Virtual{
+		Hosts: []string{"cn1", "cn2"}, Addresses: netip.MustParsePrefix("10.78.0.0/29"), Gateway: netip.MustParseAddr("10.78.0.6"),
+		CPUs: 8, Memory: 8 << 30, Images: images,
+	}, view.Leaf(&view.View{Generation: 1, Members: []view.Identity{{Name: "cn1", Incarnation: 7}, {Name: "login", Slot: 1, Incarnation: 8}}})
+}
+
+func create(v *config.Virtual, name string, count int) *virtual.Order {
+	return &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+		Name: name, Count: count, Kernel: v.Images + "/vmlinuz", CPUs: 2, Memory: 1 << 30,
+	}}
+}
+
+// applyOrder validates and applies an order, and returns the table after placement.
+func applyOrder(t *testing.T, v *config.Virtual, in *view.Group, before *virtual.Table, o *virtual.Order) *virtual.Table {
+	t.Helper()
+	must.Do(t, validateOrder(v, true, before, in, o))
+	next, err := before.Give(o)
+	must.Do(t, err)
+	return next.Place(hostsIn(v, in, next))
+}
+
+// TestDescribeStoppedVM checks the description of a VM from before its start until after its stop.
+func TestDescribeStoppedVM(t *testing.T) {
+	v, in := testConfig(t)
+	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 2))
+	c := table.Cluster("mpi")
+	runs := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineRuns}, 2: {ID: 2, State: publish.MachineRuns}}
+	described := func() publish.VirtualMachine { return describeVMs(c, v.Addresses, runs)[1] }
+
+	if m := describeVMs(c, v.Addresses, nil)[1]; m.Name != "mpi2" || m.Address != "10.78.0.2/29" || m.Host != "cn1" || m.State != publish.MachineWaits {
+		t.Errorf("before the start: %+v", m)
+	}
+	if m := described(); m.State != publish.MachineRuns {
+		t.Errorf("while running: %+v", m)
+	}
+	table = applyOrder(t, v, in, table, &virtual.Order{Kind: virtual.OrderStop, Names: "mpi2"})
+	c = table.Cluster("mpi")
+	if m := described(); !m.Stopped || m.State != publish.MachineRuns || len(releasableVMs(table, "cn1", runs)) != 0 {
+		t.Errorf("stopped but still running: %+v", m)
+	}
+	delete(runs, 2)
+	if m := described(); m.State != publish.MachineStopped {
+		t.Errorf("after the exit: %+v", m)
+	}
+	if ended := releasableVMs(table, "cn1", runs); len(ended) != 1 || ended[0] != "mpi2" || len(releasableVMs(table, "cn2", runs)) != 0 {
+		t.Errorf("releasable VMs: %v", ended)
+	}
+}
+
+// TestHostsGiveUpOnCrashingVM checks the orders and the description of a VM in a crash loop.
+func TestHostsGiveUpOnCrashingVM(t *testing.T) {
+	v, in := testConfig(t)
+	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
+	runs := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n"}}
+	described := func() publish.VirtualMachine { return describeVMs(table.Cluster("mpi"), v.Addresses, runs)[0] }
+	orders := func() []virtual.Order { return ordersFromReports("cn1", table, runs) }
+	if o := orders(); len(o) != 0 {
+		t.Errorf("orders while the host still retries: %+v", o)
+	}
+	for range virtual.FailuresMax { // The same host tries each time, because there is no other.
+		runs[1] = publish.MachineReport{ID: 1, Ordered: described().Ordered, State: publish.MachineFailed, Why: runs[1].Why, GivenUp: true}
+		o := orders()
+		if len(o) != 1 || o[0].Why != "[1mKernel panic" {
+			t.Fatalf("orders after the host gave up: %+v", o)
+		}
+		table = applyOrder(t, v, in, table, &o[0])
+		if o := orders(); len(o) != 0 {
+			t.Errorf("orders before rollcall-vmd removed the VM: %+v", o)
+		}
+		r := runs[1]
+		delete(runs, 1)
+		table = applyOrder(t, v, in, table, &orders()[0])
+		runs[1] = r
+		if o := orders(); len(o) != 0 {
+			t.Errorf("orders from a stale report: %+v", o)
+		}
+	}
+	delete(runs, 1)
+	if m := described(); m.State != publish.MachineFailed || !m.Stopped || m.Why != "cn1 gave up: [1mKernel panic" {
+		t.Errorf("after all hosts gave up: %+v", m)
+	}
+	table = applyOrder(t, v, in, table, &virtual.Order{Kind: virtual.OrderStart, Names: "mpi"})
+	if m := described(); m.State != publish.MachineUnknown || m.Host != "cn1" || m.Why != "rollcalld on cn1 did not report its status" {
+		t.Errorf("after a new start command: %+v", m)
+	}
+	table.Clusters[0].Machines[0].Host = ""
+	if m := described(); m.State != publish.MachineWaits || m.Why != "no eligible host has capacity" {
+		t.Errorf("without a host: %+v", m)
+	}
+}
+
+// TestValidateOrderRejectsImpossibleCommands checks the message for each kind of invalid command.
+func TestValidateOrderRejectsImpossibleCommands(t *testing.T) {
+	v, in := testConfig(t)
+	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
+	change := func(change func(*virtual.Spec)) *virtual.Order {
+		o := create(v, "test", 1)
+		change(o.Spec)
+		return o
+	}
+	for why, o := range map[string]*virtual.Order{
+		"already exists":          create(v, "mpi", 2),
+		"no such file":            change(func(s *virtual.Spec) { s.Kernel += "2" }),
+		"is not in":               change(func(s *virtual.Spec) { s.Kernel = v.Images + "/../secret" }),
+		"not a regular file":      change(func(s *virtual.Spec) { s.Initrd = v.Images }),
+		"is not a qcow2":          change(func(s *virtual.Spec) { s.Image = s.Kernel }),
+		"is not a kernel":         change(func(s *virtual.Spec) { s.Kernel = v.Images + "/raw" }),
+		"no boot loader":          change(func(s *virtual.Spec) { s.Image, s.Kernel = v.Images+"/raw", "" }),
+		"too small":               change(func(s *virtual.Spec) { s.Image, s.Disk = v.Images+"/raw", 512 }),
+		"world-readable":          change(func(s *virtual.Spec) { s.Kernel = v.Images + "/secret" }),
+		"no host offers":          change(func(s *virtual.Spec) { s.Memory = 9 << 30 }),
+		"none of its hosts":       change(func(s *virtual.Spec) { s.Hosts = "cn2" }),
+		"have no host":            create(v, "test", 4),
+		"at most 256":             create(v, "test", 257),
+		"no free address in":      change(func(s *virtual.Spec) { s.Count, s.CPUs = 5, 1 }),
+		"no such virtual cluster": {Kind: virtual.OrderScale, Names: "none", Count: 2},
+	} {
+		if err := validateOrder(v, true, table, in, o); err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("%s %+v returned %v, want an error with %q", o.Kind, o.Spec, err, why)
+		}
+	}
+	if err := validateOrder(v, false, table, in, change(func(s *virtual.Spec) { s.Kernel += "2" })); err != nil {
+		t.Errorf("a node that is not a VM host checked the files: %v", err)
+	}
+}
