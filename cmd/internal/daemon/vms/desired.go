@@ -1,0 +1,126 @@
+package vms
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/control/virtual"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// Hosted implements publish.Provider. It returns the desired state for this host's rollcall-vmd.
+func (s *Hosting) Hosted() (publish.HostedDocument, error) {
+	d := publish.HostedDocument{Schema: publish.Schema, Clusters: []publish.HostedCluster{}}
+	if len(s.Config.Virtual.Hosts) == 0 && s.client.table.Load() == nil {
+		return d, errNoVMs
+	}
+	several, fenced := len(s.Config.Virtual.Hosts) > 1, s.fenced()
+	if several && !fenced && s.Config.VirtualHost() {
+		return d, errors.New("a cluster with several VM hosts requires the kernel data plane: with attach = \"socket\", this host could not fence its VMs")
+	}
+	in := s.Installed()
+	if in == nil {
+		return d, nil
+	}
+	t := s.Table() // The table is never older than the view that was read above.
+	d.Valid, _ = s.Lease(in.Cluster)
+	d.Keep, d.Moves = keptDisks(t, s.Config.Node), true
+	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
+	home := homeOf(s.Config.Node, s.Config.Own().ID, in.Cluster)
+	if fenced && home != nil {
+		d.Stay = fencingToken(home)
+	}
+	if several {
+		d.Right = d.Stay
+	}
+	assignedTo := t.Home(s.Config.Node)
+	// Assignments to an earlier membership of this host do not count.
+	if assignedTo == nil || home == nil || *assignedTo != *home || len(s.Config.Virtual.Hosts) == 0 {
+		return d, nil
+	}
+	for i := range t.Clusters {
+		c := &t.Clusters[i]
+		machines := describeVMs(c, s.Config.Virtual.Addresses, nil)
+		var here, coming []string
+		for j := range machines {
+			switch m := &machines[j]; {
+			case m.Host == s.Config.Node && !m.Stopped:
+				here, m.Anew = append(here, m.Name), relocationReason(t, in.Cluster.Top, &c.Machines[j])
+				if m.Moving {
+					s.addMigrationAddress(&d, m.Next)
+				}
+			case m.Moving && m.Next == s.Config.Node:
+				coming = append(coming, m.Name)
+			}
+		}
+		hosted := publish.HostedCluster{VirtualSpec: publish.VirtualSpec(c.Spec), Key: c.Key, Machines: machines, Here: here}
+		if len(here) > 0 {
+			d.Clusters = append(d.Clusters, hosted)
+		}
+		if hosted.Here = coming; len(coming) > 0 {
+			d.Coming = append(d.Coming, hosted)
+		}
+	}
+	return d, nil
+}
+
+// idsIn returns the IDs of all VMs in a table as ranges.
+func idsIn(t *virtual.Table) *publish.VirtualIDs {
+	var ids []uint64
+	for _, m := range allVMs(t) {
+		ids = append(ids, m.ID)
+	}
+	slices.Sort(ids)
+	all := &publish.VirtualIDs{Last: t.Made, Are: [][2]uint64{}}
+	for _, id := range ids {
+		if n := len(all.Are); n > 0 && all.Are[n-1][1]+1 == id {
+			all.Are[n-1][1] = id
+		} else {
+			all.Are = append(all.Are, [2]uint64{id, id})
+		}
+	}
+	return all
+}
+
+// fencingToken returns the token under which a host runs VMs during one membership in the view.
+func fencingToken(home *virtual.Home) *publish.Right {
+	return &publish.Right{Incarnation: publish.Hex(home.Incarnation), Generation: home.Generation}
+}
+
+// keptDisks returns the IDs of the VMs whose disks a host must keep in place although it does not run them. These VMs
+// are stopped, or have not yet been reported as running on another host.
+func keptDisks(t *virtual.Table, host string) (ids []uint64) {
+	for c, m := range allVMs(t) {
+		if c.Image != "" && cmp.Or(m.Disk, m.Host) == host && (m.Stopped || m.Host != host) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// relocationReason returns why a VM is starting on a different host than last time. It returns "" if the host is the
+// same or the VM has never run.
+func relocationReason(t *virtual.Table, top *view.Group, m *virtual.Machine) string {
+	_, away := slices.BinarySearch(t.Away, m.Disk)
+	switch {
+	case m.Disk == "" || m.Disk == m.Host:
+		return ""
+	case m.Failed.Last == m.Disk:
+		return m.Disk + " gave up: " + m.Failed.Reason()
+	case away:
+		return m.Disk + ", its previous host, could not run VMs because rollcall-vmd was not running there"
+	case !isMember(top, m.Disk):
+		return m.Disk + ", its previous host, left the view: see rollcall why " + m.Disk
+	}
+	return m.Disk + " was its previous host"
+}
+
+// isMember reports whether a view contains the named node.
+func isMember(top *view.Group, name string) bool {
+	return slices.ContainsFunc(snapshot.Leaves(top), func(g *view.Group) bool {
+		return slices.ContainsFunc(g.Members, func(m view.Identity) bool { return m.Name == name })
+	})
+}

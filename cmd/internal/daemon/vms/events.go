@@ -1,0 +1,40 @@
+package vms
+
+import (
+	"time"
+
+	"rollcall/control"
+	"rollcall/control/virtual"
+	"rollcall/view/publish"
+)
+
+// eventStartsMax is the number of consecutive starts of a VM that produce events. Without a limit, a VM in a crash loop
+// would push all other events out of the history.
+const eventStartsMax = 2
+
+// vmEvents returns the events for the changes between two reports of rollcall-vmd. For the first report, before is nil,
+// and only changes after since, the start of this daemon, produce events.
+func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, since time.Time) (events []control.Event) {
+	for i := range t.Clusters {
+		c := &t.Clusters[i]
+		for j := range c.Machines {
+			r, there := now[c.Machines[j].ID]
+			previous, known := before[r.ID]
+			if !there || before == nil && r.Since.Before(since) {
+				continue
+			}
+			e := control.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}
+			crashLoop := r.Starts > eventStartsMax
+			switch ran := previous.State == publish.MachineRuns || previous.State == publish.MachinePaused; {
+			case r.State == publish.MachineRuns && !(known && ran) && !crashLoop:
+				e.Kind, e.Why = control.EventVMStarted, shortReason(r.Anew)
+			case r.State == publish.MachineFailed && (previous.State != publish.MachineFailed && !crashLoop || r.GivenUp && !previous.GivenUp):
+				e.Kind, e.Why = control.EventVMFailed, shortReason(r.Why)
+			default:
+				continue
+			}
+			events = append(events, e)
+		}
+	}
+	return events
+}

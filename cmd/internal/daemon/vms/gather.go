@@ -1,0 +1,173 @@
+package vms
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/control/virtual"
+	"rollcall/view/publish"
+)
+
+// localReports returns the status of this host's VMs by ID. It uses the last reports of rollcall-vmd if that is
+// running, and otherwise checks which VM processes exist.
+func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineReport {
+	reports, vmdRunning := s.copyReports(), s.Local.VMDRunning()
+	if reports == nil {
+		reports = map[uint64]publish.MachineReport{}
+	}
+	for _, m := range allVMs(t) {
+		r, reported := reports[m.ID]
+		switch {
+		case m.Host != s.Config.Node || vmdRunning && reported:
+			continue
+		case !vmdRunning && s.Local.VMRunning(m.ID):
+			if r.State != publish.MachineRuns && r.State != publish.MachinePaused {
+				r = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
+			}
+		case m.Stopped:
+			delete(reports, m.ID)
+			continue
+		default:
+			r = publish.MachineReport{ID: m.ID, State: publish.MachineWaits}
+			if !vmdRunning {
+				r.Why = "rollcall-vmd is not running on " + m.Host
+			}
+		}
+		reports[m.ID] = r
+	}
+	return reports
+}
+
+// gatherTimeouts is how long to wait for a daemon that is asked about the given scope. It includes the time that a host
+// waits for the daemons inside its VMs.
+var gatherTimeouts = map[rpc.Scope]time.Duration{
+	rpc.OfNode:    survey.Timeouts[rpc.OfGroup].One,
+	rpc.OfGroup:   survey.Timeouts[rpc.OfGroup].All,
+	rpc.OfCluster: survey.Timeouts[rpc.OfCluster].One,
+}
+
+// gatherReports collects the status of the VMs in a scope of the cluster, by ID. The queries follow the hierarchy of
+// groups, like those of package survey. The VMs of a host that does not answer are missing from the result.
+func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64]publish.MachineReport {
+	reports := map[uint64]publish.MachineReport{}
+	peers, part := s.peersToAsk(scope)
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeouts[part])
+	defer cancel()
+	survey.QueryAll(peers, func(peer control.Seat) []publish.MachineReport {
+		return s.askForReports(ctx, peer, part)
+	}, func(_ control.Seat, machines []publish.MachineReport) {
+		for _, m := range machines {
+			reports[m.ID] = m
+		}
+	})
+	return reports
+}
+
+// peersToAsk returns the daemons to query about a scope, and the scope to request from each of them.
+func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Seat, part rpc.Scope) {
+	self := []control.Seat{{Peer: control.Peer{Name: s.Config.Node}}}
+	own := s.GroupStatus()
+	if scope == rpc.OfNode || own.Roster == nil {
+		return self, rpc.OfNode
+	}
+	if scope == rpc.OfGroup || len(s.Config.Groups) == 1 {
+		hosts := hostsOf(s.Table())
+		for _, seat := range own.Roster.Seats {
+			if hosts[seat.Name] {
+				peers = append(peers, seat)
+			}
+		}
+		return peers, rpc.OfNode
+	}
+	if at := s.Host().UpperStatus(); at != nil {
+		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
+			if seat.Slot < control.FirstSeat {
+				peers = append(peers, seat)
+			}
+		}
+		return peers, rpc.OfGroup
+	}
+	if leader := own.Roster.Named(own.Leader); leader != nil && leader.Name != s.Config.Node {
+		return []control.Seat{*leader}, rpc.OfCluster
+	}
+	return self, rpc.OfNode
+}
+
+// askForReports queries one peer. If the peer leads a group and does not answer, it tries other members of that group.
+func (s *Hosting) askForReports(ctx context.Context, peer control.Seat, part rpc.Scope) []publish.MachineReport {
+	machines, err := survey.FirstAnswer(ctx, s.Delegates(peer, part), func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
+		if daemon.Name == s.Config.Node {
+			here := s.Machines(ctx, part)
+			return &here, nil
+		}
+		machines, err := s.AskMachines(ctx, daemon.RPC, part)
+		return &machines, err
+	})
+	if err != nil {
+		return nil
+	}
+	return *machines
+}
+
+// Machines returns the status of the VMs in a scope of the cluster. It serves the queries of other daemons.
+func (s *Hosting) Machines(ctx context.Context, scope rpc.Scope) []publish.MachineReport {
+	if scope == rpc.OfNode {
+		return s.machinesHere(ctx)
+	}
+	all := []publish.MachineReport{}
+	for _, m := range s.gatherReports(ctx, scope) {
+		all = append(all, m)
+	}
+	return all
+}
+
+// hostsOf returns the set of hosts that have VMs assigned.
+func hostsOf(t *virtual.Table) map[string]bool {
+	hosts := map[string]bool{}
+	for _, m := range allVMs(t) {
+		hosts[m.Host] = true
+	}
+	return hosts
+}
+
+// machinesHere returns the status of this host's VMs, including the view that the rollcalld inside each VM holds.
+func (s *Hosting) machinesHere(ctx context.Context) []publish.MachineReport {
+	t := s.Table()
+	reports := s.localReports(t)
+	longWait, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
+	defer cancel()
+	shortWait, cancel := context.WithTimeout(longWait, silentGuestWait)
+	defer cancel()
+	guests := map[*guestQuery]context.Context{} // The context limits the wait for each query.
+	for i := range t.Clusters {
+		c := &t.Clusters[i]
+		for _, m := range describeVMs(c, s.Config.Virtual.Addresses, reports) {
+			if m.State == publish.MachineRuns && m.Host == s.Config.Node {
+				g, repeated := s.queryGuest(c, &m)
+				guests[g] = longWait
+				if repeated && g.view.Load() == nil {
+					guests[g] = shortWait
+				}
+			}
+		}
+	}
+	for g, wait := range guests {
+		select {
+		case <-g.done:
+		case <-wait.Done():
+		}
+	}
+	for g := range guests {
+		r := reports[g.id]
+		r.Holds = g.view.Load()
+		r.Why = explainSilence(&r)
+		reports[g.id] = r
+	}
+	return slices.Collect(maps.Values(reports))
+}
