@@ -1,63 +1,66 @@
-// Package explore looks for an order of events in which the real code of package control breaks agreement: two
-// views under one number (G1), a step back (G2), two sides that both decide (G3), or a promise forgotten (G9); of
-// virtual machines two placements in one view, or a move from a host that is there (V2), and an order lost that was
-// confirmed (V3). Of several groups also a generation of a group that is begun twice, or an epoch with an older
-// view of a group than the one before.
+// Package explore is a model checker for the real code of package control. It searches for an order of events that
+// violates one of these guarantees, which docs/design/guarantees.md defines:
 //
-// None of these may depend on time, so nothing here happens in time: every host has a clock of
-// its own that the explorer sets on as it likes, an interval or a long while at once. Frames
-// and messages lie in the network until they are delivered, in any order, twice, or never.
-// Daemons run when the explorer lets them; hosts crash and boot, daemons are restarted, members
-// leave and come in, everybody may stand for leader at any time. What runs is control.Host and
-// control.Kernel as they are; a world is copied and compared by the memory
-// of its daemons (snapshot.go), without help from package control.
+//   - Two views have the same number (G1), a node's view goes backward (G2), two sides of a partition both decide (G3),
+//     or a register forgets a promise (G9).
+//   - One view has two placements of VMs, or a VM is taken from a live host (V2), or a confirmed command is lost (V3).
+//   - In a cluster with several groups, one generation of a group is started twice, or an epoch contains an older view
+//     of a group than the previous epoch did.
 //
-// Groups are founded, and their seats filled, in the way that they are in a cluster; exploring begins after that,
-// or in the middle of something that breaks (Openings). Hosts of several groups are cut off and reached again, and
-// hand over virtual machines that move, in walks only. In every other one of these walks time passes at all hosts
-// alike, nobody whom the latest epoch is without may trust an earlier one (G4), and no machine runs on two hosts
-// (V1). Everywhere else leases mean nothing. The operator's order to recover is no event here: tests/sim
-// TestRecover gives it.
+// Read world.go and event.go first. search.go and walk.go contain the two strategies, opening.go the initial states,
+// and ledger.go the checks.
 //
-// # What a search covers
+// None of these guarantees may depend on time, so the model has no global time. Each host has its own clock, which the
+// explorer advances at will, by one interval or by a long jump. Frames and messages stay in the network until the
+// explorer delivers them, in any order, twice, or never. Daemons step when the explorer lets them. Hosts crash and
+// boot, daemons restart, members leave and join, and any member may campaign at any time. The model runs the unmodified
+// control.Host and control.Kernel. It copies and compares daemons by reflection on their memory (snapshot.go), without
+// support from package control.
 //
-// Search visits every state that a given number of events can lead to from an opening, a state
-// that a script has led to: two candidates, a join that crosses a removal, a hand-over that crosses
-// an election, founders of whom one is late, and more. Inquiries lists the searches of every test
-// run with what may happen in each; the log says how deep each went and how many states there were.
+// Exploration starts from an opening, which is a state that a script has prepared. The script bootstraps the cluster
+// and fills its seats in the normal way, and may then stop in the middle of a failure, such as two competing
+// candidates, a join during a removal, a leadership transfer during an election, or a late founder.
 //
-// Where anything may happen, and on each way one host at most leaves, comes back, crashes, boots or has its daemon
-// restarted, every way of 8 events is visited of two hosts, of 6 or 7 of three, of 6 of four, and of 5 of five; of
-// clusters with two or three groups ways of 3 to 8 events. Where only rounds go on, the ways of three hosts are
-// visited to the end, but for one search that is 8 events deep, those of four are 11 deep and those of five 9, and
-// frames may arrive again in most.
+// # Exhaustive search
 //
-// An event is a frame or a message that arrives, a daemon that looks, time that passes at one host,
-// an operator's order, a user's about virtual clusters, a crash, a boot, a restart. Exhaustive means: up
-// to so many events every order of them, every loss, and where the limits say so every duplication, of
-// every frame and message ever sent. It does not mean more events, other openings, or other amounts of time than an
-// interval and a long while. Some inquiries let anything happen, others only frames that are on
-// their way arrive, and these go on until nothing is left to happen. Where daemons look at once, probes,
-// which bear on nothing but suspicion, are lost. Hosts are not taken for interchangeable: slots
-// settle ties and ranks.
+// Search visits every state that a given number of events can reach from an opening. An event is the arrival of a frame
+// or a message, a step of a daemon, the passing of time at one host, an operator command, a command for a virtual
+// cluster, a crash, a boot, or a restart of a daemon. Searches lists the searches that the tests run, with the events
+// that each allows. The test log shows the depth and the number of states of each.
 //
-// A beat that is sent once more, directly or through others, to those who missed a round is for
-// agreement the same frame twice: that is among what may happen to any, and retries of their own
-// are left out.
+// Some searches allow every kind of event, with at most one leave, rejoin, crash, boot and restart on each path. They
+// reach a depth of 8 events with two hosts, 6 or 7 with three, 6 with four, and 5 with five. Searches of clusters with
+// two or three groups reach 3 to 8 events. Other searches only deliver frames, in most cases repeatedly, and let a few
+// more rounds pass. With three hosts they run until no event remains, except for one that stops at depth 8. They reach
+// a depth of 11 with four hosts and 9 with five.
 //
-// Two states of a host are one if all their memory is equal but for measurements and leases. Those
-// states and what is sent are told apart by 64-bit hashes; whole worlds exactly.
+// Up to its depth, a search covers every order of events, the loss of any frame or message, and any duplication that
+// its limits allow. It does not cover longer paths, other openings, or time steps other than one interval and the long
+// jump. It makes these choices to limit the number of states:
 //
-// Walk takes one random way, hundreds of events long.
+//   - If daemons step as soon as they are woken, probes are dropped, because they affect only failure detection.
+//   - Heartbeat retries are not generated. For agreement, a direct or indirect retry is equivalent to a duplicate of
+//     the heartbeat, which the search already covers.
+//   - Two states of a host are equal if their memory is equal except for measurements. Host states, frames and messages
+//     are compared by 64-bit hashes, and the combinations of them exactly.
 //
-// WalkStalls is the exception that has real time, because it checks which nodes a network stall removes (G12). It
+// The search does not use symmetry reduction, because slot numbers break ties and determine ranks.
+//
+// # Random walks
+//
+// Walks follows random paths that are hundreds of events long. In clusters with several groups, walks also disconnect
+// and reconnect hosts, and complete live migrations. In every second walk of such a cluster, all clocks advance
+// together, which makes leases meaningful. These walks also check that a node which the latest epoch lacks has no valid
+// view (G4), and that no VM runs on two hosts (V1). The command "rollcall recover" is not an event here;
+// TestRecoverAfterQuorumLoss in tests/sim covers it.
+//
+// WalkStalls is the exception that models real time, because it checks which nodes a network stall removes (G12). It
 // explores the order of the events within each instant, and of the ports that return.
 //
-// An explorer that finds nothing proves little unless it finds what is there: tests/mutants breaks
-// rules on purpose, and expects to be told.
+// Package tests/mutants breaks protocol rules on purpose to verify that the explorer detects violations.
 //
-//	go test ./tests/explore -v                              # searches, walks
-//	go run ./tests/mutants/oracle -check search -depth 9 -opening "three stand"
+//	go test ./tests/explore -v # searches and walks
+//	go run ./tests/mutants/oracle -check search -depth 9 -opening "3 nodes, idle"
 //	go run ./tests/mutants/oracle -check walks -seeds 1000000
 //	go run ./tests/mutants/oracle -check group-walks -seeds 100000
 //	go run ./tests/mutants/oracle -check stall-walks -seeds 10000

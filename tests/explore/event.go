@@ -7,64 +7,67 @@ import (
 	"rollcall/control"
 )
 
-// Kind names an event.
+// Kind is the kind of an event.
 type Kind uint8
 
-// The kinds of event.
+// These are the kinds of events.
 const (
-	Deliver Kind = iota // a frame reaches the kernel it is for
-	Read                // a message reaches a daemon
-	Look                // a daemon that was woken looks
-	Tick                // an interval passes at a host, its daemon looks, and its beats leave
-	Beat                // an interval passes at a host, and its beats leave
-	Sleep               // a long while passes at a host, and its daemon looks
-	Leave               // an operator takes a node out
-	Back                // and lets it come back
-	Crash               // a host loses its power
-	Boot                // and has it back
-	Restart             // a daemon is killed and started
-	Order               // a user gives an order about virtual clusters
-	Again               // what is delivered or read stays on its way: a limit, not an event
+	Deliver   Kind = iota // A frame reaches its destination's kernel.
+	Read                  // A message reaches a daemon.
+	Step                  // A daemon that was woken steps.
+	Tick                  // One interval passes at a host, its daemon steps, and its heartbeats are sent.
+	Beat                  // One interval passes at a host, and its heartbeats are sent.
+	Sleep                 // A long time passes at a host, and its daemon steps.
+	Leave                 // An operator tells a node to leave.
+	Rejoin                // An operator tells a node to rejoin.
+	Crash                 // A host loses power.
+	Boot                  // A host boots.
+	Restart               // A daemon is killed and started again.
+	VMCommand             // A user gives a command for a virtual cluster.
+	// Duplicate is not an event. In Limits, it counts the deliveries that leave a copy in the network.
+	Duplicate
 
-	// In walks only:
-	pass  // time passes at all hosts: a quarter of an interval
-	cut   // a host is cut off from all others
-	heal  // and reached again
-	hand  // a host has stopped a machine that is to move, and says so
-	kinds // how many there are
+	// The remaining kinds occur only in walks.
+	advanceAll      // A quarter of an interval passes at all hosts.
+	cut             // A host is cut off from all others.
+	heal            // A host is reconnected.
+	finishMigration // A host stops a migrating VM and reports that to the leader.
+	numKinds        // numKinds is the number of kinds.
 )
 
-var kindNames = [kinds]string{
-	"deliver", "read", "look", "tick", "beat", "sleep", "leave", "back", "crash", "boot", "restart", "order", "again", "pass", "cut off", "heal", "hand",
+var kindNames = [numKinds]string{
+	"deliver", "read", "step", "tick", "beat", "sleep", "leave", "rejoin", "crash", "boot", "restart", "VM command", "duplicate",
+	"advance all", "cut off", "heal", "complete migration",
 }
 
-// String gives the kind as stories show it.
+// String returns the name of the kind as it appears in traces.
 func (k Kind) String() string { return kindNames[k] }
 
-// Event is one thing that may happen: to a frame, a message or a host.
+// Event is something that can happen to a frame, a message or a host.
 type Event struct {
 	Kind Kind
-	At   int // index of the frame, the message or the host
+	At   int // At is the index of the packet or of the host.
 }
 
-// Events lists what may happen now.
+// Events returns the events that can happen now. It reuses the storage of to.
 func (w *World) Events(to []Event) []Event {
 	to = to[:0]
-	for i, p := range w.parcels {
-		if h := w.hosts[p.to]; !h.cut && h.Takes(p) {
+	for i, p := range w.packets {
+		if h := w.hosts[p.to]; !h.cut && h.Accepts(p) {
 			to = append(to, Event{Kind: p.Kind(), At: i})
 		}
 	}
 	for i, h := range w.hosts {
-		for _, k := range h.May() {
-			// A host that says goodbye has given its lease up, whatever its clock still says.
+		for _, k := range h.Enabled() {
+			// Leave is excluded too, because a host that announces its leave has given up its lease, regardless of its
+			// clock.
 			alone := k == Tick || k == Beat || k == Sleep || k == Leave
-			if !alone || !w.abreast {
+			if !alone || !w.lockstep {
 				to = append(to, Event{Kind: k, At: i})
 			}
 		}
-		if h.up && h.moves.hands != 0 {
-			to = append(to, Event{Kind: hand, At: i})
+		if h.up && h.migration.pending != 0 {
+			to = append(to, Event{Kind: finishMigration, At: i})
 		}
 		switch {
 		case w.top == 0:
@@ -74,51 +77,51 @@ func (w *World) Events(to []Event) []Event {
 			to = append(to, Event{Kind: cut, At: i})
 		}
 	}
-	if w.abreast {
-		to = append(to, Event{Kind: pass})
+	if w.lockstep {
+		to = append(to, Event{Kind: advanceAll})
 	}
 	return to
 }
 
-// May lists what may happen to a host by itself.
-func (h *host) May() []Kind {
+// Enabled returns the kinds of events that can happen to a host without a packet arriving.
+func (h *host) Enabled() []Kind {
 	if !h.up {
 		return []Kind{Boot}
 	}
 	l := []Kind{Sleep, Crash, Restart}
 	if h.due() {
-		l = append(l, Look)
+		l = append(l, Step)
 	}
-	if h.asks() {
+	if h.leadsOrCampaigns() {
 		l = append(l, Tick)
 	}
 	if h.beating() {
 		l = append(l, Beat)
 	}
-	if h.user.May() || h.moves.orders > 0 {
-		l = append(l, Order)
+	if h.user.May() || h.migration.commandsLeft > 0 {
+		l = append(l, VMCommand)
 	}
 	switch h.reg(0).State {
 	case control.RegisterMember:
 		l = append(l, Leave)
 	case control.RegisterVacant:
-		l = append(l, Back)
+		l = append(l, Rejoin)
 	}
 	return l
 }
 
-// beating reports whether beats of any level leave in time.
+// beating reports whether the host sends periodic heartbeats at any level.
 func (h *host) beating() bool {
-	for level := range h.kept {
-		if h.kept[level].asking.Beating != 0 {
+	for level := range h.levels {
+		if h.levels[level].asking.Beating != 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// asks reports whether the host leads or wants to, at any level.
-func (h *host) asks() bool {
+// leadsOrCampaigns reports whether the host has promised its own ballot at any level.
+func (h *host) leadsOrCampaigns() bool {
 	for level := range h.top + 1 {
 		r := h.reg(control.SeatAt(level))
 		if r.State != control.RegisterVacant && r.Promised != 0 && r.Promised.Slot() == r.Slot {
@@ -128,53 +131,53 @@ func (h *host) asks() bool {
 	return false
 }
 
-// Do lets an event happen; with keep, what is delivered or read stays on its way.
+// Do applies an event. If keep is set, a delivered packet also stays in the network.
 func (w *World) Do(e Event, keep bool) {
 	if w.trace != nil {
 		w.trace(w.describe(e))
 	}
 	if e.Kind == Deliver || e.Kind == Read {
-		p := w.parcels[e.At]
+		p := w.packets[e.At]
 		if !keep {
-			w.parcels = append(w.parcels[:e.At], w.parcels[e.At+1:]...)
+			w.packets = append(w.packets[:e.At], w.packets[e.At+1:]...)
 		}
 		h := w.own(p.to)
 		switch {
-		case !h.Takes(p):
+		case !h.Accepts(p):
 		case p.frame != nil:
 			w.receive(h, p)
 		default:
 			m := *p.message
 			w.step(h, control.HostInput{Message: &m})
 		}
-		w.attend(p.to)
+		w.stepIfEager(p.to)
 	} else {
-		w.happen(e.Kind, e.At)
-		w.attend(e.At)
+		w.apply(e.Kind, e.At)
+		w.stepIfEager(e.At)
 	}
-	if w.abreast {
-		w.fence()
-		w.oneCopy()
+	if w.lockstep {
+		w.checkFencing()
+		w.checkOneCopy()
 	}
 }
 
-// looksMost is how often a prompt daemon looks at most before something else happens.
-const looksMost = 5
+// maxEagerSteps limits the consecutive steps of an eager daemon after one event.
+const maxEagerSteps = 5
 
-// attend has a prompt daemon look at what it was woken for.
-func (w *World) attend(i int) {
-	for n := 0; n < looksMost && w.prompt && w.hosts[i].due() && w.Violation() == nil; n++ {
+// stepIfEager steps a woken daemon immediately if the world is eager.
+func (w *World) stepIfEager(i int) {
+	for n := 0; n < maxEagerSteps && w.eager && w.hosts[i].due() && w.Violation() == nil; n++ {
 		w.step(w.own(i), control.HostInput{})
 	}
 }
 
-// happen is what may happen to a host, or with pass to all.
-func (w *World) happen(k Kind, i int) {
-	if k == pass {
+// apply applies an event to host i, or to all hosts if k is advanceAll.
+func (w *World) apply(k Kind, i int) {
+	if k == advanceAll {
 		for i := range w.hosts {
 			h := w.own(i)
 			h.clock = h.clock.Add(interval / 4)
-			if !h.clock.Before(h.beats()) {
+			if !h.clock.Before(h.nextBeat()) {
 				w.beatAll(h)
 			}
 		}
@@ -182,7 +185,7 @@ func (w *World) happen(k Kind, i int) {
 	}
 	h := w.own(i)
 	switch k {
-	case Look:
+	case Step:
 		w.step(h, control.HostInput{})
 	case Tick:
 		h.clock = h.clock.Add(interval)
@@ -192,49 +195,49 @@ func (w *World) happen(k Kind, i int) {
 		h.clock = h.clock.Add(interval)
 		w.beatAll(h)
 	case Sleep:
-		h.clock = h.clock.Add(w.nap)
+		h.clock = h.clock.Add(w.longJump)
 		w.step(h, control.HostInput{})
 		w.beatAll(h)
 	case Leave:
 		w.step(h, control.HostInput{Order: control.OrderLeave})
-	case Back:
+	case Rejoin:
 		w.step(h, control.HostInput{Order: control.OrderJoin})
-	case Order:
-		w.order(h)
+	case VMCommand:
+		w.giveVMCommand(h)
 	case Crash:
 		w.crash(h)
 	case Boot:
 		w.boot(h)
 	case Restart:
 		if w.top > 0 {
-			h.shown.number = min(h.shown.number, h.known())
+			h.shown.number = min(h.shown.number, h.kernelEpoch())
 		}
 		w.start(h)
 	case cut, heal:
 		h.cut = k == cut
-	case hand:
-		w.hand(h)
+	case finishMigration:
+		w.completeMigration(h)
 	}
 }
 
-// beatAll has the beats leave that are due, the highest level's first, since those below hand down
-// what it says.
+// beatAll sends the heartbeats that are due. It starts at the highest level, because the heartbeats of lower levels
+// pass on its epoch and lease.
 func (w *World) beatAll(h *host) {
 	for level := int(w.top); level >= 0; level-- {
-		acting{w, h}.Beat(uint8(level))
+		actor{w, h}.Beat(uint8(level))
 	}
 }
 
-// Lose takes from the network what was sent first, of frames and of messages more than so many.
-func (w *World) Lose(most int) {
+// DropOldest drops the oldest packets until at most limit frames and limit messages remain.
+func (w *World) DropOldest(limit int) {
 	frames, messages := 0, 0
-	for i := len(w.parcels) - 1; i >= 0; i-- {
+	for i := len(w.packets) - 1; i >= 0; i-- {
 		n := &messages
-		if w.parcels[i].frame != nil {
+		if w.packets[i].frame != nil {
 			n = &frames
 		}
-		if *n++; *n > most {
-			w.parcels = slices.Delete(w.parcels, i, i+1)
+		if *n++; *n > limit {
+			w.packets = slices.Delete(w.packets, i, i+1)
 		}
 	}
 }
@@ -242,17 +245,17 @@ func (w *World) Lose(most int) {
 func (w *World) describe(e Event) string {
 	switch e.Kind {
 	case Deliver:
-		p := &w.parcels[e.At]
+		p := &w.packets[e.At]
 		f := p.frame
 		return fmt.Sprintf("deliver kind %d level %d of %v round %d (seq %d, committed %d) from n%d to n%d", f.Kind, f.Level, f.Ballot, f.Round,
 			max(f.Ask.Seq, f.Reply.Accepted.Seq), max(f.Ask.Committed, f.Reply.Committed), p.from, p.to)
 	case Read:
-		p := &w.parcels[e.At]
+		p := &w.packets[e.At]
 		return fmt.Sprintf("read %s of level %d, group %d, from n%d at n%d", p.message.Kind, p.message.Level, p.message.Group, p.from, p.to)
-	case pass:
+	case advanceAll:
 		return "time passes"
-	case hand:
-		return fmt.Sprintf("n%d hands a machine over", e.At)
+	case finishMigration:
+		return fmt.Sprintf("n%d completes a migration", e.At)
 	}
 	return fmt.Sprintf("%s n%d", e.Kind, e.At)
 }

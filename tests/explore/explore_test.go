@@ -10,39 +10,39 @@ import (
 	"rollcall/control"
 )
 
-// How many walks a plain run takes at most.
+// These are the maximum numbers of walks with the default seed.
 const (
 	fixedWalks         = 20000
 	fixedWalksOfGroups = 300
 )
 
 var (
-	flagSeed    = flag.Uint64("seed", 1, "first seed of the walks; 0: a fresh one")
-	flagSeconds = flag.Float64("seconds", 10, "how long to walk")
+	flagSeed    = flag.Uint64("seed", 1, "first seed of the walks; if 0, a fresh seed is drawn")
+	flagSeconds = flag.Float64("seconds", 10, "time limit for the walks, in seconds")
 )
 
-// TestSearch makes all inquiries.
+// TestSearch runs all exhaustive searches.
 func TestSearch(t *testing.T) {
-	for _, q := range Inquiries() {
+	for _, q := range Searches() {
 		t.Run(q.Opening, func(t *testing.T) {
 			t.Parallel()
 			began := time.Now()
 			r := q.Run()
-			t.Logf("%v: %d events deep (the end: %v), %d states, %d events, %v", &q, r.Depth, r.Whole, r.States, r.Events, time.Since(began).Round(time.Millisecond))
+			t.Logf("%v: depth %d (exhausted: %v), %d states, %d events, %v", &q, r.Depth, r.Exhausted, r.States, r.Events, time.Since(began).Round(time.Millisecond))
 			if r.Violation != nil {
-				t.Fatal(r.Story)
+				t.Fatal(r.Trace)
 			}
-			if r.Whole != q.Whole {
-				t.Errorf("nothing more can happen: %v, want %v", r.Whole, q.Whole)
+			if r.Exhausted != q.Exhausted {
+				t.Errorf("state space exhausted: %v, want %v", r.Exhausted, q.Exhausted)
 			}
 		})
 	}
 }
 
-// TestWalks walks at random from all openings, up to five hosts.
+// TestWalks takes random walks from the openings of a single group.
 func TestWalks(t *testing.T) { walk(t, Openings(), fixedWalks, "walks") }
 
-// TestWalksOfGroups walks from those of several groups.
+// TestWalksOfGroups takes random walks from the openings with several groups.
 func TestWalksOfGroups(t *testing.T) { walk(t, OpeningsOfGroups(), fixedWalksOfGroups, "group-walks") }
 
 func walk(t *testing.T, openings []*Opening, fixed uint64, check string) {
@@ -52,7 +52,7 @@ func walk(t *testing.T, openings []*Opening, fixed uint64, check string) {
 	case 0:
 		from = rand.Uint64() >> 20
 	case 1:
-		most = fixed // the same every time, however fast the machine
+		most = fixed // A fixed count makes the test independent of the computer's speed.
 	}
 	tried, r := Walks(openings, from, most, time.Duration(*flagSeconds*float64(time.Second)), "", nil)
 	t.Logf("%d walks from seed %d: %d events, %d views decided", tried, from, r.Events, r.Views)
@@ -61,21 +61,22 @@ func walk(t *testing.T, openings []*Opening, fixed uint64, check string) {
 	}
 }
 
-// TestWalksLead is a check of the walks: from each opening they must get somewhere.
-func TestWalksLead(t *testing.T) {
+// TestWalksMakeProgress checks that walks from each opening decide some views, because otherwise they would test
+// nothing.
+func TestWalksMakeProgress(t *testing.T) {
 	t.Parallel()
 	for _, o := range append(Openings(), OpeningsOfGroups()...) {
 		_, r := Walks([]*Opening{o}, 1, 40, time.Hour, "", nil)
 		t.Logf("%s: %d views decided in 40 walks", o.Name, r.Views)
 		if r.Views < 5 {
-			t.Errorf("%s leads nowhere: %d views decided in 40 walks", o.Name, r.Views)
+			t.Errorf("%s: only %d views were decided in 40 walks, want at least 5", o.Name, r.Views)
 		}
 	}
 }
 
-// TestClonesPart: what happens to a copy does not happen to the original, and two worlds to
-// which the same happened are the same.
-func TestClonesPart(t *testing.T) {
+// TestClonesAreIndependent checks that events in a clone do not affect the original, and that the same events lead to
+// equal worlds.
+func TestClonesAreIndependent(t *testing.T) {
 	t.Parallel()
 	for _, o := range append(Openings(), OpeningsOfGroups()...) {
 		w := o.World()
@@ -86,38 +87,38 @@ func TestClonesPart(t *testing.T) {
 			half := a.Clone()
 			b.walk(rand.New(rand.NewPCG(seed, 2)), 200)
 			if a.Digest() != b.Digest() {
-				t.Fatalf("%s, seed %d: the same events, other worlds", o.Name, seed)
+				t.Fatalf("%s, seed %d: the same events led to different worlds", o.Name, seed)
 			}
-			was := a.Digest()
+			before := a.Digest()
 			half.walk(rand.New(rand.NewPCG(seed, 3)), 200)
 			for _, h := range a.hosts {
 				h.sum = 0
 			}
-			if a.Digest() != was {
-				t.Fatalf("%s, seed %d: a copy changed the original", o.Name, seed)
+			if a.Digest() != before {
+				t.Fatalf("%s, seed %d: a clone changed the original", o.Name, seed)
 			}
 		}
 		for _, h := range w.hosts {
 			h.sum = 0
 		}
 		if w.Digest() != before {
-			t.Fatalf("%s: walks changed it", o.Name)
+			t.Fatalf("%s: the walks changed the opening", o.Name)
 		}
 	}
 }
 
-// TestDigestSees: a digest differs with every part of a host's state that it should see.
-func TestDigestSees(t *testing.T) {
-	w := Named("three stand").World().Clone()
-	was := w.hosts[0].Digest()
+// TestDigestCoversHostState checks that each relevant part of a host's state affects its digest.
+func TestDigestCoversHostState(t *testing.T) {
+	w := Named("3 nodes, idle").World().Clone()
+	before := w.hosts[0].Digest()
 	for what, change := range map[string]func(h *host){
-		"promise":     func(h *host) { h.reg(0).Promised++ },
-		"accepted":    func(h *host) { h.reg(0).Accepted.Seq++ },
-		"last answer": func(h *host) { h.kept[0].members[1].EchoAt++ },
-		"vote":        func(h *host) { h.kept[0].asking.Votes.Set(5) },
-		"wake":        func(h *host) { h.wakes[0]++ },
-		"record":      func(h *host) { h.record.Epoch++ },
-		"lease":       func(h *host) { h.reg(0).LeaseUntil++ },
+		"promise":    func(h *host) { h.reg(0).Promised++ },
+		"accepted":   func(h *host) { h.reg(0).Accepted.Seq++ },
+		"last reply": func(h *host) { h.levels[0].members[1].EchoAt++ },
+		"vote":       func(h *host) { h.levels[0].asking.Votes.Set(5) },
+		"wake":       func(h *host) { h.wakes[0]++ },
+		"record":     func(h *host) { h.record.Epoch++ },
+		"lease":      func(h *host) { h.reg(0).LeaseUntil++ },
 		"node": func(h *host) {
 			h.daemon.Step(h.clock, control.HostInput{Registers: &[control.Places]control.Register{*h.reg(0)}, Tallies: new([control.Levels]*control.Tally), Order: control.OrderLeave})
 		},
@@ -126,15 +127,15 @@ func TestDigestSees(t *testing.T) {
 		h := c.own(0)
 		h.daemon = h.daemons.Copy(h.daemon)
 		change(h)
-		if h.Digest() == was {
-			t.Errorf("another %s, the same digest", what)
+		if h.Digest() == before {
+			t.Errorf("changing the %s did not change the digest", what)
 		}
 	}
 }
 
-// TestSearchIsReal: the worlds that a search composes of states of hosts are those that come of
-// doing the same in one world.
-func TestSearchIsReal(t *testing.T) {
+// TestSearchMatchesDirectExecution checks that the worlds which a search composes from cached host states equal those
+// that result from applying the same events to one world.
+func TestSearchMatchesDirectExecution(t *testing.T) {
 	t.Parallel()
 	verify := func(o *Opening, l Limits, seed uint64) {
 		if err := Verify(o.World(), l, rand.New(rand.NewPCG(seed, 4)), 25); err != nil {
@@ -143,7 +144,7 @@ func TestSearchIsReal(t *testing.T) {
 	}
 	for _, o := range Openings() {
 		for seed := range uint64(5) {
-			verify(o, []Limits{anything(), atLeisure()}[seed%2], seed)
+			verify(o, []Limits{anything(), lazyDaemons()}[seed%2], seed)
 		}
 	}
 	for _, o := range OpeningsOfGroups() {
@@ -153,15 +154,15 @@ func TestSearchIsReal(t *testing.T) {
 	}
 }
 
-// TestRulesMeet: what the rules of copies and hashes name is called so still.
-func TestRulesMeet(t *testing.T) {
-	for _, name := range plain.Unmet() {
-		t.Errorf("no type or field is called %s any more", name)
+// TestMemoryRulesMatchControl checks that every type and field that the rules in snapshot.go name still exists.
+func TestMemoryRulesMatchControl(t *testing.T) {
+	for _, name := range plain.Unmatched() {
+		t.Errorf("no type or field is named %s", name)
 	}
-	for _, s := range []*shape{one, several} {
-		for _, name := range s.rules.Unmet() {
-			if slices.Contains(s.copied.Unmet(), name) {
-				t.Errorf("no type or field is called %s any more", name)
+	for _, s := range []*shape{singleGroup, multiGroup} {
+		for _, name := range s.rules.Unmatched() {
+			if slices.Contains(s.copied.Unmatched(), name) {
+				t.Errorf("no type or field is named %s", name)
 			}
 		}
 	}

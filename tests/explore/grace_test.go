@@ -7,7 +7,7 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// TestWalksWithLocalDisks checks V6 with a grace period that never ends: whatever happens, no VM leaves its disk.
+// TestWalksWithLocalDisks checks V6 with a grace period that never ends, so no VM may ever start without its disk.
 func TestWalksWithLocalDisks(t *testing.T) {
 	t.Parallel()
 	withLocalDisks := func(w *World) *World {
@@ -16,16 +16,16 @@ func TestWalksWithLocalDisks(t *testing.T) {
 		for _, h := range w.hosts {
 			w.offers = append(w.offers, vms.Offer(h.peer.Name, 2))
 		}
-		w.stand()
+		w.bootstrap()
 		w.own(1).user = vms.User{Orders: 1, Count: uint8(n), Image: true}
-		w.happen(Order, 1)
-		w.settle(func() bool { return w.hosts[1].runs != nil && len(w.hosts[1].runs.Clusters) == 1 && w.agreed(n) })
-		w.parcels = nil
+		w.apply(VMCommand, 1)
+		w.runUntil(func() bool { return w.hosts[1].runs != nil && len(w.hosts[1].runs.Clusters) == 1 && w.agreed(n) })
+		w.packets = nil
 		return w
 	}
 	openings := []*Opening{
-		{Name: "three run VMs with local disks", build: func() *World { return withLocalDisks(New(3, 1)) }},
-		{Name: "three groups of one run VMs with local disks", build: func() *World { return withLocalDisks(NewGroups(3, 1, 3)) }},
+		{Name: "3 nodes with VMs on local disks", build: func() *World { return withLocalDisks(New(3, 1)) }},
+		{Name: "3 groups of 1 with VMs on local disks", build: func() *World { return withLocalDisks(NewGroups(3, 1, 3)) }},
 	}
 	tried, r := Walks(openings, 1, 200, time.Hour, "", nil)
 	t.Logf("%d walks: %d events, %d views decided", tried, r.Events, r.Views)

@@ -14,41 +14,39 @@ import (
 	"rollcall/view"
 )
 
-// ledger knows what no host can know: who accepted what, and so what was decided, at every level. It
-// has its own idea of a majority and of who votes, so that it notices when that of package control
-// is wrong.
+// ledger is the global history that no single host can know. It records every vote at every level, and derives which
+// views were decided. It has its own implementation of quorums, so that it detects mistakes in that of package control.
 type ledger struct {
 	proposals []proposal
 	decided   []decision
 	appointed []appointment
-	begun     []beginning
-	groups    []published // where there are several
+	begun     []generationStart
+	groups    []published // groups holds the published group views if there are several groups.
 	epochs    []published
-	latest    *view.ClusterView // the highest epoch that anybody published
+	latest    *view.ClusterView // latest is the highest epoch that any host has published.
 	top       uint8
 	machines  vms.Record
-	newest    world.Life // of the cluster, that decided an epoch
-	only      string     // the guarantee that is checked; empty: all
+	newest    world.Life // newest is the latest life of the cluster that has decided an epoch.
+	only      string     // only restricts the checks to one guarantee. If it is empty, all are checked.
 	violation error
 
-	localDisks bool // VMs have local disks, and a grace period that never ends
+	localDisks bool // localDisks means that VMs have local disks and a grace period that never ends.
 }
 
-// proposal is a view as it was accepted somewhere, and by whom.
+// proposal is a view that some register has accepted, with the votes for it.
 type proposal struct {
-	numbered
+	viewID
 	world.Vote
 }
 
-// decision is a view that a majority accepted.
+// decision is a view that a quorum has accepted.
 type decision struct {
-	numbered
+	viewID
 	members control.Bitmap
 	digest  uint64
 }
 
-// appointment is a decision of the level above: that host, and nobody else, forms the group in that
-// generation.
+// appointment is a decision of the level above that exactly one host may form a group in a given generation.
 type appointment struct {
 	instance   uint32
 	group      uint16
@@ -56,20 +54,20 @@ type appointment struct {
 	host       int
 }
 
-// beginning is the first that was accepted in a generation of a group, and by which host's ballot.
-type beginning struct {
+// generationStart records the first proposal that was accepted in a generation of a group, and the host that made it.
+type generationStart struct {
 	appointment
 	digest uint64
 }
 
-// published is what a host published under a number.
+// published is the view that a host published under an ID.
 type published struct {
-	numbered
+	viewID
 	hash    uint64
 	cluster *view.ClusterView
 }
 
-// Clone copies what is known.
+// Clone returns an independent copy of the ledger.
 func (l *ledger) Clone() *ledger {
 	c := *l
 	c.proposals, c.decided, c.appointed = slices.Clone(l.proposals), slices.Clone(l.decided), slices.Clone(l.appointed)
@@ -84,8 +82,8 @@ func (l *ledger) fail(guarantee, format string, args ...any) {
 	}
 }
 
-// majority reports whether have is more than half of the voters of the set, or the half with the
-// lowest. Above level 0 leaders of groups have no vote.
+// majority reports whether have contains more than half of the voters in of, or exactly half including the lowest slot.
+// Above level 0, group leaders do not vote.
 func majority(level uint8, have, of control.Bitmap) bool {
 	in, out, lowest := 0, 0, uint16(control.Slots)
 	for s := of.First(); s < control.Slots; s = of.Next(s + 1) {
@@ -102,95 +100,95 @@ func majority(level uint8, have, of control.Bitmap) bool {
 	return in > out || in == out && in > 0 && have.Has(lowest)
 }
 
-// Saw takes note of what a host did.
-func (l *ledger) Saw(s *sighting) {
-	switch s.what {
-	case accepted:
+// Observe records and checks an action of a host.
+func (l *ledger) Observe(s *observation) {
+	switch s.kind {
+	case observedAccept:
 		l.accepted(s)
-	case believed:
-		l.believed(s)
-	case grouped:
+	case observedCommit:
+		l.checkCommitted(s)
+	case observedGroupView:
 		l.publish(&l.groups, s)
-	case installed:
+	case observedEpoch:
 		l.installed(s)
-	case ordered:
+	case observedCommand:
 		l.machines.Ordered(s.ordered)
-	case heard:
+	case observedOutcome:
 		l.machines.Confirmed(s.ordered, s.fate)
-	case broke:
-		l.fail(s.guarantee, "%s", s.how)
+	case observedViolation:
+		l.fail(s.guarantee, "%s", s.detail)
 	}
 }
 
-// believed looks at what a register takes for decided.
-func (l *ledger) believed(s *sighting) {
+// checkCommitted checks that the view which a register has committed was really decided.
+func (l *ledger) checkCommitted(s *observation) {
 	if d := l.find(s.view); d == nil {
-		l.fail("G1", "n%d takes %v for decided, which no quorum accepted", s.host, s.view)
+		l.fail("G1", "n%d committed %v, which no quorum accepted", s.host, s.view)
 	} else if d.members != s.members {
-		l.fail("G1", "n%d takes %x for the members of %v, decided were %x", s.host, s.members, s.view, d.members)
+		l.fail("G1", "n%d committed the members %x for %v, but the decided members are %x", s.host, s.members, s.view, d.members)
 	}
 }
 
-// accepted counts a vote where it is cast, if it is one.
-func (l *ledger) accepted(s *sighting) {
+// accepted records that a register accepted a proposal, and counts its vote if the roster lists it.
+func (l *ledger) accepted(s *observation) {
 	a := &s.proposal
-	l.begin(s)
-	at := slices.IndexFunc(l.proposals, func(p proposal) bool { return p.numbered == s.view && p.Ballot == a.Ballot })
+	l.checkGenerationStart(s)
+	at := slices.IndexFunc(l.proposals, func(p proposal) bool { return p.viewID == s.view && p.Ballot == a.Ballot })
 	if at < 0 {
 		at = len(l.proposals)
 		l.proposals = append(l.proposals, proposal{s.view, world.Vote{Proposal: *a}})
 	}
 	p := &l.proposals[at]
 	if !p.Is(*a) {
-		l.fail("G1", "%v under %v is two proposals, %x with digest %x and %x with digest %x", s.view, a.Ballot, p.New, p.Digest, a.New, a.Digest)
+		l.fail("G1", "%v under %v has two proposals, %x with digest %x and %x with digest %x", s.view, a.Ballot, p.New, p.Digest, a.New, a.Digest)
 	}
 	if !s.votes {
 		return
 	}
-	late, quorum := l.outlived(s.view), func(have, of control.Bitmap) bool { return majority(s.view.level, have, of) }
+	late, quorum := l.superseded(s.view), func(have, of control.Bitmap) bool { return majority(s.view.level, have, of) }
 	if p.Cast(s.slot, late); late && p.DecidedLate(quorum) {
-		l.fail("G3", "%v is decided while %+v lives", s.view, l.newest)
+		l.fail("G3", "%v is decided while %+v is active", s.view, l.newest)
 	}
 	if p.Decided(quorum) {
 		l.decide(p, s.roster)
 	}
 }
 
-// begin looks at the first ballot of a generation of a group at level 0: the level above decided,
-// before anybody accepts anything in it, who begins it.
-func (l *ledger) begin(s *sighting) {
+// checkGenerationStart checks the first ballot of a generation of a level 0 group. The level above must have appointed
+// its proposer before any register accepts a proposal in that generation.
+func (l *ledger) checkGenerationStart(s *observation) {
 	b := s.proposal.Ballot
 	if l.top == 0 || s.view.level > 0 || b.Term() != 1 || s.slot != b.Slot() {
 		return
 	}
-	is := beginning{appointment{s.view.instance, s.view.group, s.view.generation, s.host}, s.proposal.Digest}
-	if !slices.Contains(l.appointed, is.appointment) {
-		l.fail("generations", "n%d begins generation %d of group %d, which was not decided above", s.host, is.generation, is.group)
+	start := generationStart{appointment{s.view.instance, s.view.group, s.view.generation, s.host}, s.proposal.Digest}
+	if !slices.Contains(l.appointed, start.appointment) {
+		l.fail("generations", "n%d starts generation %d of group %d without an appointment", s.host, start.generation, start.group)
 	}
 	for _, o := range l.begun {
-		if o.group == is.group && o.instance == is.instance && o.generation == is.generation {
-			if o.host != is.host {
-				l.fail("generations", "generation %d of group %d was given twice, to n%d and n%d", is.generation, is.group, o.host, is.host)
+		if o.group == start.group && o.instance == start.instance && o.generation == start.generation {
+			if o.host != start.host {
+				l.fail("generations", "generation %d of group %d was started twice, by n%d and n%d", start.generation, start.group, o.host, start.host)
 			}
 			return
 		}
 	}
-	l.begun = append(l.begun, is)
+	l.begun = append(l.begun, start)
 }
 
 func (l *ledger) decide(p *proposal, roster *control.Roster) {
-	if d := l.find(p.numbered); d != nil {
+	if d := l.find(p.viewID); d != nil {
 		if d.members != p.New || d.digest != p.Digest {
-			l.fail("G1", "%v was decided as %x with digest %x, and under %v as %x with digest %x", p.numbered, d.members, d.digest, p.Ballot, p.New, p.Digest)
+			l.fail("G1", "%v was decided as %x with digest %x, and under %v as %x with digest %x", p.viewID, d.members, d.digest, p.Ballot, p.New, p.Digest)
 		}
 		return
 	}
-	last := p.numbered
+	last := p.viewID
 	last.seq--
 	if d := l.find(last); d != nil && d.members != p.Old {
-		l.fail("G3", "%v follows %x, decided was %x", p.numbered, p.Old, d.members)
+		l.fail("G3", "%v has the anchor %x, but the previous view is %x", p.viewID, p.Old, d.members)
 	}
-	l.decided = append(l.decided, decision{p.numbered, p.New, p.Digest})
+	l.decided = append(l.decided, decision{p.viewID, p.New, p.Digest})
 	if p.level == l.top && l.newest.Before(p.life()) {
 		l.newest = p.life()
 	}
@@ -202,22 +200,23 @@ func (l *ledger) decide(p *proposal, roster *control.Roster) {
 		if s.Slot >= control.FirstSeat || !p.New.Has(s.Slot) || s.Below.Term() != 0 {
 			continue
 		}
-		is := appointment{p.instance, p.group*control.PerBranch + s.Slot, s.Below.Generation(), number(s.Name)}
+		appointed := appointment{p.instance, p.group*control.PerBranch + s.Slot, s.Below.Generation(), hostIndex(s.Name)}
 		for _, o := range l.appointed {
-			if o.instance == is.instance && o.group == is.group && o.generation == is.generation && o.host != is.host {
-				l.fail("generations", "generation %d of group %d is given to n%d and n%d", is.generation, is.group, o.host, is.host)
+			if o.instance == appointed.instance && o.group == appointed.group && o.generation == appointed.generation && o.host != appointed.host {
+				l.fail("generations", "generation %d of group %d is assigned to both n%d and n%d", appointed.generation, appointed.group, o.host, appointed.host)
 			}
 		}
-		if !slices.Contains(l.appointed, is) {
-			l.appointed = append(l.appointed, is)
+		if !slices.Contains(l.appointed, appointed) {
+			l.appointed = append(l.appointed, appointed)
 		}
 	}
 }
 
-// find is what was decided under a number. At the top no generation decides one again.
-func (l *ledger) find(k numbered) *decision {
+// find returns the decision with an ID, or nil. At the top level it ignores the generation, because epoch numbers must
+// be unique across generations.
+func (l *ledger) find(k viewID) *decision {
 	for i := range l.decided {
-		d := l.decided[i].numbered
+		d := l.decided[i].viewID
 		if k.level == l.top {
 			d.generation = k.generation
 		}
@@ -228,16 +227,16 @@ func (l *ledger) find(k numbered) *decision {
 	return nil
 }
 
-// publish looks at what a host publishes: it was decided, and all that publish it publish the same.
-// It reports whether that is news.
-func (l *ledger) publish(to *[]published, s *sighting) bool {
+// publish checks that a published view was decided and matches the copies of all other hosts. It reports whether the
+// view is new.
+func (l *ledger) publish(to *[]published, s *observation) bool {
 	if d := l.find(s.view); d == nil || d.digest != s.hash {
 		l.fail("G1", "n%d publishes %v with hash %x, which was not decided", s.host, s.view, s.hash)
 	}
 	for i := range *to {
-		if o := &(*to)[i]; o.numbered == s.view {
+		if o := &(*to)[i]; o.viewID == s.view {
 			if o.hash != s.hash {
-				l.fail("G1", "n%d publishes %v with other content than others did", s.host, s.view)
+				l.fail("G1", "n%d publishes a different view for %v than other hosts did", s.host, s.view)
 			}
 			return false
 		}
@@ -246,10 +245,10 @@ func (l *ledger) publish(to *[]published, s *sighting) bool {
 	return true
 }
 
-// installed looks at an epoch that a host publishes.
-func (l *ledger) installed(s *sighting) {
-	if is := (epoch{instance: s.view.instance, number: s.view.seq}); is.before(s.before) {
-		l.fail("G2", "n%d goes from epoch %d of instance %d back to %d of %d", s.host, s.before.number, s.before.instance, is.number, is.instance)
+// installed records and checks an epoch that a host publishes.
+func (l *ledger) installed(s *observation) {
+	if current := (epoch{instance: s.view.instance, number: s.view.seq}); current.before(s.before) {
+		l.fail("G2", "n%d goes from epoch %d of instance %d back to %d of %d", s.host, s.before.number, s.before.instance, current.number, current.instance)
 	}
 	if s.machines != nil {
 		k := vms.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
@@ -264,13 +263,13 @@ func (l *ledger) installed(s *sighting) {
 		return
 	}
 	for _, g := range s.cluster.Top.Below {
-		if d := l.find(numbered{s.view.instance, 0, g.Number, g.Generation, g.Seq}); d == nil || d.digest != g.Digest {
-			l.fail("G1", "epoch %d holds generation %d, view %d of group %d, which was not decided", s.view.seq, g.Generation, g.Seq, g.Number)
+		if d := l.find(viewID{s.view.instance, 0, g.Number, g.Generation, g.Seq}); d == nil || d.digest != g.Digest {
+			l.fail("G1", "epoch %d contains generation %d, view %d of group %d, which was not decided", s.view.seq, g.Generation, g.Seq, g.Number)
 		}
 		for i := range l.epochs {
 			o := &l.epochs[i]
-			if was := o.cluster.Top.Of(g.Number); o.instance == s.view.instance && was != nil && (o.seq < s.view.seq && was.Newer(g) || o.seq > s.view.seq && g.Newer(was)) {
-				l.fail("vectors", "of group %d epoch %d holds %d/%d, and epoch %d %d/%d", g.Number, s.view.seq, g.Generation, g.Seq, o.seq, was.Generation, was.Seq)
+			if before := o.cluster.Top.Of(g.Number); o.instance == s.view.instance && before != nil && (o.seq < s.view.seq && before.Newer(g) || o.seq > s.view.seq && g.Newer(before)) {
+				l.fail("vectors", "group %d goes backward: epoch %d contains %d/%d, and epoch %d contains %d/%d", g.Number, s.view.seq, g.Generation, g.Seq, o.seq, before.Generation, before.Seq)
 			}
 		}
 	}
@@ -285,10 +284,9 @@ func (e epoch) before(o epoch) bool {
 	return e.instance < o.instance || e.instance == o.instance && e.number < o.number
 }
 
-// fence looks whether anybody that the latest epoch is without still trusts its view, which is an earlier
-// one with it, or anybody at all a view of an earlier life of the cluster. Leases only mean something where time passes
-// for all alike.
-func (w *World) fence() {
+// checkFencing checks that no host has a valid view if the latest epoch lacks it (G4), or if the view belongs to an
+// earlier life of the cluster (G3). It applies only if all clocks advance together.
+func (w *World) checkFencing() {
 	latest := w.ledger.latest
 	if latest == nil {
 		return
@@ -298,19 +296,19 @@ func (w *World) fence() {
 		if !h.up || !r.Valid(h.clock) || h.shown.number == 0 || h.shown.instance != r.Instance || h.shown.number < r.Epoch {
 			continue
 		}
-		if is := (world.Life{Instance: h.shown.instance, Generation: h.shown.generation}); is.Before(w.ledger.newest) {
-			w.ledger.fail("G3", "n%d trusts epoch %d of %+v for another %v while %+v lives", h.id, h.shown.number, is, min(r.LeaseUntil, r.UpperUntil).Since(h.clock), w.ledger.newest)
+		if life := (world.Life{Instance: h.shown.instance, Generation: h.shown.generation}); life.Before(w.ledger.newest) {
+			w.ledger.fail("G3", "n%d has a valid view of epoch %d of %+v for another %v while %+v is active", h.id, h.shown.number, life, min(r.LeaseUntil, r.UpperUntil).Since(h.clock), w.ledger.newest)
 		}
 		if !h.shown.before(epochOf(latest)) {
 			continue
 		}
 		if g := latest.Group(h.group); g == nil || g.Member(r.Slot) == nil || g.Member(r.Slot).Incarnation != r.Incarnation {
-			w.ledger.fail("G4", "n%d is not in epoch %d, and trusts epoch %d for another %v", h.id, latest.Epoch(), h.shown.number, min(r.LeaseUntil, r.UpperUntil).Since(h.clock))
+			w.ledger.fail("G4", "n%d is not in epoch %d, but its view of epoch %d is valid for another %v", h.id, latest.Epoch(), h.shown.number, min(r.LeaseUntil, r.UpperUntil).Since(h.clock))
 		}
 	}
 }
 
-// Digest is equal for ledgers that took note of the same, in whatever order.
+// Digest returns a hash that is equal for ledgers with the same observations, regardless of their order.
 func (l *ledger) Digest() uint64 {
 	sum := uint64(0)
 	for i := range l.proposals {
@@ -326,7 +324,7 @@ func (l *ledger) Digest() uint64 {
 	for _, p := range [][]published{l.groups, l.epochs} {
 		for i := range p {
 			x := memory.Hash{Sum: 6}
-			x.Add(numberPlan, unsafe.Pointer(&p[i].numbered))
+			x.Add(viewIDPlan, unsafe.Pointer(&p[i].viewID))
 			x.Word(p[i].hash)
 			sum += x.Sum
 		}
@@ -346,16 +344,17 @@ func (l *ledger) Digest() uint64 {
 	return x.Sum
 }
 
-func (n numbered) life() world.Life {
+func (n viewID) life() world.Life {
 	return world.Life{Instance: n.instance, Generation: n.generation}
 }
 
-// outlived reports whether a later life of the cluster has decided an epoch. Votes from before that may still arrive,
-// and complete one that nobody can trust. A group below that is cut off may go on beside the one that was formed anew.
-func (l *ledger) outlived(n numbered) bool { return n.level == l.top && n.life().Before(l.newest) }
+// superseded reports whether a view of the top level belongs to a life that a later one has replaced. Votes that were
+// cast earlier may still arrive and decide such a view, but no node can get a lease on it. Lower levels are exempt,
+// because an isolated group may continue alongside the one that was re-formed.
+func (l *ledger) superseded(n viewID) bool { return n.level == l.top && n.life().Before(l.newest) }
 
-// numbered is what a view is known by.
-type numbered struct {
+// viewID identifies a view of any level.
+type viewID struct {
 	instance   uint32
 	level      uint8
 	group      uint16
@@ -363,86 +362,86 @@ type numbered struct {
 	seq        uint64
 }
 
-// epoch is what a cluster view is known by.
+// epoch identifies a cluster view.
 type epoch struct {
 	instance   uint32
 	number     uint64
-	generation uint16 // of the top
+	generation uint16 // generation is the generation of the top level.
 }
 
-// sighting is one thing that a host did and that the guarantees are about. What it says depends
-// on that host alone; what it means depends on what others did, and that the ledger knows.
-type sighting struct {
-	what sight
+// observation is an action of a host that matters to the guarantees. Its fields depend only on that host, so a search
+// can cache it. The ledger interprets it together with the actions of the other hosts.
+type observation struct {
+	kind observationKind
 	host int
-	view numbered
+	view viewID
 
-	proposal control.Proposal // accepted
-	slot     uint16           // of who accepted
-	votes    bool             // and whether the roster gives it that slot
-	roster   *control.Roster  // that names the slots
-	members  control.Bitmap   // of a view believed to be decided
-	hash     uint64           // of what was published
+	proposal control.Proposal // proposal is the accepted proposal.
+	slot     uint16           // slot is the slot of the register that accepted it.
+	votes    bool             // votes is set if the roster assigns that slot to the register's incarnation.
+	roster   *control.Roster  // roster is the roster of the proposal.
+	members  control.Bitmap   // members holds the members of a committed view.
+	hash     uint64           // hash is the hash of a published view.
 	cluster  *view.ClusterView
-	before   epoch          // published before
-	machines *virtual.Table // who runs which
-	ordered  string         // virtual cluster
+	before   epoch          // before is the epoch that the host published previously.
+	machines *virtual.Table // machines is the placement of VMs in a published epoch.
+	ordered  string         // ordered is the name of the virtual cluster that a command affects.
 	fate     vms.Fate
 
-	guarantee string // that the host broke all by itself
-	how       string
+	guarantee string // guarantee and detail describe a violation that is evident from this host alone.
+	detail    string
 }
 
-// groups are those of level 0 in an epoch that was published.
-func (s *sighting) groups() []*view.Group {
+// groups returns the level 0 groups of a published epoch.
+func (s *observation) groups() []*view.Group {
 	if s.view.level == 0 {
 		return []*view.Group{s.cluster.Top}
 	}
 	return s.cluster.Top.Below
 }
 
-type sight uint8
+type observationKind uint8
 
 const (
-	accepted  sight = iota // a register accepted a proposal
-	believed               // a register takes a view for decided
-	grouped                // a daemon published a view of its group
-	installed              // a daemon published an epoch
-	ordered                // a user has a virtual cluster made or deleted
-	heard                  // and knows what that came to
-	broke                  // a guarantee is broken without anybody else
+	observedAccept    observationKind = iota // A register accepted a proposal.
+	observedCommit                           // A register committed a view.
+	observedGroupView                        // A daemon published a view of its group.
+	observedEpoch                            // A daemon published an epoch.
+	observedCommand                          // A user asked to create or delete a virtual cluster.
+	observedOutcome                          // A user learned the outcome of that command.
+	observedViolation                        // A host violated a guarantee on its own.
 )
 
-func broken(h *host, guarantee, format string, args ...any) sighting {
-	return sighting{what: broke, host: h.id, guarantee: guarantee, how: fmt.Sprintf(format, args...)}
+func violationOf(h *host, guarantee, format string, args ...any) observation {
+	return observation{kind: observedViolation, host: h.id, guarantee: guarantee, detail: fmt.Sprintf(format, args...)}
 }
 
-// changed looks at what an ask did to a register.
-func (w *World) changed(h *host, p control.Place, was *control.Register) {
+// checkRegister checks and records the changes that a request frame made to a register.
+func (w *World) checkRegister(h *host, p control.Place, before *control.Register) {
 	r := h.reg(p)
-	if r.Promised < was.Promised || r.Accepted.Less(was.Accepted.Ballot, was.Accepted.Seq) {
-		w.see(broken(h, "G9", "register %d of n%d went back: promised %v to %v, accepted %v/%d to %v/%d", p, h.id,
-			was.Promised, r.Promised, was.Accepted.Ballot, was.Accepted.Seq, r.Accepted.Ballot, r.Accepted.Seq))
+	if r.Promised < before.Promised || r.Accepted.Less(before.Accepted.Ballot, before.Accepted.Seq) {
+		w.observe(violationOf(h, "G9", "register %d of n%d went back: promised %v to %v, accepted %v/%d to %v/%d", p, h.id,
+			before.Promised, r.Promised, before.Accepted.Ballot, before.Accepted.Seq, r.Accepted.Ballot, r.Accepted.Seq))
 	}
-	g, b := r.Committed.Ballot.Generation(), was.Committed.Ballot.Generation()
-	if g < b || (g == b || r.Level == w.top) && r.Committed.Seq < was.Committed.Seq {
-		w.see(broken(h, "G9", "register %d of n%d forgot a decision", p, h.id))
+	g, b := r.Committed.Ballot.Generation(), before.Committed.Ballot.Generation()
+	if g < b || (g == b || r.Level == w.top) && r.Committed.Seq < before.Committed.Seq {
+		w.observe(violationOf(h, "G9", "register %d of n%d forgot a decision", p, h.id))
 	}
-	if r.Accepted != was.Accepted {
-		w.see(w.vote(h, r))
+	if r.Accepted != before.Accepted {
+		w.observe(w.vote(h, r))
 	}
-	if r.Committed != was.Committed {
+	if r.Committed != before.Committed {
 		if w.trace != nil {
-			w.tell(h, "  level %d group %d: takes view %d of generation %d for decided, members %x", r.Level, r.Group, r.Committed.Seq, g, r.Committed.Members)
+			w.tracef(h, "  level %d group %d: commits view %d of generation %d, members %x", r.Level, r.Group, r.Committed.Seq, g, r.Committed.Members)
 		}
-		w.see(sighting{what: believed, host: h.id, view: numberOf(r, r.Committed.Ballot, r.Committed.Seq), members: r.Committed.Members})
+		w.observe(observation{kind: observedCommit, host: h.id, view: viewIDOf(r, r.Committed.Ballot, r.Committed.Seq), members: r.Committed.Members})
 	}
 }
 
-// vote is what a register just accepted, and whether that counts: who has a slot says the roster, which its own daemon
-// may not hold.
-func (w *World) vote(h *host, r *control.Register) sighting {
-	s := sighting{what: accepted, host: h.id, view: numberOf(r, r.Accepted.Ballot, r.Accepted.Seq), proposal: r.Accepted, slot: r.Slot}
+// vote returns the observation that a register accepted a proposal. The proposal's roster determines whether the vote
+// counts, even if the host's own daemon does not hold that roster.
+func (w *World) vote(h *host, r *control.Register) observation {
+	s := observation{kind: observedAccept, host: h.id, view: viewIDOf(r, r.Accepted.Ballot, r.Accepted.Seq), proposal: r.Accepted, slot: r.Slot}
 	if s.roster = w.rosters[r.Accepted.Roster]; s.roster != nil {
 		seat := s.roster.At(r.Slot)
 		s.votes = seat != nil && seat.Incarnation == r.Incarnation
@@ -450,65 +449,64 @@ func (w *World) vote(h *host, r *control.Register) sighting {
 	return s
 }
 
-// counted looks at an answer that a tally took: only the incarnation that the roster names
-// has a voice.
-func (w *World) counted(h *host, f *control.Frame, why control.Reason) {
-	switch why {
+// checkReply checks that a tally counts a reply only from the incarnation that the roster lists for the slot.
+func (w *World) checkReply(h *host, f *control.Frame, reason control.Reason) {
+	switch reason {
 	case control.ReasonEchoTaken, control.ReasonPromiseTaken, control.ReasonAnswerTaken:
-		if is := h.kept[f.Level].members[index(f.From)].Expected; f.Reply.Incarnation != is {
-			w.see(broken(h, "votes", "n%d counts incarnation %x in slot %d, where its roster names %x", h.id, f.Reply.Incarnation, f.From, is))
+		if expected := h.levels[f.Level].members[index(f.From)].Expected; f.Reply.Incarnation != expected {
+			w.observe(violationOf(h, "votes", "n%d counts incarnation %x in slot %d, but its roster lists %x", h.id, f.Reply.Incarnation, f.From, expected))
 		}
 	}
 }
 
-func numberOf(r *control.Register, b control.Ballot, seq uint64) numbered {
-	return numbered{r.Instance, r.Level, r.Group, b.Generation(), seq}
+func viewIDOf(r *control.Register, b control.Ballot, seq uint64) viewID {
+	return viewID{r.Instance, r.Level, r.Group, b.Generation(), seq}
 }
 
-// formed is a view of its group that a host publishes.
-func formed(h *host, v *view.View) sighting {
-	return sighting{what: grouped, host: h.id, view: numbered{v.Instance, 0, v.Group, v.Generation, v.Epoch}, hash: v.Hash()}
+// groupViewOf returns the observation that a host published a view of its group.
+func groupViewOf(h *host, v *view.View) observation {
+	return observation{kind: observedGroupView, host: h.id, view: viewID{v.Instance, 0, v.Group, v.Generation, v.Epoch}, hash: v.Hash()}
 }
 
-// install looks at an epoch that a host publishes.
+// install records an epoch that a host publishes.
 func (w *World) install(h *host, v *view.ClusterView, t *virtual.Table) {
-	w.tell(h, "  shows epoch %d of instance %d, %d members", v.Epoch(), v.Instance, v.Top.Len())
-	if w.offers != nil && (t != nil || h.shown != epochOf(v)) { // else only the leader is new
+	w.tracef(h, "  publishes epoch %d of instance %d, %d members", v.Epoch(), v.Instance, v.Top.Len())
+	if w.offers != nil && (t != nil || h.shown != epochOf(v)) { // Otherwise only the leader has changed.
 		h.runs = cmp.Or(t, new(virtual.Table))
-		h.told(false)
-		w.tell(h, "  machines %s", vms.Describe(h.runs))
+		h.updatePending(false)
+		w.tracef(h, "  machines %s", vms.Describe(h.runs))
 	}
-	w.see(sighting{
-		what: installed, host: h.id, view: numbered{v.Instance, v.Top.Level, v.Top.Number, v.Top.Generation, v.Epoch()},
+	w.observe(observation{
+		kind: observedEpoch, host: h.id, view: viewID{v.Instance, v.Top.Level, v.Top.Number, v.Top.Generation, v.Epoch()},
 		hash: v.Hash(), cluster: v, before: h.shown, machines: h.runs,
 	})
 	h.shown = epochOf(v)
 }
 
-// order has a host's user give the next order about virtual clusters.
-func (w *World) order(h *host) {
-	if h.moves.orders > 0 {
-		w.move(h)
+// giveVMCommand makes a host's user give the next command for a virtual cluster.
+func (w *World) giveVMCommand(h *host) {
+	if h.migration.commandsLeft > 0 {
+		w.requestMigration(h)
 		return
 	}
 	o, cluster := h.user.Order(h.id)
-	w.tell(h, "  %s %s", o.Kind, cluster)
-	w.see(sighting{what: ordered, host: h.id, ordered: cluster})
+	w.tracef(h, "  %s %s", o.Kind, cluster)
+	w.observe(observation{kind: observedCommand, host: h.id, ordered: cluster})
 	w.step(h, control.HostInput{Virtual: &o})
 }
 
-// hears tells a host's user what became of the last order.
-func (w *World) hears(h *host, o control.VirtualOutcome) {
-	if o.ID&ofMoves != 0 {
+// reportOutcome passes the outcome of a command to the host's user.
+func (w *World) reportOutcome(h *host, o control.VirtualOutcome) {
+	if o.ID&migrationBit != 0 {
 		return
 	}
-	cluster, is := h.user.Hears(h.id, o)
-	w.tell(h, "  hears of %s: %q", cluster, o.Why)
-	w.see(sighting{what: heard, host: h.id, ordered: cluster, fate: is})
+	cluster, fate := h.user.Hears(h.id, o)
+	w.tracef(h, "  outcome for %s: %q", cluster, o.Why)
+	w.observe(observation{kind: observedOutcome, host: h.id, ordered: cluster, fate: fate})
 }
 
-// oneCopy looks whether a machine runs on two hosts (V1). Leases only mean something where time passes for all alike.
-func (w *World) oneCopy() {
+// checkOneCopy checks that no VM runs on two hosts (V1). It applies only if all clocks advance together.
+func (w *World) checkOneCopy() {
 	on := map[uint64]int{}
 	for _, h := range w.hosts {
 		if !h.up || h.runs == nil {
@@ -516,7 +514,7 @@ func (w *World) oneCopy() {
 		}
 		for id := range h.running() {
 			if other, twice := on[id]; twice {
-				w.ledger.fail("V1", "machine %d runs on n%d and on n%d", id, other, h.id)
+				w.ledger.fail("V1", "VM %d runs on n%d and on n%d", id, other, h.id)
 			}
 			on[id] = h.id
 		}

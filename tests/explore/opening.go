@@ -8,100 +8,100 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// Opening is a state worth exploring from.
+// Opening is an initial state for searches and walks.
 type Opening struct {
-	Name  string
-	build func() *World
-	apart bool // somebody's clock stood still on the way there: leases mean nothing
-	world *World
+	Name   string
+	build  func() *World
+	skewed bool // skewed is set if a host's clock was held back to reach this state, so leases cannot be checked.
+	world  *World
 }
 
-// World is the opening's state; whoever changes it takes a copy.
+// World returns the opening's state. The caller must clone it before changing it.
 func (o *Opening) World() *World {
 	if o.world == nil {
 		o.world = o.build()
-		o.world.prompt = false
+		o.world.eager = false
 	}
 	return o.world
 }
 
-// Openings are the states of one group from which walks begin, for one goroutine.
+// Openings returns the openings with a single group. They must be used by only one goroutine.
 func Openings() []*Opening {
 	return []*Opening{
-		{Name: "two stand", build: func() *World { return standing(2, 1) }},
-		{Name: "three stand", build: func() *World { return standing(3, 1) }},
-		{Name: "four stand", build: func() *World { return standing(4, 1) }},
-		{Name: "five stand", build: func() *World { return standing(5, 3) }},
-		{Name: "three, one is being removed", build: func() *World { return removing(3) }},
-		{Name: "four, one is being removed", build: func() *World { return removing(4) }},
-		{Name: "three, the third comes in", build: joining},
-		{Name: "three, a candidate stands", build: candidate},
-		{Name: "three, two stand while one is being removed", build: contested},
-		{Name: "three, the leader slept while one was replaced", build: replaced},
-		{Name: "three, the leader hands over while another stands", build: handover},
-		{Name: "three found, the third comes late", build: founding},
-		{Name: "four found, as soon as all answer", build: answered},
-		{Name: "four, two stand", build: func() *World { return rivals(4) }},
-		{Name: "five, two stand", build: func() *World { return rivals(5) }},
-		{Name: "four, one comes in while one is removed", build: crossing},
-		{Name: "five, the founders lost their memory", build: forgotten},
-		{Name: "three run machines", build: func() *World { return providing(3, 1) }},
-		{Name: "three founders run machines", build: func() *World { return providing(3, 3) }},
-		{Name: "three run machines, one is being removed while an order is carried out", build: overtaken},
-		{Name: "three run machines, a copy of an order is late", build: late},
-		{Name: "three run machines, a copy of an order comes with the next one", build: together},
+		{Name: "2 nodes, idle", build: func() *World { return idleGroup(2, 1) }},
+		{Name: "3 nodes, idle", build: func() *World { return idleGroup(3, 1) }},
+		{Name: "4 nodes, idle", build: func() *World { return idleGroup(4, 1) }},
+		{Name: "5 nodes, idle", build: func() *World { return idleGroup(5, 3) }},
+		{Name: "3 nodes, removal", build: func() *World { return removing(3) }},
+		{Name: "4 nodes, removal", build: func() *World { return removing(4) }},
+		{Name: "3 nodes, join", build: joining},
+		{Name: "3 nodes, one candidate", build: oneCandidate},
+		{Name: "3 nodes, two candidates during a removal", build: candidatesDuringRemoval},
+		{Name: "3 nodes, stale leader after a rejoin", build: staleLeader},
+		{Name: "3 nodes, leadership transfer during an election", build: transferDuringElection},
+		{Name: "3 nodes, bootstrap with a late founder", build: lateFounder},
+		{Name: "4 nodes, bootstrap without waiting", build: fastBootstrap},
+		{Name: "4 nodes, two candidates", build: func() *World { return twoCandidates(4) }},
+		{Name: "5 nodes, two candidates", build: func() *World { return twoCandidates(5) }},
+		{Name: "4 nodes, join during a removal", build: joinDuringRemoval},
+		{Name: "5 nodes, rebooted founders", build: rebootedFounders},
+		{Name: "3 nodes with VMs", build: func() *World { return groupWithVMs(3, 1) }},
+		{Name: "3 founders with VMs", build: func() *World { return groupWithVMs(3, 3) }},
+		{Name: "3 nodes with VMs, removal during a command", build: removalDuringCommand},
+		{Name: "3 nodes with VMs, late duplicate command", build: lateCommand},
+		{Name: "3 nodes with VMs, duplicate command with the next command", build: lateAndNewCommand},
 	}
 }
 
-// OpeningsOfGroups are those of clusters of several groups.
+// OpeningsOfGroups returns the openings with several groups.
 func OpeningsOfGroups() []*Opening {
 	return []*Opening{
-		{Name: "two groups of one stand", build: func() *World { return groups(2, 1) }},
-		{Name: "three groups of one stand", build: func() *World { return groups(3, 1) }},
-		{Name: "two groups of two stand", build: func() *World { return groups(2, 2) }},
-		{Name: "two groups of three stand", build: func() *World { return groups(2, 3) }},
-		{Name: "three groups of two stand", build: func() *World { return groups(3, 2) }},
-		{Name: "three groups, the root is lost and another begins", build: func() *World { return succeeding(Crash) }},
-		{Name: "three groups, the root slept while another was elected", build: func() *World { return succeeding(Sleep) }, apart: true},
-		{Name: "two groups of two, one is given to the other member when its leader comes back", build: decreeing},
-		{Name: "two groups of three, the leader of one crashed", build: leaderless},
-		{Name: "two groups of three, one member hears nobody of its group", build: orphaned},
-		{Name: "three groups of two, one is cut off", build: severed},
-		{Name: "four groups, the founder lost its memory", build: alone, apart: true},
-		{Name: "three groups of one run machines", build: func() *World { return machinesOf(3, 1) }},
-		{Name: "three groups of two run machines", build: func() *World { return machinesOf(3, 2) }},
-		{Name: "two groups of three run machines", build: func() *World { return machinesOf(2, 3) }},
-		{Name: "three groups of one run machines, one is cut off", build: deserted},
-		{Name: "three groups of one run machines, one machine moves", build: moving},
-		{Name: "three groups of one run machines, one machine moves again, and a word on the first time is late", build: movedBefore},
+		{Name: "2 groups of 1, idle", build: func() *World { return idleCluster(2, 1) }},
+		{Name: "3 groups of 1, idle", build: func() *World { return idleCluster(3, 1) }},
+		{Name: "2 groups of 2, idle", build: func() *World { return idleCluster(2, 2) }},
+		{Name: "2 groups of 3, idle", build: func() *World { return idleCluster(2, 3) }},
+		{Name: "3 groups of 2, idle", build: func() *World { return idleCluster(3, 2) }},
+		{Name: "3 groups of 1, new root after a crash", build: func() *World { return newRoot(Crash) }},
+		{Name: "3 groups of 1, new root while the old root sleeps", build: func() *World { return newRoot(Sleep) }, skewed: true},
+		{Name: "2 groups of 2, leader returns while its group is re-formed", build: reformingGroup},
+		{Name: "2 groups of 3, crashed group leader", build: crashedGroupLeader},
+		{Name: "2 groups of 3, leaderless member", build: leaderlessMember},
+		{Name: "3 groups of 2, removed group returns", build: returningGroup},
+		{Name: "4 groups of 1, rebooted founder", build: rebootedRoot, skewed: true},
+		{Name: "3 groups of 1 with VMs", build: func() *World { return clusterWithVMs(3, 1) }},
+		{Name: "3 groups of 2 with VMs", build: func() *World { return clusterWithVMs(3, 2) }},
+		{Name: "2 groups of 3 with VMs", build: func() *World { return clusterWithVMs(2, 3) }},
+		{Name: "3 groups of 1 with VMs, isolated host", build: isolatedVMHost},
+		{Name: "3 groups of 1 with VMs, migration", build: migrating},
+		{Name: "3 groups of 1 with VMs, late report of an earlier migration", build: lateMigrationReport},
 	}
 }
 
-// Named is the opening of a name.
+// Named returns the opening with the given name, and panics if there is none.
 func Named(name string) *Opening {
 	for _, o := range append(Openings(), OpeningsOfGroups()...) {
 		if o.Name == name {
 			return o
 		}
 	}
-	panic("no opening " + name)
+	panic("unknown opening " + name)
 }
 
-// stand has all hosts come into a view, in which all vote.
-func (w *World) stand() *World {
-	n, most := len(w.hosts), len(w.founders)/2+1
+// bootstrap boots all hosts and runs until they share a view in which all of them vote.
+func (w *World) bootstrap() *World {
+	n, majority := len(w.hosts), len(w.founders)/2+1
 	for i := range w.hosts {
-		if i == most && w.top == 0 {
-			w.settle(func() bool { return w.agreed(most) })
+		if i == majority && w.top == 0 {
+			w.runUntil(func() bool { return w.agreed(majority) })
 		}
-		w.happen(Boot, i)
+		w.apply(Boot, i)
 	}
-	w.settle(func() bool { return w.agreed(n) && w.anchored() })
-	w.parcels = nil
+	w.runUntil(func() bool { return w.agreed(n) && w.anchored() })
+	w.packets = nil
 	return w
 }
 
-// anchored reports whether all vote, and know that the view is on the disks of most founders.
+// anchored reports whether all hosts vote, and know that a majority of the founders has the view on disk.
 func (w *World) anchored() bool {
 	return !slices.ContainsFunc(w.hosts, func(h *host) bool {
 		r := h.reg(control.SeatAt(w.top))
@@ -109,7 +109,7 @@ func (w *World) anchored() bool {
 	})
 }
 
-// agreed reports whether the first n hosts show the latest view, whose members are exactly they.
+// agreed reports whether the first n hosts publish the latest view, and that view has n members.
 func (w *World) agreed(n int) bool {
 	latest := w.ledger.latest
 	return latest != nil && latest.Top.Len() == n && !slices.ContainsFunc(w.hosts[:n], func(h *host) bool { return h.shown != epochOf(latest) })
@@ -124,9 +124,9 @@ func (w *World) leads(i int) bool {
 	return h.daemon != nil && h.daemon.Status(h.clock, &regs).Group.Role == "leader"
 }
 
-// takeMessages gives the messages that are on their way, which are lost.
-func (w *World) takeMessages() (taken []parcel) {
-	w.parcels = slices.DeleteFunc(slices.Clone(w.parcels), func(p parcel) bool {
+// takeMessages removes all messages from the network and returns them.
+func (w *World) takeMessages() (taken []packet) {
+	w.packets = slices.DeleteFunc(slices.Clone(w.packets), func(p packet) bool {
 		if p.message != nil {
 			taken = append(taken, p)
 		}
@@ -135,29 +135,30 @@ func (w *World) takeMessages() (taken []parcel) {
 	return taken
 }
 
-// settle lets time pass as it does where all is well, until the condition holds. Hosts that
-// are away take no part, and no time passes for them.
-func (w *World) settle(holds func() bool, away ...int) {
+// runUntil runs the world without faults until the condition holds. The hosts in away take no part, and their clocks do
+// not advance.
+func (w *World) runUntil(holds func() bool, away ...int) {
 	for range 100000 {
-		if holds() || w.Violation() != nil { // whoever explores from here will see
+		if holds() || w.Violation() != nil { // The search or walk from this opening reports the violation.
 			return
 		}
-		if len(w.parcels) == 0 {
+		if len(w.packets) == 0 {
 			w.idle(away)
 			continue
 		}
-		i := max(slices.IndexFunc(w.parcels, func(p parcel) bool { return p.message != nil }), 0) // these first
-		p := w.parcels[i]
+		// Deliver messages before frames.
+		i := max(slices.IndexFunc(w.packets, func(p packet) bool { return p.message != nil }), 0)
+		p := w.packets[i]
 		if w.hosts[p.to].cut || slices.Contains(away, p.to) || p.frame != nil && slices.Contains(away, p.from) {
-			w.parcels = slices.Delete(w.parcels, i, i+1)
+			w.packets = slices.Delete(w.packets, i, i+1)
 		} else {
 			w.Do(Event{Kind: p.Kind(), At: i}, false)
 		}
 	}
-	panic("the world does not settle")
+	panic("explore: the opening's condition never became true")
 }
 
-// idle has the daemons look that were woken, or else sets all clocks on to the next deadline or beat.
+// idle steps the daemons that were woken. If there are none, it advances all clocks to the next deadline or heartbeat.
 func (w *World) idle(away []int) {
 	woken := false
 	least := time.Hour
@@ -167,11 +168,11 @@ func (w *World) idle(away []int) {
 			continue
 		}
 		if h.wakes.Any() {
-			w.happen(Look, i)
+			w.apply(Step, i)
 			woken = true
 		}
 		least = min(least, h.daemon.Deadline().Since(h.clock))
-		if at := h.beats(); at != control.MaxTime {
+		if at := h.nextBeat(); at != control.MaxTime {
 			least = min(least, at.Since(h.clock))
 		}
 	}
@@ -185,358 +186,362 @@ func (w *World) idle(away []int) {
 		h := w.own(i)
 		h.clock = h.clock.Add(max(least, time.Microsecond))
 		if h.daemon != nil && !h.clock.Before(h.daemon.Deadline()) {
-			w.happen(Look, i)
+			w.apply(Step, i)
 		}
-		if !h.clock.Before(h.beats()) {
+		if !h.clock.Before(h.nextBeat()) {
 			w.beatAll(h)
 		}
 	}
 }
 
-// standing is a group of all hosts, led by the first, at rest.
-func standing(n, founders int) *World { return New(n, founders).stand() }
+// idleGroup returns an idle group of n hosts that the first host leads.
+func idleGroup(n, founders int) *World { return New(n, founders).bootstrap() }
 
-// providing is a group at rest whose hosts have room for two machines each, and run a virtual cluster of two. The last
-// host's user may have another made, which takes the room that is left.
-func providing(n, founders int) *World {
+// groupWithVMs returns an idle group whose hosts have capacity for two VMs each, and that runs a virtual cluster of two
+// VMs. The last host's user may create another virtual cluster, which takes the remaining capacity.
+func groupWithVMs(n, founders int) *World {
 	w := New(n, founders)
 	for _, h := range w.hosts {
 		w.offers = append(w.offers, vms.Offer(h.peer.Name, 2))
 	}
-	w.stand()
+	w.bootstrap()
 	w.own(1).user = vms.User{Orders: 3, Count: 2}
 	w.own(n - 1).user = vms.User{Orders: 2, Count: uint8(2*n - 2)}
-	w.happen(Order, 1)
-	w.settle(func() bool { return w.hosts[1].user.May() && w.agreed(n) })
-	w.parcels = nil
+	w.apply(VMCommand, 1)
+	w.runUntil(func() bool { return w.hosts[1].user.May() && w.agreed(n) })
+	w.packets = nil
 	return w
 }
 
-// overtaken has the leader propose the view without a host that runs a machine, while a table is on its way that gives
-// the room of all hosts away.
-func overtaken() *World {
-	w := providing(3, 1)
-	w.happen(Order, 2)
-	w.settle(func() bool { return w.hosts[0].held[0][0].Version() != w.hosts[0].reg(0).Accepted.Roster })
+// removalDuringCommand returns a world in which the leader proposes to remove a host that runs a VM, while a table that
+// allocates all remaining capacity is in transit.
+func removalDuringCommand() *World {
+	w := groupWithVMs(3, 1)
+	w.apply(VMCommand, 2)
+	w.runUntil(func() bool { return w.hosts[0].held[0][0].Version() != w.hosts[0].reg(0).Accepted.Roster })
 	late := w.takeMessages()
-	w.happen(Crash, 1)
-	w.settle(func() bool {
+	w.apply(Crash, 1)
+	w.runUntil(func() bool {
 		w.takeMessages()
 		return w.hosts[0].reg(0).Accepted.Seq > w.hosts[0].reg(0).Committed.Seq
 	})
-	w.parcels = append(w.parcels, late...)
+	w.packets = append(w.packets, late...)
 	return w
 }
 
-// late has the first lead again, to whom a copy of an order is still on its way. Another one that led meanwhile has
-// carried it out, and then an order to the contrary.
-func late() *World {
-	w := providing(3, 3)
+// lateCommand returns a world in which the first host leads again, and a copy of a command to it is still in transit.
+// Another leader has meanwhile executed that command, and then one that undoes it.
+func lateCommand() *World {
+	w := groupWithVMs(3, 3)
 	w.own(2).user = vms.User{Orders: 3, Count: 2}
-	w.happen(Order, 2)
+	w.apply(VMCommand, 2)
 	copies := w.takeMessages()
-	w.settle(func() bool { return w.hosts[2].user.May() }, 0)
-	w.happen(Order, 2)
-	w.settle(func() bool { return w.hosts[2].user.May() && w.agreed(3) && w.anchored() })
-	w.prompt = true
-	w.happen(Sleep, 0)
-	w.own(1).clock = w.hosts[1].clock.Add(7 * interval / 2) // long enough to promise, and not to stand itself
-	w.settle(func() bool { return w.leads(0) }, 2)
-	w.prompt = false
-	w.settle(func() bool { return !w.leads(2) && w.agreed(3) })
-	w.parcels = copies
+	w.runUntil(func() bool { return w.hosts[2].user.May() }, 0)
+	w.apply(VMCommand, 2)
+	w.runUntil(func() bool { return w.hosts[2].user.May() && w.agreed(3) && w.anchored() })
+	w.eager = true
+	w.apply(Sleep, 0)
+	// This is long enough for n1 to grant a promise, but too short for it to campaign.
+	w.own(1).clock = w.hosts[1].clock.Add(7 * interval / 2)
+	w.runUntil(func() bool { return w.leads(0) }, 2)
+	w.eager = false
+	w.runUntil(func() bool { return !w.leads(2) && w.agreed(3) })
+	w.packets = copies
 	return w
 }
 
-// together has the leader propose a view while two orders are on their way to it: a copy of one that was confirmed, and
-// one to the contrary.
-func together() *World {
-	w := providing(3, 3)
+// lateAndNewCommand returns a world in which the leader proposes a view while two commands to it are in transit: a copy
+// of a confirmed command, and a command that undoes it.
+func lateAndNewCommand() *World {
+	w := groupWithVMs(3, 3)
 	w.own(2).user = vms.User{Orders: 3, Count: 2}
 	made := w.hosts[2].shown.number + 1
-	w.happen(Order, 2)
-	w.settle(func() bool { // the first answer is lost
-		w.parcels = slices.DeleteFunc(w.parcels, func(p parcel) bool { return p.says(control.MessageOrdered) })
-		return slices.ContainsFunc(w.parcels, func(p parcel) bool { return p.says(control.MessageVirtual) && p.message.Epoch == made })
+	w.apply(VMCommand, 2)
+	w.runUntil(func() bool { // Drop the first confirmation, so that the command is sent again.
+		w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessageOrdered) })
+		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessageVirtual) && p.message.Epoch == made })
 	})
 	copies := w.takeMessages()
-	w.settle(func() bool { return w.hosts[2].user.May() && w.agreed(3) })
-	w.happen(Crash, 1)
-	w.settle(func() bool { return w.hosts[0].reg(0).Accepted.Seq > w.hosts[0].reg(0).Committed.Seq })
+	w.runUntil(func() bool { return w.hosts[2].user.May() && w.agreed(3) })
+	w.apply(Crash, 1)
+	w.runUntil(func() bool { return w.hosts[0].reg(0).Accepted.Seq > w.hosts[0].reg(0).Committed.Seq })
 	w.takeMessages()
-	w.happen(Order, 2)
-	w.parcels = append(w.parcels, copies...)
+	w.apply(VMCommand, 2)
+	w.packets = append(w.packets, copies...)
 	return w
 }
 
-// removing has the leader propose the view without the last host, which is off.
+// removing returns a world in which the leader proposes to remove the last host, which is off.
 func removing(n int) *World {
-	w := standing(n, 1)
-	w.happen(Crash, n-1)
-	w.settle(func() bool { return w.hosts[0].reg(0).Accepted.Seq > w.hosts[0].reg(0).Committed.Seq })
+	w := idleGroup(n, 1)
+	w.apply(Crash, n-1)
+	w.runUntil(func() bool { return w.hosts[0].reg(0).Accepted.Seq > w.hosts[0].reg(0).Committed.Seq })
 	return w
 }
 
-// joining has the leader of two propose the view with a third in it.
+// joining returns a world in which the leader of two hosts proposes to add a third.
 func joining() *World {
 	w := New(3, 1)
-	w.happen(Boot, 0)
-	w.happen(Boot, 1)
-	w.settle(func() bool { return w.agreed(2) })
-	w.happen(Boot, 2)
-	w.settle(func() bool { return w.hosts[0].reg(0).Accepted.New.Has(2) })
+	w.apply(Boot, 0)
+	w.apply(Boot, 1)
+	w.runUntil(func() bool { return w.agreed(2) })
+	w.apply(Boot, 2)
+	w.runUntil(func() bool { return w.hosts[0].reg(0).Accepted.New.Has(2) })
 	return w
 }
 
-// candidate has the second stand, who takes the leader for dead.
-func candidate() *World {
-	w := standing(3, 1)
-	w.prompt = true
-	w.happen(Sleep, 1)
-	w.hosts[2].clock = w.hosts[2].clock.Add(w.nap)
+// oneCandidate returns a world in which the second host has timed out on the leader and campaigns.
+func oneCandidate() *World {
+	w := idleGroup(3, 1)
+	w.eager = true
+	w.apply(Sleep, 1)
+	w.hosts[2].clock = w.hosts[2].clock.Add(w.longJump)
 	return w
 }
 
-// contested has the leader propose the view without the third, while the others, who take it for
-// dead, both stand.
-func contested() *World {
-	w := standing(3, 1)
-	w.happen(Leave, 2)
-	w.settle(func() bool { return !slices.ContainsFunc(w.parcels, func(p parcel) bool { return p.message != nil }) })
-	w.prompt = true
-	w.happen(Tick, 0)
-	w.happen(Sleep, 1)
-	w.happen(Sleep, 2)
+// candidatesDuringRemoval returns a world in which the leader proposes to remove the third host, while both followers
+// have timed out on it and campaign.
+func candidatesDuringRemoval() *World {
+	w := idleGroup(3, 1)
+	w.apply(Leave, 2)
+	w.runUntil(func() bool { return !slices.ContainsFunc(w.packets, func(p packet) bool { return p.message != nil }) })
+	w.eager = true
+	w.apply(Tick, 0)
+	w.apply(Sleep, 1)
+	w.apply(Sleep, 2)
 	w.takeMessages()
 	return w
 }
 
-// replaced has the founder lead alone, and let another in again as another incarnation, while a third, who heard
-// nothing of it, takes itself for the leader of all three.
-func replaced() *World {
-	w := standing(3, 1)
+// staleLeader returns a world in which the founder leads alone and readmits another host with a new incarnation. The
+// third host has missed all of this, and still considers itself the leader of all three.
+func staleLeader() *World {
+	w := idleGroup(3, 1)
 	sleeper, back := 1, 2
-	w.settle(func() bool { return w.leads(1) || w.leads(2) }, 0)
+	w.runUntil(func() bool { return w.leads(1) || w.leads(2) }, 0)
 	if w.leads(2) {
 		sleeper, back = 2, 1
 	}
-	w.settle(func() bool { return w.leads(sleeper) && w.agreed(3) })
+	w.runUntil(func() bool { return w.leads(sleeper) && w.agreed(3) })
 	founder, other := w.hosts[0], w.hosts[back]
 	only := func(members control.Bitmap) func() bool {
 		return func() bool {
 			return founder.reg(0).Committed.Members == members && founder.shown.number == founder.reg(0).Committed.Seq
 		}
 	}
-	w.settle(only(control.Of(founder.reg(0).Slot, other.reg(0).Slot)), sleeper)
-	w.happen(Leave, back)
-	w.settle(only(control.Of(founder.reg(0).Slot)), sleeper)
-	w.settle(func() bool { return other.reg(0).State == control.RegisterVacant }, sleeper)
-	w.happen(Back, back)
-	w.settle(func() bool { return other.reg(0).State == control.RegisterJoining }, sleeper)
+	w.runUntil(only(control.Of(founder.reg(0).Slot, other.reg(0).Slot)), sleeper)
+	w.apply(Leave, back)
+	w.runUntil(only(control.Of(founder.reg(0).Slot)), sleeper)
+	w.runUntil(func() bool { return other.reg(0).State == control.RegisterVacant }, sleeper)
+	w.apply(Rejoin, back)
+	w.runUntil(func() bool { return other.reg(0).State == control.RegisterJoining }, sleeper)
 	return w
 }
 
-// handover has the leader leave and ask the second to stand, while the third, who takes it for dead,
-// stands by itself.
-func handover() *World {
-	w := standing(3, 1)
-	w.prompt = true
-	w.happen(Sleep, 2)
-	w.happen(Leave, 0)
-	w.happen(Tick, 0)
-	w.settle(func() bool {
-		return slices.ContainsFunc(w.parcels, func(p parcel) bool { return p.frame != nil && p.frame.Kind == control.KindHandOver })
+// transferDuringElection returns a world in which the leader leaves and asks the second host to take over, while the
+// third host has timed out on it and campaigns.
+func transferDuringElection() *World {
+	w := idleGroup(3, 1)
+	w.eager = true
+	w.apply(Sleep, 2)
+	w.apply(Leave, 0)
+	w.apply(Tick, 0)
+	w.runUntil(func() bool {
+		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.frame != nil && p.frame.Kind == control.KindHandOver })
 	}, 1, 2)
 	return w
 }
 
-// founding has two of three founders propose the first instance, when the third boots.
-func founding() *World {
+// lateFounder returns a world in which the third founder boots while the other two propose the first instance.
+func lateFounder() *World {
 	w := New(3, 3)
-	w.happen(Boot, 0)
-	w.happen(Boot, 1)
-	w.settle(w.proposed)
-	w.happen(Boot, 2)
+	w.apply(Boot, 0)
+	w.apply(Boot, 1)
+	w.runUntil(w.proposed)
+	w.apply(Boot, 2)
 	return w
 }
 
-// answered has three founders propose the first instance since they and the fourth host answer each other.
-func answered() *World {
+// fastBootstrap returns a world in which three founders propose the first instance without waiting, because they and
+// the fourth host have all answered.
+func fastBootstrap() *World {
 	w := New(4, 3)
 	for i := range w.hosts {
-		w.happen(Boot, i)
+		w.apply(Boot, i)
 	}
-	w.settle(w.proposed)
+	w.runUntil(w.proposed)
 	return w
 }
 
-// rivals has the second and the third stand, who take the leader for dead, and promise others
-// who would follow either.
-func rivals(n int) *World {
-	w := standing(n, 1)
-	w.prompt = true
-	w.happen(Sleep, 1)
-	w.happen(Sleep, 2)
+// twoCandidates returns a world in which the second and third hosts campaign. The clocks of the later hosts have
+// advanced far enough for them to promise either candidate.
+func twoCandidates(n int) *World {
+	w := idleGroup(n, 1)
+	w.eager = true
+	w.apply(Sleep, 1)
+	w.apply(Sleep, 2)
 	for _, h := range w.hosts[3:] {
-		h.clock = h.clock.Add(w.nap)
+		h.clock = h.clock.Add(w.longJump)
 	}
 	return w
 }
 
-// crossing has the leader of three propose the view without the third while a fourth asks to be
-// let in.
-func crossing() *World {
+// joinDuringRemoval returns a world in which the leader of three hosts proposes to remove the third, while a fourth
+// host is joining.
+func joinDuringRemoval() *World {
 	w := New(4, 1)
 	for i := range 3 {
-		w.happen(Boot, i)
-		w.settle(func() bool { return w.agreed(i + 1) })
+		w.apply(Boot, i)
+		w.runUntil(func() bool { return w.agreed(i + 1) })
 	}
-	w.happen(Boot, 3)
-	w.settle(func() bool { return w.hosts[3].reg(0).State == control.RegisterJoining })
-	w.happen(Leave, 2)
-	w.settle(func() bool {
+	w.apply(Boot, 3)
+	w.runUntil(func() bool { return w.hosts[3].reg(0).State == control.RegisterJoining })
+	w.apply(Leave, 2)
+	w.runUntil(func() bool {
 		a := &w.hosts[0].reg(0).Accepted
 		return a.Seq > w.hosts[0].reg(0).Committed.Seq && !a.New.Has(2)
 	})
 	return w
 }
 
-// forgotten has three founders boot without registers, of five members, and hear nothing of the others until one
-// proposes another instance.
-func forgotten() *World {
-	w := standing(5, 3)
+// rebootedFounders returns a group of five whose three founders have rebooted. They have not heard from the other two
+// members, and one of them proposes a new instance.
+func rebootedFounders() *World {
+	w := idleGroup(5, 3)
 	for i := range 3 {
-		w.happen(Crash, i)
+		w.apply(Crash, i)
 	}
 	for i := range 3 {
-		w.happen(Boot, i)
+		w.apply(Boot, i)
 	}
-	w.settle(w.proposed, 3, 4)
+	w.runUntil(w.proposed, 3, 4)
 	return w
 }
 
-// proposed reports whether a founder's proposal is on its way.
+// proposed reports whether a founder's bootstrap proposal is in transit.
 func (w *World) proposed() bool {
-	return slices.ContainsFunc(w.parcels, func(p parcel) bool { return p.says(control.MessagePropose) })
+	return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessagePropose) })
 }
 
-// groups is a cluster of all hosts at rest, with a founder in each group.
-func groups(n, perGroup int) *World { return NewGroups(n, perGroup, n).stand() }
+// idleCluster returns an idle cluster of n groups with one founder in each.
+func idleCluster(n, perGroup int) *World { return NewGroups(n, perGroup, n).bootstrap() }
 
-// machinesOf is a cluster at rest whose hosts have room for two machines each, and run a virtual cluster. The first
-// host's user may have another made, which takes the room that is left.
-func machinesOf(groups, perGroup int) *World {
+// clusterWithVMs returns an idle cluster whose hosts have capacity for two VMs each, and that runs a virtual cluster.
+// The first host's user may create another virtual cluster, which takes the remaining capacity.
+func clusterWithVMs(groups, perGroup int) *World {
 	w := NewGroups(groups, perGroup, groups)
 	n := len(w.hosts)
 	for _, h := range w.hosts {
 		w.offers = append(w.offers, vms.Offer(h.peer.Name, 2))
 	}
-	w.stand()
+	w.bootstrap()
 	w.own(0).user = vms.User{Orders: 2, Count: uint8(n)}
 	w.own(n - 1).user = vms.User{Orders: 3, Count: uint8(n)}
-	w.happen(Order, n-1)
-	w.settle(func() bool { return w.hosts[n-1].user.May() && w.agreed(n) })
-	w.parcels = nil
+	w.apply(VMCommand, n-1)
+	w.runUntil(func() bool { return w.hosts[n-1].user.May() && w.agreed(n) })
+	w.packets = nil
 	return w
 }
 
-// deserted has a host that runs machines cut off, and the root about to decide the epoch without it.
-func deserted() *World {
-	w := machinesOf(3, 1)
-	w.happen(cut, 2)
-	w.settle(func() bool {
+// isolatedVMHost returns a world in which a host with VMs is cut off, and the root is about to decide the epoch without
+// it.
+func isolatedVMHost() *World {
+	w := clusterWithVMs(3, 1)
+	w.apply(cut, 2)
+	w.runUntil(func() bool {
 		a := &w.hosts[0].reg(control.SeatAt(1)).Accepted
 		return a.Seq > w.ledger.latest.Epoch() && !a.New.Has(2)
 	})
 	return w
 }
 
-// succeeding has another seat lead, which tells nobody yet, instead of a root that crashed or slept.
-func succeeding(what Kind) *World {
-	w := groups(3, 1)
+// newRoot returns a world in which the root has crashed or slept. Another voter has been elected, but no peer has
+// received its heartbeats yet.
+func newRoot(what Kind) *World {
+	w := idleCluster(3, 1)
 	if what == Crash {
-		w.happen(Crash, 0)
+		w.apply(Crash, 0)
 	}
-	w.settle(func() bool {
-		return w.hosts[1].kept[1].asking.Beating != 0 || w.hosts[2].kept[1].asking.Beating != 0
+	w.runUntil(func() bool {
+		return w.hosts[1].levels[1].asking.Beating != 0 || w.hosts[2].levels[1].asking.Beating != 0
 	}, 0)
 	return w
 }
 
-// decreeing has the root decide, while the leader of the second group is cut off, that its other member
-// forms that anew; nobody was told, and the leader is reached again.
-func decreeing() *World {
-	w := groups(2, 2)
-	w.happen(cut, 2)
-	w.settle(func() bool {
+// reformingGroup returns a world in which the root has appointed the follower of the second group to re-form it, while
+// that group's leader was cut off. No node has been notified yet, and the old leader is reconnected.
+func reformingGroup() *World {
+	w := idleCluster(2, 2)
+	w.apply(cut, 2)
+	w.runUntil(func() bool {
 		return slices.ContainsFunc(w.ledger.appointed, func(a appointment) bool { return a.group == 1 && a.generation == 2 })
 	})
-	w.happen(heal, 2)
+	w.apply(heal, 2)
 	return w
 }
 
-// leaderless has the leader of the second group crash, and the others take it for silent.
-func leaderless() *World {
-	w := groups(2, 3)
+// crashedGroupLeader returns a world in which the leader of the second group has crashed and a member campaigns.
+func crashedGroupLeader() *World {
+	w := idleCluster(2, 3)
 	lead := w.leader(1)
-	w.happen(Crash, lead)
-	w.settle(func() bool {
-		return slices.ContainsFunc(w.in(1), func(h *host) bool { return h.kept[0].asking.Preparing != 0 })
+	w.apply(Crash, lead)
+	w.runUntil(func() bool {
+		return slices.ContainsFunc(w.hostsIn(1), func(h *host) bool { return h.levels[0].asking.Preparing != 0 })
 	})
 	return w
 }
 
-// orphaned has a member of the second group ask the root for help, who heard nobody for long and is
-// heard by the root alone.
-func orphaned() *World {
-	w := groups(2, 3)
-	orphan := w.in(1)[2]
-	if w.leader(1) == orphan.id {
-		orphan = w.in(1)[1]
+// leaderlessMember returns a world in which a member of the second group was cut off until it was removed, and has just
+// been reconnected. It has had no leader for long enough to ask the root for help.
+func leaderlessMember() *World {
+	w := idleCluster(2, 3)
+	member := w.hostsIn(1)[2]
+	if w.leader(1) == member.id {
+		member = w.hostsIn(1)[1]
 	}
-	w.happen(cut, orphan.id)
+	w.apply(cut, member.id)
 	from := w.hosts[0].clock
-	w.settle(func() bool {
-		return w.hosts[0].clock.Since(from) > w.nap && w.ledger.latest.Top.Len() == len(w.hosts)-1
+	w.runUntil(func() bool {
+		return w.hosts[0].clock.Since(from) > w.longJump && w.ledger.latest.Top.Len() == len(w.hosts)-1
 	})
-	w.happen(heal, orphan.id)
+	w.apply(heal, member.id)
 	return w
 }
 
-// severed has a group cut off until the epoch is without it.
-func severed() *World {
-	w := groups(3, 2)
-	w.happen(cut, 4)
-	w.happen(cut, 5)
-	w.settle(func() bool { return w.ledger.latest.Top.Of(2) == nil })
-	w.happen(heal, 4)
-	w.happen(heal, 5)
+// returningGroup returns a world in which a group was cut off until an epoch removed it, and has just been reconnected.
+func returningGroup() *World {
+	w := idleCluster(3, 2)
+	w.apply(cut, 4)
+	w.apply(cut, 5)
+	w.runUntil(func() bool { return w.ledger.latest.Top.Of(2) == nil })
+	w.apply(heal, 4)
+	w.apply(heal, 5)
 	return w
 }
 
-// alone has the founder boot without registers and hear nothing for long of three others, who are about to decide
-// an epoch without it.
-func alone() *World {
-	w := NewGroups(4, 1, 1).stand()
-	w.happen(Crash, 0)
+// rebootedRoot returns a world in which the only founder has rebooted and has not heard from the other three hosts for
+// a long time. These are about to decide an epoch without it.
+func rebootedRoot() *World {
+	w := NewGroups(4, 1, 1).bootstrap()
+	w.apply(Crash, 0)
 	seat := control.SeatAt(1)
-	w.settle(func() bool {
+	w.runUntil(func() bool {
 		return slices.ContainsFunc(w.hosts, func(h *host) bool {
 			return h.reg(seat).Accepted.Seq != 0 && !h.reg(seat).Accepted.New.Has(control.FirstSeat)
 		})
 	}, 0)
-	w.happen(Boot, 0)
+	w.apply(Boot, 0)
 	from := w.hosts[0].clock
-	w.settle(func() bool { return w.hosts[0].clock.Since(from) > w.nap }, 1, 2, 3)
+	w.runUntil(func() bool { return w.hosts[0].clock.Since(from) > w.longJump }, 1, 2, 3)
 	return w
 }
 
-// leader is the host that leads a group of level 0.
+// leader returns the host that leads a group of level 0.
 func (w *World) leader(group uint16) int {
-	for _, h := range w.in(group) {
-		if h.kept[0].asking.Beating != 0 {
+	for _, h := range w.hostsIn(group) {
+		if h.levels[0].asking.Beating != 0 {
 			return h.id
 		}
 	}
-	panic("nobody leads")
+	panic("explore: the group has no leader")
 }

@@ -9,39 +9,38 @@ import (
 	"rollcall/tests/explore/memory"
 )
 
-// Report is what a search or a number of walks came to.
+// Report is the result of a search or of a series of walks.
 type Report struct {
-	States    int // visited, each once
+	States    int // States is the number of distinct states that a search visited.
 	Events    int
-	Views     int  // decided in walks
-	Depth     int  // events that the last states are away from the opening
-	Whole     bool // nothing was left to happen
+	Views     int  // Views is the number of views that the walks decided.
+	Depth     int  // Depth is the number of events from the opening to the deepest states.
+	Exhausted bool // Exhausted is set if the search ended because no new state was reachable.
 	Violation error
-	Story     string // what leads to the violation, from a search
+	Trace     string // Trace lists the events that lead to the violation that a search found.
 }
 
-// Limits say how often each kind of event may happen on one way of a search.
-type Limits [Again + 1]uint8
+// Limits holds, for each kind of event, how often it may happen on one path of a search.
+type Limits [Duplicate + 1]uint8
 
-// Always, as a limit, is none.
-const Always = 255
+// Unlimited is the value in Limits that imposes no limit.
+const Unlimited = 255
 
-// hostsMost is the largest number of hosts in a world.
-const hostsMost = 6
+// maxHosts is the largest number of hosts that a search supports.
+const maxHosts = 6
 
-// Search visits every state that at most depth events lead to, the nearest first, until one
-// breaks a guarantee. Whatever was sent may arrive at any later time or never, and as often again
-// as the limits say, so that loss, duplication and reordering are among the orders visited.
-// Where looks have no limit, daemons take their time once they are woken; where they may not
-// happen, daemons look at once.
+// Search visits, breadth first, every state that at most depth events can reach, and stops at the first violation.
+// Every packet may arrive at any later time or never, and may be duplicated as often as the limits allow, so the search
+// covers loss, duplication and reordering. If the limit for Step is 0, daemons step as soon as they are woken.
+// Otherwise their steps are separate events.
 //
-// A state is a few numbers: which state each host is in, what was ever sent, what the ledger
-// knows. What an event does to a host depends on that host alone, and is worked out once for
-// each of its states; all else is looking up.
+// A state consists of a few IDs: one for the state of each host, one for the set of packets in the network, and one for
+// the ledger. The effect of an event on a host depends only on that host, so it is computed once for each host state
+// and then looked up.
 func Search(w *World, l Limits, depth int) Report {
-	s := newSearch(w, l[Look] == 0)
-	first := s.first(w, l)
-	s.add(first, step{})
+	s := newSearch(w, l[Step] == 0)
+	first := s.stateOf(w, l)
+	s.add(first, edge{})
 	r := Report{}
 	for level := []state{first}; len(level) > 0; {
 		if r.Depth == depth {
@@ -50,7 +49,7 @@ func Search(w *World, l Limits, depth int) Report {
 		var next []state
 		for _, from := range level {
 			s.at++
-			s.successors(from, func(to state, by step) bool {
+			s.successors(from, func(to state, by edge) bool {
 				r.Events++
 				if s.add(to, by) {
 					next = append(next, to)
@@ -59,8 +58,8 @@ func Search(w *World, l Limits, depth int) Report {
 				return r.Violation == nil
 			})
 			if r.Violation != nil {
-				r.Story = s.story(len(s.came) - 1)
-				r.States = len(s.came)
+				r.Trace = s.trace(len(s.parents) - 1)
+				r.States = len(s.parents)
 				return r
 			}
 		}
@@ -68,75 +67,77 @@ func Search(w *World, l Limits, depth int) Report {
 		if len(level) > 0 {
 			r.Depth++
 		} else {
-			r.Whole = true
+			r.Exhausted = true
 		}
 	}
-	r.States = len(s.came)
+	r.States = len(s.parents)
 	return r
 }
 
-// state is a whole world, as numbers of things that search has seen.
+// state represents a whole world by the IDs of its interned parts.
 type state struct {
-	hosts  [hostsMost]uint32
-	sent   uint32 // set of parcels
+	hosts  [maxHosts]uint32
+	sent   uint32 // sent is the ID of the set of packets in the network.
 	ledger uint32
-	left   Limits // how often each kind of event may still happen
+	left   Limits // left holds how often each kind of event may still happen.
 }
 
-// step is how a state was first reached.
-type step struct {
-	from uint32 // number of the state before
-	move uint32
+// edge records how a state was first reached.
+type edge struct {
+	from       uint32 // from is the number of the previous state.
+	transition uint32
 }
 
-// move is what an event does in one state of a host.
-type move struct {
-	host   int
-	kind   Kind
-	parcel uint32 // with Deliver and Read
-	after  uint32 // state of the host
-	sends  []uint32
-	tells  []sighting
-	idle   bool // it does nothing
+// transition is the effect of an event on one state of a host.
+type transition struct {
+	host         int
+	kind         Kind
+	packet       uint32 // packet is the ID of the packet that arrives, for Deliver and Read.
+	after        uint32 // after is the ID of the host's new state.
+	sends        []uint32
+	observations []observation
+	idle         bool // idle is set if the event has no effect.
 }
 
-// phase is one state of a host, and what may happen to it by itself.
-type phase struct {
-	host *host
-	may  []Kind
+// hostState is one state of a host, with the kinds of events that are enabled in it.
+type hostState struct {
+	host    *host
+	enabled []Kind
 }
 
-// trigger is an event in a state of a host.
+// trigger identifies an event in one state of a host.
 type trigger struct {
 	host   uint32
 	kind   Kind
-	parcel uint32
+	packet uint32
 }
 
-// pair is two numbers that a third follows from.
+// pair is the key of a cache that maps two IDs to a third.
 type pair struct{ a, b uint32 }
 
 type search struct {
-	world  *World // that works moves out
-	prompt bool
+	world *World // world is used to compute transitions.
+	eager bool
 
-	hosts   registry[phase]
-	parcels registry[parcel]
-	sents   registry[[]uint32] // ascending numbers of parcels
-	ledgers registry[*ledger]
+	hosts      registry[hostState]
+	packets    registry[packet]
+	packetSets registry[[]uint32] // packetSets holds sets of packet IDs in ascending order.
+	ledgers    registry[*ledger]
 
-	moves     []move
-	triggered map[trigger]uint32 // move
-	mailed    map[pair]uint32    // sent and move: sent
-	taken     map[pair]uint32    // sent and parcel: sent
-	noted     map[pair]uint32    // ledger and move: ledger
+	transitions []transition
+	triggered   map[trigger]uint32 // triggered caches the transition for each trigger.
+	// afterSend maps a packet set and a transition to the set that includes the transition's packets.
+	afterSend     map[pair]uint32
+	afterDelivery map[pair]uint32 // afterDelivery maps a packet set and a packet to the set without that packet.
+	// afterObserve maps a ledger and a transition to the ledger that includes the transition's observations.
+	afterObserve map[pair]uint32
 
-	seen map[state]struct{}
-	came []step // by number of the state
-	at   int    // number of the state whose successors are looked for, plus one
+	seen    map[state]struct{}
+	parents []edge // parents holds the edge that led to each state, indexed by state number.
+	at      int    // at is one more than the number of the state that is being expanded.
 }
 
-// registry gives equal things equal numbers.
+// registry interns values: it assigns the same ID to values with the same digest.
 type registry[T any] struct {
 	items  []T
 	number map[uint64]uint32
@@ -155,22 +156,22 @@ func (r *registry[T]) put(digest uint64, item func() T) uint32 {
 	return n
 }
 
-func newSearch(w *World, prompt bool) *search {
+func newSearch(w *World, eager bool) *search {
 	return &search{
-		world: w, prompt: prompt, seen: map[state]struct{}{},
-		triggered: map[trigger]uint32{}, mailed: map[pair]uint32{}, taken: map[pair]uint32{}, noted: map[pair]uint32{},
+		world: w, eager: eager, seen: map[state]struct{}{},
+		triggered: map[trigger]uint32{}, afterSend: map[pair]uint32{}, afterDelivery: map[pair]uint32{}, afterObserve: map[pair]uint32{},
 	}
 }
 
-// first is the state that a world is in.
-func (s *search) first(w *World, l Limits) state {
+// stateOf returns the state that represents a world.
+func (s *search) stateOf(w *World, l Limits) state {
 	f := state{left: l}
 	for i, h := range w.hosts {
 		f.hosts[i] = s.host(h)
 	}
 	var on []uint32
-	for _, p := range w.parcels {
-		on = append(on, s.parcel(p))
+	for _, p := range w.packets {
+		on = append(on, s.packet(p))
 	}
 	f.sent = s.sent(on)
 	f.ledger = s.ledgers.put(w.ledger.Digest(), w.ledger.Clone)
@@ -178,14 +179,14 @@ func (s *search) first(w *World, l Limits) state {
 }
 
 func (s *search) host(h *host) uint32 {
-	return s.hosts.put(h.Digest(), func() phase { return phase{h, h.May()} })
+	return s.hosts.put(h.Digest(), func() hostState { return hostState{h, h.Enabled()} })
 }
 
-func (s *search) parcel(p parcel) uint32 {
-	return s.parcels.put(p.Digest(), func() parcel { return p })
+func (s *search) packet(p packet) uint32 {
+	return s.packets.put(p.Digest(), func() packet { return p })
 }
 
-// sent is the number of a set of parcels.
+// sent returns the ID of a set of packets.
 func (s *search) sent(on []uint32) uint32 {
 	slices.Sort(on)
 	on = slices.Compact(on)
@@ -193,39 +194,39 @@ func (s *search) sent(on []uint32) uint32 {
 	for _, p := range on {
 		x.Word(uint64(p))
 	}
-	return s.sents.put(x.Sum, func() []uint32 { return on })
+	return s.packetSets.put(x.Sum, func() []uint32 { return on })
 }
 
-// add notes a state and reports whether it is a new one.
-func (s *search) add(x state, by step) bool {
+// add records a state and reports whether it is new.
+func (s *search) add(x state, by edge) bool {
 	if _, ok := s.seen[x]; ok {
 		return false
 	}
 	s.seen[x] = struct{}{}
-	s.came = append(s.came, by)
+	s.parents = append(s.parents, by)
 	return true
 }
 
-// successors calls visit for all that one event more leads to, until it says no.
-func (s *search) successors(from state, visit func(to state, by step) bool) {
+// successors calls visit for each state that one more event leads to, until visit returns false.
+func (s *search) successors(from state, visit func(to state, by edge) bool) {
 	for i := range s.world.hosts {
-		for _, k := range s.hosts.items[from.hosts[i]].may {
-			if from.left[k] > 0 && !s.follow(from, s.move(from.hosts[i], k, 0), visit) {
+		for _, k := range s.hosts.items[from.hosts[i]].enabled {
+			if from.left[k] > 0 && !s.follow(from, s.transition(from.hosts[i], k, 0), visit) {
 				return
 			}
 		}
 	}
-	for _, p := range s.sents.items[from.sent] {
-		x := s.parcels.items[p]
+	for _, p := range s.packetSets.items[from.sent] {
+		x := s.packets.items[p]
 		h, k := from.hosts[x.to], x.Kind()
-		if from.left[k] == 0 || !s.hosts.items[h].host.Takes(x) {
+		if from.left[k] == 0 || !s.hosts.items[h].host.Accepts(x) {
 			continue
 		}
-		number := s.move(h, k, p)
-		if from.left[Again] > 0 && !s.follow(from.less(Again), number, visit) {
+		number := s.transition(h, k, p)
+		if from.left[Duplicate] > 0 && !s.follow(from.consume(Duplicate), number, visit) {
 			return
 		}
-		if from.left[Again] != Always {
+		if from.left[Duplicate] != Unlimited {
 			arrived := from
 			arrived.sent = s.without(from.sent, p)
 			if !s.follow(arrived, number, visit) {
@@ -235,106 +236,106 @@ func (s *search) successors(from state, visit func(to state, by step) bool) {
 	}
 }
 
-// follow visits what a move leads to, unless it does nothing.
-func (s *search) follow(from state, number uint32, visit func(to state, by step) bool) bool {
-	m := &s.moves[number]
+// follow visits the state that a transition leads to, unless the transition has no effect.
+func (s *search) follow(from state, number uint32, visit func(to state, by edge) bool) bool {
+	m := &s.transitions[number]
 	if m.idle {
 		return true
 	}
-	to := from.less(m.kind)
+	to := from.consume(m.kind)
 	to.hosts[m.host] = m.after
 	if len(m.sends) > 0 {
-		to.sent = s.mail(from.sent, number)
+		to.sent = s.withSent(from.sent, number)
 	}
-	if len(m.tells) > 0 {
-		to.ledger = s.note(from.ledger, number)
+	if len(m.observations) > 0 {
+		to.ledger = s.withObserved(from.ledger, number)
 	}
-	return visit(to, step{uint32(s.at - 1), number})
+	return visit(to, edge{uint32(s.at - 1), number})
 }
 
-// less is the state in which one event of a kind less may happen.
-func (x state) less(k Kind) state {
-	if x.left[k] != Always {
+// consume returns the state with the limit for one kind of event reduced by one.
+func (x state) consume(k Kind) state {
+	if x.left[k] != Unlimited {
 		x.left[k]--
 	}
 	return x
 }
 
-// without takes a parcel out of a set.
+// without returns the ID of a packet set after removing one packet.
 func (s *search) without(sent, p uint32) uint32 {
-	n, ok := s.taken[pair{sent, p}]
+	n, ok := s.afterDelivery[pair{sent, p}]
 	if !ok {
-		on := s.sents.items[sent]
+		on := s.packetSets.items[sent]
 		at, _ := slices.BinarySearch(on, p)
 		n = s.sent(slices.Concat(on[:at], on[at+1:]))
-		s.taken[pair{sent, p}] = n
+		s.afterDelivery[pair{sent, p}] = n
 	}
 	return n
 }
 
-// mail adds what a move sends to a set of parcels.
-func (s *search) mail(sent, number uint32) uint32 {
-	n, ok := s.mailed[pair{sent, number}]
+// withSent returns the ID of a packet set after adding the packets that a transition sends.
+func (s *search) withSent(sent, number uint32) uint32 {
+	n, ok := s.afterSend[pair{sent, number}]
 	if !ok {
-		n = s.sent(slices.Concat(s.sents.items[sent], s.moves[number].sends))
-		s.mailed[pair{sent, number}] = n
+		n = s.sent(slices.Concat(s.packetSets.items[sent], s.transitions[number].sends))
+		s.afterSend[pair{sent, number}] = n
 	}
 	return n
 }
 
-// note has a ledger take note of what a move tells.
-func (s *search) note(known, number uint32) uint32 {
-	n, ok := s.noted[pair{known, number}]
+// withObserved returns the ID of a ledger after it has recorded the observations of a transition.
+func (s *search) withObserved(known, number uint32) uint32 {
+	n, ok := s.afterObserve[pair{known, number}]
 	if !ok {
 		l := s.ledgers.items[known].Clone()
-		for i := range s.moves[number].tells {
-			l.Saw(&s.moves[number].tells[i])
+		for i := range s.transitions[number].observations {
+			l.Observe(&s.transitions[number].observations[i])
 		}
 		n = s.ledgers.put(l.Digest(), func() *ledger { return l })
-		s.noted[pair{known, number}] = n
+		s.afterObserve[pair{known, number}] = n
 	}
 	return n
 }
 
-// move is what an event does in a state of a host.
-func (s *search) move(h uint32, k Kind, p uint32) uint32 {
+// transition returns the ID of the transition for an event in one state of a host, and computes it on first use.
+func (s *search) transition(h uint32, k Kind, p uint32) uint32 {
 	t := trigger{h, k, p}
 	n, ok := s.triggered[t]
 	if !ok {
-		n = uint32(len(s.moves))
+		n = uint32(len(s.transitions))
 		s.triggered[t] = n
-		s.moves = append(s.moves, s.try(h, k, p))
+		s.transitions = append(s.transitions, s.compute(h, k, p))
 	}
 	return n
 }
 
-// try lets an event happen to a host.
-func (s *search) try(number uint32, k Kind, p uint32) move {
+// compute applies an event to a host state and returns the resulting transition.
+func (s *search) compute(number uint32, k Kind, p uint32) transition {
 	h := s.hosts.items[number].host
-	var on parcel
+	var on packet
 	if k == Deliver || k == Read {
-		on = s.parcels.items[p]
+		on = s.packets.items[p]
 	}
-	after, sends, tells := s.world.Try(h, k, on, s.prompt)
-	m := move{host: h.id, kind: k, parcel: p, after: s.host(after), tells: tells}
+	after, sends, observations := s.world.Try(h, k, on, s.eager)
+	m := transition{host: h.id, kind: k, packet: p, after: s.host(after), observations: observations}
 	for _, x := range sends {
-		m.sends = append(m.sends, s.parcel(x))
+		m.sends = append(m.sends, s.packet(x))
 	}
-	m.idle = m.after == number && len(m.sends) == 0 && len(m.tells) == 0
+	m.idle = m.after == number && len(m.sends) == 0 && len(m.observations) == 0
 	return m
 }
 
-// story tells what leads to a state, by doing it once more.
-func (s *search) story(number int) string {
+// trace replays the path to a state and returns its events as text.
+func (s *search) trace(number int) string {
 	var path []uint32
-	for n := uint32(number); n != 0; n = s.came[n].from {
-		path = append(path, s.came[n].move)
+	for n := uint32(number); n != 0; n = s.parents[n].from {
+		path = append(path, s.parents[n].transition)
 	}
 	slices.Reverse(path)
 	var b strings.Builder
-	w := s.world.Story(s.prompt, func(line string) { b.WriteString(line + "\n") })
+	w := s.world.Traced(s.eager, func(line string) { b.WriteString(line + "\n") })
 	for _, number := range path {
-		s.again(w, number)
+		s.replay(w, number)
 	}
 	if err := w.Violation(); err != nil {
 		fmt.Fprintf(&b, "%v\n", err)
@@ -342,27 +343,27 @@ func (s *search) story(number int) string {
 	return b.String()
 }
 
-// again has a story make a move that was worked out.
-func (s *search) again(w *World, number uint32) {
-	m := &s.moves[number]
-	parcel := uint64(0)
+// replay applies a cached transition to a real world.
+func (s *search) replay(w *World, number uint32) {
+	m := &s.transitions[number]
+	digest := uint64(0)
 	if m.kind == Deliver || m.kind == Read {
-		parcel = s.parcels.items[m.parcel].Digest()
+		digest = s.packets.items[m.packet].Digest()
 	}
-	w.Retell(m.kind, m.host, parcel)
+	w.Replay(m.kind, m.host, digest)
 }
 
-// Verify takes a random way of so many events, and reports where the world that a search composes of
-// states of hosts is not the one that comes of doing the same in one world.
+// Verify follows a random path with the given number of events. It returns an error if the state that a search composes
+// from cached transitions differs from the result of applying the same events to one world.
 func Verify(w *World, l Limits, rng *rand.Rand, events int) error {
-	s := newSearch(w, l[Look] == 0)
-	real := w.Story(s.prompt, nil)
-	at := s.first(w, l)
+	s := newSearch(w, l[Step] == 0)
+	real := w.Traced(s.eager, nil)
+	at := s.stateOf(w, l)
 	for n := range events {
 		var next []state
 		var moves []uint32
-		s.successors(at, func(to state, by step) bool {
-			next, moves = append(next, to), append(moves, by.move)
+		s.successors(at, func(to state, by edge) bool {
+			next, moves = append(next, to), append(moves, by.transition)
 			return true
 		})
 		if len(next) == 0 {
@@ -370,71 +371,71 @@ func Verify(w *World, l Limits, rng *rand.Rand, events int) error {
 		}
 		i := rng.IntN(len(next))
 		at = next[i]
-		s.again(real, moves[i])
-		if is := s.first(real, at.left); is != at {
-			m := &s.moves[moves[i]]
+		s.replay(real, moves[i])
+		if is := s.stateOf(real, at.left); is != at {
+			m := &s.transitions[moves[i]]
 			return fmt.Errorf("event %d, %v at n%d: composed %+v, real %+v", n, m.kind, m.host, at, is)
 		}
 	}
 	return nil
 }
 
-// Try lets an event happen to a host, in a world that is empty but for it; with Deliver or Read of a parcel. It gives
-// the host as it is then, what it sends, and what it did that the ledger should know. With prompt, daemons look as soon
-// as they are woken.
-func (w *World) Try(h *host, k Kind, p parcel, prompt bool) (after *host, sends []parcel, tells []sighting) {
+// Try applies an event to a host in a world with an empty network. For Deliver and Read, p is the packet that arrives.
+// Try returns the host's new state, the packets that it sent, and its observations for the ledger. If eager is set, the
+// daemon steps as soon as it is woken.
+func (w *World) Try(h *host, k Kind, p packet, eager bool) (after *host, sends []packet, observations []observation) {
 	own := *h
-	own.owner, own.thinks = nil, nil // nobody may change it any more
+	own.owner, own.daemonOwner = nil, nil // Force a copy on the first write.
 	c := *w
-	c.hosts, c.parcels, c.trace, c.prompt = slices.Clone(w.hosts), nil, nil, prompt
+	c.hosts, c.packets, c.trace, c.eager = slices.Clone(w.hosts), nil, nil, eager
 	c.hosts[h.id] = &own
-	c.seen = func(s sighting) { tells = append(tells, s) }
+	c.observer = func(s observation) { observations = append(observations, s) }
 	e := Event{Kind: k, At: h.id}
 	if k == Deliver || k == Read {
-		c.parcels, e.At = []parcel{p}, 0
+		c.packets, e.At = []packet{p}, 0
 	}
 	c.Do(e, false)
-	return c.hosts[h.id], c.parcels, tells
+	return c.hosts[h.id], c.packets, observations
 }
 
-// Story is a copy in which whatever is sent stays on its way, and which says what happens.
-func (w *World) Story(prompt bool, say func(line string)) *World {
+// Traced returns a copy of the world that passes a description of each event to trace.
+func (w *World) Traced(eager bool, trace func(line string)) *World {
 	c := w.Clone()
-	c.prompt, c.trace = prompt, say
+	c.eager, c.trace = eager, trace
 	return c
 }
 
-// Retell has an event happen whose parcel, if it takes one, is known by its digest.
-func (w *World) Retell(k Kind, host int, digest uint64) {
+// Replay applies an event. For Deliver and Read, digest identifies the packet, which stays in the network.
+func (w *World) Replay(k Kind, host int, digest uint64) {
 	e := Event{Kind: k, At: host}
 	if k == Deliver || k == Read {
-		e.At = slices.IndexFunc(w.parcels, func(p parcel) bool { return p.Digest() == digest })
+		e.At = slices.IndexFunc(w.packets, func(p packet) bool { return p.Digest() == digest })
 	}
 	if e.At < 0 {
-		panic("explore: what is to arrive was never sent: worlds that were taken for equal are not")
+		panic("explore: the packet to replay was never sent, so two different states have the same digest")
 	}
 	w.Do(e, true)
 }
 
-// Inquiry is one search: from where, what may happen, and how far.
-type Inquiry struct {
-	Opening string
-	Limits  Limits
-	Depth   int
-	Whole   bool // nothing more can happen after so many events
+// SearchSpec defines one search: its opening, the events that it allows, and its depth.
+type SearchSpec struct {
+	Opening   string
+	Limits    Limits
+	Depth     int
+	Exhausted bool // Exhausted is set if the search must run out of states within Depth.
 }
 
-// Run searches.
-func (q *Inquiry) Run() Report {
+// Run performs the search.
+func (q *SearchSpec) Run() Report {
 	return Search(Named(q.Opening).World(), q.Limits, q.Depth)
 }
 
-// String says what was searched for.
-func (q *Inquiry) String() string {
+// String describes the opening and the limits.
+func (q *SearchSpec) String() string {
 	s := q.Opening + ":"
 	for k, n := range q.Limits {
 		switch {
-		case n == Always:
+		case n == Unlimited:
 			s += fmt.Sprintf(" %v", Kind(k))
 		case n > 0:
 			s += fmt.Sprintf(" %v×%d", Kind(k), n)
@@ -443,83 +444,83 @@ func (q *Inquiry) String() string {
 	return s
 }
 
-// toTheEnd is the depth of a search that ends by itself.
-const toTheEnd = 100
+// unboundedDepth is the depth of a search that must run out of states.
+const unboundedDepth = 100
 
-// onlyRounds has nobody do anything but take what is on its way, and whoever asks go on for
-// some rounds.
-func onlyRounds(ticks, more uint8) Limits {
-	return Limits{Deliver: Always, Tick: ticks, Again: more}
+// onlyRounds allows only the delivery of frames, with the given numbers of further rounds and of duplicates.
+func onlyRounds(ticks, duplicates uint8) Limits {
+	return Limits{Deliver: Unlimited, Tick: ticks, Duplicate: duplicates}
 }
 
-// anything lets everything happen.
+// anything allows deliveries with duplicates, the passing of time, and one of each failure and membership command.
 func anything() Limits {
-	return Limits{Deliver: Always, Read: Always, Tick: 3, Sleep: 2, Leave: 1, Back: 1, Crash: 1, Boot: 1, Restart: 1, Again: Always}
+	return Limits{Deliver: Unlimited, Read: Unlimited, Tick: 3, Sleep: 2, Leave: 1, Rejoin: 1, Crash: 1, Boot: 1, Restart: 1, Duplicate: Unlimited}
 }
 
-// carryingOut has orders about virtual clusters go their way, while a host may be lost.
-func carryingOut(orders, crashes uint8) Limits {
-	return Limits{Deliver: Always, Read: Always, Tick: 2, Order: orders, Crash: crashes}
+// vmCommands allows deliveries and the given numbers of commands for virtual clusters and of crashes.
+func vmCommands(orders, crashes uint8) Limits {
+	return Limits{Deliver: Unlimited, Read: Unlimited, Tick: 2, VMCommand: orders, Crash: crashes}
 }
 
-// arrivals has whatever was sent arrive, once or never, and whoever asks go on for some rounds.
+// arrivals allows each packet to arrive at most once, with the given number of further rounds and one restart of a
+// daemon.
 func arrivals(ticks uint8) Limits {
-	return Limits{Deliver: Always, Read: Always, Tick: ticks, Restart: 1}
+	return Limits{Deliver: Unlimited, Read: Unlimited, Tick: ticks, Restart: 1}
 }
 
-// withOrder has an order about virtual clusters given as well.
-func withOrder(l Limits) Limits {
-	l[Order] = 1
+// withVMCommand additionally allows one command for a virtual cluster.
+func withVMCommand(l Limits) Limits {
+	l[VMCommand] = 1
 	return l
 }
 
-// atLeisure is anything, and daemons take their time once they are woken, while the kernel goes on to beat.
-func atLeisure() Limits {
+// lazyDaemons is like anything, but woken daemons may delay their steps while their kernels keep sending heartbeats.
+func lazyDaemons() Limits {
 	l := anything()
-	l[Look], l[Beat] = Always, 2
+	l[Step], l[Beat] = Unlimited, 2
 	return l
 }
 
-// Inquiries are the searches of every test run.
-func Inquiries() []Inquiry {
-	return []Inquiry{
-		{"two stand", anything(), 8, false},
-		{"three stand", onlyRounds(3, Always), toTheEnd, true},
-		{"three, one is being removed", onlyRounds(3, Always), toTheEnd, true},
-		{"three, a candidate stands", onlyRounds(2, 0), toTheEnd, true},
-		{"three, the third comes in", onlyRounds(1, 0), toTheEnd, true},
-		{"three, two stand while one is being removed", onlyRounds(0, 0), toTheEnd, true},
-		{"three, two stand while one is being removed", onlyRounds(2, Always), 8, false},
-		{"three stand", anything(), 7, false},
-		{"three, one is being removed", anything(), 7, false},
-		{"three, a candidate stands", anything(), 6, false},
-		{"three, the third comes in", anything(), 7, false},
-		{"three, the leader slept while one was replaced", anything(), 7, false},
-		{"three, the leader hands over while another stands", anything(), 6, false},
-		{"three found, the third comes late", anything(), 7, false},
-		{"four found, as soon as all answer", anything(), 6, false},
-		{"four, two stand", onlyRounds(1, Always), 11, false},
-		{"four, one comes in while one is removed", anything(), 6, false},
-		{"five, two stand", onlyRounds(1, Always), 9, false},
-		{"five, the founders lost their memory", anything(), 5, false},
-		{"three stand", atLeisure(), 6, false},
-		{"three, the third comes in", atLeisure(), 6, false},
-		{"three run machines", withOrder(anything()), 6, false},
-		{"three run machines", carryingOut(1, 1), 11, false},
-		{"three run machines, one is being removed while an order is carried out", anything(), 5, false},
-		{"three run machines, one is being removed while an order is carried out", carryingOut(0, 0), 10, false},
+// Searches returns the searches that the tests run.
+func Searches() []SearchSpec {
+	return []SearchSpec{
+		{"2 nodes, idle", anything(), 8, false},
+		{"3 nodes, idle", onlyRounds(3, Unlimited), unboundedDepth, true},
+		{"3 nodes, removal", onlyRounds(3, Unlimited), unboundedDepth, true},
+		{"3 nodes, one candidate", onlyRounds(2, 0), unboundedDepth, true},
+		{"3 nodes, join", onlyRounds(1, 0), unboundedDepth, true},
+		{"3 nodes, two candidates during a removal", onlyRounds(0, 0), unboundedDepth, true},
+		{"3 nodes, two candidates during a removal", onlyRounds(2, Unlimited), 8, false},
+		{"3 nodes, idle", anything(), 7, false},
+		{"3 nodes, removal", anything(), 7, false},
+		{"3 nodes, one candidate", anything(), 6, false},
+		{"3 nodes, join", anything(), 7, false},
+		{"3 nodes, stale leader after a rejoin", anything(), 7, false},
+		{"3 nodes, leadership transfer during an election", anything(), 6, false},
+		{"3 nodes, bootstrap with a late founder", anything(), 7, false},
+		{"4 nodes, bootstrap without waiting", anything(), 6, false},
+		{"4 nodes, two candidates", onlyRounds(1, Unlimited), 11, false},
+		{"4 nodes, join during a removal", anything(), 6, false},
+		{"5 nodes, two candidates", onlyRounds(1, Unlimited), 9, false},
+		{"5 nodes, rebooted founders", anything(), 5, false},
+		{"3 nodes, idle", lazyDaemons(), 6, false},
+		{"3 nodes, join", lazyDaemons(), 6, false},
+		{"3 nodes with VMs", withVMCommand(anything()), 6, false},
+		{"3 nodes with VMs", vmCommands(1, 1), 11, false},
+		{"3 nodes with VMs, removal during a command", anything(), 5, false},
+		{"3 nodes with VMs, removal during a command", vmCommands(0, 0), 10, false},
 
-		{"two groups of one stand", anything(), 5, false},
-		{"three groups of one stand", anything(), 4, false},
-		{"two groups of two stand", anything(), 4, false},
-		{"three groups, the root is lost and another begins", anything(), 4, false},
-		{"three groups, the root is lost and another begins", arrivals(2), 6, false},
-		{"three groups, the root slept while another was elected", anything(), 3, false},
-		{"three groups, the root slept while another was elected", arrivals(2), 4, false},
-		{"two groups of two, one is given to the other member when its leader comes back", anything(), 4, false},
-		{"two groups of two, one is given to the other member when its leader comes back", arrivals(2), 5, false},
-		{"three groups of one run machines", withOrder(anything()), 5, false},
-		{"three groups of one run machines", withOrder(arrivals(2)), 8, false},
-		{"two groups of three run machines", withOrder(anything()), 4, false},
+		{"2 groups of 1, idle", anything(), 5, false},
+		{"3 groups of 1, idle", anything(), 4, false},
+		{"2 groups of 2, idle", anything(), 4, false},
+		{"3 groups of 1, new root after a crash", anything(), 4, false},
+		{"3 groups of 1, new root after a crash", arrivals(2), 6, false},
+		{"3 groups of 1, new root while the old root sleeps", anything(), 3, false},
+		{"3 groups of 1, new root while the old root sleeps", arrivals(2), 4, false},
+		{"2 groups of 2, leader returns while its group is re-formed", anything(), 4, false},
+		{"2 groups of 2, leader returns while its group is re-formed", arrivals(2), 5, false},
+		{"3 groups of 1 with VMs", withVMCommand(anything()), 5, false},
+		{"3 groups of 1 with VMs", withVMCommand(arrivals(2)), 8, false},
+		{"2 groups of 3 with VMs", withVMCommand(anything()), 4, false},
 	}
 }

@@ -9,67 +9,67 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// shape is what worlds of one group and of several differ in.
+// shape holds the parameters that differ between worlds with one group and worlds with several.
 type shape struct {
-	top    uint8         // the highest level
-	few    int           // slots of a level that anybody has
-	rounds int           // that accuse at level 0 where they are missed
-	nap    time.Duration // long enough to stand, and to ask again for whatever was asked for
+	top       uint8         // top is the highest level.
+	usedSlots int           // usedSlots is the number of slots per level that can be in use.
+	rounds    int           // rounds is the number of missed rounds that removes a member at level 0.
+	longJump  time.Duration // longJump is long enough for a follower to campaign and for every request to be retried.
 
 	rules, copied memory.Rules
 	daemons       *memory.Copier[control.Host]
-	plan          memory.Plan // of a daemon
+	plan          memory.Plan // plan hashes a daemon.
 }
 
-// Two missed rounds accuse in one group, so that removals take few events.
+// In a single group, two missed rounds remove a member, so that a removal takes few events.
 var (
-	one = newShape(0, 2, 20*interval, []int{0, 1, 2, 3, 4, 5, 6, 7},
+	singleGroup = newShape(0, 2, 20*interval, []int{0, 1, 2, 3, 4, 5, 6, 7},
 		"places.deadline", "member.deadline", "member.branch", "Node.claims", "joining.invited")
-	several = newShape(1, 4, 50*interval, []int{0, 1, 2, 3, 248, 249, 250, 251, 252, 253, 254, 255},
+	multiGroup = newShape(1, 4, 50*interval, []int{0, 1, 2, 3, 248, 249, 250, 251, 252, 253, 254, 255},
 		"namedTable.Table", "namedTable.encoded")
 )
 
-// newShape says what counts of a host whose group has these slots, but for such fields. Left out as well are those
-// that mean nothing between two steps, or never change, and those that no rule of agreement looks at: measurements.
-// Worlds that differ in these alone count as one. Leases count: who follows a leader under one forbids that the
-// cluster begins again.
-func newShape(top uint8, rounds int, nap time.Duration, slots []int, aside ...string) *shape {
-	s := &shape{top: top, few: len(slots), rounds: rounds, nap: nap}
+// newShape returns the shape for groups that use the given slots. Hashes omit the fields in ignore, the fields that are
+// meaningless between two steps or never change, and measurements, on which agreement does not depend. Worlds that
+// differ only in these fields count as equal. Leases are included, because a member that holds one refuses to let the
+// cluster start a new generation.
+func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore ...string) *shape {
+	s := &shape{top: top, usedSlots: len(slots), rounds: rounds, longJump: longJump}
 	s.copied = memory.Rules{
-		Aside: append(aside,
+		Ignore: append(ignore,
 			"places.cfg", "places.now", "places.in", "places.out", "places.empty",
 			"member.cfg", "member.now", "member.reg", "member.tally", "Node.wake", "member.out", "member.upper", "member.read",
-			"member.briefing", // told anew before each step
+			"member.briefing", // This field is set again before each step.
 			"candidacy.why"),
 		Slots: slots,
-		Own:   []string{"places", "Node", "member", "branch", "doors", "knocking"},
+		Deep:  []string{"places", "Node", "member", "branch", "doors", "knocking"},
 	}
 	s.rules = s.copied
-	s.rules.Aside = append([]string{"places.branches"}, s.copied.Aside...) // its nodes have them
+	s.rules.Ignore = append([]string{"places.branches"}, s.copied.Ignore...) // The nodes already refer to these.
 	s.daemons, s.plan = memory.NewCopier[control.Host](&s.copied), memory.PlanFor[control.Host](&s.rules)
 	return s
 }
 
-// plain are the rules for what has no nodes in it.
-var plain = memory.Rules{Aside: []string{"Member.Name", "epoch.table", "epoch.groups", "RTTNS", "SilenceUS"}}
+// plain holds the rules for types that contain no nodes.
+var plain = memory.Rules{Ignore: []string{"Member.Name", "epoch.table", "epoch.groups", "RTTNS", "SilenceUS"}}
 
 var (
-	registerPlan = memory.PlanFor[control.Register](&plain)
-	askingPlan   = memory.PlanFor[control.Asking](&plain)
-	heardPlan    = memory.PlanFor[control.Heard](&plain)
-	memberPlan   = memory.PlanFor[control.Member](&plain)
-	userPlan     = memory.PlanFor[vms.User](&plain)
-	movesPlan    = memory.PlanFor[moves](&plain)
-	recordPlan   = memory.PlanFor[control.InstanceRecord](&plain)
-	framePlan    = memory.PlanFor[control.Frame](&plain)
-	messagePlan  = memory.PlanFor[control.Message](&plain)
-	numberPlan   = memory.PlanFor[numbered](&plain)
-	proposalPlan = memory.PlanFor[proposal](&plain)
-	decisionPlan = memory.PlanFor[decision](&plain)
-	machinePlan  = memory.PlanFor[vms.Record](&plain)
+	registerPlan  = memory.PlanFor[control.Register](&plain)
+	askingPlan    = memory.PlanFor[control.Asking](&plain)
+	heardPlan     = memory.PlanFor[control.Heard](&plain)
+	memberPlan    = memory.PlanFor[control.Member](&plain)
+	userPlan      = memory.PlanFor[vms.User](&plain)
+	migrationPlan = memory.PlanFor[migration](&plain)
+	recordPlan    = memory.PlanFor[control.InstanceRecord](&plain)
+	framePlan     = memory.PlanFor[control.Frame](&plain)
+	messagePlan   = memory.PlanFor[control.Message](&plain)
+	viewIDPlan    = memory.PlanFor[viewID](&plain)
+	proposalPlan  = memory.PlanFor[proposal](&plain)
+	decisionPlan  = memory.PlanFor[decision](&plain)
+	machinePlan   = memory.PlanFor[vms.Record](&plain)
 )
 
-// Digest is equal for hosts to which the same can happen.
+// Digest returns a hash that is equal for hosts that behave identically.
 func (h *host) Digest() uint64 {
 	if h.sum != 0 {
 		return h.sum
@@ -81,7 +81,7 @@ func (h *host) Digest() uint64 {
 	x.Word(uint64(h.shown.instance)<<32 | h.shown.number)
 	x.Add(recordPlan, unsafe.Pointer(&h.record))
 	x.Add(userPlan, unsafe.Pointer(&h.user))
-	x.Add(movesPlan, unsafe.Pointer(&h.moves))
+	x.Add(migrationPlan, unsafe.Pointer(&h.migration))
 	if h.up {
 		x.Word(uint64(h.sent))
 		for p := range h.places() {
@@ -91,8 +91,8 @@ func (h *host) Digest() uint64 {
 				x.Roster(r)
 			}
 		}
-		for level := range h.kept {
-			h.kept[level].digest(&x, h.few)
+		for level := range h.levels {
+			h.levels[level].digest(&x, h.usedSlots)
 		}
 		x.Add(h.plan, unsafe.Pointer(h.daemon))
 	}
@@ -100,10 +100,10 @@ func (h *host) Digest() uint64 {
 	return h.sum
 }
 
-// digest adds what a tally has, but for slots that are empty.
-func (k *kept) digest(x *memory.Hash, few int) {
+// digest adds the tally to a hash, except for its empty slots.
+func (k *levelState) digest(x *memory.Hash, usedSlots int) {
 	x.Add(askingPlan, unsafe.Pointer(&k.asking))
-	for i := range few {
+	for i := range usedSlots {
 		if k.heard[i] != (control.Heard{}) {
 			x.Word(uint64(i))
 			x.Add(heardPlan, unsafe.Pointer(&k.heard[i]))
@@ -115,8 +115,8 @@ func (k *kept) digest(x *memory.Hash, few int) {
 	}
 }
 
-// Digest is equal for parcels that say the same.
-func (p parcel) Digest() uint64 {
+// Digest returns a hash of the packet's addresses and payload.
+func (p packet) Digest() uint64 {
 	x := memory.Hash{Sum: 2}
 	x.Word(uint64(p.from)<<8 | uint64(p.to))
 	if p.frame != nil {
@@ -127,15 +127,15 @@ func (p parcel) Digest() uint64 {
 	return x.Sum
 }
 
-// Digest is equal for worlds in which the same can happen.
+// Digest returns a hash that is equal for worlds that behave identically.
 func (w *World) Digest() uint64 {
 	var all memory.Hash
 	for _, h := range w.hosts {
 		all.Word(h.Digest())
 	}
-	sum := uint64(0) // what is on its way has no order
-	for i := range w.parcels {
-		sum += w.parcels[i].Digest()
+	sum := uint64(0) // The packets are summed because their order does not matter.
+	for i := range w.packets {
+		sum += w.packets[i].Digest()
 	}
 	all.Word(sum)
 	all.Word(w.ledger.Digest())

@@ -34,7 +34,7 @@ func (w *World) drawStall(rng *rand.Rand) *stall {
 			s.ports = append(s.ports, h.id)
 		}
 		// A group of two loses its quorum with its lower slot.
-		if scope < 3 && h.group == at.group && (scope > 0 || h == at || len(w.in(h.group)) == 2) {
+		if scope < 3 && h.group == at.group && (scope > 0 || h == at || len(w.hostsIn(h.group)) == 2) {
 			s.victims = append(s.victims, h.id)
 		}
 	}
@@ -56,12 +56,12 @@ func (s *stall) separates(a, b *host) bool { return s.blocks(a, b) || s.blocks(b
 // tcpProbe is a TCP probe that a host has sent.
 type tcpProbe struct{ from, to int }
 
-// stallWalk is a world that lives through stalls.
+// stallWalk is a world that is subjected to stalls.
 type stallWalk struct {
 	*World
 	rng     *rand.Rand
 	stall   *stall
-	delayed []parcel // messages that TCP will retransmit
+	delayed []packet // messages that TCP will retransmit
 	members []string // names in the latest epoch
 }
 
@@ -69,41 +69,41 @@ type stallWalk struct {
 // seats and no group does alone.
 func StallOpenings() []*Opening {
 	return []*Opening{
-		{Name: "three groups of one", build: func() *World { return groups(3, 1) }},
-		{Name: "three groups of two", build: func() *World { return groups(3, 2) }},
+		{Name: "three groups of one", build: func() *World { return idleCluster(3, 1) }},
+		{Name: "three groups of two", build: func() *World { return idleCluster(3, 2) }},
 		{Name: "three groups of three", build: threeRacks},
-		{Name: "three groups of two with VMs", build: func() *World { return machinesOf(3, 2) }},
+		{Name: "three groups of two with VMs", build: func() *World { return clusterWithVMs(3, 2) }},
 	}
 }
 
-// threeRacks returns three groups of three hosts. There are fewer seats than hosts, so World.stand does not apply.
+// threeRacks returns three groups of three hosts. There are fewer seats than hosts, so World.bootstrap does not apply.
 func threeRacks() *World {
 	w := NewGroups(3, 3, 3)
 	for i := range w.hosts {
-		w.happen(Boot, i)
+		w.apply(Boot, i)
 	}
 	end := w.hosts[0].clock.Add(15 * time.Second)
-	w.settle(func() bool { return end.Before(w.hosts[0].clock) && w.agreed(len(w.hosts)) })
+	w.runUntil(func() bool { return end.Before(w.hosts[0].clock) && w.agreed(len(w.hosts)) })
 	return w
 }
 
-// WalkStalls lets the cluster of one of the openings live through two random stalls, and returns the first violation.
+// WalkStalls subjects the cluster of one of the openings to two random stalls, and returns the first violation.
 func WalkStalls(openings []*Opening, seed uint64, trace func(string)) error {
 	o := openings[seed%uint64(len(openings))]
 	w := &stallWalk{World: o.World().Clone(), rng: rand.New(rand.NewPCG(seed, 0x7374616c6c))}
-	w.abreast, w.trace, w.probes = true, trace, []tcpProbe{}
+	w.lockstep, w.trace, w.probes = true, trace, []tcpProbe{}
 	for range 2 {
 		s := w.drawStall(w.rng)
 		described := fmt.Sprintf("%+v", *s)
-		if err := w.liveThrough(s); err != nil {
+		if err := w.runStall(s); err != nil {
 			return fmt.Errorf("%s, stall %s: %w", o.Name, described, err)
 		}
 	}
 	return nil
 }
 
-// liveThrough runs one stall and its aftermath.
-func (w *stallWalk) liveThrough(s *stall) error {
+// runStall runs one stall and its aftermath.
+func (w *stallWalk) runStall(s *stall) error {
 	w.stall = s
 	if err := w.run(s.length, s.victims); err != nil {
 		return err
@@ -121,7 +121,7 @@ func (w *stallWalk) liveThrough(s *stall) error {
 	}
 	for range 20 {
 		n := min(w.rng.IntN(len(w.delayed)/4+2), len(w.delayed))
-		w.parcels, w.delayed = append(w.parcels, w.delayed[:n]...), w.delayed[n:]
+		w.packets, w.delayed = append(w.packets, w.delayed[:n]...), w.delayed[n:]
 		if err := w.run(interval, nil); err != nil {
 			return err
 		}
@@ -155,7 +155,7 @@ func (w *stallWalk) checkMembers(victims []int) error {
 		members = append(members, m.Name)
 	}
 	for _, name := range w.members {
-		if !slices.Contains(members, name) && !slices.Contains(victims, number(name)) {
+		if !slices.Contains(members, name) && !slices.Contains(victims, hostIndex(name)) {
 			return fmt.Errorf("G12: epoch %d lacks %s, which a quorum could reach", w.ledger.latest.Epoch(), name)
 		}
 	}
@@ -171,15 +171,15 @@ func (w *stallWalk) nextEvent() bool {
 			due = append(due, i)
 		}
 	}
-	n := len(w.parcels) + len(due) + min(len(w.probes), 1)
+	n := len(w.packets) + len(due) + min(len(w.probes), 1)
 	if n == 0 {
 		return false
 	}
 	switch i := w.rng.IntN(n); {
-	case i < len(w.parcels):
+	case i < len(w.packets):
 		w.deliver(i)
-	case i-len(w.parcels) < len(due):
-		w.Do(Event{Kind: Look, At: due[i-len(w.parcels)]}, false)
+	case i-len(w.packets) < len(due):
+		w.Do(Event{Kind: Step, At: due[i-len(w.packets)]}, false)
 	default: // The daemon reports answers in the order of the probes.
 		p := w.probes[0]
 		if w.probes = w.probes[1:]; !w.stall.separates(w.hosts[p.from], w.hosts[p.to]) {
@@ -191,7 +191,7 @@ func (w *stallWalk) nextEvent() bool {
 
 // deliver delivers a frame or a message unless the stall blocks it. Of the blocked messages the newest 64 are kept.
 func (w *stallWalk) deliver(i int) {
-	p := w.parcels[i]
+	p := w.packets[i]
 	switch from, to := w.hosts[p.from], w.hosts[p.to]; {
 	case p.message != nil && w.stall.separates(from, to):
 		w.delayed = append(w.delayed[max(len(w.delayed)-63, 0):], p)
@@ -199,7 +199,7 @@ func (w *stallWalk) deliver(i int) {
 		w.Do(Event{Kind: p.Kind(), At: i}, false)
 		return
 	}
-	w.parcels = slices.Delete(w.parcels, i, i+1)
+	w.packets = slices.Delete(w.packets, i, i+1)
 }
 
 // advance moves all clocks to the next deadline or heartbeat. It reports false once the end is reached.
@@ -209,11 +209,11 @@ func (w *stallWalk) advance(end control.Time) bool {
 		return false
 	}
 	for _, h := range w.hosts {
-		step = min(step, min(h.daemon.Deadline(), h.beats()).Since(h.clock))
+		step = min(step, min(h.daemon.Deadline(), h.nextBeat()).Since(h.clock))
 	}
 	for i := range w.hosts {
 		h := w.own(i)
-		if h.clock = h.clock.Add(max(step, time.Microsecond)); !h.clock.Before(h.beats()) {
+		if h.clock = h.clock.Add(max(step, time.Microsecond)); !h.clock.Before(h.nextBeat()) {
 			w.beatAll(h)
 		}
 	}

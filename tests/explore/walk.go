@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// weights are how likely a walk chooses each kind of event, where it may.
-var weights = [kinds]int{
-	Deliver: 400, Read: 200, Look: 150, Tick: 60, Beat: 30, Sleep: 12, Leave: 3, Back: 3, Crash: 3, Boot: 30, Restart: 4, Order: 40,
-	pass: 60, cut: 2, heal: 10, hand: 1,
+// weights holds the relative probability with which a walk chooses each enabled kind of event.
+var weights = [numKinds]int{
+	Deliver: 400, Read: 200, Step: 150, Tick: 60, Beat: 30, Sleep: 12, Leave: 3, Rejoin: 3, Crash: 3, Boot: 30, Restart: 4, VMCommand: 40,
+	advanceAll: 60, cut: 2, heal: 10, finishMigration: 1,
 }
 
-// Walks takes random walks from the openings, one a seed, until one breaks something, all are done,
-// or the time is over. Of several groups in every other one time passes at all hosts alike, and leases are looked at.
-// It reports how many seeds were tried. With only, that guarantee is checked and no other.
+// Walks takes one random walk per seed, each from a random opening. It stops at the first violation, after all seeds,
+// or when the time limit expires, and returns the number of seeds that it tried. In clusters with several groups, every
+// second walk advances all clocks together and checks leases. If only is not empty, no other guarantee is checked.
 func Walks(openings []*Opening, from, seeds uint64, during time.Duration, only string, trace func(string)) (tried uint64, r Report) {
 	began := time.Now()
 	for seed := from; seed < from+seeds && time.Since(began) < during; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 0x77616c6b))
 		o := openings[rng.IntN(len(openings))]
 		w := o.World().Clone()
-		w.abreast = w.top > 0 && seed%2 == 0 && !o.apart
+		w.lockstep = w.top > 0 && seed%2 == 0 && !o.skewed
 		w.ledger.only = only
 		if w.trace = trace; trace != nil {
 			trace("opening: " + o.Name)
@@ -36,18 +36,18 @@ func Walks(openings []*Opening, from, seeds uint64, during time.Duration, only s
 	return tried, r
 }
 
-// onTheWay is how many frames, and messages, a walk leaves in the network; it loses the oldest.
-const onTheWay = 40
+// maxInTransit is the number of frames, and of messages, that a walk keeps in the network. It drops the oldest.
+const maxInTransit = 40
 
-// walk lets events happen at random, as many as steps or until something is broken, and
-// returns how many. Most that is sent arrives before long and once.
+// walk applies up to steps random events, stops at a violation, and returns the number of events. Most packets arrive
+// soon and only once.
 func (w *World) walk(rng *rand.Rand, steps int) int {
-	var may []Event
-	var sum [kinds]int
+	var enabled []Event
+	var sum [numKinds]int
 	for n := range steps {
-		may = w.Events(may)
+		enabled = w.Events(enabled)
 		clear(sum[:])
-		for _, e := range may {
+		for _, e := range enabled {
 			sum[e.Kind]++
 		}
 		all := 0
@@ -66,7 +66,7 @@ func (w *World) walk(rng *rand.Rand, steps int) int {
 			}
 		}
 		which := rng.IntN(sum[chosen])
-		for _, e := range may {
+		for _, e := range enabled {
 			if e.Kind == chosen {
 				if which == 0 {
 					w.Do(e, (chosen == Deliver || chosen == Read) && rng.IntN(20) == 0)
@@ -78,7 +78,7 @@ func (w *World) walk(rng *rand.Rand, steps int) int {
 		if w.Violation() != nil {
 			return n + 1
 		}
-		w.Lose(onTheWay)
+		w.DropOldest(maxInTransit)
 	}
 	return steps
 }

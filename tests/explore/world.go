@@ -12,85 +12,88 @@ import (
 )
 
 const (
-	interval = 100 * time.Millisecond
-	wait     = 20 * interval // of founders, for others
-	forever  = time.Duration(1) << 62
-	cluster  = 0x6578706c6f7265
+	interval  = 100 * time.Millisecond
+	foundWait = 20 * interval // foundWait is the time for which founders wait for other nodes.
+	forever   = time.Duration(1) << 62
+	cluster   = 0x6578706c6f7265
 )
 
-// World is the hosts of a cluster, and what is on its way between them. Events change it; it
-// never changes by itself.
+// World holds the hosts of a cluster and the packets between them. It changes only through events.
 type World struct {
 	*shape
-	hosts    []*host // shared with the world it was copied from, until one of them changes
+	hosts    []*host // hosts are shared with the original of a clone, and are copied on the first write.
 	founders []string
-	parcels  []parcel
-	probes   []tcpProbe // unanswered; nil outside stall walks
+	packets  []packet
+	probes   []tcpProbe // probes holds the unanswered TCP probes. It is nil outside stall walks.
 	ledger   ledger
-	prompt   bool // daemons look as soon as they are woken, and probes are lost
-	abreast  bool // time passes at all hosts at once, and leases are looked at
+	eager    bool // eager makes daemons step as soon as they are woken, and drops probe frames.
+	lockstep bool // lockstep makes all clocks advance together, and enables the checks of leases.
 	trace    func(line string)
-	seen     func(sighting)             // instead of the ledger
-	scratch  *scratch                   // shared by copies
-	rosters  map[uint64]*control.Roster // that any daemon ever held, by version; shared by copies
-	offers   []virtual.Host             // what hosts give to virtual machines; nil: they run none
+	observer func(observation) // observer, if set, receives the observations instead of the ledger.
+	scratch  *scratch          // scratch is shared by all clones.
+	// rosters holds every roster that any daemon has held, by version. It is shared by all clones.
+	rosters map[uint64]*control.Roster
+	offers  []virtual.Host // offers is the capacity that hosts offer to VMs, or nil if they run none.
 }
 
-// scratch is what the host has that does something.
+// scratch is temporary storage for the host that is currently handling an event.
 type scratch struct {
-	tallies [2][levels]control.Tally // whole ones, of which hosts keep a few slots: for the daemon, and for the kernel
+	// tallies holds full-size tallies, one set for the daemon and one for the kernel. Hosts store only the slots in
+	// use.
+	tallies [2][maxLevels]control.Tally
 	kernel  control.Kernel
-	was     [2]control.Register // those of a level that the kernel serves, before
+	// before holds the registers of the level that the kernel is serving, from before the change.
+	before [2]control.Register
 }
 
-// host is one machine. A copy of it shares what is behind pointers and slices, which are
-// replaced where they change.
+// host is one simulated computer. A copy shares the targets of its pointers and slices, so these must be replaced
+// instead of modified.
 type host struct {
 	*shape
 	id    int
 	group uint16
 	peer  control.Peer
 
-	record control.InstanceRecord // on its disk
-	boots  uint32
-	drawn  uint32 // incarnations so far
-	clock  control.Time
-	shown  epoch // the last that it published
-	cut    bool  // off from all others
-	user   vms.User
-	runs   *virtual.Table // as it was told last; nil: nothing
-	moves  moves
+	record    control.InstanceRecord // record is the founder's record on the host's disk.
+	boots     uint32
+	drawn     uint32 // drawn counts the incarnations that the host has drawn.
+	clock     control.Time
+	shown     epoch // shown is the epoch that the host published last.
+	cut       bool  // cut is set while the host is cut off from all others.
+	user      vms.User
+	runs      *virtual.Table // runs is the latest placement of VMs that the daemon published, or nil.
+	migration migration
 
-	up   bool
-	kept []kept // by level
-	held [control.Places][]*control.Roster
+	up     bool
+	levels []levelState // levels is indexed by level.
+	held   [control.Places][]*control.Roster
 
 	daemon *control.Host
 	wakes  control.Wakes
 	sent   control.Time
 
-	owner  *World // that may change this host
-	thinks *World // that may change its daemon
-	sum    uint64 // digest; 0: not known
+	owner       *World // owner is the world that may modify this host.
+	daemonOwner *World // daemonOwner is the world that may modify the host's daemon.
+	sum         uint64 // sum caches the digest, and is 0 if that must be recomputed.
 }
 
-// New makes a world of one group of so many hosts, which are switched off and of which the first are founders. It and
-// its copies belong to one goroutine.
-func New(n, founders int) *World { return newWorld(one, 1, n, founders) }
+// New returns a world with one group of n powered-off hosts, the first of which are the founders. The world and its
+// clones must be used by only one goroutine.
+func New(n, founders int) *World { return newWorld(singleGroup, 1, n, founders) }
 
-// NewGroups makes one of several groups. The first hosts of so many groups are founders.
+// NewGroups returns a world with several groups. The founders are the first hosts of the first groups.
 func NewGroups(groups, perGroup, founders int) *World {
-	return newWorld(several, groups, perGroup, founders)
+	return newWorld(multiGroup, groups, perGroup, founders)
 }
 
 func newWorld(s *shape, groups, perGroup, founders int) *World {
 	w := &World{shape: s, scratch: new(scratch), rosters: map[uint64]*control.Roster{}}
 	w.ledger.top = s.top
 	for i := range groups * perGroup {
-		h := &host{shape: s, id: i, group: uint16(i / perGroup), owner: w, thinks: w}
+		h := &host{shape: s, id: i, group: uint16(i / perGroup), owner: w, daemonOwner: w}
 		h.peer = control.Peer{Name: fmt.Sprintf("n%d", i), RPC: fmt.Sprintf("n%d:1", i)}
 		h.clock = control.Time(time.Hour) * control.Time(i+1)
-		h.forget()
+		h.clearMemory()
 		w.hosts = append(w.hosts, h)
 	}
 	for i := range founders {
@@ -102,8 +105,8 @@ func newWorld(s *shape, groups, perGroup, founders int) *World {
 	return w
 }
 
-// in lists the hosts of a group.
-func (w *World) in(group uint16) (l []*host) {
+// hostsIn returns the hosts of a group.
+func (w *World) hostsIn(group uint16) (l []*host) {
 	for _, h := range w.hosts {
 		if h.group == group {
 			l = append(l, h)
@@ -112,42 +115,42 @@ func (w *World) in(group uint16) (l []*host) {
 	return l
 }
 
-// Clone copies the world; neither the copy nor the original sees what the other does later.
+// Clone returns a copy of the world. Changes to the copy do not affect the original.
 func (w *World) Clone() *World {
 	c := *w
-	c.hosts, c.parcels = slices.Clone(w.hosts), slices.Clone(w.parcels)
+	c.hosts, c.packets = slices.Clone(w.hosts), slices.Clone(w.packets)
 	c.ledger = *w.ledger.Clone()
 	return &c
 }
 
-// own is a host that is about to change.
+// own returns host i for modification, and copies it first if it is shared.
 func (w *World) own(i int) *host {
 	h := w.hosts[i]
 	if h.owner != w {
 		c := *h
-		c.owner, c.kept = w, slices.Clone(h.kept)
+		c.owner, c.levels = w, slices.Clone(h.levels)
 		h, w.hosts[i] = &c, &c
 	}
 	h.sum = 0
 	return h
 }
 
-// Violation is the first guarantee that was broken, or nil.
+// Violation returns the first violation of a guarantee, or nil.
 func (w *World) Violation() error { return w.ledger.violation }
 
-// number is which host has a name or an address.
-func number(name string) int { return int(name[1] - '0') }
+// hostIndex returns the index of the host with a given name or address.
+func hostIndex(name string) int { return int(name[1] - '0') }
 
-// see tells the ledger, which knows of all hosts, what one of them did.
-func (w *World) see(s sighting) {
-	if w.seen != nil {
-		w.seen(s)
+// observe passes an action of a host to the ledger.
+func (w *World) observe(s observation) {
+	if w.observer != nil {
+		w.observer(s)
 		return
 	}
-	w.ledger.Saw(&s)
+	w.ledger.Observe(&s)
 }
 
-func (w *World) tell(h *host, format string, args ...any) {
+func (w *World) tracef(h *host, format string, args ...any) {
 	if w.trace != nil {
 		w.trace(fmt.Sprintf("n%d: %s", h.id, fmt.Sprintf(format, args...)))
 	}
@@ -158,18 +161,18 @@ func (h *host) draw() uint64 {
 	return control.IncarnationOf(h.boots, uint32(h.id+1)<<16|h.drawn)
 }
 
-// forget is what a host without power does.
-func (h *host) forget() {
-	h.kept, h.held = make([]kept, h.top+1), [control.Places][]*control.Roster{}
-	for level := range h.kept {
-		acting{host: h}.Route(uint8(level), &control.Roster{})
+// clearMemory discards the state that a host loses with its power.
+func (h *host) clearMemory() {
+	h.levels, h.held = make([]levelState, h.top+1), [control.Places][]*control.Roster{}
+	for level := range h.levels {
+		actor{host: h}.Route(uint8(level), &control.Roster{})
 	}
 }
 
 func (w *World) boot(h *host) {
 	h.up = true
 	h.boots++
-	h.forget()
+	h.clearMemory()
 	for p := range h.places() {
 		h.reg(p).Incarnation = h.draw()
 	}
@@ -177,20 +180,20 @@ func (w *World) boot(h *host) {
 }
 
 func (w *World) crash(h *host) {
-	h.forget()
+	h.clearMemory()
 	h.up, h.daemon, h.wakes, h.sent, h.runs = false, nil, control.Wakes{}, 0, nil
-	h.moves.hands, h.moves.stands = 0, 0
-	if h.top > 0 { // what it shows next is another incarnation's
+	h.migration.pending, h.migration.stopped = 0, 0
+	if h.top > 0 { // The next view that the host publishes belongs to a new incarnation.
 		h.shown = epoch{}
 	}
 }
 
-// start starts a daemon; it finds the registers that the last one left.
+// start starts a daemon, which adopts the registers that its predecessor left.
 func (w *World) start(h *host) {
 	c := control.HostConfig{Top: w.top, Held: h.held}
 	c.Config = control.Config{
 		Cluster: "explore", ClusterID: cluster, Self: h.peer, Group: h.group, Interval: interval, Rounds: w.rounds,
-		FoundWait: wait, AgentGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
+		FoundWait: foundWait, AgentGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
 		VirtualLocalDisks: w.ledger.localDisks, VirtualGrace: forever,
 	}
 	for i, other := range w.hosts {
@@ -203,23 +206,23 @@ func (w *World) start(h *host) {
 			c.Contacts = append(c.Contacts, other.peer.RPC)
 		}
 	}
-	h.daemon, h.thinks = control.NewHost(c), w
+	h.daemon, h.daemonOwner = control.NewHost(c), w
 	h.user.Forsaken()
-	h.told(true)
+	h.updatePending(true)
 	h.sent, h.wakes = 0, control.Wakes{}
 	w.step(h, control.HostInput{})
 }
 
-// known is the highest epoch that the host's kernel knows of: all that a daemon which is killed leaves
-// to the next. What came by a message that was ahead of every beat is forgotten with it.
-func (h *host) known() uint64 {
+// kernelEpoch returns the highest epoch that the host's kernel knows. A new daemon inherits only that, so it forgets an
+// epoch that arrived by message ahead of the heartbeats.
+func (h *host) kernelEpoch() uint64 {
 	return max(h.reg(0).Epoch, h.reg(control.LeaderAt(h.top)).Committed.Seq, h.reg(control.SeatAt(h.top)).Committed.Seq)
 }
 
-// step lets a daemon look, and carries out what it says at once.
+// step runs one step of a daemon and executes its output immediately.
 func (w *World) step(h *host, in control.HostInput) {
-	if h.thinks != w {
-		h.daemon, h.thinks = w.daemons.Copy(h.daemon), w
+	if h.daemonOwner != w {
+		h.daemon, h.daemonOwner = w.daemons.Copy(h.daemon), w
 	}
 	var regs [control.Places]control.Register
 	var tallies [control.Levels]*control.Tally
@@ -228,61 +231,62 @@ func (w *World) step(h *host, in control.HostInput) {
 		r.AgentAt, r.Health = h.clock, control.DaemonHealth(h.daemon.Health(), 0)
 		regs[p] = *r
 	}
-	for level := range h.kept {
+	for level := range h.levels {
 		tallies[level] = h.tally(uint8(level), &w.scratch.tallies[0][level])
 	}
 	in.Registers, in.Tallies, in.Wakes, in.Sent = &regs, &tallies, h.wakes.Take(), h.sent
 	out := h.daemon.Step(h.clock, in)
-	_ = control.Carry(&out, world.Driver{Host: acting{w, h}}) // nothing fails here
+	_ = control.Carry(&out, world.Driver{Host: actor{w, h}}) // world.Driver never fails.
 }
 
-func (a acting) Write(r *control.InstanceRecord) { a.record = *r }
+func (a actor) Write(r *control.InstanceRecord) { a.record = *r }
 
-// Ring records a TCP probe for a stall walk to answer. In other walks and in searches no host answers.
-func (a acting) ProbeTCP(rpc string) {
+// ProbeTCP records a TCP probe for a stall walk to answer. In other walks and in searches no host answers.
+func (a actor) ProbeTCP(rpc string) {
 	if a.w.probes != nil {
-		a.w.probes = append(a.w.probes, tcpProbe{a.id, number(rpc)})
+		a.w.probes = append(a.w.probes, tcpProbe{a.id, hostIndex(rpc)})
 	}
 }
 
-func (a acting) ObserveOutput(out *control.HostOutput) {
+func (a actor) ObserveOutput(out *control.HostOutput) {
 	w, h := a.w, a.host
 	if out.Group != nil && w.top > 0 {
-		w.see(formed(h, out.Group))
+		w.observe(groupViewOf(h, out.Group))
 	}
 	if out.View != nil {
 		w.install(h, out.View, out.Virtual)
 	}
 	for _, o := range out.Outcomes {
-		w.hears(h, o)
+		w.reportOutcome(h, o)
 	}
 	for i := range out.Events {
 		e := &out.Events[i]
 		if w.trace != nil {
-			w.tell(h, "  %s level %d, %d to %d, joined %v, removed %v: %s", e.Kind, e.Level, e.From, e.To, e.Joined, e.Removed, e.Why)
+			w.tracef(h, "  %s level %d, %d to %d, joined %v, removed %v: %s", e.Kind, e.Level, e.From, e.To, e.Joined, e.Removed, e.Why)
 		}
 		if e.Kind == control.EventMismatch {
-			w.see(broken(h, "G1", "n%d: %s", h.id, e.Why))
+			w.observe(violationOf(h, "G1", "n%d: %s", h.id, e.Why))
 		}
 	}
 }
 
-// levels is how many a cluster has at most.
-const levels = 2
+// maxLevels is the largest number of levels in a world.
+const maxLevels = 2
 
-// slotsKept is how many slots of a level hosts keep: the first of a group, or the first groups and all seats.
+// slotsKept is the number of slots per level that a host stores. At level 0 these are the first slots. At level 1 they
+// are the slots of the first four groups and all seats.
 const slotsKept = 12
 
-// kept is what a host keeps of a level.
-type kept struct {
-	regs    [2]control.Register // by Place.Seat
+// levelState is a host's compact kernel state for one level.
+type levelState struct {
+	regs    [2]control.Register // regs is indexed by Place.Seat.
 	asking  control.Asking
 	heard   [slotsKept]control.Heard
 	members [slotsKept]control.Member
-	routes  [slotsKept]int8 // host in each slot; -1: nobody
+	routes  [slotsKept]int8 // routes holds the index of the host in each slot, or -1 if the slot is empty.
 }
 
-// slotAt is the slot that a host keeps there.
+// slotAt returns the slot that is stored at index i of a levelState.
 func slotAt(level uint8, i int) uint16 {
 	if level > 0 && i >= 4 {
 		return control.FirstSeat + uint16(i-4)
@@ -290,7 +294,7 @@ func slotAt(level uint8, i int) uint16 {
 	return uint16(i)
 }
 
-// index is where a host keeps a slot.
+// index returns the index at which a levelState stores a slot.
 func index(slot uint16) int {
 	if slot >= control.FirstSeat {
 		return int(slot-control.FirstSeat) + 4
@@ -298,95 +302,95 @@ func index(slot uint16) int {
 	return int(slot)
 }
 
-// places are those that a host may have.
+// places returns the number of registers that a host can use.
 func (s *shape) places() control.Place                { return control.SeatAt(s.top) + 1 }
-func (h *host) reg(p control.Place) *control.Register { return &h.kept[p.Level()].regs[p.Seat()] }
+func (h *host) reg(p control.Place) *control.Register { return &h.levels[p.Level()].regs[p.Seat()] }
 
-// tally lays the few slots out as a daemon and a kernel expect them.
+// tally expands the host's compact state into t, which has the layout that daemons and kernels expect.
 func (h *host) tally(level uint8, t *control.Tally) *control.Tally {
-	kept := &h.kept[level]
+	kept := &h.levels[level]
 	t.Asking = kept.asking
-	for i := range h.few {
+	for i := range h.usedSlots {
 		s := slotAt(level, i)
 		t.Heard[s], t.Members[s] = kept.heard[i], kept.members[i]
 	}
 	return t
 }
 
-// acting is a host that does something in a world.
-type acting struct {
+// actor implements world.Host for one host of a world.
+type actor struct {
 	w *World
 	*host
 }
 
-var _ world.Host = acting{}
+var _ world.Host = actor{}
 
-func (a acting) Clock() control.Time                 { return a.clock }
-func (a acting) NewIncarnation(control.Place) uint64 { return a.draw() }
-func (a acting) Wake()                               {} // daemons look when the explorer has them
+func (a actor) Clock() control.Time                 { return a.clock }
+func (a actor) NewIncarnation(control.Place) uint64 { return a.draw() }
+func (a actor) Wake()                               {} // Daemons step only when the explorer schedules them.
 
-// Kernel lays out what the host keeps, and Served has it take back what became of that.
-func (a acting) Kernel(level uint8) *control.Kernel {
+// Kernel expands the host's compact state into the scratch kernel. Served stores the result.
+func (a actor) Kernel(level uint8) *control.Kernel {
 	s := a.w.scratch
 	for p := range a.places() {
 		s.kernel.Registers[p] = a.reg(p)
 	}
 	s.kernel.Tallies[level] = a.tally(level, &s.tallies[1][level])
-	s.was = a.kept[level].regs
+	s.before = a.levels[level].regs
 	return &s.kernel
 }
 
-func (a acting) Served(level uint8, _ bool) {
+func (a actor) Served(level uint8, _ bool) {
 	s := a.w.scratch
-	a.took(level, &s.kernel)
+	a.store(level, &s.kernel)
 	for p := control.LeaderAt(level); p <= control.SeatAt(level); p++ {
-		if was := &s.was[p.Seat()]; a.reg(p).Incarnation == was.Incarnation { // else the place was given up
-			a.w.changed(a.host, p, was)
+		if before := &s.before[p.Seat()]; a.reg(p).Incarnation == before.Incarnation { // Otherwise the register was vacated.
+			a.w.checkRegister(a.host, p, before)
 		}
 	}
 }
 
-func (a acting) ObserveRequest(o *control.Outgoing) {
+func (a actor) ObserveRequest(o *control.Outgoing) {
 	if o.Frame.Kind != control.KindBeat {
 		a.sent = a.clock
 	}
 }
 
-func (a acting) SendFrame(f control.Frame, to control.Bitmap) {
+func (a actor) SendFrame(f control.Frame, to control.Bitmap) {
 	for s := to.First(); s < control.Slots; s = to.Next(s + 1) {
-		if at := a.kept[f.Level].routes[index(s)]; at >= 0 {
+		if at := a.levels[f.Level].routes[index(s)]; at >= 0 {
 			f.To = f.For(s)
 			a.w.send(a.host, int(at), f)
 		}
 	}
 }
 
-func (a acting) Beat(level uint8) {
-	if a.kept[level].asking.Beating != 0 {
-		world.Beat(a, level, false) // for agreement, one more is the same frame twice
+func (a actor) Beat(level uint8) {
+	if a.levels[level].asking.Beating != 0 {
+		world.Beat(a, level, false) // Skip retries, which are equivalent to duplicates for agreement.
 	}
 }
 
-func (a acting) KeepRosters(r control.PlaceRosters) {
+func (a actor) KeepRosters(r control.PlaceRosters) {
 	a.held[r.Place] = slices.Clone(r.Rosters)
 	a.w.rosters[r.Rosters[0].Version()] = r.Rosters[0]
 }
 
-func (a acting) Route(level uint8, r *control.Roster) {
-	routes := &a.kept[level].routes
+func (a actor) Route(level uint8, r *control.Roster) {
+	routes := &a.levels[level].routes
 	for i := range routes {
 		routes[i] = -1
 	}
 	for i := range r.Seats {
-		routes[index(r.Seats[i].Slot)] = int8(number(r.Seats[i].Name))
+		routes[index(r.Seats[i].Slot)] = int8(hostIndex(r.Seats[i].Name))
 	}
 }
 
-// took has the host keep what a kernel came to.
-func (h *host) took(level uint8, k *control.Kernel) {
-	kept, t := &h.kept[level], k.Tallies[level]
+// store copies the state of a kernel back into the host's compact state.
+func (h *host) store(level uint8, k *control.Kernel) {
+	kept, t := &h.levels[level], k.Tallies[level]
 	kept.asking = t.Asking
-	for i := range h.few {
+	for i := range h.usedSlots {
 		s := slotAt(level, i)
 		kept.heard[i], kept.members[i] = t.Heard[s], t.Members[s]
 	}
@@ -394,68 +398,69 @@ func (h *host) took(level uint8, k *control.Kernel) {
 	h.wakes.Join(&why)
 }
 
-// parcel is a frame or a message on its way. Copies of the world share it.
-type parcel struct {
+// packet is a frame or a message in transit. Clones of a world share it.
+type packet struct {
 	from, to int
 	frame    *control.Frame
 	message  *control.Message
 }
 
-// Kind is what happens when it arrives.
-func (p parcel) Kind() Kind {
+// Kind returns the kind of event that delivers the packet.
+func (p packet) Kind() Kind {
 	if p.frame != nil {
 		return Deliver
 	}
 	return Read
 }
 
-// says reports whether it is a message of that kind.
-func (p parcel) says(k control.MessageKind) bool { return p.message != nil && p.message.Kind == k }
+// isMessage reports whether the packet is a message of the given kind.
+func (p packet) isMessage(k control.MessageKind) bool { return p.message != nil && p.message.Kind == k }
 
-// Takes reports whether a parcel can reach the host: its kernel, or its daemon.
-func (h *host) Takes(p parcel) bool {
+// Accepts reports whether the host can receive a packet. A frame needs a register that is in use, and a message needs a
+// running daemon.
+func (h *host) Accepts(p packet) bool {
 	return p.frame != nil && h.up && h.reg(control.PlaceOf(p.frame.Level, p.frame.To)).State != control.RegisterVacant || p.message != nil && h.daemon != nil
 }
 
 func (w *World) send(h *host, to int, f control.Frame) {
-	if h.cut || w.prompt && f.Kind == control.KindProbe {
+	if h.cut || w.eager && f.Kind == control.KindProbe {
 		return
 	}
-	w.parcels = append(w.parcels, parcel{from: h.id, to: to, frame: &f})
+	w.packets = append(w.packets, packet{from: h.id, to: to, frame: &f})
 }
 
-func (a acting) SendMessage(l *control.Envelope) {
+func (a actor) SendMessage(l *control.Envelope) {
 	w, h, m := a.w, a.host, l.Message
 	if err := m.Validate(); err != nil {
-		w.see(broken(h, "contract", "n%d sends a bad message: %v", h.id, err))
+		w.observe(violationOf(h, "contract", "n%d sends an invalid message: %v", h.id, err))
 	}
 	if !h.cut {
-		w.parcels = append(w.parcels, parcel{from: h.id, to: number(l.To), message: &m})
+		w.packets = append(w.packets, packet{from: h.id, to: hostIndex(l.To), message: &m})
 	}
 }
 
-// receive is what the kernel of a host does with a frame.
-func (w *World) receive(h *host, x parcel) {
-	f, a := *x.frame, acting{w, h}
+// receive processes a frame in the kernel of a host.
+func (w *World) receive(h *host, x packet) {
+	f, a := *x.frame, actor{w, h}
 	_, o := a.Kernel(f.Level).Serve(h.clock, &f)
 	a.Served(f.Level, false)
-	w.counted(h, &f, o.Reason)
+	w.checkReply(h, &f, o.Reason)
 	if o.Reply {
 		w.send(h, x.from, f)
 	}
 }
 
-// due reports whether the daemon has a reason to look. That a deadline has passed is one where other levels go on
-// meanwhile; in one group it looks whenever time passes, or does not.
+// due reports whether the daemon has a reason to step. An expired deadline counts only in clusters with several groups,
+// where other levels continue meanwhile. In a single group, the events Tick and Sleep cover deadlines.
 func (h *host) due() bool {
 	return h.daemon != nil && (h.wakes.Any() || h.top > 0 && !h.clock.Before(h.daemon.Deadline()))
 }
 
-// beats is when the next beat of the host should leave.
-func (h *host) beats() control.Time {
+// nextBeat returns the time at which the host's next heartbeat is due.
+func (h *host) nextBeat() control.Time {
 	at := control.MaxTime
-	for level := range h.kept {
-		t := control.Tally{Asking: h.kept[level].asking}
+	for level := range h.levels {
+		t := control.Tally{Asking: h.levels[level].asking}
 		at = min(at, t.Due())
 	}
 	return at

@@ -14,14 +14,14 @@ var mutants = []mutant{
 		patches: []patch{{"rules/tally.go",
 			"Decides(f.Level, t.Votes, t.Old) && Decides(f.Level, t.Votes, t.New)",
 			"Decides(f.Level, t.Votes, t.New)"}},
-		check: "search", breaks: "G1", opening: "three, the third comes in",
+		check: "search", breaks: "G1", opening: "3 nodes, join",
 	},
 	{
 		name: "no old quorum: a candidate is elected without one",
 		patches: []patch{{"node.go",
 			"n.decides(promises, a.New) && (known && !n.founded() || n.decides(promises, a.Old))",
 			"n.decides(promises, a.New)"}},
-		check: "walks", breaks: "G1", opening: "three, two stand while one is being removed", from: "2500", seeds: "20000",
+		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", from: "2500", seeds: "20000",
 	},
 	{
 		name: "any half counts as a quorum",
@@ -77,7 +77,7 @@ var mutants = []mutant{
 		patches: []patch{{"rules/tally.go",
 			"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	if t.Promises.Has(f.From)",
 			"	if t.Promises.Has(f.From)"}},
-		check: "walks", breaks: "G1", opening: "three, the leader slept while one was replaced", seeds: "1000",
+		check: "walks", breaks: "G1", opening: "3 nodes, stale leader after a rejoin", seeds: "1000",
 	},
 	{
 		name: "stale ballots accepted: beats of one below the promised one are taken",
@@ -294,7 +294,7 @@ var mutants = []mutant{
 		patches: []patch{{"rules/tally.go",
 			"Decides(f.Level, t.Votes, t.Old) && Decides(f.Level, t.Votes, t.New)",
 			"Decides(0, t.Votes, t.Old) && Decides(0, t.Votes, t.New)"}},
-		check: "group-walks", breaks: "G1", opening: "three groups of one stand", seeds: "1000",
+		check: "group-walks", breaks: "G1", opening: "3 groups of 1, idle", seeds: "1000",
 	},
 	{
 		name:    "who comes in again trusts the epoch that has it as it was",
@@ -318,7 +318,7 @@ var mutants = []mutant{
 			{"host_orphans.go", "t.Heard[s].Answered == 0 || t.Members", "t.Members"},
 			{"host.go", "if ours && h.appointed(m) {", "if ours {"},
 		},
-		check: "group-walks", breaks: "generations", opening: "two groups of two, one is given to the other member when its leader comes back", seeds: "2000",
+		check: "group-walks", breaks: "generations", opening: "2 groups of 2, leader returns while its group is re-formed", seeds: "2000",
 	},
 	{
 		name:    "a generation is begun again by who lost its part in it",
@@ -337,7 +337,7 @@ var mutants = []mutant{
 		patches: []patch{{"leader.go",
 			"	seq, anchor := l.nextAnchor(n)\n",
 			"	seq, anchor := l.nextAnchor(n)\n	if n.branch != nil && n.branch.base == nil {\n		seq--\n	}\n"}},
-		check: "group-walks", breaks: "G1", opening: "three groups, the root is lost and another begins", seeds: "2000",
+		check: "group-walks", breaks: "G1", opening: "3 groups of 1, new root after a crash", seeds: "2000",
 	},
 	{
 		name:    "a root goes on from what it remembers of the groups",

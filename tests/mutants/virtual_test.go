@@ -55,7 +55,7 @@ var virtuals = []mutant{
 	{
 		name:    "a host's word on a move counts for the next one",
 		patches: []patch{{"virtual/move.go", " || m.Since != o.Version:", ":"}},
-		check:   "group-walks", breaks: "V1", opening: "three groups of one run machines, one machine moves again, and a word on the first time is late", seeds: "200",
+		check:   "group-walks", breaks: "V1", opening: "3 groups of 1 with VMs, late report of an earlier migration", seeds: "200",
 	},
 	{
 		name:    "whoever is to have a machine may go on with it though its host did not hand it over",
@@ -99,7 +99,7 @@ var virtuals = []mutant{
 	{
 		name:    "a table is proposed whoever went since it was drawn up",
 		patches: []patch{tableOvertaken},
-		check:   "search", breaks: "V2", opening: "three run machines, one is being removed while an order is carried out",
+		check:   "search", breaks: "V2", opening: "3 nodes with VMs, removal during a command",
 	},
 	{
 		name:    "the room that a machine needs on its next host is given to others",
@@ -114,17 +114,17 @@ var virtuals = []mutant{
 	{
 		name:    "founders keep no table",
 		patches: []patch{{"found_record.go", "virtual.Later(r.Virtual, k.Virtual)", "false"}},
-		check:   "walks", breaks: "V3", opening: "three run machines", seeds: "5000",
+		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "5000",
 	},
 	{
 		name:    "an order is carried out as often as it arrives",
 		patches: []patch{{"leader_virtual.go", "return w.epoch < last", "return false && w.epoch < last"}},
-		check:   "walks", breaks: "V3", opening: "three run machines, a copy of an order is late", seeds: "100",
+		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, late duplicate command", seeds: "100",
 	},
 	{
 		name:    "orders about one cluster go in one table",
 		patches: []patch{{"leader_virtual.go", "func(cluster string) bool { return slices.Contains(changed, cluster) }", "func(string) bool { return false }"}},
-		check:   "walks", breaks: "V3", opening: "three run machines, a copy of an order comes with the next one", seeds: "1000",
+		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, duplicate command with the next command", seeds: "1000",
 	},
 	{
 		name:    "who led before a pause confirms what was so then",
@@ -134,7 +134,7 @@ var virtuals = []mutant{
 	{
 		name:    "an order is confirmed by the next view, whatever its table has",
 		patches: []patch{{"leader_virtual.go", "w.in == 0 || w.in > t.Version", "false"}},
-		check:   "walks", breaks: "V3", opening: "three run machines", seeds: "1000",
+		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "1000",
 	},
 	{
 		name:    "a group that was out of the view comes back as it was",
@@ -144,7 +144,7 @@ var virtuals = []mutant{
 	{
 		name:    "a host runs its machines by its group's lease alone",
 		patches: []patch{{"rules/lease.go", "return r.Leased(now) && now < r.UpperUntil", "return r.Leased(now)"}},
-		check:   "group-walks", breaks: "V1", opening: "three groups of one run machines, one is cut off", seeds: "100",
+		check:   "group-walks", breaks: "V1", opening: "3 groups of 1 with VMs, isolated host", seeds: "100",
 	},
 	{
 		name:    "a cluster is recovered with groups of which nothing is known",

@@ -95,8 +95,8 @@ func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
 	}
 }
 
-// checkNodeRemoval requires that a quorum of the node's group could not reach it. One host that can reach no other is such a
-// quorum only if it also decides for the whole cluster.
+// checkNodeRemoval requires that a quorum of the node's group could not reach it. One host that can reach no other
+// is such a quorum only if it also decides for the whole cluster.
 func (l *ledger) checkNodeRemoval(top, group electorate, node *control.Entry) {
 	h := l.w.hostNamed(node.Name)
 	l.requireUnreachable(node.Name, []uint64{node.Incarnation}, func(p *period) bool {

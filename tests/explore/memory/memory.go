@@ -1,9 +1,8 @@
-// Package memory copies and compares values of package control by what lies in their memory. The
-// state of a node or a host is its own affair, and package control offers no way to copy or compare
-// it; explorers need both.
+// Package memory copies and hashes values of package control by reflecting on their memory. The model checker needs
+// both operations, but package control keeps the state of a node private and offers neither.
 //
-// What a type holds is compiled once, into a Plan to hash it and a Copier. A kind of field that
-// these do not know is a panic, so that nothing new can be overlooked.
+// The layout of a type is analyzed once, into a Plan for hashing and a Copier for copying. PlanFor panics on a kind of
+// field that it does not support, so that a new field cannot be overlooked.
 package memory
 
 import (
@@ -17,52 +16,53 @@ import (
 	"rollcall/view"
 )
 
-// Rules say what of a type's memory counts.
+// Rules selects the parts of a type's memory that matter.
 type Rules struct {
-	// Aside are fields that are left out of hashes, and of copies of what they hold, each by its
-	// name or, of one type only, as Type.name.
-	Aside []string
-	// Slots are those that anybody has: of arrays with an element a slot, or a group of a branch, the
-	// others are left out of hashes.
+	// Ignore lists the fields that are not hashed and not deeply copied. An entry is either a field name, which matches
+	// in every type, or has the form Type.field.
+	Ignore []string
+	// Slots lists the slots that are in use. In arrays with one element per slot, or per group of a branch, only these
+	// elements are hashed.
 	Slots []int
-	// Own are types of which a copy has its own, where a pointer leads to one.
-	Own []string
+	// Deep lists the mutable types that a copy duplicates if a pointer refers to one.
+	Deep []string
 
-	met map[string]bool // of all of these, the names that some type had
+	matched map[string]bool // matched holds the names in Ignore and Deep that have matched a type or field.
 }
 
-// Unmet lists the names in the rules that no type had so far: what they meant is called otherwise now.
-func (r *Rules) Unmet() []string {
-	return slices.DeleteFunc(slices.Concat(r.Aside, r.Own), func(name string) bool { return r.met[name] })
+// Unmatched returns the names in the rules that have matched no type or field so far. This detects renamed
+// declarations.
+func (r *Rules) Unmatched() []string {
+	return slices.DeleteFunc(slices.Concat(r.Ignore, r.Deep), func(name string) bool { return r.matched[name] })
 }
 
-// has reports whether one of the names is in the list.
+// has reports whether the list contains one of the names, and records the match.
 func (r *Rules) has(list []string, names ...string) bool {
 	for _, name := range names {
 		if slices.Contains(list, name) {
-			if r.met == nil {
-				r.met = map[string]bool{}
+			if r.matched == nil {
+				r.matched = map[string]bool{}
 			}
-			r.met[name] = true
+			r.matched[name] = true
 			return true
 		}
 	}
 	return false
 }
 
-func (r *Rules) aside(t reflect.Type, field string) bool {
-	return field == "_" || r.has(r.Aside, field, t.Name()+"."+field)
+func (r *Rules) ignores(t reflect.Type, field string) bool {
+	return field == "_" || r.has(r.Ignore, field, t.Name()+"."+field)
 }
 
-// frozen are pointers to what never changes, so that copies share it, and how to hash them.
-var frozen = map[reflect.Type]hashing{
+// immutable maps the pointer types whose targets never change to the way they are hashed. Copies share these targets.
+var immutable = map[reflect.Type]hashing{
 	reflect.TypeFor[*control.Roster]():   hashRoster,
 	reflect.TypeFor[*view.View]():        hashView,
 	reflect.TypeFor[*view.Group]():       hashGroup,
 	reflect.TypeFor[*view.ClusterView](): hashClusterView,
 }
 
-// indices lists the elements of an array that count.
+// indices returns the indexes that are hashed in an array of the given length.
 func (r *Rules) indices(length int) []int {
 	var l []int
 	if length == control.Slots || length == control.PerBranch {
@@ -79,45 +79,46 @@ func (r *Rules) indices(length int) []int {
 	return l
 }
 
-// Copier copies values of one type. Slices, maps, and what pointers lead to that are arrays or of
-// the types that Rules.Own names, are copied as well, once each; whatever else pointers lead to never changes.
+// Copier makes deep copies of values of one type. It duplicates slices, maps, and the targets of pointers to arrays or
+// to the types in Rules.Deep. A target with several pointers is duplicated once. The targets of all other pointers must
+// be immutable.
 type Copier[T any] struct {
-	rules *Rules
-	held  map[reflect.Type][]reflect.StructField
+	rules      *Rules
+	references map[reflect.Type][]reflect.StructField
 }
 
-// NewCopier compiles what a type holds.
+// NewCopier analyzes T and returns a Copier for it.
 func NewCopier[T any](r *Rules) *Copier[T] {
-	c := &Copier[T]{rules: r, held: map[reflect.Type][]reflect.StructField{}}
+	c := &Copier[T]{rules: r, references: map[reflect.Type][]reflect.StructField{}}
 	c.compile(reflect.TypeFor[T]())
 	return c
 }
 
-// Copy gives a value that neither changes with the original nor the original with it.
+// Copy returns a copy of v that shares no mutable state with it.
 func (c *Copier[T]) Copy(v *T) *T {
 	to := new(T)
 	*to = *v
-	twins := map[unsafe.Pointer]reflect.Value{}
-	c.own(reflect.TypeFor[T](), unsafe.Pointer(to), twins)
+	copies := map[unsafe.Pointer]reflect.Value{}
+	c.detach(reflect.TypeFor[T](), unsafe.Pointer(to), copies)
 	return to
 }
 
 func (c *Copier[T]) compile(t reflect.Type) {
-	if _, ok := c.held[t]; ok {
+	if _, ok := c.references[t]; ok {
 		return
 	}
-	c.held[t] = nil // until it is known: types refer to each other
-	c.held[t] = c.find(t, 0, nil)
+	c.references[t] = nil // This placeholder ends the recursion for types that refer to each other.
+	c.references[t] = c.find(t, 0, nil)
 }
 
-// find lists what a type holds outside of itself and changes there, with offsets from its start.
+// find appends the references to mutable memory in a type, with their offsets.
 func (c *Copier[T]) find(t reflect.Type, at uintptr, to []reflect.StructField) []reflect.StructField {
 	switch t.Kind() {
 	case reflect.Slice, reflect.Map:
-		c.owns(t.Elem())
+		c.copiesDeeply(t.Elem())
 		return append(to, reflect.StructField{Type: t, Offset: at})
 	case reflect.Pointer:
-		if c.owns(t) {
+		if c.copiesDeeply(t) {
 			return append(to, reflect.StructField{Type: t, Offset: at})
 		}
 	case reflect.Array:
@@ -126,7 +127,7 @@ func (c *Copier[T]) find(t reflect.Type, at uintptr, to []reflect.StructField) [
 		}
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if f := t.Field(i); !c.rules.aside(t, f.Name) {
+			if f := t.Field(i); !c.rules.ignores(t, f.Name) {
 				to = c.find(f.Type, at+f.Offset, to)
 			}
 		}
@@ -134,75 +135,75 @@ func (c *Copier[T]) find(t reflect.Type, at uintptr, to []reflect.StructField) [
 	return to
 }
 
-// owns reports whether a copy has its own of what a pointer of that type leads to, and compiles what that holds.
-func (c *Copier[T]) owns(t reflect.Type) bool {
-	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Array && !c.rules.has(c.rules.Own, t.Elem().Name()) {
+// copiesDeeply reports whether t is a pointer whose target must be duplicated, and analyzes the target's type if so.
+func (c *Copier[T]) copiesDeeply(t reflect.Type) bool {
+	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Array && !c.rules.has(c.rules.Deep, t.Elem().Name()) {
 		return false
 	}
 	c.compile(t.Elem())
 	return true
 }
 
-// own gives the value at p, of a type, its own of all that it holds.
-func (c *Copier[T]) own(t reflect.Type, p unsafe.Pointer, twins map[unsafe.Pointer]reflect.Value) {
-	for _, f := range c.held[t] {
+// detach replaces all references to mutable memory in the value at p with references to duplicates.
+func (c *Copier[T]) detach(t reflect.Type, p unsafe.Pointer, copies map[unsafe.Pointer]reflect.Value) {
+	for _, f := range c.references[t] {
 		if v := reflect.NewAt(f.Type, unsafe.Add(p, f.Offset)).Elem(); !v.IsNil() {
-			v.Set(c.twin(v, twins))
+			v.Set(c.duplicate(v, copies))
 		}
 	}
 }
 
-// twin copies a slice, a map, or what a pointer leads to.
-func (c *Copier[T]) twin(v reflect.Value, twins map[unsafe.Pointer]reflect.Value) reflect.Value {
+// duplicate copies a slice, a map, or the target of a pointer.
+func (c *Copier[T]) duplicate(v reflect.Value, copies map[unsafe.Pointer]reflect.Value) reflect.Value {
 	t := v.Type()
 	element := func(e reflect.Value) reflect.Value {
 		if e.Kind() != reflect.Pointer || e.IsNil() {
 			return e
 		}
-		if _, owned := c.held[e.Type().Elem()]; !owned {
+		if _, owned := c.references[e.Type().Elem()]; !owned {
 			return e
 		}
-		return c.twin(e, twins)
+		return c.duplicate(e, copies)
 	}
 	switch t.Kind() {
 	case reflect.Slice:
-		own := reflect.MakeSlice(t, v.Len(), v.Len())
-		reflect.Copy(own, v)
+		dup := reflect.MakeSlice(t, v.Len(), v.Len())
+		reflect.Copy(dup, v)
 		for i := 0; t.Elem().Kind() == reflect.Pointer && i < v.Len(); i++ {
-			own.Index(i).Set(element(v.Index(i)))
+			dup.Index(i).Set(element(v.Index(i)))
 		}
-		return own
+		return dup
 	case reflect.Map:
-		own := reflect.MakeMapWithSize(t, v.Len())
+		dup := reflect.MakeMapWithSize(t, v.Len())
 		for i := v.MapRange(); i.Next(); {
-			own.SetMapIndex(i.Key(), element(i.Value()))
+			dup.SetMapIndex(i.Key(), element(i.Value()))
 		}
-		return own
+		return dup
 	}
 	old := v.UnsafePointer()
-	own, ok := twins[old]
+	dup, ok := copies[old]
 	if !ok {
-		own = reflect.New(t.Elem())
-		own.Elem().Set(v.Elem())
-		twins[old] = own
-		c.own(t.Elem(), own.UnsafePointer(), twins)
+		dup = reflect.New(t.Elem())
+		dup.Elem().Set(v.Elem())
+		copies[old] = dup
+		c.detach(t.Elem(), dup.UnsafePointer(), copies)
 	}
-	return own
+	return dup
 }
 
-// Plan is how to hash values of one type.
+// Plan lists the operations that hash a value of one type.
 type Plan []op
 
-// PlanFor compiles the plan of a type.
+// PlanFor returns the Plan for T.
 func PlanFor[T any](r *Rules) Plan { return r.plan(reflect.TypeFor[T](), 0, nil) }
 
 // op hashes one field.
 type op struct {
-	what   hashing
+	kind   hashing
 	offset uintptr
-	size   uintptr      // of an integer, or of a slice's element
-	elem   Plan         // of a slice, a map or a pointer
-	of     reflect.Type // the map's
+	size   uintptr      // size is the size in bytes of an integer, or of a slice's element.
+	elem   Plan         // elem is the plan for the elements of a slice or map, or for the target of a pointer.
+	of     reflect.Type // of is the type of a map.
 }
 
 type hashing uint8
@@ -219,19 +220,19 @@ const (
 	hashClusterView
 )
 
-// plan lists how to hash a value of a type that lies at an offset.
+// plan appends the operations that hash a value of type t at an offset.
 func (r *Rules) plan(t reflect.Type, at uintptr, to Plan) Plan {
-	if what, ok := frozen[t]; ok {
-		return append(to, op{what: what, offset: at})
+	if kind, ok := immutable[t]; ok {
+		return append(to, op{kind: kind, offset: at})
 	}
 	switch t.Kind() {
 	case reflect.Bool, reflect.Int8, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64, reflect.Int, reflect.Int64:
-		return append(to, op{what: hashWord, offset: at, size: t.Size()})
+		return append(to, op{kind: hashWord, offset: at, size: t.Size()})
 	case reflect.String:
-		return append(to, op{what: hashString, offset: at})
+		return append(to, op{kind: hashString, offset: at})
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if f := t.Field(i); !r.aside(t, f.Name) {
+			if f := t.Field(i); !r.ignores(t, f.Name) {
 				to = r.plan(f.Type, at+f.Offset, to)
 			}
 		}
@@ -242,26 +243,26 @@ func (r *Rules) plan(t reflect.Type, at uintptr, to Plan) Plan {
 		}
 		return to
 	case reflect.Slice:
-		return append(to, op{what: hashSlice, offset: at, size: t.Elem().Size(), elem: r.plan(t.Elem(), 0, nil)})
+		return append(to, op{kind: hashSlice, offset: at, size: t.Elem().Size(), elem: r.plan(t.Elem(), 0, nil)})
 	case reflect.Map:
-		return append(to, op{what: hashMap, offset: at, elem: r.plan(t.Elem(), 0, nil), of: t})
+		return append(to, op{kind: hashMap, offset: at, elem: r.plan(t.Elem(), 0, nil), of: t})
 	case reflect.Pointer:
-		return append(to, op{what: hashPointer, offset: at, elem: r.plan(t.Elem(), 0, nil)})
+		return append(to, op{kind: hashPointer, offset: at, elem: r.plan(t.Elem(), 0, nil)})
 	}
-	panic(fmt.Sprintf("no way to hash a %v", t))
+	panic(fmt.Sprintf("cannot hash a %v", t))
 }
 
 // Hash is a running hash.
 type Hash struct{ Sum uint64 }
 
-// Word adds a number.
+// Word adds a number to the hash.
 func (h *Hash) Word(x uint64) {
 	h.Sum ^= x
 	h.Sum *= 0x9e3779b97f4a7c15
 	h.Sum ^= h.Sum >> 29
 }
 
-// Text adds a string.
+// Text adds a string to the hash.
 func (h *Hash) Text(s string) {
 	h.Word(uint64(len(s)))
 	for i := range len(s) {
@@ -269,12 +270,12 @@ func (h *Hash) Text(s string) {
 	}
 }
 
-// Add adds the value at p, of the plan's type.
+// Add adds the value at p, which must have the type for which the plan was made.
 func (h *Hash) Add(plan Plan, p unsafe.Pointer) {
 	for i := range plan {
 		o := &plan[i]
 		q := unsafe.Add(p, o.offset)
-		switch o.what {
+		switch o.kind {
 		case hashWord:
 			switch o.size {
 			case 1:
@@ -330,7 +331,7 @@ func (h *Hash) Add(plan Plan, p unsafe.Pointer) {
 	}
 }
 
-// sum is that of a map, whose entries have no order.
+// sum hashes a map independently of the order of its entries.
 func (o *op) sum(m reflect.Value) (sum uint64) {
 	value := reflect.New(o.of.Elem())
 	for i := m.MapRange(); i.Next(); {
@@ -347,8 +348,8 @@ func (o *op) sum(m reflect.Value) (sum uint64) {
 	return sum
 }
 
-// Roster adds who has which slot, how a group is led, and who runs which virtual machine; names and addresses follow
-// from the incarnation.
+// Roster adds a roster's slot assignments, the ballots of the groups below, and its table of virtual clusters. It omits
+// names and addresses, because the incarnation determines them.
 func (h *Hash) Roster(r *control.Roster) {
 	if r == nil {
 		h.Word(0)

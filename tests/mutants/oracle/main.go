@@ -119,7 +119,7 @@ func replay(file string, say func(string)) error {
 
 // inquire makes the inquiries, or those from one opening.
 func inquire(opening string, depth int) {
-	for _, q := range explore.Inquiries() {
+	for _, q := range explore.Searches() {
 		if opening != "" && q.Opening != opening {
 			continue
 		}
@@ -128,9 +128,9 @@ func inquire(opening string, depth int) {
 		}
 		began := time.Now()
 		r := q.Run()
-		fmt.Printf("%v: %d events deep (the end: %v), %d states in %v\n", &q, r.Depth, r.Whole, r.States, time.Since(began).Round(time.Millisecond))
+		fmt.Printf("%v: %d events deep (the end: %v), %d states in %v\n", &q, r.Depth, r.Exhausted, r.States, time.Since(began).Round(time.Millisecond))
 		if r.Violation != nil {
-			fmt.Print(r.Story)
+			fmt.Print(r.Trace)
 			os.Exit(1)
 		}
 	}
