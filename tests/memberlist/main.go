@@ -1,8 +1,8 @@
-// Command lab-memberlist is a user-space peer to compare with: one agent of
-// github.com/hashicorp/memberlist, which rollcall-lab torture runs on every node beside the
-// daemon. It prints a line of JSON whenever its list changes.
+// Command lab-memberlist runs one agent of github.com/hashicorp/memberlist, for comparison with Rollcall. The bench and
+// ladder commands of rollcall-lab start it on every node. It prints one line of JSON for each change of its member
+// list.
 //
-// It is a module of its own, so that nothing that is shipped depends on memberlist.
+// It is a separate module, so that no shipped code depends on memberlist.
 package main
 
 import (
@@ -22,10 +22,10 @@ import (
 )
 
 func main() {
-	name := flag.String("name", "", "this node's `name`")
-	address := flag.String("address", "", "its IPv4 `address`")
-	contacts := flag.String("contacts", "", "`addresses` of others to join, separated by commas")
-	probe := flag.Duration("probe", stable, "`time` between probes; all other times follow from it")
+	name := flag.String("name", "", "`name` of this node")
+	address := flag.String("address", "", "IPv4 `address` of this node")
+	contacts := flag.String("contacts", "", "`addresses` of the nodes to join, separated by commas")
+	probe := flag.Duration("probe", defaultProbeInterval, "`time` between probes; the other timing settings are derived from it")
 	flag.Parse()
 	if err := run(*name, *address, strings.Split(*contacts, ","), *probe); err != nil {
 		fmt.Fprintln(os.Stderr, "lab-memberlist:", err)
@@ -33,13 +33,13 @@ func main() {
 	}
 }
 
-// stable is the fastest setting at which 16 agents on two processors, beside daemons and one more process, removed none
-// of their kind in 30 s while nothing was wrong. At 100 ms they removed 12.
-const stable = 150 * time.Millisecond
+// defaultProbeInterval is the shortest interval that was stable in a test with 16 agents on two CPUs, next to the
+// Rollcall daemons and one other process. Without faults, the agents removed no node in 30 s. At 100 ms they removed
+// 12.
+const defaultProbeInterval = 150 * time.Millisecond
 
-// config is as fast as memberlist can be for the time between probes: a probe that is not
-// answered within half of it is tried through others, and who was suspected must object
-// within twice that time.
+// config returns the fastest configuration for a probe interval. An indirect probe follows if there is no reply within
+// half the interval, and a suspected node has two intervals to refute the suspicion.
 func config(name, address string, probe time.Duration) *memberlist.Config {
 	c := memberlist.DefaultLocalConfig()
 	c.Name, c.BindAddr, c.AdvertiseAddr = name, address, address
@@ -51,24 +51,24 @@ func config(name, address string, probe time.Duration) *memberlist.Config {
 	c.DisableTcpPings = true
 	c.TCPTimeout = time.Second
 	c.EnableCompression = false
-	c.DeadNodeReclaimTime = time.Nanosecond // whoever reboots is let in at once
+	c.DeadNodeReclaimTime = time.Nanosecond // Admit a rebooted node immediately.
 	c.LogOutput = io.Discard
 	return c
 }
 
 func run(name, address string, contacts []string, probe time.Duration) error {
 	if name == "" || address == "" || probe <= 0 {
-		return errors.New("--name, --address and a positive --probe are needed")
+		return errors.New("--name, --address and a positive --probe are required")
 	}
 	c := config(name, address, probe)
-	c.Events = &teller{json.NewEncoder(os.Stdout)}
+	c.Events = &eventPrinter{json.NewEncoder(os.Stdout)}
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return err
 	}
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM, syscall.SIGINT)
-	for list.NumMembers() < 2 { // until one of the contacts is up
+	for list.NumMembers() < 2 { // Retry until one of the contacts is up.
 		_, _ = list.Join(contacts)
 		select {
 		case <-end:
@@ -80,17 +80,17 @@ func run(name, address string, contacts []string, probe time.Duration) error {
 	return list.Shutdown()
 }
 
-// teller prints changes. memberlist calls it one at a time.
-type teller struct{ out *json.Encoder }
+// eventPrinter prints changes of the member list. memberlist never calls it concurrently.
+type eventPrinter struct{ out *json.Encoder }
 
-// change is what is printed.
+// change is one line of output.
 type change struct {
-	Kind string `json:"kind"` // joined | removed
+	Kind string `json:"kind"` // Kind is "joined" or "removed".
 	Node string `json:"node"`
-	AtNS uint64 `json:"at_ns"` // CLOCK_BOOTTIME
+	AtNS uint64 `json:"at_ns"` // AtNS is the time in nanoseconds of CLOCK_BOOTTIME.
 }
 
-func (t *teller) tell(kind string, n *memberlist.Node) {
+func (t *eventPrinter) print(kind string, n *memberlist.Node) {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {
 		return
@@ -98,6 +98,6 @@ func (t *teller) tell(kind string, n *memberlist.Node) {
 	_ = t.out.Encode(change{kind, n.Name, uint64(now.Nano())})
 }
 
-func (t *teller) NotifyJoin(n *memberlist.Node)   { t.tell("joined", n) }
-func (t *teller) NotifyLeave(n *memberlist.Node)  { t.tell("removed", n) }
-func (t *teller) NotifyUpdate(n *memberlist.Node) {}
+func (t *eventPrinter) NotifyJoin(n *memberlist.Node)   { t.print("joined", n) }
+func (t *eventPrinter) NotifyLeave(n *memberlist.Node)  { t.print("removed", n) }
+func (t *eventPrinter) NotifyUpdate(n *memberlist.Node) {}

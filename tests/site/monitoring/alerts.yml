@@ -1,9 +1,9 @@
-# What the alert rules say of clusters that are well, and of those that are not, for `promtool test rules`.
+# Unit tests of the alert rules for healthy and unhealthy clusters. Run them with `promtool test rules`.
 rule_files: [../../../cmd/internal/monitoring/alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: a cluster of three, of which one crashes and another leaves by order
+  - name: a cluster of three, in which one node crashes and another leaves gracefully
     interval: 1m
     input_series:
       - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
@@ -71,7 +71,7 @@ tests:
               summary: "tofu: c is 2 views behind"
               description: "Run rollcall verify to see which view each daemon holds."
 
-  - name: two clusters, of which one disagrees with itself once its nodes have the same epoch
+  - name: two clusters, one of which has different views for the same epoch
     interval: 1m
     input_series:
       - {series: 'rollcall_view_hash{cluster="tofu",instance="a"}', values: '7205759403792793x30'}
@@ -93,7 +93,7 @@ tests:
               summary: "tofu: nodes hold different views for the same epoch"
               description: "This must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
 
-  - name: troubles of nodes that stay in the view
+  - name: problems on nodes that stay in the view
     interval: 1m
     input_series:
       - {series: 'rollcall_members{cluster="tofu",group="rack0",state="stale",instance="a"}', values: '0x5 2x65'}
@@ -145,7 +145,7 @@ tests:
               summary: "tofu: a hook failed on a"
               description: "The hook's output is in the log of rollcalld."
 
-  - name: a cluster whose nodes come and go, and one that lost a node
+  - name: a cluster with flapping nodes, and a cluster that lost one node
     interval: 30s
     input_series:
       - {series: 'rollcall_view_epoch{cluster="tofu",instance="a"}', values: '1+1x140'}
@@ -159,9 +159,9 @@ tests:
               summary: "tofu: 120 new views within an hour"
               description: "Nodes keep leaving and rejoining. Run rollcall events to see which nodes and why."
 
-  # Prometheus calls our label exported_cluster then. The virtual cluster has names for more machines than there
-  # are, and two are stopped by order.
-  - name: two clusters that are well, read from targets that have a label cluster of their own
+  # In this case Prometheus renames Rollcall's label to exported_cluster. The virtual cluster's inventory has more
+  # names than there are VMs, and an operator has stopped two VMs.
+  - name: two healthy clusters whose targets have their own cluster label
     interval: 1m
     input_series:
       - {series: 'rollcall_view_hash{cluster="site",exported_cluster="tofu",instance="a"}', values: '111x30'}
@@ -184,7 +184,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 20m, exp_samples: [{value: 0}]}
 
-  - name: nodes that never came, and a cluster of which nobody has a valid view
+  - name: nodes that never joined, and a cluster in which no node has a valid view
     interval: 1m
     input_series:
       - {series: 'rollcall_members{cluster="tofu",group="rack1",state="absent",instance="a"}', values: '8x30'}
@@ -214,7 +214,7 @@ tests:
               description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
   # cn002 is switched off, cn003's daemon is stopped, cn004 has no network, cn005 left and holds a view of an earlier instance.
-  - name: planned work on nodes, with targets that have labels cluster and node of their own
+  - name: planned work on nodes, with targets that have their own cluster and node labels
     interval: 1m
     input_series:
       - {series: 'up{job="rollcall",cluster="site",node="cn001",instance="cn001:7747"}', values: '1x30'}
@@ -239,7 +239,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 20m, exp_samples: [{value: 0}]}
 
-  - name: nodes are rebooted in turns, by order
+  - name: a graceful rolling reboot
     interval: 30s
     input_series:
       - {series: 'rollcall_view_epoch{cluster="tofu",instance="a"}', values: '1+1x140'}
@@ -247,7 +247,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 65m, exp_samples: [{value: 0}]}
 
-  - name: a node that is behind hides no disagreement of the others
+  - name: a lagging node does not hide a disagreement between other nodes
     interval: 1m
     input_series:
       - {series: 'rollcall_view_hash{cluster="tofu",instance="a"}', values: '1x30'}
@@ -263,7 +263,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="RollcallViewsDisagree",alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
 
-  - name: a virtual cluster of eight machines, of which two do not run and one is silent
+  - name: a virtual cluster of eight VMs, of which two are not running and one is silent
     interval: 1m
     input_series:
       - {series: 'rollcall_machines{cluster="tofu",virtual="mpi",state="runs",instance="a"}', values: '4x30'}

@@ -1,3 +1,3 @@
-// Package monitoring has Debian's Prometheus read the daemons of a lab, with the alert rules and the queries of the
-// dashboard that cmd/internal/monitoring has.
+// Package monitoring tests Rollcall's alert rules and dashboard queries (cmd/internal/monitoring) with Debian's
+// Prometheus, which scrapes the daemons of a lab.
 package monitoring

@@ -20,10 +20,10 @@ import (
 	"rollcall/tests/must"
 )
 
-// patience bounds a wait for what must happen.
+// waitTimeout limits how long a test waits for an expected event.
 const patience = 2 * time.Minute
 
-// alerts and dashboard are what operators take.
+// alerts and dashboard are the files that operators install.
 const (
 	alerts    = "../../../cmd/internal/monitoring/alerts.yml"
 	dashboard = "../../../cmd/internal/monitoring/dashboard.json"
@@ -32,7 +32,7 @@ const (
 func atSite(t *testing.T) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("needs software of a site: make test-site")
+		t.Skip("requires third-party software; run: make test-site")
 	}
 }
 
@@ -51,8 +51,8 @@ func TestAlerts(t *testing.T) {
 	promtool(t, "", "test", "rules", "alerts.yml")
 }
 
-// queries are those of the dashboard, by the title of their panel, for one cluster. Exported is what Rollcall calls it
-// where the targets have a label cluster of their own.
+// queries returns the dashboard's queries for one cluster, by panel title. If the targets have their own cluster label,
+// Prometheus renames Rollcall's label, and exported is its value.
 func queries(t *testing.T, cluster, exported string) map[string][]string {
 	t.Helper()
 	text, err := os.ReadFile(dashboard)
@@ -73,8 +73,8 @@ func queries(t *testing.T, cluster, exported string) map[string][]string {
 	return of
 }
 
-// TestPrometheusReads has a node of a lab crash while Prometheus watches: it notices, an alert is due, and every panel
-// of the dashboard has something to show.
+// TestPrometheusScrapesCrash crashes a node while Prometheus scrapes the lab. The metrics must show the crash, an alert
+// must become pending, and the dashboard's panels must have data.
 func TestPrometheusReads(t *testing.T) {
 	atSite(t)
 	c := lab(t, cluster.Options{Nodes: 3, Interval: 20 * time.Millisecond})
@@ -96,13 +96,13 @@ func TestPrometheusReads(t *testing.T) {
 		for _, expr := range exprs {
 			answer := p.ask(expr)
 			if rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines"); answer == "" && !rare {
-				t.Errorf("the panel %q has nothing to show for\n%s", title, expr)
+				t.Errorf("panel %q has no data for\n%s", title, expr)
 			}
 		}
 	}
 }
 
-// lab is a cluster whose daemons Prometheus may read.
+// startCluster starts a cluster whose daemons serve metrics over HTTP.
 func lab(t *testing.T, o cluster.Options) *cluster.Cluster {
 	t.Helper()
 	daemon := filepath.Join(t.TempDir(), "rollcalld")
@@ -121,7 +121,7 @@ func lab(t *testing.T, o cluster.Options) *cluster.Cluster {
 	return c
 }
 
-// metricsOf asks a daemon over its socket.
+// metricsOf fetches a daemon's metrics over its API socket.
 func metricsOf(t *testing.T, socket string) string {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -137,13 +137,13 @@ func metricsOf(t *testing.T, socket string) string {
 	return string(text)
 }
 
-// prometheus runs on n01.
+// prometheus controls a Prometheus server in the namespace of n01.
 type prometheus struct {
 	*testing.T
 	cluster *cluster.Cluster
 }
 
-// start has it read all nodes. Its targets have their names, and a label cluster where site is not empty.
+// start starts Prometheus with one target per node. If site is not empty, the targets get it as their cluster label.
 func (p *prometheus) start(site string) {
 	p.Helper()
 	dir := p.TempDir()
@@ -170,12 +170,12 @@ func (p *prometheus) start(site string) {
 		_ = c.Process.Signal(syscall.SIGTERM)
 		_ = c.Wait()
 		if p.Failed() {
-			p.Logf("prometheus said:\n%s", said.String())
+			p.Logf("output of prometheus:\n%s", said.String())
 		}
 	})
 }
 
-// try gives what Prometheus answers: a line for each series, with its value.
+// tryQuery runs an instant query and returns one line per series.
 func (p *prometheus) try(expr string) (string, error) {
 	c := exec.Command("promtool", "query", "instant", "http://127.0.0.1:9090", expr)
 	var out bytes.Buffer
@@ -196,7 +196,7 @@ func (p *prometheus) ask(expr string) string {
 	return answer
 }
 
-// until waits for the one value of a query.
+// until waits until a query returns a single series with the wanted value.
 func (p *prometheus) until(expr, want string) {
 	p.Helper()
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
@@ -205,7 +205,7 @@ func (p *prometheus) until(expr, want string) {
 			return
 		}
 		if time.Since(began) > patience {
-			p.Fatalf("not within %v: %s is %s; last %q, %v", patience, expr, want, answer, err)
+			p.Fatalf("timed out after %v waiting for %s to be %s; last result %q, %v", patience, expr, want, answer, err)
 		}
 	}
 }

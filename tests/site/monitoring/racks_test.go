@@ -10,8 +10,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestRackWithoutPower raises alerts while nobody expects it, and none once somebody has said that it is planned. Nor
-// does a node that left by order, which the dashboard does not miss either. Targets have a label cluster, as most do.
+// TestRackWithoutPower checks that a failed rack raises alerts until an operator marks it as planned. A node that left
+// gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own cluster
+// label, as they do at most sites.
 func TestRackWithoutPower(t *testing.T) {
 	atSite(t)
 	c := lab(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// nodeset has the ClusterShell of this machine answer by the group source that is installed on the host, which asks the
-// host's daemon.
+// nodeset runs ClusterShell's nodeset outside the container, with the group source that the package installed in the
+// container. That source queries the container's daemon.
 func (h *host) nodeset(args ...string) string {
 	h.Helper()
 	settings := h.TempDir()
@@ -28,7 +28,7 @@ func (h *host) nodeset(args ...string) string {
 	return string(out)
 }
 
-// expectGroups compares what ClusterShell tells of three nodes, of which the last has left.
+// expectGroups checks the ClusterShell groups of a cluster of three nodes in which n3 has left.
 func expectGroups(t *testing.T, h *host) {
 	t.Helper()
 	for _, c := range []struct {
@@ -41,7 +41,7 @@ func expectGroups(t *testing.T, h *host) {
 		{[]string{"-l", "n3"}, "@left\n"},
 	} {
 		if got := h.nodeset(c.args...); got != c.want {
-			t.Errorf("nodeset %q says %q, want %q", c.args, got, c.want)
+			t.Errorf("nodeset %q printed %q, want %q", c.args, got, c.want)
 		}
 	}
 }

@@ -1,3 +1,3 @@
-// Package packages installs the product as an operator does: by make, and from its packages on hosts with Debian 12 and
-// its systemd. Hosts are containers beside each other, in a network of their own.
+// Package packages tests installation as an operator performs it, both with "make install" and from the .deb and .rpm
+// packages. The hosts are Debian 12 containers with systemd on a private network.
 package packages

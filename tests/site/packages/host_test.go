@@ -20,10 +20,10 @@ import (
 	"rollcall/tests/must"
 )
 
-// kept is where a Debian is kept from one run to the next; remove it to have a newer one.
+// debianCache is the Debian root file system that is reused between runs. Delete it to get a newer one.
 const kept = tree + "/bin/site/debian-12.tar"
 
-// debian unpacks a Debian 12 with systemd, which is made the first time.
+// debian unpacks a Debian 12 root file system with systemd, and builds it first if it is not cached.
 func debian(t *testing.T) string {
 	t.Helper()
 	if _, err := os.Stat(kept); errors.Is(err, fs.ErrNotExist) {
@@ -38,8 +38,8 @@ func debian(t *testing.T) string {
 	return dir
 }
 
-// boot makes the calling process the first one of a host. Its arguments are the unpacked Debian, an empty directory,
-// the host's control group, its name, what it has in /mnt, and the names and addresses of all hosts.
+// boot is a shell script that becomes the init process of a container. Its arguments are the root file system, an empty
+// directory, the cgroup, the host name, the directory to mount on /mnt, and the content of /etc/hosts.
 const boot = `
 echo $$ >"$3/cgroup.procs"
 exec unshare --cgroup --mount --propagation private bash -euc '
@@ -56,7 +56,7 @@ mount --bind proc/sys proc/sys
 mount -t tmpfs tmpfs run
 cat /proc/sys/kernel/random/uuid >run/boot_id
 mount --bind run/boot_id proc/sys/kernel/random/boot_id
-mount -o remount,bind,ro proc/sys # kernel parameters are those of the machine
+mount -o remount,bind,ro proc/sys # sysctls belong to the real host
 mount -t sysfs sysfs sys
 mount -t bpf bpf sys/fs/bpf
 mount -t cgroup2 cgroup2 sys/fs/cgroup
@@ -74,14 +74,14 @@ rmdir old
 exec env -i container=rollcall "NOTIFY_SOCKET=/mnt/$4" /sbin/init
 ' bash "$@"`
 
-// host is a container with a systemd of its own.
+// host is a container that runs its own systemd.
 type host struct {
 	*testing.T
 	name string
-	init int // process
+	init int // init is the PID of the container's systemd.
 }
 
-// start boots hosts that see each other on eth0. Each has the packages in /mnt.
+// start boots containers that are connected through eth0. Each has the directory packages mounted on /mnt.
 func start(t *testing.T, packages string, names ...string) (hosts []*host) {
 	t.Helper()
 	lower := debian(t)
@@ -126,7 +126,7 @@ func start(t *testing.T, packages string, names ...string) (hosts []*host) {
 	return hosts
 }
 
-// controlGroups gives a directory where control groups can be made.
+// controlGroups mounts the cgroup2 file system on a temporary directory and returns its path.
 func controlGroups(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -141,7 +141,7 @@ func controlGroups(t *testing.T) string {
 	return dir
 }
 
-// removeGroup removes a control group whose processes have ended, and those below it.
+// removeGroup removes a cgroup and its descendants. Their processes must have exited.
 func removeGroup(t *testing.T, dir string) {
 	t.Helper()
 	below, err := os.ReadDir(dir)
@@ -155,7 +155,7 @@ func removeGroup(t *testing.T, dir string) {
 	}
 }
 
-// booted waits until the host's systemd says on the socket that it has started everything.
+// waitForBoot waits until the container's systemd sends READY=1 to the notification socket.
 func (h *host) booted(socket *net.UnixConn) {
 	h.Helper()
 	must.Do(h, socket.SetReadDeadline(time.Now().Add(time.Minute)))
@@ -170,7 +170,7 @@ func (h *host) booted(socket *net.UnixConn) {
 	}
 }
 
-// does runs a line of shell on the host that must succeed.
+// run runs a shell command in the container and returns its output. It fails the test if the command fails.
 func (h *host) does(line string) string {
 	h.Helper()
 	out, err := h.command(line).Output()
@@ -189,7 +189,7 @@ func (h *host) command(line string) *exec.Cmd {
 		"env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "sh", "-ec", line)
 }
 
-// has writes a file of the host.
+// writeFile writes a file in the container.
 func (h *host) has(path, mode, text string) {
 	h.Helper()
 	c := h.command("install -m " + mode + " /dev/stdin " + path)

@@ -14,11 +14,11 @@ import (
 
 const tree = "../../.."
 
-// atSite skips a test unless it may use what `make test-site` installs.
+// requireSite skips the test unless it runs under "make test-site", which installs the software that it needs.
 func atSite(t *testing.T) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("needs software of a site: make test-site")
+		t.Skip("requires third-party software; run: make test-site")
 	}
 }
 
@@ -33,7 +33,7 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// filesBelow lists what is no directory.
+// filesBelow returns the paths of all entries below dir that are not directories.
 func filesBelow(t *testing.T, dir string) (paths []string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -63,7 +63,7 @@ func expectManual(t *testing.T, dir string) {
 	}
 }
 
-// TestMakeInstall installs below a prefix of its own, and removes that again: what the operator made stays.
+// TestMakeInstall installs under a custom prefix and uninstalls again. The operator's key must remain.
 func TestMakeInstall(t *testing.T) {
 	atSite(t)
 	root := t.TempDir()
@@ -78,11 +78,11 @@ func TestMakeInstall(t *testing.T) {
 	unit, err := os.ReadFile(filepath.Join(root, "/opt/rollcall/lib/systemd/system/rollcalld.service"))
 	must.Do(t, err)
 	if !strings.Contains(string(unit), "\nExecStart=/opt/rollcall/sbin/rollcalld\n") || strings.Contains(string(unit), "/usr/sbin/rollcall") {
-		t.Errorf("the unit starts another command:\n%s", unit)
+		t.Errorf("the unit starts the wrong command:\n%s", unit)
 	}
 	expectManual(t, filepath.Join(root, "/opt/rollcall/share/doc/rollcall/manual"))
 	run(t, "make", append(where, "uninstall")...)
 	if left := filesBelow(t, root); len(left) != 1 || left[0] != "/etc/rollcall/cluster.key" {
-		t.Errorf("uninstall leaves %q, want the key alone", left)
+		t.Errorf("uninstall left %q, want only the key", left)
 	}
 }

@@ -31,7 +31,7 @@ id    = 0
 nodes = "n[1-3]"
 `
 
-// build makes packages, by a command that is told, and puts them into a directory.
+// build runs a command that builds the packages, and moves them into dir.
 func build(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	run(t, name, args...)
@@ -45,15 +45,15 @@ func build(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
-// TestPackages has a cluster live through what operators do with packages: three hosts install them, are upgraded while
-// the cluster runs, and one takes them off again; then the same with the other kind.
+// TestPackages follows the life cycle of the packages. Three hosts install the .deb and upgrade it while the cluster
+// runs, and one host purges it. That host then does the same with the .rpm.
 func TestPackages(t *testing.T) {
 	atSite(t)
 	packages := t.TempDir()
 	build(t, packages+"/old", "make", "packages", "VERSION=old")
 	build(t, packages+"/new", "make", "packages", "VERSION=new")
 	build(t, packages+"/again", "cmd/internal/packaging/packages.sh")
-	run(t, "diff", "-r", packages+"/new", packages+"/again") // the same files give the same bytes
+	run(t, "diff", "-r", packages+"/new", packages+"/again") // The build must be reproducible.
 	run(t, "lintian", "--allow-root", "--fail-on", "error,warning", packages+"/new/rollcall.deb")
 	run(t, "make", "install", "PREFIX=/usr/local", "DESTDIR="+packages+"/local", "VERSION=local")
 	run(t, "cp", "-r", "--parents", "cmd/internal/packaging", packages)
@@ -64,7 +64,7 @@ func TestPackages(t *testing.T) {
 	for _, h := range hosts {
 		h.does("dpkg -i /mnt/old/rollcall.deb")
 		if out := h.does("systemctl is-enabled rollcalld || systemctl is-active rollcalld || true"); out != "disabled\ninactive\n" {
-			t.Errorf("%s: nobody has configured the daemon, and it is %q", h.name, out)
+			t.Errorf("%s: the unconfigured service is %q, want disabled and inactive", h.name, out)
 		}
 	}
 	key := first.does("rollcall keygen /etc/rollcall/cluster.key 2>/dev/null; cat /etc/rollcall/cluster.key")
@@ -78,24 +78,24 @@ func TestPackages(t *testing.T) {
 		h.upgrades("dpkg -i /mnt/new/rollcall.deb")
 	}
 	if out := first.does("systemctl show -P ActiveState -P NRestarts rollcall-vmd"); out != "active\n0\n" && out != "0\nactive\n" {
-		t.Errorf("the service that runs machines is %q", out)
+		t.Errorf("unexpected state of rollcall-vmd: %q", out)
 	}
 	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vmd")
 	confined := first.does("ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
 	if !strings.Contains(confined, "--- PASS: TestConfine") {
-		t.Errorf("machines have no scopes of their own:\n%s", confined)
+		t.Errorf("VMs do not get their own systemd scopes:\n%s", confined)
 	}
-	// The second command of the hook leaves the service's sandbox, as the manual says.
-	first.does("install -d /etc/rollcall/hooks.d; mkfifo /run/told")
-	first.has("/etc/rollcall/hooks.d/10-tell", "0755", "#!/bin/sh\n[ -z \"$ROLLCALL_REMOVED\" ] ||\n"+
-		"systemd-run --quiet --collect sh -c \"echo $ROLLCALL_REMOVED is gone >/run/told\"\n")
+	// The hook uses systemd-run to leave the service's sandbox, as the manual recommends.
+	first.does("install -d /etc/rollcall/hooks.d; mkfifo /run/hook-output")
+	first.has("/etc/rollcall/hooks.d/10-report", "0755", "#!/bin/sh\n[ -z \"$ROLLCALL_REMOVED\" ] ||\n"+
+		"systemd-run --quiet --collect sh -c \"echo $ROLLCALL_REMOVED is gone >/run/hook-output\"\n")
 	last.does("dpkg --purge rollcall")
-	if out := first.does("timeout 60 cat /run/told"); out != "n3 is gone\n" {
-		t.Errorf("a hook of the service told of the removal: %q", out)
+	if out := first.does("timeout 60 cat /run/hook-output"); out != "n3 is gone\n" {
+		t.Errorf("unexpected output of the hook after the removal: %q", out)
 	}
 	first.does("rollcall wait n3 left -t 60s")
 	if diff := cmp.Diff(before, last.holds()); diff != "" {
-		t.Errorf("purged, the host holds something else (-before +after):\n%s", diff)
+		t.Errorf("the purge did not restore the host's state (-before +after):\n%s", diff)
 	}
 	expectGroups(t, first)
 
@@ -105,32 +105,32 @@ func TestPackages(t *testing.T) {
 	last.does("systemctl enable --now rollcalld && rollcall wait n3 alive -t 60s")
 	last.upgrades("rpm --force-debian -U --force /mnt/new/rollcall.rpm")
 	if out := last.does("rpm --force-debian -V rollcall; rpm --force-debian -qd rollcall"); !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
-		t.Errorf("rpm knows of no manual: %s", out)
+		t.Errorf("rpm does not list the manual: %s", out)
 	}
 	last.does("rpm --force-debian -e rollcall")
 	first.does("rollcall wait n3 left -t 60s")
 	left := strings.Fields(last.does("cd /; find etc/rollcall run/rollcall sys/fs/bpf/rollcall usr/*bin/rollcall* 2>/dev/null | sort"))
 	if diff := cmp.Diff([]string{"etc/rollcall", "etc/rollcall/cluster.key", "etc/rollcall/rollcall.toml"}, left); diff != "" {
-		t.Errorf("removed by rpm, the host has other files of ours (-want +got):\n%s", diff)
+		t.Errorf("unexpected files after rpm -e (-want +got):\n%s", diff)
 	}
 	hosts[1].keepsOneInstallation()
 	hosts[1].waitsInsteadOfRestarting()
 }
 
-// upgrades installs the new package beside the daemon that runs: the cluster keeps its view.
+// upgrade installs the new package while the daemon runs, and checks that the view does not change.
 func (h *host) upgrades(command string) {
 	h.Helper()
 	view := h.view()
 	h.does(command + " && rollcall wait " + h.name + " alive -t 60s")
 	if now := h.view(); now != view {
-		h.Errorf("%s: %s brought another view: %s after %s", h.name, command, now, view)
+		h.Errorf("%s: %s changed the view to %s from %s", h.name, command, now, view)
 	}
 	if out := h.does("rollcall version"); strings.Contains(out, "old") {
-		h.Errorf("%s runs the old daemon: %s", h.name, out)
+		h.Errorf("%s still runs the old version: %s", h.name, out)
 	}
 }
 
-// view tells which view of the cluster the host has.
+// view returns the instance, epoch and hash of the host's view.
 func (h *host) view() string {
 	h.Helper()
 	var d publish.Document
@@ -138,7 +138,8 @@ func (h *host) view() string {
 	return fmt.Sprintf("%d.%d %s", d.Instance, d.Epoch, d.Hash)
 }
 
-// holds lists what a package could leave on a host: files, pins, units, groups, processes, programs at the interface.
+// snapshot lists everything that a package could leave behind: files, pins, user groups, attached programs, processes
+// and units.
 func (h *host) holds() []string {
 	h.Helper()
 	return strings.Split(h.does(`

@@ -1,3 +1,3 @@
-// Package slurm has a Slurm of Debian's packages run on the nodes of a lab, and has Rollcall tell it who is gone, and
-// start virtual machines for it.
+// Package slurm runs Debian's Slurm on the nodes of a lab. It tests that Rollcall reports failed nodes to Slurm, and
+// that it starts and stops VMs at Slurm's request.
 package slurm

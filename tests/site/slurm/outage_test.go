@@ -15,7 +15,8 @@ func TestJobsSurviveOutages(t *testing.T) {
 	r := stand(t, options{
 		nodes:    3,
 		rollcall: func(*rig) string { return `prefer = "n01"` },
-		slurm:    func(*rig) string { return "SlurmdTimeout=300\n" }, // Slurm's default, so that it does nothing by itself
+		// This is Slurm's default, which is too long for Slurm to act by itself.
+		slurm: func(*rig) string { return "SlurmdTimeout=300\n" },
 	})
 	r.write("slurm.toml", "most = 2\nstate_dir = \""+r.dir+"\"\n")
 	sync := r.start("n01", "rollcall", "slurm", "sync")

@@ -16,11 +16,12 @@ import (
 	"rollcall/view/publish"
 )
 
-// virtualHost has a node run virtual machines. It is one line, since it comes before other keys.
+// virtualHost is the configuration that makes n01 a VM host. It is an inline table because other top-level keys follow
+// it.
 const virtualHost = `virtual = { hosts = "n01", bridge = "machines", addresses = "10.79.0.0/24", cpus = 4, memory = "2G", ` +
 	`images = "%[1]s/images", dir = "%[1]s/vmd" }`
 
-// saving has Slurm switch virtual machines on and off.
+// powerSaving is the Slurm configuration for powering VMs up and down.
 const saving = `SlurmctldParameters=cloud_reg_addrs,power_save_interval=1
 ResumeProgram=%[1]s/resume
 ResumeFailProgram=%[1]s/resume-fail
@@ -31,7 +32,7 @@ NodeName=mpi[1-2] CPUs=1 State=CLOUD
 PartitionName=virtual Nodes=mpi[1-2] SuspendTime=2 SuspendTimeout=5 ResumeTimeout=%[2]d
 `
 
-// inMachine is what a machine is there for.
+// guestScript is the service that runs inside each VM. It starts munged and slurmd.
 const inMachine = `#!/bin/sh
 export SLURM_CONF=%[1]s/slurm.conf PATH=/usr/sbin:$PATH
 ip route add default via 10.79.0.254
@@ -42,13 +43,13 @@ munged --force --key-file=%[1]s/munge.key --socket=%[1]s/munge.socket --pid-file
 exec slurmd -D -N $(hostname)
 `
 
-// asSlurm has a program of Slurm's find the lab's daemon, which is not at its usual place.
+// wrapperScript lets a program that Slurm runs find the lab's binaries and API socket.
 const asSlurm = `#!/bin/sh
 export PATH=%s:$PATH ROLLCALL_SOCKET=%s
 exec %s "$@"
 `
 
-// virtual is a host of machines for Slurm, which waits so many seconds for one.
+// powerOptions returns the options for one VM host. Slurm waits resumeTimeout seconds for a VM to boot.
 func virtual(patience int) options {
 	return options{
 		nodes:    1,
@@ -64,7 +65,7 @@ func virtual(patience int) options {
 	}
 }
 
-// TestPower has Slurm start a virtual machine for a job, and stop it when it has nothing to do.
+// TestPowerSaving checks that Slurm starts a VM for a job, and stops it when it is idle.
 func TestPower(t *testing.T) {
 	r := stand(t, virtual(600))
 	r.image()
@@ -72,34 +73,34 @@ func TestPower(t *testing.T) {
 	r.start("n01", filepath.Join(r.binaries, "rollcall-vmd"), "--config", r.Nodes()[0].Config())
 	r.ask("rollcall", "vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
 	if out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]"); err == nil || !strings.Contains(out, "there is no mpi3; the order stands for the others") {
-		t.Errorf("stop what is not there: %v: %s", err, out)
+		t.Errorf("stopping a VM that does not exist returned %v: %s", err, out)
 	}
-	r.until("the machines are stopped", func() bool { return r.machines() == "stopped stopped" })
+	r.until("the VMs are stopped", func() bool { return r.machines() == "stopped stopped" })
 
 	began := time.Now()
 	if ran := r.ask("srun", "--partition=virtual", "hostname"); ran != "mpi1" {
 		t.Errorf("the job ran on %q", ran)
 	}
-	t.Logf("from the order of a job to its end: %v", time.Since(began).Round(time.Second))
-	r.until("Slurm stops the machine", func() bool { return r.machines() == "stopped stopped" })
+	t.Logf("time from submitting the job to its end: %v", time.Since(began).Round(time.Second))
+	r.until("Slurm stops the VM", func() bool { return r.machines() == "stopped stopped" })
 
-	// A machine that dies is DOWN for Slurm, which switches it off, and would never use it again.
+	// Slurm marks a crashed VM as DOWN and powers it off. Without help it would never use the VM again.
 	r.start("n01", "rollcall", "slurm", "sync")
 	r.ask("sbatch", "--partition=virtual", "--nodelist=mpi2", "--chdir=/", "--output=/dev/null", "--wrap=sleep 600")
 	job := func() string { return r.ask("squeue", "--noheader", "--format=%T") }
 	r.until("the job runs", func() bool { return job() == "RUNNING" && r.node("mpi2") == "allocated" })
 	r.kill()
-	r.until("the job is queued again", func() bool { return job() == "PENDING" })
-	r.until("Slurm may use the machine again", func() bool { return r.node("mpi2") == "idle~" })
+	r.until("the job is requeued", func() bool { return job() == "PENDING" })
+	r.until("Slurm can use the VM again", func() bool { return r.node("mpi2") == "idle~" })
 }
 
-// node gives the state of one, as sinfo has it.
+// nodeState returns the state of a node according to sinfo.
 func (r *rig) node(name string) string {
 	r.Helper()
 	return r.ask("sinfo", "--noheader", "--nodes="+name, "--format=%T")
 }
 
-// kill ends the machine that runs.
+// killVM kills the QEMU process of the running VM.
 func (r *rig) kill() {
 	r.Helper()
 	notes, err := filepath.Glob(r.path("vmd/*/process"))
@@ -114,40 +115,41 @@ func (r *rig) kill() {
 			return
 		}
 	}
-	r.Fatal("no machine runs")
+	r.Fatal("no VM is running")
 }
 
-// TestLate: a machine that does not come in time is not lost to Slurm, and runs for nobody later.
+// TestResumeTimeout checks that a VM that does not boot in time stays available to Slurm, and is stopped so that it
+// does not start later without a job.
 func TestLate(t *testing.T) {
 	r := stand(t, virtual(5))
 	r.images()
 	disk := make([]byte, 1<<20)
-	disk[510], disk[511] = 0x55, 0xaa // it can be booted, as far as one sees
+	disk[510], disk[511] = 0x55, 0xaa // The boot signature makes the image look bootable.
 	r.must(os.WriteFile(r.path("images/disk.img"), disk, 0o644))
 	r.ask("rollcall", "vc", "create", "mpi", "--count", "1", "--image", "disk.img", "--memory", "512M")
 	r.ask("rollcall", "vc", "stop", "mpi")
 	r.ask("sbatch", "--partition=virtual", "--chdir=/", "--output=/dev/null", "--wrap=hostname")
-	// Nobody runs rollcall-vmd.
-	r.until("Slurm waits for the machine", func() bool { return strings.HasSuffix(r.node("mpi1"), "#") && r.machines() == "waits" })
-	r.until("Slurm may use it again", func() bool { return r.node("mpi1") == "idle~" })
+	// The VM cannot start, because rollcall-vmd is not running.
+	r.until("Slurm waits for the VM", func() bool { return strings.HasSuffix(r.node("mpi1"), "#") && r.machines() == "waits" })
+	r.until("Slurm can use the VM again", func() bool { return r.node("mpi1") == "idle~" })
 	if now := r.machines(); now != "stopped" {
-		t.Errorf("the machine is %q", now)
+		t.Errorf("the VM is %q, want stopped", now)
 	}
 	if queue := r.ask("squeue", "--noheader", "--format=%T"); queue != "PENDING" {
-		t.Errorf("the job is %q", queue)
+		t.Errorf("the job is %q, want PENDING", queue)
 	}
 }
 
-// images makes the folder for what machines boot.
+// makeImagesDir creates the directory for boot images.
 func (r *rig) images() {
 	r.Helper()
 	r.must(os.Mkdir(r.path("images"), 0o755))
 	for _, dir := range []string{r.dir, filepath.Dir(r.dir)} {
-		r.must(os.Chmod(dir, 0o711)) // qemu passes through them
+		r.must(os.Chmod(dir, 0o711)) // QEMU must be able to traverse them.
 	}
 }
 
-// image makes what machines boot: a kernel of Debian, and a file system with this host's slurmd and its libraries.
+// buildImage creates the boot images: a Debian kernel, and an initramfs with this host's slurmd and its libraries.
 func (r *rig) image() {
 	r.Helper()
 	kernel, err := machine.Fetch(r.Context(), os.Getenv("ROLLCALL_VM"), "6.1")
@@ -162,7 +164,8 @@ func (r *rig) image() {
 	libraries, err := exec.Command("ldd", programs...).Output()
 	r.must(err)
 	for _, path := range slices.Concat(same, programs, strings.Fields(string(libraries)), []string{"/etc/passwd", "/etc/group"}) {
-		if strings.HasPrefix(path, "/") && !strings.HasSuffix(path, ":") { // ldd says more than paths
+		// Skip the words of ldd's output that are not library paths.
+		if strings.HasPrefix(path, "/") && !strings.HasSuffix(path, ":") {
 			files[path] = path
 		}
 	}
@@ -175,7 +178,7 @@ func (r *rig) image() {
 	}
 }
 
-// machines gives the states of the virtual machines.
+// vmStates returns the states of the VMs, separated by spaces.
 func (r *rig) machines() string {
 	r.Helper()
 	var c publish.VirtualCluster

@@ -20,36 +20,36 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// patience bounds a wait for what must happen; the longest is for Slurm to notice by itself that a node is silent.
+// waitTimeout limits each wait. The longest wait is for Slurm to detect a silent node by itself.
 const patience = 3 * time.Minute
 
-// slurmdTimeout is that of slurm.conf, in seconds.
+// slurmdTimeout is SlurmdTimeout in slurm.conf, in seconds.
 const slurmdTimeout = 10
 
-// rig is a lab whose nodes run slurmd; the first one runs slurmctld as well. All of it has places of its own, and ends
-// with the test.
+// rig is a lab in which every node runs slurmd and the first node also runs slurmctld. All of them use temporary
+// directories and are stopped when the test ends.
 type rig struct {
 	*testing.T
 	*cluster.Cluster
 	binaries, dir string
-	slurmds       map[string]*service // by the lab's name of the node
+	slurmds       map[string]*service // slurmds is keyed by the node's name in the lab.
 	slurmctld     *service
 }
 
-// inSlurm is how Slurm calls a node of the lab: otherwise, so that one has to be found for the other.
+// slurmName returns Slurm's name for a lab node. The names differ on purpose, to test the mapping between them.
 func inSlurm(node string) string { return "c" + strings.TrimLeft(node, "n0") }
 
-// options are what tests need beside the usual.
+// options holds the settings that differ between tests.
 type options struct {
 	nodes    int
-	rollcall func(*rig) string // further lines for the top of rollcall.toml
-	slurm    func(*rig) string // and for the end of slurm.conf
+	rollcall func(*rig) string // rollcall returns extra lines for the top of rollcall.toml.
+	slurm    func(*rig) string // slurm returns extra lines for the end of slurm.conf.
 }
 
 func stand(t *testing.T, o options) *rig {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("needs software of a site: make test-site")
+		t.Skip("requires third-party software; run: make test-site")
 	}
 	r := &rig{T: t, binaries: t.TempDir(), dir: t.TempDir(), slurmds: map[string]*service{}}
 	build := exec.Command("go", "build", "-buildvcs=false", "-o", r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd")
@@ -80,7 +80,7 @@ func stand(t *testing.T, o options) *rig {
 	return r
 }
 
-// inSlurm is how Slurm calls all nodes of the lab.
+// slurmNames returns Slurm's names for all nodes of the lab.
 func (r *rig) inSlurm() (names []string) {
 	for _, node := range r.Names() {
 		names = append(names, inSlurm(node))
@@ -114,7 +114,7 @@ SlurmdTimeout=%[5]d
 %[6]sPartitionName=all Nodes=%[8]s Default=YES
 %[7]s`, host, r.Nodes()[0].IPv4, r.path("munge.socket"), r.dir, slurmdTimeout, nodes.String(), further, hostlist.Fold(r.inSlurm())))
 	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\n", r.dir))
-	r.write("cgroup.conf", "CgroupPlugin=cgroup/v1\n") // which wants nothing of the machine's
+	r.write("cgroup.conf", "CgroupPlugin=cgroup/v1\n") // This plugin needs nothing from the host.
 	key := make([]byte, 128)
 	_, _ = rand.Read(key)
 	r.write("munge.key", string(key))
@@ -132,7 +132,7 @@ func (r *rig) slurmd(node string, more ...string) {
 	r.slurmds[node] = r.start(node, "slurmd", append([]string{"-D", "-N", inSlurm(node)}, more...)...)
 }
 
-// crash cuts a node off and ends all that runs on it.
+// crash disconnects a node and kills all its processes.
 func (r *rig) crash(node string) time.Time {
 	r.Helper()
 	at := time.Now()
@@ -143,11 +143,13 @@ func (r *rig) crash(node string) time.Time {
 	return at
 }
 
-// endJobs ends what is left on a node. Jobs and their slurmstepd outlive the slurmd that started them.
+// killProcesses kills all processes in a node's namespace. Jobs and their slurmstepd outlive the slurmd that started
+// them.
 func (r *rig) endJobs(node string) {
 	r.Helper()
-	r.until("nothing runs on "+node, func() bool {
-		out, _ := exec.Command("ip", "netns", "pids", netlab.Namespace(r.Options().Lab, node)).Output() // it may be gone
+	r.until("no process is left on "+node, func() bool {
+		// The namespace may no longer exist.
+		out, _ := exec.Command("ip", "netns", "pids", netlab.Namespace(r.Options().Lab, node)).Output()
 		left := false
 		for field := range strings.FieldsSeq(string(out)) {
 			if pid, err := strconv.Atoi(field); err == nil && pid != os.Getpid() {
@@ -158,14 +160,14 @@ func (r *rig) endJobs(node string) {
 	})
 }
 
-// service is a process that ends with the test at the latest.
+// service is a background process that is stopped when the test ends.
 type service struct {
 	*exec.Cmd
 	ended chan struct{}
 	said  said
 }
 
-// said is what a service writes.
+// syncBuffer collects the output of a service. It is safe for concurrent use.
 type said struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -183,7 +185,7 @@ func (s *said) String() string {
 	return s.b.String()
 }
 
-// command is one for a node of the lab.
+// command returns a command with the environment of a lab node.
 func (r *rig) command(ctx context.Context, node, name string, args ...string) *exec.Cmd {
 	if name == "rollcall" {
 		name = filepath.Join(r.binaries, name)
@@ -217,13 +219,13 @@ func (r *rig) start(node, name string, args ...string) *service {
 		s.end(syscall.SIGTERM)
 		if r.Failed() {
 			text := s.said.String()
-			r.Logf("%s %s said last:\n%s", name, node, text[max(0, len(text)-3000):])
+			r.Logf("output of %s on %s:\n%s", name, node, text[max(0, len(text)-3000):])
 		}
 	})
 	return s
 }
 
-// end returns when the service has ended.
+// stop signals the service and waits for it to exit. It kills the service after 5 s.
 func (s *service) end(by syscall.Signal) {
 	_ = s.Process.Signal(by)
 	select {
@@ -234,7 +236,7 @@ func (s *service) end(by syscall.Signal) {
 	}
 }
 
-// ask runs a command where slurmctld is, and returns what it prints.
+// run runs a command on the node of slurmctld and returns its output. It fails the test if the command fails.
 func (r *rig) ask(name string, args ...string) string {
 	r.Helper()
 	out, err := r.try(name, args...)
@@ -244,7 +246,7 @@ func (r *rig) ask(name string, args ...string) string {
 	return out
 }
 
-// try is ask where the command may fail.
+// try is like run, but returns the error.
 func (r *rig) try(name string, args ...string) (string, error) {
 	r.Helper()
 	ctx, cancel := context.WithTimeout(r.Context(), patience)
@@ -260,18 +262,18 @@ func (r *rig) try(name string, args ...string) (string, error) {
 	return strings.TrimSpace(out.String()), err
 }
 
-// inState lists the lab's nodes that sinfo has in a state, be they silent or not.
+// inState returns the nodes that sinfo lists in a state, whether or not they are responding.
 func (r *rig) inState(state string) string {
 	r.Helper()
 	return r.ask("sinfo", "--noheader", "--partition=all", "--states="+state, "--format=%N")
 }
 
-// until waits for what nobody tells of.
+// until polls until ok returns true, and returns the current time.
 func (r *rig) until(what string, ok func() bool) time.Time {
 	r.Helper()
 	for began := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
 		if time.Since(began) > patience {
-			r.Fatalf("not within %v: %s", patience, what)
+			r.Fatalf("timed out after %v waiting until %s", patience, what)
 		}
 	}
 	return time.Now()

@@ -17,15 +17,15 @@ import (
 	"rollcall/tests/must"
 )
 
-// atSite skips a test unless it may use what `make test-site` installs.
+// requireSite skips the test unless it runs under "make test-site", which installs the software that it needs.
 func atSite(t testing.TB) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("needs software of a site: make test-site")
+		t.Skip("requires third-party software; run: make test-site")
 	}
 }
 
-// serve has h answer at an address of this host's loopback, a new one where address is empty, until stop is called.
+// serve serves h on a loopback address until stop is called. If address is empty, it picks a free port.
 func serve(t testing.TB, h http.Handler, address string) (at string, stop func()) {
 	t.Helper()
 	if address == "" {
@@ -44,16 +44,17 @@ type browser struct {
 	t   testing.TB
 	ctx context.Context
 
-	mu       sync.Mutex
-	troubles []string // errors that the page or its policy caused
+	mu sync.Mutex
+	// pageErrors holds JavaScript exceptions and logged errors, such as content security policy violations.
+	troubles []string
 }
 
-// open shows the page at an address, on a screen of that size.
+// open loads the page at an address in a viewport of the given size.
 func open(t testing.TB, address string, width, height int64) *browser {
 	t.Helper()
 	ctx, stop := chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(
 		chromedp.DisableGPU, chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
-		chromedp.Env("TMPDIR="+t.TempDir()), // it leaves something there
+		chromedp.Env("TMPDIR="+t.TempDir()), // Chromium leaves temporary files behind.
 	))
 	t.Cleanup(stop)
 	b := &browser{t: t, ctx: ctx}
@@ -80,7 +81,7 @@ func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
 	must.Do(b.t, chromedp.Do(b.ctx, steps...))
 }
 
-// value is what an expression of JavaScript gives in the page.
+// value evaluates a JavaScript expression in the page.
 func value[T any](b *browser, expression string) T {
 	b.t.Helper()
 	v, err := chromedp.Run(b.ctx, chromedp.Evaluate[T](expression))
@@ -90,15 +91,15 @@ func value[T any](b *browser, expression string) T {
 	return v
 }
 
-// sees waits until an expression is true in the page.
+// waitFor waits until a JavaScript expression is true in the page.
 func (b *browser) sees(expression string) {
 	b.t.Helper()
 	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(20*time.Second))); err != nil {
-		b.t.Fatalf("%s: %v; the page says:\n%s", expression, err, value[string](b, "document.body.innerText"))
+		b.t.Fatalf("%s: %v; text of the page:\n%s", expression, err, value[string](b, "document.body.innerText"))
 	}
 }
 
-// reads waits until an element has a text.
+// waitForText waits until an element contains the given text.
 func (b *browser) reads(element, text string) {
 	b.t.Helper()
 	b.sees(fmt.Sprintf("document.querySelector(%q)?.innerText.includes(%q)", element, text))

@@ -1,4 +1,4 @@
-// Package statuspage looks at the picture of a cluster in a browser, as somebody in front of the wall display does.
+// Package statuspage tests the status page in a headless browser.
 package statuspage
 
 import (
@@ -14,9 +14,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// Cluster is a cluster that exists on paper only. It answers the questions of the page, with the documents of a daemon.
+// Cluster is a fake cluster. It answers the status page's API requests with the same documents as a daemon.
 type Cluster struct {
-	publish.Source // of what the page does not ask
+	publish.Source // Source is nil, because the page calls no other method.
 
 	name   string
 	groups []Group
@@ -24,20 +24,20 @@ type Cluster struct {
 	news    publish.Signal
 	mu      sync.Mutex
 	epoch   uint64
-	at      time.Time // of the epoch
+	at      time.Time // at is the time at which the epoch began.
 	valid   bool
-	members []*publish.Member // all nodes, in the view or not
+	members []*publish.Member // members lists all nodes, whether or not they are in the view.
 	named   map[string]*publish.Member
 	events  []publish.EventDocument
 }
 
-// Group is a group of the configuration.
+// Group is a configured group of nodes.
 type Group struct {
 	Name  string
 	Nodes []string
 }
 
-// Racks are groups of equal size.
+// Racks returns groups of equal size.
 func Racks(racks, nodes int) (groups []Group) {
 	for r := range racks {
 		g := Group{Name: fmt.Sprintf("rack%03d", r+1)}
@@ -49,7 +49,7 @@ func Racks(racks, nodes int) (groups []Group) {
 	return groups
 }
 
-// NewCluster is a cluster all of whose nodes are alive.
+// NewCluster returns a cluster in which all nodes are alive.
 func NewCluster(name string, groups []Group) *Cluster {
 	c := &Cluster{name: name, groups: groups, epoch: 1, at: time.Now(), valid: true, named: map[string]*publish.Member{}}
 	for g := range groups {
@@ -61,7 +61,7 @@ func NewCluster(name string, groups []Group) *Cluster {
 	return c
 }
 
-// Handler serves the picture of the cluster as a daemon does.
+// Handler serves the status page and the API, as a daemon does.
 func (c *Cluster) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /v1/", &publish.Server{Source: c})
@@ -69,7 +69,7 @@ func (c *Cluster) Handler() http.Handler {
 	return mux
 }
 
-// change has c changed, and tells those who watch.
+// change calls update with the lock held, and then notifies the watchers.
 func (c *Cluster) change(how func()) {
 	c.mu.Lock()
 	how()
@@ -77,7 +77,8 @@ func (c *Cluster) change(how func()) {
 	c.news.Raise()
 }
 
-// Set changes how nodes fare, by which they may leave the view or come back, and tells why.
+// Set changes the state of nodes in a new epoch, and records an event with the given reason. Depending on the state,
+// the nodes join or leave the view.
 func (c *Cluster) Set(state view.State, why string, nodes ...string) {
 	c.change(func() {
 		c.epoch, c.at = c.epoch+1, time.Now()
@@ -96,14 +97,14 @@ func (c *Cluster) Set(state view.State, why string, nodes ...string) {
 
 func inView(s view.State) bool { return s == view.Alive || s == view.Stale || s == view.Suspect }
 
-// Expect says that a node will be down for an hour.
+// Expect marks a node as expected to be down for an hour.
 func (c *Cluster) Expect(node, why string) {
 	c.change(func() {
 		c.named[node].Expected = &publish.Expected{Until: time.Now().Add(time.Hour), Why: why, By: "root@" + node}
 	})
 }
 
-// Cut has the node asked lose its lease, or get it back.
+// Cut sets whether the serving node has lost its lease.
 func (c *Cluster) Cut(cut bool) { c.change(func() { c.valid = !cut }) }
 
 // Changed implements publish.Source.

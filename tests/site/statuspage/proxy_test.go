@@ -15,7 +15,7 @@ import (
 	"rollcall/view"
 )
 
-// behindNginx has nginx pass on what is asked below /rollcall/, with its defaults, and gives the address of that.
+// behindNginx starts nginx with default settings as a reverse proxy under /rollcall/, and returns that address.
 func behindNginx(t *testing.T, daemon string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -36,7 +36,7 @@ http { access_log off; server { listen %s; location /rollcall/ { proxy_pass http
 		_ = nginx.Process.Signal(syscall.SIGTERM)
 		_ = nginx.Wait()
 		if t.Failed() {
-			t.Logf("nginx said:\n%s", said.String())
+			t.Logf("output of nginx:\n%s", said.String())
 		}
 	})
 	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
@@ -51,7 +51,8 @@ http { access_log off; server { listen %s; location /rollcall/ { proxy_pass http
 	}
 }
 
-// TestPictureBehindNginx shows a crash at once, as without nginx, and says so when nginx lives and the daemon does not.
+// TestPageBehindNginx checks that a crash appears promptly through a reverse proxy, and that the page reports a daemon
+// that is down while nginx is up.
 func TestPictureBehindNginx(t *testing.T) {
 	atSite(t)
 	c := NewCluster("tofu", Racks(1, 8))
@@ -64,6 +65,6 @@ func TestPictureBehindNginx(t *testing.T) {
 	b.reads("#headline", "No answer")
 	b.reads("#view", "Bad Gateway")
 	if said := value[string](b, "document.getElementById('view').innerText"); len(said) > 200 {
-		t.Errorf("the page says %q", said)
+		t.Errorf("the error text is too long: %q", said)
 	}
 }

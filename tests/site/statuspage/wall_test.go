@@ -8,8 +8,8 @@ import (
 	"rollcall/view"
 )
 
-// BenchmarkWall measures the largest cluster on a wall display: from the address to the picture, from a crash to its
-// square, and the memory that the page takes.
+// BenchmarkWall shows the largest cluster on a wall-sized display. It measures the time to the first rendering, the
+// time from a crash to its display, and the page's memory use.
 func BenchmarkWall(b *testing.B) {
 	atSite(b)
 	c := NewCluster("tofu", Racks(248, 256))
@@ -18,7 +18,7 @@ func BenchmarkWall(b *testing.B) {
 	for i := 0; b.Loop(); i++ {
 		page := open(b, at, 1920, 1080)
 		page.reads("#headline", "nodes here")
-		first += value[float64](page, "performance.now()") // since the address was called
+		first += value[float64](page, "performance.now()") // This is the time since navigation started.
 		crash := time.Now()
 		node := fmt.Sprintf("cn%05d", 1000+i)
 		c.Set(view.Gone, "5 rounds unanswered", node)

@@ -11,7 +11,8 @@ import (
 	"rollcall/view"
 )
 
-// marked is the colour of the selected node's square, and inLegend that of a state, both as rgb(…).
+// selectedColor is a JavaScript expression for the color of the selected node's square, in the form rgb(…). legendColor
+// returns the same for a state in the legend.
 const marked = `(() => {
 	const [canvas, mark] = [document.querySelector('canvas'), document.getElementById('mark')];
 	const [r, g, b] = canvas.getContext('2d').getImageData(mark.offsetLeft - canvas.offsetLeft + 2, mark.offsetTop - canvas.offsetTop + 2, 1, 1).data;
@@ -22,7 +23,7 @@ func inLegend(state view.State) string {
 	return fmt.Sprintf(`getComputedStyle([...document.querySelectorAll('#legend button')].find(b => b.innerText.endsWith(%q)), '::before').backgroundColor`, " "+state.String())
 }
 
-// TestPictureShowsACrash looks at a cluster while a node crashes, and asks for the reason.
+// TestPageShowsCrash checks that the page shows a crash, and shows its reason when the node is selected.
 func TestPictureShowsACrash(t *testing.T) {
 	atSite(t)
 	c := NewCluster("tofu", Racks(3, 16))
@@ -52,7 +53,7 @@ func TestPictureShowsACrash(t *testing.T) {
 	}
 }
 
-// TestNamesStayText: whatever a cluster, a group, a node or a reason is called, none of it becomes a part of the page.
+// TestNamesAreEscaped checks that names and reasons are shown as text and never interpreted as HTML.
 func TestNamesStayText(t *testing.T) {
 	atSite(t)
 	const hostile = `<img src=x onerror="document.title='taken'">`
@@ -67,15 +68,15 @@ func TestNamesStayText(t *testing.T) {
 	b.reads("#node", "removed in epoch 2 ("+hostile+")")
 	b.reads("#node", ": "+hostile+" (root@cn2"+hostile+")")
 	if n := value[int](b, "document.images.length"); n != 0 {
-		t.Errorf("%d images in the page", n)
+		t.Errorf("the page contains %d injected images", n)
 	}
 	if title := value[string](b, "document.title"); !strings.HasPrefix(title, "1 of 2 nodes here") {
 		t.Errorf("title %q", title)
 	}
 }
 
-// TestPictureTellsWhenItIsOld cuts the node asked off from its cluster, then ends its daemon and starts it again, which
-// has too many readers at first.
+// TestPageReportsStaleData checks the page's warnings when the serving node loses its lease, when its daemon stops, and
+// when the daemon is overloaded. The page must recover each time.
 func TestPictureTellsWhenItIsOld(t *testing.T) {
 	atSite(t)
 	c := NewCluster("tofu", Racks(1, 3))
@@ -89,16 +90,16 @@ func TestPictureTellsWhenItIsOld(t *testing.T) {
 	stop()
 	b.reads("#headline", "No answer")
 	_, stop = serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, "too many ask", http.StatusServiceUnavailable)
+		http.Error(w, "too many clients", http.StatusServiceUnavailable)
 	}), at)
-	b.reads("#view", "says: too many ask")
+	b.reads("#view", "says: too many clients")
 	stop()
 	serve(t, c.Handler(), at)
 	b.reads("#headline", "3 of 3 nodes here")
 }
 
-// TestPictureOnAPhone has most of the screen for the squares, also where nodes are in all states, and lets go of one
-// that is pressed again, since there is no Escape.
+// TestPageOnPhone checks that the grid gets most of a phone's screen, even if the legend shows every state. Tapping the
+// selected node must deselect it, because a phone has no Escape key.
 func TestPictureOnAPhone(t *testing.T) {
 	atSite(t)
 	c := NewCluster("tofu", Racks(8, 32))
@@ -110,7 +111,7 @@ func TestPictureOnAPhone(t *testing.T) {
 	b.reads("#headline", "nodes here")
 	b.reads("#legend", "frozen")
 	if room := value[float64](b, "document.querySelector('main').clientHeight / innerHeight"); room < 0.6 {
-		t.Errorf("the squares have %.0f %% of the screen", 100*room)
+		t.Errorf("the grid has only %.0f%% of the screen", 100*room)
 	}
 	if wide := value[float64](b, "document.documentElement.scrollWidth - innerWidth"); wide > 0 {
 		t.Errorf("the page is %.0f pixels wider than the screen", wide)
