@@ -21,7 +21,7 @@ import (
 )
 
 // waitTimeout limits how long a test waits for an expected event.
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // alerts and dashboard are the files that operators install.
 const (
@@ -29,7 +29,7 @@ const (
 	dashboard = "../../../cmd/internal/monitoring/dashboard.json"
 )
 
-func atSite(t *testing.T) {
+func requireSite(t *testing.T) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
 		t.Skip("requires third-party software; run: make test-site")
@@ -46,7 +46,7 @@ func promtool(t *testing.T, stdin string, args ...string) {
 }
 
 func TestAlerts(t *testing.T) {
-	atSite(t)
+	requireSite(t)
 	promtool(t, "", "check", "rules", alerts)
 	promtool(t, "", "test", "rules", "alerts.yml")
 }
@@ -75,9 +75,9 @@ func queries(t *testing.T, cluster, exported string) map[string][]string {
 
 // TestPrometheusScrapesCrash crashes a node while Prometheus scrapes the lab. The metrics must show the crash, an alert
 // must become pending, and the dashboard's panels must have data.
-func TestPrometheusReads(t *testing.T) {
-	atSite(t)
-	c := lab(t, cluster.Options{Nodes: 3, Interval: 20 * time.Millisecond})
+func TestPrometheusScrapesCrash(t *testing.T) {
+	requireSite(t)
+	c := startCluster(t, cluster.Options{Nodes: 3, Interval: 20 * time.Millisecond})
 	n01, err := c.Node("n01")
 	must.Do(t, err)
 	promtool(t, metricsOf(t, n01.Socket()), "check", "metrics")
@@ -94,7 +94,7 @@ func TestPrometheusReads(t *testing.T) {
 	p.until(`max(count_over_time(rollcall_detection_duration_seconds_count[1h])) >= bool 2`, "1")
 	for title, exprs := range queries(t, c.Options().Lab, "") {
 		for _, expr := range exprs {
-			answer := p.ask(expr)
+			answer := p.query(expr)
 			if rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines"); answer == "" && !rare {
 				t.Errorf("panel %q has no data for\n%s", title, expr)
 			}
@@ -103,7 +103,7 @@ func TestPrometheusReads(t *testing.T) {
 }
 
 // startCluster starts a cluster whose daemons serve metrics over HTTP.
-func lab(t *testing.T, o cluster.Options) *cluster.Cluster {
+func startCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 	t.Helper()
 	daemon := filepath.Join(t.TempDir(), "rollcalld")
 	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", daemon, "rollcall/cmd/rollcalld").CombinedOutput(); err != nil {
@@ -162,21 +162,21 @@ func (p *prometheus) start(site string) {
 		"scrape_configs: [{job_name: rollcall, static_configs: [%s]}]\n", rules, strings.Join(targets, ", "))
 	must.Do(p, os.WriteFile(config, []byte(text), 0o600))
 	c := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address=127.0.0.1:9090", "--log.level=warn")
-	var said bytes.Buffer
-	c.Stdout, c.Stderr = &said, &said
+	var output bytes.Buffer
+	c.Stdout, c.Stderr = &output, &output
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must.Do(p, p.cluster.Network().Start("n01", c))
 	p.Cleanup(func() {
 		_ = c.Process.Signal(syscall.SIGTERM)
 		_ = c.Wait()
 		if p.Failed() {
-			p.Logf("output of prometheus:\n%s", said.String())
+			p.Logf("output of prometheus:\n%s", output.String())
 		}
 	})
 }
 
 // tryQuery runs an instant query and returns one line per series.
-func (p *prometheus) try(expr string) (string, error) {
+func (p *prometheus) tryQuery(expr string) (string, error) {
 	c := exec.Command("promtool", "query", "instant", "http://127.0.0.1:9090", expr)
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
@@ -187,9 +187,9 @@ func (p *prometheus) try(expr string) (string, error) {
 	return strings.TrimSpace(out.String()), err
 }
 
-func (p *prometheus) ask(expr string) string {
+func (p *prometheus) query(expr string) string {
 	p.Helper()
-	answer, err := p.try(expr)
+	answer, err := p.tryQuery(expr)
 	if err != nil {
 		p.Errorf("%s: %v: %s", expr, err, answer)
 	}
@@ -200,12 +200,12 @@ func (p *prometheus) ask(expr string) string {
 func (p *prometheus) until(expr, want string) {
 	p.Helper()
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		answer, err := p.try(expr)
+		answer, err := p.tryQuery(expr)
 		if err == nil && strings.HasPrefix(answer, "{} => "+want+" @") {
 			return
 		}
-		if time.Since(began) > patience {
-			p.Fatalf("timed out after %v waiting for %s to be %s; last result %q, %v", patience, expr, want, answer, err)
+		if time.Since(began) > waitTimeout {
+			p.Fatalf("timed out after %v waiting for %s to be %s; last result %q, %v", waitTimeout, expr, want, answer, err)
 		}
 	}
 }

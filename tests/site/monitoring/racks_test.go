@@ -14,8 +14,8 @@ import (
 // gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own cluster
 // label, as they do at most sites.
 func TestRackWithoutPower(t *testing.T) {
-	atSite(t)
-	c := lab(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
+	requireSite(t)
+	c := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
 	p := prometheus{t, c}
 	p.start("site-a")
 	p.until(`count(rollcall_view_valid == 1)`, "9")

@@ -5,27 +5,27 @@ import "strings"
 // checkTwoInstallations adds the files of "make install" to a host that has the package, and then removes them. The
 // package and doctor must warn that one unit hides the other. The node must stay in the view, and an unrelated service
 // whose name starts with "rollcall" must not be touched.
-func (h *host) keepsOneInstallation() {
+func (h *host) checkTwoInstallations() {
 	h.Helper()
 	const unit = "systemctl show -P FragmentPath rollcalld"
-	h.has("/etc/systemd/system/rollcall-backup.service", "0644", "[Service]\nExecStart=/bin/sleep infinity\n")
-	h.does("systemctl daemon-reload; systemctl start rollcall-backup; install -D /dev/null /usr/local/share/man/man1/rollcall-backup.1")
-	h.does("cp -r /mnt/local/usr /; systemctl daemon-reload; systemctl restart rollcalld; rollcall wait " + h.name + " alive -t 60s")
-	if said := h.does("dpkg -i /mnt/new/rollcall.deb 2>&1"); !strings.Contains(said, " /usr/local/lib/systemd/system/rollcalld.service ") {
-		h.Errorf("%s: the package does not warn that its unit is hidden:\n%s", h.name, said)
+	h.writeFile("/etc/systemd/system/rollcall-backup.service", "0644", "[Service]\nExecStart=/bin/sleep infinity\n")
+	h.run("systemctl daemon-reload; systemctl start rollcall-backup; install -D /dev/null /usr/local/share/man/man1/rollcall-backup.1")
+	h.run("cp -r /mnt/local/usr /; systemctl daemon-reload; systemctl restart rollcalld; rollcall wait " + h.name + " alive -t 60s")
+	if output := h.run("dpkg -i /mnt/new/rollcall.deb 2>&1"); !strings.Contains(output, " /usr/local/lib/systemd/system/rollcalld.service ") {
+		h.Errorf("%s: the package does not warn that its unit is hidden:\n%s", h.name, output)
 	}
-	if said := h.does("rollcall doctor"); !strings.Contains(said, "/usr/local/lib/systemd/system/rollcalld.service hides /usr/lib/") {
-		h.Errorf("%s: doctor does not warn that the package's unit is hidden:\n%s", h.name, said)
+	if output := h.run("rollcall doctor"); !strings.Contains(output, "/usr/local/lib/systemd/system/rollcalld.service hides /usr/lib/") {
+		h.Errorf("%s: doctor does not warn that the package's unit is hidden:\n%s", h.name, output)
 	}
 	view := h.view()
-	h.does("PREFIX=/usr/local DESTDIR= /mnt/cmd/internal/packaging/install.sh --remove")
-	if now := h.does("/usr/bin/rollcall wait " + h.name + " alive -t 60s; " + unit); !strings.HasSuffix(now, "/lib/systemd/system/rollcalld.service\n") || strings.Contains(now, "local") {
+	h.run("PREFIX=/usr/local DESTDIR= /mnt/cmd/internal/packaging/install.sh --remove")
+	if now := h.run("/usr/bin/rollcall wait " + h.name + " alive -t 60s; " + unit); !strings.HasSuffix(now, "/lib/systemd/system/rollcalld.service\n") || strings.Contains(now, "local") {
 		h.Errorf("%s: the service uses the wrong unit file: %s", h.name, now)
 	}
 	if now := h.view(); now != view {
 		h.Errorf("%s: uninstalling changed the view to %s from %s", h.name, now, view)
 	}
-	if changed := h.does("dpkg -V rollcall; find /usr/local -name '*rollcall*'; systemctl is-active rollcall-backup; systemctl is-enabled rollcalld"); changed !=
+	if changed := h.run("dpkg -V rollcall; find /usr/local -name '*rollcall*'; systemctl is-active rollcall-backup; systemctl is-enabled rollcalld"); changed !=
 		"/usr/local/share/man/man1/rollcall-backup.1\nactive\nenabled\n" {
 		h.Errorf("%s: unexpected state after uninstalling:\n%s", h.name, changed)
 	}
@@ -33,32 +33,32 @@ func (h *host) keepsOneInstallation() {
 
 // checkWaitsInsteadOfRestarting prevents the daemon from starting in several ways. The daemon must keep running, both
 // it and doctor must report the problem, and it must continue when the problem is fixed.
-func (h *host) waitsInsteadOfRestarting() {
+func (h *host) checkWaitsInsteadOfRestarting() {
 	h.Helper()
-	h.does("cp -p /etc/rollcall/cluster.key /run/key")
-	for _, c := range []struct{ cause, says, mend string }{
+	h.run("cp -p /etc/rollcall/cluster.key /run/key")
+	for _, c := range []struct{ cause, message, fix string }{
 		{"chown nobody /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key"},
 		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key", "which signs the frames of this node's group", "cp -p /run/key /etc/rollcall/cluster.key"},
 		{"systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'; sleep 1",
 			"address already in use", "systemctl stop squatter"},
 	} {
-		h.does("systemctl stop rollcalld; " + c.cause)
-		if said := h.does("rollcall doctor 2>&1 || true"); !strings.Contains(said, "this host cannot run rollcalld") {
-			h.Errorf("%s: %s: unexpected output of doctor before the start:\n%s", h.name, c.cause, said)
+		h.run("systemctl stop rollcalld; " + c.cause)
+		if output := h.run("rollcall doctor 2>&1 || true"); !strings.Contains(output, "this host cannot run rollcalld") {
+			h.Errorf("%s: %s: unexpected output of doctor before the start:\n%s", h.name, c.cause, output)
 		}
-		h.does("systemctl start rollcalld")
-		if said := h.does("systemctl show -P StatusText rollcalld"); !strings.Contains(said, c.says) {
-			h.Errorf("%s: %s: unexpected service status: %s", h.name, c.cause, said)
+		h.run("systemctl start rollcalld")
+		if output := h.run("systemctl show -P StatusText rollcalld"); !strings.Contains(output, c.message) {
+			h.Errorf("%s: %s: unexpected service status: %s", h.name, c.cause, output)
 		}
-		if said := h.does("rollcall doctor 2>&1 || true"); !strings.Contains(said, c.says) {
-			h.Errorf("%s: %s: unexpected output of doctor:\n%s", h.name, c.cause, said)
+		if output := h.run("rollcall doctor 2>&1 || true"); !strings.Contains(output, c.message) {
+			h.Errorf("%s: %s: unexpected output of doctor:\n%s", h.name, c.cause, output)
 		}
-		h.does(c.mend + "; rollcall wait " + h.name + " alive -t 60s")
-		if n := h.does("systemctl show -P NRestarts rollcalld"); n != "0\n" {
+		h.run(c.fix + "; rollcall wait " + h.name + " alive -t 60s")
+		if n := h.run("systemctl show -P NRestarts rollcalld"); n != "0\n" {
 			h.Errorf("%s: %s: the daemon was restarted %s times", h.name, c.cause, n)
 		}
 	}
-	h.does("systemctl stop rollcalld; sed -i 's/^founders.*/founders = \"n1\"/' /etc/rollcall/rollcall.toml; rm -r /var/lib/rollcall")
-	h.does("mount --bind /var/lib /var/lib; mount -o remount,bind,ro /var/lib")
-	h.does("systemctl start rollcalld; rollcall wait " + h.name + " alive -t 60s; rollcall doctor; umount /var/lib")
+	h.run("systemctl stop rollcalld; sed -i 's/^founders.*/founders = \"n1\"/' /etc/rollcall/rollcall.toml; rm -r /var/lib/rollcall")
+	h.run("mount --bind /var/lib /var/lib; mount -o remount,bind,ro /var/lib")
+	h.run("systemctl start rollcalld; rollcall wait " + h.name + " alive -t 60s; rollcall doctor; umount /var/lib")
 }

@@ -13,7 +13,7 @@ import (
 func (h *host) nodeset(args ...string) string {
 	h.Helper()
 	settings := h.TempDir()
-	groups := "[Main]\ndefault: rollcall\n" + h.does("cat /etc/clustershell/groups.conf.d/rollcall.conf")
+	groups := "[Main]\ndefault: rollcall\n" + h.run("cat /etc/clustershell/groups.conf.d/rollcall.conf")
 	if err := os.WriteFile(filepath.Join(settings, "groups.conf"), []byte(groups), 0o644); err != nil {
 		h.Fatal(err)
 	}

@@ -21,20 +21,20 @@ import (
 )
 
 // debianCache is the Debian root file system that is reused between runs. Delete it to get a newer one.
-const kept = tree + "/bin/site/debian-12.tar"
+const debianCache = tree + "/bin/site/debian-12.tar"
 
 // debian unpacks a Debian 12 root file system with systemd, and builds it first if it is not cached.
 func debian(t *testing.T) string {
 	t.Helper()
-	if _, err := os.Stat(kept); errors.Is(err, fs.ErrNotExist) {
-		must.Do(t, os.MkdirAll(filepath.Dir(kept), 0o755))
-		made := strings.TrimSuffix(kept, ".tar") + ".new.tar"
+	if _, err := os.Stat(debianCache); errors.Is(err, fs.ErrNotExist) {
+		must.Do(t, os.MkdirAll(filepath.Dir(debianCache), 0o755))
+		made := strings.TrimSuffix(debianCache, ".tar") + ".new.tar"
 		run(t, "mmdebstrap", "--quiet", "--mode=root", "--variant=essential", "--include=iproute2,passwd,rpm,systemd-sysv",
 			"bookworm", strings.TrimPrefix(made, tree+"/"))
-		must.Do(t, os.Rename(made, kept))
+		must.Do(t, os.Rename(made, debianCache))
 	}
 	dir := t.TempDir()
-	run(t, "tar", "-xf", strings.TrimPrefix(kept, tree+"/"), "-C", dir, "--exclude=./dev/*")
+	run(t, "tar", "-xf", strings.TrimPrefix(debianCache, tree+"/"), "-C", dir, "--exclude=./dev/*")
 	return dir
 }
 
@@ -121,7 +121,7 @@ func start(t *testing.T, packages string, names ...string) (hosts []*host) {
 		hosts = append(hosts, &host{t, name, c.Process.Pid})
 	}
 	for _, h := range hosts {
-		h.booted(sockets[h.name])
+		h.waitForBoot(sockets[h.name])
 	}
 	return hosts
 }
@@ -156,22 +156,22 @@ func removeGroup(t *testing.T, dir string) {
 }
 
 // waitForBoot waits until the container's systemd sends READY=1 to the notification socket.
-func (h *host) booted(socket *net.UnixConn) {
+func (h *host) waitForBoot(socket *net.UnixConn) {
 	h.Helper()
 	must.Do(h, socket.SetReadDeadline(time.Now().Add(time.Minute)))
-	for said := make([]byte, 4096); ; {
-		n, err := socket.Read(said)
+	for output := make([]byte, 4096); ; {
+		n, err := socket.Read(output)
 		if err != nil {
 			h.Fatalf("wait for %s to boot: %v", h.name, err)
 		}
-		if strings.Contains(string(said[:n]), "READY=1") {
+		if strings.Contains(string(output[:n]), "READY=1") {
 			return
 		}
 	}
 }
 
 // run runs a shell command in the container and returns its output. It fails the test if the command fails.
-func (h *host) does(line string) string {
+func (h *host) run(line string) string {
 	h.Helper()
 	out, err := h.command(line).Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
@@ -190,7 +190,7 @@ func (h *host) command(line string) *exec.Cmd {
 }
 
 // writeFile writes a file in the container.
-func (h *host) has(path, mode, text string) {
+func (h *host) writeFile(path, mode, text string) {
 	h.Helper()
 	c := h.command("install -m " + mode + " /dev/stdin " + path)
 	c.Stdin = strings.NewReader(text)

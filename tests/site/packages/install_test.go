@@ -15,7 +15,7 @@ import (
 const tree = "../../.."
 
 // requireSite skips the test unless it runs under "make test-site", which installs the software that it needs.
-func atSite(t *testing.T) {
+func requireSite(t *testing.T) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
 		t.Skip("requires third-party software; run: make test-site")
@@ -65,7 +65,7 @@ func expectManual(t *testing.T, dir string) {
 
 // TestMakeInstall installs under a custom prefix and uninstalls again. The operator's key must remain.
 func TestMakeInstall(t *testing.T) {
-	atSite(t)
+	requireSite(t)
 	root := t.TempDir()
 	where := []string{"DESTDIR=" + root, "PREFIX=/opt/rollcall", "VERSION=old"}
 	own := filepath.Join(root, "/etc/rollcall/cluster.key")

@@ -48,7 +48,7 @@ func build(t *testing.T, dir, name string, args ...string) {
 // TestPackages follows the life cycle of the packages. Three hosts install the .deb and upgrade it while the cluster
 // runs, and one host purges it. That host then does the same with the .rpm.
 func TestPackages(t *testing.T) {
-	atSite(t)
+	requireSite(t)
 	packages := t.TempDir()
 	build(t, packages+"/old", "make", "packages", "VERSION=old")
 	build(t, packages+"/new", "make", "packages", "VERSION=new")
@@ -59,73 +59,73 @@ func TestPackages(t *testing.T) {
 	run(t, "cp", "-r", "--parents", "cmd/internal/packaging", packages)
 	hosts := start(t, packages, "n1", "n2", "n3")
 	first, last := hosts[0], hosts[2]
-	before := last.holds()
+	before := last.snapshot()
 
 	for _, h := range hosts {
-		h.does("dpkg -i /mnt/old/rollcall.deb")
-		if out := h.does("systemctl is-enabled rollcalld || systemctl is-active rollcalld || true"); out != "disabled\ninactive\n" {
+		h.run("dpkg -i /mnt/old/rollcall.deb")
+		if out := h.run("systemctl is-enabled rollcalld || systemctl is-active rollcalld || true"); out != "disabled\ninactive\n" {
 			t.Errorf("%s: the unconfigured service is %q, want disabled and inactive", h.name, out)
 		}
 	}
-	key := first.does("rollcall keygen /etc/rollcall/cluster.key 2>/dev/null; cat /etc/rollcall/cluster.key")
+	key := first.run("rollcall keygen /etc/rollcall/cluster.key 2>/dev/null; cat /etc/rollcall/cluster.key")
 	for _, h := range hosts {
-		h.has("/etc/rollcall/cluster.key", "0400", key)
-		h.has("/etc/rollcall/rollcall.toml", "0644", configuration)
-		h.does("systemctl enable --now rollcalld")
+		h.writeFile("/etc/rollcall/cluster.key", "0400", key)
+		h.writeFile("/etc/rollcall/rollcall.toml", "0644", configuration)
+		h.run("systemctl enable --now rollcalld")
 	}
-	first.does("rollcall wait 'n[1-3]' alive -t 60s && systemctl enable --now rollcall-vmd")
+	first.run("rollcall wait 'n[1-3]' alive -t 60s && systemctl enable --now rollcall-vmd")
 	for _, h := range hosts {
-		h.upgrades("dpkg -i /mnt/new/rollcall.deb")
+		h.upgrade("dpkg -i /mnt/new/rollcall.deb")
 	}
-	if out := first.does("systemctl show -P ActiveState -P NRestarts rollcall-vmd"); out != "active\n0\n" && out != "0\nactive\n" {
+	if out := first.run("systemctl show -P ActiveState -P NRestarts rollcall-vmd"); out != "active\n0\n" && out != "0\nactive\n" {
 		t.Errorf("unexpected state of rollcall-vmd: %q", out)
 	}
 	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vmd")
-	confined := first.does("ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
+	confined := first.run("ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
 	if !strings.Contains(confined, "--- PASS: TestConfine") {
 		t.Errorf("VMs do not get their own systemd scopes:\n%s", confined)
 	}
 	// The hook uses systemd-run to leave the service's sandbox, as the manual recommends.
-	first.does("install -d /etc/rollcall/hooks.d; mkfifo /run/hook-output")
-	first.has("/etc/rollcall/hooks.d/10-report", "0755", "#!/bin/sh\n[ -z \"$ROLLCALL_REMOVED\" ] ||\n"+
+	first.run("install -d /etc/rollcall/hooks.d; mkfifo /run/hook-output")
+	first.writeFile("/etc/rollcall/hooks.d/10-report", "0755", "#!/bin/sh\n[ -z \"$ROLLCALL_REMOVED\" ] ||\n"+
 		"systemd-run --quiet --collect sh -c \"echo $ROLLCALL_REMOVED is gone >/run/hook-output\"\n")
-	last.does("dpkg --purge rollcall")
-	if out := first.does("timeout 60 cat /run/hook-output"); out != "n3 is gone\n" {
+	last.run("dpkg --purge rollcall")
+	if out := first.run("timeout 60 cat /run/hook-output"); out != "n3 is gone\n" {
 		t.Errorf("unexpected output of the hook after the removal: %q", out)
 	}
-	first.does("rollcall wait n3 left -t 60s")
-	if diff := cmp.Diff(before, last.holds()); diff != "" {
+	first.run("rollcall wait n3 left -t 60s")
+	if diff := cmp.Diff(before, last.snapshot()); diff != "" {
 		t.Errorf("the purge did not restore the host's state (-before +after):\n%s", diff)
 	}
 	expectGroups(t, first)
 
-	last.does("rpm --force-debian -i /mnt/old/rollcall.rpm")
-	last.has("/etc/rollcall/cluster.key", "0400", key)
-	last.has("/etc/rollcall/rollcall.toml", "0644", configuration)
-	last.does("systemctl enable --now rollcalld && rollcall wait n3 alive -t 60s")
-	last.upgrades("rpm --force-debian -U --force /mnt/new/rollcall.rpm")
-	if out := last.does("rpm --force-debian -V rollcall; rpm --force-debian -qd rollcall"); !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
+	last.run("rpm --force-debian -i /mnt/old/rollcall.rpm")
+	last.writeFile("/etc/rollcall/cluster.key", "0400", key)
+	last.writeFile("/etc/rollcall/rollcall.toml", "0644", configuration)
+	last.run("systemctl enable --now rollcalld && rollcall wait n3 alive -t 60s")
+	last.upgrade("rpm --force-debian -U --force /mnt/new/rollcall.rpm")
+	if out := last.run("rpm --force-debian -V rollcall; rpm --force-debian -qd rollcall"); !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
 		t.Errorf("rpm does not list the manual: %s", out)
 	}
-	last.does("rpm --force-debian -e rollcall")
-	first.does("rollcall wait n3 left -t 60s")
-	left := strings.Fields(last.does("cd /; find etc/rollcall run/rollcall sys/fs/bpf/rollcall usr/*bin/rollcall* 2>/dev/null | sort"))
+	last.run("rpm --force-debian -e rollcall")
+	first.run("rollcall wait n3 left -t 60s")
+	left := strings.Fields(last.run("cd /; find etc/rollcall run/rollcall sys/fs/bpf/rollcall usr/*bin/rollcall* 2>/dev/null | sort"))
 	if diff := cmp.Diff([]string{"etc/rollcall", "etc/rollcall/cluster.key", "etc/rollcall/rollcall.toml"}, left); diff != "" {
 		t.Errorf("unexpected files after rpm -e (-want +got):\n%s", diff)
 	}
-	hosts[1].keepsOneInstallation()
-	hosts[1].waitsInsteadOfRestarting()
+	hosts[1].checkTwoInstallations()
+	hosts[1].checkWaitsInsteadOfRestarting()
 }
 
 // upgrade installs the new package while the daemon runs, and checks that the view does not change.
-func (h *host) upgrades(command string) {
+func (h *host) upgrade(command string) {
 	h.Helper()
 	view := h.view()
-	h.does(command + " && rollcall wait " + h.name + " alive -t 60s")
+	h.run(command + " && rollcall wait " + h.name + " alive -t 60s")
 	if now := h.view(); now != view {
 		h.Errorf("%s: %s changed the view to %s from %s", h.name, command, now, view)
 	}
-	if out := h.does("rollcall version"); strings.Contains(out, "old") {
+	if out := h.run("rollcall version"); strings.Contains(out, "old") {
 		h.Errorf("%s still runs the old version: %s", h.name, out)
 	}
 }
@@ -134,15 +134,15 @@ func (h *host) upgrades(command string) {
 func (h *host) view() string {
 	h.Helper()
 	var d publish.Document
-	must.Do(h, json.Unmarshal([]byte(h.does("rollcall view -o json")), &d))
+	must.Do(h, json.Unmarshal([]byte(h.run("rollcall view -o json")), &d))
 	return fmt.Sprintf("%d.%d %s", d.Instance, d.Epoch, d.Hash)
 }
 
 // snapshot lists everything that a package could leave behind: files, pins, user groups, attached programs, processes
 // and units.
-func (h *host) holds() []string {
+func (h *host) snapshot() []string {
 	h.Helper()
-	return strings.Split(h.does(`
+	return strings.Split(h.run(`
 find / /run /sys/fs/bpf -xdev ! -path '/var/log/*' ! -path '/run/systemd/*' ! -path '/run/log/*' | sort
 cat /etc/group /etc/gshadow
 ip -details link show eth0

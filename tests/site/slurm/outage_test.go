@@ -12,7 +12,7 @@ import (
 // With the default grace period, a job survives a short outage and a longer announced one. It ends when its node has
 // been out for the grace period, and without waiting if its node reboots.
 func TestJobsSurviveOutages(t *testing.T) {
-	r := stand(t, options{
+	r := startRig(t, options{
 		nodes:    3,
 		rollcall: func(*rig) string { return `prefer = "n01"` },
 		// This is Slurm's default, which is too long for Slurm to act by itself.
@@ -22,13 +22,13 @@ func TestJobsSurviveOutages(t *testing.T) {
 	sync := r.start("n01", "rollcall", "slurm", "sync")
 	logs := func(line string) {
 		r.Helper()
-		r.until("the service logs "+line, func() bool { return strings.Contains(sync.said.String(), line) })
+		r.until("the service logs "+line, func() bool { return strings.Contains(sync.output.String(), line) })
 	}
 	runs := func(job string) bool {
-		return r.ask("squeue", "--noheader", "--jobs="+job, "--states=all", "--format=%T") == "RUNNING"
+		return r.run("squeue", "--noheader", "--jobs="+job, "--states=all", "--format=%T") == "RUNNING"
 	}
 	submit := func(node string) string {
-		job := r.ask("sbatch", "--parsable", "--no-requeue", "--output=/dev/null", "--nodelist="+inSlurm(node), "--wrap=sleep 600")
+		job := r.run("sbatch", "--parsable", "--no-requeue", "--output=/dev/null", "--nodelist="+slurmName(node), "--wrap=sleep 600")
 		r.until("the job runs", func() bool { return runs(job) })
 		return job
 	}
@@ -38,19 +38,19 @@ func TestJobsSurviveOutages(t *testing.T) {
 	logs("c3: left alone until its grace period ends")
 	time.Sleep(1500 * time.Millisecond)
 	r.must(r.Heal("n03"))
-	r.ask("rollcall", "wait", "n03", "alive")
+	r.run("rollcall", "wait", "n03", "alive")
 	if !runs(job) {
 		t.Fatal("the job did not survive an outage of 1.5 s")
 	}
 
-	r.ask("rollcall", "expect", "outage", "--all", "--for=1h", "--reason=switch upgrade")
+	r.run("rollcall", "expect", "outage", "--all", "--for=1h", "--reason=switch upgrade")
 	r.must(r.Cut(netlab.Closed, "n03"))
 	time.Sleep(view.DefaultGracePeriod + 2*time.Second)
-	if status := r.ask("rollcall", "slurm", "status"); !runs(job) || !strings.Contains(status, "network outage was announced") {
+	if status := r.run("rollcall", "slurm", "status"); !runs(job) || !strings.Contains(status, "network outage was announced") {
 		t.Fatalf("the job runs during an announced outage: %v\n%s", runs(job), status)
 	}
 	ended := time.Now().Truncate(time.Millisecond)
-	r.ask("rollcall", "expect", "clear", "--all", "--outage")
+	r.run("rollcall", "expect", "clear", "--all", "--outage")
 	down := r.until("the job ends", func() bool { return !runs(job) })
 	if waited := down.Sub(ended); waited < view.DefaultGracePeriod {
 		t.Errorf("the job ended %v after the announcement did, which is less than the grace period", waited)

@@ -22,7 +22,7 @@ const virtualHost = `virtual = { hosts = "n01", bridge = "machines", addresses =
 	`images = "%[1]s/images", dir = "%[1]s/vmd" }`
 
 // powerSaving is the Slurm configuration for powering VMs up and down.
-const saving = `SlurmctldParameters=cloud_reg_addrs,power_save_interval=1
+const powerSaving = `SlurmctldParameters=cloud_reg_addrs,power_save_interval=1
 ResumeProgram=%[1]s/resume
 ResumeFailProgram=%[1]s/resume-fail
 SuspendProgram=%[1]s/suspend
@@ -33,7 +33,7 @@ PartitionName=virtual Nodes=mpi[1-2] SuspendTime=2 SuspendTimeout=5 ResumeTimeou
 `
 
 // guestScript is the service that runs inside each VM. It starts munged and slurmd.
-const inMachine = `#!/bin/sh
+const guestScript = `#!/bin/sh
 export SLURM_CONF=%[1]s/slurm.conf PATH=/usr/sbin:$PATH
 ip route add default via 10.79.0.254
 mkdir -p /run %[1]s/$(hostname)
@@ -44,13 +44,13 @@ exec slurmd -D -N $(hostname)
 `
 
 // wrapperScript lets a program that Slurm runs find the lab's binaries and API socket.
-const asSlurm = `#!/bin/sh
+const wrapperScript = `#!/bin/sh
 export PATH=%s:$PATH ROLLCALL_SOCKET=%s
 exec %s "$@"
 `
 
 // powerOptions returns the options for one VM host. Slurm waits resumeTimeout seconds for a VM to boot.
-func virtual(patience int) options {
+func powerOptions(resumeTimeout int) options {
 	return options{
 		nodes:    1,
 		rollcall: func(r *rig) string { return fmt.Sprintf(virtualHost, r.dir) },
@@ -58,50 +58,50 @@ func virtual(patience int) options {
 			for _, name := range []string{"resume", "resume-fail", "suspend"} {
 				script, err := filepath.Abs("../../../cmd/internal/cli/slurm/" + name + ".sh")
 				r.must(err)
-				r.must(os.WriteFile(r.path(name), fmt.Appendf(nil, asSlurm, r.binaries, r.socket("n01"), script), 0o755))
+				r.must(os.WriteFile(r.path(name), fmt.Appendf(nil, wrapperScript, r.binaries, r.socket("n01"), script), 0o755))
 			}
-			return fmt.Sprintf(saving, r.dir, patience)
+			return fmt.Sprintf(powerSaving, r.dir, resumeTimeout)
 		},
 	}
 }
 
 // TestPowerSaving checks that Slurm starts a VM for a job, and stops it when it is idle.
-func TestPower(t *testing.T) {
-	r := stand(t, virtual(600))
-	r.image()
-	r.ask("sh", "-ec", "ip link add machines type bridge; ip link set machines up; ip address add 10.79.0.254/24 dev machines")
+func TestPowerSaving(t *testing.T) {
+	r := startRig(t, powerOptions(600))
+	r.buildImage()
+	r.run("sh", "-ec", "ip link add machines type bridge; ip link set machines up; ip address add 10.79.0.254/24 dev machines")
 	r.start("n01", filepath.Join(r.binaries, "rollcall-vmd"), "--config", r.Nodes()[0].Config())
-	r.ask("rollcall", "vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
+	r.run("rollcall", "vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
 	if out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]"); err == nil || !strings.Contains(out, "there is no mpi3; the order stands for the others") {
 		t.Errorf("stopping a VM that does not exist returned %v: %s", err, out)
 	}
-	r.until("the VMs are stopped", func() bool { return r.machines() == "stopped stopped" })
+	r.until("the VMs are stopped", func() bool { return r.vmStates() == "stopped stopped" })
 
 	began := time.Now()
-	if ran := r.ask("srun", "--partition=virtual", "hostname"); ran != "mpi1" {
+	if ran := r.run("srun", "--partition=virtual", "hostname"); ran != "mpi1" {
 		t.Errorf("the job ran on %q", ran)
 	}
 	t.Logf("time from submitting the job to its end: %v", time.Since(began).Round(time.Second))
-	r.until("Slurm stops the VM", func() bool { return r.machines() == "stopped stopped" })
+	r.until("Slurm stops the VM", func() bool { return r.vmStates() == "stopped stopped" })
 
 	// Slurm marks a crashed VM as DOWN and powers it off. Without help it would never use the VM again.
 	r.start("n01", "rollcall", "slurm", "sync")
-	r.ask("sbatch", "--partition=virtual", "--nodelist=mpi2", "--chdir=/", "--output=/dev/null", "--wrap=sleep 600")
-	job := func() string { return r.ask("squeue", "--noheader", "--format=%T") }
-	r.until("the job runs", func() bool { return job() == "RUNNING" && r.node("mpi2") == "allocated" })
-	r.kill()
+	r.run("sbatch", "--partition=virtual", "--nodelist=mpi2", "--chdir=/", "--output=/dev/null", "--wrap=sleep 600")
+	job := func() string { return r.run("squeue", "--noheader", "--format=%T") }
+	r.until("the job runs", func() bool { return job() == "RUNNING" && r.nodeState("mpi2") == "allocated" })
+	r.killVM()
 	r.until("the job is requeued", func() bool { return job() == "PENDING" })
-	r.until("Slurm can use the VM again", func() bool { return r.node("mpi2") == "idle~" })
+	r.until("Slurm can use the VM again", func() bool { return r.nodeState("mpi2") == "idle~" })
 }
 
 // nodeState returns the state of a node according to sinfo.
-func (r *rig) node(name string) string {
+func (r *rig) nodeState(name string) string {
 	r.Helper()
-	return r.ask("sinfo", "--noheader", "--nodes="+name, "--format=%T")
+	return r.run("sinfo", "--noheader", "--nodes="+name, "--format=%T")
 }
 
 // killVM kills the QEMU process of the running VM.
-func (r *rig) kill() {
+func (r *rig) killVM() {
 	r.Helper()
 	notes, err := filepath.Glob(r.path("vmd/*/process"))
 	r.must(err)
@@ -120,28 +120,28 @@ func (r *rig) kill() {
 
 // TestResumeTimeout checks that a VM that does not boot in time stays available to Slurm, and is stopped so that it
 // does not start later without a job.
-func TestLate(t *testing.T) {
-	r := stand(t, virtual(5))
-	r.images()
+func TestResumeTimeout(t *testing.T) {
+	r := startRig(t, powerOptions(5))
+	r.makeImagesDir()
 	disk := make([]byte, 1<<20)
 	disk[510], disk[511] = 0x55, 0xaa // The boot signature makes the image look bootable.
 	r.must(os.WriteFile(r.path("images/disk.img"), disk, 0o644))
-	r.ask("rollcall", "vc", "create", "mpi", "--count", "1", "--image", "disk.img", "--memory", "512M")
-	r.ask("rollcall", "vc", "stop", "mpi")
-	r.ask("sbatch", "--partition=virtual", "--chdir=/", "--output=/dev/null", "--wrap=hostname")
+	r.run("rollcall", "vc", "create", "mpi", "--count", "1", "--image", "disk.img", "--memory", "512M")
+	r.run("rollcall", "vc", "stop", "mpi")
+	r.run("sbatch", "--partition=virtual", "--chdir=/", "--output=/dev/null", "--wrap=hostname")
 	// The VM cannot start, because rollcall-vmd is not running.
-	r.until("Slurm waits for the VM", func() bool { return strings.HasSuffix(r.node("mpi1"), "#") && r.machines() == "waits" })
-	r.until("Slurm can use the VM again", func() bool { return r.node("mpi1") == "idle~" })
-	if now := r.machines(); now != "stopped" {
+	r.until("Slurm waits for the VM", func() bool { return strings.HasSuffix(r.nodeState("mpi1"), "#") && r.vmStates() == "waits" })
+	r.until("Slurm can use the VM again", func() bool { return r.nodeState("mpi1") == "idle~" })
+	if now := r.vmStates(); now != "stopped" {
 		t.Errorf("the VM is %q, want stopped", now)
 	}
-	if queue := r.ask("squeue", "--noheader", "--format=%T"); queue != "PENDING" {
+	if queue := r.run("squeue", "--noheader", "--format=%T"); queue != "PENDING" {
 		t.Errorf("the job is %q, want PENDING", queue)
 	}
 }
 
 // makeImagesDir creates the directory for boot images.
-func (r *rig) images() {
+func (r *rig) makeImagesDir() {
 	r.Helper()
 	r.must(os.Mkdir(r.path("images"), 0o755))
 	for _, dir := range []string{r.dir, filepath.Dir(r.dir)} {
@@ -150,7 +150,7 @@ func (r *rig) images() {
 }
 
 // buildImage creates the boot images: a Debian kernel, and an initramfs with this host's slurmd and its libraries.
-func (r *rig) image() {
+func (r *rig) buildImage() {
 	r.Helper()
 	kernel, err := machine.Fetch(r.Context(), os.Getenv("ROLLCALL_VM"), "6.1")
 	r.must(err)
@@ -169,8 +169,8 @@ func (r *rig) image() {
 			files[path] = path
 		}
 	}
-	r.images()
-	r.must(os.WriteFile(r.path("service"), fmt.Appendf(nil, inMachine, r.dir), 0o755))
+	r.makeImagesDir()
+	r.must(os.WriteFile(r.path("service"), fmt.Appendf(nil, guestScript, r.dir), 0o755))
 	r.must(kernel.Initramfs(r.Context(), r.path("images/node.img"), files))
 	out, err := exec.Command("install", "-m", "0644", kernel.Image(), r.path("images/vmlinuz")).CombinedOutput()
 	if err != nil {
@@ -179,10 +179,10 @@ func (r *rig) image() {
 }
 
 // vmStates returns the states of the VMs, separated by spaces.
-func (r *rig) machines() string {
+func (r *rig) vmStates() string {
 	r.Helper()
 	var c publish.VirtualCluster
-	r.must(json.Unmarshal([]byte(r.ask("rollcall", "vc", "show", "mpi", "-o", "json")), &c))
+	r.must(json.Unmarshal([]byte(r.run("rollcall", "vc", "show", "mpi", "-o", "json")), &c))
 	var states []string
 	for _, m := range c.Machines {
 		states = append(states, string(m.State))

@@ -9,9 +9,9 @@ import (
 
 // TestAdministratorReasonsAreKept checks that Rollcall preserves a reason that an administrator has set, even when it
 // reports a crash of that node. It also checks that the service resumes a node whose crash it missed.
-func TestWords(t *testing.T) {
-	r := stand(t, options{nodes: 4, rollcall: func(*rig) string { return `prefer = "n01"` }, slurm: func(*rig) string { return "" }})
-	shown := func(node string) string { return r.ask("scontrol", "show", "node", inSlurm(node)) }
+func TestAdministratorReasonsAreKept(t *testing.T) {
+	r := startRig(t, options{nodes: 4, rollcall: func(*rig) string { return `prefer = "n01"` }, slurm: func(*rig) string { return "" }})
+	shown := func(node string) string { return r.run("scontrol", "show", "node", slurmName(node)) }
 	back := func(node string) {
 		r.must(r.Clear(node))
 		r.must(r.Boot(node))
@@ -22,12 +22,12 @@ func TestWords(t *testing.T) {
 	sync := r.start("n01", "rollcall", "slurm", "sync")
 
 	// A draining node crashes while it runs a job.
-	r.ask("sbatch", "--nodelist=c2", "--chdir=/", "--output=/dev/null", "--wrap=sleep 600")
-	r.until("the job runs", func() bool { return r.ask("squeue", "--noheader", "--format=%T") == "RUNNING" })
-	r.ask("scontrol", "update", "NodeName=c2", "State=DRAIN", "Reason=bad DIMM")
+	r.run("sbatch", "--nodelist=c2", "--chdir=/", "--output=/dev/null", "--wrap=sleep 600")
+	r.until("the job runs", func() bool { return r.run("squeue", "--noheader", "--format=%T") == "RUNNING" })
+	r.run("scontrol", "update", "NodeName=c2", "State=DRAIN", "Reason=bad DIMM")
 	r.crash("n02")
-	r.until("Rollcall reports the crash to Slurm", func() bool { return strings.Contains(sync.said.String(), "NodeName=c2 State=DOWN Reason=bad DIMM") })
-	r.until("the job is requeued", func() bool { return r.ask("squeue", "--noheader", "--format=%T") == "PENDING" })
+	r.until("Rollcall reports the crash to Slurm", func() bool { return strings.Contains(sync.output.String(), "NodeName=c2 State=DOWN Reason=bad DIMM") })
+	r.until("the job is requeued", func() bool { return r.run("squeue", "--noheader", "--format=%T") == "PENDING" })
 	if now := shown("n02"); !strings.Contains(now, "State=DOWN+DRAIN") || !strings.Contains(now, "Reason=bad DIMM [") {
 		t.Errorf("unexpected state of the draining node:\n%s", now)
 	}
@@ -35,18 +35,18 @@ func TestWords(t *testing.T) {
 	// An administrator appends a note to Rollcall's reason, so the node must not be resumed.
 	r.crash("n03")
 	r.until("the node is DOWN", func() bool { return strings.Contains(shown("n03"), "State=DOWN ") })
-	why := r.ask("sinfo", "--noheader", "--nodes=c3", "--format=%E")
-	r.ask("scontrol", "update", "NodeName=c3", "Reason="+why+"; bad PSU, keep out")
+	why := r.run("sinfo", "--noheader", "--nodes=c3", "--format=%E")
+	r.run("scontrol", "update", "NodeName=c3", "Reason="+why+"; bad PSU, keep out")
 	back("n03")
-	r.until("the node has rejoined", func() bool { return strings.Contains(r.ask("rollcall", "view", "-o", "nodeset", "-s", "alive"), "3") })
-	if says := r.ask("rollcall", "slurm", "status"); strings.Contains(says, "c3") {
-		t.Errorf("status still lists the node that the administrator keeps down:\n%s", says)
+	r.until("the node has rejoined", func() bool { return strings.Contains(r.run("rollcall", "view", "-o", "nodeset", "-s", "alive"), "3") })
+	if status := r.run("rollcall", "slurm", "status"); strings.Contains(status, "c3") {
+		t.Errorf("status still lists the node that the administrator keeps down:\n%s", status)
 	}
 
 	// A node crashes and returns while the service is not running.
-	sync.end(syscall.SIGTERM)
+	sync.stop(syscall.SIGTERM)
 	r.crash("n04")
-	r.ask("rollcall", "wait", "n04", "gone")
+	r.run("rollcall", "wait", "n04", "gone")
 	time.Sleep(2 * time.Second) // Slurm compares the boot time with the last response in whole seconds.
 	back("n04")
 	r.until("Slurm detects the reboot", func() bool { return strings.Contains(shown("n04"), "Reason=Node unexpectedly rebooted") })

@@ -21,7 +21,7 @@ import (
 )
 
 // waitTimeout limits each wait. The longest wait is for Slurm to detect a silent node by itself.
-const patience = 3 * time.Minute
+const waitTimeout = 3 * time.Minute
 
 // slurmdTimeout is SlurmdTimeout in slurm.conf, in seconds.
 const slurmdTimeout = 10
@@ -37,7 +37,7 @@ type rig struct {
 }
 
 // slurmName returns Slurm's name for a lab node. The names differ on purpose, to test the mapping between them.
-func inSlurm(node string) string { return "c" + strings.TrimLeft(node, "n0") }
+func slurmName(node string) string { return "c" + strings.TrimLeft(node, "n0") }
 
 // options holds the settings that differ between tests.
 type options struct {
@@ -46,7 +46,7 @@ type options struct {
 	slurm    func(*rig) string // slurm returns extra lines for the end of slurm.conf.
 }
 
-func stand(t *testing.T, o options) *rig {
+func startRig(t *testing.T, o options) *rig {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
 		t.Skip("requires third-party software; run: make test-site")
@@ -64,7 +64,7 @@ func stand(t *testing.T, o options) *rig {
 	r.must(err)
 	t.Cleanup(func() {
 		for _, node := range r.Names() {
-			r.endJobs(node)
+			r.killProcesses(node)
 		}
 		r.must(r.Down())
 	})
@@ -76,27 +76,27 @@ func stand(t *testing.T, o options) *rig {
 	for _, node := range r.Names() {
 		r.slurmd(node)
 	}
-	r.until("all nodes are idle", func() bool { return r.inState("idle") == hostlist.Fold(r.inSlurm()) })
+	r.until("all nodes are idle", func() bool { return r.inState("idle") == hostlist.Fold(r.slurmNames()) })
 	return r
 }
 
 // slurmNames returns Slurm's names for all nodes of the lab.
-func (r *rig) inSlurm() (names []string) {
+func (r *rig) slurmNames() (names []string) {
 	for _, node := range r.Names() {
-		names = append(names, inSlurm(node))
+		names = append(names, slurmName(node))
 	}
 	return names
 }
 
 func (r *rig) path(name string) string { return filepath.Join(r.dir, name) }
 
-func (r *rig) configure(further string) {
+func (r *rig) configure(extra string) {
 	r.Helper()
 	host, err := os.Hostname()
 	r.must(err)
 	var nodes strings.Builder
 	for _, n := range r.Nodes() {
-		fmt.Fprintf(&nodes, "NodeName=%s NodeHostname=%s NodeAddr=%s CPUs=1 State=UNKNOWN\n", inSlurm(n.Name), n.Name, n.IPv4)
+		fmt.Fprintf(&nodes, "NodeName=%s NodeHostname=%s NodeAddr=%s CPUs=1 State=UNKNOWN\n", slurmName(n.Name), n.Name, n.IPv4)
 	}
 	r.write("slurm.conf", fmt.Sprintf(`ClusterName=lab
 SlurmctldHost=%s(%s)
@@ -112,7 +112,7 @@ SelectType=select/linear
 ReturnToService=0
 SlurmdTimeout=%[5]d
 %[6]sPartitionName=all Nodes=%[8]s Default=YES
-%[7]s`, host, r.Nodes()[0].IPv4, r.path("munge.socket"), r.dir, slurmdTimeout, nodes.String(), further, hostlist.Fold(r.inSlurm())))
+%[7]s`, host, r.Nodes()[0].IPv4, r.path("munge.socket"), r.dir, slurmdTimeout, nodes.String(), extra, hostlist.Fold(r.slurmNames())))
 	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\n", r.dir))
 	r.write("cgroup.conf", "CgroupPlugin=cgroup/v1\n") // This plugin needs nothing from the host.
 	key := make([]byte, 128)
@@ -128,8 +128,8 @@ func (r *rig) write(name, text string) {
 
 func (r *rig) slurmd(node string, more ...string) {
 	r.Helper()
-	r.must(os.MkdirAll(r.path(inSlurm(node)), 0o700))
-	r.slurmds[node] = r.start(node, "slurmd", append([]string{"-D", "-N", inSlurm(node)}, more...)...)
+	r.must(os.MkdirAll(r.path(slurmName(node)), 0o700))
+	r.slurmds[node] = r.start(node, "slurmd", append([]string{"-D", "-N", slurmName(node)}, more...)...)
 }
 
 // crash disconnects a node and kills all its processes.
@@ -137,15 +137,15 @@ func (r *rig) crash(node string) time.Time {
 	r.Helper()
 	at := time.Now()
 	_, err := r.Crash(node)
-	r.slurmds[node].end(syscall.SIGKILL)
+	r.slurmds[node].stop(syscall.SIGKILL)
 	r.must(err)
-	r.endJobs(node)
+	r.killProcesses(node)
 	return at
 }
 
 // killProcesses kills all processes in a node's namespace. Jobs and their slurmstepd outlive the slurmd that started
 // them.
-func (r *rig) endJobs(node string) {
+func (r *rig) killProcesses(node string) {
 	r.Helper()
 	r.until("no process is left on "+node, func() bool {
 		// The namespace may no longer exist.
@@ -163,23 +163,23 @@ func (r *rig) endJobs(node string) {
 // service is a background process that is stopped when the test ends.
 type service struct {
 	*exec.Cmd
-	ended chan struct{}
-	said  said
+	ended  chan struct{}
+	output syncBuffer
 }
 
 // syncBuffer collects the output of a service. It is safe for concurrent use.
-type said struct {
+type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (s *said) Write(b []byte) (int, error) {
+func (s *syncBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.Write(b)
 }
 
-func (s *said) String() string {
+func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.String()
@@ -209,16 +209,16 @@ func (r *rig) start(node, name string, args ...string) *service {
 	r.Helper()
 	c := r.command(context.Background(), node, name, args...)
 	s := &service{Cmd: c, ended: make(chan struct{})}
-	c.Stdout, c.Stderr = &s.said, &s.said
+	c.Stdout, c.Stderr = &s.output, &s.output
 	r.must(r.Network().Start(node, c))
 	go func() {
 		defer close(s.ended)
 		_ = c.Wait()
 	}()
 	r.Cleanup(func() {
-		s.end(syscall.SIGTERM)
+		s.stop(syscall.SIGTERM)
 		if r.Failed() {
-			text := s.said.String()
+			text := s.output.String()
 			r.Logf("output of %s on %s:\n%s", name, node, text[max(0, len(text)-3000):])
 		}
 	})
@@ -226,7 +226,7 @@ func (r *rig) start(node, name string, args ...string) *service {
 }
 
 // stop signals the service and waits for it to exit. It kills the service after 5 s.
-func (s *service) end(by syscall.Signal) {
+func (s *service) stop(by syscall.Signal) {
 	_ = s.Process.Signal(by)
 	select {
 	case <-s.ended:
@@ -237,7 +237,7 @@ func (s *service) end(by syscall.Signal) {
 }
 
 // run runs a command on the node of slurmctld and returns its output. It fails the test if the command fails.
-func (r *rig) ask(name string, args ...string) string {
+func (r *rig) run(name string, args ...string) string {
 	r.Helper()
 	out, err := r.try(name, args...)
 	if err != nil {
@@ -249,15 +249,15 @@ func (r *rig) ask(name string, args ...string) string {
 // try is like run, but returns the error.
 func (r *rig) try(name string, args ...string) (string, error) {
 	r.Helper()
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), waitTimeout)
 	defer cancel()
 	c := r.command(ctx, "n01", name, args...)
-	var out, said bytes.Buffer
-	c.Stdout, c.Stderr = &out, &said
+	var out, stderr bytes.Buffer
+	c.Stdout, c.Stderr = &out, &stderr
 	r.must(r.Network().Start("n01", c))
 	err := c.Wait()
 	if err != nil {
-		out.Write(said.Bytes())
+		out.Write(stderr.Bytes())
 	}
 	return strings.TrimSpace(out.String()), err
 }
@@ -265,15 +265,15 @@ func (r *rig) try(name string, args ...string) (string, error) {
 // inState returns the nodes that sinfo lists in a state, whether or not they are responding.
 func (r *rig) inState(state string) string {
 	r.Helper()
-	return r.ask("sinfo", "--noheader", "--partition=all", "--states="+state, "--format=%N")
+	return r.run("sinfo", "--noheader", "--partition=all", "--states="+state, "--format=%N")
 }
 
 // until polls until ok returns true, and returns the current time.
 func (r *rig) until(what string, ok func() bool) time.Time {
 	r.Helper()
 	for began := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > patience {
-			r.Fatalf("timed out after %v waiting until %s", patience, what)
+		if time.Since(began) > waitTimeout {
+			r.Fatalf("timed out after %v waiting until %s", waitTimeout, what)
 		}
 	}
 	return time.Now()

@@ -10,15 +10,17 @@ import (
 // TestSync tests "rollcall slurm sync" while nodes crash and return, and while slurmctld and the service itself
 // restart.
 func TestSync(t *testing.T) {
-	r := stand(t, options{nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" }, slurm: func(*rig) string { return "" }})
-	reason := func(node string) string { return r.ask("sinfo", "--noheader", "--nodes="+inSlurm(node), "--format=%E") }
+	r := startRig(t, options{nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" }, slurm: func(*rig) string { return "" }})
+	reason := func(node string) string {
+		return r.run("sinfo", "--noheader", "--nodes="+slurmName(node), "--format=%E")
+	}
 
 	// For comparison, measure how long Slurm needs by itself. Only slurmd is killed on this node, so Rollcall does not
 	// act.
 	alone := time.Now()
-	r.slurmds["n04"].end(syscall.SIGKILL)
+	r.slurmds["n04"].stop(syscall.SIGKILL)
 
-	r.ask("scontrol", "update", "NodeName=c2", "State=DOWN", "Reason=bad DIMM")
+	r.run("scontrol", "update", "NodeName=c2", "State=DOWN", "Reason=bad DIMM")
 	sync := r.start("n01", "rollcall", "slurm", "sync")
 
 	crashed := r.crash("n03")
@@ -30,11 +32,11 @@ func TestSync(t *testing.T) {
 	}
 
 	// Restarting the service must change nothing, and the node must not be resumed before its slurmd responds.
-	sync.end(syscall.SIGTERM)
+	sync.stop(syscall.SIGTERM)
 	sync = r.start("n01", "rollcall", "slurm", "sync")
 	r.must(r.Clear("n03"))
 	r.must(r.Boot("n03"))
-	r.until("the service waits for slurmd", func() bool { return strings.Contains(sync.said.String(), "c3: back, but its slurmd is silent") })
+	r.until("the service waits for slurmd", func() bool { return strings.Contains(sync.output.String(), "c3: back, but its slurmd is silent") })
 	if now := reason("n03"); now != why {
 		t.Errorf("the reason changed from %q to %q", why, now)
 	}
@@ -42,9 +44,9 @@ func TestSync(t *testing.T) {
 	r.until("the node is resumed", func() bool { return strings.Contains(r.inState("idle"), "3") })
 
 	// A crash must not be missed while slurmctld is down.
-	r.slurmctld.end(syscall.SIGTERM)
+	r.slurmctld.stop(syscall.SIGTERM)
 	r.crash("n03")
-	r.until("the service reports that slurmctld is down", func() bool { return strings.Contains(sync.said.String(), "paused, and will retry") })
+	r.until("the service reports that slurmctld is down", func() bool { return strings.Contains(sync.output.String(), "paused, and will retry") })
 	r.slurmctld = r.start("n01", "slurmctld", "-D")
 	r.until("slurmctld answers", func() bool { _, err := r.try("scontrol", "ping"); return err == nil })
 	r.until("the node is DOWN", func() bool { return strings.HasPrefix(reason("n03"), "rollcall: ") })
@@ -52,13 +54,13 @@ func TestSync(t *testing.T) {
 	// The administrator's state and reason must be kept when the node crashes. Once the administrator resumes the node,
 	// marking it DOWN exceeds the rate limit.
 	r.crash("n02")
-	r.until("the service skips the node", func() bool { return strings.Contains(sync.said.String(), "c2: left alone") })
+	r.until("the service skips the node", func() bool { return strings.Contains(sync.output.String(), "c2: left alone") })
 	if why := reason("n02"); why != "bad DIMM" {
 		t.Errorf("the administrator's reason changed to %q", why)
 	}
-	r.ask("scontrol", "update", "NodeName=c2", "State=RESUME")
-	r.until("the rate limit holds the node back", func() bool { return strings.Contains(r.ask("rollcall", "slurm", "status"), "held") })
-	r.ask("rollcall", "slurm", "confirm")
+	r.run("scontrol", "update", "NodeName=c2", "State=RESUME")
+	r.until("the rate limit holds the node back", func() bool { return strings.Contains(r.run("rollcall", "slurm", "status"), "held") })
+	r.run("rollcall", "slurm", "confirm")
 	if why := reason("n02"); !strings.HasSuffix(why, "(confirmed)") {
 		t.Errorf("unexpected reason %q after confirmation", why)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // requireSite skips the test unless it runs under "make test-site", which installs the software that it needs.
-func atSite(t testing.TB) {
+func requireSite(t testing.TB) {
 	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") != "1" {
 		t.Skip("requires third-party software; run: make test-site")
@@ -46,7 +46,7 @@ type browser struct {
 
 	mu sync.Mutex
 	// pageErrors holds JavaScript exceptions and logged errors, such as content security policy violations.
-	troubles []string
+	pageErrors []string
 }
 
 // open loads the page at an address in a viewport of the given size.
@@ -68,10 +68,10 @@ func (b *browser) listen(event any) {
 	defer b.mu.Unlock()
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		b.troubles = append(b.troubles, e.ExceptionDetails.Text)
+		b.pageErrors = append(b.pageErrors, e.ExceptionDetails.Text)
 	case *log.EventEntryAdded:
 		if e.Entry.Level == log.EntryLevelError {
-			b.troubles = append(b.troubles, e.Entry.Text)
+			b.pageErrors = append(b.pageErrors, e.Entry.Text)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func value[T any](b *browser, expression string) T {
 }
 
 // waitFor waits until a JavaScript expression is true in the page.
-func (b *browser) sees(expression string) {
+func (b *browser) waitFor(expression string) {
 	b.t.Helper()
 	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(20*time.Second))); err != nil {
 		b.t.Fatalf("%s: %v; text of the page:\n%s", expression, err, value[string](b, "document.body.innerText"))
@@ -100,7 +100,7 @@ func (b *browser) sees(expression string) {
 }
 
 // waitForText waits until an element contains the given text.
-func (b *browser) reads(element, text string) {
+func (b *browser) waitForText(element, text string) {
 	b.t.Helper()
-	b.sees(fmt.Sprintf("document.querySelector(%q)?.innerText.includes(%q)", element, text))
+	b.waitFor(fmt.Sprintf("document.querySelector(%q)?.innerText.includes(%q)", element, text))
 }

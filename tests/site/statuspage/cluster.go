@@ -21,7 +21,7 @@ type Cluster struct {
 	name   string
 	groups []Group
 
-	news    publish.Signal
+	changed publish.Signal
 	mu      sync.Mutex
 	epoch   uint64
 	at      time.Time // at is the time at which the epoch began.
@@ -70,11 +70,11 @@ func (c *Cluster) Handler() http.Handler {
 }
 
 // change calls update with the lock held, and then notifies the watchers.
-func (c *Cluster) change(how func()) {
+func (c *Cluster) change(update func()) {
 	c.mu.Lock()
-	how()
+	update()
 	c.mu.Unlock()
-	c.news.Raise()
+	c.changed.Raise()
 }
 
 // Set changes the state of nodes in a new epoch, and records an event with the given reason. Depending on the state,
@@ -108,7 +108,7 @@ func (c *Cluster) Expect(node, why string) {
 func (c *Cluster) Cut(cut bool) { c.change(func() { c.valid = !cut }) }
 
 // Changed implements publish.Source.
-func (c *Cluster) Changed() <-chan struct{} { return c.news.Changed() }
+func (c *Cluster) Changed() <-chan struct{} { return c.changed.Changed() }
 
 // View implements publish.Source.
 func (c *Cluster) View() publish.Document {

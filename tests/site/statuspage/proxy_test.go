@@ -28,15 +28,15 @@ func behindNginx(t *testing.T, daemon string) string {
 http { access_log off; server { listen %s; location /rollcall/ { proxy_pass http://%s/; } } }`, dir, at, daemon)
 	must.Do(t, os.WriteFile(config, []byte(text), 0o600))
 	nginx := exec.Command("nginx", "-c", config)
-	var said bytes.Buffer
-	nginx.Stdout, nginx.Stderr = &said, &said
+	var output bytes.Buffer
+	nginx.Stdout, nginx.Stderr = &output, &output
 	nginx.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must.Do(t, nginx.Start())
 	t.Cleanup(func() {
 		_ = nginx.Process.Signal(syscall.SIGTERM)
 		_ = nginx.Wait()
 		if t.Failed() {
-			t.Logf("output of nginx:\n%s", said.String())
+			t.Logf("output of nginx:\n%s", output.String())
 		}
 	})
 	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
@@ -53,18 +53,18 @@ http { access_log off; server { listen %s; location /rollcall/ { proxy_pass http
 
 // TestPageBehindNginx checks that a crash appears promptly through a reverse proxy, and that the page reports a daemon
 // that is down while nginx is up.
-func TestPictureBehindNginx(t *testing.T) {
-	atSite(t)
+func TestPageBehindNginx(t *testing.T) {
+	requireSite(t)
 	c := NewCluster("tofu", Racks(1, 8))
 	daemon, stop := serve(t, c.Handler(), "")
 	b := open(t, behindNginx(t, daemon), 1280, 800)
-	b.reads("#headline", "8 of 8 nodes here")
+	b.waitForText("#headline", "8 of 8 nodes here")
 	c.Set(view.Gone, "5 rounds unanswered", "cn00005")
-	b.reads("#headline", "7 of 8 nodes here")
+	b.waitForText("#headline", "7 of 8 nodes here")
 	stop()
-	b.reads("#headline", "No answer")
-	b.reads("#view", "Bad Gateway")
-	if said := value[string](b, "document.getElementById('view').innerText"); len(said) > 200 {
-		t.Errorf("the error text is too long: %q", said)
+	b.waitForText("#headline", "No answer")
+	b.waitForText("#view", "Bad Gateway")
+	if output := value[string](b, "document.getElementById('view').innerText"); len(output) > 200 {
+		t.Errorf("the error text is too long: %q", output)
 	}
 }
