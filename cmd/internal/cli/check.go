@@ -121,7 +121,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		if warning.given != "" || critical.given != "" {
 			staleHealth = healthWarning
 			if err := a.markStaleInOtherGroups(ctx, d, s.Node); err != nil {
-				f.add(healthWarning, "cannot look for stale nodes in other groups: %v", err)
+				f.add(healthWarning, "cannot check for stale nodes in other groups: %v", err)
 			}
 		}
 		if stale := staleNodes(d); len(stale) > 0 {

@@ -265,9 +265,9 @@ func (a *app) openTopology(path string) (*os.File, error) {
 		return f, err
 	}
 	if filepath.Base(path) == other {
-		beside := filepath.Join(filepath.Dir(path), preferred)
-		if _, err := os.Stat(beside); err == nil {
-			a.note("reading %s as requested, but Slurm ignores it and reads %s", path, beside)
+		sibling := filepath.Join(filepath.Dir(path), preferred)
+		if _, err := os.Stat(sibling); err == nil {
+			a.note("reading %s as requested, but Slurm ignores it and reads %s", path, sibling)
 		}
 	}
 	return os.Open(path)

@@ -134,7 +134,7 @@ var capabilities = []capability{
 	{"CAP_PERFMON", unix.CAP_PERFMON, "only attach = \"socket\" works"},
 	{"CAP_NET_ADMIN", unix.CAP_NET_ADMIN, "only attach = \"socket\" works"},
 	{"CAP_NET_RAW", unix.CAP_NET_RAW, "transport = \"ether\" does not work"},
-	{"CAP_SYS_NICE", unix.CAP_SYS_NICE, "the daemon gets no real-time priority, so a busy host can starve it"},
+	{"CAP_SYS_NICE", unix.CAP_SYS_NICE, "the daemon gets no real-time priority and a busy host can starve it"},
 	{"CAP_IPC_LOCK", unix.CAP_IPC_LOCK, "the daemon's memory may be swapped out"},
 }
 
@@ -142,7 +142,7 @@ func checkCapabilities() []finding {
 	var found []finding
 	for _, c := range capabilities {
 		if !dataplane.Capable(c.number) {
-			found = append(found, finding{"capabilities", verdictNote, c.name + " is missing: " + c.without,
+			found = append(found, finding{"capabilities", verdictNote, c.name + " is missing, so " + c.without,
 				"run rollcalld as root, or with AmbientCapabilities=" + c.name})
 		}
 	}
@@ -307,7 +307,7 @@ func checkInterface(c *config.Config, name string) finding {
 		return checkWithoutEthernet(c, d, what)
 	case c.Attach == dataplane.AttachSocket:
 	case d.Door != "":
-		what += ", served by " + d.Door
+		what += ", attached: " + d.Door
 	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC && d.XDP != "":
 		return finding{"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP, `set attach = "tc", which works next to it, or detach it with ` + d.XDPOff}
 	case c.Attach == dataplane.AttachNative && d.Fragile:
@@ -363,7 +363,7 @@ func checkState(c *config.Config) []finding {
 	}
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err == nil && s.Blocks > 0 && (s.Bfree == 0 || s.Files > 0 && s.Ffree == 0) {
-		return []finding{{"state", verdictNote, fmt.Sprintf("the disk of state_dir %s is full: %s", c.StateDir, without), "free some space"}}
+		return []finding{{"state", verdictNote, fmt.Sprintf("the file system of state_dir %s is full; %s", c.StateDir, without), "free some space"}}
 	}
 	if err := disk.LeaveRoom(dir); err != nil {
 		return []finding{{"state", verdictNote, "events are not saved: " + err.Error(), ""}}

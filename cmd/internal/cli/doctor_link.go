@@ -20,7 +20,7 @@ func checkWithoutEthernet(c *config.Config, d *dataplane.Device, what string) fi
 	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC:
 		return finding{"interface", verdictFail, what + ", which XDP needs", `set attach = "auto"`}
 	case d.Door != "":
-		what += ", served by " + d.Door
+		what += ", attached: " + d.Door
 	}
 	return okFinding("interface", what+": the kernel answers through TC")
 }

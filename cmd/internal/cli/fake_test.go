@@ -392,7 +392,7 @@ func (f *fake) Provide(_ context.Context, o publish.VirtualOrder) error {
 	if o.Spec != nil {
 		spec = fmt.Sprintf(" %+v", *o.Spec)
 	}
-	return fmt.Errorf("ordered: %s %q %d%s", o.Kind, o.Names, o.Count, spec)
+	return fmt.Errorf("requested: %s %q %d%s", o.Kind, o.Names, o.Count, spec)
 }
 
 // Console returns a console that prints the VM's name and closes.

@@ -71,8 +71,8 @@ func (a *app) keyRotateCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rotate FILE",
 		Short: "Add the next key to a key file",
-		Long: `Generate the next key and add it to the key file. Nodes that load the file accept both keys. This is
-the first step of a rotation; rollcall key --help lists all steps.`,
+		Long: `Generate the next key and add it to the key file. Nodes that load the file accept both keys. This
+is the first step of a rotation; rollcall key --help lists all steps.`,
 		Example:           "  rollcall key rotate /etc/rollcall/cluster.key",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(files),

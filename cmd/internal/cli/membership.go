@@ -204,10 +204,10 @@ func (a *app) simpleCommand(verb publish.Verb, c *cobra.Command, done string) *c
 }
 
 // requestCommand is like simpleCommand, but builds the request after the flags are parsed.
-func (a *app) requestCommand(order func() (publish.Order, error), c *cobra.Command, done string) *cobra.Command {
+func (a *app) requestCommand(request func() (publish.Order, error), c *cobra.Command, done string) *cobra.Command {
 	c.Args = exactly(0)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		o, err := order()
+		o, err := request()
 		if err != nil {
 			return err
 		}

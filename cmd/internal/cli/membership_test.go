@@ -30,13 +30,13 @@ func TestHostIsShuttingDown(t *testing.T) {
 
 // TestRecoverRequiresClusterName checks that recover sends its request only after the user types the cluster's name.
 func TestRecoverRequiresClusterName(t *testing.T) {
-	for typed, ordered := range map[string]bool{"tofu\n": true, " tofu ": true, "yes\n": false, "": false, strings.Repeat("tofu", 100): false} {
+	for typed, sent := range map[string]bool{"tofu\n": true, " tofu ": true, "yes\n": false, "": false, strings.Repeat("tofu", 100): false} {
 		f := start(t)
 		var out, errs bytes.Buffer
 		env := environment{stdin: strings.NewReader(typed), stdout: &out, stderr: &errs, getenv: func(string) string { return f.socket }}
 		code := run(t.Context(), env, []string{"recover"})
 		f.mu.Lock()
-		if (code == exitOK) != ordered || (len(f.requests) == 1 && f.requests[0].Verb == publish.Recover) != ordered {
+		if (code == exitOK) != sent || (len(f.requests) == 1 && f.requests[0].Verb == publish.Recover) != sent {
 			t.Errorf("typed %.20q: exit %d, requests %v\n%s", typed, code, f.requests, &errs)
 		}
 		f.mu.Unlock()

@@ -150,7 +150,7 @@ func describeReplies(n *publish.NodeDocument) string {
 		text += ", round trip " + time.Duration(n.RTTNS).Round(time.Microsecond).String()
 	}
 	if n.AgentExited {
-		return text + ", its daemon has exited"
+		return text + ", daemon exited"
 	}
 	return text + ", daemon silent for " + age(n.AgentAgeMS)
 }

@@ -113,7 +113,7 @@ type slurmStatus struct {
 	Instance  uint32          `json:"instance"`
 	Epoch     uint64          `json:"epoch"`
 	Valid     bool            `json:"valid"`
-	Brake     slurm.RateLimit `json:"brake"`
+	RateLimit slurm.RateLimit `json:"brake"`
 	Strangers []string        `json:"strangers"` // Strangers lists the Slurm nodes that match no Rollcall node.
 	Nodes     []slurmNode     `json:"nodes"`     // Nodes omits nodes whose verdict is "fine".
 }
@@ -154,7 +154,7 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 	}
 	d := assessment.View
 	doc := slurmStatus{
-		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, Brake: assessment.RateLimit,
+		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, RateLimit: assessment.RateLimit,
 		Strangers: append([]string{}, assessment.Strangers...), Nodes: []slurmNode{},
 	}
 	for _, j := range assessment.Nodes {
@@ -176,7 +176,7 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 // slurmTable prints one row for each set of nodes with the same status.
 func (a *app) slurmTable(doc *slurmStatus, known int) error {
 	if !a.noHeader {
-		a.note("%d Slurm nodes are known to Rollcall; rate limit: %v", known, doc.Brake)
+		a.note("%d Slurm nodes are known to Rollcall; rate limit: %v", known, doc.RateLimit)
 		if len(doc.Strangers) > 0 {
 			a.note("%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(doc.Strangers))
 		}

@@ -17,9 +17,20 @@ import (
 func (a *app) statusCommand() *cobra.Command {
 	watch := false
 	c := &cobra.Command{
-		Use:     "status",
-		Short:   "Show the status of this node and its daemon",
-		Long:    "Show this node's role, whether its view is valid, how it answers heartbeats, and what it is\nwaiting for. docs/reference/status-codes.md explains the line \"awaiting\".",
+		Use:   "status",
+		Short: "Show the status of this node and its daemon",
+		Long: `Show this node's role, whether its view is valid, and how it answers heartbeats. The less obvious
+lines, which appear only if they apply, are:
+
+  awaiting   what the node is waiting for; see docs/reference/status-codes.md
+  unreached  a daemon that this node failed to reach while waiting
+  place      the node's membership at the top level, as a group leader (slot) or a voter (seat)
+  rounds     the heartbeat interval, and the number of missed heartbeats that removes a node
+  frames     the data plane, transport and interface that carry heartbeats
+  pacer      the component that sends heartbeats while this node leads
+  beats      the number of heartbeats sent as a leader
+  refused    why a preferred way of attaching to the interface was not used
+  amiss      a VM that should be running but is not`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,

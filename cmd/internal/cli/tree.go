@@ -22,9 +22,9 @@ its number of members. Nodes that are down or stale are listed below their group
 full, lost or unknown share one line for each state, unless you give -o wide. The leaders of other
 groups are omitted if the top level does not answer.
 
-A group is full, degraded (some nodes are down), lost (all nodes are down) or unknown. Unknown means
-that this node has no valid view, or that the group has lost its leader and may still be re-formed.
-The exit code is 2 if the view is not valid.`,
+A group is full, degraded (some nodes are down), lost (all nodes are down) or unknown. Unknown
+means that this node has no valid view, or that the group has lost its leader and may still be
+re-formed. The exit code is 2 if the view is not valid.`,
 		Example: "  rollcall tree\n  rollcall tree --down\n  rollcall tree --summary --watch",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -33,7 +33,7 @@ func TestExpectDownDrainsOnlyHosts(t *testing.T) {
 	f := start(t)
 	f.hosts = []publish.VirtualHost{{Name: "cn001"}, {Name: "cn002"}}
 	for nodes, want := range map[string]string{
-		"cn[001,003]": "ordered: drain \"cn001\" 0\nexit 1\n",
+		"cn[001,003]": "requested: drain \"cn001\" 0\nexit 1\n",
 		"cn003":       "forced: false\nexit 0\n",
 	} {
 		text := invoke(t.Context(), f.socket, "expect", "down", nodes, "--for", "2h", "--reason", "DIMMs", "--drain").String()

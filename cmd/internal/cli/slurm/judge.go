@@ -44,7 +44,7 @@ var verdicts = [...][2]string{
 	Unprobed:  {"unasked", "its slurmd could not be probed"},
 	Down:      {"down", "set DOWN by rollcall"},
 	Spared:    {"answers", "left alone: its slurmd answers"},
-	Others:    {"others", "left alone: not taken out of use by Rollcall"},
+	Others:    {"others", "left alone: Slurm or an administrator took it out of use"},
 	Fine:      {"fine", "fine"},
 }
 

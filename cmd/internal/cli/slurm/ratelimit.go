@@ -14,7 +14,7 @@ import (
 	"rollcall/cmd/internal/disk"
 )
 
-// Brake is the state of the rate limit on setting nodes DOWN.
+// RateLimit is the state of the rate limit on setting nodes DOWN.
 type RateLimit struct {
 	// Recent counts the nodes set DOWN within the window, including those resumed since.
 	Recent int `json:"recent"`

@@ -12,8 +12,8 @@ import (
 // boot time that is up to a second too early.
 func TestResumeWaitsOneSecond(t *testing.T) {
 	dir := t.TempDir()
-	argsFile := filepath.Join(dir, "order")
-	if err := os.WriteFile(filepath.Join(dir, "rollcall"), []byte("#!/bin/sh\necho \"$@\" >\"$ORDER\"\n"), 0o755); err != nil {
+	argsFile := filepath.Join(dir, "args")
+	if err := os.WriteFile(filepath.Join(dir, "rollcall"), []byte("#!/bin/sh\necho \"$@\" >\"$ARGS\"\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	// The test reads the script itself, so that a change to it invalidates the test cache.
@@ -22,7 +22,7 @@ func TestResumeWaitsOneSecond(t *testing.T) {
 		t.Fatal(err)
 	}
 	resume := exec.Command("sh", "-c", string(script), "rollcall-resume", "mpi[3-5]")
-	resume.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ORDER="+argsFile)
+	resume.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ARGS="+argsFile)
 	asked := time.Now()
 	if err := resume.Run(); err != nil {
 		t.Fatal(err)

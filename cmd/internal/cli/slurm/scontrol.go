@@ -119,7 +119,7 @@ func scontrol(ctx context.Context, read func(io.Reader) error, args ...string) e
 		err = c.Start()
 	}
 	if errors.Is(err, exec.ErrNotFound) {
-		return errors.New("no scontrol in the PATH: install Slurm's client commands on this host, or link scontrol into /usr/local/bin")
+		return errors.New("no scontrol in the PATH; install Slurm's client commands on this host, or link scontrol into /usr/local/bin")
 	}
 	if err != nil {
 		return fmt.Errorf("run scontrol: %w", err)
@@ -140,7 +140,7 @@ func errorSuffix(stderr string) string {
 	case last == "":
 		return ""
 	case strings.Contains(last, "denied"):
-		last += ": run this as root or as Slurm's SlurmUser"
+		last += "; run this as root or as Slurm's SlurmUser"
 	}
 	return fmt.Sprintf(": %.*s", stderrMax, last)
 }
@@ -231,7 +231,7 @@ const (
 	draining                           // The node finishes its jobs and accepts no more. Its reason says why.
 	down                               // The node is DOWN.
 	poweredOff                         // The node is powered off to save energy.
-	otherState                         // The node is rebooting or powering up or down, or its state contains an unknown word.
+	otherState                         // The node is rebooting or changing its power state, or the word is unknown.
 )
 
 var stateWords = map[string]stateFlags{
