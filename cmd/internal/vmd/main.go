@@ -39,7 +39,10 @@ func command() *cobra.Command {
 		Short: "Run the virtual machines of this host",
 		Long: `Run the virtual machines (VMs) that the cluster has assigned to this host. rollcall-vmd gets its
 assignments from the local rollcalld, and requires a [virtual] section in the configuration file.
-VMs keep running if rollcall-vmd is stopped or restarted.`,
+VMs keep running if rollcall-vmd is stopped or restarted.
+
+Exit codes: 0 success, 1 error.`,
+		Example:       "  rollcall-vmd --config ./rollcall.toml",
 		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -51,13 +54,14 @@ VMs keep running if rollcall-vmd is stopped or restarted.`,
 		Short: "Power off all virtual machines on this host",
 		Long: `Power off all virtual machines on this host. Their disks are kept. Stop the rollcall-vmd service
 first. When the service is started again, it restarts the VMs that are still assigned to this host.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).stopAll) },
+		Example: "  systemctl stop rollcall-vmd && rollcall-vmd end",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).stopAll) },
 	})
 	c.CompletionOptions.DisableDefaultCmd = true
 	c.SetHelpCommand(&cobra.Command{Hidden: true})
 	c.SetVersionTemplate("rollcall-vmd {{.Version}}\n")
-	c.PersistentFlags().StringVar(&path, "config", config.DefaultPath, "configuration `file`, which must be the one that rollcalld uses")
+	c.PersistentFlags().StringVar(&path, "config", config.DefaultPath, "configuration `FILE`, which must be the one that rollcalld uses")
 	return c
 }
 
