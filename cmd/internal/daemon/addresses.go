@@ -36,8 +36,11 @@ type addressTracker struct {
 	rpcChanged bool         // rpcChanged is set if peers know an RPC address that is no longer configured.
 }
 
-func newAddressTracker(d *daemon, host *control.Host) *addressTracker {
-	m := &addressTracker{cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, plane: d.plane, sender: d.sender, warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self}
+func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *addressTracker {
+	m := &addressTracker{
+		cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, plane: d.plane, sender: d.sender, listeners: listeners,
+		warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self,
+	}
 	r := d.state.Register()
 	if self := joinedAs(d.plan.control.Held[0], &r); self != nil { // The node joined under a previous daemon.
 		m.known = *self

@@ -10,14 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/daemon/api"
-	"rollcall/cmd/internal/daemon/history"
-	"rollcall/cmd/internal/daemon/hooks"
-	"rollcall/cmd/internal/daemon/maintenance"
-	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/daemon/survey"
-	"rollcall/cmd/internal/daemon/vms"
-	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/version"
 	"rollcall/control"
@@ -65,7 +57,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	services, ctx := errgroup.WithContext(ctx)
-	d, err := newDaemon(ctx, p, plane, privileges, log)
+	d, err := newDaemon(ctx, services, p, privileges, log)
 	if err != nil {
 		return err
 	}
@@ -112,81 +104,6 @@ func (d *daemon) runLoop(ctx context.Context, previous *previousIdentity) error 
 	return d.loop.run(ctx)
 }
 
-// newDaemon builds a daemon without starting it. Its background work ends with ctx.
-func newDaemon(ctx context.Context, p *plan, plane dataplane.Plane, privileges privileges, log zerolog.Logger) (*daemon, error) {
-	page, err := openRegister(plane.Pages())
-	if err != nil {
-		return nil, err
-	}
-	publisher, err := publish.NewPublisher(plane.Pages().ViewPage)
-	if err != nil {
-		return nil, err
-	}
-	d := &daemon{plan: p, sender: rpc.NewSender(p.identity, log), privileges: privileges, started: time.Now(), context: ctx}
-	d.sender.AddPeer(&p.control.Self)
-	surveyor := &survey.Survey{State: &snapshot.State{Config: p.cfg, Register: page.read, Now: dataplane.Now}, QueryViews: d.sender.QueryViews, QueryStructure: d.sender.QueryStructure}
-	d.effectRunner = &effectRunner{
-		viewPublisher: viewPublisher{log: log, state: surveyor.State, publisher: publisher, notifier: newNotifier(), records: history.New(surveyor, log)},
-		cache:         statedir.NewCacheWriter(p.cfg, log, statedir.Cache{Held: p.control.Held, Departures: p.control.Departures}),
-		plane:         plane, sender: d.sender, instruments: api.NewInstruments(), warnings: newWarningSet(surveyor.State, d.sender, log),
-	}
-	d.records.QueryChange, d.records.QueryMemberTimes = d.sender.QueryChange, d.sender.QueryMemberTimes
-	d.hooks = hooks.New(hooks.Options{
-		Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: d.instruments.ObserveHook,
-	})
-	d.sender.SetContacts(p.control.Contacts)
-	for place, rosters := range p.control.Held {
-		d.sender.SetRosters(control.PlaceRosters{Place: control.Place(place), Rosters: rosters})
-	}
-	host := control.NewHost(p.control)
-	d.loop = newLoop(host, plane, d.effectRunner)
-	d.loop.maxSleep = p.maxSleep
-	d.loop.overhearer = newOverhearer(p.cfg, plane)
-	if len(p.cfg.Groups) > 1 {
-		d.loop.reportDelay = multiGroupReportDelay
-	}
-	d.addresses = newAddressTracker(d, host)
-	d.loop.beforeStep = d.addresses.check
-	if paths := newPathWarmer(p.cfg.Interfaces, host, plane); paths != nil {
-		d.loop.maxSleep = min(d.loop.maxSleep, warmCheck)
-		d.loop.beforeStep = func() error {
-			paths.warm(plane.Now(), &d.loop.registers)
-			return d.addresses.check()
-		}
-	}
-	d.keys = &keyring{
-		file: p.cfg.KeyFile, log: log, register: page.read, setFrameKeys: d.loop.setKeys, wait: withdrawalDelay, held: p.keys,
-		setRPCKeys: func(r key.Ring) error {
-			defer d.sender.Reconnect()
-			return p.identity.Use(r)
-		},
-	}
-	d.maintenance = maintenance.New(surveyor, log, func(down, outages []string) {
-		d.loop.announced.Store(&announced{down, outages})
-		d.state.Raise()
-	})
-	d.maintenance.Fetch, d.maintenance.Push, d.sender.OnAnnounced = d.sender.FetchAnnouncements, d.sender.PushAnnouncements, d.maintenance.Sync
-	d.maintenance.Load()
-	d.hosting = vms.New(surveyor, func() bool { return plane.Describe().Plane == "kernel" }, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
-	d.hosting.OnEvent = func(e *control.Event) {
-		e.At = surveyor.Now()
-		d.event(e, 0)
-	}
-	d.hosting.AskMachines, d.hosting.AskBridge, d.hosting.AskConsole = d.sender.AskMachines, d.sender.AskBridge, d.sender.AskConsole
-	d.hosting.RemoteDisks = d.sender
-	d.hosting.Maintenance = func(host string) bool { return d.maintenance.Snapshot().Outages.Node(host, time.Now()) != nil }
-	d.server = &rpc.Server{
-		Cluster: p.cfg.Cluster, Identity: p.identity, Log: log, Views: surveyor.Views, Change: d.records.Change, Structure: surveyor.LocalStructure,
-		MemberTimes: d.records.MemberTimes, Announcements: d.maintenance.All, LastAnnounced: d.maintenance.LastAnnounced, SpreadAnnouncements: d.maintenance.Spread,
-		Machines: d.hosting.Machines, Console: d.hosting.ConsoleHere, LastError: d.sender.LastError, Bridge: d.hosting.BridgeAddresses,
-		Disks:       d.hosting.LocalDisks,
-		ConnectBack: d.sender.ConnectBack, Sender: d.sender, Deliver: d.deliver,
-	}
-	d.sender.Deliver = d.deliver
-	d.api = &api.Source{Survey: surveyor, Records: d.records, Hosting: d.hosting, Maintenance: d.maintenance, Instruments: d.instruments, Daemon: d}
-	return d, nil
-}
-
 // deliver passes a message from another daemon to the loop.
 func (d *daemon) deliver(m control.Message, processed func()) error {
 	d.sender.ReceivedFrom(&m.From)
@@ -197,7 +114,6 @@ func (d *daemon) deliver(m control.Message, processed func()) error {
 func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listeners) {
 	services.Go(func() error { return d.api.Serve(ctx, l.api) })
 	services.Go(func() error { return publish.ServePages(ctx, l.pages, readerPages(d.plane.Pages())) })
-	d.addresses.listeners = &rpcListeners{context: ctx, services: services, serve: d.server.Serve, cancels: map[string]context.CancelFunc{}}
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}

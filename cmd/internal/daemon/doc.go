@@ -2,9 +2,9 @@
 // I/O, to the data plane, the network, the disk and the API.
 //
 // Read loop.go first. The event loop is the only goroutine that steps the protocol. It hands the results to effects.go,
-// and publishes immutable snapshots that all other goroutines read. daemon.go builds the parts and starts them. Before
-// that, command.go parses the flags, plan.go interprets the configuration, and startup.go waits for anything that is
-// missing.
+// and publishes immutable snapshots that all other goroutines read. wiring.go builds the parts, and daemon.go starts
+// them. Before that, command.go parses the flags, plan.go interprets the configuration, and startup.go waits for
+// anything that is missing.
 //
 // The subpackages are:
 //

@@ -42,7 +42,7 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 	state := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
 	c.viewPublisher = viewPublisher{
 		log: zerolog.Nop(), state: state, publisher: publisher, notifier: newNotifier(),
-		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: state}, zerolog.Nop()),
+		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: state}, nil, zerolog.Nop()),
 	}
 	c.receive(t, c.delta(c.full))
 	return c

@@ -250,7 +250,7 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 
 // planned returns a store in which the nodes are expected to be down for an hour.
 func planned(s *survey.Survey, nodes ...string) *maintenance.Store {
-	e, now := maintenance.New(s, zerolog.Nop(), func(_, _ []string) {}), time.Now()
+	e, now := maintenance.New(s, nil, zerolog.Nop(), func(_, _ []string) {}), time.Now()
 	until := now.Add(time.Hour)
 	for _, name := range nodes {
 		_ = e.Merge(&rpc.Announcements{Down: []rpc.Announcement{{Nodes: name, Expected: publish.Expected{At: now, Until: until}, Forget: until}}})

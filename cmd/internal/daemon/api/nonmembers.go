@@ -45,8 +45,8 @@ type nonMemberList struct {
 	list       []publish.Member
 }
 
-// newNonMemberList finds the nodes that might have to be listed. Its maps contain only those nodes, because maps of all nodes
-// would take 5 MB for each request in the largest cluster. Flat is nil if there is no view.
+// newNonMemberList finds the nodes that might have to be listed. Its maps contain only those nodes, because maps of all
+// nodes would take 5 MB for each request in the largest cluster. Flat is nil if there is no view.
 func newNonMemberList(host *snapshot.Host, flat *view.View, groups []config.Group) *nonMemberList {
 	members := cmp.Or(flat, &view.View{}).Members
 	missing := (&config.Config{Groups: groups}).Size() - len(members)

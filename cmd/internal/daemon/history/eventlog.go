@@ -154,19 +154,6 @@ func (h *eventLog) load(dir, cluster string, now time.Time) {
 	h.startNumber = h.last
 }
 
-// NodeThatLeft returns the name of the node that left the cluster at the given time, according to the events stored in
-// dir. It returns "" if no stored event shows that.
-func NodeThatLeft(dir string, at time.Time) string {
-	b, _ := statedir.Read(dir, statedir.EventsFile)
-	for line := range bytes.Lines(b) {
-		var e storedEvent
-		if json.Unmarshal(line, &e) == nil && e.Kind == control.EventLeft.String() && e.At.Sub(at).Abs() < time.Minute {
-			return e.Node
-		}
-	}
-	return ""
-}
-
 // save queues an event for writing. The caller must hold h.mu.
 func (h *eventLog) save(e publish.EventDocument) {
 	if h.file != "" {

@@ -45,8 +45,11 @@ type Records struct {
 }
 
 // New returns Records with the state that the previous daemon saved.
-func New(s *survey.Survey, log zerolog.Logger) *Records {
-	r := &Records{Survey: s, log: log, previousView: loadMemberTimes(s.Config.StateDir, s.Config.Cluster)}
+func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger) *Records {
+	r := &Records{
+		Survey: s, log: log, QueryChange: sender.QueryChange, QueryMemberTimes: sender.QueryMemberTimes,
+		previousView: loadMemberTimes(s.Config.StateDir, s.Config.Cluster),
+	}
 	r.recorder = newRecorder(r.Add, r.queryLeader, r.Rank)
 	r.history.load(s.Config.StateDir, s.Config.Cluster, time.Now())
 	return r

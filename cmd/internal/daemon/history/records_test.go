@@ -28,7 +28,7 @@ func TestRestartReportsOnlyMissedChanges(t *testing.T) {
 	dir, clock := t.TempDir(), control.Time(time.Hour)
 	begin := func() *Records {
 		cfg := &config.Config{Cluster: "tofu", Node: "cn001", StateDir: dir, Groups: make([]config.Group, 1)}
-		return New(&survey.Survey{State: &snapshot.State{Config: cfg, Now: func() control.Time { return clock }}}, zerolog.Nop())
+		return New(&survey.Survey{State: &snapshot.State{Config: cfg, Now: func() control.Time { return clock }}}, nil, zerolog.Nop())
 	}
 	install := func(s *Records, epoch, from uint64, leader string, names ...string) publish.EventDocument {
 		flat := &view.View{Cluster: "tofu", Instance: 2, Epoch: epoch, Leader: leader}

@@ -45,8 +45,8 @@ type Snapshot struct {
 }
 
 // New returns an empty set of announcements. It calls changed whenever the set may have changed.
-func New(s *survey.Survey, log zerolog.Logger, changed func(down, outages []string)) *Store {
-	return &Store{dir: s.Config.StateDir, log: log, changed: changed, survey: s}
+func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger, changed func(down, outages []string)) *Store {
+	return &Store{dir: s.Config.StateDir, log: log, changed: changed, survey: s, Fetch: sender.FetchAnnouncements, Push: sender.PushAnnouncements}
 }
 
 // Load reads the announcements from disk. If that fails, the daemon later gets them from its peers.

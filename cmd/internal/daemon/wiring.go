@@ -1,0 +1,155 @@
+package daemon
+
+import (
+	"context"
+	"time"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
+
+	"rollcall/cmd/internal/daemon/api"
+	"rollcall/cmd/internal/daemon/history"
+	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/daemon/maintenance"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/daemon/vms"
+	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/view/publish"
+)
+
+// newDaemon builds a daemon from a plan whose resources are open, but does not start it. Its background work will run
+// in services, and ends with ctx.
+func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, privileges privileges, log zerolog.Logger) (*daemon, error) {
+	plane := p.resources.plane
+	page, err := openRegister(plane.Pages())
+	if err != nil {
+		return nil, err
+	}
+	publisher, err := publish.NewPublisher(plane.Pages().ViewPage)
+	if err != nil {
+		return nil, err
+	}
+	sender := newSender(p, log)
+	state := &snapshot.State{Config: p.cfg, Register: page.read, Now: dataplane.Now}
+	surveyor := &survey.Survey{State: state, QueryViews: sender.QueryViews, QueryStructure: sender.QueryStructure}
+	instruments := api.NewInstruments()
+
+	d := &daemon{plan: p, sender: sender, privileges: privileges, started: time.Now(), context: ctx}
+	d.effectRunner = &effectRunner{
+		viewPublisher: viewPublisher{
+			log:       log,
+			state:     state,
+			publisher: publisher,
+			notifier:  newNotifier(),
+			records:   history.New(surveyor, sender, log),
+			hooks: hooks.New(hooks.Options{
+				Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: instruments.ObserveHook,
+			}),
+		},
+		cache:       statedir.NewCacheWriter(p.cfg, log, statedir.Cache{Held: p.control.Held, Departures: p.control.Departures}),
+		plane:       plane,
+		sender:      sender,
+		instruments: instruments,
+		warnings:    newWarningSet(state, sender, log),
+		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
+	}
+	d.hosting = d.newHosting(surveyor)
+	d.server = d.newServer(surveyor)
+	d.api = &api.Source{Survey: surveyor, Records: d.records, Hosting: d.hosting, Maintenance: d.maintenance, Instruments: instruments, Daemon: d}
+	d.buildLoop(&rpcListeners{context: ctx, services: services, serve: d.server.Serve, cancels: map[string]context.CancelFunc{}})
+	d.keys = &keyring{
+		file: p.cfg.KeyFile, log: log, register: page.read, wait: withdrawalDelay, held: p.keys,
+		setFrameKeys: d.loop.setKeys, setRPCKeys: d.setRPCKeys,
+	}
+
+	// The sender and the receivers of its responses depend on each other, so these cannot be constructor arguments.
+	sender.Deliver, sender.OnAnnounced = d.deliver, d.maintenance.Sync
+	d.maintenance.Load()
+	return d, nil
+}
+
+// newSender returns an RPC sender that knows the contacts and the saved rosters.
+func newSender(p *plan, log zerolog.Logger) *rpc.Sender {
+	sender := rpc.NewSender(p.identity, log)
+	sender.AddPeer(&p.control.Self)
+	sender.SetContacts(p.control.Contacts)
+	for place, rosters := range p.control.Held {
+		sender.SetRosters(control.PlaceRosters{Place: control.Place(place), Rosters: rosters})
+	}
+	return sender
+}
+
+// newHosting returns the daemon's part in running VMs.
+func (d *daemon) newHosting(surveyor *survey.Survey) *vms.Hosting {
+	h := vms.New(surveyor, func() bool { return d.plane.Describe().Plane == "kernel" }, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
+	h.OnEvent = func(e *control.Event) {
+		e.At = d.state.Now()
+		d.event(e, 0)
+	}
+	h.AskMachines, h.AskBridge, h.AskConsole = d.sender.AskMachines, d.sender.AskBridge, d.sender.AskConsole
+	h.RemoteDisks = d.sender
+	h.Maintenance = func(host string) bool { return d.maintenance.Snapshot().Outages.Node(host, time.Now()) != nil }
+	return h
+}
+
+// newServer returns the RPC server, connected to the parts that answer each query.
+func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
+	return &rpc.Server{
+		Cluster:             d.plan.cfg.Cluster,
+		Identity:            d.plan.identity,
+		Log:                 d.log,
+		Views:               surveyor.Views,
+		Change:              d.records.Change,
+		Structure:           surveyor.LocalStructure,
+		MemberTimes:         d.records.MemberTimes,
+		Announcements:       d.maintenance.All,
+		LastAnnounced:       d.maintenance.LastAnnounced,
+		SpreadAnnouncements: d.maintenance.Spread,
+		Machines:            d.hosting.Machines,
+		Console:             d.hosting.ConsoleHere,
+		LastError:           d.sender.LastError,
+		Bridge:              d.hosting.BridgeAddresses,
+		Disks:               d.hosting.LocalDisks,
+		ConnectBack:         d.sender.ConnectBack,
+		Sender:              d.sender,
+		Deliver:             d.deliver,
+	}
+}
+
+// buildLoop creates the protocol's state machine, the event loop and the housekeeping that runs before a step.
+func (d *daemon) buildLoop(listeners *rpcListeners) {
+	p := d.plan
+	host := control.NewHost(p.control)
+	d.loop = newLoop(host, d.plane, d.effectRunner)
+	d.loop.maxSleep = p.maxSleep
+	d.loop.overhearer = newOverhearer(p.cfg, d.plane)
+	if len(p.cfg.Groups) > 1 {
+		d.loop.reportDelay = multiGroupReportDelay
+	}
+	d.addresses = newAddressTracker(d, host, listeners)
+	d.loop.beforeStep = d.addresses.check
+	if paths := newPathWarmer(p.cfg.Interfaces, host, d.plane); paths != nil {
+		d.loop.maxSleep = min(d.loop.maxSleep, warmCheck)
+		d.loop.beforeStep = func() error {
+			paths.warm(d.plane.Now(), &d.loop.registers)
+			return d.addresses.check()
+		}
+	}
+}
+
+// announcementsChanged passes the current maintenance announcements to the loop, and notifies watchers.
+func (d *daemon) announcementsChanged(down, outages []string) {
+	d.loop.announced.Store(&announced{down, outages})
+	d.state.Raise()
+}
+
+// setRPCKeys replaces the keys that authenticate RPCs, and closes the idle connections that used the old ones.
+func (d *daemon) setRPCKeys(r key.Ring) error {
+	defer d.sender.Reconnect()
+	return d.plan.identity.Use(r)
+}
