@@ -31,7 +31,12 @@ func newLog(f *os.File, level, node string) (zerolog.Logger, io.Closer) {
 	if err != nil {
 		l = zerolog.InfoLevel
 	}
-	return zerolog.New(out).Level(l).With().Timestamp().Str("node", node).Logger(), w
+	return withContext(zerolog.New(out).Level(l), node), w
+}
+
+// withContext adds the fields that every line of the daemon's log has.
+func withContext(log zerolog.Logger, node string) zerolog.Logger {
+	return log.With().Timestamp().Str("node", node).Logger()
 }
 
 // logEvent logs one protocol event. It folds node names into hostlists, and identifies a rail by the local interface.
@@ -47,7 +52,7 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 	}
 	line = line.Str("event", e.Kind.String()).Uint32("instance", e.Instance)
 	if e.Level != 0 {
-		line = line.Uint8("level", e.Level)
+		line = line.Uint8("group_level", e.Level) // The key "level" holds the severity.
 	}
 	if e.From != 0 {
 		line = line.Uint64("from", e.From)
