@@ -102,9 +102,7 @@ func duplicateName(t T, r *rig) {
 	r.must(os.WriteFile(n.Config(), []byte(bad), 0o644))
 	r.must(r.Boot(victim))
 	r.until("the daemon answers", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil })
-	for why := ""; !strings.Contains(why, "renamed"); {
-		why = r.awaiting(n)
-	}
+	r.eventually(n, "the node reports that its name is taken", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "name_taken" })
 	if d := r.agreed(r.without(victim)...); d.Epoch != rest.Epoch || d.Hash != rest.Hash {
 		t.Errorf("the epoch changed from %d to %d", rest.Epoch, d.Epoch)
 	}

@@ -23,20 +23,20 @@ func TestFoundersStartLast(t *testing.T) {
 		founders, others = append(founders, names[0]), append(others, names[1:]...)
 	}
 	slices.Reverse(others)
-	awaits := func(name string, all ...string) {
+	awaits := func(name string, missing []string) {
 		n, err := r.Node(name)
 		r.must(err)
-		r.eventually(n, fmt.Sprintf("%s awaits %q", name, all), func(d *publish.StatusDocument) bool {
-			return !slices.ContainsFunc(all, func(s string) bool { return !strings.Contains(d.Awaiting, s) })
+		r.eventually(n, fmt.Sprintf("%s waits for the founders %v", name, missing), func(d *publish.StatusDocument) bool {
+			return d.AwaitingCode == "founders" && strings.Contains(d.Awaiting, hostlist.Fold(missing))
 		})
 	}
 	r.must(r.Start(others...))
 	for _, name := range others {
-		awaits(name, fmt.Sprintf("none of the %d founders answers: %s", len(founders), hostlist.Fold(founders)))
+		awaits(name, founders)
 	}
 	r.must(r.Start(founders[2]))
 	for _, name := range []string{founders[2], others[0], others[1]} { // These nodes are in different groups.
-		awaits(name, "no cluster yet", "1 of 3 founders have answered, 2 missing: "+hostlist.Fold(founders[:2]))
+		awaits(name, founders[:2])
 	}
 	if _, code := r.rollcall(r.Nodes()[1], "view"); code != 2 {
 		t.Errorf("view exited with code %d before the cluster formed, want 2", code)

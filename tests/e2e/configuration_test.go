@@ -25,11 +25,11 @@ func (r *rig) rewrite(n *cluster.Node, pattern, text string) {
 	r.Helper()
 	previous, err := os.ReadFile(n.Config())
 	r.must(err)
-	got := regexp.MustCompile("(?m)"+pattern).ReplaceAllString(string(previous), text)
-	if got == string(previous) {
+	edited := regexp.MustCompile("(?m)"+pattern).ReplaceAllString(string(previous), text)
+	if edited == string(previous) {
 		r.Fatalf("the configuration of %s does not match %s:\n%s", n.Name, pattern, previous)
 	}
-	r.must(os.WriteFile(n.Config(), []byte(got), 0o644))
+	r.must(os.WriteFile(n.Config(), []byte(edited), 0o644))
 }
 
 // restart restarts the nodes' daemons, simultaneously or one at a time, so that they read their configuration.

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -63,12 +62,12 @@ func TestFullDisks(t *testing.T) {
 				t.Fatalf("leave: %d, %s", code, out)
 			}
 			r.agreed(r.without(leaver)...)
-			waits := func(does bool) {
+			waits := func(full bool) {
 				for _, name := range founders {
 					n, err := r.Node(name)
 					r.must(err)
 					r.eventually(n, "the status shows whether the disk is full", func(d *publish.StatusDocument) bool {
-						return strings.Contains(d.Awaiting, "its disk: save the founder's record") == does
+						return (d.AwaitingCode == "disk") == full
 					})
 				}
 			}

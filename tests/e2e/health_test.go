@@ -161,7 +161,7 @@ func testDuplicateClusterIsNamed(t T) {
 	r.must(r.Start(second...))
 	for _, name := range second {
 		r.eventually(r.named(name), "it names the other cluster", func(d *publish.StatusDocument) bool {
-			return d.AwaitingCode == "duplicate_cluster" && strings.Contains(d.Awaiting, "another cluster named "+r.Options().Lab)
+			return d.AwaitingCode == "duplicate_cluster" && strings.Contains(d.Awaiting, r.Options().Lab)
 		})
 	}
 	if after := r.agreed(first...); after.Instance != before.Instance || after.Hash != before.Hash {

@@ -39,7 +39,7 @@ func TestInterfacesComeLate(t *testing.T) {
 		n, err := r.Node(name)
 		r.must(err)
 		r.eventually(n, "the daemon waits for its interface", func(d *publish.StatusDocument) bool {
-			return d.Awaiting == "interface eth0 does not exist" && d.Plane == ""
+			return d.AwaitingCode == "interface" && strings.Contains(d.Awaiting, "eth0") && d.Plane == ""
 		})
 		r.ip(name, "link", "set", "away0", "name", "eth0")
 		r.ip(name, "link", "set", "eth0", "up")

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -51,7 +50,7 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 						if d.Role != "left" && d.Role != "absent" {
 							t.Errorf("%s is %s after a %s", name, d.Role, what)
 						}
-						return d.Role == "left" && strings.Contains(d.Awaiting, "`rollcall join`: the node left on ")
+						return d.Role == "left" && d.AwaitingCode == "join"
 					})
 				}
 				r.agreed(stay...)

@@ -159,7 +159,7 @@ func TestStructureFails(t *testing.T) {
 		if out, code := r.rollcall(n, "view"); code != 2 {
 			t.Errorf("view exited with code %d, want 2: %s", code, out)
 		}
-		r.eventually(n, "isolated", func(d *publish.StatusDocument) bool { return strings.Contains(d.Awaiting, "isolated") })
+		r.eventually(n, "the node reports that its group is isolated", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "isolated" })
 		r.must(r.Network().SetUplink(n.Segment, netlab.Open))
 		d := r.agreed(r.Names()...)
 		for _, name := range names {
@@ -180,7 +180,7 @@ func TestStructureFails(t *testing.T) {
 		n, err := r.Node(left[0])
 		r.must(err)
 		r.eventually(n, "a voter waits for a quorum", func(d *publish.StatusDocument) bool {
-			return slices.ContainsFunc(d.Places, func(p publish.Place) bool { return strings.Contains(p.Awaiting, "promises of a quorum") })
+			return slices.ContainsFunc(d.Places, func(p publish.Place) bool { return p.AwaitingCode == "seats_quorum" })
 		})
 		if code := r.runWithInput(n, "another\n", "recover"); code != 1 {
 			t.Errorf("recover exited with code %d for the wrong cluster name, want 1", code)
