@@ -279,7 +279,7 @@ func (r *rig) crashOne(victim string, rounds int) *cluster.Removal {
 		r.Errorf("the event reports %d rounds, want %d: %+v", e.RoundsUsed, rounds, *e)
 	}
 	if x := frames.Exchange(e.Ballot, e.To); x.Rounds != rounds {
-		r.Errorf("captured %v; want %d rounds", x, rounds)
+		r.Errorf("captured %d rounds (%v), want %d", x.Rounds, x, rounds)
 	}
 	if e.VerdictNS < uint64(fault) || e.CommitNS < e.VerdictNS || uint64(removal.First().At) < e.CommitNS {
 		r.Errorf("times out of order: fault %d, then %+v", fault, *e)

@@ -55,7 +55,7 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 			o.Nodes, o.Interval = nodes, interval
 			r, err := measure(ctx, out, o, p.Trials, peer, s)
 			if err != nil {
-				return fmt.Errorf("%d nodes, %v x %d: %w", nodes, interval, o.Rounds, err)
+				return fmt.Errorf("%d nodes, interval %v, %d rounds: %w", nodes, interval, o.Rounds, err)
 			}
 			if err := r.print(out); err != nil {
 				return err
@@ -70,7 +70,7 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 			continue
 		}
 		if err := runGroups(ctx, out, o, max(p.Trials/3, 1), s); err != nil {
-			return fmt.Errorf("%d groups of %d nodes, %v x %d: %w", o.Groups, o.PerGroup, interval, o.Rounds, err)
+			return fmt.Errorf("%d groups of %d nodes, interval %v, %d rounds: %w", o.Groups, o.PerGroup, interval, o.Rounds, err)
 		}
 	}
 	return nil

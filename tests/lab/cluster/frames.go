@@ -197,14 +197,11 @@ func votes(m *control.Frame, seq uint64) bool {
 	return m.Kind == control.KindEcho && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
 }
 
-// String summarizes the exchange in one line.
+// String lists the numbers of frames.
 func (x Exchange) String() string {
 	s := fmt.Sprintf("%d heartbeats with the proposal, %d replies with a vote", x.Beats, x.Echoes)
 	if x.Prepares > 0 {
 		s = fmt.Sprintf("%d prepares, %d promises, ", x.Prepares, x.Promises) + s
 	}
-	if x.Rounds == 1 {
-		return s + ": 1 round"
-	}
-	return fmt.Sprintf("%s: %d rounds", s, x.Rounds)
+	return s
 }

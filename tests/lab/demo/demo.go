@@ -32,9 +32,12 @@ func Run(ctx context.Context, out io.Writer, o cluster.Options) error {
 }
 
 // introduction explains the terms in the output to a new user.
-const introduction = `This demo runs one rollcalld per network namespace on this host, and then injects failures.
-The nodes agree on a numbered list of members. The list is called the view, and its number is
-the epoch. A node gets a new incarnation (a random ID) each time it boots.
+const introduction = `This demo runs a Rollcall cluster on this host, one network namespace per node, and injects failures.
+
+  view         the list of members that all nodes agree on; it stays valid while heartbeats arrive
+  epoch        the version number of the view
+  round        one heartbeat from the leader to every member, and the replies
+  incarnation  a random ID that a node gets each time it joins
 
 `
 

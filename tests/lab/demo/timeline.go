@@ -57,7 +57,7 @@ func (l timeline) at(what string, at control.Time, note string) {
 
 func (l timeline) missed() {
 	if l.Record.LastEvidenceNS != 0 {
-		l.at("first missed heartbeat", control.Time(l.Record.LastEvidenceNS), "sent by "+l.Record.Leader)
+		l.at("first missed round", control.Time(l.Record.LastEvidenceNS), "no reply to "+l.Record.Leader)
 	}
 }
 

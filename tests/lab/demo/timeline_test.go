@@ -26,13 +26,13 @@ func exampleRemoval() *cluster.Removal {
 func TestTimeline(t *testing.T) {
 	var b bytes.Buffer
 	must.Do(t, printTimeline(&b, exampleRemoval(), cluster.Exchange{Rounds: 1, Beats: 2, Echoes: 2}))
-	const want = `  failure                   0.00 ms  link cut and daemon halted
-  first missed heartbeat    3.00 ms  sent by n01
-  declared failed          51.00 ms  5 rounds unanswered
-  new view committed       51.25 ms  epoch 4 replaces epoch 3
-  first node updated       51.30 ms  n01
-  last node updated        52.00 ms  n02; all 2 survivors have view hash 00000000000000aa
-  consensus rounds                1  2 heartbeats with the proposal, 2 replies with a vote: 1 round
+	const want = `  failure               0.00 ms  link cut and daemon halted
+  first missed round    3.00 ms  no reply to n01
+  declared failed      51.00 ms  5 rounds unanswered
+  new view committed   51.25 ms  epoch 4 replaces epoch 3
+  first node updated   51.30 ms  n01
+  last node updated    52.00 ms  n02; all 2 survivors have view hash 00000000000000aa
+  consensus rounds            1  2 heartbeats with the proposal, 2 replies with a vote
 `
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &b, want)
@@ -49,7 +49,7 @@ func TestGroupsTimeline(t *testing.T) {
 	var b bytes.Buffer
 	must.Do(t, printGroupsTimeline(&b, r))
 	const want = `  failure                   0.00 ms  link cut and daemon halted
-  first missed heartbeat    3.00 ms  sent by n01
+  first missed round        3.00 ms  no reply to n01
   declared failed          51.00 ms  5 rounds unanswered
   group view committed     51.25 ms  view 4 of group 3 replaces view 3
   cluster view committed   51.29 ms  epoch 9 replaces epoch 8, led by n09

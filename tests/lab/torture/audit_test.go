@@ -243,10 +243,10 @@ func TestScenariosHaveNames(t *testing.T) {
 
 func TestResultLine(t *testing.T) {
 	r := checkedResult(cluster.Options{Interval: time.Millisecond, Rounds: 5})
-	r.name, r.counters = "trouble", map[string]int{"restarts": 3}
+	r.name, r.counters = "example", map[string]int{"restarts": 3}
 	var b strings.Builder
 	r.print(&b, true)
-	for _, want := range []string{"trouble", "9.0", "FAILED, 3 restarts; removal of n08 was 1.00 ms late (not checked at 1ms)", "n03 removed from view 1.3 by n01", "was committed after 9.0 intervals"} {
+	for _, want := range []string{"example", "9.0", "FAILED, 3 restarts; removal of n08 was 1.00 ms late (not checked at 1ms)", "n03 removed from view 1.3 by n01", "was committed after 9.0 intervals"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, &b)
 		}
@@ -254,8 +254,8 @@ func TestResultLine(t *testing.T) {
 }
 
 func TestFailureIsOneLine(t *testing.T) {
-	r := &result{scenario: scenario{name: "trouble"}, violations: []string{"crash: not noticed; log:\nline", "split"}}
-	if got, want := r.failure(), "trouble: crash: not noticed; log: (and 1 more)"; got != want {
+	r := &result{scenario: scenario{name: "example"}, violations: []string{"crash: not noticed; log:\nline", "split"}}
+	if got, want := r.failure(), "example: crash: not noticed; log: (and 1 more)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
