@@ -10,12 +10,15 @@ import (
 type ColdStart struct {
 	Name string
 
-	FoundersAfter time.Duration           // if not 0, the first founder boots this long after the other hosts begin to
-	FoundersApart time.Duration           // the time between the boots of those late founders
-	PowerCycle    bool                    // the cluster ran before and lost power, so the founders have records
-	NoNames       bool                    // see Options
-	Dead          func(position int) bool // which hosts of each group stay off, by position; founders always boot
-	Released      func(position int) bool // which hosts of each group follow the rules of release 06af87a
+	// FoundersAfter, if not 0, is the time by which the first founder boots later than the other hosts.
+	FoundersAfter time.Duration
+	FoundersApart time.Duration // FoundersApart is the time between the boots of those late founders.
+	// PowerCycle means that the cluster ran before and lost power, so the founders have records.
+	PowerCycle bool
+	NoNames    bool // NoNames sets Options.NoNames.
+	// Dead selects the hosts that stay off, by position in their group. Founders always boot.
+	Dead     func(position int) bool
+	Released func(position int) bool // Released selects the hosts that follow the rules of release 06af87a.
 }
 
 // ColdStarts are the cases of the table.
@@ -29,10 +32,12 @@ var ColdStarts = []ColdStart{
 
 // StartResult is the outcome of a cold start.
 type StartResult struct {
-	Took        time.Duration // from the last boot until all hosts show the same, complete view; negative: never
-	Callers     int           // nodes of the current release that sent requests to founders or the root in another group
-	Requests    int           // the number of those requests
-	Connections int           // the most inbound connections that one daemon held
+	// Took is the time from the last boot until all hosts publish the same complete view. It is negative on a timeout.
+	Took time.Duration
+	// Callers counts the nodes of the current release that sent requests to founders or the root in another group.
+	Callers     int
+	Requests    int // Requests is the number of those requests.
+	Connections int // Connections is the largest number of inbound connections that one daemon held.
 }
 
 // StartHeader begins the table of cold starts in Markdown.
@@ -46,7 +51,7 @@ func (r StartResult) Row(s Shape, c *ColdStart) string {
 }
 
 // Run switches a cluster on, and waits for its complete view for at most the given time after the last boot.
-func (c *ColdStart) Run(o Options, patience time.Duration) (StartResult, error) {
+func (c *ColdStart) Run(o Options, timeout time.Duration) (StartResult, error) {
 	o.NoNames = c.NoNames
 	w := New(o)
 	for i := range w.hosts {
@@ -64,7 +69,7 @@ func (c *ColdStart) Run(o Options, patience time.Duration) (StartResult, error) 
 	last := c.boot(w)
 	w.Run(last-w.Now, nil)
 	r := StartResult{Took: -1}
-	if w.watch.standing || w.Run(patience, func() bool { return w.watch.standing }) {
+	if w.watch.converged || w.Run(timeout, func() bool { return w.watch.converged }) {
 		r.Took = w.watch.since - last
 	}
 	r.Callers, r.Requests, r.Connections = len(w.meter.outsiders), w.meter.outsideRequests, w.meter.connections

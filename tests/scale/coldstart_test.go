@@ -15,8 +15,9 @@ var (
 	starts = flag.String("starts", "", "only the cold starts whose name matches this regular expression")
 )
 
-// TestColdStart checks G15: however a cluster is switched on, it forms in time, and founders and the root hear from a
-// few nodes of each group. If node names do not resolve, they hear from the others at a limited rate.
+// TestColdStart checks G15. For every way of switching a cluster on, it must form in time, and founders and the root
+// must get requests from only a few nodes of each group. If node names do not resolve, the remaining nodes may send
+// requests at a limited rate.
 func TestColdStart(t *testing.T) {
 	shape, limit := Shape{1, *groups, 256}, 30*time.Second
 	if shape.Nodes() > 10_240 {
@@ -70,19 +71,19 @@ func TestFoundersBootLast(t *testing.T) {
 	}
 }
 
-// TestRejoinBesideUnreachableNodes reboots a healthy node while all racks but three ask to join from behind a firewall.
+// TestRejoinDespiteUnreachableNodes reboots a healthy node while all racks but three ask to join from behind a firewall.
 // By the rules of release 06af87a the answers to those racks occupy all sending slots of the founders.
-func TestRejoinBesideUnreachableNodes(t *testing.T) {
-	if took := rejoinBesideFirewall(t, true); took >= 0 {
+func TestRejoinDespiteUnreachableNodes(t *testing.T) {
+	if took := rejoinDespiteFirewall(t, true); took >= 0 {
 		t.Errorf("released rules: the node rejoined after %v, want it to stay out", took)
 	}
-	if took := rejoinBesideFirewall(t, false); took < 0 || took > 2*time.Second {
+	if took := rejoinDespiteFirewall(t, false); took < 0 || took > 2*time.Second {
 		t.Errorf("current rules: the node rejoined after %v, want at most 2s (negative: never)", took)
 	}
 }
 
-// rejoinBesideFirewall returns how long the healthy node stays out of the view, or -1 if that is more than 20 s.
-func rejoinBesideFirewall(t *testing.T, released bool) time.Duration {
+// rejoinDespiteFirewall returns how long the healthy node stays out of the view, or -1 if that is more than 20 s.
+func rejoinDespiteFirewall(t *testing.T, released bool) time.Duration {
 	t.Helper()
 	w := New(Options{Shape: Shape{1, *groups, 256}, Seed: *seed})
 	healthy, unreachable := w.hosts[:3*256], w.hosts[3*256:]
@@ -92,8 +93,8 @@ func rejoinBesideFirewall(t *testing.T, released bool) time.Duration {
 	for i := range healthy {
 		healthy[i].boot()
 	}
-	standing := func() bool { return w.watch.standing }
-	if !w.Run(time.Minute, standing) {
+	converged := func() bool { return w.watch.converged }
+	if !w.Run(time.Minute, converged) {
 		t.Fatalf("the healthy racks formed no cluster: %v\n%s", w.failure, w.describe())
 	}
 	node := &healthy[300]
@@ -111,7 +112,7 @@ func rejoinBesideFirewall(t *testing.T, released bool) time.Duration {
 	}
 	node.boot()
 	began, took := w.Now, time.Duration(-1)
-	if w.Run(20*time.Second, standing) {
+	if w.Run(20*time.Second, converged) {
 		took = w.Now - began
 	}
 	must.Do(t, w.failure)

@@ -29,12 +29,12 @@ func BenchmarkContent(b *testing.B) {
 	body := pack()
 	measure := func(name string, work func()) {
 		b.Run(name, func(b *testing.B) {
-			began := spent()
+			began := cpuTime()
 			for b.Loop() {
 				work()
 			}
 			kilobytesOfJSON := float64(len(body)) * 4 / 3 / 1000
-			b.ReportMetric(float64((spent()-began).Microseconds())/float64(b.N)/kilobytesOfJSON, "cpu-µs/KB")
+			b.ReportMetric(float64((cpuTime()-began).Microseconds())/float64(b.N)/kilobytesOfJSON, "cpu-µs/KB")
 		})
 	}
 	measure("pack", func() { pack() })

@@ -10,31 +10,31 @@ import (
 	"rollcall/view"
 )
 
-// contents keeps one copy of every content, delta and view that hosts hold in common, which is
-// what makes tens of thousands of hosts fit into one process. What a message has as its body is the number of
-// a delta; what it weighs is told by size.
+// contents keeps a single copy of every group state, delta and view that hosts have in common, so that tens of
+// thousands of hosts fit into one process. The body of a message holds only the number of a delta, and size returns the
+// length of the real encoding.
 type contents struct {
 	deltas  map[uint32]packed
 	next    uint32
 	packs   map[[2]*view.Group]uint32
-	leads   map[*view.Delta]*view.Group
+	results map[*view.Delta]*view.Group
 	changes map[[2]*view.Group]control.Changes
 	views   map[uint64]*view.View
 	largest int
 
-	tables map[uint64]*virtual.Table // of virtual clusters, by hash
-	runs   map[running]*virtual.Table
+	tables map[uint64]*virtual.Table // tables holds the tables of virtual clusters by hash.
+	runs   map[placementKey]*virtual.Table
 }
 
-// packed is a delta without what changes, which leads tells: a whole content of many nodes would be kept
-// for each epoch that somebody fetches.
+// packed is a delta without its lists of changes, which contents.results makes unnecessary. Keeping the lists would
+// cost a copy of the whole member list for each epoch that a node fetches.
 type packed struct {
 	*view.Delta
 	size int
 }
 
-// running is a table in an epoch.
-type running struct {
+// placementKey identifies a table of virtual clusters in one epoch.
+type placementKey struct {
 	table *virtual.Table
 	in    *view.Group
 }
@@ -45,23 +45,23 @@ func newContents() *contents {
 	return c
 }
 
-// forget lets go of what only earlier epochs needed.
+// forget discards all cached values.
 func (c *contents) forget() {
 	c.deltas = map[uint32]packed{}
 	c.packs = map[[2]*view.Group]uint32{}
-	c.leads = map[*view.Delta]*view.Group{}
+	c.results = map[*view.Delta]*view.Group{}
 	c.changes = map[[2]*view.Group]control.Changes{}
 	c.views = map[uint64]*view.View{}
-	c.tables, c.runs = map[uint64]*virtual.Table{}, map[running]*virtual.Table{}
+	c.tables, c.runs = map[uint64]*virtual.Table{}, map[placementKey]*virtual.Table{}
 }
 
-// keep gives a delta to g its number.
+// keep stores a delta that leads to g and returns its number.
 func (c *contents) keep(d *view.Delta, g *view.Group, size int) uint32 {
 	i := c.next
 	c.next++
 	d.Level, d.Number, d.Generation, d.Seq, d.Digest = g.Level, g.Number, g.Generation, g.Seq, g.Digest
 	d.Gone, d.Joined, d.Below = nil, nil, nil
-	c.deltas[i], c.leads[d] = packed{d, size}, g
+	c.deltas[i], c.results[d] = packed{d, size}, g
 	return i
 }
 
@@ -76,7 +76,7 @@ func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([
 			return nil, err
 		}
 		if len(body) > control.PartMax*control.PartsMax {
-			return nil, fmt.Errorf("content of %d bytes", len(body))
+			return nil, fmt.Errorf("the group state is too large: %d bytes", len(body))
 		}
 		i = c.keep(d, g, len(body))
 		c.packs[k] = i
@@ -85,27 +85,28 @@ func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([
 	return binary.BigEndian.AppendUint32(nil, i), nil
 }
 
-// size is that of the encoding which a body stands for.
+// size returns the length of the encoding that a body stands for.
 func (c *contents) size(body []byte) int { return c.deltas[binary.BigEndian.Uint32(body)].size }
 
 // Unpack implements control.Contents.
 func (c *contents) Unpack(body []byte) (*view.Delta, error) {
 	d, ok := c.deltas[binary.BigEndian.Uint32(body)]
 	if !ok {
-		return nil, errors.New("content that is forgotten")
+		return nil, errors.New("the group state has been discarded")
 	}
 	return d.Delta, nil
 }
 
-// Apply implements control.Contents. What a delta leads to is known.
+// Apply implements control.Contents. It looks up the result instead of computing it.
 func (c *contents) Apply(d *view.Delta, base *view.Group) (*view.Group, error) {
-	if g := c.leads[d]; g != nil && (d.Base == 0 || base != nil && base.Digest == d.Base && base.Level == d.Level && base.Number == d.Number) {
+	if g := c.results[d]; g != nil && (d.Base == 0 || base != nil && base.Digest == d.Base && base.Level == d.Level && base.Number == d.Number) {
 		return g, nil
 	}
-	return d.Apply(base) // which fails
+	return d.Apply(base) // The base does not match, so this returns the error.
 }
 
-// Changes implements control.Contents. Nobody asks who is in the first view of a host.
+// Changes implements control.Contents. It reports no changes for a host's first view, because no measurement needs
+// them.
 func (c *contents) Changes(from, to *view.Group) control.Changes {
 	if from == nil {
 		return control.Changes{}
@@ -119,7 +120,7 @@ func (c *contents) Changes(from, to *view.Group) control.Changes {
 	return o
 }
 
-// Share implements control.Contents. Views are told apart by their hash and leader.
+// Share implements control.Contents. It identifies views by their hash and leader.
 func (c *contents) Share(v *view.View) *view.View {
 	h := v.Hash()
 	if o := c.views[h]; o != nil && o.Leader == v.Leader {
@@ -142,7 +143,7 @@ func (c *contents) Table(b []byte) (*virtual.Table, error) {
 
 // Runs implements control.Tables.
 func (c *contents) Runs(t *virtual.Table, g *view.Group) *virtual.Table {
-	k := running{t, g}
+	k := placementKey{t, g}
 	if c.runs[k] == nil {
 		c.runs[k] = control.RunsIn(t, g)
 	}

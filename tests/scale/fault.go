@@ -8,49 +8,53 @@ import (
 	"rollcall/control/virtual"
 )
 
-// Fault is something that happens to a standing cluster.
+// Fault is a failure that is injected into a stable cluster. Select chooses the affected hosts, Inject starts the
+// fault, and Repair ends it.
 type Fault struct {
-	Name  string
-	Lasts time.Duration // where it ends by itself
+	Name string
+	// Lasts is the time for which the fault is observed, or 0 if the measurement ends with the next complete view.
+	Lasts time.Duration
 
-	// Lingers is of one that no view of exactly those who are well ends: who answers at all stays (G5).
-	Lingers bool
+	// Partial is set if the fault need not lead to a view of exactly the healthy nodes, because a node that answers
+	// occasionally stays a member (G5).
+	Partial bool
 
-	Begin  func(w *World) (struck []*host)
-	During func(w *World, struck []*host) // called at once
-	End    func(w *World, struck []*host)
+	Select func(w *World) (affected []*host)
+	Inject func(w *World, affected []*host)
+	Repair func(w *World, affected []*host)
 }
 
-// Faults are those of the table, in its order.
+// Faults lists the rows of the table.
 var Faults = []Fault{
-	{Name: "one crash", Begin: func(w *World) []*host { return w.some(1) }, During: crash, End: boot},
-	{Name: "10 at once", Begin: func(w *World) []*host { return w.some(10) }, During: crash, End: boot},
-	{Name: "1 % at once", Begin: percent, During: crash, End: boot},
-	{Name: "a rack", Begin: func(w *World) []*host { return w.rack(false) }, During: crash, End: boot},
-	{Name: "the root's rack", Begin: func(w *World) []*host { return w.rack(true) }, During: crash, End: boot},
-	{Name: "1 % deaf, 20 s of 40, twice", Lasts: 2 * 2 * deafFor, Begin: percent, During: flip, End: heal},
-	{Name: "1 % lose 80 % of what they send", Lasts: time.Minute, Lingers: true, Begin: percent, During: lose, End: heal},
+	{Name: "one crash", Select: func(w *World) []*host { return w.randomHosts(1) }, Inject: crash, Repair: boot},
+	{Name: "10 crashes", Select: func(w *World) []*host { return w.randomHosts(10) }, Inject: crash, Repair: boot},
+	{Name: "1% crash", Select: onePercent, Inject: crash, Repair: boot},
+	{Name: "a rack", Select: func(w *World) []*host { return w.rack(false) }, Inject: crash, Repair: boot},
+	{Name: "the root's rack", Select: func(w *World) []*host { return w.rack(true) }, Inject: crash, Repair: boot},
+	{Name: "1% receive nothing for 20 s, twice", Lasts: 2 * 2 * deafFor, Select: onePercent, Inject: deafenTwice, Repair: heal},
+	{Name: "1% lose 80% of what they send", Lasts: time.Minute, Partial: true, Select: onePercent, Inject: dropMostOutbound, Repair: heal},
 }
 
-func percent(w *World) []*host { return w.some(max(1, len(w.hosts)/100)) }
+func onePercent(w *World) []*host { return w.randomHosts(max(1, len(w.hosts)/100)) }
 
-// some are so many hosts by chance.
-func (w *World) some(n int) (l []*host) {
+// randomHosts returns n random hosts.
+func (w *World) randomHosts(n int) (l []*host) {
 	for _, i := range w.rng.Perm(len(w.hosts))[:n] {
 		l = append(l, &w.hosts[i])
 	}
 	return l
 }
 
-// rack is all hosts of a group: of the root's, or of one that neither root nor seat is in.
-func (w *World) rack(roots bool) (l []*host) {
+// rack returns all hosts of one group. If withRoot is set, this is the root's group. Otherwise it is a group that has
+// no voter, or the root's group if every group has one.
+func (w *World) rack(withRoot bool) (l []*host) {
 	root := w.root()
 	if root == nil {
 		return nil
 	}
 	g := root.group
 	for i := range w.rng.Perm(len(w.groups)) {
-		if o := &w.groups[i]; !roots && o != root.group && !o.seated() {
+		if o := &w.groups[i]; !withRoot && o != root.group && !o.hasVoter() {
 			g = o
 			break
 		}
@@ -61,8 +65,8 @@ func (w *World) rack(roots bool) (l []*host) {
 	return l
 }
 
-// seated reports whether a host of the group votes above.
-func (g *group) seated() bool {
+// hasVoter reports whether a host of the group has a seat at a higher level.
+func (g *group) hasVoter() bool {
 	for i := range g.hosts {
 		if h := &g.hosts[i]; h.above != nil && (h.above[3].State != 0 || h.above[5].State != 0) {
 			return true
@@ -71,57 +75,57 @@ func (g *group) seated() bool {
 	return false
 }
 
-func crash(_ *World, struck []*host) {
-	for _, h := range struck {
+func crash(_ *World, affected []*host) {
+	for _, h := range affected {
 		h.crash()
 	}
 }
 
-func boot(_ *World, struck []*host) {
-	for _, h := range struck {
+func boot(_ *World, affected []*host) {
+	for _, h := range affected {
 		h.boot()
 	}
 }
 
 const deafFor = 20 * time.Second
 
-// flip has hosts receive nothing, then all, for equally long, and once more.
-func flip(w *World, struck []*host) {
+// deafenTwice drops all traffic to the hosts for deafFor, restores it for the same time, and repeats both.
+func deafenTwice(w *World, affected []*host) {
 	deafen := func() {
-		for _, h := range struck {
-			h.disturb(1, 0)
+		for _, h := range affected {
+			h.setLoss(1, 0)
 		}
 	}
 	deafen()
-	w.After(deafFor, func() { heal(w, struck) })
+	w.After(deafFor, func() { heal(w, affected) })
 	w.After(2*deafFor, deafen)
-	w.After(3*deafFor, func() { heal(w, struck) })
+	w.After(3*deafFor, func() { heal(w, affected) })
 }
 
-func lose(_ *World, struck []*host) {
-	for _, h := range struck {
-		h.disturb(0, 0.8)
+func dropMostOutbound(_ *World, affected []*host) {
+	for _, h := range affected {
+		h.setLoss(0, 0.8)
 	}
 }
 
-func heal(_ *World, struck []*host) {
-	for _, h := range struck {
-		h.disturb(0, 0)
+func heal(_ *World, affected []*host) {
+	for _, h := range affected {
+		h.setLoss(0, 0)
 	}
 }
 
-// disturb has a host's network lose so much of what it receives, and of what it sends.
-func (h *host) disturb(in, out float32) {
-	h.happens()
+// setLoss sets the probabilities with which a host's inbound and outbound traffic is dropped.
+func (h *host) setLoss(in, out float32) {
+	h.markActive()
 	h.lossIn, h.lossOut = in, out
 	h.w.watch.expect(h, in+out == 0)
 }
 
-// readmit has the operator let those struck back in who were removed too often.
-func (w *World) readmit(struck []*host) {
-	for _, h := range struck {
+// readmit sends the operator command that releases the affected hosts from quarantine.
+func (w *World) readmit(affected []*host) {
+	for _, h := range affected {
 		for i := range h.group.hosts {
-			if o := &h.group.hosts[i]; !o.struck && o.up && o.reg.State == control.RegisterMember {
+			if o := &h.group.hosts[i]; !o.affected && o.up && o.reg.State == control.RegisterMember {
 				o.readmits = append(o.readmits, h.peer.Name)
 				o.poke()
 				break
@@ -130,12 +134,12 @@ func (w *World) readmit(struck []*host) {
 	}
 }
 
-// machines are the virtual machines of a cluster: each host offers room for twice as many as it gets.
+// machines tracks the VMs of a cluster. Each host offers capacity for twice as many VMs as it gets.
 type machines struct {
-	w      *World
-	offers []virtual.Host
-	placed int // hosts that show a table in which each machine has a living host
-	judged map[*virtual.Table]bool
+	w        *World
+	offers   []virtual.Host
+	placed   int // placed counts the hosts that publish a table in which every VM has a live host.
+	complete map[*virtual.Table]bool
 }
 
 func (m *machines) start(w *World) {
@@ -148,94 +152,94 @@ func (m *machines) start(w *World) {
 	m.forget()
 }
 
-// forget is for when other hosts live than before.
+// forget discards the cached results. It must be called when the set of live hosts changes.
 func (m *machines) forget() {
-	m.placed, m.judged = 0, map[*virtual.Table]bool{}
+	m.placed, m.complete = 0, map[*virtual.Table]bool{}
 	for i := range m.w.hosts {
 		m.w.hosts[i].placed = false
 	}
 }
 
-// told takes what a daemon says of virtual machines.
-func (m *machines) told(h *host, out *control.HostOutput) {
+// observe records the VM placement and the command outcomes in a daemon's output.
+func (m *machines) observe(h *host, out *control.HostOutput) {
 	for _, o := range out.Outcomes {
 		if o.Why != "" {
-			m.w.fail("virtual machines: %s", o.Why)
+			m.w.fail("the command for the VMs failed: %s", o.Why)
 		}
 	}
 	t := out.Virtual
 	if t == nil {
 		return
 	}
-	whole, known := m.judged[t]
+	allPlaced, known := m.complete[t]
 	if !known {
-		whole = true
+		allPlaced = true
 		for i := range t.Clusters {
 			for _, o := range t.Clusters[i].Machines {
-				whole = whole && o.Host != "" && m.w.named(o.Host).up
+				allPlaced = allPlaced && o.Host != "" && m.w.named(o.Host).up
 			}
 		}
-		m.judged[t] = whole
+		m.complete[t] = allPlaced
 	}
-	if whole != h.placed {
-		h.placed = whole
-		m.placed += map[bool]int{true: 1, false: -1}[whole]
+	if allPlaced != h.placed {
+		h.placed = allPlaced
+		m.placed += map[bool]int{true: 1, false: -1}[allPlaced]
 	}
 }
 
-// Provide has a user order the machines.
-func (w *World) Provide() {
+// CreateVMs creates the VMs and waits until all hosts know their placement.
+func (w *World) CreateVMs() {
 	h := w.root()
-	h.ordered = &control.VirtualOrder{ID: 1, Order: &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+	h.vmCommand = &control.VirtualOrder{ID: 1, Order: &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 		Name: "mpi", Count: w.Machines * len(w.hosts), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30, MaxPerHost: 2 * w.Machines,
 	}}}
 	h.poke()
-	w.placedBy(len(w.hosts))
+	w.awaitPlacement(len(w.hosts))
 }
 
-// Lose has hosts die, and gives the time until all others know a new host for each machine.
-func (w *World) Lose(f *Fault) (struck int, took time.Duration) {
-	those := f.Begin(w)
+// FailOver crashes hosts, and returns their number and the time until all other hosts know a new host for every VM.
+func (w *World) FailOver(f *Fault) (affected int, took time.Duration) {
+	hosts := f.Select(w)
 	w.machines.forget()
-	for _, h := range those {
-		h.struck = true
+	for _, h := range hosts {
+		h.affected = true
 	}
-	f.During(w, those)
-	took = w.placedBy(len(w.hosts) - len(those))
+	f.Inject(w, hosts)
+	took = w.awaitPlacement(len(w.hosts) - len(hosts))
 	w.Run(time.Second, nil)
-	w.mend(f, those)
-	return len(those), took
+	w.repair(f, hosts)
+	return len(hosts), took
 }
 
-// placedBy waits until so many hosts know a host for each machine.
-func (w *World) placedBy(hosts int) time.Duration {
+// awaitPlacement waits until the given number of hosts know a live host for every VM, and returns how long that took.
+func (w *World) awaitPlacement(hosts int) time.Duration {
 	at := w.Now
-	if !w.Run(patienceMax, func() bool { return w.machines.placed == hosts }) {
-		w.fail("%d of %d hosts know a host for each virtual machine", w.machines.placed, hosts)
+	if !w.Run(convergeTimeout, func() bool { return w.machines.placed == hosts }) {
+		w.fail("only %d of %d hosts know a live host for every VM", w.machines.placed, hosts)
 	}
 	return w.Now - at
 }
 
-// MachinesHeader begins the table of lost hosts with machines.
-const MachinesHeader = `| lost | hosts | rounds until each of their machines has a new host | seconds |
+// MachinesHeader begins the table of VM failovers in Markdown.
+const MachinesHeader = `| fault | failed hosts | rounds until every VM has a new host | seconds |
 |---|---|---|---|
 `
 
-// MeasureMachines has hosts with virtual machines die, and every row told.
+// MeasureMachines measures the failover of VMs after several kinds of crashes. It calls row for each row of the table.
 func MeasureMachines(o Options, row func(string)) ([]time.Duration, error) {
 	w := New(o)
 	w.Start()
-	w.Provide()
-	w.settleDown()
+	w.CreateVMs()
+	w.awaitStable()
 	var all []time.Duration
 	for i := range Faults {
 		f := &Faults[i]
 		if f.Name != "one crash" && f.Name != "a rack" && f.Name != "the root's rack" || w.failure != nil {
 			continue
 		}
-		struck, took := w.Lose(f)
+		affected, took := w.FailOver(f)
 		all = append(all, took)
-		row(fmt.Sprintf("| %s | %d | %.1f | %.2f |\n", f.Name, struck, float64(took)/float64(w.Interval), took.Seconds()))
+		row(fmt.Sprintf("| %s | %d | %.1f | %.2f |\n", f.Name, affected, float64(took)/float64(w.Interval), took.Seconds()))
 	}
 	return all, w.failure
 }

@@ -6,38 +6,39 @@ import (
 	"rollcall/control"
 )
 
-// group is the nodes of one group of level 0.
+// group holds the nodes of one group of level 0.
 //
-// While nothing happens in it but beats that everybody answers it is idle: no beat is simulated,
-// and what each would have changed is computed when somebody looks, for the host that does. A
-// group is idle again when for idleAfter nothing else happened in it, and every member follows,
-// knows the view to be decided and answered the last two rounds. It is no longer when a host of
-// it fails or comes, or when a daemon orders its kernel to do anything at level 0.
+// A group is idle while nothing happens in it except heartbeats that all members answer. The heartbeats of an idle
+// group are not simulated. Their effect on a host is computed when that host's daemon next steps. A group becomes idle
+// when it has had no other activity for idleAfter intervals, and every member follows the leader, has committed the
+// view and has answered the last two rounds. It stops being idle when one of its hosts fails or boots, or when a daemon
+// gives its kernel a command for level 0.
 //
-// Of an idle group the housekeeping of daemons, once in a nap, is not simulated either where they have
-// no part in a group above: it finds what it found before. Messages are read in it as ever.
+// The periodic housekeeping steps of daemons in an idle group are skipped too, because they would find nothing new.
+// This does not apply to hosts that take part in a higher level. Messages are processed as usual.
 type group struct {
 	w       *World
 	number  uint16
 	hosts   []host
-	names   []string      // of its hosts
-	changed time.Duration // when something last happened
+	names   []string      // names lists the names of the hosts.
+	changed time.Duration // changed is the time of the last activity.
 
-	idle   bool
-	leader *host
-	due    time.Duration // when the first beat that was not simulated left
-	round  uint64        // the one before it
-	told   uint64        // rounds of these that are on the meter
-	epoch  uint64        // that the leader's beats told before it heard of the next …
-	heard  time.Duration // … which was then
+	idle    bool
+	leader  *host
+	due     time.Duration // due is the send time of the first heartbeat that was not simulated.
+	round   uint64        // round is the last round that was simulated.
+	metered uint64        // metered counts the skipped rounds that have been added to the meter.
+	// epoch is the epoch that the leader's heartbeats announced before it learned of the next one.
+	epoch   uint64
+	epochAt time.Duration // epochAt is when the leader learned of the next epoch.
 }
 
-const idleAfter = 10 // intervals
+const idleAfter = 10 // in intervals
 
-func (g *group) news() { g.changed = g.w.Now }
+func (g *group) noteActivity() { g.changed = g.w.Now }
 
-// beats is how many rounds left since the group is idle, and when the last did.
-func (g *group) beats() (n uint64, at time.Duration) {
+// skippedBeats returns the number of rounds since the group became idle, and the send time of the last one.
+func (g *group) skippedBeats() (n uint64, at time.Duration) {
 	if g.w.Now < g.due {
 		return 0, g.due - g.w.Interval
 	}
@@ -45,8 +46,9 @@ func (g *group) beats() (n uint64, at time.Duration) {
 	return n, g.due + time.Duration(n-1)*g.w.Interval
 }
 
-// rest has the group be idle, if it may, instead of the beat that its leader is about to send.
-func (g *group) rest(leader *host) bool {
+// tryIdle is called when the leader is about to send a heartbeat. It makes the group idle instead if possible, and
+// reports whether it did.
+func (g *group) tryIdle(leader *host) bool {
 	t := leader.lead.tallies[0]
 	if g.w.EachBeat || g.idle || g.w.Now-g.changed < idleAfter*g.w.Interval || t.Beating == 0 || t.Ordered != 0 || t.DueAt != leader.Clock() {
 		return false
@@ -58,17 +60,17 @@ func (g *group) rest(leader *host) bool {
 		return false
 	}
 	for s := t.New.First(); s < control.Slots; s = t.New.Next(s + 1) {
-		if h := leader.lead.routes[0][s]; h != leader && !g.follows(h, s, t) {
+		if h := leader.lead.routes[0][s]; h != leader && !g.isSteadyFollower(h, s, t) {
 			return false
 		}
 	}
-	g.idle, g.leader, g.due, g.round, g.told = true, leader, g.w.Now, t.Round, 0
-	g.epoch, g.heard = leader.reg.Epoch, 0
+	g.idle, g.leader, g.due, g.round, g.metered = true, leader, g.w.Now, t.Round, 0
+	g.epoch, g.epochAt = leader.reg.Epoch, 0
 	return true
 }
 
-// follows reports whether a member does nothing but answer beats, as it did before.
-func (g *group) follows(h *host, slot uint16, t *control.Tally) bool {
+// isSteadyFollower reports whether a member is up to date and does nothing but answer heartbeats.
+func (g *group) isSteadyFollower(h *host, slot uint16, t *control.Tally) bool {
 	if h == nil || h.group != g || !h.up || h.lossIn+h.lossOut > 0 || h.lead != nil && h.lead.tallies[0] != nil {
 		return false
 	}
@@ -77,20 +79,20 @@ func (g *group) follows(h *host, slot uint16, t *control.Tally) bool {
 		r.Accepted.Ballot == t.Ballot && r.Accepted.Seq == t.Seq && r.Committed.Seq == t.Seq && heard.Round == t.Round && heard.InTime&3 == 3
 }
 
-// settle brings a host of an idle group to where it is now.
-func (g *group) settle(h *host) {
+// catchUp applies the skipped heartbeats of an idle group to one host.
+func (g *group) catchUp(h *host) {
 	if !g.idle || !h.up || h.reg.State != control.RegisterMember {
 		return
 	}
-	n, at := g.beats()
+	n, at := g.skippedBeats()
 	t := g.leader.lead.tallies[0]
 	if !t.New.Has(h.reg.Slot) || h.reg.BeatRound >= g.round+n {
 		return
 	}
-	arrived, r := at+frameTakes, &h.reg
+	arrived, r := at+frameLatency, &h.reg
 	if h == g.leader {
 		arrived = at
-		g.settleTally(n, at)
+		g.catchUpTally(n, at)
 	}
 	then := func(d time.Duration) control.Time { return control.Time(d) + 3600*second }
 	r.SilenceUS = uint32(g.w.Interval / time.Microsecond)
@@ -99,7 +101,7 @@ func (g *group) settle(h *host) {
 	r.Echoed = [2]control.Echoed{{Round: r.BeatRound, At: r.BeatAt}, {Round: r.BeatRound - 1, At: r.BeatAt - control.Time(g.w.Interval)}}
 	r.LeaseUntil = r.Echoed[1].At + control.Time(r.LeaseUS)*1000
 	upper := g.leader.at(2)
-	if r.Epoch, r.EpochDigest = upper.Epoch, upper.EpochDigest; g.heard > at {
+	if r.Epoch, r.EpochDigest = upper.Epoch, upper.EpochDigest; g.epochAt > at {
 		r.Epoch, r.EpochDigest = g.epoch, 0
 	}
 	if left := upper.RemainingUS(then(at)); left == control.NoUpper {
@@ -109,8 +111,8 @@ func (g *group) settle(h *host) {
 	}
 }
 
-// settleTally is for the leader's.
-func (g *group) settleTally(n uint64, at time.Duration) {
+// catchUpTally applies n skipped rounds to the leader's tally.
+func (g *group) catchUpTally(n uint64, at time.Duration) {
 	t := g.leader.lead.tallies[0]
 	more := g.round + n - t.Round
 	last := control.Time(at) + 3600*second
@@ -128,7 +130,7 @@ func (g *group) settleTally(n uint64, at time.Duration) {
 	for s := t.New.First(); s < control.Slots; s = t.New.Next(s + 1) {
 		m, h := &t.Members[s], &t.Heard[s]
 		h.Round, h.Answered, h.InTime = t.Round, fill(h.Answered), fill(h.InTime)
-		h.EchoAt, h.AgentAgeMS = last.Add(2*frameTakes), 0
+		h.EchoAt, h.AgentAgeMS = last.Add(2*frameLatency), 0
 		if s == g.leader.reg.Slot {
 			h.EchoAt = last
 		}
@@ -136,14 +138,14 @@ func (g *group) settleTally(n uint64, at time.Duration) {
 	}
 }
 
-// hears notes that the leader's register in the group above is about to tell of another epoch.
-func (g *group) hears(h *host, epoch uint64) {
+// noteEpoch records that the leader has learned of a new epoch at level 1. The argument is the previous epoch.
+func (g *group) noteEpoch(h *host, epoch uint64) {
 	if g.idle && h == g.leader {
-		g.epoch, g.heard = epoch, g.w.Now
+		g.epoch, g.epochAt = epoch, g.w.Now
 	}
 }
 
-// wake has the group's beats simulated from now on.
+// wake ends the idle state, so that heartbeats are simulated again.
 func (g *group) wake() {
 	if !g.idle {
 		return
@@ -151,13 +153,13 @@ func (g *group) wake() {
 	g.account()
 	for i := range g.hosts {
 		if h := &g.hosts[i]; h != g.leader {
-			g.settle(h)
+			g.catchUp(h)
 		}
 	}
-	g.settle(g.leader)
+	g.catchUp(g.leader)
 	g.idle = false
 	g.changed = g.w.Now
-	g.leader.pace(0)
+	g.leader.scheduleBeat(0)
 	for i := range g.hosts {
 		h := &g.hosts[i]
 		if !h.up {
@@ -166,17 +168,17 @@ func (g *group) wake() {
 		if r := &h.reg; r.BeatAt != 0 {
 			h.watchLeader(0, h.until(r.BeatAt.Add(r.SilentAfter())))
 		}
-		if h.stepAt == 0 { // its housekeeping, at the times it would have been
-			h.schedule(nap - (g.w.Now-h.stepped)%nap)
+		if h.stepAt == 0 { // Resume the housekeeping steps on their original schedule.
+			h.schedule(maxSleep - (g.w.Now-h.lastStep)%maxSleep)
 		}
 	}
 }
 
-// account puts the beats that were not simulated on the meter.
+// account adds the skipped heartbeats and their replies to the meter.
 func (g *group) account() {
-	n, _ := g.beats()
-	if more := n - g.told; g.idle && more > 0 {
-		g.told = n
+	n, _ := g.skippedBeats()
+	if more := n - g.metered; g.idle && more > 0 {
+		g.metered = n
 		t := g.leader.lead.tallies[0]
 		for s := t.New.First(); s < control.Slots; s = t.New.Next(s + 1) {
 			if h := g.leader.lead.routes[0][s]; h != g.leader {

@@ -15,7 +15,7 @@ import (
 	"rollcall/view"
 )
 
-// host is one machine: what its kernel holds, and a control.Host.
+// host is one simulated computer, with its kernel state and its daemon.
 type host struct {
 	w     *World
 	id    int
@@ -23,44 +23,47 @@ type host struct {
 	peer  control.Peer
 
 	up              bool
-	out             bool // it is not expected to be in views
-	struck          bool // by the fault that is measured
+	out             bool // out is set if the host is not expected to be in views.
+	affected        bool // affected is set if the fault that is being measured affects the host.
 	lossIn, lossOut float32
 	boots           int
 	draws           uint64
-	reg             control.Register                  // of place 0
-	above           *[control.Places]control.Register // of the others; nil: all are vacant
-	lead            *leading                          // nil: it asks nothing
-	rosters         [control.Levels]*control.Roster   // that name the slots of a level
-	record          *control.InstanceRecord           // on its disk
-	watching        [control.Places]uint32            // tokens of the timers that tell of silence; 0: none runs
+	reg             control.Register // reg is the register of level 0.
+	// above holds the registers of the higher levels, or nil if all are vacant.
+	above   *[control.Places]control.Register
+	lead    *leading                        // lead is nil if the host has sent no requests at any level.
+	rosters [control.Levels]*control.Roster // rosters holds the current roster of each level.
+	record  *control.InstanceRecord         // record is the founder's record on the host's disk.
+	// watching holds the token of the timer that detects a silent leader for each register, or 0 if none is armed.
+	watching [control.Places]uint32
 
-	released   bool // whether it follows the join and RPC rules of release 06af87a
-	firewalled bool // whether it drops incoming TCP connections
+	released   bool // released makes the host follow the join and RPC rules of release 06af87a.
+	firewalled bool // firewalled makes the host drop incoming TCP connections.
 
-	daemon   *control.Host                     // nil while the host is off
-	rpc      *endpoint                         // likewise
-	held     [control.Places][]*control.Roster // for the next daemon of this boot
-	stepping uint32                            // token of the step that is scheduled
-	stepAt   time.Duration                     // when; 0: none is
-	stepped  time.Duration                     // when the last one was
-	wakes    control.Wakes
-	inbox    []delivery
-	answers  []string // to knocks
-	readmits []string // the operator's orders: who may come back
-	sent     control.Time
-	view     *view.ClusterView
-	load     load
+	daemon    *control.Host                     // daemon is nil while the host is off.
+	rpc       *endpoint                         // rpc is nil while the host is off.
+	held      [control.Places][]*control.Roster // held stores rosters for the next daemon of this boot.
+	stepToken uint32                            // stepToken identifies the scheduled step.
+	stepAt    time.Duration                     // stepAt is the time of the scheduled step, or 0 if there is none.
+	lastStep  time.Duration                     // lastStep is the time of the previous step.
+	wakes     control.Wakes
+	inbox     []delivery
+	answers   []string // answers holds the addresses that have answered a TCP probe since the last step.
+	readmits  []string // readmits holds the names in pending readmit commands.
+	sent      control.Time
+	view      *view.ClusterView
+	load      load
 
-	ordered *control.VirtualOrder // about virtual clusters, at this host
-	placed  bool                  // the last table that it shows has a living host for each machine
+	vmCommand *control.VirtualOrder // vmCommand is a pending command for a virtual cluster, or nil.
+	// placed is set if the last table that the host published has a live host for every VM.
+	placed bool
 }
 
-// leading is what a host holds that asks a group: who answers, and where the slots are.
+// leading holds the tallies and routes that only a leader or a candidate needs.
 type leading struct {
-	tallies [control.Levels]*control.Tally
-	routes  world.Routes[host]
-	pacing  [control.Levels]uint32
+	tallies    [control.Levels]*control.Tally
+	routes     world.Routes[host]
+	beatTokens [control.Levels]uint32
 }
 
 func (h *host) init(w *World, g *group, id int) {
@@ -89,7 +92,7 @@ func (w *World) resolve(address string) *host {
 	return w.named(name)
 }
 
-// Clock is alike for all, so that nothing has to be computed for each frame.
+// Clock returns the same time on all hosts, so that frames need no conversion of times.
 func (h *host) Clock() control.Time                { return control.Time(h.w.Now) + 3600*second }
 func (h *host) until(t control.Time) time.Duration { return t.Since(h.Clock()) }
 
@@ -98,7 +101,7 @@ func (h *host) NewIncarnation(control.Place) uint64 {
 	return uint64(h.id+1)<<24 | 1<<23 | h.draws<<1 | 1
 }
 
-// at is the register of a place.
+// at returns one of the host's registers.
 func (h *host) at(p control.Place) *control.Register {
 	if p == 0 {
 		return &h.reg
@@ -110,13 +113,13 @@ func (h *host) at(p control.Place) *control.Register {
 	return &h.above[p]
 }
 
-// vacant is a register that was never used since the host was booted.
+// vacant returns a register that has not been used since the host booted.
 func (h *host) vacant(p control.Place) control.Register {
 	return control.Register{Incarnation: uint64(h.id+1)<<24 | uint64(h.boots)<<8 | uint64(p)<<1 | 1}
 }
 
-// own gives the host registers of its own above level 0.
-func (h *host) own() {
+// allocateUpper allocates the host's registers for the levels above 0.
+func (h *host) allocateUpper() {
 	if h.above == nil {
 		h.above = new([control.Places]control.Register)
 		for p := range h.above {
@@ -125,7 +128,7 @@ func (h *host) own() {
 	}
 }
 
-// registers are copies of all of them.
+// registers returns a copy of all registers, in scratch storage.
 func (h *host) registers() *[control.Places]control.Register {
 	if h.above != nil {
 		r := &h.w.regs
@@ -145,7 +148,7 @@ func (h *host) boot() {
 	if h.up {
 		return
 	}
-	h.happens()
+	h.markActive()
 	h.up = true
 	h.boots++
 	h.reg = control.Register{Incarnation: h.NewIncarnation(0)}
@@ -154,12 +157,12 @@ func (h *host) boot() {
 	h.poke()
 }
 
-// A daemon at rest, with the default agent_grace.
+// agentGrace is the default of agent_grace.
 const agentGrace = 30 * time.Second
 
 var (
-	nap    = control.Nap(agentGrace)
-	asleep = control.DaemonHealth(control.HealthVirtual|control.HealthGroupVirtual|control.HealthDisks|control.HealthGroupDisks, nap)
+	maxSleep   = control.Nap(agentGrace)
+	idleHealth = control.DaemonHealth(control.HealthVirtual|control.HealthGroupVirtual|control.HealthDisks|control.HealthGroupDisks, maxSleep)
 )
 
 // start starts the daemon with the configuration that all hosts share.
@@ -183,7 +186,7 @@ func (h *host) start() {
 
 // restart replaces the daemon, as an upgrade does. The registers stay, and the new daemon lacks the view.
 func (h *host) restart() {
-	h.happens()
+	h.markActive()
 	h.w.watch.drop(h)
 	h.w.watch.changed()
 	h.dropInbox()
@@ -196,18 +199,18 @@ func (h *host) crash() {
 	if !h.up {
 		return
 	}
-	h.happens()
+	h.markActive()
 	h.w.watch.down(h)
 	h.dropInbox()
 	h.held = [control.Places][]*control.Roster{}
 	h.up, h.daemon, h.view, h.above, h.rpc = false, nil, nil, nil, nil
 	h.reg = control.Register{}
-	h.stepping++
+	h.stepToken++
 	h.stepAt = 0
 	h.wakes, h.readmits, h.sent = control.Wakes{}, nil, 0
 	h.rosters = [control.Levels]*control.Roster{}
 	for level := range control.Levels {
-		h.asksNoMore(uint8(level))
+		h.releaseTally(uint8(level))
 	}
 	h.lead = nil
 	for p := range h.watching {
@@ -215,20 +218,20 @@ func (h *host) crash() {
 	}
 }
 
-// poke has the daemon look soon.
-func (h *host) poke() { h.schedule(wakeTakes) }
+// poke schedules a step of the daemon as soon as possible.
+func (h *host) poke() { h.schedule(wakeLatency) }
 
 func (h *host) schedule(d time.Duration) {
 	at := h.w.Now + d
 	if !h.up || h.stepAt != 0 && h.stepAt <= at {
 		return
 	}
-	h.stepping++
+	h.stepToken++
 	h.stepAt = at
-	h.later(d, eventStep, 0, h.stepping)
+	h.scheduleEvent(d, eventStep, 0, h.stepToken)
 }
 
-// wake has the daemon look.
+// wake passes the kernel's wake-ups to the daemon.
 func (h *host) wake(why *control.Wakes) {
 	if why.Any() && h.up {
 		h.wakes.Join(why)
@@ -236,15 +239,15 @@ func (h *host) wake(why *control.Wakes) {
 	}
 }
 
-// step is the driver's contract of control.Host.
+// step runs one step of the daemon and executes its output, as control.Host requires of a driver.
 func (h *host) step() {
 	w, now := h.w, h.Clock()
-	h.group.settle(h)
-	h.stepAt, h.stepped = 0, w.Now
-	h.reg.AgentAt, h.reg.Health = now, asleep
+	h.group.catchUp(h)
+	h.stepAt, h.lastStep = 0, w.Now
+	h.reg.AgentAt, h.reg.Health = now, idleHealth
 	if h.above != nil {
 		for p := range h.above {
-			h.above[p].AgentAt, h.above[p].Health = now, asleep
+			h.above[p].AgentAt, h.above[p].Health = now, idleHealth
 		}
 	}
 	tallies := [control.Levels]*control.Tally{&w.blank, &w.blank, &w.blank, &w.blank}
@@ -267,34 +270,35 @@ func (h *host) step() {
 		in.Order, in.Name = control.OrderReadmit, h.readmits[0]
 		h.readmits = h.readmits[1:]
 	}
-	in.Virtual, h.ordered = h.ordered, nil
+	in.Virtual, h.vmCommand = h.vmCommand, nil
 	w.meter.steps++
 	out := h.daemon.Step(now, in)
 	for i := range out.Events {
-		h.happened(&out.Events[i])
+		h.observeEvent(&out.Events[i])
 	}
-	w.machines.told(h, &out)
-	_ = control.Carry(&out, driver{world.Driver{Host: h}, h}) // nothing fails here
+	w.machines.observe(h, &out)
+	_ = control.Carry(&out, driver{world.Driver{Host: h}, h}) // The driver never fails.
 	if c := h.rpc.answering; c != nil {
 		h.rpc.answering = nil
 		c.respond()
 	}
 	for level := range uint8(control.Levels) {
 		if h.lead != nil && h.lead.tallies[level] != nil && h.daemon.Watch(level).Empty() {
-			h.asksNoMore(level)
+			h.releaseTally(level)
 		}
 	}
 	switch deadline := h.daemon.Deadline(); {
 	case len(h.inbox)+len(h.readmits) > 0 || h.wakes.Any():
 		h.poke()
 	case h.group.idle && h.above == nil && h.reg.State == control.RegisterMember && now.Since(h.reg.BeatAt) <= 2*w.Interval && !deadline.Before(now.Add(time.Second)):
-		// its housekeeping finds nothing to do
+		// Skip the housekeeping step, which would find nothing to do.
 	default:
 		h.schedule(max(h.until(deadline), w.Interval/1000))
 	}
 }
 
-// driver also keeps the model: whose daemon orders anything takes part.
+// driver extends world.Driver to maintain the model. A command ends the idle state of the group, and allocates the
+// registers and tallies that it needs.
 type driver struct {
 	world.Driver
 	h *host
@@ -303,25 +307,25 @@ type driver struct {
 // Command implements control.Driver.
 func (d driver) Command(c control.Command) error {
 	if c.Place() == 0 {
-		d.h.happens()
+		d.h.markActive()
 	} else {
-		d.h.own()
+		d.h.allocateUpper()
 	}
 	if c.Kind == control.CommandAsk || c.Kind == control.CommandBeat {
-		d.h.asks(c.Level)
+		d.h.ensureTally(c.Level)
 	}
 	return d.Driver.Command(c)
 }
 
-// happens ends the rest of the host's group.
-func (h *host) happens() {
+// markActive ends the idle state of the host's group and restarts its idle timer.
+func (h *host) markActive() {
 	h.group.wake()
-	h.group.news()
+	h.group.noteActivity()
 }
 
 var _ world.Host = (*host)(nil)
 
-// Kernel gives one that serves until the next is asked for.
+// Kernel returns a view of the host's kernel state that is valid until the next call of Kernel on any host.
 func (h *host) Kernel(level uint8) *control.Kernel {
 	k := &h.w.served
 	*k = control.Kernel{Registers: [control.Places]*control.Register{&h.reg}}
@@ -333,19 +337,20 @@ func (h *host) Kernel(level uint8) *control.Kernel {
 	if h.lead != nil {
 		k.Tallies = h.lead.tallies
 	}
-	h.w.was = h.beaten(level)
+	h.w.before = h.beatTimes(level)
 	if level == 1 {
 		h.w.epoch = h.at(control.LeaderAt(1)).Epoch
 	}
 	return k
 }
 
-// Served follows registers, and what the leader of a group below hears of epochs.
+// Served arms the silence timers of registers that accepted a heartbeat, and records when a group leader learns of a
+// new epoch.
 func (h *host) Served(level uint8, commanded bool) {
 	if !commanded && level == 1 && h.at(control.LeaderAt(1)).Epoch != h.w.epoch {
-		h.group.hears(h, h.w.epoch)
+		h.group.noteEpoch(h, h.w.epoch)
 	}
-	h.took(level, h.w.was)
+	h.watchNewBeats(level, h.w.before)
 }
 
 func (h *host) Wake() {
@@ -353,17 +358,17 @@ func (h *host) Wake() {
 	h.wake(&why)
 }
 
-// Asks has all hear a beat by the network, the host's own register in the group too: the model of idle groups counts on
-// it that no two levels hear anything in the same instant.
+// ObserveRequest sends a heartbeat through the network to all receivers, including the host's own registers. The model
+// of idle groups relies on two levels never receiving a frame at the same instant.
 func (h *host) ObserveRequest(o *control.Outgoing) {
 	if o.Frame.Kind == control.KindBeat {
-		h.w.hear, o.To = o.To, control.Bitmap{}
+		h.w.beatReceivers, o.To = o.To, control.Bitmap{}
 		return
 	}
 	if h.sent = o.Frame.Sent; o.Place.Level() == 0 {
-		h.happens()
+		h.markActive()
 	}
-	h.asks(o.Place.Level())
+	h.ensureTally(o.Place.Level())
 }
 
 func (h *host) Write(r *control.InstanceRecord) { h.record = r }
@@ -391,13 +396,13 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 	}
 }
 
-// asks is the tally of a level, which is made where the host asks nothing there yet.
-func (h *host) asks(level uint8) *control.Tally {
+// ensureTally returns the host's tally for a level, and allocates it on first use.
+func (h *host) ensureTally(level uint8) *control.Tally {
 	if h.lead == nil {
 		h.lead = new(leading)
 	}
 	if h.lead.tallies[level] == nil {
-		h.lead.tallies[level] = h.w.tally()
+		h.lead.tallies[level] = h.w.newTally()
 		r := cmp.Or(h.rosters[level], new(control.Roster))
 		h.Kernel(level).Name(level, r)
 		h.Route(level, r)
@@ -405,23 +410,23 @@ func (h *host) asks(level uint8) *control.Tally {
 	return h.lead.tallies[level]
 }
 
-func (h *host) asksNoMore(level uint8) {
+func (h *host) releaseTally(level uint8) {
 	if h.lead == nil || h.lead.tallies[level] == nil {
 		return
 	}
 	h.w.tallies = append(h.w.tallies, h.lead.tallies[level])
 	h.lead.tallies[level], h.lead.routes[level] = nil, nil
-	h.lead.pacing[level]++
+	h.lead.beatTokens[level]++
 }
 
-// silent wakes the daemon when its leader was silent, or looks again when it may be.
-func (h *host) silent(p control.Place, token uint32) {
+// checkSilence wakes the daemon if its leader has been silent for too long, and otherwise rearms the timer.
+func (h *host) checkSilence(p control.Place, token uint32) {
 	if !h.up || h.watching[p] != token {
 		return
 	}
 	h.watching[p] = 0
 	if p == 0 && h.group.idle {
-		return // the group watches again when it wakes
+		return // The group rearms the timer when it stops being idle.
 	}
 	r := h.at(p)
 	if r.State == control.RegisterVacant || r.BeatAt == 0 {
@@ -436,11 +441,11 @@ func (h *host) silent(p control.Place, token uint32) {
 	h.wake(&why)
 }
 
-// watchLeader has the register's silence looked for.
+// watchLeader arms a register's silence timer unless it is already armed.
 func (h *host) watchLeader(p control.Place, d time.Duration) {
 	if h.watching[p] == 0 {
 		h.w.watches++
 		h.watching[p] = h.w.watches
-		h.later(d, eventSilent, p, h.watching[p])
+		h.scheduleEvent(d, eventSilent, p, h.watching[p])
 	}
 }

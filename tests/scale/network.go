@@ -8,83 +8,83 @@ import (
 	"rollcall/tests/world"
 )
 
-// batch is one ask to many slots, or to one through another, and what came back. Frames take equally
-// long, so that all of them are one event, and their answers another: one for each frame, as in package sim, would be
-// most of what a large cluster costs.
+// batch is a request frame for many slots, or an indirect request for one slot, together with the replies. All frames
+// have the same latency, so the requests form one event and the replies another. One event per frame, as in package
+// sim, would dominate the cost of a large cluster.
 type batch struct {
 	from    *host
-	via     *host // passes ask and answers on; nil: nobody does
+	via     *host // via is the host that relays the request and its reply, or nil.
 	frame   control.Frame
 	to      control.Bitmap
 	routes  *[control.Slots]*host
-	answers []control.Frame
+	replies []control.Frame
 }
 
-// takes is how long its frames are under way, there or back.
-func (b *batch) takes() time.Duration {
+// latency returns the one-way transit time of the batch's frames.
+func (b *batch) latency() time.Duration {
 	if b.via != nil {
-		return 2 * frameTakes
+		return 2 * frameLatency
 	}
-	return frameTakes
+	return frameLatency
 }
 
-// under has the frames of a batch be under way.
-func (w *World) under(b *batch, what uint8) {
-	w.Push(world.Event{At: w.Now + b.takes(), Kind: what, Arg: w.sent.Put(b)})
+// transmit schedules the arrival of a batch.
+func (w *World) transmit(b *batch, what uint8) {
+	w.Push(world.Event{At: w.Now + b.latency(), Kind: what, Arg: w.sent.Put(b)})
 }
 
-// batch is an empty one.
-func (w *World) batch() *batch {
+// newBatch returns an empty batch.
+func (w *World) newBatch() *batch {
 	if n := len(w.batches); n > 0 {
 		b := w.batches[n-1]
 		w.batches = w.batches[:n-1]
-		*b = batch{answers: b.answers[:0]}
+		*b = batch{replies: b.replies[:0]}
 		return b
 	}
 	return new(batch)
 }
 
-// done has a batch be used again.
-func (w *World) done(b *batch) { w.batches = append(w.batches, b) }
+// freeBatch returns a batch to the pool.
+func (w *World) freeBatch(b *batch) { w.batches = append(w.batches, b) }
 
-// An ask that another is to pass on is for its To alone.
+// SendFrame implements world.Host. An indirect request has only one destination, f.To.
 func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 	if f.Kind == control.KindBeat && f.To == control.ToAll {
-		to = h.w.hear
+		to = h.w.beatReceivers
 	}
-	b := h.w.batch()
+	b := h.w.newBatch()
 	b.from, b.frame, b.to, b.routes = h, f, to, h.lead.routes[f.Level]
 	if f.Flags&control.FlagRelay != 0 {
 		b.to = control.Of(f.To)
 		if b.via = b.routes[f.Via]; b.via == nil || to.Empty() {
-			h.w.done(b)
+			h.w.freeBatch(b)
 			return
 		}
 	}
-	h.w.under(b, eventAsk)
+	h.w.transmit(b, eventRequests)
 }
 
-// pace schedules the next beat of a level.
-func (h *host) pace(level uint8) {
+// scheduleBeat schedules the next heartbeat of a level.
+func (h *host) scheduleBeat(level uint8) {
 	l := h.lead
 	if l == nil || l.tallies[level] == nil {
 		return
 	}
-	l.pacing[level]++
+	l.beatTokens[level]++
 	if due := l.tallies[level].Due(); due != control.MaxTime && h.up {
-		h.later(h.until(due), eventBeat, control.LeaderAt(level), l.pacing[level])
+		h.scheduleEvent(h.until(due), eventBeat, control.LeaderAt(level), l.beatTokens[level])
 	}
 }
 
 func (h *host) Beat(level uint8) {
-	if h.up && h.lead != nil && h.lead.tallies[level] != nil && (level > 0 || !h.group.rest(h)) {
+	if h.up && h.lead != nil && h.lead.tallies[level] != nil && (level > 0 || !h.group.tryIdle(h)) {
 		world.Beat(h, level, true)
-		h.pace(level)
+		h.scheduleBeat(level)
 	}
 }
 
-// ask has a batch arrive.
-func (w *World) ask(b *batch) {
+// deliverRequests delivers the requests of a batch and sends the replies.
+func (w *World) deliverRequests(b *batch) {
 	for slot := b.to.First(); slot < control.Slots; slot = b.to.Next(slot + 1) {
 		to := b.routes[slot]
 		if to == nil {
@@ -103,51 +103,51 @@ func (w *World) ask(b *batch) {
 			to.group.wake()
 		}
 		r := to.at(p)
-		if to.stepAt == 0 { // its housekeeping would have
+		if to.stepAt == 0 { // The skipped housekeeping step would have refreshed this timestamp.
 			r.AgentAt = to.Clock()
 		}
 		_, o := to.Kernel(f.Level).Serve(to.Clock(), &f)
 		to.Served(f.Level, false)
 		to.Wake()
 		if p == 0 && o.Wake != 0 {
-			to.group.news()
+			to.group.noteActivity()
 		}
 		if !o.Reply {
 			continue
 		}
 		if b.arrives(&f, to, b.from) {
-			b.answers = append(b.answers, f)
+			b.replies = append(b.replies, f)
 		}
 	}
-	if len(b.answers) == 0 {
-		w.done(b)
+	if len(b.replies) == 0 {
+		w.freeBatch(b)
 		return
 	}
-	w.under(b, eventAnswers)
+	w.transmit(b, eventReplies)
 }
 
-// arrives puts a frame of the batch on the meter, and reports whether it gets to where it should.
+// arrives meters one frame of the batch, and reports whether it reaches its destination.
 func (b *batch) arrives(f *control.Frame, from, to *host) bool {
 	if b.via != nil {
-		if !b.from.w.carried(from, b.via) || !b.passedOn(f) {
+		if !b.from.w.carry(from, b.via) || !b.relayed(f) {
 			return false
 		}
 		from = b.via
 	}
-	return b.from.w.carried(from, to)
+	return b.from.w.carry(from, to)
 }
 
-// carried reports whether the network brings a frame from one host to another.
-func (w *World) carried(from, to *host) bool {
+// carry meters a frame between two hosts, and reports whether the network delivers it.
+func (w *World) carry(from, to *host) bool {
 	if from != to {
 		w.meter.frame(from, to)
 	}
 	return !w.lost(from, to)
 }
 
-// passedOn reports whether the host between passes a frame on. As no frame comes twice, what it
-// remembers of earlier rounds is not kept.
-func (b *batch) passedOn(f *control.Frame) bool {
+// relayed reports whether the relaying host forwards a frame. The model never duplicates frames, so it does not keep
+// the relay's history of earlier rounds.
+func (b *batch) relayed(f *control.Frame) bool {
 	w, p := b.from.w, control.PlaceOf(f.Level, f.Via)
 	if p > 0 && b.via.above == nil {
 		return false
@@ -159,11 +159,11 @@ func (b *batch) passedOn(f *control.Frame) bool {
 	return r.Passes(f) && r.PassOn(&w.relays, f).PassOn
 }
 
-// answers has those to a batch arrive.
-func (w *World) answers(b *batch) {
+// deliverReplies delivers the replies of a batch.
+func (w *World) deliverReplies(b *batch) {
 	h := b.from
-	for i := range b.answers {
-		f := &b.answers[i]
+	for i := range b.replies {
+		f := &b.replies[i]
 		if !h.up || h.lead == nil || h.lead.tallies[f.Level] == nil {
 			return
 		}
@@ -172,27 +172,27 @@ func (w *World) answers(b *batch) {
 	}
 }
 
-// beaten is when the registers of a level took their last beats.
-func (h *host) beaten(level uint8) [2]control.Time {
+// beatTimes returns the times at which the registers of a level last accepted a heartbeat.
+func (h *host) beatTimes(level uint8) [2]control.Time {
 	return [2]control.Time{h.at(control.LeaderAt(level)).BeatAt, h.at(control.SeatAt(level)).BeatAt}
 }
 
-// took follows registers that may have taken a beat.
-func (h *host) took(level uint8, was [2]control.Time) {
-	for p, is := control.LeaderAt(level), h.beaten(level); p <= control.SeatAt(level); p++ {
-		if i := p - control.LeaderAt(level); is[i] != was[i] && is[i] != 0 {
+// watchNewBeats arms the silence timers of the registers that have accepted a heartbeat since before.
+func (h *host) watchNewBeats(level uint8, before [2]control.Time) {
+	for p, after := control.LeaderAt(level), h.beatTimes(level); p <= control.SeatAt(level); p++ {
+		if i := p - control.LeaderAt(level); after[i] != before[i] && after[i] != 0 {
 			h.watchLeader(p, h.at(p).SilentAfter())
 		}
 	}
 }
 
-// Ring has the kernel of a host answer.
+// ProbeTCP sends a TCP probe, which the target's kernel answers.
 func (h *host) ProbeTCP(rpc string) {
 	to := h.w.resolve(rpc)
 	if !to.up || to.firewalled || h.w.lost(h, to) || h.w.lost(to, h) {
 		return
 	}
-	h.w.After(2*frameTakes, func() {
+	h.w.After(2*frameLatency, func() {
 		if h.up {
 			h.answers = append(h.answers, rpc)
 			h.poke()
@@ -213,7 +213,7 @@ func (w *World) newMessage(m *control.Message) *message {
 	return sent
 }
 
-// size is what a message weighs as JSON. Rosters and contents are weighed once.
+// size returns the length of a message as JSON. The sizes of rosters and group states are cached.
 func (w *World) size(m *control.Message) int {
 	bare := *m
 	bare.Roster, bare.Content = nil, nil

@@ -17,11 +17,11 @@ func settled(t *testing.T, perGroup int) *World {
 	return w
 }
 
-// awaitView returns how long it takes until all hosts show the complete view.
+// awaitView returns how long it takes until all hosts publish the complete view.
 func awaitView(t *testing.T, w *World, limit time.Duration) time.Duration {
 	t.Helper()
 	began := w.Now
-	if !w.watch.standing && !w.Run(limit, func() bool { return w.watch.standing }) {
+	if !w.watch.converged && !w.Run(limit, func() bool { return w.watch.converged }) {
 		t.Fatalf("no complete view after %v: %v\n%s", limit, w.failure, w.describe())
 	}
 	t.Logf("%d nodes: complete view after %v; %d nodes sent %d requests outside their group; %d large messages",
@@ -53,7 +53,7 @@ func TestRejoinAfterLongOutage(t *testing.T) {
 		cut = append(cut, &w.hosts[i])
 	}
 	for _, h := range cut {
-		h.disturb(1, 1)
+		h.setLoss(1, 1)
 	}
 	w.Run(time.Minute, nil)
 	w.meter.start()

@@ -9,8 +9,8 @@ import (
 
 // This file models the sending side of cmd/internal/rpc, and rpc_server.go the receiving side.
 
-// CPU times of the real daemon. BenchmarkCall in cmd/internal/rpc measures both ends of a call together, so the
-// split between the ends is an estimate. BenchmarkContent in this package measures the last two.
+// CPU times of the real daemon. BenchmarkCall in cmd/internal/rpc measures both ends of an RPC together, so the split
+// between the ends is an estimate. BenchmarkContent in this package measures the last two.
 const (
 	handshakeCPU = 500 * time.Microsecond // at each end
 	callCPU      = 15 * time.Microsecond  // at each end, over an open connection
@@ -19,8 +19,8 @@ const (
 	encodeCPU  = 13 * time.Microsecond // to encode and compress a message
 	sendCPU    = 2 * time.Microsecond
 	receiveCPU = 11 * time.Microsecond
-	packCPU    = 3 * time.Microsecond // to turn a view into a content
-	applyCPU   = 6 * time.Microsecond // to turn a content into a view
+	packCPU    = 3 * time.Microsecond // to turn a view into a delta
+	applyCPU   = 6 * time.Microsecond // to turn a delta into a view
 )
 
 // Timeouts and limits of the sender.
@@ -72,8 +72,9 @@ func (c *cpu) run(now, work time.Duration) time.Duration {
 // message is a control.Message with its size as JSON.
 type message struct {
 	control.Message
-	size    int
-	payload any // identifies the roster or content that makes the message large; nil if it is small
+	size int
+	// payload identifies the roster or group state that makes the message large. It is nil for a small message.
+	payload any
 }
 
 // isDeferrable reports whether the message has low priority between daemons that do not know each other.
@@ -124,7 +125,7 @@ func (e *endpoint) outbox(address string) *outbox {
 	return b
 }
 
-// Post implements world.Host.
+// SendMessage implements world.Host.
 func (h *host) SendMessage(l *control.Envelope) {
 	m := h.w.newMessage(&l.Message)
 	if !h.rpc.answerInline(l.To, m) {
@@ -252,7 +253,7 @@ func (c *call) begin() {
 			from.w.After(0, c.fail)
 			return
 		}
-		c.after(wait+3*frameTakes, func() { c.server.accept(c) })
+		c.after(wait+3*frameLatency, func() { c.server.accept(c) })
 	}
 }
 
@@ -300,7 +301,7 @@ func (c *call) request() {
 		}
 	}
 	w.meter.message(e.host, c.to, m)
-	c.transmit(e.messages.run(w.Now, work)+frameTakes, retransmit)
+	c.transmit(e.messages.run(w.Now, work)+frameLatency, retransmit)
 }
 
 // transmit lets the request arrive after d. If the network loses it, TCP sends it again after a timeout that doubles.
@@ -316,7 +317,7 @@ func (c *call) transmit(d, timeout time.Duration) {
 
 // respond ends the call when the response has arrived.
 func (c *call) respond() {
-	c.from.host.w.After(frameTakes, func() {
+	c.from.host.w.After(frameLatency, func() {
 		if c.answer != nil && c.from.isRunning() {
 			c.from.host.deliver(delivery{m: &c.answer.Message})
 		}

@@ -118,7 +118,7 @@ func (e *endpoint) handshake(c *call, priority bool) {
 	w.meter.connections = max(w.meter.connections, len(e.inbound))
 	serverTakes := e.handshakes.run(w.Now, handshakeCPU)
 	if !c.ended {
-		c.after(serverTakes+frameTakes, func() { c.after(c.from.handshakes.run(w.Now, handshakeCPU), c.request) })
+		c.after(serverTakes+frameLatency, func() { c.after(c.from.handshakes.run(w.Now, handshakeCPU), c.request) })
 	}
 }
 

@@ -15,20 +15,20 @@ import (
 )
 
 var (
-	nodes = flag.String("nodes", "1950", "sizes of the table, of 1000, 1950, 2000, 9408, 10240, 63488")
-	each  = flag.Bool("each", false, "simulate idle groups beat by beat, too")
-	which = flag.String("faults", "", "only those of the table's faults whose name this regular expression matches")
-	every = flag.Duration("interval", 0, "between rounds; 0: that of profile safe")
-	seed  = flag.Uint64("seed", 1, "which run")
+	nodes        = flag.String("nodes", "1950", "comma-separated cluster sizes for the table: 1000, 1950, 2000, 9408, 10240 or 63488")
+	eachBeat     = flag.Bool("each", false, "simulate every heartbeat of idle groups instead of computing them")
+	faultPattern = flag.String("faults", "", "run only the faults whose name matches this regular expression")
+	beatInterval = flag.Duration("interval", 0, "heartbeat interval; if 0, that of the profile safe")
+	seed         = flag.Uint64("seed", 1, "seed of the run")
 )
 
-// TestTable prints the table, and checks of every size what must not depend on it.
+// TestTable prints the table of faults for each size, and checks the bounds that must hold for all sizes.
 func TestTable(t *testing.T) {
 	row := func(string) {}
 	if testing.Verbose() {
 		row = func(line string) { os.Stdout.WriteString(line) }
 	}
-	chosen, err := regexp.Compile(*which)
+	chosen, err := regexp.Compile(*faultPattern)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,66 +41,68 @@ func TestTable(t *testing.T) {
 				continue
 			}
 			known = true
-			o := Options{Shape: s, Seed: *seed, EachBeat: *each, Interval: *every}
+			o := Options{Shape: s, Seed: *seed, EachBeat: *eachBeat, Interval: *beatInterval}
 			table, err := Measure(o, matched, row)
 			if err != nil {
 				t.Fatalf("%s nodes: %v", n, err)
 			}
 			t.Log(table.Cost())
-			table.judge(t)
-			if beside := table.Beside(); beside != "" {
-				row("\n" + beside + "\n" + Header)
+			table.checkBounds(t)
+			if comparison := table.Comparison(); comparison != "" {
+				row("\n" + comparison + "\n" + Header)
 			}
-			if testing.Verbose() && s.Nodes() <= machinesFor {
+			if testing.Verbose() && s.Nodes() <= maxNodesWithVMs {
 				row("\n" + MachinesHeader)
-				if _, err := MeasureMachines(Options{Shape: s, Seed: *seed, Interval: *every, Machines: 8}, row); err != nil {
-					t.Fatalf("%s nodes with virtual machines: %v", n, err)
+				if _, err := MeasureMachines(Options{Shape: s, Seed: *seed, Interval: *beatInterval, Machines: 8}, row); err != nil {
+					t.Fatalf("%s nodes with VMs: %v", n, err)
 				}
 				row("\n" + Header)
 			}
 		}
 		if !known {
-			t.Errorf("no cluster of %q nodes: see Shapes", n)
+			t.Errorf("unsupported cluster size %q: see Shapes", n)
 		}
 	}
 }
 
-// judge checks what is promised of a cluster of any size.
-func (t *Table) judge(tt *testing.T) {
+// checkBounds checks the bounds that must hold for a cluster of any size.
+func (t *Table) checkBounds(tt *testing.T) {
 	tt.Helper()
 	for i := range t.Faults {
 		r := &t.Faults[i]
-		if r.Lingers {
-			// each is removed once at most, and leaders among them hand over
-			if most := r.Struck + r.Struck/4 + 2; r.Views > most {
-				tt.Errorf("%d nodes, %s: %d views for %d nodes, want at most %d", t.Nodes(), r.Fault, r.Views, r.Struck, most)
+		if r.Partial {
+			// Each affected node is removed at most once, and affected leaders also transfer the leadership.
+			if most := r.Affected + r.Affected/4 + 2; r.Views > most {
+				tt.Errorf("%d nodes, %s: %d views for %d nodes, want at most %d", t.Nodes(), r.Fault, r.Views, r.Affected, most)
 			}
 		} else if r.Took < 0 {
-			tt.Errorf("%d nodes, %s: not shown by all in time", t.Nodes(), r.Fault)
-		} else if most := t.most(r); r.Took > most {
-			tt.Errorf("%d nodes, %s: told everywhere after %v, want %v at most", t.Nodes(), r.Fault, r.Took, most)
+			tt.Errorf("%d nodes, %s: the view did not reach all nodes in time", t.Nodes(), r.Fault)
+		} else if most := t.timeLimit(r); r.Took > most {
+			tt.Errorf("%d nodes, %s: the view reached all nodes after %v, want at most %v", t.Nodes(), r.Fault, r.Took, most)
 		}
-		if r.Wronged > 0 {
-			tt.Errorf("%d nodes, %s: %d nodes that nothing befell were left out of a view", t.Nodes(), r.Fault, r.Wronged)
+		if r.HealthyRemoved > 0 {
+			tt.Errorf("%d nodes, %s: %d healthy nodes were missing from a view", t.Nodes(), r.Fault, r.HealthyRemoved)
 		}
 	}
-	// The members of a group of the largest size answer its leader, which answers the root, and so on.
+	// The busiest node leads at every level, and exchanges two frames per round with each member of each level.
 	most := 2 * float64(t.PerGroup+t.Groups+t.Branches+8*int(t.Top())) * float64(time.Second) / float64(t.Interval)
-	if rest := float64(t.Rest.Largest.messages) / t.Rest.Window.Seconds(); rest > most {
-		tt.Errorf("%d nodes: one sends and receives %.0f messages a second at rest, want at most %.0f", t.Nodes(), rest, most)
+	if rest := float64(t.Idle.Largest.messages) / t.Idle.Window.Seconds(); rest > most {
+		tt.Errorf("%d nodes: the busiest idle node sends and receives %.0f messages per second, want at most %.0f", t.Nodes(), rest, most)
 	}
-	if m, _ := t.Rate(&t.Rest); m > 2.2*float64(time.Second)/float64(t.Interval) {
-		tt.Errorf("%d nodes: each sends %.1f messages a second at rest", t.Nodes(), m)
+	if m, _ := t.Rate(&t.Idle); m > 2.2*float64(time.Second)/float64(t.Interval) {
+		tt.Errorf("%d nodes: the average idle node sends %.1f messages per second", t.Nodes(), m)
 	}
 }
 
-// most is how long it may take until the last node shows the view after a fault, of which only levels and
-// timing options tell, not nodes. The highest level that has to notice somebody's silence is that above
-// the highest that lost a leader, or the top. There a member is silent for k rounds, more than below; the
-// cut waits for half as many more while others are in doubt, and a leader that is deaf beats for k before those below
-// it hear that it is silent. An interval goes for where in a round the fault happens, one for the vote, and one at
-// every level, since what comes within an interval after a view goes in one more.
-func (t *Table) most(r *Result) time.Duration {
+// timeLimit returns the longest allowed time from a fault until the last node publishes the new view. It depends on the
+// levels and the timing options, but not on the number of nodes.
+//
+// The fault must be detected one level above the highest level that lost a leader, or at the top. With the k of that
+// level, the limit allows 2k rounds: k for a member to be silent, and k more, because a removal may wait for half of k
+// while other members are in doubt, and because a leader that receives nothing keeps sending heartbeats for k rounds.
+// It adds one interval for the timing of the fault within a round and one for the vote. It also adds one interval per
+// level, because a change that arrives within an interval after a view waits for the next view.
+func (t *Table) timeLimit(r *Result) time.Duration {
 	level := 0
 	for l, n := range r.Led[:t.Top()+1] {
 		if n > 0 {
@@ -110,54 +112,54 @@ func (t *Table) most(r *Result) time.Duration {
 	return time.Duration(2*rules.RoundsAt(uint8(level), rounds)+2+int(t.Top())+1) * t.Interval
 }
 
-// small are the faults whose outcome does not rest on chance in a small cluster.
+// small returns the faults whose outcome does not depend on chance in a small cluster.
 func small() []Fault { return Faults[:5] }
 
-// TestGrowth checks that costs and delays stay the same with four times the groups, at two levels and at three. It
-// compares the worst of several runs.
-func TestGrowth(t *testing.T) {
+// TestCostsDoNotGrowWithGroups checks that costs and delays stay the same with four times the groups, at two levels and
+// at three. It compares the worst of several runs.
+func TestCostsDoNotGrowWithGroups(t *testing.T) {
 	few, many, three := Shape{1, 8, 25}, Shape{1, 32, 25}, Shape{4, 8, 25}
 	base := worst(t, Options{Shape: few})
 	for _, larger := range []Options{{Shape: many}, {Shape: three}} {
 		w, most := worst(t, larger), 1.25
-		if larger.Shape == three { // another level is formed before it lets them in, and they ask meanwhile
+		if larger.Shape == three { // Nodes keep asking to join while the additional level forms.
 			most = 1.5
 		}
 		if w.steps > most*base.steps {
-			t.Errorf("to start, a daemon of %d nodes takes %.1f steps, of %d %.1f", few.Nodes(), base.steps, larger.Nodes(), w.steps)
+			t.Errorf("steps per daemon during the start: %d nodes take %.1f, %d nodes take %.1f", few.Nodes(), base.steps, larger.Nodes(), w.steps)
 		}
 		if w.messages > 1.1*base.messages || w.bytes > 1.1*base.bytes {
-			t.Errorf("at rest a node of %d sends %.2f messages and %.0f bytes a second, of %d %.2f and %.0f", few.Nodes(), base.messages, base.bytes, larger.Nodes(), w.messages, w.bytes)
+			t.Errorf("idle traffic per node and second: %d nodes send %.2f messages and %.0f bytes, %d nodes send %.2f and %.0f", few.Nodes(), base.messages, base.bytes, larger.Nodes(), w.messages, w.bytes)
 		}
 		for i, took := range w.took {
-			// The beats of groups are not in step: detection takes an interval more or less, and
-			// each level tells what goes within an interval after a view in one more.
+			// The heartbeats of different groups are not synchronized, so detection may vary by an interval. Each
+			// additional level may also delay a change by one view.
 			most := base.took[i] + 2*w.interval + time.Duration(larger.Top()-few.Top())*w.interval
-			if larger.Shape == three { // who leads a branch may be struck, and k grows with every level
+			if larger.Shape == three { // The fault may affect the leader of a branch, and k grows with every level.
 				most += 2 * w.interval * rounds
 			}
 			if took > most {
-				t.Errorf("%s: told everywhere after %v in %d nodes, after %v in %d of %d levels", small()[i].Name, base.took[i], few.Nodes(), took, larger.Nodes(), larger.Top()+1)
+				t.Errorf("%s: the view reached all nodes after %v with %d nodes, but after %v with %d nodes in %d levels", small()[i].Name, base.took[i], few.Nodes(), took, larger.Nodes(), larger.Top()+1)
 			}
 		}
 	}
 }
 
-// slowest is the worst of several runs of one cluster: at rest, and from each fault to the last view.
-type slowest struct {
-	messages, bytes float64 // a node and second, at rest
-	steps           float64 // a node, of the start
+// worstCase holds the worst results of several runs of one cluster.
+type worstCase struct {
+	messages, bytes float64 // messages and bytes are per node and second, while idle.
+	steps           float64 // steps is the number of steps per node during the start.
 	interval        time.Duration
 	took            []time.Duration
 }
 
-func worst(t *testing.T, o Options) (w slowest) {
+func worst(t *testing.T, o Options) (w worstCase) {
 	t.Helper()
 	w.took = make([]time.Duration, len(small()))
 	for run := range uint64(3) {
 		o.Seed = *seed + run
 		table := measure(t, o, small())
-		m, b := table.Rate(&table.Rest)
+		m, b := table.Rate(&table.Idle)
 		w.steps = max(w.steps, float64(table.Start.Steps)/float64(o.Nodes()))
 		w.messages, w.bytes, w.interval = max(w.messages, m), max(w.bytes, b), table.Interval
 		for i := range table.Faults {
@@ -173,13 +175,14 @@ func measure(t *testing.T, o Options, faults []Fault) *Table {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table.judge(t)
+	table.checkBounds(t)
 	return table
 }
 
-// TestModel: with idle groups computed, everything is as with each of their beats simulated. Who is gone from a group
-// is told by an echo and by a message: which of two that come in one instant is taken first decides who asks for more.
-func TestModel(t *testing.T) {
+// TestIdleModelMatchesSimulation checks that computing the heartbeats of idle groups gives the same results as
+// simulating them. Traffic may differ slightly, because a removal is reported both by a heartbeat reply and by a
+// message. If both arrive at the same instant, their order determines which node asks for details.
+func TestIdleModelMatchesSimulation(t *testing.T) {
 	for _, s := range []Shape{{1, 8, 16}, {3, 3, 8}} {
 		model, err := Measure(Options{Shape: s, Seed: *seed}, Faults, func(string) {})
 		if err != nil {
@@ -189,69 +192,70 @@ func TestModel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all := func(t *Table) []Result { return append([]Result{t.Start, t.Rest}, t.Faults...) }
+		all := func(t *Table) []Result { return append([]Result{t.Start, t.Idle}, t.Faults...) }
 		for i, m := range all(model) {
 			b := all(beats)[i]
 			same := m
 			same.Cost, same.Steps, same.All, same.Largest = b.Cost, b.Steps, b.All, b.Largest
 			if same != b || !m.All.near(b.All) || !m.Largest.near(b.Largest) {
-				t.Errorf("%d nodes, %s:\n%+v\nby the model, beat by beat\n%+v", s.Nodes(), m.Fault, m, b)
+				t.Errorf("%d nodes, %s:\ncomputed:  %+v\nsimulated: %+v", s.Nodes(), m.Fault, m, b)
 			}
 		}
-		if model.Rest.Steps >= beats.Rest.Steps {
-			t.Errorf("%d nodes at rest: %d steps by the model, %d beat by beat", s.Nodes(), model.Rest.Steps, beats.Rest.Steps)
+		if model.Idle.Steps >= beats.Idle.Steps {
+			t.Errorf("%d idle nodes: %d steps with computed heartbeats, want fewer than the %d with simulated ones", s.Nodes(), model.Idle.Steps, beats.Idle.Steps)
 		}
 	}
 }
 
-// near reports whether two loads differ by a fiftieth at most.
+// near reports whether two loads differ by at most 2%.
 func (l load) near(o load) bool {
 	near := func(a, b float64) bool { return math.Abs(a-b) <= max(a, b)/50 }
 	return near(float64(l.messages), float64(o.messages)) && near(float64(l.bytes), float64(o.bytes))
 }
 
-// machinesFor is the largest cluster of the table that has eight virtual machines for each host: the table of virtual
-// clusters has room for some 40,000.
-const machinesFor = 2000
+// maxNodesWithVMs is the largest cluster for which the table includes eight VMs per host. The table of virtual clusters
+// holds about 40,000 VMs.
+const maxNodesWithVMs = 2000
 
-// TestMachines: who has the machines of a host, or of a whole rack, is known as soon as the view without it.
-func TestMachines(t *testing.T) {
+// TestVMsFailOverQuickly checks that the VMs of a crashed host, or of a whole rack, get new hosts about as fast as the
+// crash is detected.
+func TestVMsFailOverQuickly(t *testing.T) {
 	took, err := MeasureMachines(Options{Shape: Shape{1, 6, 10}, Seed: *seed, Machines: 8}, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, d := range took {
 		if most := 2 * time.Second; d > most {
-			t.Errorf("loss %d: all machines have a new host after %v, want %v at most", i, d, most)
+			t.Errorf("fault %d: all VMs have a new host after %v, want at most %v", i, d, most)
 		}
 	}
 }
 
-// TestSickLeaders: the root and the leaders of a third of the groups lose most of what they send. They may go, but
-// nobody else: each takes its own link for what is broken, and hands over.
-func TestSickLeaders(t *testing.T) {
-	sick := Fault{Name: "leaders lose 80 % of what they send", Lasts: time.Minute, Lingers: true, During: lose, End: heal,
-		Begin: func(w *World) (struck []*host) {
+// TestLossyLeadersRemoveNoHealthyNode makes the root and a third of the group leaders lose most of the frames that they
+// send. Each must conclude that its own link is faulty and transfer the leadership. Only these leaders may be removed.
+func TestLossyLeadersRemoveNoHealthyNode(t *testing.T) {
+	lossy := Fault{Name: "leaders lose 80% of what they send", Lasts: time.Minute, Partial: true, Inject: dropMostOutbound, Repair: heal,
+		Select: func(w *World) (affected []*host) {
 			root := w.root()
 			for i := range w.hosts {
 				if h := &w.hosts[i]; h.leads(0) && (h == root || i%36 < 12) {
-					struck = append(struck, h)
+					affected = append(affected, h)
 				}
 			}
-			return struck
+			return affected
 		}}
 	failedOnce := []uint64{39, 41, 42, 47, 50, 53, 54, 58, 59, 63, 111, 169, 219, 336, 442}
 	for _, seed := range append(failedOnce, 1, 2, 3) {
 		w := New(Options{Shape: Shape{1, 12, 12}, Seed: seed})
 		w.Start()
-		r, _ := w.Strike(&sick)
+		r, _ := w.MeasureFault(&lossy)
 		switch {
 		case w.failure != nil:
 			t.Fatalf("seed %d: %v", seed, w.failure)
-		case r.Struck < 4 || r.Led[1] != 1:
-			t.Errorf("seed %d: %d leaders were struck, of them %d root", seed, r.Struck, r.Led[1])
-		case r.Wronged > 0:
-			t.Errorf("seed %d: %d nodes that nothing befell were left out of a view", seed, r.Wronged)
+		case r.Affected < 4 || r.Led[1] != 1:
+			t.Errorf("invalid test setup: seed %d affects %d leaders, of which %d is the root", seed, r.Affected, r.Led[1])
+		case r.HealthyRemoved > 0:
+			t.Errorf("seed %d: %d healthy nodes were missing from a view", seed, r.HealthyRemoved)
 		}
 	}
 }

@@ -11,26 +11,27 @@ import (
 	"rollcall/control"
 )
 
-// Shapes are those of the table. Groups are as large as racks of such clusters might be.
+// Shapes lists the clusters of the table. The group sizes are plausible rack sizes for such clusters.
 var Shapes = []Shape{
-	{1, 39, 50},   // Dawning 5000A: 1,950
-	{1, 20, 50},   // 1,000 and
-	{1, 40, 50},   // 2,000, as in the evaluation of Rapid
-	{1, 147, 64},  // Frontier: 9,408
-	{1, 40, 256},  // 10,240
-	{1, 248, 256}, // 63,488: the most that the daemon can be configured for
+	{1, 39, 50},   // 1,950 nodes, like Dawning 5000A
+	{1, 20, 50},   // 1,000 nodes, as in the evaluation of Rapid
+	{1, 40, 50},   // 2,000 nodes, as in the evaluation of Rapid
+	{1, 147, 64},  // 9,408 nodes, like Frontier
+	{1, 40, 256},  // 10,240 nodes
+	{1, 248, 256}, // 63,488 nodes, the most that the daemon can be configured for
 }
 
-// Table is what a run of one cluster gave.
+// Table holds the measurements of one cluster.
 type Table struct {
 	Options
-	Start, Rest Result
+	Start, Idle Result
 	Faults      []Result
-	Memory      uint64 // bytes of this process's heap a node
-	Content     int    // bytes of the largest content that was sent
+	Memory      uint64 // Memory is the simulator's heap size in bytes per node.
+	Content     int    // Content is the size in bytes of the largest group state that was sent.
 }
 
-// Measure has a cluster start, rest, and live through the faults, and has every row told as it comes.
+// Measure starts a cluster, measures it while idle, and then injects each fault. It calls row for each row of the table
+// as soon as that is known.
 func Measure(o Options, faults []Fault, row func(string)) (*Table, error) {
 	w := New(o)
 	t := &Table{Options: w.Options, Start: w.Start()}
@@ -38,76 +39,76 @@ func Measure(o Options, faults []Fault, row func(string)) (*Table, error) {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	t.Memory = m.HeapAlloc / uint64(o.Nodes())
-	t.Rest = w.Rest()
-	row(t.head())
+	t.Idle = w.MeasureIdle()
+	row(t.idleRow())
 	row(t.row(&t.Start))
 	for i := range faults {
 		if w.failure != nil {
 			break
 		}
-		r, struck := w.Strike(&faults[i])
+		r, affected := w.MeasureFault(&faults[i])
 		if w.failure != nil {
 			break
 		}
 		t.Faults = append(t.Faults, r)
 		row(t.row(&r))
-		w.mend(&faults[i], struck)
+		w.repair(&faults[i], affected)
 	}
 	t.Content = w.contents.largest
 	return t, w.failure
 }
 
-// Rate is what a node sent a second, of a result.
+// Rate returns the average traffic that a node sent per second during a measurement.
 func (t *Table) Rate(r *Result) (messages, bytes float64) {
 	d := r.Window.Seconds() * float64(t.Nodes())
 	return float64(r.All.messages) / d, float64(r.All.bytes) / d
 }
 
-// Extra is what a node sent for a fault, beside what it would have sent anyway.
+// Extra returns the average traffic that a node sent because of a fault, in addition to its idle traffic.
 func (t *Table) Extra(r *Result) (messages, bytes float64) {
 	m, b := t.Rate(r)
-	m0, b0 := t.Rate(&t.Rest)
+	m0, b0 := t.Rate(&t.Idle)
 	return (m - m0) * r.Window.Seconds(), (b - b0) * r.Window.Seconds()
 }
 
-// Header begins a table in Markdown.
-const Header = `| fault | struck: nodes, leaders | rounds | seconds | views, sizes | left out | messages, KB a node | largest node: messages, KB a second |
+// Header begins the table of faults in Markdown.
+const Header = `| fault | affected nodes, leaders by level | rounds | seconds | views, distinct sizes | healthy nodes removed | messages, KB per node | busiest node: messages, KB per second |
 |---|---|---|---|---|---|---|---|
 `
 
-// head is the row that tells of the cluster and of its rest.
-func (t *Table) head() string {
-	m, b := t.Rate(&t.Rest)
-	d := t.Rest.Window.Seconds()
+// idleRow returns the row that describes the cluster and its idle traffic.
+func (t *Table) idleRow() string {
+	m, b := t.Rate(&t.Idle)
+	d := t.Idle.Window.Seconds()
 	shape := fmt.Sprintf("%d groups of %d", t.Groups, t.PerGroup)
 	if t.Branches > 1 {
 		shape = fmt.Sprintf("%d branches of %s", t.Branches, shape)
 	}
-	return fmt.Sprintf("| **%d nodes**, %s; nothing happens; %.1f KB of memory a node, %.0f MB in all | | | | | | %.1f, %.1f a second | %.0f, %.0f |\n", t.Nodes(), shape,
-		float64(t.Memory)/1e3, float64(t.Memory)*float64(t.Nodes())/1e6, m, b/1000, float64(t.Rest.Largest.messages)/d, float64(t.Rest.Largest.bytes)/d/1000)
+	return fmt.Sprintf("| **%d nodes**, %s; idle; %.1f KB of memory per node, %.0f MB in total | | | | | | %.1f, %.1f per second | %.0f, %.0f |\n", t.Nodes(), shape,
+		float64(t.Memory)/1e3, float64(t.Memory)*float64(t.Nodes())/1e6, m, b/1000, float64(t.Idle.Largest.messages)/d, float64(t.Idle.Largest.bytes)/d/1000)
 }
 
 func (t *Table) row(r *Result) string {
 	m, b := t.Extra(r)
-	struck, left := fmt.Sprintf("%d, %s", r.Struck, r.led(t.Top())), strconv.Itoa(r.Wronged)
-	if r == &t.Start { // everything that was sent is for it, and who is not in yet is not left out
+	affected, left := fmt.Sprintf("%d, %s", r.Affected, r.leaders(t.Top())), strconv.Itoa(r.HealthyRemoved)
+	if r == &t.Start { // All traffic counts toward the start, and a node that has not joined yet was not removed.
 		m, b = float64(r.All.messages)/float64(t.Nodes()), float64(r.All.bytes)/float64(t.Nodes())
-		struck, left = "", ""
+		affected, left = "", ""
 	}
 	d := r.Window.Seconds()
-	took := "not in time | "
+	took := "timed out | "
 	switch {
-	case r.Lingers:
-		took = fmt.Sprintf("%d of %d out | after %.0f", r.Out, r.Struck, d)
+	case r.Partial:
+		took = fmt.Sprintf("%d of %d removed | after %.0f", r.Out, r.Affected, d)
 	case r.Took >= 0:
 		took = fmt.Sprintf("%.1f | %.2f", float64(r.Took)/float64(t.Interval), r.Took.Seconds())
 	}
-	return fmt.Sprintf("| %s | %s | %s | %d, %d | %s | %.1f, %.2f | %.0f, %.0f |\n", r.Fault, struck, took, r.Views, r.Sizes, left, m, b/1000,
+	return fmt.Sprintf("| %s | %s | %s | %d, %d | %s | %.1f, %.2f | %.0f, %.0f |\n", r.Fault, affected, took, r.Views, r.Sizes, left, m, b/1000,
 		float64(r.Largest.messages)/d, float64(r.Largest.bytes)/d/1000)
 }
 
-// led tells how many of those struck led a group of each level, from level 0 on.
-func (r *Result) led(top uint8) string {
+// leaders formats the number of affected leaders at each level, starting with level 0.
+func (r *Result) leaders(top uint8) string {
 	var l []string
 	for _, n := range r.Led[:top+1] {
 		l = append(l, strconv.Itoa(n))
@@ -115,123 +116,128 @@ func (r *Result) led(top uint8) string {
 	return strings.Join(l, "+")
 }
 
-// Cost is what the run took of this process.
+// Cost describes the memory and CPU time that the simulation used.
 func (t *Table) Cost() string {
-	total := t.Start.Cost + t.Rest.Cost
+	total := t.Start.Cost + t.Idle.Cost
 	for i := range t.Faults {
 		total += t.Faults[i].Cost
 	}
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return fmt.Sprintf("%d nodes: %d MB taken from the system at most, largest content %d bytes, %v", t.Nodes(), m.Sys/1e6, t.Content, total.Round(100*time.Millisecond))
+	return fmt.Sprintf("%d nodes: peak memory %d MB, largest group state %d bytes, CPU time %v", t.Nodes(), m.Sys/1e6, t.Content, total.Round(100*time.Millisecond))
 }
 
-// paper is a line of what Suresh et al. published of three membership services of 1,000 or 2,000 processes
-// (Stable and Consistent Membership at Scale with Rapid, USENIX ATC 2018, section 7), and how the
-// same is told of a cluster of ours.
-type paper struct {
+// publishedResult is one result for three membership services with 1,000 or 2,000 processes, from Suresh et al.,
+// "Stable and Consistent Membership at Scale with Rapid", USENIX ATC 2018, section 7. The function ours computes the
+// corresponding result for Rollcall.
+type publishedResult struct {
 	processes                    int
 	what                         string
 	rapid, memberlist, zookeeper string
 	ours                         func(t *Table) string
 }
 
-var papers = []paper{
-	{2000, "seconds to start", "2 to 2.32 times faster than Memberlist", "95 in the mean", "3.23 to 5.81 times slower than Rapid",
+var publishedResults = []publishedResult{
+	{2000, "seconds to start", "2 to 2.32 times faster than Memberlist", "95 on average", "3.23 to 5.81 times slower than Rapid",
 		func(t *Table) string { return fmt.Sprintf("%.1f", t.Start.Took.Seconds()) }},
-	{2000, "distinct sizes seen while it starts", "4", "1,858", "2,000",
+	{2000, "distinct cluster sizes during the start", "4", "1,858", "2,000",
 		func(t *Table) string { return fmt.Sprint(t.Start.Sizes) }},
-	{1000, "views after 10 crash", "1", "several, not counted", "several, not counted",
+	{1000, "views after 10 crashes", "1", "several, not counted", "several, not counted",
 		func(t *Table) string {
-			return t.of("10 at once", func(r *Result) string { return fmt.Sprint(r.Views) })
+			return t.formatFault("10 crashes", func(r *Result) string { return fmt.Sprint(r.Views) })
 		}},
-	{1000, "KB a second and node, sent, mean", "0.71", "0.64", "0.01",
-		func(t *Table) string { _, b := t.Rate(&t.Rest); return fmt.Sprintf("%.2f", b/1000) }},
-	{1000, "… largest node, sent and received", "11.37 and 9.56", "8.04 and 7.36", "0.67 and 38.86",
+	{1000, "mean KB sent per node and second", "0.71", "0.64", "0.01",
+		func(t *Table) string { _, b := t.Rate(&t.Idle); return fmt.Sprintf("%.2f", b/1000) }},
+	{1000, "KB per second at the busiest node, sent and received", "11.37 and 9.56", "8.04 and 7.36", "0.67 and 38.86",
 		func(t *Table) string {
-			return fmt.Sprintf("%.0f in all", float64(t.Rest.Largest.bytes)/t.Rest.Window.Seconds()/1000)
+			return fmt.Sprintf("%.0f in total", float64(t.Idle.Largest.bytes)/t.Idle.Window.Seconds()/1000)
 		}},
-	{1000, "1 % deaf, 20 s of 40: views", "the faulty are removed", "never all removed", "none removed",
+	{1000, "views if 1% receive nothing for 20 s of every 40 s", "the faulty nodes are removed", "never all removed", "none removed",
 		func(t *Table) string {
-			return t.of("1 % deaf", func(r *Result) string { return fmt.Sprintf("%d in %.0f s", r.Views, r.Window.Seconds()) })
+			return t.formatFault("1% receive nothing", func(r *Result) string { return fmt.Sprintf("%d in %.0f s", r.Views, r.Window.Seconds()) })
 		}},
-	{1000, "1 % lose 80 % of what they send: removed", "exactly the faulty", "few, inconsistent", "not all",
+	{1000, "nodes removed if 1% lose 80% of what they send", "exactly the faulty nodes", "few, inconsistent", "not all",
 		func(t *Table) string {
-			return t.of("1 % lose", func(r *Result) string { return fmt.Sprintf("%d of %d in %.0f s", r.Out, r.Struck, r.Window.Seconds()) })
+			return t.formatFault("1% lose", func(r *Result) string {
+				return fmt.Sprintf("%d of %d in %.0f s", r.Out, r.Affected, r.Window.Seconds())
+			})
 		}},
 }
 
-// of tells of the fault whose name begins so.
-func (t *Table) of(fault string, tell func(r *Result) string) string {
+// formatFault formats the result of the fault whose name has the given prefix.
+func (t *Table) formatFault(fault string, format func(r *Result) string) string {
 	for i := range t.Faults {
 		if r := &t.Faults[i]; strings.HasPrefix(r.Fault, fault) {
-			return tell(r)
+			return format(r)
 		}
 	}
 	return "not run"
 }
 
-// Beside is a table of what was published beside what this run gave; empty where nothing is like it. The
-// paper's rates are of processes of which 10 crash, ours of nodes at rest.
-func (t *Table) Beside() string {
+// Comparison returns a table that compares this run with the published results. It is empty if the paper has no cluster
+// of this size. The paper measured traffic while 10 processes crashed, whereas this table uses idle traffic.
+func (t *Table) Comparison() string {
 	if n := t.Nodes(); n != 1000 && n != 2000 {
 		return ""
 	}
 	var s strings.Builder
-	fmt.Fprintf(&s, "| | ours: %d nodes, every %v | theirs: processes | Rapid | Memberlist | ZooKeeper |\n|---|---|---|---|---|---|\n", t.Nodes(), t.Interval)
-	for _, p := range papers {
+	fmt.Fprintf(&s, "| measurement | Rollcall: %d nodes, interval %v | processes in the paper | Rapid | Memberlist | ZooKeeper |\n|---|---|---|---|---|---|\n", t.Nodes(), t.Interval)
+	for _, p := range publishedResults {
 		fmt.Fprintf(&s, "| %s | %s | %d | %s | %s | %s |\n", p.what, p.ours(t), p.processes, p.rapid, p.memberlist, p.zookeeper)
 	}
 	return s.String()
 }
 
-// Result is what became of one fault.
+// Result holds the measurements for one fault.
 type Result struct {
 	Fault   string
-	Lingers bool                // of the fault
-	Took    time.Duration       // until the last host that is well showed a view of exactly those; negative: not in time
-	Struck  int                 // hosts
-	Led     [control.Levels]int // of those, how many led a group of each level
-	Out     int                 // … that are no members at the end
-	Views   int                 // distinct views that anybody showed
-	Sizes   int                 // … of so many different numbers of members
-	Wronged int                 // hosts that are well and were left out of one
-	Window  time.Duration       // in which was counted:
-	All     load                // what everybody sent
-	Largest load                // what one host sent and received at most
-	Cost    time.Duration       // of this process's processor time
-	Steps   uint64
+	Partial bool // Partial is a copy of Fault.Partial.
+	// Took is the time until every healthy host published a view of exactly the healthy hosts. It is negative on a
+	// timeout.
+	Took     time.Duration
+	Affected int                 // Affected is the number of hosts that the fault affected.
+	Led      [control.Levels]int // Led counts the affected hosts that led a group, by level.
+	Out      int                 // Out counts the affected hosts that are not members at the end.
+	Views    int                 // Views counts the distinct views that any host published.
+	Sizes    int                 // Sizes counts the distinct numbers of members in those views.
+	// HealthyRemoved counts the healthy hosts that were missing from one of those views.
+	HealthyRemoved int
+	Window         time.Duration // Window is the time during which All and Largest were counted.
+	All            load          // All is the traffic that all hosts sent.
+	Largest        load          // Largest is the most traffic that one host sent and received.
+	Cost           time.Duration // Cost is the CPU time that the simulation used.
+	Steps          uint64
 }
 
-const patienceMax = 120 * time.Second
+const convergeTimeout = 120 * time.Second
 
-// measure lets something happen, and waits for its end, at least for so long. What is shown before
-// from does not end it.
-func (w *World) measure(name string, from, lasts time.Duration, lingers bool, do func()) Result {
+// measure calls do, waits until the cluster has converged, and returns the measurements. It observes the cluster for at
+// least the duration lasts, and ignores any convergence before from.
+func (w *World) measure(name string, from, lasts time.Duration, partial bool, do func()) Result {
 	w.Run(time.Duration(w.rng.Int64N(int64(w.Interval))), nil)
 	w.watch.reset()
-	w.read()
-	began, at := spent(), w.Now
+	w.readMeter()
+	began, at := cpuTime(), w.Now
 	do()
-	r := Result{Fault: name, Lingers: lingers, Took: -1}
+	r := Result{Fault: name, Partial: partial, Took: -1}
 	w.Run(from, nil)
-	if !w.watch.standing && !lingers {
-		w.Run(max(lasts, patienceMax), func() bool { return w.watch.standing })
+	if !w.watch.converged && !partial {
+		w.Run(max(lasts, convergeTimeout), func() bool { return w.watch.converged })
 	}
-	if w.watch.standing {
+	if w.watch.converged {
 		r.Took = w.watch.since - at
 	}
 	w.Run(max(at+lasts-w.Now, time.Second), nil)
 	r.Steps = w.meter.steps
 	r.Window = w.Now - at
-	r.All, r.Largest = w.read()
-	r.Views, r.Sizes, r.Wronged = len(w.watch.seen), len(w.watch.sizes), len(w.watch.missed)
-	r.Cost = spent() - began
+	r.All, r.Largest = w.readMeter()
+	r.Views, r.Sizes, r.HealthyRemoved = len(w.watch.seen), len(w.watch.sizes), len(w.watch.missed)
+	r.Cost = cpuTime() - began
 	return r
 }
 
-// spent is the processor time that this process took so far.
-func spent() time.Duration {
+// cpuTime returns the CPU time that this process has used so far.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		return 0
@@ -242,71 +248,71 @@ func spent() time.Duration {
 // Start measures a cold start: all hosts are switched on within a second, in random order.
 func (w *World) Start() Result {
 	w.starting = true
-	r := w.measure("cold start of everything", time.Second, 0, false, func() {
+	r := w.measure("cold start", time.Second, 0, false, func() {
 		for i := range w.hosts {
 			w.After(time.Duration(w.rng.Int64N(int64(time.Second))), w.hosts[i].boot)
 		}
 	})
 	w.starting = false
-	w.settleDown()
+	w.awaitStable()
 	return r
 }
 
-// settleDown waits for seats to be filled, and for the cluster to be quiet.
-func (w *World) settleDown() {
+// awaitStable waits until the seats are filled and the cluster is idle.
+func (w *World) awaitStable() {
 	seats := min(7, w.Branches*w.Groups)
 	if w.Branches > 1 {
 		seats = min(7, w.Branches)
 	}
-	for end := w.Now + patienceMax; !w.watch.standing || w.seats() < seats; w.Run(w.Interval, nil) {
+	for end := w.Now + convergeTimeout; !w.watch.converged || w.seats() < seats; w.Run(w.Interval, nil) {
 		if w.Now > end || w.failure != nil {
-			w.fail("%d seats of %d, %d of %d hosts agree\n%s", w.seats(), seats, w.watch.most(), w.watch.wanted, w.describe())
+			w.fail("the cluster is not stable: %d of %d seats are filled, %d of %d hosts agree\n%s", w.seats(), seats, w.watch.largestAgreement(), w.watch.wanted, w.describe())
 			return
 		}
 	}
 	w.Run(50*w.Interval, nil)
 }
 
-// Rest is a time in which nothing happens.
-func (w *World) Rest() Result { return w.measure("none", 0, 20*time.Second, false, func() {}) }
+// MeasureIdle measures the cluster while nothing happens.
+func (w *World) MeasureIdle() Result { return w.measure("none", 0, 20*time.Second, false, func() {}) }
 
-// Strike has a fault happen and measures it. The hosts that were struck are to be mended.
-func (w *World) Strike(f *Fault) (r Result, struck []*host) {
-	struck = f.Begin(w)
+// MeasureFault injects a fault and measures it. The caller must then repair the affected hosts.
+func (w *World) MeasureFault(f *Fault) (r Result, affected []*host) {
+	affected = f.Select(w)
 	var led [control.Levels]int
-	for _, h := range struck {
-		h.struck = true
+	for _, h := range affected {
+		h.affected = true
 		for level := range led {
 			if h.leads(uint8(level)) {
 				led[level]++
 			}
 		}
 	}
-	r = w.measure(f.Name, 0, f.Lasts, f.Lingers, func() { f.During(w, struck) })
-	r.Struck, r.Led = len(struck), led
-	for _, h := range struck {
+	r = w.measure(f.Name, 0, f.Lasts, f.Partial, func() { f.Inject(w, affected) })
+	r.Affected, r.Led = len(affected), led
+	for _, h := range affected {
 		if h.reg.State != control.RegisterMember {
 			r.Out++
 		}
 	}
-	return r, struck
+	return r, affected
 }
 
-// mend ends a fault, and has the cluster settle.
-func (w *World) mend(f *Fault, struck []*host) {
-	f.End(w, struck)
-	w.readmit(struck)
-	for _, h := range struck {
-		h.struck = false
+// repair ends a fault and waits until the cluster is stable again.
+func (w *World) repair(f *Fault, affected []*host) {
+	f.Repair(w, affected)
+	w.readmit(affected)
+	for _, h := range affected {
+		h.affected = false
 	}
-	w.settleDown()
+	w.awaitStable()
 }
 
-// describe tells of some of the hosts that do not show what most do.
+// describe returns the status of up to five hosts that do not publish the most common view.
 func (w *World) describe() (s string) {
 	var most uint64
 	for k, n := range w.watch.holds {
-		if n == w.watch.most() {
+		if n == w.watch.largestAgreement() {
 			most = k
 		}
 	}
@@ -320,7 +326,7 @@ func (w *World) describe() (s string) {
 			break
 		}
 		st := h.daemon.Status(h.Clock(), h.registers())
-		s += fmt.Sprintf("%s %s state %d slot %d of %d, leader %q, ballot %v, beat %v ago, idle %v, awaits %q\n", h.peer.Name, st.Group.Role, h.reg.State, h.reg.Slot, h.group.number, st.Group.Leader, h.reg.Promised,
+		s += fmt.Sprintf("%s %s state %d slot %d of %d, leader %q, ballot %v, last heartbeat %v ago, idle %v, waiting for %q\n", h.peer.Name, st.Group.Role, h.reg.State, h.reg.Slot, h.group.number, st.Group.Leader, h.reg.Promised,
 			h.Clock().Since(h.reg.BeatAt), h.group.idle, st.Group.Awaiting)
 	}
 	return s

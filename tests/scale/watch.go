@@ -9,22 +9,22 @@ import (
 	"rollcall/view"
 )
 
-// watch sees what all hosts show, and checks that no two ever show different content of one epoch,
-// nor any host an older epoch after a newer one.
+// watch observes the views that all hosts publish, and detects when they converge. It also checks that no two hosts
+// publish different views for one epoch (G1), and that no host goes back to an older epoch (G2).
 type watch struct {
-	w        *World
-	wanted   int            // hosts that are expected in views
-	holds    map[uint64]int // how many of them show a view, by its hash
-	epochs   map[[2]uint64]uint64
-	fits     map[uint64]bool // whether a view has exactly the wanted
-	standing bool            // all wanted show one view, of exactly them
-	since    time.Duration
-	judging  bool // is about to be done
+	w            *World
+	wanted       int            // wanted is the number of hosts that are expected in views.
+	holds        map[uint64]int // holds counts the expected hosts that publish each view, by its hash.
+	epochs       map[[2]uint64]uint64
+	fits         map[uint64]bool // fits caches whether a view contains exactly the expected hosts.
+	converged    bool            // converged is set if all expected hosts publish one view of exactly these hosts.
+	since        time.Duration
+	checkPending bool // checkPending is set while a call of checkConverged is scheduled.
 
-	// Since the last reset.
-	seen   map[uint64]bool // distinct views
-	sizes  map[int]bool    // how many members they have
-	missed map[string]bool // hosts that nothing befell and that were left out of a view
+	// The following fields cover the time since the last reset.
+	seen   map[uint64]bool // seen holds the hashes of the distinct views.
+	sizes  map[int]bool    // sizes holds their numbers of members.
+	missed map[string]bool // missed holds the unaffected hosts that were missing from a view.
 }
 
 func (v *watch) start(w *World) {
@@ -53,15 +53,15 @@ func (v *watch) down(h *host) {
 	}
 }
 
-// expect says whether a host that is up is expected in views.
-func (v *watch) expect(h *host, is bool) {
-	if h.out != is {
+// expect sets whether a host is expected in views while it is up.
+func (v *watch) expect(h *host, expected bool) {
+	if h.out != expected {
 		return
 	}
-	if h.out = !is; !h.up {
+	if h.out = !expected; !h.up {
 		return
 	}
-	if is {
+	if expected {
 		v.wanted++
 		if h.view != nil {
 			v.holds[h.view.Hash()]++
@@ -71,11 +71,13 @@ func (v *watch) expect(h *host, is bool) {
 		v.drop(h)
 	}
 	v.changed()
-	if is && h.view != nil && !v.judging { // it may have been in all views all the while
-		v.judging = true // once for all of whom this is said now: each would look through a view of everybody
+	// The host may never have been removed, in which case no new view follows.
+	if expected && h.view != nil && !v.checkPending {
+		// Check once for all hosts that change at this instant, because each check scans the whole view.
+		v.checkPending = true
 		v.w.After(0, func() {
-			if v.judging = false; h.view != nil {
-				v.judge(h.view)
+			if v.checkPending = false; h.view != nil {
+				v.checkConverged(h.view)
 			}
 		})
 	}
@@ -91,15 +93,15 @@ func (v *watch) drop(h *host) {
 	}
 }
 
-// changed forgets what fitted those wanted before.
-func (v *watch) changed() { v.fits, v.standing = map[uint64]bool{}, false }
+// changed discards the cached results after the set of expected hosts has changed.
+func (v *watch) changed() { v.fits, v.converged = map[uint64]bool{}, false }
 
-// installed takes what a host shows from now on; h.view is what it showed before.
+// installed records a view that a host publishes. h.view must still be its previous view.
 func (v *watch) installed(h *host, c *view.ClusterView) {
 	k := c.Hash()
 	e := [2]uint64{uint64(c.Instance), c.Epoch()}
 	if other, ok := v.epochs[e]; ok && other != k {
-		v.w.fail("G1: %s shows another epoch %d than others did", h.peer.Name, c.Epoch())
+		v.w.fail("G1: %s publishes a different view for epoch %d than other hosts did", h.peer.Name, c.Epoch())
 	}
 	v.epochs[e] = k
 	if o := h.view; o != nil && (c.Instance < o.Instance || c.Instance == o.Instance && c.Epoch() < o.Epoch()) {
@@ -114,26 +116,26 @@ func (v *watch) installed(h *host, c *view.ClusterView) {
 	}
 	v.drop(h)
 	v.holds[k]++
-	v.judge(c)
+	v.checkConverged(c)
 }
 
-// judge notes whether all wanted show this view, of exactly them.
-func (v *watch) judge(c *view.ClusterView) {
+// checkConverged records whether all expected hosts publish this view, and it contains exactly these hosts.
+func (v *watch) checkConverged(c *view.ClusterView) {
 	k := c.Hash()
 	if v.w.starting && v.holds[k] < v.wanted {
-		return // who is not in yet is not left out
+		return // During a start, a host that has not joined yet does not count as removed.
 	}
 	fits, known := v.fits[k]
 	if !known {
 		fits = v.exact(c)
 		v.fits[k] = fits
 	}
-	if fits && v.holds[k] == v.wanted && !v.standing {
-		v.standing, v.since = true, v.w.Now
+	if fits && v.holds[k] == v.wanted && !v.converged {
+		v.converged, v.since = true, v.w.Now
 	}
 }
 
-// exact reports whether the view has exactly the wanted, and notes those that it has not.
+// exact reports whether the view contains exactly the expected hosts, and records the unaffected hosts that it lacks.
 func (v *watch) exact(c *view.ClusterView) bool {
 	in := make([]bool, len(v.w.hosts))
 	n := 0
@@ -149,7 +151,7 @@ func (v *watch) exact(c *view.ClusterView) bool {
 	exact := n == v.wanted
 	for i := range v.w.hosts {
 		if h := &v.w.hosts[i]; h.up && !h.out && !in[i] {
-			if !h.struck {
+			if !h.affected {
 				v.missed[h.peer.Name] = true
 			}
 			exact = false
@@ -158,39 +160,41 @@ func (v *watch) exact(c *view.ClusterView) bool {
 	return exact
 }
 
-// most is how many hosts show the view that most do.
-func (v *watch) most() (n int) {
+// largestAgreement returns the number of hosts that publish the most common view.
+func (v *watch) largestAgreement() (n int) {
 	for _, c := range v.holds {
 		n = max(n, c)
 	}
 	return n
 }
 
-func (h *host) happened(e *control.Event) {
+func (h *host) observeEvent(e *control.Event) {
 	h.w.events[e.Kind]++
 	if e.Kind == control.EventMismatch {
 		h.w.fail("%s: %s", h.peer.Name, e.Why)
 	}
 }
 
-// frameBytes is what a frame weighs on the wire, by UDP over IPv4 over Ethernet.
+// frameBytes is the size of a frame on the wire, with its Ethernet, IPv4 and UDP headers.
 const frameBytes = 14 + 20 + 8 + dataplane.FrameLen
 
-// load is what one host sent and received since the meter was set to zero.
+// load is the traffic that one host sent and received since the meter was last read.
 type load struct{ messages, bytes uint64 }
 
-// meter counts what is sent: frames as they are on the wire, messages by their JSON, without what
-// TLS, HTTP and TCP add to it.
+// meter counts traffic. It counts frames with their size on the wire, and messages with their size as JSON, without the
+// overhead of TLS, HTTP and TCP.
 type meter struct {
 	frameCount, messageCount, messageBytes uint64
 
 	steps   uint64
-	rosters map[*control.Roster]int // what each weighs
+	rosters map[*control.Roster]int // rosters caches the encoded size of each roster.
 
-	large           int            // messages with a large roster or content
-	connections     int            // the most inbound connections that one daemon has held
-	outsiders       map[*host]bool // nodes whose request to join, or for a view or roster, reached a host of another group
-	outsideRequests int            // the number of those requests
+	large int // large counts the messages with a large roster or group state.
+	// connections is the largest number of inbound connections that one daemon has held.
+	connections int
+	// outsiders holds the nodes whose request to join, or for a view or roster, reached a host of another group.
+	outsiders       map[*host]bool
+	outsideRequests int // outsideRequests is the number of those requests.
 }
 
 // start sets all counts to zero.
@@ -245,13 +249,13 @@ func (m *meter) rosterSize(r *control.Roster) int {
 	return n
 }
 
-// messages and bytes that were sent by anybody.
+// total returns the traffic that all hosts have sent.
 func (m *meter) total() load {
 	return load{m.frameCount + m.messageCount, m.frameCount*frameBytes + m.messageBytes}
 }
 
-// read gives what was sent since the meter was last read, and the largest load on one host.
-func (w *World) read() (all, largest load) {
+// readMeter returns the total traffic since the previous call, and the largest load on one host.
+func (w *World) readMeter() (all, largest load) {
 	for i := range w.groups {
 		w.groups[i].account()
 	}

@@ -10,17 +10,18 @@ import (
 	"rollcall/tests/world"
 )
 
-// Shape is how many groups of how many nodes a cluster is of.
+// Shape describes the number and size of a cluster's groups.
 type Shape struct {
-	Branches int // groups of level 1; 1: that one is the top, and there are two levels
-	Groups   int // of level 0 in each branch
+	// Branches is the number of groups at level 1. If it is 1, that group is the top and the cluster has two levels.
+	Branches int
+	Groups   int // Groups is the number of level 0 groups in each branch.
 	PerGroup int
 }
 
-// Nodes is how many there are.
+// Nodes returns the total number of nodes.
 func (s Shape) Nodes() int { return s.Branches * s.Groups * s.PerGroup }
 
-// Top is the highest level.
+// Top returns the highest level.
 func (s Shape) Top() uint8 {
 	if s.Branches > 1 {
 		return 2
@@ -28,28 +29,29 @@ func (s Shape) Top() uint8 {
 	return 1
 }
 
-// Options are what a run is made of.
+// Options defines a run.
 type Options struct {
 	Shape
 	Seed     uint64
-	EachBeat bool          // idle groups are simulated beat by beat, too
-	NoNames  bool          // whether the names of nodes fail to resolve, so that only addresses lead to a daemon
-	Interval time.Duration // between rounds; 0: that of profile safe
-	Machines int           // virtual machines for each host
+	EachBeat bool // EachBeat simulates every heartbeat of idle groups instead of computing them.
+	// NoNames makes the names of nodes fail to resolve, so that only addresses lead to a daemon.
+	NoNames  bool
+	Interval time.Duration // Interval is the heartbeat interval. If it is 0, that of the profile safe is used.
+	Machines int           // Machines is the number of VMs per host.
 }
 
-// What does not differ between runs.
+// These parameters are the same in all runs.
 const (
-	cluster    = "scale"
-	clusterID  = 0x5ca1e
-	rounds     = 5
-	quarantine = 3
-	frameTakes = 50 * time.Microsecond // one way
-	wakeTakes  = 20 * time.Microsecond // from a reason to the daemon's step
-	second     = control.Time(time.Second)
+	cluster      = "scale"
+	clusterID    = 0x5ca1e
+	rounds       = 5
+	quarantine   = 3
+	frameLatency = 50 * time.Microsecond // one way
+	wakeLatency  = 20 * time.Microsecond // from a wake-up to the daemon's step
+	second       = control.Time(time.Second)
 )
 
-// World is a cluster.
+// World is a simulated cluster.
 type World struct {
 	Options
 	rng *rand.Rand
@@ -58,33 +60,34 @@ type World struct {
 	byAddress map[string]*host
 	groups    []group
 	founders  []string
-	contacts  []string   // the founders' addresses
-	inventory [][]string // the names of all hosts by group, as in the one configuration file
+	contacts  []string   // contacts holds the addresses of the founders.
+	inventory [][]string // inventory holds the names of all hosts by group, as the configuration file does.
 	contents  *contents
 	meter     meter
 	machines  machines
 	watch     watch
-	events    [16]int // by control.EventKind
+	events    [16]int // events counts the daemons' events by control.EventKind.
 	failure   error
-	watches   uint32 // timers that were set
-	starting  bool   // not all hosts were switched on yet
+	watches   uint32 // watches counts the silence timers that were armed, and supplies their tokens.
+	starting  bool   // starting is set during a cold start.
 
-	// Scratch, and what hosts without any of their own share.
-	regs    [control.Places]control.Register
-	plain   [control.Places]control.Register // all but the first are vacant
-	blank   control.Tally
-	served  control.Kernel   // what the host that does something has …
-	was     [2]control.Time  // … when the registers of the level took their last beats …
-	epoch   uint64           // … which epoch the one of a leader below knew of …
-	hear    control.Bitmap   // … and who is to hear its beat
-	tallies []*control.Tally // not in use
-	batches []*batch         // likewise
-	sent    world.Slab[*batch]
+	// The remaining fields are scratch storage, and defaults for hosts that have no state of their own.
+	regs [control.Places]control.Register
+	// plain is the input for hosts whose registers above level 0 are all vacant.
+	plain         [control.Places]control.Register
+	blank         control.Tally
+	served        control.Kernel   // served is the kernel of the host that is currently handling an event.
+	before        [2]control.Time  // before holds the result of beatTimes for that host before the event.
+	epoch         uint64           // epoch is the epoch that its level 1 register knew before the event.
+	beatReceivers control.Bitmap   // beatReceivers holds the slots that must receive the heartbeat that it is sending.
+	tallies       []*control.Tally // tallies is a pool of unused tallies.
+	batches       []*batch         // batches is a pool of unused batches.
+	sent          world.Slab[*batch]
 
 	relays control.Relays
 }
 
-// New makes a world whose hosts are switched off.
+// New returns a world whose hosts are all powered off.
 func New(o Options) *World {
 	if o.Interval == 0 {
 		o.Interval = 100 * time.Millisecond
@@ -117,21 +120,22 @@ func New(o Options) *World {
 	return w
 }
 
-// What happens, beside calls.
+// These are the kinds of events besides world.Call.
 const (
-	eventStep    = iota // the host's daemon looks
-	eventBeat           // a leader's beat of a level is due
-	eventSilent         // a register's leader may be silent
-	eventAsk            // a batch of asks arrives
-	eventAnswers        // the answers to a batch arrive
+	eventStep     = iota // A daemon steps.
+	eventBeat            // A leader's heartbeat is due.
+	eventSilent          // A register's silence timer fires.
+	eventRequests        // A batch of requests arrives.
+	eventReplies         // The replies to a batch arrive.
 )
 
-// later has something happen to a host, unless its token of that kind is another one then.
-func (h *host) later(d time.Duration, what uint8, p control.Place, token uint32) {
+// scheduleEvent schedules an event on the host. The event is ignored if the host has replaced the token by then.
+func (h *host) scheduleEvent(d time.Duration, what uint8, p control.Place, token uint32) {
 	h.w.Push(world.Event{At: h.w.Now + max(d, 0), Kind: what, Host: uint32(h.id), Place: p, Arg: token})
 }
 
-// Run lets time pass, until stop says so if it is not nil, and reports whether it did.
+// Run advances time by d, or until stop returns true after an event. It reports whether stop ended the run. stop may be
+// nil.
 func (w *World) Run(d time.Duration, stop func() bool) bool {
 	end := w.Now + d
 	for w.failure == nil {
@@ -152,21 +156,21 @@ func (w *World) do(e *world.Event) {
 	h := &w.hosts[e.Host]
 	switch e.Kind {
 	case eventStep:
-		if e.Arg == h.stepping && h.up {
+		if e.Arg == h.stepToken && h.up {
 			h.step()
 		}
 	case eventBeat:
-		if l := h.lead; l != nil && e.Arg == l.pacing[e.Place.Level()] {
+		if l := h.lead; l != nil && e.Arg == l.beatTokens[e.Place.Level()] {
 			h.Beat(e.Place.Level())
 		}
 	case eventSilent:
-		h.silent(e.Place, e.Arg)
-	case eventAsk:
-		w.ask(w.sent.Take(e.Arg))
-	case eventAnswers:
+		h.checkSilence(e.Place, e.Arg)
+	case eventRequests:
+		w.deliverRequests(w.sent.Take(e.Arg))
+	case eventReplies:
 		b := w.sent.Take(e.Arg)
-		w.answers(b)
-		w.done(b)
+		w.deliverReplies(b)
+		w.freeBatch(b)
 	case world.Call:
 		w.Call(e)
 	}
@@ -178,8 +182,8 @@ func (w *World) fail(format string, args ...any) {
 	}
 }
 
-// tally is a blank one that is not in use.
-func (w *World) tally() *control.Tally {
+// newTally returns an empty tally, from the pool if possible.
+func (w *World) newTally() *control.Tally {
 	if n := len(w.tallies); n > 0 {
 		t := w.tallies[n-1]
 		w.tallies = w.tallies[:n-1]
@@ -189,7 +193,7 @@ func (w *World) tally() *control.Tally {
 	return new(control.Tally)
 }
 
-// lost reports whether what one host sends another by the network now does not arrive.
+// lost decides whether the network drops a packet that one host sends to another now.
 func (w *World) lost(from, to *host) bool {
 	if !from.up || !to.up || from == to {
 		return from != to || !to.up
@@ -200,10 +204,10 @@ func (w *World) lost(from, to *host) bool {
 	return false
 }
 
-// root is the host that leads the top, or nil.
+// root returns the host that leads the top level, or nil.
 func (w *World) root() *host { return w.leader(w.Top(), 0) }
 
-// leader is the host that leads a group, or nil.
+// leader returns the host that leads a group, or nil.
 func (w *World) leader(level uint8, number uint16) (best *host) {
 	p := control.SeatAt(level)
 	ballot := control.Ballot(0)
@@ -219,7 +223,7 @@ func (w *World) leader(level uint8, number uint16) (best *host) {
 	return best
 }
 
-// leads reports whether the host leads a group of that level, as far as it knows.
+// leads reports whether the host considers itself the leader of a group at that level.
 func (h *host) leads(level uint8) bool {
 	if h.lead == nil || h.lead.tallies[level] == nil {
 		return false
@@ -228,7 +232,7 @@ func (h *host) leads(level uint8) bool {
 	return r.State == control.RegisterMember && t.Beating != 0 && t.Ballot == r.Promised
 }
 
-// seats counts those who vote at the top.
+// seats returns the number of voters at the top level.
 func (w *World) seats() int {
 	root := w.root()
 	if root == nil {
