@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime"
 	"strings"
 	"syscall"
 
@@ -14,7 +13,6 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
-	"rollcall/cmd/internal/garbage"
 	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/version"
 )
@@ -28,7 +26,6 @@ const (
 // Main runs the command with the arguments of this process.
 func Main() {
 	hooks.BecomeRunner()
-	garbage.CollectWhenGrown()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	if err := command().ExecuteContext(ctx); err != nil {
@@ -101,7 +98,7 @@ line is invalid.`,
 
 // serve waits until the daemon can start, and then runs it until ctx ends.
 func (s *arguments) serve(ctx context.Context) error {
-	runtime.GOMAXPROCS(1) // See maxProcs.
+	limitProcs()
 	restore := raisePriority()
 	defer restore()
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.

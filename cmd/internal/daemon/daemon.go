@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -44,7 +43,6 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	}
 	defer p.close()
 	l, plane := p.resources.listeners, p.resources.plane
-	runtime.GOMAXPROCS(min(maxProcs, runtime.NumCPU()))
 	// Memory is locked only now, so that the memory used for loading the BPF programs can be released.
 	privileges.locked = tryLockMemory(log)
 

@@ -9,7 +9,6 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/vms"
-	"rollcall/cmd/internal/garbage"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/control/virtual"
@@ -60,11 +59,6 @@ func (p *effectRunner) probe(addresses []string, answered func(string)) {
 }
 
 func (p *effectRunner) publish(v *view.ClusterView) { p.viewPublisher.publish(v, p.topMembers()) }
-
-func (p *effectRunner) install(v *view.ClusterView) {
-	p.viewPublisher.install(v)
-	garbage.CollectAhead()
-}
 
 func (p *effectRunner) setVMTable(t *virtual.Table) { p.hosting.SetTable(t) }
 
@@ -121,5 +115,5 @@ func (p *effectRunner) tick() {
 	description := p.plane.Describe()
 	p.warnings.logChanges(&description)
 	p.notifier.tick()
-	garbage.CollectAhead()
+	limitProcs()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"sync/atomic"
 
@@ -18,9 +19,22 @@ import (
 )
 
 // maxProcs is the daemon's GOMAXPROCS: one thread for the loop and one for everything else. More would only take CPU
-// time from jobs. During startup the value is 1, because that work is sequential, and the garbage collector's threads
-// would spin waiting for each other on a busy CPU.
+// time from jobs.
 const maxProcs = 2
+
+// limitProcs sets GOMAXPROCS to maxProcs, or to 1 if the daemon may use only one CPU. The loop calls it on every tick,
+// because a site may confine the daemon to one CPU after it has started.
+//
+// During a garbage collection, one thread may spin until another has finished. If both have real-time priority and
+// share a CPU, the spinning thread keeps that CPU for a whole SCHED_RR time slice, which stalls the daemon for 100 ms.
+func limitProcs() {
+	cpus := runtime.NumCPU()
+	var allowed unix.CPUSet
+	if unix.SchedGetaffinity(os.Getpid(), &allowed) == nil {
+		cpus = allowed.Count()
+	}
+	runtime.GOMAXPROCS(min(maxProcs, cpus))
+}
 
 // privileges records whether the process obtained real-time priority and locked memory.
 type privileges struct{ realtime, locked bool }

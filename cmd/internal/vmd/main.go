@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/garbage"
 	"rollcall/cmd/internal/version"
 	"rollcall/cmd/internal/vmd/qemu"
 	"rollcall/view/publish"
@@ -23,7 +22,6 @@ import (
 
 // Main runs the command with the arguments of this process.
 func Main() {
-	garbage.CollectWhenGrown()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	if err := command().ExecuteContext(ctx); err != nil {
