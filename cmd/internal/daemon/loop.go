@@ -38,6 +38,7 @@ type host interface {
 	ExpectOutage(nodes []string)
 	Overhear(now control.Time, count uint64)
 	Health() uint16
+	ElectionProbes() []control.Outgoing
 }
 
 // announced lists the nodes that are expected to be down, and the nodes with an announced network outage.
@@ -142,6 +143,9 @@ func newLoop(h host, p dataplane.Plane, fx effects) *loop {
 	l.disk.write, l.disk.wake = fx.writeRecord, p.Interrupt
 	return l
 }
+
+// electionProbes returns the probes of the current state machine, which leaveAsPrevious may have replaced.
+func (l *loop) electionProbes() []control.Outgoing { return l.host.ElectionProbes() }
 
 // offer queues an input for the loop, or returns errBusy. Any goroutine may call it.
 func (l *loop) offer(in input) error {

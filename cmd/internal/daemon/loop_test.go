@@ -113,6 +113,8 @@ func (s *fakeNode) Deadline() control.Time        { return s.due }
 func (s *fakeNode) ExpectOutage(nodes []string)   { s.note("expect outage %v", nodes) }
 func (s *fakeNode) Overhear(control.Time, uint64) {}
 
+func (s *fakeNode) ElectionProbes() []control.Outgoing { return s.out.Frames }
+
 func (s *fakeNode) Expect(down []string) { s.note("expect %v", down) }
 func (s *fakeNode) Health() uint16       { return control.HealthVirtual | control.HealthDisks }
 func (s *fakeNode) Watch(level uint8) (of control.Bitmap) {

@@ -31,10 +31,10 @@ type pathWarmer struct {
 }
 
 // newPathWarmer returns nil if none of the interfaces depends on a subnet manager.
-func newPathWarmer(interfaces []string, host *control.Host, plane dataplane.Plane) *pathWarmer {
+func newPathWarmer(interfaces []string, l *loop, plane dataplane.Plane) *pathWarmer {
 	for _, name := range interfaces {
 		if link, err := dataplane.FindLink(name); err == nil && link.Layer().SubnetManager {
-			return &pathWarmer{probes: host.ElectionProbes, send: plane.Send}
+			return &pathWarmer{probes: l.electionProbes, send: plane.Send}
 		}
 	}
 	return nil

@@ -41,3 +41,13 @@ func TestPathWarmerIsOffWithoutInfiniBand(t *testing.T) {
 		t.Error("a daemon on the loopback device sends probes")
 	}
 }
+
+// A node that leaves under its previous identity gets a new state machine, and the probes must come from that one.
+func TestElectionProbesComeFromTheCurrentHost(t *testing.T) {
+	l := newLoop(&fakeNode{}, &fakeNode{}, &fakeNode{})
+	probes := l.electionProbes
+	l.host = &fakeNode{out: control.HostOutput{Frames: make([]control.Outgoing, 1)}}
+	if got := len(probes()); got != 1 {
+		t.Errorf("got %d probes, want the 1 of the new state machine", got)
+	}
+}

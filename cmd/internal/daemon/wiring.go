@@ -133,7 +133,7 @@ func (d *daemon) buildLoop(listeners *rpcListeners) {
 	}
 	d.addresses = newAddressTracker(d, host, listeners)
 	d.loop.beforeStep = d.addresses.check
-	if paths := newPathWarmer(p.cfg.Interfaces, host, d.plane); paths != nil {
+	if paths := newPathWarmer(p.cfg.Interfaces, d.loop, d.plane); paths != nil {
 		d.loop.maxSleep = min(d.loop.maxSleep, warmCheck)
 		d.loop.beforeStep = func() error {
 			paths.warm(d.plane.Now(), &d.loop.registers)
