@@ -11,25 +11,27 @@ import (
 	"strings"
 )
 
-// Licences of C files: code that runs in the kernel has the first, all other code has the project's.
+// These are the license lines of C files. Code that runs in the kernel uses the first, and all other code uses the
+// project's license.
 const (
-	spdx       = "SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause"
-	spdxOfOurs = "SPDX-License-Identifier: Apache-2.0"
+	spdxKernel  = "SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause"
+	spdxProject = "SPDX-License-Identifier: Apache-2.0"
 )
 
-// mapNameMax is what the kernel keeps of a map's name.
+// mapNameMax is the number of characters of a map's name that the kernel keeps.
 const mapNameMax = 15
 
-// Twin names an enum of the C side and the Go constants that must have its values. Names
-// are compared word by word without their prefixes: RC_BEAT_TAKEN is ReasonBeatTaken, and
-// RC_REASONS, which counts them, is Reasons.
-type Twin struct {
-	C, CPrefix            string
-	Package, Go, GoPrefix string // directory, type, and what its constants start with
+// EnumPair identifies a C enum and the Go constants that must have the same values. Names are compared word by word,
+// without their prefixes. For example, RC_BEAT_TAKEN matches ReasonBeatTaken, and the count RC_REASONS matches Reasons.
+type EnumPair struct {
+	C, CPrefix string
+	// Package is the directory of the Go package, Go is the name of the type, and GoPrefix starts the names of its
+	// constants.
+	Package, Go, GoPrefix string
 }
 
-// Twins are the enums that frames, maps and commands carry.
-var Twins = []Twin{
+// EnumPairs lists the enums that appear in frames, maps and commands.
+var EnumPairs = []EnumPair{
 	{C: "rc_kind", CPrefix: "RC_", Package: "control/rules", Go: "Kind", GoPrefix: "Kind"},
 	{C: "rc_reason", CPrefix: "RC_", Package: "control/rules", Go: "Reason", GoPrefix: "Reason"},
 	{C: "rc_state", CPrefix: "RC_STATE_", Package: "control/rules", Go: "RegisterState", GoPrefix: "Register"},
@@ -38,15 +40,15 @@ var Twins = []Twin{
 	{C: "rc_node_state", CPrefix: "RC_NODE_", Package: "view", Go: "State"},
 }
 
-// CheckLicense wants the licence line at the head of every C file.
+// CheckLicense requires the license line at the top of every C file.
 func CheckLicense(t *Tree) []Finding {
 	var found []Finding
-	for _, f := range c(t) {
-		want := spdxOfOurs
+	for _, f := range cFiles(t) {
+		want := spdxProject
 		if within(f.Dir(), "bpf") || within(f.Dir(), "tests/vm/machine/softib") {
-			want = spdx
+			want = spdxKernel
 		}
-		head := strings.SplitN(f.Text, "\n", 4) // a build constraint may come first
+		head := strings.SplitN(f.Text, "\n", 4) // A build constraint may come first.
 		if !strings.Contains(strings.Join(head[:min(3, len(head))], "\n"), want) {
 			found = append(found, Finding{f.Path, "does not begin with " + want})
 		}
@@ -54,13 +56,13 @@ func CheckLicense(t *Tree) []Finding {
 	return found
 }
 
-// mapName finds maps declared in full or by a macro that takes the name first.
+// mapName matches maps that are declared directly, or by a macro whose first argument is the name.
 var mapName = regexp.MustCompile(`(?m)\}\s*(\w+)\s*SEC\("\.maps"\)|^RC_[A-Z]+\((\w+)[,)]`)
 
-// CheckMapNames bounds the names of maps, which bpftool would show cut.
+// CheckMapNames rejects map names that the kernel would truncate.
 func CheckMapNames(t *Tree) []Finding {
 	var found []Finding
-	for _, f := range c(t) {
+	for _, f := range cFiles(t) {
 		for _, m := range mapName.FindAllStringSubmatch(f.Text, -1) {
 			if name := m[1] + m[2]; len(name) > mapNameMax {
 				found = append(found, Finding{f.Path, fmt.Sprintf("map name %s is longer than %d characters", name, mapNameMax)})
@@ -70,30 +72,31 @@ func CheckMapNames(t *Tree) []Finding {
 	return found
 }
 
-// CheckTwins compares enums; scopes are those of the packages, by directory.
-func CheckTwins(t *Tree, scopes map[string]*types.Scope, twins []Twin) []Finding {
+// CheckEnums requires each pair of enums to have the same names and values. scopes holds the scopes of the Go packages
+// by directory.
+func CheckEnums(t *Tree, scopes map[string]*types.Scope, pairs []EnumPair) []Finding {
 	var found []Finding
 	enums := make(map[string]map[string]int64)
-	for _, f := range c(t) {
+	for _, f := range cFiles(t) {
 		maps.Copy(enums, Enums(f.Text))
 	}
-	for _, w := range twins {
-		ours := make(map[string]int64)
+	for _, w := range pairs {
+		inC := make(map[string]int64)
 		for name, v := range enums[w.C] {
-			ours[strings.ToLower(strings.TrimPrefix(name, w.CPrefix))] = v
+			inC[strings.ToLower(strings.TrimPrefix(name, w.CPrefix))] = v
 		}
-		if len(ours) == 0 {
+		if len(inC) == 0 {
 			found = append(found, Finding{"bpf", "no enum " + w.C})
 			continue
 		}
-		theirs := constants(scopes[w.Package], w.Go, w.GoPrefix)
-		for _, name := range slices.Sorted(maps.Keys(theirs)) {
-			if v, ok := ours[name]; !ok || v != theirs[name] {
-				found = append(found, Finding{"enum " + w.C, fmt.Sprintf("%s %s is %d in Go and differs or is missing in C", w.Go, name, theirs[name])})
+		inGo := constants(scopes[w.Package], w.Go, w.GoPrefix)
+		for _, name := range slices.Sorted(maps.Keys(inGo)) {
+			if v, ok := inC[name]; !ok || v != inGo[name] {
+				found = append(found, Finding{"enum " + w.C, fmt.Sprintf("%s %s is %d in Go and differs or is missing in C", w.Go, name, inGo[name])})
 			}
 		}
-		for _, name := range slices.Sorted(maps.Keys(ours)) {
-			if _, ok := theirs[name]; !ok {
+		for _, name := range slices.Sorted(maps.Keys(inC)) {
+			if _, ok := inGo[name]; !ok {
 				found = append(found, Finding{"enum " + w.C, fmt.Sprintf("%s is unknown in Go", name)})
 			}
 		}
@@ -101,7 +104,7 @@ func CheckTwins(t *Tree, scopes map[string]*types.Scope, twins []Twin) []Finding
 	return found
 }
 
-// constants returns the values of the Go constants of a type, by what follows the prefix.
+// constants returns the values of the Go constants of a type, keyed by the part of their name after the prefix.
 func constants(scope *types.Scope, typ, prefix string) map[string]int64 {
 	values := make(map[string]int64)
 	for _, name := range scope.Names() {
@@ -115,7 +118,7 @@ func constants(scope *types.Scope, typ, prefix string) map[string]int64 {
 		}
 		n, ok := k.Type().(*types.Named)
 		if v, exact := constant.Int64Val(k.Val()); ok && exact && n.Obj().Name() == typ {
-			values[words(rest)] = v
+			values[snakeCase(rest)] = v
 		}
 	}
 	return values
@@ -127,8 +130,7 @@ var (
 	enumShift = regexp.MustCompile(`^1U?\s*<<\s*(\d+)$`)
 )
 
-// Enums reads the named enums of C text. Values are numbers, shifts of one, or one more
-// than the value before.
+// Enums parses the named enums in C source text. A value must be a number, have the form 1 << n, or be implicit.
 func Enums(text string) map[string]map[string]int64 {
 	enums := make(map[string]map[string]int64)
 	for _, m := range enumBody.FindAllStringSubmatch(cComment.ReplaceAllString(text, ""), -1) {
@@ -149,7 +151,7 @@ func Enums(text string) map[string]map[string]int64 {
 	return enums
 }
 
-// number reads a C constant; one that it does not understand is -1, which no Go constant is.
+// number parses a C constant. It returns -1, which no Go constant equals, if it does not understand the syntax.
 func number(s string) int64 {
 	if m := enumShift.FindStringSubmatch(s); m != nil {
 		bit, _ := strconv.Atoi(m[1])
@@ -162,15 +164,15 @@ func number(s string) int64 {
 	return v
 }
 
-// wordStart finds where a word of a Go name begins, after another or after an abbreviation.
+// wordStart matches the boundary between two words of a Go name, including the one after an abbreviation.
 var wordStart = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])`)
 
-// words is a Go name as C has it, in lower case.
-func words(name string) string {
+// snakeCase converts a Go name to lower case with underscores.
+func snakeCase(name string) string {
 	return strings.ToLower(wordStart.ReplaceAllString(name, "${1}${3}_${2}${4}"))
 }
 
-func c(t *Tree) []*File {
+func cFiles(t *Tree) []*File {
 	var files []*File
 	for _, f := range t.Files {
 		if strings.HasSuffix(f.Path, ".c") || strings.HasSuffix(f.Path, ".h") {

@@ -10,14 +10,14 @@ import (
 	"unicode/utf8"
 )
 
-// WidthMax is where comments end at the latest, in characters of a line.
+// WidthMax is the last column, in characters, that a comment may reach.
 const WidthMax = 120
 
-// documented are the packages in which every exported name has a comment.
+// documented lists the packages in which every exported name must have a comment.
 var documented = []string{"view", "view/hostlist", "view/publish", "control", "control/rules", "control/virtual", "dataplane", "dataplane/fence", "dataplane/kernel",
 	"dataplane/plane", "dataplane/socket", "dataplane/wire"}
 
-// CheckPackageComments wants one package comment for every package.
+// CheckPackageComments requires a package comment in every package.
 func CheckPackageComments(t *Tree) []Finding {
 	var found []Finding
 	packages := t.Packages()
@@ -31,7 +31,7 @@ func CheckPackageComments(t *Tree) []Finding {
 		if !has {
 			what := "no package comment: write one in doc.go"
 			if !code {
-				what = "no package comment: tests alone need to say what they show, too"
+				what = "no package comment: a package that contains only tests must also say what they check"
 			}
 			found = append(found, Finding{dir, what})
 		}
@@ -39,9 +39,8 @@ func CheckPackageComments(t *Tree) []Finding {
 	return found
 }
 
-// CheckDocstrings wants a comment on every exported name of the packages that others
-// program against. In a group of constants or variables the group's comment serves all, and another name
-// for a type of ours is explained where that is.
+// CheckDocstrings requires a comment on every exported name in the documented packages. One comment covers a whole
+// group of constants or variables. A type alias needs none, because the original type is documented.
 func CheckDocstrings(t *Tree) []Finding {
 	var found []Finding
 	for _, f := range t.Files {
@@ -60,7 +59,7 @@ func CheckDocstrings(t *Tree) []Finding {
 func undocumented(d ast.Decl) []*ast.Ident {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
-		if d.Doc == nil && d.Name.IsExported() && exportedReceiver(d) && !speaksForItself(d) {
+		if d.Doc == nil && d.Name.IsExported() && exportedReceiver(d) && !isErrorMethod(d) {
 			return []*ast.Ident{d.Name}
 		}
 	case *ast.GenDecl:
@@ -87,8 +86,8 @@ func undocumented(d ast.Decl) []*ast.Ident {
 	return nil
 }
 
-// speaksForItself reports whether the interface that the method serves says all there is.
-func speaksForItself(d *ast.FuncDecl) bool {
+// isErrorMethod reports whether the function is an Error or Unwrap method, which needs no comment.
+func isErrorMethod(d *ast.FuncDecl) bool {
 	return d.Recv != nil && slices.Contains([]string{"Error", "Unwrap"}, d.Name.Name)
 }
 
@@ -107,7 +106,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 	return exported
 }
 
-// CheckWidth bounds how far to the right comments reach: what is longer stands above the code.
+// CheckWidth rejects comments that extend beyond WidthMax. A long trailing comment must move above its code.
 func CheckWidth(t *Tree) []Finding {
 	var found []Finding
 	for _, f := range t.Files {
@@ -117,7 +116,7 @@ func CheckWidth(t *Tree) []Finding {
 				if width := utf8.RuneCountInString(text); width > WidthMax && !strings.HasPrefix(text, "//go:") {
 					number := 1 + strings.Count(f.Text[:line], "\n")
 					found = append(found, Finding{fmt.Sprintf("%s:%d", f.Path, number),
-						fmt.Sprintf("a comment reaches to column %d, at most %d", width, WidthMax)})
+						fmt.Sprintf("a comment reaches to column %d, but the limit is %d", width, WidthMax)})
 				}
 				line += len(text) + 1
 			}
@@ -126,7 +125,7 @@ func CheckWidth(t *Tree) []Finding {
 	return found
 }
 
-// commentsOf finds where the comments of a Go or C file begin and end.
+// commentsOf returns the start and end offsets of the comments in a Go or C file.
 func commentsOf(t *Tree, f *File) (at [][]int) {
 	if f.Syntax == nil {
 		if strings.HasSuffix(f.Path, ".c") || strings.HasSuffix(f.Path, ".h") {

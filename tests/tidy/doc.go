@@ -1,8 +1,16 @@
-// Package tidy holds the rules of the source tree that no compiler knows, each as a check
-// and a test: who may import what, what keeps control and view pure, what is documented,
-// how long a file may be, and that the C side's enums say the same as the Go side's.
+// Package tidy enforces the rules of the source tree that the compiler does not check:
 //
-// A rule takes what was loaded and returns findings; none means that the rule holds. tidy_test.go applies every rule
-// to the tree; the other tests show each rule failing on a snippet that breaks it. An exception that has a good
-// reason stands, with the reason, in the table of its rule.
+//   - Each directory imports only what the table in imports.go allows.
+//   - The protocol packages are deterministic and have no side effects (purity.go).
+//   - Released packages stay compatible (released.go).
+//   - Packages and exported names have comments, and comments fit the line width (comments.go).
+//   - Comments and Markdown avoid archaic wording (wording.go).
+//   - Files have meaningful names, and the top directory stays small (files.go).
+//   - C enums match their Go counterparts, C files have a license line, and BPF map names fit the kernel's limit
+//     (bpf.go).
+//   - The links and test names in the manual exist (links.go, names_of_tests.go).
+//
+// Each rule is a function that returns its findings, which are empty if the rule holds. tidy_test.go applies the rules
+// to the real tree, and the other tests check that each rule rejects a snippet that breaks it. List a justified
+// exception, with its reason, in the table of the rule.
 package tidy

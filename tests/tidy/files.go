@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// emptyNames say nothing about what is inside.
-var emptyNames = []string{"util", "utils", "common", "helper", "helpers", "misc", "types", "base", "shared"}
+// vagueNames lists names that do not describe the contents of a file or directory.
+var vagueNames = []string{"util", "utils", "common", "helper", "helpers", "misc", "types", "base", "shared"}
 
-// topLevel is all that the root of the tree holds, beside files whose names start with a dot.
+// topLevel lists the allowed entries of the top directory, apart from names that start with a dot.
 var topLevel = []string{
 	"LICENSE", "Makefile", "README.md", "bin", "bpf", "cmd", "control", "dataplane", "docs", "go.mod", "go.sum", "tests", "view",
 }
 
-// CheckNames refuses directories and files whose name says nothing.
+// CheckNames rejects directories and files with vague names.
 func CheckNames(t *Tree) []Finding {
 	var found []Finding
 	for _, f := range t.Files {
@@ -23,15 +23,15 @@ func CheckNames(t *Tree) []Finding {
 		last := len(parts) - 1
 		parts[last] = strings.TrimSuffix(strings.TrimSuffix(parts[last], path.Ext(parts[last])), "_test")
 		for _, part := range parts {
-			if slices.Contains(emptyNames, part) {
-				found = append(found, Finding{f.Path, fmt.Sprintf("the name %q says nothing", part)})
+			if slices.Contains(vagueNames, part) {
+				found = append(found, Finding{f.Path, fmt.Sprintf("the name %q is too vague", part)})
 			}
 		}
 	}
 	return found
 }
 
-// CheckTopLevel keeps the root of the tree small. Names are those of its entries.
+// CheckTopLevel rejects unexpected entries in the top directory. names lists its entries.
 func CheckTopLevel(names []string) []Finding {
 	var found []Finding
 	for _, name := range names {

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// Importer gives the types of the packages and of all they depend on, from what the go
-// command compiled. It runs in dir, inside the module.
+// Importer returns an importer for the packages and their dependencies, based on the export data that the go command
+// compiles. The command runs in dir, which must be inside the module.
 func Importer(dir string, packages ...string) (types.Importer, error) {
 	format := "{{if .Export}}{{.ImportPath}}\t{{.Export}}{{end}}"
 	c := exec.Command("go", append([]string{"list", "-e", "-export", "-deps", "-f", format}, packages...)...)
@@ -32,7 +32,7 @@ func Importer(dir string, packages ...string) (types.Importer, error) {
 	return importer.ForCompiler(token.NewFileSet(), "gc", func(name string) (io.ReadCloser, error) {
 		file, ok := exports[name]
 		if !ok {
-			return nil, fmt.Errorf("no export data of %s", name)
+			return nil, fmt.Errorf("no export data for %s", name)
 		}
 		return os.Open(file)
 	}), nil

@@ -7,24 +7,23 @@ import (
 	"strings"
 )
 
-// Layer says what the packages of one directory, and of those below it that have no layer
-// of their own, may import.
+// Layer lists the allowed imports for a directory, and for the directories below it that have no Layer of their own.
 type Layer struct {
 	Dir     string
-	Ours    []string // directories of this module
-	Modules []string // other modules
-	Std     []string // of the standard library; nil: all of it
+	Ours    []string // Ours lists directories of this module.
+	Modules []string // Modules lists other modules.
+	Std     []string // Std lists packages of the standard library. If it is nil, all are allowed.
 }
 
-// pureStd is what code without clock, file, socket, goroutine and lock may use. Package
-// maps is missing because it yields keys in random order.
+// pureStd lists the standard packages for code that must not use clocks, files, sockets, goroutines or locks. Package
+// maps is excluded because it yields keys in random order.
 var pureStd = []string{
 	"bytes", "cmp", "crypto/sha256", "encoding", "encoding/base64", "encoding/binary", "encoding/hex",
 	"encoding/json", "errors", "fmt", "hash/fnv", "iter", "math", "math/big", "math/bits", "net/netip", "slices", "sort",
 	"strconv", "strings", "time", "unicode", "unicode/utf8",
 }
 
-// Layers is the import table. A module that is missing here may not be imported at all.
+// Layers is the import table. A module that it does not list must not be imported.
 var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
 	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
@@ -51,47 +50,47 @@ var Layers = []Layer{
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
-	// Machines get files of their own, and are plugged into a bridge. Hosts hand them to each other as daemons call.
+	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	{Dir: "cmd/internal/vmd", Ours: []string{"view", "dataplane", "cmd/internal"}, Modules: []string{
 		"github.com/cavaliergopher/cpio", "github.com/coreos/go-systemd/v22", "github.com/digitalocean/go-libvirt",
 		"github.com/godbus/dbus/v5", "github.com/kdomanski/iso9660", "github.com/rs/zerolog", "github.com/spf13/cobra",
 		"github.com/vishvananda/netlink", "golang.org/x/sys", "libvirt.org/go/libvirtxml",
 	}},
-	// The lab builds bridges, and puts a pass program on their ends. Its played nodes use the daemon's RPC code.
+	// The lab creates bridges and attaches a pass-through XDP program to their ports. Its emulated nodes use the
+	// daemon's RPC code.
 	{Dir: "cmd/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/internal", "tests/lab"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
 		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/sys", "golang.org/x/term",
 	}},
-	// End-to-end tests look at bridges and pins as an operator would.
+	// End-to-end tests inspect bridges and pins as an operator would.
 	{Dir: "tests", Ours: []string{"view", "control", "dataplane", "cmd", "tests"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/rs/zerolog", "github.com/vishvananda/netlink",
 		"github.com/vishvananda/netns", "golang.org/x/sys",
 	}},
-	// A peer to compare with, in a module of its own.
+	// The benchmark peer has its own module, so that no shipped code depends on memberlist.
 	{Dir: "tests/memberlist", Modules: []string{"github.com/hashicorp/memberlist", "golang.org/x/sys"}},
 }
 
-// testPackages of this module may be imported by tests below a folder: those of one plane ask the other, and stories of
-// control are played in a world.
+// testPackages maps a package to the directory whose tests may import it in addition to their layer. The tests of one
+// data plane talk to the other, and the transcript tests of control use a simulated world.
 var testPackages = map[string]string{"dataplane/planetest": "dataplane", "dataplane/socket": "dataplane", "tests/world": "control"}
 
-// everyTest may import this package.
+// everyTest is a package that every test may import.
 const everyTest = "tests/must"
 
-// testModules may be imported by tests, wherever they are.
+// testModules lists the modules that every test may import.
 var testModules = []string{
 	"github.com/chromedp/cdproto", "github.com/chromedp/chromedp", "github.com/cockroachdb/datadriven", "github.com/google/go-cmp", "github.com/vishvananda/netlink",
 	"github.com/vishvananda/netns", "pgregory.net/rapid",
 }
 
-// onlyIn names modules that only the listed files import.
+// onlyIn maps a module to the only files that may import it.
 var onlyIn = map[string][]string{
 	"github.com/mdlayher/raw": {"dataplane/plane/raw.go"},
-	"golang.org/x/net/bpf":    {"dataplane/plane/raw.go"}, // the filter of a raw socket
+	"golang.org/x/net/bpf":    {"dataplane/plane/raw.go"}, // for the filter of a raw socket
 }
 
-// CheckImports applies the import table. Tests obey it as well, but use any of the standard
-// library.
+// CheckImports applies the import table. It also applies to tests, except that they may use the whole standard library.
 func CheckImports(t *Tree) []Finding {
 	var found []Finding
 	for _, f := range t.Files {
@@ -100,7 +99,7 @@ func CheckImports(t *Tree) []Finding {
 		}
 		for _, spec := range f.Syntax.Imports {
 			name, _ := strconv.Unquote(spec.Path.Value)
-			if why := refuse(f, name); why != "" {
+			if why := importViolation(f, name); why != "" {
 				found = append(found, Finding{t.at(spec.Pos()), "imports " + name + ": " + why})
 			}
 		}
@@ -108,7 +107,7 @@ func CheckImports(t *Tree) []Finding {
 	return found
 }
 
-func refuse(f *File, name string) string {
+func importViolation(f *File, name string) string {
 	l := layer(f.Dir())
 	if l == nil {
 		return "its directory is not in the import table"
@@ -145,7 +144,7 @@ func refuse(f *File, name string) string {
 	return ""
 }
 
-// layer finds the layer whose directory is nearest above dir.
+// layer returns the Layer of dir or of its nearest ancestor, or nil if there is none.
 func layer(dir string) *Layer {
 	for ; dir != "."; dir = path.Dir(dir) {
 		for i := range Layers {
@@ -157,7 +156,7 @@ func layer(dir string) *Layer {
 	return nil
 }
 
-// command is the directory of the command that the package is a part of, if it is.
+// command returns the directory directly below cmd that contains dir, or "" if dir is not below cmd.
 func command(dir string) string {
 	parts := strings.Split(dir, "/")
 	if len(parts) < 2 || parts[0] != "cmd" {

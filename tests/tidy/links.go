@@ -13,8 +13,8 @@ var (
 	unmarked = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// CheckLinks wants what pages link to within the tree to exist, the heading as well where a link names one. Pages
-// are texts by path; exists tells of every other path.
+// CheckLinks requires the target of every relative link to exist, including the heading if the link names one. pages
+// maps the path of each page to its text, and exists reports whether any other path exists.
 func CheckLinks(pages map[string]string, exists func(string) bool) []Finding {
 	var found []Finding
 	for page, text := range pages {
@@ -32,7 +32,7 @@ func CheckLinks(pages map[string]string, exists func(string) bool) []Finding {
 			case !isPage && !exists(file):
 				found = append(found, Finding{page, "links to " + target + ", which does not exist"})
 			case section != "" && !slices.Contains(sections(there), section):
-				found = append(found, Finding{page, "links to " + target + ", but no heading there is called so"})
+				found = append(found, Finding{page, "links to " + target + ", but no heading has that name"})
 			}
 		}
 	}
@@ -40,7 +40,7 @@ func CheckLinks(pages map[string]string, exists func(string) bool) []Finding {
 	return found
 }
 
-// sections gives the headings of a page as links name them.
+// sections returns the link anchors of a page's headings.
 func sections(text string) (names []string) {
 	for _, h := range heading.FindAllStringSubmatch(text, -1) {
 		names = append(names, strings.ReplaceAll(unmarked.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-"))

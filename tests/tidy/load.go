@@ -15,38 +15,38 @@ import (
 // Module is the name of this project's Go module.
 const Module = "rollcall"
 
-// Finding is one breach of a rule.
+// Finding is one violation of a rule.
 type Finding struct {
-	Where string // file or file:line, relative to the tree's root
+	Where string // Where is a file or file:line, relative to the root of the tree.
 	What  string
 }
 
 func (f Finding) String() string { return f.Where + ": " + f.What }
 
-// File is one file of the tree: its text, and for Go its syntax.
+// File is a source file of the tree.
 type File struct {
-	Path   string // relative to the tree's root, with slashes
+	Path   string // Path is relative to the root of the tree and uses slashes.
 	Text   string
-	Syntax *ast.File // nil for other languages
+	Syntax *ast.File // Syntax is nil unless the file is Go source.
 }
 
 // Test reports whether only tests use the file.
 func (f *File) Test() bool { return strings.HasSuffix(f.Path, "_test.go") }
 
-// Generated reports whether a program wrote the file.
+// Generated reports whether the file is generated Go code.
 func (f *File) Generated() bool { return f.Syntax != nil && ast.IsGenerated(f.Syntax) }
 
-// Dir is the directory of the file, "." for the root.
+// Dir returns the directory of the file, which is "." for the root.
 func (f *File) Dir() string { return path.Dir(f.Path) }
 
-// Tree is the source that rules judge.
+// Tree is the source code that the rules check.
 type Tree struct {
 	Fset  *token.FileSet
 	Files []*File
 }
 
-// Load reads the Go, C and script files below root. It leaves out dot-directories but .ci,
-// testdata, and what builds leave behind.
+// Load reads the Go, C and script files below root. It skips testdata, the build output in bin, and hidden directories
+// except .ci.
 func Load(root string) (*Tree, error) {
 	t := &Tree{Fset: token.NewFileSet()}
 	err := filepath.WalkDir(root, func(name string, e fs.DirEntry, err error) error {
@@ -88,7 +88,7 @@ func source(name string) bool {
 	return strings.HasPrefix(name, ".ci/")
 }
 
-// Add puts one file into the tree.
+// Add adds a file to the tree, and parses it if it is Go source.
 func (t *Tree) Add(name, text string) error {
 	f := &File{Path: name, Text: text}
 	if path.Ext(name) == ".go" {
@@ -102,7 +102,7 @@ func (t *Tree) Add(name, text string) error {
 	return nil
 }
 
-// Packages groups the Go files by directory, tests of package x_test with those of x.
+// Packages groups the Go files by directory, so the files of package x_test appear with those of x.
 func (t *Tree) Packages() map[string][]*File {
 	p := make(map[string][]*File)
 	for _, f := range t.Files {

@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// testName is how documents name a test.
+// testName matches the name of a test in a document.
 var testName = regexp.MustCompile(`\b(?:Test|Fuzz|Benchmark)[A-Z]\w*`)
 
-// testsOf is how documents name tests of one folder: the folder, and their names after it.
+// testsOf matches a directory followed by a list of tests.
 var testsOf = regexp.MustCompile(`([a-z][\w/]*)((?:(?:\s|//|,)+(?:Test|Fuzz|Benchmark)[A-Z]\w*)+)`)
 
-// CheckNamedTests wants every test that a document names as evidence to exist, in the folder that stands
-// before it if one does. Documents are texts by path.
+// CheckNamedTests requires every test that a document mentions to exist. If a directory precedes the name, the test
+// must be in that directory. documents maps the path of each document to its text.
 func CheckNamedTests(t *Tree, documents map[string]string) []Finding {
 	exist, of := map[string]bool{}, map[string]map[string]bool{}
 	for _, f := range t.Files {
@@ -34,20 +34,20 @@ func CheckNamedTests(t *Tree, documents map[string]string) []Finding {
 	}
 	var found []Finding
 	for document, text := range documents {
-		tell := func(at int, what string) {
+		report := func(at int, what string) {
 			line := 1 + strings.Count(text[:at], "\n")
 			found = append(found, Finding{fmt.Sprintf("%s:%d", document, line), what})
 		}
 		for _, at := range testName.FindAllStringIndex(text, -1) {
 			if name := text[at[0]:at[1]]; !exist[name] {
-				tell(at[0], "no test is called "+name)
+				report(at[0], "no test is named "+name)
 			}
 		}
 		for _, at := range testsOf.FindAllStringSubmatchIndex(text, -1) {
 			dir := text[at[2]:at[3]]
 			for _, name := range testName.FindAllString(text[at[4]:at[5]], -1) {
 				if of[dir] != nil && exist[name] && !of[dir][name] {
-					tell(at[0], dir+" has no test called "+name)
+					report(at[0], dir+" has no test named "+name)
 				}
 			}
 		}

@@ -8,18 +8,18 @@ import (
 	"slices"
 )
 
-// pure are the directories whose code computes and does nothing else: what it is told is all
-// it knows, so that a run can be repeated exactly.
+// pure lists the directories whose code must be free of side effects and depend only on its inputs, so that a simulated
+// run can be repeated exactly.
 var pure = []string{"view", "view/hostlist", "control", "control/rules", "control/virtual"}
 
-// impure are functions of packages that pure code may import for other reasons.
+// impure lists the forbidden functions of packages that pure code may otherwise import.
 var impure = map[string][]string{
 	"time": {"Now", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick", "Since", "Until"},
 	"fmt":  {"Print", "Printf", "Println", "Scan", "Scanf", "Scanln"},
 }
 
-// CheckPurity looks for goroutines, channels, clocks, output, map iteration and mutable
-// package variables in pure code. Imports are left to CheckImports.
+// CheckPurity rejects goroutines, channels, clocks, console I/O, map iteration and mutable package variables in pure
+// code. CheckImports covers the imports.
 func CheckPurity(t *Tree, imports types.Importer) []Finding {
 	var found []Finding
 	for _, dir := range pure {
@@ -43,11 +43,11 @@ func checkPackage(t *Tree, name string, files []*ast.File, imports types.Importe
 	config := types.Config{Importer: imports, Error: func(err error) { p.add(token.NoPos, err.Error()) }}
 	pkg, _ := config.Check(name, t.Fset, files, p.info)
 	for _, f := range files {
-		p.variables(f)
+		p.checkVariables(f)
 	}
 	for _, f := range files {
 		ast.Inspect(f, func(n ast.Node) bool {
-			p.node(pkg, n)
+			p.checkNode(pkg, n)
 			return true
 		})
 	}
@@ -68,7 +68,7 @@ func (p *purity) add(at token.Pos, what string) {
 	p.found = append(p.found, Finding{where, what})
 }
 
-func (p *purity) node(pkg *types.Package, n ast.Node) {
+func (p *purity) checkNode(pkg *types.Package, n ast.Node) {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		p.add(n.Pos(), "starts a goroutine")
@@ -89,19 +89,19 @@ func (p *purity) node(pkg *types.Package, n ast.Node) {
 		}
 	case *ast.AssignStmt:
 		for _, left := range n.Lhs {
-			p.assigned(pkg, left)
+			p.checkAssignment(pkg, left)
 		}
 	case *ast.IncDecStmt:
-		p.assigned(pkg, n.X)
+		p.checkAssignment(pkg, n.X)
 	case *ast.UnaryExpr:
 		if n.Op == token.AND {
-			p.assigned(pkg, n.X)
+			p.checkAssignment(pkg, n.X)
 		}
 	}
 }
 
-// assigned complains when e is, or is part of, a variable of the package.
-func (p *purity) assigned(pkg *types.Package, e ast.Expr) {
+// checkAssignment adds a finding if e is a package variable or a part of one.
+func (p *purity) checkAssignment(pkg *types.Package, e ast.Expr) {
 	for {
 		switch x := e.(type) {
 		case *ast.ParenExpr:
@@ -114,7 +114,7 @@ func (p *purity) assigned(pkg *types.Package, e ast.Expr) {
 			e = x.X
 		case *ast.Ident:
 			if v, ok := p.info.Uses[x].(*types.Var); ok && v.Parent() == pkg.Scope() {
-				p.add(x.Pos(), "changes or takes the address of the package's variable "+x.Name)
+				p.add(x.Pos(), "changes or takes the address of the package variable "+x.Name)
 			}
 			return
 		default:
@@ -123,8 +123,8 @@ func (p *purity) assigned(pkg *types.Package, e ast.Expr) {
 	}
 }
 
-// variables allows tables and errors at package level, nothing that could hold state.
-func (p *purity) variables(f *ast.File) {
+// checkVariables rejects package variables other than errors and tables of plain values.
+func (p *purity) checkVariables(f *ast.File) {
 	for _, d := range f.Decls {
 		g, ok := d.(*ast.GenDecl)
 		if !ok || g.Tok != token.VAR {
@@ -133,7 +133,7 @@ func (p *purity) variables(f *ast.File) {
 		for _, s := range g.Specs {
 			for _, name := range s.(*ast.ValueSpec).Names {
 				v := p.info.Defs[name]
-				if name.Name != "_" && v != nil && !table(v.Type()) {
+				if name.Name != "_" && v != nil && !isPlainValue(v.Type()) {
 					p.add(name.Pos(), fmt.Sprintf("package variable %s of type %s could change: pass it, or make it an array", name.Name, v.Type()))
 				}
 			}
@@ -141,8 +141,8 @@ func (p *purity) variables(f *ast.File) {
 	}
 }
 
-// table reports whether a value of the type holds no reference to anything that can change.
-func table(t types.Type) bool {
+// isPlainValue reports whether a value of the type cannot refer to mutable memory.
+func isPlainValue(t types.Type) bool {
 	if types.Identical(t, types.Universe.Lookup("error").Type()) {
 		return true
 	}
@@ -150,10 +150,10 @@ func table(t types.Type) bool {
 	case *types.Basic:
 		return true
 	case *types.Array:
-		return table(u.Elem())
+		return isPlainValue(u.Elem())
 	case *types.Struct:
 		for f := range u.Fields() {
-			if !table(f.Type()) {
+			if !isPlainValue(f.Type()) {
 				return false
 			}
 		}

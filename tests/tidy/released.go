@@ -8,12 +8,13 @@ import (
 	"strings"
 )
 
-// released are the packages that programs outside this module may import. Whatever they export stays, be it as an
-// alias: testdata/released has a list for each, as `go test ./tests/tidy -run TestReleased -args -release` writes it.
+// released lists the packages that programs outside this module may import. Every name that they have exported in a
+// release must stay, at least as an alias. The directory testdata/released contains the list for each package, which
+// `go test ./tests/tidy -run TestReleased -args -release` writes.
 var released = []string{"control", "dataplane", "view", "view/hostlist", "view/publish"}
 
-// Exported lists what programs can use of a package, one a line: constants, variables, functions and types, with
-// the fields and methods of these. Types of this module are named without their package, since an alias is as good.
+// Exported returns one line for each exported constant, variable, function, type, field and method of a package. It
+// omits the package names of this module's types, so that a type may move and leave an alias behind.
 func Exported(p *types.Package) []string {
 	var l []string
 	add := func(format string, a ...any) { l = append(l, fmt.Sprintf(format, a...)) }
@@ -59,7 +60,7 @@ func members(name string, t types.Type) []string {
 	return append(l, fmt.Sprintf("type %s %s", name, kind))
 }
 
-// exportedThroughout reports whether the name that a line is about is exported, and so is that of its type.
+// exportedThroughout reports whether the name in a line is exported, and for a field or method whether its type is too.
 func exportedThroughout(line string) bool {
 	name := strings.Fields(line)[1]
 	if end := strings.IndexByte(name, '('); end >= 0 {
@@ -73,7 +74,7 @@ func exportedThroughout(line string) bool {
 	return true
 }
 
-// signature is that of a function without the names of its parameters, which callers do not use.
+// signature returns a function's signature without the names of parameters and results, on which callers cannot depend.
 func signature(f *types.Func) string {
 	s := f.Signature()
 	unnamed := func(t *types.Tuple) *types.Tuple {
@@ -96,7 +97,7 @@ func unqualified(t types.Type) string {
 	})
 }
 
-// CheckReleased wants everything in a list of Exported to be exported still.
+// CheckReleased requires a package to still export everything in an earlier result of Exported.
 func CheckReleased(p *types.Package, list []string) []Finding {
 	var found []Finding
 	var now []string
@@ -105,7 +106,7 @@ func CheckReleased(p *types.Package, list []string) []Finding {
 	}
 	for _, line := range list {
 		if !slices.Contains(now, withoutAliases(p, line)) {
-			found = append(found, Finding{p.Path(), "programs use what it exports no more, or otherwise: " + line})
+			found = append(found, Finding{p.Path(), "a released declaration was removed or changed: " + line})
 		}
 	}
 	return found
@@ -113,7 +114,7 @@ func CheckReleased(p *types.Package, list []string) []Finding {
 
 var exportedName = regexp.MustCompile(`\b[A-Z]\w*`)
 
-// withoutAliases has what follows the name in a line of Exported say which types are meant, by whatever alias.
+// withoutAliases resolves the package's type aliases in the part of a line that follows the declared name.
 func withoutAliases(p *types.Package, line string) string {
 	at := strings.IndexByte(line, ' ') + 1
 	at += strings.IndexAny(line[at:], " (")

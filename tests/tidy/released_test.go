@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-var release = flag.Bool("release", false, "take what packages export today for released")
+var release = flag.Bool("release", false, "record the current exports as the released API")
 
-// TestReleased: programs that were written against the last release compile.
+// TestReleased checks that programs written for the last release still compile.
 func TestReleased(t *testing.T) {
 	var paths []string
 	for _, dir := range released {
@@ -37,7 +37,7 @@ func TestReleased(t *testing.T) {
 }
 
 func TestReleasedRule(t *testing.T) {
-	const was = `package x
+	const original = `package x
 		import "time"
 		const C = 1
 		const Typed T = 2
@@ -51,7 +51,7 @@ func TestReleasedRule(t *testing.T) {
 		func f() {}
 		var V [2]S`
 	imports := exports(t, "time")
-	old := Exported(check(t, was, imports))
+	old := Exported(check(t, original, imports))
 	for _, c := range []struct{ from, to, finding string }{
 		{"g int", "g, More string", ""},
 		{"M(a int) (b T, err error)", "M(a int) (T, error)", ""},
@@ -66,7 +66,7 @@ func TestReleasedRule(t *testing.T) {
 		{"func f() {}", "", ""},
 		{"struct { F int }", "struct{}", ""},
 	} {
-		text := strings.Replace(was, c.from, c.to, 1)
+		text := strings.Replace(original, c.from, c.to, 1)
 		var words []string
 		if c.finding != "" {
 			words = []string{c.finding}

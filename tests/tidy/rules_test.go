@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// expect applies a rule to one file and wants exactly the findings that contain the words.
+// expect applies a rule to one file. It requires one finding for each of the words, in order, that contains that word.
 func expect(t *testing.T, rule func(*Tree) []Finding, name, text string, words ...string) {
 	t.Helper()
 	tree := &Tree{Fset: token.NewFileSet()}
@@ -22,11 +22,11 @@ func expect(t *testing.T, rule func(*Tree) []Finding, name, text string, words .
 func compare(t *testing.T, of string, found []Finding, words []string) {
 	t.Helper()
 	if len(found) != len(words) {
-		t.Fatalf("%d findings, want %d, of\n%s\n%v", len(found), len(words), of, found)
+		t.Fatalf("got %d findings, want %d, for\n%s\n%v", len(found), len(words), of, found)
 	}
 	for i, w := range words {
 		if !strings.Contains(found[i].String(), w) {
-			t.Errorf("finding %q does not say %q", found[i], w)
+			t.Errorf("finding %q does not contain %q", found[i], w)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func TestNamedTestsRule(t *testing.T) {
 	const code = "package x\nfunc TestOne(t *testing.T) {}\nfunc FuzzTwo(f *testing.F) {}\nfunc (s) TestThree() {}\n"
 	const text = "shown by TestOne and FuzzTwo\n(`TestThree`, TestFour), not by a Testament"
 	rule := func(tree *Tree) []Finding { return CheckNamedTests(tree, map[string]string{"README.md": text}) }
-	expect(t, rule, "x/x_test.go", code, "README.md:2: no test is called TestFour", "README.md:2: no test is called TestThree")
+	expect(t, rule, "x/x_test.go", code, "README.md:2: no test is named TestFour", "README.md:2: no test is named TestThree")
 
 	two := &Tree{Fset: token.NewFileSet()}
 	for name, text := range map[string]string{"x/x_test.go": code, "y/z/z_test.go": "package z\nfunc TestFour(t *testing.T) {}\n"} {
@@ -181,18 +181,18 @@ func TestNamedTestsRule(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const folders = "by x TestOne,\n// FuzzTwo, TestFour, y/z TestFour,\nand of y/z TestOne"
-	found := CheckNamedTests(two, map[string]string{"doc.go": folders})
-	compare(t, folders, found, []string{"doc.go:1: x has no test called TestFour", "doc.go:3: y/z has no test called TestOne"})
+	const directories = "by x TestOne,\n// FuzzTwo, TestFour, y/z TestFour,\nand of y/z TestOne"
+	found := CheckNamedTests(two, map[string]string{"doc.go": directories})
+	compare(t, directories, found, []string{"doc.go:1: x has no test named TestFour", "doc.go:3: y/z has no test named TestOne"})
 }
 
 func TestBPFRules(t *testing.T) {
-	expect(t, CheckLicense, "bpf/x.h", "#define X\n\n\n/* "+spdx+" */\n", "does not begin")
-	expect(t, CheckLicense, "bpf/x.h", "/* "+spdx+" */\n#define X\n")
+	expect(t, CheckLicense, "bpf/x.h", "#define X\n\n\n/* "+spdxKernel+" */\n", "does not begin")
+	expect(t, CheckLicense, "bpf/x.h", "/* "+spdxKernel+" */\n#define X\n")
 
-	expect(t, CheckLicense, "bpf/x.c", "//go:build ignore\n\n/* "+spdx+" */\n")
-	expect(t, CheckLicense, "view/c/x.h", "/* "+spdx+" */\n", "does not begin")
-	expect(t, CheckLicense, "view/c/x.h", "/* "+spdxOfOurs+" */\n")
+	expect(t, CheckLicense, "bpf/x.c", "//go:build ignore\n\n/* "+spdxKernel+" */\n")
+	expect(t, CheckLicense, "view/c/x.h", "/* "+spdxKernel+" */\n", "does not begin")
+	expect(t, CheckLicense, "view/c/x.h", "/* "+spdxProject+" */\n")
 
 	declared := func(name string) string { return "struct {\n\t__uint(type, 2);\n} " + name + " SEC(\".maps\");\n" }
 	expect(t, CheckMapNames, "bpf/x.h", declared("rc_sixteen_chars")+declared("rc_15_character"), "rc_sixteen_chars")
@@ -215,15 +215,15 @@ func TestWidthRule(t *testing.T) {
 	expect(t, CheckWidth, "bpf/x.h", "int "+code+";\n")
 }
 
-func TestTwinsRule(t *testing.T) {
+func TestEnumsRule(t *testing.T) {
 	scope := check(t, `package control
 		type Kind uint8
 		const ( KindNone Kind = iota; KindBeat; KindTCPAsked )
 		type Other uint8
 		const KindOther Other = 7`, nil).Scope()
-	twins := []Twin{{C: "rc_kind", CPrefix: "RC_", Package: "control", Go: "Kind", GoPrefix: "Kind"}}
+	pairs := []EnumPair{{C: "rc_kind", CPrefix: "RC_", Package: "control", Go: "Kind", GoPrefix: "Kind"}}
 	rule := func(tree *Tree) []Finding {
-		return CheckTwins(tree, map[string]*types.Scope{"control": scope}, twins)
+		return CheckEnums(tree, map[string]*types.Scope{"control": scope}, pairs)
 	}
 	expect(t, rule, "bpf/x.h", "enum rc_kind { RC_NONE, RC_BEAT, RC_TCP_ASKED };")
 	expect(t, rule, "bpf/x.h", "enum rc_kind { RC_NONE, RC_BEAT, RC_TCPASKED };", "tcp_asked is 2 in Go", "tcpasked is unknown in Go")

@@ -39,7 +39,7 @@ func TestPurity(t *testing.T) {
 	expectNone(t, CheckPurity(tree(t), exports(t, "./view/...", "./control/...")))
 }
 
-func TestTwins(t *testing.T) {
+func TestEnums(t *testing.T) {
 	scopes := make(map[string]*types.Scope)
 	imports := exports(t, "./view", "./control/rules")
 	for _, dir := range []string{"view", "control/rules"} {
@@ -49,7 +49,7 @@ func TestTwins(t *testing.T) {
 		}
 		scopes[dir] = p.Scope()
 	}
-	expectNone(t, CheckTwins(tree(t), scopes, Twins))
+	expectNone(t, CheckEnums(tree(t), scopes, EnumPairs))
 }
 
 func TestTopLevel(t *testing.T) {
@@ -64,7 +64,7 @@ func TestTopLevel(t *testing.T) {
 	expectNone(t, CheckTopLevel(names))
 }
 
-// pages gives the texts of the manual by path.
+// pages returns the texts of the manual by path.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	texts := map[string]string{}
