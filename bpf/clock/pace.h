@@ -28,23 +28,23 @@
  * writes the first four fields through mmap, and rc_tick writes the rest. Counters start when the map is created.
  */
 struct rc_pace {
-	__u64 interval_ns; /* the time between ticks, set by the level with the shortest rounds */
-	__u32 clock;	   /* the device whose queue holds the clock frames, or 0 */
-	__u32 tick;	   /* the device where clock frames arrive, or 0 */
-	__u32 headers[2];  /* the longest headers at level 0 and at higher levels, in bytes */
-	__u32 cpu;	   /* the CPU that ran the last tick */
+	__u64 interval_ns;               /* the time between ticks, set by the level with the shortest rounds */
+	__u32 clock;                     /* the device whose queue holds the clock frames, or 0 */
+	__u32 tick;                      /* the device where clock frames arrive, or 0 */
+	__u32 headers[2];                /* the longest headers at level 0 and at higher levels, in bytes */
+	__u32 cpu;                       /* the CPU that ran the last tick */
 	__u32 zero;
 	__u64 ticks;
-	__u64 tick_at;			  /* the time of the last tick */
+	__u64 tick_at;                   /* the time of the last tick */
 	__u64 frame_at[RC_CLOCK_FRAMES]; /* the time of each clock frame's last tick */
-	__u64 late_ns;			  /* how much the last gap between ticks exceeded the interval */
-	__u64 latest_ns;		  /* the maximum of late_ns since the clock started */
-	__u64 hasty;			  /* consecutive clock frames that arrived much too early */
-	__u64 beats[RC_LEVELS];		  /* heartbeat rounds sent, by level */
-	__u64 retries;		  /* retry frames, direct or relayed */
-	__u64 routed;			  /* frames sent through the kernel's routing */
-	__u64 unsent;			  /* frames that had no header or that the device rejected */
-	__u64 strange;			  /* packets dropped because they were not clock frames */
+	__u64 late_ns;                   /* how much the last gap between ticks exceeded the interval */
+	__u64 latest_ns;                 /* the maximum of late_ns since the clock started */
+	__u64 hasty;                     /* consecutive clock frames that arrived much too early */
+	__u64 beats[RC_LEVELS];          /* heartbeat rounds sent, by level */
+	__u64 retries;                   /* retry frames, direct or relayed */
+	__u64 routed;                    /* frames sent through the kernel's routing */
+	__u64 unsent;                    /* frames that had no header or that the device rejected */
+	__u64 strange;                   /* packets dropped because they were not clock frames */
 };
 
 RC_ARRAY(rc_pace, 1, struct rc_pace, RC_MMAPABLE);

@@ -79,10 +79,10 @@ enum rc_op {
 struct rc_op_header {
 	enum rc_op op;
 	__u32 level;
-	__u32 seat;	       /* 1 selects the register of a seat */
+	__u32 seat;            /* 1 selects the register of a seat */
 	enum rc_reason reason; /* output: the outcome of the frame */
-	__u32 wake;	       /* output: bits of enum rc_wake */
-	__u32 sent;	       /* output: 1 if there is a heartbeat to send */
+	__u32 wake;            /* output: bits of enum rc_wake */
+	__u32 sent;            /* output: 1 if there is a heartbeat to send */
 	struct rc_bitmap to;   /* output: the recipients, including this node */
 };
 

@@ -12,10 +12,10 @@
 
 /* rc_relay records what this node has relayed for one requester in the current round. */
 struct rc_relay {
-	__u64 incarnation; /* the incarnation of the relaying register */
+	__u64 incarnation;         /* the incarnation of the relaying register */
 	__u64 ballot;
 	__u64 round;
-	struct rc_bitmap asked;	   /* the members to which a request was relayed */
+	struct rc_bitmap asked;    /* the members to which a request was relayed */
 	struct rc_bitmap answered; /* the members whose reply was relayed back */
 };
 

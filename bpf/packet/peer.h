@@ -16,11 +16,11 @@
  * Updates are not atomic. A frame that is sent with a partly updated header is misaddressed, and its receiver drops it.
  */
 struct rc_peer {
-	__u32 ifindex;		     /* the outgoing device */
+	__u32 ifindex;               /* the outgoing device */
 	enum rc_transport transport; /* 0 if the slot is empty or its address is not known yet */
-	__u32 length;		     /* the length of the headers, in bytes */
-	__u32 sum;		     /* the sum of the checksummed words that precede the frame */
-	__u64 header[8];	     /* the headers in wire format */
+	__u32 length;                /* the length of the headers, in bytes */
+	__u32 sum;                   /* the sum of the checksummed words that precede the frame */
+	__u64 header[8];             /* the headers in wire format */
 };
 
 /* Written by the daemon, and indexed by (level * 256 + slot) * 4 + rail. */

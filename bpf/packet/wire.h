@@ -53,7 +53,7 @@ struct rc_wire_header {
 	__be16 group;
 	__be16 from;
 	__be16 to;
-	__u8 key; /* the number of the signing key, 0 or 1 */
+	__u8 key;   /* the number of the signing key, 0 or 1 */
 	__u8 zero;
 	__be16 via; /* the relay's slot if RC_FLAG_RELAY is set, otherwise 0 */
 	__be16 zero2;

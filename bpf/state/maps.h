@@ -151,8 +151,8 @@ struct rc_group {
 	__u16 group;
 	__u16 slot;
 	__u8 level;
-	__u8 key;    /* the number of the key that signs requests */
-	__u8 newest; /* the number of the newest key that this host holds */
+	__u8 key;            /* the number of the key that signs requests */
+	__u8 newest;         /* the number of the newest key that this host holds */
 	__u8 zero[5];
 	__u32 keys[RC_KEYS]; /* the IDs of the keys that this host holds, or 0 */
 	__u64 rosters[RC_HELD_ROSTERS];
@@ -183,7 +183,7 @@ struct rc_group {
 	__u32 frozen;
 
 	__u64 agent_at; /* written by the daemon */
-	__u32 health;	/* written by the daemon; a rules.DaemonHealth */
+	__u32 health;   /* written by the daemon; a rules.DaemonHealth */
 	__u32 orphaned; /* 1 if the daemon had exited when the last frame arrived */
 };
 
@@ -287,7 +287,7 @@ enum rc_node_state {
 struct rc_member {
 	__u32 version;
 	enum rc_node_state state; /* written by the daemon */
-	__u64 expected;		  /* written by the daemon */
+	__u64 expected;           /* written by the daemon */
 	__u64 round;
 	__u64 echo_at;
 	__u64 promised;
@@ -303,7 +303,7 @@ struct rc_member {
 	__u32 zero;
 	struct rc_report below;
 	__u32 keys[RC_KEYS];
-	char name[64]; /* written by the daemon */
+	char name[64];            /* written by the daemon */
 };
 
 struct rc_lock {

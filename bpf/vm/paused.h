@@ -19,8 +19,8 @@ struct rc_frozen {
 	__u64 shut_until;    /* Until this time, the VM may still trust a lease from before the pause. */
 	/* The lease duration in the last heartbeat that the VM sent, or that arrived for it while it was paused. */
 	__u32 lease_us;
-	__u16 slot;	     /* the VM's slot in its virtual cluster, learned from its frames */
-	__u16 known;	     /* 1 once slot has been learned */
+	__u16 slot;  /* the VM's slot in its virtual cluster, learned from its frames */
+	__u16 known; /* 1 once slot has been learned */
 };
 
 RC_ARRAY(rc_frozen, 1, struct rc_frozen, 0);

@@ -31,20 +31,20 @@ struct rc_sweep {
 	 */
 	__u64 over;
 	__u64 accusing;
-	__u64 answered;		   /* the rounds that any other host answered */
-	__u64 newest;		   /* the bit position of the newest round that has ended */
+	__u64 answered; /* the rounds that any other host answered */
+	__u64 newest;   /* the bit position of the newest round that has ended */
 	/*
 	 * A member that was last heard in or before one of these rounds has missed one round, enough rounds to be a
 	 * suspect, or k rounds.
 	 */
 	__u64 missed_one, suspect, failed;
-	struct rc_bitmap self;	   /* only the leader's slot */
-	struct rc_bitmap last;	   /* members that answered the last round in time */
-	struct rc_bitmap before;   /* members that answered the round before it in time */
-	struct rc_bitmap responders;	   /* members that answered the newest round that has ended */
-	struct rc_bitmap doubtful; /* members that missed a round since their last reply */
-	struct rc_bitmap accused;  /* members that missed k rounds and whose leases have expired */
-	struct rc_bitmap stale;	   /* members whose daemon is silent or whose VM is paused */
+	struct rc_bitmap self;       /* only the leader's slot */
+	struct rc_bitmap last;       /* members that answered the last round in time */
+	struct rc_bitmap before;     /* members that answered the round before it in time */
+	struct rc_bitmap responders; /* members that answered the newest round that has ended */
+	struct rc_bitmap doubtful;   /* members that missed a round since their last reply */
+	struct rc_bitmap accused;    /* members that missed k rounds and whose leases have expired */
+	struct rc_bitmap stale;      /* members whose daemon is silent or whose VM is paused */
 };
 
 _Static_assert(sizeof(struct rc_sweep) <= RC_FRAME_LEN, "a sweep fits into the room for a frame");

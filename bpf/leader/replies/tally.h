@@ -160,7 +160,8 @@ static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m
 	below_seq = m->below.seq;
 	below_digest = m->below.digest;
 	/* A reply from a member that has promised a higher ballot shows that it is alive, but earns it no lease. */
-	if (!rc_record_round(t, m, h, f, now, rc_in_time(t, f, now) && bpf_be64_to_cpu(f->reply.promised) <= t->ballot, by_rail, o))
+	if (!rc_record_round(t, m, h, f, now, rc_in_time(t, f, now) && bpf_be64_to_cpu(f->reply.promised) <= t->ballot,
+			     by_rail, o))
 		return;
 	o->reason = f->h.flags & RC_FLAG_RELAY ? RC_RELAYED_ECHO : RC_ECHO_TAKEN;
 	if (rc_outbid(t, bpf_be64_to_cpu(f->reply.promised)))
