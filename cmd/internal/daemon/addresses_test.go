@@ -98,10 +98,10 @@ func TestNameOfAnotherMemberIsRejected(t *testing.T) {
 		{Slot: 1, Peer: control.Peer{Name: "cn001", RPC: "10.0.0.1:7746", Incarnation: 8}},
 		{Slot: 2, Peer: control.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}},
 	}}
-	for name, wrong := range map[string]bool{"cn001": true, "cn002": false, "dn002": false} {
+	for name, wantErr := range map[string]bool{"cn001": true, "cn002": false, "dn002": false} {
 		p := &plan{control: control.HostConfig{Config: control.Config{Self: control.Peer{Name: name, RPC: "10.0.0.2:7746"}}}}
 		p.control.Held[0] = []*control.Roster{roster}
-		if err := p.checkNameConflict(plane); (err != nil) != wrong || wrong && !strings.Contains(err.Error(), "omit `node`") {
+		if err := p.checkNameConflict(plane); (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "omit `node`") {
 			t.Errorf("as %s: %v", name, err)
 		}
 	}

@@ -229,7 +229,7 @@ func TestDaemonRunsHooks(t *testing.T) {
 	defer reader.Close()
 	lines := bufio.NewScanner(reader)
 	hook := fmt.Sprintf("#!/bin/sh\necho $ROLLCALL_EVENT $ROLLCALL_NODES > %s\n", pipe)
-	must.Do(t, os.WriteFile(filepath.Join(cfg.Hooks, "tell"), []byte(hook), 0o700))
+	must.Do(t, os.WriteFile(filepath.Join(cfg.Hooks, "report"), []byte(hook), 0o700))
 	p, err := prepare(cfg)
 	must.Do(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -282,7 +282,7 @@ func TestStartErrorsNameTheRemedy(t *testing.T) {
 	}{
 		"no file":      {[]string{"--config", "/nonexistent.toml"}, "--config"},
 		"no key":       {[]string{"--key-file", "/nonexistent.key"}, "rollcall keygen /nonexistent.key"},
-		"no interface": {[]string{"--interfaces", "nonesuch0"}, "interface nonesuch0 does not exist: name one"},
+		"no interface": {[]string{"--interfaces", "nonesuch0"}, "interface nonesuch0 does not exist: choose an interface"},
 		"no address":   {[]string{"--address", "192.0.2.1"}, "has no address 192.0.2.1"},
 		"bad flag":     {[]string{"--rounds", "1"}, "--rounds: 1 is out of range"},
 		"unknown flag": {[]string{"--wizard"}, "wizard"},

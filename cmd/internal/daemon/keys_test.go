@@ -118,8 +118,8 @@ func idOf(r key.Ring, number uint32) uint32 {
 // The keyring rejects a file that cannot be applied, and keeps its current keys.
 func TestKeyringRejectsBadFiles(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(t *testing.T, s *keyringFixture)
-		says  string
+		corrupt func(t *testing.T, s *keyringFixture)
+		wantErr string
 	}{
 		"an invalid file": {func(t *testing.T, s *keyringFixture) { write(t, s.file, "nonsense\n") }, "not a key"},
 		"a missing file":  {func(t *testing.T, s *keyringFixture) { os.Remove(s.file) }, "no such file"},
@@ -141,9 +141,9 @@ func TestKeyringRejectsBadFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newKeyringFixture(t)
 			had := s.held
-			c.spoil(t, s)
-			if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), s.file) {
-				t.Errorf("got %v, want an error that names the file and says %q", err, c.says)
+			c.corrupt(t, s)
+			if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), c.wantErr) || !strings.Contains(err.Error(), s.file) {
+				t.Errorf("got %v, want an error that names the file and says %q", err, c.wantErr)
 			}
 			if !slices.Equal(s.held, had) || !slices.Equal(s.rpcKeys, had) || len(s.frames) != 0 {
 				t.Errorf("the keyring holds %v, RPCs use %v, and the data plane got %d updates", s.held.IDs(), s.rpcKeys.IDs(), len(s.frames))

@@ -41,7 +41,7 @@ type fakeNode struct {
 	stamps          int
 	suspected       bool          // whether the member in slot 2 has missed rounds
 	installAt       control.Time  // the Install time of the last event
-	bell            chan struct{} // if not nil, Wait blocks on it
+	wakeups         chan struct{} // if not nil, Wait blocks on it
 
 	nameErr, applyErr, sendErr, beatErr error
 
@@ -56,8 +56,8 @@ func (s *fakeNode) note(format string, args ...any) {
 func (s *fakeNode) Now() control.Time { return s.clock }
 func (s *fakeNode) Wait(until control.Time) (wakes dataplane.Wakes, err error) {
 	s.waits++
-	if s.bell != nil {
-		<-s.bell
+	if s.wakeups != nil {
+		<-s.wakeups
 	}
 	s.clock = max(s.clock, until)
 	if s.disk != nil && s.waits == 1+3 { // The first wait is the iteration's own.
@@ -90,10 +90,10 @@ func (s *fakeNode) Send(out []control.Outgoing) error {
 }
 func (s *fakeNode) Stamp(uint16)                { s.stamps++ }
 func (s *fakeNode) Show(*[control.Slots]uint32) { s.note("show") }
-func (s *fakeNode) Interrupt()                  { s.interrupts++; s.ring() }
-func (s *fakeNode) ring() {
-	if s.bell != nil {
-		s.bell <- struct{}{}
+func (s *fakeNode) Interrupt()                  { s.interrupts++; s.signal() }
+func (s *fakeNode) signal() {
+	if s.wakeups != nil {
+		s.wakeups <- struct{}{}
 	}
 }
 
@@ -228,7 +228,7 @@ func TestViewComesBeforeHousekeeping(t *testing.T) {
 	}
 }
 
-func TestFailureLeavesTheRestUndone(t *testing.T) {
+func TestErrorSkipsRemainingActions(t *testing.T) {
 	broken := errors.New("broken")
 	for name, test := range map[string]struct {
 		s    fakeNode
@@ -360,26 +360,26 @@ func TestCommandsAreAnswered(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := fmt.Sprint(<-taken); got != tc.want {
-			t.Errorf("order %d, %d events: %s, want %s", tc.order, len(tc.events), got, tc.want)
+			t.Errorf("command %d, %d events: %s, want %s", tc.order, len(tc.events), got, tc.want)
 		}
 	}
 }
 
 func TestIdleLoopWakesOncePerMaxSleep(t *testing.T) {
-	const naps, sleep = 100, 5 * time.Second
+	const periods, sleep = 100, 5 * time.Second
 	s := &fakeNode{clock: 1, every: sleep, heartbeats: true}
 	l := newLoop(s, s, s)
 	l.maxSleep = sleep
-	for s.clock < 1+naps*control.Time(sleep) {
+	for s.clock < 1+periods*control.Time(sleep) {
 		if err := l.iterate(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if s.waits > naps+2 {
-		t.Errorf("%d wake-ups in %d sleep periods", s.waits, naps)
+	if s.waits > periods+2 {
+		t.Errorf("%d wake-ups in %d sleep periods", s.waits, periods)
 	}
-	if s.ticks < naps {
-		t.Errorf("%d ticks in %d sleep periods", s.ticks, naps)
+	if s.ticks < periods {
+		t.Errorf("%d ticks in %d sleep periods", s.ticks, periods)
 	}
 	if diff := cmp.Diff([]bool{true}, s.validities); diff != "" {
 		t.Errorf("reported validity (-want +got):\n%s", diff)
@@ -454,11 +454,11 @@ func TestLoopPublishesSnapshot(t *testing.T) {
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
-	s := &fakeNode{every: time.Second, bell: make(chan struct{}, 8)}
+	s := &fakeNode{every: time.Second, wakeups: make(chan struct{}, 8)}
 	l := newLoop(s, s, s)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	s.ring()
+	s.signal()
 	go func() { done <- l.run(ctx) }()
 	cancel()
 	if err := <-done; err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 func init() {
-	if len(os.Args) == 2 { // else Write says what is wrong
+	if len(os.Args) == 2 { // Otherwise manual.Write reports the usage error.
 		dir := os.Args[1]
 		example, err := os.ReadFile("cmd/internal/packaging/rollcall.toml")
 		if err == nil {

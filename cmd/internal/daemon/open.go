@@ -59,8 +59,8 @@ func (p *plan) open() error {
 		return err
 	}
 	l.close()
-	if lacks := (*dataplane.KeySignsError)(nil); errors.As(err, &lacks) {
-		return key.Lacks(p.cfg.KeyFile, lacks.ID)
+	if missingKey := (*dataplane.KeySignsError)(nil); errors.As(err, &missingKey) {
+		return key.Lacks(p.cfg.KeyFile, missingKey.ID)
 	}
 	return err
 }

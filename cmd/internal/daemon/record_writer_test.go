@@ -25,7 +25,7 @@ func TestLoopServesWhileDiskIsBusy(t *testing.T) {
 	s.wake[0] = control.WakeQuorum
 	must.Do(t, l.iterate())
 	if want := []string{"record", "message to a", "show"}; !cmp.Equal(s.trace, want) {
-		t.Errorf("did %v, want %v", s.trace, want)
+		t.Errorf("performed %v, want %v", s.trace, want)
 	}
 	if s.waits < 4 {
 		t.Errorf("waited %d times, want once for the iteration and three times for the disk", s.waits)
@@ -63,7 +63,7 @@ func TestLoopDoesNotWaitForDisk(t *testing.T) {
 			synctest.Wait() // The first record is being written.
 		}
 		if want := []string{"message to a", "show", "message to a", "message to a"}; !cmp.Equal(s.trace, want) {
-			t.Errorf("did %v, want %v", s.trace, want)
+			t.Errorf("performed %v, want %v", s.trace, want)
 		}
 		if s.interrupts != 0 {
 			t.Errorf("%d interrupts before anything was written", s.interrupts)
@@ -98,7 +98,7 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 			s.trace, s.out = nil, out
 			must.Do(t, l.iterate())
 			if diff := cmp.Diff(want, s.trace); diff != "" {
-				t.Errorf("did (-want +got):\n%s", diff)
+				t.Errorf("actions (-want +got):\n%s", diff)
 			}
 		}
 		message := []control.Envelope{{To: "a"}}
@@ -107,7 +107,7 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 		s.steps = nil
 		turn(control.HostOutput{}, "disk error true")
 		if len(s.steps) != 2 || s.steps[0].Order != control.OrderResign || !s.steps[0].Unsaved || !s.steps[1].Unsaved {
-			t.Errorf("took the steps %+v, want to resign first", s.steps)
+			t.Errorf("ran the steps %+v, want to resign first", s.steps)
 		}
 		turn(control.HostOutput{Messages: message}, "message to a")
 		if len(s.steps) != 3 {
@@ -115,22 +115,22 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 		}
 
 		synctest.Wait()
-		s.bell = make(chan struct{})
-		go func() { s.bell <- struct{}{} }() // This ends the iteration's own wait.
+		s.wakeups = make(chan struct{})
+		go func() { s.wakeups <- struct{}{} }() // This ends the iteration's own wait.
 		done := make(chan error)
 		s.trace, s.out = nil, control.HostOutput{Record: &control.InstanceRecord{Instance: 2}, RecordFirst: true, Messages: message}
 		go func() { done <- l.iterate() }()
 		time.Sleep(20 * statedir.Retry)
 		synctest.Wait()
 		if len(s.trace) > 0 || tries.Load() < 20 {
-			t.Errorf("did %v before there was room, and tried %d times", s.trace, tries.Load())
+			t.Errorf("performed %v before there was space, and tried %d times", s.trace, tries.Load())
 		}
 		room.Store(true)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 		if want := []string{"disk error false", "message to a"}; !cmp.Equal(s.trace, want) {
-			t.Errorf("did %v once there was room, want %v", s.trace, want)
+			t.Errorf("performed %v once there was space, want %v", s.trace, want)
 		}
 	})
 }
@@ -147,7 +147,7 @@ func TestLoopStopsDespiteFullDisk(t *testing.T) {
 		t.Errorf("ended with %v", err)
 	}
 	if slices.Contains(s.trace, "message to a") {
-		t.Errorf("did %v", s.trace)
+		t.Errorf("performed %v", s.trace)
 	}
 }
 
@@ -166,7 +166,7 @@ func TestLoopNoticesStuckDisk(t *testing.T) {
 		}
 		must.Do(t, l.iterate())
 		if want := []string{"disk error true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Order != control.OrderResign {
-			t.Errorf("did %v in the steps %+v, want to resign", s.trace, s.steps)
+			t.Errorf("performed %v in the steps %+v, want to resign", s.trace, s.steps)
 		}
 		close(s.disk)
 		synctest.Wait()
@@ -184,6 +184,6 @@ func TestLoopResignsAtTheEnd(t *testing.T) {
 	stop()
 	must.Do(t, l.run(ctx))
 	if len(s.steps) != 1 || s.steps[0].Order != control.OrderResign || s.waits != 0 {
-		t.Errorf("took the steps %+v, and waited %d times", s.steps, s.waits)
+		t.Errorf("ran the steps %+v, and waited %d times", s.steps, s.waits)
 	}
 }

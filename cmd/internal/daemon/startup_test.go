@@ -88,7 +88,7 @@ func (n notifications) next(t *testing.T, want string) string {
 }
 
 // The daemon reports a missing interface, then a missing address, and starts automatically when both exist.
-func TestInterfaceComesLate(t *testing.T) {
+func TestDaemonWaitsForInterface(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -117,7 +117,7 @@ func TestInterfaceComesLate(t *testing.T) {
 
 // The configuration, the host name and the key file appear one after another, some of them invalid at first. The daemon
 // reports each problem, and starts when the last one is fixed.
-func TestFilesAndNameComeLate(t *testing.T) {
+func TestDaemonWaitsForFilesAndHostName(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}

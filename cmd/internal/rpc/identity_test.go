@@ -77,8 +77,8 @@ func TestMissedRotationErrorHasRemedy(t *testing.T) {
 	sender := NewSender(identity(t, rings["old"][0], "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	m := hello("cn002")
-	err, wrong := explain(sender.call(t.Context(), addr, &payload{message: m}))
-	if !wrong || !strings.Contains(err.Error(), "rollcall key reload") {
+	err, needsOperator := explain(sender.call(t.Context(), addr, &payload{message: m}))
+	if !needsOperator || !strings.Contains(err.Error(), "rollcall key reload") {
 		t.Errorf("got the error %v", err)
 	}
 }

@@ -92,7 +92,7 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 	founder.server.rate.exhaust()
 
 	err := other.call(t.Context(), founder.address, &payload{message: hello("cn002")})
-	if _, wrong := explain(err); !errors.Is(err, syscall.ECONNRESET) || wrong {
+	if _, needsOperator := explain(err); !errors.Is(err, syscall.ECONNRESET) || needsOperator {
 		t.Errorf("a waiting node got %v, want a reset that blames neither keys nor clocks", err)
 	}
 	ask := hello("cn002")
@@ -101,9 +101,9 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 		t.Fatalf("a founder at an unknown address: %v", err)
 	}
 	<-founder.taken
-	for who, from := range map[string]string{"contact": "127.0.0.3", "member": "127.0.0.4", "member on its second rail": "127.0.0.5"} {
+	for role, from := range map[string]string{"contact": "127.0.0.3", "member": "127.0.0.4", "member on its second rail": "127.0.0.5"} {
 		if err := postJoin(releasedClient(t, other.identity, from), founder.address); err != nil {
-			t.Fatalf("a released %s: %v", who, err)
+			t.Fatalf("a released %s: %v", role, err)
 		}
 		<-founder.taken
 	}

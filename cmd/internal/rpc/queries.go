@@ -101,11 +101,11 @@ const (
 
 // QueryViews asks a peer which view each node in a scope holds.
 func (s *Sender) QueryViews(ctx context.Context, to string, of Scope) (*publish.VerifyDocument, error) {
-	most := int64(heldMax)
+	limit := int64(heldMax)
 	if of == OfNode {
-		most = heldOneMax
+		limit = heldOneMax
 	}
-	return get[publish.VerifyDocument](ctx, s, to, HeldPath+"?of="+url.QueryEscape(string(of)), most)
+	return get[publish.VerifyDocument](ctx, s, to, HeldPath+"?of="+url.QueryEscape(string(of)), limit)
 }
 
 // serveViews handles HeldPath.

@@ -42,9 +42,9 @@ func TestViewsQueryRequiresKey(t *testing.T) {
 	if _, err := sender.QueryViews(t.Context(), addr, "everything"); err == nil || !strings.Contains(err.Error(), "node, group or cluster") {
 		t.Errorf("got %v for an invalid scope", err)
 	}
-	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
-	defer stranger.Close()
-	if _, err := stranger.QueryViews(t.Context(), addr, OfNode); err == nil {
+	outsider := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer outsider.Close()
+	if _, err := outsider.QueryViews(t.Context(), addr, OfNode); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
 	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+HeldPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
@@ -71,9 +71,9 @@ func TestChangeQueryRequiresKey(t *testing.T) {
 	if _, err := sender.QueryChange(t.Context(), addr, Change{}); err == nil || !strings.Contains(err.Error(), "did not lead") {
 		t.Errorf("got %v, want the server's error", err)
 	}
-	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
-	defer stranger.Close()
-	if _, err := stranger.QueryChange(t.Context(), addr, want); err == nil {
+	outsider := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer outsider.Close()
+	if _, err := outsider.QueryChange(t.Context(), addr, want); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
 	for _, query := range []string{"", "?instance=1", "?instance=-1&to=2", "?instance=4294967296&to=2", "?instance=1&to=x"} {
@@ -93,9 +93,9 @@ func TestStructureQueryRequiresKey(t *testing.T) {
 	if d, err := sender.QueryStructure(t.Context(), addr); err != nil || !cmp.Equal(d, want) {
 		t.Errorf("got %+v, %v", d, err)
 	}
-	stranger := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
-	defer stranger.Close()
-	if _, err := stranger.QueryStructure(t.Context(), addr); err == nil {
+	outsider := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer outsider.Close()
+	if _, err := outsider.QueryStructure(t.Context(), addr); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
 	server.Structure = func() (*publish.Structure, error) { return nil, errors.New("not a top-level member") }
@@ -232,10 +232,10 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 	}
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	heard := make(chan time.Time, 9)
+	announced := make(chan time.Time, 9)
 	sender.OnAnnounced = func(from string, at time.Time) {
 		if from == addr {
-			heard <- at
+			announced <- at
 		}
 	}
 	if got, err := sender.FetchAnnouncements(t.Context(), addr); err != nil || !cmp.Equal(got, known) {
@@ -250,12 +250,12 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
 	<-taken
 	for range 4 {
-		if got := <-heard; !got.Equal(at) {
+		if got := <-announced; !got.Equal(at) {
 			t.Errorf("the newest announcement is from %v, want %v", got, at)
 		}
 	}
-	stranger := identity(t, key.Generate(), "tofu", "cn002").clientTLS()
-	if _, err := do(stranger, http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", known); err == nil {
+	outsider := identity(t, key.Generate(), "tofu", "cn002").clientTLS()
+	if _, err := do(outsider, http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", known); err == nil {
 		t.Error("the server accepted announcements from a client with a different key")
 	}
 	for _, body := range []any{"no", map[string]any{"said": strings.Repeat("x", expectedMax)}} {

@@ -213,8 +213,8 @@ func (e *rejectedError) Error() string {
 // reportFailure records and logs a message that was not delivered.
 func (s *Sender) reportFailure(to string, m *control.Message, err error) {
 	level := zerolog.DebugLevel
-	err, wrong := explain(err)
-	if wrong {
+	err, needsOperator := explain(err)
+	if needsOperator {
 		level = zerolog.WarnLevel
 	}
 	if s.peers.hasAddress(to) {

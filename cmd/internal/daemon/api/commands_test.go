@@ -155,7 +155,7 @@ func TestRequestWaitsForStartingDaemon(t *testing.T) {
 	}
 	s.Look(t.Context())
 	if got := states(s.View()); got != "cn001:alive cn002:stale cn003:suspect cn004:joining cn005:left cn006:absent" {
-		t.Errorf("told %s", got)
+		t.Errorf("got %s", got)
 	}
 }
 

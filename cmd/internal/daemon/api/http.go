@@ -125,7 +125,7 @@ func notOverHTTP(w http.ResponseWriter, r *http.Request) {
 func compressed(h http.Handler) http.Handler {
 	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), gzhttp.CompressionLevel(gzip.StatelessCompression))
 	if err != nil {
-		panic(err) // the options above are valid
+		panic(err) // The options above are valid.
 	}
 	return wrap(h)
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // The daemon can listen on an address that the host does not have yet.
-func TestHTTPAddressMayComeLate(t *testing.T) {
+func TestHTTPListensOnMissingAddress(t *testing.T) {
 	for _, at := range []string{"192.0.2.1:0", "[2001:db8::1]:0"} {
 		l, err := listenFreeBind(t.Context(), at)
 		must.Do(t, err)
@@ -205,8 +205,8 @@ func TestThrottlingLimitsCPUShare(t *testing.T) {
 			})
 		}
 		asking.Wait()
-		if most := int(span / work / (pauseFactor + 1)); answers > most+1 || answers < most-1 {
-			t.Errorf("%d answers in %v, want about %d", answers, span, most)
+		if limit := int(span / work / (pauseFactor + 1)); answers > limit+1 || answers < limit-1 {
+			t.Errorf("%d answers in %v, want about %d", answers, span, limit)
 		}
 		time.Sleep(time.Second) // Let the last pause end.
 	})

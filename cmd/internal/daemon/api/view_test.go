@@ -325,7 +325,7 @@ func TestTreeShowsCurrentLeaders(t *testing.T) {
 		"a seat":        {itself, "cn002", "dn001", "cn001 dn003", "dn003"},
 		"its leader":    {asking("cn002:1"), "cn002", "dn002", "cn001 dn001", "dn001"},
 		"a contact":     {asking("contact:2"), "cn002", "dn002", "cn001 dn001", "dn001"},
-		"nobody":        {asking(""), "cn002", "", "", "cn003"},
+		"no daemon":     {asking(""), "cn002", "", "", "cn003"},
 		"no valid view": {cut, "", "", "", "cn003"},
 	} {
 		d := tc.s.Tree(t.Context())

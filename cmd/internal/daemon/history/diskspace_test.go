@@ -22,7 +22,7 @@ func TestEventsLeaveFreeDiskSpace(t *testing.T) {
 		h.add(publish.EventDocument{Kind: "installed", Why: strings.Repeat("x", 200)})
 		if err := h.flush(); err == nil {
 			saved++
-		} else if !strings.Contains(err.Error(), "make room") {
+		} else if !strings.Contains(err.Error(), "must be free") {
 			t.Fatalf("after %d events: %v", saved, err)
 		}
 	}

@@ -59,14 +59,14 @@ func parseMemberTimes(d *rpc.MemberTimes, cluster string) *snapshot.View {
 		return nil
 	}
 	var since []snapshot.Moment
-	var gone []snapshot.Departed
+	var removed []snapshot.Departed
 	for _, at := range d.Joined {
 		since = append(since, snapshot.Moment(at))
 	}
 	for _, m := range d.Gone {
-		gone = append(gone, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left})
+		removed = append(removed, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left})
 	}
-	return snapshot.Recorded(flat, since, gone)
+	return snapshot.Recorded(flat, since, removed)
 }
 
 // FetchMemberTimes queries peers in the background if the join time of any member is unknown.

@@ -53,7 +53,7 @@ func (p TopMembers) describeChanges(before TopMembers) string {
 	if p == nil || before == nil {
 		return ""
 	}
-	var given, gone, led []string
+	var added, removed, led []string
 	for slot := range uint16(control.Slots) {
 		now, previous := p[slot], before[slot]
 		switch {
@@ -61,14 +61,14 @@ func (p TopMembers) describeChanges(before TopMembers) string {
 		case slot < control.FirstSeat && now != "":
 			led = append(led, fmt.Sprintf("group %d led by %s", slot, now))
 		case slot >= control.FirstSeat:
-			given, gone = append(given, now), append(gone, previous)
+			added, removed = append(added, now), append(removed, previous)
 		}
 	}
 	var parts []string
 	for _, of := range []struct {
 		what  string
 		names []string
-	}{{"seat given to ", given}, {"seat taken from ", gone}} {
+	}{{"seat given to ", added}, {"seat taken from ", removed}} {
 		if names := slices.DeleteFunc(of.names, func(name string) bool { return name == "" }); len(names) > 0 {
 			parts = append(parts, of.what+hostlist.Fold(names))
 		}
@@ -161,7 +161,7 @@ func groupsThatRemoved(removed []string, from, to *view.Group) (changed []*view.
 func (s *Records) Explain(ctx context.Context, since uint64) {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	forgot := map[string]bool{} // the roots that failed to explain an epoch
+	failed := map[string]bool{} // the roots that failed to explain an epoch
 	asked := 0
 	for _, e := range slices.Backward(s.history.since(since)) {
 		if !s.unexplained(&e) {
@@ -171,7 +171,7 @@ func (s *Records) Explain(ctx context.Context, since uint64) {
 			return
 		}
 		s.history.tries(e.Number, 1)
-		forgot[e.Leader] = forgot[e.Leader] || !s.explain(ctx, e)
+		failed[e.Leader] = failed[e.Leader] || !s.explain(ctx, e)
 	}
 }
 
@@ -288,8 +288,8 @@ func (s *Records) GracefulLeavers() map[string]bool {
 
 // explainRemovals completes the events for removals in the background, and then notifies watchers.
 func (s *Records) explainRemovals() {
-	lacks := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && s.unexplained(&e) }
-	if !slices.ContainsFunc(s.history.since(0), lacks) || !s.explaining.CompareAndSwap(false, true) {
+	needsQuery := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && s.unexplained(&e) }
+	if !slices.ContainsFunc(s.history.since(0), needsQuery) || !s.explaining.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {

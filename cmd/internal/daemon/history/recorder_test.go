@@ -68,7 +68,7 @@ func TestEventIsCompletedByLeader(t *testing.T) {
 
 // The first view of a restarted daemon lists all members as joined. The leader's reason, which is about one node, must
 // not be attached to it.
-func TestAFirstViewHasNoReason(t *testing.T) {
+func TestFirstViewDoesNotAdoptLeadersReason(t *testing.T) {
 	for from, want := range map[uint64]string{0: firstEpoch, 7: "asked to join"} {
 		e := installedBy("cn001", 8)
 		e.From = from

@@ -286,12 +286,12 @@ func TestGroupLeaderForwardsQueryToRoot(t *testing.T) {
 		if c.To == 9 { // The root's daemon restarted just before this epoch.
 			return &publish.EventDocument{Why: "first epoch seen by this node", CommitNS: 6}, nil
 		}
-		return &publish.EventDocument{From: 7, Why: "told", CommitNS: 5}, nil
+		return &publish.EventDocument{From: 7, Why: "from the root", CommitNS: 5}, nil
 	}
 	for _, want := range []struct {
 		of  publish.EventDocument
 		why string
-	}{{e, "told"}, {next, next.Why}} {
+	}{{e, "from the root"}, {next, next.Why}} {
 		if got, err := s.Change(t.Context(), rpc.Change{Instance: 1, To: want.of.To, Hash: want.of.Hash}); err != nil || got.Why != want.why {
 			t.Errorf("got %+v, %v", got, err)
 		}

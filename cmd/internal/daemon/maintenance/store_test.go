@@ -46,9 +46,9 @@ func TestNewestAnnouncementWins(t *testing.T) {
 			}
 		}
 		next, later := newTestStore(t, dir)
-		for who, got := range map[string][]string{"it": *down, "the next daemon": *later} {
+		for daemon, got := range map[string][]string{"the running daemon": *down, "the next daemon": *later} {
 			if strings.Join(got, " ") != "cn1 cn3 cn4 cn5" {
-				t.Errorf("in the order %v %s expects %v to be down", order, who, got)
+				t.Errorf("in the order %v %s expects %v to be down", order, daemon, got)
 			}
 		}
 		if !next.LastAnnounced().Equal(began.Add(3 * time.Millisecond)) {
@@ -93,7 +93,7 @@ func TestSyncFetchesOrPushes(t *testing.T) {
 	e.Sync("cn002:1", at)
 	e.Sync("cn004:1", time.UnixMilli(0))
 	if got := <-pushedTo; got != "cn004:1" {
-		t.Errorf("told %s", got)
+		t.Errorf("pushed to %s", got)
 	}
 	if got := <-asked; got != "cn003:1" || len(asked) != 0 || !slices.Equal(*down, []string{"cn002"}) {
 		t.Errorf("fetched from %s and %d more peers, and expects %v to be down", got, len(asked), *down)

@@ -51,8 +51,8 @@ func (h *flatHistory) check(t *rapid.T, in *View) {
 	var since []Moment
 	for _, m := range h.flat.Members {
 		since = append(since, h.since[m])
-		if came, found := in.JoinedAt(m); !found || came != h.since[m] {
-			t.Fatalf("%v came at %d (%t), want %d", m, came, found, h.since[m])
+		if joined, found := in.JoinedAt(m); !found || joined != h.since[m] {
+			t.Fatalf("%v came at %d (%t), want %d", m, joined, found, h.since[m])
 		}
 	}
 	byName := cmpopts.SortSlices(func(a, b Departed) bool { return strings.Compare(a.Name, b.Name) < 0 })

@@ -191,8 +191,8 @@ func (in *View) MergeHistory(other *View) *View {
 	known := map[string]bool{}
 	for i, m := range in.Flat().Members {
 		known[m.Name] = true
-		if came, found := other.JoinedAt(m); found && since[i] == 0 {
-			since[i] = came
+		if joined, found := other.JoinedAt(m); found && since[i] == 0 {
+			since[i] = joined
 		}
 	}
 	for _, m := range gone {
@@ -219,7 +219,7 @@ func Leaves(top *view.Group) []*view.Group {
 func Monotonic() uint64 {
 	var ts unix.Timespec
 	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, uintptr(unsafe.Pointer(&ts)), 0); err != 0 {
-		return 0 // does not happen on Linux
+		return 0 // This cannot fail on Linux.
 	}
 	return uint64(ts.Nano())
 }

@@ -115,8 +115,8 @@ func TestVerifyAsksStandIns(t *testing.T) {
 		"the leader":           {"dn001:1=dn001", "dn001:1", "dn001"},
 		"a voter":              {"dn003:1=dn003", "dn003:1", "dn001"},
 		"a member by its name": {"dn002:7746=dn002", "dn002:7746", "dn001"},
-		"a stranger":           {"dn002:7746=fn001", "dn002:7746", "dn001 dn002 dn003"},
-		"nobody":               {"", "", "dn001 dn002 dn003"},
+		"the wrong node":       {"dn002:7746=fn001", "dn002:7746", "dn001 dn002 dn003"},
+		"no daemon":            {"", "", "dn001 dn002 dn003"},
 	} {
 		s := &Survey{State: snapshottest.TwoGroups()}
 		snapshottest.MakeVoter(s.State)
