@@ -48,9 +48,12 @@ type electorate struct {
 }
 
 // electorateOf returns the latest decided view of a group, which is empty if there is none.
-func (l *ledger) electorateOf(of groupKey) electorate {
+func (l *ledger) electorateOf(of groupKey) electorate { return l.electorateIn(of, l.last[of]) }
+
+// electorateIn returns the view of a group that decision c chose. It is empty if c is nil.
+func (l *ledger) electorateIn(of groupKey, c *decision) electorate {
 	e := electorate{level: of.level, hosts: map[uint16]*host{}}
-	if c := l.last[of]; c != nil {
+	if c != nil {
 		e.members = c.proposal.New
 		for _, s := range l.rosters[c.proposal.Roster].Seats {
 			e.hosts[s.Slot] = l.w.hostNamed(s.Name)
@@ -88,7 +91,7 @@ func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
 	gone := last.proposal.New.Minus(p.New)
 	for slot := gone.First(); slot < control.Slots; slot = gone.Next(slot + 1) {
 		if of.level == 0 {
-			l.checkNodeRemoval(top, l.electorateOf(of), l.rosters[last.proposal.Roster].At(slot))
+			l.checkNodeRemoval(top, last, l.rosters[last.proposal.Roster].At(slot))
 		} else if slot < control.FirstSeat {
 			l.checkGroupRemoval(top, groupKey{of.instance, 0, slot})
 		}
@@ -97,11 +100,18 @@ func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
 
 // checkNodeRemoval requires that a quorum of the node's group could not reach it. One host that can reach no other
 // is such a quorum only if it also decides for the whole cluster.
-func (l *ledger) checkNodeRemoval(top, group electorate, node *control.Entry) {
+//
+// A period that began before the group's last view was decided may also be judged by the view before it, because the
+// leader gathered its evidence under that view.
+func (l *ledger) checkNodeRemoval(top electorate, last *decision, node *control.Entry) {
 	h := l.w.hostNamed(node.Name)
+	current, previous := l.electorateIn(last.groupKey, last), l.electorateIn(last.groupKey, last.previous)
 	l.requireUnreachable(node.Name, []uint64{node.Incarnation}, func(p *period) bool {
-		side := group.quorumSide(p)
-		return side >= 0 && side != p.side[h.id] && (!p.alone(side) || side == top.quorumSide(p))
+		cutOffFrom := func(group electorate) bool {
+			side := group.quorumSide(p)
+			return side >= 0 && side != p.side[h.id] && (!p.alone(side) || side == top.quorumSide(p))
+		}
+		return cutOffFrom(current) || p.from < last.at && cutOffFrom(previous)
 	})
 }
 

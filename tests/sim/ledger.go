@@ -73,6 +73,7 @@ type viewKey struct {
 
 // decision is a decided view and the time at which a quorum had accepted it.
 type decision struct {
+	previous *decision // the latest decision of the group before this one, or nil
 	viewKey
 	at       time.Duration
 	proposal control.Proposal
@@ -152,7 +153,7 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 	l.decisions[k] = c
 	l.newest[of] = max(l.newest[of], k.seq)
 	if last := l.last[of]; last == nil || last.before(k) {
-		l.last[of] = c
+		l.last[of], c.previous = c, last
 	}
 	top := k.level == l.w.Top
 	if _, ok := l.began[k.life()]; top && !ok {
