@@ -35,27 +35,27 @@ func (v *ClusterView) Header() *View {
 // the order of the groups' numbers. The state is nil if the group does not exist on that side. Either argument may be
 // nil.
 func ChangedLeaves(from, to *Group) iter.Seq2[*Group, *Group] {
-	return func(yield func(was, is *Group) bool) {
+	return func(yield func(before, after *Group) bool) {
 		var old []*Group
 		for g := range from.Leaves() {
 			old = append(old, g)
 		}
-		for is := range to.Leaves() {
-			for ; len(old) > 0 && old[0].Number < is.Number; old = old[1:] {
+		for after := range to.Leaves() {
+			for ; len(old) > 0 && old[0].Number < after.Number; old = old[1:] {
 				if !yield(old[0], nil) {
 					return
 				}
 			}
-			var was *Group
-			if len(old) > 0 && old[0].Number == is.Number {
-				was, old = old[0], old[1:]
+			var before *Group
+			if len(old) > 0 && old[0].Number == after.Number {
+				before, old = old[0], old[1:]
 			}
-			if (was == nil || was.Digest != is.Digest) && !yield(was, is) {
+			if (before == nil || before.Digest != after.Digest) && !yield(before, after) {
 				return
 			}
 		}
-		for _, was := range old {
-			if !yield(was, nil) {
+		for _, before := range old {
+			if !yield(before, nil) {
 				return
 			}
 		}
@@ -65,20 +65,20 @@ func ChangedLeaves(from, to *Group) iter.Seq2[*Group, *Group] {
 // Differing flattens two cluster views, leaving out the members that are identical in both. Compare returns the same
 // for these views as for the complete ones, but Differing reads only the groups that changed. A nil argument yields an
 // empty view.
-func Differing(from, to *ClusterView) (was, is *View) {
-	was, is = &View{}, &View{}
+func Differing(from, to *ClusterView) (before, after *View) {
+	before, after = &View{}, &View{}
 	var fromTop, toTop *Group
 	if from != nil {
-		was, fromTop = from.Header(), from.Top
+		before, fromTop = from.Header(), from.Top
 	}
 	if to != nil {
-		is, toTop = to.Header(), to.Top
+		after, toTop = to.Header(), to.Top
 	}
-	for old, now := range ChangedLeaves(fromTop, toTop) {
-		was.Members = appendMissing(was.Members, old, now)
-		is.Members = appendMissing(is.Members, now, old)
+	for old, changed := range ChangedLeaves(fromTop, toTop) {
+		before.Members = appendMissing(before.Members, old, changed)
+		after.Members = appendMissing(after.Members, changed, old)
 	}
-	return was, is
+	return before, after
 }
 
 // appendMissing appends the members of g that other does not contain. Either group may be nil.

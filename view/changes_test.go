@@ -52,7 +52,7 @@ func TestEncoderMatchesAppendBinary(t *testing.T) {
 }
 
 func TestEncoderRefusesMembersOutOfOrder(t *testing.T) {
-	for _, top := range []*Group{above(1, 0, 1, leaf(1, 1, 0), leaf(0, 1, 0)), above(1, 0, 1, leaf(0, 1, 2, 1))} {
+	for _, top := range []*Group{parentGroup(1, 0, 1, leaf(1, 1, 0), leaf(0, 1, 0)), parentGroup(1, 0, 1, leaf(0, 1, 2, 1))} {
 		if _, err := new(Encoder).Append(nil, &ClusterView{Top: top}); err == nil {
 			t.Errorf("%+v was encoded", top)
 		}
@@ -63,10 +63,10 @@ func TestEncoderRefusesMembersOutOfOrder(t *testing.T) {
 func TestEncoderDoesNotReadUnchangedGroups(t *testing.T) {
 	var e Encoder
 	same := leaf(1, 1, 0, 1)
-	_, err := e.Append(nil, &ClusterView{Top: above(1, 0, 1, leaf(0, 1, 0, 1), same)})
+	_, err := e.Append(nil, &ClusterView{Top: parentGroup(1, 0, 1, leaf(0, 1, 0, 1), same)})
 	must.Do(t, err)
 	same.Members[0].Name = "read-again"
-	b, err := e.Append(nil, &ClusterView{Top: above(1, 0, 2, leaf(0, 2, 0), same)})
+	b, err := e.Append(nil, &ClusterView{Top: parentGroup(1, 0, 2, leaf(0, 2, 0), same)})
 	if err != nil || !bytes.Contains(b, []byte("g1n0")) {
 		t.Errorf("got %q, %v", b, err)
 	}

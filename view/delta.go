@@ -6,29 +6,35 @@ import (
 	"fmt"
 )
 
-// Delta is the way from one content of a group to a later one of the same group. Applied to
-// what it is from, it gives exactly what it is to, or fails.
+// Delta describes the change from one state of a group to a later state of the same group. Digests protect it: Apply
+// either returns exactly the target state or fails.
 type Delta struct {
 	Cluster  string
 	Instance uint32
 	Change
 }
 
-// Change is what became different in one group.
+// Change is the part of a Delta that concerns one group. Level, Number, Generation, Seq and Digest are those of the
+// target Group.
 type Change struct {
 	Level      uint8
 	Number     uint16
 	Generation uint16
 	Seq        uint64
 	Digest     uint64
-	Base       uint64     // digest of the content that it changes; 0: it is whole
-	Gone       []uint16   // slots at level 0, numbers of groups above: no longer there; ascending
-	Joined     []Identity // at level 0, by slot: new there, or others than before
-	Below      []Change   // above level 0, by number: of groups that are new or changed
-	Virtual    uint64     // of the top group: View.Virtual
+	// Base is the digest of the state to which the change applies. It is 0 if the change contains the complete state.
+	Base uint64
+	// Gone lists the removed slots (at level 0) or child groups (at higher levels), in ascending order.
+	Gone []uint16
+	// Joined lists the new or changed members of a level 0 group, sorted by slot.
+	Joined []Identity
+	// Below lists the changes to new or modified child groups, sorted by number.
+	Below []Change
+	// Virtual has the meaning of View.Virtual. Only the top group sets it.
+	Virtual uint64
 }
 
-// Between is the way from a group's content, or from nothing when that is nil, to another.
+// Between returns the delta that turns from into to. If from is nil, the delta contains the complete state.
 func Between(cluster string, instance uint32, from, to *Group) *Delta {
 	return &Delta{Cluster: cluster, Instance: instance, Change: change(from, to)}
 }
@@ -40,43 +46,44 @@ func change(from, to *Group) Change {
 	} else {
 		c.Base = from.Digest
 	}
-	old, now := from.Members, to.Members
-	for len(old) > 0 || len(now) > 0 {
+	oldMembers, newMembers := from.Members, to.Members
+	for len(oldMembers) > 0 || len(newMembers) > 0 {
 		switch {
-		case len(now) == 0 || len(old) > 0 && old[0].Slot < now[0].Slot:
-			c.Gone = append(c.Gone, old[0].Slot)
-			old = old[1:]
-		case len(old) == 0 || now[0].Slot < old[0].Slot:
-			c.Joined = append(c.Joined, now[0])
-			now = now[1:]
+		case len(newMembers) == 0 || len(oldMembers) > 0 && oldMembers[0].Slot < newMembers[0].Slot:
+			c.Gone = append(c.Gone, oldMembers[0].Slot)
+			oldMembers = oldMembers[1:]
+		case len(oldMembers) == 0 || newMembers[0].Slot < oldMembers[0].Slot:
+			c.Joined = append(c.Joined, newMembers[0])
+			newMembers = newMembers[1:]
 		default:
-			if old[0] != now[0] {
-				c.Joined = append(c.Joined, now[0])
+			if oldMembers[0] != newMembers[0] {
+				c.Joined = append(c.Joined, newMembers[0])
 			}
-			old, now = old[1:], now[1:]
+			oldMembers, newMembers = oldMembers[1:], newMembers[1:]
 		}
 	}
-	was, is := from.Below, to.Below
-	for len(was) > 0 || len(is) > 0 {
+	oldGroups, newGroups := from.Below, to.Below
+	for len(oldGroups) > 0 || len(newGroups) > 0 {
 		switch {
-		case len(is) == 0 || len(was) > 0 && was[0].Number < is[0].Number:
-			c.Gone = append(c.Gone, was[0].Number)
-			was = was[1:]
-		case len(was) == 0 || is[0].Number < was[0].Number:
-			c.Below = append(c.Below, change(nil, is[0]))
-			is = is[1:]
+		case len(newGroups) == 0 || len(oldGroups) > 0 && oldGroups[0].Number < newGroups[0].Number:
+			c.Gone = append(c.Gone, oldGroups[0].Number)
+			oldGroups = oldGroups[1:]
+		case len(oldGroups) == 0 || newGroups[0].Number < oldGroups[0].Number:
+			c.Below = append(c.Below, change(nil, newGroups[0]))
+			newGroups = newGroups[1:]
 		default:
-			if was[0] != is[0] && was[0].Digest != is[0].Digest {
-				c.Below = append(c.Below, change(was[0], is[0]))
+			if oldGroups[0] != newGroups[0] && oldGroups[0].Digest != newGroups[0].Digest {
+				c.Below = append(c.Below, change(oldGroups[0], newGroups[0]))
 			}
-			was, is = was[1:], is[1:]
+			oldGroups, newGroups = oldGroups[1:], newGroups[1:]
 		}
 	}
 	return c
 }
 
-// Apply gives the content that the delta leads to from base, which is nil for nothing. It
-// fails when base is another than the delta is from, or the result is not what its digest says.
+// Apply applies the delta to base and returns the result, without modifying base. If the delta contains the complete
+// state, base is ignored and may be nil. Apply fails if the delta was computed from a different base, or if the result
+// does not match its digest.
 func (d *Delta) Apply(base *Group) (*Group, error) {
 	return d.Change.apply(d.Cluster, d.Instance, base)
 }
@@ -87,24 +94,24 @@ func (c *Change) apply(cluster string, instance uint32, base *Group) (*Group, er
 	case c.Base == 0:
 		base = &Group{}
 	case base == nil || base.Digest != c.Base || base.Level != c.Level || base.Number != c.Number:
-		return nil, fmt.Errorf("content %d of group %d at level %d: it is told as a change of what is not here: fetch it whole", c.Seq, c.Number, c.Level)
+		return nil, fmt.Errorf("view %d of group %d at level %d: the delta applies to a different base; fetch the complete state", c.Seq, c.Number, c.Level)
 	}
 	if c.Level == 0 {
-		g.Members = c.members(base.Members)
+		g.Members = c.applyToMembers(base.Members)
 	} else {
-		below, err := c.below(cluster, instance, base.Below)
+		below, err := c.applyToChildren(cluster, instance, base.Below)
 		if err != nil {
 			return nil, err
 		}
 		g.Below = below
 	}
 	if g.hash(cluster, instance) != g.Digest {
-		return nil, fmt.Errorf("content %d of group %d at level %d is not what its digest says", c.Seq, c.Number, c.Level)
+		return nil, fmt.Errorf("view %d of group %d at level %d does not match its digest", c.Seq, c.Number, c.Level)
 	}
 	return g, nil
 }
 
-func (c *Change) members(old []Identity) []Identity {
+func (c *Change) applyToMembers(old []Identity) []Identity {
 	list := make([]Identity, 0, len(old)+len(c.Joined))
 	gone, joined := c.Gone, c.Joined
 	for i := range old {
@@ -125,17 +132,17 @@ func (c *Change) members(old []Identity) []Identity {
 	return append(list, joined...)
 }
 
-func (c *Change) below(cluster string, instance uint32, old []*Group) ([]*Group, error) {
+func (c *Change) applyToChildren(cluster string, instance uint32, old []*Group) ([]*Group, error) {
 	list := make([]*Group, 0, len(old)+len(c.Below))
 	gone, changed := c.Gone, c.Below
-	take := func(base *Group) error {
+	applyNext := func(base *Group) error {
 		g, err := changed[0].apply(cluster, instance, base)
 		list, changed = append(list, g), changed[1:]
 		return err
 	}
 	for _, o := range old {
 		for len(changed) > 0 && changed[0].Number < o.Number {
-			if err := take(nil); err != nil {
+			if err := applyNext(nil); err != nil {
 				return nil, err
 			}
 		}
@@ -144,7 +151,7 @@ func (c *Change) below(cluster string, instance uint32, old []*Group) ([]*Group,
 		}
 		switch {
 		case len(changed) > 0 && changed[0].Number == o.Number:
-			if err := take(o); err != nil {
+			if err := applyNext(o); err != nil {
 				return nil, err
 			}
 		case len(gone) > 0 && gone[0] == o.Number:
@@ -153,25 +160,26 @@ func (c *Change) below(cluster string, instance uint32, old []*Group) ([]*Group,
 		}
 	}
 	for len(changed) > 0 {
-		if err := take(nil); err != nil {
+		if err := applyNext(nil); err != nil {
 			return nil, err
 		}
 	}
 	return list, nil
 }
 
-// The first byte of an encoded delta. With virtual clusters the hash of their table follows at the end.
+// These are the values of the first byte of an encoded delta. In format deltaVirtual, the hash of the table of virtual
+// clusters is appended.
 const (
 	deltaPlain   = 1
 	deltaVirtual = 2
 )
 
-const changeMin = 1 + 2 + 2 + 8 + 8 + 8 + 3*4 // bytes of a change with nothing in it
+const changeMin = 1 + 2 + 2 + 8 + 8 + 8 + 3*4 // encoded size of an empty change
 
-// AppendBinary appends the delta's encoded form to b.
+// AppendBinary appends the encoding of d to b. It returns b unchanged and an error if d is malformed.
 func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
 	if err := d.check(); err != nil {
-		return b, fmt.Errorf("encode content %d: %w", d.Seq, err)
+		return b, fmt.Errorf("encode view delta %d: %w", d.Seq, err)
 	}
 	version := byte(deltaPlain)
 	if d.Virtual != 0 {
@@ -212,48 +220,50 @@ func (c *Change) append(b []byte) []byte {
 	return b
 }
 
-// ParseDelta reads an encoded delta, all of b. It keeps nothing of b.
+// ParseDelta decodes a delta that AppendBinary encoded. The encoding must fill all of b. The result does not refer to
+// b.
 func ParseDelta(b []byte) (*Delta, error) {
 	if len(b) == 0 {
-		return nil, errors.New("parse content: no bytes")
+		return nil, errors.New("parse view delta: input is empty")
 	}
 	if b[0] != deltaPlain && b[0] != deltaVirtual {
-		return nil, fmt.Errorf("parse content: format %d, this program reads %d and %d: use the version that wrote it", b[0], deltaPlain, deltaVirtual)
+		return nil, fmt.Errorf("parse view delta: unsupported format %d (this program reads formats %d and %d); use the release that wrote the delta", b[0], deltaPlain, deltaVirtual)
 	}
-	r := reader{rest: b[1:]}
+	r := decoder{rest: b[1:]}
 	d := &Delta{Cluster: r.name(), Instance: r.uint32()}
 	d.Change = r.change(Levels)
 	if b[0] == deltaVirtual {
 		d.Virtual = r.uint64()
-		r.short = r.short || d.Virtual == 0
+		r.invalid = r.invalid || d.Virtual == 0
 	}
-	if r.short {
-		return nil, errors.New("parse content: it ends too early, or nests too deep")
+	if r.invalid {
+		return nil, errors.New("parse view delta: input is truncated or nested too deeply")
 	}
 	if len(r.rest) != 0 {
-		return nil, fmt.Errorf("parse content: %d bytes too many", len(r.rest))
+		return nil, fmt.Errorf("parse view delta: %d trailing bytes", len(r.rest))
 	}
 	if err := d.check(); err != nil {
-		return nil, fmt.Errorf("parse content %d: %w", d.Seq, err)
+		return nil, fmt.Errorf("parse view delta %d: %w", d.Seq, err)
 	}
 	return d, nil
 }
 
-// count reads how many items follow, of which each takes at least so many bytes.
-func (r *reader) count(least int) int {
+// count decodes the length of a list whose items take at least minSize bytes each. It rejects a length that the
+// remaining input cannot hold, which limits how much memory bad input can make the caller allocate.
+func (r *decoder) count(minSize int) int {
 	n := int(r.uint32())
-	if n > len(r.rest)/least {
-		r.short, r.rest = true, nil
+	if n > len(r.rest)/minSize {
+		r.invalid, r.rest = true, nil
 		return 0
 	}
 	return n
 }
 
-// change reads a change of a level below the given one.
-func (r *reader) change(above uint8) (c Change) {
+// change decodes a Change whose level must be lower than parentLevel.
+func (r *decoder) change(parentLevel uint8) (c Change) {
 	c = Change{Level: r.take(1)[0], Number: r.uint16(), Generation: r.uint16(), Seq: r.uint64(), Digest: r.uint64(), Base: r.uint64()}
-	if c.Level >= above {
-		r.short, r.rest = true, nil
+	if c.Level >= parentLevel {
+		r.invalid, r.rest = true, nil
 		return c
 	}
 	if n := r.count(2); n > 0 {
@@ -274,42 +284,42 @@ func (r *reader) change(above uint8) (c Change) {
 	return c
 }
 
-// check tells what keeps a delta from having an encoded form.
+// check returns an error if d cannot be encoded.
 func (d *Delta) check() error {
 	if len(d.Cluster) > NameMax {
-		return fmt.Errorf("cluster's name of more than %d bytes", NameMax)
+		return fmt.Errorf("cluster name is longer than %d bytes", NameMax)
 	}
 	return d.Change.check(Levels)
 }
 
-func (c *Change) check(above uint8) error {
-	if c.Level >= above {
-		return fmt.Errorf("group %d of level %d inside one of level %d", c.Number, c.Level, above)
+func (c *Change) check(parentLevel uint8) error {
+	if c.Level >= parentLevel {
+		return fmt.Errorf("group %d at level %d cannot be nested in a group at level %d", c.Number, c.Level, parentLevel)
 	}
 	if c.Level > 0 && len(c.Joined) > 0 || c.Level == 0 && len(c.Below) > 0 {
-		return fmt.Errorf("group %d of level %d has members or groups that its level has not", c.Number, c.Level)
+		return fmt.Errorf("group %d at level %d: only level 0 can contain members, and only higher levels can contain groups", c.Number, c.Level)
 	}
 	for i, s := range c.Gone {
 		if i > 0 && c.Gone[i-1] >= s {
-			return fmt.Errorf("group %d of level %d: %d is gone out of order", c.Number, c.Level, s)
+			return fmt.Errorf("group %d at level %d: removed entry %d is out of order", c.Number, c.Level, s)
 		}
 	}
 	for i := range c.Joined {
 		m := &c.Joined[i]
 		if m.Group != c.Number || i > 0 && c.Joined[i-1].Slot >= m.Slot {
-			return fmt.Errorf("group %d: member %.80q is not in order of slots, or of another group", c.Number, m.Name)
+			return fmt.Errorf("group %d: member %.80q is out of order or belongs to another group", c.Number, m.Name)
 		}
 		if len(m.Name) > NameMax {
-			return fmt.Errorf("group %d: name of %d bytes, at most %d", c.Number, len(m.Name), NameMax)
+			return fmt.Errorf("group %d: name is %d bytes long, the limit is %d", c.Number, len(m.Name), NameMax)
 		}
 	}
 	for i := range c.Below {
 		o := &c.Below[i]
 		if o.Level != c.Level-1 || o.Number/PerBranch != c.Number || i > 0 && c.Below[i-1].Number >= o.Number {
-			return fmt.Errorf("group %d of level %d is not in order in group %d of level %d", o.Number, o.Level, c.Number, c.Level)
+			return fmt.Errorf("group %d at level %d is out of order or does not belong in group %d at level %d", o.Number, o.Level, c.Number, c.Level)
 		}
 		if o.Virtual != 0 {
-			return fmt.Errorf("group %d of level %d has virtual clusters of its own", o.Number, o.Level)
+			return fmt.Errorf("group %d at level %d has a table of virtual clusters, but is not the top group", o.Number, o.Level)
 		}
 		if err := o.check(c.Level); err != nil {
 			return err

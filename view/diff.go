@@ -5,11 +5,15 @@ import (
 	"slices"
 )
 
-// Diff is what changed from one view to another, each list in the order of group and slot.
+// Diff lists the membership changes between two views. Each list is sorted by group and then by slot.
 type Diff struct {
-	Joined    []Identity // names that are new
-	Removed   []Identity // names that are no longer there, as they were
-	Restarted []Identity // names in both with another incarnation or place, as they are now
+	// Joined lists the members whose names appear only in the later view.
+	Joined []Identity
+	// Removed lists the members whose names appear only in the earlier view.
+	Removed []Identity
+	// Restarted lists the members that appear in both views with a different incarnation, group or slot. It holds their
+	// identities in the later view. Such a node has rejoined, but has not necessarily rebooted.
+	Restarted []Identity
 }
 
 // Empty reports whether both views have the same members.
@@ -17,23 +21,23 @@ func (d *Diff) Empty() bool {
 	return len(d.Joined) == 0 && len(d.Removed) == 0 && len(d.Restarted) == 0
 }
 
-// Compare tells the way from one view to another. Either may be nil, which has no members.
+// Compare returns the changes that lead from one view to another. A nil view counts as a view without members.
 func Compare(from, to *View) Diff {
 	var d Diff
-	old, now := byName(from), byName(to)
-	for len(old) > 0 || len(now) > 0 {
+	before, after := byName(from), byName(to)
+	for len(before) > 0 || len(after) > 0 {
 		switch {
-		case len(now) == 0 || len(old) > 0 && old[0].Name < now[0].Name:
-			d.Removed = append(d.Removed, old[0])
-			old = old[1:]
-		case len(old) == 0 || now[0].Name < old[0].Name:
-			d.Joined = append(d.Joined, now[0])
-			now = now[1:]
+		case len(after) == 0 || len(before) > 0 && before[0].Name < after[0].Name:
+			d.Removed = append(d.Removed, before[0])
+			before = before[1:]
+		case len(before) == 0 || after[0].Name < before[0].Name:
+			d.Joined = append(d.Joined, after[0])
+			after = after[1:]
 		default:
-			if old[0] != now[0] {
-				d.Restarted = append(d.Restarted, now[0])
+			if before[0] != after[0] {
+				d.Restarted = append(d.Restarted, after[0])
 			}
-			old, now = old[1:], now[1:]
+			before, after = before[1:], after[1:]
 		}
 	}
 	for _, list := range [][]Identity{d.Joined, d.Removed, d.Restarted} {
@@ -42,7 +46,7 @@ func Compare(from, to *View) Diff {
 	return d
 }
 
-// Member returns the member of that name, or nil. It looks through all of them.
+// Member returns the member with the given name, or nil if there is none. It takes linear time.
 func (v *View) Member(name string) *Identity {
 	for i := range v.Members {
 		if v.Members[i].Name == name {

@@ -1,10 +1,19 @@
-// Package view is the vocabulary that everybody shares: identities, views, the
-// differences between them, and their form as bytes. It imports nothing of this project and
-// is pure: no goroutine, channel, clock, socket, file, logger, global state or random
-// source; what it gives depends on what it is given alone.
+// Package view defines the membership views of a Rollcall cluster, the differences between views, and their binary
+// encoding.
 //
-// Package view/hostlist writes and reads lists of node names as people do, view/publish
-// hands views to the programs of a host.
+// A view is an agreed list of the nodes that are members of the cluster. Views are numbered by an epoch, which only
+// increases during one instance (lifetime) of the cluster. Two nodes never see different members for the same instance
+// and epoch. A node may act on a view only while it holds a lease, which package rollcall/view/publish reports.
+//
+// Most programs need only View, Identity and Compare, so start with view.go and diff.go. To obtain the current view
+// from the local daemon, use package rollcall/view/publish. To parse and print lists of node names such as cn[001-128],
+// use package rollcall/view/hostlist.
+//
+// A large cluster is divided into groups of up to 256 nodes. ClusterView and Group represent such a view as a tree that
+// shares unchanged groups between epochs, and Delta encodes the change from one tree to the next.
+//
+// The package is deterministic and imports no other package of Rollcall. It uses no goroutines, clocks, I/O, mutable
+// global state or randomness.
 package view
 
 import (
@@ -16,31 +25,47 @@ import (
 	"strconv"
 )
 
-// State is what a user sees of a node.
+// State is the condition of a node as the local node sees it. Unlike membership, it is not agreed, so two nodes can
+// report different states for the same node.
 type State uint32
 
-// The states, in the order in which tables list them.
+// These are the states, in the order in which tables list them. Nodes that are Alive, Stale, Suspect or Frozen are in
+// the view.
 const (
-	Unknown     State = iota // nobody can tell here: the view is not valid, or the group lost its leader
-	Alive                    // kernel answers, daemon fresh
-	Stale                    // kernel answers, daemon silent
-	Suspect                  // missed rounds, not removed
-	Joining                  // has a slot, in no view yet
-	Gone                     // removed
-	Left                     // said goodbye
-	Planned                  // expected to be down
-	Absent                   // in the inventory, and in no view that the node had
-	Quarantined              // removed too often, kept out until readmitted
-	Probation                // removed of late, asks to come back, and its link is being tried
-	Frozen                   // a virtual machine that is paused, and whose host says so
-	States                   // how many there are
+	// Unknown means that the local node cannot tell, because its own view is invalid or the node's group has no leader.
+	Unknown State = iota
+	// Alive means that the node answers heartbeats and that its daemon is running.
+	Alive
+	// Stale means that the node's kernel answers heartbeats, but its daemon has exited or is unresponsive.
+	Stale
+	// Suspect means that the node has missed heartbeats but has not been removed.
+	Suspect
+	// Joining means that the node has been given a slot but is not in a view yet.
+	Joining
+	// Gone means that the node was removed from the view.
+	Gone
+	// Left means that the node left the cluster gracefully.
+	Left
+	// Planned means that the node is out of the view during announced maintenance or an announced network outage.
+	Planned
+	// Absent means that the node is in the configuration, but in no view that the local node knows of.
+	Absent
+	// Quarantined means that the node was removed too often and may not rejoin for now. The first quarantine expires
+	// after 10 minutes, and further ones double in length. An operator can end it early with `rollcall readmit`.
+	Quarantined
+	// Probation means that the node was removed recently and wants to rejoin, and that the leader is testing its link.
+	Probation
+	// Frozen means that the node is a paused VM whose host answers heartbeats on its behalf.
+	Frozen
+	// States is the number of states.
+	States
 )
 
 var stateNames = [States]string{
 	"unknown", "alive", "stale", "suspect", "joining", "gone", "left", "planned", "absent", "quarantined", "probation", "frozen",
 }
 
-// String gives the state's name as users write it.
+// String returns the name of the state as it appears in the API and on the command line.
 func (s State) String() string {
 	if s < States {
 		return stateNames[s]
@@ -59,14 +84,14 @@ func (s *State) UnmarshalText(b []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("read node state %q: no such state", b)
+	return fmt.Errorf("unknown node state %q", b)
 }
 
-// UnmarshalJSON reads a state in a document. One that only a newer daemon knows is unknown here, so that the rest can
-// be read while a cluster is upgraded.
+// UnmarshalJSON implements json.Unmarshaler. It decodes an unrecognized state as Unknown, so that a client can still
+// read the documents of a newer daemon during an upgrade.
 func (s *State) UnmarshalJSON(b []byte) error {
 	if n := len(b); n < 2 || b[0] != '"' || b[n-1] != '"' {
-		return fmt.Errorf("read node state %.80s: not a string", b)
+		return fmt.Errorf("node state %.80s is not a JSON string", b)
 	}
 	if s.UnmarshalText(b[1:len(b)-1]) != nil {
 		*s = Unknown
@@ -74,34 +99,49 @@ func (s *State) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Identity is what a view agrees on about one member.
+// Identity identifies one member of a view. All nodes agree on it.
 type Identity struct {
-	Name        string
-	Group       uint16
-	Slot        uint16
+	// Name is the node's name, which is unique in the cluster.
+	Name string
+	// Group is the number of the node's group.
+	Group uint16
+	// Slot is the node's index within its group, from 0 to 255. It can be reused after the node is removed.
+	Slot uint16
+	// Incarnation changes whenever the node rejoins, even after a short network outage. Restarting the daemon does not
+	// change it. Use Boot or Rebooted to detect a reboot.
 	Incarnation uint64
 }
 
-// View is one numbered, agreed membership. Everything but Leader is agreed: two nodes
-// never install different content for the same (Instance, Epoch). A View is immutable.
+// View is the membership of a cluster in one epoch. All fields except Leader are agreed: two nodes never install
+// different values for the same Instance and Epoch. Views are shared, so a View must not be modified.
 type View struct {
-	Cluster    string
-	Instance   uint32 // the cluster's life, 1, 2, …
-	Group      uint16
-	Generation uint16     // raised when a group without quorum was formed anew by decree
-	Epoch      uint64     // its number; the seq of the top group
-	Leader     string     // who leads as far as this node knows; not agreed, not hashed
-	Members    []Identity // by group, then slot
+	// Cluster is the name of the cluster.
+	Cluster string
+	// Instance numbers the lifetimes of the cluster, starting at 1. It increases whenever the cluster is bootstrapped
+	// again. Epochs of different instances cannot be compared.
+	Instance uint32
+	// Group is the number of the group that decided the view. It is 0 in a view that spans several groups.
+	Group uint16
+	// Generation increases when the group that decides the view is re-formed after losing its quorum.
+	Generation uint16
+	// Epoch is the number of the view. It increases with every change, but not always by one.
+	Epoch uint64
+	// Leader is the name of the leader as far as the local node knows, or empty if none is known. It is neither agreed
+	// nor hashed.
+	Leader string
+	// Members lists the members, sorted by group and then by slot.
+	Members []Identity
 
-	// Virtual is the hash of the table of virtual clusters that was agreed with it; 0: there is none. The encoded form
-	// has no room for it.
+	// Virtual is the hash of the table of virtual clusters that was agreed together with the view, or 0 if there is no
+	// table. AppendBinary does not encode it.
 	Virtual uint64
 }
 
-// Hash is the first 64 bits of SHA-256 over everything agreed. Equal hash means equal view.
+// Hash returns the first 64 bits of a SHA-256 hash of all agreed fields. Views with equal hashes can be treated as
+// equal.
 func (v *View) Hash() uint64 {
-	var room [2048]byte                           // of most views
-	b := slices.Grow(room[:0], len(v.Members)*24) // enough for names of 10 bytes
+	var buf [2048]byte                           // large enough for most views, which avoids an allocation
+	b := slices.Grow(buf[:0], len(v.Members)*24) // enough for names of 10 bytes
 	b = appendString(b, v.Cluster)
 	b = binary.BigEndian.AppendUint32(b, v.Instance)
 	b = binary.BigEndian.AppendUint16(b, v.Group)
@@ -126,23 +166,22 @@ func appendString(b []byte, s string) []byte {
 	return append(b, s...)
 }
 
-// Limits of an encoded view. Parse takes nothing beyond them from outside.
+// These are the limits of an encoded view. Parse rejects input that exceeds them.
 const (
-	NameMax    = 255     // bytes of a cluster's or node's name
-	MembersMax = 1 << 20 // members of one view
+	NameMax    = 255     // maximum length of a cluster or node name, in bytes
+	MembersMax = 1 << 20 // maximum number of members in a view
 )
 
 // codecVersion is the first byte of an encoded view.
 const codecVersion = 1
 
 const (
-	viewMin   = 1 + 1 + 4 + 2 + 2 + 8 + 1 + 4 // bytes of a view without names and members
-	memberMin = 1 + 2 + 2 + 8                 // bytes of a member with an empty name
+	viewMin   = 1 + 1 + 4 + 2 + 2 + 8 + 1 + 4 // encoded size of a view with empty names and no members
+	memberMin = 1 + 2 + 2 + 8                 // encoded size of a member with an empty name
 )
 
-// AppendBinary appends the view's encoded form to b. Two views have the same form only if
-// they are equal. It fails when a name is too long, when there are too many members, or when
-// they are not in order.
+// AppendBinary appends the encoding of v to b. The encoding contains every field except Virtual. AppendBinary returns b
+// unchanged and an error if a name is too long, or if the members are too many or not sorted.
 func (v *View) AppendBinary(b []byte) ([]byte, error) {
 	if err := v.check(); err != nil {
 		return b, fmt.Errorf("encode view %d: %w", v.Epoch, err)
@@ -173,15 +212,15 @@ func appendMembers(b []byte, members []Identity) []byte {
 	return b
 }
 
-// Parse reads an encoded view, all of b. It keeps nothing of b.
+// Parse decodes a view that AppendBinary encoded. The encoding must fill all of b. The result does not refer to b.
 func Parse(b []byte) (*View, error) {
 	if len(b) < viewMin {
-		return nil, fmt.Errorf("parse view: %d bytes, at least %d", len(b), viewMin)
+		return nil, fmt.Errorf("parse view: got %d bytes, want at least %d", len(b), viewMin)
 	}
 	if b[0] != codecVersion {
-		return nil, fmt.Errorf("parse view: format %d, this program reads %d: use the version that wrote it", b[0], codecVersion)
+		return nil, fmt.Errorf("parse view: unsupported format %d (this program reads format %d); use the release that wrote the view", b[0], codecVersion)
 	}
-	r := reader{rest: b[1:]}
+	r := decoder{rest: b[1:]}
 	v := &View{
 		Cluster:    r.name(),
 		Instance:   r.uint32(),
@@ -192,7 +231,7 @@ func Parse(b []byte) (*View, error) {
 	}
 	n := int(r.uint32())
 	if n > MembersMax || n > len(r.rest)/memberMin {
-		return nil, fmt.Errorf("parse view: %d members in %d bytes", n, len(r.rest))
+		return nil, fmt.Errorf("parse view: invalid member count %d for %d remaining bytes", n, len(r.rest))
 	}
 	if n > 0 {
 		v.Members = make([]Identity, n)
@@ -200,11 +239,11 @@ func Parse(b []byte) (*View, error) {
 	for i := range v.Members {
 		v.Members[i] = Identity{Name: r.name(), Group: r.uint16(), Slot: r.uint16(), Incarnation: r.uint64()}
 	}
-	if r.short {
-		return nil, errors.New("parse view: it ends too early")
+	if r.invalid {
+		return nil, errors.New("parse view: input is truncated")
 	}
 	if len(r.rest) != 0 {
-		return nil, fmt.Errorf("parse view: %d bytes too many", len(r.rest))
+		return nil, fmt.Errorf("parse view: %d trailing bytes", len(r.rest))
 	}
 	if err := v.check(); err != nil {
 		return nil, fmt.Errorf("parse view %d: %w", v.Epoch, err)
@@ -212,7 +251,7 @@ func Parse(b []byte) (*View, error) {
 	return v, nil
 }
 
-// check tells what keeps a view from having an encoded form.
+// check returns an error if v cannot be encoded.
 func (v *View) check() error {
 	if err := v.checkHeader(len(v.Members)); err != nil {
 		return err
@@ -222,10 +261,10 @@ func (v *View) check() error {
 
 func (v *View) checkHeader(count int) error {
 	if len(v.Cluster) > NameMax || len(v.Leader) > NameMax {
-		return fmt.Errorf("cluster's or leader's name of more than %d bytes", NameMax)
+		return fmt.Errorf("cluster name or leader name is longer than %d bytes", NameMax)
 	}
 	if count > MembersMax {
-		return fmt.Errorf("%d members, at most %d", count, MembersMax)
+		return fmt.Errorf("%d members exceed the limit of %d", count, MembersMax)
 	}
 	return nil
 }
@@ -234,16 +273,16 @@ func checkMembers(members []Identity) error {
 	for i := range members {
 		m := &members[i]
 		if len(m.Name) > NameMax {
-			return fmt.Errorf("member %d: name of %d bytes, at most %d", i, len(m.Name), NameMax)
+			return fmt.Errorf("member %d: name is %d bytes long, the limit is %d", i, len(m.Name), NameMax)
 		}
 		if i > 0 && !members[i-1].before(m) {
-			return fmt.Errorf("member %d: not in order of group and slot", i)
+			return fmt.Errorf("member %d: members are not sorted by group and slot", i)
 		}
 	}
 	return nil
 }
 
-// before orders members as views list them: by group, then slot.
+// before reports whether m precedes o in a view, which is sorted by group and then by slot.
 func (m *Identity) before(o *Identity) bool {
 	return m.Group < o.Group || m.Group == o.Group && m.Slot < o.Slot
 }
@@ -252,15 +291,15 @@ func appendName(b []byte, s string) []byte {
 	return append(append(b, byte(len(s))), s...)
 }
 
-// reader takes fields off the front of rest. Once short it gives zeros.
-type reader struct {
-	rest  []byte
-	short bool
+// decoder consumes fields from the front of rest. After it has run out of input, it sets invalid and returns zeros.
+type decoder struct {
+	rest    []byte
+	invalid bool
 }
 
-func (r *reader) take(n int) []byte {
-	if r.short || len(r.rest) < n {
-		r.short, r.rest = true, nil
+func (r *decoder) take(n int) []byte {
+	if r.invalid || len(r.rest) < n {
+		r.invalid, r.rest = true, nil
 		return make([]byte, n)
 	}
 	b := r.rest[:n]
@@ -268,7 +307,7 @@ func (r *reader) take(n int) []byte {
 	return b
 }
 
-func (r *reader) name() string   { return string(r.take(int(r.take(1)[0]))) }
-func (r *reader) uint16() uint16 { return binary.BigEndian.Uint16(r.take(2)) }
-func (r *reader) uint32() uint32 { return binary.BigEndian.Uint32(r.take(4)) }
-func (r *reader) uint64() uint64 { return binary.BigEndian.Uint64(r.take(8)) }
+func (r *decoder) name() string   { return string(r.take(int(r.take(1)[0]))) }
+func (r *decoder) uint16() uint16 { return binary.BigEndian.Uint16(r.take(2)) }
+func (r *decoder) uint32() uint32 { return binary.BigEndian.Uint32(r.take(4)) }
+func (r *decoder) uint64() uint64 { return binary.BigEndian.Uint64(r.take(8)) }

@@ -21,7 +21,7 @@ func sample() *View {
 	}
 }
 
-// anyView draws views whose names are unique, as rosters make sure they are.
+// anyView generates views with unique names, as rosters guarantee in a real cluster.
 func anyView() *rapid.Generator[*View] {
 	return rapid.Custom(func(t *rapid.T) *View {
 		v := &View{
@@ -46,9 +46,9 @@ func anyView() *rapid.Generator[*View] {
 	})
 }
 
-func TestHashIsOfEverythingAgreed(t *testing.T) {
+func TestHashCoversAllAgreedFields(t *testing.T) {
 	if h, want := sample().Hash(), uint64(0x45a2acfe5fdbc96b); h != want {
-		t.Errorf("hash %#x, want %#x: daemons of two versions would disagree", h, want)
+		t.Errorf("hash %#x, want %#x; daemons of different releases would disagree", h, want)
 	}
 	same := sample()
 	same.Leader = "cn001"
@@ -70,12 +70,12 @@ func TestHashIsOfEverythingAgreed(t *testing.T) {
 		v := sample()
 		change(v)
 		if v.Hash() == sample().Hash() {
-			t.Errorf("change %d keeps the hash", i)
+			t.Errorf("change %d does not affect the hash", i)
 		}
 	}
 }
 
-func TestStateNames(t *testing.T) {
+func TestStateNamesRoundTrip(t *testing.T) {
 	for s := range States {
 		b, _ := s.MarshalText()
 		var back State
@@ -85,7 +85,7 @@ func TestStateNames(t *testing.T) {
 	}
 	var s State
 	if err := s.UnmarshalText([]byte("zombie")); err == nil {
-		t.Error("no such state")
+		t.Error("UnmarshalText accepted an unknown state")
 	}
 }
 
@@ -96,7 +96,7 @@ func TestParseReadsWhatAppendBinaryWrote(t *testing.T) {
 		must.Do(t, err)
 		b, found := bytes.CutPrefix(b, []byte("before"))
 		if !found {
-			t.Fatal("what was there is gone")
+			t.Fatal("AppendBinary overwrote the existing bytes")
 		}
 		back, err := Parse(b)
 		must.Do(t, err)
@@ -105,16 +105,16 @@ func TestParseReadsWhatAppendBinaryWrote(t *testing.T) {
 		}
 		for n := range b {
 			if _, err := Parse(b[:n]); err == nil {
-				t.Fatalf("%d of %d bytes were enough", n, len(b))
+				t.Fatalf("Parse accepted the first %d of %d bytes", n, len(b))
 			}
 		}
 		if _, err := Parse(append(b, 0)); err == nil {
-			t.Fatal("a byte too many")
+			t.Fatal("Parse accepted a trailing byte")
 		}
 	})
 }
 
-func TestEncodedFormStays(t *testing.T) {
+func TestEncodingIsStable(t *testing.T) {
 	b, err := sample().AppendBinary(nil)
 	must.Do(t, err)
 	want := "01" + "04746f6675" + "00000002" + "0003" + "0004" + "0000000000000005" + "05636e303032" + "00000003" +
@@ -126,14 +126,14 @@ func TestEncodedFormStays(t *testing.T) {
 	}
 }
 
-func TestCodecRefuses(t *testing.T) {
+func TestCodecRejectsInvalidViews(t *testing.T) {
 	for name, change := range map[string]func(*View){
-		"long cluster": func(v *View) { v.Cluster = strings.Repeat("x", 256) },
-		"long leader":  func(v *View) { v.Leader = strings.Repeat("x", 256) },
-		"long name":    func(v *View) { v.Members[0].Name = strings.Repeat("x", 256) },
-		"disorder":     func(v *View) { v.Members[0], v.Members[1] = v.Members[1], v.Members[0] },
-		"slot twice":   func(v *View) { v.Members[1].Slot = 1 },
-		"too many":     func(v *View) { v.Members = make([]Identity, MembersMax+1) },
+		"long cluster":     func(v *View) { v.Cluster = strings.Repeat("x", 256) },
+		"long leader":      func(v *View) { v.Leader = strings.Repeat("x", 256) },
+		"long name":        func(v *View) { v.Members[0].Name = strings.Repeat("x", 256) },
+		"disorder":         func(v *View) { v.Members[0], v.Members[1] = v.Members[1], v.Members[0] },
+		"duplicate slot":   func(v *View) { v.Members[1].Slot = 1 },
+		"too many members": func(v *View) { v.Members = make([]Identity, MembersMax+1) },
 	} {
 		v := sample()
 		change(v)
@@ -165,7 +165,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestCompare(t *testing.T) {
+func TestCompareClassifiesChanges(t *testing.T) {
 	from, to := sample(), sample()
 	to.Members = []Identity{{"cn009", 0, 0, 1}, {"cn002", 0, 2, 0xbb}, {"cn003", 1, 0, 0xc}}
 	want := Diff{
@@ -184,8 +184,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestCompareLeadsFromOneToTheOther: whoever applies a difference arrives.
-func TestCompareLeadsFromOneToTheOther(t *testing.T) {
+// TestApplyingDiffYieldsTargetView checks that applying the result of Compare to the first view gives the second.
+func TestApplyingDiffYieldsTargetView(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from, to := anyView().Draw(t, "from"), anyView().Draw(t, "to")
 		d := Compare(from, to)
@@ -202,15 +202,15 @@ func TestCompareLeadsFromOneToTheOther(t *testing.T) {
 			t.Fatal(diff)
 		}
 		if d.Empty() != slices.Equal(from.Members, to.Members) {
-			t.Fatal("empty is wrong for", d)
+			t.Fatal("Empty returns the wrong result for", d)
 		}
 		back := Compare(to, from)
 		if !slices.Equal(back.Joined, d.Removed) || !slices.Equal(back.Removed, d.Joined) {
-			t.Fatal("the way back is not the way reversed")
+			t.Fatal("swapping the arguments does not swap Joined and Removed")
 		}
 		for _, m := range d.Restarted {
-			if was := from.Member(m.Name); was == nil || *was == m {
-				t.Fatal(m, "did not restart")
+			if before := from.Member(m.Name); before == nil || *before == m {
+				t.Fatal(m, "is listed as restarted, but is new or unchanged")
 			}
 		}
 	})

@@ -1,13 +1,14 @@
-// Package hostlist writes many node names as people do: cn[001-128,130]. Expand reads what
-// Slurm and ClusterShell write; Fold writes what both read. The package is pure.
+// Package hostlist parses and prints compact lists of node names, such as cn[001-128,130]. Expand accepts the lists
+// that Slurm and ClusterShell print, and Fold produces lists that both tools accept. The package does no I/O and has no
+// state.
 //
-// A list is names separated by commas or blanks. A name may hold brackets, each with numbers
-// and ranges in it: rack[1-2]n[01-64]-ib0 is 128 names, the last bracket counting fastest. A
-// range may have a step, [0-10/2]. The first number of a range says how many digits there are
-// at least: [1-10] is 1 to 10, [01-10] is 01 to 10. Numbers may be longer than a machine word.
+// A list consists of names separated by commas or white space. A name can contain brackets with numbers and ranges. For
+// example, rack[1-2]n[01-64]-ib0 stands for 128 names, and the last bracket varies fastest. A range can have a step, as
+// in [0-10/2]. The first number of a range sets the minimum width: [1-10] gives 1 to 10, and [01-10] gives 01 to 10.
+// Numbers can exceed 64 bits.
 //
-// Fold writes each name with at most one bracket, for the number that ends it, and lists names
-// that end otherwise one by one, because Slurm reads no text behind a bracket and no steps.
+// Fold uses brackets only for the number at the end of a name, and lists all other names individually, because Slurm
+// accepts neither steps nor text after a bracket.
 package hostlist
 
 import (
@@ -18,24 +19,24 @@ import (
 	"strings"
 )
 
-// Limits of what Expand takes and gives.
+// These are the limits on the input and output of Expand.
 const (
-	InputMax = 1 << 20 // bytes of a list
-	NamesMax = 1 << 20 // names in a list
-	NameMax  = 255     // bytes of a name
-	TextMax  = 1 << 26 // bytes of all names together
+	InputMax = 1 << 20 // maximum length of a list, in bytes
+	NamesMax = 1 << 20 // maximum number of names in a list
+	NameMax  = 255     // maximum length of a name, in bytes
+	TextMax  = 1 << 26 // maximum total length of all names, in bytes
 )
 
-// Expand returns the names of a list in the order written; a name written twice comes twice.
-// A blank list has none. What is wrong with a list is said with the part that is wrong.
+// Expand returns the names in list, in the order in which they are written. It keeps duplicates. A list that contains
+// only white space has no names. An error quotes the invalid part of the list.
 func Expand(list string) ([]string, error) {
 	if len(list) > InputMax {
-		return nil, fmt.Errorf("hostlist of %d bytes, at most %d", len(list), InputMax)
+		return nil, fmt.Errorf("hostlist is %d bytes long, the limit is %d", len(list), InputMax)
 	}
 	var e expansion
-	rest := strings.Trim(list, blanks)
+	rest := strings.Trim(list, whitespace)
 	for rest != "" {
-		part, after, err := cut(rest)
+		part, after, err := cutPattern(rest)
 		if err == nil {
 			err = e.add(part)
 		}
@@ -47,58 +48,58 @@ func Expand(list string) ([]string, error) {
 	return e.names, nil
 }
 
-const blanks = " \t\r\n"
+const whitespace = " \t\r\n"
 
-// cut splits the first part off a list that neither starts nor ends with a blank.
-func cut(list string) (part, rest string, err error) {
+// cutPattern splits off the first name pattern. The list must not start or end with white space.
+func cutPattern(list string) (part, rest string, err error) {
 	inside := false
 	end := len(list)
 scan:
 	for i := range len(list) {
 		switch c := list[i]; {
 		case c == '[' && inside, c == ']' && !inside:
-			return "", "", fmt.Errorf("%.80q: %q without its other half", list, c)
+			return "", "", fmt.Errorf("%.80q: unmatched %q", list, c)
 		case c == '[', c == ']':
 			inside = !inside
-		case !inside && (c == ',' || strings.IndexByte(blanks, c) >= 0):
+		case !inside && (c == ',' || strings.IndexByte(whitespace, c) >= 0):
 			end = i
 			break scan
 		}
 	}
 	if inside {
-		return "", "", fmt.Errorf("%.80q: \"[\" without its other half", list)
+		return "", "", fmt.Errorf("%.80q: unmatched \"[\"", list)
 	}
 	if end == 0 {
-		return "", "", fmt.Errorf("%.80q: a comma without a name before it", list)
+		return "", "", fmt.Errorf("%.80q: missing name before a comma", list)
 	}
-	rest = strings.TrimLeft(list[end:], blanks)
+	rest = strings.TrimLeft(list[end:], whitespace)
 	if after, found := strings.CutPrefix(rest, ","); found {
-		if rest = strings.TrimLeft(after, blanks); rest == "" {
-			return "", "", fmt.Errorf("%.80q: a comma without a name behind it", list)
+		if rest = strings.TrimLeft(after, whitespace); rest == "" {
+			return "", "", fmt.Errorf("%.80q: missing name after a comma", list)
 		}
 	}
 	return list[:end], rest, nil
 }
 
-// expansion collects names within the limits.
+// expansion collects the expanded names and enforces the limits.
 type expansion struct {
-	names []string
-	text  int
+	names      []string
+	totalBytes int
 }
 
-// piece is a part of a name: text, or the ranges of a bracket.
-type piece struct {
+// segment is a part of a name pattern. It holds either literal text or the ranges in one pair of brackets.
+type segment struct {
 	text   string
 	ranges []span
 }
 
 func (e *expansion) add(part string) error {
-	pieces, err := split(part)
+	segments, err := parsePattern(part)
 	if err != nil {
 		return fmt.Errorf("%.80q: %w", part, err)
 	}
 	count := int64(1)
-	for _, p := range pieces {
+	for _, p := range segments {
 		if p.ranges == nil {
 			continue
 		}
@@ -113,28 +114,28 @@ func (e *expansion) add(part string) error {
 	if count > int64(NamesMax-len(e.names)) {
 		return fmt.Errorf("%.80q: more than %d names", part, NamesMax)
 	}
-	return e.emit(make([]byte, 0, NameMax), part, pieces)
+	return e.emit(make([]byte, 0, NameMax), part, segments)
 }
 
-// emit appends each name that starts with head and goes on with the pieces.
-func (e *expansion) emit(head []byte, part string, pieces []piece) error {
+// emit appends every name that consists of head followed by an expansion of segments.
+func (e *expansion) emit(head []byte, part string, segments []segment) error {
 	if len(head) > NameMax {
-		return fmt.Errorf("%.80q: name of more than %d bytes", part, NameMax)
+		return fmt.Errorf("%.80q: name is longer than %d bytes", part, NameMax)
 	}
-	if len(pieces) == 0 {
-		if e.text += len(head); e.text > TextMax {
-			return fmt.Errorf("%.80q: names of more than %d bytes together", part, TextMax)
+	if len(segments) == 0 {
+		if e.totalBytes += len(head); e.totalBytes > TextMax {
+			return fmt.Errorf("%.80q: names take more than %d bytes in total", part, TextMax)
 		}
 		e.names = append(e.names, string(head))
 		return nil
 	}
-	p := pieces[0]
+	p := segments[0]
 	if p.ranges == nil {
-		return e.emit(append(head, p.text...), part, pieces[1:])
+		return e.emit(append(head, p.text...), part, segments[1:])
 	}
 	for _, s := range p.ranges {
 		for i := range s.count {
-			if err := e.emit(s.append(head, i), part, pieces[1:]); err != nil {
+			if err := e.emit(s.append(head, i), part, segments[1:]); err != nil {
 				return err
 			}
 		}
@@ -142,50 +143,50 @@ func (e *expansion) emit(head []byte, part string, pieces []piece) error {
 	return nil
 }
 
-// split takes a part apart, whose brackets are known to match.
-func split(part string) (pieces []piece, err error) {
+// parsePattern splits a name pattern into segments. The caller must have checked that its brackets match.
+func parsePattern(part string) (segments []segment, err error) {
 	for part != "" {
 		if part[0] != '[' {
 			text, _, _ := strings.Cut(part, "[")
-			if i := strings.IndexFunc(text, notInNames); i >= 0 {
-				return nil, fmt.Errorf("%q is not for names: letters, digits, '-', '.', '_', ':' only", []rune(text[i:])[0])
+			if i := strings.IndexFunc(text, isInvalidInName); i >= 0 {
+				return nil, fmt.Errorf("invalid character %q; names may contain only letters, digits, '-', '.', '_' and ':'", []rune(text[i:])[0])
 			}
-			pieces = append(pieces, piece{text: text})
+			segments = append(segments, segment{text: text})
 			part = part[len(text):]
 			continue
 		}
 		inside, after, _ := strings.Cut(part[1:], "]")
 		if strings.TrimSpace(inside) == "" {
-			return nil, errors.New("nothing between the brackets")
+			return nil, errors.New("empty brackets")
 		}
 		var ranges []span
 		for word := range strings.SplitSeq(inside, ",") {
-			s, err := parseSpan(strings.Trim(word, blanks))
+			s, err := parseSpan(strings.Trim(word, whitespace))
 			if err != nil {
 				return nil, err
 			}
 			ranges = append(ranges, s)
 		}
-		pieces = append(pieces, piece{ranges: ranges})
+		segments = append(segments, segment{ranges: ranges})
 		part = after
 	}
-	return pieces, nil
+	return segments, nil
 }
 
-func notInNames(r rune) bool {
+func isInvalidInName(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-._:", r))
 }
 
-// span is one range of a bracket.
+// span is one range inside a pair of brackets.
 type span struct {
-	first *big.Int
-	step  *big.Int
-	count int64 // at most NamesMax+1
-	width int   // digits at least
-	short bool  // its numbers fit in a machine word
+	first     *big.Int
+	step      *big.Int
+	count     int64 // the number of values, capped at NamesMax+1
+	width     int   // the minimum number of digits
+	fitsInt64 bool  // whether all values fit in an int64
 }
 
-// parseSpan reads "7", "01-10" or "0-10/2".
+// parseSpan parses a range such as "7", "01-10" or "0-10/2".
 func parseSpan(word string) (s span, err error) {
 	rest, step, stepped := strings.Cut(word, "/")
 	low, high, ranged := strings.Cut(rest, "-")
@@ -197,10 +198,10 @@ func parseSpan(word string) (s span, err error) {
 	}
 	for _, n := range []string{low, high, step} {
 		if n == "" || strings.Trim(n, "0123456789") != "" {
-			return s, fmt.Errorf("bad range %.80q: write 7, 01-10 or 0-10/2", word)
+			return s, fmt.Errorf("bad range %.80q: use a form such as 7, 01-10 or 0-10/2", word)
 		}
 		if len(n) > NameMax {
-			return s, fmt.Errorf("number of %d digits in a range, at most %d", len(n), NameMax)
+			return s, fmt.Errorf("a number in a range has %d digits; at most %d are allowed", len(n), NameMax)
 		}
 	}
 	if stepped && !ranged {
@@ -209,15 +210,15 @@ func parseSpan(word string) (s span, err error) {
 	if len(high) > 1 && high[0] == '0' && len(high) != len(low) {
 		return s, fmt.Errorf("bad range %.80q: both ends need the same number of digits", word)
 	}
-	s.first, s.step, s.width = number(low), number(step), len(low)
+	s.first, s.step, s.width = parseDecimal(low), parseDecimal(step), len(low)
 	if s.step.Sign() == 0 {
-		return s, fmt.Errorf("bad range %.80q: a step of 0 never arrives", word)
+		return s, fmt.Errorf("bad range %.80q: the step must not be 0", word)
 	}
-	last := number(high)
-	s.short = last.IsInt64() && s.step.IsInt64()
+	last := parseDecimal(high)
+	s.fitsInt64 = last.IsInt64() && s.step.IsInt64()
 	count := new(big.Int).Sub(last, s.first)
 	if count.Sign() < 0 {
-		return s, fmt.Errorf("bad range %.80q: it runs backwards", word)
+		return s, fmt.Errorf("bad range %.80q: the end is lower than the start", word)
 	}
 	count.Div(count, s.step)
 	s.count = NamesMax + 1
@@ -227,17 +228,17 @@ func parseSpan(word string) (s span, err error) {
 	return s, nil
 }
 
-// number reads decimal digits.
-func number(digits string) *big.Int {
+// parseDecimal converts a string of decimal digits.
+func parseDecimal(digits string) *big.Int {
 	n, _ := new(big.Int).SetString(digits, 10)
 	return n
 }
 
-// append writes the i'th number of the span, from 0, with the span's width behind b.
+// append appends the value with index i to b, padded with zeros to the span's width.
 func (s *span) append(b []byte, i int64) []byte {
-	var most [24]byte // of what is usual; Append finds room for more
-	digits := most[:0]
-	if s.short {
+	var buf [24]byte // large enough for an int64; longer numbers allocate
+	digits := buf[:0]
+	if s.fitsInt64 {
 		digits = strconv.AppendInt(digits, s.first.Int64()+i*s.step.Int64(), 10)
 	} else {
 		n := big.NewInt(i)

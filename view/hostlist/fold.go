@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Slurm reads numbers into a machine word and refuses ranges of more than 65,536 names.
+// Slurm parses numbers into a machine word, and it rejects ranges of more than 65,536 names.
 const (
 	digitsMax = 18
 	rangeMax  = 1 << 16
 )
 
-// Fold returns the shortest list of the names that Slurm and ClusterShell read, each name
-// once, in the order of Compare. Names are such as Expand gives.
+// Fold returns the shortest hostlist for names that both Slurm and ClusterShell accept. It removes duplicates and sorts
+// the names with Compare. The names must be valid, as those from Expand are.
 func Fold(names []string) string {
 	var b strings.Builder
 	sorted := Sorted(names)
@@ -21,7 +21,7 @@ func Fold(names []string) string {
 		if b.Len() > 0 {
 			b.WriteByte(',')
 		}
-		head, number := divide(sorted[0])
+		head, number := splitTrailingNumber(sorted[0])
 		same := 1
 		for number != "" && same < len(sorted) && sharesHead(head, sorted[same]) {
 			same++
@@ -32,18 +32,18 @@ func Fold(names []string) string {
 	return b.String()
 }
 
-// Sorted returns the names in the order of Compare, each once.
+// Sorted returns a copy of names that is sorted with Compare and has no duplicates.
 func Sorted(names []string) []string {
 	sorted := slices.Clone(names)
 	slices.SortFunc(sorted, Compare)
 	return slices.Compact(sorted)
 }
 
-// fold writes names that differ in the number at their end only.
+// fold writes sorted names that differ only in their trailing number.
 func fold(b *strings.Builder, head string, names []string) {
 	var parts []string
 	for len(names) > 0 {
-		n := run(head, names)
+		n := rangeLength(head, names)
 		part := names[0][len(head):]
 		if n > 1 {
 			part += "-" + names[n-1][len(head):]
@@ -61,8 +61,8 @@ func fold(b *strings.Builder, head string, names []string) {
 	}
 }
 
-// run counts the names from the first on that one range covers.
-func run(head string, names []string) int {
+// rangeLength returns how many of the leading names one range can cover.
+func rangeLength(head string, names []string) int {
 	first := names[0][len(head):]
 	padded := len(first) > 1 && first[0] == '0'
 	n := 1
@@ -72,15 +72,15 @@ func run(head string, names []string) int {
 	return n
 }
 
-// sharesHead reports whether name is head and a number that may stand in a bracket.
+// sharesHead reports whether name consists of head and a number that may appear in brackets.
 func sharesHead(head, name string) bool {
-	h, number := divide(name)
+	h, number := splitTrailingNumber(name)
 	return number != "" && h == head
 }
 
-// divide splits a name before the number that ends it; a name without one, or with one that
-// may not stand in a bracket, is all head.
-func divide(name string) (head, number string) {
+// splitTrailingNumber splits name before its trailing number. If there is no such number, or if it is too long to
+// appear in brackets, head is the whole name.
+func splitTrailingNumber(name string) (head, number string) {
 	at := len(strings.TrimRight(name, "0123456789"))
 	if len(name)-at > digitsMax {
 		at = len(name)
@@ -88,29 +88,30 @@ func divide(name string) (head, number string) {
 	return name[:at], name[at:]
 }
 
-// follows reports whether b is a + 1 in the same range, where padded numbers all have the same
-// length, since ClusterShell reads no others.
+// follows reports whether b equals a + 1 and can continue a's range. The numbers in a zero-padded range must all have
+// the same length, because ClusterShell requires that.
 func follows(a, b string, padded bool) bool {
 	if a == "" {
 		return false
 	}
 	nines := len(a) - len(strings.TrimRight(a, "9"))
-	at := len(a) - nines - 1 // the digit that grows
+	at := len(a) - nines - 1 // the index of the digit that is incremented
 	if at < 0 {
 		return !padded && len(b) == len(a)+1 && b[0] == '1' && strings.Trim(b[1:], "0") == ""
 	}
 	return len(b) == len(a) && b[:at] == a[:at] && b[at] == a[at]+1 && strings.Trim(b[at+1:], "0") == ""
 }
 
-// Compare orders names as people count: n2 before n10, r2n1 before r10n1, and all names that
-// differ in their last number only beside each other. It is 0 for equal names only.
+// Compare orders names naturally: n2 sorts before n10, and r2n1 before r10n1. Names that differ only in their trailing
+// number are adjacent. The result is negative, zero or positive as for strings.Compare, and is zero only for equal
+// names.
 func Compare(a, b string) int {
-	headA, numberA := divide(a)
-	headB, numberB := divide(b)
+	headA, numberA := splitTrailingNumber(a)
+	headB, numberB := splitTrailingNumber(b)
 	return cmp.Or(compareText(headA, headB), compareNumber(numberA, numberB))
 }
 
-// compareText compares letters by letters and digits by value.
+// compareText compares runs of digits by their numeric value, and all other bytes directly.
 func compareText(a, b string) int {
 	for a != "" && b != "" {
 		digitsA, digitsB := leadingDigits(a), leadingDigits(b)
@@ -134,7 +135,7 @@ func leadingDigits(s string) int {
 	return len(s) - len(strings.TrimLeft(s, "0123456789"))
 }
 
-// compareNumber compares digits by value, then by their count; none come first.
+// compareNumber compares strings of digits by value and then by length. The empty string sorts first.
 func compareNumber(a, b string) int {
 	if a == "" || b == "" {
 		return cmp.Compare(len(a), len(b))

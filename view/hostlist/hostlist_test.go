@@ -42,7 +42,7 @@ func TestExpand(t *testing.T) {
 	} {
 		if list == "n[ 1 - 2 ]" {
 			if _, err := Expand(list); err == nil {
-				t.Errorf("%q is no range", list)
+				t.Errorf("Expand accepted the invalid range %q", list)
 			}
 			continue
 		}
@@ -53,15 +53,15 @@ func TestExpand(t *testing.T) {
 	}
 }
 
-func TestExpandRefuses(t *testing.T) {
+func TestExpandRejectsInvalidLists(t *testing.T) {
 	long := strings.Repeat("x", NameMax)
 	for list, why := range map[string]string{
-		"n[":                                  "without its other half",
-		"n[1":                                 "without its other half",
-		"n1]":                                 "without its other half",
-		"n[1[2]]":                             "without its other half",
-		"n[]":                                 "nothing between",
-		"n[ ]":                                "nothing between",
+		"n[":                                  "unmatched",
+		"n[1":                                 "unmatched",
+		"n1]":                                 "unmatched",
+		"n[1[2]]":                             "unmatched",
+		"n[]":                                 "empty brackets",
+		"n[ ]":                                "empty brackets",
 		"n[1,]":                               "bad range",
 		"n[,1]":                               "bad range",
 		"n[1-]":                               "bad range",
@@ -73,41 +73,41 @@ func TestExpandRefuses(t *testing.T) {
 		"n[1_0]":                              "bad range",
 		"n[٣]":                                "bad range",
 		"n[1/2]":                              "a step needs",
-		"n[1-3/0]":                            "never arrives",
-		"n[3-1]":                              "backwards",
+		"n[1-3/0]":                            "must not be 0",
+		"n[3-1]":                              "lower than the start",
 		"n[1-010]":                            "same number of digits",
 		"n[01-010]":                           "same number of digits",
-		",a":                                  "without a name before",
-		"a,,b":                                "without a name before",
-		"a,":                                  "without a name behind",
-		"a, ":                                 "without a name behind",
+		",a":                                  "missing name before",
+		"a,,b":                                "missing name before",
+		"a,":                                  "missing name after",
+		"a, ":                                 "missing name after",
 		"@all":                                `'@'`,
 		"a!b":                                 `'!'`,
 		"n1&n2":                               `'&'`,
 		"a\x00b":                              `'\x00'`,
 		"ü":                                   `'ü'`,
 		"a\xffb":                              `'�'`,
-		long + "x":                            "more than 255 bytes",
-		long + "[1-2]":                        "more than 255 bytes",
+		long + "x":                            "longer than 255 bytes",
+		long + "[1-2]":                        "longer than 255 bytes",
 		"n[" + strings.Repeat("0", 256) + "]": "at most 255",
 		"n[1-1048577]":                        "more than 1048576 names",
 		"n[1-1024]x[1-1024],y":                "more than 1048576 names",
 		"n[0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]": "more than 1048576 names",
 		"n[1-99999999999999999999999999999999,1-99999999999999999999999999999999]":                                   "more than 1048576 names",
-		long[:200] + "[000000001-999999]": "bytes together",
-		strings.Repeat("x", InputMax+1):   "at most 1048576",
+		long[:200] + "[000000001-999999]": "bytes in total",
+		strings.Repeat("x", InputMax+1):   "the limit is 1048576",
 	} {
 		got, err := Expand(list)
 		if err == nil || got != nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%.60q: %d names, error %v, want %q", list, len(got), err, why)
 		}
 		if err != nil && len(err.Error()) > 400 {
-			t.Errorf("%.60q: error of %d bytes", list, len(err.Error()))
+			t.Errorf("%.60q: the error message is %d bytes long", list, len(err.Error()))
 		}
 	}
 }
 
-func TestExpandTakesTheLargest(t *testing.T) {
+func TestExpandAcceptsMaximumNumberOfNames(t *testing.T) {
 	names, err := Expand("n[1-1024]x[0001-1024]")
 	if err != nil || len(names) != NamesMax || names[NamesMax-1] != "n1024x1024" {
 		t.Error(len(names), err)
@@ -147,11 +147,11 @@ func TestFold(t *testing.T) {
 	names, err := Expand("n[1-100000]")
 	must.Do(t, err)
 	if got := Fold(names); got != "n[1-65536,65537-100000]" {
-		t.Errorf("a range that Slurm refuses: %q", got)
+		t.Errorf("got %q, which contains a range that is too long for Slurm", got)
 	}
 }
 
-func TestFoldLeavesItsInputAlone(t *testing.T) {
+func TestFoldDoesNotModifyInput(t *testing.T) {
 	names := []string{"n2", "n1", "n2"}
 	Fold(names)
 	if !slices.Equal(names, []string{"n2", "n1", "n2"}) {
@@ -159,7 +159,7 @@ func TestFoldLeavesItsInputAlone(t *testing.T) {
 	}
 }
 
-// anyNames draws names that lie close together, so that ranges, carries and paddings meet.
+// anyNames generates similar names, so that ranges, carries and zero padding interact.
 func anyNames() *rapid.Generator[[]string] {
 	head := rapid.SampledFrom([]string{"n", "cn", "n1-", "r1n", "r2n", "r10n", "", "n0x", "a.b_c-"})
 	number := rapid.OneOf(
@@ -188,7 +188,7 @@ func TestExpandUndoesFold(t *testing.T) {
 		}
 		for part := range strings.SplitSeq(folded, "],") {
 			if strings.Count(part, "[") > 1 || strings.Contains(part, "/") {
-				t.Fatalf("%q is not for Slurm", folded)
+				t.Fatalf("%q uses syntax that Slurm rejects", folded)
 			}
 		}
 		if Fold(got) != folded {
@@ -207,16 +207,16 @@ func TestFoldDoesNotDependOnOrder(t *testing.T) {
 	})
 }
 
-// TestCompareOrders: any three names are in one order, whichever two are compared.
-func TestCompareOrders(t *testing.T) {
+// TestCompareIsATotalOrder checks antisymmetry and transitivity.
+func TestCompareIsATotalOrder(t *testing.T) {
 	name := rapid.OneOf(rapid.StringMatching(`[a-z0-9.:-]{0,6}`), rapid.StringMatching(`(n|0|1|00){0,5}`))
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, c := name.Draw(t, "a"), name.Draw(t, "b"), name.Draw(t, "c")
 		if Compare(a, b) != -Compare(b, a) || (Compare(a, b) == 0) != (a == b) {
-			t.Fatal("one way and the other differ")
+			t.Fatal("Compare is not antisymmetric")
 		}
 		if Compare(a, b) <= 0 && Compare(b, c) <= 0 && Compare(a, c) > 0 {
-			t.Fatal("in a circle")
+			t.Fatal("Compare is not transitive")
 		}
 	})
 }
@@ -233,7 +233,7 @@ func FuzzExpand(f *testing.F) {
 		folded := Fold(names)
 		again, err := Expand(folded)
 		if err != nil || !slices.Equal(again, Sorted(names)) {
-			t.Errorf("%q: %q folds to %q, which is %q (%v)", list, names, folded, again, err)
+			t.Errorf("%q: %q folds to %q, which expands to %q (%v)", list, names, folded, again, err)
 		}
 	})
 }
