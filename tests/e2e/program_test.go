@@ -25,7 +25,7 @@ func testProgramOutlivesDaemon(t T) {
 		}
 		t.Skip(err)
 	}
-	if out, err := exec.Command("clang", "-I../../view/c", "-o", program, "../../view/publish/testdata/ask.c").CombinedOutput(); err != nil {
+	if out, err := exec.Command("clang", "-I../../view/c", "-o", program, "../../view/publish/testdata/query.c").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	host, crashed := r.members(2)[0], r.members(2)[1]

@@ -1,18 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Who is in the cluster, for programs in C99 or C++11 on 64-bit Linux. There is nothing to link.
+ * rollcall.h gives C99 and C++11 programs on 64-bit Linux access to the membership view of a Rollcall cluster. It is a
+ * header-only library, so there is nothing to link.
  *
- * Between rollcall_open and rollcall_close all questions are answered from memory that the daemon and the kernel
- * keep up to date, without a system call; a view that has changed is decoded by the next question. Act on a view
- * only while rollcall_valid: a node that was removed knows so from its own clock before the others go on without it.
- * That does not hold in a process with a time namespace of its own.
+ * A view is the agreed list of the cluster's members. Its number, the epoch, increases with every change. A program
+ * uses the library like this:
  *
- * A daemon that is restarted publishes in other pages. Call rollcall_reopen now and then while rollcall_valid is
- * false or rollcall_retired is true; rollcall_wait does so by itself.
+ *	struct rollcall r;
+ *	if (rollcall_open(&r, NULL))
+ *		fail(r.error);
+ *	while (have_work()) {
+ *		if (!rollcall_valid(&r))
+ *			pause_and_reopen(&r);
+ *		else if (!rollcall_has(&r, "cn017"))
+ *			recover_from_loss_of("cn017");
+ *		else
+ *			do_step();
+ *	}
+ *	rollcall_close(&r);
  *
- * One thread at a time may use a struct rollcall. Others open their own.
+ * Performance. Queries read shared memory that the daemon and the kernel keep up to date, so they make no system call.
+ * The first query after a view change decodes the new view, which allocates memory.
  *
- * Names that end with an underscore are this file's own. Its twin in Go is rollcall/view/publish.Reader.
+ * Fencing. Act on a view only while rollcall_valid returns true. It returns false on this node before the other nodes
+ * can decide a view without this node. This guarantee does not hold in a process that has its own time namespace.
+ *
+ * Daemon restarts. A restarted daemon may publish in new pages. Call rollcall_reopen periodically while rollcall_valid
+ * is false or rollcall_retired is true. rollcall_wait does this automatically.
+ *
+ * Threads. A struct rollcall must be used by one thread at a time, even for queries. Each thread can open its own.
+ *
+ * Names that end in an underscore are private. The equivalent Go API is Reader in package rollcall/view/publish. See
+ * docs/integrations/programs.md for more.
  */
 #ifndef ROLLCALL_H
 #define ROLLCALL_H
@@ -41,9 +60,10 @@
 #error "rollcall.h: include it first, or define _DEFAULT_SOURCE"
 #endif
 #if UINTPTR_MAX < UINT64_MAX
-#error "rollcall.h: the pages are read in words of 64 bits"
+#error "rollcall.h: a 64-bit platform is required"
 #endif
 
+/* struct rollcall_member identifies one member of a view. The slot is the member's index within its group. */
 struct rollcall_member {
 	const char *name;
 	uint64_t incarnation; /* changes whenever the node rejoins; use rollcall_boot() to detect a reboot */
@@ -59,52 +79,54 @@ static inline uint32_t rollcall_boot(const struct rollcall_member *m)
 	return (uint32_t)(m->incarnation >> 32);
 }
 
+/* struct rollcall_view is a decoded view. It is a single allocation that also contains the members and all strings. */
 struct rollcall_view {
 	const char *cluster;
-	const char *leader; /* as far as this node knows, "" for none */
-	uint64_t epoch;	    /* the view's number … */
-	uint32_t instance;  /* … in this life of the cluster */
+	const char *leader; /* the cluster leader as far as this node knows, or "" */
+	uint64_t epoch;	    /* the number of the view within its instance */
+	uint32_t instance;  /* the lifetime of the cluster; increases at each bootstrap */
 	uint32_t count;
-	struct rollcall_member *members; /* by group, then slot */
-	uint32_t *index_;		 /* members by the hash of their names, plus 1 */
+	struct rollcall_member *members; /* count members, sorted by group and then by slot */
+	uint32_t *index_;		 /* hash table by name; holds member indices plus 1 */
 	uint32_t mask_;
 };
 
-/* The view page: words of 64 bits in the host's byte order. */
+/* These are the word indices in the view page, which consists of 64-bit words in host byte order. */
 enum {
 	ROLLCALL_MAGIC_ = 0,
-	ROLLCALL_CAPACITY_ = 1, /* bytes of each buffer */
-	ROLLCALL_CURRENT_ = 2,	/* counts publications; its lowest bit tells the buffer */
+	ROLLCALL_CAPACITY_ = 1, /* the size of each buffer in bytes */
+	ROLLCALL_CURRENT_ = 2,	/* the number of publications; its lowest bit selects the buffer */
 	ROLLCALL_RETIRED_ = 4,
-	ROLLCALL_HEADER_ = 8 /* words */
+	ROLLCALL_HEADER_ = 8 /* the size of the header in words */
 };
 
-/* What a publication tells of the register page. */
+/* Each publication starts with these values, which describe the layout of the register page. */
 enum {
-	ROLLCALL_VERSION_, /* offsets of a uint32_t */
+	ROLLCALL_VERSION_, /* the first of three offsets of uint32_t fields */
 	ROLLCALL_STATE_,
 	ROLLCALL_INSTANCE_,
-	ROLLCALL_COMMITTED_, /* offsets of a uint64_t */
+	ROLLCALL_COMMITTED_, /* the first of five offsets of uint64_t fields */
 	ROLLCALL_DIGEST_,
 	ROLLCALL_BEAT_AT_,
 	ROLLCALL_LEASE_UNTIL_,
 	ROLLCALL_UPPER_UNTIL_,
-	ROLLCALL_MEMBER_, /* a member's state */
+	ROLLCALL_MEMBER_, /* the value of the state field for a member */
 	ROLLCALL_FIELDS_
 };
 
+/* struct rollcall is a handle for the mapped view. Initialize it with rollcall_open. */
 struct rollcall {
-	const char *error; /* why the last call that failed did so */
+	const char *error; /* a static description of the last failure */
 
-	/* The rest is this file's own. */
+	/* The remaining fields are private. */
 	char socket_[sizeof(((struct sockaddr_un *)0)->sun_path)];
 	const unsigned char *page_, *register_;
 	size_t page_size_, register_size_;
-	struct rollcall_view *view_; /* of publication number_ */
+	struct rollcall_view *view_; /* the decoded view of publication number_ */
 	uint64_t number_, seq_, digest_;
 	uint32_t at_[ROLLCALL_FIELDS_];
-	uint64_t told_epoch_, looked_;
-	uint32_t told_instance_;
+	uint64_t reported_epoch_, reopened_at_;
+	uint32_t reported_instance_;
 };
 
 #define ROLLCALL_SECOND_ UINT64_C(1000000000)
@@ -139,13 +161,13 @@ static inline uint64_t rollcall_word_(const struct rollcall *r, size_t word)
 	return rollcall_load_(r->page_, word * 8);
 }
 
-/* ---- Decoding a publication: numbers are big endian there. ---- */
+/* ---- Private: decoding a publication, whose numbers are big endian. ---- */
 
-struct rollcall_text_ {
-	unsigned char *at, *end; /* at is NULL once the text was too short */
+struct rollcall_input_ {
+	unsigned char *at, *end; /* at becomes NULL if the input is truncated or invalid */
 };
 
-static inline uint64_t rollcall_number_(struct rollcall_text_ *t, int bytes)
+static inline uint64_t rollcall_number_(struct rollcall_input_ *t, int bytes)
 {
 	uint64_t n = 0;
 
@@ -158,8 +180,8 @@ static inline uint64_t rollcall_number_(struct rollcall_text_ *t, int bytes)
 	return n;
 }
 
-/* Moves a name to where its length was, which leaves a byte for the zero that ends it. */
-static inline const char *rollcall_name_(struct rollcall_text_ *t)
+/* Decodes a name in place. It moves the name over its length byte, which makes space for the terminating zero. */
+static inline const char *rollcall_name_(struct rollcall_input_ *t)
 {
 	size_t size = rollcall_number_(t, 1);
 	char *name;
@@ -184,7 +206,10 @@ static inline uint32_t rollcall_hash_(const char *name)
 	return h;
 }
 
-/* Returns the member of that name, or NULL. */
+/*
+ * rollcall_find returns the member of v with the given name, or NULL if there is none. v must not be NULL. The result
+ * points into v.
+ */
 static inline const struct rollcall_member *rollcall_find(const struct rollcall_view *v, const char *name)
 {
 	uint32_t i, at;
@@ -195,35 +220,35 @@ static inline const struct rollcall_member *rollcall_find(const struct rollcall_
 	return NULL;
 }
 
-/* Makes a view of an encoded one, in one piece of memory; NULL when it is none, or memory is short. */
+/* Decodes a view into a single allocation. Returns NULL if the encoding is invalid or memory is exhausted. */
 static inline struct rollcall_view *rollcall_decode_(const unsigned char *from, size_t size)
 {
 	const size_t member_min = 1 + 2 + 2 + 8;
-	size_t most = size / member_min, slots = 2, i;
+	size_t max_members = size / member_min, slots = 2, i;
 	struct rollcall_view *v;
-	struct rollcall_text_ t;
+	struct rollcall_input_ t;
 
-	while (slots < 2 * most)
+	while (slots < 2 * max_members)
 		slots *= 2;
-	v = (struct rollcall_view *)calloc(1, sizeof(*v) + most * sizeof(*v->members) + slots * sizeof(*v->index_) + size);
+	v = (struct rollcall_view *)calloc(1, sizeof(*v) + max_members * sizeof(*v->members) + slots * sizeof(*v->index_) + size);
 	if (!v)
 		return NULL;
 	v->members = (struct rollcall_member *)(v + 1);
-	v->index_ = (uint32_t *)(v->members + most);
+	v->index_ = (uint32_t *)(v->members + max_members);
 	v->mask_ = (uint32_t)(slots - 1);
 	t.at = (unsigned char *)(v->index_ + slots);
 	t.end = t.at + size;
 	memcpy(t.at, from, size);
 
-	if (rollcall_number_(&t, 1) != 1) /* the encoding's version */
+	if (rollcall_number_(&t, 1) != 1) /* the format version */
 		t.at = NULL;
 	v->cluster = rollcall_name_(&t);
 	v->instance = (uint32_t)rollcall_number_(&t, 4);
-	rollcall_number_(&t, 4); /* group and generation at the top */
+	rollcall_number_(&t, 4); /* Skip the top group's number and generation. */
 	v->epoch = rollcall_number_(&t, 8);
 	v->leader = rollcall_name_(&t);
 	v->count = (uint32_t)rollcall_number_(&t, 4);
-	for (i = 0; i < v->count && i < most && t.at; i++) {
+	for (i = 0; i < v->count && i < max_members && t.at; i++) {
 		struct rollcall_member *m = &v->members[i];
 		uint32_t h;
 
@@ -244,34 +269,34 @@ static inline struct rollcall_view *rollcall_decode_(const unsigned char *from, 
 	return v;
 }
 
-/* ---- Reading the pages. ---- */
+/* ---- Private: reading the pages. ---- */
 
 /*
- * Copies the current publication, which the daemon may replace meanwhile, and reads its head into r. Returns the
- * view, NULL for none; fails when there is one that cannot be read.
+ * Copies the current publication, and retries if the daemon replaces it meanwhile. Stores its header in r and its view
+ * in *view, which is NULL if no view is published. Returns 0, or -1 if the publication cannot be read.
  */
 static inline int rollcall_fetch_(struct rollcall *r, struct rollcall_view **view)
 {
 	const size_t head = 4 * ROLLCALL_FIELDS_ + 2 * 8;
-	const uint64_t room = ((r->page_size_ / 8 - ROLLCALL_HEADER_) / 2 - 1) * 8;
-	struct rollcall_text_ t;
+	const uint64_t capacity = ((r->page_size_ / 8 - ROLLCALL_HEADER_) / 2 - 1) * 8;
+	struct rollcall_input_ t;
 	int tries, i;
 
 	*view = NULL;
 	for (tries = 0; tries < 100; tries++) {
 		uint64_t n = rollcall_word_(r, ROLLCALL_CURRENT_);
-		size_t from = 8 * ROLLCALL_HEADER_ + (n & 1 ? room + 8 : 0), at;
+		size_t from = 8 * ROLLCALL_HEADER_ + (n & 1 ? capacity + 8 : 0), at;
 		uint64_t size = rollcall_load_(r->page_, from);
 		unsigned char *copy;
 
-		if (size > room) {
+		if (size > capacity) {
 			if (rollcall_word_(r, ROLLCALL_CURRENT_) == n)
 				break;
 			continue;
 		}
 		copy = (unsigned char *)malloc(size + 8);
 		if (!copy)
-			return rollcall_fail_(r, ENOMEM, "no memory for the view");
+			return rollcall_fail_(r, ENOMEM, "out of memory while copying the view");
 		for (at = 0; at < size; at += 8) {
 			uint64_t word = rollcall_load_(r->page_, from + 8 + at);
 
@@ -304,7 +329,7 @@ static inline int rollcall_fetch_(struct rollcall *r, struct rollcall_view **vie
 			return 0;
 		break;
 	}
-	return rollcall_fail_(r, EPROTO, "the view cannot be read: use the rollcall.h that belongs to the daemon");
+	return rollcall_fail_(r, EPROTO, "cannot decode the view: use a rollcall.h that matches the daemon");
 }
 
 static inline const struct rollcall_view *rollcall_current_(struct rollcall *r)
@@ -316,15 +341,18 @@ static inline const struct rollcall_view *rollcall_current_(struct rollcall *r)
 	return r->view_;
 }
 
-/* Reads from the register how long the view of r may be trusted. The kernel writes it for less than a microsecond. */
-static inline uint64_t rollcall_trusted_(const struct rollcall *r)
+/*
+ * Returns the remaining lease of r's view in nanoseconds, or 0 if the view is invalid. It spins on the register's
+ * sequence lock, which the kernel holds for less than a microsecond.
+ */
+static inline uint64_t rollcall_read_lease_(const struct rollcall *r)
 {
 	const unsigned char *reg = r->register_;
 	const uint32_t *at = r->at_;
 	int tries;
 
 	for (tries = 0; tries < 10000; tries++) {
-		uint32_t version = rollcall_load32_(reg, at[ROLLCALL_VERSION_]); /* odd while it is written */
+		uint32_t version = rollcall_load32_(reg, at[ROLLCALL_VERSION_]); /* odd during a write */
 		bool member = rollcall_load32_(reg, at[ROLLCALL_STATE_]) == at[ROLLCALL_MEMBER_];
 		uint32_t instance = rollcall_load32_(reg, at[ROLLCALL_INSTANCE_]);
 		uint64_t committed = rollcall_load_(reg, at[ROLLCALL_COMMITTED_]);
@@ -336,7 +364,7 @@ static inline uint64_t rollcall_trusted_(const struct rollcall *r)
 			continue;
 		if (!member || instance != r->view_->instance || committed > r->seq_)
 			return 0;
-		if (committed == r->seq_ && digest != r->digest_ && digest) /* what was decided has other content */
+		if (committed == r->seq_ && digest != r->digest_ && digest) /* A different view was decided. */
 			return 0;
 		until = upper < until ? upper : until;
 		now = rollcall_now_();
@@ -345,30 +373,36 @@ static inline uint64_t rollcall_trusted_(const struct rollcall *r)
 	return 0;
 }
 
-/* ---- What programs ask. ---- */
+/* ---- Queries. ---- */
 
-/* For how many nanoseconds the current view may be trusted without hearing more; 0: not at all. */
+/*
+ * rollcall_lease returns the remaining time of this node's lease in nanoseconds, or 0 if the current view is invalid.
+ * The cluster does not remove this node during that time, unless the node leaves. Other nodes can still be removed.
+ */
 static inline uint64_t rollcall_lease(struct rollcall *r)
 {
 	int tries;
 
 	for (tries = 0; tries < 100; tries++) {
-		uint64_t lease = rollcall_current_(r) ? rollcall_trusted_(r) : 0;
+		uint64_t lease = rollcall_current_(r) ? rollcall_read_lease_(r) : 0;
 
-		/* A view that was replaced while its lease was read does not count. */
+		/* Retry if the view appears invalid only because it was replaced meanwhile. */
 		if (lease || !r->view_ || r->number_ == rollcall_word_(r, ROLLCALL_CURRENT_))
 			return lease;
 	}
 	return 0;
 }
 
-/* Whether this node is a member and may trust the current view. */
+/*
+ * rollcall_valid reports whether this node may act on the current view. That is the case if the node is a member, its
+ * lease has not expired, and its kernel knows of no later or conflicting view.
+ */
 static inline bool rollcall_valid(struct rollcall *r)
 {
 	return rollcall_lease(r) > 0;
 }
 
-/* Whether a node of that name is in the current view. */
+/* rollcall_has reports whether the named node is in the current view, even if the view is invalid. */
 static inline bool rollcall_has(struct rollcall *r, const char *name)
 {
 	const struct rollcall_view *v = rollcall_current_(r);
@@ -376,13 +410,16 @@ static inline bool rollcall_has(struct rollcall *r, const char *name)
 	return v && rollcall_find(v, name);
 }
 
-/* Whether it is, and the view may be trusted. */
+/* rollcall_alive reports whether the current view is valid and contains the named node. */
 static inline bool rollcall_alive(struct rollcall *r, const char *name)
 {
 	return rollcall_lease(r) && rollcall_find(r->view_, name);
 }
 
-/* The current view's number, 0 when there is none. */
+/*
+ * rollcall_epoch returns the epoch of the current view, or 0 if there is no view. Epochs restart in a new instance of
+ * the cluster, so a program that caches data derived from a view must also compare the view's instance.
+ */
 static inline uint64_t rollcall_epoch(struct rollcall *r)
 {
 	const struct rollcall_view *v = rollcall_current_(r);
@@ -390,7 +427,11 @@ static inline uint64_t rollcall_epoch(struct rollcall *r)
 	return v ? v->epoch : 0;
 }
 
-/* The current view with all its members, NULL when there is none. It is the caller's: free() it. */
+/*
+ * rollcall_members returns the current view, or NULL if there is none. The caller owns the result and must release it
+ * with free(). The result stays usable after the view changes and after rollcall_close. The next query has to decode
+ * the view again, so avoid calling this function in a hot loop.
+ */
 static inline struct rollcall_view *rollcall_members(struct rollcall *r)
 {
 	struct rollcall_view *v;
@@ -398,19 +439,22 @@ static inline struct rollcall_view *rollcall_members(struct rollcall *r)
 	rollcall_current_(r);
 	v = r->view_;
 	r->view_ = NULL;
-	r->number_ = ~r->number_; /* so the next question decodes it again */
+	r->number_ = ~r->number_; /* This makes the next query decode the view again. */
 	return v;
 }
 
-/* Whether the daemon gave these pages up: rollcall_reopen. */
+/*
+ * rollcall_retired reports whether the daemon has stopped updating these pages, in which case the program should call
+ * rollcall_reopen. It also returns true after rollcall_close. A daemon that is killed cannot retire its pages.
+ */
 static inline bool rollcall_retired(const struct rollcall *r)
 {
 	return !r->page_ || rollcall_word_(r, ROLLCALL_RETIRED_);
 }
 
-/* ---- Getting the pages, by system calls. ---- */
+/* ---- Opening, closing and waiting. These functions make system calls. ---- */
 
-/* Lets go of the pages. From then on there is no view. */
+/* rollcall_close unmaps the pages and frees the cached view. Afterwards all queries report that there is no view. */
 static inline void rollcall_close(struct rollcall *r)
 {
 	if (r->page_)
@@ -434,7 +478,7 @@ static inline const unsigned char *rollcall_map_(int fd, uint64_t size)
 	return at == MAP_FAILED ? NULL : (const unsigned char *)at;
 }
 
-/* Receives the daemon's message: a magic number, the pages' sizes, and beside them their descriptors. */
+/* Receives the daemon's message and maps the pages. The message holds a magic number, two sizes and two descriptors. */
 static inline int rollcall_receive_(struct rollcall *r, int s)
 {
 	union {
@@ -442,7 +486,7 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 		char space[CMSG_SPACE(2 * sizeof(int))];
 	} control;
 	unsigned char hello[24];
-	struct rollcall_text_ t = {hello, hello + sizeof(hello)};
+	struct rollcall_input_ t = {hello, hello + sizeof(hello)};
 	struct iovec io = {hello, sizeof(hello)};
 	struct cmsghdr *c;
 	struct msghdr m;
@@ -473,16 +517,18 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 	if (fds[1] >= 0)
 		close(fds[1]);
 	if (!r->page_ || !r->register_)
-		return rollcall_fail_(r, EPROTO, "the pages cannot be mapped: it is no rollcalld, or one of another version");
+		return rollcall_fail_(r, EPROTO, "cannot map the pages: the server is not a compatible rollcalld");
 	if (rollcall_word_(r, ROLLCALL_MAGIC_) != UINT64_C(0x5243564945573032) || /* "RCVIEW02" */
 	    rollcall_word_(r, ROLLCALL_CAPACITY_) != ((r->page_size_ / 8 - ROLLCALL_HEADER_) / 2 - 1) * 8)
-		return rollcall_fail_(r, EPROTO, "page of another layout: use the rollcall.h that belongs to the daemon");
+		return rollcall_fail_(r, EPROTO, "unsupported page layout: use a rollcall.h that matches the daemon");
 	return rollcall_fetch_(r, &r->view_);
 }
 
 /*
- * Gets the pages anew. Returns 0, or -1 with the reason in r->error and errno, ECONNREFUSED while no daemon answers;
- * r stays as it was then. So it does when a daemon that has just started has no view yet, while that of r is valid.
+ * rollcall_reopen requests the pages from the daemon again. It returns 0 on success. On failure it returns -1, sets
+ * r->error and errno, and keeps the old pages. errno is ECONNREFUSED if no daemon responds.
+ *
+ * It also keeps the old pages, and returns 0, if they hold a valid view and the daemon has no view yet.
  */
 static inline int rollcall_reopen(struct rollcall *r)
 {
@@ -498,14 +544,14 @@ static inline int rollcall_reopen(struct rollcall *r)
 	memcpy(to.sun_path, r->socket_, sizeof(to.sun_path));
 	s = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (s < 0)
-		return rollcall_fail_(r, errno, "no socket can be opened");
+		return rollcall_fail_(r, errno, "cannot create a socket");
 	setsockopt(s, SOL_SOCKET, SO_SNDTIMEO, &second, sizeof(second));
 	setsockopt(s, SOL_SOCKET, SO_RCVTIMEO, &second, sizeof(second));
 	do
 		status = connect(s, (struct sockaddr *)&to, sizeof(to));
 	while (status && errno == EINTR);
 	if (status)
-		rollcall_fail_(&next, ECONNREFUSED, "nobody answers: is rollcalld running, and is this its directory?");
+		rollcall_fail_(&next, ECONNREFUSED, "cannot connect: check that rollcalld is running and uses this directory");
 	else
 		status = rollcall_receive_(&next, s);
 	close(s);
@@ -521,8 +567,11 @@ static inline int rollcall_reopen(struct rollcall *r)
 }
 
 /*
- * Maps the view of the daemon whose API listens at socket; NULL means /run/rollcall/rollcall.sock. Returns 0, or -1
- * with the reason in r->error and errno. r need not be initialised, and is to be closed only after success.
+ * rollcall_open maps the view of the daemon whose API socket is at the given path. NULL or "" selects
+ * /run/rollcall/rollcall.sock. r does not need to be initialized.
+ *
+ * It returns 0 on success, even if the daemon has no view yet. The caller must then call rollcall_close eventually. On
+ * failure it returns -1 and sets r->error and errno.
  */
 static inline int rollcall_open(struct rollcall *r, const char *socket)
 {
@@ -541,11 +590,17 @@ static inline int rollcall_open(struct rollcall *r, const char *socket)
 }
 
 /*
- * Sleeps until the current view is another than when it returned 1 last, at first until there is one. Views that were
- * replaced meanwhile are passed over. Returns 1 then, 0 after so many milliseconds (-1: never), and -1 with the reason
- * in r->error and errno, EINTR after a signal.
+ * rollcall_wait blocks until the instance or epoch of the current view differs from the one for which it last returned
+ * 1. The first call returns as soon as there is a view. A slow caller skips intermediate views. A negative timeout
+ * waits forever. The return value is:
  *
- * The kernel wakes it at a change. Once a second it looks by itself whether the daemon was restarted.
+ *   - 1 if the view has changed or was withdrawn
+ *   - 0 if the timeout has expired
+ *   - -1 on failure, with r->error and errno set; errno is EINTR after a signal
+ *
+ * The daemon wakes the caller through a futex. In addition, rollcall_wait calls rollcall_reopen once a second if
+ * necessary, so it follows a restarted daemon. It does not return when the lease expires, so check rollcall_valid
+ * before acting on a view.
  */
 static inline int rollcall_wait(struct rollcall *r, int milliseconds)
 {
@@ -557,31 +612,31 @@ static inline int rollcall_wait(struct rollcall *r, int milliseconds)
 		const struct rollcall_view *v = rollcall_current_(r);
 		uint64_t epoch = v ? v->epoch : 0;
 		uint32_t instance = v ? v->instance : 0;
-		struct timespec nap;
+		struct timespec timeout;
 
-		if (epoch != r->told_epoch_ || instance != r->told_instance_) {
-			r->told_epoch_ = epoch;
-			r->told_instance_ = instance;
+		if (epoch != r->reported_epoch_ || instance != r->reported_instance_) {
+			r->reported_epoch_ = epoch;
+			r->reported_instance_ = instance;
 			return 1;
 		}
 		if (now >= end)
 			return 0;
-		if (now - r->looked_ >= ROLLCALL_SECOND_ && (rollcall_retired(r) || !rollcall_valid(r))) {
-			r->looked_ = now;
+		if (now - r->reopened_at_ >= ROLLCALL_SECOND_ && (rollcall_retired(r) || !rollcall_valid(r))) {
+			r->reopened_at_ = now;
 			if (rollcall_reopen(r) && errno != ECONNREFUSED)
 				return -1;
 			continue;
 		}
 		left = end - now < ROLLCALL_SECOND_ ? end - now : ROLLCALL_SECOND_;
-		nap.tv_sec = (time_t)(left / ROLLCALL_SECOND_);
-		nap.tv_nsec = (long)(left % ROLLCALL_SECOND_);
+		timeout.tv_sec = (time_t)(left / ROLLCALL_SECOND_);
+		timeout.tv_nsec = (long)(left % ROLLCALL_SECOND_);
 		if (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__)
-			current++; /* the half that changes */
-		if (!syscall(SYS_futex, current, 0 /* FUTEX_WAIT */, (uint32_t)n, &nap, NULL, 0) || errno == EAGAIN ||
+			current++; /* Wait on the low 32 bits. */
+		if (!syscall(SYS_futex, current, 0 /* FUTEX_WAIT */, (uint32_t)n, &timeout, NULL, 0) || errno == EAGAIN ||
 		    errno == ETIMEDOUT)
 			continue;
-		if (errno == EINTR || nanosleep(&nap, NULL)) /* this kernel lets nobody wait for the page */
-			return rollcall_fail_(r, EINTR, "a signal came");
+		if (errno == EINTR || nanosleep(&timeout, NULL)) /* Fall back to polling if futexes are unavailable. */
+			return rollcall_fail_(r, EINTR, "interrupted by a signal");
 	}
 	return rollcall_fail_(r, EBADF, "the view is closed");
 }

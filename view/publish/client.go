@@ -19,36 +19,40 @@ import (
 	"time"
 )
 
-// What a Client's errors are, to be asked with errors.Is.
+// A Client wraps these errors. Test for them with errors.Is.
 var (
-	ErrUnreachable = errors.New("daemon unreachable") // nobody answers at the socket
-	ErrTimeout     = errors.New("timeout")            // the context's deadline passed
+	// No daemon is listening on the socket, or the connection broke.
+	ErrUnreachable = errors.New("daemon unreachable")
+	ErrTimeout     = errors.New("timeout") // The context's deadline passed.
 )
 
-// APIError is the daemon's own refusal.
+// APIError is an error response from the daemon.
 type APIError struct {
-	Status  int    // of HTTP: 400 bad request, 403 not entitled, 404, 409 not possible now, …
-	Message string // says what to do
+	// Status is the HTTP status code, for example 400 (bad request), 403 (not permitted), 404 (not found) or 409 (not
+	// possible now).
+	Status int
+	// Message describes the problem and usually its remedy. Its wording can change between releases.
+	Message string
 }
 
 func (e *APIError) Error() string { return e.Message }
 
-// answerMax bounds what a client reads of one answer: 63,488 members fit.
-const answerMax = 64 << 20
+// maxResponseBytes limits the size of a response that a client reads. A view of 63,488 members fits.
+const maxResponseBytes = 64 << 20
 
-// restartMoment is how long it takes at most, on most hosts, until a daemon that is restarted listens again.
-const restartMoment = time.Second
+// restartWait is the time within which a restarted daemon usually listens again.
+const restartWait = time.Second
 
-// Client asks a daemon over its socket. It keeps no connection open between calls and may
-// be used from many goroutines.
+// Client sends requests to a daemon's Unix socket. It keeps no connection open between calls, and is safe for
+// concurrent use.
 type Client struct {
-	socket   string
-	http     http.Client
-	patience time.Duration // with a daemon that went away while it was listened to
+	socket           string
+	http             http.Client
+	reconnectTimeout time.Duration // how long a stream waits for the daemon to return; 0 disables all retries
 }
 
-// NewClient returns a client of the daemon at a socket; an empty path means DefaultSocket.
-// Nothing is dialled before the first call.
+// NewClient returns a client for the daemon that listens on the given socket. An empty path selects DefaultSocket. The
+// client does not connect until it is used.
 func NewClient(socket string) *Client {
 	if socket == "" {
 		socket = DefaultSocket
@@ -56,25 +60,26 @@ func NewClient(socket string) *Client {
 	return newClient(socket, 0)
 }
 
-// Patient returns a client that outlives a restart of the daemon. Every call waits a moment for a daemon that is not
-// there. Watch, Follow and Hosted go on with the next one, unless none answers for as long as within says; Follow
-// repeats no event then, and misses none that the next daemon has.
+// Patient returns a client for the same socket that tolerates restarts of the daemon. If no daemon is listening, each
+// call waits for up to one second, or for within if that is shorter. Watch, Follow and Hosted reconnect, and fail only
+// if the daemon stays away for the duration within. After reconnecting, Follow repeats no event and skips none that the
+// new daemon has.
 func (c *Client) Patient(within time.Duration) *Client { return newClient(c.socket, within) }
 
-func newClient(socket string, patience time.Duration) *Client {
-	c := &Client{socket: socket, patience: patience}
+func newClient(socket string, reconnectTimeout time.Duration) *Client {
+	c := &Client{socket: socket, reconnectTimeout: reconnectTimeout}
 	c.http.Transport = &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
 			for began := time.Now(); ; {
 				conn, err := d.DialContext(ctx, "unix", socket)
-				if !absent(err) || time.Since(began) >= min(patience, restartMoment) {
+				if !isNotListening(err) || time.Since(began) >= min(reconnectTimeout, restartWait) {
 					return conn, err
 				}
 				select {
 				case <-ctx.Done():
-				case <-time.After(callAgain):
+				case <-time.After(reconnectInterval):
 				}
 			}
 		},
@@ -82,47 +87,47 @@ func newClient(socket string, patience time.Duration) *Client {
 	return c
 }
 
-// absent reports whether nobody listens at a socket.
-func absent(err error) bool {
+// isNotListening reports whether err means that no process listens on the socket.
+func isNotListening(err error) bool {
 	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// View asks for the current view.
+// View returns the current view.
 func (c *Client) View(ctx context.Context) (*Document, error) {
 	return get[Document](ctx, c, "view")
 }
 
-// Group asks for a group by its name or number; "" is the node's own.
+// Group returns the group with the given name or number. An empty string selects the local node's group.
 func (c *Client) Group(ctx context.Context, which string) (*GroupDocument, error) {
 	return get[GroupDocument](ctx, c, "group?group="+url.QueryEscape(which))
 }
 
-// Tree asks for all groups.
+// Tree returns a summary of all groups.
 func (c *Client) Tree(ctx context.Context) (*TreeDocument, error) {
 	return get[TreeDocument](ctx, c, "tree")
 }
 
-// Diff asks what changed between two epochs.
+// Diff returns the changes between two epochs, which the daemon must still have in its history.
 func (c *Client) Diff(ctx context.Context, from, to uint64) (*DiffDocument, error) {
 	return get[DiffDocument](ctx, c, fmt.Sprintf("diff?from=%d&to=%d", from, to))
 }
 
-// Verify has the daemons of all nodes asked which view they hold.
+// Verify makes the daemon ask every other daemon for its view, and returns the comparison.
 func (c *Client) Verify(ctx context.Context) (*VerifyDocument, error) {
 	return get[VerifyDocument](ctx, c, "verify")
 }
 
-// Status asks what the node says of itself.
+// Status returns the status of the local node and its daemon.
 func (c *Client) Status(ctx context.Context) (*StatusDocument, error) {
 	return get[StatusDocument](ctx, c, "status")
 }
 
-// Node asks what is known of one node; an empty name means the daemon's own.
+// Node returns everything that the daemon knows about one node. An empty name selects the local node.
 func (c *Client) Node(ctx context.Context, name string) (*NodeDocument, error) {
 	return get[NodeDocument](ctx, c, "node?name="+url.QueryEscape(name))
 }
 
-// Events asks for the events kept whose number is above since, the oldest first.
+// Events returns the stored events whose number is greater than since, oldest first.
 func (c *Client) Events(ctx context.Context, since uint64) ([]EventDocument, error) {
 	d, err := get[[]EventDocument](ctx, c, "events?since="+strconv.FormatUint(since, 10))
 	if err != nil {
@@ -131,17 +136,18 @@ func (c *Client) Events(ctx context.Context, since uint64) ([]EventDocument, err
 	return *d, nil
 }
 
-// Stats asks for the counters.
+// Stats returns the counters of the data plane and the daemon.
 func (c *Client) Stats(ctx context.Context) (*StatsDocument, error) {
 	return get[StatsDocument](ctx, c, "stats")
 }
 
-// Version asks what is running.
+// Version returns the daemon's version.
 func (c *Client) Version(ctx context.Context) (*VersionDocument, error) {
 	return get[VersionDocument](ctx, c, "version")
 }
 
-// Do gives an order. It needs root or the group rollcall, else an APIError with status 403.
+// Do sends an operator command. It returns when the daemon has accepted the command, which may take effect later. The
+// caller must be root or a member of the group "rollcall". Otherwise Do returns an APIError with status 403.
 func (c *Client) Do(ctx context.Context, o Order) error {
 	path := string(o.Verb)
 	if o.Verb == Found {
@@ -170,93 +176,95 @@ func get[T any](ctx context.Context, c *Client, path string) (*T, error) {
 	}
 	defer body.Close()
 	v := new(T)
-	if err := json.NewDecoder(io.LimitReader(body, answerMax)).Decode(v); err != nil {
-		return nil, c.fail(ctx, "read the answer of", err)
+	if err := json.NewDecoder(io.LimitReader(body, maxResponseBytes)).Decode(v); err != nil {
+		return nil, c.wrapError(ctx, "read the response of", err)
 	}
 	return v, nil
 }
 
-// call returns the body of a successful answer.
+// call sends a request to the given path below /v1 and returns the body of a successful response.
 func (c *Client) call(ctx context.Context, method, path string, text []byte) (io.ReadCloser, error) {
 	r, err := http.NewRequestWithContext(ctx, method, "http://rollcall/v1/"+path, bytes.NewReader(text))
 	if err != nil {
-		return nil, fmt.Errorf("ask the daemon for %q: %w", path, err)
+		return nil, fmt.Errorf("create the request for %q: %w", path, err)
 	}
 	return c.send(r)
 }
 
-// send returns the body of a successful answer.
+// send sends r and returns the body of a successful response. It converts any other response to an APIError.
 func (c *Client) send(r *http.Request) (io.ReadCloser, error) {
-	a, err := c.http.Do(r)
-	if c.patience > 0 && r.Method == http.MethodGet && r.Context().Err() == nil && hungUp(err) {
-		a, err = c.http.Do(r) // the daemon ended before it answered: ask the next one
+	response, err := c.http.Do(r)
+	if c.reconnectTimeout > 0 && r.Method == http.MethodGet && r.Context().Err() == nil && hungUp(err) {
+		response, err = c.http.Do(r) // The daemon exited before it responded, so retry with its replacement.
 	}
 	if err != nil {
-		return nil, c.fail(r.Context(), "reach", err)
+		return nil, c.wrapError(r.Context(), "reach", err)
 	}
-	if a.StatusCode/100 == 2 || a.StatusCode == http.StatusSwitchingProtocols {
-		return a.Body, nil
+	if response.StatusCode/100 == 2 || response.StatusCode == http.StatusSwitchingProtocols {
+		return response.Body, nil
 	}
-	defer a.Body.Close()
+	defer response.Body.Close()
 	var e ErrorDocument
-	b, _ := io.ReadAll(io.LimitReader(a.Body, 1<<16))
+	b, _ := io.ReadAll(io.LimitReader(response.Body, 1<<16))
 	if json.Unmarshal(b, &e) != nil || e.Error == "" {
-		e.Error = fmt.Sprintf("the daemon at %s answered %s: is it a rollcalld?", c.socket, a.Status)
+		e.Error = fmt.Sprintf("the server at %s responded with %s; check that it is rollcalld", c.socket, response.Status)
 	}
-	return nil, &APIError{Status: a.StatusCode, Message: e.Error}
+	return nil, &APIError{Status: response.StatusCode, Message: e.Error}
 }
 
-// hungUp reports whether the daemon was reached, and ended before it had answered. How that shows depends on when.
+// hungUp reports whether the daemon accepted the connection but exited before it responded. The exact error depends on
+// the timing, so any failure other than a timeout or a failed dial counts.
 func hungUp(err error) bool {
 	var failed *net.OpError
 	return err != nil && !os.IsTimeout(err) && (!errors.As(err, &failed) || failed.Op != "dial")
 }
 
-// fail tells timeouts, cancellation and a missing daemon apart.
-func (c *Client) fail(ctx context.Context, doing string, err error) error {
-	var wrapped *url.Error // names a URL that means nothing here
+// wrapError adds context to err and classifies it as a timeout, a cancellation or an unreachable daemon.
+func (c *Client) wrapError(ctx context.Context, operation string, err error) error {
+	var wrapped *url.Error // Its message contains a dummy URL, which would confuse users.
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err
 	}
-	what := fmt.Sprintf("%s the daemon at %s", doing, c.socket)
+	what := fmt.Sprintf("%s the daemon at %s", operation, c.socket)
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded) || os.IsTimeout(err):
 		return fmt.Errorf("%s: %w", what, ErrTimeout)
 	case ctx.Err() != nil:
 		return fmt.Errorf("%s: %w", what, ctx.Err())
-	case absent(err):
-		return fmt.Errorf("%s: %w: is rollcalld running, and is this its socket? (%w)", what, ErrUnreachable, cause(err))
+	case isNotListening(err):
+		return fmt.Errorf("%s: %w: check that rollcalld is running and uses this socket (%w)", what, ErrUnreachable, cause(err))
 	}
 	return fmt.Errorf("%s: %w (%w)", what, ErrUnreachable, cause(err))
 }
 
-// cause cuts the dialler's prefix, which repeats the path.
+// cause strips the prefix of a network error, which would repeat the socket's path.
 func cause(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {
 		return op.Err
 	}
 	if strings.HasSuffix(err.Error(), io.ErrUnexpectedEOF.Error()) {
-		return errors.New("it closed the connection")
+		return errors.New("the daemon closed the connection")
 	}
 	return err
 }
 
-// A patient client looks for the next daemon every callAgain. Where none has answered for doubtAfter, nobody says any
-// more that the last view is valid.
+// A client from Patient tries to reconnect every reconnectInterval. If no daemon has responded for invalidateAfter,
+// Watch reports the last view as invalid.
 const (
-	callAgain  = 50 * time.Millisecond
-	doubtAfter = 5 * time.Second
+	reconnectInterval = 50 * time.Millisecond
+	invalidateAfter   = 5 * time.Second
 )
 
-// Watch yields the current view, then the newest whenever something changed; a slow caller
-// misses what came in between. It ends when the context does or the daemon goes away, with
-// the error as its last element. With a patient client it goes on, and yields the last view as
-// one that is not valid where the next daemon takes long to come.
+// Watch yields the current view, and then the latest view after each change. A slow caller skips intermediate views.
+// The sequence ends when ctx is done or the daemon goes away, and its last element is the error.
+//
+// A client from Patient reconnects instead. If that takes more than five seconds, Watch yields the last view again with
+// Valid set to false.
 func (c *Client) Watch(ctx context.Context) iter.Seq2[*Document, error] {
 	return func(yield func(*Document, error) bool) {
 		var last *Document
-		doubtful := func() *Document {
+		invalidated := func() *Document {
 			if last == nil || !last.Valid {
 				return nil
 			}
@@ -264,7 +272,7 @@ func (c *Client) Watch(ctx context.Context) iter.Seq2[*Document, error] {
 			d.Valid, d.LeaseMS = false, 0
 			return &d
 		}
-		for d, err := range lines(ctx, c, func() string { return "watch" }, doubtful) {
+		for d, err := range streamLines(ctx, c, func() string { return "watch" }, invalidated) {
 			if last = d; !yield(d, err) {
 				return
 			}
@@ -272,12 +280,12 @@ func (c *Client) Watch(ctx context.Context) iter.Seq2[*Document, error] {
 	}
 }
 
-// Follow yields the events kept whose number is above since, then each new one. It ends as
-// Watch does.
+// Follow yields the stored events whose number is greater than since, and then each new event. It ends in the same way
+// as Watch.
 func (c *Client) Follow(ctx context.Context, since uint64) iter.Seq2[*EventDocument, error] {
 	return func(yield func(*EventDocument, error) bool) {
 		path := func() string { return "events?follow=1&since=" + strconv.FormatUint(since, 10) }
-		for e, err := range lines[EventDocument](ctx, c, path, nil) {
+		for e, err := range streamLines[EventDocument](ctx, c, path, nil) {
 			if err == nil {
 				since = e.Number
 			}
@@ -288,53 +296,54 @@ func (c *Client) Follow(ctx context.Context, since uint64) iter.Seq2[*EventDocum
 	}
 }
 
-// lines yields what a daemon tells line by line. Path is asked for anew at each daemon. Doubtful, where there is such a
-// thing, is what to yield while the next one does not come; nil: nothing.
-func lines[T any](ctx context.Context, c *Client, path func() string, doubtful func() *T) iter.Seq2[*T, error] {
+// streamLines yields the lines of a streaming response, and reconnects if the client tolerates restarts. It calls path
+// for every connection. If whileDown is not nil, streamLines calls it during a long disconnection and yields any
+// non-nil result.
+func streamLines[T any](ctx context.Context, c *Client, path func() string, whileDown func() *T) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
-		answered := time.Time{} // by a daemon, when it was heard last
+		disconnectedAt := time.Time{} // when the last connection to a daemon ended
 		for {
 			body, err := c.call(ctx, http.MethodGet, path(), nil)
 			if err == nil {
-				enough := false
-				if enough, err = hear(ctx, c, body, yield); enough {
+				stopped := false
+				if stopped, err = yieldLines(ctx, c, body, yield); stopped {
 					return
 				}
-				answered = time.Now()
+				disconnectedAt = time.Now()
 			}
-			if answered.IsZero() || time.Since(answered) >= c.patience || !returns(ctx, err) {
+			if disconnectedAt.IsZero() || time.Since(disconnectedAt) >= c.reconnectTimeout || !isRetryable(ctx, err) {
 				yield(nil, err)
 				return
 			}
-			if doubtful != nil && time.Since(answered) >= doubtAfter {
-				if d := doubtful(); d != nil && !yield(d, nil) {
+			if whileDown != nil && time.Since(disconnectedAt) >= invalidateAfter {
+				if d := whileDown(); d != nil && !yield(d, nil) {
 					return
 				}
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(callAgain):
+			case <-time.After(reconnectInterval):
 			}
 		}
 	}
 }
 
-// returns reports whether an error is of a daemon that may be about to be replaced.
-func returns(ctx context.Context, err error) bool {
+// isRetryable reports whether err may be caused by a restart of the daemon.
+func isRetryable(ctx context.Context, err error) bool {
 	var refused *APIError
 	return ctx.Err() == nil && (errors.Is(err, ErrUnreachable) || errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable)
 }
 
-// hear passes on the lines of one answer, and reports whether that was enough.
-func hear[T any](ctx context.Context, c *Client, body io.ReadCloser, yield func(*T, error) bool) (enough bool, err error) {
+// yieldLines yields each line of one response. It reports whether the caller stopped the iteration.
+func yieldLines[T any](ctx context.Context, c *Client, body io.ReadCloser, yield func(*T, error) bool) (stopped bool, err error) {
 	defer body.Close()
 	s := bufio.NewScanner(body)
-	s.Buffer(nil, answerMax)
+	s.Buffer(nil, maxResponseBytes)
 	s.Split(wholeLines)
 	for s.Scan() {
 		v := new(T)
 		if err := json.Unmarshal(s.Bytes(), v); err != nil {
-			return false, fmt.Errorf("read a line of the daemon at %s: %w", c.socket, err)
+			return false, fmt.Errorf("decode a line from the daemon at %s: %w", c.socket, err)
 		}
 		if !yield(v, nil) {
 			return true, nil
@@ -344,10 +353,10 @@ func hear[T any](ctx context.Context, c *Client, body io.ReadCloser, yield func(
 	if err == nil {
 		err = io.ErrUnexpectedEOF
 	}
-	return false, c.fail(ctx, "go on listening to", err)
+	return false, c.wrapError(ctx, "read the stream from", err)
 }
 
-// wholeLines leaves out a last line that a daemon did not finish.
+// wholeLines is a bufio.SplitFunc that drops an unterminated last line.
 func wholeLines(data []byte, _ bool) (advance int, line []byte, err error) {
 	if i := bytes.IndexByte(data, '\n'); i >= 0 {
 		return i + 1, data[:i], nil

@@ -17,10 +17,11 @@ import (
 	"rollcall/view"
 )
 
-// TestPatientClientGoesOnWithTheNextDaemon: one that is restarted ends no watch, and events are told once each.
-func TestPatientClientGoesOnWithTheNextDaemon(t *testing.T) {
+// TestPatientClientSurvivesRestarts checks that restarts end neither Watch nor Follow, and that each event arrives
+// once.
+func TestPatientClientSurvivesRestarts(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	f := &fake{}
+	f := &fakeSource{}
 	f.install(1)
 	stop := serve(t, f, path)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -58,8 +59,9 @@ func TestPatientClientGoesOnWithTheNextDaemon(t *testing.T) {
 	stop()
 }
 
-// TestPatienceEnds: who never answered is told of at once, and who goes for good after a while.
-func TestPatienceEnds(t *testing.T) {
+// TestPatientClientGivesUp checks that Watch fails promptly if no daemon ever responded, and after the timeout if the
+// daemon does not return.
+func TestPatientClientGivesUp(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
 	listen := func(c *Client, heard func()) (last error) {
 		for _, last = range c.Watch(t.Context()) {
@@ -72,49 +74,49 @@ func TestPatienceEnds(t *testing.T) {
 	if err := listen(NewClient(path).Patient(time.Hour), nil); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("without a daemon: %v", err)
 	}
-	for _, patience := range []time.Duration{0, 200 * time.Millisecond} {
-		stop := serve(t, &fake{doc: sample(1)}, path)
-		if err := listen(NewClient(path).Patient(patience), stop); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("patient for %v: %v", patience, err)
+	for _, reconnectTimeout := range []time.Duration{0, 200 * time.Millisecond} {
+		stop := serve(t, &fakeSource{doc: sample(1)}, path)
+		if err := listen(NewClient(path).Patient(reconnectTimeout), stop); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("with timeout %v: %v", reconnectTimeout, err)
 		}
 	}
 }
 
-// TestLastViewIsDoubtfulWithoutDaemon: while nobody is there to say that it is valid, it is not.
-func TestLastViewIsDoubtfulWithoutDaemon(t *testing.T) {
+// TestWatchInvalidatesViewWithoutDaemon checks that Watch marks the last view as invalid while the daemon is down.
+func TestWatchInvalidatesViewWithoutDaemon(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	stop := serve(t, &fake{doc: sample(7)}, path)
-	var told []bool
+	stop := serve(t, &fakeSource{doc: sample(7)}, path)
+	var reported []bool
 	for d, err := range NewClient(path).Patient(time.Minute).Watch(t.Context()) {
 		if err != nil || d.Epoch != 7 {
 			t.Fatal(d, err)
 		}
-		if told = append(told, d.Valid); !d.Valid {
+		if reported = append(reported, d.Valid); !d.Valid {
 			break
 		}
 		stop()
 	}
-	if len(told) != 2 {
-		t.Errorf("told %v, want the view, and that it is not valid", told)
+	if len(reported) != 2 {
+		t.Errorf("got validity %v, want [true false]", reported)
 	}
 }
 
-// TestQuestionsMeetTheNextDaemon: a question that comes while the daemon is restarted is answered by the next one.
-func TestQuestionsMeetTheNextDaemon(t *testing.T) {
+// TestPatientClientWaitsForStartingDaemon checks that the new daemon answers a request that was made during a restart.
+func TestPatientClientWaitsForStartingDaemon(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
 	stop := make(chan func(), 1)
-	time.AfterFunc(2*callAgain, func() { stop <- serve(t, &fake{doc: sample(7)}, path) })
+	time.AfterFunc(2*reconnectInterval, func() { stop <- serve(t, &fakeSource{doc: sample(7)}, path) })
 	if _, err := NewClient(path).View(t.Context()); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("without patience: %v", err)
+		t.Errorf("default client: %v", err)
 	}
 	if d, err := NewClient(path).Patient(time.Hour).View(t.Context()); err != nil || d.Epoch != 7 {
-		t.Errorf("with patience: %v, %v", d, err)
+		t.Errorf("client from Patient: %v, %v", d, err)
 	}
 	(<-stop)()
 }
 
-// TestDaemonEndsBeforeItAnswers: a patient client asks the next daemon.
-func TestDaemonEndsBeforeItAnswers(t *testing.T) {
+// TestPatientClientRetriesAfterHangUp checks that a request is repeated if the daemon exits before it responds.
+func TestPatientClientRetriesAfterHangUp(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	must.Do(t, err)
@@ -130,9 +132,8 @@ func TestDaemonEndsBeforeItAnswers(t *testing.T) {
 	}
 }
 
-// newer answers as a daemon of a later version would, of which the tests know no more than that it adds fields
-// and states.
-var newer = map[string]string{
+// newerResponses imitates a daemon of a future release, which adds fields and node states.
+var newerResponses = map[string]string{
 	"/v1/view": `{"schema":1,"later":{"x":[1]},"cluster":"tofu","epoch":7,"members":[
 		{"name":"cn001","group":0,"slot":1,"state":"alive","later":1},
 		{"name":"cn002","group":0,"slot":2,"state":"dozing","later":[]}],
@@ -142,7 +143,7 @@ var newer = map[string]string{
 	"/v1/version": `{"version":"9","wire":[1,7],"later":"x"}`,
 }
 
-// TestClientReadsANewerDaemon: while a cluster is upgraded, a client reads of a daemon's answers what it knows.
+// TestClientReadsANewerDaemon checks that a client decodes the parts of a newer daemon's responses that it knows.
 func TestClientReadsANewerDaemon(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
 	l, err := net.Listen("unix", path)
@@ -153,7 +154,7 @@ func TestClientReadsANewerDaemon(t *testing.T) {
 		if of == "/v1/watch" {
 			of = "/v1/view"
 		}
-		body := newer[of]
+		body := newerResponses[of]
 		if r.URL.Query().Get("follow") != "" {
 			body = strings.Trim(body, "[]")
 		}

@@ -67,7 +67,7 @@ func HandleDisks(mux *http.ServeMux, m DiskManager) {
 func (s *Server) diskManager(w http.ResponseWriter) (DiskManager, bool) {
 	m, ok := s.Source.(DiskManager)
 	if !ok {
-		refuse(w, http.StatusNotFound, "this daemon does not manage retained disks")
+		writeError(w, http.StatusNotFound, "this daemon does not manage retained disks")
 	}
 	return m, ok
 }
@@ -79,8 +79,8 @@ func (s *Server) disks(w http.ResponseWriter, r *http.Request, _ url.Values) {
 }
 
 func (s *Server) diskRequest(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	if err := s.entitled(peerOf(r.Context())); err != nil {
-		refuse(w, http.StatusForbidden, "retained disks: %v", err)
+	if err := s.authorizeCommand(peerOf(r.Context())); err != nil {
+		writeError(w, http.StatusForbidden, "retained disks: %v", err)
 		return
 	}
 	if m, ok := s.diskManager(w); ok {
@@ -89,33 +89,33 @@ func (s *Server) diskRequest(w http.ResponseWriter, r *http.Request, _ url.Value
 }
 
 func listDisks(m DiskManager, w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
 	d, err := m.RetainedDisks(ctx)
 	if err != nil {
-		refuse(w, http.StatusConflict, "%v", err)
+		writeError(w, http.StatusConflict, "%v", err)
 		return
 	}
-	write(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }
 
 func changeDisk(m DiskManager, w http.ResponseWriter, r *http.Request) {
-	request, err := strictly[DiskRequest](http.MaxBytesReader(w, r.Body, virtualOrderMax))
+	request, err := decodeStrict[DiskRequest](http.MaxBytesReader(w, r.Body, virtualOrderMax))
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "retained disks: %v", err)
+		writeError(w, http.StatusBadRequest, "retained disks: %v", err)
 		return
 	}
 	if request.Kind != DiskRestore && request.Kind != DiskDelete {
-		refuse(w, http.StatusBadRequest, "retained disks: unknown kind %.80q: use %s or %s", request.Kind, DiskRestore, DiskDelete)
+		writeError(w, http.StatusBadRequest, "retained disks: unknown kind %.80q: use %s or %s", request.Kind, DiskRestore, DiskDelete)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
 	if err := m.ChangeDisk(ctx, *request); err != nil {
-		refuse(w, http.StatusConflict, "%v", err)
+		writeError(w, http.StatusConflict, "%v", err)
 		return
 	}
-	write(w, http.StatusAccepted, map[string]string{"order": request.Kind})
+	writeJSON(w, http.StatusAccepted, map[string]string{"order": request.Kind})
 }
 
 // RetainedDisks lists the retained disks of all hosts.

@@ -1,17 +1,27 @@
-// Package publish hands the current view to the programs of its host, in two ways.
+// Package publish gives the programs on a node access to the cluster's membership view. It offers two interfaces, and
+// contains both the client and the server side of each.
 //
-// The API is HTTP and JSON over a unix socket that everybody may read: a Server answers for
-// a Source (the daemon), a Client asks. The documents below are its contract; fields are
-// only ever added, Schema is raised when the meaning of one changes. So a Client passes over
-// fields that it does not know, and takes states that it does not know for unknown. A Server
-// refuses paths and parameters that it does not know, and names them: what a newer client asks
-// for with one would not be what it gets. Verbs, which change the cluster, need root or the group
-// rollcall.
+// # Shared memory
 //
-// The mapped view is for programs that ask often and want to pay nothing: a Publisher keeps
-// the encoded view in a page of shared memory, a Reader maps it together with the page of the
-// kernel's register, where the lease stands, and answers Valid, Epoch and View from memory,
-// without a system call. Programs in C do so with view/c/rollcall.h.
+// Use a Reader in programs that check membership often, such as MPI and checkpoint libraries. It maps two read-only
+// pages: the view page, in which the daemon's Publisher stores the current view, and the register page, in which the
+// kernel stores the lease. Methods such as Valid, Epoch and Alive then need no system call. Start with reader.go. The
+// header view/c/rollcall.h offers the same interface to C and C++.
 //
-// The text that people read, and hostlists in it, is rendered by Table.
+// A program must act on a view only while the view is valid, which means that the node's lease has not expired. The
+// cluster removes a node only after its lease has expired, so a node that is cut off finds out before the other nodes
+// continue without it.
+//
+// # HTTP API
+//
+// Use a Client in tools and scripts, or to get more than the list of members. The API is JSON over HTTP on a Unix
+// socket. A Server answers requests with data from a Source, which the daemon implements. Start with client.go and
+// document.go. Any local user may read. Commands that change the cluster require root or membership in the group
+// "rollcall". Table formats a view for people.
+//
+// # Compatibility
+//
+// Documents only ever gain fields. Schema would increase if the meaning of a field changed. A Client ignores unknown
+// fields and decodes unknown node states as view.Unknown. A Server, in contrast, rejects unknown paths, parameters and
+// request fields, because ignoring them would not give a newer client what it asked for.
 package publish

@@ -8,50 +8,53 @@ import (
 	"rollcall/view"
 )
 
-// Schema is the version of the documents' meaning.
+// Schema is the version of the API's documents. It changes only if the meaning of a field changes. Each document
+// carries it in its Schema field.
 const Schema = 1
 
-// DefaultSocket is where the daemon's API listens unless configured otherwise.
+// DefaultSocket is the path of the daemon's API socket unless the configuration sets another.
 const DefaultSocket = "/run/rollcall/rollcall.sock"
 
-// Document is a view as users get it. Equal (Instance, Epoch) means equal Hash on every
-// node; everything beside Members' names, groups, slots and incarnations is this node's own
-// knowledge.
+// Document is a view as the API returns it. Nodes that report the same Instance and Epoch also report the same Hash.
+// The name, group, slot and incarnation of each member of the view are agreed. All other information is the local
+// node's own knowledge.
 type Document struct {
 	Schema   int       `json:"schema"`
 	Cluster  string    `json:"cluster"`
-	Instance uint32    `json:"instance"` // 0: no view was ever installed
+	Instance uint32    `json:"instance"` // the lifetime of the cluster; 0 if the node has never installed a view
 	Epoch    uint64    `json:"epoch"`
-	Hash     string    `json:"hash"` // of the agreed content, 16 hex digits
+	Hash     string    `json:"hash"` // the hash of the agreed part, as 16 hex digits
 	Leader   string    `json:"leader"`
-	Valid    bool      `json:"valid"`    // the lease runs
-	LeaseMS  int64     `json:"lease_ms"` // what remains of it, 0 when it ended
-	At       time.Time `json:"at"`       // installed here, wall clock
-	MonoNS   uint64    `json:"mono_ns"`  // installed here, CLOCK_MONOTONIC
-	Members  []Member  `json:"members"`  // the view's, then others that are known
-	Counts   Counts    `json:"counts"`   // of Members, every state listed
+	Valid    bool      `json:"valid"`    // whether the node may act on the view, because it holds a lease
+	LeaseMS  int64     `json:"lease_ms"` // the remaining lease in milliseconds; 0 if it has expired
+	At       time.Time `json:"at"`       // when this node installed the view, by its wall clock
+	MonoNS   uint64    `json:"mono_ns"`  // when this node installed the view, by CLOCK_MONOTONIC
+	Members  []Member  `json:"members"`  // the members of the view, followed by all other known nodes
+	Counts   Counts    `json:"counts"`   // the number of nodes in each state, including zero counts
 
 	// GracePeriodMS is the cluster's grace_period in milliseconds. It is nil if the daemon's release has no grace
 	// period. Use the method GracePeriod.
 	GracePeriodMS *int64 `json:"grace_period_ms,omitempty"`
 
-	// Told is, in a stream, when the line was made, by the wall clock of the node asked: for readers that may be late.
+	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
+	// it to detect an outdated line. It is zero outside streams.
 	Told time.Time `json:"told,omitzero"`
 
-	// Changes means, in a stream of changes, that Members has only those that are new or differ from the line before;
-	// Counts is of all.
+	// Changes is true if Members contains only the nodes that are new or have changed since the previous line. This
+	// happens only in a stream of changes. Counts still covers all nodes.
 	Changes bool `json:"changes,omitempty"`
 }
 
-// Member is one node in a Document. Only those with an incarnation are in the view.
+// Member describes one node in a Document. The node is in the view if and only if Incarnation is set.
 type Member struct {
-	Name        string     `json:"name"`
-	Group       uint16     `json:"group"`
-	Slot        uint16     `json:"slot"`
-	State       view.State `json:"state"`
-	Since       time.Time  `json:"since,omitzero"`        // in this state, by this node's clock; left out: not known
-	Incarnation string     `json:"incarnation,omitempty"` // 16 hex digits
-	Expected    *Expected  `json:"expected,omitempty"`    // to be down, now or soon
+	Name  string     `json:"name"`
+	Group uint16     `json:"group"`
+	Slot  uint16     `json:"slot"`
+	State view.State `json:"state"`
+	// when the node entered State, by the local clock; zero if unknown
+	Since       time.Time `json:"since,omitzero"`
+	Incarnation string    `json:"incarnation,omitempty"` // view.Identity.Incarnation, as 16 hex digits
+	Expected    *Expected `json:"expected,omitempty"`    // the announced maintenance of the node, or nil
 
 	// Boot is the boot identity of the node's host, as 8 hex digits. It changes only when the host reboots, whereas
 	// Incarnation also changes when the node rejoins after an outage. It is empty if the node is not in the view, or if
@@ -62,11 +65,11 @@ type Member struct {
 	Outage *Expected `json:"outage,omitempty"`
 }
 
-// NewDocument describes v. State tells how a member fares; nil means that all are alive.
-// Others are known nodes that are not in the view: gone, left, joining, absent. A nil v
-// gives the document of a node that has no view yet.
+// NewDocument builds the Document for v. The function state returns the state of each member. If it is nil, all members
+// are alive. The list others contains the known nodes that are not in the view. If v is nil, the document describes a
+// node that has no view yet.
 //
-// The caller fills in Cluster where v is nil, and Valid, LeaseMS, At and MonoNS.
+// The caller must fill in Valid, LeaseMS, At and MonoNS, and also Cluster if v is nil.
 func NewDocument(v *view.View, state func(view.Identity) view.State, others []Member) Document {
 	d := Document{Schema: Schema, Hash: Hex(0), Members: []Member{}}
 	if v != nil {
@@ -99,10 +102,11 @@ func bootOf(m view.Identity) string {
 	return fmt.Sprintf("%08x", m.Boot())
 }
 
-// Counts tells how many members are in each state.
+// Counts holds the number of nodes in each state.
 type Counts map[view.State]int
 
-// UnmarshalJSON counts those in states that only a newer daemon knows as unknown, as State does.
+// UnmarshalJSON implements json.Unmarshaler. It counts nodes in unrecognized states as view.Unknown, as view.State
+// does.
 func (c *Counts) UnmarshalJSON(b []byte) error {
 	var named map[string]int
 	if err := json.Unmarshal(b, &named); err != nil {
@@ -119,7 +123,7 @@ func (c *Counts) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Count tells how many members are in each state; every state has an entry.
+// Count returns the number of members in each state. The result has an entry for every state.
 func Count(members []Member) Counts {
 	counts := make(Counts, view.States)
 	for s := range view.States {
@@ -131,181 +135,205 @@ func Count(members []Member) Counts {
 	return counts
 }
 
-// Hex gives hashes, digests and incarnations as documents show them: 16 hex digits.
+// Hex formats a hash, digest or incarnation as 16 hex digits, which is the form used in documents.
 func Hex(v uint64) string { return fmt.Sprintf("%016x", v) }
 
-// RoleOther is the role of a node in a group that is not its own.
+// RoleOther is the value of GroupDocument.Role for a group to which the local node does not belong.
 const RoleOther = "other"
 
-// GroupDocument is a group as this node's register and, where it leads, its tally show it.
+// GroupDocument describes one group slot by slot, based on the local node's register (its Paxos acceptor state). It is
+// most detailed on the group's leader, which receives every member's heartbeat replies.
 type GroupDocument struct {
-	Schema    int          `json:"schema"`
-	Cluster   string       `json:"cluster"`
-	Instance  uint32       `json:"instance"`
-	Level     uint8        `json:"level"`
-	Group     uint16       `json:"group"`
-	Name      string       `json:"name,omitempty"`
-	Role      string       `json:"role"` // of this node there; other: it is not this node's group
-	Leader    string       `json:"leader"`
-	Ballot    string       `json:"ballot"` // promised: generation.term.slot
-	Accepted  uint64       `json:"accepted"`
+	Schema   int    `json:"schema"`
+	Cluster  string `json:"cluster"`
+	Instance uint32 `json:"instance"`
+	Level    uint8  `json:"level"`
+	Group    uint16 `json:"group"`
+	Name     string `json:"name,omitempty"`
+	Role     string `json:"role"` // the local node's role in the group, or RoleOther
+	Leader   string `json:"leader"`
+	Ballot   string `json:"ballot"` // the highest ballot promised, as generation.term.slot
+	// Accepted is the sequence number of the last view that the node voted for.
+	Accepted uint64 `json:"accepted"`
+	// Committed is the sequence number of the last view that the node knows to be decided.
 	Committed uint64       `json:"committed"`
-	Roster    string       `json:"roster"`             // newest version held, 16 hex digits
-	Round     uint64       `json:"round"`              // of the last beat taken
-	Quorum    int          `json:"quorum"`             // votes needed to go on
-	Key       string       `json:"key"`                // id of the key that signs this node's frames
-	NextKey   string       `json:"next_key,omitempty"` // id of the one that is to, once all members hold it
+	Roster    string       `json:"roster"`             // the version of the node's latest roster, as 16 hex digits
+	Round     uint64       `json:"round"`              // the round of the last heartbeat received
+	Quorum    int          `json:"quorum"`             // the number of votes that the group needs to make progress
+	Key       string       `json:"key"`                // the ID of the key that signs this node's frames
+	NextKey   string       `json:"next_key,omitempty"` // the ID of the key that will sign once all members hold it
 	Members   []GroupEntry `json:"members"`
 }
 
-// GroupEntry is one slot of a group. What only a leader hears is zero elsewhere.
+// GroupEntry describes one slot of a group. The fields that come from heartbeat replies are filled in only on the
+// group's leader. "Echo" means heartbeat reply, and "agent" means the daemon.
 type GroupEntry struct {
 	Name        string     `json:"name"`
 	Slot        uint16     `json:"slot"`
 	State       view.State `json:"state"`
-	Since       time.Time  `json:"since,omitzero"` // as in Member
+	Since       time.Time  `json:"since,omitzero"` // see Member.Since
 	Incarnation string     `json:"incarnation"`
 	Addresses   []string   `json:"addresses"`
-	Missed      int        `json:"missed"`                 // rounds unanswered then
-	EchoAgeMS   int64      `json:"echo_age_ms"`            // of the last answer, as known a second ago; -1: none heard
-	AgentAgeMS  int64      `json:"agent_age_ms"`           // for which its agent was silent beyond its sleep; -1: always
-	AgentExited bool       `json:"agent_exited,omitempty"` // its process is no more, as its kernel noticed
-	Relayed     bool       `json:"relayed,omitempty"`      // its newest answer came through another member only
-	RTTNS       uint64     `json:"rtt_ns"`
-	Accepted    uint64     `json:"accepted"`
-	Committed   uint64     `json:"committed"`
-	Keys        []string   `json:"keys"`                 // ids of the keys that it holds
-	LostRails   []string   `json:"lost_rails,omitempty"` // interfaces here that bring nothing from it, while others do
+	// the number of rounds missed since the member's last reply
+	Missed int `json:"missed"`
+	// the age of the last reply, up to a second out of date; -1 if unknown
+	EchoAgeMS   int64 `json:"echo_age_ms"`
+	AgentAgeMS  int64 `json:"agent_age_ms"`           // how long the member's daemon is overdue; -1 if unknown
+	AgentExited bool  `json:"agent_exited,omitempty"` // whether the member's kernel has seen its daemon exit
+	// whether the last reply arrived only through another member
+	Relayed   bool     `json:"relayed,omitempty"`
+	RTTNS     uint64   `json:"rtt_ns"`
+	Accepted  uint64   `json:"accepted"`
+	Committed uint64   `json:"committed"`
+	Keys      []string `json:"keys"` // the IDs of the keys that the member holds
+	// the local interfaces that do not reach the member, although another does
+	LostRails []string `json:"lost_rails,omitempty"`
 }
 
-// NodeDocument is all that the node asked knows of one node.
+// NodeDocument contains everything that the local node knows about one node.
 type NodeDocument struct {
 	Schema  int    `json:"schema"`
 	Cluster string `json:"cluster"`
 	Group   uint16 `json:"group"`
-	// Role is leader (of the cluster, or of its group where the node asked is of the same) | member; empty: it is
-	// not in the view.
+	// Role is "leader" for the cluster leader and for the leader of the local node's group, and "member" for any other
+	// node in the view. It is empty for a node that is not in the view.
 	Role string `json:"role"`
 	GroupEntry
-	Expected *Expected       `json:"expected,omitempty"` // to be down, now or soon
-	Outage   *Expected       `json:"outage,omitempty"`   // as in Member
-	Boot     string          `json:"boot,omitempty"`     // as in Member
-	RPC      string          `json:"rpc,omitempty"`      // where its daemon is called
-	Wire     [2]int          `json:"wire"`               // oldest and newest frame version it speaks; 0: not heard
-	Own      *StatusDocument `json:"own,omitempty"`      // where it is the node asked
-	Denied   *Denied         `json:"refused,omitempty"`  // likewise
-	Events   []EventDocument `json:"events"`             // kept of it, the oldest first
+	Expected *Expected `json:"expected,omitempty"` // see Member.Expected
+	Outage   *Expected `json:"outage,omitempty"`   // see Member.Outage
+	Boot     string    `json:"boot,omitempty"`     // see Member.Boot
+	RPC      string    `json:"rpc,omitempty"`      // the RPC address of the node's daemon
+	// the oldest and newest frame version that the node supports; 0 if unknown
+	Wire   [2]int          `json:"wire"`
+	Own    *StatusDocument `json:"own,omitempty"`     // the status, for the local node only
+	Denied *Denied         `json:"refused,omitempty"` // the rejected traffic, for the local node only
+	Events []EventDocument `json:"events"`            // the stored events about the node, oldest first
 }
 
-// Denied is what a node was sent and did not serve, as StatsDocument counts it.
+// Denied counts the frames and RPCs that a node has rejected. The counters are the same as in StatsDocument.
 type Denied struct {
-	Frames map[string]uint64 `json:"frames"` // by reason, those that never happened left out
+	Frames map[string]uint64 `json:"frames"` // the nonzero counters, by reason
 	Calls  uint64            `json:"calls"`
 }
 
-// StatusDocument is what a node says of itself.
+// StatusDocument describes the local node and its daemon.
 type StatusDocument struct {
-	Schema      int       `json:"schema"`
-	Cluster     string    `json:"cluster"`
-	Node        string    `json:"node"`
-	Role        string    `json:"role"`     // absent | joining | follower | deputy | candidate | leader | left
-	Instance    uint32    `json:"instance"` // of the view installed last, 0: none yet
-	Epoch       uint64    `json:"epoch"`
-	Leader      string    `json:"leader"`
-	Slot        uint16    `json:"slot"`
-	Incarnation string    `json:"incarnation"`
-	Awaiting    string    `json:"awaiting"`            // what it waits for, or the cluster lacks; empty: nothing
-	Waiting     int       `json:"waiting"`             // nodes beside founders that wait for a cluster
-	Places      []Place   `json:"places"`              // in groups above its own
-	Unreached   []Call    `json:"unreached,omitempty"` // daemons that this one called in vain of late
-	Valid       bool      `json:"valid"`
-	LeaseMS     int64     `json:"lease_ms"`
-	Roster      string    `json:"roster"` // version, 16 hex digits
-	Key         string    `json:"key"`    // id of the key that signs this node's frames
-	Keys        []string  `json:"keys"`   // ids of the keys that it holds
-	Profile     string    `json:"profile"`
-	IntervalUS  int64     `json:"interval_us"`
-	Rounds      int       `json:"rounds"`
-	Plane       string    `json:"plane"`  // kernel | socket; empty while an interface is missing
-	Attach      string    `json:"attach"` // native | tc | generic | socket
-	Transport   string    `json:"transport"`
-	Interface   string    `json:"interface"`
-	Address     string    `json:"address"`
-	Rails       []Rail    `json:"rails,omitempty"` // the first has Interface, Address and Attach
-	Adopted     bool      `json:"adopted"`         // pinned state of an earlier daemon was taken over
-	PinDir      string    `json:"pin_dir,omitempty"`
-	Refused     []string  `json:"refused,omitempty"`  // better ways to attach, and why not
-	Warnings    []string  `json:"warnings,omitempty"` // what keeps a promise from holding here, and what to do
-	Warning     string    `json:"warning,omitempty"`  // the first of them
-	Amiss       []string  `json:"amiss,omitempty"`    // virtual machines that should run here and do not, with the reason
-	Pacing      Pacing    `json:"pacing"`
-	PID         int       `json:"pid"`
-	Realtime    bool      `json:"realtime"` // SCHED_RR
-	Locked      bool      `json:"locked"`   // memory locked
-	Started     time.Time `json:"started"`
-	Version     string    `json:"version"`
-	Socket      string    `json:"socket"`
-	Config      string    `json:"config,omitempty"`
+	Schema  int    `json:"schema"`
+	Cluster string `json:"cluster"`
+	Node    string `json:"node"`
+	// Role is absent, joining, follower, deputy, candidate, leader or left. A deputy is a follower that is probing a
+	// silent leader.
+	Role        string `json:"role"`
+	Instance    uint32 `json:"instance"` // the instance of the last installed view; 0 if there is none
+	Epoch       uint64 `json:"epoch"`
+	Leader      string `json:"leader"`
+	Slot        uint16 `json:"slot"`
+	Incarnation string `json:"incarnation"`
+	// Awaiting explains to people what the node is waiting for, or what the cluster lacks. It is empty if all is well.
+	// Programs must use AwaitingCode instead.
+	Awaiting string `json:"awaiting"`
+	// the number of nodes, excluding founders, that wait for the cluster to bootstrap
+	Waiting    int      `json:"waiting"`
+	Places     []Place  `json:"places"`              // the node's memberships above level 0
+	Unreached  []Call   `json:"unreached,omitempty"` // the daemons to which RPCs have recently failed
+	Valid      bool     `json:"valid"`
+	LeaseMS    int64    `json:"lease_ms"`
+	Roster     string   `json:"roster"` // the version of the node's roster, as 16 hex digits
+	Key        string   `json:"key"`    // the ID of the key that signs this node's frames
+	Keys       []string `json:"keys"`   // the IDs of the keys that this node holds
+	Profile    string   `json:"profile"`
+	IntervalUS int64    `json:"interval_us"`
+	Rounds     int      `json:"rounds"`
+	// the data plane, "kernel" or "socket"; empty until the daemon has opened it
+	Plane     string `json:"plane"`
+	Attach    string `json:"attach"` // the attach mode: "native", "tc", "generic" or "socket"
+	Transport string `json:"transport"`
+	Interface string `json:"interface"`
+	Address   string `json:"address"`
+	// all interfaces in use; Interface, Address and Attach describe the first
+	Rails []Rail `json:"rails,omitempty"`
+	// whether the daemon took over the pinned state of a previous daemon
+	Adopted bool   `json:"adopted"`
+	PinDir  string `json:"pin_dir,omitempty"`
+	// the preferred attach modes that failed, each with its reason
+	Refused []string `json:"refused,omitempty"`
+	// the problems that weaken a guarantee on this node, each with its remedy
+	Warnings []string `json:"warnings,omitempty"`
+	Warning  string   `json:"warning,omitempty"` // the first element of Warnings
+	// the VMs that should be running on this host but are not, each with its reason
+	Amiss    []string  `json:"amiss,omitempty"`
+	Pacing   Pacing    `json:"pacing"`
+	PID      int       `json:"pid"`
+	Realtime bool      `json:"realtime"` // whether the daemon runs under SCHED_RR
+	Locked   bool      `json:"locked"`   // whether the daemon's memory is locked
+	Started  time.Time `json:"started"`
+	Version  string    `json:"version"`
+	Socket   string    `json:"socket"`
+	Config   string    `json:"config,omitempty"`
 
-	// Virtual: the node is a machine of a virtual cluster. That has names for more machines than may ever come: who is
-	// absent is not missing.
+	// Virtual is true if the node is a VM in a virtual cluster. The configuration of a virtual cluster names more VMs
+	// than may ever be created, so absent nodes do not indicate a problem there.
 	Virtual bool `json:"virtual,omitempty"`
 
-	// AwaitingCode is the case of Awaiting, for programs. The manual lists them all.
+	// AwaitingCode is a stable code for the reason in Awaiting. The codes are listed in docs/reference/status-codes.md.
 	AwaitingCode string `json:"awaiting_code,omitempty"`
 
-	// AwaitingSince is when a daemon that cannot begin yet began to wait for what Awaiting says.
+	// AwaitingSince is when the daemon began to wait. It is set only while the daemon is unable to start.
 	AwaitingSince time.Time `json:"awaiting_since,omitzero"`
 }
 
-// Call is an address at which a daemon was called in vain.
+// Call describes a daemon to which RPCs are failing. Why is the error, and Since is when the failures began.
 type Call struct {
-	Node    string    `json:"node,omitempty"` // where the address tells
+	Node    string    `json:"node,omitempty"` // the node's name, if it can be derived from Address
 	Address string    `json:"address"`
 	Why     string    `json:"why"`
 	Since   time.Time `json:"since"`
 }
 
-// Place is a node's part in a group above its own.
+// Place describes a node's membership in a group above level 0.
 type Place struct {
-	Level    uint8  `json:"level"`
-	Group    uint16 `json:"group"`
-	Slot     uint16 `json:"slot"`
-	Seat     bool   `json:"seat"` // it votes there; else it tells what the group that it leads decided
-	Role     string `json:"role"` // as in StatusDocument
+	Level uint8  `json:"level"`
+	Group uint16 `json:"group"`
+	Slot  uint16 `json:"slot"`
+	// Seat is true if the node is a voter at this level. Otherwise it represents the group that it leads.
+	Seat     bool   `json:"seat"`
+	Role     string `json:"role"` // see StatusDocument.Role
 	Leader   string `json:"leader"`
 	Awaiting string `json:"awaiting"`
 
-	AwaitingCode string `json:"awaiting_code,omitempty"` // as in StatusDocument
+	AwaitingCode string `json:"awaiting_code,omitempty"` // see StatusDocument.AwaitingCode
 }
 
-// Rail is how one of a node's interfaces fares.
+// Rail describes the status of one of the network interfaces that a node uses for heartbeats.
 type Rail struct {
 	Interface string `json:"interface"`
 	Address   string `json:"address"`
 	Attach    string `json:"attach"`
-	// LostTo are those who are heard by other rails only: by a leader its members, else this node by its leader.
+	// LostTo lists the nodes that can communicate only on other rails. A leader lists all such members. Any other node
+	// can list only itself.
 	LostTo []string `json:"lost_to,omitempty"`
 }
 
-// Pacing says who keeps the beat when this node leads. Of the kernel's clock, which ticks while
-// it does, all but Pacer, Refused and CPU.
+// Pacing describes the timer that sends heartbeats while this node is a leader. All fields except Pacer, Refused and
+// CPU refer to the in-kernel clock, which runs only while the node is a leader.
 type Pacing struct {
-	Pacer      string `json:"pacer"`             // kernel | thread
-	Refused    string `json:"refused,omitempty"` // why it is not the kernel
+	Pacer      string `json:"pacer"`             // the sender of heartbeats, "kernel" or "thread"
+	Refused    string `json:"refused,omitempty"` // the reason why the kernel is not the sender
 	Ticking    bool   `json:"ticking"`
-	CPU        int    `json:"cpu"` // where the clock ticked last, or the thread sent a beat; -1: it never did
+	CPU        int    `json:"cpu"` // the CPU of the last tick or heartbeat; -1 if there was none
 	Ticks      uint64 `json:"ticks"`
-	IntervalUS int64  `json:"interval_us"` // between ticks
-	LateUS     int64  `json:"late_us"`     // of the last tick
-	LatestUS   int64  `json:"latest_us"`   // the worst since it was started
-	Lost       uint64 `json:"lost"`        // of its frames, two of which go round; they were replaced
+	IntervalUS int64  `json:"interval_us"` // the time between ticks
+	LateUS     int64  `json:"late_us"`     // the delay of the last tick
+	LatestUS   int64  `json:"latest_us"`   // the longest delay since the clock was started
+	// how often one of the clock's two circulating frames was lost and replaced
+	Lost uint64 `json:"lost"`
 
-	Levels []PacedLevel `json:"levels"` // that this node leads, on the kernel plane
+	Levels []PacedLevel `json:"levels"` // the levels that this node leads, on the kernel data plane only
 }
 
-// PacedLevel tells who sent the beats of a level: the kernel since the node's incarnation, the daemon's
-// thread, which sends those that a decision cannot wait for, since it started.
+// PacedLevel counts the heartbeats sent at one level. Kernel counts those that the kernel has sent during the node's
+// current incarnation. Thread counts those that the daemon has sent since it started, which it does when a decision
+// cannot wait for the next tick.
 type PacedLevel struct {
 	Level      uint8  `json:"level"`
 	IntervalUS int64  `json:"interval_us"`
@@ -313,105 +341,114 @@ type PacedLevel struct {
 	Thread     uint64 `json:"thread"`
 }
 
-// EventDocument is one thing that happened, as this node saw it; a view change is one with
-// kind "installed". Times in ns are of CLOCK_BOOTTIME, 0 where none applies: AtNS and InstallNS of
-// this host's, those of evidence, verdict and commit of the Leader's host, which is asked for what it
-// alone knows. Where it did not answer, that is empty.
+// EventDocument describes one event as the local node saw it. A view change has the kind "installed".
+//
+// Fields that end in NS are CLOCK_BOOTTIME readings in nanoseconds, or 0 if they do not apply. AtNS and InstallNS use
+// the local clock. The times of the evidence, verdict and commit use the clock of Leader. The daemon asks the leader
+// for these details, and they stay empty if the leader does not respond.
 type EventDocument struct {
-	Number         uint64     `json:"number"` // grows with each event, also from one daemon of the host to the next
-	Kind           string     `json:"kind"`
-	At             time.Time  `json:"at"` // wall clock
-	AtNS           uint64     `json:"at_ns"`
-	Node           string     `json:"node"` // who saw it
-	Instance       uint32     `json:"instance"`
-	Level          uint8      `json:"level"` // of the group that it is about
-	Group          uint16     `json:"group"` // its number in that level
-	Top            bool       `json:"top"`   // it is the top group, whose numbers are the epochs
-	From           uint64     `json:"from"`  // number before
-	To             uint64     `json:"to"`    // number after
-	Hash           string     `json:"hash,omitempty"`
-	Ballot         string     `json:"ballot"` // generation.term.slot
-	Leader         string     `json:"leader"`
-	Joined         []string   `json:"joined,omitempty"`
-	Removed        []string   `json:"removed,omitempty"`
-	Suspected      []string   `json:"suspected,omitempty"` // silent, and in the view still
-	Rail           string     `json:"rail,omitempty"`      // this node's, on the rail that Nodes lost, or have back
-	Nodes          []string   `json:"nodes,omitempty"`     // also who is kept out, or let in again
+	// the event's sequence number, which increases even across daemon restarts
+	Number    uint64    `json:"number"`
+	Kind      string    `json:"kind"`
+	At        time.Time `json:"at"` // the wall-clock time of the event
+	AtNS      uint64    `json:"at_ns"`
+	Node      string    `json:"node"` // the node that observed the event
+	Instance  uint32    `json:"instance"`
+	Level     uint8     `json:"level"` // the level of the group that the event concerns
+	Group     uint16    `json:"group"` // the number of that group within its level
+	Top       bool      `json:"top"`   // whether it is the top group, so that From and To are epochs
+	From      uint64    `json:"from"`  // the view's sequence number before the event
+	To        uint64    `json:"to"`    // the view's sequence number after the event
+	Hash      string    `json:"hash,omitempty"`
+	Ballot    string    `json:"ballot"` // the ballot, as generation.term.slot
+	Leader    string    `json:"leader"`
+	Joined    []string  `json:"joined,omitempty"`
+	Removed   []string  `json:"removed,omitempty"`
+	Suspected []string  `json:"suspected,omitempty"` // the nodes that are silent but still in the view
+	// the local interface of the rail that Nodes lost or regained
+	Rail string `json:"rail,omitempty"`
+	// the nodes that a rail, probation or quarantine event concerns
+	Nodes          []string   `json:"nodes,omitempty"`
 	Why            string     `json:"why,omitempty"`
 	Evidence       []Evidence `json:"evidence,omitempty"`
-	RoundsUsed     int        `json:"rounds_used"`      // message rounds until it was decided
-	LastEvidenceNS uint64     `json:"last_evidence_ns"` // the first missed round left
-	VerdictNS      uint64     `json:"verdict_ns"`       // the removal was decided on
-	CommitNS       uint64     `json:"commit_ns"`        // the votes were complete
-	InstallNS      uint64     `json:"install_ns"`       // this node installed the view
+	RoundsUsed     int        `json:"rounds_used"`      // the number of rounds needed to decide the view
+	LastEvidenceNS uint64     `json:"last_evidence_ns"` // when the first missed heartbeat was sent
+	VerdictNS      uint64     `json:"verdict_ns"`       // when the leader decided to propose the removal
+	CommitNS       uint64     `json:"commit_ns"`        // when a quorum had voted for the view
+	InstallNS      uint64     `json:"install_ns"`       // when this node installed the view
 }
 
-// Evidence is why a member was removed.
+// Evidence records why the leader removed a member.
 type Evidence struct {
 	Name       string `json:"name"`
 	Slot       uint16 `json:"slot"`
-	LastEchoNS uint64 `json:"last_echo_ns"`   // arrival of its last answer; 0: none
-	Missed     int    `json:"missed"`         // rounds it left unanswered while others answered
-	Left       bool   `json:"left,omitempty"` // it said goodbye
+	LastEchoNS uint64 `json:"last_echo_ns"`   // when the member's last reply arrived; 0 if none did
+	Missed     int    `json:"missed"`         // the number of rounds that it missed while other members replied
+	Left       bool   `json:"left,omitempty"` // whether the member left gracefully
 	Why        string `json:"why"`
 
-	Round    uint64    `json:"round,omitempty"`    // the newest when the removal was decided on
-	Answered uint64    `json:"answered,omitempty"` // the newest that it answered; 0: none under this leader
-	Rails    [4]uint64 `json:"rails,omitzero"`     // … by each rail, where there are several
-	Relayed  bool      `json:"relayed,omitempty"`  // that answer came through another member only
-	Through  string    `json:"through,omitempty"`  // who else asked it in the newest round, folded
+	Round    uint64 `json:"round,omitempty"`    // the latest round when the leader decided to remove it
+	Answered uint64 `json:"answered,omitempty"` // the latest round that it answered; 0 if none under this leader
+	// the latest round that it answered on each rail, if there are several
+	Rails   [4]uint64 `json:"rails,omitzero"`
+	Relayed bool      `json:"relayed,omitempty"` // whether that reply arrived only through another member
+	Through string    `json:"through,omitempty"` // the hostlist of members that relayed heartbeats to it in Round
 }
 
-// StatsDocument is what the node and its daemon have done since they started. Counters only
-// grow; those of frames outlive the daemon.
+// StatsDocument contains the counters of a node, which only increase. The counters in Frames survive a restart of the
+// daemon, and the rest start at zero.
 type StatsDocument struct {
 	Schema      int               `json:"schema"`
 	Node        string            `json:"node"`
 	Plane       string            `json:"plane"`
-	MonoNS      uint64            `json:"mono_ns"` // when this was read, CLOCK_MONOTONIC
-	Frames      map[string]uint64 `json:"frames"`  // by reason
-	Wakes       uint64            `json:"wakes"`   // returns of the driving thread from its wait
+	MonoNS      uint64            `json:"mono_ns"` // when the counters were read, by CLOCK_MONOTONIC
+	Frames      map[string]uint64 `json:"frames"`  // received frames, by outcome (see rules.Reason)
+	Wakes       uint64            `json:"wakes"`   // wake-ups of the daemon's event loop
 	Steps       uint64            `json:"steps"`
-	Sent        uint64            `json:"sent"`          // frames
-	Letters     uint64            `json:"messages"`      // to other daemons
-	Taken       uint64            `json:"calls_taken"`   // of other daemons
+	Sent        uint64            `json:"sent"`          // frames sent by the daemon
+	Letters     uint64            `json:"messages"`      // messages sent to other daemons
+	Taken       uint64            `json:"calls_taken"`   // RPCs accepted from other daemons
 	Denied      uint64            `json:"calls_refused"` // without the cluster's key, not understood, or under overload
-	Failed      uint64            `json:"calls_failed"`  // to other daemons
-	Views       uint64            `json:"views"`         // installed
+	Failed      uint64            `json:"calls_failed"`  // failed RPCs to other daemons
+	Views       uint64            `json:"views"`         // views installed
 	Voluntary   uint64            `json:"context_switches_voluntary"`
 	Involuntary uint64            `json:"context_switches_involuntary"`
 	UserUS      int64             `json:"cpu_user_us"`
 	SystemUS    int64             `json:"cpu_system_us"`
 
-	// MachineFrames are those that this host's virtual machines sent, as known a minute ago: passed, strange (dropped,
-	// since they came from other addresses), closed (dropped, since the host's lease had ended), and frozen (dropped,
-	// since the machine had just been paused).
+	// MachineFrames counts the frames that this host's VMs have sent. It can be up to a minute out of date. Its keys
+	// are:
+	//
+	//   - "passed": The frame was forwarded.
+	//   - "strange": The frame was dropped because its source address was spoofed.
+	//   - "closed": The frame was dropped because the host's lease had expired.
+	//   - "frozen": The frame was dropped because the VM had just been paused.
 	MachineFrames map[string]uint64 `json:"machine_frames,omitempty"`
 }
 
-// VersionDocument says what is running.
+// VersionDocument identifies the software that a node runs.
 type VersionDocument struct {
 	Version string `json:"version"`
 	Commit  string `json:"commit,omitempty"`
 	Go      string `json:"go"`
 	Kernel  string `json:"kernel"`
-	Wire    [2]int `json:"wire"`   // oldest and newest frame version spoken
-	Schema  int    `json:"schema"` // of the documents
+	Wire    [2]int `json:"wire"`   // the oldest and newest frame version that the daemon supports
+	Schema  int    `json:"schema"` // the value of the constant Schema
 }
 
-// DiffDocument is what changed from one epoch to another of the same instance.
+// DiffDocument lists the names of the nodes that changed between two epochs of the same instance.
 type DiffDocument struct {
 	Schema    int      `json:"schema"`
 	Cluster   string   `json:"cluster"`
 	Instance  uint32   `json:"instance"`
-	From      uint64   `json:"from"` // epoch
+	From      uint64   `json:"from"` // the epoch to compare with To
 	To        uint64   `json:"to"`
 	Joined    []string `json:"joined"`
 	Removed   []string `json:"removed"`
-	Restarted []string `json:"restarted"` // in both, with another incarnation or place
+	Restarted []string `json:"restarted"` // the nodes in both views whose incarnation, group or slot changed
 }
 
-// NewDiff describes the way from one view to another.
+// NewDiff builds the DiffDocument for two views. Neither may be nil.
 func NewDiff(from, to *view.View) DiffDocument {
 	names := func(list []view.Identity) []string {
 		names := []string{}
@@ -427,21 +464,22 @@ func NewDiff(from, to *view.View) DiffDocument {
 	}
 }
 
-// VerifyDocument is what all daemons said, asked at one moment, of their views.
+// VerifyDocument is the result of asking all daemons for their views at about the same time. Asked is the number of
+// daemons, and Silent lists those that did not respond.
 type VerifyDocument struct {
 	Schema  int       `json:"schema"`
 	Cluster string    `json:"cluster"`
 	Asked   int       `json:"asked"`
-	Agree   bool      `json:"agree"` // no two that answered hold different content for the same instance and epoch
-	Views   []Verdict `json:"views"` // the newest first
+	Agree   bool      `json:"agree"` // false if two daemons hold different views for the same instance and epoch
+	Views   []Verdict `json:"views"` // the distinct views, newest first
 	Silent  []string  `json:"silent"`
 }
 
-// Verdict is one content that daemons hold.
+// Verdict identifies one view and lists the nodes that hold it.
 type Verdict struct {
 	Instance uint32   `json:"instance"`
 	Epoch    uint64   `json:"epoch"`
 	Hash     string   `json:"hash"`
-	Valid    bool     `json:"valid"` // their leases run
+	Valid    bool     `json:"valid"` // whether these nodes hold a lease
 	Nodes    []string `json:"nodes"`
 }

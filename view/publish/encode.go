@@ -58,11 +58,11 @@ func (d Document) fingerprint() (sum [sha256.Size]byte, err error) {
 func (s *Server) view(w http.ResponseWriter, _ *http.Request, _ url.Values) {
 	d := s.Source.View()
 	if len(d.Members) <= membersPerWrite {
-		write(w, http.StatusOK, d)
+		writeJSON(w, http.StatusOK, d)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout)) // a test's recorder has none
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout)) // a test's recorder has none
 
 	_ = d.encode(w) // after an error, the client notices that the document is incomplete
 }

@@ -9,10 +9,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// A checkpoint library maps the view once and asks before every step, at the price of a few
-// loads from memory.
+// A checkpoint library opens the view once and checks it before every step. Each check costs a few loads from memory.
 func ExampleReader() {
-	r, err := publish.Open("") // beside the API's default socket
+	r, err := publish.Open("") // An empty path selects the default socket.
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return
@@ -24,13 +23,13 @@ func ExampleReader() {
 			fmt.Fprintln(os.Stderr, err)
 		}
 	case !r.Valid():
-		fmt.Println("this node may be cut off: write nothing that others share")
+		fmt.Println("this node may be cut off: do not write to shared storage")
 	case !r.Has("cn017"):
-		fmt.Println("cn017 was gone by epoch", r.Epoch())
+		fmt.Println("cn017 is not a member in epoch", r.Epoch())
 	}
 }
 
-// A runtime sleeps until somebody comes or goes.
+// A runtime sleeps until the view changes.
 func ExampleReader_Wait() {
 	r, err := publish.Open("")
 	if err != nil {
@@ -46,7 +45,7 @@ func ExampleReader_Wait() {
 	}
 }
 
-// A script's view of the cluster, once and then at every change.
+// A tool prints the current view, and prints it again after every change.
 func ExampleClient() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -12,62 +12,64 @@ import (
 	"rollcall/view"
 )
 
-// fake is a Source whose view tests set.
-type fake struct {
+// fakeSource is a Source whose view the test controls.
+type fakeSource struct {
 	Signal
-	mu     sync.Mutex
-	doc    Document
-	events []EventDocument
-	orders []Order
+	mu       sync.Mutex
+	doc      Document
+	events   []EventDocument
+	commands []Order
 
-	expects Expectation // the last ordered
+	expects Expectation // the last announcement received
 	fail    error
 }
 
-func (f *fake) View() Document {
+func (f *fakeSource) View() Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.doc
 }
 
-func (f *fake) Group(_ context.Context, which string) (GroupDocument, error) {
+func (f *fakeSource) Group(_ context.Context, which string) (GroupDocument, error) {
 	if which == "nowhere" {
 		return GroupDocument{}, errors.New("no such group")
 	}
 	return GroupDocument{Schema: Schema, Cluster: "tofu", Name: which}, nil
 }
 
-func (f *fake) Tree(context.Context) TreeDocument {
+func (f *fakeSource) Tree(context.Context) TreeDocument {
 	d := f.View()
 	return NewTree(&d, []TreeBranch{{Group: 0, Name: "rack0"}}, Structure{Leaders: map[uint16]string{0: "cn001"}})
 }
 
-func (f *fake) Diff(from, to uint64) (DiffDocument, error) {
+func (f *fakeSource) Diff(from, to uint64) (DiffDocument, error) {
 	if from > 5 {
-		return DiffDocument{}, errors.New("not held")
+		return DiffDocument{}, errors.New("epoch is not in the history")
 	}
 	return DiffDocument{From: from, To: to}, nil
 }
 
-func (f *fake) Verify(context.Context) (VerifyDocument, error) {
+func (f *fakeSource) Verify(context.Context) (VerifyDocument, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return VerifyDocument{Agree: true}, f.fail
 }
 
-func (f *fake) Status(context.Context) StatusDocument {
+func (f *fakeSource) Status(context.Context) StatusDocument {
 	return StatusDocument{Schema: Schema, Node: "cn001"}
 }
-func (f *fake) Node(ctx context.Context, name string) (NodeDocument, bool) {
+func (f *fakeSource) Node(ctx context.Context, name string) (NodeDocument, bool) {
 	d := NodeDocument{Schema: Schema, GroupEntry: GroupEntry{Name: "cn001"}}
 	return d, name == "" || name == d.Name
 }
-func (f *fake) Stats() StatsDocument {
+func (f *fakeSource) Stats() StatsDocument {
 	return StatsDocument{Frames: map[string]uint64{"beat_taken": 7}}
 }
-func (f *fake) Version() VersionDocument { return VersionDocument{Version: "0", Wire: [2]int{1, 1}} }
+func (f *fakeSource) Version() VersionDocument {
+	return VersionDocument{Version: "0", Wire: [2]int{1, 1}}
+}
 
-func (f *fake) Events(since uint64) (list []EventDocument) {
+func (f *fakeSource) Events(since uint64) (list []EventDocument) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, e := range f.events {
@@ -78,14 +80,14 @@ func (f *fake) Events(since uint64) (list []EventDocument) {
 	return list
 }
 
-func (f *fake) Do(_ context.Context, o Order) error {
+func (f *fakeSource) Do(_ context.Context, o Order) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.orders = append(f.orders, o)
+	f.commands = append(f.commands, o)
 	return f.fail
 }
 
-func (f *fake) install(epoch uint64) {
+func (f *fakeSource) install(epoch uint64) {
 	f.mu.Lock()
 	f.doc = sample(epoch)
 	f.events = append(f.events, EventDocument{Number: epoch, Kind: "installed", To: epoch})
@@ -102,17 +104,17 @@ func sample(epoch uint64) Document {
 	return d
 }
 
-// start serves a fake until the test ends.
-func start(t *testing.T) (*fake, *Client, string) {
+// startServer serves a fakeSource until the test ends.
+func startServer(t *testing.T) (*fakeSource, *Client, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	f := &fake{doc: sample(1)}
+	f := &fakeSource{doc: sample(1)}
 	t.Cleanup(serve(t, f, path))
 	return f, NewClient(path), path
 }
 
-// serve answers for a fake at a socket until it is stopped.
-func serve(t *testing.T, f *fake, path string) (stop func()) {
+// serve serves f on the socket at path until stop is called.
+func serve(t *testing.T, f *fakeSource, path string) (stop func()) {
 	t.Helper()
 	l, err := Listen(path)
 	if err != nil {
@@ -127,7 +129,7 @@ func serve(t *testing.T, f *fake, path string) (stop func()) {
 			t.Error(err)
 		}
 		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("socket after the end: %v", err)
+			t.Errorf("the socket was not removed on shutdown: %v", err)
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"rollcall/view"
 )
 
-// compiler finds a C compiler that takes the flags, "" if there is none.
-func compiler(flags ...string) string {
+// findCompiler returns a C compiler that accepts the flags, or "" if there is none.
+func findCompiler(flags ...string) string {
 	for _, name := range []string{"clang", "gcc", "cc"} {
 		try := exec.Command(name, slices.Concat([]string{"-x", "c"}, flags, []string{"-", "-o", os.DevNull})...)
 		try.Stdin = strings.NewReader("int main(void) { return 0; }")
@@ -29,15 +29,15 @@ func compiler(flags ...string) string {
 	return ""
 }
 
-// compile makes a program of a C file and rollcall.h.
+// compile builds a C source file against rollcall.h and returns the path of the program.
 func compile(t testing.TB, source string, flags ...string) string {
 	t.Helper()
-	with := compiler(flags...)
+	with := findCompiler(flags...)
 	if with == "" {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatalf("no C compiler takes %s: install clang", flags)
+			t.Fatalf("no C compiler accepts %s; install clang", flags)
 		}
-		t.Skipf("no C compiler takes %s: clang, gcc or cc is missing", flags)
+		t.Skipf("no C compiler accepts %s; install clang or gcc", flags)
 	}
 	program := filepath.Join(t.TempDir(), "ask")
 	args := append([]string{"-Wall", "-Wextra", "-Wconversion", "-Wshadow", "-Werror", "-pedantic", "-I../c", "-o", program}, flags...)
@@ -47,15 +47,15 @@ func compile(t testing.TB, source string, flags ...string) string {
 	return program
 }
 
-// asked is a program that answers a line for a line.
-type asked struct {
+// cProgram is a running test program that prints one line in response to each line of input.
+type cProgram struct {
 	t       testing.TB
 	process *os.Process
 	in      io.Writer
 	out     *bufio.Reader
 }
 
-func run(t testing.TB, program string, h *host) *asked {
+func startProgram(t testing.TB, program string, h *host) *cProgram {
 	t.Helper()
 	cmd := exec.Command(program, h.socket)
 	cmd.Stderr = os.Stderr
@@ -64,7 +64,7 @@ func run(t testing.TB, program string, h *host) *asked {
 	out, err := cmd.StdoutPipe()
 	must.Do(t, err)
 	must.Do(t, cmd.Start())
-	a := &asked{t, cmd.Process, in, bufio.NewReader(out)}
+	a := &cProgram{t, cmd.Process, in, bufio.NewReader(out)}
 	opened := a.line()
 	t.Cleanup(func() {
 		in.Close()
@@ -78,16 +78,16 @@ func run(t testing.TB, program string, h *host) *asked {
 	return a
 }
 
-func (a *asked) line() string {
+func (a *cProgram) line() string {
 	a.t.Helper()
 	line, err := a.out.ReadString('\n')
 	if err != nil {
-		a.t.Fatalf("the program ended after %q: %v", line, err)
+		a.t.Fatalf("the program exited after printing %q: %v", line, err)
 	}
 	return strings.TrimSuffix(line, "\n")
 }
 
-func (a *asked) ask(what string) string {
+func (a *cProgram) query(what string) string {
 	a.t.Helper()
 	if _, err := io.WriteString(a.in, what+"\n"); err != nil {
 		a.t.Fatal(err)
@@ -95,7 +95,7 @@ func (a *asked) ask(what string) string {
 	return a.line()
 }
 
-// show says what a Reader answers as testdata/ask.c does.
+// show formats the state of a Reader in the same way as the "show" command of testdata/query.c.
 func show(r *Reader) string {
 	digit := map[bool]int{true: 1}
 	s := fmt.Sprintf("valid %d retired %d epoch %d", digit[r.Valid()], digit[r.Retired()], r.Epoch())
@@ -108,8 +108,8 @@ func show(r *Reader) string {
 	return s
 }
 
-// foreign is a view whose names are not of ASCII letters, or of the greatest length.
-func foreign(epoch uint64) *view.View {
+// unusualView returns a view with non-ASCII names and a name of the maximum length.
+func unusualView(epoch uint64) *view.View {
 	v := &view.View{Cluster: "Käsekästchen", Instance: 3, Epoch: epoch, Leader: "рак-7"}
 	for i, name := range []string{"рак-7", "计算节点01", "a b", "ü", "u\u0308", "🦀", strings.Repeat("é", view.NameMax/2) + "x"} {
 		v.Members = append(v.Members, view.Identity{Name: name, Group: uint16(i / 3), Slot: uint16(i), Incarnation: 1<<63 + epoch})
@@ -117,43 +117,44 @@ func foreign(epoch uint64) *view.View {
 	return v
 }
 
-// TestHeaderReadsWhatReaderReads, through restarted daemons and one whose register has another layout.
-func TestHeaderReadsWhatReaderReads(t *testing.T) {
-	program := compile(t, "testdata/ask.c", "-std=c99", "-O1")
+// TestHeaderMatchesGoReader compares the C and Go readers in many states, including a restart of the daemon with a
+// different register layout.
+func TestHeaderMatchesGoReader(t *testing.T) {
+	program := compile(t, "testdata/query.c", "-std=c99", "-O1")
 	h := newHost(t)
-	c, r := run(t, program, h), h.open()
+	c, r := startProgram(t, program, h), h.open()
 	same := func(what string, valid bool) {
 		t.Helper()
 		want := show(r)
-		if got := c.ask("show"); got != want || r.Valid() != valid {
+		if got := c.query("show"); got != want || r.Valid() != valid {
 			t.Errorf("%s:\nC  %s\nGo %s", what, got, want)
 		}
 	}
 	same("no view", false)
-	h.take(3, 7, time.Hour)
+	h.grantLease(3, 7, time.Hour)
 	same("a lease without a view", false)
-	h.publish(foreign(7))
+	h.publish(unusualView(7))
 	same("a view", true)
-	if c.ask("has ü") != "1" || c.ask("has u") != "0" || c.ask("has ") != "0" {
+	if c.query("has ü") != "1" || c.query("has u") != "0" || c.query("has ") != "0" {
 		t.Error("has")
 	}
 	h.reg.digest = 1
-	same("other content was decided", false)
-	h.reg.digest = foreign(7).Hash()
-	same("its own", true)
+	same("a different digest was decided", false)
+	h.reg.digest = unusualView(7).Hash()
+	same("the view's digest was decided", true)
 	h.reg.version++
 	same("the register is being written", false)
 	h.reg.version++
 	h.reg.upperUntil = 1
-	same("the lease above ended", false)
-	h.take(4, 7, time.Hour)
+	same("the upper lease expired", false)
+	h.grantLease(4, 7, time.Hour)
 	same("another instance", false)
-	h.take(3, 7, time.Hour)
+	h.grantLease(3, 7, time.Hour)
 
 	h.stop()
 	h.Retire()
-	same("the kernel's lease runs on without a daemon", true)
-	if got := c.ask("reopen"); !strings.HasPrefix(got, "nobody answers") {
+	same("the lease remains valid without a daemon", true)
+	if got := c.query("reopen"); !strings.HasPrefix(got, "cannot connect") {
 		t.Error(got)
 	}
 	same("a failed reopen", true)
@@ -166,13 +167,13 @@ func TestHeaderReadsWhatReaderReads(t *testing.T) {
 			*at += moved
 		}
 	})
-	if got, err := c.ask("reopen"), r.Reopen(); got != "open" || err != nil {
+	if got, err := c.query("reopen"), r.Reopen(); got != "open" || err != nil {
 		t.Error(got, err)
 	}
 	same("a daemon that has no view yet", true)
-	upgraded.take(3, 8, time.Hour)
-	upgraded.publish(foreign(8))
-	if got, err := c.ask("reopen"), r.Reopen(); got != "open" || err != nil {
+	upgraded.grantLease(3, 8, time.Hour)
+	upgraded.publish(unusualView(8))
+	if got, err := c.query("reopen"), r.Reopen(); got != "open" || err != nil {
 		t.Error(got, err)
 	}
 	same("an upgraded daemon", true)
@@ -180,62 +181,63 @@ func TestHeaderReadsWhatReaderReads(t *testing.T) {
 	same("the kernel knows of a later view", false)
 }
 
-// TestHeaderWaits for each view and is woken, follows a daemon that is killed, and says when it cannot read the next.
-func TestHeaderWaits(t *testing.T) {
-	program := compile(t, "testdata/ask.c", "-O2")
+// TestHeaderWaitWakesAndReconnects checks that rollcall_wait wakes for each view, reconnects after the daemon is
+// killed, and fails if it cannot read the new daemon's pages.
+func TestHeaderWaitWakesAndReconnects(t *testing.T) {
+	program := compile(t, "testdata/query.c", "-O2")
 	h := newHost(t)
-	c := run(t, program, h)
-	h.take(1, 100, time.Hour)
+	c := startProgram(t, program, h)
+	h.grantLease(1, 100, time.Hour)
 	process := fmt.Sprint(c.process.Pid)
 	wait := func(process string) {
 		t.Helper()
 		if _, err := io.WriteString(c.in, "wait -1\n"); err != nil {
 			t.Fatal(err)
 		}
-		asleep(t, process)
+		waitUntilAsleep(t, process)
 	}
 	var slept time.Duration
 	const views = 20
 	for e := uint64(1); e <= views; e++ {
 		wait(process)
 		began := time.Now()
-		h.publish(numbered(e))
+		h.publish(viewForEpoch(e))
 		if got := c.line(); got != fmt.Sprint("epoch ", e) {
 			t.Fatal(got)
 		}
 		slept += time.Since(began)
 	}
-	if slept > views*lookAgain/10 {
-		t.Errorf("%d views were told after %v", views, slept)
+	if slept > views*pollInterval/10 {
+		t.Errorf("waking up for %d views took %v", views, slept)
 	}
-	if got := c.ask("wait 1"); got != "time is up" {
+	if got := c.query("wait 1"); got != "timeout" {
 		t.Error(got)
 	}
 
 	wait(process)
 	h.stop()
-	h.take(1, views+1, time.Hour)
-	next := newHost(t, func(next *host) { next.socket = h.socket; next.publish(numbered(views + 1)) })
+	h.grantLease(1, views+1, time.Hour)
+	next := newHost(t, func(next *host) { next.socket = h.socket; next.publish(viewForEpoch(views + 1)) })
 	if got := c.line(); got != fmt.Sprint("epoch ", views+1) {
 		t.Error(got)
 	}
 	next.stop()
 	next.Retire()
 	newHost(t, func(later *host) { later.socket = h.socket; later.page.store(wordMagic, pageMagic+1) })
-	if got := c.ask("wait -1"); !strings.HasPrefix(got, "page of another layout") {
+	if got := c.query("wait -1"); !strings.HasPrefix(got, "unsupported page layout") {
 		t.Error(got)
 	}
-	if got := c.ask("show"); !strings.HasPrefix(got, "valid 0 retired 1 epoch 21 ") {
-		t.Error("a daemon that cannot be read took the view away:", got)
+	if got := c.query("show"); !strings.HasPrefix(got, "valid 0 retired 1 epoch 21 ") {
+		t.Error("the view was lost after a failed reconnect:", got)
 	}
 }
 
-// TestHeaderNeverSeesATornView while the daemon publishes as fast as it can.
+// TestHeaderNeverSeesATornView reads views in C while the publisher writes as fast as it can.
 func TestHeaderNeverSeesATornView(t *testing.T) {
-	program := compile(t, "testdata/ask.c", "-O2")
+	program := compile(t, "testdata/query.c", "-O2")
 	h := newHost(t)
-	h.publish(numbered(1))
-	c := run(t, program, h)
+	h.publish(viewForEpoch(1))
+	c := startProgram(t, program, h)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -244,13 +246,13 @@ func TestHeaderNeverSeesATornView(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				h.publish(numbered(e))
+				h.publish(viewForEpoch(e))
 			}
 		}
 	}()
 	epochs := map[string]bool{}
 	for range 1000 {
-		_, members, _ := strings.Cut(c.ask("show"), " | ")
+		_, members, _ := strings.Cut(c.query("show"), " | ")
 		list := strings.Split(members, " | ")
 		var epoch uint64
 		for slot, m := range list {
@@ -275,24 +277,24 @@ func TestHeaderNeverSeesATornView(t *testing.T) {
 	}
 }
 
-// TestHeaderRefusesWhatReaderRefuses: pages that are cut short or have a wrong byte are read alike.
-func TestHeaderRefusesWhatReaderRefuses(t *testing.T) {
+// TestHeaderRejectsSameInputAsGoReader checks that both readers treat truncated and corrupted pages alike.
+func TestHeaderRejectsSameInputAsGoReader(t *testing.T) {
 	flags := []string{"-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"}
-	if compiler(flags...) == "" {
-		flags = flags[:2] // what it reads beyond its memory goes unnoticed then
+	if findCompiler(flags...) == "" {
+		flags = flags[:2] // Without sanitizers, out-of-bounds reads go unnoticed.
 	}
-	program := compile(t, "testdata/ask.c", flags...)
+	program := compile(t, "testdata/query.c", flags...)
 	h := newHost(t)
-	h.take(3, 7, time.Hour)
-	c, r := run(t, program, h), h.open()
-	whole, err := foreign(7).AppendBinary(publication{layout: layout, seq: 7, digest: 1}.append(nil))
+	h.grantLease(3, 7, time.Hour)
+	c, r := startProgram(t, program, h), h.open()
+	whole, err := unusualView(7).AppendBinary(publication{layout: layout, seq: 7, digest: 1}.append(nil))
 	must.Do(t, err)
 	read := 0
 	try := func(what string, body []byte) {
 		t.Helper()
 		h.page.write(body)
 		want := show(r)
-		if got := c.ask("show"); got != want {
+		if got := c.query("show"); got != want {
 			t.Fatalf("%s:\nC  %q\nGo %q", what, got, want)
 		}
 		if r.View() != nil {
@@ -303,25 +305,25 @@ func TestHeaderRefusesWhatReaderRefuses(t *testing.T) {
 		try(fmt.Sprint(size, " bytes"), whole[:size])
 	}
 	if read != 1 {
-		t.Errorf("%d of the parts of a view are views", read)
+		t.Errorf("%d prefixes of the publication were accepted, want only the complete one", read)
 	}
 	for at := range whole {
 		body := slices.Clone(whole)
-		if body[at] ^= 1 << 7; body[at] < ' ' { // which would end a name in C, or the answer's line
+		if body[at] ^= 1 << 7; body[at] < ' ' { // Control characters would end a C string or the output line.
 			body[at] = 'x'
 		}
 		try(fmt.Sprint("byte ", at), body)
 	}
 	h.page.write(whole)
 	h.page.buffer(h.page.load(wordCurrent)).store(0, 1<<40)
-	if got, want := c.ask("show"), show(r); got != want || r.View() != nil {
-		t.Errorf("a size beyond the page: C %s, Go %s", got, want)
+	if got, want := c.query("show"), show(r); got != want || r.View() != nil {
+		t.Errorf("with a length beyond the page: C %s, Go %s", got, want)
 	}
 }
 
-// TestHeaderIsCxx as well.
-func TestHeaderIsCxx(t *testing.T) {
-	compile(t, "testdata/ask.c", "-x", "c++", "-std=c++11")
+// TestHeaderCompilesAsCxx checks that the header is valid C++11.
+func TestHeaderCompilesAsCxx(t *testing.T) {
+	compile(t, "testdata/query.c", "-x", "c++", "-std=c++11")
 }
 
 // TestManualInC: the program that the manual shows for C does what it says.
@@ -336,13 +338,13 @@ func TestManualInC(t *testing.T) {
 	source := filepath.Join(t.TempDir(), "manual.c")
 	must.Do(t, os.WriteFile(source, []byte(text), 0o644))
 	h := newHost(t)
-	h.publish(numbered(2))
-	h.take(1, 2, time.Hour)
+	h.publish(viewForEpoch(2))
+	h.grantLease(1, 2, time.Hour)
 	cmd := exec.Command(compile(t, source, "-std=c99"), h.socket)
 	var out strings.Builder
 	cmd.Stdout = &out
 	must.Do(t, cmd.Start())
-	asleep(t, fmt.Sprint(cmd.Process.Pid))
+	waitUntilAsleep(t, fmt.Sprint(cmd.Process.Pid))
 	h.stop()
 	h.Retire()
 	newHost(t, func(later *host) { later.socket = h.socket; later.page.store(wordMagic, pageMagic+1) }) // ends it
@@ -351,18 +353,18 @@ func TestManualInC(t *testing.T) {
 	}
 }
 
-// BenchmarkHeader is BenchmarkReader in C.
+// BenchmarkHeader is the C equivalent of BenchmarkReader.
 func BenchmarkHeader(b *testing.B) {
-	program := compile(b, "testdata/ask.c", "-O2")
+	program := compile(b, "testdata/query.c", "-O2")
 	h := newHost(b)
-	h.publish(numbered(39))
-	h.take(1, 39, time.Hour)
-	c := run(b, program, h)
+	h.publish(viewForEpoch(39))
+	h.grantLease(1, 39, time.Hour)
+	c := startProgram(b, program, h)
 	for _, what := range []string{"valid", "alive", "has"} {
 		b.Run(what, func(b *testing.B) {
 			for b.Loop() {
 				ns := 0.0
-				if _, err := fmt.Sscan(c.ask("bench "+what), &ns); err != nil || ns < 0 {
+				if _, err := fmt.Sscan(c.query("bench "+what), &ns); err != nil || ns < 0 {
 					b.Fatal(ns, err)
 				}
 				b.ReportMetric(ns, "ns/ask")

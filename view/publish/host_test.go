@@ -17,7 +17,7 @@ import (
 	"rollcall/view"
 )
 
-// register stands for a kernel's register: the same kinds of fields in another layout.
+// register imitates the kernel's register. It has the fields that readers need, in a different layout.
 type register struct {
 	_          [24]byte
 	leaseUntil uint64
@@ -45,20 +45,20 @@ var layout = RegisterLayout{
 	Member:     member,
 }
 
-// host is what a daemon and its kernel keep for readers.
+// host imitates the shared memory that a daemon and its kernel provide to readers.
 type host struct {
 	t      testing.TB
-	socket string // of the API
+	socket string // the path of the API socket
 	pages  Pages
 	mem    []byte
 	reg    *register
 	layout RegisterLayout
-	stop   func() // as a daemon that is killed: it retires nothing
+	stop   func() // stops serving without retiring the page, as if the daemon were killed
 	*Publisher
 }
 
-// memory makes shared memory as a daemon does.
-func memory(t testing.TB, size int) (int, []byte) {
+// sharedMemory creates and maps a memfd, as the daemon does.
+func sharedMemory(t testing.TB, size int) (int, []byte) {
 	t.Helper()
 	fd, err := unix.MemfdCreate("page", unix.MFD_CLOEXEC)
 	must.Do(t, err)
@@ -76,8 +76,8 @@ func newHost(t testing.TB, change ...func(*host)) *host {
 	t.Helper()
 	h := &host{t: t, socket: filepath.Join(t.TempDir(), "rollcall.sock")}
 	h.pages.ViewSize, h.pages.RegisterSize = 1<<16, 4096
-	h.pages.View, h.mem = memory(t, h.pages.ViewSize)
-	fd, reg := memory(t, h.pages.RegisterSize)
+	h.pages.View, h.mem = sharedMemory(t, h.pages.ViewSize)
+	fd, reg := sharedMemory(t, h.pages.RegisterSize)
 	h.pages.Register, h.reg = fd, (*register)(unsafe.Pointer(&reg[0]))
 	p, err := NewPublisher(h.mem)
 	must.Do(t, err)
@@ -112,8 +112,8 @@ func (h *host) open() *Reader {
 	return r
 }
 
-// take makes the register a member's with a lease.
-func (h *host) take(instance uint32, seq uint64, lease time.Duration) {
+// grantLease puts the register into the member state, with a lease of the given length.
+func (h *host) grantLease(instance uint32, seq uint64, lease time.Duration) {
 	h.reg.state, h.reg.instance = member, instance
 	atomic.StoreUint64(&h.reg.committed, seq)
 	atomic.StoreUint64(&h.reg.upperUntil, math.MaxUint64)
@@ -122,13 +122,13 @@ func (h *host) take(instance uint32, seq uint64, lease time.Duration) {
 
 func bootNow(t testing.TB) int64 {
 	t.Helper()
-	now, err := read(unix.CLOCK_BOOTTIME)
+	now, err := readClock(unix.CLOCK_BOOTTIME)
 	must.Do(t, err)
 	return now
 }
 
-// numbered gives a view whose every part tells its epoch.
-func numbered(epoch uint64) *view.View {
+// viewForEpoch returns a view whose size and incarnations depend on the epoch, so that a torn read is detectable.
+func viewForEpoch(epoch uint64) *view.View {
 	v := &view.View{Cluster: "tofu", Instance: 1, Epoch: epoch, Leader: "n0"}
 	for slot := range uint16(epoch%40 + 1) {
 		v.Members = append(v.Members, view.Identity{Name: fmt.Sprint("n", slot), Slot: slot, Incarnation: epoch})

@@ -17,18 +17,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SocketPathMax is how many bytes of a path fit into sockaddr_un.
+// SocketPathMax is the maximum length of a Unix socket path, in bytes.
 const SocketPathMax = 107
 
-// Listen opens the unix socket at path for everybody to connect to. It creates the directory,
-// replaces the socket of a daemon that is dead and refuses to replace that of a living one,
-// whose process it names. Closing the listener removes the socket.
+// Listen creates a Unix socket at path to which every user can connect. It creates the parent directory if necessary
+// and replaces a stale socket. If another daemon is listening there, it returns an error that wraps ErrLiving and gives
+// the daemon's PID if possible. Closing the listener removes the socket.
 //
-// A lock file beside the socket, path.lock, keeps two daemons that start at once apart; it
-// stays, and means nothing when nobody holds the lock.
+// Listen locks the file path+".lock" so that two daemons that start simultaneously cannot both succeed. The file is
+// never removed, and has no effect while it is unlocked.
 func Listen(path string) (net.Listener, error) {
 	if len(path) > SocketPathMax {
-		return nil, fmt.Errorf("listen on %s: path of %d bytes, at most %d: set a shorter socket", path, len(path), SocketPathMax)
+		return nil, fmt.Errorf("listen on %s: the path is %d bytes long, the limit is %d; configure a shorter socket path", path, len(path), SocketPathMax)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
@@ -40,47 +40,48 @@ func Listen(path string) (net.Listener, error) {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		lock.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, living(path)
+			return nil, inUseError(path)
 		}
 		return nil, fmt.Errorf("listen on %s: lock: %w", path, err)
 	}
-	l, err := replace(path)
+	l, err := replaceSocket(path)
 	if err != nil {
 		lock.Close()
 		return nil, err
 	}
-	return &locked{Listener: l, lock: lock}, nil
+	return &lockedListener{Listener: l, lock: lock}, nil
 }
 
-// locked holds the lock as long as it listens.
-type locked struct {
+// lockedListener holds the lock file until the listener is closed.
+type lockedListener struct {
 	net.Listener
 	lock *os.File
 }
 
-func (l *locked) Close() error {
+func (l *lockedListener) Close() error {
 	return errors.Join(l.Listener.Close(), l.lock.Close())
 }
 
-// replace puts a new socket at path unless something living or foreign is there.
-func replace(path string) (net.Listener, error) {
+// replaceSocket creates a socket at path. It fails if the path is in use by a listening socket or by another kind of
+// file.
+func replaceSocket(path string) (net.Listener, error) {
 	switch info, err := os.Lstat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	case info.Mode().Type() != fs.ModeSocket:
-		return nil, fmt.Errorf("listen on %s: there is something else, not a socket: remove it or set another socket", path)
+		return nil, fmt.Errorf("listen on %s: the file exists and is not a socket; remove it or configure another socket path", path)
 	default:
 		c, err := net.DialTimeout("unix", path, time.Second)
 		if err == nil {
 			c.Close()
-			return nil, living(path)
+			return nil, inUseError(path)
 		}
 		if !errors.Is(err, unix.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("listen on %s: is another daemon there? %w", path, err)
+			return nil, fmt.Errorf("listen on %s: check for another daemon: %w", path, err)
 		}
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("listen on %s: replace the socket of a dead daemon: %w", path, err)
+			return nil, fmt.Errorf("listen on %s: remove the stale socket: %w", path, err)
 		}
 	}
 	l, err := net.Listen("unix", path)
@@ -89,86 +90,90 @@ func replace(path string) (net.Listener, error) {
 	}
 	if err := os.Chmod(path, 0o666); err != nil {
 		l.Close()
-		return nil, fmt.Errorf("listen on %s: let everybody connect: %w", path, err)
+		return nil, fmt.Errorf("listen on %s: set the socket's permissions: %w", path, err)
 	}
 	return l, nil
 }
 
-// ErrLiving is why Listen refuses: another daemon has the socket.
+// ErrLiving is wrapped by the error from Listen if another daemon is using the socket.
 var ErrLiving = errors.New("another daemon is running there")
 
-// living names the daemon at path where it can.
-func living(path string) error {
+// inUseError returns the error for a socket that is in use, with the PID of its daemon if that is available.
+func inUseError(path string) error {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
-		return fmt.Errorf("listen on %s: %w: stop it or set another socket", path, ErrLiving)
+		return fmt.Errorf("listen on %s: %w; stop it or configure another socket path", path, ErrLiving)
 	}
 	defer c.Close()
 	p, err := peerOfConn(c)
 	if err != nil {
-		return fmt.Errorf("listen on %s: %w: stop it or set another socket", path, ErrLiving)
+		return fmt.Errorf("listen on %s: %w; stop it or configure another socket path", path, ErrLiving)
 	}
-	return fmt.Errorf("listen on %s: %w (pid %d): stop it or set another socket", path, ErrLiving, p.PID)
+	return fmt.Errorf("listen on %s: %w (pid %d); stop it or configure another socket path", path, ErrLiving, p.PID)
 }
 
-// How many connections at once are served at the API's socket; root is never turned away.
+// These are the limits on concurrent connections to the API socket, in total and per user. They do not apply to root.
 const (
-	connsMax       = 512
-	connsMaxOfUser = 64
+	maxConns        = 512
+	maxConnsPerUser = 64
 )
 
-// turnedAway is how many at once are told that there are too many. Others are hung up on.
-const turnedAway = 16
+// maxRejections is how many excess connections can receive an error response concurrently. Further connections are
+// closed without one.
+const maxRejections = 16
 
-// limited keeps one user from using up the daemon's connections.
-type limited struct {
+// limitListener prevents a single user from exhausting the daemon's connections.
+type limitListener struct {
 	net.Listener
-	most, mostOfUser int
+	maxTotal, maxPerUser int
 
-	turning chan struct{}
-	mu      sync.Mutex
-	all     int
-	users   map[uint32]int
+	rejecting chan struct{}
+	mu        sync.Mutex
+	total     int
+	users     map[uint32]int
 }
 
-func newLimited(l net.Listener) *limited { return limitedTo(l, connsMax, connsMaxOfUser) }
-
-func limitedTo(l net.Listener, most, ofUser int) *limited {
-	return &limited{Listener: l, most: most, mostOfUser: ofUser, turning: make(chan struct{}, turnedAway), users: map[uint32]int{}}
+func limitAPIConns(l net.Listener) *limitListener {
+	return newLimitListener(l, maxConns, maxConnsPerUser)
 }
 
-// Limited serves so many connections of l at once, of whomever, and tells others to come again. It is for Serve.
-func Limited(l net.Listener, most int) net.Listener { return limitedTo(l, most, most) }
+func newLimitListener(l net.Listener, maxTotal, maxPerUser int) *limitListener {
+	return &limitListener{Listener: l, maxTotal: maxTotal, maxPerUser: maxPerUser, rejecting: make(chan struct{}, maxRejections), users: map[uint32]int{}}
+}
 
-// conn is an accepted connection and who is at its other end.
-type conn struct {
+// Limited returns a listener for use with Serve that admits at most the given number of concurrent connections from l.
+// Excess connections receive status 503. On a Unix socket, root is exempt.
+func Limited(l net.Listener, limit int) net.Listener { return newLimitListener(l, limit, limit) }
+
+// peerConn is an accepted connection together with the credentials of its peer.
+type peerConn struct {
 	net.Conn
-	peer   Peer
-	closed sync.Once
-	of     *limited
+	peer     Peer
+	closed   sync.Once
+	listener *limitListener
 }
 
-func (l *limited) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		p := stranger
+		p := anonymous
 		if _, local := c.(*net.UnixConn); local {
 			if p, err = peerOfConn(c); err != nil {
 				c.Close()
 				continue
 			}
 		}
-		if l.take(p.UID) {
-			return &conn{Conn: c, peer: p, of: l}, nil
+		if l.acquire(p.UID) {
+			return &peerConn{Conn: c, peer: p, listener: l}, nil
 		}
 		select {
-		case l.turning <- struct{}{}:
+		case l.rejecting <- struct{}{}:
 			go func() {
-				l.turnAway(c)
-				<-l.turning
+				l.reject(c)
+				<-l.rejecting
 			}()
 		default:
 			c.Close()
@@ -176,36 +181,37 @@ func (l *limited) Accept() (net.Conn, error) {
 	}
 }
 
-// turnAway hears the question first: who is hung up on while asking may not get the answer.
-func (l *limited) turnAway(c net.Conn) {
+// reject responds with status 503 and closes c. It reads the request first, because a client whose connection is closed
+// while it is still writing may never see the response.
+func (l *limitListener) reject(c net.Conn) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(time.Second))
 	_, _ = http.ReadRequest(bufio.NewReader(io.LimitReader(c, headerMax)))
-	why := fmt.Sprintf("%d connections are open already, and no more are served at once: end a watch, or try again", l.mostOfUser)
+	why := fmt.Sprintf("the limit of %d concurrent connections is reached; close a watch or try again later", l.maxPerUser)
 	b, err := json.Marshal(ErrorDocument{Error: why})
 	if err == nil {
 		_, _ = fmt.Fprintf(c, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n", len(b)+1, b)
 	}
 }
 
-func (l *limited) take(uid uint32) bool {
+func (l *limitListener) acquire(uid uint32) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if uid != 0 && (l.all >= l.most || l.users[uid] >= l.mostOfUser) {
+	if uid != 0 && (l.total >= l.maxTotal || l.users[uid] >= l.maxPerUser) {
 		return false
 	}
-	l.all++
+	l.total++
 	l.users[uid]++
 	return true
 }
 
-func (c *conn) Close() error {
+func (c *peerConn) Close() error {
 	c.closed.Do(func() {
-		c.of.mu.Lock()
-		defer c.of.mu.Unlock()
-		c.of.all--
-		if c.of.users[c.peer.UID]--; c.of.users[c.peer.UID] == 0 {
-			delete(c.of.users, c.peer.UID)
+		c.listener.mu.Lock()
+		defer c.listener.mu.Unlock()
+		c.listener.total--
+		if c.listener.users[c.peer.UID]--; c.listener.users[c.peer.UID] == 0 {
+			delete(c.listener.users, c.peer.UID)
 		}
 	})
 	return c.Conn.Close()

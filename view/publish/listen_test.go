@@ -12,7 +12,7 @@ import (
 	"rollcall/tests/must"
 )
 
-func TestListenReplacesTheDeadAndRefusesTheLiving(t *testing.T) {
+func TestListenReplacesOnlyStaleSockets(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "made", "rollcall.sock")
 	l, err := Listen(path)
 	must.Do(t, err)
@@ -25,12 +25,12 @@ func TestListenReplacesTheDeadAndRefusesTheLiving(t *testing.T) {
 		t.Errorf("second daemon: %v", err)
 	}
 	if c, err := net.Dial("unix", path); err != nil {
-		t.Error("the refused one broke the socket:", err)
+		t.Error("the failed Listen broke the existing socket:", err)
 	} else {
 		c.Close()
 	}
-	// A daemon that dies leaves its socket but not its lock.
-	l.(*locked).Listener.(*net.UnixListener).SetUnlinkOnClose(false)
+	// A daemon that is killed leaves its socket behind, but releases its lock.
+	l.(*lockedListener).Listener.(*net.UnixListener).SetUnlinkOnClose(false)
 	l.Close()
 	if _, err := os.Stat(path); err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestListenReplacesTheDeadAndRefusesTheLiving(t *testing.T) {
 	l.Close()
 }
 
-func TestListenRefusesALivingOneWithoutALock(t *testing.T) {
+func TestListenDetectsDaemonWithoutLockFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
 	l, err := net.Listen("unix", path)
 	must.Do(t, err)
@@ -52,11 +52,11 @@ func TestListenRefusesALivingOneWithoutALock(t *testing.T) {
 	}
 }
 
-func TestListenLeavesForeignFilesAlone(t *testing.T) {
+func TestListenDoesNotReplaceRegularFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rollcall.sock")
 	must.Do(t, os.WriteFile(path, []byte("precious"), 0o600))
 	if _, err := Listen(path); err == nil {
-		t.Error("listening on a file")
+		t.Error("Listen replaced a regular file")
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "precious" {
 		t.Error(string(b), err)

@@ -54,8 +54,8 @@ func TestModuleFromOutside(t *testing.T) {
 	cache, err := exec.Command("go", "env", "GOMODCACHE").Output()
 	must.Do(t, err)
 	h := newHost(t)
-	h.publish(numbered(7))
-	h.take(1, 7, time.Hour)
+	h.publish(viewForEpoch(7))
+	h.grantLease(1, 7, time.Hour)
 
 	dir := t.TempDir()
 	env := append(os.Environ(), "GOWORK=off", "GOTOOLCHAIN=local", "GOSUMDB=off", "GOPRIVATE=git.example.com",

@@ -17,24 +17,25 @@ import (
 // half way; it reads again only if current moved while it copied. The header and the
 // lengths are read and written atomically.
 const (
-	wordMagic    = 0 // tells the layout, its version and byte order
-	wordCapacity = 1 // bytes of each buffer
-	wordCurrent  = 2 // counts publications; its lowest bit tells the buffer
+	wordMagic    = 0 // identifies the layout, its version and the byte order
+	wordCapacity = 1 // the size of each buffer in bytes
+	wordCurrent  = 2 // the number of publications; its lowest bit selects the current buffer
 	wordBoot     = 3 // CLOCK_BOOTTIME minus CLOCK_MONOTONIC in nanoseconds
-	wordRetired  = 4 // 1: nothing will be published here any more
+	wordRetired  = 4 // 1 if the daemon has stopped publishing in this page
 	headerWords  = 8
 
 	pageMagic = 0x52435649_45573032 // "RCVIEW02"
 	copyTries = 100
 )
 
-// page is the memory that a publisher shares with readers.
+// page is the view page, which a Publisher shares with its readers.
 type page []uint64
 
-// pageOf lays a page over memory of at least a header and two words.
+// pageOf interprets mem as a page. The memory must be aligned, and must hold the header and two buffers of at least two
+// words each.
 func pageOf(mem []byte) (page, error) {
 	if len(mem) < 8*(headerWords+4) {
-		return nil, fmt.Errorf("%d bytes are too few", len(mem))
+		return nil, fmt.Errorf("%d bytes are too small for a view page", len(mem))
 	}
 	if uintptr(unsafe.Pointer(&mem[0]))%8 != 0 {
 		return nil, errors.New("memory is not aligned to 8 bytes")
@@ -45,10 +46,10 @@ func pageOf(mem []byte) (page, error) {
 func (p page) load(word int) uint64     { return atomic.LoadUint64(&p[word]) }
 func (p page) store(word int, v uint64) { atomic.StoreUint64(&p[word], v) }
 
-// room is how many bytes each buffer of the page holds beside its length.
-func (p page) room() uint64 { return uint64((len(p)-headerWords)/2-1) * 8 }
+// capacity returns the size of each buffer in bytes, excluding its length word.
+func (p page) capacity() uint64 { return uint64((len(p)-headerWords)/2-1) * 8 }
 
-// buffer returns the words of the buffer of publication n; the first is its length.
+// buffer returns the words of the buffer for publication n. The first word holds the length in bytes.
 func (p page) buffer(n uint64) page {
 	size := (len(p) - headerWords) / 2
 	from := headerWords + int(n&1)*size
@@ -57,14 +58,14 @@ func (p page) buffer(n uint64) page {
 
 // read returns a copy of the current publication and its number.
 func (p page) read() (b []byte, n uint64, err error) {
-	if p.load(wordMagic) != pageMagic || p.load(wordCapacity) != p.room() {
-		return nil, 0, errors.New("page of another layout: use the versions of daemon and library that belong together")
+	if p.load(wordMagic) != pageMagic || p.load(wordCapacity) != p.capacity() {
+		return nil, 0, errors.New("unsupported page layout: use a library version that matches the daemon")
 	}
 	for range copyTries {
 		n = p.load(wordCurrent)
 		from := p.buffer(n)
 		size := from.load(0)
-		if size <= p.room() {
+		if size <= p.capacity() {
 			b = make([]byte, (size+7)/8*8)
 			for i := 0; i < len(b)/8; i++ {
 				binary.NativeEndian.PutUint64(b[i*8:], from.load(i+1))
@@ -74,12 +75,12 @@ func (p page) read() (b []byte, n uint64, err error) {
 		if p.load(wordCurrent) != n {
 			continue
 		}
-		if size > p.room() {
-			return nil, n, fmt.Errorf("publication of %d bytes in a page for %d", size, p.room())
+		if size > p.capacity() {
+			return nil, n, fmt.Errorf("the publication has %d bytes, but the page holds only %d", size, p.capacity())
 		}
 		return b, n, nil
 	}
-	return nil, n, errors.New("the page is written all the time")
+	return nil, n, errors.New("the page changed during every attempt to read it")
 }
 
 // next returns the buffer that is not current as an empty slice, for the publisher to append to.
@@ -89,7 +90,7 @@ func (p page) read() (b []byte, n uint64, err error) {
 // here orders the previous store to wordCurrent before the stores to the buffer.
 func (p page) next() []byte {
 	words := p.buffer(p.load(wordCurrent) + 1)
-	return unsafe.Slice((*byte)(unsafe.Pointer(&words[1])), p.room())[:0]
+	return unsafe.Slice((*byte)(unsafe.Pointer(&words[1])), p.capacity())[:0]
 }
 
 // commit makes the buffer that next returned current, with size bytes in it.
@@ -99,19 +100,27 @@ func (p page) commit(size int) {
 	p.store(wordCurrent, n)
 }
 
-// RegisterLayout tells where in the register page a reader finds what it needs, as offsets in
-// bytes, so that readers need not know the daemon's version. Version counts up around every
-// write of the kernel, odd meanwhile.
+// RegisterLayout gives the byte offsets of the fields in the register page that a reader needs. It is published with
+// every view, so readers do not depend on the layout of a particular release.
 type RegisterLayout struct {
-	Version    uint32 // offset of a uint32
-	State      uint32 // offset of a uint32
-	Instance   uint32 // offset of a uint32
-	Committed  uint32 // offset of a uint64: seq of the last view known to be decided
-	Digest     uint32 // offset of a uint64: digest of that view, 0 where it was not told
-	BeatAt     uint32 // offset of a uint64: arrival of the last beat, CLOCK_BOOTTIME
-	LeaseUntil uint32 // offset of a uint64: CLOCK_BOOTTIME
-	UpperUntil uint32 // offset of a uint64: CLOCK_BOOTTIME
-	Member     uint32 // the value of State that means: in the committed view
+	// Version is the offset of a uint32 sequence lock, which is odd while the kernel writes the register.
+	Version uint32
+	// State is the offset of the register's state, a uint32.
+	State uint32
+	// Instance is the offset of the cluster instance, a uint32.
+	Instance uint32
+	// Committed is the offset of the number of the latest view known to be decided, a uint64.
+	Committed uint32
+	// Digest is the offset of that view's digest, a uint64 that is 0 if the digest is unknown.
+	Digest uint32
+	// BeatAt is the offset of the arrival time of the last heartbeat, a uint64 on CLOCK_BOOTTIME.
+	BeatAt uint32
+	// LeaseUntil is the offset of the expiry time of the node's lease in its group, a uint64 on CLOCK_BOOTTIME.
+	LeaseUntil uint32
+	// UpperUntil is the offset of the expiry time of the lease from the level above, a uint64 on CLOCK_BOOTTIME.
+	UpperUntil uint32
+	// Member is not an offset. It is the value of the state field which means that the node is a member.
+	Member uint32
 }
 
 const registerFields = 9
@@ -120,35 +129,36 @@ func (l *RegisterLayout) fields() [registerFields]*uint32 {
 	return [...]*uint32{&l.Version, &l.State, &l.Instance, &l.Committed, &l.Digest, &l.BeatAt, &l.LeaseUntil, &l.UpperUntil, &l.Member}
 }
 
-// check tells what makes the layout unfit for a register page of size bytes.
+// check returns an error if a field is misaligned or lies outside a register page of size bytes.
 func (l *RegisterLayout) check(size int) error {
 	fields := l.fields()
-	for i, at := range fields[:registerFields-1] { // all but Member
+	for i, at := range fields[:registerFields-1] { // Member is not an offset.
 		width := 8
 		if i < 3 {
 			width = 4
 		}
 		if int(*at)%width != 0 || int(*at)+width > size {
-			return fmt.Errorf("register field %d at offset %d does not fit into %d bytes", i, *at, size)
+			return fmt.Errorf("register field %d at offset %d is misaligned or outside the page of %d bytes", i, *at, size)
 		}
 	}
 	return nil
 }
 
-// lease is what the register says, all of one moment.
+// lease is a consistent snapshot of the register fields that determine whether a view is valid.
 type lease struct {
 	member    bool
 	instance  uint32
 	committed uint64
 	digest    uint64
 	beatAt    uint64
-	until     uint64 // the earlier of both leases' ends
+	until     uint64 // the earlier expiry time of the two leases
 }
 
-// readTries bounds the wait for a kernel that writes; it writes for less than a microsecond.
+// readTries limits how long a reader spins on the register's sequence lock. A write takes less than a microsecond.
 const readTries = 10000
 
-// read returns the register's lease, or the zero lease when it is being written all the time.
+// read returns a snapshot of the register. It returns the zero lease if the register was being written during every
+// attempt.
 func (l *RegisterLayout) read(register []byte) lease {
 	word := func(at uint32) uint32 { return atomic.LoadUint32((*uint32)(unsafe.Pointer(&register[at]))) }
 	long := func(at uint32) uint64 { return atomic.LoadUint64((*uint64)(unsafe.Pointer(&register[at]))) }
@@ -172,18 +182,18 @@ func (l *RegisterLayout) read(register []byte) lease {
 	return lease{}
 }
 
-// clock reads CLOCK_BOOTTIME without a system call: Go reads CLOCK_MONOTONIC in user space,
-// and how far CLOCK_BOOTTIME is ahead of it changes only while the host is suspended.
-// Where it errs it is ahead, which ends leases early.
+// clock provides CLOCK_BOOTTIME without a system call. Go reads CLOCK_MONOTONIC in user space, and the offset between
+// the two clocks changes only while the host is suspended. Measurement errors make the clock run ahead, which is safe
+// because leases then expire early.
 type clock struct {
-	at     time.Time    // a moment …
-	mono   int64        // … and CLOCK_MONOTONIC just after it
-	offset atomic.Int64 // the largest seen of CLOCK_BOOTTIME minus CLOCK_MONOTONIC
+	at     time.Time    // a reference time
+	mono   int64        // CLOCK_MONOTONIC immediately after the reference time
+	offset atomic.Int64 // the largest known value of CLOCK_BOOTTIME minus CLOCK_MONOTONIC
 }
 
 const (
-	clockTries = 5
-	clockGood  = 10 * time.Microsecond // that a try may take to need no other
+	clockTries     = 5
+	clockPrecision = 10 * time.Microsecond // A measurement that takes less than this is accurate enough.
 )
 
 func newClock() (*clock, error) {
@@ -191,7 +201,7 @@ func newClock() (*clock, error) {
 	best := time.Duration(1<<63 - 1)
 	for range clockTries {
 		at := time.Now()
-		mono, err := read(unix.CLOCK_MONOTONIC)
+		mono, err := readClock(unix.CLOCK_MONOTONIC)
 		if err != nil {
 			return nil, err
 		}
@@ -204,11 +214,11 @@ func newClock() (*clock, error) {
 	return c, err
 }
 
-// monotonic gives CLOCK_MONOTONIC.
+// monotonic returns CLOCK_MONOTONIC in nanoseconds.
 func (c *clock) monotonic() int64 { return c.mono + int64(time.Since(c.at)) }
 
-// boot gives CLOCK_BOOTTIME, from what the daemon last said of the offset and the time of an
-// event that is known to lie in the past.
+// boot returns CLOCK_BOOTTIME in nanoseconds. To notice a suspend, it uses two lower bounds: the clock offset that the
+// daemon last published, and past, which is the time of an event that has already happened.
 func (c *clock) boot(offset int64, past uint64) uint64 {
 	mono := c.monotonic()
 	known := c.offset.Load()
@@ -219,29 +229,30 @@ func (c *clock) boot(offset int64, past uint64) uint64 {
 	return uint64(mono + max(offset, known))
 }
 
-// bootOffset is CLOCK_BOOTTIME minus CLOCK_MONOTONIC in nanoseconds, or a little more.
+// bootOffset returns CLOCK_BOOTTIME minus CLOCK_MONOTONIC in nanoseconds. The result can be slightly too large, but
+// never too small.
 func bootOffset() (int64, error) {
 	best, offset := int64(1<<63-1), int64(0)
 	for range clockTries {
-		before, err1 := read(unix.CLOCK_MONOTONIC)
-		boot, err2 := read(unix.CLOCK_BOOTTIME)
-		after, err3 := read(unix.CLOCK_MONOTONIC)
+		before, err1 := readClock(unix.CLOCK_MONOTONIC)
+		boot, err2 := readClock(unix.CLOCK_BOOTTIME)
+		after, err3 := readClock(unix.CLOCK_MONOTONIC)
 		if err := errors.Join(err1, err2, err3); err != nil {
 			return 0, err
 		}
 		if after-before < best {
 			best, offset = after-before, boot-before
 		}
-		if best < int64(clockGood) {
+		if best < int64(clockPrecision) {
 			break
 		}
 	}
 	return offset, nil
 }
 
-// read asks the kernel for a clock, by a system call that Go's scheduler is not told of: it would wake the monitor
-// thread of a program that sleeps most of the time.
-func read(id int32) (int64, error) {
+// readClock returns the value of a clock in nanoseconds. It uses a raw system call, because notifying Go's scheduler
+// would wake the monitor thread of a program that is otherwise idle.
+func readClock(id int32) (int64, error) {
 	var ts unix.Timespec
 	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(id), uintptr(unsafe.Pointer(&ts)), 0); err != 0 {
 		return 0, fmt.Errorf("read clock %d: %w", id, err)

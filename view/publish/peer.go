@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Peer is who is at the other end of a connection, as the kernel vouches.
+// Peer holds the credentials of the process at the other end of a Unix socket, as reported by the kernel.
 type Peer struct {
 	PID    int
 	UID    uint32
 	GID    uint32
-	Groups []uint32 // supplementary
+	Groups []uint32 // the supplementary groups
 }
 
-// defaultGroup is the group whose members may give orders beside root.
+// defaultGroup is the Unix group whose members may send operator commands, in addition to root.
 const defaultGroup = "rollcall"
 
 type peerKey struct{}
@@ -31,42 +31,45 @@ func withPeer(ctx context.Context, p Peer) context.Context {
 	return context.WithValue(ctx, peerKey{}, p)
 }
 
-// peerOf returns the peer of a request, or one that is entitled to nothing.
+// peerOf returns the peer of a request. If the context has none, it returns anonymous.
 func peerOf(ctx context.Context) Peer {
 	if p, ok := ctx.Value(peerKey{}).(Peer); ok {
 		return p
 	}
-	return stranger
+	return anonymous
 }
 
-const nobody = 1<<32 - 1
+const invalidID = 1<<32 - 1
 
-// stranger is who asks from another host.
-var stranger = Peer{UID: nobody, GID: nobody}
+// anonymous is the peer of a network connection. It has no privileges.
+var anonymous = Peer{UID: invalidID, GID: invalidID}
 
-// entitled returns nil when the peer may give orders, else what to do about it.
-func (s *Server) entitled(p Peer) error { return entitledBy(p, cmp.Or(s.Group, defaultGroup)) }
+// authorizeCommand returns an error with a remedy unless p may send operator commands.
+func (s *Server) authorizeCommand(p Peer) error {
+	return authorizeGroup(p, cmp.Or(s.Group, defaultGroup))
+}
 
-// entitledBy returns nil for root and the members of a group, else what to do about it.
-func entitledBy(p Peer, name string) error {
+// authorizeGroup returns an error with a remedy unless p is root or a member of the named Unix group.
+func authorizeGroup(p Peer, name string) error {
 	if p.UID == 0 {
 		return nil
 	}
-	gid := uint32(nobody)
+	gid := uint32(invalidID)
 	if g, err := user.LookupGroup(name); err == nil {
 		if n, err := strconv.ParseUint(g.Gid, 10, 32); err == nil {
 			gid = uint32(n)
 		}
 	}
-	return mayOrder(p, name, gid)
+	return checkMembership(p, name, gid)
 }
 
-// mayOrder is the rule: root, or a member of the group; gid nobody means there is no such group.
-func mayOrder(p Peer, group string, gid uint32) error {
+// checkMembership returns an error unless p is root or belongs to gid. A gid of invalidID means that the group does not
+// exist.
+func checkMembership(p Peer, group string, gid uint32) error {
 	switch {
 	case p.UID == 0:
 		return nil
-	case gid == nobody:
+	case gid == invalidID:
 		return fmt.Errorf("not permitted for user %d: run it as root, or create the group %s and join it", p.UID, group)
 	case p.GID == gid || slices.Contains(p.Groups, gid):
 		return nil
@@ -74,7 +77,7 @@ func mayOrder(p Peer, group string, gid uint32) error {
 	return fmt.Errorf("not permitted for user %d: run it as root or join the group %s", p.UID, group)
 }
 
-// peerOfConn asks the kernel who connected.
+// peerOfConn returns the credentials of the process at the other end of c.
 func peerOfConn(c net.Conn) (Peer, error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
@@ -101,7 +104,7 @@ func peerOfConn(c net.Conn) (Peer, error) {
 	return p, nil
 }
 
-// peerGroups reads SO_PEERGROUPS, for which x/sys/unix has no call.
+// peerGroups reads SO_PEERGROUPS, for which x/sys/unix has no wrapper.
 func peerGroups(fd uintptr) ([]uint32, error) {
 	groups := make([]uint32, 64)
 	for {
@@ -111,7 +114,7 @@ func peerGroups(fd uintptr) ([]uint32, error) {
 		switch errno {
 		case 0:
 			return groups[:size/4], nil
-		case unix.ERANGE: // size tells what is needed
+		case unix.ERANGE: // The kernel has stored the required size in size.
 			if int(size/4) <= len(groups) || size > 1<<20 {
 				return nil, errno
 			}

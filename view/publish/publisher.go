@@ -8,23 +8,23 @@ import (
 	"rollcall/view"
 )
 
-// Publisher keeps the current view in a page. It belongs to one goroutine.
+// Publisher writes the current view to a page of shared memory. It is not safe for concurrent use.
 type Publisher struct {
 	page    page
 	encoder view.Encoder // refers to the bytes of the current buffer
 }
 
-// NewPublisher lays out mem, memory shared with readers, unless it already holds a page: then
-// what was published last stays until the next Publish.
+// NewPublisher returns a Publisher for mem, which must be aligned to 8 bytes. If mem already contains a valid page, the
+// last view in it stays visible until the next call of Publish. Otherwise NewPublisher initializes an empty page.
 func NewPublisher(mem []byte) (*Publisher, error) {
 	pg, err := pageOf(mem)
 	if err != nil {
 		return nil, fmt.Errorf("publish views in shared memory: %w", err)
 	}
 	p := &Publisher{page: pg}
-	if pg.load(wordMagic) != pageMagic || pg.load(wordCapacity) != pg.room() {
+	if pg.load(wordMagic) != pageMagic || pg.load(wordCapacity) != pg.capacity() {
 		pg.store(wordMagic, 0)
-		pg.store(wordCapacity, pg.room())
+		pg.store(wordCapacity, pg.capacity())
 		pg.commit(0)
 	}
 	pg.store(wordRetired, 0)
@@ -35,9 +35,9 @@ func NewPublisher(mem []byte) (*Publisher, error) {
 	return p, nil
 }
 
-// Publish shows v to readers, a view of that digest; nil says that there is no view. The layout tells them
-// where the register page has the lease, and the number and digest of the newest view that is known. When it
-// fails readers see no view rather than the one before.
+// Publish makes v visible to readers, or withdraws the current view if v is nil. Readers compare digest with the digest
+// in the register page, and use layout to locate the register's fields. If Publish fails, readers see no view instead
+// of the previous one.
 func (p *Publisher) Publish(v *view.View, digest uint64, layout RegisterLayout) error {
 	p.encoder = view.Encoder{}
 	if v == nil {
@@ -57,36 +57,37 @@ func (p *Publisher) PublishCluster(v *view.ClusterView, layout RegisterLayout) e
 // commit publishes b, which was appended to page.next, and wakes the readers. If encoding failed with err or b outgrew
 // the buffer, commit publishes that there is no view.
 func (p *Publisher) commit(epoch uint64, b []byte, err error) error {
-	if room := p.page.room(); err == nil && uint64(len(b)) > room {
-		err = fmt.Errorf("view %d takes %d bytes, the page has %d", epoch, len(b), room)
+	if capacity := p.page.capacity(); err == nil && uint64(len(b)) > capacity {
+		err = fmt.Errorf("view %d needs %d bytes, but the page holds only %d", epoch, len(b), capacity)
 	}
 	if err != nil {
 		b, err = nil, fmt.Errorf("publish: %w", err)
 		p.encoder = view.Encoder{}
 	}
 	p.page.commit(len(b))
-	if p.page.wake(1) > 0 { // there may be more, who take long to wake, and a daemon has other things to do then
+	// Waking many readers is slow and the daemon is busy after a view change, so wake the rest in the background.
+	if p.page.wake(1) > 0 {
 		go p.page.wake(math.MaxInt32)
 	}
 	return err
 }
 
-// Refresh tells readers how far CLOCK_BOOTTIME is ahead of CLOCK_MONOTONIC, which grows when
-// the host is suspended. To be called when a lease has ended, and now and then.
+// Refresh publishes the offset between CLOCK_BOOTTIME and CLOCK_MONOTONIC, which grows while the host is suspended. The
+// daemon must call it periodically, and whenever a lease has expired.
 func (p *Publisher) Refresh() error {
 	offset, err := bootOffset()
 	if err != nil {
-		return fmt.Errorf("publish the clock: %w", err)
+		return fmt.Errorf("publish the clock offset: %w", err)
 	}
 	p.page.store(wordBoot, uint64(offset))
 	return nil
 }
 
-// Retire tells readers to reopen: nothing will be published in this page any more. What was
-// published last stays, and is valid until its lease ends or the kernel learns of a later view.
+// Retire signals to readers that this page will not be updated again, so they should reopen. The last view stays
+// readable. It remains valid until the lease expires or the kernel learns of a later view.
 func (p *Publisher) Retire() { p.page.store(wordRetired, 1) }
 
-// publication precedes the encoded view in a buffer.
+// publication is the header that precedes the encoded view in a buffer.
 type publication struct {
 	layout RegisterLayout
 	seq    uint64
@@ -104,7 +105,7 @@ func (p publication) append(b []byte) []byte {
 
 func (p *publication) parse(b []byte) ([]byte, error) {
 	if len(b) < publicationSize {
-		return nil, fmt.Errorf("publication of %d bytes, at least %d", len(b), publicationSize)
+		return nil, fmt.Errorf("the publication has %d bytes, want at least %d", len(b), publicationSize)
 	}
 	for i, v := range p.layout.fields() {
 		*v = binary.BigEndian.Uint32(b[i*4:])

@@ -15,41 +15,48 @@ import (
 	"rollcall/view"
 )
 
-// Reader is the view for programs that ask often: an MPI or checkpoint library that wants to
-// know, before every step, whether a node is still here and whether that may be trusted.
-// After Open nothing it is asked needs the daemon or the kernel: all answers come from memory
-// that both keep up to date, without a system call. (The first call after a view change
-// decodes the view, and so allocates. A host whose clock source has no reading in user space
-// makes a call for each time asked.) It may be used from many goroutines.
+// Reader reads the current view from shared memory. It is meant for programs such as MPI and checkpoint libraries,
+// which check before every step whether a node is still a member. It is safe for concurrent use.
 //
-// Valid, Lease and Alive hold the promise that a node which was removed knows so from its own
-// clock before the others go on without it. After the host was suspended they hold again when
-// the next beat arrived or the daemon refreshed the page, at most a second after it ran;
-// until then they may say yes for as long as the lease had left when the host was suspended.
-// They do not hold in a process with a time namespace of its own.
+// Only Open, Reopen and Wait make system calls. The other methods read memory that the daemon and the kernel keep up to
+// date, with two exceptions. The first call after a view change decodes the view, which allocates. And if the host's
+// clock source cannot be read in user space, checking the lease takes a system call.
+//
+// Valid, Lease and Alive provide fencing: they report an invalid view on this node before the other nodes can decide a
+// view without it. The guarantee has two limits:
+//
+//   - After the host resumes from suspend, they can report a valid view for as long as the lease had left at the time
+//     of the suspend. The error ends when the next heartbeat arrives or the daemon refreshes the page, which it does
+//     within a second of running again.
+//   - The guarantee does not hold in a process that has its own time namespace.
+//
+// Each call is a separate observation, so the view can change between two calls. A restarted daemon may publish in new
+// pages. See Reopen for how to follow it.
 type Reader struct {
-	socket string
-	clock  *clock
-	pages  atomic.Pointer[mapping]
-	looked atomic.Int64 // CLOCK_MONOTONIC when Wait reopened them last
+	socket     string
+	clock      *clock
+	pages      atomic.Pointer[mapping]
+	reopenedAt atomic.Int64 // when Wait last reopened the pages, by CLOCK_MONOTONIC
 }
 
-// mapping is the pages of one daemon. It unmaps itself when nobody uses it any more.
+// mapping holds the pages of one daemon. The garbage collector unmaps them when the mapping becomes unreachable, so
+// code that reads the pages must keep the mapping alive.
 type mapping struct {
 	view     page
 	register []byte
 	last     atomic.Pointer[snapshot]
 }
 
-// snapshot is one publication, decoded.
+// snapshot is a decoded publication.
 type snapshot struct {
 	publication
 	number uint64
-	view   *view.View // nil: none
+	view   *view.View // nil if no view is published
 	index  map[string]int
 }
 
-// Open maps the view of the daemon whose API listens at socket; empty means DefaultSocket.
+// Open maps the view of the daemon whose API socket is at the given path. An empty path selects DefaultSocket. If no
+// daemon is running, the error wraps ErrUnreachable. Open succeeds even if the daemon has no view yet.
 func Open(socket string) (*Reader, error) {
 	clock, err := newClock()
 	if err != nil {
@@ -63,14 +70,15 @@ func Open(socket string) (*Reader, error) {
 	return r, nil
 }
 
-// Reopen gets the pages anew, by system calls. When it fails, the Reader stays as it was.
+// Reopen requests the pages from the daemon again. If it fails, the Reader is unchanged. The Reader also keeps its
+// pages if they hold a valid view and the daemon has no view yet.
 //
-// A daemon that was restarted may publish in other pages. The kernel extends the lease all
-// the while, so the view stays valid until the next view change, which the Reader cannot see
-// in the pages it has: from then on Valid is false until Reopen. So whoever finds the view not
-// valid, or the pages Retired, should Reopen now and then.
+// A restarted daemon may publish in new pages. The kernel keeps extending the lease, so the old view stays valid until
+// the next view change. The Reader cannot see that change in its old pages, so Valid then returns false until Reopen
+// succeeds. A program that does not use Wait should therefore call Reopen periodically while Valid is false or Retired
+// is true.
 func (r *Reader) Reopen() error {
-	pages, err := receive(r.socket)
+	pages, err := receivePages(r.socket)
 	if err != nil {
 		return fmt.Errorf("open the view at %s: %w", r.socket, err)
 	}
@@ -93,21 +101,22 @@ func (r *Reader) Reopen() error {
 	return nil
 }
 
-// Close lets go of the pages. From then on the Reader has no view.
+// Close releases the pages. Afterwards the Reader reports no view.
 func (r *Reader) Close() error {
 	r.pages.Store(&mapping{})
 	return nil
 }
 
-// View returns the current view, nil when there is none. It is shared: do not change it.
+// View returns the current view, or nil if there is none. The view may be invalid, so check Valid before acting on it.
+// The result is shared and must not be modified.
 func (r *Reader) View() *view.View {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
 	return m.current().view
 }
 
-// Epoch returns the current view's number, 0 when there is none. A program that keeps what it
-// derived from a view compares it with the epoch it derived it from, and the instance.
+// Epoch returns the epoch of the current view, or 0 if there is no view. Epochs restart in a new instance of the
+// cluster, so a program that caches data derived from a view must also compare the view's Instance.
 func (r *Reader) Epoch() uint64 {
 	if v := r.View(); v != nil {
 		return v.Epoch
@@ -115,20 +124,20 @@ func (r *Reader) Epoch() uint64 {
 	return 0
 }
 
-// Valid reports whether this node is a member and may trust the current view: its lease runs,
-// and its kernel knows of no later one, and of no other of the same number.
+// Valid reports whether this node may act on the current view. That is the case if the node is a member, its lease has
+// not expired, and its kernel knows of neither a later view nor a different view with the same epoch.
 func (r *Reader) Valid() bool { return r.Lease() > 0 }
 
-// Lease returns how long the current view may be trusted without hearing more, 0 when it may
-// not be trusted at all.
+// Lease returns the remaining time of this node's lease, or 0 if the current view is invalid. The cluster does not
+// remove this node during that time, unless the node leaves. Other nodes can still be removed.
 func (r *Reader) Lease() time.Duration {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
-	_, lease := r.trusted(m)
+	_, lease := r.currentWithLease(m)
 	return lease
 }
 
-// Has reports whether a node of that name is in the current view.
+// Has reports whether the named node is in the current view, even if the view is invalid.
 func (r *Reader) Has(name string) bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
@@ -136,26 +145,26 @@ func (r *Reader) Has(name string) bool {
 	return ok
 }
 
-// Alive reports whether a node of that name is in the current view and the view may be
-// trusted.
+// Alive reports whether the current view is valid and contains the named node.
 func (r *Reader) Alive(name string) bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
-	s, lease := r.trusted(m)
+	s, lease := r.currentWithLease(m)
 	_, ok := s.index[name]
 	return ok && lease > 0
 }
 
-// Retired reports whether the daemon gave these pages up: Reopen.
+// Retired reports whether the daemon has stopped updating these pages, in which case the program should call Reopen. It
+// also returns true after Close. A daemon that is killed cannot retire its pages.
 func (r *Reader) Retired() bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
 	return m.view == nil || m.view.load(wordRetired) != 0
 }
 
-// trusted returns the current view and for how long it may be trusted. A view that was
-// replaced while its lease was read does not count.
-func (r *Reader) trusted(m *mapping) (*snapshot, time.Duration) {
+// currentWithLease returns the current view and its remaining lease. If the view appears invalid because it was
+// replaced while the lease was being read, currentWithLease retries with the new view.
+func (r *Reader) currentWithLease(m *mapping) (*snapshot, time.Duration) {
 	for range copyTries {
 		s := m.current()
 		lease := r.lease(m, s)
@@ -163,7 +172,7 @@ func (r *Reader) trusted(m *mapping) (*snapshot, time.Duration) {
 			return s, lease
 		}
 	}
-	return &none, 0
+	return &emptySnapshot, 0
 }
 
 func (r *Reader) lease(m *mapping, s *snapshot) time.Duration {
@@ -175,29 +184,30 @@ func (r *Reader) lease(m *mapping, s *snapshot) time.Duration {
 	if !l.member || l.instance != s.view.Instance || l.committed > s.seq || l.until <= now {
 		return 0
 	}
-	if l.committed == s.seq && l.digest != s.digest && l.digest != 0 { // what was decided has other content
+	// A different view was decided for this epoch.
+	if l.committed == s.seq && l.digest != s.digest && l.digest != 0 {
 		return 0
 	}
 	return time.Duration(l.until - now)
 }
 
-// current returns the publication that counts, decoded at most once. A page that cannot be
-// read has no view.
+// current returns the current publication, which it decodes only once. If the page is unreadable, it returns
+// emptySnapshot.
 func (m *mapping) current() *snapshot {
 	if m.view == nil {
-		return &none
+		return &emptySnapshot
 	}
 	if s := m.last.Load(); s != nil && s.number == m.view.load(wordCurrent) {
 		return s
 	}
 	s, err := m.decode()
 	if err != nil {
-		return &none
+		return &emptySnapshot
 	}
 	return s
 }
 
-var none snapshot
+var emptySnapshot snapshot
 
 func (m *mapping) decode() (*snapshot, error) {
 	b, n, err := m.view.read()
@@ -225,18 +235,19 @@ func (m *mapping) decode() (*snapshot, error) {
 	return s, nil
 }
 
-// lookAgain is how long a Reader sleeps at most before it looks whether its pages are still
-// those of a living daemon. One that is killed wakes nobody.
-const lookAgain = time.Second
+// pollInterval is the longest time for which Wait sleeps before it checks whether the daemon was replaced. Polling is
+// necessary because a killed daemon cannot wake its readers.
+const pollInterval = time.Second
 
-// Wait blocks until the current view is another than last, of which only instance and epoch
-// count, and returns it: nil when there is none any more. With nil it returns the current view
-// as soon as there is one. Views that were replaced meanwhile are passed over.
+// Wait blocks until the current view differs from last in its instance or epoch, and returns the current view. The
+// result is nil if the view was withdrawn. If last is nil, Wait returns as soon as there is a view. A slow caller skips
+// intermediate views.
 //
-// The kernel wakes it at a change. Once a second it looks by itself, and reopens the pages where
-// Reopen says that it is due, so it goes on with a daemon that was restarted. It fails when ctx
-// ends, when the Reader is closed, and when the daemon's pages cannot be read; it does not tell
-// when the current view ceases to be valid.
+// The daemon wakes Wait through a futex when it publishes a view. In addition, Wait calls Reopen once a second if
+// necessary, so it follows a restarted daemon. It returns an error if ctx is done, if the Reader is closed, or if the
+// daemon's pages are unreadable.
+//
+// Wait does not return when the lease expires. Check Valid before acting on a view.
 func (r *Reader) Wait(ctx context.Context, last *view.View) (*view.View, error) {
 	for {
 		m := r.pages.Load()
@@ -247,7 +258,7 @@ func (r *Reader) Wait(ctx context.Context, last *view.View) (*view.View, error) 
 		if v := m.current().view; !sameView(v, last) {
 			return v, nil
 		}
-		if err := r.follow(); err != nil {
+		if err := r.reopenIfNeeded(); err != nil {
 			return nil, fmt.Errorf("wait for a view: %w", err)
 		}
 		if r.pages.Load() != m {
@@ -255,7 +266,7 @@ func (r *Reader) Wait(ctx context.Context, last *view.View) (*view.View, error) 
 		}
 		woken := make(chan struct{})
 		go func() {
-			m.view.sleep(n, lookAgain)
+			m.view.sleep(n, pollInterval)
 			runtime.KeepAlive(m)
 			close(woken)
 		}()
@@ -267,13 +278,14 @@ func (r *Reader) Wait(ctx context.Context, last *view.View) (*view.View, error) 
 	}
 }
 
-// follow reopens the pages where that is due, once a second at most, however short the waits are.
-func (r *Reader) follow() error {
+// reopenIfNeeded reopens the pages if they are retired or the view is invalid. It does so at most once per
+// pollInterval, however often it is called. An unreachable daemon is not an error.
+func (r *Reader) reopenIfNeeded() error {
 	if r.Valid() && !r.Retired() {
 		return nil
 	}
-	last, now := r.looked.Load(), r.clock.monotonic()
-	if last != 0 && now-last < int64(lookAgain) || !r.looked.CompareAndSwap(last, now) {
+	last, now := r.reopenedAt.Load(), r.clock.monotonic()
+	if last != 0 && now-last < int64(pollInterval) || !r.reopenedAt.CompareAndSwap(last, now) {
 		return nil
 	}
 	if err := r.Reopen(); err != nil && !errors.Is(err, ErrUnreachable) {
@@ -289,15 +301,14 @@ func sameView(a, b *view.View) bool {
 	return a.Instance == b.Instance && a.Epoch == b.Epoch
 }
 
-// The calls of futex(2) that the page needs. They are not the private ones, which do not pass
-// from one process to another.
+// These are the futex(2) operations for the page. The private variants would not work across processes.
 const (
 	futexWait = 0
 	futexWake = 1
 )
 
-// futex is the half of the word current that changes with every publication. Who may only read
-// the page may wait there, too.
+// futex returns the address of the low 32 bits of wordCurrent, which change with every publication. Waiting on it needs
+// only read access to the page.
 func (p page) futex() unsafe.Pointer {
 	word := unsafe.Pointer(&p[wordCurrent])
 	if one := uint64(1); *(*byte)(unsafe.Pointer(&one)) == 1 {
@@ -306,21 +317,21 @@ func (p page) futex() unsafe.Pointer {
 	return unsafe.Add(word, 4) // big endian
 }
 
-// sleep returns when the publication after n is there, or after a while.
-func (p page) sleep(n uint64, most time.Duration) {
-	until := time.Now().Add(most)
-	timeout := unix.NsecToTimespec(int64(most))
+// sleep blocks until publication n is replaced or maxWait has passed. It can also return early.
+func (p page) sleep(n uint64, maxWait time.Duration) {
+	until := time.Now().Add(maxWait)
+	timeout := unix.NsecToTimespec(int64(maxWait))
 	_, _, err := unix.Syscall6(unix.SYS_FUTEX, uintptr(p.futex()), futexWait, uintptr(uint32(n)), uintptr(unsafe.Pointer(&timeout)), 0, 0)
 	switch err {
 	case 0, unix.EAGAIN, unix.EINTR, unix.ETIMEDOUT:
-	default: // this kernel lets nobody wait for the page
+	default: // This kernel does not allow waiting on the page, so fall back to polling.
 		time.Sleep(time.Until(until))
 	}
 }
 
-// wake ends the sleep of some readers, and says of how many.
-func (p page) wake(most int) (woken int) {
-	n, _, failed := unix.RawSyscall6(unix.SYS_FUTEX, uintptr(p.futex()), futexWake, uintptr(most), 0, 0, 0)
+// wake wakes up to limit sleeping readers and returns how many it woke.
+func (p page) wake(limit int) (woken int) {
+	n, _, failed := unix.RawSyscall6(unix.SYS_FUTEX, uintptr(p.futex()), futexWake, uintptr(limit), 0, 0, 0)
 	if failed != 0 {
 		return 0
 	}

@@ -27,17 +27,17 @@ func TestReaderFollowsThePage(t *testing.T) {
 	h := newHost(t)
 	r := h.open()
 	if r.View() != nil || r.Epoch() != 0 || r.Valid() || r.Has("n0") || r.Alive("n0") || r.Retired() {
-		t.Error("a page without a view answers as if it had one")
+		t.Error("the reader reports a view although none was published")
 	}
-	h.take(1, 7, time.Hour)
+	h.grantLease(1, 7, time.Hour)
 	if r.Valid() {
 		t.Error("valid without a view")
 	}
-	h.publish(numbered(7))
+	h.publish(viewForEpoch(7))
 	if r.Epoch() != 7 || !r.Valid() || !r.Has("n7") || r.Has("n8") || !r.Alive("n0") || r.Alive("n8") {
 		t.Errorf("epoch %d, valid %v", r.Epoch(), r.Valid())
 	}
-	if v := r.View(); v.Hash() != numbered(7).Hash() || v.Leader != "n0" {
+	if v := r.View(); v.Hash() != viewForEpoch(7).Hash() || v.Leader != "n0" {
 		t.Errorf("%+v", v)
 	}
 	if l := r.Lease(); l <= 0 || l > time.Hour {
@@ -45,76 +45,76 @@ func TestReaderFollowsThePage(t *testing.T) {
 	}
 	h.publish(nil)
 	if r.View() != nil || r.Valid() || r.Has("n0") {
-		t.Error("the view is still there")
+		t.Error("the reader still reports the withdrawn view")
 	}
 }
 
-func TestLeaseDecides(t *testing.T) {
+func TestRegisterDeterminesValidity(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
+	h.publish(viewForEpoch(7))
 	r := h.open()
 	for name, c := range map[string]struct {
 		change func()
 		valid  bool
 	}{
-		"runs":              {func() {}, true},
-		"ended":             {func() { h.reg.leaseUntil = uint64(bootNow(t)) }, false},
-		"never given":       {func() { h.reg.leaseUntil = 0 }, false},
-		"above ended":       {func() { h.reg.upperUntil = uint64(bootNow(t)) }, false},
-		"above runs":        {func() { h.reg.upperUntil = uint64(bootNow(t) + int64(time.Hour)) }, true},
-		"no member":         {func() { h.reg.state = 3 }, false},
-		"later view":        {func() { h.reg.committed = 8 }, false},
-		"other instance":    {func() { h.reg.instance = 2 }, false},
-		"being written":     {func() { h.reg.version = 1 }, false},
-		"was written":       {func() { h.reg.version = 2 }, true},
-		"its digest":        {func() { h.reg.digest = numbered(7).Hash() }, true},
-		"other content":     {func() { h.reg.digest = numbered(7).Hash() + 1 }, false},
-		"of the one before": {func() { h.reg.committed, h.reg.digest = 6, 1 }, true},
+		"runs":                        {func() {}, true},
+		"ended":                       {func() { h.reg.leaseUntil = uint64(bootNow(t)) }, false},
+		"never granted":               {func() { h.reg.leaseUntil = 0 }, false},
+		"upper lease expired":         {func() { h.reg.upperUntil = uint64(bootNow(t)) }, false},
+		"upper lease valid":           {func() { h.reg.upperUntil = uint64(bootNow(t) + int64(time.Hour)) }, true},
+		"not a member":                {func() { h.reg.state = 3 }, false},
+		"later view":                  {func() { h.reg.committed = 8 }, false},
+		"other instance":              {func() { h.reg.instance = 2 }, false},
+		"being written":               {func() { h.reg.version = 1 }, false},
+		"write finished":              {func() { h.reg.version = 2 }, true},
+		"matching digest":             {func() { h.reg.digest = viewForEpoch(7).Hash() }, true},
+		"different digest":            {func() { h.reg.digest = viewForEpoch(7).Hash() + 1 }, false},
+		"digest of the previous view": {func() { h.reg.committed, h.reg.digest = 6, 1 }, true},
 	} {
 		*h.reg = register{}
-		h.take(1, 7, time.Hour)
+		h.grantLease(1, 7, time.Hour)
 		c.change()
 		if r.Valid() != c.valid || r.Alive("n0") != c.valid || (r.Lease() > 0) != c.valid {
 			t.Errorf("%s: valid %v, alive %v, lease %v", name, r.Valid(), r.Alive("n0"), r.Lease())
 		}
 		if !r.Has("n0") {
-			t.Errorf("%s: the view is gone", name)
+			t.Errorf("%s: the reader lost the view", name)
 		}
 	}
 }
 
-// TestLeaseEndsByTheClockAlone: nothing is written, and the view ceases to be valid.
-func TestLeaseEndsByTheClockAlone(t *testing.T) {
+// TestLeaseExpiresWithoutWrites checks that a view becomes invalid through the passage of time alone.
+func TestLeaseExpiresWithoutWrites(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
+	h.publish(viewForEpoch(7))
 	r := h.open()
-	h.take(1, 7, 200*time.Millisecond)
+	h.grantLease(1, 7, 200*time.Millisecond)
 	for r.Valid() {
 	}
 	if now := uint64(bootNow(t)); now < h.reg.leaseUntil-uint64(100*time.Millisecond) {
-		t.Errorf("ended %d ns early", h.reg.leaseUntil-now)
+		t.Errorf("the lease expired %d ns early", h.reg.leaseUntil-now)
 	}
 }
 
-// TestClockFollowsSuspend: the reader's clock, behind after a suspend, is put right by the
-// daemon's offset or by a beat that would lie in the future.
+// TestClockFollowsSuspend checks that the reader corrects its clock after a suspend, either from the daemon's offset or
+// from a heartbeat that appears to be in the future.
 func TestClockFollowsSuspend(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
+	h.publish(viewForEpoch(7))
 	r := h.open()
-	h.take(1, 7, time.Hour)
+	h.grantLease(1, 7, time.Hour)
 	h.page.store(wordBoot, h.page.load(wordBoot)+uint64(30*time.Minute))
 	if l := r.Lease(); l > 30*time.Minute || l < 29*time.Minute {
 		t.Error("after the daemon refreshed:", l)
 	}
 	h.reg.beatAt = uint64(bootNow(t)) + uint64(45*time.Minute)
 	if l := r.Lease(); l > 15*time.Minute || l < 14*time.Minute {
-		t.Error("after a beat:", l)
+		t.Error("after a heartbeat:", l)
 	}
 	h.reg.beatAt = 0
 	must.Do(t, h.Refresh())
 	if l := r.Lease(); l > 15*time.Minute {
-		t.Error("the clock went back:", l)
+		t.Error("the clock went backward:", l)
 	}
 }
 
@@ -124,19 +124,18 @@ func TestBootClockIsNeverBehind(t *testing.T) {
 	for range 1000 {
 		before := uint64(bootNow(t))
 		if got := c.boot(0, 0); got < before {
-			t.Fatalf("%d ns behind", before-got)
+			t.Fatalf("the clock is %d ns behind", before-got)
 		}
 	}
 }
 
-// TestReaderNeverSeesATornView: every view read is one that was published, and they only move
-// forward.
+// TestReaderNeverSeesATornView checks that concurrent readers see only complete views, in increasing order.
 func TestReaderNeverSeesATornView(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(1))
+	h.publish(viewForEpoch(1))
 	hashes := []uint64{0}
 	for e := range uint64(200) {
-		hashes = append(hashes, numbered(e+1).Hash())
+		hashes = append(hashes, viewForEpoch(e+1).Hash())
 	}
 	r := h.open()
 	stop := make(chan struct{})
@@ -180,7 +179,7 @@ func TestReaderNeverSeesATornView(t *testing.T) {
 	}
 	for e := uint64(1); e <= 4000; e++ {
 		base := (e-1)%200 + 1
-		v := numbered(base)
+		v := viewForEpoch(base)
 		v.Epoch = e
 		for i := range v.Members {
 			v.Members[i].Incarnation += e - base
@@ -191,16 +190,16 @@ func TestReaderNeverSeesATornView(t *testing.T) {
 		}
 	}
 	for r.Epoch() != 4000 {
-		t.Fatal("the last view is not seen")
+		t.Fatal("the reader does not see the last view")
 	}
 	close(stop)
 	readers.Wait()
 }
 
-// TestKilledPublisherLeavesAWholeView: a publisher that dies half way never moved current.
+// TestKilledPublisherLeavesAWholeView checks that a partly written buffer never becomes current.
 func TestKilledPublisherLeavesAWholeView(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
+	h.publish(viewForEpoch(7))
 	r := h.open()
 	next := h.page.buffer(h.page.load(wordCurrent) + 1)
 	for i := range next {
@@ -215,35 +214,35 @@ func TestKilledPublisherLeavesAWholeView(t *testing.T) {
 	if r.Epoch() != 7 || h.open().Epoch() != 7 {
 		t.Error("a restarted daemon lost the view")
 	}
-	h.publish(numbered(8))
+	h.publish(viewForEpoch(8))
 	if r.Epoch() != 8 {
 		t.Error("epoch", r.Epoch())
 	}
 }
 
-func TestPublishRefusesWhatDoesNotFit(t *testing.T) {
+func TestFailedPublishWithdrawsView(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
-	h.take(1, 7, time.Hour)
+	h.publish(viewForEpoch(7))
+	h.grantLease(1, 7, time.Hour)
 	r := h.open()
-	big := numbered(8)
+	big := viewForEpoch(8)
 	big.Members = nil
 	for s := range uint16(1000) {
 		big.Members = append(big.Members, view.Identity{Name: fmt.Sprintf("a-rather-long-name-of-a-node-%d", s), Slot: s})
 	}
 	if err := h.Publish(big, big.Hash(), layout); err == nil {
-		t.Fatal("it fits?")
+		t.Fatal("Publish accepted a view that is larger than the page")
 	}
 	if r.View() != nil || r.Valid() {
-		t.Error("readers still trust the view before")
+		t.Error("readers still see the previous view")
 	}
-	bad := numbered(9)
+	bad := viewForEpoch(9)
 	bad.Members[0].Slot = 99
 	if err := h.Publish(bad, bad.Hash(), layout); err == nil || r.View() != nil {
 		t.Error("disorder:", err)
 	}
 	if _, err := NewPublisher(make([]byte, 64)); err == nil {
-		t.Error("64 bytes are a page")
+		t.Error("NewPublisher accepted 64 bytes of memory")
 	}
 }
 
@@ -253,16 +252,16 @@ func TestReopenFollowsARestartedDaemon(t *testing.T) {
 	t.Run("first", func(t *testing.T) {
 		h := newHost(t)
 		dir = filepath.Dir(h.socket)
-		h.publish(numbered(7))
-		h.take(1, 7, time.Hour)
+		h.publish(viewForEpoch(7))
+		h.grantLease(1, 7, time.Hour)
 		r = h.open()
 		h.Retire()
 		if !r.Retired() || !r.Valid() {
-			t.Error("the kernel's lease runs on without a daemon:", r.Lease())
+			t.Error("want a retired page with a valid lease, got lease", r.Lease())
 		}
 		h.reg.committed = 8
 		if r.Valid() {
-			t.Error("the kernel knows of a later view")
+			t.Error("the view is valid although the kernel knows of a later one")
 		}
 	})
 	if err := r.Reopen(); err == nil {
@@ -273,22 +272,22 @@ func TestReopenFollowsARestartedDaemon(t *testing.T) {
 	}
 	h := newHost(t)
 	r.socket = ViewSocket(h.socket)
-	h.publish(numbered(9))
-	h.take(1, 9, time.Hour)
+	h.publish(viewForEpoch(9))
+	h.grantLease(1, 9, time.Hour)
 	must.Do(t, r.Reopen())
 	if r.Epoch() != 9 || !r.Valid() || r.Retired() {
 		t.Error("epoch", r.Epoch())
 	}
 	if err := r.Close(); err != nil || r.View() != nil || r.Valid() || !r.Retired() {
-		t.Error("a closed reader answers", err)
+		t.Error("a closed reader still reports a view; error:", err)
 	}
 }
 
-// TestReopenWhileOthersRead: the old pages stay mapped while somebody reads them.
-func TestReopenWhileOthersRead(t *testing.T) {
+// TestReopenDuringConcurrentReads checks that the old pages stay mapped while another goroutine is reading them.
+func TestReopenDuringConcurrentReads(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
-	h.take(1, 7, time.Hour)
+	h.publish(viewForEpoch(7))
+	h.grantLease(1, 7, time.Hour)
 	r := h.open()
 	var readers sync.WaitGroup
 	stop := make(chan struct{})
@@ -300,7 +299,7 @@ func TestReopenWhileOthersRead(t *testing.T) {
 					return
 				default:
 					if !r.Alive("n3") {
-						t.Error("not alive")
+						t.Error("Alive returned false for a member")
 						return
 					}
 				}
@@ -317,32 +316,32 @@ func TestReopenWhileOthersRead(t *testing.T) {
 	readers.Wait()
 }
 
-func TestOpenTellsWhatIsWrong(t *testing.T) {
+func TestOpenRejectsInvalidPages(t *testing.T) {
 	if _, err := Open(filepath.Join(t.TempDir(), "rollcall.sock")); err == nil {
-		t.Error("opened nothing")
+		t.Error("Open succeeded without a daemon")
 	}
-	for name, spoil := range map[string]func(*host){
-		"another layout":  func(h *host) { h.page.store(wordMagic, 1) },
-		"earlier layout":  func(h *host) { h.page.store(wordMagic, pageMagic-1) },
-		"later layout":    func(h *host) { h.page.store(wordMagic, pageMagic+1) },
-		"beyond the page": func(h *host) { h.layout.LeaseUntil = 4096; h.publish(numbered(1)) },
-		"unaligned":       func(h *host) { h.layout.LeaseUntil = 4; h.publish(numbered(1)) },
-		"no view inside":  func(h *host) { h.page.write([]byte("x")) },
-		"too long":        func(h *host) { h.page.buffer(h.page.load(wordCurrent)).store(0, math.MaxUint64) },
+	for name, corrupt := range map[string]func(*host){
+		"another layout":   func(h *host) { h.page.store(wordMagic, 1) },
+		"earlier layout":   func(h *host) { h.page.store(wordMagic, pageMagic-1) },
+		"later layout":     func(h *host) { h.page.store(wordMagic, pageMagic+1) },
+		"beyond the page":  func(h *host) { h.layout.LeaseUntil = 4096; h.publish(viewForEpoch(1)) },
+		"unaligned":        func(h *host) { h.layout.LeaseUntil = 4; h.publish(viewForEpoch(1)) },
+		"invalid contents": func(h *host) { h.page.write([]byte("x")) },
+		"too long":         func(h *host) { h.page.buffer(h.page.load(wordCurrent)).store(0, math.MaxUint64) },
 	} {
 		h := newHost(t)
-		spoil(h)
+		corrupt(h)
 		if r, err := Open(h.socket); err == nil {
 			t.Errorf("%s: opened, valid %v", name, r.Valid())
-		} else if told := strings.Contains(err.Error(), "page of another layout: use the versions"); told != strings.HasSuffix(name, " layout") {
+		} else if reported := strings.Contains(err.Error(), "unsupported page layout: use a library version"); reported != strings.HasSuffix(name, " layout") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// FuzzPage: whatever is in the pages, a reader answers, and trusts nothing without a view.
+// FuzzPage checks that a reader survives arbitrary page contents and never reports validity or members without a view.
 func FuzzPage(f *testing.F) {
-	body, err := numbered(3).AppendBinary(publication{layout: layout, seq: 3}.append(nil))
+	body, err := viewForEpoch(3).AppendBinary(publication{layout: layout, seq: 3}.append(nil))
 	must.Do(f, err)
 	reg := make([]byte, unsafe.Sizeof(register{}))
 	f.Add(body, reg, uint64(0))
@@ -352,7 +351,7 @@ func FuzzPage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body, reg []byte, size uint64) {
 		p, err := NewPublisher(aligned(make([]byte, 2048)))
 		must.Do(t, err)
-		if uint64(len(body)) > p.page.room() {
+		if uint64(len(body)) > p.page.capacity() {
 			return
 		}
 		p.page.write(body)
@@ -363,12 +362,12 @@ func FuzzPage(f *testing.F) {
 		r.pages.Store(&mapping{view: p.page, register: aligned(reg)})
 		valid, alive, has := r.Valid(), r.Alive("n1"), r.Has("n1")
 		if r.View() == nil && (valid || alive || has) {
-			t.Error("trusted without a view")
+			t.Error("the reader reports validity or members without a view")
 		}
 	})
 }
 
-// aligned returns a copy as memory that is mapped would lie.
+// aligned returns a copy of b that is aligned to 8 bytes, like mapped memory.
 func aligned(b []byte) []byte {
 	words := make([]uint64, len(b)/8+1)
 	to := unsafe.Slice((*byte)(unsafe.Pointer(&words[0])), len(b))
@@ -378,8 +377,8 @@ func aligned(b []byte) []byte {
 
 func BenchmarkReader(b *testing.B) {
 	h := newHost(b)
-	h.publish(numbered(39))
-	h.take(1, 39, time.Hour)
+	h.publish(viewForEpoch(39))
+	h.grantLease(1, 39, time.Hour)
 	r := h.open()
 	for name, ask := range map[string]func() bool{
 		"valid": r.Valid,
@@ -396,9 +395,9 @@ func BenchmarkReader(b *testing.B) {
 	}
 }
 
-// TestPagesAreFrozen: what programs in other languages read is as the manual describes it. A change here breaks
-// programs that nobody compiles again.
-func TestPagesAreFrozen(t *testing.T) {
+// TestPageFormatIsStable checks the documented format of the view page byte by byte. Any change would break existing
+// binaries and readers in other languages.
+func TestPageFormatIsStable(t *testing.T) {
 	h := newHost(t)
 	layout := RegisterLayout{Version: 1, State: 2, Instance: 3, Committed: 4, Digest: 5, BeatAt: 6, LeaseUntil: 7, UpperUntil: 8, Member: 9}
 	v := &view.View{Cluster: "ü", Instance: 10, Group: 11, Generation: 12, Epoch: 13, Leader: "b", Members: []view.Identity{
@@ -413,7 +412,7 @@ func TestPagesAreFrozen(t *testing.T) {
 		[]byte{1, 'b', 0, 17, 0, 18, 0, 0, 0, 0, 0, 0, 0, 19},
 	)
 	capacity := (len(h.mem) - 10*8) / 2
-	for n := uint64(2); n <= 4; n++ { // the empty page was publication 1
+	for n := uint64(2); n <= 4; n++ { // The empty page was publication 1.
 		must.Do(t, h.Publish(v, 1<<63+20, layout))
 		word := func(at int) uint64 { return binary.NativeEndian.Uint64(h.mem[8*at:]) }
 		boot := word(3)
@@ -428,14 +427,14 @@ func TestPagesAreFrozen(t *testing.T) {
 		}
 	}
 	if h.Retire(); binary.NativeEndian.Uint64(h.mem[8*4:]) != 1 {
-		t.Error("retired is not word 4")
+		t.Error("Retire did not set word 4")
 	}
 }
 
-// asleep returns once a thread of the process sleeps at a page that it shares with others.
-func asleep(t testing.TB, process string) {
+// waitUntilAsleep returns once a thread of the process is waiting on a shared futex.
+func waitUntilAsleep(t testing.TB, process string) {
 	t.Helper()
-	// What a thread is in: the call's number, then its arguments. Other sleeps are at private addresses.
+	// The file contains the number of the current system call and its arguments. All other waits use private futexes.
 	sleeps := regexp.MustCompile(fmt.Sprintf(`^%d 0x[0-9a-f]+ 0x%x `, unix.SYS_FUTEX, futexWait))
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
 		threads, err := filepath.Glob("/proc/" + process + "/task/*/syscall")
@@ -446,36 +445,36 @@ func asleep(t testing.TB, process string) {
 			}
 		}
 	}
-	t.Fatal("nobody sleeps at the page")
+	t.Fatal("no thread is waiting on the page")
 }
 
-type waited struct {
+type waitResult struct {
 	view *view.View
 	err  error
 }
 
-func wait(ctx context.Context, r *Reader, last *view.View) chan waited {
-	c := make(chan waited, 1)
+func wait(ctx context.Context, r *Reader, last *view.View) chan waitResult {
+	c := make(chan waitResult, 1)
 	go func() {
 		v, err := r.Wait(ctx, last)
-		c <- waited{v, err}
+		c <- waitResult{v, err}
 	}()
 	return c
 }
 
-// TestWaitIsWoken: each view is told at once. By looking once a second they would take ten times as long.
-func TestWaitIsWoken(t *testing.T) {
+// TestWaitWakesImmediately checks that the futex wakes Wait. Polling would take at least ten times the allowed time.
+func TestWaitWakesImmediately(t *testing.T) {
 	h := newHost(t)
 	r := h.open()
-	h.take(1, 100, time.Hour)
+	h.grantLease(1, 100, time.Hour)
 	var last *view.View
 	var slept time.Duration
 	const views = 20
 	for e := uint64(1); e <= views; e++ {
 		next := wait(t.Context(), r, last)
-		asleep(t, "self")
+		waitUntilAsleep(t, "self")
 		began := time.Now()
-		h.publish(numbered(e))
+		h.publish(viewForEpoch(e))
 		got := <-next
 		slept += time.Since(began)
 		if got.err != nil || got.view == nil || got.view.Epoch != e {
@@ -483,20 +482,21 @@ func TestWaitIsWoken(t *testing.T) {
 		}
 		last = got.view
 	}
-	if slept > views*lookAgain/10 {
-		t.Errorf("%d views were told after %v", views, slept)
+	if slept > views*pollInterval/10 {
+		t.Errorf("waking up for %d views took %v", views, slept)
 	}
 	h.publish(nil)
 	if v, err := r.Wait(t.Context(), last); v != nil || err != nil {
-		t.Errorf("the view is gone: %+v, %v", v, err)
+		t.Errorf("after withdrawing the view: got %+v, %v; want nil", v, err)
 	}
 }
 
-// TestWaitFollowsADaemon that is killed, one that starts and has no view yet, and one that publishes.
-func TestWaitFollowsADaemon(t *testing.T) {
+// TestWaitFollowsDaemonRestarts covers a daemon that exits, one that is killed, one that has no view yet, and one with
+// an unsupported layout.
+func TestWaitFollowsDaemonRestarts(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
-	h.take(1, 7, time.Hour)
+	h.publish(viewForEpoch(7))
+	h.grantLease(1, 7, time.Hour)
 	r := h.open()
 	next := wait(t.Context(), r, r.View())
 	h.stop()
@@ -505,20 +505,21 @@ func TestWaitFollowsADaemon(t *testing.T) {
 	second := newHost(t, at)
 	must.Do(t, r.Reopen())
 	if !r.Valid() || r.Epoch() != 7 || !r.Retired() {
-		t.Error("a daemon that has no view yet took a valid one away")
+		t.Error("Reopen replaced a valid view with the pages of a daemon that has no view yet")
 	}
-	second.publish(numbered(8))
-	second.take(1, 8, time.Hour)
+	second.publish(viewForEpoch(8))
+	second.grantLease(1, 8, time.Hour)
 	if got := <-next; got.err != nil || got.view.Epoch != 8 {
 		t.Errorf("%+v", got)
 	}
 
-	// This one is killed: its pages do not say so, but the kernel learns of a later view.
+	// This daemon is killed, so it does not retire its pages. The reader notices because the kernel learns of a later
+	// view.
 	next = wait(t.Context(), r, r.View())
 	second.stop()
-	second.take(1, 9, time.Hour)
-	third := newHost(t, at, func(h *host) { h.publish(numbered(9)) })
-	third.take(1, 9, time.Hour)
+	second.grantLease(1, 9, time.Hour)
+	third := newHost(t, at, func(h *host) { h.publish(viewForEpoch(9)) })
+	third.grantLease(1, 9, time.Hour)
 	if got := <-next; got.err != nil || got.view.Epoch != 9 || !r.Valid() {
 		t.Errorf("%+v, valid %v", got, r.Valid())
 	}
@@ -527,17 +528,17 @@ func TestWaitFollowsADaemon(t *testing.T) {
 	third.stop()
 	third.Retire()
 	newHost(t, at, func(h *host) { h.page.store(wordMagic, pageMagic+1) })
-	if got := <-next; got.err == nil || !strings.Contains(got.err.Error(), "another layout") {
-		t.Errorf("a daemon that this Reader cannot read: %+v", got)
+	if got := <-next; got.err == nil || !strings.Contains(got.err.Error(), "unsupported page layout") {
+		t.Errorf("with an unsupported page layout: got %+v, want an error", got)
 	}
 }
 
-func TestWaitEnds(t *testing.T) {
+func TestWaitEndsOnCancelAndClose(t *testing.T) {
 	h := newHost(t)
 	r := h.open()
 	ctx, cancel := context.WithCancel(t.Context())
 	next := wait(ctx, r, nil)
-	asleep(t, "self")
+	waitUntilAsleep(t, "self")
 	cancel()
 	if got := <-next; !errors.Is(got.err, context.Canceled) {
 		t.Errorf("%+v", got)
@@ -549,20 +550,20 @@ func TestWaitEnds(t *testing.T) {
 	}
 }
 
-// BenchmarkWait tells how long after a publication a sleeping Reader has the view: the median, since a round is mostly
-// the test's own.
+// BenchmarkWait measures the time from a publication until a sleeping Reader has the view. It reports the median as a
+// separate metric, because most of each iteration is test overhead.
 func BenchmarkWait(b *testing.B) {
 	h := newHost(b)
-	h.publish(numbered(1))
-	h.take(1, 1<<40, time.Hour)
+	h.publish(viewForEpoch(1))
+	h.grantLease(1, 1<<40, time.Hour)
 	r := h.open()
 	last := r.View()
 	var took []time.Duration
 	for b.Loop() {
 		next := wait(b.Context(), r, last)
-		asleep(b, "self")
+		waitUntilAsleep(b, "self")
 		began := time.Now()
-		h.publish(numbered(last.Epoch + 1))
+		h.publish(viewForEpoch(last.Epoch + 1))
 		got := <-next
 		took = append(took, time.Since(began))
 		if got.err != nil {

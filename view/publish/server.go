@@ -19,38 +19,40 @@ import (
 	"rollcall/view"
 )
 
-// ErrorDocument is the body of every answer that is not a success.
+// ErrorDocument is the body of every error response.
 type ErrorDocument struct {
 	Error string `json:"error"`
 }
 
-// Limits of what one request may cost the daemon.
+// These limits bound the resources that one request can use.
 const (
-	headerMax     = 8 << 10
-	headerTimeout = 5 * time.Second
-	idleTimeout   = 30 * time.Second
-	answerTimeout = 30 * time.Second
-	orderTimeout  = 30 * time.Second
+	headerMax       = 8 << 10
+	headerTimeout   = 5 * time.Second
+	idleTimeout     = 30 * time.Second
+	responseTimeout = 30 * time.Second
+	commandTimeout  = 30 * time.Second
 )
 
-// Server answers the API for a Source. The zero value with a Source is ready.
+// Server serves the API for a Source. Only the Source field is required.
 type Server struct {
 	Source Source
-	// Group names those who may give orders beside root; empty means "rollcall".
+	// Group is the Unix group whose members may send operator commands, in addition to root. If it is empty, "rollcall"
+	// is used.
 	Group string
-	// ConsoleGroup names those who may use the consoles of virtual machines beside root; empty: nobody.
+	// ConsoleGroup is the Unix group whose members may use VM consoles, in addition to root. If it is empty, only root
+	// may.
 	ConsoleGroup string
-	// Metrics answers GET /metrics; nil: nobody does.
+	// Metrics handles /metrics. If it is nil, that path does not exist.
 	Metrics http.Handler
 }
 
-// Serve answers on l, which Listen returned, until ctx ends.
+// Serve serves the API on l, which should come from Listen, until ctx is done.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
-	return Serve(ctx, newLimited(l), s)
+	return Serve(ctx, limitAPIConns(l), s)
 }
 
-// Serve has handler answer on l until ctx ends; then it lets running requests finish for a second, closes l and returns
-// nil. What a request may cost is bounded as for the API.
+// Serve serves handler on l with the same timeouts and header limit as the API. When ctx is done, it closes l, gives
+// active requests one second to finish, and returns nil.
 func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 	h := &http.Server{
 		Handler:           handler,
@@ -60,12 +62,12 @@ func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 		MaxHeaderBytes:    headerMax,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			if c, ok := c.(*conn); ok {
+			if c, ok := c.(*peerConn); ok {
 				ctx = withConn(withPeer(ctx, c.peer), c.Conn)
 			}
 			return ctx
 		},
-		ErrorLog: log.New(io.Discard, "", 0), // a client that went away is no news
+		ErrorLog: log.New(io.Discard, "", 0), // Clients that disconnect are not worth logging.
 	}
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -86,11 +88,11 @@ func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 	return fmt.Errorf("serve HTTP at %s: %w", l.Addr(), err)
 }
 
-// route is one path of the API.
+// route describes one path of the API.
 type route struct {
 	method string
-	params []string // query parameters known
-	body   bool     // it has one, which serve reads
+	params []string // the accepted query parameters
+	body   bool     // whether requests have a body, which serve reads
 	// public allows the route to be served to unauthenticated clients on the network. Do not set it for a route that
 	// changes anything, contacts every daemon, or reveals secrets such as the keys of virtual clusters.
 	public bool
@@ -106,19 +108,19 @@ var routes = map[string]route{
 	"/v1/verify":      {method: http.MethodGet, serve: (*Server).verify},
 	"/v1/status":      {method: http.MethodGet, public: true, serve: (*Server).status},
 	"/v1/node":        {method: http.MethodGet, public: true, params: []string{"name"}, serve: (*Server).node},
-	"/v1/stats":       {method: http.MethodGet, public: true, serve: answer(func(s Source) any { return s.Stats() })},
-	"/v1/version":     {method: http.MethodGet, public: true, serve: answer(func(s Source) any { return s.Version() })},
+	"/v1/stats":       {method: http.MethodGet, public: true, serve: documentHandler(func(s Source) any { return s.Stats() })},
+	"/v1/version":     {method: http.MethodGet, public: true, serve: documentHandler(func(s Source) any { return s.Version() })},
 	"/v1/expected":    {method: http.MethodGet, serve: (*Server).expected},
 	"/v1/expect":      {method: http.MethodPost, body: true, serve: (*Server).expect},
 	"/v1/watch":       {method: http.MethodGet, public: true, params: []string{"changes"}, serve: (*Server).watch},
 	"/v1/events":      {method: http.MethodGet, public: true, params: []string{"since", "follow"}, serve: (*Server).events},
-	"/v1/leave":       {method: http.MethodPost, params: []string{"until_start"}, serve: order(Leave)},
-	"/v1/join":        {method: http.MethodPost, serve: order(Join)},
-	"/v1/shutdown":    {method: http.MethodPost, serve: order(Shutdown)},
-	"/v1/reload-keys": {method: http.MethodPost, serve: order(ReloadKeys)},
-	"/v1/recover":     {method: http.MethodPost, serve: order(Recover)},
-	"/v1/readmit":     {method: http.MethodPost, params: []string{"node"}, serve: order(Readmit)},
-	"/v1/found":       {method: http.MethodPost, params: []string{"abandon", "force"}, serve: order(Found)},
+	"/v1/leave":       {method: http.MethodPost, params: []string{"until_start"}, serve: commandHandler(Leave)},
+	"/v1/join":        {method: http.MethodPost, serve: commandHandler(Join)},
+	"/v1/shutdown":    {method: http.MethodPost, serve: commandHandler(Shutdown)},
+	"/v1/reload-keys": {method: http.MethodPost, serve: commandHandler(ReloadKeys)},
+	"/v1/recover":     {method: http.MethodPost, serve: commandHandler(Recover)},
+	"/v1/readmit":     {method: http.MethodPost, params: []string{"node"}, serve: commandHandler(Readmit)},
+	"/v1/found":       {method: http.MethodPost, params: []string{"abandon", "force"}, serve: commandHandler(Found)},
 
 	"/v1/virtual":         {method: http.MethodGet, serve: (*Server).virtual},
 	"/v1/virtual-hosted":  {method: http.MethodGet, serve: (*Server).hosted},
@@ -144,117 +146,118 @@ func pathsOf(match func(route) bool) (paths []string) {
 	return paths
 }
 
-// ServeHTTP answers one request. Those that did not come through Serve have no peer and may
+// ServeHTTP implements http.Handler. A request that did not arrive through Serve has no peer credentials, so it can
 // only read.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/metrics" && s.Metrics != nil {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
 		s.Metrics.ServeHTTP(w, r)
 		return
 	}
 	h, ok := routes[r.URL.Path]
 	if !ok {
 		known := pathsOf(func(r route) bool { return r.method == http.MethodGet })
-		refuse(w, http.StatusNotFound, "no such path %.80q; the paths for GET are %s", r.URL.Path, strings.Join(known, ", "))
+		writeError(w, http.StatusNotFound, "no such path %.80q; the paths for GET are %s", r.URL.Path, strings.Join(known, ", "))
 		return
 	}
 	if r.Method != h.method {
 		w.Header().Set("Allow", h.method)
-		refuse(w, http.StatusMethodNotAllowed, "%s does not take %.80s: use %s", r.URL.Path, r.Method, h.method)
+		writeError(w, http.StatusMethodNotAllowed, "%s does not support the method %.80s; use %s", r.URL.Path, r.Method, h.method)
 		return
 	}
 	if !h.body {
 		if _, err := io.ReadFull(r.Body, make([]byte, 1)); err != io.EOF {
 			w.Header().Set("Connection", "close")
-			refuse(w, http.StatusBadRequest, "%s takes no body", r.URL.Path)
+			writeError(w, http.StatusBadRequest, "%s does not accept a request body", r.URL.Path)
 			return
 		}
 	}
-	// From here on a read only notices that the client went away; a watch may last for months.
+	// Remove the read deadline, because a watch can last for months. Further reads only detect that the client has
+	// disconnected.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "bad query: %v", err)
+		writeError(w, http.StatusBadRequest, "bad query: %v", err)
 		return
 	}
 	for name, values := range query {
 		if !slices.Contains(h.params, name) || len(values) != 1 {
-			refuse(w, http.StatusBadRequest, "%s does not take the parameter %.80q, or only once; it takes %s",
+			writeError(w, http.StatusBadRequest, "%s: unknown or repeated parameter %.80q; accepted parameters: %s",
 				r.URL.Path, name, cmp.Or(strings.Join(h.params, " and "), "none"))
 			return
 		}
 	}
 	if h.method == http.MethodGet {
-		s.look(r.Context())
+		s.refreshSource(r.Context())
 	}
 	h.serve(s, w, r, query)
 }
 
-func (s *Server) look(ctx context.Context) {
+func (s *Server) refreshSource(ctx context.Context) {
 	if l, ok := s.Source.(Looker); ok {
 		l.Look(ctx)
 	}
 }
 
-func answer(what func(Source) any) func(*Server, http.ResponseWriter, *http.Request, url.Values) {
+func documentHandler(what func(Source) any) func(*Server, http.ResponseWriter, *http.Request, url.Values) {
 	return func(s *Server, w http.ResponseWriter, _ *http.Request, _ url.Values) {
-		write(w, http.StatusOK, what(s.Source))
+		writeJSON(w, http.StatusOK, what(s.Source))
 	}
 }
 
-func order(v Verb) func(*Server, http.ResponseWriter, *http.Request, url.Values) {
+func commandHandler(v Verb) func(*Server, http.ResponseWriter, *http.Request, url.Values) {
 	return func(s *Server, w http.ResponseWriter, r *http.Request, query url.Values) {
 		peer := peerOf(r.Context())
-		if err := s.entitled(peer); err != nil {
-			refuse(w, http.StatusForbidden, "%s: %v", v, err)
+		if err := s.authorizeCommand(peer); err != nil {
+			writeError(w, http.StatusForbidden, "%s: %v", v, err)
 			return
 		}
 		o := Order{Verb: v, By: peer, UntilStart: query.Get("until_start") == "1"}
 		if v == Found {
 			n, err := strconv.ParseUint(query.Get("abandon"), 10, 32)
 			if err != nil || n == 0 {
-				refuse(w, http.StatusBadRequest,
-					"found: abandon=%.80q: name the number of the instance that is dead, from 1", query.Get("abandon"))
+				writeError(w, http.StatusBadRequest,
+					"found: invalid abandon=%.80q: give the number of the instance to abandon, which is at least 1", query.Get("abandon"))
 				return
 			}
 			o.Abandon, o.Force = uint32(n), query.Get("force") == "1"
 		}
 		if v == Readmit {
 			if o.Node = query.Get("node"); o.Node == "" || len(o.Node) > view.NameMax {
-				refuse(w, http.StatusBadRequest, "readmit: node=%.80q: name the node that may come back", o.Node)
+				writeError(w, http.StatusBadRequest, "readmit: invalid node=%.80q: give the name of the node to readmit", o.Node)
 				return
 			}
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 		defer cancel()
 		if err := s.Source.Do(ctx, o); err != nil {
-			refuse(w, http.StatusConflict, "%s: %v", v, err)
+			writeError(w, http.StatusConflict, "%s: %v", v, err)
 			return
 		}
-		write(w, http.StatusAccepted, map[string]string{"order": string(v)})
+		writeJSON(w, http.StatusAccepted, map[string]string{"order": string(v)})
 	}
 }
 
 func (s *Server) group(w http.ResponseWriter, r *http.Request, query url.Values) {
 	which := query.Get("group")
 	if len(which) > view.NameMax {
-		refuse(w, http.StatusBadRequest, "group: group=%.80q: give a name or number", which)
+		writeError(w, http.StatusBadRequest, "group: invalid group=%.80q: give a group name or number", which)
 		return
 	}
 	d, err := s.Source.Group(r.Context(), which)
 	if err != nil {
-		refuse(w, http.StatusNotFound, "group: %v", err)
+		writeError(w, http.StatusNotFound, "group: %v", err)
 		return
 	}
-	write(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }
 
 func (s *Server) tree(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	write(w, http.StatusOK, s.Source.Tree(r.Context()))
+	writeJSON(w, http.StatusOK, s.Source.Tree(r.Context()))
 }
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	write(w, http.StatusOK, s.Source.Status(r.Context()))
+	writeJSON(w, http.StatusOK, s.Source.Status(r.Context()))
 }
 
 func (s *Server) diff(w http.ResponseWriter, _ *http.Request, query url.Values) {
@@ -262,38 +265,38 @@ func (s *Server) diff(w http.ResponseWriter, _ *http.Request, query url.Values) 
 	for i, name := range []string{"from", "to"} {
 		n, err := strconv.ParseUint(query.Get(name), 10, 64)
 		if err != nil || n == 0 {
-			refuse(w, http.StatusBadRequest, "diff: %s=%.80q: give an epoch, from 1", name, query.Get(name))
+			writeError(w, http.StatusBadRequest, "diff: invalid %s=%.80q: give an epoch, which is at least 1", name, query.Get(name))
 			return
 		}
 		epochs[i] = n
 	}
 	d, err := s.Source.Diff(epochs[0], epochs[1])
 	if err != nil {
-		refuse(w, http.StatusNotFound, "diff: %v", err)
+		writeError(w, http.StatusNotFound, "diff: %v", err)
 		return
 	}
-	write(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }
 
 func (s *Server) verify(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
 	d, err := s.Source.Verify(ctx)
 	if err != nil {
-		refuse(w, http.StatusConflict, "verify: %v", err)
+		writeError(w, http.StatusConflict, "verify: %v", err)
 		return
 	}
-	write(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }
 
 func (s *Server) node(w http.ResponseWriter, r *http.Request, query url.Values) {
 	name := query.Get("name")
 	d, ok := s.Source.Node(r.Context(), name)
 	if !ok {
-		refuse(w, http.StatusNotFound, "node: nobody here knows of %.80q: rollcall view has the names", name)
+		writeError(w, http.StatusNotFound, "node: unknown node %.80q; `rollcall view` lists the known nodes", name)
 		return
 	}
-	write(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }
 
 func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values) {
@@ -301,7 +304,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 	if v := query.Get("since"); v != "" {
 		n, err := strconv.ParseUint(v, 10, 64)
 		if err != nil {
-			refuse(w, http.StatusBadRequest, "events: since=%.80q: give the number of the last event seen", v)
+			writeError(w, http.StatusBadRequest, "events: invalid since=%.80q: give the number of the last event received", v)
 			return
 		}
 		since = n
@@ -317,27 +320,27 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 		if list == nil {
 			list = []EventDocument{}
 		}
-		write(w, http.StatusOK, list)
+		writeJSON(w, http.StatusOK, list)
 	default:
-		refuse(w, http.StatusBadRequest, "events: follow=%.80q: give 0 or 1", v)
+		writeError(w, http.StatusBadRequest, "events: invalid follow=%.80q: give 0 or 1", v)
 	}
 }
 
-func write(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		refuse(w, http.StatusInternalServerError, "encode the answer: %v", err)
+		writeError(w, http.StatusInternalServerError, "encode the response: %v", err)
 		return
 	}
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(b)+1))
-	// A recorder in a test has no deadlines to set.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+	// The error is ignored because httptest.ResponseRecorder does not support deadlines.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
 	w.WriteHeader(status)
 	_, _ = w.Write(append(b, '\n'))
 }
 
-func refuse(w http.ResponseWriter, status int, format string, args ...any) {
-	write(w, status, ErrorDocument{Error: fmt.Sprintf(format, args...)})
+func writeError(w http.ResponseWriter, status int, format string, args ...any) {
+	writeJSON(w, status, ErrorDocument{Error: fmt.Sprintf(format, args...)})
 }

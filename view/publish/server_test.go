@@ -24,8 +24,8 @@ import (
 	"rollcall/tests/must"
 )
 
-func TestClientReadsWhatServerTells(t *testing.T) {
-	f, c, _ := start(t)
+func TestClientDecodesServerResponses(t *testing.T) {
+	f, c, _ := startServer(t)
 	ctx := t.Context()
 	d, err := c.View(ctx)
 	must.Do(t, err)
@@ -73,9 +73,9 @@ func TestClientReadsWhatServerTells(t *testing.T) {
 	}
 }
 
-func TestDocumentIsTheJSONThatUsersRely(t *testing.T) {
-	_, _, path := start(t)
-	got := ask(t, path, "GET /v1/view HTTP/1.0\r\n\r\n")
+func TestViewDocumentJSONIsStable(t *testing.T) {
+	_, _, path := startServer(t)
+	got := rawRequest(t, path, "GET /v1/view HTTP/1.0\r\n\r\n")
 	want := `{"schema":1,"cluster":"tofu","instance":1,"epoch":1,"hash":"` + sample(1).Hash + `","leader":"cn001",` +
 		`"valid":true,"lease_ms":350,"at":"1970-01-01T00:00:01.000000005Z","mono_ns":99,"members":[` +
 		`{"name":"cn001","group":0,"slot":0,"state":"alive","incarnation":"0000000000000001"},` +
@@ -88,8 +88,8 @@ func TestDocumentIsTheJSONThatUsersRely(t *testing.T) {
 	}
 }
 
-// ask sends raw bytes and returns all that comes back.
-func ask(t *testing.T, path, request string) string {
+// rawRequest sends request verbatim and returns the complete response.
+func rawRequest(t *testing.T, path, request string) string {
 	t.Helper()
 	c, err := net.Dial("unix", path)
 	must.Do(t, err)
@@ -98,14 +98,15 @@ func ask(t *testing.T, path, request string) string {
 		t.Fatal(err)
 	}
 	b, err := io.ReadAll(c)
-	if err != nil && !errors.Is(err, syscall.ECONNRESET) { // what was too long to read resets
+	// The server resets the connection if the request is too long.
+	if err != nil && !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatal(err)
 	}
 	return string(b)
 }
 
-func TestWatchTellsCurrentThenNew(t *testing.T) {
-	f, c, _ := start(t)
+func TestWatchYieldsCurrentViewAndChanges(t *testing.T) {
+	f, c, _ := startServer(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	epoch := uint64(0)
@@ -123,7 +124,7 @@ func TestWatchTellsCurrentThenNew(t *testing.T) {
 			cancel()
 			continue
 		}
-		f.Raise() // nothing new: must tell nothing
+		f.Raise() // A signal without a change must not produce a line.
 		f.install(epoch + 1)
 	}
 	if epoch != 5 || !errors.Is(last, context.Canceled) {
@@ -131,10 +132,10 @@ func TestWatchTellsCurrentThenNew(t *testing.T) {
 	}
 }
 
-// TestSlowWatcherSkipsToTheNewest: what waits in the socket for a slow reader is one line, and then comes the newest.
-// Old ones would say that they are valid.
+// TestSlowWatcherSkipsToTheNewest checks that old views do not queue up in the socket of a slow reader. Queued views
+// would wrongly claim to be valid.
 func TestSlowWatcherSkipsToTheNewest(t *testing.T) {
-	f, c, path := start(t)
+	f, c, path := startServer(t)
 	for _, question := range []string{"/v1/watch", "/v1/watch?changes=1"} {
 		slow, err := net.Dial("unix", path)
 		must.Do(t, err)
@@ -149,7 +150,7 @@ func TestSlowWatcherSkipsToTheNewest(t *testing.T) {
 					return lines.Text()
 				}
 			}
-			t.Fatal("it ended: ", lines.Err())
+			t.Fatal("the stream ended: ", lines.Err())
 			return ""
 		}
 		next()
@@ -159,7 +160,7 @@ func TestSlowWatcherSkipsToTheNewest(t *testing.T) {
 			f.install(newest)
 		}
 		if _, err := c.Version(t.Context()); err != nil {
-			t.Fatal("the daemon waits for a slow reader:", err)
+			t.Fatal("a slow reader blocks the server:", err)
 		}
 		seen := 0
 		for want := fmt.Sprintf(`"epoch":%d,`, newest); !strings.Contains(next(), want); {
@@ -170,8 +171,8 @@ func TestSlowWatcherSkipsToTheNewest(t *testing.T) {
 	}
 }
 
-func TestFollowTellsEachEventOnce(t *testing.T) {
-	f, c, _ := start(t)
+func TestFollowYieldsEachEventOnce(t *testing.T) {
+	f, c, _ := startServer(t)
 	f.install(2)
 	f.install(3)
 	want := uint64(3)
@@ -189,37 +190,37 @@ func TestFollowTellsEachEventOnce(t *testing.T) {
 	t.Error("the stream ended")
 }
 
-func TestOrders(t *testing.T) {
+func TestCommandsReachSourceWithPeer(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("only root may order")
+		t.Skip("operator commands require root")
 	}
-	f, c, _ := start(t)
+	f, c, _ := startServer(t)
 	for _, o := range []Order{{Verb: Leave}, {Verb: Join}, {Verb: Shutdown}, {Verb: Found, Abandon: 3}, {Verb: Readmit, Node: "cn007"}} {
 		if err := c.Do(t.Context(), o); err != nil {
 			t.Error(o, err)
 		}
-		got := f.orders[len(f.orders)-1]
+		got := f.commands[len(f.commands)-1]
 		if got.By.PID != os.Getpid() || got.By.UID != 0 {
-			t.Errorf("%v ordered by %+v", o, got.By)
+			t.Errorf("%v has the wrong peer %+v", o, got.By)
 		}
 		got.By = Peer{}
 		if diff := cmp.Diff(o, got); diff != "" {
 			t.Error(diff)
 		}
 	}
-	taken := len(f.orders)
+	taken := len(f.commands)
 	if err := c.Do(t.Context(), Order{Verb: Found}); !isAPI(err, http.StatusBadRequest) {
 		t.Error("found without a number:", err)
 	}
 	if err := c.Do(t.Context(), Order{Verb: "explode"}); !isAPI(err, http.StatusNotFound) {
 		t.Error("unknown verb:", err)
 	}
-	if len(f.orders) != taken {
-		t.Error("a bad order was carried out")
+	if len(f.commands) != taken {
+		t.Error("an invalid command reached the source")
 	}
-	f.fail = errors.New("hand over first")
+	f.fail = errors.New("transfer leadership first")
 	err := c.Do(t.Context(), Order{Verb: Leave})
-	if !isAPI(err, http.StatusConflict) || !strings.Contains(err.Error(), "hand over first") {
+	if !isAPI(err, http.StatusConflict) || !strings.Contains(err.Error(), "transfer leadership first") {
 		t.Error(err)
 	}
 }
@@ -229,22 +230,22 @@ func isAPI(err error, status int) bool {
 	return errors.As(err, &e) && e.Status == status
 }
 
-func TestMayOrder(t *testing.T) {
+func TestCommandsRequireRootOrGroup(t *testing.T) {
 	for _, c := range []struct {
 		peer Peer
 		gid  uint32
 		ok   bool
 	}{
-		{Peer{UID: 0, GID: 0}, nobody, true},
+		{Peer{UID: 0, GID: 0}, invalidID, true},
 		{Peer{UID: 0, GID: 0}, 77, true},
 		{Peer{UID: 1000, GID: 77}, 77, true},
 		{Peer{UID: 1000, GID: 1000, Groups: []uint32{4, 77}}, 77, true},
 		{Peer{UID: 1000, GID: 1000, Groups: []uint32{4, 78}}, 77, false},
 		{Peer{UID: 1000, GID: 0, Groups: []uint32{0}}, 77, false},
-		{Peer{UID: nobody, GID: nobody}, nobody, false},
-		{Peer{UID: 1000, GID: nobody, Groups: []uint32{nobody}}, nobody, false},
+		{Peer{UID: invalidID, GID: invalidID}, invalidID, false},
+		{Peer{UID: 1000, GID: invalidID, Groups: []uint32{invalidID}}, invalidID, false},
 	} {
-		err := mayOrder(c.peer, defaultGroup, c.gid)
+		err := checkMembership(c.peer, defaultGroup, c.gid)
 		if (err == nil) != c.ok {
 			t.Errorf("%+v, group %d: %v", c.peer, c.gid, err)
 		}
@@ -254,10 +255,10 @@ func TestMayOrder(t *testing.T) {
 	}
 }
 
-func TestBadRequestsAreRefusedInWords(t *testing.T) {
-	f, _, path := start(t)
+func TestBadRequestsGetErrorMessages(t *testing.T) {
+	f, _, path := startServer(t)
 	order := "400"
-	if os.Geteuid() != 0 { // who may not order is not told what is wrong with it
+	if os.Geteuid() != 0 { // The server checks permissions before it validates a command.
 		order = "403"
 	}
 	for request, status := range map[string]string{
@@ -275,7 +276,7 @@ func TestBadRequestsAreRefusedInWords(t *testing.T) {
 		"POST /v1/leave HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}":                 "400",
 		"GET /v1/view HTTP/1.0\r\nX: " + strings.Repeat("a", 20000) + "\r\n\r\n": "431",
 	} {
-		got := ask(t, path, request)
+		got := rawRequest(t, path, request)
 		if !strings.Contains(got[:min(len(got), 16)], " "+status+" ") {
 			t.Errorf("%.60q: %.80q, want %s", request, got, status)
 		}
@@ -283,60 +284,61 @@ func TestBadRequestsAreRefusedInWords(t *testing.T) {
 			t.Errorf("%.60q: no error in %q", request, got)
 		}
 	}
-	for query, takes := range map[string]string{"view?x=1": "it takes none", "diff?x=1": "it takes from and to"} {
-		if got := ask(t, path, "GET /v1/"+query+" HTTP/1.0\r\n\r\n"); !strings.Contains(got, takes) {
-			t.Errorf("%s: %q does not say that %s", query, got, takes)
+	for query, takes := range map[string]string{"view?x=1": "accepted parameters: none", "diff?x=1": "accepted parameters: from and to"} {
+		if got := rawRequest(t, path, "GET /v1/"+query+" HTTP/1.0\r\n\r\n"); !strings.Contains(got, takes) {
+			t.Errorf("%s: %q does not contain %q", query, got, takes)
 		}
 	}
-	if len(f.orders) != 0 {
-		t.Errorf("carried out %v", f.orders)
+	if len(f.commands) != 0 {
+		t.Errorf("invalid commands reached the source: %v", f.commands)
 	}
 }
 
 func TestConnectionsOfOneUserAreLimited(t *testing.T) {
-	l := newLimited(nil)
-	for i := range connsMaxOfUser {
-		if !l.take(1000) {
+	l := limitAPIConns(nil)
+	for i := range maxConnsPerUser {
+		if !l.acquire(1000) {
 			t.Fatalf("connection %d refused", i)
 		}
 	}
-	if l.take(1000) {
-		t.Error("one too many was taken")
+	if l.acquire(1000) {
+		t.Error("a connection beyond the limit was accepted")
 	}
-	if !l.take(1001) || !l.take(0) {
+	if !l.acquire(1001) || !l.acquire(0) {
 		t.Error("another user is refused")
 	}
 	server, client := net.Pipe()
 	defer client.Close()
-	c := &conn{Conn: server, peer: Peer{UID: 1000}, of: l}
+	c := &peerConn{Conn: server, peer: Peer{UID: 1000}, listener: l}
 	c.Close()
 	c.Close()
-	if !l.take(1000) || l.take(1000) {
-		t.Error("closing twice must give back one")
+	if !l.acquire(1000) || l.acquire(1000) {
+		t.Error("closing a connection twice must free exactly one")
 	}
 }
 
-// TestWhoIsTurnedAwayIsTold, on the way that programs of the API know, whatever they had begun to ask.
-func TestWhoIsTurnedAwayIsTold(t *testing.T) {
+// TestExcessConnectionGetsErrorDocument checks that a rejected client receives status 503 in the API's usual error
+// format.
+func TestExcessConnectionGetsErrorDocument(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	served := make(chan error)
-	go func() { served <- Serve(ctx, Limited(l, 1), &Server{Source: &fake{}}) }()
+	go func() { served <- Serve(ctx, Limited(l, 1), &Server{Source: &fakeSource{}}) }()
 	first, err := net.Dial("tcp", l.Addr().String())
 	must.Do(t, err)
 	defer first.Close()
 	if _, err := io.WriteString(first, "GET /v1/watch HTTP/1.0\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.Read(make([]byte, 1)); err != nil { // it is served
+	if _, err := first.Read(make([]byte, 1)); err != nil { // The first connection is being served.
 		t.Fatal(err)
 	}
 	a, err := http.Get("http://" + l.Addr().String() + "/v1/view")
 	must.Do(t, err)
 	defer a.Body.Close()
 	var e ErrorDocument
-	if err := json.NewDecoder(a.Body).Decode(&e); err != nil || a.StatusCode != http.StatusServiceUnavailable || !strings.HasPrefix(e.Error, "1 connections are open already") {
+	if err := json.NewDecoder(a.Body).Decode(&e); err != nil || a.StatusCode != http.StatusServiceUnavailable || !strings.HasPrefix(e.Error, "the limit of 1 concurrent connections") {
 		t.Errorf("%s %q, %v", a.Status, e.Error, err)
 	}
 	cancel()
@@ -345,13 +347,13 @@ func TestWhoIsTurnedAwayIsTold(t *testing.T) {
 	}
 }
 
-func TestClientTellsErrorsApart(t *testing.T) {
+func TestClientClassifiesErrors(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "none.sock")
 	_, err := NewClient(path).View(t.Context())
 	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), path) {
 		t.Error(err)
 	}
-	l, err := net.Listen("unix", path) // accepts nothing
+	l, err := net.Listen("unix", path) // This listener never accepts.
 	must.Do(t, err)
 	defer l.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
@@ -359,7 +361,7 @@ func TestClientTellsErrorsApart(t *testing.T) {
 	if _, err = NewClient(path).View(ctx); !errors.Is(err, ErrTimeout) {
 		t.Error(err)
 	}
-	gone, c, _ := start(t)
+	gone, c, _ := startServer(t)
 	_ = gone
 	ctx, cancel = context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
@@ -370,8 +372,8 @@ func TestClientTellsErrorsApart(t *testing.T) {
 	}
 }
 
-// FuzzRequests: whatever is asked without being entitled, nothing panics, nothing is ordered
-// and every refusal says why.
+// FuzzRequests checks that unprivileged requests cause no panic and run no command, and that every error response has a
+// message.
 func FuzzRequests(f *testing.F) {
 	f.Add("GET", "/v1/view", "")
 	f.Add("POST", "/v1/found?abandon=1", "")
@@ -385,12 +387,12 @@ func FuzzRequests(f *testing.F) {
 		}
 		r.URL.Path, r.URL.RawQuery, _ = strings.Cut(target, "?")
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // a watch tells the current view and ends
-		src := &fake{doc: sample(1)}
+		cancel() // A watch then ends instead of blocking.
+		src := &fakeSource{doc: sample(1)}
 		w := httptest.NewRecorder()
 		(&Server{Source: src}).ServeHTTP(w, r.WithContext(ctx))
-		if len(src.orders) != 0 {
-			t.Errorf("%s %s ordered %v", method, target, src.orders)
+		if len(src.commands) != 0 {
+			t.Errorf("%s %s ordered %v", method, target, src.commands)
 		}
 		if w.Code >= 300 && !strings.HasPrefix(w.Body.String(), `{"error":"`) {
 			t.Errorf("%s %s: %d %q", method, target, w.Code, w.Body)
@@ -398,13 +400,12 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// FuzzNode asks for a node by any query: whatever is not one name that is known is refused,
-// with words of bounded length.
+// FuzzNode checks that /v1/node rejects every query that is not a single known name, and that the response stays short.
 func FuzzNode(f *testing.F) {
 	for _, q := range []string{"", "name=cn001", "name=cn009", "name=", "name=a&name=b", "name=%zz", "nome=cn001", "name=" + strings.Repeat("x", 4000)} {
 		f.Add(q)
 	}
-	s := &Server{Source: &fake{}}
+	s := &Server{Source: &fakeSource{}}
 	f.Fuzz(func(t *testing.T, query string) {
 		r := httptest.NewRequest(http.MethodGet, "/v1/node", nil)
 		r.URL.RawQuery = query
@@ -425,7 +426,7 @@ func FuzzNode(f *testing.F) {
 func TestManualHasRoutes(t *testing.T) {
 	text, err := os.ReadFile("../README.md")
 	must.Do(t, err)
-	told, method := map[string]bool{}, ""
+	reported, method := map[string]bool{}, ""
 	for line := range strings.Lines(string(text)) {
 		if head, ok := strings.CutPrefix(line, "| "); ok && (strings.HasPrefix(head, "GET ") || strings.HasPrefix(head, "POST ")) {
 			method, _, _ = strings.Cut(head, " ")
@@ -434,7 +435,7 @@ func TestManualHasRoutes(t *testing.T) {
 			continue
 		}
 		for _, path := range regexp.MustCompile("`(/v1/[a-z-]+)`").FindAllStringSubmatch(line, -1) {
-			told[path[1]] = true
+			reported[path[1]] = true
 			r, ok := routes[path[1]]
 			if !ok || r.method != method {
 				t.Errorf("the manual says %s %s, which the API does not know", method, path[1])
@@ -448,7 +449,7 @@ func TestManualHasRoutes(t *testing.T) {
 		}
 	}
 	for path := range routes {
-		if !told[path] {
+		if !reported[path] {
 			t.Errorf("the manual does not have %s", path)
 		}
 	}

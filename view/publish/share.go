@@ -14,16 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pages are the two files that readers map: descriptors and sizes in bytes. They stay the
-// caller's.
+// Pages holds the file descriptors and the sizes in bytes of the two pages that readers map. The caller keeps ownership
+// of the descriptors.
 type Pages struct {
-	View         int // what a Publisher writes
+	View         int // the view page, which a Publisher writes
 	ViewSize     int
-	Register     int // the kernel's register, or its substitute
+	Register     int // the register page: a BPF map, or its equivalent on the socket data plane
 	RegisterSize int
 }
 
-// ViewSocket is where readers get the pages, given the socket of the API.
+// ViewSocket returns the path of the socket that hands out the pages, given the path of the API socket. An empty path
+// selects DefaultSocket.
 func ViewSocket(socket string) string {
 	if socket == "" {
 		socket = DefaultSocket
@@ -31,20 +32,20 @@ func ViewSocket(socket string) string {
 	return filepath.Join(filepath.Dir(socket), "view.sock")
 }
 
-// The daemon's message beside the two descriptors: magic, size of the view page, size of the
-// register page, all big endian.
+// The daemon sends one message along with the two descriptors. It consists of three big-endian 64-bit numbers:
+// helloMagic, the size of the view page, and the size of the register page.
 const (
 	helloMagic = 0x52435041_47455331 // "RCPAGES1"
 	helloSize  = 24
-	mappedMax  = 1 << 30 // bytes a reader maps of one page
+	mappedMax  = 1 << 30 // the largest page that a reader maps, in bytes
 	shareWait  = time.Second
 )
 
-// ServePages hands read-only descriptors of the pages to everybody who connects to l, which
-// Listen returned, until ctx ends; then it closes l and returns nil.
+// ServePages sends read-only descriptors of the pages to every client that connects to l, which should come from
+// Listen. When ctx is done, it closes l and returns nil.
 //
-// A file or memfd that was opened for writing is opened anew for reading; a BPF map must be
-// frozen, so that only programs write it.
+// If a page is a file or memfd, ServePages sets its mode to 0444 and reopens it for reading. If it is a BPF map, the
+// map must be frozen so that only BPF programs can write to it.
 func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 	defer l.Close()
 	fds := make([]int, 0, 2)
@@ -67,7 +68,7 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case exhausted(err): // until other connections end
+		case isTemporaryAcceptError(err): // Wait for other connections to release resources.
 			select {
 			case <-ctx.Done():
 			case <-time.After(shareWait):
@@ -77,7 +78,7 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 			return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
 		}
 		if u, ok := c.(*net.UnixConn); ok {
-			// The message fits into an empty socket's buffer: nobody can make this wait.
+			// The message fits in the buffer of an empty socket, so a client cannot block this write.
 			_ = u.SetWriteDeadline(time.Now().Add(shareWait))
 			_, _, _ = u.WriteMsgUnix(hello, rights, nil)
 		}
@@ -85,8 +86,8 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 	}
 }
 
-// exhausted reports whether the process or host ran out of something that comes back.
-func exhausted(err error) bool {
+// isTemporaryAcceptError reports whether err is an aborted connection or a temporary lack of descriptors or memory.
+func isTemporaryAcceptError(err error) bool {
 	for _, e := range []error{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED} {
 		if errors.Is(err, e) {
 			return true
@@ -95,11 +96,12 @@ func exhausted(err error) bool {
 	return false
 }
 
-// receive asks the daemon for the pages and maps both, in the order of Pages.
-func receive(socket string) (pages [2][]byte, err error) {
+// receivePages requests the pages from the daemon and maps them. It returns the view page first and the register page
+// second.
+func receivePages(socket string) (pages [2][]byte, err error) {
 	c, err := net.DialTimeout("unix", socket, shareWait)
 	if err != nil {
-		return pages, fmt.Errorf("%w: is rollcalld running, and is this its directory? (%w)", ErrUnreachable, cause(err))
+		return pages, fmt.Errorf("%w: check that rollcalld is running and uses this directory (%w)", ErrUnreachable, cause(err))
 	}
 	defer c.Close()
 	_ = c.SetReadDeadline(time.Now().Add(shareWait))
@@ -107,16 +109,16 @@ func receive(socket string) (pages [2][]byte, err error) {
 	oob := make([]byte, unix.CmsgSpace(2*4))
 	n, oobn, _, _, err := c.(*net.UnixConn).ReadMsgUnix(hello, oob)
 	if err != nil {
-		return pages, fmt.Errorf("%w: it sent no pages (%w)", ErrUnreachable, cause(err))
+		return pages, fmt.Errorf("%w: the daemon sent no pages (%w)", ErrUnreachable, cause(err))
 	}
-	fds := rights(oob[:oobn])
+	fds := parseRights(oob[:oobn])
 	defer func() {
 		for _, fd := range fds {
 			unix.Close(fd)
 		}
 	}()
 	if n != helloSize || binary.BigEndian.Uint64(hello) != helloMagic || len(fds) != 2 {
-		return pages, errors.New("it is no rollcalld, or one of another version")
+		return pages, errors.New("the server is not rollcalld, or its version is incompatible")
 	}
 	for i, fd := range fds {
 		if pages[i], err = mapPage(fd, binary.BigEndian.Uint64(hello[8+8*i:])); err != nil {
@@ -129,8 +131,8 @@ func receive(socket string) (pages [2][]byte, err error) {
 	return pages, nil
 }
 
-// rights returns the descriptors in a control message.
-func rights(oob []byte) (fds []int) {
+// parseRights returns the descriptors in SCM_RIGHTS control messages.
+func parseRights(oob []byte) (fds []int) {
 	messages, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
 		return nil
@@ -146,18 +148,18 @@ func rights(oob []byte) (fds []int) {
 
 func mapPage(fd int, size uint64) ([]byte, error) {
 	if size == 0 || size > mappedMax {
-		return nil, fmt.Errorf("page of %d bytes, at most %d", size, mappedMax)
+		return nil, fmt.Errorf("invalid page size %d; the limit is %d bytes", size, mappedMax)
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return nil, fmt.Errorf("page: %w", err)
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFREG && uint64(st.Size) < size {
-		return nil, fmt.Errorf("page of %d bytes in a file of %d", size, st.Size)
+		return nil, fmt.Errorf("the page should have %d bytes, but its file has only %d", size, st.Size)
 	}
 	b, err := unix.Mmap(fd, 0, int(size), unix.PROT_READ, unix.MAP_SHARED)
 	if errors.Is(err, unix.EINVAL) {
-		return nil, fmt.Errorf("map page: %w: the daemon must share the frozen map's own descriptor, not one opened for reading", err)
+		return nil, fmt.Errorf("map page: %w; the daemon must share the frozen map's original descriptor instead of a read-only one", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("map page: %w", err)
@@ -165,7 +167,7 @@ func mapPage(fd int, size uint64) ([]byte, error) {
 	return b, nil
 }
 
-// readOnly returns a descriptor of the same page through which nobody can write.
+// readOnly returns a new descriptor for the same page that does not allow writing.
 func readOnly(fd int) (*os.File, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
@@ -179,7 +181,7 @@ func readOnly(fd int) (*os.File, error) {
 		return nil, fmt.Errorf("descriptor %d: %w", fd, err)
 	}
 	if flags&unix.O_ACCMODE != unix.O_RDONLY {
-		if err := frozen(fd); err != nil {
+		if err := checkFrozen(fd); err != nil {
 			return nil, fmt.Errorf("descriptor %d: %w", fd, err)
 		}
 	}
@@ -190,11 +192,11 @@ func readOnly(fd int) (*os.File, error) {
 	return os.NewFile(uintptr(dup), "page"), nil
 }
 
-// readOnlyFile opens a file or memfd anew. Who holds a descriptor may open its file again
-// through /proc, so the file itself must not be writable for others, as memfds are.
+// readOnlyFile reopens a file or memfd for reading. It first removes the write permission, because any process with a
+// descriptor can reopen the file through /proc, and a memfd is world-writable by default.
 func readOnlyFile(fd int) (*os.File, error) {
 	if err := unix.Fchmod(fd, 0o444); err != nil {
-		return nil, fmt.Errorf("descriptor %d: protect the page: %w", fd, err)
+		return nil, fmt.Errorf("descriptor %d: make the page read-only: %w", fd, err)
 	}
 	f, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", fd))
 	if err != nil {
@@ -203,10 +205,10 @@ func readOnlyFile(fd int) (*os.File, error) {
 	return f, nil
 }
 
-// frozen returns nil when the descriptor is of a BPF map that only programs write. There is
-// no other way to share one: the kernel maps none through a descriptor opened for reading,
-// and lets everybody who holds another update what is not frozen.
-func frozen(fd int) error {
+// checkFrozen returns an error unless fd is a frozen BPF map. Freezing is the only safe way to share a map. The kernel
+// does not allow mmap through a read-only map descriptor, and a writable descriptor lets its holder update any map that
+// is not frozen.
+func checkFrozen(fd int) error {
 	info, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", fd))
 	switch {
 	case err != nil:
@@ -214,7 +216,7 @@ func frozen(fd int) error {
 	case strings.Contains(string(info), "\nfrozen:\t1\n"):
 		return nil
 	case strings.Contains(string(info), "\nmap_id:"):
-		return errors.New("whoever gets the map could write it: freeze it (BPF_MAP_FREEZE)")
+		return errors.New("readers could write to the map; freeze it with BPF_MAP_FREEZE")
 	}
-	return errors.New("it is open for writing: open it for reading")
+	return errors.New("the descriptor is writable; open it read-only")
 }

@@ -15,28 +15,28 @@ import (
 )
 
 func TestReadersOfAFileCannotWrite(t *testing.T) {
-	fd, _ := memory(t, 4096)
+	fd, _ := sharedMemory(t, 4096)
 	f, err := readOnly(fd)
 	must.Do(t, err)
 	defer f.Close()
 	if _, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_WRITE, unix.MAP_SHARED); err == nil {
-		t.Error("mapped for writing")
+		t.Error("the page could be mapped for writing")
 	}
 	if info, err := f.Stat(); err != nil || info.Mode().Perm()&0o222 != 0 {
-		t.Error("others may open it for writing again:", info.Mode(), err)
+		t.Error("the page could be reopened for writing:", info.Mode(), err)
 	}
 }
 
-func TestOnlyPagesAreShared(t *testing.T) {
+func TestReadOnlyRejectsWritableDescriptors(t *testing.T) {
 	var pipe [2]int
 	must.Do(t, unix.Pipe(pipe[:]))
 	defer unix.Close(pipe[0])
 	defer unix.Close(pipe[1])
 	if _, err := readOnly(pipe[1]); err == nil {
-		t.Error("a descriptor that writes and cannot be opened anew was shared")
+		t.Error("readOnly accepted a writable descriptor that cannot be reopened")
 	}
 	if f, err := readOnly(pipe[0]); err != nil {
-		t.Error("a descriptor that only reads:", err)
+		t.Error("readOnly rejected a read-only descriptor:", err)
 	} else {
 		f.Close()
 	}
@@ -45,7 +45,7 @@ func TestOnlyPagesAreShared(t *testing.T) {
 	}
 }
 
-// bpf makes the system call of that name with what attr points to.
+// bpf calls bpf(2) with the given attributes.
 func bpf[T any](cmd int, attr *T) (int, error) {
 	r, _, errno := unix.Syscall(unix.SYS_BPF, uintptr(cmd), uintptr(unsafe.Pointer(attr)), unsafe.Sizeof(*attr))
 	if errno != 0 {
@@ -76,30 +76,30 @@ func TestReaderReadsARegisterInAMap(t *testing.T) {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
 			t.Fatal("create a map:", err)
 		}
-		t.Skip("no right to create a BPF map:", err)
+		t.Skip("no permission to create a BPF map:", err)
 	}
 	defer unix.Close(fd)
 	if _, err := readOnly(fd); err == nil || !strings.Contains(err.Error(), "freeze") {
-		t.Error("a map that everybody could write was shared:", err)
+		t.Error("readOnly accepted a map that is not frozen:", err)
 	}
 	h := newHost(t, func(h *host) {
 		h.reg = &register{}
-		h.take(1, 7, time.Hour)
+		h.grantLease(1, 7, time.Hour)
 		must.Do(t, update(fd, h.reg))
 		if _, err := bpf(unix.BPF_MAP_FREEZE, &struct{ fd uint32 }{uint32(fd)}); err != nil {
 			t.Fatal(err)
 		}
 		h.pages.Register, h.pages.RegisterSize = fd, int(unsafe.Sizeof(register{}))
 	})
-	h.publish(numbered(7))
+	h.publish(viewForEpoch(7))
 	if !h.open().Alive("n3") {
-		t.Error("not alive")
+		t.Error("Alive returned false for a member")
 	}
 	f, err := readOnly(fd)
 	must.Do(t, err)
 	defer f.Close()
 	if _, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err == nil {
-		t.Error("mapped for writing")
+		t.Error("the map could be mapped for writing")
 	}
 	if err := update(int(f.Fd()), &register{}); !errors.Is(err, unix.EPERM) {
 		t.Error("updated:", err)

@@ -5,83 +5,97 @@ import (
 	"sync"
 )
 
-// Source is what a Server answers from. Its methods are called from many goroutines at
-// once, must not block but where they take a context, and return values that nobody changes afterwards.
+// Source provides the data that a Server serves. Its methods are called concurrently. Only methods that take a context
+// may block. Returned values must not be modified afterwards by either side.
 type Source interface {
-	// View describes the current view with its lease as of now.
+	// View returns the current view and the current state of its lease.
 	View() Document
-	// Group describes a group by its name or number; "" is the node's own, of which its kernel
-	// and daemon know more than of others. Who leads another it learns as Tree does.
+	// Group describes the group with the given name or number. An empty string selects the local node's group, for
+	// which more details are available. For any other group it finds the leader as Tree does.
 	Group(ctx context.Context, which string) (GroupDocument, error)
-	// Tree describes all groups. It waits a moment for another node that knows who leads them.
+	// Tree describes all groups. It may briefly wait for another node to report their leaders.
 	Tree(ctx context.Context) TreeDocument
-	// Diff tells what changed between two epochs that this node installed and still has.
+	// Diff returns the changes between two epochs that this node has installed and still remembers.
 	Diff(from, to uint64) (DiffDocument, error)
-	// Verify asks the daemons of all nodes what view they hold. It waits for their answers.
+	// Verify asks the daemons of all nodes for their views and waits for the responses.
 	Verify(ctx context.Context) (VerifyDocument, error)
+	// Status describes the local node and its daemon.
 	Status(ctx context.Context) StatusDocument
-	// Node tells of one node by name, of this one by an empty name; false when nobody has it.
+	// Node describes the named node, or the local node if name is empty. It returns false if the name is unknown.
 	Node(ctx context.Context, name string) (NodeDocument, bool)
-	// Events returns those kept whose number is above since, the oldest first.
+	// Events returns the stored events whose number is greater than since, oldest first.
 	Events(since uint64) []EventDocument
+	// Stats returns the current counters.
 	Stats() StatsDocument
+	// Version returns the daemon's version.
 	Version() VersionDocument
-	// Changed returns a channel that is closed when View or Events next have something
-	// new to say. See Signal.
+	// Changed returns a channel that is closed the next time the result of View or Events changes. Signal implements
+	// this method.
 	Changed() <-chan struct{}
-	// Do carries out an order of an operator who was found entitled to it, or says why
-	// it cannot be; it returns when the order was taken, not when it was fulfilled, and
-	// should give up when ctx ends.
+	// Do executes an operator command that the Server has authorized. It returns when the command has been accepted or
+	// rejected, without waiting for it to take effect. It should return early if ctx is done.
 	Do(ctx context.Context, o Order) error
 }
 
-// Explainer is a Source that can find out more of its events, where that takes others' answers.
+// Explainer is implemented by a Source that can fetch further details of its events from other nodes.
 type Explainer interface {
-	// Explain completes those whose number is above since, as far as others answer in a moment.
+	// Explain adds details to the events whose number is greater than since. It waits only briefly for other nodes.
 	Explain(ctx context.Context, since uint64)
 }
 
-// Looker is a Source that may not have looked at its node for a while.
+// Looker is implemented by a Source that caches node state and can refresh it on demand.
 type Looker interface {
-	// Look has it do so, unless that was a moment ago. It waits no longer than people notice.
+	// Look refreshes the cached state unless it is recent. It must not cause a noticeable delay.
 	Look(ctx context.Context)
 }
 
-// Verb names what an operator may order.
+// Verb names an operator command.
 type Verb string
 
-// The verbs; each is the POST path of the same name below /v1.
+// These are the operator commands. Each is sent as a POST request to /v1/ followed by its value.
 const (
-	Leave    Verb = "leave"    // this node leaves the cluster, handing over first
-	Join     Verb = "join"     // this node comes back after having left
-	Shutdown Verb = "shutdown" // the instance ends on every node
-	Found    Verb = "found"    // decree: Abandon is dead, found the next instance
+	// Leave makes this node leave the cluster gracefully. A leader transfers its leadership first.
+	Leave Verb = "leave"
+	// Join makes this node rejoin after it has left.
+	Join Verb = "join"
+	// Shutdown ends the current instance of the cluster on all nodes.
+	Shutdown Verb = "shutdown"
+	// Found declares that the instance Order.Abandon is permanently lost, so that the founders can bootstrap the next
+	// one.
+	Found Verb = "found"
 
-	ReloadKeys Verb = "reload-keys" // the daemon reads its key file again
-	Readmit    Verb = "readmit"     // Node may come back from quarantine
-	Recover    Verb = "recover"     // decree: the voters above the groups that do not answer are dead, go on without them
+	// ReloadKeys makes the daemon read its key file again.
+	ReloadKeys Verb = "reload-keys"
+	// Readmit ends the quarantine or probation of Order.Node.
+	Readmit Verb = "readmit"
+	// Recover declares that the unreachable top-level voters have failed, so that the cluster continues without them.
+	Recover Verb = "recover"
 )
 
-// Order is one verb with its argument.
+// Order is an operator command with its arguments.
 type Order struct {
-	Verb    Verb
-	Abandon uint32 // with Found: the instance that is declared dead
-	Force   bool   // … though members say that they follow a leader in it
-	Node    string // with Readmit
-	// UntilStart, with Leave, has the node come back when its daemon starts again, as after a reboot, not only by Join.
+	Verb Verb
+	// Abandon is the instance that Found abandons.
+	Abandon uint32
+	// Force makes Found proceed even if members report that the instance has a leader.
+	Force bool
+	// Node is the node that Readmit applies to.
+	Node string
+	// UntilStart makes Leave last only until the daemon starts again, for example after a reboot. Without it, the node
+	// stays out until Join.
 	UntilStart bool
-	By         Peer // who gave it; the Server fills it in
+	// By is the caller. The Server fills it in.
+	By Peer
 }
 
-// Signal tells any number of waiting goroutines that something changed. The zero Signal is
-// ready for use.
+// Signal notifies any number of goroutines of a change. The zero value is ready to use.
 type Signal struct {
 	mu sync.Mutex
 	c  chan struct{}
 }
 
-// Changed returns a channel that the next Raise closes. Take it before reading what it
-// guards, so that no change is missed.
+// Changed returns a channel that the next call of Raise closes. To avoid missing a change, call Changed before reading
+// the state that the signal refers to.
 func (s *Signal) Changed() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +105,7 @@ func (s *Signal) Changed() <-chan struct{} {
 	return s.c
 }
 
-// Raise wakes all who wait. It never blocks on them.
+// Raise wakes all waiting goroutines. It does not block.
 func (s *Signal) Raise() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

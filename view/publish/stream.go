@@ -14,37 +14,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stream writes JSON objects, one a line. A reader that does not read blocks its own request
-// and nothing else.
+// stream writes newline-delimited JSON. A client that stops reading blocks only its own request.
 type stream struct {
-	w    http.ResponseWriter
-	c    *http.ResponseController
-	conn syscall.RawConn // nil: in a test
-	far  bool            // it is one over the network
+	w      http.ResponseWriter
+	c      *http.ResponseController
+	conn   syscall.RawConn // nil if the connection is unknown, as in tests
+	remote bool            // whether conn is a network connection instead of a Unix socket
 }
 
 type connKey struct{}
 
-// withConn has streams know what is beneath them.
+// withConn stores the connection in the context, so that a stream can inspect its send queue.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
 func newStream(w http.ResponseWriter, r *http.Request) *stream {
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would keep lines back until it has many
+	w.Header().Set("X-Accel-Buffering", "no") // Without this header, nginx buffers the lines.
 	s := &stream{w: w, c: http.NewResponseController(w)}
 	w.WriteHeader(http.StatusOK)
 	_ = s.c.Flush()
 	if c, ok := r.Context().Value(connKey{}).(syscall.Conn); ok {
 		s.conn, _ = c.SyscallConn()
 		_, local := c.(*net.UnixConn)
-		s.far = !local
+		s.remote = !local
 	}
 	return s
 }
 
-func (s *stream) line(b []byte) bool {
+func (s *stream) writeLine(b []byte) bool {
 	if _, err := s.w.Write(append(b, '\n')); err != nil {
 		return false
 	}
@@ -52,21 +51,22 @@ func (s *stream) line(b []byte) bool {
 }
 
 // document writes d as one line, and reports whether that succeeded.
-func (s *stream) document(d Document) bool { return d.encode(s.w) == nil && s.c.Flush() == nil }
+func (s *stream) writeDocument(d Document) bool { return d.encode(s.w) == nil && s.c.Flush() == nil }
 
-// read returns when the reader has read all lines: what is made for it only then is new to it. Over the network the
-// kernel tells no more than that they have come to its host. False: it is gone, or ctx has ended.
-func (s *stream) read(ctx context.Context) bool {
+// waitUntilDrained blocks until the client has read all previous lines, so that the next line is fresh when the client
+// reads it. On a network connection it can only wait until the lines have reached the client's host. It returns false
+// if the client has disconnected or ctx is done.
+func (s *stream) waitUntilDrained(ctx context.Context) bool {
 	switch {
 	case s.conn == nil:
-	case s.far:
+	case s.remote:
 		for pause := time.Millisecond; !s.empty() && ctx.Err() == nil; pause = min(2*pause, time.Second) {
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
 			}
 		}
-	default: // the kernel wakes who waits to write with all that is read
+	default: // On a Unix socket, the kernel wakes a blocked writer whenever the client reads.
 		defer context.AfterFunc(ctx, func() { _ = s.c.SetWriteDeadline(time.Now()) })()
 		if s.conn.Write(drained) != nil {
 			return false
@@ -80,14 +80,15 @@ func (s *stream) empty() (empty bool) {
 	return err != nil || empty
 }
 
-// drained reports whether nothing is on its way. When the kernel wakes who waits, it has not counted off the last byte.
+// drained reports whether the socket's send queue is empty. It tolerates one byte, because the kernel wakes writers
+// before it subtracts the last byte.
 func drained(fd uintptr) bool {
 	n, err := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
 	return err != nil || n <= 1
 }
 
-// watch tells the current view and, whenever it changed, the newest: what a slow reader
-// missed in between is skipped, since every line is whole.
+// watch streams the current view, and the latest view after each change. Every line is complete, so a slow client can
+// skip intermediate views.
 func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values) {
 	switch v := query.Get("changes"); v {
 	case "1":
@@ -95,13 +96,13 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 		return
 	case "", "0":
 	default:
-		refuse(w, http.StatusBadRequest, "watch: changes=%.80q: give 0 or 1", v)
+		writeError(w, http.StatusBadRequest, "watch: invalid changes=%.80q: give 0 or 1", v)
 		return
 	}
 	out := newStream(w, r)
 	var last [sha256.Size]byte
-	for out.read(r.Context()) {
-		s.look(r.Context())
+	for out.waitUntilDrained(r.Context()) {
+		s.refreshSource(r.Context())
 		changed := s.Source.Changed()
 		d := s.Source.View()
 		key, err := d.fingerprint()
@@ -110,7 +111,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 		}
 		if key != last {
 			last, d.Told = key, time.Now()
-			if !out.document(d) {
+			if !out.writeDocument(d) {
 				return
 			}
 		}
@@ -122,14 +123,14 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 	}
 }
 
-// follow tells the events kept and then each new one.
+// follow streams the stored events and then each new event.
 func (s *Server) follow(w http.ResponseWriter, r *http.Request, since uint64) {
 	out := newStream(w, r)
 	for {
 		changed := s.Source.Changed()
 		for _, e := range s.Source.Events(since) {
 			b, err := json.Marshal(e)
-			if err != nil || !out.line(b) {
+			if err != nil || !out.writeLine(b) {
 				return
 			}
 			since = e.Number
@@ -142,43 +143,44 @@ func (s *Server) follow(w http.ResponseWriter, r *http.Request, since uint64) {
 	}
 }
 
-// lifeSign is after how long a stream of changes tells that nothing changed, so that its reader knows a daemon that is
-// quiet from one that is dead.
-const lifeSign = 5 * time.Second
+// keepAliveInterval is the longest gap between two lines in a stream of changes. It lets the client distinguish an idle
+// daemon from a dead one.
+const keepAliveInterval = 5 * time.Second
 
-// changes tells the whole view and then, at every change and every lifeSign, what differs from the line before. What a
-// slow reader missed in between is in the next line.
+// changes streams the complete view, followed by the difference from the previous line after each change and at least
+// every keepAliveInterval. For a slow client, several changes are merged into one line.
 func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	out := newStream(w, r)
-	var told []Member
+	var reported []Member
 	var last string
-	quiet := time.NewTimer(lifeSign)
-	defer quiet.Stop()
-	for due := true; out.read(r.Context()); {
-		s.look(r.Context())
+	keepAlive := time.NewTimer(keepAliveInterval)
+	defer keepAlive.Stop()
+	for due := true; out.waitUntilDrained(r.Context()); {
+		s.refreshSource(r.Context())
 		changed := s.Source.Changed()
 		d := s.Source.View()
-		about := d
-		about.LeaseMS, about.Members = 0, nil // the lease differs every time
-		key, err := json.Marshal(about)
+		header := d
+		// The remaining lease differs on every call, so it does not count as a change.
+		header.LeaseMS, header.Members = 0, nil
+		key, err := json.Marshal(header)
 		if err != nil {
 			return
 		}
 		members := d.Members
-		d.Members, d.Changes = since(told, members)
-		told = members
+		d.Members, d.Changes = changedMembers(reported, members)
+		reported = members
 		if due || len(d.Members) > 0 || string(key) != last {
 			d.Told = time.Now()
-			if !out.document(d) {
+			if !out.writeDocument(d) {
 				return
 			}
 			last = string(key)
-			quiet.Reset(lifeSign)
+			keepAlive.Reset(keepAliveInterval)
 		}
 		select {
 		case <-changed:
 			due = false
-		case <-quiet.C:
+		case <-keepAlive.C:
 			due = true
 		case <-r.Context().Done():
 			return
@@ -186,15 +188,15 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// since gives the members that are new or differ from before, and true. Where before is empty, or somebody of it is not
-// listed any more, it gives all, and false.
-func since(before, members []Member) ([]Member, bool) {
-	changed, still := []Member{}, 0
-	var named map[string]Member // those before, made where the order is another one
+// changedMembers returns the members that are new or differ from before, and true. If before is empty or contains a
+// node that is no longer listed, a partial list cannot express the change, so it returns all members and false.
+func changedMembers(before, members []Member) ([]Member, bool) {
+	changed, kept := []Member{}, 0
+	var named map[string]Member // an index of before, built only if the order has changed
 	for i, m := range members {
-		var was Member
+		var previous Member
 		if i < len(before) && before[i].Name == m.Name {
-			was = before[i]
+			previous = before[i]
 		} else {
 			if named == nil {
 				named = make(map[string]Member, len(before))
@@ -202,16 +204,16 @@ func since(before, members []Member) ([]Member, bool) {
 					named[b.Name] = b
 				}
 			}
-			was = named[m.Name]
+			previous = named[m.Name]
 		}
-		if was.Name != "" {
-			still++
+		if previous.Name != "" {
+			kept++
 		}
-		if was != m && !reflect.DeepEqual(was, m) {
+		if previous != m && !reflect.DeepEqual(previous, m) {
 			changed = append(changed, m)
 		}
 	}
-	if len(before) == 0 || still < len(before) {
+	if len(before) == 0 || kept < len(before) {
 		return members, false
 	}
 	return changed, true

@@ -13,28 +13,28 @@ import (
 	"rollcall/view"
 )
 
-// TestChangesTellWhatDiffers reads a stream of changes as the picture does.
-func TestChangesTellWhatDiffers(t *testing.T) {
+// TestChangeStreamSendsOnlyDifferences reads a stream of changes in the same way as the status page.
+func TestChangeStreamSendsOnlyDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{doc: sample(1)}
+		f := &fakeSource{doc: sample(1)}
 		w := httptest.NewRecorder()
 		go (&Server{Source: f}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/watch?changes=1", nil))
 		next := func() string {
 			synctest.Wait()
-			told := ""
+			reported := ""
 			for line := range strings.Lines(w.Body.String()) {
 				var d Document
 				if err := json.Unmarshal([]byte(line), &d); err != nil {
 					t.Fatal(err)
 				}
-				told += fmt.Sprint(d.Epoch, " ", d.Changes)
+				reported += fmt.Sprint(d.Epoch, " ", d.Changes)
 				for _, m := range d.Members {
-					told += " " + m.Name + ":" + m.State.String()
+					reported += " " + m.Name + ":" + m.State.String()
 				}
-				told += fmt.Sprint(" of ", d.Counts[view.Alive]+d.Counts[view.Gone], ";")
+				reported += fmt.Sprint(" of ", d.Counts[view.Alive]+d.Counts[view.Gone], ";")
 			}
 			w.Body.Reset()
-			return told
+			return reported
 		}
 		set := func(change func(*Document)) {
 			f.mu.Lock()
@@ -55,7 +55,7 @@ func TestChangesTellWhatDiffers(t *testing.T) {
 			{"a crash", "2 true cn002:gone of 3;", func(d *Document) { d.Epoch, d.Members[1].State = 2, view.Gone }},
 			{"another epoch", "3 true of 3;", func(d *Document) { d.Epoch = 3 }},
 			{"a newcomer", "3 true cn004:alive of 4;", func(d *Document) { d.Members = append(d.Members, Member{Name: "cn004", State: view.Alive}) }},
-			{"one not listed any more", "3 false cn001:alive cn002:gone cn003:gone of 3;", func(d *Document) { d.Members = d.Members[:3] }},
+			{"a node is no longer listed", "3 false cn001:alive cn002:gone cn003:gone of 3;", func(d *Document) { d.Members = d.Members[:3] }},
 		} {
 			if c.change != nil {
 				set(c.change)
@@ -64,14 +64,14 @@ func TestChangesTellWhatDiffers(t *testing.T) {
 				t.Errorf("%s: got %q, want %q", c.what, got, c.want)
 			}
 		}
-		time.Sleep(lifeSign)
+		time.Sleep(keepAliveInterval)
 		if got, want := next(), "3 true of 3;"; got != want {
-			t.Errorf("sign of life: got %q, want %q", got, want)
+			t.Errorf("keep-alive line: got %q, want %q", got, want)
 		}
 	})
 }
 
-// BenchmarkChanges is what a daemon spends on one look at a large cluster in which one node changed.
+// BenchmarkChanges measures the cost of finding one changed node in the largest cluster.
 func BenchmarkChanges(b *testing.B) {
 	members := make([]Member, 63488)
 	for i := range members {
@@ -80,7 +80,7 @@ func BenchmarkChanges(b *testing.B) {
 	before := slices.Clone(members)
 	members[len(members)-1].State = view.Stale
 	for b.Loop() {
-		if changed, partial := since(before, members); len(changed) != 1 || !partial {
+		if changed, partial := changedMembers(before, members); len(changed) != 1 || !partial {
 			b.Fatal(len(changed), partial)
 		}
 	}

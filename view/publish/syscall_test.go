@@ -17,50 +17,52 @@ import (
 	"rollcall/tests/must"
 )
 
-// jailed names the variable that makes the test binary a child which asks a Reader in a jail.
-const jailed = "ROLLCALL_TEST_JAILED"
+// seccompModeEnv is the environment variable that makes the test binary act as the child process. Its value selects
+// what the child does.
+const seccompModeEnv = "ROLLCALL_TEST_SECCOMP"
 
-// TestReaderMakesNoSystemCall runs a child process whose kernel kills it at any system call
-// of the thread that reads, but those by which Go's scheduler parks threads.
+// TestReaderMakesNoSystemCall uses a Reader in a child process under a seccomp filter. The filter kills the child for
+// any system call except those that Go's scheduler needs to park threads.
 func TestReaderMakesNoSystemCall(t *testing.T) {
 	h := newHost(t)
-	h.publish(numbered(7))
-	h.take(1, 7, time.Hour)
+	h.publish(viewForEpoch(7))
+	h.grantLease(1, 7, time.Hour)
 	for _, what := range []string{"getppid", "boottime"} {
-		if err := jail(t, h, what); !killed(err) {
-			t.Fatalf("the jail does not hold %s: %v", what, err)
+		if err := runSeccompChild(t, h, what); !killedBySeccomp(err) {
+			t.Fatalf("the seccomp filter did not block %s: %v", what, err)
 		}
 	}
-	if err := jail(t, h, "clock"); killed(err) {
+	if err := runSeccompChild(t, h, "clock"); killedBySeccomp(err) {
 		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
 			t.Fatal("this host's clock source cannot be read in user space")
 		}
 		t.Skip("this host's clock source cannot be read in user space")
 	}
-	err := jail(t, h, "reader")
-	for tries := 1; killed(err) && tries < 5; tries++ { // Go's scheduler makes calls, too, if the host is busy
-		err = jail(t, h, "reader")
+	err := runSeccompChild(t, h, "reader")
+	// On a busy host, Go's scheduler makes system calls of its own.
+	for tries := 1; killedBySeccomp(err) && tries < 5; tries++ {
+		err = runSeccompChild(t, h, "reader")
 	}
 	if err != nil {
 		t.Error("reader:", err)
 	}
 	t.Run("C", func(t *testing.T) {
-		if got := run(t, compile(t, "testdata/ask.c", "-O2"), h).ask("jail"); got != "yes" {
+		if got := startProgram(t, compile(t, "testdata/query.c", "-O2"), h).query("jail"); got != "yes" {
 			t.Error(got)
 		}
 	})
 }
 
-// killed reports whether the jail ended the child.
-func killed(err error) bool {
+// killedBySeccomp reports whether the seccomp filter killed the child.
+func killedBySeccomp(err error) bool {
 	var exit *exec.ExitError
 	return errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == unix.SIGSYS
 }
 
-func jail(t *testing.T, h *host, what string) error {
+func runSeccompChild(t *testing.T, h *host, what string) error {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestInJail$")
-	cmd.Env = append(os.Environ(), jailed+"="+what, "SOCKET="+h.socket, "GODEBUG=asyncpreemptoff=1")
+	cmd := exec.Command(os.Args[0], "-test.run=^TestSeccompChild$")
+	cmd.Env = append(os.Environ(), seccompModeEnv+"="+what, "SOCKET="+h.socket, "GODEBUG=asyncpreemptoff=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil && len(out) > 0 {
 		err = fmt.Errorf("%w: %.500s", err, out)
@@ -68,23 +70,23 @@ func jail(t *testing.T, h *host, what string) error {
 	return err
 }
 
-// TestInJail is the child. It leaves without a word, since words are system calls.
-func TestInJail(t *testing.T) {
-	what := os.Getenv(jailed)
+// TestSeccompChild is the child process. It exits without output, because writing would be a system call.
+func TestSeccompChild(t *testing.T) {
+	what := os.Getenv(seccompModeEnv)
 	if what == "" {
 		t.Skip("runs as a child of TestReaderMakesNoSystemCall")
 	}
 	r, err := Open(os.Getenv("SOCKET"))
 	must.Do(t, err)
 	if !r.Valid() {
-		t.Fatal("not valid before the jail")
+		t.Fatal("the view is invalid before the filter is installed")
 	}
 	runtime.LockOSThread()
 	debug.SetGCPercent(-1)
-	must.Do(t, enterJail())
+	must.Do(t, installSeccompFilter())
 	status := 0
 	start := time.Now()
-	for range 2000 { // in less time than Go gives a goroutine
+	for range 2000 { // The loop must finish before Go preempts the goroutine.
 		switch what {
 		case "getppid":
 			unix.Getppid()
@@ -104,9 +106,10 @@ func TestInJail(t *testing.T) {
 	unix.RawSyscall(unix.SYS_EXIT_GROUP, uintptr(status), 0, 0)
 }
 
-// enterJail lets the calling thread make no system call but those of parking and the end.
-func enterJail() error {
-	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}} // the call's number
+// installSeccompFilter restricts the calling thread to the system calls for parking and exiting.
+func installSeccompFilter() error {
+	// Load the system call number.
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}}
 	for _, nr := range []uint32{unix.SYS_FUTEX, unix.SYS_RT_SIGRETURN, unix.SYS_EXIT_GROUP} {
 		filter = append(filter,
 			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: nr, Jf: 1},

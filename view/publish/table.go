@@ -13,25 +13,26 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Text is how a view is shown to people: a line about the view, then the nodes folded, one
-// line a state, or with Wide one line a node.
+// Text formats a view for people. The output is a headline followed by a table with one row per state, in which the
+// nodes appear as a hostlist. If Wide is set, the table has one row per node instead.
 type Text struct {
-	Wide     bool
-	NoHeader bool // neither the line about the view nor names of columns
+	Wide bool
+	// NoHeader omits the headline and the column names.
+	NoHeader bool
 }
 
-// Table writes the view folded, under its header.
+// Table writes d in the default format of Text.
 func Table(w io.Writer, d *Document) error { return Text{}.Write(w, d) }
 
-// Write writes the view in one piece.
+// Write formats d and writes it to w with a single call.
 func (t Text) Write(w io.Writer, d *Document) error {
 	var b bytes.Buffer
 	if !t.NoHeader {
 		fmt.Fprintln(&b, Headline(d))
 	}
-	rows := folded(d, !t.NoHeader)
+	rows := rowsByState(d, !t.NoHeader)
 	if t.Wide {
-		rows = wide(d)
+		rows = rowsByNode(d)
 	}
 	if t.NoHeader {
 		rows = rows[1:]
@@ -47,7 +48,7 @@ func (t Text) Write(w io.Writer, d *Document) error {
 	return nil
 }
 
-// Headline tells in one line which view it is and whether it may be trusted.
+// Headline returns one line that identifies the view and says whether it is valid.
 func Headline(d *Document) string {
 	if d.Instance == 0 {
 		return fmt.Sprintf("cluster %s  no view yet", d.Cluster)
@@ -66,8 +67,9 @@ func Headline(d *Document) string {
 		d.Cluster, d.Instance, d.Epoch, d.Hash, leader, valid)
 }
 
-// folded has a row for each state. Only people are told since when: scripts count on three columns.
-func folded(d *Document, since bool) [][]string {
+// rowsByState returns one row for each state that has nodes. If since is true, it appends the time of the last change.
+// That time is meant for people only, because scripts expect exactly three columns.
+func rowsByState(d *Document, since bool) [][]string {
 	rows := [][]string{{"STATE", "NNODES", "NODELIST"}}
 	for s := range view.States {
 		if names := d.Names(s); len(names) > 0 {
@@ -81,7 +83,8 @@ func folded(d *Document, since bool) [][]string {
 	return rows
 }
 
-// Since tells after a list of those in a state since when they are, as far as that is known: of several the latest.
+// Since returns a suffix for a list of the members in state s, which gives the latest time at which one of them entered
+// that state. It returns "" if no such time is known.
 func Since(members []Member, s view.State) string {
 	latest, n := time.Time{}, 0
 	for i := range members {
@@ -101,7 +104,7 @@ func Since(members []Member, s view.State) string {
 	return "  latest " + When(latest)
 }
 
-// When shows a moment as tables do.
+// When formats t for a table in RFC 3339 format, or as "-" if t is zero.
 func When(t time.Time) string {
 	if t.IsZero() {
 		return "-"
@@ -109,7 +112,7 @@ func When(t time.Time) string {
 	return t.Format(time.RFC3339)
 }
 
-func wide(d *Document) [][]string {
+func rowsByNode(d *Document) [][]string {
 	rows := [][]string{{"NAME", "STATE", "GROUP", "SLOT", "INCARNATION", "SINCE"}}
 	members := slices.Clone(d.Members)
 	slices.SortStableFunc(members, func(a, b Member) int { return hostlist.Compare(a.Name, b.Name) })
@@ -123,7 +126,8 @@ func wide(d *Document) [][]string {
 	return rows
 }
 
-// Names lists the members in any of the states, or without states those in the view.
+// Names returns the names of the nodes that are in any of the given states. Without arguments, it returns the names of
+// the members of the view.
 func (d *Document) Names(states ...view.State) []string {
 	var names []string
 	for _, m := range d.Members {

@@ -13,7 +13,7 @@ import (
 	"rollcall/view"
 )
 
-func TestTextIsWhatPeopleSee(t *testing.T) {
+func TestTextFormatsViews(t *testing.T) {
 	d := NewDocument(&view.View{
 		Cluster: "tofu", Instance: 1, Epoch: 42, Leader: "cn002",
 		Members: []view.Identity{
@@ -27,7 +27,8 @@ func TestTextIsWhatPeopleSee(t *testing.T) {
 		return view.Alive
 	}, []Member{{Name: "cn001", Slot: 3, State: view.Gone}})
 	at := time.Date(2026, 12, 1, 10, 20, 30, 5e6, time.UTC)
-	d.Members[1].Since, d.Members[2].Since, d.Members[4].Since = at.Add(time.Hour), at, at // of others it is not known
+	// The times of the other nodes are unknown.
+	d.Members[1].Since, d.Members[2].Since, d.Members[4].Since = at.Add(time.Hour), at, at
 	lost := d
 	d.Valid, d.LeaseMS = true, 340
 	lost.Leader = ""

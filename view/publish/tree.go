@@ -8,23 +8,26 @@ import (
 	"rollcall/view"
 )
 
-// TreeDocument is the cluster group by group: how much of the inventory is there, and who leads.
+// TreeDocument summarizes the cluster by group. It shows how many of the configured nodes are responding, and which
+// nodes are leaders.
 type TreeDocument struct {
-	Schema   int          `json:"schema"`
-	Cluster  string       `json:"cluster"`
-	Instance uint32       `json:"instance"`
-	Epoch    uint64       `json:"epoch"`
-	Hash     string       `json:"hash"`
-	Leader   string       `json:"leader"`          // the root: of the top group
-	Seats    []string     `json:"seats,omitempty"` // who votes above the groups; empty: nobody, or none told
-	Valid    bool         `json:"valid"`
-	State    BranchState  `json:"state"`
-	Here     int          `json:"here"`  // nodes of the view that answer
-	Nodes    int          `json:"nodes"` // of the inventory, and of the view
-	Groups   []TreeBranch `json:"groups"`
+	Schema   int    `json:"schema"`
+	Cluster  string `json:"cluster"`
+	Instance uint32 `json:"instance"`
+	Epoch    uint64 `json:"epoch"`
+	Hash     string `json:"hash"`
+	Leader   string `json:"leader"` // the cluster leader
+	// the voters above level 0; empty if there are none or they are unknown
+	Seats  []string     `json:"seats,omitempty"`
+	Valid  bool         `json:"valid"`
+	State  BranchState  `json:"state"`
+	Here   int          `json:"here"`  // the number of members that are alive or stale
+	Nodes  int          `json:"nodes"` // the number of nodes in the configuration or the view
+	Groups []TreeBranch `json:"groups"`
 }
 
-// GroupLabel is what users are shown of a group: its name, or its number where it has none.
+// GroupLabel returns the label to display for a group. It is the group's name, or "group" and its number if it has no
+// name.
 func GroupLabel(name string, number uint16) string {
 	if name != "" {
 		return name
@@ -32,45 +35,48 @@ func GroupLabel(name string, number uint16) string {
 	return "group" + strconv.Itoa(int(number))
 }
 
-// TreeBranch is one group of the tree.
+// TreeBranch summarizes one group. Here and Nodes have the same meaning as in TreeDocument.
 type TreeBranch struct {
-	Group      uint16      `json:"group"`
-	Name       string      `json:"name,omitempty"`
-	Generation uint16      `json:"generation"`
-	Seq        uint64      `json:"seq"`    // of the group's own view, as the cluster view has it; 0: it is not there
-	Leader     string      `json:"leader"` // empty: it has none, or nobody told
-	State      BranchState `json:"state"`
-	Here       int         `json:"here"`
-	Nodes      int         `json:"nodes"`
-	Down       []Member    `json:"down"`            // those of Nodes that are not Here
-	Stale      []Member    `json:"stale,omitempty"` // those that are Here by their kernels alone: their daemons are silent
+	Group      uint16 `json:"group"`
+	Name       string `json:"name,omitempty"`
+	Generation uint16 `json:"generation"`
+	// the number of the group's own view; 0 if the group is not in the cluster view
+	Seq    uint64      `json:"seq"`
+	Leader string      `json:"leader"` // the group leader; empty if there is none or it is unknown
+	State  BranchState `json:"state"`
+	Here   int         `json:"here"`
+	Nodes  int         `json:"nodes"`
+	Down   []Member    `json:"down"`            // the nodes that Here does not count
+	Stale  []Member    `json:"stale,omitempty"` // the members whose kernel responds but whose daemon does not
 }
 
-// Structure is who leads the cluster and its groups and who votes above them, as one node knows it.
+// Structure lists the leaders and voters of a cluster as one node knows them. Root is the cluster leader.
 type Structure struct {
 	Root    string            `json:"root,omitempty"`
-	Leaders map[uint16]string `json:"leaders"` // by group
-	Seats   []string          `json:"seats"`   // by slot
+	Leaders map[uint16]string `json:"leaders"` // the group leaders, by group number
+	Seats   []string          `json:"seats"`   // the voters above level 0, sorted by slot
 
-	// Lost are the groups that were formed once and are not expected to be again, as their nodes are gone.
+	// Lost lists the groups that existed once and are not expected to be re-formed, because their nodes are gone.
 	Lost []uint16 `json:"lost,omitempty"`
 }
 
-// BranchState says how much of a part of the cluster is there.
+// BranchState summarizes how many nodes of a group or cluster are responding.
 type BranchState string
 
-// The states of a branch.
+// These are the values of BranchState.
 const (
-	Full     BranchState = "full"     // all nodes
-	Degraded BranchState = "degraded" // some
-	Lost     BranchState = "lost"     // none
-	Unseen   BranchState = "unknown"  // this node cannot tell: it has no valid view, or the group lost its leader
+	Full     BranchState = "full"     // All nodes are responding.
+	Degraded BranchState = "degraded" // Some nodes are responding.
+	Lost     BranchState = "lost"     // No node is responding.
+	Unseen   BranchState = "unknown"  // The local node has no valid view, or the group has no leader.
 )
 
-// NewTree sorts the members of a view by group. Groups are those that the caller knows, by number,
-// with their names and what the view says of them; a member of another one is left out.
-// Who leads is not told by a view that is not valid: others may have taken over. The view's own leader is the one that
-// the node heard of with its epoch; the lead may have moved since.
+// NewTree builds a TreeDocument by distributing the nodes in d over groups. The slice groups must be sorted by number
+// and have its names, generations and sequence numbers set. NewTree fills in the remaining fields in place, and skips
+// nodes of any other group.
+//
+// The leaders and voters come from led, which is ignored if the view is invalid, because other nodes may have taken
+// over. If led names no cluster leader, NewTree uses d.Leader, which can be out of date.
 func NewTree(d *Document, groups []TreeBranch, led Structure) TreeDocument {
 	if !d.Valid {
 		led = Structure{}

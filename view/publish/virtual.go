@@ -18,84 +18,106 @@ import (
 	"rollcall/view"
 )
 
-// VirtualMachinesMax is how many machines a virtual cluster may have: those of a group.
+// VirtualMachinesMax is the maximum number of VMs in a virtual cluster. It equals the maximum size of a group.
 const VirtualMachinesMax = 256
 
-// VirtualSpec is what a user says of a virtual cluster.
+// VirtualSpec is the user's definition of a virtual cluster, which is a set of identical VMs.
 type VirtualSpec struct {
-	Name       string `json:"name"`
-	Count      int    `json:"count"`                  // of its machines
-	Image      string `json:"image,omitempty"`        // path of the disk that each machine begins with
-	Disk       uint64 `json:"disk,omitempty"`         // bytes of each machine's disk, with Image; 0: as many as Image has
-	UserData   string `json:"user_data,omitempty"`    // path of what cloud-init in Image is to do
-	Kernel     string `json:"kernel,omitempty"`       // path of a kernel to boot directly
-	Initrd     string `json:"initrd,omitempty"`       // path, with Kernel
-	Append     string `json:"append,omitempty"`       // more of the kernel's command line
-	CPUs       int    `json:"cpus"`                   // of each machine
-	Memory     uint64 `json:"memory"`                 // bytes of each machine
-	MaxPerHost int    `json:"max_per_host,omitempty"` // 0: as many as there is room for
-	Hosts      string `json:"hosts,omitempty"`        // hostlist of those that may run its machines; empty: all
+	Name  string `json:"name"`
+	Count int    `json:"count"`           // the number of VMs
+	Image string `json:"image,omitempty"` // the path of the disk image from which each VM starts
+	// the size of each VM's disk in bytes; 0 uses the size of Image
+	Disk       uint64 `json:"disk,omitempty"`
+	UserData   string `json:"user_data,omitempty"`    // the path of the user data for cloud-init in Image
+	Kernel     string `json:"kernel,omitempty"`       // the path of a kernel to boot directly
+	Initrd     string `json:"initrd,omitempty"`       // the path of the initial RAM disk for Kernel
+	Append     string `json:"append,omitempty"`       // additional arguments for the kernel command line
+	CPUs       int    `json:"cpus"`                   // the number of CPUs per VM
+	Memory     uint64 `json:"memory"`                 // the memory per VM in bytes
+	MaxPerHost int    `json:"max_per_host,omitempty"` // the limit of VMs per host; 0 means no limit
+	Hosts      string `json:"hosts,omitempty"`        // a hostlist of the allowed hosts; empty allows all
 
-	// Wait is for how many seconds a machine waits for a host that is gone, with its disk, before another one starts it
-	// anew; -1: until that is ordered.
+	// Wait is the number of seconds for which a VM waits for the failed host that has its disk, before another host
+	// starts it from its image. The value -1 makes it wait until an operator intervenes.
 	Wait int `json:"wait_for_host,omitempty"`
 }
 
-// VirtualOrder is an order about virtual clusters.
+// VirtualOrder is an operator command for virtual clusters.
 type VirtualOrder struct {
-	Kind  string       `json:"kind"`            // create | apply | scale | start | stop | delete | move | drain | undrain
-	Spec  *VirtualSpec `json:"spec,omitempty"`  // with create and apply
-	Names string       `json:"names,omitempty"` // with the others: a hostlist of clusters and machines, or of hosts
-	To    string       `json:"to,omitempty"`    // with move: the host to which machines go as they run
-	Count int          `json:"count,omitempty"` // with scale
+	// Kind is create, apply, scale, start, stop, delete, move, drain or undrain.
+	Kind string `json:"kind"`
+	// Spec is the definition for create and apply.
+	Spec *VirtualSpec `json:"spec,omitempty"`
+	// Names is the target of all other kinds. It is a hostlist of virtual clusters and VMs, or of hosts for drain and
+	// undrain.
+	Names string `json:"names,omitempty"`
+	// To is the host to which move live-migrates the VMs.
+	To string `json:"to,omitempty"`
+	// Count is the new number of VMs for scale.
+	Count int `json:"count,omitempty"`
 }
 
-// VirtualDocument tells of all virtual clusters.
+// VirtualDocument describes all virtual clusters.
 type VirtualDocument struct {
 	Schema   int              `json:"schema"`
-	Clusters []VirtualCluster `json:"clusters"`           // by name
-	Hosts    []VirtualHost    `json:"hosts,omitempty"`    // in the view, by name
-	Drained  []string         `json:"drained,omitempty"`  // hosts that are to have no machines, by order
-	Outdated bool             `json:"outdated,omitempty"` // this node has no valid view: others may know better
+	Clusters []VirtualCluster `json:"clusters"`           // the virtual clusters, sorted by name
+	Hosts    []VirtualHost    `json:"hosts,omitempty"`    // the VM hosts in the view, sorted by name
+	Drained  []string         `json:"drained,omitempty"`  // the hosts that an operator has drained
+	Outdated bool             `json:"outdated,omitempty"` // true if the local node has no valid view
 }
 
-// VirtualHost is what a host offers to virtual machines, and has left.
+// VirtualHost describes the total and the free capacity that a host offers to VMs.
 type VirtualHost struct {
 	Name       string `json:"name"`
-	Machines   int    `json:"machines"` // that it runs, or is to
-	Keeps      int    `json:"keeps"`    // that it would take over, for which it keeps room
+	Machines   int    `json:"machines"` // the number of VMs assigned to the host
+	Keeps      int    `json:"keeps"`    // the number of VMs for which it reserves capacity as the standby host
 	CPUs       int    `json:"cpus"`
-	Memory     uint64 `json:"memory"` // bytes
+	Memory     uint64 `json:"memory"` // the total memory in bytes
 	CPUsLeft   int    `json:"cpus_left"`
 	MemoryLeft uint64 `json:"memory_left"`
 }
 
-// VirtualCluster is one of them, its machines by number.
+// VirtualCluster describes one virtual cluster. Machines is sorted by VM number.
 type VirtualCluster struct {
 	VirtualSpec
 	Machines []VirtualMachine `json:"machines"`
-	Views    []Verdict        `json:"views,omitempty"` // what its machines' own daemons hold, as far as one answered
+	Views    []Verdict        `json:"views,omitempty"` // the views of the daemons inside the VMs that responded
 	Silent   []string         `json:"silent,omitempty"`
 }
 
-// VirtualMachine is one machine.
+// VirtualMachine describes one VM.
 type VirtualMachine struct {
-	ID      uint64       `json:"id"` // no other machine ever has it
-	Name    string       `json:"name"`
-	Address string       `json:"address"`           // with the length of its network's prefix
-	Host    string       `json:"host,omitempty"`    // who is to run it; empty: nobody has room
-	Disk    string       `json:"disk,omitempty"`    // who ran it last, and has its disk until Host runs it; empty: Host
-	Next    string       `json:"next,omitempty"`    // who takes over if Host fails; empty: nobody has room
-	Moving  bool         `json:"moving,omitempty"`  // Host hands it to Next as it runs
-	Stays   string       `json:"stays,omitempty"`   // why Host could not do that last
-	Stopped bool         `json:"stopped"`           // by order, or since hosts gave up on it
-	Ordered uint64       `json:"ordered,omitempty"` // another number each time that it is started or stopped by order
+	// ID identifies the VM and is never reused.
+	ID   uint64 `json:"id"`
+	Name string `json:"name"`
+	// Address is the VM's IP address with its prefix length.
+	Address string `json:"address"`
+	// Host is the host to which the VM is assigned. It is empty if the VM has none, for example because no host has
+	// capacity.
+	Host string `json:"host,omitempty"`
+	// Disk is the host that last ran the VM and keeps its disk until Host runs it. It is empty if the disk is on Host.
+	Disk string `json:"disk,omitempty"`
+	// Next is the standby host, which takes over if Host fails. It is empty if there is none.
+	Next string `json:"next,omitempty"`
+	// Moving is true while Host is live-migrating the VM to Next.
+	Moving bool `json:"moving,omitempty"`
+	// Stays explains why the last live migration failed.
+	Stays string `json:"stays,omitempty"`
+	// Stopped is true if an operator stopped the VM, or if its hosts gave up restarting it.
+	Stopped bool `json:"stopped"`
+	// Ordered changes whenever a command starts or stops the VM.
+	Ordered uint64       `json:"ordered,omitempty"`
 	State   MachineState `json:"state"`
-	Since   time.Time    `json:"since,omitzero"` // of the state
-	Starts  int          `json:"starts,omitempty"`
-	Why     string       `json:"why,omitempty"`     // it does not run, or its daemon is silent, with its last words
-	Anew    string       `json:"anew,omitempty"`    // why it was last started anew, where it was
-	Strange uint64       `json:"strange,omitempty"` // frames dropped, since they came from other addresses; a minute old
+	// Since is when the VM entered State.
+	Since  time.Time `json:"since,omitzero"`
+	Starts int       `json:"starts,omitempty"`
+	// Why explains why the VM is not running or its daemon does not respond. It can include the last console output.
+	Why string `json:"why,omitempty"`
+	// Anew is the reason for the VM's last restart, if it was restarted.
+	Anew string `json:"anew,omitempty"`
+	// Strange counts the frames that were dropped because of a spoofed source address. It can be up to a minute out of
+	// date.
+	Strange uint64 `json:"strange,omitempty"`
 
 	WaitsFor WaitReason `json:"waits_for,omitempty"` // why it waits for the host in Disk instead of starting elsewhere
 }
@@ -110,29 +132,37 @@ const (
 	WaitHost        WaitReason = "host"         // the virtual cluster has wait_for_host
 )
 
-// MachineState is how a machine fares, as its host says.
+// MachineState is the state of a VM as its host reports it.
 type MachineState string
 
-// The states.
+// These are the values of MachineState.
 const (
-	MachineWaits    MachineState = "waits"     // for a host, or for its host to start it
-	MachineRuns     MachineState = "runs"      // its guest may still boot
-	MachinePaused   MachineState = "paused"    // by whoever has a say over its hypervisor
-	MachineFailed   MachineState = "failed"    // it ended, or did not start; it is tried again unless it is Stopped
-	MachineStopped  MachineState = "stopped"   // by order
-	MachineMigrates MachineState = "migrating" // to another host, and runs meanwhile
-	MachineUnknown  MachineState = "unknown"   // its host does not say: it may run
+	MachineWaits  MachineState = "waits"  // The VM has no host, or its host has not started it yet.
+	MachineRuns   MachineState = "runs"   // The VM is running, but may still be booting.
+	MachinePaused MachineState = "paused" // The VM was paused through its hypervisor.
+	// The VM exited or did not start. It is retried unless Stopped is set.
+	MachineFailed   MachineState = "failed"
+	MachineStopped  MachineState = "stopped"   // An operator stopped the VM.
+	MachineMigrates MachineState = "migrating" // The VM is running and is being migrated to another host.
+	MachineUnknown  MachineState = "unknown"   // The VM's host does not respond, so the VM may be running.
 )
 
-// HostedDocument is what this host should run, with the keys of the virtual clusters.
+// HostedDocument is the desired state of this host, which the daemon sends to rollcall-vmd. It contains the secret keys
+// of the virtual clusters.
 type HostedDocument struct {
-	Schema   int             `json:"schema"`
-	Valid    bool            `json:"valid"`           // the host's lease runs: it should run these and no others
-	Stay     *Right          `json:"stay,omitempty"`  // by which it runs them: once that is over, they are cut off
-	Right    *Right          `json:"right,omitempty"` // the same, where hosts has others: earlier versions look here
+	Schema int `json:"schema"`
+	// Valid is true if the host holds a lease. The host should then run exactly the listed VMs.
+	Valid bool `json:"valid"`
+	// Stay is the fencing token under which the host runs the VMs. They are cut off from the network when it becomes
+	// invalid.
+	Stay *Right `json:"stay,omitempty"`
+	// Right equals Stay, but is set only if the cluster has other VM hosts. It exists for the rollcall-vmd of release
+	// a77cee4, which does not read Stay.
+	Right    *Right          `json:"right,omitempty"`
 	Clusters []HostedCluster `json:"clusters"`
-	Keep     []uint64        `json:"keep,omitempty"` // IDs of machines that it does not run, and whose disks it keeps
-	All      *VirtualIDs     `json:"all,omitempty"`  // the VMs that exist on any host
+	// Keep lists the IDs of VMs that this host does not run, but whose disks it must keep.
+	Keep []uint64    `json:"keep,omitempty"`
+	All  *VirtualIDs `json:"all,omitempty"` // the VMs that exist on any host
 
 	// Wait lists the IDs of VMs that have no host and last ran here. A guest that still runs stays fenced, and
 	// continues if the VM is assigned to this host again.
@@ -140,84 +170,90 @@ type HostedDocument struct {
 	// ExpireDisks allows the host to delete expired retained disks. It is false during network maintenance.
 	ExpireDisks bool `json:"expire_disks,omitempty"`
 
-	// Machines that this host is to take from others as they run, and where the rollcall-vmd of those is called that take
-	// its own, by name. Moves: the daemon takes reports of that.
-	Coming []HostedCluster   `json:"coming,omitempty"`
-	Ways   map[string]string `json:"ways,omitempty"`
-	Moves  bool              `json:"moves,omitempty"`
+	// Coming lists the VMs that are being live-migrated to this host.
+	Coming []HostedCluster `json:"coming,omitempty"`
+	// Ways maps the name of each destination host of an outgoing migration to the address of its rollcall-vmd.
+	Ways map[string]string `json:"ways,omitempty"`
+	// Moves is true if the daemon accepts MachineReport.Move.
+	Moves bool `json:"moves,omitempty"`
 }
 
-// VirtualIDs tells which machines there are.
+// VirtualIDs is the set of the IDs of all existing VMs.
 type VirtualIDs struct {
-	Last uint64      `json:"last"` // that any machine ever had
-	Are  [][2]uint64 `json:"are"`  // the first and the last of each row without a gap, ascending
+	Last uint64      `json:"last"` // the highest ID ever assigned
+	Are  [][2]uint64 `json:"are"`  // the existing IDs as inclusive ranges, in ascending order
 }
 
-// Deleted reports whether there was a machine of that ID, and is no more.
+// Deleted reports whether a VM with this ID once existed and has been deleted.
 func (v *VirtualIDs) Deleted(id uint64) bool {
 	return id <= v.Last && !slices.ContainsFunc(v.Are, func(row [2]uint64) bool { return row[0] <= id && id <= row[1] })
 }
 
-// HostedCluster is a virtual cluster of which this host runs machines.
+// HostedCluster is a virtual cluster that has VMs on this host.
 type HostedCluster struct {
 	VirtualSpec
-	Key      string           `json:"key"` // text of a key file
+	Key      string           `json:"key"` // the contents of the virtual cluster's key file
 	Machines []VirtualMachine `json:"machines"`
-	Here     []string         `json:"here"` // names of those that this host should run
+	Here     []string         `json:"here"` // the names of the VMs that this host should run
 }
 
-// MachineReport is what a host says of a machine that it runs, or should.
+// MachineReport is the status that rollcall-vmd reports for one VM that is assigned to its host.
 type MachineReport struct {
-	Frames  map[string]uint64 `json:"frames,omitempty"` // as StatsDocument has those of all machines
+	Frames  map[string]uint64 `json:"frames,omitempty"` // this VM's share of StatsDocument.MachineFrames
 	ID      uint64            `json:"id"`
-	Ordered uint64            `json:"ordered,omitempty"`  // as in VirtualMachine, when it was started
-	GivenUp bool              `json:"given_up,omitempty"` // the host starts it no more
+	Ordered uint64            `json:"ordered,omitempty"`  // VirtualMachine.Ordered when the VM was started
+	GivenUp bool              `json:"given_up,omitempty"` // whether the host has stopped retrying the VM
 	State   MachineState      `json:"state"`
 	Since   time.Time         `json:"since"`
 	Starts  int               `json:"starts"`
 	Why     string            `json:"why,omitempty"`
-	Anew    string            `json:"anew,omitempty"`  // as in VirtualMachine
-	Holds   *Verdict          `json:"holds,omitempty"` // the view of the machine's own daemon, where that was asked
-	Right   *Right            `json:"right,omitempty"` // by which it runs; only for a daemon that says Stay
-	Move    *MachineMove      `json:"move,omitempty"`  // to another host, the last one; only for a daemon that says Moves
+	Anew    string            `json:"anew,omitempty"`  // see VirtualMachine.Anew
+	Holds   *Verdict          `json:"holds,omitempty"` // the view of the daemon inside the VM, if it was queried
+	// the VM's fencing token; sent only if HostedDocument.Stay is set
+	Right *Right `json:"right,omitempty"`
+	// the last migration; sent only if HostedDocument.Moves is set
+	Move *MachineMove `json:"move,omitempty"`
 }
 
-// MachineMove is what came of a move. As long as it is under way there is none.
+// MachineMove is the result of a finished live migration. Over is the time at which it ended.
 type MachineMove struct {
-	Ordered uint64    `json:"ordered"` // as in VirtualMachine
+	Ordered uint64    `json:"ordered"` // see VirtualMachine.Ordered
 	Over    time.Time `json:"over"`
-	Why     string    `json:"why,omitempty"` // it stays; empty: the other host has all of it, and this one runs it no more
+	// Why explains why the migration failed. If it is empty, the destination has the complete VM and this host no
+	// longer runs it.
+	Why string `json:"why,omitempty"`
 }
 
-// Right is under which stay in the view a host runs its machines.
+// Right is a fencing token. It identifies one uninterrupted membership of a host, and becomes invalid when the host is
+// removed or its group is re-formed.
 type Right struct {
-	Incarnation string `json:"incarnation"` // of the host, 16 hex digits
-	Generation  uint16 `json:"generation"`  // of its group
+	Incarnation string `json:"incarnation"` // the host's incarnation, as 16 hex digits
+	Generation  uint16 `json:"generation"`  // the generation of the host's group
 }
 
-// Provider is a Source whose cluster provides virtual machines.
+// Provider is implemented by a Source that manages virtual clusters.
 type Provider interface {
-	// Virtual describes the virtual clusters. It waits a moment for what the machines themselves say.
+	// Virtual describes the virtual clusters. It waits briefly for the status of the VMs.
 	Virtual(ctx context.Context) (VirtualDocument, error)
-	// Provide carries out an order about them; see Source.Do.
+	// Provide executes an operator command for virtual clusters, in the same way as Source.Do.
 	Provide(ctx context.Context, o VirtualOrder) error
-	// Hosted tells what this host should run. Changed tells when that is something else.
+	// Hosted returns the desired state of this host. Source.Changed signals when it may have changed.
 	Hosted() (HostedDocument, error)
-	// Report takes what the host runs now, all of it.
+	// Report replaces the known status of all VMs on this host.
 	Report(machines []MachineReport) error
 }
 
-// Bytes that the requests below may have.
+// These are the size limits of request bodies, in bytes.
 const (
 	virtualOrderMax  = 64 << 10
 	machineReportMax = 16 << 20
 )
 
-// provider refuses where the daemon provides no virtual machines.
+// provider returns the Source as a Provider. If it is not one, provider writes an error response and returns false.
 func (s *Server) provider(w http.ResponseWriter) (Provider, bool) {
 	p, ok := s.Source.(Provider)
 	if !ok {
-		refuse(w, http.StatusNotFound, "this daemon knows of no virtual machines")
+		writeError(w, http.StatusNotFound, "this daemon does not manage VMs")
 	}
 	return p, ok
 }
@@ -229,65 +265,66 @@ func (s *Server) virtual(w http.ResponseWriter, r *http.Request, _ url.Values) {
 	}
 	d, err := p.Virtual(r.Context())
 	if err != nil {
-		refuse(w, http.StatusConflict, "%v", err)
+		writeError(w, http.StatusConflict, "%v", err)
 		return
 	}
-	write(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }
 
 func (s *Server) virtualOrder(w http.ResponseWriter, r *http.Request, _ url.Values) {
 	peer := peerOf(r.Context())
-	if err := s.entitled(peer); err != nil {
-		refuse(w, http.StatusForbidden, "virtual clusters: %v", err)
+	if err := s.authorizeCommand(peer); err != nil {
+		writeError(w, http.StatusForbidden, "virtual clusters: %v", err)
 		return
 	}
 	p, ok := s.provider(w)
 	if !ok {
 		return
 	}
-	o, err := strictly[VirtualOrder](http.MaxBytesReader(w, r.Body, virtualOrderMax))
+	o, err := decodeStrict[VirtualOrder](http.MaxBytesReader(w, r.Body, virtualOrderMax))
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "virtual clusters: %v", err)
+		writeError(w, http.StatusBadRequest, "virtual clusters: %v", err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
 	if err := p.Provide(ctx, *o); err != nil {
-		refuse(w, http.StatusConflict, "%v", err)
+		writeError(w, http.StatusConflict, "%v", err)
 		return
 	}
-	write(w, http.StatusAccepted, map[string]string{"order": o.Kind})
+	writeJSON(w, http.StatusAccepted, map[string]string{"order": o.Kind})
 }
 
-// rootOnly refuses whoever must not know the machines' keys, nor speak for the program that runs them.
-func (s *Server) rootOnly(w http.ResponseWriter, r *http.Request) (Provider, bool) {
+// providerForRoot is like provider, but also requires the caller to be root. Other users must neither read the keys of
+// virtual clusters nor impersonate rollcall-vmd.
+func (s *Server) providerForRoot(w http.ResponseWriter, r *http.Request) (Provider, bool) {
 	if peerOf(r.Context()).UID != 0 {
-		refuse(w, http.StatusForbidden, "%s is for rollcall-vmd, which runs as root", r.URL.Path)
+		writeError(w, http.StatusForbidden, "%s is reserved for rollcall-vmd and requires root", r.URL.Path)
 		return nil, false
 	}
 	return s.provider(w)
 }
 
-// hosted tells what this host should run now, and whenever that is something else.
+// hosted streams the desired state of this host, and sends it again after each change.
 func (s *Server) hosted(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	p, ok := s.rootOnly(w, r)
+	p, ok := s.providerForRoot(w, r)
 	if !ok {
 		return
 	}
 	if _, err := p.Hosted(); err != nil {
-		refuse(w, http.StatusConflict, "%v", err)
+		writeError(w, http.StatusConflict, "%v", err)
 		return
 	}
 	out := newStream(w, r)
 	var last []byte
-	for out.read(r.Context()) {
+	for out.waitUntilDrained(r.Context()) {
 		changed := s.Source.Changed()
 		d, err := p.Hosted()
 		if err != nil {
 			return
 		}
 		b, err := json.Marshal(d)
-		if err != nil || !bytes.Equal(b, last) && !out.line(b) {
+		if err != nil || !bytes.Equal(b, last) && !out.writeLine(b) {
 			return
 		}
 		last = b
@@ -300,52 +337,54 @@ func (s *Server) hosted(w http.ResponseWriter, r *http.Request, _ url.Values) {
 }
 
 func (s *Server) report(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	p, ok := s.rootOnly(w, r)
+	p, ok := s.providerForRoot(w, r)
 	if !ok {
 		return
 	}
-	machines, err := strictly[[]MachineReport](http.MaxBytesReader(w, r.Body, machineReportMax))
+	machines, err := decodeStrict[[]MachineReport](http.MaxBytesReader(w, r.Body, machineReportMax))
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "report of machines: %v", err)
+		writeError(w, http.StatusBadRequest, "VM report: %v", err)
 		return
 	}
 	if err := p.Report(*machines); err != nil {
-		refuse(w, http.StatusConflict, "%v", err)
+		writeError(w, http.StatusConflict, "%v", err)
 		return
 	}
-	write(w, http.StatusAccepted, map[string]string{"order": "report"})
+	writeJSON(w, http.StatusAccepted, map[string]string{"order": "report"})
 }
 
-// strictly reads one value of JSON and nothing else: a field of a newer version means something.
-func strictly[T any](from io.Reader) (*T, error) {
+// decodeStrict decodes exactly one JSON value. It rejects unknown fields, because ignoring a field from a newer client
+// would change the meaning of the request.
+func decodeStrict[T any](from io.Reader) (*T, error) {
 	v := new(T)
 	d := json.NewDecoder(from)
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		return nil, fmt.Errorf("bad body: %w", err)
+		return nil, fmt.Errorf("invalid request body: %w", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("bad body: more than one value of JSON")
+		return nil, errors.New("invalid request body: more than one JSON value")
 	}
 	return v, nil
 }
 
-// Virtual asks for the virtual clusters.
+// Virtual returns the virtual clusters.
 func (c *Client) Virtual(ctx context.Context) (*VirtualDocument, error) {
 	return get[VirtualDocument](ctx, c, "virtual")
 }
 
-// Provide gives an order about virtual clusters. It needs what Do needs.
+// Provide sends an operator command for virtual clusters. It needs the same permission as Do.
 func (c *Client) Provide(ctx context.Context, o VirtualOrder) error {
 	return c.post(ctx, "virtual-order", o)
 }
 
-// Hosted yields what the daemon's host should run, and again whenever that changes. It ends as Watch does.
+// Hosted yields the desired state of the daemon's host, and yields it again after each change. It requires root, and
+// ends in the same way as Watch.
 func (c *Client) Hosted(ctx context.Context) iter.Seq2[*HostedDocument, error] {
-	return lines[HostedDocument](ctx, c, func() string { return "virtual-hosted" }, nil)
+	return streamLines[HostedDocument](ctx, c, func() string { return "virtual-hosted" }, nil)
 }
 
-// Report tells the daemon what its host runs, all of it.
+// Report sends the status of all VMs on this host to the daemon. It requires root.
 func (c *Client) Report(ctx context.Context, machines []MachineReport) error {
 	return c.post(ctx, "virtual-report", machines)
 }
@@ -353,7 +392,7 @@ func (c *Client) Report(ctx context.Context, machines []MachineReport) error {
 func (c *Client) post(ctx context.Context, path string, v any) error {
 	text, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("write what is sent to %q: %w", path, err)
+		return fmt.Errorf("encode the request for %q: %w", path, err)
 	}
 	body, err := c.call(ctx, http.MethodPost, path, text)
 	if err != nil {
@@ -362,63 +401,63 @@ func (c *Client) post(ctx context.Context, path string, v any) error {
 	return body.Close()
 }
 
-// consoleProtocol is what a connection speaks that has become one to a console: bytes that are printed, and typed.
+// consoleProtocol is the HTTP Upgrade token for a console connection, which carries raw bytes in both directions.
 const consoleProtocol = "rollcall-console"
 
-// Consoles is a Source that leads to the serial consoles of virtual machines.
+// Consoles is implemented by a Source that gives access to the serial consoles of VMs.
 type Consoles interface {
-	// Console connects to that of a machine, on whatever host this runs. What it printed before comes first, as text, and
-	// then ConsoleNow. The connection ends with the machine.
+	// Console connects to the console of the named VM on whichever host runs it. The connection first delivers the
+	// earlier console output as text, then the byte ConsoleNow, and then live output. It closes when the VM exits.
 	Console(ctx context.Context, machine string) (io.ReadWriteCloser, error)
 }
 
-// ConsoleNow is the byte after what a machine printed before somebody connected to its console.
+// ConsoleNow is the byte that separates a console's earlier output from its live output.
 const ConsoleNow = '\x00'
 
-// consoleTime is how long it may take until a machine's host has connected its console.
-const consoleTime = 15 * time.Second
+// consoleTimeout limits the time for connecting to a console on the VM's host.
+const consoleTimeout = 15 * time.Second
 
 func (s *Server) console(w http.ResponseWriter, r *http.Request, query url.Values) {
 	peer := peerOf(r.Context())
-	if err := s.trusted(peer); err != nil {
-		refuse(w, http.StatusForbidden, "console: %v", err)
+	if err := s.authorizeConsole(peer); err != nil {
+		writeError(w, http.StatusForbidden, "console: %v", err)
 		return
 	}
 	consoles, ok := s.Source.(Consoles)
 	if !ok {
-		refuse(w, http.StatusNotFound, "this daemon knows of no virtual machines")
+		writeError(w, http.StatusNotFound, "this daemon does not manage VMs")
 		return
 	}
 	name := query.Get("machine")
 	switch {
 	case name == "" || len(name) > view.NameMax:
-		refuse(w, http.StatusBadRequest, "console: machine=%.80q: name a virtual machine", name)
+		writeError(w, http.StatusBadRequest, "console: invalid machine=%.80q: give the name of a VM", name)
 		return
 	case r.Header.Get("Upgrade") != consoleProtocol:
 		w.Header().Set("Upgrade", consoleProtocol)
-		refuse(w, http.StatusUpgradeRequired, "console: only for who speaks %s: rollcall vc console %s does", consoleProtocol, name)
+		writeError(w, http.StatusUpgradeRequired, "console: the request must upgrade to %s; use `rollcall vc console %s`", consoleProtocol, name)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), consoleTime)
+	ctx, cancel := context.WithTimeout(r.Context(), consoleTimeout)
 	defer cancel()
 	machine, err := consoles.Console(ctx, name)
 	if err != nil {
-		refuse(w, http.StatusConflict, "console of %s: %v", name, err)
+		writeError(w, http.StatusConflict, "console of %s: %v", name, err)
 		return
 	}
 	Relay(w, r, machine)
 }
 
-// trusted returns nil when the peer may use consoles, else what to do about it. Who may give orders about machines need
-// not be let into them.
-func (s *Server) trusted(p Peer) error {
+// authorizeConsole returns an error with a remedy unless p may use consoles. This permission is separate from the
+// permission to send commands, because managing a VM does not imply access to its contents.
+func (s *Server) authorizeConsole(p Peer) error {
 	if s.ConsoleGroup == "" && p.UID != 0 {
-		return fmt.Errorf("not permitted for user %d: run it as root, or name a group in the key consoles of [virtual]", p.UID)
+		return fmt.Errorf("not permitted for user %d: run it as root, or set consoles in [virtual] to one of the user's groups", p.UID)
 	}
-	return entitledBy(p, s.ConsoleGroup)
+	return authorizeGroup(p, s.ConsoleGroup)
 }
 
-// SwitchToConsole has the connection of a request become one to a console.
+// SwitchToConsole takes over the connection of an HTTP request and upgrades it to the console protocol.
 func SwitchToConsole(w http.ResponseWriter) (net.Conn, error) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err == nil {
@@ -428,20 +467,21 @@ func SwitchToConsole(w http.ResponseWriter) (net.Conn, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("switch to a console: %w", err)
+		return nil, fmt.Errorf("upgrade to a console connection: %w", err)
 	}
-	return &switched{conn, buffered.Reader}, nil
+	return &upgradedConn{conn, buffered.Reader}, nil
 }
 
-// switched is a connection of which something may have been read ahead.
-type switched struct {
+// upgradedConn is a hijacked connection. It reads through the HTTP server's buffer, which may already contain data.
+type upgradedConn struct {
 	net.Conn
-	ahead *bufio.Reader
+	buffered *bufio.Reader
 }
 
-func (s *switched) Read(b []byte) (int, error) { return s.ahead.Read(b) }
+func (s *upgradedConn) Read(b []byte) (int, error) { return s.buffered.Read(b) }
 
-// Relay has whoever asks speak to a machine's console, until either end closes or the server does.
+// Relay upgrades the request's connection and copies bytes between it and a VM's console in both directions. It closes
+// both when either side closes or the server shuts down.
 func Relay(w http.ResponseWriter, r *http.Request, machine io.ReadWriteCloser) {
 	defer machine.Close()
 	user, err := SwitchToConsole(w)
@@ -457,12 +497,12 @@ func Relay(w http.ResponseWriter, r *http.Request, machine io.ReadWriteCloser) {
 	_, _ = io.Copy(user, machine)
 }
 
-// Console connects to the serial console of a virtual machine; see Consoles. It needs root, or the group that the
-// host's configuration names.
+// Console connects to the serial console of a VM, as described at Consoles. The caller must be root or a member of the
+// console group in the host's configuration.
 func (c *Client) Console(ctx context.Context, machine string) (io.ReadWriteCloser, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://rollcall/v1/virtual-console?machine="+url.QueryEscape(machine), nil)
 	if err != nil {
-		return nil, fmt.Errorf("ask the daemon for a console: %w", err)
+		return nil, fmt.Errorf("create the console request: %w", err)
 	}
 	AskForConsole(r)
 	body, err := c.send(r)
@@ -472,12 +512,12 @@ func (c *Client) Console(ctx context.Context, machine string) (io.ReadWriteClose
 	console, ok := body.(io.ReadWriteCloser)
 	if !ok {
 		body.Close()
-		return nil, errors.New("ask the daemon for a console: it did not switch to one")
+		return nil, errors.New("open a console: the daemon did not upgrade the connection")
 	}
 	return console, nil
 }
 
-// AskForConsole has a request ask for a connection to a console.
+// AskForConsole sets the headers that request an upgrade to the console protocol.
 func AskForConsole(r *http.Request) {
 	r.Header.Set("Connection", "Upgrade")
 	r.Header.Set("Upgrade", consoleProtocol)

@@ -14,79 +14,80 @@ import (
 	"rollcall/view"
 )
 
-// Expected is what an operator said of nodes that will be down for a while. One that then goes is shown as planned,
-// until that time is over.
+// Expected is an operator's announcement that nodes will be unavailable until a given time. If such a node is out of
+// the view, its state is view.Planned until the announcement ends.
 type Expected struct {
 	Until time.Time `json:"until"`
 	Why   string    `json:"why"`
-	By    string    `json:"by"` // the user, and the node where it was said: root@cn001
-	At    time.Time `json:"at"` // when it was said
+	By    string    `json:"by"` // the user and node that made the announcement, such as root@cn001
+	At    time.Time `json:"at"` // when the announcement was made
 
 	// Outage is true if the operator announced a network outage. The nodes are expected to keep running, so nothing
 	// irreversible may be done to them until the announcement ends.
 	Outage bool `json:"outage,omitempty"`
 }
 
-// ExpectedNodes are the nodes of which the same was said at once.
+// ExpectedNodes is one announcement together with the nodes that it covers.
 type ExpectedNodes struct {
 	Nodes []string `json:"nodes"`
 	Expected
 }
 
-// Expecter is a Source that can be told which nodes will be down.
+// Expecter is implemented by a Source that accepts maintenance announcements.
 type Expecter interface {
-	// Expected lists what was said and is not over, the oldest first.
+	// Expected returns the announcements that have not ended, oldest first.
 	Expected() []ExpectedNodes
-	// Expect has every node know what o says, and returns what the operator should know of it.
+	// Expect distributes o to all nodes. It returns warnings for the operator.
 	Expect(ctx context.Context, o Expectation) (warnings []string, err error)
 }
 
-// Expectation is the order to expect nodes to be down, which needs a reason, or no longer to.
+// Expectation is a request to make or withdraw a maintenance announcement. A new announcement must give a reason in
+// Why.
 type Expectation struct {
 	Nodes []string      `json:"nodes"`
-	For   time.Duration `json:"for_ns"` // from now on; 0: no longer
+	For   time.Duration `json:"for_ns"` // the duration, starting now; 0 withdraws the announcement
 	Why   string        `json:"why"`
-	Force bool          `json:"force"` // though the cluster would lose its quorum
-	By    Peer          `json:"-"`     // who gave it; the Server fills it in
+	Force bool          `json:"force"` // whether to proceed even if the cluster would lose its quorum
+	By    Peer          `json:"-"`     // the caller, which the Server fills in
 
 	// Outage makes this the announcement of a network outage, or its end. It leaves announcements that the same nodes
 	// will be down as they are.
 	Outage bool `json:"outage,omitempty"`
 }
 
-// Limits of an Expectation.
+// These are the limits of an Expectation. ExpectMax is the longest duration.
 const (
-	ExpectMax      = 366 * 24 * time.Hour
-	WhyMax         = 500     // bytes
-	expectationMax = 4 << 20 // … of all: the names of 63,488 nodes fit
+	ExpectMax           = 366 * 24 * time.Hour
+	WhyMax              = 500     // maximum length of the reason, in bytes
+	maxExpectationBytes = 4 << 20 // maximum request size in bytes; the names of 63,488 nodes fit
 )
 
-// expectAnswer is the answer to an Expectation that was taken.
-type expectAnswer struct {
+// expectResponse is the response to an accepted Expectation.
+type expectResponse struct {
 	Order    string   `json:"order"`
 	Warnings []string `json:"warnings"`
 }
 
 const expectPath = "expect"
 
-// Validate says what is wrong with an order.
+// Validate returns an error if the request is incomplete or exceeds a limit.
 func (o *Expectation) Validate() error {
 	switch {
 	case len(o.Nodes) == 0:
 		return fmt.Errorf("no nodes: name the nodes that the announcement is about")
 	case o.For < 0 || o.For > ExpectMax:
-		return fmt.Errorf("for %v: give a time of at most %v, such as 2h", o.For, ExpectMax)
+		return fmt.Errorf("invalid duration %v: give at most %v, for example 2h", o.For, ExpectMax)
 	case o.For > 0 && strings.TrimSpace(o.Why) == "":
 		return fmt.Errorf("no reason: say why the nodes will be away")
 	case len(o.Why) > WhyMax:
-		return fmt.Errorf("a reason of %d bytes: at most %d", len(o.Why), WhyMax)
+		return fmt.Errorf("the reason is %d bytes long, the limit is %d", len(o.Why), WhyMax)
 	case !utf8.ValidString(o.Why) || strings.ContainsFunc(o.Why, unicode.IsControl):
-		return fmt.Errorf("reason %.80q: give one line of text", o.Why)
+		return fmt.Errorf("invalid reason %.80q: give a single line of text", o.Why)
 	}
 	return nil
 }
 
-// Expected asks which nodes are expected to be down, now or soon.
+// Expected returns the maintenance and outage announcements that have not ended.
 func (c *Client) Expected(ctx context.Context) ([]ExpectedNodes, error) {
 	list, err := get[[]ExpectedNodes](ctx, c, "expected")
 	if err != nil {
@@ -95,21 +96,21 @@ func (c *Client) Expected(ctx context.Context) ([]ExpectedNodes, error) {
 	return *list, nil
 }
 
-// Expect has every node know that some will be down, or no longer. It returns what the operator should know of it, and
-// needs what Do needs.
+// Expect makes or withdraws an announcement on all nodes, and returns warnings for the operator. It needs the same
+// permission as Do.
 func (c *Client) Expect(ctx context.Context, o Expectation) (warnings []string, err error) {
 	text, err := json.Marshal(o)
 	if err != nil {
-		return nil, fmt.Errorf("write the order: %w", err)
+		return nil, fmt.Errorf("encode the announcement: %w", err)
 	}
 	body, err := c.call(ctx, http.MethodPost, expectPath, text)
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	var a expectAnswer
+	var a expectResponse
 	if err := json.NewDecoder(body).Decode(&a); err != nil {
-		return nil, c.fail(ctx, "read the answer of", err)
+		return nil, c.wrapError(ctx, "read the response of", err)
 	}
 	return a.Warnings, nil
 }
@@ -119,37 +120,37 @@ func (s *Server) expected(w http.ResponseWriter, _ *http.Request, _ url.Values) 
 	if e, ok := s.Source.(Expecter); ok {
 		list = append(list, e.Expected()...)
 	}
-	write(w, http.StatusOK, list)
+	writeJSON(w, http.StatusOK, list)
 }
 
 func (s *Server) expect(w http.ResponseWriter, r *http.Request, _ url.Values) {
 	peer := peerOf(r.Context())
-	if err := s.entitled(peer); err != nil {
-		refuse(w, http.StatusForbidden, "expect: %v", err)
+	if err := s.authorizeCommand(peer); err != nil {
+		writeError(w, http.StatusForbidden, "expect: %v", err)
 		return
 	}
-	o, err := strictly[Expectation](http.MaxBytesReader(w, r.Body, expectationMax))
+	o, err := decodeStrict[Expectation](http.MaxBytesReader(w, r.Body, maxExpectationBytes))
 	if err == nil {
 		err = o.Validate()
 	}
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "expect: %v", err)
+		writeError(w, http.StatusBadRequest, "expect: %v", err)
 		return
 	}
 	o.By = peer
 	e, ok := s.Source.(Expecter)
 	if !ok {
-		refuse(w, http.StatusConflict, "expect: this daemon cannot be told")
+		writeError(w, http.StatusConflict, "expect: this daemon does not accept announcements")
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), orderTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
 	warnings, err := e.Expect(ctx, *o)
 	if err != nil {
-		refuse(w, http.StatusConflict, "expect: %v", err)
+		writeError(w, http.StatusConflict, "expect: %v", err)
 		return
 	}
-	write(w, http.StatusAccepted, expectAnswer{expectPath, append([]string{}, warnings...)})
+	writeJSON(w, http.StatusAccepted, expectResponse{expectPath, append([]string{}, warnings...)})
 }
 
 // Expect marks the members that are expected to be down. Such a member is planned while it is out of the view.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers the test's questions, one a line, by what rollcall.h says of the daemon at argv[1]. */
+/* This program reads one command per line and answers it with rollcall.h. argv[1] is the path of the API socket. */
 #include <rollcall.h>
 
 #include <inttypes.h>
@@ -8,7 +8,10 @@
 #include <stdio.h>
 #include <sys/prctl.h>
 
-/* Prints what a question costs in ns: the best of many rounds, since others use the processor, too. */
+/*
+ * bench prints the cost of a query in nanoseconds. It reports the best of many rounds, because other processes share
+ * the CPU.
+ */
 static void bench(struct rollcall *r, const char *what)
 {
 	const uint64_t times = 100000;
@@ -45,10 +48,10 @@ static void show(struct rollcall *r)
 }
 
 /*
- * Asks where the kernel kills who makes a system call but write and exit. Seccomp's strict mode would not do: on x86
- * it also takes away the time stamp counter, by which the clock is read.
+ * query_under_seccomp runs queries under a seccomp filter that allows only write and exit. Strict seccomp mode would
+ * not work, because on x86 it also disables the time stamp counter, which the clock needs.
  */
-static void jail(struct rollcall *r)
+static void query_under_seccomp(struct rollcall *r)
 {
 	struct sock_filter allowed[] = {
 		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
@@ -97,7 +100,7 @@ int main(int argc, char **argv)
 				printf("epoch %" PRIu64 "\n", rollcall_epoch(&r));
 				break;
 			case 0:
-				printf("time is up\n");
+				printf("timeout\n");
 				break;
 			default:
 				printf("%s\n", r.error);
@@ -107,7 +110,7 @@ int main(int argc, char **argv)
 			printf("%s\n", rollcall_reopen(&r) ? r.error : "open");
 			break;
 		case 'j': /* jail */
-			jail(&r);
+			query_under_seccomp(&r);
 			return 1;
 		case 'b': /* bench valid, has or alive */
 			bench(&r, what);

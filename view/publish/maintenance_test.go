@@ -15,23 +15,23 @@ import (
 	"rollcall/view"
 )
 
-func (f *fake) Expected() []ExpectedNodes {
+func (f *fakeSource) Expected() []ExpectedNodes {
 	return []ExpectedNodes{{Nodes: f.expects.Nodes, Expected: Expected{Why: f.expects.Why}}}
 }
 
-func (f *fake) Expect(_ context.Context, o Expectation) ([]string, error) {
+func (f *fakeSource) Expect(_ context.Context, o Expectation) ([]string, error) {
 	if o.Why == "refuse" {
-		return nil, errors.New("most would be down")
+		return nil, errors.New("quorum would be lost")
 	}
 	f.expects = o
 	return []string{"cn001 leads"}, nil
 }
 
-func TestExpectationsAreOrdered(t *testing.T) {
+func TestExpectValidatesAndForwardsAnnouncements(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("only root may order")
+		t.Skip("operator commands require root")
 	}
-	f, c, _ := start(t)
+	f, c, _ := startServer(t)
 	o := Expectation{Nodes: []string{"cn001", "cn002"}, For: time.Hour, Why: "new <DIMMs> & fans", Force: true}
 	warnings, err := c.Expect(t.Context(), o)
 	if err != nil || !slices.Equal(warnings, []string{"cn001 leads"}) || f.expects.By.PID != os.Getpid() {
@@ -41,15 +41,15 @@ func TestExpectationsAreOrdered(t *testing.T) {
 		t.Errorf("ordered %+v", f.expects)
 	}
 	if list, err := c.Expected(t.Context()); err != nil || len(list) != 1 || list[0].Why != o.Why {
-		t.Errorf("it expects %+v, %v", list, err)
+		t.Errorf("Expected returned %+v, %v", list, err)
 	}
 	for name, bad := range map[string]func(*Expectation){
-		"no nodes":        func(o *Expectation) { o.Nodes = nil },
-		"no reason":       func(o *Expectation) { o.Why = " " },
-		"a long reason":   func(o *Expectation) { o.Why = strings.Repeat("x", WhyMax+1) },
-		"several lines":   func(o *Expectation) { o.Why = "new\nDIMMs" },
-		"for a long time": func(o *Expectation) { o.For = ExpectMax + 1 },
-		"for less":        func(o *Expectation) { o.For = -1 },
+		"no nodes":          func(o *Expectation) { o.Nodes = nil },
+		"no reason":         func(o *Expectation) { o.Why = " " },
+		"a long reason":     func(o *Expectation) { o.Why = strings.Repeat("x", WhyMax+1) },
+		"several lines":     func(o *Expectation) { o.Why = "new\nDIMMs" },
+		"duration too long": func(o *Expectation) { o.For = ExpectMax + 1 },
+		"negative duration": func(o *Expectation) { o.For = -1 },
 	} {
 		o := o
 		if bad(&o); o.Validate() == nil {
@@ -60,13 +60,13 @@ func TestExpectationsAreOrdered(t *testing.T) {
 		}
 	}
 	o.Why = "refuse"
-	if _, err := c.Expect(t.Context(), o); !isAPI(err, http.StatusConflict) || !strings.Contains(err.Error(), "most would be down") {
+	if _, err := c.Expect(t.Context(), o); !isAPI(err, http.StatusConflict) || !strings.Contains(err.Error(), "quorum would be lost") {
 		t.Error(err)
 	}
 }
 
-// TestExpectedStates: of those that are expected to be down, who is away is planned, whatever took it out.
-func TestExpectedStates(t *testing.T) {
+// TestExpectMarksMissingNodesAsPlanned checks that an announced node is planned if it is gone, has left or is absent.
+func TestExpectMarksMissingNodesAsPlanned(t *testing.T) {
 	d := Document{}
 	for s := range view.States {
 		d.Members = append(d.Members, Member{Name: s.String(), State: s}, Member{Name: "other", State: s})
