@@ -83,7 +83,7 @@ func TestOrdersRefused(t *testing.T) {
 		"there is no mpi[5-6],x1":              {Kind: OrderStop, Names: "mpi[4-6],x1"},
 		"there is no mpi04":                    {Kind: OrderStart, Names: "mpi04"},
 		"names nobody":                         {Kind: OrderStart, Names: " "},
-		"without its other half":               {Kind: OrderStop, Names: "mpi[1"},
+		"unmatched":               {Kind: OrderStop, Names: "mpi[1"},
 		"no virtual cluster":                   {Kind: OrderScale, Names: "mpi1", Count: 1},
 		"-1 machines":                          {Kind: OrderScale, Names: "mpi", Count: -1},
 		"unknown order":                        {Kind: "explode"},
