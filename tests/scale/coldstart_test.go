@@ -71,8 +71,8 @@ func TestFoundersBootLast(t *testing.T) {
 	}
 }
 
-// TestRejoinDespiteUnreachableNodes reboots a healthy node while all racks but three ask to join from behind a firewall.
-// By the rules of release 06af87a the answers to those racks occupy all sending slots of the founders.
+// TestRejoinDespiteUnreachableNodes reboots a healthy node while all racks but three ask to join from behind a
+// firewall. By the rules of release 06af87a the answers to those racks occupy all sending slots of the founders.
 func TestRejoinDespiteUnreachableNodes(t *testing.T) {
 	if took := rejoinDespiteFirewall(t, true); took >= 0 {
 		t.Errorf("released rules: the node rejoined after %v, want it to stay out", took)

@@ -7,8 +7,8 @@ import (
 	"rollcall/tests/sim"
 )
 
-// blackouts are the options of a run in which hosts lose their power and are cut off from each other, so often that the
-// cluster has to begin again all the time. Of the random runs of the simulator few do that twice.
+// blackouts returns the options of a run in which hosts lose power and are partitioned so often that the cluster must
+// repeatedly start a new generation or instance. Few of the simulator's usual runs do that more than once.
 func blackouts(seed uint64) sim.Options {
 	r := rand.New(rand.NewPCG(seed, 0x626c61636b6f7574))
 	o := sim.Draw(seed)

@@ -1,10 +1,10 @@
-// Command oracle looks for a way to break a guarantee: by random runs, one a seed, which are walks
-// of package explore or runs of the simulator, each of one group or of several, by a run that is stored,
-// or by the searches of package explore. It says what happened and exits with status 1 if something was
-// broken, 0 if nothing was, 2 if it was not used rightly or a stored run broke something else.
+// Command oracle searches for a violation of a guarantee. It runs random walks or exhaustive searches of package
+// explore, random runs of package sim, or a stored run, and prints the result. The exit status is 0 if it found no
+// violation and 1 if it found one. It is 2 after a usage error, or if a stored run violates a different guarantee than
+// the one that it names.
 //
-// It is a command of its own so that it can be built with package control altered, by the
-// -overlay flag of the go command; tests/mutants does so to see that broken rules are noticed.
+// The oracle is a separate command so that tests/mutants can build it against a patched package control, with the
+// -overlay flag of the go command.
 package main
 
 import (
@@ -18,25 +18,25 @@ import (
 )
 
 func main() {
-	check := flag.String("check", "walks", "walks, group-walks, stall-walks, sim, groups, blackouts, stored or search")
+	check := flag.String("check", "walks", "the check to run: walks, group-walks, stall-walks, sim, groups, blackouts, stored or search")
 	from := flag.Uint64("from", 1, "first seed")
-	seeds := flag.Uint64("seeds", 1000, "how many seeds")
+	seeds := flag.Uint64("seeds", 1000, "number of seeds")
 	during := flag.Duration("during", time.Hour, "stop after this time")
-	only := flag.String("only", "", "with -check walks, group-walks, sim, groups or blackouts: the guarantee that is checked; empty: all")
-	opening := flag.String("opening", "", "with -check walks, group-walks or search: only from this opening")
-	file := flag.String("file", "", "with -check stored: the run")
-	shrink := flag.Bool("shrink", false, "with -check sim, groups or blackouts: cut the run that breaks something down, and print it as tests/sim/testdata has it")
-	depth := flag.Int("depth", 0, "with -check search: how many events; 0: as every test run")
-	trace := flag.Bool("trace", false, "print one line an event")
+	only := flag.String("only", "", "with -check walks, group-walks, sim, groups or blackouts: check only this guarantee")
+	opening := flag.String("opening", "", "with -check walks, group-walks or search: start only from this opening")
+	file := flag.String("file", "", "with -check stored: the file of the stored run")
+	shrink := flag.Bool("shrink", false, "with -check sim, groups or blackouts: minimize the failing run and print it in the format of tests/sim/testdata")
+	depth := flag.Int("depth", 0, "with -check search: the maximum number of events; if 0, the depth that the tests use")
+	printTrace := flag.Bool("trace", false, "print one line per event")
 	flag.Parse()
 
-	var say func(string)
-	if *trace {
-		say = func(line string) { fmt.Println(line) }
+	var trace func(string)
+	if *printTrace {
+		trace = func(line string) { fmt.Println(line) }
 	}
 	began := time.Now()
 	var tried uint64
-	var broken error
+	var violation error
 	switch *check {
 	case "walks", "group-walks":
 		openings := explore.Openings
@@ -44,81 +44,82 @@ func main() {
 			openings = explore.OpeningsOfGroups
 		}
 		var r explore.Report
-		tried, r = explore.Walks(beginnings(*opening, openings), *from, *seeds, *during, *only, say)
-		broken = r.Violation
+		tried, r = explore.Walks(selectOpenings(*opening, openings), *from, *seeds, *during, *only, trace)
+		violation = r.Violation
 	case "stall-walks":
 		openings := explore.StallOpenings()
-		for ; tried < *seeds && broken == nil && time.Since(began) < *during; tried++ {
-			broken = explore.WalkStalls(openings, *from+tried, say)
+		for ; tried < *seeds && violation == nil && time.Since(began) < *during; tried++ {
+			violation = explore.WalkStalls(openings, *from+tried, trace)
 		}
 	case "sim", "groups", "blackouts":
 		draw := map[string]func(uint64) sim.Options{"sim": sim.Draw, "groups": sim.DrawGroups, "blackouts": blackouts}[*check]
-		for ; tried < *seeds && broken == nil && time.Since(began) < *during; tried++ {
-			broken = simulate(draw(*from+tried), *only, say)
+		for ; tried < *seeds && violation == nil && time.Since(began) < *during; tried++ {
+			violation = simulate(draw(*from+tried), *only, trace)
 		}
-		if broken != nil && *shrink {
+		if violation != nil && *shrink {
 			o := draw(*from + tried - 1)
 			o.Only = *only
 			fmt.Println(sim.Minimize(o, 1000))
 		}
 	case "stored":
-		broken, tried = replay(*file, say), 1
+		violation, tried = replay(*file, trace), 1
 	case "search":
-		inquire(*opening, *depth)
+		runSearches(*opening, *depth)
 		return
 	default:
 		fmt.Fprintf(os.Stderr, "oracle: unknown check %q: walks, group-walks, stall-walks, sim, groups, blackouts, stored or search\n", *check)
 		os.Exit(2)
 	}
 	verdict := os.Stdout
-	if *shrink { // it has the run
+	if *shrink { // Standard output is reserved for the stored run.
 		verdict = os.Stderr
 	}
-	if broken != nil {
-		fmt.Fprintf(verdict, "%s seed %d, %d tried in %v: %v\n", *check, *from+tried-1, tried, time.Since(began).Round(time.Millisecond), broken)
+	if violation != nil {
+		fmt.Fprintf(verdict, "%s seed %d, %d tried in %v: %v\n", *check, *from+tried-1, tried, time.Since(began).Round(time.Millisecond), violation)
 		os.Exit(1)
 	}
-	fmt.Fprintf(verdict, "%s seeds %d to %d in %v: nothing broken\n", *check, *from, *from+tried-1, time.Since(began).Round(time.Millisecond))
+	fmt.Fprintf(verdict, "%s seeds %d to %d in %v: no violation\n", *check, *from, *from+tried-1, time.Since(began).Round(time.Millisecond))
 }
 
-// beginnings are all openings, or the one of that name.
-func beginnings(name string, all func() []*explore.Opening) []*explore.Opening {
+// selectOpenings returns the opening with the given name, or all openings if the name is empty.
+func selectOpenings(name string, all func() []*explore.Opening) []*explore.Opening {
 	if name == "" {
 		return all()
 	}
 	return []*explore.Opening{explore.Named(name)}
 }
 
-// simulate does one run of the simulator. Progress counts where nothing else is checked.
-func simulate(o sim.Options, only string, say func(string)) error {
+// simulate performs one run of the simulator. A lack of progress counts as a violation only if only is "liveness".
+func simulate(o sim.Options, only string, trace func(string)) error {
 	o.Only = only
-	r := sim.Run(o, say)
+	r := sim.Run(o, trace)
 	if r.Violation == nil || r.Outcome == sim.Liveness && only != "liveness" {
 		return nil
 	}
 	return r.Violation
 }
 
-// replay repeats a stored run. What breaks must be what it says.
-func replay(file string, say func(string)) error {
+// replay replays a stored run. It exits with status 2 if the run violates a different guarantee than the one that it
+// names.
+func replay(file string, trace func(string)) error {
 	s, err := sim.Load(file)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "oracle: %v\n", err)
 		os.Exit(2)
 	}
-	v := s.Replay(say).Violation
+	v := s.Replay(trace).Violation
 	switch {
 	case v == nil:
 		return nil
 	case v.Guarantee != s.Breaks:
-		fmt.Fprintf(os.Stderr, "oracle: %s breaks %v, not %s\n", file, v, s.Breaks)
+		fmt.Fprintf(os.Stderr, "oracle: %s fails with %v, want a violation of %s\n", file, v, s.Breaks)
 		os.Exit(2)
 	}
 	return v
 }
 
-// inquire makes the inquiries, or those from one opening.
-func inquire(opening string, depth int) {
+// runSearches runs all searches, or only those from one opening, and exits with status 1 at the first violation.
+func runSearches(opening string, depth int) {
 	for _, q := range explore.Searches() {
 		if opening != "" && q.Opening != opening {
 			continue
@@ -128,7 +129,7 @@ func inquire(opening string, depth int) {
 		}
 		began := time.Now()
 		r := q.Run()
-		fmt.Printf("%v: %d events deep (the end: %v), %d states in %v\n", &q, r.Depth, r.Exhausted, r.States, time.Since(began).Round(time.Millisecond))
+		fmt.Printf("%v: depth %d (exhausted: %v), %d states in %v\n", &q, r.Depth, r.Exhausted, r.States, time.Since(began).Round(time.Millisecond))
 		if r.Violation != nil {
 			fmt.Print(r.Trace)
 			os.Exit(1)
