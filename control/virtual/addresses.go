@@ -7,25 +7,26 @@ import (
 	"slices"
 )
 
-// Network is where machines have their addresses. Each follows from the machine's ID, so that all nodes know it, and a
-// new machine gets the next ID whose address is free.
+// Network is the IPv4 network from which VMs get their addresses. An address is derived from the VM's ID, so every node
+// can compute it. A new VM gets the next ID whose address is free.
 type Network struct {
-	Addresses netip.Prefix // of IPv4; invalid: nobody has any address
-	Reserved  []Span       // those in it that no new machine gets
+	Addresses netip.Prefix // Addresses is an IPv4 prefix. If it is the zero Prefix, VMs have no addresses.
+	Reserved  []Span       // Reserved lists the addresses that must not be given to new VMs.
 }
 
-// Span is all addresses from one to another.
+// Span is an inclusive range of addresses.
 type Span struct{ First, Last netip.Addr }
 
-// SpanOf is all addresses of a network.
+// SpanOf returns the range of all addresses in a network.
 func SpanOf(network netip.Prefix) Span {
 	first := network.Masked().Addr()
 	return Span{first, addressAt(numberOf(first) + uint32(uint64(1)<<(32-network.Bits())-1))}
 }
 
-func (s Span) has(a netip.Addr) bool { return s.First.Compare(a) <= 0 && a.Compare(s.Last) <= 0 }
+func (s Span) contains(a netip.Addr) bool { return s.First.Compare(a) <= 0 && a.Compare(s.Last) <= 0 }
 
-// AddressOf is the address of a machine in a network, those of which are taken in turn. In none it has none.
+// AddressOf returns the address of the VM with the given ID. IDs cycle through the usable addresses of the network. It
+// returns the zero Addr if the network is invalid.
 func AddressOf(id uint64, network netip.Prefix) netip.Addr {
 	if !network.IsValid() {
 		return netip.Addr{}
@@ -33,7 +34,7 @@ func AddressOf(id uint64, network netip.Prefix) netip.Addr {
 	return addressAt(numberOf(network.Addr()) + 1 + uint32((id-1)%usable(network)))
 }
 
-// usable counts the addresses of a network but for its own, and that of all.
+// usable returns the number of addresses in a network, excluding the network and broadcast addresses.
 func usable(network netip.Prefix) uint64 { return 1<<(32-network.Bits()) - 2 }
 
 func numberOf(a netip.Addr) uint32 {
@@ -45,16 +46,17 @@ func addressAt(number uint32) netip.Addr {
 	return netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, number)))
 }
 
-// newcomers gives new machines their IDs.
-type newcomers struct {
+// idAllocator assigns IDs to new VMs.
+type idAllocator struct {
 	*Network
-	last  uint64 // ID that was given
+	last  uint64 // last is the most recently assigned ID.
 	taken map[netip.Addr]bool
 }
 
-// newcomers begins after all machines that there ever were.
-func (t *Table) newcomers(in *Network, taken []netip.Addr) *newcomers {
-	n := &newcomers{Network: in, last: t.Made}
+// newIDAllocator returns an allocator that continues after the highest ID ever used. It skips the addresses in taken
+// and those of existing VMs.
+func (t *Table) newIDAllocator(in *Network, taken []netip.Addr) *idAllocator {
+	n := &idAllocator{Network: in, last: t.Made}
 	if !in.Addresses.IsValid() {
 		return n
 	}
@@ -70,8 +72,8 @@ func (t *Table) newcomers(in *Network, taken []netip.Addr) *newcomers {
 	return n
 }
 
-// next gives the next one.
-func (n *newcomers) next() (uint64, error) {
+// next returns the next ID whose address is free.
+func (n *idAllocator) next() (uint64, error) {
 	if !n.Addresses.IsValid() {
 		n.last++
 		return n.last, nil
@@ -79,15 +81,16 @@ func (n *newcomers) next() (uint64, error) {
 	all := usable(n.Addresses)
 	for id, left := n.last+1, all; ; {
 		at, skip := AddressOf(id, n.Addresses), uint64(1)
-		if i := slices.IndexFunc(n.Reserved, func(s Span) bool { return s.has(at) }); i >= 0 {
-			rest := numberOf(n.Reserved[i].Last) - numberOf(at) // one by one those of a long span would take long
+		if i := slices.IndexFunc(n.Reserved, func(s Span) bool { return s.contains(at) }); i >= 0 {
+			// Skip the rest of the span in one step, because it may be large.
+			rest := numberOf(n.Reserved[i].Last) - numberOf(at)
 			skip = min(1+uint64(rest), all-(id-1)%all)
 		} else if !n.taken[at] {
 			n.taken[at], n.last = true, id
 			return id, nil
 		}
 		if skip >= left {
-			return 0, fmt.Errorf("no address of %v is left: delete machines, or give [virtual] a larger network", n.Addresses)
+			return 0, fmt.Errorf("no free address in %v: delete VMs, or configure a larger network in [virtual]", n.Addresses)
 		}
 		id, left = id+skip, left-skip
 	}

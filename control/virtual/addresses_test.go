@@ -7,25 +7,27 @@ import (
 	"testing"
 )
 
-// TestAddressOf: machines that are there keep the addresses that they were given by earlier versions.
-func TestAddressOf(t *testing.T) {
+// TestAddressOfIsStable pins the mapping from IDs to addresses, because existing VMs must keep their addresses across
+// upgrades.
+func TestAddressOfIsStable(t *testing.T) {
 	network := netip.MustParsePrefix("10.78.0.0/29")
 	for id, want := range map[uint64]string{1: "10.78.0.1", 6: "10.78.0.6", 7: "10.78.0.1", 1<<64 - 1: "10.78.0.3"} {
 		if at := AddressOf(id, network); at.String() != want {
-			t.Errorf("machine %d has %v, want %s", id, at, want)
+			t.Errorf("VM %d has address %v, want %s", id, at, want)
 		}
 	}
 }
 
-// TestAddressOfNone: a node whose configuration has no network yet, or none any more, may be asked as well.
-func TestAddressOfNone(t *testing.T) {
+// TestAddressOfWithoutNetwork checks that AddressOf also works on a node whose configuration has no VM network.
+func TestAddressOfWithoutNetwork(t *testing.T) {
 	if at := AddressOf(1, netip.Prefix{}); at.IsValid() {
 		t.Error(at)
 	}
 }
 
-// give gives a table an order that makes so many machines of a cluster, and tells their addresses.
-func give(t *Table, n *Network, name string, count int, taken ...netip.Addr) (*Table, []string, error) {
+// applyCount creates or resizes a cluster to count VMs, and returns the new table and the last two bytes of each VM's
+// address.
+func applyCount(t *Table, n *Network, name string, count int, taken ...netip.Addr) (*Table, []string, error) {
 	next, err := t.Give(&Order{
 		Kind: OrderApply, Spec: &Spec{Name: name, Count: count, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}, Network: *n, Taken: taken,
 	})
@@ -39,8 +41,8 @@ func give(t *Table, n *Network, name string, count int, taken ...netip.Addr) (*T
 	return next, at, nil
 }
 
-// TestAddresses: a new machine gets an address that is free, as long as there is one.
-func TestAddresses(t *testing.T) {
+// TestNewVMsGetFreeAddresses checks that allocation skips reserved and used addresses, and fails when none is left.
+func TestNewVMsGetFreeAddresses(t *testing.T) {
 	at := netip.MustParseAddr
 	n := &Network{Addresses: netip.MustParsePrefix("10.78.0.0/28"), Reserved: []Span{
 		{at("10.78.0.1"), at("10.78.0.1")}, {at("10.78.0.4"), at("10.78.0.6")}, SpanOf(netip.MustParsePrefix("10.78.0.12/30")),
@@ -48,14 +50,14 @@ func TestAddresses(t *testing.T) {
 	table := &Table{}
 	expect := func(name string, count int, want ...string) {
 		t.Helper()
-		next, got, err := give(table, n, name, count, at("10.78.0.8"))
+		next, got, err := applyCount(table, n, name, count, at("10.78.0.8"))
 		if err != nil || !slices.Equal(got, want) {
-			t.Errorf("%s has %v, %v; want %v", name, got, err, want)
+			t.Errorf("%s has addresses %v, %v; want %v", name, got, err, want)
 		}
 		table = next
 	}
 	expect("keep", 2, "0.2", "0.3")
-	for _, next := range []string{"0.7", "0.9", "0.10", "0.11", "0.7", "0.9"} { // and round
+	for _, next := range []string{"0.7", "0.9", "0.10", "0.11", "0.7", "0.9"} { // The allocation wraps around.
 		expect("ci", 1, next)
 		var err error
 		if table, err = table.Give(&Order{Kind: OrderDelete, Names: "ci"}); err != nil {
@@ -63,22 +65,22 @@ func TestAddresses(t *testing.T) {
 		}
 	}
 	expect("keep", 6, "0.2", "0.3", "0.10", "0.11", "0.7", "0.9")
-	if next, _, err := give(table, n, "one", 1, at("10.78.0.8")); err == nil || !strings.Contains(err.Error(), "no address of 10.78.0.0/28 is left") || next != table {
-		t.Errorf("with all taken: %v", err)
+	if next, _, err := applyCount(table, n, "one", 1, at("10.78.0.8")); err == nil || !strings.Contains(err.Error(), "no free address in 10.78.0.0/28") || next != table {
+		t.Errorf("with no free address: %v", err)
 	}
 	if _, err := Parse(table.Encode()); err != nil {
-		t.Errorf("what was skipped keeps the table from being read: %v", err)
+		t.Errorf("a table with skipped IDs does not parse: %v", err)
 	}
 }
 
-// TestLargePart: reserved addresses are left out at once, up to the end of the network.
-func TestLargePart(t *testing.T) {
+// TestLargeReservedSpansAreSkipped checks reserved spans at the start and at the end of the network.
+func TestLargeReservedSpansAreSkipped(t *testing.T) {
 	n := &Network{Addresses: netip.MustParsePrefix("10.78.0.0/16"), Reserved: []Span{SpanOf(netip.MustParsePrefix("10.78.0.0/17"))}}
-	if _, got, err := give(&Table{}, n, "mpi", 2); err != nil || !slices.Equal(got, []string{"128.0", "128.1"}) {
-		t.Errorf("machines have %v, %v", got, err)
+	if _, got, err := applyCount(&Table{}, n, "mpi", 2); err != nil || !slices.Equal(got, []string{"128.0", "128.1"}) {
+		t.Errorf("the VMs have addresses %v, %v", got, err)
 	}
 	n.Reserved = []Span{SpanOf(netip.MustParsePrefix("10.78.128.0/17"))}
-	if _, got, err := give(&Table{Made: 1<<15 - 2}, n, "mpi", 2); err != nil || !slices.Equal(got, []string{"127.255", "0.1"}) {
-		t.Errorf("machines have %v, %v", got, err)
+	if _, got, err := applyCount(&Table{Made: 1<<15 - 2}, n, "mpi", 2); err != nil || !slices.Equal(got, []string{"127.255", "0.1"}) {
+		t.Errorf("the VMs have addresses %v, %v", got, err)
 	}
 }

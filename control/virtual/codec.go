@@ -10,40 +10,41 @@ import (
 	"slices"
 )
 
-// The first byte of an encoded table is its format. Daemons of earlier versions read the first alone: the second is
-// written only where something needs it.
+// The first byte of an encoded table is its format. Release a77cee4 reads only formatBase, so formatExtended is written
+// only if the table needs it.
 const (
-	formatFirst = 1
-	formatMore  = 2 // more follows: appendMore
+	formatBase     = 1
+	formatExtended = 2 // formatExtended adds the fields that appendExtension writes.
 )
 
-// Hash names the table's content. It is never zero.
+// Hash returns a hash of the table's contents. It is never zero.
 func (t *Table) Hash() uint64 { return HashOf(t.Encode()) }
 
-// HashOf is the hash of an encoded table.
+// HashOf returns the hash of an encoded table.
 func HashOf(b []byte) uint64 {
 	sum := sha256.Sum256(b)
 	return max(binary.BigEndian.Uint64(sum[:]), 1)
 }
 
-// drawnEnd is where the part of an encoded table ends that says when it was drawn up.
-const drawnEnd = 1 + 4 + 8 + 8
+// stampEnd is the length of the format byte, Instance, Ballot and Version at the start of an encoded table. The fields
+// are big-endian, so their bytes sort in the order in which tables were created.
+const stampEnd = 1 + 4 + 8 + 8
 
-// Later reports whether the first of two encoded tables was drawn up after the second: by a later leader, or later by
-// the same one. No bytes are no table, which is earlier than any.
+// Later reports whether the encoded table a was created after b, either by a later leader or later by the same leader.
+// An empty slice means no table, which is earlier than any table.
 func Later(a, b []byte) bool {
-	return len(a) >= drawnEnd && (len(b) < drawnEnd || bytes.Compare(a[1:drawnEnd], b[1:drawnEnd]) > 0)
+	return len(a) >= stampEnd && (len(b) < stampEnd || bytes.Compare(a[1:stampEnd], b[1:stampEnd]) > 0)
 }
 
-// Encode gives the bytes of a table. Equal tables have equal bytes.
+// Encode returns the canonical encoding of the table. Equal tables have equal encodings.
 func (t *Table) Encode() []byte {
-	b := []byte{formatFirst}
+	b := []byte{formatBase}
 	b = binary.BigEndian.AppendUint32(b, t.Instance)
 	b = binary.BigEndian.AppendUint64(b, t.Ballot)
 	b = binary.BigEndian.AppendUint64(b, t.Version)
 	b = binary.AppendUvarint(b, t.Made)
 	b = binary.AppendUvarint(b, uint64(len(t.Hosts)))
-	index := make(map[string]uint64, len(t.Hosts)) // from 1: 0 is nobody
+	index := make(map[string]uint64, len(t.Hosts)) // Host indexes start at 1, because 0 means no host.
 	for i := range t.Hosts {
 		h := &t.Hosts[i]
 		index[h.Name] = uint64(i + 1)
@@ -69,13 +70,14 @@ func (t *Table) Encode() []byte {
 	if t.Plain() {
 		return b
 	}
-	b[0] = formatMore
-	return t.appendMore(b, index)
+	b[0] = formatExtended
+	return t.appendExtension(b, index)
 }
 
-// appendMore adds hosts that are away or drained, how long each cluster waits and, of each machine whose disk is
-// elsewhere, or that moves, ID and Disk with Anew or Moving as the lowest bit, in their order.
-func (t *Table) appendMore(b []byte, index map[string]uint64) []byte {
+// appendExtension appends the fields of formatExtended: the away hosts, the drained hosts and each cluster's Wait. It
+// then appends, in table order, an entry for each VM that has a Disk or is Moving. The entry is the VM's ID and the
+// index of Disk shifted left by one bit. The lowest bit is Anew if there is a Disk, and otherwise Moving.
+func (t *Table) appendExtension(b []byte, index map[string]uint64) []byte {
 	for _, hosts := range [][]string{t.Away, t.Drained} {
 		b = binary.AppendUvarint(b, uint64(len(hosts)))
 		for _, name := range hosts {
@@ -103,11 +105,11 @@ func (c *Cluster) texts() [8]*string {
 	return [...]*string{&c.Name, &c.Image, &c.UserData, &c.Kernel, &c.Initrd, &c.Append, &c.Hosts, &c.Key}
 }
 
-// The number that begins a machine has its host above these bits.
+// The encoding of a VM starts with a number that holds these flags in its low bits, and the index of Host above them.
 const (
 	bitStopped = 1 << iota
-	bitJump    // ID and Number follow: they are not those of the machine before, and one
-	bitSince   // Since and Failed follow
+	bitJump    // bitJump means that ID and Number follow, because they are not those of the previous VM plus one.
+	bitSince   // bitSince means that Since and Failed follow.
 	machineBits
 )
 
@@ -143,43 +145,43 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Parse reads what Encode gave, all of b, and keeps nothing of it.
+// Parse decodes and validates a table. b must be exactly the output of Encode. The result does not share memory with b.
 func Parse(b []byte) (*Table, error) {
 	if len(b) == 0 {
-		return nil, errors.New("parse table of virtual clusters: no bytes")
+		return nil, errors.New("parse table of virtual clusters: empty input")
 	}
-	if b[0] != formatFirst && b[0] != formatMore {
-		return nil, fmt.Errorf("parse table of virtual clusters: format %d, this program reads up to %d: use the version that wrote it", b[0], formatMore)
+	if b[0] != formatBase && b[0] != formatExtended {
+		return nil, fmt.Errorf("parse table of virtual clusters: format %d is not supported, the highest is %d: use the release that wrote it", b[0], formatExtended)
 	}
 	r := reader{rest: b[1:]}
 	t := r.table()
-	if b[0] == formatMore {
-		r.more(t)
+	if b[0] == formatExtended {
+		r.extension(t)
 	}
-	if r.short || len(r.rest) > 0 {
-		return nil, errors.New("parse table of virtual clusters: it ends too early or too late, or has a number out of range")
+	if r.failed || len(r.rest) > 0 {
+		return nil, errors.New("parse table of virtual clusters: wrong length, or a number is out of range")
 	}
 	if err := t.check(); err != nil {
 		return nil, fmt.Errorf("parse table of virtual clusters: %w", err)
 	}
 	if !bytes.Equal(t.Encode(), b) {
-		return nil, errors.New("parse table of virtual clusters: it is not written as this program writes it")
+		return nil, errors.New("parse table of virtual clusters: the encoding is not canonical")
 	}
 	return t, nil
 }
 
-// reader takes an encoded table apart. What is missing reads as zero, and is noted.
+// reader decodes a table. After an error it sets failed and returns zero values.
 type reader struct {
-	rest  []byte
-	short bool
+	rest   []byte
+	failed bool
 }
 
-func (r *reader) fail() { r.short, r.rest = true, nil }
+func (r *reader) fail() { r.failed, r.rest = true, nil }
 
-// number reads one up to most.
-func (r *reader) number(most uint64) uint64 {
+// number reads a varint that must not exceed limit.
+func (r *reader) number(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.rest)
-	if n <= 0 || v > most {
+	if n <= 0 || v > limit {
 		r.fail()
 		return 0
 	}
@@ -187,14 +189,14 @@ func (r *reader) number(most uint64) uint64 {
 	return v
 }
 
-// count reads how many items follow, each of at least one byte.
-func (r *reader) count(most int) int { return int(r.number(uint64(min(most, len(r.rest))))) }
+// count reads the length of a list whose items take at least one byte each.
+func (r *reader) count(limit int) int { return int(r.number(uint64(min(limit, len(r.rest))))) }
 
 func (r *reader) text() string {
 	return string(r.bytes(r.count(HostsMax)))
 }
 
-// bytes reads the next n, or zeros.
+// bytes reads the next n bytes. If there are too few, it fails and returns zeros.
 func (r *reader) bytes(n int) []byte {
 	if len(r.rest) < n {
 		r.fail()
@@ -221,8 +223,8 @@ func (r *reader) table() *Table {
 	return t
 }
 
-// more reads what appendMore added.
-func (r *reader) more(t *Table) {
+// extension reads the fields that appendExtension wrote.
+func (r *reader) extension(t *Table) {
 	for _, hosts := range []*[]string{&t.Away, &t.Drained} {
 		for range r.count(2 * MachinesMax) {
 			*hosts = append(*hosts, r.text())
@@ -267,7 +269,7 @@ func (r *reader) cluster(hosts []string) (c Cluster) {
 				m.Failed.Last, m.Failed.Why = r.text(), r.text()
 			}
 		}
-		if r.short {
+		if r.failed {
 			return c
 		}
 		c.Machines = append(c.Machines, m)
@@ -276,41 +278,41 @@ func (r *reader) cluster(hosts []string) (c Cluster) {
 	return c
 }
 
-// check tells what no order and no placement makes of a table.
+// check returns an error if the table violates an invariant that all orders and placements preserve.
 func (t *Table) check() error {
 	used := make(map[string]bool)
-	made := make(map[uint64]bool)
+	seenIDs := make(map[uint64]bool)
 	total := 0
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
-		if s, err := c.clean(); err != nil {
+		if s, err := c.normalize(); err != nil {
 			return err
 		} else if s != c.Spec || i > 0 && t.Clusters[i-1].Name >= c.Name {
-			return fmt.Errorf("virtual cluster %s: it is out of order, or not written in full", c.Name)
+			return fmt.Errorf("virtual cluster %s: out of order, or its spec is not normalized", c.Name)
 		}
 		if len(c.Key) > KeyMax {
-			return fmt.Errorf("virtual cluster %s: key of %d bytes, at most %d", c.Name, len(c.Key), KeyMax)
+			return fmt.Errorf("virtual cluster %s: the key has %d bytes, but at most %d are allowed", c.Name, len(c.Key), KeyMax)
 		}
 		if total += len(c.Machines); total > MachinesMax {
-			return fmt.Errorf("more than %d machines", MachinesMax)
+			return fmt.Errorf("more than %d VMs", MachinesMax)
 		}
 		for j := range c.Machines {
 			m := &c.Machines[j]
 			switch {
-			case m.Number < 1 || j > 0 && c.Machines[j-1].Number >= m.Number, m.ID < 1 || m.ID > t.Made || made[m.ID]:
-				return fmt.Errorf("virtual cluster %s: machine %d is out of order, or there twice", c.Name, m.Number)
+			case m.Number < 1 || j > 0 && c.Machines[j-1].Number >= m.Number, m.ID < 1 || m.ID > t.Made || seenIDs[m.ID]:
+				return fmt.Errorf("virtual cluster %s: VM %d is out of order, or has an invalid or duplicate ID", c.Name, m.Number)
 			case len(m.Failed.Why) > WhyMax || !printable(m.Failed.Why):
-				return fmt.Errorf("virtual cluster %s: machine %d failed for a reason of more than %d bytes or one line", c.Name, m.Number, WhyMax)
+				return fmt.Errorf("virtual cluster %s: the failure reason of VM %d must be one line of at most %d bytes", c.Name, m.Number, WhyMax)
 			case m.Next != "" && (m.Host == "" || m.Host == m.Next || m.Stopped):
-				return fmt.Errorf("virtual cluster %s: machine %d has a host after none, after itself, or after it was stopped", c.Name, m.Number)
+				return fmt.Errorf("virtual cluster %s: VM %d has a standby host, but is stopped, has no host, or already runs there", c.Name, m.Number)
 			case m.Anew && (m.Disk == "" || m.Host != ""):
-				return fmt.Errorf("virtual cluster %s: machine %d is to start anew, and needs not", c.Name, m.Number)
+				return fmt.Errorf("virtual cluster %s: VM %d is marked to start without its disk, but is not waiting for one", c.Name, m.Number)
 			case m.Moving && (m.Next == "" || m.Disk != ""):
-				return fmt.Errorf("virtual cluster %s: machine %d moves to no host, or its disk is elsewhere", c.Name, m.Number)
+				return fmt.Errorf("virtual cluster %s: VM %d is migrating, but has no destination or its disk is on another host", c.Name, m.Number)
 			case m.Disk != "" && m.Disk == m.Host:
-				return fmt.Errorf("virtual cluster %s: the disk of machine %d is elsewhere, and is not", c.Name, m.Number)
+				return fmt.Errorf("virtual cluster %s: VM %d lists its current host as its previous host", c.Name, m.Number)
 			}
-			made[m.ID], used[m.Host], used[m.Next], used[m.Disk] = true, true, true, true
+			seenIDs[m.ID], used[m.Host], used[m.Next], used[m.Disk] = true, true, true, true
 		}
 	}
 	if !slices.IsSortedFunc(t.Hosts, func(a, b Home) int { return cmp.Compare(a.Name, b.Name) }) {
@@ -318,12 +320,12 @@ func (t *Table) check() error {
 	}
 	for _, hosts := range [][]string{t.Away, t.Drained} {
 		if !slices.IsSorted(hosts) || len(slices.Compact(slices.Clone(hosts))) != len(hosts) {
-			return errors.New("hosts that are away or drained are out of order, or there twice")
+			return errors.New("the away or drained hosts are out of order or contain duplicates")
 		}
 	}
 	for i, h := range t.Hosts {
 		if !used[h.Name] || h.Name == "" || i > 0 && t.Hosts[i-1].Name == h.Name {
-			return fmt.Errorf("host %.80q is there twice, or has no machine", h.Name)
+			return fmt.Errorf("host %.80q is listed twice or has no VM", h.Name)
 		}
 	}
 	return nil

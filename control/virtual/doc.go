@@ -1,45 +1,54 @@
-// Package virtual is the table of virtual clusters: which there are, what their machines are like, which are to run,
-// and on which host. It is pure: no clock, file, socket or random source. Nobody changes a Table; what changes one
-// gives another.
+// Package virtual defines the table of virtual clusters: which clusters exist, what their VMs look like, which VMs
+// should run, and on which hosts. It also contains the algorithm that places VMs. The package is pure, which means that
+// it uses no clock, file, socket or random source. A Table is immutable, and every operation that changes one returns a
+// new Table. Start reading at table.go, then orders.go and place.go.
 //
-// An order is checked as a whole, and gives the next table or an error:
+// Exported names use "machine" for a VM. An Order is a request to change the table, either a command from an operator
+// or a report from a host. Give validates an order as a whole, and returns the next table or an error:
 //
 //	next, err := table.Give(&virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 //		Name: "mpi", Count: 8, Image: "/images/debian.qcow2", CPUs: 2, Memory: 2 << 30, MaxPerHost: 2,
 //	}})
 //	next, err = next.Give(&virtual.Order{Kind: virtual.OrderStop, Names: "mpi[3-5]"})
 //
-// An order given again changes nothing: then next is table itself. So whoever got no answer gives it again.
+// Orders are idempotent. If an order changes nothing, Give returns the same table, so a client that got no answer can
+// safely repeat its order.
 //
-// # Who runs a machine
+// # Placement and failover
 //
-// Place gives each machine a host, and a second one, Next, which takes over when the first is gone:
+// Place assigns each VM a host and a standby host, Next, which takes over if the host leaves the view:
 //
-//	agreed := next.Place(hosts) // hosts are the members of an epoch, with what they offer
-//	now := agreed.At(members)   // who runs what in a later epoch: Machine.Host
+//	agreed := next.Place(hosts) // hosts lists the VM hosts of an epoch with their capacity.
+//	now := agreed.At(members)   // Machine.Host is the host of each VM in a later epoch.
 //
-// Orders are then given to that table, which knows where the machines are: now.Give(order).
+// Further orders must be applied to the result of At, because that table has the current host of each VM.
 //
-// Whoever knows the table and the members of an epoch works out the same answer with At: it needs no word of what
-// happened in between. That holds because the room that a machine needs on its Next is kept for it alone, and because
-// a host that left and came back is another one (Incarnation). Where there is no room for that, or both hosts are
-// gone, the machine has no host until Place has found it one.
+// Every node that knows the table and the members of an epoch computes the same result with At, without knowing the
+// epochs in between. This works because capacity is reserved for each VM on its standby host, and because a host that
+// leaves and rejoins counts as a different host (see Home). If no standby host had capacity, or if both hosts leave,
+// the VM has no host until Place assigns one.
 //
-// A machine moves only when its host is gone, or gives up. A stopped one keeps its host, and its room there, until
-// that host says that the machine runs no more (OrderRelease), or is gone itself: so a machine is never started beside
-// a copy that a slow host has not stopped yet.
+// Apart from live migration (see migration.go), a running VM changes hosts only if its host leaves the view or gives up
+// on it. A stopped VM keeps its host and its capacity there until that host reports that the VM has exited
+// (OrderRelease) or leaves the view. A VM is therefore never started while a slow host still runs an earlier copy.
 //
-// Disk is who ran a machine last, where that is another than Host. It keeps the machine's disk, and has the machine
-// back before others where that needs a host again, until Host says that it runs it (OrderRun).
+// Changes to Spec.Hosts and to the limits affect only VMs that are placed afterward.
 //
-// Where a cluster waits (Spec.Wait), its machines have no Next, and no other host than Disk before OrderMove. Whoever
-// leads gives that order when the time is over.
+// # Disks
 //
-// PlaceWithGrace treats VMs with local disks in the same way for as long as the leader's Grace says. Reunite returns
-// them to a host that is back. OrderRestore stops a VM and sets Disk to a host that retains an earlier disk of it.
+// Machine.Disk names the host that ran a VM last, if that is not its current Host. The previous host keeps the VM's
+// disk until the new host reports the VM as running (OrderRun). Until then it is also the first choice if the VM needs
+// a host again.
 //
-// Where a host cannot keep a machine running it gives up (OrderFail): the machine is stopped, and when the host has
-// released it another one tries. After FailuresMax hosts it stays stopped until a user has it started.
+// If a cluster waits for failed hosts (Spec.Wait), its VMs have no standby host, and are placed only on the host in
+// Disk until an OrderMove releases them. The cluster leader submits that order when the waiting time is over.
 //
-// Hosts named and limits that are changed are for machines that are placed from then on.
+// PlaceWithGrace treats VMs with local disks in the same way for as long as the leader's Grace requires. Reunite
+// returns them to a host that has rejoined. OrderRestore stops a VM and sets Disk to a host that retains an earlier
+// disk of it.
+//
+// # Failures
+//
+// A host that cannot keep a VM running gives up on it (OrderFail). The VM is then stopped, and another host tries once
+// the first has released it. After FailuresMax hosts have given up, the VM stays stopped until an operator starts it.
 package virtual

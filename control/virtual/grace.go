@@ -59,13 +59,13 @@ func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
 			}
 			m.Host, m.Disk, changed = home.Name, "", true
 			at, _ := slices.BinarySearchFunc(n.Hosts, home.Name, func(h Home, name string) int { return cmp.Compare(h.Name, name) })
-			n.Hosts[at] = home // Hosts lists every host of a disk
+			n.Hosts[at] = home // Hosts lists every host that has a disk, so the entry exists.
 		}
 	}
 	if !changed {
 		return t
 	}
-	n.keepHomes()
+	n.pruneHosts()
 	return &n
 }
 
@@ -81,8 +81,8 @@ func (t *Table) WithStandbys(hosts []Host) *Table {
 		c := &n.Clusters[i]
 		c.Machines = slices.Clone(c.Machines)
 		for j := range c.Machines {
-			if m, then := &c.Machines[j], &placed.Clusters[i].Machines[j]; c.Image != "" && m.Next == "" && m.Host == then.Host {
-				m.Next = then.Next
+			if m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]; c.Image != "" && m.Next == "" && m.Host == placedVM.Host {
+				m.Next = placedVM.Next
 			}
 		}
 	}

@@ -10,70 +10,93 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// OrderKind names an order.
+// OrderKind is the type of an Order.
 type OrderKind string
 
-// The kinds of order, and the fields that each needs. Names are a hostlist of machines, and of clusters for all of
-// their machines: mpi[3-5],test.
+// These are the kinds of order. Order.Names is a hostlist of VMs and clusters, such as mpi[3-5],test. The name of a
+// cluster stands for all of its VMs.
 const (
-	OrderCreate OrderKind = "create" // Spec: a cluster that is not there yet
-	OrderApply  OrderKind = "apply"  // Spec: as create; one that is there is changed to it
-	OrderScale  OrderKind = "scale"  // Names, one cluster; Count: the last by number go, the lowest free numbers come
-	OrderStart  OrderKind = "start"  // Names
-	OrderStop   OrderKind = "stop"   // Names
-	OrderDelete OrderKind = "delete" // Names: a cluster goes when it is named itself; who is not there is gone already
-	OrderMove   OrderKind = "move"   // Names, To: go there as they run; without To, those without a host start anew.
-	// By a host itself: Names, Host to hand them over to any other; with To, one for the sake of an even spread
-	OrderDrain   OrderKind = "drain"   // Names of hosts: they get no machines, and hand over what they have
-	OrderUndrain OrderKind = "undrain" // Names of hosts: they get machines again
-	OrderRelease OrderKind = "release" // Names, Host, Version: stopped machines that this host runs no more
-	OrderFail    OrderKind = "fail"    // Names, Host, Version, Why: machines that this host cannot keep running
-	OrderAway    OrderKind = "away"    // Names, Host, Version, Why: this host can run none now, and these go elsewhere
-	OrderBack    OrderKind = "back"    // Host: it can again
-	OrderMoved   OrderKind = "moved"   // Names, Host, Version: this host stopped these, and Next has all of them
-	OrderStay    OrderKind = "stay"    // Names, Host, Version: these can not be moved
-	OrderRun     OrderKind = "run"     // Names, Host, Version: this host runs these; no other one keeps their disks
+	// OrderCreate creates the cluster that Spec describes. It fails if the cluster exists with a different spec.
+	OrderCreate OrderKind = "create"
+	OrderApply  OrderKind = "apply" // OrderApply creates the cluster that Spec describes, or updates it to match.
+	// OrderScale resizes the one cluster in Names to Count VMs. It removes the VMs with the highest numbers, and adds
+	// VMs with the lowest free numbers.
+	OrderScale OrderKind = "scale"
+	OrderStart OrderKind = "start" // OrderStart starts the VMs in Names.
+	OrderStop  OrderKind = "stop"  // OrderStop stops the VMs in Names.
+	// OrderDelete deletes the VMs in Names. A cluster is deleted only if it is named itself. Unknown names are ignored.
+	OrderDelete OrderKind = "delete"
+	// OrderMove live-migrates the VMs in Names to the host To. A VM that has no host stops waiting for its disk, and
+	// this is the only effect if To is empty. A host may also submit the order for its own VMs by setting Host. An
+	// empty To then means any other host, for draining, and a non-empty To requests a balancing move.
+	OrderMove OrderKind = "move"
+	// OrderDrain marks the hosts in Names as drained. They get no new VMs and migrate their VMs away.
+	OrderDrain   OrderKind = "drain"
+	OrderUndrain OrderKind = "undrain" // OrderUndrain lets the hosts in Names get VMs again.
+	// OrderRelease reports that the stopped VMs in Names have exited on Host. It requires Version.
+	OrderRelease OrderKind = "release"
+	// OrderFail reports that Host cannot keep the VMs in Names running. It requires Version and Why.
+	OrderFail OrderKind = "fail"
+	// OrderAway reports that Host cannot start any VMs at present, and gives up the VMs in Names. It requires Version
+	// and Why.
+	OrderAway OrderKind = "away"
+	OrderBack OrderKind = "back" // OrderBack reports that Host can start VMs again.
+	// OrderMoved reports that Host has paused the VMs in Names and transferred them to Next. It requires Version.
+	OrderMoved OrderKind = "moved"
+	// OrderStay reports that Host failed to migrate the VMs in Names. It requires Version.
+	OrderStay OrderKind = "stay"
+	// OrderRun reports that Host runs the VMs in Names, so their previous hosts need not keep their disks in place. It
+	// requires Version.
+	OrderRun OrderKind = "run"
 
-	OrderRestore OrderKind = "restore" // Names, To: stop these VMs; the disk to use from now on is on host To
+	// OrderRestore stops the VMs in Names, and records that the disk to use from now on is on the host To.
+	OrderRestore OrderKind = "restore"
 )
 
-// Order is what a user wants changed or, where Host is given, what a host says of its machines.
+// Order is a request to change the table. It is a command from an operator or, if Host is set, a host's report on its
+// own VMs. The OrderKind constants describe the fields that each kind uses.
 type Order struct {
 	Kind  OrderKind `json:"kind"`
 	Spec  *Spec     `json:"spec,omitempty"`
 	Names string    `json:"names,omitempty"`
 	Count int       `json:"count,omitempty"`
-	Key   string    `json:"key,omitempty"` // a secret for the machines of a new cluster; one that is there keeps its own
-	Host  string    `json:"host,omitempty"`
-	To    string    `json:"to,omitempty"` // a host
+	// Key is the secret key for the VMs of a new cluster. An existing cluster keeps its key.
+	Key  string `json:"key,omitempty"`
+	Host string `json:"host,omitempty"`
+	To   string `json:"to,omitempty"` // To is the name of a destination host.
 
-	// Version is that of the table by which Host goes, with OrderFail, OrderMoved and OrderStay the machine's Since
-	// there. If a machine was started and stopped since, its word is about an earlier run. With OrderRun it is the
-	// incarnation of Host: if that was away since, others may have run the machine.
+	// Version lets Give ignore a delayed report from a host, such as one about an earlier run of a VM. Its meaning
+	// depends on Kind:
+	//
+	//   - For OrderRelease and OrderAway, it is the version of the table on which the report is based.
+	//   - For OrderFail, OrderMoved and OrderStay, it is the VM's Since in that table.
+	//   - For OrderRun, it is the incarnation of Host. If Host has rejoined since, other hosts may have run the VM.
 	Version uint64 `json:"version,omitempty"`
 	Why     string `json:"why,omitempty"`
 
-	// New machines get addresses of the Network, which whoever carries the order out knows, and none that is Taken:
-	// hosts have these there. Earlier versions take no order with that field.
+	// New VMs get addresses from Network, which the node that applies the order fills in. They get none of the
+	// addresses in Taken, which hosts use on their bridges. Release a77cee4 rejects an order that contains Taken.
 	Network Network      `json:"-"`
 	Taken   []netip.Addr `json:"taken,omitempty"`
 }
 
-// About names what the order is about, so that a late copy does not undo a later one: clusters, be they there or not,
-// or a host that is away or back. What else a host says of its machines names the table or the stay that it is about.
+// About returns keys for the objects that the order affects, so that the leader can keep a delayed duplicate from
+// undoing a later order. A key is the name of a cluster, which need not exist, "@" for the set of drained hosts, or "@"
+// and a host's name for that host's availability. Other reports from hosts have no key, because Version already
+// protects them.
 func (o *Order) About() []string {
 	switch {
 	case o.Spec != nil:
 		return []string{o.Spec.Name}
 	case o.Kind == OrderAway || o.Kind == OrderBack:
-		return []string{"@" + o.Host} // no cluster is called so
+		return []string{"@" + o.Host} // A cluster's name cannot contain "@".
 	case o.Kind == OrderDrain || o.Kind == OrderUndrain:
 		return []string{"@"}
 	case o.Host != "":
 		return nil
 	}
 	names, err := hostlist.Expand(o.Names)
-	if err != nil { // Give tells
+	if err != nil { // Give reports the error.
 		return nil
 	}
 	for i, name := range names {
@@ -83,64 +106,64 @@ func (o *Order) About() []string {
 	return slices.Compact(names)
 }
 
-// Give carries an order out. It gives the table itself where there is nothing to change.
+// Give applies an order and returns the resulting table. It returns t itself if the order changes nothing.
 func (t *Table) Give(o *Order) (*Table, error) {
 	switch o.Kind {
 	case OrderCreate, OrderApply:
-		return t.define(o)
+		return t.applySpec(o)
 	case OrderScale:
 		c := t.Cluster(o.Names)
 		if c == nil {
-			return nil, fmt.Errorf("scale %.80q: there is no virtual cluster of that name", o.Names)
+			return nil, fmt.Errorf("scale %.80q: no such virtual cluster", o.Names)
 		}
 		s := c.Spec
 		s.Count = o.Count
-		return t.define(&Order{Kind: OrderApply, Spec: &s, Network: o.Network, Taken: o.Taken})
+		return t.applySpec(&Order{Kind: OrderApply, Spec: &s, Network: o.Network, Taken: o.Taken})
 	case OrderStart, OrderStop, OrderDelete, OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderRun:
-		return t.each(o)
+		return t.applyToNamed(o)
 	case OrderRestore:
 		if o.To == "" || len(o.To) > HostsMax || !printable(o.To) {
 			return nil, fmt.Errorf("%s: invalid host name %.80q", o.Kind, o.To)
 		}
-		return t.each(o)
+		return t.applyToNamed(o)
 	case OrderDrain, OrderUndrain:
 		return t.drain(o)
 	case OrderAway, OrderBack:
-		return t.away(o)
+		return t.setAvailability(o)
 	default:
-		return nil, fmt.Errorf("unknown order %.80q about virtual clusters", o.Kind)
+		return nil, fmt.Errorf("unknown virtual cluster command %.80q", o.Kind)
 	}
 }
 
-// define makes a cluster be as its spec says.
-func (t *Table) define(o *Order) (*Table, error) {
+// applySpec creates or updates a cluster to match o.Spec.
+func (t *Table) applySpec(o *Order) (*Table, error) {
 	if o.Spec == nil {
-		return nil, fmt.Errorf("%s a virtual cluster: no spec", o.Kind)
+		return nil, fmt.Errorf("%s a virtual cluster: the spec is missing", o.Kind)
 	}
-	s, err := o.Spec.clean()
+	s, err := o.Spec.normalize()
 	if err != nil {
 		return nil, err
 	}
 	if len(o.Key) > KeyMax {
-		return nil, fmt.Errorf("virtual cluster %s: key of %d bytes, at most %d", s.Name, len(o.Key), KeyMax)
+		return nil, fmt.Errorf("virtual cluster %s: the key has %d bytes, but at most %d are allowed", s.Name, len(o.Key), KeyMax)
 	}
-	at, there := t.search(s.Name)
+	at, found := t.search(s.Name)
 	had := 0
 	switch {
-	case there && t.Clusters[at].Spec == s:
+	case found && t.Clusters[at].Spec == s:
 		return t, nil
-	case there && o.Kind == OrderCreate:
-		return nil, fmt.Errorf("virtual cluster %s is there already, and is otherwise: apply changes it", s.Name)
-	case there:
+	case found && o.Kind == OrderCreate:
+		return nil, fmt.Errorf("virtual cluster %s already exists with different settings: use apply to change it", s.Name)
+	case found:
 		had = len(t.Clusters[at].Machines)
 	case len(t.Clusters) >= ClustersMax:
-		return nil, fmt.Errorf("virtual cluster %s: there are %d, and no more are possible", s.Name, ClustersMax)
+		return nil, fmt.Errorf("virtual cluster %s: the limit of %d virtual clusters has been reached", s.Name, ClustersMax)
 	}
-	if n := t.machines() - had + s.Count; n > MachinesMax {
-		return nil, fmt.Errorf("virtual cluster %s: it would make %d machines in all, at most %d", s.Name, n, MachinesMax)
+	if n := t.countVMs() - had + s.Count; n > MachinesMax {
+		return nil, fmt.Errorf("virtual cluster %s: there would be %d VMs in total, but at most %d are allowed", s.Name, n, MachinesMax)
 	}
-	n := t.changed()
-	if !there {
+	n := t.nextVersion()
+	if !found {
 		n.Clusters = slices.Insert(n.Clusters, at, Cluster{Key: o.Key})
 	}
 	c := &n.Clusters[at]
@@ -148,17 +171,17 @@ func (t *Table) define(o *Order) (*Table, error) {
 	if err := n.scale(c, o); err != nil {
 		return nil, fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 	}
-	n.keepHomes()
+	n.pruneHosts()
 	return n, nil
 }
 
-// scale gives a cluster as many machines as its spec says.
+// scale adds or removes VMs until the cluster has c.Count of them.
 func (t *Table) scale(c *Cluster, o *Order) error {
 	if len(c.Machines) >= c.Count {
 		c.Machines = slices.Clone(c.Machines[:c.Count])
 		return nil
 	}
-	old, ids := c.Machines, t.newcomers(&o.Network, o.Taken)
+	old, ids := c.Machines, t.newIDAllocator(&o.Network, o.Taken)
 	c.Machines = make([]Machine, 0, c.Count)
 	free := c.Count - len(old)
 	for number := 1; len(c.Machines) < c.Count; number++ {
@@ -178,24 +201,24 @@ func (t *Table) scale(c *Cluster, o *Order) error {
 	return nil
 }
 
-// choice is what an order names of a cluster.
-type choice struct {
-	whole    bool // the cluster itself
+// selection is the part of one cluster that an order names.
+type selection struct {
+	whole    bool // whole is set if the order names the cluster itself.
 	machines map[int]bool
 }
 
-func (c *choice) has(m *Machine) bool { return c.whole || c.machines[m.Number] }
+func (c *selection) contains(m *Machine) bool { return c.whole || c.machines[m.Number] }
 
-// choose finds what a list names, by cluster, and who is not there.
-func (t *Table) choose(list string) (chosen []choice, unknown []string, err error) {
+// resolve expands a hostlist into one selection for each cluster, and also returns the names that match nothing.
+func (t *Table) resolve(list string) (chosen []selection, unknown []string, err error) {
 	names, err := hostlist.Expand(list)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(names) == 0 {
-		return nil, nil, errors.New("the list names nobody")
+		return nil, nil, errors.New("the list of names is empty")
 	}
-	chosen = make([]choice, len(t.Clusters))
+	chosen = make([]selection, len(t.Clusters))
 	for _, name := range names {
 		if i, found := t.search(name); found {
 			chosen[i].whole = true
@@ -215,9 +238,9 @@ func (t *Table) choose(list string) (chosen []choice, unknown []string, err erro
 	return chosen, unknown, nil
 }
 
-// Known parts a list into the names of those that are there, clusters or machines, and the others.
+// Known splits a hostlist into the names of existing clusters and VMs, and the remaining names.
 func (t *Table) Known(list string) (known, unknown string, err error) {
-	_, others, err := t.choose(list)
+	_, others, err := t.resolve(list)
 	if err != nil {
 		return "", "", err
 	}
@@ -226,22 +249,22 @@ func (t *Table) Known(list string) (known, unknown string, err error) {
 	return hostlist.Fold(names), hostlist.Fold(others), err
 }
 
-// each carries out an order about machines that it names.
-func (t *Table) each(o *Order) (*Table, error) {
-	chosen, unknown, err := t.choose(o.Names)
+// applyToNamed applies an order to the VMs in o.Names.
+func (t *Table) applyToNamed(o *Order) (*Table, error) {
+	chosen, unknown, err := t.resolve(o.Names)
 	if err != nil {
-		return nil, fmt.Errorf("%s virtual machines: %w", o.Kind, err)
+		return nil, fmt.Errorf("%s VMs: %w", o.Kind, err)
 	}
 	if len(unknown) > 0 && (o.Kind == OrderStart || o.Kind == OrderStop || o.Kind == OrderMove || o.Kind == OrderRestore) {
-		return nil, fmt.Errorf("%s virtual machines: there is no %.200s", o.Kind, hostlist.Fold(unknown))
+		return nil, fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s", o.Kind, hostlist.Fold(unknown))
 	}
 	if len(o.Why) > WhyMax || !printable(o.Why) {
-		return nil, fmt.Errorf("%s virtual machines: the reason has more than %d bytes or one line, or is no UTF-8", o.Kind, WhyMax)
+		return nil, fmt.Errorf("%s VMs: the reason must be one line of UTF-8 with at most %d bytes", o.Kind, WhyMax)
 	}
 	if home := t.Home(o.Host); o.Kind == OrderRun && (home == nil || home.Incarnation != o.Version) {
 		return t, nil
 	}
-	n := t.changed()
+	n := t.nextVersion()
 	n.Clusters = n.Clusters[:0]
 	changed := false
 	for i := range t.Clusters {
@@ -250,7 +273,7 @@ func (t *Table) each(o *Order) (*Table, error) {
 			changed = true
 			continue
 		}
-		if machines := o.among(&c, &chosen[i], n.Version); machines != nil {
+		if machines := o.applyToCluster(&c, &chosen[i], n.Version); machines != nil {
 			changed = true
 			c.Machines, c.Count = machines, len(machines)
 		}
@@ -259,30 +282,31 @@ func (t *Table) each(o *Order) (*Table, error) {
 	if !changed {
 		return t, nil
 	}
-	n.keepHomes()
+	n.pruneHosts()
 	return n, nil
 }
 
-// away notes whether a host can run machines. Those that it can not run go elsewhere when it has released them.
-func (t *Table) away(o *Order) (*Table, error) {
+// setAvailability applies an OrderAway or OrderBack. The VMs that the host gives up are stopped, and are placed
+// elsewhere once the host has released them.
+func (t *Table) setAvailability(o *Order) (*Table, error) {
 	if o.Host == "" || len(o.Host) > HostsMax || !printable(o.Host) {
-		return nil, fmt.Errorf("%s: bad name %.80q of a host", o.Kind, o.Host)
+		return nil, fmt.Errorf("%s: invalid host name %.80q", o.Kind, o.Host)
 	}
 	n, err := t, error(nil)
 	if o.Kind == OrderAway && o.Names != "" {
-		if n, err = t.each(o); err != nil {
+		if n, err = t.applyToNamed(o); err != nil {
 			return nil, err
 		}
 	}
-	at, is := slices.BinarySearch(n.Away, o.Host)
-	if is == (o.Kind == OrderAway) {
+	at, isAway := slices.BinarySearch(n.Away, o.Host)
+	if isAway == (o.Kind == OrderAway) {
 		return n, nil
 	}
 	if n == t {
-		n = t.changed()
+		n = t.nextVersion()
 	}
 	n.Away = slices.Clone(n.Away)
-	if is {
+	if isAway {
 		n.Away = slices.Delete(n.Away, at, at+1)
 	} else {
 		n.Away = slices.Insert(n.Away, at, o.Host)
@@ -297,20 +321,20 @@ func (m *Machine) stop(version uint64) {
 	}
 }
 
-// among carries the order out among the machines of a cluster, in the table of that version; nil where it changes
-// nothing.
-func (o *Order) among(c *Cluster, chosen *choice, version uint64) []Machine {
+// applyToCluster applies the order to the selected VMs of one cluster, for a new table with the given version. It
+// returns the cluster's new list of VMs, or nil if nothing changes.
+func (o *Order) applyToCluster(c *Cluster, chosen *selection, version uint64) []Machine {
 	machines := c.Machines
-	var now []Machine // a copy, from the first change on
+	var updated []Machine // updated is nil until the first change, and a copy from then on.
 	for i := range machines {
 		m := machines[i]
-		if !chosen.has(&m) {
-			if now != nil {
-				now = append(now, m)
+		if !chosen.contains(&m) {
+			if updated != nil {
+				updated = append(updated, m)
 			}
 			continue
 		}
-		was, gone := m, false
+		previous, deleted := m, false
 		switch o.Kind {
 		case OrderStart:
 			if m.Stopped {
@@ -321,18 +345,18 @@ func (o *Order) among(c *Cluster, chosen *choice, version uint64) []Machine {
 		case OrderRestore:
 			m.stop(version)
 			m.Disk = o.To
-			m.settle()
+			m.normalizeDisk()
 		case OrderFail:
 			if !m.Stopped && m.Host == o.Host && m.Since == o.Version {
 				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{m.Failed.Hosts + 1, o.Host, o.Why}
 			}
-		case OrderAway: // it counts as one host that gave up, however many can run none
+		case OrderAway: // The failure count is set to 1, so that unavailable hosts never use up FailuresMax.
 			if !m.Stopped && m.Host == o.Host && m.Since <= o.Version {
 				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, o.Host, o.Why}
 			}
 		case OrderRelease:
 			if m.Stopped && m.Host == o.Host && o.Version >= m.Since {
-				m.leave(c)
+				m.recordLastHost(c)
 				m.Host = ""
 			}
 		case OrderMove:
@@ -344,14 +368,14 @@ func (o *Order) among(c *Cluster, chosen *choice, version uint64) []Machine {
 				m.Disk = ""
 			}
 		case OrderDelete:
-			gone = true
+			deleted = true
 		}
-		if now == nil && (gone || m != was) {
-			now = append(make([]Machine, 0, len(machines)), machines[:i]...)
+		if updated == nil && (deleted || m != previous) {
+			updated = append(make([]Machine, 0, len(machines)), machines[:i]...)
 		}
-		if now != nil && !gone {
-			now = append(now, m)
+		if updated != nil && !deleted {
+			updated = append(updated, m)
 		}
 	}
-	return now
+	return updated
 }

@@ -9,8 +9,8 @@ func spec(name string, count int) *Spec {
 	return &Spec{Name: name, Count: count, Image: "/images/debian.qcow2", CPUs: 2, Memory: 2 << 30}
 }
 
-// given has the orders carried out, each twice: the second time changes nothing.
-func given(t testing.TB, table *Table, orders ...Order) *Table {
+// mustApply applies the orders, and checks that each is idempotent by applying it twice.
+func mustApply(t testing.TB, table *Table, orders ...Order) *Table {
 	t.Helper()
 	for i := range orders {
 		next, err := table.Give(&orders[i])
@@ -18,7 +18,7 @@ func given(t testing.TB, table *Table, orders ...Order) *Table {
 			t.Fatal(err)
 		}
 		if again, err := next.Give(&orders[i]); err != nil || again != next {
-			t.Fatalf("%+v given again: changed %v, error %v", orders[i], again != next, err)
+			t.Fatalf("repeating %+v: changed %v, error %v", orders[i], again != next, err)
 		}
 		table = next
 	}
@@ -57,54 +57,54 @@ func TestOrders(t *testing.T) {
 		{Order{Kind: OrderDelete, Names: "a1"}, "mpi1 mpi2"},
 		{Order{Kind: OrderDelete, Names: "mpi"}, ""},
 	} {
-		table = given(t, table, s.order)
+		table = mustApply(t, table, s.order)
 		if got := names(table); got != s.want {
 			t.Errorf("%+v: %q, want %q", s.order, got, s.want)
 		}
 	}
 	if len(table.Clusters) != 1 || table.Clusters[0].Name != "a" {
-		t.Error("a cluster goes when it is named itself, not with the last of its machines")
+		t.Error("a cluster must be deleted when it is named, but not when its last VM is deleted")
 	}
 	if table.Made != 7 {
-		t.Errorf("%d machines were made, want 7: one of an old name is another machine", table.Made)
+		t.Errorf("%d IDs were assigned, want 7, because a VM that reuses a name gets a new ID", table.Made)
 	}
 }
 
 func TestOrdersRefused(t *testing.T) {
-	table := given(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 4)})
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 4)})
 	with := func(change func(*Spec)) Order {
 		s := spec("new", 1)
 		change(s)
 		return Order{Kind: OrderApply, Spec: s}
 	}
 	for want, o := range map[string]Order{
-		"apply changes it":                     {Kind: OrderCreate, Spec: spec("mpi", 5)},
-		"no spec":                              {Kind: OrderCreate},
-		"there is no mpi[5-6],x1":              {Kind: OrderStop, Names: "mpi[4-6],x1"},
-		"there is no mpi04":                    {Kind: OrderStart, Names: "mpi04"},
-		"names nobody":                         {Kind: OrderStart, Names: " "},
-		"unmatched":               {Kind: OrderStop, Names: "mpi[1"},
-		"no virtual cluster":                   {Kind: OrderScale, Names: "mpi1", Count: 1},
-		"-1 machines":                          {Kind: OrderScale, Names: "mpi", Count: -1},
-		"unknown order":                        {Kind: "explode"},
-		"in all, at most":                      with(func(s *Spec) { s.Count = MachinesMax - 3 }),
-		"end with a digit":                     with(func(s *Spec) { s.Name = "mpi1" }),
-		"lower-case":                           with(func(s *Spec) { s.Name = "MPI" }),
-		"1 to 56 characters":                   with(func(s *Spec) { s.Name = strings.Repeat("a", NameMax+1) }),
-		"nothing to boot":                      with(func(s *Spec) { s.Image = "" }),
-		"without a kernel":                     with(func(s *Spec) { s.Initrd = "/initrd" }),
-		"without an image":                     with(func(s *Spec) { s.Image, s.Kernel, s.Disk = "", "/vmlinuz", 1 }),
-		"in one line":                          with(func(s *Spec) { s.Kernel, s.Append = "/vmlinuz", "quiet\nroot=/dev/vda1" }),
-		"bytes of disk a machine: at most 64T": with(func(s *Spec) { s.Disk = DiskMax + 1 }),
-		"whole path":                           with(func(s *Spec) { s.Image = "debian.qcow2" }),
-		"control characters":                   with(func(s *Spec) { s.Image = "/a\nb" }),
-		"bytes, at most 1024":                  with(func(s *Spec) { s.Image = "/" + strings.Repeat("a", PathMax) }),
-		"0 processors":                         with(func(s *Spec) { s.CPUs = 0 }),
-		"2K of memory a machine: 1M to 64T":    with(func(s *Spec) { s.Memory = 2048 }),
-		"machines a host":                      with(func(s *Spec) { s.MaxPerHost = -1 }),
-		"more than 200 bytes":                  {Kind: OrderFail, Names: "mpi1", Why: strings.Repeat("a", WhyMax+1)},
-		"hosts: hostlist":                      with(func(s *Spec) { s.Hosts = "cn[1" }),
-		"hosts named in":                       with(func(s *Spec) { s.Hosts = "n[0001-9999/2]" }),
+		"use apply to change it":                     {Kind: OrderCreate, Spec: spec("mpi", 5)},
+		"spec is missing":                            {Kind: OrderCreate},
+		"no such VM or virtual cluster: mpi[5-6],x1": {Kind: OrderStop, Names: "mpi[4-6],x1"},
+		"no such VM or virtual cluster: mpi04":       {Kind: OrderStart, Names: "mpi04"},
+		"list of names is empty":                     {Kind: OrderStart, Names: " "},
+		"unmatched":                                  {Kind: OrderStop, Names: "mpi[1"},
+		"no such virtual cluster":                    {Kind: OrderScale, Names: "mpi1", Count: 1},
+		"-1 VMs":                                     {Kind: OrderScale, Names: "mpi", Count: -1},
+		"unknown virtual cluster command":            {Kind: "explode"},
+		"in total, but at most":                      with(func(s *Spec) { s.Count = MachinesMax - 3 }),
+		"end with a digit":                           with(func(s *Spec) { s.Name = "mpi1" }),
+		"lower-case":                                 with(func(s *Spec) { s.Name = "MPI" }),
+		"1 to 56 characters":                         with(func(s *Spec) { s.Name = strings.Repeat("a", NameMax+1) }),
+		"nothing to boot":                            with(func(s *Spec) { s.Image = "" }),
+		"requires a kernel":                          with(func(s *Spec) { s.Initrd = "/initrd" }),
+		"requires an image":                          with(func(s *Spec) { s.Image, s.Kernel, s.Disk = "", "/vmlinuz", 1 }),
+		"one line of UTF-8":                          with(func(s *Spec) { s.Kernel, s.Append = "/vmlinuz", "quiet\nroot=/dev/vda1" }),
+		"bytes of disk per VM: the maximum is 64T":   with(func(s *Spec) { s.Disk = DiskMax + 1 }),
+		"must be absolute":                           with(func(s *Spec) { s.Image = "debian.qcow2" }),
+		"control characters":                         with(func(s *Spec) { s.Image = "/a\nb" }),
+		"bytes, but at most 1024":                    with(func(s *Spec) { s.Image = "/" + strings.Repeat("a", PathMax) }),
+		"0 CPUs":                                     with(func(s *Spec) { s.CPUs = 0 }),
+		"2K of memory per VM: must be 1M to 64T":     with(func(s *Spec) { s.Memory = 2048 }),
+		"VMs per host":                               with(func(s *Spec) { s.MaxPerHost = -1 }),
+		"at most 200 bytes":                          {Kind: OrderFail, Names: "mpi1", Why: strings.Repeat("a", WhyMax+1)},
+		"hosts: hostlist":                            with(func(s *Spec) { s.Hosts = "cn[1" }),
+		"the list of hosts has":                      with(func(s *Spec) { s.Hosts = "n[0001-9999/2]" }),
 	} {
 		if next, err := table.Give(&o); err == nil || next != nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", want, err)
@@ -116,7 +116,7 @@ func TestOrdersRefused(t *testing.T) {
 }
 
 func TestKnown(t *testing.T) {
-	table := given(t, &Table{}, Order{Kind: OrderCreate, Spec: spec("mpi", 3)})
+	table := mustApply(t, &Table{}, Order{Kind: OrderCreate, Spec: spec("mpi", 3)})
 	for list, want := range map[string][2]string{
 		"mpi[2-5],mpi,x1": {"mpi,mpi[2-3]", "mpi[4-5],x1"},
 		"mpi1":            {"mpi1", ""},
@@ -124,11 +124,11 @@ func TestKnown(t *testing.T) {
 	} {
 		known, unknown, err := table.Known(list)
 		if known != want[0] || unknown != want[1] || err != nil {
-			t.Errorf("of %s it knows %q and not %q, %v; want %q", list, known, unknown, err, want)
+			t.Errorf("Known(%s) = %q, %q, %v; want %q", list, known, unknown, err, want)
 		}
 	}
 	if _, _, err := table.Known("mpi[3-"); err == nil {
-		t.Error("what is no list names somebody")
+		t.Error("Known accepted a malformed list")
 	}
 }
 
@@ -136,16 +136,16 @@ func TestFits(t *testing.T) {
 	hosts := []Host{{Home: Home{Name: "a"}, CPUs: 64, Memory: 1 << 30}, {Home: Home{Name: "b"}, CPUs: 1, Memory: 1 << 40}}
 	s := spec("mpi", 1)
 	for want, s := range map[string]Spec{
-		"no host offers 2 processors": *s,
-		"none of its hosts c":         {Name: "mpi", Hosts: "c", CPUs: 1},
-		"the most are 1 and":          {Name: "mpi", Hosts: "b", CPUs: 2},
+		"no host offers both 2 CPUs": *s,
+		"none of its hosts c":        {Name: "mpi", Hosts: "c", CPUs: 1},
+		"the maximums are 1 and":     {Name: "mpi", Hosts: "b", CPUs: 2},
 	} {
 		if err := s.Fits(hosts); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", want, err)
 		}
 	}
 	if err := s.Fits(nil); err == nil {
-		t.Error("no host fits")
+		t.Error("Fits succeeded without any host")
 	}
 	s.CPUs = 1
 	if err := s.Fits(hosts); err != nil {

@@ -2,37 +2,37 @@ package virtual
 
 import "slices"
 
-// Host is a member of an epoch that runs virtual machines, and what it offers to all of them together.
+// Host is a VM host in an epoch, with the total capacity that it offers to VMs.
 type Host struct {
 	Home
 	Group  uint16
 	CPUs   int
-	Memory uint64 // bytes
+	Memory uint64 // Memory is in bytes.
 }
 
-// Place gives a host to each machine that is to run and has none in the epoch of these members, and a Next to each
-// that has none. What runs stays where it is. The machines of a cluster are spread over hosts, then over groups, and
-// Next is of another group than Host where that is possible. Where nothing changes it gives the table itself.
+// Place assigns a host to each VM that should run and has none among hosts, and a standby host (Next) to each VM that
+// lacks one. Running VMs stay where they are. The VMs of a cluster are spread first over hosts and then over groups,
+// and the standby is in a different group from the host if possible. Place returns t itself if nothing changes.
 //
-// The hosts are all of the epoch that run virtual machines. What a host offers now binds no machine that it has
-// already.
+// hosts must list all VM hosts of the epoch. A host keeps the VMs that it already has, even if it now offers less than
+// they need.
 func (t *Table) Place(hosts []Host) *Table { return t.PlaceWithGrace(hosts, Grace{}) }
 
 // PlaceWithGrace is like Place, but keeps VMs with their disks as far as the grace policy requires.
 func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 	p := newPlacement(hosts)
 	p.grace = grace
-	n := *t.movingWithin(p.index).At(func(h Home) bool { i, found := p.index[h.Name]; return found && p.hosts[i].Home == h })
+	n := *t.withValidDestinations(p.index).At(func(h Home) bool { i, found := p.index[h.Name]; return found && p.hosts[i].Home == h })
 	n.Clusters = slices.Clone(n.Clusters)
 	for i := range n.Clusters {
 		c := &n.Clusters[i]
 		c.Machines = slices.Clone(c.Machines)
 		for j := range c.Machines {
-			p.take(c, c.Machines[j].Host)
+			p.reserve(c, c.Machines[j].Host)
 		}
 	}
 	for i := range n.Clusters {
-		p.findHosts(&n.Clusters[i], t.Clusters[i].Machines)
+		p.assignHosts(&n.Clusters[i], t.Clusters[i].Machines)
 	}
 	for _, moving := range []bool{true, false} {
 		for i := range n.Clusters {
@@ -40,13 +40,13 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 		}
 	}
 	for i := range n.Clusters {
-		p.findNext(&n.Clusters[i])
+		p.assignStandbys(&n.Clusters[i])
 	}
 	n.Hosts = n.Hosts[:0:0]
 	for i := range p.hosts {
 		n.Hosts = append(n.Hosts, p.hosts[i].Home)
 	}
-	n.keepHomes()
+	n.pruneHosts()
 	if n.equal(t) {
 		return t
 	}
@@ -54,18 +54,20 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 	return &n
 }
 
-// equal reports whether two tables of the same clusters place their machines alike.
+// equal reports whether two tables with the same clusters have the same placement.
 func (t *Table) equal(o *Table) bool {
 	return slices.Equal(t.Hosts, o.Hosts) && slices.Equal(t.Away, o.Away) && slices.Equal(t.Drained, o.Drained) && slices.EqualFunc(t.Clusters, o.Clusters, func(a, b Cluster) bool { return slices.Equal(a.Machines, b.Machines) })
 }
 
-// findHosts gives a host to those that are to run and have none: the one that ran them last, where that is there again
-// and did not give up, since it has their disks, or even their processes, still.
-func (p *placement) findHosts(c *Cluster, last []Machine) {
-	p.turnTo(c, false)
+// assignHosts assigns a host to each VM of c that should run and has none. It prefers the host that ran the VM last,
+// because that host still has the VM's disk and perhaps even its process. last holds the VMs as they were before
+// failover.
+func (p *placement) assignHosts(c *Cluster, last []Machine) {
+	p.beginCluster(c, false)
 	for i := range c.Machines {
 		m := &c.Machines[i]
-		gaveUp := "" // just now: later on, the host with the disk may try again
+		// gaveUp excludes a host that has just given up. In later placements, the host with the disk may try again.
+		gaveUp := ""
 		if f := &m.Failed; m.Stopped && m.Host == "" && f.Hosts > 0 && f.Hosts < FailuresMax {
 			m.Stopped, gaveUp = false, f.Last
 		}
@@ -73,29 +75,29 @@ func (p *placement) findHosts(c *Cluster, last []Machine) {
 			continue
 		}
 		if p.grace.pins(c, m) {
-			if host := p.pickOf("", m.Disk); host != none {
-				p.put(m, host)
+			if host := p.pickFirstOf("", m.Disk); host != none {
+				p.assign(m, host)
 			}
 			continue
 		}
-		host := p.pickOf(gaveUp, m.Disk, last[i].Host)
+		host := p.pickFirstOf(gaveUp, m.Disk, last[i].Host)
 		if host == none {
-			host = p.pickBut(m.Failed.Last)
+			host = p.pickOtherThan(m.Failed.Last)
 		}
 		if host == none {
-			return // the machines of a cluster are all alike
+			return // All VMs of a cluster have the same size, so the others do not fit either.
 		}
-		p.put(m, host)
+		p.assign(m, host)
 	}
 }
 
-// keepNext leaves to machines the Next that they have, where hosts that were found left the room for it: to those that
-// move there, or to the others.
+// keepNext keeps each VM's existing Next if that host still has capacity after assignHosts, and clears it otherwise. If
+// moving is set, it handles the migrating VMs and chooses any missing destinations. If not, it handles all other VMs.
 func (p *placement) keepNext(c *Cluster, moving bool) {
 	if moving && !slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Moving }) {
 		return
 	}
-	p.turnTo(c, false)
+	p.beginCluster(c, false)
 	for i := range c.Machines {
 		m := &c.Machines[i]
 		if moving && m.Moving && m.Next == "" {
@@ -106,19 +108,19 @@ func (p *placement) keepNext(c *Cluster, moving bool) {
 		if m.Moving != moving || m.Next == "" && !moving {
 			continue
 		}
-		next, there := p.index[m.Next]
-		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !there || !p.fits(next) {
+		next, found := p.index[m.Next]
+		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !found || !p.fits(next) {
 			m.Next, m.Moving = "", false
 			continue
 		}
-		p.take(c, m.Next)
+		p.reserve(c, m.Next)
 		p.count(m.Next)
 	}
 }
 
-// findNext gives a Next to those that run and have none.
-func (p *placement) findNext(c *Cluster) {
-	p.turnTo(c, true)
+// assignStandbys assigns a standby host to each running VM that has none.
+func (p *placement) assignStandbys(c *Cluster) {
+	p.beginCluster(c, true)
 	for i := range c.Machines {
 		m := &c.Machines[i]
 		if m.Next != "" || m.Host == "" || m.Stopped || p.grace.deniesStandby(c, m) {
@@ -126,7 +128,7 @@ func (p *placement) findNext(c *Cluster) {
 		}
 		if next := p.pick(p.index[m.Host]); next != none {
 			m.Next = p.hosts[next].Name
-			p.take(c, m.Next)
+			p.reserve(c, m.Next)
 			p.count(m.Next)
 		}
 	}

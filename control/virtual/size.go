@@ -2,10 +2,10 @@ package virtual
 
 import "strconv"
 
-// size is a number of bytes that is shown as users write it: 512M.
+// size is a number of bytes that is formatted as users write it, such as 512M.
 type size uint64
 
-// String gives it in the largest power of 1024 of which it is a multiple.
+// String uses the largest binary unit that divides the size exactly.
 func (s size) String() string {
 	unit := 0
 	for ; s >= 1024 && s%1024 == 0 && unit < 4; unit++ {

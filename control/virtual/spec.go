@@ -10,109 +10,116 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Limits of what a table holds.
+// These are the limits on the contents of a table.
 const (
 	ClustersMax = 1024
-	MachinesMax = 1 << 18         // of all clusters together
-	NameMax     = 56              // bytes of a cluster's name: a machine's has a number more, and is a host name
-	PathMax     = 1024            // bytes of a path
-	AppendMax   = 1024            // bytes of what a kernel is told
-	KeyMax      = 256             // bytes of a cluster's key
-	WhyMax      = 200             // bytes of a machine's failure
-	HostsMax    = 16 << 10        // bytes of the hosts named, folded
-	WaitMax     = 365 * 24 * 3600 // seconds
-	CPUsMax     = 4096
-	MemoryMin   = 1 << 20 // bytes
-	MemoryMax   = 1 << 46
-	DiskMax     = 1 << 46
+	MachinesMax = 1 << 18 // MachinesMax limits the VMs of all clusters together.
+	// NameMax limits a cluster's name, in bytes. It leaves space for a VM's number in a valid host name.
+	NameMax   = 56
+	PathMax   = 1024            // PathMax limits a path, in bytes.
+	AppendMax = 1024            // AppendMax limits Spec.Append, in bytes.
+	KeyMax    = 256             // KeyMax limits a cluster's key, in bytes.
+	WhyMax    = 200             // WhyMax limits a failure reason, in bytes.
+	HostsMax  = 16 << 10        // HostsMax limits a folded hostlist, in bytes.
+	WaitMax   = 365 * 24 * 3600 // WaitMax limits Spec.Wait, in seconds.
+	CPUsMax   = 4096
+	MemoryMin = 1 << 20 // MemoryMin, MemoryMax and DiskMax are in bytes per VM.
+	MemoryMax = 1 << 46
+	DiskMax   = 1 << 46
 )
 
-// Spec is what a user says of a virtual cluster.
+// Spec is the operator's description of a virtual cluster.
 type Spec struct {
-	Name       string `json:"name"`
-	Count      int    `json:"count"`                  // of its machines
-	Image      string `json:"image,omitempty"`        // path of the disk that each machine begins with
-	Disk       uint64 `json:"disk,omitempty"`         // bytes of each machine's disk, with Image; 0: as many as Image has
-	UserData   string `json:"user_data,omitempty"`    // path of what cloud-init in Image is to do
-	Kernel     string `json:"kernel,omitempty"`       // path of a kernel to boot directly
-	Initrd     string `json:"initrd,omitempty"`       // path, with Kernel
-	Append     string `json:"append,omitempty"`       // more of the kernel's command line
-	CPUs       int    `json:"cpus"`                   // of each machine
-	Memory     uint64 `json:"memory"`                 // bytes of each machine
-	MaxPerHost int    `json:"max_per_host,omitempty"` // 0: as many as there is room for
-	Hosts      string `json:"hosts,omitempty"`        // hostlist of those that may run its machines; empty: all
+	Name  string `json:"name"`
+	Count int    `json:"count"` // Count is the number of VMs.
+	// Image is the path of the disk image from which each VM starts.
+	Image string `json:"image,omitempty"`
+	// Disk is the size of each VM's disk in bytes, or 0 for the size of Image. It requires Image.
+	Disk uint64 `json:"disk,omitempty"`
+	// UserData is the path of the cloud-init user data. It requires Image.
+	UserData string `json:"user_data,omitempty"`
+	Kernel   string `json:"kernel,omitempty"` // Kernel is the path of a kernel to boot directly.
+	Initrd   string `json:"initrd,omitempty"` // Initrd is the path of an initramfs. It requires Kernel.
+	// Append is added to the kernel's command line. It requires Kernel.
+	Append string `json:"append,omitempty"`
+	CPUs   int    `json:"cpus"`   // CPUs is the number of CPUs per VM.
+	Memory uint64 `json:"memory"` // Memory is the number of bytes per VM.
+	// MaxPerHost limits the cluster's VMs on one host. Zero means no limit.
+	MaxPerHost int `json:"max_per_host,omitempty"`
+	// Hosts is a hostlist of the hosts that may run the VMs. If it is empty, all hosts may.
+	Hosts string `json:"hosts,omitempty"`
 
-	// Wait is for how many seconds a machine waits for a host that is gone, with its disk, before another one starts it
-	// anew; WaitForever: until somebody orders that (OrderMove).
+	// Wait is how many seconds a VM waits for the host that has its disk, after that host has left the view, before
+	// another host starts the VM from its image. With WaitForever, the VM waits until an operator submits an OrderMove.
 	Wait int `json:"wait_for_host,omitempty"`
 }
 
-// WaitForever as Spec.Wait has machines wait for their hosts however long these are gone.
+// WaitForever is the value of Spec.Wait that makes VMs wait for their hosts indefinitely.
 const WaitForever = -1
 
-// clean gives the spec as a table holds it, or what is wrong with it.
-func (s Spec) clean() (Spec, error) {
+// normalize validates the spec and returns it in the form that a table stores.
+func (s Spec) normalize() (Spec, error) {
 	if err := ValidName(s.Name); err != nil {
 		return s, err
 	}
-	wrong := func(format string, a ...any) (Spec, error) {
+	invalid := func(format string, a ...any) (Spec, error) {
 		return s, fmt.Errorf("virtual cluster %s: "+format, append([]any{s.Name}, a...)...)
 	}
 	for _, p := range []struct{ what, path string }{
 		{"image", s.Image}, {"user data", s.UserData}, {"kernel", s.Kernel}, {"initrd", s.Initrd},
 	} {
 		if err := validPath(p.path); err != nil {
-			return wrong("%s %.80q: %w", p.what, p.path, err)
+			return invalid("%s %.80q: %w", p.what, p.path, err)
 		}
 	}
 	switch {
 	case s.Count < 0 || s.Count > MachinesMax:
-		return wrong("%d machines: 0 to %d", s.Count, MachinesMax)
+		return invalid("%d VMs: must be 0 to %d", s.Count, MachinesMax)
 	case s.Image == "" && s.Kernel == "":
-		return wrong("neither an image nor a kernel: its machines have nothing to boot")
+		return invalid("the VMs have nothing to boot: specify an image or a kernel")
 	case (s.Initrd != "" || s.Append != "") && s.Kernel == "":
-		return wrong("an initrd or a command line without a kernel")
+		return invalid("an initrd or a kernel command line requires a kernel")
 	case (s.Disk != 0 || s.UserData != "") && s.Image == "":
-		return wrong("a disk or user data without an image")
+		return invalid("a disk size or user data requires an image")
 	case len(s.Append) > AppendMax || !printable(s.Append):
-		return wrong("command line of its kernel: at most %d bytes in one line of UTF-8", AppendMax)
+		return invalid("the kernel command line must be one line of UTF-8 with at most %d bytes", AppendMax)
 	case s.Disk > DiskMax:
-		return wrong("%v of disk a machine: at most %v", size(s.Disk), size(DiskMax))
+		return invalid("%v of disk per VM: the maximum is %v", size(s.Disk), size(DiskMax))
 	case s.CPUs < 1 || s.CPUs > CPUsMax:
-		return wrong("%d processors a machine: 1 to %d", s.CPUs, CPUsMax)
+		return invalid("%d CPUs per VM: must be 1 to %d", s.CPUs, CPUsMax)
 	case s.Memory < MemoryMin || s.Memory > MemoryMax:
-		return wrong("%v of memory a machine: %v to %v", size(s.Memory), size(MemoryMin), size(MemoryMax))
+		return invalid("%v of memory per VM: must be %v to %v", size(s.Memory), size(MemoryMin), size(MemoryMax))
 	case s.Wait < WaitForever || s.Wait > WaitMax:
-		return wrong("%d seconds to wait for a host: at most a year, or for ever", s.Wait)
+		return invalid("%d seconds to wait for a host: must be at most a year, or forever", s.Wait)
 	case s.Wait != 0 && s.Image == "":
-		return wrong("its machines have no disk for which they could wait")
+		return invalid("waiting for a host requires an image, because the VMs otherwise have no disk to wait for")
 	case s.MaxPerHost < 0 || s.MaxPerHost > MachinesMax:
-		return wrong("at most %d machines a host: 1 to %d, or 0 for no limit", s.MaxPerHost, MachinesMax)
+		return invalid("a limit of %d VMs per host: must be 1 to %d, or 0 for no limit", s.MaxPerHost, MachinesMax)
 	}
 	named, err := hostlist.Expand(s.Hosts)
 	if err != nil {
-		return wrong("hosts: %w", err)
+		return invalid("hosts: %w", err)
 	}
 	if s.Hosts = hostlist.Fold(named); len(s.Hosts) > HostsMax {
-		return wrong("hosts named in %d bytes, at most %d", len(s.Hosts), HostsMax)
+		return invalid("the list of hosts has %d bytes, but at most %d are allowed", len(s.Hosts), HostsMax)
 	}
 	return s, nil
 }
 
-// ValidName reports what is wrong with a cluster's name. It ends with no digit, because the machines of mpi are mpi1,
-// mpi2 and so on.
+// ValidName returns an error if name is not a valid name for a virtual cluster. The name must not end with a digit,
+// because the VMs of the cluster mpi are named mpi1, mpi2 and so on.
 func ValidName(name string) error {
 	if name == "" || len(name) > NameMax {
-		return fmt.Errorf("bad name %.80q of a virtual cluster: 1 to %d characters", name, NameMax)
+		return fmt.Errorf("invalid virtual cluster name %.80q: it must have 1 to %d characters", name, NameMax)
 	}
 	for i := range len(name) {
 		c := name[i]
 		if !(c >= 'a' && c <= 'z' || i > 0 && (c >= '0' && c <= '9' || c == '-')) {
-			return fmt.Errorf("bad name %.80q of a virtual cluster: lower-case letters, digits and '-', a letter first", name)
+			return fmt.Errorf("invalid virtual cluster name %.80q: it must start with a letter and contain only lower-case letters, digits and '-'", name)
 		}
 	}
 	if last := name[len(name)-1]; last >= '0' && last <= '9' {
-		return fmt.Errorf("bad name %.80q of a virtual cluster: it may not end with a digit, since the numbers of its machines follow", name)
+		return fmt.Errorf("invalid virtual cluster name %.80q: it must not end with a digit, because VM numbers are appended to it", name)
 	}
 	return nil
 }
@@ -122,11 +129,11 @@ func validPath(path string) error {
 	case path == "":
 		return nil
 	case len(path) > PathMax:
-		return fmt.Errorf("%d bytes, at most %d", len(path), PathMax)
+		return fmt.Errorf("the path has %d bytes, but at most %d are allowed", len(path), PathMax)
 	case !printable(path):
-		return errors.New("it has control characters, or is no UTF-8")
+		return errors.New("the path contains control characters or invalid UTF-8")
 	case path[0] != '/':
-		return errors.New("give the whole path, from /: every host looks there")
+		return errors.New("the path must be absolute, because every host opens it")
 	}
 	return nil
 }
@@ -135,18 +142,18 @@ func printable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
 }
 
-// Fits reports why none of these hosts could run a machine of the cluster, however little else it runs.
+// Fits returns an error if none of the hosts could run one VM of the cluster, even with no other VMs.
 func (s *Spec) Fits(hosts []Host) error {
 	if len(hosts) == 0 {
-		return fmt.Errorf("virtual cluster %s: no host in the view runs virtual machines", s.Name)
+		return fmt.Errorf("virtual cluster %s: the view contains no VM host", s.Name)
 	}
-	named, err := s.named(hosts)
+	named, err := s.eligibleHosts(hosts)
 	if err != nil {
 		return err
 	}
 	var cpus int
 	var memory uint64
-	there := 0
+	eligible := 0
 	for i := range hosts {
 		if named != nil && !named[i] {
 			continue
@@ -154,18 +161,18 @@ func (s *Spec) Fits(hosts []Host) error {
 		if hosts[i].CPUs >= s.CPUs && hosts[i].Memory >= s.Memory {
 			return nil
 		}
-		there++
+		eligible++
 		cpus, memory = max(cpus, hosts[i].CPUs), max(memory, hosts[i].Memory)
 	}
-	if there == 0 {
-		return fmt.Errorf("virtual cluster %s: none of its hosts %.80s is in the view and runs virtual machines", s.Name, s.Hosts)
+	if eligible == 0 {
+		return fmt.Errorf("virtual cluster %s: none of its hosts %.80s is a VM host in the view", s.Name, s.Hosts)
 	}
-	return fmt.Errorf("virtual cluster %s: no host offers %d processors and %v of memory at once: the most are %d and %v",
+	return fmt.Errorf("virtual cluster %s: no host offers both %d CPUs and %v of memory: the maximums are %d and %v",
 		s.Name, s.CPUs, size(s.Memory), cpus, size(memory))
 }
 
-// named tells which of the hosts the spec names; nil: all.
-func (s *Spec) named(hosts []Host) ([]bool, error) {
+// eligibleHosts reports for each host whether s.Hosts includes it. It returns nil if all hosts are eligible.
+func (s *Spec) eligibleHosts(hosts []Host) ([]bool, error) {
 	if s.Hosts == "" {
 		return nil, nil
 	}
@@ -173,13 +180,13 @@ func (s *Spec) named(hosts []Host) ([]bool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("virtual cluster %s: hosts: %w", s.Name, err)
 	}
-	those := make(map[string]bool, len(names))
+	listed := make(map[string]bool, len(names))
 	for _, name := range names {
-		those[name] = true
+		listed[name] = true
 	}
 	named := make([]bool, len(hosts))
 	for i := range hosts {
-		named[i] = those[hosts[i].Name]
+		named[i] = listed[hosts[i].Name]
 	}
 	return named, nil
 }

@@ -7,67 +7,76 @@ import (
 	"strings"
 )
 
-// Table is all that is agreed about virtual clusters. The zero Table has none.
+// Table is the agreed state of all virtual clusters. The zero Table has no clusters.
 type Table struct {
-	Drawn              // by whom; the zero value with nobody who agrees on it
-	Version  uint64    // counts the changes
-	Made     uint64    // how many machines there ever were: the last one's ID
-	Hosts    []Home    // whom machines have as Host, Next or Disk, by name
-	Clusters []Cluster // by name
-	Away     []string  // hosts that say that they can run no machines now, by name
-	Drained  []string  // hosts that are to have none, by order, by name
+	// Drawn identifies the leader that created this version. It is zero in a table that no leader has proposed.
+	Drawn
+	Version  uint64    // Version increases with every change.
+	Made     uint64    // Made is the highest VM ID that has ever been assigned.
+	Hosts    []Home    // Hosts lists every host that a VM refers to as Host, Next or Disk, sorted by name.
+	Clusters []Cluster // Clusters is sorted by name.
+	Away     []string  // Away lists the hosts that have reported that they cannot start VMs, sorted by name.
+	Drained  []string  // Drained lists the hosts that an operator has drained, sorted by name.
 }
 
-// Drawn tells under which leader a table was drawn up.
+// Drawn identifies the leader that created a table.
 type Drawn struct {
-	Instance uint32 // of the cluster
-	Ballot   uint64 // of the leader
+	Instance uint32 // Instance is the instance of the physical cluster.
+	Ballot   uint64 // Ballot is the leader's ballot.
 }
 
-// Home is one stay of a host in the view. A host that left and came back has another, and so have all hosts of a group
-// that was formed anew: their leases had ended. Where machines have a host as Disk alone, its stay does not matter, and
-// only the name is given.
+// Home identifies one uninterrupted membership of a host in the view. A host gets a different Home if it leaves and
+// rejoins, or if its group is re-formed, because its lease has ended in both cases. For a host that VMs refer to only
+// as Disk, the membership does not matter and only Name is set.
 type Home struct {
 	Name        string
 	Incarnation uint64
-	Generation  uint16 // of its group
+	Generation  uint16 // Generation is the generation of the host's group.
 }
 
 // Cluster is a virtual cluster.
 type Cluster struct {
 	Spec
-	Key      string    // Order.Key, by which it was made
-	Machines []Machine // by number; Spec.Count of them
+	Key      string    // Key is the cluster's secret key, from the order that created it.
+	Machines []Machine // Machines holds Spec.Count VMs, sorted by Number.
 }
 
-// Machine is one machine of a virtual cluster.
+// Machine is one VM of a virtual cluster.
 type Machine struct {
-	ID      uint64  // no other machine ever has it, even one of the same name: for addresses and disks
-	Number  int     // from 1
-	Stopped bool    // by order
-	Since   uint64  // version of the table in which it was last stopped, started again or moved by order; 0: never
-	Host    string  // who runs it, or did until it was stopped; empty: nobody yet
-	Next    string  // who runs it as soon as Host is gone; empty: whoever Place finds then
-	Disk    string  // who ran it last, and has its disk until Host runs it; empty: Host, or nobody
-	Anew    bool    // another host than Disk may start it, though its cluster waits
-	Moving  bool    // Host is to hand it to Next as it runs; Since is when that was ordered
-	Failed  Failure // why it was stopped without a user's order
+	// ID is never reused, even for a VM with the same name. It determines the VM's address and identifies its disk.
+	ID      uint64
+	Number  int  // Number is the suffix of the VM's name. It starts at 1.
+	Stopped bool // Stopped is set if an operator has stopped the VM, or if a host has given up on it.
+	// Since is the table version in which an order last stopped, restarted or moved the VM, or 0 if none has.
+	Since uint64
+	// Host is the host that runs the VM, or that ran it and has not released it yet. It is empty if there is none.
+	Host string
+	// Next is the standby host, which runs the VM as soon as Host leaves the view. If it is empty, the VM must wait for
+	// Place. While Moving is set, Next is the destination of the migration.
+	Next string
+	// Disk is the host that ran the VM last and keeps its disk until Host reports the VM as running. It is empty if
+	// that host is Host, or if there is none.
+	Disk string
+	// Anew allows a host other than Disk to start the VM from its image, although the VM would otherwise wait.
+	Anew   bool
+	Moving bool    // Moving is set while Host live-migrates the VM to Next. Since then identifies the migration.
+	Failed Failure // Failed records the hosts that have given up on the VM.
 }
 
-// Failure is what is known of a machine on which hosts gave up, since a user last had it started or stopped.
+// Failure describes the hosts that have given up on a VM since an operator last started or stopped it.
 type Failure struct {
-	Hosts int    // how many did; 0: none
-	Last  string // the last of them
-	Why   string // what it said
+	Hosts int    // Hosts is how many hosts have given up.
+	Last  string // Last is the name of the most recent one.
+	Why   string // Why is the reason that Last reported. Use Reason to display it.
 }
 
-// FailuresMax is how many hosts are tried. Until then Place finds another one.
+// FailuresMax is how many hosts try a failing VM before it stays stopped.
 const FailuresMax = 2
 
-// MachineName is the host name of a machine.
+// MachineName returns the name of a VM, which is also its host name.
 func (c *Cluster) MachineName(m *Machine) string { return c.Name + strconv.Itoa(m.Number) }
 
-// Cluster returns the cluster of that name, or nil.
+// Cluster returns the cluster with the given name, or nil.
 func (t *Table) Cluster(name string) *Cluster {
 	if i, found := t.search(name); found {
 		return &t.Clusters[i]
@@ -79,7 +88,8 @@ func (t *Table) search(name string) (int, bool) {
 	return slices.BinarySearchFunc(t.Clusters, name, func(c Cluster, name string) int { return cmp.Compare(c.Name, name) })
 }
 
-// Home is the stay of a host that machines were given to; nil: none has any there.
+// Home returns the membership under which VMs were assigned to a host, or nil if the host is neither the Host nor the
+// Next of any VM.
 func (t *Table) Home(host string) *Home {
 	i, found := slices.BinarySearchFunc(t.Hosts, host, func(h Home, name string) int { return cmp.Compare(h.Name, name) })
 	if !found || t.Hosts[i].Incarnation == 0 {
@@ -88,7 +98,7 @@ func (t *Table) Home(host string) *Home {
 	return &t.Hosts[i]
 }
 
-// Machine finds a machine by its host name; nil where there is none.
+// Machine returns the VM with the given name and its cluster, or nil for both.
 func (t *Table) Machine(name string) (*Cluster, *Machine) {
 	head := strings.TrimRight(name, "0123456789")
 	number, err := strconv.Atoi(name[len(head):])
@@ -97,13 +107,13 @@ func (t *Table) Machine(name string) (*Cluster, *Machine) {
 		return nil, nil
 	}
 	i, found := slices.BinarySearchFunc(c.Machines, number, func(m Machine, n int) int { return cmp.Compare(m.Number, n) })
-	if !found || c.MachineName(&c.Machines[i]) != name { // mpi03 is no name of mpi3
+	if !found || c.MachineName(&c.Machines[i]) != name { // For example, mpi03 does not name mpi3.
 		return nil, nil
 	}
 	return c, &c.Machines[i]
 }
 
-// Waiting counts the machines that are to run and have no host.
+// Waiting returns the number of VMs that should run and have no host.
 func (t *Table) Waiting() (n int) {
 	for i := range t.Clusters {
 		for _, m := range t.Clusters[i].Machines {
@@ -115,7 +125,7 @@ func (t *Table) Waiting() (n int) {
 	return n
 }
 
-// Lacks reports whether a machine that is to run has its disk on a host that is not among these.
+// Lacks reports whether any VM that should run has its disk on a host that is not in hosts.
 func (t *Table) Lacks(hosts map[string]bool) bool {
 	return slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
 		return slices.ContainsFunc(c.Machines, func(m Machine) bool {
@@ -125,44 +135,45 @@ func (t *Table) Lacks(hosts map[string]bool) bool {
 	})
 }
 
-// Waits reports whether a cluster has its machines wait for hosts that are gone.
+// Waits reports whether any cluster has a non-zero Spec.Wait.
 func (t *Table) Waits() bool {
 	return slices.ContainsFunc(t.Clusters, func(c Cluster) bool { return c.Wait != 0 })
 }
 
-// machines counts those of all clusters.
-func (t *Table) machines() (n int) {
+// countVMs returns the number of VMs in all clusters.
+func (t *Table) countVMs() (n int) {
 	for i := range t.Clusters {
 		n += len(t.Clusters[i].Machines)
 	}
 	return n
 }
 
-// changed gives a copy of the table to change: with clusters of its own, whose machines are still shared.
-func (t *Table) changed() *Table {
+// nextVersion returns a copy of the table with Version incremented. The copy has its own Clusters slice, but still
+// shares the slices of VMs.
+func (t *Table) nextVersion() *Table {
 	n := *t
 	n.Version++
 	n.Clusters = slices.Clone(t.Clusters)
 	return &n
 }
 
-// Plain reports whether daemons of earlier versions read the table: no host is away or drained, no disk is elsewhere
-// than its machine, which does not move, and no cluster waits for hosts.
+// Plain reports whether release a77cee4 can read the table. That requires that no host is away or drained, no VM has a
+// Disk or is migrating, and no cluster waits for hosts.
 func (t *Table) Plain() bool {
 	return len(t.Away) == 0 && !t.Bound() && !slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
 		return slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Disk != "" })
 	})
 }
 
-// Bound reports whether the table has what those do not know and must not lose: orders of users, and a machine that
-// may be on its way.
+// Bound reports whether the table contains state that release a77cee4 cannot read and that must not be dropped: a
+// cluster that waits for hosts, a drained host, or a migration in progress.
 func (t *Table) Bound() bool {
 	return t.Waits() || len(t.Drained) > 0 || slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
 		return slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Moving })
 	})
 }
 
-// AsPlain is a table that is not Bound without what those do not know.
+// AsPlain returns a copy of the table without the fields that release a77cee4 cannot read. The table must not be Bound.
 func (t *Table) AsPlain() *Table {
 	n := *t
 	n.Away = nil
@@ -174,26 +185,26 @@ func (t *Table) AsPlain() *Table {
 			c.Machines[j].Disk = ""
 		}
 	}
-	n.keepHomes()
+	n.pruneHosts()
 	return &n
 }
 
-// keepHomes forgets hosts that no machine has, and brings the others in order.
-func (t *Table) keepHomes() {
-	stays, disks := map[string]bool{}, []string{}
+// pruneHosts rebuilds t.Hosts so that it lists exactly the hosts that VMs refer to, sorted by name.
+func (t *Table) pruneHosts() {
+	assigned, disks := map[string]bool{}, []string{}
 	for i := range t.Clusters {
 		for j := range t.Clusters[i].Machines {
 			m := &t.Clusters[i].Machines[j]
-			stays[m.Host], stays[m.Next] = true, true
+			assigned[m.Host], assigned[m.Next] = true, true
 			if m.Disk != "" {
 				disks = append(disks, m.Disk)
 			}
 		}
 	}
-	t.Hosts = slices.DeleteFunc(slices.Clone(t.Hosts), func(h Home) bool { return !stays[h.Name] })
+	t.Hosts = slices.DeleteFunc(slices.Clone(t.Hosts), func(h Home) bool { return !assigned[h.Name] })
 	slices.Sort(disks)
 	for _, name := range slices.Compact(disks) {
-		if !stays[name] {
+		if !assigned[name] {
 			t.Hosts = append(t.Hosts, Home{Name: name})
 		}
 	}

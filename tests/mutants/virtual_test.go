@@ -9,7 +9,7 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "a disk goes with its host, whether another one ran the machine or not",
-		patches: []patch{{"virtual/at.go", "				m.leave(c)\n", ""}},
+		patches: []patch{{"virtual/failover.go", "				m.recordLastHost(c)\n", ""}},
 		check:   "sim", breaks: "V5", seeds: "1000",
 	},
 	{
@@ -54,13 +54,13 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "a host's word on a move counts for the next one",
-		patches: []patch{{"virtual/move.go", " || m.Since != o.Version:", ":"}},
+		patches: []patch{{"virtual/migration.go", " || m.Since != o.Version:", ":"}},
 		check:   "group-walks", breaks: "V1", opening: "3 groups of 1 with VMs, late report of an earlier migration", seeds: "200",
 	},
 	{
 		name:    "whoever is to have a machine may go on with it though its host did not hand it over",
-		patches: []patch{{"virtual/at.go", " && m.Disk == \"\"\n", "\n"}},
-		check:   "../control/virtual TestMove", breaks: "may still run it",
+		patches: []patch{{"virtual/failover.go", " && m.Disk == \"\"\n", "\n"}},
+		check:   "../control/virtual TestMigrationNeedsHandover", breaks: "may still run it",
 	},
 	{
 		name:    "machines wait for no host",
@@ -70,7 +70,7 @@ var virtuals = []mutant{
 	{
 		name:    "what a host said before it was away has another one forget a disk",
 		patches: []patch{{"virtual/orders.go", "home.Incarnation != o.Version", "false"}},
-		check:   "../control/virtual TestDiskStays", breaks: "before it was away counts",
+		check:   "../control/virtual TestDiskStaysUntilVMRunsElsewhere", breaks: "earlier incarnation",
 	},
 	{
 		name:    "a host's word on a stopped machine counts for later runs of it",
@@ -80,18 +80,18 @@ var virtuals = []mutant{
 	{
 		name:    "a host gives up on a later run of a machine",
 		patches: []patch{{"virtual/orders.go", " && m.Since == o.Version", ""}},
-		check:   "../control/virtual TestFailed", breaks: "failed by",
+		check:   "../control/virtual TestFailingVMTriesAnotherHost", breaks: "failed by",
 	},
 	{
 		name:    "a machine may start elsewhere before the host that gave up has ended it",
 		patches: []patch{{"virtual/orders.go", "Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n", "Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n				m.Host = \"\"\n"}},
-		check:   "../control/virtual TestFailed", breaks: "gave up",
+		check:   "../control/virtual TestFailingVMTriesAnotherHost", breaks: "gave up",
 	},
 	{
 		name: "every table chooses anew who runs what",
 		patches: []patch{
 			{"virtual/place.go", "		if m.Host != \"\" || m.Stopped {\n			continue\n		}\n", "		if m.Stopped {\n			continue\n		}\n		m.Host = \"\"\n"},
-			{"virtual/place.go", "		if host == none {\n			host = p.pickBut", "		if host >= none {\n			host = p.pickBut"},
+			{"virtual/place.go", "\t\tif host == none {\n\t\t\thost = p.pickOtherThan", "\t\tif host >= none {\n\t\t\thost = p.pickOtherThan"},
 			tableOvertaken,
 		},
 		check: "sim", breaks: "V2", seeds: "1000",
@@ -103,8 +103,8 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "the room that a machine needs on its next host is given to others",
-		patches: []patch{{"virtual/place.go", "			m.Next = p.hosts[next].Name\n			p.take(c, m.Next)\n", "			m.Next = p.hosts[next].Name\n"}},
-		check:   "../control/virtual TestRoomIsKept", breaks: "with room for one on the third",
+		patches: []patch{{"virtual/place.go", "\t\t\tm.Next = p.hosts[next].Name\n\t\t\tp.reserve(c, m.Next)\n", "			m.Next = p.hosts[next].Name\n"}},
+		check:   "../control/virtual TestStandbyCapacityIsReserved", breaks: "with room for one on the third",
 	},
 	{
 		name:    "an order is confirmed that most founders do not have on disk",

@@ -27,7 +27,7 @@ func TestElsewhere(t *testing.T) {
 	first := began.Machines[0].Host
 	second := map[string]string{"n02": "n03", "n03": "n02"}[first]
 
-	h.refuses("n01 can not have marks1", "vc", "move", "marks1", "n01")
+	h.refuses("n01 cannot take marks1", "vc", "move", "marks1", "n01")
 	runsOn := func(host, after string) {
 		t.Helper()
 		now := h.awaits("it is there after "+after, "marks", agree(1))

@@ -123,21 +123,21 @@ func TestValidateOrderRejectsImpossibleCommands(t *testing.T) {
 		return o
 	}
 	for why, o := range map[string]*virtual.Order{
-		"there already":      create(v, "mpi", 2),
-		"no such file":       change(func(s *virtual.Spec) { s.Kernel += "2" }),
-		"is not in":          change(func(s *virtual.Spec) { s.Kernel = v.Images + "/../secret" }),
-		"not a regular file": change(func(s *virtual.Spec) { s.Initrd = v.Images }),
-		"is not a qcow2":     change(func(s *virtual.Spec) { s.Image = s.Kernel }),
-		"is not a kernel":    change(func(s *virtual.Spec) { s.Kernel = v.Images + "/raw" }),
-		"no boot loader":     change(func(s *virtual.Spec) { s.Image, s.Kernel = v.Images+"/raw", "" }),
-		"too small":          change(func(s *virtual.Spec) { s.Image, s.Disk = v.Images+"/raw", 512 }),
-		"world-readable":     change(func(s *virtual.Spec) { s.Kernel = v.Images + "/secret" }),
-		"no host offers":     change(func(s *virtual.Spec) { s.Memory = 9 << 30 }),
-		"none of its hosts":  change(func(s *virtual.Spec) { s.Hosts = "cn2" }),
-		"have no host":       create(v, "test", 4),
-		"at most 256":        create(v, "test", 257),
-		"no address of":      change(func(s *virtual.Spec) { s.Count, s.CPUs = 5, 1 }),
-		"no virtual cluster": {Kind: virtual.OrderScale, Names: "none", Count: 2},
+		"already exists":          create(v, "mpi", 2),
+		"no such file":            change(func(s *virtual.Spec) { s.Kernel += "2" }),
+		"is not in":               change(func(s *virtual.Spec) { s.Kernel = v.Images + "/../secret" }),
+		"not a regular file":      change(func(s *virtual.Spec) { s.Initrd = v.Images }),
+		"is not a qcow2":          change(func(s *virtual.Spec) { s.Image = s.Kernel }),
+		"is not a kernel":         change(func(s *virtual.Spec) { s.Kernel = v.Images + "/raw" }),
+		"no boot loader":          change(func(s *virtual.Spec) { s.Image, s.Kernel = v.Images+"/raw", "" }),
+		"too small":               change(func(s *virtual.Spec) { s.Image, s.Disk = v.Images+"/raw", 512 }),
+		"world-readable":          change(func(s *virtual.Spec) { s.Kernel = v.Images + "/secret" }),
+		"no host offers":          change(func(s *virtual.Spec) { s.Memory = 9 << 30 }),
+		"none of its hosts":       change(func(s *virtual.Spec) { s.Hosts = "cn2" }),
+		"have no host":            create(v, "test", 4),
+		"at most 256":             create(v, "test", 257),
+		"no free address in":      change(func(s *virtual.Spec) { s.Count, s.CPUs = 5, 1 }),
+		"no such virtual cluster": {Kind: virtual.OrderScale, Names: "none", Count: 2},
 	} {
 		if err := validateOrder(v, true, table, in, o); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s %+v returned %v, want an error with %q", o.Kind, o.Spec, err, why)

@@ -2,8 +2,8 @@ package virtual
 
 import "testing"
 
-// TestLeft counts machines where they run, and where they would run next.
-func TestLeft(t *testing.T) {
+// TestLeftCountsStandbyReservations checks that a VM uses capacity on both its host and its standby host.
+func TestLeftCountsStandbyReservations(t *testing.T) {
 	host := func(name string) Host { return Host{Home: Home{Name: name}, CPUs: 4, Memory: 4 << 30} }
 	hosts := []Host{host("b"), host("a")}
 	table, err := (&Table{}).Give(&Order{Kind: OrderCreate, Spec: &Spec{Name: "mpi", Count: 1, Kernel: "/vmlinuz", CPUs: 3, Memory: 1 << 30}})
@@ -16,6 +16,6 @@ func TestLeft(t *testing.T) {
 		}
 	}
 	if hosts[0].CPUs != 4 {
-		t.Error("what hosts offer was changed")
+		t.Error("Left modified its argument")
 	}
 }

@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-// TestBetter: when hosts are back that were gone, machines that move where they are better come to an end, with each
-// cluster evenly spread, and all together. Nobody loses the room that was kept for it, and no move is asked for twice.
-func TestBetter(t *testing.T) {
+// TestBalancingConverges checks that moves chosen by Better terminate after hosts have rejoined, and leave each cluster
+// and the total evenly spread. No VM may lose its standby host, and a move in progress must not be requested again.
+func TestBalancingConverges(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		hosts := hostsOf(3+r.IntN(5), 8, 24, 64<<30)
 		table := new(Table)
 		for i := range 1 + r.IntN(3) {
-			table = given(t, table, Order{Kind: OrderCreate, Spec: spec(fmt.Sprintf("vc%c", 'a'+i), 1+r.IntN(2*len(hosts)))})
+			table = mustApply(t, table, Order{Kind: OrderCreate, Spec: spec(fmt.Sprintf("vc%c", 'a'+i), 1+r.IntN(2*len(hosts)))})
 		}
 		table = table.Place(hosts)
 		gone := 1 + r.IntN(2)
@@ -24,10 +24,10 @@ func TestBetter(t *testing.T) {
 		table = table.Place(hosts[gone:]).Place(hosts)
 		for _, h := range hosts {
 			for i := range table.Clusters {
-				table = given(t, table, Order{Kind: OrderRun, Names: table.Clusters[i].Name, Host: h.Name, Version: h.Incarnation})
+				table = mustApply(t, table, Order{Kind: OrderRun, Names: table.Clusters[i].Name, Host: h.Name, Version: h.Incarnation})
 			}
 		}
-		alone := func() (n int) {
+		withoutStandby := func() (n int) {
 			for _, c := range table.Clusters {
 				for _, m := range c.Machines {
 					if m.Next == "" {
@@ -37,21 +37,21 @@ func TestBetter(t *testing.T) {
 			}
 			return n
 		}
-		for moves, before := 0, alone(); ; moves++ {
+		for moves, before := 0, withoutStandby(); ; moves++ {
 			o := firstBetter(table, hosts)
 			if o == nil {
 				break
 			}
-			moving := given(t, table, *o).Place(hosts)
+			moving := mustApply(t, table, *o).Place(hosts)
 			if err := table.Unneeded(o, hosts); err != nil || moving.Unneeded(o, hosts) == nil || moves > 100 {
-				t.Fatalf("seed %d: after %d moves it is to move by %+v: %v, and then %v", seed, moves, o, err, moving.Unneeded(o, hosts))
+				t.Fatalf("seed %d: after %d moves, Unneeded(%+v) is %v before the order and %v after it", seed, moves, o, err, moving.Unneeded(o, hosts))
 			}
 			_, m := moving.Machine(o.Names)
-			if table = given(t, moving, Order{Kind: OrderMoved, Names: o.Names, Host: o.Host, Version: m.Since}).Place(hosts); alone() > before {
-				t.Fatalf("seed %d: by %+v %d machines lose their next host", seed, o, alone()-before)
+			if table = mustApply(t, moving, Order{Kind: OrderMoved, Names: o.Names, Host: o.Host, Version: m.Since}).Place(hosts); withoutStandby() > before {
+				t.Fatalf("seed %d: %+v cost %d VMs their standby host", seed, o, withoutStandby()-before)
 			}
 			if _, m := table.Machine(o.Names); m.Host != o.To {
-				t.Fatalf("seed %d: by %+v it is on %s", seed, o, m.Host)
+				t.Fatalf("seed %d: after %+v, the VM is on %s", seed, o, m.Host)
 			}
 		}
 		all := map[string]int{}
@@ -67,7 +67,7 @@ func TestBetter(t *testing.T) {
 	}
 }
 
-// firstBetter is how the host of the first machine moves it that is better elsewhere; nil: none is.
+// firstBetter returns the balancing order for the first VM that has a better host, or nil.
 func firstBetter(table *Table, hosts []Host) *Order {
 	for _, c := range table.Clusters {
 		for i := range c.Machines {

@@ -1,0 +1,124 @@
+package virtual
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"rollcall/view/hostlist"
+)
+
+// In a live migration, the source host copies the VM's state to Next, pauses the VM, and only then reports the transfer
+// with OrderMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until that table
+// is decided, and the source resumes the VM only if a table shows that the migration was canceled. At most one host
+// therefore runs the VM at any time, whichever host fails. Each report identifies its migration by Machine.Since, so a
+// delayed report cannot affect a later migration.
+
+// move applies an OrderMove to the VM. It starts a live migration if an operator has named a destination, or if the
+// VM's own host asks for one. In the latter case the destination may be left for Place to choose. A VM without a host
+// is allowed to start on any host, without its disk.
+func (m *Machine) move(o *Order, version uint64) {
+	to := cmp.Or(o.To, m.Next)
+	switch {
+	case m.Stopped || o.Host != "" && o.Host != m.Host:
+	case m.Host == "":
+		m.Anew = m.Disk != ""
+	case o.To == "" && o.Host == "", to == m.Host || m.Disk != "", m.Moving && (m.Next == to || o.To == ""):
+	default:
+		m.Next, m.Moving, m.Since = to, true, version
+	}
+}
+
+// endMove applies the source host's report on the outcome of the current migration.
+func (m *Machine) endMove(o *Order, version uint64) {
+	switch {
+	case !m.Moving || m.Host != o.Host || m.Since != o.Version:
+	case o.Kind == OrderMoved:
+		m.Host, m.Next, m.Moving = m.Next, "", false
+	default:
+		m.Next, m.Moving, m.Since = "", false, version
+	}
+}
+
+// withValidDestinations returns the table with all migrations canceled whose destination is not in hosts. Give does not
+// validate the destination, so a new order may name any host.
+func (t *Table) withValidDestinations(hosts map[string]int) *Table {
+	invalid := func(m Machine) bool { _, found := hosts[m.Next]; return m.Moving && m.Next != "" && !found }
+	if !slices.ContainsFunc(t.Clusters, func(c Cluster) bool { return slices.ContainsFunc(c.Machines, invalid) }) {
+		return t
+	}
+	n := *t
+	n.Clusters = slices.Clone(t.Clusters)
+	for i := range n.Clusters {
+		c := &n.Clusters[i]
+		c.Machines = slices.Clone(c.Machines)
+		for j := range c.Machines {
+			if m := &c.Machines[j]; invalid(*m) {
+				m.Next, m.Moving = "", false
+			}
+		}
+	}
+	return &n
+}
+
+// Stays returns an error that explains why a VM named by the move order o will not be migrated. t must be the table
+// that results from o. It returns nil if all VMs can move, or if o requests no live migration.
+func (t *Table) Stays(o *Order, hosts []Host) error {
+	if o.Kind != OrderMove || o.To+o.Host == "" {
+		return nil
+	}
+	chosen, _, err := t.resolve(o.Names)
+	if err != nil {
+		return err
+	}
+	placed := t.Place(hosts)
+	for i := range t.Clusters {
+		c := &t.Clusters[i]
+		for j := range c.Machines {
+			m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]
+			if !chosen[i].contains(m) || placedVM.Moving || m.Host == "" && m.Anew || m.Host != "" && m.Host == o.To || o.Host != "" && m.Host != o.Host {
+				continue
+			}
+			name := c.MachineName(m)
+			switch {
+			case m.Stopped:
+				return fmt.Errorf("%s is stopped, so there is nothing to move", name)
+			case m.Host == "":
+				return fmt.Errorf("%s has no host yet", name)
+			case m.Disk != "":
+				return fmt.Errorf("%s is still starting on %s: wait until it is running", name, m.Host)
+			case o.To == "":
+				return fmt.Errorf("%s stays on %s: no other eligible host has capacity", name, m.Host)
+			}
+			return fmt.Errorf("%s cannot take %s: it has no capacity left, is not eligible, or is not a VM host in the view", o.To, name)
+		}
+	}
+	return nil
+}
+
+// drain applies an OrderDrain or OrderUndrain.
+func (t *Table) drain(o *Order) (*Table, error) {
+	names, err := hostlist.Expand(o.Names)
+	if err == nil && (len(names) == 0 || len(o.Names) > HostsMax) {
+		err = fmt.Errorf("the list has %d names in %d bytes, but needs at least one name and at most %d bytes", len(names), len(o.Names), HostsMax)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s hosts: %w", o.Kind, err)
+	}
+	drained := slices.Clone(t.Drained)
+	for _, name := range names {
+		at, isDrained := slices.BinarySearch(drained, name)
+		switch {
+		case isDrained && o.Kind == OrderUndrain:
+			drained = slices.Delete(drained, at, at+1)
+		case !isDrained && o.Kind == OrderDrain:
+			drained = slices.Insert(drained, at, name)
+		}
+	}
+	if slices.Equal(drained, t.Drained) {
+		return t, nil
+	}
+	n := t.nextVersion()
+	n.Drained = drained
+	return n, nil
+}

@@ -1,0 +1,67 @@
+package virtual
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestMigrationNeedsHandover checks that a VM stays on its host until that host reports the transfer, and that reports
+// about an earlier migration are ignored.
+func TestMigrationNeedsHandover(t *testing.T) {
+	hosts := hostsOf(3, 3, 2, 4<<30)
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 1)}).Place(hosts)
+	now := func() Machine { return table.Clusters[0].Machines[0] }
+	order := func(o Order) {
+		t.Helper()
+		table = mustApply(t, table, o).Place(hosts)
+		if again, err := Parse(table.Encode()); err != nil || again.Clusters[0].Machines[0] != now() {
+			t.Errorf("%+v was decoded as %+v, %v", now(), again, err)
+		}
+	}
+	from, to := now().Host, "cn00003"
+	move := Order{Kind: OrderMove, Names: "mpi1", To: to}
+	order(move)
+	if m := now(); m.Host != from || m.Next != to || !m.Moving {
+		t.Fatalf("during the migration: %+v", m)
+	}
+	early := Order{Kind: OrderMoved, Names: "mpi1", Host: from, Version: now().Since}
+	order(Order{Kind: OrderStay, Names: "mpi1", Host: from, Version: now().Since})
+	if order(early); now().Host != from || now().Moving {
+		t.Errorf("after the migration was canceled: %+v", now())
+	}
+	order(move)
+	if order(early); now().Host != from || !now().Moving {
+		t.Errorf("after a report about the previous migration: %+v", now())
+	}
+	before, in := table, members(hosts)
+	early.Version = now().Since
+	order(early)
+	if m := now(); m.Host != to || m.Moving || m.Disk != "" || !table.Follows(before, in) {
+		t.Errorf("after the handover: %+v, Follows = %v", m, table.Follows(before, in))
+	}
+	if taken := before.Place(slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool { return h.Name == from })); taken.Clusters[0].Machines[0].Host != to || taken.Follows(before, in) {
+		t.Errorf("%s may take over the VM although %s may still run it: %+v", to, from, taken.Clusters[0].Machines[0])
+	}
+}
+
+// TestStaysExplainsRefusedMove checks the errors for a full and for an unknown destination.
+func TestStaysExplainsRefusedMove(t *testing.T) {
+	hosts := hostsOf(3, 3, 2, 4<<30)
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("a", 1)}, Order{Kind: OrderCreate, Spec: spec("b", 1)}).Place(hosts)
+	on := func(name string) string { _, m := table.Machine(name); return m.Host }
+	drained := mustApply(t, table, Order{Kind: OrderDrain, Names: "cn00003"})
+	if again, err := Parse(drained.Encode()); err != nil || !slices.Equal(again.Drained, drained.Drained) {
+		t.Errorf("%v was decoded as %v, %v", drained.Drained, again, err)
+	}
+	for want, o := range map[string]Order{
+		on("b1") + " cannot take a1: it has no capacity left": {Kind: OrderMove, Names: "a1", To: on("b1")},
+		"cn00009 cannot take a1":                              {Kind: OrderMove, Names: "a1", To: "cn00009"},
+		"":                                                    {Kind: OrderMove, Names: "a1", To: "cn00003"},
+	} {
+		err := mustApply(t, table, o).Stays(&o, hosts)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want %q", o, err, want)
+		}
+	}
+}
