@@ -1,6 +1,7 @@
-// Package vm tests the product on the kernels of Debian 12, 6.1 and 6.12, whatever this host runs, in small virtual
-// machines (package machine). Each has one processor, and an emulated one: the tests keep intervals at which that does
-// not matter, and wait for events.
+// Package vm tests Rollcall on Debian 12's kernels 6.1 and 6.12, regardless of the host's kernel, in small VMs (see
+// package machine). Each VM has one emulated CPU, so the tests use long heartbeat intervals and wait for events instead
+// of fixed times.
 //
-// They run under make test-vm, which says by ROLLCALL_VM where kernels are kept; without, they skip.
+// The tests run under make test-vm, which sets ROLLCALL_VM to the directory in which kernels are cached. Without that
+// variable they are skipped. The tests of Rollcall's own virtual clusters are in tests/site/vms.
 package vm

@@ -17,17 +17,17 @@ import (
 	"rollcall/tests/vm/machine"
 )
 
-// patience bounds how long a test waits for what must happen, on a busy host.
-const patience = 2 * time.Minute
+// commandTimeout limits each command in a VM. It is long enough for a busy host.
+const commandTimeout = 2 * time.Minute
 
-// binaries is where the commands are that machines get.
+// binaries is the directory of the executables that the VMs get.
 var binaries string
 
-func TestMain(m *testing.M) { os.Exit(prepared(m)) }
+func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
-func prepared(m *testing.M) int {
+func buildAndRun(m *testing.M) int {
 	if os.Getenv("ROLLCALL_VM") == "" {
-		return m.Run() // all skip
+		return m.Run() // All tests that need VMs skip themselves.
 	}
 	dir, err := os.MkdirTemp("", "rollcall-vm-")
 	if err == nil {
@@ -46,7 +46,7 @@ func prepared(m *testing.M) int {
 	return m.Run()
 }
 
-// rig is a network of machines that end with the test.
+// rig is a network of VMs that are removed at the end of the test.
 type rig struct {
 	*testing.T
 	*machine.Network
@@ -65,7 +65,7 @@ func kernelCache(t *testing.T) string {
 	return cache
 }
 
-// kernelOf fetches a kernel, or skips the test where that is not wanted.
+// kernelOf fetches a kernel, or skips the test if VM tests are not enabled.
 func kernelOf(t *testing.T, series string) *machine.Kernel {
 	t.Helper()
 	k, err := machine.Fetch(t.Context(), kernelCache(t), series)
@@ -73,8 +73,8 @@ func kernelOf(t *testing.T, series string) *machine.Kernel {
 	return k
 }
 
-// stand makes a network for machines that have the files.
-func stand(t *testing.T, series string, files machine.Files) *rig {
+// newRig creates a network for VMs that contain the given files.
+func newRig(t *testing.T, series string, files machine.Files) *rig {
 	t.Helper()
 	r := &rig{T: t, kernel: kernelOf(t, series), logs: t.TempDir()}
 	r.initramfs = filepath.Join(r.logs, "initramfs")
@@ -93,13 +93,13 @@ func stand(t *testing.T, series string, files machine.Files) *rig {
 	return r
 }
 
-// showLogs shows what the machines' consoles said last.
+// showLogs logs the last console output of each VM.
 func (r *rig) showLogs() {
 	const most = 4000
 	logs, _ := filepath.Glob(r.logs + "/n*")
 	for _, log := range logs {
-		said, _ := os.ReadFile(log)
-		r.Logf("the console of %s:\n%s", filepath.Base(log), said[max(0, len(said)-most):])
+		output, _ := os.ReadFile(log)
+		r.Logf("the console of %s:\n%s", filepath.Base(log), output[max(0, len(output)-most):])
 	}
 }
 
@@ -108,7 +108,7 @@ func (r *rig) must(err error) {
 	must.Do(r, err)
 }
 
-// boot starts a machine, which is up when it first answers.
+// boot starts a VM. The first command that is run in it waits until it is up.
 func (r *rig) boot(number int) *machine.Machine {
 	r.Helper()
 	m, err := r.Start(machine.Options{
@@ -118,10 +118,10 @@ func (r *rig) boot(number int) *machine.Machine {
 	return m
 }
 
-// run runs a command that must succeed within patience, and gives what it said.
+// run runs a command that must succeed within commandTimeout, and returns its output.
 func (r *rig) run(t *testing.T, m *machine.Machine, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), patience, fmt.Errorf("not within %v", patience))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), commandTimeout, fmt.Errorf("timed out after %v", commandTimeout))
 	defer cancel()
 	out, err := m.Run(ctx, args...)
 	if err != nil {
@@ -130,8 +130,8 @@ func (r *rig) run(t *testing.T, m *machine.Machine, args ...string) string {
 	return out
 }
 
-// each runs a command on several machines at once.
-func (r *rig) each(machines []*machine.Machine, args ...string) {
+// runOnAll runs a command on several VMs concurrently.
+func (r *rig) runOnAll(machines []*machine.Machine, args ...string) {
 	r.Helper()
 	var wg sync.WaitGroup
 	for _, m := range machines {
@@ -143,27 +143,27 @@ func (r *rig) each(machines []*machine.Machine, args ...string) {
 	}
 }
 
-// ask has the product's command say something as JSON.
-func ask[T any](t *testing.T, r *rig, m *machine.Machine, args ...string) T {
+// rollcallJSON runs a rollcall command in a VM and decodes its JSON output.
+func rollcallJSON[T any](t *testing.T, r *rig, m *machine.Machine, args ...string) T {
 	t.Helper()
-	answers := lines[T](t, r.run(t, m, append([]string{"rollcall", "-o", "json"}, args...)...))
+	answers := decodeAll[T](t, r.run(t, m, append([]string{"rollcall", "-o", "json"}, args...)...))
 	if len(answers) != 1 {
-		t.Fatalf("%s: rollcall %s gave %d answers", m.Name, strings.Join(args, " "), len(answers))
+		t.Fatalf("%s: rollcall %s printed %d documents, want 1", m.Name, strings.Join(args, " "), len(answers))
 	}
 	return answers[0]
 }
 
-// lines reads values of JSON, one after the other.
-func lines[T any](t *testing.T, said string) []T {
+// decodeAll decodes a sequence of JSON values.
+func decodeAll[T any](t *testing.T, output string) []T {
 	t.Helper()
 	var all []T
-	for d := json.NewDecoder(strings.NewReader(said)); ; {
+	for d := json.NewDecoder(strings.NewReader(output)); ; {
 		var next T
 		switch err := d.Decode(&next); {
 		case errors.Is(err, io.EOF):
 			return all
 		case err != nil:
-			t.Fatalf("%v in: %s", err, said)
+			t.Fatalf("%v in: %s", err, output)
 		}
 		all = append(all, next)
 	}

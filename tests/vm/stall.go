@@ -2,18 +2,19 @@ package vm
 
 import "time"
 
-// Stall is a time in which a machine stood still, because the host had no processor for it.
+// Stall is an interval in which a VM did not run because the host gave it no CPU time.
 type Stall struct {
 	Ended  time.Time
 	Lasted time.Duration
 }
 
-// apart is by how much the wall clocks of machines may differ: they start by whole seconds.
-const apart = time.Second
+// clockSkew is the most by which the wall clocks of two VMs differ, because each is set to whole seconds at boot.
+const clockSkew = time.Second
 
-// explains reports whether the stall alone can have been the reason to remove a node, whether it befell the node or
-// whoever judged it: it left one unanswered round, in the very time on which the removal rests.
+// explains reports whether the stall alone could have caused a node's removal at the given time. The stalled VM may be
+// the removed node or the leader. The stall must cover all but one of the rounds that a removal requires, and must
+// overlap the period on which the removal was based.
 func (s Stall) explains(removed time.Time, interval time.Duration, rounds int) bool {
 	silence := time.Duration(rounds) * interval
-	return s.Lasted >= silence-interval && s.Ended.After(removed.Add(-silence-apart)) && s.Ended.Add(-s.Lasted).Before(removed.Add(apart))
+	return s.Lasted >= silence-interval && s.Ended.After(removed.Add(-silence-clockSkew)) && s.Ended.Add(-s.Lasted).Before(removed.Add(clockSkew))
 }

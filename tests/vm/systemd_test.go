@@ -27,71 +27,72 @@ id    = 0
 nodes = "n1"
 `
 
-// host is a machine with Debian 12, its systemd and its kernel, on which the product is installed as the manual says.
+// host is a VM with Debian 12's systemd and kernel, on which Rollcall is installed as the manual describes.
 type host struct {
 	*rig
 	*machine.Machine
 	disk string
 }
 
-// TestService has the unit as it is shipped live through what happens to a service. The host has no name, key or
-// configuration at first.
+// TestService checks the shipped systemd unit through startup, a crash, an upgrade, a restart and a reboot. The host
+// starts without a host name, a key or a configuration.
 func TestService(t *testing.T) {
 	kernelOf(t, "6.1")
-	h := &host{rig: stand(t, "6.1", nil), disk: debian(t)}
+	h := &host{rig: newRig(t, "6.1", nil), disk: debianDisk(t)}
 	h.start()
 	h.install(binaries+"/rollcalld", "/usr/sbin/rollcalld", "0755")
 	h.install(binaries+"/rollcall", "/usr/bin/rollcall", "0755")
 	h.install("../../cmd/internal/packaging/rollcalld.service", "/etc/systemd/system/rollcalld.service", "0644")
-	h.does("systemctl daemon-reload; systemctl enable --now rollcalld")
+	h.shell("systemctl daemon-reload; systemctl enable --now rollcalld")
 
 	dir := t.TempDir()
 	key, config := filepath.Join(dir, "key"), filepath.Join(dir, "rollcall.toml")
 	if out, err := exec.Command(binaries+"/rollcall", "keygen", key).CombinedOutput(); err != nil {
-		t.Fatalf("make a key: %v: %s", err, out)
+		t.Fatalf("generate a key: %v: %s", err, out)
 	}
 	h.must(os.WriteFile(config, []byte(single), 0o644))
-	h.awaits("rollcall.toml: no such file")
-	h.does("systemctl reload rollcalld") // which does not end one that waits
+	h.expectWaiting("rollcall.toml: no such file")
+	h.shell("systemctl reload rollcalld") // A reload must not kill a daemon that is still waiting.
 	h.install(config, "/etc/rollcall/rollcall.toml", "0644")
-	h.awaits("localhost is in no group")
-	h.does("hostname n1")
-	h.awaits("cluster.key: no such file")
+	h.expectWaiting("localhost is in no group")
+	h.shell("hostname n1")
+	h.expectWaiting("cluster.key: no such file")
 	h.install(key, "/etc/rollcall/cluster.key", "0400")
-	first := h.serves()
+	first := h.awaitMember()
 	if first.Adopted || first.Plane != "kernel" || first.Pacing.Pacer != "kernel" || !first.Realtime || !first.Locked ||
 		len(first.Warnings) > 0 {
-		t.Errorf("the unit keeps the daemon from something: %+v", first)
+		t.Errorf("the unit's sandbox restricts the daemon: %+v", first)
 	}
-	if restarts := h.does("systemctl show --value -p NRestarts rollcalld"); strings.TrimSpace(restarts) != "0" {
-		t.Errorf("started %s times until all was there", restarts)
+	if restarts := h.shell("systemctl show --value -p NRestarts rollcalld"); strings.TrimSpace(restarts) != "0" {
+		t.Errorf("the daemon was restarted %s times while it waited for its files", restarts)
 	}
-	h.tellsSlurm()
+	h.checkSlurmUnit()
 
 	pid := first.PID
 	for _, step := range []struct{ name, command string }{
-		{"killed like by the watchdog", "systemctl kill --signal=ABRT rollcalld"},
+		{"killed as by the watchdog", "systemctl kill --signal=ABRT rollcalld"},
 		{"upgraded", "cd /usr/sbin; cp rollcalld next; mv next rollcalld; systemctl restart rollcalld"},
 		{"stopped and started", "systemctl stop rollcalld; systemctl start rollcalld"},
 	} {
-		h.does(step.command)
-		h.does(fmt.Sprintf("until p=$(systemctl show --value -p MainPID rollcalld)\n"+
+		h.shell(step.command)
+		h.shell(fmt.Sprintf("until p=$(systemctl show --value -p MainPID rollcalld)\n"+
 			"[ $p != 0 ] && [ $p != %d ]; do sleep 0.1; done", pid))
-		s := h.serves()
+		s := h.awaitMember()
 		if pid = s.PID; !s.Adopted || s.Incarnation != first.Incarnation {
-			t.Errorf("%s, it is another incarnation, or the kernel's state was not taken over: %+v", step.name, s)
+			t.Errorf("%s: the incarnation changed, or the kernel's state was not adopted: %+v", step.name, s)
 		}
 	}
-	h.does("systemctl reload rollcalld")
+	h.shell("systemctl reload rollcalld")
 
-	_, _ = h.Run(t.Context(), "systemctl", "reboot") // may end with the machine
-	<-h.Over()
+	_, _ = h.Run(t.Context(), "systemctl", "reboot") // The reboot may cut this command off.
+	<-h.Exited()
 	h.start()
-	h.awaits("localhost is in no group")
-	h.does(`grep '"closed":true' /var/lib/rollcall/instance`) // the last node that leaves in order ends the cluster
-	h.does("hostname n1")
-	if s := h.serves(); s.Incarnation == first.Incarnation {
-		t.Errorf("the incarnation outlived the kernel: %+v", s)
+	h.expectWaiting("localhost is in no group")
+	// When the last node leaves gracefully, it closes the instance.
+	h.shell(`grep '"closed":true' /var/lib/rollcall/instance`)
+	h.shell("hostname n1")
+	if s := h.awaitMember(); s.Incarnation == first.Incarnation {
+		t.Errorf("the incarnation survived a reboot: %+v", s)
 	}
 }
 
@@ -104,8 +105,8 @@ func (h *host) start() {
 	h.Machine = m
 }
 
-// does runs a line of shell that must succeed.
-func (h *host) does(line string) string {
+// shell runs a shell command that must succeed.
+func (h *host) shell(line string) string {
 	h.Helper()
 	out := h.run(h.T, h.Machine, "sh", "-ec", line)
 	if h.Failed() {
@@ -115,39 +116,40 @@ func (h *host) does(line string) string {
 }
 
 func (h *host) journal() string {
-	said, _ := h.Run(h.Context(), "journalctl", "-u", "rollcalld", "-n", "20", "--no-pager")
-	return said
+	output, _ := h.Run(h.Context(), "journalctl", "-u", "rollcalld", "-n", "20", "--no-pager")
+	return output
 }
 
-// install puts a file of this host there.
+// install copies a file from the host into the VM.
 func (h *host) install(from, to, mode string) {
 	h.Helper()
 	text, err := os.ReadFile(from)
 	h.must(err)
 	args := []string{"install", "-D", "-m", mode, "/dev/stdin", to}
-	_, err = h.Order(h.Context(), remote.Order{Args: args, Input: text})
+	_, err = h.RunCommand(h.Context(), remote.Command{Args: args, Input: text})
 	h.must(err)
 }
 
-// awaits expects that systemd and the product's command say what the daemon waits for.
-func (h *host) awaits(what string) {
+// expectWaiting checks that both systemd and rollcall status show what the daemon is waiting for.
+func (h *host) expectWaiting(what string) {
 	h.Helper()
-	h.does("until systemctl show -p StatusText rollcalld | grep -q '=waiting since .*" + what + "'; do sleep 0.1; done\n" +
+	h.shell("until systemctl show -p StatusText rollcalld | grep -q '=waiting since .*" + what + "'; do sleep 0.1; done\n" +
 		"systemctl is-active rollcalld")
-	if s := ask[publish.StatusDocument](h.T, h.rig, h.Machine, "status"); !strings.Contains(s.Awaiting, what) || s.AwaitingSince.IsZero() {
-		h.Errorf("status tells of another thing than %q: %+v", what, s)
+	if s := rollcallJSON[publish.StatusDocument](h.T, h.rig, h.Machine, "status"); !strings.Contains(s.Awaiting, what) || s.AwaitingSince.IsZero() {
+		h.Errorf("the status does not say that the daemon waits for %q: %+v", what, s)
 	}
 }
 
-// serves waits until the node is in a view.
-func (h *host) serves() publish.StatusDocument {
+// awaitMember waits until the node is in a view, and returns its status.
+func (h *host) awaitMember() publish.StatusDocument {
 	h.Helper()
-	h.does("until [ \"$(systemctl is-active rollcalld)\" = active ] && rollcall wait n1 alive -t 60s; do sleep 0.1; done")
-	return ask[publish.StatusDocument](h.T, h.rig, h.Machine, "status")
+	h.shell("until [ \"$(systemctl is-active rollcalld)\" = active ] && rollcall wait n1 alive -t 60s; do sleep 0.1; done")
+	return rollcallJSON[publish.StatusDocument](h.T, h.rig, h.Machine, "status")
 }
 
-// makeDebian writes a disk with the systemd of Debian 12 to $1. Packages are chosen as for a new host, and unpacked;
-// none is configured, since a machine that runs one service needs no more than names for users, and a shell.
+// makeDebian is a script that writes a disk image with Debian 12's systemd to $1. It selects packages as for a new
+// installation and unpacks them without configuring them. A VM that runs one service needs only user names and a shell
+// in addition.
 const makeDebian = `
 cd "$(dirname "$1")"
 mkdir -p archives/partial root/usr/{bin,sbin,lib,lib64} root/etc
@@ -172,8 +174,8 @@ mkdir -p root/{dev,proc,sys,run,tmp,root,var/tmp}
 truncate -s 400M "$1"
 mke2fs -q -t ext4 -d root "$1"`
 
-// debian gives a disk of the test's own. It is made once, and kept with the kernels.
-func debian(t *testing.T) string {
+// debianDisk returns a private copy of the Debian image. The image is built once and cached with the kernels.
+func debianDisk(t *testing.T) string {
 	t.Helper()
 	kept := filepath.Join(os.Getenv("ROLLCALL_VM"), "debian-12.ext4")
 	run := func(script string, args ...string) {
@@ -196,7 +198,7 @@ func debian(t *testing.T) string {
 	return own
 }
 
-// scontrol has a node that Rollcall set DOWN, and nothing that listens for it.
+// scontrol is a fake that reports one node, which Rollcall has set DOWN and whose slurmd is not listening.
 const scontrol = `#!/bin/sh
 case "$2" in
 config) echo 'SlurmdPort = 6818' ;;
@@ -204,14 +206,14 @@ node) printf 'NodeName=n1\n   NodeAddr=127.0.0.1 NodeHostName=n1 \n   State=DOWN
 esac
 `
 
-// tellsSlurm has the unit that follows the view for Slurm reach all that it needs: the daemon, scontrol, other hosts.
-func (h *host) tellsSlurm() {
+// checkSlurmUnit checks that the sandbox of rollcall-slurm.service lets it reach the daemon, scontrol and the network.
+func (h *host) checkSlurmUnit() {
 	h.Helper()
 	script := filepath.Join(h.TempDir(), "scontrol")
 	h.must(os.WriteFile(script, []byte(scontrol), 0o600))
 	h.install(script, "/usr/bin/scontrol", "0755")
 	h.install("../../cmd/internal/packaging/rollcall-slurm.service", "/etc/systemd/system/rollcall-slurm.service", "0644")
-	h.does("systemctl daemon-reload; systemctl start rollcall-slurm\n" +
+	h.shell("systemctl daemon-reload; systemctl start rollcall-slurm\n" +
 		"until journalctl -u rollcall-slurm | grep 'n1: back, but its slurmd is silent'; do sleep 0.1; done\n" +
 		"systemctl stop rollcall-slurm")
 }

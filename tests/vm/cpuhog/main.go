@@ -1,9 +1,12 @@
-// Command loop keeps a processor for a while, as a badly written real-time job does: under SCHED_FIFO it never
-// sleeps. With a third argument it does, for that long at a time, and only watches. Its arguments are the priority and
-// the time, such as 60 10s, or 90 10s 5ms.
+// Command cpuhog monopolizes a CPU under SCHED_FIFO, like a badly written real-time job.
 //
-// It prints a line of JSON whenever it did not run for long though it could have: its machine stood still. It fails
-// when it did not keep the processor as it should have.
+//	cpuhog PRIORITY TIME [SLEEP]
+//
+// For example, "cpuhog 60 10s" spins for ten seconds, and fails if it did not get most of the CPU. With SLEEP, as in
+// "cpuhog 90 10s 5ms", it sleeps between iterations and only watches for stalls.
+//
+// In both modes it prints a line of JSON for each long interval in which it was runnable but did not run, which means
+// that the whole VM stalled.
 package main
 
 import (
@@ -35,7 +38,7 @@ func run(args []string) error {
 	if err != nil {
 		return fmt.Errorf("priority: %w", err)
 	}
-	during, err := time.ParseDuration(args[1])
+	duration, err := time.ParseDuration(args[1])
 	if err != nil {
 		return fmt.Errorf("time: %w", err)
 	}
@@ -48,11 +51,11 @@ func run(args []string) error {
 	runtime.LockOSThread()
 	fifo := unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_FIFO, Priority: uint32(priority)}
 	if err := unix.SchedSetAttr(0, &fifo, 0); err != nil {
-		return fmt.Errorf("take priority %d: %w", priority, err)
+		return fmt.Errorf("set real-time priority %d: %w", priority, err)
 	}
-	stalls := loop(during, sleep)
+	stalls := loop(duration, sleep)
 	if sleep == 0 {
-		if err := kept(during); err != nil {
+		if err := checkCPUShare(duration); err != nil {
 			return err
 		}
 	}
@@ -64,16 +67,17 @@ func run(args []string) error {
 	return nil
 }
 
-// loop loops, and gives the times in which it did not.
-func loop(during, sleep time.Duration) []vm.Stall {
-	const long = 100 * time.Millisecond // the kernel itself takes 50 ms of each second away
+// loop runs for the given duration and returns the stalls that it observed.
+func loop(duration, sleep time.Duration) []vm.Stall {
+	const long = 100 * time.Millisecond // Real-time throttling alone takes away 50 ms of each second.
 	var stalls []vm.Stall
 	pause := unix.NsecToTimespec(int64(sleep))
-	for began, last := time.Now(), time.Now(); time.Since(began) < during; {
+	for began, last := time.Now(), time.Now(); time.Since(began) < duration; {
 		if sleep > 0 {
 			_ = unix.Nanosleep(&pause, nil)
 		}
-		now := time.Now() // no system call, after which it could have to wait for another thread of Go's
+		// time.Now makes no system call, after which this thread could have to wait for another Go thread.
+		now := time.Now()
 		if away := now.Sub(last); away > long {
 			stalls = append(stalls, vm.Stall{Ended: now, Lasted: away})
 		}
@@ -82,14 +86,14 @@ func loop(during, sleep time.Duration) []vm.Stall {
 	return stalls
 }
 
-// kept reports whether the loop had most of the processor: else it starved nobody.
-func kept(during time.Duration) error {
+// checkCPUShare returns an error unless this thread had most of the CPU. Otherwise it has not starved anything.
+func checkCPUShare(duration time.Duration) error {
 	var used unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_THREAD, &used); err != nil {
-		return fmt.Errorf("read the time used: %w", err)
+		return fmt.Errorf("read the CPU time: %w", err)
 	}
-	if had := time.Duration(used.Utime.Nano() + used.Stime.Nano()); had < during*8/10 {
-		return fmt.Errorf("had the processor for %v of %v", had, during)
+	if had := time.Duration(used.Utime.Nano() + used.Stime.Nano()); had < duration*8/10 {
+		return fmt.Errorf("had the CPU for only %v of %v", had, duration)
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unit has the disk's own systemd run the server. It stands in /run, so that no disk has to know of it.
+// unit makes the disk's systemd run the command server. It is installed in /run, so the disk needs no preparation.
 const unit = `[Unit]
-Description=Commands from outside of the virtual machine
+Description=Command server for tests outside the VM
 DefaultDependencies=no
 After=local-fs.target
 
@@ -20,11 +20,11 @@ ExecStart=/run/guest
 WorkingDirectory=/root
 `
 
-// handOver gives the machine to the system on the disk. It returns only with an error.
-func handOver(disk string) error {
+// switchRoot starts the init system on the disk. It returns only if that fails.
+func switchRoot(disk string) error {
 	const root = "/disk"
 	if err := os.Mkdir(root, 0o755); err != nil {
-		return fmt.Errorf("make a place for the disk: %w", err)
+		return fmt.Errorf("create the mount point for the disk: %w", err)
 	}
 	if err := unix.Mount(disk, root, "ext4", 0, ""); err != nil {
 		return fmt.Errorf("mount %s: %w", disk, err)
@@ -45,5 +45,5 @@ func handOver(disk string) error {
 		return fmt.Errorf("install the server on the disk: %w", err)
 	}
 	err = unix.Exec("/bin/busybox", []string{"switch_root", root, "/sbin/init"}, os.Environ())
-	return fmt.Errorf("give the machine to the disk's init: %w", err)
+	return fmt.Errorf("execute the disk's init: %w", err)
 }

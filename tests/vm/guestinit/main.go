@@ -1,6 +1,6 @@
-// Command guest is the first process of a small virtual machine: it makes the machine ready, and then runs the
-// commands that come through a virtio port. Package machine tells it by the kernel's command line, which ends up in
-// the environment, who it is. Where there is a disk, the disk's own init takes over, and runs guest as a service.
+// Command guestinit is the init process of a test VM. It sets the VM up, and then runs the commands that arrive on a
+// virtio port. Package machine passes the VM's name, address and disk on the kernel command line. If there is a disk,
+// the disk's own init takes over and runs guestinit as a service.
 package main
 
 import (
@@ -29,32 +29,32 @@ func main() {
 		return
 	}
 	err := boot()
-	fmt.Fprintln(os.Stderr, "guest: the machine cannot go on:", err)
-	os.Exit(1) // the kernel panics, and the machine ends
+	fmt.Fprintln(os.Stderr, "guest: init failed:", err)
+	os.Exit(1) // The kernel panics when init exits, which ends the VM.
 }
 
-// boot makes the machine ready. It returns only with an error.
+// boot sets the VM up and runs its service. It returns only after an error.
 func boot() error {
-	if err := mounts(); err != nil {
+	if err := mountAll(); err != nil {
 		return err
 	}
-	if err := modules(); err != nil {
+	if err := loadModules(); err != nil {
 		return err
 	}
 	if out, err := exec.Command("/bin/busybox", "--install", "-s", "/bin").CombinedOutput(); err != nil {
 		return fmt.Errorf("install busybox: %w: %s", err, out)
 	}
-	if err := network(); err != nil {
+	if err := configureNetwork(); err != nil {
 		return err
 	}
 	if disk := os.Getenv(machine.DiskKey); disk != "" {
-		return handOver(disk)
+		return switchRoot(disk)
 	}
-	return reap()
+	return runService()
 }
 
-// mounts mounts what programs expect.
-func mounts() error {
+// mountAll mounts the pseudo file systems that programs expect.
+func mountAll() error {
 	for _, m := range []struct{ what, where string }{
 		{"proc", "/proc"}, {"sysfs", "/sys"}, {"devtmpfs", "/dev"}, {"devpts", "/dev/pts"}, {"tmpfs", "/run"},
 		{"bpf", "/sys/fs/bpf"}, {"cgroup2", "/sys/fs/cgroup"}, {"tracefs", "/sys/kernel/tracing"},
@@ -69,8 +69,8 @@ func mounts() error {
 	return nil
 }
 
-// modules loads the modules that came along, in their order.
-func modules() error {
+// loadModules loads the kernel modules in the initramfs, in the order of their file names.
+func loadModules() error {
 	names, err := filepath.Glob(machine.Modules + "/*.ko")
 	if err != nil {
 		return err
@@ -87,8 +87,8 @@ func modules() error {
 	return nil
 }
 
-// identity reads the kernel's parameter ip, which has the machine's name and address (qemu.Address).
-func identity() (name, address string, err error) {
+// parseIdentity reads the VM's name and address from the kernel parameter ip (see qemu.Address).
+func parseIdentity() (name, address string, err error) {
 	line, err := os.ReadFile("/proc/cmdline")
 	if err != nil {
 		return "", "", err
@@ -101,12 +101,12 @@ func identity() (name, address string, err error) {
 			}
 		}
 	}
-	return "", "", fmt.Errorf("no parameter ip with a name in %q", line)
+	return "", "", fmt.Errorf("no ip parameter with a host name in %q", line)
 }
 
-// network gives the machine its name and address.
-func network() error {
-	name, address, err := identity()
+// configureNetwork sets the VM's host name and address.
+func configureNetwork() error {
+	name, address, err := parseIdentity()
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func network() error {
 				return fmt.Errorf("address %q of %s: %w", i.address, i.name, err)
 			}
 			if err := netlink.AddrAdd(link, a); err != nil {
-				return fmt.Errorf("give %s its address: %w", i.name, err)
+				return fmt.Errorf("add the address to %s: %w", i.name, err)
 			}
 		}
 		if err := netlink.LinkSetUp(link); err != nil {
@@ -134,9 +134,9 @@ func network() error {
 	return nil
 }
 
-// reap runs the server as a process of its own, or what the machine is there for, and waits for it and for all orphans,
-// as the first process must.
-func reap() error {
+// runService starts machine.Service, or the command server if that file does not exist. It then reaps all orphaned
+// processes, as init must, until the service exits.
+func runService() error {
 	server := machine.Service
 	if _, err := os.Stat(server); err != nil {
 		server = "/proc/self/exe"
@@ -153,12 +153,12 @@ func reap() error {
 		case err != nil && !errors.Is(err, unix.EINTR):
 			return fmt.Errorf("wait for processes: %w", err)
 		case pid == c.Process.Pid:
-			return fmt.Errorf("the server ended with %d", status.ExitStatus())
+			return fmt.Errorf("the server exited with status %d", status.ExitStatus())
 		}
 	}
 }
 
-// serve runs the commands that come through the port.
+// serve runs the commands that arrive on the virtio port.
 func serve() error {
 	names, err := filepath.Glob("/sys/class/virtio-ports/*/name")
 	if err != nil {
@@ -175,5 +175,5 @@ func serve() error {
 		defer port.Close()
 		return remote.Serve(port)
 	}
-	return fmt.Errorf("no virtio port is called %s", machine.Port)
+	return fmt.Errorf("no virtio port is named %s", machine.Port)
 }

@@ -18,7 +18,7 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-// The timing of all clusters.
+// Interval and Rounds are the heartbeat settings of all clusters.
 const (
 	Interval = 200 * time.Millisecond
 	Rounds   = 5
@@ -26,17 +26,17 @@ const (
 
 // Options describe a cluster of four nodes whose first rail is IPoIB.
 type Options struct {
-	Mode     string // datagram or connected
+	Mode     string // Mode is "datagram" or "connected".
 	IPv6     bool
 	Bond     bool   // Each node has a bond of two IPoIB devices.
 	Ethernet bool   // Each node has a second rail, which is Ethernet.
-	Daemon   string // the path of rollcalld; if empty, the one in the PATH
+	Daemon   string // Daemon is the path of rollcalld. If it is empty, the one in the PATH is used.
 }
 
 // Cluster is a lab cluster on the simulated fabric.
 type Cluster struct {
 	*cluster.Cluster
-	adapters map[string][]int // by node name
+	adapters map[string][]int // adapters is keyed by node name.
 }
 
 // Build creates the nodes of a cluster, but does not start their daemons.

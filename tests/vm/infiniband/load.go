@@ -51,7 +51,7 @@ func disableThrottling() error {
 	if err := unix.Mount("debugfs", "/sys/kernel/debug", "debugfs", 0, ""); err != nil {
 		return err
 	}
-	const fairServer = "/sys/kernel/debug/sched/fair_server/cpu0/runtime" // since Linux 6.12
+	const fairServer = "/sys/kernel/debug/sched/fair_server/cpu0/runtime" // It exists since Linux 6.12.
 	if _, err := os.Stat(fairServer); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

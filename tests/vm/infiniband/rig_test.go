@@ -69,7 +69,7 @@ func start(t *testing.T, o Options) *rig {
 }
 
 func bounded(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("not within %v", timeout))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("timed out after %v", timeout))
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -132,7 +132,7 @@ func (r *rig) keepsMembers(t *testing.T, fault func()) {
 // leases reads the nodes' registers in the kernel, so it also works while no daemon runs.
 type leases struct {
 	registers map[string]*ebpf.Map
-	lapsed    []string // the nodes that were seen without a valid lease
+	lapsed    []string // lapsed lists the nodes that were seen without a valid lease.
 }
 
 func (r *rig) leases(t *testing.T) *leases {

@@ -1,7 +1,7 @@
-// Command image makes what the virtual machines of rollcall-lab boot: a kernel of Debian, and a small file system whose
-// daemon lets anybody read its view.
+// Command labimage writes the files that the VMs of rollcall-lab boot: a Debian kernel, and a small initramfs whose
+// daemon serves its view over HTTP.
 //
-//	image CACHE FOLDER
+//	labimage CACHE DIRECTORY
 package main
 
 import (
@@ -18,7 +18,7 @@ exec rollcalld --http :7747
 
 func main() {
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: image CACHE FOLDER")
+		fmt.Fprintln(os.Stderr, "usage: labimage CACHE DIRECTORY")
 		os.Exit(2)
 	}
 	ctx := context.Background()
@@ -27,7 +27,7 @@ func main() {
 		err = kernel.Node(ctx, os.Args[2], service)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "image:", err)
+		fmt.Fprintln(os.Stderr, "labimage:", err)
 		os.Exit(1)
 	}
 }

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 )
 
-// Alone is a machine that has a network to itself and keeps virtual time (see Options.VirtualTime).
+// Alone is a VM that has a network to itself and keeps virtual time (see Options.VirtualTime).
 type Alone struct {
 	*Machine
 	network *Network
-	dir     string // holds its initramfs and its console output
+	dir     string // dir holds the VM's initramfs and console output.
 }
 
-// BootAlone starts a machine with the given files. It does not wait until the machine is up.
+// BootAlone starts a VM with the given files. It does not wait until the VM is up.
 func (k *Kernel) BootAlone(ctx context.Context, files Files) (*Alone, error) {
 	dir, err := os.MkdirTemp("", "rc-vm")
 	if err != nil {
@@ -35,13 +35,13 @@ func (k *Kernel) BootAlone(ctx context.Context, files Files) (*Alone, error) {
 	return a, nil
 }
 
-// Console returns what the machine has written to its console.
+// Console returns what the VM has written to its console.
 func (a *Alone) Console() string {
 	text, _ := os.ReadFile(a.dir + "/console")
 	return string(text)
 }
 
-// Close ends the machine and removes its files.
+// Close kills the VM and removes its files.
 func (a *Alone) Close() (err error) {
 	if a.network != nil {
 		err = a.network.Close()

@@ -1,19 +1,19 @@
-// Package machine boots small virtual machines with kernels of Debian 12 that are not this host's. No hardware
-// support is needed: qemu emulates the processor, which is some 20 times slower. It needs root.
+// Package machine boots small test VMs with Debian 12 kernels, independently of the host's kernel. It needs root, but
+// no hardware virtualization, because QEMU emulates the CPU. That is about 20 times slower.
 //
-//	kernel, err := machine.Fetch(ctx, cache, "6.1")           // downloads it the first time
-//	err = kernel.Initramfs(ctx, image, machine.Files{         // what the machines have, beside busybox
+//	kernel, err := machine.Fetch(ctx, cache, "6.1")   // The first call downloads the kernel.
+//	err = kernel.Initramfs(ctx, image, machine.Files{ // The VMs get these files and busybox.
 //		"/bin/rollcalld": "bin/rollcalld",
 //	})
-//	network, err := machine.NewNetwork("rc-vm")               // a bridge in a network namespace of that name
-//	defer network.Close()                                     // ends its machines, too
+//	network, err := machine.NewNetwork("rc-vm") // This creates a bridge in the namespace rc-vm.
+//	defer network.Close()                       // Close also kills the VMs.
 //	m, err := network.Start(machine.Options{Number: 1, Kernel: kernel, Initramfs: image})
-//	said, err := m.Run(ctx, "rollcall", "status")             // waits until the machine is up
+//	out, err := m.Run(ctx, "rollcall", "status") // Run waits until the VM is up.
 //
-// Machine number 1 is called n1 and has 10.77.0.1 at eth0; each knows the names of all. Run may be called by several
-// at once, so that one waits for an event while others act. Machines and network end with the process that
-// made them, whatever ends it.
+// VM number 1 is named n1 and has the address 10.77.0.1 on eth0. Each VM knows the names of all others. Run may be
+// called concurrently, so one command can wait for an event while others act. The VMs and the network are removed when
+// the process that created them exits for any reason.
 //
-// With Options.Disk, a file with an ext4 file system, the machine boots the systemd that is on it. The disk needs
-// no preparation: commands run as a service there, as early as sysinit.target, and eth0 has its address.
+// If Options.Disk names an ext4 image, the VM boots the systemd on that image. The image needs no preparation. The
+// command server runs there as a service of sysinit.target, and eth0 is already configured.
 package machine

@@ -9,18 +9,20 @@ import (
 	"strings"
 )
 
-// What the host and the guest agree on.
+// These constants are shared with the guest's init process (tests/vm/guestinit).
 const (
-	Modules = "/modules"         // where the modules are, whose names begin with their turn
-	Port    = "rollcall.command" // the name of the virtio port
-	DiskKey = "RC_DISK"          // of the environment: the device with the system, if the machine has one
-	Service = "/bin/service"     // what runs in place of the server at the port, if it is there
+	// Modules is the directory of the kernel modules, whose file names sort in load order.
+	Modules = "/modules"
+	Port    = "rollcall.command" // Port is the name of the virtio port for commands.
+	// DiskKey is the environment variable that names the root device, if the VM has a disk.
+	DiskKey = "RC_DISK"
+	Service = "/bin/service" // Service, if that file exists, runs instead of the command server.
 )
 
-// Files are put into machines: path there, path here. They keep their permissions.
+// Files maps paths in the guest to files on the host. The files keep their permissions.
 type Files map[string]string
 
-// Initramfs writes an image with which machines of this kernel boot: busybox, modules, the guest and files.
+// Initramfs writes an initramfs for this kernel that contains busybox, the modules, guestinit and the given files.
 func (k *Kernel) Initramfs(ctx context.Context, image string, files Files) error {
 	stage, err := os.MkdirTemp("", "rollcall-initramfs-")
 	if err != nil {
@@ -38,14 +40,14 @@ func (k *Kernel) Initramfs(ctx context.Context, image string, files Files) error
 	return nil
 }
 
-// stage fills a directory with what belongs into the image, mostly links.
+// stage fills a directory with the contents of the initramfs, mostly as symbolic links.
 func (k *Kernel) stage(ctx context.Context, stage string, files Files) error {
-	put := func(there, here string) error {
-		to := filepath.Join(stage, there)
+	put := func(guestPath, hostPath string) error {
+		to := filepath.Join(stage, guestPath)
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			return err
 		}
-		from, err := filepath.Abs(here)
+		from, err := filepath.Abs(hostPath)
 		if err != nil {
 			return err
 		}
@@ -72,15 +74,15 @@ func (k *Kernel) stage(ctx context.Context, stage string, files Files) error {
 	if err := os.WriteFile(filepath.Join(stage, "etc/hosts"), []byte(hosts), 0o644); err != nil {
 		return err
 	}
-	for there, here := range files {
-		if err := put(there, here); err != nil {
+	for guestPath, hostPath := range files {
+		if err := put(guestPath, hostPath); err != nil {
 			return err
 		}
 	}
 	return k.stageModules(ctx, filepath.Join(stage, Modules))
 }
 
-// stageModules unpacks modules, and names them so that their order is that of their names.
+// stageModules decompresses the modules into dir, under names that sort in load order.
 func (k *Kernel) stageModules(ctx context.Context, dir string) error {
 	packed, err := k.modules(ctx)
 	if err != nil {
@@ -95,7 +97,7 @@ func (k *Kernel) stageModules(ctx context.Context, dir string) error {
 		case ".xz":
 			_, err = command(ctx, "", "bash", "-euc", `xz --decompress --stdout "$1" >"$2"`, "bash", file, to)
 		default:
-			err = fmt.Errorf("module %s is packed in a way that is not known", file)
+			err = fmt.Errorf("module %s has an unknown compression format", file)
 		}
 		if err != nil {
 			return err
@@ -104,21 +106,21 @@ func (k *Kernel) stageModules(ctx context.Context, dir string) error {
 	return nil
 }
 
-// Build builds commands of this module into a directory, without a need for libraries.
+// Build builds commands of this Go module as static executables in dir.
 func Build(ctx context.Context, dir string, packages ...string) error {
 	_, err := command(ctx, "", "env", append([]string{"CGO_ENABLED=0", "go", "build", "-buildvcs=false", "-o", dir + "/"}, packages...)...)
 	return err
 }
 
-// BuildTest builds the tests of a package into a file, likewise.
+// BuildTest builds the tests of a package as a static executable.
 func BuildTest(ctx context.Context, file, pkg string) error {
 	_, err := command(ctx, "", "env", "CGO_ENABLED=0", "go", "test", "-c", "-o", file, pkg)
 	return err
 }
 
-// Node writes what the machines of a virtual cluster boot into a new folder: vmlinuz, and node.img, a file system with
-// the daemon and a script that runs it.
-func (k *Kernel) Node(ctx context.Context, folder, script string) error {
+// Node writes the boot files for the VMs of a virtual cluster to dir, which it creates. They are vmlinuz and node.img,
+// an initramfs that contains rollcalld and runs the given script.
+func (k *Kernel) Node(ctx context.Context, dir, script string) error {
 	stage, err := os.MkdirTemp("", "rollcall-node-")
 	if err != nil {
 		return err
@@ -126,12 +128,12 @@ func (k *Kernel) Node(ctx context.Context, folder, script string) error {
 	defer os.RemoveAll(stage)
 	kernel, err := os.ReadFile(k.Image())
 	if err := errors.Join(err,
-		os.MkdirAll(folder, 0o755),
-		os.WriteFile(filepath.Join(folder, "vmlinuz"), kernel, 0o644),
+		os.MkdirAll(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "vmlinuz"), kernel, 0o644),
 		os.WriteFile(stage+"/service", []byte(script), 0o755),
 		Build(ctx, stage, "rollcall/cmd/rollcalld"),
 	); err != nil {
 		return err
 	}
-	return k.Initramfs(ctx, filepath.Join(folder, "node.img"), Files{"/bin/rollcalld": stage + "/rollcalld", Service: stage + "/service"})
+	return k.Initramfs(ctx, filepath.Join(dir, "node.img"), Files{"/bin/rollcalld": stage + "/rollcalld", Service: stage + "/service"})
 }

@@ -11,25 +11,26 @@ import (
 	"strings"
 )
 
-// packages are those of Debian 12 that depend on the newest kernel of a series.
+// packages maps each kernel series to the Debian 12 metapackage that depends on its newest kernel.
 var packages = map[string]string{
 	"6.1":  "linux-image-cloud-amd64",
 	"6.12": "linux-image-6.12-cloud-amd64",
 }
 
-// modules are those that machines load, with what they depend on; a kernel may have some built in.
+// modules lists the modules that VMs load, together with their dependencies. A kernel may have some of them built in.
 var modules = []string{"virtio_pci", "virtio_console", "virtio_net", "virtio_blk", "veth", "sch_ingress", "sch_tbf", "cls_bpf"}
 
 // Kernel is an unpacked kernel package.
 type Kernel struct {
-	Release string // as uname -r says
-	Root    string // where it is unpacked: boot/, lib/modules/
+	Release string // Release is the output of uname -r.
+	Root    string // Root is the directory that contains boot/ and lib/modules/.
 
-	extraModules []string // names of packaged modules that its guests load in addition to the usual ones
-	builtModules []string // files of modules that were built for it; its guests load them last
+	extraModules []string // extraModules names the packaged modules that guests load in addition to the usual ones.
+	// builtModules lists the files of modules that were built for this kernel. Guests load them last.
+	builtModules []string
 }
 
-// Fetch gives the kernel of a series, 6.1 or 6.12, from the cache. The first time it downloads the newest.
+// Fetch returns the cached kernel of a series, 6.1 or 6.12. The first call downloads the newest one.
 func Fetch(ctx context.Context, cache, series string) (*Kernel, error) {
 	return fetch(ctx, filepath.Join(cache, "linux-"+series), series, packages)
 }
@@ -48,15 +49,15 @@ func fetch(ctx context.Context, root, series string, metapackages map[string]str
 	}
 	releases, err := os.ReadDir(filepath.Join(root, "lib/modules"))
 	if err != nil || len(releases) != 1 {
-		return nil, fmt.Errorf("kernel %s: remove %s, to have it fetched again: %d releases, %w", series, root, len(releases), err)
+		return nil, fmt.Errorf("kernel %s: remove %s to download it again: found %d releases, %w", series, root, len(releases), err)
 	}
 	return &Kernel{Release: releases[0].Name(), Root: root}, nil
 }
 
-// download unpacks the package beside the place where it belongs, and moves it there when all is well.
-func download(ctx context.Context, root, newest string) error {
-	if newest == "" {
-		return errors.New("no such series is known")
+// download unpacks the kernel package next to root, and renames it to root once it is complete.
+func download(ctx context.Context, root, metapackage string) error {
+	if metapackage == "" {
+		return errors.New("unknown kernel series")
 	}
 	if err := os.MkdirAll(filepath.Dir(root), 0o755); err != nil {
 		return err
@@ -66,17 +67,17 @@ func download(ctx context.Context, root, newest string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	if archive(ctx, scratch, newest) != nil { // apt may know of no packages yet, or of old ones
+	if downloadPackage(ctx, scratch, metapackage) != nil { // apt's package lists may be missing or out of date.
 		if _, err := command(ctx, "", "apt-get", "update", "--error-on=any"); err != nil {
 			return err
 		}
-		if err := archive(ctx, scratch, newest); err != nil {
+		if err := downloadPackage(ctx, scratch, metapackage); err != nil {
 			return err
 		}
 	}
 	archives, err := filepath.Glob(scratch + "/*.deb")
 	if err != nil || len(archives) != 1 {
-		return fmt.Errorf("%s gave %d archives, %w", newest, len(archives), err)
+		return fmt.Errorf("downloading %s yielded %d archives, %w", metapackage, len(archives), err)
 	}
 	unpacked := scratch + "/unpacked"
 	if _, err := command(ctx, scratch, "dpkg-deb", "--extract", archives[0], unpacked); err != nil {
@@ -84,7 +85,7 @@ func download(ctx context.Context, root, newest string) error {
 	}
 	releases, err := filepath.Glob(unpacked + "/lib/modules/*")
 	if err != nil || len(releases) != 1 {
-		return fmt.Errorf("%s has %d releases, %w", newest, len(releases), err)
+		return fmt.Errorf("%s has %d releases, %w", metapackage, len(releases), err)
 	}
 	if _, err := command(ctx, scratch, "depmod", "--basedir", unpacked, filepath.Base(releases[0])); err != nil {
 		return err
@@ -92,25 +93,25 @@ func download(ctx context.Context, root, newest string) error {
 	return os.Rename(unpacked, root)
 }
 
-// archive downloads the package that another depends on.
-func archive(ctx context.Context, dir, newest string) error {
-	depends, err := command(ctx, dir, "apt-cache", "depends", "--important", newest)
+// downloadPackage downloads the package on which a metapackage depends.
+func downloadPackage(ctx context.Context, dir, metapackage string) error {
+	depends, err := command(ctx, dir, "apt-cache", "depends", "--important", metapackage)
 	if err != nil {
 		return err
 	}
 	_, image, ok := strings.Cut(depends, "Depends: ")
 	if !ok {
-		return fmt.Errorf("package %s depends on no kernel", newest)
+		return fmt.Errorf("package %s depends on no kernel", metapackage)
 	}
 	image, _, _ = strings.Cut(image, "\n")
 	_, err = command(ctx, dir, "apt-get", "download", image)
 	return err
 }
 
-// Image is the file that qemu boots.
+// Image returns the path of the kernel image.
 func (k *Kernel) Image() string { return filepath.Join(k.Root, "boot", "vmlinuz-"+k.Release) }
 
-// modules lists the files of the modules that machines load, in their order.
+// modules returns the files of the modules that VMs load, in load order.
 func (k *Kernel) modules(ctx context.Context) ([]string, error) {
 	args := slices.Concat([]string{"--dirname", k.Root, "--set-version", k.Release, "--show-depends", "--all"}, modules, k.extraModules)
 	plan, err := command(ctx, "", "modprobe", args...)
@@ -126,15 +127,15 @@ func (k *Kernel) modules(ctx context.Context) ([]string, error) {
 	return append(files, k.builtModules...), nil
 }
 
-// command runs a program of this host and gives what it said.
+// command runs a program on the host and returns its standard output.
 func command(ctx context.Context, dir, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir = dir
-	var said strings.Builder
-	c.Stderr = &said
+	var stderr strings.Builder
+	c.Stderr = &stderr
 	out, err := c.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(said.String()))
+		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}
 	return string(out), nil
 }

@@ -9,7 +9,7 @@ import (
 func TestFetch(t *testing.T) {
 	cache := os.Getenv("ROLLCALL_VM")
 	if cache == "" {
-		t.Skip("make test-vm runs it")
+		t.Skip("needs VMs: make test-vm")
 	}
 	for series := range packages {
 		k, err := Fetch(t.Context(), cache, series)
@@ -17,13 +17,13 @@ func TestFetch(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.HasPrefix(k.Release, series+".") {
-			t.Errorf("kernel %s is %s", series, k.Release)
+			t.Errorf("series %s returned release %s", series, k.Release)
 		}
 		if files, err := k.modules(t.Context()); err != nil || len(files) < len(modules)/2 {
 			t.Errorf("kernel %s has modules %v, %v", series, files, err)
 		}
 	}
 	if _, err := Fetch(t.Context(), t.TempDir(), "2.4"); err == nil {
-		t.Error("a series that is not known was fetched")
+		t.Error("Fetch succeeded for an unknown series")
 	}
 }

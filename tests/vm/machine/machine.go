@@ -18,34 +18,34 @@ import (
 	"rollcall/tests/vm/remote"
 )
 
-// Options say what a machine is like.
+// Options describes a VM.
 type Options struct {
-	Number    int // 1 to MaxNumber, unlike any other's of the network
+	Number    int // Number is 1 to MaxNumber, and must be unique in the network.
 	Kernel    *Kernel
-	Initramfs string // file
-	Disk      string // file, if it boots from one; what the machine writes stays there
+	Initramfs string // Initramfs is the path of the initramfs.
+	Disk      string // Disk is the path of a disk to boot from, or empty. The VM's writes persist in it.
 	Processors,
-	Megabytes int // 0: 1 and 512
-	Log string // file to which its console goes; "": none
+	Megabytes int // The defaults are 1 CPU and 512 MiB.
+	Log string // Log is the path of a file for the console output, or empty.
 
 	// VirtualTime makes the guest's clock count instructions, and skip the time in which the guest is idle. A busy host
 	// then slows the guest down without the guest noticing. Such a guest cannot keep time with other machines.
 	VirtualTime bool
 }
 
-// Machine is one that was started.
+// Machine is a VM that has been started.
 type Machine struct {
-	Name    string // n1, n2, …
+	Name    string // Name is n1, n2 and so on.
 	process *os.Process
-	over    chan struct{} // closed when it has ended
-	err     error         // then: how
+	exited  chan struct{} // exited is closed when QEMU has exited.
+	err     error         // err describes the exit, and may be read after exited is closed.
 	client  *remote.Client
 }
 
-// Start starts a machine, and does not wait until it is up.
+// Start starts a VM. It does not wait until the VM is up.
 func (n *Network) Start(o Options) (*Machine, error) {
 	if o.Number < 1 || o.Number > MaxNumber {
-		return nil, fmt.Errorf("machine %d: must be 1 to %d", o.Number, MaxNumber)
+		return nil, fmt.Errorf("VM number %d: must be 1 to %d", o.Number, MaxNumber)
 	}
 	tap, err := n.plug(o.Number)
 	if err != nil {
@@ -54,20 +54,20 @@ func (n *Network) Start(o Options) (*Machine, error) {
 	defer tap.Close()
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return nil, fmt.Errorf("make connection to machine %d: %w", o.Number, err)
+		return nil, fmt.Errorf("create the command socket of VM %d: %w", o.Number, err)
 	}
 	ours, theirs := os.NewFile(uintptr(ends[0]), "machine"), os.NewFile(uintptr(ends[1]), "host")
 	defer theirs.Close()
 
 	c := exec.Command("qemu-system-x86_64", o.arguments()...)
-	c.ExtraFiles = []*os.File{tap, theirs} // 3 and 4
+	c.ExtraFiles = []*os.File{tap, theirs} // These become file descriptors 3 and 4.
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	m := &Machine{Name: name(o.Number), over: make(chan struct{})}
+	m := &Machine{Name: name(o.Number), exited: make(chan struct{})}
 	started := make(chan error)
 	go m.supervise(c, started)
 	if err := <-started; err != nil {
 		ours.Close()
-		return nil, fmt.Errorf("start machine %s: %w", m.Name, err)
+		return nil, fmt.Errorf("start VM %s: %w", m.Name, err)
 	}
 	m.client = remote.NewClient(ours)
 	n.mu.Lock()
@@ -76,24 +76,25 @@ func (n *Network) Start(o Options) (*Machine, error) {
 	return m, nil
 }
 
-// supervise starts a machine and waits for its end, on one thread: the machine is killed when that ends.
+// supervise starts QEMU and waits for it to exit. It stays on one thread, because Pdeathsig kills QEMU when the thread
+// that started it exits.
 func (m *Machine) supervise(c *exec.Cmd, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	var said strings.Builder
-	c.Stderr = &said
+	var stderr strings.Builder
+	c.Stderr = &stderr
 	err := c.Start()
 	m.process = c.Process
 	started <- err
 	if err != nil {
 		return
 	}
-	_ = c.Wait() // what it returns is in the state
-	m.err = fmt.Errorf("machine has ended: %s %s", c.ProcessState, strings.TrimSpace(said.String()))
-	close(m.over)
+	_ = c.Wait() // ProcessState has the outcome.
+	m.err = fmt.Errorf("the VM has exited: %s %s", c.ProcessState, strings.TrimSpace(stderr.String()))
+	close(m.exited)
 }
 
-// arguments are those of qemu.
+// arguments returns QEMU's command line.
 func (o *Options) arguments() []string {
 	processors, megabytes, log := max(o.Processors, 1), o.Megabytes, "null,id=console"
 	if megabytes == 0 {
@@ -102,7 +103,7 @@ func (o *Options) arguments() []string {
 	if o.Log != "" {
 		log = "file,id=console,path=" + o.Log
 	}
-	// Mitigations cost an emulated processor much, and protect nobody here.
+	// The kernel parameters disable CPU mitigations, which are expensive under emulation and protect nothing in a test.
 	at := netip.PrefixFrom(netip.MustParseAddr(address(o.Number)), 24)
 	clock := testbridge.QEMUEmulatedClock()
 	if o.VirtualTime {
@@ -129,21 +130,21 @@ func (o *Options) arguments() []string {
 	return append(args, "-append", boot)
 }
 
-// Run runs a command in the machine and gives what it wrote, errors as well. It waits until the machine is up. A
-// command that ends with another status than 0 is a remote.Failure. When the context ends first, so does the wait,
-// not the command.
+// Run waits until the VM is up, runs a command in it, and returns the command's output. If the exit status is not 0,
+// the output includes standard error and the error is a remote.Failure. Canceling ctx ends the wait, but not the
+// command.
 func (m *Machine) Run(ctx context.Context, args ...string) (string, error) {
-	return m.Order(ctx, remote.Order{Args: args})
+	return m.RunCommand(ctx, remote.Command{Args: args})
 }
 
-// Order is Run for a command that reads something.
-func (m *Machine) Order(ctx context.Context, o remote.Order) (string, error) {
+// RunCommand is like Run, but can also supply standard input.
+func (m *Machine) RunCommand(ctx context.Context, o remote.Command) (string, error) {
 	out, err := m.client.Run(ctx, o)
-	if errors.Is(err, remote.ErrGone) {
+	if errors.Is(err, remote.ErrDisconnected) {
 		select {
-		case <-m.over: // which tells more
+		case <-m.exited: // QEMU's exit status is more informative.
 			err = fmt.Errorf("%w: %w", err, m.err)
-		case <-time.After(time.Second): // only the guest has ended
+		case <-time.After(time.Second): // QEMU is still running, so only the command server has exited.
 		}
 	}
 	if err != nil {
@@ -152,13 +153,12 @@ func (m *Machine) Order(ctx context.Context, o remote.Order) (string, error) {
 	return out, nil
 }
 
-// Over is closed when the machine has ended: by Kill, because it switched itself off or restarted, or because
-// its kernel panicked.
-func (m *Machine) Over() <-chan struct{} { return m.over }
+// Exited returns a channel that is closed when the VM is killed, powers off, reboots or panics.
+func (m *Machine) Exited() <-chan struct{} { return m.exited }
 
-// Kill takes the power away from the machine, and waits for its end.
+// Kill powers the VM off and waits for QEMU to exit.
 func (m *Machine) Kill() {
-	_ = m.process.Kill() // fails only if it has ended
-	<-m.over
+	_ = m.process.Kill() // This fails only if QEMU has already exited.
+	<-m.exited
 	_ = m.client.Close()
 }

@@ -15,7 +15,7 @@ import (
 func TestMachine(t *testing.T) {
 	cache := os.Getenv("ROLLCALL_VM")
 	if cache == "" {
-		t.Skip("make test-vm runs it")
+		t.Skip("needs VMs: make test-vm")
 	}
 	kernel, err := Fetch(t.Context(), cache, "6.1")
 	must.Do(t, err)
@@ -34,37 +34,37 @@ func TestMachine(t *testing.T) {
 		return m
 	}
 	one, two := start(1), start(2)
-	says := func(m *Machine, want string, args ...string) {
+	expectOutput := func(m *Machine, want string, args ...string) {
 		t.Helper()
 		if out, err := m.Run(t.Context(), args...); strings.TrimSpace(out) != want || err != nil {
-			t.Errorf("%v said %q, %v; want %q", args, out, err, want)
+			t.Errorf("%v printed %q, %v; want %q", args, out, err, want)
 		}
 	}
-	says(one, kernel.Release, "uname", "-r")
-	says(one, "n1", "hostname")
-	says(one, "read me", "cat", "/root/note")
-	says(two, "400", "stat", "-c", "%a", "/root/note")
+	expectOutput(one, kernel.Release, "uname", "-r")
+	expectOutput(one, "n1", "hostname")
+	expectOutput(one, "read me", "cat", "/root/note")
+	expectOutput(two, "400", "stat", "-c", "%a", "/root/note")
 	if out, err := one.Run(t.Context(), "ping", "-c", "1", "-W", "10", two.Name); err != nil {
-		t.Errorf("the machines do not hear each other: %s, %v", out, err)
+		t.Errorf("the VMs cannot reach each other: %s, %v", out, err)
 	}
 	if f := (*remote.Failure)(nil); !errors.As(errorOf(one.Run(t.Context(), "false")), &f) || f.Status != 1 {
-		t.Errorf("false ended with %v", f)
+		t.Errorf("false returned %v, want exit status 1", f)
 	}
 
-	// One that ends by itself says so, to those who wait for it as well.
+	// If a VM crashes, its pending commands must fail.
 	if _, err := two.Run(t.Context(), "sh", "-c", "echo c >/proc/sysrq-trigger; sleep 60"); err == nil {
-		t.Error("a command outlived its machine")
+		t.Error("a command succeeded although its VM crashed")
 	}
-	<-two.Over()
-	start(2) // its place is free
+	<-two.Exited()
+	start(2) // The number can be used again.
 	if err := network.Close(); err != nil {
 		t.Error(err)
 	}
 	if _, err := one.Run(t.Context(), "true"); err == nil {
-		t.Error("a machine outlived its network")
+		t.Error("a VM survived the closing of its network")
 	}
 	if _, err := os.Stat("/run/netns/" + space); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the namespace is still there: %v", err)
+		t.Errorf("the namespace still exists: %v", err)
 	}
 }
 

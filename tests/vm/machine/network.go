@@ -17,7 +17,7 @@ import (
 	"rollcall/cmd/testbridge"
 )
 
-// MaxNumber is the highest number of a machine.
+// MaxNumber is the highest number that a VM can have.
 const MaxNumber = 9
 
 const bridge = "bridge"
@@ -25,26 +25,27 @@ const bridge = "bridge"
 func name(number int) string    { return fmt.Sprintf("n%d", number) }
 func address(number int) string { return fmt.Sprintf("10.77.0.%d", number) }
 
-// Network is a bridge in a network namespace of its own, and the machines at it.
+// Network is a bridge in its own network namespace, together with the VMs that are attached to it.
 type Network struct {
-	space netns.NsHandle
+	namespace netns.NsHandle
 
 	mu       sync.Mutex
 	machines []*Machine
-	remove   func() error // takes away the name of the namespace
+	remove   func() error // remove deletes the named namespace.
 }
 
-// NewNetwork makes a network in a new namespace of that name.
+// NewNetwork creates a network in a new namespace with the given name.
 func NewNetwork(name string) (*Network, error) {
 	n := new(Network)
-	err := elsewhere(func() (err error) {
-		if n.space, err = netns.NewNamed(name); err != nil {
+	err := onOwnThread(func() (err error) {
+		if n.namespace, err = netns.NewNamed(name); err != nil {
 			return fmt.Errorf("make network namespace %s: %w", name, err)
 		}
-		still := false // it would learn from the silence of machines
-		to := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}, MulticastSnooping: &still}
+		// With snooping, the bridge would withhold multicast from VMs that have not announced their groups.
+		snooping := false
+		to := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}, MulticastSnooping: &snooping}
 		if err := errors.Join(netlink.LinkAdd(to), netlink.LinkSetUp(to)); err != nil {
-			return errors.Join(fmt.Errorf("make bridge: %w", err), n.space.Close(), netns.DeleteNamed(name))
+			return errors.Join(fmt.Errorf("make bridge: %w", err), n.namespace.Close(), netns.DeleteNamed(name))
 		}
 		return nil
 	})
@@ -52,34 +53,36 @@ func NewNetwork(name string) (*Network, error) {
 		return nil, err
 	}
 	if n.remove, err = removeAtEnd(name); err != nil {
-		return nil, errors.Join(err, n.space.Close(), netns.DeleteNamed(name))
+		return nil, errors.Join(err, n.namespace.Close(), netns.DeleteNamed(name))
 	}
 	return n, nil
 }
 
-// removeAtEnd has a process of its own remove the namespace, when it is told to or this process ends in any way.
+// removeAtEnd starts a helper process that deletes the namespace when the returned function is called, or when this
+// process exits for any reason.
 func removeAtEnd(name string) (func() error, error) {
-	var said strings.Builder
+	var stderr strings.Builder
 	c := exec.Command("sh", "-c", `read -r _; exec ip netns delete "$1"`, "sh", name)
-	c.Stderr = &said
-	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // whoever kills this process may kill its whole group
+	c.Stderr = &stderr
+	// The helper must survive a signal to this whole process group.
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	alive, err := c.StdinPipe()
 	if err == nil {
 		err = c.Start()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("watch over network namespace %s: %w", name, err)
+		return nil, fmt.Errorf("start the cleanup process for network namespace %s: %w", name, err)
 	}
 	return sync.OnceValue(func() error {
 		alive.Close()
 		if err := c.Wait(); err != nil {
-			return fmt.Errorf("remove network namespace %s: %w: %s", name, err, strings.TrimSpace(said.String()))
+			return fmt.Errorf("remove network namespace %s: %w: %s", name, err, strings.TrimSpace(stderr.String()))
 		}
 		return nil
 	}), nil
 }
 
-// Close ends all machines, and removes the network.
+// Close kills all VMs and removes the network.
 func (n *Network) Close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,14 +90,14 @@ func (n *Network) Close() error {
 		m.Kill()
 	}
 	n.machines = nil
-	n.space.Close()
+	n.namespace.Close()
 	return n.remove()
 }
 
-// plug makes a tap device at the bridge. It is there as long as the file is open.
+// plug creates a tap device on the bridge. The device exists as long as the file is open.
 func (n *Network) plug(number int) (tap *os.File, err error) {
-	err = elsewhere(func() (err error) {
-		if err := netns.Set(n.space); err != nil {
+	err = onOwnThread(func() (err error) {
+		if err := netns.Set(n.namespace); err != nil {
 			return err
 		}
 		tap, err = testbridge.QEMUTap(fmt.Sprintf("tap%d", number), bridge)
@@ -103,8 +106,8 @@ func (n *Network) plug(number int) (tap *os.File, err error) {
 	return tap, err
 }
 
-// elsewhere runs f on a thread that may change its network namespace.
-func elsewhere(f func() error) error {
+// onOwnThread runs f on a locked thread, so that f may change the network namespace.
+func onOwnThread(f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
@@ -116,7 +119,8 @@ func elsewhere(f func() error) error {
 		defer home.Close()
 		err = f()
 		if back := netns.Set(home); back != nil {
-			done <- errors.Join(err, fmt.Errorf("return from network namespace: %w", back)) // the thread ends here
+			// The thread is still locked, so it exits with this goroutine.
+			done <- errors.Join(err, fmt.Errorf("return from network namespace: %w", back))
 			return
 		}
 		runtime.UnlockOSThread()
@@ -125,5 +129,5 @@ func elsewhere(f func() error) error {
 	return <-done
 }
 
-// mac is the hardware address of a machine.
+// mac returns the MAC address of a VM.
 func mac(number int) net.HardwareAddr { return net.HardwareAddr{0x02, 0x77, 0, 0, 0, byte(number)} }

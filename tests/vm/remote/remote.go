@@ -1,4 +1,4 @@
-// Package remote runs commands at the other end of a connection, several at a time.
+// Package remote runs commands at the other end of a connection. Several commands may run concurrently.
 package remote
 
 import (
@@ -14,23 +14,24 @@ import (
 
 const service = "Commands"
 
-// Order is a command with its arguments, and what it reads.
-type Order struct {
+// Command is a program with its arguments and its standard input.
+type Command struct {
 	Args  []string
 	Input []byte
 }
 
-// Answer is what a command printed, with its errors where it failed, and its exit status: -1 if a signal ended it.
-type Answer struct {
+// Result is the output and the exit status of a command. Output includes standard error if the command failed. Status
+// is -1 if a signal killed the command.
+type Result struct {
 	Output []byte
 	Status int
 }
 
-// commands is what net/rpc shows of a server.
+// commands is the server's net/rpc service.
 type commands struct{}
 
-// Run runs a command to its end.
-func (commands) Run(o Order, a *Answer) error {
+// Run runs a command and waits for it to exit.
+func (commands) Run(o Command, a *Result) error {
 	if len(o.Args) == 0 {
 		return errors.New("no command")
 	}
@@ -42,11 +43,11 @@ func (commands) Run(o Order, a *Answer) error {
 	} else if err != nil {
 		return err
 	}
-	*a = Answer{output, c.ProcessState.ExitCode()}
+	*a = Result{output, c.ProcessState.ExitCode()}
 	return nil
 }
 
-// Serve runs what the other end orders, until that hangs up.
+// Serve runs the commands that arrive on c until the client disconnects.
 func Serve(c io.ReadWriteCloser) error {
 	s := rpc.NewServer()
 	if err := s.RegisterName(service, commands{}); err != nil {
@@ -56,19 +57,19 @@ func Serve(c io.ReadWriteCloser) error {
 	return nil
 }
 
-// Client orders commands.
+// Client sends commands to a server.
 type Client struct{ rpc *rpc.Client }
 
-// NewClient orders them through a connection to Serve, which may begin later: commands wait for it.
+// NewClient returns a client that uses c. The server may start later, and commands wait for it.
 func NewClient(c io.ReadWriteCloser) *Client { return &Client{rpc.NewClient(c)} }
 
-// Close hangs up; commands that run are not ended.
+// Close closes the connection. It does not stop running commands.
 func (c *Client) Close() error { return c.rpc.Close() }
 
-// ErrGone is what a command ends with whose connection does.
-var ErrGone = errors.New("the other end has gone")
+// ErrDisconnected is wrapped by the error of a command whose connection has ended.
+var ErrDisconnected = errors.New("the connection to the server has ended")
 
-// Failure is the error of a command that ended with another status than 0.
+// Failure is the error of a command that exited with a non-zero status.
 type Failure struct {
 	Args   []string
 	Status int
@@ -79,10 +80,9 @@ func (f *Failure) Error() string {
 	return fmt.Sprintf("%s: exit status %d: %s", strings.Join(f.Args, " "), f.Status, strings.TrimSpace(f.Output))
 }
 
-// Run runs a command to its end and gives what it wrote. When the context ends first, so does the wait, not the
-// command.
-func (c *Client) Run(ctx context.Context, o Order) (string, error) {
-	var a Answer
+// Run runs a command and returns its output. Canceling ctx ends the wait, but not the command.
+func (c *Client) Run(ctx context.Context, o Command) (string, error) {
+	var a Result
 	call := c.rpc.Go(service+".Run", o, &a, make(chan *rpc.Call, 1))
 	select {
 	case <-ctx.Done():
@@ -93,7 +93,7 @@ func (c *Client) Run(ctx context.Context, o Order) (string, error) {
 		return "", fmt.Errorf("%s: %w", strings.Join(o.Args, " "), refused)
 	}
 	if call.Error != nil {
-		return "", fmt.Errorf("%s: %w: %w", strings.Join(o.Args, " "), ErrGone, call.Error)
+		return "", fmt.Errorf("%s: %w: %w", strings.Join(o.Args, " "), ErrDisconnected, call.Error)
 	}
 	if a.Status != 0 {
 		return string(a.Output), &Failure{o.Args, a.Status, string(a.Output)}

@@ -12,42 +12,42 @@ func TestRun(t *testing.T) {
 	served := make(chan error)
 	go func() { served <- Serve(there) }()
 	c := NewClient(here)
-	run := func(o Order) (string, error) { return c.Run(t.Context(), o) }
+	run := func(o Command) (string, error) { return c.Run(t.Context(), o) }
 
-	if out, err := run(Order{Args: []string{"cat"}, Input: []byte("told")}); out != "told" || err != nil {
-		t.Errorf("cat said %q, %v", out, err)
+	if out, err := run(Command{Args: []string{"cat"}, Input: []byte("input")}); out != "input" || err != nil {
+		t.Errorf("cat printed %q, %v", out, err)
 	}
-	out, err := run(Order{Args: []string{"sh", "-c", "echo out; echo err >&2; exit 3"}})
+	out, err := run(Command{Args: []string{"sh", "-c", "echo out; echo err >&2; exit 3"}})
 	if f := (*Failure)(nil); !errors.As(err, &f) || f.Status != 3 || out != "out\nerr\n" {
-		t.Errorf("a failure said %q, %v", out, err)
+		t.Errorf("a failing command returned %q, %v", out, err)
 	}
-	if _, err := run(Order{Args: []string{"/no/such"}}); err == nil {
-		t.Error("a command that is not there ran")
+	if _, err := run(Command{Args: []string{"/no/such"}}); err == nil {
+		t.Error("a missing program returned no error")
 	}
-	if _, err := run(Order{}); err == nil {
-		t.Error("nothing ran")
+	if _, err := run(Command{}); err == nil {
+		t.Error("an empty command returned no error")
 	}
 
-	// One that takes long holds up no other, and can be given up.
+	// A slow command does not block others, and can be canceled.
 	ctx, giveUp := context.WithCancel(t.Context())
 	givenUp := make(chan error)
 	go func() {
-		_, err := c.Run(ctx, Order{Args: []string{"sleep", "1"}})
+		_, err := c.Run(ctx, Command{Args: []string{"sleep", "1"}})
 		givenUp <- err
 	}()
-	if _, err := run(Order{Args: []string{"true"}}); err != nil {
+	if _, err := run(Command{Args: []string{"true"}}); err != nil {
 		t.Error(err)
 	}
 	giveUp()
 	if err := <-givenUp; !errors.Is(err, context.Canceled) {
-		t.Errorf("a command that was given up: %v", err)
+		t.Errorf("a canceled command returned %v", err)
 	}
 
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	if _, err := run(Order{Args: []string{"true"}}); !errors.Is(err, ErrGone) {
-		t.Errorf("without a connection a command says %v", err)
+	if _, err := run(Command{Args: []string{"true"}}); !errors.Is(err, ErrDisconnected) {
+		t.Errorf("a command after Close returned %v, want ErrDisconnected", err)
 	}
 	if err := <-served; err != nil {
 		t.Error(err)
