@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// types types a line at a machine's console, and returns when the machine has repeated it. It types it again if the
-// kernel has said something in the middle of that. Over gives the rest that is said until the console ends.
-func (h *host) types(machine, line string) (over func() string) {
+// typeLine opens a VM's console, types a line, and returns when the guest has echoed it. It repeats the line, because a
+// kernel message may split the echo. The returned function waits for the console to close and returns the remaining
+// output.
+func (h *host) typeLine(machine, line string) (finish func() string) {
 	h.Helper()
-	ctx, cancel := context.WithTimeout(h.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.Context(), waitTimeout)
 	read, write := io.Pipe()
 	h.Cleanup(func() {
 		cancel()
 		read.Close()
 	})
-	c := h.command(ctx, built+"/rollcall", "vc", "console", machine)
+	c := h.command(ctx, binDir+"/rollcall", "vc", "console", machine)
 	typed, err := c.StdinPipe()
 	h.must(err)
 	c.Stdout, c.Stderr = write, write
@@ -42,9 +43,9 @@ func (h *host) types(machine, line string) (over func() string) {
 		}
 	}()
 	printed := bufio.NewReader(read)
-	for said := ""; !strings.Contains(said, "heard "+line); {
-		if said, err = printed.ReadString('\n'); err != nil {
-			h.Fatalf("the console of %s has ended, and did not say %q: %v", machine, line, <-ended)
+	for output := ""; !strings.Contains(output, "heard "+line); {
+		if output, err = printed.ReadString('\n'); err != nil {
+			h.Fatalf("the console of %s closed without echoing %q: %v", machine, line, <-ended)
 		}
 	}
 	return func() string {
@@ -56,33 +57,33 @@ func (h *host) types(machine, line string) (over func() string) {
 	}
 }
 
-// TestConsole types at a machine's console. What it printed is known afterwards, also when rollcall-vmd was restarted
-// meanwhile; and the console ends with the machine.
+// TestConsole types at a VM's console. It checks that the output survives a restart of rollcall-vmd, and that the
+// console closes when the VM is deleted.
 func TestConsole(t *testing.T) {
-	h := stand(t)
-	endHands := h.beginHands()
+	h := startHost(t)
+	stopVMD := h.startVMD()
 	h.rollcall("vc", "create", "mpi", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
-	h.awaits("the machine's own daemon has a view", "mpi", agree(1))
-	over := h.types("mpi1", "first")
-	endHands()
-	if said := over(); !strings.Contains(said, "has closed") {
-		t.Errorf("without rollcall-vmd the console says %q", said)
+	h.awaitCluster("the VM's own daemon has a view", "mpi", hasViewOf(1))
+	finish := h.typeLine("mpi1", "first")
+	stopVMD()
+	if output := finish(); !strings.Contains(output, "has closed") {
+		t.Errorf("unexpected console output after rollcall-vmd stopped: %q", output)
 	}
-	h.beginHands()
-	h.until("consoles are back", func() string {
-		if said, err := h.run(built+"/rollcall", "vc", "console", "mpi1", "--log"); err != nil || !strings.Contains(said, "heard first") {
-			return said
+	h.startVMD()
+	h.poll("the console log is available again", func() string {
+		if output, err := h.run(binDir+"/rollcall", "vc", "console", "mpi1", "--log"); err != nil || !strings.Contains(output, "heard first") {
+			return output
 		}
 		return ""
 	})
-	over = h.types("mpi1", "second")
-	h.types("mpi1", "third")
-	if said := h.rollcall("vc", "console", "mpi1", "--log"); !strings.Contains(said, "heard second") || !strings.Contains(said, "heard third") {
-		t.Errorf("the machine said %q", said)
+	finish = h.typeLine("mpi1", "second")
+	h.typeLine("mpi1", "third")
+	if output := h.rollcall("vc", "console", "mpi1", "--log"); !strings.Contains(output, "heard second") || !strings.Contains(output, "heard third") {
+		t.Errorf("the console log lacks the typed lines: %q", output)
 	}
 	h.rollcall("vc", "delete", "mpi")
-	if said := over(); !strings.Contains(said, "heard third") || !strings.Contains(said, "has closed") {
-		t.Errorf("until the machine's end the console says %q", said)
+	if output := finish(); !strings.Contains(output, "heard third") || !strings.Contains(output, "has closed") {
+		t.Errorf("unexpected console output until the VM was deleted: %q", output)
 	}
-	h.gone()
+	h.awaitCleanup()
 }

@@ -31,21 +31,21 @@ const bootCounter = "\x31\xc0\x8e\xd8\x8e\xc0" + // xor ax,ax; mov ds,ax; mov es
 // groups, because a host then rejoins one epoch before it gets its VMs back.
 func TestLocalDiskSurvivesOutages(t *testing.T) {
 	const home, other = "n06", "n03"
-	const grace = 15 * time.Second // leaves a busy machine enough time to end the short outage
-	h := standWith(t, cluster.Options{
+	const grace = 15 * time.Second // This leaves a busy host enough time to end the short outage.
+	h := startLab(t, cluster.Options{
 		Groups: 2, PerGroup: 3, Interval: 100 * time.Millisecond, Machines: []string{other, home}, Extra: fmt.Sprintf("grace_period = %q\n", grace),
 	})
 	image := make([]byte, 1<<20)
 	copy(image, bootCounter)
 	copy(image[510:], "\x55\xaa")
 	h.must(os.WriteFile(h.images+"/counter.img", image, 0o644))
-	h.beginHands(home, other)
+	h.startVMD(home, other)
 	h.rollcall("vc", "drain", other)
 	h.rollcall("vc", "create", "db", "--image", "counter.img", "--memory", "64M")
 	h.rollcall("vc", "undrain", other)
 	h.awaitBoot("the first start", home, 1)
 	h.rollcall("vc", "stop", "db")
-	h.awaits("it has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
+	h.awaitCluster("it has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
 	h.rollcall("vc", "start", "db")
 	if m := h.awaitBoot("the second start", home, 2); m.Next != other {
 		t.Errorf("vc show names %q as the host that could take over", m.Next)
@@ -76,7 +76,7 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 	t.Log("\n" + h.rollcall("vc", "disks", "-o", "wide"))
 
 	t.Log("restore the old disk, and then the one that it replaced")
-	h.refuses("no retained disk", "vc", "disks", "restore", "db1.00000000")
+	h.expectRefusal("no retained disk", "vc", "disks", "restore", "db1.00000000")
 	h.rollcall("vc", "disks", "restore", old.Name)
 	h.awaitBoot("a restore", home, 3)
 	h.rollcall("vc", "disks", "restore", h.awaitRetained(other)[0].Name)
@@ -86,7 +86,7 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 
 	t.Log("a retained disk expires, but not during maintenance")
 	h.rollcall("vc", "stop", "db")
-	h.awaits("it has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
+	h.awaitCluster("it has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
 	h.rollcall("vc", "drain", other)
 	h.rollcall("vc", "start", "db")
 	h.awaitRetained(other)
@@ -102,7 +102,7 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 // awaitBoot waits until db1 runs and has printed its boot count, and checks the host and the count.
 func (h *host) awaitBoot(after, host string, count int) publish.VirtualMachine {
 	h.Helper()
-	m := h.awaits("db1 runs after "+after, "db", func(c *publish.VirtualCluster) bool {
+	m := h.awaitCluster("db1 runs after "+after, "db", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State == publish.MachineRuns && strings.Contains(c.Machines[0].Why, "boot ")
 	}).Machines[0]
 	if m.Host != host || !strings.Contains(m.Why, fmt.Sprintf("boot %d", count)) {
@@ -114,7 +114,7 @@ func (h *host) awaitBoot(after, host string, count int) publish.VirtualMachine {
 // awaitWait waits until db1 waits for its host for the given reason.
 func (h *host) awaitWait(reason publish.WaitReason) {
 	h.Helper()
-	h.awaits("db1 waits for "+string(reason), "db", func(c *publish.VirtualCluster) bool {
+	h.awaitCluster("db1 waits for "+string(reason), "db", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State == publish.MachineWaits && c.Machines[0].WaitsFor == reason
 	})
 }
@@ -123,7 +123,7 @@ func (h *host) awaitWait(reason publish.WaitReason) {
 func (h *host) awaitRetained(hosts ...string) []publish.RetainedDisk {
 	h.Helper()
 	var d publish.DisksDocument
-	h.until(fmt.Sprint("disks are retained on ", hosts), func() string {
+	h.poll(fmt.Sprint("disks are retained on ", hosts), func() string {
 		out := h.rollcall("vc", "disks", "-o", "json")
 		d = publish.DisksDocument{}
 		h.must(json.Unmarshal([]byte(out), &d))

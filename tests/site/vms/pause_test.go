@@ -16,25 +16,26 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestMachinePaused pauses a machine for longer than its virtual cluster waits for one that is silent. It stays in the
-// view, as frozen, and goes on.
-func TestMachinePaused(t *testing.T) {
-	h := stand(t)
-	h.beginHands()
+// TestPausedVMStaysInView pauses a VM for longer than its virtual cluster's failure timeout. The VM must stay in the
+// view as frozen, and be alive again after it resumes.
+func TestPausedVMStaysInView(t *testing.T) {
+	h := startHost(t)
+	h.startVMD()
 	h.rollcall("vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
-	cluster := h.awaits("both machines are in one view", "mpi", agree(2))
-	before := h.asks(&cluster.Machines[0])
+	cluster := h.awaitCluster("both VMs are in one view", "mpi", hasViewOf(2))
+	before := h.guestView(&cluster.Machines[0])
 	witness, paused := &cluster.Machines[0], &cluster.Machines[1]
-	if before.Members[0].Slot > before.Members[1].Slot { // of two, the one in the first slot goes on alone
+	// In a group of two, only the member with the lower slot has a quorum by itself.
+	if before.Members[0].Slot > before.Members[1].Slot {
 		witness, paused = paused, witness
 	}
 
-	h.orders(paused, "stop")
+	h.runQMP(paused, "stop")
 	shows := func(state view.State) func() string {
 		return func() string {
-			d := h.asks(witness)
+			d := h.guestView(witness)
 			if d.Epoch != before.Epoch {
-				h.Fatalf("epoch %d, was %d: %+v", d.Epoch, before.Epoch, d.Members)
+				h.Fatalf("the epoch changed to %d from %d: %+v", d.Epoch, before.Epoch, d.Members)
 			}
 			for _, m := range d.Members {
 				if m.Name == paused.Name && m.State == state && d.Valid {
@@ -44,27 +45,27 @@ func TestMachinePaused(t *testing.T) {
 			return fmt.Sprintf("valid: %v, %+v", d.Valid, d.Counts)
 		}
 	}
-	h.until("the other shows it as frozen", shows(view.Frozen))
+	h.poll("the other VM shows it as frozen", shows(view.Frozen))
 	const rounds, interval = 5, 100 * time.Millisecond
 	since := time.Now()
-	h.until("it still does when it would have removed who is silent", func() string {
+	h.poll("the VM is still frozen after the failure timeout", func() string {
 		if time.Since(since) < 5*rounds*interval {
 			return "too early"
 		}
 		return shows(view.Frozen)()
 	})
-	h.awaits("its host says so", "mpi", func(c *publish.VirtualCluster) bool {
+	h.awaitCluster("the host reports the VM as paused", "mpi", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State != c.Machines[1].State && strings.Contains(h.rollcall("vc", "show", "mpi"), " paused ")
 	})
 
-	h.orders(paused, "cont")
-	h.until("it goes on", shows(view.Alive))
+	h.runQMP(paused, "cont")
+	h.poll("the VM is alive again", shows(view.Alive))
 	h.rollcall("vc", "delete", "mpi")
-	h.gone()
+	h.awaitCleanup()
 }
 
-// asks asks the daemon in a machine for its view.
-func (h *host) asks(m *publish.VirtualMachine) (d publish.Document) {
+// guestView fetches the view from the daemon inside a VM.
+func (h *host) guestView(m *publish.VirtualMachine) (d publish.Document) {
 	h.Helper()
 	at, _, _ := strings.Cut(m.Address, "/")
 	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
@@ -77,7 +78,7 @@ func (h *host) asks(m *publish.VirtualMachine) (d publish.Document) {
 			return c, err
 		},
 	}}
-	h.until("the daemon in "+m.Name+" answers", func() string {
+	h.poll("the daemon in "+m.Name+" answers", func() string {
 		answer, err := client.Get("http://" + m.Name + "/v1/view")
 		if err != nil {
 			return err.Error()
@@ -91,19 +92,19 @@ func (h *host) asks(m *publish.VirtualMachine) (d publish.Document) {
 	return d
 }
 
-// orders gives qemu an order, as an operator does.
-func (h *host) orders(m *publish.VirtualMachine, command string) {
+// runQMP sends a command to the operator's QMP socket of a VM.
+func (h *host) runQMP(m *publish.VirtualMachine, command string) {
 	h.Helper()
 	c, err := net.Dial("unix", filepath.Join(h.dir, "vmd", fmt.Sprintf("%s.%d", m.Name, m.ID), testbridge.QEMUOperatorFile))
 	h.must(err)
 	defer c.Close()
-	said := json.NewDecoder(c)
+	output := json.NewDecoder(c)
 	for _, line := range []string{"", "qmp_capabilities", command} {
 		if line != "" {
 			fmt.Fprintf(c, "{\"execute\": %q}\n", line)
 		}
 		var answer struct{ Error any }
-		if h.must(said.Decode(&answer)); answer.Error != nil {
+		if h.must(output.Decode(&answer)); answer.Error != nil {
 			h.Fatalf("%s: %v", line, answer.Error)
 		}
 	}

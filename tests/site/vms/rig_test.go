@@ -1,0 +1,242 @@
+package vms
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
+	"rollcall/tests/vm/machine"
+	"rollcall/view/publish"
+)
+
+// waitTimeout limits each command and each wait. It is long enough for a busy host.
+const waitTimeout = 3 * time.Minute
+
+// service is the script that each VM runs. It sends frames from a spoofed address, echoes each line that is typed at
+// the console, and runs rollcalld.
+const service = `#!/bin/sh
+ip address add 10.79.0.99/24 dev eth0
+ping -c 1 -W 1 -I 10.79.0.99 10.79.0.254
+ip address del 10.79.0.99/24 dev eth0
+while read -r line; do echo "heard $line"; done </dev/ttyS0 >/dev/ttyS0 &
+exec rollcalld --http :7747
+`
+
+func TestMain(m *testing.M) {
+	status := m.Run()
+	if binDir != "" {
+		_ = os.RemoveAll(binDir)
+	}
+	os.Exit(status)
+}
+
+var binDir string // binDir is the directory that contains the built commands.
+
+// build builds the commands once for all tests.
+var build = sync.OnceValue(func() (err error) {
+	if binDir, err = os.MkdirTemp("", "rollcall-commands"); err != nil {
+		return err
+	}
+	return machine.Build(context.Background(), binDir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd")
+})
+
+// host is the first node of a lab. Commands run in its network namespace.
+type host struct {
+	*testing.T
+	*netlab.Network
+	lab    *cluster.Cluster
+	name   string
+	dir    string // dir contains the node's files.
+	images string // images is the directory of the files that VMs may boot.
+}
+
+// startHost starts a lab with a single node, which is a VM host.
+func startHost(t *testing.T) *host {
+	t.Helper()
+	return startLab(t, cluster.Options{Nodes: 1, Machines: []string{"n01"}})
+}
+
+// startLab starts a lab with the given options, waits for its daemons, and returns its first node.
+func startLab(t *testing.T, o cluster.Options) *host {
+	t.Helper()
+	if os.Getenv("ROLLCALL_SITE") == "" {
+		t.Skip("needs QEMU and a Debian kernel: make test-site")
+	}
+	h := &host{T: t}
+	h.must(build())
+	var err error
+	o.Lab, o.Daemon, o.Tied = fmt.Sprintf("site%d", os.Getpid()), binDir+"/rollcalld", true
+	h.lab, err = cluster.Up(o)
+	h.must(err)
+	t.Cleanup(func() { h.must(h.lab.Down()) })
+	node := h.lab.Nodes()[0]
+	h.Network, h.name, h.dir, h.images = h.lab.Network(), node.Name, node.Dir, h.lab.Images()
+	h.must(kernel(t).Node(t.Context(), h.images, service))
+	h.must(h.lab.WaitForAPI(t.Context(), h.lab.Names()...))
+	h.rollcall("wait", strings.Join(h.lab.Names(), ","), "alive")
+	return h
+}
+
+// kernel returns the kernel for the VMs.
+func kernel(t *testing.T) *machine.Kernel {
+	t.Helper()
+	cache := os.Getenv("ROLLCALL_VM")
+	if cache == "" {
+		cache = t.TempDir()
+	}
+	k, err := machine.Fetch(t.Context(), cache, "6.1")
+	must.Do(t, err)
+	return k
+}
+
+func (h *host) must(err error) {
+	h.Helper()
+	must.Do(h, err)
+}
+
+// run runs a command in the host's network namespace and returns its output. If the command fails, the output includes
+// standard error.
+func (h *host) run(name string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(h.Context(), waitTimeout)
+	defer cancel()
+	var out, output bytes.Buffer
+	c := h.command(ctx, name, args...)
+	c.Stdout, c.Stderr = &out, &output
+	err := h.Start(h.name, c)
+	if err == nil {
+		err = c.Wait()
+	}
+	if err != nil {
+		out.Write(output.Bytes())
+	}
+	return out.String(), err
+}
+
+func (h *host) command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	c := exec.CommandContext(ctx, name, args...)
+	c.Env = append(os.Environ(), "ROLLCALL_SOCKET="+h.dir+"/rollcall.sock")
+	return c
+}
+
+func (h *host) mustRun(name string, args ...string) string {
+	h.Helper()
+	out, err := h.run(name, args...)
+	if err != nil {
+		h.Fatalf("%s: %s %s: %v: %s", h.name, name, strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+func (h *host) rollcall(args ...string) string {
+	h.Helper()
+	return h.mustRun(binDir+"/rollcall", args...)
+}
+
+// expectRefusal runs a rollcall command that must fail with a message that contains why.
+func (h *host) expectRefusal(why string, args ...string) {
+	h.Helper()
+	out, err := h.run(binDir+"/rollcall", args...)
+	if err == nil || !strings.Contains(out, why) {
+		h.Errorf("rollcall %s: %v: %s\nwant %s", strings.Join(args, " "), err, out, why)
+	}
+}
+
+// startVMD starts rollcall-vmd on the named nodes, or on this host if there are none. The returned function stops it.
+func (h *host) startVMD(names ...string) (end func()) {
+	h.Helper()
+	if names == nil {
+		names = []string{h.name}
+	}
+	h.must(h.lab.StartVMD(names...))
+	h.Cleanup(func() {
+		for _, name := range names {
+			n, err := h.lab.Node(name)
+			h.must(err)
+			if output, err := os.ReadFile(n.VMDLog()); h.Failed() {
+				h.Logf("rollcall-vmd of %s: %v\n%s", name, err, output)
+			}
+		}
+	})
+	return func() {
+		h.Helper()
+		h.must(h.lab.StopVMD(names...))
+	}
+}
+
+// startProcess starts a long-running program, which is stopped by the returned function or at the end of the test.
+func (h *host) startProcess(name string, args ...string) (end func()) {
+	h.Helper()
+	c := h.command(context.Background(), name, args...)
+	var output bytes.Buffer
+	c.Stdout, c.Stderr = &output, &output
+	h.must(h.Start(h.name, c))
+	stopped := false
+	end = func() {
+		if stopped {
+			return
+		}
+		stopped = true
+		_ = c.Process.Signal(syscall.SIGTERM)
+		if err := c.Wait(); err != nil || h.Failed() {
+			h.Logf("%s of %s: %v\n%s", name, h.name, err, output.String())
+		}
+	}
+	h.Cleanup(end)
+	return end
+}
+
+// awaitCluster polls the status of a virtual cluster until cond holds, and returns that status.
+func (h *host) awaitCluster(what, name string, cond func(*publish.VirtualCluster) bool) (c *publish.VirtualCluster) {
+	h.Helper()
+	h.poll(what, func() string {
+		out := h.rollcall("vc", "show", name, "-o", "json", "-t", "30s")
+		c = new(publish.VirtualCluster)
+		if err := json.Unmarshal([]byte(out), c); err != nil {
+			h.Fatalf("%v in %s", err, out)
+		}
+		if cond(c) {
+			return ""
+		}
+		return out
+	})
+	return c
+}
+
+// poll calls check until it returns "". Any other result describes the current state, and is shown after a timeout.
+func (h *host) poll(what string, check func() string) {
+	h.Helper()
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+		state := check()
+		if state == "" {
+			return
+		}
+		if time.Now().After(deadline) {
+			h.Fatalf("%s: timed out waiting until %s, after %v: %s", h.name, what, waitTimeout, state)
+		}
+	}
+}
+
+// awaitCleanup waits until this host has no VM directories and no tap devices.
+func (h *host) awaitCleanup() {
+	h.Helper()
+	h.poll("all VMs are cleaned up", func() string {
+		left, err := os.ReadDir(h.dir + "/vmd")
+		h.must(err)
+		taps := h.mustRun("sh", "-c", "ip -o link | grep ' vm[0-9]' || true")
+		if len(left) == 0 && taps == "" {
+			return ""
+		}
+		return fmt.Sprint(left, taps)
+	})
+}
