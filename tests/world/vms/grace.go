@@ -35,8 +35,8 @@ func (r *Record) Abandoned(k Epoch) (lastTogether Epoch, what string) {
 
 // runsWithDisk reports whether the table assigns the VM to the host that m names as the host of its disk.
 func runsWithDisk(t *virtual.Table, name string, m *virtual.Machine) bool {
-	_, was := t.Machine(name)
-	return was != nil && was.ID == m.ID && was.Host == m.Disk && was.Disk == ""
+	_, previous := t.Machine(name)
+	return previous != nil && previous.ID == m.ID && previous.Host == m.Disk && previous.Disk == ""
 }
 
 // Abandoned is Record.Abandoned for the epochs that the hosts have shown.

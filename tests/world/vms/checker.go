@@ -1,0 +1,269 @@
+// Package vms models VM hosts for the simulator and the explorer, and checks the guarantees about virtual clusters that
+// package control defines:
+//
+//   - V1: a VM runs on at most one host.
+//   - V2: all hosts agree on the placement.
+//   - V3: no confirmed command is lost.
+//   - V5 and V6: no disk is abandoned too early.
+//
+// A modeled host runs exactly the VMs that its daemon last assigned to it, and stops all others instantly. Its register
+// (its acceptor state) fences the VMs, as the kernel does. Record, in record.go, checks the history of epochs. Truth,
+// in checker.go, drives the hosts of a simulation. User, in user.go, submits commands for the explorer.
+package vms
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strings"
+
+	"rollcall/control"
+	"rollcall/control/virtual"
+	"rollcall/view"
+)
+
+// Truth is the global state of a simulation's VM hosts, which no single host can see. It reports violations to Fail and
+// writes trace lines to Tell.
+type Truth struct {
+	Fail func(guarantee, format string, args ...any)
+	Tell func(host int, format string, args ...any)
+
+	Refused string // Refused is the reason for the most recent order that failed.
+
+	LocalDisks bool // LocalDisks is set if the hosts share no disks. OrderAny then requests no live migration.
+
+	hosts     []*Host
+	record    Record
+	clusterOf map[uint64]string // clusterOf maps the number of each order to the cluster that it is about.
+	ids       uint64
+	created   int // created counts the clusters that OrderAny has requested.
+}
+
+// Host is the checker's interface to a simulated host.
+type Host struct {
+	ID   int
+	Name string
+	// Takes reports whether the host has a running daemon that accepts orders.
+	Takes func() bool
+	Give  func(control.VirtualOrder) // Give passes an order to that daemon.
+	// Holds returns the host's level-0 register and its current time. The register is nil if the host is powered off.
+	Holds func() (*control.Register, control.Time)
+
+	table *virtual.Table
+	// transferred maps the ID of each VM that the host has paused for a handover to the Since of that migration.
+	transferred map[uint64]uint64
+}
+
+// New returns a Truth without hosts.
+func New(fail func(guarantee, format string, args ...any), tell func(host int, format string, args ...any)) *Truth {
+	return &Truth{Fail: fail, Tell: tell, clusterOf: map[uint64]string{}}
+}
+
+// Add registers a VM host and returns it.
+func (t *Truth) Add(h *Host) *Host {
+	h.transferred = map[uint64]uint64{}
+	t.hosts = append(t.hosts, h)
+	return h
+}
+
+// Offers returns the capacity of all registered hosts.
+func (t *Truth) Offers() (hosts []virtual.Host) {
+	for _, h := range t.hosts {
+		hosts = append(hosts, Offer(h.Name, 6))
+	}
+	return hosts
+}
+
+// Placed is called when a host's daemon publishes the placement for an epoch with the given level-0 groups. It checks
+// V1, V2, V3 and V5, and submits the reports that the host would send in response.
+func (t *Truth) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual.Table) {
+	if guarantee, violation := t.record.Shown(k, groups, table); guarantee != "" {
+		t.Fail(guarantee, "%s: %s", h.Name, violation)
+	}
+	t.Tell(h.ID, "%s", Describe(table))
+	h.table = table
+	t.OneCopy(h)
+	for i := range table.Clusters {
+		c := &table.Clusters[i]
+		for j := range c.Machines {
+			m := &c.Machines[j]
+			switch {
+			case m.Host != h.Name:
+			case m.Stopped:
+				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
+			case t.created > 0 && m.ID%4 == 0: // In runs with random orders, some VMs fail on every host.
+				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+			case m.Moving && t.created > 0 && m.Since%3 == 0 && h.transferred[m.ID] != m.Since: // Some migrations fail.
+				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderStay, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+			case m.Moving:
+				h.transferred[m.ID] = m.Since
+				t.record.Runs(m.ID, m.Next)
+				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+			// Some VMs are never reported as running, as if their host left before they started.
+			case m.Disk != "" && m.ID%3 != 0:
+				t.record.Runs(m.ID, h.Name)
+				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation})
+			}
+		}
+	}
+}
+
+// Table returns the table that the host received last, or nil.
+func (h *Host) Table() *virtual.Table { return h.table }
+
+// Ends stops all VMs of a host that has lost power.
+func (h *Host) Ends() {
+	h.table = nil
+	clear(h.transferred)
+}
+
+// Running returns the IDs of the host's VMs whose frames reach the network.
+func (h *Host) Running() map[uint64]bool {
+	r, now := h.Holds()
+	run := Running(h.Name, h.table, r, now)
+	maps.DeleteFunc(run, func(id uint64, _ bool) bool { return h.transferred[id] != 0 && h.awaitsHandover(id) })
+	return run
+}
+
+// awaitsHandover reports whether a VM that the host has transferred is still paused, because no table has decided the
+// outcome of the migration yet.
+func (h *Host) awaitsHandover(id uint64) bool {
+	for i := range h.table.Clusters {
+		for _, m := range h.table.Clusters[i].Machines {
+			if m.ID == id {
+				return m.Moving && m.Since == h.transferred[id]
+			}
+		}
+	}
+	return false
+}
+
+// Running returns the IDs of the VMs whose frames reach the network, for a host with the given latest table and level-0
+// register. Either may be nil.
+func Running(host string, table *virtual.Table, r *control.Register, now control.Time) map[uint64]bool {
+	if table == nil || r == nil {
+		return nil
+	}
+	home := table.Home(host)
+	if home == nil || !r.Valid(now) || r.Incarnation != home.Incarnation || r.Committed.Ballot.Generation() != home.Generation {
+		return nil
+	}
+	run := map[uint64]bool{}
+	for i := range table.Clusters {
+		for _, m := range table.Clusters[i].Machines {
+			if m.Host == host && !m.Stopped {
+				run[m.ID] = true
+			}
+		}
+	}
+	return run
+}
+
+// OneCopy checks that no VM of the host also runs on another host (V1).
+func (t *Truth) OneCopy(h *Host) {
+	run := h.Running()
+	for _, o := range t.hosts {
+		if o == h || len(run) == 0 {
+			continue
+		}
+		for id := range o.Running() {
+			if run[id] {
+				t.Fail("V1", "VM %d runs on both %s and %s", id, h.Name, o.Name)
+			}
+		}
+	}
+}
+
+// Describe formats the placement of each VM as name(ID):host[standby].
+func Describe(t *virtual.Table) string {
+	var s []string
+	for i := range t.Clusters {
+		c := &t.Clusters[i]
+		for j := range c.Machines {
+			m := &c.Machines[j]
+			state := ""
+			if m.Stopped {
+				state = " stopped"
+			}
+			s = append(s, fmt.Sprintf("%s(%d):%s[%s]%s", c.MachineName(m), m.ID, m.Host, m.Next, state))
+		}
+	}
+	return fmt.Sprintf("{%s}", strings.Join(s, " "))
+}
+
+// Fate returns the fate of the named cluster.
+func (t *Truth) Fate(cluster string) Fate { return t.record.Fate(cluster) }
+
+// OrderAny submits a random order at a random host.
+func (t *Truth) OrderAny(r *rand.Rand) {
+	h := t.hosts[r.IntN(len(t.hosts))]
+	name := "vc" + strings.Repeat("x", r.IntN(t.created+1))
+	o := virtual.Order{Kind: []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderScale, virtual.OrderDelete}[r.IntN(4)], Names: name, Count: r.IntN(5)}
+	if t.created == 0 || t.created < 12 && r.IntN(2) == 0 {
+		o = virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+			Name: "vc" + strings.Repeat("x", t.created), Count: 1 + r.IntN(4), Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
+		}}
+		name = o.Spec.Name
+		t.created++
+	}
+	// Migrate instead. This draws no random number, so that existing seeds keep their runs.
+	if t.ids%5 == 4 && t.created > 0 && !t.LocalDisks {
+		o = virtual.Order{Kind: virtual.OrderMove, Names: name + "1", To: t.hosts[int(t.ids)%len(t.hosts)].Name}
+	}
+	t.Order(h, name, o)
+}
+
+// Create submits a command at the host that creates a cluster of small VMs.
+func (t *Truth) Create(h *Host, name string, count int, hosts string) {
+	t.Order(h, name, virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts}})
+}
+
+// Order submits an order at the host, if its daemon is running.
+func (t *Truth) Order(h *Host, cluster string, o virtual.Order) {
+	if !h.Takes() {
+		return
+	}
+	t.ids++
+	t.clusterOf[t.ids] = cluster
+	if fateAfter(o.Kind) != Unclear {
+		t.record.Ordered(cluster)
+	}
+	t.Tell(h.ID, "order %d: %s %s%s", t.ids, o.Kind, cluster, o.Host)
+	h.Give(control.VirtualOrder{ID: t.ids<<4 | uint64(fateAfter(o.Kind)), Order: &o})
+}
+
+// fateAfter returns the fate that an order of kind k gives its cluster, or Unclear if it neither creates nor deletes
+// one.
+func fateAfter(k virtual.OrderKind) Fate {
+	switch k {
+	case virtual.OrderCreate:
+		return There
+	case virtual.OrderDelete:
+		return Deleted
+	}
+	return Unclear
+}
+
+// Ordered records the outcome of an order.
+func (t *Truth) Ordered(h *Host, o control.VirtualOutcome) {
+	t.Tell(h.ID, "order %d: %q", o.ID>>4, o.Why)
+	if o.Why != "" {
+		t.Refused = o.Why
+	}
+	if is := Fate(o.ID & 15); o.Why == "" && is != Unclear {
+		t.record.Confirmed(t.clusterOf[o.ID>>4], is)
+	}
+}
+
+// Kept checks that a host of a healthy cluster reflects all confirmed commands (V3).
+func (t *Truth) Kept(h *Host) {
+	if violation := t.record.findLostCommand(cmp.Or(h.table, new(virtual.Table))); violation != "" {
+		t.Fail("V3", "%s: %s", h.Name, violation)
+	}
+}
+
+// Offer returns a host with capacity for the given number of VMs with one CPU each.
+func Offer(host string, machines int) virtual.Host {
+	return virtual.Host{Home: virtual.Home{Name: host}, CPUs: machines, Memory: 1 << 40}
+}
