@@ -98,7 +98,7 @@ func (h *host) Enabled() []Kind {
 	if h.beating() {
 		l = append(l, Beat)
 	}
-	if h.user.May() || h.migration.commandsLeft > 0 {
+	if h.user.CanSubmit() || h.migration.commandsLeft > 0 {
 		l = append(l, VMCommand)
 	}
 	switch h.reg(0).State {

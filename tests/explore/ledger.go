@@ -112,9 +112,9 @@ func (l *ledger) Observe(s *observation) {
 	case observedEpoch:
 		l.installed(s)
 	case observedCommand:
-		l.machines.Ordered(s.ordered)
+		l.machines.AddCommand(s.ordered)
 	case observedOutcome:
-		l.machines.Confirmed(s.ordered, s.fate)
+		l.machines.AddOutcome(s.ordered, s.fate)
 	case observedViolation:
 		l.fail(s.guarantee, "%s", s.detail)
 	}
@@ -252,7 +252,7 @@ func (l *ledger) installed(s *observation) {
 	}
 	if s.machines != nil {
 		k := vms.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
-		if guarantee, how := l.machines.Shown(k, s.groups(), s.machines); how != "" {
+		if guarantee, how := l.machines.AddPlacement(k, s.groups(), s.machines); how != "" {
 			l.fail(guarantee, "n%d: %s", s.host, how)
 		}
 		if _, what := l.machines.Abandoned(k); l.localDisks && what != "" {
@@ -500,7 +500,7 @@ func (w *World) reportOutcome(h *host, o control.VirtualOutcome) {
 	if o.ID&migrationBit != 0 {
 		return
 	}
-	cluster, fate := h.user.Hears(h.id, o)
+	cluster, fate := h.user.HandleOutcome(h.id, o)
 	w.tracef(h, "  outcome for %s: %q", cluster, o.Why)
 	w.observe(observation{kind: observedOutcome, host: h.id, ordered: cluster, fate: fate})
 }

@@ -208,7 +208,7 @@ func groupWithVMs(n, founders int) *World {
 	w.own(1).user = vms.User{Orders: 3, Count: 2}
 	w.own(n - 1).user = vms.User{Orders: 2, Count: uint8(2*n - 2)}
 	w.apply(VMCommand, 1)
-	w.runUntil(func() bool { return w.hosts[1].user.May() && w.agreed(n) })
+	w.runUntil(func() bool { return w.hosts[1].user.CanSubmit() && w.agreed(n) })
 	w.packets = nil
 	return w
 }
@@ -236,9 +236,9 @@ func lateCommand() *World {
 	w.own(2).user = vms.User{Orders: 3, Count: 2}
 	w.apply(VMCommand, 2)
 	copies := w.takeMessages()
-	w.runUntil(func() bool { return w.hosts[2].user.May() }, 0)
+	w.runUntil(func() bool { return w.hosts[2].user.CanSubmit() }, 0)
 	w.apply(VMCommand, 2)
-	w.runUntil(func() bool { return w.hosts[2].user.May() && w.agreed(3) && w.anchored() })
+	w.runUntil(func() bool { return w.hosts[2].user.CanSubmit() && w.agreed(3) && w.anchored() })
 	w.eager = true
 	w.apply(Sleep, 0)
 	// This is long enough for n1 to grant a promise, but too short for it to campaign.
@@ -262,7 +262,7 @@ func lateAndNewCommand() *World {
 		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessageVirtual) && p.message.Epoch == made })
 	})
 	copies := w.takeMessages()
-	w.runUntil(func() bool { return w.hosts[2].user.May() && w.agreed(3) })
+	w.runUntil(func() bool { return w.hosts[2].user.CanSubmit() && w.agreed(3) })
 	w.apply(Crash, 1)
 	w.runUntil(func() bool { return w.hosts[0].reg(0).Accepted.Seq > w.hosts[0].reg(0).Committed.Seq })
 	w.takeMessages()
@@ -438,7 +438,7 @@ func clusterWithVMs(groups, perGroup int) *World {
 	w.own(0).user = vms.User{Orders: 2, Count: uint8(n)}
 	w.own(n - 1).user = vms.User{Orders: 3, Count: uint8(n)}
 	w.apply(VMCommand, n-1)
-	w.runUntil(func() bool { return w.hosts[n-1].user.May() && w.agreed(n) })
+	w.runUntil(func() bool { return w.hosts[n-1].user.CanSubmit() && w.agreed(n) })
 	w.packets = nil
 	return w
 }

@@ -207,7 +207,7 @@ func (w *World) start(h *host) {
 		}
 	}
 	h.daemon, h.daemonOwner = control.NewHost(c), w
-	h.user.Forsaken()
+	h.user.AbandonCommand()
 	h.updatePending(true)
 	h.sent, h.wakes = 0, control.Wakes{}
 	w.step(h, control.HostInput{})

@@ -456,7 +456,7 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 		h.w.ledger.observeEvent(h, &out.Events[i])
 	}
 	for _, o := range out.Outcomes {
-		h.w.machines.Ordered(h.machines, o)
+		h.w.machines.OrderCompleted(h.machines, o)
 	}
 }
 

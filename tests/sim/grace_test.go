@@ -198,7 +198,7 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 		s.machines.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 			Name: "diskless", Count: 5, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
 		}})
-		s.expect("the command is confirmed", func() bool { return s.machines.Fate("diskless") == vms.There })
+		s.expect("the command is confirmed", func() bool { return s.machines.Fate("diskless") == vms.Exists })
 		for _, c := range s.hosts[0].machines.Table().Clusters {
 			for _, m := range c.Machines {
 				if (m.Next != "") != want[c.Name] {

@@ -112,7 +112,7 @@ func (h *host) powerOn() {
 	}
 	h.watched, h.held, h.routes = false, [control.Places][]*control.Roster{}, world.Routes[host]{}
 	h.led, h.lease, h.pause, h.clock.PausedAt = ballotRecord{}, leaseTruth{}, pause{}, world.Never
-	h.machines.Ends()
+	h.machines.PowerOff()
 	h.w.tracef(h.id, "boot", "incarnation %x", h.reg.Incarnation)
 	h.startDaemon()
 }

@@ -21,12 +21,12 @@ func (w *World) setUpVMs() {
 	for _, h := range w.hosts {
 		h.machines = w.machines.Add(&vms.Host{
 			ID: h.id, Name: h.name,
-			Takes: func() bool { return h.up && h.daemon.state != daemonDead },
-			Give: func(o control.VirtualOrder) {
+			HasDaemon: func() bool { return h.up && h.daemon.state != daemonDead },
+			Submit: func(o control.VirtualOrder) {
 				h.daemon.orders = append(h.daemon.orders, o)
 				h.scheduleStep()
 			},
-			Holds: func() (*control.Register, control.Time) {
+			Register: func() (*control.Register, control.Time) {
 				if !h.up {
 					return nil, 0
 				}

@@ -21,8 +21,8 @@ func startGroupWithVMs(t *testing.T, count int) scenario {
 	s := startGroupWith(t, o)
 	s.machines.Create(s.hosts[4].machines, "vc", count, "")
 	s.expect("the VMs run", func() bool { return s.vmsRun(s.hosts, count) })
-	if s.machines.Fate("vc") != vms.There {
-		s.expect("the command is confirmed", func() bool { return s.machines.Fate("vc") == vms.There })
+	if s.machines.Fate("vc") != vms.Exists {
+		s.expect("the command is confirmed", func() bool { return s.machines.Fate("vc") == vms.Exists })
 	}
 	return s
 }
@@ -98,7 +98,7 @@ func TestVMsSurvivePowerFailure(t *testing.T) {
 	s.expect("the next instance runs the VMs", func() bool {
 		return s.agreed(s.hosts) && s.ledger.head.instance == 2 && s.vmsRun(s.hosts, 5)
 	})
-	if s.machines.Kept(s.hosts[0].machines); s.failure != nil {
+	if s.machines.CheckConfirmed(s.hosts[0].machines); s.failure != nil {
 		t.Error(s.failure)
 	}
 }
@@ -157,7 +157,7 @@ func TestVMCommandWaitsForFounders(t *testing.T) {
 		t.Fatal("the command was confirmed although only one of three founders has it")
 	}
 	back()
-	s.expect("the command is confirmed", func() bool { return s.machines.Fate("more") == vms.There })
+	s.expect("the command is confirmed", func() bool { return s.machines.Fate("more") == vms.Exists })
 }
 
 // TestDeposedLeaderConfirmsNoVMCommand freezes the CPUs of the leader's host until another node leads and has deleted a
@@ -179,7 +179,7 @@ func TestDeposedLeaderConfirmsNoVMCommand(t *testing.T) {
 		t.Error("a deposed leader confirmed the command")
 	}
 	s.isolate(old.id, false)
-	s.expect("the virtual cluster is created again", func() bool { return s.machines.Fate("vc") == vms.There })
+	s.expect("the virtual cluster is created again", func() bool { return s.machines.Fate("vc") == vms.Exists })
 }
 
 // TestHostFailsWhileTableIsPending crashes a host while a table that allocates all remaining capacity is pending. The
@@ -206,7 +206,7 @@ func TestPinnedVMReturnsWithItsHost(t *testing.T) {
 	s := startGroupWithVMs(t, 1)
 	only := s.followers(1)[0]
 	s.machines.Create(s.hosts[4].machines, "own", 1, only.name)
-	s.expect("the command is confirmed", func() bool { return s.machines.Fate("own") == vms.There })
+	s.expect("the command is confirmed", func() bool { return s.machines.Fate("own") == vms.Exists })
 	s.isolate(only.id, true)
 	s.expect("the host is removed", func() bool { return s.agreed(s.except(only)) })
 	before := only.machines.Table()
@@ -267,7 +267,7 @@ func startClusterWithVMs(t *testing.T, groups, count int) scenario {
 	o.Virtual = true
 	w := startCluster(t, o)
 	w.machines.Create(w.hosts[len(w.hosts)-1].machines, "vc", count, "")
-	w.expect("the command is confirmed", func() bool { return w.machines.Fate("vc") == vms.There })
+	w.expect("the command is confirmed", func() bool { return w.machines.Fate("vc") == vms.Exists })
 	w.awaitVMs(count, w.hosts...)
 	return w
 }
@@ -333,7 +333,7 @@ func TestPlacementSurvivesPowerFailure(t *testing.T) {
 	}
 	w.agree(w.hosts, 60*time.Second)
 	w.awaitVMs(9, w.hosts...)
-	if w.machines.Kept(w.hosts[0].machines); w.failure == nil && !maps.Equal(before, w.placement(w.hosts[0])) {
+	if w.machines.CheckConfirmed(w.hosts[0].machines); w.failure == nil && !maps.Equal(before, w.placement(w.hosts[0])) {
 		t.Errorf("the placement changed from %v to %v", before, w.placement(w.hosts[0]))
 	}
 }
@@ -344,11 +344,11 @@ func TestVMCommandSurvivesRootCrash(t *testing.T) {
 	root := w.leaderOf(1, 0)
 	giver := w.except(root)[5]
 	w.machines.Create(giver.machines, "more", 5, "")
-	w.expect("the command is confirmed", func() bool { return w.machines.Fate("more") == vms.There })
+	w.expect("the command is confirmed", func() bool { return w.machines.Fate("more") == vms.Exists })
 	root.powerOff()
 	w.agree(w.except(root), 30*time.Second)
 	w.awaitVMs(9, w.except(root)...)
-	w.machines.Kept(giver.machines)
+	w.machines.CheckConfirmed(giver.machines)
 }
 
 // TestOldDaemonInGroupBlocksVMCommand checks that a command is refused while a daemon in any group could not read the
@@ -369,7 +369,7 @@ func TestOldDaemonInGroupBlocksVMCommand(t *testing.T) {
 	old.daemon.missingHealth = 0
 	w.Run(25 * time.Second)
 	w.machines.Create(w.hosts[0].machines, "now", 1, "")
-	w.expect("the command is confirmed", func() bool { return w.machines.Fate("now") == vms.There })
+	w.expect("the command is confirmed", func() bool { return w.machines.Fate("now") == vms.Exists })
 }
 
 // TestRecoverWithVMs recovers a cluster that has permanently lost most of its voters and founders. The voter that gets

@@ -24,7 +24,7 @@ type World struct {
 	messages world.Slab[message]
 	ledger   ledger
 	reach    reach
-	machines *vms.Truth
+	machines *vms.Checker
 	accused  map[resignedLeader]control.Bitmap
 	trace    func(line string)
 	seen     snapshot

@@ -7,7 +7,7 @@
 //   - V5 and V6: no disk is abandoned too early.
 //
 // A modeled host runs exactly the VMs that its daemon last assigned to it, and stops all others instantly. Its register
-// (its acceptor state) fences the VMs, as the kernel does. Record, in record.go, checks the history of epochs. Truth,
+// (its acceptor state) fences the VMs, as the kernel does. Record, in record.go, checks the history of epochs. Checker,
 // in checker.go, drives the hosts of a simulation. User, in user.go, submits commands for the explorer.
 package vms
 
@@ -23,11 +23,11 @@ import (
 	"rollcall/view"
 )
 
-// Truth is the global state of a simulation's VM hosts, which no single host can see. It reports violations to Fail and
-// writes trace lines to Tell.
-type Truth struct {
-	Fail func(guarantee, format string, args ...any)
-	Tell func(host int, format string, args ...any)
+// Checker is the global state of a simulation's VM hosts, which no single host can see. It reports violations to Fail and
+// writes trace lines to Trace.
+type Checker struct {
+	Fail  func(guarantee, format string, args ...any)
+	Trace func(host int, format string, args ...any)
 
 	Refused string // Refused is the reason for the most recent order that failed.
 
@@ -45,31 +45,31 @@ type Host struct {
 	ID   int
 	Name string
 	// Takes reports whether the host has a running daemon that accepts orders.
-	Takes func() bool
-	Give  func(control.VirtualOrder) // Give passes an order to that daemon.
+	HasDaemon func() bool
+	Submit    func(control.VirtualOrder) // Give passes an order to that daemon.
 	// Holds returns the host's level-0 register and its current time. The register is nil if the host is powered off.
-	Holds func() (*control.Register, control.Time)
+	Register func() (*control.Register, control.Time)
 
 	table *virtual.Table
 	// transferred maps the ID of each VM that the host has paused for a handover to the Since of that migration.
 	transferred map[uint64]uint64
 }
 
-// New returns a Truth without hosts.
-func New(fail func(guarantee, format string, args ...any), tell func(host int, format string, args ...any)) *Truth {
-	return &Truth{Fail: fail, Tell: tell, clusterOf: map[uint64]string{}}
+// New returns a Checker without hosts.
+func New(fail func(guarantee, format string, args ...any), trace func(host int, format string, args ...any)) *Checker {
+	return &Checker{Fail: fail, Trace: trace, clusterOf: map[uint64]string{}}
 }
 
 // Add registers a VM host and returns it.
-func (t *Truth) Add(h *Host) *Host {
+func (ck *Checker) Add(h *Host) *Host {
 	h.transferred = map[uint64]uint64{}
-	t.hosts = append(t.hosts, h)
+	ck.hosts = append(ck.hosts, h)
 	return h
 }
 
 // Offers returns the capacity of all registered hosts.
-func (t *Truth) Offers() (hosts []virtual.Host) {
-	for _, h := range t.hosts {
+func (ck *Checker) Offers() (hosts []virtual.Host) {
+	for _, h := range ck.hosts {
 		hosts = append(hosts, Offer(h.Name, 6))
 	}
 	return hosts
@@ -77,13 +77,13 @@ func (t *Truth) Offers() (hosts []virtual.Host) {
 
 // Placed is called when a host's daemon publishes the placement for an epoch with the given level-0 groups. It checks
 // V1, V2, V3 and V5, and submits the reports that the host would send in response.
-func (t *Truth) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual.Table) {
-	if guarantee, violation := t.record.Shown(k, groups, table); guarantee != "" {
-		t.Fail(guarantee, "%s: %s", h.Name, violation)
+func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual.Table) {
+	if guarantee, violation := ck.record.AddPlacement(k, groups, table); guarantee != "" {
+		ck.Fail(guarantee, "%s: %s", h.Name, violation)
 	}
-	t.Tell(h.ID, "%s", Describe(table))
+	ck.Trace(h.ID, "%s", Describe(table))
 	h.table = table
-	t.OneCopy(h)
+	ck.CheckOneCopy(h)
 	for i := range table.Clusters {
 		c := &table.Clusters[i]
 		for j := range c.Machines {
@@ -91,19 +91,19 @@ func (t *Truth) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual.Ta
 			switch {
 			case m.Host != h.Name:
 			case m.Stopped:
-				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
-			case t.created > 0 && m.ID%4 == 0: // In runs with random orders, some VMs fail on every host.
-				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
-			case m.Moving && t.created > 0 && m.Since%3 == 0 && h.transferred[m.ID] != m.Since: // Some migrations fail.
-				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderStay, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
+			case ck.created > 0 && m.ID%4 == 0: // In runs with random orders, some VMs fail on every host.
+				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+			case m.Moving && ck.created > 0 && m.Since%3 == 0 && h.transferred[m.ID] != m.Since: // Some migrations fail.
+				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderStay, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
 			case m.Moving:
 				h.transferred[m.ID] = m.Since
-				t.record.Runs(m.ID, m.Next)
-				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+				ck.record.addDisk(m.ID, m.Next)
+				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
 			// Some VMs are never reported as running, as if their host left before they started.
 			case m.Disk != "" && m.ID%3 != 0:
-				t.record.Runs(m.ID, h.Name)
-				t.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation})
+				ck.record.addDisk(m.ID, h.Name)
+				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation})
 			}
 		}
 	}
@@ -113,14 +113,14 @@ func (t *Truth) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual.Ta
 func (h *Host) Table() *virtual.Table { return h.table }
 
 // Ends stops all VMs of a host that has lost power.
-func (h *Host) Ends() {
+func (h *Host) PowerOff() {
 	h.table = nil
 	clear(h.transferred)
 }
 
 // Running returns the IDs of the host's VMs whose frames reach the network.
 func (h *Host) Running() map[uint64]bool {
-	r, now := h.Holds()
+	r, now := h.Register()
 	run := Running(h.Name, h.table, r, now)
 	maps.DeleteFunc(run, func(id uint64, _ bool) bool { return h.transferred[id] != 0 && h.awaitsHandover(id) })
 	return run
@@ -160,16 +160,16 @@ func Running(host string, table *virtual.Table, r *control.Register, now control
 	return run
 }
 
-// OneCopy checks that no VM of the host also runs on another host (V1).
-func (t *Truth) OneCopy(h *Host) {
+// CheckOneCopy checks that no VM of the host also runs on another host (V1).
+func (ck *Checker) CheckOneCopy(h *Host) {
 	run := h.Running()
-	for _, o := range t.hosts {
+	for _, o := range ck.hosts {
 		if o == h || len(run) == 0 {
 			continue
 		}
 		for id := range o.Running() {
 			if run[id] {
-				t.Fail("V1", "VM %d runs on both %s and %s", id, h.Name, o.Name)
+				ck.Fail("V1", "VM %d runs on both %s and %s", id, h.Name, o.Name)
 			}
 		}
 	}
@@ -193,44 +193,44 @@ func Describe(t *virtual.Table) string {
 }
 
 // Fate returns the fate of the named cluster.
-func (t *Truth) Fate(cluster string) Fate { return t.record.Fate(cluster) }
+func (ck *Checker) Fate(cluster string) Fate { return ck.record.Fate(cluster) }
 
 // OrderAny submits a random order at a random host.
-func (t *Truth) OrderAny(r *rand.Rand) {
-	h := t.hosts[r.IntN(len(t.hosts))]
-	name := "vc" + strings.Repeat("x", r.IntN(t.created+1))
+func (ck *Checker) OrderAny(r *rand.Rand) {
+	h := ck.hosts[r.IntN(len(ck.hosts))]
+	name := "vc" + strings.Repeat("x", r.IntN(ck.created+1))
 	o := virtual.Order{Kind: []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderScale, virtual.OrderDelete}[r.IntN(4)], Names: name, Count: r.IntN(5)}
-	if t.created == 0 || t.created < 12 && r.IntN(2) == 0 {
+	if ck.created == 0 || ck.created < 12 && r.IntN(2) == 0 {
 		o = virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
-			Name: "vc" + strings.Repeat("x", t.created), Count: 1 + r.IntN(4), Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
+			Name: "vc" + strings.Repeat("x", ck.created), Count: 1 + r.IntN(4), Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
 		}}
 		name = o.Spec.Name
-		t.created++
+		ck.created++
 	}
 	// Migrate instead. This draws no random number, so that existing seeds keep their runs.
-	if t.ids%5 == 4 && t.created > 0 && !t.LocalDisks {
-		o = virtual.Order{Kind: virtual.OrderMove, Names: name + "1", To: t.hosts[int(t.ids)%len(t.hosts)].Name}
+	if ck.ids%5 == 4 && ck.created > 0 && !ck.LocalDisks {
+		o = virtual.Order{Kind: virtual.OrderMove, Names: name + "1", To: ck.hosts[int(ck.ids)%len(ck.hosts)].Name}
 	}
-	t.Order(h, name, o)
+	ck.Order(h, name, o)
 }
 
 // Create submits a command at the host that creates a cluster of small VMs.
-func (t *Truth) Create(h *Host, name string, count int, hosts string) {
-	t.Order(h, name, virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts}})
+func (ck *Checker) Create(h *Host, name string, count int, hosts string) {
+	ck.Order(h, name, virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts}})
 }
 
 // Order submits an order at the host, if its daemon is running.
-func (t *Truth) Order(h *Host, cluster string, o virtual.Order) {
-	if !h.Takes() {
+func (ck *Checker) Order(h *Host, cluster string, o virtual.Order) {
+	if !h.HasDaemon() {
 		return
 	}
-	t.ids++
-	t.clusterOf[t.ids] = cluster
+	ck.ids++
+	ck.clusterOf[ck.ids] = cluster
 	if fateAfter(o.Kind) != Unclear {
-		t.record.Ordered(cluster)
+		ck.record.AddCommand(cluster)
 	}
-	t.Tell(h.ID, "order %d: %s %s%s", t.ids, o.Kind, cluster, o.Host)
-	h.Give(control.VirtualOrder{ID: t.ids<<4 | uint64(fateAfter(o.Kind)), Order: &o})
+	ck.Trace(h.ID, "order %d: %s %s%s", ck.ids, o.Kind, cluster, o.Host)
+	h.Submit(control.VirtualOrder{ID: ck.ids<<4 | uint64(fateAfter(o.Kind)), Order: &o})
 }
 
 // fateAfter returns the fate that an order of kind k gives its cluster, or Unclear if it neither creates nor deletes
@@ -238,7 +238,7 @@ func (t *Truth) Order(h *Host, cluster string, o virtual.Order) {
 func fateAfter(k virtual.OrderKind) Fate {
 	switch k {
 	case virtual.OrderCreate:
-		return There
+		return Exists
 	case virtual.OrderDelete:
 		return Deleted
 	}
@@ -246,20 +246,20 @@ func fateAfter(k virtual.OrderKind) Fate {
 }
 
 // Ordered records the outcome of an order.
-func (t *Truth) Ordered(h *Host, o control.VirtualOutcome) {
-	t.Tell(h.ID, "order %d: %q", o.ID>>4, o.Why)
+func (ck *Checker) OrderCompleted(h *Host, o control.VirtualOutcome) {
+	ck.Trace(h.ID, "order %d: %q", o.ID>>4, o.Why)
 	if o.Why != "" {
-		t.Refused = o.Why
+		ck.Refused = o.Why
 	}
 	if is := Fate(o.ID & 15); o.Why == "" && is != Unclear {
-		t.record.Confirmed(t.clusterOf[o.ID>>4], is)
+		ck.record.AddOutcome(ck.clusterOf[o.ID>>4], is)
 	}
 }
 
 // Kept checks that a host of a healthy cluster reflects all confirmed commands (V3).
-func (t *Truth) Kept(h *Host) {
-	if violation := t.record.findLostCommand(cmp.Or(h.table, new(virtual.Table))); violation != "" {
-		t.Fail("V3", "%s: %s", h.Name, violation)
+func (ck *Checker) CheckConfirmed(h *Host) {
+	if violation := ck.record.findLostCommand(cmp.Or(h.table, new(virtual.Table))); violation != "" {
+		ck.Fail("V3", "%s: %s", h.Name, violation)
 	}
 }
 

@@ -40,4 +40,4 @@ func runsWithDisk(t *virtual.Table, name string, m *virtual.Machine) bool {
 }
 
 // Abandoned is Record.Abandoned for the epochs that the hosts have shown.
-func (t *Truth) Abandoned(k Epoch) (Epoch, string) { return t.record.Abandoned(k) }
+func (ck *Checker) Abandoned(k Epoch) (Epoch, string) { return ck.record.Abandoned(k) }

@@ -47,7 +47,7 @@ type Fate uint8
 // These are the possible fates.
 const (
 	Unclear Fate = iota // Unclear means that the outcome of the latest command is unknown.
-	There
+	Exists
 	Deleted
 	Disputed // Disputed means that two commands overlapped, so their order is unknown.
 )
@@ -73,7 +73,7 @@ func (r *Record) Fate(cluster string) Fate {
 }
 
 // Ordered records that a command to create or delete the cluster was submitted.
-func (r *Record) Ordered(cluster string) {
+func (r *Record) AddCommand(cluster string) {
 	for i := range r.fates {
 		if f := &r.fates[i]; f.cluster == cluster {
 			if f.is == Unclear || f.is == Disputed {
@@ -88,7 +88,7 @@ func (r *Record) Ordered(cluster string) {
 }
 
 // Confirmed records the outcome of such a command.
-func (r *Record) Confirmed(cluster string, is Fate) {
+func (r *Record) AddOutcome(cluster string, is Fate) {
 	for i := range r.fates {
 		if f := &r.fates[i]; f.cluster == cluster && f.is != Disputed {
 			f.is = is
@@ -102,7 +102,7 @@ func (r *Record) Confirmed(cluster string, is Fate) {
 //   - V2, if other hosts showed a different table for the epoch, or if a VM leaves a host that is still a member.
 //   - V3, if the table contradicts a confirmed command.
 //   - V5, if a VM's disk is attributed to a host that never ran the VM.
-func (r *Record) Shown(k Epoch, groups []*view.Group, table *virtual.Table) (guarantee, violation string) {
+func (r *Record) AddPlacement(k Epoch, groups []*view.Group, table *virtual.Table) (guarantee, violation string) {
 	at, known := slices.BinarySearchFunc(r.shown, k, func(e epoch, k Epoch) int { return e.compare(k) })
 	if known {
 		if e := &r.shown[at]; e.table != table && e.hash != table.Hash() {
@@ -130,7 +130,7 @@ func (r *Record) Shown(k Epoch, groups []*view.Group, table *virtual.Table) (gua
 }
 
 // Runs records that a host has reported running a VM.
-func (r *Record) Runs(machine uint64, host string) {
+func (r *Record) addDisk(machine uint64, host string) {
 	if d := (disk{machine, host}); !slices.Contains(r.disks, d) {
 		r.disks = append(r.disks, d)
 	}
@@ -150,7 +150,7 @@ func (r *Record) findLostDisk(table *virtual.Table) string {
 			if first := slices.IndexFunc(r.disks, func(d disk) bool { return d.machine == m.ID }); first >= 0 {
 				return fmt.Sprintf("the table has the disk of %s on %s, which never ran it, instead of on %s", c.MachineName(m), at, r.disks[first].host)
 			}
-			r.Runs(m.ID, at)
+			r.addDisk(m.ID, at)
 		}
 	}
 	return ""
@@ -159,8 +159,8 @@ func (r *Record) findLostDisk(table *virtual.Table) string {
 // findLostCommand describes a confirmed command that the table contradicts. It returns "" if there is none.
 func (r *Record) findLostCommand(table *virtual.Table) string {
 	for _, f := range r.fates {
-		if (f.is == There || f.is == Deleted) && (table.Cluster(f.cluster) != nil) != (f.is == There) {
-			return fmt.Sprintf("virtual cluster %s exists: %v, but the opposite was confirmed", f.cluster, f.is != There)
+		if (f.is == Exists || f.is == Deleted) && (table.Cluster(f.cluster) != nil) != (f.is == Exists) {
+			return fmt.Sprintf("virtual cluster %s exists: %v, but the opposite was confirmed", f.cluster, f.is != Exists)
 		}
 	}
 	return ""

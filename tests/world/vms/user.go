@@ -21,7 +21,7 @@ type User struct {
 }
 
 // May reports whether the user can submit a command now.
-func (u *User) May() bool { return u.Orders > 0 && !u.waiting }
+func (u *User) CanSubmit() bool { return u.Orders > 0 && !u.waiting }
 
 // Order returns the user's next command and the cluster that it is about. Each user must pass a different host number.
 func (u *User) Order(host int) (control.VirtualOrder, string) {
@@ -47,7 +47,7 @@ func (u *User) cluster(host int) string {
 }
 
 // Hears passes the outcome of its command to the user. It returns the cluster and its resulting fate.
-func (u *User) Hears(host int, o control.VirtualOutcome) (cluster string, is Fate) {
+func (u *User) HandleOutcome(host int, o control.VirtualOutcome) (cluster string, is Fate) {
 	u.waiting = false
 	switch {
 	case o.Why != "":
@@ -58,11 +58,11 @@ func (u *User) Hears(host int, o control.VirtualOutcome) (cluster string, is Fat
 		return u.cluster(host), Deleted
 	}
 	u.exists = true
-	return u.cluster(host), There
+	return u.cluster(host), Exists
 }
 
 // Forsaken makes the user abandon its pending command, because the daemon has exited.
-func (u *User) Forsaken() {
+func (u *User) AbandonCommand() {
 	if u.waiting {
 		u.waiting, u.exists = false, false
 	}
