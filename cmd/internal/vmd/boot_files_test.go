@@ -31,7 +31,7 @@ func TestExistingDiskIsKept(t *testing.T) {
 	for _, step := range []struct {
 		path, had string
 		stays     bool
-	}{{c.Image, "an image of one sector", false}, {disk, "what the machine wrote", true}, {disk, "", false}} {
+	}{{c.Image, "an image of one sector", false}, {disk, "what the VM wrote", true}, {disk, "", false}} {
 		text := make([]byte, 512*min(1, len(step.had)))
 		copy(text, step.had)
 		must.Do(t, os.WriteFile(step.path, text, 0o600))

@@ -44,10 +44,10 @@ type Checker struct {
 type Host struct {
 	ID   int
 	Name string
-	// Takes reports whether the host has a running daemon that accepts orders.
+	// HasDaemon reports whether the host has a running daemon that accepts orders.
 	HasDaemon func() bool
-	Submit    func(control.VirtualOrder) // Give passes an order to that daemon.
-	// Holds returns the host's level-0 register and its current time. The register is nil if the host is powered off.
+	Submit    func(control.VirtualOrder) // Submit passes an order to that daemon.
+	// Register returns the host's level-0 register and its current time. The register is nil if the host is powered off.
 	Register func() (*control.Register, control.Time)
 
 	table *virtual.Table
@@ -112,7 +112,7 @@ func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual
 // Table returns the table that the host received last, or nil.
 func (h *Host) Table() *virtual.Table { return h.table }
 
-// Ends stops all VMs of a host that has lost power.
+// PowerOff stops all VMs of a host that has lost power.
 func (h *Host) PowerOff() {
 	h.table = nil
 	clear(h.transferred)
@@ -245,7 +245,7 @@ func fateAfter(k virtual.OrderKind) Fate {
 	return Unclear
 }
 
-// Ordered records the outcome of an order.
+// OrderCompleted records the outcome of an order.
 func (ck *Checker) OrderCompleted(h *Host, o control.VirtualOutcome) {
 	ck.Trace(h.ID, "order %d: %q", o.ID>>4, o.Why)
 	if o.Why != "" {
@@ -256,7 +256,7 @@ func (ck *Checker) OrderCompleted(h *Host, o control.VirtualOutcome) {
 	}
 }
 
-// Kept checks that a host of a healthy cluster reflects all confirmed commands (V3).
+// CheckConfirmed checks that a host of a healthy cluster reflects all confirmed commands (V3).
 func (ck *Checker) CheckConfirmed(h *Host) {
 	if violation := ck.record.findLostCommand(cmp.Or(h.table, new(virtual.Table))); violation != "" {
 		ck.Fail("V3", "%s: %s", h.Name, violation)

@@ -72,7 +72,7 @@ func (r *Record) Fate(cluster string) Fate {
 	return Unclear
 }
 
-// Ordered records that a command to create or delete the cluster was submitted.
+// AddCommand records that a command to create or delete the cluster was submitted.
 func (r *Record) AddCommand(cluster string) {
 	for i := range r.fates {
 		if f := &r.fates[i]; f.cluster == cluster {
@@ -87,7 +87,7 @@ func (r *Record) AddCommand(cluster string) {
 	r.fates = append(r.fates, fate{cluster, Unclear})
 }
 
-// Confirmed records the outcome of such a command.
+// AddOutcome records the outcome of such a command.
 func (r *Record) AddOutcome(cluster string, is Fate) {
 	for i := range r.fates {
 		if f := &r.fates[i]; f.cluster == cluster && f.is != Disputed {
@@ -96,7 +96,7 @@ func (r *Record) AddOutcome(cluster string, is Fate) {
 	}
 }
 
-// Shown records the placement that a host shows for an epoch with the given level-0 groups. If that violates a
+// AddPlacement records the placement that a host shows for an epoch with the given level-0 groups. If that violates a
 // guarantee, it returns the guarantee and a description:
 //
 //   - V2, if other hosts showed a different table for the epoch, or if a VM leaves a host that is still a member.
@@ -129,7 +129,7 @@ func (r *Record) AddPlacement(k Epoch, groups []*view.Group, table *virtual.Tabl
 	return "", ""
 }
 
-// Runs records that a host has reported running a VM.
+// addDisk records that a host has reported running a VM.
 func (r *Record) addDisk(machine uint64, host string) {
 	if d := (disk{machine, host}); !slices.Contains(r.disks, d) {
 		r.disks = append(r.disks, d)

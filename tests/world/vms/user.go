@@ -20,7 +20,7 @@ type User struct {
 	exists  bool   // exists is set if the latest cluster is known to exist.
 }
 
-// May reports whether the user can submit a command now.
+// CanSubmit reports whether the user can submit a command now.
 func (u *User) CanSubmit() bool { return u.Orders > 0 && !u.waiting }
 
 // Order returns the user's next command and the cluster that it is about. Each user must pass a different host number.
@@ -46,7 +46,7 @@ func (u *User) cluster(host int) string {
 	return "vc" + string(rune('a'+host)) + strings.Repeat("x", int(u.created))
 }
 
-// Hears passes the outcome of its command to the user. It returns the cluster and its resulting fate.
+// HandleOutcome passes the outcome of its command to the user. It returns the cluster and its resulting fate.
 func (u *User) HandleOutcome(host int, o control.VirtualOutcome) (cluster string, is Fate) {
 	u.waiting = false
 	switch {
@@ -61,7 +61,7 @@ func (u *User) HandleOutcome(host int, o control.VirtualOutcome) (cluster string
 	return u.cluster(host), Exists
 }
 
-// Forsaken makes the user abandon its pending command, because the daemon has exited.
+// AbandonCommand makes the user abandon its pending command, because the daemon has exited.
 func (u *User) AbandonCommand() {
 	if u.waiting {
 		u.waiting, u.exists = false, false
