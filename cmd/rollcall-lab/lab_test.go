@@ -77,7 +77,7 @@ func TestDownRemovesOneLab(t *testing.T) {
 		root := command(&out)
 		root.SetArgs(step.args)
 		if err := root.ExecuteContext(t.Context()); err != nil || !strings.HasPrefix(out.String(), step.output) {
-			t.Errorf("%v: %v, said %q", step.args, err, &out)
+			t.Errorf("%v: %v, output %q", step.args, err, &out)
 		}
 		if labs := existing(); slices.Contains(labs, step.gone) || !slices.Contains(labs, step.left) {
 			t.Errorf("after %v, the labs are %v", step.args, labs)

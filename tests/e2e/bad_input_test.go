@@ -49,7 +49,7 @@ func badConfigs(t T, r *rig) {
 		return strings.Replace(string(good), old, by, 1)
 	}
 	for name, tc := range map[string]struct{ text, want string }{
-		"unknown key":         {"colour = \"red\"\n" + string(good), "colour"},
+		"unknown key":         {"color = \"red\"\n" + string(good), "color"},
 		"invalid interval":    {swap(`interval    = "10ms"`, `interval    = "-3ms"`), "interval"},
 		"invalid rounds":      {swap(`rounds      = 5`, `rounds      = 5000`), "rounds"},
 		"duplicate node":      {swap(`nodes       = "n[`, `nodes       = "n02,n[`), "n02"},

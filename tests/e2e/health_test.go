@@ -113,11 +113,11 @@ func TestHangingDisksAreReported(t *testing.T) {
 	r.must(r.Kill(victim))
 	r.agreed(r.without(victim)...)
 	r.must(r.Boot(victim))
-	r.eventually(r.named(victim), "it says that it waits for a disk", func(d *publish.StatusDocument) bool {
+	r.eventually(r.named(victim), "the node reports that the leader waits for a disk", func(d *publish.StatusDocument) bool {
 		return d.AwaitingCode == "leader" && strings.Contains(d.Awaiting, "disk")
 	})
 	for _, name := range founders {
-		r.eventually(r.named(name), "it awaits its disk", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "disk" })
+		r.eventually(r.named(name), "the founder waits for its disk", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "disk" })
 		if out, code := r.rollcall(r.named(name), "check"); code == 0 || !strings.Contains(out, "its disk") {
 			t.Errorf("the disk of %s hangs, but check exits with %d: %s", name, code, out)
 		}
@@ -160,7 +160,7 @@ func testDuplicateClusterIsNamed(t T) {
 	before := r.agreed(first...)
 	r.must(r.Start(second...))
 	for _, name := range second {
-		r.eventually(r.named(name), "it names the other cluster", func(d *publish.StatusDocument) bool {
+		r.eventually(r.named(name), "the node names the other cluster", func(d *publish.StatusDocument) bool {
 			return d.AwaitingCode == "duplicate_cluster" && strings.Contains(d.Awaiting, r.Options().Lab)
 		})
 	}

@@ -20,15 +20,15 @@ type T interface {
 	Parallel()
 }
 
-// recorder records the stalls of this machine while the tests run. It is nil if no cluster can be built.
+// recorder records the stalls of this host while the tests run. It is nil if no cluster can be built.
 var recorder *stalls.Recorder
 
 // attemptsMax is how often retryOnStall runs a test at most.
 const attemptsMax = 4
 
-// retryOnStall wraps a test whose checks assume that this machine keeps running, such as a check that a removal took
+// retryOnStall wraps a test whose checks assume that this host keeps running, such as a check that a removal took
 // one round or that the leader stayed the same. The test is run again only if it failed and the stall recorder shows
-// that a CPU of this machine had stalled for a whole interval of the test's cluster before the failure. Every other
+// that a CPU of this host had stalled for a whole interval of the test's cluster before the failure. Every other
 // failure is final, and so is the failure of the last attempt.
 func retryOnStall(test func(T)) func(*testing.T) {
 	return func(t *testing.T) { retryIfStalled(t, recorder, test) }
@@ -46,7 +46,7 @@ func retryIfStalled(t T, recorder *stalls.Recorder, test func(T)) {
 		if a.interval != 0 {
 			stall = recorder.Worst(a.began, a.failedAt)
 		}
-		report := fmt.Sprintf("attempt %d failed; the longest stall of this machine before that was %v, at an interval of %v:\n%s",
+		report := fmt.Sprintf("attempt %d failed; the longest stall of this host before that was %v, at an interval of %v:\n%s",
 			number, stall, a.interval, strings.Join(a.failures, "\n"))
 		if a.interval == 0 || stall < a.interval || number == attemptsMax {
 			t.Error(report)

@@ -141,7 +141,7 @@ func TestAgree(t *testing.T) {
 		"other epoch":   {states(good, otherEpoch), false},
 		"other member":  {states(good, document(3, "a", "c")), false},
 		"no view yet":   {map[string]NodeState{"a": {View: &good}, "b": {}}, false},
-		"nobody":        {nil, false},
+		"no nodes":      {nil, false},
 	} {
 		if got := Agree(tc.states, []string{"b", "a"}); got != tc.want {
 			t.Errorf("%s: %v", name, got)

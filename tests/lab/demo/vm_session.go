@@ -36,10 +36,10 @@ type vmSession struct {
 // because emulated VMs that bootstrap a cluster together on a few CPUs slow each other down.
 func (h *vmSession) create(ctx context.Context, count int) error {
 	const name = "mpi"
-	order := publish.VirtualOrder{Kind: "create", Spec: &publish.VirtualSpec{
+	request := publish.VirtualOrder{Kind: "create", Spec: &publish.VirtualSpec{
 		Name: name, Count: 1, Kernel: "vmlinuz", Initrd: "node.img", CPUs: 1, Memory: 256 << 20,
 	}}
-	if err := h.client(h.spared).Provide(ctx, order); err != nil {
+	if err := h.client(h.spared).Provide(ctx, request); err != nil {
 		return err
 	}
 	if err := h.until(ctx, "the first VM is running", h.allRun); err != nil {
@@ -316,8 +316,8 @@ func (h *vmSession) pingContinuously(names []string) (stop func(), err error) {
 		echo := []byte{8, 0, 0, 0, 0, 0, 0, 0} // ICMP echo request (RFC 792): type, code, checksum.
 		binary.BigEndian.PutUint16(echo[2:], ^uint16(8<<8))
 		for again := time.NewTicker(period); ; {
-			for _, machine := range to {
-				_, _ = from.WriteTo(echo, machine) // Ignore errors, because the next ping follows shortly.
+			for _, vm := range to {
+				_, _ = from.WriteTo(echo, vm) // Ignore errors, because the next ping follows shortly.
 			}
 			select {
 			case <-over:

@@ -174,7 +174,7 @@ func TestCheckWithoutEvidence(t *testing.T) {
 func TestCheckRequiresCrash(t *testing.T) {
 	r := &result{options: cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}, began: second, stalls: stalls.Recorded()}
 	if r.check(nil); len(r.violations) != 1 {
-		t.Errorf("wrong %q", r.violations)
+		t.Errorf("violations %q", r.violations)
 	}
 }
 

@@ -53,7 +53,7 @@ func (l outages) explain(r *removal, silence time.Duration) bool {
 	})
 }
 
-// verdictLag allows for a busy machine. The timers that could cause a removal after a stall all run for longer.
+// verdictLag allows for a busy host. The timers that could cause a removal after a stall all run for longer.
 const verdictLag = 500 * time.Millisecond
 
 // lastUntilVerdict reports whether the node was unreachable at most lag before a leader decided to remove it.

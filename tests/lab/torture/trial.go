@@ -314,8 +314,8 @@ func (f *trial) events() map[string][]publish.EventDocument {
 // recover undoes all faults and waits until all nodes agree again. The timeout grows with the length of the scenario,
 // because a failed probation can last about as long as the fault did.
 func (f *trial) recover(ctx context.Context) error {
-	patience := waitTimeout + f.plan.During
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("timed out after %v", patience))
+	timeout := waitTimeout + f.plan.During
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %v", timeout))
 	defer cancel()
 	c := f.cluster
 	if err := c.Heal(c.Names()...); err != nil {
