@@ -68,15 +68,3 @@ func all[T any](list *[]T, do func([]T) error) error {
 	*list = nil
 	return nil
 }
-
-// Alone is what a host decides that runs nothing but the node which decided this.
-func (out *Output) Alone() HostOutput {
-	all := HostOutput{
-		Record: out.Record, RecordFirst: out.RecordFirst, Commands: out.Commands, Frames: out.Frames, Messages: out.Messages,
-		Group: out.View, Events: out.Events, Virtual: out.Virtual, Outcomes: out.Outcomes,
-	}
-	if len(out.Rosters) > 0 {
-		all.Rosters = []PlaceRosters{{Rosters: out.Rosters}}
-	}
-	return all
-}

@@ -1,44 +1,50 @@
 // Package control decides who is in a group, and so in the cluster. It is pure: no goroutine, clock, socket, file,
 // logger, random source or map iteration. The daemon and the simulators drive the same code.
 //
-// # The parts
+// # Packages
 //
-// Package rules is what the kernel program and Go share. A Register is what a member remembers of its group, a Tally
-// what a leader has heard from the others. Both live where frames are served: in the kernel, or in memory on the socket
-// plane (rules.Kernel) and in the simulators. Rounds go on there by themselves.
+// This package is the public API. The implementation is below internal, and each package there imports only packages
+// that come before it in this list.
 //
-// A Node is one host's part in one group. It is woken when a view has to change, looks at its register and tally, and
-// says what to do next: in a healthy group neither leader nor member has a reason to run but housekeeping. A Host
-// drives the nodes of one host, and joins groups to a cluster.
+// Shared data:
 //
-// A node's way through a step is in node.go: Node.Step takes an order and a message, does what the node's role asks for
-// (absent, follow, campaign or leadGroup), orders beats, and installs what was decided. The Node alone changes its
-// role. Its parts have state of their own, and see of the node only the member that they are given:
+//   - rules (not internal): the acceptor (Register) and the vote count (Tally), which the kernel runs too.
+//   - record: what a founder keeps on disk.
+//   - protocol: messages, configuration and events, and the table that dispatches messages.
+//   - groupstate: what a group has decided, and how that is composed and encoded.
+//   - member: the state that a node has in every role.
 //
-//	member      what a node is, whatever its role: configuration, register, clock, rosters, what is to be done
-//	keeper      the record of who votes, which founders have on disk
-//	departed    who was a member, and why it may not come back
-//	joining     whom to ask to be let in, and what they said
-//	relaying    in a large cluster: which node of the group speaks for those that wait
-//	watch       the silence of a leader
-//	candidacy   promises
-//	leadership  the view and the next one. In layers, of which each knows those below: it judges the members; an admitter
-//	            lets nodes in; a scheduler finds hosts for virtual machines; a proposer has views decided
-//	founding    how a life of the cluster begins: what founders said, and their votes
-//	branch      above level 0: what the groups below decided
+// Consensus in a single group:
 //
-// A host's way is in host.go: Host.Step routes a message, has each node take its step, and then looks after the groups
-// that it leads. Its parts see of it only the places that they are given:
+//   - consensus: elections and proposals.
+//   - quarantine: former members, probation and quarantine.
+//   - join: how a node asks to join.
+//   - placement: which host runs which VM.
+//   - admission: how a leader decides on a join.
+//   - leader: how a leader detects failures and removes members.
 //
-//	places          its nodes and registers, the message to itself that is next, what is to be done
-//	content         brings what groups decided to where it is needed, and shows the epoch
-//	representation  the slot above of a group that the host leads
-//	orphans         who asks for a group that has no leader, and is to form it
-//	invitations     to free seats
-//	visits          whether the members of a group are well whose leader fell silent
-//	witnessCheck    whether the leader of a group of two reaches other groups while its partner is silent
+// Bootstrap and recovery:
 //
-// README.md follows a node that joins through all of these.
+//   - bootstrap: when founders may start or restart the cluster. It sees its node only through an interface.
+//
+// The two state machines:
+//
+//   - node: one participant in one group. It switches between the roles and connects all of the above.
+//   - hierarchy: the nodes of one host, and the links between groups. It uses nodes only through node.Handle.
+//
+// Heartbeats and their replies need no step. A node runs only when a view must change, when a message arrives, and for
+// occasional housekeeping.
+//
+// # The path of a join
+//
+//  1. A node without a register sends MessageJoin (join.Joiner.Ask).
+//  2. The receiving host routes the request to its node for that group, or redirects it (hierarchy.Host.RouteJoin).
+//  3. A follower redirects the request to its leader (node.Node.HandleJoin).
+//  4. The leader decides on the request and queues the node (admission.Admitter.Admit).
+//  5. The leader assigns a slot and distributes the new roster (admission.Admitter.Advance).
+//  6. The joining node takes its slot and confirms the roster (node.Node.HandleRoster).
+//  7. Once a quorum holds the roster, the leader proposes the next view (consensus.Proposer.Propose).
+//  8. Every member installs the view when a heartbeat reports that it is decided (internal/node/install.go).
 //
 // # Words
 //
@@ -137,7 +143,7 @@
 //   - V2 One placement: equal (instance, epoch) means an equal answer to who runs what, and a machine is elsewhere only
 //     when its host is gone, or has handed it over.
 //   - V3 An order that was confirmed is not lost: a quorum holds the table that has it, and a majority of the founders
-//     has it on disk. A copy of an order that comes late counts no more (leader_virtual.go).
+//     has it on disk. A copy of an order that comes late counts no more (package placement).
 //   - V4 Frozen, not dead: while its host vouches for it, a machine that is paused stays in the view of its own virtual
 //     cluster. It has no vote and no lease there (rules.Tally), and whoever leads next may be elected without it. When
 //     it goes on, its clock may have stood still. Until any lease has ended by that clock too, its host lets only its
@@ -148,17 +154,17 @@
 //     back to the host. Afterwards rollcall-vmd retains the disk for a configured time.
 //   - V6 Grace period: if Config.VirtualLocalDisks is set, a VM with a disk that loses its host is assigned to another
 //     host only after its own has been out of the view for Config.VirtualGrace, and not while that host is under
-//     network maintenance (leader_absences.go). An operator can end the wait with virtual.OrderMove.
+//     network maintenance (package placement). An operator can end the wait with virtual.OrderMove.
 //
 // # How a cluster comes back
 //
 // A register is memory, and its votes end with its host's power. Founders have disks. So a view is decided, and
 // leases are kept, by a quorum of its members and one of its anchor: the newest view that the leader knows to be on
-// the disks of most founders (leader.go). No view waits for a disk; while most founders are away the group
+// the disks of most founders (see consensus). No view waits for a disk; while most founders are away the group
 // shrinks as far as half of the anchor. Only who leaves by order may leave less: the rest waits until founders, those
 // that left among them, have written that down.
 //
-// When too many registers are lost for a quorum, founders have the top level begin again (found.go, found_again.go):
+// When too many registers are lost for a quorum, founders have the top level begin again (package bootstrap):
 // most of them vote for the next generation and, for the newest view on record and its anchor, so many members give
 // it up that the rest is no quorum. So the last generation can not go on anywhere, whoever was cut off. Members that
 // still have a register keep slot and incarnation, and groups below keep their leaders. Where no register is left,

@@ -24,7 +24,7 @@ type shape struct {
 // In a single group, two missed rounds remove a member, so that a removal takes few events.
 var (
 	singleGroup = newShape(0, 2, 20*interval, []int{0, 1, 2, 3, 4, 5, 6, 7},
-		"places.deadline", "member.deadline", "member.branch", "Node.claims", "joining.invited")
+		"places.deadline", "State.NextStepAt", "State.Children", "Node.claims", "Joiner.Invited")
 	multiGroup = newShape(1, 4, 50*interval, []int{0, 1, 2, 3, 248, 249, 250, 251, 252, 253, 254, 255},
 		"namedTable.Table", "namedTable.encoded")
 )
@@ -38,11 +38,15 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 	s.copied = memory.Rules{
 		Ignore: append(ignore,
 			"places.cfg", "places.now", "places.in", "places.out", "places.empty",
-			"member.cfg", "member.now", "member.reg", "member.tally", "Node.wake", "member.out", "member.upper", "member.read",
-			"member.briefing", // This field is set again before each step.
-			"candidacy.why"),
+			"State.Cfg", "State.Now", "State.Reg", "State.Tally", "Node.wake", "State.Out", "State.Upper", "State.read",
+			"State.Briefing", // This field is set again before each step.
+			"Candidate.Reason"),
 		Slots: slots,
-		Deep:  []string{"places", "Node", "member", "branch", "doors", "knocking"},
+		Deep:  []string{"Host", "places", "Handle", "Node", "State", "Children", "doors", "knocking"},
+		Interior: []string{
+			"RecordKeeper.node", "Proposer.Failures", "Leader.scheduler", "Scheduler.proposer", "Scheduler.local",
+			"Admitter.proposer", "Admitter.failures", "Admitter.scheduler", "Admitter.gone",
+		},
 	}
 	s.rules = s.copied
 	s.rules.Ignore = append([]string{"places.branches"}, s.copied.Ignore...) // The nodes already refer to these.

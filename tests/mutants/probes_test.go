@@ -4,12 +4,12 @@ package mutants
 var probes = []mutant{
 	{
 		name:    "a group is removed although the root could not probe it",
-		patches: []patch{{"leader_above.go", "(k.electableSince != 0 || k.blind)", "k.electableSince != 0"}},
+		patches: []patch{{"internal/leader/child_groups.go", "k.ElectableSince != 0 || k.Blind", "k.ElectableSince != 0"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 	{
 		name:    "a round of probes counts although no witness answered",
-		patches: []patch{{"host_knock.go", "	case k.heard:\n", "	case k.at != 0:\n"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "	case k.heard:\n", "	case k.at != 0:\n"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 }

@@ -4,62 +4,62 @@ package mutants
 var quarantines = []mutant{
 	{
 		name:    "nodes that fail in one view are counted",
-		patches: []patch{{"node_shared_failures.go", `return together || alone == "", earlier`, "return together, earlier"}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", `return together || alone == "", earlier`, "return together, earlier"}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "the first of several ports to fail is counted",
-		patches: []patch{{"node_shared_failures.go", "together, earlier = true, s.lastFailed", "together = true"}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", "together, earlier = true, s.lastFailed", "together = true"}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "a port that fails just before its switch is counted",
-		patches: []patch{{"node_shared_failures.go", "return s.lastFailed\n", "return \"\"\n"}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", "return s.lastFailed\n", "return \"\"\n"}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "a port that returns late is counted",
-		patches: []patch{{"node_shared_failures.go", " || s.interruption.explains(n, name)", ""}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", " || s.interruption.explains(n, name)", ""}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "a leader ignores a short stall",
-		patches: []patch{{"node_shared_failures.go", " || leaderWasInterrupted(n)", ""}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", " || leaderWasInterrupted(n)", ""}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "a leader ignores the end of its lease",
-		patches: []patch{{"node_shared_failures.go", "(unanswered || n.now", "(false && unanswered || n.now"}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", "(unanswered || n.Now", "(false && unanswered || n.Now"}},
 		check:   "sim TestSwitchStallsQuarantineNoNode", breaks: "G13",
 	},
 	{
 		name:    "a leader whose port returns late is counted",
-		patches: []patch{{"node_shared_failures.go", " || i.isLong(n)", ""}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", " || i.isLong(n)", ""}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "a leader is excused by the interruption that it causes",
-		patches: []patch{{"node_shared_failures.go", "(name != i.leader ||", "(true ||"}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", "(name != i.leader ||", "(true ||"}},
 		check:   "../control TestFlappingNodeIsQuarantined", breaks: "G13",
 	},
 	{
 		name:    "an interruption excuses all later failures",
-		patches: []patch{{"node_shared_failures.go", " && n.now.Since(i.until) <= aftermath(&n.reg)", ""}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", " && n.Now.Since(i.until) <= aftermath(&n.Reg)", ""}},
 		check:   "../control TestFlappingNodeIsQuarantined", breaks: "G13",
 	},
 	{
 		name:    "nodes that flap by turns excuse each other",
-		patches: []patch{{"node_shared_failures.go", " && n.now.Since(s.lastFailedAt) <= togetherWithin(&n.reg)", ""}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", " && n.Now.Since(s.lastFailedAt) <= togetherWithin(&n.Reg)", ""}},
 		check:   "../control TestIndependentFlappersAreQuarantined", breaks: "G13",
 	},
 	{
 		name:    "announced failures are counted",
-		patches: []patch{{"node_shared_failures.go", "n.cfg.announced.down[name] || n.cfg", "n.cfg.announced.down[name] && n.cfg"}},
-		check:   "../control TestAnnouncedFailuresAreNotCounted", breaks: "G13",
+		patches: []patch{{"internal/quarantine/shared_failures.go", "n.Cfg.Announced.Down[name] || n.Cfg", "n.Cfg.Announced.Down[name] && n.Cfg"}},
+		check:   "../control/internal/hierarchy TestAnnouncedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
 		name:    "a stall during probation is punished like a bad link",
-		patches: []patch{{"leader_admit.go", "if failed < quickRetries {", "if failed += quickRetries; false {"}},
+		patches: []patch{{"internal/quarantine/probation.go", "if failed < quickRetries {", "if failed += quickRetries; false {"}},
 		check:   "../control TestStallDuringProbationKeepsNobodyOut", breaks: "G13",
 	},
 }

@@ -18,9 +18,9 @@ var mutants = []mutant{
 	},
 	{
 		name: "no old quorum: a candidate is elected without one",
-		patches: []patch{{"node.go",
-			"n.decides(promises, a.New) && (known && !n.founded() || n.decides(promises, a.Old))",
-			"n.decides(promises, a.New)"}},
+		patches: []patch{{"internal/node/election.go",
+			"n.IsQuorum(promises, a.New) && (known && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
+			"n.IsQuorum(promises, a.New)"}},
 		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", from: "2500", seeds: "20000",
 	},
 	{
@@ -33,12 +33,9 @@ var mutants = []mutant{
 	{
 		name: "fused prepare-and-accept: a prepare carries a view, which is accepted with the promise",
 		patches: []patch{
-			{"candidate.go",
-				"f := Frame{Kind: KindPrepare, To: ToAll, Ballot: c.ballot, Round: uint64(c.prepares + 1)}",
-				`f := Frame{Kind: KindPrepare, To: ToAll, Ballot: c.ballot, Round: uint64(c.prepares + 1)}
-	if a := n.reg.Accepted; true {
-		f.Ask = Ask{Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, New: a.New, Old: a.Old}
-	}`},
+			{"internal/consensus/candidate.go",
+				"f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}",
+				"f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}\n\tif a := n.Reg.Accepted; true {\n\t\tf.Ask = rules.Ask{Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, New: a.New, Old: a.Old}\n\t}"},
 			{"rules/register.go",
 				"	r.reply(now, f, KindPromise)\n	return o",
 				`	a, b := f.Ask, f.Ballot
@@ -56,7 +53,7 @@ var mutants = []mutant{
 			{"rules/tally.go",
 				"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",
 				"	byRail"},
-			{"join.go", "n.reg.State == RegisterMember && n.givenAway(m.Roster)", "false"},
+			{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.givenAway(m.Roster)", "false"},
 		},
 		check: "sim TestReassignedSlotIgnoresOldHolder", breaks: "G1 at ",
 	},
@@ -115,22 +112,22 @@ var mutants = []mutant{
 	},
 	{
 		name:    "the next in rank outbids who was just promised to lead",
-		patches: []patch{{"follower.go", "n.watch.heedCandidate(n.member)", "_ = n.watch.heedCandidate"}},
-		check:   "../control TestNextInRankWaits", breaks: "it outbids who was promised to lead",
+		patches: []patch{{"internal/node/election.go", "n.Follower.DeferToCandidate(n.State)", "_ = n.Follower.DeferToCandidate"}},
+		check:   "../control/internal/node TestNextInRankWaits", breaks: "it outbids who was promised to lead",
 	},
 	{
 		name:    "a deputy that woke late probes late ever after",
-		patches: []patch{{"follower.go", "n.now.Add(i - n.now.Since(w.since)%i)", "n.now.Add(i)"}},
-		check:   "../control TestDeputiesProbeOnTheBeat", breaks: "will again after",
+		patches: []patch{{"internal/consensus/follower.go", "n.Now.Add(i - n.Now.Since(w.Since)%i)", "n.Now.Add(i)"}},
+		check:   "../control/internal/node TestDeputiesProbeOnTheBeat", breaks: "will again after",
 	},
 	{
 		name:    "who asked under a leader before has to ask around",
-		patches: []patch{{"node_claims.go", "c.under != n.reg.BeatBallot && leader", "false && leader"}},
-		check:   "../control TestClaimsArePassedOn", breaks: "under ballot 1.2.250 it tells []",
+		patches: []patch{{"internal/node/child_groups.go", "c.LeaderBallot != n.Reg.BeatBallot && leader", "false && leader"}},
+		check:   "../control/internal/node TestClaimsArePassedOn", breaks: "under ballot 1.2.250 it tells []",
 	},
 	{
 		name:    "the root hears by echoes alone who is gone from a group",
-		patches: []patch{{"host_represent.go", "h.cfg.Interval < messageTakes", "h.cfg.Interval > 0"}},
+		patches: []patch{{"internal/hierarchy/representative.go", "h.cfg.Interval < protocol.MessageLatency", "h.cfg.Interval > 0"}},
 		check:   "sim TestMemberCrash", breaks: "the view reached all nodes after",
 	},
 	{
@@ -140,7 +137,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "whose daemon is silent is removed while its lease runs",
-		patches: []patch{{"leader_detect.go", "if w.since[s] == 0 || !l.leaseEnded(n, w.since[s]) {", "if false {"}},
+		patches: []patch{{"internal/leader/detect.go", "if w.since[s] == 0 || !l.Proposer.HasLeaseEnded(n, w.since[s]) {", "if false {"}},
 		check:   "sim", breaks: "G4", seeds: "2000",
 	},
 	// k rounds are so long that the waits for leases are seldom what holds a removal up. These
@@ -159,9 +156,9 @@ var mutants = []mutant{
 	},
 	{
 		name: "a removal at once after a hand-over, where a single missed round accuses",
-		patches: append([]patch{{"candidate.go",
-			"	if c.prior != 0 {\n		n.lead.calmUntil",
-			"	if false {\n		n.lead.calmUntil"}}, eager...),
+		patches: append([]patch{{"internal/node/election.go",
+			"\tif c.Prior != 0 {\n\t\tn.Leader.Proposer.NoRemovalUntil",
+			"\tif false {\n\t\tn.Leader.Proposer.NoRemovalUntil"}}, eager...),
 		check: "sim", breaks: "G4", from: "120", seeds: "5000",
 	},
 	{
@@ -180,7 +177,7 @@ var mutants = []mutant{
 		name: "a leader beats on without a quorum",
 		patches: []patch{
 			{"rules/round.go", "if s.Lost || !t.mayBeat(now, r) {", "if !t.mayBeat(now, r) {"},
-			{"node.go", "if !s.Lost {", "if true {"},
+			{"internal/node/lead.go", "if !s.Lost {", "if true {"},
 		},
 		check: "sim TestDeafLeaderStopsHeartbeats", breaks: "timed out waiting until leadership moves",
 	},
@@ -201,8 +198,8 @@ var mutants = []mutant{
 	{
 		name: "the accused are removed though they answered the next leader",
 		patches: []patch{
-			{"follower.go", "h.EchoAt == 0 && h.AnswerAt <= n.reg.BeatAt", "h != nil"},
-			{"leader_detect.go", "	if l.heardFrom(n, slot) {\n		l.missedBefore[slot] = 0", "	if l.heardFrom(n, slot) && !l.accused.Has(slot) {\n		l.missedBefore[slot] = 0"},
+			{"internal/member/succession.go", "h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt", "h != nil"},
+			{"internal/leader/detect.go", "\tif l.Proposer.HasHeardFrom(n, slot) {\n\t\tl.Failures.MissedBefore[slot] = 0", "\tif l.Proposer.HasHeardFrom(n, slot) && !l.Failures.Accused.Has(slot) {\n\t\tl.Failures.MissedBefore[slot] = 0"},
 		},
 		check: "sim", breaks: "G5", from: "250", seeds: "5000",
 	},
@@ -215,7 +212,7 @@ var mutants = []mutant{
 		name: "beats go on under a ballot that was given up",
 		patches: []patch{
 			{"rules/command.go", "if t.Away != 0 && !another {", "if false {"},
-			{"node.go", "case t.Ballot == l.ballot && t.Away != 0:", "case false:"},
+			{"internal/node/lead.go", "case t.Ballot == l.Proposer.Ballot && t.Away != 0:", "case false:"},
 		},
 		check: "sim TestResignedBallotStaysSilent", breaks: "decided seq",
 	},
@@ -231,22 +228,22 @@ var mutants = []mutant{
 	},
 	{
 		name:    "a leader that only some can reach keeps the lead",
-		patches: []patch{{"node.go", "l.ownLinkFailing(n.member) &&", "false &&"}},
+		patches: []patch{{"internal/node/lead.go", "l.IsOwnLinkFailing(n.State) &&", "false &&"}},
 		check:   "sim TestLeaderWithBadLinkTransfersLeadership", breaks: "timed out waiting until leadership moves",
 	},
 	{
 		name:    "silence accuses while most are in doubt",
-		patches: []patch{{"leader_detect.go", " && !unsure {", " {"}, {"leader_detect.go", "	unsure := l.ownLinkInDoubt(n)\n", ""}},
+		patches: []patch{{"internal/leader/detect.go", " && !unsure {", " {"}, {"internal/leader/detect.go", "	unsure := l.ownLinkInDoubt(n)\n", ""}},
 		check:   "sim TestLeaderWithLossyLinkRemovesNoMember", breaks: "although the faulty link belongs to slot 0",
 	},
 	{
 		name:    "silence accuses as soon as most are in no doubt",
-		patches: []patch{{"leader_detect.go", "n.tally.Round-l.link.doubtfulIn < uint64(n.cfg.Rounds) &&", "n.tally.Round == l.link.doubtfulIn &&"}},
-		check:   "../control TestOwnLink", breaks: "2 rounds later it is in doubt: false",
+		patches: []patch{{"internal/leader/detect.go", "n.Tally.Round-l.link.doubtfulIn < uint64(n.Cfg.Rounds) &&", "n.Tally.Round == l.link.doubtfulIn &&"}},
+		check:   "../control/internal/leader TestOwnLink", breaks: "2 rounds later it is in doubt: false",
 	},
 	{
 		name:    "deputies probe directly only",
-		patches: []patch{{"follower.go", "		w.probeAgain(n, others, probe)\n", ""}},
+		patches: []patch{{"internal/consensus/follower.go", "		w.probeAgain(n, others, probe)\n", ""}},
 		check:   "sim TestSuccessorProbesOldLeaderIndirectly", breaks: "removals [{",
 	},
 	{
@@ -258,8 +255,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a late request of an earlier incarnation accuses",
-		patches: []patch{{"leader_admit.go",
-			"m.Inquiry != (Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&",
+		patches: []patch{{"internal/admission/reboot.go",
+			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&",
 			"q.At >= 0 &&"}},
 		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
 	},
@@ -272,21 +269,21 @@ var mutants = []mutant{
 	},
 	{
 		name: "who recovers goes on in the generation that lost its quorum",
-		patches: []patch{{"found_decree.go",
-			"n.begin(NewBallot(n.reg.Promised.Generation()+1, 1, n.reg.Slot)",
-			"n.begin(NewBallot(n.reg.Promised.Generation(), n.reg.Promised.Term()+1, n.reg.Slot)"}},
+		patches: []patch{{"internal/node/recovery.go",
+			"n.begin(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot)",
+			"n.begin(rules.NewBallot(n.Reg.Promised.Generation(), n.Reg.Promised.Term()+1, n.Reg.Slot)"}},
 		check: "sim TestRecoverAfterQuorumLoss", breaks: "in generation 1 after one recovery",
 	},
 	{
 		name: "who is taken along into a later generation is thought to be taking its roster yet",
-		patches: []patch{{"leader_detect.go",
-			"return l.newcomers.Has(slot) &&",
-			"return l.began != 0 &&"}},
-		check: "../control TestOnlyNewcomersAreWaitedFor", breaks: "failed are",
+		patches: []patch{{"internal/consensus/proposer.go",
+			"return l.Newcomers.Has(slot) &&",
+			"return l.FirstSeq != 0 &&"}},
+		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "failed are",
 	},
 	{
 		name:    "what founders wait for is forgotten before they are asked again",
-		patches: []patch{{"found_waiting.go", "time.Duration(2+len(c.Contacts)) * askMost", "2 * askMost"}},
+		patches: []patch{{"internal/member/settings.go", "time.Duration(2+len(c.Contacts)) * protocol.MaxJoinRetryInterval", "2 * protocol.MaxJoinRetryInterval"}},
 		check:   "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
@@ -303,45 +300,45 @@ var mutants = []mutant{
 	},
 	{
 		name:    "what was shown last before a removal was trusted by nobody",
-		patches: []patch{{"host_content.go", "r.State != RegisterMember && r.State != RegisterOut", "r.State != RegisterMember"}},
-		check:   "../control TestTrustedEpoch", breaks: "removed as soon as",
+		patches: []patch{{"internal/hierarchy/group_state.go", "r.State != rules.RegisterMember && r.State != rules.RegisterOut", "r.State != rules.RegisterMember"}},
+		check:   "../control/internal/hierarchy TestTrustedEpoch", breaks: "removed as soon as",
 	},
 	{
 		name:    "a seat too many is kept",
-		patches: []patch{{"leader_detect.go", ".Or(l.surplusSeats(n))", ""}},
+		patches: []patch{{"internal/leader/detect.go", ".Or(l.Admitter.SurplusSeats(n))", ""}},
 		check:   "sim TestReturningFounderRegainsSeat", breaks: "seats are not balanced",
 	},
 	{
 		name: "a group is decreed before that is decided",
 		patches: []patch{
-			{"host.go", "if !n.lead.decided || h.now.Before(h.pushAt) {", "if h.now.Before(h.pushAt) {"},
-			{"host_orphans.go", "t.Heard[s].Answered == 0 || t.Members", "t.Members"},
-			{"host.go", "if ours && h.appointed(m) {", "if ours {"},
+			{"internal/hierarchy/host.go", "if !n.Leader().Decided() || h.now.Before(h.pushAt) {", "if h.now.Before(h.pushAt) {"},
+			{"internal/hierarchy/leaderless_groups.go", "t.Heard[s].Answered == 0 || t.Members", "t.Members"},
+			{"internal/hierarchy/route.go", " || !h.appointed(m)", ""},
 		},
 		check: "group-walks", breaks: "generations", opening: "2 groups of 2, leader returns while its group is re-formed", seeds: "2000",
 	},
 	{
 		name:    "a generation is begun again by who lost its part in it",
-		patches: []patch{{"found_decree.go", "|| reg.Below.Generation >= uint16(m.Version) {", "{"}},
-		check:   "../control TestDecreeObeyedOnce", breaks: "obeyed true",
+		patches: []patch{{"internal/hierarchy/route.go", "|| reg.Below.Generation >= uint16(m.Version) {", "{"}},
+		check:   "../control/internal/hierarchy TestDecreeObeyedOnce", breaks: "obeyed true",
 	},
 	{
 		name: "a root gives a generation again",
-		patches: []patch{{"leader_generations.go",
+		patches: []patch{{"internal/admission/generations.go",
 			"first = max(first, int(entry.Below.Generation())+1)",
 			"first = max(first, int(entry.Below.Generation()))"}},
-		check: "group-walks", breaks: "generation 1 of group 1 is given to", seeds: "2000",
+		check: "group-walks", breaks: "generation 1 of group 1 is assigned to", seeds: "2000",
 	},
 	{
 		name: "a root uses the number of an epoch again whose content it does not know",
-		patches: []patch{{"leader.go",
+		patches: []patch{{"internal/consensus/proposer.go",
 			"	seq, anchor := l.nextAnchor(n)\n",
-			"	seq, anchor := l.nextAnchor(n)\n	if n.branch != nil && n.branch.base == nil {\n		seq--\n	}\n"}},
+			"\tseq, anchor := l.nextAnchor(n)\n\tif n.Children != nil && n.Children.Decided == nil {\n\t\tseq--\n\t}\n"}},
 		check: "group-walks", breaks: "G1", opening: "3 groups of 1, new root after a crash", seeds: "2000",
 	},
 	{
 		name:    "a root goes on from what it remembers of the groups",
-		patches: []patch{{"node_branch.go", "s < FirstSeat && v.base == nil;", "false;"}},
+		patches: []patch{{"internal/groupstate/children.go", "s < rules.FirstSeat && v.Decided == nil;", "false;"}},
 		check:   "group-walks", breaks: "G4", seeds: "4000",
 	},
 	{
@@ -353,16 +350,16 @@ var mutants = []mutant{
 	},
 	{
 		name: "a daemon that was started shows whatever it is told first",
-		patches: []patch{{"host_content.go",
+		patches: []patch{{"internal/hierarchy/group_state.go",
 			"if c.shown == nil && c.current.Epoch() < c.known {",
 			"if false {"}},
-		check: "../control TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
+		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
 	},
 }
 
 var eager = []patch{
-	{"leader_detect.go", "if missed >= rules.SuspectAt(n.cfg.Level, k) {", "if missed >= 1 {"},
-	{"leader_detect.go", "		if missed < k {", "		if missed < min(1, k) {"},
+	{"internal/leader/detect.go", "if missed >= rules.SuspectAt(n.Cfg.Level, k) {", "if missed >= 1 {"},
+	{"internal/leader/detect.go", "		if missed < k {", "		if missed < min(1, k) {"},
 	{"rules/sweep.go", "if missed >= SuspectAt(level, k) {", "if missed >= 1 {"},
 	{"rules/sweep.go", "if missed >= k {", "if missed >= min(1, k) {"},
 }

@@ -4,7 +4,7 @@ package mutants
 var virtuals = []mutant{
 	{
 		name:    "the machines of a host that says goodbye start elsewhere at once",
-		patches: []patch{{"leader_virtual.go", "	b = l.goodbyes.And(l.view.New)\n", "	b = Bitmap{}\n"}},
+		patches: []patch{{"internal/placement/scheduler.go", "\tb = leaving.And(l.proposer.View.New)\n", "\tb = rules.Bitmap{}\n"}},
 		check:   "sim", breaks: "V1", from: "200", seeds: "3000",
 	},
 	{
@@ -19,37 +19,37 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "the grace period ends after half its length",
-		patches: []patch{{"leader_absences.go", "host.since.Add(n.cfg.VirtualGrace)", "host.since.Add(n.cfg.VirtualGrace / 2)"}},
+		patches: []patch{{"internal/placement/grace_period.go", "host.since.Add(n.Cfg.VirtualGrace)", "host.since.Add(n.Cfg.VirtualGrace / 2)"}},
 		check:   "sim TestVMsWaitForTheirGroup", breaks: "V6",
 	},
 	{
 		name:    "the grace period runs while the root is stalled",
-		patches: []patch{{"leader_absences.go", "host.since == 0 || interrupted", "host.since == 0 || false && interrupted"}},
+		patches: []patch{{"internal/placement/grace_period.go", "host.since == 0 || interrupted", "host.since == 0 || false && interrupted"}},
 		check:   "sim TestStallDoesNotCountAsGracePeriod", breaks: "VMs lost their disks",
 	},
 	{
 		name:    "a VM does not return to a drained host",
-		patches: []patch{{"leader_absences.go", "reunited != next", "false && reunited != next"}},
+		patches: []patch{{"internal/placement/grace_period.go", "reunited != next", "false && reunited != next"}},
 		check:   "sim TestVMReturnsToItsDrainedHost", breaks: "V6",
 	},
 	{
 		name:    "a VM starts without its disk during network maintenance",
-		patches: []patch{{"leader_absences.go", "return cfg.announced.maintenance[host] || ", "return "}},
+		patches: []patch{{"internal/placement/grace_period.go", "return cfg.Announced.Maintenance[host] || ", "return "}},
 		check:   "sim TestMaintenanceSuspendsTheGracePeriod", breaks: "VMs lost their disks",
 	},
 	{
 		name:    "wait_for_host ends during network maintenance",
-		patches: []patch{{"leader_virtual.go", "!l.inGrace(n, m.Disk)", "true"}},
+		patches: []patch{{"internal/placement/scheduler.go", "!l.inGrace(n, m.Disk)", "true"}},
 		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
 	},
 	{
 		name:    "a host that can run no machines gets more",
-		patches: []patch{{"node_virtual.go", "slices.BinarySearch(t.Away, m.Name); away {", "slices.BinarySearch(t.Away, m.Name); false && away {"}},
+		patches: []patch{{"internal/placement/hosts.go", "slices.BinarySearch(t.Away, m.Name); away {", "slices.BinarySearch(t.Away, m.Name); false && away {"}},
 		check:   "sim TestUnavailableHostsGetNoVMs", breaks: "timed out waiting until the other hosts run all VMs",
 	},
 	{
 		name:    "a drained host gets more machines",
-		patches: []patch{{"node_virtual.go", "slices.BinarySearch(t.Drained, m.Name); drained {", "slices.BinarySearch(t.Drained, m.Name); false && drained {"}},
+		patches: []patch{{"internal/placement/hosts.go", "slices.BinarySearch(t.Drained, m.Name); drained {", "slices.BinarySearch(t.Drained, m.Name); false && drained {"}},
 		check:   "sim TestDrainedHostGetsNoVMs", breaks: "a drained host got",
 	},
 	{
@@ -108,37 +108,37 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "an order is confirmed that most founders do not have on disk",
-		patches: []patch{{"leader_admit.go", " || !l.ordersKept(n, a.holders)", ""}},
+		patches: []patch{{"internal/admission/admit.go", " || !l.ordersKept(n, a.holders)", ""}},
 		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
 		name:    "founders keep no table",
-		patches: []patch{{"found_record.go", "virtual.Later(r.Virtual, k.Virtual)", "false"}},
+		patches: []patch{{"internal/member/record.go", "virtual.Later(r.Virtual, k.Virtual)", "false"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "5000",
 	},
 	{
 		name:    "an order is carried out as often as it arrives",
-		patches: []patch{{"leader_virtual.go", "return w.epoch < last", "return false && w.epoch < last"}},
+		patches: []patch{{"internal/placement/scheduler.go", "return w.epoch < last", "return false && w.epoch < last"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, late duplicate command", seeds: "100",
 	},
 	{
 		name:    "orders about one cluster go in one table",
-		patches: []patch{{"leader_virtual.go", "func(cluster string) bool { return slices.Contains(changed, cluster) }", "func(string) bool { return false }"}},
+		patches: []patch{{"internal/placement/scheduler.go", "func(cluster string) bool { return slices.Contains(changed, cluster) }", "func(string) bool { return false }"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, duplicate command with the next command", seeds: "1000",
 	},
 	{
 		name:    "who led before a pause confirms what was so then",
-		patches: []patch{{"leader_virtual.go", "!l.followedSince(n, w.round)", "false"}},
+		patches: []patch{{"internal/placement/scheduler.go", "!l.followedSince(n, w.round)", "false"}},
 		check:   "sim TestDeposedLeaderConfirmsNoVMCommand", breaks: "a deposed leader confirmed",
 	},
 	{
 		name:    "an order is confirmed by the next view, whatever its table has",
-		patches: []patch{{"leader_virtual.go", "w.in == 0 || w.in > t.Version", "false"}},
+		patches: []patch{{"internal/placement/scheduler.go", "w.InVersion == 0 || w.InVersion > t.Version", "false"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "1000",
 	},
 	{
 		name:    "a group that was out of the view comes back as it was",
-		patches: []patch{{"leader_virtual.go", "if len(r.Virtual) == 0 || slot >= FirstSeat ||", "if true ||"}},
+		patches: []patch{{"internal/consensus/child_groups.go", "if len(r.Virtual) == 0 || slot >= rules.FirstSeat ||", "if true ||"}},
 		check:   "groups", breaks: "V1", seeds: "300",
 	},
 	{
@@ -148,22 +148,22 @@ var virtuals = []mutant{
 	},
 	{
 		name:    "a cluster is recovered with groups of which nothing is known",
-		patches: []patch{{"found_decree.go", "	if len(r.Virtual) > 0 { // this node may", "	if false { // this node may"}},
+		patches: []patch{{"internal/node/recovery.go", "	if len(r.Virtual) > 0 { // this node may", "	if false { // this node may"}},
 		check:   "sim TestRecoverWithVMs", breaks: "in which its hosts ran VMs",
 	},
 	{
 		name:    "an order that waits for founders keeps a group from its leader",
-		patches: []patch{{"leader_admit.go", " && !(a.table && l.awaitsLeader())", ""}},
+		patches: []patch{{"internal/admission/admit.go", " && !(a.table && l.awaitsLeader())", ""}},
 		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
 		name:    "after a power cut those that boot first get all machines",
-		patches: []patch{{"leader_virtual.go", "	return l.virtual.missing\n", "	return false\n"}},
+		patches: []patch{{"internal/placement/scheduler.go", "\treturn l.State.missing\n", "	return false\n"}},
 		check:   "sim TestPlacementSurvivesPowerFailure", breaks: "the placement changed",
 	},
 	{
 		name:    "the root does not ask whether all daemons of a group read a table",
-		patches: []patch{{"leader_virtual.go", "n.branch != nil && len(old) > 0", "false"}},
+		patches: []patch{{"internal/placement/scheduler.go", "n.Children != nil && len(old) > 0", "false"}},
 		check:   "sim TestOldDaemonInGroupBlocksVMCommand", breaks: "got refusal",
 	},
 	{
@@ -178,4 +178,4 @@ var virtuals = []mutant{
 	},
 }
 
-var tableOvertaken = patch{"leader_admit.go", "	case !l.mayFollow(n, l.view.New.Or(ready), a.roster):\n", "	case false:\n"}
+var tableOvertaken = patch{"internal/admission/admit.go", "\tcase !l.scheduler.MayFollow(n, l.proposer.View.New.Or(ready), a.Roster):\n", "	case false:\n"}

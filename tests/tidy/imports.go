@@ -27,7 +27,20 @@ var pureStd = []string{
 var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
 	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
-	{Dir: "control", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual"}, Std: pureStd},
+	{Dir: "control", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/internal"}, Std: pureStd},
+	protocolLayer("record"),
+	protocolLayer("protocol", "record"),
+	protocolLayer("groupstate", "protocol"),
+	protocolLayer("member", "record", "protocol", "groupstate"),
+	protocolLayer("consensus", "record", "protocol", "member"),
+	protocolLayer("quarantine", "protocol", "member"),
+	protocolLayer("join", "protocol", "member"),
+	protocolLayer("bootstrap", "record", "protocol", "member"),
+	protocolLayer("placement", "protocol", "member", "consensus"),
+	protocolLayer("admission", "protocol", "groupstate", "member", "consensus", "quarantine"),
+	protocolLayer("leader", "protocol", "member", "consensus", "quarantine", "admission"),
+	protocolLayer("node", "record", "protocol", "groupstate", "member", "consensus", "quarantine", "join", "bootstrap", "placement", "admission", "leader"),
+	protocolLayer("hierarchy", "record", "protocol", "groupstate", "member", "consensus", "join", "placement", "node"),
 	{Dir: "control/awaiting", Std: pureStd},
 	{Dir: "control/rules", Ours: []string{"view"}, Std: pureStd},
 	{Dir: "control/virtual", Ours: []string{"view/hostlist"}, Std: pureStd},
@@ -116,6 +129,9 @@ func importViolation(f *File, name string) string {
 	switch {
 	case first == Module:
 		dir := strings.TrimPrefix(name, Module+"/")
+		if f.Test() && within(f.Dir(), "control/internal") && within(dir, "control/internal") {
+			return "" // A test may assemble a node from its parts.
+		}
 		if below := testPackages[dir]; f.Test() && (dir == everyTest || below != "" && within(f.Dir(), below)) {
 			return ""
 		}
@@ -166,3 +182,23 @@ func command(dir string) string {
 }
 
 func within(name, root string) bool { return name == root || strings.HasPrefix(name, root+"/") }
+
+// protocolLayer returns the layer of a package below control/internal. Besides the public packages that the protocol
+// builds on, the package may import only the named siblings.
+func protocolLayer(name string, siblings ...string) Layer {
+	l := Layer{Dir: "control/internal/" + name, Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual"}, Std: pureStd}
+	for _, sibling := range siblings {
+		l.Ours = append(l.Ours, "control/internal/"+sibling)
+	}
+	return l
+}
+
+// protocolDirs returns the directories of the packages below control/internal.
+func protocolDirs() (dirs []string) {
+	for _, l := range Layers {
+		if within(l.Dir, "control/internal") {
+			dirs = append(dirs, l.Dir)
+		}
+	}
+	return dirs
+}

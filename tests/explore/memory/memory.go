@@ -26,14 +26,17 @@ type Rules struct {
 	Slots []int
 	// Deep lists the mutable types that a copy duplicates if a pointer refers to one.
 	Deep []string
+	// Interior lists the fields, as Type.field, that point into the Deep value that contains them. Such a field may be a
+	// pointer or an interface that holds one. A copy points into itself, and the field is not hashed.
+	Interior []string
 
-	matched map[string]bool // matched holds the names in Ignore and Deep that have matched a type or field.
+	matched map[string]bool // matched holds the names in the lists that have matched a type or field.
 }
 
 // Unmatched returns the names in the rules that have matched no type or field so far. This detects renamed
 // declarations.
 func (r *Rules) Unmatched() []string {
-	return slices.DeleteFunc(slices.Concat(r.Ignore, r.Deep), func(name string) bool { return r.matched[name] })
+	return slices.DeleteFunc(slices.Concat(r.Ignore, r.Deep, r.Interior), func(name string) bool { return r.matched[name] })
 }
 
 // has reports whether the list contains one of the names, and records the match.
@@ -52,6 +55,10 @@ func (r *Rules) has(list []string, names ...string) bool {
 
 func (r *Rules) ignores(t reflect.Type, field string) bool {
 	return field == "_" || r.has(r.Ignore, field, t.Name()+"."+field)
+}
+
+func (r *Rules) isInterior(t reflect.Type, field string) bool {
+	return r.has(r.Interior, t.Name()+"."+field)
 }
 
 // immutable maps the pointer types whose targets never change to the way they are hashed. Copies share these targets.
@@ -99,7 +106,7 @@ func (c *Copier[T]) Copy(v *T) *T {
 	to := new(T)
 	*to = *v
 	copies := map[unsafe.Pointer]reflect.Value{}
-	c.detach(reflect.TypeFor[T](), unsafe.Pointer(to), copies)
+	c.detach(reflect.TypeFor[T](), unsafe.Pointer(to), unsafe.Pointer(v), copies)
 	return to
 }
 
@@ -111,7 +118,7 @@ func (c *Copier[T]) compile(t reflect.Type) {
 	c.references[t] = c.find(t, 0, nil)
 }
 
-// find appends the references to mutable memory in a type, with their offsets.
+// find appends the references to mutable memory in a type, with their offsets. An interior pointer has no Type.
 func (c *Copier[T]) find(t reflect.Type, at uintptr, to []reflect.StructField) []reflect.StructField {
 	switch t.Kind() {
 	case reflect.Slice, reflect.Map:
@@ -127,7 +134,10 @@ func (c *Copier[T]) find(t reflect.Type, at uintptr, to []reflect.StructField) [
 		}
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if f := t.Field(i); !c.rules.ignores(t, f.Name) {
+			if f := t.Field(i); c.rules.isInterior(t, f.Name) {
+				// The address is the only word of a pointer, and the last word of an interface.
+				to = append(to, reflect.StructField{Offset: at + f.Offset + f.Type.Size() - unsafe.Sizeof(at)})
+			} else if !c.rules.ignores(t, f.Name) {
 				to = c.find(f.Type, at+f.Offset, to)
 			}
 		}
@@ -144,10 +154,18 @@ func (c *Copier[T]) copiesDeeply(t reflect.Type) bool {
 	return true
 }
 
-// detach replaces all references to mutable memory in the value at p with references to duplicates.
-func (c *Copier[T]) detach(t reflect.Type, p unsafe.Pointer, copies map[unsafe.Pointer]reflect.Value) {
+// detach replaces all references to mutable memory in the value at p with references to duplicates. The value
+// is a shallow copy of the one at original.
+func (c *Copier[T]) detach(t reflect.Type, p, original unsafe.Pointer, copies map[unsafe.Pointer]reflect.Value) {
 	for _, f := range c.references[t] {
-		if v := reflect.NewAt(f.Type, unsafe.Add(p, f.Offset)).Elem(); !v.IsNil() {
+		if f.Type == nil {
+			interior := (*unsafe.Pointer)(unsafe.Add(p, f.Offset))
+			offset := uintptr(*interior) - uintptr(original)
+			if offset >= t.Size() {
+				panic(fmt.Sprintf("the pointer at offset %d of %v does not point into that value", f.Offset, t))
+			}
+			*interior = unsafe.Add(p, offset)
+		} else if v := reflect.NewAt(f.Type, unsafe.Add(p, f.Offset)).Elem(); !v.IsNil() {
 			v.Set(c.duplicate(v, copies))
 		}
 	}
@@ -186,7 +204,7 @@ func (c *Copier[T]) duplicate(v reflect.Value, copies map[unsafe.Pointer]reflect
 		dup = reflect.New(t.Elem())
 		dup.Elem().Set(v.Elem())
 		copies[old] = dup
-		c.detach(t.Elem(), dup.UnsafePointer(), copies)
+		c.detach(t.Elem(), dup.UnsafePointer(), v.UnsafePointer(), copies)
 	}
 	return dup
 }
@@ -232,7 +250,7 @@ func (r *Rules) plan(t reflect.Type, at uintptr, to Plan) Plan {
 		return append(to, op{kind: hashString, offset: at})
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if f := t.Field(i); !r.ignores(t, f.Name) {
+			if f := t.Field(i); !r.ignores(t, f.Name) && !r.isInterior(t, f.Name) {
 				to = r.plan(f.Type, at+f.Offset, to)
 			}
 		}

@@ -1,0 +1,102 @@
+package admission
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// TestRebooted: which requests prove that a member's host was rebooted. The member is of boot 2.
+func TestRebooted(t *testing.T) {
+	at := func(boot uint32) rules.Peer { return peer("a", rules.IncarnationOf(boot, 7)) }
+	elsewhere := at(3)
+	elsewhere.RPC = "b:7746"
+	for name, c := range map[string]struct {
+		asks    rules.Peer                                         // and is asked back
+		answers func(q, earlier protocol.Inquiry) protocol.Inquiry // to the question, or to one before this member
+		want    bool
+	}{
+		"the node, asked back":            {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, true},
+		"the node, unasked":               {at(3), func(_, _ protocol.Inquiry) protocol.Inquiry { return protocol.Inquiry{} }, false},
+		"to a question about one before":  {at(3), func(_, earlier protocol.Inquiry) protocol.Inquiry { return earlier }, false},
+		"to another's question":           {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.At++; return q }, false},
+		"to an earlier leader's question": {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.Ballot--; return q }, false},
+		"one whose register was given up": {peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"one that does not know its boot": {at(0), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"another node of that name":       {elsewhere, func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := voter(protocol.Config{Self: rules.Peer{Name: "leader"}})
+			n.lead.proposer.Ballot = rules.NewBallot(1, 4, 0)
+			n.Now = 100
+			before := rules.Entry{Slot: 3, Peer: at(1)}
+			earlier := n.lead.admitter.inquire(n.State, &before, &rules.Peer{Name: "a", RPC: before.RPC, Incarnation: rules.IncarnationOf(2, 7)})
+			n.Now = 200
+			member := rules.Entry{Slot: 3, Peer: at(2)}
+			late := protocol.Message{Kind: protocol.MessageJoin, From: at(1), Inquiry: earlier}
+			if n.lead.admitter.provesReboot(&member, &late) {
+				t.Error("a late answer about its predecessor accuses the member")
+			}
+			m := protocol.Message{Kind: protocol.MessageJoin, From: c.asks}
+			m.Inquiry = c.answers(n.lead.admitter.inquire(n.State, &member, &c.asks), earlier)
+			if got := n.lead.admitter.provesReboot(&member, &m); got != c.want {
+				t.Errorf("proof: %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+// In a group of 256, a removed node's slot is the only free one, and the anchor holds it for a moment longer.
+func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
+	var names []string
+	var all rules.Bitmap
+	for slot := range uint16(rules.Slots) {
+		names = append(names, fmt.Sprint("n", slot))
+		all.Set(slot)
+	}
+	for _, c := range []struct {
+		applicant string
+		members   rules.Bitmap
+		want      protocol.AnswerStatus
+	}{{"n7", all.Minus(rules.Of(7)), protocol.AnswerWaiting}, {"new", all, protocol.AnswerRefused}} {
+		n := voter(protocol.Config{Self: rules.Peer{Name: "n0"}})
+		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
+		n.leadWith(consensus.Proposer{Roster: rosterOf(names...), Decided: true, View: rules.Proposal{New: c.members, Old: all}})
+		n.lead.admitter.Enqueue(n.State, Applicant{Peer: peer(c.applicant, 1), Slot: rules.Slots})
+		n.lead.admitter.AssignSlots(n.State)
+		if sent := n.Out.Messages; len(sent) != 1 || sent[0].Message.Answer.Status != c.want {
+			t.Errorf("%s got %+v, want the answer %v", c.applicant, sent, c.want)
+		}
+	}
+}
+
+// TestAnchorKeepsItsSlots: whoever comes back has no slot of the anchor, not even its own of before: the votes for that
+// are those of its earlier incarnation.
+func TestAnchorKeepsItsSlots(t *testing.T) {
+	n := leadsWithoutE()
+	n.lead.admitter.Batch.Queue = []Applicant{{Peer: peer("e", 200), Slot: rules.Slots}}
+	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.Batch.joiners != rules.Of(5) {
+		t.Errorf("e gets slot %d", n.lead.admitter.Batch.joiners.First())
+	}
+}
+
+// TestRosterRepeatsBackOff lets a joiner of a full group ask again and again without confirming its roster.
+func TestRosterRepeatsBackOff(t *testing.T) {
+	names := crowdNames(rules.Slots)
+	n := voter(protocol.Config{Self: peer(names[0], 100), Allowed: names})
+	l := &n.lead
+	l.proposer.Decided, l.proposer.Roster, l.proposer.View.New = true, rosterOf(names[0]), rules.Of(0)
+	l.admitter.Batch = Batch{Roster: rosterOf(names[:2]...), version: 5, joiners: rules.Of(1), StartedAt: n.Now}
+	for end := n.Now.Add(10 * time.Second); n.Now.Before(end); n.Now = n.Now.Add(50 * time.Millisecond) {
+		l.admitter.pushRosters(n.State)
+		l.admitter.pushAgain(n.State, "n001:7746")
+	}
+	if copies := len(n.Out.Messages); copies < 5 || copies > 9 {
+		t.Errorf("the leader sent %d copies of the roster in 10 s, want 5 to 9", copies)
+	}
+}

@@ -1,0 +1,150 @@
+package admission
+
+import (
+	"slices"
+
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// The leader gives seats to founders and to those that it invited. There are as many as SeatsWanted wherever there
+// are so many nodes, spread over the groups as evenly as can be: so most are left when any three hosts die in one
+// instant, or any one group of three or more. A seat never passes to another incarnation in one step. A founder that
+// returns gets its seat back, since the next life of the cluster depends on its record. Whoever had it meanwhile
+// keeps it until the founder votes; then the leader takes it back, as it removes any member whose kernel answers
+// (withholding).
+
+// admitSeat gives a seat where one is free.
+func (l *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
+	seat := n.Cfg.VoterNamed(l.proposer.Roster, m.From.Name)
+	member := seat != nil && l.proposer.InView().Has(seat.Slot)
+	switch {
+	case member && seat.Incarnation == m.From.Incarnation:
+		answer(protocol.AnswerMember, "")
+	case member:
+		answer(protocol.AnswerWaiting, "the seat of the node's earlier incarnation has to be removed first")
+	case l.Batch.admits(&m.From):
+		l.pushAgain(n, m.From.RPC)
+		answer(protocol.AnswerWaiting, "")
+	case m.Holds:
+		l.tellRemoved(n, m)
+	case !l.mayHaveSeat(n, m.From.Name):
+		answer(protocol.AnswerTaken, "every seat is taken")
+	default:
+		l.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
+		answer(protocol.AnswerWaiting, "")
+	}
+}
+
+// mayHaveSeat reports whether a node gets a seat: one that is free, or one more, since another can be taken back for
+// it.
+func (l *Admitter) mayHaveSeat(n *member.State, name string) bool {
+	s := l.SeatsGiven(n)
+	for _, p := range l.Batch.Queue {
+		if p.Slot == rules.Slots && p.Name != name {
+			s.add(n, l.GroupOf(n, p.Name), p.Name, rules.Slots)
+		}
+	}
+	if s.all < l.SeatsWanted(n) {
+		return true
+	}
+	most, removable := s.Largest()
+	return s.all < rules.SeatsMax && removable && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[l.GroupOf(n, name)]+2 <= most)
+}
+
+// SeatCount describes how the voters are spread over the child groups.
+type SeatCount struct {
+	all int
+	// ByGroup counts the voters by the slot of their group. The index rules.Slots stands for an unknown group.
+	ByGroup [rules.Slots + 1]int
+	// by group, the last that can be taken back: no founder's, nor this leader's own; 0: none
+	spare [rules.Slots + 1]uint16
+}
+
+func (s *SeatCount) add(n *member.State, g uint16, name string, slot uint16) {
+	s.all++
+	s.ByGroup[g]++
+	if slot < rules.Slots && slot != n.Reg.Slot && !slices.Contains(n.Cfg.Founders, name) {
+		s.spare[g] = slot
+	}
+}
+
+// Largest returns the highest count among the groups from which a seat can be taken back, and whether there is such
+// a group.
+func (s *SeatCount) Largest() (most int, removable bool) {
+	for g, seat := range s.spare {
+		if seat != 0 {
+			most = max(most, s.ByGroup[g])
+		}
+	}
+	return most, most > 0
+}
+
+// SeatsGiven counts the current and the joining voters by child group.
+func (l *Admitter) SeatsGiven(n *member.State) *SeatCount {
+	r, _ := l.NewestRoster()
+	s := new(SeatCount)
+	voters := rules.Voters(n.Cfg.Level, l.proposer.InView().Or(l.Batch.joiners))
+	for v := voters.First(); v < rules.Slots; v = voters.Next(v + 1) {
+		if e := r.At(v); e != nil {
+			s.add(n, l.GroupOf(n, e.Name), e.Name, v)
+		}
+	}
+	return s
+}
+
+// FoundersAway returns how many founders are not voters.
+func (l *Admitter) FoundersAway(n *member.State) (away int) {
+	for _, name := range n.Cfg.Founders {
+		if e := n.Cfg.VoterNamed(l.proposer.Roster, name); e == nil || !l.proposer.InView().Has(e.Slot) {
+			away++
+		}
+	}
+	return away
+}
+
+// GroupOf returns the slot of the child group that contains the named node, or rules.Slots if that is unknown.
+func (l *Admitter) GroupOf(n *member.State, name string) uint16 {
+	for s := l.proposer.View.New.First(); s < rules.FirstSeat; s = l.proposer.View.New.Next(s + 1) {
+		leader, g := l.proposer.Roster.At(s), n.Children.At(s)
+		if leader != nil && leader.Name == name || g != nil && groupstate.Contains(g, name) {
+			return s
+		}
+	}
+	return rules.Slots
+}
+
+// SurplusSeats returns a seat to take back if there are too many, from the child group that has the most. It returns
+// none while a voter is suspected, because that voter may fail.
+func (l *Admitter) SurplusSeats(n *member.State) rules.Bitmap {
+	voters := rules.Voters(n.Cfg.Level, l.proposer.View.New)
+	if n.Children == nil || voters.Len() <= l.SeatsWanted(n) || !l.failures.Suspects.Or(l.failures.Failed).And(voters).Empty() {
+		return rules.Bitmap{}
+	}
+	if l.proposer.Decided && l.surplusOf != l.proposer.View.Seq { // thousands of names are looked through once a view
+		l.surplusOf, l.Surplus = l.proposer.View.Seq, rules.Bitmap{}
+		s := l.SeatsGiven(n)
+		most, _ := s.Largest()
+		for g, seat := range s.spare {
+			if seat != 0 && s.ByGroup[g] == most {
+				l.Surplus = rules.Of(seat)
+			}
+		}
+	}
+	return l.Surplus.And(voters)
+}
+
+// SeatsWanted returns how many voters the group should have. A group below the top needs only one for each child,
+// because the level above re-forms it if it loses its quorum.
+func (l *Admitter) SeatsWanted(n *member.State) int {
+	if n.Children != nil && !n.Children.IsTop {
+		groups := l.proposer.InView().Minus(rules.Voters(n.Cfg.Level, l.proposer.InView()))
+		return min(max(groups.Len(), 1), protocol.SeatsWanted)
+	}
+	if n.Cfg.Seats > 0 {
+		return min(n.Cfg.Seats, rules.SeatsMax)
+	}
+	return protocol.SeatsWanted
+}

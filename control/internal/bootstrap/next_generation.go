@@ -1,0 +1,168 @@
+package bootstrap
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// A register is memory, and its votes end with its host's power. When too many are lost, those that are left are no
+// quorum, and never will be. Then the top level begins again, in its next generation: most founders vote for that, and
+// for each view from which the last generation may go on so many of its voters give it up that the rest is no quorum.
+// Who was rebooted votes by its word. Who still has a register gives up what it holds: the register promises the next
+// generation, which it does not while a leader beats. It keeps its slot and incarnation, and nothing else befell it.
+//
+// The first view has all that answered. Groups below keep their leaders and registers, and report to whoever leads
+// next.
+
+// SeqGap is the distance between the first sequence number of a generation and the highest known one. The last
+// decisions of the previous generation may be unknown, and no sequence number may stand for two views (G1), so the
+// gap exceeds the number of views that can be decided while a majority of the founders is away.
+const SeqGap = 1_000_000
+
+// registersLeft reports whether somebody holds a register of the last instance, and nobody voted for a later one.
+func (f *Founder) registersLeft(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+	if known.Instance == 0 || known.Instance <= f.Abandoned ||
+		slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
+		return false
+	}
+	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {
+		return s.state.Register == known.Instance && n.Now().Since(s.at) <= fresh
+	})
+}
+
+// electable reports whether those that hold registers can elect a leader by themselves, whatever the last view was.
+func (f *Founder) electable(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+	holds := func(name string) bool {
+		promised := n.Register().Promised
+		if name != n.Config().Self.Name {
+			s := f.freshState(n, name, fresh)
+			if s == nil || s.Holds == nil || s.state.Register != known.Instance {
+				return false
+			}
+			promised = s.Holds.Ballot
+		} else if !n.Register().Serves() {
+			return false
+		}
+		return promised.Generation() <= record.Current(known).Generation
+	}
+	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool { return !record.IsQuorum(&old, holds) })
+}
+
+// awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
+// to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum
+// answers. Otherwise a long stall would use it up, and the top level would begin again as the network returns.
+func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+	e := &f.election
+	if !f.Restarts || !f.electable(n, known, fresh) {
+		e.since = 0
+		return false
+	}
+	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > fresh {
+		e.since = n.Now()
+	}
+	e.checkedAt = n.Now()
+	return min(f.quiet(n), n.Now().Since(e.since)) < 3*n.Config().FoundWait
+}
+
+// nextGenerationOf is the life after all that were begun, voted for or promised.
+func (f *Founder) nextGenerationOf(n Node, known *record.InstanceRecord, fresh time.Duration) record.Lifetime {
+	last := max(record.Current(known).Generation, n.Register().Promised.Generation())
+	if known.Tried == known.Instance {
+		last = max(last, record.LastAttempt(known).Generation)
+	}
+	for i := range f.States {
+		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= fresh {
+			last = max(last, s.Holds.Ballot.Generation())
+		}
+	}
+	return record.Lifetime{Instance: known.Instance, Generation: last + 1}
+}
+
+// rosterOfAnswers names all that answered: who holds a register has its slot, the founders and voters that were
+// rebooted others. Of two that have one slot one was removed before.
+func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, fresh time.Duration) *rules.Roster {
+	r, seqs := new(rules.Roster), map[uint16]uint64{}
+	hold := func(p rules.Peer, s *protocol.Standing) {
+		if before := r.At(s.Slot); rules.PlaceOf(n.Config().Level, s.Slot) == n.Config().Place() && (before == nil || seqs[s.Slot] < s.Seq) {
+			r, seqs[s.Slot] = r.With(rules.Entry{Slot: s.Slot, Peer: p}), s.Seq
+		}
+	}
+	if n.Register().Serves() {
+		hold(n.Self(), &protocol.Standing{Slot: n.Register().Slot, Seq: n.Register().Accepted.Seq + SeqGap})
+	}
+	var others []rules.Peer
+	for i := range f.States {
+		switch s := &f.States[i]; {
+		case !f.mayVote(n, s.From.Name, fresh) || s.state.Left || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
+		case s.Holds != nil:
+			hold(s.From, s.Holds)
+		default:
+			others = append(others, s.From)
+		}
+	}
+	voters := f.Evidence.Voters
+	for _, p := range slices.Concat(founders, others) {
+		if r.Named(p.Name) != nil || !slices.Contains(n.Config().Founders, p.Name) &&
+			!slices.ContainsFunc(voters, func(v record.Voter) bool { return v.Name == p.Name }) {
+			continue
+		}
+		if slot := member.FreeSlot(r, n.Config().FirstVoterSlot(), rules.Bitmap{}); slot < rules.Slots && r.At(slot) == nil {
+			r = r.With(rules.Entry{Slot: slot, Peer: p})
+		}
+	}
+	return r
+}
+
+// Newcomers returns the slots of a roster whose nodes have no register yet.
+func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
+	for _, e := range r.Seats {
+		if s := f.stateOf(e.Name); e.Name != n.Config().Self.Name && (s == nil || s.Holds == nil) {
+			b.Set(e.Slot)
+		}
+	}
+	return b
+}
+
+// FirstSeq returns the sequence number with which the next generation begins.
+func (f *Founder) FirstSeq(n Node) uint64 {
+	last := max(f.Evidence.Epoch, n.Register().Accepted.Seq, n.Register().Committed.Seq)
+	for i := range f.States {
+		if s := &f.States[i]; s.Holds != nil {
+			last = max(last, s.Holds.Seq)
+		}
+	}
+	return last + SeqGap
+}
+
+// MayTakePart reports whether this node may take part in a lifetime. It must follow no leader, and hold no register
+// of a later lifetime or of an earlier instance that is not abandoned.
+func (f *Founder) MayTakePart(n Node, l record.Lifetime) bool {
+	held := max(n.Register().Instance, n.Host().HostInstance)
+	switch {
+	case n.Role() == member.Leader || n.FollowedLeader() != "":
+		return false
+	case n.Register().State != rules.RegisterVacant && n.Register().Promised.Generation() > l.Generation && held == l.Instance:
+		return false
+	case held == l.Instance && held != 0:
+		return n.Register().State == rules.RegisterVacant || n.HasLostLeader()
+	}
+	return held <= f.Abandoned
+}
+
+// Promise makes a surviving register promise the generation of l, and reports whether it has done so.
+func (f *Founder) Promise(n Node, l record.Lifetime) bool {
+	if n.Register().State == rules.RegisterVacant {
+		return true
+	}
+	if n.Register().Promised.Generation() < l.Generation {
+		n.SendFrame(rules.Of(n.Register().Slot), rules.Frame{Kind: rules.KindPrepare, To: n.Register().Slot, Ballot: rules.NewBallot(l.Generation, 0, 0)})
+		n.WakeAt(n.Now())
+		return false
+	}
+	return n.Register().Instance == l.Instance
+}

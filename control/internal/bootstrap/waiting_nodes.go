@@ -1,0 +1,208 @@
+package bootstrap
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+	"rollcall/view/hostlist"
+)
+
+// waiting counts the nodes that ask a founder to be let in while there is no cluster. Whoever asked in
+// this period or in the one before it is taken to wait still.
+type waiting struct {
+	began           rules.Time // this period
+	Current, before map[string]bool
+	count           int // of both
+
+	groups []protocol.GroupReport // the newest report of each group whose nodes use a relay, and are not counted by name
+}
+
+// NoClusterAnswer returns a founder's answer to a join request while there is no cluster: the encoded reason, and
+// the number of waiting nodes.
+func (f *Founder) NoClusterAnswer(n Node, now rules.Time) (why string, waiting int) {
+	return protocol.EncodeReason(f.Awaiting(n)), f.WaitingAt(n, now)
+}
+
+// CountWaiting counts a node that has asked to join while there is no cluster.
+func (f *Founder) CountWaiting(n Node, now rules.Time, name string) {
+	if slices.Contains(n.Config().Founders, name) {
+		return
+	}
+	w := &f.Waiting
+	if age, period := now.Since(w.began), n.Config().ContactCycle(); w.Current == nil || age >= period {
+		if w.before = w.Current; age >= 2*period {
+			w.before = nil
+		}
+		w.began, w.Current, w.count = now, map[string]bool{}, len(w.before)
+	}
+	if !w.Current[name] && len(w.Current) < protocol.MaxWaiting {
+		w.Current[name] = true
+		if !w.before[name] {
+			w.count++
+		}
+	}
+}
+
+// KeepRequest stores the newest join request of a node that the inventory lists in this group, so that the node is
+// admitted as soon as there is a cluster.
+func (f *Founder) KeepRequest(n Node, m *protocol.Message) {
+	if !slices.Contains(n.Config().Allowed, m.From.Name) {
+		return
+	}
+	f.Requests = slices.DeleteFunc(f.Requests, func(r protocol.PendingJoin) bool { return r.Message.From.Name == m.From.Name })
+	f.Requests = append(f.Requests, protocol.PendingJoin{ReceivedAt: n.Now(), Message: m})
+}
+
+// WaitingAt returns how many nodes besides the founders are waiting at the given time.
+func (f *Founder) WaitingAt(n Node, now rules.Time) int {
+	w := &f.Waiting
+	count := w.inGroups(n, now)
+	switch age, period := now.Since(w.began), n.Config().ContactCycle(); {
+	case age < period:
+		count += w.count
+	case age < 2*period:
+		count += len(w.Current)
+	}
+	return min(count, 2*protocol.MaxWaiting)
+}
+
+// WasAnswered reports whether a member of a cluster has recently answered this node's join request.
+func (f *Founder) WasAnswered(n Node, now rules.Time) bool {
+	why, refusedAt := n.LastAnswer()
+	refused := refusedAt != 0 && now.Since(refusedAt) < 2*protocol.RefusedRetryInterval // it asks again, and is told again
+	return !why.IsZero() && (refused || now.Since(f.MemberHeardAt) < protocol.FreshFor)
+}
+
+// Awaiting returns what a node that belongs to no group is waiting for.
+func (f *Founder) Awaiting(n Node) awaiting.Reason {
+	if f.WasAnswered(n, n.Now()) {
+		return n.LeadersReason()
+	}
+	if lives := f.LivesWithout(n.Now()); lives != "" {
+		return awaiting.LeaderUnreachable.Reason(lives)
+	}
+	founders := n.Config().Founders
+	if !n.Config().IsFounder() {
+		return awaiting.Founders.Reasonf("a group member or a founder: %s can bootstrap the cluster", hostlist.Fold(founders))
+	}
+	silent, left := f.missing(n, founders)
+	r := awaiting.Founders.Reasonf("no cluster yet: %d of %d founders have answered", len(founders)-len(silent), len(founders))
+	if len(silent) > 0 {
+		r = r.Append(fmt.Sprintf(", %d missing: %s", len(silent), hostlist.Fold(silent)))
+	}
+	if len(left) > 0 {
+		r = awaiting.FounderLeft.Reasonf("%s, %d left: run `rollcall join` on %s", r.Text, len(left), hostlist.Fold(left))
+	}
+	if 2*(len(silent)+len(left)) >= len(founders) {
+		return r
+	}
+	if f.Duplicate.IsDetected(n.Now()) {
+		return r.Append("; " + whyDuplicate(n))
+	}
+	if lives := f.notOver(n); lives != "" {
+		return awaiting.InstanceNotOver.Reason(r.Text + lives)
+	}
+	return r.Append(fmt.Sprintf("; they will bootstrap it after detecting no other cluster for %v", n.Config().FoundWait))
+}
+
+// LivesWithout describes an instance that is running without this node, and names the leader that this node cannot
+// reach. It returns "" if no such instance is known.
+func (f *Founder) LivesWithout(now rules.Time) string {
+	leader, instance := "", uint32(0)
+	var follow []string
+	for i := range f.States {
+		if s := &f.States[i]; s.leader != "" && now.Since(s.at) <= protocol.FreshFor && s.state.Register > f.Abandoned {
+			follow = append(follow, s.From.Name)
+			leader, instance = s.leader, max(instance, s.state.Register)
+		}
+	}
+	if len(follow) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("an answer from %s, the leader of instance %d, followed by %s", leader, instance, hostlist.Fold(follow))
+}
+
+// missing lists those of whom nothing was heard of late, and those who left by order.
+func (f *Founder) missing(n Node, names []string) (silent, left []string) {
+	for _, name := range names {
+		switch s := f.freshState(n, name, protocol.FreshFor); {
+		case name == n.Config().Self.Name:
+		case s == nil:
+			silent = append(silent, name)
+		case s.state.Left:
+			left = append(left, name)
+		}
+	}
+	return silent, left
+}
+
+// notOver says which life of the cluster may go on without this node, as far as it knows, and who has to answer before
+// another can begin; empty: there is none.
+func (f *Founder) notOver(n Node) string {
+	known := f.known(n, protocol.FreshFor)
+	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
+		silent := func(name string) bool { return name != "" && !f.mayVote(n, name, protocol.FreshFor) }
+		if !record.IsQuorum(&old, silent) {
+			continue
+		}
+		var names []string
+		for _, v := range old.Voters {
+			if silent(v.Name) {
+				names = append(names, v.Name)
+			}
+		}
+		return fmt.Sprintf("; instance %d may still be running: of its %d voters, these have not answered: %s; "+
+			"if a majority of them is lost permanently, run `rollcall found --abandon %d`",
+			old.Instance, len(old.Voters), hostlist.Fold(names), old.Instance)
+	}
+	return ""
+}
+
+// reportFor is how long a founder redirects a group's nodes to the relay that reported last. A relay asks its contacts
+// in turn, about one a second.
+const reportFor = 10 * time.Second
+
+// CountGroup stores a report unless a node of lower rank speaks for the group. In that case it returns that node's
+// address.
+func (w *waiting) CountGroup(n Node, now rules.Time, g protocol.GroupReport) (relay string) {
+	g.ReceivedAt = now
+	switch i := slices.IndexFunc(w.groups, func(o protocol.GroupReport) bool { return o.Group == g.Group }); {
+	case i < 0 && len(w.groups) < len(n.Config().Inventory):
+		w.groups = append(w.groups, g)
+	case i < 0:
+	case w.groups[i].Rank < g.Rank && w.groups[i].RPC != g.RPC && now.Since(w.groups[i].ReceivedAt) < reportFor:
+		return w.groups[i].RPC
+	default:
+		w.groups[i] = g
+	}
+	return ""
+}
+
+// inGroups returns how many nodes wait according to recent reports.
+func (w *waiting) inGroups(n Node, now rules.Time) (count int) {
+	for i := range w.groups {
+		if g := &w.groups[i]; now.Since(g.ReceivedAt) < n.Config().ContactCycle() {
+			count += g.Waiting
+		}
+	}
+	return count
+}
+
+// WholeGroupWaits reports whether all the named nodes except founders have recently asked to join, either directly or
+// through a relay whose configuration lists the same nodes.
+func (w *waiting) WholeGroupWaits(n Node, names []string) bool {
+	if !slices.ContainsFunc(names, func(name string) bool {
+		return !w.Current[name] && !w.before[name] && !n.Config().IsClusterFounder(name)
+	}) {
+		return true
+	}
+	hash := protocol.HashNames(names)
+	return slices.ContainsFunc(w.groups, func(g protocol.GroupReport) bool {
+		return g.Complete == hash && n.Now().Since(g.ReceivedAt) < n.Config().ContactCycle()
+	})
+}

@@ -1,0 +1,137 @@
+package consensus
+
+import (
+	"rollcall/control/internal/member"
+	"rollcall/control/rules"
+)
+
+// Candidate is the state of one election campaign, which is the prepare phase of Paxos.
+type Candidate struct {
+	// Ballot is the ballot of this campaign.
+	Ballot rules.Ballot
+	// Outbid is the highest competing ballot that voters have promised, in this campaign or an earlier one.
+	Outbid rules.Ballot
+	// Refusals counts the consecutive campaigns that ended because they were outbid.
+	Refusals uint32
+	// Prior is the ballot of the leader that transferred leadership, or 0 if the leader fell silent.
+	Prior rules.Ballot
+	// Reason explains why the campaign started.
+	Reason string
+	// Roster is the hash of the roster by which promises are counted.
+	Roster uint64
+	// Asked is the set of voters whose promises the candidate wants.
+	Asked rules.Bitmap
+	// Accused is the set of members that the previous leader declared failed in its last heartbeat.
+	Accused rules.Bitmap
+	// StartedAt is when the campaign started.
+	StartedAt rules.Time
+	// RetryAt is when the candidate repeats its prepare to the voters that have not promised.
+	RetryAt rules.Time
+	// Prepares counts the rounds of prepares so far.
+	Prepares int
+	// ReportedLoss is set once the candidate has reported that no quorum answers.
+	ReportedLoss bool
+	// RecoverUntil is when the operator's command to recover from quorum loss expires.
+	RecoverUntil rules.Time
+	// Observed is what the node had observed as a follower when the campaign started.
+	Observed Follower
+}
+
+// FastPrepares is how many prepares are sent a quarter of an interval apart. If they find no quorum, speed no longer
+// helps, and later prepares are a full interval apart.
+const FastPrepares = 8
+
+// MaxTermSkip limits the terms that a candidate skips, one for each consecutive refusal. Without skipping,
+// candidates that outbid each other but have no quorum could stay ahead of the only node that knows what can be
+// decided.
+const MaxTermSkip = 32
+
+// SendPrepares sends a prepare to the given slots, probes accused members that have no vote, and schedules the next
+// attempt.
+func (c *Candidate) SendPrepares(n *member.State, to rules.Bitmap) {
+	f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}
+	if c.Prior != 0 {
+		f.Flags, f.Ask.Prior = rules.FlagHandOver, c.Prior
+	}
+	n.SendFrame(to, f)
+	if voteless := c.Accused.Minus(c.Asked); !voteless.Empty() {
+		n.SendFrame(voteless, rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(n.Now)})
+	}
+	c.Prepares++
+	wait := n.Reg.Interval() / 4
+	if c.Prepares > FastPrepares {
+		wait = n.Reg.Interval()
+	}
+	c.RetryAt = n.Now.Add(wait)
+	n.WakeAt(c.RetryAt)
+}
+
+// HoldCountingRoster makes the roster by which promises are counted the one that names the slots, and reports whether
+// this node has it. If not, promises are counted by the newest roster, as it was when they were asked for.
+func (c *Candidate) HoldCountingRoster(n *member.State) bool {
+	r := n.RosterWithHash(c.Roster)
+	if r != nil {
+		n.HoldRoster(r)
+	}
+	return r != nil
+}
+
+// PromisesFor returns the promises that count for a proposal. A slot's promise does not count if the proposal's
+// roster gives the slot to another node than the roster by which promises were counted. If the proposal's roster is
+// missing, the node fetches it before it leads.
+func (c *Candidate) PromisesFor(n *member.State, a *rules.Proposal) rules.Bitmap {
+	b, r := n.Tally.Promises, n.RosterWithHash(a.Roster)
+	if r == nil || len(n.Rosters) == 0 {
+		return b
+	}
+	counted := n.Rosters[0].Roster
+	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+		if is, was := r.At(s), counted.At(s); is != nil && (was == nil || was.Incarnation != is.Incarnation) {
+			b.Clear(s)
+		}
+	}
+	return b
+}
+
+// HasLostQuorum reports whether no quorum answered this candidate, and no leader has been heard since.
+func (c *Candidate) HasLostQuorum(r *rules.Register) bool {
+	return c.ReportedLoss && r.BeatAt <= c.StartedAt
+}
+
+// HighestAccepted returns the highest proposal that any promising node has accepted, and whether one of those nodes
+// knows that it is decided.
+func (c *Candidate) HighestAccepted(n *member.State) (a rules.Proposal, known bool) {
+	t := n.Tally
+	for s := t.Promises.First(); s < rules.Slots; s = t.Promises.Next(s + 1) {
+		m := &t.Members[s].Accepted
+		settled := a.Ballot == m.Ballot && a.Seq == m.Seq && n.SameVoters(m.New, m.Old) // it became its own anchor
+		if a.Less(m.Ballot, m.Seq) || settled {
+			a = *m
+		}
+	}
+	members := a.New.Or(a.Old).And(t.Promises) // others may have decided as high a seq in an earlier generation
+	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+		m := &t.Members[s]
+		known = known || m.Committed >= a.Seq && m.Accepted.Ballot.Generation() == a.Ballot.Generation() && a.Seq != 0
+	}
+	return a, known
+}
+
+// KnownCommitted returns the highest sequence number in the proposal's generation that any promising node knows to
+// be decided.
+func (c *Candidate) KnownCommitted(n *member.State, a *rules.Proposal) (seq uint64) {
+	t := n.Tally
+	for s := t.Promises.First(); s < rules.Slots; s = t.Promises.Next(s + 1) {
+		if m := &t.Members[s]; m.Accepted.Ballot.Generation() == a.Ballot.Generation() {
+			seq = max(seq, m.Committed)
+		}
+	}
+	return min(seq, a.Seq)
+}
+
+// RevivesRemoval reports whether, after a leadership transfer, the proposal removes members and comes from an
+// earlier leader than the one that transferred. Those members may have been heard since, and the transferring leader
+// still has a lease, so the candidate must wait (lease rule 5).
+func (c *Candidate) RevivesRemoval(a *rules.Proposal) bool {
+	return c.Prior != 0 && a.Ballot != c.Prior && !a.Old.Minus(a.New).Minus(c.Accused).Empty()
+}

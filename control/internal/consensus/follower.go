@@ -1,0 +1,144 @@
+package consensus
+
+import (
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/rules"
+)
+
+// Follower is what a follower knows of a leader that fell silent. The first few in rank are its deputies: they probe
+// the whole group once an interval, so that whoever is elected knows who answers. A leader whose kernel answers is
+// starved, not dead.
+type Follower struct {
+	// Active is set while the leader is silent.
+	Active bool
+	// Leader is the slot of the silent leader.
+	Leader uint16
+	// Since is the time of the leader's last heartbeat.
+	Since rules.Time
+	// Probed is the set of members that are probed.
+	Probed rules.Bitmap
+	// Rounds holds the latest rounds of probes, newest first.
+	Rounds  [8]probing
+	leaving bool // the newest may still be held up
+	// NextProbeAt is when the next round of probes is due.
+	NextProbeAt rules.Time
+	// CampaignAt is the earliest time for this node's next campaign. It is set after a failed campaign, and while
+	// another candidate may succeed.
+	CampaignAt rules.Time
+	other      rules.Ballot // the highest that another candidate was promised, as far as this daemon saw
+}
+
+// probing is when a round of probes was decided on, and when the last of them had left. The first are answered in
+// between.
+type probing struct {
+	StartedAt, left rules.Time
+	stalled         bool // no quorum had answered when the next round began
+}
+
+// Deputies is the number of followers that probe the group while the leader is silent.
+const Deputies = 3
+
+// WatchLeader tracks the silence of the leader, and probes the group if this node is one of the Deputies.
+func (w *Follower) WatchLeader(n *member.State, i time.Duration) {
+	if !w.Active || w.Since != n.Reg.BeatAt { // another silence begins
+		*w = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.BeatAt, NextProbeAt: n.Now, CampaignAt: w.CampaignAt}
+		w.Probed = n.Reg.Accepted.New.Or(n.Reg.Committed.Members)
+		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Reg.Rounds) * uint64(i)})
+	}
+	if n.Rank() >= Deputies {
+		return
+	}
+	if !n.Now.Before(w.NextProbeAt) {
+		w.Rounds[0].stalled = !w.quorumAnswered(n)
+		copy(w.Rounds[1:], w.Rounds[:])
+		w.Rounds[0], w.leaving = probing{StartedAt: n.Now, left: n.Now}, true
+		w.NextProbeAt = n.Now.Add(i - n.Now.Since(w.Since)%i) // whoever wakes late probes no later the next time
+		others := w.Probed
+		others.Clear(n.Reg.Slot)
+		// relays accept only increasing rounds
+		probe := rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)}
+		n.SendFrame(others, probe)
+		w.probeAgain(n, others, probe)
+	}
+	n.WakeAt(w.NextProbeAt)
+}
+
+// probeAgain asks members that did not answer the probe before through some that did.
+func (w *Follower) probeAgain(n *member.State, others rules.Bitmap, probe rules.Frame) {
+	before := w.Rounds[1].StartedAt
+	if before == 0 || n.Tally == nil {
+		return
+	}
+	a := rules.Asking{Doubtful: others}
+	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
+		if before.Before(n.Tally.Heard[s].AnswerAt) {
+			a.Doubtful.Clear(s)
+			a.Helpers.Set(s)
+		}
+	}
+	for _, f := range a.Retries(probe) {
+		if f.Flags&rules.FlagRelay != 0 {
+			n.SendFrame(rules.Of(f.Via), f)
+		}
+	}
+}
+
+// quorumAnswered reports whether a quorum has answered since the newest round of probes began.
+func (w *Follower) quorumAnswered(n *member.State) bool {
+	answered := rules.Of(n.Reg.Slot)
+	for s := w.Probed.First(); s < rules.Slots && n.Tally != nil; s = w.Probed.Next(s + 1) {
+		if n.Tally.Heard[s].AnswerAt >= w.Rounds[0].StartedAt {
+			answered.Set(s)
+		}
+	}
+	return n.IsQuorum(answered, n.Reg.Committed.Members)
+}
+
+// SinceQuorumAnswered returns the age of the newest round of probes that a quorum answered.
+func (w *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
+	for i, p := range w.Rounds {
+		if i == 0 && w.quorumAnswered(n) || i > 0 && !p.stalled {
+			return n.Now.Since(p.left)
+		}
+	}
+	return n.Now.Since(0)
+}
+
+// Unanswered counts the probes that a member has missed since its last answer. It counts only probes that a quorum
+// answered and that are old enough.
+func (w *Follower) Unanswered(n *member.State, slot uint16) int {
+	t, now, i := n.Tally, n.Now, n.Reg.Interval()
+	var anybody rules.Time
+	for s := w.Probed.First(); s < rules.Slots; s = w.Probed.Next(s + 1) {
+		if s != slot && t.Heard[s].AnswerAt > anybody {
+			anybody = t.Heard[s].AnswerAt
+		}
+	}
+	missed := 0
+	for _, p := range w.Rounds {
+		if !p.stalled && p.StartedAt > t.Heard[slot].AnswerAt && p.left < anybody && now.Since(p.left) >= rules.MissedAfter(i) {
+			missed++
+		}
+	}
+	return missed
+}
+
+// NoteProbesSent records when the last round of probes actually left the host.
+func (w *Follower) NoteProbesSent(at rules.Time) {
+	if w.leaving {
+		w.Rounds[0].left, w.leaving = max(w.Rounds[0].left, at), false
+	}
+}
+
+// DeferToCandidate delays this node's campaign by two intervals after it has promised another candidate. Otherwise,
+// if an interval is as short as a daemon's wake-up time, the next in line would outbid the candidate that has just
+// won.
+func (w *Follower) DeferToCandidate(n *member.State) {
+	p := n.Reg.Promised
+	if p <= n.Reg.BeatBallot || p.Slot() == n.Reg.Slot || p <= w.other {
+		return
+	}
+	w.other, w.CampaignAt = p, max(w.CampaignAt, n.Now.Add(2*n.Reg.Interval()))
+}

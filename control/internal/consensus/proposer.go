@@ -1,0 +1,494 @@
+package consensus
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// Proposer is the part of a leader that runs the accept phase of Paxos. It knows which view is decided and which is
+// under vote.
+type Proposer struct {
+	// Ballot is the ballot under which this node leads.
+	Ballot rules.Ballot
+	// ElectedAt is when this node became the leader.
+	ElectedAt rules.Time
+	// NoRemovalUntil delays removals after a leadership transfer, because a transfer does not wait for leases to end.
+	NoRemovalUntil rules.Time
+	// FormerLeader is the slot of the previous leader if it fell silent, and otherwise rules.Slots.
+	FormerLeader uint16
+	// FirstSeq is the sequence number of the first view of the instance or generation if this node began it, and
+	// otherwise 0.
+	FirstSeq uint64
+	// StartSeq is the sequence number of the view with which this term began.
+	StartSeq uint64
+	// Newcomers is the set of members of a bootstrapped view that had no register when it was proposed.
+	Newcomers rules.Bitmap
+
+	// View is the newest view, either proposed or decided. Its field Old is the anchor.
+	View rules.Proposal
+	// Decided is set if View is decided.
+	Decided bool
+	// Committed is the sequence number of the last view that is known to be decided.
+	Committed uint64
+	// Roster names the nodes in the slots of View.
+	Roster *rules.Roster
+	// Before is the view that was decided before View. It is zero after an election.
+	Before rules.Proposal
+	// PreviousMembers is the set of members of the view before View, or of the anchor if that view is unknown.
+	PreviousMembers rules.Bitmap
+	// Recorded tracks which founders have recorded the voters of View.
+	Recorded written
+	change   protocol.Event // what the proposal changes, and why
+	// LastChange describes the last decided view. It is kept separately because the next view may be proposed in the
+	// same step.
+	LastChange protocol.Event
+	// RemovedAsSilent is the set of members that the proposal removes for missed heartbeats. It is cleared once the
+	// tally has accepted the proposal.
+	RemovedAsSilent rules.Bitmap
+	// RemovedAsStale is like RemovedAsSilent, for members whose daemons are unresponsive.
+	RemovedAsStale rules.Bitmap
+
+	// Failures holds the leader's verdicts on its members.
+	Failures *Failures
+	// Tenures holds, by slot, the assignments that this leader has made.
+	Tenures map[uint16]Tenure
+
+	// HeartbeatChanged is set if this step must update the contents of the heartbeats.
+	HeartbeatChanged bool
+	// SendNow is set if a heartbeat must also leave immediately.
+	SendNow bool
+	// RecentlyRemoved is the set of removed members that still receive heartbeats, so that they learn of their removal.
+	RecentlyRemoved rules.Bitmap
+	// NotifyUntil is the last round in which RecentlyRemoved receive heartbeats.
+	NotifyUntil uint64
+	toldEpoch   uint64     // of the level above, as beats tell it
+	announceAt  rules.Time // to contacts that are not in the view
+}
+
+// Tenure records when a slot was assigned to its current holder.
+type Tenure struct {
+	// Round is the last round before the assignment.
+	Round uint64
+	// At is the time of the assignment.
+	At rules.Time
+	// Seq is the view since which the slot has been occupied, by this holder or its predecessors.
+	Seq uint64
+}
+
+// InView returns the slots of all views that may still be decided.
+func (l *Proposer) InView() rules.Bitmap {
+	if l.Decided {
+		return l.View.New
+	}
+	return l.View.New.Or(l.View.Old).Or(l.PreviousMembers)
+}
+
+// WithdrawProposal returns to the previous view after the tally has rejected a proposal, because a member that it
+// removes for silence was heard in the meantime. The proposal was never sent.
+func (l *Proposer) WithdrawProposal(n *member.State) {
+	l.HeartbeatChanged, l.SendNow = true, true
+	if l.RemovedAsSilent.Or(l.RemovedAsStale).Empty() {
+		return
+	}
+	for s := l.RemovedAsSilent.First(); s < rules.Slots; s = l.RemovedAsSilent.Next(s + 1) {
+		if l.HasHeardFrom(n, s) && !l.Failures.Rebooted.Has(s) {
+			l.Failures.clear(s)
+		}
+	}
+	l.View, l.Decided, l.RemovedAsSilent, l.RemovedAsStale = l.Before, true, rules.Bitmap{}, rules.Bitmap{}
+	l.PreviousMembers = l.View.New
+	if n.Children != nil {
+		n.Children.Proposed = nil
+	}
+}
+
+// ProposeChildStates proposes the next view if the state of a child group has changed.
+func (l *Proposer) ProposeChildStates(n *member.State) {
+	if n.Children == nil || !l.Decided {
+		return
+	}
+	changed, less := n.Children.Changed(l.View.New)
+	if !changed {
+		return
+	}
+	pace := n.Children.Pace
+	switch {
+	case less && n.Children.Shrank:
+		pace = n.Cfg.Interval
+	case less:
+		pace = 0
+	case n.Children.IsEmpty():
+		pace = min(pace, 2*n.Cfg.JoinWindow)
+	}
+	if l.HasPaused(n, pace) {
+		l.Propose(n, l.View.New, l.Roster, protocol.Event{})
+	}
+}
+
+// HasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step
+// for that moment.
+func (l *Proposer) HasPaused(n *member.State, pace time.Duration) bool {
+	due := n.Children.DecidedAt.Add(pace)
+	if n.Children.DecidedAt == 0 || !n.Now.Before(due) {
+		return true
+	}
+	n.WakeAt(due)
+	return false
+}
+
+// HasCaughtUp reports whether nothing is left to learn about the child groups: their leaders have answered under
+// this ballot with the expected generations, and the last view contains their newest states.
+func (l *Proposer) HasCaughtUp(n *member.State) bool {
+	if n.Children == nil {
+		return true
+	}
+	t := n.Tally
+	for s := l.View.New.First(); s < rules.FirstSeat; s = l.View.New.Next(s + 1) {
+		entry := l.Roster.At(s)
+		if entry == nil || t.Heard[s].Answered == 0 || t.Members[s].Below.Generation < entry.Below.Generation() {
+			return false
+		}
+	}
+	changed, _ := n.Children.Changed(l.View.New)
+	return !changed
+}
+
+// Propose puts a view to the vote with the next heartbeat. It does nothing if the founders must first record the
+// last view, or if the view's digest cannot be computed yet.
+func (l *Proposer) Propose(n *member.State, members rules.Bitmap, r *rules.Roster, why protocol.Event) {
+	if l.AwaitsFounders(n, members) {
+		return
+	}
+	seq, anchor := l.nextAnchor(n)
+	digest, ok := l.digest(n, seq, members, r)
+	if !ok {
+		return
+	}
+	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+		if !l.View.New.Has(s) {
+			l.Failures.MissedBefore[s] = 0
+		}
+	}
+	l.Before, l.PreviousMembers = l.View, l.View.New
+	l.View = rules.Proposal{Ballot: l.Ballot, Seq: seq, Digest: digest, Roster: r.Version(), New: members, Old: anchor}
+	l.Decided, l.Roster = false, r
+	l.HeartbeatChanged, l.SendNow = true, true
+	l.change = why
+	l.change.From, l.change.To, l.change.Ballot, l.change.Verdict = l.Committed, seq, l.Ballot, n.Now
+	n.LastProposal = member.OwnProposal{Digest: digest, Change: l.change}
+}
+
+// digest is that of a view to be proposed; false where it cannot be yet. At level 0 it is the hash of the view's
+// content (package view), which every member compares with what it installs.
+func (l *Proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
+	generation := l.Ballot.Generation()
+	if n.Children != nil {
+		_, table := n.VMTable(r)
+		return n.Children.Compose(n.Reg.Instance, generation, seq, members, table, n.ChildReport)
+	}
+	v := n.BuildView(n.Reg.Instance, generation, seq, members, r)
+	if v == nil { // a member that no roster names: a broken invariant, and no reason to decide it
+		return 0, false
+	}
+	return v.Hash(), true
+}
+
+// Decide records that the proposal has a quorum, and announces that in an immediate heartbeat. Removed members keep
+// receiving heartbeats for k more rounds, so that they learn of their removal.
+func (l *Proposer) Decide(n *member.State) {
+	t := n.Tally
+	before := l.Committed
+	l.Decided, l.Committed = true, l.View.Seq
+	l.HeartbeatChanged, l.SendNow = true, true
+	l.UpdateAnchor(n)
+	if n.Children != nil {
+		n.Children.Decide(n.Now, l.View.New)
+	}
+	l.change.Commit = n.Now
+	l.change.Rounds = int(t.Quorate-t.Proposed) + 1
+	if l.PreviousMembers.Has(l.FormerLeader) && !l.View.New.Has(l.FormerLeader) {
+		if t.Heard[l.FormerLeader].EchoAt < l.ElectedAt { // else it came back, and fell silent again
+			l.change.Rounds++ // the election: the first view without the former leader
+		}
+		l.FormerLeader = rules.Slots
+	}
+	if l.change.To != l.View.Seq { // The view was under vote when this node was elected.
+		e := n.LastProposal.ChangeOf(l.View.Digest)
+		e.From, e.To, e.Ballot, e.Commit, e.Rounds = before, l.View.Seq, l.Ballot, n.Now, l.change.Rounds
+		l.change = e
+	}
+	l.LastChange = l.change
+	if t.Round > l.NotifyUntil {
+		l.RecentlyRemoved = rules.Bitmap{}
+	}
+	l.NotifyUntil, l.RecentlyRemoved = t.Round+uint64(n.Cfg.Rounds), l.RecentlyRemoved.Or(l.PreviousMembers).Minus(l.View.New)
+	l.Failures.remain(l.View.New)
+}
+
+// A view is decided by most of its members and most of its anchor: the newest view that the leader knows to be on the
+// disks of most founders. So does a leader keep its lead, and its members their leases. When most founders say that
+// nobody they know of is left to vote for an older view, and none of them goes on, nobody can: the cluster may begin
+// again without giving up a part of it that lives (package bootstrap).
+//
+// Founders write each decided view down, and no view waits for that. A moment later most of them have, and the view
+// is its own anchor: beats say so under the same seq, and registers keep it. A view that is proposed before that has
+// the anchor of the view before. It skips a seq, since a register takes the Old of a view for the members of the seq
+// before.
+//
+// While most founders are away the group goes on, and shrinks as far as half of the anchor. A group whose founders
+// nobody named is formed anew by the level above; there each decided view is its own anchor at once.
+
+// written is which founders have written down who votes in the leader's view.
+type written struct {
+	// Since is the sequence number of the first view with the current voters.
+	Since uint64
+	by    []string
+}
+
+// nextAnchor is the seq of the next view, and the members of its anchor.
+func (l *Proposer) nextAnchor(n *member.State) (seq uint64, members rules.Bitmap) {
+	v := &l.View
+	if n.SameVoters(v.New, v.Old) {
+		return v.Seq + 1, v.New
+	}
+	return v.Seq + 2, v.Old
+}
+
+// AwaitsFounders reports whether the founders must record the last view before a view of the given members may
+// follow it. That is the case if those members are no quorum of the anchor.
+func (l *Proposer) AwaitsFounders(n *member.State, members rules.Bitmap) bool {
+	_, anchor := l.nextAnchor(n)
+	return l.Decided && !n.SameVoters(anchor, l.View.New) && !n.IsQuorum(members, anchor)
+}
+
+// UpdateAnchor updates the anchor, and what the founders must record, after the leader's view has been decided.
+func (l *Proposer) UpdateAnchor(n *member.State) {
+	if !n.HasFounders() || n.SameVoters(l.View.New, l.View.Old) {
+		l.View.Old = l.View.New
+	}
+	if !n.SameVoters(l.View.New, l.PreviousMembers) || l.Recorded.Since == 0 {
+		l.Recorded = written{Since: l.View.Seq}
+		l.announceAt = 0 // founders that left have it to write as well
+	}
+}
+
+// NoteRecorded notes that a founder has the voters of the given epoch on disk. Once a majority of the founders does,
+// the view becomes its own anchor.
+func (l *Proposer) NoteRecorded(n *member.State, name string, epoch uint64) {
+	w := &l.Recorded
+	if !l.Decided || w.Since == 0 || epoch < w.Since || epoch > l.View.Seq || !slices.Contains(n.Cfg.Founders, name) {
+		return
+	}
+	if !slices.Contains(w.by, name) {
+		w.by = append(w.by, name)
+	}
+	if 2*len(w.by) > len(n.Cfg.Founders) && !n.SameVoters(l.View.New, l.View.Old) {
+		l.View.Old, l.HeartbeatChanged = l.View.New, true
+	}
+}
+
+// IsAnchorSettled reports whether a quorum of the voters knows that the leader's view is its own anchor. No later
+// leader will then continue from an earlier view.
+func (l *Proposer) IsAnchorSettled(n *member.State) bool {
+	know := rules.Bitmap{}
+	for s := l.View.New.First(); s < rules.Slots; s = l.View.New.Next(s + 1) {
+		if a := &n.Tally.Members[s].Accepted; a.Ballot == l.Ballot && a.Seq == l.View.Seq && n.SameVoters(a.New, a.Old) {
+			know.Set(s)
+		}
+	}
+	return l.Decided && n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(know, l.View.New)
+}
+
+// DecidedDigest returns the digest of the last view that is known to be decided, or 0 if an earlier leader proposed
+// it.
+func (l *Proposer) DecidedDigest() uint64 {
+	switch {
+	case l.Decided:
+		return l.View.Digest
+	case l.Before.Seq == l.Committed:
+		return l.Before.Digest
+	}
+	return 0
+}
+
+// SigningKey returns the number of the key that signs heartbeats. The leader switches to its newest key once every
+// member has confirmed that it has the same key.
+func (l *Proposer) SigningKey(n *member.State) uint8 {
+	r := &n.Reg
+	id := r.Keys[r.Newest%rules.KeySlots]
+	if r.Newest == r.Key || id == 0 {
+		return r.Key
+	}
+	all := l.View.New
+	if !l.Decided { // those of the view before still vote
+		all = all.Or(l.View.Old)
+	}
+	all.Clear(r.Slot)
+	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
+		if n.Tally.Heard[s].Answered == 0 || n.Tally.Members[s].Keys[r.Newest%rules.KeySlots] != id {
+			return r.Key
+		}
+	}
+	return r.Newest
+}
+
+const (
+	// patienceLeast is for how long at least something may wait for a daemon, so that one whose CPU is busy for a few
+	// milliseconds keeps its lead where rounds are as short as that.
+	patienceLeast = 10 * time.Millisecond
+
+	// patienceAtFirst is that for a leader's first newFor. Its daemon has just shown that it lives, and has calls to
+	// make and to take. So would the next one: where processors are short, the lead would go round.
+	patienceAtFirst = 3 * patienceLeast
+	newFor          = 250 * time.Millisecond
+)
+
+// DaemonTimeout returns how many rounds the kernel may wait for this leader's daemon before it gives up leadership.
+// The limit is at its maximum while members of a bootstrapped view are starting.
+func (l *Proposer) DaemonTimeout(n *member.State) uint32 {
+	for s := l.View.New.First(); s < rules.Slots; s = l.View.New.Next(s + 1) {
+		if s != n.Reg.Slot && l.IsStarting(n, s) {
+			return rules.RoundsMax
+		}
+	}
+	least, i := patienceLeast, n.Cfg.Interval
+	if settled := l.ElectedAt.Add(newFor); n.Now.Before(settled) && i < patienceAtFirst {
+		least = patienceAtFirst
+		n.WakeAt(settled)
+	}
+	return uint32(min((least+i-1)/i, rules.RoundsMax))
+}
+
+// ForwardEpoch sends a heartbeat immediately if the level above has announced a new epoch, so that members need not
+// wait for the next round.
+func (l *Proposer) ForwardEpoch(n *member.State) {
+	if n.Upper != nil && n.Upper.Epoch != l.toldEpoch {
+		l.toldEpoch = n.Upper.Epoch
+		l.HeartbeatChanged, l.SendNow = true, true
+	}
+}
+
+// NextRoundEnd returns when the next heartbeat round can be evaluated.
+func (l *Proposer) NextRoundEnd(n *member.State) rules.Time {
+	t, ripe := n.Tally, rules.MissedAfter(n.Cfg.Interval)
+	at := max(t.DueAt, n.Now).Add(ripe)
+	for b := range uint64(64) {
+		if over := t.SentTime(t.Round - b).Add(ripe); t.Counted>>b&1 == 1 && n.Now.Before(over) {
+			at = min(at, over)
+		}
+	}
+	return at
+}
+
+// Announce tells the contacts that are not voters that this cluster is running, and who its voters are. Joining
+// nodes ask the contacts first, and a founder among them must not bootstrap another instance.
+func (l *Proposer) Announce(n *member.State) {
+	if n.Upper != nil || !l.Decided { // the leader of the top does, for all
+		return
+	}
+	if n.Now.Before(l.announceAt) {
+		n.WakeAt(l.announceAt)
+		return
+	}
+	l.announceAt = 0
+	voters := rules.Voters(n.Cfg.Level, l.View.New)
+	for _, to := range n.Cfg.Contacts[:min(len(n.Cfg.Contacts), rules.Slots)] {
+		if slices.ContainsFunc(l.Roster.Seats, func(s rules.Entry) bool { return isContact(&s.Peer, to) && voters.Has(s.Slot) }) {
+			continue
+		}
+		n.SendMessage(to, protocol.Message{
+			Kind: protocol.MessageState, Instance: n.Reg.Instance,
+			State: &record.FoundState{Register: n.Reg.Instance, Record: n.Record.InstanceRecord},
+		})
+		l.announceAt = n.Now.Add(n.Cfg.FoundWait / 4)
+		n.WakeAt(l.announceAt)
+	}
+}
+
+// isContact reports whether a contact is that peer, be it by its address or by its name.
+func isContact(p *rules.Peer, contact string) bool {
+	name, _, _ := strings.Cut(contact, ":")
+	return p.RPC == contact || p.Name == name
+}
+
+// Responsive returns the members of a set whose kernels answered recently and whose daemons are running.
+func (l *Proposer) Responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
+	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+		if n.MemberStates != nil && n.MemberStates[s] == view.Alive && l.HeardRecently(n, s) {
+			awake.Set(s)
+		}
+	}
+	return awake
+}
+
+// AskToLead asks the first successor in a set to start an election, and returns its slot.
+func (l *Proposer) AskToLead(n *member.State, of rules.Bitmap) (successor uint16) {
+	successor = n.FirstSuccessor(of, n.Reg.Slot)
+	n.SendFrame(rules.Of(successor), rules.Frame{Kind: rules.KindHandOver, To: successor, Ballot: l.Ballot})
+	return successor
+}
+
+// HeardRecently reports whether a member has answered a heartbeat within the last two intervals.
+func (l *Proposer) HeardRecently(n *member.State, slot uint16) bool {
+	at := n.Tally.Heard[slot].EchoAt
+	return at != 0 && n.Now.Since(at) < 2*n.Cfg.Interval
+}
+
+// IsStarting reports whether a member of a bootstrapped view may still be setting up its register. Such a member has
+// voted by message, and its kernel has not been heard yet.
+func (l *Proposer) IsStarting(n *member.State, slot uint16) bool {
+	return l.Newcomers.Has(slot) && l.FirstSeq == l.View.Seq && !l.HasHeardFrom(n, slot) && n.Now.Since(l.ElectedAt) < protocol.AdmissionTimeout
+}
+
+// OwnSlots returns this host's slots in the group. Above level 0 the host may also have the slot of a child group.
+// Replies from these slots prove nothing about the network.
+func (l *Proposer) OwnSlots(n *member.State) rules.Bitmap {
+	b := rules.Of(n.Reg.Slot)
+	if n.Cfg.Level > 0 {
+		for i := range l.Roster.Seats {
+			if s := &l.Roster.Seats[i]; s.Name == n.Cfg.Self.Name {
+				b.Set(s.Slot)
+			}
+		}
+	}
+	return b
+}
+
+// OtherVoters returns the voters of the view that run on other hosts.
+func (l *Proposer) OtherVoters(n *member.State) rules.Bitmap {
+	return rules.Voters(n.Cfg.Level, l.View.New).Minus(l.OwnSlots(n))
+}
+
+// HasHeardFrom reports whether a member has answered the prepare, a heartbeat or, after the election, a probe.
+func (l *Proposer) HasHeardFrom(n *member.State, slot uint16) bool {
+	h := &n.Tally.Heard[slot]
+	return h.EchoAt != 0 || h.AnswerAt > l.ElectedAt
+}
+
+// RemovalDeadline returns the last round for which a removal waits, so that other suspects can answer or fail too.
+func (l *Proposer) RemovalDeadline(n *member.State) uint64 {
+	return n.Tally.Round + 1 + uint64(rules.SuspectAfter(n.Cfg.Rounds))
+}
+
+// HasLeaseEnded reports whether a lease that was last extended by a reply at the given time has certainly ended.
+func (l *Proposer) HasLeaseEnded(n *member.State, at rules.Time) bool {
+	return rules.LeaseEnded(n.Now, l.NoRemovalUntil, at, n.Cfg.LeaseLength())
+}
+
+// MembersLacking returns the names of the members whose daemons have answered without the given health bit.
+func (l *Proposer) MembersLacking(n *member.State, t *rules.Tally, bit uint16) (old []string) {
+	members := l.View.New
+	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+		if s != n.Reg.Slot && t.Heard[s].Answered != 0 && t.Members[s].Health&bit == 0 {
+			old = append(old, n.NameOf(s))
+		}
+	}
+	return old
+}

@@ -1,0 +1,277 @@
+package groupstate
+
+import (
+	"time"
+
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// Children is what a group above level 0 decides about: the contents of the groups below whose leaders are its members.
+// The digest of a proposal covers them, so one round decides them, and the seq of the top group is the epoch.
+//
+// A content is never older in a later view than in an earlier one. The leader that composed the last view knows what
+// it held. A new leader may have to propose a digest again, or to go on from one, whose content it does not know, and
+// maybe nobody does. That view is decided and skipped, and the next one holds of every group what its leader told
+// under the new leader's own ballot. Leaders tell only what is decided, so that is no older than what any earlier
+// view held. So a view may hold nothing that the holder of the group's slot in that view does not know: what its
+// successor tells waits for the view that gives it the slot (but see AcceptEarlyIfUnknown).
+type Children struct {
+	// Cluster is the name of the cluster.
+	Cluster string
+	// Level is the level of the parent group.
+	Level uint8
+	// Number is the number of the parent group.
+	Number uint16
+	// IsTop is set if the parent group is the top level.
+	IsTop    bool
+	instance uint32 // of which all of this is; 0: of the first that is told
+	// States holds the newest known state of each child group, by slot.
+	States [rules.FirstSeat]*view.Group
+	// Early holds, by slot, the states that were reported by a leader that does not have the slot yet.
+	Early map[uint16]earlyState
+	// RequestedAt holds, by slot, when the state of each child group was last requested.
+	RequestedAt [rules.FirstSeat]rules.Time
+	// Gone is the set of child groups whose leaders are not members. Their states count again once they are reported
+	// again.
+	Gone rules.Bitmap
+	// Decided is the state in the last decided view, or nil if that is unknown.
+	Decided *view.Group
+	// InEpoch is this group's state in the latest epoch that heartbeats announce, or nil if that is unknown. It is
+	// unused at the top level.
+	InEpoch *view.Group
+	// Proposed is the state in the view under vote, or nil if that is unknown.
+	Proposed *view.Group
+	// DecidedAt is when the last view was decided, or zero if none was.
+	DecidedAt rules.Time
+	// Shrank is set if the last decided view lacks, or may lack, a node of the view before.
+	Shrank bool
+	// Pace is the PaceAfter of the last decided view.
+	Pace time.Duration
+}
+
+// earlyState is what a group decided, by the word of a leader that does not have its slot yet.
+type earlyState struct {
+	// Group is the reported state.
+	Group *view.Group
+	// Sender is the name of the leader that reported the state.
+	Sender string
+}
+
+// PaceAfter is the least time between a view of so many nodes and one that only adds to it, because groups grew or a
+// group asks to be let in. Each node has to take each view in, so a large cluster that boots has one new epoch a
+// second, and a small one up to ten. A group that had a leader before waits for none. Removals are told at once, and
+// those within an interval after that in one more view: groups that are hit by one failure notice it one after the
+// other. As long as no node is in the view nobody is disturbed by the next one, and the first with nodes in it waits
+// only for those who come together: for their groups to be formed and to let them in.
+func PaceAfter(nodes int) time.Duration {
+	return min(max(100*time.Millisecond, time.Duration(nodes)*100*time.Microsecond), time.Second)
+}
+
+// IsEmpty reports whether the last view is known to contain no node.
+func (v *Children) IsEmpty() bool { return v.Decided != nil && len(v.Decided.Below) == 0 }
+
+// Offer stores the state of a child group if it is newer than the known one, and reports whether it was.
+func (v *Children) Offer(g *view.Group) bool {
+	parent, slot := rules.Parent(g.Number)
+	if g.Level+1 != v.Level || parent != v.Number {
+		return false
+	}
+	if old := v.States[slot]; !g.Newer(old) {
+		if old.Digest == g.Digest {
+			v.Gone.Clear(slot)
+		}
+		return false
+	}
+	v.States[slot] = g
+	v.Gone.Clear(slot)
+	return true
+}
+
+// StoreEarly keeps a group's state until the leader that reported it has the group's slot.
+func (v *Children) StoreEarly(slot uint16, g *view.Group, by string) {
+	if v.Early == nil {
+		v.Early = map[uint16]earlyState{}
+	}
+	if old := v.Early[slot]; old.Sender != by || g.Newer(old.Group) {
+		v.Early[slot] = earlyState{g, by}
+	}
+}
+
+// AcceptEarly accepts the early states of the leaders to which r gives the slots, and reports whether any was new.
+func (v *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (news bool) {
+	for s := slots.First(); s < rules.FirstSeat && len(v.Early) > 0; s = slots.Next(s + 1) {
+		f, entry := v.Early[s], r.At(s)
+		if f.Group != nil && entry != nil && entry.Name == f.Sender && entry.Below.Generation() == f.Group.Generation {
+			news = v.Offer(f.Group) || news
+		}
+	}
+	return news
+}
+
+// AcceptEarlyIfUnknown accepts early states although their senders have no slots yet, if the state in the last view
+// is unknown. Otherwise the removal of a dead group and the admission of other groups' new leaders would wait for
+// each other.
+func (v *Children) AcceptEarlyIfUnknown(members rules.Bitmap, r *rules.Roster) {
+	if v.Decided != nil {
+		return
+	}
+	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
+		if g, entry := v.Early[s].Group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
+			v.Offer(g)
+		}
+	}
+}
+
+// EnterInstance discards everything that belongs to another instance, because sequence numbers repeat across
+// instances.
+func (v *Children) EnterInstance(instance uint32) {
+	if v.instance != 0 && v.instance != instance {
+		v.Reset()
+	}
+	v.instance = instance
+}
+
+// Reset discards all states.
+func (v *Children) Reset() {
+	v.States, v.Early, v.Gone = [rules.FirstSeat]*view.Group{}, nil, rules.Bitmap{}
+	v.Decided, v.Proposed, v.InEpoch, v.DecidedAt = nil, nil, nil, 0
+}
+
+// Begin prepares the first view of a new generation. Below the top level it discards all states, because voters
+// there do not learn what other leaders decided, so their states may be older than the last view.
+func (v *Children) Begin(members rules.Bitmap, r *rules.Roster) {
+	if !v.IsTop {
+		v.States, v.Early, v.Decided = [rules.FirstSeat]*view.Group{}, nil, nil
+	}
+	v.keep(members, r)
+	if v.Proposed = nil; v.Decided == nil {
+		v.Decided = &view.Group{Level: v.Level, Number: v.Number}
+	}
+}
+
+// Adopt continues from the proposal that a new leader takes over. The proposal's group state is known only if Learn
+// received it before.
+func (v *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
+	v.keep(p.New, r)
+	v.Proposed = nil
+	if v.Decided != nil && v.Decided.Digest == p.Digest {
+		v.Proposed = v.Decided
+	}
+	if v.Decided = nil; decided {
+		v.Decided = v.Proposed
+	}
+}
+
+// keep forgets what is held of groups that have no slot in a view, or have it by another generation: others led this
+// group meanwhile, and that content went with the slot.
+func (v *Children) keep(members rules.Bitmap, r *rules.Roster) {
+	v.dropForetold(members)
+	for s, g := range v.States {
+		if g == nil {
+			continue
+		}
+		if entry := r.At(uint16(s)); !members.Has(uint16(s)) || entry == nil || entry.Below.Generation() != g.Generation {
+			v.States[s] = nil
+		}
+	}
+}
+
+// dropForetold forgets what was foretold of groups that are not among the members, or is no news any more.
+func (v *Children) dropForetold(members rules.Bitmap) {
+	for s := uint16(0); s < rules.FirstSeat && len(v.Early) > 0; s++ {
+		if f, ok := v.Early[s]; ok && (!members.Has(s) || !f.Group.Newer(v.States[s])) {
+			delete(v.Early, s)
+		}
+	}
+}
+
+// DropSuperseded discards the states of groups that rejoin with a later generation.
+func (v *Children) DropSuperseded(joiners rules.Bitmap, r *rules.Roster) {
+	for s := joiners.First(); s < rules.FirstSeat; s = joiners.Next(s + 1) {
+		if g, entry := v.States[s], r.At(s); g != nil && entry != nil && g.Generation < entry.Below.Generation() {
+			v.States[s] = nil
+		}
+	}
+}
+
+// Learn stores a state of this group that another leader decided, in case this node must continue from it.
+func (v *Children) Learn(instance uint32, g *view.Group) {
+	v.EnterInstance(instance)
+	if g == nil || g.Level != v.Level || g.Number != v.Number || !g.Newer(v.Decided) {
+		return
+	}
+	v.Decided = g
+	for _, o := range g.Below {
+		v.Offer(o)
+	}
+}
+
+// Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
+// while any child's state may be older than in an earlier view. The last argument returns what a child's leader has
+// reported under the current ballot, or nil.
+func (v *Children) Compose(instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64, told func(slot uint16) *rules.Report) (uint64, bool) {
+	for s := members.First(); s < rules.FirstSeat && v.Decided == nil; s = members.Next(s + 1) {
+		g := v.At(s)
+		if r := told(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {
+			return 0, false
+		}
+	}
+	v.Proposed = view.Compose(v.Cluster, instance, v.Level, v.Number, generation, seq, v.Groups(members)).With(v.Cluster, instance, table)
+	return v.Proposed.Digest, true
+}
+
+// Groups returns the child groups that a view of the given members would contain.
+func (v *Children) Groups(members rules.Bitmap) (l []*view.Group) {
+	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
+		if g := v.At(s); g != nil {
+			l = append(l, g)
+		}
+	}
+	return l
+}
+
+// At returns the state of the child group in a slot. It returns nil if the state is unknown or the group's leader is
+// not a member. Such a group is not in the epoch, even if its leader has the slot.
+func (v *Children) At(slot uint16) *view.Group {
+	if v.Gone.Has(slot) {
+		return nil
+	}
+	return v.States[slot]
+}
+
+// Decide records that the proposed view, which has the given members, is decided.
+func (v *Children) Decide(now rules.Time, members rules.Bitmap) {
+	v.Shrank = v.Decided == nil || v.Proposed == nil || LostMembers(v.Proposed, v.Decided)
+	v.Decided, v.Proposed, v.DecidedAt, v.Pace = v.Proposed, nil, now, time.Second
+	if v.Decided != nil {
+		v.Pace = PaceAfter(v.Decided.Len())
+	}
+	v.dropForetold(members)
+	for s := range v.States {
+		if v.States[s] != nil && !members.Has(uint16(s)) {
+			v.Gone.Set(uint16(s))
+		}
+	}
+}
+
+// Changed reports whether a view of the given members would differ from the last one, and whether it would lack a
+// node. If the state in the last view is unknown, both results are true.
+func (v *Children) Changed(members rules.Bitmap) (changed, less bool) {
+	if v.Decided == nil {
+		return true, true
+	}
+	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
+		g := v.At(s)
+		if g == nil {
+			continue
+		}
+		old := v.Decided.Of(g.Number)
+		if old != nil && old.Digest == g.Digest {
+			continue
+		}
+		changed = true
+		less = less || old != nil && LostMembers(g, old)
+	}
+	return changed, less
+}

@@ -1,0 +1,18 @@
+package groupstate
+
+import "testing"
+
+// TestContentIsEncodedOnce checks that receivers with the same base share one encoding, whatever is packed in between.
+func TestContentIsEncodedOnce(t *testing.T) {
+	var contents Codec
+	base, top := full(1, 6), full(2, 7)
+	pack := func() (starts [3]*byte) {
+		whole, _ := contents.Pack("story", 3, nil, top)
+		delta, _ := contents.Pack("story", 3, base, top)
+		group, _ := contents.Pack("story", 3, nil, top.Below[0])
+		return [3]*byte{&whole[0], &delta[0], &group[0]}
+	}
+	if first, second := pack(), pack(); first != second {
+		t.Error("a content was encoded again")
+	}
+}

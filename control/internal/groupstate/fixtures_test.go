@@ -1,0 +1,33 @@
+package groupstate
+
+import (
+	"fmt"
+
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view.Group {
+	v := &view.View{Cluster: "story", Instance: 2, Group: number, Generation: generation, Epoch: seq}
+	for i, name := range names {
+		v.Members = append(v.Members, view.Identity{Name: name, Group: number, Slot: uint16(i), Incarnation: 1})
+	}
+	return view.Leaf(v)
+}
+
+// full is the content of so many groups, all of them full, with the longest names that fit where nodes
+// are numbered.
+func full(groups uint16, seq uint64) *view.Group {
+	var below []*view.Group
+	for g := range groups {
+		v := &view.View{Cluster: "story", Instance: 3, Group: g, Generation: 1, Epoch: 9}
+		for s := range uint16(rules.Slots) {
+			v.Members = append(v.Members, view.Identity{
+				Name: fmt.Sprintf("rack%03d-node%03d.cluster.example.org", g, s), Group: g, Slot: s,
+				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15, // as hard to compress as those drawn
+			})
+		}
+		below = append(below, view.Leaf(v))
+	}
+	return view.Compose("story", 3, 1, 0, 1, seq, below)
+}

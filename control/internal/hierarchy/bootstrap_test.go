@@ -1,0 +1,234 @@
+package hierarchy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// listeningFounder is the only founder of a cluster, on a transport with multicast.
+type listeningFounder struct {
+	*Host
+	now       rules.Time
+	overheard uint64
+	registers [rules.Places]rules.Register
+}
+
+func newListeningFounder() *listeningFounder {
+	f := &listeningFounder{now: rules.Time(time.Hour), Host: NewHost(protocol.HostConfig{Config: protocol.Config{
+		Cluster: "tofu", Self: rules.Peer{Name: "a", RPC: "a:7746"}, Founders: []string{"a"}, Inventory: [][]string{{"a"}},
+		Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: time.Second,
+	}})}
+	f.registers[0].Incarnation = 1
+	return f
+}
+
+// bootstrapsWithin runs the founder until it bootstraps, or for the given time. If beats is set, the founder overhears
+// a heartbeat once per interval. It receives the given input in every step.
+func (f *listeningFounder) bootstrapsWithin(d time.Duration, beats bool, in protocol.HostInput) bool {
+	in.Registers, in.Tallies = &f.registers, new([rules.Levels]*rules.Tally)
+	for step, end := 1, f.now.Add(d); f.now.Before(end); step, f.now = step+1, f.now.Add(protocol.OverhearEvery) {
+		if beats && step%2 == 0 {
+			f.overheard++
+		}
+		f.Overhear(f.now, f.overheard)
+		if slices.ContainsFunc(f.Step(f.now, in).Events, func(e protocol.Event) bool { return e.Kind == protocol.EventFounded }) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestFounderWaitsForDuplicateToStop(t *testing.T) {
+	f := newListeningFounder()
+	if f.bootstrapsWithin(time.Minute, true, protocol.HostInput{}) {
+		t.Fatal("the founder bootstraps next to a duplicate")
+	}
+	if s := f.Status(f.now, &f.registers).Group; s.AwaitingCode != awaiting.DuplicateCluster {
+		t.Errorf("the founder awaits %q, with the code %q", s.Awaiting, s.AwaitingCode)
+	}
+	if !f.bootstrapsWithin(3*time.Second, false, protocol.HostInput{}) {
+		t.Error("the founder still waits after the duplicate has stopped")
+	}
+}
+
+func TestFounderBootstrapsWithoutDuplicate(t *testing.T) {
+	member := &protocol.Message{
+		Kind: protocol.MessageJoin, Cluster: "tofu", From: rules.Peer{Name: "b", RPC: "b:7746", Incarnation: 2},
+		Instance: 1, Holds: true,
+	}
+	for name, c := range map[string]struct {
+		beats bool
+		in    protocol.HostInput
+	}{
+		"the network is quiet":                 {false, protocol.HostInput{}},
+		"the frames are from its own cluster":  {true, protocol.HostInput{Message: member}},
+		"the operator abandons the other side": {true, protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 1}},
+	} {
+		if !newListeningFounder().bootstrapsWithin(3*time.Second, c.beats, c.in) {
+			t.Errorf("%s, but the founder does not bootstrap", name)
+		}
+	}
+}
+
+// TestHeardOfAnyGroup: a founder to which a member of its group answers founds nothing, though no other seat
+// was heard of and most founders are ready: a group of the last instance lives.
+func TestHeardOfAnyGroup(t *testing.T) {
+	for _, heard := range []bool{false, true} {
+		c := protocol.Config{
+			Cluster: "story", Self: peer("a", 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "m:7746"},
+		}
+		h := NewHost(protocol.HostConfig{Config: c, Top: 1})
+		var registers [rules.Places]rules.Register
+		for p := range registers {
+			registers[p].Incarnation = uint64(1 + p)
+		}
+		ready := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: peer("b", 9), State: &record.FoundState{QuietMS: 60_000}}
+		member := &protocol.Message{
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 3, From: peer("m", 8),
+			Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
+		}
+		proposed := false
+		for since := time.Duration(0); since < 2*c.FoundWait; since += c.Interval {
+			messages := []*protocol.Message{ready}
+			if heard {
+				messages = append(messages, member)
+			}
+			for _, m := range messages {
+				out := h.Step(rules.Time(time.Hour+since), protocol.HostInput{Registers: &registers, Tallies: new([rules.Levels]*rules.Tally), Message: m})
+				for i := range out.Messages {
+					proposed = proposed || out.Messages[i].Message.Kind == protocol.MessagePropose
+				}
+			}
+		}
+		if proposed == heard {
+			t.Errorf("a member of the group is heard: %v; proposes an instance: %v", heard, proposed)
+		}
+	}
+}
+
+// TestStatusCountsWhoWaits: while there is no cluster a founder counts who asks to be let in, once each, and
+// no longer when it asks no more; whoever it answers says the same. Founders are told of by name.
+func TestStatusCountsWhoWaits(t *testing.T) {
+	for top := range uint8(2) {
+		host := func(name string) *waitingHost {
+			w := &waitingHost{h: NewHost(protocol.HostConfig{Top: top, Config: protocol.Config{
+				Cluster: "story", Self: peer(name, 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+				Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "b:7746", "c:7746"},
+			}})}
+			for p := range w.registers {
+				w.registers[p].Incarnation = uint64(1 + p)
+			}
+			return w
+		}
+		founder, other := host("a"), host("m")
+		now := rules.Time(time.Hour)
+		ask := func(name string) {
+			m := &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", From: peer(name, 7)}
+			for _, l := range founder.step(now, m) {
+				if l.Message.Kind == protocol.MessageAnswer && name == "m" {
+					other.step(now, &l.Message)
+				}
+			}
+		}
+		want := func(n int, suffix string) {
+			t.Helper()
+			for _, w := range []*waitingHost{founder, other} {
+				s := w.h.Status(now, &w.registers)
+				text := "no cluster yet: 1 of 3 founders have answered, 2 missing: b,c" + suffix
+				if s.Waiting != n || s.Group.Reason() != awaiting.Founders.Reason(text) {
+					t.Errorf("top level %d: %s tells of %d that wait, %q; want %d, %q", top, w.h.cfg.Self.Name, s.Waiting, s.Group.Awaiting, n, text)
+				}
+			}
+		}
+		period := founder.h.cfg.ContactCycle()
+		for range 3 {
+			for i := range 611 {
+				ask(fmt.Sprintf("n%03d", i))
+			}
+			ask("b")
+			ask("m")
+			now = now.Add(period / 2)
+		}
+		ask("m")
+		want(612, "; nodes waiting: 612")
+		now = now.Add(2 * period)
+		ask("m") // the others are silent for so long
+		want(1, "; nodes waiting: 1")
+		ask("n001")
+		now = now.Add(period)
+		ask("n002")
+		ask("m")
+		want(3, "; nodes waiting: 3")
+	}
+}
+
+// waitingHost is a host that never hears enough to found a cluster.
+type waitingHost struct {
+	h         *Host
+	registers [rules.Places]rules.Register
+}
+
+// step has it read a message, and those that it wrote to itself before.
+func (w *waitingHost) step(now rules.Time, m *protocol.Message) (messages []protocol.Envelope) {
+	for {
+		out := w.h.Step(now, protocol.HostInput{Registers: &w.registers, Tallies: new([rules.Levels]*rules.Tally), Message: m})
+		if messages, m = append(messages, out.Messages...), nil; len(w.h.inbox) == 0 {
+			return messages
+		}
+	}
+}
+
+// TestLivingInstanceIsNotAbandoned: a founder that cannot reach the leader, while others can, says whom it lacks, and
+// its operator has to insist before it gives up an instance that lives.
+func TestLivingInstanceIsNotAbandoned(t *testing.T) {
+	h := NewHost(protocol.HostConfig{Config: protocol.Config{
+		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second, Founders: []string{"a", "b"},
+	}})
+	registers := [rules.Places]rules.Register{{Incarnation: 5}}
+	now := rules.Time(time.Hour)
+	step := func(in protocol.HostInput) (refused string) {
+		in.Registers, in.Tallies = &registers, new([rules.Levels]*rules.Tally)
+		now = now.Add(10 * time.Millisecond)
+		for _, e := range h.Step(now, in).Events {
+			if e.Kind == protocol.EventRefused {
+				refused = e.Why
+			}
+		}
+		return refused
+	}
+	told := func(leader string) *protocol.Message {
+		m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3}}
+		if leader != "" {
+			m.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
+		}
+		return m
+	}
+	const lacks = "an answer from d, the leader of instance 3, followed by c"
+	step(protocol.HostInput{})
+	step(protocol.HostInput{Message: told("d")})
+	status := h.Status(now, &registers)
+	if awaits := status.Group.Reason(); awaits != awaiting.LeaderUnreachable.Reason(lacks) {
+		t.Errorf("awaits %q, want %q", awaits, lacks)
+	}
+	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) ||
+		h.nodes[0].ForTest().Founder.Abandoned != 0 {
+		t.Errorf("gave up instance %d; refused since %q", h.nodes[0].ForTest().Founder.Abandoned, why)
+	}
+	step(protocol.HostInput{Message: told("")}) // it lost its leader
+	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 2}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 2 {
+		t.Errorf("gave up instance %d, not 2: %s", h.nodes[0].ForTest().Founder.Abandoned, why)
+	}
+	step(protocol.HostInput{Message: told("d")})
+	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3, Force: true}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 3 {
+		t.Errorf("gave up instance %d, not 3: %s", h.nodes[0].ForTest().Founder.Abandoned, why)
+	}
+}

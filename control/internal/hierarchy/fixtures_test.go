@@ -1,0 +1,89 @@
+package hierarchy
+
+import (
+	"fmt"
+	"time"
+
+	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/node"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// voter is a node at level 0 or in a seat, in the middle of a step.
+func voter(c protocol.Config) *node.Node {
+	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
+	c.Self.RPC = c.Self.Name + ":7746"
+	n := node.New(c)
+	n.Now, n.Tally = rules.Time(time.Hour), new(rules.Tally)
+	if c.Level > 0 {
+		n.Children = &groupstate.Children{Cluster: c.Cluster, Level: c.Level, Number: c.Group, IsTop: true}
+	}
+	return n
+}
+
+func peer(name string, incarnation uint64) rules.Peer {
+	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
+}
+
+func rosterOf(names ...string) *rules.Roster {
+	r := &rules.Roster{}
+	for i, name := range names {
+		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
+	}
+	return r
+}
+
+func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view.Group {
+	v := &view.View{Cluster: "story", Instance: 2, Group: number, Generation: generation, Epoch: seq}
+	for i, name := range names {
+		v.Members = append(v.Members, view.Identity{Name: name, Group: number, Slot: uint16(i), Incarnation: 1})
+	}
+	return view.Leaf(v)
+}
+
+// full is the content of so many groups, all of them full, with the longest names that fit where nodes
+// are numbered.
+func full(groups uint16, seq uint64) *view.Group {
+	var below []*view.Group
+	for g := range groups {
+		v := &view.View{Cluster: "story", Instance: 3, Group: g, Generation: 1, Epoch: 9}
+		for s := range uint16(rules.Slots) {
+			v.Members = append(v.Members, view.Identity{
+				Name: fmt.Sprintf("rack%03d-node%03d.cluster.example.org", g, s), Group: g, Slot: s,
+				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15, // as hard to compress as those drawn
+			})
+		}
+		below = append(below, view.Leaf(v))
+	}
+	return view.Compose("story", 3, 1, 0, 1, seq, below)
+}
+
+// topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
+func topLeader(slot rules.Entry) *node.Node {
+	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
+	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
+	if slot.Below != 0 {
+		roster = roster.With(slot)
+	}
+	n.ResetLeader(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
+	return n
+}
+
+// removeAfter lets time pass, installs a view without the named nodes, and returns the state of the last one.
+func removeAfter(n *node.Node, wait time.Duration, names ...string) view.State {
+	n.Now = n.Now.Add(wait)
+	n.Departures.NoteView(n.State, nil, names)
+	return n.Departures.Former[len(n.Departures.Former)-1].State
+}
+
+func crowdNames(count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprintf("n%03d", i))
+	}
+	return names
+}

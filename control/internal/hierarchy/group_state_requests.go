@@ -1,0 +1,149 @@
+package hierarchy
+
+import (
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// wanting paces a host's requests for the content of an epoch. Each request may cost the leader a copy of the whole
+// view, and after a restart of all daemons every member lacks it.
+type wanting struct {
+	behind     bool       // whether the registers know an epoch whose content is missing
+	next       rules.Time // the earliest time of the next periodic request
+	senderNext rules.Time // the earliest time at which a delta that does not apply causes a request
+	sent       int        // requests since the last content was accepted
+	unanswered int        // periodic requests since any content arrived
+}
+
+const (
+	wantAfter   = 100 * time.Millisecond // before the first request, because a message may be on its way
+	wantEvery   = 250 * time.Millisecond // the first pause between requests
+	wantPerNode = 16 * time.Microsecond  // added to it in a crowded cluster, because a larger view takes longer to send
+	wantMost    = 4 * time.Second        // the longest pause
+	wantAround  = 4                      // unanswered requests after which the leader's daemon may be down
+)
+
+// pause counts a request and returns how long to wait for its answer.
+func (w *wanting) pause(h *places) time.Duration {
+	n, first := h.nodes[0], wantEvery
+	if n.IsCrowded() {
+		first += time.Duration(h.cfg.NodeCount()) * wantPerNode
+	}
+	w.sent++
+	return n.RetryPause(first, wantMost, w.sent-1)
+}
+
+// postpone delays the next periodic request until at least d from now.
+func (w *wanting) postpone(h *places, d time.Duration) { w.next = max(w.next, h.now.Add(d)) }
+
+// heard notes that a message with the top's content arrived. Its sender answers, so a crowd need not ask elsewhere.
+func (w *wanting) heard(h *places) {
+	if h.nodes[0].IsCrowded() {
+		w.unanswered = 0
+	}
+}
+
+// progressed ends the backoff, because a content was accepted.
+func (w *wanting) progressed() { w.sent, w.senderNext = 0, 0 }
+
+// mayAskSender reports whether to ask the sender of a delta that does not apply, and counts the request if so.
+func (w *wanting) mayAskSender(h *places) bool {
+	if !h.nodes[0].IsCrowded() {
+		return true
+	}
+	if h.now.Before(w.senderNext) {
+		return false
+	}
+	w.senderNext = h.now.Add(w.pause(h))
+	w.next = max(w.next, w.senderNext)
+	return true
+}
+
+// catchUp asks for the content of an epoch that heartbeats name and no message has delivered.
+func (c *content) catchUp(h *places) {
+	w := &c.wants
+	known := h.knownEpoch(h.instance())
+	if known == 0 || c.current != nil && c.current.Epoch() >= known {
+		w.behind, w.unanswered = false, 0
+		return
+	}
+	if !w.behind {
+		w.behind = true
+		w.postpone(h, wantAfter)
+	}
+	if h.now.Before(w.next) {
+		h.wakeAt(w.next)
+		return
+	}
+	w.next = h.now.Add(w.pause(h))
+	h.wakeAt(w.next)
+	var base *view.Group
+	if c.current != nil {
+		base = c.current.Top
+	}
+	w.unanswered++
+	for _, to := range []string{w.otherSource(h), contentSource(h)} {
+		if to != "" {
+			c.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
+		}
+	}
+}
+
+// contentSource returns the address of the leader that normally sends this host the content, or "" if none is known. A
+// host that leads a group asks the leader above.
+func contentSource(h *places) string {
+	level := uint8(0)
+	for level <= h.cfg.Top && h.leads(level) != nil {
+		level++
+	}
+	if level > h.cfg.Top {
+		return ""
+	}
+	p := rules.SeatAt(level)
+	if h.nodes[p] == nil || h.in.Registers[p].State != rules.RegisterMember {
+		p = rules.LeaderAt(level)
+	}
+	if n, r := h.nodes[p], &h.in.Registers[p]; n != nil && r.BeatBallot != 0 {
+		return n.AddressAt(r.Leader())
+	}
+	return ""
+}
+
+// otherSource returns whom to ask besides a leader that does not answer, or "" for none. In a small cluster that is a
+// contact. In a large cluster the members take turns: in each round one of them asks a contact, and the others ask the
+// member whose turn it was before (G15).
+func (w *wanting) otherSource(h *places) string {
+	n, r, contacts := h.nodes[0], &h.in.Registers[0], h.cfg.Contacts
+	if len(contacts) == 0 || w.unanswered < wantAround {
+		return ""
+	}
+	to := contacts[(int(r.Slot)+w.unanswered)%len(contacts)]
+	if members := r.Committed.Members; n.Config().UsesRelays && n.Role() != member.Leader && members.Has(r.Slot) {
+		turn := w.unanswered - wantAround
+		switch {
+		case memberAt(members, turn) == r.Slot:
+			to = contacts[(int(h.cfg.Group)+w.unanswered)%len(contacts)]
+		case turn == 0:
+			return ""
+		default:
+			to = n.AddressAt(memberAt(members, turn-1))
+		}
+	}
+	if to == h.cfg.Self.RPC {
+		return ""
+	}
+	return to
+}
+
+// memberAt returns the slot whose turn it is in a round. Consecutive rounds choose slots that are far apart.
+func memberAt(members rules.Bitmap, round int) uint16 {
+	slot := members.First()
+	for range protocol.Spread(round+1, members.Len()) {
+		slot = members.Next(slot + 1)
+	}
+	return slot
+}

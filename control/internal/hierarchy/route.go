@@ -1,0 +1,260 @@
+package hierarchy
+
+import (
+	"cmp"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/node"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// route does the host's share of the work for a message, and returns the nodes that must also receive it. The table of
+// kinds (protocol.Describe) names the method for each kind.
+func (h *Host) route(m *protocol.Message) protocol.PlaceSet {
+	if m == nil || m.Cluster != h.cfg.Cluster || m.Level > h.cfg.Top {
+		return 0
+	}
+	switch kind, known := protocol.Describe(m.Kind); {
+	case !known:
+		return 0
+	case h.cfg.Top > 0:
+		return kind.Route(h, m)
+	case kind.NeedsHierarchy:
+		return 0
+	}
+	if m.Kind == protocol.MessageAnswer {
+		h.heardFounder(m)
+	}
+	return h.nodeAt(0) // A cluster of one group has no other node.
+}
+
+// nodeAt returns the set that contains the node at p. The set is empty if the host has no such node.
+func (h *Host) nodeAt(p rules.Place) protocol.PlaceSet {
+	if h.nodes[p] == nil {
+		return 0
+	}
+	return 1 << p
+}
+
+// isOwnGroup reports whether a message is about this host's group at the message's level.
+func (h *Host) isOwnGroup(m *protocol.Message) bool { return m.Group == h.groupAt(m.Level) }
+
+// RouteToVoter selects the host's voter at the message's level, which is the only node there that can lead.
+func (h *Host) RouteToVoter(m *protocol.Message) protocol.PlaceSet {
+	return h.nodeAt(rules.SeatAt(m.Level))
+}
+
+// RouteAnswer selects the node that asked to join. An answer can also reveal that the host's instance, or the
+// generation of its group, has ended.
+func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
+	h.heardFounder(m)
+	if m.Answer.Status == protocol.AnswerRemoved && m.Instance > h.in.Registers[0].Instance && h.in.Registers[0].Instance != 0 {
+		h.giveUpAll()
+	}
+	if m.Answer.Status == protocol.AnswerSuperseded && m.Level > 0 && !m.Seat {
+		h.superseded(m)
+	}
+	if m.Seat {
+		return h.nodeAt(rules.SeatAt(m.Level))
+	}
+	return h.nodeAt(rules.LeaderAt(m.Level))
+}
+
+// RouteRoster selects both of the host's nodes at the roster's level. The roster of another group at level 0 only
+// provides addresses for TCP probes.
+func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
+	slot, seat, ours := rules.LeaderAt(m.Level), rules.SeatAt(m.Level), h.isOwnGroup(m)
+	if m.Level == 0 && !ours {
+		h.visits.doorsArrived(h.places, m)
+		return 0
+	}
+	if m.Level > 0 && ours && h.nodes[slot] == nil && h.isNamed(m, slot) {
+		h.ensureNode(slot)
+	}
+	return h.nodeAt(slot) | h.nodeAt(seat)
+}
+
+// RouteShutdown turns the message into an operator command for all of the host's nodes, which pass it on to every host
+// that they know.
+func (h *Host) RouteShutdown(m *protocol.Message) protocol.PlaceSet {
+	if m.Instance == h.instance() && m.Instance != 0 {
+		h.in.Order = protocol.OrderShutdown
+	}
+	return 0
+}
+
+// RouteBootstrap selects the host's voter at the top level, and creates it if necessary.
+func (h *Host) RouteBootstrap(m *protocol.Message) protocol.PlaceSet {
+	if m.Level != h.cfg.Top {
+		return 0
+	}
+	h.ensureNode(rules.SeatAt(m.Level))
+	return h.RouteToVoter(m)
+}
+
+// RouteBootstrapState selects the host's voter at the top level. If the sender belongs to a later instance, the host
+// discards all of its registers.
+func (h *Host) RouteBootstrapState(m *protocol.Message) protocol.PlaceSet {
+	if m.Level != h.cfg.Top {
+		return 0
+	}
+	if held := h.instance(); held != 0 && m.State.Register > held {
+		h.nodes[0].Hint(m.From.RPC)
+		h.giveUpAll()
+	}
+	if h.nodes[0].Role() == member.Absent { // A host whose group is in a cluster does not look for one.
+		h.ensureNode(rules.SeatAt(m.Level))
+	}
+	return h.RouteToVoter(m)
+}
+
+// RouteReform selects the node that must re-form its group, provided that the level above has appointed this host.
+func (h *Host) RouteReform(m *protocol.Message) protocol.PlaceSet {
+	if !h.isOwnGroup(m) || !h.appointed(m) {
+		return 0
+	}
+	h.ensureNode(rules.SeatAt(m.Level))
+	return h.RouteToVoter(m)
+}
+
+// RouteInvite selects the node that is invited to vote. A host that already votes passes the invitation on.
+func (h *Host) RouteInvite(m *protocol.Message) protocol.PlaceSet {
+	if !h.isOwnGroup(m) || m.Level == 0 || m.Instance != h.in.Registers[0].Instance {
+		return 0
+	}
+	seat := rules.SeatAt(m.Level)
+	h.ensureNode(seat)
+	if h.in.Registers[seat].State != rules.RegisterVacant {
+		h.invitations.pass(h.places, m)
+		return 0
+	}
+	return h.nodeAt(seat)
+}
+
+// RouteGroupState stores a part of a group's state. No node receives the message.
+func (h *Host) RouteGroupState(m *protocol.Message) protocol.PlaceSet {
+	h.content.arrived(h.places, m)
+	return 0
+}
+
+// RouteGroupStateRequest sends a group's state to a host that lacks it. No node receives the message.
+func (h *Host) RouteGroupStateRequest(m *protocol.Message) protocol.PlaceSet {
+	h.content.requested(h.places, m, h.represented[m.Level].decided(h.places, m.Level))
+	return 0
+}
+
+// RouteVMOutcome selects the node at level 0, which tracks the host's requests about virtual clusters.
+func (h *Host) RouteVMOutcome(*protocol.Message) protocol.PlaceSet { return h.nodeAt(0) }
+
+// RouteJoin selects the node that can answer a join request. If there is none, the host redirects the sender.
+func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
+	seat, slot, ours := rules.SeatAt(m.Level), rules.LeaderAt(m.Level), h.isOwnGroup(m)
+	if n := h.leads(m.Level); ours && n != nil {
+		return 1 << seat
+	}
+	if h.relayRequest(m) {
+		return 0
+	}
+	if m.Standing != nil && m.Level < h.cfg.Top && h.orphans.answer(h.places, &h.visits, m) {
+		return 0
+	}
+	if ours { // a member knows its leader
+		for _, p := range []rules.Place{seat, slot} {
+			if r := &h.in.Registers[p]; h.nodes[p] != nil && r.State == rules.RegisterMember && h.now.Since(r.BeatAt) < 2*r.Calm() {
+				return 1 << p
+			}
+		}
+	}
+	a := protocol.Answer{
+		Status: protocol.AnswerIdle,
+		Leader: cmp.Or(h.leaderForFallback(m), h.leaderAbove()), Why: "no leader of the cluster is known here",
+	}
+	if f := h.waitingFounder(); f != nil {
+		h.answerAsFounder(f, m, &a)
+	}
+	if a.Leader != "" {
+		a.Status = protocol.AnswerRedirect
+	}
+	h.sendMessage(m.From.RPC, m.Level, m.Group, protocol.Message{
+		Kind: protocol.MessageAnswer, Instance: h.in.Registers[0].Instance, Seat: m.Seat, Answer: &a,
+	})
+	return 0
+}
+
+// waitingFounder returns this host's founder node if that has no cluster, and otherwise nil.
+func (h *Host) waitingFounder() *node.Handle {
+	if f := h.nodes[rules.SeatAt(h.cfg.Top)]; f != nil && f.Role() == member.Absent && f.Config().IsFounder() {
+		return f
+	}
+	return nil
+}
+
+// answerAsFounder counts a request to join while there is no cluster, and completes the answer to it.
+func (h *Host) answerAsFounder(f *node.Handle, m *protocol.Message, a *protocol.Answer) {
+	if relay := f.Founder().CountRequest(h.now, m); relay != "" && a.Leader == "" {
+		a.Leader = relay
+		return
+	}
+	a.Why, a.Waiting = f.Founder().Awaiting(h.now)
+	if m.Standing != nil && m.Level+1 == h.cfg.Top { // if this host is about to lead, its group is to be formed
+		h.orphans.add(h.places, m, m.Level, m.Group)
+	}
+	if first := f.Founder().Proposer(); a.Leader == "" { // it has to hear of everybody
+		a.Leader = first
+	}
+}
+
+// RouteVMRequest selects the root if this host runs it. Otherwise the host redirects the sender toward the root.
+func (h *Host) RouteVMRequest(m *protocol.Message) protocol.PlaceSet {
+	if h.leads(h.cfg.Top) != nil {
+		return 1 << rules.SeatAt(h.cfg.Top)
+	}
+	if leader := h.leaderAbove(); leader != "" && leader != m.From.RPC {
+		h.sendMessage(m.From.RPC, 0, m.Group, protocol.Message{
+			Kind: protocol.MessageOrdered, Instance: m.Instance, Version: m.Version, Answer: &protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader},
+		})
+	}
+	return 0
+}
+
+// isNamed reports whether a roster gives this host's register of the place a slot.
+func (h *Host) isNamed(m *protocol.Message, p rules.Place) bool {
+	self := h.cfg.Self
+	self.Incarnation = h.in.Registers[p].Incarnation
+	return m.Roster.Held(&self) != nil
+}
+
+// superseded ends this host's part in a group that was formed anew without it, and tells its
+// members: none of what they decided since counts.
+func (h *Host) superseded(m *protocol.Message) {
+	level := m.Level - 1
+	n := h.nodes[rules.SeatAt(level)]
+	if n == nil || h.in.Registers[rules.SeatAt(level)].State == rules.RegisterVacant || m.Instance != h.in.Registers[rules.SeatAt(level)].Instance {
+		return
+	}
+	if len(n.Rosters()) > 0 {
+		for i := range n.Rosters()[0].Seats {
+			h.sendMessage(n.Rosters()[0].Seats[i].RPC, level, n.Config().Group, protocol.Message{
+				Kind: protocol.MessageAnswer, Instance: m.Instance, Version: m.Version, Seat: level > 0,
+				Answer: &protocol.Answer{Status: protocol.AnswerSuperseded, Why: m.Answer.Why},
+			})
+		}
+	}
+}
+
+// appointed reports whether a decree is for this host: the roster that the level above decided
+// gives it the slot of the group, in that generation, which it did not begin yet.
+func (h *Host) appointed(m *protocol.Message) bool {
+	p := rules.LeaderAt(m.Level + 1)
+	if p >= rules.Places || h.nodes[p] == nil || h.in.Registers[p].State != rules.RegisterMember {
+		return false
+	}
+	reg := &h.in.Registers[p]
+	r := h.nodes[p].RosterFor(&reg.Committed)
+	if r == nil || m.Instance != reg.Instance || reg.Below.Generation >= uint16(m.Version) {
+		return false
+	}
+	entry := r.At(reg.Slot)
+	return entry != nil && entry.Incarnation == reg.Incarnation && entry.Below.Generation() == uint16(m.Version) && entry.Below.Term() == 0
+}

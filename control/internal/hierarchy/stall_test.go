@@ -1,0 +1,203 @@
+package hierarchy
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/control/internal/admission"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/node"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// silentGroup is a root that probes a group of three whose leader is silent.
+type silentGroup struct {
+	*places
+	visits
+	root *node.Node
+}
+
+const silentSlot = 3
+
+func newSilentGroup() *silentGroup {
+	root := topLeader(rules.Entry{Slot: silentSlot, Peer: peer("a", 100), Below: rules.NewBallot(1, 1, 0)})
+	root.Leader.Proposer.View.New.Set(silentSlot)
+	root.Leader.Failures.Suspects.Set(silentSlot)
+	root.Leader.Proposer.ElectedAt = root.Now
+	root.Children.States[silentSlot] = &view.Group{Generation: 1}
+	members := rosterOf("a", "b", "c")
+	for _, e := range members.Seats {
+		g := root.Children.States[silentSlot]
+		g.Members = append(g.Members, view.Identity{Name: e.Name, Slot: e.Slot, Incarnation: e.Incarnation})
+	}
+	own := voter(protocol.Config{Self: peer("head", 1)})
+	own.HoldRoster(rosterOf("head", "witness"))
+	h := &places{
+		cfg: hostSettings{Settings: own.Cfg, Top: 1}, now: root.Now,
+		in: &protocol.HostInput{Registers: new([rules.Places]rules.Register), Tallies: new([rules.Levels]*rules.Tally)},
+	}
+	h.in.Registers[0].Heard = rules.Of(1)
+	h.nodes[0], h.nodes[rules.SeatAt(1)], h.branches[1] = own.Handle(), root.Handle(), root.Children
+	return &silentGroup{places: h, root: root, visits: visits{doors: map[uint16]*doors{silentSlot: {of: doorsIn(members)}}}}
+}
+
+// pass lets time pass in which a witness and the named members answer every probe.
+func (g *silentGroup) pass(d time.Duration, members ...string) {
+	g.in.Answered = []string{"witness:7746"}
+	for _, name := range members {
+		g.in.Answered = append(g.in.Answered, name+":7746")
+	}
+	for end := g.now.Add(d); g.now.Before(end); g.now = g.now.Add(rules.MissedAfter(g.cfg.Interval)) {
+		g.root.Now = g.now
+		g.knock(g.places)
+	}
+	g.root.Now, g.root.Probes = g.now, g.knocks
+}
+
+// asks delivers a member's request to be admitted.
+func (g *silentGroup) asks(from rules.Peer, holds bool) {
+	g.leaderless(g.places, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: from, Holds: holds}, false)
+}
+
+func (g *silentGroup) kept() bool { return g.root.Leader.KeepsSlot(g.root.State, silentSlot) }
+
+// TestGroupThatAnswersAgainIsKept covers a root that could not remove a group before the group's stall ended.
+func TestGroupThatAnswersAgainIsKept(t *testing.T) {
+	g := newSilentGroup()
+	if g.pass(time.Second); g.kept() {
+		t.Fatal("the group is kept although no member answers")
+	}
+	if g.pass(200*time.Millisecond, "b", "c"); !g.kept() {
+		t.Error("the group is given up although a quorum answers again")
+	}
+}
+
+// TestStallDoesNotUseUpTheTimeToElect lets a group stall shortly before its time to elect a leader is over.
+func TestStallDoesNotUseUpTheTimeToElect(t *testing.T) {
+	g := newSilentGroup()
+	g.pass(protocol.GroupElectionTimeout-2*time.Second, "b", "c")
+	g.pass(1500 * time.Millisecond)
+	if g.pass(2*time.Second, "b", "c"); !g.kept() {
+		t.Error("the group is given up soon after its stall")
+	}
+	if g.pass(protocol.GroupElectionTimeout, "b", "c"); g.kept() {
+		t.Error("the group is kept for ever")
+	}
+}
+
+// TestDelayedRequestsRemoveNoGroup delivers requests that TCP may have held back during a stall.
+func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
+	g := newSilentGroup()
+	g.pass(time.Second, "b", "c")
+	if g.asks(peer("b", 101), true); !g.kept() {
+		t.Fatal("the group is given up for a request from the time of the stall")
+	}
+	g.asks(peer("b", 101), false)
+	if g.asks(peer("c", 102), false); !g.kept() {
+		t.Fatal("the group is given up for the requests by which its members once joined")
+	}
+	g.pass(requestsLagFor, "b", "c")
+	if g.leaderless(g.places, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: peer("a", 100), Holds: true}, true); !g.kept() {
+		t.Fatal("the group is given up for a request from its last leader")
+	}
+	if g.asks(peer("b", 101), true); g.kept() {
+		t.Error("the group is kept although its members have long been reachable and have no leader")
+	}
+}
+
+// TestOverdueSuccessorLeavesTheGroup lets the admission of a successor fail. The root must know by then that the group
+// still answers.
+func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
+	g := newSilentGroup()
+	g.root.Leader.Admitter.Enqueue(g.root.State, admission.Applicant{Peer: peer("b", 7), Slot: silentSlot, ChildBallot: rules.NewBallot(1, 2, 1)})
+	g.pass(protocol.JoinerTimeout, "b", "c")
+	if g.root.Leader.Admitter.Batch = (admission.Batch{}); !g.kept() {
+		t.Error("the group is given up although a quorum answers")
+	}
+}
+
+// TestOutdatedAddressesCanKeepAGroup gives the root a roster in which one member has a newer incarnation than in the
+// last view that the group reported.
+func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
+	g := newSilentGroup()
+	g.doors[silentSlot].of[0].incarnation++
+	if g.pass(time.Second); !g.kept() {
+		t.Fatal("the group is given up although not all of its members were probed")
+	}
+	if g.pass(protocol.LeaderlessGroupTimeout, "b", "c"); !g.kept() {
+		t.Error("the group is given up although a quorum answers")
+	}
+}
+
+// TestSupersededMembersDoNotCarryOver covers a member that asked for its group while it still held a register. If the
+// root has since told the group that its generation has ended, the member may have discarded that register.
+func TestSupersededMembersDoNotCarryOver(t *testing.T) {
+	for superseded, want := range map[bool]int{false: 1, true: 0} {
+		g, old := newSilentGroup(), rules.NewBallot(1, 2, 2)
+		g.root.Leader.Proposer.Roster = g.root.Leader.Proposer.Roster.With(rules.Entry{
+			Slot: silentSlot, Peer: peer("a", 7), Below: rules.NewBallot(2, 0, 0),
+		})
+		g.in.Tallies[1] = new(rules.Tally)
+		g.in.Tallies[1].Heard[silentSlot].Answered = 1
+		waiting := orphans{list: []orphan{{group: silentSlot, peer: peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
+		if superseded {
+			g.root.Leader.Admitter.Admit(g.root.State, &protocol.Message{
+				Kind: protocol.MessageJoin, From: peer("c", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
+			})
+		}
+		if !waiting.decree(g.places, 1, g.root.Handle()) {
+			t.Fatal("the root does not ask the appointed host to form the group")
+		}
+		if got := len(g.out.Messages[0].Message.Roster.Seats); got != want {
+			t.Errorf("superseded %v: %d members carry over, want %d", superseded, got, want)
+		}
+	}
+}
+
+// TestFailedCandidacyClaimsNoSlot covers a deposed leader that still waits for its group's slot and has stood for
+// election again. Its request must not outrank the leader that the other members have elected meanwhile.
+func TestFailedCandidacyClaimsNoSlot(t *testing.T) {
+	led, elected, failed := rules.NewBallot(1, 2, 5), rules.NewBallot(1, 3, 0), rules.NewBallot(1, 3, 5)
+	h := &places{cfg: hostSettings{Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
+	h.in.Registers[0] = rules.Register{State: rules.RegisterMember, Slot: 5, Promised: failed, Accepted: rules.Proposal{Ballot: led}}
+	h.in.Registers[rules.LeaderAt(1)].State = rules.RegisterJoining
+	if claimed := h.claim(rules.LeaderAt(1)).Ballot; claimed >= elected {
+		t.Errorf("the host claims the slot under ballot %v, which outranks %v", claimed, elected)
+	}
+}
+
+// TestEarlierGenerationGetsNoSlot covers a host that is appointed to form its group again while it still leads the
+// earlier generation. If it kept the slot, it would pass a lease down to nodes that are out of the view.
+func TestEarlierGenerationGetsNoSlot(t *testing.T) {
+	for generation, keeps := range map[uint16]bool{1: true, 2: false} {
+		own := voter(protocol.Config{Self: peer("a", 100)})
+		own.Role, own.Leader.Proposer.Ballot = member.Leader, rules.NewBallot(1, 4, 0)
+		slot := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		slot.Role, slot.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Level: 1, Slot: 3, Incarnation: 8}
+		slot.HoldRoster(new(rules.Roster).With(rules.Entry{Slot: 3, Peer: peer("a", 8), Below: rules.NewBallot(generation, 0, 0)}))
+		h := &places{cfg: hostSettings{Settings: own.Cfg, Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
+		h.nodes[0], h.nodes[rules.LeaderAt(1)], h.in.Registers[rules.LeaderAt(1)] = own.Handle(), slot.Handle(), slot.Reg
+		new(representation).act(h, new(content), 0)
+		vacates := slices.ContainsFunc(h.out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandVacate && c.Place() == rules.LeaderAt(1) })
+		if vacates == keeps {
+			t.Errorf("the leader of generation 1 keeps a slot for generation %d: %v", generation, !vacates)
+		}
+	}
+}
+
+// TestStuckAdmissionIsExplainedBetweenSteps asks the root for a group while an admission is stuck. The host answers
+// that request outside the step of the root's node.
+func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
+	g := newSilentGroup()
+	g.root.Tally, g.root.Leader.Admitter.Batch = nil, admission.Batch{
+		Roster: g.root.Leader.Proposer.Roster, StartedAt: g.now.Add(-protocol.JoinerTimeout),
+	}
+	new(orphans).answer(g.places, &g.visits, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: peer("x", 9), Standing: &protocol.Standing{}})
+	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
+		t.Errorf("the root sent %+v, want an answer that names the roster", sent)
+	}
+}

@@ -1,0 +1,108 @@
+package hierarchy
+
+import (
+	"fmt"
+	"slices"
+
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/node"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view/hostlist"
+)
+
+// Status reports the host's state; now and the registers are those of the moment.
+func (h *Host) Status(now rules.Time, r *[rules.Places]rules.Register) protocol.HostStatus {
+	var s protocol.HostStatus
+	for p, n := range h.nodes {
+		if n != nil && p > 0 {
+			s.Places[p] = n.Status(now, &r[p])
+		}
+	}
+	s.Group = h.nodes[0].Status(now, &r[0])
+	s.Waiting, s.RPC, s.Callees = h.waiting(now), h.cfg.Self.RPC, h.Callees()
+	reason := h.awaiting(now, r, &s)
+	switch founder := h.waitingFounder(); {
+	case founder != nil && founder.Founder().DetectsDuplicate(now):
+		reason.Code = awaiting.DuplicateCluster
+	case h.nodes[0].FollowsDuplicate() && r[0].State == rules.RegisterMember:
+		reason = awaiting.DuplicateCluster.Reason("its own leader: " + node.WhyDuplicate(h.cfg.Cluster))
+	case reason.IsZero() && (h.leaving || h.nodes[0].IsLeaving()):
+		reason = awaiting.Leave.Reason("a view without this node, which was asked to leave")
+	}
+	s.Group.SetReason(reason)
+	return s
+}
+
+// awaiting returns what the host is waiting for. It combines the reasons of the node at level 0 and of the top-level
+// seat.
+func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *protocol.HostStatus) awaiting.Reason {
+	seat := rules.SeatAt(h.cfg.Top)
+	own, top := s.Group.Reason(), s.Places[seat].Reason()
+	var inSeat awaiting.Reason
+	if !top.IsZero() && r[seat].State != rules.RegisterVacant {
+		inSeat = top.Prepend("as a top-level voter: ")
+	}
+	said := now.Since(h.founder.at) < h.cfg.ContactCycle() && h.founder.at != 0 // others are asked by turns
+	switch g, n := &r[0], h.nodes[0]; {
+	case h.cfg.Top == 0 && (n.Role() != member.Absent || n.Config().IsFounder() || !said):
+		return own.Append(alsoWaiting(s.Waiting))
+	case n.Role() == member.Absent && n.WasAnswered(now):
+		return n.LeadersReason()
+	case n.Role() == member.Absent && !top.IsZero() && r[seat].State == rules.RegisterVacant:
+		return top.Append(alsoWaiting(s.Waiting))
+	case n.Role() == member.Absent && said:
+		return h.founder.why.Append(alsoWaiting(s.Waiting)).Or(awaiting.Other)
+	case n.Role() == member.Absent && now.Since(n.MemberHeardAt()) >= 2*protocol.MaxJoinRetryInterval:
+		return awaiting.Founders.Reasonf("a founder: none of the %d founders answers: %s", len(h.cfg.Founders), hostlist.Fold(h.cfg.Founders))
+	case n.Role() == member.Absent:
+		return awaiting.Group.Reason("its group to be formed: the cluster leader forms it when it receives this node's join request")
+	case g.Leased(now) && now >= g.UpperUntil:
+		isolated := awaiting.Isolated.Reason("contact with the cluster leader: this group is isolated, so its view is invalid")
+		if !inSeat.IsZero() {
+			return isolated.Append("; " + inSeat.Text)
+		}
+		return isolated
+	case own.IsZero():
+		return inSeat
+	}
+	return own
+}
+
+// alsoWaiting tells how many nodes beside the founders wait for a cluster.
+func alsoWaiting(waiting int) string {
+	if waiting == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; nodes waiting: %d", waiting)
+}
+
+// waiting is how many nodes beside the founders wait for a cluster, as far as this host or a founder that it heard
+// knows; 0 once there is one.
+func (h *Host) waiting(now rules.Time) int {
+	switch f := h.nodes[rules.SeatAt(h.cfg.Top)]; {
+	case h.nodes[0].Role() != member.Absent || f != nil && f.Role() != member.Absent || now.Since(h.nodes[0].MemberHeardAt()) < protocol.FreshFor:
+		return 0
+	case f != nil && f.Config().IsFounder():
+		return f.Founder().Waiting(now)
+	case h.founder.at != 0 && now.Since(h.founder.at) < h.cfg.ContactCycle():
+		return h.founder.waiting
+	}
+	return 0
+}
+
+// founderSaid is what a founder that has no cluster waits for.
+type founderSaid struct {
+	why     awaiting.Reason
+	waiting int // nodes, as Answer has it
+	at      rules.Time
+}
+
+// heardFounder notes what a founder says it waits for: this host, which asks to be let in, waits for the same.
+func (h *Host) heardFounder(m *protocol.Message) {
+	relayed := m.Answer.Status == protocol.AnswerRelayed && m.Answer.Why != ""
+	if relayed || m.Answer.Status == protocol.AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
+		h.founder = founderSaid{m.Answer.Reason(), m.Answer.Waiting, h.now}
+	}
+}

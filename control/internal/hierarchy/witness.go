@@ -1,0 +1,88 @@
+package hierarchy
+
+import (
+	"slices"
+
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// In a group of two, the lower slot is a quorum by itself, so missed rounds do not show which of the two nodes is cut
+// off. If the cluster has other groups, a removal that the node decides while its own link stalls would reach the
+// cluster's view after the network is back. The leader therefore removes its partner only while it can reach a witness,
+// which is a host of another group. It sends TCP probes as soon as it suspects the partner, so removals take no longer.
+
+// witnessCheck tracks whether the leader of a group of two can reach other hosts while its partner is silent. The zero
+// value means that no check is running.
+type witnessCheck struct {
+	asked     []string // the witnesses of the current round
+	roundEnds rules.Time
+	lease     rules.Time // the end of the group's lease from above when the round began
+	answered  bool       // in the current round
+	missing   int        // rounds that must still be answered in a row
+}
+
+// passed reports whether the leader may blame its partner for the silence.
+func (c *witnessCheck) passed() bool { return c.answered && c.missing == 0 }
+
+// run starts, continues or ends the check. One answered round is enough unless a round has failed. In that case the
+// network has stalled, and the partner gets k new rounds because its port may return later than the leader's.
+func (c *witnessCheck) run(h *places) {
+	n := h.leads(0)
+	if n == nil || n.Leader().OtherVoters().Len() != 1 || n.Leader().Suspects().Empty() {
+		*c = witnessCheck{}
+		return
+	}
+	if c.roundEnds == 0 {
+		c.missing = 1
+	} else if !c.answered && c.heardWitness(h) {
+		c.answered, c.missing = true, max(c.missing-1, 0)
+		h.wakeAt(h.now)
+	}
+	if !h.now.Before(c.roundEnds) {
+		if c.roundEnds != 0 && !c.answered {
+			c.missing = h.cfg.Rounds
+		}
+		c.startRound(h)
+	}
+	h.wakeAt(c.roundEnds)
+}
+
+// heardWitness reports whether a probe was answered or the lease from above was extended in the current round. The
+// lease covers the case in which this host decides for the whole cluster and no other host is left.
+func (c *witnessCheck) heardWitness(h *places) bool {
+	return h.in.Registers[rules.LeaderAt(1)].LeaseUntil > c.lease ||
+		slices.ContainsFunc(h.in.Answered, func(rpc string) bool { return slices.Contains(c.asked, rpc) })
+}
+
+// startRound probes the witnesses. A round lasts a little longer than an interval, so that it spans a heartbeat from
+// above.
+func (c *witnessCheck) startRound(h *places) {
+	c.asked, c.answered, c.lease = witnessesOutside(h), false, h.in.Registers[rules.LeaderAt(1)].LeaseUntil
+	c.roundEnds = h.now.Add(h.cfg.Interval * 5 / 4)
+	h.out.Knocks = append(h.out.Knocks, c.asked...)
+}
+
+// witnessesOutside returns the addresses of a few hosts in other groups: members of the level above if this host knows
+// them, otherwise contacts.
+func witnessesOutside(h *places) (addresses []string) {
+	own := h.nodes[0]
+	add := func(rpc string) {
+		inGroup := slices.ContainsFunc(own.Leader().Roster().Seats, func(e rules.Entry) bool { return e.RPC == rpc })
+		if !inGroup && len(addresses) < protocol.Witnesses {
+			addresses = own.Config().AppendPeer(addresses, rpc)
+		}
+	}
+	for _, p := range []rules.Place{rules.LeaderAt(1), rules.SeatAt(1)} {
+		if n := h.nodes[p]; n != nil {
+			members := h.in.Registers[p].Committed.Members
+			for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+				add(n.AddressAt(s))
+			}
+		}
+	}
+	for _, rpc := range own.NearDaemons() {
+		add(rpc)
+	}
+	return addresses
+}

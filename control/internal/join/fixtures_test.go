@@ -1,0 +1,41 @@
+package join
+
+import (
+	"fmt"
+	"time"
+
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// voter is a node at level 0 or in a seat, in the middle of a step.
+func voter(c protocol.Config) *testNode {
+	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
+	c.Self.RPC = c.Self.Name + ":7746"
+	n := newTestNode(c)
+	n.Now, n.Tally = rules.Time(time.Hour), new(rules.Tally)
+	if c.Level > 0 {
+		n.Children = &groupstate.Children{Cluster: c.Cluster, Level: c.Level, Number: c.Group, IsTop: true}
+	}
+	return n
+}
+
+func peer(name string, incarnation uint64) rules.Peer {
+	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
+}
+
+func rosterOf(names ...string) *rules.Roster {
+	r := &rules.Roster{}
+	for i, name := range names {
+		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
+	}
+	return r
+}
+
+func crowdNames(count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprintf("n%03d", i))
+	}
+	return names
+}

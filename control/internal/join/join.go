@@ -1,0 +1,274 @@
+package join
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// Joiner is the state of a node's attempts to join or rejoin its group.
+type Joiner struct {
+	// NextAt is when the next request is due. Zero means immediately.
+	NextAt rules.Time
+	// Attempts counts the requests since the node last learned of a new daemon to ask.
+	Attempts   int
+	askedAt    rules.Time    // when the last of them left
+	pending    []string      // who were asked then, and have not said that they cannot help
+	pendingFor time.Duration // … for so long
+	hops       int           // redirects followed at once since one that was due
+	turn       int           // which contact to ask next
+	pointed    bool          // to the newest of hints: ask there before it is another's turn
+	// Hints lists the addresses that Hint has recorded, newest first.
+	Hints []string
+	// LastReason is the reason in the last answer.
+	LastReason awaiting.Reason
+	// RefusedAt is when a request was last refused.
+	RefusedAt rules.Time
+	// ReportedMismatch is the sequence number of the last view whose digest was reported not to match.
+	ReportedMismatch uint64
+	fetchAt          rules.Time // when a missing roster may be requested again
+	// Fetches counts the requests for a roster since the last one arrived.
+	Fetches int
+	// MissingRoster is the hash of a roster that the node needs to re-form its group.
+	MissingRoster uint64
+	// MissingSince is when the node first needed that roster.
+	MissingSince rules.Time
+	// Generation is the generation of the group whose roster gave this node its slot.
+	Generation uint16
+	goodbyeAt  rules.Time
+	// DeferredRoster is a roster message that the node handles once its record is on disk.
+	DeferredRoster *protocol.Message
+	// Invited is set above level 0 if the leader has invited this node to become a voter.
+	Invited bool
+	// Relay is used only at level 0 of a large cluster.
+	Relay relaying
+}
+
+// MaxRetryInterval returns the longest pause between join requests in a cluster of the given size, where 0 means
+// that the size is unknown. The pause gives the contacts a millisecond for each node.
+func MaxRetryInterval(nodes int) time.Duration {
+	if nodes == 0 {
+		return protocol.MaxJoinRetryInterval
+	}
+	return min(max(time.Duration(nodes)*time.Millisecond, 2*protocol.JoinRetryInterval), protocol.MaxJoinRetryInterval)
+}
+
+// answerWithin is how long a request that has no answer yet is taken to be on its way.
+const answerWithin = 4 * protocol.MessageLatency
+
+// ShouldAsk reports whether the node has a reason to ask for a slot. Above level 0, it must lead a child group, be a
+// founder or have an invitation.
+func (j *Joiner) ShouldAsk(n *member.State) bool {
+	switch {
+	case n.Cfg.Level == 0:
+		return true
+	case n.Place.Votes():
+		return j.Invited || n.Cfg.IsFounder()
+	}
+	return n.Claim != nil
+}
+
+// Ask sends a join request to the next daemons if one is due. The argument holds says that the node still has a
+// register.
+func (j *Joiner) Ask(n *member.State, holds bool) {
+	if j.NextAt != 0 && n.Now.Before(j.NextAt) {
+		n.WakeAt(j.NextAt)
+		return
+	}
+	if n.Now.Since(j.askedAt) >= protocol.JoinRetryInterval {
+		j.hops = 0
+	}
+	j.askedAt = n.Now
+	pause := protocol.Backoff(protocol.JoinRetryInterval, j.LongestPause(n, holds), j.Attempts)
+	if n.IsCrowded() {
+		pause = n.Jitter(pause)
+	}
+	j.NextAt = n.Now.Add(pause)
+	j.Attempts++
+	m := j.Request(n)
+	m.Holds = holds
+	j.pending, j.pendingFor = j.whomToAsk(n, holds), answerWithin
+	if n.Cfg.UsesRelays && !holds {
+		j.Relay.Report(n).AddTo(&m)
+		if due := j.Relay.fallbackDue(n); n.Now.Before(due) && !j.Relay.speaksForGroup(n) {
+			j.NextAt = min(j.NextAt, due)
+		}
+	}
+	n.WakeAt(j.NextAt)
+	for _, to := range j.pending {
+		n.SendMessage(to, m)
+	}
+}
+
+// LongestPause returns the limit of the pause between two requests. In a large cluster only a node that has never been
+// a member, and that no daemon answers, reaches MaxJoinRetryInterval: each of its requests costs the site a name
+// lookup.
+func (j *Joiner) LongestPause(n *member.State, holds bool) time.Duration {
+	most := max(n.Cfg.AskMost, protocol.JoinRetryInterval)
+	switch {
+	case !n.Place.Votes():
+		return min(most, protocol.GroupSlotRetryInterval)
+	case n.Cfg.UsesRelays && (holds || len(n.Rosters) > 0 || j.Relay.isKept(n) || j.Relay.speaksForGroup(n)):
+		return min(most, protocol.PromptRetryInterval)
+	case n.Cfg.AskMost == 0 && n.Cfg.Level == 0 && n.IsCrowded():
+		return protocol.PromptRetryInterval
+	}
+	return most
+}
+
+// whomToAsk are the daemons whose turn it is.
+func (j *Joiner) whomToAsk(n *member.State, holds bool) []string {
+	if n.Cfg.UsesRelays && !holds {
+		return j.Relay.targets(n, j)
+	}
+	switch l := j.KnownDaemons(n); {
+	case n.LeaderIsLocal:
+		return []string{n.Cfg.Self.RPC}
+	case j.pointed && len(j.Hints) > 0:
+		j.pointed = false
+		return []string{j.Hints[0]}
+	case !n.Place.Votes() && !holds: // a group waits for it: whoever leads above, or will, is to know
+		if near := j.NearDaemons(n); j.Attempts == 1 && len(near) > 1 { // with the others no connection stands
+			l = near
+		}
+		return l[:min(len(l), rules.SeatsMax)]
+	case len(l) > 0:
+		j.turn++
+		return []string{l[(j.turn-1)%len(l)]}
+	}
+	return nil
+}
+
+// NoteAnswer records whether a daemon that was asked keeps the request.
+func (j *Joiner) NoteAnswer(rpc string, status protocol.AnswerStatus) {
+	if status != protocol.AnswerWaiting {
+		j.pending = slices.DeleteFunc(j.pending, func(other string) bool { return other == rpc })
+	} else if slices.Contains(j.pending, rpc) {
+		j.pending, j.pendingFor = []string{rpc}, protocol.JoinRetryInterval
+	}
+}
+
+// FollowRedirect asks the given daemon immediately, unless it already has the request or the node has followed too
+// many redirects.
+func (j *Joiner) FollowRedirect(n *member.State, to string) {
+	if j.Hint(n, to) {
+		j.Attempts = 0
+	}
+	if slices.Contains(j.pending, to) && n.Now.Since(j.askedAt) < j.pendingFor {
+		return
+	}
+	// not by a member of the group below, to this very node
+	if j.pointed = len(j.Hints) > 0 && to == j.Hints[0]; j.pointed && j.hops < protocol.MaxRedirects {
+		j.NextAt = n.Now
+		j.hops++
+	}
+}
+
+// Request returns a join request for this node.
+func (j *Joiner) Request(n *member.State) protocol.Message {
+	return protocol.Message{Kind: protocol.MessageJoin, Instance: max(n.Reg.Instance, n.HostInstance), Keys: n.Reg.Keys, Standing: n.Claim}
+}
+
+// NearDaemons returns the addresses that the node asks first: the hints, then the contacts.
+func (j *Joiner) NearDaemons(n *member.State) (l []string) {
+	for _, a := range slices.Concat(j.Hints, n.Cfg.Contacts) {
+		l = n.Cfg.AppendPeer(l, a)
+	}
+	return l
+}
+
+// upward lists the daemons that may know the root: the near ones, and the voters of the last record.
+func (j *Joiner) upward(n *member.State) []string {
+	l := j.NearDaemons(n)
+	add := func(a string) { l = n.Cfg.AppendPeer(l, a) }
+	for _, v := range n.Record.Voters {
+		add(v.RPC)
+	}
+	for _, v := range n.TopVoters {
+		add(v.RPC)
+	}
+	return l
+}
+
+// KnownDaemons returns the addresses of all daemons that may know the group: the hints, the contacts, the recorded
+// voters and the nodes in the newest roster.
+func (j *Joiner) KnownDaemons(n *member.State) []string {
+	l := j.upward(n)
+	if len(n.Rosters) == 0 {
+		return l
+	}
+	listed := map[string]bool{"": true, n.Cfg.Self.RPC: true}
+	for _, rpc := range l {
+		listed[rpc] = true
+	}
+	for i := range n.Rosters[0].Seats {
+		if rpc := n.Rosters[0].Seats[i].RPC; !listed[rpc] {
+			listed[rpc], l = true, append(l, rpc)
+		}
+	}
+	return l
+}
+
+// Hint records the address of a daemon that probably knows the group, and reports whether it was not already the
+// newest hint.
+func (j *Joiner) Hint(n *member.State, rpc string) bool {
+	if rpc == "" || rpc == n.Cfg.Self.RPC || len(j.Hints) > 0 && j.Hints[0] == rpc {
+		return false
+	}
+	hints := []string{rpc}
+	for _, h := range j.Hints {
+		if h != rpc && len(hints) < 4 {
+			hints = append(hints, h)
+		}
+	}
+	j.Hints = hints
+	j.turn = 0
+	return true
+}
+
+// StayWith notes the daemon that has this node's request. In a crowded cluster the next request goes there too, so that
+// the contacts are not asked while that daemon answers.
+func (j *Joiner) StayWith(n *member.State, rpc string) {
+	j.Hint(n, rpc)
+	if n.Cfg.UsesRelays && n.Role == member.Absent && !(j.Relay.isKept(n) && j.Relay.Keeper.RPC == rpc) {
+		return // relaying.noteAnswer has decided not to rely on that daemon
+	}
+	if n.Cfg.Level == 0 && n.IsCrowded() && rpc != n.Cfg.Self.RPC {
+		j.pointed = true
+	}
+}
+
+// WaitForRelay postpones the next request, because the relay reports any progress by itself.
+func (j *Joiner) WaitForRelay(n *member.State, rpc string) {
+	j.StayWith(n, rpc)
+	j.pending, j.NextAt = nil, n.Now.Add(n.Jitter(relayPollEvery))
+	j.Attempts = 2 // a busy relay gets a second to answer the next request
+}
+
+// AskToLeave asks the leader to remove this node. At level 0 it tells all members, so that no future leader counts
+// the departure as a failure.
+func (j *Joiner) AskToLeave(n *member.State) {
+	if j.goodbyeAt != 0 && n.Now.Before(j.goodbyeAt) {
+		n.WakeAt(j.goodbyeAt)
+		return
+	}
+	j.goodbyeAt = n.Now.Add(protocol.JoinRetryInterval)
+	n.WakeAt(j.goodbyeAt)
+	to := rules.Of(n.Reg.Leader())
+	if n.Cfg.Level == 0 {
+		to = to.Or(n.Reg.Committed.Members)
+		to.Clear(n.Reg.Slot)
+	}
+	for s := to.First(); s < rules.Slots; s = to.Next(s + 1) {
+		n.SendMessage(n.AddressAt(s), protocol.Message{Kind: protocol.MessageLeave})
+	}
+}
+
+// LeadersReason returns why the group leader has not admitted this node, according to the leader's last answer.
+func (j *Joiner) LeadersReason() awaiting.Reason {
+	return j.LastReason.Prepend("admission by the group leader: ").Or(awaiting.Leader)
+}

@@ -1,0 +1,17 @@
+package join
+
+import (
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+)
+
+// testNode has those parts of a node that the tests of this package need.
+type testNode struct {
+	*member.State
+	join Joiner
+}
+
+func newTestNode(c protocol.Config) *testNode {
+	n := &testNode{State: member.New(member.NewSettings(c))}
+	return n
+}

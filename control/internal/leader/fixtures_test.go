@@ -1,0 +1,77 @@
+package leader
+
+import (
+	"time"
+
+	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// voter is a node at level 0 or in a seat, in the middle of a step.
+func voter(c protocol.Config) *testNode {
+	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
+	c.Self.RPC = c.Self.Name + ":7746"
+	n := newTestNode(c)
+	n.Now, n.Tally = rules.Time(time.Hour), new(rules.Tally)
+	if c.Level > 0 {
+		n.Children = &groupstate.Children{Cluster: c.Cluster, Level: c.Level, Number: c.Group, IsTop: true}
+	}
+	return n
+}
+
+func peer(name string, incarnation uint64) rules.Peer {
+	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
+}
+
+func rosterOf(names ...string) *rules.Roster {
+	r := &rules.Roster{}
+	for i, name := range names {
+		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
+	}
+	return r
+}
+
+// topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
+func topLeader(slot rules.Entry) *testNode {
+	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
+	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
+	if slot.Below != 0 {
+		roster = roster.With(slot)
+	}
+	n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
+	return n
+}
+
+const beatEvery = 10 * time.Millisecond
+
+// withoutE are a node's register, record and rosters where a group of a to e, of whom a, b and c are founders, has just
+// decided view 6, in which e is no more.
+func withoutE(name string, slot uint16) *testNode {
+	n := voter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
+	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
+	roster := rosterOf("a", "b", "c", "d", "e")
+	n.HoldRoster(roster)
+	n.Role, n.Reg = member.Follower, rules.Register{
+		State: rules.RegisterMember, Instance: 1, Slot: slot, Incarnation: uint64(100 + slot), Promised: ballot, BeatBallot: ballot, BeatAt: n.Now,
+		Accepted:   rules.Proposal{Ballot: ballot, Seq: 6, Roster: roster.Version(), New: rest, Old: all},
+		Committed:  rules.Commit{Ballot: ballot, Seq: 6, Roster: roster.Version(), Members: rest},
+		IntervalUS: 100_000, LeaseUS: 350_000, Rounds: 5, Rosters: [rules.HeldRosters]uint64{roster.Version()},
+	}
+	return n
+}
+
+// leadsWithoutE is the leader of that group.
+func leadsWithoutE() *testNode {
+	n := withoutE("a", 0)
+	n.Role = member.Leader
+	n.leadWith(consensus.Proposer{
+		Ballot: n.Reg.Promised, Decided: true, Roster: n.Rosters[0].Roster, View: n.Reg.Accepted,
+		PreviousMembers: rules.Of(0, 1, 2, 3, 4), Committed: 6,
+	})
+	n.lead.Proposer.UpdateAnchor(n.State)
+	return n
+}

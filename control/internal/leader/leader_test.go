@@ -1,0 +1,73 @@
+package leader
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control/internal/admission"
+	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// TestYields: a leader yields to who is preferred to it once that one has been well for all of yieldAfter,
+// nothing else is under way, and it did not do so within yieldApart. (The story avoided-leads shows the rest.)
+func TestYields(t *testing.T) {
+	leads := func(name string) *testNode {
+		r := rosterOf("a", "b", "c")
+		n := voter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"c"}, Avoid: []string{"a"}})
+		n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
+		n.Reg.State, n.Reg.Slot = rules.RegisterMember, r.Named(name).Slot
+		n.Role, n.MemberStates = member.Leader, new([rules.Slots]view.State)
+		n.leadWith(consensus.Proposer{View: rules.Proposal{New: rules.Of(0, 1, 2)}, Decided: true, Roster: r})
+		for s := range uint16(3) {
+			n.MemberStates[s] = view.Alive
+		}
+		return n
+	}
+	after := func(n *testNode, d time.Duration) bool {
+		n.Now = n.Now.Add(d)
+		for s := range n.Tally.Heard {
+			n.Tally.Heard[s].EchoAt = n.Now
+		}
+		return n.lead.ShouldYield(n.State)
+	}
+	for _, c := range []struct {
+		what, leader string
+		meanwhile    func(*testNode)
+		want         bool
+	}{
+		{"to be avoided", "a", func(*testNode) {}, true},
+		{"neither", "b", func(*testNode) {}, true},
+		{"preferred", "c", func(*testNode) {}, false},
+		{"whose heir sleeps", "b", func(n *testNode) { n.MemberStates[2] = view.Stale }, false},
+		{"with one of two heirs", "a", func(n *testNode) { n.MemberStates[2] = view.Suspect }, true},
+		{"whose heir answers through others", "b", func(n *testNode) { n.Tally.Relayed = rules.Of(2) }, false},
+		{"with somebody in doubt", "b", func(n *testNode) { n.lead.Failures.Suspects = rules.Of(0) }, false},
+		{"with a proposal under vote", "b", func(n *testNode) { n.lead.Proposer.Decided = false }, false},
+		{"that lets somebody in", "b", func(n *testNode) { n.lead.Admitter.Batch.Queue = make([]admission.Applicant, 1) }, false},
+		{"that yielded just now", "b", func(n *testNode) { n.YieldedAt = n.Now }, false},
+		{"that yielded long ago", "b", func(n *testNode) { n.YieldedAt = n.Now.Add(-yieldApart) }, true},
+	} {
+		n := leads(c.leader)
+		for d := time.Duration(0); d < yieldAfter; d += yieldAfter / 4 {
+			if after(n, yieldAfter/4) {
+				t.Errorf("a leader %s yields before its heirs have been well for %v", c.what, yieldAfter)
+			}
+		}
+		c.meanwhile(n)
+		if got := after(n, yieldAfter/4); got != c.want {
+			t.Errorf("a leader %s yields: %v, want %v", c.what, got, c.want)
+		}
+	}
+	n := leads("b")
+	after(n, 0)
+	n.MemberStates[2] = view.Suspect
+	after(n, yieldAfter)
+	n.MemberStates[2] = view.Alive
+	if after(n, time.Second) || !after(n, yieldAfter) {
+		t.Error("an heir who was in doubt has to be well for another while")
+	}
+}

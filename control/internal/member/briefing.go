@@ -1,0 +1,70 @@
+package member
+
+import (
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+	"rollcall/control/virtual"
+)
+
+// Briefing is what a host tells a node about its other nodes before each step.
+type Briefing struct {
+	// Claim is what the node says about itself in a join request.
+	Claim *protocol.Standing
+	// HostInstance is the highest instance in the host's other registers, or 0 if they are all vacant.
+	HostInstance uint32
+	// HostLeader is the name of the leader that the host follows through another register with a valid lease, or empty.
+	HostLeader string
+	// HeardBelowAt is when the host's node at level 0 last heard from a member of any group.
+	HeardBelowAt rules.Time
+	// LeaderIsLocal is set above level 0 if another node of this host leads the same group.
+	LeaderIsLocal bool
+	// TopVoters lists the voters of the top level, as recorded by this host's node there.
+	TopVoters []record.Voter
+	// Cluster describes the rest of the cluster. It is set only at level 0.
+	Cluster ClusterInfo
+	// LacksWitness is set at level 0 if the cluster has other groups and the host has not confirmed that it can reach
+	// one.
+	LacksWitness bool
+	// Probes provides the results of the host's TCP probes. It is set only at level 1.
+	Probes GroupProbes
+}
+
+// GroupProbes gives a leader at level 1 the results of its host's TCP probes to child groups whose leaders are silent.
+type GroupProbes interface {
+	// Result returns what the probes have shown about the group in a slot. It is zero if the group is not probed.
+	Result(slot uint16) ProbeResult
+}
+
+// ProbeResult is what TCP probes have shown about a group whose leader is silent.
+type ProbeResult struct {
+	// Gone is set if the group cannot elect a leader.
+	Gone bool
+	// Blind is set if no witness answered some round, so that this host may be unable to send probes.
+	Blind bool
+	// ElectableSince is the time since which a quorum of the group has been reachable, or zero if none has answered.
+	ElectableSince rules.Time
+}
+
+// TrustedEpoch is the newest epoch that programs on this host may have trusted. If the host is removed and rejoins,
+// those programs still have that epoch, which names the previous incarnation. The next lease must therefore begin
+// with a later epoch.
+type TrustedEpoch struct {
+	Instance uint32
+	Epoch    uint64
+}
+
+// ClusterInfo is what a node at level 0 knows about the cluster that contains its group.
+type ClusterInfo struct {
+	// Top is the highest level. It is 0 if the group is the whole cluster.
+	Top uint8
+	// Leader is the RPC address of the highest leader that this host follows, or empty if there is none.
+	Leader string
+	// Epoch is the newest epoch that this host has published.
+	Epoch uint64
+	// Table is the newest table of virtual clusters that this host knows, or nil.
+	Table *virtual.Table
+
+	// Trusted is the newest epoch that programs on this host may have trusted.
+	Trusted TrustedEpoch
+}

@@ -1,0 +1,49 @@
+package member
+
+import (
+	"time"
+
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// voter is a node at level 0 or in a seat, in the middle of a step.
+func voter(c protocol.Config) *testNode {
+	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
+	c.Self.RPC = c.Self.Name + ":7746"
+	n := newTestNode(c)
+	n.Now, n.Tally = rules.Time(time.Hour), new(rules.Tally)
+	if c.Level > 0 {
+		n.Children = &groupstate.Children{Cluster: c.Cluster, Level: c.Level, Number: c.Group, IsTop: true}
+	}
+	return n
+}
+
+func peer(name string, incarnation uint64) rules.Peer {
+	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
+}
+
+func rosterOf(names ...string) *rules.Roster {
+	r := &rules.Roster{}
+	for i, name := range names {
+		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
+	}
+	return r
+}
+
+// withoutE are a node's register, record and rosters where a group of a to e, of whom a, b and c are founders, has just
+// decided view 6, in which e is no more.
+func withoutE(name string, slot uint16) *testNode {
+	n := voter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
+	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
+	roster := rosterOf("a", "b", "c", "d", "e")
+	n.HoldRoster(roster)
+	n.Role, n.Reg = Follower, rules.Register{
+		State: rules.RegisterMember, Instance: 1, Slot: slot, Incarnation: uint64(100 + slot), Promised: ballot, BeatBallot: ballot, BeatAt: n.Now,
+		Accepted:   rules.Proposal{Ballot: ballot, Seq: 6, Roster: roster.Version(), New: rest, Old: all},
+		Committed:  rules.Commit{Ballot: ballot, Seq: 6, Roster: roster.Version(), Members: rest},
+		IntervalUS: 100_000, LeaseUS: 350_000, Rounds: 5, Rosters: [rules.HeldRosters]uint64{roster.Version()},
+	}
+	return n
+}

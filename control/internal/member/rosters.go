@@ -1,0 +1,122 @@
+package member
+
+import (
+	"strings"
+
+	"rollcall/control/rules"
+	"rollcall/control/virtual"
+)
+
+// FreeSlot returns a slot from first on that is not busy, preferring one that r has never assigned. It returns
+// rules.Slots if there is none.
+func FreeSlot(r *rules.Roster, first uint16, busy rules.Bitmap) uint16 {
+	reusable := uint16(rules.Slots)
+	for s := first; s < rules.Slots; s++ {
+		switch {
+		case busy.Has(s):
+		case r.At(s) == nil:
+			return s
+		case reusable == rules.Slots:
+			reusable = s
+		}
+	}
+	return reusable
+}
+
+// HeldRoster is a roster together with its hashes, which are expensive to compute.
+type HeldRoster struct {
+	*rules.Roster
+	// Hash is the result of Roster.Version.
+	Hash uint64
+	// TableHash is the hash of the roster's table of virtual clusters, or 0 if it has none.
+	TableHash uint64
+}
+
+// NewHeldRoster computes the hashes of a roster.
+func NewHeldRoster(r *rules.Roster) HeldRoster {
+	h := HeldRoster{Roster: r, Hash: r.Version()}
+	if len(r.Virtual) > 0 {
+		h.TableHash = virtual.HashOf(r.Virtual)
+	}
+	return h
+}
+
+// RosterWithHash returns the held roster with the given hash, or nil.
+func (n *State) RosterWithHash(version uint64) *rules.Roster {
+	for _, r := range n.Rosters {
+		if r.Hash == version {
+			return r.Roster
+		}
+	}
+	return nil
+}
+
+// HoldRoster makes r the newest roster that the node holds.
+func (n *State) HoldRoster(r *rules.Roster) {
+	newest := NewHeldRoster(r)
+	version := newest.Hash
+	if len(n.Rosters) > 0 && n.Rosters[0].Hash == version && n.Reg.Rosters[0] == version {
+		return
+	}
+	kept := []HeldRoster{newest}
+	keep := func(needed bool) {
+		for _, o := range n.Rosters {
+			is := o.Hash == n.Reg.Accepted.Roster || o.Hash == n.Reg.Committed.Roster
+			if is == needed && o.Hash != version && len(kept) < rules.HeldRosters {
+				kept = append(kept, o)
+			}
+		}
+	}
+	keep(true) // the views in force rest on these, however many came since
+	keep(false)
+	n.Rosters = kept
+	c := rules.Command{Kind: rules.CommandHold}
+	for i, o := range kept {
+		c.Rosters[i] = o.Hash
+	}
+	n.Command(c)
+	n.Out.Rosters = nil
+	for _, o := range kept {
+		n.Out.Rosters = append(n.Out.Rosters, o.Roster)
+	}
+}
+
+// peerIn is the node in a slot by the newest roster that names it.
+func (n *State) peerIn(slot uint16) rules.Peer {
+	for _, r := range n.Rosters {
+		if s := r.At(slot); s != nil {
+			return s.Peer
+		}
+	}
+	return rules.Peer{}
+}
+
+// NameOf returns the name of the node in a slot, or "" if no roster names it.
+func (n *State) NameOf(slot uint16) string { return n.peerIn(slot).Name }
+
+// AddressAt returns the RPC address of the node in a slot, or "" if no roster names it.
+func (n *State) AddressAt(slot uint16) string { return n.peerIn(slot).RPC }
+
+// NamesOf returns the names of the nodes in a set of slots.
+func (n *State) NamesOf(b rules.Bitmap) []string {
+	var l []string
+	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+		l = append(l, n.NameOf(s))
+	}
+	return l
+}
+
+// AddressOf returns the RPC address of a node of the own group: the address in a roster if one names the node, and
+// otherwise its name with this node's port.
+func (n *State) AddressOf(name string) string {
+	for _, r := range n.Rosters {
+		if e := r.Named(name); e != nil {
+			return e.RPC
+		}
+	}
+	own := n.Cfg.Self.RPC
+	if colon := strings.LastIndexByte(own, ':'); colon >= 0 {
+		return name + own[colon:]
+	}
+	return name
+}

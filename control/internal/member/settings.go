@@ -1,0 +1,134 @@
+package member
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// NodeCount returns the number of nodes in the inventory.
+func (c *Settings) NodeCount() (n int) {
+	for _, group := range c.Inventory {
+		n += len(group)
+	}
+	return n
+}
+
+// Settings is a node's Config together with the values that its host derives from it or changes at run time.
+type Settings struct {
+	protocol.Config
+	// Preferences is derived from Prefer, Avoid and the announcements. All nodes of a host share it.
+	Preferences Preferences
+	// AllFounders lists the cluster's founders, even for a node whose level has none and whose Founders is empty.
+	AllFounders []string
+	// UsesRelays is set if this node joins through a relay, which happens only at level 0.
+	UsesRelays bool
+	// Announced holds the operator's current announcements.
+	Announced Announcements
+}
+
+// NewSettings fills in the defaults of c and derives the remaining settings from it.
+func NewSettings(c protocol.Config) Settings {
+	if c.Contents == nil {
+		c.Contents = new(groupstate.Codec)
+	}
+	return Settings{Config: c, Preferences: NewPreferences(c.Prefer, c.Avoid, nil), AllFounders: c.Founders}
+}
+
+// Place returns the register that a node with these settings uses.
+func (c *Settings) Place() rules.Place {
+	if c.Represents {
+		return rules.Place(c.Level * 2)
+	}
+	return rules.SeatAt(c.Level)
+}
+
+// ContactCycle returns the longest time that a waiting node needs to ask all of its contacts.
+func (c *Settings) ContactCycle() time.Duration {
+	return time.Duration(2+len(c.Contacts)) * protocol.MaxJoinRetryInterval
+}
+
+// IsClusterFounder reports whether the named node is a founder of the cluster.
+func (c *Settings) IsClusterFounder(name string) bool { return slices.Contains(c.AllFounders, name) }
+
+// CountNonFounders counts the named nodes that are not founders.
+func (c *Settings) CountNonFounders(names []string) (count int) {
+	for _, name := range names {
+		if !c.IsClusterFounder(name) {
+			count++
+		}
+	}
+	return count
+}
+
+// IsFounder reports whether this node is a founder of its own group.
+func (c *Settings) IsFounder() bool { return slices.Contains(c.Founders, c.Self.Name) }
+
+// ProtectsDisks reports whether a grace period or network maintenance applies to the disks on a host.
+func (c *Settings) ProtectsDisks(host string) bool {
+	return c.VirtualLocalDisks && (c.VirtualGrace > 0 || c.Announced.Maintenance[host])
+}
+
+// FirstVoterSlot returns the lowest slot that a voter can have at this level.
+func (c *Settings) FirstVoterSlot() uint16 {
+	if c.Level > 0 {
+		return rules.FirstSeat
+	}
+	return 0
+}
+
+// VoterNamed returns the roster entry of the named voter, or nil. It skips the slot that the same host may have as
+// the leader of a child group.
+func (c *Settings) VoterNamed(r *rules.Roster, name string) *rules.Entry {
+	for i := range r.Seats {
+		if s := &r.Seats[i]; s.Name == name && rules.PlaceOf(c.Level, s.Slot).Votes() {
+			return s
+		}
+	}
+	return nil
+}
+
+// LeaseLength returns the length of a lease at this level.
+func (c *Settings) LeaseLength() time.Duration { return rules.LeaseLength(c.Interval, c.Rounds) }
+
+// CandidateRank ranks a node for forming a group or taking a seat. The order is preferred nodes, founders, other
+// nodes, and nodes to avoid. The lowest rank wins.
+func (c *Settings) CandidateRank(name string) int {
+	liking := 2 * c.Preferences[name]
+	if liking == 0 && c.IsClusterFounder(name) {
+		return -1
+	}
+	return liking
+}
+
+// AppendPeer appends an RPC address to a list, unless the address is empty, is this host's own or is already listed.
+func (c *Settings) AppendPeer(l []string, rpc string) []string {
+	if rpc == "" || rpc == c.Self.RPC || slices.Contains(l, rpc) {
+		return l
+	}
+	return append(l, rpc)
+}
+
+// Announcements holds what operators have announced about nodes. The sets are replaced as a whole and never modified,
+// so all nodes of a host share them.
+type Announcements struct {
+	// Down is the set of nodes that are expected to be down.
+	Down map[string]bool
+	// Maintenance is the set of nodes that are under network maintenance.
+	Maintenance map[string]bool
+
+	// MaintenanceVersion counts the replacements of Maintenance.
+	MaintenanceVersion uint64
+}
+
+// NameSet converts a list of names to a set.
+func NameSet(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}

@@ -1,0 +1,103 @@
+package member
+
+import (
+	"math"
+
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// Preferences ranks nodes by name for leadership. A lower rank is preferred, and unlisted nodes have rank 0.
+type Preferences map[string]int
+
+// NewPreferences ranks the preferred nodes first, then all unnamed nodes, then the nodes to avoid, and last the
+// nodes that are expected to be down.
+func NewPreferences(prefer, avoid, down []string) Preferences {
+	if len(prefer)+len(avoid)+len(down) == 0 {
+		return nil
+	}
+	p := make(Preferences, len(prefer)+len(avoid)+len(down))
+	for _, name := range avoid {
+		p[name] = 1
+	}
+	for _, name := range prefer {
+		p[name] = -1
+	}
+	for _, name := range down {
+		p[name] = 2
+	}
+	return p
+}
+
+// FirstSuccessor returns the member of a set that is first in line to succeed the leader, or rules.Slots if the set
+// is empty.
+func (n *State) FirstSuccessor(of rules.Bitmap, leader uint16) uint16 {
+	first := of.First()
+	for s := first; s < rules.Slots; s = of.Next(s + 1) {
+		if n.succeedsBefore(s, first, leader) {
+			first = s
+		}
+	}
+	return first
+}
+
+// succeedsBefore reports whether the member in slot a succeeds a leader before the one in b.
+func (n *State) succeedsBefore(a, b, leader uint16) bool {
+	p, x, y := n.Cfg.Preferences, "", ""
+	if p != nil {
+		x, y = n.NameOf(a), n.NameOf(b)
+	}
+	return p.inLine(x, a, leader) < p.inLine(y, b, leader)
+}
+
+// inLine orders those who may succeed a leader, the lowest first: by preference, then by slot, from the leader's on.
+// All members find the same order.
+func (p Preferences) inLine(name string, slot, leader uint16) int {
+	return p[name]*rules.Slots + int((slot-leader)%rules.Slots)
+}
+
+// SuccessorIn returns the slot that is first in line to succeed the leader of g, or rules.Slots if the leader is
+// alone.
+func (p Preferences) SuccessorIn(g *view.Group, leader uint16) uint16 {
+	heir, first := uint16(rules.Slots), math.MaxInt
+	for _, m := range g.Members {
+		if at := p.inLine(m.Name, m.Slot, leader); m.Slot != leader && at < first {
+			heir, first = m.Slot, at
+		}
+	}
+	return heir
+}
+
+// Successors returns the members that may succeed the leader: this node and the voters that the leader heard
+// recently.
+func (n *State) Successors() rules.Bitmap {
+	members := rules.Voters(n.Cfg.Level, n.Reg.Accepted.New.Or(n.Reg.Committed.Members))
+	members.Clear(n.Reg.Leader())
+	heard := n.Reg.Heard
+	if n.Reg.Away != 0 && heard.Empty() { // no quorum answered the round before
+		heard = members.Minus(n.Reg.Accused)
+	}
+	heard.Set(n.Reg.Slot)
+	return members.And(heard)
+}
+
+// Rank returns the node's position in the line of succession. The leader's successor has rank 0.
+func (n *State) Rank() (r int) {
+	heirs := n.Successors()
+	for s := heirs.First(); s < rules.Slots; s = heirs.Next(s + 1) {
+		if n.succeedsBefore(s, n.Reg.Slot, n.Reg.Leader()) {
+			r++
+		}
+	}
+	return r
+}
+
+// SilentAmong returns those of the accused members that have not answered this candidate since the last heartbeat.
+func (n *State) SilentAmong(accused rules.Bitmap) (b rules.Bitmap) {
+	for s := accused.First(); s < rules.Slots; s = accused.Next(s + 1) {
+		if h := &n.Tally.Heard[s]; h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt {
+			b.Set(s)
+		}
+	}
+	return b
+}

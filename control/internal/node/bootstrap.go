@@ -1,0 +1,209 @@
+package node
+
+import (
+	"time"
+
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/bootstrap"
+	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// bootstrapAdapter implements bootstrap.Node. It holds a single pointer, so converting it allocates nothing.
+type bootstrapAdapter struct{ *Node }
+
+// ForBootstrap returns the node as package bootstrap sees it.
+func (n *Node) ForBootstrap() bootstrap.Node { return bootstrapAdapter{n} }
+
+func (a bootstrapAdapter) Config() *member.Settings       { return &a.State.Cfg }
+func (a bootstrapAdapter) Now() rules.Time                { return a.State.Now }
+func (a bootstrapAdapter) Register() *rules.Register      { return &a.State.Reg }
+func (a bootstrapAdapter) Record() *member.RecordKeeper   { return &a.State.Record }
+func (a bootstrapAdapter) Role() member.Role              { return a.State.Role }
+func (a bootstrapAdapter) Since() rules.Time              { return a.State.Since }
+func (a bootstrapAdapter) Host() *member.Briefing         { return &a.State.Briefing }
+func (a bootstrapAdapter) LeadersReason() awaiting.Reason { return a.Joiner.LeadersReason() }
+func (a bootstrapAdapter) KnownDaemons() []string         { return a.Joiner.KnownDaemons(a.State) }
+
+func (a bootstrapAdapter) LastAnswer() (why awaiting.Reason, refusedAt rules.Time) {
+	return a.Joiner.LastReason, a.Joiner.RefusedAt
+}
+
+// tryFounding asks around, and founds when the rules allow it.
+func (n *Node) tryFounding() {
+	if n.Founder.Poll(n.ForBootstrap()) {
+		n.startInstance()
+	}
+}
+
+// HandleBootstrapState processes the state that a founder or voter reports, or that a leader announces.
+func (n *Node) HandleBootstrapState(m *protocol.Message) {
+	f := &n.Founder
+	if !m.State.Lost && m.Answer == nil {
+		f.NoteAnnouncement(n.ForBootstrap(), m)
+	}
+	if n.Role != member.Absent && !n.HasLostLeader() {
+		n.toldOfInstance(m)
+		return
+	}
+	if m.State.Register != 0 {
+		if !m.State.Lost {
+			f.NoteMember(n.ForBootstrap(), m.State.Register)
+		}
+		if m.State.Register > f.Abandoned {
+			n.Joiner.Hint(n.State, m.From.RPC)
+		}
+	}
+	n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
+	n.Record.Merge(&m.State.Record)
+	if leads := m.Answer != nil && m.Standing != nil; leads && n.AwaitsNextGeneration() && m.Standing.Ballot.Generation() < n.Reg.Promised.Generation() {
+		n.removed("the others went on in the generation before")
+		return
+	}
+	f.NoteState(n.Now, m)
+}
+
+// HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
+func (n *Node) HandleBootstrapProposal(m *protocol.Message) {
+	if m.Version != 0 && n.Reg.Serves() && n.Reg.Instance < m.Instance && n.HostInstance == 0 && n.HasLostLeader() {
+		n.removed("another instance of the cluster is about to begin") // it votes when it is asked again
+		return
+	}
+	n.Founder.Vote(n.ForBootstrap(), m)
+}
+
+// HandleBootstrapVote counts a vote, and starts the cluster if the proposal now has enough.
+func (n *Node) HandleBootstrapVote(m *protocol.Message) {
+	if n.Founder.CountVote(n.ForBootstrap(), m) {
+		n.startInstance()
+	}
+}
+
+// startInstance makes this node the first leader of the proposed life, and has it beat the first view.
+func (n *Node) startInstance() {
+	l, roster, requests := n.Founder.Proposed, n.Founder.Roster, n.Founder.Requests
+	entry := n.Cfg.VoterNamed(roster, n.Cfg.Self.Name)
+	if entry == nil || entry.Incarnation != n.Reg.Incarnation || n.Reg.Serves() && entry.Slot != n.Reg.Slot ||
+		!record.HasVote(&n.Record.InstanceRecord, l, n.Cfg.Self.Name) {
+		n.Founder.Proposed = record.Lifetime{}
+		return
+	}
+	var members rules.Bitmap
+	for i := range roster.Seats {
+		members.Set(roster.Seats[i].Slot)
+	}
+	seq, why := uint64(1), "founded"
+	if n.Founder.Restarts {
+		seq, why = n.Founder.FirstSeq(n.ForBootstrap()), "begun again: its members could not elect a leader"
+	}
+	newcomers := n.Founder.Newcomers(n.ForBootstrap(), roster)
+	if n.Reg.State == rules.RegisterVacant {
+		n.Command(rules.Command{
+			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: l.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group,
+			Slot: entry.Slot,
+		})
+	}
+	n.Record.Begin(l, seq-1, roster) // from here on the proposal can not be given up
+	n.Record.StoreVMTable(roster)
+	n.Rosters = nil
+	n.HoldRoster(roster)
+	n.begin(rules.NewBallot(l.Generation, 1, entry.Slot), seq, members, roster, why)
+	n.Leader.Proposer.Newcomers = newcomers
+	n.Leader.Admitter.SendFirstRoster(n.State, roster, entry.Slot)
+	n.hearRequests(requests)
+}
+
+// begin leads a view that follows no other. Its members alone decide it, by the beats that begin now.
+func (n *Node) begin(b rules.Ballot, seq uint64, members rules.Bitmap, r *rules.Roster, why string) {
+	n.Role = member.Leader
+	n.Follower = consensus.Follower{}
+	n.Founder.Reset()
+	n.Since = n.Now
+	// No member can succeed a leaving leader before it has learnt of this view.
+	n.handOverAt = n.Now.Add(2 * protocol.JoinRetryInterval)
+	n.ResetLeader(consensus.Proposer{
+		Ballot: b, Roster: r, FirstSeq: seq, StartSeq: seq, FormerLeader: rules.Slots, ElectedAt: n.Now,
+		Committed: seq - 1,
+	})
+	n.Leader.Proposer.View = rules.Proposal{Ballot: b, Seq: seq - 1, New: members, Old: members}
+	if n.Children != nil {
+		n.Children.Begin(members, r)
+	}
+	n.Emit(protocol.Event{Kind: protocol.EventFounded, Ballot: b, To: seq, Leader: n.Cfg.Self.Name, Joined: n.NamesOf(members), Why: why})
+	n.Leader.Proposer.Propose(n.State, members, r, protocol.Event{Why: why})
+}
+
+// hearRequests lets in who waits, where this node founded the cluster. Who asks no more is gone.
+func (n *Node) hearRequests(l []protocol.PendingJoin) {
+	// A node that still waits has asked all its contacts in this time.
+	every := time.Duration(1+len(n.Cfg.Contacts)) * n.Joiner.LongestPause(n.State, false)
+	for _, r := range l {
+		if n.Now.Since(r.ReceivedAt) < every {
+			n.joinAsked(r.Message)
+		}
+	}
+}
+
+// tellWritten tells the leader that this founder has the newest view on disk, for as long as the leader may not know,
+// or this node does not know that nobody goes on from an earlier view.
+func (n *Node) tellWritten() {
+	r, a := &n.Record, &n.Reg.Accepted
+	if m := n.Founder.Announcement; m != nil && n.Reg.State != rules.RegisterMember && !n.Record.IsUnsaved() {
+		n.Founder.Announcement = nil
+		if r.Instance == m.Instance && r.Epoch == m.State.Record.Epoch && !record.Forbids(&r.InstanceRecord, record.Current(&r.InstanceRecord)) {
+			n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: r.Instance, Version: 1, Epoch: r.Epoch})
+		}
+	}
+	if !n.Cfg.IsFounder() || n.Reg.State != rules.RegisterMember || r.Instance != n.Reg.Instance || r.Epoch != a.Seq || a.Seq != n.Reg.Committed.Seq {
+		return
+	}
+	if n.SameVoters(a.New, a.Old) && r.Settled || n.Record.IsUnsaved() {
+		return
+	}
+	t := &n.told
+	if t.epoch != r.Epoch || t.leader != n.Reg.Leader() {
+		*t = toldWritten{epoch: r.Epoch, leader: n.Reg.Leader()}
+	}
+	if !n.Now.Before(t.next) {
+		t.next = n.Now.Add(min(protocol.JoinRetryInterval<<min(t.times, 8), protocol.MaxStepInterval))
+		t.times++
+		switch {
+		case n.Role == member.Leader:
+			if n.Leader.Proposer.NoteRecorded(n.State, n.Cfg.Self.Name, r.Epoch); n.Leader.Proposer.IsAnchorSettled(n.State) {
+				n.Record.Settle(r.Epoch)
+			}
+		case len(n.Rosters) > 0:
+			n.SendMessage(n.AddressAt(n.Reg.Leader()), protocol.Message{
+				Kind: protocol.MessageHeld, Instance: r.Instance, Version: n.Rosters[0].Hash, Epoch: r.Epoch,
+			})
+		}
+	}
+	n.WakeAt(t.next)
+}
+
+// toldWritten is what a founder told the leader of its record.
+type toldWritten struct {
+	epoch  uint64
+	leader uint16
+	times  int
+	next   rules.Time
+}
+
+// toldOfInstance handles such an announcement where this node holds a register, or left: it remembers whom to ask
+// once it hears no beats for long, gives its register up for a later instance, and answers one from an earlier
+// instance.
+func (n *Node) toldOfInstance(m *protocol.Message) {
+	switch heard := m.State.Register; {
+	case n.Role == member.Left || heard == 0:
+	case heard > n.Reg.Instance:
+		n.Joiner.Hint(n.State, m.From.RPC)
+		n.removed("a later instance of the cluster was heard")
+	case heard < n.Reg.Instance:
+		n.Founder.ReportState(n.ForBootstrap(), m)
+	case n.Role != member.Leader:
+		n.Joiner.Hint(n.State, m.From.RPC)
+	}
+}

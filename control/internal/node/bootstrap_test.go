@@ -1,0 +1,512 @@
+package node
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// untilProposed has a founder hear that another may vote, until it proposes an instance; it returns when.
+func untilProposed(t *testing.T, n *Node, other rules.Peer, step func(now rules.Time, m *protocol.Message)) rules.Time {
+	t.Helper()
+	now := rules.Time(time.Hour)
+	for ; n.Founder.Proposed == (record.Lifetime{}); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+		if now > rules.Time(2*time.Hour) {
+			t.Fatal("the founder never proposes")
+		}
+		step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: other, State: &record.FoundState{QuietMS: 60_000}})
+	}
+	return now
+}
+
+// TestFoundingIsForgotten: once its instance began, a founder holds nothing of how it came about.
+func TestFoundingIsForgotten(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
+	})
+	reg := &rules.Register{Incarnation: 5}
+	step := func(now rules.Time, m *protocol.Message) {
+		n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+	}
+	b := peer("b", 6)
+	now := untilProposed(t, n, b, func(now rules.Time, m *protocol.Message) {
+		n.Founder.CountWaiting(n.ForBootstrap(), now, "m")
+		step(now, m)
+	})
+	step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: n.Founder.Proposed.Instance, From: b})
+	if f := &n.Founder; n.Role != member.Leader || f.Waiting.Current != nil || f.States != nil ||
+		f.Roster != nil || f.Votes != nil || f.Evidence.Instance != 0 {
+		t.Errorf("leads: %v; holds %+v", n.Role == member.Leader, n.Founder)
+	}
+}
+
+// TestLateVotes: a founder whose proposal has not its votes in time asks for them again as long as nobody else could
+// vote, and begins the instance of that number however late they come; with another founder it begins the next.
+func TestLateVotes(t *testing.T) {
+	for _, other := range []bool{false, true} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
+		})
+		reg := &rules.Register{Incarnation: 5}
+		proposals := map[uint32]int{}
+		step := func(now rules.Time, m *protocol.Message) {
+			out := n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+			for i := range out.Messages {
+				if m := &out.Messages[i].Message; m.Kind == protocol.MessagePropose {
+					proposals[m.Instance]++
+				}
+			}
+		}
+		ready := func(p rules.Peer) *protocol.Message {
+			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: p, State: &record.FoundState{QuietMS: 60_000}}
+		}
+		b, c := peer("b", 6), peer("c", 7)
+		now := untilProposed(t, n, b, step)
+		for end := now.Add(30 * time.Second); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+			// b is writing
+			if other {
+				step(now, ready(c))
+			} else {
+				step(now, nil)
+			}
+		}
+		voter, number, asked := b, uint32(1), proposals[1] > 1
+		if other {
+			voter, number, asked = c, 2, proposals[1] == 2 && proposals[2] > 1 // b is asked again while it may be there
+		}
+		if !asked {
+			t.Errorf("another founder answers: %v; proposals by their numbers: %v", other, proposals)
+		}
+		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: number, From: voter})
+		if n.Role != member.Leader || len(proposals) != int(number) {
+			t.Errorf("another founder answers: %v; leads after the vote for instance %d: %v; proposals %v", other, number, n.Role == member.Leader, proposals)
+		}
+	}
+}
+
+// TestVoteIsRepeated: who is asked again for a vote that it has given gives it again, since it may be lost, unless it
+// has voted for a later instance.
+func TestVoteIsRepeated(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
+	})
+	reg, now := &rules.Register{Incarnation: 6}, rules.Time(time.Hour)
+	votes := func(from rules.Peer, instance uint32, known record.InstanceRecord) (votes int) {
+		m := &protocol.Message{
+			Kind: protocol.MessagePropose, Cluster: "story", Instance: instance, From: from, State: &record.FoundState{Record: known},
+			Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: from}, {Slot: 1, Peer: peer("b", 6)}}},
+		}
+		out := n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+		for i := range out.Messages {
+			if l := &out.Messages[i]; l.Message.Kind == protocol.MessageVote && l.Message.Instance == instance && l.To == from.RPC {
+				votes++
+			}
+		}
+		return votes
+	}
+	n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally)})
+	now = now.Add(3 * time.Second)
+	a, c := peer("a", 5), peer("c", 7)
+	for _, which := range []string{"first", "repeated"} {
+		if votes(a, 1, record.InstanceRecord{}) != 1 {
+			t.Fatalf("gives no %s vote", which)
+		}
+	}
+	if votes(c, 1, n.Record.InstanceRecord) != 0 {
+		t.Error("votes for two of one number")
+	}
+	if votes(c, 2, n.Record.InstanceRecord) != 1 || votes(a, 1, record.InstanceRecord{}) != 0 {
+		t.Error("the later instance has not its vote, or the earlier one has it still")
+	}
+}
+
+// TestFounderKeepsWhatItHeard: what a founder heard of the voters of an instance binds it when nobody tells it any
+// more.
+func TestFounderKeepsWhatItHeard(t *testing.T) {
+	for _, heard := range []bool{false, true} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a"}, Contacts: []string{"m:7746"},
+			Record: record.InstanceRecord{Instance: 1, Epoch: 4, Voters: []record.Voter{{Name: "m", RPC: "m:7746"}}, Tried: 1},
+		})
+		reg, now := &rules.Register{Incarnation: 5}, rules.Time(time.Hour)
+		var kept *record.InstanceRecord
+		step := func(m *protocol.Message) {
+			out := n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+			if out.Record != nil {
+				kept = out.Record
+			}
+		}
+		if heard {
+			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: peer("x", 7), State: &record.FoundState{
+				Register: 1, Record: record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
+			}})
+			if kept == nil || kept.Epoch != 9 || len(kept.Voters) != 1 || kept.Voters[0].Name != "x" {
+				t.Fatalf("keeps %+v", kept)
+			}
+		}
+		for end := now.Add(time.Minute); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("m", 6), State: &record.FoundState{QuietMS: 60_000}})
+		}
+		if proposed := n.Founder.Proposed != (record.Lifetime{}) || n.Role == member.Leader; proposed == heard {
+			t.Errorf("heard of another voter: %v; proposes an instance: %v", heard, proposed)
+		}
+	}
+}
+
+// TestVotesCountWhileNothingIsHeard: votes that come after a member of some instance was heard, or other voters were
+// heard of than those that were asked, or another register of this host is of some instance, begin nothing.
+func TestVotesCountWhileNothingIsHeard(t *testing.T) {
+	last := record.InstanceRecord{Instance: 1, Epoch: 4, Voters: []record.Voter{{Name: "b", RPC: "b:7746"}}, Tried: 1}
+	newer := &record.FoundState{
+		Record:  record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
+		QuietMS: 60_000,
+	}
+	for what, heard := range map[string]func(n *Node) *protocol.Message{
+		"nothing": func(*Node) *protocol.Message { return nil },
+		"a member": func(*Node) *protocol.Message {
+			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("x", 7), State: &record.FoundState{Register: 1}}
+		},
+		"other voters": func(*Node) *protocol.Message {
+			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("m", 6), State: newer}
+		},
+		"its own host": func(n *Node) *protocol.Message {
+			n.HostInstance = 1
+			return nil
+		},
+	} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Record: last,
+		})
+		reg, b := &rules.Register{Incarnation: 5}, peer("b", 6)
+		step := func(now rules.Time, m *protocol.Message) {
+			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+		}
+		now := untilProposed(t, n, b, step)
+		if m := heard(n); m != nil {
+			step(now, m)
+		}
+		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: n.Founder.Proposed.Instance, From: b})
+		if begun := n.Role == member.Leader; begun != (what == "nothing") {
+			t.Errorf("heard %s before the vote; began: %v", what, begun)
+		}
+	}
+}
+
+// TestVoteGivesOwnProposalUp: who votes for another's instance has given its own proposal up by then: votes for it that
+// come later begin nothing.
+func TestVoteGivesOwnProposalUp(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
+	})
+	reg := &rules.Register{Incarnation: 5}
+	var votes []uint32
+	step := func(now rules.Time, m *protocol.Message) {
+		out := n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+		for i := range out.Messages {
+			if l := &out.Messages[i]; l.Message.Kind == protocol.MessageVote {
+				votes = append(votes, l.Message.Instance)
+			}
+		}
+	}
+	b := peer("b", 6)
+	now := untilProposed(t, n, b, step)
+	own := n.Record.InstanceRecord
+	step(now, &protocol.Message{
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 2, From: b, State: &record.FoundState{Record: own},
+		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: peer("a", 5)}, {Slot: 1, Peer: b}}},
+	})
+	if len(votes) != 1 || votes[0] != 2 {
+		t.Fatalf("votes for %v, want 2", votes)
+	}
+	for _, from := range []rules.Peer{b, peer("c", 7)} {
+		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: from})
+	}
+	if n.Role != member.Absent || record.HasVote(&n.Record.InstanceRecord, record.Lifetime{Instance: 1, Generation: 1}, "a") ||
+		!record.HasVote(&n.Record.InstanceRecord, record.Lifetime{Instance: 2, Generation: 1}, "b") {
+		t.Errorf("leads %v; votes %+v", n.Role == member.Leader, n.Record.Votes)
+	}
+}
+
+// TestLeavesOthersTheirTurn: who voted for another's proposal makes none of its own for a while, or founders would
+// outbid each other for ever.
+func TestLeavesOthersTheirTurn(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
+	})
+	now := rules.Time(time.Hour)
+	step := func(m *protocol.Message) {
+		n.Step(now, protocol.Input{Register: &rules.Register{Incarnation: 6}, Tally: new(rules.Tally), Message: m})
+	}
+	step(nil)
+	now = now.Add(3 * time.Second)
+	step(&protocol.Message{
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 1, From: peer("a", 5), State: &record.FoundState{},
+		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: peer("a", 5)}, {Slot: 1, Peer: peer("b", 6)}}},
+	})
+	voted := now
+	for n.Founder.Proposed == (record.Lifetime{}) && now.Since(voted) < time.Minute {
+		now = now.Add(100 * time.Millisecond)
+		for _, from := range []rules.Peer{peer("a", 5), peer("c", 7)} {
+			step(&protocol.Message{
+				Kind: protocol.MessageState, Cluster: "story", From: from,
+				State: &record.FoundState{QuietMS: 60_000, Record: n.Record.InstanceRecord},
+			})
+		}
+	}
+	if waited := now.Since(voted); waited < n.Cfg.FoundWait || waited >= time.Minute {
+		t.Errorf("proposes an instance %v after it voted for one", waited)
+	}
+}
+
+// TestNobodyIsAwaited: a founder proposes an instance at once if everybody answered who could know of one that lives,
+// and waits if anybody is missing or says otherwise.
+func TestNobodyIsAwaited(t *testing.T) {
+	voters := []record.Voter{{Name: "a", RPC: "a:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "m", RPC: "m:7746"}}
+	closed := record.InstanceRecord{Instance: 3, Epoch: 7, Voters: voters, Closed: true, Tried: 3}
+	open := closed
+	open.Closed = false
+	state := func(name string, s record.FoundState) *protocol.Message {
+		return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer(name, 6), State: &s}
+	}
+	join := func(instance uint32) *protocol.Message {
+		return &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Instance: instance, From: peer("m", 8)}
+	}
+	b, c, unborn := state("b", record.FoundState{}), state("c", record.FoundState{}), state("b", record.FoundState{})
+	unborn.From.Incarnation = 0
+	for _, test := range []struct {
+		what   string
+		record record.InstanceRecord
+		heard  []*protocol.Message
+		want   uint32 // proposed; 0: it waits
+	}{
+		{"all, and there was no instance", record.InstanceRecord{}, []*protocol.Message{b, c, join(0)}, 1},
+		{"no answer of a founder", record.InstanceRecord{}, []*protocol.Message{b, join(0)}, 0},
+		{"a founder that has yet to draw an incarnation", record.InstanceRecord{}, []*protocol.Message{unborn, c, join(0)}, 0},
+		{"no request of another node", record.InstanceRecord{}, []*protocol.Message{b, c}, 0},
+		{"another node that holds a register", record.InstanceRecord{}, []*protocol.Message{b, c, join(2)}, 0},
+		{"a founder that holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Register: 2}), c, join(0)}, 0},
+		{"a founder that knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Record: open}), c, join(0)}, 0},
+		{"all, and one lost its record of an instance that was closed", closed, []*protocol.Message{b, c}, 4},
+		{"no answer of most voters of an instance that was closed", closed, []*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
+		{"all, and the last instance may live", open, []*protocol.Message{b, c, join(0)}, 0},
+		{"that a later view was decided than was closed", closed, []*protocol.Message{state("b", record.FoundState{
+			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},
+		}), c, join(0)}, 0},
+	} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,
+			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}, Inventory: [][]string{{"a", "b"}, {"c", "m"}},
+		})
+		for _, m := range append([]*protocol.Message{nil}, test.heard...) {
+			n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: m})
+		}
+		if n.Founder.Proposed.Instance != test.want {
+			t.Errorf("heard %s: proposes instance %d, want %d", test.what, n.Founder.Proposed.Instance, test.want)
+		}
+	}
+}
+
+// TestVotesAtOnce: a founder that has not waited votes for a proposal of all founders that it knows, unless an instance
+// may live, or it heard of one.
+func TestVotesAtOnce(t *testing.T) {
+	for _, test := range []struct {
+		what   string
+		with   []string
+		record record.InstanceRecord
+		heard  bool
+		want   bool
+	}{
+		{"all founders", []string{"a", "b", "c"}, record.InstanceRecord{}, false, true},
+		{"all founders, after an instance that was closed", []string{"a", "b", "c"}, record.InstanceRecord{Instance: 3, Closed: true}, false, true},
+		{"most founders", []string{"a", "b"}, record.InstanceRecord{}, false, false},
+		{"all founders, after an instance of which votes show that it is over", []string{"a", "b", "c"}, record.InstanceRecord{Instance: 3}, false, true},
+		{"all founders, when a member was heard", []string{"a", "b", "c"}, record.InstanceRecord{}, true, false},
+	} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+			Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
+		})
+		now := rules.Time(time.Hour)
+		step := func(m *protocol.Message) protocol.Output {
+			now = now.Add(time.Millisecond)
+			return n.Step(now, protocol.Input{Register: &rules.Register{Incarnation: 6}, Tally: new(rules.Tally), Message: m})
+		}
+		step(nil)
+		if test.heard {
+			step(&protocol.Message{
+				Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: peer("m", 7),
+				Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
+			})
+		}
+		now = now.Add(n.Cfg.LeaseLength() * 5 / 4)
+		out := step(&protocol.Message{
+			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: peer("a", 5), Roster: rosterOf(test.with...), State: &record.FoundState{Record: test.record},
+		})
+		if votes := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote }); votes != test.want {
+			t.Errorf("proposed by %s: votes %v, want %v", test.what, votes, test.want)
+		}
+	}
+}
+
+// TestKeptLeaseIsWaitedFor: whoever was rebooted within a lease votes for the next life when the leader of the last one
+// can trust that no more.
+func TestKeptLeaseIsWaitedFor(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+		Founders: []string{"a", "b", "c"},
+	})
+	began := rules.Time(time.Hour)
+	voted := func(at rules.Time, m *protocol.Message) bool {
+		out := n.Step(at, protocol.Input{Register: &rules.Register{Incarnation: 6}, Tally: new(rules.Tally), Message: m})
+		return slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote })
+	}
+	proposal := &protocol.Message{
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: peer("a", 5), Roster: rosterOf("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
+	}
+	if voted(began, nil) || voted(began.Add(n.Cfg.LeaseLength()), proposal) {
+		t.Error("votes while the lease may run that it kept up")
+	}
+	if at := n.Deadline(); !voted(at, nil) || at.Since(began) > 2*n.Cfg.LeaseLength() {
+		t.Errorf("does not vote %v after its start, when the lease is over", at.Since(began))
+	}
+}
+
+// TestAsksThoseWhoStillWait: a founder of an earlier version votes for nothing until it has waited. It is asked again
+// once a second, so that nothing is lost to when there were only such.
+func TestAsksThoseWhoStillWait(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Inventory: [][]string{{"a", "b"}},
+	})
+	now, asked := rules.Time(time.Hour), 0
+	for since := time.Duration(0); since < 10*time.Second; since += 100 * time.Millisecond {
+		out := n.Step(now.Add(since), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: &protocol.Message{
+			Kind: protocol.MessageState, Cluster: "story", From: peer("b", 6), State: &record.FoundState{QuietMS: uint64(since / time.Millisecond)},
+		}})
+		for i := range out.Messages {
+			if m := &out.Messages[i].Message; m.Kind == protocol.MessagePropose && m.Instance == 1 {
+				asked++
+			}
+		}
+	}
+	if asked != 10 || n.Founder.Proposed.Instance != 1 {
+		t.Errorf("asked %d times in 10 s, last for instance %d", asked, n.Founder.Proposed.Instance)
+	}
+}
+
+// TestWhoLeftFoundsNothing: founders that left by order are not counted on, and status says who they are. Voters that
+// left take part in nothing earlier, and say so.
+func TestWhoLeftFoundsNothing(t *testing.T) {
+	voted := record.InstanceRecord{
+		Tried: 1,
+		Votes: []record.FoundVote{{Instance: 1, Proposer: "d", Voters: []record.Voter{{Name: "d", RPC: "d:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "c", RPC: "c:7746"}}}},
+	}
+	for _, c := range []struct {
+		what     string
+		left     []string // of b and c
+		record   record.InstanceRecord
+		awaits   string
+		proposes bool
+	}{
+		{"nobody left", nil, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered; they will bootstrap it after detecting no other cluster for 2s", true},
+		{"one left", []string{"c"}, record.InstanceRecord{},
+			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
+		{"most left", []string{"b", "c"}, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered, 2 left: run `rollcall join` on b,c", false},
+		{"a voter left", []string{"c"}, voted,
+			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
+	} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
+		})
+		reg, now, proposes := &rules.Register{Incarnation: 5}, rules.Time(time.Hour), false
+		for end := now.Add(time.Minute); now.Before(end) && !proposes; now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+			for i, name := range []string{"b", "c"} {
+				s := &record.FoundState{QuietMS: 60_000, Record: c.record}
+				for _, l := range c.left {
+					s.Left = s.Left || l == name
+				}
+				m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer(name, uint64(6+i)), State: s}
+				n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+				proposes = proposes || n.Founder.Proposed != (record.Lifetime{})
+			}
+		}
+		want := awaiting.Founders.Reason(c.awaits)
+		if len(c.left) > 0 {
+			want.Code = awaiting.FounderLeft
+		}
+		if got := n.Founder.Awaiting(n.ForBootstrap()); proposes != c.proposes || got != want {
+			t.Errorf("%s: proposes an instance: %v, awaits\n%v; want %v,\n%v", c.what, proposes, got, c.proposes, want)
+		}
+	}
+}
+
+// TestWhoLeftSaysSo: a daemon that was told to leave says so to founders.
+func TestWhoLeftSaysSo(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Founders: []string{"a", "b"},
+	})
+	for _, order := range []protocol.Order{protocol.OrderLeave, protocol.OrderJoin} {
+		n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Order: order})
+		out := n.Step(rules.Time(time.Hour), protocol.Input{
+			Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally),
+			Message: &protocol.Message{Kind: protocol.MessageAsk, Cluster: "story", From: peer("b", 6)},
+		})
+		i := slices.IndexFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageState })
+		if s := out.Messages[i].Message.State; s == nil || s.Left != (order == protocol.OrderLeave) {
+			t.Errorf("after order %v the state is %+v", order, s)
+		}
+	}
+}
+
+// TestWhoWasRefusedSaysWhy: a node that the leader refuses asks again seldom, and says why all the while; not when
+// the leader has been silent since.
+func TestWhoWasRefusedSaysWhy(t *testing.T) {
+	const why = "the group leader's configuration does not list this node"
+	n := New(protocol.Config{
+		Cluster: "story", Self: peer("d", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746"},
+	})
+	now := rules.Time(time.Hour)
+	step := func(m *protocol.Message) (asks bool) {
+		for _, l := range n.Step(now, protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: m}).Messages {
+			asks = asks || l.Message.Kind == protocol.MessageJoin
+		}
+		return asks
+	}
+	step(nil)
+	refusal := &protocol.Message{
+		Kind: protocol.MessageAnswer, Cluster: "story", From: peer("a", 6),
+		Answer: &protocol.Answer{Status: protocol.AnswerRefused, Why: why}, Instance: 1,
+	}
+	step(refusal)
+	for asked := 0; asked < 3; now = now.Add(100 * time.Millisecond) {
+		if said := n.Founder.Awaiting(n.ForBootstrap()).Text; !strings.Contains(said, why) {
+			t.Fatalf("%v after the first refusal, asked %d times since, the node says only: %s", now.Since(rules.Time(time.Hour)), asked, said)
+		}
+		if step(nil) {
+			asked++
+			step(refusal)
+		}
+	}
+	now = now.Add(time.Minute)
+	step(nil)
+	if said := n.Founder.Awaiting(n.ForBootstrap()).Text; strings.Contains(said, why) {
+		t.Errorf("a minute after the last refusal the node still says: %s", said)
+	}
+}

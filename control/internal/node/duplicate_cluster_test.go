@@ -1,0 +1,40 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/rules"
+)
+
+func TestForeignHeartbeatsAreDetected(t *testing.T) {
+	// The node has slot 1, and knows view 7 with digest 70 to be decided.
+	for name, c := range map[string]struct {
+		leader        uint16
+		epoch, digest uint64
+		lasts         time.Duration
+		want          bool
+	}{
+		"its own leader":                {0, 7, 70, time.Minute, false},
+		"a leader that lacks a digest":  {0, 7, 0, time.Minute, false},
+		"another view of that number":   {0, 7, 71, foreignFor, true},
+		"an earlier view":               {0, 5, 50, foreignFor, true},
+		"an earlier view, for a moment": {0, 5, 50, time.Second, false},
+		"a leader in its own slot":      {1, 9, 90, foreignFor, true},
+	} {
+		n := &member.State{Role: member.Follower, Tally: new(rules.Tally), Reg: rules.Register{
+			State: rules.RegisterMember, Slot: 1, IntervalUS: 100_000, Rounds: 5, LeaseUntil: rules.MaxTime,
+			BeatBallot: rules.NewBallot(1, 1, c.leader), Committed: rules.Commit{Seq: 7, Digest: 70}, Epoch: c.epoch, EpochDigest: c.digest,
+		}}
+		var f foreignHeartbeats
+		for passed := time.Duration(0); passed <= c.lasts; passed += time.Second {
+			n.Now = rules.Time(time.Hour + passed)
+			n.Reg.BeatAt = n.Now
+			f.watch(n)
+		}
+		if f.detected != c.want || (len(n.Out.Events) == 1) != c.want {
+			t.Errorf("heartbeats of %s: detected is %v, want %v; events: %v", name, f.detected, c.want, n.Out.Events)
+		}
+	}
+}

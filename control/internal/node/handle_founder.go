@@ -1,0 +1,56 @@
+package node
+
+import (
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// FounderHandle is what a host may see of its node's part in bootstrapping.
+type FounderHandle struct{ node *Node }
+
+// Founder returns the handle for bootstrapping. It is meaningful for the host's voter at the top level.
+func (h *Handle) Founder() FounderHandle { return FounderHandle{h.node} }
+
+// Overhear records how many correctly signed frames the data plane has dropped for lack of a register.
+func (f FounderHandle) Overhear(now rules.Time, count uint64) {
+	f.node.Founder.Overhear(f.node.ForBootstrap(), now, count)
+}
+
+// DetectsDuplicate reports whether another cluster with the same name and key prevents bootstrapping.
+func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {
+	return f.node.Founder.Duplicate.IsDetected(now)
+}
+
+// LivesWithout describes an instance that is running without this node. It returns "" if none is known.
+func (f FounderHandle) LivesWithout(now rules.Time) string { return f.node.Founder.LivesWithout(now) }
+
+// Awaiting returns why there is no cluster yet, and how many nodes wait for one.
+func (f FounderHandle) Awaiting(now rules.Time) (why string, waiting int) {
+	return f.node.Founder.NoClusterAnswer(f.node.ForBootstrap(), now)
+}
+
+// Waiting returns how many nodes besides the founders wait for a cluster.
+func (f FounderHandle) Waiting(now rules.Time) int {
+	return f.node.Founder.WaitingAt(f.node.ForBootstrap(), now)
+}
+
+// Proposer returns the address of the founder that should propose the first instance. It returns "" if that is this
+// node, or if that founder is silent.
+func (f FounderHandle) Proposer() string { return f.node.Founder.Proposer(f.node.ForBootstrap()) }
+
+// CountGroup counts the waiting nodes in a relay's report. If a node of lower rank already speaks for the group,
+// CountGroup returns that node's address instead.
+func (f FounderHandle) CountGroup(now rules.Time, g protocol.GroupReport) (relay string) {
+	return f.node.Founder.Waiting.CountGroup(f.node.ForBootstrap(), now, g)
+}
+
+// CountRequest counts the sender of a join request as waiting. If the request contains a group's report, the result is
+// that of CountGroup.
+func (f FounderHandle) CountRequest(now rules.Time, m *protocol.Message) (relay string) {
+	f.node.Founder.NoteJoinRequest(m)
+	if report, ok := protocol.GroupReportIn(m); ok {
+		return f.CountGroup(now, report)
+	}
+	f.node.Founder.CountWaiting(f.node.ForBootstrap(), now, m.From.Name)
+	return ""
+}

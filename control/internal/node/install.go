@@ -1,0 +1,93 @@
+package node
+
+import (
+	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/placement"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// install publishes the view that the register knows to be decided, once this node is in it and holds its roster.
+func (n *Node) install() {
+	c := &n.Reg.Committed
+	if n.Reg.State != rules.RegisterMember || c.Seq == 0 {
+		return
+	}
+	if n.Cfg.Level > 0 {
+		if n.Record.Instance != n.Reg.Instance || n.Record.Epoch < c.Seq { // once: joiners stay on record
+			n.Record.NoteDecided(c.Seq, c.Members)
+		}
+		return
+	}
+	n.Departures.WatchHeartbeats(n.State)
+	n.foreign.watch(n.State)
+	leader := n.NameOf(n.Reg.Leader())
+	if n.current != nil && n.current.Instance == n.Reg.Instance && n.current.Epoch == c.Seq && n.current.Generation == c.Ballot.Generation() {
+		if leader != n.current.Leader && leader != "" && n.Reg.Accepted.Seq == c.Seq { // else the next view will tell
+			v := *n.current
+			v.Leader = leader
+			n.current = &v
+			n.Out.View = n.current
+		}
+		return
+	}
+	r := n.decidedRoster()
+	if r == nil {
+		n.Joiner.FetchRoster(n.State, c.Roster)
+		return
+	}
+	if c.Digest == 0 && len(r.Virtual) > 0 { // that roster names its members, but who runs what the next view tells
+		return
+	}
+	v := n.BuildView(n.Reg.Instance, c.Ballot.Generation(), c.Seq, c.Members, r)
+	if v == nil || c.Digest != 0 && v.Hash() != c.Digest {
+		if n.Joiner.ReportedMismatch != c.Seq {
+			n.Joiner.ReportedMismatch = c.Seq
+			n.Emit(protocol.Event{Kind: protocol.EventMismatch, To: c.Seq, Why: "the content of the decided view is not what its digest says"})
+		}
+		n.Joiner.FetchRoster(n.State, c.Roster)
+		return
+	}
+	v.Leader = leader
+	n.installed(n.Cfg.Contents.Share(v))
+	if t, _ := n.VMTable(r); t != nil {
+		n.Out.Virtual = t.At(placement.Presence(placement.GroupsOf(v), t))
+	}
+}
+
+func (n *Node) installed(v *view.View) {
+	at := max(n.Now, n.Reg.BeatAt) // the register was read after the clock was
+	e := protocol.Event{Kind: protocol.EventInstalled, To: v.Epoch, Leader: v.Leader, Install: at}
+	if n.Role == member.Leader && n.Leader.Proposer.LastChange.To == v.Epoch {
+		e = n.Leader.Proposer.LastChange
+		e.Kind, e.Leader, e.Install = protocol.EventInstalled, v.Leader, at
+	}
+	var before []view.Identity
+	if n.current != nil && n.current.Instance == v.Instance {
+		before, e.From = n.current.Members, n.current.Epoch
+	}
+	joined, gone := groupstate.DiffMembers(before, v.Members)
+	e.Joined, e.Removed = joined, gone
+	n.Departures.NoteView(n.State, joined, gone)
+	n.current = v
+	n.Out.View = v
+	n.Emit(e)
+	n.Record.NoteDecided(v.Epoch, n.Reg.Committed.Members, n.decidedRoster())
+}
+
+// decidedRoster returns a roster that names the members of the decided view, or nil. A founder holds a new roster only
+// once its record is on disk, but the other members can decide a view under that roster sooner. The founder then
+// installs the view from the roster that waits for the disk. Otherwise a slow disk would leave it without a valid view.
+func (n *Node) decidedRoster() *rules.Roster {
+	c := &n.Reg.Committed
+	if r := n.rosterFor(c); r != nil || n.Joiner.DeferredRoster == nil {
+		return r
+	}
+	waiting := n.Joiner.DeferredRoster.Roster
+	if v := n.BuildView(n.Reg.Instance, c.Ballot.Generation(), c.Seq, c.Members, waiting); v == nil || v.Hash() != c.Digest {
+		return nil
+	}
+	return waiting
+}

@@ -1,0 +1,237 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// TestRedirectsEnd: two that send an applicant to each other are not asked without end.
+func TestRedirectsEnd(t *testing.T) {
+	n := New(protocol.Config{
+		Cluster: "story", Self: rules.Peer{Name: "n", RPC: "n:1"}, Interval: 100 * time.Millisecond, Rounds: 5,
+		Contacts: []string{"a:1", "b:1"},
+	})
+	r, now := &rules.Register{Incarnation: 1}, rules.Time(time.Hour)
+	asked := 0
+	step := func(m *protocol.Message) {
+		out := n.Step(now, protocol.Input{Register: r, Tally: new(rules.Tally), Message: m})
+		for i := range out.Messages {
+			if out.Messages[i].Message.Kind == protocol.MessageJoin {
+				asked++
+			}
+		}
+	}
+	during := func() int {
+		before := asked
+		for i := range 100 {
+			to := []string{"a:1", "b:1"}[i%2]
+			step(&protocol.Message{
+				Kind: protocol.MessageAnswer, Cluster: "story", From: rules.Peer{Name: "f", RPC: "f:1"},
+				Answer: &protocol.Answer{Status: protocol.AnswerRedirect, Leader: to},
+			})
+		}
+		return asked - before
+	}
+	step(nil)
+	if n := during(); n != protocol.MaxRedirects {
+		t.Errorf("followed %d redirects at once, want %d", n, protocol.MaxRedirects)
+	}
+	now = now.Add(protocol.JoinRetryInterval)
+	if n := during(); n < 1 || n > 1+protocol.MaxRedirects {
+		t.Errorf("followed %d redirects later, want 1 to %d", n, 1+protocol.MaxRedirects)
+	}
+}
+
+// TestJoinsUntilItsSlotIsAnothers: a joining node of a host that has another slot as well reads rosters that are meant
+// for that one. One that names nobody in its own slot may be older than the one that gave it this.
+func TestJoinsUntilItsSlotIsAnothers(t *testing.T) {
+	leads, seat, other := rules.Entry{Slot: 1, Peer: peer("a", 7)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: peer("a", 8)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: peer("x", 9)}
+	elsewhere := rules.Entry{Slot: rules.FirstSeat + 2, Peer: peer("a", 8)}
+	for _, c := range []struct {
+		what   string
+		roster *rules.Roster
+		joins  bool
+	}{
+		{"names its host's other slot alone", new(rules.Roster).With(leads), true},
+		{"names nobody of its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: peer("b", 6)}), true},
+		{"gives its slot to another", new(rules.Roster).With(leads).With(other), false},
+		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), false},
+	} {
+		n := voter(protocol.Config{Self: peer("a", 0), Level: 1})
+		n.Place, n.Role = rules.SeatAt(1), member.Follower
+		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: seat.Slot, Incarnation: 8}
+		joining := new(rules.Roster).With(leads).With(seat)
+		n.HoldRoster(joining)
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: c.roster})
+		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != c.joins {
+			t.Errorf("told of a roster that %s: goes on joining: %v, want %v", c.what, joins, c.joins)
+		}
+	}
+}
+
+// TestJoinsThoughItsPredecessorIsNamed: the roster of the last view goes to the seat of a host that is about to have
+// the slot of its group. That names the leader before, and ends nothing; one that names another in its place does.
+func TestJoinsThoughItsPredecessorIsNamed(t *testing.T) {
+	own := rules.Entry{Slot: 1, Peer: peer("a", 8), Below: rules.NewBallot(2, 0, 0)}
+	for below, want := range map[rules.Ballot]bool{rules.NewBallot(1, 5, 0): true, own.Below: false, rules.NewBallot(2, 1, 0): false} {
+		n := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n.Role, n.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: own.Slot, Incarnation: 8}
+		joining := new(rules.Roster).With(own)
+		n.HoldRoster(joining)
+		other := new(rules.Roster).With(rules.Entry{Slot: own.Slot, Peer: peer("x", 9), Below: below})
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: other})
+		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != want {
+			t.Errorf("another has its slot by %v: goes on joining: %v, want %v", below, joins, want)
+		}
+	}
+}
+
+// TestOldRefusalIsVoid: that the group went on without a node may be told late, by a leader whose daemon was stopped. A
+// node that hears beats again was let in since it asked, and stays.
+func TestOldRefusalIsVoid(t *testing.T) {
+	for _, silent := range []time.Duration{0, time.Minute} {
+		n := New(protocol.Config{Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5})
+		now := rules.Time(time.Hour)
+		r := &rules.Register{
+			State: rules.RegisterMember, Incarnation: 5, Instance: 1, Slot: 2, Rounds: 5, IntervalUS: 100_000,
+			Promised: rules.NewBallot(1, 1, 1), BeatBallot: rules.NewBallot(1, 1, 1), BeatAt: now.Add(-silent),
+		}
+		out := n.Step(now, protocol.Input{Register: r, Tally: new(rules.Tally), Message: &protocol.Message{
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+		}})
+		if stays := len(out.Commands) == 0; stays != (silent == 0) {
+			t.Errorf("heard the last beat %v ago: stays %v", silent, stays)
+		}
+	}
+}
+
+// TestSecondRefusalIsVoid: a node that asked twice is told twice that the group went on without it. By the second time
+// it may have its next slot, and has heard no beat there yet.
+func TestSecondRefusalIsVoid(t *testing.T) {
+	for _, age := range []time.Duration{0, 5 * time.Second} {
+		n := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n.Role, n.Since = member.Follower, n.Now.Add(-age)
+		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: 2, Incarnation: 8}
+		n.HandleAnswer(&protocol.Message{
+			Kind: protocol.MessageAnswer, Instance: 1, From: peer("b", 6),
+			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+		})
+		if stays := n.Role == member.Follower; stays != (age == 0) {
+			t.Errorf("has had its slot for %v: stays %v", age, stays)
+		}
+	}
+}
+
+// TestHearsGroupFormedAnew: a member hears the beats of its group's next generation, whose roster has another in its
+// slot. It gives its register up, though the view there has a lower number than its own.
+func TestHearsGroupFormedAnew(t *testing.T) {
+	for generation, want := range map[uint16]member.Role{1: member.Follower, 2: member.Absent} {
+		n := voter(protocol.Config{Self: peer("a", 0)})
+		n.Role, n.Reg = member.Follower, rules.Register{
+			State: rules.RegisterMember, Instance: 1, Slot: 1, Incarnation: 8,
+			BeatBallot: rules.NewBallot(generation, 1, 2), Committed: rules.Commit{Ballot: rules.NewBallot(1, 1, 2), Seq: 5},
+		}
+		roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: peer("a", 7)})
+		n.HandleRoster(&protocol.Message{
+			Kind: protocol.MessageRoster, Instance: 1, From: peer("b", 1), Version: uint64(generation), Epoch: 4,
+			Roster: roster,
+		})
+		if n.Role != want {
+			t.Errorf("told of view 4 of generation %d it is %s, want %s", generation, n.Role, want)
+		}
+	}
+}
+
+// TestGoodbyes: a member that said goodbye left, in whatever order the news come; one that did so earlier, or under
+// another incarnation, is gone.
+func TestGoodbyes(t *testing.T) {
+	roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: rules.Peer{Name: "n1", Incarnation: 7}})
+	for _, c := range []struct {
+		name        string
+		before      bool
+		incarnation uint64
+		wait        time.Duration
+		want        view.State
+	}{
+		{"before it is out", true, 7, 0, view.Left},
+		{"when it is out", false, 7, 0, view.Left},
+		{"long before it is out", true, 7, time.Minute, view.Gone},
+		{"another incarnation", true, 6, 0, view.Gone},
+	} {
+		n := &Node{
+			State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 1}}, Now: rules.Time(time.Hour), Rosters: []member.HeldRoster{member.NewHeldRoster(roster)}},
+		}
+		m := &protocol.Message{Kind: protocol.MessageLeave, From: rules.Peer{Name: "n1", Incarnation: c.incarnation}}
+		if c.before {
+			n.HandleLeave(m)
+			n.Now = n.Now.Add(c.wait)
+		}
+		n.Departures.NoteView(n.State, nil, []string{"n1"})
+		if !c.before {
+			n.HandleLeave(m)
+		}
+		if c.want == view.Gone {
+			c.want = view.Quarantined // it was removed once too often
+		}
+		if got := n.Departures.Former[0].State; got != c.want || (n.Departures.WhyQuarantined(n.State, "n1") != "") != (c.want != view.Left) {
+			t.Errorf("%s: it is %v, want %v; %q", c.name, got, c.want, n.Departures.WhyQuarantined(n.State, "n1"))
+		}
+	}
+}
+
+// TestJoinsBackOffWithJitter checks the requests of the nodes of one full group while the leader lets them wait.
+func TestJoinsBackOffWithJitter(t *testing.T) {
+	names, pauses := crowdNames(rules.Slots), map[time.Duration]bool{}
+	for i := 1; i <= 20; i++ {
+		n := voter(protocol.Config{Self: peer(names[i], 0), Allowed: names, Contacts: []string{"founder:7746"}})
+		n.Reg.Incarnation = uint64(i)
+		for range 6 {
+			n.HandleAnswer(&protocol.Message{From: peer(names[0], 1), Instance: 1, Answer: &protocol.Answer{Status: protocol.AnswerWaiting}})
+			n.Now, n.Out = max(n.Now, n.Joiner.NextAt), protocol.Output{}
+			n.Joiner.Ask(n.State, false)
+			if to := n.Out.Messages[0].To; to != "n000:7746" {
+				t.Fatalf("the node asked %s although the leader answers", to)
+			}
+		}
+		pause := n.Joiner.NextAt.Since(n.Now)
+		if pauses[pause] = true; pause < protocol.PromptRetryInterval*3/4 || pause > protocol.PromptRetryInterval {
+			t.Fatalf("the pause is %v, want %v or up to a quarter less", pause, protocol.PromptRetryInterval)
+		}
+	}
+	if len(pauses) < 10 {
+		t.Errorf("20 nodes have only %d different pauses", len(pauses))
+	}
+}
+
+// TestLateNoticeSparesTheNextGeneration delivers the notice that generation 1 has ended to a node that is joining
+// generation 2. The new leader counts on that node's vote.
+func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
+	for generation, stays := range map[uint64]bool{1: false, 2: true} {
+		n := voter(protocol.Config{Self: peer("a", 0)})
+		n.Role, n.Reg = member.Absent, rules.Register{Incarnation: 100}
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: generation, From: peer("b", 101), Roster: rosterOf("a", "b")})
+		n.HandleAnswer(&protocol.Message{
+			Kind: protocol.MessageAnswer, Instance: 1, Version: 2,
+			Answer: &protocol.Answer{Status: protocol.AnswerSuperseded},
+		})
+		if joins := n.Role == member.Follower; joins != stays {
+			t.Errorf("the node still joins generation %d: %v", generation, joins)
+		}
+	}
+}
+
+// TestJoinerIgnoresHeartbeatsToItsPredecessor covers a leader that asks for its slot under a new incarnation. The
+// heartbeats to that slot reach the same host, and do not show that the root still plans to admit it.
+func TestJoinerIgnoresHeartbeatsToItsPredecessor(t *testing.T) {
+	n := voter(protocol.Config{Level: 1, Represents: true, Self: rules.Peer{Name: "a"}, Contacts: []string{"b:7746"}})
+	n.Since = n.Now.Add(-time.Second)
+	n.Reg = rules.Register{State: rules.RegisterJoining, Slot: 3, BeatAt: n.Now, IntervalUS: 100_000, Rounds: 7}
+	if n.keepJoining(); len(n.Out.Messages) == 0 {
+		t.Error("the node does not ask again")
+	}
+}

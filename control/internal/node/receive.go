@@ -1,0 +1,55 @@
+package node
+
+import (
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+)
+
+// receive passes a message to the handler that the table of kinds names, unless the message is not meant for this node.
+func (n *Node) receive(m *protocol.Message) {
+	kind, _ := protocol.Describe(m.Kind)
+	if kind.Receive == nil || m.Cluster != n.Cfg.Cluster || m.Level != n.Cfg.Level && !kind.AnyLevel {
+		return
+	}
+	loopback := kind.Loopback >= protocol.LoopbackAccepted || kind.Loopback == protocol.LoopbackAbove && n.Cfg.Level > 0
+	if m.From.Name != n.Cfg.Self.Name || loopback {
+		kind.Receive(n, m)
+	}
+}
+
+// HandleJoin answers a node that asks to join.
+func (n *Node) HandleJoin(m *protocol.Message) {
+	n.Founder.NoteJoinRequest(m)
+	n.joinAsked(m)
+}
+
+// HandleBootstrapQuery reports this node's state to a founder.
+func (n *Node) HandleBootstrapQuery(m *protocol.Message) { n.Founder.ReportState(n.ForBootstrap(), m) }
+
+// HandleShutdown leaves an instance that an operator has ended.
+func (n *Node) HandleShutdown(m *protocol.Message) { n.leaveClosed(m.Instance) }
+
+// HandleReadmit ends the quarantine of a node.
+func (n *Node) HandleReadmit(m *protocol.Message) { n.Departures.Readmit(n.State, m.Name) }
+
+// HandleInvite notes that the leader wants this node as a voter. The node then asks that leader for a seat.
+func (n *Node) HandleInvite(m *protocol.Message) {
+	n.Joiner.Invited = true
+	n.Joiner.Hint(n.State, m.From.RPC)
+}
+
+// HandleVMRequest passes a request about virtual clusters to the scheduler, if this node leads.
+func (n *Node) HandleVMRequest(m *protocol.Message) {
+	if n.Role == member.Leader && m.Instance == n.Reg.Instance {
+		n.scheduler.Submit(n.State, m.From, m.Version, m.Epoch, m.Order)
+	}
+}
+
+// HandleVMOutcome records the outcome of a request that this node forwarded, or follows a redirect to the root.
+func (n *Node) HandleVMOutcome(m *protocol.Message) {
+	if m.Answer.Status == protocol.AnswerRedirect {
+		n.orderRedirected(m.Version, m.Answer.Leader)
+	} else {
+		n.given.Answer(m.Version, m.Answer.Why, m.Epoch)
+	}
+}

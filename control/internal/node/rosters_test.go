@@ -1,0 +1,48 @@
+package node
+
+import (
+	"slices"
+	"testing"
+
+	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// TestWhoIsOutHasTheRoster: a member that lacks the roster of its view gets it from a node that is out of the group.
+func TestWhoIsOutHasTheRoster(t *testing.T) {
+	r := rosterOf("a", "b")
+	n := New(protocol.Config{Cluster: "c", Self: r.Seats[0].Peer, Rosters: []*rules.Roster{r}, Record: record.InstanceRecord{Instance: 4}})
+	for instance := uint32(3); instance <= 4; instance++ {
+		out := n.Step(1, protocol.Input{Register: &rules.Register{Incarnation: 7}, Tally: new(rules.Tally), Message: &protocol.Message{
+			Kind: protocol.MessageFetch, Cluster: "c", Instance: instance, Version: r.Version(), From: r.Seats[1].Peer,
+		}})
+		given := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool {
+			return l.To == r.Seats[1].RPC && l.Message.Kind == protocol.MessageRoster && l.Message.Instance == 4 && l.Message.Validate() == nil
+		})
+		if given != (instance == 4) {
+			t.Errorf("asked for a roster of instance %d: gives it %v", instance, given)
+		}
+	}
+}
+
+// TestForgottenRoster: whoever asks a leader for the roster of a view long gone gets the newest, and can go on by it.
+func TestForgottenRoster(t *testing.T) {
+	newest := new(rules.Roster).With(rules.Entry{Peer: rules.Peer{Name: "n0", Incarnation: 1}})
+	for role, want := range map[member.Role]*rules.Roster{member.Leader: newest, member.Follower: nil} {
+		n := &Node{
+			State: &member.State{Role: role, Reg: rules.Register{State: rules.RegisterMember, Instance: 1}, Rosters: []member.HeldRoster{member.NewHeldRoster(newest)}},
+		}
+		n.ResetLeader(consensus.Proposer{Roster: newest, Decided: true})
+		n.HandleFetch(&protocol.Message{Kind: protocol.MessageFetch, Instance: 1, Version: newest.Version() + 1, From: rules.Peer{Name: "n1", RPC: "n1:1"}})
+		var got *rules.Roster
+		if len(n.Out.Messages) == 1 {
+			got = n.Out.Messages[0].Message.Roster
+		}
+		if got != want {
+			t.Errorf("%s answered %+v", role, n.Out.Messages)
+		}
+	}
+}

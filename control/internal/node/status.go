@@ -1,0 +1,88 @@
+package node
+
+import (
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// Status reports the node's state; now and the register are those of the moment.
+func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
+	s := protocol.Status{
+		Role: n.Role.String(), Instance: r.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: r.Slot,
+		Ballot: r.Promised, Past: n.Departures.FormerMembers(n.State, now), LostRails: n.rails.last(),
+	}
+	if n.Role == member.Follower && n.Follower.Active {
+		s.Role = "deputy"
+	}
+	if len(n.Rosters) > 0 {
+		s.Roster = n.Rosters[0].Roster
+	}
+	if r.State == rules.RegisterMember && r.BeatBallot != 0 {
+		s.Leader, s.LeaderRPC = n.NameOf(r.Leader()), n.AddressAt(r.Leader())
+	}
+	s.SetReason(n.awaiting(now, r))
+	members := r.Committed.Members
+	s.Members = members
+	for m := members.First(); m < rules.Slots; m = members.Next(m + 1) {
+		switch {
+		case n.Role == member.Leader && n.MemberStates != nil:
+			s.States[m] = n.MemberStates[m]
+		case m == r.Slot:
+			s.States[m] = view.Alive
+		case !r.Leased(now):
+			s.States[m] = view.Unknown
+		case r.FrozenMembers().Has(m):
+			s.States[m] = view.Frozen
+		case r.Stale.Has(m):
+			s.States[m] = view.Stale
+		case !r.Heard.Empty() && !r.Heard.Has(m):
+			s.States[m] = view.Suspect
+		default:
+			s.States[m] = view.Alive
+		}
+	}
+	return s
+}
+
+// awaiting returns what the node is waiting for.
+func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
+	switch {
+	case n.Role == member.Absent && n.Cfg.Level > 0 && n.Place.Votes() && !n.Cfg.IsFounder():
+		if n.Joiner.Invited {
+			return awaiting.Seat.Reason("an answer to its request for the seat that it was offered")
+		}
+		return awaiting.Reason{} // seats come by invitation
+	case n.Role == member.Absent:
+		return n.Founder.Awaiting(n.ForBootstrap())
+	case n.Role == member.Left:
+		return awaiting.Join.Reason("the command `rollcall join`")
+	case r.State == rules.RegisterJoining && n.Cfg.Level == 0 && n.Founder.WasAnswered(n.ForBootstrap(), now):
+		return n.Joiner.LeadersReason()
+	case r.State == rules.RegisterJoining:
+		return awaiting.FirstView.Reason("the first view that includes this node")
+	case n.Cfg.Level > 0 && n.candidate.HasLostQuorum(r):
+		return awaiting.SeatsQuorum.Reason("a quorum: there is no cluster leader, and too few voters answer; " +
+			"if the missing voters are lost permanently, `rollcall recover` removes them")
+	case n.Role == member.Candidate, n.candidate.HasLostQuorum(r):
+		return awaiting.Quorum.Reason("a quorum: there is no leader, and too few members answer")
+	case r.Committed.Roster != 0 && !r.Holds(r.Committed.Roster) && n.Joiner.DeferredRoster == nil, !r.Leased(now) &&
+		r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
+		return awaiting.Roster.Reason("the roster of its group's latest view")
+	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
+		return awaiting.HeartbeatReplies.Reason("its leader to count its heartbeat replies: they arrive too late, or the daemon was unresponsive for too long")
+	case !r.Valid(now):
+		return awaiting.Heartbeats.Reason("heartbeats from a leader with a quorum")
+	}
+	return awaiting.Reason{}
+}
+
+// leaderless reports whether the node has no group, or has not heard its group's leader for long.
+func (n *Node) leaderless(r *rules.Register) bool {
+	if r.State == rules.RegisterVacant {
+		return n.Role == member.Absent
+	}
+	return r.State == rules.RegisterMember && n.Now.Since(max(r.BeatAt, n.Since)) > r.LostAfter()
+}

@@ -1,0 +1,82 @@
+package protocol
+
+import (
+	"math/bits"
+	"time"
+)
+
+// Pauses and timeouts on which several parts of the protocol must agree.
+const (
+	// LeaderlessGroupTimeout is the least time for which a child group without a leader is kept while probes have no
+	// result. It does not depend on the heartbeat interval, because messages do not get faster with it.
+	LeaderlessGroupTimeout = 2 * time.Second
+	// GroupElectionTimeout is how long a child group without a leader is kept if enough members answer to elect one, or
+	// if this host cannot send probes to find out.
+	GroupElectionTimeout = 10 * time.Second
+)
+
+// A node asks every JoinRetryInterval at first. In a cluster with many nodes or several groups the pause doubles with
+// each request, up to the limit that LongestPause returns.
+const (
+	// JoinRetryInterval is the first pause between two join requests.
+	JoinRetryInterval = 250 * time.Millisecond
+	// MaxJoinRetryInterval is the longest pause between two join requests.
+	MaxJoinRetryInterval = 4 * time.Second
+	// PromptRetryInterval is the longest pause of a node that must notice quickly that the network is back.
+	PromptRetryInterval = time.Second
+	// GroupSlotRetryInterval is the longest pause of a group leader that asks for its group's slot. The group is out of
+	// the view until its leader has the slot.
+	GroupSlotRetryInterval = time.Second
+	// SeatRetryInterval is the pause while all seats are taken. It lets a founder ask again before other nodes are
+	// invited.
+	SeatRetryInterval = InviteDelay - time.Second
+	// RefusedRetryInterval is the pause after a refusal.
+	RefusedRetryInterval = 5 * time.Second
+)
+
+// MaxRedirects is how many redirects a node follows without a pause. The limit is needed because a host that is
+// about to form a group and the leader above it redirect to each other.
+const MaxRedirects = 4
+
+const (
+	// RosterResendInterval is the pause before a leader resends a roster to daemons that have not confirmed it.
+	RosterResendInterval = 250 * time.Millisecond
+	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without them.
+	JoinerTimeout = 2 * time.Second
+	// AdmissionTimeout is how long an admission may take before the leader and the joining node abandon it.
+	AdmissionTimeout = 10 * time.Second
+)
+
+// MessageLatency is how long a message usually takes to reach another daemon. If heartbeats are more frequent than
+// that, their replies carry news faster than messages do.
+const MessageLatency = 5 * time.Millisecond
+
+// InviteDelay is how long a founder's seat stays free before other nodes are invited to it, because the founder may
+// return.
+const InviteDelay = 3 * time.Second
+
+// MaxStepInterval is the longest time between two steps of a node. Anything more urgent has its own event or
+// deadline.
+const MaxStepInterval = 10 * time.Second
+
+// Nap is how long a driver sleeps at most, whatever the deadlines: it shows twice within Config.AgentGrace that it
+// lives.
+func Nap(grace time.Duration) time.Duration { return min(MaxStepInterval, grace/2) }
+
+// MaxWaiting is how many waiting nodes a founder counts by name in one period.
+const MaxWaiting = 1 << 16
+
+// FreshFor is how long a node relies on what another daemon has reported. Founders ask once a second.
+const FreshFor = 4 * time.Second
+
+// OverhearEvery is how often a driver calls Host.Overhear at most.
+const OverhearEvery = 50 * time.Millisecond
+
+// Backoff returns first, doubled once for each attempt, but at most limit.
+func Backoff(first, limit time.Duration, attempt int) time.Duration {
+	return min(first<<min(attempt, 8), max(first, limit))
+}
+
+// Spread returns the i-th element of a sequence that visits all numbers below size: 0, 1/2, 1/4, 3/4, 1/8 of size, and
+// so on.
+func Spread(i, size int) int { return int(bits.Reverse8(uint8(i))) * size / 256 }

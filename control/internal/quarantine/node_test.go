@@ -1,0 +1,18 @@
+package quarantine
+
+import (
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+)
+
+// testNode has those parts of a node that the tests of this package need.
+type testNode struct {
+	*member.State
+	gone Tracker
+}
+
+func newTestNode(c protocol.Config) *testNode {
+	n := &testNode{State: member.New(member.NewSettings(c))}
+	n.gone.Restore(c.Departures)
+	return n
+}
