@@ -27,7 +27,7 @@ func TestBallotOrder(t *testing.T) {
 		}
 	})
 	if s := NewBallot(1, 20, 300).String(); s != "1.20.300" {
-		t.Errorf("ballot reads %q", s)
+		t.Errorf("String returned %q", s)
 	}
 }
 
@@ -41,7 +41,7 @@ func TestProposalOrder(t *testing.T) {
 		{p.Ballot, 9, false},
 		{p.Ballot, 10, true},
 		{p.Ballot, 8, false},
-		{p.Ballot + 1, 1, true}, // a later leader may propose again what came before
+		{p.Ballot + 1, 1, true}, // A later leader may propose an earlier sequence number again.
 		{p.Ballot - 1, 99, false},
 	} {
 		if got := p.Less(c.ballot, c.seq); got != c.want {

@@ -2,11 +2,10 @@ package rules
 
 import "math/bits"
 
-// Slots is the largest number of members a group has.
+// Slots is the maximum number of members in a group.
 const Slots = 256
 
-// Bitmap is a set of slots; slot s is bit s%64 of word s/64. It has the layout of
-// struct rc_bitmap in bpf/maps.h.
+// Bitmap is a set of slots. Slot s is bit s%64 of word s/64. It has the layout of struct rc_bitmap in bpf/state/maps.h.
 type Bitmap [Slots / 64]uint64
 
 // Of returns the set of the given slots.
@@ -17,19 +16,19 @@ func Of(slots ...uint16) (b Bitmap) {
 	return b
 }
 
-// Has reports whether slot s is in the set; slots of 256 and more never are.
+// Has reports whether slot s is in the set. It returns false if s is out of range.
 func (b Bitmap) Has(s uint16) bool { return s < Slots && b[s/64]>>(s%64)&1 == 1 }
 
-// Set adds slot s, which is below Slots.
+// Set adds slot s, which must be less than Slots.
 func (b *Bitmap) Set(s uint16) { b[s/64] |= 1 << (s % 64) }
 
-// Clear takes slot s out.
+// Clear removes slot s, which must be less than Slots.
 func (b *Bitmap) Clear(s uint16) { b[s/64] &^= 1 << (s % 64) }
 
 // Empty reports whether no slot is in the set.
 func (b Bitmap) Empty() bool { return b == Bitmap{} }
 
-// Len counts the slots in the set.
+// Len returns the number of slots in the set.
 func (b Bitmap) Len() int {
 	n := 0
 	for _, w := range b {
@@ -65,8 +64,7 @@ func (b Bitmap) Minus(o Bitmap) Bitmap {
 // First returns the lowest slot in the set, or Slots for the empty set.
 func (b Bitmap) First() uint16 { return b.Next(0) }
 
-// Next returns the lowest slot of the set that is at or after s, or Slots. The idiom
-// to visit a set in order is
+// Next returns the lowest slot in the set that is at least s, or Slots if there is none. To iterate over a set, write:
 //
 //	for s := b.First(); s < Slots; s = b.Next(s + 1) { … }
 func (b Bitmap) Next(s uint16) uint16 {

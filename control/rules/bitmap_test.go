@@ -6,15 +6,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// slotSets draws sets of slots, small and large.
+// slotSets generates both small and large sets of slots.
 func slotSets() *rapid.Generator[Bitmap] {
 	return rapid.Custom(func(t *rapid.T) Bitmap {
 		return Of(rapid.SliceOfN(rapid.Uint16Range(0, Slots-1), 0, rapid.SampledFrom([]int{3, 20, 300}).Draw(t, "most")).Draw(t, "slots")...)
 	})
 }
 
-// twin is a Bitmap that cannot be wrong.
-func twin(b Bitmap) map[int]bool {
+// asMap converts b to a map, which serves as the reference model.
+func asMap(b Bitmap) map[int]bool {
 	m := map[int]bool{}
 	for s := range Slots {
 		if b[s/64]>>(s%64)&1 == 1 {
@@ -52,11 +52,11 @@ func TestBitmapAgainstSet(t *testing.T) {
 				want = uint16(s)
 			}
 			if got := b.Next(uint16(s)); got != want {
-				t.Fatalf("first from %d on: %d, want %d", s, got, want)
+				t.Fatalf("Next(%d) = %d, want %d", s, got, want)
 			}
 		}
 		if b.First() != want || b.Next(Slots) != Slots {
-			t.Fatalf("first %d, want %d; after the end %d", b.First(), want, b.Next(Slots))
+			t.Fatalf("First() = %d, want %d; Next(Slots) = %d", b.First(), want, b.Next(Slots))
 		}
 	})
 }
@@ -64,8 +64,8 @@ func TestBitmapAgainstSet(t *testing.T) {
 func TestBitmapSetAlgebra(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := slotSets().Draw(t, "a"), slotSets().Draw(t, "b")
-		and, or, minus := twin(a.And(b)), twin(a.Or(b)), twin(a.Minus(b))
-		x, y := twin(a), twin(b)
+		and, or, minus := asMap(a.And(b)), asMap(a.Or(b)), asMap(a.Minus(b))
+		x, y := asMap(a), asMap(b)
 		for s := range Slots {
 			if and[s] != (x[s] && y[s]) || or[s] != (x[s] || y[s]) || minus[s] != (x[s] && !y[s]) {
 				t.Fatalf("slot %d: and %v or %v minus %v of %v and %v", s, and[s], or[s], minus[s], x[s], y[s])

@@ -2,42 +2,45 @@ package rules
 
 import "time"
 
-// CommandKind names what a daemon may do to its register and tally.
+// CommandKind identifies an operation that the daemon performs on its register or tally.
 type CommandKind uint32
 
-// The commands. Whoever holds the register (the kernel plane's command program, the socket
-// plane, the simulator) carries them out in one step each.
+// These are the commands. Each comment lists the fields of Command that the command uses. The owner of the register
+// (the BPF program, the socket data plane or a simulator) executes each command atomically.
 const (
-	// CommandVacate leaves the group: the register forgets everything and belongs to a new
-	// incarnation, Command.Incarnation, which the plane draws.
+	// CommandVacate leaves the group. The register discards its protocol state and takes the new Incarnation, which the
+	// data plane generates.
 	CommandVacate CommandKind = 1
-	// CommandJoin gives a vacant register its place: Cluster, Instance, Level, Group, Slot. Its lease from above, if there
-	// is to be one, begins with a beat that tells of the epoch Seq, or of a later one.
+	// CommandJoin assigns a vacant register to Cluster, Instance, Level, Group and Slot. If the group has a level above
+	// it, the register accepts an upper lease only for epoch Seq or later.
 	CommandJoin CommandKind = 2
-	// CommandHold sets the roster versions held: Rosters.
+	// CommandHold sets the roster versions that the register holds to Rosters.
 	CommandHold CommandKind = 3
-	// CommandAsk says what the tally collects: Ballot, Preparing, Seq, New, Old, WindowNS. Another ballot forgets all
-	// answers, another phase all but when they came, and another seq the votes. Ballot zero stops. Beats end.
+	// CommandAsk stops heartbeats and tells the tally which replies to collect, using Ballot, Preparing, Seq, New, Old
+	// and WindowNS. A new ballot discards all replies. A new phase keeps only their arrival times. A new Seq discards
+	// only the votes. Ballot zero stops collecting.
 	CommandAsk CommandKind = 4
-	// CommandKeys says which keys the host holds: Keys, Newest, and Key, which signs until the
-	// register has taken a beat.
+	// CommandKeys sets Keys and Newest. It also sets the signing key to Key, unless the register has already received a
+	// heartbeat.
 	CommandKeys CommandKind = 5
-	// CommandReport says what the register's echoes tell of the group that this host leads one
-	// level below: Below.
+	// CommandReport sets Below, with which the register's heartbeat replies report on the group that this host leads
+	// one level down.
 	CommandReport CommandKind = 6
-	// CommandBeat asks the same by beats, one an interval from now on (Tally.Beat), which say Beats; with Now one leaves
-	// at once. It is refused, and changes nothing, when anybody in Silent was heard after Since, or the kernel of
-	// anybody in Stale told of a daemon that is back within Beats.GraceNS: the daemon that gave the order did not know.
-	// Nor is it carried out under a ballot whose last beat has left (FlagAway).
+	// CommandBeat is like CommandAsk, but starts one heartbeat per interval (see Tally.Beat) with the parameters in
+	// Beats. If Now is 1, the first heartbeat is sent immediately.
+	//
+	// The command is ignored if the daemon acted on outdated information: if a member in Silent has replied after
+	// Since, or if a member in Stale has reported a daemon that was active within Beats.GraceNS. It is also ignored
+	// under a ballot whose leader has resigned (FlagAway).
 	CommandBeat CommandKind = 7
 )
 
-// Command is one order of a daemon to its register and tally. It has the layout of struct
-// rc_command in bpf/order.h.
+// Command is one request from the daemon to its register and tally. It has the layout of struct rc_command in
+// bpf/daemon/operation.h.
 type Command struct {
 	Kind        CommandKind
 	Preparing   uint32
-	Now         uint32 // 1: a beat leaves at once
+	Now         uint32 // 1 sends a heartbeat immediately
 	_           uint32
 	Cluster     uint64
 	Incarnation uint64
@@ -45,7 +48,7 @@ type Command struct {
 	Group       uint16
 	Slot        uint16
 	Level       uint8
-	Seat        uint8 // with Level, the place whose register is meant
+	Seat        uint8 // selects the register together with Level; see Place
 	Key         uint8
 	Newest      uint8
 	_           [4]uint8
@@ -58,20 +61,20 @@ type Command struct {
 	Rosters     [HeldRosters]uint64
 	Below       Report
 	Beats       Beats
-	Silent      Bitmap // whom it leaves out because they did not answer
-	Stale       Bitmap // … because their daemons are silent
+	Silent      Bitmap // the members that the proposal removes because they did not reply
+	Stale       Bitmap // the members that the proposal removes because their daemons are unresponsive
 	Since       Time
 }
 
-// Place is the one whose register, and whose level's tally, the command is for.
+// Place returns the place of the register that the command addresses. The tally is that of the same level.
 func (c *Command) Place() Place { return Place(c.Level*2 + c.Seat) }
 
-// Apply carries out one command.
+// Apply executes one command on a register and its tally.
 func Apply(c *Command, r *Register, t *Tally) {
 	switch c.Kind {
 	case CommandVacate:
 		r.Apply(c)
-		if t != nil && c.Place().Votes() { // the others never ask
+		if t != nil && c.Place().Votes() { // A non-voting place does not own the tally.
 			t.apply(&Command{})
 		}
 	case CommandAsk, CommandBeat:
@@ -81,7 +84,7 @@ func Apply(c *Command, r *Register, t *Tally) {
 	}
 }
 
-// Apply carries out what a command says to the register alone.
+// Apply executes the part of a command that concerns only the register.
 func (r *Register) Apply(c *Command) {
 	switch c.Kind {
 	case CommandVacate:
@@ -113,21 +116,21 @@ func (t *Tally) apply(c *Command) {
 	if t.disproves(c) {
 		return
 	}
-	another := c.Ballot != t.Ballot || c.Preparing != t.Preparing
-	if t.Away != 0 && !another {
+	newPhase := c.Ballot != t.Ballot || c.Preparing != t.Preparing
+	if t.Away != 0 && !newPhase {
 		return
 	}
-	if another {
+	if newPhase {
 		t.forget(c.Ballot == t.Ballot)
 	}
-	if another || c.Seq != t.Seq {
+	if newPhase || c.Seq != t.Seq {
 		t.Votes, t.Latest, t.Quorate, t.Proposed = Bitmap{}, 0, 0, 0
 	}
 	enter := c.New.Minus(t.New)
 	for s := enter.First(); s < Slots; s = enter.Next(s + 1) {
 		t.Heard[s].Entered = t.Round
 	}
-	if c.Kind == CommandBeat && t.Beating == 0 { // beats that begin again have k rounds to find a quorum
+	if c.Kind == CommandBeat && t.Beating == 0 { // Restarted heartbeats get k new rounds to reach a quorum.
 		t.QuorumAt = t.Round
 	}
 	t.Ballot, t.Preparing, t.Seq = c.Ballot, c.Preparing, c.Seq
@@ -142,8 +145,9 @@ func (t *Tally) apply(c *Command) {
 	}
 }
 
-// disproves reports whether somebody gave a sign of life that the order does not know of. Rounds go on while a daemon
-// decides, so what it decided on may no longer be so: G4 and G5 rest on this refusal.
+// disproves reports whether a member that c removes has shown a sign of life since the daemon decided on the removal.
+// Rounds continue while the daemon decides, so its information can be outdated. Guarantees G4 and G5 depend on this
+// check.
 func (t *Tally) disproves(c *Command) bool {
 	for s := c.Silent.First(); s < Slots; s = c.Silent.Next(s + 1) {
 		if h := &t.Heard[s]; c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt) {
@@ -158,8 +162,8 @@ func (t *Tally) disproves(c *Command) bool {
 	return false
 }
 
-// forget begins anew. Under the same ballot it keeps when members answered the prepare, which shows that they are
-// there.
+// forget resets the tally for a new ballot or phase. Under the same ballot it keeps the arrival times of the promises,
+// because they show that those members are alive.
 func (t *Tally) forget(sameBallot bool) {
 	t.Round, t.Outbid, t.Promises, t.Away = 0, 0, Bitmap{}, 0
 	t.Suspects, t.Fallen, t.QuorumAt, t.Attended, t.ReportAt = Bitmap{}, Bitmap{}, 0, 0, 0
@@ -175,9 +179,9 @@ func (t *Tally) forget(sameBallot bool) {
 	}
 }
 
-// Deliver hands an ask of this node's own to its own register and the answer to its own
-// tally: a leader votes, and a candidate promises, by the rule that holds for everybody.
-// It must come before the ask leaves for the others, so that no answer is ahead of it.
+// Deliver passes a node's own request to its own register, and the reply to its own tally. A leader's vote and a
+// candidate's promise therefore follow the same rules as those of any other member. The caller must call Deliver before
+// it sends the request to other nodes, so that no reply can arrive first.
 func Deliver(now Time, r *Register, t *Tally, f Frame) Outcome {
 	f.Rail = noRail
 	o := r.Receive(now, &f)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestApplyJoin(t *testing.T) {
+func TestJoinAppliesOnlyToVacantRegister(t *testing.T) {
 	c := Command{Kind: CommandJoin, Cluster: 5, Instance: 2, Level: 1, Group: 7, Slot: 9}
 	r := Register{Incarnation: 77}
 	Apply(&c, &r, &Tally{})
@@ -16,11 +16,11 @@ func TestApplyJoin(t *testing.T) {
 	again := c
 	again.Slot = 10
 	if Apply(&again, &r, &Tally{}); r != want {
-		t.Fatalf("a register that has its place took another: slot %d", r.Slot)
+		t.Fatalf("a second join moved the register to slot %d", r.Slot)
 	}
 }
 
-func TestApplyVacate(t *testing.T) {
+func TestVacateClearsProtocolState(t *testing.T) {
 	r := Register{
 		Version: 4, State: RegisterMember, Incarnation: 77, Instance: 2, Slot: 9, Promised: NewBallot(1, 3, 1),
 		Accepted: Proposal{Seq: 8}, BeatAt: 5, LeaseUntil: 6, AgentAt: 12, Health: 3, Rosters: [HeldRosters]uint64{1},
@@ -31,11 +31,11 @@ func TestApplyVacate(t *testing.T) {
 		t.Fatalf("a vacant register still holds %+v", r)
 	}
 	if a.Asking != (Asking{}) {
-		t.Fatalf("a vacant register still asks: %+v", a.Asking)
+		t.Fatalf("the tally is still active after vacating: %+v", a.Asking)
 	}
 }
 
-func TestApplyHold(t *testing.T) {
+func TestHoldReplacesRosters(t *testing.T) {
 	r := Register{Rosters: [HeldRosters]uint64{3, 2, 1}}
 	Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{9, 3}}, &r, &Tally{})
 	for v, want := range map[uint64]bool{9: true, 3: true, 2: false, 1: false, 0: false} {
@@ -45,9 +45,9 @@ func TestApplyHold(t *testing.T) {
 	}
 }
 
-// TestApplyAsk: another ballot or phase forgets everything that was answered, another seq the
-// votes, the same again nothing; and none of them beats.
-func TestApplyAsk(t *testing.T) {
+// TestAskCommandResetsTally checks that a new ballot or phase discards the replies, that a new sequence number discards
+// only the votes, and that repeating the command discards nothing. In every case heartbeats must stop.
+func TestAskCommandResetsTally(t *testing.T) {
 	full := func() *Tally {
 		t := &Tally{Asking: Asking{
 			Ballot: NewBallot(1, 2, 3), Seq: 5, New: Of(1, 2, 3), Old: Of(1, 2), Round: 40, Outbid: NewBallot(1, 9, 1),
@@ -63,13 +63,13 @@ func TestApplyAsk(t *testing.T) {
 		ask                   Command
 		forgets, forgetsVotes bool
 	}{
-		{"the same", Command{Ballot: NewBallot(1, 2, 3), Seq: 5}, false, false},
+		{"unchanged", Command{Ballot: NewBallot(1, 2, 3), Seq: 5}, false, false},
 		{"the next view", Command{Ballot: NewBallot(1, 2, 3), Seq: 6}, false, true},
 		{"another ballot", Command{Ballot: NewBallot(1, 3, 3), Seq: 5}, true, true},
 		{"another phase", Command{Ballot: NewBallot(1, 2, 3), Seq: 5, Preparing: 1}, true, true},
-		{"nothing any more", Command{}, true, true},
+		{"stop", Command{}, true, true},
 	} {
-		a, was := full(), full()
+		a, before := full(), full()
 		c.ask.Kind, c.ask.New, c.ask.Old, c.ask.WindowNS = CommandAsk, Of(8), Of(9), 20
 		Apply(&c.ask, &Register{}, a)
 		if a.Ballot != c.ask.Ballot || a.Seq != c.ask.Seq || a.Preparing != c.ask.Preparing || a.New != c.ask.New || a.Old != c.ask.Old || a.WindowNS != 20 {
@@ -78,16 +78,16 @@ func TestApplyAsk(t *testing.T) {
 		if got := a.Votes.Empty() && a.Quorate == 0; got != c.forgetsVotes {
 			t.Errorf("%s: votes %v, quorate %d", c.name, a.Votes, a.Quorate)
 		}
-		if a.Members[2] != was.Members[2] {
-			t.Errorf("%s: what was said last is %+v", c.name, a.Members[2])
+		if a.Members[2] != before.Members[2] {
+			t.Errorf("%s: the member's last reply changed to %+v", c.name, a.Members[2])
 		}
 		if a.Beating != 0 {
 			t.Errorf("%s: beats", c.name)
 		}
 		if h := a.Heard[2]; c.forgets {
 			want := Heard{AnswerAt: 90}
-			if c.ask.Ballot == was.Ballot {
-				want.EchoAt = was.Heard[2].EchoAt
+			if c.ask.Ballot == before.Ballot {
+				want.EchoAt = before.Heard[2].EchoAt
 			}
 			if h != want {
 				t.Errorf("%s: remembers %+v", c.name, h)
@@ -96,61 +96,63 @@ func TestApplyAsk(t *testing.T) {
 				a.QuorumAt != 0 || !a.Suspects.Empty() || !a.Fallen.Empty() {
 				t.Errorf("%s: remembers %+v", c.name, a.Asking)
 			}
-		} else if h != was.Heard[2] || a.Round != 40 || a.Outbid != was.Outbid || a.Promises != was.Promises || a.Counted != 7 || a.DueAt != 200 {
-			t.Errorf("%s: forgot %+v of %+v", c.name, h, a.Asking)
+		} else if h != before.Heard[2] || a.Round != 40 || a.Outbid != before.Outbid || a.Promises != before.Promises || a.Counted != 7 || a.DueAt != 200 {
+			t.Errorf("%s: the tally lost state: %+v in %+v", c.name, h, a.Asking)
 		}
 		if entered := a.Heard[8].Entered; entered != a.Round {
-			t.Errorf("%s: a new member entered after round %d of %d", c.name, entered, a.Round)
+			t.Errorf("%s: the new member has Entered = %d, want %d", c.name, entered, a.Round)
 		}
 		if c.forgetsVotes != (a.Proposed == 0) {
-			t.Errorf("%s: proposed first by round %d", c.name, a.Proposed)
+			t.Errorf("%s: Proposed = %d", c.name, a.Proposed)
 		}
 	}
 }
 
-// TestApplyBeatStale: an order that leaves out whose daemon is silent is refused once it is back.
-func TestApplyBeatStale(t *testing.T) {
+// TestBeatCommandIgnoredIfDaemonReturned checks that the removal of a stale member is ignored once its daemon is
+// responsive again.
+func TestBeatCommandIgnoredIfDaemonReturned(t *testing.T) {
 	b := NewBallot(1, 2, 0)
 	for age, refused := range map[uint32]bool{0: true, 2000: true, 2001: false, NoAgent: false} {
 		a := &Tally{Asking: Asking{Ballot: b, Seq: 5, New: Of(0, 1, 2), Old: Of(0, 1, 2)}}
 		a.Heard[2] = Heard{Answered: 1, AgentAgeMS: age}
-		was := *a
+		before := *a
 		Apply(&Command{
 			Kind: CommandBeat, Ballot: b, Seq: 6, New: Of(0, 1), Old: Of(0, 1, 2), Stale: Of(2),
 			Beats: Beats{Committed: 5, IntervalUS: 1000, GraceNS: uint64(2 * time.Second)},
 		}, &Register{}, a)
-		if got := *a == was; got != refused {
-			t.Errorf("a daemon silent for %d ms: refused %v", age, got)
+		if got := *a == before; got != refused {
+			t.Errorf("daemon silent for %d ms: command ignored = %v", age, got)
 		}
 	}
 }
 
-// TestApplyBeat: beats are ordered for as long as nobody was heard who was thought silent.
-func TestApplyBeat(t *testing.T) {
+// TestBeatCommandIgnoredIfMemberReplied checks that a removal takes effect only if the member has not replied since the
+// decision.
+func TestBeatCommandIgnoredIfMemberReplied(t *testing.T) {
 	b := NewBallot(1, 2, 0)
 	for _, c := range []struct {
-		name   string
-		heard  Time
-		now    uint32
-		orders bool
+		name    string
+		heard   Time
+		now     uint32
+		applied bool
 	}{
 		{"silent", 99, 0, true},
-		{"heard when it was decided", 100, 1, true},
-		{"heard since", 101, 0, false},
-		{"a probe answered since", 0, 1, false},
+		{"replied at the time of the decision", 100, 1, true},
+		{"replied after the decision", 101, 0, false},
+		{"answered a probe after the decision", 0, 1, false},
 	} {
 		a := &Tally{Asking: Asking{Ballot: b, Seq: 5, New: Of(0, 1, 2), Old: Of(0, 1, 2)}}
 		a.Heard[2].EchoAt, a.Heard[1].EchoAt = c.heard, 500
 		if c.heard == 0 {
 			a.Heard[2].AnswerAt = 101
 		}
-		was := *a
+		before := *a
 		Apply(&Command{
 			Kind: CommandBeat, Ballot: b, Seq: 6, New: Of(0, 1), Old: Of(0, 1, 2), Silent: Of(2), Since: 100, Now: c.now,
 			Beats: Beats{Committed: 5, IntervalUS: 1000},
 		}, &Register{}, a)
-		if !c.orders {
-			if *a != was {
+		if !c.applied {
+			if *a != before {
 				t.Errorf("%s: asks %+v", c.name, a.Asking)
 			}
 			continue
@@ -161,8 +163,8 @@ func TestApplyBeat(t *testing.T) {
 	}
 }
 
-// TestDeliver: a node's own answer counts by everybody's rule.
-func TestDeliver(t *testing.T) {
+// TestDeliverAppliesRulesToOwnVote checks that a node's own vote follows the same rules as any other.
+func TestDeliverAppliesRulesToOwnVote(t *testing.T) {
 	b := NewBallot(1, 1, 0)
 	r := Register{State: RegisterMember, Cluster: 5, Instance: 1, Incarnation: 11, Rosters: [HeldRosters]uint64{3}}
 	a := &Tally{Asking: Asking{Ballot: b, Seq: 2, New: Of(0), Old: Of(0), WindowNS: 1000, Round: 4}}
@@ -173,11 +175,11 @@ func TestDeliver(t *testing.T) {
 		t.Fatalf("%+v, quorate %d", o, a.Quorate)
 	}
 	if f.Kind != KindBeat {
-		t.Fatal("Deliver changed the frame that is to leave")
+		t.Fatal("Deliver modified the outgoing frame")
 	}
 	r.Promised = NewBallot(1, 2, 7)
 	f.Round, a.Round = 5, 5
 	if o = Deliver(60, &r, a, f); o.Wake&WakeOutbid == 0 || a.Outbid != r.Promised {
-		t.Fatalf("the own register promised another, and the tally is told %+v, outbid %v", o, a.Outbid)
+		t.Fatalf("the leader's register promised a higher ballot, but got outcome %+v and Outbid %v", o, a.Outbid)
 	}
 }

@@ -1,33 +1,54 @@
-// Package rules is the specification of the kernel program: what becomes of a frame, of a round and of a command.
-// The program in bpf/ does the same in C, and a test feeds both with the same packets and compares all that they did
-// (dataplane/kernel TestDifferential). On the socket plane, and in the simulators, these rules are what runs.
+// Package rules specifies the behavior of Rollcall's data plane: how it handles each frame, each heartbeat round and
+// each command from the daemon. The BPF program in bpf/ implements the same rules in C, and TestDifferential in
+// dataplane/kernel checks that both react identically to the same packets. The socket data plane and the simulators run
+// this package directly.
 //
-// Nothing here decides who is in a group: package control does, once a view has to change, and never while a frame
-// waits. A healthy group lives by these rules alone.
+// The rules are the fast path of a Paxos protocol: the acceptor, vote counting, leases and failure detection. They
+// never decide which view to propose. Package control does that, and it runs only when a view has to change. A healthy
+// group needs nothing but these rules.
 //
-// # What a host holds
+// Read frame.go first, then register.go, tally.go and round.go.
 //
-// For each group that it has a part in, by Place:
+// # Terms
 //
-//   - A Register is its memory as a member: what it promised and accepted, the last beat, its lease.
-//   - A Tally is what a leader, or a candidate, has heard from the others.
+// The exported names predate the terms that the documentation uses:
 //
-// # What happens to them
+//   - A beat is a heartbeat. It also carries the leader's current proposal, so it is the Paxos accept request.
+//   - An echo is a heartbeat reply. It also carries the member's vote.
+//   - An ask is any request frame: a heartbeat, prepare, probe or hand-over (leadership transfer).
+//   - The agent is the daemon, and its stamp is the liveness timestamp that it writes to its registers.
+//   - A seat is a voting slot above level 0, and a place is a host's membership at one level.
 //
-//   - Register.Receive takes an ask (beat, prepare, probe) and makes it the answer (echo, promise, answer).
-//   - Tally.Receive takes that answer at the one who asked.
-//   - Tally.Beat is a leader's round: it judges who missed the rounds before, votes, and gives the next beat.
-//     Asking.Retries asks those in doubt once more, directly and through others.
-//   - Register.PassOn sends a frame on to a member that its sender does not reach.
-//   - Apply carries out a Command of the daemon, and Deliver hands a host its own ask.
+// A round is one heartbeat and its replies. The letter k stands for the number of consecutive rounds that a member must
+// miss to be removed. The anchor is the latest view that a majority of founders has stored on disk. A proposal needs a
+// joint quorum: a quorum of its own members and a quorum of the anchor's members.
 //
-// Each of them is a function of what it is given and of the time, and tells by an Outcome what to do with the frame,
-// how to count it (Reason) and whether the daemon has to look (Wake).
+// # State
 //
-// # Where it stands in C
+// A host keeps two structures for each group in which it takes part:
 //
-// The header in bpf/ has the name of the file here: register.h, tally.h, sweep.h, round.h, retry.h, relay.h and
-// command.h. Structs whose comments name one of C have its layout, byte for byte.
+//   - A Register is the Paxos acceptor state. It holds the promised ballot, the accepted proposal, the last heartbeat
+//     and the lease.
+//   - A Tally is the progress tracker of a leader or candidate. It holds the votes and the reply history of each
+//     member.
 //
-// The lease rules to which comments refer by number are those of package control.
+// # Operations
+//
+//   - Register.Receive handles a request and rewrites it into the reply.
+//   - Tally.Receive handles that reply on the node that sent the request.
+//   - Tally.Beat runs one round on the leader. It evaluates the previous rounds, casts the leader's vote and returns
+//     the next heartbeat.
+//   - Asking.Retries repeats a heartbeat for members that missed a round, both directly and through other members.
+//   - Register.PassOn relays such a frame.
+//   - Apply executes a Command from the daemon, and Deliver hands a host its own request.
+//
+// Each operation depends only on its arguments, which include the time. An Outcome says what to do with the frame,
+// which counter to increment (Reason), and whether to wake the daemon (Wake).
+//
+// # Correspondence with the BPF program
+//
+// The files register.go, tally.go, sweep.go, round.go, retry.go, relay.go, ping.go and command.go each have a header of
+// the same name below bpf/. If the comment of a struct names a C struct, the two have exactly the same memory layout.
+//
+// The numbered lease rules and the guarantees (G1, G2 and so on) are defined in the documentation of package control.
 package rules

@@ -2,145 +2,147 @@ package rules
 
 import "time"
 
-// Time is a reading of the host's own CLOCK_BOOTTIME in nanoseconds. Times of two hosts
-// are never compared.
+// Time is a reading of the local CLOCK_BOOTTIME in nanoseconds. Times from different hosts must never be compared.
 type Time uint64
 
-// Since returns the signed distance from u to t.
+// Since returns t minus u, which can be negative.
 func (t Time) Since(u Time) time.Duration { return time.Duration(t - u) }
 
 // Add returns the time d after t.
 func (t Time) Add(d time.Duration) Time { return t + Time(d) }
 
-// Before reports whether t comes before u, as signed difference.
+// Before reports whether t is earlier than u. It uses the signed difference, so it tolerates wraparound.
 func (t Time) Before(u Time) bool { return t.Since(u) < 0 }
 
-// Kind tells what a frame is.
+// Kind is the type of a frame.
 type Kind uint8
 
-// Asks carry an Ask and may be answered; answers carry a Reply and never are.
+// These are the frame kinds. A request uses Frame.Ask and may be answered. A reply uses Frame.Reply and is never
+// answered.
 const (
-	KindBeat     Kind = 1 // leader to members: heartbeat and proposal
-	KindEcho     Kind = 2 // answer to a beat: sign of life and vote
-	KindPrepare  Kind = 3 // candidate to members
-	KindPromise  Kind = 4 // answer to a prepare, also when it refuses
-	KindProbe    Kind = 5 // anybody to a member; changes nothing there
-	KindAnswer   Kind = 6 // answer to a probe
-	KindHandOver Kind = 7 // leader to its successor: stand now; not answered
+	KindBeat     Kind = 1 // heartbeat and proposal (Paxos accept), from the leader to the members
+	KindEcho     Kind = 2 // heartbeat reply, which is also the member's vote
+	KindPrepare  Kind = 3 // Paxos prepare, from a candidate to the members
+	KindPromise  Kind = 4 // reply to a prepare, whether it is granted or refused
+	KindProbe    Kind = 5 // liveness probe, which changes no state in the receiver
+	KindAnswer   Kind = 6 // reply to a probe
+	KindHandOver Kind = 7 // leadership transfer, which asks the successor to campaign; it has no reply
 )
 
-// Flags of a frame.
+// Flags is the set of flags in a frame.
 type Flags uint8
 
-// FlagHandOver on a prepare: the leader of ballot Ask.Prior asked for this election.
+// FlagHandOver marks a prepare for an election that the leader of ballot Ask.Prior requested.
 const FlagHandOver Flags = 1
 
-// FlagRelay: the frame travels through the member in slot Via (see Relay), and so does its answer.
+// FlagRelay marks a request that travels through the member in slot Via, and the reply to such a request. See Relay.
 const FlagRelay Flags = 2
 
-// FlagAway on a beat: it is the last of its ballot, since the leader's daemon is away. Ask.Stale
-// names the accused, whom the next leader is to remove (away.go).
+// FlagAway marks the final heartbeat of a leader that resigns because its daemon is unresponsive. Ask.Stale then lists
+// the accused members, which the next leader should remove. See resign.go.
 const FlagAway Flags = 4
 
-// FlagFrozen on a beat: those of Ask.Stale that are in neither Heard1 nor Heard2 are frozen (HealthFrozen).
+// FlagFrozen marks a heartbeat in which the members of Ask.Stale that are in neither Heard1 nor Heard2 are paused VMs.
+// See HealthFrozen.
 const FlagFrozen Flags = 8
 
-// ToAll as Frame.To addresses every member of the group.
+// ToAll is the value of Frame.To that addresses every member of the group.
 const ToAll uint16 = 0xffff
 
-// NoUpper as Ask.UpperUS says that there is no level above whose lease could end.
+// NoUpper is the value of Ask.UpperUS for a group that has no level above it, and so needs no upper lease.
 const NoUpper uint32 = 0xffffffff
 
-// Frame is what kernels send each other, in the host's byte order. Its form on the wire (bpf/wire.h, 288 bytes, big
-// endian) adds magic, version and tag, which package wire checks.
+// Frame is the decoded form of a packet that data planes exchange. The wire format in bpf/packet/wire.h has 288 bytes
+// and is big endian. It adds a magic number, a version and an authentication tag, which package wire checks.
 type Frame struct {
 	Kind     Kind
 	Level    uint8
 	Flags    Flags
-	Cluster  uint64 // hash of the cluster's name
+	Cluster  uint64 // the hash of the cluster's name
 	Instance uint32
 	Group    uint16
 	From     uint16 // the sender's slot
-	To       uint16 // the addressee's slot, or ToAll
-	Via      uint16 // with FlagRelay, else zero
-	Key      uint8  // number of the key that signs it; an answer repeats the ask's
-	Ballot   Ballot // an answer repeats the ask's
-	Round    uint64 // an answer repeats the ask's
-	Sent     Time   // when the ask left, on the asker's clock; an answer repeats it
-	Rail     uint8  // by which it came, as this host's addresses tell; not on the wire
+	To       uint16 // the receiver's slot, or ToAll
+	Via      uint16 // the relay's slot if FlagRelay is set, otherwise zero
+	Key      uint8  // the index of the signing key; a reply copies it from the request
+	Ballot   Ballot // the requester's ballot; a reply copies it from the request
+	Round    uint64 // the requester's round number; a reply copies it from the request
+	Sent     Time   // the send time on the requester's clock; a reply copies it from the request
+	Rail     uint8  // the rail on which the frame arrived; not part of the wire format
 
-	Ask   Ask   // of a beat, prepare, probe or hand-over; else zero
-	Reply Reply // of an echo, promise or answer; else zero
+	Ask   Ask   // the body of a request; zero in a reply
+	Reply Reply // the body of a reply; zero in a request
 }
 
-// Ask is what a leader or candidate says.
+// Ask is the body of a request frame.
 type Ask struct {
-	Seq         uint64 // of the proposed view
-	Committed   uint64 // highest seq known to be decided
-	Digest      uint64 // of the proposed view's content
-	Roster      uint64 // version of the roster that names the slots of New and Old
-	Epoch       uint64 // of the cluster view, handed down; 0 until one is known
-	EpochDigest uint64 // of a beat: of the content of that epoch; 0: not known
-	Prior       Ballot // of a prepare, with FlagHandOver: the ballot that handed over
-	IntervalUS  uint32 // between rounds
-	Rounds      uint16 // k: unanswered rounds before removal
-	LeaseUS     uint32 // length of a lease
-	UpperUS     uint32 // what remains of the lease of the level above, or NoUpper
-	New         Bitmap // the proposed members
-	Old         Bitmap // the anchor's members: a quorum of them and one of New decide, and keep leases
-	Heard1      Bitmap // members whose echoes to the last round came in time
-	Heard2      Bitmap // … to the round before that
-	Stale       Bitmap // their daemons are silent, or they are frozen: for all to show; with FlagAway, the accused
+	Seq         uint64 // the sequence number of the proposed view
+	Committed   uint64 // the highest sequence number known to be decided
+	Digest      uint64 // the digest of the proposed view
+	Roster      uint64 // the version of the roster that maps the slots in New and Old to nodes
+	Epoch       uint64 // the cluster's epoch, passed down from the top level; 0 if unknown
+	EpochDigest uint64 // the digest of that epoch, in a heartbeat; 0 if unknown
+	Prior       Ballot // the ballot of the resigning leader, in a prepare with FlagHandOver
+	IntervalUS  uint32 // the heartbeat interval in microseconds
+	Rounds      uint16 // k, the number of missed rounds that leads to removal
+	LeaseUS     uint32 // the length of a lease in microseconds
+	UpperUS     uint32 // the remaining lease from the level above in microseconds, or NoUpper
+	New         Bitmap // the members of the proposed view
+	Old         Bitmap // the anchor's members; decisions and leases need a quorum of both Old and New
+	Heard1      Bitmap // the members that replied in time to the previous round
+	Heard2      Bitmap // the members that replied in time to the round before that
+	Stale       Bitmap // the stale and frozen members, for display; with FlagAway, the accused members
 }
 
-// Reply is what a member's register says.
+// Reply is the body of a reply frame. It reports the state of the sender's register.
 type Reply struct {
 	Incarnation uint64
 	Promised    Ballot
 	Accepted    Proposal
 	Committed   uint64
-	Roster      uint64 // the newest roster version held
-	SilenceUS   uint32 // between the beat answered and the one taken before it
-	AgentAgeMS  uint32 // since the daemon should have given a sign of life; NoAgent: it never gave one
+	Roster      uint64 // the latest roster version that the register holds
+	SilenceUS   uint32 // the gap between the last two heartbeats received, in microseconds
+	AgentAgeMS  uint32 // how long the daemon's liveness stamp is overdue, in milliseconds; see NoAgent
 	Health      uint16
-	WireMin     uint8 // wire versions spoken
+	WireMin     uint8 // the oldest frame version that the sender supports
 	WireMax     uint8
-	Below       Report // of a member that leads a group one level below; else zero
-	Keys        KeyIDs // of the keys that the host holds
+	Below       Report // the state of the group that the sender leads one level down, if any
+	Keys        KeyIDs // the IDs of the keys that the host holds
 }
 
-// HealthOrphaned in Reply.Health: the daemon's process is no more, however young its last stamp
-// is. Bits that have no name here are the daemon's.
+// HealthOrphaned is the bit of Reply.Health which means that the daemon has exited, even if its last stamp is recent.
+// The daemon defines all bits that have no name in this package.
 const HealthOrphaned uint16 = 0x8000
 
-// HealthStaysIn in Reply.Health: a member votes for the view after its own though it lacks the roster, if it stays in
-// (Register.staysIn). Registers of earlier versions do not, and do not say this.
+// HealthStaysIn is the bit of Reply.Health which means that the register can vote for the next view without holding its
+// roster, provided that it remains a member (see Register.staysIn). Registers of release 79ca8ad cannot, and leave it
+// clear.
 const HealthStaysIn uint16 = 0x4000
 
-// HealthFrozen in Reply.Health: the member is a virtual machine that is paused, and its host answers in its stead. Such
-// an answer names no incarnation, so that earlier versions drop it, and has no vote.
+// HealthFrozen is the bit of Reply.Health which means that the member is a paused VM and that its host sent the reply.
+// Such a reply is not a vote. It carries no incarnation, so releases that do not know this bit drop it.
 const HealthFrozen uint16 = 0x2000
 
-// HealthVirtual in Register.Health: the daemon reads rosters with a table of virtual clusters. Earlier versions
-// refuse them.
+// HealthVirtual is the bit of Register.Health which means that the daemon accepts rosters that contain a table of
+// virtual clusters. Release 79ca8ad rejects them.
 const HealthVirtual uint16 = 0x0001
 
-// HealthGroupVirtual in Register.Health: the host leads no group of level 0 in which a daemon is known to lack
-// HealthVirtual.
+// HealthGroupVirtual is the bit of Register.Health which means that the host does not lead a level 0 group with a
+// daemon that is known to lack HealthVirtual.
 const HealthGroupVirtual uint16 = 0x0002
 
-// HealthDisks in Register.Health: the daemon reads tables that say where machines' disks are, too. HealthGroupDisks is
-// to this as HealthGroupVirtual is to HealthVirtual.
+// HealthDisks is the bit of Register.Health which means that the daemon also accepts tables that record the location of
+// VM disks. HealthGroupDisks extends it to the host's group, in the same way as HealthGroupVirtual.
 const (
 	HealthDisks      uint16 = 0x0004
 	HealthGroupDisks uint16 = 0x0008
 )
 
-// NoAgent as Reply.AgentAgeMS: no daemon ever wrote a stamp.
+// NoAgent is the value of a daemon's age if no daemon has ever stamped the register.
 const NoAgent uint32 = 0xffffffff
 
-// Proposal is a view as it was proposed under a ballot. It has the layout of struct
-// rc_proposal in bpf/maps.h.
+// Proposal is a view as proposed under a ballot. Its fields match those of Ask. It has the layout of struct rc_proposal
+// in bpf/state/maps.h.
 type Proposal struct {
 	Ballot Ballot
 	Seq    uint64
@@ -150,13 +152,13 @@ type Proposal struct {
 	Old    Bitmap
 }
 
-// Less orders proposals by ballot, then seq.
+// Less reports whether p precedes the proposal with the given ballot and sequence number. Ballots are compared first.
 func (p *Proposal) Less(ballot Ballot, seq uint64) bool {
 	return p.Ballot < ballot || p.Ballot == ballot && p.Seq < seq
 }
 
-// Report is a group's committed view as its leader tells it to the level above. It has
-// the layout of struct rc_report in bpf/maps.h.
+// Report summarizes a group's latest decided view, which its leader sends to the level above. It has the layout of
+// struct rc_report in bpf/state/maps.h.
 type Report struct {
 	Seq        uint64
 	Digest     uint64
@@ -166,7 +168,7 @@ type Report struct {
 	_          uint32
 }
 
-// Same reports whether both tell of the same view.
+// Same reports whether r and o describe the same view.
 func (r *Report) Same(o *Report) bool {
 	return r.Generation == o.Generation && r.Seq == o.Seq && r.Digest == o.Digest
 }

@@ -1,10 +1,10 @@
 package rules
 
-// A virtual machine that is paused answers nobody, and is not dead. So its host answers in its stead, for as long as it
-// vouches for it, and the machine stays in the view of its virtual cluster: as frozen.
+// A paused VM cannot reply to frames, but it has not failed. For a limited time its host replies on its behalf, so that
+// the VM stays in the view of its virtual cluster with the state "frozen".
 
-// AnswerFrozen makes an ask to a paused machine in that slot its host's answer. It reports whether there is one: nobody
-// can lead in the machine's stead.
+// AnswerFrozen rewrites a request to the paused VM in the given slot into its host's reply. It returns false if the
+// frame is for another slot or has no such reply. In particular, a host cannot accept leadership for a VM.
 func (f *Frame) AnswerFrozen(slot uint16) bool {
 	kind := map[Kind]Kind{KindBeat: KindEcho, KindPrepare: KindPromise, KindProbe: KindAnswer}[f.Kind]
 	if kind == 0 || f.To != slot && f.To != ToAll {
@@ -15,8 +15,8 @@ func (f *Frame) AnswerFrozen(slot uint16) bool {
 	return true
 }
 
-// takeFrozen takes what the host of a paused machine says in its stead. The machine is not silent then, and no more
-// than that: it does not vote, is part of no quorum that answers, and its lease is not extended any more.
+// takeFrozen handles a reply that a host sent for a paused VM. The reply only keeps the VM from being considered
+// silent. It is not a vote, does not count toward a quorum, and does not extend the VM's lease.
 func (t *Tally) takeFrozen(now Time, f *Frame, h *Heard) Outcome {
 	switch leads := t.Ballot != 0 && t.Preparing == 0; {
 	case f.Kind == KindEcho && (f.Ballot != t.Ballot || f.Round > t.Round || f.Round <= max(h.Round, h.Entered)):
@@ -24,7 +24,7 @@ func (t *Tally) takeFrozen(now Time, f *Frame, h *Heard) Outcome {
 	case f.Kind == KindEcho:
 		h.Entered, h.InTime = f.Round, 0
 		t.Frozen.Set(f.From)
-	case leads: // its probes are for those who are to vote soon
+	case leads: // A leader probes only nodes that are about to become voters.
 		return Outcome{Reason: ReasonNotAsking}
 	case uint64(now-f.Sent) > t.WindowNS:
 		return Outcome{Reason: ReasonStale}
@@ -33,7 +33,7 @@ func (t *Tally) takeFrozen(now Time, f *Frame, h *Heard) Outcome {
 	return Outcome{Reason: ReasonAnswerTaken}
 }
 
-// FrozenMembers are virtual machines that are paused, as the leader hears from their hosts.
+// FrozenMembers returns the members that are paused VMs, according to the last heartbeat.
 func (r *Register) FrozenMembers() Bitmap {
 	if r.Frozen == 0 {
 		return Bitmap{}

@@ -2,30 +2,30 @@ package rules
 
 import "testing"
 
-// TestFrozen has a machine be paused for much longer than k rounds. It stays, without a vote or a lease, and is known
-// to be frozen; when nobody vouches for it any more it fails.
-func TestFrozen(t *testing.T) {
-	r, a := leading(3)
+// TestPausedVMStaysWhileHostReplies pauses a VM for much longer than k rounds. The VM must stay in the view as frozen
+// and without a lease, and must fail once its host stops replying for it.
+func TestPausedVMStaysWhileHostReplies(t *testing.T) {
+	r, a := newLeader(3)
 	other := &Register{State: RegisterMember, Slot: 1, Cluster: 5, Instance: 1, Rosters: [HeldRosters]uint64{3}}
 	now := Time(1e9)
-	round := func(vouched, runs bool) Frame {
+	round := func(hostReplies, runs bool) Frame {
 		t.Helper()
 		f, _, _, sent := a.Beat(now, r, nil)
 		if !sent {
-			t.Fatalf("no beat after round %d", a.Round)
+			t.Fatalf("no heartbeat after round %d", a.Round)
 		}
-		told := f
-		other.Receive(now, &told)
-		answer(a, &f, 1, 1)
-		if ask := f; vouched && ask.AnswerFrozen(2) {
+		received := f
+		other.Receive(now, &received)
+		replyFrom(a, &f, 1, 1)
+		if ask := f; hostReplies && ask.AnswerFrozen(2) {
 			if o := a.Receive(now+1, &ask); o.Reason != ReasonAnswerTaken {
-				t.Fatalf("the host's answer: %v", o.Reason)
+				t.Fatalf("the host's reply was counted as %v", o.Reason)
 			}
 		}
 		if runs {
-			answer(a, &f, 1, 2)
+			replyFrom(a, &f, 1, 2)
 		}
-		now = now.Add(beatEvery)
+		now = now.Add(testInterval)
 		return f
 	}
 	round(false, true)
@@ -37,28 +37,28 @@ func TestFrozen(t *testing.T) {
 			t.Fatalf("round %d: %+v, suspects %v", f.Round, f.Ask, a.Suspects)
 		}
 		if other.FrozenMembers() != Of(2) {
-			t.Fatalf("round %d: others take for frozen %v", f.Round, other.FrozenMembers())
+			t.Fatalf("round %d: another member sees %v as frozen", f.Round, other.FrozenMembers())
 		}
 	}
 	round(false, true)
 	if round(false, true); !other.FrozenMembers().Empty() || !other.Heard.Has(2) {
-		t.Errorf("it goes on: frozen %v, heard %v", other.FrozenMembers(), other.Heard)
+		t.Errorf("after resuming: frozen %v, heard %v", other.FrozenMembers(), other.Heard)
 	}
 	round(true, false)
 	for range 7 {
 		round(false, false)
 	}
 	if a.Fallen != Of(2) {
-		t.Errorf("nobody vouches for it any more, and those fell: %v", a.Fallen)
+		t.Errorf("after the host stopped replying, the failed members are %v", a.Fallen)
 	}
 }
 
-// TestFrozenHasNoVote: a view needs its quorum without those who are frozen, and so does a candidate.
+// TestFrozenHasNoVote checks that replies for paused VMs count neither as votes nor as promises.
 func TestFrozenHasNoVote(t *testing.T) {
 	for _, preparing := range []bool{false, true} {
-		a := asking(preparing)
+		a := newTally(preparing)
 		for s := range uint16(5) {
-			f := Frame{Kind: KindBeat, To: ToAll, Ballot: asked, Round: 50, Sent: 9500}
+			f := Frame{Kind: KindBeat, To: ToAll, Ballot: testBallot, Round: 50, Sent: 9500}
 			if preparing {
 				f.Kind = KindPrepare
 			}
@@ -70,20 +70,20 @@ func TestFrozenHasNoVote(t *testing.T) {
 			}
 		}
 		if !a.Votes.Or(a.Promises).Empty() || a.Quorate != 0 {
-			t.Errorf("votes of %v, promises of %v", a.Votes, a.Promises)
+			t.Errorf("got votes %v and promises %v, want none", a.Votes, a.Promises)
 		}
 	}
 }
 
-func TestFrozenRefuses(t *testing.T) {
-	a := asking(false)
+func TestInvalidFrozenRepliesAreRejected(t *testing.T) {
+	a := newTally(false)
 	for what, f := range map[string]Frame{
-		"an echo to another ballot":      {Kind: KindEcho, From: 1, Ballot: asked + 1, Round: 50, Sent: 9500},
-		"an echo to a round never sent":  {Kind: KindEcho, From: 1, Ballot: asked, Round: 51, Sent: 9500},
-		"an echo once more":              {Kind: KindEcho, From: 2, Ballot: asked, Round: 50, Sent: 9500},
-		"an answer to a leader's probe":  {Kind: KindAnswer, From: 1, Ballot: asked, Sent: 9500},
-		"an answer in a slot of nobody":  {Kind: KindAnswer, From: 5, Ballot: asked, Sent: 9500},
-		"a promise to one who leads now": {Kind: KindPromise, From: 1, Ballot: asked, Sent: 9500},
+		"reply to another ballot":              {Kind: KindEcho, From: 1, Ballot: testBallot + 1, Round: 50, Sent: 9500},
+		"reply to a round that was never sent": {Kind: KindEcho, From: 1, Ballot: testBallot, Round: 51, Sent: 9500},
+		"duplicate reply":                      {Kind: KindEcho, From: 2, Ballot: testBallot, Round: 50, Sent: 9500},
+		"reply to a leader's probe":            {Kind: KindAnswer, From: 1, Ballot: testBallot, Sent: 9500},
+		"reply from an empty slot":             {Kind: KindAnswer, From: 5, Ballot: testBallot, Sent: 9500},
+		"promise to an elected leader":         {Kind: KindPromise, From: 1, Ballot: testBallot, Sent: 9500},
 	} {
 		f.Reply.Health = HealthFrozen
 		a.Heard[2].Round = 50

@@ -1,19 +1,19 @@
 package rules
 
-// Kernel serves frames by the rules of the kernel program, in memory: for the socket plane, and for simulators.
-// Who drives it has the time and the network.
+// Kernel is an in-memory equivalent of the BPF program, for the socket data plane and the simulators. The caller
+// provides the clock and the network.
 //
-// Its parts are pointers, so that who simulates many hosts keeps of them what they need. A register that is nil is
-// vacant. A level without relays passes nothing on, and has no tally where the host asks nothing.
+// Its parts are pointers, so that a simulator of many hosts can omit those that it does not need. A nil register is
+// vacant. A level with nil Relays relays nothing. A level needs a tally only if the host sends requests there.
 type Kernel struct {
 	Registers [Places]*Register
 	Tallies   [Levels]*Tally
 	Relays    [Levels]*Relays
-	Wakes     Wakes        // reasons for the daemon to look, until it does
-	Told      [Places]Time // the BeatAt whose silence is among them, or was
+	Wakes     Wakes        // the pending reasons to wake the daemon
+	Told      [Places]Time // the BeatAt after which WakeSilent was last raised, by place
 }
 
-// NewKernel returns one that has all that a host needs who takes part in so many levels.
+// NewKernel returns a Kernel for a host that takes part in the given number of levels.
 func NewKernel(levels int) *Kernel {
 	k := new(Kernel)
 	for p := range k.Registers {
@@ -25,7 +25,7 @@ func NewKernel(levels int) *Kernel {
 	return k
 }
 
-// KernelOf returns one that has these parts.
+// KernelOf returns a Kernel that operates on the given arrays.
 func KernelOf(registers *[Places]Register, tallies *[Levels]Tally, relays *[Levels]Relays) *Kernel {
 	k := new(Kernel)
 	for p := range registers {
@@ -37,7 +37,7 @@ func KernelOf(registers *[Places]Register, tallies *[Levels]Tally, relays *[Leve
 	return k
 }
 
-// Reset is what the loss of power does.
+// Reset clears all state, as a power failure would.
 func (k *Kernel) Reset() {
 	for _, r := range k.Registers {
 		*r = Register{}
@@ -50,10 +50,11 @@ func (k *Kernel) Reset() {
 	k.Wakes, k.Told = Wakes{}, [Places]Time{}
 }
 
-// Wakes are reasons to look, by the place whose register or, where the place votes, whose level's tally they are of.
+// Wakes holds the pending reasons to wake the daemon, by place. Reasons that concern a tally belong to the voting place
+// of its level.
 type Wakes [Places]Wake
 
-// Any reports whether there is a reason at all.
+// Any reports whether any reason is pending.
 func (w *Wakes) Any() bool { return *w != Wakes{} }
 
 // Join adds the reasons in more.
@@ -63,24 +64,25 @@ func (w *Wakes) Join(more *Wakes) {
 	}
 }
 
-// Take gives the reasons, and has none left.
+// Take returns the pending reasons and clears them.
 func (w *Wakes) Take() Wakes {
 	all := *w
 	*w = Wakes{}
 	return all
 }
 
-// ofRegister are the wakes that tell of a register; all others tell of a tally.
-const ofRegister = WakeCommitted | WakeRemoved | WakeRoster | WakeSilent | WakeHandOver | WakeInstance | WakeAway | WakeNews
+// registerWakes is the set of reasons that concern a register. All other reasons concern a tally.
+const registerWakes = WakeCommitted | WakeRemoved | WakeRoster | WakeSilent | WakeHandOver | WakeInstance | WakeAway | WakeNews
 
-// Delivered adds what it gives reason to look at that a place's ask came to another of the same host.
+// Delivered records the result of delivering a request within one host, from the place from to the place at. Register
+// reasons go to the receiver, and tally reasons go to the sender.
 func (w *Wakes) Delivered(from, at Place, wake Wake) {
-	w[at] |= wake & ofRegister
-	w[from] |= wake &^ ofRegister
+	w[at] |= wake & registerWakes
+	w[from] |= wake &^ registerWakes
 }
 
-// Serve does with a frame what the kernel program does: at the place that it is addressed to, or that it travels
-// through. With Outcome.Reply it has become the answer; with PassOn it is to leave for the slot that it names.
+// Serve handles a received frame as the BPF program does, and returns the place that handled it. If Outcome.Reply is
+// set, f has been rewritten into the reply. If Outcome.PassOn is set, the caller must forward f to slot f.To.
 func (k *Kernel) Serve(now Time, f *Frame) (Place, Outcome) {
 	switch {
 	case f.IsPing():
@@ -100,14 +102,15 @@ func (k *Kernel) Serve(now Time, f *Frame) (Place, Outcome) {
 		return p, Outcome{Reason: ReasonNotMember}
 	}
 	o := r.Receive(now, f)
-	if t := k.Tallies[f.Level]; !o.Reply && o.Reason == ReasonBadKind && t != nil { // an answer to it
+	if t := k.Tallies[f.Level]; !o.Reply && o.Reason == ReasonBadKind && t != nil { // The frame is a reply.
 		o = t.Receive(now, f)
 	}
 	k.Wakes[p] |= o.Wake
 	return p, o
 }
 
-// Ask hands an ask of this host to those of its own registers that it is for, and returns the slots of others.
+// Ask delivers an outgoing request to the local registers that it addresses. It returns the remaining slots, to which
+// the caller must send it.
 func (k *Kernel) Ask(now Time, o *Outgoing) (others Bitmap) {
 	others = o.To
 	level := o.Place.Level()
@@ -125,8 +128,8 @@ func (k *Kernel) Ask(now Time, o *Outgoing) (others Bitmap) {
 	return others
 }
 
-// Beat gives the beat of a level that is due or ordered, if one is, and the slots that it is for. The register that
-// leads has taken it.
+// Beat returns the next heartbeat of a level and its destinations, if one is due or was requested. The leader's own
+// register has already received it.
 func (k *Kernel) Beat(now Time, level uint8) (o Outgoing, sent bool) {
 	o.Place = SeatAt(level)
 	r, upper := k.Registers[o.Place], new(Register)
@@ -136,11 +139,11 @@ func (k *Kernel) Beat(now Time, level uint8) (o Outgoing, sent bool) {
 	var wake Wake
 	o.Frame, o.To, wake, sent = k.Tallies[level].Beat(now, r, upper)
 	k.Wakes[o.Place] |= wake
-	o.To.Clear(r.Slot) // it has voted
+	o.To.Clear(r.Slot) // The leader has already voted.
 	return o, sent
 }
 
-// Due is when the next beat has to leave.
+// Due returns the time at which the next heartbeat of any level is due, or MaxTime if there is none.
 func (k *Kernel) Due() Time {
 	at := MaxTime
 	for _, t := range k.Tallies {
@@ -151,7 +154,8 @@ func (k *Kernel) Due() Time {
 	return at
 }
 
-// Apply carries out one command, but for the beats that become due by it.
+// Apply executes one command. It does not send the heartbeats that become due as a result, so the caller must call
+// Beat.
 func (k *Kernel) Apply(c *Command) {
 	p := c.Place()
 	if c.Kind == CommandVacate {
@@ -160,7 +164,7 @@ func (k *Kernel) Apply(c *Command) {
 	Apply(c, k.Registers[p], k.Tallies[p.Level()])
 }
 
-// Name says who has the slots of a level: whose answers count.
+// Name installs the roster of a level, which determines the incarnation whose replies count for each slot.
 func (k *Kernel) Name(level uint8, r *Roster) {
 	if k.Tallies[level] == nil {
 		return
@@ -177,7 +181,7 @@ func (k *Kernel) Name(level uint8, r *Roster) {
 	}
 }
 
-// Stamp tells all registers that the daemon lives, and what it says of itself (DaemonHealth).
+// Stamp records in all registers that the daemon is alive. The value of health comes from DaemonHealth.
 func (k *Kernel) Stamp(now Time, health uint32) {
 	for _, r := range k.Registers {
 		if r != nil {
@@ -186,8 +190,8 @@ func (k *Kernel) Stamp(now Time, health uint32) {
 	}
 }
 
-// SilentAt is when the first leader's silence is worth a wake: ceil(k/2) intervals after its last beat, once for each
-// beat that stays the last.
+// SilentAt returns the earliest time at which TellSilence has something to report, or MaxTime. A leader counts as
+// silent ceil(k/2) intervals after its last heartbeat, and each silence is reported once.
 func (k *Kernel) SilentAt() Time {
 	at := MaxTime
 	for p := range k.Registers {
@@ -204,7 +208,7 @@ func (k *Kernel) silentAt(p int) Time {
 	return r.BeatAt.Add(r.SilentAfter())
 }
 
-// TellSilence notes the leaders whose silence is worth a wake by now.
+// TellSilence raises WakeSilent for each place whose leader has become silent.
 func (k *Kernel) TellSilence(now Time) {
 	for p, r := range k.Registers {
 		if now >= k.silentAt(p) {

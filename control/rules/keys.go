@@ -1,19 +1,18 @@
 package rules
 
-// KeySlots is how many keys a host holds at once. The number of a key, below KeySlots, is part of the key itself, so
-// that all hosts give it the same number.
+// KeySlots is the number of keys that a host can hold at the same time. Each key contains its own index, which is less
+// than KeySlots, so all hosts store it under the same index.
 const KeySlots = 2
 
-// KeyIDs name the keys that a host holds, by their numbers; 0: none of that number.
+// KeyIDs holds the IDs of a host's keys by index. An ID of 0 means that there is no key with that index.
 type KeyIDs [KeySlots]uint32
 
-// A register knows of its host's keys what others may know: their ids. The secrets are the
-// plane's. What an ask is signed with follows from the register alone, so that a candidate,
-// a daemon that was started again and the kernel's own beat all sign with the same key:
+// A register contains only the IDs of the keys, which are public. The data plane holds the secrets. The register alone
+// determines which key signs a request, so that a candidate, a restarted daemon and the kernel's heartbeats all use the
+// same key:
 //
-//   - Every node signs with the key of the last beat that it took, before the first with the one
-//     that stands first in its key file.
-//   - A leader turns to the newest key of its own file in the first beat after which every
-//     member has answered that it holds that very key.
+//   - A node signs with the key of the last heartbeat that it received. Before the first heartbeat, it uses the first
+//     key in its key file.
+//   - A leader switches to the newest key in its own file once every member has reported that it holds that key.
 //
-// An answer is signed with the key of its ask.
+// A reply is signed with the same key as its request.

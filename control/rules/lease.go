@@ -2,13 +2,15 @@ package rules
 
 import "time"
 
-// A register knows of its own lease, and of those above what its leader hands down. The lease rules are in package
-// control's documentation.
+// A register tracks two leases: its lease in its own group, and the upper lease that its leader passes down from the
+// levels above. The lease rules are in the documentation of package control.
 
-// takeTiming takes the beat's timing, extends the lease (lease rule 1) and remembers the echo that is about to leave.
-// The beat also says how much remains of the lease of the level above. That counts from the same echo: nobody knows
-// how long the beat was on its way, but the echo had left before the leader said so. This costs a round, so leases
-// above are longer (RoundsAt).
+// takeTiming records a heartbeat's timing parameters and status, extends the leases (lease rule 1), and records the
+// reply that is about to be sent.
+//
+// Both leases are measured from the time at which this register sent the reply that the heartbeat acknowledges. The
+// heartbeat may have been delayed for any length of time, but that reply was certainly sent before it. This costs one
+// round, which is why higher levels have longer leases (see RoundsAt).
 func (r *Register) takeTiming(now Time, f *Frame) {
 	a := &f.Ask
 	r.SilenceUS = 0
@@ -23,7 +25,7 @@ func (r *Register) takeTiming(now Time, f *Frame) {
 	r.newByRail(f)
 	r.IntervalUS, r.LeaseUS, r.Rounds = a.IntervalUS, a.LeaseUS, uint32(a.Rounds)
 	r.Heard = a.Heard1.Or(a.Heard2)
-	behind := r.tellsEarlierEpoch(now, a)
+	behind := r.hasOutdatedEpoch(now, a)
 	if !behind {
 		r.Epoch, r.EpochDigest = a.Epoch, a.EpochDigest
 	}
@@ -54,16 +56,17 @@ func (r *Register) takeTiming(now Time, f *Frame) {
 	r.Echoed[0] = Echoed{Round: f.Round, At: now}
 }
 
-// tellsEarlierEpoch reports whether the beat names an earlier epoch than the one that came with the lease from above,
-// while that lease runs, or than the first that this register may trust, while there was no such lease yet (zero). A
-// leader that has no place above yet does so. The lease vouches for views of the later epoch alone, so epoch and lease
-// stay as they are until it ends.
-func (r *Register) tellsEarlierEpoch(now Time, a *Ask) bool {
-	return a.UpperUS != NoUpper && r.UpperUntil != MaxTime && now < r.UpperUntil-1 && a.Epoch < r.Epoch // 0-1 is for ever
+// hasOutdatedEpoch reports whether a heartbeat's epoch must be ignored because it is lower than the register's. This
+// happens if the leader has not joined the level above yet. It applies in two cases: while an upper lease is running,
+// because that lease covers only the later epoch, and before the first upper lease, because the register must not trust
+// an epoch before the one given at its join.
+func (r *Register) hasOutdatedEpoch(now Time, a *Ask) bool {
+	// If UpperUntil is zero, the subtraction wraps around to MaxTime.
+	return a.UpperUS != NoUpper && r.UpperUntil != MaxTime && now < r.UpperUntil-1 && a.Epoch < r.Epoch
 }
 
-// knowsDecided reports whether the register knows the last view that the beat says is decided. If it does not, it may
-// be out of that view, and the slot that the beat says was heard may be another's.
+// knowsDecided reports whether the register knows the latest view that the heartbeat announces as decided. If it does
+// not, the node may have been removed in that view, and the acknowledgment for its slot may be meant for another node.
 func (r *Register) knowsDecided(f *Frame) bool {
 	return r.Committed.Seq >= f.Ask.Committed && r.Committed.Ballot.Generation() == f.Ballot.Generation()
 }
@@ -77,22 +80,20 @@ func (r *Register) echoedAt(round uint64) Time {
 	return 0
 }
 
-// Valid reports whether the register's leases, its own and what it knows of those above,
-// still run.
+// Valid reports whether the node may trust its view, which requires both its own lease and the upper lease.
 func (r *Register) Valid(now Time) bool { return r.Leased(now) && now < r.UpperUntil }
 
-// Leased reports whether the register's own lease still runs: its group has a leader, even if the levels above have
-// none.
+// Leased reports whether the node's lease in its own group is running. It ignores the levels above.
 func (r *Register) Leased(now Time) bool { return r.State == RegisterMember && now < r.LeaseUntil }
 
-// Outdates reports whether beats named a later epoch than that one, or another digest for it. A view that is outdated
-// is not to be trusted, and its content is fetched anew.
+// Outdates reports whether a heartbeat has announced a later epoch than the given one, or a different digest for the
+// same epoch. The daemon must not trust such a view, and must fetch the current one.
 func (r *Register) Outdates(epoch, digest uint64) bool {
 	return r.Epoch > epoch || r.Epoch == epoch && r.EpochDigest != digest && r.EpochDigest != 0
 }
 
-// RemainingUS is what is left of the register's leases, in the form in which a beat hands it
-// down to the level below.
+// RemainingUS returns the remaining time of the shorter lease in microseconds, as the value of Ask.UpperUS for the
+// level below.
 func (r *Register) RemainingUS(now Time) uint32 {
 	switch until := min(r.LeaseUntil, r.UpperUntil); {
 	case !r.Valid(now):
@@ -104,27 +105,27 @@ func (r *Register) RemainingUS(now Time) uint32 {
 	}
 }
 
-// LeaseLength is L: 3.5 intervals for k = 5. For other k it stays a round and a
-// half short of k, so that L and an interval fit into the time that prepares are refused, and
-// within 0.75 k, so that no removal has to wait for it.
+// LeaseLength returns the lease length L, which is 3.5 intervals for k = 5. In general it is at most k - 1.5 intervals,
+// so that L plus one interval fits into the time during which prepares are refused. It is also at most 0.75 k
+// intervals, so that a removal never has to wait for a lease to expire.
 func LeaseLength(interval time.Duration, rounds int) time.Duration {
 	k := time.Duration(rounds)
 	return interval * min(20*k-30, 15*k) / 20
 }
 
-// RoundsAt is k at a level of the hierarchy. What a leader hands down is older by a round on each level than it says,
-// and by another until the next beat of the level below. So a lease from above outlasts as much silence as one of the
-// own group.
+// RoundsAt returns k for a level, given k for level 0. Each level adds two rounds. An upper lease is already one round
+// old when it is passed down, and it ages by another round until the next heartbeat of the level below. With the extra
+// rounds, it survives as many lost heartbeats as a lease in the node's own group.
 func RoundsAt(level uint8, rounds int) int { return min(rounds+2*int(level), RoundsMax) }
 
-// LeaseEnded reports whether a lease has surely ended (lease rules 3 to 5). The echo that extended it last had
-// arrived at the given time; zero: none came under this ballot. A quarter is added to its length, since clocks run
-// apart.
+// LeaseEnded reports whether a member's lease has certainly expired (lease rules 3 to 5). The argument at is the
+// arrival time of the member's last reply, or zero if there was none under this ballot. The time calmUntil is when all
+// leases from earlier leaders have expired. The length is extended by a quarter to allow for clock drift.
 func LeaseEnded(now, calmUntil, at Time, length time.Duration) bool {
 	return !now.Before(calmUntil) && (at == 0 || now.Since(at) >= length*5/4)
 }
 
-// memberLeaseEnded reports whether a member's lease has surely ended, as far as this tally has a say.
+// memberLeaseEnded applies LeaseEnded to the member in the given slot.
 func (t *Tally) memberLeaseEnded(now Time, slot uint16) bool {
 	return LeaseEnded(now, t.CalmUntil, t.Heard[slot].EchoAt, time.Duration(t.LeaseUS)*time.Microsecond)
 }

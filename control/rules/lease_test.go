@@ -5,16 +5,17 @@ import (
 	"time"
 )
 
-// clocksApart is how much faster one clock may run than another: each may be slewed by a tenth (lease rule 3).
-const clocksApart = 1.1 / 0.9
+// maxClockRatio is the largest ratio between the rates of two clocks. Each can be slewed by 10% (lease rule 3).
+const maxClockRatio = 1.1 / 0.9
 
-// TestLeaseFits: for every number of rounds a lease that is extended an interval after the last beat that
-// others took ends before these promise another leader, and before those rounds are missed.
-func TestLeaseFits(t *testing.T) {
+// TestLeaseExpiresBeforeElectionAndRemoval checks the lease length for every k. A lease that is extended one interval
+// after the last heartbeat that other members received must expire before they promise another leader, and before k
+// rounds have passed.
+func TestLeaseExpiresBeforeElectionAndRemoval(t *testing.T) {
 	for k := 4; k <= RoundsMax; k++ {
 		lease := LeaseLength(time.Second, k).Seconds()
-		if refusal := float64(k + 1); (lease+1)*clocksApart >= refusal {
-			t.Errorf("k = %d: a lease of %v intervals outlives the refusal of prepares, %v", k, lease, refusal)
+		if refusal := float64(k + 1); (lease+1)*maxClockRatio >= refusal {
+			t.Errorf("k = %d: a lease of %v intervals outlasts the election hold-off of %v intervals", k, lease, refusal)
 		}
 		if lease*5/4 >= float64(k) {
 			t.Errorf("k = %d: removals wait for a lease of %v intervals", k, lease)
@@ -22,20 +23,21 @@ func TestLeaseFits(t *testing.T) {
 	}
 }
 
-// TestLeaseFromAbove: a beat that is lost on the level above or below costs nobody the view. What is handed down is two
-// rounds old when it comes, and the next comes two rounds later, or up to three where the levels are out of step.
-func TestLeaseFromAbove(t *testing.T) {
+// TestUpperLeaseSurvivesLostHeartbeat checks that one lost heartbeat on either level does not invalidate the view. An
+// upper lease is two rounds old when it arrives. The next one then arrives two rounds later, or up to three if the
+// levels are out of phase.
+func TestUpperLeaseSurvivesLostHeartbeat(t *testing.T) {
 	for k := 5; k < RoundsMax-2; k++ {
 		if lease := LeaseLength(time.Second, RoundsAt(1, k)); lease < 5*time.Second {
-			t.Errorf("k = %d: a lease from above of %v intervals", k, lease.Seconds())
+			t.Errorf("k = %d: the upper lease lasts %v intervals, want at least 5", k, lease.Seconds())
 		}
 	}
 }
 
-// TestStrayedExtendNoLease: who promised a higher ballot answers, but not as one who follows: no quorum with
-// it extends leases.
-func TestStrayedExtendNoLease(t *testing.T) {
-	a := asking(false)
+// TestHigherPromisesExtendNoLease checks that a member that has promised a higher ballot does not count toward the
+// quorum that extends leases.
+func TestHigherPromisesExtendNoLease(t *testing.T) {
+	a := newTally(false)
 	a.Committed = a.Seq
 	for from := range uint16(3) {
 		f := reply(KindEcho, from, 50)
@@ -46,31 +48,32 @@ func TestStrayedExtendNoLease(t *testing.T) {
 	}
 	last, before := a.echoedInTime()
 	if heard1, heard2 := a.leasesToExtend(0, last, before); !heard1.Empty() || !heard2.Empty() {
-		t.Errorf("leases of %v and %v are extended on the word of those who follow another", heard1, heard2)
+		t.Errorf("the leases of %v and %v were extended by a quorum that has promised another leader", heard1, heard2)
 	}
 	if a.Heard[1].Answered&1 == 0 {
-		t.Error("an answer does not count as a sign of life")
+		t.Error("the reply does not count as a sign of life")
 	}
 }
 
-// TestComesInAgain: the lease from above begins with the first epoch that a register which joins may trust.
-func TestComesInAgain(t *testing.T) {
+// TestUpperLeaseStartsAtMinimumEpoch checks that a rejoining register gets no upper lease before the epoch given at its
+// join.
+func TestUpperLeaseStartsAtMinimumEpoch(t *testing.T) {
 	r := Register{Incarnation: 7}
 	r.Apply(&Command{Kind: CommandJoin, Cluster: 5, Instance: 2, Group: 3, Slot: 1, Seq: 5})
 	r.Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{9}})
 	for round, epoch := range []uint64{4, 4, 4, 5, 6} {
-		f := ask(KindBeat, NewBallot(1, 1, 0), uint64(round+1))
+		f := request(KindBeat, NewBallot(1, 1, 0), uint64(round+1))
 		f.Ask.Epoch, f.Ask.UpperUS, f.Ask.Heard1 = epoch, 7000, Of(r.Slot)
 		r.Receive(Time(round+1)*Time(time.Millisecond), f)
 		if trusts := r.UpperUntil != 0; trusts != (epoch >= 5) || r.Epoch != max(epoch, 5) {
-			t.Errorf("told of epoch %d, it trusts: %v, and knows of epoch %d", epoch, trusts, r.Epoch)
+			t.Errorf("after a heartbeat with epoch %d: upper lease = %v, register epoch = %d", epoch, trusts, r.Epoch)
 		}
 	}
 }
 
-// TestLagging: a beat extends no lease of a register that does not know the last view which it tells to be decided,
-// or knows one of another generation: there the slot may be another's.
-func TestLagging(t *testing.T) {
+// TestLaggingRegisterGetsNoLease checks that a heartbeat extends no lease if the register does not know the latest
+// decided view, or knows only a view of another generation. Its slot may belong to another node in that view.
+func TestLaggingRegisterGetsNoLease(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		ballot  Ballot
@@ -78,20 +81,20 @@ func TestLagging(t *testing.T) {
 		extends bool
 	}{
 		{"known", NewBallot(1, 1, 0), 5, true},
-		{"one earlier than is known", NewBallot(1, 1, 0), 4, true},
+		{"earlier than the known view", NewBallot(1, 1, 0), 4, true},
 		{"not known", NewBallot(1, 1, 0), 7, false},
-		{"learnt from that beat", NewBallot(1, 1, 0), 6, true},
-		{"another generation's", NewBallot(2, 1, 0), 3, false},
+		{"learned from the heartbeat", NewBallot(1, 1, 0), 6, true},
+		{"in another generation", NewBallot(2, 1, 0), 3, false},
 	} {
 		r := member()
 		for round := uint64(1); round < 4; round++ {
-			f := ask(KindBeat, c.ballot, round)
+			f := request(KindBeat, c.ballot, round)
 			f.Ask.Seq, f.Ask.Committed, f.Ask.UpperUS, f.Ask.Heard1 = max(6, c.decided), c.decided, 7000, Of(r.Slot)
 			f.Ask.Roster++
 			r.Receive(Time(round)*Time(time.Millisecond), f)
 		}
 		if extends := r.LeaseUntil != 0; extends != c.extends || (r.UpperUntil != 0) != c.extends {
-			t.Errorf("%s: until %d, above %d", c.name, r.LeaseUntil, r.UpperUntil)
+			t.Errorf("%s: LeaseUntil = %d, UpperUntil = %d", c.name, r.LeaseUntil, r.UpperUntil)
 		}
 	}
 }

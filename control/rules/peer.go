@@ -6,28 +6,28 @@ import (
 	"strings"
 )
 
-// Endpoint is where one rail of a node is reached by frames.
+// Endpoint is the address at which a node receives frames on one rail.
 type Endpoint struct {
-	UDP netip.AddrPort `json:"udp"` // zero on Ethernet-only rails
+	UDP netip.AddrPort `json:"udp"` // zero on a rail that uses only Ethernet frames
 	MAC [6]byte        `json:"mac"`
 }
 
-// Peer is one node as the daemons know each other.
+// Peer is the identity and the addresses of a node, as daemons exchange them.
 type Peer struct {
 	Name        string     `json:"name"`
 	Incarnation uint64     `json:"incarnation"`
-	RPC         string     `json:"rpc"` // host:port of its daemon
+	RPC         string     `json:"rpc"` // the daemon's address, as host:port
 	Rails       []Endpoint `json:"rails"`
 }
 
-// Limits of what names a node.
+// These are the limits of a Peer: the lengths of Name and RPC in bytes, and the number of Rails.
 const (
 	NameMax  = 63
 	RPCMax   = 262
 	RailsMax = 4
 )
 
-// Validate reports what is wrong with a peer that came from outside.
+// Validate returns an error if p is malformed. It must be called on any Peer from the network or from disk.
 func (p *Peer) Validate() error {
 	if err := ValidName(p.Name); err != nil {
 		return err
@@ -46,11 +46,11 @@ func (p *Peer) Validate() error {
 	return nil
 }
 
-// ValidName reports what is wrong with a node's name: 1..63 of letters, digits, dot, dash
-// and underscore, as host names and hostlists allow.
+// ValidName returns an error unless name is a valid node name. A name has 1 to 63 characters and starts with a letter
+// or digit. It may also contain dots, dashes and underscores.
 func ValidName(name string) error {
 	if name == "" || len(name) > NameMax {
-		return fmt.Errorf("bad node name %.80q: 1 to %d characters", name, NameMax)
+		return fmt.Errorf("bad node name %.80q: must have 1 to %d characters", name, NameMax)
 	}
 	for i := 0; i < len(name); i++ {
 		c := name[i]

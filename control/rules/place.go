@@ -2,22 +2,22 @@ package rules
 
 import "rollcall/view"
 
-// The shape of the hierarchy. A group of level n+1 has the leaders of PerBranch groups of level n
-// in its slots below FirstSeat, by the groups' numbers, and its voters in those from there on.
+// These constants define the hierarchy. In a group above level 0, each slot below FirstSeat belongs to the leader of
+// one child group and is determined by that group's number. The slots from FirstSeat on are the seats, which belong to
+// the voters.
 const (
 	Levels    = view.Levels
 	Places    = 2 * Levels
-	PerBranch = view.PerBranch // groups with a leader in one group of the level above
+	PerBranch = view.PerBranch // the maximum number of child groups
 	FirstSeat = PerBranch
 	SeatsMax  = Slots - FirstSeat
 )
 
-// Place names one of the registers of a host: its slot in its group at level 0, and at each
-// level above, the slot of the group that it leads below and a seat. It is the index of the
-// register in the map rc_group (bpf/maps.h).
+// Place identifies one of a host's registers. A host has one place at level 0. At each higher level it can have two:
+// one as the leader of a child group, and one as a voter. The value is the register's index in the BPF map rc_group.
 type Place uint8
 
-// PlaceOf is the place of a slot in a group of that level; for ToAll, that of a leader below.
+// PlaceOf returns the place that corresponds to a slot at the given level. For ToAll it returns LeaderAt(level).
 func PlaceOf(level uint8, slot uint16) Place {
 	if level > 0 && slot >= FirstSeat && slot < Slots {
 		return SeatAt(level)
@@ -25,7 +25,7 @@ func PlaceOf(level uint8, slot uint16) Place {
 	return LeaderAt(level)
 }
 
-// SeatAt is the place of a voter at a level.
+// SeatAt returns the voting place at a level.
 func SeatAt(level uint8) Place {
 	if level == 0 {
 		return 0
@@ -33,19 +33,18 @@ func SeatAt(level uint8) Place {
 	return Place(level*2 + 1)
 }
 
-// LeaderAt is the place, at a level, of the leader of a group below; at level 0 everybody's.
+// LeaderAt returns the place at a level that represents a child group. At level 0 it returns the only place.
 func LeaderAt(level uint8) Place { return Place(level * 2) }
 
-// Level is the level of the group in which the place is.
+// Level returns the level of the place.
 func (p Place) Level() uint8 { return uint8(p) / 2 }
 
-// Seat is 1 where the place is a seat above level 0.
+// Seat returns 1 if the place is a seat above level 0, and 0 otherwise.
 func (p Place) Seat() uint8 { return uint8(p) % 2 }
 
-// Votes reports whether the holder of the place votes and may lead: everybody at level 0, the seats above it. The
-// roster held for such a place tells the plane who has the slots of its level, and the level's tally belongs to it.
+// Votes reports whether the place votes and can become the leader. That is true at level 0 and for seats. The voting
+// place of a level owns its tally, and its roster tells the data plane which node has each slot.
 func (p Place) Votes() bool { return p.Level() == 0 || p.Seat() == 1 }
 
-// Parent is the number of the group of the next level in which a group's leader has a slot, and
-// that slot.
+// Parent returns the number of a group's parent at the next level, and the slot that the group's leader has there.
 func Parent(group uint16) (parent, slot uint16) { return group / PerBranch, group % PerBranch }

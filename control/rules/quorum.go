@@ -1,17 +1,15 @@
 package rules
 
-// Quorum reports whether the voters in have decide for the voters in of: more than
-// half of them, or exactly half with the lowest among them. Two quorums of one set
-// always meet. No set decides for the empty set.
+// Quorum reports whether have contains a quorum of the voters in of. A quorum is more than half of the voters, or
+// exactly half if it includes the lowest slot. Any two quorums of the same set intersect. The empty set has no quorum.
 func Quorum(have, of Bitmap) bool {
 	h, n := have.And(of).Len(), of.Len()
 	return 2*h > n || 2*h == n && n > 0 && have.Has(of.First())
 }
 
-// Voters are those of the members of a group whose votes count: at level 0 all, above it those
-// in seats. Leaders of groups below come and go with their groups, and a new one has no
-// memory of what the old one voted: were they voters, a cluster of two groups would stop for
-// ever when one leader died.
+// Voters returns the members that vote. At level 0 all members vote, and above it only those in seats. The leaders of
+// child groups do not vote, because they change often and a new leader does not know its predecessor's votes. If they
+// voted, a cluster of two groups could stop permanently when one group leader failed.
 func Voters(level uint8, members Bitmap) Bitmap {
 	if level == 0 {
 		return members
@@ -19,5 +17,5 @@ func Voters(level uint8, members Bitmap) Bitmap {
 	return Bitmap{FirstSeat / 64: members[FirstSeat/64] &^ (1<<(FirstSeat%64) - 1)}
 }
 
-// Decides reports whether those in have are a quorum of the members of a group of that level.
+// Decides reports whether have contains a quorum of the voters among the members of a group at the given level.
 func Decides(level uint8, have, members Bitmap) bool { return Quorum(have, Voters(level, members)) }

@@ -13,8 +13,8 @@ func TestQuorumTable(t *testing.T) {
 		of   Bitmap
 		want bool
 	}{
-		{"nobody decides for nobody", Bitmap{}, Bitmap{}, false},
-		{"somebody does not decide for nobody", Of(1, 2), Bitmap{}, false},
+		{"no votes, no voters", Bitmap{}, Bitmap{}, false},
+		{"votes, but no voters", Of(1, 2), Bitmap{}, false},
 		{"one of one", Of(7), Of(7), true},
 		{"none of one", Of(8), Of(7), false},
 		{"the lower of two", Of(3), Of(3, 9), true},
@@ -23,7 +23,7 @@ func TestQuorumTable(t *testing.T) {
 		{"one of three, the lowest", Of(4), Of(4, 5, 6), false},
 		{"half of four with the lowest", Of(0, 3), Of(0, 1, 2, 3), true},
 		{"half of four without it", Of(1, 3), Of(0, 1, 2, 3), false},
-		{"strangers do not count", Of(0, 10, 11, 12), Of(0, 1, 2), false},
+		{"non-members do not count", Of(0, 10, 11, 12), Of(0, 1, 2), false},
 		{"across words", Of(0, 64, 255), Of(0, 64, 128, 192, 255), true},
 	} {
 		if got := Quorum(c.have, c.of); got != c.want {
@@ -32,13 +32,13 @@ func TestQuorumTable(t *testing.T) {
 	}
 }
 
-// TestSeatsDecide: above level 0 the votes of those in slots 248 to 255 count and no others;
-// at level 0 these slots are like all.
-func TestSeatsDecide(t *testing.T) {
+// TestOnlySeatsVoteAboveLevelZero checks that only slots 248 to 255 vote above level 0, and that these slots are not
+// special at level 0.
+func TestOnlySeatsVoteAboveLevelZero(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		have, members := slotSets().Draw(t, "have"), slotSets().Draw(t, "members")
 		if Decides(0, have, members) != Quorum(have, members) {
-			t.Fatal("at level 0 everybody votes")
+			t.Fatal("at level 0, every member must vote")
 		}
 		level := rapid.Uint8Range(1, Levels-1).Draw(t, "level")
 		var seats Bitmap
@@ -50,17 +50,17 @@ func TestSeatsDecide(t *testing.T) {
 		}
 	})
 	if Decides(1, Of(0, 1, 2), Of(0, 1, 2)) || !Decides(1, Of(248), Of(0, 1, 2, 248)) {
-		t.Error("leaders of groups below decide nothing")
+		t.Error("the leaders of child groups must not count toward a quorum")
 	}
 }
 
-// TestQuorumsMeet is what everything rests on: two quorums of one set have a voter in common.
-func TestQuorumsMeet(t *testing.T) {
+// TestQuorumsIntersect checks the property on which safety depends: any two quorums of a set have a voter in common.
+func TestQuorumsIntersect(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		of := slotSets().Draw(t, "of")
 		a, b := of, of
-		for s := of.First(); s < Slots; s = of.Next(s + 1) { // thin both out towards half
-			switch rapid.IntRange(0, 3).Draw(t, "who loses it") {
+		for s := of.First(); s < Slots; s = of.Next(s + 1) { // Shrink both sets to about half.
+			switch rapid.IntRange(0, 3).Draw(t, "removed from") {
 			case 0:
 				a.Clear(s)
 			case 1:
@@ -71,14 +71,14 @@ func TestQuorumsMeet(t *testing.T) {
 			}
 		}
 		if Quorum(a, of) && Quorum(b, of) && a.And(b).Empty() {
-			t.Fatalf("%v and %v of %v do not meet", a, b, of)
+			t.Fatalf("quorums %v and %v of %v do not intersect", a, b, of)
 		}
 	})
 }
 
-// TestQuorumOfComplement: of a set and its complement exactly one decides, so no failure
-// pattern leaves a group of any size without a side that may go on.
-func TestQuorumOfComplement(t *testing.T) {
+// TestExactlyOneSideHasQuorum checks that exactly one side of any two-way partition has a quorum, whatever the group's
+// size.
+func TestExactlyOneSideHasQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		of, have := slotSets().Draw(t, "of"), slotSets().Draw(t, "have")
 		if of.Empty() {
@@ -88,7 +88,7 @@ func TestQuorumOfComplement(t *testing.T) {
 			t.Fatalf("%v of %v", have, of)
 		}
 		if Quorum(have, of) && !Quorum(have.Or(Of(of.First())), of) {
-			t.Fatalf("one more voter undoes a quorum: %v of %v", have, of)
+			t.Fatalf("adding a voter destroys the quorum %v of %v", have, of)
 		}
 	})
 }

@@ -1,34 +1,32 @@
 package rules
 
-// A rail is one of the networks that all nodes are on: rail 0 of every node shares one, rail 1
-// another. Every ask leaves by each rail that its addressee has as well, and is answered by the
-// rail that it came by. One answer is enough, by whichever: a rail that is dead removes nobody.
+// A rail is one of the networks that connect all nodes. Rail 0 of every node is on the same network, and so on. A
+// request is sent on every rail that the receiver also has, and each copy is answered on the rail on which it arrived.
+// One reply on any rail is enough, so the failure of a rail removes no node.
 //
-// Frames do not name their rail; they are the same on all. The rail is the one to whose address a frame came. A
-// register answers each copy of the last beat, the first by each rail, with the same echo; a tally takes the first
-// echo of a round as the answer, and notes of the others only the rail by which they came. Frames that travelled
-// through another member say nothing about rails.
+// A frame is identical on all rails. The receiver derives the rail from the destination address. A register answers the
+// first copy of the latest heartbeat on each rail. A tally processes the first reply of a round, and records only the
+// rail of later copies. Relayed frames do not count for any rail.
 //
-// Rails are judged as members are, by rounds: a rail is lost to a member when the member answered by others while it
-// missed k rounds by this one. This is reported, and changes nothing else.
+// A member has lost a rail if it has missed k rounds on that rail while replying on another. The loss is reported but
+// has no other effect.
 
-// noRail as Frame.Rail marks an ask that a host delivers to itself.
+// noRail is the value of Frame.Rail for a request that a host delivers to itself.
 const noRail = RailsMax
 
-// resetRails starts anew with the first beat of a ballot: its rounds are counted from there, and no rail has missed
-// any.
+// resetRails is called for the first heartbeat of a ballot, whose round numbers start over. It marks every rail as
+// having missed no round.
 func (r *Register) resetRails(round uint64) {
 	for i := range r.BeatRails {
 		r.BeatRails[i] = round - 1
 	}
 }
 
-// newByRail notes that a beat of the last round came by its rail, and reports whether it is the first
-// that did.
+// newByRail records that the latest heartbeat arrived on f's rail, and reports whether it is the first copy on that
+// rail.
 func (r *Register) newByRail(f *Frame) bool { return newByRail(&r.BeatRails, f) }
 
-// newByRail notes that an echo came by its rail, and reports whether it is the first of its round
-// that did, or of a later one.
+// newByRail records that a reply arrived on f's rail, and reports whether its round is the highest so far on that rail.
 func (h *Heard) newByRail(f *Frame) bool { return newByRail(&h.Rails, f) }
 
 func newByRail(rails *[RailsMax]uint64, f *Frame) bool {

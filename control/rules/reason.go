@@ -1,47 +1,47 @@
 package rules
 
-// Reason says what became of a frame; there is a counter for each. The numbers are those
-// of enum rc_reason in bpf/maps.h.
+// Reason is the outcome of handling a frame. The data plane has a counter for each reason. The values match enum
+// rc_reason in bpf/state/maps.h.
 type Reason uint32
 
-// The reasons, served first.
+// These are the reasons.
 const (
 	ReasonNone           Reason = iota
-	ReasonBeatTaken             // beat answered, its proposal accepted or known
-	ReasonPromised              // prepare answered with a promise
-	ReasonProbeAnswered         //
-	ReasonHandOverTaken         //
-	ReasonEchoTaken             //
-	ReasonPromiseTaken          //
-	ReasonAnswerTaken           //
-	ReasonRosterMissing         // beat answered, its proposal not accepted: roster unknown
-	ReasonOldBallot             // answered with the higher ballot promised, or ignored
-	ReasonRefused               // prepare refused: the leader's beats are fresh
-	ReasonOldRound              // beat of a round already taken: late or replayed
-	ReasonOut                   // beat to a register that is out of its group
-	ReasonNotMember             // no register for this level and group
-	ReasonFrozen                // register is being moved
-	ReasonBadLength             //
-	ReasonBadVersion            //
-	ReasonBadKind               //
-	ReasonUnknownKey            // signed with a key of a number that this host does not hold
-	ReasonBadTag                // not signed with the key it names
-	ReasonBadCluster            //
-	ReasonBadInstance           // an earlier instance of the cluster
-	ReasonHigherInstance        // a later instance: this node must leave its own
-	ReasonBadDestination        // addressed to another host
-	ReasonBadSlot               // addressed to, or sent from, another slot
-	ReasonNotAsking             // answer while nothing was asked
-	ReasonStale                 // answer to another ballot or to a round never sent
-	ReasonReplayed              // answer that was already taken
-	ReasonStranger              // answer from another incarnation than the roster names
-	ReasonVLANTagged            // ours, inside a VLAN that belongs to another device: passed on
-	ReasonBeatRepeated          // beat of the last round once more, by another rail or for this slot alone: answered again
-	ReasonRelayed               // for another member, sent on to it
-	ReasonNoWay                 // for another member, to which no way is known
-	ReasonEchoRepeated          // answer to a round that was answered by another rail already
-	ReasonRelayedEcho           // echo that came through another member
-	Reasons                     // how many there are
+	ReasonBeatTaken             // a heartbeat was answered, and its proposal is accepted
+	ReasonPromised              // a prepare was answered with a promise
+	ReasonProbeAnswered         // a probe was answered
+	ReasonHandOverTaken         // a leadership transfer was accepted
+	ReasonEchoTaken             // a heartbeat reply was counted
+	ReasonPromiseTaken          // a reply to a prepare was counted
+	ReasonAnswerTaken           // a reply to a probe was counted
+	ReasonRosterMissing         // a heartbeat was answered without a vote, because its roster is unknown
+	ReasonOldBallot             // the frame's ballot is lower than the promised one
+	ReasonRefused               // a prepare was refused, because the last heartbeat is recent
+	ReasonOldRound              // the heartbeat is late or replayed
+	ReasonOut                   // the register has been removed from its group
+	ReasonNotMember             // the host has no register for this level and group
+	ReasonFrozen                // the register is being migrated to a new layout
+	ReasonBadLength             // the frame has the wrong length
+	ReasonBadVersion            // the frame's version is not supported
+	ReasonBadKind               // the frame's kind is unknown or unexpected
+	ReasonUnknownKey            // the host holds no key with the frame's key index
+	ReasonBadTag                // the authentication tag is wrong
+	ReasonBadCluster            // the frame belongs to another cluster
+	ReasonBadInstance           // the frame belongs to an earlier instance of the cluster
+	ReasonHigherInstance        // the frame belongs to a later instance, so this node must leave its own
+	ReasonBadDestination        // the frame is addressed to another host
+	ReasonBadSlot               // the source or destination slot is wrong
+	ReasonNotAsking             // a reply arrived although no such request is outstanding
+	ReasonStale                 // the reply is too old, or is for another ballot or an unsent round
+	ReasonReplayed              // the frame is a duplicate
+	ReasonStranger              // the reply's incarnation differs from the one in the roster
+	ReasonVLANTagged            // the frame is in a VLAN of another device, and was passed to the stack
+	ReasonBeatRepeated          // a retry or another rail's copy of the latest heartbeat was answered
+	ReasonRelayed               // the frame was relayed to another member
+	ReasonNoWay                 // the frame should be relayed, but the receiver's address is unknown
+	ReasonEchoRepeated          // the reply has already arrived on another rail
+	ReasonRelayedEcho           // a heartbeat reply arrived through another member
+	Reasons                     // the number of reasons
 )
 
 var reasonNames = [Reasons]string{
@@ -52,8 +52,8 @@ var reasonNames = [Reasons]string{
 	"beat_repeated", "relayed", "no_way", "echo_repeated", "relayed_echo",
 }
 
-// Refuses reports whether frames so counted were for this host and were not served: neither taken,
-// answered as they ask, nor sent on.
+// Refuses reports whether the reason means that a frame for this host was rejected, as opposed to being processed,
+// answered normally or relayed.
 func (r Reason) Refuses() bool {
 	switch r {
 	case ReasonVLANTagged, ReasonBeatRepeated, ReasonRelayed, ReasonEchoRepeated, ReasonRelayedEcho:
@@ -62,7 +62,7 @@ func (r Reason) Refuses() bool {
 	return ReasonRosterMissing < r && r < Reasons
 }
 
-// String gives the reason's name as counters show it.
+// String returns the name of the reason's counter.
 func (r Reason) String() string {
 	if r < Reasons {
 		return reasonNames[r]

@@ -5,28 +5,29 @@ import (
 	"time"
 )
 
-// RegisterState is what a register is to its group.
+// RegisterState is the relationship of a register to its group.
 type RegisterState uint32
 
-// The states of a register. A joining register becomes a member when it learns of a decided view that contains it,
-// and is out for good when it learns of a later one that does not: before it was a member, a view without it means
-// nothing.
+// These are the states of a register. A joining register becomes a member when it learns of a decided view that
+// contains it, and ignores views that do not. A member is out permanently when it learns of a later view that does not
+// contain it.
 const (
-	RegisterVacant  RegisterState = 0 // belongs to no group: serves nothing
+	RegisterVacant  RegisterState = 0 // belongs to no group and answers nothing
 	RegisterJoining RegisterState = 1
 	RegisterMember  RegisterState = 2
-	RegisterOut     RegisterState = 3 // answers prepares and probes only
-	RegisterFrozen  RegisterState = 4 // being copied to a new layout: serves nothing
+	RegisterOut     RegisterState = 3 // was removed, and answers only prepares and probes
+	RegisterFrozen  RegisterState = 4 // is being migrated to a new layout and answers nothing
 )
 
-// HeldRosters is how many roster versions a register holds at once: a new leader may have to propose a view again
-// whose roster is not the newest.
+// HeldRosters is the number of roster versions that a register holds at the same time. It needs several because a new
+// leader may have to propose a view again whose roster is not the latest.
 const HeldRosters = 4
 
-// Commit is the highest view that a register knows to be decided. It has the layout of
-// struct rc_commit in bpf/maps.h. Ballot is that of the leader who told; its generation is the
-// view's. Digest and Roster are zero where the register learnt of the decision without having
-// accepted that proposal itself.
+// Commit is the latest view that a register knows to be decided. It has the layout of struct rc_commit in
+// bpf/state/maps.h.
+//
+// Ballot belongs to the leader that announced the decision, and its generation is that of the view. Digest and Roster
+// are zero if the register learned of the decision without having accepted the proposal.
 type Commit struct {
 	Ballot  Ballot
 	Seq     uint64
@@ -35,17 +36,18 @@ type Commit struct {
 	Members Bitmap
 }
 
-// Echoed is an echo that was sent: the round it answered and when it left.
+// Echoed records the round and the send time of a heartbeat reply.
 type Echoed struct {
 	Round uint64
 	At    Time
 }
 
-// Register is what a member holds for one group. It has the layout of struct rc_group in
-// bpf/maps.h, where the kernel keeps it; the socket plane and the simulator keep it in
-// memory of their own. Receive is the specification of the rule, the C one its twin.
+// Register is a member's Paxos acceptor state for one group, together with its lease. It has the layout of struct
+// rc_group in bpf/state/maps.h. The kernel data plane keeps it in a BPF map, and the socket data plane and the
+// simulators keep it in ordinary memory. It is never written to disk. Receive is the specification that the C code must
+// match.
 type Register struct {
-	Version     uint32 // odd while the kernel writes; zero elsewhere
+	Version     uint32 // a sequence lock that is odd during a write; used only in the kernel
 	State       RegisterState
 	Cluster     uint64
 	Incarnation uint64
@@ -53,76 +55,76 @@ type Register struct {
 	Group       uint16
 	Slot        uint16
 	Level       uint8
-	Key         uint8 // number of the key that signs this node's asks
-	Newest      uint8 // number of the newest key of this host's file
+	Key         uint8 // the index of the key that signs this node's requests
+	Newest      uint8 // the index of the newest key in this host's key file
 	_           [5]uint8
-	Keys        KeyIDs              // of the keys that the host holds
-	Rosters     [HeldRosters]uint64 // versions held, the newest first
+	Keys        KeyIDs              // the IDs of the keys that the host holds
+	Rosters     [HeldRosters]uint64 // the roster versions that the daemon holds, newest first
 
 	Promised    Ballot
 	Accepted    Proposal
 	Committed   Commit
-	Epoch       uint64 // of the cluster view, as the last beat told it
-	EpochDigest uint64 // … of its content; 0: not told
+	Epoch       uint64 // the cluster's epoch according to the last heartbeat
+	EpochDigest uint64 // the digest of that epoch; 0 if unknown
 
-	BeatBallot Ballot // of the last beat taken
+	BeatBallot Ballot // the ballot of the last accepted heartbeat
 	BeatRound  uint64
-	BeatAt     Time             // its arrival; zero before the first
-	BeatRails  [RailsMax]uint64 // by each rail, the last round whose beat came by it
-	Echoed     [2]Echoed        // the last two echoes under BeatBallot, the newest first
+	BeatAt     Time             // the arrival time of that heartbeat; zero before the first
+	BeatRails  [RailsMax]uint64 // the last round that arrived on each rail
+	Echoed     [2]Echoed        // the last two replies under BeatBallot, newest first
 	LeaseUntil Time
-	UpperUntil Time   // end of the lease of the level above; MaxTime: there is none
-	Below      Report // above level 0, of a member that leads a group below: what its echoes tell
+	UpperUntil Time   // the expiry time of the upper lease; MaxTime if no level is above
+	Below      Report // the report on the child group that this member leads, sent in its replies
 
-	IntervalUS uint32 // timing as the last beat gave it
+	IntervalUS uint32 // the interval from the last heartbeat, which also sets LeaseUS and Rounds
 	LeaseUS    uint32
 	Rounds     uint32
-	SilenceUS  uint32 // between the last beat taken and the one before it
-	Heard      Bitmap // members whose echoes the leader had, of the last two rounds
-	Stale      Bitmap // members whose daemons are silent, or that are frozen, as the leader sees it
-	Accused    Bitmap // with Away: members that the last beat accused
-	Away       uint32 // 1: that beat gave the lead up (FlagAway)
-	Frozen     uint32 // 1: those of Stale that are not in Heard are frozen (FlagFrozen)
+	SilenceUS  uint32 // the gap between the last two heartbeats
+	Heard      Bitmap // the members whose replies the leader received in the last two rounds
+	Stale      Bitmap // the members that the leader considers stale or frozen
+	Accused    Bitmap // the members that the final heartbeat accused, if Away is 1
+	Away       uint32 // 1 if the leader resigned with the last heartbeat (FlagAway)
+	Frozen     uint32 // 1 if the members in Stale but not in Heard are frozen (FlagFrozen)
 
-	AgentAt Time   // written by the daemon alone: its last sign of life
-	Health  uint32 // written by the daemon alone: DaemonHealth
+	AgentAt Time   // the daemon's last liveness stamp; only the daemon writes it
+	Health  uint32 // the value from DaemonHealth; only the daemon writes it
 
-	Orphaned uint32 // 1: when the last frame came the daemon's process was no more; set by whoever serves frames
+	Orphaned uint32 // 1 if the daemon had exited when the last frame arrived; the data plane sets it
 }
 
 // MaxTime is later than every other time.
 const MaxTime = Time(1<<64 - 1)
 
-// Wake tells a daemon why it should look at its register and tally.
+// Wake is a set of reasons for the daemon to read its register and tally.
 type Wake uint32
 
-// The reasons to wake a daemon.
+// These are the reasons to wake the daemon.
 const (
-	WakeCommitted Wake = 1 << iota // the register learnt of a newly decided view
-	WakeRemoved                    // the register is out
-	WakeRoster                     // a beat named a roster that is not held
-	WakeQuorum                     // the proposal has its votes
+	WakeCommitted Wake = 1 << iota // the register learned of a newly decided view
+	WakeRemoved                    // the node was removed from its group
+	WakeRoster                     // a heartbeat refers to a roster that the register does not hold
+	WakeQuorum                     // the proposal has reached its quorum
 	WakePromise                    // a promise or refusal arrived
-	WakeOutbid                     // somebody promised a higher ballot than ours
-	WakeSilent                     // no beat for ceil(k/2) intervals
-	WakeHandOver                   // the leader asks us to stand
-	WakeInstance                   // a frame of a higher instance was heard
-	WakeReport                     // a member tells of another view of the group that it leads below
-	WakeRounds                     // others missed too many rounds than before, or beats ended
-	WakeAway                       // the leader gave the lead up by its last beat
-	WakeNews                       // beats tell something else than before (told)
+	WakeOutbid                     // a member has promised a higher ballot than the tally's
+	WakeSilent                     // no heartbeat has arrived for ceil(k/2) intervals
+	WakeHandOver                   // the leader has asked this node to campaign
+	WakeInstance                   // a frame from a later instance arrived
+	WakeReport                     // a member reported a new view of the child group that it leads
+	WakeRounds                     // the suspected or failed members changed, or heartbeats stopped
+	WakeAway                       // the leader resigned with a final heartbeat
+	WakeNews                       // the leader, epoch, upper lease or stale members changed
 )
 
-// Outcome tells what became of a frame.
+// Outcome is the result of handling a frame.
 type Outcome struct {
-	Reply  bool // the frame was rewritten into the reply to send back
-	PassOn bool // the frame is to be sent to the slot that it names
+	Reply  bool // whether the frame was rewritten into a reply, which the caller must send
+	PassOn bool // whether the caller must forward the frame to slot Frame.To
 	Reason Reason
 	Wake   Wake
 }
 
-// Receive applies one ask to the register and, when Outcome.Reply says so, rewrites f into
-// the reply. The caller has checked the frame's form, tag, cluster and destination address.
+// Receive applies one request to the register. If it sets Outcome.Reply, it has rewritten f into the reply. The caller
+// must have checked the frame's format, authentication tag, cluster and destination address.
 func (r *Register) Receive(now Time, f *Frame) Outcome {
 	if o, ok := r.addressed(f); !ok {
 		return o
@@ -171,7 +173,8 @@ func (r *Register) takeBeat(now Time, f *Frame) Outcome {
 		return Outcome{Reply: true, Reason: ReasonOldBallot}
 	}
 	if f.Ballot == r.BeatBallot && f.Round <= r.BeatRound {
-		if f.Round == r.BeatRound && r.State != RegisterOut && (r.newByRail(f) || f.To == r.Slot) { // its echo may be lost
+		// The first reply may have been lost.
+		if f.Round == r.BeatRound && r.State != RegisterOut && (r.newByRail(f) || f.To == r.Slot) {
 			r.reply(now, f, KindEcho)
 			return Outcome{Reply: true, Reason: ReasonBeatRepeated}
 		}
@@ -196,7 +199,8 @@ func (r *Register) takeBeat(now Time, f *Frame) Outcome {
 			o.Wake |= WakeRoster
 		}
 	}
-	if r.Accepted.Ballot == f.Ballot && r.Accepted.Seq == a.Seq { // the view may have become its own anchor
+	// The view may have become its own anchor since it was accepted.
+	if r.Accepted.Ballot == f.Ballot && r.Accepted.Seq == a.Seq {
 		r.Accepted.Old = a.Old
 	}
 	r.learnDecided(f)
@@ -210,9 +214,9 @@ func (r *Register) takeBeat(now Time, f *Frame) Outcome {
 			return Outcome{Reason: ReasonOut, Wake: o.Wake | WakeRemoved}
 		}
 	}
-	before := r.told()
+	before := r.heartbeatStatus()
 	r.takeTiming(now, f)
-	if r.news(before) {
+	if r.statusChanged(before) {
 		o.Wake |= WakeNews
 	}
 	if r.Away != 0 {
@@ -222,18 +226,20 @@ func (r *Register) takeBeat(now Time, f *Frame) Outcome {
 	return o
 }
 
-// staysIn reports whether the proposed view comes right after the last decided one, and this member is in both. Then
-// its slot is still its own, whatever the roster says of others, and it votes though its daemon has yet to fetch that
-// roster. Above level 0 a slot may pass from one host to another in one step.
+// staysIn reports whether the proposed view directly follows the last decided view, and this member is in both. Its
+// slot is then still its own, whatever else the new roster changes, so it can vote before its daemon has fetched that
+// roster. This holds only at level 0, because at higher levels a slot can pass to another host in a single view.
 func (r *Register) staysIn(f *Frame) bool {
 	return r.State == RegisterMember && r.Level == 0 && f.Ask.New.Has(r.Slot) &&
 		r.Committed.Seq+1 == f.Ask.Seq && r.Committed.Ballot.Generation() == f.Ballot.Generation()
 }
 
-// learnDecided learns what the beat says is decided, as far as the accepted proposal of the same ballot tells its
-// members. Old are those of the seq before, if there is one: a view whose anchor is an earlier one skips a seq, so that
-// nobody takes the anchor for the view before. A higher generation begins with a view that follows no other, whose Old
-// are its own members: it says nothing about the seq before.
+// learnDecided advances Committed to the view that the heartbeat announces as decided. It can do so only if the
+// accepted proposal has the same ballot and reveals that view's members.
+//
+// A proposal also reveals the view with the previous sequence number, whose members are Old. This is safe because a
+// leader skips a sequence number whenever the anchor is not the previous view. The first view of a new generation is an
+// exception: it has no predecessor, and its Old contains its own members.
 func (r *Register) learnDecided(f *Frame) {
 	c, seq := &r.Committed, min(f.Ask.Committed, r.Accepted.Seq)
 	same := c.Seq == 0 || c.Ballot.Generation() == f.Ballot.Generation()
@@ -255,16 +261,17 @@ func (r *Register) takePrepare(now Time, f *Frame) Outcome {
 		o.Reason = ReasonOldBallot
 	case f.Ballot > r.Promised && r.refuses(now, f):
 		o.Reason = ReasonRefused
-	default: // asked again under the ballot already promised: say the same again
+	default: // A repeated prepare for the promised ballot gets the same promise.
 		r.Promised = f.Ballot
 	}
 	r.reply(now, f, KindPromise)
 	return o
 }
 
-// refuses keeps a group whose leader beats from being disturbed; every lease rests on it (lease rule 4). The prepare
-// of a hand-over names the ballot that hands over. It is taken only by those who follow that ballot, or took its last
-// beat and no other leader's since.
+// refuses reports whether a prepare must be refused because the last heartbeat is recent. This keeps a working leader
+// from being disturbed, and all leases depend on it (lease rule 4). A prepare for a leadership transfer is exempt if it
+// names the ballot that this register has promised, or the ballot whose final heartbeat was the last one that this
+// register received.
 func (r *Register) refuses(now Time, f *Frame) bool {
 	if f.Flags&FlagHandOver != 0 && (f.Ask.Prior == r.Promised || r.Away != 0 && f.Ask.Prior == r.BeatBallot) {
 		return false
@@ -272,10 +279,11 @@ func (r *Register) refuses(now Time, f *Frame) bool {
 	return r.BeatAt != 0 && now.Since(r.BeatAt) < r.Calm()
 }
 
-// Leader is the slot whose beats are taken; it means nothing before the first.
+// Leader returns the slot of the leader that sent the last heartbeat. The result is meaningless before the first
+// heartbeat.
 func (r *Register) Leader() uint16 { return r.BeatBallot.Slot() }
 
-// Interval is the time between rounds as the last beat gave it.
+// Interval returns the heartbeat interval, as given in the last heartbeat.
 func (r *Register) Interval() time.Duration {
 	return time.Duration(r.IntervalUS) * time.Microsecond
 }
@@ -283,12 +291,12 @@ func (r *Register) Interval() time.Duration {
 // Serves reports whether the register takes part in a group's rounds.
 func (r *Register) Serves() bool { return r.State == RegisterJoining || r.State == RegisterMember }
 
-// Holds reports whether the roster version is among those held.
+// Holds reports whether the register holds the given roster version.
 func (r *Register) Holds(roster uint64) bool {
 	return roster != 0 && slices.Contains(r.Rosters[:], roster)
 }
 
-// reply rewrites f into an answer of the given kind that tells the register's state.
+// reply rewrites f into a reply of the given kind that reports the register's state.
 func (r *Register) reply(now Time, f *Frame, kind Kind) {
 	f.Kind = kind
 	if f.Flags &= FlagRelay; f.Flags == 0 {
@@ -320,7 +328,7 @@ func (r *Register) health() uint16 {
 	return h
 }
 
-// AgentAgeMS is how long ago the daemon stamped the register, or NoAgent.
+// AgentAgeMS returns the age of the daemon's last stamp in milliseconds, or NoAgent if there is none.
 func (r *Register) AgentAgeMS(now Time) uint32 {
 	if r.AgentAt == 0 {
 		return NoAgent
@@ -329,19 +337,19 @@ func (r *Register) AgentAgeMS(now Time) uint32 {
 	return uint32(min(max(age, 0), time.Duration(NoAgent-1)))
 }
 
-// DaemonHealth is what a daemon writes beside its sign of life: how it fares, as its answers tell, and for how long at
-// most it sleeps before it gives the next one.
-func DaemonHealth(health uint16, nap time.Duration) uint32 {
-	return uint32(health) | uint32(min(nap/time.Millisecond, 1<<16-1))<<16
+// DaemonHealth packs the value of Register.Health. The low 16 bits are the health flags for replies. The high 16 bits
+// are the longest time, in milliseconds, for which the daemon may sleep before its next stamp.
+func DaemonHealth(health uint16, maxSleep time.Duration) uint32 {
+	return uint32(health) | uint32(min(maxSleep/time.Millisecond, 1<<16-1))<<16
 }
 
-// silentMS is for how long the daemon has been silent that should be awake.
+// silentMS returns the number of milliseconds by which the daemon has overslept its announced maximum sleep.
 func (r *Register) silentMS(now Time) uint32 {
-	nap := r.Health >> 16
-	return max(r.AgentAgeMS(now), nap) - nap
+	maxSleep := r.Health >> 16
+	return max(r.AgentAgeMS(now), maxSleep) - maxSleep
 }
 
-// WireVersion is the version of the frame format that this code speaks.
+// WireVersion is the version of the frame format that this code uses.
 const WireVersion = 1
 
 func clampUS(d time.Duration) uint32 {

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// member is a register in slot 1 of a group of slots 0, 1 and 2, with view 5 decided.
+// member returns the register of slot 1 in a group of slots 0, 1 and 2 that has decided view 5.
 func member() *Register {
 	b := NewBallot(1, 1, 0)
 	return &Register{
@@ -18,8 +18,8 @@ func member() *Register {
 	}
 }
 
-// ask is a frame to that register from slot 0, a beat on the decided view unless changed.
-func ask(kind Kind, ballot Ballot, round uint64) *Frame {
+// request returns a frame from slot 0 to that register, which proposes the already decided view.
+func request(kind Kind, ballot Ballot, round uint64) *Frame {
 	return &Frame{
 		Kind: kind, Cluster: 5, Instance: 2, Group: 3, To: 1, Ballot: ballot, Round: round,
 		Ask: Ask{
@@ -29,12 +29,12 @@ func ask(kind Kind, ballot Ballot, round uint64) *Frame {
 	}
 }
 
-func TestRegisterAddressed(t *testing.T) {
+func TestRegisterIgnoresMisaddressedFrames(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		spoil func(r *Register, f *Frame)
-		want  Reason
-		wake  Wake
+		name   string
+		modify func(r *Register, f *Frame)
+		want   Reason
+		wake   Wake
 	}{
 		{"vacant", func(r *Register, f *Frame) { *r = Register{} }, ReasonNotMember, 0},
 		{"frozen", func(r *Register, f *Frame) { r.State = RegisterFrozen }, ReasonFrozen, 0},
@@ -44,30 +44,30 @@ func TestRegisterAddressed(t *testing.T) {
 		{"another level", func(r *Register, f *Frame) { f.Level++ }, ReasonNotMember, 0},
 		{"another group", func(r *Register, f *Frame) { f.Group++ }, ReasonNotMember, 0},
 		{"another slot", func(r *Register, f *Frame) { f.To = 2 }, ReasonBadSlot, 0},
-		{"an answer", func(r *Register, f *Frame) { f.Kind = KindEcho }, ReasonBadKind, 0},
+		{"a reply", func(r *Register, f *Frame) { f.Kind = KindEcho }, ReasonBadKind, 0},
 		{"an unknown kind", func(r *Register, f *Frame) { f.Kind = 99 }, ReasonBadKind, 0},
 	} {
-		r, f := member(), ask(KindBeat, NewBallot(1, 1, 0), 1)
-		c.spoil(r, f)
+		r, f := member(), request(KindBeat, NewBallot(1, 1, 0), 1)
+		c.modify(r, f)
 		before, sent := *r, *f
 		o := r.Receive(100, f)
 		if o.Reply || o.Reason != c.want || o.Wake != c.wake {
 			t.Errorf("%s: %v reply %v wake %b", c.name, o.Reason, o.Reply, o.Wake)
 		}
 		if *r != before || *f != sent {
-			t.Errorf("%s: changed the register or the frame", c.name)
+			t.Errorf("%s: Receive modified the register or the frame", c.name)
 		}
 	}
-	r, f := member(), ask(KindBeat, NewBallot(1, 1, 0), 1)
+	r, f := member(), request(KindBeat, NewBallot(1, 1, 0), 1)
 	f.To = ToAll
 	if o := r.Receive(100, f); o.Reason != ReasonBeatTaken {
 		t.Errorf("to all: %v", o.Reason)
 	}
 }
 
-// TestRegisterForward: whatever arrives in whatever order, promises, votes and knowledge only
-// grow; an answer tells what the register holds, and what does not count changes nothing.
-func TestRegisterForward(t *testing.T) {
+// TestRegisterNeverMovesBackward feeds a register random frames. Its promise, accepted proposal and committed view must
+// only advance, every reply must match its state, and only heartbeats may change more than the promise.
+func TestRegisterNeverMovesBackward(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := member()
 		now := Time(1_000_000)
@@ -77,7 +77,7 @@ func TestRegisterForward(t *testing.T) {
 		for range rapid.IntRange(1, 60).Draw(t, "frames") {
 			now += Time(rapid.Uint64Range(0, 4_000_000).Draw(t, "pause"))
 			kind := rapid.SampledFrom([]Kind{KindBeat, KindBeat, KindBeat, KindPrepare, KindProbe, KindHandOver}).Draw(t, "kind")
-			f := ask(kind, NewBallot(1, rapid.Uint32Range(0, 4).Draw(t, "term"), rapid.Uint16Range(0, 2).Draw(t, "leader")), rapid.Uint64Range(1, 8).Draw(t, "round"))
+			f := request(kind, NewBallot(1, rapid.Uint32Range(0, 4).Draw(t, "term"), rapid.Uint16Range(0, 2).Draw(t, "leader")), rapid.Uint64Range(1, 8).Draw(t, "round"))
 			f.Ask.Seq = rapid.Uint64Range(3, 9).Draw(t, "seq")
 			f.Ask.Committed = rapid.Uint64Range(2, 9).Draw(t, "committed")
 			f.Ask.Roster = rapid.SampledFrom([]uint64{9, 9, 9, 8}).Draw(t, "roster")
@@ -86,62 +86,62 @@ func TestRegisterForward(t *testing.T) {
 			if rapid.Bool().Draw(t, "hand-over") && kind == KindPrepare {
 				f.Flags, f.Ask.Prior = FlagHandOver, r.Promised
 			}
-			was, sent := *r, *f
+			before, sent := *r, *f
 			o := r.Receive(now, f)
 
-			a, b := &was.Accepted, &r.Accepted
-			if r.Promised < was.Promised || b.Less(a.Ballot, a.Seq) || r.Committed.Seq < was.Committed.Seq {
-				t.Fatalf("%+v took it back\nfrom %+v\n  to %+v", sent, was, *r)
+			a, b := &before.Accepted, &r.Accepted
+			if r.Promised < before.Promised || b.Less(a.Ballot, a.Seq) || r.Committed.Seq < before.Committed.Seq {
+				t.Fatalf("%+v moved the register backward\nfrom %+v\n  to %+v", sent, before, *r)
 			}
-			if r.Committed.Seq == was.Committed.Seq && r.Committed != was.Committed {
-				t.Fatalf("decision %d became another: %+v, was %+v", r.Committed.Seq, r.Committed, was.Committed)
+			if r.Committed.Seq == before.Committed.Seq && r.Committed != before.Committed {
+				t.Fatalf("decision %d changed to %+v, was %+v", r.Committed.Seq, r.Committed, before.Committed)
 			}
-			if b.Ballot > r.Promised || r.Committed.Seq > b.Seq && r.Committed.Seq != was.Committed.Seq {
-				t.Fatalf("holds what it never promised: %+v", *r)
+			if b.Ballot > r.Promised || r.Committed.Seq > b.Seq && r.Committed.Seq != before.Committed.Seq {
+				t.Fatalf("the register accepted beyond its promise, or committed beyond its proposal: %+v", *r)
 			}
-			if was.State == RegisterOut && r.State != RegisterOut {
-				t.Fatal("a register that was out came back")
+			if before.State == RegisterOut && r.State != RegisterOut {
+				t.Fatal("a removed register became active again")
 			}
 			if (r.State == RegisterOut) && r.Valid(now) {
-				t.Fatal("out, and still valid")
+				t.Fatal("a removed register is still valid")
 			}
-			learnt := was // what the beat says is decided comes first
-			learnt.learnDecided(&sent)
+			learned := before // The register applies the heartbeat's decision before it votes.
+			learned.learnDecided(&sent)
 			same := *b
 			if same.Old = a.Old; o.Reason == ReasonBeatTaken && b.Old != sent.Ask.Old && b.Seq == sent.Ask.Seq && b.Ballot == sent.Ballot {
-				t.Fatalf("holds %v for the anchor of a view, and the beat says %v", b.Old, sent.Ask.Old)
+				t.Fatalf("the register's anchor is %v, but the heartbeat's is %v", b.Old, sent.Ask.Old)
 			}
-			if same != *a && (kind != KindBeat || !was.Holds(sent.Ask.Roster) && !learnt.staysIn(&sent)) {
-				t.Fatalf("accepted by %v with roster %d", kind, sent.Ask.Roster)
+			if same != *a && (kind != KindBeat || !before.Holds(sent.Ask.Roster) && !learned.staysIn(&sent)) {
+				t.Fatalf("a frame of kind %v with roster %d changed the accepted proposal", kind, sent.Ask.Roster)
 			}
 			if kind != KindBeat {
-				was.Promised = r.Promised
-				if was != *r {
-					t.Fatalf("kind %d changed more than a promise:\n%+v\n%+v", kind, was, *r)
+				before.Promised = r.Promised
+				if before != *r {
+					t.Fatalf("kind %d changed more than a promise:\n%+v\n%+v", kind, before, *r)
 				}
 			}
 			if !o.Reply {
 				if *f != sent {
-					t.Fatal("rewrote a frame that it does not answer")
+					t.Fatal("Receive modified a frame without replying")
 				}
 				continue
 			}
 			y := &f.Reply
 			if f.To != sent.From || f.From != r.Slot || f.Ballot != sent.Ballot || f.Round != sent.Round || f.Sent != sent.Sent || f.Ask != (Ask{}) {
-				t.Fatalf("answers %+v with %+v", sent, *f)
+				t.Fatalf("the reply to %+v is %+v", sent, *f)
 			}
 			if y.Promised != r.Promised || y.Accepted != r.Accepted || y.Committed != r.Committed.Seq || y.Incarnation != r.Incarnation || y.Roster != r.Rosters[0] {
-				t.Fatalf("says %+v, holds %+v", *y, *r)
+				t.Fatalf("the reply %+v does not match the register %+v", *y, *r)
 			}
 			if o.Reason == ReasonPromised && y.Promised != sent.Ballot {
-				t.Fatalf("promised %v, says %v", sent.Ballot, y.Promised)
+				t.Fatalf("promised %v, but the reply contains %v", sent.Ballot, y.Promised)
 			}
 		}
 	})
 }
 
-// TestRegisterBeat goes through rules 2 to 4 one by one.
-func TestRegisterBeat(t *testing.T) {
+// TestRegisterHandlesHeartbeats covers each way in which a register can react to a heartbeat.
+func TestRegisterHandlesHeartbeats(t *testing.T) {
 	first, second := NewBallot(1, 1, 0), NewBallot(1, 2, 2)
 	unchanged := func(r *Register) bool { return r.Accepted.Seq == 5 && r.Committed.Seq == 5 }
 	for _, c := range []struct {
@@ -155,70 +155,70 @@ func TestRegisterBeat(t *testing.T) {
 		{"the next view is accepted, not committed", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.New = 6, Of(0, 1) },
 			ReasonBeatTaken, 0, func(r *Register) bool { return r.Accepted.Seq == 6 && r.Committed.Seq == 5 }},
-		{"it is committed when the leader says so", nil,
+		{"the view is committed when the leader announces it", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Committed, f.Ask.New = 6, 6, Of(0, 1) },
 			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 6 && r.Committed.Members == Of(0, 1) }},
-		{"a roster that is not held, of the next view with this member in it", nil,
+		{"unknown roster, next view includes this member: vote", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.Committed = 6, 8, 6 },
 			ReasonBeatTaken, WakeRoster | WakeCommitted, func(r *Register) bool { return r.Accepted.Seq == 6 && r.Committed.Seq == 6 }},
-		{"a roster that is not held, of a view without this member: no vote", nil,
+		{"unknown roster, view excludes this member: no vote", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.New = 6, 8, Of(0, 2) }, ReasonRosterMissing, WakeRoster, unchanged},
-		{"a roster that is not held, of a later view: its slot may be another's by then", nil,
+		{"unknown roster, later view in which the slot may be reassigned: no vote", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.Committed = 7, 8, 6 }, ReasonRosterMissing, WakeRoster, unchanged},
-		{"a roster that is not held, of another generation", nil,
+		{"unknown roster in another generation: no vote", nil,
 			func(f *Frame) { f.Ballot, f.Ask.Seq, f.Ask.Roster = NewBallot(2, 1, 0), 6, 8 }, ReasonRosterMissing, WakeRoster, unchanged},
-		{"a roster that is not held, above level 0", func(r *Register) { r.Level = 1 },
+		{"unknown roster above level 0: no vote", func(r *Register) { r.Level = 1 },
 			func(f *Frame) { f.Level, f.Ask.Seq, f.Ask.Roster = 1, 6, 8 }, ReasonRosterMissing, WakeRoster, unchanged},
-		{"the members before the proposal are committed with it", func(r *Register) { r.Committed.Seq = 4 },
+		{"the previous view is committed from the proposal's old members", func(r *Register) { r.Committed.Seq = 4 },
 			func(f *Frame) { f.Ask.Seq, f.Ask.Committed, f.Ask.Old, f.Ask.New = 6, 5, Of(0, 1, 2), Of(0, 1) },
 			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 5 && r.Committed.Members == Of(0, 1, 2) }},
-		{"no further than what was accepted", func(r *Register) { r.Committed.Seq = 4 },
+		{"the commit does not advance beyond the accepted proposal", func(r *Register) { r.Committed.Seq = 4 },
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.Committed = 7, 8, 6 },
 			ReasonRosterMissing, WakeRoster | WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 5 }},
-		{"what another ballot accepted is not committed by this one's word", nil,
+		{"a new ballot does not commit a proposal of the old ballot", nil,
 			func(f *Frame) { f.Ballot, f.Ask.Seq, f.Ask.Roster, f.Ask.Committed = second, 7, 8, 6 },
 			ReasonRosterMissing, WakeRoster, func(r *Register) bool {
 				return r.Promised == second && r.Accepted.Ballot == first && r.Committed.Seq == 5
 			}},
-		{"a new leader proposes the same again", nil,
+		{"a new leader proposes the same view again", nil,
 			func(f *Frame) { f.Ballot = second },
 			ReasonBeatTaken, 0, func(r *Register) bool {
 				return r.Promised == second && r.Accepted.Ballot == second && r.BeatBallot == second
 			}},
-		{"a deposed leader is told, and nothing taken", func(r *Register) { r.Promised = second },
+		{"a deposed leader gets a reply but no vote", func(r *Register) { r.Promised = second },
 			func(f *Frame) { f.Ask.Seq = 6 },
 			ReasonOldBallot, 0, func(r *Register) bool { return r.Accepted.Seq == 5 && r.BeatAt == 0 }},
-		{"a round again", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
+		{"a duplicate round", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
 			func(f *Frame) { f.To, f.Ask.Seq = ToAll, 6 },
 			ReasonOldRound, 0, func(r *Register) bool { return r.Accepted.Seq == 5 }},
-		{"a round again by another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
+		{"the same round on another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
 			func(f *Frame) { f.To, f.Ask.Seq, f.Rail = ToAll, 6, 1 },
 			ReasonBeatRepeated, 0, func(r *Register) bool { return r.Accepted.Seq == 5 && r.BeatAt == 0 && r.BeatRails[1] == 3 }},
-		{"a round again by another rail, once more", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[1] = first, 3, 3 },
+		{"a duplicate round on another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[1] = first, 3, 3 },
 			func(f *Frame) { f.To, f.Rail = ToAll, 1 },
 			ReasonOldRound, 0, func(r *Register) bool { return r.BeatAt == 0 }},
-		{"an older round by another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 4, 4 },
+		{"an older round on another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 4, 4 },
 			func(f *Frame) { f.To, f.Rail = ToAll, 1 },
 			ReasonOldRound, 0, func(r *Register) bool { return r.BeatRails[1] == 0 }},
-		{"a round again, for this slot alone", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
+		{"a retry of the same round for this slot", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
 			nil, ReasonBeatRepeated, 0, func(r *Register) bool { return r.BeatAt == 0 && r.Echoed == [2]Echoed{} }},
-		{"an older round, for this slot alone", func(r *Register) { r.BeatBallot, r.BeatRound = first, 4 },
+		{"a retry of an older round for this slot", func(r *Register) { r.BeatBallot, r.BeatRound = first, 4 },
 			nil, ReasonOldRound, 0, func(r *Register) bool { return r.BeatAt == 0 }},
 		{"removed", func(r *Register) { r.LeaseUntil = MaxTime },
 			func(f *Frame) { f.Ask.Seq, f.Ask.Committed, f.Ask.New = 6, 6, Of(0, 2) },
 			ReasonOut, WakeCommitted | WakeRemoved, func(r *Register) bool { return r.State == RegisterOut && r.LeaseUntil == 0 }},
-		{"removed long since", func(r *Register) { r.State = RegisterOut },
+		{"removed earlier", func(r *Register) { r.State = RegisterOut },
 			func(f *Frame) { f.Ask.Seq = 7 },
 			ReasonOut, 0, func(r *Register) bool { return r.Accepted.Seq == 5 }},
 		{"a joiner becomes a member", func(r *Register) {
 			r.State, r.Committed = RegisterJoining, Commit{Ballot: NewBallot(1, 1, 0), Seq: 4, Members: Of(0, 2)}
 		},
 			nil, ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterMember }},
-		{"a joiner stays one while the decided view is without it", func(r *Register) { r.State, r.Accepted, r.Committed = RegisterJoining, Proposal{}, Commit{} },
+		{"a joiner keeps waiting while the decided view excludes it", func(r *Register) { r.State, r.Accepted, r.Committed = RegisterJoining, Proposal{}, Commit{} },
 			func(f *Frame) { f.Ask.Old, f.Ask.Seq, f.Ask.Committed = Of(0, 2), 6, 5 },
 			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterJoining }},
 	} {
-		r, f := member(), ask(KindBeat, first, 3)
+		r, f := member(), request(KindBeat, first, 3)
 		if c.before != nil {
 			c.before(r)
 		}
@@ -232,28 +232,29 @@ func TestRegisterBeat(t *testing.T) {
 	}
 }
 
-// TestRegisterPrepare is rule 5, on which every lease rests.
-func TestRegisterPrepare(t *testing.T) {
+// TestRegisterRefusesPrepareDuringHoldOff checks lease rule 4, on which all leases depend, and its exception for
+// leadership transfers.
+func TestRegisterRefusesPrepareDuringHoldOff(t *testing.T) {
 	const ms = Time(time.Millisecond)
 	first, second := NewBallot(1, 1, 0), NewBallot(1, 2, 2)
 	for _, c := range []struct {
 		name   string
 		ballot Ballot
-		after  Time // since the last beat
+		after  Time // the time since the last heartbeat
 		prior  Ballot
 		want   Reason
 	}{
-		{"while beats are fresh", second, 3 * ms, 0, ReasonRefused},
-		{"at the last moment of the calm", second, 6*ms - 1, 0, ReasonRefused},
-		{"after the calm", second, 6 * ms, 0, ReasonPromised},
-		{"for a hand-over by the leader itself", second, 1, first, ReasonPromised},
-		{"for a hand-over by somebody before", second, 1, NewBallot(1, 0, 0), ReasonRefused},
+		{"shortly after a heartbeat", second, 3 * ms, 0, ReasonRefused},
+		{"at the last moment of the hold-off", second, 6*ms - 1, 0, ReasonRefused},
+		{"after the hold-off", second, 6 * ms, 0, ReasonPromised},
+		{"transfer by the current leader", second, 1, first, ReasonPromised},
+		{"transfer by a former leader", second, 1, NewBallot(1, 0, 0), ReasonRefused},
 		{"an older ballot", NewBallot(1, 0, 5), 60 * ms, 0, ReasonOldBallot},
 		{"the ballot already promised", first, 1, 0, ReasonPromised},
 	} {
 		r := member()
 		r.BeatAt = 100 * ms
-		f := ask(KindPrepare, c.ballot, 1)
+		f := request(KindPrepare, c.ballot, 1)
 		if c.prior != 0 {
 			f.Flags, f.Ask.Prior = FlagHandOver, c.prior
 		}
@@ -263,26 +264,26 @@ func TestRegisterPrepare(t *testing.T) {
 			t.Errorf("%s: %v", c.name, o.Reason)
 		}
 		if promised := f.Reply.Promised == c.ballot; promised != (c.want == ReasonPromised) {
-			t.Errorf("%s: answers with promise %v", c.name, f.Reply.Promised)
+			t.Errorf("%s: the reply promises %v", c.name, f.Reply.Promised)
 		}
 		if r.Accepted != accepted {
-			t.Errorf("%s: a prepare changed what was accepted", c.name)
+			t.Errorf("%s: a prepare changed the accepted proposal", c.name)
 		}
 	}
-	r := member() // no beat ever: nobody to protect
-	if o := r.Receive(1, ask(KindPrepare, second, 1)); o.Reason != ReasonPromised {
-		t.Errorf("before the first beat: %v", o.Reason)
+	r := member() // Without any heartbeat, there is no lease to protect.
+	if o := r.Receive(1, request(KindPrepare, second, 1)); o.Reason != ReasonPromised {
+		t.Errorf("before the first heartbeat: %v", o.Reason)
 	}
 	r = member()
-	r.State = RegisterOut // its memory still counts
-	if f := ask(KindPrepare, second, 1); r.Receive(1, f).Reason != ReasonPromised || f.Reply.Accepted.Seq != 5 {
-		t.Error("a register that is out kept what it accepted for itself")
+	r.State = RegisterOut // A removed register must still report its earlier votes.
+	if f := request(KindPrepare, second, 1); r.Receive(1, f).Reason != ReasonPromised || f.Reply.Accepted.Seq != 5 {
+		t.Error("a removed register did not report its accepted proposal")
 	}
 }
 
-// TestLease is lease rule 1: a lease runs from the sending of the echo that the leader
-// had, never from the beat that tells of it.
-func TestLease(t *testing.T) {
+// TestLeaseStartsAtAcknowledgedReply checks lease rule 1. A lease is measured from the sending of the reply that the
+// leader acknowledges, and never from the arrival of the acknowledgment.
+func TestLeaseStartsAtAcknowledgedReply(t *testing.T) {
 	const ms = Time(time.Millisecond)
 	const length = 3500 * Time(time.Microsecond)
 	b := NewBallot(1, 1, 0)
@@ -297,19 +298,19 @@ func TestLease(t *testing.T) {
 		beats []beat
 		want  Time
 	}{
-		{"nothing was heard", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}}, 0},
-		{"the last echo", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}}, 10*ms + length},
-		{"a late beat extends from the echo", []beat{{10 * ms, b, 1, false, false}, {13 * ms, b, 2, true, false}}, 10*ms + length},
-		{"the echo before it", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
+		{"no reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}}, 0},
+		{"last reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}}, 10*ms + length},
+		{"delayed heartbeat", []beat{{10 * ms, b, 1, false, false}, {13 * ms, b, 2, true, false}}, 10*ms + length},
+		{"second to last reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
 		{"both", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, true, true}}, 11*ms + length},
-		{"a round that it never answered", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, false}}, 0},
-		{"one missed beat, the echo before it heard", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, true}}, 10*ms + length},
-		{"an echo to another leader", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b + 1, 2, true, true}}, 0},
-		{"never shorter", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
+		{"acknowledgment of an unanswered round", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, false}}, 0},
+		{"one missed heartbeat, earlier reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, true}}, 10*ms + length},
+		{"reply sent to another leader", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b + 1, 2, true, true}}, 0},
+		{"the lease is never shortened", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
 	} {
 		r := member()
 		for _, x := range c.beats {
-			f := ask(KindBeat, x.ballot, x.round)
+			f := request(KindBeat, x.ballot, x.round)
 			if x.h1 {
 				f.Ask.Heard1 = Of(1)
 			}
@@ -324,22 +325,22 @@ func TestLease(t *testing.T) {
 			t.Errorf("%s: until %d, want %d", c.name, r.LeaseUntil, c.want)
 		}
 		if c.want != 0 && (!r.Valid(c.want-1) || r.Valid(c.want)) {
-			t.Errorf("%s: valid before its end %v, at it %v", c.name, r.Valid(c.want-1), r.Valid(c.want))
+			t.Errorf("%s: valid just before expiry = %v, at expiry = %v", c.name, r.Valid(c.want-1), r.Valid(c.want))
 		}
 	}
 	r := member()
-	r.LeaseUntil = 90 * ms // from a leader with longer leases
-	r.Receive(10*ms, ask(KindBeat, b, 1))
-	f := ask(KindBeat, b, 2)
+	r.LeaseUntil = 90 * ms // This lease came from a leader that grants longer ones.
+	r.Receive(10*ms, request(KindBeat, b, 1))
+	f := request(KindBeat, b, 2)
 	f.Ask.Heard1 = Of(1)
 	if r.Receive(11*ms, f); r.LeaseUntil != 90*ms {
 		t.Errorf("a lease until %d was shortened to %d", 90*ms, r.LeaseUntil)
 	}
 	r = member()
-	r.State = RegisterJoining // no member yet, no lease
+	r.State = RegisterJoining // A node that is not a member yet gets no lease.
 	r.Committed = Commit{Ballot: b, Seq: 6, Members: Of(0, 2)}
 	for round := uint64(1); round < 4; round++ {
-		f := ask(KindBeat, b, round)
+		f := request(KindBeat, b, round)
 		f.Ask.Heard1, f.Ask.Heard2, f.Ask.Committed = Of(1), Of(1), 0
 		r.Receive(Time(round)*ms, f)
 	}
@@ -348,21 +349,21 @@ func TestLease(t *testing.T) {
 	}
 }
 
-// TestUpperLease: the lease of the level above bounds the own one as long as beats name it,
-// and counts from the echo that the beat says it heard, however long the beat was on its way.
-func TestUpperLease(t *testing.T) {
+// TestUpperLeaseLimitsValidity checks that the upper lease limits the view's validity whenever heartbeats carry one,
+// and that it is measured from the acknowledged reply however long the heartbeat was delayed.
+func TestUpperLeaseLimitsValidity(t *testing.T) {
 	const ms = Time(1_000_000)
 	b := NewBallot(1, 1, 0)
 	r := member()
 	r.LeaseUntil = MaxTime
 	beat := func(at Time, round uint64, upper uint32, heard1, heard2 Bitmap) {
-		f := ask(KindBeat, b, round)
+		f := request(KindBeat, b, round)
 		f.Ask.UpperUS, f.Ask.Heard1, f.Ask.Heard2 = upper, heard1, heard2
 		r.Receive(at, f)
 	}
 	beat(1*ms, 1, 9000, Bitmap{}, Bitmap{})
 	if r.Valid(1 * ms) {
-		t.Errorf("nothing was heard, and the upper lease ends at %d", r.UpperUntil)
+		t.Errorf("no reply was acknowledged, but the upper lease ends at %d", r.UpperUntil)
 	}
 	beat(8*ms, 2, 9000, Of(1), Bitmap{})
 	if !r.Valid(10*ms-1) || r.Valid(10*ms) {
@@ -370,97 +371,97 @@ func TestUpperLease(t *testing.T) {
 	}
 	beat(9*ms, 3, 9500, Bitmap{}, Of(1))
 	if r.UpperUntil != 10*ms+ms/2 {
-		t.Errorf("by the round before, the upper lease ends at %d", r.UpperUntil)
+		t.Errorf("with the earlier reply acknowledged, the upper lease ends at %d", r.UpperUntil)
 	}
 	beat(9*ms, 4, 0, Of(1), Bitmap{})
 	if r.Valid(9 * ms) {
-		t.Errorf("its leader has no lease above, and its own ends at %d", r.UpperUntil)
+		t.Errorf("the leader has no upper lease, but the member's ends at %d", r.UpperUntil)
 	}
 	beat(10*ms, 5, NoUpper, Bitmap{}, Bitmap{})
 	if r.UpperUntil != MaxTime {
-		t.Errorf("nothing above, and it ends at %d", r.UpperUntil)
+		t.Errorf("without a level above, the upper lease ends at %d", r.UpperUntil)
 	}
 }
 
-// TestEarlierEpoch: a leader that knows of no epoch, or of an earlier one, neither takes back what was told with the
-// lease from above that still runs, nor extends that; once it has ended, what the leader tells counts.
-func TestEarlierEpoch(t *testing.T) {
+// TestEarlierEpochIgnoredDuringUpperLease checks that a leader with an earlier or unknown epoch changes neither the
+// register's epoch nor its upper lease until that lease has expired.
+func TestEarlierEpochIgnoredDuringUpperLease(t *testing.T) {
 	const ms = Time(1_000_000)
 	r := member()
 	r.LeaseUntil = MaxTime
 	beat := func(at Time, ballot Ballot, round, epoch uint64, upper uint32) {
-		f := ask(KindBeat, ballot, round)
+		f := request(KindBeat, ballot, round)
 		f.Ask.Epoch, f.Ask.UpperUS, f.Ask.Heard1 = epoch, upper, Of(1)
 		r.Receive(at, f)
 	}
 	first, next := NewBallot(1, 1, 0), NewBallot(1, 2, 2)
 	beat(1*ms, first, 1, 12, 9000)
-	beat(2*ms, first, 2, 12, 9000) // until 10 ms
+	beat(2*ms, first, 2, 12, 9000) // The upper lease now ends at 10 ms.
 	beat(3*ms, next, 3, 0, 0)
 	beat(4*ms, next, 4, 0, 0)
 	beat(5*ms, next, 5, 11, 9000)
 	if r.Epoch != 12 || r.UpperUntil != 10*ms {
-		t.Errorf("epoch %d, and the upper lease ends at %d", r.Epoch, r.UpperUntil)
+		t.Errorf("during the lease: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
 	beat(11*ms, next, 6, 11, 9000)
 	if r.Epoch != 11 || r.UpperUntil != 14*ms {
-		t.Errorf("after its end, epoch %d, and the upper lease ends at %d", r.Epoch, r.UpperUntil)
+		t.Errorf("after the lease: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
 	beat(12*ms, next, 7, 10, NoUpper)
 	if r.Epoch != 10 || r.UpperUntil != MaxTime {
-		t.Errorf("nothing above: epoch %d, and the upper lease ends at %d", r.Epoch, r.UpperUntil)
+		t.Errorf("without a level above: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
 }
 
-// TestGenerationBegins: the first view of a higher generation follows no other. Its number may
-// be lower than that of what was decided before, and of the number before its own it tells nothing.
-func TestGenerationBegins(t *testing.T) {
-	decree := NewBallot(2, 1, 0)
+// TestNewGenerationHasNoPreviousView checks the first view of a new generation. Its sequence number may be lower than
+// the last decided one, and it reveals nothing about the preceding number.
+func TestNewGenerationHasNoPreviousView(t *testing.T) {
+	reformed := NewBallot(2, 1, 0)
 	beat := func(round, seq, committed uint64) *Frame {
-		f := ask(KindBeat, decree, round)
+		f := request(KindBeat, reformed, round)
 		f.Ask.Seq, f.Ask.Committed, f.Ask.New, f.Ask.Old = seq, committed, Of(0, 1), Of(0, 1)
 		return f
 	}
 	r := member()
 	r.Receive(1, beat(1, 7, 6))
-	if r.Committed.Seq != 5 || r.Accepted.Ballot != decree || r.Promised != decree {
-		t.Errorf("a proposal alone: %+v", r)
+	if r.Committed.Seq != 5 || r.Accepted.Ballot != reformed || r.Promised != reformed {
+		t.Errorf("after the proposal alone: %+v", r)
 	}
-	if r.Receive(2, beat(2, 7, 7)); r.Committed.Seq != 7 || r.Committed.Ballot != decree || r.Committed.Members != Of(0, 1) {
+	if r.Receive(2, beat(2, 7, 7)); r.Committed.Seq != 7 || r.Committed.Ballot != reformed || r.Committed.Members != Of(0, 1) {
 		t.Errorf("decided: %+v", r.Committed)
 	}
 	r = member()
 	if o := r.Receive(3, beat(1, 3, 3)); r.Committed.Seq != 3 || o.Wake&WakeCommitted == 0 {
-		t.Errorf("a lower number of a higher generation: %+v", r.Committed)
+		t.Errorf("with a lower number in a higher generation: %+v", r.Committed)
 	}
 	r = member()
 	r.Slot = 2
 	f := beat(1, 7, 7)
 	f.To = 2
 	if o := r.Receive(3, f); r.State != RegisterOut || o.Wake&WakeRemoved == 0 {
-		t.Errorf("formed anew without it, it is %d", r.State)
+		t.Errorf("the group was re-formed without the member, but its state is %d", r.State)
 	}
 }
 
-// TestReport: what a leader's echo upward tells is what its daemon said last, and who hears it
-// wakes its daemon when it changed.
-func TestReport(t *testing.T) {
+// TestReportWakesParentOnChange checks that a group leader's replies carry its daemon's latest report, and that the
+// parent's tally wakes its daemon only when the report changes.
+func TestReportWakesParentOnChange(t *testing.T) {
 	r, tally := member(), new(Tally)
 	r.Level, r.Slot = 1, 3
 	tally.Members[3].Expected = r.Incarnation
 	b := r.Promised
 	tally.apply(&Command{Kind: CommandAsk, Ballot: b, Seq: 5})
 	echo := func(round uint64) Wake {
-		f := ask(KindBeat, b, round)
+		f := request(KindBeat, b, round)
 		f.Level, f.To = 1, 3
 		if !r.Receive(Time(round), f).Reply {
-			t.Fatal("not answered")
+			t.Fatal("the heartbeat was not answered")
 		}
 		tally.Round = round
 		return tally.Receive(Time(round), f).Wake & WakeReport
 	}
 	if echo(1) != 0 {
-		t.Error("woke for no report")
+		t.Error("the daemon was woken without a report")
 	}
 	report := Report{Seq: 9, Digest: 0xd, Members: Of(1, 2), Generation: 3, Group: 7}
 	r.Apply(&Command{Kind: CommandReport, Below: report})
@@ -468,11 +469,11 @@ func TestReport(t *testing.T) {
 		t.Errorf("a new report: %+v", tally.Members[3].Below)
 	}
 	if echo(3) != 0 {
-		t.Error("woke for a report that is known")
+		t.Error("the daemon was woken for an unchanged report")
 	}
 	r.Apply(&Command{Kind: CommandVacate, Incarnation: 5})
 	if r.Below != (Report{}) {
-		t.Error("who leaves goes on reporting")
+		t.Error("a vacated register still has a report")
 	}
 }
 
@@ -480,7 +481,7 @@ func TestProbeChangesNothing(t *testing.T) {
 	r := member()
 	r.AgentAt = 5_000_000
 	before := *r
-	f := ask(KindProbe, NewBallot(1, 9, 2), 7)
+	f := request(KindProbe, NewBallot(1, 9, 2), 7)
 	if o := r.Receive(12_000_000, f); !o.Reply || o.Reason != ReasonProbeAnswered || f.Kind != KindAnswer {
 		t.Fatalf("%v, kind %d", o.Reason, f.Kind)
 	}
@@ -489,27 +490,27 @@ func TestProbeChangesNothing(t *testing.T) {
 	}
 	before.Health = DaemonHealth(9, 7*time.Millisecond)
 	if before.silentMS(12_000_000) != 0 || before.silentMS(13_000_000) != 1 || before.health()&0xff != 9 {
-		t.Errorf("a daemon that sleeps for 7 ms is silent after 7 for %d, after 8 for %d", before.silentMS(12_000_000), before.silentMS(13_000_000))
+		t.Errorf("with a maximum sleep of 7 ms, the daemon is overdue by %d ms after 7 ms and by %d ms after 8 ms", before.silentMS(12_000_000), before.silentMS(13_000_000))
 	}
 	if f.Reply.AgentAgeMS != 7 || before.AgentAgeMS(4_000_000) != 0 || (&Register{}).AgentAgeMS(9) != NoAgent {
 		t.Errorf("daemon ages %d, %d, %d", f.Reply.AgentAgeMS, before.AgentAgeMS(4_000_000), (&Register{}).AgentAgeMS(9))
 	}
 }
 
-func TestHandOver(t *testing.T) {
+func TestOnlyCurrentLeaderCanTransferLeadership(t *testing.T) {
 	b := NewBallot(1, 1, 0)
 	for _, c := range []struct {
-		name  string
-		spoil func(r *Register, f *Frame)
-		wake  Wake
+		name   string
+		modify func(r *Register, f *Frame)
+		wake   Wake
 	}{
-		{"by the leader", func(*Register, *Frame) {}, WakeHandOver},
-		{"by a leader of before", func(r *Register, _ *Frame) { r.Promised = NewBallot(1, 2, 2) }, 0},
-		{"by somebody else", func(_ *Register, f *Frame) { f.From = 2 }, 0},
-		{"to one that is no member", func(r *Register, _ *Frame) { r.State = RegisterJoining }, 0},
+		{"from the leader", func(*Register, *Frame) {}, WakeHandOver},
+		{"from a former leader", func(r *Register, _ *Frame) { r.Promised = NewBallot(1, 2, 2) }, 0},
+		{"from another member", func(_ *Register, f *Frame) { f.From = 2 }, 0},
+		{"to a node that is not a member", func(r *Register, _ *Frame) { r.State = RegisterJoining }, 0},
 	} {
-		r, f := member(), ask(KindHandOver, b, 0)
-		c.spoil(r, f)
+		r, f := member(), request(KindHandOver, b, 0)
+		c.modify(r, f)
 		before := *r
 		if o := r.Receive(1, f); o.Reply || o.Wake != c.wake || *r != before {
 			t.Errorf("%s: wake %b, reply %v", c.name, o.Wake, o.Reply)

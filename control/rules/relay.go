@@ -1,46 +1,45 @@
 package rules
 
-// Relay is what a member passed on for one asker: a beat or a probe, and the answer to it. It has
-// the layout of struct rc_relay in bpf/relay.h.
+// Relay records the requests and replies that a member has relayed for one requester in its latest round. It has the
+// layout of struct rc_relay in bpf/follower/relay.h.
 //
-// A member that cannot be reached, or whose answers get lost on the way, is not dead. Whoever asks it directly in
-// vain asks it through others as well: FlagRelay and Via are in the frame that it signs, To is the member that it
-// asks, and the member in slot Via sends the frame on as it is. The answer keeps flag and slot, and so takes the same
-// way back.
+// Relaying is a SWIM-style indirect probe, which keeps a broken path between two nodes from looking like a failure. If
+// a direct heartbeat or probe gets no reply, the requester also sends it with FlagRelay and Via set. Both are covered
+// by the authentication tag. The member in slot Via forwards the frame unchanged to slot To. The reply keeps the flag
+// and Via, so it returns along the same path.
 //
-// Passing on makes neither loops nor more frames than there were. A frame names one member that passes it on, and
-// that one sends it to another slot, where it is served or dropped. A member passes on only what is signed, goes from
-// one member of its view to another, and is not older than the ballot that it promised; and each member's ask only
-// once in a round of the asker, with one answer back.
+// Relaying can neither loop nor amplify traffic. A frame names exactly one relay, which forwards it to a different
+// slot. The relay forwards only authenticated frames between two members of its view whose ballot is at least the one
+// that it has promised. It forwards at most one request and one reply for each target in each round.
 //
-// No lease depends on the way that a frame took. A relayed beat is the round's own beat once more, with the time at
-// which that was sent. So its echo is in time only within an interval of the round, and extends a lease only from
-// when the first echo of that round left. Lease rules 1, 2 and 4 need no more.
+// Leases do not depend on the path of a frame. A relayed heartbeat is a copy of the round's heartbeat and has the same
+// send time. Its reply is therefore on time only within one interval of the round, and the lease is measured from the
+// member's first reply in that round. That is all that lease rules 1, 2 and 4 require.
 type Relay struct {
-	Incarnation uint64 // of the register that did
+	Incarnation uint64 // the incarnation of the relaying register
 	Ballot      Ballot
 	Round       uint64
-	Asked       Bitmap // members that were asked in this round
-	Answered    Bitmap // … and whose answers went back
+	Asked       Bitmap // the members to which a request was relayed in this round
+	Answered    Bitmap // the members whose reply was relayed back
 }
 
-// Relays is what was passed on, by the slot of the asker.
+// Relays holds the relay state for each requester, by slot.
 type Relays [Slots]Relay
 
-// Passes reports whether the frame is for another member, and this one is to pass it on.
+// Passes reports whether f is addressed to another member and names this register as its relay.
 func (r *Register) Passes(f *Frame) bool {
 	return f.Flags&FlagRelay != 0 && r.State == RegisterMember && f.Via == r.Slot && f.To != r.Slot &&
 		f.Cluster == r.Cluster && f.Instance == r.Instance && f.Level == r.Level && f.Group == r.Group
 }
 
-// PassOn decides on a frame that Passes: with Outcome.PassOn it leaves for the slot in f.To,
-// unchanged.
+// PassOn decides whether to relay a frame for which Passes returned true. If it sets Outcome.PassOn, the caller must
+// forward the frame unchanged to slot f.To.
 func (r *Register) PassOn(relays *Relays, f *Frame) Outcome {
-	asker, member, answer := f.From, f.To, false
+	requester, member, answer := f.From, f.To, false
 	switch f.Kind {
 	case KindBeat, KindProbe:
 	case KindEcho, KindAnswer:
-		asker, member, answer = f.To, f.From, true
+		requester, member, answer = f.To, f.From, true
 	default:
 		return Outcome{Reason: ReasonBadKind}
 	}
@@ -48,7 +47,7 @@ func (r *Register) PassOn(relays *Relays, f *Frame) Outcome {
 	if f.From >= Slots || f.To >= Slots || f.From == r.Slot || f.From == f.To || !members.Has(f.From) || !members.Has(f.To) {
 		return Outcome{Reason: ReasonBadSlot}
 	}
-	x := &relays[asker]
+	x := &relays[requester]
 	known := x.Incarnation == r.Incarnation
 	same := known && f.Ballot == x.Ballot && f.Round == x.Round
 	switch {

@@ -2,8 +2,8 @@ package rules
 
 import "testing"
 
-// taken is a member that took round 7 of the leader in slot 3, whose second view it accepted.
-func taken() Register {
+// memberAfterRound7 returns a member that has received round 7 from the leader in slot 3 and accepted view 2.
+func memberAfterRound7() Register {
 	r := Register{
 		State: RegisterJoining, Cluster: 1, Instance: 2, Slot: 5, Incarnation: 9, Rosters: [HeldRosters]uint64{70},
 	}
@@ -12,7 +12,7 @@ func taken() Register {
 	return r
 }
 
-// oldBeat is what somebody recorded from the wire.
+// oldBeat returns a heartbeat that was recorded earlier and can be replayed.
 func oldBeat(round uint64) Frame {
 	return Frame{
 		Kind: KindBeat, To: ToAll, Cluster: 1, Instance: 2, From: 3, Ballot: NewBallot(0, 4, 3), Round: round,
@@ -23,9 +23,9 @@ func oldBeat(round uint64) Frame {
 	}
 }
 
-// TestReplayedBeat: a recorded beat changes nothing, whether its leader still leads, another
-// one does, or another instance lives.
-func TestReplayedBeat(t *testing.T) {
+// TestReplayedHeartbeatChangesNothing replays a heartbeat under the same leader, under a new leader, and in a new
+// instance.
+func TestReplayedHeartbeatChangesNothing(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		turn func(r *Register)
@@ -33,16 +33,16 @@ func TestReplayedBeat(t *testing.T) {
 	}{
 		{"the leader still leads", func(*Register) {}, ReasonOldRound},
 		{"another leader was promised", func(r *Register) { r.Promised = NewBallot(0, 5, 1) }, ReasonOldBallot},
-		{"another leader beats", func(r *Register) {
+		{"another leader sends heartbeats", func(r *Register) {
 			f := oldBeat(1)
 			f.From, f.Ballot = 1, NewBallot(0, 5, 1)
 			r.Receive(2000, &f)
 		}, ReasonOldBallot},
-		{"the next instance lives", func(r *Register) { r.Instance++ }, ReasonBadInstance},
+		{"the next instance is running", func(r *Register) { r.Instance++ }, ReasonBadInstance},
 		{"the node was removed", func(r *Register) { r.State = RegisterOut }, ReasonOldRound},
 		{"the node rebooted", func(r *Register) { *r = Register{Incarnation: 10} }, ReasonNotMember},
 	} {
-		r := taken()
+		r := memberAfterRound7()
 		c.turn(&r)
 		before, f := r, oldBeat(7)
 		if o := r.Receive(3000, &f); o.Reason != c.want || o.Wake != 0 {
@@ -54,13 +54,13 @@ func TestReplayedBeat(t *testing.T) {
 	}
 }
 
-// TestReplayAfterRejoin: a register that has yet to hear its leader's first beat takes an
-// earlier leader's for that, but accepts nothing, is let into nothing and gets no lease; the
-// first real beat goes over it.
+// TestReplayAfterRejoin checks a register that has just joined and has not heard its leader yet. It cannot recognize a
+// replayed heartbeat, but it must not vote, become a member or get a lease. The first real heartbeat must still work.
 func TestReplayAfterRejoin(t *testing.T) {
 	r := Register{Incarnation: 11}
 	r.Apply(&Command{Kind: CommandJoin, Cluster: 1, Instance: 2, Slot: 5})
-	r.Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{71}}) // names its new incarnation
+	// This roster contains the new incarnation.
+	r.Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{71}})
 	for round := uint64(7); round < 10; round++ {
 		f := oldBeat(round)
 		if o := r.Receive(Time(1000*round), &f); o.Reason != ReasonRosterMissing {
@@ -68,11 +68,11 @@ func TestReplayAfterRejoin(t *testing.T) {
 		}
 	}
 	if r.Accepted != (Proposal{}) || r.Committed != (Commit{}) || r.State != RegisterJoining || r.Valid(10000) {
-		t.Errorf("a replayed beat made of it %+v", r)
+		t.Errorf("replayed heartbeats changed the register to %+v", r)
 	}
 	f := oldBeat(1)
 	f.From, f.Ballot, f.Ask.Roster, f.Ask.Seq = 1, NewBallot(0, 6, 1), 71, 9
 	if o := r.Receive(11000, &f); o.Reason != ReasonBeatTaken || r.Accepted.Seq != 9 {
-		t.Errorf("the real leader's first beat: %v, accepted %d", o.Reason, r.Accepted.Seq)
+		t.Errorf("the first real heartbeat: %v, accepted view %d", o.Reason, r.Accepted.Seq)
 	}
 }

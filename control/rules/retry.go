@@ -1,52 +1,53 @@
 package rules
 
-// A member that missed a round is not gone yet: its link may lose frames, the group's multicast may not reach it, or
-// only its way to the leader may be broken. So whoever sends the beat asks it again in the same round, directly and
-// through others, until it has answered directly once more. In a healthy group nobody is asked twice.
+// A member that misses a round has not necessarily failed. Its link may be lossy, multicast may not reach it, or only
+// its path to the leader may be broken. The leader therefore repeats each heartbeat for such a member, both directly
+// and through other members, until the member replies directly again. A healthy group needs no retries.
 //
-// How often is a matter of arithmetic. Where each frame of a member is lost with probability p, a round trip fails
-// with q = 1 - (1-p)^2, also one through others, whose last leg is the lossy one. With n more tries a round it misses
-// the first of k rounds with q and each of the others with q^(n+1), so that at a rounds a second it is taken for
-// failed every
+// The number of retries follows from the rate of false removals. If each frame to or from a member is lost with
+// probability p, a round trip fails with probability q = 1 - (1-p)^2. The same holds for a relayed round trip, because
+// it uses the same lossy link. With n retries per round, the member misses the first of k rounds with probability q,
+// and each further round with probability q^(n+1). At a rounds per second, the mean time between false removals is
 //
 //	1 / (a * (1-q) * q * q^((n+1)(k-1)))   seconds.
 //
-// For p = 0.2, k = 5 and a round each 10 ms that is 2.6 seconds with n = 0, 2.6 minutes with 1, 2.5
-// hours with 2, 6 days with 3, and with 4 about a year: one false removal a node and year. For
-// p = 0.05 and a round each millisecond it is 2 minutes with n = 0, 16 days with 1, ages with 4.
+// For p = 0.2, k = 5 and an interval of 10 ms, that is 2.6 seconds with n = 0, 2.6 minutes with 1, 2.5 hours with 2, 6
+// days with 3, and about a year with 4. For p = 0.05 and an interval of 1 ms, it is 2 minutes with n = 0, 16 days with
+// 1, and practically forever with 4.
 const (
-	retryHelpers = 3  // with the direct one, n = 4
-	retryWhole   = 8  // so many are asked through all helpers; more of them through one each
-	retryMost    = 32 // so many are asked again in one round, by turns
+	relaysPerRetry     = 3  // relays per member; with the direct retry, this makes n = 4
+	maxFullyRelayed    = 8  // with more doubtful members than this, each gets only one relay
+	maxRetriedPerRound = 32 // the limit of members retried per round; larger sets take turns
 )
 
-// Retries repeats the beat that has just left for members in doubt: to the slot in To, or, with FlagRelay, to the one
-// in Via, which passes it on. It is the same round, with the time at which that was sent.
-func (a *Asking) Retries(beat Frame) (again []Frame) {
-	doubtful, helpers := rotation(a.Doubtful, beat.Round, retryMost), a.through(beat.Round)
+// Retries returns the copies of a heartbeat that must be sent to the doubtful members, directly and through relays.
+// Each copy has the same round and send time as beat. The caller must send each copy to the slot that its Hop method
+// returns.
+func (a *Asking) Retries(beat Frame) (retries []Frame) {
+	doubtful, helpers := rotation(a.Doubtful, beat.Round, maxRetriedPerRound), a.relaysFor(beat.Round)
 	for s := doubtful.First(); s < Slots; s = doubtful.Next(s + 1) {
 		f := beat
 		f.To = s
-		again = append(again, f)
+		retries = append(retries, f)
 		for v := helpers.First(); v < Slots; v = helpers.Next(v + 1) {
 			f.Flags, f.Via = beat.Flags|FlagRelay, v
-			again = append(again, f)
+			retries = append(retries, f)
 		}
 	}
-	return again
+	return retries
 }
 
-// AsksThrough are the members through which those in doubt are asked in the newest round.
-func (a *Asking) AsksThrough() Bitmap { return a.through(a.Round) }
+// AsksThrough returns the members that serve as relays in the latest round.
+func (a *Asking) AsksThrough() Bitmap { return a.relaysFor(a.Round) }
 
-func (a *Asking) through(round uint64) Bitmap {
-	if min(a.Doubtful.Len(), retryMost) > retryWhole {
+func (a *Asking) relaysFor(round uint64) Bitmap {
+	if min(a.Doubtful.Len(), maxRetriedPerRound) > maxFullyRelayed {
 		return rotation(a.Helpers, round, 1)
 	}
-	return rotation(a.Helpers, round, retryHelpers)
+	return rotation(a.Helpers, round, relaysPerRetry)
 }
 
-// Hop is the slot to which a frame is sent next.
+// Hop returns the slot to which the requester sends f. It is the relay if there is one.
 func (f *Frame) Hop() uint16 {
 	if f.Flags&FlagRelay != 0 {
 		return f.Via
@@ -54,7 +55,7 @@ func (f *Frame) Hop() uint16 {
 	return f.To
 }
 
-// For is the slot that is to answer a frame sent to hop.
+// For returns the slot that should reply if f is sent to hop.
 func (f *Frame) For(hop uint16) uint16 {
 	if f.Flags&FlagRelay != 0 {
 		return f.To
@@ -62,18 +63,18 @@ func (f *Frame) For(hop uint16) uint16 {
 	return hop
 }
 
-// rotation is the part of a set whose turn it is in a round. Each round goes on where the one before stopped.
-func rotation(all Bitmap, round uint64, most int) (some Bitmap) {
+// rotation returns up to limit slots of a set for the given round. Each round continues where the previous one stopped.
+func rotation(all Bitmap, round uint64, limit int) (selected Bitmap) {
 	n := uint64(all.Len())
-	if n <= uint64(most) {
+	if n <= uint64(limit) {
 		return all
 	}
-	rank := n - round*uint64(most)%n // of the first slot, counted from where the turn begins
+	rank := n - round*uint64(limit)%n // the position of the lowest slot, relative to the start of this round's turn
 	for s := all.First(); s < Slots; s = all.Next(s + 1) {
-		if rank%n < uint64(most) {
-			some.Set(s)
+		if rank%n < uint64(limit) {
+			selected.Set(s)
 		}
 		rank++
 	}
-	return some
+	return selected
 }

@@ -8,28 +8,31 @@ import (
 	"sort"
 )
 
-// Entry is a peer in its slot. Above level 0, Below is the ballot by which the leader of a group leads there; of one
-// that is to form the group by decree it has the generation alone. So a group's generation is agreed, with the
-// roster, before anybody acts on it.
+// Entry assigns a slot to a node.
+//
+// Above level 0, Below is the ballot under which the node leads its child group. For a node that has been chosen to
+// re-form the group, Below contains only the generation. A group's generation is therefore agreed as part of the roster
+// before any node acts on it.
 type Entry struct {
 	Slot uint16 `json:"slot"`
 	Peer
 	Below Ballot `json:"below,omitempty"`
 }
 
-// Roster names the slots of a group. The entry of a slot changes only while the slot is in
-// no view that is decided or proposed, so every roster that holds a proposed view's
-// newest members also names its old ones rightly.
+// Roster maps the slots of a group to nodes. A slot's entry changes only while the slot is in no decided or proposed
+// view. Any roster that contains the new members of a proposal is therefore also correct for its old members.
 type Roster struct {
-	Seats   []Entry `json:"seats"`             // by slot, ascending
-	Virtual []byte  `json:"virtual,omitempty"` // of the top: the table of virtual clusters, if there ever was one
+	// Seats lists all entries, whether they vote or not, sorted by slot.
+	Seats []Entry `json:"seats"`
+	// Virtual is the encoded table of virtual clusters. Only the top group has one.
+	Virtual []byte `json:"virtual,omitempty"`
 }
 
-// VirtualMax is how many bytes a table of virtual clusters may have.
+// VirtualMax is the maximum size of an encoded table of virtual clusters, in bytes.
 const VirtualMax = 1 << 18
 
-// Version is a hash of the roster's content: two leaders can never give two rosters the
-// same version. It is never zero.
+// Version returns a hash of the roster, which is never zero. Unlike a counter, a hash cannot be assigned to different
+// rosters by two leaders.
 func (r *Roster) Version() uint64 {
 	h := sha256.New()
 	var b []byte
@@ -70,7 +73,7 @@ func (r *Roster) At(slot uint16) *Entry {
 	return &r.Seats[i]
 }
 
-// Named returns the entry of a node, or nil.
+// Named returns the first entry with the given node name, or nil.
 func (r *Roster) Named(name string) *Entry {
 	for i := range r.Seats {
 		if r.Seats[i].Name == name {
@@ -80,7 +83,7 @@ func (r *Roster) Named(name string) *Entry {
 	return nil
 }
 
-// Held returns the entry of that very incarnation of a node, or nil.
+// Held returns the entry that matches both the name and the incarnation of p, or nil.
 func (r *Roster) Held(p *Peer) *Entry {
 	for i := range r.Seats {
 		if s := &r.Seats[i]; s.Name == p.Name && s.Incarnation == p.Incarnation {
@@ -90,7 +93,7 @@ func (r *Roster) Held(p *Peer) *Entry {
 	return nil
 }
 
-// With returns a copy of the roster with that entry in its slot.
+// With returns a copy of the roster that contains entry, which replaces any other entry for its slot.
 func (r *Roster) With(entry Entry) *Roster {
 	n := &Roster{Seats: make([]Entry, 0, len(r.Seats)+1), Virtual: r.Virtual}
 	put := false
@@ -109,20 +112,21 @@ func (r *Roster) With(entry Entry) *Roster {
 	return n
 }
 
-// Without returns a copy of the roster in which nobody has that slot.
+// Without returns a copy of the roster in which the given slot is empty.
 func (r *Roster) Without(slot uint16) *Roster {
 	return &Roster{Seats: slices.DeleteFunc(slices.Clone(r.Seats), func(s Entry) bool { return s.Slot == slot }), Virtual: r.Virtual}
 }
 
-// Validate reports what is wrong with a roster that came from outside.
+// Validate returns an error if r is malformed. It must be called on any Roster from the network or from disk.
 func (r *Roster) Validate() error {
 	if len(r.Seats) > Slots {
-		return fmt.Errorf("roster of %d entries, at most %d", len(r.Seats), Slots)
+		return fmt.Errorf("roster has %d entries, at most %d are allowed", len(r.Seats), Slots)
 	}
 	if len(r.Virtual) > VirtualMax {
-		return fmt.Errorf("roster with %d bytes about virtual clusters, at most %d", len(r.Virtual), VirtualMax)
+		return fmt.Errorf("roster has a table of virtual clusters of %d bytes, at most %d are allowed", len(r.Virtual), VirtualMax)
 	}
-	names := make(map[string]bool, len(r.Seats)) // above level 0 a node may have a seat as well
+	// Above level 0, a node can appear twice: as a group leader and as a voter.
+	names := make(map[string]bool, len(r.Seats))
 	key := func(s *Entry) string { return s.Name + [...]string{"", "/seat"}[s.Slot/FirstSeat%2] }
 	for i := range r.Seats {
 		s := &r.Seats[i]
@@ -136,7 +140,7 @@ func (r *Roster) Validate() error {
 			return fmt.Errorf("roster entry %d: no incarnation", s.Slot)
 		}
 		if names[key(s)] {
-			return fmt.Errorf("roster entry %d: %s has one already", s.Slot, s.Name)
+			return fmt.Errorf("roster entry %d: %s already has an entry", s.Slot, s.Name)
 		}
 		names[key(s)] = true
 	}

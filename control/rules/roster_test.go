@@ -49,7 +49,7 @@ func TestRosterWith(t *testing.T) {
 		before := slices.Clone(r.Seats)
 		n := r.With(entry)
 		if !slices.EqualFunc(before, r.Seats, sameSeat) {
-			t.Fatalf("With changed the roster it was asked of: %v, was %v", r.Seats, before)
+			t.Fatalf("With modified its receiver: %v, was %v", r.Seats, before)
 		}
 		if !slices.IsSortedFunc(n.Seats, func(a, b Entry) int { return int(a.Slot) - int(b.Slot) }) {
 			t.Fatalf("slots do not ascend: %v", n.Seats)
@@ -71,9 +71,9 @@ func sameSeat(a, b Entry) bool {
 	return a.Slot == b.Slot && a.Name == b.Name && a.Incarnation == b.Incarnation && a.RPC == b.RPC && slices.Equal(a.Rails, b.Rails)
 }
 
-// TestRosterVersion: the version survives the way over the wire and differs as soon as
-// anything does, fields that could run into each other included.
-func TestRosterVersion(t *testing.T) {
+// TestRosterVersionIdentifiesContents checks that the version survives JSON encoding and changes with any field, even
+// if bytes only move from one field to the next.
+func TestRosterVersionIdentifiesContents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := rosters().Draw(t, "roster")
 		b, err := json.Marshal(r)
@@ -100,7 +100,7 @@ func TestRosterVersion(t *testing.T) {
 			change.Incarnation++
 		case 1:
 			change.Name += "x"
-		case 2: // the name's end moves to the address
+		case 2: // Move the last byte of the name to the address.
 			change.RPC = change.Name[len(change.Name)-1:] + change.RPC
 			change.Name = change.Name[:len(change.Name)-1]
 		case 3:

@@ -2,39 +2,39 @@ package rules
 
 import "time"
 
-// Beats is what a leader's beats say and how those who miss them are judged. It has the layout
-// of struct rc_beats in bpf/maps.h.
+// Beats holds the contents of a leader's heartbeats and the parameters for failure detection. It has the layout of
+// struct rc_beats in bpf/state/maps.h.
 type Beats struct {
-	Committed   uint64 // highest seq known to be decided: Asking.Seq or the one before
-	Digest      uint64 // of the proposed view's content
-	Roster      uint64 // version of the roster that names the slots
-	Epoch       uint64 // of the cluster view, where this is the top
-	EpochDigest uint64 // … of its content; 0: not known
-	GraceNS     uint64 // beats stop when the own daemon's last sign of life is older
-	Tell        uint64 // until this round beats go to those in Parted as well
-	Parted      Bitmap // removed of late, maybe some views ago, and told so
-	Withheld    Bitmap // members whose leases are not extended, whatever they answer
-	Kin         Bitmap // the slots of the leader's own host, whose answers accuse nobody
-	CalmUntil   Time   // by then every lease has ended that an earlier leader granted
-	Began       uint64 // seq of the first view of all, whose members are still setting up; 0: another leader began
-	IntervalUS  uint32 // between rounds
+	Committed   uint64 // the highest sequence number known to be decided; Asking.Seq once that view is decided
+	Digest      uint64 // the digest of the proposed view
+	Roster      uint64 // the version of the proposal's roster
+	Epoch       uint64 // the cluster's epoch, if this is the top group
+	EpochDigest uint64 // the digest of that epoch; 0 if unknown
+	GraceNS     uint64 // the age of the daemon's stamp beyond which heartbeats stop
+	Tell        uint64 // the last round in which heartbeats also go to Parted
+	Parted      Bitmap // the recently removed nodes, which need to learn of their removal
+	Withheld    Bitmap // the members whose leases must not be extended, even if they reply
+	Kin         Bitmap // the leader host's own slots, whose replies do not prove that the network works
+	CalmUntil   Time   // the time by which all leases from earlier leaders have expired
+	Began       uint64 // the number of the group's first view, if this leader proposed it; otherwise 0
+	IntervalUS  uint32 // the heartbeat interval in microseconds
 	LeaseUS     uint32
-	Rounds      uint32 // k: unanswered rounds before removal
-	StaleMS     uint32 // a daemon that is silent for longer is told to be stale
-	Patience    uint32 // rounds for which something may wait for the daemon
-	Upper       uint32 // 1: epoch, its digest and lease of the level above are handed down; 0: this is the top
-	Key         uint8  // number of the key that signs beats
+	Rounds      uint32 // k, the number of missed rounds that leads to removal
+	StaleMS     uint32 // how long a member's daemon may be overdue before it is reported as stale
+	Patience    uint32 // the number of rounds for which work may wait for the daemon before the tally resigns
+	Upper       uint32 // 1 if the epoch and the upper lease come from the level above; 0 in the top group
+	Key         uint8  // the index of the key that signs heartbeats
 	_           [7]uint8
 }
 
-// Interval is the time between rounds.
+// Interval returns the heartbeat interval.
 func (b *Beats) Interval() time.Duration { return time.Duration(b.IntervalUS) * time.Microsecond }
 
-// decided reports whether the view under vote is known to have its votes.
+// decided reports whether the daemon has declared the proposed view to be decided.
 func (t *Tally) decided() bool { return t.Committed == t.Seq }
 
-// Due is when the next beat should leave; MaxTime: none will. One that was ordered is due at
-// once.
+// Due returns the time at which the next heartbeat should be sent. It returns 0 if the daemon has requested an
+// immediate heartbeat, and MaxTime if heartbeats are stopped.
 func (t *Tally) Due() Time {
 	switch {
 	case t.Beating == 0:
@@ -45,20 +45,24 @@ func (t *Tally) Due() Time {
 	return t.DueAt
 }
 
-// Beat is the round of a leader, called by whoever keeps the time. If a beat is due, or ordered, it judges the rounds
-// so far, casts the leader's own vote, and returns the next beat and the slots to send it to, the own among them. The
-// caller sends it before any answer to it can arrive.
+// Beat runs one round on a leader, and is called by the heartbeat timer. If a heartbeat is due or was requested, Beat
+// evaluates the previous rounds, casts the leader's own vote, and returns the heartbeat and its destinations. The
+// destinations include the leader's own slot.
 //
-// A beat may be early by a quarter of an interval, for the jitter of whoever keeps the time. One that was ordered
-// between two others does not shift those. It does not count in the judgement unless it left at least 3/4 of an
-// interval after the last that did.
+// A heartbeat can be sent up to a quarter of an interval early, to tolerate timer jitter. A requested heartbeat between
+// two regular ones does not shift the schedule. It counts for failure detection only if at least three quarters of an
+// interval have passed since the last heartbeat that counted.
 //
-// Beats end, until they are ordered again, when the register follows somebody else or has no place in the group any
-// more, when the daemon was silent for longer than its grace, and when no quorum answered for k rounds. When
-// something waited for the daemon for too long, a last one gives the lead up (away.go).
+// Heartbeats stop until the next CommandBeat in these cases:
 //
-// upper is the register of the group's slot in the level above. What it holds is handed down where the order says so;
-// else it may be nil.
+//   - The register has promised a higher ballot or no longer takes part in the group.
+//   - The daemon has been unresponsive for longer than GraceNS.
+//   - No quorum has replied for k rounds.
+//
+// If work has been waiting for the daemon for too long, the tally resigns with a final heartbeat (see resign.go).
+//
+// The argument upper is the register that represents this group at the level above. If Beats.Upper is set, the
+// heartbeat passes down its epoch and lease. Otherwise upper may be nil.
 func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wake, sent bool) {
 	if t.Beating == 0 {
 		return
@@ -90,9 +94,9 @@ func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wak
 	}
 	last, before := t.echoedInTime()
 	heard1, heard2 := t.leasesToExtend(r.Level, last, before)
-	aside := t.Kin.Or(Of(r.Slot))
-	t.Doubtful = s.Doubtful.Or(t.Relayed).And(t.New).Minus(aside)
-	t.Helpers = last.Or(before).And(t.New).Minus(aside.Or(t.Doubtful))
+	ownSlots := t.Kin.Or(Of(r.Slot))
+	t.Doubtful = s.Doubtful.Or(t.Relayed).And(t.New).Minus(ownSlots)
+	t.Helpers = last.Or(before).And(t.New).Minus(ownSlots.Or(t.Doubtful))
 	epoch, digest, upperUS := t.Epoch, t.EpochDigest, NoUpper
 	if t.Upper != 0 && upper != nil {
 		epoch, digest, upperUS = upper.Epoch, upper.EpochDigest, upper.RemainingUS(now)
@@ -123,13 +127,13 @@ func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wak
 	return f, to, wake | Deliver(now, r, t, f).Wake, true
 }
 
-// mayBeat reports whether this node's register still lets it lead, and its daemon lives.
+// mayBeat reports whether the register still allows this node to lead, and the daemon's stamp is recent enough.
 func (t *Tally) mayBeat(now Time, r *Register) bool {
 	return r.Serves() && r.Promised <= t.Ballot &&
 		now.Since(r.AgentAt) <= time.Duration(t.GraceNS)
 }
 
-// recordSent notes that the next round leaves.
+// recordSent starts the next round and records its send time.
 func (t *Tally) recordSent(now Time) {
 	i := t.Interval()
 	t.Round++
@@ -144,7 +148,7 @@ func (t *Tally) recordSent(now Time) {
 	}
 }
 
-// echoedInTime are the members that echoed the last round in time, and the one before.
+// echoedInTime returns the members that replied in time to the last round, and to the round before it.
 func (t *Tally) echoedInTime() (last, before Bitmap) {
 	all := t.New.Or(t.Old)
 	for s := all.First(); s < Slots; s = all.Next(s + 1) {
@@ -159,14 +163,14 @@ func (t *Tally) echoedInTime() (last, before Bitmap) {
 	return last, before
 }
 
-// leasesToExtend are the members whose leases the next beat extends (lease rule 2): nobody's, unless a quorum echoed
-// the last round in time.
+// leasesToExtend returns the members whose leases the next heartbeat extends. It returns none unless a quorum replied
+// in time to the last round (lease rule 2).
 func (t *Tally) leasesToExtend(level uint8, last, before Bitmap) (heard1, heard2 Bitmap) {
 	if !t.decides(level, last) {
 		return
 	}
-	may := t.New.Minus(t.Withheld)
-	return last.And(may), before.And(may)
+	eligible := t.New.Minus(t.Withheld)
+	return last.And(eligible), before.And(eligible)
 }
 
 func (t *Tally) staleMembers() (b Bitmap) {

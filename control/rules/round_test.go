@@ -7,11 +7,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-const beatEvery = 10 * time.Millisecond
+const testInterval = 10 * time.Millisecond
 
-// leading is the register and tally of a leader in slot 0 whose view 5 of slots 0 to members-1 is
-// decided; its first beat is due.
-func leading(members uint16) (*Register, *Tally) {
+// newLeader returns the register and tally of a leader in slot 0. Its group has the given number of members and has
+// decided view 5. The first heartbeat is due.
+func newLeader(members uint16) (*Register, *Tally) {
 	ballot := NewBallot(1, 1, 0)
 	r := &Register{State: RegisterMember, Incarnation: 100, Cluster: 5, Instance: 1, Rosters: [HeldRosters]uint64{3}, Promised: ballot, AgentAt: 1e9}
 	t := &Tally{}
@@ -21,17 +21,17 @@ func leading(members uint16) (*Register, *Tally) {
 		t.Members[s].Expected = 100 + uint64(s)
 	}
 	t.apply(&Command{
-		Kind: CommandBeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(beatEvery),
+		Kind: CommandBeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(testInterval),
 		Beats: Beats{
-			Committed: 5, Roster: 3, GraceNS: uint64(time.Second), IntervalUS: uint32(beatEvery / time.Microsecond), LeaseUS: 35_000,
+			Committed: 5, Roster: 3, GraceNS: uint64(time.Second), IntervalUS: uint32(testInterval / time.Microsecond), LeaseUS: 35_000,
 			Rounds: 5, StaleMS: 3000, Patience: 2,
 		},
 	})
 	return r, t
 }
 
-// answer has members echo a beat after some time.
-func answer(t *Tally, beat *Frame, after time.Duration, slots ...uint16) {
+// replyFrom delivers a reply to the heartbeat from each of the slots, after the given delay.
+func replyFrom(t *Tally, beat *Frame, after time.Duration, slots ...uint16) {
 	for _, s := range slots {
 		f := *beat
 		f.Kind, f.From, f.To, f.Ask = KindEcho, s, 0, Ask{}
@@ -40,29 +40,29 @@ func answer(t *Tally, beat *Frame, after time.Duration, slots ...uint16) {
 	}
 }
 
-func TestBeatIsDue(t *testing.T) {
-	r, a := leading(3)
+func TestBeatFollowsSchedule(t *testing.T) {
+	r, a := newLeader(3)
 	start := Time(1e9)
 	for _, c := range []struct {
 		at      time.Duration
 		ordered bool
 		sent    bool
-		next    time.Duration // when the one after it is due
+		next    time.Duration // when the next heartbeat is due
 		counted bool
 	}{
-		{0, false, true, beatEvery, true},
-		{beatEvery * 7 / 10, false, false, beatEvery, true},
-		{beatEvery * 8 / 10, false, true, beatEvery * 18 / 10, true},  // early
-		{beatEvery * 20 / 10, false, true, beatEvery * 28 / 10, true}, // late
-		{beatEvery * 22 / 10, true, true, beatEvery * 28 / 10, false}, // between
-		{beatEvery * 28 / 10, false, true, beatEvery * 38 / 10, true},
-		{beatEvery * 36 / 10, true, true, beatEvery * 46 / 10, true}, // ordered, and nearly due
-		{beatEvery * 90 / 10, false, true, beatEvery * 100 / 10, true},
+		{0, false, true, testInterval, true},
+		{testInterval * 7 / 10, false, false, testInterval, true},
+		{testInterval * 8 / 10, false, true, testInterval * 18 / 10, true},  // early
+		{testInterval * 20 / 10, false, true, testInterval * 28 / 10, true}, // late
+		{testInterval * 22 / 10, true, true, testInterval * 28 / 10, false}, // requested between two regular heartbeats
+		{testInterval * 28 / 10, false, true, testInterval * 38 / 10, true},
+		{testInterval * 36 / 10, true, true, testInterval * 46 / 10, true}, // requested when nearly due
+		{testInterval * 90 / 10, false, true, testInterval * 100 / 10, true},
 	} {
 		if a.Ordered = 0; c.ordered {
 			a.Ordered = 1
 			if a.Due() != 0 {
-				t.Errorf("at %v: what was ordered is due at %v", c.at, a.Due())
+				t.Errorf("at %v: the requested heartbeat is due at %v, want 0", c.at, a.Due())
 			}
 		}
 		round := a.Round
@@ -71,44 +71,44 @@ func TestBeatIsDue(t *testing.T) {
 			t.Fatalf("at %v: sent %v, round %d after %d", c.at, sent, a.Round, round)
 		}
 		if due := a.Due().Since(start); due != c.next || a.Counted&1 == 1 != c.counted {
-			t.Errorf("at %v: the next is due at %v, want %v; counted %b", c.at, due, c.next, a.Counted)
+			t.Errorf("at %v: the next heartbeat is due at %v, want %v; counted %b", c.at, due, c.next, a.Counted)
 		}
 		if sent {
-			answer(a, &f, time.Microsecond, 1, 2)
+			replyFrom(a, &f, time.Microsecond, 1, 2)
 			if to != Of(0, 1, 2) || f.Sent != start.Add(c.at) || f.Round != a.Round || r.BeatRound != a.Round || !a.Votes.Has(0) {
-				t.Errorf("at %v: to %v, %+v; the own register took round %d", c.at, to, f, r.BeatRound)
+				t.Errorf("at %v: sent to %v: %+v; the leader's register is at round %d", c.at, to, f, r.BeatRound)
 			}
 		}
 	}
 }
 
-// TestLeasesAboveNeedSeats: the leaders of groups hand down what a beat above gives them. It gives them nothing unless
-// a quorum of the seats answered the last, however many of themselves did (lease rule 2).
+// TestLeasesAboveNeedSeats checks lease rule 2 above level 0. Group leaders pass down the leases that they get there,
+// so they must get none unless a quorum of the voters replied, however many group leaders did.
 func TestLeasesAboveNeedSeats(t *testing.T) {
 	const own = FirstSeat
 	for _, c := range []struct {
 		answer []uint16
 		want   Bitmap
 	}{{[]uint16{0, 1, 2}, Bitmap{}}, {[]uint16{0, own + 1}, Of(0, own, own+1)}} {
-		r, a := leading(Slots)
+		r, a := newLeader(Slots)
 		r.Level, r.Slot, r.Incarnation = 1, own, a.Members[own].Expected
 		a.New = Of(0, 1, 2, own, own+1, own+2)
 		a.Old = a.New
 		first, _, _, _ := a.Beat(1e9, r, nil)
-		answer(a, &first, time.Microsecond, c.answer...)
-		if next, _, _, sent := a.Beat(Time(1e9).Add(beatEvery), r, nil); !sent || next.Ask.Heard1 != c.want {
+		replyFrom(a, &first, time.Microsecond, c.answer...)
+		if next, _, _, sent := a.Beat(Time(1e9).Add(testInterval), r, nil); !sent || next.Ask.Heard1 != c.want {
 			t.Errorf("%v answered: leases of %v are extended, want %v; sent %v", c.answer, next.Ask.Heard1, c.want, sent)
 		}
 	}
 }
 
-// TestBeatsEnd: each reason alone ends them, with a word to the daemon, and an order begins them anew.
-func TestBeatsEnd(t *testing.T) {
-	for name, spoil := range map[string]func(r *Register, a *Tally, now Time){
-		"the register promised another": func(r *Register, a *Tally, _ Time) { r.Promised = a.Ballot + 1<<16 },
-		"the register is out":           func(r *Register, _ *Tally, _ Time) { r.State = RegisterOut },
-		"the register is being moved":   func(r *Register, _ *Tally, _ Time) { r.State = RegisterFrozen },
-		"the daemon is silent":          func(r *Register, _ *Tally, now Time) { r.AgentAt = now.Add(-time.Second - 1) },
+// TestHeartbeatsStop checks that each condition alone stops the heartbeats and wakes the daemon.
+func TestHeartbeatsStop(t *testing.T) {
+	for name, modify := range map[string]func(r *Register, a *Tally, now Time){
+		"the register promised a higher ballot": func(r *Register, a *Tally, _ Time) { r.Promised = a.Ballot + 1<<16 },
+		"the node was removed":                  func(r *Register, _ *Tally, _ Time) { r.State = RegisterOut },
+		"the register is being migrated":        func(r *Register, _ *Tally, _ Time) { r.State = RegisterFrozen },
+		"the daemon is silent":                  func(r *Register, _ *Tally, now Time) { r.AgentAt = now.Add(-time.Second - 1) },
 		"no quorum for k rounds": func(_ *Register, a *Tally, _ Time) {
 			for s := range a.Heard {
 				a.Heard[s] = Heard{}
@@ -116,36 +116,36 @@ func TestBeatsEnd(t *testing.T) {
 			a.QuorumAt, a.Counted = 0, 0b11111
 		},
 	} {
-		r, a := leading(3)
+		r, a := newLeader(3)
 		now := Time(1e9)
 		for range 6 {
 			f, _, _, _ := a.Beat(now, r, nil)
-			answer(a, &f, time.Microsecond, 1, 2)
-			now = now.Add(beatEvery)
+			replyFrom(a, &f, time.Microsecond, 1, 2)
+			now = now.Add(testInterval)
 		}
-		spoil(r, a, now)
+		modify(r, a, now)
 		if _, _, wake, sent := a.Beat(now, r, nil); sent || wake&WakeRounds == 0 || a.Due() != MaxTime {
 			t.Errorf("%s: sent %v, wake %b, due %v", name, sent, wake, a.Due())
 		}
 	}
 }
 
-// TestBeatWaitsForTheAgent: who fell, or a decision that nobody was told of, waits for the daemon; if
-// that does not look for so many rounds as it has patience for, the next is the last, and an order
-// to beat on comes too late. Nothing waits in a healthy group.
-func TestBeatWaitsForTheAgent(t *testing.T) {
+// TestLeaderResignsIfDaemonDoesNotReact checks that a failed member or an unannounced decision makes the tally resign
+// if the daemon does not react within Patience rounds. A later CommandBeat under the same ballot must be ignored. In a
+// healthy group, the tally must not resign.
+func TestLeaderResignsIfDaemonDoesNotReact(t *testing.T) {
 	for name, c := range map[string]struct {
 		crashed, undecided bool
-		looks              bool
-		last               uint64 // round that leaves
+		daemonReacts       bool
+		last               uint64 // the last round that is sent
 	}{
-		"nothing waits":                   {last: 30},
-		"a member fell":                   {crashed: true, last: 8}, // it is woken when round 6 leaves
-		"a member fell, the daemon looks": {crashed: true, looks: true, last: 30},
-		"an untold decision":              {undecided: true, last: 4},
-		"an untold decision, it is told":  {undecided: true, looks: true, last: 30},
+		"no pending work":                         {last: 30},
+		"a member failed":                         {crashed: true, last: 8}, // The daemon is woken when round 6 is sent.
+		"a member failed, the daemon reacts":      {crashed: true, daemonReacts: true, last: 30},
+		"unannounced decision":                    {undecided: true, last: 4},
+		"unannounced decision, the daemon reacts": {undecided: true, daemonReacts: true, last: 30},
 	} {
-		r, a := leading(4)
+		r, a := newLeader(4)
 		if c.undecided {
 			a.Committed = a.Seq - 1
 		}
@@ -160,14 +160,14 @@ func TestBeatWaitsForTheAgent(t *testing.T) {
 				break
 			}
 			last, wake = f, why
-			answer(a, &f, time.Microsecond, answers...)
-			now = now.Add(beatEvery)
-			if c.looks {
-				r.AgentAt = now.Add(-beatEvery / 2)
+			replyFrom(a, &f, time.Microsecond, answers...)
+			now = now.Add(testInterval)
+			if c.daemonReacts {
+				r.AgentAt = now.Add(-testInterval / 2)
 			}
 		}
 		if a.Round != c.last || (a.Due() == MaxTime) != (c.last < 30) {
-			t.Errorf("%s: beats ended after round %d, want %d", name, a.Round, c.last)
+			t.Errorf("%s: heartbeats stopped after round %d, want %d", name, a.Round, c.last)
 		}
 		if c.last == 30 {
 			continue
@@ -177,49 +177,50 @@ func TestBeatWaitsForTheAgent(t *testing.T) {
 			accused = Bitmap{}
 		}
 		if last.Flags != FlagAway || last.Ask.Stale != accused || wake&(WakeRounds|WakeAway) != WakeRounds|WakeAway || r.Away != 1 || r.Accused != accused {
-			t.Errorf("%s: the last beat %+v, wake %b, told the own register %d %v", name, last, wake, r.Away, r.Accused)
+			t.Errorf("%s: final heartbeat %+v, wake %b; the leader's register has Away %d, Accused %v", name, last, wake, r.Away, r.Accused)
 		}
 		beat := Command{Kind: CommandBeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, Now: 1, Beats: a.Beats}
 		if Apply(&beat, r, a); a.Due() != MaxTime {
-			t.Errorf("%s: beats go on under the ballot that was given up", name)
+			t.Errorf("%s: heartbeats resumed under the resigned ballot", name)
 		}
 		beat.Ballot += 1 << 16
 		if Apply(&beat, r, a); a.Due() == MaxTime {
-			t.Errorf("%s: no beats under another ballot", name)
+			t.Errorf("%s: heartbeats did not resume under a new ballot", name)
 		}
 	}
 }
 
-// TestBeatJudges crashes a member and finds its missed rounds told when they are half of k, and k.
-func TestBeatJudges(t *testing.T) {
-	r, a := leading(4)
+// TestBeatReportsSuspectThenFailed crashes a member and checks that the daemon is woken after ceil(k/2) and after k
+// missed rounds.
+func TestBeatReportsSuspectThenFailed(t *testing.T) {
+	r, a := newLeader(4)
 	a.Patience = RoundsMax
 	now := Time(1e9)
 	wakes := map[int]Bitmap{}
 	for i := range 9 {
 		f, _, wake, sent := a.Beat(now, r, nil)
 		if !sent {
-			t.Fatalf("round %d did not leave", i)
+			t.Fatalf("round %d was not sent", i)
 		}
 		if wake&WakeRounds != 0 {
 			wakes[i] = a.Suspects.Or(a.Fallen)
 		}
-		answer(a, &f, time.Microsecond, 1, 2)
+		replyFrom(a, &f, time.Microsecond, 1, 2)
 		if i == 0 {
-			answer(a, &f, time.Microsecond, 3)
+			replyFrom(a, &f, time.Microsecond, 3)
 		}
-		now = now.Add(beatEvery)
+		now = now.Add(testInterval)
 	}
 	if len(wakes) != 2 || wakes[4] != Of(3) || wakes[6] != Of(3) || a.Fallen != Of(3) {
-		t.Errorf("told in rounds %v, fallen %v", wakes, a.Fallen)
+		t.Errorf("woken in rounds %v, failed members %v", wakes, a.Fallen)
 	}
 }
 
-// TestRoundsAccuse: a member missed as many rounds as others answered since its own last answer, of
-// those that are over. Rounds that nobody answered say nothing of anyone.
-func TestRoundsAccuse(t *testing.T) {
+// TestOnlyAnsweredRoundsCountAsMissed checks that a member has missed exactly the completed rounds since its last reply
+// that some other member answered.
+func TestOnlyAnsweredRoundsCountAsMissed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		r, a := leading(4)
+		r, a := newLeader(4)
 		now := Time(1e9)
 		missed := map[uint16]int{}
 		for range rapid.IntRange(1, 40).Draw(t, "rounds") {
@@ -232,7 +233,7 @@ func TestRoundsAccuse(t *testing.T) {
 					t.Fatalf("before round %d slot %d missed %d rounds, want %d", f.Round, s, got, missed[s])
 				}
 				if a.Suspects.Has(s) != (missed[s] >= 3) || a.Fallen.Has(s) != (missed[s] >= 5) {
-					t.Fatalf("slot %d missed %d of 5 rounds; suspects %v, fallen %v", s, missed[s], a.Suspects, a.Fallen)
+					t.Fatalf("slot %d missed %d of 5 rounds; suspects %v, failed %v", s, missed[s], a.Suspects, a.Fallen)
 				}
 			}
 			if a.Suspects.Has(0) || a.Fallen.Has(0) {
@@ -241,7 +242,7 @@ func TestRoundsAccuse(t *testing.T) {
 			var answered Bitmap
 			for s := uint16(1); s < 4; s++ {
 				if rapid.IntRange(0, 3).Draw(t, "answers") == 0 {
-					answer(a, &f, time.Microsecond, s)
+					replyFrom(a, &f, time.Microsecond, s)
 					answered.Set(s)
 				}
 			}
@@ -253,15 +254,15 @@ func TestRoundsAccuse(t *testing.T) {
 					missed[s]++
 				}
 			}
-			now = now.Add(beatEvery)
+			now = now.Add(testInterval)
 		}
 	})
 }
 
-// TestBeatTells: those who are voted out hear of it for a while, and nobody's lease is extended
-// from whom that is withheld, or without a quorum.
-func TestBeatTells(t *testing.T) {
-	r, a := leading(4)
+// TestBeatDestinationsAndLeases checks that removed nodes receive heartbeats for a limited time, and that no lease is
+// extended if it is withheld or if there is no quorum.
+func TestBeatDestinationsAndLeases(t *testing.T) {
+	r, a := newLeader(4)
 	a.New, a.Parted, a.Tell, a.Withheld = Of(0, 1, 2), Of(3), 2, Of(2)
 	now := Time(1e9)
 	for round, want := range []struct{ to, heard Bitmap }{
@@ -272,56 +273,57 @@ func TestBeatTells(t *testing.T) {
 			t.Errorf("round %d: to %v, heard %v", round+1, to, f.Ask.Heard1)
 		}
 		if round < 2 {
-			answer(a, &f, time.Microsecond, 1, 2, 3)
+			replyFrom(a, &f, time.Microsecond, 1, 2, 3)
 		} else {
-			answer(a, &f, 2*beatEvery, 1, 2) // too late
+			replyFrom(a, &f, 2*testInterval, 1, 2) // too late
 		}
-		now = now.Add(beatEvery)
+		now = now.Add(testInterval)
 	}
 }
 
-// TestBeatHandsDown: what remains of the lease of the level above, and its epoch.
-func TestBeatHandsDown(t *testing.T) {
-	r, a := leading(1)
+// TestBeatPassesDownUpperLease checks that a heartbeat carries the epoch and the remaining lease of the level above.
+func TestBeatPassesDownUpperLease(t *testing.T) {
+	r, a := newLeader(1)
 	a.Upper = 1
 	upper := &Register{State: RegisterMember, Epoch: 77, EpochDigest: 78, LeaseUntil: Time(1e9).Add(20 * time.Millisecond), UpperUntil: MaxTime}
 	if f, _, _, _ := a.Beat(1e9, r, upper); f.Ask.UpperUS != 20_000 || f.Ask.Epoch != 77 || f.Ask.EpochDigest != 78 {
-		t.Errorf("hands down %d us, epoch %d of digest %d", f.Ask.UpperUS, f.Ask.Epoch, f.Ask.EpochDigest)
+		t.Errorf("got an upper lease of %d us, epoch %d, digest %d", f.Ask.UpperUS, f.Ask.Epoch, f.Ask.EpochDigest)
 	}
 	if f, _, _, _ := a.Beat(Time(1e9).Add(30*time.Millisecond), r, upper); f.Ask.UpperUS != 0 {
-		t.Errorf("hands down %d us of a lease that is over", f.Ask.UpperUS)
+		t.Errorf("got an upper lease of %d us after it expired", f.Ask.UpperUS)
 	}
 }
 
-// TestBeatsBeginAgain: beats that are ordered again after no quorum answered last for k rounds more. Who orders them
-// at once would have them end at once for ever, else.
-func TestBeatsBeginAgain(t *testing.T) {
-	r, a := leading(3)
+// TestRestartedHeartbeatsGetKRounds checks that heartbeats that are restarted after losing the quorum run for another k
+// rounds. Otherwise they would stop immediately after every restart.
+func TestRestartedHeartbeatsGetKRounds(t *testing.T) {
+	r, a := newLeader(3)
 	now, asking := Time(1e9), a.Asking
 	for again := range 3 {
 		sent := uint32(0)
-		for ; a.Beating != 0 && sent < 64; now = now.Add(beatEvery) {
+		for ; a.Beating != 0 && sent < 64; now = now.Add(testInterval) {
 			if _, _, _, left := a.Beat(now, r, nil); left {
 				sent++
 			}
 		}
 		if sent < a.Rounds || sent > 2*a.Rounds {
-			t.Errorf("time %d: %d beats that no quorum answered, want about %d", again, sent, a.Rounds)
+			t.Errorf("attempt %d: %d heartbeats without a quorum, want about %d", again, sent, a.Rounds)
 		}
 		r.AgentAt = now
 		a.apply(&Command{Kind: CommandBeat, Ballot: asking.Ballot, Seq: asking.Seq, New: asking.New, Old: asking.Old, WindowNS: asking.WindowNS, Now: 1, Beats: asking.Beats})
 	}
 }
 
-// TestRemovedAreTold: beats go to those who were removed of late, too, whatever is proposed meanwhile.
-func TestRemovedAreTold(t *testing.T) {
-	r, a := leading(3)
+// TestRemovedNodesGetHeartbeats checks that recently removed nodes receive heartbeats even while a later view is being
+// proposed.
+func TestRemovedNodesGetHeartbeats(t *testing.T) {
+	r, a := newLeader(3)
 	a.Parted, a.Tell = Of(7), 1
 	a.Seq, a.Old = 6, a.New
-	for round, told := range []bool{true, false} {
-		_, to, _, sent := a.Beat(Time(1e9).Add(time.Duration(round)*beatEvery), r, nil)
-		if !sent || to.Has(7) != told {
-			t.Errorf("round %d: left: %v; told the removed: %v, want %v", round+1, sent, to.Has(7), told)
+	for round, addressed := range []bool{true, false} {
+		_, to, _, sent := a.Beat(Time(1e9).Add(time.Duration(round)*testInterval), r, nil)
+		if !sent || to.Has(7) != addressed {
+			t.Errorf("round %d: sent = %v; addressed to the removed node = %v, want %v", round+1, sent, to.Has(7), addressed)
 		}
 	}
 }

@@ -5,35 +5,36 @@ import (
 	"time"
 )
 
-// RoundsMax is the most rounds that a tally's history has room for.
+// RoundsMax is the largest supported value of k, which is limited by the length of a tally's history.
 const RoundsMax = 32
 
-// SuspectAfter is ceil(k/2), the rounds after which silence is suspicious.
+// SuspectAfter returns ceil(k/2), the number of silent rounds after which a node is suspected.
 func SuspectAfter(k int) int { return (k + 1) / 2 }
 
-// SuspectAt is after how many missed rounds the leader of a level suspects a member, where k is that level's: as many
-// as in a group of nodes. The rounds that a level has beyond these are for leases (RoundsAt), and the knocks at a
-// silent leader's group need not wait for them.
+// SuspectAt returns the number of missed rounds after which a leader at the given level suspects a member. The argument
+// k is that level's value. The result is the same as at level 0, because the extra rounds of a higher level exist only
+// for leases (see RoundsAt). The TCP probes to a silent leader's group need not wait for them.
 func SuspectAt(level uint8, k int) int { return SuspectAfter(max(k-2*int(level), 0)) }
 
-// MissedAfter is the age at which a round is over, and counts as missed where it was not answered: 7/8 of an
-// interval, so that the jitter of whoever keeps the time costs no whole interval.
+// MissedAfter returns the age at which a round is complete, so that a missing reply counts as a miss. It is 7/8 of the
+// interval i, because otherwise timer jitter could delay failure detection by a whole interval.
 func MissedAfter(i time.Duration) time.Duration { return i - i/8 }
 
-// Sweep is what the rounds so far show.
+// Sweep is the result of evaluating the rounds so far. In its bit masks, bit i stands for round Tally.Round-i.
 type Sweep struct {
-	Over     uint64 // rounds that count and are over: bit i is round Round-i
-	Accusing uint64 // of those, the ones that accuse whoever did not answer them
-	Suspects Bitmap // missed some of them since their last answer (SuspectAt)
-	Fallen   Bitmap // missed k
-	Accused  Bitmap // … and their leases have surely ended
-	Doubtful Bitmap // missed any
-	QuorumAt uint64 // last round that a quorum answered
-	Lost     bool   // k rounds and more came after it
+	Over     uint64 // the completed rounds that count for failure detection
+	Accusing uint64 // the subset of Over in which a missing reply is evidence of a failure
+	Suspects Bitmap // the members that have missed at least SuspectAt such rounds in a row
+	Fallen   Bitmap // the failed members, which have missed at least k
+	Accused  Bitmap // the failed members whose leases have certainly expired
+	Doubtful Bitmap // the members that have missed at least one
+	QuorumAt uint64 // the last round that a quorum answered
+	Lost     bool   // whether k or more rounds have completed since QuorumAt
 }
 
-// Sweep judges the members by the rounds that are over. It counts rounds, never seconds: a leader that was starved
-// sent fewer rounds and accuses nobody. A round that nobody answered accuses nobody either.
+// Sweep evaluates each member against the completed rounds. It counts rounds instead of time, so a leader that was
+// starved of CPU has sent fewer rounds and accuses no member. A round that no other host answered is not evidence
+// either, because the leader's own link may be at fault.
 func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	others := t.New.Or(t.Old)
 	others.Clear(self)
@@ -69,22 +70,22 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	return s
 }
 
-// roundsOver is the set of rounds that count and are over.
+// roundsOver returns the mask of the completed rounds that count for failure detection.
 func (t *Tally) roundsOver(now Time) (mask uint64) {
-	ripe := MissedAfter(t.Interval())
+	minAge := MissedAfter(t.Interval())
 	for b := range uint64(64) {
-		if t.Counted>>b&1 == 1 && now.Since(t.SentTime(t.Round-b)) >= ripe {
+		if t.Counted>>b&1 == 1 && now.Since(t.SentTime(t.Round-b)) >= minAge {
 			mask |= 1 << b
 		}
 	}
 	return mask
 }
 
-// SentTime is when a round left, of the last 64.
+// SentTime returns the send time of a round, which must be one of the last 64.
 func (t *Tally) SentTime(round uint64) Time { return t.SentAt[round%uint64(len(t.SentAt))] }
 
-// mayJudgeAlone reports whether this node needs no third member's answer to accuse another: in a group of two the
-// lower slot goes on alone.
+// mayJudgeAlone reports whether this node can accuse another without a third member as a witness. That is the case in a
+// group of at most two voters in which it is a quorum by itself.
 func (t *Tally) mayJudgeAlone(level uint8, self uint16) bool {
 	in := t.New
 	if !t.decided() {
@@ -93,18 +94,18 @@ func (t *Tally) mayJudgeAlone(level uint8, self uint16) bool {
 	return Voters(level, in).Len() <= 2 && t.decides(level, Of(self))
 }
 
-// decides reports whether those in have are a quorum of the view and of its anchor.
+// decides reports whether have is a joint quorum of the proposed view and its anchor.
 func (t *Tally) decides(level uint8, have Bitmap) bool {
 	return Decides(level, have, t.New) && Decides(level, have, t.Old)
 }
 
-// Missed counts the rounds of the set since the member entered, or last answered.
+// Missed returns how many rounds in the mask came after the member's last reply, or after it entered the view.
 func (t *Tally) Missed(slot uint16, rounds uint64) int {
 	h := &t.Heard[slot]
 	return bits.OnesCount64(rounds & LastRounds(t.Round-max(h.Entered, h.Round)))
 }
 
-// LastRounds is the set of the last n rounds.
+// LastRounds returns the mask of the last n rounds.
 func LastRounds(n uint64) uint64 {
 	if n > 63 {
 		return ^uint64(0)
@@ -112,8 +113,9 @@ func LastRounds(n uint64) uint64 {
 	return 1<<n - 1
 }
 
-// findQuorum finds the last round that a quorum answered. Members that promised a higher ballot do not count: they
-// answer, but follow no more. The members of an instance's first view are given time to set up.
+// findQuorum sets s.QuorumAt and s.Lost. A member that has promised a higher ballot does not count, because it replies
+// but no longer follows this leader. The quorum is never considered lost while the group's first view is undecided,
+// because its members are still starting up.
 func (t *Tally) findQuorum(level uint8, self uint16, others Bitmap, s *Sweep) {
 	s.QuorumAt = t.QuorumAt
 	newest := s.Over & -s.Over
@@ -133,7 +135,7 @@ func (t *Tally) findQuorum(level uint8, self uint16, others Bitmap, s *Sweep) {
 	s.Lost = t.WithoutQuorum(s) >= int(t.Rounds)
 }
 
-// WithoutQuorum counts the rounds that are over and came after the last that a quorum answered.
+// WithoutQuorum returns the number of completed rounds since the last round that a quorum answered.
 func (t *Tally) WithoutQuorum(s *Sweep) int {
 	return bits.OnesCount64(s.Over & LastRounds(t.Round-s.QuorumAt))
 }

@@ -1,58 +1,59 @@
 package rules
 
-// Asking is what a leader, candidate or deputy asks its group. With the array of Heard that
-// follows it in a Tally it has the layout of struct rc_tally in bpf/maps.h.
+// Asking is the part of a Tally that describes the current request of a leader, a candidate, or a follower that is
+// probing its leader. Together with the Heard array that follows it, it has the layout of struct rc_tally in
+// bpf/state/maps.h.
 type Asking struct {
-	Version   uint32 // odd while the kernel writes
-	Preparing uint32 // 1: collecting promises for Ballot; 0: collecting echoes
-	Ballot    Ballot // zero: not asking
-	Seq       uint64 // the proposal under vote
+	Version   uint32 // a sequence lock that is odd while the kernel writes
+	Preparing uint32 // 1 while collecting promises, 0 while collecting heartbeat replies
+	Ballot    Ballot // the ballot of the requests; zero if the tally is inactive
+	Seq       uint64 // the sequence number of the proposed view
 	New       Bitmap
 	Old       Bitmap
-	WindowNS  uint64 // an answer within this time of its ask's sending is in time
-	Round     uint64 // last round sent
-	Outbid    Ballot // highest ballot above ours that somebody promised
-	Votes     Bitmap // members that accepted (Ballot, Seq)
-	Promises  Bitmap // members that promised Ballot
-	Proposed  uint64 // first round that carries the proposal
-	Latest    uint64 // highest round that a vote, each member's first, came with
-	Quorate   uint64 // the same once the proposal had its votes; 0: it has not
+	WindowNS  uint64 // the longest round-trip time at which a reply is on time
+	Round     uint64 // the last round sent
+	Outbid    Ballot // the highest ballot above Ballot that any member has promised
+	Votes     Bitmap // the members that have accepted Seq under Ballot
+	Promises  Bitmap // the members that have promised Ballot
+	Proposed  uint64 // the first round that carried the proposal
+	Latest    uint64 // the highest round in which a member first voted for the proposal
+	Quorate   uint64 // the value of Latest when the quorum was reached; 0 until then
 
 	Beats
-	Beating   uint32 // 1: beats leave
-	Ordered   uint32 // 1: the next one leaves at once
-	Away      uint32 // 1: the last one gave the lead up (FlagAway); none leaves under Ballot any more
+	Beating   uint32 // 1 while heartbeats are being sent
+	Ordered   uint32 // 1 if the daemon has requested an immediate heartbeat
+	Away      uint32 // 1 if the tally has resigned (FlagAway), which is final for Ballot
 	_         uint32
-	DueAt     Time     // when the next beat should leave
-	Suspects  Bitmap   // missed ceil(k/2) rounds when the last beat left
-	Fallen    Bitmap   // … k rounds
-	QuorumAt  uint64   // last round that a quorum answered
-	Attended  uint64   // last round by which nothing waited for the daemon, or it had looked since
-	ReportAt  Time     // when the daemon was last woken to read another report of a group below
-	Relayed   Bitmap   // members whose newest echo came through another one only
-	Doubtful  Bitmap   // members to be asked again for the last round (Asking.Retries)
-	Helpers   Bitmap   // … and those through which they are asked
-	Frozen    Bitmap   // members whose hosts answered last, in their stead
-	Counted   uint64   // bit i: round Round-i counts in judging who missed it
-	CountedAt Time     // when the last of those left
-	SentAt    [64]Time // when a round left, by its number modulo 64
+	DueAt     Time     // when the next heartbeat is due
+	Suspects  Bitmap   // Sweep.Suspects at the last heartbeat
+	Fallen    Bitmap   // Sweep.Fallen at the last heartbeat
+	QuorumAt  uint64   // the last round that a quorum answered
+	Attended  uint64   // the last round at which no work was waiting, or after which the daemon ran
+	ReportAt  Time     // when the daemon was last woken for a child group's report
+	Relayed   Bitmap   // the members whose latest reply arrived only through a relay
+	Doubtful  Bitmap   // the members that get retries of the last round (see Retries)
+	Helpers   Bitmap   // the members that can serve as relays for those retries
+	Frozen    Bitmap   // the paused VMs, whose latest reply came from their host
+	Counted   uint64   // the rounds that count for failure detection; bit i is round Round-i
+	CountedAt Time     // the send time of the last counted round
+	SentAt    [64]Time // the send time of each round, indexed by its number modulo 64
 }
 
-// Heard is what a leader needs to judge one slot: its answers under Asking.Ballot. It has the layout of struct
-// rc_heard in bpf/maps.h.
+// Heard is the reply history of one slot under Asking.Ballot, which the leader uses for failure detection. It has the
+// layout of struct rc_heard in bpf/state/maps.h.
 type Heard struct {
-	Round      uint64           // highest round answered
-	Answered   uint64           // bit i: round Round-i was answered
-	InTime     uint64           // bit i: … within Asking.WindowNS, by a member that follows Asking.Ballot
-	Entered    uint64           // the round before its first in the view
-	Rails      [RailsMax]uint64 // by each rail, the highest round answered
-	EchoAt     Time             // arrival of the last echo or promise
-	AnswerAt   Time             // arrival of the last timely answer to a probe, under any ballot
-	AgentAgeMS uint32           // as its newest answer says; NoAgent also of one whose process has ended
-	Strayed    uint32           // 1: it promised a higher ballot, as its newest answer says
+	Round      uint64           // the highest round answered
+	Answered   uint64           // the answered rounds; bit i is round Round-i
+	InTime     uint64           // the rounds answered within WindowNS and without a higher promise
+	Entered    uint64           // the last round before the member entered the view
+	Rails      [RailsMax]uint64 // the highest round answered on each rail
+	EchoAt     Time             // the arrival time of the last heartbeat reply or promise
+	AnswerAt   Time             // the arrival time of the last timely probe reply, under any ballot
+	AgentAgeMS uint32           // the daemon's age in the latest reply; NoAgent if the daemon has exited
+	Strayed    uint32           // 1 if the latest reply shows a promise to a higher ballot
 }
 
-// Aligned shifts a history, one of the masks, so that bit i is round newest-i.
+// Aligned shifts history, which is Answered or InTime, so that bit i stands for round newest-i.
 func (h *Heard) Aligned(history, newest uint64) uint64 {
 	if newest-h.Round > 63 {
 		return 0
@@ -60,19 +61,19 @@ func (h *Heard) Aligned(history, newest uint64) uint64 {
 	return history << (newest - h.Round)
 }
 
-// Member is what a leader, candidate or deputy last heard from one slot, under any ballot. It has the layout of
-// struct rc_member in bpf/maps.h. Expected, State and Name are written by the daemon alone.
+// Member holds the latest reply from one slot under any ballot. Most fields are copied from Reply. It has the layout of
+// struct rc_member in bpf/state/maps.h. Only the daemon writes Expected, State and Name.
 type Member struct {
-	Version    uint32 // odd while the kernel writes
-	State      uint32 // view.State, for those who read the map
-	Expected   uint64 // incarnation that the roster names; zero: nobody has the slot
-	Round      uint64 // that the newest answer answers
-	EchoAt     Time   // its arrival
+	Version    uint32 // a sequence lock that is odd while the kernel writes
+	State      uint32 // a view.State, for tools that read the BPF map
+	Expected   uint64 // the slot's incarnation in the roster; zero if the slot is empty
+	Round      uint64 // the round of the latest reply
+	EchoAt     Time   // the arrival time of the latest reply
 	Promised   Ballot
 	Accepted   Proposal
 	Committed  uint64
 	Roster     uint64
-	RTTNS      uint64 // from the sending of the last ask answered
+	RTTNS      uint64 // the round-trip time of the latest reply
 	SilenceUS  uint32
 	AgentAgeMS uint32
 	Health     uint16
@@ -81,19 +82,19 @@ type Member struct {
 	_          uint32
 	Below      Report
 	Keys       KeyIDs
-	Name       [64]byte // zero padded
+	Name       [64]byte // the node's name, padded with zeros
 }
 
-// Tally is what the answers to a leader's, candidate's or deputy's asks add up to.
-// Receive and Beat are the specification of the rules, the C ones their twins.
+// Tally tracks the votes, promises and liveness of a group's members on the node that sends requests to them. Receive
+// and Beat are the specification that the C code must match.
 type Tally struct {
 	Asking
 	Heard   [Slots]Heard
 	Members [Slots]Member
 }
 
-// Receive takes one echo, promise or answer that was addressed to slot self. The caller
-// has checked the frame's form, tag, cluster, instance, level, group and destination.
+// Receive handles one reply that is addressed to this node. The caller must have checked the frame's format,
+// authentication tag, cluster, instance, level, group and destination.
 func (t *Tally) Receive(now Time, f *Frame) Outcome {
 	if f.From >= Slots {
 		return Outcome{Reason: ReasonBadSlot}
@@ -130,7 +131,7 @@ func (t *Tally) takeEcho(now Time, f *Frame, m *Member, h *Heard) Outcome {
 		return Outcome{Reason: ReasonStranger}
 	}
 	byRail := h.newByRail(f)
-	t.recordWay(f, h)
+	t.recordPath(f, h)
 	below := m.Below
 	inTime := uint64(0)
 	if uint64(now-f.Sent) <= t.WindowNS && f.Reply.Promised <= t.Ballot {
@@ -187,9 +188,9 @@ func (t *Tally) takeEcho(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	return o
 }
 
-// recordWay notes whether the newest echo came directly. If it came both ways, in either order, the direct one
-// counts.
-func (t *Tally) recordWay(f *Frame, h *Heard) {
+// recordPath records whether the member's latest reply was relayed. If it arrives both directly and through a relay, in
+// either order, it counts as direct.
+func (t *Tally) recordPath(f *Frame, h *Heard) {
 	switch relayed := f.Flags&FlagRelay != 0; {
 	case f.Round < h.Round:
 	case !relayed:
@@ -206,7 +207,7 @@ func (t *Tally) takePromise(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	if f.Reply.Incarnation != m.Expected {
 		return Outcome{Reason: ReasonStranger}
 	}
-	if t.Promises.Has(f.From) { // an earlier refusal, overtaken by the promise, must not count
+	if t.Promises.Has(f.From) { // A delayed refusal must not overwrite the later promise.
 		return Outcome{Reason: ReasonReplayed}
 	}
 	o := Outcome{Reason: ReasonPromiseTaken, Wake: WakePromise}
@@ -220,7 +221,7 @@ func (t *Tally) takePromise(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	return o
 }
 
-// takeAnswer takes the answer to a probe. A replayed one is too old to count.
+// takeAnswer handles the reply to a probe. The time window rejects replayed replies.
 func (t *Tally) takeAnswer(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	if uint64(now-f.Sent) > t.WindowNS {
 		return Outcome{Reason: ReasonStale}
@@ -240,7 +241,7 @@ func (t *Tally) recordOutbid(by Ballot) Wake {
 	return WakeOutbid
 }
 
-// recordAnswer records what the newest answer says.
+// recordAnswer stores the contents of a member's latest reply.
 func (t *Tally) recordAnswer(now Time, f *Frame, m *Member, h *Heard) {
 	r := &f.Reply
 	h.EchoAt, h.AgentAgeMS, h.Strayed = now, r.AgentAgeMS, 0

@@ -6,11 +6,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-const asked = Ballot(1<<48 | 4<<16)
+const testBallot = Ballot(1<<48 | 4<<16)
 
-// asking is a leader's tally in a group of slots 0 to 4, slot s expected as incarnation 100+s.
-func asking(preparing bool) *Tally {
-	t := &Tally{Asking: Asking{Ballot: asked, Seq: 6, New: Of(0, 1, 2), Old: Of(0, 1, 2, 3, 4), WindowNS: 1000, Round: 50}}
+// newTally returns the tally of a leader or candidate in a group of slots 0 to 4. Slot s has incarnation 100+s.
+func newTally(preparing bool) *Tally {
+	t := &Tally{Asking: Asking{Ballot: testBallot, Seq: 6, New: Of(0, 1, 2), Old: Of(0, 1, 2, 3, 4), WindowNS: 1000, Round: 50}}
 	if preparing {
 		t.Preparing = 1
 	}
@@ -20,38 +20,38 @@ func asking(preparing bool) *Tally {
 	return t
 }
 
-// reply is an answer of slot from, sent back at 10,000 to an ask that left at 9,500.
+// reply returns a reply from the given slot to a request that was sent at time 9,500.
 func reply(kind Kind, from uint16, round uint64) *Frame {
 	return &Frame{
-		Kind: kind, From: from, Ballot: asked, Round: round, Sent: 9500,
-		Reply: Reply{Incarnation: 100 + uint64(from), Promised: asked, Accepted: Proposal{Ballot: asked, Seq: 6}},
+		Kind: kind, From: from, Ballot: testBallot, Round: round, Sent: 9500,
+		Reply: Reply{Incarnation: 100 + uint64(from), Promised: testBallot, Accepted: Proposal{Ballot: testBallot, Seq: 6}},
 	}
 }
 
-func TestTallyRefuses(t *testing.T) {
+func TestTallyRejectsInvalidReplies(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		preparing bool
 		kind      Kind
-		spoil     func(t *Tally, f *Frame)
+		modify    func(t *Tally, f *Frame)
 		want      Reason
 	}{
 		{"a slot out of range", false, KindEcho, func(_ *Tally, f *Frame) { f.From = Slots }, ReasonBadSlot},
-		{"a slot that nobody has", false, KindEcho, func(_ *Tally, f *Frame) { f.From = 5 }, ReasonBadSlot},
-		{"an echo to nobody's beat", false, KindEcho, func(t *Tally, _ *Frame) { t.Ballot = 0 }, ReasonNotAsking},
-		{"an echo to a candidate", true, KindEcho, func(*Tally, *Frame) {}, ReasonNotAsking},
+		{"an empty slot", false, KindEcho, func(_ *Tally, f *Frame) { f.From = 5 }, ReasonBadSlot},
+		{"a heartbeat reply to an inactive tally", false, KindEcho, func(t *Tally, _ *Frame) { t.Ballot = 0 }, ReasonNotAsking},
+		{"a heartbeat reply to a candidate", true, KindEcho, func(*Tally, *Frame) {}, ReasonNotAsking},
 		{"a promise to a leader", false, KindPromise, func(*Tally, *Frame) {}, ReasonNotAsking},
-		{"an echo to another ballot", false, KindEcho, func(_ *Tally, f *Frame) { f.Ballot++ }, ReasonStale},
-		{"an echo to a round never sent", false, KindEcho, func(_ *Tally, f *Frame) { f.Round = 51 }, ReasonStale},
+		{"a heartbeat reply for another ballot", false, KindEcho, func(_ *Tally, f *Frame) { f.Ballot++ }, ReasonStale},
+		{"a heartbeat reply for an unsent round", false, KindEcho, func(_ *Tally, f *Frame) { f.Round = 51 }, ReasonStale},
 		{"a promise to another ballot", true, KindPromise, func(_ *Tally, f *Frame) { f.Ballot-- }, ReasonStale},
-		{"an echo of another incarnation", false, KindEcho, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
-		{"a promise of another incarnation", true, KindPromise, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
-		{"an answer of another incarnation", false, KindAnswer, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
-		{"an old answer", false, KindAnswer, func(_ *Tally, f *Frame) { f.Sent = 8999 }, ReasonStale},
+		{"a heartbeat reply from another incarnation", false, KindEcho, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
+		{"a promise from another incarnation", true, KindPromise, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
+		{"a probe reply from another incarnation", false, KindAnswer, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
+		{"a late probe reply", false, KindAnswer, func(_ *Tally, f *Frame) { f.Sent = 8999 }, ReasonStale},
 		{"a beat", false, KindBeat, func(*Tally, *Frame) {}, ReasonBadKind},
 	} {
-		a, f := asking(c.preparing), reply(c.kind, 1, 50)
-		c.spoil(a, f)
+		a, f := newTally(c.preparing), reply(c.kind, 1, 50)
+		c.modify(a, f)
 		o := a.Receive(10_000, f)
 		if o.Reason != c.want {
 			t.Errorf("%s: %v", c.name, o.Reason)
@@ -65,20 +65,20 @@ func TestTallyRefuses(t *testing.T) {
 	}
 }
 
-func TestTallyVotes(t *testing.T) {
-	a := asking(false)
+func TestTallyCountsOnlyMatchingVotes(t *testing.T) {
+	a := newTally(false)
 	for i, c := range []struct {
 		from uint16
 		say  func(f *Frame)
 		wake Wake
 	}{
 		{0, nil, 0},
-		{1, func(f *Frame) { f.Reply.Accepted.Seq = 5 }, 0},  // the view before
-		{2, func(f *Frame) { f.Reply.Accepted.Ballot-- }, 0}, // another leader's
-		{3, nil, 0}, // a voter of the old view alone
-		{4, nil, 0}, // a quorum of old, not of new
-		{2, func(f *Frame) { f.Round = 49 }, WakeQuorum}, // by an echo to an earlier round
-		{1, nil, 0}, // told once
+		{1, func(f *Frame) { f.Reply.Accepted.Seq = 5 }, 0},  // a vote for the previous view
+		{2, func(f *Frame) { f.Reply.Accepted.Ballot-- }, 0}, // a vote for another leader
+		{3, nil, 0}, // a voter of the old view only
+		{4, nil, 0}, // a quorum of the old view, but not of the new one
+		{2, func(f *Frame) { f.Round = 49 }, WakeQuorum}, // a reply to an earlier round completes the quorum
+		{1, nil, 0}, // the quorum is reported only once
 	} {
 		f := reply(KindEcho, c.from, 50)
 		if c.from == 1 && i > 1 {
@@ -96,9 +96,9 @@ func TestTallyVotes(t *testing.T) {
 	}
 }
 
-// TestTallyQuorate: the rounds that votes needed are those they came with, each member's first,
-// not those that left meanwhile.
-func TestTallyQuorate(t *testing.T) {
+// TestQuorateIsRoundOfDecidingVotes checks that Quorate depends on the round of each member's first vote, and not on
+// the rounds that were sent meanwhile.
+func TestQuorateIsRoundOfDecidingVotes(t *testing.T) {
 	type vote struct {
 		from  uint16
 		round uint64
@@ -108,12 +108,12 @@ func TestTallyQuorate(t *testing.T) {
 		votes []vote
 		want  uint64
 	}{
-		{"the next round left meanwhile", []vote{{0, 48}, {1, 48}, {2, 48}}, 48},
-		{"… and was answered by one before another's vote came", []vote{{0, 48}, {1, 48}, {1, 49}, {2, 48}}, 48},
-		{"a vote that came with the next", []vote{{0, 48}, {1, 48}, {2, 49}}, 49},
-		{"votes after the quorum's", []vote{{0, 48}, {1, 48}, {2, 48}, {3, 50}}, 48},
+		{"a later round was sent meanwhile", []vote{{0, 48}, {1, 48}, {2, 48}}, 48},
+		{"one voter also answered a later round", []vote{{0, 48}, {1, 48}, {1, 49}, {2, 48}}, 48},
+		{"one vote arrived in the next round", []vote{{0, 48}, {1, 48}, {2, 49}}, 49},
+		{"a vote after the quorum", []vote{{0, 48}, {1, 48}, {2, 48}, {3, 50}}, 48},
 	} {
-		a := asking(false) // its last round is 50
+		a := newTally(false) // The last round sent is 50.
 		a.New, a.Old = Of(0, 1, 2, 3, 4), Of(0, 1, 2, 3, 4)
 		for _, v := range c.votes {
 			a.Receive(10_000, reply(KindEcho, v.from, v.round))
@@ -124,19 +124,19 @@ func TestTallyQuorate(t *testing.T) {
 	}
 }
 
-// TestTallyBothQuorums: the members before decide, and those after must be able to.
-func TestTallyBothQuorums(t *testing.T) {
+// TestTallyRequiresJointQuorum checks that a proposal needs a quorum of both its old and its new members.
+func TestTallyRequiresJointQuorum(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		new, old Bitmap
 		votes    []uint16
 		want     uint64
 	}{
-		{"of the new alone", Of(0, 1, 2), Of(0, 1, 2, 3, 4), []uint16{0, 1}, 0},
-		{"of the old alone", Of(0, 1, 2, 3, 4), Of(0, 1, 2), []uint16{0, 1}, 0},
-		{"of both", Of(0, 1, 2, 3, 4), Of(0, 1, 2), []uint16{0, 1, 4}, 50},
+		{"quorum of the new members only", Of(0, 1, 2), Of(0, 1, 2, 3, 4), []uint16{0, 1}, 0},
+		{"quorum of the old members only", Of(0, 1, 2, 3, 4), Of(0, 1, 2), []uint16{0, 1}, 0},
+		{"quorum of both", Of(0, 1, 2, 3, 4), Of(0, 1, 2), []uint16{0, 1, 4}, 50},
 	} {
-		a := asking(false)
+		a := newTally(false)
 		a.New, a.Old = c.new, c.old
 		for _, s := range c.votes {
 			a.Receive(10_000, reply(KindEcho, s, 50))
@@ -147,11 +147,10 @@ func TestTallyBothQuorums(t *testing.T) {
 	}
 }
 
-// TestTallyHistory compares the history masks with a plain record of what arrived, for
-// echoes in any order, late and replayed.
+// TestTallyHistory compares the history masks with a simple model, for replies that are reordered, late or replayed.
 func TestTallyHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		a := asking(false)
+		a := newTally(false)
 		a.Round = 200
 		answered, inTime := map[uint64]bool{}, map[uint64]bool{}
 		newest := uint64(0)
@@ -195,20 +194,20 @@ func TestTallyHistory(t *testing.T) {
 	})
 }
 
-// TestTallyPromises: a refusal that a promise overtook must not undo it, nor be counted for
-// what the register held before it promised.
-func TestTallyPromises(t *testing.T) {
+// TestTallyIgnoresRefusalAfterPromise checks that a delayed refusal neither undoes a promise nor overwrites the state
+// that the promise reported. It also checks when a higher ballot wakes the daemon.
+func TestTallyIgnoresRefusalAfterPromise(t *testing.T) {
 	refusal := func() *Frame {
 		f := reply(KindPromise, 3, 1)
-		f.Reply.Promised, f.Reply.Accepted, f.Reply.Committed = asked-1, Proposal{Ballot: asked - 1, Seq: 4}, 4
+		f.Reply.Promised, f.Reply.Accepted, f.Reply.Committed = testBallot-1, Proposal{Ballot: testBallot - 1, Seq: 4}, 4
 		return f
 	}
 	promise := func() *Frame {
 		f := reply(KindPromise, 3, 1)
-		f.Reply.Accepted, f.Reply.Committed = Proposal{Ballot: asked - 1, Seq: 5}, 5
+		f.Reply.Accepted, f.Reply.Committed = Proposal{Ballot: testBallot - 1, Seq: 5}, 5
 		return f
 	}
-	a := asking(true)
+	a := newTally(true)
 	if o := a.Receive(10_000, refusal()); o.Wake != WakePromise || !a.Promises.Empty() {
 		t.Errorf("refusal: wake %b, promises %v", o.Wake, a.Promises)
 	}
@@ -219,22 +218,22 @@ func TestTallyPromises(t *testing.T) {
 		t.Errorf("late refusal: %v, accepted %d", o.Reason, a.Members[3].Accepted.Seq)
 	}
 	bid := reply(KindPromise, 4, 1)
-	bid.Reply.Promised = asked + 7
-	if o := a.Receive(10_000, bid); o.Wake != WakePromise|WakeOutbid || a.Outbid != asked+7 || a.Promises.Has(4) {
+	bid.Reply.Promised = testBallot + 7
+	if o := a.Receive(10_000, bid); o.Wake != WakePromise|WakeOutbid || a.Outbid != testBallot+7 || a.Promises.Has(4) {
 		t.Errorf("outbid: wake %b, by %v, promises %v", o.Wake, a.Outbid, a.Promises)
 	}
 	if o := a.Receive(10_000, bid); o.Wake != WakePromise {
-		t.Errorf("outbid by the same again: wake %b", o.Wake)
+		t.Errorf("outbid again by the same ballot: wake %b", o.Wake)
 	}
 	lower := reply(KindPromise, 2, 1)
-	lower.Reply.Promised = asked + 3
-	if o := a.Receive(10_000, lower); o.Wake != WakePromise || a.Outbid != asked+7 {
-		t.Errorf("outbid by less: wake %b, by %v", o.Wake, a.Outbid)
+	lower.Reply.Promised = testBallot + 3
+	if o := a.Receive(10_000, lower); o.Wake != WakePromise || a.Outbid != testBallot+7 {
+		t.Errorf("outbid by a lower ballot: wake %b, Outbid %v", o.Wake, a.Outbid)
 	}
 }
 
-func TestTallyNotes(t *testing.T) {
-	a, f := asking(false), reply(KindEcho, 2, 50)
+func TestTallyKeepsLatestReply(t *testing.T) {
+	a, f := newTally(false), reply(KindEcho, 2, 50)
 	f.Reply.Committed, f.Reply.Roster, f.Reply.SilenceUS, f.Reply.AgentAgeMS, f.Reply.Health = 5, 9, 11, 12, 13
 	f.Reply.Below = Report{Seq: 3}
 	a.Receive(10_000, f)
@@ -242,27 +241,27 @@ func TestTallyNotes(t *testing.T) {
 	if h.EchoAt != 10_000 || h.AgentAgeMS != 12 || h.Strayed != 0 || m.Round != 50 || m.EchoAt != 10_000 || m.RTTNS != 500 || m.Committed != 5 || m.Roster != 9 || m.SilenceUS != 11 || m.AgentAgeMS != 12 || m.Health != 13 || m.Below.Seq != 3 {
 		t.Errorf("noted %+v", m)
 	}
-	old := reply(KindEcho, 2, 48) // overtaken: what it says is old
+	old := reply(KindEcho, 2, 48) // This reply was reordered, so its contents are outdated.
 	old.Reply.Committed, old.Reply.Roster = 4, 8
-	old.Reply.Promised = asked + 1
+	old.Reply.Promised = testBallot + 1
 	a.Receive(10_100, old)
 	if m, h = a.Members[2], a.Heard[2]; m.Committed != 5 || m.Roster != 9 || m.Round != 50 || h.EchoAt != 10_100 || h.Strayed != 0 {
-		t.Errorf("an overtaken echo left %+v, %+v", m, h)
+		t.Errorf("after a reordered reply: %+v, %+v", m, h)
 	}
 	stray := reply(KindEcho, 2, 50)
-	stray.Reply.Promised = asked + 1
+	stray.Reply.Promised = testBallot + 1
 	a.Heard[2].Answered = 0
 	if a.Receive(10_150, stray); a.Heard[2].Strayed != 1 {
-		t.Errorf("who promised another left %+v", a.Heard[2])
+		t.Errorf("after a reply with a higher promise: %+v", a.Heard[2])
 	}
 	if a.Receive(10_200, reply(KindAnswer, 3, 0)); a.Heard[3].AnswerAt != 10_200 || a.Heard[3].EchoAt != 0 {
-		t.Errorf("an answer left %+v", a.Heard[3])
+		t.Errorf("after a probe reply: %+v", a.Heard[3])
 	}
 }
 
-// TestTallyOrphaned has a daemon whose process has ended be stale with the next beat, while what
-// it is removed for stays the age of its last stamp.
-func TestTallyOrphaned(t *testing.T) {
+// TestExitedDaemonIsStaleImmediately checks that a member whose daemon has exited is stale in the next heartbeat.
+// Members must still show the real age of the last stamp, which decides when a stale member is removed.
+func TestExitedDaemonIsStaleImmediately(t *testing.T) {
 	tally := Tally{Asking: Asking{Ballot: NewBallot(0, 1, 0), Round: 1, New: Of(0, 1), Old: Of(0, 1), Beats: Beats{StaleMS: 3000}}}
 	tally.Members[1].Expected = 7
 	for _, c := range []struct {

@@ -36,7 +36,7 @@ var kept = []mutant{
 	{
 		name:    "a decision's rounds are those that left until it",
 		patches: []patch{{"rules/tally.go", "t.Quorate = max(t.Latest, 1)", "t.Quorate = max(t.Round, 1)"}},
-		check:   "../control/rules TestTallyQuorate", breaks: "the next round left meanwhile: quorate",
+		check:   "../control/rules TestQuorateIsRoundOfDecidingVotes", breaks: "a later round was sent meanwhile: quorate",
 	},
 	{
 		name:    "who follows another ballot is part of the quorum that answers",
@@ -98,7 +98,7 @@ var kept = []mutant{
 	{
 		name:    "a member votes for a later view though it lacks the roster, which may give its slot to another",
 		patches: []patch{{"rules/register.go", "r.Committed.Seq+1 == f.Ask.Seq", "r.Committed.Seq < f.Ask.Seq"}},
-		check:   "../control/rules TestRegisterBeat", breaks: "of a later view: its slot may be another's by then",
+		check:   "../control/rules TestRegisterHandlesHeartbeats", breaks: "later view in which the slot may be reassigned",
 	},
 	{
 		name:    "nobody tells a leader above that another leads a group below",
@@ -358,21 +358,21 @@ var kept = []mutant{
 		patches: []patch{{"rules/command.go",
 			"c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt)",
 			"c.Since.Before(h.EchoAt)"}},
-		check: "../control/rules TestApplyBeat", breaks: "a probe answered since: asks",
+		check: "../control/rules TestBeatCommandIgnoredIfMemberReplied", breaks: "answered a probe after the decision: asks",
 	}, {
 		name:    "an echo under a higher ballot extends leases",
 		patches: []patch{{"rules/tally.go", " && f.Reply.Promised <= t.Ballot {", " {"}},
-		check:   "../control/rules TestStrayedExtendNoLease", breaks: "on the word of those who follow another",
+		check:   "../control/rules TestHigherPromisesExtendNoLease", breaks: "by a quorum that has promised another leader",
 	},
 	{
 		name:    "a lease is as long whatever the number of rounds",
 		patches: []patch{{"rules/lease.go", "return interval * min(20*k-30, 15*k) / 20", "return interval * max(35, 0*k) / 10"}},
-		check:   "../control/rules TestLeaseFits", breaks: "outlives the refusal of prepares",
+		check:   "../control/rules TestLeaseExpiresBeforeElectionAndRemoval", breaks: "outlasts the election hold-off",
 	},
 	{
 		name:    "who answered the prepare is forgotten with the phase",
 		patches: []patch{{"rules/command.go", "		if sameBallot {\n", "		if false {\n"}},
-		check:   "../control/rules TestApplyAsk", breaks: "another phase: remembers",
+		check:   "../control/rules TestAskCommandResetsTally", breaks: "another phase: remembers",
 	},
 	{
 		name:    "redirects are followed at once without end",
@@ -382,7 +382,7 @@ var kept = []mutant{
 	{
 		name:    "what remains of the lease above counts from the arrival of the beat",
 		patches: []patch{{"rules/lease.go", "r.UpperUntil = at + Time(a.UpperUS)*1000", "r.UpperUntil = now + Time(a.UpperUS)*1000"}},
-		check:   "../control/rules TestUpperLease", breaks: "the upper lease ends at",
+		check:   "../control/rules TestUpperLeaseLimitsValidity", breaks: "the upper lease ends at",
 	},
 	{
 		name: "a vote for a proposal of its own that came to nothing is kept",
@@ -416,7 +416,7 @@ var kept = []mutant{
 	{
 		name:    "whom a view left out is told no more once another is proposed",
 		patches: []patch{{"rules/round.go", "to.Or(t.Parted)", "to.Or(t.Old)"}},
-		check:   "../control/rules TestRemovedAreTold", breaks: "told the removed: false, want true",
+		check:   "../control/rules TestRemovedNodesGetHeartbeats", breaks: "addressed to the removed node = false, want true",
 	},
 	{
 		name:    "the last member leaves though others are still to be told that they are out",
@@ -516,7 +516,7 @@ var kept = []mutant{
 	{
 		name:    "beats that begin again end at once where no quorum answered the last",
 		patches: []patch{{"rules/command.go", "		t.QuorumAt = t.Round\n", ""}},
-		check:   "../control/rules TestBeatsBeginAgain", breaks: "time 1: 0 beats",
+		check:   "../control/rules TestRestartedHeartbeatsGetKRounds", breaks: "attempt 1: 0 heartbeats",
 	},
 	{
 		name:    "a roster under vote is sent once",
@@ -531,7 +531,7 @@ var kept = []mutant{
 	{
 		name:    "a new leader takes back the epoch that was told with the lease above",
 		patches: []patch{{"rules/lease.go", "now < r.UpperUntil-1 && a.Epoch < r.Epoch", "false"}},
-		check:   "../control/rules TestEarlierEpoch", breaks: "and the upper lease ends",
+		check:   "../control/rules TestEarlierEpochIgnoredDuringUpperLease", breaks: "during the lease: epoch",
 	},
 	{
 		name:    "whoever sees that its slot was given to another stays",

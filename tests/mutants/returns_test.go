@@ -132,6 +132,6 @@ var returns = []mutant{
 	{
 		name:    "a register keeps the anchor that the view had when it was proposed",
 		patches: []patch{{"rules/register.go", "		r.Accepted.Old = a.Old\n", ""}},
-		check:   "../control/rules TestRegisterKeepsAnchor", breaks: "round 2 tells view 6",
+		check:   "../control/rules TestRegisterUpdatesAnchor", breaks: "round 2 proposes view 6",
 	},
 }

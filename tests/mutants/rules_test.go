@@ -108,7 +108,7 @@ var mutants = []mutant{
 	{
 		name:    "a lease from above is as long as one of the own group",
 		patches: []patch{{"rules/lease.go", "return min(rounds+2*int(level), RoundsMax)", "return min(rounds, RoundsMax)"}},
-		check:   "../control/rules TestLeaseFromAbove", breaks: "a lease from above of",
+		check:   "../control/rules TestUpperLeaseSurvivesLostHeartbeat", breaks: "the upper lease lasts",
 	},
 	{
 		name:    "the next in rank outbids who was just promised to lead",
@@ -164,8 +164,8 @@ var mutants = []mutant{
 	{
 		name: "whose daemon is silent is still heard",
 		patches: []patch{{"rules/round.go",
-			"may := t.New.Minus(t.Withheld)",
-			"may := t.New"}},
+			"eligible := t.New.Minus(t.Withheld)",
+			"eligible := t.New"}},
 		check: "sim", breaks: "G4", seeds: "2000",
 	},
 	{
@@ -205,20 +205,20 @@ var mutants = []mutant{
 	},
 	{
 		name:    "who missed fewer than k rounds is accused",
-		patches: []patch{{"rules/away.go", "	doubtful := s.Suspects.Minus(s.Accused)", "	s.Accused = s.Suspects\n	doubtful := s.Suspects.Minus(s.Accused)"}},
+		patches: []patch{{"rules/resign.go", "	doubtful := s.Suspects.Minus(s.Accused)", "	s.Accused = s.Suspects\n	doubtful := s.Suspects.Minus(s.Accused)"}},
 		check:   "sim", breaks: "G5", from: "200", seeds: "2000",
 	},
 	{
 		name: "beats go on under a ballot that was given up",
 		patches: []patch{
-			{"rules/command.go", "if t.Away != 0 && !another {", "if false {"},
+			{"rules/command.go", "if t.Away != 0 && !newPhase {", "if false {"},
 			{"internal/node/lead.go", "case t.Ballot == l.Proposer.Ballot && t.Away != 0:", "case false:"},
 		},
 		check: "sim TestResignedBallotStaysSilent", breaks: "decided seq",
 	},
 	{
 		name:    "nobody is asked again",
-		patches: []patch{{"rules/retry.go", "rotation(a.Doubtful, beat.Round, retryMost)", "Bitmap{}"}},
+		patches: []patch{{"rules/retry.go", "rotation(a.Doubtful, beat.Round, maxRetriedPerRound)", "Bitmap{}"}},
 		check:   "sim TestOneWayCuts", breaks: "has no valid view",
 	},
 	{
@@ -251,7 +251,7 @@ var mutants = []mutant{
 		patches: []patch{{"rules/command.go",
 			"<= c.Beats.GraceNS {",
 			"<= c.Beats.GraceNS && c.Kind == 0 {"}},
-		check: "../control/rules TestApplyBeatStale", breaks: "a daemon silent for 2000 ms: refused false",
+		check: "../control/rules TestBeatCommandIgnoredIfDaemonReturned", breaks: "daemon silent for 2000 ms: command ignored = false",
 	},
 	{
 		name: "a late request of an earlier incarnation accuses",
@@ -296,7 +296,7 @@ var mutants = []mutant{
 	{
 		name:    "who comes in again trusts the epoch that has it as it was",
 		patches: []patch{{"rules/command.go", "		r.Epoch = c.Seq\n", ""}},
-		check:   "../control/rules TestJoinsAfterEpoch", breaks: "and knows epoch 0",
+		check:   "../control/rules TestJoinSetsMinimumEpoch", breaks: "the register has epoch 0",
 	},
 	{
 		name:    "what was shown last before a removal was trusted by nobody",

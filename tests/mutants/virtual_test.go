@@ -174,7 +174,7 @@ var virtuals = []mutant{
 	{
 		name:    "a host votes for its machine that is paused",
 		patches: []patch{{"rules/frozen.go", "		t.Frozen.Set(f.From)\n", "		t.Frozen.Set(f.From)\n		t.Votes.Set(f.From)\n"}},
-		check:   "../control/rules TestFrozenHasNoVote", breaks: "votes of",
+		check:   "../control/rules TestFrozenHasNoVote", breaks: "got votes",
 	},
 }
 

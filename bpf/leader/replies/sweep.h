@@ -221,7 +221,7 @@ static __always_inline bool rc_keeps_quorum(struct rc_tally *t, __u32 level, con
 
 /*
  * rc_daemon_away returns 1 if work has waited for the daemon for too many rounds, so that this node must give up
- * leadership. See control/rules/away.go.
+ * leadership. See control/rules/resign.go.
  */
 static __always_inline __u64 rc_daemon_away(struct rc_tally *t, const struct rc_sweep *s, __u64 agent_at)
 {

@@ -2,8 +2,9 @@ package rules
 
 import "testing"
 
-// TestNews: a beat wakes the daemon for what it would else have to look for, and for nothing that is as before.
-func TestNews(t *testing.T) {
+// TestHeartbeatWakesDaemonOnlyOnChange checks that the daemon is woken for every change of status, so that it need not
+// poll, and never for an unchanged status.
+func TestHeartbeatWakesDaemonOnlyOnChange(t *testing.T) {
 	const interval = 1_000_000
 	first := NewBallot(1, 1, 0)
 	r := member()
@@ -11,7 +12,7 @@ func TestNews(t *testing.T) {
 	round, now := uint64(0), Time(interval)
 	beat := func(ballot Ballot, change func(*Ask)) Wake {
 		round, now = round+1, now+interval
-		f := ask(KindBeat, ballot, round)
+		f := request(KindBeat, ballot, round)
 		f.Ask.Heard1, f.Ask.Epoch, f.Ask.UpperUS = Of(1), 7, 5000
 		change(&f.Ask)
 		return r.Receive(now, f).Wake
@@ -26,23 +27,23 @@ func TestNews(t *testing.T) {
 		change func(*Ask)
 		want   Wake
 	}{
-		{"the first", first, same, 0},
-		{"the lease above counts from an echo", first, same, 0},
-		{"the same again", first, same, 0},
+		{"first heartbeat", first, same, 0},
+		{"first upper lease", first, same, 0},
+		{"no change", first, same, 0},
 		{"a later epoch", first, later, WakeNews},
 		{"the same epoch", first, later, 0},
-		{"a daemon fell silent", first, stale, WakeNews},
-		{"it is silent", first, stale, 0},
-		{"nothing is valid above", first, ended, WakeNews},
-		{"nothing is", first, ended, 0},
-		{"it is again", first, stale, WakeNews},
-		{"and all is well", first, later, WakeNews},
+		{"a member becomes stale", first, stale, WakeNews},
+		{"the member is still stale", first, stale, 0},
+		{"the upper lease expires", first, ended, WakeNews},
+		{"the upper lease is still expired", first, ended, 0},
+		{"the upper lease is renewed", first, stale, WakeNews},
+		{"the stale member recovers", first, later, WakeNews},
 		{"a later ballot of the same leader", NewBallot(1, 2, 0), later, 0},
 		{"another leader", NewBallot(1, 3, 2), later, WakeNews},
 		{"the same leader", NewBallot(1, 3, 2), later, 0},
 	} {
 		if got := beat(c.ballot, c.change); got != c.want {
-			t.Errorf("%d, %s: wake %b, want %b: %+v", i, c.name, got, c.want, r.told())
+			t.Errorf("%d, %s: wake %b, want %b: %+v", i, c.name, got, c.want, r.heartbeatStatus())
 		}
 	}
 }
