@@ -16,8 +16,9 @@ import (
 	"testing"
 )
 
-// chooser is what each package with a broken rule gets in addition: which mutant it is to be, by its number, from 1 on.
-const chooser = `package %s
+// selector is the source file that is added to each patched package. It reads the number of the active mutant, starting
+// at 1, from the environment.
+const selector = `package %s
 
 import (
 	"os"
@@ -31,8 +32,8 @@ var mutant, _ = strconv.Atoi(os.Getenv("MUTANT"))
 type builder struct {
 	t     *testing.T
 	dir   string
-	flags []string // that have the go command take the mutants' files for those of control
-	built sync.Map // by what is built, its path or why it is not
+	flags []string // flags make the go command use the patched files instead of those in control.
+	built sync.Map // built maps a program to a function that builds it once and returns its path.
 }
 
 func newBuilder(t *testing.T, all []mutant) *builder {
@@ -47,7 +48,7 @@ func newBuilder(t *testing.T, all []mutant) *builder {
 	}
 	for _, name := range slices.Collect(maps.Keys(files)) {
 		dir := filepath.Dir(name)
-		files[filepath.Join(dir, "mutant.go")] = fmt.Sprintf(chooser, filepath.Base(filepath.Join(control, dir)))
+		files[filepath.Join(dir, "mutant.go")] = fmt.Sprintf(selector, filepath.Base(filepath.Join(control, dir)))
 	}
 	b := &builder{t: t, dir: t.TempDir()}
 	replace := map[string]string{}
@@ -70,25 +71,26 @@ func newBuilder(t *testing.T, all []mutant) *builder {
 	return b
 }
 
-// program is the path of the oracle, or of the tests of a package, seen from tests.
-func (b *builder) program(what string) (string, error) {
-	build, _ := b.built.LoadOrStore(what, sync.OnceValues(func() (string, error) {
-		to := filepath.Join(b.dir, strings.NewReplacer("/", "_", ".", "_").Replace(what))
+// program returns the path of the oracle's binary, or of a package's test binary. pkg is relative to the tests
+// directory.
+func (b *builder) program(pkg string) (string, error) {
+	build, _ := b.built.LoadOrStore(pkg, sync.OnceValues(func() (string, error) {
+		to := filepath.Join(b.dir, strings.NewReplacer("/", "_", ".", "_").Replace(pkg))
 		args := []string{"build"}
-		if what != oracle {
+		if pkg != oracle {
 			args = []string{"test", "-c"}
 		}
-		args = append(append(args, b.flags...), "-o", to, filepath.Join("..", what))
+		args = append(append(args, b.flags...), "-o", to, filepath.Join("..", pkg))
 		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("build %s: %w\n%s", what, err, out)
+			return "", fmt.Errorf("build %s: %w\n%s", pkg, err, out)
 		}
 		return to, nil
 	}))
 	return build.(func() (string, error))()
 }
 
-// merge gives the files that mutants change, by their paths below control. A function that a rule is in begins with the
-// broken form of its body, which is taken where the chooser says so. What the compiler says of it names the
+// merge returns the patched source files, keyed by their paths below control. Each patched function starts with the
+// mutated copies of its body, each guarded by its mutant's number. Line directives make compiler errors name the
 // mutant.
 func merge(control string, all []mutant) (map[string]string, error) {
 	files := map[string]string{}
@@ -102,8 +104,8 @@ func merge(control string, all []mutant) (map[string]string, error) {
 			return nil, err
 		}
 		for i := range all {
-			if err := s.breakRule(i+1, &all[i]); err != nil {
-				return nil, fmt.Errorf("%q has to be written anew: %w", all[i].name, err)
+			if err := s.addMutant(i+1, &all[i]); err != nil {
+				return nil, fmt.Errorf("mutant %q no longer applies: %w", all[i].name, err)
 			}
 		}
 		files[name] = s.String()
@@ -121,16 +123,16 @@ func patched(all []mutant) (names []string) {
 	return slices.Compact(names)
 }
 
-// source is a file below control.
+// source is a Go file below control.
 type source struct {
-	path, name, text string // name: its path below control
+	path, name, text string // name is the path relative to control.
 	functions        []function
 }
 
-// function is one with a body, and the broken forms of that.
+// function is a function of a source file, with the mutated copies of its body.
 type function struct {
-	begin, end int // of the body, without its braces
-	line       int // of its brace
+	begin, end int // begin and end are the offsets of the body, without its braces.
+	line       int // line is the line of the opening brace.
 	results    bool
 	broken     string
 }
@@ -144,7 +146,7 @@ func parse(control, name, text string) (*source, error) {
 	}
 	s := &source{path: path, name: name, text: text}
 	for _, d := range file.Decls {
-		if f, is := d.(*ast.FuncDecl); is {
+		if f, ok := d.(*ast.FuncDecl); ok {
 			begin, end := set.Position(f.Body.Lbrace), set.Position(f.Body.Rbrace)
 			s.functions = append(s.functions, function{begin: begin.Offset + 1, end: end.Offset, line: begin.Line, results: f.Type.Results != nil})
 		}
@@ -152,20 +154,20 @@ func parse(control, name, text string) (*source, error) {
 	return s, nil
 }
 
-// breakRule adds what the mutant makes of the functions of the file.
-func (s *source) breakRule(number int, m *mutant) error {
+// addMutant applies a mutant's patches for this file to copies of the affected function bodies.
+func (s *source) addMutant(number int, m *mutant) error {
 	bodies := make([]string, len(s.functions))
 	for _, p := range m.patches {
 		if s.name != p.file {
 			continue
 		}
 		if n := strings.Count(s.text, p.old); n != 1 {
-			return fmt.Errorf("%s has this %d times:\n%s", p.file, n, p.old)
+			return fmt.Errorf("%s contains this text %d times, want once:\n%s", p.file, n, p.old)
 		}
 		at := strings.Index(s.text, p.old)
 		i := slices.IndexFunc(s.functions, func(f function) bool { return f.begin <= at && at+len(p.old) <= f.end })
 		if i < 0 {
-			return fmt.Errorf("in %s this is in no function's body:\n%s", p.file, p.old)
+			return fmt.Errorf("in %s, this text is not inside a function body:\n%s", p.file, p.old)
 		}
 		if bodies[i] == "" {
 			bodies[i] = s.text[s.functions[i].begin:s.functions[i].end]
@@ -184,7 +186,7 @@ func (s *source) breakRule(number int, m *mutant) error {
 	return nil
 }
 
-// String is the file with all broken forms in it.
+// String returns the text of the file with all mutated bodies inserted.
 func (s *source) String() string {
 	var b strings.Builder
 	at := 0

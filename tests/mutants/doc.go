@@ -1,8 +1,13 @@
-// Package mutants asks of the explorers and simulators what they would notice: it breaks one rule of package
-// control at a time, says which guarantee that must harm, and expects this to be found. The oracle looks for
-// it, or a test of the package where it can only be seen there, whose words are expected then. rules_test.go has
-// the rules of the protocol, kept_test.go those that came of failures found while it was built.
+// Package mutants is a mutation test for package control. Each mutant disables one protocol rule, and names the check
+// that must then fail and the failure that it must report. This proves that the rule is necessary and that the tests
+// would detect its loss. The check is either a single test of some package, or the command in the oracle directory,
+// which runs the simulator or the model checker. Read mutants_test.go first. The other test files list the mutants by
+// the area of the protocol that they cover.
 //
-// Compiling takes longer than most mutants last. So one program has the rules of all of them, whole and
-// broken (build_test.go): of a function that some change it has a body for each, and is told which to take.
+// Add a mutant with every new rule. If the code of a rule changes, TestMutantsApply reports the patches that no longer
+// match.
+//
+// Compiling takes longer than running most mutants. Therefore each test binary is built once and contains all mutants
+// (build_test.go). A patched function has one body for each of its mutants, and the environment variable MUTANT selects
+// the body at run time.
 package mutants

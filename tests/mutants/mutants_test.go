@@ -11,28 +11,33 @@ import (
 	"testing"
 )
 
-// mutant is package control with one rule broken.
+// mutant is a variant of package control in which one rule is disabled. Its name describes the faulty behavior.
 type mutant struct {
-	name     string
-	patches  []patch
-	check    string // walks, group-walks, search, sim, groups, stored; or a package, seen from tests, and its test to fail
-	breaks   string // the guarantee or check of the oracle that must break; else what the failing test says
-	opening  string // with walks, group-walks and search: they begin there only
-	run      string // with stored: a file of tests/sim/testdata
-	seeds    string // with walks, group-walks, sim and groups: within so many, several times what it took
-	from     string // with seeds: the first, where those from 1 on take long
-	harmless bool   // it must not break that: what the next ones leave out holds alone
+	name    string
+	patches []patch
+	// check is either a value for the oracle's -check flag, or a package and one of its tests, separated by a space.
+	// The package is relative to the tests directory.
+	check string
+	// breaks is text that the output of the failing check must contain. For the oracle, it is also the only guarantee
+	// that is checked.
+	breaks  string
+	opening string // opening restricts the checks walks, group-walks and search to one opening.
+	run     string // run is the file in tests/sim/testdata for the check stored.
+	// seeds limits the number of random runs. It should be several times the number that the check needs.
+	seeds string
+	from  string // from is the first seed. Set it if the seeds from 1 on take long to fail.
+	// harmless inverts the expectation: the check must pass. This shows that another rule is sufficient on its own.
+	harmless bool
 }
 
-// patch replaces a text that must be in the file exactly once, and in the body of one function. Files are named by
-// their paths below control.
+// patch replaces a text that must occur exactly once in the file, inside the body of one function. The path of the file
+// is relative to control.
 type patch struct{ file, old, new string }
 
-// oracle is the command that looks for what a mutant breaks, where no test of a package does.
+// oracle is the command that checks a mutant if no single test does.
 const oracle = "mutants/oracle"
 
-// TestMutants has a rule of package control broken, and expects the oracle, or a test, to notice what that
-// breaks within the given seeds. The seeds are the same in every run.
+// TestMutants checks that the oracle or the named test detects each mutant. The seeds are the same in every run.
 func TestMutants(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")
@@ -54,30 +59,30 @@ func TestMutants(t *testing.T) {
 			case err != nil && !caught:
 				t.Fatal(err)
 			case caught && m.harmless:
-				t.Errorf("it breaks %s", m.breaks)
+				t.Errorf("the mutant should be harmless, but violates %s", m.breaks)
 			case !caught && !m.harmless:
-				t.Error("nobody noticed")
+				t.Error("the check did not detect the mutant")
 			case caught && !strings.Contains(string(out), m.breaks):
-				t.Errorf("what broke is not %q", m.breaks)
+				t.Errorf("the check failed, but its output does not contain %q", m.breaks)
 			}
 		})
 	}
 }
 
-// command looks for what the mutant breaks, and exits with status 1 if it finds it.
+// command returns the command that checks the mutant. It exits with status 1 if it detects a failure.
 func (m *mutant) command(b *builder) (*exec.Cmd, error) {
-	folder, story, is := strings.Cut(m.check, " ")
-	if !is {
-		folder = oracle
+	pkg, test, isTest := strings.Cut(m.check, " ")
+	if !isTest {
+		pkg = oracle
 	}
-	program, err := b.program(folder)
+	program, err := b.program(pkg)
 	if err != nil {
 		return nil, err
 	}
 	run := exec.Command(program)
-	if is {
-		run.Dir = filepath.Join("..", folder)
-		run.Args = append(run.Args, "-test.run", "^"+story+"$")
+	if isTest {
+		run.Dir = filepath.Join("..", pkg)
+		run.Args = append(run.Args, "-test.run", "^"+test+"$")
 	} else {
 		run.Args = append(run.Args, "-check", m.check, "-only", m.breaks, "-opening", m.opening)
 	}
@@ -93,7 +98,7 @@ func (m *mutant) command(b *builder) (*exec.Cmd, error) {
 	return run, nil
 }
 
-// TestMutantsApply: each mutant changes what it means to change, and says what that breaks.
+// TestMutantsApply checks that every patch matches the current code, and that every mutant names its expected failure.
 func TestMutantsApply(t *testing.T) {
 	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, healthRules, large)
 	if _, err := merge("../../control", all); err != nil {
@@ -101,12 +106,12 @@ func TestMutantsApply(t *testing.T) {
 	}
 	for _, m := range all {
 		if m.breaks == "" {
-			t.Errorf("what %q breaks is not said", m.name)
+			t.Errorf("mutant %q does not name its expected failure", m.name)
 		}
 	}
 }
 
-// TestStoredRunsHaveMutants: for each run in tests/sim/testdata a mutant undoes the rule that came of it.
+// TestStoredRunsHaveMutants checks that a mutant makes each run in tests/sim/testdata fail.
 func TestStoredRunsHaveMutants(t *testing.T) {
 	files, err := filepath.Glob("../sim/testdata/*.json")
 	if err != nil {
