@@ -13,7 +13,7 @@ var large = []mutant{
 		check:   "../control/internal/hierarchy TestOneRelayAsksForEachGroup", breaks: "the founder is asked by",
 	},
 	{
-		name:    "the contacts send every fallback to the root",
+		name:    "the contacts send every fallback request to the root",
 		patches: []patch{{"internal/hierarchy/route.go", "cmp.Or(h.leaderForFallback(m), h.leaderAbove())", "h.leaderAbove()"}},
 		check:   "../control/internal/hierarchy TestSeatRedirectsFallbackToGroup", breaks: "want a redirect to leader",
 	},
@@ -28,17 +28,17 @@ var large = []mutant{
 		check:   "../control/internal/hierarchy TestFallbackIsSpreadByRank", breaks: "99 of 99 nodes",
 	},
 	{
-		name:    "every node that the root lets wait keeps asking the root",
+		name:    "every node that the root tells to wait keeps asking the root",
 		patches: []patch{{"internal/join/relay.go", "!inGroup && !r.speaksForGroup(n)", "false"}},
 		check:   "../control/internal/hierarchy TestUnreachableNodeBacksOff", breaks: "asked the root",
 	},
 	{
-		name:    "futile fallbacks do not back off",
+		name:    "unsuccessful fallback requests do not back off",
 		patches: []patch{{"internal/join/fallback.go", "fallbackMost, f.futile)", "fallbackMost, 0)"}},
 		check:   "../control/internal/hierarchy TestUnreachableNodeBacksOff", breaks: "asked the root",
 	},
 	{
-		name:    "nodes rely forever on a relay that gets nowhere",
+		name:    "nodes rely forever on a relay that makes no progress",
 		patches: []patch{{"internal/join/fallback.go", "if r.isKept(n) && r.Keeper.rank != notRelay {", "if false {"}},
 		check:   "../control/internal/hierarchy TestIsolatedRelayIsBypassed", breaks: "never heard from the group",
 	},
@@ -53,7 +53,7 @@ var large = []mutant{
 		check:   "../control/internal/hierarchy TestFounderTrustsOnlyCompleteReports", breaks: "other nodes named",
 	},
 	{
-		name:    "a relay keeps the leader's address to itself",
+		name:    "a relay does not pass on the leader's address",
 		patches: []patch{{"internal/hierarchy/host.go", "		h.passRequestsOn()\n", ""}},
 		check:   "../control/internal/hierarchy TestRelayPassesRequestsOn", breaks: "redirected 0 nodes",
 	},
@@ -73,12 +73,12 @@ var large = []mutant{
 		check:   "../control/internal/hierarchy TestWantsBackOff", breaks: "asked the leader",
 	},
 	{
-		name:    "every member asks the contacts for content",
+		name:    "every member asks the contacts for the group state",
 		patches: []patch{{"internal/hierarchy/group_state_requests.go", "n.Config().UsesRelays && n.Role() != member.Leader", "false && n.Role() != member.Leader"}},
 		check:   "../control/internal/hierarchy TestWantsBackOff", breaks: "asked the founder",
 	},
 	{
-		name:    "a member asks elsewhere for content although its leader answers",
+		name:    "a member asks elsewhere for the group state although its leader answers",
 		patches: []patch{{"internal/hierarchy/group_state.go", "		c.wants.heard(h)\n", ""}},
 		check:   "../control/internal/hierarchy TestLeaderThatAnswersIsNotBypassed", breaks: "want only the leader",
 	},
@@ -88,7 +88,7 @@ var large = []mutant{
 		check:   "../control/internal/hierarchy TestUselessDeltasCauseFewRequests", breaks: "at most 10 times",
 	},
 	{
-		name:    "content is encoded for each receiver",
+		name:    "the group state is encoded for each receiver",
 		patches: []patch{{"internal/groupstate/encoding.go", "len(p.bodies) < packedMax", "false"}},
 		check:   "../control/internal/groupstate TestContentIsEncodedOnce", breaks: "encoded again",
 	},

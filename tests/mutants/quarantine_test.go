@@ -48,7 +48,7 @@ var quarantines = []mutant{
 		check:   "../control TestFlappingNodeIsQuarantined", breaks: "G13",
 	},
 	{
-		name:    "nodes that flap by turns excuse each other",
+		name:    "nodes that flap alternately excuse each other",
 		patches: []patch{{"internal/quarantine/shared_failures.go", " && n.Now.Since(s.lastFailedAt) <= togetherWithin(&n.Reg)", ""}},
 		check:   "../control TestIndependentFlappersAreQuarantined", breaks: "G13",
 	},
@@ -58,7 +58,7 @@ var quarantines = []mutant{
 		check:   "../control/internal/hierarchy TestAnnouncedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
-		name:    "a stall during probation is punished like a bad link",
+		name:    "a stall during probation is penalized like a bad link",
 		patches: []patch{{"internal/quarantine/probation.go", "if failed < quickRetries {", "if failed += quickRetries; false {"}},
 		check:   "../control TestStallDuringProbationKeepsNobodyOut", breaks: "G13",
 	},

@@ -9,12 +9,12 @@ var (
 // stalls are the rules by which a network stall removes only unreachable nodes (G12), broken one at a time.
 var stalls = []mutant{
 	{
-		name:    "a leader that is elected again keeps its decision to give up its slot",
+		name:    "a reelected leader keeps its decision to release its slot",
 		patches: []patch{{"internal/hierarchy/representative.go", "case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:", "case false:"}},
 		check:   "sim TestReelectedLeaderKeepsItsGroup", breaks: "G12",
 	},
 	{
-		name:    "a deposed leader gives up its slot while it is cut off",
+		name:    "a deposed leader releases its slot while it is cut off",
 		patches: []patch{{"internal/hierarchy/representative.go", "h.now.Since(reg.BeatAt) >= reg.Calm() {", "false {"}},
 		check:   "sim TestNetworkStallRemovesNoNode", breaks: "gives up its slot during the stall",
 	},
@@ -24,7 +24,7 @@ var stalls = []mutant{
 		check:   "sim TestNoRemovalIsProposedDuringANetworkStall", breaks: "G12",
 	},
 	{
-		name:    "a group is gone although some of its members were not probed",
+		name:    "a group is removed although some of its members were not probed",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "k.complete && k.rounds >= k.limit", "k.rounds >= k.limit"}},
 		check:   "../control/internal/hierarchy TestOutdatedAddressesCanKeepAGroup", breaks: "not all of its members",
 	},
@@ -34,7 +34,7 @@ var stalls = []mutant{
 		check:   "../control/internal/hierarchy TestOutdatedAddressesCanKeepAGroup", breaks: "a quorum answers",
 	},
 	{
-		name:    "a late notice about the last generation ends a node's part in the next",
+		name:    "a late notice about the previous generation removes a node from the next",
 		patches: []patch{{"internal/node/join.go", "max(n.Reg.Promised.Generation(), n.Joiner.Generation)", "n.Reg.Promised.Generation()"}},
 		check:   "../control/internal/node TestLateNoticeSparesTheNextGeneration", breaks: "generation 2: false",
 	},
@@ -44,22 +44,22 @@ var stalls = []mutant{
 		check:   "sim TestProbesWithoutQuorumAreNoEvidence", breaks: "G12",
 	},
 	{
-		name:    "a former leader is removed on probes from before a stall",
+		name:    "a former leader is removed because of probes from before a stall",
 		patches: []patch{oldProbes},
 		check:   "sim TestOldProbesAreNoEvidence", breaks: "G12",
 	},
 	{
-		name:    "the leader of two removes its partner without a witness",
+		name:    "the leader of a pair removes its partner without a witness",
 		patches: []patch{{"internal/leader/detect.go", "n.LacksWitness && others.Len() == 1", "false"}},
 		check:   "stall-walks", breaks: "G12", seeds: "100",
 	},
 	{
-		name:    "the leader of two removes its partner as soon as a stall ends",
+		name:    "the leader of a pair removes its partner as soon as a stall ends",
 		patches: []patch{{"internal/hierarchy/witness.go", "c.missing = h.cfg.Rounds", "c.missing = 1"}},
 		check:   "sim TestPairWaitsForALatePort", breaks: "a node was removed",
 	},
 	{
-		name:    "the leader of two has no witness but the root",
+		name:    "the leader of a pair has no witness except the root",
 		patches: []patch{{"internal/hierarchy/witness.go", "	h.out.Knocks = append(h.out.Knocks, c.asked...)\n", ""}},
 		check:   "sim TestPairRemovesAsFastAsLargerGroups", breaks: "the partner was the root: true",
 	},
@@ -69,7 +69,7 @@ var stalls = []mutant{
 		check:   "sim TestLongStallKeepsTheGeneration", breaks: "the top level restarted",
 	},
 	{
-		name:    "a group that was unreachable stays gone",
+		name:    "a group that was unreachable is removed although it answers again",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "			h.wakeAt(h.now) // to remove the group\n", "			k.hopeless = true\n"}},
 		check:   "../control/internal/hierarchy TestGroupThatAnswersAgainIsKept", breaks: "a quorum answers again",
 	},
@@ -99,7 +99,7 @@ var stalls = []mutant{
 		check:   "../control/internal/admission TestLeaderReclaimsItsSlot", breaks: "is refused",
 	},
 	{
-		name:    "a joiner takes heartbeats to its earlier incarnation for its own",
+		name:    "a joining node mistakes heartbeats to its earlier incarnation for its own",
 		patches: []patch{{"internal/member/state.go", "(n.Cfg.Level == 0 || n.Reg.Accepted.Seq == 0)", "n.Cfg.Level == 0"}},
 		check:   "../control/internal/node TestJoinerIgnoresHeartbeatsToItsPredecessor", breaks: "does not ask again",
 	},
@@ -109,7 +109,7 @@ var stalls = []mutant{
 		check:   "../control/internal/hierarchy TestEarlierGenerationGetsNoSlot", breaks: "for generation 2: true",
 	},
 	{
-		name:    "an order that needs the removed founders keeps them out",
+		name:    "a VM command that needs the removed founders keeps them from rejoining",
 		patches: []patch{{"internal/admission/admit.go", "case !l.ordersKept(n, l.proposer.View.New):", "case false:"}},
 		check:   "../control/internal/admission TestOrderDoesNotKeepFoundersOut", breaks: "still waits",
 	},
