@@ -131,7 +131,7 @@ func (l *ledger) checkGroupRemoval(top electorate, of groupKey) {
 }
 
 // requireUnreachable fails the run unless the condition held for long enough, and recently enough, to justify a
-// removal now. A removal of nodes that the cluster's view does not contain harms nobody.
+// removal now. A removal of nodes that the cluster's view does not contain is harmless.
 func (l *ledger) requireUnreachable(what string, incarnations []uint64, unreachable func(*period) bool) {
 	w, r := l.w, &l.w.reach
 	if !slices.ContainsFunc(incarnations, r.inView) {

@@ -342,13 +342,13 @@ func TestPlacementSurvivesPowerFailure(t *testing.T) {
 func TestVMCommandSurvivesRootCrash(t *testing.T) {
 	w := startClusterWithVMs(t, 4, 4)
 	root := w.leaderOf(1, 0)
-	giver := w.except(root)[5]
-	w.machines.Create(giver.machines, "more", 5, "")
+	sender := w.except(root)[5]
+	w.machines.Create(sender.machines, "more", 5, "")
 	w.expect("the command is confirmed", func() bool { return w.machines.Fate("more") == vms.Exists })
 	root.powerOff()
 	w.agree(w.except(root), 30*time.Second)
 	w.awaitVMs(9, w.except(root)...)
-	w.machines.CheckConfirmed(giver.machines)
+	w.machines.CheckConfirmed(sender.machines)
 }
 
 // TestOldDaemonInGroupBlocksVMCommand checks that a command is refused while a daemon in any group could not read the
