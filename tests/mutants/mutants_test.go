@@ -34,6 +34,12 @@ type mutant struct {
 // is relative to control.
 type patch struct{ file, old, new string }
 
+// allMutants lists the mutants of all areas.
+var allMutants = slices.Concat(
+	agreementMutants, leaseMutants, detectionMutants, electionMutants, joinMutants, bootstrapMutants, recoveryMutants,
+	hierarchyMutants, distributionMutants, stallMutants, quarantineMutants, largeClusterMutants, vmMutants,
+)
+
 // oracle is the command that checks a mutant if no single test does.
 const oracle = "mutants/oracle"
 
@@ -42,9 +48,8 @@ func TestMutants(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")
 	}
-	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, healthRules, large)
-	b := newBuilder(t, all)
-	for i, m := range all {
+	b := newBuilder(t, allMutants)
+	for i, m := range allMutants {
 		t.Run(strings.ReplaceAll(m.name, " ", "_"), func(t *testing.T) {
 			t.Parallel()
 			run, err := m.command(b)
@@ -100,11 +105,10 @@ func (m *mutant) command(b *builder) (*exec.Cmd, error) {
 
 // TestMutantsApply checks that every patch matches the current code, and that every mutant names its expected failure.
 func TestMutantsApply(t *testing.T) {
-	all := slices.Concat(mutants, stalls, probes, kept, returns, virtuals, quarantines, healthRules, large)
-	if _, err := merge("../../control", all); err != nil {
+	if _, err := merge("../../control", allMutants); err != nil {
 		t.Error(err)
 	}
-	for _, m := range all {
+	for _, m := range allMutants {
 		if m.breaks == "" {
 			t.Errorf("mutant %q does not name its expected failure", m.name)
 		}
@@ -118,7 +122,7 @@ func TestStoredRunsHaveMutants(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		if !slices.ContainsFunc(kept, func(m mutant) bool { return m.run == filepath.Base(file) }) {
+		if !slices.ContainsFunc(allMutants, func(m mutant) bool { return m.run == filepath.Base(file) }) {
 			t.Errorf("no mutant shows that %s can fail", file)
 		}
 	}

@@ -1,7 +1,7 @@
 package mutants
 
-// quarantines break the rules that decide which removals count towards quarantine (G13).
-var quarantines = []mutant{
+// quarantineMutants disable the rules for quarantine, toward which only the failures of a single node may count (G13).
+var quarantineMutants = []mutant{
 	{
 		name:    "nodes that fail in one view are counted",
 		patches: []patch{{"internal/quarantine/shared_failures.go", `return together || alone == "", earlier`, "return together, earlier"}},

@@ -1,13 +1,17 @@
 package mutants
 
-// These two rules also delay the removals by which some other mutants are noticed, so those mutants break them as well.
-var (
-	probesWithoutQuorum = patch{"internal/consensus/follower.go", "return n.IsQuorum(answered, n.Reg.Committed.Members)", "return true"}
-	oldProbes           = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
-)
-
-// stalls are the rules by which a network stall removes only unreachable nodes (G12), broken one at a time.
-var stalls = []mutant{
+// stallMutants disable the rules for network stalls, which may remove only unreachable nodes (G12).
+var stallMutants = []mutant{
+	{
+		name:    "a group is re-formed with incarnations that its members were told to discard",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", " && oldest <= s.Ballot.Generation()", ""}},
+		check:   "stored", breaks: "G12", run: "discarded-incarnation.json",
+	},
+	{
+		name:    "a deposed leader claims its group's slot under the ballot of a failed candidacy",
+		patches: []patch{{"internal/hierarchy/nodes.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)"}},
+		check:   "stored", breaks: "G12", run: "claim-without-election.json",
+	},
 	{
 		name:    "a reelected leader keeps its decision to release its slot",
 		patches: []patch{{"internal/hierarchy/representative.go", "case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:", "case false:"}},
@@ -119,3 +123,10 @@ var stalls = []mutant{
 		check:   "../control TestTranscripts/probation-stall", breaks: "probing again in 10s",
 	},
 }
+
+// These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants
+// therefore apply them too.
+var (
+	probesWithoutQuorum = patch{"internal/consensus/follower.go", "return n.IsQuorum(answered, n.Reg.Committed.Members)", "return true"}
+	oldProbes           = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
+)

@@ -1,7 +1,7 @@
 package mutants
 
-// large holds the mutants of the rules that limit the load in a large cluster (G15).
-var large = []mutant{
+// largeClusterMutants disable the rules for limiting the load in a large cluster (G15).
+var largeClusterMutants = []mutant{
 	{
 		name:    "every waiting node asks the contacts",
 		patches: []patch{{"internal/hierarchy/nodes.go", "return c.Top > 0 && c.NodeCount() >", "return false && c.NodeCount() >"}},

@@ -1,8 +1,53 @@
 package mutants
 
-// returns are the rules of how a cluster comes back after power cuts (control/leader.go,
-// control/found_again.go), broken one at a time.
-var returns = []mutant{
+// recoveryMutants disable the rules for anchors and generations, by which a cluster recovers from a power failure or a
+// lost quorum (G3).
+var recoveryMutants = []mutant{
+	{
+		name: "a recovery continues in the generation that lost its quorum",
+		patches: []patch{{"internal/node/recovery.go",
+			"n.begin(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot)",
+			"n.begin(rules.NewBallot(n.Reg.Promised.Generation(), n.Reg.Promised.Term()+1, n.Reg.Slot)"}},
+		check: "sim TestRecoverAfterQuorumLoss", breaks: "in generation 1 after one recovery",
+	},
+	{
+		name:    "a host with several registers ignores a message about a later instance",
+		patches: []patch{{"internal/hierarchy/route.go", "held != 0 && m.State.Register > held {", "held != 0 && false {"}},
+		check:   "../control/internal/hierarchy TestLaterInstanceOutlivesAll", breaks: "holds registers of the earlier instance",
+	},
+	{
+		name:    "a node with a register of an earlier instance ignores the later one",
+		patches: []patch{{"internal/node/bootstrap.go", "case n.Role == member.Left || heard == 0:", "case n.Role == member.Left || heard == 0 || heard > n.Reg.Instance:"}},
+		check:   "../control/internal/node TestHeardBeside", breaks: "follower of 2 is told of 3: gone false",
+	},
+	{
+		name:    "a group of a dead instance is admitted",
+		patches: []patch{{"internal/join/join.go", "Instance: max(n.Reg.Instance, n.HostInstance), Keys", "Instance: n.Reg.Instance, Keys"}},
+		check:   "../control/internal/join TestAsksInItsHostsInstance", breaks: "its host is in 3",
+	},
+	{
+		name: "a group of a dead instance is admitted, and its host keeps the register",
+		patches: []patch{
+			{"internal/join/join.go", "Instance: max(n.Reg.Instance, n.HostInstance), Keys", "Instance: n.Reg.Instance, Keys"},
+			{"internal/hierarchy/host.go", "h.in.Registers[p].Instance < latest", "latest == 0"},
+		},
+		check: "../control/internal/hierarchy TestOneInstanceAHost", breaks: "it keeps its register",
+	},
+	{
+		name:    "founders do not wait for late answers",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "!f.allVotersAnswered(n, known, 4*every) && ", "false && "}},
+		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
+	},
+	{
+		name:    "the answer of a freshly rebooted node ends the lease that its vote supported",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "if !record.MayBeRunning(known) || n.Register()", "if true || n.Register()"}},
+		check:   "../control/internal/node TestKeptLeaseIsWaitedFor", breaks: "votes while the lease may run",
+	},
+	{
+		name:    "a host that joins a later instance keeps its registers of the earlier one",
+		patches: []patch{{"internal/hierarchy/host.go", "h.in.Registers[p].Instance < latest", "latest == 0"}},
+		check:   "../control/internal/hierarchy TestOneInstanceAHost", breaks: "keeps its register",
+	},
 	{
 		name: "a view is decided without a quorum of its anchor",
 		patches: []patch{{"rules/tally.go",
@@ -41,36 +86,6 @@ var returns = []mutant{
 		name:    "a node that released its seat but is still leaving its group reports the cluster as running",
 		patches: []patch{{"internal/member/state.go", "(n.Role == Absent || n.Role == Left) && n.HostInstance != 0", "n.Role == Absent && n.HostInstance != 0"}},
 		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "15 hosts do not agree",
-	},
-	{
-		name:    "a node that is taking a group's slot gives up when a roster lists its predecessor",
-		patches: []patch{{"internal/node/join.go", "other.Below < own.Below", "other.Below < own.Below && false"}},
-		check:   "../control/internal/node TestJoinsThoughItsPredecessorIsNamed", breaks: "goes on joining: false, want true",
-	},
-	{
-		name:    "a duplicate notice of removal makes a node give up its next slot too",
-		patches: []patch{{"internal/node/join.go", "cmp.Or(n.LastAcknowledgedAt(), n.Since)", "n.Reg.BeatAt"}},
-		check:   "../control/internal/node TestSecondRefusalIsVoid", breaks: "has had its slot for 0s: stays false",
-	},
-	{
-		name:    "a member that hears its group's next generation stays in the earlier one",
-		patches: []patch{{"internal/node/join.go", "heard > c.Ballot.Generation() &&", "heard > c.Ballot.Generation() && false &&"}},
-		check:   "../control/internal/node TestHearsGroupFormedAnew", breaks: "of generation 2 it is follower",
-	},
-	{
-		name:    "the root keeps appointing a node that failed to re-form its group",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "those[best].tried = true", "those[best].tried = false"}},
-		check:   "../control/internal/hierarchy TestAppointedInVain", breaks: "appointment 2 is of a",
-	},
-	{
-		name:    "the root appoints a host again with an incarnation that is gone",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().AbandonAdmission()\n\t\t\t\t\tl.add(h, m, level, group)", "n.Leader().AbandonAdmission()"}},
-		check:   "../control/internal/hierarchy TestAppointedAsItIsNow", breaks: "in incarnation 1",
-	},
-	{
-		name:    "a node for which no seat is free blocks the groups that asked after it",
-		patches: []patch{{"internal/admission/admit.go", "l.turnAway(n, &p.Peer)\n			continue", "l.turnAway(n, &p.Peer)\n			break"}},
-		check:   "../control/internal/admission TestNoSeatKeepsNoGroupOut", breaks: "the group does not get its slot",
 	},
 	{
 		name:    "founders forget the earlier anchor when a view becomes its own anchor",

@@ -1,7 +1,7 @@
 package mutants
 
-// virtuals are the rules about virtual clusters, broken one at a time.
-var virtuals = []mutant{
+// vmMutants disable the rules for virtual clusters (V1 to V6).
+var vmMutants = []mutant{
 	{
 		name:    "the VMs of a leaving host start elsewhere immediately",
 		patches: []patch{{"internal/placement/scheduler.go", "\tb = leaving.And(l.proposer.View.New)\n", "\tb = rules.Bitmap{}\n"}},
@@ -92,13 +92,13 @@ var virtuals = []mutant{
 		patches: []patch{
 			{"virtual/place.go", "		if m.Host != \"\" || m.Stopped {\n			continue\n		}\n", "		if m.Stopped {\n			continue\n		}\n		m.Host = \"\"\n"},
 			{"virtual/place.go", "\t\tif host == none {\n\t\t\thost = p.pickOtherThan", "\t\tif host >= none {\n\t\t\thost = p.pickOtherThan"},
-			tableOvertaken,
+			outdatedTable,
 		},
 		check: "sim", breaks: "V2", seeds: "1000",
 	},
 	{
 		name:    "a table is proposed although hosts were removed since it was computed",
-		patches: []patch{tableOvertaken},
+		patches: []patch{outdatedTable},
 		check:   "search", breaks: "V2", opening: "3 nodes with VMs, removal during a command",
 	},
 	{
@@ -178,4 +178,5 @@ var virtuals = []mutant{
 	},
 }
 
-var tableOvertaken = patch{"internal/admission/admit.go", "\tcase !l.scheduler.MayFollow(n, l.proposer.View.New.Or(ready), a.Roster):\n", "	case false:\n"}
+// outdatedTable lets the leader propose a table although hosts were removed since it was computed.
+var outdatedTable = patch{"internal/admission/admit.go", "\tcase !l.scheduler.MayFollow(n, l.proposer.View.New.Or(ready), a.Roster):\n", "	case false:\n"}

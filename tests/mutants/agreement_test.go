@@ -1,0 +1,110 @@
+package mutants
+
+// agreementMutants disable the rules for quorums, ballots and votes, which keep views consistent (G1, G2, G9).
+var agreementMutants = []mutant{
+	{
+		name: "a view commits without a quorum of the old view (random walks)",
+		patches: []patch{{"rules/tally.go",
+			"Decides(f.Level, t.Votes, t.Old) && Decides(f.Level, t.Votes, t.New)",
+			"Decides(f.Level, t.Votes, t.New)"}},
+		check: "walks", breaks: "G1", seeds: "2000",
+	},
+	{
+		name: "a view commits without a quorum of the old view (exhaustive search)",
+		patches: []patch{{"rules/tally.go",
+			"Decides(f.Level, t.Votes, t.Old) && Decides(f.Level, t.Votes, t.New)",
+			"Decides(f.Level, t.Votes, t.New)"}},
+		check: "search", breaks: "G1", opening: "3 nodes, join",
+	},
+	{
+		name: "a candidate is elected without a quorum of the old view",
+		patches: []patch{{"internal/node/election.go",
+			"n.IsQuorum(promises, a.New) && (known && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
+			"n.IsQuorum(promises, a.New)"}},
+		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", from: "2500", seeds: "20000",
+	},
+	{
+		name: "any half of the voters counts as a quorum",
+		patches: []patch{{"rules/quorum.go",
+			"2*h == n && n > 0 && have.Has(of.First())",
+			"2*h == n && n > 0"}},
+		check: "walks", breaks: "G1", seeds: "2000",
+	},
+	{
+		name: "a prepare carries a view that is accepted with the promise",
+		patches: []patch{
+			{"internal/consensus/candidate.go",
+				"f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}",
+				"f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}\n\tif a := n.Reg.Accepted; true {\n\t\tf.Ask = rules.Ask{Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, New: a.New, Old: a.Old}\n\t}"},
+			{"rules/register.go",
+				"	r.reply(now, f, KindPromise)\n	return o",
+				`	a, b := f.Ask, f.Ballot
+	r.reply(now, f, KindPromise)
+	if o.Reason == ReasonPromised && r.Accepted.Ballot < b && r.Holds(a.Roster) {
+		r.Accepted = Proposal{Ballot: b, Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, New: a.New, Old: a.Old}
+	}
+	return o`},
+		},
+		check: "walks", breaks: "G1", seeds: "2000",
+	},
+	{
+		name: "heartbeat replies from the wrong incarnation count as votes",
+		patches: []patch{
+			{"rules/tally.go",
+				"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",
+				"	byRail"},
+			{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.givenAway(m.Roster)", "false"},
+		},
+		check: "sim TestReassignedSlotIgnoresOldHolder", breaks: "G1 at ",
+	},
+	{
+		name: "promises from the wrong incarnation count",
+		patches: []patch{{"rules/tally.go",
+			"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	if t.Promises.Has(f.From)",
+			"	if t.Promises.Has(f.From)"}},
+		check: "walks", breaks: "G1", opening: "3 nodes, stale leader after a rejoin", seeds: "1000",
+	},
+	{
+		name: "a register accepts heartbeats below its promised ballot",
+		patches: []patch{{"rules/register.go",
+			"	if f.Ballot < r.Promised {\n		r.reply(now, f, KindEcho)",
+			"	if f.Ballot < r.Accepted.Ballot {\n		r.reply(now, f, KindEcho)"}},
+		check: "walks", breaks: "G9", seeds: "2000",
+	},
+	{
+		name: "the tally counts the votes of group leaders above level 0",
+		patches: []patch{{"rules/tally.go",
+			"Decides(f.Level, t.Votes, t.Old) && Decides(f.Level, t.Votes, t.New)",
+			"Decides(0, t.Votes, t.Old) && Decides(0, t.Votes, t.New)"}},
+		check: "group-walks", breaks: "G1", opening: "3 groups of 1, idle", seeds: "1000",
+	},
+	{
+		name: "a root that does not know the last epoch reuses its number",
+		patches: []patch{{"internal/consensus/proposer.go",
+			"	seq, anchor := l.nextAnchor(n)\n",
+			"\tseq, anchor := l.nextAnchor(n)\n\tif n.Children != nil && n.Children.Decided == nil {\n\t\tseq--\n\t}\n"}},
+		check: "group-walks", breaks: "G1", opening: "3 groups of 1, new root after a crash", seeds: "2000",
+	},
+	{
+		name: "a register accepts heartbeats of an old generation",
+		patches: []patch{{"rules/register.go",
+			"	if f.Ballot < r.Promised {\n		r.reply(now, f, KindEcho)",
+			"	if f.Ballot<<16 < r.Promised<<16 {\n		r.reply(now, f, KindEcho)"}},
+		check: "group-walks", breaks: "G9", seeds: "2000",
+	},
+	{
+		name:    "a member votes for a later view without its roster, which may have reassigned its slot",
+		patches: []patch{{"rules/register.go", "r.Committed.Seq+1 == f.Ask.Seq", "r.Committed.Seq < f.Ask.Seq"}},
+		check:   "../control/rules TestRegisterHandlesHeartbeats", breaks: "later view in which the slot may be reassigned",
+	},
+	{
+		name:    "a candidate counts promises by a roster that it receives during the campaign",
+		patches: []patch{{"internal/node/join.go", "\tif n.Role == member.Candidate && !n.candidate.HoldCountingRoster(n.State) {\n\t\tn.StandDown()\n\t}\n", ""}},
+		check:   "../control/internal/node TestCountsItsMembers", breaks: "the slots are those of",
+	},
+	{
+		name:    "the promise of a slot's previous holder counts for a view with a new holder",
+		patches: []patch{{"internal/consensus/candidate.go", "		if is, was := r.At(s), counted.At(s); is != nil && (", "		if is, was := r.At(s), counted.At(s); is == nil && ("}},
+		check:   "../control/internal/node TestCountsThoseOfTheProposal", breaks: "after the promise of who had a slot before it is a leader",
+	},
+}

@@ -1,0 +1,167 @@
+package mutants
+
+// bootstrapMutants disable the rules for bootstrapping an instance, which must never run next to another (G3).
+var bootstrapMutants = []mutant{
+	{
+		name:    "founders forget a waiting node before it asks again",
+		patches: []patch{{"internal/member/settings.go", "time.Duration(2+len(c.Contacts)) * protocol.MaxJoinRetryInterval", "2 * protocol.MaxJoinRetryInterval"}},
+		check:   "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
+	},
+	{
+		name: "the first view omits a founder whose vote was late",
+		patches: []patch{{"internal/node/bootstrap.go",
+			"		members.Set(roster.Seats[i].Slot)\n",
+			"\t\tfor _, name := range n.Founder.Votes {\nif name == roster.Seats[i].Name {\nmembers.Set(roster.Seats[i].Slot)\n}\n}\n"}},
+		check: "../control TestTranscripts/found-late-vote", breaks: "founds instance 2 with n0 n2",
+	},
+	{
+		name: "a founder proposes an instance that the reachable founders cannot bootstrap",
+		patches: []patch{{"internal/bootstrap/bootstrap.go",
+			" && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, fresh) })",
+			""}},
+		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
+	},
+	{
+		name:    "a bootstrap vote hides the previous instance",
+		patches: []patch{{"internal/record/record.go", "	if r.Instance > abandoned && !r.Closed {\n", "	if r.Instance > abandoned && !r.Closed && len(r.Votes) == 0 {\n"}},
+		check:   "../control/internal/node TestRestIsNoQuorum", breaks: "proposed \"abc\": the votes of ab suffice: true",
+	},
+	{
+		name:    "a leaving founder transfers the leadership of a view that no member knows",
+		patches: []patch{{"internal/node/bootstrap.go", "n.handOverAt = n.Now.Add(2 * protocol.JoinRetryInterval)", "n.handOverAt = n.Now"}},
+		check:   "stored", breaks: "liveness", run: "leaving-founder-bootstraps.json",
+	},
+	{
+		name:    "a daemon keeps leading an instance that its predecessor closed",
+		patches: []patch{{"internal/node/node.go", "if n.Cfg.IsFounder() && n.Record.Closed && n.Record.Instance == n.Reg.Instance {", "if false {"}},
+		check:   "stored", breaks: "G9", run: "daemon-dies-leaving.json",
+	},
+	{
+		name: "a founder that hears that an instance was closed never joins it again",
+		patches: []patch{
+			closedForAll,
+			{"internal/member/record.go", "Instance: o.Instance, Tried: o.Instance,", "Instance: o.Instance, Closed: o.Closed, Tried: o.Instance,"},
+			{"internal/record/record.go", "return l.Instance < r.Instance ||", "return l.Instance < r.Instance || l.Instance == r.Instance && r.Closed ||"},
+		},
+		check: "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
+	},
+	{
+		name:    "a shutdown by a removed founder closes the instance for the remaining members",
+		patches: []patch{closedForAll},
+		check:   "../control/internal/node TestNobodyIsAwaited", breaks: "heard that a later view was decided than was closed",
+	},
+	{
+		name:    "bootstrap votes count although another register of the host has joined an instance",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "\theld := max(n.Register().Instance, n.Host().HostInstance)\n\tswitch {\n\tcase n.Role() == member.Leader ", "\theld := n.Register().Instance\n\tswitch {\n\tcase n.Role() == member.Leader "}},
+		check:   "../control/internal/node TestVotesCountWhileNothingIsHeard", breaks: "heard its own host",
+	},
+	{
+		name:    "a leader does not announce its group to contacts outside its view",
+		patches: []patch{{"internal/node/lead.go", "\tl.Proposer.Announce(n.State)\n", ""}},
+		check:   "../control TestTranscripts/found-late-vote", breaks: "out: the members of its first view did not answer in time",
+	},
+	{
+		name:    "a founder does not record the voters that another founder reports",
+		patches: []patch{{"internal/node/bootstrap.go", "\tn.Record.Merge(&m.State.Record)\n", ""}},
+		check:   "../control/internal/node TestVotesCountWhileNothingIsHeard", breaks: "heard other voters",
+	},
+	{
+		name:    "bootstrap votes count although a member was heard after they were requested",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "!f.waited(n, f.quiet(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise", "!f.MayTakePart(n, f.Proposed) || !f.Promise"}},
+		check:   "../control/internal/node TestVotesCountWhileNothingIsHeard", breaks: "heard a member",
+	},
+	{
+		name:    "founders that all answer and know no instance do not wait for other nodes",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "return f.allWait(n)", "return true"}},
+		check:   "sim TestReinstalledFoundersJoinRunningCluster", breaks: "G1",
+	},
+	{
+		name:    "founders that were all told to shut down do not wait for other nodes",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "return 2*gone <= len(of.Voters)", "return false"}},
+		check:   "sim TestMinorityShutdownStartsNoSecondInstance", breaks: "G3",
+	},
+	{
+		name:    "bootstrap votes count although other voters became known after they were requested",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "|| !record.Covers(&f.Evidence, &known) {", "|| known.Epoch == 1 {"}},
+		check:   "../control/internal/node TestVotesCountWhileNothingIsHeard", breaks: "heard other voters",
+	},
+	{
+		name: "founders repeat a bootstrap proposal immediately",
+		patches: []patch{{"internal/bootstrap/bootstrap.go",
+			"return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max",
+			"return 0 * max"}},
+		check: "../control/internal/node TestLeavesOthersTheirTurn", breaks: "proposes an instance",
+	},
+	{
+		name:    "a founder's record goes backward",
+		patches: []patch{{"internal/member/record.go", "k.Instance == k.node.Reg.Instance && epoch < k.Epoch {", "false {"}},
+		check:   "../control/internal/member TestRecordGoesForward", breaks: "told of view 4 after view 5: has view 4 on record",
+	},
+	{
+		name:    "a founder that votes for another proposal keeps its own",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "\tif f.WithdrawProposal(n) {\n\t\tf.until = n.Now().Add(f.waitForTurn(n, f.PollInterval(n)))\n\t}\n", ""}},
+		check:   "../control/internal/node TestVoteGivesOwnProposalUp", breaks: "votes [{Instance:1 Generation:1 Proposer:a",
+	},
+	{
+		name:    "a founder abandons a bootstrap proposal when its votes are late",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "	if f.proposalStands(n, 4*every) {\n", "	if false {\n"}},
+		check:   "../control/internal/node TestLateVotes", breaks: "proposals by their numbers",
+	},
+	{
+		name: "a founder waits for an absent node although enough other nodes can vote",
+		patches: []patch{{"internal/bootstrap/bootstrap.go",
+			"\t\t!f.Suffices(n, &known, mayVote)\n",
+			"\t\t!f.Suffices(n, &known, mayVote) || n.Now() != 0\n"}},
+		check: "../control/internal/node TestLateVotes", breaks: "proposals by their numbers",
+	},
+	{
+		name: "a founder keeps its vote for its own failed proposal",
+		patches: []patch{
+			{"internal/bootstrap/bootstrap.go", "return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })", "return false"},
+			{"internal/bootstrap/bootstrap.go",
+				"\tif f.WithdrawProposal(n) {\n\t\tf.until = n.Now().Add(f.waitForTurn(n, every))",
+				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n\t\tf.until = n.Now().Add(f.waitForTurn(n, every))"},
+		},
+		check: "../control TestTranscripts/vain-votes", breaks: "no agreement within",
+	},
+	{
+		name:    "a founder bootstraps although a member of its group answers",
+		patches: []patch{{"internal/hierarchy/host.go", ", HeardBelowAt: first.MemberHeardAt()", ""}},
+		check:   "../control/internal/hierarchy TestHeardOfAnyGroup", breaks: "proposes an instance: true",
+	},
+	{
+		name:    "founders do not redirect nodes to the founder that proposes the instance",
+		patches: []patch{{"internal/hierarchy/route.go", "if first := f.Founder().Proposer(); a.Leader", "if first := \"\"; a.Leader"}},
+		check:   "sim TestFirstFounderStartsLast", breaks: "do not agree within",
+	},
+	{
+		name:    "the roster of a pending proposal is sent only once",
+		patches: []patch{{"internal/admission/admit.go", "\tif !l.proposer.Decided { // a member that lacks the roster can not vote\n\t\tl.pushRosters(n)\n", "\tif !l.proposer.Decided {\n"}},
+		check:   "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
+	},
+	{
+		name:    "a founder bootstraps next to a duplicate cluster",
+		patches: []patch{{"internal/bootstrap/duplicate_cluster.go", "if !w.hearsFrames(n, n.Now()) {", "if true {"}},
+		check:   "../control/internal/hierarchy TestFounderWaitsForDuplicateToStop", breaks: "next to a duplicate",
+	},
+	{
+		name:    "a founder bootstraps before it has listened for a duplicate cluster",
+		patches: []patch{{"internal/bootstrap/duplicate_cluster.go", "if w.polledAt.Since(w.since) < 2*n.Config().Interval {", "if false {"}},
+		check:   "../control/internal/hierarchy TestFounderWaitsForDuplicateToStop", breaks: "next to a duplicate",
+	},
+	{
+		name:    "a founder mistakes its own cluster for a duplicate",
+		patches: []patch{{"internal/bootstrap/duplicate_cluster.go", " || f.knowsOfMember(n)", ""}},
+		check:   "../control/internal/hierarchy TestFounderBootstrapsWithoutDuplicate", breaks: "from its own cluster",
+	},
+	{
+		name:    "a member trusts heartbeats that announce a different view",
+		patches: []patch{{"internal/node/duplicate_cluster.go", "r.EpochDigest != c.Digest", "false"}},
+		check:   "../control/internal/node TestForeignHeartbeatsAreDetected", breaks: "another view of that number",
+	},
+}
+
+// closedForAll lets a shutdown by one founder close the instance for members that continued without it.
+var closedForAll = patch{"internal/record/record.go",
+	"\t\t\tr.Closed = false\n\t\t\tCopyView(r, o)\n\t\t}\n",
+	"\t\t\tCopyView(r, o)\n\t\t}\n\t\tr.Closed = r.Closed || o.Closed\n"}

@@ -1,0 +1,128 @@
+package mutants
+
+// detectionMutants disable the rules for failure detection, which remove a node only on evidence (G5 to G7).
+var detectionMutants = []mutant{
+	{
+		name: "heartbeat replies from the wrong incarnation count as signs of life",
+		patches: []patch{{"rules/tally.go",
+			"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",
+			"	byRail"}},
+		check: "sim TestOldSlotHolderDoesNotMaskCrash", breaks: "timed out waiting until the new holder is removed",
+	},
+	{
+		name:    "rounds that no member answered count as missed",
+		patches: []patch{{"rules/sweep.go", "s.Accusing &= answered", "_ = answered"}},
+		check:   "sim", breaks: "G5", seeds: "100",
+	},
+	{
+		name: "members that the old leader reported are removed although they answered the new leader",
+		patches: []patch{
+			{"internal/member/succession.go", "h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt", "h != nil"},
+			{"internal/leader/detect.go", "\tif l.Proposer.HasHeardFrom(n, slot) {\n\t\tl.Failures.MissedBefore[slot] = 0", "\tif l.Proposer.HasHeardFrom(n, slot) && !l.Failures.Accused.Has(slot) {\n\t\tl.Failures.MissedBefore[slot] = 0"},
+		},
+		check: "sim", breaks: "G5", from: "250", seeds: "5000",
+	},
+	{
+		name:    "a resigning leader reports members that missed fewer than k rounds",
+		patches: []patch{{"rules/resign.go", "	doubtful := s.Suspects.Minus(s.Accused)", "	s.Accused = s.Suspects\n	doubtful := s.Suspects.Minus(s.Accused)"}},
+		check:   "sim", breaks: "G5", from: "200", seeds: "2000",
+	},
+	{
+		name:    "a leader sends no heartbeat retries",
+		patches: []patch{{"rules/retry.go", "rotation(a.Doubtful, beat.Round, maxRetriedPerRound)", "Bitmap{}"}},
+		check:   "sim TestOneWayCuts", breaks: "has no valid view",
+	},
+	{
+		name:    "a leader stops relaying heartbeats to a member that answers only indirectly",
+		patches: []patch{{"rules/round.go", "s.Doubtful.Or(t.Relayed).And(t.New)", "s.Doubtful.And(t.New)"}},
+		check:   "sim TestOneWayCuts", breaks: "has no valid view",
+	},
+	{
+		name:    "a leader removes silent members while most members are in doubt",
+		patches: []patch{{"internal/leader/detect.go", " && !unsure {", " {"}, {"internal/leader/detect.go", "	unsure := l.ownLinkInDoubt(n)\n", ""}},
+		check:   "sim TestLeaderWithLossyLinkRemovesNoMember", breaks: "although the faulty link belongs to slot 0",
+	},
+	{
+		name:    "a leader removes silent members as soon as most members answer again",
+		patches: []patch{{"internal/leader/detect.go", "n.Tally.Round-l.link.doubtfulIn < uint64(n.Cfg.Rounds) &&", "n.Tally.Round == l.link.doubtfulIn &&"}},
+		check:   "../control/internal/leader TestOwnLink", breaks: "2 rounds later it is in doubt: false",
+	},
+	{
+		name:    "followers probe only directly",
+		patches: []patch{{"internal/consensus/follower.go", "		w.probeAgain(n, others, probe)\n", ""}},
+		check:   "sim TestSuccessorProbesOldLeaderIndirectly", breaks: "removals [{",
+	},
+	{
+		name: "the kernel removes a stale member whose daemon has resumed",
+		patches: []patch{{"rules/command.go",
+			"<= c.Beats.GraceNS {",
+			"<= c.Beats.GraceNS && c.Kind == 0 {"}},
+		check: "../control/rules TestBeatCommandIgnoredIfDaemonReturned", breaks: "daemon silent for 2000 ms: command ignored = false",
+	},
+	{
+		name: "a late join request of an earlier incarnation removes a member",
+		patches: []patch{{"internal/admission/reboot.go",
+			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&",
+			"q.At >= 0 &&"}},
+		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
+	},
+	{
+		name: "members that carry over into a new generation get the extra time of newcomers",
+		patches: []patch{{"internal/consensus/proposer.go",
+			"return l.Newcomers.Has(slot) &&",
+			"return l.FirstSeq != 0 &&"}},
+		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "failed are",
+	},
+	{
+		name:    "missed probes from two separate silences are added up",
+		patches: []patch{{"internal/consensus/follower.go", "if !w.Active || w.Since != n.Reg.BeatAt {", "if !w.Active || w.Leader != n.Reg.Leader() {"}},
+		check:   "sim TestProbesOfEarlierSilenceAreNoEvidence", breaks: "G5",
+	},
+	{
+		name:    "a probe counts from when it was decided instead of when it was sent",
+		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[0].left, w.leaving = max(w.Rounds[0].left, at), false", "w.leaving = false"}, probesWithoutQuorum, oldProbes},
+		check:   "sim TestProbesCountFromSendTime", breaks: "although n00 answers",
+	},
+	{
+		name:    "the round count of a decision includes rounds that were sent after its votes",
+		patches: []patch{{"rules/tally.go", "t.Quorate = max(t.Latest, 1)", "t.Quorate = max(t.Round, 1)"}},
+		check:   "../control/rules TestQuorateIsRoundOfDecidingVotes", breaks: "a later round was sent meanwhile: quorate",
+	},
+	{
+		name:    "a failed member is removed although it answered before the proposal",
+		patches: []patch{{"internal/consensus/failures.go", "\tt.Failed = t.Failed.And(silent.Or(t.Rebooted))\n", "	_ = silent\n"}},
+		check:   "stored", breaks: "G5", run: "reply-before-removal.json",
+	},
+	{
+		name:    "a failed member that is still in doubt is removed although it answered a recent round",
+		patches: []patch{{"internal/consensus/failures.go", "t.Failed.And(silent.Or(t.Rebooted))", "t.Failed.And(silent.Or(t.Suspects).Or(t.Rebooted))"}},
+		check:   "../control/internal/node TestLateEcho", breaks: "of the first of the last k: failed true",
+	},
+	{
+		name: "the kernel removes a member that has answered a probe since the daemon decided",
+		patches: []patch{{"rules/command.go",
+			"c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt)",
+			"c.Since.Before(h.EchoAt)"}},
+		check: "../control/rules TestBeatCommandIgnoredIfMemberReplied", breaks: "answered a probe after the decision: asks",
+	},
+	{
+		name:    "the tally forgets the replies to a prepare when the next phase starts",
+		patches: []patch{{"rules/command.go", "		if sameBallot {\n", "		if false {\n"}},
+		check:   "../control/rules TestAskCommandResetsTally", breaks: "another phase: remembers",
+	},
+	{
+		name:    "a former leader that missed one probe too few gets all k rounds",
+		patches: []patch{{"internal/leader/detect.go", "case missed > 0 &&", "case false &&"}},
+		check:   "sim TestLateSuccessorNeedsOneExtraRound", breaks: "want the election and one round",
+	},
+	{
+		name:    "a member that answers before the probe round is fully sent is probed again indirectly",
+		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[1].StartedAt", "w.Rounds[1].left"}},
+		check:   "../control/internal/node TestEarlyAnswersCount", breaks: "asked again",
+	},
+	{
+		name:    "a ping carries an instance number",
+		patches: []patch{{"rules/ping.go", "Flags: FlagPing, Cluster: cluster,", "Flags: FlagPing, Instance: 2, Cluster: cluster,"}},
+		check:   "../control/rules TestPingIsHarmless", breaks: "a register that does not know pings reacts",
+	},
+}

@@ -1,0 +1,77 @@
+package mutants
+
+// distributionMutants disable the rules for distributing new views quickly and with few messages.
+var distributionMutants = []mutant{
+	{
+		name:    "the root learns of removals in a group only from heartbeat replies",
+		patches: []patch{{"internal/hierarchy/representative.go", "h.cfg.Interval < protocol.MessageLatency", "h.cfg.Interval > 0"}},
+		check:   "sim TestMemberCrash", breaks: "the view reached all nodes after",
+	},
+	{
+		name: "a restarted daemon publishes an older epoch than its kernel knows",
+		patches: []patch{{"internal/hierarchy/group_state.go",
+			"if c.shown == nil && c.current.Epoch() < c.known {",
+			"if false {"}},
+		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
+	},
+	{
+		name:    "registers of another instance count as evidence about epochs",
+		patches: []patch{{"internal/hierarchy/nodes.go", "r.State == rules.RegisterMember && r.Instance == instance {", "r.State == rules.RegisterMember {"}},
+		check:   "../control/internal/hierarchy TestOtherInstanceIsNoWitness", breaks: "refuted: true",
+	},
+	{
+		name:    "optional group state is distributed while a group waits for its slot",
+		patches: []patch{{"internal/hierarchy/group_state.go", "case h.groupWaits():", "case false:"}},
+		check:   "sim TestStateDistributionWaitsForSlot", breaks: "distributed while a group waited",
+	},
+	{
+		name:    "the root offers seats while the nodes are still learning of a removal",
+		patches: []patch{{"internal/hierarchy/invitations.go", "n.Children().Shrank &&", "false &&"}},
+		check:   "sim TestSuccessorMessageCount", breaks: "invite:1",
+	},
+	{
+		name:    "each redirect makes a successor ask again",
+		patches: []patch{{"internal/join/join.go", "slices.Contains(j.pending, to) &&", "false &&"}},
+		check:   "sim TestSuccessorMessageCount", breaks: "the messages were",
+	},
+	{
+		name:    "a successor asks all known nodes simultaneously",
+		patches: []patch{{"internal/join/join.go", "j.Attempts == 1 &&", "false &&"}},
+		check:   "../control/internal/join TestAsksContactsFirst", breaks: "request 1 goes to",
+	},
+	{
+		name:    "daemons confirm a roster by message although their kernels confirm it sooner",
+		patches: []patch{{"internal/node/join.go", "if !n.RepliesReportRosterInTime() {", "if true {"}},
+		check:   "sim TestSuccessorMessageCount", breaks: "the messages were",
+	},
+	{
+		name:    "a successor is told to wait, which delays the roster behind that message",
+		patches: []patch{{"internal/admission/child_groups.go", "!l.proposer.Decided || l.Batch.Roster != nil || !l.proposer.InView().Has(slot)", "true"}},
+		check:   "sim TestSuccessorMessageCount", breaks: "answer:3",
+	},
+	{
+		name:    "a node that was told to wait repeats its request when that peer becomes the root",
+		patches: []patch{{"internal/join/join.go", "[]string{rpc}, protocol.JoinRetryInterval", "[]string{rpc}, answerWithin"}},
+		check:   "sim TestMessagesToNewRoot", breaks: "asked 2 times",
+	},
+	{
+		name:    "groups send a new root the state that the epoch already contains",
+		patches: []patch{{"internal/hierarchy/representative.go", " || c.inEpoch(h, g)", ""}},
+		check:   "sim TestMessagesToNewRoot", breaks: "resends old state of its group",
+	},
+	{
+		name:    "a host gets the group state once for each of its slots",
+		patches: []patch{{"internal/hierarchy/group_state.go", "n.Config().AppendPeer(to, entry.RPC)", "append(to, entry.RPC)"}},
+		check:   "sim TestRootSendsStateOncePerHost", breaks: "want each address once",
+	},
+	{
+		name:    "a leader does not learn from heartbeat replies which nodes hold a roster",
+		patches: []patch{{"internal/admission/admit.go", "	l.hearHolders(n)\n", ""}},
+		check:   "sim TestSuccessorMessageCount", breaks: "do not agree",
+	},
+	{
+		name:    "a founder installs no view while its disk is busy",
+		patches: []patch{{"internal/node/install.go", "r != nil || n.Joiner.DeferredRoster == nil {", "true {"}},
+		check:   "sim TestSlowDiskDelaysNoView", breaks: "waits for its disk",
+	},
+}

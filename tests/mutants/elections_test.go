@@ -1,0 +1,115 @@
+package mutants
+
+// electionMutants disable the rules for elections and leadership transfers (G8).
+var electionMutants = []mutant{
+	{
+		name:    "the next follower in rank outbids a candidate that it has just promised",
+		patches: []patch{{"internal/node/election.go", "n.Follower.DeferToCandidate(n.State)", "_ = n.Follower.DeferToCandidate"}},
+		check:   "../control/internal/node TestNextInRankWaits", breaks: "it outbids who was promised to lead",
+	},
+	{
+		name:    "a follower that woke late keeps probing late",
+		patches: []patch{{"internal/consensus/follower.go", "n.Now.Add(i - n.Now.Since(w.Since)%i)", "n.Now.Add(i)"}},
+		check:   "../control/internal/node TestDeputiesProbeOnTheBeat", breaks: "will again after",
+	},
+	{
+		name: "a leader keeps sending heartbeats without a quorum",
+		patches: []patch{
+			{"rules/round.go", "if s.Lost || !t.mayBeat(now, r) {", "if !t.mayBeat(now, r) {"},
+			{"internal/node/lead.go", "if !s.Lost {", "if true {"},
+		},
+		check: "sim TestDeafLeaderStopsHeartbeats", breaks: "timed out waiting until leadership moves",
+	},
+	{
+		name: "the kernel keeps sending heartbeats after agent_grace",
+		patches: []patch{{"rules/round.go",
+			"now.Since(r.AgentAt) <= time.Duration(t.GraceNS)",
+			"t.GraceNS > 0"}},
+		check: "sim TestStaleLeaderIsReplaced", breaks: "timed out waiting until leadership moves",
+	},
+	{
+		name: "the kernel keeps leading while a failure waits for an unresponsive daemon",
+		patches: []patch{{"rules/round.go",
+			"if t.waitedTooLong(&s, r.AgentAt) {",
+			"if false {"}},
+		check: "sim TestAbsentLeaderIsReplacedOnFailure", breaks: "timed out waiting until the crashed node is removed",
+	},
+	{
+		name: "heartbeats continue under a ballot that the kernel has given up",
+		patches: []patch{
+			{"rules/command.go", "if t.Away != 0 && !newPhase {", "if false {"},
+			{"internal/node/lead.go", "case t.Ballot == l.Proposer.Ballot && t.Away != 0:", "case false:"},
+		},
+		check: "sim TestResignedBallotStaysSilent", breaks: "decided seq",
+	},
+	{
+		name:    "a leader that reaches only some members directly keeps the leadership",
+		patches: []patch{{"internal/node/lead.go", "l.IsOwnLinkFailing(n.State) &&", "false &&"}},
+		check:   "sim TestLeaderWithBadLinkTransfersLeadership", breaks: "timed out waiting until leadership moves",
+	},
+	{
+		name:    "members that promised another ballot count toward the leader's quorum",
+		patches: []patch{{"rules/sweep.go", "h.Strayed == 0 && h.Aligned", "h.Aligned"}},
+		check:   "sim TestRefusedLeaderStopsHeartbeats", breaks: "was not elected",
+	},
+	{
+		name:    "a leader that most members do not answer transfers the leadership before it may remove them",
+		patches: []patch{{"internal/leader/detect.go", "n.Now.Since(max(l.Proposer.ElectedAt, l.Proposer.NoRemovalUntil))", "n.Now.Since(l.Proposer.ElectedAt)"}},
+		check:   "../control/internal/leader TestOwnLink", breaks: "hands over: true",
+	},
+	{
+		name:    "a candidate that is refused repeatedly does not raise its term faster",
+		patches: []patch{{"internal/node/election.go", "term+1+min(refused, consensus.MaxTermSkip)", "term+1+0*min(refused, consensus.MaxTermSkip)"}},
+		check:   "../control/internal/node TestClimbsPastOthers", breaks: "after 20 campaigns",
+	},
+	{
+		name:    "an outbid candidate uses the next term instead of one above the highest that it saw",
+		patches: []patch{{"internal/node/election.go", "		term = max(term, by.Term())\n", ""}},
+		check:   "../control/internal/node TestClimbsPastOthers", breaks: "want term 39",
+	},
+	{
+		name:    "a node that is elected while it leaves transfers the leadership immediately",
+		patches: []patch{{"internal/node/election.go", "\tn.handOverAt = n.Now.Add(2 * protocol.JoinRetryInterval)\n", ""}},
+		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, awaits heartbeats from a leader with a quorum",
+	},
+	{
+		name:    "a candidate that a proposal removes withdraws although no other node knows the proposal",
+		patches: []patch{{"internal/node/election.go", "if !a.New.Has(n.Reg.Slot) && (known || !n.acceptors(&a, n.Tally.Promises).Empty()) {", "if !a.New.Has(n.Reg.Slot) {"}},
+		check:   "../control/internal/node TestLeavingKnows", breaks: "another knows of the view: false; leads: false",
+	},
+	{
+		name:    "daemons that stop one after another pass the leadership on before leases are extended",
+		patches: []patch{{"internal/node/lead.go", " || n.Now.Since(n.Leader.Proposer.ElectedAt) < n.Reg.Calm() {", " {"}},
+		check:   "sim TestGroupKeepsLeaderWhenAllDaemonsStop", breaks: "is not valid",
+	},
+	{
+		name:    "a leader that most members do not answer transfers the leadership repeatedly",
+		patches: []patch{{"internal/leader/detect.go", "if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldApart {", "if false {"}},
+		check:   "../control/internal/leader TestOwnLink", breaks: "has the lead back",
+	},
+	{
+		name:    "restarted heartbeats stop immediately if no quorum answered the last ones",
+		patches: []patch{{"rules/command.go", "		t.QuorumAt = t.Round\n", ""}},
+		check:   "../control/rules TestRestartedHeartbeatsGetKRounds", breaks: "attempt 1: 0 heartbeats",
+	},
+	{
+		name:    "a candidate keeps campaigning while it receives heartbeats",
+		patches: []patch{{"internal/node/election.go", "case n.Reg.BeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):", "case false:"}},
+		check:   "../control/internal/node TestCampaignEnds", breaks: "asks for promises while the leader beats",
+	},
+	{
+		name:    "a newly elected leader gets no extra time to respond",
+		patches: []patch{{"internal/consensus/proposer.go", "		least = patienceAtFirst\n", ""}},
+		check:   "sim TestBusyNewLeaderKeepsLeadership", breaks: "all agree: false",
+	},
+	{
+		name:    "a node that is expected to be down keeps its preference as a leader",
+		patches: []patch{{"internal/member/succession.go", "		p[name] = 2\n", "		p[name] += 2\n"}},
+		check:   "../control/internal/hierarchy TestExpectedDownLeadLast", breaks: "ranks",
+	},
+	{
+		name:    "a reelected leader forgets why it proposed a view",
+		patches: []patch{{"internal/member/state.go", "if p.Digest == digest {", "if false {"}},
+		check:   "../control TestReelectedLeaderKeepsItsReason", breaks: "does not know why",
+	},
+}

@@ -1,0 +1,264 @@
+package mutants
+
+// hierarchyMutants disable the rules for the levels above 0: seats, the slots of groups, TCP probes, and re-forming a
+// group (G11).
+var hierarchyMutants = []mutant{
+	{
+		name:    "a request for a slot is not passed on to the next root",
+		patches: []patch{{"internal/node/child_groups.go", "c.LeaderBallot != n.Reg.BeatBallot && leader", "false && leader"}},
+		check:   "../control/internal/node TestClaimsArePassedOn", breaks: "under ballot 1.2.250 it tells []",
+	},
+	{
+		name: "group leaders vote above level 0",
+		patches: []patch{{"rules/quorum.go",
+			"if level == 0 {",
+			"if level < Levels {"}},
+		check: "sim TestOnlyVotersDecidePartition", breaks: "hosts do not agree within",
+	},
+	{
+		name:    "the root keeps a surplus seat",
+		patches: []patch{{"internal/leader/detect.go", ".Or(l.Admitter.SurplusSeats(n))", ""}},
+		check:   "sim TestReturningFounderRegainsSeat", breaks: "seats are not balanced",
+	},
+	{
+		name: "the root asks a node to re-form its group before that is decided",
+		patches: []patch{
+			{"internal/hierarchy/host.go", "if !n.Leader().Decided() || h.now.Before(h.pushAt) {", "if h.now.Before(h.pushAt) {"},
+			{"internal/hierarchy/leaderless_groups.go", "t.Heard[s].Answered == 0 || t.Members", "t.Members"},
+			{"internal/hierarchy/route.go", " || !h.appointed(m)", ""},
+		},
+		check: "group-walks", breaks: "generations", opening: "2 groups of 2, leader returns while its group is re-formed", seeds: "2000",
+	},
+	{
+		name:    "a node starts the same generation again after it lost its register",
+		patches: []patch{{"internal/hierarchy/route.go", "|| reg.Below.Generation >= uint16(m.Version) {", "{"}},
+		check:   "../control/internal/hierarchy TestDecreeObeyedOnce", breaks: "obeyed true",
+	},
+	{
+		name: "the root assigns a generation twice",
+		patches: []patch{{"internal/admission/generations.go",
+			"first = max(first, int(entry.Below.Generation())+1)",
+			"first = max(first, int(entry.Below.Generation()))"}},
+		check: "group-walks", breaks: "generation 1 of group 1 is assigned to", seeds: "2000",
+	},
+	{
+		name:    "a root builds an epoch from its outdated memory of the groups",
+		patches: []patch{{"internal/groupstate/children.go", "s < rules.FirstSeat && v.Decided == nil;", "false;"}},
+		check:   "group-walks", breaks: "G4", seeds: "4000",
+	},
+	{
+		name:    "no node tells the root that a group has a new leader",
+		patches: []patch{{"internal/node/child_groups.go", "n.Reg.Below.Seq < told.Seq || n.Reg.Below.Group != told.Group", "false"}},
+		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "the view arrived after",
+	},
+	{
+		name:    "a group leader that cannot be admitted blocks later requests for its slot",
+		patches: []patch{{"internal/admission/admit.go", "l.proposer.Decided && n.Now.Since(a.StartedAt) >= protocol.AdmissionTimeout {", "false {"}},
+		check:   "../control/internal/admission TestNextLeaderGetsItsTurn", breaks: "after 10s: waits true",
+	},
+	{
+		name:    "the root's knowledge of the groups outlives the instance",
+		patches: []patch{{"internal/groupstate/children.go", "if v.instance != 0 && v.instance != instance {", "if false {"}},
+		check:   "../control/internal/node TestVectorOfEarlierInstance", breaks: "knows what an earlier instance held",
+	},
+	{
+		name:    "the root ignores its own host's request for a slot",
+		patches: []patch{{"internal/hierarchy/host.go", "here := p.Level() > 0 &&", "here := false &&"}},
+		check:   "groups", breaks: "liveness", seeds: "100",
+	},
+	{
+		name:    "a group with a silent leader is removed although a quorum of its hosts answers",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "return rules.Decides(0, k.answered.Minus(k.lost), k.members)", "return false"}},
+		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
+	},
+	{
+		name:    "a group is removed with the leader that releases its slot",
+		patches: []patch{{"internal/node/join.go", "case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:", "case false:"}},
+		check:   "sim TestGroupStaysWhenLeaderReleasesSlot", breaks: "its whole group was removed",
+	},
+	{
+		name:    "a group's new leader is mistaken for the one that released the slot",
+		patches: []patch{{"internal/consensus/failures.go", "\tt.Retired = t.Retired.Minus(slots)\n", ""}},
+		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
+	},
+	{
+		name:    "an epoch contains a group view that the holder of the group's slot does not know",
+		patches: []patch{{"internal/node/child_groups.go", "holder != nil && holder.Name == by {", "holder != nil {"}},
+		check:   "../control/internal/node TestSuccessorsWordWaitsForItsSlot", breaks: "would hold view 3",
+	},
+	{
+		name:    "successors that depend on each other's reports are admitted one at a time",
+		patches: []patch{{"internal/admission/admit.go", "		l.gatherSuccessors(n, ready)\n", ""}},
+		check:   "../control/internal/admission TestSuccessorsComeTogether", breaks: "want both",
+	},
+	{
+		name:    "the removal of a dead group and the admission of another group's successor wait for each other",
+		patches: []patch{{"internal/leader/detect.go", "\t\tn.Children.AcceptEarlyIfUnknown(left, l.Proposer.Roster)\n", ""}},
+		check:   "../control/internal/node TestDeadGroupGoesBeforeSuccessors", breaks: "the dead group stays",
+	},
+	{
+		name:    "a group leader counts as silent since an old answer, although it was not asked meanwhile",
+		patches: []patch{{"internal/leader/child_groups.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
+		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "out at once",
+	},
+	{
+		name:    "a group counts as leaderless because its former leader hears no leader",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "current && m.Holds && !led", "current && m.Holds"}},
+		check:   "../control/internal/hierarchy TestDelayedRequestsRemoveNoGroup", breaks: "its last leader",
+	},
+	{
+		name:    "the holder of a slot in an undecided view waits for seconds before it asks again",
+		patches: []patch{{"internal/member/state.go", "return n.Reg.Calm() + protocol.JoinRetryInterval", "return n.Reg.LostAfter()"}},
+		check:   "../control/internal/node TestHolderAsksAfterElection", breaks: "it sends 0 messages",
+	},
+	{
+		name:    "a group's new leader is redirected to a silent root",
+		patches: []patch{{"internal/node/child_groups.go", "if n.Cfg.Level > 0 && !m.Seat && n.Now.Since(n.Reg.BeatAt) >= n.Reg.SilentAfter() {", "if false {"}},
+		check:   "../control/internal/node TestClaimsGoToWhoComesNext", breaks: "of silence, answers",
+	},
+	{
+		name:    "a group with a silent leader gets only the time for a message, not for an election",
+		patches: []patch{{"internal/leader/child_groups.go", "n.Now.Since(since) < max(patience, l.leaderPatience(n))", "n.Now.Since(since) < min(patience, 200*time.Millisecond)"}},
+		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
+	},
+	{
+		name:    "a former group leader releases its slot immediately",
+		patches: []patch{{"internal/hierarchy/representative.go", "	case h.now.Since(since) < patience:\n", "	case h.now.Since(since) < 0*patience:\n"}},
+		check:   "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
+	},
+	{
+		name:    "a former group leader takes the slot with the ballot of its current holder",
+		patches: []patch{{"internal/admission/child_groups.go", "ballot <= entry.Below", "ballot < entry.Below"}},
+		check:   "../control/internal/admission TestSlotGoesToHigherBallot", breaks: "it is about to take the slot: true",
+	},
+	{
+		name:    "a new root ignores the requests for slots that it received before its election",
+		patches: []patch{{"internal/node/child_groups.go", "n.Now.Since(c.ReceivedAt) < claimFor && !c.Message.Holds", "n.Now.Since(c.ReceivedAt) < 0*claimFor"}},
+		check:   "../control/internal/node TestClaimsAreInherited", breaks: "0 are about to be let in",
+	},
+	{
+		name:    "a leave message still applies after its sender's slot was reassigned",
+		patches: []patch{{"internal/consensus/failures.go", "t.Leaving.Minus(slots)", "t.Leaving"}},
+		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
+	},
+	{
+		name:    "a request to form a group is remembered after the group has formed",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "leader := l.formed(h, o.level, o.group)", "leader := \"\""}},
+		check:   "sim TestYoungGroupIsNotReformedAfterPartition", breaks: "has a new incarnation or generation",
+	},
+	{
+		name:    "a root with a seat to assign spins while a join is in progress",
+		patches: []patch{{"internal/hierarchy/invitations.go", "h.wakeAt(max(wait, h.now.Add(n.Config().Interval)))", "h.wakeAt(wait)"}},
+		check:   "../control/internal/hierarchy TestSeatWaitsForJoin", breaks: "looks again",
+	},
+	{
+		name:    "the new holder of a group's slot inherits the missed rounds of the previous holder",
+		patches: []patch{{"internal/leader/detect.go", "\tif s, ok := l.Proposer.Tenures[slot]; ok {", "\tif s, ok := l.Proposer.Tenures[slot]; ok && false {"}},
+		check:   "../control/internal/leader TestTenantJudgedByItself", breaks: "want 2 of its own",
+	},
+	{
+		name:    "the first node that asks re-forms a group immediately, without the other survivors",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "wait = max(wait, n.Register().LostAfter())", "_ = wait"}},
+		check:   "sim TestLastSurvivorKeepsIncarnation", breaks: "has a new incarnation",
+	},
+	{
+		name:    "a former group leader takes the slot with the ballot of its successor",
+		patches: []patch{{"internal/admission/child_groups.go", "case !l.ownBallot(n, &m.From, slot, ballot):", "case false:"}},
+		check:   "../control/internal/admission TestSlotGoesToWhoLeads", breaks: "b leads, and a is about to take the slot",
+	},
+	{
+		name:    "a group's new leader that lost its contacts is not told which node is the root",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "		k.pointOut(h, doors)\n", ""}},
+		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
+	},
+	{
+		name:    "a young cluster waits for seconds before it assigns more seats",
+		patches: []patch{{"internal/hierarchy/invitations.go", "if free > l.FoundersAway() {", "if false {"}},
+		check:   "sim TestYoungClusterSurvivesLossOfFounders", breaks: "do not agree within",
+	},
+	{
+		name:    "a re-formed branch assigns the same generations again",
+		patches: []patch{{"internal/admission/generations.go", "if !n.Children.IsTop {", "if false {"}},
+		check:   "../control/internal/admission TestGenerationsOfEach", breaks: "is given by 1 too",
+	},
+	{
+		name:    "a group leader in a lost branch cannot be appointed to re-form the branch",
+		patches: []patch{{"internal/hierarchy/nodes.go", "for l := level + 1; l <= h.cfg.Top; l++ {", "for l := level + 1; l <= 1; l++ {"}},
+		check:   "sim TestBranchLosesOnlyVoter", breaks: "do not agree within",
+	},
+	{
+		name:    "a group's newest leader is refused while its predecessor is being admitted",
+		patches: []patch{{"internal/admission/child_groups.go", "(m.Holds || !l.Batch.outdoneBy(slot, ballot))", "true"}},
+		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
+	},
+	{
+		name:    "the root waits for a group leader that is being admitted although its successor has asked",
+		patches: []patch{{"internal/admission/child_groups.go", "\t\t\tb.Clear(p.Slot)\n", ""}},
+		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
+	},
+	{
+		name:    "a group without a slot waits the full timeout for a node that is about to take a seat",
+		patches: []patch{{"internal/admission/child_groups.go", "\t\tb = b.Minus(rules.Voters(n.Cfg.Level, b))\n", ""}},
+		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for a seat: the view arrived after",
+	},
+	{
+		name:    "a group leader that becomes the root asks itself for the slot only at the next retry",
+		patches: []patch{{"internal/node/handle.go", "b.LeaderIsLocal && !h.node.LeaderIsLocal", "false"}},
+		check:   "sim TestOneNodeSucceedsRootAtBothLevels", breaks: "the view reached all nodes after",
+	},
+	{
+		name:    "the leader of a branch with one group finds no node to pass an invitation to",
+		patches: []patch{{"internal/hierarchy/invitations.go", "level > 0 && len(others) == 0", "level == m.Level"}},
+		check:   "sim TestThreeLevels", breaks: "messages in an idle cluster",
+	},
+	{
+		name:    "the root does not know the probe addresses of its own group",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "	v.learnOwnDoors(h)\n", ""}},
+		check:   "sim TestRootProbesItsOwnGroup", breaks: "the group was removed after",
+	},
+	{
+		name:    "a former group leader that still holds a register for the slot is told to wait",
+		patches: []patch{{"internal/admission/child_groups.go", "case m.Holds: //", "case m.Holds && !l.proposer.InView().Has(slot): //"}},
+		check:   "sim TestFormerLeaderBecomesIdle", breaks: "has not given up the slot",
+	},
+	{
+		name:    "TCP probes wait for the extra rounds that a higher level has for leases",
+		patches: []patch{{"rules/sweep.go", "max(k-2*int(level), 0)", "k"}},
+		check:   "sim TestGroupCrash", breaks: "the view reached all nodes after",
+	},
+	{
+		name:    "a node that is taking a group's slot gives up when a roster lists its predecessor",
+		patches: []patch{{"internal/node/join.go", "other.Below < own.Below", "other.Below < own.Below && false"}},
+		check:   "../control/internal/node TestJoinsThoughItsPredecessorIsNamed", breaks: "goes on joining: false, want true",
+	},
+	{
+		name:    "a member that hears its group's next generation stays in the earlier one",
+		patches: []patch{{"internal/node/join.go", "heard > c.Ballot.Generation() &&", "heard > c.Ballot.Generation() && false &&"}},
+		check:   "../control/internal/node TestHearsGroupFormedAnew", breaks: "of generation 2 it is follower",
+	},
+	{
+		name:    "the root keeps appointing a node that failed to re-form its group",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "those[best].tried = true", "those[best].tried = false"}},
+		check:   "../control/internal/hierarchy TestAppointedInVain", breaks: "appointment 2 is of a",
+	},
+	{
+		name:    "the root appoints a host again with an incarnation that is gone",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().AbandonAdmission()\n\t\t\t\t\tl.add(h, m, level, group)", "n.Leader().AbandonAdmission()"}},
+		check:   "../control/internal/hierarchy TestAppointedAsItIsNow", breaks: "in incarnation 1",
+	},
+	{
+		name:    "a node for which no seat is free blocks the groups that asked after it",
+		patches: []patch{{"internal/admission/admit.go", "l.turnAway(n, &p.Peer)\n			continue", "l.turnAway(n, &p.Peer)\n			break"}},
+		check:   "../control/internal/admission TestNoSeatKeepsNoGroupOut", breaks: "the group does not get its slot",
+	},
+	{
+		name:    "a group is removed although the root could not send its TCP probes",
+		patches: []patch{{"internal/leader/child_groups.go", "k.ElectableSince != 0 || k.Blind", "k.ElectableSince != 0"}},
+		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
+	},
+	{
+		name:    "a round of TCP probes counts although no witness answered",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "	case k.heard:\n", "	case k.at != 0:\n"}},
+		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
+	},
+}

@@ -1,0 +1,107 @@
+package mutants
+
+// joinMutants disable the rules for joining, leaving and distributing rosters.
+var joinMutants = []mutant{
+	{
+		name:    "a member requests a missing roster only from the leader",
+		patches: []patch{{"internal/join/fetch_roster.go", "if to := l[j.turn%len(l)]; to != leader {", "if to := l[j.turn%len(l)]; leader == \"\" {"}},
+		check:   "../control TestTranscripts/roster-of-the-dead", breaks: "+n1: deputy, awaits heartbeats from a leader",
+	},
+	{
+		name:    "only the exact roster of a decided view can supply the names of its members",
+		patches: []patch{{"internal/node/rosters.go", "r == nil && i < len(n.Rosters)", "r == nil && i < 0"}},
+		check:   "../control/internal/node TestRosterNamesMembers", breaks: "its names are those of",
+	},
+	{
+		name:    "members vote for a join only after their daemons hold the roster",
+		patches: []patch{{"rules/register.go", "holds || r.staysIn(f)", "holds"}},
+		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "has not rejoined after",
+	},
+	{
+		name:    "a leader admits joining nodes that may be gone",
+		patches: []patch{{"internal/admission/admit.go", "	case there == ready, a.calls == callsMost && over:\n", "	case true:\n		there = ready\n"}},
+		check:   "../control/internal/admission TestGoneJoiners", breaks: "after 8s proposes",
+	},
+	{
+		name:    "old answers of joining nodes count while other joining nodes are checked",
+		patches: []patch{{"internal/admission/admit.go", "		since = min(since, a.calledAt)\n", "		since = 0\n"}},
+		check:   "../control TestTranscripts/joiners-called", breaks: "proposes view 2 {n0 n1",
+	},
+	{
+		name:    "a joining voter gives up because of a roster in which its slot is empty",
+		patches: []patch{{"internal/node/join.go", "|| !mine && m.Roster.At(n.Reg.Slot) != nil):", "|| !mine):"}},
+		check:   "../control/internal/node TestJoinsUntilItsSlotIsAnothers", breaks: "goes on joining: false, want true",
+	},
+	{
+		name:    "a single check of the joining nodes counts regardless of its age",
+		patches: []patch{{"internal/admission/admit.go", "	if a.calls == callsMost { //", "	if a.calls > 0 { //"}},
+		check:   "../control TestTranscripts/joiners-called-once", breaks: "lost: no quorum answered",
+	},
+	{
+		name: "a founder that is the only contact does not ask the nodes that its seat knows",
+		patches: []patch{
+			{"internal/hierarchy/leaderless_groups.go", "if to := h.leaderAbove(); to != \"\" {", "if to := h.leaderAbove(); to == \".\" {"},
+			{"internal/join/join.go", "\tfor _, v := range n.TopVoters {\n\t\tadd(v.RPC)\n\t}\n", ""},
+		},
+		check: "../control/internal/join TestAsksWhomItsSeatKnows", breaks: "knows of b by its seat",
+	},
+	{
+		name:    "all nodes get the roster again when one node repeats its request",
+		patches: []patch{{"internal/admission/admit.go", "\t\tn.SendMessage(to, l.RosterMessage(n, r))\n", "\t\t_, l.Batch.pushAt = r, n.Now\n"}},
+		check:   "../control/internal/admission TestAskingAgainTroublesNobodyElse", breaks: "the roster goes again to",
+	},
+	{
+		name:    "a node follows redirects immediately and without limit",
+		patches: []patch{{"internal/join/join.go", "j.hops < protocol.MaxRedirects", "j.hops >= 0"}},
+		check:   "../control/internal/node TestRedirectsEnd", breaks: "redirects at once, want",
+	},
+	{
+		name: "newer rosters evict the roster of the current view",
+		patches: []patch{
+			{"internal/member/rosters.go", "	keep(true) // the views in force rest on these, however many came since\n", ""},
+			{"internal/member/rosters.go", "if is == needed && ", "if "},
+			{"internal/member/rosters.go", "\t\t\tis := o.Hash == n.Reg.Accepted.Roster || o.Hash == n.Reg.Committed.Roster\n", ""},
+		},
+		check: "../control/internal/member TestRostersInForceAreKept", breaks: "the roster of the accepted view is gone",
+	},
+	{
+		name:    "a removed node is no longer notified once the next view is proposed",
+		patches: []patch{{"rules/round.go", "to.Or(t.Parted)", "to.Or(t.Old)"}},
+		check:   "../control/rules TestRemovedNodesGetHeartbeats", breaks: "addressed to the removed node = false, want true",
+	},
+	{
+		name:    "the last member leaves before it has notified the nodes that it removed",
+		patches: []patch{{"internal/node/leave.go", "\tcase others.Empty() && n.Tally.Round < l.Proposer.NotifyUntil && !l.Proposer.RecentlyRemoved.Empty():", "	case false:"}},
+		check:   "sim TestLastMemberAnnouncesRemovalBeforeLeaving", breaks: "timed out waiting until both nodes have left",
+	},
+	{
+		name:    "a readmitted node obeys an old notice of its removal",
+		patches: []patch{{"internal/node/join.go", " && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {", " {"}},
+		check:   "../control/internal/node TestOldRefusalIsVoid", breaks: "heard the last beat 0s ago: stays false",
+	},
+	{
+		name:    "a node outside the group does not share its roster",
+		patches: []patch{{"internal/node/rosters.go", "m.Instance == n.Record.Instance || len(r.Virtual) > 0", "false"}},
+		check:   "../control/internal/node TestWhoIsOutHasTheRoster", breaks: "asked for a roster of instance 4: gives it false",
+	},
+	{
+		name:    "a node that is redirected to a group's leader asks all contacts again",
+		patches: []patch{{"internal/join/join.go", "case j.pointed &&", "case n.Place.Votes() && j.pointed &&"}},
+		check:   "../control/internal/join TestAsksWhereItIsPointed", breaks: "pointed to d",
+	},
+	{
+		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",
+		patches: []patch{{"internal/admission/admit.go", "case l.proposer.Before.Seq == 0 &&", "case false &&"}},
+		check:   "../control/internal/node TestTellsTheVotersOfTheEpoch", breaks: "voted in epoch",
+	},
+	{
+		name:    "a joining node mistakes multicast heartbeats for a sign that the leader knows it",
+		patches: []patch{{"internal/member/state.go", "(n.Cfg.Level == 0 || n.Reg.Accepted.Seq == 0)", "n.Cfg.Level > 0 && n.Reg.Accepted.Seq == 0"}},
+		check:   "sim TestLeaderCrashesDuringJoin", breaks: "do not agree within 4s",
+	},
+	{
+		name:    "a duplicate notice of removal makes a node give up its next slot too",
+		patches: []patch{{"internal/node/join.go", "cmp.Or(n.LastAcknowledgedAt(), n.Since)", "n.Reg.BeatAt"}},
+		check:   "../control/internal/node TestSecondRefusalIsVoid", breaks: "has had its slot for 0s: stays false",
+	},
+}
