@@ -82,7 +82,7 @@ type Ask struct {
 	Roster      uint64 // the version of the roster that maps the slots in New and Old to nodes
 	Epoch       uint64 // the cluster's epoch, passed down from the top level; 0 if unknown
 	EpochDigest uint64 // the digest of that epoch, in a heartbeat; 0 if unknown
-	Prior       Ballot // the ballot of the resigning leader, in a prepare with FlagHandOver
+	Prior       Ballot // the ballot of the outgoing leader, in a prepare with FlagHandOver
 	IntervalUS  uint32 // the heartbeat interval in microseconds
 	Rounds      uint16 // k, the number of missed rounds that leads to removal
 	LeaseUS     uint32 // the length of a lease in microseconds
