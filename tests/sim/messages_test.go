@@ -80,8 +80,15 @@ func TestSuccessorMessageCount(t *testing.T) {
 
 // TestMessagesToNewRoot checks that groups do not send a new root the state that the current epoch already contains,
 // and that a successor does not repeat its request after the root has answered that it must wait.
+// It tries many intervals, because a repeated request needs a particular order of the election and the redirects.
 func TestMessagesToNewRoot(t *testing.T) {
-	w := startWithLeaders(t, 4, 20*time.Millisecond, "g0n0", "g1n0")
+	for interval := 14 * time.Millisecond; interval <= 26*time.Millisecond; interval += time.Millisecond / 2 {
+		t.Run(interval.String(), func(t *testing.T) { checkMessagesToNewRoot(t, interval) })
+	}
+}
+
+func checkMessagesToNewRoot(t *testing.T, interval time.Duration) {
+	w := startWithLeaders(t, 4, interval, "g0n0", "g1n0")
 	root, next := w.hostsIn(0)[0], w.hostsIn(1)[0]
 	asked := 0
 	for _, m := range w.messagesAfterCrash(root) {
