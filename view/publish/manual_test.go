@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func readClock(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -18,8 +18,8 @@ func readClock(t *testing.T, path string) string {
 
 // TestManualCompiles: programs that the manual shows are parts of the examples beside this test.
 func TestManualCompiles(t *testing.T) {
-	examples := readClock(t, "example_test.go")
-	shown := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readClock(t, "../README.md"), -1)
+	examples := readFile(t, "example_test.go")
+	shown := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readFile(t, "../README.md"), -1)
 	if len(shown) == 0 {
 		t.Fatal("the manual shows no program")
 	}
