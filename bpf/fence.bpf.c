@@ -45,7 +45,8 @@ static __always_inline bool rc_fence_open(void)
 	       r->incarnation == rc_fence_host && r->committed.ballot >> 48 == rc_fence_generation;
 }
 
-static __always_inline bool rc_is_own(const void *data, const void *data_end)
+/* rc_has_own_source reports whether a packet is IPv4 or ARP and has the VM's own source addresses. */
+static __always_inline bool rc_has_own_source(const void *data, const void *data_end)
 {
 	const struct ethhdr *eth = data;
 	const struct rc_arp *arp = (const void *)(eth + 1);
@@ -72,7 +73,7 @@ int rc_fence(struct __sk_buff *skb)
 	rc_pull(skb, RC_HEADER_UDP4);
 	if (!rc_fence_open())
 		counter = RC_FENCE_CLOSED;
-	else if (skb->vlan_present || !rc_is_own((void *)(long)skb->data, (void *)(long)skb->data_end))
+	else if (skb->vlan_present || !rc_has_own_source((void *)(long)skb->data, (void *)(long)skb->data_end))
 		counter = RC_FENCE_SPOOFED;
 	else if (!rc_pause_allows(skb))
 		counter = RC_FENCE_FROZEN;

@@ -38,7 +38,7 @@ int rc_xdp_door(struct xdp_md *ctx)
 {
 	struct rc_parsed parsed;
 
-	if (rc_find((void *)(long)ctx->data, (void *)(long)ctx->data_end, &parsed))
+	if (rc_find_frame((void *)(long)ctx->data, (void *)(long)ctx->data_end, &parsed))
 		bpf_tail_call(ctx, &rc_xdp_progs, 0);
 	return XDP_PASS;
 }
@@ -105,7 +105,7 @@ int rc_tc_door(struct __sk_buff *skb)
 	struct rc_parsed parsed;
 
 	rc_pull(skb, RC_HEADERS_MAX);
-	if (rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, &parsed))
+	if (rc_find_frame((void *)(long)skb->data, (void *)(long)skb->data_end, &parsed))
 		bpf_tail_call(skb, &rc_tc_progs, 0);
 	return TC_ACT_UNSPEC;
 }

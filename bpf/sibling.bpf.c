@@ -34,7 +34,7 @@ static __always_inline bool rc_is_for_rail(struct __sk_buff *skb)
 	if (skb->pkt_type != PACKET_HOST || (skb->vlan_present && skb->vlan_tci & RC_VLAN_ID))
 		return false;
 	rc_pull(skb, RC_HEADERS_MAX);
-	if (!rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, &parsed) || parsed.tagged ||
+	if (!rc_find_frame((void *)(long)skb->data, (void *)(long)skb->data_end, &parsed) || parsed.tagged ||
 	    parsed.transport == RC_ETHER)
 		return false;
 	if (parsed.transport == RC_UDP4 ? bpf_skb_load_bytes(skb, ETH_HLEN + __builtin_offsetof(struct iphdr, daddr), &to[3], 4) :

@@ -85,6 +85,7 @@ static __always_inline bool rc_resize_packet(struct __sk_buff *skb, const struct
 	return skb->len == length || !bpf_skb_change_tail(skb, length, 0);
 }
 
+/* rc_leads reports whether this node sends heartbeats at a level. */
 static __always_inline bool rc_leads(__u32 level)
 {
 	const struct rc_tally *t = rc_tally_at(level);

@@ -138,6 +138,7 @@ static __always_inline void rc_command_tally(struct rc_lock *lock, struct rc_tal
 	bpf_spin_unlock(&lock->lock);
 }
 
+/* rc_vacate takes the register out of its group, and gives it a new incarnation. */
 static __always_inline void rc_vacate(struct rc_group *r, __u64 incarnation)
 {
 	r->state = RC_STATE_VACANT;
@@ -175,6 +176,7 @@ static __always_inline void rc_vacate(struct rc_group *r, __u64 incarnation)
 		r->rosters[i] = 0;
 }
 
+/* rc_join assigns a vacant register to a slot. The node becomes a member once a committed view contains that slot. */
 static __always_inline void rc_join(struct rc_group *r, const struct rc_command *c)
 {
 	if (r->state != RC_STATE_VACANT)
@@ -188,7 +190,11 @@ static __always_inline void rc_join(struct rc_group *r, const struct rc_command 
 	r->epoch = c->seq;
 }
 
-static __always_inline void rc_hold_keys(struct rc_group *r, const struct rc_command *c)
+/*
+ * rc_store_keys records which keys this host holds. The command selects the signing key only until the first heartbeat
+ * arrives, because the register then follows the leader's key.
+ */
+static __always_inline void rc_store_keys(struct rc_group *r, const struct rc_command *c)
 {
 	r->keys[0] = c->keys[0];
 	r->keys[1] = c->keys[1];
@@ -209,7 +215,7 @@ static __always_inline void rc_command_register(struct rc_lock *lock, struct rc_
 		for (int i = 0; i < RC_HELD_ROSTERS; i++)
 			r->rosters[i] = c->rosters[i];
 	} else if (c->kind == RC_COMMAND_KEYS) {
-		rc_hold_keys(r, c);
+		rc_store_keys(r, c);
 	} else if (c->kind == RC_COMMAND_REPORT) {
 		r->below = c->below;
 	}

@@ -22,6 +22,7 @@ static __always_inline __u32 rc_clamp_us(__s64 ns)
 	return us > 0xffffffff ? 0xffffffff : us;
 }
 
+/* rc_agent_age_ms returns the time since the daemon's last sign of life, or RC_NO_AGENT if there has been none. */
 static __always_inline __u32 rc_agent_age_ms(const struct rc_group *r, __u64 now)
 {
 	__u64 at = *(const volatile __u64 *)&r->agent_at; /* The daemon may write concurrently. */
@@ -41,15 +42,16 @@ static __always_inline __u32 rc_daemon_silence_ms(const struct rc_group *r, __u6
 	return (ms - max_sleep) & -rc_less(max_sleep, ms);
 }
 
-static __always_inline bool rc_holds(const struct rc_group *r, __u64 roster)
+/* rc_has_roster reports whether the daemon holds the roster with the given version. */
+static __always_inline bool rc_has_roster(const struct rc_group *r, __u64 roster)
 {
 	return roster && (r->rosters[0] == roster || r->rosters[1] == roster || r->rosters[2] == roster ||
 			  r->rosters[3] == roster);
 }
 
-/* rc_reply rewrites a request in place into a reply that carries the register's state. */
-static __always_inline void rc_reply(const struct rc_group *r, struct rc_frame *f, __u64 now, enum rc_kind kind,
-				     struct rc_outcome *o)
+/* rc_make_reply rewrites a request in place into a reply that carries the register's state. */
+static __always_inline void rc_make_reply(const struct rc_group *r, struct rc_frame *f, __u64 now, enum rc_kind kind,
+					  struct rc_outcome *o)
 {
 	struct rc_wire_reply *y = &f->reply;
 
@@ -87,8 +89,8 @@ static __always_inline void rc_reply(const struct rc_group *r, struct rc_frame *
 	o->reply = true;
 }
 
-/* rc_addressed reports whether the frame is for this register. If it is not, it sets o->reason. */
-static __always_inline bool rc_addressed(const struct rc_group *r, const struct rc_frame *f, struct rc_outcome *o)
+/* rc_is_for_register reports whether the frame is for this register. If it is not, it sets o->reason. */
+static __always_inline bool rc_is_for_register(const struct rc_group *r, const struct rc_frame *f, struct rc_outcome *o)
 {
 	__u32 instance = bpf_ntohl(f->h.instance);
 	__u16 to = bpf_ntohs(f->h.to);
@@ -172,7 +174,11 @@ static __always_inline bool rc_stays_in(const struct rc_group *r, const struct r
 	       rc_generation(r->committed.ballot) == rc_generation(ballot);
 }
 
-static __always_inline __u64 rc_echoed_at(const struct rc_group *r, __u64 round)
+/*
+ * rc_replied_at returns when this node replied to a round, or 0 if the round is not one of the last two that it
+ * answered.
+ */
+static __always_inline __u64 rc_replied_at(const struct rc_group *r, __u64 round)
 {
 	if (r->echoed[0].round == round)
 		return r->echoed[0].at;
@@ -200,9 +206,9 @@ static __always_inline void rc_extend_lease(struct rc_group *r, const struct rc_
 	if (r->state != RC_STATE_MEMBER || !rc_up_to_date(r, f))
 		return;
 	if (rc_wire_has(f->ask.heard1, r->slot))
-		at = rc_echoed_at(r, round - 1);
+		at = rc_replied_at(r, round - 1);
 	if (at == 0 && rc_wire_has(f->ask.heard2, r->slot))
-		at = rc_echoed_at(r, round - 2);
+		at = rc_replied_at(r, round - 2);
 	until = at + bpf_ntohl(f->ask.lease_us) * RC_NS_PER_US;
 	if (at != 0 && r->lease_until < until)
 		r->lease_until = until;
@@ -274,7 +280,7 @@ static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_
 	r->beat_ballot = ballot;
 	r->beat_round = round;
 	r->beat_at = now;
-	rc_new_by_rail(r->beat_rails, f, rail);
+	rc_first_on_rail(r->beat_rails, f, rail);
 	r->key = f->h.key;
 	r->interval_us = bpf_ntohl(a->interval_us);
 	r->lease_us = bpf_ntohl(a->lease_us);
@@ -298,8 +304,13 @@ static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_
 	return (changed | (was_valid ^ rc_upper_lease_valid(r, now))) & -heard;
 }
 
-static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
-					 struct rc_outcome *o)
+/*
+ * rc_handle_heartbeat is the Paxos accept step. Unless the heartbeat's ballot or round is outdated, it accepts the
+ * proposed view if it can, learns which view is committed, and extends the lease. It then rewrites the heartbeat into
+ * its reply, unless the frame is a replay or this node has been removed.
+ */
+static __always_inline void rc_handle_heartbeat(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
+						struct rc_outcome *o)
 {
 	__u64 ballot = bpf_be64_to_cpu(f->h.ballot);
 	__u64 round = bpf_be64_to_cpu(f->h.round);
@@ -308,15 +319,15 @@ static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f,
 
 	if (ballot < r->promised) {
 		o->reason = RC_OLD_BALLOT;
-		rc_reply(r, f, now, RC_ECHO, o);
+		rc_make_reply(r, f, now, RC_ECHO, o);
 		return;
 	}
 	if (ballot == r->beat_ballot && round <= r->beat_round) {
 		o->reason = RC_OLD_ROUND;
 		if (round == r->beat_round && r->state != RC_STATE_OUT &&
-		    (rc_new_by_rail(r->beat_rails, f, rail) || bpf_ntohs(f->h.to) == r->slot)) {
+		    (rc_first_on_rail(r->beat_rails, f, rail) || bpf_ntohs(f->h.to) == r->slot)) {
 			o->reason = RC_BEAT_REPEATED;
-			rc_reply(r, f, now, RC_ECHO, o);
+			rc_make_reply(r, f, now, RC_ECHO, o);
 		}
 		return;
 	}
@@ -329,7 +340,7 @@ static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f,
 	rc_commit(r, f, ballot);
 	if (r->accepted.ballot < ballot ||
 	    (r->accepted.ballot == ballot && r->accepted.seq < bpf_be64_to_cpu(f->ask.seq))) {
-		bool holds = rc_holds(r, bpf_be64_to_cpu(f->ask.roster));
+		bool holds = rc_has_roster(r, bpf_be64_to_cpu(f->ask.roster));
 
 		if (holds || rc_stays_in(r, f, ballot))
 			rc_accept(r, f, ballot);
@@ -355,14 +366,14 @@ static __always_inline void rc_take_beat(struct rc_group *r, struct rc_frame *f,
 	}
 	o->wake |= rc_nonzero(rc_record_beat(r, f, now, ballot, round, rail)) * RC_WAKE_NEWS;
 	o->wake |= r->away * RC_WAKE_AWAY;
-	rc_reply(r, f, now, RC_ECHO, o);
+	rc_make_reply(r, f, now, RC_ECHO, o);
 }
 
 /*
- * rc_refuses reports whether to reject a prepare request because the current leader's heartbeats are still recent. This
- * keeps a working group stable, and the safety of every lease depends on it.
+ * rc_rejects_prepare reports whether to reject a prepare request because the current leader's heartbeats are still
+ * recent. This keeps a working group stable, and the safety of every lease depends on it.
  */
-static __always_inline bool rc_refuses(const struct rc_group *r, const struct rc_frame *f, __u64 now)
+static __always_inline bool rc_rejects_prepare(const struct rc_group *r, const struct rc_frame *f, __u64 now)
 {
 	__s64 hold_off = ((__u64)r->rounds + 1) * r->interval_us * RC_NS_PER_US;
 	__s64 silent = now - r->beat_at;
@@ -373,22 +384,30 @@ static __always_inline bool rc_refuses(const struct rc_group *r, const struct rc
 	return r->beat_at != 0 && silent < hold_off;
 }
 
-static __always_inline void rc_take_prepare(struct rc_group *r, struct rc_frame *f, __u64 now, struct rc_outcome *o)
+/*
+ * rc_handle_prepare is the Paxos promise step. It always replies, and the candidate learns from the promised ballot in
+ * the reply whether it succeeded.
+ */
+static __always_inline void rc_handle_prepare(struct rc_group *r, struct rc_frame *f, __u64 now, struct rc_outcome *o)
 {
 	__u64 ballot = bpf_be64_to_cpu(f->h.ballot);
 
 	if (ballot < r->promised) {
 		o->reason = RC_OLD_BALLOT;
-	} else if (ballot > r->promised && rc_refuses(r, f, now)) {
+	} else if (ballot > r->promised && rc_rejects_prepare(r, f, now)) {
 		o->reason = RC_REFUSED;
 	} else {
 		o->reason = RC_PROMISED;
 		r->promised = ballot;
 	}
-	rc_reply(r, f, now, RC_PROMISE, o);
+	rc_make_reply(r, f, now, RC_PROMISE, o);
 }
 
-static __always_inline void rc_take_hand_over(const struct rc_group *r, const struct rc_frame *f, struct rc_outcome *o)
+/*
+ * rc_handle_transfer wakes the daemon if the current leader asks this member to take over leadership. It sends no
+ * reply.
+ */
+static __always_inline void rc_handle_transfer(const struct rc_group *r, const struct rc_frame *f, struct rc_outcome *o)
 {
 	__u64 ballot = bpf_be64_to_cpu(f->h.ballot);
 
@@ -400,23 +419,23 @@ static __always_inline void rc_take_hand_over(const struct rc_group *r, const st
 	o->wake = RC_WAKE_HAND_OVER;
 }
 
-/* rc_register_receive implements rules.Register.Receive for a frame that rc_addressed has accepted. */
+/* rc_register_receive implements rules.Register.Receive for a frame that rc_is_for_register has accepted. */
 static __always_inline void rc_register_receive(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
 						struct rc_outcome *o)
 {
 	switch (f->h.kind) {
 	case RC_BEAT:
-		rc_take_beat(r, f, now, rail, o);
+		rc_handle_heartbeat(r, f, now, rail, o);
 		break;
 	case RC_PREPARE:
-		rc_take_prepare(r, f, now, o);
+		rc_handle_prepare(r, f, now, o);
 		break;
 	case RC_PROBE:
 		o->reason = RC_PROBE_ANSWERED;
-		rc_reply(r, f, now, RC_ANSWER, o);
+		rc_make_reply(r, f, now, RC_ANSWER, o);
 		break;
 	case RC_HAND_OVER:
-		rc_take_hand_over(r, f, o);
+		rc_handle_transfer(r, f, o);
 		break;
 	default:
 		o->reason = RC_BAD_KIND;

@@ -31,21 +31,22 @@ static __always_inline bool rc_is_relay_for(const struct rc_group *r, const stru
 	       f->h.level == r->level && bpf_ntohs(f->h.group) == r->group;
 }
 
+/* rc_requester returns the slot that sent the request, whether f is that request or its reply. */
 static __always_inline __u32 rc_requester(const struct rc_frame *f)
 {
-	return rc_is_answer(f->h.kind) ? bpf_ntohs(f->h.to) : bpf_ntohs(f->h.from);
+	return rc_is_reply(f->h.kind) ? bpf_ntohs(f->h.to) : bpf_ntohs(f->h.from);
 }
 
 /*
- * rc_pass_on implements rules.Register.PassOn for a frame that rc_is_relay_for has accepted. x is the requester's
+ * rc_relay_frame implements rules.Register.PassOn for a frame that rc_is_relay_for has accepted. x is the requester's
  * record, or null if the requester's slot is out of range.
  */
-static __always_inline void rc_pass_on(const struct rc_group *r, struct rc_relay *x, const struct rc_frame *f,
-				       struct rc_outcome *o)
+static __always_inline void rc_relay_frame(const struct rc_group *r, struct rc_relay *x, const struct rc_frame *f,
+					   struct rc_outcome *o)
 {
 	__u64 ballot = bpf_be64_to_cpu(f->h.ballot), round = bpf_be64_to_cpu(f->h.round);
 	__u32 from = bpf_ntohs(f->h.from), to = bpf_ntohs(f->h.to);
-	bool answer = rc_is_answer(f->h.kind);
+	bool answer = rc_is_reply(f->h.kind);
 	__u32 member = answer ? from : to;
 	bool known = x && x->incarnation == r->incarnation;
 	struct rc_bitmap *done;

@@ -33,7 +33,9 @@ union rc_ip_headers {
 	__u8 bytes[sizeof(struct ipv6hdr) + sizeof(struct udphdr)];
 };
 
-/* rc_find_datagram is rc_find for IP devices. It starts at the network header, and copies the headers there to h. */
+/*
+ * rc_find_datagram is rc_find_frame for IP devices. It starts at the network header, and copies the headers there to h.
+ */
 static __always_inline bool rc_find_datagram(struct __sk_buff *skb, union rc_ip_headers *h, struct rc_parsed *p)
 {
 	bool four = skb->protocol == bpf_htons(ETH_P_IP);

@@ -54,7 +54,7 @@ static __always_inline void rc_pull(struct __sk_buff *skb, __u32 length)
 		bpf_skb_pull_data(skb, length);
 }
 
-static __always_inline bool rc_our_port(const struct udphdr *udp)
+static __always_inline bool rc_is_frame_port(const struct udphdr *udp)
 {
 	return udp->dest == bpf_htons(rc_port);
 }
@@ -68,7 +68,7 @@ static __always_inline bool rc_find_ip4(const void *at, const void *data_end, st
 		return false;
 	if (ip->ihl != 5 || ip->version != 4 || ip->protocol != IPPROTO_UDP)
 		return false;
-	if (ip->frag_off & bpf_htons((__u16)~RC_DONT_FRAGMENT) || !rc_our_port(udp))
+	if (ip->frag_off & bpf_htons((__u16)~RC_DONT_FRAGMENT) || !rc_is_frame_port(udp))
 		return false;
 	p->transport = RC_UDP4;
 	p->at = ETH_HLEN + sizeof(*ip) + sizeof(*udp);
@@ -83,7 +83,7 @@ static __always_inline bool rc_find_ip6(const void *at, const void *data_end, st
 
 	if ((const void *)(udp + 1) > data_end)
 		return false;
-	if (ip->version != 6 || ip->nexthdr != IPPROTO_UDP || !rc_our_port(udp))
+	if (ip->version != 6 || ip->nexthdr != IPPROTO_UDP || !rc_is_frame_port(udp))
 		return false;
 	p->transport = RC_UDP6;
 	p->at = ETH_HLEN + sizeof(*ip) + sizeof(*udp);
@@ -92,10 +92,10 @@ static __always_inline bool rc_find_ip6(const void *at, const void *data_end, st
 }
 
 /*
- * rc_find reports whether the packet carries a Rollcall frame, and describes it in p. It runs for every packet that the
- * host receives, so it reads no map.
+ * rc_find_frame reports whether the packet carries a Rollcall frame, and describes it in p. It runs for every packet
+ * that the host receives, so it reads no map.
  */
-static __always_inline bool rc_find(const void *data, const void *data_end, struct rc_parsed *p)
+static __always_inline bool rc_find_frame(const void *data, const void *data_end, struct rc_parsed *p)
 {
 	const struct ethhdr *eth = data;
 	const void *at = eth + 1;

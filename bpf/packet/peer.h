@@ -43,7 +43,7 @@ static __always_inline bool rc_has_next_hop(const struct rc_peer *p)
 /*
  * rc_via_gateway reports whether the slot is reached through a gateway. The flag is the last byte of the header array,
  * which no header uses. Heartbeats to such a slot go through the kernel's routing, because one stale gateway address
- * would cut off every slot behind it at once, and then no retry is made.
+ * would cut off every slot behind it. If no member answers a round, none counts as silent and none gets a retry.
  */
 static __always_inline bool rc_via_gateway(const struct rc_peer *p)
 {

@@ -94,7 +94,7 @@ static __always_inline bool rc_relay(struct rc_frame *f, struct rc_outcome *o)
 	bpf_spin_lock(&ls.lock->lock);
 	is_relay = rc_is_relay_for(ls.group, f);
 	if (is_relay)
-		rc_pass_on(ls.group, x, f, o);
+		rc_relay_frame(ls.group, x, f, o);
 	bpf_spin_unlock(&ls.lock->lock);
 	return is_relay;
 }
@@ -103,7 +103,7 @@ static __always_inline bool rc_relay(struct rc_frame *f, struct rc_outcome *o)
 static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, struct rc_outcome *o)
 {
 	__u32 level = f->h.level, from = bpf_ntohs(f->h.from);
-	bool answer = rc_is_answer(f->h.kind), seat = rc_is_seat(level, bpf_ntohs(f->h.to));
+	bool answer = rc_is_reply(f->h.kind), seat = rc_is_seat(level, bpf_ntohs(f->h.to));
 	struct rc_event event = { .place = level * 2 + seat, .at = now, .ballot = bpf_be64_to_cpu(f->h.ballot) };
 	__u32 orphaned = rc_daemon_exited();
 	struct rc_level_state ls;
@@ -122,7 +122,7 @@ static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, 
 	}
 	bpf_spin_lock(&ls.lock->lock);
 	ls.group->orphaned = orphaned;
-	if (!rc_addressed(ls.group, f, o)) {
+	if (!rc_is_for_register(ls.group, f, o)) {
 		event.seq = ls.group->committed.seq;
 	} else if (answer) {
 		rc_step_version(&ls.tally->version);
@@ -171,7 +171,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 	struct rc_frame *f;
 	__u32 rail;
 
-	if (!rc_find(data, data_end, &parsed))
+	if (!rc_find_frame(data, data_end, &parsed))
 		return RC_PASS;
 	if (parsed.tagged || tagged) {
 		rc_count_frame(RC_VLAN_TAGGED);
@@ -193,7 +193,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		o.reason = RC_BAD_KIND;
 	} else if (key = rc_find_key(f), !key) {
 		o.reason = RC_UNKNOWN_KEY;
-	} else if (!rc_signed(f, key)) {
+	} else if (!rc_has_valid_tag(f, key)) {
 		o.reason = RC_BAD_TAG;
 	} else if (rc_is_ping(f, RC_ANSWER)) {
 		rc_count_frame(RC_ANSWER_TAKEN);

@@ -67,6 +67,7 @@ __attribute__((noinline)) __u64 rc_tag(const struct rc_frame *f, __u64 k0, __u64
 	return v0 ^ v1 ^ v2 ^ v3;
 }
 
+/* rc_find_key returns the key that the frame names, or null if this host does not hold it. */
 static __always_inline const struct rc_key *rc_find_key(const struct rc_frame *f)
 {
 	__u32 number = f->h.key;
@@ -85,7 +86,7 @@ static __always_inline void rc_sign(struct rc_frame *f, const struct rc_key *key
 	f->h.tag = bpf_cpu_to_be64(rc_tag(f, key->k0, key->k1));
 }
 
-static __always_inline bool rc_signed(const struct rc_frame *f, const struct rc_key *key)
+static __always_inline bool rc_has_valid_tag(const struct rc_frame *f, const struct rc_key *key)
 {
 	return f->h.tag == bpf_cpu_to_be64(rc_tag(f, key->k0, key->k1));
 }

@@ -80,8 +80,8 @@ struct rc_wire_ask {
 	__be32 upper_us;
 	__be64 new_members[4];
 	__be64 old_members[4];
-	__be64 heard1[4];
-	__be64 heard2[4];
+	__be64 heard1[4]; /* the members whose replies to the previous round the leader acknowledges */
+	__be64 heard2[4]; /* the members whose replies to the round before that it acknowledges */
 	__be64 stale[4];
 };
 

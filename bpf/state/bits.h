@@ -23,7 +23,6 @@
 /* rc_opaque makes the compiler forget everything that it knows about the value of x. */
 #define rc_opaque(x) asm volatile("" : "+r"(x))
 
-
 /* rc_index bounds an index where it is used. The array's length must be a power of two. */
 static __always_inline __u32 rc_index(__u32 i, __u32 length)
 {

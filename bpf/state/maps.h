@@ -5,8 +5,12 @@
  * are CLOCK_BOOTTIME in nanoseconds.
  *
  * Do not rename these structs or their members. The names are part of the layout hash by which a daemon recognizes
- * pinned maps, and registers are migrated between layouts by field name. In these names, "agent" means the daemon,
- * "beat" a heartbeat and "echo" a heartbeat reply.
+ * pinned maps, and registers are migrated between layouts by field name. They use these words:
+ *   - agent: the daemon. A register is "orphaned" if the daemon has exited.
+ *   - ask, beat, echo, answer: a request, a heartbeat, a heartbeat reply and a probe reply.
+ *   - away: the leader has resigned because its daemon is unresponsive.
+ *   - below, upper: the group at the level below, and the lease of the level above.
+ *   - outbid, strayed: a member has promised a higher ballot.
  *
  * Every level above 0 has two registers, one for the slot of a group's leader and one for a seat (a voting slot). A
  * register's index is level * 2 + (level > 0 && slot >= 248).
@@ -195,17 +199,17 @@ struct rc_beats {
 	__u64 epoch;
 	__u64 epoch_digest;
 	__u64 grace_ns;
-	__u64 tell;
-	struct rc_bitmap parted;
-	struct rc_bitmap withheld;
-	struct rc_bitmap kin;
-	__u64 calm_until;
-	__u64 began;
+	__u64 tell;                /* the last round in which heartbeats also go to the parted members */
+	struct rc_bitmap parted;   /* members that were removed recently */
+	struct rc_bitmap withheld; /* members whose leases are not extended */
+	struct rc_bitmap kin;      /* the slots on the leader's own host */
+	__u64 calm_until;          /* the time by which all leases from earlier leaders have expired */
+	__u64 began;               /* the seq of the first view if this leader bootstrapped it, or 0 */
 	__u32 interval_us;
 	__u32 lease_us;
 	__u32 rounds;
 	__u32 stale_ms;
-	__u32 patience;
+	__u32 patience;            /* the number of rounds for which work may wait for the daemon */
 	__u32 upper;
 	__u8 key;
 	__u8 zero[7];
@@ -246,18 +250,18 @@ struct rc_tally {
 
 	struct rc_beats beats;
 	__u32 beating;
-	__u32 ordered;
+	__u32 ordered;             /* 1 if the daemon has requested an immediate heartbeat */
 	__u32 away;
 	__u32 zero;
 	__u64 due_at;
 	struct rc_bitmap suspects;
-	struct rc_bitmap fallen;
+	struct rc_bitmap fallen;   /* members that missed enough rounds to be removed */
 	__u64 quorum_at;
-	__u64 attended;
+	__u64 attended;            /* the last round in which no work was waiting for the daemon */
 	__u64 report_at;
 	struct rc_bitmap relayed;
-	struct rc_bitmap doubtful;
-	struct rc_bitmap helpers;
+	struct rc_bitmap doubtful; /* members to which the last heartbeat is sent again */
+	struct rc_bitmap helpers;  /* members that relay those retries */
 	struct rc_bitmap frozen;
 	__u64 counted;
 	__u64 counted_at;

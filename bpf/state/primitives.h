@@ -124,8 +124,8 @@ static __always_inline __u64 rc_has_quorum(__u32 level, const struct rc_bitmap *
 	return rc_less(voters, votes) | ((rc_nonzero(voters ^ votes) ^ 1) & first);
 }
 
-/* rc_new_by_rail returns 1, and records the round, if this is the first direct frame of its round on this rail. */
-static __always_inline __u64 rc_new_by_rail(__u64 rails[RC_RAILS], const struct rc_frame *f, __u32 rail)
+/* rc_first_on_rail returns 1, and records the round, if this is the first direct frame of its round on this rail. */
+static __always_inline __u64 rc_first_on_rail(__u64 rails[RC_RAILS], const struct rc_frame *f, __u32 rail)
 {
 	__u64 *by = &rails[rc_index(rail, RC_RAILS)], round = bpf_be64_to_cpu(f->h.round), is_new;
 

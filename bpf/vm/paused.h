@@ -75,7 +75,7 @@ static __always_inline struct rc_frame *rc_signed_frame(struct __sk_buff *skb, s
 {
 	struct rc_frame *f;
 
-	if (!rc_find((void *)(long)skb->data, (void *)(long)skb->data_end, parsed) || parsed->tagged ||
+	if (!rc_find_frame((void *)(long)skb->data, (void *)(long)skb->data_end, parsed) || parsed->tagged ||
 	    parsed->transport != RC_UDP4 || !parsed->whole)
 		return 0;
 	rc_pull(skb, RC_HEADER_UDP4 + RC_FRAME_LEN);
@@ -83,9 +83,10 @@ static __always_inline struct rc_frame *rc_signed_frame(struct __sk_buff *skb, s
 	if ((void *)(f + 1) > (void *)(long)skb->data_end || f->h.magic != bpf_htonl(RC_MAGIC) || f->h.version != RC_WIRE_VERSION)
 		return 0;
 	*key = rc_find_key(f);
-	return *key && rc_signed(f, *key) ? f : 0;
+	return *key && rc_has_valid_tag(f, *key) ? f : 0;
 }
 
+/* rc_learn_lease records the length of the lease that a heartbeat grants to the VM. */
 static __always_inline void rc_learn_lease(struct rc_frozen *pause, const struct rc_frame *f)
 {
 	if (f->h.kind == RC_BEAT)

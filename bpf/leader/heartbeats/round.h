@@ -163,20 +163,20 @@ static __always_inline void rc_write_beat(const struct rc_level_state *ls, const
 }
 
 /*
- * rc_vote_by_beat casts the leader's own vote. It is rules.Deliver for a heartbeat that is known to be for this
+ * rc_cast_own_vote casts the leader's own vote. It is rules.Deliver for a heartbeat that is known to be for this
  * register.
  */
-static __always_inline void rc_vote_by_beat(struct rc_level_state *ls, struct rc_frame *f, __u64 now,
-					    struct rc_outcome *o)
+static __always_inline void rc_cast_own_vote(struct rc_level_state *ls, struct rc_frame *f, __u64 now,
+					     struct rc_outcome *o)
 {
 	struct rc_outcome vote = { .reason = RC_NONE };
 	__u64 expected = *(volatile __u64 *)&ls->member->expected;
 
-	rc_take_beat(ls->group, f, now, RC_NO_RAIL, o);
+	rc_handle_heartbeat(ls->group, f, now, RC_NO_RAIL, o);
 	if (!o->reply || !expected || !ls->tally->ballot || ls->tally->preparing)
 		return;
 	rc_step_version(&ls->member->version);
-	rc_take_echo(ls->tally, ls->member, f, now, RC_NO_RAIL, expected, &vote);
+	rc_count_heartbeat_reply(ls->tally, ls->member, f, now, RC_NO_RAIL, expected, &vote);
 	rc_step_version(&ls->member->version);
 	o->wake |= vote.wake;
 }
@@ -256,7 +256,7 @@ static __always_inline bool rc_make_beat_locked(struct rc_level_state *ls, const
 #pragma unroll
 	for (int i = 0; i < RC_WORDS; i++)
 		((__u64 *)scratch)[i] = ((__u64 *)f)[i];
-	rc_vote_by_beat(ls, scratch, now, &o);
+	rc_cast_own_vote(ls, scratch, now, &o);
 	out->wake |= o.wake;
 	return true;
 }

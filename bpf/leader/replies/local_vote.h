@@ -8,6 +8,7 @@
 
 #include "packet/serve.h"
 
+/* rc_count_local_reply counts the reply of this node's own register, if there is one, as if it had been received. */
 static __always_inline void rc_count_local_reply(struct rc_level_state *ls, const struct rc_frame *f, __u64 now,
 						 struct rc_outcome *o)
 {
@@ -47,7 +48,7 @@ __attribute__((noinline)) int rc_deliver_locally(__u32 index, struct rc_frame *f
 	bpf_spin_lock(&ls.lock->lock);
 	rc_step_version(&ls.group->version);
 	rc_step_version(&ls.tally->version);
-	if (rc_addressed(ls.group, scratch, o))
+	if (rc_is_for_register(ls.group, scratch, o))
 		rc_register_receive(ls.group, scratch, now, RC_NO_RAIL, o);
 	rc_count_local_reply(&ls, scratch, now, o);
 	rc_step_version(&ls.tally->version);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
  * Counts heartbeat replies, promises and probe replies. A tally is the vote and progress tracker of a leader or
- * candidate, and rc_take_echo is where a heartbeat reply is counted.
+ * candidate, and rc_count_heartbeat_reply is where a heartbeat reply is counted.
  *
  * This is the C version of control/rules/tally.go, which is the specification and explains the rules. Everything here
  * runs under the lock of the tally's level.
@@ -11,12 +11,16 @@
 
 #include "state/primitives.h"
 
-static __always_inline bool rc_is_answer(__u8 kind)
+static __always_inline bool rc_is_reply(__u8 kind)
 {
 	return kind == RC_ECHO || kind == RC_PROMISE || kind == RC_ANSWER;
 }
 
-static __always_inline bool rc_outbid(struct rc_tally *t, __u64 by)
+/*
+ * rc_record_higher_ballot records that a member has promised a ballot above the tally's. It returns true if that ballot
+ * is the highest so far.
+ */
+static __always_inline bool rc_record_higher_ballot(struct rc_tally *t, __u64 by)
 {
 	if (by <= t->ballot || by <= t->outbid)
 		return false;
@@ -72,6 +76,7 @@ static __always_inline bool rc_check_incarnation(const struct rc_frame *f, __u64
 	return false;
 }
 
+/* rc_in_time reports whether a reply arrived within the tally's window after its request was sent. */
 static __always_inline bool rc_in_time(const struct rc_tally *t, const struct rc_frame *f, __u64 now)
 {
 	return now - bpf_be64_to_cpu(f->h.sent) <= t->window_ns;
@@ -119,8 +124,8 @@ static __always_inline bool rc_record_round(struct rc_tally *t, struct rc_member
 	return true;
 }
 
-/* rc_heard_from returns the history of a reply's sender. The caller must have validated the sender's slot. */
-static __always_inline struct rc_heard *rc_heard_from(struct rc_tally *t, const struct rc_frame *f)
+/* rc_history_of returns the history of a reply's sender. The caller must have validated the sender's slot. */
+static __always_inline struct rc_heard *rc_history_of(struct rc_tally *t, const struct rc_frame *f)
 {
 	return &t->heard[rc_index(bpf_ntohs(f->h.from), RC_SLOTS)];
 }
@@ -140,13 +145,16 @@ static __always_inline void rc_record_path(struct rc_tally *t, const struct rc_h
 		*word |= bit;
 }
 
-/* rc_take_echo counts a heartbeat reply, and the member's vote if the member has accepted the current proposal. */
-static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f, __u64 now,
-					 __u32 rail, __u64 expected, struct rc_outcome *o)
+/*
+ * rc_count_heartbeat_reply counts a heartbeat reply, and the member's vote if the member has accepted the current
+ * proposal.
+ */
+static __always_inline void rc_count_heartbeat_reply(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f,
+						     __u64 now, __u32 rail, __u64 expected, struct rc_outcome *o)
 {
 	__u64 below_seq, below_digest, by_rail;
 	__u16 below_generation;
-	struct rc_heard *h = rc_heard_from(t, f);
+	struct rc_heard *h = rc_history_of(t, f);
 
 	if (bpf_be64_to_cpu(f->h.ballot) != t->ballot || bpf_be64_to_cpu(f->h.round) > t->round) {
 		o->reason = RC_STALE;
@@ -154,7 +162,7 @@ static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m
 	}
 	if (!rc_check_incarnation(f, expected, o))
 		return;
-	by_rail = rc_new_by_rail(h->rails, f, rail);
+	by_rail = rc_first_on_rail(h->rails, f, rail);
 	rc_record_path(t, h, f);
 	below_generation = m->below.generation;
 	below_seq = m->below.seq;
@@ -164,7 +172,7 @@ static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m
 			     by_rail, o))
 		return;
 	o->reason = f->h.flags & RC_FLAG_RELAY ? RC_RELAYED_ECHO : RC_ECHO_TAKEN;
-	if (rc_outbid(t, bpf_be64_to_cpu(f->reply.promised)))
+	if (rc_record_higher_ballot(t, bpf_be64_to_cpu(f->reply.promised)))
 		o->wake |= RC_WAKE_OUTBID;
 	if (m->below.generation != below_generation || m->below.seq != below_seq || m->below.digest != below_digest) {
 		o->wake |= RC_WAKE_REPORT;
@@ -185,8 +193,12 @@ static __always_inline void rc_take_echo(struct rc_tally *t, struct rc_member *m
 	}
 }
 
-static __always_inline void rc_take_promise(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f,
-					    __u64 now, __u64 expected, struct rc_outcome *o)
+/*
+ * rc_count_promise counts a member's promise for the candidate's ballot, or records that the member has promised a
+ * higher one.
+ */
+static __always_inline void rc_count_promise(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f,
+					     __u64 now, __u64 expected, struct rc_outcome *o)
 {
 	__u64 promised = bpf_be64_to_cpu(f->reply.promised);
 	__u32 from = bpf_ntohs(f->h.from);
@@ -203,15 +215,16 @@ static __always_inline void rc_take_promise(struct rc_tally *t, struct rc_member
 	}
 	o->reason = RC_PROMISE_TAKEN;
 	o->wake = RC_WAKE_PROMISE;
-	rc_record_reply(t, m, rc_heard_from(t, f), f, now);
+	rc_record_reply(t, m, rc_history_of(t, f), f, now);
 	if (promised == t->ballot)
 		rc_set(&t->promises, from);
-	else if (rc_outbid(t, promised))
+	else if (rc_record_higher_ballot(t, promised))
 		o->wake |= RC_WAKE_OUTBID;
 }
 
-static __always_inline void rc_take_answer(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f, __u64 now,
-					   __u64 expected, struct rc_outcome *o)
+/* rc_record_probe_reply records the arrival of a timely probe reply, which shows liveness under any ballot. */
+static __always_inline void rc_record_probe_reply(struct rc_tally *t, struct rc_member *m, const struct rc_frame *f,
+						  __u64 now, __u64 expected, struct rc_outcome *o)
 {
 	if (!rc_in_time(t, f, now)) {
 		o->reason = RC_STALE;
@@ -219,15 +232,18 @@ static __always_inline void rc_take_answer(struct rc_tally *t, struct rc_member 
 	}
 	if (!rc_check_incarnation(f, expected, o))
 		return;
-	rc_heard_from(t, f)->answer_at = now;
+	rc_history_of(t, f)->answer_at = now;
 	o->reason = RC_ANSWER_TAKEN;
 }
 
-/* rc_take_frozen handles a reply that a host sent on behalf of a paused VM. It shows liveness but carries no vote. */
-static __always_inline void rc_take_frozen(struct rc_tally *t, const struct rc_frame *f, __u64 now,
-					   struct rc_outcome *o)
+/*
+ * rc_record_paused_reply handles a reply that a host sent on behalf of a paused VM. It shows liveness but carries no
+ * vote.
+ */
+static __always_inline void rc_record_paused_reply(struct rc_tally *t, const struct rc_frame *f, __u64 now,
+						   struct rc_outcome *o)
 {
-	struct rc_heard *h = rc_heard_from(t, f);
+	struct rc_heard *h = rc_history_of(t, f);
 	__u64 round = bpf_be64_to_cpu(f->h.round);
 
 	o->reason = RC_STALE;
@@ -262,15 +278,15 @@ static __always_inline void rc_tally_receive(struct rc_tally *t, struct rc_membe
 		return;
 	}
 	if (f->reply.health & bpf_htons(RC_HEALTH_FROZEN)) {
-		rc_take_frozen(t, f, now, o);
+		rc_record_paused_reply(t, f, now, o);
 	} else if (kind == RC_ANSWER) {
-		rc_take_answer(t, m, f, now, expected, o);
+		rc_record_probe_reply(t, m, f, now, expected, o);
 	} else if (!t->ballot || (kind == RC_PROMISE) != (t->preparing != 0)) {
 		o->reason = RC_NOT_ASKING;
 	} else if (kind == RC_PROMISE) {
-		rc_take_promise(t, m, f, now, expected, o);
+		rc_count_promise(t, m, f, now, expected, o);
 	} else {
-		rc_take_echo(t, m, f, now, rail, expected, o);
+		rc_count_heartbeat_reply(t, m, f, now, rail, expected, o);
 	}
 }
 
