@@ -49,12 +49,12 @@ func Open(opt Options) (Plane, error) {
 
 // openSocketFallback opens the socket data plane, and records which cluster was detached or why the kernel data plane
 // failed.
-func openSocketFallback(opt Options, gaveUp string, refused error) (Plane, error) {
+func openSocketFallback(opt Options, detached string, refused error) (Plane, error) {
 	s, err := socket.Open(opt)
 	if err != nil {
 		return nil, errors.Join(err, refused)
 	}
-	s.InsteadOfKernel(gaveUp, refused)
+	s.InsteadOfKernel(detached, refused)
 	return s, nil
 }
 

@@ -199,12 +199,12 @@ func hooksOf(record *ebpf.Map) (hooks []*hook, err error) {
 
 // withPrograms returns a copy of spec that contains only the named programs.
 func withPrograms(spec *ebpf.CollectionSpec, programs ...string) *ebpf.CollectionSpec {
-	some := *spec
-	some.Programs = map[string]*ebpf.ProgramSpec{}
+	subset := *spec
+	subset.Programs = map[string]*ebpf.ProgramSpec{}
 	for _, name := range programs {
-		some.Programs[name] = spec.Programs[name]
+		subset.Programs[name] = spec.Programs[name]
 	}
-	return &some
+	return &subset
 }
 
 // openHook loads and installs the programs of a hook. It is called only for hooks that are in use, because verifying

@@ -50,7 +50,7 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 	for _, c := range []struct {
 		name, attach string
 		filters      bool
-		harm         func(t *testing.T, k *Plane)
+		damage       func(t *testing.T, k *Plane)
 		harmless     bool
 	}{
 		{"qdisc deleted", plane.AttachTC, true, func(t *testing.T, _ *Plane) { deleteQdisc(t) }, false},
@@ -80,7 +80,7 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 			w.Enter(t, 1)
 			rail := member.rails[0]
 			rail.reattach.checkedAt = plane.Now().Add(time.Hour) // Prevent the periodic check.
-			c.harm(t, member.Plane)
+			c.damage(t, member.Plane)
 			if lost := rail.handle.check(rail.Link.Index); (lost == nil) != c.harmless {
 				t.Fatalf("unexpected result of the attachment check: %v", lost)
 			}
@@ -589,9 +589,9 @@ func TestKernelLargeMTU(t *testing.T) {
 // TestKernelSurvivesAddressChanges changes a member's hardware address, and checks that heartbeats are still answered.
 // It then removes the leader's address and routes, and checks that the leader keeps its header for the member.
 func TestKernelSurvivesAddressChanges(t *testing.T) {
-	for _, travel := range []string{"udp4", "udp6"} {
-		t.Run(travel, func(t *testing.T) {
-			w, pair, roster := newPair(t, func(end int, o *plane.Options) { useTransport(travel, end, o) })
+	for _, transport := range []string{"udp4", "udp6"} {
+		t.Run(transport, func(t *testing.T) {
+			w, pair, roster := newPair(t, func(end int, o *plane.Options) { useTransport(transport, end, o) })
 			leader, member := pair[0], pair[1]
 			w.Enter(t, 1)
 			mac := [6]byte{2, 0, 0, 0, 0, 0x66}
@@ -604,7 +604,7 @@ func TestKernelSurvivesAddressChanges(t *testing.T) {
 
 			ready := leader.peerEntry(t, 1)
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error {
-				own, err := netlink.AddrList(l, map[string]int{"udp4": netlink.FAMILY_V4, "udp6": netlink.FAMILY_V6}[travel])
+				own, err := netlink.AddrList(l, map[string]int{"udp4": netlink.FAMILY_V4, "udp6": netlink.FAMILY_V6}[transport])
 				for i := range own {
 					if err == nil && own[i].Scope == unix.RT_SCOPE_UNIVERSE {
 						err = netlink.AddrDel(l, &own[i])

@@ -44,12 +44,12 @@ type pace struct {
 	FrameAt    [clockFrames]rules.Time
 	LateNS     uint64
 	LatestNS   uint64
-	Hasty      uint64
+	Hasty      uint64 // consecutive clock frames that arrived much too early
 	Beats      [rules.Levels]uint64
 	Retries    uint64
 	Routed     uint64
 	Unsent     uint64
-	Strange    uint64
+	Strange    uint64 // packets dropped because they were not clock frames
 }
 
 // clock triggers heartbeats inside the kernel. Frames circulate on a private veth pair. On the device called wait, a

@@ -79,7 +79,7 @@ func TestClockTicksOncePerInterval(t *testing.T) {
 
 // TestClockIsRepaired checks that the clock recovers from the removal of any of its parts.
 func TestClockIsRepaired(t *testing.T) {
-	for name, harm := range map[string]func(t *testing.T, c *clock){
+	for name, damage := range map[string]func(t *testing.T, c *clock){
 		"frames": func(t *testing.T, c *clock) { // Replacing the queue drops the frames.
 			bucket := c.bucket(t)
 			must.Do(t, netlink.QdiscDel(bucket))
@@ -106,7 +106,7 @@ func TestClockIsRepaired(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, c := newTestClock(t)
 			c.awaitTicks(t, 3)
-			harm(t, c)
+			damage(t, c)
 			c.awaitTicks(t, 20)
 			if !c.ticking(c.pace.TickAt) {
 				t.Errorf("pace: %+v", *c.pace)
@@ -266,10 +266,10 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 // TestKernelSendsHeartbeats checks that the kernel sends heartbeats and counts replies while the daemon is idle, and
 // stops when the daemon has been silent for too long.
 func TestKernelSendsHeartbeats(t *testing.T) {
-	for i, travel := range []string{"udp4", "udp6", plane.TransportEther} {
-		t.Run(travel, func(t *testing.T) {
+	for i, transport := range []string{"udp4", "udp6", plane.TransportEther} {
+		t.Run(transport, func(t *testing.T) {
 			w, pair, roster := newPair(t, func(end int, o *plane.Options) {
-				useTransport(travel, end, o)
+				useTransport(transport, end, o)
 				o.Pacer = plane.PacerKernel
 			})
 			w.Enter(t, 0)
@@ -442,10 +442,10 @@ func slotAbove(p rules.Place, host int) uint16 {
 // TestOneClockPacesTwoLevels checks that one clock drives two levels, the upper one at half the rate. Every group
 // leader's register, including the local one, and every seat must receive heartbeats.
 func TestOneClockPacesTwoLevels(t *testing.T) {
-	for _, travel := range []string{"udp4", "udp6", plane.TransportEther} {
-		t.Run(travel, func(t *testing.T) {
+	for _, transport := range []string{"udp4", "udp6", plane.TransportEther} {
+		t.Run(transport, func(t *testing.T) {
 			w, nodes, roster := newPair(t, func(end int, o *plane.Options) {
-				useTransport(travel, end, o)
+				useTransport(transport, end, o)
 				o.Pacer, o.Routed = plane.PacerKernel, true
 			})
 			w.Enter(t, 0)
@@ -513,10 +513,10 @@ func TestOneClockPacesTwoLevels(t *testing.T) {
 // TestKernelRetriesSilentMember runs a group in which one member never answers, over Ethernet at level 0 and over UDP
 // at level 1. The direct and relayed retries of a round must match rules.Asking.Retries.
 func TestKernelRetriesSilentMember(t *testing.T) {
-	for travel, level := range map[string]uint8{plane.TransportEther: 0, "udp4": 1, "udp6": 1} {
-		t.Run(travel, func(t *testing.T) {
+	for transport, level := range map[string]uint8{plane.TransportEther: 0, "udp4": 1, "udp6": 1} {
+		t.Run(transport, func(t *testing.T) {
 			w, nodes, roster := newPair(t, func(end int, o *plane.Options) {
-				useTransport(travel, end, o)
+				useTransport(transport, end, o)
 				o.Pacer, o.Routed = plane.PacerKernel, level > 0
 			})
 			w.Enter(t, 0)

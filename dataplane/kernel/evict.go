@@ -79,8 +79,8 @@ func attachedPrograms(on plane.Link) (found []foundProgram, err error) {
 	}
 	for _, f := range list {
 		if b, ok := f.(*netlink.BpfFilter); ok && b.Name == filterName {
-			off := fmt.Sprintf("`tc filter del dev %s ingress pref %d handle %d bpf`", on.Name, b.Priority, b.Handle)
-			found = append(found, foundProgram{ebpf.ProgramID(b.Id), true, off, func() error { return netlink.FilterDel(f) }})
+			command := fmt.Sprintf("`tc filter del dev %s ingress pref %d handle %d bpf`", on.Name, b.Priority, b.Handle)
+			found = append(found, foundProgram{ebpf.ProgramID(b.Id), true, command, func() error { return netlink.FilterDel(f) }})
 		}
 	}
 	return found, nil

@@ -14,8 +14,8 @@ import (
 // The probes in this file are for features that each architecture's BPF JIT must implement. A kernel's version says
 // little about them: arm64 got them later than x86-64, and distributions backport them.
 
-// since returns the first Linux version that has a feature on this architecture.
-func since(amd64, arm64 string) string {
+// firstVersion returns the first Linux version that has a feature on this architecture.
+func firstVersion(amd64, arm64 string) string {
 	if runtime.GOARCH == "arm64" {
 		return arm64
 	}
@@ -34,8 +34,8 @@ func fetchingAtomic(*ebpf.Map) asm.Instructions {
 	}
 }
 
-// tailCallBesideCall returns a program that makes a tail call and calls a function of its own, as rc_tc_enter does.
-func tailCallBesideCall(programs *ebpf.Map) asm.Instructions {
+// tailCallWithSubprogram returns a program that makes a tail call and calls a function of its own, as rc_tc_enter does.
+func tailCallWithSubprogram(programs *ebpf.Map) asm.Instructions {
 	return asm.Instructions{
 		asm.LoadMapPtr(asm.R2, programs.FD()),
 		asm.Mov.Imm(asm.R3, 0),

@@ -66,25 +66,25 @@ func explainLoadError(err error, release string, features, capabilities []string
 	switch {
 	case len(features) > 0:
 		refused.Reason = fmt.Sprintf("%s are missing in Linux %s", strings.Join(features, " and "), release)
-		refused.Remedy = "use Linux 6.1 or later with the BPF JIT enabled (net.core.bpf_jit_enable); until then " + onlySocket + onlySocket
+		refused.Remedy = "use Linux 6.1 or later with the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy + socketOnlyRemedy
 	case forbidden && len(capabilities) > 0:
 		refused.Reason = "this process cannot load the BPF programs without " + strings.Join(capabilities, " and ")
 		refused.Remedy = "run it as root, or grant the missing capabilities"
 	case errors.Is(err, unix.EPERM):
 		refused.Reason = "the kernel does not allow even root to load BPF programs here"
-		refused.Remedy = "check for a container or /sys/kernel/security/lockdown; otherwise " + onlySocket
+		refused.Remedy = "check for a container or /sys/kernel/security/lockdown; otherwise " + socketOnlyRemedy
 	case errors.As(err, &verifier):
 		refused.Program, refused.Log = rejectedProgram(err), verifierReason(verifier.Log)
 		refused.Reason = fmt.Sprintf("the verifier of Linux %s rejects program %s: %s", release, refused.Program, refused.Log[len(refused.Log)-1])
-		refused.Remedy = "run a kernel that Rollcall is tested on (6.1, 6.12, 6.18, 7.3); otherwise " + onlySocket
+		refused.Remedy = "run a kernel that Rollcall is tested on (6.1, 6.12, 6.18, 7.3); otherwise " + socketOnlyRemedy
 	default:
 		refused.Reason = fmt.Sprintf("Linux %s rejects the BPF programs: %v", release, err)
-		refused.Remedy = onlySocket
+		refused.Remedy = socketOnlyRemedy
 	}
 	return refused
 }
 
-const onlySocket = "only attach = \"socket\" works"
+const socketOnlyRemedy = "only attach = \"socket\" works"
 
 // rejectedProgram extracts the program's name from a load error.
 func rejectedProgram(err error) string {
@@ -93,14 +93,14 @@ func rejectedProgram(err error) string {
 	return name
 }
 
-// statistics matches the summary lines that end every verifier log.
-var statistics = regexp.MustCompile(`^(processed |verification time |stack depth |subprog [0-9]+ .* insns_self )`)
+// verifierSummary matches the summary lines that end every verifier log.
+var verifierSummary = regexp.MustCompile(`^(processed |verification time |stack depth |subprog [0-9]+ .* insns_self )`)
 
 // verifierReason returns the last lines of a verifier log, which give the reason for the rejection. It returns at least
 // one line.
 func verifierReason(log []string) []string {
 	log = slices.DeleteFunc(slices.Clone(log), func(line string) bool {
-		return strings.TrimSpace(line) == "" || statistics.MatchString(line)
+		return strings.TrimSpace(line) == "" || verifierSummary.MatchString(line)
 	})
 	if len(log) == 0 {
 		return []string{"the verifier gave no reason"}
@@ -178,8 +178,8 @@ func Features() []Feature {
 		{"mapped arrays", "5.5", features.HaveMapFlag(features.BPF_F_MMAPABLE)},
 		{"boot-time clocks", "5.8", features.HaveProgramHelper(ebpf.XDP, asm.FnKtimeGetBootNs)},
 		{"BPF timers", "5.15", features.HaveProgramHelper(ebpf.XDP, asm.FnTimerInit)},
-		{"atomic operations that return a value", since("5.12", "5.18"), probeProgram(fetchingAtomic)},
-		{"tail calls from programs with BPF-to-BPF calls", since("5.10", "6.0"), probeProgram(tailCallBesideCall)},
+		{"atomic operations that return a value", firstVersion("5.12", "5.18"), probeProgram(fetchingAtomic)},
+		{"tail calls from programs with BPF-to-BPF calls", firstVersion("5.10", "6.0"), probeProgram(tailCallWithSubprogram)},
 	}
 }
 

@@ -87,7 +87,7 @@ func (k *Plane) serve(dir string) error {
 	if err := k.attach(dir); err != nil {
 		return err
 	}
-	k.keepForwarders()
+	k.maintainForwarders()
 	return nil
 }
 
@@ -141,7 +141,7 @@ func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 	if k.hooks, err = hooksOf(k.record); err != nil {
 		return err
 	}
-	k.keepForwardersServed()
+	k.addForwarderHook()
 	d, err := readRecord(k.record, 0)
 	if err != nil {
 		return err

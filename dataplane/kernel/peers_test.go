@@ -19,16 +19,16 @@ import (
 
 // TestPeerHeaders compares the prepared headers with those that the kernel's network stack puts on the same frame.
 func TestPeerHeaders(t *testing.T) {
-	for _, travel := range []string{"udp4", "udp6", plane.TransportEther} {
-		t.Run(travel, func(t *testing.T) {
-			w, pair, roster := newPair(t, func(end int, o *plane.Options) { useTransport(travel, end, o) })
+	for _, transport := range []string{"udp4", "udp6", plane.TransportEther} {
+		t.Run(transport, func(t *testing.T) {
+			w, pair, roster := newPair(t, func(end int, o *plane.Options) { useTransport(transport, end, o) })
 			w.Enter(t, 0)
 			leader := pair[0]
 			prepared := leader.peerEntry(t, 1)
 			tap := startCapture(t)
 			b := beatRequest(leader, roster, 1)
 			b.To = rules.Of(1)
-			if travel == plane.TransportEther {
+			if transport == plane.TransportEther {
 				b.Frame.To = 1
 			}
 			must.Do(t, leader.Send([]rules.Outgoing{b}))
@@ -138,9 +138,9 @@ func (s *testNode) awaitNextHop(t *testing.T, slot int, mac [6]byte) {
 }
 
 // useTransport configures one end of a wire for "udp4", "udp6" or "ether".
-func useTransport(travel string, end int, o *plane.Options) {
+func useTransport(transport string, end int, o *plane.Options) {
 	o.Attach, o.Transport = plane.AttachTC, plane.TransportUDP
-	switch travel {
+	switch transport {
 	case plane.TransportEther:
 		o.Transport = plane.TransportEther
 	case "udp6":
@@ -182,11 +182,11 @@ func (l capture) next(t *testing.T, length int) []byte {
 // TestKernelRoutesAroundStaleHeader checks that heartbeats reach a slot whose header has a missing or outdated hardware
 // address, without help from the daemon.
 func TestKernelRoutesAroundStaleHeader(t *testing.T) {
-	for _, travel := range []string{"udp4", "udp6"} {
+	for _, transport := range []string{"udp4", "udp6"} {
 		for name, mac := range map[string][6]byte{"unknown": {}, "old": {2, 0, 0, 0, 0, 0x77}} {
-			t.Run(travel+" "+name, func(t *testing.T) {
+			t.Run(transport+" "+name, func(t *testing.T) {
 				w, pair, roster := newPair(t, func(end int, o *plane.Options) {
-					useTransport(travel, end, o)
+					useTransport(transport, end, o)
 					o.Pacer = plane.PacerKernel
 				})
 				w.Enter(t, 0)

@@ -25,12 +25,12 @@ import (
 // replies are counted, and that the quorum wakes the leader's daemon.
 func TestKernelRound(t *testing.T) {
 	for _, attach := range []string{plane.AttachNative, plane.AttachTC, plane.AttachGeneric} {
-		for _, travel := range []string{"udp4", "udp6", plane.TransportEther} {
-			t.Run(attach+"/"+travel, func(t *testing.T) {
+		for _, transport := range []string{"udp4", "udp6", plane.TransportEther} {
+			t.Run(attach+"/"+transport, func(t *testing.T) {
 				w := (*planetest.Wire)(nil)
 				w, pair, roster := newPair(t, func(end int, o *plane.Options) {
 					o.Attach, o.Transport = attach, plane.TransportUDP
-					switch travel {
+					switch transport {
 					case plane.TransportEther:
 						o.Transport = plane.TransportEther
 					case "udp6":

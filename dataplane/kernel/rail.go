@@ -63,7 +63,7 @@ func (k *Plane) checkSameIPVersion() error {
 // and are retried.
 func (k *Plane) refreshRails() {
 	k.recheckAt = plane.Follow(k.opt.Rails, func(rail int) *plane.Binding { return &k.rails[rail].Binding }, k.rebind, k.report.Warn)
-	k.keepForwarders()
+	k.maintainForwarders()
 }
 
 // rebind moves a rail to another device or address. On failure it restores the old binding, so that the whole change is

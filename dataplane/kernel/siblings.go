@@ -63,17 +63,17 @@ func (k *Plane) wantedForwarders() (wanted []forwarder, err error) {
 	return wanted, nil
 }
 
-// keepForwardersServed makes a daemon that adopts pinned maps load the TC programs if forwarders need them. Otherwise
+// addForwarderHook makes a daemon that adopts pinned maps load the TC programs if forwarders need them. Otherwise
 // it would clear the previous daemon's programs, and forwarded frames would go unanswered for a moment.
-func (k *Plane) keepForwardersServed() {
+func (k *Plane) addForwarderHook() {
 	if wanted, _ := k.wantedForwarders(); len(wanted) > 0 && !slices.Contains(k.hooks, hookTC) {
 		k.hooks = append(k.hooks, hookTC)
 	}
 }
 
-// keepForwarders attaches the forwarders that are missing and removes those that are no longer needed. A failure is
+// maintainForwarders attaches the forwarders that are missing and removes those that are no longer needed. A failure is
 // reported as a warning, and refreshRails tries again.
-func (k *Plane) keepForwarders() {
+func (k *Plane) maintainForwarders() {
 	postponed, err := k.reconcileForwarders(plane.Now())
 	if (postponed || err != nil) && k.recheckAt == 0 {
 		k.recheckAt = plane.Now().Add(plane.LookAgain)
@@ -87,8 +87,8 @@ func (k *Plane) keepForwarders() {
 	k.report.Warn("siblings", err)
 }
 
-// reconcileForwarders does the work of keepForwarders. It attaches filters at most once in plane.LookAgain, so that a
-// manager of TC that keeps removing them cannot make the daemon spin; postponed reports that this limit applied.
+// reconcileForwarders does the work of maintainForwarders. It attaches filters at most once in plane.LookAgain, so that
+// a manager of TC that keeps removing them cannot make the daemon spin; postponed reports that this limit applied.
 func (k *Plane) reconcileForwarders(now rules.Time) (postponed bool, err error) {
 	wanted, err := k.wantedForwarders()
 	if err != nil {

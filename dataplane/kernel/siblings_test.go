@@ -51,16 +51,16 @@ func kernelAnswers(t *testing.T, to netip.Addr, keys *wire.Keys) bool {
 // TestFramesAtSiblingAreAnswered gives a host a second interface in the rail's subnet, and makes its peer send to that
 // interface. The kernel must answer, also while no daemon runs, and detaching must remove the forwarders.
 func TestFramesAtSiblingAreAnswered(t *testing.T) {
-	for _, c := range []struct{ attach, travel, sibling string }{
+	for _, c := range []struct{ attach, transport, sibling string }{
 		{plane.AttachTC, "udp4", "10.77.0.102/24"},
 		{plane.AttachTC, "udp6", "fd77::102/64"},
 		{plane.AttachNative, "udp4", "10.77.0.102/24"},
 	} {
-		t.Run(c.attach+" "+c.travel, func(t *testing.T) {
+		t.Run(c.attach+" "+c.transport, func(t *testing.T) {
 			w := planetest.NewWire(t)
 			w.Enter(t, 1)
 			opt := planetest.Options(planetest.PinDir(t))
-			useTransport(c.travel, 1, &opt)
+			useTransport(c.transport, 1, &opt)
 			opt.Attach = c.attach
 			k := openKernel(t, opt)
 			address := k.rails[0].Address

@@ -79,8 +79,8 @@ func Open(opt plane.Options) (*Plane, error) {
 // InsteadOfKernel records that this data plane replaces the kernel data plane. detached is the cluster whose pins were
 // removed, if any. refused is the error from opening the kernel data plane, if any, and causes a warning about the
 // weaker guarantees.
-func (s *Plane) InsteadOfKernel(gaveUp string, refused error) {
-	s.report.About.GaveUp = gaveUp
+func (s *Plane) InsteadOfKernel(detached string, refused error) {
+	s.report.About.GaveUp = detached
 	if refused != nil {
 		s.report.About.Refused = append(s.report.About.Refused, refused.Error())
 		s.report.Warn("plane", fmt.Errorf("the daemon answers heartbeats instead of the kernel, so this node may be removed while its CPUs are busy: %w; set attach to %q if this is intended", refused, plane.AttachSocket))
@@ -296,7 +296,7 @@ func (s *Plane) publish() {
 	plane.PublishWords((*rules.Register)(unsafe.Pointer(&s.shared.Bytes[0])), &s.registers[0])
 }
 
-// Close implements Plane. An Ethernet interface stays in the group's multicast address.
+// Close implements Plane. An Ethernet interface stays subscribed to the group's multicast address.
 func (s *Plane) Close() error {
 	var errs []error
 	for _, e := range s.receivers {

@@ -62,8 +62,8 @@ func (s *Plane) adopt() error {
 // serving, warns and retries later. saveAll returns an error only if it also fails to remove an outdated file, which
 // the next daemon would adopt.
 func (s *Plane) saveAll() (outdated error) {
-	k, err := createRegisterFile(s.opt.Registers, s.opt.Cluster, &s.registers)
-	s.file, s.saveRetryAt = k, 0
+	rf, err := createRegisterFile(s.opt.Registers, s.opt.Cluster, &s.registers)
+	s.file, s.saveRetryAt = rf, 0
 	if err != nil {
 		s.saveRetryAt = plane.Now().Add(saveRetry)
 		outdated = remove(s.opt.Registers)
@@ -88,10 +88,10 @@ func (s *Plane) save(p rules.Place) {
 // the process is killed during a write, that copy fails its checksum and the other copy is used. All replies that were
 // sent are consistent with that other copy.
 type registerFile struct {
-	file  *os.File // locked while the data plane is open
-	bytes []byte
-	last  [rules.Places]rules.Register // the last saved value of each register
-	turns [rules.Places]uint64         // how many times each register was written
+	file        *os.File // locked while the data plane is open
+	bytes       []byte
+	last        [rules.Places]rules.Register // the last saved value of each register
+	writeCounts [rules.Places]uint64         // how many times each register was written
 }
 
 // fileHeader identifies the boot and cluster of the registers, and describes their layout, which may differ between
@@ -137,21 +137,21 @@ func (h *fileHeader) line() []byte {
 	return append(text, '\n')
 }
 
-// copyAt returns the file offset of the copy that a register's write number turn goes to.
-func (h *fileHeader) copyAt(place int, turn uint64) int {
-	return headerSize + (2*place+int(turn&1))*(copyPrefixLen+h.Size)
+// copyAt returns the file offset of the copy that receives the register's write with the given count.
+func (h *fileHeader) copyAt(place int, writeCount uint64) int {
+	return headerSize + (2*place+int(writeCount&1))*(copyPrefixLen+h.Size)
 }
 
 // newest returns the latest intact copy of a place's register, or nil if there is none.
-func (h *fileHeader) newest(all []byte, place int) (register []byte, turn uint64) {
+func (h *fileHeader) newest(all []byte, place int) (register []byte, writeCount uint64) {
 	for half := range uint64(2) {
 		from := all[h.copyAt(place, half):][:copyPrefixLen+h.Size]
 		t := binary.NativeEndian.Uint64(from)
-		if binary.NativeEndian.Uint64(from[8:]) == copyChecksum(from) && t&1 == half && (register == nil || t > turn) {
-			register, turn = from[copyPrefixLen:], t
+		if binary.NativeEndian.Uint64(from[8:]) == copyChecksum(from) && t&1 == half && (register == nil || t > writeCount) {
+			register, writeCount = from[copyPrefixLen:], t
 		}
 	}
-	return register, turn
+	return register, writeCount
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -161,22 +161,22 @@ func copyChecksum(data []byte) uint64 {
 	return uint64(crc32.Update(crc32.Checksum(data[:8], castagnoli), castagnoli, data[copyPrefixLen:]))
 }
 
-func writeCopy(to []byte, turn uint64, register []byte) {
+func writeCopy(to []byte, writeCount uint64, register []byte) {
 	to = to[:copyPrefixLen+len(register)]
-	binary.NativeEndian.PutUint64(to, turn)
+	binary.NativeEndian.PutUint64(to, writeCount)
 	copy(to[copyPrefixLen:], register)
 	binary.NativeEndian.PutUint64(to[8:], copyChecksum(to))
 }
 
 // put saves the register at p if it has changed.
-func (k *registerFile) put(p rules.Place, r *rules.Register) {
-	if k.last[p] == *r {
+func (rf *registerFile) put(p rules.Place, r *rules.Register) {
+	if rf.last[p] == *r {
 		return
 	}
-	k.last[p] = *r
-	k.turns[p]++
+	rf.last[p] = *r
+	rf.writeCounts[p]++
 	own := fileHeader{Size: int(unsafe.Sizeof(*r))}
-	writeCopy(k.bytes[own.copyAt(int(p), k.turns[p]):], k.turns[p], plane.BytesOf(r))
+	writeCopy(rf.bytes[own.copyAt(int(p), rf.writeCounts[p]):], rf.writeCounts[p], plane.BytesOf(r))
 }
 
 // createRegisterFile atomically creates a file that holds the registers.
@@ -197,11 +197,11 @@ func createRegisterFile(path, cluster string, registers *[rules.Places]rules.Reg
 	if err != nil {
 		return nil, err
 	}
-	var k *registerFile
+	var rf *registerFile
 	// Write the data instead of extending the file. If the file system were full later, storing to a sparse page would
 	// kill the process.
 	if _, err = f.Write(all); err == nil {
-		k, err = mapRegisterFile(f, registers)
+		rf, err = mapRegisterFile(f, registers)
 	}
 	if err == nil {
 		err = os.Rename(next, path)
@@ -209,7 +209,7 @@ func createRegisterFile(path, cluster string, registers *[rules.Places]rules.Reg
 	if err != nil {
 		return nil, errors.Join(err, f.Close(), os.Remove(next))
 	}
-	return k, nil
+	return rf, nil
 }
 
 // mapRegisterFile locks and maps a file that holds the given registers in this build's layout.
@@ -222,15 +222,15 @@ func mapRegisterFile(f *os.File, registers *[rules.Places]rules.Register) (*regi
 	if err != nil {
 		return nil, fmt.Errorf("map %s: %w", f.Name(), err)
 	}
-	k := &registerFile{file: f, bytes: b, last: *registers}
+	rf := &registerFile{file: f, bytes: b, last: *registers}
 	for p := range registers {
-		_, k.turns[p] = own.newest(b, p)
+		_, rf.writeCounts[p] = own.newest(b, p)
 	}
-	return k, nil
+	return rf, nil
 }
 
-func (k *registerFile) close() error {
-	return errors.Join(os.NewSyscallError("munmap", unix.Munmap(k.bytes)), k.file.Close())
+func (rf *registerFile) close() error {
+	return errors.Join(os.NewSyscallError("munmap", unix.Munmap(rf.bytes)), rf.file.Close())
 }
 
 // openRegisterFile returns the registers that an earlier daemon of the cluster saved during this boot, or nil if there
@@ -253,8 +253,8 @@ func openRegisterFile(path, cluster string) (*[rules.Places]rules.Register, *reg
 		registers, err = decodeRegisters(all, cluster)
 	}
 	if own := currentHeader(cluster); registers != nil && bytes.HasPrefix(all, own.line()) {
-		if k, err := mapRegisterFile(f, registers); err == nil {
-			return registers, k, nil
+		if rf, err := mapRegisterFile(f, registers); err == nil {
+			return registers, rf, nil
 		}
 	}
 	return registers, nil, errors.Join(err, f.Close())

@@ -154,8 +154,8 @@ func TestOnlyValidRegisterFileIsAdopted(t *testing.T) {
 	before := g.Register(1)
 	own := currentHeader(planetest.TestCluster)
 	newest := func(b []byte) int {
-		_, turn := own.newest(b, 0)
-		return own.copyAt(0, turn)
+		_, writeCount := own.newest(b, 0)
+		return own.copyAt(0, writeCount)
 	}
 	for name, c := range map[string]struct {
 		change          func(b []byte) []byte

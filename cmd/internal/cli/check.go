@@ -38,7 +38,7 @@ const listMax = 1024
 // pluginAnnotation marks a command whose output and exit code follow the plugin conventions.
 const pluginAnnotation = "plugin"
 
-func (a *app) healthCommand() *cobra.Command {
+func (a *app) checkCommand() *cobra.Command {
 	var warning, critical limit
 	c := &cobra.Command{
 		Use:   "check",
@@ -125,7 +125,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 			}
 		}
 		if stale := staleNodes(d); len(stale) > 0 {
-			f.add(staleHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), shortened(hostlist.Fold(stale)))
+			f.add(staleHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), truncateList(hostlist.Fold(stale)))
 		}
 	}
 	f.judgeNode(s, d.Valid)
@@ -158,13 +158,13 @@ func (f *findings) judgeMissing(missing []string, all int, warning, critical lim
 	case warning.exceeded(len(missing), all):
 		h = healthWarning
 	}
-	f.add(h, "%d of %d nodes missing: %s", len(missing), all, shortened(hostlist.Fold(missing)))
+	f.add(h, "%d of %d nodes missing: %s", len(missing), all, truncateList(hostlist.Fold(missing)))
 }
 
 // judgeNode checks the node on which the command runs.
 func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
 	if len(s.Amiss) > 0 {
-		f.add(healthWarning, "VMs are not running: %s", shortened(strings.Join(s.Amiss, "; ")))
+		f.add(healthWarning, "VMs are not running: %s", truncateList(strings.Join(s.Amiss, "; ")))
 	}
 	switch {
 	case s.Role == "left":
@@ -220,7 +220,7 @@ func staleNodes(d *publish.Document) (names []string) {
 	return names
 }
 
-func shortened(list string) string {
+func truncateList(list string) string {
 	if len(list) > listMax {
 		return strings.ToValidUTF8(list[:listMax], "") + "…"
 	}

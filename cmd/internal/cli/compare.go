@@ -83,7 +83,7 @@ through members that are top-level voters or whose names resolve.`,
 			if err != nil {
 				return err
 			}
-			if err := a.verdicts(d); err != nil {
+			if err := a.printVerification(d); err != nil {
 				return err
 			}
 			if d.Asked > 1 && d.Asked-len(d.Silent) <= 1 {
@@ -97,7 +97,7 @@ through members that are top-level voters or whose names resolve.`,
 	}
 }
 
-func (a *app) verdicts(d *publish.VerifyDocument) error {
+func (a *app) printVerification(d *publish.VerifyDocument) error {
 	switch a.output {
 	case outputJSON:
 		return a.json(d)

@@ -52,7 +52,7 @@ rollcalld --check on that node.`,
 			if err != nil {
 				return err
 			}
-			return a.inventory(cfg)
+			return a.printInventory(cfg)
 		},
 	}
 }
@@ -66,7 +66,7 @@ type checkedGroup struct {
 	Nodes     string `json:"nodes"` // Nodes is a hostlist.
 }
 
-func (a *app) inventory(c *config.Config) error {
+func (a *app) printInventory(c *config.Config) error {
 	doc := struct {
 		Cluster string `json:"cluster"`
 		Count   int    `json:"count"`
@@ -229,17 +229,17 @@ func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, e
 }
 
 // readRacks reads the racks from a hostlist or from a Slurm topology.
-func (a *app) readRacks(in io.Reader, from, what, topology string) ([]inventory.Rack, error) {
+func (a *app) readRacks(in io.Reader, from, source, topology string) ([]inventory.Rack, error) {
 	switch {
 	case from == "hostlist" && topology == "":
-		return inventory.ReadHostlist(what)
+		return inventory.ReadHostlist(source)
 	case from == "hostlist":
 		return nil, errors.New("--topology does not apply to a hostlist; remove --topology")
 	case from != "slurm-topology":
 		return nil, errors.New("specify the source: --from slurm-topology FILE or --from hostlist NODESET")
 	}
-	if what != "-" {
-		f, err := a.openTopology(what)
+	if source != "-" {
+		f, err := a.openTopology(source)
 		if err != nil {
 			return nil, fmt.Errorf("read topology: %w", err)
 		}

@@ -205,7 +205,7 @@ func checkUnreached(s *publish.StatusDocument) (found []finding) {
 	if s.Awaiting == "" {
 		return nil
 	}
-	for _, line := range unreached(s.Unreached) {
+	for _, line := range describeUnreached(s.Unreached) {
 		found = append(found, finding{"calls", verdictNote, line[1], ""})
 	}
 	return found
@@ -220,7 +220,7 @@ func judgeDaemon(s *publish.StatusDocument) finding {
 	case !s.Valid:
 		return finding{"daemon", verdictNote, s.Role + ", but its view is not valid", "run rollcall events to see why"}
 	}
-	return okFinding("daemon", fmt.Sprintf("%s on %s, pid %d, %s", s.Role, s.Node, s.PID, frames(s)))
+	return okFinding("daemon", fmt.Sprintf("%s on %s, pid %d, %s", s.Role, s.Node, s.PID, describeDataPlane(s)))
 }
 
 // checkPacer reports if a daemon thread, instead of the kernel, would send this node's heartbeats when it leads.
@@ -229,11 +229,11 @@ func checkPacer(s *publish.StatusDocument) []finding {
 	case s.Plane != "kernel":
 		return nil // The daemon's own finding already shows the data plane.
 	case p.Refused == dataplane.ByConfiguration:
-		return []finding{{"pacer", verdictNote, pacer(p), "set pacer = \"auto\" to let the kernel send heartbeats"}}
+		return []finding{{"pacer", verdictNote, describePacer(p), "set pacer = \"auto\" to let the kernel send heartbeats"}}
 	case p.Refused != "":
-		return []finding{{"pacer", verdictNote, pacer(p), "if this node leads, a busy host can delay its heartbeats"}}
+		return []finding{{"pacer", verdictNote, describePacer(p), "if this node leads, a busy host can delay its heartbeats"}}
 	default:
-		return []finding{okFinding("pacer", pacer(p))}
+		return []finding{okFinding("pacer", describePacer(p))}
 	}
 }
 
@@ -377,7 +377,7 @@ func checkHeldKey(c *config.Config) []finding {
 	if err != nil {
 		return nil // checkFiles has reported the error.
 	}
-	frames, err := ring.Frames()
+	frames, err := ring.FrameKeys()
 	if err != nil {
 		return nil
 	}
@@ -386,7 +386,7 @@ func checkHeldKey(c *config.Config) []finding {
 		return nil // Nothing is pinned, or this user may not read it.
 	}
 	if lacks := (*dataplane.KeySignsError)(nil); errors.As(held.Takes(frames), &lacks) {
-		return []finding{{"key", verdictFail, key.Lacks(c.KeyFile, lacks.ID).Error(), ""}}
+		return []finding{{"key", verdictFail, key.MissingSigningKeyError(c.KeyFile, lacks.ID).Error(), ""}}
 	}
 	return nil
 }

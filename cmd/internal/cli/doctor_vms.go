@@ -45,9 +45,9 @@ func checkBridge(name string) (none finding) {
 	if !device.Up {
 		return finding{"machines", verdictNote, "bridge " + name + " is down", "run: ip link set " + name + " up"}
 	}
-	if learns := learningTime(name); learns > 0 {
+	if delay := learningTime(name); delay > 0 {
 		return finding{"machines", verdictNote,
-			fmt.Sprintf("bridge %s runs the spanning tree protocol, so a VM has no network for %v after it starts", name, learns),
+			fmt.Sprintf("bridge %s runs the spanning tree protocol, so a VM has no network for %v after it starts", name, delay),
 			"if you do not need that protocol, run: ip link set " + name + " type bridge stp_state 0"}
 	}
 	return none

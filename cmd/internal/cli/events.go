@@ -173,7 +173,7 @@ const eventTime = "2006-01-02T15:04:05.000Z07:00"
 func (a *app) eventRow(e *publish.EventDocument) []string {
 	row := []string{
 		strconv.FormatUint(e.Number, 10), e.At.Format(eventTime), e.Kind,
-		epochs(e), "-", dash(e.Leader), change(e), dash(e.Why),
+		formatEpochs(e), "-", dash(e.Leader), describeChange(e), dash(e.Why),
 	}
 	if e.Level > 0 && e.Kind == control.EventRemoved.String() { // The node is still in the cluster's view.
 		row[7] = "top-level membership only: " + e.Why
@@ -182,15 +182,15 @@ func (a *app) eventRow(e *publish.EventDocument) []string {
 		row[4] = strconv.Itoa(e.RoundsUsed)
 	}
 	if a.output == outputWide {
-		row = append(row, dash(e.Ballot), between(e.LastEvidenceNS, e.VerdictNS), between(e.VerdictNS, e.CommitNS),
-			between(e.CommitNS, e.InstallNS), evidence(e))
+		row = append(row, dash(e.Ballot), formatElapsed(e.LastEvidenceNS, e.VerdictNS), formatElapsed(e.VerdictNS, e.CommitNS),
+			formatElapsed(e.CommitNS, e.InstallNS), describeEvidence(e))
 	}
 	return row
 }
 
-// epochs formats the view numbers before and after an event. The numbers of a group below the top level are not epochs,
-// so they get the group's id as a prefix.
-func epochs(e *publish.EventDocument) string {
+// formatEpochs formats the view numbers before and after an event. The numbers of a group below the top level are not
+// epochs, so they get the group's id as a prefix.
+func formatEpochs(e *publish.EventDocument) string {
 	of := ""
 	if !e.Top {
 		of = fmt.Sprintf("%d:", e.Group)
@@ -206,7 +206,8 @@ func epochs(e *publish.EventDocument) string {
 	return dash(of)
 }
 
-func change(e *publish.EventDocument) string {
+// describeChange lists the nodes that an event concerns, marked + if they joined, - if removed and ? if suspected.
+func describeChange(e *publish.EventDocument) string {
 	var parts []string
 	if len(e.Joined) > 0 {
 		parts = append(parts, "+"+hostlist.Fold(e.Joined))
@@ -226,14 +227,15 @@ func change(e *publish.EventDocument) string {
 	return dash(strings.Join(parts, " "))
 }
 
-func between(from, to uint64) string {
+// formatElapsed formats the time between two timestamps in nanoseconds. It returns "-" if either is 0, meaning unknown.
+func formatElapsed(from, to uint64) string {
 	if from == 0 || to == 0 {
 		return "-"
 	}
 	return time.Duration(to - from).Round(time.Microsecond).String()
 }
 
-func evidence(e *publish.EventDocument) string {
+func describeEvidence(e *publish.EventDocument) string {
 	var parts []string
 	for _, v := range e.Evidence {
 		parts = append(parts, v.Name+": "+v.Why)

@@ -74,7 +74,7 @@ returns, and the nodes get no new VMs until you run rollcall vc undrain.`,
 				return a.drainHostsAmong(c.Context(), nodes)
 			}
 			if err == nil {
-				a.warnOfMachines(c.Context(), nodes)
+				a.warnAboutVMs(c.Context(), nodes)
 			}
 			return err
 		},
@@ -129,7 +129,7 @@ outage. Nodes that are out of the view are shown as gone or left from now on.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage})
 			if err == nil && !outage {
-				a.remindOfDrained(c.Context(), nodes)
+				a.warnAboutDrainedHosts(c.Context(), nodes)
 			}
 			return err
 		},

@@ -124,12 +124,12 @@ func TestWaitCountsExcludedNodeAsGone(t *testing.T) {
 		view.Gone: "", view.Quarantined: "", view.Probation: "", view.Alive: "cn001 alive", view.Left: "cn001 left",
 	} {
 		d := &publish.Document{Valid: true, Members: []publish.Member{{Name: "cn001", State: state}}}
-		if got := missing(d, []string{"cn001"}, view.Gone); got != want {
+		if got := describeMismatches(d, []string{"cn001"}, view.Gone); got != want {
 			t.Errorf("%v, waited for as gone: %q, want %q", state, got, want)
 		}
 	}
 	d := &publish.Document{Valid: true, Members: []publish.Member{{Name: "cn001", State: view.Gone}}}
-	if missing(d, []string{"cn001"}, view.Quarantined) == "" {
+	if describeMismatches(d, []string{"cn001"}, view.Quarantined) == "" {
 		t.Error("a gone node counts as quarantined")
 	}
 }
@@ -181,7 +181,7 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 		f.stop()
 		f.doc.Epoch, f.events = 99, append(f.events, publish.EventDocument{Number: 99})
 		back := make(chan struct{})
-		time.AfterFunc(2*refresh, func() { f.serve(t); close(back) }) // Until then, the command's requests fail.
+		time.AfterFunc(2*refreshInterval, func() { f.serve(t); close(back) }) // Until then, the command's requests fail.
 		for n := 0; c.next != "" || n < looks; n++ {
 			if !lines.Scan() {
 				t.Fatalf("%s: exited when the daemon stopped", c.command)
@@ -217,7 +217,7 @@ func TestWaitOutlivesTheDaemon(t *testing.T) {
 		t.Errorf("wait: %v", r)
 	}
 	go func() { ended <- invoke(t.Context(), f.socket, "vc", "wait", "mpi", "-t", "3s") }()
-	time.Sleep(refresh / 2)
+	time.Sleep(refreshInterval / 2)
 	f.stop()
 	f.serve(t)
 	if r := <-ended; r.code != exitTimeout {

@@ -71,7 +71,7 @@ func (a *app) group(ctx context.Context, which string, of *selection) error {
 	}
 	if !a.noHeader {
 		fmt.Fprintf(a.stdout, "cluster %s, instance %d, level %d, group %d%s: %s\n",
-			g.Cluster, g.Instance, g.Level, g.Group, inBrackets(g.Name), headOfGroup(g))
+			g.Cluster, g.Instance, g.Level, g.Group, inBrackets(g.Name), groupHeading(g))
 	}
 	if g.Role == publish.RoleOther && g.Committed == 0 {
 		return nil
@@ -88,7 +88,7 @@ func (a *app) group(ctx context.Context, which string, of *selection) error {
 	return a.rows(header, rows)
 }
 
-func headOfGroup(g *publish.GroupDocument) string {
+func groupHeading(g *publish.GroupDocument) string {
 	switch {
 	case g.Role != publish.RoleOther:
 		return fmt.Sprintf("%s; leader %s, ballot %s, round %d, accepted %d, committed %d, quorum %d",
@@ -101,7 +101,7 @@ func headOfGroup(g *publish.GroupDocument) string {
 
 func (a *app) groupRow(m *publish.GroupEntry) []string {
 	row := []string{
-		strconv.Itoa(int(m.Slot)), m.Name, m.State.String(), "-", age(m.EchoAgeMS), daemonSeen(m), "-", "-", "-",
+		strconv.Itoa(int(m.Slot)), m.Name, m.State.String(), "-", age(m.EchoAgeMS), describeDaemonSilence(m), "-", "-", "-",
 	}
 	if m.EchoAgeMS >= 0 || m.Missed > 0 {
 		row[3] = strconv.Itoa(m.Missed)
@@ -118,8 +118,8 @@ func (a *app) groupRow(m *publish.GroupEntry) []string {
 	return append(row, publish.When(m.Since))
 }
 
-// daemonSeen formats what a node's kernel last reported about its daemon.
-func daemonSeen(m *publish.GroupEntry) string {
+// describeDaemonSilence formats what a node's kernel last reported about its daemon.
+func describeDaemonSilence(m *publish.GroupEntry) string {
 	if m.AgentExited {
 		return "exited"
 	}

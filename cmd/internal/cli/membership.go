@@ -43,7 +43,7 @@ With --drain they are live-migrated first, and the node stays if one of them can
 					return fmt.Errorf("this node has not left: %w", err)
 				}
 			} else if !untilStart {
-				a.warnOfOwnMachines(c.Context())
+				a.warnAboutLocalVMs(c.Context())
 			}
 			return a.leave(c.Context(), untilStart)
 		},
@@ -66,13 +66,13 @@ func (a *app) drainSelf(ctx context.Context) error {
 	return a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "undrain", Names: s.Node}, "leaving")
 }
 
-// warnOfOwnMachines lists the VMs that run on this node, which is about to leave.
-func (a *app) warnOfOwnMachines(ctx context.Context) {
+// warnAboutLocalVMs lists the VMs that run on this node, which is about to leave.
+func (a *app) warnAboutLocalVMs(ctx context.Context) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	// If the daemon is unreachable, the leave request reports that.
 	if s, err := a.client().Status(ctx); err == nil {
-		a.warnOfMachines(ctx, []string{s.Node})
+		a.warnAboutVMs(ctx, []string{s.Node})
 	}
 }
 
@@ -142,7 +142,7 @@ func (a *app) foundCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "found --abandon INSTANCE",
 		Short: "Abandon a lost cluster instance so that the founders can bootstrap a new one",
-		Long: `Declare that an instance of the cluster is permanently lost, because most of its members have lost
+		Long: `Declare that an instance of the cluster is permanently lost, because a majority of its members lost
 their state and it will never have a quorum again. The founder then stops waiting for that
 instance. Run the command on a majority of the founders, while they are in no cluster. Surviving
 members of the old instance join the new one.
@@ -231,8 +231,8 @@ func (a *app) recoverCommand() *cobra.Command {
 		Use:   "recover",
 		Short: "Recover from quorum loss by removing unreachable voters",
 		Long: `Force a cluster of several groups to continue with the top-level voters (seats) that remain. Use it
-only if most voters are permanently lost, so that there will never be a quorum again. Run it on a
-node that holds a seat. You must confirm by typing the cluster's name.
+only if a majority of all voters is permanently lost, so that there will never be a quorum again.
+Run it on a node that holds a seat. You must confirm by typing the cluster's name.
 
 Warning: first make sure that the missing voters are really down. If they are only cut off, both
 sides may continue and disagree. See docs/operations/recovery.md.`,

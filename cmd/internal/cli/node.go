@@ -72,8 +72,8 @@ func (a *app) node(ctx context.Context, name string) error {
 		{"cluster", n.Cluster},
 		{"state", n.State.String()},
 		{"since", since},
-		{"expected", expected(n.Expected)},
-		{"expected", expected(n.Outage)},
+		{"expected", describeAnnouncement(n.Expected)},
+		{"expected", describeAnnouncement(n.Outage)},
 		{"role", n.Role},
 		{"place", fmt.Sprintf("group %d, slot %d", n.Group, n.Slot)},
 		{"incarnation", n.Incarnation},
@@ -92,11 +92,11 @@ func (a *app) node(ctx context.Context, name string) error {
 		lines = append(lines,
 			[2]string{"awaiting", own.Awaiting},
 			[2]string{"view", describeView(own)},
-			[2]string{"rounds", rounds(own)},
-			[2]string{"frames", frames(own)})
+			[2]string{"rounds", describeTiming(own)},
+			[2]string{"frames", describeDataPlane(own)})
 	}
 	if n.Denied != nil {
-		lines = append(lines, [2]string{"refused", denied(n.Denied)})
+		lines = append(lines, [2]string{"refused", describeRejections(n.Denied)})
 	}
 	if err := a.pairs(lines); err != nil || len(n.Events) == 0 {
 		return err
@@ -105,8 +105,8 @@ func (a *app) node(ctx context.Context, name string) error {
 	return a.printEvents(n.Events, true)
 }
 
-// expected describes an announcement, or returns "" if there is none.
-func expected(e *publish.Expected) string {
+// describeAnnouncement describes an announcement, or returns "" if there is none.
+func describeAnnouncement(e *publish.Expected) string {
 	if e == nil {
 		return ""
 	}
@@ -120,13 +120,13 @@ func expected(e *publish.Expected) string {
 // heldKeys lists the keys of a node. For this node, it also marks the signing key.
 func heldKeys(n *publish.NodeDocument) string {
 	if n.Own != nil {
-		return keys(n.Own)
+		return describeKeys(n.Own)
 	}
 	return strings.Join(n.Keys, ", ")
 }
 
-// denied formats the counts of rejected frames, by reason, and of rejected RPCs.
-func denied(d *publish.Denied) string {
+// describeRejections formats the counts of rejected frames, by reason, and of rejected RPCs.
+func describeRejections(d *publish.Denied) string {
 	var counts []string
 	for _, reason := range slices.Sorted(maps.Keys(d.Frames)) {
 		counts = append(counts, fmt.Sprintf("%s %d", reason, d.Frames[reason]))

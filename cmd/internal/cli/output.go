@@ -106,8 +106,8 @@ func (a *app) rows(header []string, rows [][]string) error {
 	return nil
 }
 
-// refresh is the polling interval of --watch for data that has no change notifications.
-const refresh = time.Second
+// refreshInterval is the polling interval of --watch for data that has no change notifications.
+const refreshInterval = time.Second
 
 // showOrWatch calls show once or, with --watch, every second until the context ends.
 func (a *app) showOrWatch(ctx context.Context, watch bool, show func(context.Context) error) error {
@@ -119,7 +119,7 @@ func (a *app) showOrWatch(ctx context.Context, watch bool, show func(context.Con
 	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
 	a.streaming = true
-	tick := time.NewTicker(refresh)
+	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	var answered lastAnswer
 	for {

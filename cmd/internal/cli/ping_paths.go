@@ -25,7 +25,7 @@ func pingOptions(c *config.Config) (dataplane.Options, error) {
 	if err != nil {
 		return opt, err
 	}
-	if opt.Keys, err = ring.Frames(); err != nil {
+	if opt.Keys, err = ring.FrameKeys(); err != nil {
 		return opt, fmt.Errorf("%s: %w", c.KeyFile, err)
 	}
 	own, err := dataplane.LocalEndpoints(opt)
@@ -43,7 +43,7 @@ func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *dataplane.Op
 	if len(peers) > len(opt.Rails) {
 		return nil, fmt.Errorf("%d addresses were given, but this host has only the rails %s", len(peers), strings.Join(c.Interfaces, ", "))
 	}
-	inGroup := slices.Contains(c.Own().Nodes, peers[0])
+	inGroup := slices.Contains(c.OwnGroup().Nodes, peers[0])
 	if inGroup && len(peers) == 1 {
 		if known := rosterAddresses(ctx, daemon, peers[0]); len(known) > 0 {
 			peers = known[:min(len(known), len(opt.Rails))]

@@ -95,7 +95,7 @@ Exit codes: 0 success, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout
 	}{
 		{"read", "Inspect the cluster:", []*cobra.Command{
 			a.viewCommand(), a.watchCommand(), a.statusCommand(), a.nodeCommand(), a.whyCommand(), a.groupCommand(), a.treeCommand(),
-			a.diffCommand(), a.verifyCommand(), a.eventsCommand(), a.statsCommand(), a.waitCommand(), a.healthCommand(),
+			a.diffCommand(), a.verifyCommand(), a.eventsCommand(), a.statsCommand(), a.waitCommand(), a.checkCommand(),
 		}},
 		{"change", "Change the cluster:", []*cobra.Command{
 			a.leaveCommand(), a.joinCommand(), a.expectCommand(), a.readmitCommand(), a.shutdownCommand(), a.foundCommand(), a.recoverCommand(),

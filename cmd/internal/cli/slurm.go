@@ -61,7 +61,7 @@ out of the view for the grace period, or if it has rebooted. The reason begins w
 When the node is back and its slurmd answers, it is resumed, unless you have edited the reason.
 
 Nothing is done while this node's view is not valid, or to a node with an announced network outage.
-Nodes that an administrator took out of use stay so, but the jobs of a dead one are requeued.
+A node that an administrator took out of use is not resumed, but its jobs are requeued if it dies.
 If too many nodes would be set DOWN, the service waits for rollcall slurm confirm.
 
 It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the unit for it.`,
@@ -114,7 +114,7 @@ type slurmStatus struct {
 	Epoch     uint64          `json:"epoch"`
 	Valid     bool            `json:"valid"`
 	RateLimit slurm.RateLimit `json:"brake"`
-	Strangers []string        `json:"strangers"` // Strangers lists the Slurm nodes that match no Rollcall node.
+	Unmatched []string        `json:"strangers"` // Unmatched lists the Slurm nodes that match no Rollcall node.
 	Nodes     []slurmNode     `json:"nodes"`     // Nodes omits nodes whose verdict is "fine".
 }
 
@@ -155,7 +155,7 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 	d := assessment.View
 	doc := slurmStatus{
 		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, RateLimit: assessment.RateLimit,
-		Strangers: append([]string{}, assessment.Strangers...), Nodes: []slurmNode{},
+		Unmatched: append([]string{}, assessment.Unmatched...), Nodes: []slurmNode{},
 	}
 	for _, j := range assessment.Nodes {
 		if j.Verdict != slurm.Fine {
@@ -177,8 +177,8 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 func (a *app) slurmTable(doc *slurmStatus, known int) error {
 	if !a.noHeader {
 		a.note("%d Slurm nodes are known to Rollcall; rate limit: %v", known, doc.RateLimit)
-		if len(doc.Strangers) > 0 {
-			a.note("%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(doc.Strangers))
+		if len(doc.Unmatched) > 0 {
+			a.note("%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(doc.Unmatched))
 		}
 	}
 	var kinds []slurmNode

@@ -57,12 +57,12 @@ func (a *app) status(ctx context.Context) error {
 		{"leader", s.Leader},
 	}
 	if s.Awaiting != "" { // If this node waits for nothing, unreachable peers are not its problem.
-		lines = append(lines, unreached(s.Unreached)...)
+		lines = append(lines, describeUnreached(s.Unreached)...)
 	}
 	for i := range s.Places {
 		lines = append(lines, [2]string{"place", describePlace(&s.Places[i], s.AwaitingCode)})
 	}
-	lines = append(lines, [2]string{"rounds", rounds(s)}, [2]string{"frames", frames(s)}, [2]string{"pacer", pacer(&s.Pacing)})
+	lines = append(lines, [2]string{"rounds", describeTiming(s)}, [2]string{"frames", describeDataPlane(s)}, [2]string{"pacer", describePacer(&s.Pacing)})
 	for _, l := range s.Pacing.Levels {
 		lines = append(lines, [2]string{"beats", describeHeartbeats(l)})
 	}
@@ -85,7 +85,7 @@ func (a *app) status(ctx context.Context) error {
 			[2]string{"slot", strconv.Itoa(int(s.Slot))},
 			[2]string{"incarnation", s.Incarnation},
 			[2]string{"roster", s.Roster},
-			[2]string{"keys", keys(s)},
+			[2]string{"keys", describeKeys(s)},
 			[2]string{"adopted", yesNo(s.Adopted)},
 			[2]string{"pins", s.PinDir},
 			[2]string{"socket", s.Socket},
@@ -101,7 +101,7 @@ func (a *app) status(ctx context.Context) error {
 // unreachedShown limits the number of unreachable peers in text output. JSON output lists all of them.
 const unreachedShown = 4
 
-func unreached(calls []publish.Call) (lines [][2]string) {
+func describeUnreached(calls []publish.Call) (lines [][2]string) {
 	for i, c := range calls {
 		if i == unreachedShown {
 			return append(lines, [2]string{"unreached", fmt.Sprintf("and %d more", len(calls)-i)})
@@ -145,7 +145,7 @@ func describePlace(p *publish.Place, shownCode string) string {
 	return text
 }
 
-func rounds(s *publish.StatusDocument) string {
+func describeTiming(s *publish.StatusDocument) string {
 	if s.IntervalUS == 0 { // The daemon's configuration is invalid.
 		return ""
 	}
@@ -153,7 +153,7 @@ func rounds(s *publish.StatusDocument) string {
 	return strings.TrimSpace(fmt.Sprintf("%v x %d %s", interval, s.Rounds, s.Profile))
 }
 
-func frames(s *publish.StatusDocument) string {
+func describeDataPlane(s *publish.StatusDocument) string {
 	if s.Plane == "" { // The daemon is waiting for an interface.
 		return ""
 	}
@@ -176,8 +176,8 @@ func describeRail(s *publish.StatusDocument, r *publish.Rail) string {
 	return how
 }
 
-// keys lists this node's keys and marks the signing key.
-func keys(s *publish.StatusDocument) string {
+// describeKeys lists this node's keys and marks the signing key.
+func describeKeys(s *publish.StatusDocument) string {
 	var held []string
 	for _, id := range s.Keys {
 		if id == s.Key {
@@ -188,8 +188,8 @@ func keys(s *publish.StatusDocument) string {
 	return strings.Join(held, ", ")
 }
 
-// pacer describes which component sends heartbeats, and how punctual it is while this node leads.
-func pacer(p *publish.Pacing) string {
+// describePacer describes which component sends heartbeats, and how punctual it is while this node leads.
+func describePacer(p *publish.Pacing) string {
 	switch {
 	case p.Refused != "" && p.CPU >= 0:
 		return fmt.Sprintf("%s, last on CPU %d, %s", p.Pacer, p.CPU, p.Refused)

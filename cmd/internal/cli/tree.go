@@ -54,9 +54,9 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 		}
 		err = a.nodeset(names)
 	default:
-		lines := []string{headOfTree(t)}
+		lines := []string{treeHeading(t)}
 		if !summary {
-			lines = append(lines, branches(t, down, a.output == outputWide)...)
+			lines = append(lines, renderGroups(t, down, a.output == outputWide)...)
 		}
 		_, err = fmt.Fprintln(a.stdout, strings.Join(lines, "\n"))
 	}
@@ -66,7 +66,7 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 	return err
 }
 
-func headOfTree(t *publish.TreeDocument) string {
+func treeHeading(t *publish.TreeDocument) string {
 	stale := 0
 	for i := range t.Groups {
 		stale += len(t.Groups[i].Stale)
@@ -92,45 +92,45 @@ type treeRow struct {
 	unhealthy []publish.Member // unhealthy holds the members that are down or stale.
 }
 
-func (w *treeRow) add(b *publish.TreeBranch) {
-	w.groups, w.labels = append(w.groups, b), append(w.labels, publish.GroupLabel(b.Name, b.Group))
-	w.here, w.nodes, w.unhealthy = w.here+b.Here, w.nodes+b.Nodes, append(append(w.unhealthy, b.Stale...), b.Down...)
+func (r *treeRow) add(b *publish.TreeBranch) {
+	r.groups, r.labels = append(r.groups, b), append(r.labels, publish.GroupLabel(b.Name, b.Group))
+	r.here, r.nodes, r.unhealthy = r.here+b.Here, r.nodes+b.Nodes, append(append(r.unhealthy, b.Stale...), b.Down...)
 	if b.Leader != "" {
-		w.leaders = append(w.leaders, b.Leader)
+		r.leaders = append(r.leaders, b.Leader)
 	}
 }
 
-func (w *treeRow) line() string {
-	first := w.groups[0]
-	line := fmt.Sprintf("%s: %s  %d/%d", hostlist.Fold(w.labels), first.State, w.here, w.nodes)
-	if len(w.leaders) > 0 {
-		line += "  led by " + hostlist.Fold(w.leaders)
+func (r *treeRow) line() string {
+	first := r.groups[0]
+	line := fmt.Sprintf("%s: %s  %d/%d", hostlist.Fold(r.labels), first.State, r.here, r.nodes)
+	if len(r.leaders) > 0 {
+		line += "  led by " + hostlist.Fold(r.leaders)
 	}
-	if len(w.groups) == 1 && first.Generation > 1 { // The group was re-formed.
+	if len(r.groups) == 1 && first.Generation > 1 { // The group was re-formed.
 		line += fmt.Sprintf("  generation %d", first.Generation)
 	}
 	return line
 }
 
 // below lists the nodes that are down or stale, by state.
-func (w *treeRow) below() (lines []string) {
+func (r *treeRow) below() (lines []string) {
 	for s := range view.States {
 		var names []string
-		for _, m := range w.unhealthy {
+		for _, m := range r.unhealthy {
 			if m.State == s {
 				names = append(names, m.Name)
 			}
 		}
 		if len(names) > 0 {
-			lines = append(lines, fmt.Sprintf("%s  %d  %s%s", s, len(names), hostlist.Fold(names), publish.Since(w.unhealthy, s)))
+			lines = append(lines, fmt.Sprintf("%s  %d  %s%s", s, len(names), hostlist.Fold(names), publish.Since(r.unhealthy, s)))
 		}
 	}
 	return lines
 }
 
-// branches renders the groups below the cluster's line. A group that is degraded or has stale nodes gets its own row.
-// The other groups share one row for each state, at the position of the first such group, unless all is true.
-func branches(t *publish.TreeDocument, onlyDown, all bool) []string {
+// renderGroups renders the groups below the cluster's line. A group that is degraded or has stale nodes gets its own
+// row. The other groups share one row for each state, at the position of the first such group, unless all is true.
+func renderGroups(t *publish.TreeDocument, onlyDown, all bool) []string {
 	var rows []*treeRow
 	folded := map[publish.BranchState]*treeRow{}
 	for i := range t.Groups {
@@ -139,28 +139,28 @@ func branches(t *publish.TreeDocument, onlyDown, all bool) []string {
 			continue
 		}
 		alone := all || b.State == publish.Degraded || len(b.Stale) > 0
-		w := folded[b.State]
-		if w == nil || alone {
-			w = new(treeRow)
-			rows = append(rows, w)
+		row := folded[b.State]
+		if row == nil || alone {
+			row = new(treeRow)
+			rows = append(rows, row)
 		}
 		if !alone {
-			folded[b.State] = w
+			folded[b.State] = row
 		}
-		w.add(b)
+		row.add(b)
 	}
-	return draw(rows)
+	return drawRows(rows)
 }
 
-func draw(rows []*treeRow) []string {
+func drawRows(rows []*treeRow) []string {
 	var lines []string
-	for i, w := range rows {
+	for i, row := range rows {
 		branch, trunk := "├─ ", "│  "
 		if i == len(rows)-1 {
 			branch, trunk = "└─ ", "   "
 		}
-		lines = append(lines, branch+w.line())
-		down := w.below()
+		lines = append(lines, branch+row.line())
+		down := row.below()
 		for j, line := range down {
 			leaf := "├─ "
 			if j == len(down)-1 {

@@ -69,7 +69,7 @@ func (a *app) vcList(ctx context.Context) error {
 	var running []string
 	for i := range d.Clusters {
 		c := &d.Clusters[i]
-		runs := machinesIn(c, publish.MachineRuns)
+		runs := vmsInState(c, publish.MachineRuns)
 		running = append(running, runs...)
 		members, epoch := "-", "-"
 		if v := newestValidView(c); v != nil {
@@ -86,7 +86,7 @@ func (a *app) vcList(ctx context.Context) error {
 	return a.rows([]string{"NAME", "WANTED", "RUNNING", "VIEW", "EPOCH", "HOSTS"}, rows)
 }
 
-func machinesIn(c *publish.VirtualCluster, state publish.MachineState) (names []string) {
+func vmsInState(c *publish.VirtualCluster, state publish.MachineState) (names []string) {
 	for _, m := range c.Machines {
 		if m.State == state {
 			names = append(names, m.Name)
@@ -125,7 +125,7 @@ VM's own daemon holds. WHY explains why a VM is not running. If its daemon does 
 the last line on its console.
 
 -o wide adds the number of starts, the number of frames dropped because of a spoofed source address
-(up to a minute old), and the reason for the last restart (ANEW).
+(up to a minute old), and ANEW, which is the reason for the last restart.
 
 Given the name of a VM, show all its details, including more of its last console output.`,
 		Example:           "  rollcall vc show mpi\n  rollcall vc show mpi --watch\n  rollcall vc show mpi3",
@@ -145,10 +145,10 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	c, err := clusterNamed(d, name)
+	c, err := findVirtualCluster(d, name)
 	if err != nil {
-		if c, m := machineNamed(d, name); m != nil {
-			return a.printMachine(c, m)
+		if c, m := findVM(d, name); m != nil {
+			return a.printVM(c, m)
 		}
 		return err
 	}
@@ -156,7 +156,7 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 	case outputJSON:
 		return a.json(c)
 	case outputNodeset:
-		return a.nodeset(machinesIn(c, publish.MachineRuns))
+		return a.nodeset(vmsInState(c, publish.MachineRuns))
 	}
 	held := epochsIn(c)
 	var rows [][]string
@@ -178,8 +178,8 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 	return a.rows(header, rows)
 }
 
-// clusterNamed finds a virtual cluster.
-func clusterNamed(d *publish.VirtualDocument, name string) (*publish.VirtualCluster, error) {
+// findVirtualCluster finds a virtual cluster.
+func findVirtualCluster(d *publish.VirtualDocument, name string) (*publish.VirtualCluster, error) {
 	i := slices.IndexFunc(d.Clusters, func(c publish.VirtualCluster) bool { return c.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("no virtual cluster %.80q; rollcall vc list shows the names", name)
@@ -232,8 +232,8 @@ func (a *app) virtualNames(ctx context.Context, typed string) (names []string) {
 	return names
 }
 
-// machineNamed returns a VM and its cluster, or nil if no VM has that name.
-func machineNamed(d *publish.VirtualDocument, name string) (*publish.VirtualCluster, *publish.VirtualMachine) {
+// findVM returns a VM and its cluster, or nil if no VM has that name.
+func findVM(d *publish.VirtualDocument, name string) (*publish.VirtualCluster, *publish.VirtualMachine) {
 	for i := range d.Clusters {
 		c := &d.Clusters[i]
 		for j := range c.Machines {
@@ -245,8 +245,8 @@ func machineNamed(d *publish.VirtualDocument, name string) (*publish.VirtualClus
 	return nil, nil
 }
 
-// printMachine prints the details of a VM.
-func (a *app) printMachine(c *publish.VirtualCluster, m *publish.VirtualMachine) error {
+// printVM prints the details of a VM.
+func (a *app) printVM(c *publish.VirtualCluster, m *publish.VirtualMachine) error {
 	switch a.output {
 	case outputJSON:
 		return a.json(m)
@@ -283,18 +283,18 @@ first, the command lists the missing VMs and exits with code 4.`,
 func (a *app) vcWait(ctx context.Context, name string) error {
 	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
-	tick := time.NewTicker(refresh)
+	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	var missing []string
 	var answered lastAnswer
 	for {
 		d, err := a.client().Virtual(ctx)
 		if err == nil {
-			c, unknown := clusterNamed(d, name)
+			c, unknown := findVirtualCluster(d, name)
 			if unknown != nil {
 				return unknown
 			}
-			if missing = outOfView(c); len(missing) == 0 {
+			if missing = vmsOutOfView(c); len(missing) == 0 {
 				return nil
 			}
 		}
@@ -314,8 +314,8 @@ func (a *app) vcWait(ctx context.Context, name string) error {
 	}
 }
 
-// outOfView returns the VMs that should run but do not hold the cluster's newest valid view.
-func outOfView(c *publish.VirtualCluster) (names []string) {
+// vmsOutOfView returns the VMs that should run but do not hold the cluster's newest valid view.
+func vmsOutOfView(c *publish.VirtualCluster) (names []string) {
 	v := newestValidView(c)
 	for _, m := range c.Machines {
 		if !m.Stopped && (v == nil || !slices.Contains(v.Nodes, m.Name)) {

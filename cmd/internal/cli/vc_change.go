@@ -120,8 +120,8 @@ func (a *app) vcNamesCommand(kind, short, example string) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			done := "rollcall vc list shows what is running"
 			if kind == "delete" {
-				if none := a.unknownVMs(c.Context(), args[0]); len(none) > 0 {
-					done = "not found: " + hostlist.Fold(none)
+				if unknown := a.unknownVMs(c.Context(), args[0]); len(unknown) > 0 {
+					done = "not found: " + hostlist.Fold(unknown)
 				}
 			}
 			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: kind, Names: args[0]}, done)
@@ -140,8 +140,8 @@ func (a *app) unknownVMs(ctx context.Context, list string) []string {
 	}
 	names, _ := hostlist.Expand(list)
 	return slices.DeleteFunc(names, func(name string) bool {
-		_, m := machineNamed(d, name)
-		_, unknown := clusterNamed(d, name)
+		_, m := findVM(d, name)
+		_, unknown := findVirtualCluster(d, name)
 		return m != nil || unknown == nil
 	})
 }
@@ -165,15 +165,15 @@ func (a *app) sendVMRequest(ctx context.Context, o publish.VirtualOrder, done st
 }
 
 // lastLine returns the last line of console output without control characters, so that it fits in a table.
-func lastLine(words string) string {
-	words = strings.TrimSpace(words)
-	words = words[strings.LastIndexByte(words, '\n')+1:]
+func lastLine(output string) string {
+	output = strings.TrimSpace(output)
+	output = output[strings.LastIndexByte(output, '\n')+1:]
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return -1
 		}
 		return r
-	}, words)
+	}, output)
 }
 
 // specMax limits the size in bytes of a virtual cluster's file, because the TOML decoder is extremely slow on long
@@ -315,7 +315,7 @@ func notMovedError(m *publish.VirtualMachine) error {
 func (a *app) waitForMigrations(ctx context.Context, check func(*publish.VirtualCluster, *publish.VirtualMachine) (bool, error)) error {
 	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
-	tick := time.NewTicker(refresh)
+	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	for {
 		d, err := a.client().Virtual(ctx)
@@ -417,8 +417,8 @@ func (a *app) drainHostsAmong(ctx context.Context, nodes []string) error {
 	return nil
 }
 
-// warnOfMachines lists the VMs, if any, that run on nodes that are about to go down.
-func (a *app) warnOfMachines(ctx context.Context, nodes []string) {
+// warnAboutVMs lists the VMs, if any, that run on nodes that are about to go down.
+func (a *app) warnAboutVMs(ctx context.Context, nodes []string) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	d, err := a.client().Virtual(ctx)
@@ -438,8 +438,8 @@ func (a *app) warnOfMachines(ctx context.Context, nodes []string) {
 	}
 }
 
-// remindOfDrained lists those of the given nodes that are still drained although their downtime is over.
-func (a *app) remindOfDrained(ctx context.Context, nodes []string) {
+// warnAboutDrainedHosts lists those of the given nodes that are still drained although their downtime is over.
+func (a *app) warnAboutDrainedHosts(ctx context.Context, nodes []string) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	d, err := a.client().Virtual(ctx)

@@ -113,8 +113,8 @@ func copyUntilKey(to io.Writer, typed io.Reader, leave byte) {
 	b := make([]byte, 1<<10)
 	for {
 		n, err := typed.Read(b)
-		keys, _, over := bytes.Cut(b[:n], []byte{leave})
-		if _, lost := to.Write(keys); over || err != nil || lost != nil {
+		keys, _, disconnect := bytes.Cut(b[:n], []byte{leave})
+		if _, lost := to.Write(keys); disconnect || err != nil || lost != nil {
 			return
 		}
 	}

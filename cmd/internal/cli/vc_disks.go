@@ -45,7 +45,7 @@ has the disk. The disk that it used until now is retained, so you can go back to
 		Short:             "Delete retained disks",
 		Long:              "Delete retained disks before they expire. This cannot be undone.",
 		Example:           "  rollcall vc disks delete db1.3f9a1c2e",
-		Args:              arguments(1, disksAtOnce),
+		Args:              arguments(1, disksPerCommandMax),
 		ValidArgsFunction: a.completeDisks,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.changeDisks(c.Context(), publish.DiskDelete, args)
@@ -54,8 +54,8 @@ has the disk. The disk that it used until now is retained, so you can go back to
 	return c
 }
 
-// disksAtOnce is how many disks one command may name.
-const disksAtOnce = 1024
+// disksPerCommandMax is how many disks one command may name.
+const disksPerCommandMax = 1024
 
 // retainedDisks lists the disks, and warns if the list may be incomplete.
 func (a *app) retainedDisks(ctx context.Context) (*publish.DisksDocument, error) {

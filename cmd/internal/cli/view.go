@@ -107,7 +107,7 @@ func (a *app) watch(ctx context.Context, of *selection) error {
 	defer cancel()
 	a.streaming = true
 	first := true
-	for v := range newest(a.client().Watch(ctx)) {
+	for v := range keepNewest(a.client().Watch(ctx)) {
 		if v.err != nil {
 			return v.err
 		}
@@ -159,8 +159,8 @@ type watchResult struct {
 	err  error
 }
 
-// newest forwards views to a channel, and replaces a view that has not been received yet with the newer one.
-func newest(views iter.Seq2[*publish.Document, error]) <-chan watchResult {
+// keepNewest forwards views to a channel, and replaces a view that has not been received yet with the newer one.
+func keepNewest(views iter.Seq2[*publish.Document, error]) <-chan watchResult {
 	next := make(chan watchResult, 1)
 	go func() {
 		defer close(next)

@@ -47,7 +47,7 @@ func (a *app) wait(ctx context.Context, nodes []string, want view.State) error {
 	var last *publish.Document
 	for d, err := range a.client().Watch(ctx) {
 		if errors.Is(err, publish.ErrTimeout) && last != nil {
-			return fmt.Errorf("wait for %s: %w after %v: %s", want, publish.ErrTimeout, a.timeout, missing(last, nodes, want))
+			return fmt.Errorf("wait for %s: %w after %v: %s", want, publish.ErrTimeout, a.timeout, describeMismatches(last, nodes, want))
 		}
 		if err != nil {
 			return err
@@ -57,31 +57,31 @@ func (a *app) wait(ctx context.Context, nodes []string, want view.State) error {
 				return fmt.Errorf("wait for %s: %w", want, err)
 			}
 		}
-		if last = d; missing(d, nodes, want) == "" {
+		if last = d; describeMismatches(d, nodes, want) == "" {
 			return nil
 		}
 	}
 	return nil
 }
 
-// missing describes the nodes that are not in the wanted state, with their actual states. It returns "" if there is
-// nothing left to wait for.
-func missing(d *publish.Document, nodes []string, want view.State) string {
+// describeMismatches describes the nodes that are not in the wanted state, with their actual states. It returns "" if
+// there is nothing left to wait for.
+func describeMismatches(d *publish.Document, nodes []string, want view.State) string {
 	states := make(map[string]view.State, len(d.Members))
 	for _, m := range d.Members {
 		states[m.Name] = m.State
 	}
-	instead := make(map[view.State][]string)
+	byActualState := make(map[view.State][]string)
 	for _, n := range nodes {
 		s := states[n] // A name that is not in the document has the state unknown.
-		keptOut := s == view.Quarantined || s == view.Probation
-		if s != want && !(keptOut && want == view.Gone) {
-			instead[s] = append(instead[s], n)
+		excluded := s == view.Quarantined || s == view.Probation
+		if s != want && !(excluded && want == view.Gone) {
+			byActualState[s] = append(byActualState[s], n)
 		}
 	}
 	var parts []string
-	for _, s := range slices.Sorted(maps.Keys(instead)) {
-		parts = append(parts, hostlist.Fold(instead[s])+" "+s.String())
+	for _, s := range slices.Sorted(maps.Keys(byActualState)) {
+		parts = append(parts, hostlist.Fold(byActualState[s])+" "+s.String())
 	}
 	if !d.Valid {
 		parts = append(parts, "the view is not valid")

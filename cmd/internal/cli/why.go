@@ -38,9 +38,9 @@ that this node recorded since it booted with the records of that leader, if it i
 			if err == nil {
 				return a.printExplanation(explain(n))
 			}
-			if d, none := a.client().Virtual(ctx); none == nil {
-				if c, m := machineNamed(d, args[0]); m != nil {
-					return a.printMachine(c, m)
+			if d, vmErr := a.client().Virtual(ctx); vmErr == nil {
+				if c, m := findVM(d, args[0]); m != nil {
+					return a.printVM(c, m)
 				}
 			}
 			return err
@@ -55,79 +55,79 @@ type explanation struct {
 	Since    time.Time         `json:"since,omitzero"`
 	Expected *publish.Expected `json:"expected,omitempty"`
 	Outage   *publish.Expected `json:"outage,omitempty"`
-	// Trouble is the last incident, or null if none is recorded.
-	Trouble *publish.EventDocument `json:"trouble"`
-	Back    *publish.EventDocument `json:"back,omitempty"` // Back is the event that ended the incident.
+	// Incident is the last incident, or null if none is recorded.
+	Incident *publish.EventDocument `json:"trouble"`
+	Recovery *publish.EventDocument `json:"back,omitempty"` // Recovery is the event that ended the incident.
 
 	answers string // answers describes the node's last heartbeat reply.
 	own     *publish.StatusDocument
 }
 
 func explain(n *publish.NodeDocument) *explanation {
-	s := &explanation{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
+	x := &explanation{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
 	if n.Own == nil {
-		s.answers = describeReplies(n)
+		x.answers = describeReplies(n)
 	}
 	for i := range n.Events {
 		switch e := &n.Events[i]; {
 		case slices.Contains(e.Joined, n.Name):
-			if s.isRemoved() {
-				s.Back = e
+			if x.isRemoved() {
+				x.Recovery = e
 			}
 		case e.Kind == control.EventRailBack.String():
-			if s.Trouble != nil && s.Trouble.Rail == e.Rail {
-				s.Back = e
+			if x.Incident != nil && x.Incident.Rail == e.Rail {
+				x.Recovery = e
 			}
 		case e.Kind == control.EventReadmitted.String():
 		// Later events about a removed node add nothing. They include the cluster's view that follows the group's.
-		case !s.isRemoved():
-			s.Trouble, s.Back = e, nil
+		case !x.isRemoved():
+			x.Incident, x.Recovery = e, nil
 		}
 	}
-	return s
+	return x
 }
 
 // isRemoved reports whether the recorded events show that the node was removed and has not rejoined.
-func (s *explanation) isRemoved() bool {
-	return s.Trouble != nil && s.Back == nil && slices.Contains(s.Trouble.Removed, s.Node)
+func (x *explanation) isRemoved() bool {
+	return x.Incident != nil && x.Recovery == nil && slices.Contains(x.Incident.Removed, x.Node)
 }
 
-func (a *app) printExplanation(s *explanation) error {
+func (a *app) printExplanation(x *explanation) error {
 	if a.output == outputJSON {
-		return a.json(s)
+		return a.json(x)
 	}
-	state := s.State.String()
-	if !s.Since.IsZero() {
-		state += " since " + publish.When(s.Since)
+	state := x.State.String()
+	if !x.Since.IsZero() {
+		state += " since " + publish.When(x.Since)
 	}
-	lines := [][2]string{{"node", s.Node}, {"state", state}, {"expected", expected(s.Expected)}, {"expected", expected(s.Outage)}, {"answers", s.answers}}
-	if s.own != nil {
-		lines = append(lines, [2]string{"awaiting", s.own.Awaiting})
-		for _, w := range s.own.Warnings {
+	lines := [][2]string{{"node", x.Node}, {"state", state}, {"expected", describeAnnouncement(x.Expected)}, {"expected", describeAnnouncement(x.Outage)}, {"answers", x.answers}}
+	if x.own != nil {
+		lines = append(lines, [2]string{"awaiting", x.own.Awaiting})
+		for _, w := range x.own.Warnings {
 			lines = append(lines, [2]string{"warning", w})
 		}
 	}
-	switch e := s.Trouble; {
+	switch e := x.Incident; {
 	case e == nil:
-		lines = append(lines, [2]string{"why", s.reasonWithoutIncident()})
-	case slices.Contains(e.Removed, s.Node):
-		lines = append(lines, s.describeRemoval(e)...)
+		lines = append(lines, [2]string{"why", x.reasonWithoutIncident()})
+	case slices.Contains(e.Removed, x.Node):
+		lines = append(lines, x.describeRemoval(e)...)
 	default:
 		lines = append(lines, [2]string{"trouble", describeIncident(e)})
 	}
-	switch e := s.Back; {
+	switch e := x.Recovery; {
 	case e == nil:
 	case e.Rail != "":
-		lines = append(lines, [2]string{"back", clock(e.At)})
+		lines = append(lines, [2]string{"back", formatEventTime(e.At)})
 	default:
-		lines = append(lines, [2]string{"back", fmt.Sprintf("%s, with %s", clock(e.At), describeDecision(e))})
+		lines = append(lines, [2]string{"back", fmt.Sprintf("%s, with %s", formatEventTime(e.At), describeDecision(e))})
 	}
 	return a.pairs(lines)
 }
 
 // reasonWithoutIncident explains the state of a node for which no incident is recorded.
-func (s *explanation) reasonWithoutIncident() string {
-	switch s.State {
+func (x *explanation) reasonWithoutIncident() string {
+	switch x.State {
 	case view.Alive:
 		return "this node's daemon has recorded no incident"
 	case view.Stale:
@@ -143,28 +143,28 @@ func (s *explanation) reasonWithoutIncident() string {
 }
 
 // describeRemoval describes the view change that removed the node, and the leader's evidence.
-func (s *explanation) describeRemoval(e *publish.EventDocument) [][2]string {
-	i := slices.IndexFunc(e.Evidence, func(v publish.Evidence) bool { return v.Name == s.Node })
+func (x *explanation) describeRemoval(e *publish.EventDocument) [][2]string {
+	i := slices.IndexFunc(e.Evidence, func(v publish.Evidence) bool { return v.Name == x.Node })
 	if i < 0 {
-		return [][2]string{{"removed", clock(e.At)}, {"why", cmp.Or(e.Why, "its leader reported no reason")}, {"view", describeDecision(e)}}
+		return [][2]string{{"removed", formatEventTime(e.At)}, {"why", cmp.Or(e.Why, "its leader reported no reason")}, {"view", describeDecision(e)}}
 	}
 	v := &e.Evidence[i]
-	lines := [][2]string{{"removed", clock(e.At)}, {"why", v.Why}}
+	lines := [][2]string{{"removed", formatEventTime(e.At)}, {"why", v.Why}}
 	if !v.Left && v.Missed > 0 {
-		lines = append(lines, [2]string{"missed", missed(v)}, [2]string{"rails", rails(v)})
+		lines = append(lines, [2]string{"missed", describeMissedRounds(v)}, [2]string{"rails", describeLastRoundByRail(v)})
 		if v.Through != "" {
 			lines = append(lines, [2]string{"asked", fmt.Sprintf("in round %d also through %s, without a reply", v.Round, v.Through)})
 		}
 	}
 	verdict := "by " + dash(e.Leader)
-	if after := between(e.LastEvidenceNS, e.VerdictNS); after != "-" {
+	if after := formatElapsed(e.LastEvidenceNS, e.VerdictNS); after != "-" {
 		verdict += fmt.Sprintf(", %s after the first missed round", after)
 	}
 	return append(lines, [2]string{"verdict", verdict}, [2]string{"view", describeDecision(e)})
 }
 
-// missed describes the rounds that a node did not answer.
-func missed(v *publish.Evidence) string {
+// describeMissedRounds describes the rounds that a node did not answer.
+func describeMissedRounds(v *publish.Evidence) string {
 	text := fmt.Sprintf("%d rounds", v.Missed)
 	switch since := v.Round - v.Answered; {
 	case v.Round == 0: // The leader recorded only the count.
@@ -181,8 +181,8 @@ func missed(v *publish.Evidence) string {
 	return text
 }
 
-// rails lists the last round that the node answered on each rail.
-func rails(v *publish.Evidence) string {
+// describeLastRoundByRail lists the last round that the node answered on each rail.
+func describeLastRoundByRail(v *publish.Evidence) string {
 	var text []string
 	for rail, round := range v.Rails {
 		if round != 0 {
@@ -194,7 +194,7 @@ func rails(v *publish.Evidence) string {
 
 // describeDecision names a view and describes how it was decided.
 func describeDecision(e *publish.EventDocument) string {
-	view := "epoch " + epochs(e)
+	view := "epoch " + formatEpochs(e)
 	if !e.Top {
 		view = fmt.Sprintf("view %d of group %d", e.To, e.Group)
 	}
@@ -203,7 +203,7 @@ func describeDecision(e *publish.EventDocument) string {
 		if e.RoundsUsed > 1 {
 			view += "s"
 		}
-		if took := between(e.VerdictNS, e.CommitNS); took != "-" {
+		if took := formatElapsed(e.VerdictNS, e.CommitNS); took != "-" {
 			view += " and " + took
 		}
 	}
@@ -215,7 +215,7 @@ func describeDecision(e *publish.EventDocument) string {
 
 // describeIncident describes an event that removed no node.
 func describeIncident(e *publish.EventDocument) string {
-	text := clock(e.At) + ": "
+	text := formatEventTime(e.At) + ": "
 	switch e.Kind {
 	case control.EventSuspect.String():
 		return text + "it missed rounds"
@@ -225,5 +225,5 @@ func describeIncident(e *publish.EventDocument) string {
 	return text + strings.TrimSuffix(e.Kind+": "+e.Why, ": ")
 }
 
-// clock formats the time of an event.
-func clock(at time.Time) string { return at.Format(eventTime) }
+// formatEventTime formats the time of an event.
+func formatEventTime(at time.Time) string { return at.Format(eventTime) }

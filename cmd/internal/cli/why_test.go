@@ -24,7 +24,7 @@ func TestWhyShowsLastIncident(t *testing.T) {
 	for n, want := range [][2]uint64{{}, {}, {2}, {3}, {3}, {3}, {3}, {3, 7}, {8}, {8, 9}} {
 		s := explain(&publish.NodeDocument{GroupEntry: publish.GroupEntry{Name: "cn001"}, Events: events[:n]})
 		var got [2]uint64
-		for i, e := range []*publish.EventDocument{s.Trouble, s.Back} {
+		for i, e := range []*publish.EventDocument{s.Incident, s.Recovery} {
 			if e != nil {
 				got[i] = e.Number
 			}

@@ -86,15 +86,15 @@ type Config struct {
 	AgentGrace time.Duration
 	OnStale    string // OnStale is report or remove.
 	// Quarantine is the number of removals within ten minutes that quarantines a node. 0 disables quarantine.
-	Quarantine int
-	FoundWait  time.Duration
-	JoinWindow time.Duration
-	Hooks      string        // Hooks is a program, or a directory of programs, to run when the view changes.
-	HookTime   time.Duration // HookTime is the timeout of each hook.
-	LogLevel   string        // LogLevel is debug, info, warn or error.
-	EtherType  uint16
-	Port       uint16 // Port is the UDP port of frames.
-	DSCP       uint8
+	Quarantine  int
+	FoundWait   time.Duration
+	JoinWindow  time.Duration
+	Hooks       string        // Hooks is a program, or a directory of programs, to run when the view changes.
+	HookTimeout time.Duration // HookTimeout is the timeout of each hook.
+	LogLevel    string        // LogLevel is debug, info, warn or error.
+	EtherType   uint16
+	Port        uint16 // Port is the UDP port of frames.
+	DSCP        uint8
 	// Addresses holds the local address of each interface. If it is empty, the daemon chooses them.
 	Addresses []netip.Addr
 	Priority  int    // Priority is the daemon's SCHED_RR priority. 0 leaves its scheduling unchanged.
@@ -144,28 +144,28 @@ const DefaultQuarantine = 3
 // mean that the key is not set.
 func defaults() *Config {
 	return &Config{
-		Profile:    "safe",
-		Attach:     dataplane.AttachAuto,
-		Pacer:      dataplane.PacerAuto,
-		Transport:  dataplane.TransportUDP,
-		KeyFile:    "/etc/rollcall/cluster.key",
-		rpc:        fmt.Sprintf(":%d", dataplane.DefaultPort),
-		Socket:     publish.DefaultSocket,
-		StateDir:   "/var/lib/rollcall",
-		PinDir:     dataplane.DefaultPinDir,
-		AgentGrace: 30 * time.Second,
-		OnStale:    "report",
-		Quarantine: DefaultQuarantine,
-		FoundWait:  10 * time.Second,
-		JoinWindow: 250 * time.Millisecond,
-		Hooks:      DefaultHooks,
-		HookTime:   30 * time.Second,
-		LogLevel:   "info",
-		EtherType:  dataplane.DefaultEtherType,
-		Port:       dataplane.DefaultPort,
-		DSCP:       dataplane.DefaultDSCP,
-		Priority:   DefaultPriority,
-		Ksoftirqd:  KsoftirqdAuto,
+		Profile:     "safe",
+		Attach:      dataplane.AttachAuto,
+		Pacer:       dataplane.PacerAuto,
+		Transport:   dataplane.TransportUDP,
+		KeyFile:     "/etc/rollcall/cluster.key",
+		rpc:         fmt.Sprintf(":%d", dataplane.DefaultPort),
+		Socket:      publish.DefaultSocket,
+		StateDir:    "/var/lib/rollcall",
+		PinDir:      dataplane.DefaultPinDir,
+		AgentGrace:  30 * time.Second,
+		OnStale:     "report",
+		Quarantine:  DefaultQuarantine,
+		FoundWait:   10 * time.Second,
+		JoinWindow:  250 * time.Millisecond,
+		Hooks:       DefaultHooks,
+		HookTimeout: 30 * time.Second,
+		LogLevel:    "info",
+		EtherType:   dataplane.DefaultEtherType,
+		Port:        dataplane.DefaultPort,
+		DSCP:        dataplane.DefaultDSCP,
+		Priority:    DefaultPriority,
+		Ksoftirqd:   KsoftirqdAuto,
 
 		GracePeriod: view.DefaultGracePeriod,
 	}
@@ -306,8 +306,8 @@ func hostName() (full, short string) {
 	return full, short
 }
 
-// Own returns this node's group, or an empty group if the node is in none.
-func (c *Config) Own() *Group {
+// OwnGroup returns this node's group, or an empty group if the node is in none.
+func (c *Config) OwnGroup() *Group {
 	for i := range c.Groups {
 		if slices.Contains(c.Groups[i].Nodes, c.Node) {
 			return &c.Groups[i]
@@ -351,7 +351,7 @@ func (c *Config) NodeSpecificKeys() (keys []string) {
 
 // String summarizes the node's configuration in one line.
 func (c *Config) String() string {
-	g := c.Own()
+	g := c.OwnGroup()
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster %s, node %s in group %d", c.Cluster, c.Node, g.ID)
 	if g.Name != "" {

@@ -44,8 +44,8 @@ func TestDefaults(t *testing.T) {
 	if got := strings.Join(c.Contacts, " "); got != "cn001:7746 cn002:7746 cn003:7746" {
 		t.Errorf("contacts are %s", got)
 	}
-	if !c.Founder() || c.Own().Name != "rack0" || len(c.Own().Nodes) != 64 {
-		t.Errorf("founder %v, group %+v", c.Founder(), c.Own())
+	if !c.Founder() || c.OwnGroup().Name != "rack0" || len(c.OwnGroup().Nodes) != 64 {
+		t.Errorf("founder %v, group %+v", c.Founder(), c.OwnGroup())
 	}
 	if c.FoundWait != 10*time.Second || c.JoinWindow != 250*time.Millisecond || c.Priority != 50 || c.EtherType != 0x88b5 {
 		t.Errorf("unexpected defaults: %+v", c)
@@ -97,7 +97,7 @@ group = [{id = 3, nodes = "a,b", transport = "ether"}]
 	c, err := Parse("f", []byte(text), nil)
 	must.Do(t, err)
 	got := fmt.Sprint(c.Node, c.Interfaces, c.Profile, c.Interval, c.Rounds, c.Attach, c.Pacer, c.Transport, c.KeyFile, c.Founders, c.Prefer, c.Avoid, c.Contacts, c.RPC,
-		c.Socket, c.StateDir, c.PinDir, c.AgentGrace, c.OnStale, c.Quarantine, c.FoundWait, c.JoinWindow, c.LogLevel, c.EtherType, c.Port, c.DSCP, c.Addresses, c.Priority, c.Ksoftirqd, c.HTTP, c.Hooks, c.HookTime, c.GracePeriod, c.Own().ID)
+		c.Socket, c.StateDir, c.PinDir, c.AgentGrace, c.OnStale, c.Quarantine, c.FoundWait, c.JoinWindow, c.LogLevel, c.EtherType, c.Port, c.DSCP, c.Addresses, c.Priority, c.Ksoftirqd, c.HTTP, c.Hooks, c.HookTimeout, c.GracePeriod, c.OwnGroup().ID)
 	want := fmt.Sprint("a", []string{"v0"}, "custom", 20*time.Millisecond, 7, "tc", "kernel", "ether", "/k", []string{"a"}, []string{"b"}, []string{"a"},
 		[]string{"b:1", "10.0.0.1:2", "[fd00::1]:3"}, netip.MustParseAddrPort("10.0.0.9:7000"),
 		"/s", "/st", "/p", 3*time.Second, "remove", 4, time.Second, time.Duration(0), "debug", 0x88b6, 7000, 10, []netip.Addr{netip.MustParseAddr("10.0.0.9")}, 0, "leave", "[fd00::1]:7747", "/h", 5*time.Second, time.Duration(0), 3)
@@ -260,7 +260,7 @@ func TestSeveralGroups(t *testing.T) {
 	}{"cn001": {0, "udp"}, "dn064": {7, "ether"}} {
 		c, err := Parse("f", []byte(text), map[string]string{"node": node})
 		must.Do(t, err)
-		if own := c.Own(); own.ID != want.group || c.Transport != want.transport || c.TransportOf(own) != want.transport {
+		if own := c.OwnGroup(); own.ID != want.group || c.Transport != want.transport || c.TransportOf(own) != want.transport {
 			t.Errorf("%s: group %d with transport %s", node, own.ID, c.Transport)
 		}
 	}
@@ -310,7 +310,7 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
-		if g := c.Own(); g == nil || len(g.Nodes) > GroupNodesMax || c.Interval < time.Millisecond || c.Rounds < 2 || c.Rounds > 32 ||
+		if g := c.OwnGroup(); g == nil || len(g.Nodes) > GroupNodesMax || c.Interval < time.Millisecond || c.Rounds < 2 || c.Rounds > 32 ||
 			len(c.Founders) == 0 || len(c.Contacts) == 0 || c.RPC.Port() == 0 || len(c.Interfaces) == 0 || len(c.Interfaces) > control.RailsMax {
 			t.Errorf("accepted an invalid configuration: %+v", c)
 		}

@@ -74,7 +74,7 @@ var Keys = []Key{
 	{"found_wait", "`DURATION` for which the founders wait for missing nodes before they bootstrap", text, durationField(func(c *Config) *time.Duration { return &c.FoundWait }, 0, time.Hour)},
 	{"join_window", "`DURATION` within which joining nodes are admitted in one view change", text, durationField(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second)},
 	{"hooks", "`PATH` of a program, or a directory of programs, to run when the view changes", text, stringField(func(c *Config) *string { return &c.Hooks })},
-	{"hook_timeout", "maximum `DURATION` of one hook", text, durationField(func(c *Config) *time.Duration { return &c.HookTime }, time.Second, time.Hour)},
+	{"hook_timeout", "maximum `DURATION` of one hook", text, durationField(func(c *Config) *time.Duration { return &c.HookTimeout }, time.Second, time.Hour)},
 	{"log_level", "log `LEVEL`: debug, info, warn or error", text, stringField(func(c *Config) *string { return &c.LogLevel })},
 	{"ethertype", "`ETHERTYPE` of frames with transport ether", number, field[Config]{set: etherType.set, show: func(c *Config) string { return fmt.Sprintf("%#x", c.EtherType) }}},
 	{"port", "UDP `PORT` of frames with transport udp", number, integerField(func(c *Config) *uint16 { return &c.Port }, 1, 65535)},

@@ -16,9 +16,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// VirtualFolderMax is the maximum length in bytes of Virtual.Dir. The directory contains Unix sockets, whose paths are
+// VirtualDirMax is the maximum length in bytes of Virtual.Dir. The directory contains Unix sockets, whose paths are
 // limited.
-const VirtualFolderMax = 64
+const VirtualDirMax = 64
 
 // Virtual is the [virtual] table, which says which hosts run VMs and which resources each host offers.
 type Virtual struct {
@@ -168,9 +168,9 @@ func setMemory(v *Virtual, s string) (err error) {
 	return err
 }
 
-// MachineDevice returns the name of a VM's network device on its host. The device exists as long as the VM's process
+// VMDevice returns the name of a VM's network device on its host. The device exists as long as the VM's process
 // does.
-func MachineDevice(id uint64) string { return "vm" + strconv.FormatUint(id, 10) }
+func VMDevice(id uint64) string { return "vm" + strconv.FormatUint(id, 10) }
 
 // ConsoleSocket returns the socket on which rollcall-vmd serves VM consoles. It is next to the API socket.
 func (c *Config) ConsoleSocket() string { return filepath.Join(filepath.Dir(c.Socket), "console.sock") }
@@ -181,9 +181,9 @@ const VirtualDir = "/var/lib/rollcall-vmd"
 // VirtualHost reports whether this node runs VMs.
 func (c *Config) VirtualHost() bool { return slices.Contains(c.Virtual.Hosts, c.Node) }
 
-// OfMachines reports whether this is the generated configuration of a virtual cluster. Such a configuration lists every
-// VM that the cluster could ever have.
-func (c *Config) OfMachines() bool {
+// IsVirtualCluster reports whether this is the generated configuration of a virtual cluster. Such a configuration lists
+// every VM that the cluster could ever have.
+func (c *Config) IsVirtualCluster() bool {
 	return len(c.Groups) == 1 && c.Groups[0].nodes == fmt.Sprintf("%s[1-%d]", c.Cluster, publish.VirtualMachinesMax)
 }
 
@@ -248,8 +248,8 @@ func (p *problems) checkVirtual(c *Config) {
 	if v.Driver != DriverQEMU && v.Driver != DriverLibvirt {
 		p.inVirtual("driver", "invalid value %.80q; use one of %s, %s", v.Driver, DriverQEMU, DriverLibvirt)
 	}
-	if len(v.Dir) > VirtualFolderMax {
-		p.inVirtual("dir", "the path has %d bytes, but at most %d are allowed because it contains sockets", len(v.Dir), VirtualFolderMax)
+	if len(v.Dir) > VirtualDirMax {
+		p.inVirtual("dir", "the path has %d bytes, but at most %d are allowed because it contains sockets", len(v.Dir), VirtualDirMax)
 	}
 }
 

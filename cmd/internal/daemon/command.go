@@ -131,7 +131,7 @@ func raisePriority() (restore func()) {
 	if err != nil || setRealtimePriority(config.DefaultPriority) != nil {
 		return func() {}
 	}
-	return func() { _ = previous.Process() }
+	return func() { _ = previous.ApplyToProcess() }
 }
 
 func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }

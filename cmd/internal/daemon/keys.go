@@ -51,11 +51,11 @@ func (k *keyring) reload(ctx context.Context) error {
 			}
 		}
 	}
-	frames, err := held.Frames()
+	frames, err := held.FrameKeys()
 	if err != nil {
 		return fmt.Errorf("%s: %w; replace one key at a time, and wait %v between changes", k.file, err, k.wait)
 	}
-	advertised, err := ring.Frames()
+	advertised, err := ring.FrameKeys()
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func TestKeyringFollowsTheFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.wait = 0
-	advertised, err := both[1:].Frames()
+	advertised, err := both[1:].FrameKeys()
 	must.Do(t, err)
 	if k := s.mustReload(t); slots(k) != 2 || k.IDs != advertised.IDs {
 		t.Errorf("right after the removal, the data plane has %+v", k)
@@ -169,7 +169,7 @@ func TestSigningKeyIsNotWithdrawn(t *testing.T) {
 	pending := s.reloads
 	s.mu.Unlock()
 	s.refuse = dataplane.ErrKeySigns
-	advertised, err := both[1:].Frames()
+	advertised, err := both[1:].FrameKeys()
 	must.Do(t, err)
 	s.withdraw(t.Context(), both[1:], advertised, pending)
 	if len(s.held) != 2 || len(s.rpcKeys) != 2 {

@@ -18,7 +18,7 @@ func init() {
 			err = os.WriteFile(filepath.Join(dir, "rollcall.toml.5"), []byte(manual.Configuration(string(example))), 0o644)
 		}
 		if err == nil {
-			err = manual.Handbook(".", dir)
+			err = manual.CopyDocs(".", dir)
 		}
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)

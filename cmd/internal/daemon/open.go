@@ -60,7 +60,7 @@ func (p *plan) open() error {
 	}
 	l.close()
 	if missingKey := (*dataplane.KeySignsError)(nil); errors.As(err, &missingKey) {
-		return key.Lacks(p.cfg.KeyFile, missingKey.ID)
+		return key.MissingSigningKeyError(p.cfg.KeyFile, missingKey.ID)
 	}
 	return err
 }

@@ -27,7 +27,7 @@ func newOverhearer(cfg *config.Config, p dataplane.Plane) *overhearer {
 	if !ok || !cfg.Founder() || p.Describe().Transport != dataplane.TransportEther {
 		return nil
 	}
-	return &overhearer{plane: plane, group: cfg.Own().ID}
+	return &overhearer{plane: plane, group: cfg.OwnGroup().ID}
 }
 
 // poll passes the count of overheard frames to the host if the register of place 0 is vacant.

@@ -35,7 +35,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	frames, err := ring.Frames()
+	frames, err := ring.FrameKeys()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", cfg.KeyFile, err)
 	}
@@ -86,7 +86,7 @@ func rpcAddress(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, err
 
 // hostConfig converts the configuration to the form that package control uses.
 func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
-	group := cfg.Own()
+	group := cfg.OwnGroup()
 	if len(cfg.Groups) > 1 {
 		h.Top = 1
 	}

@@ -43,7 +43,7 @@ type privileges struct{ realtime, locked bool }
 // garbage collector spin until another thread has finished. A thread with a lower priority would never get the CPU from
 // the spinning one. With equal priorities, it runs when the time slice ends.
 func setRealtimePriority(priority int) error {
-	if err := schedule.RoundRobin(priority).Process(); err != nil {
+	if err := schedule.RoundRobin(priority).ApplyToProcess(); err != nil {
 		return fmt.Errorf("%w; grant CAP_SYS_NICE or set priority = 0", err)
 	}
 	return nil

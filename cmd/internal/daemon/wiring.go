@@ -48,7 +48,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, privilege
 			notifier:  newNotifier(),
 			records:   history.New(surveyor, sender, log),
 			hooks: hooks.New(hooks.Options{
-				Path: p.cfg.Hooks, Timeout: p.cfg.HookTime, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: instruments.ObserveHook,
+				Path: p.cfg.Hooks, Timeout: p.cfg.HookTimeout, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: instruments.ObserveHook,
 			}),
 		},
 		cache:       statedir.NewCacheWriter(p.cfg, log, statedir.Cache{Held: p.control.Held, Departures: p.control.Departures}),

@@ -70,7 +70,7 @@ func Parse(text []byte) (Ring, error) {
 			return nil, fmt.Errorf("more than %d keys", dataplane.KeySlots)
 		}
 	}
-	_, err := r.Frames()
+	_, err := r.FrameKeys()
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +104,8 @@ func parseLine(line []byte) (Key, error) {
 	return k, nil
 }
 
-// Frames derives the keys that sign frames.
-func (r Ring) Frames() (*dataplane.Keys, error) {
+// FrameKeys derives the keys that sign frames.
+func (r Ring) FrameKeys() (*dataplane.Keys, error) {
 	secrets := make([][]byte, len(r))
 	for i := range r {
 		secrets[i] = r[i].Bytes()
@@ -185,9 +185,9 @@ func Load(path string) (Ring, error) {
 	return r, nil
 }
 
-// Lacks returns the error for a key file that lacks the key with which, according to the kernel's state, the node's
-// group signs.
-func Lacks(path string, signs uint32) error {
+// MissingSigningKeyError returns the error for a key file that lacks the key with which, according to the kernel's
+// state, the node's group signs.
+func MissingSigningKeyError(path string, signs uint32) error {
 	return fmt.Errorf("%s lacks key %v, which signs the frames of this node's group; copy the cluster's key file here, "+
 		"or, if that file is lost and all nodes have the new one, run `rollcall detach --all` on every node", path, ID(signs))
 }

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// Handbook copies the directory docs from tree, the root of the sources, into the directory to. Every file keeps its
+// CopyDocs copies the directory docs from tree, the root of the sources, into the directory to. Every file keeps its
 // relative path. A link that leaves docs is replaced by its text, because its target is not installed.
-func Handbook(tree, to string) error {
+func CopyDocs(tree, to string) error {
 	docs := os.DirFS(filepath.Join(tree, "docs"))
 	err := fs.WalkDir(docs, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {

@@ -1,5 +1,5 @@
 // Package manual generates documentation from the code: man pages and shell completions (manual.go), the reference
-// pages in docs/reference (reference.go), and the copy of docs/ that packages install (handbook.go).
+// pages in docs/reference (reference.go), and the copy of docs/ that packages install (copydocs.go).
 //
 // The commands import this package only if they are built with the tag "manual". They then write their documentation
 // and exit; see `make manual`.

@@ -13,10 +13,10 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestHandbookLinksResolve checks that every relative link in the installed manual leads to an installed file.
-func TestHandbookLinksResolve(t *testing.T) {
+// TestCopiedDocsLinksResolve checks that every relative link in the installed manual leads to an installed file.
+func TestCopiedDocsLinksResolve(t *testing.T) {
 	dir := t.TempDir()
-	must.Do(t, Handbook("../../..", dir))
+	must.Do(t, CopyDocs("../../..", dir))
 	pages, links := 0, 0
 	must.Do(t, filepath.WalkDir(dir, func(page string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(page) != ".md" {
@@ -37,8 +37,8 @@ func TestHandbookLinksResolve(t *testing.T) {
 	}
 }
 
-// TestHandbookKeepsTree checks that files keep their paths, and that only links that leave docs become plain text.
-func TestHandbookKeepsTree(t *testing.T) {
+// TestCopyDocsKeepsTree checks that files keep their paths, and that only links that leave docs become plain text.
+func TestCopyDocsKeepsTree(t *testing.T) {
 	const inside = "[a](../README.md#top) [b](#here) [c](https://example.org/../../..) ![d](plot.svg)"
 	tree, dir := t.TempDir(), t.TempDir()
 	sources, want := fstest.MapFS{}, map[string]string{}
@@ -50,7 +50,7 @@ func TestHandbookKeepsTree(t *testing.T) {
 		sources[file.name], want[file.name] = &fstest.MapFile{Data: []byte(file.text)}, file.installed
 	}
 	must.Do(t, os.CopyFS(tree, sources))
-	must.Do(t, Handbook(tree, dir))
+	must.Do(t, CopyDocs(tree, dir))
 	for name, text := range want {
 		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != text {
 			t.Errorf("%s contains %q (%v), want %q", name, got, err, text)

@@ -65,15 +65,15 @@ func (p *Policy) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Thread applies the policy to the calling thread.
-func (p Policy) Thread() error { return p.set(0) }
+// ApplyToThread applies the policy to the calling thread.
+func (p Policy) ApplyToThread() error { return p.set(0) }
 
-// Process applies the policy to all threads of this process. A single real-time thread is not enough in a Go program,
-// because it waits for all other threads, even starved ones, whenever the runtime stops the world.
-func (p Policy) Process() error { return p.Of(os.Getpid()) }
+// ApplyToProcess applies the policy to all threads of this process. A single real-time thread is not enough in a Go
+// program, because it waits for all other threads, even starved ones, whenever the runtime stops the world.
+func (p Policy) ApplyToProcess() error { return p.ApplyToPID(os.Getpid()) }
 
-// Of applies the policy to all threads of the given process, including threads that start during the call.
-func (p Policy) Of(process int) error {
+// ApplyToPID applies the policy to all threads of the given process, including threads that start during the call.
+func (p Policy) ApplyToPID(process int) error {
 	done := map[int]bool{}
 	for {
 		tasks, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", process))
@@ -124,7 +124,7 @@ func Reap(child *exec.Cmd) error {
 	ended := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine and is not reused.
-		lowered := Nice(0).Thread()
+		lowered := Nice(0).ApplyToThread()
 		ended <- errors.Join(lowered, child.Wait())
 	}()
 	return <-ended

@@ -13,7 +13,7 @@ import (
 	"rollcall/tests/must"
 )
 
-func TestThread(t *testing.T) {
+func TestApplyToThread(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to raise priorities")
 	}
@@ -32,7 +32,7 @@ func TestThread(t *testing.T) {
 		go func() {
 			defer close(done)
 			runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine.
-			if err := tc.policy.Thread(); err != nil {
+			if err := tc.policy.ApplyToThread(); err != nil {
 				t.Errorf("%s: %v", name, err)
 				return
 			}
@@ -43,13 +43,13 @@ func TestThread(t *testing.T) {
 		}()
 		<-done
 	}
-	if err := FIFO(100).Thread(); err == nil {
+	if err := FIFO(100).ApplyToThread(); err == nil {
 		t.Error("a priority of 100 was accepted")
 	}
 }
 
-// TestOf checks that Of changes another process, and fails if the process does not exist.
-func TestOf(t *testing.T) {
+// TestApplyToPID checks that ApplyToPID changes another process, and fails if the process does not exist.
+func TestApplyToPID(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to raise priorities")
 	}
@@ -58,13 +58,13 @@ func TestOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	must.Do(t, c.Start())
-	err := RoundRobin(3).Of(c.Process.Pid)
+	err := RoundRobin(3).ApplyToPID(c.Process.Pid)
 	if a, got := unix.SchedGetAttr(c.Process.Pid, 0); err != nil || got != nil || a.Policy != unix.SCHED_RR || a.Priority != 3 {
 		t.Errorf("%+v, %v, %v", a, err, got)
 	}
 	c.Process.Kill()
 	c.Wait()
-	if err := RoundRobin(3).Of(c.Process.Pid); err == nil {
+	if err := RoundRobin(3).ApplyToPID(c.Process.Pid); err == nil {
 		t.Error("setting the policy of an exited process succeeded")
 	}
 }
@@ -77,7 +77,7 @@ func TestForkNormal(t *testing.T) {
 	go func() {
 		defer close(done)
 		runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine.
-		if err := errors.Join(FIFO(7).Thread(), ForkNormal()); err != nil {
+		if err := errors.Join(FIFO(7).ApplyToThread(), ForkNormal()); err != nil {
 			t.Error(err)
 			return
 		}

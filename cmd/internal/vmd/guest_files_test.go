@@ -42,7 +42,7 @@ func TestGuestConfigIsValid(t *testing.T) {
 	}
 	cfg, err := config.Parse("rollcall.toml", []byte(accel["etc/rollcall/rollcall.toml"].text), nil)
 	must.Do(t, err)
-	if cfg.Cluster != "mpi" || cfg.Node != "mpi2" || len(cfg.Own().Nodes) != publish.VirtualMachinesMax || !cfg.OfMachines() {
+	if cfg.Cluster != "mpi" || cfg.Node != "mpi2" || len(cfg.OwnGroup().Nodes) != publish.VirtualMachinesMax || !cfg.IsVirtualCluster() {
 		t.Errorf("unexpected configuration: %v", cfg)
 	}
 	if diff := cmp.Diff([]string{"10.78.0.7:7746", "10.78.0.8:7746"}, cfg.Contacts); diff != "" {

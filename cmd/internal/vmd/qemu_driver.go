@@ -195,7 +195,7 @@ func (e *qemuDriver) Fence(a *assignment) error {
 	f := dataplane.Fence{MAC: macOf(addr.Addr()), Address: addr.Addr()}
 	ring, err := key.Parse([]byte(a.cluster.Key))
 	if err == nil {
-		f.Keys, err = ring.Frames()
+		f.Keys, err = ring.FrameKeys()
 	}
 	if err != nil {
 		return fmt.Errorf("key of virtual cluster %s: %w", a.cluster.Name, err)
@@ -225,7 +225,7 @@ func (e *qemuDriver) Frames(id uint64) map[string]uint64 {
 	return map[string]uint64{"passed": c.Passed, "strange": c.Strange, "closed": c.Closed, "frozen": c.Frozen}
 }
 
-func deviceOf(id uint64) string { return config.MachineDevice(id) }
+func deviceOf(id uint64) string { return config.VMDevice(id) }
 
 // Adopt implements driver. It tries both backends, because a VM keeps the one that started it even if the configuration
 // has changed since.

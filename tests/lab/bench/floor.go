@@ -94,8 +94,8 @@ func floor(c *cluster.Cluster, d *publish.Document, idle time.Duration) (sample,
 	}
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread()           // Never unlock, so that the thread and its priority end with the goroutine.
-		_ = testbridge.FIFO(50).Thread() // Without permission to use SCHED_FIFO, the floor is only higher.
+		runtime.LockOSThread()                  // Never unlock, so that the thread and its priority end with the goroutine.
+		_ = testbridge.FIFO(50).ApplyToThread() // Without permission to use SCHED_FIFO, the floor is only higher.
 		lost := 0
 		for number := uint64(1); len(result) < exchanges; number++ {
 			sleep := unix.NsecToTimespec(int64(idle))

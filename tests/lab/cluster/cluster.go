@@ -215,7 +215,7 @@ func (c *Cluster) Keys() (*dataplane.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ring.Frames()
+	return ring.FrameKeys()
 }
 
 // state is the content of a lab's state.json.

@@ -180,7 +180,7 @@ func (c *Cluster) spawn(n *Node) error {
 	}
 	p, err := identify(d.Process.Pid)
 	if err == nil && c.options.Priority > 0 {
-		err = testbridge.RoundRobin(c.options.Priority).Of(p.PID)
+		err = testbridge.RoundRobin(c.options.Priority).ApplyToPID(p.PID)
 	}
 	if err == nil {
 		err = writeJSON(n.pidFile(), p)

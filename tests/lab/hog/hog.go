@@ -60,7 +60,7 @@ func Run(name string, cpus int, during time.Duration) error {
 				errs[i] = fmt.Errorf("pin thread to CPU %d: %w", i%cpus, err)
 				return
 			}
-			if errs[i] = k.policy.Thread(); errs[i] != nil {
+			if errs[i] = k.policy.ApplyToThread(); errs[i] != nil {
 				return
 			}
 			for now() < end {

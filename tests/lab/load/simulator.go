@@ -121,7 +121,7 @@ func (c *simulator) prepare() (err error) {
 		c.nodes[simulatedAddress(i).String()] = p
 		c.nodes[net.JoinHostPort(simulatedName(i), strconv.Itoa(dataplane.DefaultPort))] = p
 	}
-	c.keys, err = c.ring.Frames()
+	c.keys, err = c.ring.FrameKeys()
 	return err
 }
 

@@ -54,7 +54,7 @@ func (s *Recorder) record(cpu int) {
 	only.Set(cpu)
 	_ = unix.SchedSetaffinity(0, &only) // If this process may not use the CPU, it does not need to watch it.
 	// Without permission to use SCHED_FIFO, the recorded delays are only longer.
-	_ = testbridge.FIFO(99).Thread()
+	_ = testbridge.FIFO(99).ApplyToThread()
 	s.watch(rawNow(), sleepUntil)
 }
 

@@ -38,7 +38,7 @@ const priority = 30
 // Prepare raises the priority of this process above the CPU loads, and shortens the host's SCHED_RR time slice. The
 // returned function restores the time slice.
 func Prepare() (undo func() error, err error) {
-	if err := testbridge.RoundRobin(priority).Process(); err != nil {
+	if err := testbridge.RoundRobin(priority).ApplyToProcess(); err != nil {
 		return nil, err
 	}
 	return cluster.ShortenTimeslice()

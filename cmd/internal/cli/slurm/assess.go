@@ -14,8 +14,8 @@ import (
 // Assessment holds the state of Slurm and of Rollcall at one moment, and the verdict for each node.
 type Assessment struct {
 	View      *publish.Document
-	Nodes     []Judged
-	Strangers []string // Strangers lists the Slurm nodes that match no Rollcall node.
+	Nodes     []JudgedNode
+	Unmatched []string // Unmatched lists the Slurm nodes that match no Rollcall node.
 	RateLimit RateLimit
 	Warning   error // Warning is the error, if any, from reading the stored state of the rate limit.
 
@@ -32,71 +32,71 @@ type Assessor struct {
 	recent    ledger
 }
 
-func (l *Assessor) init() {
-	if l.histories == nil {
-		l.histories, l.recent = histories{}, ledger{}
+func (as *Assessor) init() {
+	if as.histories == nil {
+		as.histories, as.recent = histories{}, ledger{}
 	}
 }
 
 // Assess queries Slurm and the daemon, and probes the slurmds on which a verdict depends. The view may change during
 // the probes and require more of them, so Assess repeats until every verdict is final.
-func (l *Assessor) Assess(ctx context.Context) (*Assessment, error) {
-	nodes, err := l.conf.fetch(ctx)
+func (as *Assessor) Assess(ctx context.Context) (*Assessment, error) {
+	nodes, err := as.conf.fetch(ctx)
 	if err != nil {
 		return nil, err
 	}
-	l.init()
-	k := facts{answers: map[string]answer{}, histories: l.histories, recent: l.recent}
+	as.init()
+	known := facts{answers: map[string]probeResult{}, histories: as.histories, recent: as.recent}
 	if slices.ContainsFunc(nodes, func(n Node) bool { return n.downedBySlurm() }) {
-		k.removed = fetchRemovals(ctx, l.Client)
+		known.removed = fetchRemovals(ctx, as.Client)
 	}
 	if slices.ContainsFunc(nodes, func(n Node) bool { return n.abandoned() }) {
-		k.machines = machinesOf(ctx, l.Client)
+		known.vms = fetchVMNames(ctx, as.Client)
 	}
 	for {
-		d, err := l.Client.View(ctx)
+		d, err := as.Client.View(ctx)
 		if err != nil {
 			return nil, err
 		}
-		l.histories.observe(d)
-		warning := l.recent.load(ledgerPath(l.Limits, d.Cluster))
-		l.recent.update(nodes, l.Limits.Within, time.Now())
-		assessment := decide(nodes, d, k, l.Limits)
-		open := slices.DeleteFunc(assessment.Of(Unprobed), func(j *Judged) bool { return j.ProbeErr != nil })
-		if len(open) == 0 {
-			l.histories.forgetReboots(assessment)
+		as.histories.observe(d)
+		warning := as.recent.load(ledgerPath(as.Limits, d.Cluster))
+		as.recent.update(nodes, as.Limits.Window, time.Now())
+		assessment := decide(nodes, d, known, as.Limits)
+		unprobed := slices.DeleteFunc(assessment.WithVerdict(Unprobed), func(j *JudgedNode) bool { return j.ProbeErr != nil })
+		if len(unprobed) == 0 {
+			as.histories.forgetReboots(assessment)
 			assessment.Warning = warning
 			return assessment, nil
 		}
-		k.gather(ctx, l.Client, open)
+		known.gather(ctx, as.Client, unprobed)
 	}
 }
 
 // facts holds the inputs of a verdict other than the view and Slurm's nodes.
 type facts struct {
-	answers  map[string]answer // answers holds the results of probing slurmd, by Slurm node name.
-	removed  removals
-	machines map[string]bool // machines is the set of VM names.
+	answers map[string]probeResult // answers holds the results of probing slurmd, by Slurm node name.
+	removed removals
+	vms     map[string]bool // vms is the set of VM names.
 
 	histories histories
 	recent    ledger
 }
 
 // gather probes the slurmds of the given nodes, and fetches the reasons for those that were removed.
-func (k *facts) gather(ctx context.Context, client *publish.Client, open []*Judged) {
+func (f *facts) gather(ctx context.Context, client *publish.Client, unprobed []*JudgedNode) {
 	var gone []string
-	for _, j := range open {
+	for _, j := range unprobed {
 		if j.MemberState.Removed() {
 			gone = append(gone, j.Member)
 		}
 	}
 	var found sync.WaitGroup
 	if len(gone) > 0 {
-		found.Go(func() { k.removed = awaitRemovals(ctx, client, gone) })
+		found.Go(func() { f.removed = awaitRemovals(ctx, client, gone) })
 	}
-	maps.Copy(k.answers, probeAll(ctx, open))
-	for _, j := range open {
-		if h, a := k.histories[j.Member], k.answers[j.Name]; h != nil && a.err == nil {
+	maps.Copy(f.answers, probeAll(ctx, unprobed))
+	for _, j := range unprobed {
+		if h, a := f.histories[j.Member], f.answers[j.Name]; h != nil && a.err == nil {
 			h.noteAnswer(a.answers, time.Now())
 		}
 	}
@@ -104,32 +104,32 @@ func (k *facts) gather(ctx context.Context, client *publish.Client, open []*Judg
 }
 
 // decide judges all nodes. Without a valid view, every verdict is Fine.
-func decide(nodes []Node, d *publish.Document, k facts, limits Limits) *Assessment {
-	assessment := &Assessment{View: d, removed: k.removed}
-	assessment.match(nodes, k.machines)
+func decide(nodes []Node, d *publish.Document, known facts, limits Limits) *Assessment {
+	assessment := &Assessment{View: d, removed: known.removed}
+	assessment.match(nodes, known.vms)
 	grace, now := d.GracePeriod(), time.Now()
 	if limits.GracePeriod != nil {
 		grace = *limits.GracePeriod
 	}
 	for i := range assessment.Nodes {
 		j := &assessment.Nodes[i]
-		if h := k.histories[j.Member]; h != nil {
+		if h := known.histories[j.Member]; h != nil {
 			h.apply(j, grace, now)
 		}
 		if j.Verdict = Fine; d.Valid {
-			j.Verdict = j.judge(&k)
+			j.Verdict = j.judge(&known)
 		}
-		j.ProbeErr = k.answers[j.Name].err
+		j.ProbeErr = known.answers[j.Name].err
 	}
-	assessment.RateLimit = hold(assessment.Nodes, k.recent, limits)
+	assessment.RateLimit = applyRateLimit(assessment.Nodes, known.recent, limits)
 	return assessment
 }
 
-// Of returns the nodes that have the given verdict.
-func (l *Assessment) Of(v Verdict) (list []*Judged) {
-	for i := range l.Nodes {
-		if l.Nodes[i].Verdict == v {
-			list = append(list, &l.Nodes[i])
+// WithVerdict returns the nodes that have the given verdict.
+func (as *Assessment) WithVerdict(v Verdict) (list []*JudgedNode) {
+	for i := range as.Nodes {
+		if as.Nodes[i].Verdict == v {
+			list = append(list, &as.Nodes[i])
 		}
 	}
 	return list
@@ -137,12 +137,12 @@ func (l *Assessment) Of(v Verdict) (list []*Judged) {
 
 // outdatedBy reports whether a later view may change a verdict. That is the case if a node was newly removed, or if a
 // node that was removed or set DOWN by Rollcall is up.
-func (l *Assessment) outdatedBy(d *publish.Document) bool {
-	previous, down := make(map[string]view.State, len(l.View.Members)), map[string]bool{}
-	for i := range l.View.Members {
-		previous[l.View.Members[i].Name] = l.View.Members[i].State
+func (as *Assessment) outdatedBy(d *publish.Document) bool {
+	previous, down := make(map[string]view.State, len(as.View.Members)), map[string]bool{}
+	for i := range as.View.Members {
+		previous[as.View.Members[i].Name] = as.View.Members[i].State
 	}
-	for _, j := range l.Of(Down) {
+	for _, j := range as.WithVerdict(Down) {
 		down[j.Member] = true
 	}
 	return slices.ContainsFunc(d.Members, func(m publish.Member) bool {
@@ -153,36 +153,36 @@ func (l *Assessment) outdatedBy(d *publish.Document) bool {
 // updates returns the Slurm updates that carry out the verdicts, one for each reason. Nodes that the same epoch removed
 // share a reason. confirmed is true if an operator overrode the rate limit. A draining node keeps the reason that the
 // administrator gave.
-func (l *Assessment) updates(confirmed bool) []*update {
+func (as *Assessment) updates(confirmed bool) []*update {
 	var list []*update
-	add := func(state, reason string, j *Judged) {
+	add := func(state, reason string, j *JudgedNode) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
 		if i < 0 {
 			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state == "DOWN" && !confirmed})
 		}
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
-	for _, j := range l.Of(SetDown) {
+	for _, j := range as.WithVerdict(SetDown) {
 		if j.drainingWithReason() {
 			add("DOWN", j.Reason, j)
 		} else {
-			r := l.removed.reasonFor(j, l.View)
+			r := as.removed.reasonFor(j, as.View)
 			r.confirmed = confirmed
 			add("DOWN", r.String(), j)
 		}
 	}
-	for _, j := range l.Of(Resume) {
+	for _, j := range as.WithVerdict(Resume) {
 		if j.downedByRollcall() || j.AbandonedVM {
 			add("RESUME", "", j)
 		} else {
 			// Replace Slurm's own reason. Some versions would show it again, with its old time, after the next crash.
-			add("RESUME", reasonOf(l.removed[j.Member].EventDocument).String(), j)
+			add("RESUME", reasonOf(as.removed[j.Member].EventDocument).String(), j)
 		}
 	}
 	return list
 }
 
-func namesOf(nodes []*Judged) []string {
+func namesOf(nodes []*JudgedNode) []string {
 	list := make([]string, len(nodes))
 	for i, j := range nodes {
 		list[i] = j.Name

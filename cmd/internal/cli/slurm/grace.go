@@ -74,7 +74,7 @@ func (h *history) noteAnswer(answers bool, now time.Time) {
 }
 
 // apply sets what the history implies for a node of Slurm. A known reboot needs no grace period.
-func (h *history) apply(j *Judged, grace time.Duration, now time.Time) {
+func (h *history) apply(j *JudgedNode, grace time.Duration, now time.Time) {
 	j.reboot = h.reboot
 	if end := h.outSince.Add(grace); h.reboot == 0 && now.Before(end) {
 		j.GraceEnds = end
@@ -86,7 +86,7 @@ func (h *history) apply(j *Judged, grace time.Duration, now time.Time) {
 func (all histories) forgetReboots(assessment *Assessment) {
 	for i := range assessment.Nodes {
 		switch j := &assessment.Nodes[i]; j.Verdict {
-		case SetDown, Held, Unprobed, Announced:
+		case SetDown, Held, Unprobed, InOutage:
 		default:
 			if j.reboot != 0 && assessment.View.Valid {
 				all[j.Member].reboot = 0
@@ -96,8 +96,8 @@ func (all histories) forgetReboots(assessment *Assessment) {
 }
 
 // untilGraceEnds returns the time until the first grace period ends, or limit if that is shorter.
-func (l *Assessment) untilGraceEnds(limit time.Duration) time.Duration {
-	for _, j := range l.Of(InGrace) {
+func (as *Assessment) untilGraceEnds(limit time.Duration) time.Duration {
+	for _, j := range as.WithVerdict(InGrace) {
 		limit = min(limit, time.Until(j.GraceEnds))
 	}
 	return limit

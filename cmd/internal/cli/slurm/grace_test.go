@@ -9,26 +9,28 @@ import (
 	"rollcall/view/publish"
 )
 
-// watched is one node with a job, as the service sees it over a series of views.
-type watched struct {
+// watchedNode is one node with a job, as the service sees it over a series of views.
+type watchedNode struct {
 	histories histories
 	limits    Limits
 	epoch     uint64
 }
 
-func watch() *watched { return &watched{histories: histories{}, limits: Limits{Most: Share{nodes: 1}}} }
+func watch() *watchedNode {
+	return &watchedNode{histories: histories{}, limits: Limits{Max: Share{nodes: 1}}}
+}
 
 // see passes the next view to the service, and returns its assessment.
-func (w *watched) see(m publish.Member, slurmdAnswers bool) *Assessment {
+func (w *watchedNode) see(m publish.Member, slurmdAnswers bool) *Assessment {
 	w.epoch++
 	m.Name = "n1"
 	d := &publish.Document{Valid: true, Epoch: w.epoch, At: time.Now(), Members: []publish.Member{m}}
 	w.histories.observe(d)
 	nodes := []Node{{Name: "n1", State: "ALLOCATED"}}
-	k := facts{answers: map[string]answer{}, histories: w.histories}
+	k := facts{answers: map[string]probeResult{}, histories: w.histories}
 	assessment := decide(nodes, d, k, w.limits)
 	if assessment.Nodes[0].Verdict == Unprobed {
-		k.answers["n1"] = answer{answers: slurmdAnswers}
+		k.answers["n1"] = probeResult{answers: slurmdAnswers}
 		w.histories["n1"].noteAnswer(slurmdAnswers, time.Now())
 		assessment = decide(nodes, d, k, w.limits)
 	}
@@ -57,8 +59,8 @@ func TestIrreversibleActionsWaitForGracePeriodOrReboot(t *testing.T) {
 		"a short outage":           {{away(view.Gone, time.Second), silent, InGrace}, {alive(first), silent, Fine}},
 		"a crash":                  {{away(view.Gone, time.Minute), silent, SetDown}},
 		"an unknown removal time":  {{publish.Member{State: view.Gone}, silent, InGrace}},
-		"a second outage":          {{away(view.Gone, time.Minute), answers, Spared}, {alive(first), answers, Fine}, {away(view.Gone, 0), silent, InGrace}},
-		"an outage in quarantine":  {{away(view.Quarantined, time.Minute), answers, Spared}, {away(view.Quarantined, time.Minute), silent, InGrace}},
+		"a second outage":          {{away(view.Gone, time.Minute), answers, SlurmdAnswers}, {alive(first), answers, Fine}, {away(view.Gone, 0), silent, InGrace}},
+		"an outage in quarantine":  {{away(view.Quarantined, time.Minute), answers, SlurmdAnswers}, {away(view.Quarantined, time.Minute), silent, InGrace}},
 		"a quick reboot":           {{away(view.Gone, time.Second), silent, InGrace}, {alive(second), silent, SetDown}},
 		"a reboot within one view": {{alive(second), silent, SetDown}},
 		"a reboot that Slurm sees": {{alive(second), answers, Fine}, {alive(second), silent, Fine}},
@@ -66,8 +68,8 @@ func TestIrreversibleActionsWaitForGracePeriodOrReboot(t *testing.T) {
 		"an announced reboot":      {{expectedDown, silent, Fine}, {alive(second), silent, Fine}},
 		"an unknown boot":          {{alive(""), silent, Fine}, {alive(second), silent, Fine}},
 		"an announced outage": {
-			{announced(away(view.Planned, time.Hour)), silent, Announced}, {announced(away(view.Quarantined, time.Hour)), silent, Announced},
-			{announced(alive(second)), silent, Announced}, {alive(second), silent, SetDown},
+			{announced(away(view.Planned, time.Hour)), silent, InOutage}, {announced(away(view.Quarantined, time.Hour)), silent, InOutage},
+			{announced(alive(second)), silent, InOutage}, {alive(second), silent, SetDown},
 		},
 	} {
 		w := watch()
@@ -100,10 +102,10 @@ func TestReasonNamesTheReboot(t *testing.T) {
 }
 
 func TestRateLimitCountsANodeOnce(t *testing.T) {
-	limits, recent := Limits{Most: Share{nodes: 1}}, ledger{"n1": time.Now()}
+	limits, recent := Limits{Max: Share{nodes: 1}}, ledger{"n1": time.Now()}
 	for name, want := range map[string]Verdict{"n1": SetDown, "n2": Held} {
-		nodes := []Judged{{Node: Node{Name: name}, Verdict: SetDown}}
-		if hold(nodes, recent, limits); nodes[0].Verdict != want {
+		nodes := []JudgedNode{{Node: Node{Name: name}, Verdict: SetDown}}
+		if applyRateLimit(nodes, recent, limits); nodes[0].Verdict != want {
 			t.Errorf("%s is %q, want %q", name, nodes[0].Verdict, want)
 		}
 	}

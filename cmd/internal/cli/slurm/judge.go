@@ -21,31 +21,31 @@ const (
 	SetDown Verdict = iota // The node is gone and its slurmd is silent.
 	// The node is back after a crash and its slurmd answers, or it is a VM that can be started again.
 	Resume
-	Held      // The node should be set DOWN, but the rate limit holds it.
-	InGrace   // The node was removed, but its grace period has not ended.
-	Announced // The node is away during an announced network outage.
-	Awaited   // Rollcall set the node DOWN. It is back, but its slurmd is silent.
+	Held           // The node should be set DOWN, but the rate limit holds it.
+	InGrace        // The node was removed, but its grace period has not ended.
+	InOutage       // The node is away during an announced network outage.
+	AwaitingSlurmd // Rollcall set the node DOWN. It is back, but its slurmd is silent.
 	// The decision needs a probe of the node's slurmd, which has not run or has failed locally.
 	Unprobed
-	Down   // Rollcall set the node DOWN, and it is not back.
-	Spared // The node is gone, but its slurmd answers.
-	Others // An administrator or Slurm took the node out of use.
-	Fine   // There is nothing to do.
+	Down          // Rollcall set the node DOWN, and it is not back.
+	SlurmdAnswers // The node is gone, but its slurmd answers.
+	OutOfUse      // An administrator or Slurm took the node out of use.
+	Fine          // There is nothing to do.
 )
 
 // verdicts holds the stable code and the description of each verdict.
 var verdicts = [...][2]string{
-	SetDown:   {"to-down", "to be set DOWN"},
-	Resume:    {"to-resume", "to be resumed"},
-	Held:      {"held", "held by the rate limit"},
-	InGrace:   {"grace", "left alone until its grace period ends"},
-	Announced: {"outage", "left alone: its network outage was announced"},
-	Awaited:   {"silent", "back, but its slurmd is silent"},
-	Unprobed:  {"unasked", "its slurmd could not be probed"},
-	Down:      {"down", "set DOWN by rollcall"},
-	Spared:    {"answers", "left alone: its slurmd answers"},
-	Others:    {"others", "left alone: Slurm or an administrator took it out of use"},
-	Fine:      {"fine", "fine"},
+	SetDown:        {"to-down", "to be set DOWN"},
+	Resume:         {"to-resume", "to be resumed"},
+	Held:           {"held", "held by the rate limit"},
+	InGrace:        {"grace", "left alone until its grace period ends"},
+	InOutage:       {"outage", "left alone: its network outage was announced"},
+	AwaitingSlurmd: {"silent", "back, but its slurmd is silent"},
+	Unprobed:       {"unasked", "its slurmd could not be probed"},
+	Down:           {"down", "set DOWN by rollcall"},
+	SlurmdAnswers:  {"answers", "left alone: its slurmd answers"},
+	OutOfUse:       {"others", "left alone: Slurm or an administrator took it out of use"},
+	Fine:           {"fine", "fine"},
 }
 
 // String returns the description for operators.
@@ -57,8 +57,8 @@ func (v Verdict) code() string { return verdicts[v][0] }
 // MarshalText implements encoding.TextMarshaler.
 func (v Verdict) MarshalText() ([]byte, error) { return []byte(v.code()), nil }
 
-// Judged is a Slurm node with the matching Rollcall node (Member) and the verdict.
-type Judged struct {
+// JudgedNode is a Slurm node with the matching Rollcall node (Member) and the verdict.
+type JudgedNode struct {
 	Node
 	Member      string
 	MemberState view.State // MemberState is the node's state in Rollcall.
@@ -73,11 +73,11 @@ type Judged struct {
 }
 
 // match pairs each Slurm node with a Rollcall node, by NodeHostName or else by NodeName. An unmatched node is kept only
-// if it may need an action. It is also listed in Strangers, unless it is a cloud node.
-func (l *Assessment) match(nodes []Node, machines map[string]bool) {
-	hosts, states := names.Hosts{}, make(map[string]view.State, len(l.View.Members))
+// if it may need an action. It is also listed in Unmatched, unless it is a cloud node.
+func (as *Assessment) match(nodes []Node, vms map[string]bool) {
+	hosts, states := names.Hosts{}, make(map[string]view.State, len(as.View.Members))
 	outages := map[string]bool{}
-	for _, m := range l.View.Members {
+	for _, m := range as.View.Members {
 		hosts.Add(m.Name)
 		states[m.Name] = m.State
 		if m.Outage != nil {
@@ -90,40 +90,40 @@ func (l *Assessment) match(nodes []Node, machines map[string]bool) {
 			member = hosts.Find(n.Name)
 		}
 		if member == "" && !n.isCloud() {
-			l.Strangers = append(l.Strangers, n.Name)
+			as.Unmatched = append(as.Unmatched, n.Name)
 		}
-		machine := member == "" && machines[n.Name] && n.abandoned()
-		if member != "" || n.downedByRollcall() || machine {
-			l.Nodes = append(l.Nodes, Judged{Node: n, Member: member, MemberState: states[member], AbandonedVM: machine, outage: outages[member]})
+		abandonedVM := member == "" && vms[n.Name] && n.abandoned()
+		if member != "" || n.downedByRollcall() || abandonedVM {
+			as.Nodes = append(as.Nodes, JudgedNode{Node: n, Member: member, MemberState: states[member], AbandonedVM: abandonedVM, outage: outages[member]})
 		}
 	}
 }
 
 // judge decides what to do with a node. A node is set DOWN only if its slurmd is silent, and it either has been removed
 // for the grace period or has rebooted. A node that left gracefully or is expected to be down is left to the operator.
-func (j *Judged) judge(k *facts) Verdict {
-	ifAnswers, ifSilent := Spared, SetDown
+func (j *JudgedNode) judge(known *facts) Verdict {
+	ifAnswers, ifSilent := SlurmdAnswers, SetDown
 	switch {
 	case j.AbandonedVM:
 		return Resume
-	case isUp(j.MemberState) && (j.downedByRollcall() || j.downedBySlurm() && k.removed.explain(j)):
-		ifAnswers, ifSilent = Resume, Awaited
+	case isUp(j.MemberState) && (j.downedByRollcall() || j.downedBySlurm() && known.removed.explainsDown(j)):
+		ifAnswers, ifSilent = Resume, AwaitingSlurmd
 	case isUp(j.MemberState) && j.downedBySlurm():
-		return Others
+		return OutOfUse
 	case j.downedByRollcall():
 		return Down
 	case j.outage && (j.MemberState == view.Planned || j.MemberState.Removed() || j.reboot != 0):
-		return Announced
+		return InOutage
 	case isUp(j.MemberState) && j.reboot != 0 && j.crashAffectsJobs():
 		ifAnswers = Fine // Its slurmd reports the reboot to Slurm.
 	case !j.MemberState.Removed():
 		return Fine
 	case !j.crashAffectsJobs():
-		return Others
+		return OutOfUse
 	case !j.GraceEnds.IsZero():
 		return InGrace
 	}
-	switch a, asked := k.answers[j.Name]; {
+	switch a, asked := known.answers[j.Name]; {
 	case !asked || a.err != nil:
 		return Unprobed
 	case a.answers:
@@ -178,13 +178,13 @@ func (r removals) of(name string) *publish.EventDocument {
 	return nil
 }
 
-func (r removals) have(nodes []string) bool {
+func (r removals) includeAll(nodes []string) bool {
 	return !slices.ContainsFunc(nodes, func(name string) bool { return r.of(name) == nil })
 }
 
-// explain reports whether Slurm set a node DOWN because of a crash that Rollcall saw and from which the node has
+// explainsDown reports whether Slurm set a node DOWN because of a crash that Rollcall saw and from which the node has
 // returned. A graceful departure is not a crash.
-func (r removals) explain(j *Judged) bool {
+func (r removals) explainsDown(j *JudgedNode) bool {
 	out := r[j.Member]
 	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
 		return false
@@ -202,7 +202,7 @@ func awaitRemovals(ctx context.Context, client *publish.Client, nodes []string) 
 		if err != nil {
 			break
 		}
-		if r.add(e); r.have(nodes) {
+		if r.add(e); r.includeAll(nodes) {
 			break
 		}
 	}
@@ -230,7 +230,7 @@ func fetchRemovals(ctx context.Context, client *publish.Client) removals {
 
 // reasonFor returns the reason for setting a node DOWN. All nodes that one epoch removed get the same reason. If the
 // daemon has no record of the removal, the reason names the current view.
-func (r removals) reasonFor(j *Judged, d *publish.Document) reason {
+func (r removals) reasonFor(j *JudgedNode, d *publish.Document) reason {
 	if j.reboot != 0 {
 		return reason{cause: "rebooted", epoch: j.reboot, at: d.At}
 	}

@@ -26,24 +26,24 @@ const rollcallReason = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-
 
 // TestJudge checks which nodes are set DOWN, resumed or left alone.
 func TestJudge(t *testing.T) {
-	yes, no, unheard := &answer{answers: true}, &answer{}, &answer{err: errors.New("too many open files")}
+	yes, no, unheard := &probeResult{answers: true}, &probeResult{}, &probeResult{err: errors.New("too many open files")}
 	for _, c := range []struct {
 		is            view.State
 		state, reason string
-		slurmd        *answer // slurmd is nil if it was not probed.
+		slurmd        *probeResult // slurmd is nil if it was not probed.
 		want          Verdict
 	}{
 		{view.Gone, "IDLE", "", nil, Unprobed},
 		{view.Gone, "IDLE", "", unheard, Unprobed},
 		{view.Gone, "IDLE", "", no, SetDown},
-		{view.Gone, "ALLOCATED", "", yes, Spared},
-		{view.Gone, "DOWN", "Not responding", no, Others},
+		{view.Gone, "ALLOCATED", "", yes, SlurmdAnswers},
+		{view.Gone, "DOWN", "Not responding", no, OutOfUse},
 		{view.Gone, "DOWN", rollcallReason, no, Down},
 		{view.Gone, "DOWN", rollcallReason, yes, Down},
 		{view.Alive, "DOWN", rollcallReason, nil, Unprobed},
 		{view.Alive, "DOWN", rollcallReason, yes, Resume},
 		{view.Stale, "DOWN", rollcallReason, yes, Resume},
-		{view.Alive, "DOWN", rollcallReason, no, Awaited},
+		{view.Alive, "DOWN", rollcallReason, no, AwaitingSlurmd},
 		{view.Alive, "DOWN", "bad DIMM", yes, Fine},
 		{view.Alive, "IDLE", "", no, Fine},
 		{view.Suspect, "DOWN", rollcallReason, yes, Down},
@@ -51,7 +51,7 @@ func TestJudge(t *testing.T) {
 
 		// A node in quarantine or on probation is treated like any other removed node.
 		{view.Quarantined, "ALLOCATED", "", no, SetDown},
-		{view.Quarantined, "ALLOCATED", "", yes, Spared},
+		{view.Quarantined, "ALLOCATED", "", yes, SlurmdAnswers},
 		{view.Quarantined, "DOWN", rollcallReason, yes, Down},
 		{view.Probation, "ALLOCATED", "", no, SetDown},
 
@@ -62,45 +62,45 @@ func TestJudge(t *testing.T) {
 
 		// A draining node is set DOWN only if it still has jobs.
 		{view.Gone, "ALLOCATED+DRAIN", "bad DIMM", no, SetDown},
-		{view.Gone, "ALLOCATED+DRAIN", "bad DIMM", yes, Spared},
+		{view.Gone, "ALLOCATED+DRAIN", "bad DIMM", yes, SlurmdAnswers},
 		{view.Gone, "IDLE+COMPLETING+DRAIN", "bad DIMM", no, SetDown},
 		{view.Gone, "MIXED+REBOOT_REQUESTED", "new kernel", no, SetDown},
-		{view.Gone, "IDLE+DRAIN", "bad DIMM", no, Others},
-		{view.Gone, "DOWN+DRAIN", "bad DIMM", no, Others},
+		{view.Gone, "IDLE+DRAIN", "bad DIMM", no, OutOfUse},
+		{view.Gone, "DOWN+DRAIN", "bad DIMM", no, OutOfUse},
 		{view.Alive, "DOWN+DRAIN", "bad DIMM", yes, Fine},
 
 		// A maintenance reservation says nothing about the node's health.
 		{view.Gone, "ALLOCATED+MAINTENANCE+RESERVED", "", no, SetDown},
-		{view.Gone, "IDLE+MAINTENANCE+RESERVED", "", no, Others},
+		{view.Gone, "IDLE+MAINTENANCE+RESERVED", "", no, OutOfUse},
 		{view.Gone, "DOWN+MAINTENANCE+RESERVED", rollcallReason, no, Down},
 		{view.Alive, "DOWN+MAINTENANCE+RESERVED", rollcallReason, yes, Resume},
 
 		// Slurm is waiting for the node to boot.
-		{view.Gone, "ALLOCATED+CLOUD+POWERING_UP", "", no, Others},
-		{view.Gone, "ALLOCATED+REBOOT_ISSUED", "", no, Others},
+		{view.Gone, "ALLOCATED+CLOUD+POWERING_UP", "", no, OutOfUse},
+		{view.Gone, "ALLOCATED+REBOOT_ISSUED", "", no, OutOfUse},
 
 		// An administrator who edits the reason takes over the node.
 		{view.Alive, "DOWN", rollcallReason + "; bad PSU, keep out", yes, Fine},
 		{view.Alive, "DOWN", rollcallReason + "\nbad PSU, keep out", yes, Fine},
 		{view.Alive, "DOWN", "bad PSU, keep out; " + rollcallReason, yes, Fine},
-		{view.Gone, "DOWN", rollcallReason + "; bad PSU, keep out", no, Others},
+		{view.Gone, "DOWN", rollcallReason + "; bad PSU, keep out", no, OutOfUse},
 		{view.Alive, "DOWN", rollcallReason + " : reboot issued", yes, Fine},
 		{view.Alive, "DOWN", rollcallReason + confirmedSuffix, yes, Resume},
 		{view.Alive, "DOWN", "rollcall: gone by epoch 4, 2026-12-21T07:20:13", yes, Resume},
 	} {
-		k := facts{answers: map[string]answer{}}
+		k := facts{answers: map[string]probeResult{}}
 		if c.slurmd != nil {
 			k.answers["n1"] = *c.slurmd
 		}
-		j := Judged{Node: Node{Name: "n1", State: c.state, Reason: c.reason}, MemberState: c.is}
+		j := JudgedNode{Node: Node{Name: "n1", State: c.state, Reason: c.reason}, MemberState: c.is}
 		if got := j.judge(&k); got != c.want {
 			t.Errorf("%v, %s %q, slurmd %+v: %v, want %v", c.is, c.state, c.reason, c.slurmd, got, c.want)
 		}
 	}
 	// Only a removal can cause a node to be set DOWN.
 	for is := range view.States {
-		j := Judged{Node: Node{Name: "n1", State: "IDLE"}, MemberState: is}
-		if got := j.judge(&facts{answers: map[string]answer{"n1": {}}}); !is.Removed() && got != Fine {
+		j := JudgedNode{Node: Node{Name: "n1", State: "IDLE"}, MemberState: is}
+		if got := j.judge(&facts{answers: map[string]probeResult{"n1": {}}}); !is.Removed() && got != Fine {
 			t.Errorf("%v and silent: %v", is, got)
 		}
 	}
@@ -120,15 +120,15 @@ func TestNodeDownedBySlurmIsResumedAfterCrash(t *testing.T) {
 		{reason: rebooted, set: back.Add(time.Minute), want: Resume},
 		{reason: rebooted, set: crash.Truncate(time.Second), want: Resume},
 		// An administrator has left it DOWN since then.
-		{reason: rebooted, set: crash.Add(-time.Hour), want: Others},
-		{reason: rebooted, set: back.Add(time.Minute), left: true, want: Others},
+		{reason: rebooted, set: crash.Add(-time.Hour), want: OutOfUse},
+		{reason: rebooted, set: back.Add(time.Minute), left: true, want: OutOfUse},
 		{reason: silent, set: crash.Add(5 * time.Minute), want: Resume},
-		{reason: silent, set: back.Add(time.Minute), want: Others}, // Only its slurmd is dead.
+		{reason: silent, set: back.Add(time.Minute), want: OutOfUse}, // Only its slurmd is dead.
 		{reason: "bad DIMM", set: back, want: Fine},
 	} {
-		j := Judged{Node: Node{Name: "c1", State: "DOWN", Reason: c.reason, Set: c.set}, Member: "n1", MemberState: view.Alive}
-		k := facts{answers: map[string]answer{"c1": {answers: true}}}
-		if got, want := j.judge(&k), min(c.want, Others); c.want != Fine && got != Others {
+		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: c.reason, Set: c.set}, Member: "n1", MemberState: view.Alive}
+		k := facts{answers: map[string]probeResult{"c1": {answers: true}}}
+		if got, want := j.judge(&k), min(c.want, OutOfUse); c.want != Fine && got != OutOfUse {
 			t.Errorf("%+v, without a record: %v, want %v", c, got, want)
 		}
 		k.removed = removals{}
@@ -152,7 +152,7 @@ func TestResumeReplacesSlurmsReason(t *testing.T) {
 	removed.add(&publish.EventDocument{Top: true, Kind: "installed", At: crash.Add(time.Minute), To: 5, Joined: []string{"n1"}})
 	assessment := decide([]Node{{Name: "n1", State: "DOWN", Reason: rebooted, Set: crash.Add(time.Minute)}, {Name: "n2", State: "DOWN", Reason: rollcallReason}},
 		document(true, map[string]view.State{"n1": view.Alive, "n2": view.Alive}),
-		facts{answers: map[string]answer{"n1": {answers: true}, "n2": {answers: true}}, removed: removed}, Limits{})
+		facts{answers: map[string]probeResult{"n1": {answers: true}, "n2": {answers: true}}, removed: removed}, Limits{})
 	got := map[string]string{}
 	for _, u := range assessment.updates(false) {
 		got[strings.Join(u.nodes, " ")] = u.state + " " + u.reason
@@ -169,7 +169,7 @@ func TestDrainingNodeKeepsReason(t *testing.T) {
 	assessment := decide([]Node{
 		{Name: "n1", State: "ALLOCATED+DRAIN", Reason: "bad DIMM\nin \"slot 3\""}, {Name: "n2", State: "ALLOCATED", Reason: "bad DIMM"},
 		{Name: "n3", State: "ALLOCATED+MAINTENANCE", Reason: "bad DIMM"},
-	}, d, facts{answers: map[string]answer{"n1": {}, "n2": {}, "n3": {}}}, Limits{Most: Share{nodes: 3}})
+	}, d, facts{answers: map[string]probeResult{"n1": {}, "n2": {}, "n3": {}}}, Limits{Max: Share{nodes: 3}})
 	var got []string
 	for _, u := range assessment.updates(true) {
 		for _, call := range u.calls() {
@@ -207,8 +207,8 @@ func TestMatch(t *testing.T) {
 	if want := "a:cn1.example cn2:CN2 cn3:cn1.example old: "; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if !slices.Equal(assessment.Strangers, []string{"login", "old"}) {
-		t.Errorf("strangers: %q", assessment.Strangers)
+	if !slices.Equal(assessment.Unmatched, []string{"login", "old"}) {
+		t.Errorf("strangers: %q", assessment.Unmatched)
 	}
 }
 
@@ -223,12 +223,12 @@ func TestRateLimit(t *testing.T) {
 		{gone: 4}, {gone: 5, held: true}, {gone: 1, recent: 3}, {gone: 1, recent: 4, held: true}, {gone: 4, old: 9, confirmed: 9}, {recent: 9},
 	} {
 		var nodes []Node
-		states, asked := map[string]view.State{}, map[string]answer{}
+		states, asked := map[string]view.State{}, map[string]probeResult{}
 		add := func(count int, n Node, is view.State) {
 			for range count {
 				n.Name = fmt.Sprint("n", len(nodes))
 				n.Host = n.Name
-				states[n.Name], asked[n.Name] = is, answer{}
+				states[n.Name], asked[n.Name] = is, probeResult{}
 				nodes = append(nodes, n)
 			}
 		}
@@ -237,11 +237,11 @@ func TestRateLimit(t *testing.T) {
 		add(c.old, Node{State: "DOWN", Reason: rollcallReason, Set: now.Add(-time.Hour)}, view.Gone)
 		add(c.confirmed, Node{State: "DOWN", Reason: rollcallReason + confirmedSuffix, Set: now}, view.Gone)
 		add(40-len(nodes), Node{State: "IDLE"}, view.Alive)
-		limits := Limits{Most: Share{percent: 10}, Within: 5 * time.Minute}
+		limits := Limits{Max: Share{percent: 10}, Window: 5 * time.Minute}
 		recent := ledger{}
-		recent.update(nodes, limits.Within, now)
+		recent.update(nodes, limits.Window, now)
 		assessment := decide(nodes, document(true, states), facts{answers: asked, recent: recent}, limits)
-		held, down := len(assessment.Of(Held)), len(assessment.Of(SetDown))
+		held, down := len(assessment.WithVerdict(Held)), len(assessment.WithVerdict(SetDown))
 		if held+down != c.gone || (held > 0) != c.held || assessment.RateLimit.Recent != c.recent || assessment.RateLimit.Held != held {
 			t.Errorf("%+v: %d held, %d to be set DOWN, %v", c, held, down, assessment.RateLimit)
 		}
@@ -253,7 +253,7 @@ func TestRateLimit(t *testing.T) {
 
 func TestReadLimits(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "slurm.toml")
-	if l, err := ReadLimits(path); err != nil || l.Most.of(101) != 11 || l.Most.of(1) != 1 || l.Within != 5*time.Minute {
+	if l, err := ReadLimits(path); err != nil || l.Max.of(101) != 11 || l.Max.of(1) != 1 || l.Window != 5*time.Minute {
 		t.Errorf("without a file: %+v, %v", l, err)
 	}
 	for text, want := range map[string]int{
@@ -267,7 +267,7 @@ func TestReadLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		l, err := ReadLimits(path)
-		if (err != nil) != (want < 0) || err == nil && l.Most.of(100) != want {
+		if (err != nil) != (want < 0) || err == nil && l.Max.of(100) != want {
 			t.Errorf("%.40q: %+v, %v", text, l, err)
 		}
 		if err != nil && !strings.HasPrefix(err.Error(), "read limits: "+path) {

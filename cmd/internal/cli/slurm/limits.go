@@ -22,9 +22,9 @@ const limitsMax = 64 << 10 // limitsMax is the maximum size of the file in bytes
 
 // Limits holds the settings of slurm.toml.
 type Limits struct {
-	// Most is the number of nodes that may be set DOWN within the window.
-	Most        Share          `toml:"most"`
-	Within      time.Duration  `toml:"within"`       // Within is the length of the rate limit's window.
+	// Max is the number of nodes that may be set DOWN within the window.
+	Max         Share          `toml:"most"`
+	Window      time.Duration  `toml:"within"`       // Window is the length of the rate limit's window.
 	GracePeriod *time.Duration `toml:"grace_period"` // GracePeriod is nil to use the cluster's grace period.
 	// StateDir is the directory that records which nodes were set DOWN.
 	StateDir string `toml:"state_dir"`
@@ -53,7 +53,7 @@ func (s *Share) UnmarshalText(b []byte) error {
 }
 
 func defaultLimits() Limits {
-	return Limits{Most: Share{percent: 10}, Within: 5 * time.Minute, StateDir: "/var/lib/rollcall-slurm"}
+	return Limits{Max: Share{percent: 10}, Window: 5 * time.Minute, StateDir: "/var/lib/rollcall-slurm"}
 }
 
 // ReadLimits reads slurm.toml. If the file does not exist, it returns the defaults.
@@ -80,8 +80,8 @@ func (l *Limits) parse(text []byte) error {
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
 		return fmt.Errorf("unknown key %.80q; the keys are most, within, grace_period and state_dir", unknown[0].String())
 	}
-	if l.Within <= 0 || l.Within > 24*time.Hour {
-		return fmt.Errorf("within = %v: give a duration of up to a day, such as \"5m\"", l.Within)
+	if l.Window <= 0 || l.Window > 24*time.Hour {
+		return fmt.Errorf("within = %v: give a duration of up to a day, such as \"5m\"", l.Window)
 	}
 	if g := l.GracePeriod; g != nil && (*g < 0 || *g > view.MaxGracePeriod || *g != 0 && meta.Type("grace_period") != "String") {
 		return fmt.Errorf("grace_period: give a duration from 0 to %v with its unit, such as \"30s\"", view.MaxGracePeriod)

@@ -20,20 +20,20 @@ type RateLimit struct {
 	Recent int `json:"recent"`
 	// Held counts the nodes that wait for the window to pass or for confirmation.
 	Held   int           `json:"held"`
-	Most   int           `json:"most"` // Most is the number of nodes that may be set DOWN within the window.
-	Within time.Duration `json:"-"`    // Within is the length of the window.
+	Max    int           `json:"most"` // Max is the number of nodes that may be set DOWN within the window.
+	Window time.Duration `json:"-"`    // Window is the length of the window.
 }
 
 // String describes the state for operators.
-func (b RateLimit) String() string {
-	return fmt.Sprintf("%d set DOWN within %v, %d held, at most %d", b.Recent, b.Within, b.Held, b.Most)
+func (r RateLimit) String() string {
+	return fmt.Sprintf("%d set DOWN within %v, %d held, at most %d", r.Recent, r.Window, r.Held, r.Max)
 }
 
-// hold applies the rate limit. If the nodes that are due would exceed it, all of them are held. A node counts once,
-// however often it fails within the window.
-func hold(all []Judged, recent ledger, limits Limits) RateLimit {
-	b := RateLimit{Recent: len(recent), Most: limits.Most.of(len(all)), Within: limits.Within}
-	var due []*Judged
+// applyRateLimit changes every SetDown verdict to Held if together they would exceed the rate limit. A node counts
+// once, however often it fails within the window.
+func applyRateLimit(all []JudgedNode, recent ledger, limits Limits) RateLimit {
+	state := RateLimit{Recent: len(recent), Max: limits.Max.of(len(all)), Window: limits.Window}
+	var due []*JudgedNode
 	total := len(recent)
 	for i := range all {
 		if j := &all[i]; j.Verdict == SetDown {
@@ -43,13 +43,13 @@ func hold(all []Judged, recent ledger, limits Limits) RateLimit {
 			}
 		}
 	}
-	if total > b.Most {
+	if total > state.Max {
 		for _, j := range due {
 			j.Verdict = Held
 		}
-		b.Held = len(due)
+		state.Held = len(due)
 	}
-	return b
+	return state
 }
 
 // ledger records when Rollcall last set each node DOWN without confirmation, by the node's name in Slurm. Slurm's own

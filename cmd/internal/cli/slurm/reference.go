@@ -14,12 +14,12 @@ func Reference() config.Table {
 		Prefix: "slurm.toml: ",
 		Intro:  "`rollcall slurm` reads `" + LimitsPath + "`, or the file given with `--config`, when it starts. The file and all its keys are optional.",
 		Keys: []config.KeyDoc{{
-			Name: "most", Type: "integer or percentage", Default: fmt.Sprintf("`%d%%`", defaults.Most.percent),
+			Name: "most", Type: "integer or percentage", Default: fmt.Sprintf("`%d%%`", defaults.Max.percent),
 			Text: `The number of nodes that may be set DOWN within the window without confirmation. A percentage refers to the
 				nodes that both Slurm and Rollcall know, and is rounded up. A low limit protects jobs if a switch fails, but you
 				must run rollcall slurm confirm after a large real failure.`,
 		}, {
-			Name: "within", Type: "duration", Default: "`" + defaults.Within.String() + "`", Limits: "more than 0s, at most 24h",
+			Name: "within", Type: "duration", Default: "`" + defaults.Window.String() + "`", Limits: "more than 0s, at most 24h",
 			Text: `The window of the rate limit. A longer window also catches a fault that moves from switch to switch, but
 				unrelated crashes then reach the limit sooner.`,
 		}, {

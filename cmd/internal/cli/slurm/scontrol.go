@@ -59,14 +59,14 @@ func (c *conf) fetch(ctx context.Context) (nodes []Node, err error) {
 	return nodes, nil
 }
 
-var setting = regexp.MustCompile(`(?m)^(SlurmdPort|ReturnToService)\s*=\s*(\S+)`)
+var confSetting = regexp.MustCompile(`(?m)^(SlurmdPort|ReturnToService)\s*=\s*(\S+)`)
 
 func (c *conf) read(out io.Reader) error {
 	text, err := io.ReadAll(io.LimitReader(out, 1<<20))
 	if err != nil {
 		return fmt.Errorf("read Slurm's configuration: %w", err)
 	}
-	for _, m := range setting.FindAllStringSubmatch(string(text), -1) {
+	for _, m := range confSetting.FindAllStringSubmatch(string(text), -1) {
 		if m[1] == "SlurmdPort" {
 			c.SlurmdPort = m[2]
 		} else {
@@ -277,10 +277,10 @@ func (n *Node) downedByRollcall() bool {
 // Label returns the state in lower case, as sinfo shows it.
 func (n *Node) Label() string { return strings.ToLower(cmp.Or(n.State, "?")) }
 
-// machinesOf returns the names of the VMs, which may be Slurm nodes. If a VM or its host dies, Slurm sets the VM DOWN,
-// later powers it off, and never resumes it, although it could be started for the next job. The daemon returns an error
-// if the cluster has no VMs, and the result is then nil.
-func machinesOf(ctx context.Context, client *publish.Client) map[string]bool {
+// fetchVMNames returns the names of the VMs, which may be Slurm nodes. If a VM or its host dies, Slurm sets the VM
+// DOWN, later powers it off, and never resumes it, although it could be started for the next job. The daemon returns an
+// error if the cluster has no VMs, and the result is then nil.
+func fetchVMNames(ctx context.Context, client *publish.Client) map[string]bool {
 	d, err := client.Virtual(ctx)
 	if err != nil {
 		return nil
@@ -312,15 +312,15 @@ const (
 	concurrentProbes = 1024
 )
 
-// answer is the result of a probe. err is a local failure, which says nothing about the node.
-type answer struct {
+// probeResult is the result of a probe. err is a local failure, which says nothing about the node.
+type probeResult struct {
 	answers bool
 	err     error
 }
 
 // probeAll probes the slurmds of nodes concurrently, and returns the results by Slurm node name.
-func probeAll(ctx context.Context, nodes []*Judged) map[string]answer {
-	list := make([]answer, len(nodes))
+func probeAll(ctx context.Context, nodes []*JudgedNode) map[string]probeResult {
+	list := make([]probeResult, len(nodes))
 	var asked errgroup.Group
 	asked.SetLimit(concurrentProbes)
 	for i, n := range nodes {
@@ -330,7 +330,7 @@ func probeAll(ctx context.Context, nodes []*Judged) map[string]answer {
 		})
 	}
 	_ = asked.Wait()
-	all := make(map[string]answer, len(nodes))
+	all := make(map[string]probeResult, len(nodes))
 	for i, n := range nodes {
 		all[n.Name] = list[i]
 	}

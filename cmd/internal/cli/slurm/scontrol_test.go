@@ -128,7 +128,7 @@ func TestAbandonedVMIsResumed(t *testing.T) {
 		{"aws1", "DOWN+CLOUD+POWERED_DOWN", rebooted, false}, // This is not one of Rollcall's VMs.
 	} {
 		nodes := []Node{{Name: c.name, Host: c.name, State: c.state, Reason: c.reason}}
-		assessment := decide(nodes, document(true, map[string]view.State{"cn1": view.Alive}), facts{machines: map[string]bool{"mpi1": true}}, Limits{})
+		assessment := decide(nodes, document(true, map[string]view.State{"cn1": view.Alive}), facts{vms: map[string]bool{"mpi1": true}}, Limits{})
 		list := assessment.updates(false)
 		if got := len(list) == 1 && list[0].state == "RESUME" && list[0].reason == ""; got != c.resumed {
 			t.Errorf("%+v: %+v", c, list)
@@ -161,7 +161,7 @@ func TestProbeAll(t *testing.T) {
 	}()
 	port := func(a net.Addr) string { return strconv.Itoa(a.(*net.TCPAddr).Port) }
 	began := time.Now()
-	got := probeAll(t.Context(), []*Judged{
+	got := probeAll(t.Context(), []*JudgedNode{
 		{Node: Node{Name: "serving", Address: "127.0.0.1", Port: port(serving.Addr())}}, {Node: Node{Name: "hanging", Address: "127.0.0.1", Port: port(hanging.Addr())}},
 		{Node: Node{Name: "ended", Address: "127.0.0.1", Port: port(ended.LocalAddr())}}, {Node: Node{Name: "nowhere"}},
 	})

@@ -1,8 +1,9 @@
 // Package slurm sets nodes DOWN in Slurm once Rollcall has lost them, and resumes them when they are back. It decides
-// from the current view and from what slurmctld reports, so any of the three programs can be restarted. It recognizes
-// the nodes that it set DOWN by the reason that it gave. The only state that it stores is that of the rate limit.
+// from the current view and from what slurmctld reports, so this service, rollcalld and slurmctld can each be
+// restarted. It recognizes the nodes that it set DOWN by the reason that it gave. The only state that it stores is that
+// of the rate limit.
 //
-// Start with Judged.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
+// Start with JudgedNode.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
 // scontrol.go talks to Slurm, and reason.go defines the reason text.
 package slurm
 
@@ -80,13 +81,13 @@ func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *
 	if last != nil {
 		wait = last.untilGraceEnds(wait)
 	}
-	enough := time.NewTimer(wait)
-	defer enough.Stop()
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-enough.C:
+		case <-timer.C:
 			return false
 		case d := <-views:
 			rebooted := s.histories.observe(d)
@@ -145,23 +146,23 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.code()] != "" {
 		s.Log("no nodes are held anymore")
 	}
-	for _, v := range []Verdict{Held, InGrace, Announced, Awaited, Unprobed, Spared, Others} {
-		nodes := assessment.Of(v)
+	for _, v := range []Verdict{Held, InGrace, InOutage, AwaitingSlurmd, Unprobed, SlurmdAnswers, OutOfUse} {
+		nodes := assessment.WithVerdict(v)
 		if len(nodes) == 0 {
 			s.logOnce(v.code(), "")
 			continue
 		}
-		what := v.String()
+		description := v.String()
 		switch v {
 		case Held:
-			what += fmt.Sprintf(" (%v). If they have failed, run rollcall slurm confirm", assessment.RateLimit)
+			description += fmt.Sprintf(" (%v). If they have failed, run rollcall slurm confirm", assessment.RateLimit)
 		case Unprobed:
-			what += fmt.Sprintf(": %v", nodes[0].ProbeErr)
+			description += fmt.Sprintf(": %v", nodes[0].ProbeErr)
 		}
-		s.logOnce(v.code(), "%.300s: %s", hostlist.Fold(namesOf(nodes)), what)
+		s.logOnce(v.code(), "%.300s: %s", hostlist.Fold(namesOf(nodes)), description)
 	}
-	if len(assessment.Strangers) > 0 {
-		s.logOnce("strangers", "%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(assessment.Strangers))
+	if len(assessment.Unmatched) > 0 {
+		s.logOnce("strangers", "%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(assessment.Unmatched))
 	}
 	if s.conf.ReturnToService == "2" {
 		s.logOnce("returns", "slurm.conf sets ReturnToService=2, so Slurm resumes nodes regardless of Rollcall; set it to 0 or 1")
@@ -209,13 +210,13 @@ func (s *Sync) apply(ctx context.Context, updates []*update) error {
 	return errors.Join(failed...)
 }
 
-var bare = regexp.MustCompile(`^[A-Za-z0-9_=,.:-]+$`)
+var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_=,.:-]+$`)
 
 // print writes a call with shell quoting.
 func (s *Sync) print(call []string) {
 	words := []string{"scontrol"}
 	for _, word := range call {
-		if !bare.MatchString(word) {
+		if !shellSafe.MatchString(word) {
 			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 		}
 		words = append(words, word)
@@ -235,7 +236,7 @@ func (s *Sync) Confirm(ctx context.Context) ([]string, error) {
 	if !assessment.View.Valid {
 		return nil, errNotValid
 	}
-	held := assessment.Of(Held)
+	held := assessment.WithVerdict(Held)
 	if len(held) == 0 {
 		return nil, nil
 	}

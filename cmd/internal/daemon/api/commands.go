@@ -44,7 +44,7 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 		}
 		return control.HostInput{Order: control.OrderShutdown}, nil
 	case publish.Readmit:
-		switch own := s.Config.Own(); {
+		switch own := s.Config.OwnGroup(); {
 		case !slices.Contains(own.Nodes, o.Node):
 			return control.HostInput{}, fmt.Errorf("%.80q is not in this node's group; run the command on a node of its group", o.Node)
 		case s.Register().State != control.RegisterMember:

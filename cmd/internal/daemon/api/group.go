@@ -22,7 +22,7 @@ func (s *Source) Group(ctx context.Context, which string) (publish.GroupDocument
 	if err != nil {
 		return publish.GroupDocument{}, err
 	}
-	if g.ID == s.Config.Own().ID {
+	if g.ID == s.Config.OwnGroup().ID {
 		return s.ownGroup(), nil
 	}
 	d, err := s.otherGroup(g)
@@ -34,7 +34,7 @@ func (s *Source) Group(ctx context.Context, which string) (publish.GroupDocument
 
 func (s *Source) find(which string) (*config.Group, error) {
 	if which == "" {
-		return s.Config.Own(), nil
+		return s.Config.OwnGroup(), nil
 	}
 	for i := range s.Config.Groups {
 		if g := &s.Config.Groups[i]; publish.GroupLabel(g.Name, g.ID) == which || strconv.Itoa(int(g.ID)) == which {
@@ -48,7 +48,7 @@ func (s *Source) find(which string) (*config.Group, error) {
 func (s *Source) ownGroup() publish.GroupDocument {
 	r := s.Register()
 	d := publish.GroupDocument{
-		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level, Group: s.Config.Own().ID, Name: s.Config.Own().Name, Role: "absent",
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level, Group: s.Config.OwnGroup().ID, Name: s.Config.OwnGroup().Name, Role: "absent",
 		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
 		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
@@ -184,7 +184,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	}
 	if m.Incarnation != "" {
 		d.Role = "member"
-		if name == v.Leader || m.Group == s.Config.Own().ID && name == s.GroupStatus().Leader {
+		if name == v.Leader || m.Group == s.Config.OwnGroup().ID && name == s.GroupStatus().Leader {
 			d.Role = "leader"
 		}
 	}
@@ -194,7 +194,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 			d.GroupEntry = e
 		}
 	}
-	if seat := s.RosterEntry(name); seat != nil && d.Group == s.Config.Own().ID {
+	if seat := s.RosterEntry(name); seat != nil && d.Group == s.Config.OwnGroup().ID {
 		d.RPC, d.Addresses, d.Wire = seat.RPC, addresses(seat), s.Host().Wire(seat.Slot)
 	}
 	if name == s.Config.Node {

@@ -45,12 +45,12 @@ func (m metrics) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (m metrics) Collect(to chan<- prometheus.Metric) {
 	out := sink(to)
-	own := m.Config.Own()
+	own := m.Config.OwnGroup()
 	h := m.Daemon.Health()
 	about := &h.Plane
 	out.emit(buildInfo, 1, version.String())
 	out.emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
-	out.emit(isMachine, boolValue(m.Config.OfMachines()))
+	out.emit(isMachine, boolValue(m.Config.IsVirtualCluster()))
 	out.emit(warnings, float64(len(h.Warnings)))
 	for _, r := range m.rails(about.Rails) {
 		out.emit(railInfo, 1, r.Interface, r.Attach)
@@ -128,7 +128,7 @@ func (m metrics) leadsGroup() bool {
 // reportedGroups returns the groups whose nodes this node reports. A leader reports its own group. The root also
 // reports the groups without a leader, such as a rack without power.
 func (m metrics) reportedGroups() (groups []*config.Group) {
-	own, leads := m.Config.Own(), m.leadsGroup()
+	own, leads := m.Config.OwnGroup(), m.leadsGroup()
 	root, leaders := m.rootLeaders()
 	for i := range m.Config.Groups {
 		g := &m.Config.Groups[i]

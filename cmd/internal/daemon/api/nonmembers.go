@@ -19,7 +19,7 @@ func (s *Source) nonMembers(host *snapshot.Host, flat *view.View, gone []snapsho
 		o.leftAt[gone[i].Name] = snapshot.MomentOf(gone[i].At)
 	}
 	if host != nil {
-		o.addOwnGroup(s.Config.Own().ID, flat != nil)
+		o.addOwnGroup(s.Config.OwnGroup().ID, flat != nil)
 	}
 	if len(gone) > 0 {
 		r := s.Register()

@@ -33,7 +33,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		Profile: s.Config.Profile, IntervalUS: s.Config.Interval.Microseconds(), Rounds: s.Config.Rounds,
 		PID: os.Getpid(), Realtime: h.Realtime, Locked: h.Locked, Started: h.Started,
 		Version: version.String(), Socket: s.Config.Socket, Config: s.Config.File, Roster: publish.Hex(0), Places: []publish.Place{},
-		Virtual: s.Config.OfMachines(),
+		Virtual: s.Config.IsVirtualCluster(),
 	}
 	d.Plane, d.Attach, d.Transport = about.Plane, about.Attach, about.Transport
 	if len(about.Rails) > 0 {

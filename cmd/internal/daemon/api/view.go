@@ -36,7 +36,7 @@ func (s *Source) membersOf(g *config.Group) []publish.Member {
 func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Document {
 	host := s.Host()
 	valid, left := s.Lease(in.Cluster)
-	own := s.Config.Own().ID
+	own := s.Config.OwnGroup().ID
 	state := func(m view.Identity) view.State {
 		switch {
 		case m.Name == s.Config.Node:

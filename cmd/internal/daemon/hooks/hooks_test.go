@@ -169,10 +169,10 @@ func TestFailuresAreLogged(t *testing.T) {
 
 // Hooks inherit neither the daemon's priority nor its open files.
 func TestProgramsDoNotInheritPrivileges(t *testing.T) {
-	if err := schedule.RoundRobin(1).Process(); err != nil {
+	if err := schedule.RoundRobin(1).ApplyToProcess(); err != nil {
 		t.Skip("the test needs real-time priority: ", err)
 	}
-	defer schedule.Nice(0).Process()
+	defer schedule.Nice(0).ApplyToProcess()
 	s := newFixture(t, `awk '{print $40, $41}' /proc/self/stat; cat /proc/self/oom_score_adj; ls /proc/self/fd | tr "\n" " "; pwd`)
 	s.View(epoch(1, "cn001"))
 	if got := s.runUntil(1)[0].Output; got != "0 0\n0\n0 1 2 3 /" { // ls opens descriptor 3 itself.

@@ -131,7 +131,7 @@ func BecomeRunner() {
 
 // serve executes jobs until its input ends.
 func serve(jobs io.Reader, reports io.Writer) error {
-	if err := schedule.Nice(0).Process(); err != nil {
+	if err := schedule.Nice(0).ApplyToProcess(); err != nil {
 		return err
 	}
 	// Hooks must not inherit the descriptors with which the daemon was started.

@@ -221,7 +221,7 @@ func (s *Survey) Structure(ctx context.Context) publish.Structure {
 		structure.Leaders = map[uint16]string{}
 	}
 	if leader := host.Status.Group.Leader; leader != "" {
-		structure.Leaders[s.Config.Own().ID] = leader
+		structure.Leaders[s.Config.OwnGroup().ID] = leader
 	}
 	return structure
 }

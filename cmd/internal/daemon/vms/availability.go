@@ -48,7 +48,7 @@ func (dir vmdDir) VMDRunning() bool {
 
 // VMRunning implements LocalState. It checks for the VM's tap device, which exists as long as the VM's process does.
 func (vmdDir) VMRunning(id uint64) bool {
-	_, err := net.InterfaceByName(config.MachineDevice(id))
+	_, err := net.InterfaceByName(config.VMDevice(id))
 	return err == nil
 }
 

@@ -29,7 +29,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	d.Valid, _ = s.Lease(in.Cluster)
 	d.Keep, d.Moves = keptDisks(t, s.Config.Node), true
 	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
-	home := homeOf(s.Config.Node, s.Config.Own().ID, in.Cluster)
+	home := homeOf(s.Config.Node, s.Config.OwnGroup().ID, in.Cluster)
 	if fenced && home != nil {
 		d.Stay = fencingToken(home)
 	}

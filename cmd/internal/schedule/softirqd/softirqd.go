@@ -84,7 +84,7 @@ func Raise(record string) error {
 		return fmt.Errorf("record the priorities of ksoftirqd: %w", err)
 	}
 	for _, thread := range low {
-		if err := schedule.FIFO(Priority).Of(thread); err != nil {
+		if err := schedule.FIFO(Priority).ApplyToPID(thread); err != nil {
 			return fmt.Errorf("raise ksoftirqd: %w", err)
 		}
 	}
@@ -99,7 +99,7 @@ func Restore(record string) (bool, error) {
 	}
 	err = forEachThread(Prefix, func(name string, thread int) error {
 		if had, ok := before[name]; ok {
-			return had.Of(thread)
+			return had.ApplyToPID(thread)
 		}
 		return nil
 	})
