@@ -1,22 +1,22 @@
-# Everything here works from a clean checkout on Debian 12 with Go 1.26. `make help` lists it.
+# All targets work in a clean checkout on Debian 12 with Go 1.26. `make help` lists them.
 
 SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# As it is shipped, for tests and checks too: each other way would have all packages compiled once more.
+# Tests and checks use the same build flags as the shipped binaries, so that they share the build cache.
 export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 COMMANDS := rollcalld rollcall rollcall-vmd rollcall-lab
-# Inputs a test, not seconds: before Go 1.27 the end of the time may be taken for a failure of the
-# test (https://go.dev/issue/75804).
+# FUZZTIME counts inputs instead of seconds, because before Go 1.27 a fuzz test can fail when its time
+# runs out (https://go.dev/issue/75804).
 FUZZTIME ?= 50000x
 SECONDS  ?= 60
 RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
-# One package at a time: those that build clusters would starve each other on a small machine.
+# Test one package at a time, because packages that run clusters would starve each other on a small machine.
 TESTFLAGS ?= -p 1 -timeout 15m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
@@ -25,14 +25,14 @@ help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## build the commands into bin/, with Go alone
+build: ## build the commands into bin/ (needs only Go)
 	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
 		-o bin/ $(addprefix ./cmd/,$(COMMANDS))
 
 PREFIX ?= /usr/local
 
 .PHONY: manual
-manual: ## write the manual, completions and terms of use that are installed, into bin/manual/
+manual: ## write the man pages, manual, shell completions and copyright file into bin/manual/
 	GOARCH= go build -tags manual -o bin/manual-writers/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
 	rm -rf bin/manual; mkdir bin/manual
 	export SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || echo 0); \
@@ -40,15 +40,15 @@ manual: ## write the manual, completions and terms of use that are installed, in
 	cmd/internal/packaging/copyright.sh $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS))) >bin/manual/copyright
 
 .PHONY: install
-install: build manual ## install commands, unit and more on this host, below PREFIX (/usr/local), in DESTDIR
+install: build manual ## install Rollcall below PREFIX (/usr/local), optionally inside DESTDIR
 	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh
 
 .PHONY: uninstall
-uninstall: ## remove what install put there; configuration and keys stay
+uninstall: ## remove the installed files, but keep the configuration and keys
 	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh --remove
 
 .PHONY: packages
-packages: build manual ## make a .deb and an .rpm of this commit, into bin/packages/
+packages: build manual ## build a .deb and an .rpm into bin/packages/
 	cmd/internal/packaging/packages.sh
 
 .PHONY: packages-arm64
@@ -62,49 +62,48 @@ test-arm64: site-tools ## build the arm64 packages, and check their architecture
 	ROLLCALL_SITE=1 go test -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64
 
 .PHONY: run
-run: bpffs build ## show a cluster of 16 nodes lose a node and its leader (root)
+run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 	bin/rollcall-lab run
 
 .PHONY: run-groups
-run-groups: bpffs build ## show a cluster of three groups lose a member, leaders and a whole group (root)
+run-groups: bpffs build ## demo: crash a member, two leaders and a whole group in a cluster of three groups (root)
 	bin/rollcall-lab run --groups 3 --per-group 3 --interval 20ms
 
 .PHONY: run-machines
-run-machines: bpffs vm-tools build bin/machines ## show virtual machines on three hosts outlive a crash, and a host that is cut off (root)
+run-machines: bpffs vm-tools build bin/machines ## demo: restart the VMs of a crashed host and of an isolated host (root; installs QEMU)
 	bin/rollcall-lab machines
 
 .PHONY: run-infiniband
-run-infiniband: vm-tools ## show a cluster on simulated InfiniBand lose a daemon and its leader (root)
+run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulated InfiniBand (root; installs QEMU)
 	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
 
 .PHONY: bench
-bench: bpffs build bin/lab-memberlist ## measure detection, agreement and what daemons cost, beside memberlist and the machine's floor (root)
+bench: bpffs build bin/lab-memberlist ## measure detection times and the daemons' cost, and compare them with memberlist (root)
 	bin/rollcall-lab bench --peer bin/lab-memberlist
 
 .PHONY: torture
-torture: bpffs build ## let a cluster live through faults of every kind, SECONDS (60) each (root)
+torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
 	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
 		-o bin/rollcalld-upgrade ./cmd/rollcalld
 	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 
 .PHONY: load
-load: bpffs build ## measure real founders next to 10,000 waiting and 2,000 unreachable played nodes (root)
+load: bpffs build ## measure real founders under the load of 10,000 waiting and 2,000 unreachable simulated nodes (root)
 	bin/rollcall-lab load
 	bin/rollcall-lab load --direct
 
 .PHONY: ladder
-ladder: bpffs build bin/lab-memberlist ## the same at 10 ms beside user-space peers: memberlist, and our socket plane, SECONDS (60) each (root)
+ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the socket data plane and memberlist under the torture faults (root)
 	bin/rollcall-lab ladder --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS)
 	for interval in 10ms 1ms; do \
 		bin/rollcall-lab ladder --groups 4 --interval $$interval --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS); \
 	done
-	@echo 'What must fail, to show that it would be seen: the socket plane without priority.'
+	@echo 'Control experiment: without real-time priority, the socket data plane is expected to remove live nodes.'
 	bin/rollcall-lab torture --seconds $(SECONDS) --interval 10ms --quarantine 0 --attach socket --priority 0 --scenario 'threads on all' --lenient
 
-# The layers of the tests, and the minutes meant for each on two quiet processors. Clusters whose rounds are long
-# wait most of their time: four stand beside each other. Those are never taken from the cache, which does not know
-# of the daemons that they build.
+# Each layer of tests is defined by its expected minutes on two idle CPUs, followed by its arguments for go test.
+# End-to-end results are never cached, because the cache does not track the daemons that those tests build.
 LAYERS       := unit differential explorer mutants simulator end-to-end
 unit          = 2 $(shell go list ./... | grep -vE '/(dataplane|tests/(explore|mutants|sim|scale|e2e))(/|$$)')
 differential := 2 -p 1 ./dataplane/...
@@ -112,15 +111,15 @@ explorer     := 2 ./tests/explore/...
 mutants      := 2 ./tests/mutants/...
 simulator    := 2 -p 2 ./tests/sim ./tests/scale
 end-to-end   := 4 -count=1 ./tests/e2e
-# These run no daemon, and keep so little that they would spend a fifth of their time collecting garbage.
+# These layers have such small heaps that they would spend a fifth of their time in GC with the default GOGC.
 IN_MEMORY    := explorer mutants simulator
 
 .PHONY: test
-test: vet bpffs-if-root ## run all tests, layer by layer; what needs root says why it skips
+test: vet bpffs-if-root ## run the tests, layer by layer; without root, some of them skip
 	@failed=; \
 	layer() { \
 		local name=$$1 minutes=$$2 began=$$SECONDS; shift 2; \
-		echo "== $$name, meant to take $$minutes minutes at most"; \
+		echo "== $$name, expected to take at most $$minutes minutes"; \
 		go test $(TESTFLAGS) "$$@" || failed+=" $$name"; \
 		echo "== $$name took $$((SECONDS - began)) s of $$((minutes * 60))"; \
 	}; \
@@ -128,8 +127,8 @@ test: vet bpffs-if-root ## run all tests, layer by layer; what needs root says w
 	[[ -z $$failed ]] || { echo "failed:$$failed"; exit 1; }
 
 .PHONY: test-vm
-test-vm: vm-tools ## run the tests that need other kernels, Linux 6.1 and 6.12, in small virtual machines (root)
-	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # what a killed run leaves is there, too
+test-vm: vm-tools ## run the tests on Linux 6.1 and 6.12, in VMs (root; installs QEMU)
+	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
 		go test -count=1 -p 1 -timeout 11m ./tests/vm/...
 
@@ -153,7 +152,7 @@ test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to 
 test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
 
-# Commands and the Debian packages that have them, for the tests of what a site runs beside Rollcall.
+# The commands that the site tests need, each with its Debian package.
 SITE_TOOLS := ip:iproute2 chromium:chromium nginx:nginx-light
 SITE_TOOLS += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge
 SITE_TOOLS += qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils cpio:cpio depmod:kmod xz:xz-utils busybox:busybox-static
@@ -162,7 +161,7 @@ SITE_TOOLS += promtool:prometheus
 SITE_TOOLS += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 
 .PHONY: test-site
-test-site: bpffs site-tools ## run the tests that need what sites run beside it, from Debian's packages (root)
+test-site: bpffs site-tools ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
 
 .PHONY: vet
@@ -179,13 +178,13 @@ lint: vet ## check format, go.mod, vet and staticcheck
 	go run $(STATICCHECK) ./...
 
 .PHONY: soak
-soak: ## simulate and explore one group and several, outages and stalls, from fresh seeds for a seventh of SECONDS (60) each
+soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
 	go test ./tests/sim -count=1 -v -timeout 0 -run TestSeeds -args -seconds $$(($(SECONDS) / 7))
 	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 7))
 	go run ./tests/mutants/oracle -check stall-walks -from $$(date +%s) -seeds 1000000 -during $$(($(SECONDS) / 7))s
 
 .PHONY: scale
-scale: ## simulate clusters of SIZES (1,950 to 63,488) nodes and print what faults cost them, beside what Rapid published
+scale: ## simulate faults in clusters of SIZES (1,950 to 63,488) nodes
 	go test ./tests/scale -count=1 -v -timeout 2h -run TestTable -args -nodes $(SIZES)
 
 .PHONY: cold-start
@@ -202,11 +201,11 @@ fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
 	done
 
 .PHONY: generate
-generate: bpf-tools ## compile the BPF programs (needs clang, which is installed when missing)
+generate: bpf-tools ## compile the BPF programs (installs clang if it is missing)
 	go generate ./dataplane/...
 
 .PHONY: check-generate
-check-generate: bpf-tools ## compare the committed BPF objects with what their source gives
+check-generate: bpf-tools ## check that the committed BPF objects match their source
 	@scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; \
 	cp -R bpf control dataplane view go.mod go.sum "$$scratch"; \
 	rm -f "$$scratch"/dataplane/*/*_bpfel.o; \
@@ -215,13 +214,13 @@ check-generate: bpf-tools ## compare the committed BPF objects with what their s
 	for name in dataplane/*/*_bpfel.o; do \
 		cmp "$$scratch/$$name" "$$name" || status=1; \
 	done; \
-	[[ $$status = 0 ]] || { echo 'the committed BPF objects are not those of bpf/: run make generate and commit'; exit 1; }
+	[[ $$status = 0 ]] || { echo 'the committed BPF objects do not match bpf/: run make generate and commit the result'; exit 1; }
 
-# The steps below make the machine ready, and are no goals by themselves.
+# The remaining targets are prerequisites of the targets above.
 
 .PHONY: bin/machines
 bin/machines:
-	@rm -rf $@ # what a killed run left
+	@rm -rf $@ # removes the leftovers of a killed run
 	go run -buildvcs=false ./tests/vm/labimage bin/vm $@
 
 .PHONY: bin/lab-memberlist
@@ -230,7 +229,7 @@ bin/lab-memberlist:
 
 .PHONY: bpffs
 bpffs:
-	@[[ $$(id -u) = 0 ]] || { echo 'needs root: it makes network namespaces and loads BPF programs'; exit 1; }
+	@[[ $$(id -u) = 0 ]] || { echo 'this target needs root, because it creates network namespaces and loads BPF programs'; exit 1; }
 	@[[ $$(stat -f -c %T /sys/fs/bpf) = bpf_fs ]] || mount -t bpf bpf /sys/fs/bpf
 
 .PHONY: bpffs-if-root
@@ -239,7 +238,7 @@ bpffs-if-root:
 
 .PHONY: vm-tools
 vm-tools:
-	@[[ $$(id -u) = 0 ]] || { echo 'needs root: it makes a network namespace for the virtual machines'; exit 1; }; \
+	@[[ $$(id -u) = 0 ]] || { echo 'this target needs root, because it creates a network namespace for the VMs'; exit 1; }; \
 	missing=(); \
 	for tool in qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2 mke2fs:e2fsprogs gcc-12:gcc-12; do \
 		command -v $${tool%:*} >/dev/null || missing+=($${tool#*:}); \
@@ -251,7 +250,7 @@ vm-tools:
 	echo "installing $${missing[*]}"; \
 	apt-get update -qq --error-on=any && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
 
-# None of the services that come with the packages is to be started.
+# The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: site-tools
 site-tools:
 	@missing=(); \
@@ -274,6 +273,6 @@ bpf-tools:
 	command -v llvm-strip >/dev/null || missing+=(llvm); \
 	[[ -e /usr/include/bpf/bpf_helpers.h ]] || missing+=(libbpf-dev); \
 	[[ $${#missing[@]} = 0 ]] && exit 0; \
-	[[ $$(id -u) = 0 ]] || { echo "install first: $${missing[*]}"; exit 1; }; \
+	[[ $$(id -u) = 0 ]] || { echo "install these packages first: $${missing[*]}"; exit 1; }; \
 	echo "installing $${missing[*]}"; \
 	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
