@@ -328,7 +328,7 @@ func TestHeaderCompilesAsCxx(t *testing.T) {
 
 // TestManualInC: the program that the manual shows for C does what it says.
 func TestManualInC(t *testing.T) {
-	manual, err := os.ReadFile("../README.md")
+	manual, err := os.ReadFile("../../docs/integrations/programs.md")
 	must.Do(t, err)
 	_, rest, _ := strings.Cut(string(manual), "```c\n")
 	text, _, found := strings.Cut(rest, "```")

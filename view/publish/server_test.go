@@ -424,7 +424,7 @@ func FuzzNode(f *testing.F) {
 
 // TestManualHasRoutes: the manual has every path of the API with its method's table and parameters, and no other.
 func TestManualHasRoutes(t *testing.T) {
-	text, err := os.ReadFile("../README.md")
+	text, err := os.ReadFile("../../docs/reference/api.md")
 	must.Do(t, err)
 	reported, method := map[string]bool{}, ""
 	for line := range strings.Lines(string(text)) {

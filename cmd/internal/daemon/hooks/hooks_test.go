@@ -235,7 +235,7 @@ func TestWhichProgramsRun(t *testing.T) {
 
 // TestManualHasVariables: the page beside this file has every variable, and no other.
 func TestManualHasVariables(t *testing.T) {
-	page, err := os.ReadFile("README.md")
+	page, err := os.ReadFile("../../../../docs/integrations/hooks.md")
 	must.Do(t, err)
 	told := map[string]bool{}
 	for _, name := range regexp.MustCompile(`ROLLCALL_[A-Z]+`).FindAllString(string(page), -1) {
