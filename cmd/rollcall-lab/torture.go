@@ -27,44 +27,44 @@ func newTortureFlags() *tortureFlags {
 	return &tortureFlags{Plan: torture.Plan{Options: cluster.Options{Tied: true}}}
 }
 
-func (o *tortureFlags) register(f *pflag.FlagSet, lab string) {
-	f.IntVar(&o.Options.Nodes, "nodes", 16, "number of nodes")
-	f.IntVar(&o.Options.Groups, "groups", 1, "number of equally sized groups into which the nodes are divided")
-	f.IntVar(&o.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
-	f.IntVar(&o.priority, "priority", 50, "real-time priority of the daemons; 0 means none")
-	f.Float64Var(&o.seconds, "seconds", 60, "length of each scenario in seconds")
-	f.StringVar(&o.scenarios, "scenario", "", "run only the scenarios whose name matches this regular `expression`")
-	f.Uint64Var(&o.Seed, "seed", 0, "seed for the random faults, to repeat an earlier run; 0 picks one")
-	f.BoolVar(&o.Elections, "elections", false, "print every election")
-	f.StringVar(&o.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
-	nameFlag(f, &o.Options.Lab, lab)
+func (t *tortureFlags) register(f *pflag.FlagSet, lab string) {
+	f.IntVar(&t.Options.Nodes, "nodes", 16, "number of nodes")
+	f.IntVar(&t.Options.Groups, "groups", 1, "number of equally sized groups into which the nodes are divided")
+	f.IntVar(&t.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
+	f.IntVar(&t.priority, "priority", 50, "real-time priority of the daemons; 0 means none")
+	f.Float64Var(&t.seconds, "seconds", 60, "length of each scenario in seconds")
+	f.StringVar(&t.scenarios, "scenario", "", "run only the scenarios whose name matches this regular `expression`")
+	f.Uint64Var(&t.Seed, "seed", 0, "seed for the random faults, to repeat an earlier run; 0 picks one")
+	f.BoolVar(&t.Elections, "elections", false, "print every election")
+	f.StringVar(&t.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
+	nameFlag(f, &t.Options.Lab, lab)
 }
 
 // prepare validates the flags, completes the plan, and prepares the host. The caller must call undo at the end.
-func (o *tortureFlags) prepare() (undo func() error, err error) {
-	if o.Scenarios, err = regexp.Compile(o.scenarios); err != nil {
+func (t *tortureFlags) prepare() (undo func() error, err error) {
+	if t.Scenarios, err = regexp.Compile(t.scenarios); err != nil {
 		return nil, fmt.Errorf("--scenario: %w", err)
 	}
-	if o.Seed == 0 {
-		o.Seed = rand.Uint64()
+	if t.Seed == 0 {
+		t.Seed = rand.Uint64()
 	}
-	o.During = time.Duration(o.seconds * float64(time.Second))
-	if o.During < time.Second || o.Options.Nodes < torture.NodesMin {
-		return nil, fmt.Errorf("invalid --seconds %g or --nodes %d: the minimum is 1 second and %d nodes", o.seconds, o.Options.Nodes, torture.NodesMin)
+	t.During = time.Duration(t.seconds * float64(time.Second))
+	if t.During < time.Second || t.Options.Nodes < torture.NodesMin {
+		return nil, fmt.Errorf("invalid --seconds %g or --nodes %d: the minimum is 1 second and %d nodes", t.seconds, t.Options.Nodes, torture.NodesMin)
 	}
-	if g := o.Options.Groups; g > 1 {
-		if o.Options.PerGroup = o.Options.Nodes / g; g < 3 || o.Options.PerGroup < torture.PerGroupMin || o.Options.Nodes%g != 0 {
-			return nil, fmt.Errorf("invalid --groups %d for --nodes %d: there must be at least 3 equally sized groups of at least %d nodes", g, o.Options.Nodes, torture.PerGroupMin)
+	if g := t.Options.Groups; g > 1 {
+		if t.Options.PerGroup = t.Options.Nodes / g; g < 3 || t.Options.PerGroup < torture.PerGroupMin || t.Options.Nodes%g != 0 {
+			return nil, fmt.Errorf("invalid --groups %d for --nodes %d: there must be at least 3 equally sized groups of at least %d nodes", g, t.Options.Nodes, torture.PerGroupMin)
 		}
 	}
-	o.Options.Extra = fmt.Sprintf("priority = %d", o.priority)
-	o.Options.Priority = max(o.priority-1, 0) // The systemd unit starts the daemon the same way.
+	t.Options.Extra = fmt.Sprintf("priority = %d", t.priority)
+	t.Options.Priority = max(t.priority-1, 0) // The systemd unit starts the daemon the same way.
 	return torture.Prepare()
 }
 
 // run prepares the host and calls f while it records the host's stalls.
-func (o *tortureFlags) run(f func(*stalls.Recorder) error) (err error) {
-	undo, err := o.prepare()
+func (t *tortureFlags) run(f func(*stalls.Recorder) error) (err error) {
+	undo, err := t.prepare()
 	if err != nil {
 		return err
 	}

@@ -344,8 +344,8 @@ func (l *ledger) Digest() uint64 {
 	return x.Sum
 }
 
-func (n viewID) life() world.Life {
-	return world.Life{Instance: n.instance, Generation: n.generation}
+func (v viewID) life() world.Life {
+	return world.Life{Instance: v.instance, Generation: v.generation}
 }
 
 // superseded reports whether a view of the top level belongs to a life that a later one has replaced. Votes that were
@@ -393,11 +393,11 @@ type observation struct {
 }
 
 // groups returns the level 0 groups of a published epoch.
-func (s *observation) groups() []*view.Group {
-	if s.view.level == 0 {
-		return []*view.Group{s.cluster.Top}
+func (o *observation) groups() []*view.Group {
+	if o.view.level == 0 {
+		return []*view.Group{o.cluster.Top}
 	}
-	return s.cluster.Top.Below
+	return o.cluster.Top.Below
 }
 
 type observationKind uint8

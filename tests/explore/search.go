@@ -254,11 +254,11 @@ func (s *search) follow(from state, number uint32, visit func(to state, by edge)
 }
 
 // consume returns the state with the limit for one kind of event reduced by one.
-func (x state) consume(k Kind) state {
-	if x.left[k] != Unlimited {
-		x.left[k]--
+func (s state) consume(k Kind) state {
+	if s.left[k] != Unlimited {
+		s.left[k]--
 	}
-	return x
+	return s
 }
 
 // without returns the ID of a packet set after removing one packet.
@@ -426,14 +426,14 @@ type SearchSpec struct {
 }
 
 // Run performs the search.
-func (q *SearchSpec) Run() Report {
-	return Search(Named(q.Opening).World(), q.Limits, q.Depth)
+func (ss *SearchSpec) Run() Report {
+	return Search(Named(ss.Opening).World(), ss.Limits, ss.Depth)
 }
 
 // String describes the opening and the limits.
-func (q *SearchSpec) String() string {
-	s := q.Opening + ":"
-	for k, n := range q.Limits {
+func (ss *SearchSpec) String() string {
+	s := ss.Opening + ":"
+	for k, n := range ss.Limits {
 		switch {
 		case n == Unlimited:
 			s += fmt.Sprintf(" %v", Kind(k))

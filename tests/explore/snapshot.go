@@ -105,16 +105,16 @@ func (h *host) Digest() uint64 {
 }
 
 // digest adds the tally to a hash, except for its empty slots.
-func (k *levelState) digest(x *memory.Hash, usedSlots int) {
-	x.Add(askingPlan, unsafe.Pointer(&k.asking))
+func (s *levelState) digest(x *memory.Hash, usedSlots int) {
+	x.Add(askingPlan, unsafe.Pointer(&s.asking))
 	for i := range usedSlots {
-		if k.heard[i] != (control.Heard{}) {
+		if s.heard[i] != (control.Heard{}) {
 			x.Word(uint64(i))
-			x.Add(heardPlan, unsafe.Pointer(&k.heard[i]))
+			x.Add(heardPlan, unsafe.Pointer(&s.heard[i]))
 		}
-		if k.members[i] != (control.Member{}) {
+		if s.members[i] != (control.Member{}) {
 			x.Word(uint64(i))
-			x.Add(memberPlan, unsafe.Pointer(&k.members[i]))
+			x.Add(memberPlan, unsafe.Pointer(&s.members[i]))
 		}
 	}
 }

@@ -134,56 +134,56 @@ func (h *host) SendMessage(l *control.Envelope) {
 }
 
 // send queues a message by the rules of the sender's release. A nil message only opens the connection.
-func (b *outbox) send(m *message) {
-	e := b.from
+func (box *outbox) send(m *message) {
+	e := box.from
 	switch {
-	case e.host.released && (len(b.queue) >= releasedQueueMax || !b.running && e.active >= releasedOutboxes):
+	case e.host.released && (len(box.queue) >= releasedQueueMax || !box.running && e.active >= releasedOutboxes):
 		return
 	case e.host.released || m == nil:
-	case m.Content != nil && m.payload != nil && b.inFlight != nil && b.inFlight.payload == m.payload:
+	case m.Content != nil && m.payload != nil && box.inFlight != nil && box.inFlight.payload == m.payload:
 		return
 	default:
-		b.queue = slices.DeleteFunc(b.queue, func(o *message) bool { return o != nil && m.replaces(o) })
-		b.queue = b.queue[max(0, len(b.queue)+1-queueMax):]
+		box.queue = slices.DeleteFunc(box.queue, func(o *message) bool { return o != nil && m.replaces(o) })
+		box.queue = box.queue[max(0, len(box.queue)+1-queueMax):]
 	}
-	b.queue = append(b.queue, m)
-	if !b.running {
-		b.running = true
+	box.queue = append(box.queue, m)
+	if !box.running {
+		box.running = true
 		e.active++
-		b.next()
+		box.next()
 	}
 }
 
 // next begins the next call when the sender's rules allow it.
-func (b *outbox) next() {
-	e, w := b.from, b.from.host.w
+func (box *outbox) next() {
+	e, w := box.from, box.from.host.w
 	switch {
 	case !e.isRunning():
-	case len(b.queue) == 0:
-		b.queue, b.running = nil, false
+	case len(box.queue) == 0:
+		box.queue, box.running = nil, false
 		e.active--
 	case e.host.released && e.slotsUsed == releasedSlots:
-		e.slotQueue = append(e.slotQueue, b)
-	case b.backoff() > 0:
-		w.After(b.backoff(), b.next)
+		e.slotQueue = append(e.slotQueue, box)
+	case box.backoff() > 0:
+		w.After(box.backoff(), box.next)
 	default:
 		e.slotsUsed++
-		b.inFlight, b.queue, b.began = b.queue[0], b.queue[1:], w.Now
-		(&call{outbox: b, m: b.inFlight, deadline: w.Now + sendTimeout}).begin()
+		box.inFlight, box.queue, box.began = box.queue[0], box.queue[1:], w.Now
+		(&call{outbox: box, m: box.inFlight, deadline: w.Now + sendTimeout}).begin()
 	}
 }
 
 // backoff returns how long the next call must still wait after failed ones.
-func (b *outbox) backoff() time.Duration {
-	h := b.from.host
-	if b.failures == 0 || h.released {
+func (box *outbox) backoff() time.Duration {
+	h := box.from.host
+	if box.failures == 0 || h.released {
 		return 0
 	}
 	limit := backoffMaxOther
-	if m := b.queue[0]; m != nil && m.Kind == control.MessageJoin || b.to != nil && h.knows(b.to) {
+	if m := box.queue[0]; m != nil && m.Kind == control.MessageJoin || box.to != nil && h.knows(box.to) {
 		limit = backoffMaxPeer
 	}
-	return b.began + min(backoffMin<<min(b.failures-1, 16), limit) - h.w.Now
+	return box.began + min(backoffMin<<min(box.failures-1, 16), limit) - h.w.Now
 }
 
 // isRunning reports whether the daemon has not crashed.
@@ -215,10 +215,10 @@ func (e *endpoint) keepConnections() {
 	})
 }
 
-func (b *outbox) persist() {
-	open := b.conn.isOpen()
-	if b.persistent = true; !open && !b.running {
-		b.send(nil)
+func (box *outbox) persist() {
+	open := box.conn.isOpen()
+	if box.persistent = true; !open && !box.running {
+		box.send(nil)
 	}
 }
 

@@ -27,34 +27,34 @@ type watch struct {
 	missed map[string]bool // missed holds the unaffected hosts that were missing from a view.
 }
 
-func (v *watch) start(w *World) {
-	*v = watch{w: w, holds: map[uint64]int{}, epochs: map[[2]uint64]uint64{}}
-	v.changed()
-	v.reset()
+func (wt *watch) start(w *World) {
+	*wt = watch{w: w, holds: map[uint64]int{}, epochs: map[[2]uint64]uint64{}}
+	wt.changed()
+	wt.reset()
 }
 
-func (v *watch) reset() {
-	v.seen, v.sizes, v.missed = map[uint64]bool{}, map[int]bool{}, map[string]bool{}
-	v.w.contents.forget()
+func (wt *watch) reset() {
+	wt.seen, wt.sizes, wt.missed = map[uint64]bool{}, map[int]bool{}, map[string]bool{}
+	wt.w.contents.forget()
 }
 
-func (v *watch) up(h *host) {
+func (wt *watch) up(h *host) {
 	if !h.out {
-		v.wanted++
-		v.changed()
+		wt.wanted++
+		wt.changed()
 	}
 }
 
-func (v *watch) down(h *host) {
+func (wt *watch) down(h *host) {
 	if !h.out {
-		v.wanted--
-		v.drop(h)
-		v.changed()
+		wt.wanted--
+		wt.drop(h)
+		wt.changed()
 	}
 }
 
 // expect sets whether a host is expected in views while it is up.
-func (v *watch) expect(h *host, expected bool) {
+func (wt *watch) expect(h *host, expected bool) {
 	if h.out != expected {
 		return
 	}
@@ -62,85 +62,85 @@ func (v *watch) expect(h *host, expected bool) {
 		return
 	}
 	if expected {
-		v.wanted++
+		wt.wanted++
 		if h.view != nil {
-			v.holds[h.view.Hash()]++
+			wt.holds[h.view.Hash()]++
 		}
 	} else {
-		v.wanted--
-		v.drop(h)
+		wt.wanted--
+		wt.drop(h)
 	}
-	v.changed()
+	wt.changed()
 	// The host may never have been removed, in which case no new view follows.
-	if expected && h.view != nil && !v.checkPending {
+	if expected && h.view != nil && !wt.checkPending {
 		// Check once for all hosts that change at this instant, because each check scans the whole view.
-		v.checkPending = true
-		v.w.After(0, func() {
-			if v.checkPending = false; h.view != nil {
-				v.checkConverged(h.view)
+		wt.checkPending = true
+		wt.w.After(0, func() {
+			if wt.checkPending = false; h.view != nil {
+				wt.checkConverged(h.view)
 			}
 		})
 	}
 }
 
-func (v *watch) drop(h *host) {
+func (wt *watch) drop(h *host) {
 	if h.view != nil {
-		if k := h.view.Hash(); v.holds[k] > 1 {
-			v.holds[k]--
+		if k := h.view.Hash(); wt.holds[k] > 1 {
+			wt.holds[k]--
 		} else {
-			delete(v.holds, k)
+			delete(wt.holds, k)
 		}
 	}
 }
 
 // changed discards the cached results after the set of expected hosts has changed.
-func (v *watch) changed() { v.fits, v.converged = map[uint64]bool{}, false }
+func (wt *watch) changed() { wt.fits, wt.converged = map[uint64]bool{}, false }
 
 // installed records a view that a host publishes. h.view must still be its previous view.
-func (v *watch) installed(h *host, c *view.ClusterView) {
+func (wt *watch) installed(h *host, c *view.ClusterView) {
 	k := c.Hash()
 	e := [2]uint64{uint64(c.Instance), c.Epoch()}
-	if other, ok := v.epochs[e]; ok && other != k {
-		v.w.fail("G1: %s publishes a different view for epoch %d than other hosts did", h.peer.Name, c.Epoch())
+	if other, ok := wt.epochs[e]; ok && other != k {
+		wt.w.fail("G1: %s publishes a different view for epoch %d than other hosts did", h.peer.Name, c.Epoch())
 	}
-	v.epochs[e] = k
+	wt.epochs[e] = k
 	if o := h.view; o != nil && (c.Instance < o.Instance || c.Instance == o.Instance && c.Epoch() < o.Epoch()) {
-		v.w.fail("G2: %s goes from epoch %d back to %d", h.peer.Name, o.Epoch(), c.Epoch())
+		wt.w.fail("G2: %s goes from epoch %d back to %d", h.peer.Name, o.Epoch(), c.Epoch())
 	}
-	if !v.seen[k] {
-		v.seen[k] = true
-		v.sizes[c.Top.Len()] = true
+	if !wt.seen[k] {
+		wt.seen[k] = true
+		wt.sizes[c.Top.Len()] = true
 	}
 	if h.out {
 		return
 	}
-	v.drop(h)
-	v.holds[k]++
-	v.checkConverged(c)
+	wt.drop(h)
+	wt.holds[k]++
+	wt.checkConverged(c)
 }
 
 // checkConverged records whether all expected hosts publish this view, and it contains exactly these hosts.
-func (v *watch) checkConverged(c *view.ClusterView) {
+func (wt *watch) checkConverged(c *view.ClusterView) {
 	k := c.Hash()
-	if v.w.starting && v.holds[k] < v.wanted {
+	if wt.w.starting && wt.holds[k] < wt.wanted {
 		return // During a start, a host that has not joined yet does not count as removed.
 	}
-	fits, known := v.fits[k]
+	fits, known := wt.fits[k]
 	if !known {
-		fits = v.exact(c)
-		v.fits[k] = fits
+		fits = wt.exact(c)
+		wt.fits[k] = fits
 	}
-	if fits && v.holds[k] == v.wanted && !v.converged {
-		v.converged, v.since = true, v.w.Now
+	if fits && wt.holds[k] == wt.wanted && !wt.converged {
+		wt.converged, wt.since = true, wt.w.Now
 	}
 }
 
 // exact reports whether the view contains exactly the expected hosts, and records the unaffected hosts that it lacks.
-func (v *watch) exact(c *view.ClusterView) bool {
-	in := make([]bool, len(v.w.hosts))
+func (wt *watch) exact(c *view.ClusterView) bool {
+	in := make([]bool, len(wt.w.hosts))
 	n := 0
 	for m := range c.Top.All() {
-		h := v.w.named(m.Name)
+		h := wt.w.named(m.Name)
 		if !h.up || h.out || h.reg.Incarnation != m.Incarnation {
 			n++
 			continue
@@ -148,11 +148,11 @@ func (v *watch) exact(c *view.ClusterView) bool {
 		in[h.id] = true
 		n++
 	}
-	exact := n == v.wanted
-	for i := range v.w.hosts {
-		if h := &v.w.hosts[i]; h.up && !h.out && !in[i] {
+	exact := n == wt.wanted
+	for i := range wt.w.hosts {
+		if h := &wt.w.hosts[i]; h.up && !h.out && !in[i] {
 			if !h.affected {
-				v.missed[h.peer.Name] = true
+				wt.missed[h.peer.Name] = true
 			}
 			exact = false
 		}
@@ -161,8 +161,8 @@ func (v *watch) exact(c *view.ClusterView) bool {
 }
 
 // largestAgreement returns the number of hosts that publish the most common view.
-func (v *watch) largestAgreement() (n int) {
-	for _, c := range v.holds {
+func (wt *watch) largestAgreement() (n int) {
+	for _, c := range wt.holds {
 		n = max(n, c)
 	}
 	return n

@@ -313,12 +313,12 @@ func TestStaggeredStartsReportStatus(t *testing.T) {
 }
 
 // checkStartStatus checks that each running host reports the founders that are really missing.
-func (w scenario) checkStartStatus() {
-	w.t.Helper()
+func (s scenario) checkStartStatus() {
+	s.t.Helper()
 	var up []*host
 	seen, missing := 0, []string(nil)
-	for _, h := range w.hosts {
-		founder := h == w.hostsIn(h.group)[0]
+	for _, h := range s.hosts {
+		founder := h == s.hostsIn(h.group)[0]
 		switch {
 		case h.up && founder:
 			seen++
@@ -340,11 +340,11 @@ func (w scenario) checkStartStatus() {
 	case seen <= len(missing):
 		want = fmt.Sprintf("no cluster yet: %d of %d founders have answered, %d missing: %s", seen, seen+len(missing), len(missing), hostlist.Fold(missing)) + others
 	default:
-		w.agree(up, time.Second)
+		s.agree(up, time.Second)
 	}
 	for _, h := range up {
 		if got := h.status(); got.Awaiting != want || (got.AwaitingCode == "founders") != (want != "") {
-			w.fail("contract", "%s awaits %q with code %q, want %q", h.name, got.Awaiting, got.AwaitingCode, want)
+			s.fail("contract", "%s awaits %q with code %q, want %q", h.name, got.Awaiting, got.AwaitingCode, want)
 		}
 	}
 }

@@ -69,11 +69,11 @@ type Injection struct {
 }
 
 // String describes the injection for traces.
-func (m Injection) String() string {
-	if m.Stall != nil {
-		return fmt.Sprintf("%v stall at n%02d: %v", m.At, m.A, m.Stall)
+func (i Injection) String() string {
+	if i.Stall != nil {
+		return fmt.Sprintf("%v stall at n%02d: %v", i.At, i.A, i.Stall)
 	}
-	return fmt.Sprintf("%v %s n%02d n%02d", m.At, m.Fault, m.A, m.B)
+	return fmt.Sprintf("%v %s n%02d n%02d", i.At, i.Fault, i.A, i.B)
 }
 
 // drawPlan draws the faults of the safety phase.

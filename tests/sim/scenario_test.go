@@ -724,18 +724,18 @@ const maxStepsPerInterval = 20
 
 // expectNoBusyLoop advances time by d, and fails the test if a daemon averages more than maxStepsPerInterval over a
 // span of ten intervals.
-func (w scenario) expectNoBusyLoop(t *testing.T, d time.Duration) {
+func (s scenario) expectNoBusyLoop(t *testing.T, d time.Duration) {
 	t.Helper()
 	const piece = 10
-	for end := w.Now + d; w.Now < end && w.failure == nil; {
-		before := make([]int, len(w.hosts))
-		for i, h := range w.hosts {
+	for end := s.Now + d; s.Now < end && s.failure == nil; {
+		before := make([]int, len(s.hosts))
+		for i, h := range s.hosts {
 			before[i] = h.daemon.steps
 		}
-		w.Run(piece * w.Interval)
-		for i, h := range w.hosts {
+		s.Run(piece * s.Interval)
+		for i, h := range s.hosts {
 			if n := h.daemon.steps - before[i]; n > piece*maxStepsPerInterval {
-				t.Fatalf("%d steps in %d intervals until %v: %s", n, piece, w.Now, h.describe())
+				t.Fatalf("%d steps in %d intervals until %v: %s", n, piece, s.Now, h.describe())
 			}
 		}
 	}

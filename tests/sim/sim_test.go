@@ -203,17 +203,17 @@ type totals struct {
 	ends      map[Outcome]int
 }
 
-func (s *totals) add(r Result) {
-	s.runs++
-	s.simulated += r.Simulated
-	s.ends[r.Outcome]++
-	s.Events += r.Events
-	s.Steps += r.Steps
-	s.Frames += r.Frames
-	s.Views += r.Views
-	s.Removals += r.Removals
-	s.Elections += r.Elections
-	s.Unroutable += r.Unroutable
+func (t *totals) add(r Result) {
+	t.runs++
+	t.simulated += r.Simulated
+	t.ends[r.Outcome]++
+	t.Events += r.Events
+	t.Steps += r.Steps
+	t.Frames += r.Frames
+	t.Views += r.Views
+	t.Removals += r.Removals
+	t.Elections += r.Elections
+	t.Unroutable += r.Unroutable
 }
 
 // TestRunsAreDeterministic checks that two runs of one seed produce the same trace.

@@ -22,17 +22,17 @@ func (s scenario) voters() (l []*host) {
 
 // awaitBalancedSeats waits until there are seven seats, or one per running host, and no group has two seats more than a
 // group that could take another.
-func (w scenario) awaitBalancedSeats() {
-	w.t.Helper()
+func (s scenario) awaitBalancedSeats() {
+	s.t.Helper()
 	ok := func() bool {
 		seats, up := map[uint16]int{}, 0
-		for _, h := range w.voters() {
+		for _, h := range s.voters() {
 			seats[h.group]++
 		}
 		fewest, most := 7, 0
-		for _, g := range w.Groups {
+		for _, g := range s.Groups {
 			running := 0
-			for _, h := range w.hostsIn(g) {
+			for _, h := range s.hostsIn(g) {
 				if h.up {
 					running++
 				}
@@ -42,10 +42,10 @@ func (w scenario) awaitBalancedSeats() {
 			}
 			most = max(most, seats[g])
 		}
-		return len(w.voters()) == min(up, 7) && most < fewest+2
+		return len(s.voters()) == min(up, 7) && most < fewest+2
 	}
-	if !ok() && !w.within(30*time.Second, ok) {
-		w.t.Errorf("the seats are not balanced:\n%s", w.Describe())
+	if !ok() && !s.within(30*time.Second, ok) {
+		s.t.Errorf("the seats are not balanced:\n%s", s.Describe())
 	}
 }
 

@@ -50,65 +50,65 @@ func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *
 }
 
 // check compares the data plane's current addresses with the ones that peers know. The loop calls it before a step.
-func (m *addressTracker) check() error {
-	description := m.plane.Describe()
-	own := m.known
+func (t *addressTracker) check() error {
+	description := t.plane.Describe()
+	own := t.known
 	own.Rails = make([]control.Endpoint, len(description.Rails))
 	var changed, added []string
 	for i, r := range description.Rails {
 		own.Rails[i] = r.At
-		if i >= len(m.known.Rails) || !sameEndpoint(description.Transport, r.At, m.known.Rails[i]) {
+		if i >= len(t.known.Rails) || !sameEndpoint(description.Transport, r.At, t.known.Rails[i]) {
 			changed = append(changed, r.Interface)
 			added = append(added, r.Address)
 		}
 	}
-	m.warning.Set("")
-	if len(changed) == 0 && !m.rpcChanged && len(m.known.Rails) <= len(description.Rails) {
+	t.warning.Set("")
+	if len(changed) == 0 && !t.rpcChanged && len(t.known.Rails) <= len(description.Rails) {
 		return nil
 	}
-	if at := m.cfg.RPC; at.Addr().IsValid() {
+	if at := t.cfg.RPC; at.Addr().IsValid() {
 		own.RPC = at.String()
 	} else if own.Rails[0].UDP.IsValid() {
 		own.RPC = netip.AddrPortFrom(own.Rails[0].UDP.Addr(), at.Port()).String()
 	}
-	if err := m.listeners.update(daemonAddresses(m.cfg, &own)); err != nil {
-		m.warning.Set(err.Error())
+	if err := t.listeners.update(daemonAddresses(t.cfg, &own)); err != nil {
+		t.warning.Set(err.Error())
 		return nil // The next check tries again.
 	}
-	member := slices.ContainsFunc(m.loop.registers[:], func(r control.Register) bool { return r.State != control.RegisterVacant })
-	if member && !m.rpcChanged && len(changed) < len(description.Rails) {
+	member := slices.ContainsFunc(t.loop.registers[:], func(r control.Register) bool { return r.State != control.RegisterVacant })
+	if member && !t.rpcChanged && len(changed) < len(description.Rails) {
 		what := fmt.Sprintf("do not know the new address of %s (%s)", strings.Join(changed, ", "), strings.Join(added, ", "))
 		if len(changed) == 0 {
-			what = fmt.Sprintf("expect this node on %d interfaces, but it uses %d,", len(m.known.Rails), len(description.Rails))
+			what = fmt.Sprintf("expect this node on %d interfaces, but it uses %d,", len(t.known.Rails), len(description.Rails))
 		}
-		m.warning.Set("other nodes " + what + " until this node rejoins; run `rollcall leave`, then `rollcall join`")
+		t.warning.Set("other nodes " + what + " until this node rejoins; run `rollcall leave`, then `rollcall join`")
 		return nil
 	}
-	return m.move(own, added, member)
+	return t.move(own, added, member)
 }
 
 // move switches this node to the addresses in own. A member leaves and rejoins. added lists the new addresses.
-func (m *addressTracker) move(own control.Peer, added []string, member bool) error {
-	if m.rpcChanged {
+func (t *addressTracker) move(own control.Peer, added []string, member bool) error {
+	if t.rpcChanged {
 		added = append(added, "RPC address "+own.RPC)
 	}
-	m.log.Warn().Str("was", m.known.RPC).Str("is", own.RPC).Strs("addresses", added).Bool("joins_anew", member).Msg("this node's addresses have changed")
+	t.log.Warn().Str("was", t.known.RPC).Str("is", own.RPC).Strs("addresses", added).Bool("joins_anew", member).Msg("this node's addresses have changed")
 	if member {
-		if err := m.loop.leaveAll("its address changed to " + strings.Join(added, ", ")); err != nil {
+		if err := t.loop.leaveAll("its address changed to " + strings.Join(added, ", ")); err != nil {
 			return err
 		}
 	}
-	m.host.Move(own)
-	m.known, m.rpcChanged = own, false
-	m.sender.AddPeer(&own)
-	m.sender.Reconnect() // Connections from the old address are dead.
-	if !member || !m.leave.leftAt().IsZero() {
+	t.host.Move(own)
+	t.known, t.rpcChanged = own, false
+	t.sender.AddPeer(&own)
+	t.sender.Reconnect() // Connections from the old address are dead.
+	if !member || !t.leave.leftAt().IsZero() {
 		return nil
 	}
-	if err := m.loop.order(control.OrderJoin, ""); err != nil {
+	if err := t.loop.order(control.OrderJoin, ""); err != nil {
 		return err
 	}
-	m.loop.readRegisters()
+	t.loop.readRegisters()
 	return nil
 }
 
@@ -172,23 +172,23 @@ type rpcListeners struct {
 }
 
 // start serves RPCs on a listener.
-func (c *rpcListeners) start(address string, l net.Listener) {
-	ctx, end := context.WithCancel(c.context)
-	c.cancels[address] = end
-	c.services.Go(func() error { return c.serve(ctx, l) })
+func (r *rpcListeners) start(address string, l net.Listener) {
+	ctx, end := context.WithCancel(r.context)
+	r.cancels[address] = end
+	r.services.Go(func() error { return r.serve(ctx, l) })
 }
 
 // update opens and closes listeners so that they match addresses. The next call retries any that failed to open.
-func (c *rpcListeners) update(addresses []string) error {
-	for address, end := range c.cancels {
+func (r *rpcListeners) update(addresses []string) error {
+	for address, end := range r.cancels {
 		if !slices.Contains(addresses, address) {
 			end()
-			delete(c.cancels, address)
+			delete(r.cancels, address)
 		}
 	}
 	var errs []error
 	for _, address := range addresses {
-		if c.cancels[address] != nil {
+		if r.cancels[address] != nil {
 			continue
 		}
 		l, err := rpc.Listen(address)
@@ -196,7 +196,7 @@ func (c *rpcListeners) update(addresses []string) error {
 			errs = append(errs, err)
 			continue
 		}
-		c.start(address, l)
+		r.start(address, l)
 	}
 	return errors.Join(errs...)
 }

@@ -51,8 +51,8 @@ type pinnedPlane struct {
 	register control.Register
 }
 
-func (l *pinnedPlane) Snapshot(_ control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
-	*r = l.register
+func (p *pinnedPlane) Snapshot(_ control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
+	*r = p.register
 }
 
 // The kernel's state is kept if the configuration describes the same node. Otherwise the node leaves under its previous

@@ -41,7 +41,7 @@ func Main() {
 // runtimeError wraps an error that is not caused by the command line or the configuration. It leads to exitFailed.
 type runtimeError struct{ error }
 
-func (f runtimeError) Unwrap() error { return f.error }
+func (e runtimeError) Unwrap() error { return e.error }
 
 func command() *cobra.Command {
 	var path string
@@ -97,14 +97,14 @@ line is invalid.`,
 }
 
 // serve waits until the daemon can start, and then runs it until ctx ends.
-func (s *arguments) serve(ctx context.Context) error {
+func (a *arguments) serve(ctx context.Context) error {
 	limitProcs()
 	restore := raisePriority()
 	defer restore()
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
-	p, err := s.awaitPlan(ctx, hangups)
+	p, err := a.awaitPlan(ctx, hangups)
 	switch {
 	case err != nil && ctx.Err() != nil: // The daemon was stopped before it had started.
 		return nil

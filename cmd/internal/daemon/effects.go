@@ -28,92 +28,92 @@ type effectRunner struct {
 	instruments *api.Instruments
 }
 
-func (p *effectRunner) writeRecord(r *control.InstanceRecord) error {
-	return statedir.OpenFounder(p.state.Config, r)
+func (fx *effectRunner) writeRecord(r *control.InstanceRecord) error {
+	return statedir.OpenFounder(fx.state.Config, r)
 }
 
-func (p *effectRunner) reportDiskError(diskErr error) {
-	e, awaits := control.Event{Kind: control.EventDiskBack, At: p.state.Now()}, ""
+func (fx *effectRunner) reportDiskError(diskErr error) {
+	e, awaits := control.Event{Kind: control.EventDiskBack, At: fx.state.Now()}, ""
 	if diskErr != nil {
 		e.Kind, e.Why = control.EventDiskLost, diskErr.Error()
 		awaits = "its disk: " + e.Why
 	}
-	p.state.Stuck.Set(awaits)
-	p.event(&e, 0)
-	p.state.Raise()
+	fx.state.Stuck.Set(awaits)
+	fx.event(&e, 0)
+	fx.state.Raise()
 }
 
-func (p *effectRunner) setRosters(r control.PlaceRosters) {
-	p.cache.Held[r.Place] = r.Rosters
-	p.sender.SetRosters(r)
+func (fx *effectRunner) setRosters(r control.PlaceRosters) {
+	fx.cache.Held[r.Place] = r.Rosters
+	fx.sender.SetRosters(r)
 }
 
-func (p *effectRunner) setDepartures(d []control.Departure) { p.cache.Departures = d }
+func (fx *effectRunner) setDepartures(d []control.Departure) { fx.cache.Departures = d }
 
-func (p *effectRunner) saveCache() { p.cache.Schedule() }
+func (fx *effectRunner) saveCache() { fx.cache.Schedule() }
 
-func (p *effectRunner) send(l control.Envelope) { p.sender.Send(l) }
+func (fx *effectRunner) send(l control.Envelope) { fx.sender.Send(l) }
 
-func (p *effectRunner) probe(addresses []string, answered func(string)) {
-	p.sender.Probe(addresses, answered)
+func (fx *effectRunner) probe(addresses []string, answered func(string)) {
+	fx.sender.Probe(addresses, answered)
 }
 
-func (p *effectRunner) publish(v *view.ClusterView) { p.viewPublisher.publish(v, p.topMembers()) }
+func (fx *effectRunner) publish(v *view.ClusterView) { fx.viewPublisher.publish(v, fx.topMembers()) }
 
-func (p *effectRunner) setVMTable(t *virtual.Table) { p.hosting.SetTable(t) }
+func (fx *effectRunner) setVMTable(t *virtual.Table) { fx.hosting.SetTable(t) }
 
-func (p *effectRunner) finishVMCommands(outcomes []control.VirtualOutcome) {
-	p.hosting.CompleteOrders(outcomes)
+func (fx *effectRunner) finishVMCommands(outcomes []control.VirtualOutcome) {
+	fx.hosting.CompleteOrders(outcomes)
 }
 
-func (p *effectRunner) event(e *control.Event, hash uint64) {
-	p.instruments.ObserveEvent(e)
-	p.records.Event(e, hash)
-	logEvent(p.log, e, p.state.Config.Interfaces)
+func (fx *effectRunner) event(e *control.Event, hash uint64) {
+	fx.instruments.ObserveEvent(e)
+	fx.records.Event(e, hash)
+	logEvent(fx.log, e, fx.state.Config.Interfaces)
 }
 
 // topMembers returns the members of the top level, or nil if this node is not one of them.
-func (p *effectRunner) topMembers() history.TopMembers {
+func (fx *effectRunner) topMembers() history.TopMembers {
 	for _, at := range []control.Place{control.SeatAt(1), control.LeaderAt(1)} {
-		if len(p.cache.Held[at]) == 0 {
+		if len(fx.cache.Held[at]) == 0 {
 			continue
 		}
 		var r control.Register
-		p.plane.Snapshot(at, &r, nil, control.Bitmap{})
+		fx.plane.Snapshot(at, &r, nil, control.Bitmap{})
 		if r.State == control.RegisterMember {
-			return history.TopMembersIn(p.cache.Held[at][0], r.Committed.Members)
+			return history.TopMembersIn(fx.cache.Held[at][0], r.Committed.Members)
 		}
 	}
 	return nil
 }
 
-func (p *effectRunner) reportSendError(err error) {
+func (fx *effectRunner) reportSendError(err error) {
 	if err != nil {
-		p.log.Warn().Err(err).Msg("failed to send frames")
+		fx.log.Warn().Err(err).Msg("failed to send frames")
 	} else {
-		p.log.Info().Msg("sending frames works again")
+		fx.log.Info().Msg("sending frames works again")
 	}
 }
 
-func (p *effectRunner) publishSnapshot(s *snapshot.Host) {
-	s.TrackStates(p.state.Host(), snapshot.MomentOf(time.Now()))
-	p.state.SetHost(s)
+func (fx *effectRunner) publishSnapshot(s *snapshot.Host) {
+	s.TrackStates(fx.state.Host(), snapshot.MomentOf(time.Now()))
+	fx.state.SetHost(s)
 	if s.Register.Valid(s.At) { // Without a valid lease, more urgent RPCs are pending.
-		p.sender.KeepConnections(s.Status.RPC, s.Status.Callees)
+		fx.sender.KeepConnections(s.Status.RPC, s.Status.Callees)
 	}
-	if p.state.Config.Size() <= history.SmallCluster {
-		p.records.FetchMemberTimes(p.state.Installed())
+	if fx.state.Config.Size() <= history.SmallCluster {
+		fx.records.FetchMemberTimes(fx.state.Installed())
 	}
-	p.state.Raise()
+	fx.state.Raise()
 }
 
-func (p *effectRunner) tick() {
-	p.refresh()
-	p.maintenance.Tick()
-	p.warnings.leave.retrySave()
-	p.warnings.receive.checkHotplug()
-	description := p.plane.Describe()
-	p.warnings.logChanges(&description)
-	p.notifier.tick()
+func (fx *effectRunner) tick() {
+	fx.refresh()
+	fx.maintenance.Tick()
+	fx.warnings.leave.retrySave()
+	fx.warnings.receive.checkHotplug()
+	description := fx.plane.Describe()
+	fx.warnings.logChanges(&description)
+	fx.notifier.tick()
 	limitProcs()
 }

@@ -53,17 +53,17 @@ func newKeyringFixture(t *testing.T) *keyringFixture {
 }
 
 // rotation adds a key to the file.
-func (s *keyringFixture) rotation(t *testing.T) key.Ring {
+func (f *keyringFixture) rotation(t *testing.T) key.Ring {
 	t.Helper()
-	r, err := key.Rotate(s.file)
+	r, err := key.Rotate(f.file)
 	must.Do(t, err)
 	return r
 }
 
-func (s *keyringFixture) mustReload(t *testing.T) *dataplane.Keys {
+func (f *keyringFixture) mustReload(t *testing.T) *dataplane.Keys {
 	t.Helper()
-	must.Do(t, s.reload(t.Context()))
-	return <-s.frames
+	must.Do(t, f.reload(t.Context()))
+	return <-f.frames
 }
 
 func slots(k *dataplane.Keys) (n int) {

@@ -49,115 +49,115 @@ type fakeNode struct {
 	wake dataplane.Wakes
 }
 
-func (s *fakeNode) note(format string, args ...any) {
-	s.trace = append(s.trace, fmt.Sprintf(format, args...))
+func (f *fakeNode) note(format string, args ...any) {
+	f.trace = append(f.trace, fmt.Sprintf(format, args...))
 }
 
-func (s *fakeNode) Now() control.Time { return s.clock }
-func (s *fakeNode) Wait(until control.Time) (wakes dataplane.Wakes, err error) {
-	s.waits++
-	if s.wakeups != nil {
-		<-s.wakeups
+func (f *fakeNode) Now() control.Time { return f.clock }
+func (f *fakeNode) Wait(until control.Time) (wakes dataplane.Wakes, err error) {
+	f.waits++
+	if f.wakeups != nil {
+		<-f.wakeups
 	}
-	s.clock = max(s.clock, until)
-	if s.disk != nil && s.waits == 1+3 { // The first wait is the iteration's own.
-		close(s.disk)
+	f.clock = max(f.clock, until)
+	if f.disk != nil && f.waits == 1+3 { // The first wait is the iteration's own.
+		close(f.disk)
 	}
-	return s.wake, nil
+	return f.wake, nil
 }
-func (s *fakeNode) Snapshot(p control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
+func (f *fakeNode) Snapshot(p control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
 	if p != 0 {
-		*r = s.above[p]
+		*r = f.above[p]
 		return
 	}
-	if s.heartbeats {
-		s.register = healthy(s.clock)
+	if f.heartbeats {
+		f.register = healthy(f.clock)
 	}
-	*r = s.register
+	*r = f.register
 }
-func (s *fakeNode) Apply(c control.Command) error {
-	s.note("apply %d", c.Kind)
-	return s.applyErr
+func (f *fakeNode) Apply(c control.Command) error {
+	f.note("apply %d", c.Kind)
+	return f.applyErr
 }
-func (s *fakeNode) Trouble() error { return s.beatErr }
-func (s *fakeNode) Name(level uint8, _ *control.Roster) error {
-	s.note("name %d", level)
-	return s.nameErr
+func (f *fakeNode) Trouble() error { return f.beatErr }
+func (f *fakeNode) Name(level uint8, _ *control.Roster) error {
+	f.note("name %d", level)
+	return f.nameErr
 }
-func (s *fakeNode) Send(out []control.Outgoing) error {
-	s.note("send %d", len(out))
-	return s.sendErr
+func (f *fakeNode) Send(out []control.Outgoing) error {
+	f.note("send %d", len(out))
+	return f.sendErr
 }
-func (s *fakeNode) Stamp(uint16)                { s.stamps++ }
-func (s *fakeNode) Show(*[control.Slots]uint32) { s.note("show") }
-func (s *fakeNode) Interrupt()                  { s.interrupts++; s.signal() }
-func (s *fakeNode) signal() {
-	if s.wakeups != nil {
-		s.wakeups <- struct{}{}
+func (f *fakeNode) Stamp(uint16)                { f.stamps++ }
+func (f *fakeNode) Show(*[control.Slots]uint32) { f.note("show") }
+func (f *fakeNode) Interrupt()                  { f.interrupts++; f.signal() }
+func (f *fakeNode) signal() {
+	if f.wakeups != nil {
+		f.wakeups <- struct{}{}
 	}
 }
 
-func (s *fakeNode) Step(now control.Time, in control.HostInput) control.HostOutput {
-	s.tallies = *in.Tallies
+func (f *fakeNode) Step(now control.Time, in control.HostInput) control.HostOutput {
+	f.tallies = *in.Tallies
 	in.Registers, in.Tallies = nil, nil
-	s.steps = append(s.steps, in)
-	s.due = control.MaxTime
-	if s.every != 0 {
-		s.due = now.Add(s.every)
+	f.steps = append(f.steps, in)
+	f.due = control.MaxTime
+	if f.every != 0 {
+		f.due = now.Add(f.every)
 	}
-	out := s.out
-	s.out = control.HostOutput{}
+	out := f.out
+	f.out = control.HostOutput{}
 	return out
 }
-func (s *fakeNode) Deadline() control.Time        { return s.due }
-func (s *fakeNode) ExpectOutage(nodes []string)   { s.note("expect outage %v", nodes) }
-func (s *fakeNode) Overhear(control.Time, uint64) {}
+func (f *fakeNode) Deadline() control.Time        { return f.due }
+func (f *fakeNode) ExpectOutage(nodes []string)   { f.note("expect outage %v", nodes) }
+func (f *fakeNode) Overhear(control.Time, uint64) {}
 
-func (s *fakeNode) ElectionProbes() []control.Outgoing { return s.out.Frames }
+func (f *fakeNode) ElectionProbes() []control.Outgoing { return f.out.Frames }
 
-func (s *fakeNode) Expect(down []string) { s.note("expect %v", down) }
-func (s *fakeNode) Health() uint16       { return control.HealthVirtual | control.HealthDisks }
-func (s *fakeNode) Watch(level uint8) (of control.Bitmap) {
+func (f *fakeNode) Expect(down []string) { f.note("expect %v", down) }
+func (f *fakeNode) Health() uint16       { return control.HealthVirtual | control.HealthDisks }
+func (f *fakeNode) Watch(level uint8) (of control.Bitmap) {
 	if level == 0 {
-		of = s.watch
+		of = f.watch
 	}
 	return of
 }
-func (s *fakeNode) Status(control.Time, *[control.Places]control.Register) (st control.HostStatus) {
+func (f *fakeNode) Status(control.Time, *[control.Places]control.Register) (st control.HostStatus) {
 	st.Group.States[1] = view.Stale
-	if s.suspected {
+	if f.suspected {
 		st.Group.States[2] = view.Suspect
 	}
 	return st
 }
 
-func (s *fakeNode) writeRecord(*control.InstanceRecord) error {
-	if s.disk != nil {
-		<-s.disk
+func (f *fakeNode) writeRecord(*control.InstanceRecord) error {
+	if f.disk != nil {
+		<-f.disk
 	}
-	s.note("record")
+	f.note("record")
 	return nil
 }
-func (s *fakeNode) setRosters(r control.PlaceRosters)           { s.note("hold %d", r.Place) }
-func (s *fakeNode) setDepartures(l []control.Departure)         { s.note("depart %d", len(l)) }
-func (s *fakeNode) probe(addresses []string, _ func(string))    { s.note("probe %v", addresses) }
-func (s *fakeNode) send(l control.Envelope)                     { s.note("message to %s", l.To) }
-func (s *fakeNode) publish(v *view.ClusterView)                 { s.note("publish %d", v.Epoch()) }
-func (s *fakeNode) saveCache()                                  { s.note("remember") }
-func (s *fakeNode) install(v *view.ClusterView)                 { s.note("view %d", v.Epoch()) }
-func (s *fakeNode) setVMTable(t *virtual.Table)                 { s.note("provide %d", t.Version) }
-func (s *fakeNode) finishVMCommands(o []control.VirtualOutcome) { s.note("ordered %d", len(o)) }
-func (s *fakeNode) event(e *control.Event, _ uint64) {
-	s.note("event %v", e.Kind)
-	s.installAt = e.Install
+func (f *fakeNode) setRosters(r control.PlaceRosters)           { f.note("hold %d", r.Place) }
+func (f *fakeNode) setDepartures(l []control.Departure)         { f.note("depart %d", len(l)) }
+func (f *fakeNode) probe(addresses []string, _ func(string))    { f.note("probe %v", addresses) }
+func (f *fakeNode) send(l control.Envelope)                     { f.note("message to %s", l.To) }
+func (f *fakeNode) publish(v *view.ClusterView)                 { f.note("publish %d", v.Epoch()) }
+func (f *fakeNode) saveCache()                                  { f.note("remember") }
+func (f *fakeNode) install(v *view.ClusterView)                 { f.note("view %d", v.Epoch()) }
+func (f *fakeNode) setVMTable(t *virtual.Table)                 { f.note("provide %d", t.Version) }
+func (f *fakeNode) finishVMCommands(o []control.VirtualOutcome) { f.note("ordered %d", len(o)) }
+func (f *fakeNode) event(e *control.Event, _ uint64) {
+	f.note("event %v", e.Kind)
+	f.installAt = e.Install
 }
-func (s *fakeNode) reportValidity(valid bool) {
-	s.validities, s.validityTimes = append(s.validities, valid), append(s.validityTimes, s.clock)
+func (f *fakeNode) reportValidity(valid bool) {
+	f.validities, f.validityTimes = append(f.validities, valid), append(f.validityTimes, f.clock)
 }
-func (s *fakeNode) reportSendError(err error)           { s.note("send error %v", err != nil) }
-func (s *fakeNode) reportDiskError(err error)           { s.note("disk error %v", err != nil) }
-func (s *fakeNode) publishSnapshot(seen *snapshot.Host) { s.snapshot = seen }
-func (s *fakeNode) tick()                               { s.ticks++ }
+func (f *fakeNode) reportSendError(err error)           { f.note("send error %v", err != nil) }
+func (f *fakeNode) reportDiskError(err error)           { f.note("disk error %v", err != nil) }
+func (f *fakeNode) publishSnapshot(seen *snapshot.Host) { f.snapshot = seen }
+func (f *fakeNode) tick()                               { f.ticks++ }
 
 func fullOutput() control.HostOutput {
 	rosters := []*control.Roster{{}}

@@ -31,65 +31,65 @@ const (
 )
 
 // put queues a record. Writing begins with the next call of start.
-func (s *recordWriter) put(r *control.InstanceRecord) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.next = r
-	if s.since.IsZero() {
-		s.since = time.Now()
+func (w *recordWriter) put(r *control.InstanceRecord) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.next = r
+	if w.since.IsZero() {
+		w.since = time.Now()
 	}
 }
 
 // start begins to write the queued record, unless a write is already in progress.
-func (s *recordWriter) start() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next != nil && !s.writing {
-		s.writing = true
-		go s.run()
+func (w *recordWriter) start() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.next != nil && !w.writing {
+		w.writing = true
+		go w.run()
 	}
 }
 
 // needsStart reports whether a queued record is waiting for a call of start.
-func (s *recordWriter) needsStart() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.next != nil && !s.writing
+func (w *recordWriter) needsStart() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.next != nil && !w.writing
 }
 
-func (s *recordWriter) run() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for s.next != nil {
-		r := s.next
-		s.next = nil
-		s.mu.Unlock()
-		err := s.write(r)
-		s.mu.Lock()
-		if s.err = err; err == nil {
+func (w *recordWriter) run() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for w.next != nil {
+		r := w.next
+		w.next = nil
+		w.mu.Unlock()
+		err := w.write(r)
+		w.mu.Lock()
+		if w.err = err; err == nil {
 			continue
 		}
-		if s.next == nil {
-			s.next = r
+		if w.next == nil {
+			w.next = r
 		}
-		s.mu.Unlock()
-		s.wake()
+		w.mu.Unlock()
+		w.wake()
 		time.Sleep(statedir.Retry)
-		s.mu.Lock()
+		w.mu.Lock()
 	}
-	s.since, s.writing = time.Time{}, false
-	s.wake()
+	w.since, w.writing = time.Time{}, false
+	w.wake()
 }
 
 // status reports whether a record is not on disk yet. It returns an error if the write has failed or timed out.
-func (s *recordWriter) status() (unsaved bool, diskErr error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (w *recordWriter) status() (unsaved bool, diskErr error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	switch {
-	case s.since.IsZero():
+	case w.since.IsZero():
 		return false, nil
-	case s.err == nil && time.Since(s.since) > diskTimeout:
+	case w.err == nil && time.Since(w.since) > diskTimeout:
 		return true, fmt.Errorf("save the founder's record: the write has not completed after %v", diskTimeout)
 	}
-	return true, s.err
+	return true, w.err
 }

@@ -36,8 +36,8 @@ type arguments struct {
 
 // loadPlan loads the configuration and builds the plan. Even with an error it returns a configuration, which is
 // complete enough to report that error.
-func (s *arguments) loadPlan() (*plan, *config.Config, error) {
-	cfg, err := config.Load(s.config, s.flags)
+func (a *arguments) loadPlan() (*plan, *config.Config, error) {
+	cfg, err := config.Load(a.config, a.flags)
 	if err != nil {
 		return nil, cfg, err
 	}
@@ -45,14 +45,14 @@ func (s *arguments) loadPlan() (*plan, *config.Config, error) {
 	if err != nil {
 		return nil, cfg, runtimeError{err}
 	}
-	p.args = *s
+	p.args = *a
 	return p, cfg, nil
 }
 
 // describeChanges compares the configuration file with the configuration that the daemon loaded. It returns a warning,
 // or "" if they are equal.
-func (s *arguments) describeChanges(since *config.Config) string {
-	now, err := config.Load(s.config, s.flags)
+func (a *arguments) describeChanges(since *config.Config) string {
+	now, err := config.Load(a.config, a.flags)
 	if err != nil {
 		return "the configuration has changed, and rollcalld could not start with it: " + brief(err)
 	}
@@ -72,8 +72,8 @@ func shouldWait(err error) bool {
 
 // attempt builds the plan, calls beforeOpen and opens the resources. If only opening fails, it returns the plan
 // together with the error.
-func (s *arguments) attempt(beforeOpen func()) (*plan, *config.Config, error) {
-	p, cfg, err := s.loadPlan()
+func (a *arguments) attempt(beforeOpen func()) (*plan, *config.Config, error) {
+	p, cfg, err := a.loadPlan()
 	if err != nil {
 		return nil, cfg, err
 	}
@@ -86,8 +86,8 @@ func (s *arguments) attempt(beforeOpen func()) (*plan, *config.Config, error) {
 
 // awaitPlan returns a plan with open resources as soon as that is possible. Until then, the daemon counts as started,
 // and reports what it is waiting for to systemd, in the log and through the API.
-func (s *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*plan, error) {
-	p, _, err := s.attempt(func() {})
+func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*plan, error) {
+	p, _, err := a.attempt(func() {})
 	if err == nil || !shouldWait(err) {
 		return p, err
 	}
@@ -109,7 +109,7 @@ func (s *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 		notifyStarting()
 	}()
 	for {
-		p, cfg, err := s.attempt(reporter.pause) // The real API server needs the socket.
+		p, cfg, err := a.attempt(reporter.pause) // The real API server needs the socket.
 		if err == nil || !shouldWait(err) {
 			return p, err
 		}

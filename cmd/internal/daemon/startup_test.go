@@ -42,31 +42,31 @@ func startWaitingDaemon(t *testing.T, s arguments) *waitingDaemon {
 }
 
 // expectWaiting checks that systemd and the API both report the reason want.
-func (l *waitingDaemon) expectWaiting(want string) {
-	l.Helper()
-	notification := l.manager.next(l.T, want)
+func (d *waitingDaemon) expectWaiting(want string) {
+	d.Helper()
+	notification := d.manager.next(d.T, want)
 	if !strings.HasPrefix(notification, "READY=1\nSTATUS=waiting since ") || strings.Count(notification, "\n") != 1 {
-		l.Errorf("systemd received %q", notification)
+		d.Errorf("systemd received %q", notification)
 	}
-	s, err := l.client.Status(l.Context())
+	s, err := d.client.Status(d.Context())
 	if err != nil || !strings.Contains(s.Awaiting, want) || s.Role != "absent" || s.Plane != "" || time.Since(s.AwaitingSince).Abs() > time.Minute {
-		l.Errorf("status %+v, %v", s, err)
+		d.Errorf("status %+v, %v", s, err)
 	}
 }
 
 // expectStarted checks that the daemon has stopped waiting and has opened its resources.
-func (l *waitingDaemon) expectStarted() *plan {
-	l.Helper()
+func (d *waitingDaemon) expectStarted() *plan {
+	d.Helper()
 	select {
-	case p := <-l.plans:
-		must.Do(l, <-l.failed)
+	case p := <-d.plans:
+		must.Do(d, <-d.failed)
 		if _, err := publish.Listen(p.cfg.Socket); !errors.Is(err, publish.ErrLiving) {
-			l.Errorf("the API's socket: %v", err)
+			d.Errorf("the API's socket: %v", err)
 		}
 		p.close()
 		return p
 	case <-time.After(time.Minute):
-		l.Fatal("the daemon is still waiting")
+		d.Fatal("the daemon is still waiting")
 	}
 	return nil
 }

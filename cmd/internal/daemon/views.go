@@ -38,44 +38,44 @@ type publishedView struct {
 }
 
 // publish writes a view to shared memory. placed holds the current members of the top level.
-func (s *viewPublisher) publish(v *view.ClusterView, placed history.TopMembers) {
+func (p *viewPublisher) publish(v *view.ClusterView, placed history.TopMembers) {
 	next := publishedView{View: snapshot.NewView(v), topMembers: placed}
-	next.err = s.publisher.PublishCluster(v, layoutFor(v))
-	s.published = append(s.published, next)
+	next.err = p.publisher.PublishCluster(v, layoutFor(v))
+	p.published = append(p.published, next)
 }
 
-func (s *viewPublisher) install(v *view.ClusterView) {
-	next := s.published[0]
-	s.published = s.published[1:]
+func (p *viewPublisher) install(v *view.ClusterView) {
+	next := p.published[0]
+	p.published = p.published[1:]
 	if next.err != nil {
-		s.log.Error().Err(next.err).Msg("failed to publish the view in shared memory; readers see no view")
+		p.log.Error().Err(next.err).Msg("failed to publish the view in shared memory; readers see no view")
 	}
-	if missed := s.records.InstallView(next.View, next.topMembers); len(missed) > 0 {
-		s.hooks.Missed(missed)
+	if missed := p.records.InstallView(next.View, next.topMembers); len(missed) > 0 {
+		p.hooks.Missed(missed)
 	}
-	s.summary = fmt.Sprintf("epoch %d of instance %d: %d of %d nodes, leader %s",
-		v.Epoch(), v.Instance, next.Len(), s.state.Config.Size(), v.Leader)
-	s.notifier.setStatus(s.summary)
-	s.hooks.View(v)
-	s.state.Raise()
+	p.summary = fmt.Sprintf("epoch %d of instance %d: %d of %d nodes, leader %s",
+		v.Epoch(), v.Instance, next.Len(), p.state.Config.Size(), v.Leader)
+	p.notifier.setStatus(p.summary)
+	p.hooks.View(v)
+	p.state.Raise()
 }
 
-func (s *viewPublisher) reportValidity(valid bool) {
+func (p *viewPublisher) reportValidity(valid bool) {
 	if valid {
-		s.log.Info().Msg("the view is valid")
-		s.notifier.setStatus(s.summary)
+		p.log.Info().Msg("the view is valid")
+		p.notifier.setStatus(p.summary)
 	} else {
-		s.refresh() // The lease may have expired while the host was suspended.
-		s.notifier.setStatus("not valid: " + s.summary)
-		s.log.Warn().Msg("the view is no longer valid: no leader with a quorum is extending its lease")
+		p.refresh() // The lease may have expired while the host was suspended.
+		p.notifier.setStatus("not valid: " + p.summary)
+		p.log.Warn().Msg("the view is no longer valid: no leader with a quorum is extending its lease")
 	}
-	s.hooks.Valid(valid)
-	s.state.Raise()
+	p.hooks.Valid(valid)
+	p.state.Raise()
 }
 
-func (s *viewPublisher) refresh() {
-	if err := s.publisher.Refresh(); err != nil {
-		s.log.Error().Err(err).Msg("failed to refresh the shared view; readers may trust it for too long after a suspend")
+func (p *viewPublisher) refresh() {
+	if err := p.publisher.Refresh(); err != nil {
+		p.log.Error().Err(err).Msg("failed to refresh the shared view; readers may trust it for too long after a suspend")
 	}
 }
 

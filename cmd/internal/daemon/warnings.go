@@ -107,18 +107,18 @@ type warningLogger struct {
 	logged []string
 }
 
-func (t *warningLogger) update(warnings []string) {
+func (l *warningLogger) update(warnings []string) {
 	for _, w := range warnings {
-		if !slices.Contains(t.logged, w) {
-			t.log.Warn().Msg(w)
+		if !slices.Contains(l.logged, w) {
+			l.log.Warn().Msg(w)
 		}
 	}
-	for _, w := range t.logged {
+	for _, w := range l.logged {
 		if !slices.Contains(warnings, w) {
-			t.log.Info().Str("was", w).Msg("warning cleared")
+			l.log.Info().Str("was", w).Msg("warning cleared")
 		}
 	}
-	t.logged = warnings
+	l.logged = warnings
 }
 
 // pacingLogger logs when heartbeat pacing switches between the kernel and a thread of the daemon.
@@ -127,15 +127,15 @@ type pacingLogger struct {
 	thread bool // whether the fallback to a thread has been logged
 }
 
-func (t *pacingLogger) update(description *dataplane.Description, attach string) {
+func (l *pacingLogger) update(description *dataplane.Description, attach string) {
 	why := description.Pacing.Refused
 	thread := why != "" && why != dataplane.ByConfiguration && attach != dataplane.AttachSocket
 	switch {
-	case thread == t.thread:
+	case thread == l.thread:
 	case thread:
-		t.log.Warn().Str("why", why).Msg("the kernel cannot pace heartbeats; while this node leads, a daemon thread sends them and uses CPU time in every round")
+		l.log.Warn().Str("why", why).Msg("the kernel cannot pace heartbeats; while this node leads, a daemon thread sends them and uses CPU time in every round")
 	default:
-		t.log.Info().Msg("the kernel paces heartbeats again")
+		l.log.Info().Msg("the kernel paces heartbeats again")
 	}
-	t.thread = thread
+	l.thread = thread
 }

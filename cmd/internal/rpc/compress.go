@@ -43,21 +43,21 @@ type decompressor struct {
 	left int
 }
 
-func (u *decompressor) Read(b []byte) (int, error) {
-	if u.z == nil {
-		z, err := gzip.NewReader(u.from)
+func (d *decompressor) Read(b []byte) (int, error) {
+	if d.z == nil {
+		z, err := gzip.NewReader(d.from)
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF // An empty body is not valid gzip.
 		}
 		if err != nil {
 			return 0, err
 		}
-		u.z = z
+		d.z = z
 	}
-	if u.left < 0 {
+	if d.left < 0 {
 		return 0, errTooLarge
 	}
-	n, err := u.z.Read(b[:min(len(b), u.left+1)])
-	u.left -= n
+	n, err := d.z.Read(b[:min(len(b), d.left+1)])
+	d.left -= n
 	return n, err
 }

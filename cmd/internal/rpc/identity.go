@@ -64,30 +64,30 @@ func (i *Identity) Use(r key.Ring) error {
 }
 
 // find returns the authority for a key, or nil.
-func (h *authorities) find(id key.ID) *authority {
-	if h == nil {
+func (as *authorities) find(id key.ID) *authority {
+	if as == nil {
 		return nil
 	}
-	if n := slices.IndexFunc(h.list, func(a *authority) bool { return a.id == id }); n >= 0 {
-		return h.list[n]
+	if n := slices.IndexFunc(as.list, func(a *authority) bool { return a.id == id }); n >= 0 {
+		return as.list[n]
 	}
 	return nil
 }
 
 // serverName returns the TLS server name (SNI) with which a client requests a certificate for one of its keys.
-func (h *authorities) serverName() string {
-	ids := make([]string, len(h.list))
-	for n, a := range h.list {
+func (as *authorities) serverName() string {
+	ids := make([]string, len(as.list))
+	for n, a := range as.list {
 		ids[n] = a.id.String()
 	}
 	return strings.Join(ids, "-") + "." + serverDomain
 }
 
 // forServerName returns the first authority that the client listed in the server name and that this node holds.
-func (h *authorities) forServerName(name string) (*authority, error) {
+func (as *authorities) forServerName(name string) (*authority, error) {
 	ids, _ := strings.CutSuffix(name, "."+serverDomain)
 	for id := range strings.SplitSeq(ids, "-") {
-		for _, a := range h.list {
+		for _, a := range as.list {
 			if a.id.String() == id {
 				return a, nil
 			}
@@ -100,8 +100,8 @@ func (h *authorities) forServerName(name string) (*authority, error) {
 }
 
 // acceptable returns the first authority of this node that is among the subjects that the server trusts.
-func (h *authorities) acceptable(subjects [][]byte) (*authority, error) {
-	for _, a := range h.list {
+func (as *authorities) acceptable(subjects [][]byte) (*authority, error) {
+	for _, a := range as.list {
 		if slices.ContainsFunc(subjects, func(s []byte) bool { return bytes.Equal(s, a.root.RawSubject) }) {
 			return a, nil
 		}

@@ -54,52 +54,52 @@ type inbound struct {
 }
 
 // add starts to track a connection. If poolNew is full, add waits for room for at most newGrace.
-func (t *inbound) add(raw net.Conn, to pool) *inboundConn {
-	for to == poolNew && !t.hasRoomForNew() {
+func (in *inbound) add(raw net.Conn, to pool) *inboundConn {
+	for to == poolNew && !in.hasRoomForNew() {
 		time.Sleep(time.Millisecond)
 	}
-	c := &inboundConn{gatedConn: gatedConn{Conn: raw}, table: t}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.put(c, to)
+	c := &inboundConn{gatedConn: gatedConn{Conn: raw}, table: in}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.put(c, to)
 	return c
 }
 
-func (t *inbound) hasRoomForNew() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.pools[poolNew].len() < poolMax[poolNew] {
+func (in *inbound) hasRoomForNew() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.pools[poolNew].len() < poolMax[poolNew] {
 		return true
 	}
-	_, since := t.pools[poolNew].oldest()
+	_, since := in.pools[poolNew].oldest()
 	return time.Since(since) >= newGrace
 }
 
 // move records activity on a connection and moves it to a pool. A priority connection stays one. move reports whether
 // the connection has priority.
-func (t *inbound) move(c *inboundConn, to pool) (priority bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (in *inbound) move(c *inboundConn, to pool) (priority bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
 	if c.pool == poolPriority {
 		to = poolPriority
 	}
-	if t.pools[c.pool].remove(c) {
-		t.put(c, to)
+	if in.pools[c.pool].remove(c) {
+		in.put(c, to)
 	}
 	return to == poolPriority
 }
 
-func (t *inbound) put(c *inboundConn, to pool) {
+func (in *inbound) put(c *inboundConn, to pool) {
 	c.pool = to
-	t.pools[to].put(c, time.Now())
-	if evicted, _, ok := t.pools[to].trim(poolMax[to]); ok {
+	in.pools[to].put(c, time.Now())
+	if evicted, _, ok := in.pools[to].trim(poolMax[to]); ok {
 		go evicted.Conn.Close() // Close waits for the goroutine that reads from the connection
 	}
 }
 
 // forget stops tracking a connection.
-func (t *inbound) forget(c *inboundConn) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.pools[c.pool].remove(c)
+func (in *inbound) forget(c *inboundConn) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pools[c.pool].remove(c)
 }

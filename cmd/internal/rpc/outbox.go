@@ -38,51 +38,51 @@ type outbox struct {
 }
 
 // begin records the start of an RPC for the message that peek returned.
-func (b *outbox) begin(now time.Time) {
-	b.pop()
-	b.began = now
+func (o *outbox) begin(now time.Time) {
+	o.pop()
+	o.began = now
 }
 
 // end records the result of an RPC, and returns the number of queued messages that it dropped as a consequence.
-func (b *outbox) end(err error, now time.Time) (dropped int) {
+func (o *outbox) end(err error, now time.Time) (dropped int) {
 	if isNetworkError(err) {
-		b.failures++
-		b.jitter = 0.5 + rand.Float64()/2
+		o.failures++
+		o.jitter = 0.5 + rand.Float64()/2
 	} else {
-		b.failures = 0
+		o.failures = 0
 	}
 	if err != nil {
-		return b.abort(now.Add(-sendTimeout))
+		return o.abort(now.Add(-sendTimeout))
 	}
-	b.delivered()
+	o.delivered()
 	return 0
 }
 
 // backoff returns how long the next RPC must still wait.
-func (b *outbox) backoff(limit time.Duration, now time.Time) time.Duration {
-	if b.failures == 0 || b.began.IsZero() {
+func (o *outbox) backoff(limit time.Duration, now time.Time) time.Duration {
+	if o.failures == 0 || o.began.IsZero() {
 		return 0
 	}
-	full := min(backoffMin<<min(b.failures-1, 16), limit)
-	return b.began.Add(time.Duration(b.jitter * float64(full))).Sub(now)
+	full := min(backoffMin<<min(o.failures-1, 16), limit)
+	return o.began.Add(time.Duration(o.jitter * float64(full))).Sub(now)
 }
 
 // resetBackoff lets the next RPC begin immediately, even if an RPC that is in flight fails.
-func (b *outbox) resetBackoff() {
-	b.failures, b.began = 0, time.Time{}
+func (o *outbox) resetBackoff() {
+	o.failures, o.began = 0, time.Time{}
 	select {
-	case b.wake <- struct{}{}:
+	case o.wake <- struct{}{}:
 	default:
 	}
 }
 
 // sleep returns after d, after resetBackoff, or when the outbox is removed. It also returns after backoffMaxPeer,
 // because the destination may have entered a roster meanwhile.
-func (b *outbox) sleep(d time.Duration) {
+func (o *outbox) sleep(d time.Duration) {
 	select {
 	case <-time.After(min(d, backoffMaxPeer)):
-	case <-b.wake:
-	case <-b.ctx.Done():
+	case <-o.wake:
+	case <-o.ctx.Done():
 	}
 }
 

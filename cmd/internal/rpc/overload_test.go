@@ -29,10 +29,10 @@ func await(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-func (t *inbound) size(p pool) int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.pools[p].len()
+func (in *inbound) size(p pool) int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.pools[p].len()
 }
 
 // exhaust makes a rate limit reject everything for the rest of the test, as if a crowd used it up.

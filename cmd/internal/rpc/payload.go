@@ -66,29 +66,29 @@ type payloads struct {
 }
 
 // of returns the payload of a message.
-func (c *payloads) of(m *control.Message) *payload {
+func (ps *payloads) of(m *control.Message) *payload {
 	if m.Roster == nil && m.Content == nil {
 		return &payload{message: *m}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
 	var p *payload
-	if i := slices.IndexFunc(c.recent, func(p *payload) bool { return p.holds(m) }); i >= 0 {
-		p = c.recent[i]
-		c.recent = slices.Delete(c.recent, i, i+1)
+	if i := slices.IndexFunc(ps.recent, func(p *payload) bool { return p.holds(m) }); i >= 0 {
+		p = ps.recent[i]
+		ps.recent = slices.Delete(ps.recent, i, i+1)
 	} else {
 		p = &payload{message: *m}
 	}
-	c.recent = slices.Insert(c.recent[:min(len(c.recent), payloadsMax-1)], 0, p)
-	if c.expiry == nil {
-		c.expiry = time.AfterFunc(payloadsFor, c.clear)
+	ps.recent = slices.Insert(ps.recent[:min(len(ps.recent), payloadsMax-1)], 0, p)
+	if ps.expiry == nil {
+		ps.expiry = time.AfterFunc(payloadsFor, ps.clear)
 	}
-	c.expiry.Reset(payloadsFor)
+	ps.expiry.Reset(payloadsFor)
 	return p
 }
 
-func (c *payloads) clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.recent = nil
+func (ps *payloads) clear() {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.recent = nil
 }

@@ -52,41 +52,41 @@ func (s *Sender) ConnectBack(to string) {
 }
 
 // due replaces the set of wanted peers, and returns the peers that need a keep-alive now.
-func (k *persistentPeers) due(addresses []string, now time.Time) (due []string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	before := k.wanted
-	k.wanted = make(map[string]time.Time, len(addresses))
+func (p *persistentPeers) due(addresses []string, now time.Time) (due []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before := p.wanted
+	p.wanted = make(map[string]time.Time, len(addresses))
 	for _, to := range addresses {
 		at := before[to]
 		if now.Sub(at) >= keepAliveEvery && len(due) < keepAliveBatch {
 			due, at = append(due, to), now
 		}
-		k.wanted[to] = at
+		p.wanted[to] = at
 	}
 	return due
 }
 
 // request records that a peer has requested a connection. It returns false if too many peers have.
-func (k *persistentPeers) request(to string, now time.Time) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	maps.DeleteFunc(k.requested, func(other string, at time.Time) bool { return other == to || now.Sub(at) >= persistentFor })
-	if len(k.requested) >= idleMax {
+func (p *persistentPeers) request(to string, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.requested, func(other string, at time.Time) bool { return other == to || now.Sub(at) >= persistentFor })
+	if len(p.requested) >= idleMax {
 		return false
 	}
-	if k.requested == nil {
-		k.requested = map[string]time.Time{}
+	if p.requested == nil {
+		p.requested = map[string]time.Time{}
 	}
-	k.requested[to] = now
+	p.requested[to] = now
 	return true
 }
 
-func (k *persistentPeers) has(to string, now time.Time) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	_, named := k.wanted[to]
-	return named || now.Sub(k.requested[to]) < persistentFor
+func (p *persistentPeers) has(to string, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, named := p.wanted[to]
+	return named || now.Sub(p.requested[to]) < persistentFor
 }
 
 // sendKeepAlive sends an "OPTIONS *" request in the background.

@@ -370,11 +370,11 @@ type observingTransport struct {
 	*http.Transport
 }
 
-func (l *observingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := l.Transport.RoundTrip(bindDial(r))
-	if err == nil && l.sender.OnAnnounced != nil {
+func (t *observingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	answer, err := t.Transport.RoundTrip(bindDial(r))
+	if err == nil && t.sender.OnAnnounced != nil {
 		if at, err := strconv.ParseInt(answer.Header.Get(announcedHeader), 10, 64); err == nil {
-			l.sender.OnAnnounced(r.URL.Host, time.UnixMilli(at))
+			t.sender.OnAnnounced(r.URL.Host, time.UnixMilli(at))
 		}
 	}
 	return answer, err

@@ -40,7 +40,7 @@ type railTable struct {
 
 // add records the rails of a peer. If the peer's RPC address is on its first rail, the peer listens on the same port on
 // every rail. Otherwise the address was configured explicitly and is the only one.
-func (w *railTable) add(p *control.Peer) {
+func (t *railTable) add(p *control.Peer) {
 	at, err := netip.ParseAddrPort(p.RPC)
 	if err != nil || len(p.Rails) < 2 || p.Rails[0].UDP.Addr() != at.Addr() {
 		return
@@ -51,13 +51,13 @@ func (w *railTable) add(p *control.Peer) {
 			all = append(all, netip.AddrPortFrom(addr, at.Port()).String())
 		}
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.byAddress == nil || len(w.byAddress) >= railTableMax {
-		w.byAddress = map[string][]string{}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byAddress == nil || len(t.byAddress) >= railTableMax {
+		t.byAddress = map[string][]string{}
 	}
-	if known := w.byAddress[p.RPC]; !sameAddresses(known, all) {
-		w.byAddress[p.RPC] = all
+	if known := t.byAddress[p.RPC]; !sameAddresses(known, all) {
+		t.byAddress[p.RPC] = all
 	}
 }
 
@@ -66,10 +66,10 @@ func sameAddresses(a, b []string) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(s string) bool { return !slices.Contains(b, s) })
 }
 
-func (w *railTable) addresses(address string) []string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if all := w.byAddress[address]; all != nil {
+func (t *railTable) addresses(address string) []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if all := t.byAddress[address]; all != nil {
 		return slices.Clone(all)
 	}
 	return []string{address}
@@ -77,34 +77,34 @@ func (w *railTable) addresses(address string) []string {
 
 // anyMultiRail reports whether any peer is known to have several rails. If so, other peers may turn out to have several
 // too.
-func (w *railTable) anyMultiRail() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.byAddress) > 0
+func (t *railTable) anyMultiRail() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.byAddress) > 0
 }
 
-func (w *railTable) isMultiRail(address string) bool { return len(w.addresses(address)) > 1 }
+func (t *railTable) isMultiRail(address string) bool { return len(t.addresses(address)) > 1 }
 
 // prefer moves the address that has just worked to the front of a peer's list.
-func (w *railTable) prefer(address, railAddress string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if all := w.byAddress[address]; all != nil && all[0] != railAddress {
+func (t *railTable) prefer(address, railAddress string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if all := t.byAddress[address]; all != nil && all[0] != railAddress {
 		rest := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == railAddress })
-		w.byAddress[address] = append([]string{railAddress}, rest...)
+		t.byAddress[address] = append([]string{railAddress}, rest...)
 	}
 }
 
 // dial tries the peer's addresses in order and returns the first connection that succeeds.
-func (w *railTable) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (t *railTable) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var errs []error
-	all, err := w.resolve(ctx, address)
+	all, err := t.resolve(ctx, address)
 	if err != nil {
 		return nil, err
 	}
 	for i, railAddress := range all {
-		d := net.Dialer{Timeout: dialTimeout, LocalAddr: w.local}
-		if w.anyMultiRail() {
+		d := net.Dialer{Timeout: dialTimeout, LocalAddr: t.local}
+		if t.anyMultiRail() {
 			d.Control = setUserTimeout
 		}
 		if i < len(all)-1 {
@@ -112,7 +112,7 @@ func (w *railTable) dial(ctx context.Context, network, address string) (net.Conn
 		}
 		c, err := d.DialContext(ctx, network, railAddress)
 		if err == nil {
-			w.prefer(address, railAddress)
+			t.prefer(address, railAddress)
 			return c, nil
 		}
 		errs = append(errs, err)

@@ -55,19 +55,19 @@ func runGroups(ctx context.Context, out io.Writer, o cluster.Options, trials int
 }
 
 // measure crashes the victims once, reboots them, and records the times.
-func (h *groupResult) measure(ctx context.Context, groups *crashes.Groups, stalls *stalls.Recorder) error {
+func (g *groupResult) measure(ctx context.Context, groups *crashes.Groups, stalls *stalls.Recorder) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, crashes.GroupTimeout, fmt.Errorf("timed out after %v", crashes.GroupTimeout))
 	defer cancel()
-	r, victims, before, err := groups.Crash(ctx, h.GroupFault)
+	r, victims, before, err := groups.Crash(ctx, g.GroupFault)
 	if err != nil {
 		return err
 	}
-	h.committed = append(h.committed, r.Decided())
-	h.last = append(h.last, r.Since(r.Last().At))
-	h.stalls = append(h.stalls, stalls.Worst(r.Fault, r.Last().At))
-	h.others += len(cluster.Without(r.Epoch.Removed, victims...))
+	g.committed = append(g.committed, r.Decided())
+	g.last = append(g.last, r.Since(r.Last().At))
+	g.stalls = append(g.stalls, stalls.Worst(r.Fault, r.Last().At))
+	g.others += len(cluster.Without(r.Epoch.Removed, victims...))
 	_, took, err := groups.Rejoin(ctx, before, victims)
-	h.rejoin = append(h.rejoin, took)
+	g.rejoin = append(g.rejoin, took)
 	return err
 }
 

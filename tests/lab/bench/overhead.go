@@ -38,12 +38,12 @@ func measureOverhead(ctx context.Context, pids []int) (b overhead, err error) {
 }
 
 // row formats the median and the maximum over all nodes as a table row.
-func (b *overhead) row(name string) string {
+func (o *overhead) row(name string) string {
 	var start, rest sample
 	var switches []float64
-	for i := range b.start {
-		start, rest = append(start, b.start[i].CPU), append(rest, b.idle[i].CPU)
-		switches = append(switches, b.idle[i].Switches)
+	for i := range o.start {
+		start, rest = append(start, o.start[i].CPU), append(rest, o.idle[i].CPU)
+		switches = append(switches, o.idle[i].Switches)
 	}
 	slices.Sort(switches)
 	return fmt.Sprintf("%s\t%s / %s\t%s / %s\t%.0f / %.0f\t\n", name, milliseconds(start.quantile(0.5)), milliseconds(start.quantile(1)),

@@ -198,10 +198,10 @@ func votes(m *control.Frame, seq uint64) bool {
 }
 
 // String lists the numbers of frames.
-func (x Exchange) String() string {
-	s := fmt.Sprintf("%d heartbeats with the proposal, %d replies with a vote", x.Beats, x.Echoes)
-	if x.Prepares > 0 {
-		s = fmt.Sprintf("%d prepares, %d promises, ", x.Prepares, x.Promises) + s
+func (e Exchange) String() string {
+	s := fmt.Sprintf("%d heartbeats with the proposal, %d replies with a vote", e.Beats, e.Echoes)
+	if e.Prepares > 0 {
+		s = fmt.Sprintf("%d prepares, %d promises, ", e.Prepares, e.Promises) + s
 	}
 	return s
 }

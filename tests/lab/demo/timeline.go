@@ -51,34 +51,34 @@ func newTimeline(out io.Writer, r *cluster.Removal, fault string) timeline {
 	return l
 }
 
-func (l timeline) at(what string, at control.Time, note string) {
-	fmt.Fprintf(l, "  %s\t%9s\t%s\n", what, milliseconds(l.Since(at)), note)
+func (t timeline) at(what string, at control.Time, note string) {
+	fmt.Fprintf(t, "  %s\t%9s\t%s\n", what, milliseconds(t.Since(at)), note)
 }
 
-func (l timeline) missed() {
-	if l.Record.LastEvidenceNS != 0 {
-		l.at("first missed round", control.Time(l.Record.LastEvidenceNS), "no reply to "+l.Record.Leader)
+func (t timeline) missed() {
+	if t.Record.LastEvidenceNS != 0 {
+		t.at("first missed round", control.Time(t.Record.LastEvidenceNS), "no reply to "+t.Record.Leader)
 	}
 }
 
-func (l timeline) verdict() {
-	if l.Record.VerdictNS != 0 {
-		l.at("declared failed", control.Time(l.Record.VerdictNS), l.Record.Why)
+func (t timeline) verdict() {
+	if t.Record.VerdictNS != 0 {
+		t.at("declared failed", control.Time(t.Record.VerdictNS), t.Record.Why)
 	}
 }
 
 // failover writes the lines for the view that removed a host, and for the restart of each of its VMs.
-func (l timeline) failover(starts []vmStart) {
-	l.verdict()
-	l.at("new view committed", control.Time(l.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", l.Record.To))
+func (t timeline) failover(starts []vmStart) {
+	t.verdict()
+	t.at("new view committed", control.Time(t.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", t.Record.To))
 	for _, s := range starts {
-		l.at("restarted "+s.vm, s.at, "on "+s.host)
+		t.at("restarted "+s.vm, s.at, "on "+s.host)
 	}
 }
 
-func (l timeline) installs() {
-	l.at("first node updated", l.First().At, l.First().Node)
-	l.at("last node updated", l.Last().At, fmt.Sprintf("%s; all %d survivors have view hash %s", l.Last().Node, len(l.Installs), l.Epoch.Hash))
+func (t timeline) installs() {
+	t.at("first node updated", t.First().At, t.First().Node)
+	t.at("last node updated", t.Last().At, fmt.Sprintf("%s; all %d survivors have view hash %s", t.Last().Node, len(t.Installs), t.Epoch.Hash))
 }
 
 func milliseconds(d time.Duration) string {

@@ -34,56 +34,56 @@ type vmSession struct {
 
 // create creates count VMs and waits until all of them are running. It starts one VM first and lets the others join it,
 // because emulated VMs that bootstrap a cluster together on a few CPUs slow each other down.
-func (h *vmSession) create(ctx context.Context, count int) error {
+func (s *vmSession) create(ctx context.Context, count int) error {
 	const name = "mpi"
 	request := publish.VirtualOrder{Kind: "create", Spec: &publish.VirtualSpec{
 		Name: name, Count: 1, Kernel: "vmlinuz", Initrd: "node.img", CPUs: 1, Memory: 256 << 20,
 	}}
-	if err := h.client(h.spared).Provide(ctx, request); err != nil {
+	if err := s.client(s.spared).Provide(ctx, request); err != nil {
 		return err
 	}
-	if err := h.until(ctx, "the first VM is running", h.allRun); err != nil {
+	if err := s.until(ctx, "the first VM is running", s.allRun); err != nil {
 		return err
 	}
-	h.spared = h.vms[0].Host
-	if _, err := h.observer().waitForView(ctx, 1); err != nil {
+	s.spared = s.vms[0].Host
+	if _, err := s.observer().waitForView(ctx, 1); err != nil {
 		return err
 	}
-	if err := h.client(h.spared).Provide(ctx, publish.VirtualOrder{Kind: "scale", Names: name, Count: count}); err != nil {
+	if err := s.client(s.spared).Provide(ctx, publish.VirtualOrder{Kind: "scale", Names: name, Count: count}); err != nil {
 		return err
 	}
-	return h.until(ctx, "all VMs are running", h.allRun)
+	return s.until(ctx, "all VMs are running", s.allRun)
 }
 
-func (h *vmSession) allRun() bool {
-	return !slices.ContainsFunc(h.vms, func(m publish.VirtualMachine) bool { return m.State != publish.MachineRuns })
+func (s *vmSession) allRun() bool {
+	return !slices.ContainsFunc(s.vms, func(m publish.VirtualMachine) bool { return m.State != publish.MachineRuns })
 }
 
 // node returns the lab node with the given name, which must exist.
-func (h *vmSession) node(name string) *cluster.Node {
-	n, err := h.cluster.Node(name)
+func (s *vmSession) node(name string) *cluster.Node {
+	n, err := s.cluster.Node(name)
 	if err != nil {
 		panic(err)
 	}
 	return n
 }
 
-func (h *vmSession) client(host string) *publish.Client { return h.node(host).Client() }
+func (s *vmSession) client(host string) *publish.Client { return s.node(host).Client() }
 
 // refresh updates h.vms.
-func (h *vmSession) refresh(ctx context.Context) error {
-	d, err := h.client(h.spared).Virtual(ctx)
+func (s *vmSession) refresh(ctx context.Context) error {
+	d, err := s.client(s.spared).Virtual(ctx)
 	if err != nil {
 		return err
 	}
-	h.vms = d.Clusters[0].Machines
+	s.vms = d.Clusters[0].Machines
 	return nil
 }
 
 // until polls the VMs until ok returns true.
-func (h *vmSession) until(ctx context.Context, what string, ok func() bool) error {
+func (s *vmSession) until(ctx context.Context, what string, ok func() bool) error {
 	for {
-		if err := h.refresh(ctx); err != nil {
+		if err := s.refresh(ctx); err != nil {
 			return fmt.Errorf("wait until %s: %w", what, err)
 		}
 		if ok() {
@@ -91,15 +91,15 @@ func (h *vmSession) until(ctx context.Context, what string, ok func() bool) erro
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s: %w: %+v", what, context.Cause(ctx), h.vms)
+			return fmt.Errorf("wait until %s: %w: %+v", what, context.Cause(ctx), s.vms)
 		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // vmsOn returns the names of the VMs on a host.
-func (h *vmSession) vmsOn(host string) (names []string) {
-	for _, m := range h.vms {
+func (s *vmSession) vmsOn(host string) (names []string) {
+	for _, m := range s.vms {
 		if m.Host == host {
 			names = append(names, m.Name)
 		}
@@ -114,10 +114,10 @@ type vmStart struct {
 }
 
 // waitForFailover waits until the named VMs are running on hosts other than from.
-func (h *vmSession) waitForFailover(ctx context.Context, names []string, from string) (starts []vmStart, err error) {
+func (s *vmSession) waitForFailover(ctx context.Context, names []string, from string) (starts []vmStart, err error) {
 	var moved []publish.VirtualMachine
-	if err := h.until(ctx, hostlist.Fold(names)+" are running on other hosts", func() bool {
-		moved = slices.DeleteFunc(slices.Clone(h.vms), func(m publish.VirtualMachine) bool {
+	if err := s.until(ctx, hostlist.Fold(names)+" are running on other hosts", func() bool {
+		moved = slices.DeleteFunc(slices.Clone(s.vms), func(m publish.VirtualMachine) bool {
 			return !slices.Contains(names, m.Name) || m.Host == from || m.State != publish.MachineRuns
 		})
 		return len(moved) == len(names)
@@ -125,7 +125,7 @@ func (h *vmSession) waitForFailover(ctx context.Context, names []string, from st
 		return nil, err
 	}
 	for _, m := range moved {
-		at, err := h.startTime(&m)
+		at, err := s.startTime(&m)
 		if err != nil {
 			return nil, fmt.Errorf("find the process of %s: %w", m.Name, err)
 		}
@@ -135,9 +135,9 @@ func (h *vmSession) waitForFailover(ctx context.Context, names []string, from st
 }
 
 // startTime returns the start time of a VM's process, as recorded by rollcall-vmd.
-func (h *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
+func (s *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
 	const tick = 10 * time.Millisecond // This is the clock tick of proc_pid_stat(5).
-	note, err := os.ReadFile(filepath.Join(h.node(m.Host).Machines(), fmt.Sprintf("%s.%d", m.Name, m.ID), "process"))
+	note, err := os.ReadFile(filepath.Join(s.node(m.Host).Machines(), fmt.Sprintf("%s.%d", m.Name, m.ID), "process"))
 	if err != nil {
 		return 0, err
 	}
@@ -150,11 +150,11 @@ func (h *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
 }
 
 // observer returns a client for the Rollcall daemon inside a VM on the spared host.
-func (h *vmSession) observer() *observer {
-	name := h.vmsOn(h.spared)[0]
-	return &observer{name: name, at: h.address(name), http: http.Client{Transport: &http.Transport{
+func (s *vmSession) observer() *observer {
+	name := s.vmsOn(s.spared)[0]
+	return &observer{name: name, at: s.address(name), http: http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (c net.Conn, err error) {
-			err = h.cluster.Network().Inside(h.spared, func() error {
+			err = s.cluster.Network().Inside(s.spared, func() error {
 				c, err = new(net.Dialer).DialContext(ctx, network, address)
 				return err
 			})
@@ -165,15 +165,15 @@ func (h *vmSession) observer() *observer {
 }
 
 // address returns the IP address of a VM.
-func (h *vmSession) address(name string) netip.Addr {
-	i := slices.IndexFunc(h.vms, func(m publish.VirtualMachine) bool { return m.Name == name })
-	return netip.MustParsePrefix(h.vms[i].Address).Addr()
+func (s *vmSession) address(name string) netip.Addr {
+	i := slices.IndexFunc(s.vms, func(m publish.VirtualMachine) bool { return m.Name == name })
+	return netip.MustParsePrefix(s.vms[i].Address).Addr()
 }
 
 // fencedFrames returns the number of frames from the named VMs that the host's fence has dropped.
-func (h *vmSession) fencedFrames(host string, names []string) (dropped uint64, err error) {
-	err = h.cluster.Network().Inside(host, func() error {
-		for _, m := range h.vms {
+func (s *vmSession) fencedFrames(host string, names []string) (dropped uint64, err error) {
+	err = s.cluster.Network().Inside(host, func() error {
+		for _, m := range s.vms {
 			if !slices.Contains(names, m.Name) {
 				continue
 			}
@@ -189,9 +189,9 @@ func (h *vmSession) fencedFrames(host string, names []string) (dropped uint64, e
 }
 
 // waitForVMsStopped waits until a host has no VMs left.
-func (h *vmSession) waitForVMsStopped(ctx context.Context, host string) error {
+func (s *vmSession) waitForVMsStopped(ctx context.Context, host string) error {
 	for {
-		left, err := os.ReadDir(h.node(host).Machines())
+		left, err := os.ReadDir(s.node(host).Machines())
 		if err != nil || len(left) == 0 {
 			return err
 		}
@@ -211,9 +211,9 @@ type observer struct {
 }
 
 // waitForView waits until the VM's view has the given number of members and contains none of the excluded nodes.
-func (g *observer) waitForView(ctx context.Context, members int, excluded ...string) (*publish.Document, error) {
+func (o *observer) waitForView(ctx context.Context, members int, excluded ...string) (*publish.Document, error) {
 	for {
-		d, err := g.follow(ctx, func(d *publish.Document) bool {
+		d, err := o.follow(ctx, func(d *publish.Document) bool {
 			names := cluster.Members(d)
 			return len(names) == members && !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(excluded, name) })
 		})
@@ -222,19 +222,19 @@ func (g *observer) waitForView(ctx context.Context, members int, excluded ...str
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("wait until %s has a view with %d members: %w: %w", g.name, members, context.Cause(ctx), err)
+			return nil, fmt.Errorf("wait until %s has a view with %d members: %w: %w", o.name, members, context.Cause(ctx), err)
 		case <-time.After(pollInterval): // The VM may still be booting.
 		}
 	}
 }
 
 // follow reads views until ok accepts one.
-func (g *observer) follow(ctx context.Context, ok func(*publish.Document) bool) (*publish.Document, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+g.at.String()+":7747/v1/watch", nil)
+func (o *observer) follow(ctx context.Context, ok func(*publish.Document) bool) (*publish.Document, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+o.at.String()+":7747/v1/watch", nil)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := g.http.Do(r)
+	answer, err := o.http.Do(r)
 	if err != nil {
 		return nil, err
 	}
@@ -258,13 +258,13 @@ type absence struct {
 }
 
 // watchAbsence reports when the lost VMs leave the observer's view, and when all total VMs are in it again.
-func (g *observer) watchAbsence(ctx context.Context, total int, lost []string) <-chan absence {
+func (o *observer) watchAbsence(ctx context.Context, total int, lost []string) <-chan absence {
 	result := make(chan absence, 1)
 	go func() {
 		var a absence
-		if a.gone, a.err = g.waitForView(ctx, total-len(lost), lost...); a.err == nil {
+		if a.gone, a.err = o.waitForView(ctx, total-len(lost), lost...); a.err == nil {
 			a.goneAt = dataplane.Now()
-			a.back, a.err = g.waitForView(ctx, total)
+			a.back, a.err = o.waitForView(ctx, total)
 			a.backAt = dataplane.Now()
 		}
 		result <- a
@@ -297,10 +297,10 @@ func (l *lastFrame) record(p netlab.Packet) {
 
 // pingContinuously pings the named VMs every few milliseconds until stop is called, so that a capture shows exactly
 // when they fall silent.
-func (h *vmSession) pingContinuously(names []string) (stop func(), err error) {
+func (s *vmSession) pingContinuously(names []string) (stop func(), err error) {
 	const period = 5 * time.Millisecond
 	var from net.PacketConn
-	if err := h.cluster.Network().Inside(h.spared, func() (err error) {
+	if err := s.cluster.Network().Inside(s.spared, func() (err error) {
 		from, err = net.ListenPacket("ip4:icmp", "0.0.0.0")
 		return err
 	}); err != nil {
@@ -308,7 +308,7 @@ func (h *vmSession) pingContinuously(names []string) (stop func(), err error) {
 	}
 	var to []*net.IPAddr
 	for _, name := range names {
-		to = append(to, &net.IPAddr{IP: h.address(name).AsSlice()})
+		to = append(to, &net.IPAddr{IP: s.address(name).AsSlice()})
 	}
 	over, done := make(chan struct{}), make(chan struct{})
 	go func() {

@@ -87,21 +87,21 @@ func failVMHosts(ctx context.Context, s *session) error {
 }
 
 // crash crashes a host and prints the timeline of its VMs' failover.
-func (h *vmSession) crash(ctx context.Context, victim string) error {
+func (s *vmSession) crash(ctx context.Context, victim string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	lost := h.vmsOn(victim)
-	missed := h.observer().watchAbsence(ctx, len(h.vms), lost)
-	fault, err := h.cluster.Crash(victim)
+	lost := s.vmsOn(victim)
+	missed := s.observer().watchAbsence(ctx, len(s.vms), lost)
+	fault, err := s.cluster.Crash(victim)
 	if err != nil {
 		return err
 	}
-	h.alive = cluster.Without(h.alive, victim)
-	r, err := h.watch.Removed(ctx, fault, []string{victim}, h.alive)
+	s.alive = cluster.Without(s.alive, victim)
+	r, err := s.watch.Removed(ctx, fault, []string{victim}, s.alive)
 	if err != nil {
 		return err
 	}
-	starts, err := h.waitForFailover(ctx, lost, victim)
+	starts, err := s.waitForFailover(ctx, lost, victim)
 	if err != nil {
 		return err
 	}
@@ -109,21 +109,21 @@ func (h *vmSession) crash(ctx context.Context, victim string) error {
 	if own.err != nil {
 		return own.err
 	}
-	fmt.Fprintf(h.out, "\nCrashed %s, which was running %s. Times are measured from the crash:\n\n", victim, hostlist.Fold(lost))
-	l := newTimeline(h.out, r, "links cut and all processes killed")
+	fmt.Fprintf(s.out, "\nCrashed %s, which was running %s. Times are measured from the crash:\n\n", victim, hostlist.Fold(lost))
+	l := newTimeline(s.out, r, "links cut and all processes killed")
 	l.missed()
 	l.failover(starts)
 	l.at("VMs removed", own.goneAt, fmt.Sprintf("from the VMs' own cluster, in epoch %d", own.gone.Epoch))
 	l.at("VMs rejoined", own.backAt, fmt.Sprintf("after rebooting, in epoch %d", own.back.Epoch))
-	return errors.Join(l.Flush(), h.cluster.Clear(victim))
+	return errors.Join(l.Flush(), s.cluster.Clear(victim))
 }
 
 // disconnect cuts a host's link to the other hosts but leaves its VMs' link up. It checks that the VMs are fenced
 // before other hosts restart them.
-func (h *vmSession) disconnect(ctx context.Context, victim string) error {
-	lost := h.vmsOn(victim)
+func (s *vmSession) disconnect(ctx context.Context, victim string) error {
+	lost := s.vmsOn(victim)
 	captured := &lastFrame{steady: make(chan struct{})}
-	stopCapture, err := h.cluster.Network().Capture(func(p netlab.Packet) {
+	stopCapture, err := s.cluster.Network().Capture(func(p netlab.Packet) {
 		if p.Node == victim {
 			captured.record(p)
 		}
@@ -131,21 +131,21 @@ func (h *vmSession) disconnect(ctx context.Context, victim string) error {
 	if err != nil {
 		return err
 	}
-	stopPings, err := h.pingContinuously(lost)
+	stopPings, err := s.pingContinuously(lost)
 	if err != nil {
 		_, failed := stopCapture()
 		return errors.Join(err, failed)
 	}
-	fault, r, starts, err := h.cutAndWait(ctx, victim, lost, captured)
-	dropped, countErr := h.fencedFrames(victim, lost)
+	fault, r, starts, err := s.cutAndWait(ctx, victim, lost, captured)
+	dropped, countErr := s.fencedFrames(victim, lost)
 	stopPings()
 	missed, captureErr := stopCapture()
 	if err := errors.Join(err, countErr, captureErr); err != nil {
 		return err
 	}
 	next := slices.MinFunc(starts, func(a, b vmStart) int { return int(a.at.Since(b.at)) })
-	fmt.Fprintf(h.out, "\nDisconnected %s from the other hosts while it kept running %s:\n\n", victim, hostlist.Fold(lost))
-	l := newTimeline(h.out, r, "host link cut; VM link still up")
+	fmt.Fprintf(s.out, "\nDisconnected %s from the other hosts while it kept running %s:\n\n", victim, hostlist.Fold(lost))
+	l := newTimeline(s.out, r, "host link cut; VM link still up")
 	l.missed()
 	l.at("last frame from its VMs", captured.last, fmt.Sprintf("the fence on %[2]s dropped %[1]d later frames", dropped, victim))
 	l.failover(starts)
@@ -167,43 +167,43 @@ func (h *vmSession) disconnect(ctx context.Context, victim string) error {
 }
 
 // cutAndWait waits until the VMs answer pings, disconnects their host, and waits until other hosts have restarted them.
-func (h *vmSession) cutAndWait(ctx context.Context, victim string, lost []string, captured *lastFrame) (fault control.Time, r *cluster.Removal, starts []vmStart, err error) {
+func (s *vmSession) cutAndWait(ctx context.Context, victim string, lost []string, captured *lastFrame) (fault control.Time, r *cluster.Removal, starts []vmStart, err error) {
 	select {
 	case <-captured.steady:
 	case <-ctx.Done():
 		return 0, nil, nil, fmt.Errorf("wait for the VMs to answer pings: %w", context.Cause(ctx))
 	}
 	fault = dataplane.Now()
-	if err = h.cluster.CutRail(0, netlab.Closed, victim); err == nil {
-		r, err = h.watch.Removed(ctx, fault, []string{victim}, cluster.Without(h.alive, victim))
+	if err = s.cluster.CutRail(0, netlab.Closed, victim); err == nil {
+		r, err = s.watch.Removed(ctx, fault, []string{victim}, cluster.Without(s.alive, victim))
 	}
 	if err == nil {
-		starts, err = h.waitForFailover(ctx, lost, victim)
+		starts, err = s.waitForFailover(ctx, lost, victim)
 	}
 	return fault, r, starts, err
 }
 
 // reconnect heals a disconnected host, and checks that it stops its old VMs and that no VM moves.
-func (h *vmSession) reconnect(ctx context.Context, name string) error {
-	began, before := time.Now(), h.vms
-	if err := h.cluster.HealRail(0, name); err != nil {
+func (s *vmSession) reconnect(ctx context.Context, name string) error {
+	began, before := time.Now(), s.vms
+	if err := s.cluster.HealRail(0, name); err != nil {
 		return err
 	}
-	if _, err := h.watch.AllAlive(ctx, h.alive...); err != nil {
+	if _, err := s.watch.AllAlive(ctx, s.alive...); err != nil {
 		return err
 	}
-	if err := h.waitForVMsStopped(ctx, name); err != nil {
+	if err := s.waitForVMsStopped(ctx, name); err != nil {
 		return err
 	}
-	if err := h.refresh(ctx); err != nil {
+	if err := s.refresh(ctx); err != nil {
 		return err
 	}
-	for i, m := range h.vms {
+	for i, m := range s.vms {
 		if m.Host != before[i].Host {
 			return fmt.Errorf("%s moved from %s to %s when %s was reconnected", m.Name, before[i].Host, m.Host, name)
 		}
 	}
-	_, err := fmt.Fprintf(h.out, "\nReconnected %s. It stopped its old copies of the VMs after %v, and the new copies keep running.\n",
+	_, err := fmt.Fprintf(s.out, "\nReconnected %s. It stopped its old copies of the VMs after %v, and the new copies keep running.\n",
 		name, time.Since(began).Round(time.Millisecond))
 	return err
 }

@@ -34,22 +34,22 @@ type simulatedNode struct {
 }
 
 // open creates the node and opens its port until ctx ends. The node sends nothing before it boots.
-func (p *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
-	c := p.simulator
+func (n *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
+	c := n.simulator
 	identity, err := testbridge.NewRPCIdentity(c.ring, cfg.Cluster, cfg.Self.Name)
 	if err != nil {
 		return err
 	}
-	p.sender = testbridge.NewRPCSender(identity, zerolog.Nop())
-	p.sender.BindTo(at.Addr())
-	p.sender.SetContacts(cfg.Contacts)
+	n.sender = testbridge.NewRPCSender(identity, zerolog.Nop())
+	n.sender.BindTo(at.Addr())
+	n.sender.SetContacts(cfg.Contacts)
 	if !c.Direct {
-		p.sender.Deliver = p.take
+		n.sender.Deliver = n.take
 	}
 	if c.Unreachable {
 		err = dropConnections(ctx, at)
 	} else {
-		err = p.serve(ctx, &testbridge.RPCServer{Cluster: cfg.Cluster, Identity: identity, Deliver: p.take, Sender: p.sender, Log: zerolog.Nop()}, at)
+		err = n.serve(ctx, &testbridge.RPCServer{Cluster: cfg.Cluster, Identity: identity, Deliver: n.take, Sender: n.sender, Log: zerolog.Nop()}, at)
 	}
 	if err != nil {
 		return fmt.Errorf("open the port of %s: %w", cfg.Self.Name, err)
@@ -57,26 +57,26 @@ func (p *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at net
 
 	for place := range control.Place(control.Places) {
 		keys := c.keys.Command(place)
-		p.registers[place].Incarnation = rand.Uint64() | 1
-		p.registers[place].Apply(&keys)
+		n.registers[place].Incarnation = rand.Uint64() | 1
+		n.registers[place].Apply(&keys)
 	}
-	p.host = control.NewHost(cfg)
+	n.host = control.NewHost(cfg)
 	return nil
 }
 
 // bootAt schedules the node's first step.
-func (p *simulatedNode) bootAt(at control.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.booted = at
-	p.timer = time.AfterFunc(at.Since(dataplane.Now()), func() { p.step(nil) })
+func (n *simulatedNode) bootAt(at control.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.booted = at
+	n.timer = time.AfterFunc(at.Since(dataplane.Now()), func() { n.step(nil) })
 }
 
 // serve opens the node's port until ctx ends.
-func (p *simulatedNode) serve(ctx context.Context, server *testbridge.RPCServer, at netip.AddrPort) error {
+func (n *simulatedNode) serve(ctx context.Context, server *testbridge.RPCServer, at netip.AddrPort) error {
 	l, err := testbridge.ListenRPC(at.String())
 	if err == nil {
-		go func() { p.simulator.fail(server.Serve(ctx, l)) }()
+		go func() { n.simulator.fail(server.Serve(ctx, l)) }()
 	}
 	return err
 }
@@ -99,41 +99,41 @@ func dropConnections(ctx context.Context, at netip.AddrPort) error {
 }
 
 // take processes a message from a real daemon.
-func (p *simulatedNode) take(m control.Message, processed func()) error {
+func (n *simulatedNode) take(m control.Message, processed func()) error {
 	defer processed()
-	p.sender.ReceivedFrom(&m.From)
+	n.sender.ReceivedFrom(&m.From)
 	if m.Kind == control.MessageAnswer {
-		p.simulator.answers.Add(1)
+		n.simulator.answers.Add(1)
 	}
 	if m.Kind == control.MessageAnswer || m.Kind == control.MessageJoin {
-		p.step(&m)
+		n.step(&m)
 	}
 	return nil
 }
 
 // step runs the daemon's logic once, with a message or for a deadline, and sends the resulting messages.
-func (p *simulatedNode) step(m *control.Message) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (n *simulatedNode) step(m *control.Message) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	now := dataplane.Now()
-	if p.booted == 0 || m != nil && now.Before(p.booted) {
+	if n.booted == 0 || m != nil && now.Before(n.booted) {
 		return
 	}
-	out := p.host.Step(now, control.HostInput{Registers: &p.registers, Tallies: new([control.Levels]*control.Tally), Message: m})
+	out := n.host.Step(now, control.HostInput{Registers: &n.registers, Tallies: new([control.Levels]*control.Tally), Message: m})
 	for _, e := range out.Messages {
-		p.send(e)
+		n.send(e)
 	}
-	p.timer.Reset(min(p.host.Deadline(), now.Add(time.Minute)).Since(now))
+	n.timer.Reset(min(n.host.Deadline(), now.Add(time.Minute)).Since(now))
 }
 
 // send sends a message. Messages between simulated nodes stay in memory, because they cost the founders of a real
 // cluster nothing, whereas here their TLS handshakes would saturate the host.
-func (p *simulatedNode) send(e control.Envelope) {
-	switch other := p.simulator.nodes[e.To]; {
+func (n *simulatedNode) send(e control.Envelope) {
+	switch other := n.simulator.nodes[e.To]; {
 	case other == nil:
-		p.simulator.requests.Add(1)
-		p.sender.Send(e)
-	case !p.simulator.Unreachable:
+		n.simulator.requests.Add(1)
+		n.sender.Send(e)
+	case !n.simulator.Unreachable:
 		go other.step(&e.Message)
 	}
 }

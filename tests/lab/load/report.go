@@ -34,22 +34,22 @@ func Report(ctx context.Context, w io.Writer, o Options, waiting, unreachable in
 }
 
 // report runs the scenario and prints its result. It returns an error if the scenario exceeds its time limit.
-func (s *benchmark) report(ctx context.Context, w io.Writer, o Options) error {
-	if s.nodes == 0 {
+func (b *benchmark) report(ctx context.Context, w io.Writer, o Options) error {
+	if b.nodes == 0 {
 		return nil
 	}
-	r, err := s.run(ctx, o, s.nodes)
+	r, err := b.run(ctx, o, b.nodes)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(w, s.title, s.nodes)
+	fmt.Fprintf(w, b.title, b.nodes)
 	for _, d := range r.Took {
 		fmt.Fprintf(w, " %.2f s", d.Seconds())
 	}
 	fmt.Fprintf(w, "\n  simulated nodes: %d requests to real daemons, %d answers in %.0f s\n", r.Traffic.Requests, r.Traffic.Answers, r.Traffic.During.Seconds())
 	fmt.Fprintf(w, "  busiest founder: %d requests, %.1f s of CPU, %d open files\n", r.Requests, r.CPU.Seconds(), r.Files)
-	if worst := slices.Max(r.Took); worst > s.limit {
-		return fmt.Errorf("the scenario took %.2f s, but the limit is %v; check that the host is otherwise idle", worst.Seconds(), s.limit)
+	if worst := slices.Max(r.Took); worst > b.limit {
+		return fmt.Errorf("the scenario took %.2f s, but the limit is %v; check that the host is otherwise idle", worst.Seconds(), b.limit)
 	}
 	return nil
 }

@@ -105,23 +105,23 @@ func Simulate(ctx context.Context, in io.Reader, out io.Writer) error {
 }
 
 // prepare reads the configuration and allocates the nodes.
-func (c *simulator) prepare() (err error) {
-	if err := checkCount(c.Nodes); err != nil {
+func (s *simulator) prepare() (err error) {
+	if err := checkCount(s.Nodes); err != nil {
 		return err
 	}
-	if c.cfg, err = testbridge.LoadConfig(c.Config, nil); err != nil {
+	if s.cfg, err = testbridge.LoadConfig(s.Config, nil); err != nil {
 		return err
 	}
-	if c.ring, err = testbridge.LoadKey(c.cfg.KeyFile); err != nil {
+	if s.ring, err = testbridge.LoadKey(s.cfg.KeyFile); err != nil {
 		return err
 	}
-	c.nodes = map[string]*simulatedNode{}
-	for i := range c.Nodes {
-		p := &simulatedNode{simulator: c}
-		c.nodes[simulatedAddress(i).String()] = p
-		c.nodes[net.JoinHostPort(simulatedName(i), strconv.Itoa(dataplane.DefaultPort))] = p
+	s.nodes = map[string]*simulatedNode{}
+	for i := range s.Nodes {
+		p := &simulatedNode{simulator: s}
+		s.nodes[simulatedAddress(i).String()] = p
+		s.nodes[net.JoinHostPort(simulatedName(i), strconv.Itoa(dataplane.DefaultPort))] = p
 	}
-	c.keys, err = c.ring.FrameKeys()
+	s.keys, err = s.ring.FrameKeys()
 	return err
 }
 
@@ -141,14 +141,14 @@ func checkCount(nodes int) error {
 }
 
 // open creates all nodes. It runs before the first one boots, because the running nodes would slow it down.
-func (c *simulator) open(ctx context.Context) error {
-	shared := c.sharedConfig()
-	groups := c.cfg.Groups[len(c.cfg.Groups)-groupsOf(c.Nodes):]
-	for i := range c.Nodes {
+func (s *simulator) open(ctx context.Context) error {
+	shared := s.sharedConfig()
+	groups := s.cfg.Groups[len(s.cfg.Groups)-groupsOf(s.Nodes):]
+	for i := range s.Nodes {
 		cfg, at, group := shared, simulatedAddress(i), &groups[i/control.Slots]
 		cfg.Group, cfg.Allowed = group.ID, group.Nodes
 		cfg.Self = control.Peer{Name: simulatedName(i), RPC: at.String(), Rails: []control.Endpoint{{UDP: at}}}
-		if err := c.nodes[at.String()].open(ctx, cfg, at); err != nil {
+		if err := s.nodes[at.String()].open(ctx, cfg, at); err != nil {
 			return err
 		}
 	}
@@ -156,24 +156,24 @@ func (c *simulator) open(ctx context.Context) error {
 }
 
 // boot starts the nodes one after the other, and returns when the last has started.
-func (c *simulator) boot(ctx context.Context) {
+func (s *simulator) boot(ctx context.Context) {
 	first := dataplane.Now()
-	for i := range c.Nodes {
-		c.nodes[simulatedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
+	for i := range s.Nodes {
+		s.nodes[simulatedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
 	}
-	pause(ctx, time.Duration(c.Nodes)*bootEvery)
+	pause(ctx, time.Duration(s.Nodes)*bootEvery)
 }
 
 func groupsOf(nodes int) int { return (nodes + control.Slots - 1) / control.Slots }
 
 // sharedConfig returns the settings that joining depends on and that are equal for all simulated nodes.
-func (c *simulator) sharedConfig() control.HostConfig {
-	cfg := c.cfg
+func (s *simulator) sharedConfig() control.HostConfig {
+	cfg := s.cfg
 	h := control.HostConfig{Top: 1, Config: control.Config{
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Founders: cfg.Founders, Contacts: cfg.Contacts,
 		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
 	}}
-	if c.Direct {
+	if s.Direct {
 		h.RelayAbove = math.MaxInt
 	}
 	for i := range cfg.Groups {

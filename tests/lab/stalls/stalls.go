@@ -48,30 +48,30 @@ func Recorded(late ...Lateness) *Recorder {
 	return &Recorder{late: late, before: runtime.GOMAXPROCS(0)}
 }
 
-func (s *Recorder) record(cpu int) {
+func (r *Recorder) record(cpu int) {
 	runtime.LockOSThread() // Never unlock, so that the thread and its scheduling policy end with the goroutine.
 	var only unix.CPUSet
 	only.Set(cpu)
 	_ = unix.SchedSetaffinity(0, &only) // If this process may not use the CPU, it does not need to watch it.
 	// Without permission to use SCHED_FIFO, the recorded delays are only longer.
 	_ = testbridge.FIFO(99).ApplyToThread()
-	s.watch(rawNow(), sleepUntil)
+	r.watch(rawNow(), sleepUntil)
 }
 
 const period = time.Millisecond
 
 // watch records wakeups until the Recorder is stopped. Each is due one period after the previous wakeup, so a stall is
 // also noticed if it starts while the thread is awake.
-func (s *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke control.Time)) {
-	for !s.end.Load() {
+func (r *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke control.Time)) {
+	for !r.end.Load() {
 		due := woke.Add(period)
 		// A signal can interrupt the sleep, and the Go runtime sends one to preempt a stalled thread.
 		for woke.Before(due) {
 			woke = sleepUntil(due)
 		}
-		s.mu.Lock()
-		s.late = append(s.late, Lateness{due, woke.Since(due)})
-		s.mu.Unlock()
+		r.mu.Lock()
+		r.late = append(r.late, Lateness{due, woke.Since(due)})
+		r.mu.Unlock()
 	}
 }
 
@@ -91,36 +91,36 @@ func rawNow() control.Time {
 }
 
 // Stop ends the recording.
-func (s *Recorder) Stop() {
-	s.end.Store(true)
-	s.wg.Wait()
-	runtime.GOMAXPROCS(s.before)
+func (r *Recorder) Stop() {
+	r.end.Store(true)
+	r.wg.Wait()
+	runtime.GOMAXPROCS(r.before)
 }
 
 // All returns the delay of every wakeup since the last call to Reset.
-func (s *Recorder) All() []time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (r *Recorder) All() []time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var all []time.Duration
-	for _, l := range s.late {
+	for _, l := range r.late {
 		all = append(all, l.By)
 	}
 	return all
 }
 
 // Reset discards the recorded wakeups.
-func (s *Recorder) Reset() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.late = s.late[:0]
+func (r *Recorder) Reset() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.late = r.late[:0]
 }
 
 // Worst returns the longest delay that overlaps the given time range.
-func (s *Recorder) Worst(from, to control.Time) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (r *Recorder) Worst(from, to control.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	worst := time.Duration(0)
-	for _, l := range s.late {
+	for _, l := range r.late {
 		if l.At.Before(to) && from.Before(l.At.Add(l.By)) {
 			worst = max(worst, l.By)
 		}

@@ -184,9 +184,9 @@ func withEvidence(e publish.EventDocument, inGroup []publish.EventDocument) publ
 }
 
 // electedWithin counts the elections in a time range.
-func (a *findings) electedWithin(from, to control.Time) (n int) {
-	for i := range a.elected {
-		if at := control.Time(a.elected[i].AtNS); !at.Before(from) && at.Before(to) {
+func (f *findings) electedWithin(from, to control.Time) (n int) {
+	for i := range f.elected {
+		if at := control.Time(f.elected[i].AtNS); !at.Before(from) && at.Before(to) {
 			n++
 		}
 	}

@@ -22,8 +22,8 @@ type networkPart struct {
 
 // networkParts returns the parts of the network that serve a node, and those that serve all nodes. Each group has its
 // own switch. The lab cuts an uplink in both directions only.
-func (f *trial) networkParts(node string) []networkPart {
-	c, groups := f.cluster, f.cluster.Groups()
+func (t *trial) networkParts(node string) []networkPart {
+	c, groups := t.cluster, t.cluster.Groups()
 	ports := func(names ...string) func(netlab.Gate) error {
 		return func(way netlab.Gate) error { return c.Cut(way, names...) }
 	}
@@ -68,25 +68,25 @@ func networkStalls(ctx context.Context, f *trial) error {
 
 // stallPart stalls a part of the network once for each length, with short pauses between the stalls. Afterwards all
 // nodes must share one view again, and only the victims may have new incarnations.
-func (f *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate, lengths []time.Duration) error {
+func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate, lengths []time.Duration) error {
 	const pause = 300 * time.Millisecond
-	before, err := f.waitForSeatsAndView(ctx)
+	before, err := t.waitForSeatsAndView(ctx)
 	if err != nil {
 		return err
 	}
 	for _, length := range lengths {
-		f.beginOutage(part.victims...)
+		t.beginOutage(part.victims...)
 		if err := part.cut(way); err != nil {
 			return err
 		}
 		sleep(ctx, length)
-		if err := f.cluster.Heal(f.cluster.Names()...); err != nil {
+		if err := t.cluster.Heal(t.cluster.Names()...); err != nil {
 			return err
 		}
-		f.endOutage(part.victims...)
+		t.endOutage(part.victims...)
 		sleep(ctx, pause)
 	}
-	after, err := f.waitAllAlive(ctx)
+	after, err := t.waitAllAlive(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,13 +95,13 @@ func (f *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 
 // waitForSeatsAndView waits until the seats are spread over the groups and all nodes share one valid view. Until then
 // one group may hold half of the seats, and its stall would leave the others without a quorum.
-func (f *trial) waitForSeatsAndView(ctx context.Context) (*publish.Document, error) {
-	if len(f.cluster.Groups()) > 1 {
+func (t *trial) waitForSeatsAndView(ctx context.Context) (*publish.Document, error) {
+	if len(t.cluster.Groups()) > 1 {
 		ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 		defer cancel()
-		if err := f.cluster.WaitForSeats(ctx); err != nil {
+		if err := t.cluster.WaitForSeats(ctx); err != nil {
 			return nil, err
 		}
 	}
-	return f.waitAllAlive(ctx)
+	return t.waitAllAlive(ctx)
 }

@@ -17,21 +17,21 @@ type outage struct {
 type outages []outage
 
 // beginOutage records that the named nodes have become unreachable.
-func (f *trial) beginOutage(names ...string) {
-	f.markAffected(names...)
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (t *trial) beginOutage(names ...string) {
+	t.markAffected(names...)
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, name := range names {
-		f.outages = append(f.outages, outage{node: name, from: dataplane.Now()})
+		t.outages = append(t.outages, outage{node: name, from: dataplane.Now()})
 	}
 }
 
 // endOutage records that the named nodes are reachable again.
-func (f *trial) endOutage(names ...string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for i := range f.outages {
-		if o := &f.outages[i]; o.until == 0 && slices.Contains(names, o.node) {
+func (t *trial) endOutage(names ...string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range t.outages {
+		if o := &t.outages[i]; o.until == 0 && slices.Contains(names, o.node) {
 			o.until = dataplane.Now()
 		}
 	}
@@ -47,8 +47,8 @@ func flips(node string, began, ended control.Time, period time.Duration) (all ou
 
 // explain reports whether the evidence for a removal begins during an outage of the node. The evidence may precede the
 // outage by up to silence, the time for which a healthy node may miss heartbeats.
-func (l outages) explain(r *removal, silence time.Duration) bool {
-	return slices.ContainsFunc(l, func(o outage) bool {
+func (out outages) explain(r *removal, silence time.Duration) bool {
+	return slices.ContainsFunc(out, func(o outage) bool {
 		return o.node == r.node && o.from.Add(-silence).Before(r.since()) && (o.until == 0 || r.since().Before(o.until))
 	})
 }
@@ -57,21 +57,21 @@ func (l outages) explain(r *removal, silence time.Duration) bool {
 const verdictLag = 500 * time.Millisecond
 
 // lastUntilVerdict reports whether the node was unreachable at most lag before a leader decided to remove it.
-func (l outages) lastUntilVerdict(r *removal, lag time.Duration) bool {
+func (out outages) lastUntilVerdict(r *removal, lag time.Duration) bool {
 	verdict := control.Time(r.VerdictNS) // This is zero if another leader completed the removal.
-	return verdict == 0 || slices.ContainsFunc(l, func(o outage) bool {
+	return verdict == 0 || slices.ContainsFunc(out, func(o outage) bool {
 		return o.node == r.node && o.from.Before(verdict) && (o.until == 0 || verdict.Before(o.until.Add(lag)))
 	})
 }
 
 // has reports whether the node was ever unreachable.
-func (l outages) has(node string) bool {
-	return slices.ContainsFunc(l, func(o outage) bool { return o.node == node })
+func (out outages) has(node string) bool {
+	return slices.ContainsFunc(out, func(o outage) bool { return o.node == node })
 }
 
 // nodes returns the sorted names of the nodes that had an outage.
-func (l outages) nodes() (names []string) {
-	for _, o := range l {
+func (out outages) nodes() (names []string) {
+	for _, o := range out {
 		names = append(names, o.node)
 	}
 	slices.Sort(names)

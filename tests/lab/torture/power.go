@@ -33,40 +33,40 @@ func randomOutages(ctx context.Context, f *trial) error {
 }
 
 // runOutages applies a scenario and checks that the cluster recovers.
-func (f *trial) runOutages(ctx context.Context, steps scenarios.Scenario) error {
-	before, err := f.waitAllAlive(ctx)
+func (t *trial) runOutages(ctx context.Context, steps scenarios.Scenario) error {
+	before, err := t.waitAllAlive(ctx)
 	if err != nil {
 		return err
 	}
 	away, _ := steps.Away()
-	lost := withoutQuorum(f.cluster.Groups(), away)
-	f.beginOutage(lost...)
+	lost := withoutQuorum(t.cluster.Groups(), away)
+	t.beginOutage(lost...)
 	for _, step := range steps {
 		if step.Verb == "off" {
-			f.peers.Terminate(syscall.SIGKILL, step.Names...)
+			t.peers.Terminate(syscall.SIGKILL, step.Names...)
 		}
-		if err := f.cluster.ApplyStep(ctx, step); err != nil {
+		if err := t.cluster.ApplyStep(ctx, step); err != nil {
 			return err
 		}
 		if step.Verb == "on" {
-			if err := f.peers.Start(step.Names...); err != nil {
+			if err := t.peers.Start(step.Names...); err != nil {
 				return err
 			}
 		}
 	}
-	after, err := f.waitAllAlive(ctx)
+	after, err := t.waitAllAlive(ctx)
 	if err != nil {
 		return err
 	}
-	f.endOutage(f.cluster.Names()...)
+	t.endOutage(t.cluster.Names()...)
 	return checkIncarnations(before, after, lost)
 }
 
 // waitAllAlive waits until all nodes share one valid view and report each other as alive.
-func (f *trial) waitAllAlive(ctx context.Context) (*publish.Document, error) {
+func (t *trial) waitAllAlive(ctx context.Context) (*publish.Document, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, convergeTimeout, fmt.Errorf("timed out after %v", convergeTimeout))
 	defer cancel()
-	return f.watch.AllAlive(ctx, f.cluster.Names()...)
+	return t.watch.AllAlive(ctx, t.cluster.Names()...)
 }
 
 // withoutQuorum returns the nodes in away, plus all other members of groups that may lose their quorum without them.

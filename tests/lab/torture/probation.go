@@ -13,8 +13,8 @@ import (
 //
 // Most of the node's RPCs are lost too. Once a join request reaches the leader, the node is on probation. If quarantine
 // is disabled, removals are not counted and there is no probation, so there is nothing to check.
-func (f *trial) checkLossyNode(name string, since control.Time) error {
-	s := f.watch.State(f.currentLeader())
+func (t *trial) checkLossyNode(name string, since control.Time) error {
+	s := t.watch.State(t.currentLeader())
 	if s.View == nil {
 		return fmt.Errorf("cannot check the state of %s because there is no leader", name)
 	}
@@ -33,8 +33,8 @@ func (f *trial) checkLossyNode(name string, since control.Time) error {
 			state = m.State
 		}
 	}
-	f.count("removed and now "+state.String(), 1)
-	if f.cluster.Options().Quarantine == 0 {
+	t.count("removed and now "+state.String(), 1)
+	if t.cluster.Options().Quarantine == 0 {
 		return nil
 	}
 	return checkStaysOut(name, removals, state)

@@ -14,15 +14,15 @@ import (
 
 // autoReadmit acts as an operator who readmits quarantined nodes, until stop is called or ctx is done. It readmits the
 // named nodes and the nodes that this scenario crashed, because the lab caused their failures.
-func (f *trial) autoReadmit(ctx context.Context, names ...string) (stop func()) {
+func (t *trial) autoReadmit(ctx context.Context, names ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
 		for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
-			for _, asked := range f.nodesWithValidView() {
-				for _, name := range f.quarantinedBy(asked) {
-					if slices.Contains(names, name) || f.wasCrashed(name) {
-						f.readmit(ctx, asked, name)
+			for _, asked := range t.nodesWithValidView() {
+				for _, name := range t.quarantinedBy(asked) {
+					if slices.Contains(names, name) || t.wasCrashed(name) {
+						t.readmit(ctx, asked, name)
 					}
 				}
 			}
@@ -36,16 +36,16 @@ func (f *trial) autoReadmit(ctx context.Context, names ...string) (stop func()) 
 
 // nodesWithValidView returns the nodes that have a valid view. All of them must be asked about quarantine, because only
 // a node's own group knows about it, and after an outage not even every member does.
-func (f *trial) nodesWithValidView() []string {
-	return slices.DeleteFunc(slices.Clone(f.cluster.Names()), func(name string) bool {
-		d := f.watch.State(name).View
+func (t *trial) nodesWithValidView() []string {
+	return slices.DeleteFunc(slices.Clone(t.cluster.Names()), func(name string) bool {
+		d := t.watch.State(name).View
 		return d == nil || !d.Valid
 	})
 }
 
 // quarantinedBy returns the nodes that the given node reports as quarantined.
-func (f *trial) quarantinedBy(by string) (names []string) {
-	if d := f.watch.State(by).View; d != nil {
+func (t *trial) quarantinedBy(by string) (names []string) {
+	if d := t.watch.State(by).View; d != nil {
 		for _, m := range d.Members {
 			if m.State == view.Quarantined {
 				names = append(names, m.Name)
@@ -57,10 +57,10 @@ func (f *trial) quarantinedBy(by string) (names []string) {
 
 // readmit asks one node to readmit another. It ignores errors, because the caller retries while the node is in
 // quarantine.
-func (f *trial) readmit(ctx context.Context, asked, name string) {
+func (t *trial) readmit(ctx context.Context, asked, name string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if n, err := f.cluster.Node(asked); err == nil {
+	if n, err := t.cluster.Node(asked); err == nil {
 		_ = n.Client().Do(ctx, publish.Order{Verb: publish.Readmit, Node: name})
 	}
 }
@@ -73,13 +73,13 @@ type quarantinedNode struct {
 
 // describe reports that the node was quarantined after limit removals. Some of those may have happened in earlier
 // scenarios, and more may have followed after the node was readmitted.
-func (f quarantinedNode) describe(limit int) string {
-	s := fmt.Sprintf("%s quarantined after %d removals", f.node, limit)
+func (n quarantinedNode) describe(limit int) string {
+	s := fmt.Sprintf("%s quarantined after %d removals", n.node, limit)
 	switch {
-	case f.removals < limit:
-		s += fmt.Sprintf(", %d of them in this scenario", f.removals)
-	case f.removals > limit:
-		s += fmt.Sprintf(", removed %d times in all", f.removals)
+	case n.removals < limit:
+		s += fmt.Sprintf(", %d of them in this scenario", n.removals)
+	case n.removals > limit:
+		s += fmt.Sprintf(", removed %d times in all", n.removals)
 	}
 	return s
 }
@@ -89,11 +89,11 @@ func (f quarantinedNode) describe(limit int) string {
 const sharedWithin = 2 * time.Second
 
 // mayBeShared reports whether another node failed, or a leader was elected, at about the time of a removal.
-func (a *findings) mayBeShared(r *removal, crashes []crash) bool {
+func (f *findings) mayBeShared(r *removal, crashes []crash) bool {
 	near := func(at control.Time) bool { return r.at().Since(at).Abs() <= sharedWithin }
-	return slices.ContainsFunc(slices.Concat(a.live, a.excused), func(o removal) bool { return o.node != r.node && near(o.at()) }) ||
+	return slices.ContainsFunc(slices.Concat(f.live, f.excused), func(o removal) bool { return o.node != r.node && near(o.at()) }) ||
 		slices.ContainsFunc(crashes, func(c crash) bool { return c.removed != 0 && near(c.removed) }) ||
-		slices.ContainsFunc(a.elected, func(e publish.EventDocument) bool { return near(control.Time(e.AtNS)) })
+		slices.ContainsFunc(f.elected, func(e publish.EventDocument) bool { return near(control.Time(e.AtNS)) })
 }
 
 // checkQuarantines checks the quarantine events since the given time. Only nodes whose removal is justified may be

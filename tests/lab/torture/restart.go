@@ -66,16 +66,16 @@ func restarted(ctx context.Context, f *trial) error {
 }
 
 // killAndRestart kills a node's daemon and starts it again.
-func (f *trial) killAndRestart(ctx context.Context, name string) error {
-	return f.restart(ctx, syscall.SIGKILL, name)
+func (t *trial) killAndRestart(ctx context.Context, name string) error {
+	return t.restart(ctx, syscall.SIGKILL, name)
 }
 
 // restartGracefully restarts a node's daemon with SIGTERM. If the plan has a second build, the daemon switches builds.
-func (f *trial) restartGracefully(ctx context.Context, name string) error {
-	if f.plan.Upgrade == "" {
-		return f.restart(ctx, syscall.SIGTERM, name)
+func (t *trial) restartGracefully(ctx context.Context, name string) error {
+	if t.plan.Upgrade == "" {
+		return t.restart(ctx, syscall.SIGTERM, name)
 	}
-	n, err := f.cluster.Node(name)
+	n, err := t.cluster.Node(name)
 	if err != nil {
 		return err
 	}
@@ -83,12 +83,12 @@ func (f *trial) restartGracefully(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	build := f.plan.Upgrade
+	build := t.plan.Upgrade
 	if n.Binary() == build {
-		build = f.cluster.Options().Daemon
+		build = t.cluster.Options().Daemon
 	}
 	n.SetBinary(build)
-	if err := f.restart(ctx, syscall.SIGTERM, name); err != nil {
+	if err := t.restart(ctx, syscall.SIGTERM, name); err != nil {
 		return err
 	}
 	after, err := n.Client().Status(ctx)
@@ -98,7 +98,7 @@ func (f *trial) restartGracefully(ctx context.Context, name string) error {
 	if after.Version == before.Version {
 		return fmt.Errorf("%s still runs version %s after its upgrade to %s", name, after.Version, build)
 	}
-	f.count("upgrades", 1)
+	t.count("upgrades", 1)
 	return nil
 }
 
@@ -118,21 +118,21 @@ func upgradePath(path string) (string, error) {
 }
 
 // restart terminates a node's daemon with a signal, starts it again, and waits until it has a valid view.
-func (f *trial) restart(ctx context.Context, s syscall.Signal, name string) error {
+func (t *trial) restart(ctx context.Context, s syscall.Signal, name string) error {
 	until := func(what string, ok func(cluster.NodeState) bool) error {
-		return f.watch.UntilAll(ctx, name+what, nil, func(map[string]cluster.NodeState) bool { return ok(f.watch.State(name)) })
+		return t.watch.UntilAll(ctx, name+what, nil, func(map[string]cluster.NodeState) bool { return ok(t.watch.State(name)) })
 	}
-	if err := f.cluster.Terminate(s, name); err != nil {
+	if err := t.cluster.Terminate(s, name); err != nil {
 		return err
 	}
-	f.peers.Terminate(s, name)
-	if err := f.peers.Start(name); err != nil {
+	t.peers.Terminate(s, name)
+	if err := t.peers.Start(name); err != nil {
 		return err
 	}
 	if err := until(" has exited", func(s cluster.NodeState) bool { return s.View == nil && s.Err != nil }); err != nil {
 		return err
 	}
-	if err := f.cluster.Start(name); err != nil {
+	if err := t.cluster.Start(name); err != nil {
 		return err
 	}
 	return until(" has a valid view again", func(s cluster.NodeState) bool { return s.View != nil && s.View.Valid })

@@ -94,24 +94,24 @@ type runner struct {
 
 // run runs one scenario. Violations are part of the result. An error means that the cluster could not be created or
 // removed, or that ctx is done.
-func (s *runner) run(ctx context.Context, next scenario) (r *result, err error) {
+func (rn *runner) run(ctx context.Context, next scenario) (r *result, err error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	if s.target == nil {
-		if s.target, err = up(s.plan); err != nil {
+	if rn.target == nil {
+		if rn.target, err = up(rn.plan); err != nil {
 			return nil, err
 		}
 	}
-	if r = runScenario(ctx, s.target, next, s.plan, s.recorder); len(r.violations) > 0 {
-		err = s.down() // Give the next scenario a healthy cluster.
+	if r = runScenario(ctx, rn.target, next, rn.plan, rn.recorder); len(r.violations) > 0 {
+		err = rn.down() // Give the next scenario a healthy cluster.
 	}
 	return r, err
 }
 
-func (s *runner) down() error {
-	err := s.target.down()
-	s.target = nil
+func (rn *runner) down() error {
+	err := rn.target.down()
+	rn.target = nil
 	return err
 }
 

@@ -129,14 +129,14 @@ func flipping(ctx context.Context, f *trial) error {
 // minority returns a set of nodes without a quorum that includes the leader. In a cluster with several groups it
 // returns a whole group, because the rest of a partly isolated group might lose its quorum too. That is the leader's
 // group, or the first group if the leader is in the group of the crash victims.
-func (f *trial) minority(ctx context.Context) ([]string, error) {
-	leader, err := f.leader(ctx)
+func (t *trial) minority(ctx context.Context) ([]string, error) {
+	leader, err := t.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	groups := f.cluster.Groups()
+	groups := t.cluster.Groups()
 	if len(groups) == 1 {
-		others, err := f.members(ctx, len(f.cluster.Names())*5/16-1)
+		others, err := t.members(ctx, len(t.cluster.Names())*5/16-1)
 		return append(others, leader), err
 	}
 	groups = groups[:len(groups)-1]

@@ -41,30 +41,30 @@ type trial struct {
 	counters map[string]int
 }
 
-func (f *trial) markAffected(names ...string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.affected = append(f.affected, names...)
+func (t *trial) markAffected(names ...string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.affected = append(t.affected, names...)
 }
 
-func (f *trial) isAffected(name string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return slices.Contains(f.affected, name)
+func (t *trial) isAffected(name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Contains(t.affected, name)
 }
 
 // count adds to a counter that is printed with the result.
-func (f *trial) count(what string, n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.counters[what] += n
+func (t *trial) count(what string, n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counters[what] += n
 }
 
 // currentLeader returns the leader according to the largest number of valid views, or "" if there is none.
-func (f *trial) currentLeader() string {
+func (t *trial) currentLeader() string {
 	votes, best := map[string]int{}, ""
-	for _, name := range f.cluster.Names() {
-		if d := f.watch.State(name).View; d != nil && d.Valid && d.Leader != "" {
+	for _, name := range t.cluster.Names() {
+		if d := t.watch.State(name).View; d != nil && d.Valid && d.Leader != "" {
 			votes[d.Leader]++
 			if best == "" || votes[d.Leader] > votes[best] {
 				best = d.Leader
@@ -75,9 +75,9 @@ func (f *trial) currentLeader() string {
 }
 
 // leader waits until the cluster has a leader and returns its name.
-func (f *trial) leader(ctx context.Context) (name string, err error) {
-	err = f.watch.UntilAll(ctx, "the cluster has a leader", nil, func(map[string]cluster.NodeState) bool {
-		name = f.currentLeader()
+func (t *trial) leader(ctx context.Context) (name string, err error) {
+	err = t.watch.UntilAll(ctx, "the cluster has a leader", nil, func(map[string]cluster.NodeState) bool {
+		name = t.currentLeader()
 		return name != ""
 	})
 	return name, err
@@ -85,41 +85,41 @@ func (f *trial) leader(ctx context.Context) (name string, err error) {
 
 // crashCandidates returns the last nodes of the last group that the fault does not affect. A small group might not
 // survive two failures, and a fault that targets the leader can hit any group.
-func (f *trial) crashCandidates() []string {
-	groups := f.cluster.Groups()
+func (t *trial) crashCandidates() []string {
+	groups := t.cluster.Groups()
 	last := len(groups) - 1
-	for last > 0 && slices.ContainsFunc(groups[last], f.isAffected) {
+	for last > 0 && slices.ContainsFunc(groups[last], t.isAffected) {
 		last--
 	}
 	return groups[last][len(groups[last])-victims:]
 }
 
 // faultCandidates returns the nodes to which a fault may be applied, unless it specifically targets the leader.
-func (f *trial) faultCandidates() []string {
-	if groups := f.cluster.Groups(); len(groups) > 1 {
+func (t *trial) faultCandidates() []string {
+	if groups := t.cluster.Groups(); len(groups) > 1 {
 		return slices.Concat(groups[:len(groups)-1]...)
 	}
-	names := f.cluster.Names()
+	names := t.cluster.Names()
 	return slices.Clone(names[:len(names)-victims])
 }
 
 // members selects n nodes that are neither the leader nor affected yet, and marks them as affected.
-func (f *trial) members(ctx context.Context, n int) ([]string, error) {
-	leader, err := f.leader(ctx)
+func (t *trial) members(ctx context.Context, n int) ([]string, error) {
+	leader, err := t.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	names := slices.DeleteFunc(f.faultCandidates(), func(name string) bool { return name == leader || f.isAffected(name) })
+	names := slices.DeleteFunc(t.faultCandidates(), func(name string) bool { return name == leader || t.isAffected(name) })
 	if len(names) < n {
-		return nil, fmt.Errorf("%d nodes are too few for this scenario", len(f.cluster.Names()))
+		return nil, fmt.Errorf("%d nodes are too few for this scenario", len(t.cluster.Names()))
 	}
 	names = names[len(names)-n:]
-	f.markAffected(names...)
+	t.markAffected(names...)
 	return names, nil
 }
 
-func (f *trial) member(ctx context.Context) (string, error) {
-	names, err := f.members(ctx, 1)
+func (t *trial) member(ctx context.Context) (string, error) {
+	names, err := t.members(ctx, 1)
 	if err != nil {
 		return "", err
 	}
@@ -127,31 +127,31 @@ func (f *trial) member(ctx context.Context) (string, error) {
 }
 
 // stop suspends the daemons of the named nodes until the scenario ends.
-func (f *trial) stop(ctx context.Context, names ...string) error {
-	f.markAffected(names...)
-	if err := f.cluster.Signal(syscall.SIGSTOP, names...); err != nil {
+func (t *trial) stop(ctx context.Context, names ...string) error {
+	t.markAffected(names...)
+	if err := t.cluster.Signal(syscall.SIGSTOP, names...); err != nil {
 		return err
 	}
-	f.peers.Signal(syscall.SIGSTOP, names...)
+	t.peers.Signal(syscall.SIGSTOP, names...)
 	<-ctx.Done()
-	f.peers.Signal(syscall.SIGCONT, names...)
-	return f.cluster.Signal(syscall.SIGCONT, names...)
+	t.peers.Signal(syscall.SIGCONT, names...)
+	return t.cluster.Signal(syscall.SIGCONT, names...)
 }
 
 // runLabCommand runs a subcommand of this program in a child process and returns its output. The process is killed when
 // ctx is done.
-func (f *trial) runLabCommand(ctx context.Context, args ...string) ([]byte, error) {
+func (t *trial) runLabCommand(ctx context.Context, args ...string) ([]byte, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
 	c := exec.CommandContext(ctx, self, args...)
-	node := f.cluster.Names()[0] // Any node will do. Network.Start is used because it resets the child's priority.
+	node := t.cluster.Names()[0] // Any node will do. Network.Start is used because it resets the child's priority.
 	var out bytes.Buffer
 	stderr := new(peers.Output)
 	c.Stdout, c.Stderr = &out, stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	err = f.cluster.Network().Start(node, c)
+	err = t.cluster.Network().Start(node, c)
 	if err == nil {
 		err = testbridge.Reap(c)
 	}
@@ -162,60 +162,60 @@ func (f *trial) runLabCommand(ctx context.Context, args ...string) ([]byte, erro
 }
 
 // crashOne crashes a node, waits until its removal is committed, and boots it again.
-func (f *trial) crashOne(ctx context.Context, victim string) error {
-	fault, err := f.cluster.Crash(victim)
+func (t *trial) crashOne(ctx context.Context, victim string) error {
+	fault, err := t.cluster.Crash(victim)
 	if err != nil {
 		return err
 	}
-	f.peers.Terminate(syscall.SIGKILL, victim)
-	f.mu.Lock()
-	f.crashes = append(f.crashes, crash{victim: victim, fault: fault})
-	f.mu.Unlock()
-	found, err := f.waitForRemoval(ctx, victim, fault)
+	t.peers.Terminate(syscall.SIGKILL, victim)
+	t.mu.Lock()
+	t.crashes = append(t.crashes, crash{victim: victim, fault: fault})
+	t.mu.Unlock()
+	found, err := t.waitForRemoval(ctx, victim, fault)
 	if err != nil {
 		return err
 	}
-	removedByPeers := f.peers.WaitForRemoval(ctx, victim, fault)
-	if err := f.cluster.Clear(victim); err != nil {
+	removedByPeers := t.peers.WaitForRemoval(ctx, victim, fault)
+	if err := t.cluster.Clear(victim); err != nil {
 		return err
 	}
-	f.mu.Lock()
-	c := &f.crashes[len(f.crashes)-1]
+	t.mu.Lock()
+	c := &t.crashes[len(t.crashes)-1]
 	c.removed, c.removedByPeers, c.rebooted = found, removedByPeers, dataplane.Now()
-	f.mu.Unlock()
-	return f.boot(victim)
+	t.mu.Unlock()
+	return t.boot(victim)
 }
 
-func (f *trial) wasCrashed(name string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return slices.ContainsFunc(f.crashes, func(c crash) bool { return c.victim == name })
+func (t *trial) wasCrashed(name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.crashes, func(c crash) bool { return c.victim == name })
 }
 
 // boot restarts a crashed node and its agent.
-func (f *trial) boot(name string) error {
-	if err := f.cluster.Boot(name); err != nil {
+func (t *trial) boot(name string) error {
+	if err := t.cluster.Boot(name); err != nil {
 		return err
 	}
-	return f.peers.Start(name)
+	return t.peers.Start(name)
 }
 
 // crashRepeatedly crashes one node after another while the scenario lasts. If no node could be crashed in that time, it
 // keeps trying for up to waitTimeout.
-func (f *trial) crashRepeatedly(ctx context.Context, during time.Duration) error {
+func (t *trial) crashRepeatedly(ctx context.Context, during time.Duration) error {
 	pause, began := max(during/6, 2*time.Second), time.Now()
 	sleep(ctx, min(during/2, time.Second)) // Let the fault start first.
 	for ctx.Err() == nil {
 		left := during - time.Since(began)
-		if left <= 0 && (len(f.crashes) > 0 || left < -waitTimeout) {
+		if left <= 0 && (len(t.crashes) > 0 || left < -waitTimeout) {
 			break
 		}
-		victim := f.victim()
+		victim := t.victim()
 		if victim == "" {
 			sleep(ctx, 100*time.Millisecond)
 			continue
 		}
-		if err := f.crashOne(context.WithoutCancel(ctx), victim); err != nil {
+		if err := t.crashOne(context.WithoutCancel(ctx), victim); err != nil {
 			return err
 		}
 		sleep(ctx, min(pause, during-time.Since(began)))
@@ -225,33 +225,33 @@ func (f *trial) crashRepeatedly(ctx context.Context, during time.Duration) error
 
 // victim picks the next node to crash. It returns "" if no candidate is alive, because a daemon can take a while to
 // rejoin under CPU load.
-func (f *trial) victim() string {
-	leader := f.currentLeader()
-	d := f.watch.State(leader).View
+func (t *trial) victim() string {
+	leader := t.currentLeader()
+	d := t.watch.State(leader).View
 	if d == nil {
 		return ""
 	}
-	pool := slices.DeleteFunc(slices.Clone(f.crashCandidates()), func(name string) bool {
-		return name == leader || f.leadsGroup(name) || f.isAffected(name) || !slices.ContainsFunc(d.Members, func(m publish.Member) bool {
+	pool := slices.DeleteFunc(slices.Clone(t.crashCandidates()), func(name string) bool {
+		return name == leader || t.leadsGroup(name) || t.isAffected(name) || !slices.ContainsFunc(d.Members, func(m publish.Member) bool {
 			return m.Name == name && m.Incarnation != "" && m.State == view.Alive
 		})
 	})
 	if len(pool) == 0 {
 		return ""
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return pool[len(f.crashes)%len(pool)]
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return pool[len(t.crashes)%len(pool)]
 }
 
 // leadsGroup reports whether a node considers itself the leader of its group.
-func (f *trial) leadsGroup(name string) bool {
-	if f.cluster.Options().Groups == 1 {
+func (t *trial) leadsGroup(name string) bool {
+	if t.cluster.Options().Groups == 1 {
 		return false // The only leader is the cluster leader, which the caller already excludes.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	n, err := f.cluster.Node(name)
+	n, err := t.cluster.Node(name)
 	if err != nil {
 		return false
 	}
@@ -261,12 +261,12 @@ func (f *trial) leadsGroup(name string) bool {
 
 // waitForRemoval waits until a node reports the commit of the victim's removal, and returns the commit time. It does
 // not use the time of the verdict, because a new leader that completes a removal has no verdict of its own.
-func (f *trial) waitForRemoval(ctx context.Context, victim string, fault control.Time) (at control.Time, err error) {
+func (t *trial) waitForRemoval(ctx context.Context, victim string, fault control.Time) (at control.Time, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 	defer cancel()
-	err = f.watch.UntilAll(ctx, victim+" is removed after its crash", nil, func(map[string]cluster.NodeState) bool {
-		for _, name := range f.cluster.Names() {
-			for _, e := range f.watch.State(name).Events {
+	err = t.watch.UntilAll(ctx, victim+" is removed after its crash", nil, func(map[string]cluster.NodeState) bool {
+		for _, name := range t.cluster.Names() {
+			for _, e := range t.watch.State(name).Events {
 				if e.Kind == "installed" && fault.Before(control.Time(e.CommitNS)) && slices.Contains(e.Removed, victim) {
 					at = control.Time(e.CommitNS)
 					return true
@@ -276,17 +276,17 @@ func (f *trial) waitForRemoval(ctx context.Context, victim string, fault control
 		return false
 	})
 	if err != nil {
-		err = fmt.Errorf("%w; %s", err, f.diagnose(victim))
+		err = fmt.Errorf("%w; %s", err, t.diagnose(victim))
 	}
 	return at, err
 }
 
 // diagnose describes what the leader knows about a node that it should have removed.
-func (f *trial) diagnose(victim string) string {
+func (t *trial) diagnose(victim string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	leader := f.currentLeader()
-	n, err := f.cluster.Node(leader)
+	leader := t.currentLeader()
+	n, err := t.cluster.Node(leader)
 	if err != nil {
 		return "there is no leader"
 	}
@@ -303,48 +303,48 @@ func (f *trial) diagnose(victim string) string {
 }
 
 // events returns the events received so far from each node.
-func (f *trial) events() map[string][]publish.EventDocument {
+func (t *trial) events() map[string][]publish.EventDocument {
 	all := map[string][]publish.EventDocument{}
-	for _, name := range f.cluster.Names() {
-		all[name] = f.watch.State(name).Events
+	for _, name := range t.cluster.Names() {
+		all[name] = t.watch.State(name).Events
 	}
 	return all
 }
 
 // recover undoes all faults and waits until all nodes agree again. The timeout grows with the length of the scenario,
 // because a failed probation can last about as long as the fault did.
-func (f *trial) recover(ctx context.Context) error {
-	timeout := waitTimeout + f.plan.During
+func (t *trial) recover(ctx context.Context) error {
+	timeout := waitTimeout + t.plan.During
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %v", timeout))
 	defer cancel()
-	c := f.cluster
+	c := t.cluster
 	if err := c.Heal(c.Names()...); err != nil {
 		return err
 	}
-	f.endOutage(c.Names()...)
+	t.endOutage(c.Names()...)
 	for _, n := range c.Nodes() {
 		var err error
 		switch n.Daemon() {
 		case "stopped":
 			err = c.Signal(syscall.SIGCONT, n.Name)
 		case "ended":
-			if i := slices.IndexFunc(f.crashes, func(x crash) bool { return x.victim == n.Name && x.rebooted == 0 }); i >= 0 {
-				f.crashes[i].rebooted = dataplane.Now()
-				err = f.boot(n.Name)
+			if i := slices.IndexFunc(t.crashes, func(x crash) bool { return x.victim == n.Name && x.rebooted == 0 }); i >= 0 {
+				t.crashes[i].rebooted = dataplane.Now()
+				err = t.boot(n.Name)
 			} else {
 				err = c.Start(n.Name)
 			}
 		case "off":
-			err = f.boot(n.Name)
+			err = t.boot(n.Name)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	stop := f.autoReadmit(ctx, c.Names()...)
-	_, err := f.watch.AllAlive(ctx, c.Names()...)
+	stop := t.autoReadmit(ctx, c.Names()...)
+	_, err := t.watch.AllAlive(ctx, c.Names()...)
 	stop()
-	f.peers.Converged(ctx)
+	t.peers.Converged(ctx)
 	return err
 }
 

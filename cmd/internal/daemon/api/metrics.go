@@ -255,11 +255,11 @@ var (
 // sink receives the samples of one scrape.
 type sink chan<- prometheus.Metric
 
-func (to sink) emit(m metric, value float64, labels ...string) {
+func (s sink) emit(m metric, value float64, labels ...string) {
 	for i := range labels { // A daemon that waits for a valid configuration may have invalid names.
 		labels[i] = strings.ToValidUTF8(labels[i], "?")
 	}
-	to <- prometheus.MustNewConstMetric(m.Desc, m.kind, value, labels...)
+	s <- prometheus.MustNewConstMetric(m.Desc, m.kind, value, labels...)
 }
 
 // Instruments holds the metrics that must be updated when an event happens.
@@ -295,28 +295,28 @@ func NewInstruments() *Instruments {
 	return m
 }
 
-func (m *Instruments) all() []prometheus.Collector {
-	return []prometheus.Collector{m.events, m.hooks, m.detection, m.change}
+func (i *Instruments) all() []prometheus.Collector {
+	return []prometheus.Collector{i.events, i.hooks, i.detection, i.change}
 }
 
 // ObserveEvent counts an event. For a view change that this node led, it also records the durations.
-func (m *Instruments) ObserveEvent(e *control.Event) {
-	m.events.WithLabelValues(e.Kind.String()).Inc()
+func (i *Instruments) ObserveEvent(e *control.Event) {
+	i.events.WithLabelValues(e.Kind.String()).Inc()
 	if e.Kind != control.EventInstalled || e.Commit == 0 || e.Verdict == 0 {
 		return
 	}
 	level := strconv.Itoa(int(e.Level))
-	m.change.WithLabelValues(level).Observe(e.Commit.Since(e.Verdict).Seconds())
+	i.change.WithLabelValues(level).Observe(e.Commit.Since(e.Verdict).Seconds())
 	if e.Missed != 0 {
-		m.detection.WithLabelValues(level).Observe(e.Verdict.Since(e.Missed).Seconds())
+		i.detection.WithLabelValues(level).Observe(e.Verdict.Since(e.Missed).Seconds())
 	}
 }
 
 // ObserveHook counts one run of a hook program.
-func (m *Instruments) ObserveHook(failed bool) {
+func (i *Instruments) ObserveHook(failed bool) {
 	result := "ok"
 	if failed {
 		result = "failed"
 	}
-	m.hooks.WithLabelValues(result).Inc()
+	i.hooks.WithLabelValues(result).Inc()
 }

@@ -97,48 +97,48 @@ func newDocument(flat *view.View, state func(view.Identity) view.State, others [
 
 // add lists a node. It skips a node that the configuration no longer has in that group, unless the node is joining,
 // because a joining node may be newer than the local configuration.
-func (o *nonMemberList) add(group uint16, name string, slot uint16, state view.State) {
-	if at, ok := o.configured[name]; o.known[name] || state != view.Joining && (!ok || at != group) {
+func (l *nonMemberList) add(group uint16, name string, slot uint16, state view.State) {
+	if at, ok := l.configured[name]; l.known[name] || state != view.Joining && (!ok || at != group) {
 		return
 	}
-	o.known[name] = true
-	o.list = append(o.list, o.member(group, name, slot, state))
+	l.known[name] = true
+	l.list = append(l.list, l.member(group, name, slot, state))
 }
 
-func (o *nonMemberList) member(group uint16, name string, slot uint16, state view.State) publish.Member {
-	return publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: o.host.Since(name, state, o.leftAt[name])}
+func (l *nonMemberList) member(group uint16, name string, slot uint16, state view.State) publish.Member {
+	return publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: l.host.Since(name, state, l.leftAt[name])}
 }
 
 // addOwnGroup lists the non-members that this node's group knows. hasView says whether this node has installed a view.
-func (o *nonMemberList) addOwnGroup(own uint16, hasView bool) {
-	roster := cmp.Or(o.host.Status.Group.Roster, &control.Roster{})
-	for _, p := range o.host.Status.Group.Past {
+func (l *nonMemberList) addOwnGroup(own uint16, hasView bool) {
+	roster := cmp.Or(l.host.Status.Group.Roster, &control.Roster{})
+	for _, p := range l.host.Status.Group.Past {
 		var slot uint16
 		if seat := roster.Named(p.Name); seat != nil {
 			slot = seat.Slot
 		}
-		o.add(own, p.Name, slot, p.State)
+		l.add(own, p.Name, slot, p.State)
 	}
 	for i := range roster.Seats {
 		seat := &roster.Seats[i]
 		switch {
-		case o.host.Register.Accepted.New.Has(seat.Slot):
-			o.add(own, seat.Name, seat.Slot, view.Joining)
+		case l.host.Register.Accepted.New.Has(seat.Slot):
+			l.add(own, seat.Name, seat.Slot, view.Joining)
 		case hasView:
-			o.add(own, seat.Name, seat.Slot, view.Gone) // The node was a member before this node joined.
+			l.add(own, seat.Name, seat.Slot, view.Gone) // The node was a member before this node joined.
 		default: // The roster may be from an instance before this host booted.
 		}
 	}
 }
 
 // addGone lists the nodes that were in an earlier view.
-func (o *nonMemberList) addGone(gone []snapshot.Departed, left map[string]bool, reformTime time.Duration) {
+func (l *nonMemberList) addGone(gone []snapshot.Departed, left map[string]bool, reformTime time.Duration) {
 	for i := range gone {
 		m := &gone[i]
 		state := m.State(reformTime)
 		if state == view.Gone && (m.Left || left[m.Name]) {
 			state = view.Left
 		}
-		o.add(m.Group, m.Name, m.Slot, state)
+		l.add(m.Group, m.Name, m.Slot, state)
 	}
 }

@@ -27,21 +27,21 @@ type fakeDaemon struct {
 	onOrder func(control.HostInput) error
 }
 
-func (s *fakeDaemon) Health() Health { return s.health }
+func (d *fakeDaemon) Health() Health { return d.health }
 
-func (s *fakeDaemon) SetHTTPWarning(string) {}
+func (d *fakeDaemon) SetHTTPWarning(string) {}
 
-func (s *fakeDaemon) Reload() error { return nil }
+func (d *fakeDaemon) Reload() error { return nil }
 
-func (s *fakeDaemon) Frames() (n [control.Reasons]uint64) {
+func (d *fakeDaemon) Frames() (n [control.Reasons]uint64) {
 	n[control.ReasonBadTag], n[control.ReasonBeatRepeated] = 3, 1
 	return n
 }
 
-func (s *fakeDaemon) Order(_ context.Context, o publish.Order, in control.HostInput) error {
-	err := s.onOrder(in)
+func (d *fakeDaemon) Order(_ context.Context, o publish.Order, in control.HostInput) error {
+	err := d.onOrder(in)
 	if err == nil && in.Order == control.OrderLeave && !o.UntilStart {
-		s.health.LeftAt = time.Now()
+		d.health.LeftAt = time.Now()
 	}
 	return err
 }

@@ -43,73 +43,73 @@ type eventLog struct {
 	more    publish.Signal          // raised when unsaved grows
 }
 
-func (h *eventLog) add(e publish.EventDocument) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.last++
-	e.Number = h.last
-	h.put(e)
-	h.save(e)
+func (l *eventLog) add(e publish.EventDocument) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.last++
+	e.Number = l.last
+	l.put(e)
+	l.save(e)
 }
 
 // put appends an event that already has a number.
-func (h *eventLog) put(e publish.EventDocument) {
-	if len(h.events) == historyMax {
+func (l *eventLog) put(e publish.EventDocument) {
+	if len(l.events) == historyMax {
 		// Copy, because readers hold slices of the old array.
-		h.events = append(h.events[:0:0], h.events[historyMax/4:]...)
-		maps.DeleteFunc(h.tried, func(number uint64, _ int) bool { return number < h.events[0].Number })
+		l.events = append(l.events[:0:0], l.events[historyMax/4:]...)
+		maps.DeleteFunc(l.tried, func(number uint64, _ int) bool { return number < l.events[0].Number })
 	}
-	h.events = append(h.events, e)
+	l.events = append(l.events, e)
 }
 
 // complete replaces the event that has the same number as e.
-func (h *eventLog) complete(e publish.EventDocument) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if at, found := h.find(e.Number); found {
-		h.events = slices.Clone(h.events) // Copy, because readers hold slices of the old array.
-		h.events[at] = e
-		h.save(e)
+func (l *eventLog) complete(e publish.EventDocument) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if at, found := l.find(e.Number); found {
+		l.events = slices.Clone(l.events) // Copy, because readers hold slices of the old array.
+		l.events[at] = e
+		l.save(e)
 	}
 }
 
 // find returns the index at which an event number is or would be, and whether it is present.
-func (h *eventLog) find(number uint64) (at int, found bool) {
-	return slices.BinarySearchFunc(h.events, number, func(e publish.EventDocument, n uint64) int { return cmp.Compare(e.Number, n) })
+func (l *eventLog) find(number uint64) (at int, found bool) {
+	return slices.BinarySearchFunc(l.events, number, func(e publish.EventDocument, n uint64) int { return cmp.Compare(e.Number, n) })
 }
 
 // tries adds more to the number of attempts to complete an event, and returns the total.
-func (h *eventLog) tries(number uint64, more int) int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if more > 0 && h.tried == nil {
-		h.tried = map[uint64]int{}
+func (l *eventLog) tries(number uint64, more int) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if more > 0 && l.tried == nil {
+		l.tried = map[uint64]int{}
 	}
 	if more > 0 {
-		h.tried[number] += more
+		l.tried[number] += more
 	}
-	return h.tried[number]
+	return l.tried[number]
 }
 
 // since returns the events after number. The caller must not modify them. If number has not been assigned yet, it comes
 // from a previous daemon that ran before the clock was set back, and since returns all events.
-func (h *eventLog) since(number uint64) []publish.EventDocument {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if number > h.last {
+func (l *eventLog) since(number uint64) []publish.EventDocument {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if number > l.last {
 		number = 0
 	}
-	first, _ := h.find(number + 1)
-	return h.events[first:len(h.events):len(h.events)]
+	first, _ := l.find(number + 1)
+	return l.events[first:len(l.events):len(l.events)]
 }
 
 // own returns the events since this daemon started.
-func (h *eventLog) own() []publish.EventDocument { return h.since(h.startNumber) }
+func (l *eventLog) own() []publish.EventDocument { return l.since(l.startNumber) }
 
 // installed returns the event for the installation of a view, or nil. The hash distinguishes views of different groups
 // that have the same number.
-func (h *eventLog) installed(instance uint32, number uint64, hash string) *publish.EventDocument {
-	for _, e := range slices.Backward(h.since(0)) {
+func (l *eventLog) installed(instance uint32, number uint64, hash string) *publish.EventDocument {
+	for _, e := range slices.Backward(l.since(0)) {
 		if e.Kind == control.EventInstalled.String() && e.Instance == instance && e.To == number && e.Hash == hash {
 			return &e
 		}
@@ -134,8 +134,8 @@ type storedEvent struct {
 // load reads the events of previous daemons. Their last event number may be lost, for example on a diskless host.
 // Numbering therefore resumes no lower than the current Unix time in milliseconds, which a previous daemon could only
 // have passed by recording more than one event per millisecond.
-func (h *eventLog) load(dir, cluster string, now time.Time) {
-	h.file, h.cluster = filepath.Join(dir, statedir.EventsFile), cluster
+func (l *eventLog) load(dir, cluster string, now time.Time) {
+	l.file, l.cluster = filepath.Join(dir, statedir.EventsFile), cluster
 	b, _ := statedir.Read(dir, statedir.EventsFile)
 	boot := statedir.BootID()
 	for line := range bytes.Lines(b) {
@@ -143,32 +143,32 @@ func (h *eventLog) load(dir, cluster string, now time.Time) {
 		if json.Unmarshal(line, &e) != nil || e.Number == 0 {
 			continue
 		}
-		if at, found := h.find(e.Number); found {
-			h.events[at] = e.EventDocument
-		} else if e.Boot == boot && e.Cluster == cluster && e.Number > h.last {
-			h.put(e.EventDocument)
+		if at, found := l.find(e.Number); found {
+			l.events[at] = e.EventDocument
+		} else if e.Boot == boot && e.Cluster == cluster && e.Number > l.last {
+			l.put(e.EventDocument)
 		}
-		h.last = max(h.last, e.Number)
+		l.last = max(l.last, e.Number)
 	}
-	h.last = max(h.last, uint64(now.UnixMilli()))
-	h.startNumber = h.last
+	l.last = max(l.last, uint64(now.UnixMilli()))
+	l.startNumber = l.last
 }
 
 // save queues an event for writing. The caller must hold h.mu.
-func (h *eventLog) save(e publish.EventDocument) {
-	if h.file != "" {
-		h.unsaved = append(h.unsaved, e)
-		h.more.Raise()
+func (l *eventLog) save(e publish.EventDocument) {
+	if l.file != "" {
+		l.unsaved = append(l.unsaved, e)
+		l.more.Raise()
 	}
 }
 
 // runWriter writes queued events until ctx ends. It calls failed for the first error of a series. The caller must then
 // flush the remaining events.
-func (h *eventLog) runWriter(ctx context.Context, failed func(error)) {
+func (l *eventLog) runWriter(ctx context.Context, failed func(error)) {
 	failing := false
 	for {
-		more := h.more.Changed()
-		err := h.flush()
+		more := l.more.Changed()
+		err := l.flush()
 		if err != nil && !failing {
 			failed(err)
 		}
@@ -181,19 +181,19 @@ func (h *eventLog) runWriter(ctx context.Context, failed func(error)) {
 	}
 }
 
-func (h *eventLog) flush() error {
-	h.mu.Lock()
-	unsaved, all := h.unsaved, h.events
-	h.unsaved = nil
-	h.mu.Unlock()
+func (l *eventLog) flush() error {
+	l.mu.Lock()
+	unsaved, all := l.unsaved, l.events
+	l.unsaved = nil
+	l.mu.Unlock()
 	if len(unsaved) == 0 {
 		return nil
 	}
-	info, err := os.Stat(h.file)
+	info, err := os.Stat(l.file)
 	if err == nil && info.Size() > eventsMax {
-		err = disk.Replace(h.file, newest(h.lines(all), eventsMax/2), statedir.Mode)
-	} else if err = disk.LeaveRoom(filepath.Dir(h.file)); err == nil {
-		err = appendTo(h.file, h.lines(unsaved))
+		err = disk.Replace(l.file, newest(l.lines(all), eventsMax/2), statedir.Mode)
+	} else if err = disk.LeaveRoom(filepath.Dir(l.file)); err == nil {
+		err = appendTo(l.file, l.lines(unsaved))
 	}
 	if err != nil {
 		return fmt.Errorf("save events: %w", err)
@@ -201,11 +201,11 @@ func (h *eventLog) flush() error {
 	return nil
 }
 
-func (h *eventLog) lines(events []publish.EventDocument) []byte {
+func (l *eventLog) lines(events []publish.EventDocument) []byte {
 	var b bytes.Buffer
 	out, boot := json.NewEncoder(&b), statedir.BootID()
 	for _, e := range events {
-		_ = out.Encode(storedEvent{boot, h.cluster, e}) // Encoding plain fields into a buffer cannot fail.
+		_ = out.Encode(storedEvent{boot, l.cluster, e}) // Encoding plain fields into a buffer cannot fail.
 	}
 	return b.Bytes()
 }

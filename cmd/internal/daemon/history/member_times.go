@@ -28,19 +28,19 @@ const (
 )
 
 // bootstrapped reports whether this daemon recorded the bootstrap of an instance.
-func (s *Records) bootstrapped(instance uint32) bool {
-	return slices.ContainsFunc(s.history.own(), func(e publish.EventDocument) bool {
+func (rs *Records) bootstrapped(instance uint32) bool {
+	return slices.ContainsFunc(rs.history.own(), func(e publish.EventDocument) bool {
 		return e.Kind == control.EventFounded.String() && e.Top && e.Instance == instance
 	})
 }
 
 // MemberTimes returns the join and leave times in the form that daemons exchange and store.
-func (s *Records) MemberTimes() (*rpc.MemberTimes, error) {
-	in := s.Installed()
+func (rs *Records) MemberTimes() (*rpc.MemberTimes, error) {
+	in := rs.Installed()
 	if in == nil {
 		return nil, snapshot.ErrNoView
 	}
-	left := s.leftGracefully()
+	left := rs.leftGracefully()
 	b, err := in.Flat().AppendBinary(nil)
 	d := &rpc.MemberTimes{View: b, Joined: make([]int64, in.Len()), Gone: []rpc.Gone{}}
 	for i, at := range in.Since() {
@@ -70,28 +70,28 @@ func parseMemberTimes(d *rpc.MemberTimes, cluster string) *snapshot.View {
 }
 
 // FetchMemberTimes queries peers in the background if the join time of any member is unknown.
-func (s *Records) FetchMemberTimes(in *snapshot.View) {
-	seen := s.Host()
-	if in == nil || !in.HasUnknownJoinTimes() || seen == nil || s.timesFetched.Load() >= memberTimesTries || !s.fetchingTimes.CompareAndSwap(false, true) {
+func (rs *Records) FetchMemberTimes(in *snapshot.View) {
+	seen := rs.Host()
+	if in == nil || !in.HasUnknownJoinTimes() || seen == nil || rs.timesFetched.Load() >= memberTimesTries || !rs.fetchingTimes.CompareAndSwap(false, true) {
 		return
 	}
-	s.timesFetched.Add(1)
-	daemons := s.Upstream()
+	rs.timesFetched.Add(1)
+	daemons := rs.Upstream()
 	go func() {
-		defer s.fetchingTimes.Store(false)
-		time.Sleep(time.Duration(s.Rank()) * queryStagger) // Stagger the queries of the group's members.
+		defer rs.fetchingTimes.Store(false)
+		time.Sleep(time.Duration(rs.Rank()) * queryStagger) // Stagger the queries of the group's members.
 		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.OfGroup].One)
 		defer cancel()
 		for _, daemon := range daemons[:min(len(daemons), memberTimesPeers)] {
-			now := s.Installed()
+			now := rs.Installed()
 			if !now.HasUnknownJoinTimes() {
 				break
 			}
-			if reported, err := s.QueryMemberTimes(ctx, daemon.RPC); err == nil {
-				s.ReplaceView(now, now.MergeHistory(parseMemberTimes(reported, s.Config.Cluster)))
+			if reported, err := rs.QueryMemberTimes(ctx, daemon.RPC); err == nil {
+				rs.ReplaceView(now, now.MergeHistory(parseMemberTimes(reported, rs.Config.Cluster)))
 			}
 		}
-		s.Raise()
+		rs.Raise()
 	}()
 }
 
@@ -101,13 +101,13 @@ type storedMemberTimes struct {
 	*rpc.MemberTimes
 }
 
-func (s *Records) saveMemberTimes() error {
-	reported, err := s.MemberTimes()
+func (rs *Records) saveMemberTimes() error {
+	reported, err := rs.MemberTimes()
 	if errors.Is(err, snapshot.ErrNoView) {
 		return nil
 	}
 	if err == nil {
-		err = statedir.Save(s.Config.StateDir, statedir.SinceFile, storedMemberTimes{statedir.BootID(), reported})
+		err = statedir.Save(rs.Config.StateDir, statedir.SinceFile, storedMemberTimes{statedir.BootID(), reported})
 	}
 	if err != nil {
 		return fmt.Errorf("save the times at which nodes joined: %w", err)

@@ -49,13 +49,13 @@ func TopMembersIn(r *control.Roster, members control.Bitmap) TopMembers {
 
 // describeChanges describes the new group leaders and the changes among the voters. It returns "" if either side is
 // unknown.
-func (p TopMembers) describeChanges(before TopMembers) string {
-	if p == nil || before == nil {
+func (m TopMembers) describeChanges(before TopMembers) string {
+	if m == nil || before == nil {
 		return ""
 	}
 	var added, removed, led []string
 	for slot := range uint16(control.Slots) {
-		now, previous := p[slot], before[slot]
+		now, previous := m[slot], before[slot]
 		switch {
 		case now == previous:
 		case slot < control.FirstSeat && now != "":
@@ -80,12 +80,12 @@ const firstEpoch = "first epoch seen by this node"
 
 // describeEpoch returns what changed in an epoch, followed by the event's own reason, if it has one. places describes
 // the changes at the top level.
-func (s *Records) describeEpoch(e *publish.EventDocument, places string) string {
+func (rs *Records) describeEpoch(e *publish.EventDocument, places string) string {
 	if e.From == 0 {
 		return cmp.Or(e.Why, firstEpoch)
 	}
 	what := places
-	if from, to := s.Epochs.View(e.From), s.Epochs.View(e.To); from != nil && to != nil {
+	if from, to := rs.Epochs.View(e.From), rs.Epochs.View(e.To); from != nil && to != nil {
 		if groups := control.GroupChanges(from.Top, to.Top).Why; groups != "" {
 			what = groups
 		}
@@ -99,8 +99,8 @@ func (s *Records) describeEpoch(e *publish.EventDocument, places string) string 
 
 // queryGroups completes the root's event for an epoch with the reasons and the evidence of the groups that removed
 // members.
-func (s *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
-	from, to, at := s.Epochs.View(e.From), s.Epochs.View(e.To), s.Host().UpperStatus()
+func (rs *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
+	from, to, at := rs.Epochs.View(e.From), rs.Epochs.View(e.To), rs.Host().UpperStatus()
 	if from == nil || to == nil || at == nil {
 		return e, nil
 	}
@@ -111,10 +111,10 @@ func (s *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*p
 	for i, g := range changed {
 		asked.Go(func() (err error) {
 			c := rpc.Change{Instance: e.Instance, To: g.Seq, Hash: publish.Hex(g.Digest)}
-			if leader := at.Roster.Named(leaders[g.Number]); leader != nil && leader.Name != s.Config.Node {
-				records[i], err = s.QueryChange(ctx, leader.RPC, c)
+			if leader := at.Roster.Named(leaders[g.Number]); leader != nil && leader.Name != rs.Config.Node {
+				records[i], err = rs.QueryChange(ctx, leader.RPC, c)
 			} else {
-				records[i], err = s.Change(ctx, c)
+				records[i], err = rs.Change(ctx, c)
 			}
 			return err
 		})
@@ -158,41 +158,41 @@ func groupsThatRemoved(removed []string, from, to *view.Group) (changed []*view.
 
 // Explain implements publish.Explainer. It completes the events for epochs that another node decided by querying the
 // root. A node outside the top level sends the query through its group leader.
-func (s *Records) Explain(ctx context.Context, since uint64) {
+func (rs *Records) Explain(ctx context.Context, since uint64) {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	failed := map[string]bool{} // the roots that failed to explain an epoch
 	asked := 0
-	for _, e := range slices.Backward(s.history.since(since)) {
-		if !s.unexplained(&e) {
+	for _, e := range slices.Backward(rs.history.since(since)) {
+		if !rs.unexplained(&e) {
 			continue
 		}
 		if asked++; asked > explainMax || ctx.Err() != nil {
 			return
 		}
-		s.history.tries(e.Number, 1)
-		failed[e.Leader] = failed[e.Leader] || !s.explain(ctx, e)
+		rs.history.tries(e.Number, 1)
+		failed[e.Leader] = failed[e.Leader] || !rs.explain(ctx, e)
 	}
 }
 
-func (s *Records) unexplained(e *publish.EventDocument) bool {
-	return isMultiGroupEpoch(e) && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node && s.history.tries(e.Number, 0) < explainTries
+func (rs *Records) unexplained(e *publish.EventDocument) bool {
+	return isMultiGroupEpoch(e) && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node && rs.history.tries(e.Number, 0) < explainTries
 }
 
 // explain queries the root's event for one epoch, and reports whether it completed the local event.
-func (s *Records) explain(ctx context.Context, e publish.EventDocument) bool {
-	from, leader := s.GroupStatus(), s.GroupStatus().Leader
-	if at := s.Host().UpperStatus(); at != nil {
+func (rs *Records) explain(ctx context.Context, e publish.EventDocument) bool {
+	from, leader := rs.GroupStatus(), rs.GroupStatus().Leader
+	if at := rs.Host().UpperStatus(); at != nil {
 		from, leader = at, e.Leader
 	}
-	if from.Roster == nil || leader == s.Config.Node {
+	if from.Roster == nil || leader == rs.Config.Node {
 		return false
 	}
 	peer := from.Roster.Named(leader)
 	if peer == nil {
 		return false
 	}
-	led, err := s.QueryChange(ctx, peer.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
+	led, err := rs.QueryChange(ctx, peer.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
 	if err != nil {
 		return false
 	}
@@ -201,34 +201,34 @@ func (s *Records) explain(ctx context.Context, e publish.EventDocument) bool {
 	if led.From == 0 { // The root's daemon started in this epoch, so it does not know what changed.
 		e.Why = why
 	}
-	s.history.complete(e)
+	rs.history.complete(e)
 	return true
 }
 
 // fetchForMember completes the local event for an epoch that a member of this node's group has queried. It does nothing
 // unless this node is in the top level.
-func (s *Records) fetchForMember(ctx context.Context, c rpc.Change) {
-	if s.Host().UpperStatus() == nil {
+func (rs *Records) fetchForMember(ctx context.Context, c rpc.Change) {
+	if rs.Host().UpperStatus() == nil {
 		return
 	}
-	list := s.history.since(0)
+	list := rs.history.since(0)
 	i := slices.IndexFunc(list, func(e publish.EventDocument) bool {
-		return e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash && s.unexplained(&e)
+		return e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash && rs.unexplained(&e)
 	})
 	if i >= 0 {
-		s.explain(ctx, list[i])
+		rs.explain(ctx, list[i])
 	}
 }
 
 // Change returns the complete event for a view change that this node led or has fetched. It waits up to eventWait for
 // the event to be recorded.
-func (s *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocument, error) {
+func (rs *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocument, error) {
 	ctx, cancel := context.WithTimeout(ctx, eventWait)
 	defer cancel()
-	s.fetchForMember(ctx, c)
+	rs.fetchForMember(ctx, c)
 	for {
-		noted := s.recorder.added.Changed()
-		if e := s.findChange(c); e != nil {
+		noted := rs.recorder.added.Changed()
+		if e := rs.findChange(c); e != nil {
 			return e, nil
 		}
 		select {
@@ -241,8 +241,8 @@ func (s *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocum
 
 // findChange returns the complete event for a view change, or nil. It also searches events that are queued behind an
 // incomplete one.
-func (s *Records) findChange(c rpc.Change) *publish.EventDocument {
-	for _, list := range [][]publish.EventDocument{s.recorder.queuedComplete(), s.history.since(0)} {
+func (rs *Records) findChange(c rpc.Change) *publish.EventDocument {
+	for _, list := range [][]publish.EventDocument{rs.recorder.queuedComplete(), rs.history.since(0)} {
 		for i := len(list) - 1; i >= 0; i-- {
 			if e := &list[i]; e.Kind == control.EventInstalled.String() && e.CommitNS != 0 &&
 				e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash {
@@ -254,24 +254,24 @@ func (s *Records) findChange(c rpc.Change) *publish.EventDocument {
 }
 
 // queryLeader fetches the event for the same change from the leader that e names.
-func (s *Records) queryLeader(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
+func (rs *Records) queryLeader(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
 	if isMultiGroupEpoch(e) {
-		return s.queryGroups(ctx, e)
+		return rs.queryGroups(ctx, e)
 	}
-	leader := s.RosterEntry(e.Leader)
+	leader := rs.RosterEntry(e.Leader)
 	if leader == nil {
 		return nil, fmt.Errorf("node %s is not in the roster yet", e.Leader)
 	}
-	return s.QueryChange(ctx, leader.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
+	return rs.QueryChange(ctx, leader.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
 }
 
 // The members of a group know which of them left gracefully, because they received the leave message. Other nodes learn
 // it from the events for epochs, which they fetch when a client reads a view with missing nodes.
 
 // leftGracefully reports for each removed node whether its newest event says that it left gracefully.
-func (s *Records) leftGracefully() map[string]bool {
+func (rs *Records) leftGracefully() map[string]bool {
 	left := map[string]bool{}
-	for _, e := range s.history.since(0) {
+	for _, e := range rs.history.since(0) {
 		for _, w := range e.Evidence {
 			left[w.Name] = w.Left
 		}
@@ -281,21 +281,21 @@ func (s *Records) leftGracefully() map[string]bool {
 
 // GracefulLeavers returns the nodes that are known to have left gracefully. It also starts to complete any events that
 // lack this information.
-func (s *Records) GracefulLeavers() map[string]bool {
-	s.explainRemovals()
-	return s.leftGracefully()
+func (rs *Records) GracefulLeavers() map[string]bool {
+	rs.explainRemovals()
+	return rs.leftGracefully()
 }
 
 // explainRemovals completes the events for removals in the background, and then notifies watchers.
-func (s *Records) explainRemovals() {
-	needsQuery := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && s.unexplained(&e) }
-	if !slices.ContainsFunc(s.history.since(0), needsQuery) || !s.explaining.CompareAndSwap(false, true) {
+func (rs *Records) explainRemovals() {
+	needsQuery := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && rs.unexplained(&e) }
+	if !slices.ContainsFunc(rs.history.since(0), needsQuery) || !rs.explaining.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
-		defer s.explaining.Store(false)
-		time.Sleep(time.Duration(s.Rank()) * queryStagger) // Stagger the queries of the group's members.
-		s.Explain(context.Background(), 0)
-		s.Raise()
+		defer rs.explaining.Store(false)
+		time.Sleep(time.Duration(rs.Rank()) * queryStagger) // Stagger the queries of the group's members.
+		rs.Explain(context.Background(), 0)
+		rs.Raise()
 	}()
 }

@@ -56,26 +56,26 @@ func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger) *Records {
 }
 
 // Run completes events and writes them to disk until ctx ends.
-func (s *Records) Run(ctx context.Context) {
+func (rs *Records) Run(ctx context.Context) {
 	var completing sync.WaitGroup
 	defer completing.Wait()
-	completing.Go(func() { s.recorder.run(ctx) })
-	s.history.runWriter(ctx, s.logSaveError)
+	completing.Go(func() { rs.recorder.run(ctx) })
+	rs.history.runWriter(ctx, rs.logSaveError)
 }
 
 // Close writes the remaining events and the member times to disk.
-func (s *Records) Close() {
-	s.recorder.flush()
-	if err := s.history.flush(); err != nil {
-		s.logSaveError(err)
+func (rs *Records) Close() {
+	rs.recorder.flush()
+	if err := rs.history.flush(); err != nil {
+		rs.logSaveError(err)
 	}
-	if err := s.saveMemberTimes(); err != nil {
-		s.log.Warn().Err(err).Msg("failed to save the times at which nodes joined")
+	if err := rs.saveMemberTimes(); err != nil {
+		rs.log.Warn().Err(err).Msg("failed to save the times at which nodes joined")
 	}
 }
 
-func (s *Records) logSaveError(err error) {
-	s.log.Warn().Err(err).Msg("failed to save events; they will be lost when the daemon restarts")
+func (rs *Records) logSaveError(err error) {
+	rs.log.Warn().Err(err).Msg("failed to save events; they will be lost when the daemon restarts")
 }
 
 // InstallView adds the join and leave times to a view and publishes it, with the top-level members as of that view. For
@@ -83,68 +83,68 @@ func (s *Records) logSaveError(err error) {
 //
 // The protocol reports all members of a daemon's first view as having just joined, even if the host has held that view
 // for a long time. InstallView corrects that from the saved state.
-func (s *Records) InstallView(next *snapshot.View, places TopMembers) (removed []string) {
-	s.topMembers = places
-	before := cmp.Or(s.Installed(), s.previousView)
-	if before == nil && s.bootstrapped(next.Cluster.Instance) {
+func (rs *Records) InstallView(next *snapshot.View, places TopMembers) (removed []string) {
+	rs.topMembers = places
+	before := cmp.Or(rs.Installed(), rs.previousView)
+	if before == nil && rs.bootstrapped(next.Cluster.Instance) {
 		// This daemon bootstrapped the instance, so there were no earlier members.
 		before = snapshot.Recorded(&view.View{Instance: next.Cluster.Instance}, nil, nil)
 	}
 	in := next.After(before)
-	if s.Installed() == nil {
-		in = s.withOriginalTime(in)
-		s.Epochs.Resume(s.previousView)
-		if s.missedChanges = in.ChangesSince(s.previousView); s.missedChanges != nil {
-			removed = s.missedChanges.Removed
+	if rs.Installed() == nil {
+		in = rs.withOriginalTime(in)
+		rs.Epochs.Resume(rs.previousView)
+		if rs.missedChanges = in.ChangesSince(rs.previousView); rs.missedChanges != nil {
+			removed = rs.missedChanges.Removed
 		}
 	}
-	s.Install(in)
-	s.previousView = nil
-	s.Epochs.Add(in.Cluster)
+	rs.Install(in)
+	rs.previousView = nil
+	rs.Epochs.Add(in.Cluster)
 	return removed
 }
 
 // withOriginalTime returns a daemon's first view with the time at which the host originally installed it, if a previous
 // daemon recorded that.
-func (s *Records) withOriginalTime(in *snapshot.View) *snapshot.View {
-	previous := s.history.installed(in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash()))
+func (rs *Records) withOriginalTime(in *snapshot.View) *snapshot.View {
+	previous := rs.history.installed(in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash()))
 	if previous == nil {
 		return in
 	}
 	since := *in
 	since.At = previous.At
-	if ago := uint64(s.Now().Since(control.Time(previous.InstallNS))); ago < in.MonoNS {
+	if ago := uint64(rs.Now().Since(control.Time(previous.InstallNS))); ago < in.MonoNS {
 		since.MonoNS -= ago
 	}
 	return &since
 }
 
 // Event records a protocol event. hash is the hash of the installed view, or 0 for other kinds of event.
-func (s *Records) Event(e *control.Event, hash uint64) {
-	d := s.eventDocument(e, hash, s.Now(), time.Now())
+func (rs *Records) Event(e *control.Event, hash uint64) {
+	d := rs.eventDocument(e, hash, rs.Now(), time.Now())
 	if isMultiGroupEpoch(&d) {
-		before := s.recordedTopMembers
-		s.recordedTopMembers = s.topMembers
-		d.Why = s.describeEpoch(&d, s.recordedTopMembers.describeChanges(before))
+		before := rs.recordedTopMembers
+		rs.recordedTopMembers = rs.topMembers
+		d.Why = rs.describeEpoch(&d, rs.recordedTopMembers.describeChanges(before))
 	}
-	if in := s.Installed(); in != nil && d.Hash == publish.Hex(in.Cluster.Hash()) {
+	if in := rs.Installed(); in != nil && d.Hash == publish.Hex(in.Cluster.Hash()) {
 		d.At = in.At
 	}
-	if s.adjustFirstView(&d) {
-		s.recorder.add(d)
+	if rs.adjustFirstView(&d) {
+		rs.recorder.add(d)
 	}
 }
 
 // adjustFirstView rewrites the event for a daemon's first view so that it lists only the changes since the previous
 // daemon. It returns false if the view has already been recorded.
-func (s *Records) adjustFirstView(d *publish.EventDocument) bool {
+func (rs *Records) adjustFirstView(d *publish.EventDocument) bool {
 	if d.Kind != control.EventInstalled.String() || d.From != 0 || d.Hash == "" {
 		return true
 	}
-	if s.history.installed(d.Instance, d.To, d.Hash) != nil {
+	if rs.history.installed(d.Instance, d.To, d.Hash) != nil {
 		return false
 	}
-	if c := s.missedChanges; c != nil && d.Top && d.To == c.To {
+	if c := rs.missedChanges; c != nil && d.Top && d.To == c.To {
 		d.From, d.Joined, d.Removed = c.From, slices.Concat(c.Joined, c.Restarted), slices.Concat(c.Removed, c.Restarted)
 	}
 	return true
@@ -152,10 +152,10 @@ func (s *Records) adjustFirstView(d *publish.EventDocument) bool {
 
 // eventDocument converts a protocol event to its API form. now and wall are the same instant on the protocol's clock
 // and on the wall clock. hash is the hash of the installed view, or 0.
-func (s *Records) eventDocument(e *control.Event, hash uint64, now control.Time, wall time.Time) publish.EventDocument {
+func (rs *Records) eventDocument(e *control.Event, hash uint64, now control.Time, wall time.Time) publish.EventDocument {
 	d := publish.EventDocument{
-		Kind: e.Kind.String(), At: wall.Add(-now.Since(e.At)), AtNS: uint64(e.At), Node: s.Config.Node,
-		Instance: e.Instance, Level: e.Level, Group: e.Group, Top: e.Level > 0 || len(s.Config.Groups) == 1,
+		Kind: e.Kind.String(), At: wall.Add(-now.Since(e.At)), AtNS: uint64(e.At), Node: rs.Config.Node,
+		Instance: e.Instance, Level: e.Level, Group: e.Group, Top: e.Level > 0 || len(rs.Config.Groups) == 1,
 		From: e.From, To: e.To, Ballot: e.Ballot.String(), Leader: e.Leader,
 		Joined: e.Joined, Removed: e.Removed, Nodes: e.Nodes, Why: e.Why, RoundsUsed: e.Rounds,
 		LastEvidenceNS: uint64(e.Missed), VerdictNS: uint64(e.Verdict), CommitNS: uint64(e.Commit), InstallNS: uint64(e.Install),
@@ -164,7 +164,7 @@ func (s *Records) eventDocument(e *control.Event, hash uint64, now control.Time,
 		d.Removed, d.Suspected = nil, e.Removed // Suspected nodes are still members.
 	}
 	if e.Kind == control.EventRailLost || e.Kind == control.EventRailBack {
-		d.Rail = s.Config.Interfaces[e.Rail]
+		d.Rail = rs.Config.Interfaces[e.Rail]
 	}
 	if hash != 0 {
 		d.Hash = publish.Hex(hash)
@@ -179,10 +179,10 @@ func (s *Records) eventDocument(e *control.Event, hash uint64, now control.Time,
 }
 
 // Events implements publish.Source.
-func (s *Records) Events(since uint64) []publish.EventDocument { return s.history.since(since) }
+func (rs *Records) Events(since uint64) []publish.EventDocument { return rs.history.since(since) }
 
 // Add appends an event to the log and notifies watchers.
-func (s *Records) Add(e publish.EventDocument) {
-	s.history.add(e)
-	s.Raise()
+func (rs *Records) Add(e publish.EventDocument) {
+	rs.history.add(e)
+	rs.Raise()
 }

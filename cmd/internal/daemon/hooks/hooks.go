@@ -205,11 +205,11 @@ const variableMax = 128<<10 - 64
 
 // environment returns the complete environment of a hook. A node list that is too long is omitted, because an empty
 // value would mean that there are no such nodes.
-func (o *job) environment(members []string) []string {
-	d := o.Change
+func (j *job) environment(members []string) []string {
+	d := j.Change
 	list := []string{
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"ROLLCALL_SOCKET=" + o.Socket,
+		"ROLLCALL_SOCKET=" + j.Socket,
 		"ROLLCALL_EVENT=" + d.Event,
 		"ROLLCALL_CLUSTER=" + d.Cluster,
 		"ROLLCALL_NODE=" + d.Node,

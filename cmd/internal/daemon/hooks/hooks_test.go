@@ -55,29 +55,29 @@ func newFixture(t *testing.T, scripts ...string) *fixture {
 	return s
 }
 
-func (s *fixture) write(name, script string, mode os.FileMode) {
-	s.t.Helper()
-	path := filepath.Join(s.Path, name)
-	must.Do(s.t, os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), mode))
+func (f *fixture) write(name, script string, mode os.FileMode) {
+	f.t.Helper()
+	path := filepath.Join(f.Path, name)
+	must.Do(f.t, os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), mode))
 	if err := os.Chmod(path, mode); err != nil { // WriteFile applies the umask.
-		s.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
 // runUntil runs the hooks until the given number of programs have finished, and returns the log entries.
-func (s *fixture) runUntil(ends int) (lines []logLine) {
-	s.t.Helper()
-	ctx, cancel := context.WithCancel(s.t.Context())
+func (f *fixture) runUntil(ends int) (lines []logLine) {
+	f.t.Helper()
+	ctx, cancel := context.WithCancel(f.t.Context())
 	done := make(chan struct{})
-	go func() { s.Run(ctx); close(done) }()
+	go func() { f.Run(ctx); close(done) }()
 	for range ends {
-		<-s.ends
+		<-f.ends
 	}
 	cancel()
 	<-done
-	for line := range strings.Lines(s.log.String()) {
+	for line := range strings.Lines(f.log.String()) {
 		var r logLine
-		must.Do(s.t, json.Unmarshal([]byte(line), &r))
+		must.Do(f.t, json.Unmarshal([]byte(line), &r))
 		lines = append(lines, r)
 	}
 	return lines

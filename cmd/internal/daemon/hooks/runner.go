@@ -164,8 +164,8 @@ func serve(jobs io.Reader, reports io.Writer) error {
 }
 
 // execute runs one program in a process group of its own.
-func (o *job) execute(program string, environment []string, input []byte) report {
-	ctx, cancel := context.WithTimeout(context.Background(), o.Timeout)
+func (j *job) execute(program string, environment []string, input []byte) report {
+	ctx, cancel := context.WithTimeout(context.Background(), j.Timeout)
 	defer cancel()
 	var output prefixBuffer
 	c := exec.CommandContext(ctx, program)
@@ -180,7 +180,7 @@ func (o *job) execute(program string, environment []string, input []byte) report
 	case errors.Is(err, exec.ErrWaitDelay): // The hook has exited, and its background processes may continue.
 	case ctx.Err() != nil && c.Process != nil:
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)
-		r.Failure = fmt.Sprintf("timed out after %v", o.Timeout)
+		r.Failure = fmt.Sprintf("timed out after %v", j.Timeout)
 	case errors.Is(err, syscall.ENOEXEC):
 		r.Failure = err.Error() + "; a script must start with a line such as #!/bin/sh"
 	case err != nil:

@@ -50,19 +50,19 @@ func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger, changed func(
 }
 
 // Load reads the announcements from disk. If that fails, the daemon later gets them from its peers.
-func (e *Store) Load() {
-	b, err := statedir.Read(e.dir, statedir.ExpectedFile)
+func (s *Store) Load() {
+	b, err := statedir.Read(s.dir, statedir.ExpectedFile)
 	var all rpc.Announcements
 	if err == nil && json.Unmarshal(b, &all) == nil {
-		_ = e.Merge(&all)
+		_ = s.Merge(&all)
 	}
 }
 
 // Merge adds announcements from a peer or an operator, and saves the result.
-func (e *Store) Merge(all *rpc.Announcements) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now, previous := time.Now(), e.Snapshot()
+func (s *Store) Merge(all *rpc.Announcements) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, previous := time.Now(), s.Snapshot()
 	down, err := previous.Down.merge(all.Down, now)
 	if err != nil {
 		return err
@@ -75,71 +75,71 @@ func (e *Store) Merge(all *rpc.Announcements) error {
 	if all.LastAnnounced.After(next.LastAnnounced) {
 		next.LastAnnounced = all.LastAnnounced
 	}
-	e.current.Store(next)
-	e.changed(down.active(now), outages.active(now))
-	err = e.save()
-	if unsaved := err != nil; e.unsaved.Swap(unsaved) != unsaved && unsaved {
-		e.log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
+	s.current.Store(next)
+	s.changed(down.active(now), outages.active(now))
+	err = s.save()
+	if unsaved := err != nil; s.unsaved.Swap(unsaved) != unsaved && unsaved {
+		s.log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
 	}
 	return nil
 }
 
-func (e *Store) save() error {
-	if err := statedir.Save(e.dir, statedir.ExpectedFile, e.All()); err != nil {
+func (s *Store) save() error {
+	if err := statedir.Save(s.dir, statedir.ExpectedFile, s.All()); err != nil {
 		return fmt.Errorf("save the maintenance announcements: %w", err)
 	}
 	return nil
 }
 
 // Tick expires announcements and retries a failed write. It does not block.
-func (e *Store) Tick() {
-	if until := e.Snapshot().Until; !until.IsZero() && !time.Now().Before(until) || e.unsaved.Load() {
-		go func() { _ = e.Merge(&rpc.Announcements{}) }()
+func (s *Store) Tick() {
+	if until := s.Snapshot().Until; !until.IsZero() && !time.Now().Before(until) || s.unsaved.Load() {
+		go func() { _ = s.Merge(&rpc.Announcements{}) }()
 	}
 }
 
 // Snapshot returns the current announcements.
-func (e *Store) Snapshot() *Snapshot {
-	if w := e.current.Load(); w != nil {
+func (s *Store) Snapshot() *Snapshot {
+	if w := s.current.Load(); w != nil {
 		return w
 	}
 	return &Snapshot{LastAnnounced: time.UnixMilli(0)}
 }
 
 // LastAnnounced returns the time of the newest announcement.
-func (e *Store) LastAnnounced() time.Time { return e.Snapshot().LastAnnounced }
+func (s *Store) LastAnnounced() time.Time { return s.Snapshot().LastAnnounced }
 
 // All returns the announcements in the form that daemons exchange and store.
-func (e *Store) All() *rpc.Announcements {
-	w := e.Snapshot()
+func (s *Store) All() *rpc.Announcements {
+	w := s.Snapshot()
 	return &rpc.Announcements{LastAnnounced: w.LastAnnounced, Down: w.Down.list(), Outages: w.Outages.list()}
 }
 
 // Spread merges announcements from a peer and forwards them to all nodes of a scope.
-func (e *Store) Spread(ctx context.Context, of rpc.Scope, all *rpc.Announcements) (*publish.VerifyDocument, error) {
-	if err := e.Merge(all); err != nil {
+func (s *Store) Spread(ctx context.Context, of rpc.Scope, all *rpc.Announcements) (*publish.VerifyDocument, error) {
+	if err := s.Merge(all); err != nil {
 		return nil, err
 	}
-	return e.survey.FanOut(ctx, of, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
-		return e.Push(ctx, daemon, of, all)
+	return s.survey.FanOut(ctx, of, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
+		return s.Push(ctx, daemon, of, all)
 	})
 }
 
 // Sync compares the time of a peer's newest announcement with this daemon's. It fetches the peer's announcements if
 // they are newer, and pushes its own if they are older. It does not block.
-func (e *Store) Sync(daemon string, peerTime time.Time) {
-	own := e.LastAnnounced()
-	if peerTime.Equal(own) || !e.syncing.CompareAndSwap(false, true) {
+func (s *Store) Sync(daemon string, peerTime time.Time) {
+	own := s.LastAnnounced()
+	if peerTime.Equal(own) || !s.syncing.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
-		defer e.syncing.Store(false)
+		defer s.syncing.Store(false)
 		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.OfNode].One)
 		defer cancel()
 		if peerTime.Before(own) {
-			_, _ = e.Push(ctx, daemon, rpc.OfNode, e.All())
-		} else if all, err := e.Fetch(ctx, daemon); err == nil {
-			_ = e.Merge(all)
+			_, _ = s.Push(ctx, daemon, rpc.OfNode, s.All())
+		} else if all, err := s.Fetch(ctx, daemon); err == nil {
+			_ = s.Merge(all)
 		}
 	}()
 }

@@ -83,17 +83,17 @@ func (e *Epochs) span() (first, last uint64) {
 }
 
 // Diff implements publish.Source.
-func (b *State) Diff(from, to uint64) (publish.DiffDocument, error) {
-	if previous, current := b.Epochs.View(from), b.Epochs.View(to); previous != nil && current != nil {
+func (state *State) Diff(from, to uint64) (publish.DiffDocument, error) {
+	if previous, current := state.Epochs.View(from), state.Epochs.View(to); previous != nil && current != nil {
 		return publish.NewDiff(view.Differing(previous, current)), nil
 	}
-	previous, current := b.Epochs.find(from), b.Epochs.find(to)
+	previous, current := state.Epochs.find(from), state.Epochs.find(to)
 	if previous == nil || current == nil {
 		missing := from
 		if previous != nil {
 			missing = to
 		}
-		first, last := b.Epochs.span()
+		first, last := state.Epochs.span()
 		if last == 0 {
 			return publish.DiffDocument{}, ErrNoView
 		}

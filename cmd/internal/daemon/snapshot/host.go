@@ -23,12 +23,12 @@ type Host struct {
 
 // UpperStatus returns this node's status at level 1, the group of leaders, or nil if it is not a member there. If the
 // node is both a voter and a group leader, the result is its status as a voter.
-func (s *Host) UpperStatus() *control.Status {
-	if s == nil {
+func (h *Host) UpperStatus() *control.Status {
+	if h == nil {
 		return nil
 	}
 	for _, p := range []control.Place{control.SeatAt(1), control.PlaceOf(1, 0)} {
-		if at := s.Status.At(p); at.Roster != nil && !at.Members.Empty() {
+		if at := h.Status.At(p); at.Roster != nil && !at.Members.Empty() {
 			return at
 		}
 	}
@@ -36,15 +36,15 @@ func (s *Host) UpperStatus() *control.Status {
 }
 
 // IsVoter reports whether this node votes at level 1.
-func (s *Host) IsVoter() bool {
-	role := s.Status.At(control.SeatAt(1)).Role
+func (h *Host) IsVoter() bool {
+	role := h.Status.At(control.SeatAt(1)).Role
 	return role != "" && role != "absent"
 }
 
 // States returns the view.State of each slot in this node's group, in the form that the kernel's maps store. It
 // includes former members and nodes that are joining.
-func (s *Host) States() (states [control.Slots]uint32) {
-	own := &s.Status.Group
+func (h *Host) States() (states [control.Slots]uint32) {
+	own := &h.Status.Group
 	for slot, state := range own.States {
 		states[slot] = uint32(state)
 	}
@@ -56,7 +56,7 @@ func (s *Host) States() (states [control.Slots]uint32) {
 			states[seat.Slot] = uint32(p.State)
 		}
 	}
-	joining := s.Register.Accepted.New.Minus(own.Members)
+	joining := h.Register.Accepted.New.Minus(own.Members)
 	for slot := joining.First(); slot < control.Slots; slot = joining.Next(slot + 1) {
 		states[slot] = uint32(view.Joining)
 	}
@@ -93,10 +93,10 @@ func MemberFromTally(slot uint16, t *control.Tally) Member {
 
 // Wire returns the lowest and the highest frame version that the member in a slot supports, or zeros if they are
 // unknown.
-func (s *Host) Wire(slot uint16) [2]int {
-	for i := range s.Members {
-		if s.Members[i].Slot == slot {
-			return s.Members[i].Wire
+func (h *Host) Wire(slot uint16) [2]int {
+	for i := range h.Members {
+		if h.Members[i].Slot == slot {
+			return h.Members[i].Wire
 		}
 	}
 	return [2]int{}
@@ -129,10 +129,10 @@ type stateTime struct {
 
 // TrackStates computes when each node entered its state, by comparing s with the previous snapshot, which may be nil.
 // It must be called before s is published.
-func (s *Host) TrackStates(before *Host, now Moment) {
-	own := &s.Status.Group
+func (h *Host) TrackStates(before *Host, now Moment) {
+	own := &h.Status.Group
 	if before != nil {
-		s.stateTimes = before.stateTimes
+		h.stateTimes = before.stateTimes
 		previous := &before.Status.Group
 		if own.States == previous.States && own.Members == previous.Members && own.Roster == previous.Roster && slices.Equal(own.Past, previous.Past) {
 			return
@@ -141,14 +141,14 @@ func (s *Host) TrackStates(before *Host, now Moment) {
 	if own.Roster == nil {
 		return
 	}
-	stateTimes := make(map[string]stateTime, len(s.stateTimes))
+	stateTimes := make(map[string]stateTime, len(h.stateTimes))
 	for _, p := range own.Past {
-		stateTimes[p.Name] = s.stateTimes[p.Name].transition(p.State, now)
+		stateTimes[p.Name] = h.stateTimes[p.Name].transition(p.State, now)
 	}
 	for _, seat := range EntriesIn(own.Roster, own.Members) {
-		stateTimes[seat.Name] = s.stateTimes[seat.Name].transition(own.States[seat.Slot], now)
+		stateTimes[seat.Name] = h.stateTimes[seat.Name].transition(own.States[seat.Slot], now)
 	}
-	s.stateTimes = stateTimes
+	h.stateTimes = stateTimes
 }
 
 // transition returns the stateTime after the node was observed in state. The state view.Unknown changes nothing.
@@ -169,10 +169,10 @@ func (s stateTime) transition(state view.State, now Moment) stateTime {
 }
 
 // Since returns the time at which a node entered state. moved is the time at which the node joined or left the view.
-func (s *Host) Since(name string, state view.State, moved Moment) time.Time {
+func (h *Host) Since(name string, state view.State, moved Moment) time.Time {
 	var changed Moment
-	if s != nil && s.stateTimes[name].state == state {
-		changed = s.stateTimes[name].since
+	if h != nil && h.stateTimes[name].state == state {
+		changed = h.stateTimes[name].since
 	}
 	switch state {
 	case view.Alive, view.Gone, view.Left, view.Quarantined:

@@ -47,25 +47,27 @@ func (n *Notice) Text() string {
 var ErrNoView = errors.New("this node has no view yet; run `rollcall status` to see what it is waiting for")
 
 // Host returns the latest snapshot of the host, or nil before the first one.
-func (b *State) Host() *Host { return b.host.Load() }
+func (state *State) Host() *Host { return state.host.Load() }
 
 // SetHost publishes a snapshot of the host.
-func (b *State) SetHost(s *Host) { b.host.Store(s) }
+func (state *State) SetHost(s *Host) { state.host.Store(s) }
 
 // Installed returns the newest view, or nil before the first one.
-func (b *State) Installed() *View { return b.view.Load() }
+func (state *State) Installed() *View { return state.view.Load() }
 
 // Install publishes a view.
-func (b *State) Install(in *View) { b.view.Store(in) }
+func (state *State) Install(in *View) { state.view.Store(in) }
 
 // ReplaceView swaps current for a copy with a more complete history. It does nothing if another view has been installed
 // meanwhile.
-func (b *State) ReplaceView(current, extended *View) { b.view.CompareAndSwap(current, extended) }
+func (state *State) ReplaceView(current, extended *View) {
+	state.view.CompareAndSwap(current, extended)
+}
 
 // Lease reports whether v may be trusted now, and for how much longer. In a cluster with several groups, the register
 // learns the current epoch from heartbeats.
-func (b *State) Lease(v *view.ClusterView) (valid bool, left time.Duration) {
-	r, now := b.Register(), b.Now()
+func (state *State) Lease(v *view.ClusterView) (valid bool, left time.Duration) {
+	r, now := state.Register(), state.Now()
 	if v == nil || !r.Valid(now) || r.Instance != v.Instance {
 		return false, 0
 	}
@@ -76,40 +78,40 @@ func (b *State) Lease(v *view.ClusterView) (valid bool, left time.Duration) {
 }
 
 // Behind reports whether the kernel knows of a newer view than the installed one.
-func (b *State) Behind() bool {
-	if r := b.Register(); !r.Valid(b.Now()) {
+func (state *State) Behind() bool {
+	if r := state.Register(); !r.Valid(state.Now()) {
 		return false
 	}
-	in := b.Installed()
+	in := state.Installed()
 	if in == nil {
 		return true
 	}
-	valid, _ := b.Lease(in.Cluster)
+	valid, _ := state.Lease(in.Cluster)
 	return !valid
 }
 
 // GroupStatus returns this node's status in its own group. The result is empty before the first snapshot.
-func (b *State) GroupStatus() *control.Status {
-	if host := b.Host(); host != nil {
+func (state *State) GroupStatus() *control.Status {
+	if host := state.Host(); host != nil {
 		return &host.Status.Group
 	}
 	return &control.Status{}
 }
 
 // Rank returns this node's slot number. Members use it to stagger their requests.
-func (b *State) Rank() int { return int(b.GroupStatus().Slot) }
+func (state *State) Rank() int { return int(state.GroupStatus().Slot) }
 
 // RosterEntries returns the roster of this node's group, or nil if it is not known.
-func (b *State) RosterEntries() []control.Seat {
-	if own := b.GroupStatus(); own.Roster != nil {
+func (state *State) RosterEntries() []control.Seat {
+	if own := state.GroupStatus(); own.Roster != nil {
 		return own.Roster.Seats
 	}
 	return nil
 }
 
 // RosterEntry returns the named node's entry in that roster, or nil.
-func (b *State) RosterEntry(name string) *control.Seat {
-	if own := b.GroupStatus(); own.Roster != nil {
+func (state *State) RosterEntry(name string) *control.Seat {
+	if own := state.GroupStatus(); own.Roster != nil {
 		return own.Roster.Named(name)
 	}
 	return nil

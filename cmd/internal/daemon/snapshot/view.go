@@ -42,81 +42,81 @@ func Recorded(flat *view.View, since []Moment, gone []Departed) *View {
 
 // After records which nodes joined and left since the previous view, and returns in. If before is nil, the times at
 // which the members joined are unknown.
-func (in *View) After(before *View) *View {
+func (sv *View) After(before *View) *View {
 	// Reading the clock is a system call, so it is deferred until the view has been published.
-	in.MonoNS = Monotonic() - uint64(time.Since(in.At))
+	sv.MonoNS = Monotonic() - uint64(time.Since(sv.At))
 	var previous histories
 	var joinedAt Moment
 	if before != nil {
-		joinedAt = MomentOf(in.At)
+		joinedAt = MomentOf(sv.At)
 	}
-	if v := in.Cluster; before != nil && before.header.Instance == v.Instance {
+	if v := sv.Cluster; before != nil && before.header.Instance == v.Instance {
 		previous = before.groups
 		// Only the leader has changed.
 		if previous := before.Cluster; previous != nil && previous.Epoch() == v.Epoch() && previous.Hash() == v.Hash() {
-			in.At, in.MonoNS = before.At, before.MonoNS
+			sv.At, sv.MonoNS = before.At, before.MonoNS
 		}
 	}
-	in.groups = previous.advance(in.Cluster, joinedAt, in.At)
-	return in
+	sv.groups = previous.advance(sv.Cluster, joinedAt, sv.At)
+	return sv
 }
 
 // WithHistory returns a copy of the view in which Since and Gone return the given lists.
-func (in *View) WithHistory(since []Moment, gone []Departed) *View {
-	next := *in
-	next.groups = splitByGroup(in.Flat().Members, since, gone)
+func (sv *View) WithHistory(since []Moment, gone []Departed) *View {
+	next := *sv
+	next.groups = splitByGroup(sv.Flat().Members, since, gone)
 	for _, g := range next.groups {
-		old := in.groups.find(g.number)
+		old := sv.groups.find(g.number)
 		g.digest, g.members = old.digest, old.members
 	}
 	return &next
 }
 
 // Of returns the part of the view that concerns one group.
-func (in *View) Of(group uint16) *View {
-	part := *in
-	part.groups = histories{in.groups.find(group)}
+func (sv *View) Of(group uint16) *View {
+	part := *sv
+	part.groups = histories{sv.groups.find(group)}
 	return &part
 }
 
 // Len returns the number of members.
-func (in *View) Len() (n int) {
-	for _, g := range in.groups {
+func (sv *View) Len() (n int) {
+	for _, g := range sv.groups {
 		n += len(g.members)
 	}
 	return n
 }
 
 // Flat returns the view as one list of members, or nil for the zero View.
-func (in *View) Flat() *view.View {
-	if in.header == nil {
+func (sv *View) Flat() *view.View {
+	if sv.header == nil {
 		return nil
 	}
-	flat := *in.header
-	flat.Members = make([]view.Identity, 0, in.Len())
-	for _, g := range in.groups {
+	flat := *sv.header
+	flat.Members = make([]view.Identity, 0, sv.Len())
+	for _, g := range sv.groups {
 		flat.Members = append(flat.Members, g.members...)
 	}
 	return &flat
 }
 
 // Since returns the time at which each member of Flat joined, or 0 if that time is unknown.
-func (in *View) Since() []Moment {
-	since := make([]Moment, 0, in.Len())
-	for _, g := range in.groups {
+func (sv *View) Since() []Moment {
+	since := make([]Moment, 0, sv.Len())
+	for _, g := range sv.groups {
 		since = append(since, g.since...)
 	}
 	return since
 }
 
 // HasUnknownJoinTimes reports whether the time at which a member joined is unknown for any member.
-func (in *View) HasUnknownJoinTimes() bool {
-	return slices.ContainsFunc(in.groups, func(g *groupHistory) bool { return slices.Contains(g.since, 0) })
+func (sv *View) HasUnknownJoinTimes() bool {
+	return slices.ContainsFunc(sv.groups, func(g *groupHistory) bool { return slices.Contains(g.since, 0) })
 }
 
 // Gone returns the GoneMax most recent departures of nodes that have not returned, the oldest first.
-func (in *View) Gone() (gone []Departed) {
-	for _, g := range in.groups {
+func (sv *View) Gone() (gone []Departed) {
+	for _, g := range sv.groups {
 		gone = append(gone, g.gone...)
 	}
 	slices.SortStableFunc(gone, func(a, b Departed) int { return a.At.Compare(b.At) })
@@ -124,11 +124,11 @@ func (in *View) Gone() (gone []Departed) {
 }
 
 // JoinedAt returns the time at which m joined, and whether m is a member. The receiver may be nil.
-func (in *View) JoinedAt(m view.Identity) (at Moment, found bool) {
-	if in == nil {
+func (sv *View) JoinedAt(m view.Identity) (at Moment, found bool) {
+	if sv == nil {
 		return 0, false
 	}
-	return in.groups.find(m.Group).joinedAt(m)
+	return sv.groups.find(m.Group).joinedAt(m)
 }
 
 // Departed is a former member that has not returned, with the identity that it had.
@@ -142,17 +142,17 @@ type Departed struct {
 // State returns the state to show for the node. If a whole group left the view, its nodes may have failed, lost their
 // quorum or been partitioned. Their state is therefore unknown until reformTime has passed without the group being
 // re-formed.
-func (m *Departed) State(reformTime time.Duration) view.State {
-	if m.Whole && time.Since(m.At) < reformTime {
+func (d *Departed) State(reformTime time.Duration) view.State {
+	if d.Whole && time.Since(d.At) < reformTime {
 		return view.Unknown
 	}
 	return view.Gone
 }
 
 // DeadGroups returns the groups that left the view as a whole and were not re-formed within reformTime.
-func (in *View) DeadGroups(reformTime time.Duration) map[uint16]bool {
+func (sv *View) DeadGroups(reformTime time.Duration) map[uint16]bool {
 	groups := map[uint16]bool{}
-	for _, g := range in.groups {
+	for _, g := range sv.groups {
 		if len(g.members) == 0 && slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole && m.State(reformTime) == view.Gone }) {
 			groups[g.number] = true
 		}
@@ -161,8 +161,8 @@ func (in *View) DeadGroups(reformTime time.Duration) map[uint16]bool {
 }
 
 // MayReturn reports whether a group is in the view, or left it as a whole less than reformTime ago.
-func (in *View) MayReturn(group uint16, reformTime time.Duration) bool {
-	return in == nil || in.Cluster.Group(group) != nil || slices.ContainsFunc(in.groups.find(group).gone, func(m Departed) bool {
+func (sv *View) MayReturn(group uint16, reformTime time.Duration) bool {
+	return sv == nil || sv.Cluster.Group(group) != nil || slices.ContainsFunc(sv.groups.find(group).gone, func(m Departed) bool {
 		return m.Whole && m.State(reformTime) == view.Unknown
 	})
 }
@@ -174,22 +174,22 @@ func ReformTime(r *control.Register) time.Duration { return 2*r.Calm() + 10*time
 
 // ChangesSince returns the difference from the previous daemon's last view. It returns nil if that view is unknown,
 // belongs to another instance or is not older.
-func (in *View) ChangesSince(earlier *View) *publish.DiffDocument {
-	if earlier == nil || earlier.header.Instance != in.header.Instance || earlier.header.Epoch >= in.header.Epoch {
+func (sv *View) ChangesSince(earlier *View) *publish.DiffDocument {
+	if earlier == nil || earlier.header.Instance != sv.header.Instance || earlier.header.Epoch >= sv.header.Epoch {
 		return nil
 	}
-	d := publish.NewDiff(earlier.Flat(), in.Flat())
+	d := publish.NewDiff(earlier.Flat(), sv.Flat())
 	return &d
 }
 
 // MergeHistory returns a copy of the view with the join times and departures that only other knows.
-func (in *View) MergeHistory(other *View) *View {
-	if other == nil || other.header.Instance != in.header.Instance {
-		return in
+func (sv *View) MergeHistory(other *View) *View {
+	if other == nil || other.header.Instance != sv.header.Instance {
+		return sv
 	}
-	since, gone := in.Since(), in.Gone()
+	since, gone := sv.Since(), sv.Gone()
 	known := map[string]bool{}
-	for i, m := range in.Flat().Members {
+	for i, m := range sv.Flat().Members {
 		known[m.Name] = true
 		if joined, found := other.JoinedAt(m); found && since[i] == 0 {
 			since[i] = joined
@@ -203,7 +203,7 @@ func (in *View) MergeHistory(other *View) *View {
 			gone = append(gone, m)
 		}
 	}
-	return in.WithHistory(since, gone)
+	return sv.WithHistory(since, gone)
 }
 
 // Leaves returns the level 0 groups of a cluster view.

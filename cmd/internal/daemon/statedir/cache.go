@@ -40,37 +40,37 @@ func NewCacheWriter(cfg *config.Config, log zerolog.Logger, m Cache) *CacheWrite
 }
 
 // Schedule queues the current state for writing, replacing any state that is still queued.
-func (k *CacheWriter) Schedule() {
+func (w *CacheWriter) Schedule() {
 	select {
-	case <-k.unsaved:
+	case <-w.unsaved:
 	default:
 	}
-	k.unsaved <- k.Cache
+	w.unsaved <- w.Cache
 }
 
 // Close makes Run return.
-func (k *CacheWriter) Close() { close(k.unsaved) }
+func (w *CacheWriter) Close() { close(w.unsaved) }
 
 // Clear discards the cache in memory and on disk.
-func (k *CacheWriter) Clear() {
-	k.Cache = Cache{}
-	k.Schedule()
+func (w *CacheWriter) Clear() {
+	w.Cache = Cache{}
+	w.Schedule()
 }
 
 // Run writes the queued states until Close is called. It retries failed writes.
-func (k *CacheWriter) Run() {
+func (w *CacheWriter) Run() {
 	failing := false
-	for m, more := <-k.unsaved; more; {
-		err := m.save(k.cfg)
+	for m, more := <-w.unsaved; more; {
+		err := m.save(w.cfg)
 		if err != nil && !failing {
-			k.log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
+			w.log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
 		}
 		again := (<-chan time.Time)(nil)
 		if failing = err != nil; failing {
 			again = time.After(Retry)
 		}
 		select {
-		case newer, open := <-k.unsaved:
+		case newer, open := <-w.unsaved:
 			m, more = newer, open
 		case <-again:
 		}
@@ -86,11 +86,11 @@ func LoadCache(cfg *config.Config) Cache {
 	return Cache{loadRosters(dir), loadDepartures(dir)}
 }
 
-func (m *Cache) save(cfg *config.Config) error {
+func (c *Cache) save(cfg *config.Config) error {
 	run := runDir(cfg)
-	full := m.saveIn(cfg.StateDir)
+	full := c.saveIn(cfg.StateDir)
 	if full != nil {
-		if err := m.saveIn(run); err != nil {
+		if err := c.saveIn(run); err != nil {
 			return errors.Join(full, err)
 		}
 		return nil
@@ -103,8 +103,8 @@ func (m *Cache) save(cfg *config.Config) error {
 	return nil
 }
 
-func (m *Cache) saveIn(dir string) error {
-	return errors.Join(saveRosters(dir, &m.Held), saveDepartures(dir, m.Departures))
+func (c *Cache) saveIn(dir string) error {
+	return errors.Join(saveRosters(dir, &c.Held), saveDepartures(dir, c.Departures))
 }
 
 // runDir returns the directory of the API socket, which a reboot empties.
