@@ -10,7 +10,7 @@ import (
 )
 
 func runCommand() *cobra.Command {
-	o := cluster.Options{Tied: true}
+	o := cluster.Options{DieWithParent: true}
 	c := &cobra.Command{
 		Use:   "run",
 		Short: "Demonstrate how a cluster handles the crash of a member and of its leader",
@@ -27,7 +27,7 @@ func runCommand() *cobra.Command {
 
 func machinesCommand() *cobra.Command {
 	images := ""
-	o := cluster.Options{Nodes: 3, Machines: []string{"n01", "n02", "n03"}, Interval: 10 * time.Millisecond, Tied: true}
+	o := cluster.Options{Nodes: 3, VMHosts: []string{"n01", "n02", "n03"}, Interval: 10 * time.Millisecond, DieWithParent: true}
 	c := &cobra.Command{
 		Use:   "machines",
 		Short: "Demonstrate VM failover after a host crash and after a network failure",

@@ -130,17 +130,17 @@ func lossCommand() *cobra.Command {
 			}
 			share := uint32(math.Round(percent * netlab.TotalLoss / 100))
 			return withNodes(lab, args[:1], func(c *cluster.Cluster, names []string) error {
-				there, back := share, share
+				lossTo, lossFrom := share, share
 				switch {
 				case to && !from:
-					back = 0
+					lossFrom = 0
 				case from && !to:
-					there = 0
+					lossTo = 0
 				}
 				if rail == allRails {
-					return c.SetLoss(there, back, names...)
+					return c.SetLoss(lossTo, lossFrom, names...)
 				}
-				return c.SetRailLoss(rail, there, back, names...)
+				return c.SetRailLoss(rail, lossTo, lossFrom, names...)
 			})
 		},
 	}

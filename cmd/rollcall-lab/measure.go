@@ -15,7 +15,7 @@ import (
 
 func benchCommand() *cobra.Command {
 	// Quarantine is off because every trial crashes one of the same few nodes.
-	p := bench.Plan{Options: cluster.Options{Tied: true, NoQuarantine: true}}
+	p := bench.Plan{Options: cluster.Options{DieWithParent: true, NoQuarantine: true}}
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure failure detection time and the daemons' CPU usage",

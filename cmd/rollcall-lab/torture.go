@@ -24,7 +24,7 @@ type tortureFlags struct {
 }
 
 func newTortureFlags() *tortureFlags {
-	return &tortureFlags{Plan: torture.Plan{Options: cluster.Options{Tied: true}}}
+	return &tortureFlags{Plan: torture.Plan{Options: cluster.Options{DieWithParent: true}}}
 }
 
 func (t *tortureFlags) register(f *pflag.FlagSet, lab string) {

@@ -70,14 +70,14 @@ func nameFlag(f *pflag.FlagSet, name *string, lab string) {
 
 func upCommand() *cobra.Command {
 	var o cluster.Options
-	machines := ""
+	vmHosts := ""
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Start a cluster and leave it running",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if o.Disks = machines != ""; o.Disks {
-				o.Machines, err = hostlist.Expand(machines)
+			if o.Disks = vmHosts != ""; o.Disks {
+				o.VMHosts, err = hostlist.Expand(vmHosts)
 			}
 			if err != nil {
 				return fmt.Errorf("--machines: %w", err)
@@ -87,8 +87,8 @@ func upCommand() *cobra.Command {
 	}
 	optionFlags(c.Flags(), &o)
 	nameFlag(c.Flags(), &o.Lab, "lab")
-	c.Flags().StringVar(&machines, "machines", "", "`nodes` that host VMs, with shared storage for disks")
-	c.Flags().BoolVar(&o.Tied, "foreground", false, "stay in the foreground, and remove the lab on Ctrl-C")
+	c.Flags().StringVar(&vmHosts, "machines", "", "`nodes` that host VMs, with shared storage for disks")
+	c.Flags().BoolVar(&o.DieWithParent, "foreground", false, "stay in the foreground, and remove the lab on Ctrl-C")
 	return c
 }
 
@@ -101,7 +101,7 @@ func up(ctx context.Context, out io.Writer, o cluster.Options) (err error) {
 		return errors.Join(err, c.Down())
 	}
 	printHints(out, c)
-	if !o.Tied {
+	if !o.DieWithParent {
 		c.Close()
 		return nil
 	}
@@ -130,7 +130,7 @@ Commands to try:
   %[7]srollcall-lab status%[3]s
   %[7]srollcall-lab down%[3]s
 `, first.Socket(), last.Name, name, first.PinDir(), o.Lab, first.Namespace, commandDir(os.Args[0]))
-	if len(o.Machines) > 0 {
+	if len(o.VMHosts) > 0 {
 		fmt.Fprintf(out, "  %srollcall --socket %s vc create mpi --count 2 %s\n", commandDir(os.Args[0]), first.Socket(), bootArguments(c))
 	}
 }

@@ -162,7 +162,7 @@ func build(t T, o cluster.Options) *rig {
 		}
 		t.Skip(setupErr)
 	}
-	o.Lab, o.Daemon, o.Tied = newLabName(), filepath.Join(binaries, "rollcalld"), true
+	o.Lab, o.Daemon, o.DieWithParent = newLabName(), filepath.Join(binaries, "rollcalld"), true
 	c, err := cluster.Build(o)
 	if err != nil {
 		t.Fatal(err)

@@ -177,8 +177,8 @@ func (w *World) apply(k Kind, i int) {
 		for i := range w.hosts {
 			h := w.own(i)
 			h.clock = h.clock.Add(interval / 4)
-			if !h.clock.Before(h.nextBeat()) {
-				w.beatAll(h)
+			if !h.clock.Before(h.nextHeartbeat()) {
+				w.sendHeartbeats(h)
 			}
 		}
 		return
@@ -190,14 +190,14 @@ func (w *World) apply(k Kind, i int) {
 	case Tick:
 		h.clock = h.clock.Add(interval)
 		w.step(h, control.HostInput{})
-		w.beatAll(h)
+		w.sendHeartbeats(h)
 	case Beat:
 		h.clock = h.clock.Add(interval)
-		w.beatAll(h)
+		w.sendHeartbeats(h)
 	case Sleep:
 		h.clock = h.clock.Add(w.longJump)
 		w.step(h, control.HostInput{})
-		w.beatAll(h)
+		w.sendHeartbeats(h)
 	case Leave:
 		w.step(h, control.HostInput{Order: control.OrderLeave})
 	case Rejoin:
@@ -210,7 +210,7 @@ func (w *World) apply(k Kind, i int) {
 		w.boot(h)
 	case Restart:
 		if w.top > 0 {
-			h.shown.number = min(h.shown.number, h.kernelEpoch())
+			h.publishedEpoch.number = min(h.publishedEpoch.number, h.kernelEpoch())
 		}
 		w.start(h)
 	case cut, heal:
@@ -220,9 +220,9 @@ func (w *World) apply(k Kind, i int) {
 	}
 }
 
-// beatAll sends the heartbeats that are due. It starts at the highest level, because the heartbeats of lower levels
-// pass on its epoch and lease.
-func (w *World) beatAll(h *host) {
+// sendHeartbeats sends the heartbeats that are due. It starts at the highest level, because the heartbeats of lower
+// levels pass on its epoch and lease.
+func (w *World) sendHeartbeats(h *host) {
 	for level := int(w.top); level >= 0; level-- {
 		actor{w, h}.Beat(uint8(level))
 	}

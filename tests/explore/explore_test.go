@@ -144,12 +144,12 @@ func TestSearchMatchesDirectExecution(t *testing.T) {
 	}
 	for _, o := range Openings() {
 		for seed := range uint64(5) {
-			verify(o, []Limits{anything(), lazyDaemons()}[seed%2], seed)
+			verify(o, []Limits{allEvents(), lazyDaemons()}[seed%2], seed)
 		}
 	}
 	for _, o := range OpeningsOfGroups() {
 		for seed := range uint64(2) {
-			verify(o, anything(), seed)
+			verify(o, allEvents(), seed)
 		}
 	}
 }

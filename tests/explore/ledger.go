@@ -17,18 +17,18 @@ import (
 // ledger is the global history that no single host can know. It records every vote at every level, and derives which
 // views were decided. It has its own implementation of quorums, so that it detects mistakes in that of package control.
 type ledger struct {
-	proposals []proposal
-	decided   []decision
-	appointed []appointment
-	begun     []generationStart
-	groups    []published // groups holds the published group views if there are several groups.
-	epochs    []published
-	latest    *view.ClusterView // latest is the highest epoch that any host has published.
-	top       uint8
-	machines  vms.Record
-	newest    world.Life // newest is the latest life of the cluster that has decided an epoch.
-	only      string     // only restricts the checks to one guarantee. If it is empty, all are checked.
-	violation error
+	proposals        []proposal
+	decided          []decision
+	appointed        []appointment
+	generationStarts []generationStart
+	groups           []published // groups holds the published group views if there are several groups.
+	epochs           []published
+	latest           *view.ClusterView // latest is the highest epoch that any host has published.
+	top              uint8
+	vmRecord         vms.Record
+	newest           world.Life // newest is the latest life of the cluster that has decided an epoch.
+	only             string     // only restricts the checks to one guarantee. If it is empty, all are checked.
+	violation        error
 
 	localDisks bool // localDisks means that VMs have local disks and a grace period that never ends.
 }
@@ -71,8 +71,8 @@ type published struct {
 func (l *ledger) Clone() *ledger {
 	c := *l
 	c.proposals, c.decided, c.appointed = slices.Clone(l.proposals), slices.Clone(l.decided), slices.Clone(l.appointed)
-	c.begun, c.groups, c.epochs = slices.Clone(l.begun), slices.Clone(l.groups), slices.Clone(l.epochs)
-	c.machines = l.machines.Clone()
+	c.generationStarts, c.groups, c.epochs = slices.Clone(l.generationStarts), slices.Clone(l.groups), slices.Clone(l.epochs)
+	c.vmRecord = l.vmRecord.Clone()
 	return &c
 }
 
@@ -112,9 +112,9 @@ func (l *ledger) Observe(s *observation) {
 	case observedEpoch:
 		l.installed(s)
 	case observedCommand:
-		l.machines.AddCommand(s.ordered)
+		l.vmRecord.AddCommand(s.virtualCluster)
 	case observedOutcome:
-		l.machines.AddOutcome(s.ordered, s.fate)
+		l.vmRecord.AddOutcome(s.virtualCluster, s.fate)
 	case observedViolation:
 		l.fail(s.guarantee, "%s", s.detail)
 	}
@@ -165,7 +165,7 @@ func (l *ledger) checkGenerationStart(s *observation) {
 	if !slices.Contains(l.appointed, start.appointment) {
 		l.fail("generations", "n%d starts generation %d of group %d without an appointment", s.host, start.generation, start.group)
 	}
-	for _, o := range l.begun {
+	for _, o := range l.generationStarts {
 		if o.group == start.group && o.instance == start.instance && o.generation == start.generation {
 			if o.host != start.host {
 				l.fail("generations", "generation %d of group %d was started twice, by n%d and n%d", start.generation, start.group, o.host, start.host)
@@ -173,7 +173,7 @@ func (l *ledger) checkGenerationStart(s *observation) {
 			return
 		}
 	}
-	l.begun = append(l.begun, start)
+	l.generationStarts = append(l.generationStarts, start)
 }
 
 func (l *ledger) decide(p *proposal, roster *control.Roster) {
@@ -250,12 +250,12 @@ func (l *ledger) installed(s *observation) {
 	if current := (epoch{instance: s.view.instance, number: s.view.seq}); current.before(s.before) {
 		l.fail("G2", "n%d goes from epoch %d of instance %d back to %d of %d", s.host, s.before.number, s.before.instance, current.number, current.instance)
 	}
-	if s.machines != nil {
+	if s.placement != nil {
 		k := vms.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
-		if guarantee, how := l.machines.AddPlacement(k, s.groups(), s.machines); how != "" {
+		if guarantee, how := l.vmRecord.AddPlacement(k, s.groups(), s.placement); how != "" {
 			l.fail(guarantee, "n%d: %s", s.host, how)
 		}
-		if _, what := l.machines.Abandoned(k); l.localDisks && what != "" {
+		if _, what := l.vmRecord.Abandoned(k); l.localDisks && what != "" {
 			l.fail("V6", "n%d: %s", s.host, what)
 		}
 	}
@@ -293,17 +293,17 @@ func (w *World) checkFencing() {
 	}
 	for _, h := range w.hosts {
 		r := h.reg(0)
-		if !h.up || !r.Valid(h.clock) || h.shown.number == 0 || h.shown.instance != r.Instance || h.shown.number < r.Epoch {
+		if !h.up || !r.Valid(h.clock) || h.publishedEpoch.number == 0 || h.publishedEpoch.instance != r.Instance || h.publishedEpoch.number < r.Epoch {
 			continue
 		}
-		if life := (world.Life{Instance: h.shown.instance, Generation: h.shown.generation}); life.Before(w.ledger.newest) {
-			w.ledger.fail("G3", "n%d has a valid view of epoch %d of %+v for another %v while %+v is active", h.id, h.shown.number, life, min(r.LeaseUntil, r.UpperUntil).Since(h.clock), w.ledger.newest)
+		if life := (world.Life{Instance: h.publishedEpoch.instance, Generation: h.publishedEpoch.generation}); life.Before(w.ledger.newest) {
+			w.ledger.fail("G3", "n%d has a valid view of epoch %d of %+v for another %v while %+v is active", h.id, h.publishedEpoch.number, life, min(r.LeaseUntil, r.UpperUntil).Since(h.clock), w.ledger.newest)
 		}
-		if !h.shown.before(epochOf(latest)) {
+		if !h.publishedEpoch.before(epochOf(latest)) {
 			continue
 		}
 		if g := latest.Group(h.group); g == nil || g.Member(r.Slot) == nil || g.Member(r.Slot).Incarnation != r.Incarnation {
-			w.ledger.fail("G4", "n%d is not in epoch %d, but its view of epoch %d is valid for another %v", h.id, latest.Epoch(), h.shown.number, min(r.LeaseUntil, r.UpperUntil).Since(h.clock))
+			w.ledger.fail("G4", "n%d is not in epoch %d, but its view of epoch %d is valid for another %v", h.id, latest.Epoch(), h.publishedEpoch.number, min(r.LeaseUntil, r.UpperUntil).Since(h.clock))
 		}
 	}
 }
@@ -329,13 +329,13 @@ func (l *ledger) Digest() uint64 {
 			sum += x.Sum
 		}
 	}
-	for _, b := range l.begun {
+	for _, b := range l.generationStarts {
 		x := memory.Hash{Sum: 7}
 		x.Word(uint64(b.group)<<32 | uint64(b.generation)<<16 | uint64(b.host))
 		sum += x.Sum
 	}
 	machines := memory.Hash{Sum: 10}
-	machines.Add(machinePlan, unsafe.Pointer(&l.machines))
+	machines.Add(vmRecordPlan, unsafe.Pointer(&l.vmRecord))
 	sum += machines.Sum
 	x := memory.Hash{Sum: sum}
 	if l.violation != nil {
@@ -376,17 +376,17 @@ type observation struct {
 	host int
 	view viewID
 
-	proposal control.Proposal // proposal is the accepted proposal.
-	slot     uint16           // slot is the slot of the register that accepted it.
-	votes    bool             // votes is set if the roster assigns that slot to the register's incarnation.
-	roster   *control.Roster  // roster is the roster of the proposal.
-	members  control.Bitmap   // members holds the members of a committed view.
-	hash     uint64           // hash is the hash of a published view.
-	cluster  *view.ClusterView
-	before   epoch          // before is the epoch that the host published previously.
-	machines *virtual.Table // machines is the placement of VMs in a published epoch.
-	ordered  string         // ordered is the name of the virtual cluster that a command affects.
-	fate     vms.Fate
+	proposal       control.Proposal // proposal is the accepted proposal.
+	slot           uint16           // slot is the slot of the register that accepted it.
+	votes          bool             // votes is set if the roster assigns that slot to the register's incarnation.
+	roster         *control.Roster  // roster is the roster of the proposal.
+	members        control.Bitmap   // members holds the members of a committed view.
+	hash           uint64           // hash is the hash of a published view.
+	cluster        *view.ClusterView
+	before         epoch          // before is the epoch that the host published previously.
+	placement      *virtual.Table // placement assigns VMs to hosts in a published epoch.
+	virtualCluster string         // virtualCluster is the name of the virtual cluster that a command affects.
+	fate           vms.Fate
 
 	guarantee string // guarantee and detail describe a violation that is evident from this host alone.
 	detail    string
@@ -471,16 +471,16 @@ func groupViewOf(h *host, v *view.View) observation {
 // install records an epoch that a host publishes.
 func (w *World) install(h *host, v *view.ClusterView, t *virtual.Table) {
 	w.tracef(h, "  publishes epoch %d of instance %d, %d members", v.Epoch(), v.Instance, v.Top.Len())
-	if w.offers != nil && (t != nil || h.shown != epochOf(v)) { // Otherwise only the leader has changed.
+	if w.offers != nil && (t != nil || h.publishedEpoch != epochOf(v)) { // Otherwise only the leader has changed.
 		h.runs = cmp.Or(t, new(virtual.Table))
 		h.updatePending(false)
 		w.tracef(h, "  machines %s", vms.Describe(h.runs))
 	}
 	w.observe(observation{
 		kind: observedEpoch, host: h.id, view: viewID{v.Instance, v.Top.Level, v.Top.Number, v.Top.Generation, v.Epoch()},
-		hash: v.Hash(), cluster: v, before: h.shown, machines: h.runs,
+		hash: v.Hash(), cluster: v, before: h.publishedEpoch, placement: h.runs,
 	})
-	h.shown = epochOf(v)
+	h.publishedEpoch = epochOf(v)
 }
 
 // giveVMCommand makes a host's user give the next command for a virtual cluster.
@@ -491,7 +491,7 @@ func (w *World) giveVMCommand(h *host) {
 	}
 	o, cluster := h.user.Order(h.id)
 	w.tracef(h, "  %s %s", o.Kind, cluster)
-	w.observe(observation{kind: observedCommand, host: h.id, ordered: cluster})
+	w.observe(observation{kind: observedCommand, host: h.id, virtualCluster: cluster})
 	w.step(h, control.HostInput{Virtual: &o})
 }
 
@@ -502,7 +502,7 @@ func (w *World) reportOutcome(h *host, o control.VirtualOutcome) {
 	}
 	cluster, fate := h.user.HandleOutcome(h.id, o)
 	w.tracef(h, "  outcome for %s: %q", cluster, o.Why)
-	w.observe(observation{kind: observedOutcome, host: h.id, ordered: cluster, fate: fate})
+	w.observe(observation{kind: observedOutcome, host: h.id, virtualCluster: cluster, fate: fate})
 }
 
 // checkOneCopy checks that no VM runs on two hosts (V1). It applies only if all clocks advance together.

@@ -112,13 +112,13 @@ func (w *World) anchored() bool {
 // agreed reports whether the first n hosts publish the latest view, and that view has n members.
 func (w *World) agreed(n int) bool {
 	latest := w.ledger.latest
-	return latest != nil && latest.Top.Len() == n && !slices.ContainsFunc(w.hosts[:n], func(h *host) bool { return h.shown != epochOf(latest) })
+	return latest != nil && latest.Top.Len() == n && !slices.ContainsFunc(w.hosts[:n], func(h *host) bool { return h.publishedEpoch != epochOf(latest) })
 }
 
 // leads reports whether a host leads its group.
 func (w *World) leads(i int) bool {
 	h, regs := w.hosts[i], [control.Places]control.Register{}
-	for p := range h.places() {
+	for p := range h.numRegisters() {
 		regs[p] = *h.reg(p)
 	}
 	return h.daemon != nil && h.daemon.Status(h.clock, &regs).Group.Role == "leader"
@@ -172,7 +172,7 @@ func (w *World) idle(away []int) {
 			woken = true
 		}
 		least = min(least, h.daemon.Deadline().Since(h.clock))
-		if at := h.nextBeat(); at != control.MaxTime {
+		if at := h.nextHeartbeat(); at != control.MaxTime {
 			least = min(least, at.Since(h.clock))
 		}
 	}
@@ -188,8 +188,8 @@ func (w *World) idle(away []int) {
 		if h.daemon != nil && !h.clock.Before(h.daemon.Deadline()) {
 			w.apply(Step, i)
 		}
-		if !h.clock.Before(h.nextBeat()) {
-			w.beatAll(h)
+		if !h.clock.Before(h.nextHeartbeat()) {
+			w.sendHeartbeats(h)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func lateCommand() *World {
 func lateAndNewCommand() *World {
 	w := groupWithVMs(3, 3)
 	w.own(2).user = vms.User{Orders: 3, Count: 2}
-	made := w.hosts[2].shown.number + 1
+	made := w.hosts[2].publishedEpoch.number + 1
 	w.apply(VMCommand, 2)
 	w.runUntil(func() bool { // Drop the first confirmation, so that the command is sent again.
 		w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessageOrdered) })
@@ -326,7 +326,7 @@ func staleLeader() *World {
 	founder, other := w.hosts[0], w.hosts[back]
 	only := func(members control.Bitmap) func() bool {
 		return func() bool {
-			return founder.reg(0).Committed.Members == members && founder.shown.number == founder.reg(0).Committed.Seq
+			return founder.reg(0).Committed.Members == members && founder.publishedEpoch.number == founder.reg(0).Committed.Seq
 		}
 	}
 	w.runUntil(only(control.Of(founder.reg(0).Slot, other.reg(0).Slot)), sleeper)

@@ -452,8 +452,8 @@ func onlyRounds(ticks, duplicates uint8) Limits {
 	return Limits{Deliver: Unlimited, Tick: ticks, Duplicate: duplicates}
 }
 
-// anything allows deliveries with duplicates, the passing of time, and one of each failure and membership command.
-func anything() Limits {
+// allEvents allows deliveries with duplicates, the passing of time, and one of each failure and membership command.
+func allEvents() Limits {
 	return Limits{Deliver: Unlimited, Read: Unlimited, Tick: 3, Sleep: 2, Leave: 1, Rejoin: 1, Crash: 1, Boot: 1, Restart: 1, Duplicate: Unlimited}
 }
 
@@ -474,9 +474,9 @@ func withVMCommand(l Limits) Limits {
 	return l
 }
 
-// lazyDaemons is like anything, but woken daemons may delay their steps while their kernels keep sending heartbeats.
+// lazyDaemons is like allEvents, but woken daemons may delay their steps while their kernels keep sending heartbeats.
 func lazyDaemons() Limits {
-	l := anything()
+	l := allEvents()
 	l[Step], l[Beat] = Unlimited, 2
 	return l
 }
@@ -484,43 +484,43 @@ func lazyDaemons() Limits {
 // Searches returns the searches that the tests run.
 func Searches() []SearchSpec {
 	return []SearchSpec{
-		{"2 nodes, idle", anything(), 8, false},
+		{"2 nodes, idle", allEvents(), 8, false},
 		{"3 nodes, idle", onlyRounds(3, Unlimited), unboundedDepth, true},
 		{"3 nodes, removal", onlyRounds(3, Unlimited), unboundedDepth, true},
 		{"3 nodes, one candidate", onlyRounds(2, 0), unboundedDepth, true},
 		{"3 nodes, join", onlyRounds(1, 0), unboundedDepth, true},
 		{"3 nodes, two candidates during a removal", onlyRounds(0, 0), unboundedDepth, true},
 		{"3 nodes, two candidates during a removal", onlyRounds(2, Unlimited), 8, false},
-		{"3 nodes, idle", anything(), 7, false},
-		{"3 nodes, removal", anything(), 7, false},
-		{"3 nodes, one candidate", anything(), 6, false},
-		{"3 nodes, join", anything(), 7, false},
-		{"3 nodes, stale leader after a rejoin", anything(), 7, false},
-		{"3 nodes, leadership transfer during an election", anything(), 6, false},
-		{"3 nodes, bootstrap with a late founder", anything(), 7, false},
-		{"4 nodes, bootstrap without waiting", anything(), 6, false},
+		{"3 nodes, idle", allEvents(), 7, false},
+		{"3 nodes, removal", allEvents(), 7, false},
+		{"3 nodes, one candidate", allEvents(), 6, false},
+		{"3 nodes, join", allEvents(), 7, false},
+		{"3 nodes, stale leader after a rejoin", allEvents(), 7, false},
+		{"3 nodes, leadership transfer during an election", allEvents(), 6, false},
+		{"3 nodes, bootstrap with a late founder", allEvents(), 7, false},
+		{"4 nodes, bootstrap without waiting", allEvents(), 6, false},
 		{"4 nodes, two candidates", onlyRounds(1, Unlimited), 11, false},
-		{"4 nodes, join during a removal", anything(), 6, false},
+		{"4 nodes, join during a removal", allEvents(), 6, false},
 		{"5 nodes, two candidates", onlyRounds(1, Unlimited), 9, false},
-		{"5 nodes, rebooted founders", anything(), 5, false},
+		{"5 nodes, rebooted founders", allEvents(), 5, false},
 		{"3 nodes, idle", lazyDaemons(), 6, false},
 		{"3 nodes, join", lazyDaemons(), 6, false},
-		{"3 nodes with VMs", withVMCommand(anything()), 6, false},
+		{"3 nodes with VMs", withVMCommand(allEvents()), 6, false},
 		{"3 nodes with VMs", vmCommands(1, 1), 11, false},
-		{"3 nodes with VMs, removal during a command", anything(), 5, false},
+		{"3 nodes with VMs, removal during a command", allEvents(), 5, false},
 		{"3 nodes with VMs, removal during a command", vmCommands(0, 0), 10, false},
 
-		{"2 groups of 1, idle", anything(), 5, false},
-		{"3 groups of 1, idle", anything(), 4, false},
-		{"2 groups of 2, idle", anything(), 4, false},
-		{"3 groups of 1, new root after a crash", anything(), 4, false},
+		{"2 groups of 1, idle", allEvents(), 5, false},
+		{"3 groups of 1, idle", allEvents(), 4, false},
+		{"2 groups of 2, idle", allEvents(), 4, false},
+		{"3 groups of 1, new root after a crash", allEvents(), 4, false},
 		{"3 groups of 1, new root after a crash", arrivals(2), 6, false},
-		{"3 groups of 1, new root while the old root sleeps", anything(), 3, false},
+		{"3 groups of 1, new root while the old root sleeps", allEvents(), 3, false},
 		{"3 groups of 1, new root while the old root sleeps", arrivals(2), 4, false},
-		{"2 groups of 2, leader returns while its group is re-formed", anything(), 4, false},
+		{"2 groups of 2, leader returns while its group is re-formed", allEvents(), 4, false},
 		{"2 groups of 2, leader returns while its group is re-formed", arrivals(2), 5, false},
-		{"3 groups of 1 with VMs", withVMCommand(anything()), 5, false},
+		{"3 groups of 1 with VMs", withVMCommand(allEvents()), 5, false},
 		{"3 groups of 1 with VMs", withVMCommand(arrivals(2)), 8, false},
-		{"2 groups of 3 with VMs", withVMCommand(anything()), 4, false},
+		{"2 groups of 3 with VMs", withVMCommand(allEvents()), 4, false},
 	}
 }

@@ -16,7 +16,7 @@ type shape struct {
 	rounds    int           // rounds is the number of missed rounds that removes a member at level 0.
 	longJump  time.Duration // longJump is long enough for a follower to campaign and for every request to be retried.
 
-	rules, copied memory.Rules
+	rules, copied memory.Rules // the rules for hashing a daemon, and for copying it
 	daemons       *memory.Copier[control.Host]
 	plan          memory.Plan // plan hashes a daemon.
 }
@@ -70,7 +70,7 @@ var (
 	viewIDPlan    = memory.PlanFor[viewID](&plain)
 	proposalPlan  = memory.PlanFor[proposal](&plain)
 	decisionPlan  = memory.PlanFor[decision](&plain)
-	machinePlan   = memory.PlanFor[vms.Record](&plain)
+	vmRecordPlan  = memory.PlanFor[vms.Record](&plain)
 )
 
 // Digest returns a hash that is equal for hosts that behave identically.
@@ -82,13 +82,13 @@ func (h *host) Digest() uint64 {
 	x.Word(uint64(h.id))
 	x.Word(uint64(h.clock))
 	x.Word(uint64(h.boots)<<32 | uint64(h.drawn))
-	x.Word(uint64(h.shown.instance)<<32 | h.shown.number)
+	x.Word(uint64(h.publishedEpoch.instance)<<32 | h.publishedEpoch.number)
 	x.Add(recordPlan, unsafe.Pointer(&h.record))
 	x.Add(userPlan, unsafe.Pointer(&h.user))
 	x.Add(migrationPlan, unsafe.Pointer(&h.migration))
 	if h.up {
 		x.Word(uint64(h.sent))
-		for p := range h.places() {
+		for p := range h.numRegisters() {
 			x.Word(uint64(h.wakes[p]))
 			x.Add(registerPlan, unsafe.Pointer(h.reg(p)))
 			for _, r := range h.held[p] {

@@ -209,12 +209,12 @@ func (w *stallWalk) advance(end control.Time) bool {
 		return false
 	}
 	for _, h := range w.hosts {
-		step = min(step, min(h.daemon.Deadline(), h.nextBeat()).Since(h.clock))
+		step = min(step, min(h.daemon.Deadline(), h.nextHeartbeat()).Since(h.clock))
 	}
 	for i := range w.hosts {
 		h := w.own(i)
-		if h.clock = h.clock.Add(max(step, time.Microsecond)); !h.clock.Before(h.nextBeat()) {
-			w.beatAll(h)
+		if h.clock = h.clock.Add(max(step, time.Microsecond)); !h.clock.Before(h.nextHeartbeat()) {
+			w.sendHeartbeats(h)
 		}
 	}
 	return true

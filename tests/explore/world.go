@@ -54,15 +54,15 @@ type host struct {
 	group uint16
 	peer  control.Peer
 
-	record    control.InstanceRecord // record is the founder's record on the host's disk.
-	boots     uint32
-	drawn     uint32 // drawn counts the incarnations that the host has drawn.
-	clock     control.Time
-	shown     epoch // shown is the epoch that the host published last.
-	cut       bool  // cut is set while the host is cut off from all others.
-	user      vms.User
-	runs      *virtual.Table // runs is the latest placement of VMs that the daemon published, or nil.
-	migration migration
+	record         control.InstanceRecord // record is the founder's record on the host's disk.
+	boots          uint32
+	drawn          uint32 // drawn counts the incarnations that the host has drawn.
+	clock          control.Time
+	publishedEpoch epoch // publishedEpoch is the epoch that the host published last.
+	cut            bool  // cut is set while the host is cut off from all others.
+	user           vms.User
+	runs           *virtual.Table // runs is the latest placement of VMs that the daemon published, or nil.
+	migration      migration
 
 	up     bool
 	levels []levelState // levels is indexed by level.
@@ -173,7 +173,7 @@ func (w *World) boot(h *host) {
 	h.up = true
 	h.boots++
 	h.clearMemory()
-	for p := range h.places() {
+	for p := range h.numRegisters() {
 		h.reg(p).Incarnation = h.draw()
 	}
 	w.start(h)
@@ -184,7 +184,7 @@ func (w *World) crash(h *host) {
 	h.up, h.daemon, h.wakes, h.sent, h.runs = false, nil, control.Wakes{}, 0, nil
 	h.migration.pending, h.migration.stopped = 0, 0
 	if h.top > 0 { // The next view that the host publishes belongs to a new incarnation.
-		h.shown = epoch{}
+		h.publishedEpoch = epoch{}
 	}
 }
 
@@ -226,7 +226,7 @@ func (w *World) step(h *host, in control.HostInput) {
 	}
 	var regs [control.Places]control.Register
 	var tallies [control.Levels]*control.Tally
-	for p := range h.places() {
+	for p := range h.numRegisters() {
 		r := h.reg(p)
 		r.AgentAt, r.Health = h.clock, control.DaemonHealth(h.daemon.Health(), 0)
 		regs[p] = *r
@@ -302,8 +302,8 @@ func index(slot uint16) int {
 	return int(slot)
 }
 
-// places returns the number of registers that a host can use.
-func (s *shape) places() control.Place                { return control.SeatAt(s.top) + 1 }
+// numRegisters returns the number of registers that a host can use.
+func (s *shape) numRegisters() control.Place          { return control.SeatAt(s.top) + 1 }
 func (h *host) reg(p control.Place) *control.Register { return &h.levels[p.Level()].regs[p.Seat()] }
 
 // tally expands the host's compact state into t, which has the layout that daemons and kernels expect.
@@ -332,7 +332,7 @@ func (a actor) Wake()                               {} // Daemons step only when
 // Kernel expands the host's compact state into the scratch kernel. Served stores the result.
 func (a actor) Kernel(level uint8) *control.Kernel {
 	s := a.w.scratch
-	for p := range a.places() {
+	for p := range a.numRegisters() {
 		s.kernel.Registers[p] = a.reg(p)
 	}
 	s.kernel.Tallies[level] = a.tally(level, &s.tallies[1][level])
@@ -456,8 +456,8 @@ func (h *host) due() bool {
 	return h.daemon != nil && (h.wakes.Any() || h.top > 0 && !h.clock.Before(h.daemon.Deadline()))
 }
 
-// nextBeat returns the time at which the host's next heartbeat is due.
-func (h *host) nextBeat() control.Time {
+// nextHeartbeat returns the time at which the host's next heartbeat is due.
+func (h *host) nextHeartbeat() control.Time {
 	at := control.MaxTime
 	for level := range h.levels {
 		t := control.Tally{Asking: h.levels[level].asking}

@@ -17,8 +17,8 @@ type ColdStart struct {
 	PowerCycle bool
 	NoNames    bool // NoNames sets Options.NoNames.
 	// Dead selects the hosts that stay off, by position in their group. Founders always boot.
-	Dead     func(position int) bool
-	Released func(position int) bool // Released selects the hosts that follow the rules of release 06af87a.
+	Dead       func(position int) bool
+	OldRelease func(position int) bool // OldRelease selects the hosts that follow the rules of release 06af87a.
 }
 
 // ColdStarts are the cases of the table.
@@ -26,7 +26,7 @@ var ColdStarts = []ColdStart{
 	{Name: "first start, all nodes present"},
 	{Name: "power returns, founders boot 10 s late", PowerCycle: true, FoundersAfter: 10 * time.Second},
 	{Name: "first half of each group is dead", Dead: func(position int) bool { return position < 128 }},
-	{Name: "first 8 nodes of each group run 06af87a", Released: func(position int) bool { return position > 0 && position <= 8 }},
+	{Name: "first 8 nodes of each group run 06af87a", OldRelease: func(position int) bool { return position > 0 && position <= 8 }},
 	{Name: "node names do not resolve", NoNames: true},
 }
 
@@ -55,7 +55,7 @@ func (c *ColdStart) Run(o Options, timeout time.Duration) (StartResult, error) {
 	o.NoNames = c.NoNames
 	w := New(o)
 	for i := range w.hosts {
-		w.hosts[i].released = c.Released != nil && c.Released(i%o.PerGroup)
+		w.hosts[i].oldRelease = c.OldRelease != nil && c.OldRelease(i%o.PerGroup)
 	}
 	if c.PowerCycle {
 		w.Start()

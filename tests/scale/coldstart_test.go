@@ -58,7 +58,7 @@ func TestFoundersBootLast(t *testing.T) {
 	o := Options{Shape: Shape{1, 5, 220}, Seed: *seed}
 	current := ColdStart{FoundersAfter: 5 * time.Second, FoundersApart: 5 * time.Second}
 	released := current
-	released.Released = func(int) bool { return true }
+	released.OldRelease = func(int) bool { return true }
 	r, err := released.Run(o, 30*time.Second)
 	must.Do(t, err)
 	if r.Took >= 0 || r.Connections != releasedConnections {
@@ -88,7 +88,7 @@ func rejoinDespiteFirewall(t *testing.T, released bool) time.Duration {
 	w := New(Options{Shape: Shape{1, *groups, 256}, Seed: *seed})
 	healthy, unreachable := w.hosts[:3*256], w.hosts[3*256:]
 	for i := range w.hosts {
-		w.hosts[i].released = released
+		w.hosts[i].oldRelease = released
 	}
 	for i := range healthy {
 		healthy[i].boot()

@@ -14,13 +14,13 @@ import (
 // thousands of hosts fit into one process. The body of a message holds only the number of a delta, and size returns the
 // length of the real encoding.
 type contents struct {
-	deltas  map[uint32]packed
-	next    uint32
-	packs   map[[2]*view.Group]uint32
-	results map[*view.Delta]*view.Group
-	changes map[[2]*view.Group]control.Changes
-	views   map[uint64]*view.View
-	largest int
+	deltas  map[uint32]packed                  // the deltas by number
+	next    uint32                             // the number of the next delta
+	packs   map[[2]*view.Group]uint32          // the number of the delta between two group states
+	results map[*view.Delta]*view.Group        // the group state to which each delta leads
+	changes map[[2]*view.Group]control.Changes // the changes between two group states
+	views   map[uint64]*view.View              // the views by hash
+	largest int                                // the size in bytes of the largest encoded delta
 
 	tables map[uint64]*virtual.Table // tables holds the tables of virtual clusters by hash.
 	runs   map[placementKey]*virtual.Table

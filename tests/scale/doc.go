@@ -9,9 +9,9 @@
 // # What runs for real
 //
 // Every node is a control.Host with its own registers, which the rules of package control serve. All nodes have the
-// same configuration, which lists every node and three founders. The profile is safe, 100 ms x 5. A node is quarantined
-// after three removals, and an operator readmits it when the fault is over. A node counts as having a view when its
-// daemon publishes it.
+// same configuration, which lists every node and three founders. They use the profile "safe", which removes a node
+// after 5 missed heartbeat rounds of 100 ms. A node is quarantined after three removals, and an operator readmits it
+// when the fault is over. A node counts as having a view when its daemon publishes it.
 //
 // # What is modeled
 //
@@ -24,8 +24,8 @@
 //     that stops accepting at 1,024 connections, and no relays. Such a host still backs off as today's protocol does.
 //   - Name lookups take no time. The CPU time for publishing a view is not modeled.
 //   - If nothing happens in a group of level 0 except heartbeats that all members answer, its heartbeats are computed
-//     instead of simulated (group.go). Options.EachBeat turns that off, and TestIdleModelMatchesSimulation compares
-//     both ways.
+//     instead of simulated (group.go). Options.EveryHeartbeat turns that off, and TestIdleModelMatchesSimulation
+//     compares both ways.
 //   - All nodes share one copy of each group state, roster and view, so a node needs less memory than a real daemon. A
 //     group state travels as one message with the size of its encoding.
 //

@@ -127,7 +127,7 @@ func (w *World) readmit(affected []*host) {
 		for i := range h.group.hosts {
 			if o := &h.group.hosts[i]; !o.affected && o.up && o.reg.State == control.RegisterMember {
 				o.readmits = append(o.readmits, h.peer.Name)
-				o.poke()
+				o.stepSoon()
 				break
 			}
 		}
@@ -145,8 +145,8 @@ type machines struct {
 func (m *machines) start(w *World) {
 	m.w = w
 	for i := range w.hosts {
-		if w.Machines > 0 {
-			m.offers = append(m.offers, virtual.Host{Home: virtual.Home{Name: w.hosts[i].peer.Name}, CPUs: 2*w.Machines + 1, Memory: 1 << 40})
+		if w.VMsPerHost > 0 {
+			m.offers = append(m.offers, virtual.Host{Home: virtual.Home{Name: w.hosts[i].peer.Name}, CPUs: 2*w.VMsPerHost + 1, Memory: 1 << 40})
 		}
 	}
 	m.forget()
@@ -191,9 +191,9 @@ func (m *machines) observe(h *host, out *control.HostOutput) {
 func (w *World) CreateVMs() {
 	h := w.root()
 	h.vmCommand = &control.VirtualOrder{ID: 1, Order: &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
-		Name: "mpi", Count: w.Machines * len(w.hosts), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30, MaxPerHost: 2 * w.Machines,
+		Name: "mpi", Count: w.VMsPerHost * len(w.hosts), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30, MaxPerHost: 2 * w.VMsPerHost,
 	}}}
-	h.poke()
+	h.stepSoon()
 	w.awaitPlacement(len(w.hosts))
 }
 
@@ -220,13 +220,14 @@ func (w *World) awaitPlacement(hosts int) time.Duration {
 	return w.Now - at
 }
 
-// MachinesHeader begins the table of VM failovers in Markdown.
-const MachinesHeader = `| fault | failed hosts | rounds until every VM has a new host | seconds |
+// VMFailoverHeader begins the table of VM failovers in Markdown.
+const VMFailoverHeader = `| fault | failed hosts | rounds until every VM has a new host | seconds |
 |---|---|---|---|
 `
 
-// MeasureMachines measures the failover of VMs after several kinds of crashes. It calls row for each row of the table.
-func MeasureMachines(o Options, row func(string)) ([]time.Duration, error) {
+// MeasureVMFailover measures the failover of VMs after several kinds of crashes. It calls row for each row of the
+// table.
+func MeasureVMFailover(o Options, row func(string)) ([]time.Duration, error) {
 	w := New(o)
 	w.Start()
 	w.CreateVMs()

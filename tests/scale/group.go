@@ -50,7 +50,7 @@ func (g *group) skippedBeats() (n uint64, at time.Duration) {
 // reports whether it did.
 func (g *group) tryIdle(leader *host) bool {
 	t := leader.lead.tallies[0]
-	if g.w.EachBeat || g.idle || g.w.Now-g.changed < idleAfter*g.w.Interval || t.Beating == 0 || t.Ordered != 0 || t.DueAt != leader.Clock() {
+	if g.w.EveryHeartbeat || g.idle || g.w.Now-g.changed < idleAfter*g.w.Interval || t.Beating == 0 || t.Ordered != 0 || t.DueAt != leader.Clock() {
 		return false
 	}
 	if t.Committed != t.Seq || t.Round <= t.Tell || t.Preparing != 0 || t.Upper == 0 || t.Suspects.Or(t.Fallen).Or(t.Withheld) != (control.Bitmap{}) {

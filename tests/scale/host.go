@@ -37,7 +37,7 @@ type host struct {
 	// watching holds the token of the timer that detects a silent leader for each register, or 0 if none is armed.
 	watching [control.Places]uint32
 
-	released   bool // released makes the host follow the join and RPC rules of release 06af87a.
+	oldRelease bool // oldRelease makes the host follow the join and RPC rules of release 06af87a.
 	firewalled bool // firewalled makes the host drop incoming TCP connections.
 
 	daemon    *control.Host                     // daemon is nil while the host is off.
@@ -136,7 +136,7 @@ func (h *host) registers() *[control.Places]control.Register {
 		r[0] = h.reg
 		return r
 	}
-	r := &h.w.plain
+	r := &h.w.vacantRegisters
 	for p := range r {
 		r[p].Incarnation = h.vacant(control.Place(p)).Incarnation
 	}
@@ -154,7 +154,7 @@ func (h *host) boot() {
 	h.reg = control.Register{Incarnation: h.NewIncarnation(0)}
 	h.w.watch.up(h)
 	h.start()
-	h.poke()
+	h.stepSoon()
 }
 
 // agentGrace is the default of agent_grace.
@@ -178,7 +178,7 @@ func (h *host) start() {
 	if h.record != nil {
 		c.Record = *h.record
 	}
-	if h.released {
+	if h.oldRelease {
 		c.RelayAbove = math.MaxInt
 	}
 	h.daemon, h.rpc = control.NewHost(c), &endpoint{host: h, outboxes: map[string]*outbox{}}
@@ -192,7 +192,7 @@ func (h *host) restart() {
 	h.dropInbox()
 	h.view = nil
 	h.start()
-	h.poke()
+	h.stepSoon()
 }
 
 func (h *host) crash() {
@@ -218,8 +218,8 @@ func (h *host) crash() {
 	}
 }
 
-// poke schedules a step of the daemon as soon as possible.
-func (h *host) poke() { h.schedule(wakeLatency) }
+// stepSoon schedules a step of the daemon as soon as possible.
+func (h *host) stepSoon() { h.schedule(wakeLatency) }
 
 func (h *host) schedule(d time.Duration) {
 	at := h.w.Now + d
@@ -235,7 +235,7 @@ func (h *host) schedule(d time.Duration) {
 func (h *host) wake(why *control.Wakes) {
 	if why.Any() && h.up {
 		h.wakes.Join(why)
-		h.poke()
+		h.stepSoon()
 	}
 }
 
@@ -250,7 +250,7 @@ func (h *host) step() {
 			h.above[p].AgentAt, h.above[p].Health = now, idleHealth
 		}
 	}
-	tallies := [control.Levels]*control.Tally{&w.blank, &w.blank, &w.blank, &w.blank}
+	tallies := [control.Levels]*control.Tally{&w.emptyTally, &w.emptyTally, &w.emptyTally, &w.emptyTally}
 	if h.lead != nil {
 		for level, t := range h.lead.tallies {
 			if t != nil {
@@ -289,7 +289,7 @@ func (h *host) step() {
 	}
 	switch deadline := h.daemon.Deadline(); {
 	case len(h.inbox)+len(h.readmits) > 0 || h.wakes.Any():
-		h.poke()
+		h.stepSoon()
 	case h.group.idle && h.above == nil && h.reg.State == control.RegisterMember && now.Since(h.reg.BeatAt) <= 2*w.Interval && !deadline.Before(now.Add(time.Second)):
 		// Skip the housekeeping step, which would find nothing to do.
 	default:

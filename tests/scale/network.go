@@ -195,7 +195,7 @@ func (h *host) ProbeTCP(rpc string) {
 	h.w.After(2*frameLatency, func() {
 		if h.up {
 			h.answers = append(h.answers, rpc)
-			h.poke()
+			h.stepSoon()
 		}
 	})
 }

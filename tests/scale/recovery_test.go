@@ -7,8 +7,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// settled returns a running cluster with groups of the given size, with its meter at zero.
-func settled(t *testing.T, perGroup int) *World {
+// stableWorld returns a running cluster with groups of the given size, with its meter at zero.
+func stableWorld(t *testing.T, perGroup int) *World {
 	t.Helper()
 	w := New(Options{Shape: Shape{1, *groups, perGroup}, Seed: *seed})
 	w.Start()
@@ -32,7 +32,7 @@ func awaitView(t *testing.T, w *World, limit time.Duration) time.Duration {
 // TestAllDaemonsRestart checks that members get the view from their own group, about once each, when every daemon
 // lacks it (G15).
 func TestAllDaemonsRestart(t *testing.T) {
-	w := settled(t, 256)
+	w := stableWorld(t, 256)
 	for i := range w.hosts {
 		w.hosts[i].restart()
 	}
@@ -47,7 +47,7 @@ func TestAllDaemonsRestart(t *testing.T) {
 
 // TestRejoinAfterLongOutage checks that backoff does not delay nodes that were cut off for a minute.
 func TestRejoinAfterLongOutage(t *testing.T) {
-	w := settled(t, 256)
+	w := stableWorld(t, 256)
 	var cut []*host
 	for i := 100; i < len(w.hosts); i += 64 {
 		cut = append(cut, &w.hosts[i])
@@ -64,7 +64,7 @@ func TestRejoinAfterLongOutage(t *testing.T) {
 // TestEveryGroupLosesItsQuorum crashes more than half of each group. This is the one case in which the root hears from
 // single nodes, because it must know which survivors to take into each group's next generation.
 func TestEveryGroupLosesItsQuorum(t *testing.T) {
-	w := settled(t, 64)
+	w := stableWorld(t, 64)
 	for i := range w.hosts {
 		if h := &w.hosts[i]; i%w.PerGroup >= 28 && h.above == nil {
 			h.crash()

@@ -137,9 +137,9 @@ func (h *host) SendMessage(l *control.Envelope) {
 func (box *outbox) send(m *message) {
 	e := box.from
 	switch {
-	case e.host.released && (len(box.queue) >= releasedQueueMax || !box.running && e.active >= releasedOutboxes):
+	case e.host.oldRelease && (len(box.queue) >= releasedQueueMax || !box.running && e.active >= releasedOutboxes):
 		return
-	case e.host.released || m == nil:
+	case e.host.oldRelease || m == nil:
 	case m.Content != nil && m.payload != nil && box.inFlight != nil && box.inFlight.payload == m.payload:
 		return
 	default:
@@ -162,7 +162,7 @@ func (box *outbox) next() {
 	case len(box.queue) == 0:
 		box.queue, box.running = nil, false
 		e.active--
-	case e.host.released && e.slotsUsed == releasedSlots:
+	case e.host.oldRelease && e.slotsUsed == releasedSlots:
 		e.slotQueue = append(e.slotQueue, box)
 	case box.backoff() > 0:
 		w.After(box.backoff(), box.next)
@@ -176,11 +176,11 @@ func (box *outbox) next() {
 // backoff returns how long the next call must still wait after failed ones.
 func (box *outbox) backoff() time.Duration {
 	h := box.from.host
-	if box.failures == 0 || h.released {
+	if box.failures == 0 || h.oldRelease {
 		return 0
 	}
 	limit := backoffMaxOther
-	if m := box.queue[0]; m != nil && m.Kind == control.MessageJoin || box.to != nil && h.knows(box.to) {
+	if m := box.queue[0]; m != nil && m.Kind == control.MessageJoin || box.to != nil && h.hasPriorityFor(box.to) {
 		limit = backoffMaxPeer
 	}
 	return box.began + min(backoffMin<<min(box.failures-1, 16), limit) - h.w.Now
@@ -189,8 +189,8 @@ func (box *outbox) backoff() time.Duration {
 // isRunning reports whether the daemon has not crashed.
 func (e *endpoint) isRunning() bool { return e.host.rpc == e }
 
-// knows reports whether another host is a contact or is in one of this host's rosters, which gives it priority.
-func (h *host) knows(other *host) bool {
+// hasPriorityFor reports whether another host has priority here, as a contact or as a member of a roster.
+func (h *host) hasPriorityFor(other *host) bool {
 	return slices.Contains(h.w.contacts, other.peer.RPC) ||
 		slices.ContainsFunc(h.rosters[:], func(r *control.Roster) bool { return r != nil && r.Named(other.peer.Name) != nil })
 }
@@ -259,7 +259,7 @@ func (c *call) begin() {
 
 func (c *call) isLowPriorityReply() bool {
 	h, m := c.from.host, c.m
-	return !h.released && m != nil && m.isDeferrable() && (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && !h.knows(c.to)
+	return !h.oldRelease && m != nil && m.isDeferrable() && (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && !h.hasPriorityFor(c.to)
 }
 
 // after continues the call when d has passed. The call times out instead if that is too late or the server crashes.
@@ -292,7 +292,7 @@ func (c *call) request() {
 		return
 	}
 	work := callCPU + m.cost(sendCPU)
-	if m.payload == nil || m.payload != e.encoded || e.host.released {
+	if m.payload == nil || m.payload != e.encoded || e.host.oldRelease {
 		work += m.cost(encodeCPU)
 	}
 	if m.payload != nil && m.payload != e.encoded {

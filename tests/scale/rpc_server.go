@@ -69,7 +69,7 @@ func (r *rateLimit) reserve(now time.Duration) (wait time.Duration, ok bool) {
 // accept handles a new TCP connection by the rules of the server's release.
 func (e *endpoint) accept(c *call) {
 	w := e.host.w
-	if e.host.released {
+	if e.host.oldRelease {
 		c.timeOut() // unless it has ended by then
 		if len(e.backlog) < backlogMax {
 			if e.backlog = append(e.backlog, c); len(e.backlog) == 1 {
@@ -78,7 +78,7 @@ func (e *endpoint) accept(c *call) {
 		}
 		return
 	}
-	if c.m == nil || !c.m.isDeferrable() && !c.from.host.released || e.host.knows(c.from.host) {
+	if c.m == nil || !c.m.isDeferrable() && !c.from.host.oldRelease || e.host.hasPriorityFor(c.from.host) {
 		e.handshake(c, true)
 	} else if wait, ok := e.rate.reserve(w.Now); ok {
 		c.after(wait, func() { e.handshake(c, false) })
@@ -96,7 +96,7 @@ func (e *endpoint) acceptBacklog() {
 			return
 		}
 		c := e.backlog[0]
-		if e.backlog = e.backlog[1:]; !c.ended || c.from.host.released && !c.conn.isOpen() {
+		if e.backlog = e.backlog[1:]; !c.ended || c.from.host.oldRelease && !c.conn.isOpen() {
 			e.handshake(c, false)
 		}
 	}
@@ -111,7 +111,7 @@ func (e *endpoint) handshake(c *call, priority bool) {
 	w := e.host.w
 	c.conn.close()
 	c.conn = &connection{client: c.outbox, server: e, usedAt: w.Now, priority: priority}
-	if !e.host.released {
+	if !e.host.oldRelease {
 		e.makeRoom(priority)
 	}
 	e.inbound = append(e.inbound, c.conn)
@@ -162,9 +162,9 @@ func (e *endpoint) receive(c *call) {
 		}
 		h.w.meter.received(c.from.host, h, m)
 		switch join := m.Kind == control.MessageJoin; {
-		case join && h.released: // it ignores the report of the sender's group
+		case join && h.oldRelease: // it ignores the report of the sender's group
 			m.Answer, m.Epoch, m.Version = nil, 0, 0
-		case join && !c.from.host.released:
+		case join && !c.from.host.oldRelease:
 			h.deliver(delivery{m: &m.Message, call: c})
 			return
 		}
@@ -192,7 +192,7 @@ type delivery struct {
 
 func (h *host) deliver(d delivery) {
 	h.inbox = append(h.inbox, d)
-	h.poke()
+	h.stepSoon()
 }
 
 // dropInbox discards the messages of a daemon that ends.

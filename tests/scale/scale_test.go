@@ -41,7 +41,7 @@ func TestTable(t *testing.T) {
 				continue
 			}
 			known = true
-			o := Options{Shape: s, Seed: *seed, EachBeat: *eachBeat, Interval: *beatInterval}
+			o := Options{Shape: s, Seed: *seed, EveryHeartbeat: *eachBeat, Interval: *beatInterval}
 			table, err := Measure(o, matched, row)
 			if err != nil {
 				t.Fatalf("%s nodes: %v", n, err)
@@ -52,8 +52,8 @@ func TestTable(t *testing.T) {
 				row("\n" + comparison + "\n" + Header)
 			}
 			if testing.Verbose() && s.Nodes() <= maxNodesWithVMs {
-				row("\n" + MachinesHeader)
-				if _, err := MeasureMachines(Options{Shape: s, Seed: *seed, Interval: *beatInterval, Machines: 8}, row); err != nil {
+				row("\n" + VMFailoverHeader)
+				if _, err := MeasureVMFailover(Options{Shape: s, Seed: *seed, Interval: *beatInterval, VMsPerHost: 8}, row); err != nil {
 					t.Fatalf("%s nodes with VMs: %v", n, err)
 				}
 				row("\n" + Header)
@@ -188,7 +188,7 @@ func TestIdleModelMatchesSimulation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		beats, err := Measure(Options{Shape: s, Seed: *seed, EachBeat: true}, Faults, func(string) {})
+		beats, err := Measure(Options{Shape: s, Seed: *seed, EveryHeartbeat: true}, Faults, func(string) {})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -220,7 +220,7 @@ const maxNodesWithVMs = 2000
 // TestVMsFailOverQuickly checks that the VMs of a crashed host, or of a whole rack, get new hosts about as fast as the
 // crash is detected.
 func TestVMsFailOverQuickly(t *testing.T) {
-	took, err := MeasureMachines(Options{Shape: Shape{1, 6, 10}, Seed: *seed, Machines: 8}, func(line string) { t.Log(line) })
+	took, err := MeasureVMFailover(Options{Shape: Shape{1, 6, 10}, Seed: *seed, VMsPerHost: 8}, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}

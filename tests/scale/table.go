@@ -24,10 +24,10 @@ var Shapes = []Shape{
 // Table holds the measurements of one cluster.
 type Table struct {
 	Options
-	Start, Idle Result
-	Faults      []Result
-	Memory      uint64 // Memory is the simulator's heap size in bytes per node.
-	Content     int    // Content is the size in bytes of the largest group state that was sent.
+	Start, Idle       Result
+	Faults            []Result
+	Memory            uint64 // Memory is the simulator's heap size in bytes per node.
+	LargestGroupState int    // LargestGroupState is the size in bytes of the largest group state that was sent.
 }
 
 // Measure starts a cluster, measures it while idle, and then injects each fault. It calls row for each row of the table
@@ -54,7 +54,7 @@ func Measure(o Options, faults []Fault, row func(string)) (*Table, error) {
 		row(t.row(&r))
 		w.repair(&faults[i], affected)
 	}
-	t.Content = w.contents.largest
+	t.LargestGroupState = w.contents.largest
 	return t, w.failure
 }
 
@@ -124,7 +124,7 @@ func (t *Table) Cost() string {
 	}
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return fmt.Sprintf("%d nodes: peak memory %d MB, largest group state %d bytes, CPU time %v", t.Nodes(), m.Sys/1e6, t.Content, total.Round(100*time.Millisecond))
+	return fmt.Sprintf("%d nodes: peak memory %d MB, largest group state %d bytes, CPU time %v", t.Nodes(), m.Sys/1e6, t.LargestGroupState, total.Round(100*time.Millisecond))
 }
 
 // publishedResult is one result for three membership services with 1,000 or 2,000 processes, from Suresh et al.,
@@ -212,8 +212,8 @@ type Result struct {
 const convergeTimeout = 120 * time.Second
 
 // measure calls do, waits until the cluster has converged, and returns the measurements. It observes the cluster for at
-// least the duration lasts, and ignores any convergence before from.
-func (w *World) measure(name string, from, lasts time.Duration, partial bool, do func()) Result {
+// least minDuration, and ignores any convergence until the delay from has passed.
+func (w *World) measure(name string, from, minDuration time.Duration, partial bool, do func()) Result {
 	w.Run(time.Duration(w.rng.Int64N(int64(w.Interval))), nil)
 	w.watch.reset()
 	w.readMeter()
@@ -222,12 +222,12 @@ func (w *World) measure(name string, from, lasts time.Duration, partial bool, do
 	r := Result{Fault: name, Partial: partial, Took: -1}
 	w.Run(from, nil)
 	if !w.watch.converged && !partial {
-		w.Run(max(lasts, convergeTimeout), func() bool { return w.watch.converged })
+		w.Run(max(minDuration, convergeTimeout), func() bool { return w.watch.converged })
 	}
 	if w.watch.converged {
 		r.Took = w.watch.since - at
 	}
-	w.Run(max(at+lasts-w.Now, time.Second), nil)
+	w.Run(max(at+minDuration-w.Now, time.Second), nil)
 	r.Steps = w.meter.steps
 	r.Window = w.Now - at
 	r.All, r.Largest = w.readMeter()

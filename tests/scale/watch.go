@@ -217,7 +217,7 @@ func (m *meter) frames(from, to *host, n uint64) {
 // received counts the requests that founders and the root get from other groups.
 func (m *meter) received(from, to *host, sent *message) {
 	request := sent.Kind == control.MessageWant || sent.Level == 0 && (sent.Kind == control.MessageJoin || sent.Kind == control.MessageFetch)
-	if request && from.group != to.group && !from.released {
+	if request && from.group != to.group && !from.oldRelease {
 		m.outsiders[from] = true
 		m.outsideRequests++
 	}

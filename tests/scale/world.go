@@ -32,12 +32,12 @@ func (s Shape) Top() uint8 {
 // Options defines a run.
 type Options struct {
 	Shape
-	Seed     uint64
-	EachBeat bool // EachBeat simulates every heartbeat of idle groups instead of computing them.
+	Seed           uint64
+	EveryHeartbeat bool // EveryHeartbeat simulates every heartbeat of idle groups instead of computing them.
 	// NoNames makes the names of nodes fail to resolve, so that only addresses lead to a daemon.
-	NoNames  bool
-	Interval time.Duration // Interval is the heartbeat interval. If it is 0, that of the profile safe is used.
-	Machines int           // Machines is the number of VMs per host.
+	NoNames    bool
+	Interval   time.Duration // Interval is the heartbeat interval. If it is 0, that of the profile safe is used.
+	VMsPerHost int           // VMsPerHost is the number of VMs per host.
 }
 
 // These parameters are the same in all runs.
@@ -73,16 +73,16 @@ type World struct {
 
 	// The remaining fields are scratch storage, and defaults for hosts that have no state of their own.
 	regs [control.Places]control.Register
-	// plain is the input for hosts whose registers above level 0 are all vacant.
-	plain         [control.Places]control.Register
-	blank         control.Tally
-	served        control.Kernel   // served is the kernel of the host that is currently handling an event.
-	before        [2]control.Time  // before holds the result of beatTimes for that host before the event.
-	epoch         uint64           // epoch is the epoch that its level 1 register knew before the event.
-	beatReceivers control.Bitmap   // beatReceivers holds the slots that must receive the heartbeat that it is sending.
-	tallies       []*control.Tally // tallies is a pool of unused tallies.
-	batches       []*batch         // batches is a pool of unused batches.
-	sent          world.Slab[*batch]
+	// vacantRegisters is the input for hosts whose registers above level 0 are all vacant.
+	vacantRegisters [control.Places]control.Register
+	emptyTally      control.Tally
+	served          control.Kernel   // served is the kernel of the host that is currently handling an event.
+	before          [2]control.Time  // before holds the result of beatTimes for that host before the event.
+	epoch           uint64           // epoch is the epoch that its level 1 register knew before the event.
+	beatReceivers   control.Bitmap   // beatReceivers holds the slots that must receive the heartbeat that it is sending.
+	tallies         []*control.Tally // tallies is a pool of unused tallies.
+	batches         []*batch         // batches is a pool of unused batches.
+	sent            world.Slab[*batch]
 
 	relays control.Relays
 }

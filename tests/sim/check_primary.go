@@ -72,7 +72,7 @@ func (l *ledger) memberNames(c *decision, members control.Bitmap) (names []strin
 // canRestart reports whether the hosts that are not gone can start a new generation or instance. This needs a majority
 // of the founders, and their records must list no view in which the missing hosts could form a quorum.
 func (w *World) canRestart(gone []bool) bool {
-	there := func(name string) bool {
+	present := func(name string) bool {
 		return slices.ContainsFunc(w.hosts, func(h *host) bool { return h.name == name && !gone[h.id] })
 	}
 	var sets [][]string
@@ -95,7 +95,7 @@ func (w *World) canRestart(gone []bool) bool {
 	return found && 2*founders > w.Founders && !slices.ContainsFunc(sets, func(voters []string) bool {
 		out := 0
 		for _, name := range voters {
-			if !there(name) {
+			if !present(name) {
 				out++
 			}
 		}
@@ -103,8 +103,8 @@ func (w *World) canRestart(gone []bool) bool {
 	})
 }
 
-// leaseTruth is the fencing checker's record of the membership of one incarnation (G4).
-type leaseTruth struct {
+// leaseRecord is the fencing checker's record of the membership of one incarnation (G4).
+type leaseRecord struct {
 	of world.Life
 	// since is the sequence number with which the register became a member of that life, or 0 if it has not.
 	since uint64
@@ -138,7 +138,7 @@ func (h *host) fencingGuarantee() string {
 func (h *host) checkFencing(before mark) {
 	r, t := h.reg, &h.lease
 	if r.State == control.RegisterMember && (before.state != control.RegisterMember || t.of != world.LifeOf(r)) {
-		*t = leaseTruth{of: world.LifeOf(r), since: r.Committed.Seq}
+		*t = leaseRecord{of: world.LifeOf(r), since: r.Committed.Seq}
 		h.findEarlierRemoval()
 	}
 	if t.removed != 0 && !h.announcedLeave {

@@ -83,7 +83,7 @@ func (w *World) runLivenessPhase() Outcome {
 		return Excused
 	}
 	if w.Until(w.timeout(), func() bool { return w.agreed(core) }) {
-		if w.machines.CheckConfirmed(core[0].machines); w.failure != nil {
+		if w.vmChecker.CheckConfirmed(core[0].machines); w.failure != nil {
 			return Safety
 		}
 		return Passed

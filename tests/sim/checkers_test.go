@@ -65,7 +65,7 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 		}},
 		{"a live member removed", "G5", "missed rounds", removeLiveMember()},
 		{"a member removed during its lease", "G4", "lease", removeLiveMember()},
-		{"a daemon in a busy loop", "contract", "stepped", func(h *host, _ *control.HostInput, _ *control.HostOutput) { h.daemon.poked = true }},
+		{"a daemon in a busy loop", "contract", "stepped", func(h *host, _ *control.HostInput, _ *control.HostOutput) { h.daemon.stepRequested = true }},
 		{"a message of an unknown kind", "contract", "not valid", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
 			for i := range out.Messages {
 				out.Messages[i].Message.Kind = "gossip"

@@ -27,25 +27,25 @@ type daemon struct {
 	state daemonState
 	// id numbers the daemon processes of the host across all boots. Events carry it, so that a new daemon ignores those
 	// of its predecessor.
-	id           uint32
-	view         *view.ClusterView // view is the view that the daemon published last.
-	starvedUntil time.Duration     // starvedUntil is the time until which the daemon gets no CPU.
-	token        uint32            // token identifies the scheduled step. Step events with another token are obsolete.
-	due          time.Duration     // due is the time of the scheduled step, or world.Never if there is none.
-	poked        bool              // poked requests a step even if there is no input.
-	wakes        control.Wakes     // wakes holds the kernel's wake-ups since the last step.
-	inbox        []*control.Message
-	order        control.Order
-	out          control.HostOutput // out is the part of the last output that has not been executed yet.
-	part         part               // part is the part of out whose execution started last.
-	busy         bool               // busy is set until out has been executed completely.
-	suspended    bool               // suspended is set while the execution of out is interrupted or waits for the disk.
+	id            uint32
+	view          *view.ClusterView // view is the view that the daemon published last.
+	starvedUntil  time.Duration     // starvedUntil is the time until which the daemon gets no CPU.
+	token         uint32            // token identifies the scheduled step. Step events with another token are obsolete.
+	due           time.Duration     // due is the time of the scheduled step, or world.Never if there is none.
+	stepRequested bool              // stepRequested forces a step even if there is no input.
+	wakes         control.Wakes     // wakes holds the kernel's wake-ups since the last step.
+	inbox         []*control.Message
+	order         control.Order
+	out           control.HostOutput // out is the part of the last output that has not been executed yet.
+	part          part               // part is the part of out whose execution started last.
+	busy          bool               // busy is set until out has been executed completely.
+	suspended     bool               // suspended is set while the execution of out is interrupted or waits for the disk.
 	// recentSteps counts the steps in the interval that started at recentSince. It detects busy loops.
 	recentSteps int
 	recentSince time.Duration
 	abandon     uint32       // abandon is the next value of HostInput.Abandon.
 	sent        control.Time // sent is the next value of HostInput.Sent.
-	orders      []control.VirtualOrder
+	vmCommands  []control.VirtualOrder
 	answers     []string // answers holds the addresses that have answered a TCP probe since the last step.
 	steps       int
 
@@ -62,7 +62,7 @@ func (h *host) startDaemon() {
 	}
 	h.leaving = false // A leave command does not survive the daemon that received it.
 	life := h.daemon.id + 1
-	h.daemon = daemon{state: daemonRunning, id: life, token: h.daemon.token, due: world.Never, poked: true}
+	h.daemon = daemon{state: daemonRunning, id: life, token: h.daemon.token, due: world.Never, stepRequested: true}
 	h.w.tracef(h.id, "start", "%s", h.describe())
 	h.daemon.Host = control.NewHost(h.config())
 	h.kernel.Wakes = control.Wakes{}
@@ -153,7 +153,7 @@ func (h *host) command(o control.Order, abandon uint32) {
 	case control.OrderJoin:
 		h.leaving = false
 	}
-	h.daemon.order, h.daemon.abandon, h.daemon.poked = o, abandon, true
+	h.daemon.order, h.daemon.abandon, h.daemon.stepRequested = o, abandon, true
 	h.scheduleStep()
 }
 
@@ -189,7 +189,7 @@ func (h *host) scheduleStep() {
 		return
 	}
 	at := world.Never
-	if a.wakes.Any() || len(a.inbox) > 0 || len(a.orders) > 0 || len(a.answers) > 0 || a.poked {
+	if a.wakes.Any() || len(a.inbox) > 0 || len(a.vmCommands) > 0 || len(a.answers) > 0 || a.stepRequested {
 		at = h.w.Now
 	} else if d := a.Deadline(); d != control.MaxTime {
 		at = max(h.clock.When(d), h.w.Now)
@@ -243,11 +243,11 @@ func (h *host) step() {
 		in.Message = a.inbox[0]
 		a.inbox = a.inbox[1:]
 	}
-	if len(a.orders) > 0 {
-		in.Virtual = &a.orders[0]
-		a.orders = a.orders[1:]
+	if len(a.vmCommands) > 0 {
+		in.Virtual = &a.vmCommands[0]
+		a.vmCommands = a.vmCommands[1:]
 	}
-	a.order, a.abandon, a.answers, a.poked = control.OrderNone, 0, nil, false
+	a.order, a.abandon, a.answers, a.stepRequested = control.OrderNone, 0, nil, false
 	h.w.Steps++
 	a.steps++
 	out := a.Step(now, in)
@@ -271,7 +271,7 @@ type snapshot struct {
 
 // registers copies the registers into the snapshot, as a data plane does.
 func (h *host) registers() *[control.Places]control.Register {
-	for p := range h.w.places() {
+	for p := range h.w.numRegisters() {
 		h.w.seen.registers[p] = *h.kernel.Registers[p]
 	}
 	return &h.w.seen.registers
@@ -456,7 +456,7 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 		h.w.ledger.observeEvent(h, &out.Events[i])
 	}
 	for _, o := range out.Outcomes {
-		h.w.machines.OrderCompleted(h.machines, o)
+		h.w.vmChecker.OrderCompleted(h.machines, o)
 	}
 }
 
@@ -487,7 +487,7 @@ func (h *host) saved(life uint32) {
 		h.save(next)
 		return
 	}
-	a.poked = true
+	a.stepRequested = true
 	if a.busy && a.out.RecordFirst {
 		h.resume(life)
 		return

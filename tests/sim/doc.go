@@ -3,6 +3,9 @@
 // A cluster has one group or several (Options.Groups). Read run.go first, then world.go, host.go and daemon.go. The
 // guarantees (G1, V1 and so on) are defined in docs/design/guarantees.md, and ledger.go lists the checker for each.
 //
+// The comments use the word "life" for an instance of the cluster together with a generation of its top level
+// (world.Life).
+//
 // A simulated host has a clock with its own rate and offset, a kernel, a daemon and a disk. The kernel is a
 // control.Kernel, which answers frames immediately regardless of the daemon's state. The daemon is a control.Host. It
 // steps at its deadlines and when the kernel wakes it, with a small scheduling delay. The daemon can be starved,

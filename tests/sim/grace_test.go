@@ -22,7 +22,7 @@ func withLocalDisks(t *testing.T, groups int, grace time.Duration) scenario {
 	o.Virtual, o.LocalDisks, o.Grace = true, true, grace
 	o.Kernel = true // so that a root whose daemon is frozen stays the root
 	s := start(t, o)
-	s.machines.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
+	s.vmChecker.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
 	s.awaitVMs(len(s.hosts), s.hosts...)
 	s.Run(time.Second)
 	return s
@@ -83,7 +83,7 @@ func (s scenario) announceMaintenance(names ...string) {
 	for _, h := range s.hosts {
 		if h.daemon.state != daemonDead {
 			h.daemon.ExpectOutage(names)
-			h.daemon.poked = true
+			h.daemon.stepRequested = true
 			h.scheduleStep()
 		}
 	}
@@ -111,7 +111,7 @@ func TestVMReturnsToItsRebootedHost(t *testing.T) {
 func TestVMReturnsToItsDrainedHost(t *testing.T) {
 	inEachLayout(t, testGrace, func(_ *testing.T, s scenario) {
 		h := s.bystander()
-		s.machines.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
+		s.vmChecker.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
 		s.expect("the host is drained", func() bool { return len(h.machines.Table().Drained) == 1 })
 		s.keepsVMsInPlace(func() { s.cutOff(h) })
 	})
@@ -177,7 +177,7 @@ func TestMaintenanceOutlastsWaitForHost(t *testing.T) {
 	h := s.bystander()
 	spec := h.machines.Table().Cluster("vc").Spec
 	spec.Wait = 2
-	s.machines.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
+	s.vmChecker.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
 	s.announceMaintenance(h.name)
 	s.keepsVMsInPlace(func() { s.cutOff(h); s.Run(testGrace) })
 }
@@ -187,7 +187,7 @@ func TestOperatorEndsTheGracePeriod(t *testing.T) {
 	h := s.bystander()
 	s.cutOff(h)
 	s.Grace = 0 // The checker does not know that the operator ended the grace period.
-	s.machines.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc"})
+	s.vmChecker.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc"})
 	s.restartsAfter(0, h)
 }
 
@@ -195,10 +195,10 @@ func TestOperatorEndsTheGracePeriod(t *testing.T) {
 func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 	for grace, want := range map[time.Duration]map[string]bool{0: {"vc": true, "diskless": true}, testGrace: {"diskless": true}} {
 		s := withLocalDisks(t, 1, grace)
-		s.machines.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+		s.vmChecker.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 			Name: "diskless", Count: 5, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
 		}})
-		s.expect("the command is confirmed", func() bool { return s.machines.Fate("diskless") == vms.Exists })
+		s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("diskless") == vms.Exists })
 		for _, c := range s.hosts[0].machines.Table().Clusters {
 			for _, m := range c.Machines {
 				if (m.Next != "") != want[c.Name] {

@@ -43,7 +43,7 @@ type host struct {
 	machines *vms.Host // machines tracks the VMs that the host runs, independently of its daemon.
 
 	led            ballotRecord // led records the rounds in which this host led its group, for the checkers.
-	lease          leaseTruth
+	lease          leaseRecord
 	bootID         uint32 // bootID is the boot identity that all incarnations of this boot contain.
 	newest         uint64 // newest is the last incarnation drawn for level 0. It is kept while the host is off.
 	leaving        bool   // leaving is set if the current daemon received a leave command.
@@ -94,8 +94,8 @@ func (h *host) schedule(at time.Duration, what uint8, arg uint32) {
 	h.w.Push(world.Event{At: at, Kind: what, Host: uint32(h.id), Arg: arg})
 }
 
-// places returns the number of registers that a host of this cluster can use.
-func (w *World) places() control.Place { return control.SeatAt(w.Top) + 1 }
+// numRegisters returns the number of registers that a host of this cluster can use.
+func (w *World) numRegisters() control.Place { return control.SeatAt(w.Top) + 1 }
 
 // powerOn boots the host. It resets the registers, draws new incarnations and starts a daemon. The disk is kept.
 func (h *host) powerOn() {
@@ -107,11 +107,11 @@ func (h *host) powerOn() {
 	h.announcedLeave = false
 	h.bootID = h.w.rng.Uint32()
 	h.kernel.Reset()
-	for p := range h.w.places() {
+	for p := range h.w.numRegisters() {
 		h.kernel.Registers[p].Incarnation = h.NewIncarnation(p)
 	}
 	h.watched, h.held, h.routes = false, [control.Places][]*control.Roster{}, world.Routes[host]{}
-	h.led, h.lease, h.pause, h.clock.PausedAt = ballotRecord{}, leaseTruth{}, pause{}, world.Never
+	h.led, h.lease, h.pause, h.clock.PausedAt = ballotRecord{}, leaseRecord{}, pause{}, world.Never
 	h.machines.PowerOff()
 	h.w.tracef(h.id, "boot", "incarnation %x", h.reg.Incarnation)
 	h.startDaemon()
@@ -134,10 +134,10 @@ func (h *host) powerOff() {
 	h.w.tracef(h.id, "crash", "%s", h.describe())
 	h.killDaemon()
 	h.up = false
-	for p := range h.w.places() {
+	for p := range h.w.numRegisters() {
 		*h.kernel.Registers[p] = control.Register{}
 	}
-	h.lease = leaseTruth{}
+	h.lease = leaseRecord{}
 }
 
 // receive processes a frame in the kernel. This happens immediately, regardless of the daemon's state.
@@ -215,7 +215,7 @@ func (h *host) Served(level uint8, commanded bool) {
 		h.checkProposal(by)
 		if by.Kind == control.CommandVacate {
 			if by.Place() == 0 {
-				h.lease, h.announcedLeave = leaseTruth{}, h.leaving
+				h.lease, h.announcedLeave = leaseRecord{}, h.leaving
 			}
 			return
 		}

@@ -374,7 +374,7 @@ func (h *host) checkChangesAt(p control.Place, before mark) {
 		l.checkValidity(h)
 	}
 	if min(before.lease, before.upper).Before(h.Clock()) { // The lease had expired and may have just been renewed.
-		l.w.machines.CheckOneCopy(h.machines)
+		l.w.vmChecker.CheckOneCopy(h.machines)
 	}
 }
 

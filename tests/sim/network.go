@@ -18,8 +18,8 @@ type link struct {
 	loss         float64       // loss is the probability that the link drops a frame.
 }
 
-// works reports whether the link is up at the given time.
-func (l *link) works(now time.Duration) bool {
+// isUp reports whether the link is up at the given time.
+func (l *link) isUp(now time.Duration) bool {
 	return !l.cut && (l.flip == 0 || now/l.flip%2 == 0)
 }
 
@@ -82,7 +82,7 @@ func (n *network) transmit(from, to *host, f control.Frame) {
 	}
 	l := n.link(int(f.Rail), from.id, to.id)
 	for range copies {
-		if !l.works(w.Now) || n.stalls.blocks(from, to) || w.chance(w.Loss) || w.chance(l.loss) {
+		if !l.isUp(w.Now) || n.stalls.blocks(from, to) || w.chance(w.Loss) || w.chance(l.loss) {
 			continue
 		}
 		d := w.Latency + w.upto(w.Jitter)
@@ -137,7 +137,7 @@ func (h *host) ProbeTCP(rpc string) {
 func (n *network) path(from, to int) (there, back *link) {
 	for rail := range n.w.Rails {
 		there, back = n.link(rail, from, to), n.link(rail, to, from)
-		if there.works(n.w.Now) && back.works(n.w.Now) {
+		if there.isUp(n.w.Now) && back.isUp(n.w.Now) {
 			return there, back
 		}
 	}

@@ -78,7 +78,7 @@ func (h *host) readKeys(advertised control.KeyIDs, accepts ...bool) {
 		c.Key = 1
 	}
 	h.applyCommand(c)
-	h.daemon.poked = true // The daemon steps after it has read the file.
+	h.daemon.stepRequested = true // The daemon steps after it has read the file.
 	h.scheduleStep()
 }
 

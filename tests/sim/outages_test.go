@@ -107,7 +107,7 @@ func playOutages(t *testing.T, seed uint64) {
 		for range 1 + r.IntN(3*len(w.hosts)) {
 			switch h := w.hosts[r.IntN(len(w.hosts))]; {
 			case !h.up || h.leaving:
-				h.comeBack()
+				h.powerOnAndRejoin()
 			case r.Float64() < leaves:
 				h.command(control.OrderLeave, 0)
 			default:
@@ -125,7 +125,7 @@ func playOutages(t *testing.T, seed uint64) {
 			w.expectProgressWithoutLeavers(soon)
 		}
 		for _, i := range r.Perm(len(w.hosts)) {
-			w.hosts[i].comeBack()
+			w.hosts[i].powerOnAndRejoin()
 			w.Run(time.Duration(r.Int64N(int64(pause / 2))))
 		}
 		w.agree(w.hosts, soon)
@@ -152,8 +152,8 @@ func (s scenario) expectProgressWithoutLeavers(within time.Duration) {
 	}
 }
 
-// comeBack powers the host on, and tells it to rejoin if it has left.
-func (h *host) comeBack() {
+// powerOnAndRejoin powers the host on, and tells it to rejoin if it has left.
+func (h *host) powerOnAndRejoin() {
 	if h.powerOn(); h.leaving {
 		h.command(control.OrderJoin, 0)
 	}

@@ -161,7 +161,7 @@ func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 		w := startCluster(t, layout(2, 2, 2))
 		victim := w.hostsIn(1)[1]
 		if root {
-			w.leaderOf(1, 0).handRootTo(victim)
+			w.leaderOf(1, 0).transferRootTo(victim)
 			w.Run(2 * time.Second)
 			if w.leaderOf(1, 0) != victim || w.leaderOf(0, 1) == victim {
 				t.Fatalf("%s is not the root, or leads its group\n%s", victim.name, w.Describe())
@@ -176,8 +176,8 @@ func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 	}
 }
 
-// handRootTo sends the frame by which the root asks another seat to lead.
-func (h *host) handRootTo(next *host) {
+// transferRootTo sends the frame by which the root asks another seat to lead.
+func (h *host) transferRootTo(next *host) {
 	seat := h.kernel.Registers[control.SeatAt(1)]
 	h.w.net.send(h, next, control.Frame{
 		Kind: control.KindHandOver, Cluster: seat.Cluster, Instance: seat.Instance, Level: 1, Ballot: seat.Promised,

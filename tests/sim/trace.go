@@ -50,7 +50,7 @@ func (w *World) Describe() string {
 			s := h.status()
 			fmt.Fprintf(&b, "; %s, leader %q, awaiting %q", s.Role, s.Leader, s.Awaiting)
 		}
-		for p := control.Place(1); p < w.places() && h.daemon.state != daemonDead; p++ {
+		for p := control.Place(1); p < w.numRegisters() && h.daemon.state != daemonDead; p++ {
 			if r := h.kernel.Registers[p]; r.State != control.RegisterVacant {
 				s := h.daemon.Status(h.Clock(), h.registers())
 				fmt.Fprintf(&b, "; place %d: slot %d, promised %v accepted %v/%d %s committed %d, %s, awaiting %q",

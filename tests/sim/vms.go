@@ -16,14 +16,14 @@ import (
 
 // setUpVMs connects the hosts to the VM checker.
 func (w *World) setUpVMs() {
-	w.machines = vms.New(w.fail, func(host int, format string, args ...any) { w.tracef(host, "machines", format, args...) })
-	w.machines.LocalDisks = w.LocalDisks
+	w.vmChecker = vms.New(w.fail, func(host int, format string, args ...any) { w.tracef(host, "machines", format, args...) })
+	w.vmChecker.LocalDisks = w.LocalDisks
 	for _, h := range w.hosts {
-		h.machines = w.machines.Add(&vms.Host{
+		h.machines = w.vmChecker.Add(&vms.Host{
 			ID: h.id, Name: h.name,
 			HasDaemon: func() bool { return h.up && h.daemon.state != daemonDead },
 			Submit: func(o control.VirtualOrder) {
-				h.daemon.orders = append(h.daemon.orders, o)
+				h.daemon.vmCommands = append(h.daemon.vmCommands, o)
 				h.scheduleStep()
 			},
 			Register: func() (*control.Register, control.Time) {
@@ -41,7 +41,7 @@ func (w *World) offers() []virtual.Host {
 	if !w.Virtual {
 		return nil
 	}
-	return w.machines.Offers()
+	return w.vmChecker.Offers()
 }
 
 // scheduleVMCommands schedules random commands for virtual clusters during the safety phase.
@@ -53,7 +53,7 @@ func (w *World) scheduleVMCommands() {
 	var next func()
 	next = func() {
 		w.inSafetyPhase(func() {
-			w.machines.OrderAny(r)
+			w.vmChecker.OrderAny(r)
 			w.After(time.Duration(1+r.IntN(40))*w.Interval, next)
 		})
 	}
@@ -67,13 +67,13 @@ func (l *ledger) placed(h *host, v *view.ClusterView, t *virtual.Table) {
 		groups = []*view.Group{v.Top}
 	}
 	k := vms.Epoch{Instance: v.Instance, Generation: v.Top.Generation, Seq: v.Epoch()}
-	l.w.machines.Placed(h.machines, k, groups, t)
+	l.w.vmChecker.Placed(h.machines, k, groups, t)
 	l.checkGrace(k, v.Top)
 }
 
 // checkGrace checks that an epoch starts no VM without its disk before the grace period is over (V6).
 func (l *ledger) checkGrace(k vms.Epoch, top *view.Group) {
-	together, what := l.w.machines.Abandoned(k)
+	together, what := l.w.vmChecker.Abandoned(k)
 	if !l.w.LocalDisks || what == "" {
 		return
 	}

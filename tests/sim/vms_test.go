@@ -19,10 +19,10 @@ func startGroupWithVMs(t *testing.T, count int) scenario {
 	o := defaults(11)
 	o.Virtual = true
 	s := startGroupWith(t, o)
-	s.machines.Create(s.hosts[4].machines, "vc", count, "")
+	s.vmChecker.Create(s.hosts[4].machines, "vc", count, "")
 	s.expect("the VMs run", func() bool { return s.vmsRun(s.hosts, count) })
-	if s.machines.Fate("vc") != vms.Exists {
-		s.expect("the command is confirmed", func() bool { return s.machines.Fate("vc") == vms.Exists })
+	if s.vmChecker.Fate("vc") != vms.Exists {
+		s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
 	}
 	return s
 }
@@ -55,7 +55,7 @@ func TestVMsOfLeavingHostRestartElsewhere(t *testing.T) {
 // changes, and then restarts elsewhere.
 func TestWaitForHost(t *testing.T) {
 	s := startGroupWithVMs(t, 1)
-	s.machines.Order(s.hosts[4].machines, "wait", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+	s.vmChecker.Order(s.hosts[4].machines, "wait", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 		Name: "wait", Count: 5, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Wait: 20,
 	}})
 	s.expect("all VMs run", func() bool { return s.vmsRun(s.hosts, 6) })
@@ -76,12 +76,12 @@ func TestWaitForHost(t *testing.T) {
 func TestUnavailableHostsGetNoVMs(t *testing.T) {
 	s := startGroupWithVMs(t, 5)
 	for _, h := range s.hosts[:3] {
-		s.machines.Order(h.machines, "vc", virtual.Order{
+		s.vmChecker.Order(h.machines, "vc", virtual.Order{
 			Kind: virtual.OrderAway, Names: "vc", Host: h.name, Version: h.machines.Table().Version, Why: "no rollcall-vmd",
 		})
 	}
 	s.expect("the other hosts run all VMs", func() bool { return s.vmsRun(s.hosts[3:], 5) })
-	s.machines.Create(s.hosts[4].machines, "more", 5, "")
+	s.vmChecker.Create(s.hosts[4].machines, "more", 5, "")
 	s.expect("the new VMs run", func() bool { return s.vmsRun(s.hosts, 10) })
 	for _, h := range s.hosts[:3] {
 		if n := len(h.machines.Running()); n > 0 {
@@ -98,7 +98,7 @@ func TestVMsSurvivePowerFailure(t *testing.T) {
 	s.expect("the next instance runs the VMs", func() bool {
 		return s.agreed(s.hosts) && s.ledger.head.instance == 2 && s.vmsRun(s.hosts, 5)
 	})
-	if s.machines.CheckConfirmed(s.hosts[0].machines); s.failure != nil {
+	if s.vmChecker.CheckConfirmed(s.hosts[0].machines); s.failure != nil {
 		t.Error(s.failure)
 	}
 }
@@ -121,11 +121,11 @@ func TestOldDaemonBlocksVMCommand(t *testing.T) {
 		old.refreshHealth()
 		s.expectNoDecision(3)
 		before := s.leader().machines.Table()
-		s.machines.Refused = ""
-		s.machines.Order(s.hosts[0].machines, "vc", c.order)
+		s.vmChecker.Refused = ""
+		s.vmChecker.Order(s.hosts[0].machines, "vc", c.order)
 		s.expectNoDecision(100)
-		if want := old.name + ": the rollcalld there is of an earlier version, which " + c.which + ": upgrade it first"; s.machines.Refused != want {
-			t.Errorf("%s: got refusal %q, want %q", c.order.Kind, s.machines.Refused, want)
+		if want := old.name + ": the rollcalld there is of an earlier version, which " + c.which + ": upgrade it first"; s.vmChecker.Refused != want {
+			t.Errorf("%s: got refusal %q, want %q", c.order.Kind, s.vmChecker.Refused, want)
 		}
 		if s.leader().machines.Table() != before {
 			t.Errorf("%s was executed", c.order.Kind)
@@ -151,13 +151,13 @@ func (s scenario) stopTwoFounders() (resume func()) {
 func TestVMCommandWaitsForFounders(t *testing.T) {
 	s := startGroupWithVMs(t, 1)
 	back := s.stopTwoFounders()
-	s.machines.Create(s.hosts[4].machines, "more", 1, "")
+	s.vmChecker.Create(s.hosts[4].machines, "more", 1, "")
 	s.expectNoDecision(300)
-	if s.machines.Fate("more") != vms.Unclear {
+	if s.vmChecker.Fate("more") != vms.Unclear {
 		t.Fatal("the command was confirmed although only one of three founders has it")
 	}
 	back()
-	s.expect("the command is confirmed", func() bool { return s.machines.Fate("more") == vms.Exists })
+	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("more") == vms.Exists })
 }
 
 // TestDeposedLeaderConfirmsNoVMCommand freezes the CPUs of the leader's host until another node leads and has deleted a
@@ -169,17 +169,17 @@ func TestDeposedLeaderConfirmsNoVMCommand(t *testing.T) {
 	old.pauseFor(time.Hour, 0)
 	old.clock.PausedAt = world.Never // Unlike the clock of a paused VM, this clock keeps running.
 	s.expect("the other nodes have a new leader", func() bool { return s.agreed(s.except(old)) })
-	s.machines.Order(s.except(old)[0].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
-	s.expect("the virtual cluster is deleted", func() bool { return s.machines.Fate("vc") == vms.Deleted })
+	s.vmChecker.Order(s.except(old)[0].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
+	s.expect("the virtual cluster is deleted", func() bool { return s.vmChecker.Fate("vc") == vms.Deleted })
 	old.pause.since = s.Now
 	old.unpause()
-	s.machines.Create(old.machines, "vc", 1, "")
+	s.vmChecker.Create(old.machines, "vc", 1, "")
 	s.expectNoDecision(3)
-	if s.machines.Fate("vc") != vms.Unclear {
+	if s.vmChecker.Fate("vc") != vms.Unclear {
 		t.Error("a deposed leader confirmed the command")
 	}
 	s.isolate(old.id, false)
-	s.expect("the virtual cluster is created again", func() bool { return s.machines.Fate("vc") == vms.Exists })
+	s.expect("the virtual cluster is created again", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
 }
 
 // TestHostFailsWhileTableIsPending crashes a host while a table that allocates all remaining capacity is pending. The
@@ -187,7 +187,7 @@ func TestDeposedLeaderConfirmsNoVMCommand(t *testing.T) {
 func TestHostFailsWhileTableIsPending(t *testing.T) {
 	s := startGroupWithVMs(t, 5)
 	back := s.stopTwoFounders()
-	s.machines.Create(s.hosts[4].machines, "large", 25, "")
+	s.vmChecker.Create(s.hosts[4].machines, "large", 25, "")
 	s.expectNoDecision(20)
 	gone := s.hosts[3]
 	if gone == s.leader() {
@@ -205,8 +205,8 @@ func TestHostFailsWhileTableIsPending(t *testing.T) {
 func TestPinnedVMReturnsWithItsHost(t *testing.T) {
 	s := startGroupWithVMs(t, 1)
 	only := s.followers(1)[0]
-	s.machines.Create(s.hosts[4].machines, "own", 1, only.name)
-	s.expect("the command is confirmed", func() bool { return s.machines.Fate("own") == vms.Exists })
+	s.vmChecker.Create(s.hosts[4].machines, "own", 1, only.name)
+	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("own") == vms.Exists })
 	s.isolate(only.id, true)
 	s.expect("the host is removed", func() bool { return s.agreed(s.except(only)) })
 	before := only.machines.Table()
@@ -230,7 +230,7 @@ func TestVMLiveMigrates(t *testing.T) {
 		return nil
 	}
 	move := func(to *host) {
-		s.machines.Order(s.leader().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc1", To: to.name})
+		s.vmChecker.Order(s.leader().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc1", To: to.name})
 	}
 	from := on()
 	others := slices.DeleteFunc(s.followers(3), func(h *host) bool { return h == from })
@@ -251,9 +251,9 @@ func TestVMLiveMigrates(t *testing.T) {
 func TestDrainedHostGetsNoVMs(t *testing.T) {
 	s := startGroupWithVMs(t, 2)
 	free := slices.DeleteFunc(s.followers(4), func(h *host) bool { return len(h.machines.Running()) > 0 })[0]
-	s.machines.Order(s.leader().machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: free.name})
+	s.vmChecker.Order(s.leader().machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: free.name})
 	s.expect("the host is drained", func() bool { return len(s.leader().machines.Table().Drained) == 1 })
-	s.machines.Create(s.leader().machines, "more", 10, "")
+	s.vmChecker.Create(s.leader().machines, "more", 10, "")
 	s.expect("the new VMs run", func() bool { return s.vmsRun(s.hosts, 12) })
 	if n := len(free.machines.Running()); n > 0 {
 		t.Errorf("a drained host got %d VMs", n)
@@ -266,8 +266,8 @@ func startClusterWithVMs(t *testing.T, groups, count int) scenario {
 	o := multiGroup(groups, 3)
 	o.Virtual = true
 	w := startCluster(t, o)
-	w.machines.Create(w.hosts[len(w.hosts)-1].machines, "vc", count, "")
-	w.expect("the command is confirmed", func() bool { return w.machines.Fate("vc") == vms.Exists })
+	w.vmChecker.Create(w.hosts[len(w.hosts)-1].machines, "vc", count, "")
+	w.expect("the command is confirmed", func() bool { return w.vmChecker.Fate("vc") == vms.Exists })
 	w.awaitVMs(count, w.hosts...)
 	return w
 }
@@ -333,7 +333,7 @@ func TestPlacementSurvivesPowerFailure(t *testing.T) {
 	}
 	w.agree(w.hosts, 60*time.Second)
 	w.awaitVMs(9, w.hosts...)
-	if w.machines.CheckConfirmed(w.hosts[0].machines); w.failure == nil && !maps.Equal(before, w.placement(w.hosts[0])) {
+	if w.vmChecker.CheckConfirmed(w.hosts[0].machines); w.failure == nil && !maps.Equal(before, w.placement(w.hosts[0])) {
 		t.Errorf("the placement changed from %v to %v", before, w.placement(w.hosts[0]))
 	}
 }
@@ -343,12 +343,12 @@ func TestVMCommandSurvivesRootCrash(t *testing.T) {
 	w := startClusterWithVMs(t, 4, 4)
 	root := w.leaderOf(1, 0)
 	sender := w.except(root)[5]
-	w.machines.Create(sender.machines, "more", 5, "")
-	w.expect("the command is confirmed", func() bool { return w.machines.Fate("more") == vms.Exists })
+	w.vmChecker.Create(sender.machines, "more", 5, "")
+	w.expect("the command is confirmed", func() bool { return w.vmChecker.Fate("more") == vms.Exists })
 	root.powerOff()
 	w.agree(w.except(root), 30*time.Second)
 	w.awaitVMs(9, w.except(root)...)
-	w.machines.CheckConfirmed(sender.machines)
+	w.vmChecker.CheckConfirmed(sender.machines)
 }
 
 // TestOldDaemonInGroupBlocksVMCommand checks that a command is refused while a daemon in any group could not read the
@@ -360,16 +360,16 @@ func TestOldDaemonInGroupBlocksVMCommand(t *testing.T) {
 	old := w.except(w.voters()...)[0] // The root knows of this node only through its group.
 	old.daemon.missingHealth = control.HealthVirtual | control.HealthDisks
 	w.Run(25 * time.Second) // Wait until the group leader has checked its members.
-	w.machines.Create(w.hosts[0].machines, "vc", 1, "")
+	w.vmChecker.Create(w.hosts[0].machines, "vc", 1, "")
 	w.Run(5 * time.Second)
 	leader := w.leaderOf(0, old.group).name
-	if reason := "a rollcalld in the group of " + leader + " is of an earlier version, which knows no virtual clusters: upgrade it first"; w.machines.Refused != reason {
-		t.Errorf("got refusal %q, want %q", w.machines.Refused, reason)
+	if reason := "a rollcalld in the group of " + leader + " is of an earlier version, which knows no virtual clusters: upgrade it first"; w.vmChecker.Refused != reason {
+		t.Errorf("got refusal %q, want %q", w.vmChecker.Refused, reason)
 	}
 	old.daemon.missingHealth = 0
 	w.Run(25 * time.Second)
-	w.machines.Create(w.hosts[0].machines, "now", 1, "")
-	w.expect("the command is confirmed", func() bool { return w.machines.Fate("now") == vms.Exists })
+	w.vmChecker.Create(w.hosts[0].machines, "now", 1, "")
+	w.expect("the command is confirmed", func() bool { return w.vmChecker.Fate("now") == vms.Exists })
 }
 
 // TestRecoverWithVMs recovers a cluster that has permanently lost most of its voters and founders. The voter that gets
@@ -379,7 +379,7 @@ func TestRecoverWithVMs(t *testing.T) {
 	o := multiGroup(4, 4)
 	o.Virtual, o.Avoid = true, []string{"g0n0", "g1n0", "g2n0"}
 	w := startCluster(t, o)
-	w.machines.Create(w.hosts[0].machines, "vc", 9, "")
+	w.vmChecker.Create(w.hosts[0].machines, "vc", 9, "")
 	w.awaitVMs(9, w.hosts...)
 	left, lost := w.hostNamed("g0n0"), []*host{w.hostNamed("g1n0"), w.hostNamed("g2n0"), w.leaderOf(0, 0), w.leaderOf(0, 3)}
 	for _, h := range append(lost, left) {
@@ -417,7 +417,7 @@ func TestVMsOfLeavingHostWaitForItsLease(t *testing.T) {
 	if w.leaderOf(0, 1) == leaver {
 		t.Fatal("invalid test setup: the host leads its group")
 	}
-	w.machines.Create(w.hosts[0].machines, "vc", 9, "")
+	w.vmChecker.Create(w.hosts[0].machines, "vc", 9, "")
 	w.expect("the host runs one VM", func() bool { return len(leaver.machines.Running()) == 1 })
 	leader := w.leaderOf(0, 1)
 	cut := false
@@ -445,7 +445,7 @@ func TestPendingVMCommandDelaysNoSuccessor(t *testing.T) {
 			f.stopDaemon()
 		}
 	}
-	w.machines.Create(root.machines, "more", 1, "")
+	w.vmChecker.Create(root.machines, "more", 1, "")
 	w.Run(time.Second)
 	victim := w.leaderOf(0, 5)
 	victim.powerOff()
@@ -455,7 +455,7 @@ func TestPendingVMCommandDelaysNoSuccessor(t *testing.T) {
 	if !w.within(time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.hosts)-1 && allValid() }) {
 		t.Error("the group is still waiting for its slot")
 	}
-	if w.machines.Fate("more") != vms.Unclear {
+	if w.vmChecker.Fate("more") != vms.Unclear {
 		t.Error("invalid test setup: the command was confirmed although only one of three founders has it")
 	}
 }

@@ -17,17 +17,17 @@ type World struct {
 	Options
 	Stats
 	world.Timeline
-	rng      *rand.Rand
-	hosts    []*host
-	ranked   []*host // ranked lists the founders, then the other contacts, then the remaining hosts.
-	net      network
-	messages world.Slab[message]
-	ledger   ledger
-	reach    reach
-	machines *vms.Checker
-	accused  map[resignedLeader]control.Bitmap
-	trace    func(line string)
-	seen     snapshot
+	rng       *rand.Rand
+	hosts     []*host
+	ranked    []*host // ranked lists the founders, then the other contacts, then the remaining hosts.
+	net       network
+	messages  world.Slab[message]
+	ledger    ledger
+	reach     reach
+	vmChecker *vms.Checker
+	accused   map[resignedLeader]control.Bitmap
+	trace     func(line string)
+	seen      snapshot
 	// before holds the marks of the level that a kernel is currently serving, from before the change.
 	before     [2]mark
 	command    control.Command // command is the command that a kernel is currently applying.

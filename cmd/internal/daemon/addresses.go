@@ -105,7 +105,7 @@ func (t *addressTracker) move(own control.Peer, added []string, member bool) err
 	if !member || !t.leave.leftAt().IsZero() {
 		return nil
 	}
-	if err := t.loop.order(control.OrderJoin, ""); err != nil {
+	if err := t.loop.runCommand(control.OrderJoin, ""); err != nil {
 		return err
 	}
 	t.loop.readRegisters()
@@ -136,18 +136,18 @@ func (l *loop) leaveAll(why string) error {
 		if l.registers[p].State == control.RegisterVacant {
 			continue
 		}
-		if err := l.order(control.OrderLeave, why); err != nil {
+		if err := l.runCommand(control.OrderLeave, why); err != nil {
 			return err
 		}
 		if err := l.plane.Apply(control.Command{Kind: control.CommandVacate, Level: p.Level(), Seat: p.Seat()}); err != nil {
 			return fmt.Errorf("vacate the register of place %d: %w", p, err)
 		}
 	}
-	return l.order(control.OrderNone, why) // This step lets the protocol notice the vacant registers.
+	return l.runCommand(control.OrderNone, why) // This step lets the protocol notice the vacant registers.
 }
 
-// order runs a step for a command that the daemon itself issues. why is the reason to record if the node leaves.
-func (l *loop) order(o control.Order, why string) error {
+// runCommand runs a step for a command that the daemon itself issues. why is the reason to record if the node leaves.
+func (l *loop) runCommand(o control.Order, why string) error {
 	now := l.plane.Now()
 	l.readRegisters()
 	unsaved, _ := l.disk.status()

@@ -84,7 +84,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 }
 
 // runLoop runs the event loop until ctx ends. Before that, the node leaves under its previous identity if it has one,
-// and leaves again if an operator has told it to stay out.
+// and leaves again if an operator has asked it to stay out.
 func (d *daemon) runLoop(ctx context.Context, previous *previousIdentity) error {
 	if d.plan.resources.diskFull {
 		d.loop.disk.put(&d.plan.control.Record)
@@ -95,7 +95,7 @@ func (d *daemon) runLoop(ctx context.Context, previous *previousIdentity) error 
 		}
 	}
 	if since := d.warnings.leave.leftAt(); !since.IsZero() {
-		if err := d.loop.order(control.OrderLeave, "requested by an operator on "+since.Format(time.DateTime)); err != nil {
+		if err := d.loop.runCommand(control.OrderLeave, "requested by an operator on "+since.Format(time.DateTime)); err != nil {
 			return err
 		}
 	}

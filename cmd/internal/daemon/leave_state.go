@@ -14,7 +14,7 @@ import (
 	"rollcall/cmd/internal/disk"
 )
 
-// leaveState records whether an operator has told this node to stay out of the cluster. It survives restarts and
+// leaveState records whether an operator has asked this node to stay out of the cluster. It survives restarts and
 // reboots. If it cannot be written to disk, it still applies to the running daemon, and the write is retried.
 type leaveState struct {
 	dir     string
@@ -57,7 +57,7 @@ func (s *leaveState) load() {
 	s.since.Store(&d.Since)
 }
 
-// leftAt returns the time at which the node was told to leave, or zero if it may join.
+// leftAt returns the time at which the node was asked to leave, or zero if it may join.
 func (s *leaveState) leftAt() time.Time {
 	if since := s.since.Load(); since != nil {
 		return *since

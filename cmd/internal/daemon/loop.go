@@ -93,14 +93,14 @@ type loop struct {
 
 	registers       [control.Places]control.Register
 	tallies         [control.Levels]*control.Tally // nil for a level above 0 at which this node has never voted
-	shownStates     [control.Slots]uint32
-	maxSleep        time.Duration // the time between ticks, which is also the longest sleep
+	publishedStates [control.Slots]uint32          // the member states that the data plane received last
+	maxSleep        time.Duration                  // the time between ticks, which is also the longest sleep
 	nextTick        control.Time
-	nextRecheck     control.Time // when to recheck members that are shown as suspect; 0 if there are none
-	unsaved         bool
+	nextRecheck     control.Time    // when to recheck members that are shown as suspect; 0 if there are none
+	unsaved         bool            // whether a record is waiting to be written to disk
 	sentAt          control.Time    // when the last frames were sent
 	deferredWakes   dataplane.Wakes // wake-ups that arrived while the loop waited for the disk
-	valid           bool
+	valid           bool            // whether the lease was valid when it was last reported
 	reportDelay     time.Duration   // how long reporting is deferred after a new view
 	pending         []pendingOutput // the outputs that have not been reported yet, in order
 	reportAt        control.Time    // when to report them; 0 means immediately
@@ -201,7 +201,7 @@ func (l *loop) stopWaitingOn(ctx context.Context) (stop func() bool) {
 }
 
 // resign transfers leadership to another node if possible. It is used at shutdown and when the disk fails.
-func (l *loop) resign() error { return l.order(control.OrderResign, "") }
+func (l *loop) resign() error { return l.runCommand(control.OrderResign, "") }
 
 // iterate waits for a wake-up or a deadline, runs one step and performs its results.
 func (l *loop) iterate() error {
@@ -222,8 +222,8 @@ func (l *loop) iterate() error {
 		return err
 	}
 	in.Unsaved = l.unsaved
-	if o := in.keys; o != nil {
-		o.done <- l.plane.SetKeys(o.keys)
+	if change := in.keys; change != nil {
+		change.done <- l.plane.SetKeys(change.keys)
 	}
 
 	now := l.plane.Now()
@@ -281,7 +281,8 @@ func (l *loop) step(now control.Time, in control.HostInput) (*control.HostOutput
 	return &out, err
 }
 
-// refusal returns the reason why the protocol refused a command, or nil if it accepted the command.
+// refusal returns the reason why the protocol refused OrderRecover or OrderAbandon. It returns nil if the protocol
+// accepted the command, and for all other commands.
 func refusal(o control.Order, events []control.Event) error {
 	if o != control.OrderRecover && o != control.OrderAbandon {
 		return nil
@@ -350,13 +351,13 @@ func (l *loop) perform(out control.HostOutput) error { return control.Carry(&out
 
 var _ control.Driver = (*loop)(nil)
 
-// Write implements control.Driver.
+// Write implements control.Driver. It queues the founder's record for the disk.
 func (l *loop) Write(r *control.InstanceRecord) { l.disk.put(r) }
 
-// Written implements control.Driver.
+// Written implements control.Driver. It waits until all records are on disk.
 func (l *loop) Written() error { return l.awaitDisk() }
 
-// Hold implements control.Driver.
+// Hold implements control.Driver. It passes the rosters of one membership to the data plane and the effects.
 func (l *loop) Hold(held control.PlaceRosters) error {
 	if level := held.Place.Level(); held.Place.Votes() {
 		if err := l.plane.Name(level, held.Rosters[0]); err != nil {
@@ -390,7 +391,7 @@ func (l *loop) Message(m control.Envelope) error {
 	return nil
 }
 
-// Knock implements control.Driver.
+// Knock implements control.Driver. It sends a TCP probe to each address.
 func (l *loop) Knock(addresses []string) error {
 	l.effects.probe(addresses, l.probeAnswered)
 	return nil
@@ -565,8 +566,8 @@ func (l *loop) updateSnapshot(now control.Time) {
 		s.Members = append(s.Members, snapshot.MemberFromTally(slot, tally))
 	}
 	l.effects.publishSnapshot(s)
-	if states := s.States(); states != l.shownStates {
-		l.shownStates = states
+	if states := s.States(); states != l.publishedStates {
+		l.publishedStates = states
 		l.plane.Show(&states)
 	}
 	l.tick(now)

@@ -30,7 +30,7 @@ func newOverhearer(cfg *config.Config, p dataplane.Plane) *overhearer {
 	return &overhearer{plane: plane, group: cfg.OwnGroup().ID}
 }
 
-// poll passes the count of overheard frames to the host if the register of place 0 is vacant.
+// poll passes the count of overheard frames to the host while the node belongs to no group.
 func (o *overhearer) poll(now control.Time, r *control.Register, h host) {
 	if o == nil || r.State != control.RegisterVacant || now.Before(o.next) {
 		return

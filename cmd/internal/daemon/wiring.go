@@ -91,7 +91,7 @@ func (d *daemon) newHosting(surveyor *survey.Survey) *vms.Hosting {
 		e.At = d.state.Now()
 		d.event(e, 0)
 	}
-	h.AskMachines, h.AskBridge, h.AskConsole = d.sender.AskMachines, d.sender.AskBridge, d.sender.AskConsole
+	h.AskMachines, h.AskBridge, h.AskConsole = d.sender.QueryVMs, d.sender.QueryBridge, d.sender.OpenConsole
 	h.RemoteDisks = d.sender
 	h.Maintenance = func(host string) bool { return d.maintenance.Snapshot().Outages.Node(host, time.Now()) != nil }
 	return h
@@ -110,7 +110,7 @@ func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 		Announcements:       d.maintenance.All,
 		LastAnnounced:       d.maintenance.LastAnnounced,
 		SpreadAnnouncements: d.maintenance.Spread,
-		Machines:            d.hosting.Machines,
+		VMs:                 d.hosting.Machines,
 		Console:             d.hosting.ConsoleHere,
 		LastError:           d.sender.LastError,
 		Bridge:              d.hosting.BridgeAddresses,

@@ -21,9 +21,9 @@ const (
 // poolMax holds the limit of each pool.
 var poolMax = [pools]int{poolNew: 256, poolBusy: 768, poolIdle: 256, poolPriority: 2048}
 
-// newGrace is how long a connection in poolNew is safe from eviction. It keeps the accept loop from evicting
+// newConnGrace is how long a connection in poolNew is safe from eviction. It keeps the accept loop from evicting
 // connections whose ClientHello has arrived and only waits for a goroutine to read it.
-const newGrace = 100 * time.Millisecond
+const newConnGrace = 100 * time.Millisecond
 
 // inboundConn is an accepted connection.
 type inboundConn struct {
@@ -53,7 +53,7 @@ type inbound struct {
 	pools [pools]lru[*inboundConn, time.Time] // with the time of the last activity
 }
 
-// add starts to track a connection. If poolNew is full, add waits for room for at most newGrace.
+// add starts to track a connection. If poolNew is full, add waits for room for at most newConnGrace.
 func (in *inbound) add(raw net.Conn, to pool) *inboundConn {
 	for to == poolNew && !in.hasRoomForNew() {
 		time.Sleep(time.Millisecond)
@@ -72,7 +72,7 @@ func (in *inbound) hasRoomForNew() bool {
 		return true
 	}
 	_, since := in.pools[poolNew].oldest()
-	return time.Since(since) >= newGrace
+	return time.Since(since) >= newConnGrace
 }
 
 // move records activity on a connection and moves it to a pool. A priority connection stays one. move reports whether

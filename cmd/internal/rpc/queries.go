@@ -28,18 +28,18 @@ func get[D any](ctx context.Context, s *Sender, to, path string, max int64) (*D,
 
 // query sends r and decodes a JSON response of at most max bytes.
 func query[D any](s *Sender, r *http.Request, max int64) (*D, error) {
-	answer, err := s.client.Do(r)
+	response, err := s.client.Do(r)
 	if err != nil {
 		return nil, err // The error already names the method and the address.
 	}
 	to := r.URL.Host
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(answer.Body, errorTextMax))
-		return nil, fmt.Errorf("query %s: %s: %s", to, answer.Status, bytes.TrimSpace(why))
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
+		return nil, fmt.Errorf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))
 	}
 	d := new(D)
-	if err := json.NewDecoder(io.LimitReader(answer.Body, max)).Decode(d); err != nil {
+	if err := json.NewDecoder(io.LimitReader(response.Body, max)).Decode(d); err != nil {
 		return nil, fmt.Errorf("read the response from %s: %w", to, err)
 	}
 	return d, nil
@@ -74,48 +74,49 @@ func reply(w http.ResponseWriter, document any) {
 // Scope is the part of the cluster that a query covers.
 type Scope string
 
-func scopeOf(r *http.Request) (of Scope, err error) {
-	of = Scope(r.URL.Query().Get("of"))
-	if of != OfNode && of != OfGroup && of != OfCluster {
-		err = fmt.Errorf("invalid scope of=%.80q: want node, group or cluster", of)
+func scopeOf(r *http.Request) (scope Scope, err error) {
+	scope = Scope(r.URL.Query().Get("of"))
+	if scope != ScopeNode && scope != ScopeGroup && scope != ScopeCluster {
+		err = fmt.Errorf("invalid scope of=%.80q: want node, group or cluster", scope)
 	}
-	return of, err
+	return scope, err
 }
 
-// HeldPath is the path of the query that reports which view each node holds.
-const HeldPath = "/rpc/v1/held"
+// ViewsPath is the path of the query that reports which view each node holds.
+const ViewsPath = "/rpc/v1/held"
 
-// These are the size limits of a response, in bytes. heldMax has room for the names of 63,488 nodes. heldOneMax applies
-// to a single node. It is small because VMs get that query too, and they may be under the control of untrusted users.
+// These are the size limits of a response, in bytes. viewsMax has room for the names of 63,488 nodes. oneViewMax
+// applies to a single node. It is small because VMs get that query too, and they may be under the control of untrusted
+// users.
 const (
-	heldMax    = 16 << 20
-	heldOneMax = 4 << 10
+	viewsMax   = 16 << 20
+	oneViewMax = 4 << 10
 )
 
 // These are the scopes of a query.
 const (
-	OfNode    Scope = "node"    // only the queried node
-	OfGroup   Scope = "group"   // all members of its group
-	OfCluster Scope = "cluster" // all members of the cluster
+	ScopeNode    Scope = "node"    // only the queried node
+	ScopeGroup   Scope = "group"   // all members of its group
+	ScopeCluster Scope = "cluster" // all members of the cluster
 )
 
 // QueryViews asks a peer which view each node in a scope holds.
-func (s *Sender) QueryViews(ctx context.Context, to string, of Scope) (*publish.VerifyDocument, error) {
-	limit := int64(heldMax)
-	if of == OfNode {
-		limit = heldOneMax
+func (s *Sender) QueryViews(ctx context.Context, to string, scope Scope) (*publish.VerifyDocument, error) {
+	limit := int64(viewsMax)
+	if scope == ScopeNode {
+		limit = oneViewMax
 	}
-	return get[publish.VerifyDocument](ctx, s, to, HeldPath+"?of="+url.QueryEscape(string(of)), limit)
+	return get[publish.VerifyDocument](ctx, s, to, ViewsPath+"?of="+url.QueryEscape(string(scope)), limit)
 }
 
-// serveViews handles HeldPath.
+// serveViews handles ViewsPath.
 func (s *Server) serveViews(w http.ResponseWriter, r *http.Request) {
-	of, err := scopeOf(r)
+	scope, err := scopeOf(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	d, err := s.Views(r.Context(), of)
+	d, err := s.Views(r.Context(), scope)
 	replyOrError(err, w, d)
 }
 
@@ -176,11 +177,11 @@ func (s *Server) serveStructure(w http.ResponseWriter, _ *http.Request) {
 	replyOrError(err, w, d)
 }
 
-// SincePath is the path of the query for the times at which nodes joined and left.
-const SincePath = "/rpc/v1/since"
+// MemberTimesPath is the path of the query for the times at which nodes joined and left.
+const MemberTimesPath = "/rpc/v1/since"
 
-// sinceMax is the size limit of a response, in bytes. It has room for a view of 63,488 nodes.
-const sinceMax = 8 << 20
+// memberTimesMax is the size limit of a response, in bytes. It has room for a view of 63,488 nodes.
+const memberTimesMax = 8 << 20
 
 // MemberTimes is a daemon's view together with the times at which nodes joined and left, which are not part of the
 // agreed state. Times are Unix milliseconds, and 0 means unknown.
@@ -199,39 +200,39 @@ type Gone struct {
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.
 func (s *Sender) QueryMemberTimes(ctx context.Context, to string) (*MemberTimes, error) {
-	return get[MemberTimes](ctx, s, to, SincePath, sinceMax)
+	return get[MemberTimes](ctx, s, to, MemberTimesPath, memberTimesMax)
 }
 
-// serveMemberTimes handles SincePath.
+// serveMemberTimes handles MemberTimesPath.
 func (s *Server) serveMemberTimes(w http.ResponseWriter, _ *http.Request) {
 	d, err := s.MemberTimes()
 	replyOrError(err, w, d)
 }
 
-// MachinesPath is the path of the query for the status of VMs.
-const MachinesPath = "/rpc/v1/machines"
+// VMsPath is the path of the query for the status of VMs.
+const VMsPath = "/rpc/v1/machines"
 
-// machinesMax is the size limit of a response, in bytes. It has room for a few thousand VMs with their last console
+// vmsMax is the size limit of a response, in bytes. It has room for a few thousand VMs with their last console
 // output.
-const machinesMax = 16 << 20
+const vmsMax = 16 << 20
 
-// AskMachines asks a peer for the status of the VMs on the hosts in a scope.
-func (s *Sender) AskMachines(ctx context.Context, to string, of Scope) ([]publish.MachineReport, error) {
-	d, err := get[[]publish.MachineReport](ctx, s, to, MachinesPath+"?of="+url.QueryEscape(string(of)), machinesMax)
+// QueryVMs asks a peer for the status of the VMs on the hosts in a scope.
+func (s *Sender) QueryVMs(ctx context.Context, to string, scope Scope) ([]publish.MachineReport, error) {
+	d, err := get[[]publish.MachineReport](ctx, s, to, VMsPath+"?of="+url.QueryEscape(string(scope)), vmsMax)
 	if err != nil {
 		return nil, err
 	}
 	return *d, nil
 }
 
-// serveMachines handles MachinesPath.
-func (s *Server) serveMachines(w http.ResponseWriter, r *http.Request) {
-	of, err := scopeOf(r)
+// serveVMs handles VMsPath.
+func (s *Server) serveVMs(w http.ResponseWriter, r *http.Request) {
+	scope, err := scopeOf(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	reply(w, s.Machines(r.Context(), of))
+	reply(w, s.VMs(r.Context(), scope))
 }
 
 // BridgePath is the path of the query for a VM host's own addresses on the VM bridge.
@@ -239,8 +240,8 @@ const BridgePath = "/rpc/v1/bridge"
 
 const bridgeMax = 64 << 10 // the size limit of a response, in bytes
 
-// AskBridge asks a VM host for its own addresses on the VM bridge.
-func (s *Sender) AskBridge(ctx context.Context, to string) ([]netip.Addr, error) {
+// QueryBridge asks a VM host for its own addresses on the VM bridge.
+func (s *Sender) QueryBridge(ctx context.Context, to string) ([]netip.Addr, error) {
 	d, err := get[[]netip.Addr](ctx, s, to, BridgePath, bridgeMax)
 	if err != nil {
 		return nil, err
@@ -255,43 +256,43 @@ func (s *Server) serveBridge(w http.ResponseWriter, _ *http.Request) { reply(w, 
 // already authorized the user.
 const ConsolePath = "/rpc/v1/console"
 
-// AskConsole connects to a VM's console through the daemon of the VM's host. See publish.Consoles.
-func (s *Sender) AskConsole(ctx context.Context, to, machine string) (io.ReadWriteCloser, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+to+ConsolePath+"?machine="+url.QueryEscape(machine), nil)
+// OpenConsole connects to a VM's console through the daemon of the VM's host. See publish.Consoles.
+func (s *Sender) OpenConsole(ctx context.Context, to, vm string) (io.ReadWriteCloser, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+to+ConsolePath+"?machine="+url.QueryEscape(vm), nil)
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	publish.AskForConsole(r)
 	// The http.Client is bypassed because its timeout would close the console.
-	answer, err := s.client.Transport.RoundTrip(r)
+	response, err := s.client.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	if console, ok := answer.Body.(io.ReadWriteCloser); ok && answer.StatusCode == http.StatusSwitchingProtocols {
+	if console, ok := response.Body.(io.ReadWriteCloser); ok && response.StatusCode == http.StatusSwitchingProtocols {
 		return console, nil
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode == http.StatusNotFound {
+	defer response.Body.Close()
+	if response.StatusCode == http.StatusNotFound {
 		return nil, errors.New("the rollcalld on the VM's host is too old to relay consoles")
 	}
-	why, _ := io.ReadAll(io.LimitReader(answer.Body, errorTextMax))
+	why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
 	return nil, errors.New(string(bytes.TrimSpace(why)))
 }
 
 func (s *Server) serveConsole(w http.ResponseWriter, r *http.Request) {
-	machine, err := s.Console(r.Context(), r.URL.Query().Get("machine"))
+	console, err := s.Console(r.Context(), r.URL.Query().Get("machine"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	publish.Relay(w, r, machine)
+	publish.Relay(w, r, console)
 }
 
-// ExpectedPath is the path at which daemons fetch (GET) and push (POST) maintenance announcements.
-const ExpectedPath = "/rpc/v1/expected"
+// AnnouncementsPath is the path at which daemons fetch (GET) and push (POST) maintenance announcements.
+const AnnouncementsPath = "/rpc/v1/expected"
 
-// expectedMax is the size limit of a request or response, in bytes. It has room for the names of 63,488 nodes.
-const expectedMax = 4 << 20
+// announcementsMax is the size limit of a request or response, in bytes. It has room for the names of 63,488 nodes.
+const announcementsMax = 4 << 20
 
 // announcedHeader is set on every response. It holds the time of the newest announcement that the server knows, in Unix
 // milliseconds, or 0 if there is none. Release 79ca8ad does not send it.
@@ -302,8 +303,8 @@ type Announcements struct {
 	LastAnnounced time.Time      `json:"heard"` // the time of the newest announcement
 	Down          []Announcement `json:"said"`
 
-	// Outages are the announced network outages. They have a list of their own, because 06af87a would interpret entries
-	// of Down as nodes that are down.
+	// Outages are the announced network outages. They have a list of their own, because release 06af87a would interpret
+	// entries of Down as nodes that are down.
 	Outages []Announcement `json:"outages,omitempty"`
 }
 
@@ -317,40 +318,40 @@ type Announcement struct {
 
 // FetchAnnouncements returns all announcements that a peer knows.
 func (s *Sender) FetchAnnouncements(ctx context.Context, to string) (*Announcements, error) {
-	return get[Announcements](ctx, s, to, ExpectedPath, expectedMax)
+	return get[Announcements](ctx, s, to, AnnouncementsPath, announcementsMax)
 }
 
 // PushAnnouncements sends announcements to a peer, which forwards them to all nodes in a scope. The result lists the
 // nodes that were reached.
-func (s *Sender) PushAnnouncements(ctx context.Context, to string, of Scope, all *Announcements) (*publish.VerifyDocument, error) {
+func (s *Sender) PushAnnouncements(ctx context.Context, to string, scope Scope, all *Announcements) (*publish.VerifyDocument, error) {
 	body, err := json.Marshal(all)
 	if err != nil {
 		return nil, fmt.Errorf("encode announcements: %w", err)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+ExpectedPath+"?of="+url.QueryEscape(string(of)), bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+AnnouncementsPath+"?of="+url.QueryEscape(string(scope)), bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("send announcements to %s: %w", to, err)
 	}
-	return query[publish.VerifyDocument](s, r, heldMax)
+	return query[publish.VerifyDocument](s, r, viewsMax)
 }
 
-// serveAnnouncements handles a GET of ExpectedPath.
+// serveAnnouncements handles a GET of AnnouncementsPath.
 func (s *Server) serveAnnouncements(w http.ResponseWriter, _ *http.Request) {
 	reply(w, s.Announcements())
 }
 
-// receiveAnnouncements handles a POST to ExpectedPath.
+// receiveAnnouncements handles a POST to AnnouncementsPath.
 func (s *Server) receiveAnnouncements(w http.ResponseWriter, r *http.Request) {
-	of, err := scopeOf(r)
+	scope, err := scopeOf(r)
 	var all Announcements
 	if err == nil {
-		err = json.NewDecoder(http.MaxBytesReader(w, r.Body, expectedMax)).Decode(&all)
+		err = json.NewDecoder(http.MaxBytesReader(w, r.Body, announcementsMax)).Decode(&all)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	d, err := s.SpreadAnnouncements(r.Context(), of, &all)
+	d, err := s.SpreadAnnouncements(r.Context(), scope, &all)
 	replyOrError(err, w, d)
 }
 
@@ -371,11 +372,11 @@ type observingTransport struct {
 }
 
 func (t *observingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := t.Transport.RoundTrip(bindDial(r))
+	response, err := t.Transport.RoundTrip(bindDial(r))
 	if err == nil && t.sender.OnAnnounced != nil {
-		if at, err := strconv.ParseInt(answer.Header.Get(announcedHeader), 10, 64); err == nil {
+		if at, err := strconv.ParseInt(response.Header.Get(announcedHeader), 10, 64); err == nil {
 			t.sender.OnAnnounced(r.URL.Host, time.UnixMilli(at))
 		}
 	}
-	return answer, err
+	return response, err
 }

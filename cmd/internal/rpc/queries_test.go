@@ -26,17 +26,17 @@ func TestViewsQueryRequiresKey(t *testing.T) {
 	k := key.Generate()
 	server, addr, _ := serve(t, k)
 	server.Views = func(_ context.Context, of Scope) (*publish.VerifyDocument, error) {
-		if of == OfCluster {
+		if of == ScopeCluster {
 			return nil, errors.New("this node is in no group yet")
 		}
 		return &publish.VerifyDocument{Cluster: string(of), Silent: []string{"cn009"}}, nil
 	}
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	if d, err := sender.QueryViews(t.Context(), addr, OfGroup); err != nil || d.Cluster != "group" || len(d.Silent) != 1 {
+	if d, err := sender.QueryViews(t.Context(), addr, ScopeGroup); err != nil || d.Cluster != "group" || len(d.Silent) != 1 {
 		t.Errorf("got %+v, %v", d, err)
 	}
-	if _, err := sender.QueryViews(t.Context(), addr, OfCluster); err == nil || !strings.Contains(err.Error(), "in no group yet") {
+	if _, err := sender.QueryViews(t.Context(), addr, ScopeCluster); err == nil || !strings.Contains(err.Error(), "in no group yet") {
 		t.Errorf("got %v, want the server's error", err)
 	}
 	if _, err := sender.QueryViews(t.Context(), addr, "everything"); err == nil || !strings.Contains(err.Error(), "node, group or cluster") {
@@ -44,10 +44,10 @@ func TestViewsQueryRequiresKey(t *testing.T) {
 	}
 	outsider := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer outsider.Close()
-	if _, err := outsider.QueryViews(t.Context(), addr, OfNode); err == nil {
+	if _, err := outsider.QueryViews(t.Context(), addr, ScopeNode); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
-	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+HeldPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
+	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+ViewsPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
 		t.Errorf("POST: %v, %v", answer, err)
 	}
 }
@@ -158,7 +158,7 @@ func TestNewerAnswerIsRead(t *testing.T) {
 	answers := map[string]string{
 		StructurePath: `{"leaders":{"0":"cn001"},"seats":["cn001"],"later":{"x":1}}`,
 		ChangePath:    `{"kind":"yawned","rounds_used":1,"later":1,"evidence":[{"name":"cn003","later":[]}]}`,
-		HeldPath:      `{"asked":2,"later":1,"views":[{"epoch":7,"later":1}]}`,
+		ViewsPath:     `{"asked":2,"later":1,"views":[{"epoch":7,"later":1}]}`,
 	}
 	newer := &http.Server{TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, answers[r.URL.Path])
@@ -175,7 +175,7 @@ func TestNewerAnswerIsRead(t *testing.T) {
 	if d, err := sender.QueryChange(t.Context(), addr, Change{}); err != nil || d.RoundsUsed != 1 || len(d.Evidence) != 1 || d.Evidence[0].Name != "cn003" {
 		t.Errorf("change: %+v, %v", d, err)
 	}
-	if d, err := sender.QueryViews(t.Context(), addr, OfNode); err != nil || d.Asked != 2 || len(d.Views) != 1 || d.Views[0].Epoch != 7 {
+	if d, err := sender.QueryViews(t.Context(), addr, ScopeNode); err != nil || d.Asked != 2 || len(d.Views) != 1 || d.Views[0].Epoch != 7 {
 		t.Errorf("held: %+v, %v", d, err)
 	}
 }
@@ -225,7 +225,7 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 	server.Announcements, server.LastAnnounced = func() *Announcements { return known }, func() time.Time { return at }
 	var received *Announcements
 	server.SpreadAnnouncements = func(_ context.Context, of Scope, all *Announcements) (*publish.VerifyDocument, error) {
-		if received = all; of == OfCluster {
+		if received = all; of == ScopeCluster {
 			return nil, errors.New("in no group yet")
 		}
 		return &publish.VerifyDocument{Silent: []string{"cn009"}}, nil
@@ -241,10 +241,10 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 	if got, err := sender.FetchAnnouncements(t.Context(), addr); err != nil || !cmp.Equal(got, known) {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if d, err := sender.PushAnnouncements(t.Context(), addr, OfGroup, known); err != nil || !cmp.Equal(received, known) || len(d.Silent) != 1 {
+	if d, err := sender.PushAnnouncements(t.Context(), addr, ScopeGroup, known); err != nil || !cmp.Equal(received, known) || len(d.Silent) != 1 {
 		t.Errorf("the server received %+v; the client got %+v, %v", received, d, err)
 	}
-	if _, err := sender.PushAnnouncements(t.Context(), addr, OfCluster, known); err == nil || !strings.Contains(err.Error(), "in no group yet") {
+	if _, err := sender.PushAnnouncements(t.Context(), addr, ScopeCluster, known); err == nil || !strings.Contains(err.Error(), "in no group yet") {
 		t.Errorf("got %v, want the server's error", err)
 	}
 	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
@@ -255,11 +255,11 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 		}
 	}
 	outsider := identity(t, key.Generate(), "tofu", "cn002").clientTLS()
-	if _, err := do(outsider, http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", known); err == nil {
+	if _, err := do(outsider, http.MethodPost, "https://"+addr+AnnouncementsPath+"?of=node", known); err == nil {
 		t.Error("the server accepted announcements from a client with a different key")
 	}
-	for _, body := range []any{"no", map[string]any{"said": strings.Repeat("x", expectedMax)}} {
-		if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+ExpectedPath+"?of=node", body); err != nil || answer.StatusCode != http.StatusBadRequest {
+	for _, body := range []any{"no", map[string]any{"said": strings.Repeat("x", announcementsMax)}} {
+		if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+AnnouncementsPath+"?of=node", body); err != nil || answer.StatusCode != http.StatusBadRequest {
 			t.Errorf("%.10v: %v, %v", body, answer, err)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	sendTimeout  = 5 * time.Second // for one message, including its connection
-	errorTextMax = 256             // bytes of an error text from another daemon
+	sendTimeout  = 5 * time.Second // the time limit for one message, including its connection
+	errorTextMax = 256             // the size limit of another daemon's error text, in bytes
 )
 
 // Sender sends messages without a guarantee of delivery. Each destination has its own queue and goroutine, so a dead or
@@ -105,14 +105,14 @@ func (s *Sender) Counts() (sent, failed uint64) { return s.sent.Load(), s.failed
 func (s *Sender) Failing() []Failing { return s.failing.list() }
 
 // Send queues a message and returns immediately. Nothing that the message points to may change afterwards.
-func (s *Sender) Send(l control.Envelope) {
+func (s *Sender) Send(envelope control.Envelope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.context.Err() != nil || s.divert(l.To, &l.Message) {
+	if s.context.Err() != nil || s.divert(envelope.To, &envelope.Message) {
 		return
 	}
-	box, evicted := s.outboxes.open(s.context, l.To, s.isLowPriorityReply(l.To, &l.Message))
-	dropped := box.add(s.payloads.of(&l.Message), time.Now())
+	box, evicted := s.outboxes.open(s.context, envelope.To, s.isLowPriorityReply(envelope.To, &envelope.Message))
+	dropped := box.add(s.payloads.of(&envelope.Message), time.Now())
 	s.failed.Add(uint64(evicted + dropped))
 	if !box.running {
 		box.running = true
@@ -241,20 +241,20 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	if inline {
 		r.Header.Set(inlineHeader, "1")
 	}
-	answer, err := client.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		return err // The error already names the method and the address.
 	}
-	defer answer.Body.Close()
-	s.readUnreachedHeader(to, answer)
+	defer response.Body.Close()
+	s.readUnreachedHeader(to, response)
 	switch {
-	case answer.StatusCode == http.StatusNoContent:
+	case response.StatusCode == http.StatusNoContent:
 		return nil
-	case answer.StatusCode == http.StatusOK && inline:
-		return s.deliverInline(to, answer)
+	case response.StatusCode == http.StatusOK && inline:
+		return s.deliverInline(to, response)
 	}
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, errorTextMax))
-	return &rejectedError{to, string(bytes.TrimSpace(text)), answer.StatusCode}
+	text, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
+	return &rejectedError{to, string(bytes.TrimSpace(text)), response.StatusCode}
 }
 
 // route chooses the connection pool for a message, and the purpose of a connection that has to be opened for it.

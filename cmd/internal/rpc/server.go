@@ -42,8 +42,8 @@ type Server struct {
 	Structure func() (*publish.Structure, error)
 	// MemberTimes returns the times at which nodes joined and left.
 	MemberTimes func() (*MemberTimes, error)
-	// Machines returns the status of the VMs in a scope.
-	Machines func(context.Context, Scope) []publish.MachineReport
+	// VMs returns the status of the VMs in a scope.
+	VMs func(context.Context, Scope) []publish.MachineReport
 	// Bridge returns this host's addresses on the VM bridge.
 	Bridge func() []netip.Addr
 	// Console connects to the console of a VM on this host.
@@ -59,8 +59,8 @@ type Server struct {
 	// nil, the daemon must call processed once, after it has sent the messages that this one causes.
 	Deliver func(m control.Message, processed func()) error
 
-	// Sender is the sender of the same daemon. It knows which hosts have priority, and supplies the answers to joins. If
-	// it is nil, no host has priority by its address and all answers are sent as separate messages.
+	// Sender is the sender of the same daemon. It knows which hosts have priority, and supplies the answers to joins.
+	// If it is nil, no host has priority by its address and all answers are sent as separate messages.
 	Sender *Sender
 
 	// Announcements returns all known maintenance announcements, and LastAnnounced returns the time of the newest.
@@ -125,17 +125,17 @@ func (s *Server) Handler() http.Handler {
 			http.Error(w, err.Error(), code)
 		}
 	})
-	mux.HandleFunc("GET "+HeldPath, s.authenticated(s.serveViews))
+	mux.HandleFunc("GET "+ViewsPath, s.authenticated(s.serveViews))
 	mux.HandleFunc("GET "+ChangePath, s.authenticated(s.serveChange))
 	mux.HandleFunc("GET "+StructurePath, s.authenticated(s.serveStructure))
-	mux.HandleFunc("GET "+SincePath, s.authenticated(s.serveMemberTimes))
-	mux.HandleFunc("GET "+MachinesPath, s.authenticated(s.serveMachines))
+	mux.HandleFunc("GET "+MemberTimesPath, s.authenticated(s.serveMemberTimes))
+	mux.HandleFunc("GET "+VMsPath, s.authenticated(s.serveVMs))
 	mux.HandleFunc("GET "+BridgePath, s.authenticated(s.serveBridge))
 	mux.HandleFunc("GET "+DisksPath, s.authenticated(s.serveDisks))
 	mux.HandleFunc("POST "+DisksPath, s.authenticated(s.serveChangeDisk))
 	mux.HandleFunc("GET "+ConsolePath, s.authenticated(s.serveConsole))
-	mux.HandleFunc("GET "+ExpectedPath, s.authenticated(s.serveAnnouncements))
-	mux.HandleFunc("POST "+ExpectedPath, s.authenticated(s.receiveAnnouncements))
+	mux.HandleFunc("GET "+AnnouncementsPath, s.authenticated(s.serveAnnouncements))
+	mux.HandleFunc("POST "+AnnouncementsPath, s.authenticated(s.receiveAnnouncements))
 	return s.withKeepAlive(s.withAnnouncedHeader(mux))
 }
 

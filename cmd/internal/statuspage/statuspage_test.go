@@ -14,7 +14,7 @@ import (
 	"rollcall/view"
 )
 
-func ask(method, path, tag string) *http.Response {
+func request(method, path, tag string) *http.Response {
 	r := httptest.NewRequest(method, path, nil)
 	if tag != "" {
 		r.Header.Set("If-None-Match", tag)
@@ -26,18 +26,18 @@ func ask(method, path, tag string) *http.Response {
 
 func TestPageIsSentOnce(t *testing.T) {
 	for path, kind := range map[string]string{"/": "text/html", "/page.css": "text/css", "/main.js": "javascript", "/icon.svg": "image/svg+xml"} {
-		first := ask(http.MethodGet, path, "")
+		first := request(http.MethodGet, path, "")
 		if first.StatusCode != http.StatusOK || !strings.Contains(first.Header.Get("Content-Type"), kind) {
 			t.Errorf("%s: %s, %s", path, first.Status, first.Header.Get("Content-Type"))
 		}
 		if policy := first.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
 			t.Errorf("%s: policy %q", path, policy)
 		}
-		if again := ask(http.MethodGet, path, first.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
+		if again := request(http.MethodGet, path, first.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
 			t.Errorf("%s with its ETag: %s", path, again.Status)
 		}
 	}
-	if none := ask(http.MethodGet, "/none.js", ""); none.StatusCode != http.StatusNotFound || none.Header.Get("ETag") != "" {
+	if none := request(http.MethodGet, "/none.js", ""); none.StatusCode != http.StatusNotFound || none.Header.Get("ETag") != "" {
 		t.Errorf("missing file: %s, ETag %q", none.Status, none.Header.Get("ETag"))
 	}
 }

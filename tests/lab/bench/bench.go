@@ -229,7 +229,7 @@ func (r *result) print(out io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(out, "last node updated within %s at p90: %s; commit within twice the floor at p50: %s\n",
-		milliseconds(r.bound()), yes(r.last().quantile(0.9) <= r.bound()), yes(r.commitDelay().quantile(0.5) <= 2*r.floor.quantile(0.5)))
+		milliseconds(r.bound()), yesOrNo(r.last().quantile(0.9) <= r.bound()), yesOrNo(r.commitDelay().quantile(0.5) <= 2*r.floor.quantile(0.5)))
 	for i, t := range r.trials {
 		took := t.removal.Since(t.removal.Last().At)
 		if took > r.bound() {
@@ -241,7 +241,7 @@ func (r *result) print(out io.Writer) error {
 	return err
 }
 
-func yes(b bool) string {
+func yesOrNo(b bool) string {
 	if b {
 		return "yes"
 	}

@@ -109,7 +109,7 @@ func Build(o Options) (*Cluster, error) {
 
 func build(o Options, network netlab.Config) (*Cluster, error) {
 	// Write the state first, so that Down can find the rest if this process is killed.
-	if err := writeJSON(filepath.Join(labDir(o.Lab), "state.json"), state{Options: o, Maker: currentProcess()}); err != nil {
+	if err := writeJSON(filepath.Join(labDir(o.Lab), "state.json"), state{Options: o, Creator: currentProcess()}); err != nil {
 		return nil, err
 	}
 	if _, err := testbridge.CreateKey(keyFile(o.Lab)); err != nil {
@@ -221,8 +221,8 @@ func (c *Cluster) Keys() (*dataplane.Keys, error) {
 // state is the content of a lab's state.json.
 type state struct {
 	Options Options `json:"options"`
-	// Maker is the process that created the lab. If Options.Tied is set, it removes the lab itself.
-	Maker process `json:"maker"`
+	// Creator is the process that created the lab. If Options.DieWithParent is set, it removes the lab itself.
+	Creator process `json:"maker"`
 }
 
 func currentProcess() process {
@@ -276,10 +276,10 @@ func (c *Cluster) Down() error {
 // killed halfway. If another running process owns the lab, Down changes nothing and returns ErrInUse.
 func Down(lab string) error {
 	s, err := readState(lab)
-	if err == nil && s.Options.Tied && s.Maker.PID != os.Getpid() {
-		if h, err := s.Maker.open(); err == nil {
+	if err == nil && s.Options.DieWithParent && s.Creator.PID != os.Getpid() {
+		if h, err := s.Creator.open(); err == nil {
 			h.close()
-			return fmt.Errorf("lab %s: %w: process %d will remove it when it exits", lab, ErrInUse, s.Maker.PID)
+			return fmt.Errorf("lab %s: %w: process %d will remove it when it exits", lab, ErrInUse, s.Creator.PID)
 		}
 	}
 	return remove(lab)
@@ -308,7 +308,7 @@ func remove(lab string) error {
 		h.close()
 	}
 	for _, n := range nodes {
-		if _, err := os.Stat(n.Machines()); err == nil {
+		if _, err := os.Stat(n.VMDir()); err == nil {
 			errs = append(errs, n.killAll())
 		}
 	}

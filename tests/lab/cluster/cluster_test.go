@@ -47,7 +47,7 @@ func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 	t.Setenv(fakeDaemonEnv, "1")
 	self, err := os.Executable()
 	must.Do(t, err)
-	c, err := Up(Options{Lab: fmt.Sprintf("u%d", os.Getpid()), Nodes: nodes, Daemon: self, Tied: tied})
+	c, err := Up(Options{Lab: fmt.Sprintf("u%d", os.Getpid()), Nodes: nodes, Daemon: self, DieWithParent: tied})
 	if err != nil {
 		skipOrFail(t, err.Error())
 	}
@@ -214,12 +214,12 @@ func TestDownRemovesAbandonedLab(t *testing.T) {
 
 	parent, err := identify(os.Getppid())
 	must.Do(t, err)
-	s.Options.Tied, s.Maker = true, parent // Pretend that the parent process owns the lab.
+	s.Options.DieWithParent, s.Creator = true, parent // Pretend that the parent process owns the lab.
 	must.Do(t, writeJSON(filepath.Join(labDir(lab), "state.json"), s))
 	if err := Down(lab); !errors.Is(err, ErrInUse) {
 		t.Errorf("Down of a lab that another process owns returned %v, want ErrInUse", err)
 	}
-	s.Maker.Start-- // Pretend that the owner has exited.
+	s.Creator.Start-- // Pretend that the owner has exited.
 	must.Do(t, writeJSON(filepath.Join(labDir(lab), "state.json"), s))
 	must.Do(t, Down(lab))
 	if _, err := identify(pid); !errors.Is(err, errNotRunning) {
@@ -263,9 +263,9 @@ func TestUpReportsMissingBinary(t *testing.T) {
 	}
 }
 
-// TestBuildRejectsUnknownVMHost checks that Build fails if Options.Machines names a node that does not exist.
+// TestBuildRejectsUnknownVMHost checks that Build fails if Options.VMHosts names a node that does not exist.
 func TestBuildRejectsUnknownVMHost(t *testing.T) {
-	_, err := Build(Options{Lab: fmt.Sprintf("w%d", os.Getpid()), Nodes: 2, Machines: []string{"n03"}, Daemon: "none"})
+	_, err := Build(Options{Lab: fmt.Sprintf("w%d", os.Getpid()), Nodes: 2, VMHosts: []string{"n03"}, Daemon: "none"})
 	if err == nil || !strings.Contains(err.Error(), `no node "n03"`) {
 		t.Error(err)
 	}

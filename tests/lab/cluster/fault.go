@@ -71,7 +71,7 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 	for _, h := range handles {
 		err = errors.Join(err, h.signal(s))
 	}
-	if c.options.Machines != nil {
+	if c.options.VMHosts != nil {
 		err = errors.Join(err, c.each(names, (*Node).killAll))
 	}
 	return at, err

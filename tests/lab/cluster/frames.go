@@ -125,9 +125,9 @@ type Exchange struct {
 	Rounds   int // Rounds counts the rounds of prepares and of heartbeats that carried the proposal.
 	Prepares int // Prepares counts Paxos prepare frames.
 	// Promises counts Paxos promise frames.
-	Promises int
-	Beats    int // Beats counts heartbeats that carried the proposal.
-	Echoes   int // Echoes counts heartbeat replies that voted for the proposal.
+	Promises   int
+	Heartbeats int // Heartbeats counts heartbeats that carried the proposal.
+	Replies    int // Replies counts heartbeat replies that voted for the proposal.
 }
 
 // Exchange counts the recorded frames that committed view seq under the given ballot. This includes the election of the
@@ -156,10 +156,10 @@ func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 			x.Promises++
 		case m.Round > last:
 		case proposes(m, seq):
-			x.Beats++
+			x.Heartbeats++
 			rounds[round{m.Kind, m.Round}] = true
 		case votes(m, seq):
-			x.Echoes++
+			x.Replies++
 		}
 	}
 	x.Rounds = len(rounds)
@@ -199,7 +199,7 @@ func votes(m *control.Frame, seq uint64) bool {
 
 // String lists the numbers of frames.
 func (e Exchange) String() string {
-	s := fmt.Sprintf("%d heartbeats with the proposal, %d replies with a vote", e.Beats, e.Echoes)
+	s := fmt.Sprintf("%d heartbeats with the proposal, %d replies with a vote", e.Heartbeats, e.Replies)
 	if e.Prepares > 0 {
 		s = fmt.Sprintf("%d prepares, %d promises, ", e.Prepares, e.Promises) + s
 	}

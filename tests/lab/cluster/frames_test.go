@@ -29,28 +29,28 @@ func TestExchangeCountsRounds(t *testing.T) {
 		seen []CapturedFrame
 		want Exchange
 	}{
-		"quorum in the first round": {slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3)), Exchange{Rounds: 1, Beats: 1, Echoes: 3}},
+		"quorum in the first round": {slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3)), Exchange{Rounds: 1, Heartbeats: 1, Replies: 3}},
 		"the daemon announces the commit late": {
 			slices.Concat(beat(4, 8, 7), echoes(4, 8, 1, 2, 3), beat(5, 8, 7), echoes(5, 8, 1, 2, 3)),
-			Exchange{Rounds: 1, Beats: 1, Echoes: 3},
+			Exchange{Rounds: 1, Heartbeats: 1, Replies: 3},
 		},
 		"the next heartbeat overtakes the replies": {
 			slices.Concat(beat(4, 8, 7), beat(5, 8, 7), echoes(4, 8, 1, 2), echoes(5, 8, 1, 2, 3)),
-			Exchange{Rounds: 1, Beats: 1, Echoes: 2},
+			Exchange{Rounds: 1, Heartbeats: 1, Replies: 2},
 		},
 		"replies are lost": {
 			slices.Concat(beat(4, 8, 7), echoes(4, 8, 1), beat(5, 8, 7), echoes(5, 8, 1, 2)),
-			Exchange{Rounds: 2, Beats: 2, Echoes: 3},
+			Exchange{Rounds: 2, Heartbeats: 2, Replies: 3},
 		},
 		"heartbeat of another ballot": {
 			slices.Concat(frame(control.Frame{Kind: control.KindBeat, Ballot: control.NewBallot(0, 1, 4), Round: 2, Ask: control.Ask{Seq: 8}}),
 				beat(4, 8, 7), echoes(4, 8, 1, 2)),
-			Exchange{Rounds: 1, Beats: 1, Echoes: 2},
+			Exchange{Rounds: 1, Heartbeats: 1, Replies: 2},
 		},
 		"after an election": {
 			slices.Concat(frame(control.Frame{Kind: control.KindPrepare, Ballot: ballot, Round: 99}),
 				frame(control.Frame{Kind: control.KindPromise, Ballot: ballot, Round: 99}), beat(4, 8, 7), echoes(4, 8, 1, 2)),
-			Exchange{Rounds: 2, Prepares: 1, Promises: 1, Beats: 1, Echoes: 2},
+			Exchange{Rounds: 2, Prepares: 1, Promises: 1, Heartbeats: 1, Replies: 2},
 		},
 	} {
 		f := Frames{seen: slices.Concat(before, tc.seen, committed)}

@@ -77,7 +77,7 @@ func (c *Cluster) startAndAgree(ctx context.Context) (*publish.Document, error) 
 // StartVMHosts starts rollcall-vmd on those of the named nodes that host VMs, or on all VM hosts if no names are given.
 // If the directory images exists, it first copies the boot images from there.
 func (c *Cluster) StartVMHosts(images string, names ...string) error {
-	hosts := slices.Clone(c.Options().Machines)
+	hosts := slices.Clone(c.Options().VMHosts)
 	if len(names) > 0 {
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return !slices.Contains(names, host) })
 	}
@@ -86,7 +86,7 @@ func (c *Cluster) StartVMHosts(images string, names ...string) error {
 	}
 	err := os.MkdirAll(c.Images(), 0o755)
 	if _, statErr := os.Stat(images); err == nil && statErr == nil {
-		// An earlier call has copied them.
+		// If the files exist, an earlier call has copied them.
 		if err = os.CopyFS(c.Images(), os.DirFS(images)); errors.Is(err, fs.ErrExist) {
 			err = nil
 		}

@@ -51,12 +51,12 @@ type Options struct {
 	// Extra is inserted at the top of every configuration file.
 	Extra  string `json:"extra,omitempty"`
 	Daemon string `json:"daemon"` // Daemon is the path of rollcalld. See findDaemon.
-	// Tied makes the daemons die with the process that starts them.
-	Tied bool `json:"tied"`
+	// DieWithParent makes the daemons die with the process that starts them.
+	DieWithParent bool `json:"tied"`
 	// Priority is the real-time priority at which daemons are started, or 0 for none.
 	Priority int `json:"priority,omitempty"`
-	// Machines lists the nodes that host VMs. See StartVMD.
-	Machines []string `json:"machines,omitempty"`
+	// VMHosts lists the nodes that host VMs. See StartVMD.
+	VMHosts []string `json:"machines,omitempty"`
 	// Disks gives the VM hosts a shared directory for disks.
 	Disks bool `json:"disks,omitempty"`
 
@@ -127,7 +127,7 @@ func (o *Options) setDefaults() error {
 		o.Quarantine = 0
 	}
 	nodes := o.network().Nodes
-	for _, name := range o.Machines {
+	for _, name := range o.VMHosts {
 		if !slices.Contains(nodes, name) {
 			return fmt.Errorf("lab %s has no node %.80q to host VMs; its nodes are %s to %s", o.Lab, name, nodes[0], nodes[len(nodes)-1])
 		}
@@ -155,7 +155,7 @@ func (o *Options) network() netlab.Config {
 	if o.Groups > 1 {
 		c.PerSegment = o.PerGroup
 	}
-	if o.Machines != nil {
+	if o.VMHosts != nil {
 		c.Rails = o.vmRail() + 1
 	}
 	width := max(2, len(fmt.Sprint(o.Nodes)))
@@ -253,7 +253,7 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 			line("transport", "ether")
 		}
 	}
-	if o.Machines != nil {
+	if o.VMHosts != nil {
 		b.WriteString(n.virtualSection(o))
 	}
 	return b.String()

@@ -205,7 +205,7 @@ func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 	d.Dir, d.Env = "/", append(os.Environ(), n.envMarker())
 	d.Stdout, d.Stderr = logFile, logFile
 	d.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if c.options.Tied {
+	if c.options.DieWithParent {
 		d.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	}
 	if _, err := os.Stat(n.bootID()); errors.Is(err, os.ErrNotExist) {

@@ -24,8 +24,8 @@ func (c *Cluster) Images() string { return imagesDir(c.options.Lab) }
 
 func imagesDir(lab string) string { return filepath.Join(labDir(lab), "images") }
 
-// Machines returns the directory in which rollcall-vmd keeps the files of the node's VMs.
-func (n *Node) Machines() string { return filepath.Join(n.Dir, "vmd") }
+// VMDir returns the directory in which rollcall-vmd keeps the files of the node's VMs.
+func (n *Node) VMDir() string { return filepath.Join(n.Dir, "vmd") }
 
 func (n *Node) vmdFile() string { return filepath.Join(n.Dir, "vmd.pid") }
 
@@ -50,7 +50,7 @@ cpus      = 8
 memory    = "2G"
 images    = %q
 dir       = %q
-%s`, hostlist.Fold(o.Machines), vmBridge, imagesDir(n.Lab), n.Machines(), disks)
+%s`, hostlist.Fold(o.VMHosts), vmBridge, imagesDir(n.Lab), n.VMDir(), disks)
 }
 
 // StartVMD starts rollcall-vmd on the named nodes.

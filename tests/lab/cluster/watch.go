@@ -38,7 +38,7 @@ type Watch struct {
 
 // Watch starts following the named nodes. The caller must call Stop.
 func (c *Cluster) Watch(names ...string) (*Watch, error) {
-	w := &Watch{hasVMs: len(c.options.Machines) > 0, nodes: map[string]*Node{}, states: map[string]*NodeState{}, changed: make(chan struct{})}
+	w := &Watch{hasVMs: len(c.options.VMHosts) > 0, nodes: map[string]*Node{}, states: map[string]*NodeState{}, changed: make(chan struct{})}
 	for _, name := range names {
 		n, err := c.Node(name)
 		if err != nil {
@@ -91,18 +91,18 @@ func (w *Watch) views(ctx context.Context, n *Node) {
 // events follows a node's event stream. It identifies an event by its number and time, because a restarted daemon
 // reuses numbers.
 func (w *Watch) events(ctx context.Context, n *Node) {
-	type committed struct {
+	type eventID struct {
 		number uint64
 		at     uint64
 	}
-	known := map[committed]bool{}
+	known := map[eventID]bool{}
 	for ctx.Err() == nil {
 		for e, err := range n.Client().Follow(ctx, 0) {
 			if err != nil {
 				break
 			}
-			if is := (committed{e.Number, e.AtNS}); !known[is] {
-				known[is] = true
+			if id := (eventID{e.Number, e.AtNS}); !known[id] {
+				known[id] = true
 				w.update(n.Name, func(s *NodeState) { s.Events = append(s.Events, *e) })
 			}
 		}

@@ -25,7 +25,7 @@ func exampleRemoval() *cluster.Removal {
 
 func TestTimeline(t *testing.T) {
 	var b bytes.Buffer
-	must.Do(t, printTimeline(&b, exampleRemoval(), cluster.Exchange{Rounds: 1, Beats: 2, Echoes: 2}))
+	must.Do(t, printTimeline(&b, exampleRemoval(), cluster.Exchange{Rounds: 1, Heartbeats: 2, Replies: 2}))
 	const want = `  failure               0.00 ms  link cut and daemon halted
   first missed round    3.00 ms  no reply to n01
   declared failed      51.00 ms  5 rounds unanswered

@@ -70,7 +70,7 @@ func (s *vmSession) node(name string) *cluster.Node {
 
 func (s *vmSession) client(host string) *publish.Client { return s.node(host).Client() }
 
-// refresh updates h.vms.
+// refresh updates s.vms.
 func (s *vmSession) refresh(ctx context.Context) error {
 	d, err := s.client(s.spared).Virtual(ctx)
 	if err != nil {
@@ -137,7 +137,7 @@ func (s *vmSession) waitForFailover(ctx context.Context, names []string, from st
 // startTime returns the start time of a VM's process, as recorded by rollcall-vmd.
 func (s *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
 	const tick = 10 * time.Millisecond // This is the clock tick of proc_pid_stat(5).
-	note, err := os.ReadFile(filepath.Join(s.node(m.Host).Machines(), fmt.Sprintf("%s.%d", m.Name, m.ID), "process"))
+	note, err := os.ReadFile(filepath.Join(s.node(m.Host).VMDir(), fmt.Sprintf("%s.%d", m.Name, m.ID), "process"))
 	if err != nil {
 		return 0, err
 	}
@@ -191,7 +191,7 @@ func (s *vmSession) fencedFrames(host string, names []string) (dropped uint64, e
 // waitForVMsStopped waits until a host has no VMs left.
 func (s *vmSession) waitForVMsStopped(ctx context.Context, host string) error {
 	for {
-		left, err := os.ReadDir(s.node(host).Machines())
+		left, err := os.ReadDir(s.node(host).VMDir())
 		if err != nil || len(left) == 0 {
 			return err
 		}

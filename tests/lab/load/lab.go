@@ -40,7 +40,7 @@ func build(o Options, simulated int) (*lab, error) {
 		return nil, err
 	}
 	c, err := cluster.Build(cluster.Options{
-		Lab: o.Lab, Daemon: o.Daemon, Tied: true, Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond, FoundWait: o.FoundWait,
+		Lab: o.Lab, Daemon: o.Daemon, DieWithParent: true, Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond, FoundWait: o.FoundWait,
 	})
 	if err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ type crash struct {
 	rebooted control.Time // rebooted is the time of the next boot, or 0 before that.
 	removed  control.Time // removed is the time at which the removal was committed, or 0 if it never was.
 
-	removedByPeers control.Time // removedByPeers is the time of the first removal by the other service, or 0.
+	removedByPeers control.Time // removedByPeers is the time of the first removal by Plan.Peer, or 0.
 }
 
 // removal is a view change that removed a node.
@@ -205,15 +205,15 @@ func (c *crash) intervals(interval time.Duration) float64 {
 	return float64(c.removed.Since(c.fault)) / float64(interval)
 }
 
-// auditPeers returns the live, reachable nodes that the other service removed. It ignores removals by agents that the
-// fault affects.
+// auditPeers returns the live, reachable nodes that the comparison service (Plan.Peer) removed. It ignores removals by
+// agents that the fault affects.
 func auditPeers(removals []peers.Removal, crashes []crash, affected, excused func(node string) bool) []string {
 	var live []string
 	for _, r := range removals {
 		crashed := slices.ContainsFunc(crashes, func(c crash) bool {
 			const gossipDelay = 2 * time.Second // This allows gossip to spread the news of the node's return.
-			mine := c.victim == r.Node || c.victim == r.By
-			return mine && c.fault.Before(r.At) && (c.rebooted == 0 || r.At.Before(c.rebooted.Add(gossipDelay)))
+			involved := c.victim == r.Node || c.victim == r.By
+			return involved && c.fault.Before(r.At) && (c.rebooted == 0 || r.At.Before(c.rebooted.Add(gossipDelay)))
 		})
 		if !crashed && !excused(r.Node) && !affected(r.By) && !slices.Contains(live, r.Node) {
 			live = append(live, r.Node)

@@ -14,7 +14,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// second is the time at which the scenario starts in these tests.
+// second is one second as a control.Time. The scenarios of these tests start at that time.
 const second = control.Time(time.Second)
 
 func installed(at control.Time, from, to uint64, hash string, removed ...string) publish.EventDocument {

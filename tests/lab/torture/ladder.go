@@ -29,14 +29,14 @@ func Ladder(ctx context.Context, out, details io.Writer, p Plan, recorder *stall
 	printHeader(details, kernel.plan)
 	fmt.Fprint(out, "| fault | kernel plane | socket plane | peer |\n|---|---|---|---|\n")
 	for _, scenario := range p.selected() {
-		var rung [2]*result
+		var results [2]*result
 		for i, s := range []*runner{&kernel, &socket} {
-			if rung[i], err = s.run(ctx, scenario); err != nil {
+			if results[i], err = s.run(ctx, scenario); err != nil {
 				return err
 			}
-			rung[i].print(details, p.Elections)
+			results[i].print(details, p.Elections)
 		}
-		fmt.Fprintf(out, "| %s | %s | %s | %s |\n", scenario.name, rung[0].cell(), rung[1].cell(), rung[0].peersCell())
+		fmt.Fprintf(out, "| %s | %s | %s | %s |\n", scenario.name, results[0].cell(), results[1].cell(), results[0].peersCell())
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (r *result) cell() string {
 	return text
 }
 
-// peersCell formats the table cell for the other service.
+// peersCell formats the table cell for the comparison service (Plan.Peer).
 func (r *result) peersCell() string {
 	var took []time.Duration
 	never := 0

@@ -58,13 +58,13 @@ func allScenarios() []scenario {
 // loaded returns a fault that runs a CPU load on the given number of CPUs.
 func loaded(kind string, cpus int) func(context.Context, *trial) error {
 	return func(ctx context.Context, f *trial) error {
-		_, err := f.runLabCommand(ctx, "hog", kind, "--cpus", fmt.Sprint(cpus), "--for", hour.String())
+		_, err := f.runLabCommand(ctx, "hog", kind, "--cpus", fmt.Sprint(cpus), "--for", hogDuration.String())
 		return err
 	}
 }
 
-// hour is longer than any scenario. The load is killed when its scenario ends.
-const hour = time.Hour
+// hogDuration is longer than any scenario. The load is killed when its scenario ends.
+const hogDuration = time.Hour
 
 // stopped suspends the daemons of a third of the nodes, excluding the leader.
 func stopped(ctx context.Context, f *trial) error {

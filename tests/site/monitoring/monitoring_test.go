@@ -109,7 +109,7 @@ func startCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", daemon, "rollcall/cmd/rollcalld").CombinedOutput(); err != nil {
 		t.Fatalf("build the daemon: %v\n%s", err, out)
 	}
-	o.Lab, o.Daemon, o.Tied, o.Extra = fmt.Sprintf("m%d", os.Getpid()), daemon, true, `http = ":7747"`
+	o.Lab, o.Daemon, o.DieWithParent, o.Extra = fmt.Sprintf("m%d", os.Getpid()), daemon, true, `http = ":7747"`
 	c, err := cluster.Up(o)
 	must.Do(t, err)
 	t.Cleanup(func() {

@@ -58,7 +58,7 @@ func startRig(t *testing.T, o options) *rig {
 	}
 	var err error
 	r.Cluster, err = cluster.Up(cluster.Options{
-		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond, Daemon: filepath.Join(r.binaries, "rollcalld"), Tied: true,
+		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond, Daemon: filepath.Join(r.binaries, "rollcalld"), DieWithParent: true,
 		Extra: o.rollcall(r),
 	})
 	r.must(err)

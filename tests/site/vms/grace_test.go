@@ -33,7 +33,7 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 	const home, other = "n06", "n03"
 	const grace = 15 * time.Second // This leaves a busy host enough time to end the short outage.
 	h := startLab(t, cluster.Options{
-		Groups: 2, PerGroup: 3, Interval: 100 * time.Millisecond, Machines: []string{other, home}, Extra: fmt.Sprintf("grace_period = %q\n", grace),
+		Groups: 2, PerGroup: 3, Interval: 100 * time.Millisecond, VMHosts: []string{other, home}, Extra: fmt.Sprintf("grace_period = %q\n", grace),
 	})
 	image := make([]byte, 1<<20)
 	copy(image, bootCounter)

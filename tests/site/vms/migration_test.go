@@ -14,7 +14,7 @@ import (
 // TestMigrationAndFailover moves a VM with a shared disk in four ways: by live migration, by draining its host, by
 // cutting its host off, and by crashing the source during a live migration.
 func TestMigrationAndFailover(t *testing.T) {
-	h := startLab(t, cluster.Options{Nodes: 3, Machines: []string{"n02", "n03"}, Disks: true})
+	h := startLab(t, cluster.Options{Nodes: 3, VMHosts: []string{"n02", "n03"}, Disks: true})
 	marks := filepath.Join(t.TempDir(), "marking")
 	h.must(os.WriteFile(h.images+"/empty.img", make([]byte, 1<<20), 0o644))
 	h.must(os.WriteFile(marks, []byte(markingService), 0o755))

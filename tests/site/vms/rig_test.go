@@ -64,7 +64,7 @@ type host struct {
 // startHost starts a lab with a single node, which is a VM host.
 func startHost(t *testing.T) *host {
 	t.Helper()
-	return startLab(t, cluster.Options{Nodes: 1, Machines: []string{"n01"}})
+	return startLab(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
 }
 
 // startLab starts a lab with the given options, waits for its daemons, and returns its first node.
@@ -76,7 +76,7 @@ func startLab(t *testing.T, o cluster.Options) *host {
 	h := &host{T: t}
 	h.must(build())
 	var err error
-	o.Lab, o.Daemon, o.Tied = fmt.Sprintf("site%d", os.Getpid()), binDir+"/rollcalld", true
+	o.Lab, o.Daemon, o.DieWithParent = fmt.Sprintf("site%d", os.Getpid()), binDir+"/rollcalld", true
 	h.lab, err = cluster.Up(o)
 	h.must(err)
 	t.Cleanup(func() { h.must(h.lab.Down()) })

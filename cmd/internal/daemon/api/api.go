@@ -55,7 +55,7 @@ type Health struct {
 	Realtime, Locked bool
 	Warnings         []string
 	InboundFailure   string        // why peers cannot connect to this daemon; empty if they can
-	LeftAt           time.Time     // when an operator told the node to leave; zero if the node may join
+	LeftAt           time.Time     // when an operator made the node leave; zero if the node may join
 	Failing          []rpc.Failing // the peers whose RPCs have failed recently
 
 	// These are the event loop's counters. FramesSent excludes heartbeats.
@@ -73,12 +73,12 @@ type Waiting struct {
 	since time.Time
 }
 
-// NewWaiting returns the API of a daemon that has been waiting for what since the given time. code is the
-// machine-readable form of what.
+// NewWaiting returns the API of a daemon that has been waiting to start since the given time. The argument what
+// describes the missing prerequisite, and code is its machine-readable form.
 func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting {
-	b := &snapshot.State{Config: cfg, Register: func() control.Register { return control.Register{} }, Now: dataplane.Now}
-	b.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
-	surveyor := &survey.Survey{State: b}
+	state := &snapshot.State{Config: cfg, Register: func() control.Register { return control.Register{} }, Now: dataplane.Now}
+	state.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
+	surveyor := &survey.Survey{State: state}
 	s := &Source{
 		Survey: surveyor, Records: &history.Records{Survey: surveyor}, Hosting: vms.New(surveyor, func() bool { return false }, nil),
 		Maintenance: &maintenance.Store{}, Instruments: NewInstruments(), Daemon: &idle{started: time.Now()},
@@ -154,5 +154,5 @@ func (s *Source) Look(ctx context.Context) {
 const (
 	freshFor       = time.Second            // how long a snapshot is served without a refresh
 	refreshTimeout = 250 * time.Millisecond // how long a request waits for a refresh
-	startupTimeout = 2 * time.Second        // the same, while a new daemon loads its state from the kernel
+	startupTimeout = 2 * time.Second        // replaces refreshTimeout while a new daemon loads the kernel's state
 )

@@ -58,7 +58,7 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	if err := s.validateExpectation(&o, announcements, now); err != nil {
 		return nil, err
 	}
-	if o.For > 0 && !o.Outage { // An outage costs no quorum permanently, because its nodes keep their registers.
+	if o.For > 0 && !o.Outage { // The quorum returns after an outage, because the nodes keep their registers.
 		if warnings, err = s.checkQuorum(ctx, &o); err != nil {
 			return nil, err
 		}
@@ -67,8 +67,8 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 		return nil, err
 	}
 	all := s.Maintenance.All()
-	reported, err := s.Broadcast(ctx, func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
-		return s.Maintenance.Push(ctx, daemon, of, all)
+	reported, err := s.Broadcast(ctx, func(ctx context.Context, daemon string, scope rpc.Scope) (*publish.VerifyDocument, error) {
+		return s.Maintenance.Push(ctx, daemon, scope, all)
 	})
 	switch {
 	case err != nil:
@@ -94,7 +94,7 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 	if o.Outage { // Grace periods are counted from its end.
 		entry.Forget = until.Add(view.MaxGracePeriod)
 	}
-	replaced := ofKind(announcements, o)
+	replaced := announcementsOfKind(announcements, o)
 	for _, name := range o.Nodes {
 		if before := replaced[name]; before != nil && before.Forget.After(entry.Forget) {
 			entry.Forget = before.Forget
@@ -106,8 +106,8 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 	return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{entry}}
 }
 
-// ofKind returns the announcements of the kind that a request changes.
-func ofKind(announcements *maintenance.Snapshot, o *publish.Expectation) maintenance.Announcements {
+// announcementsOfKind returns the announcements of the kind that a request changes.
+func announcementsOfKind(announcements *maintenance.Snapshot, o *publish.Expectation) maintenance.Announcements {
 	if o.Outage {
 		return announcements.Outages
 	}
@@ -115,7 +115,7 @@ func ofKind(announcements *maintenance.Snapshot, o *publish.Expectation) mainten
 }
 
 // validateExpectation returns an error if a request names unknown nodes, or ends an announcement that does not exist.
-// If the request ends an outage, validateExpectation removes the nodes that have none from it.
+// If the request ends an outage, validateExpectation narrows it to the nodes that have an announced outage.
 func (s *Source) validateExpectation(o *publish.Expectation, announcements *maintenance.Snapshot, now time.Time) error {
 	known := map[string]bool{}
 	for _, m := range s.View().Members {
@@ -127,7 +127,7 @@ func (s *Source) validateExpectation(o *publish.Expectation, announcements *main
 	if o.For > 0 {
 		return nil
 	}
-	announced := filter(o.Nodes, func(name string) bool { return ofKind(announcements, o).Node(name, now) != nil })
+	announced := filter(o.Nodes, func(name string) bool { return announcementsOfKind(announcements, o).Node(name, now) != nil })
 	switch {
 	case len(announced) > 0 && o.Outage: // Ending an outage restarts grace periods, which must not affect other nodes.
 		o.Nodes = announced
@@ -176,13 +176,13 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 		for _, m := range g.Members {
 			names = append(names, m.Name)
 		}
-		switch left := len(names) - len(filter(names, down)); {
+		switch remaining := len(names) - len(filter(names, down)); {
 		case !losesMajority(names):
 		case len(s.Config.Groups) == 1:
-			fatal = append(fatal, fmt.Sprintf("%d of its %d nodes would be left", left, len(names)))
-		case left > 0:
+			fatal = append(fatal, fmt.Sprintf("%d of its %d nodes would be left", remaining, len(names)))
+		case remaining > 0:
 			warnings = append(warnings, fmt.Sprintf("group %s would lose its quorum if the nodes went down simultaneously: %d of its %d nodes would be left, and would be out of the view until the group is re-formed",
-				s.label(g.Number), left, len(names)))
+				s.label(g.Number), remaining, len(names)))
 		}
 	}
 	if losesMajority(structure.Seats) {
@@ -201,9 +201,9 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 	return nil, errors.New(what + "; take them down a few at a time, or use --force if each node leaves gracefully, as with `rollcall leave` or poweroff")
 }
 
-func filter(names []string, which func(string) bool) (list []string) {
+func filter(names []string, keep func(string) bool) (list []string) {
 	for _, name := range names {
-		if which(name) {
+		if keep(name) {
 			list = append(list, name)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 // Group implements publish.Source.
-func (s *Source) Group(ctx context.Context, which string) (publish.GroupDocument, error) {
-	g, err := s.find(which)
+func (s *Source) Group(ctx context.Context, nameOrNumber string) (publish.GroupDocument, error) {
+	g, err := s.findGroup(nameOrNumber)
 	if err != nil {
 		return publish.GroupDocument{}, err
 	}
@@ -32,16 +32,16 @@ func (s *Source) Group(ctx context.Context, which string) (publish.GroupDocument
 	return d, err
 }
 
-func (s *Source) find(which string) (*config.Group, error) {
-	if which == "" {
+func (s *Source) findGroup(nameOrNumber string) (*config.Group, error) {
+	if nameOrNumber == "" {
 		return s.Config.OwnGroup(), nil
 	}
 	for i := range s.Config.Groups {
-		if g := &s.Config.Groups[i]; publish.GroupLabel(g.Name, g.ID) == which || strconv.Itoa(int(g.ID)) == which {
+		if g := &s.Config.Groups[i]; publish.GroupLabel(g.Name, g.ID) == nameOrNumber || strconv.Itoa(int(g.ID)) == nameOrNumber {
 			return g, nil
 		}
 	}
-	return nil, fmt.Errorf("no group %q; run `rollcall tree -o wide` to list the groups", which)
+	return nil, fmt.Errorf("no group %q; run `rollcall tree -o wide` to list the groups", nameOrNumber)
 }
 
 // ownGroup describes this node's group, from the kernel's register and the last snapshot.
@@ -113,8 +113,8 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: in.Cluster.Instance, Group: g.ID, Name: g.Name, Role: publish.RoleOther,
 		Roster: publish.Hex(0), Members: []publish.GroupEntry{},
 	}
-	held := in.Cluster.Group(g.ID)
-	if held == nil {
+	inView := in.Cluster.Group(g.ID)
+	if inView == nil {
 		return d, nil
 	}
 	valid, _ := s.Lease(in.Cluster)
@@ -123,14 +123,14 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 		state = view.Alive
 	}
 	var members control.Bitmap
-	for _, m := range held.Members {
+	for _, m := range inView.Members {
 		joinedAt, _ := in.JoinedAt(m)
 		members.Set(m.Slot)
 		d.Members = append(d.Members, publish.GroupEntry{
 			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, joinedAt), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
 		})
 	}
-	d.Ballot, d.Accepted, d.Committed, d.Quorum = fmt.Sprintf("%d.-.-", held.Generation), held.Seq, held.Seq, quorum(members)
+	d.Ballot, d.Accepted, d.Committed, d.Quorum = fmt.Sprintf("%d.-.-", inView.Generation), inView.Seq, inView.Seq, quorum(members)
 	return d, nil
 }
 
@@ -156,8 +156,8 @@ func addresses(seat *control.Seat) []string {
 	return list
 }
 
-// eventsOfNode is the maximum number of events in a node's document.
-const eventsOfNode = 16
+// nodeEventsMax is the maximum number of events in a node's document.
+const nodeEventsMax = 16
 
 // selfEventKinds lists the kinds of event that concern the recording node itself, and therefore name no node.
 var selfEventKinds = []string{control.EventRemoved.String(), control.EventLost.String(), control.EventLeft.String(), control.EventRefused.String()}
@@ -225,7 +225,7 @@ func (s *Source) eventsOf(name string) []publish.EventDocument {
 			list = append(list, e)
 		}
 	}
-	return list[max(0, len(list)-eventsOfNode):]
+	return list[max(0, len(list)-nodeEventsMax):]
 }
 
 // signingKeys returns the ID of the key that signs this node's frames, and during a rotation the ID of the next key.
@@ -254,9 +254,9 @@ func keyIDs(ids *control.KeyIDs) []string {
 }
 
 // rails describes each interface, including the members that it no longer reaches.
-func (s *Source) rails(about []dataplane.OnRail) []publish.Rail {
-	list := make([]publish.Rail, len(about))
-	for i, r := range about {
+func (s *Source) rails(interfaces []dataplane.OnRail) []publish.Rail {
+	list := make([]publish.Rail, len(interfaces))
+	for i, r := range interfaces {
 		list[i] = publish.Rail{Interface: r.Interface, Address: r.Address, Attach: r.Attach}
 		for _, seat := range s.RosterEntries() {
 			if s.GroupStatus().LostRails[i].Has(seat.Slot) {

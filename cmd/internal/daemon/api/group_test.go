@@ -40,7 +40,7 @@ func TestNodeDocument(t *testing.T) {
 	s, _, now := newSource()
 	s.Add(publish.EventDocument{Kind: "suspect", Suspected: []string{"cn003"}})
 	s.Add(publish.EventDocument{Kind: "installed", Removed: []string{"cn005"}})
-	for range 2 * eventsOfNode {
+	for range 2 * nodeEventsMax {
 		s.Add(publish.EventDocument{Kind: "installed", Joined: []string{"cn002"}})
 	}
 	d, ok := s.Node(t.Context(), "")
@@ -54,7 +54,7 @@ func TestNodeDocument(t *testing.T) {
 	if d.State != view.Suspect || d.Role != "member" || d.Own != nil || d.Denied != nil || d.Missed != 4 || len(d.Events) != 1 || d.Keys[0] != "00000010" || d.Wire != [2]int{1, 2} {
 		t.Errorf("suspect %+v", d)
 	}
-	if d, _ = s.Node(t.Context(), "cn002"); len(d.Events) != eventsOfNode || d.Events[eventsOfNode-1].Number != 2+2*eventsOfNode {
+	if d, _ = s.Node(t.Context(), "cn002"); len(d.Events) != nodeEventsMax || d.Events[nodeEventsMax-1].Number != 2+2*nodeEventsMax {
 		t.Errorf("%d events of cn002", len(d.Events))
 	}
 	if d, _ = s.Node(t.Context(), "cn005"); d.State != view.Left || d.Role != "" || len(d.Events) != 1 || d.RPC != "x:1" || d.EchoAgeMS != -1 {

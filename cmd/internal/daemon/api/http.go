@@ -102,7 +102,7 @@ func httpRoutes(api publish.Source, metrics http.Handler) http.Handler {
 	lines.Handle("/v1/watch", compressed(watching))
 	// Not compressed, because events are short and the first may take a long time.
 	lines.Handle("/v1/events", watching)
-	streams := atMost(httpWatchers, lines)
+	streams := limitConcurrency(httpWatchers, lines)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && (r.URL.Path == "/v1/watch" || r.URL.Path == "/v1/events" && r.URL.Query().Get("follow") == "1") {
 			streams.ServeHTTP(w, r)
@@ -185,8 +185,8 @@ func (w *jsonErrorWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// atMost runs h for at most n requests at a time, and rejects the others.
-func atMost(n int, h http.Handler) http.Handler {
+// limitConcurrency runs h for at most n requests at a time, and rejects the others.
+func limitConcurrency(n int, h http.Handler) http.Handler {
 	answering := make(chan struct{}, n)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -205,23 +205,23 @@ func atMost(n int, h http.Handler) http.Handler {
 type sharedSource struct {
 	publish.Source
 
-	turn  chan struct{} // a mutex
+	lock  chan struct{} // a mutex that guards the following fields
 	view  publish.Document
 	began time.Time // when building view began
 	pause time.Duration
 }
 
 func newSharedSource(s publish.Source) *sharedSource {
-	return &sharedSource{Source: s, turn: make(chan struct{}, 1)}
+	return &sharedSource{Source: s, lock: make(chan struct{}, 1)}
 }
 
 // View implements publish.Source. It waits for the pause to end, and never returns a document that is older than the
 // call.
 func (s *sharedSource) View() publish.Document {
-	asked := time.Now()
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
-	if !s.began.Before(asked) {
+	calledAt := time.Now()
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
+	if !s.began.Before(calledAt) {
 		return s.view
 	}
 	time.Sleep(s.pause - time.Since(s.began))

@@ -135,7 +135,7 @@ func TestLargeAnswersAreCompressed(t *testing.T) {
 
 func TestAtMostRejectsExcessRequests(t *testing.T) {
 	asked, answer := make(chan struct{}), make(chan struct{})
-	h := atMost(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	h := limitConcurrency(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		asked <- struct{}{}
 		<-answer
 	}))

@@ -50,7 +50,7 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 	about := &h.Plane
 	out.emit(buildInfo, 1, version.String())
 	out.emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
-	out.emit(isMachine, boolValue(m.Config.IsVirtualCluster()))
+	out.emit(virtualGauge, boolValue(m.Config.IsVirtualCluster()))
 	out.emit(warnings, float64(len(h.Warnings)))
 	for _, r := range m.rails(about.Rails) {
 		out.emit(railInfo, 1, r.Interface, r.Attach)
@@ -76,13 +76,13 @@ func (m metrics) view(out sink) {
 	out.emit(viewValid, boolValue(valid))
 	out.emit(viewInstance, float64(in.Cluster.Instance))
 	out.emit(viewEpoch, float64(in.Cluster.Epoch()))
-	out.emit(viewHash, float64(in.Cluster.Hash()>>hashCut))
+	out.emit(viewHash, float64(in.Cluster.Hash()>>hashShift))
 	out.emit(viewMembers, float64(in.Len()))
 	out.emit(viewInstalled, float64(in.At.UnixMilli())/1000)
 }
 
-// hashCut is the shift that reduces a hash to the 53 bits that a float64 holds exactly.
-const hashCut = 64 - 53
+// hashShift is the shift that reduces a hash to the 53 bits that a float64 holds exactly.
+const hashShift = 64 - 53
 
 func (m metrics) roles(out sink) {
 	host := m.Host()
@@ -159,15 +159,15 @@ func (m metrics) machines(out sink) {
 	root, _ := m.rootLeaders()
 	for virtual, counts := range m.CountStates(root) {
 		for state, n := range counts {
-			out.emit(virtualMachines, float64(n), virtual, string(state))
+			out.emit(vmsGauge, float64(n), virtual, string(state))
 		}
 	}
 	for virtual, n := range m.CountWithoutStandby() {
-		out.emit(machinesAlone, float64(n), virtual)
+		out.emit(vmsWithoutStandby, float64(n), virtual)
 	}
 	if room := m.Capacity(); room != nil {
-		out.emit(machineCPUs, float64(room.CPUsLeft))
-		out.emit(machineMemory, float64(room.MemoryLeft))
+		out.emit(vmCPUs, float64(room.CPUsLeft))
+		out.emit(vmMemory, float64(room.MemoryLeft))
 	}
 }
 
@@ -178,7 +178,7 @@ func (m metrics) counters(out sink, h *Health) {
 		}
 	}
 	for reason, n := range m.FrameCounts() {
-		out.emit(machineFrames, float64(n), reason)
+		out.emit(vmFrames, float64(n), reason)
 	}
 	for result, n := range map[string]uint64{"taken": h.Accepted, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {
 		out.emit(rpcs, float64(n), result)
@@ -222,7 +222,7 @@ var (
 	nodeInfo      = gauge("node_info", "Always 1. The labels identify the node, its group, its data plane and its transport.", "node", "group", "plane", "transport")
 	awaitingGauge = gauge("awaiting", "1 while this node is waiting for something, otherwise 0. Run rollcall status to see the reason.")
 	leftGauge     = gauge("left", "1 while this node is out of the cluster at an operator's request, otherwise 0.")
-	isMachine     = gauge("virtual", "1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
+	virtualGauge  = gauge("virtual", "1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
 	warnings      = gauge("warnings", "Number of warnings that rollcall status shows.")
 	unreached     = gauge("unreached_daemons", "Number of daemons to which RPCs from this daemon have failed recently.")
 	wakes         = counter("wakes_total", "Number of times that the daemon's event loop has woken up.")
@@ -241,15 +241,15 @@ var (
 	expectedDown = gauge("expected_down", "1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.", "group", "node", "state")
 	roundTrip    = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
-	railInfo        = gauge("rail_info", "Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
-	railLost        = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another.", "interface")
-	frames          = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
-	machineFrames   = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
-	virtualMachines = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")
-	machinesAlone   = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
-	machineCPUs     = gauge("machine_cpus_left", "Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
-	machineMemory   = gauge("machine_memory_left_bytes", "Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
-	rpcs            = counter("calls_total", "Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
+	railInfo          = gauge("rail_info", "Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
+	railLost          = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another.", "interface")
+	frames            = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
+	vmFrames          = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
+	vmsGauge          = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")
+	vmsWithoutStandby = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
+	vmCPUs            = gauge("machine_cpus_left", "Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
+	vmMemory          = gauge("machine_memory_left_bytes", "Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
+	rpcs              = counter("calls_total", "Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
 )
 
 // sink receives the samples of one scrape.

@@ -27,8 +27,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// hostingMachines returns the API of cn001, which hosts the VM mpi1. The VM mpi2 is on cn002.
-func hostingMachines(t *testing.T) *Source {
+// vmHostSource returns the API of cn001, which hosts the VM mpi1. The VM mpi2 is on cn002.
+func vmHostSource(t *testing.T) *Source {
 	t.Helper()
 	s, _, _ := newSource()
 	s.Config.Virtual = config.Virtual{Hosts: []string{"cn001", "cn002"}, Addresses: netip.MustParsePrefix("10.78.0.0/29")}
@@ -56,7 +56,7 @@ func scrape(t *testing.T, s *Source) string {
 // busyLeader returns the API of a leader that has a value for every metric.
 func busyLeader(t *testing.T) *Source {
 	t.Helper()
-	s := hostingMachines(t)
+	s := vmHostSource(t)
 	s.Daemon.(*fakeDaemon).health.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
 		{Interface: "hsn0", Attach: "native"}, {Interface: "eth1", Attach: "tc"},
 	}}
@@ -139,7 +139,7 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 
 // A VM is reported by its assigned host, or by the root if it has none.
 func TestVMsAreReportedOnce(t *testing.T) {
-	s := hostingMachines(t)
+	s := vmHostSource(t)
 	must.Do(t, s.Report([]publish.MachineReport{{ID: 1, State: publish.MachineRuns}}))
 	table := *s.Table()
 	table.Clusters = slices.Clone(table.Clusters)

@@ -59,7 +59,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		own := &host.Status.Group
 		d.Role, d.Leader, d.Slot, reason = own.Role, own.Leader, own.Slot, own.Reason()
 		d.Roster = publish.Hex(host.Register.Rosters[0])
-		d.Waiting, d.Places = host.Status.Waiting, places(&host.Status)
+		d.Waiting, d.Places = host.Status.Waiting, upperMemberships(&host.Status)
 	}
 	d.Unreached = unreachedPeers(h.Failing, s.RosterEntries())
 	if in != nil {
@@ -108,8 +108,8 @@ func unreachedPeers(failing []rpc.Failing, seats []control.Seat) (list []publish
 	return list
 }
 
-// places lists the node's memberships above level 0.
-func places(s *control.HostStatus) []publish.Place {
+// upperMemberships lists the node's memberships above level 0.
+func upperMemberships(s *control.HostStatus) []publish.Place {
 	list := []publish.Place{}
 	for p := range control.Place(control.Places) {
 		if at := s.At(p); p.Level() > 0 && at.Role != "" {

@@ -46,19 +46,19 @@ func (d *fakeDaemon) Order(_ context.Context, o publish.Order, in control.HostIn
 	return err
 }
 
-// attended represents a host on which rollcall-vmd runs but has no VMs.
-type attended struct{}
+// idleVMHost represents a host on which rollcall-vmd runs but has no VMs.
+type idleVMHost struct{}
 
-func (attended) VMDRunning() bool { return true }
+func (idleVMHost) VMDRunning() bool { return true }
 
-func (attended) VMRunning(uint64) bool { return false }
+func (idleVMHost) VMRunning(uint64) bool { return false }
 
 // sourceFor returns a Source that answers from the given state.
 func sourceFor(b *snapshot.State) *Source {
 	surveyor := &survey.Survey{State: b}
 	return &Source{
 		Survey: surveyor, Records: &history.Records{Survey: surveyor, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") }},
-		Hosting: &vms.Hosting{Survey: surveyor, Local: attended{}}, Maintenance: planned(surveyor), Instruments: NewInstruments(),
+		Hosting: &vms.Hosting{Survey: surveyor, Local: idleVMHost{}}, Maintenance: planned(surveyor), Instruments: NewInstruments(),
 		Daemon: &fakeDaemon{health: Health{
 			Plane: dataplane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
 			Failing: []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}},

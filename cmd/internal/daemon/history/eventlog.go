@@ -26,8 +26,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// historyMax is the maximum number of events in memory.
-const historyMax = 1024
+// eventsInMemoryMax is the maximum number of events in memory.
+const eventsInMemoryMax = 1024
 
 // eventLog stores the newest events. Event numbers increase monotonically, even across restarts of the daemon.
 type eventLog struct {
@@ -54,9 +54,9 @@ func (l *eventLog) add(e publish.EventDocument) {
 
 // put appends an event that already has a number.
 func (l *eventLog) put(e publish.EventDocument) {
-	if len(l.events) == historyMax {
+	if len(l.events) == eventsInMemoryMax {
 		// Copy, because readers hold slices of the old array.
-		l.events = append(l.events[:0:0], l.events[historyMax/4:]...)
+		l.events = append(l.events[:0:0], l.events[eventsInMemoryMax/4:]...)
 		maps.DeleteFunc(l.tried, func(number uint64, _ int) bool { return number < l.events[0].Number })
 	}
 	l.events = append(l.events, e)
@@ -78,8 +78,8 @@ func (l *eventLog) find(number uint64) (at int, found bool) {
 	return slices.BinarySearchFunc(l.events, number, func(e publish.EventDocument, n uint64) int { return cmp.Compare(e.Number, n) })
 }
 
-// tries adds more to the number of attempts to complete an event, and returns the total.
-func (l *eventLog) tries(number uint64, more int) int {
+// addTries adds more to the number of attempts to complete an event, and returns the total.
+func (l *eventLog) addTries(number uint64, more int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if more > 0 && l.tried == nil {
@@ -154,7 +154,7 @@ func (l *eventLog) load(dir, cluster string, now time.Time) {
 	l.startNumber = l.last
 }
 
-// save queues an event for writing. The caller must hold h.mu.
+// save queues an event for writing. The caller must hold l.mu.
 func (l *eventLog) save(e publish.EventDocument) {
 	if l.file != "" {
 		l.unsaved = append(l.unsaved, e)

@@ -19,12 +19,12 @@ func TestHistoryKeepsTheNewest(t *testing.T) {
 	if got := h.since(0); len(got) != 0 {
 		t.Errorf("an empty history has %d events", len(got))
 	}
-	for range 3*historyMax + 7 {
+	for range 3*eventsInMemoryMax + 7 {
 		h.add(publish.EventDocument{})
 	}
-	const last = 3*historyMax + 7
+	const last = 3*eventsInMemoryMax + 7
 	all := h.since(0)
-	if n := len(all); n > historyMax || n < historyMax/2 || all[n-1].Number != last {
+	if n := len(all); n > eventsInMemoryMax || n < eventsInMemoryMax/2 || all[n-1].Number != last {
 		t.Errorf("kept %d events, the newest number %d", n, all[n-1].Number)
 	}
 	for i, e := range all {
@@ -57,7 +57,7 @@ func TestEventLogSurvivesRestart(t *testing.T) {
 		{"a restart", func(string) {}, "b+ c d"},
 		{"a clock that was set back", func(string) { now = now.Add(-time.Hour) }, "b+ c d"},
 		{"a lost file", func(file string) { os.Remove(file) }, "d"},
-		{"half a line", func(file string) { halve(t, file) }, "b+ d"},
+		{"half a line", func(file string) { truncateLastLine(t, file) }, "b+ d"},
 		{"a move to another cluster", func(string) { cluster = "miso" }, "d"},
 		{"a reboot", func(string) { statedir.BootID = func() string { return "another" } }, "d"},
 	} {
@@ -102,8 +102,8 @@ func TestEventLogSurvivesRestart(t *testing.T) {
 	}
 }
 
-// halve truncates the last line of the file, and deletes the earlier line for the same event.
-func halve(t *testing.T, file string) {
+// truncateLastLine truncates the last line of the file, and deletes the earlier line for the same event.
+func truncateLastLine(t *testing.T, file string) {
 	b, err := os.ReadFile(file)
 	must.Do(t, err)
 	lines := strings.SplitAfter(string(b), "\n")

@@ -29,7 +29,7 @@ const (
 
 // bootstrapped reports whether this daemon recorded the bootstrap of an instance.
 func (rs *Records) bootstrapped(instance uint32) bool {
-	return slices.ContainsFunc(rs.history.own(), func(e publish.EventDocument) bool {
+	return slices.ContainsFunc(rs.events.own(), func(e publish.EventDocument) bool {
 		return e.Kind == control.EventFounded.String() && e.Top && e.Instance == instance
 	})
 }
@@ -80,7 +80,7 @@ func (rs *Records) FetchMemberTimes(in *snapshot.View) {
 	go func() {
 		defer rs.fetchingTimes.Store(false)
 		time.Sleep(time.Duration(rs.Rank()) * queryStagger) // Stagger the queries of the group's members.
-		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.OfGroup].One)
+		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.ScopeGroup].One)
 		defer cancel()
 		for _, daemon := range daemons[:min(len(daemons), memberTimesPeers)] {
 			now := rs.Installed()

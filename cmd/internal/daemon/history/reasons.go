@@ -47,19 +47,19 @@ func TopMembersIn(r *control.Roster, members control.Bitmap) TopMembers {
 	return p
 }
 
-// describeChanges describes the new group leaders and the changes among the voters. It returns "" if either side is
-// unknown.
+// describeChanges describes the new group leaders and the changes among the voters. It returns "" if the earlier or
+// the current members are unknown.
 func (m TopMembers) describeChanges(before TopMembers) string {
 	if m == nil || before == nil {
 		return ""
 	}
-	var added, removed, led []string
+	var added, removed, leaderEvent []string
 	for slot := range uint16(control.Slots) {
 		now, previous := m[slot], before[slot]
 		switch {
 		case now == previous:
 		case slot < control.FirstSeat && now != "":
-			led = append(led, fmt.Sprintf("group %d led by %s", slot, now))
+			leaderEvent = append(leaderEvent, fmt.Sprintf("group %d led by %s", slot, now))
 		case slot >= control.FirstSeat:
 			added, removed = append(added, now), append(removed, previous)
 		}
@@ -73,18 +73,18 @@ func (m TopMembers) describeChanges(before TopMembers) string {
 			parts = append(parts, of.what+hostlist.Fold(names))
 		}
 	}
-	return strings.Join(append(parts, led...), "; ")
+	return strings.Join(append(parts, leaderEvent...), "; ")
 }
 
 const firstEpoch = "first epoch seen by this node"
 
-// describeEpoch returns what changed in an epoch, followed by the event's own reason, if it has one. places describes
-// the changes at the top level.
-func (rs *Records) describeEpoch(e *publish.EventDocument, places string) string {
+// describeEpoch returns what changed in an epoch, followed by the event's own reason, if it has one. topChanges
+// describes the changes at the top level.
+func (rs *Records) describeEpoch(e *publish.EventDocument, topChanges string) string {
 	if e.From == 0 {
 		return cmp.Or(e.Why, firstEpoch)
 	}
-	what := places
+	what := topChanges
 	if from, to := rs.Epochs.View(e.From), rs.Epochs.View(e.To); from != nil && to != nil {
 		if groups := control.GroupChanges(from.Top, to.Top).Why; groups != "" {
 			what = groups
@@ -100,18 +100,18 @@ func (rs *Records) describeEpoch(e *publish.EventDocument, places string) string
 // queryGroups completes the root's event for an epoch with the reasons and the evidence of the groups that removed
 // members.
 func (rs *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error) {
-	from, to, at := rs.Epochs.View(e.From), rs.Epochs.View(e.To), rs.Host().UpperStatus()
-	if from == nil || to == nil || at == nil {
+	from, to, upper := rs.Epochs.View(e.From), rs.Epochs.View(e.To), rs.Host().UpperStatus()
+	if from == nil || to == nil || upper == nil {
 		return e, nil
 	}
-	leaders, changed := TopMembersIn(at.Roster, at.Members), groupsThatRemoved(e.Removed, from.Top, to.Top)
+	leaders, changed := TopMembersIn(upper.Roster, upper.Members), groupsThatRemoved(e.Removed, from.Top, to.Top)
 	records := make([]*publish.EventDocument, len(changed))
-	var asked errgroup.Group
-	asked.SetLimit(survey.MaxParallel)
+	var queries errgroup.Group
+	queries.SetLimit(survey.MaxParallel)
 	for i, g := range changed {
-		asked.Go(func() (err error) {
+		queries.Go(func() (err error) {
 			c := rpc.Change{Instance: e.Instance, To: g.Seq, Hash: publish.Hex(g.Digest)}
-			if leader := at.Roster.Named(leaders[g.Number]); leader != nil && leader.Name != rs.Config.Node {
+			if leader := upper.Roster.Named(leaders[g.Number]); leader != nil && leader.Name != rs.Config.Node {
 				records[i], err = rs.QueryChange(ctx, leader.RPC, c)
 			} else {
 				records[i], err = rs.Change(ctx, c)
@@ -119,7 +119,7 @@ func (rs *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*
 			return err
 		})
 	}
-	err := asked.Wait()
+	err := queries.Wait()
 	full := *e
 	var reasons []string
 	for _, r := range records {
@@ -142,14 +142,14 @@ func (rs *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*
 // groupsThatRemoved returns the groups that are in both epochs with the same generation, and that contained one of the
 // removed nodes.
 func groupsThatRemoved(removed []string, from, to *view.Group) (changed []*view.Group) {
-	among := map[string]bool{}
+	isRemoved := map[string]bool{}
 	for _, name := range removed {
-		among[name] = true
+		isRemoved[name] = true
 	}
 	for _, g := range to.Below {
 		previous := from.Of(g.Number)
 		if previous != nil && previous.Generation == g.Generation && previous.Digest != g.Digest &&
-			slices.ContainsFunc(previous.Members, func(m view.Identity) bool { return among[m.Name] }) {
+			slices.ContainsFunc(previous.Members, func(m view.Identity) bool { return isRemoved[m.Name] }) {
 			changed = append(changed, g)
 		}
 	}
@@ -162,28 +162,28 @@ func (rs *Records) Explain(ctx context.Context, since uint64) {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	failed := map[string]bool{} // the roots that failed to explain an epoch
-	asked := 0
-	for _, e := range slices.Backward(rs.history.since(since)) {
+	queried := 0
+	for _, e := range slices.Backward(rs.events.since(since)) {
 		if !rs.unexplained(&e) {
 			continue
 		}
-		if asked++; asked > explainMax || ctx.Err() != nil {
+		if queried++; queried > explainMax || ctx.Err() != nil {
 			return
 		}
-		rs.history.tries(e.Number, 1)
+		rs.events.addTries(e.Number, 1)
 		failed[e.Leader] = failed[e.Leader] || !rs.explain(ctx, e)
 	}
 }
 
 func (rs *Records) unexplained(e *publish.EventDocument) bool {
-	return isMultiGroupEpoch(e) && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node && rs.history.tries(e.Number, 0) < explainTries
+	return isMultiGroupEpoch(e) && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node && rs.events.addTries(e.Number, 0) < explainTries
 }
 
 // explain queries the root's event for one epoch, and reports whether it completed the local event.
 func (rs *Records) explain(ctx context.Context, e publish.EventDocument) bool {
 	from, leader := rs.GroupStatus(), rs.GroupStatus().Leader
-	if at := rs.Host().UpperStatus(); at != nil {
-		from, leader = at, e.Leader
+	if upper := rs.Host().UpperStatus(); upper != nil {
+		from, leader = upper, e.Leader
 	}
 	if from.Roster == nil || leader == rs.Config.Node {
 		return false
@@ -192,16 +192,16 @@ func (rs *Records) explain(ctx context.Context, e publish.EventDocument) bool {
 	if peer == nil {
 		return false
 	}
-	led, err := rs.QueryChange(ctx, peer.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
+	leaderEvent, err := rs.QueryChange(ctx, peer.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
 	if err != nil {
 		return false
 	}
 	why := e.Why
-	adopt(&e, led)
-	if led.From == 0 { // The root's daemon started in this epoch, so it does not know what changed.
+	copyLeaderFields(&e, leaderEvent)
+	if leaderEvent.From == 0 { // The root's daemon started in this epoch, so it does not know what changed.
 		e.Why = why
 	}
-	rs.history.complete(e)
+	rs.events.complete(e)
 	return true
 }
 
@@ -211,7 +211,7 @@ func (rs *Records) fetchForMember(ctx context.Context, c rpc.Change) {
 	if rs.Host().UpperStatus() == nil {
 		return
 	}
-	list := rs.history.since(0)
+	list := rs.events.since(0)
 	i := slices.IndexFunc(list, func(e publish.EventDocument) bool {
 		return e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash && rs.unexplained(&e)
 	})
@@ -227,12 +227,12 @@ func (rs *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocu
 	defer cancel()
 	rs.fetchForMember(ctx, c)
 	for {
-		noted := rs.recorder.added.Changed()
+		added := rs.recorder.added.Changed()
 		if e := rs.findChange(c); e != nil {
 			return e, nil
 		}
 		select {
-		case <-noted:
+		case <-added:
 		case <-ctx.Done():
 			return nil, errors.New("this node did not lead that change, or no longer has its event")
 		}
@@ -242,7 +242,7 @@ func (rs *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocu
 // findChange returns the complete event for a view change, or nil. It also searches events that are queued behind an
 // incomplete one.
 func (rs *Records) findChange(c rpc.Change) *publish.EventDocument {
-	for _, list := range [][]publish.EventDocument{rs.recorder.queuedComplete(), rs.history.since(0)} {
+	for _, list := range [][]publish.EventDocument{rs.recorder.queuedComplete(), rs.events.since(0)} {
 		for i := len(list) - 1; i >= 0; i-- {
 			if e := &list[i]; e.Kind == control.EventInstalled.String() && e.CommitNS != 0 &&
 				e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash {
@@ -271,7 +271,7 @@ func (rs *Records) queryLeader(ctx context.Context, e *publish.EventDocument) (*
 // leftGracefully reports for each removed node whether its newest event says that it left gracefully.
 func (rs *Records) leftGracefully() map[string]bool {
 	left := map[string]bool{}
-	for _, e := range rs.history.since(0) {
+	for _, e := range rs.events.since(0) {
 		for _, w := range e.Evidence {
 			left[w.Name] = w.Left
 		}
@@ -289,7 +289,7 @@ func (rs *Records) GracefulLeavers() map[string]bool {
 // explainRemovals completes the events for removals in the background, and then notifies watchers.
 func (rs *Records) explainRemovals() {
 	needsQuery := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && rs.unexplained(&e) }
-	if !slices.ContainsFunc(rs.history.since(0), needsQuery) || !rs.explaining.CompareAndSwap(false, true) {
+	if !slices.ContainsFunc(rs.events.since(0), needsQuery) || !rs.explaining.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {

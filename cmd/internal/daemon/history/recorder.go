@@ -44,11 +44,11 @@ type queuedEvent struct {
 }
 
 func newRecorder(
-	show func(publish.EventDocument),
-	ask func(context.Context, *publish.EventDocument) (*publish.EventDocument, error),
+	publishEvent func(publish.EventDocument),
+	query func(context.Context, *publish.EventDocument) (*publish.EventDocument, error),
 	rank func() int,
 ) *recorder {
-	return &recorder{publish: show, query: ask, rank: rank, more: make(chan struct{}, 1)}
+	return &recorder{publish: publishEvent, query: query, rank: rank, more: make(chan struct{}, 1)}
 }
 
 // add records an event. It does not block.
@@ -89,10 +89,10 @@ func (r *recorder) complete(queued *queuedEvent) {
 	for range queryTries {
 		time.Sleep(wait)
 		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
-		led, err := r.query(ctx, &e)
+		leaderEvent, err := r.query(ctx, &e)
 		cancel()
 		if err == nil {
-			adopt(&e, led)
+			copyLeaderFields(&e, leaderEvent)
 			r.mu.Lock()
 			queued.event = e
 			r.mu.Unlock()
@@ -159,12 +159,12 @@ func (r *recorder) queuedComplete() (list []publish.EventDocument) {
 	return list
 }
 
-// adopt copies the fields that only the leader knows from led to e.
-func adopt(e, led *publish.EventDocument) {
-	e.Why, e.Evidence, e.RoundsUsed = led.Why, led.Evidence, led.RoundsUsed
-	e.LastEvidenceNS, e.VerdictNS, e.CommitNS = led.LastEvidenceNS, led.VerdictNS, led.CommitNS
+// copyLeaderFields copies the fields that only the leader knows from leaderEvent to e.
+func copyLeaderFields(e, leaderEvent *publish.EventDocument) {
+	e.Why, e.Evidence, e.RoundsUsed = leaderEvent.Why, leaderEvent.Evidence, leaderEvent.RoundsUsed
+	e.LastEvidenceNS, e.VerdictNS, e.CommitNS = leaderEvent.LastEvidenceNS, leaderEvent.VerdictNS, leaderEvent.CommitNS
 	// This daemon's first view lists all members as joined, so the leader's reason does not apply.
-	if e.From == 0 && led.From != 0 {
+	if e.From == 0 && leaderEvent.From != 0 {
 		e.Why = firstEpoch
 	}
 }

@@ -43,7 +43,7 @@ func record(t *testing.T, events []publish.EventDocument, ask func(int, *publish
 }
 
 func TestEventIsCompletedByLeader(t *testing.T) {
-	led := &publish.EventDocument{
+	leaderEvent := &publish.EventDocument{
 		Why: "5 rounds unanswered", RoundsUsed: 1, LastEvidenceNS: 10, VerdictNS: 20, CommitNS: 30, InstallNS: 31, Node: "cn001",
 		Evidence: []publish.Evidence{{Name: "cn003", Missed: 5}},
 	}
@@ -52,10 +52,10 @@ func TestEventIsCompletedByLeader(t *testing.T) {
 			if n == 1 {
 				return nil, errors.New("not yet")
 			}
-			return led, nil
+			return leaderEvent, nil
 		})
 	e := shown[0]
-	if e.Why != led.Why || e.RoundsUsed != 1 || e.LastEvidenceNS != 10 || e.VerdictNS != 20 || e.CommitNS != 30 || len(e.Evidence) != 1 {
+	if e.Why != leaderEvent.Why || e.RoundsUsed != 1 || e.LastEvidenceNS != 10 || e.VerdictNS != 20 || e.CommitNS != 30 || len(e.Evidence) != 1 {
 		t.Errorf("the event lacks the leader's details: %+v", e)
 	}
 	if e.Node != "cn002" || e.InstallNS != 50 {
@@ -131,7 +131,7 @@ func TestChangeFindsQueuedEvents(t *testing.T) {
 				t.Errorf("got %+v, %v", e, err)
 			}
 		}
-		if shown := s.history.since(0); len(shown) != 1 {
+		if shown := s.events.since(0); len(shown) != 1 {
 			t.Errorf("shown: %+v", shown)
 		}
 		other := change(7)

@@ -28,7 +28,7 @@ type Records struct {
 	QueryMemberTimes func(ctx context.Context, daemon string) (*rpc.MemberTimes, error)
 
 	recorder *recorder
-	history  eventLog
+	events   eventLog
 	// topMembers is the top level as of the last installed view. It is nil if this node is not a member of that level.
 	topMembers         TopMembers
 	recordedTopMembers TopMembers // recordedTopMembers is the top level as of the last recorded epoch.
@@ -51,7 +51,7 @@ func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger) *Records {
 		previousView: loadMemberTimes(s.Config.StateDir, s.Config.Cluster),
 	}
 	r.recorder = newRecorder(r.Add, r.queryLeader, r.Rank)
-	r.history.load(s.Config.StateDir, s.Config.Cluster, time.Now())
+	r.events.load(s.Config.StateDir, s.Config.Cluster, time.Now())
 	return r
 }
 
@@ -60,13 +60,13 @@ func (rs *Records) Run(ctx context.Context) {
 	var completing sync.WaitGroup
 	defer completing.Wait()
 	completing.Go(func() { rs.recorder.run(ctx) })
-	rs.history.runWriter(ctx, rs.logSaveError)
+	rs.events.runWriter(ctx, rs.logSaveError)
 }
 
 // Close writes the remaining events and the member times to disk.
 func (rs *Records) Close() {
 	rs.recorder.flush()
-	if err := rs.history.flush(); err != nil {
+	if err := rs.events.flush(); err != nil {
 		rs.logSaveError(err)
 	}
 	if err := rs.saveMemberTimes(); err != nil {
@@ -83,8 +83,8 @@ func (rs *Records) logSaveError(err error) {
 //
 // The protocol reports all members of a daemon's first view as having just joined, even if the host has held that view
 // for a long time. InstallView corrects that from the saved state.
-func (rs *Records) InstallView(next *snapshot.View, places TopMembers) (removed []string) {
-	rs.topMembers = places
+func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (removed []string) {
+	rs.topMembers = topMembers
 	before := cmp.Or(rs.Installed(), rs.previousView)
 	if before == nil && rs.bootstrapped(next.Cluster.Instance) {
 		// This daemon bootstrapped the instance, so there were no earlier members.
@@ -107,7 +107,7 @@ func (rs *Records) InstallView(next *snapshot.View, places TopMembers) (removed 
 // withOriginalTime returns a daemon's first view with the time at which the host originally installed it, if a previous
 // daemon recorded that.
 func (rs *Records) withOriginalTime(in *snapshot.View) *snapshot.View {
-	previous := rs.history.installed(in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash()))
+	previous := rs.events.installed(in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash()))
 	if previous == nil {
 		return in
 	}
@@ -141,7 +141,7 @@ func (rs *Records) adjustFirstView(d *publish.EventDocument) bool {
 	if d.Kind != control.EventInstalled.String() || d.From != 0 || d.Hash == "" {
 		return true
 	}
-	if rs.history.installed(d.Instance, d.To, d.Hash) != nil {
+	if rs.events.installed(d.Instance, d.To, d.Hash) != nil {
 		return false
 	}
 	if c := rs.missedChanges; c != nil && d.Top && d.To == c.To {
@@ -179,10 +179,10 @@ func (rs *Records) eventDocument(e *control.Event, hash uint64, now control.Time
 }
 
 // Events implements publish.Source.
-func (rs *Records) Events(since uint64) []publish.EventDocument { return rs.history.since(since) }
+func (rs *Records) Events(since uint64) []publish.EventDocument { return rs.events.since(since) }
 
 // Add appends an event to the log and notifies watchers.
 func (rs *Records) Add(e publish.EventDocument) {
-	rs.history.add(e)
+	rs.events.add(e)
 	rs.Raise()
 }

@@ -38,7 +38,7 @@ func TestRestartReportsOnlyMissedChanges(t *testing.T) {
 		v := &view.ClusterView{Cluster: "tofu", Instance: 2, Leader: leader, Top: view.Leaf(flat)}
 		s.InstallView(snapshot.NewView(v), nil)
 		s.Event(&control.Event{Kind: control.EventInstalled, At: clock, Install: clock, Instance: 2, From: from, To: epoch, Leader: "cn001", Joined: names}, v.Hash())
-		list := s.history.since(0)
+		list := s.events.since(0)
 		return list[len(list)-1]
 	}
 	first := begin()
@@ -52,7 +52,7 @@ func TestRestartReportsOnlyMissedChanges(t *testing.T) {
 	if now := second.Installed(); !now.At.Equal(previous.At) {
 		t.Errorf("a view installed at %v is reported as installed at %v", previous.At, now.At)
 	}
-	if n := len(second.history.own()); n != 0 {
+	if n := len(second.events.own()); n != 0 {
 		t.Errorf("the restart caused %d events", n)
 	}
 	second.Close()
@@ -146,7 +146,7 @@ func TestMemberTimesSurviveRestart(t *testing.T) {
 		t.Errorf("without a view: %v", err)
 	}
 	s.Install(in)
-	s.history.add(publish.EventDocument{Evidence: []publish.Evidence{{Name: "a2", Left: true}}})
+	s.events.add(publish.EventDocument{Evidence: []publish.Evidence{{Name: "a2", Left: true}}})
 	if err := s.saveMemberTimes(); err != nil {
 		t.Fatal(err)
 	}

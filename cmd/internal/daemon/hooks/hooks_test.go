@@ -237,18 +237,18 @@ func TestWhichProgramsRun(t *testing.T) {
 func TestManualHasVariables(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/integrations/hooks.md")
 	must.Do(t, err)
-	told := map[string]bool{}
+	documented := map[string]bool{}
 	for _, name := range regexp.MustCompile(`ROLLCALL_[A-Z]+`).FindAllString(string(page), -1) {
-		told[name] = true
+		documented[name] = true
 	}
 	for _, variable := range (&job{Change: &Change{}}).environment(nil) {
-		if name, _, _ := strings.Cut(variable, "="); name != "PATH" && !told[name] {
+		if name, _, _ := strings.Cut(variable, "="); name != "PATH" && !documented[name] {
 			t.Errorf("the manual lacks %s", name)
 		} else {
-			delete(told, name)
+			delete(documented, name)
 		}
 	}
-	if len(told) > 0 {
-		t.Errorf("the manual has %v, which do not exist", told)
+	if len(documented) > 0 {
+		t.Errorf("the manual has %v, which do not exist", documented)
 	}
 }

@@ -134,10 +134,10 @@ func (s *Store) Sync(daemon string, peerTime time.Time) {
 	}
 	go func() {
 		defer s.syncing.Store(false)
-		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.OfNode].One)
+		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.ScopeNode].One)
 		defer cancel()
 		if peerTime.Before(own) {
-			_, _ = s.Push(ctx, daemon, rpc.OfNode, s.All())
+			_, _ = s.Push(ctx, daemon, rpc.ScopeNode, s.All())
 		} else if all, err := s.Fetch(ctx, daemon); err == nil {
 			_ = s.Merge(all)
 		}

@@ -73,7 +73,7 @@ func TestSyncFetchesOrPushes(t *testing.T) {
 	at := time.Now().Truncate(time.Millisecond)
 	asked, pushedTo := make(chan string, 2), make(chan string, 2)
 	e.Push = func(_ context.Context, daemon string, of rpc.Scope, all *rpc.Announcements) (*publish.VerifyDocument, error) {
-		if of == rpc.OfNode && len(all.Down) == 1 {
+		if of == rpc.ScopeNode && len(all.Down) == 1 {
 			pushedTo <- daemon
 		}
 		return nil, errors.New("unreachable")

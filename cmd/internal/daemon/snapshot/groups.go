@@ -57,7 +57,7 @@ func (g *groupHistory) joinedAt(m view.Identity) (Moment, bool) {
 }
 
 // advance returns the histories after v was installed. New members get the time joinedAt, and departed nodes get
-// leftAt. Of a group whose digest did not change, advance reads nothing but the digest.
+// leftAt. It skips the members of any group whose digest did not change.
 func (h histories) advance(v *view.ClusterView, joinedAt Moment, leftAt time.Time) histories {
 	next := slices.Clone(h)
 	var previous, current view.View // the members that differ
@@ -82,7 +82,7 @@ func (h histories) advance(v *view.ClusterView, joinedAt Moment, leftAt time.Tim
 }
 
 // update returns the history with the group's new state. It appends the members that only the old state contains to
-// was, and those that only the new state contains to is.
+// previous, and those that only the new state contains to current.
 func (g *groupHistory) update(state *view.Group, joinedAt Moment, previous, current *view.View) *groupHistory {
 	next := &groupHistory{number: g.number, digest: state.Digest, members: state.Members, since: make([]Moment, len(state.Members)), gone: g.gone}
 	old := 0

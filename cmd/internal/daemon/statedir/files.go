@@ -20,7 +20,7 @@ const (
 	rostersFile     = "rosters.json"         // the rosters, which map slots to nodes
 	departuresFile  = "departures.json"      // the former members of the group, and why they left
 	ExpectedFile    = "expected.json"        // the maintenance announcements
-	LeftFile        = "left.json"            // exists if an operator told this node to leave and stay out
+	LeftFile        = "left.json"            // exists if an operator asked this node to leave and stay out
 	SinceFile       = "since.json"           // the times at which nodes joined and left
 	EventsFile      = "events.jsonl"         // the event log
 	SizeMax         = 8 * control.MessageMax // the size limit of a file in bytes; a view of 63,488 nodes fits

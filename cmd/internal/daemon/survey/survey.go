@@ -37,9 +37,9 @@ const MaxParallel = 32
 // daemon that gathers answers gives up before its own client does, so one hung daemon cannot cause the other answers to
 // be lost.
 var Timeouts = map[rpc.Scope]struct{ One, All time.Duration }{
-	rpc.OfNode:    {One: time.Second, All: 2 * time.Second},
-	rpc.OfGroup:   {One: 2500 * time.Millisecond, All: 3500 * time.Millisecond},
-	rpc.OfCluster: {One: 4700 * time.Millisecond},
+	rpc.ScopeNode:    {One: time.Second, All: 2 * time.Second},
+	rpc.ScopeGroup:   {One: 2500 * time.Millisecond, All: 3500 * time.Millisecond},
+	rpc.ScopeCluster: {One: 4700 * time.Millisecond},
 }
 
 // request is an RPC that a daemon applies to a scope. It returns the views that the nodes of that scope hold, and may
@@ -61,13 +61,13 @@ func (s *Survey) Broadcast(ctx context.Context, call request) (publish.VerifyDoc
 	var d *publish.VerifyDocument
 	var err error
 	if len(s.Config.Groups) > 1 && host.UpperStatus() == nil {
-		ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.OfCluster].One)
+		ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.ScopeCluster].One)
 		defer cancel()
 		d, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
-			return s.queryScope(ctx, daemon, rpc.OfCluster, call)
+			return s.queryScope(ctx, daemon, rpc.ScopeCluster, call)
 		})
 	} else {
-		d, err = s.FanOut(ctx, rpc.OfCluster, call)
+		d, err = s.FanOut(ctx, rpc.ScopeCluster, call)
 	}
 	if err != nil {
 		return publish.VerifyDocument{}, err
@@ -85,7 +85,7 @@ func (s *Survey) Views(ctx context.Context, of rpc.Scope) (*publish.VerifyDocume
 // FanOut sends a request to all nodes of a scope, and adds this node's own answer.
 func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publish.VerifyDocument, error) {
 	d := &publish.VerifyDocument{Schema: publish.Schema, Cluster: s.Config.Cluster, Views: []publish.Verdict{}, Silent: []string{}}
-	if of == rpc.OfNode {
+	if of == rpc.ScopeNode {
 		s.addOwn(d)
 		return Finalize(d), nil
 	}
@@ -93,8 +93,8 @@ func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publi
 	if host == nil || host.Status.Group.Roster == nil {
 		return nil, errNoGroup
 	}
-	if of == rpc.OfGroup || len(s.Config.Groups) == 1 {
-		s.gather(ctx, d, snapshot.EntriesIn(host.Status.Group.Roster, host.Register.Committed.Members), rpc.OfNode, call)
+	if of == rpc.ScopeGroup || len(s.Config.Groups) == 1 {
+		s.gather(ctx, d, snapshot.EntriesIn(host.Status.Group.Roster, host.Register.Committed.Members), rpc.ScopeNode, call)
 		return Finalize(d), nil
 	}
 	at := host.UpperStatus()
@@ -103,10 +103,10 @@ func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publi
 		if leader == nil || leader.Name == s.Config.Node {
 			return nil, errors.New("the leader of this group has not joined the top level yet")
 		}
-		return s.queryScope(ctx, leader.Peer, rpc.OfCluster, call)
+		return s.queryScope(ctx, leader.Peer, rpc.ScopeCluster, call)
 	}
 	leaders := slices.DeleteFunc(snapshot.EntriesIn(at.Roster, at.Members), func(seat control.Seat) bool { return seat.Slot >= control.FirstSeat })
-	s.gather(ctx, d, leaders, rpc.OfGroup, call)
+	s.gather(ctx, d, leaders, rpc.ScopeGroup, call)
 	return Finalize(d), nil
 }
 
@@ -132,7 +132,7 @@ func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members 
 // namesOf returns the nodes to report as silent if peer does not answer for its scope.
 func (s *Survey) namesOf(peer control.Seat, part rpc.Scope) []string {
 	in := s.Installed()
-	if part == rpc.OfNode || in == nil {
+	if part == rpc.ScopeNode || in == nil {
 		return []string{peer.Name}
 	}
 	group := in.Cluster.Group(peer.Slot)
@@ -208,7 +208,7 @@ func (s *Survey) Structure(ctx context.Context) publish.Structure {
 		remote, err := s.LocalStructure()
 		if err != nil {
 			remote, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, p control.Peer) (*publish.Structure, error) {
-				ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.OfNode].One)
+				ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.ScopeNode].One)
 				defer cancel()
 				return s.QueryStructure(ctx, p.RPC)
 			})
@@ -249,8 +249,8 @@ func (s *Survey) LocalStructure() (*publish.Structure, error) {
 	return structure, nil
 }
 
-// standInsMax is the number of members that are tried by host name if their leader does not answer.
-const standInsMax = 3
+// fallbackMembersMax is the number of members that are tried by host name if their leader does not answer.
+const fallbackMembersMax = 3
 
 // FirstAnswer queries the daemons in order, and returns the first successful answer.
 func FirstAnswer[D any](ctx context.Context, daemons []control.Peer, ask func(context.Context, control.Peer) (*D, error)) (*D, error) {
@@ -302,10 +302,10 @@ func (s *Survey) Upstream() (daemons []control.Peer) {
 
 // Delegates returns the daemons that can answer for a member's scope, starting with the member itself. For a group
 // leader it adds other members of that group: first the top-level voters, whose addresses are known, and then up to
-// standInsMax others by host name.
+// fallbackMembersMax others by host name.
 func (s *Survey) Delegates(member control.Seat, part rpc.Scope) []control.Peer {
 	daemons := []control.Peer{member.Peer}
-	if part != rpc.OfGroup {
+	if part != rpc.ScopeGroup {
 		return daemons
 	}
 	in, at := s.Installed(), s.Host().UpperStatus()
@@ -322,7 +322,7 @@ func (s *Survey) Delegates(member control.Seat, part rpc.Scope) []control.Peer {
 		case m.Name == member.Name:
 		case ok:
 			daemons = append(daemons, peer)
-		case len(byName) < standInsMax:
+		case len(byName) < fallbackMembersMax:
 			byName = append(byName, control.Peer{Name: m.Name, RPC: net.JoinHostPort(m.Name, strconv.Itoa(int(s.Config.RPC.Port())))})
 		}
 	}
@@ -335,7 +335,7 @@ func (s *Survey) queryScope(ctx context.Context, daemon control.Peer, part rpc.S
 	if daemon.Name == s.Config.Node {
 		return s.FanOut(ctx, part, call)
 	}
-	if part != rpc.OfNode {
+	if part != rpc.ScopeNode {
 		if err := s.checkPeer(ctx, daemon); err != nil {
 			return nil, err
 		}
@@ -345,9 +345,9 @@ func (s *Survey) queryScope(ctx context.Context, daemon control.Peer, part rpc.S
 
 // checkPeer returns an error if the daemon is unreachable or is not the expected node.
 func (s *Survey) checkPeer(ctx context.Context, daemon control.Peer) error {
-	ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.OfNode].One)
+	ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.ScopeNode].One)
 	defer cancel()
-	d, err := s.QueryViews(ctx, daemon.RPC, rpc.OfNode)
+	d, err := s.QueryViews(ctx, daemon.RPC, rpc.ScopeNode)
 	switch {
 	case err != nil:
 		return err

@@ -30,7 +30,7 @@ func TestVerifyAsksTheGroup(t *testing.T) {
 	}
 	other := own
 	s.QueryViews = func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
-		if of != rpc.OfNode || daemon == "cn001" || daemon > "cn003" {
+		if of != rpc.ScopeNode || daemon == "cn001" || daemon > "cn003" {
 			t.Errorf("asked %s for its %s", daemon, of)
 		}
 		if daemon == "cn003" {
@@ -65,7 +65,7 @@ func daemons(t *testing.T, at map[string]string, parts map[string]*publish.Verif
 		switch {
 		case !ok:
 			return nil, errors.New("unreachable")
-		case of == rpc.OfNode:
+		case of == rpc.ScopeNode:
 			return answered(41, "x", name), nil
 		}
 		if d := parts[daemon+" "+string(of)]; d != nil {
@@ -95,7 +95,7 @@ func TestVerifyFollowsTheTree(t *testing.T) {
 		if d, err := s.Verify(t.Context()); err != nil || len(d.Views) != 1 || len(d.Views[0].Nodes) != 3 {
 			t.Errorf("by %s: %+v, %v", name, d, err)
 		}
-		if d, err := s.Views(t.Context(), rpc.OfCluster); (err == nil) != (name == "its leader") {
+		if d, err := s.Views(t.Context(), rpc.ScopeCluster); (err == nil) != (name == "its leader") {
 			t.Errorf("query from a daemon, answered by %s: %+v, %v", name, d, err)
 		}
 	}
@@ -153,12 +153,12 @@ func TestVerifyTimesOutHungDaemons(t *testing.T) {
 		if err != nil || !cmp.Equal(d.Silent, []string{"cn002"}) || d.Asked != 3 {
 			t.Errorf("%+v, %v", d, err)
 		}
-		if took := time.Since(began); took != Timeouts[rpc.OfNode].One {
+		if took := time.Since(began); took != Timeouts[rpc.ScopeNode].One {
 			t.Errorf("took %v", took)
 		}
 	})
-	for _, part := range []rpc.Scope{rpc.OfNode, rpc.OfGroup} {
-		above := map[rpc.Scope]rpc.Scope{rpc.OfNode: rpc.OfGroup, rpc.OfGroup: rpc.OfCluster}[part]
+	for _, part := range []rpc.Scope{rpc.ScopeNode, rpc.ScopeGroup} {
+		above := map[rpc.Scope]rpc.Scope{rpc.ScopeNode: rpc.ScopeGroup, rpc.ScopeGroup: rpc.ScopeCluster}[part]
 		if p := Timeouts[part]; p.One > p.All || p.All >= Timeouts[above].One {
 			t.Errorf("a client of scope %s waits %v, but gathering the answers may take %v", above, Timeouts[above].One, p.All)
 		}

@@ -40,7 +40,7 @@ func (socket localDisks) ChangeDisk(ctx context.Context, r publish.DiskRequest) 
 
 // disksOf lists the retained disks of one host.
 func (s *Hosting) disksOf(ctx context.Context, host string) ([]publish.RetainedDisk, error) {
-	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].All)
 	defer cancel()
 	if host == s.Config.Node {
 		d, err := s.LocalDisks.RetainedDisks(ctx)

@@ -47,9 +47,9 @@ func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineRepor
 // gatherTimeouts is how long to wait for a daemon that is asked about the given scope. It includes the time that a host
 // waits for the daemons inside its VMs.
 var gatherTimeouts = map[rpc.Scope]time.Duration{
-	rpc.OfNode:    survey.Timeouts[rpc.OfGroup].One,
-	rpc.OfGroup:   survey.Timeouts[rpc.OfGroup].All,
-	rpc.OfCluster: survey.Timeouts[rpc.OfCluster].One,
+	rpc.ScopeNode:    survey.Timeouts[rpc.ScopeGroup].One,
+	rpc.ScopeGroup:   survey.Timeouts[rpc.ScopeGroup].All,
+	rpc.ScopeCluster: survey.Timeouts[rpc.ScopeCluster].One,
 }
 
 // gatherReports collects the status of the VMs in a scope of the cluster, by ID. The queries follow the hierarchy of
@@ -73,17 +73,17 @@ func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64
 func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Seat, part rpc.Scope) {
 	self := []control.Seat{{Peer: control.Peer{Name: s.Config.Node}}}
 	own := s.GroupStatus()
-	if scope == rpc.OfNode || own.Roster == nil {
-		return self, rpc.OfNode
+	if scope == rpc.ScopeNode || own.Roster == nil {
+		return self, rpc.ScopeNode
 	}
-	if scope == rpc.OfGroup || len(s.Config.Groups) == 1 {
+	if scope == rpc.ScopeGroup || len(s.Config.Groups) == 1 {
 		hosts := hostsOf(s.Table())
 		for _, seat := range own.Roster.Seats {
 			if hosts[seat.Name] {
 				peers = append(peers, seat)
 			}
 		}
-		return peers, rpc.OfNode
+		return peers, rpc.ScopeNode
 	}
 	if at := s.Host().UpperStatus(); at != nil {
 		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
@@ -91,12 +91,12 @@ func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Seat, part rpc.Sc
 				peers = append(peers, seat)
 			}
 		}
-		return peers, rpc.OfGroup
+		return peers, rpc.ScopeGroup
 	}
 	if leader := own.Roster.Named(own.Leader); leader != nil && leader.Name != s.Config.Node {
-		return []control.Seat{*leader}, rpc.OfCluster
+		return []control.Seat{*leader}, rpc.ScopeCluster
 	}
-	return self, rpc.OfNode
+	return self, rpc.ScopeNode
 }
 
 // askForReports queries one peer. If the peer leads a group and does not answer, it tries other members of that group.
@@ -117,7 +117,7 @@ func (s *Hosting) askForReports(ctx context.Context, peer control.Seat, part rpc
 
 // Machines returns the status of the VMs in a scope of the cluster. It serves the queries of other daemons.
 func (s *Hosting) Machines(ctx context.Context, scope rpc.Scope) []publish.MachineReport {
-	if scope == rpc.OfNode {
+	if scope == rpc.ScopeNode {
 		return s.machinesHere(ctx)
 	}
 	all := []publish.MachineReport{}
@@ -140,7 +140,7 @@ func hostsOf(t *virtual.Table) map[string]bool {
 func (s *Hosting) machinesHere(ctx context.Context) []publish.MachineReport {
 	t := s.Table()
 	reports := s.localReports(t)
-	longWait, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
+	longWait, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].All)
 	defer cancel()
 	shortWait, cancel := context.WithTimeout(longWait, silentGuestWait)
 	defer cancel()

@@ -82,7 +82,7 @@ func fetchGuestView(ctx context.Context, c *virtual.Cluster, m *publish.VirtualM
 		return nil
 	}
 	defer sender.Close()
-	d, err := sender.QueryViews(ctx, guestRPCAddress(m.Address), rpc.OfNode)
+	d, err := sender.QueryViews(ctx, guestRPCAddress(m.Address), rpc.ScopeNode)
 	if err != nil || len(d.Views) != 1 || !slices.Equal(d.Views[0].Nodes, []string{m.Name}) {
 		return nil
 	}

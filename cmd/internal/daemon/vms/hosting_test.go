@@ -170,7 +170,7 @@ func TestMachinesWithoutGroup(t *testing.T) {
 	s := newTestHosting(t)
 	s.SetHost(nil)
 	must.Do(t, s.Report([]publish.MachineReport{{ID: 1, State: publish.MachineFailed}}))
-	if described := s.Machines(t.Context(), rpc.OfGroup); len(described) != 1 || described[0].ID != 1 {
+	if described := s.Machines(t.Context(), rpc.ScopeGroup); len(described) != 1 || described[0].ID != 1 {
 		t.Errorf("got %+v", described)
 	}
 }

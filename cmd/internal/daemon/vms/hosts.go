@@ -71,7 +71,7 @@ func (s *Hosting) BridgeAddresses() (own []netip.Addr) {
 
 // hostAddresses returns the bridge addresses of all hosts in a view that answer.
 func (s *Hosting) hostAddresses(ctx context.Context, top *view.Group) (taken []netip.Addr) {
-	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.OfNode].All)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].All)
 	defer cancel()
 	var hosts []control.Seat
 	for _, g := range snapshot.Leaves(top) {

@@ -28,7 +28,7 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 		d.Outdated, d.Hosts = !valid, s.capacities(t, in.Cluster.Top)
 	}
 	d.Drained = t.Drained
-	reports := s.gatherReports(ctx, rpc.OfCluster)
+	reports := s.gatherReports(ctx, rpc.ScopeCluster)
 	for i := range t.Clusters {
 		c := publish.VirtualCluster{VirtualSpec: publish.VirtualSpec(t.Clusters[i].Spec)}
 		c.Machines = describeVMs(&t.Clusters[i], s.Config.Virtual.Addresses, reports)
