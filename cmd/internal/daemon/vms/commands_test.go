@@ -48,8 +48,8 @@ func TestDescribeStoppedVM(t *testing.T) {
 	v, in := testConfig(t)
 	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 2))
 	c := table.Cluster("mpi")
-	runs := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineRuns}, 2: {ID: 2, State: publish.MachineRuns}}
-	described := func() publish.VirtualMachine { return describeVMs(c, v.Addresses, runs)[1] }
+	reports := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineRuns}, 2: {ID: 2, State: publish.MachineRuns}}
+	described := func() publish.VirtualMachine { return describeVMs(c, v.Addresses, reports)[1] }
 
 	if m := describeVMs(c, v.Addresses, nil)[1]; m.Name != "mpi2" || m.Address != "10.78.0.2/29" || m.Host != "cn1" || m.State != publish.MachineWaits {
 		t.Errorf("before the start: %+v", m)
@@ -59,14 +59,14 @@ func TestDescribeStoppedVM(t *testing.T) {
 	}
 	table = applyOrder(t, v, in, table, &virtual.Order{Kind: virtual.OrderStop, Names: "mpi2"})
 	c = table.Cluster("mpi")
-	if m := described(); !m.Stopped || m.State != publish.MachineRuns || len(releasableVMs(table, "cn1", runs)) != 0 {
+	if m := described(); !m.Stopped || m.State != publish.MachineRuns || len(releasableVMs(table, "cn1", reports)) != 0 {
 		t.Errorf("stopped but still running: %+v", m)
 	}
-	delete(runs, 2)
+	delete(reports, 2)
 	if m := described(); m.State != publish.MachineStopped {
 		t.Errorf("after the exit: %+v", m)
 	}
-	if ended := releasableVMs(table, "cn1", runs); len(ended) != 1 || ended[0] != "mpi2" || len(releasableVMs(table, "cn2", runs)) != 0 {
+	if ended := releasableVMs(table, "cn1", reports); len(ended) != 1 || ended[0] != "mpi2" || len(releasableVMs(table, "cn2", reports)) != 0 {
 		t.Errorf("releasable VMs: %v", ended)
 	}
 }
@@ -75,14 +75,14 @@ func TestDescribeStoppedVM(t *testing.T) {
 func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 	v, in := testConfig(t)
 	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
-	runs := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n"}}
-	described := func() publish.VirtualMachine { return describeVMs(table.Cluster("mpi"), v.Addresses, runs)[0] }
-	orders := func() []virtual.Order { return ordersFromReports("cn1", table, runs) }
+	reports := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n"}}
+	described := func() publish.VirtualMachine { return describeVMs(table.Cluster("mpi"), v.Addresses, reports)[0] }
+	orders := func() []virtual.Order { return ordersFromReports("cn1", table, reports) }
 	if o := orders(); len(o) != 0 {
 		t.Errorf("orders while the host still retries: %+v", o)
 	}
 	for range virtual.FailuresMax { // The same host tries each time, because there is no other.
-		runs[1] = publish.MachineReport{ID: 1, Ordered: described().Ordered, State: publish.MachineFailed, Why: runs[1].Why, GivenUp: true}
+		reports[1] = publish.MachineReport{ID: 1, Ordered: described().Ordered, State: publish.MachineFailed, Why: reports[1].Why, GivenUp: true}
 		o := orders()
 		if len(o) != 1 || o[0].Why != "[1mKernel panic" {
 			t.Fatalf("orders after the host gave up: %+v", o)
@@ -91,15 +91,15 @@ func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 		if o := orders(); len(o) != 0 {
 			t.Errorf("orders before rollcall-vmd removed the VM: %+v", o)
 		}
-		r := runs[1]
-		delete(runs, 1)
+		r := reports[1]
+		delete(reports, 1)
 		table = applyOrder(t, v, in, table, &orders()[0])
-		runs[1] = r
+		reports[1] = r
 		if o := orders(); len(o) != 0 {
 			t.Errorf("orders from a stale report: %+v", o)
 		}
 	}
-	delete(runs, 1)
+	delete(reports, 1)
 	if m := described(); m.State != publish.MachineFailed || !m.Stopped || m.Why != "cn1 gave up: [1mKernel panic" {
 		t.Errorf("after all hosts gave up: %+v", m)
 	}

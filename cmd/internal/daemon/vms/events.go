@@ -18,9 +18,9 @@ func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, si
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		for j := range c.Machines {
-			r, there := now[c.Machines[j].ID]
+			r, reported := now[c.Machines[j].ID]
 			previous, known := before[r.ID]
-			if !there || before == nil && r.Since.Before(since) {
+			if !reported || before == nil && r.Since.Before(since) {
 				continue
 			}
 			e := control.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}

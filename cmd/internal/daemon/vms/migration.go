@@ -112,7 +112,7 @@ const (
 )
 
 // drainOrders returns the orders with which a drained host requests the migration of its next VMs.
-func drainOrders(v *config.Virtual, t *virtual.Table, node string, runs map[uint64]publish.MachineReport) (orders []virtual.Order) {
+func drainOrders(v *config.Virtual, t *virtual.Table, node string, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
 	if _, drained := slices.BinarySearch(t.Drained, node); !drained || v.Driver != config.DriverQEMU {
 		return nil
 	}
@@ -123,9 +123,9 @@ func drainOrders(v *config.Virtual, t *virtual.Table, node string, runs map[uint
 		}
 	}
 	for c, m := range allVMs(t) {
-		r, runs := runs[m.ID]
+		r, reported := reports[m.ID]
 		failedRecently := r.Move != nil && r.Move.Why != "" && time.Since(r.Move.Over) < drainRetryDelay
-		if m.Host == node && !m.Stopped && !m.Moving && m.Disk == "" && runs && !failedRecently && !hasLocalDisks(v, c) && leaving < drainConcurrency {
+		if m.Host == node && !m.Stopped && !m.Moving && m.Disk == "" && reported && !failedRecently && !hasLocalDisks(v, c) && leaving < drainConcurrency {
 			orders = append(orders, virtual.Order{Kind: virtual.OrderMove, Names: c.MachineName(m), Host: node})
 			leaving++
 		}

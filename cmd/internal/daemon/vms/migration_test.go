@@ -66,17 +66,17 @@ func TestDrainedHostMigratesVMs(t *testing.T) {
 	v.Driver = config.DriverQEMU
 	table := s.Table()
 	id := table.Clusters[0].Machines[0].ID
-	runs := map[uint64]publish.MachineReport{id: {ID: id, State: publish.MachineRuns}}
-	if orders := drainOrders(v, table, "cn001", runs); orders != nil {
+	reports := map[uint64]publish.MachineReport{id: {ID: id, State: publish.MachineRuns}}
+	if orders := drainOrders(v, table, "cn001", reports); orders != nil {
 		t.Errorf("a host that is not drained produced %+v", orders)
 	}
 	drained, err := table.Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn001"})
 	must.Do(t, err)
-	if orders := drainOrders(v, drained, "cn001", runs); len(orders) != 1 || orders[0].Names != "mpi1" || orders[0].Host != "cn001" {
+	if orders := drainOrders(v, drained, "cn001", reports); len(orders) != 1 || orders[0].Names != "mpi1" || orders[0].Host != "cn001" {
 		t.Errorf("drained: %+v", orders)
 	}
-	runs[id] = publish.MachineReport{ID: id, State: publish.MachineRuns, Move: &publish.MachineMove{Why: "no route to host", Over: time.Now()}}
-	if orders := drainOrders(v, drained, "cn001", runs); orders != nil {
+	reports[id] = publish.MachineReport{ID: id, State: publish.MachineRuns, Move: &publish.MachineMove{Why: "no route to host", Over: time.Now()}}
+	if orders := drainOrders(v, drained, "cn001", reports); orders != nil {
 		t.Errorf("a failed migration was retried immediately: %+v", orders)
 	}
 }
@@ -127,7 +127,7 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 		{Home: virtual.Home{Name: "cn001", Incarnation: 1}, CPUs: 8, Memory: 8 << 30},
 		{Home: virtual.Home{Name: "cn002", Incarnation: 2}, CPUs: 8, Memory: 8 << 30},
 	}
-	now, b, runs := time.Now(), &balancer{}, map[uint64]publish.MachineReport{}
+	now, b, reports := time.Now(), &balancer{}, map[uint64]publish.MachineReport{}
 	give := func(o virtual.Order) {
 		t.Helper()
 		next, err := b.table.Give(&o)
@@ -137,7 +137,7 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 	expect := func(when, machine string) {
 		t.Helper()
 		name := ""
-		if o := b.next(v, "cn001", runs, now); o != nil {
+		if o := b.next(v, "cn001", reports, now); o != nil {
 			name = o.Names
 			give(*o)
 		}
@@ -149,9 +149,9 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 	b.setHosts(hosts[:1], now)
 	give(virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: "mpi", Count: 4, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}})
 	for _, m := range b.table.Clusters[0].Machines {
-		runs[m.ID] = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
+		reports[m.ID] = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
 	}
-	runs[1] = publish.MachineReport{ID: 1, State: publish.MachinePaused}
+	reports[1] = publish.MachineReport{ID: 1, State: publish.MachinePaused}
 	expect("alone", "")
 
 	b.setHosts(hosts, now)
@@ -160,7 +160,7 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 	expect("a minute later", "mpi2")
 	expect("during the migration", "")
 	_, m := b.table.Machine("mpi2")
-	runs[2] = publish.MachineReport{ID: 2, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Why: "no route to host", Over: now}}
+	reports[2] = publish.MachineReport{ID: 2, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Why: "no route to host", Over: now}}
 	give(virtual.Order{Kind: virtual.OrderStay, Names: "mpi2", Host: "cn001", Version: m.Since})
 	for _, name := range []string{"mpi3", "mpi4"} {
 		expect("after the migration of mpi2 failed", name)

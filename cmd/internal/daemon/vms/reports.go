@@ -33,7 +33,7 @@ func (s *Hosting) Report(machines []publish.MachineReport) error {
 		}
 	}
 	s.reports = reports
-	maps.DeleteFunc(s.guests, func(id uint64, _ *guestQuery) bool { _, there := reports[id]; return !there })
+	maps.DeleteFunc(s.guests, func(id uint64, _ *guestQuery) bool { _, reported := reports[id]; return !reported })
 	s.submitAsync(ordersFromReports(s.Config.Node, s.Table(), reports))
 	s.Raise()
 	return nil
@@ -74,7 +74,7 @@ func (s *Hosting) FrameCounts() map[string]uint64 {
 // releasableVMs returns the names of the stopped VMs that are assigned to node and that it no longer reports.
 func releasableVMs(t *virtual.Table, node string, reports map[uint64]publish.MachineReport) (names []string) {
 	for c, m := range allVMs(t) {
-		if _, there := reports[m.ID]; m.Stopped && m.Host == node && !there {
+		if _, reported := reports[m.ID]; m.Stopped && m.Host == node && !reported {
 			names = append(names, c.MachineName(m))
 		}
 	}
@@ -83,12 +83,12 @@ func releasableVMs(t *virtual.Table, node string, reports map[uint64]publish.Mac
 
 // takenOverVMs returns the names of the VMs that run on node while their previous host still keeps their disk in place.
 // If a host has given up on a VM, the VM must first have run for provenUptime.
-func takenOverVMs(t *virtual.Table, node string, runs map[uint64]publish.MachineReport) (names []string) {
+func takenOverVMs(t *virtual.Table, node string, reports map[uint64]publish.MachineReport) (names []string) {
 	home := t.Home(node)
 	for c, m := range allVMs(t) {
-		r := runs[m.ID]
-		runs := m.Host == node && !m.Stopped && r.State == publish.MachineRuns && r.Right != nil && *r.Right == *fencingToken(home)
-		if m.Disk != "" && runs && (m.Failed.Hosts == 0 || time.Since(r.Since) > provenUptime) {
+		r := reports[m.ID]
+		running := m.Host == node && !m.Stopped && r.State == publish.MachineRuns && r.Right != nil && *r.Right == *fencingToken(home)
+		if m.Disk != "" && running && (m.Failed.Hosts == 0 || time.Since(r.Since) > provenUptime) {
 			names = append(names, c.MachineName(m))
 		}
 	}

@@ -59,26 +59,32 @@ func describeVMs(c *virtual.Cluster, network netip.Prefix, reports map[uint64]pu
 			ID: m.ID, Name: c.MachineName(m), Address: netip.PrefixFrom(virtual.AddressOf(m.ID, network), network.Bits()).String(),
 			Host: m.Host, Next: m.Next, Disk: m.Disk, Moving: m.Moving, Stopped: m.Stopped, Ordered: m.Since, State: publish.MachineWaits,
 		}
-		if m.Failed.Hosts > 0 {
-			described[i].Why = m.Failed.Last + " gave up: " + m.Failed.Reason()
-		}
-		if r, runs := reports[m.ID]; runs && r.State != "" && m.Host != "" {
-			described[i].State, described[i].Since, described[i].Starts, described[i].Why, described[i].Strange = r.State, r.Since, r.Starts, r.Why, r.Frames["strange"]
-			described[i].Anew = r.Anew
-			describeMigration(&described[i], r.Move)
-		} else if m.Stopped && m.Failed.Hosts > 0 {
-			described[i].State = publish.MachineFailed
-		} else if m.Stopped {
-			described[i].State = publish.MachineStopped
-		} else if reports != nil && m.Host != "" {
-			described[i].State, described[i].Why = publish.MachineUnknown, "rollcalld on "+m.Host+" did not report its status"
-		} else if reports != nil && c.Wait != 0 && m.Disk != "" {
-			described[i].Why = "it waits for " + m.Disk + ", which is out of the view or has no capacity; run rollcall vc move to start it on another host"
-		} else if reports != nil && described[i].Why == "" {
-			described[i].Why = "no eligible host has capacity"
-		}
+		describeState(&described[i], c, m, reports)
 	}
 	return described
+}
+
+// describeState fills in the state of a VM and the reason for that state.
+func describeState(d *publish.VirtualMachine, c *virtual.Cluster, m *virtual.Machine, reports map[uint64]publish.MachineReport) {
+	if m.Failed.Hosts > 0 {
+		d.Why = m.Failed.Last + " gave up: " + m.Failed.Reason()
+	}
+	switch r := reports[m.ID]; {
+	case r.State != "" && m.Host != "":
+		d.State, d.Since, d.Starts, d.Why, d.Anew, d.Strange = r.State, r.Since, r.Starts, r.Why, r.Anew, r.Frames["strange"]
+		describeMigration(d, r.Move)
+	case m.Stopped && m.Failed.Hosts > 0:
+		d.State = publish.MachineFailed
+	case m.Stopped:
+		d.State = publish.MachineStopped
+	case reports == nil:
+	case m.Host != "":
+		d.State, d.Why = publish.MachineUnknown, "rollcalld on "+m.Host+" did not report its status"
+	case c.Wait != 0 && m.Disk != "":
+		d.Why = "it waits for " + m.Disk + ", which is out of the view or has no capacity; run rollcall vc move to start it on another host"
+	case d.Why == "":
+		d.Why = "no eligible host has capacity"
+	}
 }
 
 // Problems lists the VMs that should be running but are not, with the reasons. Exactly one node reports each VM: its
