@@ -52,7 +52,7 @@ var distributionMutants = []mutant{
 	{
 		name:    "a node that was told to wait repeats its request when that peer becomes the root",
 		patches: []patch{{"internal/join/join.go", "[]string{rpc}, protocol.JoinRetryInterval", "[]string{rpc}, answerWithin"}},
-		check:   "sim TestMessagesToNewRoot", breaks: "asked 2 times",
+		check:   "../control/internal/join TestRedirectToKeeperIsNotFollowed", breaks: "asked 2 times",
 	},
 	{
 		name:    "groups send a new root the state that the epoch already contains",

@@ -72,3 +72,19 @@ func TestSmallGroupKeepsItsPace(t *testing.T) {
 		t.Errorf("the pause is %v, want %v", pause, protocol.JoinRetryInterval)
 	}
 }
+
+// TestRedirectToKeeperIsNotFollowed checks that a node does not repeat its request to a daemon that has said that it
+// keeps the request, even if a redirect to that daemon arrives much later than an answer usually takes.
+func TestRedirectToKeeperIsNotFollowed(t *testing.T) {
+	const keeper = "next:7746"
+	n := voter(protocol.Config{Self: rules.Peer{Name: "a"}, Contacts: []string{keeper}})
+	n.join.Ask(n.State, false)
+	n.join.NoteAnswer(keeper, protocol.AnswerWaiting)
+
+	n.Now = n.Now.Add(2 * answerWithin)
+	n.join.FollowRedirect(n.State, keeper)
+	n.join.Ask(n.State, false)
+	if asked := len(n.Out.Messages); asked != 1 {
+		t.Errorf("the daemon was asked %d times, want once", asked)
+	}
+}
