@@ -1,7 +1,8 @@
 package protocol
 
-// InFirstForm is the message without what the first releases do not know. It reports whether there is any such form:
-// they cannot vote for a generation after the first, and take any other message as it is.
+// InFirstForm returns the message without the fields that release 79ca8ad does not know. It returns false if the
+// message has no FoundState, and so needs no conversion, or if it proposes a generation after the first, for which that
+// release cannot vote.
 func (m *Message) InFirstForm() (Message, bool) {
 	if m.State == nil || m.Kind == MessagePropose && m.Version > 1 {
 		return Message{}, false

@@ -9,40 +9,57 @@ import (
 	"rollcall/view"
 )
 
-// Config is what a Node knows from the start. Times that concern the group hold where the
-// node leads; a member obeys the beats.
+// Config is the configuration of a Node. Timing settings that affect the whole group apply only while this node leads.
+// A follower uses the values in its leader's heartbeats.
 type Config struct {
-	Cluster    string
-	ClusterID  uint64     // hash of the name, as frames carry it
-	Self       rules.Peer // Incarnation is ignored: the register names it
-	Level      uint8
-	Group      uint16
-	Represents bool          // above level 0: it has the slot of the group that its host leads below, and no vote
-	Seats      int           // above level 0: voters wanted
-	Allowed    []string      // names that may join the group; empty: any
-	Inventory  [][]string    // names of all nodes of the cluster, by group; empty: not known
-	Interval   time.Duration // between rounds
-	Rounds     int           // k: unanswered rounds before removal, 4..32: a lease has no room in fewer
-	JoinWindow time.Duration // joins within it share one roster and one view
-	// between two requests to be let in; 0: JoinRetryInterval, or of several groups MaxRetryInterval
-	AskMost     time.Duration
-	RelayAbove  int           // nodes; a larger cluster of several groups joins through relays. 0 means 256
-	FoundWait   time.Duration // that founders wait for who does not answer
-	AgentGrace  time.Duration // how long a daemon may be silent before on_stale applies
-	RemoveStale bool          // on_stale = "remove"
-	Quarantine  int           // removals in ten minutes that keep a node out; 0: never, and none is on probation
-	Founders    []string      // names
-	Prefer      []string      // names that should lead and, above level 0, vote
-	Avoid       []string      // names that should only where there are no others
-	Contacts    []string      // RPC addresses to ask first, the founders' among them
-	Record      record.InstanceRecord
-	Contents    Contents        // nil: the host's own
-	Rosters     []*rules.Roster // the last Output.Rosters of an earlier daemon of this host
-	Departures  []Departure     // the last HostOutput.Departures of an earlier daemon, in the same boot
-	WriteBehind bool            // the driver takes steps while it writes a record, and tells so by Input.Unsaved
+	Cluster   string
+	ClusterID uint64 // ClusterID is the hash of the cluster's name, which every frame carries.
+	// Self is this node's name and addresses. Its Incarnation is ignored, because the register holds the incarnation.
+	Self  rules.Peer
+	Level uint8
+	Group uint16
+	// Represents is set above level 0 for the node that occupies the slot of the group that its host leads. Such a node
+	// does not vote.
+	Represents bool
+	Seats      int      // Seats is the desired number of voters above level 0.
+	Allowed    []string // Allowed lists the names that may join the group. If it is empty, any name may join.
+	// Inventory lists the names of all nodes in the cluster, by group. It is empty if they are not known.
+	Inventory [][]string
+	Interval  time.Duration // Interval is the time between two heartbeats.
+	// Rounds is k, the number of missed rounds after which a member is removed. It must be between 4 and 32, because a
+	// lease does not fit into fewer rounds.
+	Rounds int
+	// JoinWindow is how long a leader collects join requests, so that they share one roster and one view.
+	JoinWindow time.Duration
+	// AskMost is the longest pause between two join requests. Zero selects JoinRetryInterval, or join.MaxRetryInterval
+	// if the cluster has several groups.
+	AskMost time.Duration
+	// RelayAbove is the number of nodes above which a cluster of several groups joins through relays. Zero means 256.
+	RelayAbove int
+	// FoundWait is how long founders wait for nodes that do not answer before they bootstrap the cluster.
+	FoundWait   time.Duration
+	AgentGrace  time.Duration // AgentGrace is how long a daemon may be silent before its node is stale.
+	RemoveStale bool          // RemoveStale makes the leader remove stale members (on_stale = "remove").
+	// Quarantine is the number of removals within ten minutes after which a node is quarantined. Zero disables both
+	// quarantine and probation.
+	Quarantine int
+	Founders   []string // Founders lists the names of the nodes that may bootstrap the cluster.
+	Prefer     []string // Prefer lists the nodes that should lead and, above level 0, vote.
+	Avoid      []string // Avoid lists the nodes that should lead or hold a seat only if no other node can.
+	// Contacts lists the RPC addresses that a joining node asks first. It includes the founders.
+	Contacts []string
+	Record   record.InstanceRecord
+	// Contents encodes and decodes group states. If it is nil, the host uses its own codec.
+	Contents Contents
+	Rosters  []*rules.Roster // Rosters is the last Output.Rosters of the previous daemon on this host.
+	// Departures is the last HostOutput.Departures of the previous daemon, if the host has not rebooted since.
+	Departures []Departure
+	// WriteBehind is set if the driver continues to call Step while it writes a record. It must then set Input.Unsaved
+	// until the record is on disk.
+	WriteBehind bool
 
-	VirtualHosts   []virtual.Host  // nodes that run virtual machines: the name of each, and what it offers
-	VirtualNetwork virtual.Network // where these have their addresses
+	VirtualHosts   []virtual.Host  // VirtualHosts lists the nodes that run VMs, with the capacity of each.
+	VirtualNetwork virtual.Network // VirtualNetwork is the network from which VMs get their addresses.
 
 	// VirtualLocalDisks is true if the hosts do not share the disks of their VMs. A VM with a disk then starts on another
 	// host only after its own host has been out of the view for VirtualGrace, and never during network maintenance.
@@ -50,57 +67,61 @@ type Config struct {
 	VirtualGrace      time.Duration
 }
 
-// HostConfig is what a Host knows from the start.
+// HostConfig is the configuration of a Host.
 type HostConfig struct {
-	Config       // of its group at level 0, which Config.Group names; Founders are those of the top
-	Top    uint8 // the highest level: 0 where the inventory has one group
+	// Config configures the host's node at level 0, in the group Config.Group. Config.Founders applies to the top
+	// level.
+	Config
+	Top uint8 // Top is the highest level. It is 0 if the cluster has one group.
 
-	// Held are the rosters that an earlier daemon of this host held, of each place as
-	// HostOutput.Rosters told them last. They stand for Config.Rosters.
+	// Held contains, by place, the last HostOutput.Rosters of the previous daemon on this host. It replaces
+	// Config.Rosters.
 	Held [rules.Places][]*rules.Roster
 }
 
-// Contents turns what groups decided into the bytes of messages and back. A host does so itself; a program that runs
-// very many hosts may keep one copy of what all of them come to hold.
+// Contents encodes group states for messages, and decodes them. By default each host has its own codec. A program that
+// simulates many hosts can supply an implementation that shares one copy of each state among them.
 type Contents interface {
-	// Pack encodes the way from base, nil for nothing, to g.
+	// Pack encodes the difference between base and g. If base is nil, it encodes all of g.
 	Pack(cluster string, instance uint32, base, g *view.Group) ([]byte, error)
-	// Unpack decodes what Pack gave.
+	// Unpack decodes the result of Pack.
 	Unpack(body []byte) (*view.Delta, error)
-	// Apply gives the content that d leads to from base.
+	// Apply returns the state that results from applying d to base.
 	Apply(d *view.Delta, base *view.Group) (*view.Group, error)
-	// Changes tells what became different; either may be nil.
+	// Changes compares two states. Either may be nil.
 	Changes(from, to *view.Group) Changes
-	// Share gives v or an equal view, which nobody changes any more.
+	// Share returns v or an equal view. The caller must not modify either of them afterwards.
 	Share(v *view.View) *view.View
 }
 
-// Changes are what became different from one content of the top to another.
+// Changes describes the difference between two states of the top level.
 type Changes struct {
-	Joined, Removed []string // names that are in the later one alone, or in the earlier one, as incarnations
-	Why             string   // what became of which groups of level 0, in words
+	// Joined and Removed name the incarnations that are only in the later state, and only in the earlier state. A node
+	// that rejoined appears in both.
+	Joined, Removed []string
+	Why             string // Why describes, for operators, what happened to each affected group of level 0.
 }
 
-// Tables is what Contents may implement too, so that hosts in one program share tables of virtual clusters as well.
+// Tables is an optional extension of Contents. It lets the hosts in one program share VM tables as well.
 type Tables interface {
-	// Table reads an encoded one.
+	// Table decodes a VM table.
 	Table(b []byte) (*virtual.Table, error)
-	// Runs tells who runs what in an epoch with that content.
+	// Runs returns the placement of the VMs in the epoch whose state is g.
 	Runs(t *virtual.Table, g *view.Group) *virtual.Table
 }
 
-// Departure is what a node remembers of one that was out of its group once, to be kept for the next daemon of the same
-// boot.
+// Departure is the history of a node that has been out of the group. The driver stores it for the next daemon, and
+// discards it when the host reboots.
 type Departure struct {
 	Name    string       `json:"name"`
-	State   view.State   `json:"state"`             // Alive: it is back
-	Removed []rules.Time `json:"removed,omitempty"` // of late
-	Held    rules.Time   `json:"held,omitempty"`    // in quarantine, until then
-	Times   int          `json:"times,omitempty"`   // that it was
+	State   view.State   `json:"state"`             // Alive if the node has rejoined
+	Removed []rules.Time `json:"removed,omitempty"` // the times of its recent removals
+	Held    rules.Time   `json:"held,omitempty"`    // the end of its quarantine
+	Times   int          `json:"times,omitempty"`   // how often it has been quarantined
 }
 
-// DeparturesMax is how many a node remembers: more than a group has names for.
+// DeparturesMax is the number of departures that a node remembers. It is larger than the number of nodes in a group.
 const DeparturesMax = 3 * rules.Slots
 
-// SeatsWanted is how many voters a leader above level 0 sees to, unless configured otherwise.
+// SeatsWanted is the default number of voters above level 0.
 const SeatsWanted = 7

@@ -2,79 +2,83 @@ package protocol
 
 import "rollcall/control/rules"
 
-// Event is one thing that happened to the group, as this node saw it; it becomes one line
-// in the log and, for view changes, one record in the history. Fields that do not apply are zero.
+// Event is a change in a group, as observed by this node. The daemon logs every event, and also adds view changes to
+// its history. Fields that do not apply to the kind are zero.
 type Event struct {
 	Kind     EventKind
 	At       rules.Time
 	Instance uint32
-	Level    uint8 // of the group that it is about, as Group
+	Level    uint8 // Level and Group identify the group that the event is about.
 	Group    uint16
-	From, To uint64       // seq before and after
-	Ballot   rules.Ballot // under which it happened
+	From, To uint64       // From and To are the sequence numbers of the views before and after the event.
+	Ballot   rules.Ballot // Ballot is the ballot under which the event happened.
 	Leader   string
-	Joined   []string // names, by slot
+	Joined   []string // Joined and Removed name the nodes that entered and left the view, in slot order.
 	Removed  []string
-	Rail     uint8      // that was lost, or is back, to Nodes
-	Nodes    []string   // names, by slot
-	Why      string     // in words: "5 rounds unanswered", "rebooted", "said goodbye", …
-	Evidence []Evidence // one a removed member, where this node led
-	Rounds   int        // beats sent that carried the proposal until it was decided; prepares count
-	Missed   rules.Time // first round that was missed left
-	Verdict  rules.Time // the removal was decided on
-	Commit   rules.Time // the votes were complete
-	Install  rules.Time // this node installed the view
+	Rail     uint8      // Rail is the rail on which Nodes became unreachable or reachable again.
+	Nodes    []string   // Nodes names the affected nodes, in slot order.
+	Why      string     // Why gives the reason in words, for operators.
+	Evidence []Evidence // Evidence has one entry for each removed member. It is set only on the leader.
+	Rounds   int        // Rounds counts the prepare frames and heartbeats that it took to decide the proposal.
+	Missed   rules.Time // Missed is when the first unanswered heartbeat was sent.
+	Verdict  rules.Time // Verdict is when the leader chose to propose the removal.
+	Commit   rules.Time // Commit is when the proposal reached its quorums.
+	Install  rules.Time // Install is when this node installed the view.
 }
 
-// Evidence is why a member was removed.
+// Evidence records why the leader removed a member.
 type Evidence struct {
-	Name     string
-	Slot     uint16
-	LastEcho rules.Time // arrival of its last answer; zero: none under this leader
-	Missed   int        // rounds it left unanswered while others answered
-	Left     bool       // it said goodbye
+	Name string
+	Slot uint16
+	// LastEcho is when the member's last reply arrived, or zero if it never replied to this leader.
+	LastEcho rules.Time
+	Missed   int  // Missed counts the rounds that the member missed while other members replied.
+	Left     bool // Left is set if the member left gracefully.
 	Why      string
 
-	Round    uint64                 // the newest when the removal was decided on
-	Answered uint64                 // the newest that it answered; 0: none under this leader
-	Rails    [rules.RailsMax]uint64 // … by each rail that both ends have, where there are several
-	Relayed  bool                   // that answer came through another member only
-	Through  []string               // who else asked it in the newest round
+	Round uint64 // Round is the newest round at the time of the verdict.
+	// Answered is the newest round that the member answered, or 0 if it never replied to this leader.
+	Answered uint64
+	// Rails holds the value of Answered for each rail that the leader and the member share, if there are several.
+	Rails   [rules.RailsMax]uint64
+	Relayed bool     // Relayed is set if the last reply arrived only through another member.
+	Through []string // Through names the members that probed the removed member in the newest round.
 }
 
-// EventKind names an event.
+// EventKind identifies the kind of an Event.
 type EventKind uint8
 
-// The kinds of event.
+// The kinds of event. If Event.Why is set, it gives the reason.
 const (
-	EventInstalled   EventKind = iota + 1 // a view
-	EventElected                          // this node leads
-	EventDeposed                          // this node leads no longer
-	EventSuspect                          // members missed rounds: Removed names them
-	EventRemoved                          // this node is out
-	EventLost                             // no quorum, or no leader, answers
-	EventFounded                          // an instance began, or a generation of a group: Why
-	EventLeft                             // this node left
-	EventQuarantined                      // Nodes are kept out
-	EventReadmitted                       // … no longer
-	EventRefused                          // it may not join, or an order was not carried out: Why
-	EventMismatch                         // a view's content is not what its digest says
-	EventRailLost                         // members answer by others, but no longer by Rail
-	EventRailBack                         // they answer by it again
-	EventProbation                        // Nodes ask to come back, and their links are no better: Why
-	EventSpent                            // Group, below this node's, can not be formed any more: Why
-	EventDiskLost                         // told by the driver: a founder's record cannot be written: Why
-	EventDiskBack                         // … it is written
-	EventVMStarted                        // told by the driver: this host started a virtual machine, Nodes: Why, if anew
-	EventVMFailed                         // … one ended by itself, or can not be started: Why
-	EventKinds                            // how many there are, and 0
+	EventInstalled   EventKind = iota + 1 // this node installed a view
+	EventElected                          // this node became the leader
+	EventDeposed                          // this node is no longer the leader
+	EventSuspect                          // the members in Removed have missed rounds
+	EventRemoved                          // this node was removed from the view
+	EventLost                             // this node hears no quorum or no leader
+	EventFounded                          // a new instance, or a new generation of a group, started
+	EventLeft                             // this node left gracefully
+	EventQuarantined                      // Nodes were quarantined
+	EventReadmitted                       // the quarantine of Nodes ended
+	EventRefused                          // a join request or an operator's command was refused
+	EventMismatch                         // a view does not match its digest
+	EventRailLost                         // Nodes no longer reply on Rail, but do on other rails
+	EventRailBack                         // Nodes reply on Rail again
+	EventProbation                        // Nodes asked to rejoin, but their links are still unreliable
+	// the child group Group has no generations left, so it cannot be re-formed
+	EventSpent
+	EventDiskLost  // from the driver: a founder cannot write its record
+	EventDiskBack  // from the driver: the founder can write its record again
+	EventVMStarted // from the driver: this host started or restarted the VM in Nodes
+	EventVMFailed  // from the driver: a VM exited unexpectedly or failed to start
+	EventKinds     // the number of kinds, including the unused value 0
 )
 
 var eventNames = [EventKinds]string{
 	"", "installed", "elected", "deposed", "suspect", "removed", "lost", "founded", "left", "quarantined", "readmitted", "refused", "mismatch", "rail_lost", "rail_back", "probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed",
 }
 
-// String gives the kind as logs and records show it.
+// String returns the name of the kind in logs and in the history.
 func (k EventKind) String() string {
 	if k < EventKinds {
 		return eventNames[k]

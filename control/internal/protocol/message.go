@@ -10,8 +10,9 @@ import (
 	"rollcall/control/virtual"
 )
 
-// Message is what daemons say to each other over mutually authenticated TLS, as JSON. Each is
-// sent once, may be lost, and is answered, if at all, by a message of its own.
+// Message is an RPC between two daemons, encoded as JSON and sent over mutually authenticated TLS. Messages are one-way
+// and may be lost. A reply is a separate message. The comments on the MessageKind constants say which fields each kind
+// uses.
 type Message struct {
 	Kind     MessageKind   `json:"kind"`
 	Cluster  string        `json:"cluster"`
@@ -20,70 +21,90 @@ type Message struct {
 	From     rules.Peer    `json:"from"`
 	Instance uint32        `json:"instance,omitempty"`
 	Version  uint64        `json:"version,omitempty"`
-	Name     string        `json:"name,omitempty"` // of a node
+	Name     string        `json:"name,omitempty"` // Name is the node to readmit.
 	Roster   *rules.Roster `json:"roster,omitempty"`
-	Epoch    uint64        `json:"epoch,omitempty"`  // of the last view that the sender knows to be decided
-	Voters   rules.Bitmap  `json:"voters,omitzero"`  // the members of that view, named by Roster
-	Joiners  rules.Bitmap  `json:"joiners,omitzero"` // those about to come in, for founders of the first releases
-	// with join: it has a register, and hears no beat; with held: settled
+	// Epoch is the number of the last view that the sender knows to be decided.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Voters is the set of that view's members. Roster maps the slots to nodes.
+	Voters rules.Bitmap `json:"voters,omitzero"`
+	// Joiners is the set of slots that are being admitted. Only founders of release 79ca8ad use it.
+	Joiners rules.Bitmap `json:"joiners,omitzero"`
+	// Holds is set in a join request if the sender has a register but receives no heartbeats. In MessageHeld it is set
+	// if the sender's record is settled.
 	Holds bool         `json:"holds,omitempty"`
-	Keys  rules.KeyIDs `json:"keys,omitzero"` // with join: of the keys that the sender holds
-	// with answer: ask again with it; with join: the one that it answers
+	Keys  rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
+	// Inquiry, in an answer, asks the receiver to repeat its join request with this value. In a join request it is the
+	// value that is being returned.
 	Inquiry Inquiry `json:"inquiry,omitzero"`
-	// above level 0: of the sender's seat; with answer, the addressee's
+	// Seat is set above level 0 if the message concerns the voter on the sender's host, and not the node that
+	// represents its group. In an answer it refers to the receiver's host.
 	Seat     bool               `json:"seat,omitempty"`
 	Standing *Standing          `json:"standing,omitempty"`
 	Content  *Content           `json:"content,omitempty"`
 	Answer   *Answer            `json:"answer,omitempty"`
 	State    *record.FoundState `json:"state,omitempty"`
 
-	Order *virtual.Order `json:"order,omitempty"` // about virtual clusters
+	Order *virtual.Order `json:"order,omitempty"` // Order is a request about virtual clusters.
 }
 
-// Standing is what the sender of a join is to the group that it asks about or, above level 0, to
-// the group that it leads below.
+// Standing describes the position of a join request's sender in the group that it asks about. Above level 0 it
+// describes the sender's position in the child group that it leads.
 type Standing struct {
-	Slot   uint16               `json:"slot"`            // its own; above level 0 the one of the group below
-	Ballot rules.Ballot         `json:"ballot"`          // promised; above level 0 the one by which it leads below
-	Seq    uint64               `json:"seq"`             // no seq up to it is to be used again
-	Slots  [rules.Levels]uint64 `json:"slots,omitempty"` // incarnations of its registers for the group below, by level
+	// Slot is the sender's slot. Above level 0 it is the slot of the child group.
+	Slot uint16 `json:"slot"`
+	// Ballot is the ballot that the sender has promised. Above level 0 it is the ballot under which the sender leads
+	// the child group.
+	Ballot rules.Ballot `json:"ballot"`
+	// Seq is the highest sequence number that the sender has seen. A re-formed group must start above it.
+	Seq uint64 `json:"seq"`
+	// Slots holds, by level, the incarnations of the registers with which the sender would represent its group.
+	Slots [rules.Levels]uint64 `json:"slots,omitempty"`
 }
 
-// Content is a part of what a group decided: an encoded view.Delta, cut where a message would
-// become too long.
+// Content carries a group state as an encoded view.Delta. An encoding that is too long for one message is split into
+// parts.
 type Content struct {
 	Seq   uint64 `json:"seq"`
-	Part  int    `json:"part"` // from 0
+	Part  int    `json:"part"` // Part is the index of this part, starting at 0.
 	Parts int    `json:"parts"`
-	Root  string `json:"root,omitempty"`  // of the top: its leader, as far as the sender knows
-	Table int    `json:"table,omitempty"` // so many bytes at the end of the whole are the table of virtual clusters
+	Root  string `json:"root,omitempty"` // Root is the name of the cluster's leader, as far as the sender knows.
+	// Table is the length in bytes of the VM table that follows the delta in the reassembled body.
+	Table int    `json:"table,omitempty"`
 	Body  []byte `json:"body"`
 }
 
-// AnswerStatus says what becomes of a request to be let in.
+// AnswerStatus is the outcome of a join request.
 type AnswerStatus string
 
-// The statuses.
+// The values of AnswerStatus. They are part of the wire format.
 const (
-	AnswerRedirect    AnswerStatus = "redirect"    // ask Leader
-	AnswerWaiting     AnswerStatus = "waiting"     // it is going to be let in, or Why not yet
-	AnswerMember      AnswerStatus = "member"      // it is in; with a state: the sender is, led by Why
-	AnswerTaken       AnswerStatus = "taken"       // others have the seats
-	AnswerRemoved     AnswerStatus = "removed"     // what it holds is of a view that went on without it
-	AnswerSuperseded  AnswerStatus = "superseded"  // its group was formed anew, in generation Version, without it
-	AnswerQuarantined AnswerStatus = "quarantined" // it was removed too often
-	AnswerRefused     AnswerStatus = "refused"     // for good
-	AnswerIdle        AnswerStatus = "idle"        // nobody here knows a leader
-	AnswerRelayed     AnswerStatus = "relayed"     // the sender, of rank Epoch, waits too and keeps the request
+	AnswerRedirect AnswerStatus = "redirect" // AnswerRedirect tells the node to ask Answer.Leader.
+	// AnswerWaiting means that the request is queued. Answer.Why explains any delay.
+	AnswerWaiting AnswerStatus = "waiting"
+	// AnswerMember means that the node is already a member. In MessageState it means that the sender is a member, and
+	// Answer.Why names its leader.
+	AnswerMember AnswerStatus = "member"
+	AnswerTaken  AnswerStatus = "taken" // AnswerTaken means that all seats are taken.
+	// AnswerRemoved means that the group has removed the node, so its register is obsolete.
+	AnswerRemoved AnswerStatus = "removed"
+	// AnswerSuperseded means that the group was re-formed without the node, in the generation Message.Version.
+	AnswerSuperseded AnswerStatus = "superseded"
+	// AnswerQuarantined means that the node has been removed too often.
+	AnswerQuarantined AnswerStatus = "quarantined"
+	// AnswerRefused means that the node may not join, and that waiting will not change that.
+	AnswerRefused AnswerStatus = "refused"
+	AnswerIdle    AnswerStatus = "idle" // AnswerIdle means that the sender knows no leader.
+	// AnswerRelayed means that the sender is waiting too, and keeps the request as a relay. Message.Epoch is its rank.
+	AnswerRelayed AnswerStatus = "relayed"
 )
 
-// Answer tells a joiner what becomes of its request.
+// Answer is the reply to a join request.
 type Answer struct {
 	Status AnswerStatus `json:"status"`
-	Leader string       `json:"leader,omitempty"` // RPC address, with redirect
+	Leader string       `json:"leader,omitempty"` // Leader is the RPC address to ask next, with AnswerRedirect.
 	Why    string       `json:"why,omitempty"`
-	// Waiting is how many nodes beside the founders asked the sender, with idle: a founder that has no cluster.
-	// A relay passes that number on.
+	// Waiting is the number of nodes, excluding founders, that wait for a cluster. A founder without a cluster sets it
+	// with AnswerIdle, and a relay passes it on.
 	Waiting int `json:"waiting,omitempty"`
 }
 
@@ -93,19 +114,21 @@ func (a *Answer) Reason() awaiting.Reason { return awaiting.Decode(a.Why) }
 // EncodeReason returns the value of Answer.Why that carries r, including its code.
 func EncodeReason(r awaiting.Reason) string { return r.Encode(MaxReasonLength) }
 
-// Limits of what a message may carry.
+// Size limits of a message.
 const (
-	MessageMax = 1 << 20 // bytes of JSON
+	MessageMax = 1 << 20 // MessageMax is the largest size of a message, in bytes of JSON.
 	// MaxReasonLength is the largest number of bytes in Answer.Why.
 	MaxReasonLength = 512
-	PartMax         = 256 << 10 // bytes of a content in one message
-	PartsMax        = 256
+	// PartMax is the largest size of Content.Body in bytes, and PartsMax is the largest number of parts.
+	PartMax  = 256 << 10
+	PartsMax = 256
 )
 
-// Validate reports what is wrong with a message that came from outside.
+// Validate returns an error if a received message is malformed. The driver must call it before it passes the message to
+// Step.
 func (m *Message) Validate() error {
 	if err := m.From.Validate(); err != nil {
-		return fmt.Errorf("message %.80q: sender: %w", m.Kind, err)
+		return fmt.Errorf("message %.80q: invalid sender: %w", m.Kind, err)
 	}
 	kind, known := Describe(m.Kind)
 	if !known {
@@ -118,16 +141,16 @@ func (m *Message) Validate() error {
 		return fmt.Errorf("message %q from %s: answer is too long", m.Kind, m.From.Name)
 	}
 	if a := m.Answer; a != nil && (a.Waiting < 0 || a.Waiting > 2*MaxWaiting) {
-		return fmt.Errorf("message %q from %s: %d nodes wait, at most %d", m.Kind, m.From.Name, a.Waiting, 2*MaxWaiting)
+		return fmt.Errorf("message %q from %s: the number of waiting nodes is %d, but must be between 0 and %d", m.Kind, m.From.Name, a.Waiting, 2*MaxWaiting)
 	}
 	if m.Level >= rules.Levels {
-		return fmt.Errorf("message %q from %s: level %d, at most %d", m.Kind, m.From.Name, m.Level, rules.Levels-1)
+		return fmt.Errorf("message %q from %s: level %d exceeds the maximum of %d", m.Kind, m.From.Name, m.Level, rules.Levels-1)
 	}
 	if c := m.Content; c != nil && (len(c.Body) > PartMax || c.Parts < 1 || c.Parts > PartsMax || c.Part < 0 || c.Part >= c.Parts || len(c.Root) > rules.NameMax || c.Table < 0 || c.Table > rules.VirtualMax) {
-		return fmt.Errorf("message %q from %s: part %d of %d, %d bytes: at most %d of %d", m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
+		return fmt.Errorf("message %q from %s: invalid content: part %d of %d with %d bytes (the limits are %d parts of %d bytes)", m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
 	}
 	if s := m.Standing; s != nil && s.Slot >= rules.Slots {
-		return fmt.Errorf("message %q from %s: slot %d, at most %d", m.Kind, m.From.Name, s.Slot, rules.Slots-1)
+		return fmt.Errorf("message %q from %s: slot %d exceeds the maximum of %d", m.Kind, m.From.Name, s.Slot, rules.Slots-1)
 	}
 	if s := m.State; s != nil {
 		if err := s.Record.Validate(); err != nil {
@@ -142,11 +165,11 @@ func (m *Message) Validate() error {
 	return nil
 }
 
-// Inquiry is a leader's question to a member's host: which incarnation are you? Ballot and time make it one that
-// nobody can have answered before.
+// Inquiry is a nonce with which a leader asks a member's host for its current incarnation. The ballot and the time make
+// it unique, so a join request that contains it cannot be a delayed one.
 type Inquiry struct {
 	Ballot rules.Ballot `json:"ballot"`
-	At     rules.Time   `json:"at"` // by the leader's clock
+	At     rules.Time   `json:"at"` // on the leader's clock
 }
 
 // PendingJoin is a join request that a node keeps until it can pass it on or answer it as the leader.
@@ -159,8 +182,8 @@ type PendingJoin struct {
 	LeaderBallot rules.Ballot
 }
 
-// Envelope is a message to another daemon, sent once and without an answer of its own.
+// Envelope is an outgoing message with its destination. The driver sends it once and does not wait for a reply.
 type Envelope struct {
-	To      string // RPC address
+	To      string // the receiver's RPC address
 	Message Message
 }

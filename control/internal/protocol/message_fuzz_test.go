@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzMessage: no bytes make the decoder or Validate panic, and what Validate takes means
-// the same after another way over the wire.
+// FuzzMessage checks that no input makes the decoder or Validate panic, and that a valid message survives a round trip
+// through JSON unchanged.
 func FuzzMessage(f *testing.F) {
 	for _, kind := range []MessageKind{MessageJoin, MessageRoster, MessageState, MessageAnswer} {
 		m := goodMessage()
@@ -30,21 +30,21 @@ func FuzzMessage(f *testing.F) {
 		}
 		once, err := json.Marshal(&m)
 		if err != nil {
-			t.Fatalf("cannot write what was read: %v", err)
+			t.Fatalf("failed to encode a decoded message: %v", err)
 		}
 		var back Message
 		if err := json.Unmarshal(once, &back); err != nil {
-			t.Fatalf("cannot read what was written: %v\n%s", err, once)
+			t.Fatalf("failed to decode an encoded message: %v\n%s", err, once)
 		}
 		if err := back.Validate(); err != nil {
-			t.Fatalf("not valid any more: %v\n%s", err, once)
+			t.Fatalf("the message is invalid after a round trip: %v\n%s", err, once)
 		}
 		twice, err := json.Marshal(&back)
 		if err != nil || !bytes.Equal(once, twice) {
 			t.Fatalf("%v:\n%s\n%s", err, once, twice)
 		}
 		if m.Roster != nil && m.Roster.Version() != back.Roster.Version() {
-			t.Fatalf("the roster is another: %s", once)
+			t.Fatalf("the roster's hash changed in a round trip: %s", once)
 		}
 	})
 }

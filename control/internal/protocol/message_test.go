@@ -33,7 +33,7 @@ func TestReportUsesReleasedFields(t *testing.T) {
 	}
 }
 
-// goodMessage is one that Validate takes; each case below breaks one thing in it.
+// goodMessage returns a message that passes Validate.
 func goodMessage() *Message {
 	p := rules.Peer{Name: "cn001", Incarnation: 7, RPC: "cn001:7746"}
 	return &Message{
@@ -52,49 +52,49 @@ func TestMessageValidate(t *testing.T) {
 		m := goodMessage()
 		m.Kind = kind
 		if err := m.Validate(); err != nil {
-			t.Errorf("a good %s: %v", kind, err)
+			t.Errorf("a valid %s message was rejected: %v", kind, err)
 		}
 	}
 	for _, c := range []struct {
-		name  string
-		want  string // in the error
-		spoil func(m *Message)
+		name    string
+		want    string // a substring of the error
+		corrupt func(m *Message)
 	}{
 		{"no sender", "name", func(m *Message) { m.From.Name = "" }},
-		{"a name that is no name", "name", func(m *Message) { m.From.Name = "cn001;rm" }},
-		{"a name that begins with a dash", "name", func(m *Message) { m.From.Name = "-v" }},
-		{"a long name", "name", func(m *Message) { m.From.Name = strings.Repeat("n", rules.NameMax+1) }},
+		{"invalid character in the name", "name", func(m *Message) { m.From.Name = "cn001;rm" }},
+		{"name starts with a dash", "name", func(m *Message) { m.From.Name = "-v" }},
+		{"name too long", "name", func(m *Message) { m.From.Name = strings.Repeat("n", rules.NameMax+1) }},
 		{"no address", "address", func(m *Message) { m.From.RPC = "" }},
-		{"a long address", "address", func(m *Message) { m.From.RPC = strings.Repeat("n", rules.RPCMax+1) }},
+		{"address too long", "address", func(m *Message) { m.From.RPC = strings.Repeat("n", rules.RPCMax+1) }},
 		{"too many rails", "rails", func(m *Message) { m.From.Rails = make([]rules.Endpoint, rules.RailsMax+1) }},
-		{"an unknown kind", "unknown kind", func(m *Message) { m.Kind = "joim" }},
-		{"a roster for nobody", "roster", func(m *Message) { m.Roster = nil }},
-		{"a roster of no instance", "instance", func(m *Message) { m.Instance = 0 }},
-		{"an empty answer", "answer", func(m *Message) { m.Kind, m.Answer = MessageAnswer, nil }},
-		{"held what", "version", func(m *Message) { m.Kind, m.Version = MessageHeld, 0 }},
+		{"unknown kind", "unknown kind", func(m *Message) { m.Kind = "joim" }},
+		{"roster message without a roster", "roster", func(m *Message) { m.Roster = nil }},
+		{"roster message without an instance", "instance", func(m *Message) { m.Instance = 0 }},
+		{"answer message without an answer", "answer", func(m *Message) { m.Kind, m.Answer = MessageAnswer, nil }},
+		{"held message without a version", "version", func(m *Message) { m.Kind, m.Version = MessageHeld, 0 }},
 		{"no state", "state", func(m *Message) { m.Kind, m.State = MessageState, nil }},
-		{"a vote for no instance", "instance", func(m *Message) { m.Kind, m.Instance = MessageVote, 0 }},
-		{"a count below none", "-1 nodes wait", func(m *Message) { m.Answer.Waiting = -1 }},
-		{"a count beyond all nodes", "nodes wait, at most", func(m *Message) { m.Answer.Waiting = 1 << 20 }},
-		{"a speech", "too long", func(m *Message) { m.Answer.Why = strings.Repeat("why", 1000) }},
-		{"a far redirect", "too long", func(m *Message) { m.Answer.Leader = strings.Repeat("h", rules.RPCMax+1) }},
-		{"a crowd of voters", "voters", func(m *Message) { m.State.Record.Voters = make([]record.Voter, record.FoundersMax+1) }},
-		{"slots that descend", "ascend", func(m *Message) { m.Roster.Seats[0].Slot = 6 }},
-		{"a slot twice", "ascend", func(m *Message) { m.Roster.Seats[1].Slot = 0 }},
-		{"a slot out of range", "below", func(m *Message) { m.Roster.Seats[1].Slot = rules.Slots }},
-		{"a node twice", "already", func(m *Message) { m.Roster.Seats[1].Name = "cn001" }},
-		{"a seat for no incarnation", "incarnation", func(m *Message) { m.Roster.Seats[1].Incarnation = 0 }},
+		{"vote without an instance", "instance", func(m *Message) { m.Kind, m.Instance = MessageVote, 0 }},
+		{"negative number of waiting nodes", "waiting nodes is -1", func(m *Message) { m.Answer.Waiting = -1 }},
+		{"too many waiting nodes", "waiting nodes is 1048576", func(m *Message) { m.Answer.Waiting = 1 << 20 }},
+		{"reason too long", "too long", func(m *Message) { m.Answer.Why = strings.Repeat("why", 1000) }},
+		{"redirect address too long", "too long", func(m *Message) { m.Answer.Leader = strings.Repeat("h", rules.RPCMax+1) }},
+		{"too many voters", "voters", func(m *Message) { m.State.Record.Voters = make([]record.Voter, record.FoundersMax+1) }},
+		{"slots in descending order", "ascend", func(m *Message) { m.Roster.Seats[0].Slot = 6 }},
+		{"duplicate slot", "ascend", func(m *Message) { m.Roster.Seats[1].Slot = 0 }},
+		{"slot out of range", "below", func(m *Message) { m.Roster.Seats[1].Slot = rules.Slots }},
+		{"duplicate node", "already", func(m *Message) { m.Roster.Seats[1].Name = "cn001" }},
+		{"entry without an incarnation", "incarnation", func(m *Message) { m.Roster.Seats[1].Incarnation = 0 }},
 		{"too many entries", "entries", func(m *Message) { m.Roster.Seats = make([]rules.Entry, rules.Slots+1) }},
 	} {
 		m := goodMessage()
-		c.spoil(m)
+		c.corrupt(m)
 		err := m.Validate()
 		if err == nil {
-			t.Errorf("%s was taken", c.name)
+			t.Errorf("%s: Validate accepted the message", c.name)
 		} else if !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %q does not speak of %q", c.name, err, c.want)
+			t.Errorf("%s: the error %q does not contain %q", c.name, err, c.want)
 		} else if len(err.Error()) > 400 {
-			t.Errorf("%s: an error of %d characters", c.name, len(err.Error()))
+			t.Errorf("%s: the error has %d characters, want at most 400", c.name, len(err.Error()))
 		}
 	}
 }

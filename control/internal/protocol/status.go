@@ -6,19 +6,23 @@ import (
 	"rollcall/view"
 )
 
-// HostStatus is what a host knows of itself and the cluster at this moment.
+// HostStatus is a snapshot of a host's state and of its knowledge of the cluster.
 type HostStatus struct {
-	Group  Status               // at level 0; its Awaiting tells what the host waits for, empty in a healthy cluster
-	Places [rules.Places]Status // of the places held above level 0; others have no Role
+	// Group is the status of the node at level 0. Its Awaiting field speaks for the whole host, and is empty in a
+	// healthy cluster.
+	Group Status
+	// Places holds the status of the nodes above level 0. Role is empty if the host has no node at that place.
+	Places [rules.Places]Status
 
-	// Waiting is how many nodes beside the founders wait for a cluster, as far as a founder told; 0 once there is one.
+	// Waiting is the number of nodes, excluding founders, that wait for a cluster, as last reported by a founder. It is
+	// 0 once a cluster exists.
 	Waiting int
 
-	RPC     string   // where this host is called
-	Callees []string // see Host.Callees
+	RPC     string   // RPC is this host's RPC address.
+	Callees []string // Callees is the result of Host.Callees.
 }
 
-// At is the status of a place.
+// At returns the status of the node at place p.
 func (s *HostStatus) At(p rules.Place) *Status {
 	if p == 0 {
 		return &s.Group
@@ -26,22 +30,24 @@ func (s *HostStatus) At(p rules.Place) *Status {
 	return &s.Places[p]
 }
 
-// Status is what a node knows of itself and its group at this moment.
+// Status is a snapshot of a node's state and of its knowledge of its group.
 type Status struct {
-	Role      string // absent | follower | deputy | candidate | leader | left
+	Role      string // Role is absent, follower, deputy, candidate, leader or left.
 	Instance  uint32
-	Level     uint8 // of the group, as Group
+	Level     uint8 // Level and Group identify the node's group.
 	Group     uint16
-	Leader    string // name; empty: none known
+	Leader    string // Leader is the leader's name, or empty if no leader is known.
 	LeaderRPC string
 	Slot      uint16
 	Ballot    rules.Ballot
-	Awaiting  string // in words: what this node waits for, empty in a healthy group
+	Awaiting  string // Awaiting describes what the node is waiting for. It is empty in a healthy group.
 	Roster    *rules.Roster
-	Members   rules.Bitmap                 // of the current view
-	States    [rules.Slots]view.State      // of the slots of the current view
-	Past      []Past                       // nodes that were members and are not: newest state
-	LostRails [rules.RailsMax]rules.Bitmap // members that lost the rail, as the leader hears; elsewhere of this node alone
+	Members   rules.Bitmap            // Members is the set of slots in the current view.
+	States    [rules.Slots]view.State // States holds the state of each slot in the current view.
+	Past      []Past                  // Past lists the former members, each with its latest state.
+	// LostRails holds, by rail, the members that are unreachable on it. Only the leader knows this for all members. A
+	// follower reports only itself.
+	LostRails [rules.RailsMax]rules.Bitmap
 
 	// AwaitingCode identifies the reason that Awaiting describes. It is empty if and only if Awaiting is empty.
 	AwaitingCode awaiting.Code

@@ -7,114 +7,134 @@ import (
 	"rollcall/view"
 )
 
-// Order is what an operator asks of this node.
+// Order is an operator's command to a node.
 type Order uint8
 
-// The orders.
+// The operator's commands.
 const (
 	OrderNone     Order = iota
-	OrderLeave          // leave the cluster, handing over first
-	OrderJoin           // come back after having left
-	OrderShutdown       // end the instance everywhere
-	OrderAbandon        // decree: Input.Abandon is dead, found the next instance
-	OrderReadmit        // Input.Name may come back from quarantine
-	OrderRecover        // decree: the voters of the top that do not answer are dead, go on without them
-	OrderResign         // the daemon is about to stop: have others lead that can
+	OrderLeave          // transfer any leadership, and then leave the cluster
+	OrderJoin           // rejoin after OrderLeave
+	OrderShutdown       // end the instance on all nodes
+	OrderAbandon        // declare the instance Input.Abandon dead, so that the next can be bootstrapped
+	OrderReadmit        // end the quarantine of the node Input.Name
+	OrderRecover        // declare the unreachable top-level voters dead, and continue without them
+	OrderResign         // transfer any leadership, because the daemon is about to stop
 )
 
-// Input is what happened. Register and Tally are the state at the time of the step; Node
-// keeps neither pointer.
+// Input is the argument of Node.Step. Register and Tally must be current at the time of the step. The node keeps
+// neither pointer.
 type Input struct {
 	Register *rules.Register
 	Tally    *rules.Tally
-	Upper    *rules.Register // of the group's slot above, whose epoch and lease a leader hands down; nil: this is the top
-	Wake     rules.Wake
-	Sent     rules.Time // when the last frame of an earlier Output had left; 0: none was sent
-	Unsaved  bool       // the record of an earlier Output is not on disk yet; a step comes as soon as it is
-	Message  *Message   // from another daemon, nil for none; already Validated
-	Order    Order
-	Abandon  uint32 // with OrderAbandon: the instance that is declared dead
-	Name     string // with OrderReadmit: of the node
+	// Upper is the register of the group's slot in the level above. A leader passes its epoch and lease on to the
+	// members. It is nil at the top level.
+	Upper *rules.Register
+	Wake  rules.Wake
+	Sent  rules.Time // Sent is when the last frame of an earlier Output left the host, or 0 if none was sent.
+	// Unsaved is set while the record of an earlier Output is not yet on disk. The driver must call Step as soon as it
+	// is.
+	Unsaved bool
+	Message *Message // Message is a message from another daemon that has passed Validate, or nil.
+	Order   Order
+	Abandon uint32 // Abandon is the instance that OrderAbandon declares dead.
+	Name    string // Name is the node that OrderReadmit applies to.
 
-	Virtual *VirtualOrder // that was given on this host; nil: none
+	Virtual *VirtualOrder // Virtual is a VM command that was given on this host, or nil.
 }
 
-// Output is what to do about it, in the order that Carry keeps. Slices are valid until the
-// next Step.
+// Output is the result of Node.Step. The driver must perform its effects in the order that control.Carry implements.
+// The slices are valid until the next Step.
 type Output struct {
-	Record      *record.InstanceRecord // to be written and synced, before anything else happens unless Config.WriteBehind
-	RecordFirst bool                   // nothing else happens before this record, and all before it, are on disk
-	Rosters     []*rules.Roster        // when they changed: all held, for the next daemon; the first names the slots now
-	Commands    []rules.Command        // to the register and tally
-	Frames      []rules.Outgoing       // each delivered to the own register first where To has the own slot
-	Messages    []Envelope
-	View        *view.View // newly installed
-	Events      []Event
+	// Record must be written and synced to disk. Unless Config.WriteBehind is set, that must precede all other effects.
+	Record *record.InstanceRecord
+	// RecordFirst requires this record and all earlier ones to be on disk before any other effect, even with
+	// Config.WriteBehind.
+	RecordFirst bool
+	// Rosters lists all rosters that the node holds, and is set only if they have changed. The driver stores them for
+	// the next daemon. The first roster maps slots to addresses from now on.
+	Rosters  []*rules.Roster
+	Commands []rules.Command // Commands are operations on the register and the tally.
+	// Frames are the frames to send. If To includes this node's slot, the frame must be delivered to the local register
+	// first.
+	Frames   []rules.Outgoing
+	Messages []Envelope
+	View     *view.View // View is the newly installed view, or nil.
+	Events   []Event
 
-	// Virtual tells which host runs which virtual machine in View; nil: there are none, or View is not new. Each host may
-	// run its own while its register is Valid and still has the incarnation and generation that View has it with.
+	// Virtual is the placement of the VMs in View. It is nil if there are no VMs or View is nil. A host may run its VMs
+	// while its register is Valid and still has the incarnation and generation that View lists for the host.
 	Virtual  *virtual.Table
-	Outcomes []VirtualOutcome // of orders that were given on this host
+	Outcomes []VirtualOutcome // Outcomes are the results of VM commands that were given on this host.
 }
 
-// VirtualOrder is an order about virtual clusters that was given on this host.
+// VirtualOrder is a VM command that was given on this host.
 type VirtualOrder struct {
-	ID uint64 // unlike that of any order before, given to an earlier daemon too
+	ID uint64 // ID must differ from that of every earlier command, including those given to a previous daemon.
 	*virtual.Order
 }
 
-// VirtualOutcome tells what became of a VirtualOrder.
+// VirtualOutcome is the result of a VirtualOrder.
 type VirtualOutcome struct {
-	ID  uint64
-	Why string // it was not carried out, or is not known to be; empty: whatever fails now, it is kept
+	ID uint64
+	// Why explains why the command failed or its result is unknown. If it is empty, the command succeeded and is
+	// durable.
+	Why string
 }
 
-// HostInput is what happened. Registers and tallies are those of the moment; a Host keeps no
-// pointer to them. The incarnation of every register is drawn before the first step.
+// HostInput is the argument of Host.Step. The registers and tallies must be current at the time of the step, and the
+// host keeps no pointer to them. The driver must give every register an incarnation before the first step.
 type HostInput struct {
 	Registers *[rules.Places]rules.Register
-	Tallies   *[rules.Levels]*rules.Tally // of the slots in Watch; nil is an empty one
-	Wakes     [rules.Places]rules.Wake
-	Sent      rules.Time // when the last frame of an earlier output had left; 0: none was sent
-	Unsaved   bool       // the record of an earlier output is not on disk yet; a step comes as soon as it is
-	Message   *Message   // from another daemon, nil for none; already Validated
-	Order     Order
-	Abandon   uint32 // with OrderAbandon: the instance that is declared dead
-	Force     bool   // … though members follow a leader in it
-	Name      string // with OrderReadmit: of the node
+	// Tallies must be current for the slots in Host.Watch. A nil tally counts as empty.
+	Tallies *[rules.Levels]*rules.Tally
+	Wakes   [rules.Places]rules.Wake
+	Sent    rules.Time // Sent is when the last frame of an earlier output left the host, or 0 if none was sent.
+	// Unsaved is set while the record of an earlier output is not yet on disk. The driver must call Step as soon as it
+	// is.
+	Unsaved bool
+	Message *Message // Message is a message from another daemon that has passed Validate, or nil.
+	Order   Order
+	Abandon uint32 // Abandon is the instance that OrderAbandon declares dead.
+	Force   bool   // Force applies OrderAbandon even if members of that instance still follow a leader.
+	Name    string // Name is the node that OrderReadmit applies to.
 
-	Virtual *VirtualOrder // that was given on this host; nil: none
+	Virtual *VirtualOrder // Virtual is a VM command that was given on this host, or nil.
 
-	Answered []string // of the addresses in Knocks, those whose hosts answered since the last step
+	// Answered lists the addresses from HostOutput.Knocks that have answered a TCP probe since the last step.
+	Answered []string
 }
 
-// HostOutput is what to do about it, in the order that Carry keeps. Slices are valid until the
-// next Step.
+// HostOutput is the result of Host.Step. The driver must perform its effects in the order that control.Carry
+// implements. The slices are valid until the next Step.
 type HostOutput struct {
-	Record      *record.InstanceRecord // as in Output
+	Record      *record.InstanceRecord // Record and RecordFirst have the same meaning as in Output.
 	RecordFirst bool
-	Rosters     []PlaceRosters  // of places where they changed
-	Commands    []rules.Command // each to the register and tally of its Place
+	Rosters     []PlaceRosters  // Rosters has an entry for each place whose rosters have changed.
+	Commands    []rules.Command // Commands are operations on registers and tallies. Each applies to its own Place.
 	Frames      []rules.Outgoing
 	Messages    []Envelope
-	Departures  []Departure // of the group at level 0, where they changed; to be kept for the next daemon
-	Group       *view.View  // newly installed: the view of this host's group at level 0
+	// Departures is the history of the group at level 0, and is set only if it has changed. The driver stores it for
+	// the next daemon.
+	Departures []Departure
+	Group      *view.View // Group is the newly installed view of this host's group at level 0, or nil.
 
-	// View is the newly installed epoch. It may be trusted while the register of place 0 is Valid
-	// and knows of no later epoch: a beat that extends a lease names the epoch that it is for.
+	// View is the newly installed view of the cluster, or nil. Programs may trust it while the register of place 0 is
+	// Valid and knows no later epoch, because each heartbeat extends the lease for one specific epoch.
 	View   *view.ClusterView
 	Events []Event
 
-	Virtual  *virtual.Table   // as in Output
-	Outcomes []VirtualOutcome // likewise
+	Virtual  *virtual.Table // Virtual and Outcomes have the same meaning as in Output.
+	Outcomes []VirtualOutcome
 
-	// Knocks are RPC addresses at which a connection is to be opened, in that order, and closed: to see whether the host's
-	// kernel answers, be it that nobody listens. Nobody need wait for that longer than a few intervals.
+	// Knocks lists the RPC addresses to which the driver must send TCP probes, in this order. A probe opens a
+	// connection and closes it again. A refused connection counts as an answer, because it shows that the host's kernel
+	// is alive. The driver may abandon a probe after a few intervals.
 	Knocks []string
 }
 
-// PlaceRosters are all rosters held for a place, to be kept for the next daemon. Where Place.Votes,
-// the first names the slots of the level from now on.
+// PlaceRosters lists all rosters that the node at Place holds. The driver stores them for the next daemon. If
+// Place.Votes is true, the first roster maps the level's slots to addresses from now on.
 type PlaceRosters struct {
 	Place   rules.Place
 	Rosters []*rules.Roster
@@ -125,7 +145,7 @@ type PlaceRosters struct {
 // must withhold their answers.
 const Witnesses = 3
 
-// Alone is what a host decides that runs nothing but the node which decided this.
+// Alone converts a node's output into the output of a host that runs only that node.
 func (out *Output) Alone() HostOutput {
 	all := HostOutput{
 		Record: out.Record, RecordFirst: out.RecordFirst, Commands: out.Commands, Frames: out.Frames, Messages: out.Messages,

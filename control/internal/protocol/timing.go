@@ -59,8 +59,8 @@ const InviteDelay = 3 * time.Second
 // deadline.
 const MaxStepInterval = 10 * time.Second
 
-// Nap is how long a driver sleeps at most, whatever the deadlines: it shows twice within Config.AgentGrace that it
-// lives.
+// Nap returns the longest time for which a driver may sleep, whatever the deadline. The daemon then shows that it is
+// alive at least twice within Config.AgentGrace.
 func Nap(grace time.Duration) time.Duration { return min(MaxStepInterval, grace/2) }
 
 // MaxWaiting is how many waiting nodes a founder counts by name in one period.
