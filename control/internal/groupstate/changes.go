@@ -10,52 +10,52 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// GroupChanges is what Contents.Changes gives.
+// GroupChanges compares two group states, either of which may be nil. It implements Contents.Changes.
 func GroupChanges(from, to *view.Group) (c protocol.Changes) {
-	var groups [len(fates)][]string
+	var groups [len(changeNames)][]string
 	eachChanged(from, to, func(from, to *view.Group) {
 		joined, removed := DiffMembers(membersOf(from), membersOf(to))
 		c.Joined, c.Removed = append(c.Joined, joined...), append(c.Removed, removed...)
-		became := func(f int) { groups[f] = append(groups[f], fmt.Sprintf("group %d", cmp.Or(to, from).Number)) }
+		note := func(f int) { groups[f] = append(groups[f], fmt.Sprintf("group %d", cmp.Or(to, from).Number)) }
 		switch {
 		case to == nil:
-			became(fateOut)
+			note(groupRemoved)
 			return
 		case from == nil:
-			became(fateIn)
+			note(groupAdded)
 			return
 		case to.Generation > from.Generation:
-			became(fateAnew)
+			note(groupReformed)
 			return
 		}
 		if len(removed) > 0 {
-			became(fateLess)
+			note(membersRemoved)
 		}
 		if len(joined) > 0 {
-			became(fateMore)
+			note(membersAdded)
 		}
 	})
-	var what []string
+	var parts []string
 	for f := range groups {
 		if len(groups[f]) > 0 {
-			what = append(what, hostlist.Fold(groups[f])+" "+fates[f])
+			parts = append(parts, hostlist.Fold(groups[f])+" "+changeNames[f])
 		}
 	}
-	c.Why = strings.Join(what, "; ")
+	c.Why = strings.Join(parts, "; ")
 	return c
 }
 
-// What becomes of groups of level 0 from one epoch to another, as far as their contents tell.
+// The ways in which a group of level 0 can change from one epoch to another, in the order in which they are reported.
 const (
-	fateOut = iota
-	fateAnew
-	fateLess
-	fateIn
-	fateMore
+	groupRemoved = iota
+	groupReformed
+	membersRemoved
+	groupAdded
+	membersAdded
 )
 
-var fates = [...]string{
-	fateOut: "out", fateAnew: "formed anew", fateLess: "removed members", fateIn: "in", fateMore: "let members in",
+var changeNames = [...]string{
+	groupRemoved: "out", groupReformed: "re-formed", membersRemoved: "removed members", groupAdded: "in", membersAdded: "admitted members",
 }
 
 func membersOf(g *view.Group) []view.Identity {
@@ -65,33 +65,34 @@ func membersOf(g *view.Group) []view.Identity {
 	return g.Members
 }
 
-// eachChanged tells of the groups of level 0 in which two contents differ: nil is for one that is not there.
-func eachChanged(from, to *view.Group, tell func(from, to *view.Group)) {
+// eachChanged calls visit for each group of level 0 that differs between two states. An argument of visit is nil if the
+// group is missing from that state.
+func eachChanged(from, to *view.Group, visit func(from, to *view.Group)) {
 	if from == to || from != nil && to != nil && from.Digest == to.Digest {
 		return
 	}
 	if cmp.Or(to, from).Level == 0 {
-		tell(from, to)
+		visit(from, to)
 		return
 	}
-	var was, is []*view.Group
+	var before, after []*view.Group
 	if from != nil {
-		was = from.Below
+		before = from.Below
 	}
 	if to != nil {
-		is = to.Below
+		after = to.Below
 	}
-	for len(was) > 0 || len(is) > 0 {
+	for len(before) > 0 || len(after) > 0 {
 		switch {
-		case len(is) == 0 || len(was) > 0 && was[0].Number < is[0].Number:
-			eachChanged(was[0], nil, tell)
-			was = was[1:]
-		case len(was) == 0 || is[0].Number < was[0].Number:
-			eachChanged(nil, is[0], tell)
-			is = is[1:]
+		case len(after) == 0 || len(before) > 0 && before[0].Number < after[0].Number:
+			eachChanged(before[0], nil, visit)
+			before = before[1:]
+		case len(before) == 0 || after[0].Number < before[0].Number:
+			eachChanged(nil, after[0], visit)
+			after = after[1:]
 		default:
-			eachChanged(was[0], is[0], tell)
-			was, is = was[1:], is[1:]
+			eachChanged(before[0], after[0], visit)
+			before, after = before[1:], after[1:]
 		}
 	}
 }
@@ -117,7 +118,7 @@ func DiffMembers(a, b []view.Identity) (joined, gone []string) {
 
 // LostMembers reports whether any member of old is missing from g.
 func LostMembers(g, old *view.Group) bool {
-	now := g.Members // by slot, as the old ones
+	now := g.Members // Both lists are sorted by slot.
 	for i := range old.Members {
 		m := &old.Members[i]
 		for len(now) > 0 && now[0].Slot < m.Slot {

@@ -7,15 +7,19 @@ import (
 	"rollcall/view"
 )
 
-// Children is what a group above level 0 decides about: the contents of the groups below whose leaders are its members.
-// The digest of a proposal covers them, so one round decides them, and the seq of the top group is the epoch.
+// Children holds the values that a group above level 0 decides on: the states of the child groups whose leaders are its
+// members. The digest of a proposal covers these states, so a single round decides all of them. At the top level the
+// sequence number of the view is the cluster's epoch.
 //
-// A content is never older in a later view than in an earlier one. The leader that composed the last view knows what
-// it held. A new leader may have to propose a digest again, or to go on from one, whose content it does not know, and
-// maybe nobody does. That view is decided and skipped, and the next one holds of every group what its leader told
-// under the new leader's own ballot. Leaders tell only what is decided, so that is no older than what any earlier
-// view held. So a view may hold nothing that the holder of the group's slot in that view does not know: what its
-// successor tells waits for the view that gives it the slot (but see AcceptEarlyIfUnknown).
+// The invariant is that a later view never contains an older state of a child than an earlier view did. A leader that
+// composed the last view knows its contents, so it keeps the invariant easily. A new leader, however, may inherit a
+// digest whose state it does not know, and possibly no surviving node does. That view is decided but never published.
+// For the next view, the leader waits until every child's leader has reported under the new ballot (see Compose). Those
+// leaders report only decided states, so their reports are at least as new as any earlier view.
+//
+// This argument requires that the holder of a child's slot in a view knows the state that the view contains for that
+// child. A state that comes from the holder's successor is therefore kept in Early until a view gives the successor the
+// slot. AcceptEarlyIfUnknown is the only exception.
 type Children struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -24,8 +28,9 @@ type Children struct {
 	// Number is the number of the parent group.
 	Number uint16
 	// IsTop is set if the parent group is the top level.
-	IsTop    bool
-	instance uint32 // of which all of this is; 0: of the first that is told
+	IsTop bool
+	// instance is the instance to which all states belong, or 0 before the first call of EnterInstance.
+	instance uint32
 	// States holds the newest known state of each child group, by slot.
 	States [rules.FirstSeat]*view.Group
 	// Early holds, by slot, the states that were reported by a leader that does not have the slot yet.
@@ -50,7 +55,7 @@ type Children struct {
 	Pace time.Duration
 }
 
-// earlyState is what a group decided, by the word of a leader that does not have its slot yet.
+// earlyState is a group's state as reported by a leader that does not have the group's slot yet.
 type earlyState struct {
 	// Group is the reported state.
 	Group *view.Group
@@ -58,12 +63,17 @@ type earlyState struct {
 	Sender string
 }
 
-// PaceAfter is the least time between a view of so many nodes and one that only adds to it, because groups grew or a
-// group asks to be let in. Each node has to take each view in, so a large cluster that boots has one new epoch a
-// second, and a small one up to ten. A group that had a leader before waits for none. Removals are told at once, and
-// those within an interval after that in one more view: groups that are hit by one failure notice it one after the
-// other. As long as no node is in the view nobody is disturbed by the next one, and the first with nodes in it waits
-// only for those who come together: for their groups to be formed and to let them in.
+// PaceAfter returns the minimum time between a view with the given number of nodes and a view that only adds nodes or
+// groups to it. Every node must process every view, so a booting cluster gets one new epoch per second if it is large,
+// and up to ten if it is small.
+//
+// Callers do not apply the pause in these cases:
+//
+//   - A group that already had a leader is admitted without it.
+//   - A removal is proposed immediately. Further removals within the next interval share one more view, because groups
+//     that are hit by the same failure detect it at slightly different times.
+//   - While the view is empty, a new view disturbs no node. The first view with nodes waits only for groups that start
+//     together to form and admit their members.
 func PaceAfter(nodes int) time.Duration {
 	return min(max(100*time.Millisecond, time.Duration(nodes)*100*time.Microsecond), time.Second)
 }
@@ -89,24 +99,24 @@ func (v *Children) Offer(g *view.Group) bool {
 }
 
 // StoreEarly keeps a group's state until the leader that reported it has the group's slot.
-func (v *Children) StoreEarly(slot uint16, g *view.Group, by string) {
+func (v *Children) StoreEarly(slot uint16, g *view.Group, sender string) {
 	if v.Early == nil {
 		v.Early = map[uint16]earlyState{}
 	}
-	if old := v.Early[slot]; old.Sender != by || g.Newer(old.Group) {
-		v.Early[slot] = earlyState{g, by}
+	if old := v.Early[slot]; old.Sender != sender || g.Newer(old.Group) {
+		v.Early[slot] = earlyState{g, sender}
 	}
 }
 
 // AcceptEarly accepts the early states of the leaders to which r gives the slots, and reports whether any was new.
-func (v *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (news bool) {
+func (v *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bool) {
 	for s := slots.First(); s < rules.FirstSeat && len(v.Early) > 0; s = slots.Next(s + 1) {
 		f, entry := v.Early[s], r.At(s)
 		if f.Group != nil && entry != nil && entry.Name == f.Sender && entry.Below.Generation() == f.Group.Generation {
-			news = v.Offer(f.Group) || news
+			accepted = v.Offer(f.Group) || accepted
 		}
 	}
-	return news
+	return accepted
 }
 
 // AcceptEarlyIfUnknown accepts early states although their senders have no slots yet, if the state in the last view
@@ -163,10 +173,10 @@ func (v *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
 	}
 }
 
-// keep forgets what is held of groups that have no slot in a view, or have it by another generation: others led this
-// group meanwhile, and that content went with the slot.
+// keep discards the states of groups that have no slot among members, or whose slot now belongs to another generation.
+// Those states became obsolete while another node led the parent group.
 func (v *Children) keep(members rules.Bitmap, r *rules.Roster) {
-	v.dropForetold(members)
+	v.pruneEarly(members)
 	for s, g := range v.States {
 		if g == nil {
 			continue
@@ -177,8 +187,9 @@ func (v *Children) keep(members rules.Bitmap, r *rules.Roster) {
 	}
 }
 
-// dropForetold forgets what was foretold of groups that are not among the members, or is no news any more.
-func (v *Children) dropForetold(members rules.Bitmap) {
+// pruneEarly discards the early states of groups that are not among members, and those that are no newer than the
+// accepted state.
+func (v *Children) pruneEarly(members rules.Bitmap) {
 	for s := uint16(0); s < rules.FirstSeat && len(v.Early) > 0; s++ {
 		if f, ok := v.Early[s]; ok && (!members.Has(s) || !f.Group.Newer(v.States[s])) {
 			delete(v.Early, s)
@@ -210,10 +221,10 @@ func (v *Children) Learn(instance uint32, g *view.Group) {
 // Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
 // while any child's state may be older than in an earlier view. The last argument returns what a child's leader has
 // reported under the current ballot, or nil.
-func (v *Children) Compose(instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64, told func(slot uint16) *rules.Report) (uint64, bool) {
+func (v *Children) Compose(instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64, reportOf func(slot uint16) *rules.Report) (uint64, bool) {
 	for s := members.First(); s < rules.FirstSeat && v.Decided == nil; s = members.Next(s + 1) {
 		g := v.At(s)
-		if r := told(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {
+		if r := reportOf(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {
 			return 0, false
 		}
 	}
@@ -247,7 +258,7 @@ func (v *Children) Decide(now rules.Time, members rules.Bitmap) {
 	if v.Decided != nil {
 		v.Pace = PaceAfter(v.Decided.Len())
 	}
-	v.dropForetold(members)
+	v.pruneEarly(members)
 	for s := range v.States {
 		if v.States[s] != nil && !members.Has(uint16(s)) {
 			v.Gone.Set(uint16(s))
@@ -257,7 +268,7 @@ func (v *Children) Decide(now rules.Time, members rules.Bitmap) {
 
 // Changed reports whether a view of the given members would differ from the last one, and whether it would lack a
 // node. If the state in the last view is unknown, both results are true.
-func (v *Children) Changed(members rules.Bitmap) (changed, less bool) {
+func (v *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
 	if v.Decided == nil {
 		return true, true
 	}
@@ -271,7 +282,7 @@ func (v *Children) Changed(members rules.Bitmap) (changed, less bool) {
 			continue
 		}
 		changed = true
-		less = less || old != nil && LostMembers(g, old)
+		shrinks = shrinks || old != nil && LostMembers(g, old)
 	}
-	return changed, less
+	return changed, shrinks
 }

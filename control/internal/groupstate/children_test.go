@@ -7,77 +7,77 @@ import (
 	"rollcall/view"
 )
 
-// groups is a roster of the leaders of two groups in their first generation.
+// groups is a roster with the leaders of two groups, both in their first generation.
 var groups = &rules.Roster{Seats: []rules.Entry{{Slot: 0, Below: rules.NewBallot(1, 1, 0)}, {Slot: 1, Below: rules.NewBallot(1, 1, 0)}}}
 
-// TestVectorNeverOlder: a new leader that does not know what the last view held composes none
-// before every group's leader told it what the group decided, and it holds that.
-func TestVectorNeverOlder(t *testing.T) {
+// TestComposeWaitsForAllReports checks that a new leader that does not know the state of the last view composes no view
+// until it has the state that each child's leader reports.
+func TestComposeWaitsForAllReports(t *testing.T) {
 	reports := map[uint16]*rules.Report{}
-	told := func(slot uint16) *rules.Report { return reports[slot] }
+	reportOf := func(slot uint16) *rules.Report { return reports[slot] }
 	v := &Children{Cluster: "story", Level: 1}
 	v.Offer(leafOf(0, 1, 5, "a"))
 	v.Offer(leafOf(1, 1, 3, "b"))
 	v.Adopt(&rules.Proposal{Seq: 9, Digest: 0xbad, New: rules.Of(0, 1, 248)}, groups, true)
 	compose := func() bool {
-		_, ok := v.Compose(2, 1, 10, rules.Of(0, 1, 248), 0, told)
+		_, ok := v.Compose(2, 1, 10, rules.Of(0, 1, 248), 0, reportOf)
 		return ok
 	}
 	if compose() {
-		t.Error("composed though nobody told anything")
+		t.Error("Compose succeeded before any leader had reported")
 	}
 	reports[0] = &rules.Report{Generation: 1, Seq: 5}
 	reports[1] = &rules.Report{Generation: 1, Seq: 4}
 	if compose() {
-		t.Error("composed of a content older than its leader told")
+		t.Error("Compose used a state that is older than the leader's report")
 	}
 	if !v.Offer(leafOf(1, 1, 4, "b", "c")) || v.Offer(leafOf(1, 1, 3, "b")) {
-		t.Error("the newer content is not taken, or the older is")
+		t.Error("Offer rejected the newer state or accepted the older one")
 	}
 	if !compose() {
-		t.Error("not composed, though all is known")
+		t.Error("Compose failed although all states are known")
 	}
 	if changed, less := v.Changed(rules.Of(0, 1)); !changed || !less {
-		t.Error("after a view that is not known the next is due")
+		t.Error("Changed must return true, true after a view whose state is unknown")
 	}
 	v.Decide(1, rules.Of(0, 1, 248))
 	if changed, _ := v.Changed(rules.Of(0, 1)); changed {
-		t.Error("nothing changed")
+		t.Error("Changed reports a change directly after a decision")
 	}
 	v.Offer(leafOf(1, 1, 5, "b", "c", "d"))
 	if changed, less := v.Changed(rules.Of(0, 1)); !changed || less {
-		t.Errorf("one more: changed %v, less %v", changed, less)
+		t.Errorf("after adding a node, Changed returns %v, %v, want true, false", changed, less)
 	}
 	v.Offer(leafOf(1, 1, 6, "b"))
 	if changed, less := v.Changed(rules.Of(0, 1)); !changed || !less {
-		t.Errorf("two less: changed %v, less %v", changed, less)
+		t.Errorf("after removing two nodes, Changed returns %v, %v, want true, true", changed, less)
 	}
 }
 
-// TestVectorKnownBase: a new leader that has the content of the last view goes on from it at once.
-func TestVectorKnownBase(t *testing.T) {
-	untold := func(uint16) *rules.Report { return nil }
+// TestComposeContinuesFromKnownState checks that a new leader that knows the state of the last view needs no reports.
+func TestComposeContinuesFromKnownState(t *testing.T) {
+	noReport := func(uint16) *rules.Report { return nil }
 	v := &Children{Cluster: "story", Level: 1}
 	top := view.Compose("story", 2, 1, 0, 1, 9, []*view.Group{leafOf(0, 1, 5, "a"), leafOf(1, 1, 3, "b")})
 	v.Learn(2, top)
 	v.Adopt(&rules.Proposal{Seq: 9, Digest: top.Digest, New: rules.Of(0, 1)}, groups, false)
 	v.Decide(1, rules.Of(0, 1))
 	if v.Decided != top {
-		t.Fatal("the view it adopted is not what it knows")
+		t.Fatal("the decided state is not the adopted one")
 	}
-	if digest, ok := v.Compose(2, 1, 10, rules.Of(0), 0, untold); !ok ||
+	if digest, ok := v.Compose(2, 1, 10, rules.Of(0), 0, noReport); !ok ||
 		digest != view.Compose("story", 2, 1, 0, 1, 10, []*view.Group{leafOf(0, 1, 5, "a")}).Digest {
-		t.Error("without one group it is not the rest")
+		t.Error("the view without group 1 does not consist of group 0")
 	}
 	v.Decide(2, rules.Of(0))
 	if v.Offer(leafOf(1, 1, 3, "b")); v.At(1) == nil {
-		t.Error("a group that is back and tells the same is not known")
+		t.Error("a group that returned with an unchanged state is unknown")
 	}
 }
 
-// TestVectorOfEarlierGeneration: a group that was out of the view, and told of itself meanwhile, comes in as what it is
-// once it is formed anew.
-func TestVectorOfEarlierGeneration(t *testing.T) {
+// TestSupersededStateIsDropped covers a group that reported a state while it was out of the view, and is then
+// re-formed. It must enter the view with the state of its new generation.
+func TestSupersededStateIsDropped(t *testing.T) {
 	v := &Children{Cluster: "story", Level: 1}
 	v.Offer(leafOf(0, 1, 5, "a"))
 	v.Offer(leafOf(1, 1, 3, "b"))
@@ -87,9 +87,9 @@ func TestVectorOfEarlierGeneration(t *testing.T) {
 		Seats: []rules.Entry{{Slot: 0, Below: rules.NewBallot(2, 0, 0)}, {Slot: 1, Below: rules.NewBallot(1, 1, 0)}},
 	})
 	if v.At(0) != nil || v.At(1) == nil {
-		t.Errorf("the next view holds %+v", v.Groups(rules.Of(0, 1)))
+		t.Errorf("the next view contains %+v, want only group 1", v.Groups(rules.Of(0, 1)))
 	}
 	if now := leafOf(0, 2, 1, "a"); !v.Offer(now) || v.At(0) != now {
-		t.Error("what it is now is not taken")
+		t.Error("the state of the new generation was not accepted")
 	}
 }

@@ -6,20 +6,22 @@ import (
 	"rollcall/view"
 )
 
-// Codec implements Contents for a single host. It caches the encodings that lead to the content that was packed
-// last, because many members ask for the same one. They get the same slice, so a driver can compress it once too.
+// Codec implements Contents for a single host. It caches the encodings of the state that was packed last, because many
+// members ask for the same state. They all get the same slice, so a driver also needs to compress it only once.
 type Codec struct {
-	packed [rules.Levels]packedContent // by the level of the content: a leader sends both its group's and the top's
+	// packed is indexed by level, because a leader sends both its group's state and the top level's.
+	packed [rules.Levels]packedContent
 }
 
-// packedContent holds the encodings of one content.
+// packedContent holds the encodings of one group state.
 type packedContent struct {
 	of       *view.Group
 	instance uint32
-	bodies   map[*view.Group][]byte // by base; nil is the key of the whole content
+	bodies   map[*view.Group][]byte // by base; the key nil stands for the full state
 }
 
-// packedMax is the number of encodings that are kept of one content: the whole, and one for each base in content.past.
+// packedMax is the number of encodings that are cached for one state: the full state, and a delta from each of the
+// eight epochs that a host remembers.
 const packedMax = 9
 
 // Pack encodes the difference between base and g. If base is nil, it encodes all of g.

@@ -13,6 +13,6 @@ func TestContentIsEncodedOnce(t *testing.T) {
 		return [3]*byte{&whole[0], &delta[0], &group[0]}
 	}
 	if first, second := pack(), pack(); first != second {
-		t.Error("a content was encoded again")
+		t.Error("a state was encoded again")
 	}
 }

@@ -15,8 +15,7 @@ func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view
 	return view.Leaf(v)
 }
 
-// full is the content of so many groups, all of them full, with the longest names that fit where nodes
-// are numbered.
+// full returns a top-level state with the given number of full groups. The node names are realistically long.
 func full(groups uint16, seq uint64) *view.Group {
 	var below []*view.Group
 	for g := range groups {
@@ -24,7 +23,8 @@ func full(groups uint16, seq uint64) *view.Group {
 		for s := range uint16(rules.Slots) {
 			v.Members = append(v.Members, view.Identity{
 				Name: fmt.Sprintf("rack%03d-node%03d.cluster.example.org", g, s), Group: g, Slot: s,
-				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15, // as hard to compress as those drawn
+				// as incompressible as random incarnations
+				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15,
 			})
 		}
 		below = append(below, view.Leaf(v))
