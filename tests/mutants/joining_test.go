@@ -43,7 +43,7 @@ var joinMutants = []mutant{
 			{"internal/hierarchy/leaderless_groups.go", "if to := h.leaderAbove(); to != \"\" {", "if to := h.leaderAbove(); to == \".\" {"},
 			{"internal/join/join.go", "\tfor _, v := range n.TopVoters {\n\t\tadd(v.RPC)\n\t}\n", ""},
 		},
-		check: "../control/internal/join TestAsksWhomItsSeatKnows", breaks: "knows of b by its seat",
+		check: "../control/internal/join TestKnownDaemonsIncludeTopVoters", breaks: "want the top-level voter b",
 	},
 	{
 		name:    "all nodes get the roster again when one node repeats its request",
@@ -86,8 +86,8 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a node that is redirected to a group's leader asks all contacts again",
-		patches: []patch{{"internal/join/join.go", "case j.pointed &&", "case n.Place.Votes() && j.pointed &&"}},
-		check:   "../control/internal/join TestAsksWhereItIsPointed", breaks: "pointed to d",
+		patches: []patch{{"internal/join/join.go", "case j.preferHint &&", "case n.Place.Votes() && j.preferHint &&"}},
+		check:   "../control/internal/join TestRedirectedLeaderAsksOnlyTarget", breaks: "after a redirect to d",
 	},
 	{
 		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",

@@ -34,7 +34,7 @@ var largeClusterMutants = []mutant{
 	},
 	{
 		name:    "unsuccessful fallback requests do not back off",
-		patches: []patch{{"internal/join/fallback.go", "fallbackMost, f.futile)", "fallbackMost, 0)"}},
+		patches: []patch{{"internal/join/fallback.go", "maxFallbackPause, f.futile)", "maxFallbackPause, 0)"}},
 		check:   "../control/internal/hierarchy TestUnreachableNodeBacksOff", breaks: "asked the root",
 	},
 	{

@@ -23,7 +23,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a group of a dead instance is admitted",
 		patches: []patch{{"internal/join/join.go", "Instance: max(n.Reg.Instance, n.HostInstance), Keys", "Instance: n.Reg.Instance, Keys"}},
-		check:   "../control/internal/join TestAsksInItsHostsInstance", breaks: "its host is in 3",
+		check:   "../control/internal/join TestRequestNamesHostInstance", breaks: "its host is in 3",
 	},
 	{
 		name: "a group of a dead instance is admitted, and its host keeps the register",

@@ -8,9 +8,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// fallback paces the requests to the contacts of a node that does not speak for its group. Such a node needs the
-// contacts if its peers are dead, if their release has no relays, or if their names do not resolve. A contact then
-// redirects it by address to its group's relay or leader. One fallback asks up to fallbackTries contacts.
+// fallback paces the requests that a node sends to the contacts if it does not speak for its group. Such a node needs
+// the contacts if its peers are dead, if they run a release without relays, or if their names do not resolve. A contact
+// then redirects it by address to its group's relay or leader. One fallback asks up to fallbackTries contacts.
 type fallback struct {
 	endedAt  rules.Time // when the last fallback ended; 0: there was none
 	tries    int        // contacts that the current fallback has asked; 0: none is in progress
@@ -22,10 +22,10 @@ type fallback struct {
 
 const (
 	// FallbackAfter is the least time that peers get to answer.
-	FallbackAfter   = 500 * time.Millisecond
-	fallbackPerNode = time.Millisecond                  // so the contacts get about 1,000 fallbacks a second at most
-	fallbackMost    = 2 * protocol.MaxJoinRetryInterval // limits the backoff after futile fallbacks
-	fallbackTries   = 3                                 // contacts that one fallback asks, if their answers lead nowhere
+	FallbackAfter    = 500 * time.Millisecond
+	fallbackPerNode  = time.Millisecond                  // so the contacts get about 1,000 fallbacks a second at most
+	maxFallbackPause = 2 * protocol.MaxJoinRetryInterval // limits the backoff after futile fallbacks
+	fallbackTries    = 3                                 // contacts that one fallback asks, if their answers lead nowhere
 	// CheckInPerRank is multiplied by a node's rank to give the pause between its fallbacks while its relay answers but
 	// makes no progress.
 	CheckInPerRank = 30 * time.Second
@@ -46,7 +46,7 @@ func (r *relaying) fallbackDue(n *member.State) rules.Time {
 	}
 	due := alone.Add(FallbackAfter + period*rank/time.Duration(len(r.ranking)))
 	if f.endedAt != 0 {
-		due = max(due, f.endedAt.Add(protocol.Backoff(FallbackAfter+period, fallbackMost, f.futile)))
+		due = max(due, f.endedAt.Add(protocol.Backoff(FallbackAfter+period, maxFallbackPause, f.futile)))
 	}
 	if r.isKept(n) && r.Keeper.rank != notRelay { // the relay may be unable to reach the contacts
 		due = min(due, max(n.Since, f.endedAt).Add(rank*CheckInPerRank))

@@ -9,8 +9,8 @@ import (
 
 // The first and the longest pause between requests for a missing roster.
 const (
-	fetchEvery = 200 * time.Millisecond
-	fetchMost  = time.Second
+	firstFetchPause = 200 * time.Millisecond
+	maxFetchPause   = time.Second
 )
 
 // FetchRoster requests a missing roster from the leader. Because the leader may be gone, it also asks the other
@@ -20,7 +20,7 @@ func (j *Joiner) FetchRoster(n *member.State, version uint64) {
 		n.WakeAt(j.fetchAt)
 		return
 	}
-	j.fetchAt = n.Now.Add(n.RetryPause(fetchEvery, fetchMost, j.Fetches))
+	j.fetchAt = n.Now.Add(n.RetryPause(firstFetchPause, maxFetchPause, j.Fetches))
 	j.Fetches++
 	n.WakeAt(j.fetchAt)
 	m := protocol.Message{Kind: protocol.MessageFetch, Instance: n.Reg.Instance, Version: version}

@@ -9,7 +9,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// voter is a node at level 0 or in a seat, in the middle of a step.
+// voter returns a voting node that is in the middle of a step.
 func voter(c protocol.Config) *testNode {
 	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
 	c.Self.RPC = c.Self.Name + ":7746"

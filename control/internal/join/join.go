@@ -16,12 +16,12 @@ type Joiner struct {
 	NextAt rules.Time
 	// Attempts counts the requests since the node last learned of a new daemon to ask.
 	Attempts   int
-	askedAt    rules.Time    // when the last of them left
-	pending    []string      // who were asked then, and have not said that they cannot help
-	pendingFor time.Duration // … for so long
-	hops       int           // redirects followed at once since one that was due
-	turn       int           // which contact to ask next
-	pointed    bool          // to the newest of hints: ask there before it is another's turn
+	askedAt    rules.Time    // askedAt is when the last request was sent.
+	pending    []string      // pending lists the receivers of that request that may still act on it.
+	pendingFor time.Duration // pendingFor is how long after askedAt the node relies on pending.
+	hops       int           // hops counts the redirects that were followed immediately since the last pause.
+	turn       int           // turn selects the daemon to ask next.
+	preferHint bool          // preferHint is set if the next request must go to the newest hint, out of turn.
 	// Hints lists the addresses that Hint has recorded, newest first.
 	Hints []string
 	// LastReason is the reason in the last answer.
@@ -38,8 +38,8 @@ type Joiner struct {
 	// MissingSince is when the node first needed that roster.
 	MissingSince rules.Time
 	// Generation is the generation of the group whose roster gave this node its slot.
-	Generation uint16
-	goodbyeAt  rules.Time
+	Generation  uint16
+	nextLeaveAt rules.Time
 	// DeferredRoster is a roster message that the node handles once its record is on disk.
 	DeferredRoster *protocol.Message
 	// Invited is set above level 0 if the leader has invited this node to become a voter.
@@ -57,7 +57,7 @@ func MaxRetryInterval(nodes int) time.Duration {
 	return min(max(time.Duration(nodes)*time.Millisecond, 2*protocol.JoinRetryInterval), protocol.MaxJoinRetryInterval)
 }
 
-// answerWithin is how long a request that has no answer yet is taken to be on its way.
+// answerWithin is how long an unanswered request is assumed to be in transit.
 const answerWithin = 4 * protocol.MessageLatency
 
 // ShouldAsk reports whether the node has a reason to ask for a slot. Above level 0, it must lead a child group, be a
@@ -91,7 +91,7 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 	j.Attempts++
 	m := j.Request(n)
 	m.Holds = holds
-	j.pending, j.pendingFor = j.whomToAsk(n, holds), answerWithin
+	j.pending, j.pendingFor = j.targets(n, holds), answerWithin
 	if n.Cfg.UsesRelays && !holds {
 		j.Relay.Report(n).AddTo(&m)
 		if due := j.Relay.fallbackDue(n); n.Now.Before(due) && !j.Relay.speaksForGroup(n) {
@@ -108,31 +108,33 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 // a member, and that no daemon answers, reaches MaxJoinRetryInterval: each of its requests costs the site a name
 // lookup.
 func (j *Joiner) LongestPause(n *member.State, holds bool) time.Duration {
-	most := max(n.Cfg.AskMost, protocol.JoinRetryInterval)
+	limit := max(n.Cfg.AskMost, protocol.JoinRetryInterval)
 	switch {
 	case !n.Place.Votes():
-		return min(most, protocol.GroupSlotRetryInterval)
+		return min(limit, protocol.GroupSlotRetryInterval)
 	case n.Cfg.UsesRelays && (holds || len(n.Rosters) > 0 || j.Relay.isKept(n) || j.Relay.speaksForGroup(n)):
-		return min(most, protocol.PromptRetryInterval)
+		return min(limit, protocol.PromptRetryInterval)
 	case n.Cfg.AskMost == 0 && n.Cfg.Level == 0 && n.IsCrowded():
 		return protocol.PromptRetryInterval
 	}
-	return most
+	return limit
 }
 
-// whomToAsk are the daemons whose turn it is.
-func (j *Joiner) whomToAsk(n *member.State, holds bool) []string {
+// targets returns the daemons that the next request goes to.
+func (j *Joiner) targets(n *member.State, holds bool) []string {
 	if n.Cfg.UsesRelays && !holds {
 		return j.Relay.targets(n, j)
 	}
 	switch l := j.KnownDaemons(n); {
 	case n.LeaderIsLocal:
 		return []string{n.Cfg.Self.RPC}
-	case j.pointed && len(j.Hints) > 0:
-		j.pointed = false
+	case j.preferHint && len(j.Hints) > 0:
+		j.preferHint = false
 		return []string{j.Hints[0]}
-	case !n.Place.Votes() && !holds: // a group waits for it: whoever leads above, or will, is to know
-		if near := j.NearDaemons(n); j.Attempts == 1 && len(near) > 1 { // with the others no connection stands
+	// The whole group is waiting for this slot, so ask every daemon that may lead the level above.
+	case !n.Place.Votes() && !holds:
+		// The first request goes only to daemons to which a connection is already open.
+		if near := j.NearDaemons(n); j.Attempts == 1 && len(near) > 1 {
 			l = near
 		}
 		return l[:min(len(l), rules.SeatsMax)]
@@ -161,8 +163,8 @@ func (j *Joiner) FollowRedirect(n *member.State, to string) {
 	if slices.Contains(j.pending, to) && n.Now.Since(j.askedAt) < j.pendingFor {
 		return
 	}
-	// not by a member of the group below, to this very node
-	if j.pointed = len(j.Hints) > 0 && to == j.Hints[0]; j.pointed && j.hops < protocol.MaxRedirects {
+	// Hint ignores this node's own address, to which a member of its group may redirect it.
+	if j.preferHint = len(j.Hints) > 0 && to == j.Hints[0]; j.preferHint && j.hops < protocol.MaxRedirects {
 		j.NextAt = n.Now
 		j.hops++
 	}
@@ -181,8 +183,8 @@ func (j *Joiner) NearDaemons(n *member.State) (l []string) {
 	return l
 }
 
-// upward lists the daemons that may know the root: the near ones, and the voters of the last record.
-func (j *Joiner) upward(n *member.State) []string {
+// upwardDaemons lists the daemons that may know the root: those from NearDaemons, and the recorded voters.
+func (j *Joiner) upwardDaemons(n *member.State) []string {
 	l := j.NearDaemons(n)
 	add := func(a string) { l = n.Cfg.AppendPeer(l, a) }
 	for _, v := range n.Record.Voters {
@@ -197,7 +199,7 @@ func (j *Joiner) upward(n *member.State) []string {
 // KnownDaemons returns the addresses of all daemons that may know the group: the hints, the contacts, the recorded
 // voters and the nodes in the newest roster.
 func (j *Joiner) KnownDaemons(n *member.State) []string {
-	l := j.upward(n)
+	l := j.upwardDaemons(n)
 	if len(n.Rosters) == 0 {
 		return l
 	}
@@ -238,7 +240,7 @@ func (j *Joiner) StayWith(n *member.State, rpc string) {
 		return // relaying.noteAnswer has decided not to rely on that daemon
 	}
 	if n.Cfg.Level == 0 && n.IsCrowded() && rpc != n.Cfg.Self.RPC {
-		j.pointed = true
+		j.preferHint = true
 	}
 }
 
@@ -252,12 +254,12 @@ func (j *Joiner) WaitForRelay(n *member.State, rpc string) {
 // AskToLeave asks the leader to remove this node. At level 0 it tells all members, so that no future leader counts
 // the departure as a failure.
 func (j *Joiner) AskToLeave(n *member.State) {
-	if j.goodbyeAt != 0 && n.Now.Before(j.goodbyeAt) {
-		n.WakeAt(j.goodbyeAt)
+	if j.nextLeaveAt != 0 && n.Now.Before(j.nextLeaveAt) {
+		n.WakeAt(j.nextLeaveAt)
 		return
 	}
-	j.goodbyeAt = n.Now.Add(protocol.JoinRetryInterval)
-	n.WakeAt(j.goodbyeAt)
+	j.nextLeaveAt = n.Now.Add(protocol.JoinRetryInterval)
+	n.WakeAt(j.nextLeaveAt)
 	to := rules.Of(n.Reg.Leader())
 	if n.Cfg.Level == 0 {
 		to = to.Or(n.Reg.Committed.Members)

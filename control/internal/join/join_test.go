@@ -10,29 +10,29 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestAsksInItsHostsInstance: a node without a register asks in the instance of the others of its host, so that no
-// leader of an earlier one lets it in.
-func TestAsksInItsHostsInstance(t *testing.T) {
+// TestRequestNamesHostInstance checks that a node without a register names the instance of its host's other nodes, so
+// that no leader of an earlier instance admits it.
+func TestRequestNamesHostInstance(t *testing.T) {
 	n := voter(protocol.Config{Self: peer("a", 7), Level: 1})
 	n.HostInstance = 3
 	if m := n.join.Request(n.State); m.Instance != 3 {
-		t.Errorf("asks in instance %d, its host is in 3", m.Instance)
+		t.Errorf("the request names instance %d, but its host is in 3", m.Instance)
 	}
 }
 
-// TestAsksWhereItIsPointed: whoever is to speak for a group above asks all it knows at once; but when it was told who
-// leads there, that one alone.
-func TestAsksWhereItIsPointed(t *testing.T) {
+// TestRedirectedLeaderAsksOnlyTarget checks that a group leader, which normally asks all known daemons for its slot,
+// asks only one daemon after a redirect.
+func TestRedirectedLeaderAsksOnlyTarget(t *testing.T) {
 	n := voter(protocol.Config{Self: peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
-	n.join.Hints, n.join.pointed = []string{"d:7746"}, true
+	n.join.Hints, n.join.preferHint = []string{"d:7746"}, true
 	n.join.Ask(n.State, false)
 	if asked := n.Out.Messages; len(asked) != 1 || asked[0].To != "d:7746" {
-		t.Errorf("pointed to d, it asks %+v", asked)
+		t.Errorf("after a redirect to d, the node sent %+v", asked)
 	}
 }
 
-// TestAsksContactsFirst: connections stand with these. Former voters are asked for a group's slot as well when that
-// was in vain.
+// TestAsksContactsFirst checks that a group leader first asks only the contacts for its slot, because it has open
+// connections to them. The second request also goes to the previous voters.
 func TestAsksContactsFirst(t *testing.T) {
 	n := voter(protocol.Config{Self: peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
 	n.TopVoters = []record.Voter{{Name: "d", RPC: "d:7746"}}
@@ -49,12 +49,12 @@ func TestAsksContactsFirst(t *testing.T) {
 	}
 }
 
-// TestAsksWhomItsSeatKnows: a founder that is alone in the list of contacts asks those who voted at the top with it.
-func TestAsksWhomItsSeatKnows(t *testing.T) {
+// TestKnownDaemonsIncludeTopVoters checks that a founder that is the only contact asks the other top-level voters.
+func TestKnownDaemonsIncludeTopVoters(t *testing.T) {
 	n := voter(protocol.Config{Self: peer("a", 7), Contacts: []string{"a:7746"}})
 	n.TopVoters = []record.Voter{{Name: "b", RPC: "b:7746"}}
 	if asked := n.join.KnownDaemons(n.State); !slices.Equal(asked, []string{"b:7746"}) {
-		t.Errorf("knows of b by its seat, and asks %v", asked)
+		t.Errorf("the node asks %v, want the top-level voter b", asked)
 	}
 }
 

@@ -55,28 +55,28 @@ func (r *relaying) OwnRank(n *member.State) int {
 		return r.rank
 	}
 	names := n.Cfg.Allowed
-	liking := make([]int, len(names))
+	preference := make([]int, len(names))
 	r.ranking = make([]uint8, len(names))
 	for i, name := range names {
-		r.ranking[i], liking[i] = uint8(i), n.Cfg.CandidateRank(name)
+		r.ranking[i], preference[i] = uint8(i), n.Cfg.CandidateRank(name)
 	}
-	slices.SortStableFunc(r.ranking, func(a, b uint8) int { return cmp.Compare(liking[a], liking[b]) })
+	slices.SortStableFunc(r.ranking, func(a, b uint8) int { return cmp.Compare(preference[a], preference[b]) })
 	r.rank = slices.IndexFunc(r.ranking, func(i uint8) bool { return names[i] == n.Cfg.Self.Name })
 	return r.rank
 }
 
 // targets returns the daemons that the next request goes to.
 func (r *relaying) targets(n *member.State, j *Joiner) (to []string) {
-	pointed := j.pointed && len(j.Hints) > 0
-	j.pointed = false
-	if pointed {
+	preferHint := j.preferHint && len(j.Hints) > 0
+	j.preferHint = false
+	if preferHint {
 		to = []string{j.Hints[0]}
 	} else {
 		to = r.nextPeers(n, j)
 	}
-	switch contacts := j.upward(n); {
+	switch contacts := j.upwardDaemons(n); {
 	case r.speaksForGroup(n):
-		if !pointed && len(contacts) > 0 {
+		if !preferHint && len(contacts) > 0 {
 			j.turn++
 			to = n.Cfg.AppendPeer(to, contacts[(j.turn-1)%len(contacts)])
 		}
