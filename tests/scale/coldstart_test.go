@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	groups = flag.Int("groups", 5, "groups of 256 nodes in TestColdStart and TestRejoinBesideUnreachableNodes, from 5 to 248")
+	groups = flag.Int("groups", 5, "groups of 256 nodes in TestColdStart and TestRejoinDespiteUnreachableNodes, from 5 to 248")
 	starts = flag.String("starts", "", "only the cold starts whose name matches this regular expression")
 )
 

@@ -9,7 +9,7 @@ import (
 	"rollcall/control"
 )
 
-var quarantineSeeds = flag.Uint64("quarantine-seeds", 60, "how many seeds TestSwitchStallsQuarantineNobody runs")
+var quarantineSeeds = flag.Uint64("quarantine-seeds", 60, "how many seeds TestSwitchStallsQuarantineNoNode runs")
 
 // TestSwitchStallsQuarantineNoNode stalls a switch, an uplink or the whole network, in one direction or both. The ports
 // stop together, but one of them returns late. The limit is one removal, so no removal may count (G13).
