@@ -127,7 +127,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a founder bootstraps although a member of its group answers",
 		patches: []patch{{"internal/hierarchy/host.go", ", HeardBelowAt: first.MemberHeardAt()", ""}},
-		check:   "../control/internal/hierarchy TestHeardOfAnyGroup", breaks: "proposes an instance: true",
+		check:   "../control/internal/hierarchy TestLiveGroupPreventsBootstrap", breaks: "proposes an instance: true",
 	},
 	{
 		name:    "founders do not redirect nodes to the founder that proposes the instance",

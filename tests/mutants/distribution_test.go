@@ -10,18 +10,18 @@ var distributionMutants = []mutant{
 	{
 		name: "a restarted daemon publishes an older epoch than its kernel knows",
 		patches: []patch{{"internal/hierarchy/group_state.go",
-			"if c.shown == nil && c.current.Epoch() < c.known {",
+			"if c.published == nil && c.current.Epoch() < c.known {",
 			"if false {"}},
 		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
 	},
 	{
 		name:    "registers of another instance count as evidence about epochs",
 		patches: []patch{{"internal/hierarchy/nodes.go", "r.State == rules.RegisterMember && r.Instance == instance {", "r.State == rules.RegisterMember {"}},
-		check:   "../control/internal/hierarchy TestOtherInstanceIsNoWitness", breaks: "refuted: true",
+		check:   "../control/internal/hierarchy TestEpochsOfOtherInstanceAreIgnored", breaks: "refuted: true",
 	},
 	{
 		name:    "optional group state is distributed while a group waits for its slot",
-		patches: []patch{{"internal/hierarchy/group_state.go", "case h.groupWaits():", "case false:"}},
+		patches: []patch{{"internal/hierarchy/group_state.go", "case h.failoverPending():", "case false:"}},
 		check:   "sim TestStateDistributionWaitsForSlot", breaks: "distributed while a group waited",
 	},
 	{

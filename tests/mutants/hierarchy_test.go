@@ -23,7 +23,7 @@ var hierarchyMutants = []mutant{
 	{
 		name: "the root asks a node to re-form its group before that is decided",
 		patches: []patch{
-			{"internal/hierarchy/host.go", "if !n.Leader().Decided() || h.now.Before(h.pushAt) {", "if h.now.Before(h.pushAt) {"},
+			{"internal/hierarchy/host.go", "if !n.Leader().Decided() || h.now.Before(h.resendAt) {", "if h.now.Before(h.resendAt) {"},
 			{"internal/hierarchy/leaderless_groups.go", "t.Heard[s].Answered == 0 || t.Members", "t.Members"},
 			{"internal/hierarchy/route.go", " || !h.appointed(m)", ""},
 		},
@@ -32,7 +32,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a node starts the same generation again after it lost its register",
 		patches: []patch{{"internal/hierarchy/route.go", "|| reg.Below.Generation >= uint16(m.Version) {", "{"}},
-		check:   "../control/internal/hierarchy TestDecreeObeyedOnce", breaks: "obeyed true",
+		check:   "../control/internal/hierarchy TestGenerationIsFormedOnce", breaks: "obeyed true",
 	},
 	{
 		name: "the root assigns a generation twice",
@@ -63,7 +63,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root ignores its own host's request for a slot",
-		patches: []patch{{"internal/hierarchy/host.go", "here := p.Level() > 0 &&", "here := false &&"}},
+		patches: []patch{{"internal/hierarchy/host.go", "leaderIsLocal := p.Level() > 0 &&", "leaderIsLocal := false &&"}},
 		check:   "groups", breaks: "liveness", seeds: "100",
 	},
 	{
@@ -103,7 +103,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group counts as leaderless because its former leader hears no leader",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "current && m.Holds && !led", "current && m.Holds"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "current && m.Holds && !fromLeader", "current && m.Holds"}},
 		check:   "../control/internal/hierarchy TestDelayedRequestsRemoveNoGroup", breaks: "its last leader",
 	},
 	{
@@ -123,7 +123,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader releases its slot immediately",
-		patches: []patch{{"internal/hierarchy/representative.go", "	case h.now.Since(since) < patience:\n", "	case h.now.Since(since) < 0*patience:\n"}},
+		patches: []patch{{"internal/hierarchy/representative.go", "\tcase h.now.Since(since) < timeout:\n", "\tcase h.now.Since(since) < 0*timeout:\n"}},
 		check:   "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
 	},
 	{
@@ -143,13 +143,13 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a request to form a group is remembered after the group has formed",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "leader := l.formed(h, o.level, o.group)", "leader := \"\""}},
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "leader := l.activeLeader(h, o.level, o.group)", "leader := \"\""}},
 		check:   "sim TestYoungGroupIsNotReformedAfterPartition", breaks: "has a new incarnation or generation",
 	},
 	{
 		name:    "a root with a seat to assign spins while a join is in progress",
 		patches: []patch{{"internal/hierarchy/invitations.go", "h.wakeAt(max(wait, h.now.Add(n.Config().Interval)))", "h.wakeAt(wait)"}},
-		check:   "../control/internal/hierarchy TestSeatWaitsForJoin", breaks: "looks again",
+		check:   "../control/internal/hierarchy TestSeatWaitsForJoin", breaks: "checks again",
 	},
 	{
 		name:    "the new holder of a group's slot inherits the missed rounds of the previous holder",
@@ -168,7 +168,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group's new leader that lost its contacts is not told which node is the root",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "		k.pointOut(h, doors)\n", ""}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\t\tk.announceRoot(h, addresses)\n", ""}},
 		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
 	},
 	{
@@ -213,7 +213,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root does not know the probe addresses of its own group",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "	v.learnOwnDoors(h)\n", ""}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tv.learnOwnAddresses(h)\n", ""}},
 		check:   "sim TestRootProbesItsOwnGroup", breaks: "the group was removed after",
 	},
 	{
@@ -238,13 +238,13 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root keeps appointing a node that failed to re-form its group",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "those[best].tried = true", "those[best].tried = false"}},
-		check:   "../control/internal/hierarchy TestAppointedInVain", breaks: "appointment 2 is of a",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "candidates[best].tried = true", "candidates[best].tried = false"}},
+		check:   "../control/internal/hierarchy TestFailedAppointmentTriesNextNode", breaks: "appointment 2 went to a",
 	},
 	{
 		name:    "the root appoints a host again with an incarnation that is gone",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().AbandonAdmission()\n\t\t\t\t\tl.add(h, m, level, group)", "n.Leader().AbandonAdmission()"}},
-		check:   "../control/internal/hierarchy TestAppointedAsItIsNow", breaks: "in incarnation 1",
+		check:   "../control/internal/hierarchy TestAppointmentUsesNewestIncarnation", breaks: "in incarnation 1",
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",

@@ -79,7 +79,7 @@ var largeClusterMutants = []mutant{
 	},
 	{
 		name:    "a member asks elsewhere for the group state although its leader answers",
-		patches: []patch{{"internal/hierarchy/group_state.go", "		c.wants.heard(h)\n", ""}},
+		patches: []patch{{"internal/hierarchy/group_state.go", "\t\tc.requests.heard(h)\n", ""}},
 		check:   "../control/internal/hierarchy TestLeaderThatAnswersIsNotBypassed", breaks: "want only the leader",
 	},
 	{

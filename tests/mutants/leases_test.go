@@ -78,7 +78,7 @@ var leaseMutants = []mutant{
 	{
 		name:    "the last view before a removal is not recorded as having been valid",
 		patches: []patch{{"internal/hierarchy/group_state.go", "r.State != rules.RegisterMember && r.State != rules.RegisterOut", "r.State != rules.RegisterMember"}},
-		check:   "../control/internal/hierarchy TestTrustedEpoch", breaks: "removed as soon as",
+		check:   "../control/internal/hierarchy TestTrustedEpochSurvivesRejoin", breaks: "removed as soon as",
 	},
 	{
 		name:    "a new leader completes an inherited removal immediately after a leadership transfer",

@@ -13,7 +13,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a host with several registers ignores a message about a later instance",
 		patches: []patch{{"internal/hierarchy/route.go", "held != 0 && m.State.Register > held {", "held != 0 && false {"}},
-		check:   "../control/internal/hierarchy TestLaterInstanceOutlivesAll", breaks: "holds registers of the earlier instance",
+		check:   "../control/internal/hierarchy TestLaterInstanceDiscardsAllRegisters", breaks: "holds registers of the earlier instance",
 	},
 	{
 		name:    "a node with a register of an earlier instance ignores the later one",
@@ -31,7 +31,7 @@ var recoveryMutants = []mutant{
 			{"internal/join/join.go", "Instance: max(n.Reg.Instance, n.HostInstance), Keys", "Instance: n.Reg.Instance, Keys"},
 			{"internal/hierarchy/host.go", "h.in.Registers[p].Instance < latest", "latest == 0"},
 		},
-		check: "../control/internal/hierarchy TestOneInstanceAHost", breaks: "it keeps its register",
+		check: "../control/internal/hierarchy TestHostStaysInOneInstance", breaks: "it keeps its register",
 	},
 	{
 		name:    "founders do not wait for late answers",
@@ -46,7 +46,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a host that joins a later instance keeps its registers of the earlier one",
 		patches: []patch{{"internal/hierarchy/host.go", "h.in.Registers[p].Instance < latest", "latest == 0"}},
-		check:   "../control/internal/hierarchy TestOneInstanceAHost", breaks: "keeps its register",
+		check:   "../control/internal/hierarchy TestHostStaysInOneInstance", breaks: "keeps its register",
 	},
 	{
 		name: "a view is decided without a quorum of its anchor",

@@ -34,7 +34,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group is not probed until all of its addresses are known",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "len(d.known()) == 0", "d == nil || !d.leadTo(g)"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "len(d.known()) == 0", "d == nil || !d.covers(g)"}},
 		check:   "../control/internal/hierarchy TestOutdatedAddressesCanKeepAGroup", breaks: "a quorum answers",
 	},
 	{

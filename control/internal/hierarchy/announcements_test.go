@@ -10,19 +10,20 @@ import (
 	"rollcall/view"
 )
 
-// TestExpectedDownLeadLast: a host that is told which nodes will be down has others lead, those to avoid among them, in
-// the places that it has and those that it gets. Once it is told of nobody, all is as it was configured.
+// TestExpectedDownLeadLast checks that nodes that are expected to be down rank below all other candidates, even avoided
+// ones. This applies to the host's existing nodes and to those that it creates later. The configured ranking returns
+// when the announcement ends.
 func TestExpectedDownLeadLast(t *testing.T) {
 	h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{Self: rules.Peer{Name: "a"}, Prefer: []string{"a"}, Avoid: []string{"c"}}})
 	h.Expect([]string{"a", "b"})
-	for _, n := range []*node.Node{h.nodes[0].ForTest(), h.node(rules.SeatAt(1)).ForTest()} {
+	for _, n := range []*node.Node{h.nodes[0].ForTest(), h.newNode(rules.SeatAt(1)).ForTest()} {
 		if p := n.Cfg.Preferences; !(p["d"] < p["c"] && p["c"] < p["a"] && p["a"] == p["b"]) {
-			t.Errorf("place %d: ranks %v", n.Place, p)
+			t.Errorf("place %d: the ranks are %v, want d < c < a = b", n.Place, p)
 		}
 	}
 	h.Expect(nil)
 	if p := h.nodes[0].ForTest().Cfg.Preferences; !(p["a"] < p["b"] && p["b"] < p["c"]) {
-		t.Errorf("once nobody is expected to be down: ranks %v", p)
+		t.Errorf("after the announcement ended, the ranks are %v, want a < b < c", p)
 	}
 }
 

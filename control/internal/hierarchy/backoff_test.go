@@ -12,12 +12,12 @@ import (
 )
 
 func TestSeatBacksOffWhileRostersLackAddresses(t *testing.T) {
-	h := &places{now: rules.Time(time.Hour), in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
-	d := &doors{}
-	v := &visits{doors: map[uint16]*doors{3: d}}
+	h := &hostState{now: rules.Time(time.Hour), in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
+	d := &groupAddresses{}
+	v := &groupProber{addresses: map[uint16]*groupAddresses{3: d}}
 	var waits []time.Duration
 	for range 10 {
-		v.doorsArrived(h, &protocol.Message{Group: 3, Roster: rosterOf("a")})
+		v.storeAddresses(h, &protocol.Message{Group: 3, Roster: rosterOf("a")})
 		waits = append(waits, d.askAt.Since(h.now))
 	}
 	if waits[0] != groupstate.PaceAfter(1) || waits[1] != 2*waits[0] || waits[9] != protocol.LeaderlessGroupTimeout {
@@ -25,8 +25,9 @@ func TestSeatBacksOffWhileRostersLackAddresses(t *testing.T) {
 	}
 }
 
-// TestAsksOftenWhereFewAsk: the pause between requests grows no further than the contacts need.
-func TestAsksOftenWhereFewAsk(t *testing.T) {
+// TestJoinBackoffDependsOnClusterSize checks that the pause between join requests grows only as far as is needed to
+// protect the contacts.
+func TestJoinBackoffDependsOnClusterSize(t *testing.T) {
 	for nodes, want := range map[int]time.Duration{0: 4 * time.Second, 16: 500 * time.Millisecond, 2000: 2 * time.Second, 63488: 4 * time.Second} {
 		h := NewHost(protocol.HostConfig{Config: protocol.Config{Self: peer("a", 0), Inventory: [][]string{make([]string, nodes)}}, Top: 1})
 		n := h.nodes[0].ForTest()
@@ -35,13 +36,13 @@ func TestAsksOftenWhereFewAsk(t *testing.T) {
 			n.Joiner.Ask(n.State, false)
 		}
 		if pause := n.Joiner.NextAt.Since(n.Now); pause > want || pause < want*3/4 {
-			t.Errorf("one of %d nodes asks every %v, want %v", nodes, pause, want)
+			t.Errorf("in a cluster of %d nodes, a node asks every %v, want %v", nodes, pause, want)
 		}
 	}
 }
 
 // crowdMember returns a host in the middle of a step. It has a slot in a full group of a large cluster, follows the
-// leader n000, and knows of an epoch whose content it lacks.
+// leader n000, and knows of an epoch whose state it lacks.
 func crowdMember(slot uint16) *Host {
 	names := crowdNames(rules.Slots)
 	h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
@@ -62,12 +63,13 @@ func crowdMember(slot uint16) *Host {
 	return h
 }
 
-// wantsDuring calls each every 50 ms, and returns the addresses that the host asks for content meanwhile.
-func wantsDuring(h *Host, d time.Duration, each func()) (to []string) {
+// stateRequestsDuring calls each every 50 ms, and returns the addresses that the host asks for the epoch's state
+// meanwhile.
+func stateRequestsDuring(h *Host, d time.Duration, each func()) (to []string) {
 	for end := h.now.Add(d); h.now.Before(end); h.now = h.now.Add(50 * time.Millisecond) {
 		h.nodes[0].ForTest().Now, h.out = h.now, protocol.HostOutput{}
 		each()
-		h.content.catchUp(h.places)
+		h.states.catchUp(h.hostState)
 		for _, e := range h.out.Messages {
 			to = append(to, e.To)
 		}
@@ -79,11 +81,11 @@ func countOf(addresses []string, address string) int {
 	return len(slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return a != address }))
 }
 
-// TestWantsBackOff checks how the members of a group ask for content while their leader's daemon is down.
+// TestWantsBackOff checks how often the members of a group send MessageWant while their leader's daemon is down.
 func TestWantsBackOff(t *testing.T) {
 	atFounder := 0
 	for slot := uint16(1); slot < rules.Slots; slot++ {
-		to := wantsDuring(crowdMember(slot), 20*time.Second, func() {})
+		to := stateRequestsDuring(crowdMember(slot), 20*time.Second, func() {})
 		if n := countOf(to, "n000:7746"); n < 5 || n > 10 {
 			t.Fatalf("slot %d asked the leader %d times in 20 s, want 5 to 10", slot, n)
 		}
@@ -95,23 +97,23 @@ func TestWantsBackOff(t *testing.T) {
 }
 
 // TestUselessDeltasCauseFewRequests sends a member a stream of deltas that it cannot apply. It must not request the
-// whole content for each of them, and must not ask other hosts.
+// full state for each of them, and must not ask other hosts.
 func TestUselessDeltasCauseFewRequests(t *testing.T) {
-	leader, h := host2("n000"), crowdMember(128)
-	leader.content.send(leader.places, full(1, 6), full(2, 7), "n128:7746")
+	leader, h := twoLevelHost("n000"), crowdMember(128)
+	leader.states.send(leader.hostState, full(1, 6), full(2, 7), "n128:7746")
 	delta := messages(t, leader)[0]
-	to := wantsDuring(h, 20*time.Second, func() { h.content.arrived(h.places, delta) })
+	to := stateRequestsDuring(h, 20*time.Second, func() { h.states.receive(h.hostState, delta) })
 	if n := countOf(to, "n000:7746"); n != len(to) || n > 10 {
 		t.Errorf("the member asked %v, want only the leader, at most 10 times", to)
 	}
 }
 
-// TestLeaderThatAnswersIsNotBypassed checks that requests go nowhere else while any content arrives from the leader.
+// TestLeaderThatAnswersIsNotBypassed checks that requests go nowhere else while any state arrives from the leader.
 func TestLeaderThatAnswersIsNotBypassed(t *testing.T) {
-	leader, h := host2("n000"), crowdMember(128)
-	leader.content.send(leader.places, nil, full(1, 6), "n128:7746")
+	leader, h := twoLevelHost("n000"), crowdMember(128)
+	leader.states.send(leader.hostState, nil, full(1, 6), "n128:7746")
 	outdated := messages(t, leader)[0]
-	to := wantsDuring(h, 20*time.Second, func() { h.content.arrived(h.places, outdated) })
+	to := stateRequestsDuring(h, 20*time.Second, func() { h.states.receive(h.hostState, outdated) })
 	if n := countOf(to, "n000:7746"); n != len(to) || n == 0 {
 		t.Errorf("the member asked %v, want only the leader", to)
 	}

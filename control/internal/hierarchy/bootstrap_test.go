@@ -78,9 +78,10 @@ func TestFounderBootstrapsWithoutDuplicate(t *testing.T) {
 	}
 }
 
-// TestHeardOfAnyGroup: a founder to which a member of its group answers founds nothing, though no other seat
-// was heard of and most founders are ready: a group of the last instance lives.
-func TestHeardOfAnyGroup(t *testing.T) {
+// TestLiveGroupPreventsBootstrap checks that a founder does not bootstrap while a member of its own group answers, even
+// if a majority of the founders is ready and no seat answers. That member shows that the previous instance is still
+// running.
+func TestLiveGroupPreventsBootstrap(t *testing.T) {
 	for _, heard := range []bool{false, true} {
 		c := protocol.Config{
 			Cluster: "story", Self: peer("a", 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
@@ -110,14 +111,14 @@ func TestHeardOfAnyGroup(t *testing.T) {
 			}
 		}
 		if proposed == heard {
-			t.Errorf("a member of the group is heard: %v; proposes an instance: %v", heard, proposed)
+			t.Errorf("a member of the group answers: %v; the founder proposes an instance: %v", heard, proposed)
 		}
 	}
 }
 
-// TestStatusCountsWhoWaits: while there is no cluster a founder counts who asks to be let in, once each, and
-// no longer when it asks no more; whoever it answers says the same. Founders are told of by name.
-func TestStatusCountsWhoWaits(t *testing.T) {
+// TestStatusCountsWaitingNodes checks that a founder without a cluster counts each waiting node once, until the node
+// stops asking. A node that the founder answers shows the same count. Missing founders are listed by name instead.
+func TestStatusCountsWaitingNodes(t *testing.T) {
 	for top := range uint8(2) {
 		host := func(name string) *waitingHost {
 			w := &waitingHost{h: NewHost(protocol.HostConfig{Top: top, Config: protocol.Config{
@@ -145,7 +146,7 @@ func TestStatusCountsWhoWaits(t *testing.T) {
 				s := w.h.Status(now, &w.registers)
 				text := "no cluster yet: 1 of 3 founders have answered, 2 missing: b,c" + suffix
 				if s.Waiting != n || s.Group.Reason() != awaiting.Founders.Reason(text) {
-					t.Errorf("top level %d: %s tells of %d that wait, %q; want %d, %q", top, w.h.cfg.Self.Name, s.Waiting, s.Group.Awaiting, n, text)
+					t.Errorf("top level %d: %s reports %d waiting nodes and %q, want %d and %q", top, w.h.cfg.Self.Name, s.Waiting, s.Group.Awaiting, n, text)
 				}
 			}
 		}
@@ -161,7 +162,7 @@ func TestStatusCountsWhoWaits(t *testing.T) {
 		ask("m")
 		want(612, "; nodes waiting: 612")
 		now = now.Add(2 * period)
-		ask("m") // the others are silent for so long
+		ask("m") // The other nodes' requests have expired.
 		want(1, "; nodes waiting: 1")
 		ask("n001")
 		now = now.Add(period)
@@ -171,13 +172,14 @@ func TestStatusCountsWhoWaits(t *testing.T) {
 	}
 }
 
-// waitingHost is a host that never hears enough to found a cluster.
+// waitingHost is a host that never hears from enough founders to bootstrap a cluster.
 type waitingHost struct {
 	h         *Host
 	registers [rules.Places]rules.Register
 }
 
-// step has it read a message, and those that it wrote to itself before.
+// step delivers m to the host, followed by the messages that the host sends to itself. It returns the messages for
+// other hosts.
 func (w *waitingHost) step(now rules.Time, m *protocol.Message) (messages []protocol.Envelope) {
 	for {
 		out := w.h.Step(now, protocol.HostInput{Registers: &w.registers, Tallies: new([rules.Levels]*rules.Tally), Message: m})
@@ -187,9 +189,9 @@ func (w *waitingHost) step(now rules.Time, m *protocol.Message) (messages []prot
 	}
 }
 
-// TestLivingInstanceIsNotAbandoned: a founder that cannot reach the leader, while others can, says whom it lacks, and
-// its operator has to insist before it gives up an instance that lives.
-func TestLivingInstanceIsNotAbandoned(t *testing.T) {
+// TestRunningInstanceIsNotAbandoned covers a founder that cannot reach a leader that other nodes follow. Its status
+// must name that leader, and it must abandon the instance only if the operator forces it.
+func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	h := NewHost(protocol.HostConfig{Config: protocol.Config{
 		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second, Founders: []string{"a", "b"},
 	}})
@@ -205,7 +207,7 @@ func TestLivingInstanceIsNotAbandoned(t *testing.T) {
 		}
 		return refused
 	}
-	told := func(leader string) *protocol.Message {
+	stateWithLeader := func(leader string) *protocol.Message {
 		m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3}}
 		if leader != "" {
 			m.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
@@ -214,21 +216,21 @@ func TestLivingInstanceIsNotAbandoned(t *testing.T) {
 	}
 	const lacks = "an answer from d, the leader of instance 3, followed by c"
 	step(protocol.HostInput{})
-	step(protocol.HostInput{Message: told("d")})
+	step(protocol.HostInput{Message: stateWithLeader("d")})
 	status := h.Status(now, &registers)
 	if awaits := status.Group.Reason(); awaits != awaiting.LeaderUnreachable.Reason(lacks) {
-		t.Errorf("awaits %q, want %q", awaits, lacks)
+		t.Errorf("the founder awaits %q, want %q", awaits, lacks)
 	}
 	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) ||
 		h.nodes[0].ForTest().Founder.Abandoned != 0 {
-		t.Errorf("gave up instance %d; refused since %q", h.nodes[0].ForTest().Founder.Abandoned, why)
+		t.Errorf("the founder abandoned instance %d with the refusal %q, want only a refusal that names the leader", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
-	step(protocol.HostInput{Message: told("")}) // it lost its leader
+	step(protocol.HostInput{Message: stateWithLeader("")}) // c has lost its leader
 	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 2}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 2 {
-		t.Errorf("gave up instance %d, not 2: %s", h.nodes[0].ForTest().Founder.Abandoned, why)
+		t.Errorf("the founder abandoned instance %d, want 2; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
-	step(protocol.HostInput{Message: told("d")})
+	step(protocol.HostInput{Message: stateWithLeader("d")})
 	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3, Force: true}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 3 {
-		t.Errorf("gave up instance %d, not 3: %s", h.nodes[0].ForTest().Founder.Abandoned, why)
+		t.Errorf("the founder abandoned instance %d, want 3; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
 }

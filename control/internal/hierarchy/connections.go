@@ -10,9 +10,12 @@ import (
 	"rollcall/view"
 )
 
-// Callees are the daemons with which this host will exchange messages as soon as a leader falls silent, so connections
-// had better stand by then, both ways. Whoever comes next in a group asks the contacts for the group's slot above, and
-// is sent to who has a seat, of whom it knows no address yet. Above, who leads or comes next tells all others.
+// Callees returns the addresses of the daemons with which this host would exchange messages if a leader failed. The
+// driver keeps connections to them open, because a TLS handshake would delay the failover.
+//
+// The leader of a group and its successor list the contacts, which a new leader asks for the group's slot. It may be
+// redirected to any seat, whose address it does not know yet, so each seat lists the successors of all groups. Above
+// level 0, the leader and its successor list all members, and every other member lists the leader.
 func (h *Host) Callees() (all []string) {
 	if h.cfg.Top == 0 {
 		return nil
@@ -33,34 +36,34 @@ func (h *Host) Callees() (all []string) {
 			all = append(all, n.AddressAt(n.Register().Leader()))
 		}
 		if rules.Place(p) == rules.SeatAt(1) {
-			all = append(all, h.heirsBelow(n)...)
+			all = append(all, h.childSuccessors(n)...)
 		}
 	}
 	named := map[string]bool{"": true, h.cfg.Self.RPC: true}
-	return slices.DeleteFunc(all, func(rpc string) (again bool) {
-		again, named[rpc] = named[rpc], true
-		return again
+	return slices.DeleteFunc(all, func(rpc string) (duplicate bool) {
+		duplicate, named[rpc] = named[rpc], true
+		return duplicate
 	})
 }
 
-// heirsBelow are the addresses of those who come next in the groups below a seat, as far as they are known.
-func (h *Host) heirsBelow(seat *node.Handle) (all []string) {
-	if h.content.current == nil {
+// childSuccessors returns the known addresses of the successors in the groups below a seat.
+func (h *Host) childSuccessors(seat *node.Handle) (all []string) {
+	if h.states.current == nil {
 		return nil
 	}
-	groups := h.content.current.Top.Find(1, seat.Config().Group)
+	groups := h.states.current.Top.Find(1, seat.Config().Group)
 	if groups == nil {
 		return nil
 	}
-	if h.visits.successors == nil {
-		h.visits.successors = new([rules.FirstSeat]successor)
+	if h.prober.successors == nil {
+		h.prober.successors = new([rules.FirstSeat]successor)
 	}
 	for _, g := range groups.Below {
 		_, slot := rules.Parent(g.Number)
-		heir := h.visits.successors[slot].in(g, seat.NameOf(slot), seat.Config().Preferences)
-		doors := h.visits.doors[slot].known()
-		if i, found := slices.BinarySearchFunc(doors, heir, func(d door, s uint16) int { return int(d.slot) - int(s) }); found {
-			all = append(all, doors[i].rpc)
+		slotOfSuccessor := h.prober.successors[slot].in(g, seat.NameOf(slot), seat.Config().Preferences)
+		addresses := h.prober.addresses[slot].known()
+		if i, found := slices.BinarySearchFunc(addresses, slotOfSuccessor, func(d probeAddress, s uint16) int { return int(d.slot) - int(s) }); found {
+			all = append(all, addresses[i].rpc)
 		}
 	}
 	return all

@@ -1,6 +1,13 @@
-// Package hierarchy combines groups into one cluster. A Host runs one node for each group in which it takes part. It
-// routes messages to those nodes, represents its group at the next level, passes group states up and epochs down, and
-// re-forms groups that have lost their leader.
+// Package hierarchy combines groups into one cluster. A Host runs one node for each group in which it takes part, and
+// does the work between the levels. It uses its nodes only through node.Handle.
 //
-// The package uses its nodes only through node.Handle. Start at Host.Step in host.go. Messages enter in route.go.
+// Start at Host.Step in host.go. The other main files are:
+//
+//   - route.go: passes each incoming message to the right nodes.
+//   - representative.go: a group's leader takes the group's slot in the level above, and reports the group's state
+//     there.
+//   - group_state.go: group states travel up to the root, and epochs travel down to all hosts.
+//   - tcp_probes.go: the root distinguishes a failed group leader from a failed group.
+//   - leaderless_groups.go: the root appoints a node to form or re-form a group that has no leader.
+//   - invitations.go: the root fills free seats.
 package hierarchy

@@ -13,7 +13,7 @@ import (
 	"rollcall/view"
 )
 
-// voter is a node at level 0 or in a seat, in the middle of a step.
+// voter returns a voting node that is in the middle of a step.
 func voter(c protocol.Config) *node.Node {
 	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
 	c.Self.RPC = c.Self.Name + ":7746"
@@ -45,8 +45,7 @@ func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view
 	return view.Leaf(v)
 }
 
-// full is the content of so many groups, all of them full, with the longest names that fit where nodes
-// are numbered.
+// full returns a top-level state with the given number of full groups. The node names are realistically long.
 func full(groups uint16, seq uint64) *view.Group {
 	var below []*view.Group
 	for g := range groups {
@@ -54,7 +53,8 @@ func full(groups uint16, seq uint64) *view.Group {
 		for s := range uint16(rules.Slots) {
 			v.Members = append(v.Members, view.Identity{
 				Name: fmt.Sprintf("rack%03d-node%03d.cluster.example.org", g, s), Group: g, Slot: s,
-				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15, // as hard to compress as those drawn
+				// as incompressible as random incarnations
+				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15,
 			})
 		}
 		below = append(below, view.Leaf(v))
@@ -62,7 +62,7 @@ func full(groups uint16, seq uint64) *view.Group {
 	return view.Compose("story", 3, 1, 0, 1, seq, below)
 }
 
-// topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
+// topLeader returns a root whose view contains only itself. If slot has a ballot, it is added to the root's roster.
 func topLeader(slot rules.Entry) *node.Node {
 	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader

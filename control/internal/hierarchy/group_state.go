@@ -11,30 +11,38 @@ import (
 	"rollcall/view"
 )
 
-// content is how what a group decided gets to where it is needed, by messages: upward from a leader to the leader
-// above, downward, of the top group, from its leader to its members, who lead groups and hand it to theirs. A message
-// has what changed since the content that the addressee should have; one that has another, or hears of an epoch by
-// beats but gets no content, asks (MessageWant) and gets what changed since its own, or all of it in parts. All of it
-// is sent only on request, or to a leader above that is new to the group.
-type content struct {
-	current  *view.ClusterView // the newest epoch whose content is known
-	learntAt rules.Time
-	shown    *view.ClusterView   // the newest that was published
-	past     [8]*view.Group      // of the top: the newest first, current's included
-	parts    []*protocol.Content // of a content that comes in several, what is there so far
-	partsOf  string              // whose
-	root     string              // the leader of the top, as the last message told
-	known    uint64              // the highest epoch that registers knew of in the instance: no earlier one is shown first
-	knownOf  uint32
-	wants    wanting
-	last     [rules.Levels]*view.Group // of the groups led, what their members were told
-	tellAt   [rules.Levels]rules.Time  // by level, when the postponed epoch is sent (see tellsLater); 0 if there is none
-	table    namedTable                // of virtual clusters, of current
+// distributor sends and receives group states, and publishes the cluster's view. States travel up from each group's
+// leader to the leader above. The state of the top level, which is an epoch, travels down from the root to the group
+// leaders, and from each leader to its members.
+//
+// A message normally contains a delta from the state that the receiver should have. If the receiver has a different
+// state, or if heartbeats announce an epoch that no message delivers, the receiver sends MessageWant. The reply is a
+// delta from the receiver's state if the sender still has it, and otherwise the full state, split into parts. A full
+// state is expensive, so it is sent only on request, or by a group's leader to a new leader above.
+type distributor struct {
+	current   *view.ClusterView // current is the newest epoch whose state is known.
+	learnedAt rules.Time
+	published *view.ClusterView // published is the newest epoch that was published to programs.
+	// past holds the states of recent epochs as bases for deltas. The first is current.Top.
+	past    [8]*view.Group
+	parts   []*protocol.Content // parts holds the parts of a split state that have arrived so far.
+	partsOf string              // partsOf identifies the sender and the level of parts.
+	root    string              // root is the name of the root according to the last message.
+	// known is the highest epoch that the registers have known in the instance knownInstance. The first epoch that this
+	// daemon publishes must not be lower.
+	known         uint64
+	knownInstance uint32
+	requests      requestPacer
+	// lastSent holds, by level, the epoch that this host as the leader last sent to its members.
+	lastSent [rules.Levels]*view.Group
+	// resendAt holds, by level, when a postponed epoch is sent (see postponesResend), or 0 if there is none.
+	resendAt [rules.Levels]rules.Time
+	table    namedTable // table is the VM table of the current epoch.
 	trusted  member.TrustedEpoch
 	joined   joinedBody
 }
 
-// joinedBody caches an encoded content followed by a table of virtual clusters, so that all receivers share one slice.
+// joinedBody caches an encoded state followed by a VM table, so that all receivers share one slice.
 type joinedBody struct{ body, table, both []byte }
 
 // of returns body followed by table. Neither may be empty.
@@ -45,18 +53,18 @@ func (j *joinedBody) of(body, table []byte) []byte {
 	return j.both
 }
 
-const contentMax = protocol.PartMax * protocol.PartsMax
+const maxStateBytes = protocol.PartMax * protocol.PartsMax
 
-// send sends what g holds to daemons that should have base, nil for nothing.
-func (c *content) send(h *places, base, g *view.Group, to ...string) {
+// send sends the difference between base and g to the given daemons. If base is nil, it sends all of g.
+func (c *distributor) send(h *hostState, base, g *view.Group, to ...string) {
 	if len(to) == 0 {
 		return
 	}
 	body, err := h.cfg.Contents.Pack(h.cfg.Cluster, h.instance(), base, g)
-	if err != nil || len(body) > contentMax {
-		return // out of names that rosters allow no such content is made
+	if err != nil || len(body) > maxStateBytes {
+		return // This cannot happen with the names that a valid roster allows.
 	}
-	table := c.table.with(base, g)
+	table := c.table.attachment(base, g)
 	if len(table) > 0 {
 		body = c.joined.of(body, table)
 	}
@@ -73,14 +81,14 @@ func (c *content) send(h *places, base, g *view.Group, to ...string) {
 	}
 }
 
-// arrived takes what a group decided: the top, or one whose leader is in a group that this
-// host leads.
-func (c *content) arrived(h *places, m *protocol.Message) {
+// receive handles MessageContent. The message carries either an epoch, or the state of a child of a group in which this
+// host votes.
+func (c *distributor) receive(h *hostState, m *protocol.Message) {
 	if m.Instance != h.instance() {
 		return
 	}
 	if m.Level == h.cfg.Top {
-		c.wants.heard(h)
+		c.requests.heard(h)
 	}
 	body := c.assemble(h, m)
 	if len(body) < m.Content.Table {
@@ -97,12 +105,13 @@ func (c *content) arrived(h *places, m *protocol.Message) {
 	case !child && c.current != nil && c.current.Instance == m.Instance:
 		base = c.current.Top
 	case child:
-		n := h.nodes[rules.SeatAt(m.Level+1)] // one that does not lead may have to, next
+		// A seat that does not lead stores the state too, because it may be the next leader.
+		n := h.nodes[rules.SeatAt(m.Level+1)]
 		parent, slot := rules.Parent(m.Group)
 		if n == nil || parent != n.Config().Group || !n.KnowsGeneration(slot, d.Generation) {
 			return
 		}
-		base = h.branches[m.Level+1].States[slot]
+		base = h.children[m.Level+1].States[slot]
 	}
 	if !child && base != nil && base.Digest == d.Digest {
 		c.root = m.Content.Root
@@ -112,14 +121,16 @@ func (c *content) arrived(h *places, m *protocol.Message) {
 	}
 	g, err := h.cfg.Contents.Apply(d, base)
 	switch {
-	case err != nil && child && h.leads(m.Level+1) == nil: // a new leader hears it again
-	case err != nil && d.Base == 0: // all of it, and wrong: it is asked for again in time, by catchUp or compare
-	case err != nil && !child && !c.wants.mayAskSender(h): // the answer to an earlier request may be on its way
+	// Only the leader requests a missing state. A seat gets it again after its election.
+	case err != nil && child && h.leads(m.Level+1) == nil:
+	// The full state is corrupt. catchUp or compareReports requests it again after a pause.
+	case err != nil && d.Base == 0:
+	case err != nil && !child && !c.requests.mayAskSender(h): // the answer to an earlier request may be on its way
 	case err != nil:
 		c.request(h, m.From.RPC, m.Level, m.Group, base)
 	case child:
 		if _, slot := rules.Parent(m.Group); h.nodes[rules.SeatAt(m.Level+1)].OfferGroupState(slot, g, m.From.Name) {
-			h.hurry(m.Level + 1)
+			h.wakeLeader(m.Level + 1)
 		}
 	default:
 		c.root = m.Content.Root
@@ -127,24 +138,24 @@ func (c *content) arrived(h *places, m *protocol.Message) {
 	}
 }
 
-// assemble puts a content together that came in parts; nil while some are missing.
-func (c *content) assemble(h *places, m *protocol.Message) []byte {
-	came := m.Content
-	if came.Parts == 1 {
-		return came.Body
+// assemble collects the parts of a split state. It returns the complete body, or nil while parts are missing.
+func (c *distributor) assemble(h *hostState, m *protocol.Message) []byte {
+	received := m.Content
+	if received.Parts == 1 {
+		return received.Body
 	}
-	of := m.From.Name + string(rune('0'+m.Level))
-	if len(c.parts) != came.Parts || c.partsOf != of || c.parts[0] != nil && c.parts[0].Seq != came.Seq {
-		if came.Part != 0 {
+	source := m.From.Name + string(rune('0'+m.Level))
+	if len(c.parts) != received.Parts || c.partsOf != source || c.parts[0] != nil && c.parts[0].Seq != received.Seq {
+		if received.Part != 0 {
 			return nil
 		}
-		c.parts, c.partsOf = make([]*protocol.Content, came.Parts), of
+		c.parts, c.partsOf = make([]*protocol.Content, received.Parts), source
 	}
-	c.parts[came.Part] = came
+	c.parts[received.Part] = received
 	bodies := make([][]byte, len(c.parts))
 	for i, part := range c.parts {
-		if part == nil || part.Seq != came.Seq {
-			c.wants.postpone(h, wantEvery) // the rest is on its way
+		if part == nil || part.Seq != received.Seq {
+			c.requests.postpone(h, requestPause) // The missing parts are probably in transit.
 			return nil
 		}
 		bodies[i] = part.Body
@@ -153,8 +164,8 @@ func (c *content) assemble(h *places, m *protocol.Message) []byte {
 	return slices.Concat(bodies...)
 }
 
-// request asks for what a group decided since base.
-func (c *content) request(h *places, to string, level uint8, group uint16, base *view.Group) {
+// request asks a daemon for the changes to a group's state since base, or for the full state if base is nil.
+func (c *distributor) request(h *hostState, to string, level uint8, group uint16, base *view.Group) {
 	m := protocol.Message{Kind: protocol.MessageWant, Instance: h.instance()}
 	if base != nil {
 		m.Version = base.Digest
@@ -162,8 +173,9 @@ func (c *content) request(h *places, to string, level uint8, group uint16, base 
 	h.sendMessage(to, level, group, m)
 }
 
-// requested answers a daemon that misses what a group decided.
-func (c *content) requested(h *places, m *protocol.Message, decided *view.Group) {
+// answerRequest handles MessageWant. The argument decided is the last decided state of the group that this host leads
+// at the message's level, or nil.
+func (c *distributor) answerRequest(h *hostState, m *protocol.Message, decided *view.Group) {
 	if m.Instance != h.instance() {
 		return
 	}
@@ -178,9 +190,9 @@ func (c *content) requested(h *places, m *protocol.Message, decided *view.Group)
 	}
 }
 
-// inEpoch reports whether the current epoch has what a group right below the top decided. Each seat keeps that, for
-// when it is the root.
-func (c *content) inEpoch(h *places, g *view.Group) bool {
+// inEpoch reports whether the current epoch contains g, the state of a child of the top level. If so, a new root
+// already has g, because every seat stores the epoch's states.
+func (c *distributor) inEpoch(h *hostState, g *view.Group) bool {
 	if c.current == nil || g.Level+1 != h.cfg.Top {
 		return false
 	}
@@ -188,8 +200,8 @@ func (c *content) inEpoch(h *places, g *view.Group) bool {
 	return known != nil && known.Digest == g.Digest
 }
 
-// pastOf is the content of the top with that digest, if it is kept.
-func (c *content) pastOf(digest uint64) *view.Group {
+// pastOf returns the state of the recent epoch with the given digest, or nil if there is none.
+func (c *distributor) pastOf(digest uint64) *view.Group {
 	for _, g := range c.past {
 		if g != nil && g.Digest == digest {
 			return g
@@ -198,111 +210,116 @@ func (c *content) pastOf(digest uint64) *view.Group {
 	return nil
 }
 
-// learn takes the content of an epoch, and the table of virtual clusters that came with it.
-func (c *content) learn(h *places, instance uint32, g *view.Group, table []byte) {
+// learn makes g the current epoch, unless it is outdated, contradicts the heartbeats or needs an unknown VM table. The
+// argument table is the encoded VM table that arrived with g, if any.
+func (c *distributor) learn(h *hostState, instance uint32, g *view.Group, table []byte) {
 	if c.current != nil && c.current.Instance == instance && !g.Newer(c.current.Top) {
 		return
 	}
 	if h.refuted(instance, g) {
-		c.mismatch(h, g)
+		c.emitMismatch(h, g)
 		return
 	}
 	if !c.table.find(h, g.Virtual, table) {
-		return // it comes with the content when that is asked for again
+		return // catchUp requests the state again, and the reply includes the table.
 	}
 	if c.current == nil || c.current.Instance != instance {
 		c.past = [8]*view.Group{}
 	}
 	copy(c.past[1:], c.past[:])
-	c.past[0], c.learntAt = g, h.now
-	c.wants.progressed()
+	c.past[0], c.learnedAt = g, h.now
+	c.requests.progressed()
 	c.current = &view.ClusterView{Cluster: h.cfg.Cluster, Instance: instance, Top: g}
-	if v := h.branches[h.cfg.Top]; v != nil && h.leads(h.cfg.Top) == nil {
+	if v := h.children[h.cfg.Top]; v != nil && h.leads(h.cfg.Top) == nil {
 		v.Learn(instance, g)
 	}
 }
 
-// inform takes what this host decided itself, shows the newest epoch, hands it down, and asks for
-// what is missing.
-func (c *content) inform(h *places) {
+// update runs in every step. It adopts an epoch that this host has decided as the root, requests a missing epoch,
+// publishes the newest one, and sends it to the members of the groups that this host leads.
+func (c *distributor) update(h *hostState) {
 	instance := h.instance()
 	if c.current != nil && c.current.Instance != instance {
-		*c = content{trusted: c.trusted}
+		*c = distributor{trusted: c.trusted}
 	}
-	if c.knownOf != instance {
-		c.known, c.knownOf = 0, instance
+	if c.knownInstance != instance {
+		c.known, c.knownInstance = 0, instance
 	}
 	known := h.knownEpoch(instance)
 	c.known = max(c.known, known)
-	if c.current != nil && h.refuted(instance, c.current.Top) { // fetched again, all of it
-		c.mismatch(h, c.current.Top)
+	// Discard all bases, so that the full state is requested.
+	if c.current != nil && h.refuted(instance, c.current.Top) {
+		c.emitMismatch(h, c.current.Top)
 		c.current, c.past = nil, [8]*view.Group{}
 	}
 	if h.leads(h.cfg.Top) != nil {
-		if g := h.branches[h.cfg.Top].Decided; g != nil && g.Seq > 0 {
+		if g := h.children[h.cfg.Top].Decided; g != nil && g.Seq > 0 {
 			c.learn(h, instance, g, nil)
 		}
 	}
-	c.remindRoot(h)
+	c.informRoot(h)
 	c.catchUp(h)
-	c.show(h)
-	c.handDown(h)
+	c.publish(h)
+	c.sendToMembers(h)
 }
 
-// remindRoot has the root go on from what its last view holds, where that came to be known only after its election.
-func (c *content) remindRoot(h *places) {
+// informRoot gives a new root the state of its last view if that state arrived only after the election. The root can
+// then continue without waiting for a report from every group.
+func (c *distributor) informRoot(h *hostState) {
 	n := h.leads(h.cfg.Top)
 	if n != nil && n.Leader().Decided() && n.Children().Decided == nil && c.current != nil && c.current.Hash() == n.Leader().Proposal().Digest {
 		n.Children().Learn(c.current.Instance, c.current.Top)
-		h.hurry(h.cfg.Top)
+		h.wakeLeader(h.cfg.Top)
 	}
 }
 
-// handDown tells the members of the groups that this host leads what the newest epoch holds.
-func (c *content) handDown(h *places) {
+// sendToMembers sends the newest epoch to the members of each group that this host leads.
+func (c *distributor) sendToMembers(h *hostState) {
 	if c.current == nil {
-		c.last = [rules.Levels]*view.Group{}
+		c.lastSent = [rules.Levels]*view.Group{}
 		return
 	}
 	for level := uint8(0); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		if n == nil {
-			c.last[level], c.tellAt[level] = nil, 0
+			c.lastSent[level], c.resendAt[level] = nil, 0
 			continue
 		}
-		if !n.Leader().Decided() || c.last[level] == c.current.Top || c.tellsLater(h, level, n) {
+		if !n.Leader().Decided() || c.lastSent[level] == c.current.Top || c.postponesResend(h, level, n) {
 			continue
 		}
-		// a daemon that was just started sends no change: whoever lacks the content asks
-		base := cmp.Or(c.last[level], c.past[1], c.current.Top)
-		c.last[level] = c.current.Top
+		// A newly started daemon has no earlier state, so it sends an empty delta. Members that lack the epoch then
+		// request it.
+		base := cmp.Or(c.lastSent[level], c.past[1], c.current.Top)
+		c.lastSent[level] = c.current.Top
 		var to []string
 		members := n.Leader().Proposal().New
 		for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
 			if entry := n.Leader().Roster().At(s); entry != nil {
-				to = n.Config().AppendPeer(to, entry.RPC) // above level 0 a host may have two slots
+				// Above level 0 a host may have two slots, but needs only one message.
+				to = n.Config().AppendPeer(to, entry.RPC)
 			}
 		}
 		c.send(h, base, c.current.Top, to...)
 	}
 }
 
-// show publishes the newest epoch, once it has this host in it.
-func (c *content) show(h *places) {
+// publish outputs the newest epoch as the cluster's view, provided that it contains this host's current incarnation.
+func (c *distributor) publish(h *hostState) {
 	r := &h.in.Registers[0]
 	if r.State != rules.RegisterMember {
-		c.shown = nil
+		c.published = nil
 		return
 	}
 	if c.current == nil {
 		return
 	}
 	leader := c.topLeader(h)
-	if c.shown != nil && c.shown.Top == c.current.Top && (leader == "" || leader == c.shown.Leader) {
+	if c.published != nil && c.published.Top == c.current.Top && (leader == "" || leader == c.published.Leader) {
 		return
 	}
-	if c.shown == nil && c.current.Epoch() < c.known {
-		return // a daemon before this one may have shown it
+	if c.published == nil && c.current.Epoch() < c.known {
+		return // The previous daemon may have published a later epoch, and epochs must not go backward (G2).
 	}
 	g := c.current.Group(h.cfg.Group)
 	if g == nil {
@@ -313,21 +330,21 @@ func (c *content) show(h *places) {
 	}
 	v := *c.current
 	v.Leader = leader
-	if c.shown == nil || c.shown.Top != v.Top {
-		c.tellChange(h, &v)
+	if c.published == nil || c.published.Top != v.Top {
+		c.emitInstalled(h, &v)
 		if v.Top.Virtual != 0 {
 			h.out.Virtual = c.table.runs(h, v.Top)
 		}
 	}
-	c.shown = &v
-	h.out.View = c.shown
-	if h.nodes[0].HasVMRequests() { // it may wait for this epoch
+	c.published = &v
+	h.out.View = c.published
+	if h.nodes[0].HasVMRequests() { // A VM command may be waiting for this epoch.
 		h.wakeAt(h.now)
 	}
 }
 
-// tellChange tells what an epoch changes of the one that was shown before.
-func (c *content) tellChange(h *places, v *view.ClusterView) {
+// emitInstalled emits an event that describes how v differs from the previously published epoch.
+func (c *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
 	e := protocol.Event{To: v.Epoch()}
 	if n := h.leads(h.cfg.Top); n != nil && n.Leader().LastChange().To == v.Epoch() {
 		e = n.Leader().LastChange()
@@ -335,18 +352,20 @@ func (c *content) tellChange(h *places, v *view.ClusterView) {
 	e.Kind, e.At, e.Install = protocol.EventInstalled, h.now, h.now
 	e.Instance, e.Level, e.Group, e.From, e.Leader = v.Instance, h.cfg.Top, v.Top.Number, 0, v.Leader
 	var before *view.Group
-	if c.shown != nil {
-		before, e.From = c.shown.Top, c.shown.Epoch()
+	if c.published != nil {
+		before, e.From = c.published.Top, c.published.Epoch()
 	}
 	changes := h.cfg.Contents.Changes(before, v.Top)
 	e.Joined, e.Removed = changes.Joined, changes.Removed
 	if before != nil && (e.Why == "" || len(e.Removed) > 0 && len(e.Evidence) == 0) {
-		e.Why = changes.Why // of which group who was removed, whose members know why
+		e.Why = changes.Why // Name the affected groups. Only their members know the exact reasons.
 	}
 	h.out.Events = append(h.out.Events, e)
 }
 
-func (c *content) noteTrusted(h *places) member.TrustedEpoch {
+// noteTrusted updates and returns the highest epoch that programs on this host may have trusted. After the host
+// rejoins, it accepts a lease from above only for a later epoch (lease rule 6).
+func (c *distributor) noteTrusted(h *hostState) member.TrustedEpoch {
 	t, r := &c.trusted, &h.in.Registers[0]
 	if r.State != rules.RegisterMember && r.State != rules.RegisterOut {
 		return *t
@@ -354,21 +373,22 @@ func (c *content) noteTrusted(h *places) member.TrustedEpoch {
 	if t.Instance != r.Instance {
 		*t = member.TrustedEpoch{Instance: r.Instance}
 	}
-	if r.UpperUntil != 0 { // else it is the next one that the register waits for
+	if r.UpperUntil != 0 { // Without a lease from above, r.Epoch is only the epoch that the register waits for.
 		t.Epoch = max(t.Epoch, r.Epoch)
 	}
-	if v := c.shown; v != nil && v.Instance == r.Instance {
+	if v := c.published; v != nil && v.Instance == r.Instance {
 		t.Epoch = max(t.Epoch, v.Epoch())
 	}
-	for p := rules.Place(1); p < rules.Places; p++ { // a daemon before this one has shown what they know
+	// The previous daemon may have published any epoch that these registers know.
+	for p := rules.Place(1); p < rules.Places; p++ {
 		epoch := h.epochAt(r.Instance, p)
 		t.Epoch = max(t.Epoch, epoch)
 	}
 	return *t
 }
 
-// topLeader is the name of the leader of the top group, as far as this host knows.
-func (c *content) topLeader(h *places) string {
+// topLeader returns the name of the root, as far as this host knows.
+func (c *distributor) topLeader(h *hostState) string {
 	for _, p := range []rules.Place{rules.SeatAt(h.cfg.Top), rules.LeaderAt(h.cfg.Top)} {
 		if r, n := &h.in.Registers[p], h.nodes[p]; n != nil && r.State == rules.RegisterMember && r.BeatBallot != 0 {
 			return n.NameOf(r.Leader())
@@ -377,24 +397,24 @@ func (c *content) topLeader(h *places) string {
 	return c.root
 }
 
-// tellAfter is how long a new leader delays resending an epoch that its members probably have already. It is shorter
-// than wantAfter, so a member that does lack the epoch receives it before it asks.
-const tellAfter = wantAfter / 2
+// resendDelay is how long a new leader delays resending an epoch that its members probably have already. It is shorter
+// than firstRequestDelay, so a member that does lack the epoch receives it before it asks.
+const resendDelay = firstRequestDelay / 2
 
-// tellsLater reports whether the leader n should postpone sending the current epoch to its members. It postpones only
-// an epoch that it knew before it was elected, because the previous leader has probably sent it, and because the
+// postponesResend reports whether the leader n should postpone sending the current epoch to its members. It postpones
+// only an epoch that it knew before it was elected, because the previous leader has probably sent it, and because the
 // messages would delay those that complete the change of leader.
-func (c *content) tellsLater(h *places, level uint8, n *node.Handle) bool {
-	at := &c.tellAt[level]
+func (c *distributor) postponesResend(h *hostState, level uint8, n *node.Handle) bool {
+	at := &c.resendAt[level]
 	switch {
-	case c.last[level] != nil || !c.learntAt.Before(n.Leader().ElectedAt()):
+	case c.lastSent[level] != nil || !c.learnedAt.Before(n.Leader().ElectedAt()):
 		*at = 0
 		return false
-	case h.groupWaits(): // for messages, which these would hold up
+	case h.failoverPending(): // The messages of the failover go first.
 		*at = 0
 		return true
 	case *at == 0:
-		*at = h.now.Add(tellAfter)
+		*at = h.now.Add(resendDelay)
 	}
 	if h.now.Before(*at) {
 		h.wakeAt(*at)
@@ -404,14 +424,14 @@ func (c *content) tellsLater(h *places, level uint8, n *node.Handle) bool {
 	return false
 }
 
-func (c *content) mismatch(h *places, g *view.Group) {
+func (c *distributor) emitMismatch(h *hostState, g *view.Group) {
 	h.out.Events = append(h.out.Events, protocol.Event{
-		Kind: protocol.EventMismatch, At: h.now, Instance: h.instance(), Level: h.cfg.Top, Group: g.Number, To: g.Seq, Why: "the content of the epoch is not what its digest says",
+		Kind: protocol.EventMismatch, At: h.now, Instance: h.instance(), Level: h.cfg.Top, Group: g.Number, To: g.Seq, Why: "the state of the epoch does not match its digest",
 	})
 }
 
-// above tells the node of level 0 what it has to know of the rest of the cluster.
-func (c *content) above(h *places) member.ClusterInfo {
+// clusterInfo returns what the node at level 0 needs to know about the rest of the cluster.
+func (c *distributor) clusterInfo(h *hostState) member.ClusterInfo {
 	if h.cfg.Top == 0 {
 		return member.ClusterInfo{}
 	}
@@ -419,14 +439,15 @@ func (c *content) above(h *places) member.ClusterInfo {
 	if h.leads(h.cfg.Top) != nil {
 		a.Leader = h.cfg.Self.RPC
 	}
-	if c.shown != nil {
-		a.Epoch = c.shown.Epoch()
+	if c.published != nil {
+		a.Epoch = c.published.Epoch()
 	}
 	return a
 }
 
-// vouch notes which view of its group is in the epoch that a leader below the top tells of.
-func (c *content) vouch(h *places, n *node.Handle) {
+// noteStateInEpoch sets Children.InEpoch for a voter of an intermediate level. It uses only an epoch that the
+// heartbeats from above have announced.
+func (c *distributor) noteStateInEpoch(h *hostState, n *node.Handle) {
 	v, now := n.Children(), c.current
 	if v == nil || v.IsTop {
 		return
@@ -437,46 +458,49 @@ func (c *content) vouch(h *places, n *node.Handle) {
 	}
 }
 
-// compareReports looks whether the groups below told of more, in their leaders' echoes, than is known.
-func (c *content) compareReports(h *places, level uint8, n *node.Handle) {
-	v, t := h.branches[level], h.tally(level)
+// compareReports compares the known state of each child group with the report in its leader's heartbeat replies. If the
+// report is newer, a message was lost or is late. The state is then derived from the report if possible, and otherwise
+// requested.
+func (c *distributor) compareReports(h *hostState, level uint8, n *node.Handle) {
+	v, t := h.children[level], h.tally(level)
 	if v.AcceptEarly(n.Leader().Proposal().New, n.Leader().Roster()) {
-		h.hurry(level)
+		h.wakeLeader(level)
 	}
 	for s := n.Leader().Proposal().New.First(); s < rules.FirstSeat; s = n.Leader().Proposal().New.Next(s + 1) {
 		r, g := &t.Members[s].Below, v.States[s]
 		if entry := n.Leader().Roster().At(s); entry == nil || r.Generation < entry.Below.Generation() {
-			continue // whoever had the slot before told that
+			continue // The report is from the previous holder of the slot.
 		}
 		if r.Seq == 0 || g != nil && !v.Gone.Has(s) && (g.Generation > r.Generation || g.Generation == r.Generation && g.Seq >= r.Seq) {
 			continue
 		}
-		if g != nil && g.Digest == r.Digest { // it was gone, and is back as it was
+		if g != nil && g.Digest == r.Digest { // The group has returned with the same state.
 			v.Gone.Clear(s)
-			h.hurry(level)
+			h.wakeLeader(level)
 			continue
 		}
-		by := n.NameOf(s) // beats go to who is about to have the slot
-		if level == 1 && g != nil && n.OfferGroupState(s, without(h.cfg.Cluster, n.Register().Instance, g, r), by) {
-			h.hurry(level)
+		// This may be a successor, because heartbeats already go to the node that is about to get the slot.
+		sender := n.NameOf(s)
+		if level == 1 && g != nil && n.OfferGroupState(s, applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r), sender) {
+			h.wakeLeader(level)
 			continue
 		}
-		if f := v.Early[s]; f.Sender == by && f.Group != nil && f.Group.Digest == r.Digest {
+		if f := v.Early[s]; f.Sender == sender && f.Group != nil && f.Group.Digest == r.Digest {
 			continue
 		}
-		if at := v.RequestedAt[s].Add(wantEvery); v.RequestedAt[s] != 0 && h.now.Before(at) {
+		if at := v.RequestedAt[s].Add(requestPause); v.RequestedAt[s] != 0 && h.now.Before(at) {
 			h.wakeAt(at)
 			continue
 		}
 		v.RequestedAt[s] = h.now
-		h.wakeAt(h.now.Add(wantEvery))
+		h.wakeAt(h.now.Add(requestPause))
 		c.request(h, n.AddressAt(s), level-1, n.Config().Group*rules.PerBranch+s, nil)
 	}
 }
 
-// without is the content of a group after members were removed, made from the report alone, so that no message has to
-// be waited for. It is g itself where the report tells of any other change.
-func without(cluster string, instance uint32, g *view.Group, r *rules.Report) *view.Group {
+// applyRemovals derives a group's new state from its old state g and its leader's report, so that a removal need not
+// wait for a message. It returns g if the report reflects any change other than removals.
+func applyRemovals(cluster string, instance uint32, g *view.Group, r *rules.Report) *view.Group {
 	if r.Members.Len() > len(g.Members) {
 		return g
 	}

@@ -9,49 +9,50 @@ import (
 	"rollcall/view"
 )
 
-// wanting paces a host's requests for the content of an epoch. Each request may cost the leader a copy of the whole
+// requestPacer paces a host's requests for the state of an epoch. Each request may cost the leader a copy of the whole
 // view, and after a restart of all daemons every member lacks it.
-type wanting struct {
-	behind     bool       // whether the registers know an epoch whose content is missing
+type requestPacer struct {
+	behind     bool       // whether the registers know an epoch whose state is missing
 	next       rules.Time // the earliest time of the next periodic request
 	senderNext rules.Time // the earliest time at which a delta that does not apply causes a request
-	sent       int        // requests since the last content was accepted
-	unanswered int        // periodic requests since any content arrived
+	sent       int        // requests since the last state was accepted
+	unanswered int        // periodic requests since any state arrived
 }
 
 const (
-	wantAfter   = 100 * time.Millisecond // before the first request, because a message may be on its way
-	wantEvery   = 250 * time.Millisecond // the first pause between requests
-	wantPerNode = 16 * time.Microsecond  // added to it in a crowded cluster, because a larger view takes longer to send
-	wantMost    = 4 * time.Second        // the longest pause
-	wantAround  = 4                      // unanswered requests after which the leader's daemon may be down
+	firstRequestDelay   = 100 * time.Millisecond // before the first request, because a message may be on its way
+	requestPause        = 250 * time.Millisecond // the first pause between requests
+	requestPausePerNode = 16 * time.Microsecond  // added to it in a crowded cluster, because a larger view takes longer to send
+	maxRequestPause     = 4 * time.Second        // the longest pause
+	bypassLeaderAfter   = 4                      // unanswered requests after which the leader's daemon may be down
 )
 
 // pause counts a request and returns how long to wait for its answer.
-func (w *wanting) pause(h *places) time.Duration {
-	n, first := h.nodes[0], wantEvery
+func (w *requestPacer) pause(h *hostState) time.Duration {
+	n, first := h.nodes[0], requestPause
 	if n.IsCrowded() {
-		first += time.Duration(h.cfg.NodeCount()) * wantPerNode
+		first += time.Duration(h.cfg.NodeCount()) * requestPausePerNode
 	}
 	w.sent++
-	return n.RetryPause(first, wantMost, w.sent-1)
+	return n.RetryPause(first, maxRequestPause, w.sent-1)
 }
 
 // postpone delays the next periodic request until at least d from now.
-func (w *wanting) postpone(h *places, d time.Duration) { w.next = max(w.next, h.now.Add(d)) }
+func (w *requestPacer) postpone(h *hostState, d time.Duration) { w.next = max(w.next, h.now.Add(d)) }
 
-// heard notes that a message with the top's content arrived. Its sender answers, so a crowd need not ask elsewhere.
-func (w *wanting) heard(h *places) {
+// heard notes that a message with an epoch's state arrived. Its sender is alive, so the nodes of a crowded cluster need
+// not ask elsewhere.
+func (w *requestPacer) heard(h *hostState) {
 	if h.nodes[0].IsCrowded() {
 		w.unanswered = 0
 	}
 }
 
-// progressed ends the backoff, because a content was accepted.
-func (w *wanting) progressed() { w.sent, w.senderNext = 0, 0 }
+// progressed ends the backoff, because a state was accepted.
+func (w *requestPacer) progressed() { w.sent, w.senderNext = 0, 0 }
 
 // mayAskSender reports whether to ask the sender of a delta that does not apply, and counts the request if so.
-func (w *wanting) mayAskSender(h *places) bool {
+func (w *requestPacer) mayAskSender(h *hostState) bool {
 	if !h.nodes[0].IsCrowded() {
 		return true
 	}
@@ -63,9 +64,9 @@ func (w *wanting) mayAskSender(h *places) bool {
 	return true
 }
 
-// catchUp asks for the content of an epoch that heartbeats name and no message has delivered.
-func (c *content) catchUp(h *places) {
-	w := &c.wants
+// catchUp requests the state of an epoch that heartbeats announce and no message has delivered.
+func (c *distributor) catchUp(h *hostState) {
+	w := &c.requests
 	known := h.knownEpoch(h.instance())
 	if known == 0 || c.current != nil && c.current.Epoch() >= known {
 		w.behind, w.unanswered = false, 0
@@ -73,7 +74,7 @@ func (c *content) catchUp(h *places) {
 	}
 	if !w.behind {
 		w.behind = true
-		w.postpone(h, wantAfter)
+		w.postpone(h, firstRequestDelay)
 	}
 	if h.now.Before(w.next) {
 		h.wakeAt(w.next)
@@ -86,16 +87,16 @@ func (c *content) catchUp(h *places) {
 		base = c.current.Top
 	}
 	w.unanswered++
-	for _, to := range []string{w.otherSource(h), contentSource(h)} {
+	for _, to := range []string{w.otherSource(h), stateSource(h)} {
 		if to != "" {
 			c.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
 	}
 }
 
-// contentSource returns the address of the leader that normally sends this host the content, or "" if none is known. A
-// host that leads a group asks the leader above.
-func contentSource(h *places) string {
+// stateSource returns the address of the leader that normally sends epochs to this host, or "" if none is known. A host
+// that leads a group asks the leader above.
+func stateSource(h *hostState) string {
 	level := uint8(0)
 	for level <= h.cfg.Top && h.leads(level) != nil {
 		level++
@@ -116,14 +117,14 @@ func contentSource(h *places) string {
 // otherSource returns whom to ask besides a leader that does not answer, or "" for none. In a small cluster that is a
 // contact. In a large cluster the members take turns: in each round one of them asks a contact, and the others ask the
 // member whose turn it was before (G15).
-func (w *wanting) otherSource(h *places) string {
+func (w *requestPacer) otherSource(h *hostState) string {
 	n, r, contacts := h.nodes[0], &h.in.Registers[0], h.cfg.Contacts
-	if len(contacts) == 0 || w.unanswered < wantAround {
+	if len(contacts) == 0 || w.unanswered < bypassLeaderAfter {
 		return ""
 	}
 	to := contacts[(int(r.Slot)+w.unanswered)%len(contacts)]
 	if members := r.Committed.Members; n.Config().UsesRelays && n.Role() != member.Leader && members.Has(r.Slot) {
-		turn := w.unanswered - wantAround
+		turn := w.unanswered - bypassLeaderAfter
 		switch {
 		case memberAt(members, turn) == r.Slot:
 			to = contacts[(int(h.cfg.Group)+w.unanswered)%len(contacts)]

@@ -11,30 +11,33 @@ import (
 	"rollcall/view"
 )
 
-// Host is what one host runs: its node at level 0, and where it leads a group or votes above
-// level 0, a node for each such place. Where the cluster has one group it is that group's
-// node and nothing else.
+// Host is the state machine of one daemon. It always runs a node at level 0. Above level 0 it runs one node that
+// represents a group that the host leads, and one that votes if the host has a seat. In a cluster of one group it runs
+// only the node at level 0.
 //
-// Nodes of one host talk to each other as they would over the network: by messages, which the
-// host hands on itself, and by frames, which the plane delivers (Outgoing).
+// The nodes of a host communicate with each other as if they were on different hosts. The Host delivers their messages,
+// and the data plane delivers their frames (see rules.Outgoing).
 type Host struct {
-	*places
-	content     content
-	orphans     orphans
-	founder     founderSaid
-	represented [rules.Levels]representation // by the level of the group led
+	*hostState
+	states     distributor
+	leaderless leaderlessNodes
+	founder    founderStatus
+	// represented is indexed by the level of the group that this host leads.
+	represented [rules.Levels]representation
 	invitations invitations
-	pushAt      rules.Time // decrees and invitations to those that did not act on them
-	visits      visits
+	resendAt    rules.Time // resendAt is when re-form requests and invitations may be sent again.
+	prober      groupProber
 	witness     witnessCheck
 
-	groupLacks uint16 // HealthGroupVirtual, HealthGroupDisks: a daemon of the group that this host leads lacks it
+	// groupLacks contains HealthGroupVirtual or HealthGroupDisks if a daemon in the group that this host leads lacks
+	// that feature.
+	groupLacks uint16
 }
 
-// NewHost returns a host that belongs to no group yet, or, when its registers say otherwise at
-// the first Step, goes on where an earlier daemon stopped.
+// NewHost returns a host that belongs to no group. If the registers in the first Step show a membership, the host
+// continues where the previous daemon stopped.
 func NewHost(c protocol.HostConfig) *Host {
-	h := &Host{places: &places{cfg: hostSettings{member.NewSettings(c.Config), c.Top, c.Held}}}
+	h := &Host{hostState: &hostState{cfg: hostSettings{member.NewSettings(c.Config), c.Top, c.Held}}}
 	h.ensureNode(0)
 	if slices.Contains(c.Founders, c.Self.Name) {
 		h.ensureNode(rules.SeatAt(c.Top))
@@ -42,12 +45,13 @@ func NewHost(c protocol.HostConfig) *Host {
 	return h
 }
 
-// Step takes what happened and says what to do.
+// Step processes the input and returns the effects that the driver must perform. It handles at most one message. If
+// more are queued, the next Deadline is now.
 func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	h.now, h.in, h.out = now, &in, protocol.HostOutput{}
 	h.deadline = rules.MaxTime
 	h.refuseToAbandon()
-	h.wakeNodes()
+	h.syncNodes()
 	if in.Message != nil {
 		h.inbox = append(h.inbox, in.Message)
 	}
@@ -68,15 +72,15 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	}
 	if h.cfg.Top > 0 {
 		for level := range h.cfg.Top {
-			h.represented[level].act(h.places, &h.content, level)
+			h.represented[level].act(h.hostState, &h.states, level)
 		}
 		h.passRequestsOn()
-		h.orphans.tend(h.places, &h.visits)
-		h.lookAfter()
-		h.content.inform(h.places)
-		h.visits.learnDoors(h.places, h.content.current)
-		h.witness.run(h.places)
-		h.visits.knock(h.places)
+		h.leaderless.process(h.hostState, &h.prober)
+		h.superviseChildren()
+		h.states.update(h.hostState)
+		h.prober.learnAddresses(h.hostState, h.states.current)
+		h.witness.run(h.hostState)
+		h.prober.probe(h.hostState)
 	}
 	if len(h.inbox) > 0 {
 		h.wakeAt(now)
@@ -85,67 +89,69 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	return h.out
 }
 
-// lookAfter is what a leader above level 0 does for the groups below it, beside deciding. It asks what they decided
-// where a message was lost, tells appointed hosts to begin, and invites leaders to free seats.
-func (h *Host) lookAfter() {
+// superviseChildren does the work of a leader above level 0 that is not part of consensus. It requests missing group
+// states, tells appointed hosts to form their groups, and invites nodes to free seats.
+func (h *Host) superviseChildren() {
 	for level := uint8(1); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		if n == nil {
 			continue
 		}
-		h.content.compareReports(h.places, level, n)
-		if !n.Leader().Decided() || h.now.Before(h.pushAt) {
-			h.wakeAt(max(h.pushAt, h.now.Add(n.Config().Interval)))
+		h.states.compareReports(h.hostState, level, n)
+		if !n.Leader().Decided() || h.now.Before(h.resendAt) {
+			h.wakeAt(max(h.resendAt, h.now.Add(n.Config().Interval)))
 			continue
 		}
-		if h.orphans.decree(h.places, level, n) || h.invitations.send(h.places, level, n) {
-			h.pushAt = h.now.Add(protocol.RosterResendInterval)
-			h.wakeAt(h.pushAt)
+		if h.leaderless.sendReformRequests(h.hostState, level, n) || h.invitations.send(h.hostState, level, n) {
+			h.resendAt = h.now.Add(protocol.RosterResendInterval)
+			h.wakeAt(h.resendAt)
 		}
 	}
 }
 
-// refuseToAbandon keeps an operator from declaring an instance dead whose members say that they follow a leader.
+// refuseToAbandon rejects OrderAbandon while members of the instance report that they follow a leader, unless the
+// operator forces it.
 func (h *Host) refuseToAbandon() {
 	founder := h.nodes[rules.SeatAt(h.cfg.Top)]
 	if h.in.Order != protocol.OrderAbandon || h.in.Force || founder == nil {
 		return
 	}
-	if lives := founder.Founder().LivesWithout(h.now); lives != "" {
+	if missing := founder.Founder().LivesWithout(h.now); missing != "" {
 		h.in.Order = protocol.OrderNone
 		h.out.Events = append(h.out.Events, protocol.Event{
-			Kind: protocol.EventRefused, Why: fmt.Sprintf("instance %d lives: this node only lacks %s", h.in.Abandon, lives),
+			Kind: protocol.EventRefused, Why: fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing),
 		})
 	}
 }
 
-// wakeNodes makes the nodes of registers that are held. All registers of a host are of one instance: when one hears
-// of a later instance, all are given up.
-func (h *Host) wakeNodes() {
+// syncNodes creates a node for each register that is in use. It also keeps all of the host's registers in one instance.
+// If any register has seen a later instance, all registers of earlier instances are discarded.
+func (h *Host) syncNodes() {
 	for p := rules.Place(1); p < rules.Places && h.cfg.Top > 0; p++ {
 		if h.in.Registers[p].State != rules.RegisterVacant && p.Level() <= h.cfg.Top {
 			h.ensureNode(p)
 		}
 	}
 	if slices.ContainsFunc(h.in.Wakes[:], func(w rules.Wake) bool { return w&rules.WakeInstance != 0 }) {
-		h.giveUpAll()
+		h.discardRegisters()
 		return
 	}
-	for p, latest := 0, h.instance(); p < len(h.in.Registers); p++ { // the host came into a later one by another place
+	// Another node of this host may have joined a later instance.
+	for p, latest := 0, h.instance(); p < len(h.in.Registers); p++ {
 		if h.in.Registers[p].Instance < latest {
 			h.in.Wakes[p] |= rules.WakeInstance
 		}
 	}
 }
 
-// stepNode has the node of one place take its step, and adds what it decided to the host's.
+// stepNode steps the node at p and merges its output into the host's.
 func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	n, level := h.nodes[p], p.Level()
 	t := h.tally(level)
 	in := protocol.Input{
 		Register: &h.in.Registers[p], Tally: t, Wake: h.in.Wakes[p], Sent: h.in.Sent,
 		Unsaved: h.in.Unsaved || h.out.Record != nil, Message: m, Abandon: h.in.Abandon, Name: h.in.Name,
-		Order: h.order(p),
+		Order: h.commandFor(p),
 	}
 	if level < h.cfg.Top && p.Votes() {
 		in.Upper = &h.in.Registers[rules.LeaderAt(level+1)]
@@ -157,7 +163,7 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	out := n.Step(h.now, in)
 	if p == 0 {
 		h.out.Virtual, h.out.Outcomes = out.Virtual, out.Outcomes
-		h.lookForOldDaemons(t)
+		h.checkGroupFeatures(t)
 	}
 	if out.Record != nil {
 		h.out.Record = out.Record
@@ -183,22 +189,22 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	}
 }
 
-// briefNode brings a node up to date about the rest of the host before it steps.
+// briefNode updates a node's knowledge of the rest of the host before it steps.
 func (h *Host) briefNode(p rules.Place) {
 	n, first := h.nodes[p], h.nodes[0]
 	above := h.leads(p.Level())
-	h.content.vouch(h.places, n)
-	here := p.Level() > 0 && above != nil && above != n
-	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: here, HeardBelowAt: first.MemberHeardAt()}
+	h.states.noteStateInEpoch(h.hostState, n)
+	leaderIsLocal := p.Level() > 0 && above != nil && above != n
+	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: first.MemberHeardAt()}
 	switch p.Level() {
 	case 0:
-		b.Cluster = h.content.above(h.places)
+		b.Cluster = h.states.clusterInfo(h.hostState)
 		b.LacksWitness = h.cfg.Top > 0 && !h.witness.passed()
 	case 1:
-		b.Probes = h.visits.knocks
+		b.Probes = h.prober.probes
 	}
 	if r := &h.in.Registers[0]; p != 0 && r.Valid(h.now) {
-		b.HostLeader = cmp.Or(h.content.topLeader(h.places), first.NameOf(r.Leader()))
+		b.HostLeader = cmp.Or(h.states.topLeader(h.hostState), first.NameOf(r.Leader()))
 	}
 	if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil && top != n {
 		b.TopVoters = top.RecordedVoters()
@@ -211,9 +217,9 @@ func (h *Host) briefNode(p rules.Place) {
 	n.Brief(b)
 }
 
-// order hands the operator's orders on. A host that leaves gives up its seats first, so that no view above depends on
-// it.
-func (h *Host) order(p rules.Place) protocol.Order {
+// commandFor returns the operator's command as it applies to the node at p. A host that leaves releases its seats
+// first, so that no quorum above depends on it.
+func (h *Host) commandFor(p rules.Place) protocol.Order {
 	if h.cfg.Top == 0 {
 		return h.in.Order
 	}
@@ -224,7 +230,7 @@ func (h *Host) order(p rules.Place) protocol.Order {
 		h.leaving = false
 		return o
 	case protocol.OrderReadmit, protocol.OrderAbandon, protocol.OrderRecover:
-		// who comes back is the group's own business, to recover is the top's
+		// Readmission concerns only the group, and recovery only the top level.
 		if p == 0 && o != protocol.OrderRecover || p == rules.SeatAt(h.cfg.Top) && o != protocol.OrderReadmit {
 			return o
 		}
@@ -243,9 +249,9 @@ func (h *Host) order(p rules.Place) protocol.Order {
 	return protocol.OrderLeave
 }
 
-// lookForOldDaemons notes which tables of virtual clusters a daemon of the group that this host leads does not read.
-// The root learns of that by this host's health.
-func (h *Host) lookForOldDaemons(t *rules.Tally) {
+// checkGroupFeatures records which formats of the VM table some daemon in the group that this host leads cannot read.
+// The root learns the result from this host's health bits.
+func (h *Host) checkGroupFeatures(t *rules.Tally) {
 	n := h.nodes[0]
 	lacks := uint16(0)
 	if n.Role() == member.Leader && len(n.Leader().MembersLacking(t, rules.HealthVirtual)) > 0 {
@@ -256,18 +262,18 @@ func (h *Host) lookForOldDaemons(t *rules.Tally) {
 	}
 	if lacks != h.groupLacks {
 		h.groupLacks = lacks
-		h.wakeAt(h.now) // the driver writes it by the next step
+		h.wakeAt(h.now) // The driver writes the health bits in the next step.
 	}
 }
 
-// giveUpAll has all nodes of the host give up their registers, since a later instance was heard.
-func (h *Host) giveUpAll() {
+// discardRegisters makes all of the host's nodes discard their registers, because a later instance exists.
+func (h *Host) discardRegisters() {
 	for p := range h.in.Wakes {
 		h.in.Wakes[p] |= rules.WakeInstance
 	}
 }
 
-// Deadline is when to call Step next if nothing happens before.
+// Deadline returns when the driver must call Step next if no input arrives earlier.
 func (h *Host) Deadline() rules.Time {
 	at := h.deadline
 	for _, n := range h.nodes {
@@ -278,7 +284,7 @@ func (h *Host) Deadline() rules.Time {
 	return at
 }
 
-// Watch names the slots of a level whose tally Step wants to see.
+// Watch returns the slots of a level whose tally entries must be current in the next Step.
 func (h *Host) Watch(level uint8) rules.Bitmap {
 	if n := h.nodes[rules.SeatAt(level)]; n != nil {
 		return n.Watch()
@@ -286,13 +292,14 @@ func (h *Host) Watch(level uint8) rules.Bitmap {
 	return rules.Bitmap{}
 }
 
-// Health is what the driver writes beside this host's sign of life (DaemonHealth).
+// Health returns the feature bits that the driver writes into the registers along with the daemon's sign of life (see
+// DaemonHealth).
 func (h *Host) Health() uint16 {
 	return (rules.HealthVirtual | rules.HealthDisks | rules.HealthGroupVirtual | rules.HealthGroupDisks) &^ h.groupLacks
 }
 
-// Move has others know this host by other addresses from now on. It must hold no register: the rosters of its groups
-// name it as it was when it came in, and whoever looks for it goes by them.
+// Move changes the addresses that this host announces. The host must hold no register, because peers reach a member at
+// the addresses that the roster recorded when it joined.
 func (h *Host) Move(self rules.Peer) {
 	h.cfg.Self = self
 	for _, n := range h.nodes {
@@ -305,7 +312,7 @@ func (h *Host) Move(self rules.Peer) {
 // Expect replaces the list of nodes that are expected to be down. Such a node leads only if no other node can.
 func (h *Host) Expect(down []string) {
 	h.cfg.Preferences = member.NewPreferences(h.cfg.Prefer, h.cfg.Avoid, down)
-	h.visits.successors = nil // they depend on the preferences
+	h.prober.successors = nil // they depend on the preferences
 	h.cfg.Announced.Down = member.NameSet(down)
 	h.shareAnnouncements()
 }

@@ -12,9 +12,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestDecreeObeyedOnce: a host that began its group by decree and has no part in it any more does not begin it again in
-// that generation, though a root that was elected anew sends the decree again.
-func TestDecreeObeyedOnce(t *testing.T) {
+// TestGenerationIsFormedOnce checks that a host that has formed a generation of its group, and has since lost its
+// register there, does not form the same generation again if a new root repeats the request.
+func TestGenerationIsFormedOnce(t *testing.T) {
 	const slot, above = 4, rules.Place(2)
 	h := NewHost(protocol.HostConfig{
 		Config: protocol.Config{Cluster: "story", Self: peer("a", 0), Group: slot, Interval: 100 * time.Millisecond, Rounds: 5},
@@ -28,23 +28,23 @@ func TestDecreeObeyedOnce(t *testing.T) {
 	reg.State, reg.Instance, reg.Slot, reg.Incarnation = rules.RegisterMember, 3, slot, 77
 	reg.Committed = rules.Commit{Seq: 5, Roster: roster.Version()}
 	for _, tc := range []struct {
-		begun, decreed uint16
-		obeyed         bool
+		formed, requested uint16
+		obeyed            bool
 	}{{0, 2, true}, {1, 2, true}, {2, 2, false}, {1, 3, false}} {
-		reg.Below.Generation = tc.begun
+		reg.Below.Generation = tc.formed
 		if got := h.appointed(&protocol.Message{
-			Kind: protocol.MessageDecree, Level: 0, Group: slot, Instance: 3, Version: uint64(tc.decreed),
+			Kind: protocol.MessageDecree, Level: 0, Group: slot, Instance: 3, Version: uint64(tc.requested),
 		}); got != tc.obeyed {
-			t.Errorf("generation %d, after it began %d: obeyed %v", tc.decreed, tc.begun, got)
+			t.Errorf("request for generation %d after the host formed generation %d: obeyed %v", tc.requested, tc.formed, got)
 		}
 	}
 }
 
-// TestOneInstanceAHost: a host that has a part in a later instance gives up what it holds of the one before, and
-// takes no place in that any more.
-func TestOneInstanceAHost(t *testing.T) {
+// TestHostStaysInOneInstance checks that a host that belongs to a later instance discards its registers of an earlier
+// one, and accepts no slot there.
+func TestHostStaysInOneInstance(t *testing.T) {
 	step := func(m *protocol.Message, set func(r *[rules.Places]rules.Register)) []rules.Command {
-		h, r := host2("a"), new([rules.Places]rules.Register)
+		h, r := twoLevelHost("a"), new([rules.Places]rules.Register)
 		for p := range r {
 			r[p].Incarnation = uint64(70 + p)
 		}
@@ -52,9 +52,9 @@ func TestOneInstanceAHost(t *testing.T) {
 		set(r)
 		return h.Step(h.now, protocol.HostInput{Registers: r, Tallies: new([rules.Levels]*rules.Tally), Message: m}).Commands
 	}
-	gaveUp := step(nil, func(r *[rules.Places]rules.Register) { r[0].State, r[0].Instance = rules.RegisterMember, 1 })
-	if !slices.ContainsFunc(gaveUp, func(c rules.Command) bool { return c.Kind == rules.CommandVacate && c.Level == 0 }) {
-		t.Errorf("it keeps its register: %+v", gaveUp)
+	commands := step(nil, func(r *[rules.Places]rules.Register) { r[0].State, r[0].Instance = rules.RegisterMember, 1 })
+	if !slices.ContainsFunc(commands, func(c rules.Command) bool { return c.Kind == rules.CommandVacate && c.Level == 0 }) {
+		t.Errorf("the host is in a later instance, but it keeps its register: %+v", commands)
 	}
 	for instance, want := range map[uint32]bool{1: false, 2: true} {
 		roster := (&rules.Roster{}).With(rules.Entry{Slot: 5, Peer: peer("a", 70)})
@@ -66,22 +66,22 @@ func TestOneInstanceAHost(t *testing.T) {
 	}
 }
 
-// TestSeatWaitsForJoin: while a join is under way a free seat is given to nobody, and the leader looks at it again an
-// interval later, not at once.
+// TestSeatWaitsForJoin checks that a leader sends no invitation during an admission. It must check again after an
+// interval, and not spin.
 func TestSeatWaitsForJoin(t *testing.T) {
 	n := voter(protocol.Config{Self: rules.Peer{Name: "a"}, Level: 1})
 	n.ResetLeader(consensus.Proposer{Decided: true, View: rules.Proposal{New: rules.Of(rules.FirstSeat)}})
 	n.Leader.Admitter.Batch.Roster = &rules.Roster{}
-	h, v := &places{now: rules.Time(time.Minute), deadline: rules.MaxTime}, new(invitations)
+	h, v := &hostState{now: rules.Time(time.Minute), deadline: rules.MaxTime}, new(invitations)
 	v.vacantSince[1], v.taken[1] = rules.Time(time.Second), rules.Of(rules.FirstSeat)
 	if v.send(h, 1, n.Handle()) || h.deadline != h.now.Add(n.Cfg.Interval) {
-		t.Errorf("looks again %v later", h.deadline.Since(h.now))
+		t.Errorf("the leader checks again after %v, want one interval", h.deadline.Since(h.now))
 	}
 }
 
-// TestAnnouncedToMembers: a host whose group is in the cluster has no use for the word of who leads it, and makes
-// no node for a seat that it has not.
-func TestAnnouncedToMembers(t *testing.T) {
+// TestMemberIgnoresClusterAnnouncement checks that an announcement of the cluster creates a top-level node only on a
+// host that is not in a group.
+func TestMemberIgnoresClusterAnnouncement(t *testing.T) {
 	for _, in := range []bool{false, true} {
 		h := NewHost(protocol.HostConfig{Config: protocol.Config{Cluster: "story", Self: peer("a", 0), Founders: []string{"f"}}, Top: 1})
 		var registers [rules.Places]rules.Register
@@ -91,14 +91,14 @@ func TestAnnouncedToMembers(t *testing.T) {
 		}
 		h.route(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: peer("x", 9), State: &record.FoundState{Register: 1}})
 		if made := h.nodes[rules.SeatAt(1)] != nil; made == in {
-			t.Errorf("in a group: %v; a node for a seat: %v", in, made)
+			t.Errorf("the host is in a group: %v; it created a top-level node: %v", in, made)
 		}
 	}
 }
 
-// TestLaterInstanceOutlivesAll: a host in several groups that is told of a later instance gives all its registers up,
-// and asks there, be it that it holds a seat or not.
-func TestLaterInstanceOutlivesAll(t *testing.T) {
+// TestLaterInstanceDiscardsAllRegisters checks that a host that learns of a later instance discards all of its
+// registers and asks to join that instance, whichever places it holds.
+func TestLaterInstanceDiscardsAllRegisters(t *testing.T) {
 	for _, places := range [][]rules.Place{{0}, {0, rules.SeatAt(1)}, {0, rules.LeaderAt(1)}} {
 		h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
 			Cluster: "story", Self: peer("a", 77), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
@@ -134,7 +134,7 @@ func TestLaterInstanceOutlivesAll(t *testing.T) {
 			}
 			return n
 		}
-		told := func(instance uint32) {
+		announce := func(instance uint32) {
 			step(&protocol.Message{
 				Kind: protocol.MessageState, Cluster: "story", Level: 1, Instance: instance, From: peer("x", 9),
 				State: &record.FoundState{
@@ -144,17 +144,17 @@ func TestLaterInstanceOutlivesAll(t *testing.T) {
 			})
 		}
 		step(nil)
-		told(2)
+		announce(2)
 		if n := held(); n != len(places) {
-			t.Fatalf("places %v: told of its own instance it holds %d registers", places, n)
+			t.Fatalf("places %v: the host holds %d registers after an announcement of its own instance", places, n)
 		}
-		told(3)
+		announce(3)
 		for range 100 {
 			now = now.Add(100 * time.Millisecond)
 			step(nil)
 		}
 		if n := held(); n != 0 || asks == 0 {
-			t.Errorf("places %v: holds registers of the earlier instance: %d; asked there %d times", places, n, asks)
+			t.Errorf("places %v: the host holds registers of the earlier instance: %d; it asked the later one %d times", places, n, asks)
 		}
 	}
 }

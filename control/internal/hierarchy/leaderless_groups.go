@@ -11,40 +11,44 @@ import (
 	"rollcall/control/rules"
 )
 
-// orphans are the nodes that ask to be let into groups that have no leader in the group above
-// which this host leads.
+// leaderlessNodes tracks the nodes that want to join a child group without a leader. It is used on the host that leads
+// the parent group.
 //
-// A node that knows no leader of its group asks everybody that it knows: members of the group, contacts, founders.
-// Each redirects it to its own leader, up to the group in which the orphan's group would have its slot. If the slot
-// is taken, the group has a leader, and the orphan asks there. If the slot is free, one of the orphans is appointed
-// (appoint) and forms the group in a new generation. The slot is free when the group was never formed, or when
-// its leader was removed, with its quorum or with the whole group lost, so that its lease is over.
-type orphans struct {
-	list      []orphan   // by level, group and name
-	next      rules.Time // when to look after them again
-	askSelfAt rules.Time // when this host is to ask itself again
+// A node that knows no leader of its group asks every daemon that it knows. Each daemon redirects it to its own leader,
+// until the request reaches the leader of the parent group. If the group's slot is occupied, the node is redirected to
+// the holder, which leads the group. If the slot is free, one of the waiting nodes is appointed to form the group in a
+// new generation.
+//
+// This cannot create two valid groups. The slot is free only if the group never existed or its leader was removed from
+// the parent group, and in that case the old generation's lease from above has ended.
+type leaderlessNodes struct {
+	list      []leaderlessNode // list is sorted by level, group and name.
+	next      rules.Time       // next is the earliest time at which the list is processed again.
+	askSelfAt rules.Time       // askSelfAt is when this host may next submit a request for its own node.
 }
 
-type orphan struct {
+type leaderlessNode struct {
 	level    uint8
-	group    uint16 // that lacks a leader
+	group    uint16 // the group that lacks a leader
 	peer     rules.Peer
 	standing protocol.Standing
-	asked    *protocol.Message // by which it did last
-	since    rules.Time        // when it asked first
-	at       rules.Time        // when it asked last
-	tried    bool              // it was appointed since
+	request  *protocol.Message // the node's last request
+	since    rules.Time        // when its first request arrived
+	at       rules.Time        // when its last request arrived
+	tried    bool              // whether it has been appointed since its last request
 }
 
 const (
-	orphanFor   = 5 * time.Second // how long one is taken to be where it was
-	orphansMax  = 4096
-	gatherEvery = 10 * time.Millisecond // thousands ask within an instant while a cluster boots
-	lostWait    = time.Second           // for others of a group that lost its leader at the same time
+	leaderlessExpiry = 5 * time.Second // leaderlessExpiry is how long a request is kept if it is not repeated.
+	maxLeaderless    = 4096
+	// processInterval batches the work, because thousands of nodes ask simultaneously while a cluster boots.
+	processInterval = 10 * time.Millisecond
+	// survivorWait is how long the other survivors of a group get to ask before the group is re-formed.
+	survivorWait = time.Second
 )
 
-// answer answers a node that asks for a group below one that this host leads, and reports whether it did.
-func (l *orphans) answer(h *places, v *visits, m *protocol.Message) bool {
+// answer handles a join request for a group below one that this host leads, and reports whether it did.
+func (l *leaderlessNodes) answer(h *hostState, v *groupProber, m *protocol.Message) bool {
 	group := m.Group
 	for level := m.Level; level < h.cfg.Top; level++ {
 		parent, slot := rules.Parent(group)
@@ -57,17 +61,19 @@ func (l *orphans) answer(h *places, v *visits, m *protocol.Message) bool {
 		if n.Leader().InView().Or(n.Leader().Joiners()).Has(slot) {
 			leader := r.At(slot)
 			if level == 0 {
-				v.leaderless(h, slot, m, leader != nil && leader.RPC == m.From.RPC)
+				v.noteJoinRequest(h, slot, m, leader != nil && leader.RPC == m.From.RPC)
 			}
 			switch {
 			case leader == nil:
-			case leader.RPC == m.From.RPC: // it is about to lead
-				if n.Leader().Joiners().Has(slot) && leader.Incarnation != m.Standing.Slots[level+1] { // by a register that is gone
+			case leader.RPC == m.From.RPC: // The sender itself has the slot, so it is about to lead.
+				// It has discarded the register that was appointed.
+				if n.Leader().Joiners().Has(slot) && leader.Incarnation != m.Standing.Slots[level+1] {
 					n.Leader().AbandonAdmission()
 					l.add(h, m, level, group)
 				}
-			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // this host is about to
-			case n.Leader().Headless().Has(slot): // the next leader will be there soon, or the group is formed anew
+			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // This host is about to form the group.
+			// The leader is silent. The group will soon elect another or be re-formed.
+			case n.Leader().Headless().Has(slot):
 				l.add(h, m, level, group)
 			default:
 				h.redirect(m.From.RPC, m.Level, m.Group, leader.RPC)
@@ -87,26 +93,26 @@ func (l *orphans) answer(h *places, v *visits, m *protocol.Message) bool {
 	return false
 }
 
-// add notes who asks as an orphan of a group.
-func (l *orphans) add(h *places, m *protocol.Message, level uint8, group uint16) {
-	o := orphan{level: level, group: group, peer: m.From, standing: *m.Standing, asked: m, since: h.now, at: h.now}
-	i, known := slices.BinarySearchFunc(l.list, o, orphan.compare)
+// add records the sender of m as waiting for a group.
+func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, group uint16) {
+	o := leaderlessNode{level: level, group: group, peer: m.From, standing: *m.Standing, request: m, since: h.now, at: h.now}
+	i, known := slices.BinarySearchFunc(l.list, o, leaderlessNode.compare)
 	if known {
 		o.since = l.list[i].since
 		l.list[i] = o
-	} else if len(l.list) < orphansMax {
+	} else if len(l.list) < maxLeaderless {
 		l.list = slices.Insert(l.list, i, o)
 		h.wakeAt(h.now.Add(h.cfg.JoinWindow))
 	}
 }
 
-func (o orphan) compare(p orphan) int {
+func (o leaderlessNode) compare(p leaderlessNode) int {
 	return cmp.Or(cmp.Compare(o.level, p.level), cmp.Compare(o.group, p.group), cmp.Compare(o.peer.Name, p.peer.Name))
 }
 
-// tend looks after the orphans: it forgets those that did not ask again, and appoints one of
-// each group when it is time.
-func (l *orphans) tend(h *places, v *visits) {
+// process drops expired requests, redirects the nodes whose group now has a leader, and appoints a node in each
+// remaining group when that is due.
+func (l *leaderlessNodes) process(h *hostState, v *groupProber) {
 	l.addOwn(h, v)
 	if len(l.list) == 0 {
 		return
@@ -115,17 +121,17 @@ func (l *orphans) tend(h *places, v *visits) {
 		h.wakeAt(l.next)
 		return
 	}
-	l.next = h.now.Add(gatherEvery)
-	l.list = slices.DeleteFunc(l.list, func(o orphan) bool {
-		leader := l.formed(h, o.level, o.group)
-		switch leader { // it would ask again, later and later
+	l.next = h.now.Add(processInterval)
+	l.list = slices.DeleteFunc(l.list, func(o leaderlessNode) bool {
+		leader := l.activeLeader(h, o.level, o.group)
+		switch leader { // Notify the node now, because its own retries are backing off.
 		case "", o.peer.RPC:
 		case h.cfg.Self.RPC:
-			h.inbox = append(h.inbox, o.asked)
+			h.inbox = append(h.inbox, o.request)
 		default:
 			h.redirect(o.peer.RPC, o.level, o.group, leader)
 		}
-		return leader != "" || h.now.Since(o.at) > orphanFor
+		return leader != "" || h.now.Since(o.at) > leaderlessExpiry
 	})
 	for rest := l.list; len(rest) > 0; {
 		n := 1
@@ -137,25 +143,25 @@ func (l *orphans) tend(h *places, v *visits) {
 	}
 }
 
-// formed is the address of a group's leader, where this host leads the group above and was told of what that group
-// decided; else "". Orphans that asked before can turn to that leader. If they were kept, one of them would be
-// appointed as soon as the leader is out of reach.
-func (l *orphans) formed(h *places, level uint8, group uint16) string {
+// activeLeader returns the address of a child group's leader if that leader answers and has reported the state of its
+// generation. Otherwise it returns "". The requests for such a group must be dropped, or one of their senders would be
+// appointed as soon as the leader became unreachable.
+func (l *leaderlessNodes) activeLeader(h *hostState, level uint8, group uint16) string {
 	n := h.leads(level + 1)
 	if n == nil {
 		return ""
 	}
 	_, slot := rules.Parent(group)
-	entry, g := n.Leader().Roster().At(slot), h.branches[level+1].At(slot)
+	entry, g := n.Leader().Roster().At(slot), h.children[level+1].At(slot)
 	if !n.Leader().InView().Has(slot) || n.Leader().Headless().Has(slot) || entry == nil || g == nil || g.Generation < entry.Below.Generation() {
 		return ""
 	}
 	return entry.RPC
 }
 
-// addOwn notes this host's own groups where they have no leader. It asks itself no more often than others
-// ask it: each answer is one more message to read, before those that came since.
-func (l *orphans) addOwn(h *places, v *visits) {
+// addOwn submits a request for each of this host's own nodes that has no leader. It does so at most once per
+// JoinRetryInterval, because each answer is queued in the inbox and delays other messages.
+func (l *leaderlessNodes) addOwn(h *hostState, v *groupProber) {
 	waits := h.now.Before(l.askSelfAt)
 	for level := range h.cfg.Top {
 		p := rules.LeaderAt(level)
@@ -169,7 +175,7 @@ func (l *orphans) addOwn(h *places, v *visits) {
 		case waits:
 			h.wakeAt(l.askSelfAt)
 		default:
-			if to := h.leaderAbove(); to != "" { // the leader that another node of this host follows
+			if to := h.leaderAbove(); to != "" { // Another node of this host follows that leader.
 				n.Hint(to)
 			}
 			self := h.cfg.Self
@@ -181,50 +187,53 @@ func (l *orphans) addOwn(h *places, v *visits) {
 	}
 }
 
-// appoint has one of a group's orphans form it, where its slot is free.
-func (l *orphans) appoint(h *places, those []orphan) {
-	level, group := those[0].level, those[0].group
+// appoint chooses one of a group's waiting nodes to form the group, if the group's slot is free and the other nodes
+// have had time to ask.
+func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
+	level, group := candidates[0].level, candidates[0].group
 	n := h.leads(level + 1)
 	_, slot := rules.Parent(group)
 	if n == nil || !n.Leader().Decided() || n.Leader().IsAdmitting() || n.Leader().InView().Has(slot) {
 		return
 	}
-	best, since, lost := -1, h.now, false
-	for i := range those {
-		o := &those[i]
+	best, since, hasSurvivor := -1, h.now, false
+	for i := range candidates {
+		o := &candidates[i]
 		since = min(since, o.since)
-		lost = lost || o.standing.Ballot != 0
-		if best < 0 || o.leadsBefore(h, &those[best]) {
+		hasSurvivor = hasSurvivor || o.standing.Ballot != 0
+		if best < 0 || o.leadsBefore(h, &candidates[best]) {
 			best = i
 		}
 	}
 	if n.Leader().IsRequested(slot) {
 		return
 	}
-	wait, formed := h.cfg.JoinWindow, n.Leader().NextGeneration(slot) > 1
-	if lost {
-		wait = max(wait, lostWait)
-	} else if formed { // some of it may live, unknown to those who were rebooted, and are about to ask
+	wait, existed := h.cfg.JoinWindow, n.Leader().NextGeneration(slot) > 1
+	if hasSurvivor {
+		wait = max(wait, survivorWait)
+	} else if existed {
+		// Only nodes without a register have asked, but members may have survived. They ask after LostAfter.
 		wait = max(wait, n.Register().LostAfter())
 	}
 	until := since.Add(wait)
-	if formed { // its leader may live, and has yet to hear who leads here now
+	if existed { // The group's leader may be alive and still searching for this newly elected leader.
 		until = max(until, n.Leader().ElectedAt().Add(2*protocol.GroupSlotRetryInterval))
 	}
 	if h.now.Before(until) {
 		h.wakeAt(until)
 		return
 	}
-	those[best].tried = true
-	o := those[best]
+	candidates[best].tried = true
+	o := candidates[best]
 	o.peer.Incarnation = o.standing.Slots[level+1]
 	n.Leader().Appoint(o.peer, slot)
 	h.wakeAt(h.now.Add(n.Leader().JoinWindow()))
 }
 
-// leadsBefore reports whether this one is appointed rather than another: the holder of a register of the group's latest
-// generation, else the one of lower rank, else the first by name. Who was appointed in vain comes last: it may be gone.
-func (o *orphan) leadsBefore(h *places, p *orphan) bool {
+// leadsBefore reports whether o is a better choice than p for forming the group. A node that was appointed without
+// success comes last, because it may have failed. Otherwise the criteria are, in order: holding a register, the later
+// generation, the lower candidate rank, and the name.
+func (o *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	if o.tried != p.tried {
 		return p.tried
 	}
@@ -241,16 +250,17 @@ func (o *orphan) leadsBefore(h *places, p *orphan) bool {
 	return o.peer.Name < p.peer.Name
 }
 
-// whySpent says why a group below can not be formed any more, and once in the events; empty: it can.
-func (l *orphans) whySpent(h *places, n *node.Handle, slot uint16) string {
+// whySpent returns an explanation if a child group has used up its generations, and otherwise "". It also emits
+// EventSpent, once for each group.
+func (l *leaderlessNodes) whySpent(h *hostState, n *node.Handle, slot uint16) string {
 	if n.Leader().NextGeneration(slot) != 0 {
 		return ""
 	}
-	level, group, until := n.Config().Level-1, n.Config().Group*rules.PerBranch+slot, "the group above it is itself formed anew"
+	level, group, until := n.Config().Level-1, n.Config().Group*rules.PerBranch+slot, "its parent group is re-formed"
 	if n.Children().IsTop {
-		until = "the cluster is founded anew"
+		until = "the cluster is bootstrapped again"
 	}
-	why := fmt.Sprintf("group %d of level %d can not be formed again: all generations that it can be given are used up until %s", group, level, until)
+	why := fmt.Sprintf("group %d at level %d has used up its generations and cannot be re-formed until %s", group, level, until)
 	if n.Leader().MarkSpent(slot) {
 		h.out.Events = append(h.out.Events, protocol.Event{
 			Kind: protocol.EventSpent, At: h.now, Instance: n.Register().Instance, Level: level, Group: group,
@@ -260,8 +270,10 @@ func (l *orphans) whySpent(h *places, n *node.Handle, slot uint16) string {
 	return why
 }
 
-// decree tells hosts that were appointed to form a group, and have not told of it yet, to begin.
-func (l *orphans) decree(h *places, level uint8, n *node.Handle) (told bool) {
+// sendReformRequests sends MessageDecree to each appointed host that answers heartbeats and has not yet reported its
+// new generation. The message lists the survivors that keep their slots. The result reports whether any message was
+// sent.
+func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.Handle) (sent bool) {
 	t := h.tally(level)
 	for s := n.Leader().Proposal().New.First(); s < rules.FirstSeat; s = n.Leader().Proposal().New.Next(s + 1) {
 		entry := n.Leader().Roster().At(s)
@@ -269,7 +281,7 @@ func (l *orphans) decree(h *places, level uint8, n *node.Handle) (told bool) {
 			continue
 		}
 		group := n.Config().Group*rules.PerBranch + s
-		with, seq := &rules.Roster{}, uint64(0)
+		survivors, seq := &rules.Roster{}, uint64(0)
 		for i := range l.list {
 			o := &l.list[i]
 			if o.level != level-1 || o.group != group {
@@ -277,21 +289,21 @@ func (l *orphans) decree(h *places, level uint8, n *node.Handle) (told bool) {
 			}
 			seq = max(seq, o.standing.Seq)
 			if o.carriesOver(n.Leader().OldestGeneration(s), entry.Below.Generation()) {
-				with = with.With(rules.Entry{Slot: o.standing.Slot, Peer: o.peer})
+				survivors = survivors.With(rules.Entry{Slot: o.standing.Slot, Peer: o.peer})
 			}
 		}
 		h.sendMessage(entry.RPC, level-1, group, protocol.Message{
-			Kind: protocol.MessageDecree, Instance: n.Register().Instance, Version: uint64(entry.Below.Generation()), Epoch: seq, Roster: with,
+			Kind: protocol.MessageDecree, Instance: n.Register().Instance, Version: uint64(entry.Below.Generation()), Epoch: seq, Roster: survivors,
 		})
-		told = true
+		sent = true
 	}
-	return told
+	return sent
 }
 
 // carriesOver reports whether the node keeps its slot and incarnation in the first view of the next generation. It does
 // not if its own generation is lower than oldest, because such nodes were told to discard their registers. The node's
 // last request may be older than that notice, and the new group would start with an incarnation that no longer exists.
-func (o *orphan) carriesOver(oldest, next uint16) bool {
+func (o *leaderlessNode) carriesOver(oldest, next uint16) bool {
 	s := &o.standing
 	return s.Ballot != 0 && s.Slot < rules.Slots && oldest <= s.Ballot.Generation() && s.Ballot.Generation() < next
 }

@@ -18,7 +18,7 @@ type topHost struct {
 }
 
 func newTopHost() topHost {
-	h := host2("head")
+	h := twoLevelHost("head")
 	h.ensureNode(rules.SeatAt(1))
 	n := h.nodes[rules.SeatAt(1)].ForTest()
 	roster := (&rules.Roster{}).With(rules.Entry{Slot: rules.FirstSeat, Peer: peer("head", 1)})
@@ -30,35 +30,35 @@ func newTopHost() topHost {
 	return topHost{h, n}
 }
 
-// ask is the request of a node of group 3 whose register for the slot above has that incarnation.
+// ask delivers a join request from a node of group 3 whose register at level 1 has the incarnation above.
 func (o topHost) ask(name string, above uint64) {
 	s := &protocol.Standing{}
 	s.Slots[1] = above
 	o.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: peer(name, 7), Standing: s})
 }
 
-// appointed is who gets the slot of the group by the next roster.
+// appointed lets the root appoint a node, and returns the node that has group 3's slot in the next roster.
 func (o topHost) appointed(t *testing.T) rules.Peer {
 	t.Helper()
-	o.now = o.now.Add(lostWait)
-	o.orphans.tend(o.places, &o.visits)
+	o.now = o.now.Add(survivorWait)
+	o.leaderless.process(o.hostState, &o.prober)
 	o.root.Leader.Admitter.AssignSlots(o.root.State)
 	if o.root.Leader.Admitter.Batch.Roster == nil {
-		t.Fatal("nobody is appointed")
+		t.Fatal("no node was appointed")
 	}
 	return o.root.Leader.Admitter.Batch.Roster.At(3).Peer
 }
 
-// TestAppointedInVain: the best one to form a group may have crashed since it asked. Another is tried next, and that
-// one again once it asks.
-func TestAppointedInVain(t *testing.T) {
+// TestFailedAppointmentTriesNextNode covers a preferred node that may have crashed since its request. The root must try
+// another node, and return to the first when that one asks again.
+func TestFailedAppointmentTriesNextNode(t *testing.T) {
 	o := newTopHost()
 	o.ask("a", 1)
 	o.ask("b", 2)
 	o.ask("c", 3)
 	for i, want := range []string{"a", "b", "a"} {
 		if got := o.appointed(t).Name; got != want {
-			t.Errorf("appointment %d is of %s, want %s", i+1, got, want)
+			t.Errorf("appointment %d went to %s, want %s", i+1, got, want)
 		}
 		o.root.Leader.Admitter.Abandon()
 		if want == "b" {
@@ -68,25 +68,26 @@ func TestAppointedInVain(t *testing.T) {
 	}
 }
 
-// TestAppointedAsItIsNow: who was appointed by a register that it has no more is appointed by its next one.
-func TestAppointedAsItIsNow(t *testing.T) {
+// TestAppointmentUsesNewestIncarnation checks that a node that has discarded its appointed register is appointed again
+// with its new incarnation.
+func TestAppointmentUsesNewestIncarnation(t *testing.T) {
 	o := newTopHost()
 	o.ask("a", 1)
 	o.appointed(t)
 	o.ask("a", 2)
 	if got := o.appointed(t).Incarnation; got != 2 {
-		t.Errorf("appointed in incarnation %d, want 2", got)
+		t.Errorf("the node was appointed in incarnation %d, want 2", got)
 	}
 }
 
-// TestSpentGroupIsTold: who asks for a group that has no generation left is told why it waits, and whoever leads above
-// has it in its events, once.
-func TestSpentGroupIsTold(t *testing.T) {
+// TestSpentGroupIsReported checks that each node that asks for a group without generations left gets an explanation,
+// and that the leader above emits one event.
+func TestSpentGroupIsReported(t *testing.T) {
 	ask := func(h *Host, node string) {
 		h.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: peer(node, 7), Standing: &protocol.Standing{}})
 	}
 	branch := func(given uint16) *Host {
-		h := host2("head")
+		h := twoLevelHost("head")
 		h.cfg.Top = 2
 		h.ensureNode(rules.SeatAt(1))
 		n := h.nodes[rules.SeatAt(1)].ForTest()
@@ -102,25 +103,25 @@ func TestSpentGroupIsTold(t *testing.T) {
 	}
 	for given, want := range map[uint16]string{
 		consensus.GenerationsPerParent - 1: "its group is about to be formed",
-		consensus.GenerationsPerParent:     "group 3 of level 0 can not be formed again: all generations that it can be given are used up until the group above it is itself formed anew",
+		consensus.GenerationsPerParent:     "group 3 at level 0 has used up its generations and cannot be re-formed until its parent group is re-formed",
 	} {
 		h := branch(given)
 		ask(h, "b")
 		ask(h, "c")
 		for _, l := range h.out.Messages {
 			if l.Message.Answer == nil || l.Message.Answer.Why != want {
-				t.Errorf("after generation %d %s is told %+v", given, l.To, l.Message.Answer)
+				t.Errorf("after generation %d, %s got the answer %+v", given, l.To, l.Message.Answer)
 			}
 		}
 		if len(h.out.Messages) != 2 {
 			t.Errorf("after generation %d there are %d answers, want 2", given, len(h.out.Messages))
 		}
-		var told []protocol.Event
+		var wantEvents []protocol.Event
 		if given == consensus.GenerationsPerParent {
-			told = []protocol.Event{{Kind: protocol.EventSpent, At: h.now, Group: 3, Ballot: rules.NewBallot(1, 1, 248), Why: want}}
+			wantEvents = []protocol.Event{{Kind: protocol.EventSpent, At: h.now, Group: 3, Ballot: rules.NewBallot(1, 1, 248), Why: want}}
 		}
-		if !reflect.DeepEqual(h.out.Events, told) {
-			t.Errorf("after generation %d it tells %+v", given, h.out.Events)
+		if !reflect.DeepEqual(h.out.Events, wantEvents) {
+			t.Errorf("after generation %d, the events are %+v", given, h.out.Events)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func TestOneRelayAsksForEachGroup(t *testing.T) {
 		runs         func(int) bool
 		relay        string
 	}{
-		{"all run", true, allRun, "g1n01"},
+		{"all nodes run", true, allRun, "g1n01"},
 		{"the first 70 are dead", true, func(i int) bool { return i >= 70 }, "g1n70"},
 		{"only every seventh runs", true, func(i int) bool { return i%7 == 5 }, "g1n05"},
 		{"names do not resolve", false, allRun, "g1n01"},

@@ -10,64 +10,70 @@ import (
 	"rollcall/view"
 )
 
-// representation is a host's part in the level above as the leader of a group.
+// representation manages the slot that a group's leader occupies in the level above.
 //
-// The leader takes the slot of its group there and tells what the group decided: at once by a message with the
-// content to the leader above, and in every echo, by which that leader notices when a message was lost. A host that
-// lost the lead keeps the slot until the successor takes it. If nobody does for a while, the group has no quorum, and
-// the host gives the slot up, so that the group is formed anew.
+// The leader reports each decided state in two ways. It immediately sends the state to the leader above, and it
+// includes the digest in every heartbeat reply, so that the leader above notices a lost message.
+//
+// A host that is no longer the leader keeps the slot until its successor takes over. If no successor appears in time,
+// the group has probably lost its quorum. The host then releases the slot, so that the group can be re-formed.
 type representation struct {
-	lost    rules.Time  // since when this host knows that it does not lead; 0: it does, or never did
-	of      *view.View  // at level 0, the view that content was made of
-	content *view.Group // what the group decided last
-	told    *view.Group // what the last message told, and whom
-	to      string
-	ahead   *view.Group // what was told before the slot above was this host's, and whom
-	aheadTo []string
+	notLeadingSince rules.Time  // notLeadingSince is when the wait for a successor began. It is 0 while this host leads.
+	stateOf         *view.View  // stateOf is the view of level 0 from which state was built.
+	state           *view.Group // state is the group's last decided state.
+	// reported is the last state that was reported, and reportedTo is the address of its receiver.
+	reported   *view.Group
+	reportedTo string
+	// early is the state that was sent before this host had the slot, and earlyTo lists its receivers.
+	early   *view.Group
+	earlyTo []string
 }
 
-// decided is what a group that this host leads decided last, or nil.
-func (r *representation) decided(h *places, level uint8) *view.Group {
+// decided returns the last decided state of the group that this host leads at a level. It returns nil if the host does
+// not lead, or if the leader's newest view is not yet decided and installed.
+func (r *representation) decided(h *hostState, level uint8) *view.Group {
 	n := h.leads(level)
 	switch {
 	case n == nil || !n.Leader().Decided():
 		return nil
 	case level > 0:
-		return h.branches[level].Decided
+		return h.children[level].Decided
 	}
 	v, c := n.Installed(), &h.in.Registers[0].Committed
 	if v == nil || v.Instance != h.in.Registers[0].Instance || v.Epoch != n.Leader().Proposal().Seq ||
 		v.Epoch != c.Seq || v.Generation != n.Leader().Ballot().Generation() {
 		return nil
 	}
-	if r.of != v {
-		r.of, r.content = v, view.Leaf(v)
+	if r.stateOf != v {
+		r.stateOf, r.state = v, view.Leaf(v)
 	}
-	return r.content
+	return r.state
 }
 
-// act has this host take and give up the slot of a group that it leads, and tell above what that decided.
-func (r *representation) act(h *places, c *content, level uint8) {
+// act acquires or releases the slot of this host's group, and reports the group's state to the level above.
+func (r *representation) act(h *hostState, c *distributor, level uint8) {
 	p := rules.LeaderAt(level + 1)
 	n, reg := h.nodes[p], &h.in.Registers[p]
 	if h.leads(level) == nil {
 		r.retire(h, p)
 		return
 	}
-	r.lost = 0
+	r.notLeadingSince = 0
 	r.noteGeneration(h, level, reg)
 	switch {
-	case n == nil && h.leaving: // it asks for no slot that it would give up at once
+	case n == nil && h.leaving: // A host that is leaving does not ask for the slot.
 	case n == nil:
-		h.nodes[p] = h.node(p)
+		h.nodes[p] = h.newNode(p)
 		h.wakeAt(h.now)
 	case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:
-		// This host was elected again after it gave the slot up, and the leader above may have its goodbye.
+		// This host was elected again after it released the slot, and the leader above may have received its
+		// MessageLeave.
 		r.askAgain(h, p)
 	case r.appointedBeyond(h, level):
 		// The earlier generation is out of the cluster's view, so it must not get a lease through this slot (G4, V1).
 		r.askAgain(h, p)
-	case n.Role() == member.Left || n.IsLeaving(): // it was about to give the slot up
+	// Wait until the slot is released, and then start again with a new node.
+	case n.Role() == member.Left || n.IsLeaving():
 		if reg.State == rules.RegisterVacant {
 			h.nodes[p] = nil
 			h.wakeAt(h.now)
@@ -80,11 +86,11 @@ func (r *representation) act(h *places, c *content, level uint8) {
 }
 
 // askAgain discards this host's register in the level above. The host then asks for the slot as its own successor,
-// under a new incarnation to which no earlier goodbye or appointment applies.
-func (r *representation) askAgain(h *places, p rules.Place) {
+// under a new incarnation to which no earlier leave request or appointment applies.
+func (r *representation) askAgain(h *hostState, p rules.Place) {
 	old := h.nodes[p]
 	h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandVacate, Level: p.Level()})
-	h.nodes[p] = h.node(p)
+	h.nodes[p] = h.newNode(p)
 	h.nodes[p].Hint(old.AddressAt(old.Register().Leader()))
 	h.wakeAt(h.now)
 }
@@ -92,7 +98,7 @@ func (r *representation) askAgain(h *places, p rules.Place) {
 // appointedBeyond reports whether this host has the slot of its group in order to form a later generation than the one
 // that it leads. That happens if the root acts on a request that a stall delayed, and the group has since elected this
 // host.
-func (r *representation) appointedBeyond(h *places, level uint8) bool {
+func (r *representation) appointedBeyond(h *hostState, level uint8) bool {
 	n := h.nodes[rules.LeaderAt(level+1)]
 	if n.Register().State == rules.RegisterVacant || len(n.Rosters()) == 0 {
 		return false
@@ -102,10 +108,10 @@ func (r *representation) appointedBeyond(h *places, level uint8) bool {
 	return entry != nil && entry.Below.Generation() > h.leads(level).Leader().Ballot().Generation()
 }
 
-// noteGeneration has the register above remember the generation in which this host leads its group, before anything
-// is decided in it, also where the host is about to give its slot there up. If it loses its part in the group and the
-// decree comes once more, it does not begin the same generation again.
-func (r *representation) noteGeneration(h *places, level uint8, above *rules.Register) {
+// noteGeneration records the generation that this host leads in its register of the level above. It does so before the
+// generation has decided anything, and even if the host is about to release the slot. If the host then loses its
+// register in the group and the re-form request is repeated, it does not form the same generation twice.
+func (r *representation) noteGeneration(h *hostState, level uint8, above *rules.Register) {
 	generation := h.leads(level).Leader().Ballot().Generation()
 	if above.State != rules.RegisterVacant && above.Below.Generation < generation {
 		h.out.Commands = append(h.out.Commands, rules.Command{
@@ -115,72 +121,76 @@ func (r *representation) noteGeneration(h *places, level uint8, above *rules.Reg
 	}
 }
 
-// retire gives up a slot that is not this host's to have any more.
-func (r *representation) retire(h *places, p rules.Place) {
+// retire releases the slot at p if this host has not led the group for too long and no successor has taken over.
+func (r *representation) retire(h *hostState, p rules.Place) {
 	n, reg := h.nodes[p], &h.in.Registers[p]
-	if r.lost == 0 || reg.State == rules.RegisterJoining { // a daemon that was stopped does not know what others did
-		r.lost = h.now // meanwhile, and who is appointed is told to begin when the slot is its own
+	// Start the wait now, because a restarted daemon does not know what happened while it was down.
+	if r.notLeadingSince == 0 || reg.State == rules.RegisterJoining {
+		r.notLeadingSince = h.now // An appointed host cannot form its group until it has the slot, so its wait starts then.
 	}
 	if n == nil {
 		return
 	}
 	if reg.State == rules.RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
-		r.lost = h.now // This host is cut off from the level above, so the time without a leader may be due to a stall.
+		r.notLeadingSince = h.now // This host is cut off from the level above, so the time without a leader may be due to a stall.
 	}
-	since := max(r.lost, n.Since())
-	patience := h.in.Registers[rules.SeatAt(p.Level()-1)].LostAfter()
+	since := max(r.notLeadingSince, n.Since())
+	timeout := h.in.Registers[rules.SeatAt(p.Level()-1)].LostAfter()
 	switch {
 	case reg.State == rules.RegisterVacant && (n.Role() == member.Left || n.Role() == member.Absent):
 		h.nodes[p] = nil
 		if below := h.nodes[rules.SeatAt(p.Level()-1)]; below != nil {
-			// it may be to form its group anew, by its next incarnation
+			// The host may now be appointed to re-form the group, under its next incarnation.
 			below.AskAgainNow()
 			h.wakeAt(h.now)
 		}
-	case h.now.Since(since) < patience:
-		h.wakeAt(since.Add(patience))
+	case h.now.Since(since) < timeout:
+		h.wakeAt(since.Add(timeout))
 	case !n.IsLeaving():
 		n.Retire()
 		h.wakeAt(h.now)
 	}
 }
 
-// report tells the level above what a group decided.
-func (r *representation) report(h *places, c *content, level uint8, g *view.Group) {
+// report passes the decided state g to the level above: in the register, which heartbeat replies carry, and if
+// necessary in a message.
+func (r *representation) report(h *hostState, c *distributor, level uint8, g *view.Group) {
 	p := rules.LeaderAt(level + 1)
 	reg, n := &h.in.Registers[p], h.nodes[p]
 	if reg.State != rules.RegisterMember {
-		r.tellAhead(h, c, level, g)
+		r.reportEarly(h, c, level, g)
 	}
-	told := rules.Report{Seq: g.Seq, Digest: g.Digest, Members: h.leads(level).Leader().Proposal().New, Generation: g.Generation, Group: g.Number}
-	if reg.State != rules.RegisterVacant && !reg.Below.Same(&told) {
-		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandReport, Level: level + 1, Below: told})
+	report := rules.Report{Seq: g.Seq, Digest: g.Digest, Members: h.leads(level).Leader().Proposal().New, Generation: g.Generation, Group: g.Number}
+	if reg.State != rules.RegisterVacant && !reg.Below.Same(&report) {
+		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandReport, Level: level + 1, Below: report})
 	}
 	if above := h.leads(level + 1); above != nil {
 		if slot := h.slotAt(level + 1); above.KnowsGeneration(slot, g.Generation) && above.OfferGroupState(slot, g, h.cfg.Self.Name) {
-			h.hurry(level + 1)
+			h.wakeLeader(level + 1)
 		}
 		return
 	}
 	to := n.AddressAt(reg.Leader())
-	if reg.State != rules.RegisterMember || to == "" || r.to == to && r.told.Digest == g.Digest {
+	if reg.State != rules.RegisterMember || to == "" || r.reportedTo == to && r.reported.Digest == g.Digest {
 		return
 	}
 	var base *view.Group
-	if r.to == to {
-		base = r.told
+	if r.reportedTo == to {
+		base = r.reported
 	}
-	r.told, r.to = g, to
-	if r.ahead == g && slices.Contains(r.aheadTo, to) || c.inEpoch(h, g) ||
+	r.reported, r.reportedTo = g, to
+	if r.early == g && slices.Contains(r.earlyTo, to) || c.inEpoch(h, g) ||
 		level == 0 && base != nil && !groupstate.LostMembers(base, g) && h.cfg.Interval < protocol.MessageLatency {
-		return // the leader above has it, or makes it of the report in the next echo (without), or asks
+		// The leader above already has the state, or will derive it from the next heartbeat reply (see applyRemovals),
+		// or will request it.
+		return
 	}
 	c.send(h, base, g, to)
 }
 
-// tellAhead has whom this host was sent to last know what the group decided, while it has yet to get the group's slot
-// from the leader before it. So one epoch gives it the slot, and is without that one.
-func (r *representation) tellAhead(h *places, c *content, level uint8, g *view.Group) {
+// reportEarly sends g to the presumed leader above while this host is still waiting to take over the group's slot. A
+// single epoch can then both transfer the slot and remove the previous leader.
+func (r *representation) reportEarly(h *hostState, c *distributor, level uint8, g *view.Group) {
 	if c.current == nil {
 		return
 	}
@@ -188,11 +198,11 @@ func (r *representation) tellAhead(h *places, c *content, level uint8, g *view.G
 	if known == nil || known.Generation != g.Generation || known.Seq >= g.Seq {
 		return
 	}
-	if r.ahead != g {
-		r.ahead, r.aheadTo = g, nil
+	if r.early != g {
+		r.early, r.earlyTo = g, nil
 	}
-	if hints := h.nodes[rules.LeaderAt(level+1)].Hints(); len(hints) > 0 && !slices.Contains(r.aheadTo, hints[0]) {
-		r.aheadTo = append(r.aheadTo, hints[0])
+	if hints := h.nodes[rules.LeaderAt(level+1)].Hints(); len(hints) > 0 && !slices.Contains(r.earlyTo, hints[0]) {
+		r.earlyTo = append(r.earlyTo, hints[0])
 		c.send(h, known, g, hints[0])
 	}
 }

@@ -24,7 +24,7 @@ func (h *Host) route(m *protocol.Message) protocol.PlaceSet {
 		return 0
 	}
 	if m.Kind == protocol.MessageAnswer {
-		h.heardFounder(m)
+		h.noteFounderStatus(m)
 	}
 	return h.nodeAt(0) // A cluster of one group has no other node.
 }
@@ -48,12 +48,12 @@ func (h *Host) RouteToVoter(m *protocol.Message) protocol.PlaceSet {
 // RouteAnswer selects the node that asked to join. An answer can also reveal that the host's instance, or the
 // generation of its group, has ended.
 func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
-	h.heardFounder(m)
+	h.noteFounderStatus(m)
 	if m.Answer.Status == protocol.AnswerRemoved && m.Instance > h.in.Registers[0].Instance && h.in.Registers[0].Instance != 0 {
-		h.giveUpAll()
+		h.discardRegisters()
 	}
 	if m.Answer.Status == protocol.AnswerSuperseded && m.Level > 0 && !m.Seat {
-		h.superseded(m)
+		h.forwardSuperseded(m)
 	}
 	if m.Seat {
 		return h.nodeAt(rules.SeatAt(m.Level))
@@ -66,7 +66,7 @@ func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
 func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 	slot, seat, ours := rules.LeaderAt(m.Level), rules.SeatAt(m.Level), h.isOwnGroup(m)
 	if m.Level == 0 && !ours {
-		h.visits.doorsArrived(h.places, m)
+		h.prober.storeAddresses(h.hostState, m)
 		return 0
 	}
 	if m.Level > 0 && ours && h.nodes[slot] == nil && h.isNamed(m, slot) {
@@ -101,7 +101,7 @@ func (h *Host) RouteBootstrapState(m *protocol.Message) protocol.PlaceSet {
 	}
 	if held := h.instance(); held != 0 && m.State.Register > held {
 		h.nodes[0].Hint(m.From.RPC)
-		h.giveUpAll()
+		h.discardRegisters()
 	}
 	if h.nodes[0].Role() == member.Absent { // A host whose group is in a cluster does not look for one.
 		h.ensureNode(rules.SeatAt(m.Level))
@@ -126,7 +126,7 @@ func (h *Host) RouteInvite(m *protocol.Message) protocol.PlaceSet {
 	seat := rules.SeatAt(m.Level)
 	h.ensureNode(seat)
 	if h.in.Registers[seat].State != rules.RegisterVacant {
-		h.invitations.pass(h.places, m)
+		h.invitations.forward(h.hostState, m)
 		return 0
 	}
 	return h.nodeAt(seat)
@@ -134,13 +134,13 @@ func (h *Host) RouteInvite(m *protocol.Message) protocol.PlaceSet {
 
 // RouteGroupState stores a part of a group's state. No node receives the message.
 func (h *Host) RouteGroupState(m *protocol.Message) protocol.PlaceSet {
-	h.content.arrived(h.places, m)
+	h.states.receive(h.hostState, m)
 	return 0
 }
 
 // RouteGroupStateRequest sends a group's state to a host that lacks it. No node receives the message.
 func (h *Host) RouteGroupStateRequest(m *protocol.Message) protocol.PlaceSet {
-	h.content.requested(h.places, m, h.represented[m.Level].decided(h.places, m.Level))
+	h.states.answerRequest(h.hostState, m, h.represented[m.Level].decided(h.hostState, m.Level))
 	return 0
 }
 
@@ -156,10 +156,10 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	if h.relayRequest(m) {
 		return 0
 	}
-	if m.Standing != nil && m.Level < h.cfg.Top && h.orphans.answer(h.places, &h.visits, m) {
+	if m.Standing != nil && m.Level < h.cfg.Top && h.leaderless.answer(h.hostState, &h.prober, m) {
 		return 0
 	}
-	if ours { // a member knows its leader
+	if ours { // A member can redirect the sender to its leader.
 		for _, p := range []rules.Place{seat, slot} {
 			if r := &h.in.Registers[p]; h.nodes[p] != nil && r.State == rules.RegisterMember && h.now.Since(r.BeatAt) < 2*r.Calm() {
 				return 1 << p
@@ -168,7 +168,7 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	}
 	a := protocol.Answer{
 		Status: protocol.AnswerIdle,
-		Leader: cmp.Or(h.leaderForFallback(m), h.leaderAbove()), Why: "no leader of the cluster is known here",
+		Leader: cmp.Or(h.leaderForFallback(m), h.leaderAbove()), Why: "the answering node knows no cluster leader",
 	}
 	if f := h.waitingFounder(); f != nil {
 		h.answerAsFounder(f, m, &a)
@@ -197,10 +197,12 @@ func (h *Host) answerAsFounder(f *node.Handle, m *protocol.Message, a *protocol.
 		return
 	}
 	a.Why, a.Waiting = f.Founder().Awaiting(h.now)
-	if m.Standing != nil && m.Level+1 == h.cfg.Top { // if this host is about to lead, its group is to be formed
-		h.orphans.add(h.places, m, m.Level, m.Group)
+	// If this host becomes the root, it must form the sender's group.
+	if m.Standing != nil && m.Level+1 == h.cfg.Top {
+		h.leaderless.add(h.hostState, m, m.Level, m.Group)
 	}
-	if first := f.Founder().Proposer(); a.Leader == "" { // it has to hear of everybody
+	// The founder that proposes the instance must hear from every node.
+	if first := f.Founder().Proposer(); a.Leader == "" {
 		a.Leader = first
 	}
 }
@@ -218,16 +220,16 @@ func (h *Host) RouteVMRequest(m *protocol.Message) protocol.PlaceSet {
 	return 0
 }
 
-// isNamed reports whether a roster gives this host's register of the place a slot.
+// isNamed reports whether the roster in m gives a slot to this host's register at p.
 func (h *Host) isNamed(m *protocol.Message, p rules.Place) bool {
 	self := h.cfg.Self
 	self.Incarnation = h.in.Registers[p].Incarnation
 	return m.Roster.Held(&self) != nil
 }
 
-// superseded ends this host's part in a group that was formed anew without it, and tells its
-// members: none of what they decided since counts.
-func (h *Host) superseded(m *protocol.Message) {
+// forwardSuperseded handles the notice that this host's group was re-formed without it. It forwards the notice to all
+// nodes in the group's roster, including its own, because their generation's decisions no longer count.
+func (h *Host) forwardSuperseded(m *protocol.Message) {
 	level := m.Level - 1
 	n := h.nodes[rules.SeatAt(level)]
 	if n == nil || h.in.Registers[rules.SeatAt(level)].State == rules.RegisterVacant || m.Instance != h.in.Registers[rules.SeatAt(level)].Instance {
@@ -243,8 +245,8 @@ func (h *Host) superseded(m *protocol.Message) {
 	}
 }
 
-// appointed reports whether a decree is for this host: the roster that the level above decided
-// gives it the slot of the group, in that generation, which it did not begin yet.
+// appointed reports whether this host must obey a re-form request. The decided roster of the level above must appoint
+// it for that generation, and it must not have formed that generation before.
 func (h *Host) appointed(m *protocol.Message) bool {
 	p := rules.LeaderAt(m.Level + 1)
 	if p >= rules.Places || h.nodes[p] == nil || h.in.Registers[p].State != rules.RegisterMember {

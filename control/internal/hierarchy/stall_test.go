@@ -16,8 +16,8 @@ import (
 
 // silentGroup is a root that probes a group of three whose leader is silent.
 type silentGroup struct {
-	*places
-	visits
+	*hostState
+	groupProber
 	root *node.Node
 }
 
@@ -36,13 +36,13 @@ func newSilentGroup() *silentGroup {
 	}
 	own := voter(protocol.Config{Self: peer("head", 1)})
 	own.HoldRoster(rosterOf("head", "witness"))
-	h := &places{
+	h := &hostState{
 		cfg: hostSettings{Settings: own.Cfg, Top: 1}, now: root.Now,
 		in: &protocol.HostInput{Registers: new([rules.Places]rules.Register), Tallies: new([rules.Levels]*rules.Tally)},
 	}
 	h.in.Registers[0].Heard = rules.Of(1)
-	h.nodes[0], h.nodes[rules.SeatAt(1)], h.branches[1] = own.Handle(), root.Handle(), root.Children
-	return &silentGroup{places: h, root: root, visits: visits{doors: map[uint16]*doors{silentSlot: {of: doorsIn(members)}}}}
+	h.nodes[0], h.nodes[rules.SeatAt(1)], h.children[1] = own.Handle(), root.Handle(), root.Children
+	return &silentGroup{hostState: h, root: root, groupProber: groupProber{addresses: map[uint16]*groupAddresses{silentSlot: {members: addressesIn(members)}}}}
 }
 
 // pass lets time pass in which a witness and the named members answer every probe.
@@ -53,14 +53,14 @@ func (g *silentGroup) pass(d time.Duration, members ...string) {
 	}
 	for end := g.now.Add(d); g.now.Before(end); g.now = g.now.Add(rules.MissedAfter(g.cfg.Interval)) {
 		g.root.Now = g.now
-		g.knock(g.places)
+		g.probe(g.hostState)
 	}
-	g.root.Now, g.root.Probes = g.now, g.knocks
+	g.root.Now, g.root.Probes = g.now, g.probes
 }
 
 // asks delivers a member's request to be admitted.
 func (g *silentGroup) asks(from rules.Peer, holds bool) {
-	g.leaderless(g.places, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: from, Holds: holds}, false)
+	g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: from, Holds: holds}, false)
 }
 
 func (g *silentGroup) kept() bool { return g.root.Leader.KeepsSlot(g.root.State, silentSlot) }
@@ -85,7 +85,7 @@ func TestStallDoesNotUseUpTheTimeToElect(t *testing.T) {
 		t.Error("the group is given up soon after its stall")
 	}
 	if g.pass(protocol.GroupElectionTimeout, "b", "c"); g.kept() {
-		t.Error("the group is kept for ever")
+		t.Error("the group is kept forever")
 	}
 }
 
@@ -101,7 +101,7 @@ func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 		t.Fatal("the group is given up for the requests by which its members once joined")
 	}
 	g.pass(requestsLagFor, "b", "c")
-	if g.leaderless(g.places, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: peer("a", 100), Holds: true}, true); !g.kept() {
+	if g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: peer("a", 100), Holds: true}, true); !g.kept() {
 		t.Fatal("the group is given up for a request from its last leader")
 	}
 	if g.asks(peer("b", 101), true); g.kept() {
@@ -124,7 +124,7 @@ func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
 // last view that the group reported.
 func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
 	g := newSilentGroup()
-	g.doors[silentSlot].of[0].incarnation++
+	g.addresses[silentSlot].members[0].incarnation++
 	if g.pass(time.Second); !g.kept() {
 		t.Fatal("the group is given up although not all of its members were probed")
 	}
@@ -143,13 +143,13 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 		})
 		g.in.Tallies[1] = new(rules.Tally)
 		g.in.Tallies[1].Heard[silentSlot].Answered = 1
-		waiting := orphans{list: []orphan{{group: silentSlot, peer: peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
+		waiting := leaderlessNodes{list: []leaderlessNode{{group: silentSlot, peer: peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
 		if superseded {
 			g.root.Leader.Admitter.Admit(g.root.State, &protocol.Message{
 				Kind: protocol.MessageJoin, From: peer("c", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
 			})
 		}
-		if !waiting.decree(g.places, 1, g.root.Handle()) {
+		if !waiting.sendReformRequests(g.hostState, 1, g.root.Handle()) {
 			t.Fatal("the root does not ask the appointed host to form the group")
 		}
 		if got := len(g.out.Messages[0].Message.Roster.Seats); got != want {
@@ -162,7 +162,7 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 // election again. Its request must not outrank the leader that the other members have elected meanwhile.
 func TestFailedCandidacyClaimsNoSlot(t *testing.T) {
 	led, elected, failed := rules.NewBallot(1, 2, 5), rules.NewBallot(1, 3, 0), rules.NewBallot(1, 3, 5)
-	h := &places{cfg: hostSettings{Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
+	h := &hostState{cfg: hostSettings{Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
 	h.in.Registers[0] = rules.Register{State: rules.RegisterMember, Slot: 5, Promised: failed, Accepted: rules.Proposal{Ballot: led}}
 	h.in.Registers[rules.LeaderAt(1)].State = rules.RegisterJoining
 	if claimed := h.claim(rules.LeaderAt(1)).Ballot; claimed >= elected {
@@ -179,9 +179,9 @@ func TestEarlierGenerationGetsNoSlot(t *testing.T) {
 		slot := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
 		slot.Role, slot.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Level: 1, Slot: 3, Incarnation: 8}
 		slot.HoldRoster(new(rules.Roster).With(rules.Entry{Slot: 3, Peer: peer("a", 8), Below: rules.NewBallot(generation, 0, 0)}))
-		h := &places{cfg: hostSettings{Settings: own.Cfg, Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
+		h := &hostState{cfg: hostSettings{Settings: own.Cfg, Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
 		h.nodes[0], h.nodes[rules.LeaderAt(1)], h.in.Registers[rules.LeaderAt(1)] = own.Handle(), slot.Handle(), slot.Reg
-		new(representation).act(h, new(content), 0)
+		new(representation).act(h, new(distributor), 0)
 		vacates := slices.ContainsFunc(h.out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandVacate && c.Place() == rules.LeaderAt(1) })
 		if vacates == keeps {
 			t.Errorf("the leader of generation 1 keeps a slot for generation %d: %v", generation, !vacates)
@@ -196,7 +196,7 @@ func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
 	g.root.Tally, g.root.Leader.Admitter.Batch = nil, admission.Batch{
 		Roster: g.root.Leader.Proposer.Roster, StartedAt: g.now.Add(-protocol.JoinerTimeout),
 	}
-	new(orphans).answer(g.places, &g.visits, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: peer("x", 9), Standing: &protocol.Standing{}})
+	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: peer("x", 9), Standing: &protocol.Standing{}})
 	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
 		t.Errorf("the root sent %+v, want an answer that names the roster", sent)
 	}

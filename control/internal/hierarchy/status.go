@@ -12,7 +12,7 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// Status reports the host's state; now and the registers are those of the moment.
+// Status returns the host's status. The time and the registers must be current.
 func (h *Host) Status(now rules.Time, r *[rules.Places]rules.Register) protocol.HostStatus {
 	var s protocol.HostStatus
 	for p, n := range h.nodes {
@@ -44,15 +44,16 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 	if !top.IsZero() && r[seat].State != rules.RegisterVacant {
 		inSeat = top.Prepend("as a top-level voter: ")
 	}
-	said := now.Since(h.founder.at) < h.cfg.ContactCycle() && h.founder.at != 0 // others are asked by turns
+	// The node asks the contacts in turn, so a founder's answer stays valid for a whole cycle.
+	founderAnswered := now.Since(h.founder.at) < h.cfg.ContactCycle() && h.founder.at != 0
 	switch g, n := &r[0], h.nodes[0]; {
-	case h.cfg.Top == 0 && (n.Role() != member.Absent || n.Config().IsFounder() || !said):
+	case h.cfg.Top == 0 && (n.Role() != member.Absent || n.Config().IsFounder() || !founderAnswered):
 		return own.Append(alsoWaiting(s.Waiting))
 	case n.Role() == member.Absent && n.WasAnswered(now):
 		return n.LeadersReason()
 	case n.Role() == member.Absent && !top.IsZero() && r[seat].State == rules.RegisterVacant:
 		return top.Append(alsoWaiting(s.Waiting))
-	case n.Role() == member.Absent && said:
+	case n.Role() == member.Absent && founderAnswered:
 		return h.founder.why.Append(alsoWaiting(s.Waiting)).Or(awaiting.Other)
 	case n.Role() == member.Absent && now.Since(n.MemberHeardAt()) >= 2*protocol.MaxJoinRetryInterval:
 		return awaiting.Founders.Reasonf("a founder: none of the %d founders answers: %s", len(h.cfg.Founders), hostlist.Fold(h.cfg.Founders))
@@ -70,7 +71,7 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 	return own
 }
 
-// alsoWaiting tells how many nodes beside the founders wait for a cluster.
+// alsoWaiting returns a suffix for the status that gives the number of waiting nodes, or "" if there are none.
 func alsoWaiting(waiting int) string {
 	if waiting == 0 {
 		return ""
@@ -78,8 +79,8 @@ func alsoWaiting(waiting int) string {
 	return fmt.Sprintf("; nodes waiting: %d", waiting)
 }
 
-// waiting is how many nodes beside the founders wait for a cluster, as far as this host or a founder that it heard
-// knows; 0 once there is one.
+// waiting returns how many nodes besides the founders wait for a cluster, by this host's count or a founder's recent
+// answer. It returns 0 once a cluster exists.
 func (h *Host) waiting(now rules.Time) int {
 	switch f := h.nodes[rules.SeatAt(h.cfg.Top)]; {
 	case h.nodes[0].Role() != member.Absent || f != nil && f.Role() != member.Absent || now.Since(h.nodes[0].MemberHeardAt()) < protocol.FreshFor:
@@ -92,17 +93,18 @@ func (h *Host) waiting(now rules.Time) int {
 	return 0
 }
 
-// founderSaid is what a founder that has no cluster waits for.
-type founderSaid struct {
+// founderStatus is the last answer from a founder that has no cluster.
+type founderStatus struct {
 	why     awaiting.Reason
-	waiting int // nodes, as Answer has it
+	waiting int // Answer.Waiting
 	at      rules.Time
 }
 
-// heardFounder notes what a founder says it waits for: this host, which asks to be let in, waits for the same.
-func (h *Host) heardFounder(m *protocol.Message) {
+// noteFounderStatus records what a founder without a cluster is waiting for, because this host is then waiting for the
+// same thing. The answer may have come through a relay.
+func (h *Host) noteFounderStatus(m *protocol.Message) {
 	relayed := m.Answer.Status == protocol.AnswerRelayed && m.Answer.Why != ""
 	if relayed || m.Answer.Status == protocol.AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
-		h.founder = founderSaid{m.Answer.Reason(), m.Answer.Waiting, h.now}
+		h.founder = founderStatus{m.Answer.Reason(), m.Answer.Waiting, h.now}
 	}
 }

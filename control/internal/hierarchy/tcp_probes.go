@@ -12,57 +12,61 @@ import (
 	"rollcall/view"
 )
 
-// Whoever leads above hears one node of each group, its leader. When that one falls silent, the others are well as a
-// rule, and elect another, whose word may be late: it comes from a daemon, by a message. So no group is taken for gone
-// before its members were asked themselves. The leader above has a connection opened to each of them (a knock), which
-// the kernel of a host answers whatever becomes of its daemon. Rounds of knocks are judged like beats: only those count
-// that somebody answered who is known to be well. If so many answer that they can elect a leader, there is time. If k
-// rounds found fewer, the group is out, with whoever is left of it.
+// The root exchanges heartbeats with only one node of each group, its leader. If that leader falls silent, the other
+// members are usually alive and elect a successor. The successor's request may be late, however, because it needs a
+// running daemon and an RPC. The root therefore probes the members before it removes a group (G11). A TCP probe is a
+// connection attempt, which a host's kernel answers whatever the state of its daemon.
 //
-// The addresses come from the leader of the group while it lives, to all who vote above, since each of them may lead.
-// Those of its own group a host has by that group's roster.
+// A round of probes counts only if a witness, which is a host known to be alive, has answered it too. Otherwise the
+// fault may be the root's own. If enough members answer to elect a leader, the group gets time for the election. If too
+// few have answered after k rounds, the whole group is removed, including its survivors.
+//
+// Any seat may become the root, so every seat fetches the members' addresses from each group's leader in advance. For
+// its own group, a host uses the roster that it already has.
 
-// visits are a host's part in this: where it may knock, and what it heard.
-type visits struct {
-	doors   map[uint16]*doors // of the groups below, by slot, where this host votes above them
-	doorsOf *view.Group       // the epoch for which they were looked through
-	doorsAt rules.Time        // when to do so again; 0: with the next epoch
-	knocks  *knocks           // nil: none
+// groupProber collects the addresses of the child groups' members, and probes the groups whose leaders are silent.
+type groupProber struct {
+	// addresses is indexed by the slot of the child group. It is nil unless this host has a seat.
+	addresses    map[uint16]*groupAddresses
+	checkedEpoch *view.Group // checkedEpoch is the epoch against which the addresses were last checked.
+	recheckAt    rules.Time  // recheckAt is when they must be checked again. Zero means with the next epoch.
+	probes       *probeTable // probes is nil until this host, as the leader, probes a group.
 
 	successors *[rules.FirstSeat]successor // by slot; nil until Callees needs them
 }
 
-// doors are the addresses of the members of a group below.
-type doors struct {
-	of    []door
-	askAt rules.Time // for them, not before
-	own   uint64     // version of the roster that has them, where the group is this host's
+// groupAddresses holds the probe addresses of one child group's members, in slot order.
+type groupAddresses struct {
+	members []probeAddress
+	askAt   rules.Time // askAt is the earliest time at which the group's roster may be requested.
+	// ownRoster is the hash of the roster that supplied the addresses, if this is the host's own group.
+	ownRoster uint64
 
 	// incomplete counts the rosters that arrived since the addresses were last complete. Each of them doubles the
 	// wait before the next request.
 	incomplete int
 }
 
-type door struct {
+type probeAddress struct {
 	slot        uint16
 	incarnation uint64
 	rpc         string
 }
 
-// knocking holds the results of the TCP probes to a group whose leader is silent. A stall can start or end at any time,
-// so no result is final: probing continues until the group has a leader again or is removed.
-type knocking struct {
-	members  rules.Bitmap // of the group
-	answered rules.Bitmap // members that answered in the current series of rounds
-	lost     rules.Bitmap // members that have no register any more
-	rounds   int          // rounds of the current series that a witness answered
-	limit    int          // the group is gone after this many rounds without a quorum
-	at       rules.Time   // when the last round left
-	well     []string     // the witnesses of the last round
-	heard    bool         // a witness answered the last round
-	blind    bool         // no witness answered some round, so this host may be unable to send probes
-	complete bool         // the addresses of all members are known, so silence is evidence
-	hopeless bool         // the members' own requests show that they cannot elect a leader
+// groupProbe holds the results of the TCP probes to a group whose leader is silent. A stall can start or end at any
+// time, so no result is final: probing continues until the group has a leader again or is removed.
+type groupProbe struct {
+	members   rules.Bitmap // all members of the group
+	answered  rules.Bitmap // members that answered in the current series of rounds
+	lost      rules.Bitmap // members that have lost their registers
+	rounds    int          // rounds of the current series that a witness answered
+	limit     int          // the group is gone after this many rounds without a quorum
+	at        rules.Time   // when the last round was sent
+	witnesses []string     // the witnesses of the last round
+	heard     bool         // a witness answered the last round
+	blind     bool         // no witness answered some round, so this host may be unable to send probes
+	complete  bool         // the addresses of all members are known, so silence is evidence
+	hopeless  bool         // the members' own requests show that they cannot elect a leader
 
 	// electableSince is the time since which a quorum of the members has been reachable without interruption. It is
 	// zero if no quorum has answered yet.
@@ -70,17 +74,17 @@ type knocking struct {
 }
 
 // electable reports whether enough members answered in the current series to elect a leader.
-func (k *knocking) electable() bool { return rules.Decides(0, k.answered.Minus(k.lost), k.members) }
+func (k *groupProbe) electable() bool { return rules.Decides(0, k.answered.Minus(k.lost), k.members) }
 
 // gone reports whether the group cannot elect a leader.
-func (k *knocking) gone() bool {
+func (k *groupProbe) gone() bool {
 	return k.hopeless || k.complete && k.rounds >= k.limit && !k.electable()
 }
 
-// knocks are those at silent groups, by slot.
-type knocks [rules.FirstSeat]*knocking
+// probeTable holds the probes of the silent groups, by slot.
+type probeTable [rules.FirstSeat]*groupProbe
 
-func (k *knocks) at(slot uint16) *knocking {
+func (k *probeTable) at(slot uint16) *groupProbe {
 	if k == nil {
 		return nil
 	}
@@ -93,46 +97,47 @@ const (
 	requestsLagFor = 5 * time.Second
 )
 
-// learnDoors asks the leaders of the groups below for the addresses of members that came in by the epoch c.
-func (v *visits) learnDoors(h *places, c *view.ClusterView) {
+// learnAddresses requests the roster of each child group that has members in epoch c whose addresses are unknown.
+func (v *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 	n := h.nodes[rules.SeatAt(1)]
 	if n == nil || c == nil || h.memberIn(c.Instance, rules.SeatAt(1)) == nil {
-		v.doors = nil
+		v.addresses = nil
 		return
 	}
-	if v.doors == nil {
-		v.doors = map[uint16]*doors{}
+	if v.addresses == nil {
+		v.addresses = map[uint16]*groupAddresses{}
 	}
-	v.learnOwnDoors(h)
-	if c.Top == v.doorsOf && (v.doorsAt == 0 || h.now.Before(v.doorsAt)) {
-		if v.doorsAt != 0 {
-			h.wakeAt(v.doorsAt)
+	v.learnOwnAddresses(h)
+	if c.Top == v.checkedEpoch && (v.recheckAt == 0 || h.now.Before(v.recheckAt)) {
+		if v.recheckAt != 0 {
+			h.wakeAt(v.recheckAt)
 		}
 		return
 	}
 	var complete *view.Group // an epoch for which all addresses are known
-	if v.doorsAt == 0 {
-		complete = v.doorsOf
+	if v.recheckAt == 0 {
+		complete = v.checkedEpoch
 	}
-	v.doorsOf, v.doorsAt = c.Top, 0
+	v.checkedEpoch, v.recheckAt = c.Top, 0
 	groups := c.Top.Find(1, n.Config().Group)
 	if groups == nil {
 		return
 	}
-	pace := groupstate.PaceAfter(c.Top.Len()) // a group that grows is left alone for so long
+	// Wait this long before the first request, because the group may still be growing.
+	pace := groupstate.PaceAfter(c.Top.Len())
 	for _, g := range groups.Below {
 		if g.Number == h.cfg.Group {
 			continue
 		}
 		_, slot := rules.Parent(g.Number)
-		d := v.doors[slot]
+		d := v.addresses[slot]
 		if d == nil {
-			d = &doors{askAt: h.now.Add(pace)}
-			v.doors[slot] = d
+			d = &groupAddresses{askAt: h.now.Add(pace)}
+			v.addresses[slot] = d
 		} else if complete.Find(0, g.Number) == g {
 			continue
 		}
-		if d.leadTo(g) {
+		if d.covers(g) {
 			d.incomplete = 0
 			continue
 		}
@@ -140,40 +145,40 @@ func (v *visits) learnDoors(h *places, c *view.ClusterView) {
 			d.askAt = h.now.Add(protocol.LeaderlessGroupTimeout)
 			h.sendMessage(n.AddressAt(slot), 0, g.Number, protocol.Message{Kind: protocol.MessageFetch, Instance: c.Instance})
 		}
-		if v.doorsAt == 0 || d.askAt < v.doorsAt {
-			v.doorsAt = d.askAt
+		if v.recheckAt == 0 || d.askAt < v.recheckAt {
+			v.recheckAt = d.askAt
 		}
 		h.wakeAt(d.askAt)
 	}
 }
 
-// learnOwnDoors takes those of this host's group from its newest roster.
-func (v *visits) learnOwnDoors(h *places) {
+// learnOwnAddresses takes the addresses of this host's own group from its newest roster.
+func (v *groupProber) learnOwnAddresses(h *hostState) {
 	_, slot := rules.Parent(h.cfg.Group)
-	if held, d := h.nodes[0].Rosters(), v.doors[slot]; len(held) > 0 && (d == nil || d.own != held[0].Hash) {
-		v.doors[slot] = &doors{of: doorsIn(held[0].Roster), own: held[0].Hash}
+	if held, d := h.nodes[0].Rosters(), v.addresses[slot]; len(held) > 0 && (d == nil || d.ownRoster != held[0].Hash) {
+		v.addresses[slot] = &groupAddresses{members: addressesIn(held[0].Roster), ownRoster: held[0].Hash}
 	}
 }
 
-func doorsIn(r *rules.Roster) (all []door) {
+func addressesIn(r *rules.Roster) (all []probeAddress) {
 	for _, s := range r.Seats {
-		all = append(all, door{s.Slot, s.Incarnation, s.RPC})
+		all = append(all, probeAddress{s.Slot, s.Incarnation, s.RPC})
 	}
 	return all
 }
 
-// known are the doors as far as they are; there may be none.
-func (d *doors) known() []door {
+// known returns the known addresses. The receiver may be nil.
+func (d *groupAddresses) known() []probeAddress {
 	if d == nil {
 		return nil
 	}
-	return d.of
+	return d.members
 }
 
-// leadTo reports whether these are the doors of all members. Both lists are in slot order.
-func (d *doors) leadTo(g *view.Group) bool {
+// covers reports whether the addresses of all members of g are known. Both lists are in slot order.
+func (d *groupAddresses) covers(g *view.Group) bool {
 	missing := g.Members
-	for _, o := range d.of {
+	for _, o := range d.members {
 		if len(missing) > 0 && o.slot == missing[0].Slot && o.incarnation == missing[0].Incarnation {
 			missing = missing[1:]
 		}
@@ -181,55 +186,56 @@ func (d *doors) leadTo(g *view.Group) bool {
 	return len(missing) == 0
 }
 
-// doorsArrived takes the addresses of a group below from its roster.
-func (v *visits) doorsArrived(h *places, m *protocol.Message) {
+// storeAddresses takes the addresses of a child group from the roster in m.
+func (v *groupProber) storeAddresses(h *hostState, m *protocol.Message) {
 	parent, slot := rules.Parent(m.Group)
-	d := v.doors[slot]
+	d := v.addresses[slot]
 	if d == nil || m.Instance != h.instance() || parent != h.groupAt(1) {
 		return
 	}
-	d.of = doorsIn(m.Roster)
-	// checked again
-	v.doorsOf, d.askAt = nil, h.now.Add(protocol.Backoff(groupstate.PaceAfter(len(d.of)), protocol.LeaderlessGroupTimeout, d.incomplete))
+	d.members = addressesIn(m.Roster)
+	// Make learnAddresses check all groups again.
+	v.checkedEpoch, d.askAt = nil, h.now.Add(protocol.Backoff(groupstate.PaceAfter(len(d.members)), protocol.LeaderlessGroupTimeout, d.incomplete))
 	d.incomplete++
 }
 
-// knock asks the members of groups whose leaders fell silent, or gave their slots up.
-func (v *visits) knock(h *places) {
+// probe sends TCP probes to the members of each group whose leader is silent or has released its slot.
+func (v *groupProber) probe(h *hostState) {
 	n := h.leads(1)
 	if n == nil {
-		v.knocks = nil
+		v.probes = nil
 		return
 	}
 	v.takeAnswers(h)
 	silent := n.Leader().Headless().And(n.Leader().Proposal().New)
-	for s := uint16(0); v.knocks != nil && s < rules.FirstSeat; s++ {
+	for s := uint16(0); v.probes != nil && s < rules.FirstSeat; s++ {
 		if !silent.Has(s) {
-			v.knocks[s] = nil
+			v.probes[s] = nil
 		}
 	}
 	for s := silent.First(); s < rules.FirstSeat; s = silent.Next(s + 1) {
 		if !n.Leader().SuccessorIsDue(s) {
 			if k := v.at(h, s); k != nil {
-				k.goOn(h, n, v.doors[s].known())
+				k.advance(h, n, v.addresses[s].known())
 			}
 		}
 	}
-	if len(h.out.Knocks) > 0 { // last: who hears these had the answers of the others before
-		h.out.Knocks = append(h.out.Knocks, well(h, n)...)
+	// Witnesses go last, so that their answers imply that the members have had time to answer.
+	if len(h.out.Knocks) > 0 {
+		h.out.Knocks = append(h.out.Knocks, liveWitnesses(h, n)...)
 	}
 }
 
-// takeAnswers notes whose hosts answered.
-func (v *visits) takeAnswers(h *places) {
+// takeAnswers records which members and witnesses have answered.
+func (v *groupProber) takeAnswers(h *hostState) {
 	for _, rpc := range h.in.Answered {
 		for s := uint16(0); s < rules.FirstSeat; s++ {
-			k := v.knocks.at(s)
+			k := v.probes.at(s)
 			if k == nil {
 				continue
 			}
-			k.heard = k.heard || slices.Contains(k.well, rpc)
-			for _, d := range v.doors[s].known() {
+			k.heard = k.heard || slices.Contains(k.witnesses, rpc)
+			for _, d := range v.addresses[s].known() {
 				if d.rpc == rpc && k.members.Has(d.slot) {
 					k.answered.Set(d.slot)
 				}
@@ -238,8 +244,9 @@ func (v *visits) takeAnswers(h *places) {
 	}
 }
 
-// well are the addresses of some others that are: they lead groups or vote here, or are of this host's own group.
-func well(h *places, n *node.Handle) (l []string) {
+// liveWitnesses returns the addresses of a few other hosts that answer heartbeats. It prefers members of level 1 to
+// members of this host's own group.
+func liveWitnesses(h *hostState, n *node.Handle) (l []string) {
 	add := func(of rules.Bitmap, n *node.Handle) {
 		for s := of.First(); s < rules.Slots && len(l) < protocol.Witnesses; s = of.Next(s + 1) {
 			if rpc := n.AddressAt(s); rpc != "" && rpc != h.cfg.Self.RPC && !slices.Contains(l, rpc) {
@@ -254,34 +261,34 @@ func well(h *places, n *node.Handle) (l []string) {
 
 // at returns the probes to a silent group and starts them if necessary. It returns nil if no address is known. If only
 // some addresses are known, the probes can show that the group is there, but not that it is gone.
-func (v *visits) at(h *places, slot uint16) *knocking {
-	k := v.knocks.at(slot)
+func (v *groupProber) at(h *hostState, slot uint16) *groupProbe {
+	k := v.probes.at(slot)
 	if k != nil && k.complete {
 		return k
 	}
-	g, d := h.branches[1].At(slot), v.doors[slot]
+	g, d := h.children[1].At(slot), v.addresses[slot]
 	if g == nil || len(d.known()) == 0 {
 		return k
 	}
-	if v.knocks == nil {
-		v.knocks = new(knocks)
+	if v.probes == nil {
+		v.probes = new(probeTable)
 	}
 	if k == nil {
-		k = &knocking{limit: h.cfg.Rounds}
+		k = &groupProbe{limit: h.cfg.Rounds}
 		for _, m := range g.Members {
 			k.members.Set(m.Slot)
 		}
-		v.knocks[slot] = k
+		v.probes[slot] = k
 	}
-	if k.complete = d.leadTo(g); k.complete {
+	if k.complete = d.covers(g); k.complete {
 		k.rounds, k.heard = 0, false // Earlier rounds did not reach all members.
 	}
 	return k
 }
 
-// goOn continues the probes to one group. A series of rounds ends when a quorum has answered, and the next series
+// advance continues the probes to one group. A series of rounds ends when a quorum has answered, and the next series
 // starts a second later.
-func (k *knocking) goOn(h *places, n *node.Handle, doors []door) {
+func (k *groupProbe) advance(h *hostState, n *node.Handle, addresses []probeAddress) {
 	next := k.at.Add(rules.MissedAfter(h.cfg.Interval))
 	if k.electable() {
 		if k.electableSince == 0 || k.rounds >= rules.SuspectAfter(k.limit) {
@@ -295,17 +302,17 @@ func (k *knocking) goOn(h *places, n *node.Handle, doors []door) {
 	}
 	switch {
 	case k.electable():
-		k.pointOut(h, doors)
+		k.announceRoot(h, addresses)
 		k.answered = rules.Bitmap{}
 	case k.heard:
 		if k.rounds++; k.rounds == k.limit {
 			h.wakeAt(h.now) // to remove the group
 		}
-	case len(k.well) > 0:
+	case len(k.witnesses) > 0:
 		k.blind = true
 	}
-	k.at, k.heard, k.well = h.now, false, well(h, n)
-	for _, d := range doors {
+	k.at, k.heard, k.witnesses = h.now, false, liveWitnesses(h, n)
+	for _, d := range addresses {
 		if k.members.Has(d.slot) && !k.answered.Has(d.slot) {
 			h.out.Knocks = append(h.out.Knocks, d.rpc)
 		}
@@ -313,10 +320,10 @@ func (k *knocking) goOn(h *places, n *node.Handle, doors []door) {
 	h.wakeAt(h.now.Add(rules.MissedAfter(h.cfg.Interval)))
 }
 
-// pointOut tells the members of a group whose leader is silent who leads above. Their next leader asks by itself, as a
-// rule; but if it never had a seat it knows the contacts alone, and these may be lost as well.
-func (k *knocking) pointOut(h *places, doors []door) {
-	for _, d := range doors {
+// announceRoot sends this host's address to the members that have answered. Their next leader usually finds the root by
+// itself. But if it never had a seat, it knows only the contacts, and they may have failed too.
+func (k *groupProbe) announceRoot(h *hostState, addresses []probeAddress) {
+	for _, d := range addresses {
 		if k.answered.Has(d.slot) {
 			h.redirect(d.rpc, 1, h.groupAt(1), h.cfg.Self.RPC)
 		}
@@ -328,25 +335,25 @@ func (k *knocking) pointOut(h *places, doors []door) {
 // If the request comes from a new incarnation, the member has lost its register. Its host answers probes, but it cannot
 // vote. If the member still has its register, it has heard no leader for a long time. That shows that the group cannot
 // elect one, unless the request comes from the last leader, whose own link may be the cause, or dates from a stall.
-func (v *visits) leaderless(h *places, slot uint16, m *protocol.Message, led bool) {
-	k := v.knocks.at(slot)
+func (v *groupProber) noteJoinRequest(h *hostState, slot uint16, m *protocol.Message, fromLeader bool) {
+	k := v.probes.at(slot)
 	if k == nil || k.hopeless {
 		return
 	}
-	for _, d := range v.doors[slot].known() {
+	for _, d := range v.addresses[slot].known() {
 		if d.rpc == m.From.RPC && !m.Holds && d.incarnation != m.From.Incarnation {
 			k.lost.Set(d.slot)
 		}
 	}
 	current := k.electable() && k.electableSince != 0 && h.now.Since(k.electableSince) >= requestsLagFor
-	if current && m.Holds && !led || !rules.Decides(0, k.members.Minus(k.lost), k.members) {
+	if current && m.Holds && !fromLeader || !rules.Decides(0, k.members.Minus(k.lost), k.members) {
 		k.hopeless = true
 		h.wakeAt(h.now)
 	}
 }
 
 // Result returns what the probes have shown about the group in a slot.
-func (k *knocks) Result(slot uint16) member.ProbeResult {
+func (k *probeTable) Result(slot uint16) member.ProbeResult {
 	g := k.at(slot)
 	if g == nil {
 		return member.ProbeResult{}

@@ -11,47 +11,48 @@ import (
 	"rollcall/view"
 )
 
-// namedTable is a table of virtual clusters as contents name it. The zero value stands for none.
+// namedTable is a VM table with its encoding and the hash by which an epoch refers to it. The zero value means that
+// there is no table.
 type namedTable struct {
 	*virtual.Table
 	hash    uint64
 	encoded []byte
 }
 
-// find makes the table known that a content names, from what came with it or from rosters that this host holds. It
-// reports false where that is not to be had.
-func (t *namedTable) find(h *places, hash uint64, came []byte) bool {
+// find makes t the table with the given hash. It uses the received encoding if that matches, and otherwise searches
+// this host's rosters. It returns false if the table is not available.
+func (t *namedTable) find(h *hostState, hash uint64, encoded []byte) bool {
 	if t.hash == hash || hash == 0 {
 		return true
 	}
-	if len(came) == 0 || virtual.HashOf(came) != hash {
-		came = t.heldBy(h, hash)
+	if len(encoded) == 0 || virtual.HashOf(encoded) != hash {
+		encoded = t.heldBy(h, hash)
 	}
-	if len(came) == 0 || len(came) > rules.VirtualMax {
+	if len(encoded) == 0 || len(encoded) > rules.VirtualMax {
 		return false
 	}
 	parse := virtual.Parse
-	if shared, is := h.cfg.Contents.(protocol.Tables); is {
+	if shared, ok := h.cfg.Contents.(protocol.Tables); ok {
 		parse = shared.Table
 	}
-	parsed, err := parse(came)
+	parsed, err := parse(encoded)
 	if err != nil {
 		return false
 	}
-	*t = namedTable{parsed, hash, came}
+	*t = namedTable{parsed, hash, encoded}
 	return true
 }
 
-// runs tells who runs what in an epoch by the newest table.
-func (t *namedTable) runs(h *places, g *view.Group) *virtual.Table {
-	if shared, is := h.cfg.Contents.(protocol.Tables); is {
+// runs returns the placement of the VMs in the epoch whose state is g.
+func (t *namedTable) runs(h *hostState, g *view.Group) *virtual.Table {
+	if shared, ok := h.cfg.Contents.(protocol.Tables); ok {
 		return shared.Runs(t.Table, g)
 	}
 	return placement.RunsIn(t.Table, g)
 }
 
-// heldBy is the table of that hash in a roster of the top, if this host votes there or leads a group.
-func (t *namedTable) heldBy(h *places, hash uint64) []byte {
+// heldBy returns the encoded table with the given hash from this host's top-level rosters, or nil if none contains it.
+func (t *namedTable) heldBy(h *hostState, hash uint64) []byte {
 	for _, p := range []rules.Place{rules.SeatAt(h.cfg.Top), rules.LeaderAt(h.cfg.Top)} {
 		if n := h.nodes[p]; n != nil {
 			if i := slices.IndexFunc(n.Rosters(), func(r member.HeldRoster) bool { return r.TableHash == hash }); i >= 0 {
@@ -62,8 +63,8 @@ func (t *namedTable) heldBy(h *places, hash uint64) []byte {
 	return nil
 }
 
-// with is the table that has to be sent with a content to those who have base; nil: they know it.
-func (t *namedTable) with(base, g *view.Group) []byte {
+// attachment returns the encoded table that must accompany the delta from base to g, or nil if the receiver needs none.
+func (t *namedTable) attachment(base, g *view.Group) []byte {
 	if g.Virtual != 0 && t.hash == g.Virtual && (base == nil || base.Virtual != g.Virtual) {
 		return t.encoded
 	}

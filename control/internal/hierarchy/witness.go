@@ -27,7 +27,7 @@ func (c *witnessCheck) passed() bool { return c.answered && c.missing == 0 }
 
 // run starts, continues or ends the check. One answered round is enough unless a round has failed. In that case the
 // network has stalled, and the partner gets k new rounds because its port may return later than the leader's.
-func (c *witnessCheck) run(h *places) {
+func (c *witnessCheck) run(h *hostState) {
 	n := h.leads(0)
 	if n == nil || n.Leader().OtherVoters().Len() != 1 || n.Leader().Suspects().Empty() {
 		*c = witnessCheck{}
@@ -50,14 +50,14 @@ func (c *witnessCheck) run(h *places) {
 
 // heardWitness reports whether a probe was answered or the lease from above was extended in the current round. The
 // lease covers the case in which this host decides for the whole cluster and no other host is left.
-func (c *witnessCheck) heardWitness(h *places) bool {
+func (c *witnessCheck) heardWitness(h *hostState) bool {
 	return h.in.Registers[rules.LeaderAt(1)].LeaseUntil > c.lease ||
 		slices.ContainsFunc(h.in.Answered, func(rpc string) bool { return slices.Contains(c.asked, rpc) })
 }
 
 // startRound probes the witnesses. A round lasts a little longer than an interval, so that it spans a heartbeat from
 // above.
-func (c *witnessCheck) startRound(h *places) {
+func (c *witnessCheck) startRound(h *hostState) {
 	c.asked, c.answered, c.lease = witnessesOutside(h), false, h.in.Registers[rules.LeaderAt(1)].LeaseUntil
 	c.roundEnds = h.now.Add(h.cfg.Interval * 5 / 4)
 	h.out.Knocks = append(h.out.Knocks, c.asked...)
@@ -65,7 +65,7 @@ func (c *witnessCheck) startRound(h *places) {
 
 // witnessesOutside returns the addresses of a few hosts in other groups: members of the level above if this host knows
 // them, otherwise contacts.
-func witnessesOutside(h *places) (addresses []string) {
+func witnessesOutside(h *hostState) (addresses []string) {
 	own := h.nodes[0]
 	add := func(rpc string) {
 		inGroup := slices.ContainsFunc(own.Leader().Roster().Seats, func(e rules.Entry) bool { return e.RPC == rpc })

@@ -27,10 +27,10 @@ type Message struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Voters is the set of that view's members. Roster maps the slots to nodes.
 	Voters rules.Bitmap `json:"voters,omitzero"`
-	// Joiners is the set of slots that are being admitted. Only founders of release 79ca8ad use it.
+	// Joiners is the set of slots that are being admitted. Only founders of releases 79ca8ad and a77cee4 need it.
 	Joiners rules.Bitmap `json:"joiners,omitzero"`
-	// Holds is set in a join request if the sender has a register but receives no heartbeats. In MessageHeld it is set
-	// if the sender's record is settled.
+	// Holds is set in a join request if the sender has a register but receives no heartbeats. A leader sets it in
+	// MessageHeld to tell a founder that the view Epoch is settled, so the founder's record no longer needs an anchor.
 	Holds bool         `json:"holds,omitempty"`
 	Keys  rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
 	// Inquiry, in an answer, asks the receiver to repeat its join request with this value. In a join request it is the

@@ -14,20 +14,22 @@ import (
 	"rollcall/view"
 )
 
-// places are what a host is in its groups, whatever it does for them: its nodes and their registers, by place. All its
-// parts go by them, and put there what is to be done.
-type places struct {
-	cfg      hostSettings
-	nodes    [rules.Places]*node.Handle
-	branches [rules.Levels]*groupstate.Children // of the nodes that vote above level 0
-	leaving  bool                               // by order
-	empty    *rules.Tally                       // where the driver has none
+// hostState is the state that all components of a Host share: its nodes, indexed by place, and the input and output of
+// the current step.
+type hostState struct {
+	cfg   hostSettings
+	nodes [rules.Places]*node.Handle
+	// children holds, by level, the child states of this host's voters above level 0.
+	children   [rules.Levels]*groupstate.Children
+	leaving    bool         // leaving is set if the operator has asked the host to leave.
+	emptyTally *rules.Tally // emptyTally stands in for a tally that the driver does not supply.
 
-	// The step in progress.
-	now      rules.Time
-	in       *protocol.HostInput
-	out      protocol.HostOutput
-	inbox    []*protocol.Message // from outside or from this host to itself; one is read a step
+	// The remaining fields belong to the step in progress.
+	now rules.Time
+	in  *protocol.HostInput
+	out protocol.HostOutput
+	// inbox queues messages from other hosts and from this host. Each step handles one.
+	inbox    []*protocol.Message
 	deadline rules.Time
 }
 
@@ -38,14 +40,15 @@ type hostSettings struct {
 	Held [rules.Places][]*rules.Roster
 }
 
-// node is a new one for a place.
-func (h *places) node(p rules.Place) *node.Handle {
+// newNode returns a new node for a place.
+func (h *hostState) newNode(p rules.Place) *node.Handle {
 	c, level := h.cfg.Settings, p.Level()
 	c.Level, c.Group, c.Rosters = level, h.groupAt(level), h.cfg.Held[p]
 	c.Represents = !p.Votes()
 	c.Rounds = rules.RoundsAt(level, c.Rounds)
 	if level > 0 {
-		c.Allowed, c.Quarantine, c.RemoveStale = nil, 0, c.AgentGrace > 0 // leading and voting take a daemon
+		// Leading and voting need a running daemon, so stale members are removed.
+		c.Allowed, c.Quarantine, c.RemoveStale = nil, 0, c.AgentGrace > 0
 	}
 	if p == 0 && h.cfg.Top > 0 {
 		c.AskMost = cmp.Or(c.AskMost, join.MaxRetryInterval(c.NodeCount()))
@@ -60,12 +63,12 @@ func (h *places) node(p rules.Place) *node.Handle {
 	if level == 0 || !p.Votes() {
 		return node.NewHandle(c, nil)
 	}
-	h.branches[level] = &groupstate.Children{Cluster: c.Cluster, Level: level, Number: c.Group, IsTop: level == h.cfg.Top}
-	return node.NewHandle(c, h.branches[level])
+	h.children[level] = &groupstate.Children{Cluster: c.Cluster, Level: level, Number: c.Group, IsTop: level == h.cfg.Top}
+	return node.NewHandle(c, h.children[level])
 }
 
-// groupAt is the number of this host's group at a level.
-func (h *places) groupAt(level uint8) uint16 {
+// groupAt returns the number of this host's group at a level.
+func (h *hostState) groupAt(level uint8) uint16 {
 	g := h.cfg.Group
 	for range level {
 		g, _ = rules.Parent(g)
@@ -73,29 +76,30 @@ func (h *places) groupAt(level uint8) uint16 {
 	return g
 }
 
-// slotAt is the slot at a level of the group that this host may lead below.
-func (h *places) slotAt(level uint8) uint16 {
+// slotAt returns the slot that this host's group of the level below has at the given level.
+func (h *hostState) slotAt(level uint8) uint16 {
 	_, slot := rules.Parent(h.groupAt(level - 1))
 	return slot
 }
 
-// ensureNode makes the node of a place, if there is none.
-func (h *places) ensureNode(p rules.Place) {
+// ensureNode creates the node at p if it does not exist.
+func (h *hostState) ensureNode(p rules.Place) {
 	if h.nodes[p] == nil {
-		h.nodes[p] = h.node(p)
+		h.nodes[p] = h.newNode(p)
 	}
 }
 
-// leads is the node by which this host leads a group of that level, or nil.
-func (h *places) leads(level uint8) *node.Handle {
+// leads returns this host's node at a level if it is the leader, and otherwise nil.
+func (h *hostState) leads(level uint8) *node.Handle {
 	if n := h.nodes[rules.SeatAt(level)]; n != nil && n.Role() == member.Leader {
 		return n
 	}
 	return nil
 }
 
-// groupWaits reports whether a group that this host leads has no slot above yet, or one below it no leader.
-func (h *places) groupWaits() bool {
+// failoverPending reports whether a group that this host leads still lacks its slot in the level above, or has a child
+// group whose leader is silent.
+func (h *hostState) failoverPending() bool {
 	for level := uint8(0); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		switch {
@@ -109,23 +113,23 @@ func (h *places) groupWaits() bool {
 	return false
 }
 
-// tally is that of a level.
-func (h *places) tally(level uint8) *rules.Tally {
-	if h.empty == nil && h.in.Tallies[level] == nil {
-		h.empty = new(rules.Tally)
+// tally returns the tally of a level. The result is never nil.
+func (h *hostState) tally(level uint8) *rules.Tally {
+	if h.emptyTally == nil && h.in.Tallies[level] == nil {
+		h.emptyTally = new(rules.Tally)
 	}
-	return cmp.Or(h.in.Tallies[level], h.empty)
+	return cmp.Or(h.in.Tallies[level], h.emptyTally)
 }
 
-// hurry has a leader above look at what changed below at once.
-func (h *places) hurry(level uint8) {
+// wakeLeader schedules an immediate step if this host leads the level and is free to propose a view.
+func (h *hostState) wakeLeader(level uint8) {
 	if n := h.leads(level); n != nil && n.Leader().Decided() {
 		h.wakeAt(h.now)
 	}
 }
 
-// instance is that of the cluster in which this host has any part; 0: none.
-func (h *places) instance() (i uint32) {
+// instance returns the latest instance among the host's registers, or 0 if all are vacant.
+func (h *hostState) instance() (i uint32) {
 	for p := range h.in.Registers {
 		if r := &h.in.Registers[p]; r.State != rules.RegisterVacant {
 			i = max(i, r.Instance)
@@ -134,19 +138,19 @@ func (h *places) instance() (i uint32) {
 	return i
 }
 
-// memberIn is the register of a place where this host is a member in the instance; nil elsewhere. A host may come
-// into an instance above while it holds a register of an earlier one below, to which the same epochs mean other
-// epochs.
-func (h *places) memberIn(instance uint32, p rules.Place) *rules.Register {
+// memberIn returns the register at p if it is a member in the given instance, and otherwise nil. The check is needed
+// because a host can join a new instance at one level while it still holds an old register at another, and epochs of
+// different instances are unrelated.
+func (h *hostState) memberIn(instance uint32, p rules.Place) *rules.Register {
 	if r := &h.in.Registers[p]; r.State == rules.RegisterMember && r.Instance == instance {
 		return r
 	}
 	return nil
 }
 
-// leaderAbove is the address of the leader that this host follows at its highest level, and that knows more of the
-// cluster, or "".
-func (h *places) leaderAbove() string {
+// leaderAbove returns the address of the highest leader on another host from which this host has recently received a
+// heartbeat, or "" if there is none.
+func (h *hostState) leaderAbove() string {
 	for below := range rules.Place(rules.Places) {
 		p := rules.Places - 1 - below
 		r, n := &h.in.Registers[p], h.nodes[p]
@@ -160,8 +164,8 @@ func (h *places) leaderAbove() string {
 	return ""
 }
 
-// post sends a message, to this host itself by the next step.
-func (h *places) post(to string, m protocol.Message) {
+// post sends a message. A message to this host itself is queued for a later step.
+func (h *hostState) post(to string, m protocol.Message) {
 	if to == "" {
 		return
 	}
@@ -172,35 +176,35 @@ func (h *places) post(to string, m protocol.Message) {
 	h.out.Messages = append(h.out.Messages, protocol.Envelope{To: to, Message: m})
 }
 
-// sendMessage sends a message of the host itself, about a group of that level.
-func (h *places) sendMessage(to string, level uint8, group uint16, m protocol.Message) {
+// sendMessage sends a message about the given group, with the host's node at level 0 as the sender.
+func (h *hostState) sendMessage(to string, level uint8, group uint16, m protocol.Message) {
 	m.Cluster, m.Level, m.Group = h.cfg.Cluster, level, group
 	m.From = h.cfg.Self
 	m.From.Incarnation = h.in.Registers[0].Incarnation
 	h.post(to, m)
 }
 
-// redirect tells who asked to be let into a group whom to ask.
-func (h *places) redirect(to string, level uint8, group uint16, leader string) {
+// redirect answers a join request with the address that the sender should ask next.
+func (h *hostState) redirect(to string, level uint8, group uint16, leader string) {
 	h.sendMessage(to, level, group, protocol.Message{
 		Kind: protocol.MessageAnswer, Instance: h.in.Registers[0].Instance, Answer: &protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader},
 	})
 }
 
-func (h *places) wakeAt(t rules.Time) {
+func (h *hostState) wakeAt(t rules.Time) {
 	if t.Before(h.deadline) || h.deadline == rules.MaxTime {
 		h.deadline = t
 	}
 }
 
-// candidateRank orders candidates; the lowest leads: those the operator prefers, then founders, others, and last
-// those to avoid. So a founder is the first member of its group where it asks within the join window; one that asks
-// later finds its group formed.
-func (h *places) candidateRank(name string) int { return h.cfg.CandidateRank(name) }
+// candidateRank ranks the candidates for leading a group. The lowest rank wins: preferred nodes come first, then
+// founders, then other nodes, and avoided nodes last. A founder therefore forms its group if it asks within the join
+// window.
+func (h *hostState) candidateRank(name string) int { return h.cfg.CandidateRank(name) }
 
-// refuted reports whether that is not what the epoch holds, by the digest that the own registers accepted at
-// the top or that the last beats below it told.
-func (h *places) refuted(instance uint32, g *view.Group) bool {
+// refuted reports whether g contradicts the digest that a register of this host has for the same epoch. Top-level
+// registers know the digest from the decided view, and lower ones from their leader's heartbeats.
+func (h *hostState) refuted(instance uint32, g *view.Group) bool {
 	for _, p := range []rules.Place{rules.LeaderAt(h.cfg.Top), rules.SeatAt(h.cfg.Top)} {
 		if r := h.memberIn(instance, p); r != nil {
 			c := &r.Committed
@@ -219,7 +223,7 @@ func (h *places) refuted(instance uint32, g *view.Group) bool {
 
 // knownEpoch returns the highest epoch of the instance that this host's registers know, or 0 if they know none. A newly
 // started daemon publishes no earlier epoch, because the previous daemon may already have published this one.
-func (h *places) knownEpoch(instance uint32) (known uint64) {
+func (h *hostState) knownEpoch(instance uint32) (known uint64) {
 	for p := range rules.Place(rules.Places) {
 		known = max(known, h.epochAt(instance, p))
 	}
@@ -227,7 +231,7 @@ func (h *places) knownEpoch(instance uint32) (known uint64) {
 }
 
 // epochAt returns the epoch of the instance that one register knows, or 0 if it knows none.
-func (h *places) epochAt(instance uint32, p rules.Place) uint64 {
+func (h *hostState) epochAt(instance uint32, p rules.Place) uint64 {
 	switch r := h.memberIn(instance, p); {
 	case r == nil || p.Level() > h.cfg.Top:
 		return 0
@@ -238,9 +242,9 @@ func (h *places) epochAt(instance uint32, p rules.Place) uint64 {
 	}
 }
 
-// claim is what a node says of itself when it asks to be let in: which group it leads, by which ballot, and the
-// incarnations of its registers above.
-func (h *places) claim(p rules.Place) *protocol.Standing {
+// claim returns the Standing for the join requests of the node at p, or nil if the node needs none or has no claim to a
+// slot.
+func (h *hostState) claim(p rules.Place) *protocol.Standing {
 	r, level := &h.in.Registers[p], p.Level()
 	var s protocol.Standing
 	switch {
@@ -251,7 +255,7 @@ func (h *places) claim(p rules.Place) *protocol.Standing {
 		if r.State == rules.RegisterMember {
 			s.Ballot = max(r.Promised, 1)
 		}
-	case h.leads(level-1) != nil: // as the leader of the group below
+	case h.leads(level-1) != nil: // This host claims the slot as the leader of the group below.
 		s = protocol.Standing{Slot: h.slotAt(level), Ballot: h.leads(level - 1).Leader().Ballot()}
 	case r.State == rules.RegisterVacant:
 		return nil
