@@ -62,14 +62,17 @@ func CheckWording(t *Tree, pages map[string]string) []Finding {
 	return found
 }
 
-// findDiscouraged returns a finding for each discouraged phrase in the text that is not an allowed name.
+// findDiscouraged returns a finding for each discouraged phrase in the text that contains no allowed name.
 func findDiscouraged(path, text string, allowed map[string]bool) (found []Finding) {
 	for _, at := range anyDiscouraged.FindAllStringSubmatchIndex(text, -1) {
-		phrase := strings.Join(strings.Fields(text[at[0]:at[1]]), " ")
+		words := strings.Fields(text[at[0]:at[1]])
+		if slices.ContainsFunc(words, func(word string) bool { return allowed[word] }) {
+			continue
+		}
 		for i, d := range discouraged {
-			if at[2*anyDiscouraged.SubexpIndex(fmt.Sprint("p", i))] >= 0 && !allowed[phrase] {
+			if at[2*anyDiscouraged.SubexpIndex(fmt.Sprint("p", i))] >= 0 {
 				where := fmt.Sprintf("%s:%d", path, 1+strings.Count(text[:at[0]], "\n"))
-				found = append(found, Finding{where, fmt.Sprintf("avoid %q: use %s", phrase, d.use)})
+				found = append(found, Finding{where, fmt.Sprintf("avoid %q: use %s", strings.Join(words, " "), d.use)})
 			}
 		}
 	}

@@ -15,6 +15,7 @@ func TestWordingRuleChecksComments(t *testing.T) {
 		{"// The command recommends a farewell, and cannot hang indefinitely.", nil},
 		{"// The key \"anew\" and the flag `--amiss` are released.", nil},
 		{"// Anew is a released name.\nconst Anew = 1", nil},
+		{"// It is the sum of Late.\nconst Late = 1", nil},
 		{"// anew is a private name.\nconst anew = 1", []string{`"anew"`}},
 		{`const s = "anew"`, nil},
 	} {
