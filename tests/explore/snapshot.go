@@ -38,7 +38,7 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 	s.copied = memory.Rules{
 		Ignore: append(ignore,
 			"places.cfg", "places.now", "places.in", "places.out", "places.empty",
-			"State.Cfg", "State.Now", "State.Reg", "State.Tally", "Node.wake", "State.Out", "State.Upper", "State.read",
+			"State.Cfg", "State.Now", "State.Reg", "State.Tally", "Node.wake", "State.Out", "State.Upper", "State.parsedTable",
 			"State.Briefing", // This field is set again before each step.
 			"Candidate.Reason"),
 		Slots: slots,

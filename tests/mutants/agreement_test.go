@@ -19,7 +19,7 @@ var agreementMutants = []mutant{
 	{
 		name: "a candidate is elected without a quorum of the old view",
 		patches: []patch{{"internal/node/election.go",
-			"n.IsQuorum(promises, a.New) && (known && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
+			"n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
 			"n.IsQuorum(promises, a.New)"}},
 		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", from: "2500", seeds: "20000",
 	},
@@ -53,7 +53,7 @@ var agreementMutants = []mutant{
 			{"rules/tally.go",
 				"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",
 				"	byRail"},
-			{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.givenAway(m.Roster)", "false"},
+			{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster)", "false"},
 		},
 		check: "sim TestReassignedSlotIgnoresOldHolder", breaks: "G1 at ",
 	},
@@ -100,11 +100,11 @@ var agreementMutants = []mutant{
 	{
 		name:    "a candidate counts promises by a roster that it receives during the campaign",
 		patches: []patch{{"internal/node/join.go", "\tif n.Role == member.Candidate && !n.candidate.HoldCountingRoster(n.State) {\n\t\tn.StandDown()\n\t}\n", ""}},
-		check:   "../control/internal/node TestCountsItsMembers", breaks: "the slots are those of",
+		check:   "../control/internal/node TestCandidateCountsByOwnRoster", breaks: "counts promises by roster",
 	},
 	{
 		name:    "the promise of a slot's previous holder counts for a view with a new holder",
 		patches: []patch{{"internal/consensus/candidate.go", "		if is, was := r.At(s), counted.At(s); is != nil && (", "		if is, was := r.At(s), counted.At(s); is == nil && ("}},
-		check:   "../control/internal/node TestCountsThoseOfTheProposal", breaks: "after the promise of who had a slot before it is a leader",
+		check:   "../control/internal/node TestCandidateSwitchesToProposalsRoster", breaks: "previous holder, the node is a leader",
 	},
 }

@@ -96,7 +96,7 @@ var detectionMutants = []mutant{
 	{
 		name:    "a failed member that is still in doubt is removed although it answered a recent round",
 		patches: []patch{{"internal/consensus/failures.go", "t.Failed.And(silent.Or(t.Rebooted))", "t.Failed.And(silent.Or(t.Suspects).Or(t.Rebooted))"}},
-		check:   "../control/internal/node TestLateEcho", breaks: "of the first of the last k: failed true",
+		check:   "../control/internal/node TestLateReplyClearsFailure", breaks: "the first of the last k rounds: the member has failed: true",
 	},
 	{
 		name: "the kernel removes a member that has answered a probe since the daemon decided",
@@ -118,7 +118,7 @@ var detectionMutants = []mutant{
 	{
 		name:    "a member that answers before the probe round is fully sent is probed again indirectly",
 		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[1].StartedAt", "w.Rounds[1].left"}},
-		check:   "../control/internal/node TestEarlyAnswersCount", breaks: "asked again",
+		check:   "../control/internal/node TestEarlyProbeAnswersCount", breaks: "are probed indirectly",
 	},
 	{
 		name:    "a ping carries an instance number",

@@ -5,12 +5,12 @@ var electionMutants = []mutant{
 	{
 		name:    "the next follower in rank outbids a candidate that it has just promised",
 		patches: []patch{{"internal/node/election.go", "n.Follower.DeferToCandidate(n.State)", "_ = n.Follower.DeferToCandidate"}},
-		check:   "../control/internal/node TestNextInRankWaits", breaks: "it outbids who was promised to lead",
+		check:   "../control/internal/node TestSecondSuccessorDefersToFirst", breaks: "outbids the candidate that it has just promised",
 	},
 	{
 		name:    "a follower that woke late keeps probing late",
 		patches: []patch{{"internal/consensus/follower.go", "n.Now.Add(i - n.Now.Since(w.Since)%i)", "n.Now.Add(i)"}},
-		check:   "../control/internal/node TestDeputiesProbeOnTheBeat", breaks: "will again after",
+		check:   "../control/internal/node TestProbesAlignWithHeartbeatSchedule", breaks: "the next is due at",
 	},
 	{
 		name: "a leader keeps sending heartbeats without a quorum",
@@ -60,22 +60,22 @@ var electionMutants = []mutant{
 	{
 		name:    "a candidate that is refused repeatedly does not raise its term faster",
 		patches: []patch{{"internal/node/election.go", "term+1+min(refused, consensus.MaxTermSkip)", "term+1+0*min(refused, consensus.MaxTermSkip)"}},
-		check:   "../control/internal/node TestClimbsPastOthers", breaks: "after 20 campaigns",
+		check:   "../control/internal/node TestRefusedCandidateSkipsTerms", breaks: "after 20 campaigns",
 	},
 	{
 		name:    "an outbid candidate uses the next term instead of one above the highest that it saw",
 		patches: []patch{{"internal/node/election.go", "		term = max(term, by.Term())\n", ""}},
-		check:   "../control/internal/node TestClimbsPastOthers", breaks: "want term 39",
+		check:   "../control/internal/node TestRefusedCandidateSkipsTerms", breaks: "want term 39",
 	},
 	{
 		name:    "a node that is elected while it leaves transfers the leadership immediately",
-		patches: []patch{{"internal/node/election.go", "\tn.handOverAt = n.Now.Add(2 * protocol.JoinRetryInterval)\n", ""}},
+		patches: []patch{{"internal/node/election.go", "\tn.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)\n", ""}},
 		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, awaits heartbeats from a leader with a quorum",
 	},
 	{
 		name:    "a candidate that a proposal removes withdraws although no other node knows the proposal",
-		patches: []patch{{"internal/node/election.go", "if !a.New.Has(n.Reg.Slot) && (known || !n.acceptors(&a, n.Tally.Promises).Empty()) {", "if !a.New.Has(n.Reg.Slot) {"}},
-		check:   "../control/internal/node TestLeavingKnows", breaks: "another knows of the view: false; leads: false",
+		patches: []patch{{"internal/node/election.go", "if !a.New.Has(n.Reg.Slot) && (decided || !n.acceptors(&a, n.Tally.Promises).Empty()) {", "if !a.New.Has(n.Reg.Slot) {"}},
+		check:   "../control/internal/node TestOmittedCandidateLeadsOnlyIfNeeded", breaks: "another voter accepted the view: false; the candidate leads: false",
 	},
 	{
 		name:    "daemons that stop one after another pass the leadership on before leases are extended",
@@ -95,7 +95,7 @@ var electionMutants = []mutant{
 	{
 		name:    "a candidate keeps campaigning while it receives heartbeats",
 		patches: []patch{{"internal/node/election.go", "case n.Reg.BeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):", "case false:"}},
-		check:   "../control/internal/node TestCampaignEnds", breaks: "asks for promises while the leader beats",
+		check:   "../control/internal/node TestHeartbeatEndsCampaign", breaks: "sends prepare frames although heartbeats arrive",
 	},
 	{
 		name:    "a newly elected leader gets no extra time to respond",

@@ -6,7 +6,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a request for a slot is not passed on to the next root",
 		patches: []patch{{"internal/node/child_groups.go", "c.LeaderBallot != n.Reg.BeatBallot && leader", "false && leader"}},
-		check:   "../control/internal/node TestClaimsArePassedOn", breaks: "under ballot 1.2.250 it tells []",
+		check:   "../control/internal/node TestClaimIsRedirectedToNewRoot", breaks: "under ballot 1.2.250 the voter sent redirects []",
 	},
 	{
 		name: "group leaders vote above level 0",
@@ -48,7 +48,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "no node tells the root that a group has a new leader",
-		patches: []patch{{"internal/node/child_groups.go", "n.Reg.Below.Seq < told.Seq || n.Reg.Below.Group != told.Group", "false"}},
+		patches: []patch{{"internal/node/child_groups.go", "n.Reg.Below.Seq < report.Seq || n.Reg.Below.Group != report.Group", "false"}},
 		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "the view arrived after",
 	},
 	{
@@ -59,7 +59,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "the root's knowledge of the groups outlives the instance",
 		patches: []patch{{"internal/groupstate/children.go", "if v.instance != 0 && v.instance != instance {", "if false {"}},
-		check:   "../control/internal/node TestVectorOfEarlierInstance", breaks: "knows what an earlier instance held",
+		check:   "../control/internal/node TestNewInstanceDiscardsGroupStates", breaks: "kept group states of the earlier instance",
 	},
 	{
 		name:    "the root ignores its own host's request for a slot",
@@ -83,8 +83,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "an epoch contains a group view that the holder of the group's slot does not know",
-		patches: []patch{{"internal/node/child_groups.go", "holder != nil && holder.Name == by {", "holder != nil {"}},
-		check:   "../control/internal/node TestSuccessorsWordWaitsForItsSlot", breaks: "would hold view 3",
+		patches: []patch{{"internal/node/child_groups.go", "holder != nil && holder.Name == from {", "holder != nil {"}},
+		check:   "../control/internal/node TestSuccessorsStateWaitsForItsSlot", breaks: "would include view 3",
 	},
 	{
 		name:    "successors that depend on each other's reports are admitted one at a time",
@@ -94,7 +94,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "the removal of a dead group and the admission of another group's successor wait for each other",
 		patches: []patch{{"internal/leader/detect.go", "\t\tn.Children.AcceptEarlyIfUnknown(left, l.Proposer.Roster)\n", ""}},
-		check:   "../control/internal/node TestDeadGroupGoesBeforeSuccessors", breaks: "the dead group stays",
+		check:   "../control/internal/node TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
 	},
 	{
 		name:    "a group leader counts as silent since an old answer, although it was not asked meanwhile",
@@ -109,12 +109,12 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "the holder of a slot in an undecided view waits for seconds before it asks again",
 		patches: []patch{{"internal/member/state.go", "return n.Reg.Calm() + protocol.JoinRetryInterval", "return n.Reg.LostAfter()"}},
-		check:   "../control/internal/node TestHolderAsksAfterElection", breaks: "it sends 0 messages",
+		check:   "../control/internal/node TestRepresentativeAsksAfterElection", breaks: "the node sent 0 messages",
 	},
 	{
 		name:    "a group's new leader is redirected to a silent root",
 		patches: []patch{{"internal/node/child_groups.go", "if n.Cfg.Level > 0 && !m.Seat && n.Now.Since(n.Reg.BeatAt) >= n.Reg.SilentAfter() {", "if false {"}},
-		check:   "../control/internal/node TestClaimsGoToWhoComesNext", breaks: "of silence, answers",
+		check:   "../control/internal/node TestClaimIsRedirectedToSuccessor", breaks: "of silence, answered",
 	},
 	{
 		name:    "a group with a silent leader gets only the time for a message, not for an election",
@@ -133,8 +133,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a new root ignores the requests for slots that it received before its election",
-		patches: []patch{{"internal/node/child_groups.go", "n.Now.Since(c.ReceivedAt) < claimFor && !c.Message.Holds", "n.Now.Since(c.ReceivedAt) < 0*claimFor"}},
-		check:   "../control/internal/node TestClaimsAreInherited", breaks: "0 are about to be let in",
+		patches: []patch{{"internal/node/child_groups.go", "n.Now.Since(c.ReceivedAt) < claimTTL && !c.Message.Holds", "n.Now.Since(c.ReceivedAt) < 0*claimTTL"}},
+		check:   "../control/internal/node TestNewRootAdmitsStoredClaims", breaks: "0 nodes are queued for admission",
 	},
 	{
 		name:    "a leave message still applies after its sender's slot was reassigned",
@@ -229,12 +229,12 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a node that is taking a group's slot gives up when a roster lists its predecessor",
 		patches: []patch{{"internal/node/join.go", "other.Below < own.Below", "other.Below < own.Below && false"}},
-		check:   "../control/internal/node TestJoinsThoughItsPredecessorIsNamed", breaks: "goes on joining: false, want true",
+		check:   "../control/internal/node TestJoinerIgnoresRosterWithPredecessor", breaks: "is still joining: false, want true",
 	},
 	{
 		name:    "a member that hears its group's next generation stays in the earlier one",
 		patches: []patch{{"internal/node/join.go", "heard > c.Ballot.Generation() &&", "heard > c.Ballot.Generation() && false &&"}},
-		check:   "../control/internal/node TestHearsGroupFormedAnew", breaks: "of generation 2 it is follower",
+		check:   "../control/internal/node TestMemberYieldsToReformedGroup", breaks: "of generation 2 the role is follower",
 	},
 	{
 		name:    "the root keeps appointing a node that failed to re-form its group",

@@ -10,7 +10,7 @@ var joinMutants = []mutant{
 	{
 		name:    "only the exact roster of a decided view can supply the names of its members",
 		patches: []patch{{"internal/node/rosters.go", "r == nil && i < len(n.Rosters)", "r == nil && i < 0"}},
-		check:   "../control/internal/node TestRosterNamesMembers", breaks: "its names are those of",
+		check:   "../control/internal/node TestRosterWithSameDigestNamesMembers", breaks: "want the held roster",
 	},
 	{
 		name:    "members vote for a join only after their daemons hold the roster",
@@ -30,7 +30,7 @@ var joinMutants = []mutant{
 	{
 		name:    "a joining voter gives up because of a roster in which its slot is empty",
 		patches: []patch{{"internal/node/join.go", "|| !mine && m.Roster.At(n.Reg.Slot) != nil):", "|| !mine):"}},
-		check:   "../control/internal/node TestJoinsUntilItsSlotIsAnothers", breaks: "goes on joining: false, want true",
+		check:   "../control/internal/node TestJoinerGivesUpOnlyIfSlotIsReassigned", breaks: "is still joining: false, want true",
 	},
 	{
 		name:    "a single check of the joining nodes counts regardless of its age",
@@ -53,16 +53,16 @@ var joinMutants = []mutant{
 	{
 		name:    "a node follows redirects immediately and without limit",
 		patches: []patch{{"internal/join/join.go", "j.hops < protocol.MaxRedirects", "j.hops >= 0"}},
-		check:   "../control/internal/node TestRedirectsEnd", breaks: "redirects at once, want",
+		check:   "../control/internal/node TestRedirectsAreLimited", breaks: "redirects in a row, want",
 	},
 	{
 		name: "newer rosters evict the roster of the current view",
 		patches: []patch{
-			{"internal/member/rosters.go", "	keep(true) // the views in force rest on these, however many came since\n", ""},
-			{"internal/member/rosters.go", "if is == needed && ", "if "},
-			{"internal/member/rosters.go", "\t\t\tis := o.Hash == n.Reg.Accepted.Roster || o.Hash == n.Reg.Committed.Roster\n", ""},
+			{"internal/member/rosters.go", "	keep(true) // The rosters of the current views have priority, however old they are.\n", ""},
+			{"internal/member/rosters.go", "if inUse == needed && ", "if "},
+			{"internal/member/rosters.go", "\t\t\tinUse := o.Hash == n.Reg.Accepted.Roster || o.Hash == n.Reg.Committed.Roster\n", ""},
 		},
-		check: "../control/internal/member TestRostersInForceAreKept", breaks: "the roster of the accepted view is gone",
+		check: "../control/internal/member TestRosterOfAcceptedViewIsKept", breaks: "the roster of the accepted view was dropped",
 	},
 	{
 		name:    "a removed node is no longer notified once the next view is proposed",
@@ -77,12 +77,12 @@ var joinMutants = []mutant{
 	{
 		name:    "a readmitted node obeys an old notice of its removal",
 		patches: []patch{{"internal/node/join.go", " && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {", " {"}},
-		check:   "../control/internal/node TestOldRefusalIsVoid", breaks: "heard the last beat 0s ago: stays false",
+		check:   "../control/internal/node TestLateRemovalNoticeIsIgnored", breaks: "the last heartbeat was 0s ago; the node stays: false",
 	},
 	{
 		name:    "a node outside the group does not share its roster",
 		patches: []patch{{"internal/node/rosters.go", "m.Instance == n.Record.Instance || len(r.Virtual) > 0", "false"}},
-		check:   "../control/internal/node TestWhoIsOutHasTheRoster", breaks: "asked for a roster of instance 4: gives it false",
+		check:   "../control/internal/node TestRemovedNodeSuppliesRoster", breaks: "asked for a roster of instance 4, the node supplied it: false",
 	},
 	{
 		name:    "a node that is redirected to a group's leader asks all contacts again",
@@ -92,7 +92,7 @@ var joinMutants = []mutant{
 	{
 		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",
 		patches: []patch{{"internal/admission/admit.go", "case l.proposer.Before.Seq == 0 &&", "case false &&"}},
-		check:   "../control/internal/node TestTellsTheVotersOfTheEpoch", breaks: "voted in epoch",
+		check:   "../control/internal/node TestRosterMessageNamesVotersOfItsEpoch", breaks: "the message names voters",
 	},
 	{
 		name:    "a joining node mistakes multicast heartbeats for a sign that the leader knows it",
@@ -102,6 +102,6 @@ var joinMutants = []mutant{
 	{
 		name:    "a duplicate notice of removal makes a node give up its next slot too",
 		patches: []patch{{"internal/node/join.go", "cmp.Or(n.LastAcknowledgedAt(), n.Since)", "n.Reg.BeatAt"}},
-		check:   "../control/internal/node TestSecondRefusalIsVoid", breaks: "has had its slot for 0s: stays false",
+		check:   "../control/internal/node TestDuplicateRemovalNoticeIsIgnored", breaks: "has had its slot for 0s; it stays: false",
 	},
 }

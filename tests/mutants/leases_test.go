@@ -82,8 +82,8 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a new leader completes an inherited removal immediately after a leadership transfer",
-		patches: []patch{{"internal/node/election.go", "!known && c.RevivesRemoval(&a)", "false"}},
-		check:   "../control/internal/node TestRevivedRemovalWaits", breaks: "proposed: waits false",
+		patches: []patch{{"internal/node/election.go", "!decided && c.RevivesRemoval(&a)", "false"}},
+		check:   "../control/internal/node TestInheritedRemovalDelaysLeadership", breaks: "proposed: the candidate waits: false",
 	},
 	{
 		name: "the kernel removes a member that has answered a heartbeat since the daemon decided",
@@ -119,7 +119,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a member stays although it sees that its slot was reassigned",
-		patches: []patch{{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.givenAway(m.Roster)", "false"}},
+		patches: []patch{{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster)", "false"}},
 		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 at ",
 	},
 	{

@@ -6,8 +6,8 @@ var recoveryMutants = []mutant{
 	{
 		name: "a recovery continues in the generation that lost its quorum",
 		patches: []patch{{"internal/node/recovery.go",
-			"n.begin(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot)",
-			"n.begin(rules.NewBallot(n.Reg.Promised.Generation(), n.Reg.Promised.Term()+1, n.Reg.Slot)"}},
+			"n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot)",
+			"n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation(), n.Reg.Promised.Term()+1, n.Reg.Slot)"}},
 		check: "sim TestRecoverAfterQuorumLoss", breaks: "in generation 1 after one recovery",
 	},
 	{
@@ -18,7 +18,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a node with a register of an earlier instance ignores the later one",
 		patches: []patch{{"internal/node/bootstrap.go", "case n.Role == member.Left || heard == 0:", "case n.Role == member.Left || heard == 0 || heard > n.Reg.Instance:"}},
-		check:   "../control/internal/node TestHeardBeside", breaks: "follower of 2 is told of 3: gone false",
+		check:   "../control/internal/node TestLaterInstanceWins", breaks: "follower of instance 2 heard of instance 3: gave up false",
 	},
 	{
 		name:    "a group of a dead instance is admitted",
@@ -35,13 +35,13 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders do not wait for late answers",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "!f.allVotersAnswered(n, known, 4*every) && ", "false && "}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "!f.allVotersAnswered(n, known, 4*pollInterval) && ", "false && "}},
 		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
 		name:    "the answer of a freshly rebooted node ends the lease that its vote supported",
 		patches: []patch{{"internal/bootstrap/bootstrap.go", "if !record.MayBeRunning(known) || n.Register()", "if true || n.Register()"}},
-		check:   "../control/internal/node TestKeptLeaseIsWaitedFor", breaks: "votes while the lease may run",
+		check:   "../control/internal/node TestRebootedVoterWaitsForOldLease", breaks: "voted while the old lease may still run",
 	},
 	{
 		name:    "a host that joins a later instance keeps its registers of the earlier one",
@@ -64,7 +64,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a candidate that knows a view to be decided is elected without a quorum of its anchor",
-		patches: []patch{{"internal/node/election.go", "(known && !n.HasFounders() || n.IsQuorum(promises, a.Old))", "(known || n.IsQuorum(promises, a.Old))"}},
+		patches: []patch{{"internal/node/election.go", "(decided && !n.HasFounders() || n.IsQuorum(promises, a.Old))", "(decided || n.IsQuorum(promises, a.Old))"}},
 		check:   "../control TestTranscripts/anchor", breaks: "led by n6, not valid",
 	},
 	{
@@ -89,8 +89,8 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders forget the earlier anchor when a view becomes its own anchor",
-		patches: []patch{{"internal/member/record.go", "case same && (was.Settled || len(was.Anchor) > 0):", "case same && was.Settled:"}},
-		check:   "../control/internal/member TestAnchorOnRecord", breaks: "the view's anchor has 4 members",
+		patches: []patch{{"internal/member/record.go", "case same && (previous.Settled || len(previous.Anchor) > 0):", "case same && previous.Settled:"}},
+		check:   "../control/internal/member TestRecordKeepsAnchorUntilSettled", breaks: "the view's anchor has 4 members",
 	},
 	{
 		name:    "founders forget the earlier anchor before a quorum knows that it is obsolete",
@@ -99,8 +99,8 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a new generation starts although a quorum of the anchor may still run",
-		patches: []patch{{"internal/record/record.go", "if of.Voters = r.Anchor; len(r.Anchor) > 0 {", "if of.Voters = r.Anchor; false {"}},
-		check:   "../control/internal/node TestRestIsNoQuorum", breaks: "view abcd, anchor \"abcde\", proposed \"\": the votes of ab suffice: true",
+		patches: []patch{{"internal/record/record.go", "if candidate.Voters = r.Anchor; len(r.Anchor) > 0 {", "if candidate.Voters = r.Anchor; false {"}},
+		check:   "../control/internal/node TestVotesMustDenyOldViewsAQuorum", breaks: "view abcd, anchor \"abcde\", proposed \"\": the votes of ab suffice: true",
 	},
 	{
 		name: "a new generation starts although a quorum of the last view may still run",
@@ -112,22 +112,22 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a node votes for the next generation before its register has promised it",
 		patches: []patch{{"internal/bootstrap/next_generation.go", "\tif n.Register().State == rules.RegisterVacant {\n\t\treturn true\n", "\tif n.Now() > 0 {\n\t\treturn true\n"}},
-		check:   "../control/internal/node TestSurrender", breaks: "takes part before its register has promised",
+		check:   "../control/internal/node TestRegisterGivesUpOldGeneration", breaks: "takes part before its register has promised",
 	},
 	{
 		name:    "a node that follows a leader votes for the next generation",
 		patches: []patch{{"internal/bootstrap/next_generation.go", "case n.Role() == member.Leader || n.FollowedLeader() != \"\":", "case n.Role() != member.Leader:\n\t\treturn true\n\tcase n.Role() == member.Leader:"}},
-		check:   "../control/internal/node TestSurrender", breaks: "gives up while it follows a leader",
+		check:   "../control/internal/node TestRegisterGivesUpOldGeneration", breaks: "gives up its generation while it follows a leader",
 	},
 	{
 		name:    "a node that has just heard a leader votes for the next generation",
 		patches: []patch{{"internal/bootstrap/next_generation.go", "return n.Register().State == rules.RegisterVacant || n.HasLostLeader()", "return true"}},
-		check:   "../control/internal/node TestSurrender", breaks: "gives up though it has just heard a leader",
+		check:   "../control/internal/node TestRegisterGivesUpOldGeneration", breaks: "although it has just heard a leader",
 	},
 	{
 		name:    "a register that promised the next generation campaigns in the previous one",
 		patches: []patch{{"internal/member/state.go", "return n.HasFounders() && a.Seq != 0 &&", "return false && a.Seq != 0 &&"}},
-		check:   "../control/internal/node TestSurrender", breaks: "stands for election",
+		check:   "../control/internal/node TestRegisterGivesUpOldGeneration", breaks: "campaigns in the generation that it gave up",
 	},
 	{
 		name:    "a slot of the anchor is reassigned",
@@ -142,7 +142,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a new generation continues directly after the last known sequence number",
 		patches: []patch{{"internal/bootstrap/next_generation.go", "\treturn last + SeqGap\n", "	return last + 1\n"}},
-		check:   "../control/internal/node TestSeqLeaps", breaks: "it begins with view 10",
+		check:   "../control/internal/node TestNextGenerationSkipsSequenceNumbers", breaks: "starts with view 10",
 	},
 	{
 		name:    "a register keeps the anchor with which the view was proposed",

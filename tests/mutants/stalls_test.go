@@ -69,7 +69,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a stall uses up the time that founders leave for an election",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "min(f.quiet(n), n.Now().Since(e.since))", "f.quiet(n)"}},
+		patches: []patch{{"internal/bootstrap/next_generation.go", "min(f.quietTime(n), n.Now().Since(e.since))", "f.quietTime(n)"}},
 		check:   "sim TestLongStallKeepsTheGeneration", breaks: "the top level restarted",
 	},
 	{

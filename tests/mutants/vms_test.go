@@ -148,7 +148,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a recovery keeps groups whose members are unknown",
-		patches: []patch{{"internal/node/recovery.go", "	if len(r.Virtual) > 0 { // this node may", "	if false { // this node may"}},
+		patches: []patch{{"internal/node/recovery.go", "if len(r.Virtual) > 0 {", "if false {"}},
 		check:   "sim TestRecoverWithVMs", breaks: "in which its hosts ran VMs",
 	},
 	{

@@ -10,35 +10,47 @@ import (
 	"rollcall/control/rules"
 )
 
-// Founder is a founder's part in beginning a life of the cluster: an instance, or where registers are left of the last
-// one its next generation (next_generation.go).
+// Founder is a node's part in starting a lifetime of the cluster. A lifetime is either a new instance or, if registers
+// of the last instance survive, its next generation (see next_generation.go).
 //
-// A founder that is absent, or has lost its leader for long, asks the founders, and the voters that the highest
-// record names, how things stand. When a majority of founders has been quiet for FoundWait, or everybody answered who
-// might know of an instance that lives, the first of them proposes the next life; whoever votes
-// for it writes that down first, and from then on takes part in no earlier one. It begins with all that were asked as
-// members, whether their vote came in time or not: its quorums then meet every majority of them. It takes the votes
-// of a majority of founders and, for each view from which an earlier life may go on (InstanceRecord.living), of so
-// many of its voters that the rest is no quorum. The votes are needed: merely to read that somebody holds no register
-// could be overtaken by a roster that arrives late.
+// The procedure resembles one round of Paxos, with votes that are stored on disk:
+//   - Query. A founder that has no register, or has long lost its leader, asks for the state of the other founders and
+//     of the voters that the newest record lists.
+//   - Wait. The founder continues once a majority of the founders has heard from no member for FoundWait. It may
+//     continue sooner if every node that could know of a running instance has answered, or if the votes will prove that
+//     the last instance has ended (see hasWaitedEnough).
+//   - Propose. The first eligible founder in the configured list proposes the next lifetime.
+//   - Vote. A voter stores its vote before it sends it, and from then on takes part in no earlier lifetime.
+//   - Start. The proposer needs the votes of a majority of the founders. In addition, in every view from which an
+//     earlier lifetime may continue (record.PossiblyRunning), the voters that have not voted must be no quorum.
 //
-// Votes may come late, since each is on disk before it leaves, and so is the proposal. It stands, and those that did
-// not vote are asked again, until another proposal would have a better chance.
+// The answers to the query cannot replace the votes. A node that reports that it has no register could still receive a
+// delayed roster of the old lifetime and join it. A vote rules that out.
+//
+// The first view contains all nodes in the proposed roster, even those whose votes have not arrived. Its quorums
+// therefore intersect every majority of those nodes.
+//
+// Votes can take long, because the proposal and each vote wait for a disk. The proposer therefore keeps its proposal
+// and repeats its request until another proposal would have a better chance (see shouldKeepProposal).
 type Founder struct {
 	// MemberHeardAt is when this node last heard from a member of any instance.
 	MemberHeardAt rules.Time
-	next          rules.Time
-	able          rules.Time // since when those heard of late could found; 0: they cannot
-	answered      bool       // of late, by everybody whom this node would wait for (allAnswered)
-	sure          bool       // votes will show that the last instance is over, however soon
-	holder        bool       // somebody who asked to be let in holds a register
+	// nextQueryAt is when the next round of queries is due.
+	nextQueryAt rules.Time
+	// viableSince is the time since which the nodes that answer would have enough votes, or zero if they would not.
+	viableSince      rules.Time
+	everyoneAnswered bool // everyoneAnswered caches the result of allAnswered.
+	// votesProveEnd is set if the last instance may still be running. The votes then prove that it has ended, so there
+	// is no need to wait for FoundWait.
+	votesProveEnd     bool
+	joinerHasRegister bool // joinerHasRegister is set if a node that asked to join holds a register.
 	// States holds the newest answer of each founder or voter.
 	States   []PeerState
 	election struct{ since, checkedAt rules.Time } // the period in which an election has been possible
 	// Abandoned is the highest instance that the operator has declared dead.
 	Abandoned uint32
 	// Waiting counts the nodes that wait for a cluster.
-	Waiting waiting
+	Waiting waitingNodes
 	// Duplicate watches for another cluster with the same name and key.
 	Duplicate duplicateWatch
 	// Requests holds the join requests that KeepRequest has stored.
@@ -48,7 +60,8 @@ type Founder struct {
 	Proposed record.Lifetime
 	// Restarts is set if registers of the last instance survive, so that the proposal is for its next generation.
 	Restarts bool
-	until    rules.Time
+	// pausedUntil is the time before which this founder neither makes nor repeats a proposal.
+	pausedUntil rules.Time
 	// Roster names the members of the proposed first view.
 	Roster *rules.Roster
 	// Evidence is all that the founders and voters knew when the proposal was made.
@@ -65,10 +78,12 @@ type Founder struct {
 
 // PeerState is the answer of a founder or voter to a query.
 type PeerState struct {
-	From   rules.Peer
-	at     rules.Time
-	state  record.FoundState
-	leader string // whom it follows: its instance lives; empty: nobody
+	From  rules.Peer
+	at    rules.Time
+	state record.FoundState
+	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is empty
+	// if the sender follows none.
+	leader string
 	// Holds describes the sender's register at the top level, or is nil if it has none.
 	Holds *protocol.Standing
 }
@@ -80,39 +95,39 @@ func (f *Founder) Reset() { *f = Founder{MemberHeardAt: f.MemberHeardAt, Abandon
 // reports whether the proposal has enough votes.
 func (f *Founder) Poll(n Node) bool {
 	if !n.Config().IsFounder() && len(n.Record().Votes) == 0 && !n.AwaitsNextGeneration() {
-		// it voted, and asks what became of it
+		// Other nodes query only if they have voted, to learn the outcome.
 		return false
 	}
 	if n.Host().HostLeader != "" {
 		f.NoteMember(n, n.Host().HostInstance)
 	}
-	every := f.PollInterval(n)
-	if f.next == 0 || !n.Now().Before(f.next) {
-		f.next = n.Now().Add(every)
-		for _, to := range f.informants(n, 4*every, n.KnownDaemons()) {
+	pollInterval := f.PollInterval(n)
+	if f.nextQueryAt == 0 || !n.Now().Before(f.nextQueryAt) {
+		f.nextQueryAt = n.Now().Add(pollInterval)
+		for _, to := range f.queryTargets(n, 4*pollInterval, n.KnownDaemons()) {
 			n.SendMessage(to, protocol.Message{Kind: protocol.MessageAsk})
 		}
 	}
-	n.WakeAt(f.next)
+	n.WakeAt(f.nextQueryAt)
 	if !n.Config().IsFounder() {
 		return false
 	}
-	if n.Now().Before(f.until) {
-		n.WakeAt(f.until)
+	if n.Now().Before(f.pausedUntil) {
+		n.WakeAt(f.pausedUntil)
 		return false
 	}
-	if f.proposalStands(n, 4*every) {
-		f.until = n.Now().Add(f.votesWithin(n, every))
-		n.WakeAt(f.until)
+	if f.shouldKeepProposal(n, 4*pollInterval) {
+		f.pausedUntil = n.Now().Add(f.voteTimeout(n, pollInterval))
+		n.WakeAt(f.pausedUntil)
 		f.askForVotes(n)
 		return f.votesSuffice(n)
 	}
 	if f.WithdrawProposal(n) {
-		f.until = n.Now().Add(f.waitForTurn(n, every)) // the next may try
-		n.WakeAt(f.until)
+		f.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval)) // Give another founder a chance.
+		n.WakeAt(f.pausedUntil)
 		return false
 	}
-	return f.propose(n, every) && f.votesSuffice(n)
+	return f.propose(n, pollInterval) && f.votesSuffice(n)
 }
 
 // PollInterval returns the time between two rounds of queries.
@@ -120,33 +135,34 @@ func (f *Founder) PollInterval(n Node) time.Duration {
 	return min(max(n.Config().FoundWait/8, 50*time.Millisecond), time.Second)
 }
 
-// lateAnswer is how long a daemon's answer takes that has to call anew, since the one who asked was away.
-const lateAnswer = 2 * time.Second
+// slowAnswerTime is how long an answer can take if its sender must first reconnect, because this node was down.
+const slowAnswerTime = 2 * time.Second
 
-// propose proposes the next life if this founder is the first that may, and reports whether it did.
-func (f *Founder) propose(n Node, every time.Duration) bool {
-	known := f.known(n, 4*every)
-	f.answered = f.allAnswered(n, &known, 4*every)
-	if f.Restarts = f.registersLeft(n, &known, 4*every); f.Restarts { // whoever closed it was not heard by all
+// propose proposes the next lifetime if the rules allow it and it is this founder's turn. It reports whether it did.
+func (f *Founder) propose(n Node, pollInterval time.Duration) bool {
+	known := f.mergedRecord(n, 4*pollInterval)
+	f.everyoneAnswered = f.allAnswered(n, &known, 4*pollInterval)
+	// If the instance was closed, some members missed the shutdown.
+	if f.Restarts = f.registersSurvive(n, &known, 4*pollInterval); f.Restarts {
 		known.Closed = false
 	}
-	f.sure = record.MayBeRunning(&known)
+	f.votesProveEnd = record.MayBeRunning(&known)
 	switch {
-	case !f.votesWouldDo(n, &known, 4*every):
-		f.able = 0
+	case !f.isProposalViable(n, &known, 4*pollInterval):
+		f.viableSince = 0
 		return false
-	case f.able == 0:
-		f.able = n.Now()
+	case f.viableSince == 0:
+		f.viableSince = n.Now()
 	}
-	ready, first := f.readyFounders(n, 4*every)
-	if f.heldBackByDuplicate(n) || f.leavesItToOthers(n, &known, first, every) {
+	ready, first := f.readyFounders(n, 4*pollInterval)
+	if f.heldBackByDuplicate(n) || f.shouldWaitForOthers(n, &known, first, pollInterval) {
 		return false
 	}
 	f.Evidence = known
-	f.until = n.Now().Add(f.votesWithin(n, every))
+	f.pausedUntil = n.Now().Add(f.voteTimeout(n, pollInterval))
 	f.Votes = nil
 	if f.Restarts {
-		f.Proposed, f.Roster = f.nextGenerationOf(n, &known, 4*every), f.rosterOfAnswers(n, ready, 4*every)
+		f.Proposed, f.Roster = f.nextGeneration(n, &known, 4*pollInterval), f.rosterOfAnswers(n, ready, 4*pollInterval)
 	} else {
 		f.Proposed, f.Roster = record.Lifetime{Instance: max(known.Instance, known.Tried) + 1, Generation: 1}, f.rosterOfFounders(n, ready)
 	}
@@ -158,58 +174,60 @@ func (f *Founder) propose(n Node, every time.Duration) bool {
 	return true
 }
 
-// votesWouldDo reports whether nobody is heard who may go on, and the votes of those who answer would suffice. No
-// number is given to what would come to nothing.
-func (f *Founder) votesWouldDo(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
-	quiet := f.quiet(n)
-	if f.awaitsElection(n, known, fresh) {
+// isProposalViable reports whether the founder has waited long enough, and the votes of the nodes that answer would
+// suffice. This keeps a founder from using up instance or generation numbers on proposals that must fail.
+func (f *Founder) isProposalViable(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
+	quiet := f.quietTime(n)
+	if f.awaitsElection(n, known, maxAge) {
 		return false
 	}
-	if !f.waited(n, quiet) {
+	if !f.hasWaitedEnough(n, quiet) {
 		n.WakeAt(n.Now().Add(n.Config().FoundWait - quiet))
 		return false
 	}
-	return len(known.Votes) <= record.MaxVotes && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, fresh) })
+	return len(known.Votes) <= record.MaxVotes && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, maxAge) })
 }
 
-// leavesItToOthers reports whether others may yet answer, or propose: the first in the list does, the others only when
-// it has had its chance.
-func (f *Founder) leavesItToOthers(n Node, known *record.InstanceRecord, first bool, every time.Duration) bool {
+// shouldWaitForOthers reports whether the founder should delay its proposal, either for missing answers or for another
+// founder. The first eligible founder in the list proposes first, and the others only after it has had its chance.
+func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord, first bool, pollInterval time.Duration) bool {
 	turn := time.Duration(0)
 	if !first {
-		turn = f.waitForTurn(n, every)
+		turn = f.turnDelay(n, pollInterval)
 	}
-	// Whoever has yet to answer may hold a register, and would lose its place.
-	if until := f.able.Add(lateAnswer + turn); !f.allVotersAnswered(n, known, 4*every) && n.Now().Before(until) {
+	// A voter that has not answered yet may hold a register, and would lose its slot if the proposal omitted it.
+	if until := f.viableSince.Add(slowAnswerTime + turn); !f.allVotersAnswered(n, known, 4*pollInterval) && n.Now().Before(until) {
 		n.WakeAt(until)
 		return true
 	}
-	return !first && f.quiet(n) < n.Config().FoundWait+turn
+	return !first && f.quietTime(n) < n.Config().FoundWait+turn
 }
 
-// readyFounders are those that may vote, this one first, and whether none of them comes before it in the list.
-func (f *Founder) readyFounders(n Node, fresh time.Duration) (ready []rules.Peer, first bool) {
+// readyFounders returns the founders that may vote, starting with this one. It also reports whether this founder comes
+// before all of them in the configured list.
+func (f *Founder) readyFounders(n Node, maxAge time.Duration) (ready []rules.Peer, first bool) {
 	ready, first = []rules.Peer{n.Self()}, true
 	for i, name := range n.Config().Founders {
-		if name == n.Config().Self.Name || !f.mayVote(n, name, fresh) {
+		if name == n.Config().Self.Name || !f.mayVote(n, name, maxAge) {
 			continue
 		}
 		first = first && i > slices.Index(n.Config().Founders, n.Config().Self.Name)
-		ready = append(ready, f.freshState(n, name, fresh).From)
+		ready = append(ready, f.freshState(n, name, maxAge).From)
 	}
 	return ready, first
 }
 
-// allVotersAnswered reports whether nobody is silent who may have a register of a life that may go on.
-func (f *Founder) allVotersAnswered(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+// allVotersAnswered reports whether every voter of every view that may still be running has answered recently.
+func (f *Founder) allVotersAnswered(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
 	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool {
 		return slices.ContainsFunc(old.Voters, func(v record.Voter) bool {
-			return v.Name != n.Config().Self.Name && f.freshState(n, v.Name, fresh) == nil
+			return v.Name != n.Config().Self.Name && f.freshState(n, v.Name, maxAge) == nil
 		})
 	})
 }
 
-// rosterOfFounders gives founders their first slots, in the order of the list.
+// rosterOfFounders returns the first roster of a new instance. It assigns slots to the ready founders in the order of
+// the configured list.
 func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
 	r := new(rules.Roster)
 	for _, name := range n.Config().Founders {
@@ -222,10 +240,10 @@ func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
 	return r
 }
 
-// informants adds to those that may know the group the voters of each instance that may be alive: all these are to be
-// asked how things stand.
-func (f *Founder) informants(n Node, fresh time.Duration, l []string) []string {
-	known := f.known(n, fresh)
+// queryTargets returns the addresses to query: those in l, and those of the voters of every view that may still be
+// running.
+func (f *Founder) queryTargets(n Node, maxAge time.Duration, l []string) []string {
+	known := f.mergedRecord(n, maxAge)
 	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
 		for _, v := range old.Voters {
 			if v.RPC != n.Config().Self.RPC && !slices.Contains(l, v.RPC) {
@@ -236,28 +254,30 @@ func (f *Founder) informants(n Node, fresh time.Duration, l []string) []string {
 	return l
 }
 
-// known is all that this node and those that answered of late know of instances.
-func (f *Founder) known(n Node, fresh time.Duration) record.InstanceRecord {
+// mergedRecord merges this node's record with the records in all answers that are at most maxAge old. It omits the
+// votes for withdrawn proposals.
+func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceRecord {
 	known := n.Record().InstanceRecord
 	for i := range f.States {
-		if s := &f.States[i]; n.Now().Since(s.at) <= fresh {
+		if s := &f.States[i]; n.Now().Since(s.at) <= maxAge {
 			known.Learn(&s.state.Record)
 		}
 	}
-	known.Votes = f.validVotes(n, known.Votes, fresh)
+	known.Votes = f.validVotes(n, known.Votes, maxAge)
 	return known
 }
 
-// mayVote reports whether nothing that a founder or voter told of late keeps it from voting.
-func (f *Founder) mayVote(n Node, name string, fresh time.Duration) bool {
+// mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must have an
+// incarnation, and must either have no register or have lost its leader. A founder must also have waited long enough.
+func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	if name == n.Config().Self.Name {
 		return true
 	}
-	s := f.freshState(n, name, fresh)
+	s := f.freshState(n, name, maxAge)
 	if s == nil || s.From.Incarnation == 0 || s.state.Register != 0 && !s.state.Lost {
 		return false
 	}
-	return f.sure || !slices.Contains(n.Config().Founders, name) || f.waited(n, time.Duration(s.state.QuietMS)*time.Millisecond)
+	return f.votesProveEnd || !slices.Contains(n.Config().Founders, name) || f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond)
 }
 
 // Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders, not
@@ -275,14 +295,14 @@ func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name
 	})
 }
 
-// validVotes leaves out the votes whose proposers, this node among them, gave up.
-func (f *Founder) validVotes(n Node, votes []record.FoundVote, fresh time.Duration) (l []record.FoundVote) {
+// validVotes returns the votes whose proposals are not known to be withdrawn. The proposer may be this node.
+func (f *Founder) validVotes(n Node, votes []record.FoundVote, maxAge time.Duration) (l []record.FoundVote) {
 	own := record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}
 	for i := range votes {
 		v := &votes[i]
 		state := &own
 		if v.Proposer != n.Config().Self.Name {
-			s := f.freshState(n, v.Proposer, fresh)
+			s := f.freshState(n, v.Proposer, maxAge)
 			if s == nil {
 				l = append(l, *v)
 				continue
@@ -296,12 +316,13 @@ func (f *Founder) validVotes(n Node, votes []record.FoundVote, fresh time.Durati
 	return l
 }
 
-// waitForTurn is how long a founder leaves it to others to propose. It is longer for those that come later in the
-// list, so that two do not go on outbidding each other.
-func (f *Founder) waitForTurn(n Node, every time.Duration) time.Duration {
-	return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max(n.Config().FoundWait/2, 8*every)
+// turnDelay returns how long this founder lets other founders propose. The delay grows with the position in the list,
+// so that two founders do not keep outbidding each other.
+func (f *Founder) turnDelay(n Node, pollInterval time.Duration) time.Duration {
+	return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max(n.Config().FoundWait/2, 8*pollInterval)
 }
 
+// freshState returns the last answer of the named node, or nil if there is none that is at most age old.
 func (f *Founder) freshState(n Node, name string, age time.Duration) *PeerState {
 	if s := f.stateOf(name); s != nil && n.Now().Since(s.at) <= age {
 		return s
@@ -309,7 +330,7 @@ func (f *Founder) freshState(n Node, name string, age time.Duration) *PeerState 
 	return nil
 }
 
-// stateOf is what a founder or voter told last, or nil.
+// stateOf returns the last answer of the named node, or nil.
 func (f *Founder) stateOf(name string) *PeerState {
 	for i := range f.States {
 		if s := &f.States[i]; s.From.Name == name {
@@ -321,25 +342,26 @@ func (f *Founder) stateOf(name string) *PeerState {
 
 // ReportState sends this node's FoundState to the sender of m.
 func (f *Founder) ReportState(n Node, m *protocol.Message) {
-	s := record.FoundState{Record: n.Record().InstanceRecord, QuietMS: uint64(max(f.quiet(n), 0) / time.Millisecond), Left: n.Role() == member.Left}
+	s := record.FoundState{Record: n.Record().InstanceRecord, QuietMS: uint64(max(f.quietTime(n), 0) / time.Millisecond), Left: n.Role() == member.Left}
 	if held := max(n.Register().Instance, n.Host().HostInstance); held != 0 {
 		s.Register, s.QuietMS = held, 0
 	}
-	told := protocol.Message{Kind: protocol.MessageState, Instance: n.Register().Instance, State: &s}
+	reply := protocol.Message{Kind: protocol.MessageState, Instance: n.Register().Instance, State: &s}
 	if leader := n.FollowedLeader(); leader != "" {
-		told.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
+		reply.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
 	}
-	s.Lost = s.Register != 0 && told.Answer == nil && n.HasLostLeader()
+	s.Lost = s.Register != 0 && reply.Answer == nil && n.HasLostLeader()
 	if n.Register().Serves() {
-		told.Standing = &protocol.Standing{
+		reply.Standing = &protocol.Standing{
 			Slot: n.Register().Slot, Ballot: n.Register().Promised,
 			Seq: max(n.Register().Accepted.Seq, n.Register().Committed.Seq),
 		}
 	}
-	n.SendMessage(m.From.RPC, told)
+	n.SendMessage(m.From.RPC, reply)
 	if n.Role() == member.Absent && n.Config().IsFounder() && slices.Contains(n.Config().Founders, m.From.Name) &&
 		f.freshState(n, m.From.Name, protocol.FreshFor) == nil {
-		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageAsk}) // it has just started
+		// The sender has probably just started, so query it without waiting for the next round.
+		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageAsk})
 	}
 }
 
@@ -366,11 +388,11 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 	if !record.Current(&n.Record().InstanceRecord).Before(l) || !f.MayTakePart(n, l) {
 		return
 	}
-	if f.keptLease(n, &m.State.Record) {
+	if f.oldLeaseMayRun(n, &m.State.Record) {
 		f.DeferredProposal = m
 		return
 	}
-	if n.Config().IsFounder() && !record.MayBeRunning(&m.State.Record) && f.quiet(n) < n.Config().FoundWait && !f.nobodyMissing(n, m) {
+	if n.Config().IsFounder() && !record.MayBeRunning(&m.State.Record) && f.quietTime(n) < n.Config().FoundWait && !f.includesAllFounders(n, m) {
 		return
 	}
 	for i := range n.Record().Votes {
@@ -379,7 +401,8 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 		}
 	}
 	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version}
-	if record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) { // it was asked again: the vote was late, or lost
+	// The proposer has asked again, so the vote was delayed or lost.
+	if record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) {
 		if f.Promise(n, l) {
 			n.SendMessage(m.From.RPC, vote)
 		} else {
@@ -388,14 +411,14 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 		return
 	}
 	if f.WithdrawProposal(n) {
-		f.until = n.Now().Add(f.waitForTurn(n, f.PollInterval(n)))
+		f.pausedUntil = n.Now().Add(f.turnDelay(n, f.PollInterval(n)))
 	}
 	own := n.Record().InstanceRecord
 	own.Closed = own.Closed && own.Instance != l.Instance
 	if !record.Covers(&m.State.Record, &own) {
-		return // it does not know of an instance that may be alive, or who its voters are now
+		return // The proposer is unaware of an instance that may be running, or of its current voters.
 	}
-	f.until = n.Now().Add(f.waitForTurn(n, f.PollInterval(n)))
+	f.pausedUntil = n.Now().Add(f.turnDelay(n, f.PollInterval(n)))
 	n.Record().VoteFor(l, m.From.Name, m.Roster)
 	if f.Promise(n, l) {
 		n.SendMessage(m.From.RPC, vote)
@@ -413,26 +436,29 @@ func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
 	return f.votesSuffice(n)
 }
 
-// votesSuffice reports whether the proposed life has its votes, and nothing was heard since that speaks against it.
+// votesSuffice reports whether the proposal has enough votes, and this node has learned nothing since that invalidates
+// it.
 func (f *Founder) votesSuffice(n Node) bool {
-	known := f.besidesProposal(n, n.Record().InstanceRecord)
+	known := f.withoutOwnProposal(n, n.Record().InstanceRecord)
 	known.Closed = known.Closed && !f.Restarts
-	if !f.waited(n, f.quiet(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise(n, f.Proposed) || !record.Covers(&f.Evidence, &known) {
+	if !f.hasWaitedEnough(n, f.quietTime(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise(n, f.Proposed) || !record.Covers(&f.Evidence, &known) {
 		return false
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) })
 }
 
-// votesWithin is how long a proposer waits for votes before it asks for them again. Where it did not wait before, other
-// founders may still do: those of an earlier version vote for nothing until FoundWait is over.
-func (f *Founder) votesWithin(n Node, every time.Duration) time.Duration {
-	if f.answered {
-		return every
+// voteTimeout returns how long a proposer waits for votes before it asks again. The timeout is short if the proposer
+// has skipped FoundWait. Founders of older releases ignore proposals until their own FoundWait has passed, and must be
+// asked again soon after that.
+func (f *Founder) voteTimeout(n Node, pollInterval time.Duration) time.Duration {
+	if f.everyoneAnswered {
+		return pollInterval
 	}
-	return max(n.Config().FoundWait/2, 4*every)
+	return max(n.Config().FoundWait/2, 4*pollInterval)
 }
 
-// askForVotes sends the proposal to all that it needs votes of and that have not voted.
+// askForVotes sends the proposal to every node that has not voted yet, among the proposed members and the voters of the
+// views that may still be running.
 func (f *Founder) askForVotes(n Node) {
 	m := protocol.Message{
 		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),
@@ -455,41 +481,39 @@ func (f *Founder) askForVotes(n Node) {
 	}
 }
 
-// proposalStands reports whether a proposal whose votes did not come in time still has the best chance. It does while
-// nothing was heard that it does not take into account, and either enough of those that were asked may still vote, or
-// too few may for any other proposal.
-func (f *Founder) proposalStands(n Node, fresh time.Duration) bool {
-	if f.Proposed == (record.Lifetime{}) || !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) || !f.waited(n, f.quiet(n)) {
+// shouldKeepProposal reports whether a proposal that still lacks votes remains the best option. The founder must have
+// learned nothing that the proposal does not account for. In addition, either enough of the nodes that were asked may
+// still vote, or no other proposal could get enough votes.
+func (f *Founder) shouldKeepProposal(n Node, maxAge time.Duration) bool {
+	if f.Proposed == (record.Lifetime{}) || !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) || !f.hasWaitedEnough(n, f.quietTime(n)) {
 		return false
 	}
-	known := f.besidesProposal(n, f.known(n, fresh))
+	known := f.withoutOwnProposal(n, f.mergedRecord(n, maxAge))
 	known.Closed = known.Closed && !f.Restarts
-	if !record.Covers(&f.Evidence, &known) || f.registersLeft(n, &known, fresh) != f.Restarts || !f.MayTakePart(n, f.Proposed) {
+	if !record.Covers(&f.Evidence, &known) || f.registersSurvive(n, &known, maxAge) != f.Restarts || !f.MayTakePart(n, f.Proposed) {
 		return false
 	}
-	mayVote := func(name string) bool { return f.mayVote(n, name, fresh) }
-	asked := func(name string) bool { // of founders those who are to be members, each the one that it was
-		s := f.freshState(n, name, fresh)
+	mayVote := func(name string) bool { return f.mayVote(n, name, maxAge) }
+	// A founder was asked only if the proposed roster has its current incarnation.
+	asked := func(name string) bool {
+		s := f.freshState(n, name, maxAge)
 		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil)
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
 		!f.Suffices(n, &known, mayVote)
 }
 
-// besidesProposal is what is known of instances but for this node's own proposal.
-func (f *Founder) besidesProposal(n Node, known record.InstanceRecord) record.InstanceRecord {
+// withoutOwnProposal returns known without the vote for this node's current proposal.
+func (f *Founder) withoutOwnProposal(n Node, known record.InstanceRecord) record.InstanceRecord {
 	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool {
 		return record.VotedFor(&v) == f.Proposed && v.Proposer == n.Config().Self.Name
 	})
 	return known
 }
 
-// FoundWait is for those who do not answer: an instance may live among them, and its leader tells the founders of it
-// (announce). Where everybody answered who could know of one, nobody has to be waited for.
-
-// quiet is for how long this node has heard of no member of any instance.
-// Where the last one is to begin again, that members of groups below live says nothing of the top.
-func (f *Founder) quiet(n Node) time.Duration {
+// quietTime returns how long this node has heard from no member of any instance. For a restart of the top level it
+// ignores the members of the groups below, because those groups keep running without a top level.
+func (f *Founder) quietTime(n Node) time.Duration {
 	heard := max(f.MemberHeardAt, n.Since())
 	if !f.Restarts {
 		heard = max(heard, n.Host().HeardBelowAt)
@@ -504,59 +528,69 @@ func (f *Founder) NoteMember(n Node, instance uint32) {
 	}
 }
 
-// waited reports whether this node, or one that has heard of no member for so long, waits for nobody any more.
-func (f *Founder) waited(n Node, quiet time.Duration) bool {
-	return !f.keptLease(n, &n.Record().InstanceRecord) &&
-		(quiet >= n.Config().FoundWait || f.answered && f.unaware(n) || f.sure && quiet >= 2*f.PollInterval(n))
+// hasWaitedEnough reports whether a founder that has heard from no member for the given time may stop waiting.
+//
+// FoundWait protects against nodes that do not answer. An instance may be running among them, and the wait gives its
+// leader time to announce itself to the founders (consensus.Proposer.Announce). The wait is unnecessary if every node
+// that could know of such an instance has answered. It shrinks to two rounds of queries if the votes will prove that
+// the last instance has ended.
+func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {
+	return !f.oldLeaseMayRun(n, &n.Record().InstanceRecord) &&
+		(quiet >= n.Config().FoundWait || f.everyoneAnswered && f.hasHeardNoMember(n) || f.votesProveEnd && quiet >= 2*f.PollInterval(n))
 }
 
-// unaware reports whether this node has heard of no member of any instance since it belongs to none.
-func (f *Founder) unaware(n Node) bool {
+// hasHeardNoMember reports whether this node has heard from no member of any instance since it started or lost its
+// register.
+func (f *Founder) hasHeardNoMember(n Node) bool {
 	return max(f.MemberHeardAt, n.Host().HeardBelowAt) <= n.Since()
 }
 
-// allAnswered reports whether every founder answers, and all know that the last instance is over, or that there was
-// none. Founders whose disks were replaced know of none either, and all of them may have been, while others live on.
-// So there was none only if no node of the inventory holds a register. That an instance was closed is known to those
-// who heard the order. Others may go on without them, but not while most of its voters hold no register.
-func (f *Founder) allAnswered(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
-	if !f.unaware(n) || len(known.Votes) > 0 {
+// allAnswered reports whether the answers show that no instance is running, so that FoundWait can be skipped. All
+// founders must have answered that they hold no register, and one of these cases must apply:
+//   - No founder knows of any instance, and all other nodes of the inventory are waiting without a register. The
+//     founders' records alone prove nothing, because all their disks may have been replaced while other nodes kept
+//     running.
+//   - The last instance was closed, and a majority of its voters holds no register. The record alone proves nothing,
+//     because members that missed the shutdown could continue if they had a quorum.
+func (f *Founder) allAnswered(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
+	if !f.hasHeardNoMember(n) || len(known.Votes) > 0 {
 		return false
 	}
 	vacant := func(name string) bool {
-		s := f.freshState(n, name, fresh)
+		s := f.freshState(n, name, maxAge)
 		return name == n.Config().Self.Name || s != nil && s.state.Register == 0 && s.From.Incarnation != 0
 	}
 	if slices.ContainsFunc(n.Config().Founders, func(name string) bool { return !vacant(name) }) {
 		return false
 	}
 	if known.Instance == 0 {
-		return f.allWait(n)
+		return f.allNodesWait(n)
 	}
 	last := *known
 	last.Closed = false
-	return known.Closed && !slices.ContainsFunc(record.PossiblyRunning(&last, 0), func(of record.FoundVote) bool {
+	return known.Closed && !slices.ContainsFunc(record.PossiblyRunning(&last, 0), func(old record.FoundVote) bool {
 		gone := 0
-		for _, v := range of.Voters {
+		for _, v := range old.Voters {
 			if vacant(v.Name) {
 				gone++
 			}
 		}
-		return 2*gone <= len(of.Voters)
+		return 2*gone <= len(old.Voters)
 	})
 }
 
 // NoteJoinRequest records whether the sender of a join request holds a register.
 func (f *Founder) NoteJoinRequest(m *protocol.Message) {
 	if m.Instance != 0 {
-		f.holder, f.Duplicate.memberAskedAt = true, f.Duplicate.polledAt
+		f.joinerHasRegister, f.Duplicate.memberAskedAt = true, f.Duplicate.polledAt
 	}
 }
 
-// allWait reports whether all nodes of the inventory but the founders asked of late to be let in, and hold no register.
-func (f *Founder) allWait(n Node) bool {
+// allNodesWait reports whether all nodes of the inventory except the founders have recently asked to join, and none of
+// them holds a register.
+func (f *Founder) allNodesWait(n Node) bool {
 	w, nodes := &f.Waiting, n.Config().NodeCount()
-	if f.holder || nodes == 0 || f.WaitingAt(n, n.Now())+len(n.Config().Founders) < nodes {
+	if f.joinerHasRegister || nodes == 0 || f.WaitingAt(n, n.Now())+len(n.Config().Founders) < nodes {
 		return false
 	}
 	return !slices.ContainsFunc(n.Config().Inventory, func(group []string) bool { return !w.WholeGroupWaits(n, group) })
@@ -573,22 +607,23 @@ func (f *Founder) Proposer(n Node) string {
 	return ""
 }
 
-// nobodyMissing reports whether a proposal rests on the answers of all founders that this one knows, so that it votes
-// though it has not waited.
-func (f *Founder) nobodyMissing(n Node, m *protocol.Message) bool {
+// includesAllFounders reports whether a proposal rests on the answers of all founders in this node's configuration, and
+// nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait.
+func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
 	known := &m.State.Record
-	return f.unaware(n) && len(known.Votes) == 0 && (known.Instance == 0 || known.Closed) &&
+	return f.hasHeardNoMember(n) && len(known.Votes) == 0 && (known.Instance == 0 || known.Closed) &&
 		!slices.ContainsFunc(n.Config().Founders, func(name string) bool { return m.Roster.Named(name) == nil })
 }
 
-// keptLease reports whether this node has had no register for so short a time that a leader of the last instance may
-// still trust a lease that it kept up with it: a host may be back very quickly, and its word ends no lease.
-func (f *Founder) keptLease(n Node, known *record.InstanceRecord) bool {
-	over := n.Since().Add(n.Config().LeaseLength() * 5 / 4)
-	if !record.MayBeRunning(known) || n.Register().State != rules.RegisterVacant || !n.Now().Before(over) {
+// oldLeaseMayRun reports whether a leader of the last instance may still hold a lease that this node's previous
+// register helped to extend. A host can reboot within the length of a lease, and its vote does not end that lease, so
+// it must wait 1.25 lease lengths. If the wait is not over, oldLeaseMayRun requests a step at its end.
+func (f *Founder) oldLeaseMayRun(n Node, known *record.InstanceRecord) bool {
+	leaseEnd := n.Since().Add(n.Config().LeaseLength() * 5 / 4)
+	if !record.MayBeRunning(known) || n.Register().State != rules.RegisterVacant || !n.Now().Before(leaseEnd) {
 		return false
 	}
-	n.WakeAt(over)
+	n.WakeAt(leaseEnd)
 	return true
 }
 

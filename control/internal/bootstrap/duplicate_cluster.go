@@ -62,7 +62,7 @@ func (f *Founder) heldBackByDuplicate(n Node) bool {
 	if !w.hearsFrames(n, n.Now()) {
 		return false
 	}
-	if w.lastAt.Since(w.firstAt) >= lateAnswer { // A member of the founder's own cluster would have answered by now.
+	if w.lastAt.Since(w.firstAt) >= slowAnswerTime { // A member of the founder's own cluster would have answered by now.
 		if !w.IsDetected(n.Now()) {
 			n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: whyDuplicate(n)})
 		}

@@ -10,37 +10,42 @@ import (
 	"rollcall/control/rules"
 )
 
-// A register is memory, and its votes end with its host's power. When too many are lost, those that are left are no
-// quorum, and never will be. Then the top level begins again, in its next generation: most founders vote for that, and
-// for each view from which the last generation may go on so many of its voters give it up that the rest is no quorum.
-// Who was rebooted votes by its word. Who still has a register gives up what it holds: the register promises the next
-// generation, which it does not while a leader beats. It keeps its slot and incarnation, and nothing else befell it.
+// Registers are kept in memory, so a host that loses power loses its vote. If too many registers are lost, the
+// remaining ones can never form a quorum again. The founders then restart the top level in its next generation. That
+// needs the votes of a majority of the founders. In addition, in every view from which the old generation may continue,
+// so many voters must give up that generation that the rest is no quorum.
 //
-// The first view has all that answered. Groups below keep their leaders and registers, and report to whoever leads
-// next.
+// A rebooted voter gives it up simply by voting. A voter that still has its register must first make the register
+// promise the new generation, which the register refuses while it receives heartbeats. Such a voter keeps its slot and
+// its incarnation.
+//
+// The first view contains the voters that answered. The groups below keep their leaders and registers, and report to
+// the new root.
 
 // SeqGap is the distance between the first sequence number of a generation and the highest known one. The last
 // decisions of the previous generation may be unknown, and no sequence number may stand for two views (G1), so the
 // gap exceeds the number of views that can be decided while a majority of the founders is away.
 const SeqGap = 1_000_000
 
-// registersLeft reports whether somebody holds a register of the last instance, and nobody voted for a later one.
-func (f *Founder) registersLeft(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+// registersSurvive reports whether some node holds a register of the last instance, that instance is not abandoned, and
+// no node has voted for a later one.
+func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
 	if known.Instance == 0 || known.Instance <= f.Abandoned ||
 		slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
 		return false
 	}
 	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {
-		return s.state.Register == known.Instance && n.Now().Since(s.at) <= fresh
+		return s.state.Register == known.Instance && n.Now().Since(s.at) <= maxAge
 	})
 }
 
-// electable reports whether those that hold registers can elect a leader by themselves, whatever the last view was.
-func (f *Founder) electable(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+// canElectLeader reports whether the voters that hold registers are a quorum in every view that may still be running,
+// so that a normal election can succeed. A register that has promised a later generation does not count.
+func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
 	holds := func(name string) bool {
 		promised := n.Register().Promised
 		if name != n.Config().Self.Name {
-			s := f.freshState(n, name, fresh)
+			s := f.freshState(n, name, maxAge)
 			if s == nil || s.Holds == nil || s.state.Register != known.Instance {
 				return false
 			}
@@ -56,36 +61,37 @@ func (f *Founder) electable(n Node, known *record.InstanceRecord, fresh time.Dur
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
 // to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum
 // answers. Otherwise a long stall would use it up, and the top level would begin again as the network returns.
-func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, fresh time.Duration) bool {
+func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
 	e := &f.election
-	if !f.Restarts || !f.electable(n, known, fresh) {
+	if !f.Restarts || !f.canElectLeader(n, known, maxAge) {
 		e.since = 0
 		return false
 	}
-	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > fresh {
+	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > maxAge {
 		e.since = n.Now()
 	}
 	e.checkedAt = n.Now()
-	return min(f.quiet(n), n.Now().Since(e.since)) < 3*n.Config().FoundWait
+	return min(f.quietTime(n), n.Now().Since(e.since)) < 3*n.Config().FoundWait
 }
 
-// nextGenerationOf is the life after all that were begun, voted for or promised.
-func (f *Founder) nextGenerationOf(n Node, known *record.InstanceRecord, fresh time.Duration) record.Lifetime {
+// nextGeneration returns the generation after all those that are known to have been started, voted for or promised.
+func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord, maxAge time.Duration) record.Lifetime {
 	last := max(record.Current(known).Generation, n.Register().Promised.Generation())
 	if known.Tried == known.Instance {
 		last = max(last, record.LastAttempt(known).Generation)
 	}
 	for i := range f.States {
-		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= fresh {
+		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= maxAge {
 			last = max(last, s.Holds.Ballot.Generation())
 		}
 	}
 	return record.Lifetime{Instance: known.Instance, Generation: last + 1}
 }
 
-// rosterOfAnswers names all that answered: who holds a register has its slot, the founders and voters that were
-// rebooted others. Of two that have one slot one was removed before.
-func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, fresh time.Duration) *rules.Roster {
+// rosterOfAnswers returns the first roster of the next generation. A node that holds a register keeps its slot, and
+// rebooted founders and voters get free slots. If two registers claim one slot, the one with the newer view wins,
+// because the other must have been removed.
+func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Duration) *rules.Roster {
 	r, seqs := new(rules.Roster), map[uint16]uint64{}
 	hold := func(p rules.Peer, s *protocol.Standing) {
 		if before := r.At(s.Slot); rules.PlaceOf(n.Config().Level, s.Slot) == n.Config().Place() && (before == nil || seqs[s.Slot] < s.Seq) {
@@ -98,7 +104,7 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, fresh time.Dura
 	var others []rules.Peer
 	for i := range f.States {
 		switch s := &f.States[i]; {
-		case !f.mayVote(n, s.From.Name, fresh) || s.state.Left || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
+		case !f.mayVote(n, s.From.Name, maxAge) || s.state.Left || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
 		case s.Holds != nil:
 			hold(s.From, s.Holds)
 		default:

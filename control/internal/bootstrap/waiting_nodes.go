@@ -12,12 +12,13 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// waiting counts the nodes that ask a founder to be let in while there is no cluster. Whoever asked in
-// this period or in the one before it is taken to wait still.
-type waiting struct {
-	began           rules.Time // this period
-	Current, before map[string]bool
-	count           int // of both
+// waitingNodes counts the nodes that ask a founder to join while there is no cluster. It divides time into periods of
+// Settings.ContactCycle. A node counts as waiting if it asked in the current period or in the previous one.
+type waitingNodes struct {
+	periodStart rules.Time // periodStart is when the current period began.
+	// Current and previous are the sets of nodes that asked in the current and in the previous period.
+	Current, previous map[string]bool
+	count             int // count is the size of the union of both sets.
 
 	groups []protocol.GroupReport // the newest report of each group whose nodes use a relay, and are not counted by name
 }
@@ -34,15 +35,15 @@ func (f *Founder) CountWaiting(n Node, now rules.Time, name string) {
 		return
 	}
 	w := &f.Waiting
-	if age, period := now.Since(w.began), n.Config().ContactCycle(); w.Current == nil || age >= period {
-		if w.before = w.Current; age >= 2*period {
-			w.before = nil
+	if age, period := now.Since(w.periodStart), n.Config().ContactCycle(); w.Current == nil || age >= period {
+		if w.previous = w.Current; age >= 2*period {
+			w.previous = nil
 		}
-		w.began, w.Current, w.count = now, map[string]bool{}, len(w.before)
+		w.periodStart, w.Current, w.count = now, map[string]bool{}, len(w.previous)
 	}
 	if !w.Current[name] && len(w.Current) < protocol.MaxWaiting {
 		w.Current[name] = true
-		if !w.before[name] {
+		if !w.previous[name] {
 			w.count++
 		}
 	}
@@ -62,7 +63,7 @@ func (f *Founder) KeepRequest(n Node, m *protocol.Message) {
 func (f *Founder) WaitingAt(n Node, now rules.Time) int {
 	w := &f.Waiting
 	count := w.inGroups(n, now)
-	switch age, period := now.Since(w.began), n.Config().ContactCycle(); {
+	switch age, period := now.Since(w.periodStart), n.Config().ContactCycle(); {
 	case age < period:
 		count += w.count
 	case age < 2*period:
@@ -74,7 +75,8 @@ func (f *Founder) WaitingAt(n Node, now rules.Time) int {
 // WasAnswered reports whether a member of a cluster has recently answered this node's join request.
 func (f *Founder) WasAnswered(n Node, now rules.Time) bool {
 	why, refusedAt := n.LastAnswer()
-	refused := refusedAt != 0 && now.Since(refusedAt) < 2*protocol.RefusedRetryInterval // it asks again, and is told again
+	// A refused node asks less often, so the answer stays current for longer.
+	refused := refusedAt != 0 && now.Since(refusedAt) < 2*protocol.RefusedRetryInterval
 	return !why.IsZero() && (refused || now.Since(f.MemberHeardAt) < protocol.FreshFor)
 }
 
@@ -83,14 +85,14 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 	if f.WasAnswered(n, n.Now()) {
 		return n.LeadersReason()
 	}
-	if lives := f.LivesWithout(n.Now()); lives != "" {
-		return awaiting.LeaderUnreachable.Reason(lives)
+	if running := f.LivesWithout(n.Now()); running != "" {
+		return awaiting.LeaderUnreachable.Reason(running)
 	}
 	founders := n.Config().Founders
 	if !n.Config().IsFounder() {
 		return awaiting.Founders.Reasonf("a group member or a founder: %s can bootstrap the cluster", hostlist.Fold(founders))
 	}
-	silent, left := f.missing(n, founders)
+	silent, left := f.missingFounders(n, founders)
 	r := awaiting.Founders.Reasonf("no cluster yet: %d of %d founders have answered", len(founders)-len(silent), len(founders))
 	if len(silent) > 0 {
 		r = r.Append(fmt.Sprintf(", %d missing: %s", len(silent), hostlist.Fold(silent)))
@@ -104,8 +106,8 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 	if f.Duplicate.IsDetected(n.Now()) {
 		return r.Append("; " + whyDuplicate(n))
 	}
-	if lives := f.notOver(n); lives != "" {
-		return awaiting.InstanceNotOver.Reason(r.Text + lives)
+	if running := f.describeUnendedInstance(n); running != "" {
+		return awaiting.InstanceNotOver.Reason(r.Text + running)
 	}
 	return r.Append(fmt.Sprintf("; they will bootstrap it after detecting no other cluster for %v", n.Config().FoundWait))
 }
@@ -114,21 +116,22 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 // reach. It returns "" if no such instance is known.
 func (f *Founder) LivesWithout(now rules.Time) string {
 	leader, instance := "", uint32(0)
-	var follow []string
+	var followers []string
 	for i := range f.States {
 		if s := &f.States[i]; s.leader != "" && now.Since(s.at) <= protocol.FreshFor && s.state.Register > f.Abandoned {
-			follow = append(follow, s.From.Name)
+			followers = append(followers, s.From.Name)
 			leader, instance = s.leader, max(instance, s.state.Register)
 		}
 	}
-	if len(follow) == 0 {
+	if len(followers) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("an answer from %s, the leader of instance %d, followed by %s", leader, instance, hostlist.Fold(follow))
+	return fmt.Sprintf("an answer from %s, the leader of instance %d, followed by %s", leader, instance, hostlist.Fold(followers))
 }
 
-// missing lists those of whom nothing was heard of late, and those who left by order.
-func (f *Founder) missing(n Node, names []string) (silent, left []string) {
+// missingFounders returns those of the named founders that have not answered recently, and those that have left at the
+// operator's request.
+func (f *Founder) missingFounders(n Node, names []string) (silent, left []string) {
 	for _, name := range names {
 		switch s := f.freshState(n, name, protocol.FreshFor); {
 		case name == n.Config().Self.Name:
@@ -141,10 +144,10 @@ func (f *Founder) missing(n Node, names []string) (silent, left []string) {
 	return silent, left
 }
 
-// notOver says which life of the cluster may go on without this node, as far as it knows, and who has to answer before
-// another can begin; empty: there is none.
-func (f *Founder) notOver(n Node) string {
-	known := f.known(n, protocol.FreshFor)
+// describeUnendedInstance returns a clause for the status that names an instance that may still be running, and the
+// voters that must answer before another can start. It returns "" if there is no such instance.
+func (f *Founder) describeUnendedInstance(n Node) string {
+	known := f.mergedRecord(n, protocol.FreshFor)
 	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
 		silent := func(name string) bool { return name != "" && !f.mayVote(n, name, protocol.FreshFor) }
 		if !record.IsQuorum(&old, silent) {
@@ -169,7 +172,7 @@ const reportFor = 10 * time.Second
 
 // CountGroup stores a report unless a node of lower rank speaks for the group. In that case it returns that node's
 // address.
-func (w *waiting) CountGroup(n Node, now rules.Time, g protocol.GroupReport) (relay string) {
+func (w *waitingNodes) CountGroup(n Node, now rules.Time, g protocol.GroupReport) (relay string) {
 	g.ReceivedAt = now
 	switch i := slices.IndexFunc(w.groups, func(o protocol.GroupReport) bool { return o.Group == g.Group }); {
 	case i < 0 && len(w.groups) < len(n.Config().Inventory):
@@ -184,7 +187,7 @@ func (w *waiting) CountGroup(n Node, now rules.Time, g protocol.GroupReport) (re
 }
 
 // inGroups returns how many nodes wait according to recent reports.
-func (w *waiting) inGroups(n Node, now rules.Time) (count int) {
+func (w *waitingNodes) inGroups(n Node, now rules.Time) (count int) {
 	for i := range w.groups {
 		if g := &w.groups[i]; now.Since(g.ReceivedAt) < n.Config().ContactCycle() {
 			count += g.Waiting
@@ -195,9 +198,9 @@ func (w *waiting) inGroups(n Node, now rules.Time) (count int) {
 
 // WholeGroupWaits reports whether all the named nodes except founders have recently asked to join, either directly or
 // through a relay whose configuration lists the same nodes.
-func (w *waiting) WholeGroupWaits(n Node, names []string) bool {
+func (w *waitingNodes) WholeGroupWaits(n Node, names []string) bool {
 	if !slices.ContainsFunc(names, func(name string) bool {
-		return !w.Current[name] && !w.before[name] && !n.Config().IsClusterFounder(name)
+		return !w.Current[name] && !w.previous[name] && !n.Config().IsClusterFounder(name)
 	}) {
 		return true
 	}

@@ -7,9 +7,9 @@ import (
 	"rollcall/control/virtual"
 )
 
-// Briefing is what a host tells a node about its other nodes before each step.
+// Briefing is the information about its other nodes that a host gives a node before each step.
 type Briefing struct {
-	// Claim is what the node says about itself in a join request.
+	// Claim describes the node's role in its group, for use in a join request.
 	Claim *protocol.Standing
 	// HostInstance is the highest instance in the host's other registers, or 0 if they are all vacant.
 	HostInstance uint32

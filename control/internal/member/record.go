@@ -35,8 +35,8 @@ func (k *RecordKeeper) VoteFor(l record.Lifetime, proposer string, r *rules.Rost
 }
 
 // DropVotes removes the votes that the function selects, and reports whether there were any.
-func (k *RecordKeeper) DropVotes(void func(*record.FoundVote) bool) bool {
-	kept := slices.DeleteFunc(slices.Clone(k.Votes), func(v record.FoundVote) bool { return void(&v) })
+func (k *RecordKeeper) DropVotes(drop func(*record.FoundVote) bool) bool {
+	kept := slices.DeleteFunc(slices.Clone(k.Votes), func(v record.FoundVote) bool { return drop(&v) })
 	if len(kept) == len(k.Votes) {
 		return false
 	}
@@ -52,20 +52,22 @@ func (k *RecordKeeper) NoteDecided(epoch uint64, members rules.Bitmap, rosters .
 	if k.node.Role == Leader {
 		generation = k.node.Reg.Promised.Generation()
 	}
-	k.keepVoters(generation, epoch, members, rosters)
+	k.recordVoters(generation, epoch, members, rosters)
 }
 
 // NoteAnnounced records the voters that a message with a roster names.
 func (k *RecordKeeper) NoteAnnounced(m *protocol.Message) {
-	k.keepVoters(uint16(m.Version), m.Epoch, m.Voters, []*rules.Roster{m.Roster})
+	k.recordVoters(uint16(m.Version), m.Epoch, m.Voters, []*rules.Roster{m.Roster})
 }
 
-// keepVoters keeps the record of who votes in a decided view, named by the given or held rosters. Nothing older than
-// the record is taken. A founder's is on disk before it says that it holds that roster, and before it leaves; others
-// keep theirs in memory, so that those removed from an instance can say that it went on without them.
-func (k *RecordKeeper) keepVoters(generation uint16, epoch uint64, members rules.Bitmap, rosters []*rules.Roster) {
+// recordVoters records the voters of a decided view, unless the record already has a later view. It looks their names
+// up in the given rosters first, and then in those that the node holds.
+//
+// A founder has the record on disk before it confirms the roster, and before it leaves. Other nodes keep the record in
+// memory, so that a removed node can report that the instance continued without it.
+func (k *RecordKeeper) recordVoters(generation uint16, epoch uint64, members rules.Bitmap, rosters []*rules.Roster) {
 	members = rules.Voters(k.node.Cfg.Level, members)
-	if len(k.node.Cfg.Founders) == 0 { // its group is formed by decree, not founded
+	if len(k.node.Cfg.Founders) == 0 { // The root forms this group, so it needs no record.
 		return
 	}
 	if members.Empty() || k.Instance == k.node.Reg.Instance && epoch < k.Epoch {
@@ -84,8 +86,8 @@ func (k *RecordKeeper) keepVoters(generation uint16, epoch uint64, members rules
 	}
 	record.NoteAttempt(&r, record.Current(&r))
 	var named bool
-	if r.Voters, named = voters(members, rosters); !named {
-		return // part of them would make a majority of its own
+	if r.Voters, named = lookUpVoters(members, rosters); !named {
+		return // A partial list would be unsafe, because a majority of it need not be a majority of the voters.
 	}
 	r.Anchor, r.Settled = k.anchorOf(&r, members, rosters)
 	if record.Same(&r, &k.InstanceRecord) {
@@ -109,9 +111,9 @@ func (k *RecordKeeper) Merge(o *record.InstanceRecord) {
 	}
 }
 
-// voters names the nodes in a set of slots, each by the first roster that has the slot, and reports whether every
-// slot was found.
-func voters(b rules.Bitmap, rosters []*rules.Roster) (l []record.Voter, all bool) {
+// lookUpVoters returns the nodes in a set of slots, each from the first roster that assigns the slot. It reports
+// whether it found all of them.
+func lookUpVoters(b rules.Bitmap, rosters []*rules.Roster) (l []record.Voter, all bool) {
 	l = slices.Grow(l, b.Len())
 	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
 		var entry *rules.Entry
@@ -154,23 +156,24 @@ func (k *RecordKeeper) Write() {
 	}
 }
 
-// Founders keep the voters of the newest decided view that they know, and those of its anchor: whoever leads next may
-// go on from either, until a quorum knows that the view is its own anchor (see consensus.Proposer).
-
-// anchorOf is what a record of a view with these members has to say of its anchor.
+// anchorOf returns the fields Anchor and Settled for r, which is the new record of a view with the given members.
+//
+// Founders record the voters of the anchor as well as those of the view, because the next leader may continue from
+// either. That ends only when a quorum knows that the view is its own anchor (see consensus.Proposer and Settle).
 func (k *RecordKeeper) anchorOf(r *record.InstanceRecord, members rules.Bitmap, rosters []*rules.Roster) (anchor []record.Voter, settled bool) {
-	was, a := &k.InstanceRecord, &k.node.Reg.Accepted
-	same := was.Instance == r.Instance && slices.Equal(was.Voters, r.Voters)
+	previous, a := &k.InstanceRecord, &k.node.Reg.Accepted
+	same := previous.Instance == r.Instance && slices.Equal(previous.Voters, r.Voters)
 	switch {
-	case same && (was.Settled || len(was.Anchor) > 0):
-		return was.Anchor, was.Settled
+	case same && (previous.Settled || len(previous.Anchor) > 0):
+		return previous.Anchor, previous.Settled
 	case a.Seq != r.Epoch || k.node.SameVoters(a.New, a.Old) || !k.node.SameVoters(a.New, members):
 		return nil, false
 	}
 	old := rules.Voters(k.node.Cfg.Level, a.Old)
 	for s := old.First(); s < rules.Slots; s = old.Next(s + 1) {
-		l, _ := voters(rules.Of(s), rosters)
-		if len(l) == 0 { // who had the slot was rebooted, and has another
+		l, _ := lookUpVoters(rules.Of(s), rosters)
+		// The voter has rebooted and has another slot now. A nameless entry preserves the size of the anchor.
+		if len(l) == 0 {
 			l = []record.Voter{{}}
 		}
 		anchor = append(anchor, l...)

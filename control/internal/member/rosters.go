@@ -51,7 +51,8 @@ func (n *State) RosterWithHash(version uint64) *rules.Roster {
 	return nil
 }
 
-// HoldRoster makes r the newest roster that the node holds.
+// HoldRoster makes r the newest roster that the node holds. If there are too many rosters, it drops the oldest one that
+// neither the accepted nor the decided view uses.
 func (n *State) HoldRoster(r *rules.Roster) {
 	newest := NewHeldRoster(r)
 	version := newest.Hash
@@ -61,13 +62,13 @@ func (n *State) HoldRoster(r *rules.Roster) {
 	kept := []HeldRoster{newest}
 	keep := func(needed bool) {
 		for _, o := range n.Rosters {
-			is := o.Hash == n.Reg.Accepted.Roster || o.Hash == n.Reg.Committed.Roster
-			if is == needed && o.Hash != version && len(kept) < rules.HeldRosters {
+			inUse := o.Hash == n.Reg.Accepted.Roster || o.Hash == n.Reg.Committed.Roster
+			if inUse == needed && o.Hash != version && len(kept) < rules.HeldRosters {
 				kept = append(kept, o)
 			}
 		}
 	}
-	keep(true) // the views in force rest on these, however many came since
+	keep(true) // The rosters of the current views have priority, however old they are.
 	keep(false)
 	n.Rosters = kept
 	c := rules.Command{Kind: rules.CommandHold}
@@ -81,7 +82,7 @@ func (n *State) HoldRoster(r *rules.Roster) {
 	}
 }
 
-// peerIn is the node in a slot by the newest roster that names it.
+// peerIn returns the node in a slot according to the newest roster that assigns the slot, or the zero Peer.
 func (n *State) peerIn(slot uint16) rules.Peer {
 	for _, r := range n.Rosters {
 		if s := r.At(slot); s != nil {

@@ -97,11 +97,11 @@ func (c *Settings) LeaseLength() time.Duration { return rules.LeaseLength(c.Inte
 // CandidateRank ranks a node for forming a group or taking a seat. The order is preferred nodes, founders, other
 // nodes, and nodes to avoid. The lowest rank wins.
 func (c *Settings) CandidateRank(name string) int {
-	liking := 2 * c.Preferences[name]
-	if liking == 0 && c.IsClusterFounder(name) {
+	rank := 2 * c.Preferences[name]
+	if rank == 0 && c.IsClusterFounder(name) {
 		return -1
 	}
-	return liking
+	return rank
 }
 
 // AppendPeer appends an RPC address to a list, unless the address is empty, is this host's own or is already listed.

@@ -78,10 +78,11 @@ type State struct {
 	Out protocol.Output
 	// NextStepAt is when the node needs its next step.
 	NextStepAt rules.Time
-	read       struct { // the last table of virtual clusters that was looked at
-		of    *byte
-		table *virtual.Table
-		hash  uint64
+	// parsedTable caches the last VM table that VMTable parsed. The address of its first encoded byte is the key.
+	parsedTable struct {
+		encoded *byte
+		table   *virtual.Table
+		hash    uint64
 	}
 }
 
@@ -224,15 +225,15 @@ func (n *State) VMTable(r *rules.Roster) (*virtual.Table, uint64) {
 	if r == nil || len(r.Virtual) == 0 {
 		return nil, 0
 	}
-	k := &n.read
-	if k.of != &r.Virtual[0] {
+	cache := &n.parsedTable
+	if cache.encoded != &r.Virtual[0] {
 		t, err := virtual.Parse(r.Virtual)
-		if err != nil { // rosters are looked at before they come here
+		if err != nil { // This cannot happen, because rosters are validated on arrival.
 			return nil, 0
 		}
-		k.of, k.table, k.hash = &r.Virtual[0], t, t.Hash()
+		cache.encoded, cache.table, cache.hash = &r.Virtual[0], t, t.Hash()
 	}
-	return k.table, k.hash
+	return cache.table, cache.hash
 }
 
 // BuildView returns the view that a proposal stands for, or nil if r does not name all members.

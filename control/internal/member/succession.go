@@ -31,9 +31,9 @@ func NewPreferences(prefer, avoid, down []string) Preferences {
 
 // FirstSuccessor returns the member of a set that is first in line to succeed the leader, or rules.Slots if the set
 // is empty.
-func (n *State) FirstSuccessor(of rules.Bitmap, leader uint16) uint16 {
-	first := of.First()
-	for s := first; s < rules.Slots; s = of.Next(s + 1) {
+func (n *State) FirstSuccessor(candidates rules.Bitmap, leader uint16) uint16 {
+	first := candidates.First()
+	for s := first; s < rules.Slots; s = candidates.Next(s + 1) {
 		if n.succeedsBefore(s, first, leader) {
 			first = s
 		}
@@ -41,31 +41,31 @@ func (n *State) FirstSuccessor(of rules.Bitmap, leader uint16) uint16 {
 	return first
 }
 
-// succeedsBefore reports whether the member in slot a succeeds a leader before the one in b.
+// succeedsBefore reports whether the member in slot a comes before the member in slot b in the line of succession.
 func (n *State) succeedsBefore(a, b, leader uint16) bool {
 	p, x, y := n.Cfg.Preferences, "", ""
 	if p != nil {
 		x, y = n.NameOf(a), n.NameOf(b)
 	}
-	return p.inLine(x, a, leader) < p.inLine(y, b, leader)
+	return p.successionKey(x, a, leader) < p.successionKey(y, b, leader)
 }
 
-// inLine orders those who may succeed a leader, the lowest first: by preference, then by slot, from the leader's on.
-// All members find the same order.
-func (p Preferences) inLine(name string, slot, leader uint16) int {
+// successionKey returns a member's sort key in the line of succession, where the lowest key comes first. The key orders
+// members by preference and then by slot, starting at the leader's slot, so all members derive the same order.
+func (p Preferences) successionKey(name string, slot, leader uint16) int {
 	return p[name]*rules.Slots + int((slot-leader)%rules.Slots)
 }
 
 // SuccessorIn returns the slot that is first in line to succeed the leader of g, or rules.Slots if the leader is
 // alone.
 func (p Preferences) SuccessorIn(g *view.Group, leader uint16) uint16 {
-	heir, first := uint16(rules.Slots), math.MaxInt
+	successor, first := uint16(rules.Slots), math.MaxInt
 	for _, m := range g.Members {
-		if at := p.inLine(m.Name, m.Slot, leader); m.Slot != leader && at < first {
-			heir, first = m.Slot, at
+		if at := p.successionKey(m.Name, m.Slot, leader); m.Slot != leader && at < first {
+			successor, first = m.Slot, at
 		}
 	}
-	return heir
+	return successor
 }
 
 // Successors returns the members that may succeed the leader: this node and the voters that the leader heard
@@ -74,7 +74,8 @@ func (n *State) Successors() rules.Bitmap {
 	members := rules.Voters(n.Cfg.Level, n.Reg.Accepted.New.Or(n.Reg.Committed.Members))
 	members.Clear(n.Reg.Leader())
 	heard := n.Reg.Heard
-	if n.Reg.Away != 0 && heard.Empty() { // no quorum answered the round before
+	// The leader resigned after a round without a quorum, so it listed no member as heard.
+	if n.Reg.Away != 0 && heard.Empty() {
 		heard = members.Minus(n.Reg.Accused)
 	}
 	heard.Set(n.Reg.Slot)
@@ -83,8 +84,8 @@ func (n *State) Successors() rules.Bitmap {
 
 // Rank returns the node's position in the line of succession. The leader's successor has rank 0.
 func (n *State) Rank() (r int) {
-	heirs := n.Successors()
-	for s := heirs.First(); s < rules.Slots; s = heirs.Next(s + 1) {
+	successors := n.Successors()
+	for s := successors.First(); s < rules.Slots; s = successors.Next(s + 1) {
 		if n.succeedsBefore(s, n.Reg.Slot, n.Reg.Leader()) {
 			r++
 		}

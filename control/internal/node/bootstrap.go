@@ -32,10 +32,10 @@ func (a bootstrapAdapter) LastAnswer() (why awaiting.Reason, refusedAt rules.Tim
 	return a.Joiner.LastReason, a.Joiner.RefusedAt
 }
 
-// tryFounding asks around, and founds when the rules allow it.
-func (n *Node) tryFounding() {
+// tryBootstrap queries the founders, and starts the cluster when the rules allow it.
+func (n *Node) tryBootstrap() {
 	if n.Founder.Poll(n.ForBootstrap()) {
-		n.startInstance()
+		n.startLifetime()
 	}
 }
 
@@ -46,7 +46,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 		f.NoteAnnouncement(n.ForBootstrap(), m)
 	}
 	if n.Role != member.Absent && !n.HasLostLeader() {
-		n.toldOfInstance(m)
+		n.handleInstanceReport(m)
 		return
 	}
 	if m.State.Register != 0 {
@@ -60,7 +60,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
 	n.Record.Merge(&m.State.Record)
 	if leads := m.Answer != nil && m.Standing != nil; leads && n.AwaitsNextGeneration() && m.Standing.Ballot.Generation() < n.Reg.Promised.Generation() {
-		n.removed("the others went on in the generation before")
+		n.handleRemoval("the other members continued in the previous generation")
 		return
 	}
 	f.NoteState(n.Now, m)
@@ -69,7 +69,8 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
 func (n *Node) HandleBootstrapProposal(m *protocol.Message) {
 	if m.Version != 0 && n.Reg.Serves() && n.Reg.Instance < m.Instance && n.HostInstance == 0 && n.HasLostLeader() {
-		n.removed("another instance of the cluster is about to begin") // it votes when it is asked again
+		// The node votes when the proposal is repeated.
+		n.handleRemoval("another instance of the cluster is about to start")
 		return
 	}
 	n.Founder.Vote(n.ForBootstrap(), m)
@@ -78,12 +79,13 @@ func (n *Node) HandleBootstrapProposal(m *protocol.Message) {
 // HandleBootstrapVote counts a vote, and starts the cluster if the proposal now has enough.
 func (n *Node) HandleBootstrapVote(m *protocol.Message) {
 	if n.Founder.CountVote(n.ForBootstrap(), m) {
-		n.startInstance()
+		n.startLifetime()
 	}
 }
 
-// startInstance makes this node the first leader of the proposed life, and has it beat the first view.
-func (n *Node) startInstance() {
+// startLifetime makes this node the first leader of the lifetime that it proposed, and proposes the first view. It
+// drops the proposal instead if the node's register or vote has changed in the meantime.
+func (n *Node) startLifetime() {
 	l, roster, requests := n.Founder.Proposed, n.Founder.Roster, n.Founder.Requests
 	entry := n.Cfg.VoterNamed(roster, n.Cfg.Self.Name)
 	if entry == nil || entry.Incarnation != n.Reg.Incarnation || n.Reg.Serves() && entry.Slot != n.Reg.Slot ||
@@ -97,7 +99,7 @@ func (n *Node) startInstance() {
 	}
 	seq, why := uint64(1), "founded"
 	if n.Founder.Restarts {
-		seq, why = n.Founder.FirstSeq(n.ForBootstrap()), "begun again: its members could not elect a leader"
+		seq, why = n.Founder.FirstSeq(n.ForBootstrap()), "restarted because the members could not elect a leader"
 	}
 	newcomers := n.Founder.Newcomers(n.ForBootstrap(), roster)
 	if n.Reg.State == rules.RegisterVacant {
@@ -106,24 +108,25 @@ func (n *Node) startInstance() {
 			Slot: entry.Slot,
 		})
 	}
-	n.Record.Begin(l, seq-1, roster) // from here on the proposal can not be given up
+	n.Record.Begin(l, seq-1, roster) // From here on, the proposal cannot be withdrawn.
 	n.Record.StoreVMTable(roster)
 	n.Rosters = nil
 	n.HoldRoster(roster)
-	n.begin(rules.NewBallot(l.Generation, 1, entry.Slot), seq, members, roster, why)
+	n.leadFirstView(rules.NewBallot(l.Generation, 1, entry.Slot), seq, members, roster, why)
 	n.Leader.Proposer.Newcomers = newcomers
 	n.Leader.Admitter.SendFirstRoster(n.State, roster, entry.Slot)
-	n.hearRequests(requests)
+	n.admitWaitingNodes(requests)
 }
 
-// begin leads a view that follows no other. Its members alone decide it, by the beats that begin now.
-func (n *Node) begin(b rules.Ballot, seq uint64, members rules.Bitmap, r *rules.Roster, why string) {
+// leadFirstView makes this node the leader, and proposes the first view of an instance or generation. That view has no
+// predecessor, so a quorum of its own members decides it.
+func (n *Node) leadFirstView(b rules.Ballot, seq uint64, members rules.Bitmap, r *rules.Roster, why string) {
 	n.Role = member.Leader
 	n.Follower = consensus.Follower{}
 	n.Founder.Reset()
 	n.Since = n.Now
-	// No member can succeed a leaving leader before it has learnt of this view.
-	n.handOverAt = n.Now.Add(2 * protocol.JoinRetryInterval)
+	// No member can succeed a leaving leader before it has learned of this view.
+	n.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)
 	n.ResetLeader(consensus.Proposer{
 		Ballot: b, Roster: r, FirstSeq: seq, StartSeq: seq, FormerLeader: rules.Slots, ElectedAt: n.Now,
 		Committed: seq - 1,
@@ -136,20 +139,22 @@ func (n *Node) begin(b rules.Ballot, seq uint64, members rules.Bitmap, r *rules.
 	n.Leader.Proposer.Propose(n.State, members, r, protocol.Event{Why: why})
 }
 
-// hearRequests lets in who waits, where this node founded the cluster. Who asks no more is gone.
-func (n *Node) hearRequests(l []protocol.PendingJoin) {
+// admitWaitingNodes handles the join requests that this founder stored before it bootstrapped the cluster. It skips old
+// requests, because a node that has stopped asking is probably down.
+func (n *Node) admitWaitingNodes(l []protocol.PendingJoin) {
 	// A node that still waits has asked all its contacts in this time.
-	every := time.Duration(1+len(n.Cfg.Contacts)) * n.Joiner.LongestPause(n.State, false)
+	maxAge := time.Duration(1+len(n.Cfg.Contacts)) * n.Joiner.LongestPause(n.State, false)
 	for _, r := range l {
-		if n.Now.Since(r.ReceivedAt) < every {
-			n.joinAsked(r.Message)
+		if n.Now.Since(r.ReceivedAt) < maxAge {
+			n.answerJoinRequest(r.Message)
 		}
 	}
 }
 
-// tellWritten tells the leader that this founder has the newest view on disk, for as long as the leader may not know,
-// or this node does not know that nobody goes on from an earlier view.
-func (n *Node) tellWritten() {
+// reportRecordedView reports to the leader that this founder has the newest view on disk, so that the view can become
+// the anchor. A member repeats the report with backoff until the view is its own anchor and the leader has confirmed
+// that no leader will continue from an earlier view. A founder that is not a member confirms each announcement once.
+func (n *Node) reportRecordedView() {
 	r, a := &n.Record, &n.Reg.Accepted
 	if m := n.Founder.Announcement; m != nil && n.Reg.State != rules.RegisterMember && !n.Record.IsUnsaved() {
 		n.Founder.Announcement = nil
@@ -163,13 +168,13 @@ func (n *Node) tellWritten() {
 	if n.SameVoters(a.New, a.Old) && r.Settled || n.Record.IsUnsaved() {
 		return
 	}
-	t := &n.told
+	t := &n.recordReport
 	if t.epoch != r.Epoch || t.leader != n.Reg.Leader() {
-		*t = toldWritten{epoch: r.Epoch, leader: n.Reg.Leader()}
+		*t = recordReport{epoch: r.Epoch, leader: n.Reg.Leader()}
 	}
-	if !n.Now.Before(t.next) {
-		t.next = n.Now.Add(min(protocol.JoinRetryInterval<<min(t.times, 8), protocol.MaxStepInterval))
-		t.times++
+	if !n.Now.Before(t.retryAt) {
+		t.retryAt = n.Now.Add(min(protocol.JoinRetryInterval<<min(t.attempts, 8), protocol.MaxStepInterval))
+		t.attempts++
 		switch {
 		case n.Role == member.Leader:
 			if n.Leader.Proposer.NoteRecorded(n.State, n.Cfg.Self.Name, r.Epoch); n.Leader.Proposer.IsAnchorSettled(n.State) {
@@ -181,26 +186,29 @@ func (n *Node) tellWritten() {
 			})
 		}
 	}
-	n.WakeAt(t.next)
+	n.WakeAt(t.retryAt)
 }
 
-// toldWritten is what a founder told the leader of its record.
-type toldWritten struct {
-	epoch  uint64
-	leader uint16
-	times  int
-	next   rules.Time
+// recordReport is the retry state of a founder's report that it has a view on disk. It starts over for each epoch and
+// each leader.
+type recordReport struct {
+	epoch    uint64
+	leader   uint16
+	attempts int
+	retryAt  rules.Time
 }
 
-// toldOfInstance handles such an announcement where this node holds a register, or left: it remembers whom to ask
-// once it hears no beats for long, gives its register up for a later instance, and answers one from an earlier
-// instance.
-func (n *Node) toldOfInstance(m *protocol.Message) {
+// handleInstanceReport handles another node's state if this node belongs to a working group or has left. It depends on
+// the instance of the sender's register:
+//   - For a later instance, the node gives up its register.
+//   - For an earlier instance, the node replies with its own state, so that the sender gives up its register.
+//   - For the same instance, a follower remembers the sender as a node to ask if heartbeats stop.
+func (n *Node) handleInstanceReport(m *protocol.Message) {
 	switch heard := m.State.Register; {
 	case n.Role == member.Left || heard == 0:
 	case heard > n.Reg.Instance:
 		n.Joiner.Hint(n.State, m.From.RPC)
-		n.removed("a later instance of the cluster was heard")
+		n.handleRemoval("a later instance of the cluster is running")
 	case heard < n.Reg.Instance:
 		n.Founder.ReportState(n.ForBootstrap(), m)
 	case n.Role != member.Leader:

@@ -13,21 +13,22 @@ import (
 	"rollcall/control/rules"
 )
 
-// untilProposed has a founder hear that another may vote, until it proposes an instance; it returns when.
-func untilProposed(t *testing.T, n *Node, other rules.Peer, step func(now rules.Time, m *protocol.Message)) rules.Time {
+// stepUntilProposed gives a founder answers from another founder that may vote, until it proposes an instance. It
+// returns the time after that.
+func stepUntilProposed(t *testing.T, n *Node, other rules.Peer, step func(now rules.Time, m *protocol.Message)) rules.Time {
 	t.Helper()
 	now := rules.Time(time.Hour)
 	for ; n.Founder.Proposed == (record.Lifetime{}); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
 		if now > rules.Time(2*time.Hour) {
-			t.Fatal("the founder never proposes")
+			t.Fatal("the founder made no proposal within an hour")
 		}
 		step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: other, State: &record.FoundState{QuietMS: 60_000}})
 	}
 	return now
 }
 
-// TestFoundingIsForgotten: once its instance began, a founder holds nothing of how it came about.
-func TestFoundingIsForgotten(t *testing.T) {
+// TestBootstrapStateIsDiscarded checks that a founder keeps no bootstrap state once its instance has started.
+func TestBootstrapStateIsDiscarded(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
@@ -37,20 +38,21 @@ func TestFoundingIsForgotten(t *testing.T) {
 		n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 	}
 	b := peer("b", 6)
-	now := untilProposed(t, n, b, func(now rules.Time, m *protocol.Message) {
+	now := stepUntilProposed(t, n, b, func(now rules.Time, m *protocol.Message) {
 		n.Founder.CountWaiting(n.ForBootstrap(), now, "m")
 		step(now, m)
 	})
 	step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: n.Founder.Proposed.Instance, From: b})
 	if f := &n.Founder; n.Role != member.Leader || f.Waiting.Current != nil || f.States != nil ||
 		f.Roster != nil || f.Votes != nil || f.Evidence.Instance != 0 {
-		t.Errorf("leads: %v; holds %+v", n.Role == member.Leader, n.Founder)
+		t.Errorf("the founder leads: %v; its bootstrap state is %+v", n.Role == member.Leader, n.Founder)
 	}
 }
 
-// TestLateVotes: a founder whose proposal has not its votes in time asks for them again as long as nobody else could
-// vote, and begins the instance of that number however late they come; with another founder it begins the next.
-func TestLateVotes(t *testing.T) {
+// TestProposerWaitsForLateVotes checks that a founder repeats its proposal while no other founder could vote, and
+// starts that instance however late the vote arrives. If another founder becomes available, it proposes the next
+// instance instead.
+func TestProposerWaitsForLateVotes(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
@@ -70,9 +72,9 @@ func TestLateVotes(t *testing.T) {
 			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: p, State: &record.FoundState{QuietMS: 60_000}}
 		}
 		b, c := peer("b", 6), peer("c", 7)
-		now := untilProposed(t, n, b, step)
+		now := stepUntilProposed(t, n, b, step)
 		for end := now.Add(30 * time.Second); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
-			// b is writing
+			// Founder b is still writing its vote to disk.
 			if other {
 				step(now, ready(c))
 			} else {
@@ -81,20 +83,21 @@ func TestLateVotes(t *testing.T) {
 		}
 		voter, number, asked := b, uint32(1), proposals[1] > 1
 		if other {
-			voter, number, asked = c, 2, proposals[1] == 2 && proposals[2] > 1 // b is asked again while it may be there
+			// The proposer asks b again while b's last answer is fresh.
+			voter, number, asked = c, 2, proposals[1] == 2 && proposals[2] > 1
 		}
 		if !asked {
-			t.Errorf("another founder answers: %v; proposals by their numbers: %v", other, proposals)
+			t.Errorf("another founder answers: %v; proposals per instance: %v", other, proposals)
 		}
 		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: number, From: voter})
 		if n.Role != member.Leader || len(proposals) != int(number) {
-			t.Errorf("another founder answers: %v; leads after the vote for instance %d: %v; proposals %v", other, number, n.Role == member.Leader, proposals)
+			t.Errorf("another founder answers: %v; the node leads after the vote for instance %d: %v; proposals per instance: %v", other, number, n.Role == member.Leader, proposals)
 		}
 	}
 }
 
-// TestVoteIsRepeated: who is asked again for a vote that it has given gives it again, since it may be lost, unless it
-// has voted for a later instance.
+// TestVoteIsRepeated checks that a founder repeats a vote on request, because the vote may have been lost, unless it
+// has since voted for a later instance.
 func TestVoteIsRepeated(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
@@ -119,20 +122,20 @@ func TestVoteIsRepeated(t *testing.T) {
 	a, c := peer("a", 5), peer("c", 7)
 	for _, which := range []string{"first", "repeated"} {
 		if votes(a, 1, record.InstanceRecord{}) != 1 {
-			t.Fatalf("gives no %s vote", which)
+			t.Fatalf("the founder sent no %s vote", which)
 		}
 	}
 	if votes(c, 1, n.Record.InstanceRecord) != 0 {
-		t.Error("votes for two of one number")
+		t.Error("the founder voted for two proposals of the same instance")
 	}
 	if votes(c, 2, n.Record.InstanceRecord) != 1 || votes(a, 1, record.InstanceRecord{}) != 0 {
-		t.Error("the later instance has not its vote, or the earlier one has it still")
+		t.Error("the founder did not vote for the later instance, or repeated its vote for the earlier one")
 	}
 }
 
-// TestFounderKeepsWhatItHeard: what a founder heard of the voters of an instance binds it when nobody tells it any
-// more.
-func TestFounderKeepsWhatItHeard(t *testing.T) {
+// TestFounderRemembersReportedVoters checks that the voters that another node has reported keep a founder from
+// bootstrapping, even after that node falls silent.
+func TestFounderRemembersReportedVoters(t *testing.T) {
 	for _, heard := range []bool{false, true} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
@@ -152,21 +155,21 @@ func TestFounderKeepsWhatItHeard(t *testing.T) {
 				Register: 1, Record: record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
 			}})
 			if kept == nil || kept.Epoch != 9 || len(kept.Voters) != 1 || kept.Voters[0].Name != "x" {
-				t.Fatalf("keeps %+v", kept)
+				t.Fatalf("the founder recorded %+v, want epoch 9 with voter x", kept)
 			}
 		}
 		for end := now.Add(time.Minute); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
 			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("m", 6), State: &record.FoundState{QuietMS: 60_000}})
 		}
 		if proposed := n.Founder.Proposed != (record.Lifetime{}) || n.Role == member.Leader; proposed == heard {
-			t.Errorf("heard of another voter: %v; proposes an instance: %v", heard, proposed)
+			t.Errorf("the founder heard of another voter: %v; it proposed an instance: %v", heard, proposed)
 		}
 	}
 }
 
-// TestVotesCountWhileNothingIsHeard: votes that come after a member of some instance was heard, or other voters were
-// heard of than those that were asked, or another register of this host is of some instance, begin nothing.
-func TestVotesCountWhileNothingIsHeard(t *testing.T) {
+// TestNewInformationInvalidatesVotes checks that a vote starts no instance if the proposer has meanwhile heard from a
+// member, has learned of voters that it did not ask, or finds that its own host holds a register.
+func TestNewInformationInvalidatesVotes(t *testing.T) {
 	last := record.InstanceRecord{Instance: 1, Epoch: 4, Voters: []record.Voter{{Name: "b", RPC: "b:7746"}}, Tried: 1}
 	newer := &record.FoundState{
 		Record:  record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
@@ -193,20 +196,20 @@ func TestVotesCountWhileNothingIsHeard(t *testing.T) {
 		step := func(now rules.Time, m *protocol.Message) {
 			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 		}
-		now := untilProposed(t, n, b, step)
+		now := stepUntilProposed(t, n, b, step)
 		if m := heard(n); m != nil {
 			step(now, m)
 		}
 		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: n.Founder.Proposed.Instance, From: b})
 		if begun := n.Role == member.Leader; begun != (what == "nothing") {
-			t.Errorf("heard %s before the vote; began: %v", what, begun)
+			t.Errorf("the founder heard of %s before the vote; it started the instance: %v", what, begun)
 		}
 	}
 }
 
-// TestVoteGivesOwnProposalUp: who votes for another's instance has given its own proposal up by then: votes for it that
-// come later begin nothing.
-func TestVoteGivesOwnProposalUp(t *testing.T) {
+// TestVotingWithdrawsOwnProposal checks that a founder withdraws its own proposal when it votes for another, so that
+// late votes for its own start no instance.
+func TestVotingWithdrawsOwnProposal(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
@@ -222,27 +225,27 @@ func TestVoteGivesOwnProposalUp(t *testing.T) {
 		}
 	}
 	b := peer("b", 6)
-	now := untilProposed(t, n, b, step)
+	now := stepUntilProposed(t, n, b, step)
 	own := n.Record.InstanceRecord
 	step(now, &protocol.Message{
 		Kind: protocol.MessagePropose, Cluster: "story", Instance: 2, From: b, State: &record.FoundState{Record: own},
 		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: peer("a", 5)}, {Slot: 1, Peer: b}}},
 	})
 	if len(votes) != 1 || votes[0] != 2 {
-		t.Fatalf("votes for %v, want 2", votes)
+		t.Fatalf("the founder voted for instances %v, want 2", votes)
 	}
 	for _, from := range []rules.Peer{b, peer("c", 7)} {
 		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: from})
 	}
 	if n.Role != member.Absent || record.HasVote(&n.Record.InstanceRecord, record.Lifetime{Instance: 1, Generation: 1}, "a") ||
 		!record.HasVote(&n.Record.InstanceRecord, record.Lifetime{Instance: 2, Generation: 1}, "b") {
-		t.Errorf("leads %v; votes %+v", n.Role == member.Leader, n.Record.Votes)
+		t.Errorf("the founder leads: %v; it has recorded votes %+v", n.Role == member.Leader, n.Record.Votes)
 	}
 }
 
-// TestLeavesOthersTheirTurn: who voted for another's proposal makes none of its own for a while, or founders would
-// outbid each other for ever.
-func TestLeavesOthersTheirTurn(t *testing.T) {
+// TestVoterDelaysOwnProposal checks that a founder makes no proposal for a while after it has voted for another.
+// Otherwise founders could outbid each other forever.
+func TestVoterDelaysOwnProposal(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
@@ -268,13 +271,13 @@ func TestLeavesOthersTheirTurn(t *testing.T) {
 		}
 	}
 	if waited := now.Since(voted); waited < n.Cfg.FoundWait || waited >= time.Minute {
-		t.Errorf("proposes an instance %v after it voted for one", waited)
+		t.Errorf("the founder proposed an instance %v after it voted for another", waited)
 	}
 }
 
-// TestNobodyIsAwaited: a founder proposes an instance at once if everybody answered who could know of one that lives,
-// and waits if anybody is missing or says otherwise.
-func TestNobodyIsAwaited(t *testing.T) {
+// TestProposerSkipsWaitIfAllAnswered checks that a founder proposes immediately if every node that could know of a
+// running instance has ruled one out. It must wait if an answer is missing or suggests a running instance.
+func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 	voters := []record.Voter{{Name: "a", RPC: "a:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "m", RPC: "m:7746"}}
 	closed := record.InstanceRecord{Instance: 3, Epoch: 7, Voters: voters, Closed: true, Tried: 3}
 	open := closed
@@ -285,25 +288,25 @@ func TestNobodyIsAwaited(t *testing.T) {
 	join := func(instance uint32) *protocol.Message {
 		return &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Instance: instance, From: peer("m", 8)}
 	}
-	b, c, unborn := state("b", record.FoundState{}), state("c", record.FoundState{}), state("b", record.FoundState{})
-	unborn.From.Incarnation = 0
+	b, c, noIncarnation := state("b", record.FoundState{}), state("c", record.FoundState{}), state("b", record.FoundState{})
+	noIncarnation.From.Incarnation = 0
 	for _, test := range []struct {
 		what   string
 		record record.InstanceRecord
 		heard  []*protocol.Message
-		want   uint32 // proposed; 0: it waits
+		want   uint32 // the proposed instance, or 0 if the founder waits
 	}{
-		{"all, and there was no instance", record.InstanceRecord{}, []*protocol.Message{b, c, join(0)}, 1},
-		{"no answer of a founder", record.InstanceRecord{}, []*protocol.Message{b, join(0)}, 0},
-		{"a founder that has yet to draw an incarnation", record.InstanceRecord{}, []*protocol.Message{unborn, c, join(0)}, 0},
-		{"no request of another node", record.InstanceRecord{}, []*protocol.Message{b, c}, 0},
-		{"another node that holds a register", record.InstanceRecord{}, []*protocol.Message{b, c, join(2)}, 0},
-		{"a founder that holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Register: 2}), c, join(0)}, 0},
-		{"a founder that knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Record: open}), c, join(0)}, 0},
-		{"all, and one lost its record of an instance that was closed", closed, []*protocol.Message{b, c}, 4},
-		{"no answer of most voters of an instance that was closed", closed, []*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
-		{"all, and the last instance may live", open, []*protocol.Message{b, c, join(0)}, 0},
-		{"that a later view was decided than was closed", closed, []*protocol.Message{state("b", record.FoundState{
+		{"all answer, and there was no instance", record.InstanceRecord{}, []*protocol.Message{b, c, join(0)}, 1},
+		{"a founder does not answer", record.InstanceRecord{}, []*protocol.Message{b, join(0)}, 0},
+		{"a founder has no incarnation yet", record.InstanceRecord{}, []*protocol.Message{noIncarnation, c, join(0)}, 0},
+		{"another node has not asked to join", record.InstanceRecord{}, []*protocol.Message{b, c}, 0},
+		{"another node holds a register", record.InstanceRecord{}, []*protocol.Message{b, c, join(2)}, 0},
+		{"a founder holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Register: 2}), c, join(0)}, 0},
+		{"a founder knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Record: open}), c, join(0)}, 0},
+		{"all answer, and the other founders lost their records of a closed instance", closed, []*protocol.Message{b, c}, 4},
+		{"a majority of a closed instance's voters may hold registers", closed, []*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
+		{"all answer, and the last instance may be running", open, []*protocol.Message{b, c, join(0)}, 0},
+		{"a view was decided after the closed one", closed, []*protocol.Message{state("b", record.FoundState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},
 		}), c, join(0)}, 0},
 	} {
@@ -315,14 +318,15 @@ func TestNobodyIsAwaited(t *testing.T) {
 			n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: m})
 		}
 		if n.Founder.Proposed.Instance != test.want {
-			t.Errorf("heard %s: proposes instance %d, want %d", test.what, n.Founder.Proposed.Instance, test.want)
+			t.Errorf("%s: the founder proposed instance %d, want %d", test.what, n.Founder.Proposed.Instance, test.want)
 		}
 	}
 }
 
-// TestVotesAtOnce: a founder that has not waited votes for a proposal of all founders that it knows, unless an instance
-// may live, or it heard of one.
-func TestVotesAtOnce(t *testing.T) {
+// TestVoterSkipsWaitIfAllFoundersTakePart checks that a founder votes before FoundWait has passed if the proposal
+// includes all founders or the votes will prove that the last instance has ended. It must not do so for a new cluster
+// after it has heard from a member.
+func TestVoterSkipsWaitIfAllFoundersTakePart(t *testing.T) {
 	for _, test := range []struct {
 		what   string
 		with   []string
@@ -331,10 +335,10 @@ func TestVotesAtOnce(t *testing.T) {
 		want   bool
 	}{
 		{"all founders", []string{"a", "b", "c"}, record.InstanceRecord{}, false, true},
-		{"all founders, after an instance that was closed", []string{"a", "b", "c"}, record.InstanceRecord{Instance: 3, Closed: true}, false, true},
-		{"most founders", []string{"a", "b"}, record.InstanceRecord{}, false, false},
-		{"all founders, after an instance of which votes show that it is over", []string{"a", "b", "c"}, record.InstanceRecord{Instance: 3}, false, true},
-		{"all founders, when a member was heard", []string{"a", "b", "c"}, record.InstanceRecord{}, true, false},
+		{"all founders, after a closed instance", []string{"a", "b", "c"}, record.InstanceRecord{Instance: 3, Closed: true}, false, true},
+		{"a majority of the founders", []string{"a", "b"}, record.InstanceRecord{}, false, false},
+		{"all founders, after an instance whose end the votes prove", []string{"a", "b", "c"}, record.InstanceRecord{Instance: 3}, false, true},
+		{"all founders, after a member was heard", []string{"a", "b", "c"}, record.InstanceRecord{}, true, false},
 	} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
@@ -357,14 +361,14 @@ func TestVotesAtOnce(t *testing.T) {
 			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: peer("a", 5), Roster: rosterOf(test.with...), State: &record.FoundState{Record: test.record},
 		})
 		if votes := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote }); votes != test.want {
-			t.Errorf("proposed by %s: votes %v, want %v", test.what, votes, test.want)
+			t.Errorf("proposal with %s: the founder voted: %v, want %v", test.what, votes, test.want)
 		}
 	}
 }
 
-// TestKeptLeaseIsWaitedFor: whoever was rebooted within a lease votes for the next life when the leader of the last one
-// can trust that no more.
-func TestKeptLeaseIsWaitedFor(t *testing.T) {
+// TestRebootedVoterWaitsForOldLease checks that a node that has just rebooted votes for the next lifetime only after
+// any lease that it helped to extend has ended.
+func TestRebootedVoterWaitsForOldLease(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 		Founders: []string{"a", "b", "c"},
@@ -378,16 +382,16 @@ func TestKeptLeaseIsWaitedFor(t *testing.T) {
 		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: peer("a", 5), Roster: rosterOf("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
 	}
 	if voted(began, nil) || voted(began.Add(n.Cfg.LeaseLength()), proposal) {
-		t.Error("votes while the lease may run that it kept up")
+		t.Error("the node voted while the old lease may still run")
 	}
 	if at := n.Deadline(); !voted(at, nil) || at.Since(began) > 2*n.Cfg.LeaseLength() {
-		t.Errorf("does not vote %v after its start, when the lease is over", at.Since(began))
+		t.Errorf("the node did not vote as soon as the lease had ended; its next step was %v after its start", at.Since(began))
 	}
 }
 
-// TestAsksThoseWhoStillWait: a founder of an earlier version votes for nothing until it has waited. It is asked again
-// once a second, so that nothing is lost to when there were only such.
-func TestAsksThoseWhoStillWait(t *testing.T) {
+// TestProposalIsRepeatedEverySecond covers a founder of an older release, which ignores proposals until its FoundWait
+// has passed. The proposer must ask it once a second, so that bootstrapping is no slower than with only such founders.
+func TestProposalIsRepeatedEverySecond(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Inventory: [][]string{{"a", "b"}},
@@ -404,28 +408,28 @@ func TestAsksThoseWhoStillWait(t *testing.T) {
 		}
 	}
 	if asked != 10 || n.Founder.Proposed.Instance != 1 {
-		t.Errorf("asked %d times in 10 s, last for instance %d", asked, n.Founder.Proposed.Instance)
+		t.Errorf("the proposer asked %d times in 10 s, and now proposes instance %d; want 10 times and instance 1", asked, n.Founder.Proposed.Instance)
 	}
 }
 
-// TestWhoLeftFoundsNothing: founders that left by order are not counted on, and status says who they are. Voters that
-// left take part in nothing earlier, and say so.
-func TestWhoLeftFoundsNothing(t *testing.T) {
+// TestFoundersThatLeftDoNotCount checks that founders that left at the operator's request do not count toward the
+// majority, and that the status names them. They still count as voters that have given up an earlier lifetime.
+func TestFoundersThatLeftDoNotCount(t *testing.T) {
 	voted := record.InstanceRecord{
 		Tried: 1,
 		Votes: []record.FoundVote{{Instance: 1, Proposer: "d", Voters: []record.Voter{{Name: "d", RPC: "d:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "c", RPC: "c:7746"}}}},
 	}
 	for _, c := range []struct {
 		what     string
-		left     []string // of b and c
+		left     []string // a subset of b and c
 		record   record.InstanceRecord
 		awaits   string
 		proposes bool
 	}{
-		{"nobody left", nil, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered; they will bootstrap it after detecting no other cluster for 2s", true},
-		{"one left", []string{"c"}, record.InstanceRecord{},
+		{"no founder left", nil, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered; they will bootstrap it after detecting no other cluster for 2s", true},
+		{"one founder left", []string{"c"}, record.InstanceRecord{},
 			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
-		{"most left", []string{"b", "c"}, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered, 2 left: run `rollcall join` on b,c", false},
+		{"a majority left", []string{"b", "c"}, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered, 2 left: run `rollcall join` on b,c", false},
 		{"a voter left", []string{"c"}, voted,
 			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
 	} {
@@ -455,8 +459,9 @@ func TestWhoLeftFoundsNothing(t *testing.T) {
 	}
 }
 
-// TestWhoLeftSaysSo: a daemon that was told to leave says so to founders.
-func TestWhoLeftSaysSo(t *testing.T) {
+// TestStateReportsThatNodeLeft checks that a node's answer to a founder shows whether it has left at the operator's
+// request.
+func TestStateReportsThatNodeLeft(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b"},
@@ -469,14 +474,14 @@ func TestWhoLeftSaysSo(t *testing.T) {
 		})
 		i := slices.IndexFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageState })
 		if s := out.Messages[i].Message.State; s == nil || s.Left != (order == protocol.OrderLeave) {
-			t.Errorf("after order %v the state is %+v", order, s)
+			t.Errorf("after command %v the node reported %+v", order, s)
 		}
 	}
 }
 
-// TestWhoWasRefusedSaysWhy: a node that the leader refuses asks again seldom, and says why all the while; not when
-// the leader has been silent since.
-func TestWhoWasRefusedSaysWhy(t *testing.T) {
+// TestStatusShowsRefusalBetweenRetries checks that a refused node shows the reason throughout the long pauses between
+// its requests, but not after the leader has stopped answering.
+func TestStatusShowsRefusalBetweenRetries(t *testing.T) {
 	const why = "the group leader's configuration does not list this node"
 	n := New(protocol.Config{
 		Cluster: "story", Self: peer("d", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
@@ -496,8 +501,8 @@ func TestWhoWasRefusedSaysWhy(t *testing.T) {
 	}
 	step(refusal)
 	for asked := 0; asked < 3; now = now.Add(100 * time.Millisecond) {
-		if said := n.Founder.Awaiting(n.ForBootstrap()).Text; !strings.Contains(said, why) {
-			t.Fatalf("%v after the first refusal, asked %d times since, the node says only: %s", now.Since(rules.Time(time.Hour)), asked, said)
+		if status := n.Founder.Awaiting(n.ForBootstrap()).Text; !strings.Contains(status, why) {
+			t.Fatalf("%v and %d requests after the first refusal, the status lacks the reason: %s", now.Since(rules.Time(time.Hour)), asked, status)
 		}
 		if step(nil) {
 			asked++
@@ -506,7 +511,7 @@ func TestWhoWasRefusedSaysWhy(t *testing.T) {
 	}
 	now = now.Add(time.Minute)
 	step(nil)
-	if said := n.Founder.Awaiting(n.ForBootstrap()).Text; strings.Contains(said, why) {
-		t.Errorf("a minute after the last refusal the node still says: %s", said)
+	if status := n.Founder.Awaiting(n.ForBootstrap()).Text; strings.Contains(status, why) {
+		t.Errorf("a minute after the last refusal, the status still shows it: %s", status)
 	}
 }

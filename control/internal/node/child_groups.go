@@ -10,26 +10,29 @@ import (
 	"rollcall/view"
 )
 
-// claimFor is how long a claim is kept. A root may die with the leader of its group; the
-// group has its next leader before the cluster has, and is not to be taken for gone then.
-const claimFor = 5 * time.Second
+// claimTTL is how long a voter keeps a claim. A claim is the request of a group's new leader for that group's slot at
+// level 1. The root may fail together with a group's leader. The group then elects a new leader before level 1 does,
+// and the next root must not conclude that the group has failed.
+const claimTTL = 5 * time.Second
 
-// rememberClaim keeps a claim for the case that this node is about to lead. The echoes of its seat tell the leader that
-// there is one: if that one's daemon is away, its kernel gives the lead up (rules, away.go), and the group below need
-// not wait until it is back.
+// rememberClaim stores a claim, in case this voter becomes the next root. It keeps the claim with the highest ballot
+// for each slot.
+//
+// It also reports the claim in this voter's heartbeat replies. If the root's daemon is unresponsive, the report makes
+// the root's kernel resign (see resign.go in package rules), so the group need not wait for that daemon.
 func (n *Node) rememberClaim(m *protocol.Message) {
 	if n.Cfg.Level == 0 || !n.Place.Votes() || m.Seat || m.Standing == nil {
 		return
 	}
 	claim := m.Standing
-	told := rules.Report{
+	report := rules.Report{
 		Seq: uint64(claim.Ballot), Digest: m.From.Incarnation, Generation: claim.Ballot.Generation(),
 		Group: n.Cfg.Group*rules.PerBranch + claim.Slot,
 	}
-	if n.Reg.Below.Seq < told.Seq || n.Reg.Below.Group != told.Group {
-		n.Command(rules.Command{Kind: rules.CommandReport, Below: told})
+	if n.Reg.Below.Seq < report.Seq || n.Reg.Below.Group != report.Group {
+		n.Command(rules.Command{Kind: rules.CommandReport, Below: report})
 	}
-	n.claims = slices.DeleteFunc(n.claims, func(c protocol.PendingJoin) bool { return n.Now.Since(c.ReceivedAt) >= claimFor })
+	n.claims = slices.DeleteFunc(n.claims, func(c protocol.PendingJoin) bool { return n.Now.Since(c.ReceivedAt) >= claimTTL })
 	for i := range n.claims {
 		if c := &n.claims[i]; c.Message.Standing.Slot == m.Standing.Slot {
 			if c.Message.Standing.Ballot <= m.Standing.Ballot {
@@ -43,14 +46,15 @@ func (n *Node) rememberClaim(m *protocol.Message) {
 	}
 }
 
-// whomToAsk is a follower's answer to a request to be let in. While the leader is silent, a claim is sent to who comes
-// next: it has the claim then, and what the group decided, when it is elected.
-func (n *Node) whomToAsk(m *protocol.Message) protocol.Answer {
+// redirectAnswer returns a follower's answer to a join request, which is normally a redirect to the leader. While the
+// leader is silent, a claim is redirected to the first successor instead. That voter then already has the claim and the
+// group's state when it is elected.
+func (n *Node) redirectAnswer(m *protocol.Message) protocol.Answer {
 	to := n.Reg.Leader()
 	if n.Cfg.Level > 0 && !m.Seat && n.Now.Since(n.Reg.BeatAt) >= n.Reg.SilentAfter() {
 		switch next := n.FirstSuccessor(n.Successors(), to); {
 		case next == n.Reg.Slot:
-			return protocol.Answer{Status: protocol.AnswerWaiting, Why: "the next leader of the cluster is about to be elected"}
+			return protocol.Answer{Status: protocol.AnswerWaiting, Why: "the next cluster leader is about to be elected"}
 		case next < rules.Slots:
 			to = next
 		}
@@ -58,37 +62,37 @@ func (n *Node) whomToAsk(m *protocol.Message) protocol.Answer {
 	return protocol.Answer{Status: protocol.AnswerRedirect, Leader: n.AddressAt(to)}
 }
 
-// passClaimsOn tells those who asked under a leader before who leads now. They would find that one by asking around,
-// and the next epochs lack what their groups decided until then.
-func (n *Node) passClaimsOn() {
+// redirectClaims sends the address of a new root to the nodes whose claims arrived under an earlier one. Those nodes
+// would eventually find the root themselves, but until then new epochs would lack their groups' latest views.
+func (n *Node) redirectClaims() {
 	leader := n.AddressAt(n.Reg.Leader())
 	for i := range n.claims {
-		if c := &n.claims[i]; c.LeaderBallot != n.Reg.BeatBallot && leader != "" && n.Now.Since(c.ReceivedAt) < claimFor {
-			if c.LeaderBallot = n.Reg.BeatBallot; !n.granted(c.Message) {
+		if c := &n.claims[i]; c.LeaderBallot != n.Reg.BeatBallot && leader != "" && n.Now.Since(c.ReceivedAt) < claimTTL {
+			if c.LeaderBallot = n.Reg.BeatBallot; !n.isClaimGranted(c.Message) {
 				n.AnswerJoin(c.Message, protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader}, protocol.Inquiry{})
 			}
 		}
 	}
 }
 
-// granted reports whether the last decided view has the claimed slot as that of who claimed it.
-func (n *Node) granted(claim *protocol.Message) bool {
+// isClaimGranted reports whether the last decided view gives the claimed slot to the sender of the claim.
+func (n *Node) isClaimGranted(claim *protocol.Message) bool {
 	c := &n.Reg.Committed
 	r := n.RosterWithHash(c.Roster)
 	return r != nil && c.Members.Has(claim.Standing.Slot) && r.Held(&claim.From) != nil
 }
 
-// hearClaims lets a new leader hear what it was asked before.
-func (n *Node) hearClaims() {
+// admitStoredClaims handles the claims that a new leader stored while it was a follower.
+func (n *Node) admitStoredClaims() {
 	for _, c := range n.claims {
-		if n.Now.Since(c.ReceivedAt) < claimFor && !c.Message.Holds {
+		if n.Now.Since(c.ReceivedAt) < claimTTL && !c.Message.Holds {
 			n.Leader.Admitter.AdmitAbove(n.State, c.Message, func(protocol.AnswerStatus, string) {})
 		}
 	}
 	n.claims = nil
 }
 
-// knowsGeneration reports whether the group below has its slot by that generation, or is about to.
+// knowsGeneration reports whether a current or pending roster gives the slot to that generation of its child group.
 func (n *Node) knowsGeneration(slot, generation uint16) bool {
 	var known []*rules.Roster
 	if n.Role == member.Leader {
@@ -105,13 +109,15 @@ func (n *Node) knowsGeneration(slot, generation uint16) bool {
 	return false
 }
 
-// hearContent takes what somebody tells that a group below decided, and reports whether the next view is to hold it.
-func (n *Node) hearContent(slot uint16, g *view.Group, by string) bool {
+// offerGroupState accepts the state of a child group from the named node, and reports whether the next view must
+// include it. While the group's slot is in the view, the leader uses only a state from the slot's holder. Any other
+// state is stored for later.
+func (n *Node) offerGroupState(slot uint16, g *view.Group, from string) bool {
 	if n.Role == member.Leader {
-		if holder := n.Leader.Proposer.Roster.At(slot); !n.Leader.Proposer.InView().Has(slot) || holder != nil && holder.Name == by {
+		if holder := n.Leader.Proposer.Roster.At(slot); !n.Leader.Proposer.InView().Has(slot) || holder != nil && holder.Name == from {
 			return n.Children.Offer(g)
 		}
 	}
-	n.Children.StoreEarly(slot, g, by)
+	n.Children.StoreEarly(slot, g, from)
 	return false
 }

@@ -10,16 +10,19 @@ import (
 	"rollcall/control/rules"
 )
 
+// follow is the step of a follower. It watches the leader and starts an election when it is this node's turn. Without
+// heartbeats, the node also asks whether it is still a member.
 func (n *Node) follow() {
 	if n.Leaving {
 		n.Joiner.AskToLeave(n.State)
 	}
 	if n.Reg.State == rules.RegisterJoining {
-		if n.Place.Votes() && n.HasLostLeader() { // nobody is left to let it in, be it the founder that is to begin again
-			n.tryFounding()
+		// No leader is left to admit this node, and it may be the founder that must restart the top level.
+		if n.Place.Votes() && n.HasLostLeader() {
+			n.tryBootstrap()
 		}
 		if n.Role == member.Follower {
-			n.keepJoining()
+			n.checkMembership()
 		}
 		return
 	}
@@ -27,24 +30,24 @@ func (n *Node) follow() {
 		n.Joiner.FetchRoster(n.State, 0)
 	}
 	if n.AwaitsNextGeneration() {
-		n.tryFounding()
-		n.keepJoining()
+		n.tryBootstrap()
+		n.checkMembership()
 		return
 	}
 	if n.wake&rules.WakeHandOver != 0 && !n.Leaving && n.acceptedRoster() != nil {
-		n.stand(n.Reg.Promised, "the leader handed over")
+		n.startCampaign(n.Reg.Promised, "the previous leader transferred leadership")
 		return
 	}
-	if !n.Place.Votes() { // it has no say in who leads
-		n.keepJoining()
+	if !n.Place.Votes() { // A group's representative at level 1 takes no part in elections.
+		n.checkMembership()
 		return
 	}
-	n.passClaimsOn()
-	if n.succeedLeader() {
+	n.redirectClaims()
+	if n.succeedResignedLeader() {
 		return
 	}
 	if n.HasLostLeader() {
-		n.tryFounding()
+		n.tryBootstrap()
 		if n.Role == member.Leader {
 			return
 		}
@@ -55,28 +58,32 @@ func (n *Node) follow() {
 		if n.Follower.Active {
 			n.Follower = consensus.Follower{}
 		}
-		n.keepJoining()
+		n.checkMembership()
 		return
 	}
 	n.Follower.WatchLeader(n.State, i)
-	if n.mayStandAt(n.Reg.BeatAt.Add(n.Reg.Calm() + i/8 + time.Duration(n.Rank())*i)) {
-		n.stand(0, fmt.Sprintf("no beat of %s for %.1f intervals", n.NameOf(n.Reg.Leader()), float64(silent)/float64(i)))
+	if n.mayCampaign(n.Reg.BeatAt.Add(n.Reg.Calm() + i/8 + time.Duration(n.Rank())*i)) {
+		n.startCampaign(0, fmt.Sprintf("no heartbeat from %s for %.1f intervals", n.NameOf(n.Reg.Leader()), float64(silent)/float64(i)))
 		return
 	}
-	n.keepJoining()
+	n.checkMembership()
 }
 
+// campaign is the step of a candidate. It counts the promises in the tally (Paxos phase 1) and repeats the prepare
+// frames. The candidate wins with a quorum of both the highest accepted view and that view's anchor. The anchor is not
+// needed in a group without founders if the view is known to be decided.
 func (n *Node) campaign() {
 	c := &n.candidate
 	t := n.Tally
 	if n.HasLostLeader() {
-		if n.tryFounding(); n.Role != member.Candidate {
+		if n.tryBootstrap(); n.Role != member.Candidate {
 			return
 		}
 	}
 	switch {
 	case t == nil || t.Ballot != c.Ballot || t.Preparing == 0:
-		// The command that starts the collection was given in this very step, or failed.
+		// The tally does not collect promises for this ballot yet. The operation that starts it was queued in this
+		// step, or has failed.
 		if !n.Now.Before(c.RetryAt) {
 			n.StandDown()
 			return
@@ -91,39 +98,41 @@ func (n *Node) campaign() {
 		n.StandDown()
 		return
 	case n.Reg.BeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):
-		// somebody leads after all; the first prepares may cross beats of the leader that handed over
+		// A leader is active after all. After a transfer, the first prepare frames may cross the old leader's last
+		// heartbeats, so those are tolerated.
 		n.StandDown()
 		return
 	}
-	if n.leftBehind() {
-		n.removed("the others decided on a view without this node")
+	if n.discoversRemoval() {
+		n.handleRemoval("the other members decided on a view without this node")
 		return
 	}
-	a, known := n.candidate.HighestAccepted(n.State)
+	a, decided := n.candidate.HighestAccepted(n.State)
 	c.Asked = rules.Voters(n.Cfg.Level, c.Asked.Or(a.New).Or(a.Old))
 	promises := n.candidate.PromisesFor(n.State, &a)
 	if promises != t.Promises && a.Roster != c.Roster {
-		n.standWith(a.Roster, c.Prior, c.Reason)
+		n.startCampaignWith(a.Roster, c.Prior, c.Reason)
 		return
 	}
-	if n.IsQuorum(promises, a.New) && (known && !n.HasFounders() || n.IsQuorum(promises, a.Old)) {
-		from := c.StartedAt
-		if !n.SilentAmong(c.Accused).Empty() { // time for the accused to answer
-			from = c.StartedAt.Add(n.Reg.Interval() / 4)
+	if n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old)) {
+		leadAt := c.StartedAt
+		if !n.SilentAmong(c.Accused).Empty() { // Give the accused members time to answer.
+			leadAt = c.StartedAt.Add(n.Reg.Interval() / 4)
 		}
-		if !known && c.RevivesRemoval(&a) {
-			from = c.StartedAt.Add(n.Reg.Calm())
+		if !decided && c.RevivesRemoval(&a) {
+			leadAt = c.StartedAt.Add(n.Reg.Calm())
 		}
-		if !n.Now.Before(from) {
-			n.elect(a, known)
+		if !n.Now.Before(leadAt) {
+			n.becomeLeader(a, decided)
 			return
 		}
-		n.WakeAt(from)
+		n.WakeAt(leadAt)
 	}
-	if n.recovers() {
+	if n.finishRecovery() {
 		return
 	}
-	leaderless := n.Now.Since(max(n.Reg.BeatAt, n.Since)) // candidates may outbid each other for ever
+	// The number of prepares is not enough, because candidates may keep outbidding each other.
+	leaderless := n.Now.Since(max(n.Reg.BeatAt, n.Since))
 	if !c.ReportedLoss && (c.Prepares > consensus.FastPrepares || leaderless > 3*n.Reg.Calm()) {
 		c.ReportedLoss = true
 		n.Emit(protocol.Event{Kind: protocol.EventLost, Ballot: c.Ballot, Why: "no leader, and no quorum answers"})
@@ -132,35 +141,38 @@ func (n *Node) campaign() {
 		c.SendPrepares(n.State, c.Asked.Minus(t.Promises))
 	}
 	n.WakeAt(c.RetryAt)
-	n.keepJoining()
+	n.checkMembership()
 }
 
-// A leader whose daemon is away gives the lead up by a last beat (package rules, away.go). Its members note that beat
-// in their registers. The first in rank stands for election at once, the others by turns, with the prepares of a
-// hand-over: those are promised by whoever follows that ballot still, or has promised it away but heard nobody else
-// lead.
+// If a leader's daemon is unresponsive, its kernel resigns with a final heartbeat (see resign.go in package rules),
+// which the members note in their registers. The first successor campaigns immediately, and the others follow one
+// interval apart. They send the same prepare frames as after a transfer of leadership. A register promises those if it
+// still follows the old ballot, or if it has promised another ballot but has heard no other leader.
 //
-// Whoever is elected believes the accusation, except of those who answer. Each of the accused was asked by the
-// prepares, or by probes where it has no vote, and had a quarter of an interval; and the tally refuses the order to
-// beat without somebody who was heard since. The leases of the others are waited for as after every hand-over, and
-// their rounds are counted anew. The old leader answers the prepare like any member.
+// The final heartbeat accuses the members that were silent. The new leader declares them failed, unless they answer
+// during the election. Each accused member gets a prepare frame, or a probe if it is not a voter, and a quarter of an
+// interval to answer. The tally also rejects a proposal to remove a member that has been heard since. For all other
+// members, the new leader waits for the leases as after any transfer, and counts missed rounds from zero. The old
+// leader answers the prepare frame like any other member.
 
-// succeedLeader stands for election when the leader gave the lead up, and reports whether it does.
-func (n *Node) succeedLeader() bool {
+// succeedResignedLeader starts a campaign if the leader's kernel has resigned and it is this node's turn. It reports
+// whether it did.
+func (n *Node) succeedResignedLeader() bool {
 	r := &n.Reg
 	if r.Away == 0 || n.Leaving || r.Accused.Has(r.Slot) || !n.Now.Before(r.BeatAt.Add(r.Calm())) {
 		return false
 	}
-	if !n.mayStandAt(r.BeatAt.Add(time.Duration(n.Rank()) * r.Interval())) {
+	if !n.mayCampaign(r.BeatAt.Add(time.Duration(n.Rank()) * r.Interval())) {
 		return false
 	}
-	n.stand(r.BeatBallot, "the leader gave the lead up: its daemon did not look in time")
+	n.startCampaign(r.BeatBallot, "the leader resigned because its daemon did not respond in time")
 	return true
 }
 
-// mayStandAt reports whether a follower may stand for election by now, whose turn comes at that time. After a campaign
-// that failed it waits longer, and it needs the roster of the view from which it would go on.
-func (n *Node) mayStandAt(turn rules.Time) bool {
+// mayCampaign reports whether a follower whose turn comes at the given time may campaign now. A follower waits longer
+// after a failed campaign, or if another candidate has just got its promise. It also needs the roster of the view that
+// it has accepted. If the answer is no, mayCampaign requests a later step or fetches the roster.
+func (n *Node) mayCampaign(turn rules.Time) bool {
 	n.Follower.DeferToCandidate(n.State)
 	turn = max(turn, n.Follower.CampaignAt)
 	switch {
@@ -174,7 +186,7 @@ func (n *Node) mayStandAt(turn rules.Time) bool {
 	return false
 }
 
-// accusedBy are the members that the last beat of the leader of that ballot accused.
+// accusedBy returns the members that the leader with the given ballot accused when it resigned, except for this node.
 func (n *Node) accusedBy(prior rules.Ballot) (accused rules.Bitmap) {
 	if n.Reg.Away != 0 && prior == n.Reg.BeatBallot {
 		accused = n.Reg.Accused
@@ -183,12 +195,16 @@ func (n *Node) accusedBy(prior rules.Ballot) (accused rules.Bitmap) {
 	return accused
 }
 
-// stand starts a campaign, and says why. With prior, the leader of that ballot asked for it.
-func (n *Node) stand(prior rules.Ballot, why string) { n.standWith(n.Reg.Accepted.Roster, prior, why) }
+// startCampaign makes the node a candidate. If prior is not zero, the leader with that ballot has asked for the
+// election.
+func (n *Node) startCampaign(prior rules.Ballot, why string) {
+	n.startCampaignWith(n.Reg.Accepted.Roster, prior, why)
+}
 
-// standWith does so, and counts promises by the roster of the proposal from which this candidate would go on. A later
-// roster may have given the members' slots to others, which never accepted that proposal.
-func (n *Node) standWith(roster uint64, prior rules.Ballot, why string) {
+// startCampaignWith is like startCampaign, but counts promises by the given roster. That must be the roster of the
+// proposal from which the candidate would continue. A later roster may have given the members' slots to other nodes,
+// which never accepted that proposal.
+func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) {
 	if n.Role == member.Leader {
 		n.ResetLeader(consensus.Proposer{})
 	}
@@ -197,7 +213,7 @@ func (n *Node) standWith(roster uint64, prior rules.Ballot, why string) {
 		term = max(term, by.Term())
 	}
 	refused := n.candidate.Refusals
-	if n.Reg.BeatAt > n.candidate.StartedAt { // somebody led since
+	if n.Reg.BeatAt > n.candidate.StartedAt { // There has been a leader since the last campaign.
 		refused = 0
 	}
 	n.candidate = consensus.Candidate{
@@ -220,19 +236,19 @@ func (n *Node) standWith(roster uint64, prior rules.Ballot, why string) {
 	n.candidate.SendPrepares(n.State, n.candidate.Asked)
 }
 
-// leftBehind reports whether a decided view later than any this register knows leaves this
-// node out.
-func (n *Node) leftBehind() bool {
+// discoversRemoval reports whether a reply to this candidate shows a decided view that is newer than its own and omits
+// this node. If so, it records the voters of that view.
+func (n *Node) discoversRemoval() bool {
 	for s := n.candidate.Asked.First(); s < rules.Slots; s = n.candidate.Asked.Next(s + 1) {
 		m := &n.Tally.Members[s]
-		if n.Tally.Heard[s].EchoAt == 0 { // what it said under an earlier ballot
+		if n.Tally.Heard[s].EchoAt == 0 { // The entry is left over from an earlier ballot.
 			continue
 		}
 		own, other := &n.Reg.Accepted, &m.Accepted
 		later := other.Ballot.Generation() > own.Ballot.Generation() || other.Ballot.Generation() == own.Ballot.Generation() && other.Seq > own.Seq
 		if m.Committed >= other.Seq && later && other.New.Has(s) && !other.New.Has(n.Reg.Slot) {
 			r := n.RosterWithHash(m.Accepted.Roster)
-			if r == nil && n.Cfg.IsFounder() { // it is to know who they are before it leaves
+			if r == nil && n.Cfg.IsFounder() { // A founder must record the voters' names before it leaves.
 				n.Joiner.FetchRoster(n.State, m.Accepted.Roster)
 				return false
 			}
@@ -243,10 +259,12 @@ func (n *Node) leftBehind() bool {
 	return false
 }
 
-// elect makes the candidate leader, or stands down where it may not lead.
-func (n *Node) elect(a rules.Proposal, known bool) {
+// becomeLeader makes the candidate the leader, continuing from a, the highest accepted proposal. The argument decided
+// is set if a is known to be decided. The candidate stands down instead if it lacks the roster, or if a omits this node
+// and one of its members can lead.
+func (n *Node) becomeLeader(a rules.Proposal, decided bool) {
 	r := n.RosterWithHash(a.Roster)
-	if r == nil && known {
+	if r == nil && decided {
 		r = n.rosterFor(&rules.Commit{Ballot: a.Ballot, Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, Members: a.New})
 	}
 	if r == nil {
@@ -255,27 +273,27 @@ func (n *Node) elect(a rules.Proposal, known bool) {
 		return
 	}
 	a.Roster = r.Version()
-	if !a.New.Has(n.Reg.Slot) && (known || !n.acceptors(&a, n.Tally.Promises).Empty()) {
+	if !a.New.Has(n.Reg.Slot) && (decided || !n.acceptors(&a, n.Tally.Promises).Empty()) {
 		n.StandDown()
 		return
 	}
 	c := n.candidate
 	n.Role = member.Leader
 	n.Follower = consensus.Follower{}
-	n.handOverAt = n.Now.Add(2 * protocol.JoinRetryInterval)
+	n.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)
 	i := n.Cfg.Interval
 	n.ResetLeader(consensus.Proposer{
-		Ballot: c.Ballot, View: a, StartSeq: a.Seq, Decided: known, Roster: r, FormerLeader: rules.Slots,
+		Ballot: c.Ballot, View: a, StartSeq: a.Seq, Decided: decided, Roster: r, FormerLeader: rules.Slots,
 		ElectedAt: n.Now, HeartbeatChanged: true, SendNow: true,
 	})
 	n.Leader.Proposer.View.Ballot = c.Ballot
 	n.Leader.Proposer.PreviousMembers, n.Leader.Proposer.Committed = a.Old, n.candidate.KnownCommitted(n.State, &a)
-	if known {
+	if decided {
 		n.Leader.Proposer.Committed = a.Seq
 		n.Leader.Proposer.UpdateAnchor(n.State)
 	}
 	if n.Children != nil {
-		n.Children.Adopt(&a, r, known)
+		n.Children.Adopt(&a, r, decided)
 	}
 	if c.Prior != 0 {
 		n.Leader.Proposer.NoRemovalUntil = n.Now.Add(time.Duration(n.Cfg.Rounds+1) * i)
@@ -283,19 +301,21 @@ func (n *Node) elect(a rules.Proposal, known bool) {
 	n.Emit(protocol.Event{Kind: protocol.EventElected, To: a.Seq, Ballot: c.Ballot, Leader: n.Cfg.Self.Name, Rounds: c.Prepares, Why: c.Reason})
 	n.Leader.CountEarlierProbes(n.State, &c)
 	n.Leader.FailAccused(n.State, c.Accused)
-	n.hearClaims()
+	n.admitStoredClaims()
 	if n.Reg.Rosters[0] != r.Version() {
 		n.HoldRoster(r)
 	}
 	n.Leader.ProposeRemovals(n.State)
 }
 
-// acceptors are those of a set that have accepted a proposal and are voters in it, so that they can go on from it as
-// leaders. A candidate that the proposal leaves out leads while there are none, and hands over as soon as there is
-// one: the others may not know of this node, and would not ask what it accepted.
-func (n *Node) acceptors(a *rules.Proposal, of rules.Bitmap) (b rules.Bitmap) {
-	of = rules.Voters(n.Cfg.Level, a.New).And(of)
-	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+// acceptors returns the slots in among that are voters in a and have accepted it, so that they could continue from it
+// as the leader.
+//
+// A candidate that a omits leads only while there is no such voter, and transfers leadership as soon as there is one.
+// It must lead until then, because the other voters may not know this node and would not ask what it has accepted.
+func (n *Node) acceptors(a *rules.Proposal, among rules.Bitmap) (b rules.Bitmap) {
+	among = rules.Voters(n.Cfg.Level, a.New).And(among)
+	for s := among.First(); s < rules.Slots; s = among.Next(s + 1) {
 		if m := &n.Tally.Members[s]; !m.Accepted.Less(a.Ballot, a.Seq) {
 			b.Set(s)
 		}
@@ -306,8 +326,8 @@ func (n *Node) acceptors(a *rules.Proposal, of rules.Bitmap) (b rules.Bitmap) {
 // StandDown abandons the campaign, and leaves other nodes time for theirs.
 func (n *Node) StandDown() {
 	n.Role = member.Follower
-	n.stopAsking()
+	n.stopTally()
 	n.Follower = consensus.Follower{CampaignAt: n.Now.Add(time.Duration(2+n.Rank()) * n.Reg.Interval())}
-	// the node must keep asking whether it is still a member
+	// The node must keep asking whether it is still a member.
 	n.WakeAt(min(n.Follower.CampaignAt, n.Now.Add(protocol.PromptRetryInterval)))
 }

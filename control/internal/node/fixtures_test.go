@@ -12,8 +12,8 @@ import (
 	"rollcall/view"
 )
 
-// voter is a node at level 0 or in a seat, in the middle of a step.
-func voter(c protocol.Config) *Node {
+// newVoter returns a voter at the level of c, in the middle of a step.
+func newVoter(c protocol.Config) *Node {
 	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
 	c.Self.RPC = c.Self.Name + ":7746"
 	n := New(c)
@@ -44,9 +44,10 @@ func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view
 	return view.Leaf(v)
 }
 
-// topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
-func topLeader(slot rules.Entry) *Node {
-	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
+// newRoot returns the leader of level 1. If slot has a ballot, the roster gives a group's slot to that node, which is
+// not in the view yet.
+func newRoot(slot rules.Entry) *Node {
+	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader
 	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
 	if slot.Below != 0 {
@@ -56,12 +57,12 @@ func topLeader(slot rules.Entry) *Node {
 	return n
 }
 
-const beatEvery = 10 * time.Millisecond
+const heartbeatInterval = 10 * time.Millisecond
 
-// withoutE are a node's register, record and rosters where a group of a to e, of whom a, b and c are founders, has just
-// decided view 6, in which e is no more.
-func withoutE(name string, slot uint16) *Node {
-	n := voter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
+// afterRemovalOfE returns a follower in a group of nodes a to e, whose founders are a, b and c. The group has just
+// decided view 6, which removes e.
+func afterRemovalOfE(name string, slot uint16) *Node {
+	n := newVoter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
 	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
 	roster := rosterOf("a", "b", "c", "d", "e")
 	n.HoldRoster(roster)
@@ -74,7 +75,7 @@ func withoutE(name string, slot uint16) *Node {
 	return n
 }
 
-func crowdNames(count int) (names []string) {
+func numberedNames(count int) (names []string) {
 	for i := range count {
 		names = append(names, fmt.Sprintf("n%03d", i))
 	}

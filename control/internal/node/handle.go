@@ -56,7 +56,7 @@ func (h *Handle) Since() rules.Time { return h.node.Since }
 func (h *Handle) IsLeaving() bool { return h.node.Leaving }
 
 // IsLeaderless reports whether the node has no group, or has not heard its leader for a long time.
-func (h *Handle) IsLeaderless(r *rules.Register) bool { return h.node.leaderless(r) }
+func (h *Handle) IsLeaderless(r *rules.Register) bool { return h.node.isLeaderless(r) }
 
 // FollowsDuplicate reports whether the node follows the leader of another cluster with the same name and key.
 func (h *Handle) FollowsDuplicate() bool { return h.node.foreign.detected }
@@ -96,11 +96,11 @@ func (h *Handle) KnowsGeneration(slot, generation uint16) bool {
 
 // OfferGroupState passes the state of a child group to the node, and reports whether the next view must include it.
 func (h *Handle) OfferGroupState(slot uint16, g *view.Group, from string) bool {
-	return h.node.hearContent(slot, g, from)
+	return h.node.offerGroupState(slot, g, from)
 }
 
 // HasVMRequests reports whether a request about virtual clusters awaits its outcome.
-func (h *Handle) HasVMRequests() bool { return len(h.node.given) > 0 }
+func (h *Handle) HasVMRequests() bool { return len(h.node.vmRequests) > 0 }
 
 // IsCrowded reports whether the cluster is so large that retries must back off.
 func (h *Handle) IsCrowded() bool { return h.node.IsCrowded() }

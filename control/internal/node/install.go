@@ -9,14 +9,16 @@ import (
 	"rollcall/view"
 )
 
-// install publishes the view that the register knows to be decided, once this node is in it and holds its roster.
+// install publishes the view that the register knows to be decided, once this node is a member and holds the roster.
+// Above level 0 it only records the voters, because the host publishes the cluster's view.
 func (n *Node) install() {
 	c := &n.Reg.Committed
 	if n.Reg.State != rules.RegisterMember || c.Seq == 0 {
 		return
 	}
 	if n.Cfg.Level > 0 {
-		if n.Record.Instance != n.Reg.Instance || n.Record.Epoch < c.Seq { // once: joiners stay on record
+		// Record each view only once, so that the recorded joiners are kept.
+		if n.Record.Instance != n.Reg.Instance || n.Record.Epoch < c.Seq {
 			n.Record.NoteDecided(c.Seq, c.Members)
 		}
 		return
@@ -25,7 +27,8 @@ func (n *Node) install() {
 	n.foreign.watch(n.State)
 	leader := n.NameOf(n.Reg.Leader())
 	if n.current != nil && n.current.Instance == n.Reg.Instance && n.current.Epoch == c.Seq && n.current.Generation == c.Ballot.Generation() {
-		if leader != n.current.Leader && leader != "" && n.Reg.Accepted.Seq == c.Seq { // else the next view will tell
+		// If a proposal is pending, the next view will name the new leader.
+		if leader != n.current.Leader && leader != "" && n.Reg.Accepted.Seq == c.Seq {
 			v := *n.current
 			v.Leader = leader
 			n.current = &v
@@ -38,27 +41,31 @@ func (n *Node) install() {
 		n.Joiner.FetchRoster(n.State, c.Roster)
 		return
 	}
-	if c.Digest == 0 && len(r.Virtual) > 0 { // that roster names its members, but who runs what the next view tells
+	// Without a digest, r may be a later roster. It names the members correctly but may have another VM table, so wait
+	// for the next view.
+	if c.Digest == 0 && len(r.Virtual) > 0 {
 		return
 	}
 	v := n.BuildView(n.Reg.Instance, c.Ballot.Generation(), c.Seq, c.Members, r)
 	if v == nil || c.Digest != 0 && v.Hash() != c.Digest {
 		if n.Joiner.ReportedMismatch != c.Seq {
 			n.Joiner.ReportedMismatch = c.Seq
-			n.Emit(protocol.Event{Kind: protocol.EventMismatch, To: c.Seq, Why: "the content of the decided view is not what its digest says"})
+			n.Emit(protocol.Event{Kind: protocol.EventMismatch, To: c.Seq, Why: "the decided view does not match its digest"})
 		}
 		n.Joiner.FetchRoster(n.State, c.Roster)
 		return
 	}
 	v.Leader = leader
-	n.installed(n.Cfg.Contents.Share(v))
+	n.publishView(n.Cfg.Contents.Share(v))
 	if t, _ := n.VMTable(r); t != nil {
 		n.Out.Virtual = t.At(placement.Presence(placement.GroupsOf(v), t))
 	}
 }
 
-func (n *Node) installed(v *view.View) {
-	at := max(n.Now, n.Reg.BeatAt) // the register was read after the clock was
+// publishView makes v the node's current view, emits the event for it, and records its voters.
+func (n *Node) publishView(v *view.View) {
+	// The driver reads the clock before the register, so the heartbeat may be later than Now.
+	at := max(n.Now, n.Reg.BeatAt)
 	e := protocol.Event{Kind: protocol.EventInstalled, To: v.Epoch, Leader: v.Leader, Install: at}
 	if n.Role == member.Leader && n.Leader.Proposer.LastChange.To == v.Epoch {
 		e = n.Leader.Proposer.LastChange

@@ -10,15 +10,16 @@ import (
 	"rollcall/control/rules"
 )
 
-// keepJoining is for a node that has a register but hears no beats for long: the group may
-// have gone on without it.
-func (n *Node) keepJoining() {
+// checkMembership sends join requests for a node that has a register but has heard no heartbeat for a long time,
+// because the group may have removed it. A joining node gives up its register if no view admits it in time.
+func (n *Node) checkMembership() {
 	if n.Reg.State == rules.RegisterJoining && n.Now.Since(n.Since) > protocol.AdmissionTimeout {
-		n.removed("no view with this node in it came in time")
+		n.handleRemoval("no view admitted this node in time")
 		return
 	}
 	since := max(n.LastAcknowledgedAt(), n.Since)
-	if n.Reg.State == rules.RegisterJoining && !n.Place.Votes() { // the leader that gave it the slot leads no more
+	// The leader that assigned the slot may have been replaced, so ask again soon.
+	if n.Reg.State == rules.RegisterJoining && !n.Place.Votes() {
 		if n.Now.Since(since) < protocol.JoinRetryInterval {
 			n.WakeAt(since.Add(protocol.JoinRetryInterval))
 			return
@@ -28,7 +29,8 @@ func (n *Node) keepJoining() {
 	}
 	if silent := n.Now.Since(since); silent < n.MembershipDoubtAfter() {
 		n.Joiner.Attempts = 0
-		if n.Reg.State != rules.RegisterMember || silent >= n.Reg.SilentAfter() { // else the plane tells when it is
+		// Otherwise the data plane wakes the daemon when heartbeats stop.
+		if n.Reg.State != rules.RegisterMember || silent >= n.Reg.SilentAfter() {
 			n.WakeAt(since.Add(n.MembershipDoubtAfter()))
 		}
 		return
@@ -36,20 +38,21 @@ func (n *Node) keepJoining() {
 	n.Joiner.Ask(n.State, true)
 }
 
-// joinAsked answers a node that asks to be let in.
-func (n *Node) joinAsked(m *protocol.Message) {
+// answerJoinRequest answers a join request according to this node's role. A leader decides on it, a follower redirects
+// it, and a founder without a cluster counts the sender as waiting.
+func (n *Node) answerJoinRequest(m *protocol.Message) {
 	a := protocol.Answer{Status: protocol.AnswerIdle}
 	switch {
 	case m.Group != n.Cfg.Group:
-		a = protocol.Answer{Status: protocol.AnswerRefused, Why: "this daemon belongs to another group"}
+		a = protocol.Answer{Status: protocol.AnswerRefused, Why: "the contacted daemon belongs to another group"}
 	case n.Role == member.Leader:
 		n.Leader.Admitter.Admit(n.State, m)
 		return
 	case n.Reg.State == rules.RegisterMember && n.Reg.Leader() != n.Reg.Slot && !n.HasLostLeader():
 		n.rememberClaim(m)
-		a = n.whomToAsk(m)
+		a = n.redirectAnswer(m)
 	case n.Reg.State == rules.RegisterMember:
-		a.Why = "its members have none, and elect one when a quorum of them answers"
+		a.Why = "the group has no leader, and will elect one when a quorum answers"
 	case n.Cfg.IsFounder() && !slices.Contains(n.Cfg.Founders, m.From.Name) && !n.Founder.WasAnswered(n.ForBootstrap(), n.Now):
 		n.Founder.CountWaiting(n.ForBootstrap(), n.Now, m.From.Name)
 		a.Why, a.Waiting = n.Founder.NoClusterAnswer(n.ForBootstrap(), n.Now)
@@ -63,8 +66,8 @@ func (n *Node) joinAsked(m *protocol.Message) {
 // HandleAnswer reacts to the answer to a join request.
 func (n *Node) HandleAnswer(m *protocol.Message) {
 	if m.Answer.Status == protocol.AnswerSuperseded {
-		if over := max(n.Reg.Promised.Generation(), n.Joiner.Generation) < uint16(m.Version) || !n.Place.Votes(); over && m.Instance >= n.Reg.Instance {
-			n.removed(m.Answer.Why)
+		if ended := max(n.Reg.Promised.Generation(), n.Joiner.Generation) < uint16(m.Version) || !n.Place.Votes(); ended && m.Instance >= n.Reg.Instance {
+			n.handleRemoval(m.Answer.Why)
 		}
 		return
 	}
@@ -80,13 +83,13 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		return
 	}
 	why := a.Reason()
-	news := j.LastReason != why
-	// the sender has no group, or does not lead it, and knows nothing about it
+	changed := j.LastReason != why
+	// A redirect, or an idle answer from a node without a group, says nothing about why this node must wait.
 	if (a.Status != protocol.AnswerIdle || m.Instance != 0) && a.Status != protocol.AnswerRedirect {
 		j.LastReason = why
 	}
 	if a.Status != protocol.AnswerIdle && a.Status != protocol.AnswerRefused && a.Status != protocol.AnswerRedirect {
-		// that one may be gone
+		// Only these answers prove that a cluster is running. A redirect, for example, may name a dead leader.
 		n.Founder.NoteMember(n.ForBootstrap(), m.Instance)
 	}
 	j.NoteAnswer(m.From.RPC, a.Status)
@@ -100,22 +103,24 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 			again.Inquiry = m.Inquiry
 			n.SendMessage(m.From.RPC, again)
 		}
-	case protocol.AnswerTaken: // a founder asks again; others are invited
+	// No seat is free. A founder asks again later, and other nodes wait for an invitation.
+	case protocol.AnswerTaken:
 		j.Hint(n.State, m.From.RPC)
 		j.Invited = false
 		j.NextAt = n.Now.Add(protocol.SeatRetryInterval)
 	case protocol.AnswerQuarantined:
 		j.StayWith(n.State, m.From.RPC)
-		if news {
+		if changed {
 			n.Emit(protocol.Event{Kind: protocol.EventRefused, Leader: m.From.Name, Why: why.Text})
 		}
-	case protocol.AnswerRemoved: // unless it got another slot since it asked, or hears beats
+	// The answer is outdated if the node has got a new slot since it asked, or hears heartbeats again.
+	case protocol.AnswerRemoved:
 		if n.Role != member.Absent && m.Instance >= n.Reg.Instance && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {
 			j.Hint(n.State, m.From.RPC)
 			if m.Roster != nil && m.Instance == n.Reg.Instance {
 				n.Record.NoteAnnounced(m)
 			}
-			n.removed("the group goes on without this node")
+			n.handleRemoval("the group has removed this node")
 		}
 	case protocol.AnswerRefused:
 		n.Emit(protocol.Event{Kind: protocol.EventRefused, Leader: m.From.Name, Why: why.Text})
@@ -147,7 +152,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	}
 	switch {
 	case m.Instance > n.Reg.Instance:
-		n.removed("a later instance of the cluster was heard")
+		n.handleRemoval("a later instance of the cluster is running")
 		return
 	case m.Instance < n.Reg.Instance || n.Role == member.Leader:
 		return
@@ -158,13 +163,15 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	case n.Reg.State == rules.RegisterJoining && n.namesPredecessor(m.Roster):
 		return
 	case n.Reg.State == rules.RegisterJoining && (mine && entry.Slot != n.Reg.Slot || !mine && m.Roster.At(n.Reg.Slot) != nil):
-		n.removed("its seat was given to another")
+		n.handleRemoval("this node's slot was reassigned before it was admitted")
 		return
 	case n.Reg.State == rules.RegisterJoining && !mine:
-		return // it may be for another node of this host, and older than the one that gave this one its slot
-	case n.Reg.State == rules.RegisterMember && n.givenAway(m.Roster):
-		if n.outdatedBy(m) { // a view without this node was decided
-			n.removed("its slot was given to another")
+		// The roster may be meant for another node of this host, and be older than the one that assigned this node's
+		// slot.
+		return
+	case n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster):
+		if n.isOutdatedBy(m) { // A view without this node has been decided.
+			n.handleRemoval("this node's slot was given to another node")
 		}
 		return
 	case n.Record.IsUnsaved():
@@ -182,8 +189,9 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	}
 }
 
-// namesPredecessor reports whether a roster has an earlier leader of this node's group in its slot. That is the roster
-// of the last view, for another node of this host, and says nothing against the one by which this node comes in.
+// namesPredecessor reports whether r gives this node's slot to an earlier leader of the same group. Such a roster
+// belongs to the last view and is meant for another node of this host. It does not cancel the roster under which this
+// node is joining.
 func (n *Node) namesPredecessor(r *rules.Roster) bool {
 	if len(n.Rosters) == 0 {
 		return false
@@ -192,16 +200,18 @@ func (n *Node) namesPredecessor(r *rules.Roster) bool {
 	return other != nil && own != nil && other.Below < own.Below
 }
 
-// outdatedBy reports whether a message tells of a later view than this node knows. A group that was formed anew numbers
-// its views from the start, and beats to the group's multicast address reach those of the generation before as well.
-func (n *Node) outdatedBy(m *protocol.Message) bool {
+// isOutdatedBy reports whether m describes a later view than this node knows. Sequence numbers alone do not show that,
+// because a re-formed group may number its views from 1 again. The node learns of the new generation from its
+// heartbeats, which go to the group's multicast address.
+func (n *Node) isOutdatedBy(m *protocol.Message) bool {
 	c, heard := &n.Reg.Committed, n.Reg.BeatBallot.Generation()
 	return m.Epoch > c.Seq || heard > c.Ballot.Generation() && m.Version == uint64(heard) && m.Epoch > 0
 }
 
-// givenAway reports whether a roster gives this node's slot to another node, earlier or later. A register that held
-// it would take views with the other node for views with this one.
-func (n *Node) givenAway(r *rules.Roster) bool {
+// isSlotReassigned reports whether r gives this node's slot to another node or incarnation, whether an earlier or a
+// later one. The register must not hold such a roster, or it would mistake views that contain the other node for views
+// that contain this one.
+func (n *Node) isSlotReassigned(r *rules.Roster) bool {
 	entry := r.At(n.Reg.Slot)
 	return entry != nil && (entry.Name != n.Cfg.Self.Name || entry.Incarnation != n.Reg.Incarnation)
 }
@@ -242,7 +252,8 @@ func (n *Node) HandleHeld(m *protocol.Message) {
 	n.Leader.Admitter.NoteHeld(n.State, m)
 }
 
-// readmit is the operator's order, for the leader to follow and for those who may lead next.
+// readmit ends a node's quarantine at the operator's request. It forwards the command to all members, because any of
+// them may be the next leader.
 func (n *Node) readmit(name string) {
 	n.Departures.Readmit(n.State, name)
 	if n.Reg.State != rules.RegisterMember {

@@ -10,8 +10,9 @@ import (
 	"rollcall/view"
 )
 
-// TestRedirectsEnd: two that send an applicant to each other are not asked without end.
-func TestRedirectsEnd(t *testing.T) {
+// TestRedirectsAreLimited checks that a joining node does not loop forever between two daemons that redirect it to each
+// other.
+func TestRedirectsAreLimited(t *testing.T) {
 	n := New(protocol.Config{
 		Cluster: "story", Self: rules.Peer{Name: "n", RPC: "n:1"}, Interval: 100 * time.Millisecond, Rounds: 5,
 		Contacts: []string{"a:1", "b:1"},
@@ -26,7 +27,7 @@ func TestRedirectsEnd(t *testing.T) {
 			}
 		}
 	}
-	during := func() int {
+	followRedirects := func() int {
 		before := asked
 		for i := range 100 {
 			to := []string{"a:1", "b:1"}[i%2]
@@ -38,18 +39,19 @@ func TestRedirectsEnd(t *testing.T) {
 		return asked - before
 	}
 	step(nil)
-	if n := during(); n != protocol.MaxRedirects {
-		t.Errorf("followed %d redirects at once, want %d", n, protocol.MaxRedirects)
+	if n := followRedirects(); n != protocol.MaxRedirects {
+		t.Errorf("the node followed %d redirects in a row, want %d", n, protocol.MaxRedirects)
 	}
 	now = now.Add(protocol.JoinRetryInterval)
-	if n := during(); n < 1 || n > 1+protocol.MaxRedirects {
-		t.Errorf("followed %d redirects later, want 1 to %d", n, 1+protocol.MaxRedirects)
+	if n := followRedirects(); n < 1 || n > 1+protocol.MaxRedirects {
+		t.Errorf("after the retry interval the node followed %d redirects, want 1 to %d", n, 1+protocol.MaxRedirects)
 	}
 }
 
-// TestJoinsUntilItsSlotIsAnothers: a joining node of a host that has another slot as well reads rosters that are meant
-// for that one. One that names nobody in its own slot may be older than the one that gave it this.
-func TestJoinsUntilItsSlotIsAnothers(t *testing.T) {
+// TestJoinerGivesUpOnlyIfSlotIsReassigned covers a joining node that receives rosters meant for another node of its
+// host. A roster that leaves the joining node's slot empty may be older than the one that assigned the slot, so it must
+// be ignored.
+func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
 	leads, seat, other := rules.Entry{Slot: 1, Peer: peer("a", 7)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: peer("a", 8)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: peer("x", 9)}
 	elsewhere := rules.Entry{Slot: rules.FirstSeat + 2, Peer: peer("a", 8)}
 	for _, c := range []struct {
@@ -57,43 +59,44 @@ func TestJoinsUntilItsSlotIsAnothers(t *testing.T) {
 		roster *rules.Roster
 		joins  bool
 	}{
-		{"names its host's other slot alone", new(rules.Roster).With(leads), true},
-		{"names nobody of its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: peer("b", 6)}), true},
-		{"gives its slot to another", new(rules.Roster).With(leads).With(other), false},
+		{"names only its host's other slot", new(rules.Roster).With(leads), true},
+		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: peer("b", 6)}), true},
+		{"gives its slot to another node", new(rules.Roster).With(leads).With(other), false},
 		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), false},
 	} {
-		n := voter(protocol.Config{Self: peer("a", 0), Level: 1})
+		n := newVoter(protocol.Config{Self: peer("a", 0), Level: 1})
 		n.Place, n.Role = rules.SeatAt(1), member.Follower
 		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: seat.Slot, Incarnation: 8}
 		joining := new(rules.Roster).With(leads).With(seat)
 		n.HoldRoster(joining)
 		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: c.roster})
 		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != c.joins {
-			t.Errorf("told of a roster that %s: goes on joining: %v, want %v", c.what, joins, c.joins)
+			t.Errorf("after a roster that %s, the node is still joining: %v, want %v", c.what, joins, c.joins)
 		}
 	}
 }
 
-// TestJoinsThoughItsPredecessorIsNamed: the roster of the last view goes to the seat of a host that is about to have
-// the slot of its group. That names the leader before, and ends nothing; one that names another in its place does.
-func TestJoinsThoughItsPredecessorIsNamed(t *testing.T) {
+// TestJoinerIgnoresRosterWithPredecessor covers a host that has a seat and is about to get its group's slot. The seat
+// receives the last view's roster, which names the group's previous leader. That must not cancel the join, but a roster
+// that names another leader with the same or a later ballot must.
+func TestJoinerIgnoresRosterWithPredecessor(t *testing.T) {
 	own := rules.Entry{Slot: 1, Peer: peer("a", 8), Below: rules.NewBallot(2, 0, 0)}
 	for below, want := range map[rules.Ballot]bool{rules.NewBallot(1, 5, 0): true, own.Below: false, rules.NewBallot(2, 1, 0): false} {
-		n := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n := newVoter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
 		n.Role, n.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: own.Slot, Incarnation: 8}
 		joining := new(rules.Roster).With(own)
 		n.HoldRoster(joining)
 		other := new(rules.Roster).With(rules.Entry{Slot: own.Slot, Peer: peer("x", 9), Below: below})
 		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: other})
 		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != want {
-			t.Errorf("another has its slot by %v: goes on joining: %v, want %v", below, joins, want)
+			t.Errorf("another node has the slot with ballot %v; the node is still joining: %v, want %v", below, joins, want)
 		}
 	}
 }
 
-// TestOldRefusalIsVoid: that the group went on without a node may be told late, by a leader whose daemon was stopped. A
-// node that hears beats again was let in since it asked, and stays.
-func TestOldRefusalIsVoid(t *testing.T) {
+// TestLateRemovalNoticeIsIgnored covers a removal notice that arrives late, for example from a leader whose daemon was
+// paused. A node that hears heartbeats has been readmitted since it asked, and must stay.
+func TestLateRemovalNoticeIsIgnored(t *testing.T) {
 	for _, silent := range []time.Duration{0, time.Minute} {
 		n := New(protocol.Config{Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5})
 		now := rules.Time(time.Hour)
@@ -105,16 +108,16 @@ func TestOldRefusalIsVoid(t *testing.T) {
 			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		}})
 		if stays := len(out.Commands) == 0; stays != (silent == 0) {
-			t.Errorf("heard the last beat %v ago: stays %v", silent, stays)
+			t.Errorf("the last heartbeat was %v ago; the node stays: %v", silent, stays)
 		}
 	}
 }
 
-// TestSecondRefusalIsVoid: a node that asked twice is told twice that the group went on without it. By the second time
-// it may have its next slot, and has heard no beat there yet.
-func TestSecondRefusalIsVoid(t *testing.T) {
+// TestDuplicateRemovalNoticeIsIgnored covers a node that asked twice and gets two removal notices. The second one must
+// be ignored if the node has just got a new slot, even though it has heard no heartbeat there yet.
+func TestDuplicateRemovalNoticeIsIgnored(t *testing.T) {
 	for _, age := range []time.Duration{0, 5 * time.Second} {
-		n := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n := newVoter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
 		n.Role, n.Since = member.Follower, n.Now.Add(-age)
 		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: 2, Incarnation: 8}
 		n.HandleAnswer(&protocol.Message{
@@ -122,16 +125,17 @@ func TestSecondRefusalIsVoid(t *testing.T) {
 			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		})
 		if stays := n.Role == member.Follower; stays != (age == 0) {
-			t.Errorf("has had its slot for %v: stays %v", age, stays)
+			t.Errorf("the node has had its slot for %v; it stays: %v", age, stays)
 		}
 	}
 }
 
-// TestHearsGroupFormedAnew: a member hears the beats of its group's next generation, whose roster has another in its
-// slot. It gives its register up, though the view there has a lower number than its own.
-func TestHearsGroupFormedAnew(t *testing.T) {
+// TestMemberYieldsToReformedGroup covers a member that hears heartbeats of its group's next generation, whose roster
+// gives its slot to another incarnation. The member must give up its register although the new view has a lower number
+// than its own.
+func TestMemberYieldsToReformedGroup(t *testing.T) {
 	for generation, want := range map[uint16]member.Role{1: member.Follower, 2: member.Absent} {
-		n := voter(protocol.Config{Self: peer("a", 0)})
+		n := newVoter(protocol.Config{Self: peer("a", 0)})
 		n.Role, n.Reg = member.Follower, rules.Register{
 			State: rules.RegisterMember, Instance: 1, Slot: 1, Incarnation: 8,
 			BeatBallot: rules.NewBallot(generation, 1, 2), Committed: rules.Commit{Ballot: rules.NewBallot(1, 1, 2), Seq: 5},
@@ -142,14 +146,14 @@ func TestHearsGroupFormedAnew(t *testing.T) {
 			Roster: roster,
 		})
 		if n.Role != want {
-			t.Errorf("told of view 4 of generation %d it is %s, want %s", generation, n.Role, want)
+			t.Errorf("after view 4 of generation %d the role is %s, want %s", generation, n.Role, want)
 		}
 	}
 }
 
-// TestGoodbyes: a member that said goodbye left, in whatever order the news come; one that did so earlier, or under
-// another incarnation, is gone.
-func TestGoodbyes(t *testing.T) {
+// TestLeaveMessageMarksGracefulDeparture checks that a member counts as having left gracefully whether its leave
+// message arrives before or after the view. A message that is too old, or from another incarnation, does not count.
+func TestLeaveMessageMarksGracefulDeparture(t *testing.T) {
 	roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: rules.Peer{Name: "n1", Incarnation: 7}})
 	for _, c := range []struct {
 		name        string
@@ -158,10 +162,10 @@ func TestGoodbyes(t *testing.T) {
 		wait        time.Duration
 		want        view.State
 	}{
-		{"before it is out", true, 7, 0, view.Left},
-		{"when it is out", false, 7, 0, view.Left},
-		{"long before it is out", true, 7, time.Minute, view.Gone},
-		{"another incarnation", true, 6, 0, view.Gone},
+		{"a message before the view", true, 7, 0, view.Left},
+		{"a message after the view", false, 7, 0, view.Left},
+		{"a message long before the view", true, 7, time.Minute, view.Gone},
+		{"a message from another incarnation", true, 6, 0, view.Gone},
 	} {
 		n := &Node{
 			State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 1}}, Now: rules.Time(time.Hour), Rosters: []member.HeldRoster{member.NewHeldRoster(roster)}},
@@ -176,19 +180,19 @@ func TestGoodbyes(t *testing.T) {
 			n.HandleLeave(m)
 		}
 		if c.want == view.Gone {
-			c.want = view.Quarantined // it was removed once too often
+			c.want = view.Quarantined // With this configuration, a single failure causes a quarantine.
 		}
 		if got := n.Departures.Former[0].State; got != c.want || (n.Departures.WhyQuarantined(n.State, "n1") != "") != (c.want != view.Left) {
-			t.Errorf("%s: it is %v, want %v; %q", c.name, got, c.want, n.Departures.WhyQuarantined(n.State, "n1"))
+			t.Errorf("%s: the state is %v, want %v; the quarantine reason is %q", c.name, got, c.want, n.Departures.WhyQuarantined(n.State, "n1"))
 		}
 	}
 }
 
 // TestJoinsBackOffWithJitter checks the requests of the nodes of one full group while the leader lets them wait.
 func TestJoinsBackOffWithJitter(t *testing.T) {
-	names, pauses := crowdNames(rules.Slots), map[time.Duration]bool{}
+	names, pauses := numberedNames(rules.Slots), map[time.Duration]bool{}
 	for i := 1; i <= 20; i++ {
-		n := voter(protocol.Config{Self: peer(names[i], 0), Allowed: names, Contacts: []string{"founder:7746"}})
+		n := newVoter(protocol.Config{Self: peer(names[i], 0), Allowed: names, Contacts: []string{"founder:7746"}})
 		n.Reg.Incarnation = uint64(i)
 		for range 6 {
 			n.HandleAnswer(&protocol.Message{From: peer(names[0], 1), Instance: 1, Answer: &protocol.Answer{Status: protocol.AnswerWaiting}})
@@ -212,7 +216,7 @@ func TestJoinsBackOffWithJitter(t *testing.T) {
 // generation 2. The new leader counts on that node's vote.
 func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
 	for generation, stays := range map[uint64]bool{1: false, 2: true} {
-		n := voter(protocol.Config{Self: peer("a", 0)})
+		n := newVoter(protocol.Config{Self: peer("a", 0)})
 		n.Role, n.Reg = member.Absent, rules.Register{Incarnation: 100}
 		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: generation, From: peer("b", 101), Roster: rosterOf("a", "b")})
 		n.HandleAnswer(&protocol.Message{
@@ -228,10 +232,10 @@ func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
 // TestJoinerIgnoresHeartbeatsToItsPredecessor covers a leader that asks for its slot under a new incarnation. The
 // heartbeats to that slot reach the same host, and do not show that the root still plans to admit it.
 func TestJoinerIgnoresHeartbeatsToItsPredecessor(t *testing.T) {
-	n := voter(protocol.Config{Level: 1, Represents: true, Self: rules.Peer{Name: "a"}, Contacts: []string{"b:7746"}})
+	n := newVoter(protocol.Config{Level: 1, Represents: true, Self: rules.Peer{Name: "a"}, Contacts: []string{"b:7746"}})
 	n.Since = n.Now.Add(-time.Second)
 	n.Reg = rules.Register{State: rules.RegisterJoining, Slot: 3, BeatAt: n.Now, IntervalUS: 100_000, Rounds: 7}
-	if n.keepJoining(); len(n.Out.Messages) == 0 {
+	if n.checkMembership(); len(n.Out.Messages) == 0 {
 		t.Error("the node does not ask again")
 	}
 }

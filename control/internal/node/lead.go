@@ -9,18 +9,19 @@ import (
 	"rollcall/control/rules"
 )
 
-// leadGroup judges the rounds so far and orders what beats say from now on. The rounds
-// themselves are the tally's (Tally.Beat).
+// leadGroup is the step of a leader. It evaluates the rounds so far, and decides what the next heartbeats contain. The
+// tally runs the rounds themselves (rules.Tally.Beat).
 func (n *Node) leadGroup() {
 	l, t := &n.Leader, n.Tally
 	switch {
 	case n.Reg.Promised > l.Proposer.Ballot:
-		n.depose("another candidate was promised")
+		n.stepDown("this node promised a higher ballot to another candidate")
 		return
 	case t.Ballot == l.Proposer.Ballot && t.Away != 0:
-		n.depose("its daemon did not respond in time, so its kernel asked other nodes to lead")
+		n.stepDown("its daemon did not respond in time, so its kernel asked other nodes to lead")
 		return
-	case l.Proposer.HeartbeatChanged: // elected, or founded, by this very step
+	// The node became the leader in this step, so the tally is not up to date yet.
+	case l.Proposer.HeartbeatChanged:
 		return
 	case t.Ballot != l.Proposer.Ballot || t.Preparing != 0 || t.Seq != l.Proposer.View.Seq:
 		l.Proposer.WithdrawProposal(n.State)
@@ -30,11 +31,11 @@ func (n *Node) leadGroup() {
 		}
 	}
 	l.Proposer.RemovedAsSilent, l.Proposer.RemovedAsStale = rules.Bitmap{}, rules.Bitmap{}
-	if knowing := n.acceptors(&l.Proposer.View, t.Votes); !l.Proposer.View.New.Has(n.Reg.Slot) && !knowing.Empty() {
-		n.handOver(knowing, "the next view is without it")
+	if accepted := n.acceptors(&l.Proposer.View, t.Votes); !l.Proposer.View.New.Has(n.Reg.Slot) && !accepted.Empty() {
+		n.transferLeadership(accepted, "the next view does not include this node")
 		return
 	}
-	if t.Outbid > l.Proposer.Ballot && n.answerOutbid() {
+	if t.Outbid > l.Proposer.Ballot && n.handleHigherBallot() {
 		return
 	}
 	if !l.Proposer.Decided && t.Quorate != 0 && t.Seq == l.Proposer.View.Seq {
@@ -43,23 +44,23 @@ func (n *Node) leadGroup() {
 		n.scheduler.ConfirmDecided(n.State)
 	}
 	n.scheduler.TrackAbsences(n.State)
-	if sweep := l.DetectFailures(n.State); !n.keepsQuorum(&sweep) {
+	if sweep := l.DetectFailures(n.State); !n.checkQuorum(&sweep) {
 		return
 	}
-	if n.Leaving && l.Proposer.Decided && !n.Now.Before(n.handOverAt) {
+	if n.Leaving && l.Proposer.Decided && !n.Now.Before(n.transferAt) {
 		n.leave()
 		if n.Role != member.Leader {
 			return
 		}
 	}
-	if heirs := l.Proposer.OtherVoters(n.State).Minus(t.Doubtful).Minus(l.Failures.Suspects); l.IsOwnLinkFailing(n.State) && !heirs.Empty() {
+	if successors := l.Proposer.OtherVoters(n.State).Minus(t.Doubtful).Minus(l.Failures.Suspects); l.IsOwnLinkFailing(n.State) && !successors.Empty() {
 		n.BlamedOwnLinkAt = n.Now
-		n.handOver(heirs, "most do not answer it directly")
+		n.transferLeadership(successors, "a majority of the members does not answer this node directly")
 		return
 	}
 	if l.ShouldYield(n.State) {
 		n.YieldedAt = n.Now
-		n.handOver(l.Preferred, "it should lead rather")
+		n.transferLeadership(l.Preferred, "that node is preferred as the leader")
 		return
 	}
 	if t.Beating == 0 {
@@ -76,85 +77,89 @@ func (n *Node) leadGroup() {
 	}
 }
 
-// answerOutbid reacts to somebody who promised a higher ballot. While a quorum is loyal that was
-// a straggler, and the leader overtakes it by handing over to itself; otherwise another
-// leader is on the way. It reports whether the step ends here.
-func (n *Node) answerOutbid() bool {
+// handleHigherBallot reacts to a member that has promised a higher ballot, and reports whether the step must end. If a
+// joint quorum still follows this leader, the member is only a straggler. The leader then gets a higher ballot by
+// transferring leadership to itself. Otherwise another leader is being elected, and this one steps down.
+func (n *Node) handleHigherBallot() bool {
 	l, t := &n.Leader, n.Tally
-	loyal, strayed := rules.Bitmap{}, false
+	following, strayed := rules.Bitmap{}, false
 	for s := l.Proposer.View.New.First(); s < rules.Slots; s = l.Proposer.View.New.Next(s + 1) {
 		h := &t.Heard[s]
 		if h.Aligned(h.Answered, t.Round)&1 != 0 && h.Strayed == 0 {
-			loyal.Set(s)
+			following.Set(s)
 		}
 		strayed = strayed || h.Strayed != 0
 	}
 	if !strayed {
 		return false
 	}
-	if !n.IsQuorum(loyal, l.Proposer.View.New) || !n.IsQuorum(loyal, l.Proposer.View.Old) {
+	if !n.IsQuorum(following, l.Proposer.View.New) || !n.IsQuorum(following, l.Proposer.View.Old) {
 		if n.Now.Since(t.SentTime(t.Round)) < rules.MissedAfter(n.Cfg.Interval) {
-			return false // its echoes are still on the way
+			return false // The replies to the last heartbeat may still be in flight.
 		}
-		n.depose(fmt.Sprintf("ballot %s was promised by others", t.Outbid))
+		n.stepDown(fmt.Sprintf("other members promised ballot %s", t.Outbid))
 		return true
 	}
-	n.stand(l.Proposer.Ballot, "others promised a higher ballot, and a quorum follows this one")
+	n.startCampaign(l.Proposer.Ballot, "some members promised a higher ballot, but a quorum still follows this node")
 	return true
 }
 
-// keepsQuorum gives the lead up when no quorum answered for k rounds: whoever can be reached by
-// one will be elected. It reports whether the node still leads.
-func (n *Node) keepsQuorum(s *rules.Sweep) bool {
+// checkQuorum makes the leader step down if no quorum has answered for k rounds, so that a node that can reach a quorum
+// is elected. It reports whether the node still leads.
+func (n *Node) checkQuorum(s *rules.Sweep) bool {
 	l := &n.Leader
-	// the first members are still setting up
+	// The members of a first view must still set up their registers, so they get AdmissionTimeout.
 	if l.Proposer.View.Seq == l.Proposer.FirstSeq && !l.Proposer.Decided && n.Now.Since(n.Since) > protocol.AdmissionTimeout {
-		n.removed("the members of its first view did not answer in time")
+		n.handleRemoval("the members of its first view did not answer in time")
 		return false
 	}
 	if !s.Lost {
 		return true
 	}
 	if l.Proposer.Decided && !n.IsQuorum(l.Proposer.View.New, l.Proposer.View.Old) {
-		// others left: nobody has a quorum until founders wrote that down
+		// So many members have left gracefully that the rest is no quorum of the anchor. No other node can have a
+		// quorum either until the founders have recorded the new view.
 		return true
 	}
 	n.Emit(protocol.Event{
 		Kind: protocol.EventLost, Ballot: l.Proposer.Ballot,
 		Why: fmt.Sprintf("no quorum answered for %d rounds", n.Tally.WithoutQuorum(s)),
 	})
-	n.depose("no quorum answers")
+	n.stepDown("no quorum answers")
 	return false
 }
 
-// handOver stops beating and asks the first successor that is well to stand for election.
-func (n *Node) handOver(others rules.Bitmap, why string) {
+// transferLeadership stops the heartbeats and asks the first responsive successor among the given members to campaign.
+// If none is responsive, it asks the first of them all.
+func (n *Node) transferLeadership(others rules.Bitmap, why string) {
 	to := n.Leader.Proposer.Responsive(n.State, others)
 	if to.Empty() {
 		to = others
 	}
-	n.depose(fmt.Sprintf("handed over to %s: %s", n.NameOf(n.Leader.Proposer.AskToLead(n.State, to)), why))
+	n.stepDown(fmt.Sprintf("transferred leadership to %s: %s", n.NameOf(n.Leader.Proposer.AskToLead(n.State, to)), why))
 }
 
-// resign is for a leader whose daemon is about to stop: it asks another member to lead, if one is well. Its kernel
-// would beat on, but whoever asks to be let in would wait until that gives the lead up. It does beat on until it
-// promises the successor. So the group keeps its leader where the successor's daemon stops as well, as all do in an
-// upgrade. And the lead moves only once then: leases would end if it moved on before they are extended.
-func (n *Node) resign() {
+// offerLeadership asks a responsive member to take over, because this leader's daemon is about to stop. The kernel
+// would keep sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
+//
+// Unlike in transferLeadership, the heartbeats continue until the register promises the successor's ballot. The group
+// therefore keeps its leader if the successor's daemon is stopping too, as all daemons do in an upgrade. A leader that
+// was just elected makes no offer, because leases would expire if the leadership moved again before they are extended.
+func (n *Node) offerLeadership() {
 	if n.Role != member.Leader || n.Now.Since(n.Leader.Proposer.ElectedAt) < n.Reg.Calm() {
 		return
 	}
-	if well := n.Leader.Proposer.Responsive(n.State, n.Leader.Proposer.OtherVoters(n.State).Minus(n.Tally.Doubtful).Minus(n.Leader.Failures.Suspects)); !well.Empty() {
-		n.Leader.Proposer.AskToLead(n.State, well)
+	if responsive := n.Leader.Proposer.Responsive(n.State, n.Leader.Proposer.OtherVoters(n.State).Minus(n.Tally.Doubtful).Minus(n.Leader.Failures.Suspects)); !responsive.Empty() {
+		n.Leader.Proposer.AskToLead(n.State, responsive)
 	}
 }
 
-// depose stops leading; the register goes on as a member's.
-func (n *Node) depose(why string) {
+// stepDown turns the leader into a follower. The node keeps its register.
+func (n *Node) stepDown(why string) {
 	n.Emit(protocol.Event{Kind: protocol.EventDeposed, Ballot: n.Leader.Proposer.Ballot, Why: why})
 	n.ResetLeader(consensus.Proposer{})
 	n.Role = member.Follower
-	n.stopAsking()
+	n.stopTally()
 	n.Follower = consensus.Follower{}
 	if n.Reg.BeatAt != 0 {
 		n.WakeAt(n.Reg.BeatAt.Add(n.Reg.Calm()))

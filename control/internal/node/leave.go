@@ -8,8 +8,8 @@ import (
 	"rollcall/control/rules"
 )
 
-// removed gives the register up; what was learnt with it is worthless to the group.
-func (n *Node) removed(why string) {
+// handleRemoval reports that the node is no longer a member, and gives up its register, whose votes no longer count.
+func (n *Node) handleRemoval(why string) {
 	if n.Role == member.Absent || n.Role == member.Left {
 		return
 	}
@@ -17,13 +17,16 @@ func (n *Node) removed(why string) {
 	n.vacate()
 }
 
+// vacate clears the register. The node can then rejoin only as a new incarnation.
 func (n *Node) vacate() {
-	n.stopAsking()
-	n.Out.RecordFirst = true // it should know the last members when it comes back
+	n.stopTally()
+	n.Out.RecordFirst = true // The node must know the last voters when it returns.
 	n.Command(rules.Command{Kind: rules.CommandVacate})
 	n.becomeAbsent()
 }
 
+// becomeAbsent discards all state that belongs to the node's membership. The node then asks to join again, unless it
+// was leaving.
 func (n *Node) becomeAbsent() {
 	n.ResetLeader(consensus.Proposer{})
 	n.candidate, n.Follower = consensus.Candidate{}, consensus.Follower{}
@@ -42,8 +45,8 @@ func (n *Node) becomeAbsent() {
 	n.WakeAt(n.Now)
 }
 
-// leave is the operator's order to go: members say goodbye, a leader hands over first, and
-// the last member ends the group.
+// leave makes the node leave its group gracefully. A follower announces its departure, a leader transfers leadership
+// first, and the last voter closes the instance.
 func (n *Node) leave() {
 	switch {
 	case n.Role == member.Absent:
@@ -63,21 +66,22 @@ func (n *Node) leave() {
 	others.Clear(n.Reg.Slot)
 	switch {
 	case others.Empty() && n.Tally.Round < l.Proposer.NotifyUntil && !l.Proposer.RecentlyRemoved.Empty():
-		// nobody else is left to tell those that they are out
+		// Keep sending heartbeats, because no other node is left to notify the removed members.
 		return
-	case others.Empty() && n.othersBelow():
-		return // until one of them has a seat
+	case others.Empty() && n.childGroupsHaveOthers():
+		return // Stay until one of those members has a seat.
 	case others.Empty():
 		n.leaveClosed(n.Reg.Instance)
 		return
 	}
-	if stay := others.Minus(l.Failures.Leaving); !stay.Empty() { // else those go first
-		n.handOver(stay, "it leaves")
+	// If all other voters are leaving too, the leader removes them first.
+	if stay := others.Minus(l.Failures.Leaving); !stay.Empty() {
+		n.transferLeadership(stay, "this node is leaving")
 	}
 }
 
-// othersBelow reports whether groups below have other members than this leader.
-func (n *Node) othersBelow() bool {
+// childGroupsHaveOthers reports whether the child groups have any member besides this leader's host.
+func (n *Node) childGroupsHaveOthers() bool {
 	if n.Children == nil {
 		return false
 	}
@@ -94,7 +98,7 @@ func (n *Node) othersBelow() bool {
 	return false
 }
 
-// shutdown ends the instance on every node this one knows.
+// shutdown sends the shutdown command to every node in the newest roster, and then leaves the instance.
 func (n *Node) shutdown() {
 	if n.Reg.State == rules.RegisterVacant || len(n.Rosters) == 0 {
 		return
@@ -105,17 +109,17 @@ func (n *Node) shutdown() {
 	n.leaveClosed(n.Reg.Instance)
 }
 
-// leaveClosed leaves an instance that is over.
+// leaveClosed leaves an instance that has been shut down, and records that it is closed.
 func (n *Node) leaveClosed(instance uint32) {
 	if instance != n.Reg.Instance || n.Reg.State == rules.RegisterVacant {
 		return
 	}
-	if instance == n.stays {
-		n.removed("the instance was ended, and this node was told to join again")
+	if instance == n.rejoinInstance {
+		n.handleRemoval("the instance was shut down, and an operator has asked this node to rejoin")
 		return
 	}
 	if len(n.Cfg.Founders) > 0 {
-		if n.Record.Instance != instance { // it never heard who votes there
+		if n.Record.Instance != instance { // The node never learned the voters of this instance.
 			n.Record.Instance, n.Record.Epoch, n.Record.Voters, n.Record.Joiners = instance, 0, nil, nil
 		}
 		n.Record.Closed = true

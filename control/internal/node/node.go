@@ -19,11 +19,15 @@ import (
 // copied. The model checker copies it nonetheless, and lists these pointers in tests/explore/snapshot.go.
 type Node struct {
 	*member.State
-	handOverAt rules.Time // a leaving leader stays until then, so that others who leave can say so
-	stays      uint32     // the instance in which it was told to join: that this one is over sends it away no more
-	started    bool
-	wake       rules.Wake // of the step in progress
-	current    *view.View // installed; nil before the first
+	// transferAt is the earliest time at which a leaving leader transfers leadership. The delay lets other leaving
+	// members announce themselves first.
+	transferAt rules.Time
+	// rejoinInstance is the instance in which an operator last asked this node to join. If that instance is shut down,
+	// the node asks to join again instead of leaving.
+	rejoinInstance uint32
+	started        bool
+	wake           rules.Wake // wake holds the data plane's reasons for the current step.
+	current        *view.View // current is the installed view, or nil if there is none.
 
 	Joiner     join.Joiner
 	Follower   consensus.Follower
@@ -33,14 +37,17 @@ type Node struct {
 	scheduler  placement.Scheduler
 	Founder    bootstrap.Founder
 	Departures quarantine.Tracker
-	given      placement.LocalRequests // about virtual clusters, on this host
-	told       toldWritten             // what this founder last reported to the leader about its record
-	rails      *railWatch              // nil: never more than one
-	claims     []protocol.PendingJoin  // above level 0, of a voter: requests for groups' slots while it did not lead
+	// vmRequests lists the VM commands that were submitted on this host and await their outcome.
+	vmRequests placement.LocalRequests
+	// recordReport tracks this founder's report to the leader that it has a view on disk.
+	recordReport recordReport
+	rails        *railWatch // rails tracks the lost rails. It stays nil on a node with a single rail.
+	// claims lists the requests for groups' slots that this voter above level 0 received while it did not lead.
+	claims []protocol.PendingJoin
 }
 
-// New returns a node that belongs to no group yet, or, when its register says otherwise at
-// the first Step, goes on where an earlier daemon stopped.
+// New returns a node that belongs to no group. If the first Step finds a register in use, the node continues where the
+// previous daemon stopped.
 func New(c protocol.Config) *Node { return newNode(member.NewSettings(c)) }
 
 func newNode(c member.Settings) *Node {
@@ -50,7 +57,7 @@ func newNode(c member.Settings) *Node {
 	return n
 }
 
-// Step takes what happened and says what to do.
+// Step processes the input, does the work of the node's current role, and returns what the driver must do.
 func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Now, n.Reg, n.Tally, n.Upper, n.wake = now, *in.Register, in.Tally, in.Upper, in.Wake
 	n.Out, n.Record.Saving = protocol.Output{}, in.Unsaved
@@ -64,12 +71,12 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	if n.Children != nil && n.Reg.Instance != 0 {
 		n.Children.EnterInstance(n.Reg.Instance)
 	}
-	n.settleRole()
+	n.syncRole()
 	if in.Order != protocol.OrderNone {
-		n.order(in)
+		n.handleOperatorCommand(in)
 	}
 	if in.Virtual != nil {
-		n.orderVirtual(*in.Virtual)
+		n.queueVMRequest(*in.Virtual)
 	}
 	if in.Message != nil {
 		n.receive(in.Message)
@@ -82,10 +89,10 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 		n.Founder.DeferredProposal = nil
 		n.HandleBootstrapProposal(m)
 	}
-	n.pursueOrders()
+	n.retryVMRequests()
 	switch n.Role {
 	case member.Absent:
-		n.absent()
+		n.seekGroup()
 	case member.Follower:
 		n.follow()
 	case member.Candidate:
@@ -96,16 +103,16 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Leader.UpdateHeartbeats(n.State)
 	n.watchRails()
 	n.install()
-	n.tellWritten()
-	n.tellOutcomes()
+	n.reportRecordedView()
+	n.reportVMOutcomes()
 	n.Tally, n.Upper = nil, nil
 	return n.Out
 }
 
-// Deadline is when to call Step next if nothing happens before.
+// Deadline returns when Step must be called next if no input arrives sooner.
 func (n *Node) Deadline() rules.Time { return n.NextStepAt }
 
-// Watch names the slots whose tally Step wants to see; empty while the node asks nothing.
+// Watch returns the slots whose tally the next Step needs. The set is empty while the node expects no replies.
 func (n *Node) Watch() rules.Bitmap {
 	switch {
 	case n.Role == member.Leader:
@@ -118,16 +125,18 @@ func (n *Node) Watch() rules.Bitmap {
 	return rules.Bitmap{}
 }
 
-func (n *Node) order(in protocol.Input) {
+// handleOperatorCommand executes the operator command in the input.
+func (n *Node) handleOperatorCommand(in protocol.Input) {
 	switch in.Order {
 	case protocol.OrderLeave:
-		if n.Leaving && n.Role == member.Leader { // the host says so in each step, and others who leave are to say so first
+		// The host repeats the command in every step, and that must not cut short the wait for other leaving members.
+		if n.Leaving && n.Role == member.Leader {
 			break
 		}
-		n.handOverAt = n.Now
+		n.transferAt = n.Now
 		n.leave()
 	case protocol.OrderJoin:
-		n.Leaving, n.stays = false, n.Reg.Instance
+		n.Leaving, n.rejoinInstance = false, n.Reg.Instance
 		if n.Role == member.Left {
 			n.Role = member.Absent
 			n.becomeAbsent()
@@ -137,17 +146,17 @@ func (n *Node) order(in protocol.Input) {
 	case protocol.OrderReadmit:
 		n.readmit(in.Name)
 	case protocol.OrderRecover:
-		n.recover()
+		n.startRecovery()
 	case protocol.OrderResign:
-		n.resign()
+		n.offerLeadership()
 	case protocol.OrderAbandon:
 		n.Founder.Abandoned = max(n.Founder.Abandoned, in.Abandon)
 		n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Instance <= in.Abandon })
 	}
 }
 
-// settleRole brings the role in line with what the register became since the last step.
-func (n *Node) settleRole() {
+// syncRole updates the role to match changes that the data plane has made to the register since the last step.
+func (n *Node) syncRole() {
 	switch n.Reg.State {
 	case rules.RegisterVacant:
 		if n.Role != member.Left && n.Role != member.Absent {
@@ -158,45 +167,47 @@ func (n *Node) settleRole() {
 			n.Role = member.Follower
 		}
 		n.Record.NoteDecided(n.Reg.Committed.Seq, n.Reg.Committed.Members, n.rosterFor(&n.Reg.Committed))
-		n.removed("the group's view no longer names this node")
+		n.handleRemoval("the group's view no longer includes this node")
 	default:
 		if n.Role == member.Absent {
-			n.adopt()
+			n.adoptRegister()
 		}
 		if n.wake&rules.WakeInstance != 0 {
-			n.removed("a later instance of the cluster was heard")
+			n.handleRemoval("a later instance of the cluster is running")
 		}
 	}
 }
 
-// adopt goes on with the register that an earlier daemon of this node left behind. If that
-// daemon led, nobody else has to be disturbed: it asks itself for a hand-over.
-func (n *Node) adopt() {
+// adoptRegister continues with the register that the node's previous daemon left behind. If that daemon was the leader,
+// the node transfers leadership to itself, so that the group need not wait for an election timeout.
+func (n *Node) adoptRegister() {
 	if n.Cfg.IsFounder() && n.Record.Closed && n.Record.Instance == n.Reg.Instance {
-		n.vacate() // as the daemon before was about to, when its record was on disk
+		n.vacate() // The previous daemon recorded the shutdown, but stopped before it cleared the register.
 		return
 	}
 	n.Role = member.Follower
 	n.Since = n.Now
-	own := n.Reg.BeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.BeatBallot
-	if own && n.Reg.State == rules.RegisterMember && n.acceptedRoster() != nil {
-		n.stand(n.Reg.Promised, "its daemon was started anew")
+	wasLeader := n.Reg.BeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.BeatBallot
+	if wasLeader && n.Reg.State == rules.RegisterMember && n.acceptedRoster() != nil {
+		n.startCampaign(n.Reg.Promised, "the leader's daemon was restarted")
 	}
 }
 
-// absent asks to be let in. A founder founds the cluster when nobody is there.
-func (n *Node) absent() {
-	if n.Reg.Incarnation == 0 { // the plane has yet to draw one
+// seekGroup is the step of a node without a register. The node asks to join, and a founder also tries to bootstrap the
+// cluster.
+func (n *Node) seekGroup() {
+	if n.Reg.Incarnation == 0 { // The data plane has not chosen an incarnation yet.
 		n.WakeAt(n.Now)
 		return
 	}
 	if n.Joiner.ShouldAsk(n.State) {
 		n.Joiner.Ask(n.State, false)
 	}
-	n.tryFounding()
+	n.tryBootstrap()
 }
 
-func (n *Node) stopAsking() {
+// stopTally makes the tally stop sending heartbeats and collecting promises.
+func (n *Node) stopTally() {
 	if n.Place.Votes() {
 		n.Command(rules.Command{Kind: rules.CommandAsk})
 	}
@@ -206,5 +217,5 @@ func (n *Node) stopAsking() {
 // passes the zero proposer.
 func (n *Node) ResetLeader(p consensus.Proposer) {
 	n.Leader.Reset(p, &n.scheduler, &n.Departures)
-	n.scheduler = placement.NewScheduler(&n.Leader.Proposer, &n.given)
+	n.scheduler = placement.NewScheduler(&n.Leader.Proposer, &n.vmRequests)
 }

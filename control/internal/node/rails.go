@@ -8,50 +8,51 @@ import (
 	"rollcall/control/rules"
 )
 
-// judgeRails is how often at most a node looks whether rails are lost: a rail that loses many
-// frames, though not all, would else be told of with every round.
-const judgeRails = time.Second
+// railCheckInterval is the shortest time between two checks for lost rails. Without it, a rail that drops many but not
+// all frames would cause an event in every round.
+const railCheckInterval = time.Second
 
-// railWatch is what a node last told of lost rails.
+// railWatch holds the result of the last check for lost rails.
 type railWatch struct {
-	lost   [rules.RailsMax]rules.Bitmap // members that lost the rail
-	led    bool                         // told as a leader
-	judged rules.Time
+	lost      [rules.RailsMax]rules.Bitmap // lost holds, for each rail, the members that have lost it.
+	asLeader  bool                         // asLeader is set if the node was the leader at that check.
+	checkedAt rules.Time
 }
 
-// watchRails tells when rails are lost and when they are back: a leader of its members, whose echoes
-// it hears, everybody else of itself, by the leader's beats.
+// watchRails emits an event when a rail is lost or restored. A leader checks the rails of all members by their
+// heartbeat replies. A follower checks its own rails by the leader's heartbeats.
 func (n *Node) watchRails() {
 	leads := n.Role == member.Leader
 	if n.Cfg.Level > 0 || len(n.Cfg.Self.Rails) < 2 || !leads && n.Role != member.Follower {
 		return
 	}
 	w := n.rails
-	if w == nil || w.led != leads {
-		w = &railWatch{led: leads}
-	} else if n.Now.Since(w.judged) < judgeRails {
+	if w == nil || w.asLeader != leads {
+		w = &railWatch{asLeader: leads}
+	} else if n.Now.Since(w.checkedAt) < railCheckInterval {
 		return
 	}
-	lost, judged := n.lostByBeats()
+	lost, checked := n.lostByHeartbeats()
 	if leads {
-		lost, judged = n.lostByEchoes()
+		lost, checked = n.lostByReplies()
 	}
 	for rail := range lost {
-		before := w.lost[rail].And(judged) // former members have no rails to lose
-		n.tellRail(protocol.EventRailLost, rail, lost[rail].Minus(before))
-		n.tellRail(protocol.EventRailBack, rail, before.Minus(lost[rail]))
+		before := w.lost[rail].And(checked) // Report nothing about former members.
+		n.emitRailEvent(protocol.EventRailLost, rail, lost[rail].Minus(before))
+		n.emitRailEvent(protocol.EventRailBack, rail, before.Minus(lost[rail]))
 	}
-	n.rails = &railWatch{lost: lost, led: leads, judged: n.Now}
+	n.rails = &railWatch{lost: lost, asLeader: leads, checkedAt: n.Now}
 }
 
-func (n *Node) tellRail(kind protocol.EventKind, rail int, who rules.Bitmap) {
-	if !who.Empty() {
-		n.Emit(protocol.Event{Kind: kind, Rail: uint8(rail), Nodes: n.NamesOf(who)})
+func (n *Node) emitRailEvent(kind protocol.EventKind, rail int, slots rules.Bitmap) {
+	if !slots.Empty() {
+		n.Emit(protocol.Event{Kind: kind, Rail: uint8(rail), Nodes: n.NamesOf(slots)})
 	}
 }
 
-// lostByEchoes is which of the leader's rails its members have lost, and who was judged.
-func (n *Node) lostByEchoes() (lost [rules.RailsMax]rules.Bitmap, judged rules.Bitmap) {
+// lostByReplies returns, for each of the leader's rails, the members that no longer reply on it. It also returns the
+// members that it checked.
+func (n *Node) lostByReplies() (lost [rules.RailsMax]rules.Bitmap, checked rules.Bitmap) {
 	l, t := &n.Leader, n.Tally
 	if t.Ballot != l.Proposer.Ballot || t.Preparing != 0 {
 		return n.rails.last(), l.Proposer.View.New
@@ -60,15 +61,16 @@ func (n *Node) lostByEchoes() (lost [rules.RailsMax]rules.Bitmap, judged rules.B
 		if s.Slot == n.Reg.Slot || !l.Proposer.View.New.Has(s.Slot) {
 			continue
 		}
-		judged.Set(s.Slot)
+		checked.Set(s.Slot)
 		h := &t.Heard[s.Slot]
 		n.addLost(&lost, s.Slot, s.Rails, &h.Rails, h.Entered, h.Round)
 	}
-	return lost, judged
+	return lost, checked
 }
 
-// lostByBeats is which rails of the leader's bring this node no beats.
-func (n *Node) lostByBeats() (lost [rules.RailsMax]rules.Bitmap, judged rules.Bitmap) {
+// lostByHeartbeats is like lostByReplies for a follower. It finds the rails on which the leader's heartbeats no longer
+// arrive.
+func (n *Node) lostByHeartbeats() (lost [rules.RailsMax]rules.Bitmap, checked rules.Bitmap) {
 	r := n.acceptedRoster()
 	if r == nil || n.Reg.State != rules.RegisterMember {
 		return n.rails.last(), rules.Of(n.Reg.Slot)
@@ -79,6 +81,7 @@ func (n *Node) lostByBeats() (lost [rules.RailsMax]rules.Bitmap, judged rules.Bi
 	return lost, rules.Of(n.Reg.Slot)
 }
 
+// last returns the lost rails of the last check. The receiver may be nil.
 func (w *railWatch) last() (lost [rules.RailsMax]rules.Bitmap) {
 	if w != nil {
 		lost = w.lost
@@ -86,8 +89,9 @@ func (w *railWatch) last() (lost [rules.RailsMax]rules.Bitmap) {
 	return lost
 }
 
-// addLost adds a slot to those who lost a rail, of the rails that the other end has as well: where k rounds
-// came by others since the last by this one.
+// addLost marks slot in lost for each rail that has been silent for k rounds while other rails delivered frames. It
+// checks only the rails that both ends have. The array last holds the last round heard on each rail, and rounds before
+// since do not count.
 func (n *Node) addLost(lost *[rules.RailsMax]rules.Bitmap, slot uint16, other []rules.Endpoint, last *[rules.RailsMax]uint64, since, newest uint64) {
 	for rail := range min(len(n.Cfg.Self.Rails), len(other)) {
 		if from := max(last[rail], since); newest >= from+uint64(n.Cfg.Rounds) {

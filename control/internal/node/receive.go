@@ -20,7 +20,7 @@ func (n *Node) receive(m *protocol.Message) {
 // HandleJoin answers a node that asks to join.
 func (n *Node) HandleJoin(m *protocol.Message) {
 	n.Founder.NoteJoinRequest(m)
-	n.joinAsked(m)
+	n.answerJoinRequest(m)
 }
 
 // HandleBootstrapQuery reports this node's state to a founder.
@@ -48,8 +48,8 @@ func (n *Node) HandleVMRequest(m *protocol.Message) {
 // HandleVMOutcome records the outcome of a request that this node forwarded, or follows a redirect to the root.
 func (n *Node) HandleVMOutcome(m *protocol.Message) {
 	if m.Answer.Status == protocol.AnswerRedirect {
-		n.orderRedirected(m.Version, m.Answer.Leader)
+		n.redirectVMRequest(m.Version, m.Answer.Leader)
 	} else {
-		n.given.Answer(m.Version, m.Answer.Why, m.Epoch)
+		n.vmRequests.Answer(m.Version, m.Answer.Why, m.Epoch)
 	}
 }

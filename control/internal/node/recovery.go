@@ -10,11 +10,13 @@ import (
 	"rollcall/control/rules"
 )
 
-// HandleReform forms this node's group anew: the level above decided, in a roster, that this node and nobody else
-// begins the given generation. The message's Version is the generation, its Roster the members to take along. Those
-// that still hold the registers that this node's roster names go on under their incarnations, and follow, because the
-// higher generation wins everywhere. The first view follows no other, so its members alone decide it. Its seq is above
-// all that they know, and above the message's Epoch.
+// HandleReform re-forms this node's group at the root's request. Level 1 has decided, in a roster, that only this node
+// may start the generation in m.Version.
+//
+// The message's roster lists the survivors. Those whose slots and incarnations match this node's own roster become
+// members and keep their incarnations. They follow this node because a ballot of a higher generation beats all earlier
+// ballots. The first view has no predecessor, so its own members decide it. Its sequence number exceeds m.Epoch and
+// every number that the survivors know. A node without a register forms the group alone.
 func (n *Node) HandleReform(m *protocol.Message) {
 	generation := uint16(m.Version)
 	if n.Role == member.Left || n.Leaving || n.Reg.Promised.Generation() >= generation && n.Reg.State != rules.RegisterVacant {
@@ -33,14 +35,14 @@ func (n *Node) HandleReform(m *protocol.Message) {
 		n.Rosters = nil
 		r := (&rules.Roster{}).With(seat)
 		n.HoldRoster(r)
-		n.begin(rules.NewBallot(generation, 1, seat.Slot), 1, rules.Of(seat.Slot), r, "formed by decree")
+		n.leadFirstView(rules.NewBallot(generation, 1, seat.Slot), 1, rules.Of(seat.Slot), r, "formed at the cluster leader's request")
 	case rules.RegisterMember:
 		if n.Reg.Instance != m.Instance {
 			return
 		}
 		r := n.RosterWithHash(n.Reg.Accepted.Roster)
 		if r == nil {
-			n.goOnWithout(n.Reg.Accepted.Roster)
+			n.fetchRosterOrGiveUp(n.Reg.Accepted.Roster)
 			return
 		}
 		members, seq := rules.Of(n.Reg.Slot), max(m.Epoch, n.Reg.Accepted.Seq, n.Reg.Committed.Seq)
@@ -50,70 +52,76 @@ func (n *Node) HandleReform(m *protocol.Message) {
 			}
 		}
 		n.HoldRoster(r)
-		n.begin(rules.NewBallot(generation, 1, n.Reg.Slot), seq+1, members, r, "formed anew by decree")
-	default: // it has no part in a view that others could go on from
-		n.removed("its group is formed anew")
+		n.leadFirstView(rules.NewBallot(generation, 1, n.Reg.Slot), seq+1, members, r, "re-formed at the cluster leader's request")
+	default: // The node belongs to no view from which the group could continue.
+		n.handleRemoval("this node's group is being re-formed")
 	}
 }
 
-// goOnWithout asks for the roster that this node needs to take others along. When nobody gives it, those that had it
-// lost it with their power. Then the group begins with this node alone, in another incarnation.
-func (n *Node) goOnWithout(roster uint64) {
+// fetchRosterOrGiveUp fetches the roster that this node needs to include the other survivors. If no node supplies it
+// within JoinerTimeout, all copies were presumably lost in a power failure. The node then gives up its register, so
+// that it can form the group alone as a new incarnation.
+func (n *Node) fetchRosterOrGiveUp(roster uint64) {
 	if n.Joiner.MissingRoster != roster {
 		n.Joiner.MissingRoster, n.Joiner.MissingSince = roster, n.Now
 	}
 	if n.Now.Since(n.Joiner.MissingSince) > protocol.JoinerTimeout {
-		n.removed("nobody has the roster of its group's last view any more")
+		n.handleRemoval("no node has the roster of the group's last view")
 		return
 	}
 	n.Joiner.FetchRoster(n.State, roster)
 }
 
-// recoverFor is how long this node tries to carry out the order to recover: without a quorum candidates outbid each
-// other, and one campaign may be too short to hear everybody.
-const recoverFor = 10 * time.Second
+// recoveryTimeout is how long a node tries to execute `rollcall recover`. It covers several campaigns, because
+// candidates without a quorum outbid each other, and a single campaign may be too short to hear all survivors.
+const recoveryTimeout = 10 * time.Second
 
-// recover is the operator's decree for a group that lost its quorum and has nobody above: the members that answer go
-// on in the next generation, without the others. If those are alive after all, and have a quorum, there are two
-// clusters until they meet.
-func (n *Node) recover() {
+// startRecovery begins `rollcall recover` for a top level that has lost its quorum. The voters that answer continue in
+// the next generation, without the others.
+//
+// This is unsafe if the missing voters are alive and have a quorum. There are then two clusters until they can reach
+// each other again.
+func (n *Node) startRecovery() {
 	why := ""
 	switch {
 	case n.Reg.State != rules.RegisterMember || !n.Place.Votes():
-		why = "this node has no seat: order it on one that has"
+		why = "this node is not a voter; run the command on a node that has a seat"
 	case n.Role == member.Leader || n.Now.Since(n.Reg.BeatAt) < n.Reg.Calm():
-		why = "there is nothing to recover here: somebody leads"
+		why = "there is nothing to recover, because the group has a leader"
 	}
 	if why != "" {
 		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: why})
 		return
 	}
-	n.candidate.RecoverUntil = n.Now.Add(recoverFor)
+	n.candidate.RecoverUntil = n.Now.Add(recoveryTimeout)
 	if n.Role == member.Follower {
-		n.stand(0, "ordered to recover the group")
+		n.startCampaign(0, "an operator requested recovery")
 	}
 }
 
-// recovers carries out the order to recover, once every member had time to promise.
-func (n *Node) recovers() bool {
+// finishRecovery starts the next generation if a recovery is pending and the voters have had one interval to promise.
+// It reports whether it did.
+func (n *Node) finishRecovery() bool {
 	t := n.Tally
 	if !n.Now.Before(n.candidate.RecoverUntil) {
 		return false
 	}
-	if heard := n.candidate.StartedAt.Add(n.Reg.Interval()); n.Now.Before(heard) {
-		n.WakeAt(heard)
+	if deadline := n.candidate.StartedAt.Add(n.Reg.Interval()); n.Now.Before(deadline) {
+		n.WakeAt(deadline)
 		return false
 	}
 	a, _ := n.candidate.HighestAccepted(n.State)
 	r := n.RosterWithHash(a.Roster)
 	if r == nil || !a.New.Has(n.Reg.Slot) {
 		n.candidate.RecoverUntil = 0
-		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "this node does not know who the members are: order it on another seat"})
+		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "this node does not know the current members; run the command on another node that has a seat"})
 		return false
 	}
 	alive := t.Promises.Or(rules.Of(n.Reg.Slot))
 	members := a.New.Minus(rules.Voters(n.Cfg.Level, a.New).Minus(alive))
-	if len(r.Virtual) > 0 { // this node may not know all of the last view: each group comes back by another generation
+	// This node may not know the whole last view. Drop all groups, so that each returns in a new generation and no VM
+	// runs twice.
+	if len(r.Virtual) > 0 {
 		members = rules.Voters(n.Cfg.Level, members)
 	}
 	seq := max(a.Seq, n.Reg.Committed.Seq)
@@ -122,6 +130,6 @@ func (n *Node) recovers() bool {
 	}
 	n.candidate.RecoverUntil = 0
 	n.HoldRoster(r)
-	n.begin(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot), seq+bootstrap.SeqGap, members, r, "recovered by the operator's decree")
+	n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot), seq+bootstrap.SeqGap, members, r, "recovered at the operator's request")
 	return true
 }

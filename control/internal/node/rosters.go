@@ -10,7 +10,8 @@ import (
 // members vote without the roster while their daemons are down, and the leader may be gone when the daemons return.
 func (n *Node) HandleFetch(m *protocol.Message) {
 	if n.Reg.State == rules.RegisterVacant {
-		// the record of who is no founder ends with its daemon, and without the table nobody knows who runs what
+		// A node that is not a founder loses its record when its daemon restarts, and then cannot check the instance.
+		// It still supplies a roster with a VM table, because the placement of the VMs would otherwise be lost.
 		if r := n.RosterWithHash(m.Version); r != nil && (m.Instance == n.Record.Instance || len(r.Virtual) > 0) {
 			n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageRoster, Instance: m.Instance, Roster: r})
 		}
@@ -22,7 +23,7 @@ func (n *Node) HandleFetch(m *protocol.Message) {
 	r, c := n.RosterWithHash(m.Version), &n.Reg.Committed
 	switch {
 	case n.Role == member.Leader:
-		if r == nil { // whoever lacks that of a view long gone goes on by this
+		if r == nil { // The requested roster is obsolete, and the sender can continue with the newest one.
 			r, _ = n.Leader.Admitter.NewestRoster()
 		}
 		n.SendMessage(m.From.RPC, n.Leader.Admitter.RosterMessage(n.State, r))
@@ -35,9 +36,12 @@ func (n *Node) HandleFetch(m *protocol.Message) {
 	}
 }
 
-// rosterFor returns a roster that names the members of c: the view's own, or else any by which it has the same content,
-// since a member may vote for a view before its daemon gets the roster. A register that learnt of the decision through
-// the next proposal knows neither version nor digest, but every later roster names those members as well.
+// rosterFor returns a roster that names the members of c, or nil. If the node lacks the view's own roster, any roster
+// that yields the same digest will do. That case arises because a register can vote for a view before its daemon has
+// the roster.
+//
+// A register that learned of the decision from the next proposal knows neither the roster's hash nor the digest. The
+// roster of that proposal is used then, because it names the same members.
 func (n *Node) rosterFor(c *rules.Commit) *rules.Roster {
 	if c.Roster == 0 {
 		return n.RosterWithHash(n.Reg.Accepted.Roster)
@@ -51,7 +55,8 @@ func (n *Node) rosterFor(c *rules.Commit) *rules.Roster {
 	return r
 }
 
-// acceptedRoster returns a roster by which this node can go on from what it accepted, or nil.
+// acceptedRoster returns a roster that names the members of the accepted view, or nil. The node cannot lead without
+// one.
 func (n *Node) acceptedRoster() *rules.Roster {
 	if c := &n.Reg.Committed; c.Seq == n.Reg.Accepted.Seq {
 		return n.rosterFor(c)

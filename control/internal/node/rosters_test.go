@@ -11,8 +11,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestWhoIsOutHasTheRoster: a member that lacks the roster of its view gets it from a node that is out of the group.
-func TestWhoIsOutHasTheRoster(t *testing.T) {
+// TestRemovedNodeSuppliesRoster checks that a member can fetch a missing roster from a node that is no longer in the
+// group.
+func TestRemovedNodeSuppliesRoster(t *testing.T) {
 	r := rosterOf("a", "b")
 	n := New(protocol.Config{Cluster: "c", Self: r.Seats[0].Peer, Rosters: []*rules.Roster{r}, Record: record.InstanceRecord{Instance: 4}})
 	for instance := uint32(3); instance <= 4; instance++ {
@@ -23,13 +24,14 @@ func TestWhoIsOutHasTheRoster(t *testing.T) {
 			return l.To == r.Seats[1].RPC && l.Message.Kind == protocol.MessageRoster && l.Message.Instance == 4 && l.Message.Validate() == nil
 		})
 		if given != (instance == 4) {
-			t.Errorf("asked for a roster of instance %d: gives it %v", instance, given)
+			t.Errorf("asked for a roster of instance %d, the node supplied it: %v", instance, given)
 		}
 	}
 }
 
-// TestForgottenRoster: whoever asks a leader for the roster of a view long gone gets the newest, and can go on by it.
-func TestForgottenRoster(t *testing.T) {
+// TestLeaderReplacesObsoleteRoster checks that a leader answers a request for an obsolete roster with the newest one,
+// and that a follower does not answer.
+func TestLeaderReplacesObsoleteRoster(t *testing.T) {
 	newest := new(rules.Roster).With(rules.Entry{Peer: rules.Peer{Name: "n0", Incarnation: 1}})
 	for role, want := range map[member.Role]*rules.Roster{member.Leader: newest, member.Follower: nil} {
 		n := &Node{

@@ -8,7 +8,8 @@ import (
 	"rollcall/view"
 )
 
-// Status reports the node's state; now and the register are those of the moment.
+// Status reports the node's state. The caller passes the current time and register, because both may have changed since
+// the last step.
 func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	s := protocol.Status{
 		Role: n.Role.String(), Instance: r.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: r.Slot,
@@ -54,7 +55,7 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 		if n.Joiner.Invited {
 			return awaiting.Seat.Reason("an answer to its request for the seat that it was offered")
 		}
-		return awaiting.Reason{} // seats come by invitation
+		return awaiting.Reason{} // The node waits for nothing, because it takes a seat only when it is invited.
 	case n.Role == member.Absent:
 		return n.Founder.Awaiting(n.ForBootstrap())
 	case n.Role == member.Left:
@@ -79,8 +80,8 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 	return awaiting.Reason{}
 }
 
-// leaderless reports whether the node has no group, or has not heard its group's leader for long.
-func (n *Node) leaderless(r *rules.Register) bool {
+// isLeaderless reports whether the node has no group, or has not heard its leader for a long time.
+func (n *Node) isLeaderless(r *rules.Register) bool {
 	if r.State == rules.RegisterVacant {
 		return n.Role == member.Absent
 	}

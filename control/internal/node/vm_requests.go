@@ -10,33 +10,34 @@ import (
 	"rollcall/control/rules"
 )
 
-// orderVirtual takes an order that was given here.
-func (n *Node) orderVirtual(o protocol.VirtualOrder) {
+// queueVMRequest queues a VM command that was submitted on this host, or rejects it immediately.
+func (n *Node) queueVMRequest(o protocol.VirtualOrder) {
 	switch {
 	case n.Cluster.Top > 1:
-		n.outcome(o.ID, "virtual clusters need a cluster of two levels at most, and this one has more")
-	case len(n.given) >= placement.MaxLocalRequests:
-		n.outcome(o.ID, fmt.Sprintf("%d orders about virtual clusters wait here already", placement.MaxLocalRequests))
+		n.addVMOutcome(o.ID, "virtual clusters require a cluster with at most two levels, and this one has more")
+	case len(n.vmRequests) >= placement.MaxLocalRequests:
+		n.addVMOutcome(o.ID, fmt.Sprintf("%d commands for virtual clusters are already pending on this node", placement.MaxLocalRequests))
 	default:
-		n.given = append(n.given, placement.LocalRequest{VirtualOrder: o, Deadline: n.Now.Add(placement.RequestTimeout), RetryAt: n.Now})
+		n.vmRequests = append(n.vmRequests, placement.LocalRequest{VirtualOrder: o, Deadline: n.Now.Add(placement.RequestTimeout), RetryAt: n.Now})
 	}
 }
 
-func (n *Node) outcome(id uint64, why string) {
+func (n *Node) addVMOutcome(id uint64, why string) {
 	n.Out.Outcomes = append(n.Out.Outcomes, protocol.VirtualOutcome{ID: id, Why: why})
 }
 
-// pursueOrders brings the orders that were given here to whoever leads.
-func (n *Node) pursueOrders() {
-	for i := range n.given {
-		o := &n.given[i]
+// retryVMRequests sends each unanswered VM command to the root, again after every retry interval and every new epoch.
+// It fails a command whose deadline has passed.
+func (n *Node) retryVMRequests() {
+	for i := range n.vmRequests {
+		o := &n.vmRequests[i]
 		switch {
 		case o.Answered:
 		case !n.Now.Before(o.Deadline):
-			n.given.Answer(o.ID, fmt.Sprintf("nobody confirmed it within %v, and it may be carried out yet: give it again to be sure", placement.RequestTimeout), 0)
-		case !n.Now.Before(o.RetryAt) || n.epochHere() > o.SentEpoch:
-			o.RetryAt, o.Redirects, o.SentEpoch = n.Now.Add(placement.RetryInterval), 0, n.epochHere()
-			n.handOn(o, "")
+			n.vmRequests.Answer(o.ID, fmt.Sprintf("the command was not confirmed within %v but may still take effect; repeat it to be sure", placement.RequestTimeout), 0)
+		case !n.Now.Before(o.RetryAt) || n.publishedEpoch() > o.SentEpoch:
+			o.RetryAt, o.Redirects, o.SentEpoch = n.Now.Add(placement.RetryInterval), 0, n.publishedEpoch()
+			n.forwardVMRequest(o, "")
 		}
 		if !o.Answered {
 			n.WakeAt(min(o.RetryAt, o.Deadline))
@@ -44,8 +45,9 @@ func (n *Node) pursueOrders() {
 	}
 }
 
-// handOn gives an order to whoever leads the cluster, as far as this node knows, or to who is said to.
-func (n *Node) handOn(o *placement.LocalRequest, to string) {
+// forwardVMRequest sends a VM command to the given address. If the address is empty, it uses that of the root, as far
+// as this node knows it.
+func (n *Node) forwardVMRequest(o *placement.LocalRequest, to string) {
 	switch {
 	case n.Reg.State != rules.RegisterMember:
 		return
@@ -61,36 +63,37 @@ func (n *Node) handOn(o *placement.LocalRequest, to string) {
 	n.SendMessage(to, protocol.Message{Kind: protocol.MessageVirtual, Instance: n.Reg.Instance, Version: o.ID, Epoch: o.SentEpoch, Order: o.Order})
 }
 
-// orderRedirected tries another one, who should lead the cluster.
-func (n *Node) orderRedirected(id uint64, to string) {
-	for i := range n.given {
-		if o := &n.given[i]; o.ID == id && !o.Answered && o.Redirects < protocol.MaxRedirects {
+// redirectVMRequest sends a VM command to the address in a redirect, up to MaxRedirects times per attempt.
+func (n *Node) redirectVMRequest(id uint64, to string) {
+	for i := range n.vmRequests {
+		if o := &n.vmRequests[i]; o.ID == id && !o.Answered && o.Redirects < protocol.MaxRedirects {
 			o.Redirects++
-			n.handOn(o, to)
+			n.forwardVMRequest(o, to)
 		}
 	}
 }
 
-// tellOutcomes tells what became of orders, once this node has the view that they led to.
-func (n *Node) tellOutcomes() {
-	n.given = slices.DeleteFunc(n.given, func(o placement.LocalRequest) bool {
+// reportVMOutcomes reports and removes the VM commands that have been answered. It delays a success until this host has
+// published the resulting epoch or the deadline has passed, so that the caller sees the effect of its command.
+func (n *Node) reportVMOutcomes() {
+	n.vmRequests = slices.DeleteFunc(n.vmRequests, func(o placement.LocalRequest) bool {
 		if !o.Answered {
-			if n.epochHere() > o.SentEpoch {
+			if n.publishedEpoch() > o.SentEpoch {
 				n.WakeAt(n.Now)
 			}
 			return false
 		}
-		if o.Failure == "" && n.Now.Before(o.Deadline) && n.epochHere() < o.DecidedIn {
+		if o.Failure == "" && n.Now.Before(o.Deadline) && n.publishedEpoch() < o.DecidedIn {
 			n.WakeAt(o.Deadline)
 			return false
 		}
-		n.outcome(o.ID, o.Failure)
+		n.addVMOutcome(o.ID, o.Failure)
 		return true
 	})
 }
 
-// epochHere is the number of the cluster's view that this host shows; 0: none.
-func (n *Node) epochHere() uint64 {
+// publishedEpoch returns the epoch of the cluster view that this host has published, or 0 if there is none.
+func (n *Node) publishedEpoch() uint64 {
 	switch {
 	case n.Cluster.Top > 0:
 		return n.Cluster.Epoch

@@ -1,9 +1,11 @@
 package record
 
-// The first releases refuse a record that has other fields than theirs, in messages and on disk. They found the next
-// instance, and know nothing of generations and anchors. So who has to tell them something tells it in their form.
+// Releases 79ca8ad and a77cee4 reject a record with unknown fields, both in messages and on disk. They know neither
+// generations nor anchors, and always recover by bootstrapping the next instance. A record that is meant for them must
+// therefore be converted.
 
-// InFirstForm is the record without what the first releases do not know.
+// InFirstForm returns the record in the form that releases 79ca8ad and a77cee4 accept. It omits the generation, the
+// anchor, and all votes for generations after the first.
 func (r *InstanceRecord) InFirstForm() InstanceRecord {
 	first := *r
 	first.Generation, first.Anchor, first.Settled, first.TriedGeneration = 0, nil, false, 0

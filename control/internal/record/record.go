@@ -9,40 +9,47 @@ import (
 	"rollcall/control/virtual"
 )
 
-// InstanceRecord is what a founder keeps on disk.
+// InstanceRecord is what a founder keeps on disk: the voters of the newest decided view that it knows, and its votes to
+// bootstrap the cluster again.
 //
-// A disk may take a second, and a leader may be silent for a few rounds only. So little waits for the disk: what the
-// founders' rule depends on (Output.RecordFirst), which is to vote for an instance, to begin or close one, and to
-// leave; and to say that a roster is held, with the orders about virtual clusters that it has (unsaved). Views wait for
-// no disk. Their members' registers decide them, and the record follows.
+// A disk write can take a second, but a leader may be silent for only a few rounds. Views therefore never wait for the
+// disk. The members' registers decide them, and the record is written afterward. Only these actions wait:
+//   - Voting for a lifetime of the cluster, starting or closing one, and leaving the group. The safety of bootstrapping
+//     depends on them (see Output.RecordFirst).
+//   - Confirming a roster, because its VM table contains operator commands that must not be lost.
 type InstanceRecord struct {
-	Instance   uint32  `json:"instance"`
-	Generation uint16  `json:"generation,omitempty"` // of the top level
-	Epoch      uint64  `json:"epoch"`
-	Voters     []Voter `json:"voters"` // of the top level, in the view of that epoch, by slot
-	// Anchor are the voters of that view's anchor, as long as somebody may go on from it (see consensus.Proposer); empty:
-	// it is its own, and Settled then says that nobody goes on from an earlier one.
+	Instance   uint32 `json:"instance"`
+	Generation uint16 `json:"generation,omitempty"` // Generation is the generation of the top level.
+	Epoch      uint64 `json:"epoch"`
+	// Voters lists the voters of the top level in the view of Epoch, ordered by slot.
+	Voters []Voter `json:"voters"`
+	// Anchor lists the voters of that view's anchor, for as long as a leader may still continue from the anchor (see
+	// consensus.Proposer). If it is empty, the view is its own anchor. Settled is set once it is also certain that no
+	// leader will continue from an earlier view.
 	Anchor  []Voter `json:"anchor,omitempty"`
 	Settled bool    `json:"settled,omitempty"`
-	// Joiners may have been let in by the next view, where the leader was of the first releases, which know no anchor.
+	// Joiners lists the nodes that the next view may have admitted. It matters only under a leader of release 79ca8ad
+	// or a77cee4, because those releases have no anchor.
 	Joiners []Voter `json:"joiners,omitempty"`
-	Closed  bool    `json:"closed"`
-	// Votes are those to begin later lives of the cluster, ascending, as far as they are not known to be void. Tried is
-	// the highest instance that this founder ever voted for, and TriedGeneration the highest generation of it.
+	// Closed is set if the instance was shut down, or if its last member left gracefully.
+	Closed bool `json:"closed"`
+	// Votes lists the votes for later lifetimes of the cluster in ascending order, except those whose proposals are
+	// known to be withdrawn. Tried is the highest instance that this founder has ever voted for, and TriedGeneration is
+	// the highest generation of that instance.
 	Votes           []FoundVote `json:"votes,omitempty"`
 	Tried           uint32      `json:"tried,omitempty"`
 	TriedGeneration uint16      `json:"tried_generation,omitempty"`
-	// Virtual is the newest table of virtual clusters that a roster had, of whichever instance.
+	// Virtual is the newest encoded VM table seen in any roster, of any instance.
 	Virtual []byte `json:"virtual,omitempty"`
 }
 
-// FoundVote binds a founder to a proposed life of the cluster: it takes part in no earlier one unless the proposer says
-// that it gave up.
+// FoundVote is a vote for a proposed lifetime of the cluster. Like a Paxos promise, it binds the voter: the voter takes
+// part in no earlier lifetime unless the proposer reports that it has withdrawn the proposal.
 type FoundVote struct {
 	Instance   uint32  `json:"instance"`
 	Generation uint16  `json:"generation,omitempty"`
 	Proposer   string  `json:"proposer"`
-	Voters     []Voter `json:"voters"` // by slot
+	Voters     []Voter `json:"voters"` // Voters lists the members of the proposed first view, ordered by slot.
 }
 
 // Lifetime identifies one lifetime of the cluster. A later lifetime always supersedes an earlier one.
@@ -80,7 +87,7 @@ func NoteAttempt(r *InstanceRecord, l Lifetime) {
 	}
 }
 
-// Voter is a voter of the top level as a record names it.
+// Voter identifies a voter of the top level by its name and RPC address.
 type Voter struct {
 	Name string `json:"name"`
 	RPC  string `json:"rpc"`
@@ -89,8 +96,8 @@ type Voter struct {
 // Withdrew reports whether s, the state of the vote's proposer, shows that the proposal can no longer succeed.
 func Withdrew(s *FoundState, v *FoundVote) bool {
 	r, l := &s.Record, VotedFor(v)
-	begun := s.Register == v.Instance && l.Generation == 1 || Current(r) == l
-	return !begun && !LastAttempt(r).Before(l) && !HasVote(r, l, v.Proposer)
+	started := s.Register == v.Instance && l.Generation == 1 || Current(r) == l
+	return !started && !LastAttempt(r).Before(l) && !HasVote(r, l, v.Proposer)
 }
 
 // HasVote reports whether r contains a vote for the proposer's proposal of l.
@@ -109,9 +116,12 @@ func Forbids(r *InstanceRecord, l Lifetime) bool {
 	return l.Instance < r.Instance || len(r.Votes) > 0 && l.Before(VotedFor(&r.Votes[len(r.Votes)-1]))
 }
 
-// Learn adds what another record knows: the highest instance with its newest voters, closed if anybody who knew of
-// them closed it, and all votes for later lives. Whoever closed it at an earlier epoch had been removed: the others
-// went on. Epochs of a later generation are higher than any of an earlier one.
+// Learn merges o into r. The result has the highest instance, the voters of that instance's newest epoch, the newest VM
+// table, and all votes for later lifetimes. Epochs can be compared across generations, because a later generation
+// starts above all epochs of an earlier one.
+//
+// The instance counts as closed only if it was closed at the newest epoch. A node that closed it at an earlier epoch
+// had been removed, and the other members continued without it.
 func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	if o.Tried != 0 {
 		NoteAttempt(r, LastAttempt(o))
@@ -175,7 +185,7 @@ func Covers(r *InstanceRecord, o *InstanceRecord) bool {
 	return true
 }
 
-// union is the voters of both lists, those of the first before others.
+// union returns the voters in a, followed by those in b that are not in a. It does not modify a.
 func union(a, b []Voter) []Voter {
 	l := a[:len(a):len(a)]
 	for _, v := range b {
@@ -194,13 +204,13 @@ func MayBeRunning(r *InstanceRecord) bool { return r.Instance != 0 && !r.Closed 
 // abandoned. A new lifetime may begin only if the voters that do not support it are no quorum in any of these views.
 func PossiblyRunning(r *InstanceRecord, abandoned uint32) (l []FoundVote) {
 	if r.Instance > abandoned && !r.Closed {
-		of := FoundVote{Instance: r.Instance, Generation: r.Generation, Voters: r.Voters}
-		l = append(l, of)
-		if of.Voters = r.Anchor; len(r.Anchor) > 0 {
-			l = append(l, of)
+		candidate := FoundVote{Instance: r.Instance, Generation: r.Generation, Voters: r.Voters}
+		l = append(l, candidate)
+		if candidate.Voters = r.Anchor; len(r.Anchor) > 0 {
+			l = append(l, candidate)
 		}
-		if of.Voters = union(r.Voters, r.Joiners); len(r.Joiners) > 0 {
-			l = append(l, of)
+		if candidate.Voters = union(r.Voters, r.Joiners); len(r.Joiners) > 0 {
+			l = append(l, candidate)
 		}
 	}
 	for _, v := range r.Votes {
@@ -218,30 +228,37 @@ func Same(a, b *InstanceRecord) bool {
 		a.Settled == b.Settled && slices.Equal(a.Anchor, b.Anchor) && a.Generation == b.Generation
 }
 
-// Limits of a record.
+// These constants limit the size of a record.
 const (
+	// FoundersMax is the largest number of founders, and of voters in a record.
 	FoundersMax = rules.Slots
 	// MaxVotes is the largest number of votes in a record.
 	MaxVotes = 16
 )
 
-// FoundState is what a node answers to a founder.
+// FoundState is a node's answer to a founder's query. The founder uses it to decide whether it may bootstrap the
+// cluster.
 type FoundState struct {
-	Register uint32         `json:"register"`       // instance of the register it holds, 0: none
-	QuietMS  uint64         `json:"quiet_ms"`       // since it last heard a member of any instance
-	Left     bool           `json:"left,omitempty"` // by order: it founds nothing
-	Lost     bool           `json:"lost,omitempty"` // it holds a register, and no leader that it could follow is heard
-	Record   InstanceRecord `json:"record"`
+	// Register is the instance of the node's register, or 0 if it has none.
+	Register uint32 `json:"register"`
+	// QuietMS is the time since the node last heard from a member of any instance, in milliseconds.
+	QuietMS uint64 `json:"quiet_ms"`
+	// Left is set if the node has left at the operator's request. It then does not count toward a majority of the
+	// founders.
+	Left bool `json:"left,omitempty"`
+	// Lost is set if the node holds a register but hears no leader that it could follow.
+	Lost   bool           `json:"lost,omitempty"`
+	Record InstanceRecord `json:"record"`
 }
 
 // IsQuorum reports whether the voters of v that the function selects are a quorum. Like rules.Quorum, it accepts
 // exactly half of the voters if they include the one with the lowest slot.
-func IsQuorum(v *FoundVote, of func(name string) bool) bool {
-	in := 0
+func IsQuorum(v *FoundVote, selected func(name string) bool) bool {
+	count := 0
 	for i := range v.Voters {
-		if of(v.Voters[i].Name) {
-			in++
+		if selected(v.Voters[i].Name) {
+			count++
 		}
 	}
-	return 2*in > len(v.Voters) || 2*in == len(v.Voters) && in > 0 && of(v.Voters[0].Name)
+	return 2*count > len(v.Voters) || 2*count == len(v.Voters) && count > 0 && selected(v.Voters[0].Name)
 }

@@ -7,20 +7,20 @@ import (
 	"rollcall/control/virtual"
 )
 
-// Validate reports what is wrong with a record that came from outside or from disk.
+// Validate checks a record that came from the network or from disk.
 func (r *InstanceRecord) Validate() error {
 	if len(r.Votes) > MaxVotes {
-		return fmt.Errorf("record of %d votes, at most %d", len(r.Votes), MaxVotes)
+		return fmt.Errorf("record has %d votes, at most %d are allowed", len(r.Votes), MaxVotes)
 	}
 	if len(r.Voters) > FoundersMax {
-		return fmt.Errorf("record of %d voters, at most %d", len(r.Voters), FoundersMax)
+		return fmt.Errorf("record has %d voters, at most %d are allowed", len(r.Voters), FoundersMax)
 	}
 	if len(r.Joiners) > FoundersMax {
-		return fmt.Errorf("record of %d joiners, at most %d", len(r.Joiners), FoundersMax)
+		return fmt.Errorf("record has %d joiners, at most %d are allowed", len(r.Joiners), FoundersMax)
 	}
 	for i := range r.Votes {
 		if n := len(r.Votes[i].Voters); n > FoundersMax {
-			return fmt.Errorf("vote for instance %d of %d voters, at most %d", r.Votes[i].Instance, n, FoundersMax)
+			return fmt.Errorf("vote for instance %d has %d voters, at most %d are allowed", r.Votes[i].Instance, n, FoundersMax)
 		}
 	}
 	return ValidateVMTable(r.Virtual)
@@ -33,7 +33,7 @@ func ValidateVMTable(b []byte) error {
 		return nil
 	}
 	if len(b) > rules.VirtualMax {
-		return fmt.Errorf("table of virtual clusters of %d bytes, at most %d", len(b), rules.VirtualMax)
+		return fmt.Errorf("table of virtual clusters has %d bytes, at most %d are allowed", len(b), rules.VirtualMax)
 	}
 	_, err := virtual.Parse(b)
 	return err
