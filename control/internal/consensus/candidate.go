@@ -66,8 +66,9 @@ func (c *Candidate) SendPrepares(n *member.State, to rules.Bitmap) {
 	n.WakeAt(c.RetryAt)
 }
 
-// HoldCountingRoster makes the roster by which promises are counted the one that names the slots, and reports whether
-// this node has it. If not, promises are counted by the newest roster, as it was when they were asked for.
+// HoldCountingRoster switches the node to the roster by which promises are counted, and reports whether the node has
+// that roster. If it does not, promises are counted by its newest roster, which was also in use when the prepares were
+// sent.
 func (c *Candidate) HoldCountingRoster(n *member.State) bool {
 	r := n.RosterWithHash(c.Roster)
 	if r != nil {
@@ -86,7 +87,7 @@ func (c *Candidate) PromisesFor(n *member.State, a *rules.Proposal) rules.Bitmap
 	}
 	counted := n.Rosters[0].Roster
 	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
-		if is, was := r.At(s), counted.At(s); is != nil && (was == nil || was.Incarnation != is.Incarnation) {
+		if proposed, promised := r.At(s), counted.At(s); proposed != nil && (promised == nil || promised.Incarnation != proposed.Incarnation) {
 			b.Clear(s)
 		}
 	}
@@ -104,12 +105,16 @@ func (c *Candidate) HighestAccepted(n *member.State) (a rules.Proposal, known bo
 	t := n.Tally
 	for s := t.Promises.First(); s < rules.Slots; s = t.Promises.Next(s + 1) {
 		m := &t.Members[s].Accepted
-		settled := a.Ballot == m.Ballot && a.Seq == m.Seq && n.SameVoters(m.New, m.Old) // it became its own anchor
+		// The same proposal may be reported with two anchors. Prefer the copy that has become its own anchor, which is
+		// newer.
+		settled := a.Ballot == m.Ballot && a.Seq == m.Seq && n.SameVoters(m.New, m.Old)
 		if a.Less(m.Ballot, m.Seq) || settled {
 			a = *m
 		}
 	}
-	members := a.New.Or(a.Old).And(t.Promises) // others may have decided as high a seq in an earlier generation
+	// Ask only the proposal's members, because other nodes may have decided the same sequence number in an earlier
+	// generation.
+	members := a.New.Or(a.Old).And(t.Promises)
 	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
 		m := &t.Members[s]
 		known = known || m.Committed >= a.Seq && m.Accepted.Ballot.Generation() == a.Ballot.Generation() && a.Seq != 0

@@ -5,11 +5,14 @@ import (
 	"rollcall/control/rules"
 )
 
-// A lease from above vouches for the epoch that is told with it. That is not enough where a group below the top
-// removes a leader from a slot and gives the slot again: the current epoch may still hold the group of the removed
-// leader, while the next epoch, without it, is about to be decided and waits for nobody. So a leader below the top
-// extends no lease in a slot before the epoch that it tells of holds the last view in which the slot was free, or a
-// later one. That costs nothing: until then the new holder is not in the epoch anyway.
+// A lease from the level above is valid for the epoch that the heartbeat carries with it. That is not enough if a group
+// below the top level removes a child's leader and then reassigns the slot. The current epoch may still contain the
+// removed leader's group, while the next epoch, without that group, is about to be decided and does not wait for the
+// new holder's lease.
+//
+// A leader below the top level therefore extends no lease in a slot until the epoch in its heartbeats contains the last
+// view in which the slot was free, or a later view. This costs no availability, because the new holder is not in the
+// epoch until then.
 
 // ReassignedSlots returns the slots that were reassigned after the view of this group that the current epoch
 // contains.

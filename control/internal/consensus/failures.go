@@ -2,20 +2,21 @@ package consensus
 
 import "rollcall/control/rules"
 
-// Failures is what a leader knows of the members that it may have to remove. Every round judges each of them anew
-// (DetectFailures):
+// Failures holds the leader's verdicts on its members. After every round, leader.Leader.DetectFailures moves each
+// member between these states:
 //
-//	      missed some rounds             missed k
-//	well ───────────────────────▶ suspect ───────▶ failed ───▶ removed by the next view
-//	  ◀──────────────────────────────┴───────────────┘
-//	                    answered after all
+//	       missed some rounds          missed k rounds
+//	healthy ───────────────────▶ suspect ───────────────▶ failed ───▶ removed by the next view
+//	 ▲                            │                       │
+//	 └────────────────────────────┴───────────────────────┘
+//	                         answered
 //
-// Two kinds of members fail by better evidence than missed rounds: those that were rebooted, whom no answer brings
-// back, and those that the leader before accused when it gave the lead up. Whoever says goodbye is removed though it
-// is well.
+// A member also fails without missing k rounds if it has rebooted, or if the previous leader accused it when it gave up
+// leadership. An answer does not clear the failure of a rebooted member. A member that leaves gracefully is removed
+// without having failed.
 type Failures struct {
-	// Suspects is the set of members that have missed at least rules.SuspectAt rounds, including those that failed by
-	// silence.
+	// Suspects is the set of members that have missed at least rules.SuspectAt rounds, including those that have missed
+	// enough to fail.
 	Suspects rules.Bitmap
 	// Failed is the set of members that must be removed.
 	Failed rules.Bitmap
@@ -62,10 +63,10 @@ func (t *Failures) FailRebooted(slot uint16, removeBy uint64) {
 // KeepFailed clears the failure of every member that is neither still silent nor rebooted.
 func (t *Failures) KeepFailed(silent rules.Bitmap) {
 	t.Failed = t.Failed.And(silent.Or(t.Rebooted))
-	t.settle()
+	t.resetDeadline()
 }
 
-// clear is for a member that was heard before it was removed.
+// clear resets the verdict on a member that answered before it was removed.
 func (t *Failures) clear(slot uint16) {
 	t.MissedBefore[slot] = 0
 	t.Failed.Clear(slot)
@@ -78,15 +79,15 @@ func (t *Failures) Reassign(slots rules.Bitmap) {
 	t.Retired = t.Retired.Minus(slots)
 }
 
-// remain forgets those that the decided view is without.
-func (t *Failures) remain(members rules.Bitmap) {
+// keepMembers discards the verdicts on nodes that are not members of the newly decided view.
+func (t *Failures) keepMembers(members rules.Bitmap) {
 	t.Failed, t.Rebooted = t.Failed.And(members), t.Rebooted.And(members)
 	t.Accused, t.Leaving, t.Retired = t.Accused.And(members), t.Leaving.And(members), t.Retired.And(members)
-	t.settle()
+	t.resetDeadline()
 }
 
-// settle ends the wait for others once nobody is to be removed.
-func (t *Failures) settle() {
+// resetDeadline clears RemoveBy and FirstMissedAt if no failed member is left.
+func (t *Failures) resetDeadline() {
 	if t.Failed.Empty() {
 		t.RemoveBy, t.FirstMissedAt = 0, 0
 	}

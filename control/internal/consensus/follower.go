@@ -7,9 +7,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// Follower is what a follower knows of a leader that fell silent. The first few in rank are its deputies: they probe
-// the whole group once an interval, so that whoever is elected knows who answers. A leader whose kernel answers is
-// starved, not dead.
+// Follower holds a follower's observations of a leader that has fallen silent. The first few successors (see Deputies)
+// probe the whole group once per interval, so that the next leader already knows which members answer. If the leader's
+// kernel answers these probes, the leader is short of CPU time and has not failed.
 type Follower struct {
 	// Active is set while the leader is silent.
 	Active bool
@@ -20,21 +20,22 @@ type Follower struct {
 	// Probed is the set of members that are probed.
 	Probed rules.Bitmap
 	// Rounds holds the latest rounds of probes, newest first.
-	Rounds  [8]probing
-	leaving bool // the newest may still be held up
+	Rounds      [8]probeRound
+	sendPending bool // sendPending is set until the driver reports that the newest round of probes has left the host.
 	// NextProbeAt is when the next round of probes is due.
 	NextProbeAt rules.Time
 	// CampaignAt is the earliest time for this node's next campaign. It is set after a failed campaign, and while
 	// another candidate may succeed.
 	CampaignAt rules.Time
-	other      rules.Ballot // the highest that another candidate was promised, as far as this daemon saw
+	// rivalBallot is the highest ballot that this daemon has seen its register promise to another candidate.
+	rivalBallot rules.Ballot
 }
 
-// probing is when a round of probes was decided on, and when the last of them had left. The first are answered in
-// between.
-type probing struct {
-	StartedAt, left rules.Time
-	stalled         bool // no quorum had answered when the next round began
+// probeRound describes one round of probes. StartedAt is when the node decided to send them, and sentAt is when the
+// last probe had left the host. Answers to the first probes can arrive between these times.
+type probeRound struct {
+	StartedAt, sentAt rules.Time
+	stalled           bool // stalled is set if no quorum had answered when the next round began.
 }
 
 // Deputies is the number of followers that probe the group while the leader is silent.
@@ -42,7 +43,7 @@ const Deputies = 3
 
 // WatchLeader tracks the silence of the leader, and probes the group if this node is one of the Deputies.
 func (w *Follower) WatchLeader(n *member.State, i time.Duration) {
-	if !w.Active || w.Since != n.Reg.BeatAt { // another silence begins
+	if !w.Active || w.Since != n.Reg.BeatAt { // A new period of silence begins.
 		*w = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.BeatAt, NextProbeAt: n.Now, CampaignAt: w.CampaignAt}
 		w.Probed = n.Reg.Accepted.New.Or(n.Reg.Committed.Members)
 		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Reg.Rounds) * uint64(i)})
@@ -53,20 +54,21 @@ func (w *Follower) WatchLeader(n *member.State, i time.Duration) {
 	if !n.Now.Before(w.NextProbeAt) {
 		w.Rounds[0].stalled = !w.quorumAnswered(n)
 		copy(w.Rounds[1:], w.Rounds[:])
-		w.Rounds[0], w.leaving = probing{StartedAt: n.Now, left: n.Now}, true
-		w.NextProbeAt = n.Now.Add(i - n.Now.Since(w.Since)%i) // whoever wakes late probes no later the next time
+		w.Rounds[0], w.sendPending = probeRound{StartedAt: n.Now, sentAt: n.Now}, true
+		// Keep to the original schedule, so that a late wake-up does not delay later rounds.
+		w.NextProbeAt = n.Now.Add(i - n.Now.Since(w.Since)%i)
 		others := w.Probed
 		others.Clear(n.Reg.Slot)
-		// relays accept only increasing rounds
+		// The round is the current time, because members forward indirect probes only if their rounds increase.
 		probe := rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)}
 		n.SendFrame(others, probe)
-		w.probeAgain(n, others, probe)
+		w.probeIndirectly(n, others, probe)
 	}
 	n.WakeAt(w.NextProbeAt)
 }
 
-// probeAgain asks members that did not answer the probe before through some that did.
-func (w *Follower) probeAgain(n *member.State, others rules.Bitmap, probe rules.Frame) {
+// probeIndirectly probes the members that missed the previous round through members that answered it, as in SWIM.
+func (w *Follower) probeIndirectly(n *member.State, others rules.Bitmap, probe rules.Frame) {
 	before := w.Rounds[1].StartedAt
 	if before == 0 || n.Tally == nil {
 		return
@@ -100,7 +102,7 @@ func (w *Follower) quorumAnswered(n *member.State) bool {
 func (w *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
 	for i, p := range w.Rounds {
 		if i == 0 && w.quorumAnswered(n) || i > 0 && !p.stalled {
-			return n.Now.Since(p.left)
+			return n.Now.Since(p.sentAt)
 		}
 	}
 	return n.Now.Since(0)
@@ -110,15 +112,15 @@ func (w *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
 // answered and that are old enough.
 func (w *Follower) Unanswered(n *member.State, slot uint16) int {
 	t, now, i := n.Tally, n.Now, n.Reg.Interval()
-	var anybody rules.Time
+	var latestAnswer rules.Time
 	for s := w.Probed.First(); s < rules.Slots; s = w.Probed.Next(s + 1) {
-		if s != slot && t.Heard[s].AnswerAt > anybody {
-			anybody = t.Heard[s].AnswerAt
+		if s != slot && t.Heard[s].AnswerAt > latestAnswer {
+			latestAnswer = t.Heard[s].AnswerAt
 		}
 	}
 	missed := 0
 	for _, p := range w.Rounds {
-		if !p.stalled && p.StartedAt > t.Heard[slot].AnswerAt && p.left < anybody && now.Since(p.left) >= rules.MissedAfter(i) {
+		if !p.stalled && p.StartedAt > t.Heard[slot].AnswerAt && p.sentAt < latestAnswer && now.Since(p.sentAt) >= rules.MissedAfter(i) {
 			missed++
 		}
 	}
@@ -127,8 +129,8 @@ func (w *Follower) Unanswered(n *member.State, slot uint16) int {
 
 // NoteProbesSent records when the last round of probes actually left the host.
 func (w *Follower) NoteProbesSent(at rules.Time) {
-	if w.leaving {
-		w.Rounds[0].left, w.leaving = max(w.Rounds[0].left, at), false
+	if w.sendPending {
+		w.Rounds[0].sentAt, w.sendPending = max(w.Rounds[0].sentAt, at), false
 	}
 }
 
@@ -137,8 +139,8 @@ func (w *Follower) NoteProbesSent(at rules.Time) {
 // won.
 func (w *Follower) DeferToCandidate(n *member.State) {
 	p := n.Reg.Promised
-	if p <= n.Reg.BeatBallot || p.Slot() == n.Reg.Slot || p <= w.other {
+	if p <= n.Reg.BeatBallot || p.Slot() == n.Reg.Slot || p <= w.rivalBallot {
 		return
 	}
-	w.other, w.CampaignAt = p, max(w.CampaignAt, n.Now.Add(2*n.Reg.Interval()))
+	w.rivalBallot, w.CampaignAt = p, max(w.CampaignAt, n.Now.Add(2*n.Reg.Interval()))
 }

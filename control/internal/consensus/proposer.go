@@ -44,8 +44,8 @@ type Proposer struct {
 	// PreviousMembers is the set of members of the view before View, or of the anchor if that view is unknown.
 	PreviousMembers rules.Bitmap
 	// Recorded tracks which founders have recorded the voters of View.
-	Recorded written
-	change   protocol.Event // what the proposal changes, and why
+	Recorded recordProgress
+	change   protocol.Event // change describes what the current proposal changes, and why.
 	// LastChange describes the last decided view. It is kept separately because the next view may be proposed in the
 	// same step.
 	LastChange protocol.Event
@@ -67,9 +67,9 @@ type Proposer struct {
 	// RecentlyRemoved is the set of removed members that still receive heartbeats, so that they learn of their removal.
 	RecentlyRemoved rules.Bitmap
 	// NotifyUntil is the last round in which RecentlyRemoved receive heartbeats.
-	NotifyUntil uint64
-	toldEpoch   uint64     // of the level above, as beats tell it
-	announceAt  rules.Time // to contacts that are not in the view
+	NotifyUntil    uint64
+	forwardedEpoch uint64     // forwardedEpoch is the epoch of the level above that the heartbeats carry.
+	announceAt     rules.Time // announceAt is when Announce next notifies the contacts that are not voters.
 }
 
 // Tenure records when a slot was assigned to its current holder.
@@ -114,15 +114,15 @@ func (l *Proposer) ProposeChildStates(n *member.State) {
 	if n.Children == nil || !l.Decided {
 		return
 	}
-	changed, less := n.Children.Changed(l.View.New)
+	changed, shrinks := n.Children.Changed(l.View.New)
 	if !changed {
 		return
 	}
 	pace := n.Children.Pace
 	switch {
-	case less && n.Children.Shrank:
+	case shrinks && n.Children.Shrank:
 		pace = n.Cfg.Interval
-	case less:
+	case shrinks:
 		pace = 0
 	case n.Children.IsEmpty():
 		pace = min(pace, 2*n.Cfg.JoinWindow)
@@ -185,8 +185,8 @@ func (l *Proposer) Propose(n *member.State, members rules.Bitmap, r *rules.Roste
 	n.LastProposal = member.OwnProposal{Digest: digest, Change: l.change}
 }
 
-// digest is that of a view to be proposed; false where it cannot be yet. At level 0 it is the hash of the view's
-// content (package view), which every member compares with what it installs.
+// digest returns the digest of a view that is about to be proposed, or false if it cannot be computed yet. At level 0
+// the digest is the hash of the view (see package view), and every member compares it with the view that it installs.
 func (l *Proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
 	generation := l.Ballot.Generation()
 	if n.Children != nil {
@@ -194,7 +194,7 @@ func (l *Proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *
 		return n.Children.Compose(n.Reg.Instance, generation, seq, members, table, n.ChildReport)
 	}
 	v := n.BuildView(n.Reg.Instance, generation, seq, members, r)
-	if v == nil { // a member that no roster names: a broken invariant, and no reason to decide it
+	if v == nil { // The roster lacks a member. That violates an invariant, so the view must not be proposed.
 		return 0, false
 	}
 	return v.Hash(), true
@@ -214,8 +214,10 @@ func (l *Proposer) Decide(n *member.State) {
 	l.change.Commit = n.Now
 	l.change.Rounds = int(t.Quorate-t.Proposed) + 1
 	if l.PreviousMembers.Has(l.FormerLeader) && !l.View.New.Has(l.FormerLeader) {
-		if t.Heard[l.FormerLeader].EchoAt < l.ElectedAt { // else it came back, and fell silent again
-			l.change.Rounds++ // the election: the first view without the former leader
+		// A later reply means that the former leader returned and then failed again, which needed no election.
+		if t.Heard[l.FormerLeader].EchoAt < l.ElectedAt {
+			// The first view without the former leader also needed the round trip of the election.
+			l.change.Rounds++
 		}
 		l.FormerLeader = rules.Slots
 	}
@@ -229,30 +231,32 @@ func (l *Proposer) Decide(n *member.State) {
 		l.RecentlyRemoved = rules.Bitmap{}
 	}
 	l.NotifyUntil, l.RecentlyRemoved = t.Round+uint64(n.Cfg.Rounds), l.RecentlyRemoved.Or(l.PreviousMembers).Minus(l.View.New)
-	l.Failures.remain(l.View.New)
+	l.Failures.keepMembers(l.View.New)
 }
 
-// A view is decided by most of its members and most of its anchor: the newest view that the leader knows to be on the
-// disks of most founders. So does a leader keep its lead, and its members their leases. When most founders say that
-// nobody they know of is left to vote for an older view, and none of them goes on, nobody can: the cluster may begin
-// again without giving up a part of it that lives (package bootstrap).
+// A decision needs a joint quorum: a quorum of the proposed view and a quorum of its anchor. The anchor is the newest
+// view that the leader knows a majority of the founders to have on disk. The leader needs the same joint quorum to keep
+// its leadership and to extend leases. This makes a restart safe (see package bootstrap). If a majority of the founders
+// finds that the views on their disks can no longer reach a quorum, then no part of the old cluster can still be
+// running, not even behind a partition.
 //
-// Founders write each decided view down, and no view waits for that. A moment later most of them have, and the view
-// is its own anchor: beats say so under the same seq, and registers keep it. A view that is proposed before that has
-// the anchor of the view before. It skips a seq, since a register takes the Old of a view for the members of the seq
-// before.
+// The founders record each decided view, but decisions do not wait for these writes. Once a majority has recorded a
+// view, that view becomes its own anchor. Heartbeats announce this under the same sequence number, and the registers
+// store it. A view that is proposed earlier inherits the previous view's anchor. It also skips a sequence number,
+// because a register would otherwise mistake the anchor (Proposal.Old) for the members of the preceding view.
 //
-// While most founders are away the group goes on, and shrinks as far as half of the anchor. A group whose founders
-// nobody named is formed anew by the level above; there each decided view is its own anchor at once.
+// While a majority of the founders is down, the group keeps running but can shrink only to half of the anchor. A group
+// without founders is re-formed by the level above if it loses its quorum, so each of its decided views is its own
+// anchor immediately.
 
-// written is which founders have written down who votes in the leader's view.
-type written struct {
+// recordProgress tracks which founders have stored the voters of the leader's view on disk.
+type recordProgress struct {
 	// Since is the sequence number of the first view with the current voters.
-	Since uint64
-	by    []string
+	Since    uint64
+	founders []string
 }
 
-// nextAnchor is the seq of the next view, and the members of its anchor.
+// nextAnchor returns the sequence number of the next view, and the members of that view's anchor.
 func (l *Proposer) nextAnchor(n *member.State) (seq uint64, members rules.Bitmap) {
 	v := &l.View
 	if n.SameVoters(v.New, v.Old) {
@@ -274,8 +278,8 @@ func (l *Proposer) UpdateAnchor(n *member.State) {
 		l.View.Old = l.View.New
 	}
 	if !n.SameVoters(l.View.New, l.PreviousMembers) || l.Recorded.Since == 0 {
-		l.Recorded = written{Since: l.View.Seq}
-		l.announceAt = 0 // founders that left have it to write as well
+		l.Recorded = recordProgress{Since: l.View.Seq}
+		l.announceAt = 0 // Announce the view now, because founders that have left must record it too.
 	}
 }
 
@@ -286,10 +290,10 @@ func (l *Proposer) NoteRecorded(n *member.State, name string, epoch uint64) {
 	if !l.Decided || w.Since == 0 || epoch < w.Since || epoch > l.View.Seq || !slices.Contains(n.Cfg.Founders, name) {
 		return
 	}
-	if !slices.Contains(w.by, name) {
-		w.by = append(w.by, name)
+	if !slices.Contains(w.founders, name) {
+		w.founders = append(w.founders, name)
 	}
-	if 2*len(w.by) > len(n.Cfg.Founders) && !n.SameVoters(l.View.New, l.View.Old) {
+	if 2*len(w.founders) > len(n.Cfg.Founders) && !n.SameVoters(l.View.New, l.View.Old) {
 		l.View.Old, l.HeartbeatChanged = l.View.New, true
 	}
 }
@@ -297,13 +301,13 @@ func (l *Proposer) NoteRecorded(n *member.State, name string, epoch uint64) {
 // IsAnchorSettled reports whether a quorum of the voters knows that the leader's view is its own anchor. No later
 // leader will then continue from an earlier view.
 func (l *Proposer) IsAnchorSettled(n *member.State) bool {
-	know := rules.Bitmap{}
+	informed := rules.Bitmap{}
 	for s := l.View.New.First(); s < rules.Slots; s = l.View.New.Next(s + 1) {
 		if a := &n.Tally.Members[s].Accepted; a.Ballot == l.Ballot && a.Seq == l.View.Seq && n.SameVoters(a.New, a.Old) {
-			know.Set(s)
+			informed.Set(s)
 		}
 	}
-	return l.Decided && n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(know, l.View.New)
+	return l.Decided && n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(informed, l.View.New)
 }
 
 // DecidedDigest returns the digest of the last view that is known to be decided, or 0 if an earlier leader proposed
@@ -327,7 +331,7 @@ func (l *Proposer) SigningKey(n *member.State) uint8 {
 		return r.Key
 	}
 	all := l.View.New
-	if !l.Decided { // those of the view before still vote
+	if !l.Decided { // The members of the anchor still vote, so they need the key too.
 		all = all.Or(l.View.Old)
 	}
 	all.Clear(r.Slot)
@@ -340,14 +344,15 @@ func (l *Proposer) SigningKey(n *member.State) uint8 {
 }
 
 const (
-	// patienceLeast is for how long at least something may wait for a daemon, so that one whose CPU is busy for a few
-	// milliseconds keeps its lead where rounds are as short as that.
-	patienceLeast = 10 * time.Millisecond
+	// minDaemonTimeout is the shortest time that the kernel waits for the leader's daemon. With very short intervals,
+	// it lets a leader survive a few milliseconds without CPU time.
+	minDaemonTimeout = 10 * time.Millisecond
 
-	// patienceAtFirst is that for a leader's first newFor. Its daemon has just shown that it lives, and has calls to
-	// make and to take. So would the next one: where processors are short, the lead would go round.
-	patienceAtFirst = 3 * patienceLeast
-	newFor          = 250 * time.Millisecond
+	// initialDaemonTimeout replaces minDaemonTimeout for the first newLeaderPeriod of a term. A new leader's daemon has
+	// just proved that it runs, and it has many RPCs to send and answer. Any successor would be equally busy, so with a
+	// shorter timeout leadership would keep moving between hosts that are short of CPU time.
+	initialDaemonTimeout = 3 * minDaemonTimeout
+	newLeaderPeriod      = 250 * time.Millisecond
 )
 
 // DaemonTimeout returns how many rounds the kernel may wait for this leader's daemon before it gives up leadership.
@@ -358,30 +363,30 @@ func (l *Proposer) DaemonTimeout(n *member.State) uint32 {
 			return rules.RoundsMax
 		}
 	}
-	least, i := patienceLeast, n.Cfg.Interval
-	if settled := l.ElectedAt.Add(newFor); n.Now.Before(settled) && i < patienceAtFirst {
-		least = patienceAtFirst
+	timeout, i := minDaemonTimeout, n.Cfg.Interval
+	if settled := l.ElectedAt.Add(newLeaderPeriod); n.Now.Before(settled) && i < initialDaemonTimeout {
+		timeout = initialDaemonTimeout
 		n.WakeAt(settled)
 	}
-	return uint32(min((least+i-1)/i, rules.RoundsMax))
+	return uint32(min((timeout+i-1)/i, rules.RoundsMax))
 }
 
 // ForwardEpoch sends a heartbeat immediately if the level above has announced a new epoch, so that members need not
 // wait for the next round.
 func (l *Proposer) ForwardEpoch(n *member.State) {
-	if n.Upper != nil && n.Upper.Epoch != l.toldEpoch {
-		l.toldEpoch = n.Upper.Epoch
+	if n.Upper != nil && n.Upper.Epoch != l.forwardedEpoch {
+		l.forwardedEpoch = n.Upper.Epoch
 		l.HeartbeatChanged, l.SendNow = true, true
 	}
 }
 
 // NextRoundEnd returns when the next heartbeat round can be evaluated.
 func (l *Proposer) NextRoundEnd(n *member.State) rules.Time {
-	t, ripe := n.Tally, rules.MissedAfter(n.Cfg.Interval)
-	at := max(t.DueAt, n.Now).Add(ripe)
+	t, replyTimeout := n.Tally, rules.MissedAfter(n.Cfg.Interval)
+	at := max(t.DueAt, n.Now).Add(replyTimeout)
 	for b := range uint64(64) {
-		if over := t.SentTime(t.Round - b).Add(ripe); t.Counted>>b&1 == 1 && n.Now.Before(over) {
-			at = min(at, over)
+		if end := t.SentTime(t.Round - b).Add(replyTimeout); t.Counted>>b&1 == 1 && n.Now.Before(end) {
+			at = min(at, end)
 		}
 	}
 	return at
@@ -390,7 +395,7 @@ func (l *Proposer) NextRoundEnd(n *member.State) rules.Time {
 // Announce tells the contacts that are not voters that this cluster is running, and who its voters are. Joining
 // nodes ask the contacts first, and a founder among them must not bootstrap another instance.
 func (l *Proposer) Announce(n *member.State) {
-	if n.Upper != nil || !l.Decided { // the leader of the top does, for all
+	if n.Upper != nil || !l.Decided { // Only the root announces the cluster.
 		return
 	}
 	if n.Now.Before(l.announceAt) {
@@ -412,7 +417,7 @@ func (l *Proposer) Announce(n *member.State) {
 	}
 }
 
-// isContact reports whether a contact is that peer, be it by its address or by its name.
+// isContact reports whether a contact refers to p, by address or by name.
 func isContact(p *rules.Peer, contact string) bool {
 	name, _, _ := strings.Cut(contact, ":")
 	return p.RPC == contact || p.Name == name
