@@ -14,19 +14,19 @@ import (
 // Tracker remembers the former members of a group, and decides which of them are on probation or in quarantine.
 type Tracker struct {
 	// Former lists the nodes that are out of the group now.
-	Former   []protocol.Past
-	removals []removals // of others, the last first seen first
-	goodbyes []goodbye
-	shared   sharedFailures
+	Former       []protocol.Past
+	histories    []removalHistory // histories lists the removal history of other nodes, in the order of their first removal.
+	leaveNotices []leaveNotice
+	shared       sharedFailures
 	// Changed is set if the result of Departures has changed. The caller resets it.
 	Changed bool
 }
 
-// goodbyeFor is how long a goodbye counts: an order to leave may be taken back.
-const goodbyeFor = 30 * time.Second
+// leaveNoticeTTL is how long a leave notice is valid. It expires because the operator may cancel the departure.
+const leaveNoticeTTL = 30 * time.Second
 
-// goodbye is that of a member which leaves by order.
-type goodbye struct {
+// leaveNotice records that a member has announced a graceful departure.
+type leaveNotice struct {
 	name string
 	at   rules.Time
 }
@@ -37,24 +37,24 @@ func (d *Tracker) NoteLeave(n *member.State, m *protocol.Message) {
 	if len(n.Rosters) == 0 || n.Rosters[0].Held(&m.From) == nil {
 		return
 	}
-	d.goodbyes = slices.DeleteFunc(d.goodbyes, func(g goodbye) bool { return g.name == m.From.Name || n.Now.Since(g.at) > goodbyeFor })
-	d.goodbyes = append(d.goodbyes, goodbye{m.From.Name, n.Now})
+	d.leaveNotices = slices.DeleteFunc(d.leaveNotices, func(g leaveNotice) bool { return g.name == m.From.Name || n.Now.Since(g.at) > leaveNoticeTTL })
+	d.leaveNotices = append(d.leaveNotices, leaveNotice{m.From.Name, n.Now})
 	i := slices.IndexFunc(d.Former, func(p protocol.Past) bool { return p.Name == m.From.Name && p.State != view.Left })
 	if i < 0 {
 		return
 	}
-	d.Former = slices.Clone(d.Former) // readers may hold the old one
+	d.Former = slices.Clone(d.Former) // Readers may still hold the old slice.
 	d.Former[i].State = view.Left
 	d.Changed = true
 	d.uncount(n, m.From.Name, "it left gracefully")
-	if r := d.removalsOf(m.From.Name); r != nil {
-		r.last = latest(r.at) // A node that left needs no probation for that.
+	if r := d.historyOf(m.From.Name); r != nil {
+		r.last = latest(r.counted) // A graceful departure does not lead to a probation.
 	}
 }
 
-// saidGoodbye reports whether a member that is out left by order.
-func (d *Tracker) saidGoodbye(n *member.State, name string) bool {
-	return slices.ContainsFunc(d.goodbyes, func(g goodbye) bool { return g.name == name && n.Now.Since(g.at) <= goodbyeFor })
+// leftGracefully reports whether a removed member had recently announced its departure.
+func (d *Tracker) leftGracefully(n *member.State, name string) bool {
+	return slices.ContainsFunc(d.leaveNotices, func(g leaveNotice) bool { return g.name == name && n.Now.Since(g.at) <= leaveNoticeTTL })
 }
 
 // Departures returns the state that the next daemon on this host must restore.
@@ -63,16 +63,16 @@ func (d *Tracker) Departures() []protocol.Departure {
 	for _, p := range d.Former {
 		l = append(l, protocol.Departure{Name: p.Name, State: p.State})
 	}
-	for i := range d.removals {
-		r := &d.removals[i]
+	for i := range d.histories {
+		r := &d.histories[i]
 		at := slices.IndexFunc(l, func(d protocol.Departure) bool { return d.Name == r.Name })
 		if at < 0 {
 			at = len(l)
 			l = append(l, protocol.Departure{Name: r.Name, State: view.Alive})
 		}
-		l[at].Removed, l[at].Times = slices.Clone(r.at), r.times
-		if r.held {
-			l[at].Held = r.over
+		l[at].Removed, l[at].Times = slices.Clone(r.counted), r.quarantines
+		if r.quarantined {
+			l[at].Held = r.quarantinedUntil
 		}
 	}
 	return l
@@ -82,7 +82,7 @@ func (d *Tracker) Departures() []protocol.Departure {
 func (d *Tracker) Restore(l []protocol.Departure) {
 	for _, o := range l {
 		if len(o.Removed) > 0 || o.Times > 0 {
-			d.removals = append(d.removals, removals{Name: o.Name, at: o.Removed, last: latest(o.Removed), held: o.Held != 0, over: o.Held, times: o.Times})
+			d.histories = append(d.histories, removalHistory{Name: o.Name, counted: o.Removed, last: latest(o.Removed), quarantined: o.Held != 0, quarantinedUntil: o.Held, quarantines: o.Times})
 		}
 		if o.State != view.Alive {
 			d.Former = append(d.Former, protocol.Past{Name: o.Name, State: o.State})
@@ -90,47 +90,48 @@ func (d *Tracker) Restore(l []protocol.Departure) {
 	}
 }
 
-// A node that is removed Config.Quarantine times within quarantineWithin is taken to flap. It is held for
-// quarantineFor, and each time for twice as long as before.
+// A node that is removed Config.Quarantine times within quarantineWindow is flapping. Its first quarantine lasts
+// firstQuarantine, and each later one lasts twice as long as the one before.
 const (
-	quarantineWithin = 10 * time.Minute
-	quarantineFor    = 10 * time.Minute
-	quarantineTwice  = 7 // it doubles no more than so often: to 21 hours
+	quarantineWindow       = 10 * time.Minute
+	firstQuarantine        = 10 * time.Minute
+	maxQuarantineDoublings = 7 // This limits a quarantine to about 21 hours.
 )
 
-// removals is what a node remembers of another one that the group removed. A node that flaps, removed and back again
-// and again, costs everybody a change of view each time. It is held in quarantine, however well it behaves, until that
-// is over or the operator readmits it.
+// removalHistory records the removals of one node. A flapping node costs the whole group a view change each time it
+// leaves or returns. It is therefore quarantined, even if it appears healthy, until the quarantine expires or the
+// operator readmits it.
 //
-// Every member counts the removals in the views that it installs, so that a new leader knows what the old one knew, and
-// keeps them for the next daemon (Departure). Only the leader keeps a node out. Everybody is told when one is
-// readmitted, since the lead may move before it comes in; members that missed this learn it when the leader lets the
-// node in. A member that said goodbye, to everybody, was not removed. Only a node's own failures count: see
-// sharedFailures.
-type removals struct {
-	Name  string
-	at    []rules.Time // those that count
-	last  rules.Time   // the latest removal, whether it counts or not
-	held  bool
-	over  rules.Time // … no longer than this
-	times int        // it was, so far
+// Only the leader enforces a quarantine. However, every member counts the removals in the views that it installs, so
+// that a new leader has the same history, and saves them for its next daemon (see protocol.Departure). A readmit
+// command goes to all members, because leadership may move before the node rejoins. A member that misses the command
+// ends the quarantine when it sees the node join.
+//
+// Graceful departures do not count, and neither do failures that the node shares with others (see sharedFailures).
+type removalHistory struct {
+	Name             string
+	counted          []rules.Time // the removals that count towards quarantine
+	last             rules.Time   // the latest removal, whether it counts or not
+	quarantined      bool
+	quarantinedUntil rules.Time // when the quarantine ends
+	quarantines      int        // how often the node has been quarantined
 
 	// Probations is the leader's history of the node's probations.
 	Probations ProbationHistory
 }
 
-// RecentRemovals returns the history of a node that was removed within quarantineWithin, or nil.
-func (d *Tracker) RecentRemovals(n *member.State, name string) *removals {
-	r := d.removalsOf(name)
-	if r == nil || r.last == 0 || n.Now.Since(r.last) > quarantineWithin {
+// RecentRemovals returns the history of a node that was removed within quarantineWindow, or nil.
+func (d *Tracker) RecentRemovals(n *member.State, name string) *removalHistory {
+	r := d.historyOf(name)
+	if r == nil || r.last == 0 || n.Now.Since(r.last) > quarantineWindow {
 		return nil
 	}
 	return r
 }
 
-func (d *Tracker) removalsOf(name string) *removals {
-	if i := slices.IndexFunc(d.removals, func(r removals) bool { return r.Name == name }); i >= 0 {
-		return &d.removals[i]
+func (d *Tracker) historyOf(name string) *removalHistory {
+	if i := slices.IndexFunc(d.histories, func(r removalHistory) bool { return r.Name == name }); i >= 0 {
+		return &d.histories[i]
 	}
 	return nil
 }
@@ -144,17 +145,17 @@ func latest(times []rules.Time) rules.Time {
 }
 
 // lastCounts reports whether the latest removal counts towards quarantine.
-func (r *removals) lastCounts() bool { return len(r.at) > 0 && latest(r.at) == r.last }
+func (r *removalHistory) lastCounts() bool { return len(r.counted) > 0 && latest(r.counted) == r.last }
 
 // noteRemoval records that a node was removed, which puts the node on probation when it returns.
-func (d *Tracker) noteRemoval(n *member.State, name string) *removals {
-	r := d.removalsOf(name)
+func (d *Tracker) noteRemoval(n *member.State, name string) *removalHistory {
+	r := d.historyOf(name)
 	if r == nil {
-		if len(d.removals) >= 2*rules.Slots { // more than a group has names for
-			d.removals = slices.Delete(d.removals, 0, 1)
+		if len(d.histories) >= 2*rules.Slots { // Limit the memory use. This is twice the size of the largest group.
+			d.histories = slices.Delete(d.histories, 0, 1)
 		}
-		d.removals = append(d.removals, removals{Name: name})
-		r = &d.removals[len(d.removals)-1]
+		d.histories = append(d.histories, removalHistory{Name: name})
+		r = &d.histories[len(d.histories)-1]
 	}
 	r.last = n.Now
 	return r
@@ -163,17 +164,17 @@ func (d *Tracker) noteRemoval(n *member.State, name string) *removals {
 // countRemoval records that a node was removed for its own failure, and returns the state in which it is shown.
 func (d *Tracker) countRemoval(n *member.State, name string) view.State {
 	r := d.noteRemoval(n, name)
-	if r.held && !n.Now.Before(r.over) {
-		r.held, r.at = false, nil
+	if r.quarantined && !n.Now.Before(r.quarantinedUntil) {
+		r.quarantined, r.counted = false, nil
 	}
-	r.at = slices.DeleteFunc(r.at, func(at rules.Time) bool { return n.Now.Since(at) > quarantineWithin })
-	r.at = append(r.at, n.Now)
-	if !r.held && len(r.at) >= n.Cfg.Quarantine {
-		r.held, r.times = true, r.times+1
-		r.over = n.Now.Add(r.length())
+	r.counted = slices.DeleteFunc(r.counted, func(at rules.Time) bool { return n.Now.Since(at) > quarantineWindow })
+	r.counted = append(r.counted, n.Now)
+	if !r.quarantined && len(r.counted) >= n.Cfg.Quarantine {
+		r.quarantined, r.quarantines = true, r.quarantines+1
+		r.quarantinedUntil = n.Now.Add(r.length())
 		n.Emit(protocol.Event{Kind: protocol.EventQuarantined, Nodes: []string{name}, Why: whyQuarantined(r)})
 	}
-	if r.held {
+	if r.quarantined {
 		return view.Quarantined
 	}
 	return view.Gone
@@ -181,43 +182,45 @@ func (d *Tracker) countRemoval(n *member.State, name string) view.State {
 
 // uncount takes back the latest removal of a node if it was counted, and ends the quarantine that it caused.
 func (d *Tracker) uncount(n *member.State, name, because string) {
-	r := d.removalsOf(name)
+	r := d.historyOf(name)
 	if r == nil || !r.lastCounts() {
 		return
 	}
 	d.Changed = true
-	r.at = r.at[:len(r.at)-1]
-	if r.held && len(r.at) < n.Cfg.Quarantine {
-		r.held, r.times = false, r.times-1
-		d.release(n, name, name+" may come back, because "+because)
+	r.counted = r.counted[:len(r.counted)-1]
+	if r.quarantined && len(r.counted) < n.Cfg.Quarantine {
+		r.quarantined, r.quarantines = false, r.quarantines-1
+		d.release(n, name, name+" may rejoin, because "+because)
 	}
 }
 
-// length is that of the quarantine that began last.
-func (r *removals) length() time.Duration { return quarantineFor << min(r.times-1, quarantineTwice) }
+// length returns the duration of the latest quarantine.
+func (r *removalHistory) length() time.Duration {
+	return firstQuarantine << min(r.quarantines-1, maxQuarantineDoublings)
+}
 
 // WhyQuarantined explains why a node is in quarantine, or returns "" if it is not.
 func (d *Tracker) WhyQuarantined(n *member.State, name string) string {
-	if r := d.removalsOf(name); r != nil && r.held && n.Now.Before(r.over) {
+	if r := d.historyOf(name); r != nil && r.quarantined && n.Now.Before(r.quarantinedUntil) {
 		return whyQuarantined(r)
 	}
 	return ""
 }
 
-func whyQuarantined(r *removals) string {
+func whyQuarantined(r *removalHistory) string {
 	return fmt.Sprintf("%s was removed %d times within %.0f minutes and is quarantined for %.0f minutes; `rollcall readmit %s` ends the quarantine early",
-		r.Name, len(r.at), quarantineWithin.Minutes(), r.length().Minutes(), r.Name)
+		r.Name, len(r.counted), quarantineWindow.Minutes(), r.length().Minutes(), r.Name)
 }
 
 // Readmit ends a node's quarantine or failed probation and discards its removals. It reports whether there was
 // anything to end.
 func (d *Tracker) Readmit(n *member.State, name string) bool {
-	i := slices.IndexFunc(d.removals, func(r removals) bool { return r.Name == name && (r.held || r.Probations.failed > 0) })
+	i := slices.IndexFunc(d.histories, func(r removalHistory) bool { return r.Name == name && (r.quarantined || r.Probations.failed > 0) })
 	if i < 0 {
 		return false
 	}
-	d.removals = slices.Delete(d.removals, i, i+1)
-	d.release(n, name, name+" may come back")
+	d.histories = slices.Delete(d.histories, i, i+1)
+	d.release(n, name, name+" may rejoin")
 	return true
 }
 
@@ -226,7 +229,7 @@ func (d *Tracker) release(n *member.State, name, why string) {
 	d.Changed = true
 	for i := range d.Former {
 		if p := &d.Former[i]; p.Name == name && p.State == view.Quarantined {
-			d.Former = slices.Clone(d.Former) // readers may hold the old one
+			d.Former = slices.Clone(d.Former) // Readers may still hold the old slice.
 			d.Former[i].State = view.Gone
 		}
 	}
@@ -236,15 +239,15 @@ func (d *Tracker) release(n *member.State, name, why string) {
 // FormerMembers returns the nodes that are no longer members. On a leader, it also shows which of them are on
 // probation.
 func (d *Tracker) FormerMembers(n *member.State, now rules.Time) []protocol.Past {
-	l := slices.Clone(d.Former) // readers may hold it
+	l := slices.Clone(d.Former) // The caller may keep the result.
 	for i := range l {
 		if l[i].State == view.Quarantined && d.WhyQuarantined(n, l[i].Name) == "" {
-			l[i].State = view.Gone // it may come back
+			l[i].State = view.Gone // The quarantine has expired.
 		}
 	}
-	for i := range d.removals {
-		r := &d.removals[i]
-		if n.Role != member.Leader || r.Probations.AskedAt == 0 || now.Since(r.Probations.AskedAt) > probationShown {
+	for i := range d.histories {
+		r := &d.histories[i]
+		if n.Role != member.Leader || r.Probations.AskedAt == 0 || now.Since(r.Probations.AskedAt) > probationShownFor {
 			continue
 		}
 		if at := slices.IndexFunc(l, func(p protocol.Past) bool { return p.Name == r.Name && p.State == view.Gone }); at >= 0 {
@@ -270,7 +273,7 @@ func (d *Tracker) WhyProbationPaused(n *member.State, name string) string {
 // ProbationHistory is what a leader remembers about a node's earlier probations.
 type ProbationHistory struct {
 	failed int
-	until  rules.Time // it need not ask again before
+	until  rules.Time // until is the earliest time for the next probation.
 	// AskedAt is when the node last asked to join.
 	AskedAt rules.Time
 	// Reason explains the last failure.
@@ -298,7 +301,7 @@ func (d *Tracker) NoteView(n *member.State, joined, gone []string) {
 	}
 	for _, name := range joined {
 		drop(name)
-		if d.WhyQuarantined(n, name) != "" { // the leader let it in all the same
+		if d.WhyQuarantined(n, name) != "" { // The leader admitted the node, so its quarantine has been lifted.
 			d.Readmit(n, name)
 		}
 	}
@@ -309,7 +312,7 @@ func (d *Tracker) NoteView(n *member.State, joined, gone []string) {
 // fault in the network.
 func (d *Tracker) failedTogether(n *member.State, gone []string) bool {
 	failed := slices.DeleteFunc(slices.Clone(gone), func(name string) bool {
-		return d.saidGoodbye(n, name) || n.Cfg.Announced.Down[name]
+		return d.leftGracefully(n, name) || n.Cfg.Announced.Down[name]
 	})
 	together, earlier := d.shared.record(n, failed)
 	d.uncount(n, earlier, "it failed together with other nodes")
@@ -326,7 +329,7 @@ func (d *Tracker) WatchHeartbeats(n *member.State) {
 // judgeRemoval records the removal of a node, and returns the state in which the node is shown.
 func (d *Tracker) judgeRemoval(n *member.State, name string, together bool) view.State {
 	switch {
-	case d.saidGoodbye(n, name):
+	case d.leftGracefully(n, name):
 		return view.Left
 	case n.Cfg.Quarantine == 0:
 		return view.Gone

@@ -11,25 +11,25 @@ import (
 	"rollcall/view"
 )
 
-// TestQuarantineEnds: a node that flaps is kept out for ten minutes, and for twice as long the next time.
+// TestQuarantineEnds checks that a flapping node is quarantined for ten minutes, and twice as long each further time.
 func TestQuarantineEnds(t *testing.T) {
 	n := &testNode{State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 3}}, Now: rules.Time(time.Hour)}}
 	for _, length := range []time.Duration{10 * time.Minute, 20 * time.Minute, 40 * time.Minute} {
 		for i, want := range []view.State{view.Gone, view.Gone, view.Quarantined} {
-			if state := n.gone.countRemoval(n.State, "n1"); state != want {
-				t.Fatalf("after removal %d it is %v, want %v", i+1, state, want)
+			if state := n.tracker.countRemoval(n.State, "n1"); state != want {
+				t.Fatalf("after removal %d the node is %v, want %v", i+1, state, want)
 			}
 		}
-		n.gone.Former = []protocol.Past{{Name: "n1", State: view.Quarantined}}
+		n.tracker.Former = []protocol.Past{{Name: "n1", State: view.Quarantined}}
 		for _, at := range []struct {
 			after time.Duration
 			state view.State
 		}{{length - 1, view.Quarantined}, {length, view.Gone}} {
 			now := n.Now
 			n.Now = now.Add(at.after)
-			if held := n.gone.WhyQuarantined(n.State, "n1") != ""; held != (at.state == view.Quarantined) ||
-				n.gone.FormerMembers(n.State, n.Now)[0].State != at.state {
-				t.Errorf("%v after it began: held %v, shown as %v", at.after, held, n.gone.FormerMembers(n.State, n.Now)[0].State)
+			if held := n.tracker.WhyQuarantined(n.State, "n1") != ""; held != (at.state == view.Quarantined) ||
+				n.tracker.FormerMembers(n.State, n.Now)[0].State != at.state {
+				t.Errorf("%v into the quarantine: quarantined is %v, and the node is shown as %v", at.after, held, n.tracker.FormerMembers(n.State, n.Now)[0].State)
 			}
 			if at.state == view.Quarantined {
 				n.Now = now
@@ -38,26 +38,26 @@ func TestQuarantineEnds(t *testing.T) {
 	}
 }
 
-// TestDeparturesOutliveDaemons: the next daemon shows and counts the same as the one before.
+// TestDeparturesOutliveDaemons checks that a restarted daemon reports the same former members and removals.
 func TestDeparturesOutliveDaemons(t *testing.T) {
 	n := &testNode{State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 2}}, Now: rules.Time(time.Hour)}}
-	n.gone.goodbyes = []goodbye{{"left", n.Now}}
+	n.tracker.leaveNotices = []leaveNotice{{"left", n.Now}}
 	for _, name := range []string{"left", "gone", "flaps", "back"} {
-		n.gone.NoteView(n.State, nil, []string{name})
+		n.tracker.NoteView(n.State, nil, []string{name})
 		n.Now = n.Now.Add(5 * time.Second) // Nodes that fail together are not counted.
 	}
-	n.gone.NoteView(n.State, []string{"flaps", "back"}, nil)
-	n.gone.NoteView(n.State, nil, []string{"flaps"})
-	if !n.gone.Changed {
-		t.Error("nobody is told to keep it")
+	n.tracker.NoteView(n.State, []string{"flaps", "back"}, nil)
+	n.tracker.NoteView(n.State, nil, []string{"flaps"})
+	if !n.tracker.Changed {
+		t.Error("Changed is not set, so the state would not be saved")
 	}
-	next := newTestNode(protocol.Config{Quarantine: 2, Departures: n.gone.Departures()})
+	next := newTestNode(protocol.Config{Quarantine: 2, Departures: n.tracker.Departures()})
 	next.Now = n.Now
 	want := []protocol.Past{{Name: "left", State: view.Left}, {Name: "gone", State: view.Gone}, {Name: "flaps", State: view.Quarantined}}
-	if got := next.gone.FormerMembers(next.State, n.Now); !slices.Equal(got, want) || !slices.Equal(n.gone.FormerMembers(n.State, n.Now), want) {
-		t.Errorf("shows %v, before %v, want %v", got, n.gone.FormerMembers(n.State, n.Now), want)
+	if got := next.tracker.FormerMembers(next.State, n.Now); !slices.Equal(got, want) || !slices.Equal(n.tracker.FormerMembers(n.State, n.Now), want) {
+		t.Errorf("the former members are %v after the restart and %v before it, want %v", got, n.tracker.FormerMembers(n.State, n.Now), want)
 	}
-	if next.gone.WhyQuarantined(next.State, "flaps") != n.gone.WhyQuarantined(n.State, "flaps") || next.gone.RecentRemovals(next.State, "back") == nil {
-		t.Errorf("flaps: %q, before %q; back: %+v", next.gone.WhyQuarantined(next.State, "flaps"), n.gone.WhyQuarantined(n.State, "flaps"), next.gone.RecentRemovals(next.State, "back"))
+	if next.tracker.WhyQuarantined(next.State, "flaps") != n.tracker.WhyQuarantined(n.State, "flaps") || next.tracker.RecentRemovals(next.State, "back") == nil {
+		t.Errorf("the quarantine of flaps is %q after the restart and %q before it; the history of back is %+v", next.tracker.WhyQuarantined(next.State, "flaps"), n.tracker.WhyQuarantined(n.State, "flaps"), next.tracker.RecentRemovals(next.State, "back"))
 	}
 }

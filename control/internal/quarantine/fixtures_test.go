@@ -9,6 +9,6 @@ import (
 // removeAfter lets time pass, installs a view without the named nodes, and returns the state of the last one.
 func removeAfter(n *testNode, wait time.Duration, names ...string) view.State {
 	n.Now = n.Now.Add(wait)
-	n.gone.NoteView(n.State, nil, names)
-	return n.gone.Former[len(n.gone.Former)-1].State
+	n.tracker.NoteView(n.State, nil, names)
+	return n.tracker.Former[len(n.tracker.Former)-1].State
 }

@@ -8,11 +8,11 @@ import (
 // testNode has those parts of a node that the tests of this package need.
 type testNode struct {
 	*member.State
-	gone Tracker
+	tracker Tracker
 }
 
 func newTestNode(c protocol.Config) *testNode {
 	n := &testNode{State: member.New(member.NewSettings(c))}
-	n.gone.Restore(c.Departures)
+	n.tracker.Restore(c.Departures)
 	return n
 }

@@ -8,26 +8,30 @@ import (
 	"rollcall/control/rules"
 )
 
-// A node whose link loses most of what it sends is not removed while anything arrives from it (G5), but one day
-// nothing does. Its messages bring it back at once, since TCP repeats what is lost, and soon its echoes are lost
-// again: each time everybody's view changes twice. So a node that was removed of late is on probation when it comes
-// back: it has its slot and its register, but is in no view yet. The leader probes that register as often as it
-// beats, directly and without repeating a probe. A joiner that answered two in three of Probes comes in; one
-// that no longer can is sent away for a while, longer each time.
+// A node with a very lossy link stays in the view as long as any reply arrives (G5), but eventually it misses k rounds.
+// It could rejoin immediately, because TCP retransmits its messages, and would soon be removed again. Each such cycle
+// costs two view changes.
 //
-// One that loses a tenth of what it sends and of what it is sent passes 14 times in 15, one that loses 80 % of what
-// it sends twice in a million. The operator, who knows that a link was mended, readmits it at once. Only the leader
-// knows of probations that failed. The next leader knows the removals, which everybody counts, and begins anew.
+// A node that was removed recently must therefore pass a probation. It gets a slot and a register, but is not in a view
+// yet. The leader probes that register directly, without retries. The node is admitted once it has answered
+// AnswersNeeded probes. If it can no longer reach that number, it must wait before the next attempt, and longer after
+// each failure.
+//
+// A node that loses 10% of its frames in each direction passes 14 of 15 probations. A node that loses 80% of the frames
+// that it sends passes two in a million. After repairing a link, the operator can end the wait with the readmit
+// command. Only the leader knows about failed probations, so a new leader starts with the shortest pause.
 const (
 	// Probes is the largest number of probes in one probation.
 	Probes = 20
 	// AnswersNeeded is how many of them the node must answer.
 	AnswersNeeded = Probes - Probes/3
 	// ProbeInterval is the time between two probes, unless the heartbeat interval is shorter.
-	ProbeInterval   = 100 * time.Millisecond
-	probationPause  = 10 * time.Second                  // after the first that failed; twice as long after each more
-	probationPauses = 5                                 // pauses grow no more after so many
-	probationShown  = 2 * protocol.MaxJoinRetryInterval // since it asked last
+	ProbeInterval = 100 * time.Millisecond
+	// probationPause is the pause after the first failed probation. It doubles with each further failure.
+	probationPause    = 10 * time.Second
+	maxPauseDoublings = 5 // maxPauseDoublings limits how often the pause doubles.
+	// probationShownFor is how long after its last join request a node is still shown as on probation.
+	probationShownFor = 2 * protocol.MaxJoinRetryInterval
 )
 
 // If a node's removal was shared or announced, the same outage may return and make the node fail its probation. So the
@@ -51,7 +55,7 @@ type Probation struct {
 }
 
 // nextPause is how long the node must wait after the probation that it has just failed.
-func (r *removals) nextPause(p *Probation) time.Duration {
+func (r *removalHistory) nextPause(p *Probation) time.Duration {
 	failed := r.Probations.failed
 	if !r.lastCounts() || p.Sent-p.LastAnswered > Probes-AnswersNeeded {
 		if failed < quickRetries {
@@ -59,11 +63,11 @@ func (r *removals) nextPause(p *Probation) time.Duration {
 		}
 		failed -= quickRetries
 	}
-	return probationPause << min(failed, probationPauses)
+	return probationPause << min(failed, maxPauseDoublings)
 }
 
 // FailProbation records a failed probation, and sets the pause before the next one.
-func (r *removals) FailProbation(now rules.Time, p *Probation) {
+func (r *removalHistory) FailProbation(now rules.Time, p *Probation) {
 	pause := r.nextPause(p)
 	r.Probations = ProbationHistory{
 		failed: r.Probations.failed + 1, until: now.Add(pause), AskedAt: r.Probations.AskedAt,

@@ -11,18 +11,19 @@ import (
 	"rollcall/view"
 )
 
-// TestProbationIsShown: a leader shows who asks to come back and is not let in yet, for as long as it asks.
+// TestProbationIsShown checks that a leader shows a removed node as on probation for as long as the node asks to
+// rejoin.
 func TestProbationIsShown(t *testing.T) {
 	n := &testNode{
 		State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 3, Interval: time.Second}}, Role: member.Leader, Now: 1},
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		n.gone.Former = append(n.gone.Former, protocol.Past{Name: name, State: n.gone.countRemoval(n.State, name)})
+		n.tracker.Former = append(n.tracker.Former, protocol.Past{Name: name, State: n.tracker.countRemoval(n.State, name)})
 	}
-	n.gone.Former[1].State = view.Left
-	before := slices.Clone(n.gone.Former)
+	n.tracker.Former[1].State = view.Left
+	before := slices.Clone(n.tracker.Former)
 	states := func(now rules.Time) (l []view.State) {
-		for _, p := range n.gone.FormerMembers(n.State, now) {
+		for _, p := range n.tracker.FormerMembers(n.State, now) {
 			l = append(l, p.State)
 		}
 		return l
@@ -30,37 +31,37 @@ func TestProbationIsShown(t *testing.T) {
 	expect := func(now rules.Time, want ...view.State) {
 		t.Helper()
 		if got := states(now); !slices.Equal(got, want) {
-			t.Errorf("shown are %v, want %v", got, want)
+			t.Errorf("the states are %v, want %v", got, want)
 		}
 	}
 	expect(2, view.Gone, view.Left, view.Gone)
 	for _, name := range []string{"n2", "n3", "n9"} {
-		if why := n.gone.WhyProbationPaused(n.State, name); why != "" {
-			t.Errorf("%s was not probed yet, and is suspected: %s", name, why)
+		if why := n.tracker.WhyProbationPaused(n.State, name); why != "" {
+			t.Errorf("%s must wait although it has not failed a probation: %s", name, why)
 		}
 	}
-	n.gone.RecentRemovals(n.State, "n3").FailProbation(n.Now, &Probation{Sent: 9, Answered: 2})
+	n.tracker.RecentRemovals(n.State, "n3").FailProbation(n.Now, &Probation{Sent: 9, Answered: 2})
 	expect(2, view.Gone, view.Left, view.Probation)
-	if !slices.Equal(n.gone.Former, before) {
-		t.Error("what readers may hold was changed")
+	if !slices.Equal(n.tracker.Former, before) {
+		t.Error("FormerMembers modified a slice that readers may hold")
 	}
-	expect(n.Now.Add(probationShown+1), view.Gone, view.Left, view.Gone)
+	expect(n.Now.Add(probationShownFor+1), view.Gone, view.Left, view.Gone)
 	n.Role = member.Follower
 	expect(2, view.Gone, view.Left, view.Gone)
 }
 
-// TestReadmittedFromProbation: the operator's word ends a probation that failed.
+// TestReadmittedFromProbation checks that the readmit command ends the pause after a failed probation.
 func TestReadmittedFromProbation(t *testing.T) {
 	n := &testNode{State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 3}}, Role: member.Leader, Now: 1}}
-	n.gone.countRemoval(n.State, "n1")
-	if n.gone.Readmit(n.State, "n1") {
-		t.Error("readmitted, though nothing keeps it out")
+	n.tracker.countRemoval(n.State, "n1")
+	if n.tracker.Readmit(n.State, "n1") {
+		t.Error("Readmit returned true for a node that is not excluded")
 	}
-	n.gone.RecentRemovals(n.State, "n1").FailProbation(n.Now, &Probation{})
-	if n.gone.WhyProbationPaused(n.State, "n1") == "" {
-		t.Fatal("a probation that failed keeps nobody out")
+	n.tracker.RecentRemovals(n.State, "n1").FailProbation(n.Now, &Probation{})
+	if n.tracker.WhyProbationPaused(n.State, "n1") == "" {
+		t.Fatal("the node need not wait after a failed probation")
 	}
-	if !n.gone.Readmit(n.State, "n1") || n.gone.WhyProbationPaused(n.State, "n1") != "" || len(n.Out.Events) != 1 {
-		t.Errorf("suspected of %q after it was readmitted; told %d events", n.gone.WhyProbationPaused(n.State, "n1"), len(n.Out.Events))
+	if !n.tracker.Readmit(n.State, "n1") || n.tracker.WhyProbationPaused(n.State, "n1") != "" || len(n.Out.Events) != 1 {
+		t.Errorf("after Readmit, the reason to wait is %q and there are %d events, want no reason and 1 event", n.tracker.WhyProbationPaused(n.State, "n1"), len(n.Out.Events))
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"rollcall/control/rules"
 )
 
-// sharedFailures tells a node's own failures from those that it shares with its network (G13). Every member keeps its
-// own, from what it observes, so that a new leader has judged past removals as the old leader did.
+// sharedFailures distinguishes a node's own failures from those that it shares with its network (G13). Every member
+// keeps this state from its own observations, so that a new leader has judged past removals as the old leader did.
 //
 // A failure is shared if another node of the group failed at about the same time, or if the whole group had just been
 // interrupted. The second rule covers a switch that stalls and brings one port back later than the others.
