@@ -15,7 +15,8 @@ func GroupsOf(v *view.View) []*view.Group {
 // Presence returns a function that reports whether a host of the given tables is a member of one of the groups.
 func Presence(groups []*view.Group, tables ...*virtual.Table) func(virtual.Home) bool {
 	in := map[virtual.Home]bool{}
-	known := map[uint64]bool{} // incarnations: of tens of thousands of members few may run machines
+	// Filter by incarnation first, because only a few of tens of thousands of members may run VMs.
+	known := map[uint64]bool{}
 	for _, t := range tables {
 		for i := range t.Hosts {
 			known[t.Hosts[i].Incarnation] = true
@@ -31,15 +32,15 @@ func Presence(groups []*view.Group, tables ...*virtual.Table) func(virtual.Home)
 	return func(h virtual.Home) bool { return in[h] }
 }
 
-// HostsIn are those members of the groups that run virtual machines, with what nodes offer to these by name. One that
-// offers nothing any more, is away or drained, keeps the machines that it has in the table, and gets no others. If a
-// node has moved to another group, its name may be in both for a while: the one that has machines counts.
+// HostsIn returns the members of the groups that can run VMs, with the capacity that offers lists for each. A host that
+// offers nothing, is away or is drained keeps its VMs in t and gets no new ones. A node that has moved to another group
+// can briefly appear in both groups; the entry that has the VMs is then returned.
 func HostsIn(groups []*view.Group, offers []virtual.Host, t *virtual.Table) (hosts []virtual.Host) {
 	offered := make(map[string]*virtual.Host, len(offers))
 	for i := range offers {
 		offered[offers[i].Name] = &offers[i]
 	}
-	at := map[string]int{} // into hosts, by name
+	at := map[string]int{} // index into hosts, by name
 	for _, g := range groups {
 		for i := range g.Members {
 			m := &g.Members[i]
@@ -68,5 +69,6 @@ func HostsIn(groups []*view.Group, offers []virtual.Host, t *virtual.Table) (hos
 	return hosts
 }
 
-// RunsIn is what Tables.Runs gives.
+// RunsIn returns the placement that results from table t in the epoch g. It is the default implementation of
+// protocol.Tables.Runs.
 func RunsIn(t *virtual.Table, g *view.Group) *virtual.Table { return t.At(Presence(g.Below, t)) }

@@ -7,9 +7,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// The table of virtual clusters is part of the top group's roster, so that whoever votes for a view can find out who
-// runs what in it, and each later leader goes on from it. That leader draws it up (see Scheduler). Where there are
-// groups below, their members get it with the content of the epoch (see hierarchy).
+// The VM table is part of the top level's roster. Every voter can therefore derive the placement for a view that it
+// votes for, and every later root continues from the same table. The root builds the tables (see Scheduler). In a
+// cluster of several groups, the other nodes receive the table with the epoch's group state (see package hierarchy).
 
 // LocalRequest is a request about virtual clusters that was submitted on this host and awaits the root's answer.
 type LocalRequest struct {
@@ -29,8 +29,8 @@ type LocalRequest struct {
 	DecidedIn uint64
 }
 
-// An order that the leader has not confirmed is sent again every RetryInterval and with each new epoch, for
-// RequestTimeout in all: it can be given any number of times. A node takes MaxLocalRequests at once.
+// A node resends an unconfirmed request after each RetryInterval and with each new epoch, until RequestTimeout has
+// passed. That is safe because requests are idempotent.
 const (
 	// RetryInterval is the pause before an unconfirmed request is sent again.
 	RetryInterval = 250 * time.Millisecond

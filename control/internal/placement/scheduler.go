@@ -16,17 +16,19 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// The leader carries out orders about virtual clusters, and finds hosts for their machines. Either way it draws up the
-// next table, which goes the way of a roster with joiners: when enough daemons hold it, the next view is proposed under
-// it, be it of the same members. So the view that removes a host waits for nothing: who takes its machines over is in
-// the table already. The next table says who would take over then.
+// The root builds a new VM table when it applies a request and when VMs need hosts. The table takes the same path as a
+// roster with joining nodes: once enough daemons hold it, the root proposes a view under it, even if the members are
+// unchanged.
+//
+// A view that removes a host never waits for a new table, because the current table already names each VM's standby
+// host. The next table then assigns new standby hosts.
 
 // Scheduler is the part of the root that applies requests about virtual clusters and assigns VMs to hosts.
 type Scheduler struct {
 	proposer *consensus.Proposer
 	local    *LocalRequests // the requests that were submitted on this host
 	// State is what the scheduler knows beyond the table.
-	State virtualAffairs
+	State schedulerState
 }
 
 // NewScheduler returns a scheduler for the views of p. It answers the requests of its own host directly in local.
@@ -34,20 +36,29 @@ func NewScheduler(p *consensus.Proposer, local *LocalRequests) Scheduler {
 	return Scheduler{proposer: p, local: local}
 }
 
-// virtualAffairs is what a leader knows of them beyond the table.
-type virtualAffairs struct {
-	Pending  []PendingRequest
-	ordered  map[string]uint64     // seq of the view by which an order last changed a cluster
-	before   uint64                // … or at the latest, where that does not tell of a cluster; 0: leadership.took
-	version  uint64                // of the table that was drawn up last
-	placed   uint64                // seq of the last view whose hosts were looked at
-	awaited  uint64                // seq of the last view in which those of the instance before were looked for
-	missing  bool                  // … and not all found
-	hostless map[uint64]rules.Time // since when machines wait for their hosts, by ID, as far as this leader knows
-	absent   absences
+// schedulerState is the root's local state about virtual clusters. It is not replicated, so a new root starts without
+// it.
+type schedulerState struct {
+	Pending []PendingRequest
+	// changedIn holds, by virtual cluster, the sequence number of the last view in which a request changed that
+	// cluster.
+	changedIn map[string]uint64
+	// forgottenUpTo is an upper bound on the last change of clusters that are missing from changedIn. If it is 0, the
+	// bound is the view with which this term began.
+	forgottenUpTo uint64
+	version       uint64 // version is the version of the last table that this root built.
+	// placed is the sequence number of the last view for whose hosts the placement was computed. Zero forces a new
+	// placement.
+	placed uint64
+	// searchedSeq is the sequence number of the last view that was searched for the hosts of the previous instance.
+	searchedSeq  uint64
+	hostsMissing bool // hostsMissing is set if that view lacks some of those hosts.
+	// hostlessSince holds, by VM ID, when this root first saw the VM wait for its host.
+	hostlessSince map[uint64]rules.Time
+	absent        absences
 }
 
-// tableNow tells who runs what in the newest view.
+// tableNow returns the placement in the newest view.
 func (l *Scheduler) tableNow(n *member.State) *virtual.Table {
 	t, _ := n.VMTable(l.proposer.Roster)
 	if t == nil {
@@ -60,7 +71,7 @@ func (l *Scheduler) tableNow(n *member.State) *virtual.Table {
 	return t.At(Presence(groups, t))
 }
 
-// groupsNow are the groups of level 0 in the newest view; false while nobody here knows them.
+// groupsNow returns the level 0 groups of the newest view, or false if this node does not know them yet.
 func (l *Scheduler) groupsNow(n *member.State) ([]*view.Group, bool) {
 	if n.Children == nil {
 		return l.groupsOf(n, l.proposer.View.New, l.proposer.Roster)
@@ -75,45 +86,45 @@ func (l *Scheduler) groupsNow(n *member.State) ([]*view.Group, bool) {
 	return now.Below, true
 }
 
-// groupsOf are those that the next view would have with these members.
+// groupsOf returns the level 0 groups that the next view would contain if it had the given members.
 func (l *Scheduler) groupsOf(n *member.State, members rules.Bitmap, r *rules.Roster) ([]*view.Group, bool) {
 	if n.Children != nil {
 		return n.Children.Groups(members), true
 	}
 	v := n.BuildView(n.Reg.Instance, l.proposer.Ballot.Generation(), l.proposer.View.Seq+1, members, r)
-	if v == nil { // a member that no roster names: a broken invariant
+	if v == nil { // The roster lacks a member, which violates an invariant.
 		return nil, false
 	}
 	return GroupsOf(v), true
 }
 
-// undrawn reports whether there are orders that the table of the newest view does not have.
-func (l *Scheduler) undrawn(n *member.State) bool {
+// hasUnappliedRequests reports whether any pending request is missing from the table of the newest view.
+func (l *Scheduler) hasUnappliedRequests(n *member.State) bool {
 	last, _ := n.VMTable(l.proposer.Roster)
 	return slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return last == nil || w.InVersion == 0 || w.InVersion > last.Version })
 }
 
 // TableDue reports whether the table may need to change, because of a request or a newly decided view.
 func (l *Scheduler) TableDue(n *member.State) bool {
-	if len(l.proposer.Roster.Virtual) == 0 && !l.undrawn(n) {
+	if len(l.proposer.Roster.Virtual) == 0 && !l.hasUnappliedRequests(n) {
 		return false
 	}
-	if !l.undrawn(n) && l.State.placed == l.proposer.View.Seq && l.waitedEnough(n) == "" {
+	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.View.Seq && l.overdueVMs(n) == "" {
 		return false
 	}
 	_, known := l.groupsNow(n)
 	return known && !l.awaitsHosts(n)
 }
 
-// awaitsHosts reports whether hosts may still come that had machines in the instance before: when the power is back,
-// those that boot first are not to get them all. They have three times as long as founders wait for each other.
+// awaitsHosts reports whether the root still waits for hosts that ran VMs in the previous instance. Otherwise the first
+// hosts to boot after a power failure would get all VMs. The wait ends three times Config.FoundWait after the election.
 func (l *Scheduler) awaitsHosts(n *member.State) bool {
 	t, _ := n.VMTable(l.proposer.Roster)
 	until := l.proposer.ElectedAt.Add(3 * n.Cfg.FoundWait)
 	if t == nil || t.Instance == n.Reg.Instance || !n.Now.Before(until) {
 		return false
 	}
-	if v := &l.State; v.awaited != l.proposer.View.Seq {
+	if v := &l.State; v.searchedSeq != l.proposer.View.Seq {
 		groups, _ := l.groupsNow(n)
 		names := map[string]bool{}
 		for _, g := range groups {
@@ -121,63 +132,68 @@ func (l *Scheduler) awaitsHosts(n *member.State) bool {
 				names[g.Members[i].Name] = true
 			}
 		}
-		v.awaited = l.proposer.View.Seq
-		v.missing = t.Lacks(names)
+		v.searchedSeq = l.proposer.View.Seq
+		v.hostsMissing = t.Lacks(names)
 	}
-	if l.State.missing {
+	if l.State.hostsMissing {
 		n.WakeAt(until)
 	}
-	return l.State.missing
+	return l.State.hostsMissing
 }
 
-// drawTable draws up the next table for a view of these members; nil: the last one serves. Who comes in gets machines
-// that have no host at once: its own, if it was away and nobody could take them over.
-func (l *Scheduler) drawTable(n *member.State, r *rules.Roster, members rules.Bitmap) *virtual.Table {
+// buildTable returns the next table for a view of the given members, or nil if the current table still serves. A
+// joining host immediately gets VMs that have no host, including its own if no other host could take them over while it
+// was away.
+func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.Bitmap) *virtual.Table {
 	v := &l.State
 	last, _ := n.VMTable(l.proposer.Roster)
-	undrawn := l.undrawn(n)
+	unapplied := l.hasUnappliedRequests(n)
 	groups, known := l.groupsOf(n, members, r)
-	if last == nil && !undrawn || !known || l.awaitsHosts(n) {
+	if last == nil && !unapplied || !known || l.awaitsHosts(n) {
 		return nil
 	}
 	v.placed = l.proposer.View.Seq
-	enough := l.waitedEnough(n)
-	if undrawn || enough != "" { // orders are about where the machines are, and Place also goes by where they were
+	overdue := l.overdueVMs(n)
+	// Requests refer to the current placement. Without requests, keep the stored table, because Place also considers
+	// where the VMs ran before.
+	if unapplied || overdue != "" {
 		last = l.tableNow(n)
 	}
 	t := last
-	kept := l.mostFounders(n, l.proposer.View.New)
-	var given, later []PendingRequest
-	var changed []string // clusters
+	durable := l.hasFounderMajority(n, l.proposer.View.New)
+	var applied, later []PendingRequest
+	var changed []string // the virtual clusters that this table changes
 	for _, w := range v.Pending {
 		switch {
-		case l.overtaken(&w): // it comes again, if it still has to
-		case !kept:
-			l.tellOrdered(n, w.from, w.id, tooFewFounders)
+		case l.isOutdated(&w): // Drop the request. Its sender repeats it if it is still needed.
+		case !durable:
+			l.reply(n, w.from, w.id, tooFewFounders)
 		case slices.ContainsFunc(w.about, func(cluster string) bool { return slices.Contains(changed, cluster) }):
-			// one of the two may be a late copy, whose order was confirmed before the other was given
+			// Apply only one request per cluster in each table. Either one may be a delayed duplicate of a request that
+			// was confirmed before the other was submitted.
 			w.InVersion = 0
 			later = append(later, w)
 		default:
 			next, err := t.Give(w.Order)
-			if err != nil { // an earlier leader's table had what it refers to
-				l.tellOrdered(n, w.from, w.id, err.Error())
+			if err != nil { // The request may refer to something that only an earlier root's table contained.
+				l.reply(n, w.from, w.id, err.Error())
 				continue
 			}
 			if next != t {
 				changed = append(changed, w.about...)
 			}
 			t = next
-			given = append(given, w)
+			applied = append(applied, w)
 		}
 	}
-	v.Pending = append(given, later...)
-	if enough != "" {
-		if next, err := t.Give(&virtual.Order{Kind: virtual.OrderMove, Names: enough}); err == nil { // else they were deleted
+	v.Pending = append(applied, later...)
+	if overdue != "" {
+		// An error means that the VMs have been deleted.
+		if next, err := t.Give(&virtual.Order{Kind: virtual.OrderMove, Names: overdue}); err == nil {
 			t = next
 		}
 	}
-	if t = l.forAll(n, l.place(n, t, groups)); t == last {
+	if t = l.compatibleTable(n, l.place(n, t, groups)); t == last {
 		l.confirmUnchanged(n)
 		return nil
 	}
@@ -185,15 +201,15 @@ func (l *Scheduler) drawTable(n *member.State, r *rules.Roster, members rules.Bi
 	next.Drawn = virtual.Drawn{Instance: n.Reg.Instance, Ballot: uint64(l.proposer.Ballot)}
 	v.version = max(v.version, t.Version) + 1
 	next.Version = v.version
-	for i := range given {
+	for i := range applied {
 		v.Pending[i].InVersion = next.Version
 	}
 	return &next
 }
 
-// waitedEnough are machines whose hosts are gone for longer than their clusters wait, as a list. A new leader counts
-// from when it leads.
-func (l *Scheduler) waitedEnough(n *member.State) string {
+// overdueVMs returns a comma-separated list of the VMs whose hosts have been gone for longer than their virtual
+// clusters are configured to wait. The wait starts again under a new root.
+func (l *Scheduler) overdueVMs(n *member.State) string {
 	v := &l.State
 	last, _ := n.VMTable(l.proposer.Roster)
 	if last == nil || !last.Waits() {
@@ -207,7 +223,7 @@ func (l *Scheduler) waitedEnough(n *member.State) string {
 			if c.Wait <= 0 || m.Host != "" || m.Disk == "" || m.Stopped || m.Anew {
 				continue
 			}
-			since, known := v.hostless[m.ID]
+			since, known := v.hostlessSince[m.ID]
 			if !known {
 				since = n.Now
 			}
@@ -219,14 +235,15 @@ func (l *Scheduler) waitedEnough(n *member.State) string {
 			}
 		}
 	}
-	v.hostless = hostless
+	v.hostlessSince = hostless
 	return strings.Join(names, ",")
 }
 
-// forAll is a table as all daemons can read it, as far as is known. Where one is of an earlier version, a disk is lost
-// when its machine moves, whether that is started elsewhere or not.
-func (l *Scheduler) forAll(n *member.State, t *virtual.Table) *virtual.Table {
-	if !t.Plain() && !t.Bound() && l.earlier(n, rules.HealthDisks, rules.HealthGroupDisks) != "" {
+// compatibleTable converts t to the plain format if a daemon is known to lack rules.HealthDisks, because such a daemon
+// cannot read any other. In that format, a VM loses its disk as soon as it is assigned to another host, even if it
+// never starts there.
+func (l *Scheduler) compatibleTable(n *member.State, t *virtual.Table) *virtual.Table {
+	if !t.Plain() && !t.Bound() && l.describeOutdated(n, rules.HealthDisks, rules.HealthGroupDisks) != "" {
 		return t.AsPlain()
 	}
 	return t
@@ -276,21 +293,21 @@ func (l *Scheduler) LeavingHosts(n *member.State, leaving rules.Bitmap) (b rules
 	return b
 }
 
-// An order about virtual clusters is confirmed when a view is decided under a table that it is in. By then a quorum
-// holds that table, and a majority of all founders has it on disk.
+// The root confirms a request once a view is decided whose table contains it. By then a quorum holds that table, and a
+// majority of the founders has it on disk (V3).
 //
-// Who gave an order sends it again until that is confirmed. A copy that the network held back could undo what others
-// ordered since. So each says which epoch its sender showed, and counts for nothing once a later one has another order
-// about the same virtual cluster.
+// The sender repeats a request until it is confirmed, so a duplicate that the network has delayed could undo a later
+// request. Each copy therefore carries the epoch that its sender had installed. The root drops the copy if another
+// request has changed the same virtual cluster in a later epoch.
 
 // PendingRequest is a request that the root has not confirmed yet.
 type PendingRequest struct {
 	*virtual.Order
 	from  rules.Peer
 	id    uint64
-	about []string // as Order.About has it
-	epoch uint64   // that from showed when it sent the newest copy
-	round uint64   // the newest when it came
+	about []string // the affected virtual clusters, from Order.About
+	epoch uint64   // the epoch that the sender had installed when it sent the newest copy
+	round uint64   // the heartbeat round in which the request arrived
 	// InVersion is the version of the table that contains the request, or 0 if none does yet.
 	InVersion uint64
 }
@@ -306,45 +323,46 @@ func (l *Scheduler) Submit(n *member.State, from rules.Peer, id, epoch uint64, o
 	within.Network = n.Cfg.VirtualNetwork
 	o = &within
 	w := PendingRequest{Order: o, from: from, id: id, epoch: epoch, round: n.Tally.Round, about: o.About()}
-	if l.overtaken(&w) {
+	if l.isOutdated(&w) {
 		return
 	}
-	if why := l.refusesOrder(n, o); why != "" {
-		l.tellOrdered(n, from, id, why)
+	if why := l.whyRefused(n, o); why != "" {
+		l.reply(n, from, id, why)
 		return
 	}
 	v.Pending = append(v.Pending, w)
 }
 
-// overtaken reports whether a view has a later order about the same cluster than any that was confirmed to the sender.
-func (l *Scheduler) overtaken(w *PendingRequest) bool {
+// isOutdated reports whether one of the request's virtual clusters may have changed in a view that the sender had not
+// installed yet.
+func (l *Scheduler) isOutdated(w *PendingRequest) bool {
 	return slices.ContainsFunc(w.about, func(cluster string) bool {
-		last, known := l.State.ordered[cluster]
+		last, known := l.State.changedIn[cluster]
 		if !known {
-			last = max(l.proposer.StartSeq, l.State.before)
+			last = max(l.proposer.StartSeq, l.State.forgottenUpTo)
 		}
 		return w.epoch < last
 	})
 }
 
-// refusesOrder is why an order can not be carried out; empty: it can.
-func (l *Scheduler) refusesOrder(n *member.State, o *virtual.Order) string {
+// whyRefused explains why a request cannot be applied, or returns "" if it can.
+func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	if len(l.State.Pending) >= 4*MaxLocalRequests {
-		return "too many orders about virtual clusters at once; give it again"
+		return "too many commands for virtual clusters are pending; try again"
 	}
-	if old := l.earlier(n, rules.HealthVirtual, rules.HealthGroupVirtual); old != "" {
-		return old + "knows no virtual clusters: upgrade it first"
+	if old := l.describeOutdated(n, rules.HealthVirtual, rules.HealthGroupVirtual); old != "" {
+		return old + "does not support virtual clusters; upgrade it first"
 	}
-	if old := l.earlier(n, rules.HealthDisks, rules.HealthGroupDisks); old != "" && newTo(o) != "" {
-		return old + newTo(o) + ": upgrade it first"
+	if old := l.describeOutdated(n, rules.HealthDisks, rules.HealthGroupDisks); old != "" && missingFeature(o) != "" {
+		return old + missingFeature(o) + "; upgrade it first"
 	}
 	if o.HostIsUnlisted() && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
-		return n.Cfg.Self.Name + " has " + o.Host + " among the hosts of virtual machines: give all nodes the same configuration"
+		return n.Cfg.Self.Name + " lists " + o.Host + " as a VM host in its configuration; give all nodes the same configuration"
 	}
-	if !l.mostFounders(n, l.proposer.View.New) {
+	if !l.hasFounderMajority(n, l.proposer.View.New) {
 		return tooFewFounders
 	}
-	before, err := l.withOrders(n)
+	before, err := l.tableWithPending(n)
 	if err != nil {
 		return err.Error()
 	}
@@ -365,48 +383,49 @@ func (l *Scheduler) refusesOrder(n *member.State, o *virtual.Order) string {
 	if next == before {
 		return ""
 	}
-	if o.Host == "" { // a host says how things are
+	if o.Host == "" { // A host's report states a fact, so it is not refused for lack of capacity.
 		if err := next.Crowds(before, hosts); err != nil {
 			return err.Error()
 		}
 	}
 	if size := len(next.Place(hosts).Encode()); size > rules.VirtualMax {
-		return fmt.Sprintf("the table of virtual clusters would have %d bytes, at most %d: make fewer machines", size, rules.VirtualMax)
+		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs", size, rules.VirtualMax)
 	}
 	return ""
 }
 
-// earlier says whose rollcalld is of an earlier version, by the bits of health that it lacks: its own, or that by which
-// a leader vouches for its group. Nobody's, it is empty.
-func (l *Scheduler) earlier(n *member.State, own, group uint16) string {
+// describeOutdated returns the start of a sentence that names the daemons that lack a feature, or "" if none does. The
+// health bit own advertises the feature for a member's daemon, and the bit group advertises it for all daemons in the
+// group that a member leads.
+func (l *Scheduler) describeOutdated(n *member.State, own, group uint16) string {
 	if old := l.proposer.MembersLacking(n, n.Tally, own); len(old) > 0 {
-		return fmt.Sprintf("%.200s: the rollcalld there is of an earlier version, which ", hostlist.Fold(old))
+		return fmt.Sprintf("rollcalld on %.200s is an older release that ", hostlist.Fold(old))
 	}
 	if old := l.proposer.MembersLacking(n, n.Tally, group); n.Children != nil && len(old) > 0 {
-		return fmt.Sprintf("a rollcalld in the group of %.200s is of an earlier version, which ", hostlist.Fold(old))
+		return fmt.Sprintf("a rollcalld in the group of %.200s is an older release that ", hostlist.Fold(old))
 	}
 	return ""
 }
 
-// newTo is what an order needs that a daemon does not do which reads plain tables alone; empty: nothing.
-func newTo(o *virtual.Order) string {
+// missingFeature describes why a daemon that reads only plain tables cannot handle a request, or returns "" if it can.
+func missingFeature(o *virtual.Order) string {
 	switch {
-	case o.Kind == virtual.OrderAway: // nobody would remember, and give the host others
-		return "does not know of hosts that are away"
+	case o.Kind == virtual.OrderAway: // A plain table cannot record this, so the host would get new VMs.
+		return "cannot mark hosts as away"
 	case o.Spec != nil && o.Spec.Wait != 0:
-		return "waits for no host"
+		return "cannot make VMs wait for their hosts"
 	case o.Kind == virtual.OrderRestore:
 		return "cannot restore retained disks"
 	case o.Kind == virtual.OrderDrain, o.Kind == virtual.OrderMove && o.To+o.Host != "":
-		return "moves no machines that run"
+		return "does not support live migration"
 	}
 	return ""
 }
 
-const tooFewFounders = "most founders are not in the view: the order could be lost with the power"
+const tooFewFounders = "a majority of the founders must be in the view, or a power failure could lose the command"
 
-// mostFounders reports whether a majority of all founders is in a set of slots.
-func (l *Scheduler) mostFounders(n *member.State, slots rules.Bitmap) bool {
+// hasFounderMajority reports whether the given slots include a majority of all founders.
+func (l *Scheduler) hasFounderMajority(n *member.State, slots rules.Bitmap) bool {
 	in := 0
 	for _, f := range n.Cfg.Founders {
 		if s := n.Cfg.VoterNamed(l.proposer.Roster, f); s != nil && slots.Has(s.Slot) {
@@ -416,8 +435,8 @@ func (l *Scheduler) mostFounders(n *member.State, slots rules.Bitmap) bool {
 	return 2*in > len(n.Cfg.Founders)
 }
 
-// withOrders is that table with all orders that wait.
-func (l *Scheduler) withOrders(n *member.State) (*virtual.Table, error) {
+// tableWithPending returns the current placement with all pending requests applied.
+func (l *Scheduler) tableWithPending(n *member.State) (*virtual.Table, error) {
 	t := l.tableNow(n)
 	for _, w := range l.State.Pending {
 		next, err := t.Give(w.Order)
@@ -440,40 +459,43 @@ func (l *Scheduler) ConfirmDecided(n *member.State) {
 		if w.InVersion == 0 || w.InVersion > t.Version {
 			return false
 		}
-		v.note(w.about, l.proposer.View.Seq)
-		l.tellOrdered(n, w.from, w.id, "")
+		v.noteChanged(w.about, l.proposer.View.Seq)
+		l.reply(n, w.from, w.id, "")
 		return true
 	})
 }
 
-// note takes note of clusters that an order changed. Of more than there can be it forgets which.
-func (v *virtualAffairs) note(clusters []string, seq uint64) {
-	if len(v.ordered)+len(clusters) > virtual.ClustersMax {
-		v.ordered, v.before = nil, seq
+// noteChanged records that requests changed the given virtual clusters in view seq. If the map would exceed
+// virtual.ClustersMax entries, it is cleared, and all clusters count as changed in that view.
+func (v *schedulerState) noteChanged(clusters []string, seq uint64) {
+	if len(v.changedIn)+len(clusters) > virtual.ClustersMax {
+		v.changedIn, v.forgottenUpTo = nil, seq
 	}
-	if v.ordered == nil {
-		v.ordered = map[string]uint64{}
+	if v.changedIn == nil {
+		v.changedIn = map[string]uint64{}
 	}
 	for _, c := range clusters {
-		v.ordered[c] = seq
+		v.changedIn[c] = seq
 	}
 }
 
-// confirmUnchanged tells those who ordered what is so already. A node that stood still may not know yet that another
-// leads and changed it: so a quorum has to follow it in a later round.
+// confirmUnchanged confirms the requests that needed no change to the table. A root that has stalled may not know that
+// another root has changed the table since. Each request is therefore confirmed only after a quorum has answered a
+// later round, as with Raft's ReadIndex.
 func (l *Scheduler) confirmUnchanged(n *member.State) {
 	v := &l.State
 	v.Pending = slices.DeleteFunc(v.Pending, func(w PendingRequest) bool {
-		if !l.followedSince(n, w.round) {
+		if !l.quorumAnsweredAfter(n, w.round) {
 			n.WakeAt(l.proposer.NextRoundEnd(n))
 			return false
 		}
-		l.tellOrdered(n, w.from, w.id, "")
+		l.reply(n, w.from, w.id, "")
 		return true
 	})
 }
 
-func (l *Scheduler) followedSince(n *member.State, round uint64) bool {
+// quorumAnsweredAfter reports whether a quorum has answered a heartbeat round later than the given one.
+func (l *Scheduler) quorumAnsweredAfter(n *member.State, round uint64) bool {
 	members := l.proposer.View.New
 	following := rules.Of(n.Reg.Slot)
 	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
@@ -484,8 +506,8 @@ func (l *Scheduler) followedSince(n *member.State, round uint64) bool {
 	return n.IsQuorum(following, members)
 }
 
-// tellOrdered tells who gave an order what became of it.
-func (l *Scheduler) tellOrdered(n *member.State, to rules.Peer, id uint64, why string) {
+// reply sends the outcome of a request to the node that submitted it. An empty reason means success.
+func (l *Scheduler) reply(n *member.State, to rules.Peer, id uint64, why string) {
 	if to.Name == n.Cfg.Self.Name && n.Children == nil {
 		l.local.Answer(id, why, l.proposer.View.Seq)
 		return
@@ -500,7 +522,7 @@ func (l *Scheduler) tellOrdered(n *member.State, to rules.Peer, id uint64, why s
 // NextTable returns the encoded table for a view of the given members, or nil if the current table still serves. The
 // table is urgent if it assigns hosts to VMs that have none.
 func (l *Scheduler) NextTable(n *member.State, r *rules.Roster, members rules.Bitmap) (table []byte, urgent bool) {
-	t := l.drawTable(n, r, members)
+	t := l.buildTable(n, r, members)
 	if t == nil {
 		return nil, false
 	}
@@ -513,6 +535,6 @@ func (l *Scheduler) DiscardTable() { l.State.placed = 0 }
 // RequestsDurable reports whether the requests in the next table survive a power failure once holders have stored it.
 // The next instance of the cluster starts from the newest table that a majority of the founders knows.
 func (l *Scheduler) RequestsDurable(n *member.State, holders rules.Bitmap) bool {
-	ordered := slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return w.InVersion != 0 })
-	return !ordered || l.mostFounders(n, holders)
+	hasRequests := slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return w.InVersion != 0 })
+	return !hasRequests || l.hasFounderMajority(n, holders)
 }

@@ -8,14 +8,15 @@ import (
 	"rollcall/control/virtual"
 )
 
-// TestOrderedIsBounded: a leader that forgets which clusters orders were about takes copies of none that is older.
-func TestOrderedIsBounded(t *testing.T) {
+// TestChangeHistoryIsBounded checks that the root limits its record of changed clusters, and still rejects requests
+// that are older than the entries it has discarded.
+func TestChangeHistoryIsBounded(t *testing.T) {
 	s := NewScheduler(&consensus.Proposer{StartSeq: 3}, nil)
 	v := &s.State
 	for i := range 3 * virtual.ClustersMax {
-		v.note([]string{fmt.Sprintf("vc%dx", i)}, uint64(10+i))
-		if len(v.ordered) > virtual.ClustersMax {
-			t.Fatalf("%d clusters are remembered", len(v.ordered))
+		v.noteChanged([]string{fmt.Sprintf("vc%dx", i)}, uint64(10+i))
+		if len(v.changedIn) > virtual.ClustersMax {
+			t.Fatalf("the root remembers %d clusters, which exceeds the limit", len(v.changedIn))
 		}
 	}
 	for _, test := range []struct {
@@ -25,8 +26,8 @@ func TestOrderedIsBounded(t *testing.T) {
 	}{
 		{"vc0x", 10, true}, {"vc0x", uint64(10 + 3*virtual.ClustersMax), false}, {"never", 4, true},
 	} {
-		if late := s.overtaken(&PendingRequest{about: []string{test.about}, epoch: test.epoch}); late != test.late {
-			t.Errorf("%s in epoch %d: overtaken %v", test.about, test.epoch, late)
+		if late := s.isOutdated(&PendingRequest{about: []string{test.about}, epoch: test.epoch}); late != test.late {
+			t.Errorf("for a request about %s from epoch %d, isOutdated = %v", test.about, test.epoch, late)
 		}
 	}
 }
