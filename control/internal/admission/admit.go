@@ -14,22 +14,23 @@ import (
 
 // Admitter is the part of a leader that answers join requests, assigns slots and proposes views with new members.
 type Admitter struct {
-	proposer  *consensus.Proposer
-	failures  *consensus.Failures
-	scheduler Scheduler
-	gone      *quarantine.Tracker
+	proposer   *consensus.Proposer
+	failures   *consensus.Failures
+	scheduler  Scheduler
+	departures *quarantine.Tracker
 
 	// Batch is the admission in progress, together with the queue for the next one.
-	Batch     Batch
-	delay     delay
-	pushes    rosterPushes
-	inquiries map[uint16]inquired // of members, whether their hosts were rebooted
+	Batch  Batch
+	delay  delay
+	pushes rosterPushes
+	// inquiries holds, by slot, the challenges that ask whether a member's host has rebooted.
+	inquiries map[uint16]rebootChallenge
 
 	// Surplus is the set of seats to take back, as computed for the view surplusOf. This field and the following ones
 	// are used only above level 0.
 	Surplus   rules.Bitmap
 	surplusOf uint64
-	spent     rules.Bitmap // groups of which it was told that they can not be formed any more
+	spent     rules.Bitmap // spent is the set of child groups that have been reported as having no generation left.
 
 	// supersededBy holds, by the slot of a group, the highest generation that this leader has named in a notice that
 	// the group's earlier generations have ended. It is zero if this leader has sent no such notice.
@@ -52,9 +53,9 @@ type Scheduler interface {
 	DiscardTable()
 }
 
-// New returns an admitter that adds nodes to the views of p, unless gone holds them in quarantine.
-func New(p *consensus.Proposer, s Scheduler, gone *quarantine.Tracker) Admitter {
-	return Admitter{proposer: p, failures: p.Failures, scheduler: s, gone: gone}
+// New returns an admitter that adds nodes to the views of p, unless departures excludes them.
+func New(p *consensus.Proposer, s Scheduler, departures *quarantine.Tracker) Admitter {
+	return Admitter{proposer: p, failures: p.Failures, scheduler: s, departures: departures}
 }
 
 // Batch is one round of admissions. The leader collects requests for a while and sends a roster with the new slots
@@ -62,21 +63,23 @@ func New(p *consensus.Proposer, s Scheduler, gone *quarantine.Tracker) Admitter 
 type Batch struct {
 	// Queue lists the nodes that wait for the next roster.
 	Queue []Applicant
-	since rules.Time // of the oldest of them
+	since rules.Time // since is when the oldest node in Queue asked.
 	// Roster is the roster being distributed, or nil if there is none.
 	Roster  *rules.Roster
 	version uint64
-	table   bool // the roster has another table of virtual clusters than the one before
+	table   bool // table is set if Roster contains a new VM table.
 	// StartedAt is when Roster was drawn up.
-	StartedAt rules.Time
-	joiners   rules.Bitmap
-	holders   rules.Bitmap          // daemons that said they hold it
-	saidAt    map[uint16]rules.Time // when joiners did
-	pushAt    rules.Time
-	urgent    bool // see awaitsLeader
+	StartedAt   rules.Time
+	joiners     rules.Bitmap
+	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed Roster.
+	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each joining node last confirmed Roster.
+	pushAt      rules.Time
+	// urgent is set if a child group waits for its leader, or if VMs wait for hosts. An urgent view ignores the rate
+	// limit for epochs.
+	urgent bool
 
-	calls    int        // rounds of probes to those who are about to come in
-	calledAt rules.Time // the last of them
+	probeRounds int        // probeRounds counts the rounds of probes that liveJoiners has sent.
+	probedAt    rules.Time // probedAt is the time of the last such round.
 
 	probations []quarantine.Probation
 }
@@ -111,44 +114,44 @@ func (l *Admitter) Admit(n *member.State, m *protocol.Message) {
 	}
 	entry := l.proposer.Roster.Named(m.From.Name)
 	member := entry != nil && l.proposer.InView().Has(entry.Slot)
-	flaps := l.gone.WhyQuarantined(n, m.From.Name)
+	whyQuarantined := l.departures.WhyQuarantined(n, m.From.Name)
 	switch {
 	case member && entry.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
 		if !m.Holds && l.proposer.IsStarting(n, entry.Slot) && l.mayPush(n, m.From.RPC, l.proposer.View.Roster) {
-			// it did not get the roster
+			// The node is in the bootstrapped view but has not received the roster.
 			n.SendMessage(m.From.RPC, l.RosterMessage(n, l.proposer.Roster))
 		}
 	case member && l.provesReboot(entry, m):
 		l.failures.FailRebooted(entry.Slot, l.proposer.RemovalDeadline(n))
-		answer(protocol.AnswerWaiting, "the node's earlier incarnation is being removed")
+		answer(protocol.AnswerWaiting, "the node's previous incarnation is being removed")
 	case member:
-		if inquiry = l.inquire(n, entry, &m.From); inquiry == (protocol.Inquiry{}) && l.proposer.HeardRecently(n, entry.Slot) {
+		if inquiry = l.challenge(n, entry, &m.From); inquiry == (protocol.Inquiry{}) && l.proposer.HeardRecently(n, entry.Slot) {
 			why := awaiting.NameTaken.Reason("a member with the same name is still answering; if it is a different node, rename one of the two")
 			answer(protocol.AnswerWaiting, protocol.EncodeReason(why))
 			return
 		}
-		answer(protocol.AnswerWaiting, "the node's earlier incarnation has to be removed first")
+		answer(protocol.AnswerWaiting, "the node's previous incarnation must be removed first")
 	case m.Holds && l.Batch.admits(&m.From):
 		answer(protocol.AnswerWaiting, l.WhyDelayed(n))
 	case m.Holds:
-		l.tellRemoved(n, m)
-	case flaps != "":
-		answer(protocol.AnswerQuarantined, protocol.EncodeReason(awaiting.Quarantine.Reason(flaps)))
-	case l.gone.WhyProbationPaused(n, m.From.Name) != "":
-		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(l.gone.WhyProbationPaused(n, m.From.Name))))
+		l.answerRemoved(n, m)
+	case whyQuarantined != "":
+		answer(protocol.AnswerQuarantined, protocol.EncodeReason(awaiting.Quarantine.Reason(whyQuarantined)))
+	case l.departures.WhyProbationPaused(n, m.From.Name) != "":
+		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(l.departures.WhyProbationPaused(n, m.From.Name))))
 	default:
 		l.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
 		answer(protocol.AnswerWaiting, l.WhyDelayed(n))
 	}
 }
 
-// tellRemoved answers one that holds a register of a view that went on without it.
-func (l *Admitter) tellRemoved(n *member.State, m *protocol.Message) {
+// answerRemoved notifies a node that still holds a register that the group has removed it.
+func (l *Admitter) answerRemoved(n *member.State, m *protocol.Message) {
 	r, _ := l.NewestRoster()
 	n.SendMessage(m.From.RPC, l.withDecided(n, protocol.Message{
 		Kind: protocol.MessageAnswer, Seat: m.Seat, Roster: r,
-		Answer: &protocol.Answer{Status: protocol.AnswerRemoved, Why: "the group goes on without this node"},
+		Answer: &protocol.Answer{Status: protocol.AnswerRemoved, Why: "the group has removed this node"},
 	}))
 }
 
@@ -170,7 +173,8 @@ func (l *Admitter) Enqueue(n *member.State, p Applicant) {
 	for i := range a.Queue {
 		switch o := &a.Queue[i]; {
 		case o.Slot != p.Slot && (o.Slot < rules.Slots || p.Slot < rules.Slots):
-		case p.Slot < rules.Slots && o.ChildBallot > p.ChildBallot: // another leads that group now
+		// A node with a higher ballot has already asked for this group's slot.
+		case p.Slot < rules.Slots && o.ChildBallot > p.ChildBallot:
 			return
 		case p.Slot < rules.Slots || o.Name == p.Name:
 			*o = p
@@ -186,7 +190,7 @@ func (l *Admitter) Enqueue(n *member.State, p Applicant) {
 	a.Queue = append(a.Queue, p)
 }
 
-// allAsked reports whether everybody who may come in is in the view, or has asked.
+// allAsked reports whether every allowed node is in the view or in the queue.
 func (l *Admitter) allAsked(n *member.State) bool {
 	return len(n.Cfg.Allowed) > 0 && !slices.ContainsFunc(n.Cfg.Allowed, func(name string) bool {
 		e := l.proposer.Roster.Named(name)
@@ -194,7 +198,7 @@ func (l *Admitter) allAsked(n *member.State) bool {
 	})
 }
 
-// admits reports whether the roster under way names this very incarnation.
+// admits reports whether the roster in progress admits this incarnation of the node.
 func (a *Batch) admits(p *rules.Peer) bool {
 	if a.Roster == nil {
 		return false
@@ -207,7 +211,7 @@ func (a *Batch) admits(p *rules.Peer) bool {
 // each is possible now.
 func (l *Admitter) Advance(n *member.State) {
 	a := &l.Batch
-	if !l.proposer.Decided { // a member that lacks the roster can not vote
+	if !l.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.
 		l.pushRosters(n)
 		return
 	}
@@ -234,19 +238,19 @@ func (l *Admitter) AssignSlots(n *member.State) {
 		case l.displaces(&p):
 			later = append(later, p)
 			continue
-		case slot < rules.Slots: // the group's, whoever led it before
+		case slot < rules.Slots: // A group's leader always gets the slot of its group.
 		case s != nil && l.proposer.InView().Or(a.joiners).Has(s.Slot):
 			continue
 		case s != nil && !busy.Has(s.Slot):
 			slot = s.Slot
-		default: // nobody gets a slot of the anchor, whose votes are another's
+		default: // Slots of the anchor are not reassigned, because their votes belong to the previous holders.
 			slot = member.FreeSlot(r, n.Cfg.FirstVoterSlot(), busy)
 			if s != nil && slot < rules.Slots {
 				r = r.Without(s.Slot)
 			}
 		}
 		if slot == rules.Slots {
-			l.turnAway(n, &p.Peer)
+			l.answerNoSlot(n, &p.Peer)
 			continue
 		}
 		busy.Set(slot)
@@ -254,7 +258,7 @@ func (l *Admitter) AssignSlots(n *member.State) {
 		r = r.With(rules.Entry{Slot: slot, Peer: p.Peer, Below: p.ChildBallot})
 	}
 	a.Queue = later
-	if !a.urgent { // a group that waits for its leader comes first
+	if !a.urgent { // A new table must not delay a group that waits for its leader.
 		if table, urgent := l.scheduler.NextTable(n, r, l.proposer.View.New.Or(a.joiners)); table != nil {
 			r, a.table, a.urgent = &rules.Roster{Seats: r.Seats, Virtual: table}, true, urgent
 		}
@@ -267,8 +271,9 @@ func (l *Admitter) AssignSlots(n *member.State) {
 	n.Record.StoreVMTable(r)
 }
 
-// turnAway answers one for whom no slot is left. Above level 0 that is a seat, which the anchor may hold for a moment.
-func (l *Admitter) turnAway(n *member.State, p *rules.Peer) {
+// answerNoSlot answers a node for which no slot is free. Above level 0 the node asked for a seat, and the anchor may
+// hold the free seats for a moment longer.
+func (l *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
 	m := protocol.Message{
 		Kind: protocol.MessageAnswer, Instance: n.Reg.Instance,
 		Answer: &protocol.Answer{Status: protocol.AnswerRefused, Why: "the group is full"},
@@ -277,7 +282,7 @@ func (l *Admitter) turnAway(n *member.State, p *rules.Peer) {
 	case n.Cfg.Level > 0:
 		m.Seat, m.Answer = true, &protocol.Answer{Status: protocol.AnswerTaken, Why: "every seat is taken"}
 	case l.proposer.InView().Or(l.Batch.joiners).Len() < rules.Slots:
-		// a refusal would keep the node from asking for several seconds
+		// A refusal would keep the node from asking again for several seconds.
 		m.Answer = &protocol.Answer{Status: protocol.AnswerWaiting, Why: "a slot becomes free when the founders have recorded the last removal"}
 	}
 	n.SendMessage(p.RPC, m)
@@ -293,33 +298,34 @@ func (l *Admitter) ProposeJoiners(n *member.State) {
 		n.HoldRoster(a.Roster)
 		a.holders.Set(n.Reg.Slot)
 	}
-	l.hearHolders(n)
+	l.collectHolders(n)
 	waited := n.Now.Since(a.StartedAt)
-	pending, patience := l.onProbation(n), protocol.JoinerTimeout
+	pending, timeout := l.advanceProbations(n), protocol.JoinerTimeout
 	if !pending.Empty() {
-		patience = protocol.JoinerTimeout + quarantine.Probes*quarantine.ProbeInterval
+		timeout = protocol.JoinerTimeout + quarantine.Probes*quarantine.ProbeInterval
 	}
 	ready := a.joiners.And(a.holders).Minus(pending)
 	switch {
-	case !l.ordersKept(n, l.proposer.View.New):
+	case !l.requestsDurable(n, l.proposer.View.New):
 		// Too many founders were removed since, and this roster would delay their return.
 		l.Abandon()
 		return
-	case !l.enoughHold(n, ready) || !l.ordersKept(n, a.holders):
+	case !l.enoughHold(n, ready) || !l.requestsDurable(n, a.holders):
 		if waited < protocol.AdmissionTimeout && !(a.table && l.awaitsLeader()) {
 			return
 		}
 		l.Abandon()
 		return
-	case !l.awaited(n).Minus(ready).Empty() && waited < patience:
+	case !l.awaited(n).Minus(ready).Empty() && waited < timeout:
 		return
 	case ready.Empty() && !a.table:
 		l.Abandon()
 		return
-	case !l.mayAdd(n, a.urgent || l.awaitsLeader()): // whoever is urgent comes next
+	// Do not hold up an urgent request that is queued behind this batch.
+	case !l.mayAdd(n, a.urgent || l.awaitsLeader()):
 		return
 	}
-	ready, sure := l.stillThere(n, ready)
+	ready, sure := l.liveJoiners(n, ready)
 	if !sure {
 		return
 	}
@@ -330,13 +336,14 @@ func (l *Admitter) ProposeJoiners(n *member.State) {
 	n.Children.DropSuperseded(ready.Minus(l.proposer.View.New), a.Roster)
 	held, gone := n.Children.States, n.Children.Gone
 	n.Children.AcceptEarly(ready, a.Roster)
-	if l.proposeWith(n, ready); l.proposer.Decided { // nobody has another slot yet
+	// Nothing was proposed, so no slot has changed hands. Undo AcceptEarly.
+	if l.proposeWith(n, ready); l.proposer.Decided {
 		n.Children.States, n.Children.Gone = held, gone
 		l.gatherSuccessors(n, ready)
 	}
 }
 
-// proposeWith proposes the view with those of the joiners that are ready, if it can be had.
+// proposeWith proposes the view that adds the ready nodes, if that is possible now.
 func (l *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 	a := &l.Batch
 	switch {
@@ -344,7 +351,7 @@ func (l *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 		l.Abandon()
 		return
 	case !l.scheduler.MayFollow(n, l.proposer.View.New.Or(ready), a.Roster):
-		l.Abandon() // who was about to come in asks again
+		l.Abandon() // The joining nodes will ask again.
 		return
 	}
 	why := "asked to join"
@@ -352,7 +359,8 @@ func (l *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 		why = "virtual clusters changed"
 	}
 	if l.proposer.Propose(n, l.proposer.View.New.Or(ready), a.Roster, protocol.Event{Why: why}); l.proposer.Decided && n.Now.Since(a.StartedAt) >= protocol.AdmissionTimeout {
-		l.Abandon() // nobody tells what its group decided: another may lead it since
+		// A child group has not reported its state. It may have another leader by now, whose request is in the queue.
+		l.Abandon()
 	} else if !l.proposer.Decided {
 		l.failures.Reassign(ready)
 		if l.proposer.Tenures == nil {
@@ -381,7 +389,8 @@ func (l *Admitter) Finish() {
 	}
 }
 
-// pushRosters sends the newest roster to the daemons that lack it, first to those whom the next view waits for.
+// pushRosters sends the newest roster to the daemons that lack it. Voters and joining nodes come first, because the
+// next view waits for them.
 func (l *Admitter) pushRosters(n *member.State) {
 	a := &l.Batch
 	if n.Now.Before(a.pushAt) {
@@ -391,35 +400,37 @@ func (l *Admitter) pushRosters(n *member.State) {
 	r, version := l.NewestRoster()
 	m := l.RosterMessage(n, r)
 	all := l.proposer.View.New
-	if version == a.version { // an earlier one says that their slots are another's
+	// Joining nodes get only the batch's roster, because an older one assigns their slots to other nodes.
+	if version == a.version {
 		all = all.Or(a.joiners)
 	}
 	all.Clear(n.Reg.Slot)
 	awaited := rules.Voters(n.Cfg.Level, all).Or(all.And(a.joiners))
-	var told []string // above level 0 a host may have two slots, and one message is for both
+	var sentTo []string // Above level 0 a host may have two slots, and one message serves both.
 	for _, some := range []rules.Bitmap{awaited, all.Minus(awaited)} {
 		for s := some.First(); s < rules.Slots; s = some.Next(s + 1) {
-			if entry := r.At(s); entry != nil && l.lacksRoster(n, s, version) && !slices.Contains(told, entry.RPC) && l.mayPush(n, entry.RPC, version) {
-				told = append(told, entry.RPC)
+			if entry := r.At(s); entry != nil && l.lacksRoster(n, s, version) && !slices.Contains(sentTo, entry.RPC) && l.mayPush(n, entry.RPC, version) {
+				sentTo = append(sentTo, entry.RPC)
 				n.SendMessage(entry.RPC, m)
 			}
 		}
 	}
 }
 
-// lacksRoster reports whether the daemon in a slot is to be sent the roster of that version.
+// lacksRoster reports whether the roster with the given hash must be sent to the daemon in a slot.
 func (l *Admitter) lacksRoster(n *member.State, slot uint16, version uint64) bool {
 	switch a := &l.Batch; {
 	case l.proposer.View.New.Has(slot) && l.failures.Suspects.Has(slot) && !a.joiners.Has(slot):
-		return false // it is gone
-	case a.Roster != nil && version == a.version: // a daemon is to say so, and anew where it was asked again
+		return false // The member is probably down.
+	// The batch needs a confirmation of its own, even if an abandoned batch had the same roster.
+	case a.Roster != nil && version == a.version:
 		return !a.holders.Has(slot)
 	}
 	return n.Tally.Members[slot].Roster != version
 }
 
-// pushAgain is for a joiner that asks again: it did not get the roster. Others have it on the way, and where many ask
-// again, all would get it as many times.
+// pushAgain resends the roster to a joining node that has repeated its request, and has therefore not received it. It
+// does not send to the other nodes, which would otherwise get one copy for every repeated request.
 func (l *Admitter) pushAgain(n *member.State, to string) {
 	if r, version := l.NewestRoster(); version == l.Batch.version && l.mayPush(n, to, version) {
 		n.SendMessage(to, l.RosterMessage(n, r))
@@ -431,13 +442,14 @@ func (l *Admitter) RosterMessage(n *member.State, r *rules.Roster) protocol.Mess
 	return l.withDecided(n, protocol.Message{Kind: protocol.MessageRoster, Roster: r})
 }
 
-// withDecided adds to a message who votes in the last decided view.
+// withDecided adds the voters of the last decided view to a message.
 func (l *Admitter) withDecided(n *member.State, m protocol.Message) protocol.Message {
 	epoch, members := l.proposer.Committed, l.proposer.PreviousMembers
 	switch c := &n.Reg.Committed; {
 	case l.proposer.Decided:
 		epoch, members = l.proposer.View.Seq, l.proposer.View.New
-	case l.proposer.Before.Seq == 0 && c.Ballot.Generation() == l.proposer.Ballot.Generation(): // previous is the anchor
+	// After an election, PreviousMembers holds the anchor, so use the register's last decided view.
+	case l.proposer.Before.Seq == 0 && c.Ballot.Generation() == l.proposer.Ballot.Generation():
 		epoch, members = c.Seq, c.Members
 	}
 	return n.WithVoters(m, epoch, members, l.proposer.View.New.Or(l.Batch.joiners))
@@ -452,9 +464,9 @@ func (l *Admitter) NewestRoster() (*rules.Roster, uint64) {
 	return l.proposer.Roster, l.proposer.View.Roster
 }
 
-// hearHolders adds members whose kernels answer that they hold the roster: the daemon's own message may be lost, and
-// the kernel of a founder holds no roster before it is written down.
-func (l *Admitter) hearHolders(n *member.State) {
+// collectHolders counts the members whose kernels report the roster as its holders, because a daemon's own confirmation
+// may be lost. This is safe for founders, whose kernels get a roster only after it is on disk.
+func (l *Admitter) collectHolders(n *member.State) {
 	a := &l.Batch
 	all := l.proposer.View.New.Or(a.joiners)
 	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
@@ -464,9 +476,12 @@ func (l *Admitter) hearHolders(n *member.State) {
 	}
 }
 
-// enoughHold reports whether enough daemons hold the roster for the view with the joiners: a quorum. Daemons that are
-// away are waited for no longer than JoinerTimeout, where their kernels vote all the same (HealthStaysIn) and a quorum
-// of the view to come holds the roster, so that each later leader finds it.
+// enoughHold reports whether enough daemons hold the roster to propose the view. Normally that takes a quorum of the
+// current view.
+//
+// At level 0, unresponsive daemons delay the view by at most protocol.JoinerTimeout, if their kernels can vote without
+// the roster (rules.HealthStaysIn). A quorum of the next view must still hold the roster, so that every later leader
+// can find it.
 func (l *Admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
 	a := &l.Batch
 	if n.IsQuorum(a.holders, l.proposer.View.New) {
@@ -484,37 +499,39 @@ func (l *Admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
 	return n.Cfg.Level == 0 && n.IsQuorum(vote, l.proposer.View.New) && n.IsQuorum(a.holders, l.proposer.View.New.Or(ready))
 }
 
-// How long a joiner's word counts; after that, how many probes it may leave unanswered, and the least time between
-// two.
+// A joining node's confirmation proves that it is alive for confirmationTTL. After that, the leader sends it up to
+// maxJoinerProbes probes, at least minJoinerProbeInterval apart.
 const (
-	wordFor    = time.Second
-	callsMost  = 3
-	callsEvery = 50 * time.Millisecond
+	confirmationTTL        = time.Second
+	maxJoinerProbes        = 3
+	minJoinerProbeInterval = 50 * time.Millisecond
 )
 
-// stillThere returns those of the joiners that are still there, and whether that is known yet. They said that they
-// hold the roster, but that may be long ago: others, the pace of epochs or this daemon itself may have taken their
-// time. If joiners are gone by now, a view that needs their votes would never be decided. So their kernels are asked.
-func (l *Admitter) stillThere(n *member.State, ready rules.Bitmap) (there rules.Bitmap, known bool) {
+// liveJoiners returns the ready nodes that are still alive, and whether that is known yet. Their confirmations may be
+// old, because other nodes, the rate limit for epochs or this daemon itself may have caused a delay. A view that needs
+// the votes of dead nodes would never be decided, so the leader probes their kernels first.
+func (l *Admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules.Bitmap, known bool) {
 	a := &l.Batch
-	every := max(n.Cfg.Interval, callsEvery)
-	since := n.Now.Add(-wordFor)
-	if a.calls == callsMost { // a daemon that always looks later than that goes by the last call
-		since = min(since, a.calledAt)
+	every := max(n.Cfg.Interval, minJoinerProbeInterval)
+	since := n.Now.Add(-confirmationTTL)
+	// Accept answers to the last probe regardless of their age. Otherwise a daemon that always wakes late would never
+	// see a fresh answer.
+	if a.probeRounds == maxJoinerProbes {
+		since = min(since, a.probedAt)
 	}
 	for s := ready.First(); s < rules.Slots; s = ready.Next(s + 1) {
-		if !max(n.Tally.Heard[s].AnswerAt, a.saidAt[s]).Before(since) {
-			there.Set(s)
+		if !max(n.Tally.Heard[s].AnswerAt, a.confirmedAt[s]).Before(since) {
+			alive.Set(s)
 		}
 	}
-	switch over := n.Now.Since(a.calledAt) >= every; {
-	case there == ready, a.calls == callsMost && over:
-		a.calls = 0 // to be asked anew, if nothing can be proposed now
-		return there, true
-	case a.calls == 0, over:
-		a.calls++
-		a.calledAt = n.Now
-		n.SendFrame(ready.Minus(there), rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)})
+	switch over := n.Now.Since(a.probedAt) >= every; {
+	case alive == ready, a.probeRounds == maxJoinerProbes && over:
+		a.probeRounds = 0 // Start again next time, in case the view cannot be proposed now.
+		return alive, true
+	case a.probeRounds == 0, over:
+		a.probeRounds++
+		a.probedAt = n.Now
+		n.SendFrame(ready.Minus(alive), rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)})
 	}
 	n.WakeAt(n.Now.Add(n.Cfg.Interval))
 	return rules.Bitmap{}, false
@@ -524,10 +541,10 @@ func (l *Admitter) stillThere(n *member.State, ready rules.Bitmap) (there rules.
 func (a *Batch) NoteHolder(slot uint16, at rules.Time) {
 	a.holders.Set(slot)
 	if a.joiners.Has(slot) {
-		if a.saidAt == nil {
-			a.saidAt = map[uint16]rules.Time{}
+		if a.confirmedAt == nil {
+			a.confirmedAt = map[uint16]rules.Time{}
 		}
-		a.saidAt[slot] = at
+		a.confirmedAt[slot] = at
 	}
 }
 
@@ -578,7 +595,8 @@ func (l *Admitter) MarkSpent(slot uint16) bool {
 // OldestGeneration returns the lowest generation of a child group that this leader has not declared ended.
 func (l *Admitter) OldestGeneration(slot uint16) uint16 { return l.supersededBy[slot] }
 
-// ordersKept reports whether holders would keep the VM requests in the next roster across a power failure.
-func (l *Admitter) ordersKept(n *member.State, holders rules.Bitmap) bool {
+// requestsDurable reports whether the VM requests in the next roster survive a power failure once holders have stored
+// it.
+func (l *Admitter) requestsDurable(n *member.State, holders rules.Bitmap) bool {
 	return !l.Batch.table || l.scheduler.RequestsDurable(n, holders)
 }

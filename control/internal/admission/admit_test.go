@@ -11,41 +11,44 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestRebooted: which requests prove that a member's host was rebooted. The member is of boot 2.
-func TestRebooted(t *testing.T) {
+// TestRebootProof checks which join requests prove that a member's host has rebooted. The member has the boot identity
+// 2.
+func TestRebootProof(t *testing.T) {
 	at := func(boot uint32) rules.Peer { return peer("a", rules.IncarnationOf(boot, 7)) }
 	elsewhere := at(3)
 	elsewhere.RPC = "b:7746"
 	for name, c := range map[string]struct {
-		asks    rules.Peer                                         // and is asked back
-		answers func(q, earlier protocol.Inquiry) protocol.Inquiry // to the question, or to one before this member
+		asks rules.Peer // the node that asks to join, and is challenged
+		// answers returns the challenge that the node echoes, given the current one and one about the member's
+		// predecessor.
+		answers func(q, earlier protocol.Inquiry) protocol.Inquiry
 		want    bool
 	}{
-		"the node, asked back":            {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, true},
-		"the node, unasked":               {at(3), func(_, _ protocol.Inquiry) protocol.Inquiry { return protocol.Inquiry{} }, false},
-		"to a question about one before":  {at(3), func(_, earlier protocol.Inquiry) protocol.Inquiry { return earlier }, false},
-		"to another's question":           {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.At++; return q }, false},
-		"to an earlier leader's question": {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.Ballot--; return q }, false},
-		"one whose register was given up": {peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
-		"one that does not know its boot": {at(0), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
-		"another node of that name":       {elsewhere, func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"the node echoes the challenge":               {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, true},
+		"the node echoes no challenge":                {at(3), func(_, _ protocol.Inquiry) protocol.Inquiry { return protocol.Inquiry{} }, false},
+		"the challenge is about a predecessor":        {at(3), func(_, earlier protocol.Inquiry) protocol.Inquiry { return earlier }, false},
+		"the challenge has another time":              {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.At++; return q }, false},
+		"the challenge is from an earlier leader":     {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.Ballot--; return q }, false},
+		"the node lost its register without a reboot": {peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"the node does not know its boot identity":    {at(0), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"another node has the same name":              {elsewhere, func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := voter(protocol.Config{Self: rules.Peer{Name: "leader"}})
+			n := newVoter(protocol.Config{Self: rules.Peer{Name: "leader"}})
 			n.lead.proposer.Ballot = rules.NewBallot(1, 4, 0)
 			n.Now = 100
 			before := rules.Entry{Slot: 3, Peer: at(1)}
-			earlier := n.lead.admitter.inquire(n.State, &before, &rules.Peer{Name: "a", RPC: before.RPC, Incarnation: rules.IncarnationOf(2, 7)})
+			earlier := n.lead.admitter.challenge(n.State, &before, &rules.Peer{Name: "a", RPC: before.RPC, Incarnation: rules.IncarnationOf(2, 7)})
 			n.Now = 200
 			member := rules.Entry{Slot: 3, Peer: at(2)}
 			late := protocol.Message{Kind: protocol.MessageJoin, From: at(1), Inquiry: earlier}
 			if n.lead.admitter.provesReboot(&member, &late) {
-				t.Error("a late answer about its predecessor accuses the member")
+				t.Error("a late answer about the member's predecessor counts as proof of a reboot")
 			}
 			m := protocol.Message{Kind: protocol.MessageJoin, From: c.asks}
-			m.Inquiry = c.answers(n.lead.admitter.inquire(n.State, &member, &c.asks), earlier)
+			m.Inquiry = c.answers(n.lead.admitter.challenge(n.State, &member, &c.asks), earlier)
 			if got := n.lead.admitter.provesReboot(&member, &m); got != c.want {
-				t.Errorf("proof: %v, want %v", got, c.want)
+				t.Errorf("provesReboot = %v, want %v", got, c.want)
 			}
 		})
 	}
@@ -64,7 +67,7 @@ func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
 		members   rules.Bitmap
 		want      protocol.AnswerStatus
 	}{{"n7", all.Minus(rules.Of(7)), protocol.AnswerWaiting}, {"new", all, protocol.AnswerRefused}} {
-		n := voter(protocol.Config{Self: rules.Peer{Name: "n0"}})
+		n := newVoter(protocol.Config{Self: rules.Peer{Name: "n0"}})
 		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
 		n.leadWith(consensus.Proposer{Roster: rosterOf(names...), Decided: true, View: rules.Proposal{New: c.members, Old: all}})
 		n.lead.admitter.Enqueue(n.State, Applicant{Peer: peer(c.applicant, 1), Slot: rules.Slots})
@@ -75,20 +78,21 @@ func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
 	}
 }
 
-// TestAnchorKeepsItsSlots: whoever comes back has no slot of the anchor, not even its own of before: the votes for that
-// are those of its earlier incarnation.
+// TestAnchorKeepsItsSlots checks that a returning node gets no slot of the anchor, not even its own previous slot,
+// because that slot's vote belongs to its previous incarnation.
 func TestAnchorKeepsItsSlots(t *testing.T) {
-	n := leadsWithoutE()
+	n := leaderAfterRemoval()
 	n.lead.admitter.Batch.Queue = []Applicant{{Peer: peer("e", 200), Slot: rules.Slots}}
 	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.Batch.joiners != rules.Of(5) {
-		t.Errorf("e gets slot %d", n.lead.admitter.Batch.joiners.First())
+		t.Errorf("e gets slot %d, want 5", n.lead.admitter.Batch.joiners.First())
 	}
 }
 
-// TestRosterRepeatsBackOff lets a joiner of a full group ask again and again without confirming its roster.
+// TestRosterRepeatsBackOff checks that the leader of a full group limits the copies of the roster for a joining node
+// that keeps asking without confirming it.
 func TestRosterRepeatsBackOff(t *testing.T) {
-	names := crowdNames(rules.Slots)
-	n := voter(protocol.Config{Self: peer(names[0], 100), Allowed: names})
+	names := nodeNames(rules.Slots)
+	n := newVoter(protocol.Config{Self: peer(names[0], 100), Allowed: names})
 	l := &n.lead
 	l.proposer.Decided, l.proposer.Roster, l.proposer.View.New = true, rosterOf(names[0]), rules.Of(0)
 	l.admitter.Batch = Batch{Roster: rosterOf(names[:2]...), version: 5, joiners: rules.Of(1), StartedAt: n.Now}

@@ -9,68 +9,71 @@ import (
 	"rollcall/control/rules"
 )
 
-// Above level 0 a group lets in two kinds. The leader of each group below has the slot of that
-// group, and its successor takes the slot from it in one step: it has no vote that the next
-// view could rest on.
+// Above level 0, a group admits two kinds of members: voters (see seats.go) and the leaders of its child groups. Each
+// child group has a fixed slot, which its leader occupies. A successor takes that slot over in a single view. That is
+// safe because the slot has no vote, so no quorum depends on its holder.
 
 // AdmitAbove decides on a join request above level 0, which is either for a seat or for the slot of a child group.
 func (l *Admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
 	switch {
 	case m.Instance != 0 && m.Instance < n.Reg.Instance:
-		answer(protocol.AnswerRemoved, "a later instance of the cluster lives")
+		answer(protocol.AnswerRemoved, "a later instance of the cluster is running")
 	case m.Instance > n.Reg.Instance:
-		answer(protocol.AnswerRefused, "it belongs to a later instance of the cluster")
+		answer(protocol.AnswerRefused, "the node belongs to a later instance of the cluster")
 	case m.Seat:
 		l.admitSeat(n, m, answer)
 	case m.Standing == nil || m.Standing.Slot >= rules.FirstSeat || m.Standing.Ballot == 0:
-		answer(protocol.AnswerRefused, "it says of no group that it leads it")
+		answer(protocol.AnswerRefused, "the join request does not name a group that the node leads")
 	default:
 		slot, ballot := m.Standing.Slot, m.Standing.Ballot
-		entry := l.proposer.Roster.At(slot) // a group that was cut off goes on unless another was proposed
+		// A group that was cut off keeps its generation, unless the roster names a later one.
+		entry := l.proposer.Roster.At(slot)
 		same := entry != nil && entry.Name == m.From.Name && entry.Incarnation == m.From.Incarnation
 		switch {
 		case same && l.proposer.InView().Has(slot):
 			answer(protocol.AnswerMember, "")
-		case l.Batch.admits(&m.From): // an appointed host leads under no ballot yet
+		// Check this before the ballot, because a host that was appointed to re-form a group has no ballot yet.
+		case l.Batch.admits(&m.From):
 			l.pushAgain(n, m.From.RPC)
 			answer(protocol.AnswerWaiting, "")
 		case entry != nil && ballot.Generation() < entry.Below.Generation():
-			// If it were let in by that ballot, the roster would forget which generation was given (NextGeneration). A
-			// host that was appointed and lost the slot before it began is appointed for the next generation, by another
-			// incarnation.
-			l.supersede(n, &m.From, slot, entry.Below.Generation(), "the group was formed anew without it")
+			// Admitting the node under this ballot would erase the highest assigned generation from the roster (see
+			// NextGeneration). A host that was appointed, and lost the slot before it re-formed the group, is appointed
+			// again as a new incarnation and for the next generation.
+			l.supersede(n, &m.From, slot, entry.Below.Generation(), "the group was re-formed without this node")
 		case l.proposer.MustReform(l.proposer.Roster, slot, ballot):
-			l.supersede(n, &m.From, slot, ballot.Generation()+1, "others run the virtual machines of the group since it was out of the view")
+			l.supersede(n, &m.From, slot, ballot.Generation()+1, "the group was out of the view, so other hosts may be running its VMs")
 		case l.Batch.joiners.Has(slot) && (m.Holds || !l.Batch.outdoneBy(slot, ballot)):
-			answer(protocol.AnswerWaiting, "another is about to have the slot of that group")
-		case m.Holds: // beats go to who has the slot now, and would not tell it
-			l.tellRemoved(n, m)
+			answer(protocol.AnswerWaiting, "another node is about to take that group's slot")
+		case m.Holds: // Heartbeats go to the slot's current holder, so they cannot notify this node of its removal.
+			l.answerRemoved(n, m)
 		case entry != nil && ballot <= entry.Below && l.proposer.InView().Has(slot) && !l.reclaims(slot, ballot):
-			answer(protocol.AnswerWaiting, "another leads that group")
-		case !l.ownBallot(n, &m.From, slot, ballot):
-			answer(protocol.AnswerWaiting, "another leads that group")
-		case ballot.Generation() == 0: // whoever forms the group is appointed
+			answer(protocol.AnswerWaiting, "another node leads that group")
+		case !l.ownsBallot(n, &m.From, slot, ballot):
+			answer(protocol.AnswerWaiting, "another node leads that group")
+		case ballot.Generation() == 0: // Only an appointed host may form the group.
 			answer(protocol.AnswerWaiting, "its group is about to be formed")
 		default:
 			l.Enqueue(n, Applicant{Peer: m.From, Slot: slot, ChildBallot: ballot})
 			if !l.proposer.Decided || l.Batch.Roster != nil || !l.proposer.InView().Has(slot) {
-				// else the roster leaves now, and would queue behind
+				// Otherwise the roster is sent immediately and serves as the answer. A separate answer would only delay
+				// it.
 				answer(protocol.AnswerWaiting, "")
 			}
 		}
 	}
 }
 
-// reclaims reports whether a claim may take a slot under the very ballot by which the slot was given. That is allowed
-// if the holder is silent or has said goodbye. After a stall, the view may name an incarnation that the group's leader
-// gave up while it waited, and the leader has no higher ballot to offer.
+// reclaims reports whether a node may take a slot under the same ballot under which the slot was assigned. That is
+// allowed if the holder is silent or has asked to leave. After a stall, the view may name an incarnation that the
+// group's leader gave up while it waited, and the leader has no higher ballot to offer.
 func (l *Admitter) reclaims(slot uint16, b rules.Ballot) bool {
 	return b == l.proposer.Roster.At(slot).Below && l.failures.Headless().Has(slot)
 }
 
-// ownBallot reports whether whoever claims the slot of a group leads it by that ballot. A former leader that follows
-// the next one names that one's (places.claim), and would have the slot in its place.
-func (l *Admitter) ownBallot(n *member.State, p *rules.Peer, slot uint16, b rules.Ballot) bool {
+// ownsBallot reports whether the node that requests a group's slot is the leader under ballot b. A former leader that
+// now follows its successor sends the successor's ballot, and must not get the slot in its place.
+func (l *Admitter) ownsBallot(n *member.State, p *rules.Peer, slot uint16, b rules.Ballot) bool {
 	g := n.Children.At(slot)
 	if g == nil || g.Generation != b.Generation() {
 		return true
@@ -79,7 +82,8 @@ func (l *Admitter) ownBallot(n *member.State, p *rules.Peer, slot uint16, b rule
 	return leader == nil || leader.Name == p.Name
 }
 
-// supersede ends the part of a host, and of those who follow it, in a group that goes on by another generation.
+// supersede notifies a host that its group continues in a later generation. That ends the membership of the host and of
+// its followers.
 func (l *Admitter) supersede(n *member.State, p *rules.Peer, slot, generation uint16, why string) {
 	if l.supersededBy == nil {
 		l.supersededBy = map[uint16]uint16{}
@@ -103,21 +107,23 @@ func (l *Admitter) SuccessorIsDue(n *member.State, slot uint16) bool {
 	return l.HasSuccessor(slot) && n.Now.Since(max(l.Batch.since, l.Batch.StartedAt)) < protocol.JoinerTimeout/4
 }
 
-// outdoneBy reports whether whoever is about to have a group's slot was succeeded there by the leader of that ballot.
+// outdoneBy reports whether the node that is about to get a group's slot has since been succeeded by the leader with
+// ballot b.
 func (a *Batch) outdoneBy(slot uint16, b rules.Ballot) bool {
-	was := a.Roster.At(slot).Below
-	return was.Generation() == b.Generation() && was < b
+	assigned := a.Roster.At(slot).Below
+	return assigned.Generation() == b.Generation() && assigned < b
 }
 
-// seatPatience is how long at least a group without a leader above waits for another who is to take a seat.
-const seatPatience = 50 * time.Millisecond
+// minSeatWait is the shortest time for which an urgent admission waits for a node that is joining as a voter.
+const minSeatWait = 50 * time.Millisecond
 
-// awaited are the joiners without whom no view is proposed yet. Each may be dead, and nothing is valid in a group that
-// waits. So that waits for no leader whose successor has asked since, and not for long for a seat.
+// awaited returns the joining nodes that the next view waits for. Any of them may be dead, and a child group has no
+// valid view while its leader waits for its slot. The view therefore does not wait for a leader whose successor has
+// since asked for the slot. If the view is urgent, it waits only briefly for new voters.
 func (l *Admitter) awaited(n *member.State) rules.Bitmap {
 	a := &l.Batch
 	b := a.joiners
-	if n.Cfg.Level > 0 && (a.urgent || l.awaitsLeader()) && n.Now.Since(a.StartedAt) >= max(seatPatience, n.Cfg.Interval) {
+	if n.Cfg.Level > 0 && (a.urgent || l.awaitsLeader()) && n.Now.Since(a.StartedAt) >= max(minSeatWait, n.Cfg.Interval) {
 		b = b.Minus(rules.Voters(n.Cfg.Level, b))
 	}
 	for _, p := range a.Queue {
@@ -128,9 +134,9 @@ func (l *Admitter) awaited(n *member.State) rules.Bitmap {
 	return b
 }
 
-// gatherSuccessors is for a leader that does not know what the last view holds, and could not propose the next with
-// those who are ready. It needs the word of every group, and successors who asked since may be the only ones to give
-// theirs: so all come in by one roster.
+// gatherSuccessors restarts an admission that could not be proposed because this leader does not know the group states
+// of the last view. The leader then needs a report from every child group, and successors in the queue may be the only
+// nodes that can send one. They must therefore join under the same roster as the nodes that are ready.
 func (l *Admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
 	r := l.Batch.Roster
 	succeeds := func(p Applicant) bool {
@@ -154,16 +160,16 @@ func (l *Admitter) JoinWindow(n *member.State) time.Duration {
 	return n.Cfg.JoinWindow
 }
 
-// awaitsLeader reports whether a group that was in a view waits for who asked for its slot, be it its
-// next leader or who forms it anew: nothing is valid there until then.
+// awaitsLeader reports whether the queue contains the next leader of a child group that has been in a view, or a host
+// that will re-form such a group. The group's members have no valid view until that node is admitted.
 func (l *Admitter) awaitsLeader() bool {
 	return slices.ContainsFunc(l.Batch.Queue, func(p Applicant) bool {
 		return p.Slot < rules.Slots && (l.proposer.InView().Has(p.Slot) || p.ChildBallot.Generation() > 1)
 	})
 }
 
-// mayAdd reports whether a view may come now that lets somebody in. Above level 0 it is an epoch of the
-// whole cluster, so those keep their pace, as those do that only tell what groups have become.
+// mayAdd reports whether a view that adds nodes may be proposed now. Above level 0 every view is an epoch of the whole
+// cluster, so it has the same rate limit as views that only update group states, unless it is urgent.
 func (l *Admitter) mayAdd(n *member.State, urgent bool) bool {
 	return n.Children == nil || urgent || n.Children.IsEmpty() || l.proposer.HasPaused(n, n.Children.Pace)
 }

@@ -15,10 +15,10 @@ import (
 	"rollcall/view"
 )
 
-// TestClaims: a group's slot goes to who leads it by the highest ballot, in one step; who leads
-// an earlier generation is told that it is over.
-func TestClaims(t *testing.T) {
-	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
+// TestGroupSlotRequests checks that a group's slot passes directly to the leader with the highest ballot, and that the
+// leader of an earlier generation is superseded.
+func TestGroupSlotRequests(t *testing.T) {
+	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot = rules.RegisterMember, 2, 248
 	roster := (&rules.Roster{}).With(rules.Entry{
 		Slot: 3, Peer: peer("a", 100), Below: rules.NewBallot(2, 4, 0),
@@ -43,28 +43,28 @@ func TestClaims(t *testing.T) {
 		asked       int
 	}{
 		{"a", 100, rules.NewBallot(2, 4, 0), "member", 0},
-		{"a", 100, 1, "member", 0}, // as it does before the decree that tells it to begin
+		{"a", 100, 1, "member", 0}, // an appointed host that has not received the re-form request yet
 		{"b", 101, rules.NewBallot(1, 9, 0), "superseded", 0},
-		{"b", 101, rules.NewBallot(2, 3, 0), "waiting", 0}, // another leads
-		{"b", 101, rules.NewBallot(2, 5, 1), "", 1},        // the roster is the answer
+		{"b", 101, rules.NewBallot(2, 3, 0), "waiting", 0}, // another node leads
+		{"b", 101, rules.NewBallot(2, 5, 1), "", 1},        // the roster serves as the answer
 		{"c", 102, rules.NewBallot(2, 6, 2), "", 1},
 	} {
 		if got := ask(c.name, c.incarnation, c.ballot); got != c.want || len(n.lead.admitter.Batch.Queue) != c.asked {
-			t.Errorf("%s by %v: %s, %d asked, want %s, %d", c.name, c.ballot, got, len(n.lead.admitter.Batch.Queue), c.want, c.asked)
+			t.Errorf("%s with ballot %v: the answer is %q with %d nodes queued, want %q with %d", c.name, c.ballot, got, len(n.lead.admitter.Batch.Queue), c.want, c.asked)
 		}
 	}
 	n.lead.admitter.AssignSlots(n.State)
 	if s := n.lead.admitter.Batch.Roster.At(3); s == nil || s.Name != "c" || s.Below != rules.NewBallot(2, 6, 2) {
-		t.Errorf("slot 3 goes to %+v", s)
+		t.Errorf("slot 3 goes to %+v, want c", s)
 	}
 	if n.lead.proposer.InView().Has(249) || n.lead.admitter.SeatsWanted(n.State) != 7 {
-		t.Error("a leader's claim took a seat")
+		t.Error("a request for a group's slot took a seat")
 	}
 }
 
-// TestAskingAgainTroublesNobodyElse: who asks again gets the roster again, and others do not.
-func TestAskingAgainTroublesNobodyElse(t *testing.T) {
-	n := topLeader(rules.Entry{})
+// TestRepeatedRequestResendsOneRoster checks that only the node that repeats its request gets the roster again.
+func TestRepeatedRequestResendsOneRoster(t *testing.T) {
+	n := newRoot(rules.Entry{})
 	claim := func(slot uint16) *protocol.Message {
 		return &protocol.Message{
 			Kind: protocol.MessageJoin, From: peer(fmt.Sprint("n", slot), 10+uint64(slot)),
@@ -86,14 +86,15 @@ func TestAskingAgainTroublesNobodyElse(t *testing.T) {
 		}
 	}
 	if !slices.Equal(to, []string{"n1:7746"}) {
-		t.Errorf("the roster goes again to %v", to)
+		t.Errorf("the roster was resent to %v, want only n1", to)
 	}
 }
 
-// TestSuccessorsComeTogether: a leader that does not know the last view's content needs the word of two groups, whose
-// next leaders ask one after the other. Let in by turns, neither could ever be.
-func TestSuccessorsComeTogether(t *testing.T) {
-	n := topLeader(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+// TestSuccessorsJoinTogether covers a root that does not know the group states of the last view, and needs reports from
+// two groups whose new leaders ask one after the other. Neither can be admitted alone, so both must join under one
+// roster.
+func TestSuccessorsJoinTogether(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 	l := &n.lead
 	l.proposer.Roster = l.proposer.Roster.With(rules.Entry{Slot: 4, Peer: peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
 	l.proposer.View.New, l.proposer.View.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
@@ -103,31 +104,31 @@ func TestSuccessorsComeTogether(t *testing.T) {
 	l.admitter.Batch.NoteHolder(3, n.Now)
 	l.admitter.Advance(n.State)
 	if l.admitter.Advance(n.State); l.admitter.Batch.joiners != rules.Of(3, 4) {
-		t.Errorf("about to come in are %v, want both", l.admitter.Batch.joiners)
+		t.Errorf("the joining slots are %v, want 3 and 4", l.admitter.Batch.joiners)
 	}
 }
 
-// TestSlotGoesToHigherBallot: a leader asks for its group's slot by the ballot by which it leads. A host that led the
-// group once and follows the new leader asks by that one's, and does not take its slot.
+// TestSlotGoesToHigherBallot checks that a node takes a group's slot only with a higher ballot than the holder's. A
+// former leader that follows the current one sends the current ballot, and must not get the slot.
 func TestSlotGoesToHigherBallot(t *testing.T) {
 	leads := rules.NewBallot(1, 4, 2)
 	for ballot, takes := range map[rules.Ballot]bool{leads - 1: false, leads: false, rules.NewBallot(1, 5, 2): true} {
-		n := topLeader(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: leads})
+		n := newRoot(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: leads})
 		n.lead.proposer.View.New.Set(3)
 		n.lead.admitter.Admit(n.State, &protocol.Message{
 			Kind: protocol.MessageJoin, From: peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 		})
 		if asks := len(n.lead.admitter.Batch.Queue) > 0; asks != takes {
-			t.Errorf("by ballot %v, where %v leads, it is about to take the slot: %v", ballot, leads, asks)
+			t.Errorf("with ballot %v against the holder's %v, the node is queued for the slot: %v", ballot, leads, asks)
 		}
 	}
 }
 
-// TestSlotGoesToWhoLeads: a former leader that follows the next one asks by that one's ballot, which may be the highest
-// that is known above, and does not get the slot.
-func TestSlotGoesToWhoLeads(t *testing.T) {
+// TestSlotGoesToBallotOwner checks that a former leader does not get the slot by sending its successor's ballot, even
+// if that is the highest ballot that the root knows.
+func TestSlotGoesToBallotOwner(t *testing.T) {
 	for name, takes := range map[string]bool{"a": false, "b": true} {
-		n := topLeader(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 4, 1)})
+		n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 4, 1)})
 		n.lead.proposer.View.New.Set(3)
 		n.Children = &groupstate.Children{}
 		n.Children.States[3] = &view.Group{Generation: 1, Members: []view.Identity{{Name: "a", Slot: 1}, {Name: "b", Slot: 2}}}
@@ -136,15 +137,15 @@ func TestSlotGoesToWhoLeads(t *testing.T) {
 			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 5, 2)},
 		})
 		if asks := len(n.lead.admitter.Batch.Queue) > 0; asks != takes {
-			t.Errorf("b leads, and %s is about to take the slot: %v", name, asks)
+			t.Errorf("b leads the group, and %s is queued for the slot: %v", name, asks)
 		}
 	}
 }
 
-// TestNoSeatKeepsNoGroupOut: while the anchor has every free seat, who asks for one is told so, by its seat, and a
-// group's leader that asked after it gets its slot.
-func TestNoSeatKeepsNoGroupOut(t *testing.T) {
-	n := topLeader(rules.Entry{})
+// TestLackOfSeatsDoesNotBlockGroup checks that, while the anchor holds all free seats, a request for a seat is declined
+// and a group leader behind it in the queue still gets its slot.
+func TestLackOfSeatsDoesNotBlockGroup(t *testing.T) {
+	n := newRoot(rules.Entry{})
 	for s := uint16(rules.FirstSeat); s < rules.Slots; s++ {
 		n.lead.proposer.View.Old.Set(s)
 	}
@@ -152,33 +153,34 @@ func TestNoSeatKeepsNoGroupOut(t *testing.T) {
 	n.lead.admitter.Enqueue(n.State, Applicant{Peer: peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 0)})
 	n.lead.admitter.AssignSlots(n.State)
 	if n.lead.admitter.Batch.joiners != rules.Of(3) {
-		t.Error("the group does not get its slot")
+		t.Error("the group did not get its slot")
 	}
 	if m := n.Out.Messages; len(m) != 1 || m[0].To != "a:7746" || !m[0].Message.Seat || m[0].Message.Answer.Status != protocol.AnswerTaken {
-		t.Errorf("answers are %+v, want one to the seat of a", m)
+		t.Errorf("the answers are %+v, want one AnswerTaken for the seat of a", m)
 	}
 }
 
-// TestAppointedBringsNoBallot: who was appointed to form a group, and did not begin, has no ballot there but an older
-// one. Asking for the slot by that, it neither has the generation given again nor ends its own appointment.
-func TestAppointedBringsNoBallot(t *testing.T) {
+// TestAppointedHostsOldBallotIsIgnored covers a host that was appointed to re-form a group and has not started, so it
+// has only an old ballot. A request with that ballot must neither cause a generation to be assigned twice nor cancel
+// the appointment.
+func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 	appointed := peer("a", 5)
 	for _, ballot := range []rules.Ballot{1, rules.NewBallot(2, 7, 1)} {
 		for given, slot := range map[uint16]rules.Entry{3: {Slot: 3, Peer: appointed, Below: rules.NewBallot(3, 0, 0)}, 0: {}} {
 			if given == 0 && ballot != 1 {
-				continue // it leads a generation that the roster was not told of yet
+				continue // The host would lead a generation that the roster does not know yet, which is valid.
 			}
-			n := topLeader(slot)
+			n := newRoot(slot)
 			n.lead.admitter.Admit(n.State, &protocol.Message{
 				Kind: protocol.MessageJoin, From: appointed, Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 			})
 			n.lead.admitter.AssignSlots(n.State)
 			if next := n.lead.admitter.NextGeneration(n.State, 3); next != given+1 || n.lead.admitter.Batch.Roster != nil {
-				t.Errorf("by ballot %v after generation %d: the next is %d, and it has the slot: %v", ballot, given, next, n.lead.admitter.Batch.Roster != nil)
+				t.Errorf("with ballot %v after generation %d, the next generation is %d and the host gets the slot: %v", ballot, given, next, n.lead.admitter.Batch.Roster != nil)
 			}
 		}
 	}
-	n := topLeader(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: rules.NewBallot(4, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: rules.NewBallot(4, 1, 0)})
 	n.lead.admitter.Appoint(n.State, appointed, 3)
 	n.lead.admitter.AssignSlots(n.State)
 	n.lead.admitter.Admit(n.State, &protocol.Message{
@@ -186,15 +188,15 @@ func TestAppointedBringsNoBallot(t *testing.T) {
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(2, 7, 1)},
 	})
 	if m := n.Out.Messages; len(m) != 2 || m[0].Message.Kind != protocol.MessageRoster || m[1].Message.Answer.Status != protocol.AnswerWaiting {
-		t.Errorf("who is appointed for generation 5, and knows of 2, is told %+v", m)
+		t.Errorf("the host that is appointed for generation 5 and knows generation 2 received %+v, want the roster and AnswerWaiting", m)
 	}
 }
 
-// TestNextLeaderGetsItsTurn: the content of a group is not known, that of another is told by nobody any more, and so no
-// view can be proposed in which a leader has its group's slot that holds the roster. It waits for a while; then it is
-// the turn of those who asked since, who may be able to tell what the group decided.
-func TestNextLeaderGetsItsTurn(t *testing.T) {
-	n := topLeader(rules.Entry{Slot: 1, Peer: peer("dead", 4), Below: rules.NewBallot(1, 1, 0)})
+// TestStuckAdmissionYieldsToQueue covers a view that cannot be proposed, because the state of one group is unknown and
+// the leader of another is dead. After AdmissionTimeout the root must abandon the roster, because nodes in the queue
+// may be able to report the missing state.
+func TestStuckAdmissionYieldsToQueue(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 1, Peer: peer("dead", 4), Below: rules.NewBallot(1, 1, 0)})
 	n.lead.proposer.View.New.Set(1)
 	n.Cfg.Founders = nil
 	joins := rules.Entry{Slot: 2, Peer: peer("b", 5), Below: rules.NewBallot(1, 2, 1)}
@@ -213,17 +215,17 @@ func TestNextLeaderGetsItsTurn(t *testing.T) {
 		n.lead.admitter.ProposeJoiners(n.State)
 		a := &n.lead.admitter.Batch
 		if waits := a.Roster == roster; waits != c.waits || !n.lead.proposer.Decided || len(a.Queue) != 1 || a.Queue[0].Name != "c" {
-			t.Errorf("after %v: waits %v, want %v; asked %+v", c.after, waits, c.waits, a.Queue)
+			t.Errorf("after %v the root still waits: %v, want %v; the queue is %+v", c.after, waits, c.waits, a.Queue)
 		}
 	}
 }
 
-// TestGoneJoiners: where it took long until a view may let joiners in, those come in whose kernels still answer. One
-// that needs the votes of others would never be decided.
-func TestGoneJoiners(t *testing.T) {
+// TestDeadJoinersAreLeftOut checks that, after a long delay, a view adds only the joining nodes whose kernels still
+// answer. A view that needs the votes of dead nodes would never be decided.
+func TestDeadJoinersAreLeftOut(t *testing.T) {
 	roster := rosterOf("a", "b", "c", "d")
-	for _, waited := range []time.Duration{wordFor / 2, 8 * time.Second} {
-		n := voter(protocol.Config{Self: rules.Peer{Name: "a"}})
+	for _, waited := range []time.Duration{confirmationTTL / 2, 8 * time.Second} {
+		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
 		n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(0), Old: rules.Of(0)}})
 		n.lead.admitter.Batch = Batch{
@@ -232,33 +234,35 @@ func TestGoneJoiners(t *testing.T) {
 		for s := range uint16(3) {
 			n.lead.admitter.Batch.NoteHolder(s+1, n.Now.Add(-waited))
 		}
-		var called []rules.Bitmap
-		for range 4 * callsMost { // intervals
+		var probed []rules.Bitmap
+		for range 4 * maxJoinerProbes { // one iteration per interval
 			n.Out = protocol.Output{}
 			if n.lead.admitter.ProposeJoiners(n.State); !n.lead.proposer.Decided {
 				break
 			}
 			for i := range n.Out.Frames {
-				called = append(called, n.Out.Frames[i].To)
+				probed = append(probed, n.Out.Frames[i].To)
 			}
-			if len(called) == 1 {
-				n.Tally.Heard[1].AnswerAt = n.Now // its answer, be it that the daemon looks much later
+			if len(probed) == 1 {
+				// Node 1 answers the first probe, which counts even though the daemon checks later.
+				n.Tally.Heard[1].AnswerAt = n.Now
 			}
 			n.Now = n.Now.Add(n.Cfg.Interval)
 		}
-		want, calls := rules.Of(0, 1), []rules.Bitmap{rules.Of(1, 2, 3), rules.Of(2, 3), rules.Of(2, 3)}
-		if waited < wordFor {
-			want, calls = rules.Of(0, 1, 2, 3), nil
+		want, wantProbed := rules.Of(0, 1), []rules.Bitmap{rules.Of(1, 2, 3), rules.Of(2, 3), rules.Of(2, 3)}
+		if waited < confirmationTTL {
+			want, wantProbed = rules.Of(0, 1, 2, 3), nil
 		}
-		if n.lead.proposer.Decided || n.lead.proposer.View.New != want || !slices.Equal(called, calls) {
-			t.Errorf("after %v proposes %v, want %v; probed %v", waited, n.lead.proposer.View.New, want, called)
+		if n.lead.proposer.Decided || n.lead.proposer.View.New != want || !slices.Equal(probed, wantProbed) {
+			t.Errorf("after %v the leader proposes %v, want %v; it probed %v", waited, n.lead.proposer.View.New, want, probed)
 		}
 	}
 }
 
-// TestAppointNeverTwice: every appointment for a group is for a generation after all before.
-func TestAppointNeverTwice(t *testing.T) {
-	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
+// TestAppointmentsUseNewGenerations checks that each appointment for a group uses a higher generation than all earlier
+// ones.
+func TestAppointmentsUseNewGenerations(t *testing.T) {
+	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
 	n.Role = member.Leader
 	n.leadWith(consensus.Proposer{
 		Roster: (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("root", 1)}), Decided: true,
@@ -272,14 +276,14 @@ func TestAppointNeverTwice(t *testing.T) {
 	n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: rules.NewBallot(4, 9, 1)})
 	n.lead.admitter.Appoint(n.State, peer("a", 5), 3)
 	if p := n.lead.admitter.Batch.Queue[0]; p.ChildBallot != rules.NewBallot(5, 0, 0) {
-		t.Errorf("after generation 4: %+v", p)
+		t.Errorf("the appointment after generation 4 is %+v, want generation 5", p)
 	}
 }
 
-// TestGenerationsOfEach: what a group below the top gives in one generation of its own it gives in no other, whatever
-// it remembers.
-func TestGenerationsOfEach(t *testing.T) {
-	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
+// TestParentGenerationsUseDisjointRanges checks that two generations of a parent below the top level never assign the
+// same child generation, even if the later one has lost all state.
+func TestParentGenerationsUseDisjointRanges(t *testing.T) {
+	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Role, n.Children.IsTop = member.Leader, false
 	given := map[uint16]uint16{}
 	for own := uint16(1); own <= 1<<16/consensus.GenerationsPerParent; own++ {
@@ -290,14 +294,14 @@ func TestGenerationsOfEach(t *testing.T) {
 		last := uint16(0)
 		for g := n.lead.admitter.NextGeneration(n.State, 3); g != 0; g = n.lead.admitter.NextGeneration(n.State, 3) {
 			if by := given[g]; by != 0 || g <= last {
-				t.Fatalf("generation %d after %d, by generation %d, is given by %d too", g, last, own, by)
+				t.Fatalf("child generation %d follows %d under parent generation %d, and was also assigned by parent generation %d", g, last, own, by)
 			}
 			given[g], last = own, g
 			n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(g, 0, 0)})
 		}
 		n.lead.admitter.Appoint(n.State, peer("b", 6), 3)
 		if last == 0 || len(n.lead.admitter.Batch.Queue) != 0 {
-			t.Fatalf("generation %d gives none before %d, and then %+v", own, last, n.lead.admitter.Batch.Queue)
+			t.Fatalf("parent generation %d ended at child generation %d with the queue %+v, want a used range and an empty queue", own, last, n.lead.admitter.Batch.Queue)
 		}
 	}
 }
@@ -305,7 +309,7 @@ func TestGenerationsOfEach(t *testing.T) {
 // TestLeaderReclaimsItsSlot covers a view that names an incarnation which the group's leader gave up during a stall.
 func TestLeaderReclaimsItsSlot(t *testing.T) {
 	ballot := rules.NewBallot(1, 4, 2)
-	n := topLeader(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: ballot})
+	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: ballot})
 	n.lead.proposer.View.New.Set(3)
 	n.lead.failures.Suspects.Set(3)
 	n.lead.admitter.Admit(n.State, &protocol.Message{
@@ -316,10 +320,10 @@ func TestLeaderReclaimsItsSlot(t *testing.T) {
 	}
 }
 
-// TestOrderDoesNotKeepFoundersOut removes most founders while a roster with an order about VMs is under way. That
-// roster cannot be confirmed without them, and they cannot return until the leader abandons it.
-func TestOrderDoesNotKeepFoundersOut(t *testing.T) {
-	n := topLeader(rules.Entry{})
+// TestVMRequestDoesNotBlockFounders removes a majority of the founders while a roster with a VM request is in progress.
+// That roster cannot be confirmed without them, and they cannot return until the leader abandons it.
+func TestVMRequestDoesNotBlockFounders(t *testing.T) {
+	n := newRoot(rules.Entry{})
 	n.Cfg.Founders = []string{"head", "a", "b"}
 	n.scheduler.State.Pending = []placement.PendingRequest{{InVersion: 1}}
 	n.lead.admitter.Batch = Batch{Roster: n.lead.proposer.Roster, table: true, StartedAt: n.Now}

@@ -15,9 +15,8 @@ type delay struct {
 	at  rules.Time
 }
 
-// WhyDelayed tells a node that asks to join why it has not been admitted yet. It returns "" if admissions take their
-// usual time. A reason outlives its admission for a moment, because the leader abandons a stuck admission and starts
-// another.
+// WhyDelayed explains why a joining node has not been admitted yet. It returns "" if admissions take their usual time.
+// A reason outlives its admission for a moment, because the leader abandons a stuck admission and starts another.
 func (l *Admitter) WhyDelayed(n *member.State) string {
 	if l.Batch.Roster != nil && n.Now.Since(l.Batch.StartedAt) >= protocol.JoinerTimeout {
 		l.delay = delay{l.obstacle(n), n.Now}

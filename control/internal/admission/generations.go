@@ -6,16 +6,16 @@ import (
 	"rollcall/control/rules"
 )
 
-// The leader of the group above gives generations, and gives none of a group twice (G1). The roster that appoints a
-// host to form the group also names the generation, and a quorum holds that roster before the host begins. So later
-// leaders of the same generation above know the highest that was given.
+// The leader of the parent group assigns the generations of its child groups, and must never assign one twice (G1). The
+// roster that appoints a host to re-form a group also names the generation, and a quorum holds that roster before the
+// host starts. Every later leader in the same parent generation therefore knows the highest assigned generation.
 //
-// When the group above itself begins anew, its leader may not know them: all registers there may be lost, or those
-// that are left never saw the last rosters. So each generation above has a range of its own to give, and the top all
-// that come after its own first.
+// When the parent itself starts a new generation, that knowledge may be lost: all its registers may be gone, or the
+// survivors may have missed the last rosters. Each parent generation therefore assigns from its own range. At the top
+// level, the range has no upper limit.
 //
-// Where a range is used up the group stays without a leader, and everybody who asks is told so. The group above could
-// be formed anew, but until that was done all its other groups would be in no view.
+// If a range is used up, the child group stays without a leader, and nodes that ask get that as the reason. Re-forming
+// the parent would provide a new range, but all its other groups would be out of the view in the meantime.
 
 // NextGeneration returns the generation in which a child group would be re-formed, or 0 if none is left.
 func (l *Admitter) NextGeneration(n *member.State, slot uint16) uint16 {
@@ -41,8 +41,8 @@ func (l *Admitter) Appoint(n *member.State, p rules.Peer, slot uint16) {
 	}
 }
 
-// displaces reports whether an applicant leads a later generation of its group than the leader that has the slot.
-// That happens where this group was formed anew and the earlier leader asked first. The lease of that one has to end
+// displaces reports whether an applicant leads a later generation of its group than the slot's current holder. That
+// happens if the parent was re-formed and the leader of the earlier generation asked first. The holder's lease must end
 // before the applicant gets the slot.
 func (l *Admitter) displaces(p *Applicant) bool {
 	if p.Slot >= rules.Slots || !l.proposer.InView().Has(p.Slot) {

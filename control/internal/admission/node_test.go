@@ -16,8 +16,8 @@ type testNode struct {
 		failures consensus.Failures
 		admitter Admitter
 	}
-	scheduler placement.Scheduler
-	gone      quarantine.Tracker
+	scheduler  placement.Scheduler
+	departures quarantine.Tracker
 }
 
 func newTestNode(c protocol.Config) *testNode {
@@ -30,6 +30,6 @@ func newTestNode(c protocol.Config) *testNode {
 func (n *testNode) leadWith(p consensus.Proposer) {
 	p.Failures = &n.lead.failures
 	n.lead.proposer, n.lead.failures = p, consensus.Failures{}
-	n.lead.admitter = New(&n.lead.proposer, &n.scheduler, &n.gone)
+	n.lead.admitter = New(&n.lead.proposer, &n.scheduler, &n.departures)
 	n.scheduler = placement.NewScheduler(&n.lead.proposer, new(placement.LocalRequests))
 }

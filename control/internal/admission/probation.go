@@ -7,12 +7,12 @@ import (
 	"rollcall/control/rules"
 )
 
-// onProbation has the joiners that were removed of late answer probes first, and returns those that have yet to. One
-// that fails is no joiner any more.
-func (l *Admitter) onProbation(n *member.State) (pending rules.Bitmap) {
+// advanceProbations probes the joining nodes that were removed recently, and returns those whose probation is still in
+// progress. A node that fails its probation is dropped from the batch.
+func (l *Admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
 	a := &l.Batch
 	for s := a.joiners.First(); s < rules.Slots; s = a.joiners.Next(s + 1) {
-		r := l.gone.RecentRemovals(n, a.Roster.At(s).Name)
+		r := l.departures.RecentRemovals(n, a.Roster.At(s).Name)
 		if r == nil {
 			continue
 		}
@@ -44,7 +44,7 @@ func (l *Admitter) onProbation(n *member.State) (pending rules.Bitmap) {
 	return pending
 }
 
-// probationOf is that of a joiner, begun if it is new.
+// probationOf returns the probation of a joining node, and starts one if there is none.
 func (a *Batch) probationOf(slot uint16) *quarantine.Probation {
 	for i := range a.probations {
 		if p := &a.probations[i]; p.Slot == slot {

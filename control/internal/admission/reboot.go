@@ -6,46 +6,49 @@ import (
 	"rollcall/control/rules"
 )
 
-// A node that was rebooted asks to be let in while its earlier incarnation is a member. That one is removed at once,
-// without waiting for a lease, when it is certain that its kernel is no more:
+// A rebooted node asks to join while its previous incarnation is still a member. The leader removes that member
+// immediately, without waiting for its lease, if it has proof that the member's kernel is gone. The proof has three
+// parts:
 //
-//   - The two incarnations name different boots. If the register was given up, or its pins were removed, under a
-//     kernel that goes on, the member is missed for k rounds like any other.
-//   - The leader asked back, and the answer names the other incarnation. The request alone proves nothing: it may be
-//     older than the member, from an incarnation before it. The answer is younger than the question, which nobody can
-//     guess, and the question is younger than the member. A host has one incarnation after the other, so the member
-//     is no more.
-//   - The question goes to the member's own address, as its roster has it: another node of the same name can accuse
-//     nobody.
+//   - The two incarnations have different boot identities. If a running kernel merely lost its register or its BPF
+//     pins, the member must miss k rounds like any other.
+//   - The leader has sent a challenge (protocol.Inquiry), and the new incarnation has echoed it. A request alone proves
+//     nothing, because it may be a delayed one from an incarnation before the member. The echo is newer than the
+//     challenge, which cannot be guessed, and the challenge is newer than the member. A host has only one incarnation
+//     at a time, so the member has ended.
+//   - The challenge goes only to the member's address in the roster, so another node with the same name cannot cause
+//     the removal.
 //
-// A frame is no such proof. Nobody gets the slot of a member before that is removed, so whoever answers in it as
-// another incarnation was about to be let in earlier, and given up. Above level 0 a rebooted voter is missed for k
-// rounds like any other, and a group's slot passes to the next leader at once.
+// A frame from another incarnation is no proof. A member's slot is not reassigned before its removal, so such a frame
+// comes from a node whose earlier admission to that slot was abandoned.
+//
+// This shortcut applies only at level 0. Above it, a rebooted voter must miss k rounds, and a group's slot passes
+// directly to the group's next leader.
 
-// inquired is what a leader asked about the member in a slot.
-type inquired struct {
-	incarnation uint64 // of the member
+// rebootChallenge is the challenge that the leader has issued about the member in a slot.
+type rebootChallenge struct {
+	incarnation uint64 // the member's incarnation
 	protocol.Inquiry
 }
 
-// inquire is the question for one that asks to be let in as another incarnation of a member; zero: its
-// answer would prove nothing.
-func (l *Admitter) inquire(n *member.State, member *rules.Entry, p *rules.Peer) protocol.Inquiry {
+// challenge returns the challenge for a node that asks to join as another incarnation of a member. It returns the zero
+// value if an echo would prove nothing.
+func (l *Admitter) challenge(n *member.State, member *rules.Entry, p *rules.Peer) protocol.Inquiry {
 	if p.RPC != member.RPC || !rules.OtherBoot(member.Incarnation, p.Incarnation) {
 		return protocol.Inquiry{}
 	}
 	q := l.inquiries[member.Slot]
 	if q.incarnation != member.Incarnation {
-		q = inquired{member.Incarnation, protocol.Inquiry{Ballot: l.proposer.Ballot, At: n.Now}}
+		q = rebootChallenge{member.Incarnation, protocol.Inquiry{Ballot: l.proposer.Ballot, At: n.Now}}
 		if l.inquiries == nil {
-			l.inquiries = map[uint16]inquired{}
+			l.inquiries = map[uint16]rebootChallenge{}
 		}
 		l.inquiries[member.Slot] = q
 	}
 	return q.Inquiry
 }
 
-// provesReboot reports whether a request is the proof that the member is no more.
+// provesReboot reports whether a join request proves that the member's host has rebooted.
 func (l *Admitter) provesReboot(member *rules.Entry, m *protocol.Message) bool {
 	q := l.inquiries[member.Slot]
 	return m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&

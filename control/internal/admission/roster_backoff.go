@@ -8,8 +8,8 @@ import (
 	"rollcall/control/rules"
 )
 
-// rosterPushes records to whom a leader has sent its newest roster. The roster of a full group is large, and a daemon
-// that is slow to confirm it only gets slower if more copies arrive.
+// rosterPushes records to which daemons a leader has sent its newest roster. The roster of a full group is large, and a
+// daemon that is slow to confirm it only gets slower if more copies arrive.
 type rosterPushes struct {
 	version uint64
 	started rules.Time            // when the admission began, because a later admission may have the same roster
@@ -24,8 +24,8 @@ type rosterPush struct {
 
 // The first and the longest pause between two copies of a roster for one receiver in a crowded cluster.
 const (
-	pushAgainFirst = 2 * protocol.RosterResendInterval
-	pushAgainMost  = 2 * time.Second
+	minResendPause = 2 * protocol.RosterResendInterval
+	maxResendPause = 2 * time.Second
 )
 
 // mayPush reports whether a copy of the roster with that version may be sent to an address now, and counts it if so.
@@ -41,6 +41,6 @@ func (l *Admitter) mayPush(n *member.State, to string, version uint64) bool {
 	if last.times > 0 && n.Now.Before(last.next) {
 		return false
 	}
-	p.sent[to] = rosterPush{times: last.times + 1, next: n.Now.Add(n.RetryPause(pushAgainFirst, pushAgainMost, last.times))}
+	p.sent[to] = rosterPush{times: last.times + 1, next: n.Now.Add(n.RetryPause(minResendPause, maxResendPause, last.times))}
 	return true
 }

@@ -9,14 +9,15 @@ import (
 	"rollcall/control/rules"
 )
 
-// The leader gives seats to founders and to those that it invited. There are as many as SeatsWanted wherever there
-// are so many nodes, spread over the groups as evenly as can be: so most are left when any three hosts die in one
-// instant, or any one group of three or more. A seat never passes to another incarnation in one step. A founder that
-// returns gets its seat back, since the next life of the cluster depends on its record. Whoever had it meanwhile
-// keeps it until the founder votes; then the leader takes it back, as it removes any member whose kernel answers
-// (withholding).
+// The leader gives seats to founders and to the nodes that it has invited, up to SeatsWanted. It spreads them over the
+// groups as evenly as possible. With seven seats, a majority then survives the simultaneous failure of any three hosts,
+// or of any one group if there are at least three.
+//
+// A seat never passes to another incarnation in a single view, because it has a vote. A founder that returns gets a
+// seat again, because a restart of the cluster depends on its record. The node that it replaces keeps its seat until
+// the founder votes. The leader then withholds that node's lease and removes it (see withholding in package leader).
 
-// admitSeat gives a seat where one is free.
+// admitSeat decides on a request for a seat.
 func (l *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
 	seat := n.Cfg.VoterNamed(l.proposer.Roster, m.From.Name)
 	member := seat != nil && l.proposer.InView().Has(seat.Slot)
@@ -24,12 +25,12 @@ func (l *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(s
 	case member && seat.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
 	case member:
-		answer(protocol.AnswerWaiting, "the seat of the node's earlier incarnation has to be removed first")
+		answer(protocol.AnswerWaiting, "the seat of the node's previous incarnation must be removed first")
 	case l.Batch.admits(&m.From):
 		l.pushAgain(n, m.From.RPC)
 		answer(protocol.AnswerWaiting, "")
 	case m.Holds:
-		l.tellRemoved(n, m)
+		l.answerRemoved(n, m)
 	case !l.mayHaveSeat(n, m.From.Name):
 		answer(protocol.AnswerTaken, "every seat is taken")
 	default:
@@ -38,8 +39,8 @@ func (l *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(s
 	}
 }
 
-// mayHaveSeat reports whether a node gets a seat: one that is free, or one more, since another can be taken back for
-// it.
+// mayHaveSeat reports whether a node may get a seat. It may if fewer than SeatsWanted are taken. A founder, or a node
+// that improves the spread over the groups, may also get an extra seat if another one can be taken back afterward.
 func (l *Admitter) mayHaveSeat(n *member.State, name string) bool {
 	s := l.SeatsGiven(n)
 	for _, p := range l.Batch.Queue {
@@ -59,7 +60,8 @@ type SeatCount struct {
 	all int
 	// ByGroup counts the voters by the slot of their group. The index rules.Slots stands for an unknown group.
 	ByGroup [rules.Slots + 1]int
-	// by group, the last that can be taken back: no founder's, nor this leader's own; 0: none
+	// spare holds, by group, the last seat that can be taken back, or 0 if there is none. The seats of founders and of
+	// this leader are never taken back.
 	spare [rules.Slots + 1]uint16
 }
 
@@ -123,7 +125,8 @@ func (l *Admitter) SurplusSeats(n *member.State) rules.Bitmap {
 	if n.Children == nil || voters.Len() <= l.SeatsWanted(n) || !l.failures.Suspects.Or(l.failures.Failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
-	if l.proposer.Decided && l.surplusOf != l.proposer.View.Seq { // thousands of names are looked through once a view
+	// Compute this only once per view, because it searches thousands of names.
+	if l.proposer.Decided && l.surplusOf != l.proposer.View.Seq {
 		l.surplusOf, l.Surplus = l.proposer.View.Seq, rules.Bitmap{}
 		s := l.SeatsGiven(n)
 		most, _ := s.Largest()
