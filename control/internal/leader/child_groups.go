@@ -8,9 +8,10 @@ import (
 	"rollcall/control/rules"
 )
 
-// leaderPatience is how long it takes a group to have its next leader. One that hears nobody any more beats for k
-// rounds, and its members stand k+1 intervals later, the second of them another one after the first.
-func (l *Leader) leaderPatience(n *member.State) time.Duration {
+// childElectionTime returns how long a child group may need to elect its next leader. A leader that receives no replies
+// keeps sending heartbeats for k rounds. Its first successor becomes a candidate k+1 intervals later, and the second
+// one interval after that.
+func (l *Leader) childElectionTime(n *member.State) time.Duration {
 	below := n.Cfg.Rounds / 2
 	return time.Duration(2*below+4) * n.Cfg.Interval
 }
@@ -27,15 +28,15 @@ func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 			return false
 		}
 		group := l.Admitter.GroupOf(n, entry.Name)
-		return group < rules.FirstSeat && l.Failures.Suspects.Has(group) && (!l.Failures.Failed.Has(group) || l.silentBriefly(n, group))
+		return group < rules.FirstSeat && l.Failures.Suspects.Has(group) && (!l.Failures.Failed.Has(group) || l.mayStillElect(n, group))
 	}
-	return l.Admitter.HasSuccessor(slot) || l.silentBriefly(n, slot)
+	return l.Admitter.HasSuccessor(slot) || l.mayStillElect(n, slot)
 }
 
-// awaitsElection reports whether a group is still kept that has had no known leader since the given time. The time for
-// an election runs only while probes reach a quorum of the group.
+// awaitsElection reports whether a group that has had no known leader since the given time still stays in the view. The
+// time for an election runs only while TCP probes reach a quorum of the group.
 func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) bool {
-	patience := protocol.LeaderlessGroupTimeout
+	timeout := protocol.LeaderlessGroupTimeout
 	var k member.ProbeResult
 	if n.Probes != nil {
 		k = n.Probes.Result(slot)
@@ -44,14 +45,15 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 	case k.Gone:
 		return false
 	case k.ElectableSince != 0 || k.Blind:
-		since, patience = max(since, k.ElectableSince), protocol.GroupElectionTimeout
+		since, timeout = max(since, k.ElectableSince), protocol.GroupElectionTimeout
 	}
-	return n.Now.Since(since) < max(patience, l.leaderPatience(n))
+	return n.Now.Since(since) < max(timeout, l.childElectionTime(n))
 }
 
-// Who gives the slot of a group up speaks for itself alone. It may leave by order, or have lost the lead for a bad link
-// and know nothing of its successor, whose request may be late. So the group is kept as if its leader were silent: for
-// as long as knocks find that it can have another.
+// A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have
+// lost leadership because of a bad link and know nothing about its successor, whose request may be delayed. The group
+// is therefore treated as if its leader were silent: it stays in the view while TCP probes show that it can elect
+// another leader.
 
 // NoteRetired records that the representative of a child group has asked to leave.
 func (l *Leader) NoteRetired(n *member.State, slot uint16) {
@@ -65,7 +67,7 @@ func (l *Leader) NoteRetired(n *member.State, slot uint16) {
 	l.Failures.RetiredAt[slot] = n.Now
 }
 
-// releaseRetired has those slots go for which no successor is to be waited for.
+// releaseRetired marks retired slots for removal once there is no reason to wait for a successor.
 func (l *Leader) releaseRetired(n *member.State) {
 	for s := l.Failures.Retired.First(); s < rules.Slots; s = l.Failures.Retired.Next(s + 1) {
 		if g := n.Children.At(s); g == nil || g.Len() <= 1 || !l.awaitsElection(n, s, l.Failures.RetiredAt[s]) {
@@ -75,10 +77,13 @@ func (l *Leader) releaseRetired(n *member.State) {
 	}
 }
 
-// silentBriefly reports whether the leader in a slot is silent for too short a time for others of its group to lead.
-// If this node was elected since, it has waited for k+1 intervals, and probed meanwhile. An answer from before
-// that is one to a probe of an earlier silence: followers ask nobody in between.
-func (l *Leader) silentBriefly(n *member.State, slot uint16) bool {
+// mayStillElect reports whether the leader in a slot has been silent too briefly for its group to have elected a
+// successor.
+//
+// The silence is counted from no earlier than k+1 intervals before this node's election, which is how long the node
+// waited and probed as a follower. An older answer belongs to an earlier election and says nothing about the time
+// since, because followers send no probes while they have a leader.
+func (l *Leader) mayStillElect(n *member.State, slot uint16) bool {
 	h := &n.Tally.Heard[slot]
 	since := max(h.EchoAt, h.AnswerAt, l.Proposer.Tenures[slot].At)
 	if earliest := l.Proposer.ElectedAt.Add(-time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval); since == 0 || since.Before(earliest) {

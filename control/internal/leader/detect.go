@@ -29,7 +29,8 @@ func (l *Leader) DetectFailures(n *member.State) rules.Sweep {
 	l.Failures.Suspects = rules.Bitmap{}
 	others := l.Proposer.View.New
 	others.Clear(n.Reg.Slot)
-	unwitnessed := n.LacksWitness && others.Len() == 1 // see witnessCheck
+	// A leader without a witness cannot tell whether it or the only other member is cut off (see hierarchy/witness.go).
+	unwitnessed := n.LacksWitness && others.Len() == 1
 	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
 		missed := l.missed(n, s)
 		h := &t.Heard[s]
@@ -55,20 +56,22 @@ func (l *Leader) DetectFailures(n *member.State) rules.Sweep {
 			if first := l.firstMissed(n, s); first != 0 && (l.Failures.FirstMissedAt == 0 || first.Before(l.Failures.FirstMissedAt)) {
 				l.Failures.FirstMissedAt = first
 			}
-			l.giveUp(n, s, fmt.Sprintf("%d rounds unanswered", missed))
+			l.declareFailed(n, s, fmt.Sprintf("%d rounds unanswered", missed))
 		}
 	}
 	l.releaseRetired(n)
 	l.withhold(n)
 	n.MemberStates[n.Reg.Slot] = view.Alive
-	l.Failures.KeepFailed(silent) // an answer to an earlier round counts, however late, until the next view is proposed
+	// A late reply to an earlier round clears a failure, until the removal is proposed.
+	l.Failures.KeepFailed(silent)
 	if l.Failures.Suspects.Minus(before) != (rules.Bitmap{}) {
 		n.Emit(protocol.Event{Kind: protocol.EventSuspect, From: l.Proposer.View.Seq, Ballot: l.Proposer.Ballot, Removed: n.NamesOf(l.Failures.Suspects)})
 	}
 	return sweep
 }
 
-// missed counts the rounds that accuse a member, and the probes that it missed before.
+// missed returns the number of rounds that count against a member, plus the probes that it missed before this node led.
+// Rounds from before the member got its slot do not count.
 func (l *Leader) missed(n *member.State, slot uint16) int {
 	if l.Proposer.HasHeardFrom(n, slot) {
 		l.Failures.MissedBefore[slot] = 0
@@ -98,7 +101,7 @@ func (l *Leader) CountEarlierProbes(n *member.State, c *consensus.Candidate) {
 		if s == n.Reg.Slot || !l.Proposer.View.New.Has(s) || answered {
 			continue
 		}
-		// One round at least has to be missed under this leader.
+		// The member must miss at least one round under this leader.
 		l.Failures.MissedBefore[s] = uint8(min(w.Unanswered(n, s), n.Cfg.Rounds-1))
 		if s != w.Leader && int(l.Failures.MissedBefore[s]) >= rules.SuspectAfter(n.Cfg.Rounds) {
 			l.Failures.Suspects.Set(s)
@@ -110,9 +113,10 @@ func (l *Leader) CountEarlierProbes(n *member.State, c *consensus.Candidate) {
 		l.Failures.MissedBefore[w.Leader] = uint8(n.Cfg.Rounds - 1)
 	case lacking <= 0:
 		l.Failures.MissedBefore[w.Leader] = uint8(n.Cfg.Rounds)
-		l.giveUp(n, w.Leader, "no answer to probes and prepare")
+		l.declareFailed(n, w.Leader, "no answer to probes and prepare")
 		l.Failures.FirstMissedAt = n.Reg.BeatAt.Add(n.Reg.Interval())
-	case missed > 0 && n.Tally.Heard[w.Leader].AnswerAt <= w.Since: // this daemon woke late
+	// This daemon woke late and sent too few probes, so the former leader must miss the rest as rounds.
+	case missed > 0 && n.Tally.Heard[w.Leader].AnswerAt <= w.Since:
 		l.Failures.MissedBefore[w.Leader] = uint8(n.Cfg.Rounds - lacking)
 	}
 }
@@ -128,11 +132,11 @@ func (l *Leader) FailAccused(n *member.State, accused rules.Bitmap) {
 	for s := l.Failures.Accused.First(); s < rules.Slots; s = l.Failures.Accused.Next(s + 1) {
 		l.Failures.MissedBefore[s] = uint8(n.Cfg.Rounds)
 		l.Failures.Suspects.Set(s)
-		l.giveUp(n, s, "given up by the last beat of the leader before")
+		l.declareFailed(n, s, "declared failed by the previous leader")
 	}
 }
 
-// firstMissed is when the first round left that a member missed since its last answer.
+// firstMissed returns when the first heartbeat was sent that a member has missed since its last reply.
 func (l *Leader) firstMissed(n *member.State, slot uint16) (at rules.Time) {
 	t := n.Tally
 	for b := range uint64(64) {
@@ -143,9 +147,9 @@ func (l *Leader) firstMissed(n *member.State, slot uint16) (at rules.Time) {
 	return at
 }
 
-// giveUp notes that a member is to be removed, and gives others that are in doubt half of k rounds to fail as well, or
-// answer.
-func (l *Leader) giveUp(n *member.State, slot uint16, why string) {
+// declareFailed marks a member for removal. Other suspects get half of k rounds to answer or to fail too, so that one
+// view removes all of them (G7).
+func (l *Leader) declareFailed(n *member.State, slot uint16, why string) {
 	l.Failures.Fail(slot, why, l.Proposer.RemovalDeadline(n))
 }
 
@@ -173,17 +177,19 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 			out.Set(s)
 		}
 	}
-	// those who leave by their own will still vote
-	able := l.Proposer.View.New.Minus(l.Failures.Suspects).Minus(l.Failures.Failed)
+	// Members that leave gracefully still vote, so they count towards the quorum.
+	available := l.Proposer.View.New.Minus(l.Failures.Suspects).Minus(l.Failures.Failed)
 	if out.And(l.Failures.Failed).Empty() {
-		able = l.answering(n, able) // they can wait
+		// No member to be removed has failed, so the removal can wait until a quorum is certain.
+		available = l.answering(n, available)
 	}
-	if l.Proposer.AwaitsFounders(n, able.Minus(out)) {
-		// voters that are well stay until then, and keep nobody in who is not
+	if l.Proposer.AwaitsFounders(n, available.Minus(out)) {
+		// Healthy voters stay until the founders have recorded the last view, so that they do not delay the removal of
+		// failed members.
 		out = out.Minus(rules.Voters(n.Cfg.Level, out).Minus(l.Failures.Failed))
 	}
-	left := l.Proposer.View.New.Minus(out)
-	if out.Empty() || !n.IsQuorum(able.And(left), left) || !n.IsQuorum(able, l.Proposer.View.New) {
+	remaining := l.Proposer.View.New.Minus(out)
+	if out.Empty() || !n.IsQuorum(available.And(remaining), remaining) || !n.IsQuorum(available, l.Proposer.View.New) {
 		return
 	}
 	e, displaced := protocol.Event{Missed: l.Failures.FirstMissedAt}, l.Admitter.Displaced()
@@ -193,24 +199,24 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		case l.Failures.Leaving.Has(s) && n.Cfg.Level > 0 && s < rules.FirstSeat:
 			why = "no longer leads its group"
 		case l.Failures.Leaving.Has(s):
-			why = "said goodbye"
+			why = "left gracefully"
 		case l.Admitter.Surplus.Has(s) && !l.Failures.Failed.Has(s):
-			why = "another of its group has a seat"
+			why = "its seat went to another node"
 		case !l.Failures.Failed.Has(s) && displaced.Has(s):
-			why = "a later generation of its group asks for its slot"
+			why = "replaced by a later generation of its group"
 		case !l.Failures.Failed.Has(s):
-			why = "daemon silent beyond its grace"
+			why = "daemon unresponsive for longer than agent_grace"
 		}
 		e.Evidence = append(e.Evidence, l.Evidence(n, s, why))
 	}
 	e.Why = reasonsOf(e.Evidence)
 	l.Proposer.RemovedAsSilent = out.Minus(l.Failures.Rebooted).Minus(l.Failures.Leaving).Minus(withheld)
-	// the others go though their daemons live
+	// The other members in withheld are removed even if their daemons respond.
 	l.Proposer.RemovedAsStale = out.And(withheld).And(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
 	if n.Children != nil && out.First() < rules.FirstSeat {
-		n.Children.AcceptEarlyIfUnknown(left, l.Proposer.Roster)
+		n.Children.AcceptEarlyIfUnknown(remaining, l.Proposer.Roster)
 	}
-	l.Proposer.Propose(n, left, l.Proposer.Roster, e)
+	l.Proposer.Propose(n, remaining, l.Proposer.Roster, e)
 }
 
 // reasonsOf lists the distinct reasons for the removals of one view.
@@ -224,8 +230,9 @@ func reasonsOf(evidence []protocol.Evidence) string {
 	return strings.Join(reasons, ", ")
 }
 
-// answering are those that are surely there to vote. One that crashed a moment ago and is in no doubt yet would be
-// counted on for ever, if another left meanwhile and too few were left without the two.
+// answering returns the members of b that have replied recently, and can therefore be expected to vote. A member that
+// crashed a moment ago is not a suspect yet. If the leader relied on its vote to let another member leave, the
+// remaining members might never reach a quorum.
 func (l *Leader) answering(n *member.State, b rules.Bitmap) rules.Bitmap {
 	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
 		if s != n.Reg.Slot && !l.Proposer.HeardRecently(n, s) {
@@ -242,7 +249,7 @@ func (l *Leader) Evidence(n *member.State, slot uint16, why string) protocol.Evi
 		Name: n.NameOf(slot), Slot: slot, LastEcho: h.EchoAt, Missed: l.missed(n, slot), Left: l.Failures.Leaving.Has(slot), Why: why,
 		Round: t.Round, Answered: h.Round, Relayed: t.Relayed.Has(slot),
 	}
-	if seat := l.Proposer.Roster.At(slot); seat != nil && min(len(seat.Rails), len(n.Cfg.Self.Rails)) > 1 {
+	if entry := l.Proposer.Roster.At(slot); entry != nil && min(len(entry.Rails), len(n.Cfg.Self.Rails)) > 1 {
 		e.Rails = h.Rails
 	}
 	if t.Doubtful.Has(slot) {
@@ -251,24 +258,25 @@ func (l *Leader) Evidence(n *member.State, slot uint16, why string) protocol.Evi
 	return e
 }
 
-// memberLeaseEnded reports whether a member's lease has surely ended. That of one who was given up had when
-// the leader before said so, and nobody extended it since.
+// memberLeaseEnded reports whether a member's lease has certainly ended. The lease of an accused member had ended when
+// the previous leader accused it, and it cannot have been extended unless the member has answered since.
 func (l *Leader) memberLeaseEnded(n *member.State, slot uint16) bool {
 	return l.Failures.Accused.Has(slot) && !l.Proposer.HasHeardFrom(n, slot) || l.Proposer.HasLeaseEnded(n, n.Tally.Heard[slot].EchoAt)
 }
 
-// ownLink is what a leader knows of its own way to the others. Where most of them do not answer it directly, they are
-// as well as ever, and another should lead.
+// ownLink holds the evidence about the leader's own network link. If a majority of the members does not answer
+// directly, the leader's link is the likely cause, and another member should lead.
 type ownLink struct {
-	inDoubt    uint64 // bit i: in round judged-i most of the others were in doubt
-	judged     uint64
-	doubtful   rules.Bitmap // those in doubt in the last round in which half of them were
-	doubtfulIn uint64       // … that round
+	inDoubt  uint64 // Bit i of inDoubt is set if a majority of the other voters was in doubt in round judged-i.
+	judged   uint64
+	doubtful rules.Bitmap // doubtful is the set of voters that were in doubt in round doubtfulIn.
+	// doubtfulIn is the last round in which at least half of the other voters were in doubt.
+	doubtfulIn uint64
 }
 
-// judgeOwnLink notes in which rounds half of the others, and more, are in doubt: they missed rounds of late, or
-// answered through some of them only. By chance they are not in every round, where this leader's own link loses most
-// frames.
+// judgeOwnLink records whether at least half of the other voters are in doubt in the current round. A voter is in doubt
+// if it has missed recent rounds or has answered only through other members. The leader keeps a history, because even a
+// link that loses most frames has some good rounds by chance.
 func (l *Leader) judgeOwnLink(n *member.State) {
 	t := n.Tally
 	l.link.inDoubt <<= t.Round - l.link.judged
@@ -283,39 +291,40 @@ func (l *Leader) judgeOwnLink(n *member.State) {
 	}
 }
 
-// roundsInDoubt counts those of the last 2(k-1) rounds in which most of the others were in doubt.
+// roundsInDoubt returns in how many of the last 2(k-1) rounds a majority of the other voters was in doubt.
 func (l *Leader) roundsInDoubt(n *member.State) int {
 	return bits.OnesCount64(l.link.inDoubt & rules.LastRounds(uint64(2*(n.Cfg.Rounds-1))))
 }
 
-// settleFor is how long a new leader waits before it takes its own link for broken.
-const settleFor = time.Second
+// linkBlameDelay is how long a new leader waits before it may conclude that its own link is failing.
+const linkBlameDelay = time.Second
 
 // IsOwnLinkFailing reports whether the leader's own link is probably at fault, because a majority of the other
 // voters was in doubt in this round and in half of the recent ones. It is never true with only one other voter,
 // shortly after an election, or shortly after this node last blamed its link. Otherwise, if all links were equally
 // bad, leadership would keep moving and each new leader would restart its timeouts.
 func (l *Leader) IsOwnLinkFailing(n *member.State) bool {
-	if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldApart {
+	if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldInterval {
 		return false
 	}
 	return l.link.inDoubt&1 == 1 && l.roundsInDoubt(n) >= n.Cfg.Rounds-1 && l.Proposer.OtherVoters(n).Len() > 1 && l.Proposer.Decided &&
-		n.Now.Since(max(l.Proposer.ElectedAt, l.Proposer.NoRemovalUntil)) >= settleFor
+		n.Now.Since(max(l.Proposer.ElectedAt, l.Proposer.NoRemovalUntil)) >= linkBlameDelay
 }
 
-// ownLinkInDoubt reports whether silent members may be well, and this leader's own link broken: half of the others
-// were in doubt in one of the last k rounds, and not all of those have failed. Soon it hands over, or they answer, or
-// they fail too.
+// ownLinkInDoubt reports whether the leader's own link may be the reason why members are silent. That is the case if
+// half of the other voters were in doubt in one of the last k rounds, and not all of them have failed. The state is
+// temporary: the leader transfers leadership, or those voters answer, or they fail too.
 func (l *Leader) ownLinkInDoubt(n *member.State) bool {
 	return n.Tally.Round-l.link.doubtfulIn < uint64(n.Cfg.Rounds) && !l.Proposer.OtherVoters(n).And(l.link.doubtful).Minus(l.Failures.Failed).Empty()
 }
 
-// staleAfter is for how long a daemon may be silent that is not asleep. Daemons of earlier versions never say that they
-// are, and show each second that they live.
+// staleAfter is how long a daemon may show no sign of life before it is reported as stale, not counting a sleep that it
+// has announced. A daemon that does not announce its sleep updates its timestamp every second.
 const staleAfter = 3 * time.Second
 
-// daemonsSilentFor are members whose daemons left no stamp for longer than age, by the last answers of their kernels.
-// Only the stamp counts, not whether the process lives: one that ended has the grace to be started again.
+// daemonsSilentFor returns the members whose daemons have not updated their timestamps for longer than age, according
+// to their kernels' last replies. It does not matter whether the process exists, because a daemon that has exited gets
+// the same time to restart.
 func (l *Leader) daemonsSilentFor(n *member.State, age time.Duration) (b rules.Bitmap) {
 	for s := l.Proposer.View.New.First(); s < rules.Slots; s = l.Proposer.View.New.Next(s + 1) {
 		m := &n.Tally.Members[s]
@@ -326,40 +335,47 @@ func (l *Leader) daemonsSilentFor(n *member.State, age time.Duration) (b rules.B
 	return b
 }
 
-// graceLeft is when the next daemon may have been silent for longer than its grace.
-func (l *Leader) graceLeft(n *member.State) time.Duration {
+// untilGraceExpires returns the time until the next daemon can have been silent for longer than Config.AgentGrace.
+func (l *Leader) untilGraceExpires(n *member.State) time.Duration {
 	oldest, grace := time.Duration(0), n.Cfg.AgentGrace
 	for s := l.Proposer.View.New.First(); s < rules.Slots; s = l.Proposer.View.New.Next(s + 1) {
 		if age := time.Duration(n.Tally.Members[s].AgentAgeMS) * time.Millisecond; n.Tally.Heard[s].Answered != 0 && age <= grace {
 			oldest = max(oldest, age)
 		}
 	}
-	return grace - oldest + 2*n.Cfg.Interval // and its kernel has said so
+	return grace - oldest + 2*n.Cfg.Interval // Allow two intervals for the member's kernel to report it.
 }
 
-// withholding is how a leader removes members whose kernels go on answering: their daemons were silent beyond the
-// grace (on_stale = "remove") or, above level 0, they lead their groups no longer, or in an earlier generation, or
-// another one has the seat of their group. Every echo that counts as heard extends a lease. So the leader first stops
-// counting theirs; their leases end within L of the last that counted (lease rule 3), and then it removes them. A
-// daemon that comes back before that is heard again.
+// withholding tracks the removal of members whose kernels still answer. These are:
+//
+//   - members whose daemons have been silent for longer than Config.AgentGrace, if on_stale is "remove";
+//   - leaving members that may run VMs;
+//   - above level 0, members that no longer lead their group, lead an outdated generation, or hold a surplus seat.
+//
+// Every reply that the leader lists as heard extends a lease. The leader therefore first stops listing these members.
+// Their leases end within L of the last listed reply (lease rule 3), and then the leader removes them. If a silent
+// daemon returns before that, its member is listed again.
 type withholding struct {
-	from  rules.Bitmap
-	since map[uint16]rules.Time // when the tally was first seen to withhold; zero: it was not
+	from rules.Bitmap
+	// since holds, by slot, when the leader first saw the tally withhold the lease. It is zero if that has not
+	// happened.
+	since map[uint16]rules.Time
 }
 
-// withhold orders whose echoes extend no lease, and notes whose do not.
+// withhold decides which members' leases must no longer be extended, and records when the tally has applied that
+// decision.
 func (l *Leader) withhold(n *member.State) {
 	w := &l.withheld
-	silent := l.leadersLeaving(n).Or(l.scheduler.LeavingHosts(n, l.Failures.Leaving)).Or(l.Admitter.Displaced()).Or(l.Admitter.SurplusSeats(n))
+	slots := l.leadersLeaving(n).Or(l.scheduler.LeavingHosts(n, l.Failures.Leaving)).Or(l.Admitter.Displaced()).Or(l.Admitter.SurplusSeats(n))
 	if n.Cfg.RemoveStale {
-		silent = silent.Or(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
-		n.WakeAt(n.Now.Add(l.graceLeft(n)))
+		slots = slots.Or(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
+		n.WakeAt(n.Now.Add(l.untilGraceExpires(n)))
 	}
-	silent.Clear(n.Reg.Slot)
-	if w.since == nil && !silent.Empty() {
+	slots.Clear(n.Reg.Slot)
+	if w.since == nil && !slots.Empty() {
 		w.since = map[uint16]rules.Time{}
 	}
-	for s := silent.First(); s < rules.Slots; s = silent.Next(s + 1) {
+	for s := slots.First(); s < rules.Slots; s = slots.Next(s + 1) {
 		switch {
 		case !w.from.Has(s) || !n.Tally.Withheld.Has(s):
 			w.since[s] = 0
@@ -367,16 +383,17 @@ func (l *Leader) withhold(n *member.State) {
 			w.since[s] = n.Now
 		}
 	}
-	unvouched := l.Proposer.ReassignedSlots(n)
-	if !unvouched.Empty() {
+	reassigned := l.Proposer.ReassignedSlots(n)
+	if !reassigned.Empty() {
 		n.WakeAt(n.Now.Add(n.Cfg.Interval))
 	}
-	l.Proposer.HeartbeatChanged = l.Proposer.HeartbeatChanged || silent.Or(unvouched) != n.Tally.Withheld
-	w.from = silent
+	l.Proposer.HeartbeatChanged = l.Proposer.HeartbeatChanged || slots.Or(reassigned) != n.Tally.Withheld
+	w.from = slots
 }
 
-// leadersLeaving are the slots of groups below whose leaders said goodbye. They gave up their own leases, but those
-// of their groups' members depend on the slot's. A slot that a successor asked for passes on to it.
+// leadersLeaving returns the slots of child groups whose leaders have asked to leave. Such a leader has given up its
+// own lease, but the leases of its group's members depend on the slot's lease and must expire first. A slot that a
+// successor has requested is excluded, because it passes to that successor.
 func (l *Leader) leadersLeaving(n *member.State) (b rules.Bitmap) {
 	if n.Cfg.Level > 0 {
 		b = l.Failures.Leaving.And(l.Proposer.View.New)
@@ -389,8 +406,8 @@ func (l *Leader) leadersLeaving(n *member.State) (b rules.Bitmap) {
 	return b
 }
 
-// withheldRemovable are members that may be removed though their kernels answer: all from whom leases are withheld,
-// together, once the last of these leases has surely ended.
+// withheldRemovable returns the members whose leases are withheld, once all of these leases have certainly ended. Until
+// then it returns none, so that one view removes them all.
 func (l *Leader) withheldRemovable(n *member.State) rules.Bitmap {
 	w := &l.withheld
 	for s := w.from.First(); s < rules.Slots; s = w.from.Next(s + 1) {

@@ -10,8 +10,8 @@ import (
 	"rollcall/control/rules"
 )
 
-// voter is a node at level 0 or in a seat, in the middle of a step.
-func voter(c protocol.Config) *testNode {
+// newVoter returns a node at level 0 or in a seat, in the state that it has during a step.
+func newVoter(c protocol.Config) *testNode {
 	c.Cluster, c.Interval, c.Rounds = "story", 100*time.Millisecond, 5
 	c.Self.RPC = c.Self.Name + ":7746"
 	n := newTestNode(c)
@@ -34,9 +34,10 @@ func rosterOf(names ...string) *rules.Roster {
 	return r
 }
 
-// topLeader leads the level above the groups, by a roster that gives a group's slot to somebody, who is in no view yet.
-func topLeader(slot rules.Entry) *testNode {
-	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
+// newRoot returns the leader of level 1. If the given entry has a ballot, the roster contains it, but the view does
+// not.
+func newRoot(slot rules.Entry) *testNode {
+	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader
 	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
 	if slot.Below != 0 {
@@ -46,12 +47,12 @@ func topLeader(slot rules.Entry) *testNode {
 	return n
 }
 
-const beatEvery = 10 * time.Millisecond
+const shortInterval = 10 * time.Millisecond
 
-// withoutE are a node's register, record and rosters where a group of a to e, of whom a, b and c are founders, has just
-// decided view 6, in which e is no more.
-func withoutE(name string, slot uint16) *testNode {
-	n := voter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
+// followerAfterRemoval returns a member of a group that has just decided view 6, which removes e and leaves a to d. The
+// founders are a, b and c.
+func followerAfterRemoval(name string, slot uint16) *testNode {
+	n := newVoter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
 	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
 	roster := rosterOf("a", "b", "c", "d", "e")
 	n.HoldRoster(roster)
@@ -64,9 +65,9 @@ func withoutE(name string, slot uint16) *testNode {
 	return n
 }
 
-// leadsWithoutE is the leader of that group.
-func leadsWithoutE() *testNode {
-	n := withoutE("a", 0)
+// leaderAfterRemoval returns the leader of the group that followerAfterRemoval describes.
+func leaderAfterRemoval() *testNode {
+	n := followerAfterRemoval("a", 0)
 	n.Role = member.Leader
 	n.leadWith(consensus.Proposer{
 		Ballot: n.Reg.Promised, Decided: true, Roster: n.Rosters[0].Roster, View: n.Reg.Accepted,

@@ -25,17 +25,17 @@ type Leader struct {
 	Failures  consensus.Failures
 	scheduler Scheduler
 
-	accusing uint64 // rounds that accuse, as the last sweep saw them
+	accusing uint64 // accusing is the mask of the rounds that count against a silent member, as of the last sweep.
 	link     ownLink
 	withheld withholding
 
-	// cutOff is set if no quorum answered the last round that is over. The leader then proposes no removal for silence,
+	// cutOff is set if no quorum answered the last completed round. The leader then proposes no removal for silence,
 	// because the proposal would outlast the stall and remove members that may be back by then.
 	cutOff bool
 
 	// Preferred is the set of healthy members that the operator prefers to this node as the leader.
-	Preferred       rules.Bitmap
-	successorsSince rules.Time // so long all of them could
+	Preferred      rules.Bitmap
+	preferredSince rules.Time // preferredSince is the time since which all members of Preferred have been healthy.
 }
 
 // Scheduler is what a leader needs from VM placement.
@@ -48,10 +48,10 @@ type Scheduler interface {
 
 // Reset discards the state of the previous term and starts a new one from p. A node that does not lead passes the zero
 // proposer.
-func (l *Leader) Reset(p consensus.Proposer, s Scheduler, gone *quarantine.Tracker) {
+func (l *Leader) Reset(p consensus.Proposer, s Scheduler, departures *quarantine.Tracker) {
 	*l = Leader{Proposer: p, scheduler: s}
 	l.Proposer.Failures = &l.Failures
-	l.Admitter = admission.New(&l.Proposer, s, gone)
+	l.Admitter = admission.New(&l.Proposer, s, departures)
 }
 
 // IsIdle reports whether the leader has nothing to do until the tally wakes it.
@@ -75,7 +75,8 @@ func (l *Leader) UpdateHeartbeats(n *member.State) {
 	}
 	i := n.Cfg.Interval
 	committed := l.Proposer.Committed
-	if !l.Proposer.Decided && l.Proposer.FirstSeq == l.Proposer.View.Seq { // it follows none
+	// The first view of an instance or generation has no predecessor.
+	if !l.Proposer.Decided && l.Proposer.FirstSeq == l.Proposer.View.Seq {
 		committed = 0
 	}
 	c := rules.Command{
@@ -100,12 +101,12 @@ func (l *Leader) UpdateHeartbeats(n *member.State) {
 	n.Command(c)
 }
 
-// A leader yields to a member that the operator prefers. A change of leader costs everybody's lease a few intervals,
-// so the successor must have been well for a while; and if it cannot keep the lead, the lead changes at most once in
-// yieldApart.
+// A leader yields to a member that the operator prefers. A change of leader interrupts all leases for a few intervals,
+// so the successor must have been healthy for yieldAfter. In case the successor cannot keep the leadership, a node
+// yields at most once per yieldInterval.
 const (
-	yieldAfter = 10 * time.Second
-	yieldApart = time.Minute
+	yieldAfter    = 10 * time.Second
+	yieldInterval = time.Minute
 )
 
 // ShouldYield reports whether the leader should transfer leadership to a preferred member now. It does not while any
@@ -114,30 +115,30 @@ func (l *Leader) ShouldYield(n *member.State) bool {
 	if n.Cfg.Preferences == nil {
 		return false
 	}
-	well := l.preferredMembers(n)
-	switch both := l.Preferred.And(well); {
+	healthy := l.preferredMembers(n)
+	switch both := l.Preferred.And(healthy); {
 	case both.Empty():
-		l.Preferred, l.successorsSince = well, n.Now
+		l.Preferred, l.preferredSince = healthy, n.Now
 		return false
 	default:
 		l.Preferred = both
 	}
-	if ripe := l.successorsSince.Add(yieldAfter); n.Now.Before(ripe) {
-		n.WakeAt(ripe)
+	if due := l.preferredSince.Add(yieldAfter); n.Now.Before(due) {
+		n.WakeAt(due)
 	}
 	busy := !l.Proposer.Decided || n.Leaving || l.Admitter.IsBusy() || !l.Failures.All().And(l.Proposer.View.New).Empty()
-	return !busy && n.Now.Since(l.successorsSince) >= yieldAfter && (n.YieldedAt == 0 || n.Now.Since(n.YieldedAt) >= yieldApart)
+	return !busy && n.Now.Since(l.preferredSince) >= yieldAfter && (n.YieldedAt == 0 || n.Now.Since(n.YieldedAt) >= yieldInterval)
 }
 
-// preferredMembers are those that should lead rather than this leader, and are well: their kernels answer directly,
-// and their daemons are awake.
+// preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
+// kernel answers directly and its daemon is running.
 func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 	own := n.Cfg.Preferences[n.Cfg.Self.Name]
-	well := l.Proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
-	for s := well.First(); s < rules.Slots; s = well.Next(s + 1) {
+	healthy := l.Proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
+	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
 		if n.Cfg.Preferences[n.NameOf(s)] >= own || n.MemberStates[s] != view.Alive || !l.Proposer.HeardRecently(n, s) {
-			well.Clear(s)
+			healthy.Clear(s)
 		}
 	}
-	return well
+	return healthy
 }

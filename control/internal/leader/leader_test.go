@@ -12,12 +12,13 @@ import (
 	"rollcall/view"
 )
 
-// TestYields: a leader yields to who is preferred to it once that one has been well for all of yieldAfter,
-// nothing else is under way, and it did not do so within yieldApart. (The story avoided-leads shows the rest.)
-func TestYields(t *testing.T) {
+// TestLeaderYieldsToPreferredMember checks that a leader yields only if a preferred member has been healthy for
+// yieldAfter, no other change is in progress, and the leader has not yielded within yieldInterval. The transcripts in
+// control/testdata cover the transfer itself.
+func TestLeaderYieldsToPreferredMember(t *testing.T) {
 	leads := func(name string) *testNode {
 		r := rosterOf("a", "b", "c")
-		n := voter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"c"}, Avoid: []string{"a"}})
+		n := newVoter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"c"}, Avoid: []string{"a"}})
 		n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
 		n.Reg.State, n.Reg.Slot = rules.RegisterMember, r.Named(name).Slot
 		n.Role, n.MemberStates = member.Leader, new([rules.Slots]view.State)
@@ -39,22 +40,22 @@ func TestYields(t *testing.T) {
 		meanwhile    func(*testNode)
 		want         bool
 	}{
-		{"to be avoided", "a", func(*testNode) {}, true},
+		{"that should be avoided", "a", func(*testNode) {}, true},
 		{"neither", "b", func(*testNode) {}, true},
 		{"preferred", "c", func(*testNode) {}, false},
-		{"whose heir sleeps", "b", func(n *testNode) { n.MemberStates[2] = view.Stale }, false},
-		{"with one of two heirs", "a", func(n *testNode) { n.MemberStates[2] = view.Suspect }, true},
-		{"whose heir answers through others", "b", func(n *testNode) { n.Tally.Relayed = rules.Of(2) }, false},
-		{"with somebody in doubt", "b", func(n *testNode) { n.lead.Failures.Suspects = rules.Of(0) }, false},
+		{"whose successor is stale", "b", func(n *testNode) { n.MemberStates[2] = view.Stale }, false},
+		{"with one of two successors healthy", "a", func(n *testNode) { n.MemberStates[2] = view.Suspect }, true},
+		{"whose successor answers only indirectly", "b", func(n *testNode) { n.Tally.Relayed = rules.Of(2) }, false},
+		{"with a suspected member", "b", func(n *testNode) { n.lead.Failures.Suspects = rules.Of(0) }, false},
 		{"with a proposal under vote", "b", func(n *testNode) { n.lead.Proposer.Decided = false }, false},
-		{"that lets somebody in", "b", func(n *testNode) { n.lead.Admitter.Batch.Queue = make([]admission.Applicant, 1) }, false},
-		{"that yielded just now", "b", func(n *testNode) { n.YieldedAt = n.Now }, false},
-		{"that yielded long ago", "b", func(n *testNode) { n.YieldedAt = n.Now.Add(-yieldApart) }, true},
+		{"that is admitting a node", "b", func(n *testNode) { n.lead.Admitter.Batch.Queue = make([]admission.Applicant, 1) }, false},
+		{"that has just yielded", "b", func(n *testNode) { n.YieldedAt = n.Now }, false},
+		{"that yielded long ago", "b", func(n *testNode) { n.YieldedAt = n.Now.Add(-yieldInterval) }, true},
 	} {
 		n := leads(c.leader)
 		for d := time.Duration(0); d < yieldAfter; d += yieldAfter / 4 {
 			if after(n, yieldAfter/4) {
-				t.Errorf("a leader %s yields before its heirs have been well for %v", c.what, yieldAfter)
+				t.Errorf("a leader %s yields before its successors have been healthy for %v", c.what, yieldAfter)
 			}
 		}
 		c.meanwhile(n)
@@ -68,6 +69,6 @@ func TestYields(t *testing.T) {
 	after(n, yieldAfter)
 	n.MemberStates[2] = view.Alive
 	if after(n, time.Second) || !after(n, yieldAfter) {
-		t.Error("an heir who was in doubt has to be well for another while")
+		t.Error("the wait did not restart after the successor was suspected")
 	}
 }

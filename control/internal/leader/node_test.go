@@ -11,9 +11,9 @@ import (
 // testNode has those parts of a node that the tests of this package need.
 type testNode struct {
 	*member.State
-	lead      Leader
-	scheduler placement.Scheduler
-	gone      quarantine.Tracker
+	lead       Leader
+	scheduler  placement.Scheduler
+	departures quarantine.Tracker
 }
 
 func newTestNode(c protocol.Config) *testNode {
@@ -24,6 +24,6 @@ func newTestNode(c protocol.Config) *testNode {
 
 // leadWith starts a term as leader from p.
 func (n *testNode) leadWith(p consensus.Proposer) {
-	n.lead.Reset(p, &n.scheduler, &n.gone)
+	n.lead.Reset(p, &n.scheduler, &n.departures)
 	n.scheduler = placement.NewScheduler(&n.lead.Proposer, new(placement.LocalRequests))
 }
