@@ -73,7 +73,7 @@ func testStaleRemoved(t T) {
 	r.agreed(others...)
 	for _, name := range others {
 		for _, e := range installs(r.watch.State(name), 0) {
-			if len(e.Removed) > 0 && (!slices.Equal(e.Removed, []string{victim}) || e.Evidence != nil && e.Why != "daemon silent beyond its grace") {
+			if len(e.Removed) > 0 && (!slices.Equal(e.Removed, []string{victim}) || e.Evidence != nil && e.Why != "daemon unresponsive for longer than agent_grace") {
 				t.Errorf("%s removed %v: %s", name, e.Removed, e.Why)
 			}
 		}

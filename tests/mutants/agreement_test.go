@@ -104,7 +104,7 @@ var agreementMutants = []mutant{
 	},
 	{
 		name:    "the promise of a slot's previous holder counts for a view with a new holder",
-		patches: []patch{{"internal/consensus/candidate.go", "		if is, was := r.At(s), counted.At(s); is != nil && (", "		if is, was := r.At(s), counted.At(s); is == nil && ("}},
+		patches: []patch{{"internal/consensus/candidate.go", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed != nil && (", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed == nil && ("}},
 		check:   "../control/internal/node TestCandidateSwitchesToProposalsRoster", breaks: "previous holder, the node is a leader",
 	},
 }

@@ -45,11 +45,11 @@ var detectionMutants = []mutant{
 	{
 		name:    "a leader removes silent members as soon as most members answer again",
 		patches: []patch{{"internal/leader/detect.go", "n.Tally.Round-l.link.doubtfulIn < uint64(n.Cfg.Rounds) &&", "n.Tally.Round == l.link.doubtfulIn &&"}},
-		check:   "../control/internal/leader TestOwnLink", breaks: "2 rounds later it is in doubt: false",
+		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "2 rounds later, ownLinkInDoubt = false",
 	},
 	{
 		name:    "followers probe only directly",
-		patches: []patch{{"internal/consensus/follower.go", "		w.probeAgain(n, others, probe)\n", ""}},
+		patches: []patch{{"internal/consensus/follower.go", "\t\tw.probeIndirectly(n, others, probe)\n", ""}},
 		check:   "sim TestSuccessorProbesOldLeaderIndirectly", breaks: "removals [{",
 	},
 	{
@@ -71,7 +71,7 @@ var detectionMutants = []mutant{
 		patches: []patch{{"internal/consensus/proposer.go",
 			"return l.Newcomers.Has(slot) &&",
 			"return l.FirstSeq != 0 &&"}},
-		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "failed are",
+		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "the failed members are",
 	},
 	{
 		name:    "missed probes from two separate silences are added up",
@@ -80,7 +80,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a probe counts from when it was decided instead of when it was sent",
-		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[0].left, w.leaving = max(w.Rounds[0].left, at), false", "w.leaving = false"}, probesWithoutQuorum, oldProbes},
+		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[0].sentAt, w.sendPending = max(w.Rounds[0].sentAt, at), false", "w.sendPending = false"}, probesWithoutQuorum, oldProbes},
 		check:   "sim TestProbesCountFromSendTime", breaks: "although n00 answers",
 	},
 	{
@@ -117,7 +117,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a member that answers before the probe round is fully sent is probed again indirectly",
-		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[1].StartedAt", "w.Rounds[1].left"}},
+		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[1].StartedAt", "w.Rounds[1].sentAt"}},
 		check:   "../control/internal/node TestEarlyProbeAnswersCount", breaks: "are probed indirectly",
 	},
 	{

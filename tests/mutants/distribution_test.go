@@ -66,7 +66,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a leader does not learn from heartbeat replies which nodes hold a roster",
-		patches: []patch{{"internal/admission/admit.go", "	l.hearHolders(n)\n", ""}},
+		patches: []patch{{"internal/admission/admit.go", "\tl.collectHolders(n)\n", ""}},
 		check:   "sim TestSuccessorMessageCount", breaks: "do not agree",
 	},
 	{

@@ -55,7 +55,7 @@ var electionMutants = []mutant{
 	{
 		name:    "a leader that most members do not answer transfers the leadership before it may remove them",
 		patches: []patch{{"internal/leader/detect.go", "n.Now.Since(max(l.Proposer.ElectedAt, l.Proposer.NoRemovalUntil))", "n.Now.Since(l.Proposer.ElectedAt)"}},
-		check:   "../control/internal/leader TestOwnLink", breaks: "hands over: true",
+		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "and IsOwnLinkFailing = true",
 	},
 	{
 		name:    "a candidate that is refused repeatedly does not raise its term faster",
@@ -84,8 +84,8 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a leader that most members do not answer transfers the leadership repeatedly",
-		patches: []patch{{"internal/leader/detect.go", "if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldApart {", "if false {"}},
-		check:   "../control/internal/leader TestOwnLink", breaks: "has the lead back",
+		patches: []patch{{"internal/leader/detect.go", "if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldInterval {", "if false {"}},
+		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "last blamed its link",
 	},
 	{
 		name:    "restarted heartbeats stop immediately if no quorum answered the last ones",
@@ -99,7 +99,7 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a newly elected leader gets no extra time to respond",
-		patches: []patch{{"internal/consensus/proposer.go", "		least = patienceAtFirst\n", ""}},
+		patches: []patch{{"internal/consensus/proposer.go", "\t\ttimeout = initialDaemonTimeout\n", ""}},
 		check:   "sim TestBusyNewLeaderKeepsLeadership", breaks: "all agree: false",
 	},
 	{

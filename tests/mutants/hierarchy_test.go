@@ -54,7 +54,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a group leader that cannot be admitted blocks later requests for its slot",
 		patches: []patch{{"internal/admission/admit.go", "l.proposer.Decided && n.Now.Since(a.StartedAt) >= protocol.AdmissionTimeout {", "false {"}},
-		check:   "../control/internal/admission TestNextLeaderGetsItsTurn", breaks: "after 10s: waits true",
+		check:   "../control/internal/admission TestStuckAdmissionYieldsToQueue", breaks: "after 10s the root still waits: true",
 	},
 	{
 		name:    "the root's knowledge of the groups outlives the instance",
@@ -89,17 +89,17 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "successors that depend on each other's reports are admitted one at a time",
 		patches: []patch{{"internal/admission/admit.go", "		l.gatherSuccessors(n, ready)\n", ""}},
-		check:   "../control/internal/admission TestSuccessorsComeTogether", breaks: "want both",
+		check:   "../control/internal/admission TestSuccessorsJoinTogether", breaks: "want 3 and 4",
 	},
 	{
 		name:    "the removal of a dead group and the admission of another group's successor wait for each other",
-		patches: []patch{{"internal/leader/detect.go", "\t\tn.Children.AcceptEarlyIfUnknown(left, l.Proposer.Roster)\n", ""}},
+		patches: []patch{{"internal/leader/detect.go", "\t\tn.Children.AcceptEarlyIfUnknown(remaining, l.Proposer.Roster)\n", ""}},
 		check:   "../control/internal/node TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
 	},
 	{
 		name:    "a group leader counts as silent since an old answer, although it was not asked meanwhile",
 		patches: []patch{{"internal/leader/child_groups.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
-		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "out at once",
+		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "removed immediately",
 	},
 	{
 		name:    "a group counts as leaderless because its former leader hears no leader",
@@ -118,7 +118,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group with a silent leader gets only the time for a message, not for an election",
-		patches: []patch{{"internal/leader/child_groups.go", "n.Now.Since(since) < max(patience, l.leaderPatience(n))", "n.Now.Since(since) < min(patience, 200*time.Millisecond)"}},
+		patches: []patch{{"internal/leader/child_groups.go", "n.Now.Since(since) < max(timeout, l.childElectionTime(n))", "n.Now.Since(since) < min(timeout, 200*time.Millisecond)"}},
 		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
@@ -129,7 +129,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a former group leader takes the slot with the ballot of its current holder",
 		patches: []patch{{"internal/admission/child_groups.go", "ballot <= entry.Below", "ballot < entry.Below"}},
-		check:   "../control/internal/admission TestSlotGoesToHigherBallot", breaks: "it is about to take the slot: true",
+		check:   "../control/internal/admission TestSlotGoesToHigherBallot", breaks: "the node is queued for the slot: true",
 	},
 	{
 		name:    "a new root ignores the requests for slots that it received before its election",
@@ -154,7 +154,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "the new holder of a group's slot inherits the missed rounds of the previous holder",
 		patches: []patch{{"internal/leader/detect.go", "\tif s, ok := l.Proposer.Tenures[slot]; ok {", "\tif s, ok := l.Proposer.Tenures[slot]; ok && false {"}},
-		check:   "../control/internal/leader TestTenantJudgedByItself", breaks: "want 2 of its own",
+		check:   "../control/internal/leader TestNewHolderInheritsNoMissedRounds", breaks: "want 2 and true",
 	},
 	{
 		name:    "the first node that asks re-forms a group immediately, without the other survivors",
@@ -163,8 +163,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader takes the slot with the ballot of its successor",
-		patches: []patch{{"internal/admission/child_groups.go", "case !l.ownBallot(n, &m.From, slot, ballot):", "case false:"}},
-		check:   "../control/internal/admission TestSlotGoesToWhoLeads", breaks: "b leads, and a is about to take the slot",
+		patches: []patch{{"internal/admission/child_groups.go", "case !l.ownsBallot(n, &m.From, slot, ballot):", "case false:"}},
+		check:   "../control/internal/admission TestSlotGoesToBallotOwner", breaks: "b leads the group, and a is queued for the slot",
 	},
 	{
 		name:    "a group's new leader that lost its contacts is not told which node is the root",
@@ -179,7 +179,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a re-formed branch assigns the same generations again",
 		patches: []patch{{"internal/admission/generations.go", "if !n.Children.IsTop {", "if false {"}},
-		check:   "../control/internal/admission TestGenerationsOfEach", breaks: "is given by 1 too",
+		check:   "../control/internal/admission TestParentGenerationsUseDisjointRanges", breaks: "also assigned by parent generation 1",
 	},
 	{
 		name:    "a group leader in a lost branch cannot be appointed to re-form the branch",
@@ -248,8 +248,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
-		patches: []patch{{"internal/admission/admit.go", "l.turnAway(n, &p.Peer)\n			continue", "l.turnAway(n, &p.Peer)\n			break"}},
-		check:   "../control/internal/admission TestNoSeatKeepsNoGroupOut", breaks: "the group does not get its slot",
+		patches: []patch{{"internal/admission/admit.go", "l.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "l.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
+		check:   "../control/internal/admission TestLackOfSeatsDoesNotBlockGroup", breaks: "the group did not get its slot",
 	},
 	{
 		name:    "a group is removed although the root could not send its TCP probes",

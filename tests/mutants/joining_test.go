@@ -19,12 +19,12 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader admits joining nodes that may be gone",
-		patches: []patch{{"internal/admission/admit.go", "	case there == ready, a.calls == callsMost && over:\n", "	case true:\n		there = ready\n"}},
-		check:   "../control/internal/admission TestGoneJoiners", breaks: "after 8s proposes",
+		patches: []patch{{"internal/admission/admit.go", "\tcase alive == ready, a.probeRounds == maxJoinerProbes && over:\n", "\tcase true:\n\t\talive = ready\n"}},
+		check:   "../control/internal/admission TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
 	},
 	{
 		name:    "old answers of joining nodes count while other joining nodes are checked",
-		patches: []patch{{"internal/admission/admit.go", "		since = min(since, a.calledAt)\n", "		since = 0\n"}},
+		patches: []patch{{"internal/admission/admit.go", "\t\tsince = min(since, a.probedAt)\n", "		since = 0\n"}},
 		check:   "../control TestTranscripts/joiners-called", breaks: "proposes view 2 {n0 n1",
 	},
 	{
@@ -34,7 +34,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a single check of the joining nodes counts regardless of its age",
-		patches: []patch{{"internal/admission/admit.go", "	if a.calls == callsMost { //", "	if a.calls > 0 { //"}},
+		patches: []patch{{"internal/admission/admit.go", "	if a.probeRounds == maxJoinerProbes {", "	if a.probeRounds > 0 {"}},
 		check:   "../control TestTranscripts/joiners-called-once", breaks: "lost: no quorum answered",
 	},
 	{
@@ -48,7 +48,7 @@ var joinMutants = []mutant{
 	{
 		name:    "all nodes get the roster again when one node repeats its request",
 		patches: []patch{{"internal/admission/admit.go", "\t\tn.SendMessage(to, l.RosterMessage(n, r))\n", "\t\t_, l.Batch.pushAt = r, n.Now\n"}},
-		check:   "../control/internal/admission TestAskingAgainTroublesNobodyElse", breaks: "the roster goes again to",
+		check:   "../control/internal/admission TestRepeatedRequestResendsOneRoster", breaks: "the roster was resent to",
 	},
 	{
 		name:    "a node follows redirects immediately and without limit",

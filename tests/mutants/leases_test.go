@@ -125,12 +125,12 @@ var leaseMutants = []mutant{
 	{
 		name:    "a later generation of a group takes the slot of the earlier one immediately",
 		patches: []patch{{"internal/admission/generations.go", "entry != nil && entry.Below.Generation() < p.ChildBallot.Generation()", "entry == nil"}},
-		check:   "../control/internal/leader TestLaterGenerationWaits", breaks: "it takes the slot at once",
+		check:   "../control/internal/leader TestLaterGenerationWaits", breaks: "takes the slot immediately",
 	},
 	{
 		name:    "a reassigned slot gets leases before an epoch has recorded that it was empty",
 		patches: []patch{{"internal/consensus/child_groups.go", "l.SlotHeldSince(s) > known+1", "l.SlotHeldSince(s) > known+100"}},
-		check:   "../control/internal/consensus TestHeardOnceVouched", breaks: "no epoch is known: [0 0 0 0]",
+		check:   "../control/internal/consensus TestReassignedSlotWaitsForEpoch", breaks: "no epoch is known: [0 0 0 0]",
 	},
 }
 

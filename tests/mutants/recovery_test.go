@@ -69,17 +69,17 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a view becomes its own anchor as soon as one founder has it on disk",
-		patches: []patch{{"internal/consensus/proposer.go", "if 2*len(w.by) > len(n.Cfg.Founders) &&", "if len(w.by) > 0 &&"}},
-		check:   "../control/internal/consensus TestAnchorMoves", breaks: "a wrote view 6: the next is 7",
+		patches: []patch{{"internal/consensus/proposer.go", "if 2*len(w.founders) > len(n.Cfg.Founders) &&", "if len(w.founders) > 0 &&"}},
+		check:   "../control/internal/consensus TestAnchorMoves", breaks: "after a recorded view 6, the next view is 7",
 	},
 	{
 		name:    "a view becomes its own anchor as soon as it is decided",
 		patches: []patch{{"internal/consensus/proposer.go", "\tif !n.HasFounders() || n.SameVoters(l.View.New, l.View.Old) {\n", "	if true {\n"}},
-		check:   "../control/internal/consensus TestAnchorMoves", breaks: "nobody wrote view 6: the next is 7",
+		check:   "../control/internal/consensus TestAnchorMoves", breaks: "after nobody recorded view 6, the next view is 7",
 	},
 	{
 		name:    "a voter that must wait before it leaves keeps dead nodes in the view",
-		patches: []patch{{"internal/leader/detect.go", "if l.Proposer.AwaitsFounders(n, able.Minus(out)) {", "if false {"}},
+		patches: []patch{{"internal/leader/detect.go", "if l.Proposer.AwaitsFounders(n, available.Minus(out)) {", "if false {"}},
 		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "timed out waiting until the crashed nodes are removed",
 	},
 	{
@@ -94,8 +94,8 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders forget the earlier anchor before a quorum knows that it is obsolete",
-		patches: []patch{{"internal/consensus/proposer.go", "n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(know, l.View.New)", "n.SameVoters(l.View.New, l.View.Old) && know != l.View.New.Or(rules.Of(rules.Slots-1))"}},
-		check:   "../control/internal/consensus TestAnchorSettles", breaks: "0 of 4 know it: settled",
+		patches: []patch{{"internal/consensus/proposer.go", "n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(informed, l.View.New)", "n.SameVoters(l.View.New, l.View.Old) && informed != l.View.New.Or(rules.Of(rules.Slots-1))"}},
+		check:   "../control/internal/consensus TestAnchorSettles", breaks: "settled although only 0 of 4",
 	},
 	{
 		name:    "a new generation starts although a quorum of the anchor may still run",

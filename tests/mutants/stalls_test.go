@@ -114,8 +114,8 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a VM command that needs the removed founders keeps them from rejoining",
-		patches: []patch{{"internal/admission/admit.go", "case !l.ordersKept(n, l.proposer.View.New):", "case false:"}},
-		check:   "../control/internal/admission TestOrderDoesNotKeepFoundersOut", breaks: "still waits",
+		patches: []patch{{"internal/admission/admit.go", "case !l.requestsDurable(n, l.proposer.View.New):", "case false:"}},
+		check:   "../control/internal/admission TestVMRequestDoesNotBlockFounders", breaks: "still waits",
 	},
 	{
 		name:    "a stall during probation counts as a lossy link",

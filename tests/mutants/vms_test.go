@@ -108,7 +108,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command is confirmed before a majority of the founders has it on disk",
-		patches: []patch{{"internal/admission/admit.go", " || !l.ordersKept(n, a.holders)", ""}},
+		patches: []patch{{"internal/admission/admit.go", " || !l.requestsDurable(n, a.holders)", ""}},
 		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
@@ -128,7 +128,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a leader that was frozen confirms a command from its outdated table",
-		patches: []patch{{"internal/placement/scheduler.go", "!l.followedSince(n, w.round)", "false"}},
+		patches: []patch{{"internal/placement/scheduler.go", "!l.quorumAnsweredAfter(n, w.round)", "false"}},
 		check:   "sim TestDeposedLeaderConfirmsNoVMCommand", breaks: "a deposed leader confirmed",
 	},
 	{
@@ -158,7 +158,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "after a power failure the hosts that boot first get all VMs",
-		patches: []patch{{"internal/placement/scheduler.go", "\treturn l.State.missing\n", "	return false\n"}},
+		patches: []patch{{"internal/placement/scheduler.go", "\treturn l.State.hostsMissing\n", "	return false\n"}},
 		check:   "sim TestPlacementSurvivesPowerFailure", breaks: "the placement changed",
 	},
 	{

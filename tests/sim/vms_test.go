@@ -113,9 +113,9 @@ func TestOldDaemonBlocksVMCommand(t *testing.T) {
 		order virtual.Order
 		which string
 	}{
-		{control.HealthDisks, virtual.Order{Kind: virtual.OrderMove, Names: "vc1", To: old.name}, "moves no machines that run"},
-		{control.HealthDisks, virtual.Order{Kind: virtual.OrderDrain, Names: old.name}, "moves no machines that run"},
-		{control.HealthVirtual | control.HealthDisks, virtual.Order{Kind: virtual.OrderStop, Names: "vc"}, "knows no virtual clusters"},
+		{control.HealthDisks, virtual.Order{Kind: virtual.OrderMove, Names: "vc1", To: old.name}, "does not support live migration"},
+		{control.HealthDisks, virtual.Order{Kind: virtual.OrderDrain, Names: old.name}, "does not support live migration"},
+		{control.HealthVirtual | control.HealthDisks, virtual.Order{Kind: virtual.OrderStop, Names: "vc"}, "does not support virtual clusters"},
 	} {
 		old.daemon.missingHealth = c.lacks
 		old.refreshHealth()
@@ -124,7 +124,7 @@ func TestOldDaemonBlocksVMCommand(t *testing.T) {
 		s.vmChecker.Refused = ""
 		s.vmChecker.Order(s.hosts[0].machines, "vc", c.order)
 		s.expectNoDecision(100)
-		if want := old.name + ": the rollcalld there is of an earlier version, which " + c.which + ": upgrade it first"; s.vmChecker.Refused != want {
+		if want := "rollcalld on " + old.name + " is an older release that " + c.which + "; upgrade it first"; s.vmChecker.Refused != want {
 			t.Errorf("%s: got refusal %q, want %q", c.order.Kind, s.vmChecker.Refused, want)
 		}
 		if s.leader().machines.Table() != before {
@@ -363,7 +363,7 @@ func TestOldDaemonInGroupBlocksVMCommand(t *testing.T) {
 	w.vmChecker.Create(w.hosts[0].machines, "vc", 1, "")
 	w.Run(5 * time.Second)
 	leader := w.leaderOf(0, old.group).name
-	if reason := "a rollcalld in the group of " + leader + " is of an earlier version, which knows no virtual clusters: upgrade it first"; w.vmChecker.Refused != reason {
+	if reason := "a rollcalld in the group of " + leader + " is an older release that does not support virtual clusters; upgrade it first"; w.vmChecker.Refused != reason {
 		t.Errorf("got refusal %q, want %q", w.vmChecker.Refused, reason)
 	}
 	old.daemon.missingHealth = 0
