@@ -1,23 +1,28 @@
 package control
 
-// Driver carries out what the steps of a Host decide: the daemon does, and simulators.
+// Driver performs the effects that the steps of a Host request. The daemon and the simulators implement it.
 type Driver interface {
-	// Write begins to write a record, and Written returns when all of them are on disk.
+	// Write starts writing a record to disk. Written blocks until all records are on disk.
 	Write(*InstanceRecord)
 	Written() error
 
+	// Hold gives the data plane the rosters of one place.
 	Hold(PlaceRosters) error
+	// Command applies an operation to a register and its tally.
 	Command(Command) error
+	// Send sends frames through the data plane.
 	Send([]Outgoing) error
+	// Message sends a message to another daemon.
 	Message(Envelope) error
+	// Knock starts TCP probes. The driver reports their results in HostInput.Answered.
 	Knock(addresses []string) error
 
-	// Publish has programs and people see what is new: all that the output has beside what was carried out.
+	// Publish makes the rest of the output, such as views and events, visible to programs and operators.
 	Publish(*HostOutput) error
 }
 
-// Carry carries out what a step decided, in the order of the driver's contract. What is done is taken out of it.
-// So where an error ends it, the same call goes on with what is left.
+// Carry performs the effects of a step, in the order that the driver's contract requires. It removes each completed
+// effect from out, so after an error the caller can call Carry again to continue.
 func Carry(out *HostOutput, by Driver) error {
 	if out.Record != nil {
 		by.Write(out.Record)
@@ -29,26 +34,27 @@ func Carry(out *HostOutput, by Driver) error {
 		}
 		out.RecordFirst = false
 	}
-	if err := each(&out.Rosters, by.Hold); err != nil {
+	if err := drainEach(&out.Rosters, by.Hold); err != nil {
 		return err
 	}
-	if err := each(&out.Commands, by.Command); err != nil {
+	if err := drainEach(&out.Commands, by.Command); err != nil {
 		return err
 	}
-	if err := all(&out.Frames, by.Send); err != nil {
+	if err := drainAll(&out.Frames, by.Send); err != nil {
 		return err
 	}
-	if err := each(&out.Messages, by.Message); err != nil {
+	if err := drainEach(&out.Messages, by.Message); err != nil {
 		return err
 	}
-	if err := all(&out.Knocks, by.Knock); err != nil {
+	if err := drainAll(&out.Knocks, by.Knock); err != nil {
 		return err
 	}
 	return by.Publish(out)
 }
 
-// each takes one after the other out of a list.
-func each[T any](list *[]T, do func(T) error) error {
+// drainEach calls do for each element of a list, and removes the elements for which it succeeds. It stops at the first
+// error.
+func drainEach[T any](list *[]T, do func(T) error) error {
 	for ; len(*list) > 0; *list = (*list)[1:] {
 		if err := do((*list)[0]); err != nil {
 			return err
@@ -57,8 +63,8 @@ func each[T any](list *[]T, do func(T) error) error {
 	return nil
 }
 
-// all takes a list at once, unless it is empty.
-func all[T any](list *[]T, do func([]T) error) error {
+// drainAll calls do once with the whole list, unless the list is empty, and clears the list if do succeeds.
+func drainAll[T any](list *[]T, do func([]T) error) error {
 	if len(*list) == 0 {
 		return nil
 	}

@@ -187,8 +187,8 @@ func TestIndependentFlappersAreQuarantined(t *testing.T) {
 	}
 }
 
-// TestStallDuringProbationKeepsNobodyOut lets a switch fail again while its nodes are on probation. They must return
-// as soon as the switch does, without the pause that a node with a bad link gets.
+// TestStallDuringProbationKeepsNobodyOut lets a switch fail again while its nodes are on probation. They must return as
+// soon as the switch does, without the pause that a node with a bad link gets.
 func TestStallDuringProbationKeepsNobodyOut(t *testing.T) {
 	s := quarantineStage(t)
 	ports := s.hosts[6:]

@@ -6,10 +6,10 @@ import (
 	"rollcall/control/rules"
 )
 
-// What the kernel program and Go share is package rules. Its names are this package's as well: the rest of it is
-// written in them, and so are programs that knew no other place for them.
+// Package rules contains the logic that the BPF program and the Go code share. This file re-exports its names, because
+// the API of this package uses them and because released programs import them from here.
 
-// The types of package rules.
+// These types are documented in package rules.
 type (
 	Bitmap = rules.Bitmap
 
@@ -62,13 +62,17 @@ type (
 	Roster = rules.Roster
 )
 
-// Names that programs know from before: a seat is now a slot above the groups that votes, and a letter a message.
-type (
-	Seat   = Entry
-	Letter = Envelope
-)
+// Seat is the former name of Entry. It is unrelated to the voting seats above level 0.
+//
+// Deprecated: Use [Entry].
+type Seat = Entry
 
-// The constants of package rules.
+// Letter is the former name of Envelope.
+//
+// Deprecated: Use [Envelope].
+type Letter = Envelope
+
+// These constants are documented in package rules.
 const (
 	Slots = rules.Slots
 
@@ -175,49 +179,51 @@ const (
 	RailsMax = rules.RailsMax
 )
 
-// Of returns the set of the given slots.
+// Of returns the set that contains the given slots.
 func Of(slots ...uint16) Bitmap { return rules.Of(slots...) }
 
-// NewBallot composes a ballot.
+// NewBallot returns the ballot for a generation, a term and the leader's slot.
 func NewBallot(generation uint16, term uint32, slot uint16) Ballot {
 	return rules.NewBallot(generation, term, slot)
 }
 
-// Quorum reports whether the voters in have decide for the voters in of.
+// Quorum reports whether have contains a quorum of the voters in of.
 func Quorum(have, of Bitmap) bool { return rules.Quorum(have, of) }
 
-// Voters are those of the members of a group whose votes count.
+// Voters returns the members whose votes count in a group at the given level.
 func Voters(level uint8, members Bitmap) Bitmap { return rules.Voters(level, members) }
 
-// Decides reports whether those in have are a quorum of the members of a group of that level.
+// Decides reports whether have contains a quorum of the voters among members, in a group at the given level.
 func Decides(level uint8, have, members Bitmap) bool { return rules.Decides(level, have, members) }
 
-// Apply carries out one command.
+// Apply applies one operation to a register and its tally.
 func Apply(c *Command, r *Register, t *Tally) { rules.Apply(c, r, t) }
 
-// Deliver hands an ask of this node's own to its own register, and the answer to its own tally.
+// Deliver passes a request that this node sends to its own register, and the reply to its own tally.
 func Deliver(now Time, r *Register, t *Tally, f Frame) Outcome { return rules.Deliver(now, r, t, f) }
 
-// NewKernel returns one that has all that a host needs who takes part in so many levels.
+// NewKernel returns the data plane state for a host that takes part in the given number of levels.
 func NewKernel(levels int) *Kernel { return rules.NewKernel(levels) }
 
-// PlaceOf is the place of a slot in a group of that level.
+// PlaceOf returns the place that corresponds to a slot in a group at the given level.
 func PlaceOf(level uint8, slot uint16) Place { return rules.PlaceOf(level, slot) }
 
-// SeatAt is the place of a voter at a level.
+// SeatAt returns the place of a voter at the given level.
 func SeatAt(level uint8) Place { return rules.SeatAt(level) }
 
-// LeaderAt is the place, at a level, of the leader of the group below; at level 0 everybody's.
+// LeaderAt returns the place of a child group's leader at the given level. At level 0 it returns the place that every
+// node has.
 func LeaderAt(level uint8) Place { return rules.LeaderAt(level) }
 
-// Parent is the group of the next level in which a group's leader has a slot, and that slot.
+// Parent returns the group at the next level in which a group's leader has a slot, and that slot.
 func Parent(group uint16) (parent, slot uint16) { return rules.Parent(group) }
 
-// IncarnationOf names a life of a register.
+// IncarnationOf combines a boot identity and a random number into an incarnation.
 func IncarnationOf(boot, drawn uint32) uint64 { return rules.IncarnationOf(boot, drawn) }
 
-// DaemonHealth is what a daemon writes beside its sign of life.
+// DaemonHealth encodes the health bits and the maximum sleep, which a daemon writes to its registers together with its
+// timestamp.
 func DaemonHealth(health uint16, nap time.Duration) uint32 { return rules.DaemonHealth(health, nap) }
 
-// ValidName reports what is wrong with a node's name.
+// ValidName returns an error if name is not a valid node name.
 func ValidName(name string) error { return rules.ValidName(name) }

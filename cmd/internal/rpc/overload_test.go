@@ -86,7 +86,7 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 	k := key.Generate()
 	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.SetContacts([]string{"127.0.0.3:7746"})
-	founder.SetRosters(control.PlaceRosters{Rosters: []*control.Roster{{Seats: []control.Seat{{Peer: control.Peer{
+	founder.SetRosters(control.PlaceRosters{Rosters: []*control.Roster{{Seats: []control.Entry{{Peer: control.Peer{
 		RPC: "127.0.0.4:7746", Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
 	}}}}}})
 	founder.server.rate.exhaust()

@@ -54,7 +54,7 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 				must.Do(t, err)
 				defer planes[i].Close()
 				r := snapshot(planes[i])
-				roster.Seats = append(roster.Seats, control.Seat{Slot: uint16(i), Peer: control.Peer{
+				roster.Seats = append(roster.Seats, control.Entry{Slot: uint16(i), Peer: control.Peer{
 					Name: n.Name, Incarnation: r.Incarnation, RPC: "x:1", Rails: at,
 				}})
 			}

@@ -208,7 +208,7 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 	at := three.Host().Status.At(control.SeatAt(1))
 	at.Leader, at.Roster, at.Members = "a1", &control.Roster{}, control.Bitmap{}
 	for slot, name := range map[uint16]string{0: "a1", 1: "b1", 2: "c1", control.FirstSeat: "a1", control.FirstSeat + 1: "b1", control.FirstSeat + 2: "c1"} {
-		at.Roster.Seats = append(at.Roster.Seats, control.Seat{Slot: slot, Peer: control.Peer{Name: name}})
+		at.Roster.Seats = append(at.Roster.Seats, control.Entry{Slot: slot, Peer: control.Peer{Name: name}})
 		at.Members.Set(slot)
 	}
 	for _, c := range []struct {

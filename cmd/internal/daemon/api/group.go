@@ -144,7 +144,7 @@ func quorum(members control.Bitmap) int {
 	return n/2 + 1
 }
 
-func addresses(seat *control.Seat) []string {
+func addresses(seat *control.Entry) []string {
 	list := []string{}
 	for _, rail := range seat.Rails {
 		if rail.UDP.IsValid() {

@@ -93,7 +93,7 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 
 // unreachedPeers lists the peers whose RPCs have failed recently. It takes a peer's name from the roster, or from its
 // address if that is a host name.
-func unreachedPeers(failing []rpc.Failing, seats []control.Seat) (list []publish.Call) {
+func unreachedPeers(failing []rpc.Failing, seats []control.Entry) (list []publish.Call) {
 	names := map[string]string{}
 	for _, seat := range seats {
 		names[seat.RPC] = seat.Name

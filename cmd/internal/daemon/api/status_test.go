@@ -69,7 +69,7 @@ func TestStatusReportsWhatTheClusterAwaits(t *testing.T) {
 	expect("group_seats", "seats for 1 of 2 groups: group5")
 	for slot := uint16(control.FirstSeat); slot < control.Slots; slot++ { // Fill all seats.
 		above.Members.Set(slot)
-		above.Roster = above.Roster.With(control.Seat{Slot: slot, Peer: control.Peer{Name: "cn002"}})
+		above.Roster = above.Roster.With(control.Entry{Slot: slot, Peer: control.Peer{Name: "cn002"}})
 	}
 	expect("", "")
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6"}, config.Group{ID: 7, Name: "rack7"})

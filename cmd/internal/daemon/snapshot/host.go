@@ -182,7 +182,7 @@ func (h *Host) Since(name string, state view.State, moved Moment) time.Time {
 }
 
 // EntriesIn returns the roster entries whose slots are in a set.
-func EntriesIn(r *control.Roster, slots control.Bitmap) (list []control.Seat) {
+func EntriesIn(r *control.Roster, slots control.Bitmap) (list []control.Entry) {
 	for _, seat := range r.Seats {
 		if slots.Has(seat.Slot) {
 			list = append(list, seat)

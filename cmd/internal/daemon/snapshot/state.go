@@ -102,7 +102,7 @@ func (state *State) GroupStatus() *control.Status {
 func (state *State) Rank() int { return int(state.GroupStatus().Slot) }
 
 // RosterEntries returns the roster of this node's group, or nil if it is not known.
-func (state *State) RosterEntries() []control.Seat {
+func (state *State) RosterEntries() []control.Entry {
 	if own := state.GroupStatus(); own.Roster != nil {
 		return own.Roster.Seats
 	}
@@ -110,7 +110,7 @@ func (state *State) RosterEntries() []control.Seat {
 }
 
 // RosterEntry returns the named node's entry in that roster, or nil.
-func (state *State) RosterEntry(name string) *control.Seat {
+func (state *State) RosterEntry(name string) *control.Entry {
 	if own := state.GroupStatus(); own.Roster != nil {
 		return own.Roster.Named(name)
 	}

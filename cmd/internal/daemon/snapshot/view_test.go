@@ -75,7 +75,7 @@ func TestStatesOfSlots(t *testing.T) {
 		t.Error("slots have states although there is no roster")
 	}
 	own := &s.Status.Group
-	own.Roster = &control.Roster{Seats: []control.Seat{
+	own.Roster = &control.Roster{Seats: []control.Entry{
 		{Peer: control.Peer{Name: "cn001"}, Slot: 0}, {Peer: control.Peer{Name: "cn002"}, Slot: 1},
 		{Peer: control.Peer{Name: "cn003"}, Slot: 2}, {Peer: control.Peer{Name: "cn004"}, Slot: 5},
 	}}
@@ -92,7 +92,7 @@ func TestStatesOfSlots(t *testing.T) {
 // A node's state time is the time at which it entered that state. Periods in which the node was suspect or unknown do
 // not reset the time since which it has been alive.
 func TestStateTimes(t *testing.T) {
-	roster := &control.Roster{Seats: []control.Seat{{Peer: control.Peer{Name: "cn001"}, Slot: 0}}}
+	roster := &control.Roster{Seats: []control.Entry{{Peer: control.Peer{Name: "cn001"}, Slot: 0}}}
 	var last *Host
 	for _, step := range []struct {
 		at    Moment

@@ -148,7 +148,7 @@ func TestRostersAreKept(t *testing.T) {
 	if diff := cmp.Diff(none, loadRosters(dir)); diff != "" {
 		t.Error("loaded a roster from an empty directory")
 	}
-	want := &control.Roster{Seats: []control.Seat{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
+	want := &control.Roster{Seats: []control.Entry{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
 	held := none
 	held[0], held[3] = []*control.Roster{want, {}}, []*control.Roster{want}
 	must.Do(t, saveRosters(dir, &held))
@@ -211,7 +211,7 @@ func FuzzState(f *testing.F) {
 func TestClearDiscardsSavedCache(t *testing.T) {
 	cfg := &config.Config{StateDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "rollcall.sock")}
 	saved := Cache{}
-	saved.Held[0] = []*control.Roster{{Seats: []control.Seat{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+	saved.Held[0] = []*control.Roster{{Seats: []control.Entry{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
 	if err := saved.save(cfg); err != nil || LoadCache(cfg).Held[0] == nil {
 		t.Fatalf("kept %+v, %v", LoadCache(cfg), err)
 	}
@@ -231,7 +231,7 @@ func TestCacheFallsBackToRunDirectory(t *testing.T) {
 	for i, dir := range []string{there, filepath.Join(there, "gone"), there} {
 		cfg.StateDir = dir
 		current := Cache{Departures: []control.Departure{{Name: "cn002", Times: i}}}
-		current.Held[0] = []*control.Roster{{Seats: []control.Seat{{Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+		current.Held[0] = []*control.Roster{{Seats: []control.Entry{{Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
 		must.Do(t, current.save(cfg))
 		next := LoadCache(cfg)
 		if len(next.Held[0]) != 1 || next.Held[0][0].Version() != current.Held[0][0].Version() || len(next.Departures) != 1 || next.Departures[0].Times != i {

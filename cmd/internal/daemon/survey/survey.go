@@ -105,23 +105,23 @@ func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publi
 		}
 		return s.queryScope(ctx, leader.Peer, rpc.ScopeCluster, call)
 	}
-	leaders := slices.DeleteFunc(snapshot.EntriesIn(at.Roster, at.Members), func(seat control.Seat) bool { return seat.Slot >= control.FirstSeat })
+	leaders := slices.DeleteFunc(snapshot.EntriesIn(at.Roster, at.Members), func(seat control.Entry) bool { return seat.Slot >= control.FirstSeat })
 	s.gather(ctx, d, leaders, rpc.ScopeGroup, call)
 	return Finalize(d), nil
 }
 
 // gather sends the request to each of the members, and merges their answers into d.
-func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members []control.Seat, part rpc.Scope, call request) {
+func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members []control.Entry, part rpc.Scope, call request) {
 	ctx, cancel := context.WithTimeout(ctx, Timeouts[part].All)
 	defer cancel()
-	QueryAll(members, func(member control.Seat) *publish.VerifyDocument {
+	QueryAll(members, func(member control.Entry) *publish.VerifyDocument {
 		ctx, cancel := context.WithTimeout(ctx, Timeouts[part].One)
 		defer cancel()
 		got, _ := FirstAnswer(ctx, s.Delegates(member, part), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
 			return s.queryScope(ctx, daemon, part, call)
 		})
 		return got
-	}, func(member control.Seat, got *publish.VerifyDocument) {
+	}, func(member control.Entry, got *publish.VerifyDocument) {
 		if got == nil {
 			got = &publish.VerifyDocument{Silent: s.namesOf(member, part)}
 		}
@@ -130,7 +130,7 @@ func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members 
 }
 
 // namesOf returns the nodes to report as silent if peer does not answer for its scope.
-func (s *Survey) namesOf(peer control.Seat, part rpc.Scope) []string {
+func (s *Survey) namesOf(peer control.Entry, part rpc.Scope) []string {
 	in := s.Installed()
 	if part == rpc.ScopeNode || in == nil {
 		return []string{peer.Name}
@@ -270,7 +270,7 @@ func FirstAnswer[D any](ctx context.Context, daemons []control.Peer, ask func(co
 
 // QueryAll runs ask for all members, up to MaxParallel at a time. It passes each result to take, and never runs two
 // calls of take concurrently.
-func QueryAll[D any](members []control.Seat, ask func(control.Seat) D, take func(control.Seat, D)) {
+func QueryAll[D any](members []control.Entry, ask func(control.Entry) D, take func(control.Entry, D)) {
 	var mu sync.Mutex
 	var asked errgroup.Group
 	asked.SetLimit(MaxParallel)
@@ -303,7 +303,7 @@ func (s *Survey) Upstream() (daemons []control.Peer) {
 // Delegates returns the daemons that can answer for a member's scope, starting with the member itself. For a group
 // leader it adds other members of that group: first the top-level voters, whose addresses are known, and then up to
 // fallbackMembersMax others by host name.
-func (s *Survey) Delegates(member control.Seat, part rpc.Scope) []control.Peer {
+func (s *Survey) Delegates(member control.Entry, part rpc.Scope) []control.Peer {
 	daemons := []control.Peer{member.Peer}
 	if part != rpc.ScopeGroup {
 		return daemons

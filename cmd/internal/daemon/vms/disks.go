@@ -72,10 +72,10 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 		return d, snapshot.ErrNoView
 	}
 	members, ids := memberNames(in.Cluster.Top), idsIn(s.Table())
-	var hosts []control.Seat
+	var hosts []control.Entry
 	for _, name := range s.Config.Virtual.Hosts {
 		if members[name] {
-			hosts = append(hosts, control.Seat{Peer: control.Peer{Name: name}})
+			hosts = append(hosts, control.Entry{Peer: control.Peer{Name: name}})
 		} else {
 			d.Silent = append(d.Silent, name)
 		}
@@ -84,10 +84,10 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 		disks []publish.RetainedDisk
 		err   error
 	}
-	survey.QueryAll(hosts, func(host control.Seat) (a answer) {
+	survey.QueryAll(hosts, func(host control.Entry) (a answer) {
 		a.disks, a.err = s.disksOf(ctx, host.Name)
 		return a
-	}, func(host control.Seat, a answer) {
+	}, func(host control.Entry, a answer) {
 		if a.err != nil {
 			d.Silent = append(d.Silent, host.Name)
 		}

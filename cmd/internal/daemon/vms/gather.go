@@ -59,9 +59,9 @@ func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64
 	peers, part := s.peersToAsk(scope)
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeouts[part])
 	defer cancel()
-	survey.QueryAll(peers, func(peer control.Seat) []publish.MachineReport {
+	survey.QueryAll(peers, func(peer control.Entry) []publish.MachineReport {
 		return s.askForReports(ctx, peer, part)
-	}, func(_ control.Seat, machines []publish.MachineReport) {
+	}, func(_ control.Entry, machines []publish.MachineReport) {
 		for _, m := range machines {
 			reports[m.ID] = m
 		}
@@ -70,8 +70,8 @@ func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64
 }
 
 // peersToAsk returns the daemons to query about a scope, and the scope to request from each of them.
-func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Seat, part rpc.Scope) {
-	self := []control.Seat{{Peer: control.Peer{Name: s.Config.Node}}}
+func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Entry, part rpc.Scope) {
+	self := []control.Entry{{Peer: control.Peer{Name: s.Config.Node}}}
 	own := s.GroupStatus()
 	if scope == rpc.ScopeNode || own.Roster == nil {
 		return self, rpc.ScopeNode
@@ -94,13 +94,13 @@ func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Seat, part rpc.Sc
 		return peers, rpc.ScopeGroup
 	}
 	if leader := own.Roster.Named(own.Leader); leader != nil && leader.Name != s.Config.Node {
-		return []control.Seat{*leader}, rpc.ScopeCluster
+		return []control.Entry{*leader}, rpc.ScopeCluster
 	}
 	return self, rpc.ScopeNode
 }
 
 // askForReports queries one peer. If the peer leads a group and does not answer, it tries other members of that group.
-func (s *Hosting) askForReports(ctx context.Context, peer control.Seat, part rpc.Scope) []publish.MachineReport {
+func (s *Hosting) askForReports(ctx context.Context, peer control.Entry, part rpc.Scope) []publish.MachineReport {
 	machines, err := survey.FirstAnswer(ctx, s.Delegates(peer, part), func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
 		if daemon.Name == s.Config.Node {
 			here := s.Machines(ctx, part)

@@ -29,12 +29,12 @@ func OneGroup() (*snapshot.State, *control.Register, *control.Time) {
 		},
 		Register: func() control.Register { return *r }, Now: func() control.Time { return now },
 	}
-	seat := func(slot uint16, name string) control.Seat {
-		return control.Seat{Slot: slot, Peer: control.Peer{Name: name, Incarnation: uint64(slot) + 1, RPC: "x:1"}}
+	seat := func(slot uint16, name string) control.Entry {
+		return control.Entry{Slot: slot, Peer: control.Peer{Name: name, Incarnation: uint64(slot) + 1, RPC: "x:1"}}
 	}
 	seen := &snapshot.Host{At: now, Register: *r, Status: control.HostStatus{Group: control.Status{
 		Role: "leader", Instance: 2, Leader: "cn001",
-		Roster: &control.Roster{Seats: []control.Seat{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
+		Roster: &control.Roster{Seats: []control.Entry{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
 		Past:   []control.Past{{Name: "cn005", State: view.Left}},
 	}}}
 	seen.Status.Group.States[1] = view.Stale
@@ -77,7 +77,7 @@ func TwoGroups() *snapshot.State {
 // MakeVoter makes the node of TwoGroups a voter at level 1.
 func MakeVoter(b *snapshot.State) {
 	above := &b.Host().Status.Places[control.SeatAt(1)]
-	above.Roster = &control.Roster{Seats: []control.Seat{
+	above.Roster = &control.Roster{Seats: []control.Entry{
 		{Slot: 4, Peer: control.Peer{Name: "cn002", RPC: "cn002:1"}},
 		{Slot: 5, Peer: control.Peer{Name: "dn001", RPC: "dn001:1"}},
 		{Slot: 6, Peer: control.Peer{Name: "en001", RPC: "never"}}, // Group 6 is no longer in the view.
@@ -114,7 +114,7 @@ func ThreeGroups(node string, above bool) *snapshot.State {
 	roster := func(names ...string) (r *control.Roster, members control.Bitmap) {
 		r = &control.Roster{}
 		for slot, name := range names {
-			r.Seats = append(r.Seats, control.Seat{Slot: uint16(slot), Peer: control.Peer{Name: name, RPC: name + ":1"}})
+			r.Seats = append(r.Seats, control.Entry{Slot: uint16(slot), Peer: control.Peer{Name: name, RPC: name + ":1"}})
 			members.Set(uint16(slot))
 		}
 		return r, members
