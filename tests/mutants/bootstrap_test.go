@@ -136,7 +136,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the roster of a pending proposal is sent only once",
-		patches: []patch{{"internal/admission/admit.go", "\tif !l.proposer.Decided { // a member that lacks the roster can not vote\n\t\tl.pushRosters(n)\n", "\tif !l.proposer.Decided {\n"}},
+		patches: []patch{{"internal/admission/admit.go", "\tif !l.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tl.pushRosters(n)\n", "\tif !l.proposer.Decided {\n"}},
 		check:   "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
 	},
 	{

@@ -8,9 +8,12 @@ import (
 	"rollcall/control/rules"
 )
 
-// childElectionTime returns how long a child group may need to elect its next leader. A leader that receives no replies
+// childElectionTime estimates how long a child group may need to elect its next leader. A leader that receives no replies
 // keeps sending heartbeats for k rounds. Its first successor becomes a candidate k+1 intervals later, and the second
 // one interval after that.
+//
+// The estimate takes half of this level's rounds for k, which is less than the child's k for any k above 2 (see
+// rules.RoundsAt). It only matters if it exceeds the timeouts in awaitsElection.
 func (l *Leader) childElectionTime(n *member.State) time.Duration {
 	below := n.Cfg.Rounds / 2
 	return time.Duration(2*below+4) * n.Cfg.Interval
