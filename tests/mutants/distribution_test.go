@@ -16,7 +16,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "registers of another instance count as evidence about epochs",
-		patches: []patch{{"internal/hierarchy/nodes.go", "r.State == rules.RegisterMember && r.Instance == instance {", "r.State == rules.RegisterMember {"}},
+		patches: []patch{{"internal/hierarchy/host_state.go", "r.State == rules.RegisterMember && r.Instance == instance {", "r.State == rules.RegisterMember {"}},
 		check:   "../control/internal/hierarchy TestEpochsOfOtherInstanceAreIgnored", breaks: "refuted: true",
 	},
 	{

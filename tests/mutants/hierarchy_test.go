@@ -183,7 +183,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group leader in a lost branch cannot be appointed to re-form the branch",
-		patches: []patch{{"internal/hierarchy/nodes.go", "for l := level + 1; l <= h.cfg.Top; l++ {", "for l := level + 1; l <= 1; l++ {"}},
+		patches: []patch{{"internal/hierarchy/host_state.go", "for l := level + 1; l <= h.cfg.Top; l++ {", "for l := level + 1; l <= 1; l++ {"}},
 		check:   "sim TestBranchLosesOnlyVoter", breaks: "do not agree within",
 	},
 	{

@@ -4,7 +4,7 @@ package mutants
 var largeClusterMutants = []mutant{
 	{
 		name:    "every waiting node asks the contacts",
-		patches: []patch{{"internal/hierarchy/nodes.go", "return c.Top > 0 && c.NodeCount() >", "return false && c.NodeCount() >"}},
+		patches: []patch{{"internal/hierarchy/host_state.go", "return c.Top > 0 && c.NodeCount() >", "return false && c.NodeCount() >"}},
 		check:   "../control/internal/hierarchy TestOneRelayAsksForEachGroup", breaks: "the founder is asked by",
 	},
 	{

@@ -9,7 +9,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a deposed leader claims its group's slot under the ballot of a failed candidacy",
-		patches: []patch{{"internal/hierarchy/nodes.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)"}},
+		patches: []patch{{"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)"}},
 		check:   "stored", breaks: "G12", run: "claim-without-election.json",
 	},
 	{
