@@ -85,7 +85,7 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 	if f.WasAnswered(n, n.Now()) {
 		return n.LeadersReason()
 	}
-	if running := f.LivesWithout(n.Now()); running != "" {
+	if running := f.DescribeRunningInstance(n.Now()); running != "" {
 		return awaiting.LeaderUnreachable.Reason(running)
 	}
 	founders := n.Config().Founders
@@ -112,9 +112,9 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 	return r.Append(fmt.Sprintf("; they will bootstrap it after detecting no other cluster for %v", n.Config().FoundWait))
 }
 
-// LivesWithout describes an instance that is running without this node, and names the leader that this node cannot
+// DescribeRunningInstance describes an instance that is running without this node, and names the leader that this node cannot
 // reach. It returns "" if no such instance is known.
-func (f *Founder) LivesWithout(now rules.Time) string {
+func (f *Founder) DescribeRunningInstance(now rules.Time) string {
 	leader, instance := "", uint32(0)
 	var followers []string
 	for i := range f.States {

@@ -116,7 +116,7 @@ func (h *Host) refuseToAbandon() {
 	if h.in.Order != protocol.OrderAbandon || h.in.Force || founder == nil {
 		return
 	}
-	if missing := founder.Founder().LivesWithout(h.now); missing != "" {
+	if missing := founder.Founder().DescribeRunningInstance(h.now); missing != "" {
 		h.in.Order = protocol.OrderNone
 		h.out.Events = append(h.out.Events, protocol.Event{
 			Kind: protocol.EventRefused, Why: fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing),

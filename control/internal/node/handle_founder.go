@@ -21,8 +21,10 @@ func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {
 	return f.node.Founder.Duplicate.IsDetected(now)
 }
 
-// LivesWithout describes an instance that is running without this node. It returns "" if none is known.
-func (f FounderHandle) LivesWithout(now rules.Time) string { return f.node.Founder.LivesWithout(now) }
+// DescribeRunningInstance describes an instance that is running without this node. It returns "" if none is known.
+func (f FounderHandle) DescribeRunningInstance(now rules.Time) string {
+	return f.node.Founder.DescribeRunningInstance(now)
+}
 
 // Awaiting returns why there is no cluster yet, and how many nodes wait for one.
 func (f FounderHandle) Awaiting(now rules.Time) (why string, waiting int) {
