@@ -74,8 +74,8 @@
 //
 //   - The record must be on disk before any other effect. If Config.WriteBehind is set, the write may finish later
 //     unless HostOutput.RecordFirst is set, because a disk can take longer than a leader may stay silent.
-//   - Commands must be applied before frames are sent. If a command requests an immediate heartbeat, that heartbeat must
-//     leave before any later effect.
+//   - Commands must be applied before frames are sent. If a command requests an immediate heartbeat, that heartbeat
+//     must leave before any later effect.
 //   - A frame that is also addressed to this host must go through [Deliver] before it is sent to other hosts.
 //   - The driver must write a timestamp to its registers with each step, and must not sleep for longer than [Nap]. The
 //     write may follow the step's other effects. It includes the maximum sleep (see [DaemonHealth]), so that the leader

@@ -8,7 +8,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// childElectionTime estimates how long a child group may need to elect its next leader. A leader that receives no replies
+// childElectionTime estimates how long a child group needs to elect a leader. A leader that receives no replies
 // keeps sending heartbeats for k rounds. Its first successor becomes a candidate k+1 intervals later, and the second
 // one interval after that.
 //

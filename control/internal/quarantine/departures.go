@@ -15,7 +15,7 @@ import (
 type Tracker struct {
 	// Former lists the nodes that are out of the group now.
 	Former       []protocol.Past
-	histories    []removalHistory // histories lists the removal history of other nodes, in the order of their first removal.
+	histories    []removalHistory // in the order of each node's first removal
 	leaveNotices []leaveNotice
 	shared       sharedFailures
 	// Changed is set if the result of Departures has changed. The caller resets it.
