@@ -10,15 +10,15 @@ import (
 	"rollcall/view"
 )
 
-// quarantineStage is a group of eight nodes with the default limit of three removals. n0 leads at first.
-func quarantineStage(t *testing.T, prefer ...string) *stage {
-	s := newStage(t, 8, 3)
-	s.quarantine, s.kernel, s.prefer = 3, true, prefer
-	s.group(s.hosts)
+// quarantineHarness is a group of eight nodes with the default limit of three removals. n0 leads at first.
+func quarantineHarness(t *testing.T, prefer ...string) *harness {
+	s := newHarness(t, 8, 3)
+	s.quarantine, s.kernelPacing, s.prefer = 3, true, prefer
+	s.formGroup(s.hosts)
 	return s
 }
 
-func (s *stage) wait(d time.Duration) { s.run(s.Now+d, nil) }
+func (s *harness) wait(d time.Duration) { s.run(s.Now+d, nil) }
 
 // setLinks cuts or restores the links of some hosts.
 func setLinks(up bool, hosts ...*host) {
@@ -28,12 +28,12 @@ func setLinks(up bool, hosts ...*host) {
 }
 
 // settles waits until the hosts agree on a view of exactly themselves, and reports whether they did within 20 s.
-func (s *stage) settles(hosts []*host) bool {
+func (s *harness) settles(hosts []*host) bool {
 	return s.run(s.Now+20*time.Second, func() bool { return agreed(hosts) })
 }
 
 // showingQuarantined lists the running hosts that show the given host as quarantined.
-func (s *stage) showingQuarantined(victim *host) (names []string) {
+func (s *harness) showingQuarantined(victim *host) (names []string) {
 	for _, h := range s.hosts {
 		if h.node == nil {
 			continue
@@ -47,9 +47,9 @@ func (s *stage) showingQuarantined(victim *host) (names []string) {
 	return names
 }
 
-func (s *stage) leader() *host { return s.named(s.hosts[3].view.Leader) }
+func (s *harness) leader() *host { return s.named(s.hosts[3].view.Leader) }
 
-func (s *stage) except(some ...*host) []*host {
+func (s *harness) except(some ...*host) []*host {
 	return slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return slices.Contains(some, h) })
 }
 
@@ -57,8 +57,8 @@ func (s *stage) except(some ...*host) []*host {
 // time all of them must return.
 func TestSharedFailuresAreNotCounted(t *testing.T) {
 	// latePorts stalls the whole switch, and restores some ports 1.5 s after the others.
-	latePorts := func(stall time.Duration, late ...int) func(*stage) {
-		return func(s *stage) {
+	latePorts := func(stall time.Duration, late ...int) func(*harness) {
+		return func(s *harness) {
 			setLinks(false, s.hosts...)
 			s.wait(stall)
 			for i, h := range s.hosts {
@@ -67,24 +67,24 @@ func TestSharedFailuresAreNotCounted(t *testing.T) {
 			s.wait(1500 * time.Millisecond)
 		}
 	}
-	faults := map[string]func(*stage){
-		"three ports stall": func(s *stage) {
+	faults := map[string]func(*harness){
+		"three ports stall": func(s *harness) {
 			setLinks(false, s.hosts[5:]...)
 			s.wait(3 * time.Second)
 		},
-		"three ports stall one after the other": func(s *stage) {
+		"three ports stall one after the other": func(s *harness) {
 			for _, h := range s.hosts[5:] {
 				setLinks(false, h)
 				s.wait(900 * time.Millisecond)
 			}
 		},
-		"one port stalls before the whole switch": func(s *stage) {
+		"one port stalls before the whole switch": func(s *harness) {
 			setLinks(false, s.hosts[7])
 			s.wait(time.Second)
 			latePorts(3 * time.Second)(s)
 		},
 		"three ports return late": latePorts(3*time.Second, 5, 6, 7),
-		"the preferred leader's port returns late": func(s *stage) {
+		"the preferred leader's port returns late": func(s *harness) {
 			s.wait(70 * time.Second) // n0 takes the leadership back.
 			latePorts(3*time.Second, 0)(s)
 		},
@@ -95,7 +95,7 @@ func TestSharedFailuresAreNotCounted(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			s := quarantineStage(t, "n0")
+			s := quarantineHarness(t, "n0")
 			for i := 1; i <= 4; i++ {
 				before := s.hosts[3].view.Epoch
 				fault(s)
@@ -123,11 +123,11 @@ func TestSharedFailuresAreNotCounted(t *testing.T) {
 func TestFlappingNodeIsQuarantined(t *testing.T) {
 	for name, c := range map[string]struct {
 		victim  int
-		between func(*stage)
+		between func(*harness)
 	}{
-		"nothing else happens": {7, func(*stage) {}},
-		"the node leads":       {0, func(s *stage) { s.wait(70 * time.Second) }},
-		"the leadership moves": {7, func(s *stage) {
+		"nothing else happens": {7, func(*harness) {}},
+		"the node leads":       {0, func(s *harness) { s.wait(70 * time.Second) }},
+		"the leadership moves": {7, func(s *harness) {
 			s.leader().stopped = true // Its kernel gives the leadership up when the daemon's grace ends.
 			old := s.leader()
 			s.wait(s.agentGrace() + 5*time.Second)
@@ -137,7 +137,7 @@ func TestFlappingNodeIsQuarantined(t *testing.T) {
 			old.stopped = false
 			old.poke()
 		}},
-		"the switch stalls": {7, func(s *stage) {
+		"the switch stalls": {7, func(s *harness) {
 			setLinks(false, s.hosts...)
 			s.wait(3 * time.Second)
 			setLinks(true, s.hosts...)
@@ -148,7 +148,7 @@ func TestFlappingNodeIsQuarantined(t *testing.T) {
 			if c.victim == 0 {
 				prefer = []string{"n0"}
 			}
-			s := quarantineStage(t, prefer...)
+			s := quarantineHarness(t, prefer...)
 			victim := s.hosts[c.victim]
 			for removal := 1; removal <= 3; removal++ {
 				if !s.settles(s.hosts) {
@@ -170,7 +170,7 @@ func TestFlappingNodeIsQuarantined(t *testing.T) {
 
 // TestIndependentFlappersAreQuarantined has two nodes flap by turns. They must not excuse each other.
 func TestIndependentFlappersAreQuarantined(t *testing.T) {
-	s := quarantineStage(t)
+	s := quarantineHarness(t)
 	flappers := s.hosts[6:]
 	for range 3 {
 		for _, h := range flappers {
@@ -187,10 +187,10 @@ func TestIndependentFlappersAreQuarantined(t *testing.T) {
 	}
 }
 
-// TestStallDuringProbationKeepsNobodyOut lets a switch fail again while its nodes are on probation. They must return as
-// soon as the switch does, without the pause that a node with a bad link gets.
-func TestStallDuringProbationKeepsNobodyOut(t *testing.T) {
-	s := quarantineStage(t)
+// TestStallDuringProbationKeepsNoNodeOut lets a switch fail again while its nodes are on probation. They must return
+// as soon as the switch does, without the pause that a node with a bad link gets.
+func TestStallDuringProbationKeepsNoNodeOut(t *testing.T) {
+	s := quarantineHarness(t)
 	ports := s.hosts[6:]
 	setLinks(false, ports...)
 	s.wait(3 * time.Second)

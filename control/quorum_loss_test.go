@@ -10,7 +10,7 @@ import (
 // TestQuorumLossIsReportedOnce checks that a candidate reports the loss of its quorum only once, however many campaigns
 // fail. Repeated reports would flood the log and the history.
 func TestQuorumLossIsReportedOnce(t *testing.T) {
-	s := newStage(t, 5, 3)
+	s := newHarness(t, 5, 3)
 	s.t = t
 	output := ""
 	for _, line := range []string{"group n=5", "cut n2 n3 n4", "run 400"} {

@@ -11,9 +11,9 @@ import (
 func TestReelectedLeaderKeepsItsReason(t *testing.T) {
 	interrupted := 0
 	for offset := time.Duration(0); offset < 10*interval; offset += interval / 2 {
-		s := newStage(t, 7, 3)
+		s := newHarness(t, 7, 3)
 		s.quarantine = 100
-		s.group(s.hosts)
+		s.formGroup(s.hosts)
 		setLinks(false, s.hosts[4:]...)
 		s.wait(4*time.Second + offset)
 		setLinks(true, s.hosts[4:]...)

@@ -12,37 +12,34 @@ import (
 	"rollcall/control"
 )
 
-var orders = map[string]control.Order{
+var operatorCommands = map[string]control.Order{
 	"leave": control.OrderLeave, "join": control.OrderJoin, "shutdown": control.OrderShutdown,
 }
 
-// TestTranscripts plays the stories in testdata. Each begins with a situation in prose and
-// goes on as commands and all that matters of the reaction; testdata/README.md says how to read
-// and write them. After a change that is meant to alter a reaction,
+// TestTranscripts runs the scenarios in testdata and compares the protocol's reaction with the recorded transcript.
+// testdata/README.md explains the format. After an intended change, regenerate the transcripts and review the diff:
 //
 //	go test ./control -run TestTranscripts -rewrite
-//
-// writes the new ones; commit only what you understand.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if !strings.HasSuffix(path, ".txt") {
 			return
 		}
-		var s *stage
+		var s *harness
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			if d.Cmd == "group" || d.Cmd == "hosts" {
-				s = newStage(t, number(t, d, "n", 0)+number(t, d, "off", 0), number(t, d, "founders", 3))
-				s.kernel = d.HasArg("kernel")
+				s = newHarness(t, number(t, d, "n", 0)+number(t, d, "off", 0), number(t, d, "founders", 3))
+				s.kernelPacing = d.HasArg("kernel")
 				s.inventory = d.HasArg("inventory")
 				s.grace = time.Duration(number(t, d, "grace", 0)) * interval
 				s.prefer, s.avoid = names(d, "prefer"), names(d, "avoid")
 				s.quarantine = number(t, d, "quarantine", 0)
-				s.room = number(t, d, "machines", 0)
+				s.vmCPUs = number(t, d, "machines", 0)
 				s.diskGrace = time.Duration(number(t, d, "disks", 0)) * interval
 			}
 			s.t = t
 			reaction := s.perform(d)
-			for _, more := range strings.Split(d.Input, "\n") { // a block is commands, a line each
+			for _, more := range strings.Split(d.Input, "\n") { // Each line of a block is one command.
 				if cmd, args, err := datadriven.ParseLine(more); err != nil {
 					t.Fatalf("%s: %v", d.Pos, err)
 				} else if cmd != "" {
@@ -54,11 +51,11 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-func number(t *testing.T, d *datadriven.TestData, key string, or int) int {
+func number(t *testing.T, d *datadriven.TestData, key string, fallback int) int {
 	if d.HasArg(key) {
-		d.ScanArgs(t, key, &or)
+		d.ScanArgs(t, key, &fallback)
 	}
-	return or
+	return fallback
 }
 
 func names(d *datadriven.TestData, key string) []string {
@@ -70,8 +67,8 @@ func names(d *datadriven.TestData, key string) []string {
 	return nil
 }
 
-// perform carries out one command.
-func (s *stage) perform(d *datadriven.TestData) string {
+// perform runs one command and returns its part of the transcript.
+func (s *harness) perform(d *datadriven.TestData) string {
 	var hosts []*host
 	quiet := false
 	for _, a := range d.CmdArgs {
@@ -87,13 +84,13 @@ func (s *stage) perform(d *datadriven.TestData) string {
 	case "hosts":
 		return ""
 	case "group":
-		return s.group(s.hosts[:len(s.hosts)-number(s.t, d, "off", 0)])
+		return s.formGroup(s.hosts[:len(s.hosts)-number(s.t, d, "off", 0)])
 	case "run":
-		for_, err := strconv.ParseFloat(d.CmdArgs[0].Key, 64)
+		intervals, err := strconv.ParseFloat(d.CmdArgs[0].Key, 64)
 		if err != nil {
-			s.t.Fatalf("%s: run how many intervals? %v", d.Pos, err)
+			s.t.Fatalf("%s: run needs a number of intervals: %v", d.Pos, err)
 		}
-		s.run(s.Now+time.Duration(for_*float64(interval)), nil)
+		s.run(s.Now+time.Duration(intervals*float64(interval)), nil)
 	case "agree":
 		last = s.agree(d, hosts)
 	case "proposal":
@@ -104,7 +101,7 @@ func (s *stage) perform(d *datadriven.TestData) string {
 		}
 	case "machines":
 		for _, h := range hosts {
-			last += fmt.Sprintf("%s: %s\n", h.name, h.machines.said)
+			last += fmt.Sprintf("%s: %s\n", h.name, h.vms.summary)
 		}
 	default:
 		for _, h := range hosts {
@@ -117,61 +114,62 @@ func (s *stage) perform(d *datadriven.TestData) string {
 	return s.transcript() + last
 }
 
-// group boots hosts, waits until they agree, and stops half an interval after the next
-// round; that round left at 0.
-func (s *stage) group(hosts []*host) string {
-	most := len(s.founders)/2 + 1 // these found, so that slots go by the numbers of the hosts
+// formGroup boots the hosts and waits until they agree. It returns half an interval after the next heartbeat, whose
+// time becomes 0 in the transcript.
+func (s *harness) formGroup(hosts []*host) string {
+	// A bare majority of the founders bootstraps first, so that the slots follow the hosts' numbers.
+	majority := len(s.founders)/2 + 1
 	for i, h := range hosts {
-		if i == most {
-			s.stand(hosts[:most])
+		if i == majority {
+			s.awaitAgreement(hosts[:majority])
 		}
 		h.boot()
 		s.run(s.Now+interval, nil)
 	}
-	s.stand(hosts)
+	s.awaitAgreement(hosts)
 	s.run(s.Now+10*interval, nil)
-	lead := hosts[0]
-	s.run(s.Now+2*interval, func() bool { return lead.reg.BeatAt == lead.Clock() })
+	leader := hosts[0]
+	s.run(s.Now+2*interval, func() bool { return leader.reg.BeatAt == leader.Clock() })
 	s.zero = s.Now
 	s.run(s.Now+interval/2, nil)
 	s.transcript()
-	return fmt.Sprintf("view %d %s stands, led by %s under ballot %v; a round left at 0, now it is 0.50\n",
-		lead.view.Epoch, memberNames(lead.view), lead.view.Leader, lead.reg.Promised)
+	return fmt.Sprintf("view %d %s is established, led by %s under ballot %v; the last heartbeat was at 0, and it is now 0.50\n",
+		leader.view.Epoch, memberNames(leader.view), leader.view.Leader, leader.reg.Promised)
 }
 
-func (s *stage) stand(hosts []*host) {
+func (s *harness) awaitAgreement(hosts []*host) {
 	if !s.run(s.Now+1000*interval, func() bool { return agreed(hosts) }) {
-		s.t.Fatalf("no group stands\n%s", s.transcript())
+		s.t.Fatalf("the hosts did not form a group\n%s", s.transcript())
 	}
 }
 
-// agree runs until the hosts trust one view of themselves.
-func (s *stage) agree(d *datadriven.TestData, hosts []*host) string {
+// agree runs until the hosts have one valid view that contains exactly them.
+func (s *harness) agree(d *datadriven.TestData, hosts []*host) string {
 	within := time.Duration(number(s.t, d, "within", 300)) * interval
 	if !s.run(s.Now+within, func() bool { return agreed(hosts) }) {
 		s.t.Fatalf("%s: no agreement within %v\n%s", d.Pos, within, s.transcript())
 	}
-	s.run(s.Now+2*frameLatency, nil) // so that no answer is cut in two
+	s.run(s.Now+2*frameLatency, nil) // Let replies in flight arrive, so that they appear under this command.
 	v := hosts[0].view
 	return fmt.Sprintf("%7s  agreed: view %d of instance %d is %s\n", s.time(s.Now), v.Epoch, v.Instance, memberNames(v))
 }
 
-// proposal runs until some leader sends a round with a new proposal.
-func (s *stage) proposal(d *datadriven.TestData) {
+// proposal runs until a leader sends a heartbeat with a new proposal.
+func (s *harness) proposal(d *datadriven.TestData) {
 	seen := len(s.lines)
 	if !s.run(s.Now+1000*interval, func() bool {
 		for _, l := range s.lines[seen:] {
-			if strings.Contains(l.what, "proposes view") {
+			if strings.Contains(l.text, "proposes view") {
 				return true
 			}
 		}
 		return false
 	}) {
-		s.t.Fatalf("%s: nobody proposed anything", d.Pos)
+		s.t.Fatalf("%s: no leader proposed a view", d.Pos)
 	}
 }
 
-// readKeys has a host read a key file, of which the newest key stands last.
+// readKeys simulates loading a key file with the given key numbers, of which the last is the newest.
 func (h *host) readKeys(d *datadriven.TestData) {
 	ids := control.KeyIDs{0x10, 0x21}
 	h.keys = control.Command{Kind: control.CommandKeys}
@@ -183,11 +181,11 @@ func (h *host) readKeys(d *datadriven.TestData) {
 		}
 	}
 	h.kernel.Apply(&h.keys)
-	h.poke() // the daemon looks after it has read a file
+	h.poke() // The daemon takes a step after it has loaded a key file.
 }
 
-// command does one thing to one host.
-func (s *stage) command(d *datadriven.TestData, h *host) {
+// command applies a command to one host.
+func (s *harness) command(d *datadriven.TestData, h *host) {
 	switch d.Cmd {
 	case "boot":
 		h.boot()
@@ -221,9 +219,9 @@ func (s *stage) command(d *datadriven.TestData, h *host) {
 		h.order, h.readmit = control.OrderReadmit, d.CmdArgs[len(d.CmdArgs)-1].Vals[0]
 		h.poke()
 	case "create", "end":
-		h.orderMachines(d)
+		h.submitVMCommand(d)
 	case "leave", "join", "shutdown":
-		h.order = orders[d.Cmd]
+		h.order = operatorCommands[d.Cmd]
 		h.poke()
 	default:
 		s.t.Fatalf("%s: unknown command %q", d.Pos, d.Cmd)

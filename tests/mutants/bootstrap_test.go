@@ -12,7 +12,7 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/node/bootstrap.go",
 			"		members.Set(roster.Seats[i].Slot)\n",
 			"\t\tfor _, name := range n.Founder.Votes {\nif name == roster.Seats[i].Name {\nmembers.Set(roster.Seats[i].Slot)\n}\n}\n"}},
-		check: "../control TestTranscripts/found-late-vote", breaks: "founds instance 2 with n0 n2",
+		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 2 with n0 n2",
 	},
 	{
 		name: "a founder proposes an instance that the reachable founders cannot bootstrap",
@@ -58,7 +58,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a leader does not announce its group to contacts outside its view",
 		patches: []patch{{"internal/node/lead.go", "\tl.Proposer.Announce(n.State)\n", ""}},
-		check:   "../control TestTranscripts/found-late-vote", breaks: "out: the members of its first view did not answer in time",
+		check:   "../control TestTranscripts/bootstrap-late-vote", breaks: "removed: the members of its first view did not answer in time",
 	},
 	{
 		name:    "a founder does not record the voters that another founder reports",
@@ -122,7 +122,7 @@ var bootstrapMutants = []mutant{
 				"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval))",
 				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval))"},
 		},
-		check: "../control TestTranscripts/vain-votes", breaks: "no agreement within",
+		check: "../control TestTranscripts/unused-bootstrap-votes", breaks: "no agreement within",
 	},
 	{
 		name:    "a founder bootstraps although a member of its group answers",

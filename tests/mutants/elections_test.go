@@ -70,7 +70,7 @@ var electionMutants = []mutant{
 	{
 		name:    "a node that is elected while it leaves transfers the leadership immediately",
 		patches: []patch{{"internal/node/election.go", "\tn.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)\n", ""}},
-		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, awaits heartbeats from a leader with a quorum",
+		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, waiting for heartbeats from a leader with a quorum",
 	},
 	{
 		name:    "a candidate that a proposal removes withdraws although no other node knows the proposal",

@@ -5,7 +5,7 @@ var joinMutants = []mutant{
 	{
 		name:    "a member requests a missing roster only from the leader",
 		patches: []patch{{"internal/join/fetch_roster.go", "if to := l[j.turn%len(l)]; to != leader {", "if to := l[j.turn%len(l)]; leader == \"\" {"}},
-		check:   "../control TestTranscripts/roster-of-the-dead", breaks: "+n1: deputy, awaits heartbeats from a leader",
+		check:   "../control TestTranscripts/roster-of-dead-leader", breaks: "+n1: deputy, waiting for heartbeats from a leader",
 	},
 	{
 		name:    "only the exact roster of a decided view can supply the names of its members",
@@ -25,7 +25,7 @@ var joinMutants = []mutant{
 	{
 		name:    "old answers of joining nodes count while other joining nodes are checked",
 		patches: []patch{{"internal/admission/admit.go", "\t\tsince = min(since, a.probedAt)\n", "		since = 0\n"}},
-		check:   "../control TestTranscripts/joiners-called", breaks: "proposes view 2 {n0 n1",
+		check:   "../control TestTranscripts/joiners-reboot-during-probe", breaks: "proposes view 2 {n0 n1",
 	},
 	{
 		name:    "a joining voter gives up because of a roster in which its slot is empty",
@@ -35,7 +35,7 @@ var joinMutants = []mutant{
 	{
 		name:    "a single check of the joining nodes counts regardless of its age",
 		patches: []patch{{"internal/admission/admit.go", "	if a.probeRounds == maxJoinerProbes {", "	if a.probeRounds > 0 {"}},
-		check:   "../control TestTranscripts/joiners-called-once", breaks: "lost: no quorum answered",
+		check:   "../control TestTranscripts/joiners-reboot-after-probe", breaks: "lost: no quorum answered",
 	},
 	{
 		name: "a founder that is the only contact does not ask the nodes that its seat knows",

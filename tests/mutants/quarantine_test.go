@@ -60,6 +60,6 @@ var quarantineMutants = []mutant{
 	{
 		name:    "a stall during probation is penalized like a bad link",
 		patches: []patch{{"internal/quarantine/probation.go", "if failed < quickRetries {", "if failed += quickRetries; false {"}},
-		check:   "../control TestStallDuringProbationKeepsNobodyOut", breaks: "G13",
+		check:   "../control TestStallDuringProbationKeepsNoNodeOut", breaks: "G13",
 	},
 }

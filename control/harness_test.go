@@ -13,24 +13,24 @@ import (
 	"rollcall/view"
 )
 
-// stage is a small world in which stories are played: hosts with clocks that run alike but
-// were never set, a network that loses nothing unless it is told to, and daemons that act at
-// once. Every frame takes 0.01 of an interval, every message 0.05.
-type stage struct {
+// harness simulates one group for the transcripts. The hosts' clocks have different offsets but the same rate, daemons
+// react instantly, and the network loses nothing unless a scenario says so. A frame takes 0.01 intervals, and a message
+// 0.05.
+type harness struct {
 	t *testing.T
 	world.Timeline
-	zero       time.Duration // the instant that transcripts call 0
-	hosts      []*host
-	founders   []string
-	inventory  bool                 // the configuration names all hosts
-	quarantine int                  // removals after which a node is kept out; 0: never
-	prefer     []string             // who should lead
-	avoid      []string             // who should not
-	grace      time.Duration        // on_stale = "remove" after that; 0: "report"
-	kernel     bool                 // keeps the time of beats, whatever daemons do
-	room       int                  // processors that each host gives to virtual machines
-	diskGrace  time.Duration        // for which VMs wait for the hosts with their disks; 0: hosts share the disks
-	views      map[[2]uint64]uint64 // instance and epoch to hash: nobody may differ
+	zero         time.Duration // zero is the time that the transcript shows as 0.
+	hosts        []*host
+	founders     []string
+	inventory    bool                 // inventory is set if the configuration lists all hosts.
+	quarantine   int                  // quarantine is the number of removals that quarantines a node, or 0.
+	prefer       []string             // prefer lists the hosts that should lead.
+	avoid        []string             // avoid lists the hosts that should not lead.
+	grace        time.Duration        // grace is agent_grace with on_stale = "remove", or 0 for "report".
+	kernelPacing bool                 // kernelPacing is set if heartbeats continue without the daemon.
+	vmCPUs       int                  // vmCPUs is the number of CPUs that each host offers to VMs.
+	diskGrace    time.Duration        // diskGrace is the grace period of VMs, or 0 for shared disks.
+	views        map[[2]uint64]uint64 // views maps instance and epoch to the hash that all hosts must agree on.
 	script
 }
 
@@ -41,52 +41,52 @@ const (
 	cluster        = 0x5ca1e
 )
 
-// host is one machine.
+// host is one simulated computer with its kernel and its daemon.
 type host struct {
-	s      *stage
+	s      *harness
 	id     int
 	name   string
 	peer   control.Peer
-	record control.InstanceRecord // on its disk
+	record control.InstanceRecord // record is on disk and survives a reboot.
 	boots  uint32
-	drawn  uint32          // incarnations so far
-	clock  world.Clock     // no two agree
-	keys   control.Command // what its key file holds; zero: nobody looks at keys
+	drawn  uint32          // drawn counts the incarnations created so far.
+	clock  world.Clock     // clock has a different offset on each host.
+	keys   control.Command // keys is the content of the key file. If it is zero, keys are not checked.
 
-	// The kernel's part.
+	// These fields are the kernel's state.
 	up      bool
 	kernel  *control.Kernel
-	reg     *control.Register // of place 0
-	tally   *control.Tally    // of level 0
+	reg     *control.Register // reg is the register of level 0.
+	tally   *control.Tally    // tally is the tally of level 0.
 	routes  [control.Slots]*host
 	rosters []*control.Roster
 	valid   bool
-	before  control.Register // as it was before the kernel did what it does
-	asked   control.Frame    // the host's last ask
+	before  control.Register // before is the register before the kernel's current action.
+	asked   control.Frame    // asked is the last request frame that the host sent.
 
-	// The daemon's part.
+	// These fields are the daemon's state.
 	node    *control.Node
 	stopped bool
-	token   int // of the step that is scheduled
-	pacing  int // of the beat that is scheduled
+	token   int // token identifies the scheduled step, so that older ones can be ignored.
+	pacing  int // pacing identifies the scheduled heartbeat in the same way.
 	wakes   control.Wake
 	inbox   []*control.Message
 	order   control.Order
-	readmit string // with OrderReadmit
+	readmit string // readmit is the node that OrderReadmit names.
 	sent    control.Time
 	view    *view.View
 
-	machines machines
+	vms hostVMs
 
-	mute, deaf bool // what it sends, or what is sent to it, is lost
-	apart      bool // it reaches only others that are apart
-	unread     bool // messages to it are lost
+	mute, deaf bool // mute drops outgoing traffic, and deaf drops incoming traffic.
+	apart      bool // apart puts the host on the far side of a partition.
+	unread     bool // unread drops messages to the host, but not frames.
 
-	said told
+	logged logged
 }
 
-func newStage(t *testing.T, n, founders int) *stage {
-	s := &stage{t: t, views: map[[2]uint64]uint64{}}
+func newHarness(t *testing.T, n, founders int) *harness {
+	s := &harness{t: t, views: map[[2]uint64]uint64{}}
 	for i := range n {
 		h := &host{s: s, id: i, name: fmt.Sprintf("n%d", i), kernel: control.NewKernel(1)}
 		h.clock = world.Clock{Offset: uint64(time.Duration(i+1) * time.Hour), Rate: world.ExactRate, PausedAt: world.Never}
@@ -102,7 +102,7 @@ func newStage(t *testing.T, n, founders int) *stage {
 	return s
 }
 
-func (s *stage) named(name string) *host {
+func (s *harness) named(name string) *host {
 	for _, h := range s.hosts {
 		if h.name == name {
 			return h
@@ -112,8 +112,8 @@ func (s *stage) named(name string) *host {
 	return nil
 }
 
-// run lets time pass until end, or until stop says so.
-func (s *stage) run(end time.Duration, stop func() bool) bool {
+// run advances the simulation until the time end, or until stop returns true. It reports whether stop ended it.
+func (s *harness) run(end time.Duration, stop func() bool) bool {
 	for busy, at := 0, s.Now; ; {
 		e, ok := s.Next(end)
 		if !ok {
@@ -123,7 +123,7 @@ func (s *stage) run(end time.Duration, stop func() bool) bool {
 			busy, at = 0, s.Now
 		}
 		if busy++; busy > 10000 {
-			s.t.Fatalf("at %s: something turns for ever", s.time(s.Now))
+			s.t.Fatalf("at %s: the simulation is looping without advancing time", s.time(s.Now))
 		}
 		s.Call(&e)
 		if stop != nil && stop() {
@@ -148,7 +148,7 @@ func (h *host) boot() {
 	h.reg.Incarnation = h.NewIncarnation(0)
 	h.kernel.Apply(&h.keys)
 	h.rosters, h.routes, h.valid = nil, [control.Slots]*host{}, false
-	h.said, h.machines = told{}, machines{given: h.machines.given}
+	h.logged, h.vms = logged{}, hostVMs{given: h.vms.given}
 	h.start()
 }
 
@@ -179,15 +179,15 @@ func (h *host) start() {
 	h.poke()
 }
 
-func (s *stage) agentGrace() time.Duration { return cmp.Or(s.grace, 300*interval) }
-func (s *stage) nap() time.Duration        { return control.Nap(s.agentGrace()) }
+func (s *harness) agentGrace() time.Duration { return cmp.Or(s.grace, 300*interval) }
+func (s *harness) maxSleep() time.Duration   { return control.Nap(s.agentGrace()) }
 
 func (h *host) kill() {
 	h.node, h.stopped, h.wakes, h.inbox, h.order, h.sent, h.view = nil, false, 0, nil, 0, 0, nil
 	h.token++
 }
 
-// poke has the daemon act at once, if there is one.
+// poke schedules an immediate step if the daemon is running.
 func (h *host) poke() {
 	if h.node != nil && !h.stopped {
 		h.schedule(0)
@@ -211,10 +211,10 @@ func (h *host) Wake() {
 	}
 }
 
-// step is the driver's contract of package control, and nothing else.
+// step runs one step of the daemon, exactly as the driver's contract in package control requires.
 func (h *host) step() {
 	now := h.Clock()
-	h.kernel.Stamp(now, control.DaemonHealth(control.HealthVirtual|control.HealthDisks, h.s.nap()))
+	h.kernel.Stamp(now, control.DaemonHealth(control.HealthVirtual|control.HealthDisks, h.s.maxSleep()))
 	r, t := *h.reg, *h.tally
 	in := control.Input{Register: &r, Tally: &t, Wake: h.wakes, Sent: h.sent, Order: h.order, Name: h.readmit, Virtual: h.takeOrder()}
 	if len(h.inbox) > 0 {
@@ -222,16 +222,16 @@ func (h *host) step() {
 	}
 	h.wakes, h.order = 0, control.OrderNone
 	out := h.node.Step(now, in)
-	h.tellEvents(out.Events)
+	h.logEvents(out.Events)
 	all := out.Alone()
 	if err := control.Carry(&all, world.Driver{Host: h}); err != nil {
 		h.s.t.Fatal(err)
 	}
 	h.watchLease()
-	if len(h.inbox) > 0 || h.wakes != 0 || len(h.machines.orders) > 0 {
+	if len(h.inbox) > 0 || h.wakes != 0 || len(h.vms.orders) > 0 {
 		h.poke()
 	} else {
-		h.schedule(min(h.node.Deadline().Since(now), h.s.nap()))
+		h.schedule(min(h.node.Deadline().Since(now), h.s.maxSleep()))
 	}
 }
 
@@ -244,23 +244,23 @@ func (h *host) Kernel(uint8) *control.Kernel {
 
 func (h *host) Served(_ uint8, commanded bool) {
 	if !commanded && *h.reg != h.before {
-		h.tellServed(&h.asked, &h.before, control.Outcome{Reason: control.ReasonPromised})
-		h.beaten()
+		h.logServed(&h.asked, &h.before, control.Outcome{Reason: control.ReasonPromised})
+		h.afterHeartbeat()
 	}
 }
 
 func (h *host) ObserveRequest(o *control.Outgoing) {
-	h.tellAsk(o)
+	h.logRequest(o)
 	if h.asked = o.Frame; o.Frame.Kind != control.KindBeat {
 		h.sent = o.Frame.Sent
 	}
 }
 
 func (h *host) Write(r *control.InstanceRecord)       { h.record = *r }
-func (h *host) ProbeTCP(string)                       {} // there is no group below to ask
+func (h *host) ProbeTCP(string)                       {} // A single group sends no TCP probes.
 func (h *host) KeepRosters(held control.PlaceRosters) { h.rosters = held.Rosters }
 
-// Route forgets nobody: who is in no roster any more is still told so.
+// Route keeps the routes of former members, so that a removed node can still learn of its removal.
 func (h *host) Route(_ uint8, r *control.Roster) {
 	for i := range r.Seats {
 		h.routes[r.Seats[i].Slot] = h.s.named(r.Seats[i].Name)
@@ -269,36 +269,36 @@ func (h *host) Route(_ uint8, r *control.Roster) {
 
 func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.Group != nil {
-		h.tellView(out.Events, out.Group)
+		h.logView(out.Events, out.Group)
 		h.publish(out.Group)
 	}
-	h.tellMachines(out)
+	h.logVMs(out)
 }
 
 func (h *host) publish(v *view.View) {
 	h.view = v
 	key := [2]uint64{uint64(v.Instance), v.Epoch}
 	if hash, ok := h.s.views[key]; ok && hash != v.Hash() {
-		h.s.t.Fatalf("at %s: %s installs another view %d than others did", h.s.time(h.s.Now), h.name, v.Epoch)
+		h.s.t.Fatalf("at %s: %s installed a view %d that differs from that of other hosts", h.s.time(h.s.Now), h.name, v.Epoch)
 	}
 	h.s.views[key] = v.Hash()
 }
 
-// pace schedules the next beat. Where a thread of the daemon keeps the time, beats stop with it.
+// pace schedules the next heartbeat. Without kernel pacing, heartbeats stop when the daemon does.
 func (h *host) pace() {
 	h.pacing++
 	pacing, due := h.pacing, h.tally.Due()
-	if due == control.MaxTime || !h.keepsTime() {
+	if due == control.MaxTime || !h.isPacing() {
 		return
 	}
 	h.s.After(max(h.clock.When(due)-h.s.Now, 0), func() {
-		if pacing == h.pacing && h.keepsTime() {
+		if pacing == h.pacing && h.isPacing() {
 			h.Beat(0)
 		}
 	})
 }
 
-func (h *host) keepsTime() bool { return h.s.kernel || h.node != nil && !h.stopped }
+func (h *host) isPacing() bool { return h.s.kernelPacing || h.node != nil && !h.stopped }
 
 func (h *host) Beat(level uint8) {
 	world.Beat(h, level, true)
@@ -325,13 +325,13 @@ func (h *host) send(to *host, f control.Frame) {
 	h.s.After(frameLatency, func() { to.receive(h, f) })
 }
 
-// receive is what the kernel does with a frame, whatever the daemon does.
+// receive handles a frame as the kernel does, whether or not the daemon is running.
 func (h *host) receive(from *host, f control.Frame) {
 	if !h.up {
 		return
 	}
 	if h.keys.Kind != 0 && h.keys.Keys[f.Key] == 0 {
-		h.tellOnce("does not take a frame signed with key %d", f.Key)
+		h.logOnce("rejects a frame signed with key %d", f.Key)
 		return
 	}
 	ask := f
@@ -342,15 +342,14 @@ func (h *host) receive(from *host, f control.Frame) {
 	case o.Reply:
 		h.send(from, f)
 	}
-	h.tellServed(&ask, &h.before, o)
-	h.tellCounted(&f, o)
-	h.beaten()
+	h.logServed(&ask, &h.before, o)
+	h.logCounted(&f, o)
+	h.afterHeartbeat()
 	h.Wake()
 }
 
-// beaten follows a register that may have taken a beat: it watches for the leader's silence
-// and for the end of the lease.
-func (h *host) beaten() {
+// afterHeartbeat rearms the silence timer and the lease timer if the register has accepted a heartbeat.
+func (h *host) afterHeartbeat() {
 	h.watchLease()
 	at := h.reg.BeatAt
 	if at == h.before.BeatAt {
@@ -368,10 +367,10 @@ func (h *host) watchLease() {
 	valid := h.reg.Valid(h.Clock())
 	if valid != h.valid {
 		h.valid = valid
-		h.tellLease()
+		h.logLease()
 	}
-	if until := h.reg.LeaseUntil; valid && h.said.lease != until {
-		h.said.lease = until
+	if until := h.reg.LeaseUntil; valid && h.logged.lease != until {
+		h.logged.lease = until
 		h.s.After(h.clock.When(until)-h.s.Now, func() {
 			if h.reg.LeaseUntil == until {
 				h.watchLease()
@@ -380,9 +379,9 @@ func (h *host) watchLease() {
 	}
 }
 
-// Post sends a message as the bytes it is on the wire; a call needs both directions.
+// SendMessage delivers a message in its JSON encoding. An RPC needs a link that works in both directions.
 func (h *host) SendMessage(l *control.Envelope) {
-	h.tellMessage(l)
+	h.logMessage(l)
 	body, err := json.Marshal(&l.Message)
 	if err != nil {
 		h.s.t.Fatal(err)
@@ -410,7 +409,7 @@ func (h *host) read(body []byte) {
 	h.poke()
 }
 
-// agreed reports whether the hosts all trust one view, of exactly themselves.
+// agreed reports whether all hosts have the same valid view, and that view contains exactly them.
 func agreed(hosts []*host) bool {
 	first := hosts[0].view
 	for _, h := range hosts {
