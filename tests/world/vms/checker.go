@@ -23,8 +23,8 @@ import (
 	"rollcall/view"
 )
 
-// Checker is the global state of a simulation's VM hosts, which no single host can see. It reports violations to Fail and
-// writes trace lines to Trace.
+// Checker holds the global state of the simulated VM hosts, which no single host can see. It reports violations to Fail
+// and writes trace lines to Trace.
 type Checker struct {
 	Fail  func(guarantee, format string, args ...any)
 	Trace func(host int, format string, args ...any)
