@@ -112,8 +112,8 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 	return r.Append(fmt.Sprintf("; they will bootstrap it after detecting no other cluster for %v", n.Config().FoundWait))
 }
 
-// DescribeRunningInstance describes an instance that is running without this node, and names the leader that this node cannot
-// reach. It returns "" if no such instance is known.
+// DescribeRunningInstance describes an instance that is running without this node, and names the leader that this node
+// cannot reach. It returns "" if no such instance is known.
 func (f *Founder) DescribeRunningInstance(now rules.Time) string {
 	leader, instance := "", uint32(0)
 	var followers []string
