@@ -20,11 +20,15 @@ type requestPacer struct {
 }
 
 const (
-	firstRequestDelay   = 100 * time.Millisecond // before the first request, because a message may be on its way
-	requestPause        = 250 * time.Millisecond // the first pause between requests
-	requestPausePerNode = 16 * time.Microsecond  // added to it in a crowded cluster, because a larger view takes longer to send
-	maxRequestPause     = 4 * time.Second        // the longest pause
-	bypassLeaderAfter   = 4                      // unanswered requests after which the leader's daemon may be down
+	// firstRequestDelay is the wait before the first request, because a message may be in transit.
+	firstRequestDelay = 100 * time.Millisecond
+	// requestPause is the first pause between requests, and maxRequestPause is the longest.
+	requestPause    = 250 * time.Millisecond
+	maxRequestPause = 4 * time.Second
+	// requestPausePerNode lengthens the first pause in a crowded cluster, because a larger view takes longer to send.
+	requestPausePerNode = 16 * time.Microsecond
+	// bypassLeaderAfter is the number of unanswered requests after which the leader's daemon may be down.
+	bypassLeaderAfter = 4
 )
 
 // pause counts a request and returns how long to wait for its answer.

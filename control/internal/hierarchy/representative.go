@@ -132,7 +132,8 @@ func (r *representation) retire(h *hostState, p rules.Place) {
 		return
 	}
 	if reg.State == rules.RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
-		r.notLeadingSince = h.now // This host is cut off from the level above, so the time without a leader may be due to a stall.
+		// This host is cut off from the level above, so the time without a leader may be due to a stall.
+		r.notLeadingSince = h.now
 	}
 	since := max(r.notLeadingSince, n.Since())
 	timeout := h.in.Registers[rules.SeatAt(p.Level()-1)].LostAfter()

@@ -1,8 +1,8 @@
 package protocol
 
-// InFirstForm returns the message without the fields that release 79ca8ad does not know. It returns false if the
-// message has no FoundState, and so needs no conversion, or if it proposes a generation after the first, for which that
-// release cannot vote.
+// InFirstForm returns the message without the fields that releases 79ca8ad and a77cee4 do not know. It returns false
+// if the message has no FoundState, and so needs no conversion, or if it proposes a generation after the first, for
+// which those releases cannot vote.
 func (m *Message) InFirstForm() (Message, bool) {
 	if m.State == nil || m.Kind == MessagePropose && m.Version > 1 {
 		return Message{}, false
