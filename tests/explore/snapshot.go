@@ -24,7 +24,7 @@ type shape struct {
 // In a single group, two missed rounds remove a member, so that a removal takes few events.
 var (
 	singleGroup = newShape(0, 2, 20*interval, []int{0, 1, 2, 3, 4, 5, 6, 7},
-		"places.deadline", "State.NextStepAt", "State.Children", "Node.claims", "Joiner.Invited")
+		"hostState.deadline", "State.NextStepAt", "State.Children", "Node.claims", "Joiner.Invited")
 	multiGroup = newShape(1, 4, 50*interval, []int{0, 1, 2, 3, 248, 249, 250, 251, 252, 253, 254, 255},
 		"namedTable.Table", "namedTable.encoded")
 )
@@ -37,19 +37,19 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 	s := &shape{top: top, usedSlots: len(slots), rounds: rounds, longJump: longJump}
 	s.copied = memory.Rules{
 		Ignore: append(ignore,
-			"places.cfg", "places.now", "places.in", "places.out", "places.empty",
+			"hostState.cfg", "hostState.now", "hostState.in", "hostState.out", "hostState.emptyTally",
 			"State.Cfg", "State.Now", "State.Reg", "State.Tally", "Node.wake", "State.Out", "State.Upper", "State.parsedTable",
 			"State.Briefing", // This field is set again before each step.
 			"Candidate.Reason"),
 		Slots: slots,
-		Deep:  []string{"Host", "places", "Handle", "Node", "State", "Children", "doors", "knocking"},
+		Deep:  []string{"Host", "hostState", "Handle", "Node", "State", "Children", "groupAddresses", "groupProbe"},
 		Interior: []string{
 			"RecordKeeper.node", "Proposer.Failures", "Leader.scheduler", "Scheduler.proposer", "Scheduler.local",
 			"Admitter.proposer", "Admitter.failures", "Admitter.scheduler", "Admitter.gone",
 		},
 	}
 	s.rules = s.copied
-	s.rules.Ignore = append([]string{"places.branches"}, s.copied.Ignore...) // The nodes already refer to these.
+	s.rules.Ignore = append([]string{"hostState.children"}, s.copied.Ignore...) // The nodes already refer to these.
 	s.daemons, s.plan = memory.NewCopier[control.Host](&s.copied), memory.PlanFor[control.Host](&s.rules)
 	return s
 }
