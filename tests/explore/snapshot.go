@@ -45,7 +45,7 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 		Deep:  []string{"Host", "hostState", "Handle", "Node", "State", "Children", "groupAddresses", "groupProbe"},
 		Interior: []string{
 			"RecordKeeper.node", "Proposer.Failures", "Leader.scheduler", "Scheduler.proposer", "Scheduler.local",
-			"Admitter.proposer", "Admitter.failures", "Admitter.scheduler", "Admitter.gone",
+			"Admitter.proposer", "Admitter.failures", "Admitter.scheduler", "Admitter.departures",
 		},
 	}
 	s.rules = s.copied
