@@ -168,7 +168,7 @@ func TestFlappingNodeIsQuarantined(t *testing.T) {
 	}
 }
 
-// TestIndependentFlappersAreQuarantined has two nodes flap by turns. They must not excuse each other.
+// TestIndependentFlappersAreQuarantined has two nodes flap in turn. They must not excuse each other.
 func TestIndependentFlappersAreQuarantined(t *testing.T) {
 	s := quarantineHarness(t)
 	flappers := s.hosts[6:]

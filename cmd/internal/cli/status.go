@@ -30,7 +30,7 @@ lines, which appear only if they apply, are:
   pacer      the component that sends heartbeats while this node leads
   beats      the number of heartbeats sent as a leader
   refused    why a preferred way of attaching to the interface was not used
-  amiss      a VM that should be running but is not`,
+  vm error   a VM that should be running but is not`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
@@ -78,7 +78,7 @@ func (a *app) status(ctx context.Context) error {
 		lines = append(lines, [2]string{"warning", w})
 	}
 	for _, m := range s.Amiss {
-		lines = append(lines, [2]string{"amiss", m})
+		lines = append(lines, [2]string{"vm error", m})
 	}
 	if a.output == outputWide {
 		lines = append(lines,

@@ -125,7 +125,7 @@ VM's own daemon holds. WHY explains why a VM is not running. If its daemon does 
 the last line on its console.
 
 -o wide adds the number of starts, the number of frames dropped because of a spoofed source address
-(up to a minute old), and ANEW, which is the reason for the last restart.
+(up to a minute old), and RESTART, which is the reason for the last restart.
 
 Given the name of a VM, show all its details, including more of its last console output.`,
 		Example:           "  rollcall vc show mpi\n  rollcall vc show mpi --watch\n  rollcall vc show mpi3",
@@ -173,7 +173,7 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 	}
 	header := []string{"MACHINE", "HOST", "ADDRESS", "STATE", "SINCE", "VIEW", "WHY"}
 	if a.output == outputWide {
-		header = append(header, "STARTS", "DROPPED", "ANEW")
+		header = append(header, "STARTS", "DROPPED", "RESTART")
 	}
 	return a.rows(header, rows)
 }
@@ -257,7 +257,7 @@ func (a *app) printVM(c *publish.VirtualCluster, m *publish.VirtualMachine) erro
 		{"machine", m.Name}, {"host", m.Host}, {"address", m.Address}, {"state", string(m.State)}, {"since", publish.When(m.Since)},
 		{"starts", strconv.Itoa(m.Starts)}, {"view", epochsIn(c)[m.Name]}, {"dropped", strconv.FormatUint(m.Strange, 10)},
 	}
-	for _, words := range [][2]string{{"anew", m.Anew}, {"why", m.Why}} {
+	for _, words := range [][2]string{{"restart", m.Anew}, {"why", m.Why}} {
 		title := words[0]
 		for line := range strings.Lines(words[1]) {
 			lines = append(lines, [2]string{title, lastLine(line)})

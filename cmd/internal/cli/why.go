@@ -113,7 +113,7 @@ func (a *app) printExplanation(x *explanation) error {
 	case slices.Contains(e.Removed, x.Node):
 		lines = append(lines, x.describeRemoval(e)...)
 	default:
-		lines = append(lines, [2]string{"trouble", describeIncident(e)})
+		lines = append(lines, [2]string{"incident", describeIncident(e)})
 	}
 	switch e := x.Recovery; {
 	case e == nil:
