@@ -250,36 +250,36 @@ func ParseDelta(b []byte) (*Delta, error) {
 
 // count decodes the length of a list whose items take at least minSize bytes each. It rejects a length that the
 // remaining input cannot hold, which limits how much memory bad input can make the caller allocate.
-func (r *decoder) count(minSize int) int {
-	n := int(r.uint32())
-	if n > len(r.rest)/minSize {
-		r.invalid, r.rest = true, nil
+func (d *decoder) count(minSize int) int {
+	n := int(d.uint32())
+	if n > len(d.rest)/minSize {
+		d.invalid, d.rest = true, nil
 		return 0
 	}
 	return n
 }
 
 // change decodes a Change whose level must be lower than parentLevel.
-func (r *decoder) change(parentLevel uint8) (c Change) {
-	c = Change{Level: r.take(1)[0], Number: r.uint16(), Generation: r.uint16(), Seq: r.uint64(), Digest: r.uint64(), Base: r.uint64()}
+func (d *decoder) change(parentLevel uint8) (c Change) {
+	c = Change{Level: d.take(1)[0], Number: d.uint16(), Generation: d.uint16(), Seq: d.uint64(), Digest: d.uint64(), Base: d.uint64()}
 	if c.Level >= parentLevel {
-		r.invalid, r.rest = true, nil
+		d.invalid, d.rest = true, nil
 		return c
 	}
-	if n := r.count(2); n > 0 {
+	if n := d.count(2); n > 0 {
 		c.Gone = make([]uint16, n)
 		for i := range c.Gone {
-			c.Gone[i] = r.uint16()
+			c.Gone[i] = d.uint16()
 		}
 	}
-	if n := r.count(1 + 2 + 8); n > 0 {
+	if n := d.count(1 + 2 + 8); n > 0 {
 		c.Joined = make([]Identity, n)
 		for i := range c.Joined {
-			c.Joined[i] = Identity{Name: r.name(), Group: c.Number, Slot: r.uint16(), Incarnation: r.uint64()}
+			c.Joined[i] = Identity{Name: d.name(), Group: c.Number, Slot: d.uint16(), Incarnation: d.uint64()}
 		}
 	}
-	for range r.count(changeMin) {
-		c.Below = append(c.Below, r.change(c.Level))
+	for range d.count(changeMin) {
+		c.Below = append(c.Below, d.change(c.Level))
 	}
 	return c
 }

@@ -297,17 +297,17 @@ type decoder struct {
 	invalid bool
 }
 
-func (r *decoder) take(n int) []byte {
-	if r.invalid || len(r.rest) < n {
-		r.invalid, r.rest = true, nil
+func (d *decoder) take(n int) []byte {
+	if d.invalid || len(d.rest) < n {
+		d.invalid, d.rest = true, nil
 		return make([]byte, n)
 	}
-	b := r.rest[:n]
-	r.rest = r.rest[n:]
+	b := d.rest[:n]
+	d.rest = d.rest[n:]
 	return b
 }
 
-func (r *decoder) name() string   { return string(r.take(int(r.take(1)[0]))) }
-func (r *decoder) uint16() uint16 { return binary.BigEndian.Uint16(r.take(2)) }
-func (r *decoder) uint32() uint32 { return binary.BigEndian.Uint32(r.take(4)) }
-func (r *decoder) uint64() uint64 { return binary.BigEndian.Uint64(r.take(8)) }
+func (d *decoder) name() string   { return string(d.take(int(d.take(1)[0]))) }
+func (d *decoder) uint16() uint16 { return binary.BigEndian.Uint16(d.take(2)) }
+func (d *decoder) uint32() uint32 { return binary.BigEndian.Uint32(d.take(4)) }
+func (d *decoder) uint64() uint64 { return binary.BigEndian.Uint64(d.take(8)) }

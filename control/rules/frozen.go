@@ -15,9 +15,9 @@ func (f *Frame) AnswerFrozen(slot uint16) bool {
 	return true
 }
 
-// takeFrozen handles a reply that a host sent for a paused VM. The reply only keeps the VM from being considered
+// recordPausedReply handles a reply that a host sent for a paused VM. The reply only keeps the VM from being considered
 // silent. It is not a vote, does not count toward a quorum, and does not extend the VM's lease.
-func (t *Tally) takeFrozen(now Time, f *Frame, h *Heard) Outcome {
+func (t *Tally) recordPausedReply(now Time, f *Frame, h *Heard) Outcome {
 	switch leads := t.Ballot != 0 && t.Preparing == 0; {
 	case f.Kind == KindEcho && (f.Ballot != t.Ballot || f.Round > t.Round || f.Round <= max(h.Round, h.Entered)):
 		return Outcome{Reason: ReasonStale}

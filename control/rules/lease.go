@@ -3,15 +3,15 @@ package rules
 import "time"
 
 // A register tracks two leases: its lease in its own group, and the upper lease that its leader passes down from the
-// levels above. The lease rules are in the documentation of package control.
+// levels above. docs/design/protocol.md defines the numbered lease rules.
 
-// takeTiming records a heartbeat's timing parameters and status, extends the leases (lease rule 1), and records the
+// recordTiming records a heartbeat's timing parameters and status, extends the leases (lease rule 1), and records the
 // reply that is about to be sent.
 //
 // Both leases are measured from the time at which this register sent the reply that the heartbeat acknowledges. The
 // heartbeat may have been delayed for any length of time, but that reply was certainly sent before it. This costs one
 // round, which is why higher levels have longer leases (see RoundsAt).
-func (r *Register) takeTiming(now Time, f *Frame) {
+func (r *Register) recordTiming(now Time, f *Frame) {
 	a := &f.Ask
 	r.SilenceUS = 0
 	if r.BeatAt != 0 {

@@ -15,7 +15,7 @@ const (
 	RegisterVacant  RegisterState = 0 // belongs to no group and answers nothing
 	RegisterJoining RegisterState = 1
 	RegisterMember  RegisterState = 2
-	RegisterOut     RegisterState = 3 // was removed, and answers only prepares and probes
+	RegisterOut     RegisterState = 3 // was removed; answers only prepares, probes and heartbeats of old ballots
 	RegisterFrozen  RegisterState = 4 // is being migrated to a new layout and answers nothing
 )
 
@@ -131,9 +131,9 @@ func (r *Register) Receive(now Time, f *Frame) Outcome {
 	}
 	switch f.Kind {
 	case KindBeat:
-		return r.takeBeat(now, f)
+		return r.handleHeartbeat(now, f)
 	case KindPrepare:
-		return r.takePrepare(now, f)
+		return r.handlePrepare(now, f)
 	case KindProbe:
 		r.reply(now, f, KindAnswer)
 		return Outcome{Reply: true, Reason: ReasonProbeAnswered}
@@ -167,7 +167,10 @@ func (r *Register) addressed(f *Frame) (Outcome, bool) {
 	return Outcome{}, true
 }
 
-func (r *Register) takeBeat(now Time, f *Frame) Outcome {
+// handleHeartbeat handles a heartbeat, which is also the Paxos accept request. It calls learnDecided both before and
+// after it accepts the proposal, because the view that the heartbeat announces as decided may be known from either the
+// old or the new value of Accepted.
+func (r *Register) handleHeartbeat(now Time, f *Frame) Outcome {
 	if f.Ballot < r.Promised {
 		r.reply(now, f, KindEcho)
 		return Outcome{Reply: true, Reason: ReasonOldBallot}
@@ -215,7 +218,7 @@ func (r *Register) takeBeat(now Time, f *Frame) Outcome {
 		}
 	}
 	before := r.heartbeatStatus()
-	r.takeTiming(now, f)
+	r.recordTiming(now, f)
 	if r.statusChanged(before) {
 		o.Wake |= WakeNews
 	}
@@ -254,7 +257,9 @@ func (r *Register) learnDecided(f *Frame) {
 	}
 }
 
-func (r *Register) takePrepare(now Time, f *Frame) Outcome {
+// handlePrepare handles a Paxos prepare. It always replies, and the candidate reads from Reply.Promised whether the
+// register has promised or refused.
+func (r *Register) handlePrepare(now Time, f *Frame) Outcome {
 	o := Outcome{Reply: true, Reason: ReasonPromised}
 	switch {
 	case f.Ballot < r.Promised:

@@ -104,26 +104,28 @@ func (t *Tally) Receive(now Time, f *Frame) Outcome {
 		return Outcome{Reason: ReasonBadSlot}
 	}
 	if f.Reply.Health&HealthFrozen != 0 {
-		return t.takeFrozen(now, f, h)
+		return t.recordPausedReply(now, f, h)
 	}
 	switch f.Kind {
 	case KindEcho:
 		if t.Ballot == 0 || t.Preparing != 0 {
 			return Outcome{Reason: ReasonNotAsking}
 		}
-		return t.takeEcho(now, f, m, h)
+		return t.countHeartbeatReply(now, f, m, h)
 	case KindPromise:
 		if t.Ballot == 0 || t.Preparing == 0 {
 			return Outcome{Reason: ReasonNotAsking}
 		}
-		return t.takePromise(now, f, m, h)
+		return t.countPromise(now, f, m, h)
 	case KindAnswer:
-		return t.takeAnswer(now, f, m, h)
+		return t.recordProbeReply(now, f, m, h)
 	}
 	return Outcome{Reason: ReasonBadKind}
 }
 
-func (t *Tally) takeEcho(now Time, f *Frame, m *Member, h *Heard) Outcome {
+// countHeartbeatReply counts a heartbeat reply. It adds the round to the member's reply history, and counts a
+// vote if the member has accepted the current proposal. Replies may arrive out of order, but each round counts once.
+func (t *Tally) countHeartbeatReply(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	if f.Ballot != t.Ballot || f.Round > t.Round {
 		return Outcome{Reason: ReasonStale}
 	}
@@ -200,7 +202,7 @@ func (t *Tally) recordPath(f *Frame, h *Heard) {
 	}
 }
 
-func (t *Tally) takePromise(now Time, f *Frame, m *Member, h *Heard) Outcome {
+func (t *Tally) countPromise(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	if f.Ballot != t.Ballot {
 		return Outcome{Reason: ReasonStale}
 	}
@@ -221,8 +223,8 @@ func (t *Tally) takePromise(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	return o
 }
 
-// takeAnswer handles the reply to a probe. The time window rejects replayed replies.
-func (t *Tally) takeAnswer(now Time, f *Frame, m *Member, h *Heard) Outcome {
+// recordProbeReply handles the reply to a probe. The time window rejects replayed replies.
+func (t *Tally) recordProbeReply(now Time, f *Frame, m *Member, h *Heard) Outcome {
 	if uint64(now-f.Sent) > t.WindowNS {
 		return Outcome{Reason: ReasonStale}
 	}

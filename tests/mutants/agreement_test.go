@@ -81,8 +81,8 @@ var agreementMutants = []mutant{
 	{
 		name: "a root that does not know the last epoch reuses its number",
 		patches: []patch{{"internal/consensus/proposer.go",
-			"	seq, anchor := l.nextAnchor(n)\n",
-			"\tseq, anchor := l.nextAnchor(n)\n\tif n.Children != nil && n.Children.Decided == nil {\n\t\tseq--\n\t}\n"}},
+			"\tseq, anchor := p.nextAnchor(n)\n",
+			"\tseq, anchor := p.nextAnchor(n)\n\tif n.Children != nil && n.Children.Decided == nil {\n\t\tseq--\n\t}\n"}},
 		check: "group-walks", breaks: "G1", opening: "3 groups of 1, new root after a crash", seeds: "2000",
 	},
 	{

@@ -4,7 +4,7 @@ package mutants
 var bootstrapMutants = []mutant{
 	{
 		name:    "founders forget a waiting node before it asks again",
-		patches: []patch{{"internal/member/settings.go", "time.Duration(2+len(c.Contacts)) * protocol.MaxJoinRetryInterval", "2 * protocol.MaxJoinRetryInterval"}},
+		patches: []patch{{"internal/member/settings.go", "time.Duration(2+len(s.Contacts)) * protocol.MaxJoinRetryInterval", "2 * protocol.MaxJoinRetryInterval"}},
 		check:   "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
@@ -136,7 +136,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the roster of a pending proposal is sent only once",
-		patches: []patch{{"internal/admission/admit.go", "\tif !l.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tl.pushRosters(n)\n", "\tif !l.proposer.Decided {\n"}},
+		patches: []patch{{"internal/admission/admit.go", "\tif !ad.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n", "\tif !ad.proposer.Decided {\n"}},
 		check:   "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
 	},
 	{

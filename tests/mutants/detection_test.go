@@ -49,7 +49,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "followers probe only directly",
-		patches: []patch{{"internal/consensus/follower.go", "\t\tw.probeIndirectly(n, others, probe)\n", ""}},
+		patches: []patch{{"internal/consensus/follower.go", "\t\tf.probeIndirectly(n, others, probe)\n", ""}},
 		check:   "sim TestSuccessorProbesOldLeaderIndirectly", breaks: "removals [{",
 	},
 	{
@@ -62,25 +62,25 @@ var detectionMutants = []mutant{
 	{
 		name: "a late join request of an earlier incarnation removes a member",
 		patches: []patch{{"internal/admission/reboot.go",
-			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&",
+			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation &&",
 			"q.At >= 0 &&"}},
 		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
 	},
 	{
 		name: "members that carry over into a new generation get the extra time of newcomers",
 		patches: []patch{{"internal/consensus/proposer.go",
-			"return l.Newcomers.Has(slot) &&",
-			"return l.FirstSeq != 0 &&"}},
+			"return p.Newcomers.Has(slot) &&",
+			"return p.FirstSeq != 0 &&"}},
 		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "the failed members are",
 	},
 	{
 		name:    "missed probes from two separate silences are added up",
-		patches: []patch{{"internal/consensus/follower.go", "if !w.Active || w.Since != n.Reg.BeatAt {", "if !w.Active || w.Leader != n.Reg.Leader() {"}},
+		patches: []patch{{"internal/consensus/follower.go", "if !f.Active || f.Since != n.Reg.BeatAt {", "if !f.Active || f.Leader != n.Reg.Leader() {"}},
 		check:   "sim TestProbesOfEarlierSilenceAreNoEvidence", breaks: "G5",
 	},
 	{
 		name:    "a probe counts from when it was decided instead of when it was sent",
-		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[0].sentAt, w.sendPending = max(w.Rounds[0].sentAt, at), false", "w.sendPending = false"}, probesWithoutQuorum, oldProbes},
+		patches: []patch{{"internal/consensus/follower.go", "f.Rounds[0].sentAt, f.sendPending = max(f.Rounds[0].sentAt, at), false", "f.sendPending = false"}, probesWithoutQuorum, oldProbes},
 		check:   "sim TestProbesCountFromSendTime", breaks: "although n00 answers",
 	},
 	{
@@ -90,12 +90,12 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a failed member is removed although it answered before the proposal",
-		patches: []patch{{"internal/consensus/failures.go", "\tt.Failed = t.Failed.And(silent.Or(t.Rebooted))\n", "	_ = silent\n"}},
+		patches: []patch{{"internal/consensus/failures.go", "\tf.Failed = f.Failed.And(silent.Or(f.Rebooted))\n", "	_ = silent\n"}},
 		check:   "stored", breaks: "G5", run: "reply-before-removal.json",
 	},
 	{
 		name:    "a failed member that is still in doubt is removed although it answered a recent round",
-		patches: []patch{{"internal/consensus/failures.go", "t.Failed.And(silent.Or(t.Rebooted))", "t.Failed.And(silent.Or(t.Suspects).Or(t.Rebooted))"}},
+		patches: []patch{{"internal/consensus/failures.go", "f.Failed.And(silent.Or(f.Rebooted))", "f.Failed.And(silent.Or(f.Suspects).Or(f.Rebooted))"}},
 		check:   "../control/internal/node TestLateReplyClearsFailure", breaks: "the first of the last k rounds: the member has failed: true",
 	},
 	{
@@ -117,7 +117,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a member that answers before the probe round is fully sent is probed again indirectly",
-		patches: []patch{{"internal/consensus/follower.go", "w.Rounds[1].StartedAt", "w.Rounds[1].sentAt"}},
+		patches: []patch{{"internal/consensus/follower.go", "f.Rounds[1].StartedAt", "f.Rounds[1].sentAt"}},
 		check:   "../control/internal/node TestEarlyProbeAnswersCount", breaks: "are probed indirectly",
 	},
 	{

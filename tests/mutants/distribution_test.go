@@ -10,7 +10,7 @@ var distributionMutants = []mutant{
 	{
 		name: "a restarted daemon publishes an older epoch than its kernel knows",
 		patches: []patch{{"internal/hierarchy/group_state.go",
-			"if c.published == nil && c.current.Epoch() < c.known {",
+			"if d.published == nil && d.current.Epoch() < d.known {",
 			"if false {"}},
 		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
 	},
@@ -46,7 +46,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a successor is told to wait, which delays the roster behind that message",
-		patches: []patch{{"internal/admission/child_groups.go", "!l.proposer.Decided || l.Batch.Roster != nil || !l.proposer.InView().Has(slot)", "true"}},
+		patches: []patch{{"internal/admission/child_groups.go", "!ad.proposer.Decided || ad.Batch.Roster != nil || !ad.proposer.InView().Has(slot)", "true"}},
 		check:   "sim TestSuccessorMessageCount", breaks: "answer:3",
 	},
 	{
@@ -66,7 +66,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a leader does not learn from heartbeat replies which nodes hold a roster",
-		patches: []patch{{"internal/admission/admit.go", "\tl.collectHolders(n)\n", ""}},
+		patches: []patch{{"internal/admission/admit.go", "\tad.collectHolders(n)\n", ""}},
 		check:   "sim TestSuccessorMessageCount", breaks: "do not agree",
 	},
 	{

@@ -9,7 +9,7 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a follower that woke late keeps probing late",
-		patches: []patch{{"internal/consensus/follower.go", "n.Now.Add(i - n.Now.Since(w.Since)%i)", "n.Now.Add(i)"}},
+		patches: []patch{{"internal/consensus/follower.go", "n.Now.Add(i - n.Now.Since(f.Since)%i)", "n.Now.Add(i)"}},
 		check:   "../control/internal/node TestProbesAlignWithHeartbeatSchedule", breaks: "the next is due at",
 	},
 	{

@@ -43,7 +43,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a root builds an epoch from its outdated memory of the groups",
-		patches: []patch{{"internal/groupstate/children.go", "s < rules.FirstSeat && v.Decided == nil;", "false;"}},
+		patches: []patch{{"internal/groupstate/children.go", "s < rules.FirstSeat && c.Decided == nil;", "false;"}},
 		check:   "group-walks", breaks: "G4", seeds: "4000",
 	},
 	{
@@ -53,12 +53,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group leader that cannot be admitted blocks later requests for its slot",
-		patches: []patch{{"internal/admission/admit.go", "l.proposer.Decided && n.Now.Since(a.StartedAt) >= protocol.AdmissionTimeout {", "false {"}},
+		patches: []patch{{"internal/admission/admit.go", "ad.proposer.Decided && n.Now.Since(b.StartedAt) >= protocol.AdmissionTimeout {", "false {"}},
 		check:   "../control/internal/admission TestStuckAdmissionYieldsToQueue", breaks: "after 10s the root still waits: true",
 	},
 	{
 		name:    "the root's knowledge of the groups outlives the instance",
-		patches: []patch{{"internal/groupstate/children.go", "if v.instance != 0 && v.instance != instance {", "if false {"}},
+		patches: []patch{{"internal/groupstate/children.go", "if c.instance != 0 && c.instance != instance {", "if false {"}},
 		check:   "../control/internal/node TestNewInstanceDiscardsGroupStates", breaks: "kept group states of the earlier instance",
 	},
 	{
@@ -68,7 +68,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group with a silent leader is removed although a quorum of its hosts answers",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "return rules.Decides(0, k.answered.Minus(k.lost), k.members)", "return false"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "return rules.Decides(0, p.answered.Minus(p.lost), p.members)", "return false"}},
 		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
@@ -78,7 +78,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group's new leader is mistaken for the one that released the slot",
-		patches: []patch{{"internal/consensus/failures.go", "\tt.Retired = t.Retired.Minus(slots)\n", ""}},
+		patches: []patch{{"internal/consensus/failures.go", "\tf.Retired = f.Retired.Minus(slots)\n", ""}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
 	},
 	{
@@ -88,7 +88,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "successors that depend on each other's reports are admitted one at a time",
-		patches: []patch{{"internal/admission/admit.go", "		l.gatherSuccessors(n, ready)\n", ""}},
+		patches: []patch{{"internal/admission/admit.go", "\t\tad.gatherSuccessors(n, ready)\n", ""}},
 		check:   "../control/internal/admission TestSuccessorsJoinTogether", breaks: "want 3 and 4",
 	},
 	{
@@ -138,7 +138,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a leave message still applies after its sender's slot was reassigned",
-		patches: []patch{{"internal/consensus/failures.go", "t.Leaving.Minus(slots)", "t.Leaving"}},
+		patches: []patch{{"internal/consensus/failures.go", "f.Leaving.Minus(slots)", "f.Leaving"}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
 	},
 	{
@@ -163,12 +163,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader takes the slot with the ballot of its successor",
-		patches: []patch{{"internal/admission/child_groups.go", "case !l.ownsBallot(n, &m.From, slot, ballot):", "case false:"}},
+		patches: []patch{{"internal/admission/child_groups.go", "case !ad.ownsBallot(n, &m.From, slot, ballot):", "case false:"}},
 		check:   "../control/internal/admission TestSlotGoesToBallotOwner", breaks: "b leads the group, and a is queued for the slot",
 	},
 	{
 		name:    "a group's new leader that lost its contacts is not told which node is the root",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\t\tk.announceRoot(h, addresses)\n", ""}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\t\tp.announceRoot(h, addresses)\n", ""}},
 		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
 	},
 	{
@@ -188,17 +188,17 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group's newest leader is refused while its predecessor is being admitted",
-		patches: []patch{{"internal/admission/child_groups.go", "(m.Holds || !l.Batch.outdoneBy(slot, ballot))", "true"}},
+		patches: []patch{{"internal/admission/child_groups.go", "(m.Holds || !ad.Batch.outdoneBy(slot, ballot))", "true"}},
 		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
 	},
 	{
 		name:    "the root waits for a group leader that is being admitted although its successor has asked",
-		patches: []patch{{"internal/admission/child_groups.go", "\t\t\tb.Clear(p.Slot)\n", ""}},
+		patches: []patch{{"internal/admission/child_groups.go", "\t\t\tawaited.Clear(p.Slot)\n", ""}},
 		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
 	},
 	{
 		name:    "a group without a slot waits the full timeout for a node that is about to take a seat",
-		patches: []patch{{"internal/admission/child_groups.go", "\t\tb = b.Minus(rules.Voters(n.Cfg.Level, b))\n", ""}},
+		patches: []patch{{"internal/admission/child_groups.go", "\t\tawaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))\n", ""}},
 		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for a seat: the view arrived after",
 	},
 	{
@@ -213,12 +213,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root does not know the probe addresses of its own group",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tv.learnOwnAddresses(h)\n", ""}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tgp.learnOwnAddresses(h)\n", ""}},
 		check:   "sim TestRootProbesItsOwnGroup", breaks: "the group was removed after",
 	},
 	{
 		name:    "a former group leader that still holds a register for the slot is told to wait",
-		patches: []patch{{"internal/admission/child_groups.go", "case m.Holds: //", "case m.Holds && !l.proposer.InView().Has(slot): //"}},
+		patches: []patch{{"internal/admission/child_groups.go", "case m.Holds: //", "case m.Holds && !ad.proposer.InView().Has(slot): //"}},
 		check:   "sim TestFormerLeaderBecomesIdle", breaks: "has not given up the slot",
 	},
 	{
@@ -248,7 +248,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
-		patches: []patch{{"internal/admission/admit.go", "l.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "l.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
+		patches: []patch{{"internal/admission/admit.go", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
 		check:   "../control/internal/admission TestLackOfSeatsDoesNotBlockGroup", breaks: "the group did not get its slot",
 	},
 	{
@@ -258,7 +258,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a round of TCP probes counts although no witness answered",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "	case k.heard:\n", "	case k.at != 0:\n"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tcase p.heard:\n", "\tcase p.at != 0:\n"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 }

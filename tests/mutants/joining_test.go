@@ -19,12 +19,12 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader admits joining nodes that may be gone",
-		patches: []patch{{"internal/admission/admit.go", "\tcase alive == ready, a.probeRounds == maxJoinerProbes && over:\n", "\tcase true:\n\t\talive = ready\n"}},
+		patches: []patch{{"internal/admission/admit.go", "\tcase alive == ready, b.probeRounds == maxJoinerProbes && over:\n", "\tcase true:\n\t\talive = ready\n"}},
 		check:   "../control/internal/admission TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
 	},
 	{
 		name:    "old answers of joining nodes count while other joining nodes are checked",
-		patches: []patch{{"internal/admission/admit.go", "\t\tsince = min(since, a.probedAt)\n", "		since = 0\n"}},
+		patches: []patch{{"internal/admission/admit.go", "\t\tsince = min(since, b.probedAt)\n", "		since = 0\n"}},
 		check:   "../control TestTranscripts/joiners-reboot-during-probe", breaks: "proposes view 2 {n0 n1",
 	},
 	{
@@ -34,7 +34,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a single check of the joining nodes counts regardless of its age",
-		patches: []patch{{"internal/admission/admit.go", "	if a.probeRounds == maxJoinerProbes {", "	if a.probeRounds > 0 {"}},
+		patches: []patch{{"internal/admission/admit.go", "\tif b.probeRounds == maxJoinerProbes {", "\tif b.probeRounds > 0 {"}},
 		check:   "../control TestTranscripts/joiners-reboot-after-probe", breaks: "lost: no quorum answered",
 	},
 	{
@@ -47,7 +47,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "all nodes get the roster again when one node repeats its request",
-		patches: []patch{{"internal/admission/admit.go", "\t\tn.SendMessage(to, l.RosterMessage(n, r))\n", "\t\t_, l.Batch.pushAt = r, n.Now\n"}},
+		patches: []patch{{"internal/admission/admit.go", "\t\tn.SendMessage(to, ad.RosterMessage(n, r))\n", "\t\t_, ad.Batch.pushAt = r, n.Now\n"}},
 		check:   "../control/internal/admission TestRepeatedRequestResendsOneRoster", breaks: "the roster was resent to",
 	},
 	{
@@ -91,7 +91,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",
-		patches: []patch{{"internal/admission/admit.go", "case l.proposer.Before.Seq == 0 &&", "case false &&"}},
+		patches: []patch{{"internal/admission/admit.go", "case ad.proposer.Before.Seq == 0 &&", "case false &&"}},
 		check:   "../control/internal/node TestRosterMessageNamesVotersOfItsEpoch", breaks: "the message names voters",
 	},
 	{

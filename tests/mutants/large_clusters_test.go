@@ -79,12 +79,12 @@ var largeClusterMutants = []mutant{
 	},
 	{
 		name:    "a member asks elsewhere for the group state although its leader answers",
-		patches: []patch{{"internal/hierarchy/group_state.go", "\t\tc.requests.heard(h)\n", ""}},
+		patches: []patch{{"internal/hierarchy/group_state.go", "\t\td.requests.heard(h)\n", ""}},
 		check:   "../control/internal/hierarchy TestLeaderThatAnswersIsNotBypassed", breaks: "want only the leader",
 	},
 	{
 		name:    "each delta that does not apply causes a request",
-		patches: []patch{{"internal/hierarchy/group_state_requests.go", "if h.now.Before(w.senderNext) {", "if false {"}},
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", "if h.now.Before(p.senderNext) {", "if false {"}},
 		check:   "../control/internal/hierarchy TestUselessDeltasCauseFewRequests", breaks: "at most 10 times",
 	},
 	{

@@ -129,7 +129,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a reassigned slot gets leases before an epoch has recorded that it was empty",
-		patches: []patch{{"internal/consensus/child_groups.go", "l.SlotHeldSince(s) > known+1", "l.SlotHeldSince(s) > known+100"}},
+		patches: []patch{{"internal/consensus/child_groups.go", "p.SlotHeldSince(s) > known+1", "p.SlotHeldSince(s) > known+100"}},
 		check:   "../control/internal/consensus TestReassignedSlotWaitsForEpoch", breaks: "no epoch is known: [0 0 0 0]",
 	},
 }

@@ -74,7 +74,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a view becomes its own anchor as soon as it is decided",
-		patches: []patch{{"internal/consensus/proposer.go", "\tif !n.HasFounders() || n.SameVoters(l.View.New, l.View.Old) {\n", "	if true {\n"}},
+		patches: []patch{{"internal/consensus/proposer.go", "\tif !n.HasFounders() || n.SameVoters(p.View.New, p.View.Old) {\n", "	if true {\n"}},
 		check:   "../control/internal/consensus TestAnchorMoves", breaks: "after nobody recorded view 6, the next view is 7",
 	},
 	{
@@ -94,7 +94,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders forget the earlier anchor before a quorum knows that it is obsolete",
-		patches: []patch{{"internal/consensus/proposer.go", "n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(informed, l.View.New)", "n.SameVoters(l.View.New, l.View.Old) && informed != l.View.New.Or(rules.Of(rules.Slots-1))"}},
+		patches: []patch{{"internal/consensus/proposer.go", "n.SameVoters(p.View.New, p.View.Old) && n.IsQuorum(informed, p.View.New)", "n.SameVoters(p.View.New, p.View.Old) && informed != p.View.New.Or(rules.Of(rules.Slots-1))"}},
 		check:   "../control/internal/consensus TestAnchorSettles", breaks: "settled although only 0 of 4",
 	},
 	{
@@ -131,7 +131,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a slot of the anchor is reassigned",
-		patches: []patch{{"internal/admission/admit.go", "busy := l.proposer.InView().Or(l.proposer.View.Old)", "busy := l.proposer.InView()"}},
+		patches: []patch{{"internal/admission/admit.go", "busy := ad.proposer.InView().Or(ad.proposer.View.Old)", "busy := ad.proposer.InView()"}},
 		check:   "../control/internal/admission TestAnchorKeepsItsSlots", breaks: "e gets slot 4",
 	},
 	{

@@ -29,7 +29,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group is removed although some of its members were not probed",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "k.complete && k.rounds >= k.limit", "k.rounds >= k.limit"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.complete && p.rounds >= p.limit", "p.rounds >= p.limit"}},
 		check:   "../control/internal/hierarchy TestOutdatedAddressesCanKeepAGroup", breaks: "not all of its members",
 	},
 	{
@@ -74,12 +74,12 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group that was unreachable is removed although it answers again",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "			h.wakeAt(h.now) // to remove the group\n", "			k.hopeless = true\n"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "			h.wakeAt(h.now) // to remove the group\n", "\t\t\tp.hopeless = true\n"}},
 		check:   "../control/internal/hierarchy TestGroupThatAnswersAgainIsKept", breaks: "a quorum answers again",
 	},
 	{
 		name:    "a stall uses up the time that a group has to elect a leader",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", " || k.rounds >= rules.SuspectAfter(k.limit) {", " {"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", " || p.rounds >= rules.SuspectAfter(p.limit) {", " {"}},
 		check:   "../control/internal/hierarchy TestStallDoesNotUseUpTheTimeToElect", breaks: "soon after its stall",
 	},
 	{
@@ -94,12 +94,12 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group is not probed while its successor is overdue",
-		patches: []patch{{"internal/admission/child_groups.go", " && n.Now.Since(max(l.Batch.since, l.Batch.StartedAt)) < protocol.JoinerTimeout/4", ""}},
+		patches: []patch{{"internal/admission/child_groups.go", " && n.Now.Since(max(ad.Batch.since, ad.Batch.StartedAt)) < protocol.JoinerTimeout/4", ""}},
 		check:   "../control/internal/hierarchy TestOverdueSuccessorLeavesTheGroup", breaks: "although a quorum answers",
 	},
 	{
 		name:    "a leader needs a higher ballot to replace its own dead incarnation",
-		patches: []patch{{"internal/admission/child_groups.go", " && !l.reclaims(slot, ballot)", ""}},
+		patches: []patch{{"internal/admission/child_groups.go", " && !ad.reclaims(slot, ballot)", ""}},
 		check:   "../control/internal/admission TestLeaderReclaimsItsSlot", breaks: "is refused",
 	},
 	{
@@ -114,7 +114,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a VM command that needs the removed founders keeps them from rejoining",
-		patches: []patch{{"internal/admission/admit.go", "case !l.requestsDurable(n, l.proposer.View.New):", "case false:"}},
+		patches: []patch{{"internal/admission/admit.go", "case !ad.requestsDurable(n, ad.proposer.View.New):", "case false:"}},
 		check:   "../control/internal/admission TestVMRequestDoesNotBlockFounders", breaks: "still waits",
 	},
 	{

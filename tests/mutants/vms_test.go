@@ -108,7 +108,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command is confirmed before a majority of the founders has it on disk",
-		patches: []patch{{"internal/admission/admit.go", " || !l.requestsDurable(n, a.holders)", ""}},
+		patches: []patch{{"internal/admission/admit.go", " || !ad.requestsDurable(n, b.holders)", ""}},
 		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
@@ -153,7 +153,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that waits for founders delays a group's new leader",
-		patches: []patch{{"internal/admission/admit.go", " && !(a.table && l.awaitsLeader())", ""}},
+		patches: []patch{{"internal/admission/admit.go", " && !(b.table && ad.awaitsLeader())", ""}},
 		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
@@ -179,4 +179,4 @@ var vmMutants = []mutant{
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.
-var outdatedTable = patch{"internal/admission/admit.go", "\tcase !l.scheduler.MayFollow(n, l.proposer.View.New.Or(ready), a.Roster):\n", "	case false:\n"}
+var outdatedTable = patch{"internal/admission/admit.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.View.New.Or(ready), b.Roster):\n", "	case false:\n"}

@@ -94,13 +94,13 @@ type Applicant struct {
 }
 
 // Admit decides on a join request and answers it. An accepted node waits in a queue for the next roster.
-func (l *Admitter) Admit(n *member.State, m *protocol.Message) {
+func (ad *Admitter) Admit(n *member.State, m *protocol.Message) {
 	var inquiry protocol.Inquiry
 	answer := func(status protocol.AnswerStatus, why string) {
 		n.AnswerJoin(m, protocol.Answer{Status: status, Why: why}, inquiry)
 	}
 	switch {
-	case !l.IsAllowed(n, m.From.Name):
+	case !ad.IsAllowed(n, m.From.Name):
 		answer(protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reason("the group leader's configuration does not list this node")))
 		return
 	case m.Keys[n.Reg.Key%rules.KeySlots] != n.Reg.Keys[n.Reg.Key%rules.KeySlots]:
@@ -109,70 +109,71 @@ func (l *Admitter) Admit(n *member.State, m *protocol.Message) {
 		return
 	}
 	if n.Cfg.Level > 0 {
-		l.AdmitAbove(n, m, answer)
+		ad.AdmitAbove(n, m, answer)
 		return
 	}
-	entry := l.proposer.Roster.Named(m.From.Name)
-	member := entry != nil && l.proposer.InView().Has(entry.Slot)
-	whyQuarantined := l.departures.WhyQuarantined(n, m.From.Name)
+	entry := ad.proposer.Roster.Named(m.From.Name)
+	isMember := entry != nil && ad.proposer.InView().Has(entry.Slot)
+	whyQuarantined := ad.departures.WhyQuarantined(n, m.From.Name)
 	switch {
-	case member && entry.Incarnation == m.From.Incarnation:
+	case isMember && entry.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
-		if !m.Holds && l.proposer.IsStarting(n, entry.Slot) && l.mayPush(n, m.From.RPC, l.proposer.View.Roster) {
+		if !m.Holds && ad.proposer.IsStarting(n, entry.Slot) && ad.mayPush(n, m.From.RPC, ad.proposer.View.Roster) {
 			// The node is in the bootstrapped view but has not received the roster.
-			n.SendMessage(m.From.RPC, l.RosterMessage(n, l.proposer.Roster))
+			n.SendMessage(m.From.RPC, ad.RosterMessage(n, ad.proposer.Roster))
 		}
-	case member && l.provesReboot(entry, m):
-		l.failures.FailRebooted(entry.Slot, l.proposer.RemovalDeadline(n))
+	case isMember && ad.provesReboot(entry, m):
+		ad.failures.FailRebooted(entry.Slot, ad.proposer.RemovalDeadline(n))
 		answer(protocol.AnswerWaiting, "the node's previous incarnation is being removed")
-	case member:
-		if inquiry = l.challenge(n, entry, &m.From); inquiry == (protocol.Inquiry{}) && l.proposer.HeardRecently(n, entry.Slot) {
+	case isMember:
+		if inquiry = ad.challenge(n, entry, &m.From); inquiry == (protocol.Inquiry{}) && ad.proposer.HeardRecently(n, entry.Slot) {
 			why := awaiting.NameTaken.Reason("a member with the same name is still answering; if it is a different node, rename one of the two")
 			answer(protocol.AnswerWaiting, protocol.EncodeReason(why))
 			return
 		}
 		answer(protocol.AnswerWaiting, "the node's previous incarnation must be removed first")
-	case m.Holds && l.Batch.admits(&m.From):
-		answer(protocol.AnswerWaiting, l.WhyDelayed(n))
+	case m.Holds && ad.Batch.admits(&m.From):
+		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	case m.Holds:
-		l.answerRemoved(n, m)
+		ad.answerRemoved(n, m)
 	case whyQuarantined != "":
 		answer(protocol.AnswerQuarantined, protocol.EncodeReason(awaiting.Quarantine.Reason(whyQuarantined)))
-	case l.departures.WhyProbationPaused(n, m.From.Name) != "":
-		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(l.departures.WhyProbationPaused(n, m.From.Name))))
+	case ad.departures.WhyProbationPaused(n, m.From.Name) != "":
+		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(ad.departures.WhyProbationPaused(n, m.From.Name))))
 	default:
-		l.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
-		answer(protocol.AnswerWaiting, l.WhyDelayed(n))
+		ad.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
+		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	}
 }
 
 // answerRemoved notifies a node that still holds a register that the group has removed it.
-func (l *Admitter) answerRemoved(n *member.State, m *protocol.Message) {
-	r, _ := l.NewestRoster()
-	n.SendMessage(m.From.RPC, l.withDecided(n, protocol.Message{
+func (ad *Admitter) answerRemoved(n *member.State, m *protocol.Message) {
+	r, _ := ad.NewestRoster()
+	n.SendMessage(m.From.RPC, ad.withDecided(n, protocol.Message{
 		Kind: protocol.MessageAnswer, Seat: m.Seat, Roster: r,
 		Answer: &protocol.Answer{Status: protocol.AnswerRemoved, Why: "the group has removed this node"},
 	}))
 }
 
 // IsAllowed reports whether the configuration lets the named node join this group.
-func (l *Admitter) IsAllowed(n *member.State, name string) bool {
+func (ad *Admitter) IsAllowed(n *member.State, name string) bool {
 	return len(n.Cfg.Allowed) == 0 || slices.Contains(n.Cfg.Allowed, name)
 }
 
-// Enqueue adds a node to the queue for the next roster.
-func (l *Admitter) Enqueue(n *member.State, p Applicant) {
-	a := &l.Batch
+// Enqueue adds a node to the queue for the next roster. The request replaces a queued one from the same node. If it is
+// for a child group's slot, it instead replaces the queued request for that slot, unless that has a higher ballot.
+func (ad *Admitter) Enqueue(n *member.State, p Applicant) {
+	b := &ad.Batch
 	if p.Incarnation == 0 {
 		return
 	}
-	if a.admits(&p.Peer) {
-		l.pushAgain(n, p.RPC)
+	if b.admits(&p.Peer) {
+		ad.pushAgain(n, p.RPC)
 		return
 	}
-	for i := range a.Queue {
-		switch o := &a.Queue[i]; {
-		case o.Slot != p.Slot && (o.Slot < rules.Slots || p.Slot < rules.Slots):
+	for i := range b.Queue {
+		switch o := &b.Queue[i]; {
+		case o.Slot != p.Slot && (o.Slot < rules.Slots || p.Slot < rules.Slots): // The requests do not compete.
 		// A node with a higher ballot has already asked for this group's slot.
 		case p.Slot < rules.Slots && o.ChildBallot > p.ChildBallot:
 			return
@@ -181,65 +182,65 @@ func (l *Admitter) Enqueue(n *member.State, p Applicant) {
 			return
 		}
 	}
-	if len(a.Queue) >= rules.Slots {
+	if len(b.Queue) >= rules.Slots {
 		return
 	}
-	if len(a.Queue) == 0 {
-		a.since = n.Now
+	if len(b.Queue) == 0 {
+		b.since = n.Now
 	}
-	a.Queue = append(a.Queue, p)
+	b.Queue = append(b.Queue, p)
 }
 
 // allAsked reports whether every allowed node is in the view or in the queue.
-func (l *Admitter) allAsked(n *member.State) bool {
+func (ad *Admitter) allAsked(n *member.State) bool {
 	return len(n.Cfg.Allowed) > 0 && !slices.ContainsFunc(n.Cfg.Allowed, func(name string) bool {
-		e := l.proposer.Roster.Named(name)
-		return (e == nil || !l.proposer.InView().Has(e.Slot)) && !slices.ContainsFunc(l.Batch.Queue, func(p Applicant) bool { return p.Name == name })
+		e := ad.proposer.Roster.Named(name)
+		return (e == nil || !ad.proposer.InView().Has(e.Slot)) && !slices.ContainsFunc(ad.Batch.Queue, func(p Applicant) bool { return p.Name == name })
 	})
 }
 
 // admits reports whether the roster in progress admits this incarnation of the node.
-func (a *Batch) admits(p *rules.Peer) bool {
-	if a.Roster == nil {
+func (b *Batch) admits(p *rules.Peer) bool {
+	if b.Roster == nil {
 		return false
 	}
-	s := a.Roster.Held(p)
-	return s != nil && a.joiners.Has(s.Slot)
+	s := b.Roster.Held(p)
+	return s != nil && b.joiners.Has(s.Slot)
 }
 
 // Advance moves the admission forward: it assigns slots, distributes the roster and proposes the view, as far as
 // each is possible now.
-func (l *Admitter) Advance(n *member.State) {
-	a := &l.Batch
-	if !l.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.
-		l.pushRosters(n)
+func (ad *Admitter) Advance(n *member.State) {
+	b := &ad.Batch
+	if !ad.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.
+		ad.pushRosters(n)
 		return
 	}
-	if a.Roster == nil && (l.scheduler.TableDue(n) || len(a.Queue) > 0 && n.Now.Since(a.since) >= l.JoinWindow(n) && l.mayAdd(n, l.awaitsLeader())) {
-		l.AssignSlots(n)
+	if b.Roster == nil && (ad.scheduler.TableDue(n) || len(b.Queue) > 0 && n.Now.Since(b.since) >= ad.JoinWindow(n) && ad.mayAdd(n, ad.awaitsLeader())) {
+		ad.AssignSlots(n)
 	}
-	if a.Roster != nil {
-		l.ProposeJoiners(n)
+	if b.Roster != nil {
+		ad.ProposeJoiners(n)
 	}
-	l.pushRosters(n)
+	ad.pushRosters(n)
 }
 
 // AssignSlots draws up the next roster, including the next table of virtual clusters. A node gets its previous slot
 // if that is free. Otherwise unused slots are preferred to vacated ones.
-func (l *Admitter) AssignSlots(n *member.State) {
-	a := &l.Batch
-	busy := l.proposer.InView().Or(l.proposer.View.Old)
-	r := l.proposer.Roster
-	a.urgent = l.awaitsLeader()
+func (ad *Admitter) AssignSlots(n *member.State) {
+	b := &ad.Batch
+	busy := ad.proposer.InView().Or(ad.proposer.View.Old)
+	r := ad.proposer.Roster
+	b.urgent = ad.awaitsLeader()
 	var later []Applicant
-	for _, p := range a.Queue {
+	for _, p := range b.Queue {
 		slot := p.Slot
 		switch s := n.Cfg.VoterNamed(r, p.Name); {
-		case l.displaces(&p):
+		case ad.displaces(&p):
 			later = append(later, p)
 			continue
 		case slot < rules.Slots: // A group's leader always gets the slot of its group.
-		case s != nil && l.proposer.InView().Or(a.joiners).Has(s.Slot):
+		case s != nil && ad.proposer.InView().Or(b.joiners).Has(s.Slot):
 			continue
 		case s != nil && !busy.Has(s.Slot):
 			slot = s.Slot
@@ -250,30 +251,30 @@ func (l *Admitter) AssignSlots(n *member.State) {
 			}
 		}
 		if slot == rules.Slots {
-			l.answerNoSlot(n, &p.Peer)
+			ad.answerNoSlot(n, &p.Peer)
 			continue
 		}
 		busy.Set(slot)
-		a.joiners.Set(slot)
+		b.joiners.Set(slot)
 		r = r.With(rules.Entry{Slot: slot, Peer: p.Peer, Below: p.ChildBallot})
 	}
-	a.Queue = later
-	if !a.urgent { // A new table must not delay a group that waits for its leader.
-		if table, urgent := l.scheduler.NextTable(n, r, l.proposer.View.New.Or(a.joiners)); table != nil {
-			r, a.table, a.urgent = &rules.Roster{Seats: r.Seats, Virtual: table}, true, urgent
+	b.Queue = later
+	if !b.urgent { // A new table must not delay a group that waits for its leader.
+		if table, urgent := ad.scheduler.NextTable(n, r, ad.proposer.View.New.Or(b.joiners)); table != nil {
+			r, b.table, b.urgent = &rules.Roster{Seats: r.Seats, Virtual: table}, true, urgent
 		}
 	}
-	if a.joiners.Empty() && !a.table {
+	if b.joiners.Empty() && !b.table {
 		return
 	}
-	a.Roster, a.version, a.StartedAt, a.pushAt = r, r.Version(), n.Now, n.Now
-	a.holders = rules.Bitmap{}
+	b.Roster, b.version, b.StartedAt, b.pushAt = r, r.Version(), n.Now, n.Now
+	b.holders = rules.Bitmap{}
 	n.Record.StoreVMTable(r)
 }
 
 // answerNoSlot answers a node for which no slot is free. Above level 0 the node asked for a seat, and the anchor may
 // hold the free seats for a moment longer.
-func (l *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
+func (ad *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
 	m := protocol.Message{
 		Kind: protocol.MessageAnswer, Instance: n.Reg.Instance,
 		Answer: &protocol.Answer{Status: protocol.AnswerRefused, Why: "the group is full"},
@@ -281,7 +282,7 @@ func (l *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
 	switch {
 	case n.Cfg.Level > 0:
 		m.Seat, m.Answer = true, &protocol.Answer{Status: protocol.AnswerTaken, Why: "every seat is taken"}
-	case l.proposer.InView().Or(l.Batch.joiners).Len() < rules.Slots:
+	case ad.proposer.InView().Or(ad.Batch.joiners).Len() < rules.Slots:
 		// A refusal would keep the node from asking again for several seconds.
 		m.Answer = &protocol.Answer{Status: protocol.AnswerWaiting, Why: "a slot becomes free when the founders have recorded the last removal"}
 	}
@@ -289,127 +290,127 @@ func (l *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
 }
 
 // ProposeJoiners proposes the view with the joining nodes once a quorum holds the roster.
-func (l *Admitter) ProposeJoiners(n *member.State) {
-	a := &l.Batch
-	if !a.holders.Has(n.Reg.Slot) {
+func (ad *Admitter) ProposeJoiners(n *member.State) {
+	b := &ad.Batch
+	if !b.holders.Has(n.Reg.Slot) {
 		if n.Record.IsUnsaved() {
 			return
 		}
-		n.HoldRoster(a.Roster)
-		a.holders.Set(n.Reg.Slot)
+		n.HoldRoster(b.Roster)
+		b.holders.Set(n.Reg.Slot)
 	}
-	l.collectHolders(n)
-	waited := n.Now.Since(a.StartedAt)
-	pending, timeout := l.advanceProbations(n), protocol.JoinerTimeout
+	ad.collectHolders(n)
+	waited := n.Now.Since(b.StartedAt)
+	pending, timeout := ad.advanceProbations(n), protocol.JoinerTimeout
 	if !pending.Empty() {
 		timeout = protocol.JoinerTimeout + quarantine.Probes*quarantine.ProbeInterval
 	}
-	ready := a.joiners.And(a.holders).Minus(pending)
+	ready := b.joiners.And(b.holders).Minus(pending)
 	switch {
-	case !l.requestsDurable(n, l.proposer.View.New):
+	case !ad.requestsDurable(n, ad.proposer.View.New):
 		// Too many founders were removed since, and this roster would delay their return.
-		l.Abandon()
+		ad.Abandon()
 		return
-	case !l.enoughHold(n, ready) || !l.requestsDurable(n, a.holders):
-		if waited < protocol.AdmissionTimeout && !(a.table && l.awaitsLeader()) {
+	case !ad.enoughHold(n, ready) || !ad.requestsDurable(n, b.holders):
+		if waited < protocol.AdmissionTimeout && !(b.table && ad.awaitsLeader()) {
 			return
 		}
-		l.Abandon()
+		ad.Abandon()
 		return
-	case !l.awaited(n).Minus(ready).Empty() && waited < timeout:
+	case !ad.awaited(n).Minus(ready).Empty() && waited < timeout:
 		return
-	case ready.Empty() && !a.table:
-		l.Abandon()
+	case ready.Empty() && !b.table:
+		ad.Abandon()
 		return
 	// Do not hold up an urgent request that is queued behind this batch.
-	case !l.mayAdd(n, a.urgent || l.awaitsLeader()):
+	case !ad.mayAdd(n, b.urgent || ad.awaitsLeader()):
 		return
 	}
-	ready, sure := l.liveJoiners(n, ready)
+	ready, sure := ad.liveJoiners(n, ready)
 	if !sure {
 		return
 	}
 	if n.Children == nil {
-		l.proposeWith(n, ready)
+		ad.proposeWith(n, ready)
 		return
 	}
-	n.Children.DropSuperseded(ready.Minus(l.proposer.View.New), a.Roster)
+	n.Children.DropSuperseded(ready.Minus(ad.proposer.View.New), b.Roster)
 	held, gone := n.Children.States, n.Children.Gone
-	n.Children.AcceptEarly(ready, a.Roster)
+	n.Children.AcceptEarly(ready, b.Roster)
 	// Nothing was proposed, so no slot has changed hands. Undo AcceptEarly.
-	if l.proposeWith(n, ready); l.proposer.Decided {
+	if ad.proposeWith(n, ready); ad.proposer.Decided {
 		n.Children.States, n.Children.Gone = held, gone
-		l.gatherSuccessors(n, ready)
+		ad.gatherSuccessors(n, ready)
 	}
 }
 
 // proposeWith proposes the view that adds the ready nodes, if that is possible now.
-func (l *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
-	a := &l.Batch
+func (ad *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
+	b := &ad.Batch
 	switch {
-	case ready.Empty() && !a.table:
-		l.Abandon()
+	case ready.Empty() && !b.table:
+		ad.Abandon()
 		return
-	case !l.scheduler.MayFollow(n, l.proposer.View.New.Or(ready), a.Roster):
-		l.Abandon() // The joining nodes will ask again.
+	case !ad.scheduler.MayFollow(n, ad.proposer.View.New.Or(ready), b.Roster):
+		ad.Abandon() // The joining nodes will ask again.
 		return
 	}
 	why := "asked to join"
 	if ready.Empty() {
 		why = "virtual clusters changed"
 	}
-	if l.proposer.Propose(n, l.proposer.View.New.Or(ready), a.Roster, protocol.Event{Why: why}); l.proposer.Decided && n.Now.Since(a.StartedAt) >= protocol.AdmissionTimeout {
+	if ad.proposer.Propose(n, ad.proposer.View.New.Or(ready), b.Roster, protocol.Event{Why: why}); ad.proposer.Decided && n.Now.Since(b.StartedAt) >= protocol.AdmissionTimeout {
 		// A child group has not reported its state. It may have another leader by now, whose request is in the queue.
-		l.Abandon()
-	} else if !l.proposer.Decided {
-		l.failures.Reassign(ready)
-		if l.proposer.Tenures == nil {
-			l.proposer.Tenures = map[uint16]consensus.Tenure{}
+		ad.Abandon()
+	} else if !ad.proposer.Decided {
+		ad.failures.Reassign(ready)
+		if ad.proposer.Tenures == nil {
+			ad.proposer.Tenures = map[uint16]consensus.Tenure{}
 		}
 		for s := ready.First(); s < rules.Slots; s = ready.Next(s + 1) {
-			since := l.proposer.View.Seq
-			if l.proposer.PreviousMembers.Has(s) {
-				since = l.proposer.SlotHeldSince(s)
+			since := ad.proposer.View.Seq
+			if ad.proposer.PreviousMembers.Has(s) {
+				since = ad.proposer.SlotHeldSince(s)
 			}
-			l.proposer.Tenures[s] = consensus.Tenure{Round: n.Tally.Round, At: n.Now, Seq: since}
+			ad.proposer.Tenures[s] = consensus.Tenure{Round: n.Tally.Round, At: n.Now, Seq: since}
 		}
 	}
 }
 
 // Abandon discards the roster in progress. Nodes that have asked since it was drawn up stay in the queue.
-func (l *Admitter) Abandon() {
-	l.Batch = Batch{Queue: l.Batch.Queue, since: l.Batch.since}
-	l.scheduler.DiscardTable()
+func (ad *Admitter) Abandon() {
+	ad.Batch = Batch{Queue: ad.Batch.Queue, since: ad.Batch.since}
+	ad.scheduler.DiscardTable()
 }
 
 // Finish ends the admission if its view has been decided.
-func (l *Admitter) Finish() {
-	if a := &l.Batch; a.Roster != nil && a.version == l.proposer.View.Roster {
-		l.Batch, l.delay = Batch{Queue: a.Queue, since: a.since}, delay{}
+func (ad *Admitter) Finish() {
+	if b := &ad.Batch; b.Roster != nil && b.version == ad.proposer.View.Roster {
+		ad.Batch, ad.delay = Batch{Queue: b.Queue, since: b.since}, delay{}
 	}
 }
 
 // pushRosters sends the newest roster to the daemons that lack it. Voters and joining nodes come first, because the
 // next view waits for them.
-func (l *Admitter) pushRosters(n *member.State) {
-	a := &l.Batch
-	if n.Now.Before(a.pushAt) {
+func (ad *Admitter) pushRosters(n *member.State) {
+	b := &ad.Batch
+	if n.Now.Before(b.pushAt) {
 		return
 	}
-	a.pushAt = n.Now.Add(protocol.RosterResendInterval)
-	r, version := l.NewestRoster()
-	m := l.RosterMessage(n, r)
-	all := l.proposer.View.New
+	b.pushAt = n.Now.Add(protocol.RosterResendInterval)
+	r, version := ad.NewestRoster()
+	m := ad.RosterMessage(n, r)
+	all := ad.proposer.View.New
 	// Joining nodes get only the batch's roster, because an older one assigns their slots to other nodes.
-	if version == a.version {
-		all = all.Or(a.joiners)
+	if version == b.version {
+		all = all.Or(b.joiners)
 	}
 	all.Clear(n.Reg.Slot)
-	awaited := rules.Voters(n.Cfg.Level, all).Or(all.And(a.joiners))
+	awaited := rules.Voters(n.Cfg.Level, all).Or(all.And(b.joiners))
 	var sentTo []string // Above level 0 a host may have two slots, and one message serves both.
 	for _, some := range []rules.Bitmap{awaited, all.Minus(awaited)} {
 		for s := some.First(); s < rules.Slots; s = some.Next(s + 1) {
-			if entry := r.At(s); entry != nil && l.lacksRoster(n, s, version) && !slices.Contains(sentTo, entry.RPC) && l.mayPush(n, entry.RPC, version) {
+			if entry := r.At(s); entry != nil && ad.lacksRoster(n, s, version) && !slices.Contains(sentTo, entry.RPC) && ad.mayPush(n, entry.RPC, version) {
 				sentTo = append(sentTo, entry.RPC)
 				n.SendMessage(entry.RPC, m)
 			}
@@ -418,60 +419,60 @@ func (l *Admitter) pushRosters(n *member.State) {
 }
 
 // lacksRoster reports whether the roster with the given hash must be sent to the daemon in a slot.
-func (l *Admitter) lacksRoster(n *member.State, slot uint16, version uint64) bool {
-	switch a := &l.Batch; {
-	case l.proposer.View.New.Has(slot) && l.failures.Suspects.Has(slot) && !a.joiners.Has(slot):
+func (ad *Admitter) lacksRoster(n *member.State, slot uint16, version uint64) bool {
+	switch b := &ad.Batch; {
+	case ad.proposer.View.New.Has(slot) && ad.failures.Suspects.Has(slot) && !b.joiners.Has(slot):
 		return false // The member is probably down.
 	// The batch needs a confirmation of its own, even if an abandoned batch had the same roster.
-	case a.Roster != nil && version == a.version:
-		return !a.holders.Has(slot)
+	case b.Roster != nil && version == b.version:
+		return !b.holders.Has(slot)
 	}
 	return n.Tally.Members[slot].Roster != version
 }
 
 // pushAgain resends the roster to a joining node that has repeated its request, and has therefore not received it. It
 // does not send to the other nodes, which would otherwise get one copy for every repeated request.
-func (l *Admitter) pushAgain(n *member.State, to string) {
-	if r, version := l.NewestRoster(); version == l.Batch.version && l.mayPush(n, to, version) {
-		n.SendMessage(to, l.RosterMessage(n, r))
+func (ad *Admitter) pushAgain(n *member.State, to string) {
+	if r, version := ad.NewestRoster(); version == ad.Batch.version && ad.mayPush(n, to, version) {
+		n.SendMessage(to, ad.RosterMessage(n, r))
 	}
 }
 
 // RosterMessage returns the message that asks a daemon to hold r.
-func (l *Admitter) RosterMessage(n *member.State, r *rules.Roster) protocol.Message {
-	return l.withDecided(n, protocol.Message{Kind: protocol.MessageRoster, Roster: r})
+func (ad *Admitter) RosterMessage(n *member.State, r *rules.Roster) protocol.Message {
+	return ad.withDecided(n, protocol.Message{Kind: protocol.MessageRoster, Roster: r})
 }
 
 // withDecided adds the voters of the last decided view to a message.
-func (l *Admitter) withDecided(n *member.State, m protocol.Message) protocol.Message {
-	epoch, members := l.proposer.Committed, l.proposer.PreviousMembers
+func (ad *Admitter) withDecided(n *member.State, m protocol.Message) protocol.Message {
+	epoch, members := ad.proposer.Committed, ad.proposer.PreviousMembers
 	switch c := &n.Reg.Committed; {
-	case l.proposer.Decided:
-		epoch, members = l.proposer.View.Seq, l.proposer.View.New
+	case ad.proposer.Decided:
+		epoch, members = ad.proposer.View.Seq, ad.proposer.View.New
 	// After an election, PreviousMembers holds the anchor, so use the register's last decided view.
-	case l.proposer.Before.Seq == 0 && c.Ballot.Generation() == l.proposer.Ballot.Generation():
+	case ad.proposer.Before.Seq == 0 && c.Ballot.Generation() == ad.proposer.Ballot.Generation():
 		epoch, members = c.Seq, c.Members
 	}
-	return n.WithVoters(m, epoch, members, l.proposer.View.New.Or(l.Batch.joiners))
+	return n.WithVoters(m, epoch, members, ad.proposer.View.New.Or(ad.Batch.joiners))
 }
 
 // NewestRoster returns the roster that every daemon should hold by now, and its hash. The roster of a view under
 // vote takes precedence over that of the next admission.
-func (l *Admitter) NewestRoster() (*rules.Roster, uint64) {
-	if l.Batch.Roster != nil && l.proposer.Decided {
-		return l.Batch.Roster, l.Batch.version
+func (ad *Admitter) NewestRoster() (*rules.Roster, uint64) {
+	if ad.Batch.Roster != nil && ad.proposer.Decided {
+		return ad.Batch.Roster, ad.Batch.version
 	}
-	return l.proposer.Roster, l.proposer.View.Roster
+	return ad.proposer.Roster, ad.proposer.View.Roster
 }
 
 // collectHolders counts the members whose kernels report the roster as its holders, because a daemon's own confirmation
 // may be lost. This is safe for founders, whose kernels get a roster only after it is on disk.
-func (l *Admitter) collectHolders(n *member.State) {
-	a := &l.Batch
-	all := l.proposer.View.New.Or(a.joiners)
+func (ad *Admitter) collectHolders(n *member.State) {
+	b := &ad.Batch
+	all := ad.proposer.View.New.Or(b.joiners)
 	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
-		if n.Tally.Members[s].Roster == a.version && l.proposer.HeardRecently(n, s) {
-			a.NoteHolder(s, n.Now)
+		if n.Tally.Members[s].Roster == b.version && ad.proposer.HeardRecently(n, s) {
+			b.NoteHolder(s, n.Now)
 		}
 	}
 }
@@ -482,21 +483,21 @@ func (l *Admitter) collectHolders(n *member.State) {
 // At level 0, unresponsive daemons delay the view by at most protocol.JoinerTimeout, if their kernels can vote without
 // the roster (rules.HealthStaysIn). A quorum of the next view must still hold the roster, so that every later leader
 // can find it.
-func (l *Admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
-	a := &l.Batch
-	if n.IsQuorum(a.holders, l.proposer.View.New) {
+func (ad *Admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
+	b := &ad.Batch
+	if n.IsQuorum(b.holders, ad.proposer.View.New) {
 		return true
 	}
-	if n.Now.Since(a.StartedAt) < protocol.JoinerTimeout {
+	if n.Now.Since(b.StartedAt) < protocol.JoinerTimeout {
 		return false
 	}
-	vote := a.holders
-	for s := l.proposer.View.New.First(); s < rules.Slots; s = l.proposer.View.New.Next(s + 1) {
-		if n.Tally.Members[s].Health&rules.HealthStaysIn != 0 && l.proposer.HeardRecently(n, s) {
+	vote := b.holders
+	for s := ad.proposer.View.New.First(); s < rules.Slots; s = ad.proposer.View.New.Next(s + 1) {
+		if n.Tally.Members[s].Health&rules.HealthStaysIn != 0 && ad.proposer.HeardRecently(n, s) {
 			vote.Set(s)
 		}
 	}
-	return n.Cfg.Level == 0 && n.IsQuorum(vote, l.proposer.View.New) && n.IsQuorum(a.holders, l.proposer.View.New.Or(ready))
+	return n.Cfg.Level == 0 && n.IsQuorum(vote, ad.proposer.View.New) && n.IsQuorum(b.holders, ad.proposer.View.New.Or(ready))
 }
 
 // A joining node's confirmation proves that it is alive for confirmationTTL. After that, the leader sends it up to
@@ -510,27 +511,27 @@ const (
 // liveJoiners returns the ready nodes that are still alive, and whether that is known yet. Their confirmations may be
 // old, because other nodes, the rate limit for epochs or this daemon itself may have caused a delay. A view that needs
 // the votes of dead nodes would never be decided, so the leader probes their kernels first.
-func (l *Admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules.Bitmap, known bool) {
-	a := &l.Batch
+func (ad *Admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules.Bitmap, known bool) {
+	b := &ad.Batch
 	every := max(n.Cfg.Interval, minJoinerProbeInterval)
 	since := n.Now.Add(-confirmationTTL)
 	// Accept answers to the last probe regardless of their age. Otherwise a daemon that always wakes late would never
 	// see a fresh answer.
-	if a.probeRounds == maxJoinerProbes {
-		since = min(since, a.probedAt)
+	if b.probeRounds == maxJoinerProbes {
+		since = min(since, b.probedAt)
 	}
 	for s := ready.First(); s < rules.Slots; s = ready.Next(s + 1) {
-		if !max(n.Tally.Heard[s].AnswerAt, a.confirmedAt[s]).Before(since) {
+		if !max(n.Tally.Heard[s].AnswerAt, b.confirmedAt[s]).Before(since) {
 			alive.Set(s)
 		}
 	}
-	switch over := n.Now.Since(a.probedAt) >= every; {
-	case alive == ready, a.probeRounds == maxJoinerProbes && over:
-		a.probeRounds = 0 // Start again next time, in case the view cannot be proposed now.
+	switch over := n.Now.Since(b.probedAt) >= every; {
+	case alive == ready, b.probeRounds == maxJoinerProbes && over:
+		b.probeRounds = 0 // Start again next time, in case the view cannot be proposed now.
 		return alive, true
-	case a.probeRounds == 0, over:
-		a.probeRounds++
-		a.probedAt = n.Now
+	case b.probeRounds == 0, over:
+		b.probeRounds++
+		b.probedAt = n.Now
 		n.SendFrame(ready.Minus(alive), rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)})
 	}
 	n.WakeAt(n.Now.Add(n.Cfg.Interval))
@@ -538,65 +539,65 @@ func (l *Admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules
 }
 
 // NoteHolder records that a daemon or its kernel has confirmed the roster.
-func (a *Batch) NoteHolder(slot uint16, at rules.Time) {
-	a.holders.Set(slot)
-	if a.joiners.Has(slot) {
-		if a.confirmedAt == nil {
-			a.confirmedAt = map[uint16]rules.Time{}
+func (b *Batch) NoteHolder(slot uint16, at rules.Time) {
+	b.holders.Set(slot)
+	if b.joiners.Has(slot) {
+		if b.confirmedAt == nil {
+			b.confirmedAt = map[uint16]rules.Time{}
 		}
-		a.confirmedAt[slot] = at
+		b.confirmedAt[slot] = at
 	}
 }
 
 // IsBusy reports whether any node is being admitted or waits for the next roster.
-func (l *Admitter) IsBusy() bool { return l.Batch.Roster != nil || len(l.Batch.Queue) > 0 }
+func (ad *Admitter) IsBusy() bool { return ad.Batch.Roster != nil || len(ad.Batch.Queue) > 0 }
 
 // InProgress reports whether the leader is distributing a roster that no decided view uses yet.
-func (l *Admitter) InProgress() bool { return l.Batch.Roster != nil }
+func (ad *Admitter) InProgress() bool { return ad.Batch.Roster != nil }
 
 // Joiners returns the slots that the roster in progress assigns to joining nodes.
-func (l *Admitter) Joiners() rules.Bitmap { return l.Batch.joiners }
+func (ad *Admitter) Joiners() rules.Bitmap { return ad.Batch.joiners }
 
 // IsRequested reports whether a node waits for the next roster to give it this slot.
-func (l *Admitter) IsRequested(slot uint16) bool {
-	return slices.ContainsFunc(l.Batch.Queue, func(p Applicant) bool { return p.Slot == slot })
+func (ad *Admitter) IsRequested(slot uint16) bool {
+	return slices.ContainsFunc(ad.Batch.Queue, func(p Applicant) bool { return p.Slot == slot })
 }
 
 // NoteHeld records that the sender of m holds the roster in progress, and proposes the view if that was all it needed.
-func (l *Admitter) NoteHeld(n *member.State, m *protocol.Message) {
-	a := &l.Batch
-	if a.Roster == nil || m.Version != a.version {
+func (ad *Admitter) NoteHeld(n *member.State, m *protocol.Message) {
+	b := &ad.Batch
+	if b.Roster == nil || m.Version != b.version {
 		return
 	}
-	if s := a.Roster.Held(&m.From); s != nil {
-		a.NoteHolder(s.Slot, n.Now)
-		if l.proposer.Decided {
-			l.ProposeJoiners(n) // Joining need not wait for the next round.
+	if s := b.Roster.Held(&m.From); s != nil {
+		b.NoteHolder(s.Slot, n.Now)
+		if ad.proposer.Decided {
+			ad.ProposeJoiners(n) // Joining need not wait for the next round.
 		}
 	}
 }
 
 // SendFirstRoster sends the roster of a newly bootstrapped cluster to all of its nodes.
-func (l *Admitter) SendFirstRoster(n *member.State, r *rules.Roster, ownSlot uint16) {
-	l.Batch.holders.Set(ownSlot)
-	m := l.RosterMessage(n, r)
+func (ad *Admitter) SendFirstRoster(n *member.State, r *rules.Roster, ownSlot uint16) {
+	ad.Batch.holders.Set(ownSlot)
+	m := ad.RosterMessage(n, r)
 	for i := range r.Seats {
 		n.SendMessage(r.Seats[i].RPC, m)
 	}
 }
 
 // MarkSpent records that a child group has used up its generations, and reports whether that is new.
-func (l *Admitter) MarkSpent(slot uint16) bool {
-	known := l.spent.Has(slot)
-	l.spent.Set(slot)
+func (ad *Admitter) MarkSpent(slot uint16) bool {
+	known := ad.spent.Has(slot)
+	ad.spent.Set(slot)
 	return !known
 }
 
 // OldestGeneration returns the lowest generation of a child group that this leader has not declared ended.
-func (l *Admitter) OldestGeneration(slot uint16) uint16 { return l.supersededBy[slot] }
+func (ad *Admitter) OldestGeneration(slot uint16) uint16 { return ad.supersededBy[slot] }
 
 // requestsDurable reports whether the VM requests in the next roster survive a power failure once holders have stored
 // it.
-func (l *Admitter) requestsDurable(n *member.State, holders rules.Bitmap) bool {
-	return !l.Batch.table || l.scheduler.RequestsDurable(n, holders)
+func (ad *Admitter) requestsDurable(n *member.State, holders rules.Bitmap) bool {
+	return !ad.Batch.table || ad.scheduler.RequestsDurable(n, holders)
 }

@@ -17,28 +17,28 @@ type delay struct {
 
 // WhyDelayed explains why a joining node has not been admitted yet. It returns "" if admissions take their usual time.
 // A reason outlives its admission for a moment, because the leader abandons a stuck admission and starts another.
-func (l *Admitter) WhyDelayed(n *member.State) string {
-	if l.Batch.Roster != nil && n.Now.Since(l.Batch.StartedAt) >= protocol.JoinerTimeout {
-		l.delay = delay{l.obstacle(n), n.Now}
+func (ad *Admitter) WhyDelayed(n *member.State) string {
+	if ad.Batch.Roster != nil && n.Now.Since(ad.Batch.StartedAt) >= protocol.JoinerTimeout {
+		ad.delay = delay{ad.obstacle(n), n.Now}
 	}
-	if n.Now.Since(l.delay.at) > 2*protocol.JoinerTimeout {
+	if n.Now.Since(ad.delay.at) > 2*protocol.JoinerTimeout {
 		return ""
 	}
-	return l.delay.why[:min(len(l.delay.why), protocol.MaxReasonLength)]
+	return ad.delay.why[:min(len(ad.delay.why), protocol.MaxReasonLength)]
 }
 
 // obstacle describes what the current admission waits for, or returns "" if it waits only for the joiners.
-func (l *Admitter) obstacle(n *member.State) string {
-	a := &l.Batch
+func (ad *Admitter) obstacle(n *member.State) string {
+	b := &ad.Batch
 	switch {
-	case !l.proposer.Decided:
+	case !ad.proposer.Decided:
 		return "a quorum has yet to vote for the next view"
-	case !a.holders.Has(n.Reg.Slot) && n.Record.IsUnsaved():
+	case !b.holders.Has(n.Reg.Slot) && n.Record.IsUnsaved():
 		return fmt.Sprintf("%s admits no node until its disk has stored the founder's record; check state_dir there", n.Cfg.Self.Name)
-	case !l.enoughHold(n, a.joiners):
-		silent := n.NamesOf(rules.Voters(n.Cfg.Level, l.proposer.View.New).Minus(a.holders))
+	case !ad.enoughHold(n, b.joiners):
+		silent := n.NamesOf(rules.Voters(n.Cfg.Level, ad.proposer.View.New).Minus(b.holders))
 		return "too few members have confirmed the next roster; check the daemons, and the disks of founders, on " + hostlist.Fold(silent)
-	case l.proposer.AwaitsFounders(n, l.proposer.View.New.Or(a.joiners)):
+	case ad.proposer.AwaitsFounders(n, ad.proposer.View.New.Or(b.joiners)):
 		return "a majority of founders has yet to store the last view; check the daemons and disks of " + hostlist.Fold(n.Cfg.Founders)
 	}
 	return ""

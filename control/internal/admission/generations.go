@@ -18,12 +18,12 @@ import (
 // the parent would provide a new range, but all its other groups would be out of the view in the meantime.
 
 // NextGeneration returns the generation in which a child group would be re-formed, or 0 if none is left.
-func (l *Admitter) NextGeneration(n *member.State, slot uint16) uint16 {
-	first, last := l.proposer.FirstChildGeneration(), 1<<16-1
+func (ad *Admitter) NextGeneration(n *member.State, slot uint16) uint16 {
+	first, last := ad.proposer.FirstChildGeneration(), 1<<16-1
 	if !n.Children.IsTop {
 		last = min(last, first+consensus.GenerationsPerParent-1)
 	}
-	r, _ := l.NewestRoster()
+	r, _ := ad.NewestRoster()
 	if entry := r.At(slot); entry != nil {
 		first = max(first, int(entry.Below.Generation())+1)
 	}
@@ -35,27 +35,27 @@ func (l *Admitter) NextGeneration(n *member.State, slot uint16) uint16 {
 
 // Appoint chooses a host to re-form a child group in its next generation. The host takes the group's slot, and
 // starts once the view that includes it is decided.
-func (l *Admitter) Appoint(n *member.State, p rules.Peer, slot uint16) {
-	if g := l.NextGeneration(n, slot); g != 0 {
-		l.Enqueue(n, Applicant{Peer: p, Slot: slot, ChildBallot: rules.NewBallot(g, 0, 0)})
+func (ad *Admitter) Appoint(n *member.State, p rules.Peer, slot uint16) {
+	if g := ad.NextGeneration(n, slot); g != 0 {
+		ad.Enqueue(n, Applicant{Peer: p, Slot: slot, ChildBallot: rules.NewBallot(g, 0, 0)})
 	}
 }
 
 // displaces reports whether an applicant leads a later generation of its group than the slot's current holder. That
 // happens if the parent was re-formed and the leader of the earlier generation asked first. The holder's lease must end
 // before the applicant gets the slot.
-func (l *Admitter) displaces(p *Applicant) bool {
-	if p.Slot >= rules.Slots || !l.proposer.InView().Has(p.Slot) {
+func (ad *Admitter) displaces(p *Applicant) bool {
+	if p.Slot >= rules.Slots || !ad.proposer.InView().Has(p.Slot) {
 		return false
 	}
-	entry := l.proposer.Roster.At(p.Slot)
+	entry := ad.proposer.Roster.At(p.Slot)
 	return entry != nil && entry.Below.Generation() < p.ChildBallot.Generation()
 }
 
 // Displaced returns the slots whose holders must give way to the leader of a later generation.
-func (l *Admitter) Displaced() (b rules.Bitmap) {
-	for i := range l.Batch.Queue {
-		if p := &l.Batch.Queue[i]; l.displaces(p) {
+func (ad *Admitter) Displaced() (b rules.Bitmap) {
+	for i := range ad.Batch.Queue {
+		if p := &ad.Batch.Queue[i]; ad.displaces(p) {
 			b.Set(p.Slot)
 		}
 	}

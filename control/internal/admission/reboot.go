@@ -33,24 +33,24 @@ type rebootChallenge struct {
 
 // challenge returns the challenge for a node that asks to join as another incarnation of a member. It returns the zero
 // value if an echo would prove nothing.
-func (l *Admitter) challenge(n *member.State, member *rules.Entry, p *rules.Peer) protocol.Inquiry {
-	if p.RPC != member.RPC || !rules.OtherBoot(member.Incarnation, p.Incarnation) {
+func (ad *Admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer) protocol.Inquiry {
+	if p.RPC != entry.RPC || !rules.OtherBoot(entry.Incarnation, p.Incarnation) {
 		return protocol.Inquiry{}
 	}
-	q := l.inquiries[member.Slot]
-	if q.incarnation != member.Incarnation {
-		q = rebootChallenge{member.Incarnation, protocol.Inquiry{Ballot: l.proposer.Ballot, At: n.Now}}
-		if l.inquiries == nil {
-			l.inquiries = map[uint16]rebootChallenge{}
+	q := ad.inquiries[entry.Slot]
+	if q.incarnation != entry.Incarnation {
+		q = rebootChallenge{entry.Incarnation, protocol.Inquiry{Ballot: ad.proposer.Ballot, At: n.Now}}
+		if ad.inquiries == nil {
+			ad.inquiries = map[uint16]rebootChallenge{}
 		}
-		l.inquiries[member.Slot] = q
+		ad.inquiries[entry.Slot] = q
 	}
 	return q.Inquiry
 }
 
 // provesReboot reports whether a join request proves that the member's host has rebooted.
-func (l *Admitter) provesReboot(member *rules.Entry, m *protocol.Message) bool {
-	q := l.inquiries[member.Slot]
-	return m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == member.Incarnation &&
-		rules.OtherBoot(member.Incarnation, m.From.Incarnation)
+func (ad *Admitter) provesReboot(entry *rules.Entry, m *protocol.Message) bool {
+	q := ad.inquiries[entry.Slot]
+	return m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation &&
+		rules.OtherBoot(entry.Incarnation, m.From.Incarnation)
 }

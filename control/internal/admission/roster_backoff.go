@@ -29,13 +29,13 @@ const (
 )
 
 // mayPush reports whether a copy of the roster with that version may be sent to an address now, and counts it if so.
-func (l *Admitter) mayPush(n *member.State, to string, version uint64) bool {
+func (ad *Admitter) mayPush(n *member.State, to string, version uint64) bool {
 	if !n.IsCrowded() {
 		return true
 	}
-	p := &l.pushes
-	if p.sent == nil || p.version != version || p.started < l.Batch.StartedAt {
-		*p = rosterPushes{version: version, started: l.Batch.StartedAt, sent: map[string]rosterPush{}}
+	p := &ad.pushes
+	if p.sent == nil || p.version != version || p.started < ad.Batch.StartedAt {
+		*p = rosterPushes{version: version, started: ad.Batch.StartedAt, sent: map[string]rosterPush{}}
 	}
 	last := p.sent[to]
 	if last.times > 0 && n.Now.Before(last.next) {

@@ -18,41 +18,41 @@ import (
 // the founder votes. The leader then withholds that node's lease and removes it (see withholding in package leader).
 
 // admitSeat decides on a request for a seat.
-func (l *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
-	seat := n.Cfg.VoterNamed(l.proposer.Roster, m.From.Name)
-	member := seat != nil && l.proposer.InView().Has(seat.Slot)
+func (ad *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
+	seat := n.Cfg.VoterNamed(ad.proposer.Roster, m.From.Name)
+	isMember := seat != nil && ad.proposer.InView().Has(seat.Slot)
 	switch {
-	case member && seat.Incarnation == m.From.Incarnation:
+	case isMember && seat.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
-	case member:
+	case isMember:
 		answer(protocol.AnswerWaiting, "the seat of the node's previous incarnation must be removed first")
-	case l.Batch.admits(&m.From):
-		l.pushAgain(n, m.From.RPC)
+	case ad.Batch.admits(&m.From):
+		ad.pushAgain(n, m.From.RPC)
 		answer(protocol.AnswerWaiting, "")
 	case m.Holds:
-		l.answerRemoved(n, m)
-	case !l.mayHaveSeat(n, m.From.Name):
+		ad.answerRemoved(n, m)
+	case !ad.mayHaveSeat(n, m.From.Name):
 		answer(protocol.AnswerTaken, "every seat is taken")
 	default:
-		l.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
+		ad.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
 		answer(protocol.AnswerWaiting, "")
 	}
 }
 
 // mayHaveSeat reports whether a node may get a seat. It may if fewer than SeatsWanted are taken. A founder, or a node
 // that improves the spread over the groups, may also get an extra seat if another one can be taken back afterward.
-func (l *Admitter) mayHaveSeat(n *member.State, name string) bool {
-	s := l.SeatsGiven(n)
-	for _, p := range l.Batch.Queue {
+func (ad *Admitter) mayHaveSeat(n *member.State, name string) bool {
+	s := ad.SeatsGiven(n)
+	for _, p := range ad.Batch.Queue {
 		if p.Slot == rules.Slots && p.Name != name {
-			s.add(n, l.GroupOf(n, p.Name), p.Name, rules.Slots)
+			s.add(n, ad.GroupOf(n, p.Name), p.Name, rules.Slots)
 		}
 	}
-	if s.all < l.SeatsWanted(n) {
+	if s.all < ad.SeatsWanted(n) {
 		return true
 	}
 	most, removable := s.Largest()
-	return s.all < rules.SeatsMax && removable && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[l.GroupOf(n, name)]+2 <= most)
+	return s.all < rules.SeatsMax && removable && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[ad.GroupOf(n, name)]+2 <= most)
 }
 
 // SeatCount describes how the voters are spread over the child groups.
@@ -85,22 +85,22 @@ func (s *SeatCount) Largest() (most int, removable bool) {
 }
 
 // SeatsGiven counts the current and the joining voters by child group.
-func (l *Admitter) SeatsGiven(n *member.State) *SeatCount {
-	r, _ := l.NewestRoster()
+func (ad *Admitter) SeatsGiven(n *member.State) *SeatCount {
+	r, _ := ad.NewestRoster()
 	s := new(SeatCount)
-	voters := rules.Voters(n.Cfg.Level, l.proposer.InView().Or(l.Batch.joiners))
+	voters := rules.Voters(n.Cfg.Level, ad.proposer.InView().Or(ad.Batch.joiners))
 	for v := voters.First(); v < rules.Slots; v = voters.Next(v + 1) {
 		if e := r.At(v); e != nil {
-			s.add(n, l.GroupOf(n, e.Name), e.Name, v)
+			s.add(n, ad.GroupOf(n, e.Name), e.Name, v)
 		}
 	}
 	return s
 }
 
 // FoundersAway returns how many founders are not voters.
-func (l *Admitter) FoundersAway(n *member.State) (away int) {
+func (ad *Admitter) FoundersAway(n *member.State) (away int) {
 	for _, name := range n.Cfg.Founders {
-		if e := n.Cfg.VoterNamed(l.proposer.Roster, name); e == nil || !l.proposer.InView().Has(e.Slot) {
+		if e := n.Cfg.VoterNamed(ad.proposer.Roster, name); e == nil || !ad.proposer.InView().Has(e.Slot) {
 			away++
 		}
 	}
@@ -108,9 +108,9 @@ func (l *Admitter) FoundersAway(n *member.State) (away int) {
 }
 
 // GroupOf returns the slot of the child group that contains the named node, or rules.Slots if that is unknown.
-func (l *Admitter) GroupOf(n *member.State, name string) uint16 {
-	for s := l.proposer.View.New.First(); s < rules.FirstSeat; s = l.proposer.View.New.Next(s + 1) {
-		leader, g := l.proposer.Roster.At(s), n.Children.At(s)
+func (ad *Admitter) GroupOf(n *member.State, name string) uint16 {
+	for s := ad.proposer.View.New.First(); s < rules.FirstSeat; s = ad.proposer.View.New.Next(s + 1) {
+		leader, g := ad.proposer.Roster.At(s), n.Children.At(s)
 		if leader != nil && leader.Name == name || g != nil && groupstate.Contains(g, name) {
 			return s
 		}
@@ -120,30 +120,30 @@ func (l *Admitter) GroupOf(n *member.State, name string) uint16 {
 
 // SurplusSeats returns a seat to take back if there are too many, from the child group that has the most. It returns
 // none while a voter is suspected, because that voter may fail.
-func (l *Admitter) SurplusSeats(n *member.State) rules.Bitmap {
-	voters := rules.Voters(n.Cfg.Level, l.proposer.View.New)
-	if n.Children == nil || voters.Len() <= l.SeatsWanted(n) || !l.failures.Suspects.Or(l.failures.Failed).And(voters).Empty() {
+func (ad *Admitter) SurplusSeats(n *member.State) rules.Bitmap {
+	voters := rules.Voters(n.Cfg.Level, ad.proposer.View.New)
+	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.Suspects.Or(ad.failures.Failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
 	// Compute this only once per view, because it searches thousands of names.
-	if l.proposer.Decided && l.surplusOf != l.proposer.View.Seq {
-		l.surplusOf, l.Surplus = l.proposer.View.Seq, rules.Bitmap{}
-		s := l.SeatsGiven(n)
+	if ad.proposer.Decided && ad.surplusOf != ad.proposer.View.Seq {
+		ad.surplusOf, ad.Surplus = ad.proposer.View.Seq, rules.Bitmap{}
+		s := ad.SeatsGiven(n)
 		most, _ := s.Largest()
 		for g, seat := range s.spare {
 			if seat != 0 && s.ByGroup[g] == most {
-				l.Surplus = rules.Of(seat)
+				ad.Surplus = rules.Of(seat)
 			}
 		}
 	}
-	return l.Surplus.And(voters)
+	return ad.Surplus.And(voters)
 }
 
 // SeatsWanted returns how many voters the group should have. A group below the top needs only one for each child,
 // because the level above re-forms it if it loses its quorum.
-func (l *Admitter) SeatsWanted(n *member.State) int {
+func (ad *Admitter) SeatsWanted(n *member.State) int {
 	if n.Children != nil && !n.Children.IsTop {
-		groups := l.proposer.InView().Minus(rules.Voters(n.Cfg.Level, l.proposer.InView()))
+		groups := ad.proposer.InView().Minus(rules.Voters(n.Cfg.Level, ad.proposer.InView()))
 		return min(max(groups.Len(), 1), protocol.SeatsWanted)
 	}
 	if n.Cfg.Seats > 0 {

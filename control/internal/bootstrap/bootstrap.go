@@ -240,18 +240,18 @@ func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
 	return r
 }
 
-// queryTargets returns the addresses to query: those in l, and those of the voters of every view that may still be
-// running.
-func (f *Founder) queryTargets(n Node, maxAge time.Duration, l []string) []string {
+// queryTargets returns the addresses to query: those in targets, and those of the voters of every view that may still
+// be running.
+func (f *Founder) queryTargets(n Node, maxAge time.Duration, targets []string) []string {
 	known := f.mergedRecord(n, maxAge)
 	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
 		for _, v := range old.Voters {
-			if v.RPC != n.Config().Self.RPC && !slices.Contains(l, v.RPC) {
-				l = append(l, v.RPC)
+			if v.RPC != n.Config().Self.RPC && !slices.Contains(targets, v.RPC) {
+				targets = append(targets, v.RPC)
 			}
 		}
 	}
-	return l
+	return targets
 }
 
 // mergedRecord merges this node's record with the records in all answers that are at most maxAge old. It omits the
@@ -533,7 +533,7 @@ func (f *Founder) NoteMember(n Node, instance uint32) {
 // FoundWait protects against nodes that do not answer. An instance may be running among them, and the wait gives its
 // leader time to announce itself to the founders (consensus.Proposer.Announce). The wait is unnecessary if every node
 // that could know of such an instance has answered. It shrinks to two rounds of queries if the votes will prove that
-// the last instance has ended.
+// the last instance has ended. In every case, any old lease must have ended too (see oldLeaseMayRun).
 func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {
 	return !f.oldLeaseMayRun(n, &n.Record().InstanceRecord) &&
 		(quiet >= n.Config().FoundWait || f.everyoneAnswered && f.hasHeardNoMember(n) || f.votesProveEnd && quiet >= 2*f.PollInterval(n))

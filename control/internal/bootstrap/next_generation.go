@@ -60,7 +60,7 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord, maxAge ti
 
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
 // to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum
-// answers. Otherwise a long stall would use it up, and the top level would begin again as the network returns.
+// answers. Otherwise a long stall would use it up, and the top level would restart when the network returns.
 func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
 	e := &f.election
 	if !f.Restarts || !f.canElectLeader(n, known, maxAge) {

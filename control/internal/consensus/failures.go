@@ -44,57 +44,57 @@ type Failures struct {
 }
 
 // Fail marks a member for removal. Members that fail until the round removeBy are removed in the same view.
-func (t *Failures) Fail(slot uint16, why string, removeBy uint64) {
-	if t.Failed.Set(slot); t.RemoveBy == 0 {
-		t.RemoveBy = removeBy
+func (f *Failures) Fail(slot uint16, why string, removeBy uint64) {
+	if f.Failed.Set(slot); f.RemoveBy == 0 {
+		f.RemoveBy = removeBy
 	}
-	if t.Reasons == nil {
-		t.Reasons = map[uint16]string{}
+	if f.Reasons == nil {
+		f.Reasons = map[uint16]string{}
 	}
-	t.Reasons[slot] = why
+	f.Reasons[slot] = why
 }
 
 // FailRebooted marks a member for removal because its host has rebooted.
-func (t *Failures) FailRebooted(slot uint16, removeBy uint64) {
-	t.Fail(slot, "rebooted", removeBy)
-	t.Rebooted.Set(slot)
+func (f *Failures) FailRebooted(slot uint16, removeBy uint64) {
+	f.Fail(slot, "rebooted", removeBy)
+	f.Rebooted.Set(slot)
 }
 
 // KeepFailed clears the failure of every member that is neither still silent nor rebooted.
-func (t *Failures) KeepFailed(silent rules.Bitmap) {
-	t.Failed = t.Failed.And(silent.Or(t.Rebooted))
-	t.resetDeadline()
+func (f *Failures) KeepFailed(silent rules.Bitmap) {
+	f.Failed = f.Failed.And(silent.Or(f.Rebooted))
+	f.resetDeadline()
 }
 
 // clear resets the verdict on a member that answered before it was removed.
-func (t *Failures) clear(slot uint16) {
-	t.MissedBefore[slot] = 0
-	t.Failed.Clear(slot)
-	t.Suspects.Clear(slot)
+func (f *Failures) clear(slot uint16) {
+	f.MissedBefore[slot] = 0
+	f.Failed.Clear(slot)
+	f.Suspects.Clear(slot)
 }
 
 // Reassign discards the verdicts on slots that are being given to other nodes.
-func (t *Failures) Reassign(slots rules.Bitmap) {
-	t.Failed, t.Rebooted, t.Leaving = t.Failed.Minus(slots), t.Rebooted.Minus(slots), t.Leaving.Minus(slots)
-	t.Retired = t.Retired.Minus(slots)
+func (f *Failures) Reassign(slots rules.Bitmap) {
+	f.Failed, f.Rebooted, f.Leaving = f.Failed.Minus(slots), f.Rebooted.Minus(slots), f.Leaving.Minus(slots)
+	f.Retired = f.Retired.Minus(slots)
 }
 
 // keepMembers discards the verdicts on nodes that are not members of the newly decided view.
-func (t *Failures) keepMembers(members rules.Bitmap) {
-	t.Failed, t.Rebooted = t.Failed.And(members), t.Rebooted.And(members)
-	t.Accused, t.Leaving, t.Retired = t.Accused.And(members), t.Leaving.And(members), t.Retired.And(members)
-	t.resetDeadline()
+func (f *Failures) keepMembers(members rules.Bitmap) {
+	f.Failed, f.Rebooted = f.Failed.And(members), f.Rebooted.And(members)
+	f.Accused, f.Leaving, f.Retired = f.Accused.And(members), f.Leaving.And(members), f.Retired.And(members)
+	f.resetDeadline()
 }
 
 // resetDeadline clears RemoveBy and FirstMissedAt if no failed member is left.
-func (t *Failures) resetDeadline() {
-	if t.Failed.Empty() {
-		t.RemoveBy, t.FirstMissedAt = 0, 0
+func (f *Failures) resetDeadline() {
+	if f.Failed.Empty() {
+		f.RemoveBy, f.FirstMissedAt = 0, 0
 	}
 }
 
 // All returns every member that is suspected, has failed or is leaving.
-func (t *Failures) All() rules.Bitmap { return t.Suspects.Or(t.Failed).Or(t.Leaving).Or(t.Retired) }
+func (f *Failures) All() rules.Bitmap { return f.Suspects.Or(f.Failed).Or(f.Leaving).Or(f.Retired) }
 
 // Headless returns the slots whose holders may no longer lead their child groups.
-func (t *Failures) Headless() rules.Bitmap { return t.Suspects.Or(t.Retired) }
+func (f *Failures) Headless() rules.Bitmap { return f.Suspects.Or(f.Retired) }

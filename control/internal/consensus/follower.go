@@ -42,34 +42,34 @@ type probeRound struct {
 const Deputies = 3
 
 // WatchLeader tracks the silence of the leader, and probes the group if this node is one of the Deputies.
-func (w *Follower) WatchLeader(n *member.State, i time.Duration) {
-	if !w.Active || w.Since != n.Reg.BeatAt { // A new period of silence begins.
-		*w = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.BeatAt, NextProbeAt: n.Now, CampaignAt: w.CampaignAt}
-		w.Probed = n.Reg.Accepted.New.Or(n.Reg.Committed.Members)
+func (f *Follower) WatchLeader(n *member.State, i time.Duration) {
+	if !f.Active || f.Since != n.Reg.BeatAt { // A new period of silence begins.
+		*f = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.BeatAt, NextProbeAt: n.Now, CampaignAt: f.CampaignAt}
+		f.Probed = n.Reg.Accepted.New.Or(n.Reg.Committed.Members)
 		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Reg.Rounds) * uint64(i)})
 	}
 	if n.Rank() >= Deputies {
 		return
 	}
-	if !n.Now.Before(w.NextProbeAt) {
-		w.Rounds[0].stalled = !w.quorumAnswered(n)
-		copy(w.Rounds[1:], w.Rounds[:])
-		w.Rounds[0], w.sendPending = probeRound{StartedAt: n.Now, sentAt: n.Now}, true
+	if !n.Now.Before(f.NextProbeAt) {
+		f.Rounds[0].stalled = !f.quorumAnswered(n)
+		copy(f.Rounds[1:], f.Rounds[:])
+		f.Rounds[0], f.sendPending = probeRound{StartedAt: n.Now, sentAt: n.Now}, true
 		// Keep to the original schedule, so that a late wake-up does not delay later rounds.
-		w.NextProbeAt = n.Now.Add(i - n.Now.Since(w.Since)%i)
-		others := w.Probed
+		f.NextProbeAt = n.Now.Add(i - n.Now.Since(f.Since)%i)
+		others := f.Probed
 		others.Clear(n.Reg.Slot)
 		// The round is the current time, because members forward indirect probes only if their rounds increase.
 		probe := rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)}
 		n.SendFrame(others, probe)
-		w.probeIndirectly(n, others, probe)
+		f.probeIndirectly(n, others, probe)
 	}
-	n.WakeAt(w.NextProbeAt)
+	n.WakeAt(f.NextProbeAt)
 }
 
 // probeIndirectly probes the members that missed the previous round through members that answered it, as in SWIM.
-func (w *Follower) probeIndirectly(n *member.State, others rules.Bitmap, probe rules.Frame) {
-	before := w.Rounds[1].StartedAt
+func (f *Follower) probeIndirectly(n *member.State, others rules.Bitmap, probe rules.Frame) {
+	before := f.Rounds[1].StartedAt
 	if before == 0 || n.Tally == nil {
 		return
 	}
@@ -80,18 +80,18 @@ func (w *Follower) probeIndirectly(n *member.State, others rules.Bitmap, probe r
 			a.Helpers.Set(s)
 		}
 	}
-	for _, f := range a.Retries(probe) {
-		if f.Flags&rules.FlagRelay != 0 {
-			n.SendFrame(rules.Of(f.Via), f)
+	for _, retry := range a.Retries(probe) {
+		if retry.Flags&rules.FlagRelay != 0 {
+			n.SendFrame(rules.Of(retry.Via), retry)
 		}
 	}
 }
 
 // quorumAnswered reports whether a quorum has answered since the newest round of probes began.
-func (w *Follower) quorumAnswered(n *member.State) bool {
+func (f *Follower) quorumAnswered(n *member.State) bool {
 	answered := rules.Of(n.Reg.Slot)
-	for s := w.Probed.First(); s < rules.Slots && n.Tally != nil; s = w.Probed.Next(s + 1) {
-		if n.Tally.Heard[s].AnswerAt >= w.Rounds[0].StartedAt {
+	for s := f.Probed.First(); s < rules.Slots && n.Tally != nil; s = f.Probed.Next(s + 1) {
+		if n.Tally.Heard[s].AnswerAt >= f.Rounds[0].StartedAt {
 			answered.Set(s)
 		}
 	}
@@ -99,9 +99,9 @@ func (w *Follower) quorumAnswered(n *member.State) bool {
 }
 
 // SinceQuorumAnswered returns the age of the newest round of probes that a quorum answered.
-func (w *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
-	for i, p := range w.Rounds {
-		if i == 0 && w.quorumAnswered(n) || i > 0 && !p.stalled {
+func (f *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
+	for i, p := range f.Rounds {
+		if i == 0 && f.quorumAnswered(n) || i > 0 && !p.stalled {
 			return n.Now.Since(p.sentAt)
 		}
 	}
@@ -110,16 +110,16 @@ func (w *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
 
 // Unanswered counts the probes that a member has missed since its last answer. It counts only probes that a quorum
 // answered and that are old enough.
-func (w *Follower) Unanswered(n *member.State, slot uint16) int {
+func (f *Follower) Unanswered(n *member.State, slot uint16) int {
 	t, now, i := n.Tally, n.Now, n.Reg.Interval()
 	var latestAnswer rules.Time
-	for s := w.Probed.First(); s < rules.Slots; s = w.Probed.Next(s + 1) {
+	for s := f.Probed.First(); s < rules.Slots; s = f.Probed.Next(s + 1) {
 		if s != slot && t.Heard[s].AnswerAt > latestAnswer {
 			latestAnswer = t.Heard[s].AnswerAt
 		}
 	}
 	missed := 0
-	for _, p := range w.Rounds {
+	for _, p := range f.Rounds {
 		if !p.stalled && p.StartedAt > t.Heard[slot].AnswerAt && p.sentAt < latestAnswer && now.Since(p.sentAt) >= rules.MissedAfter(i) {
 			missed++
 		}
@@ -128,19 +128,19 @@ func (w *Follower) Unanswered(n *member.State, slot uint16) int {
 }
 
 // NoteProbesSent records when the last round of probes actually left the host.
-func (w *Follower) NoteProbesSent(at rules.Time) {
-	if w.sendPending {
-		w.Rounds[0].sentAt, w.sendPending = max(w.Rounds[0].sentAt, at), false
+func (f *Follower) NoteProbesSent(at rules.Time) {
+	if f.sendPending {
+		f.Rounds[0].sentAt, f.sendPending = max(f.Rounds[0].sentAt, at), false
 	}
 }
 
 // DeferToCandidate delays this node's campaign by two intervals after it has promised another candidate. Otherwise,
 // if an interval is as short as a daemon's wake-up time, the next in line would outbid the candidate that has just
 // won.
-func (w *Follower) DeferToCandidate(n *member.State) {
+func (f *Follower) DeferToCandidate(n *member.State) {
 	p := n.Reg.Promised
-	if p <= n.Reg.BeatBallot || p.Slot() == n.Reg.Slot || p <= w.rivalBallot {
+	if p <= n.Reg.BeatBallot || p.Slot() == n.Reg.Slot || p <= f.rivalBallot {
 		return
 	}
-	w.rivalBallot, w.CampaignAt = p, max(w.CampaignAt, n.Now.Add(2*n.Reg.Interval()))
+	f.rivalBallot, f.CampaignAt = p, max(f.CampaignAt, n.Now.Add(2*n.Reg.Interval()))
 }

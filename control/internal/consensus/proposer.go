@@ -83,38 +83,38 @@ type Tenure struct {
 }
 
 // InView returns the slots of all views that may still be decided.
-func (l *Proposer) InView() rules.Bitmap {
-	if l.Decided {
-		return l.View.New
+func (p *Proposer) InView() rules.Bitmap {
+	if p.Decided {
+		return p.View.New
 	}
-	return l.View.New.Or(l.View.Old).Or(l.PreviousMembers)
+	return p.View.New.Or(p.View.Old).Or(p.PreviousMembers)
 }
 
 // WithdrawProposal returns to the previous view after the tally has rejected a proposal, because a member that it
 // removes for silence was heard in the meantime. The proposal was never sent.
-func (l *Proposer) WithdrawProposal(n *member.State) {
-	l.HeartbeatChanged, l.SendNow = true, true
-	if l.RemovedAsSilent.Or(l.RemovedAsStale).Empty() {
+func (p *Proposer) WithdrawProposal(n *member.State) {
+	p.HeartbeatChanged, p.SendNow = true, true
+	if p.RemovedAsSilent.Or(p.RemovedAsStale).Empty() {
 		return
 	}
-	for s := l.RemovedAsSilent.First(); s < rules.Slots; s = l.RemovedAsSilent.Next(s + 1) {
-		if l.HasHeardFrom(n, s) && !l.Failures.Rebooted.Has(s) {
-			l.Failures.clear(s)
+	for s := p.RemovedAsSilent.First(); s < rules.Slots; s = p.RemovedAsSilent.Next(s + 1) {
+		if p.HasHeardFrom(n, s) && !p.Failures.Rebooted.Has(s) {
+			p.Failures.clear(s)
 		}
 	}
-	l.View, l.Decided, l.RemovedAsSilent, l.RemovedAsStale = l.Before, true, rules.Bitmap{}, rules.Bitmap{}
-	l.PreviousMembers = l.View.New
+	p.View, p.Decided, p.RemovedAsSilent, p.RemovedAsStale = p.Before, true, rules.Bitmap{}, rules.Bitmap{}
+	p.PreviousMembers = p.View.New
 	if n.Children != nil {
 		n.Children.Proposed = nil
 	}
 }
 
 // ProposeChildStates proposes the next view if the state of a child group has changed.
-func (l *Proposer) ProposeChildStates(n *member.State) {
-	if n.Children == nil || !l.Decided {
+func (p *Proposer) ProposeChildStates(n *member.State) {
+	if n.Children == nil || !p.Decided {
 		return
 	}
-	changed, shrinks := n.Children.Changed(l.View.New)
+	changed, shrinks := n.Children.Changed(p.View.New)
 	if !changed {
 		return
 	}
@@ -127,14 +127,14 @@ func (l *Proposer) ProposeChildStates(n *member.State) {
 	case n.Children.IsEmpty():
 		pace = min(pace, 2*n.Cfg.JoinWindow)
 	}
-	if l.HasPaused(n, pace) {
-		l.Propose(n, l.View.New, l.Roster, protocol.Event{})
+	if p.HasPaused(n, pace) {
+		p.Propose(n, p.View.New, p.Roster, protocol.Event{})
 	}
 }
 
 // HasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step
 // for that moment.
-func (l *Proposer) HasPaused(n *member.State, pace time.Duration) bool {
+func (p *Proposer) HasPaused(n *member.State, pace time.Duration) bool {
 	due := n.Children.DecidedAt.Add(pace)
 	if n.Children.DecidedAt == 0 || !n.Now.Before(due) {
 		return true
@@ -145,50 +145,50 @@ func (l *Proposer) HasPaused(n *member.State, pace time.Duration) bool {
 
 // HasCaughtUp reports whether nothing is left to learn about the child groups: their leaders have answered under
 // this ballot with the expected generations, and the last view contains their newest states.
-func (l *Proposer) HasCaughtUp(n *member.State) bool {
+func (p *Proposer) HasCaughtUp(n *member.State) bool {
 	if n.Children == nil {
 		return true
 	}
 	t := n.Tally
-	for s := l.View.New.First(); s < rules.FirstSeat; s = l.View.New.Next(s + 1) {
-		entry := l.Roster.At(s)
+	for s := p.View.New.First(); s < rules.FirstSeat; s = p.View.New.Next(s + 1) {
+		entry := p.Roster.At(s)
 		if entry == nil || t.Heard[s].Answered == 0 || t.Members[s].Below.Generation < entry.Below.Generation() {
 			return false
 		}
 	}
-	changed, _ := n.Children.Changed(l.View.New)
+	changed, _ := n.Children.Changed(p.View.New)
 	return !changed
 }
 
 // Propose puts a view to the vote with the next heartbeat. It does nothing if the founders must first record the
 // last view, or if the view's digest cannot be computed yet.
-func (l *Proposer) Propose(n *member.State, members rules.Bitmap, r *rules.Roster, why protocol.Event) {
-	if l.AwaitsFounders(n, members) {
+func (p *Proposer) Propose(n *member.State, members rules.Bitmap, r *rules.Roster, why protocol.Event) {
+	if p.AwaitsFounders(n, members) {
 		return
 	}
-	seq, anchor := l.nextAnchor(n)
-	digest, ok := l.digest(n, seq, members, r)
+	seq, anchor := p.nextAnchor(n)
+	digest, ok := p.digest(n, seq, members, r)
 	if !ok {
 		return
 	}
 	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
-		if !l.View.New.Has(s) {
-			l.Failures.MissedBefore[s] = 0
+		if !p.View.New.Has(s) {
+			p.Failures.MissedBefore[s] = 0
 		}
 	}
-	l.Before, l.PreviousMembers = l.View, l.View.New
-	l.View = rules.Proposal{Ballot: l.Ballot, Seq: seq, Digest: digest, Roster: r.Version(), New: members, Old: anchor}
-	l.Decided, l.Roster = false, r
-	l.HeartbeatChanged, l.SendNow = true, true
-	l.change = why
-	l.change.From, l.change.To, l.change.Ballot, l.change.Verdict = l.Committed, seq, l.Ballot, n.Now
-	n.LastProposal = member.OwnProposal{Digest: digest, Change: l.change}
+	p.Before, p.PreviousMembers = p.View, p.View.New
+	p.View = rules.Proposal{Ballot: p.Ballot, Seq: seq, Digest: digest, Roster: r.Version(), New: members, Old: anchor}
+	p.Decided, p.Roster = false, r
+	p.HeartbeatChanged, p.SendNow = true, true
+	p.change = why
+	p.change.From, p.change.To, p.change.Ballot, p.change.Verdict = p.Committed, seq, p.Ballot, n.Now
+	n.LastProposal = member.OwnProposal{Digest: digest, Change: p.change}
 }
 
 // digest returns the digest of a view that is about to be proposed, or false if it cannot be computed yet. At level 0
 // the digest is the hash of the view (see package view), and every member compares it with the view that it installs.
-func (l *Proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
-	generation := l.Ballot.Generation()
+func (p *Proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
+	generation := p.Ballot.Generation()
 	if n.Children != nil {
 		_, table := n.VMTable(r)
 		return n.Children.Compose(n.Reg.Instance, generation, seq, members, table, n.ChildReport)
@@ -202,36 +202,36 @@ func (l *Proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *
 
 // Decide records that the proposal has a quorum, and announces that in an immediate heartbeat. Removed members keep
 // receiving heartbeats for k more rounds, so that they learn of their removal.
-func (l *Proposer) Decide(n *member.State) {
+func (p *Proposer) Decide(n *member.State) {
 	t := n.Tally
-	before := l.Committed
-	l.Decided, l.Committed = true, l.View.Seq
-	l.HeartbeatChanged, l.SendNow = true, true
-	l.UpdateAnchor(n)
+	before := p.Committed
+	p.Decided, p.Committed = true, p.View.Seq
+	p.HeartbeatChanged, p.SendNow = true, true
+	p.UpdateAnchor(n)
 	if n.Children != nil {
-		n.Children.Decide(n.Now, l.View.New)
+		n.Children.Decide(n.Now, p.View.New)
 	}
-	l.change.Commit = n.Now
-	l.change.Rounds = int(t.Quorate-t.Proposed) + 1
-	if l.PreviousMembers.Has(l.FormerLeader) && !l.View.New.Has(l.FormerLeader) {
+	p.change.Commit = n.Now
+	p.change.Rounds = int(t.Quorate-t.Proposed) + 1
+	if p.PreviousMembers.Has(p.FormerLeader) && !p.View.New.Has(p.FormerLeader) {
 		// A later reply means that the former leader returned and then failed again, which needed no election.
-		if t.Heard[l.FormerLeader].EchoAt < l.ElectedAt {
+		if t.Heard[p.FormerLeader].EchoAt < p.ElectedAt {
 			// The first view without the former leader also needed the round trip of the election.
-			l.change.Rounds++
+			p.change.Rounds++
 		}
-		l.FormerLeader = rules.Slots
+		p.FormerLeader = rules.Slots
 	}
-	if l.change.To != l.View.Seq { // The view was under vote when this node was elected.
-		e := n.LastProposal.ChangeOf(l.View.Digest)
-		e.From, e.To, e.Ballot, e.Commit, e.Rounds = before, l.View.Seq, l.Ballot, n.Now, l.change.Rounds
-		l.change = e
+	if p.change.To != p.View.Seq { // The view was under vote when this node was elected.
+		e := n.LastProposal.ChangeOf(p.View.Digest)
+		e.From, e.To, e.Ballot, e.Commit, e.Rounds = before, p.View.Seq, p.Ballot, n.Now, p.change.Rounds
+		p.change = e
 	}
-	l.LastChange = l.change
-	if t.Round > l.NotifyUntil {
-		l.RecentlyRemoved = rules.Bitmap{}
+	p.LastChange = p.change
+	if t.Round > p.NotifyUntil {
+		p.RecentlyRemoved = rules.Bitmap{}
 	}
-	l.NotifyUntil, l.RecentlyRemoved = t.Round+uint64(n.Cfg.Rounds), l.RecentlyRemoved.Or(l.PreviousMembers).Minus(l.View.New)
-	l.Failures.keepMembers(l.View.New)
+	p.NotifyUntil, p.RecentlyRemoved = t.Round+uint64(n.Cfg.Rounds), p.RecentlyRemoved.Or(p.PreviousMembers).Minus(p.View.New)
+	p.Failures.keepMembers(p.View.New)
 }
 
 // A decision needs a joint quorum: a quorum of the proposed view and a quorum of its anchor. The anchor is the newest
@@ -257,8 +257,8 @@ type recordProgress struct {
 }
 
 // nextAnchor returns the sequence number of the next view, and the members of that view's anchor.
-func (l *Proposer) nextAnchor(n *member.State) (seq uint64, members rules.Bitmap) {
-	v := &l.View
+func (p *Proposer) nextAnchor(n *member.State) (seq uint64, members rules.Bitmap) {
+	v := &p.View
 	if n.SameVoters(v.New, v.Old) {
 		return v.Seq + 1, v.New
 	}
@@ -267,72 +267,72 @@ func (l *Proposer) nextAnchor(n *member.State) (seq uint64, members rules.Bitmap
 
 // AwaitsFounders reports whether the founders must record the last view before a view of the given members may
 // follow it. That is the case if those members are no quorum of the anchor.
-func (l *Proposer) AwaitsFounders(n *member.State, members rules.Bitmap) bool {
-	_, anchor := l.nextAnchor(n)
-	return l.Decided && !n.SameVoters(anchor, l.View.New) && !n.IsQuorum(members, anchor)
+func (p *Proposer) AwaitsFounders(n *member.State, members rules.Bitmap) bool {
+	_, anchor := p.nextAnchor(n)
+	return p.Decided && !n.SameVoters(anchor, p.View.New) && !n.IsQuorum(members, anchor)
 }
 
 // UpdateAnchor updates the anchor, and what the founders must record, after the leader's view has been decided.
-func (l *Proposer) UpdateAnchor(n *member.State) {
-	if !n.HasFounders() || n.SameVoters(l.View.New, l.View.Old) {
-		l.View.Old = l.View.New
+func (p *Proposer) UpdateAnchor(n *member.State) {
+	if !n.HasFounders() || n.SameVoters(p.View.New, p.View.Old) {
+		p.View.Old = p.View.New
 	}
-	if !n.SameVoters(l.View.New, l.PreviousMembers) || l.Recorded.Since == 0 {
-		l.Recorded = recordProgress{Since: l.View.Seq}
-		l.announceAt = 0 // Announce the view now, because founders that have left must record it too.
+	if !n.SameVoters(p.View.New, p.PreviousMembers) || p.Recorded.Since == 0 {
+		p.Recorded = recordProgress{Since: p.View.Seq}
+		p.announceAt = 0 // Announce the view now, because founders that have left must record it too.
 	}
 }
 
 // NoteRecorded notes that a founder has the voters of the given epoch on disk. Once a majority of the founders does,
 // the view becomes its own anchor.
-func (l *Proposer) NoteRecorded(n *member.State, name string, epoch uint64) {
-	w := &l.Recorded
-	if !l.Decided || w.Since == 0 || epoch < w.Since || epoch > l.View.Seq || !slices.Contains(n.Cfg.Founders, name) {
+func (p *Proposer) NoteRecorded(n *member.State, name string, epoch uint64) {
+	w := &p.Recorded
+	if !p.Decided || w.Since == 0 || epoch < w.Since || epoch > p.View.Seq || !slices.Contains(n.Cfg.Founders, name) {
 		return
 	}
 	if !slices.Contains(w.founders, name) {
 		w.founders = append(w.founders, name)
 	}
-	if 2*len(w.founders) > len(n.Cfg.Founders) && !n.SameVoters(l.View.New, l.View.Old) {
-		l.View.Old, l.HeartbeatChanged = l.View.New, true
+	if 2*len(w.founders) > len(n.Cfg.Founders) && !n.SameVoters(p.View.New, p.View.Old) {
+		p.View.Old, p.HeartbeatChanged = p.View.New, true
 	}
 }
 
 // IsAnchorSettled reports whether a quorum of the voters knows that the leader's view is its own anchor. No later
 // leader will then continue from an earlier view.
-func (l *Proposer) IsAnchorSettled(n *member.State) bool {
+func (p *Proposer) IsAnchorSettled(n *member.State) bool {
 	informed := rules.Bitmap{}
-	for s := l.View.New.First(); s < rules.Slots; s = l.View.New.Next(s + 1) {
-		if a := &n.Tally.Members[s].Accepted; a.Ballot == l.Ballot && a.Seq == l.View.Seq && n.SameVoters(a.New, a.Old) {
+	for s := p.View.New.First(); s < rules.Slots; s = p.View.New.Next(s + 1) {
+		if a := &n.Tally.Members[s].Accepted; a.Ballot == p.Ballot && a.Seq == p.View.Seq && n.SameVoters(a.New, a.Old) {
 			informed.Set(s)
 		}
 	}
-	return l.Decided && n.SameVoters(l.View.New, l.View.Old) && n.IsQuorum(informed, l.View.New)
+	return p.Decided && n.SameVoters(p.View.New, p.View.Old) && n.IsQuorum(informed, p.View.New)
 }
 
 // DecidedDigest returns the digest of the last view that is known to be decided, or 0 if an earlier leader proposed
 // it.
-func (l *Proposer) DecidedDigest() uint64 {
+func (p *Proposer) DecidedDigest() uint64 {
 	switch {
-	case l.Decided:
-		return l.View.Digest
-	case l.Before.Seq == l.Committed:
-		return l.Before.Digest
+	case p.Decided:
+		return p.View.Digest
+	case p.Before.Seq == p.Committed:
+		return p.Before.Digest
 	}
 	return 0
 }
 
 // SigningKey returns the number of the key that signs heartbeats. The leader switches to its newest key once every
 // member has confirmed that it has the same key.
-func (l *Proposer) SigningKey(n *member.State) uint8 {
+func (p *Proposer) SigningKey(n *member.State) uint8 {
 	r := &n.Reg
 	id := r.Keys[r.Newest%rules.KeySlots]
 	if r.Newest == r.Key || id == 0 {
 		return r.Key
 	}
-	all := l.View.New
-	if !l.Decided { // The members of the anchor still vote, so they need the key too.
-		all = all.Or(l.View.Old)
+	all := p.View.New
+	if !p.Decided { // The members of the anchor still vote, so they need the key too.
+		all = all.Or(p.View.Old)
 	}
 	all.Clear(r.Slot)
 	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
@@ -357,14 +357,14 @@ const (
 
 // DaemonTimeout returns how many rounds the kernel may wait for this leader's daemon before it gives up leadership.
 // The limit is at its maximum while members of a bootstrapped view are starting.
-func (l *Proposer) DaemonTimeout(n *member.State) uint32 {
-	for s := l.View.New.First(); s < rules.Slots; s = l.View.New.Next(s + 1) {
-		if s != n.Reg.Slot && l.IsStarting(n, s) {
+func (p *Proposer) DaemonTimeout(n *member.State) uint32 {
+	for s := p.View.New.First(); s < rules.Slots; s = p.View.New.Next(s + 1) {
+		if s != n.Reg.Slot && p.IsStarting(n, s) {
 			return rules.RoundsMax
 		}
 	}
 	timeout, i := minDaemonTimeout, n.Cfg.Interval
-	if settled := l.ElectedAt.Add(newLeaderPeriod); n.Now.Before(settled) && i < initialDaemonTimeout {
+	if settled := p.ElectedAt.Add(newLeaderPeriod); n.Now.Before(settled) && i < initialDaemonTimeout {
 		timeout = initialDaemonTimeout
 		n.WakeAt(settled)
 	}
@@ -373,15 +373,15 @@ func (l *Proposer) DaemonTimeout(n *member.State) uint32 {
 
 // ForwardEpoch sends a heartbeat immediately if the level above has announced a new epoch, so that members need not
 // wait for the next round.
-func (l *Proposer) ForwardEpoch(n *member.State) {
-	if n.Upper != nil && n.Upper.Epoch != l.forwardedEpoch {
-		l.forwardedEpoch = n.Upper.Epoch
-		l.HeartbeatChanged, l.SendNow = true, true
+func (p *Proposer) ForwardEpoch(n *member.State) {
+	if n.Upper != nil && n.Upper.Epoch != p.forwardedEpoch {
+		p.forwardedEpoch = n.Upper.Epoch
+		p.HeartbeatChanged, p.SendNow = true, true
 	}
 }
 
 // NextRoundEnd returns when the next heartbeat round can be evaluated.
-func (l *Proposer) NextRoundEnd(n *member.State) rules.Time {
+func (p *Proposer) NextRoundEnd(n *member.State) rules.Time {
 	t, replyTimeout := n.Tally, rules.MissedAfter(n.Cfg.Interval)
 	at := max(t.DueAt, n.Now).Add(replyTimeout)
 	for b := range uint64(64) {
@@ -394,26 +394,26 @@ func (l *Proposer) NextRoundEnd(n *member.State) rules.Time {
 
 // Announce tells the contacts that are not voters that this cluster is running, and who its voters are. Joining
 // nodes ask the contacts first, and a founder among them must not bootstrap another instance.
-func (l *Proposer) Announce(n *member.State) {
-	if n.Upper != nil || !l.Decided { // Only the root announces the cluster.
+func (p *Proposer) Announce(n *member.State) {
+	if n.Upper != nil || !p.Decided { // Only the root announces the cluster.
 		return
 	}
-	if n.Now.Before(l.announceAt) {
-		n.WakeAt(l.announceAt)
+	if n.Now.Before(p.announceAt) {
+		n.WakeAt(p.announceAt)
 		return
 	}
-	l.announceAt = 0
-	voters := rules.Voters(n.Cfg.Level, l.View.New)
+	p.announceAt = 0
+	voters := rules.Voters(n.Cfg.Level, p.View.New)
 	for _, to := range n.Cfg.Contacts[:min(len(n.Cfg.Contacts), rules.Slots)] {
-		if slices.ContainsFunc(l.Roster.Seats, func(s rules.Entry) bool { return isContact(&s.Peer, to) && voters.Has(s.Slot) }) {
+		if slices.ContainsFunc(p.Roster.Seats, func(s rules.Entry) bool { return isContact(&s.Peer, to) && voters.Has(s.Slot) }) {
 			continue
 		}
 		n.SendMessage(to, protocol.Message{
 			Kind: protocol.MessageState, Instance: n.Reg.Instance,
 			State: &record.FoundState{Register: n.Reg.Instance, Record: n.Record.InstanceRecord},
 		})
-		l.announceAt = n.Now.Add(n.Cfg.FoundWait / 4)
-		n.WakeAt(l.announceAt)
+		p.announceAt = n.Now.Add(n.Cfg.FoundWait / 4)
+		n.WakeAt(p.announceAt)
 	}
 }
 
@@ -424,9 +424,9 @@ func isContact(p *rules.Peer, contact string) bool {
 }
 
 // Responsive returns the members of a set whose kernels answered recently and whose daemons are running.
-func (l *Proposer) Responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
+func (p *Proposer) Responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
 	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
-		if n.MemberStates != nil && n.MemberStates[s] == view.Alive && l.HeardRecently(n, s) {
+		if n.MemberStates != nil && n.MemberStates[s] == view.Alive && p.HeardRecently(n, s) {
 			awake.Set(s)
 		}
 	}
@@ -434,31 +434,31 @@ func (l *Proposer) Responsive(n *member.State, of rules.Bitmap) (awake rules.Bit
 }
 
 // AskToLead asks the first successor in a set to start an election, and returns its slot.
-func (l *Proposer) AskToLead(n *member.State, of rules.Bitmap) (successor uint16) {
+func (p *Proposer) AskToLead(n *member.State, of rules.Bitmap) (successor uint16) {
 	successor = n.FirstSuccessor(of, n.Reg.Slot)
-	n.SendFrame(rules.Of(successor), rules.Frame{Kind: rules.KindHandOver, To: successor, Ballot: l.Ballot})
+	n.SendFrame(rules.Of(successor), rules.Frame{Kind: rules.KindHandOver, To: successor, Ballot: p.Ballot})
 	return successor
 }
 
 // HeardRecently reports whether a member has answered a heartbeat within the last two intervals.
-func (l *Proposer) HeardRecently(n *member.State, slot uint16) bool {
+func (p *Proposer) HeardRecently(n *member.State, slot uint16) bool {
 	at := n.Tally.Heard[slot].EchoAt
 	return at != 0 && n.Now.Since(at) < 2*n.Cfg.Interval
 }
 
 // IsStarting reports whether a member of a bootstrapped view may still be setting up its register. Such a member has
 // voted by message, and its kernel has not been heard yet.
-func (l *Proposer) IsStarting(n *member.State, slot uint16) bool {
-	return l.Newcomers.Has(slot) && l.FirstSeq == l.View.Seq && !l.HasHeardFrom(n, slot) && n.Now.Since(l.ElectedAt) < protocol.AdmissionTimeout
+func (p *Proposer) IsStarting(n *member.State, slot uint16) bool {
+	return p.Newcomers.Has(slot) && p.FirstSeq == p.View.Seq && !p.HasHeardFrom(n, slot) && n.Now.Since(p.ElectedAt) < protocol.AdmissionTimeout
 }
 
 // OwnSlots returns this host's slots in the group. Above level 0 the host may also have the slot of a child group.
 // Replies from these slots prove nothing about the network.
-func (l *Proposer) OwnSlots(n *member.State) rules.Bitmap {
+func (p *Proposer) OwnSlots(n *member.State) rules.Bitmap {
 	b := rules.Of(n.Reg.Slot)
 	if n.Cfg.Level > 0 {
-		for i := range l.Roster.Seats {
-			if s := &l.Roster.Seats[i]; s.Name == n.Cfg.Self.Name {
+		for i := range p.Roster.Seats {
+			if s := &p.Roster.Seats[i]; s.Name == n.Cfg.Self.Name {
 				b.Set(s.Slot)
 			}
 		}
@@ -467,29 +467,29 @@ func (l *Proposer) OwnSlots(n *member.State) rules.Bitmap {
 }
 
 // OtherVoters returns the voters of the view that run on other hosts.
-func (l *Proposer) OtherVoters(n *member.State) rules.Bitmap {
-	return rules.Voters(n.Cfg.Level, l.View.New).Minus(l.OwnSlots(n))
+func (p *Proposer) OtherVoters(n *member.State) rules.Bitmap {
+	return rules.Voters(n.Cfg.Level, p.View.New).Minus(p.OwnSlots(n))
 }
 
 // HasHeardFrom reports whether a member has answered the prepare, a heartbeat or, after the election, a probe.
-func (l *Proposer) HasHeardFrom(n *member.State, slot uint16) bool {
+func (p *Proposer) HasHeardFrom(n *member.State, slot uint16) bool {
 	h := &n.Tally.Heard[slot]
-	return h.EchoAt != 0 || h.AnswerAt > l.ElectedAt
+	return h.EchoAt != 0 || h.AnswerAt > p.ElectedAt
 }
 
 // RemovalDeadline returns the last round for which a removal waits, so that other suspects can answer or fail too.
-func (l *Proposer) RemovalDeadline(n *member.State) uint64 {
+func (p *Proposer) RemovalDeadline(n *member.State) uint64 {
 	return n.Tally.Round + 1 + uint64(rules.SuspectAfter(n.Cfg.Rounds))
 }
 
 // HasLeaseEnded reports whether a lease that was last extended by a reply at the given time has certainly ended.
-func (l *Proposer) HasLeaseEnded(n *member.State, at rules.Time) bool {
-	return rules.LeaseEnded(n.Now, l.NoRemovalUntil, at, n.Cfg.LeaseLength())
+func (p *Proposer) HasLeaseEnded(n *member.State, at rules.Time) bool {
+	return rules.LeaseEnded(n.Now, p.NoRemovalUntil, at, n.Cfg.LeaseLength())
 }
 
 // MembersLacking returns the names of the members whose daemons have answered without the given health bit.
-func (l *Proposer) MembersLacking(n *member.State, t *rules.Tally, bit uint16) (old []string) {
-	members := l.View.New
+func (p *Proposer) MembersLacking(n *member.State, t *rules.Tally, bit uint16) (old []string) {
+	members := p.View.New
 	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
 		if s != n.Reg.Slot && t.Heard[s].Answered != 0 && t.Members[s].Health&bit == 0 {
 			old = append(old, n.NameOf(s))

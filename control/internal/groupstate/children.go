@@ -79,41 +79,41 @@ func PaceAfter(nodes int) time.Duration {
 }
 
 // IsEmpty reports whether the last view is known to contain no node.
-func (v *Children) IsEmpty() bool { return v.Decided != nil && len(v.Decided.Below) == 0 }
+func (c *Children) IsEmpty() bool { return c.Decided != nil && len(c.Decided.Below) == 0 }
 
 // Offer stores the state of a child group if it is newer than the known one, and reports whether it was.
-func (v *Children) Offer(g *view.Group) bool {
+func (c *Children) Offer(g *view.Group) bool {
 	parent, slot := rules.Parent(g.Number)
-	if g.Level+1 != v.Level || parent != v.Number {
+	if g.Level+1 != c.Level || parent != c.Number {
 		return false
 	}
-	if old := v.States[slot]; !g.Newer(old) {
+	if old := c.States[slot]; !g.Newer(old) {
 		if old.Digest == g.Digest {
-			v.Gone.Clear(slot)
+			c.Gone.Clear(slot)
 		}
 		return false
 	}
-	v.States[slot] = g
-	v.Gone.Clear(slot)
+	c.States[slot] = g
+	c.Gone.Clear(slot)
 	return true
 }
 
 // StoreEarly keeps a group's state until the leader that reported it has the group's slot.
-func (v *Children) StoreEarly(slot uint16, g *view.Group, sender string) {
-	if v.Early == nil {
-		v.Early = map[uint16]earlyState{}
+func (c *Children) StoreEarly(slot uint16, g *view.Group, sender string) {
+	if c.Early == nil {
+		c.Early = map[uint16]earlyState{}
 	}
-	if old := v.Early[slot]; old.Sender != sender || g.Newer(old.Group) {
-		v.Early[slot] = earlyState{g, sender}
+	if old := c.Early[slot]; old.Sender != sender || g.Newer(old.Group) {
+		c.Early[slot] = earlyState{g, sender}
 	}
 }
 
 // AcceptEarly accepts the early states of the leaders to which r gives the slots, and reports whether any was new.
-func (v *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bool) {
-	for s := slots.First(); s < rules.FirstSeat && len(v.Early) > 0; s = slots.Next(s + 1) {
-		f, entry := v.Early[s], r.At(s)
+func (c *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bool) {
+	for s := slots.First(); s < rules.FirstSeat && len(c.Early) > 0; s = slots.Next(s + 1) {
+		f, entry := c.Early[s], r.At(s)
 		if f.Group != nil && entry != nil && entry.Name == f.Sender && entry.Below.Generation() == f.Group.Generation {
-			accepted = v.Offer(f.Group) || accepted
+			accepted = c.Offer(f.Group) || accepted
 		}
 	}
 	return accepted
@@ -122,120 +122,120 @@ func (v *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bo
 // AcceptEarlyIfUnknown accepts early states although their senders have no slots yet, if the state in the last view
 // is unknown. Otherwise the removal of a dead group and the admission of other groups' new leaders would wait for
 // each other.
-func (v *Children) AcceptEarlyIfUnknown(members rules.Bitmap, r *rules.Roster) {
-	if v.Decided != nil {
+func (c *Children) AcceptEarlyIfUnknown(members rules.Bitmap, r *rules.Roster) {
+	if c.Decided != nil {
 		return
 	}
 	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
-		if g, entry := v.Early[s].Group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
-			v.Offer(g)
+		if g, entry := c.Early[s].Group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
+			c.Offer(g)
 		}
 	}
 }
 
 // EnterInstance discards everything that belongs to another instance, because sequence numbers repeat across
 // instances.
-func (v *Children) EnterInstance(instance uint32) {
-	if v.instance != 0 && v.instance != instance {
-		v.Reset()
+func (c *Children) EnterInstance(instance uint32) {
+	if c.instance != 0 && c.instance != instance {
+		c.Reset()
 	}
-	v.instance = instance
+	c.instance = instance
 }
 
 // Reset discards all states.
-func (v *Children) Reset() {
-	v.States, v.Early, v.Gone = [rules.FirstSeat]*view.Group{}, nil, rules.Bitmap{}
-	v.Decided, v.Proposed, v.InEpoch, v.DecidedAt = nil, nil, nil, 0
+func (c *Children) Reset() {
+	c.States, c.Early, c.Gone = [rules.FirstSeat]*view.Group{}, nil, rules.Bitmap{}
+	c.Decided, c.Proposed, c.InEpoch, c.DecidedAt = nil, nil, nil, 0
 }
 
 // Begin prepares the first view of a new generation. Below the top level it discards all states, because voters
 // there do not learn what other leaders decided, so their states may be older than the last view.
-func (v *Children) Begin(members rules.Bitmap, r *rules.Roster) {
-	if !v.IsTop {
-		v.States, v.Early, v.Decided = [rules.FirstSeat]*view.Group{}, nil, nil
+func (c *Children) Begin(members rules.Bitmap, r *rules.Roster) {
+	if !c.IsTop {
+		c.States, c.Early, c.Decided = [rules.FirstSeat]*view.Group{}, nil, nil
 	}
-	v.keep(members, r)
-	if v.Proposed = nil; v.Decided == nil {
-		v.Decided = &view.Group{Level: v.Level, Number: v.Number}
+	c.keep(members, r)
+	if c.Proposed = nil; c.Decided == nil {
+		c.Decided = &view.Group{Level: c.Level, Number: c.Number}
 	}
 }
 
 // Adopt continues from the proposal that a new leader takes over. The proposal's group state is known only if Learn
 // received it before.
-func (v *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
-	v.keep(p.New, r)
-	v.Proposed = nil
-	if v.Decided != nil && v.Decided.Digest == p.Digest {
-		v.Proposed = v.Decided
+func (c *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
+	c.keep(p.New, r)
+	c.Proposed = nil
+	if c.Decided != nil && c.Decided.Digest == p.Digest {
+		c.Proposed = c.Decided
 	}
-	if v.Decided = nil; decided {
-		v.Decided = v.Proposed
+	if c.Decided = nil; decided {
+		c.Decided = c.Proposed
 	}
 }
 
 // keep discards the states of groups that have no slot among members, or whose slot now belongs to another generation.
 // Those states became obsolete while another node led the parent group.
-func (v *Children) keep(members rules.Bitmap, r *rules.Roster) {
-	v.pruneEarly(members)
-	for s, g := range v.States {
+func (c *Children) keep(members rules.Bitmap, r *rules.Roster) {
+	c.pruneEarly(members)
+	for s, g := range c.States {
 		if g == nil {
 			continue
 		}
 		if entry := r.At(uint16(s)); !members.Has(uint16(s)) || entry == nil || entry.Below.Generation() != g.Generation {
-			v.States[s] = nil
+			c.States[s] = nil
 		}
 	}
 }
 
 // pruneEarly discards the early states of groups that are not among members, and those that are no newer than the
 // accepted state.
-func (v *Children) pruneEarly(members rules.Bitmap) {
-	for s := uint16(0); s < rules.FirstSeat && len(v.Early) > 0; s++ {
-		if f, ok := v.Early[s]; ok && (!members.Has(s) || !f.Group.Newer(v.States[s])) {
-			delete(v.Early, s)
+func (c *Children) pruneEarly(members rules.Bitmap) {
+	for s := uint16(0); s < rules.FirstSeat && len(c.Early) > 0; s++ {
+		if f, ok := c.Early[s]; ok && (!members.Has(s) || !f.Group.Newer(c.States[s])) {
+			delete(c.Early, s)
 		}
 	}
 }
 
 // DropSuperseded discards the states of groups that rejoin with a later generation.
-func (v *Children) DropSuperseded(joiners rules.Bitmap, r *rules.Roster) {
+func (c *Children) DropSuperseded(joiners rules.Bitmap, r *rules.Roster) {
 	for s := joiners.First(); s < rules.FirstSeat; s = joiners.Next(s + 1) {
-		if g, entry := v.States[s], r.At(s); g != nil && entry != nil && g.Generation < entry.Below.Generation() {
-			v.States[s] = nil
+		if g, entry := c.States[s], r.At(s); g != nil && entry != nil && g.Generation < entry.Below.Generation() {
+			c.States[s] = nil
 		}
 	}
 }
 
 // Learn stores a state of this group that another leader decided, in case this node must continue from it.
-func (v *Children) Learn(instance uint32, g *view.Group) {
-	v.EnterInstance(instance)
-	if g == nil || g.Level != v.Level || g.Number != v.Number || !g.Newer(v.Decided) {
+func (c *Children) Learn(instance uint32, g *view.Group) {
+	c.EnterInstance(instance)
+	if g == nil || g.Level != c.Level || g.Number != c.Number || !g.Newer(c.Decided) {
 		return
 	}
-	v.Decided = g
+	c.Decided = g
 	for _, o := range g.Below {
-		v.Offer(o)
+		c.Offer(o)
 	}
 }
 
 // Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
 // while any child's state may be older than in an earlier view. The last argument returns what a child's leader has
 // reported under the current ballot, or nil.
-func (v *Children) Compose(instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64, reportOf func(slot uint16) *rules.Report) (uint64, bool) {
-	for s := members.First(); s < rules.FirstSeat && v.Decided == nil; s = members.Next(s + 1) {
-		g := v.At(s)
+func (c *Children) Compose(instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64, reportOf func(slot uint16) *rules.Report) (uint64, bool) {
+	for s := members.First(); s < rules.FirstSeat && c.Decided == nil; s = members.Next(s + 1) {
+		g := c.At(s)
 		if r := reportOf(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {
 			return 0, false
 		}
 	}
-	v.Proposed = view.Compose(v.Cluster, instance, v.Level, v.Number, generation, seq, v.Groups(members)).With(v.Cluster, instance, table)
-	return v.Proposed.Digest, true
+	c.Proposed = view.Compose(c.Cluster, instance, c.Level, c.Number, generation, seq, c.Groups(members)).With(c.Cluster, instance, table)
+	return c.Proposed.Digest, true
 }
 
 // Groups returns the child groups that a view of the given members would contain.
-func (v *Children) Groups(members rules.Bitmap) (l []*view.Group) {
+func (c *Children) Groups(members rules.Bitmap) (l []*view.Group) {
 	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
-		if g := v.At(s); g != nil {
+		if g := c.At(s); g != nil {
 			l = append(l, g)
 		}
 	}
@@ -244,40 +244,40 @@ func (v *Children) Groups(members rules.Bitmap) (l []*view.Group) {
 
 // At returns the state of the child group in a slot. It returns nil if the state is unknown or the group's leader is
 // not a member. Such a group is not in the epoch, even if its leader has the slot.
-func (v *Children) At(slot uint16) *view.Group {
-	if v.Gone.Has(slot) {
+func (c *Children) At(slot uint16) *view.Group {
+	if c.Gone.Has(slot) {
 		return nil
 	}
-	return v.States[slot]
+	return c.States[slot]
 }
 
 // Decide records that the proposed view, which has the given members, is decided.
-func (v *Children) Decide(now rules.Time, members rules.Bitmap) {
-	v.Shrank = v.Decided == nil || v.Proposed == nil || LostMembers(v.Proposed, v.Decided)
-	v.Decided, v.Proposed, v.DecidedAt, v.Pace = v.Proposed, nil, now, time.Second
-	if v.Decided != nil {
-		v.Pace = PaceAfter(v.Decided.Len())
+func (c *Children) Decide(now rules.Time, members rules.Bitmap) {
+	c.Shrank = c.Decided == nil || c.Proposed == nil || LostMembers(c.Proposed, c.Decided)
+	c.Decided, c.Proposed, c.DecidedAt, c.Pace = c.Proposed, nil, now, time.Second
+	if c.Decided != nil {
+		c.Pace = PaceAfter(c.Decided.Len())
 	}
-	v.pruneEarly(members)
-	for s := range v.States {
-		if v.States[s] != nil && !members.Has(uint16(s)) {
-			v.Gone.Set(uint16(s))
+	c.pruneEarly(members)
+	for s := range c.States {
+		if c.States[s] != nil && !members.Has(uint16(s)) {
+			c.Gone.Set(uint16(s))
 		}
 	}
 }
 
 // Changed reports whether a view of the given members would differ from the last one, and whether it would lack a
 // node. If the state in the last view is unknown, both results are true.
-func (v *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
-	if v.Decided == nil {
+func (c *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
+	if c.Decided == nil {
 		return true, true
 	}
 	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
-		g := v.At(s)
+		g := c.At(s)
 		if g == nil {
 			continue
 		}
-		old := v.Decided.Of(g.Number)
+		old := c.Decided.Of(g.Number)
 		if old != nil && old.Digest == g.Digest {
 			continue
 		}

@@ -56,7 +56,7 @@ func (j *joinedBody) of(body, table []byte) []byte {
 const maxStateBytes = protocol.PartMax * protocol.PartsMax
 
 // send sends the difference between base and g to the given daemons. If base is nil, it sends all of g.
-func (c *distributor) send(h *hostState, base, g *view.Group, to ...string) {
+func (d *distributor) send(h *hostState, base, g *view.Group, to ...string) {
 	if len(to) == 0 {
 		return
 	}
@@ -64,16 +64,16 @@ func (c *distributor) send(h *hostState, base, g *view.Group, to ...string) {
 	if err != nil || len(body) > maxStateBytes {
 		return // This cannot happen with the names that a valid roster allows.
 	}
-	table := c.table.attachment(base, g)
+	table := d.table.attachment(base, g)
 	if len(table) > 0 {
-		body = c.joined.of(body, table)
+		body = d.joined.of(body, table)
 	}
 	parts := max(1, (len(body)+protocol.PartMax-1)/protocol.PartMax)
 	for i := range parts {
 		part := body[i*protocol.PartMax : min(len(body), (i+1)*protocol.PartMax)]
 		m := protocol.Message{
 			Kind: protocol.MessageContent, Instance: h.instance(),
-			Content: &protocol.Content{Seq: g.Seq, Part: i, Parts: parts, Root: c.topLeader(h), Table: len(table), Body: part},
+			Content: &protocol.Content{Seq: g.Seq, Part: i, Parts: parts, Root: d.topLeader(h), Table: len(table), Body: part},
 		}
 		for _, a := range to {
 			h.sendMessage(a, g.Level, g.Number, m)
@@ -83,89 +83,89 @@ func (c *distributor) send(h *hostState, base, g *view.Group, to ...string) {
 
 // receive handles MessageContent. The message carries either an epoch, or the state of a child of a group in which this
 // host votes.
-func (c *distributor) receive(h *hostState, m *protocol.Message) {
+func (d *distributor) receive(h *hostState, m *protocol.Message) {
 	if m.Instance != h.instance() {
 		return
 	}
 	if m.Level == h.cfg.Top {
-		c.requests.heard(h)
+		d.requests.heard(h)
 	}
-	body := c.assemble(h, m)
+	body := d.assemble(h, m)
 	if len(body) < m.Content.Table {
 		return
 	}
 	body, table := body[:len(body)-m.Content.Table], body[len(body)-m.Content.Table:]
-	d, err := h.cfg.Contents.Unpack(body)
-	if err != nil || d.Cluster != h.cfg.Cluster || d.Instance != m.Instance || d.Level != m.Level || d.Number != m.Group {
+	delta, err := h.cfg.Contents.Unpack(body)
+	if err != nil || delta.Cluster != h.cfg.Cluster || delta.Instance != m.Instance || delta.Level != m.Level || delta.Number != m.Group {
 		return
 	}
 	var base *view.Group
 	child := m.Level < h.cfg.Top
 	switch {
-	case !child && c.current != nil && c.current.Instance == m.Instance:
-		base = c.current.Top
+	case !child && d.current != nil && d.current.Instance == m.Instance:
+		base = d.current.Top
 	case child:
 		// A seat that does not lead stores the state too, because it may be the next leader.
 		n := h.nodes[rules.SeatAt(m.Level+1)]
 		parent, slot := rules.Parent(m.Group)
-		if n == nil || parent != n.Config().Group || !n.KnowsGeneration(slot, d.Generation) {
+		if n == nil || parent != n.Config().Group || !n.KnowsGeneration(slot, delta.Generation) {
 			return
 		}
 		base = h.children[m.Level+1].States[slot]
 	}
-	if !child && base != nil && base.Digest == d.Digest {
-		c.root = m.Content.Root
+	if !child && base != nil && base.Digest == delta.Digest {
+		d.root = m.Content.Root
 	}
-	if base != nil && (base.Digest == d.Digest || base.Generation > d.Generation || base.Generation == d.Generation && base.Seq > d.Seq) {
+	if base != nil && (base.Digest == delta.Digest || base.Generation > delta.Generation || base.Generation == delta.Generation && base.Seq > delta.Seq) {
 		return
 	}
-	g, err := h.cfg.Contents.Apply(d, base)
+	g, err := h.cfg.Contents.Apply(delta, base)
 	switch {
 	// Only the leader requests a missing state. A seat gets it again after its election.
 	case err != nil && child && h.leads(m.Level+1) == nil:
 	// The full state is corrupt. catchUp or compareReports requests it again after a pause.
-	case err != nil && d.Base == 0:
-	case err != nil && !child && !c.requests.mayAskSender(h): // the answer to an earlier request may be on its way
+	case err != nil && delta.Base == 0:
+	case err != nil && !child && !d.requests.mayAskSender(h): // the answer to an earlier request may be on its way
 	case err != nil:
-		c.request(h, m.From.RPC, m.Level, m.Group, base)
+		d.request(h, m.From.RPC, m.Level, m.Group, base)
 	case child:
 		if _, slot := rules.Parent(m.Group); h.nodes[rules.SeatAt(m.Level+1)].OfferGroupState(slot, g, m.From.Name) {
 			h.wakeLeader(m.Level + 1)
 		}
 	default:
-		c.root = m.Content.Root
-		c.learn(h, m.Instance, g, table)
+		d.root = m.Content.Root
+		d.learn(h, m.Instance, g, table)
 	}
 }
 
 // assemble collects the parts of a split state. It returns the complete body, or nil while parts are missing.
-func (c *distributor) assemble(h *hostState, m *protocol.Message) []byte {
+func (d *distributor) assemble(h *hostState, m *protocol.Message) []byte {
 	received := m.Content
 	if received.Parts == 1 {
 		return received.Body
 	}
 	source := m.From.Name + string(rune('0'+m.Level))
-	if len(c.parts) != received.Parts || c.partsOf != source || c.parts[0] != nil && c.parts[0].Seq != received.Seq {
+	if len(d.parts) != received.Parts || d.partsOf != source || d.parts[0] != nil && d.parts[0].Seq != received.Seq {
 		if received.Part != 0 {
 			return nil
 		}
-		c.parts, c.partsOf = make([]*protocol.Content, received.Parts), source
+		d.parts, d.partsOf = make([]*protocol.Content, received.Parts), source
 	}
-	c.parts[received.Part] = received
-	bodies := make([][]byte, len(c.parts))
-	for i, part := range c.parts {
+	d.parts[received.Part] = received
+	bodies := make([][]byte, len(d.parts))
+	for i, part := range d.parts {
 		if part == nil || part.Seq != received.Seq {
-			c.requests.postpone(h, requestPause) // The missing parts are probably in transit.
+			d.requests.postpone(h, requestPause) // The missing parts are probably in transit.
 			return nil
 		}
 		bodies[i] = part.Body
 	}
-	c.parts = nil
+	d.parts = nil
 	return slices.Concat(bodies...)
 }
 
 // request asks a daemon for the changes to a group's state since base, or for the full state if base is nil.
-func (c *distributor) request(h *hostState, to string, level uint8, group uint16, base *view.Group) {
+func (d *distributor) request(h *hostState, to string, level uint8, group uint16, base *view.Group) {
 	m := protocol.Message{Kind: protocol.MessageWant, Instance: h.instance()}
 	if base != nil {
 		m.Version = base.Digest
@@ -175,34 +175,34 @@ func (c *distributor) request(h *hostState, to string, level uint8, group uint16
 
 // answerRequest handles MessageWant. The argument decided is the last decided state of the group that this host leads
 // at the message's level, or nil.
-func (c *distributor) answerRequest(h *hostState, m *protocol.Message, decided *view.Group) {
+func (d *distributor) answerRequest(h *hostState, m *protocol.Message, decided *view.Group) {
 	if m.Instance != h.instance() {
 		return
 	}
 	if m.Level == h.cfg.Top {
-		if now := c.current; now != nil && now.Instance == m.Instance && now.Top.Digest != m.Version {
-			c.send(h, c.pastOf(m.Version), now.Top, m.From.RPC)
+		if current := d.current; current != nil && current.Instance == m.Instance && current.Top.Digest != m.Version {
+			d.send(h, d.pastOf(m.Version), current.Top, m.From.RPC)
 		}
 		return
 	}
 	if decided != nil && decided.Number == m.Group {
-		c.send(h, nil, decided, m.From.RPC)
+		d.send(h, nil, decided, m.From.RPC)
 	}
 }
 
 // inEpoch reports whether the current epoch contains g, the state of a child of the top level. If so, a new root
 // already has g, because every seat stores the epoch's states.
-func (c *distributor) inEpoch(h *hostState, g *view.Group) bool {
-	if c.current == nil || g.Level+1 != h.cfg.Top {
+func (d *distributor) inEpoch(h *hostState, g *view.Group) bool {
+	if d.current == nil || g.Level+1 != h.cfg.Top {
 		return false
 	}
-	known := c.current.Top.Of(g.Number)
+	known := d.current.Top.Of(g.Number)
 	return known != nil && known.Digest == g.Digest
 }
 
 // pastOf returns the state of the recent epoch with the given digest, or nil if there is none.
-func (c *distributor) pastOf(digest uint64) *view.Group {
-	for _, g := range c.past {
+func (d *distributor) pastOf(digest uint64) *view.Group {
+	for _, g := range d.past {
 		if g != nil && g.Digest == digest {
 			return g
 		}
@@ -212,24 +212,24 @@ func (c *distributor) pastOf(digest uint64) *view.Group {
 
 // learn makes g the current epoch, unless it is outdated, contradicts the heartbeats or needs an unknown VM table. The
 // argument table is the encoded VM table that arrived with g, if any.
-func (c *distributor) learn(h *hostState, instance uint32, g *view.Group, table []byte) {
-	if c.current != nil && c.current.Instance == instance && !g.Newer(c.current.Top) {
+func (d *distributor) learn(h *hostState, instance uint32, g *view.Group, table []byte) {
+	if d.current != nil && d.current.Instance == instance && !g.Newer(d.current.Top) {
 		return
 	}
 	if h.refuted(instance, g) {
-		c.emitMismatch(h, g)
+		d.emitMismatch(h, g)
 		return
 	}
-	if !c.table.find(h, g.Virtual, table) {
+	if !d.table.find(h, g.Virtual, table) {
 		return // catchUp requests the state again, and the reply includes the table.
 	}
-	if c.current == nil || c.current.Instance != instance {
-		c.past = [8]*view.Group{}
+	if d.current == nil || d.current.Instance != instance {
+		d.past = [8]*view.Group{}
 	}
-	copy(c.past[1:], c.past[:])
-	c.past[0], c.learnedAt = g, h.now
-	c.requests.progressed()
-	c.current = &view.ClusterView{Cluster: h.cfg.Cluster, Instance: instance, Top: g}
+	copy(d.past[1:], d.past[:])
+	d.past[0], d.learnedAt = g, h.now
+	d.requests.progressed()
+	d.current = &view.ClusterView{Cluster: h.cfg.Cluster, Instance: instance, Top: g}
 	if v := h.children[h.cfg.Top]; v != nil && h.leads(h.cfg.Top) == nil {
 		v.Learn(instance, g)
 	}
@@ -237,61 +237,61 @@ func (c *distributor) learn(h *hostState, instance uint32, g *view.Group, table 
 
 // update runs in every step. It adopts an epoch that this host has decided as the root, requests a missing epoch,
 // publishes the newest one, and sends it to the members of the groups that this host leads.
-func (c *distributor) update(h *hostState) {
+func (d *distributor) update(h *hostState) {
 	instance := h.instance()
-	if c.current != nil && c.current.Instance != instance {
-		*c = distributor{trusted: c.trusted}
+	if d.current != nil && d.current.Instance != instance {
+		*d = distributor{trusted: d.trusted}
 	}
-	if c.knownInstance != instance {
-		c.known, c.knownInstance = 0, instance
+	if d.knownInstance != instance {
+		d.known, d.knownInstance = 0, instance
 	}
 	known := h.knownEpoch(instance)
-	c.known = max(c.known, known)
+	d.known = max(d.known, known)
 	// Discard all bases, so that the full state is requested.
-	if c.current != nil && h.refuted(instance, c.current.Top) {
-		c.emitMismatch(h, c.current.Top)
-		c.current, c.past = nil, [8]*view.Group{}
+	if d.current != nil && h.refuted(instance, d.current.Top) {
+		d.emitMismatch(h, d.current.Top)
+		d.current, d.past = nil, [8]*view.Group{}
 	}
 	if h.leads(h.cfg.Top) != nil {
 		if g := h.children[h.cfg.Top].Decided; g != nil && g.Seq > 0 {
-			c.learn(h, instance, g, nil)
+			d.learn(h, instance, g, nil)
 		}
 	}
-	c.informRoot(h)
-	c.catchUp(h)
-	c.publish(h)
-	c.sendToMembers(h)
+	d.informRoot(h)
+	d.catchUp(h)
+	d.publish(h)
+	d.sendToMembers(h)
 }
 
 // informRoot gives a new root the state of its last view if that state arrived only after the election. The root can
 // then continue without waiting for a report from every group.
-func (c *distributor) informRoot(h *hostState) {
+func (d *distributor) informRoot(h *hostState) {
 	n := h.leads(h.cfg.Top)
-	if n != nil && n.Leader().Decided() && n.Children().Decided == nil && c.current != nil && c.current.Hash() == n.Leader().Proposal().Digest {
-		n.Children().Learn(c.current.Instance, c.current.Top)
+	if n != nil && n.Leader().Decided() && n.Children().Decided == nil && d.current != nil && d.current.Hash() == n.Leader().Proposal().Digest {
+		n.Children().Learn(d.current.Instance, d.current.Top)
 		h.wakeLeader(h.cfg.Top)
 	}
 }
 
 // sendToMembers sends the newest epoch to the members of each group that this host leads.
-func (c *distributor) sendToMembers(h *hostState) {
-	if c.current == nil {
-		c.lastSent = [rules.Levels]*view.Group{}
+func (d *distributor) sendToMembers(h *hostState) {
+	if d.current == nil {
+		d.lastSent = [rules.Levels]*view.Group{}
 		return
 	}
 	for level := uint8(0); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		if n == nil {
-			c.lastSent[level], c.resendAt[level] = nil, 0
+			d.lastSent[level], d.resendAt[level] = nil, 0
 			continue
 		}
-		if !n.Leader().Decided() || c.lastSent[level] == c.current.Top || c.postponesResend(h, level, n) {
+		if !n.Leader().Decided() || d.lastSent[level] == d.current.Top || d.postponesResend(h, level, n) {
 			continue
 		}
 		// A newly started daemon has no earlier state, so it sends an empty delta. Members that lack the epoch then
 		// request it.
-		base := cmp.Or(c.lastSent[level], c.past[1], c.current.Top)
-		c.lastSent[level] = c.current.Top
+		base := cmp.Or(d.lastSent[level], d.past[1], d.current.Top)
+		d.lastSent[level] = d.current.Top
 		var to []string
 		members := n.Leader().Proposal().New
 		for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
@@ -300,51 +300,51 @@ func (c *distributor) sendToMembers(h *hostState) {
 				to = n.Config().AppendPeer(to, entry.RPC)
 			}
 		}
-		c.send(h, base, c.current.Top, to...)
+		d.send(h, base, d.current.Top, to...)
 	}
 }
 
 // publish outputs the newest epoch as the cluster's view, provided that it contains this host's current incarnation.
-func (c *distributor) publish(h *hostState) {
+func (d *distributor) publish(h *hostState) {
 	r := &h.in.Registers[0]
 	if r.State != rules.RegisterMember {
-		c.published = nil
+		d.published = nil
 		return
 	}
-	if c.current == nil {
+	if d.current == nil {
 		return
 	}
-	leader := c.topLeader(h)
-	if c.published != nil && c.published.Top == c.current.Top && (leader == "" || leader == c.published.Leader) {
+	leader := d.topLeader(h)
+	if d.published != nil && d.published.Top == d.current.Top && (leader == "" || leader == d.published.Leader) {
 		return
 	}
-	if c.published == nil && c.current.Epoch() < c.known {
+	if d.published == nil && d.current.Epoch() < d.known {
 		return // The previous daemon may have published a later epoch, and epochs must not go backward (G2).
 	}
-	g := c.current.Group(h.cfg.Group)
+	g := d.current.Group(h.cfg.Group)
 	if g == nil {
 		return
 	}
 	if m := g.Member(r.Slot); m == nil || m.Name != h.cfg.Self.Name || m.Incarnation != r.Incarnation {
 		return
 	}
-	v := *c.current
+	v := *d.current
 	v.Leader = leader
-	if c.published == nil || c.published.Top != v.Top {
-		c.emitInstalled(h, &v)
+	if d.published == nil || d.published.Top != v.Top {
+		d.emitInstalled(h, &v)
 		if v.Top.Virtual != 0 {
-			h.out.Virtual = c.table.runs(h, v.Top)
+			h.out.Virtual = d.table.runs(h, v.Top)
 		}
 	}
-	c.published = &v
-	h.out.View = c.published
+	d.published = &v
+	h.out.View = d.published
 	if h.nodes[0].HasVMRequests() { // A VM command may be waiting for this epoch.
 		h.wakeAt(h.now)
 	}
 }
 
 // emitInstalled emits an event that describes how v differs from the previously published epoch.
-func (c *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
+func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
 	e := protocol.Event{To: v.Epoch()}
 	if n := h.leads(h.cfg.Top); n != nil && n.Leader().LastChange().To == v.Epoch() {
 		e = n.Leader().LastChange()
@@ -352,8 +352,8 @@ func (c *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
 	e.Kind, e.At, e.Install = protocol.EventInstalled, h.now, h.now
 	e.Instance, e.Level, e.Group, e.From, e.Leader = v.Instance, h.cfg.Top, v.Top.Number, 0, v.Leader
 	var before *view.Group
-	if c.published != nil {
-		before, e.From = c.published.Top, c.published.Epoch()
+	if d.published != nil {
+		before, e.From = d.published.Top, d.published.Epoch()
 	}
 	changes := h.cfg.Contents.Changes(before, v.Top)
 	e.Joined, e.Removed = changes.Joined, changes.Removed
@@ -365,8 +365,8 @@ func (c *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
 
 // noteTrusted updates and returns the highest epoch that programs on this host may have trusted. After the host
 // rejoins, it accepts a lease from above only for a later epoch (lease rule 6).
-func (c *distributor) noteTrusted(h *hostState) member.TrustedEpoch {
-	t, r := &c.trusted, &h.in.Registers[0]
+func (d *distributor) noteTrusted(h *hostState) member.TrustedEpoch {
+	t, r := &d.trusted, &h.in.Registers[0]
 	if r.State != rules.RegisterMember && r.State != rules.RegisterOut {
 		return *t
 	}
@@ -376,7 +376,7 @@ func (c *distributor) noteTrusted(h *hostState) member.TrustedEpoch {
 	if r.UpperUntil != 0 { // Without a lease from above, r.Epoch is only the epoch that the register waits for.
 		t.Epoch = max(t.Epoch, r.Epoch)
 	}
-	if v := c.published; v != nil && v.Instance == r.Instance {
+	if v := d.published; v != nil && v.Instance == r.Instance {
 		t.Epoch = max(t.Epoch, v.Epoch())
 	}
 	// The previous daemon may have published any epoch that these registers know.
@@ -388,13 +388,13 @@ func (c *distributor) noteTrusted(h *hostState) member.TrustedEpoch {
 }
 
 // topLeader returns the name of the root, as far as this host knows.
-func (c *distributor) topLeader(h *hostState) string {
+func (d *distributor) topLeader(h *hostState) string {
 	for _, p := range []rules.Place{rules.SeatAt(h.cfg.Top), rules.LeaderAt(h.cfg.Top)} {
 		if r, n := &h.in.Registers[p], h.nodes[p]; n != nil && r.State == rules.RegisterMember && r.BeatBallot != 0 {
 			return n.NameOf(r.Leader())
 		}
 	}
-	return c.root
+	return d.root
 }
 
 // resendDelay is how long a new leader delays resending an epoch that its members probably have already. It is shorter
@@ -404,10 +404,10 @@ const resendDelay = firstRequestDelay / 2
 // postponesResend reports whether the leader n should postpone sending the current epoch to its members. It postpones
 // only an epoch that it knew before it was elected, because the previous leader has probably sent it, and because the
 // messages would delay those that complete the change of leader.
-func (c *distributor) postponesResend(h *hostState, level uint8, n *node.Handle) bool {
-	at := &c.resendAt[level]
+func (d *distributor) postponesResend(h *hostState, level uint8, n *node.Handle) bool {
+	at := &d.resendAt[level]
 	switch {
-	case c.lastSent[level] != nil || !c.learnedAt.Before(n.Leader().ElectedAt()):
+	case d.lastSent[level] != nil || !d.learnedAt.Before(n.Leader().ElectedAt()):
 		*at = 0
 		return false
 	case h.failoverPending(): // The messages of the failover go first.
@@ -424,44 +424,44 @@ func (c *distributor) postponesResend(h *hostState, level uint8, n *node.Handle)
 	return false
 }
 
-func (c *distributor) emitMismatch(h *hostState, g *view.Group) {
+func (d *distributor) emitMismatch(h *hostState, g *view.Group) {
 	h.out.Events = append(h.out.Events, protocol.Event{
 		Kind: protocol.EventMismatch, At: h.now, Instance: h.instance(), Level: h.cfg.Top, Group: g.Number, To: g.Seq, Why: "the state of the epoch does not match its digest",
 	})
 }
 
 // clusterInfo returns what the node at level 0 needs to know about the rest of the cluster.
-func (c *distributor) clusterInfo(h *hostState) member.ClusterInfo {
+func (d *distributor) clusterInfo(h *hostState) member.ClusterInfo {
 	if h.cfg.Top == 0 {
 		return member.ClusterInfo{}
 	}
-	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), Table: c.table.Table, Trusted: c.noteTrusted(h)}
+	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), Table: d.table.Table, Trusted: d.noteTrusted(h)}
 	if h.leads(h.cfg.Top) != nil {
 		a.Leader = h.cfg.Self.RPC
 	}
-	if c.published != nil {
-		a.Epoch = c.published.Epoch()
+	if d.published != nil {
+		a.Epoch = d.published.Epoch()
 	}
 	return a
 }
 
 // noteStateInEpoch sets Children.InEpoch for a voter of an intermediate level. It uses only an epoch that the
 // heartbeats from above have announced.
-func (c *distributor) noteStateInEpoch(h *hostState, n *node.Handle) {
-	v, now := n.Children(), c.current
+func (d *distributor) noteStateInEpoch(h *hostState, n *node.Handle) {
+	v, current := n.Children(), d.current
 	if v == nil || v.IsTop {
 		return
 	}
 	above := h.memberIn(h.instance(), rules.LeaderAt(v.Level+1))
-	if now != nil && above != nil && now.Instance == above.Instance && now.Epoch() <= above.Epoch {
-		v.InEpoch = now.Top.Find(v.Level, v.Number)
+	if current != nil && above != nil && current.Instance == above.Instance && current.Epoch() <= above.Epoch {
+		v.InEpoch = current.Top.Find(v.Level, v.Number)
 	}
 }
 
 // compareReports compares the known state of each child group with the report in its leader's heartbeat replies. If the
 // report is newer, a message was lost or is late. The state is then derived from the report if possible, and otherwise
 // requested.
-func (c *distributor) compareReports(h *hostState, level uint8, n *node.Handle) {
+func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) {
 	v, t := h.children[level], h.tally(level)
 	if v.AcceptEarly(n.Leader().Proposal().New, n.Leader().Roster()) {
 		h.wakeLeader(level)
@@ -494,7 +494,7 @@ func (c *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		}
 		v.RequestedAt[s] = h.now
 		h.wakeAt(h.now.Add(requestPause))
-		c.request(h, n.AddressAt(s), level-1, n.Config().Group*rules.PerBranch+s, nil)
+		d.request(h, n.AddressAt(s), level-1, n.Config().Group*rules.PerBranch+s, nil)
 	}
 }
 

@@ -32,47 +32,47 @@ const (
 )
 
 // pause counts a request and returns how long to wait for its answer.
-func (w *requestPacer) pause(h *hostState) time.Duration {
+func (p *requestPacer) pause(h *hostState) time.Duration {
 	n, first := h.nodes[0], requestPause
 	if n.IsCrowded() {
 		first += time.Duration(h.cfg.NodeCount()) * requestPausePerNode
 	}
-	w.sent++
-	return n.RetryPause(first, maxRequestPause, w.sent-1)
+	p.sent++
+	return n.RetryPause(first, maxRequestPause, p.sent-1)
 }
 
 // postpone delays the next periodic request until at least d from now.
-func (w *requestPacer) postpone(h *hostState, d time.Duration) { w.next = max(w.next, h.now.Add(d)) }
+func (p *requestPacer) postpone(h *hostState, d time.Duration) { p.next = max(p.next, h.now.Add(d)) }
 
 // heard notes that a message with an epoch's state arrived. Its sender is alive, so the nodes of a crowded cluster need
 // not ask elsewhere.
-func (w *requestPacer) heard(h *hostState) {
+func (p *requestPacer) heard(h *hostState) {
 	if h.nodes[0].IsCrowded() {
-		w.unanswered = 0
+		p.unanswered = 0
 	}
 }
 
 // progressed ends the backoff, because a state was accepted.
-func (w *requestPacer) progressed() { w.sent, w.senderNext = 0, 0 }
+func (p *requestPacer) progressed() { p.sent, p.senderNext = 0, 0 }
 
 // mayAskSender reports whether to ask the sender of a delta that does not apply, and counts the request if so.
-func (w *requestPacer) mayAskSender(h *hostState) bool {
+func (p *requestPacer) mayAskSender(h *hostState) bool {
 	if !h.nodes[0].IsCrowded() {
 		return true
 	}
-	if h.now.Before(w.senderNext) {
+	if h.now.Before(p.senderNext) {
 		return false
 	}
-	w.senderNext = h.now.Add(w.pause(h))
-	w.next = max(w.next, w.senderNext)
+	p.senderNext = h.now.Add(p.pause(h))
+	p.next = max(p.next, p.senderNext)
 	return true
 }
 
 // catchUp requests the state of an epoch that heartbeats announce and no message has delivered.
-func (c *distributor) catchUp(h *hostState) {
-	w := &c.requests
+func (d *distributor) catchUp(h *hostState) {
+	w := &d.requests
 	known := h.knownEpoch(h.instance())
-	if known == 0 || c.current != nil && c.current.Epoch() >= known {
+	if known == 0 || d.current != nil && d.current.Epoch() >= known {
 		w.behind, w.unanswered = false, 0
 		return
 	}
@@ -87,13 +87,13 @@ func (c *distributor) catchUp(h *hostState) {
 	w.next = h.now.Add(w.pause(h))
 	h.wakeAt(w.next)
 	var base *view.Group
-	if c.current != nil {
-		base = c.current.Top
+	if d.current != nil {
+		base = d.current.Top
 	}
 	w.unanswered++
 	for _, to := range []string{w.otherSource(h), stateSource(h)} {
 		if to != "" {
-			c.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
+			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
 	}
 }
@@ -121,17 +121,17 @@ func stateSource(h *hostState) string {
 // otherSource returns whom to ask besides a leader that does not answer, or "" for none. In a small cluster that is a
 // contact. In a large cluster the members take turns: in each round one of them asks a contact, and the others ask the
 // member whose turn it was before (G15).
-func (w *requestPacer) otherSource(h *hostState) string {
+func (p *requestPacer) otherSource(h *hostState) string {
 	n, r, contacts := h.nodes[0], &h.in.Registers[0], h.cfg.Contacts
-	if len(contacts) == 0 || w.unanswered < bypassLeaderAfter {
+	if len(contacts) == 0 || p.unanswered < bypassLeaderAfter {
 		return ""
 	}
-	to := contacts[(int(r.Slot)+w.unanswered)%len(contacts)]
+	to := contacts[(int(r.Slot)+p.unanswered)%len(contacts)]
 	if members := r.Committed.Members; n.Config().UsesRelays && n.Role() != member.Leader && members.Has(r.Slot) {
-		turn := w.unanswered - bypassLeaderAfter
+		turn := p.unanswered - bypassLeaderAfter
 		switch {
 		case memberAt(members, turn) == r.Slot:
-			to = contacts[(int(h.cfg.Group)+w.unanswered)%len(contacts)]
+			to = contacts[(int(h.cfg.Group)+p.unanswered)%len(contacts)]
 		case turn == 0:
 			return ""
 		default:

@@ -22,24 +22,24 @@ type invitations struct {
 
 // send invites nodes to free seats, or one node if the seats are spread unevenly, and reports whether it did. A seat
 // that an absent founder may reclaim stays free for InviteDelay.
-func (v *invitations) send(h *hostState, level uint8, n *node.Handle) bool {
+func (inv *invitations) send(h *hostState, level uint8, n *node.Handle) bool {
 	l := n.Leader()
 	taken := rules.Voters(level, l.InView())
-	free, lost := l.SeatsWanted()-taken.Len(), v.taken[level].Minus(taken)
-	if v.taken[level] = taken; v.vacantSince[level] == 0 || !lost.Empty() {
-		v.vacantSince[level] = h.now
+	free, lost := l.SeatsWanted()-taken.Len(), inv.taken[level].Minus(taken)
+	if inv.taken[level] = taken; inv.vacantSince[level] == 0 || !lost.Empty() {
+		inv.vacantSince[level] = h.now
 	}
 	delay := protocol.InviteDelay
 	if free > l.FoundersAway() {
 		delay = 0
 	}
-	if wait := v.vacantSince[level].Add(delay); l.IsAdmitting() || h.now.Before(wait) {
+	if wait := inv.vacantSince[level].Add(delay); l.IsAdmitting() || h.now.Before(wait) {
 		if free > 0 {
 			h.wakeAt(max(wait, h.now.Add(n.Config().Interval)))
 		}
 		return false
 	}
-	invitees := v.invitees(h, level, n, free > 0)
+	invitees := inv.invitees(h, level, n, free > 0)
 	if quietAt := n.Children().DecidedAt.Add(resendDelay); len(invitees) > 0 && n.Children().Shrank && h.now.Before(quietAt) {
 		h.wakeAt(quietAt) // Do not delay the distribution of a removal.
 		return false
@@ -53,9 +53,9 @@ func (v *invitations) send(h *hostState, level uint8, n *node.Handle) bool {
 // invitees returns the leaders of the groups that should get another seat. If a seat is free, every group with a node
 // that has no seat qualifies. Otherwise the group must also have at least two seats fewer than another group. Groups
 // with the fewest seats come first, and then those with preferred leaders.
-func (v *invitations) invitees(h *hostState, level uint8, n *node.Handle, free bool) (invitees []*rules.Entry) {
+func (inv *invitations) invitees(h *hostState, level uint8, n *node.Handle, free bool) (invitees []*rules.Entry) {
 	l := n.Leader()
-	if !free && v.balancedSeq == l.Proposal().Seq { // The search reads thousands of names, so do it once per view.
+	if !free && inv.balancedSeq == l.Proposal().Seq { // The search reads thousands of names, so do it once per view.
 		return nil
 	}
 	seats := l.SeatsGiven()
@@ -67,7 +67,7 @@ func (v *invitations) invitees(h *hostState, level uint8, n *node.Handle, free b
 		}
 	}
 	if len(invitees) == 0 {
-		v.balancedSeq = l.Proposal().Seq
+		inv.balancedSeq = l.Proposal().Seq
 	}
 	slices.SortStableFunc(invitees, func(a, b *rules.Entry) int {
 		return cmp.Or(cmp.Compare(seats.ByGroup[a.Slot], seats.ByGroup[b.Slot]), cmp.Compare(h.candidateRank(a.Name), h.candidateRank(b.Name)))
@@ -77,7 +77,7 @@ func (v *invitations) invitees(h *hostState, level uint8, n *node.Handle, free b
 
 // forward passes an invitation to a member of a group that this host leads, because the host already has a seat. It
 // rotates through the members, because the previous choice may be down.
-func (v *invitations) forward(h *hostState, m *protocol.Message) {
+func (inv *invitations) forward(h *hostState, m *protocol.Message) {
 	var others []*rules.Entry
 	for level := m.Level; level > 0 && len(others) == 0; level-- {
 		others = unseated(h, h.leads(level-1), rules.SeatAt(m.Level))
@@ -86,8 +86,8 @@ func (v *invitations) forward(h *hostState, m *protocol.Message) {
 		return
 	}
 	slices.SortStableFunc(others, func(a, b *rules.Entry) int { return cmp.Compare(h.candidateRank(a.Name), h.candidateRank(b.Name)) })
-	h.sendMessage(others[v.forwarded%len(others)].RPC, m.Level, m.Group, protocol.Message{Kind: protocol.MessageInvite, Instance: m.Instance})
-	v.forwarded++
+	h.sendMessage(others[inv.forwarded%len(others)].RPC, m.Level, m.Group, protocol.Message{Kind: protocol.MessageInvite, Instance: m.Instance})
+	inv.forwarded++
 }
 
 // unseated returns the other members of n's group that have no seat at the level of seat. It returns nil if n is nil.

@@ -48,7 +48,7 @@ const (
 )
 
 // answer handles a join request for a group below one that this host leads, and reports whether it did.
-func (l *leaderlessNodes) answer(h *hostState, v *groupProber, m *protocol.Message) bool {
+func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Message) bool {
 	group := m.Group
 	for level := m.Level; level < h.cfg.Top; level++ {
 		parent, slot := rules.Parent(group)
@@ -61,12 +61,13 @@ func (l *leaderlessNodes) answer(h *hostState, v *groupProber, m *protocol.Messa
 		if n.Leader().InView().Or(n.Leader().Joiners()).Has(slot) {
 			leader := r.At(slot)
 			if level == 0 {
-				v.noteJoinRequest(h, slot, m, leader != nil && leader.RPC == m.From.RPC)
+				gp.noteJoinRequest(h, slot, m, leader != nil && leader.RPC == m.From.RPC)
 			}
 			switch {
 			case leader == nil:
 			case leader.RPC == m.From.RPC: // The sender itself has the slot, so it is about to lead.
-				// It has discarded the register that was appointed.
+				// If the incarnations differ, the sender has discarded the register that was appointed, and must be
+				// appointed again.
 				if n.Leader().Joiners().Has(slot) && leader.Incarnation != m.Standing.Slots[level+1] {
 					n.Leader().AbandonAdmission()
 					l.add(h, m, level, group)
@@ -106,14 +107,14 @@ func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, gr
 	}
 }
 
-func (o leaderlessNode) compare(p leaderlessNode) int {
-	return cmp.Or(cmp.Compare(o.level, p.level), cmp.Compare(o.group, p.group), cmp.Compare(o.peer.Name, p.peer.Name))
+func (ln leaderlessNode) compare(p leaderlessNode) int {
+	return cmp.Or(cmp.Compare(ln.level, p.level), cmp.Compare(ln.group, p.group), cmp.Compare(ln.peer.Name, p.peer.Name))
 }
 
 // process drops expired requests, redirects the nodes whose group now has a leader, and appoints a node in each
 // remaining group when that is due.
-func (l *leaderlessNodes) process(h *hostState, v *groupProber) {
-	l.addOwn(h, v)
+func (l *leaderlessNodes) process(h *hostState, gp *groupProber) {
+	l.addOwn(h, gp)
 	if len(l.list) == 0 {
 		return
 	}
@@ -161,7 +162,7 @@ func (l *leaderlessNodes) activeLeader(h *hostState, level uint8, group uint16) 
 
 // addOwn submits a request for each of this host's own nodes that has no leader. It does so at most once per
 // JoinRetryInterval, because each answer is queued in the inbox and delays other messages.
-func (l *leaderlessNodes) addOwn(h *hostState, v *groupProber) {
+func (l *leaderlessNodes) addOwn(h *hostState, gp *groupProber) {
 	waits := h.now.Before(l.askSelfAt)
 	for level := range h.cfg.Top {
 		p := rules.LeaderAt(level)
@@ -180,7 +181,7 @@ func (l *leaderlessNodes) addOwn(h *hostState, v *groupProber) {
 			}
 			self := h.cfg.Self
 			self.Incarnation = r.Incarnation
-			if l.answer(h, v, &protocol.Message{Level: level, Group: h.groupAt(level), From: self, Standing: claim}) {
+			if l.answer(h, gp, &protocol.Message{Level: level, Group: h.groupAt(level), From: self, Standing: claim}) {
 				l.askSelfAt = h.now.Add(protocol.JoinRetryInterval)
 			}
 		}
@@ -233,21 +234,21 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 // leadsBefore reports whether o is a better choice than p for forming the group. A node that was appointed without
 // success comes last, because it may have failed. Otherwise the criteria are, in order: holding a register, the later
 // generation, the lower candidate rank, and the name.
-func (o *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
-	if o.tried != p.tried {
+func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
+	if ln.tried != p.tried {
 		return p.tried
 	}
-	ga, gb := o.standing.Ballot.Generation(), p.standing.Ballot.Generation()
-	if held := o.standing.Ballot != 0; held != (p.standing.Ballot != 0) {
+	ga, gb := ln.standing.Ballot.Generation(), p.standing.Ballot.Generation()
+	if held := ln.standing.Ballot != 0; held != (p.standing.Ballot != 0) {
 		return held
 	}
 	if ga != gb {
 		return ga > gb
 	}
-	if ra, rb := h.candidateRank(o.peer.Name), h.candidateRank(p.peer.Name); ra != rb {
+	if ra, rb := h.candidateRank(ln.peer.Name), h.candidateRank(p.peer.Name); ra != rb {
 		return ra < rb
 	}
-	return o.peer.Name < p.peer.Name
+	return ln.peer.Name < p.peer.Name
 }
 
 // whySpent returns an explanation if a child group has used up its generations, and otherwise "". It also emits
@@ -303,7 +304,7 @@ func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.
 // carriesOver reports whether the node keeps its slot and incarnation in the first view of the next generation. It does
 // not if its own generation is lower than oldest, because such nodes were told to discard their registers. The node's
 // last request may be older than that notice, and the new group would start with an incarnation that no longer exists.
-func (o *leaderlessNode) carriesOver(oldest, next uint16) bool {
-	s := &o.standing
+func (ln *leaderlessNode) carriesOver(oldest, next uint16) bool {
+	s := &ln.standing
 	return s.Ballot != 0 && s.Slot < rules.Slots && oldest <= s.Ballot.Generation() && s.Ballot.Generation() < next
 }

@@ -74,21 +74,21 @@ type groupProbe struct {
 }
 
 // electable reports whether enough members answered in the current series to elect a leader.
-func (k *groupProbe) electable() bool { return rules.Decides(0, k.answered.Minus(k.lost), k.members) }
+func (p *groupProbe) electable() bool { return rules.Decides(0, p.answered.Minus(p.lost), p.members) }
 
 // gone reports whether the group cannot elect a leader.
-func (k *groupProbe) gone() bool {
-	return k.hopeless || k.complete && k.rounds >= k.limit && !k.electable()
+func (p *groupProbe) gone() bool {
+	return p.hopeless || p.complete && p.rounds >= p.limit && !p.electable()
 }
 
 // probeTable holds the probes of the silent groups, by slot.
 type probeTable [rules.FirstSeat]*groupProbe
 
-func (k *probeTable) at(slot uint16) *groupProbe {
-	if k == nil {
+func (t *probeTable) at(slot uint16) *groupProbe {
+	if t == nil {
 		return nil
 	}
-	return k[slot]
+	return t[slot]
 }
 
 const (
@@ -98,27 +98,27 @@ const (
 )
 
 // learnAddresses requests the roster of each child group that has members in epoch c whose addresses are unknown.
-func (v *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
+func (gp *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 	n := h.nodes[rules.SeatAt(1)]
 	if n == nil || c == nil || h.memberIn(c.Instance, rules.SeatAt(1)) == nil {
-		v.addresses = nil
+		gp.addresses = nil
 		return
 	}
-	if v.addresses == nil {
-		v.addresses = map[uint16]*groupAddresses{}
+	if gp.addresses == nil {
+		gp.addresses = map[uint16]*groupAddresses{}
 	}
-	v.learnOwnAddresses(h)
-	if c.Top == v.checkedEpoch && (v.recheckAt == 0 || h.now.Before(v.recheckAt)) {
-		if v.recheckAt != 0 {
-			h.wakeAt(v.recheckAt)
+	gp.learnOwnAddresses(h)
+	if c.Top == gp.checkedEpoch && (gp.recheckAt == 0 || h.now.Before(gp.recheckAt)) {
+		if gp.recheckAt != 0 {
+			h.wakeAt(gp.recheckAt)
 		}
 		return
 	}
 	var complete *view.Group // an epoch for which all addresses are known
-	if v.recheckAt == 0 {
-		complete = v.checkedEpoch
+	if gp.recheckAt == 0 {
+		complete = gp.checkedEpoch
 	}
-	v.checkedEpoch, v.recheckAt = c.Top, 0
+	gp.checkedEpoch, gp.recheckAt = c.Top, 0
 	groups := c.Top.Find(1, n.Config().Group)
 	if groups == nil {
 		return
@@ -130,10 +130,10 @@ func (v *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 			continue
 		}
 		_, slot := rules.Parent(g.Number)
-		d := v.addresses[slot]
+		d := gp.addresses[slot]
 		if d == nil {
 			d = &groupAddresses{askAt: h.now.Add(pace)}
-			v.addresses[slot] = d
+			gp.addresses[slot] = d
 		} else if complete.Find(0, g.Number) == g {
 			continue
 		}
@@ -145,18 +145,18 @@ func (v *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 			d.askAt = h.now.Add(protocol.LeaderlessGroupTimeout)
 			h.sendMessage(n.AddressAt(slot), 0, g.Number, protocol.Message{Kind: protocol.MessageFetch, Instance: c.Instance})
 		}
-		if v.recheckAt == 0 || d.askAt < v.recheckAt {
-			v.recheckAt = d.askAt
+		if gp.recheckAt == 0 || d.askAt < gp.recheckAt {
+			gp.recheckAt = d.askAt
 		}
 		h.wakeAt(d.askAt)
 	}
 }
 
 // learnOwnAddresses takes the addresses of this host's own group from its newest roster.
-func (v *groupProber) learnOwnAddresses(h *hostState) {
+func (gp *groupProber) learnOwnAddresses(h *hostState) {
 	_, slot := rules.Parent(h.cfg.Group)
-	if held, d := h.nodes[0].Rosters(), v.addresses[slot]; len(held) > 0 && (d == nil || d.ownRoster != held[0].Hash) {
-		v.addresses[slot] = &groupAddresses{members: addressesIn(held[0].Roster), ownRoster: held[0].Hash}
+	if held, d := h.nodes[0].Rosters(), gp.addresses[slot]; len(held) > 0 && (d == nil || d.ownRoster != held[0].Hash) {
+		gp.addresses[slot] = &groupAddresses{members: addressesIn(held[0].Roster), ownRoster: held[0].Hash}
 	}
 }
 
@@ -168,17 +168,17 @@ func addressesIn(r *rules.Roster) (all []probeAddress) {
 }
 
 // known returns the known addresses. The receiver may be nil.
-func (d *groupAddresses) known() []probeAddress {
-	if d == nil {
+func (a *groupAddresses) known() []probeAddress {
+	if a == nil {
 		return nil
 	}
-	return d.members
+	return a.members
 }
 
 // covers reports whether the addresses of all members of g are known. Both lists are in slot order.
-func (d *groupAddresses) covers(g *view.Group) bool {
+func (a *groupAddresses) covers(g *view.Group) bool {
 	missing := g.Members
-	for _, o := range d.members {
+	for _, o := range a.members {
 		if len(missing) > 0 && o.slot == missing[0].Slot && o.incarnation == missing[0].Incarnation {
 			missing = missing[1:]
 		}
@@ -187,36 +187,36 @@ func (d *groupAddresses) covers(g *view.Group) bool {
 }
 
 // storeAddresses takes the addresses of a child group from the roster in m.
-func (v *groupProber) storeAddresses(h *hostState, m *protocol.Message) {
+func (gp *groupProber) storeAddresses(h *hostState, m *protocol.Message) {
 	parent, slot := rules.Parent(m.Group)
-	d := v.addresses[slot]
+	d := gp.addresses[slot]
 	if d == nil || m.Instance != h.instance() || parent != h.groupAt(1) {
 		return
 	}
 	d.members = addressesIn(m.Roster)
 	// Make learnAddresses check all groups again.
-	v.checkedEpoch, d.askAt = nil, h.now.Add(protocol.Backoff(groupstate.PaceAfter(len(d.members)), protocol.LeaderlessGroupTimeout, d.incomplete))
+	gp.checkedEpoch, d.askAt = nil, h.now.Add(protocol.Backoff(groupstate.PaceAfter(len(d.members)), protocol.LeaderlessGroupTimeout, d.incomplete))
 	d.incomplete++
 }
 
 // probe sends TCP probes to the members of each group whose leader is silent or has released its slot.
-func (v *groupProber) probe(h *hostState) {
+func (gp *groupProber) probe(h *hostState) {
 	n := h.leads(1)
 	if n == nil {
-		v.probes = nil
+		gp.probes = nil
 		return
 	}
-	v.takeAnswers(h)
+	gp.takeAnswers(h)
 	silent := n.Leader().Headless().And(n.Leader().Proposal().New)
-	for s := uint16(0); v.probes != nil && s < rules.FirstSeat; s++ {
+	for s := uint16(0); gp.probes != nil && s < rules.FirstSeat; s++ {
 		if !silent.Has(s) {
-			v.probes[s] = nil
+			gp.probes[s] = nil
 		}
 	}
 	for s := silent.First(); s < rules.FirstSeat; s = silent.Next(s + 1) {
 		if !n.Leader().SuccessorIsDue(s) {
-			if k := v.at(h, s); k != nil {
-				k.advance(h, n, v.addresses[s].known())
+			if k := gp.at(h, s); k != nil {
+				k.advance(h, n, gp.addresses[s].known())
 			}
 		}
 	}
@@ -227,15 +227,15 @@ func (v *groupProber) probe(h *hostState) {
 }
 
 // takeAnswers records which members and witnesses have answered.
-func (v *groupProber) takeAnswers(h *hostState) {
+func (gp *groupProber) takeAnswers(h *hostState) {
 	for _, rpc := range h.in.Answered {
 		for s := uint16(0); s < rules.FirstSeat; s++ {
-			k := v.probes.at(s)
+			k := gp.probes.at(s)
 			if k == nil {
 				continue
 			}
 			k.heard = k.heard || slices.Contains(k.witnesses, rpc)
-			for _, d := range v.addresses[s].known() {
+			for _, d := range gp.addresses[s].known() {
 				if d.rpc == rpc && k.members.Has(d.slot) {
 					k.answered.Set(d.slot)
 				}
@@ -261,24 +261,24 @@ func liveWitnesses(h *hostState, n *node.Handle) (l []string) {
 
 // at returns the probes to a silent group and starts them if necessary. It returns nil if no address is known. If only
 // some addresses are known, the probes can show that the group is there, but not that it is gone.
-func (v *groupProber) at(h *hostState, slot uint16) *groupProbe {
-	k := v.probes.at(slot)
+func (gp *groupProber) at(h *hostState, slot uint16) *groupProbe {
+	k := gp.probes.at(slot)
 	if k != nil && k.complete {
 		return k
 	}
-	g, d := h.children[1].At(slot), v.addresses[slot]
+	g, d := h.children[1].At(slot), gp.addresses[slot]
 	if g == nil || len(d.known()) == 0 {
 		return k
 	}
-	if v.probes == nil {
-		v.probes = new(probeTable)
+	if gp.probes == nil {
+		gp.probes = new(probeTable)
 	}
 	if k == nil {
 		k = &groupProbe{limit: h.cfg.Rounds}
 		for _, m := range g.Members {
 			k.members.Set(m.Slot)
 		}
-		v.probes[slot] = k
+		gp.probes[slot] = k
 	}
 	if k.complete = d.covers(g); k.complete {
 		k.rounds, k.heard = 0, false // Earlier rounds did not reach all members.
@@ -288,32 +288,32 @@ func (v *groupProber) at(h *hostState, slot uint16) *groupProbe {
 
 // advance continues the probes to one group. A series of rounds ends when a quorum has answered, and the next series
 // starts a second later.
-func (k *groupProbe) advance(h *hostState, n *node.Handle, addresses []probeAddress) {
-	next := k.at.Add(rules.MissedAfter(h.cfg.Interval))
-	if k.electable() {
-		if k.electableSince == 0 || k.rounds >= rules.SuspectAfter(k.limit) {
-			k.electableSince = h.now
+func (p *groupProbe) advance(h *hostState, n *node.Handle, addresses []probeAddress) {
+	next := p.at.Add(rules.MissedAfter(h.cfg.Interval))
+	if p.electable() {
+		if p.electableSince == 0 || p.rounds >= rules.SuspectAfter(p.limit) {
+			p.electableSince = h.now
 		}
-		k.rounds, next = 0, k.at.Add(protocol.GroupSlotRetryInterval)
+		p.rounds, next = 0, p.at.Add(protocol.GroupSlotRetryInterval)
 	}
-	if k.at != 0 && h.now.Before(next) {
+	if p.at != 0 && h.now.Before(next) {
 		h.wakeAt(next)
 		return
 	}
 	switch {
-	case k.electable():
-		k.announceRoot(h, addresses)
-		k.answered = rules.Bitmap{}
-	case k.heard:
-		if k.rounds++; k.rounds == k.limit {
+	case p.electable():
+		p.announceRoot(h, addresses)
+		p.answered = rules.Bitmap{}
+	case p.heard:
+		if p.rounds++; p.rounds == p.limit {
 			h.wakeAt(h.now) // to remove the group
 		}
-	case len(k.witnesses) > 0:
-		k.blind = true
+	case len(p.witnesses) > 0:
+		p.blind = true
 	}
-	k.at, k.heard, k.witnesses = h.now, false, liveWitnesses(h, n)
+	p.at, p.heard, p.witnesses = h.now, false, liveWitnesses(h, n)
 	for _, d := range addresses {
-		if k.members.Has(d.slot) && !k.answered.Has(d.slot) {
+		if p.members.Has(d.slot) && !p.answered.Has(d.slot) {
 			h.out.Knocks = append(h.out.Knocks, d.rpc)
 		}
 	}
@@ -322,9 +322,9 @@ func (k *groupProbe) advance(h *hostState, n *node.Handle, addresses []probeAddr
 
 // announceRoot sends this host's address to the members that have answered. Their next leader usually finds the root by
 // itself. But if it never had a seat, it knows only the contacts, and they may have failed too.
-func (k *groupProbe) announceRoot(h *hostState, addresses []probeAddress) {
+func (p *groupProbe) announceRoot(h *hostState, addresses []probeAddress) {
 	for _, d := range addresses {
-		if k.answered.Has(d.slot) {
+		if p.answered.Has(d.slot) {
 			h.redirect(d.rpc, 1, h.groupAt(1), h.cfg.Self.RPC)
 		}
 	}
@@ -335,12 +335,12 @@ func (k *groupProbe) announceRoot(h *hostState, addresses []probeAddress) {
 // If the request comes from a new incarnation, the member has lost its register. Its host answers probes, but it cannot
 // vote. If the member still has its register, it has heard no leader for a long time. That shows that the group cannot
 // elect one, unless the request comes from the last leader, whose own link may be the cause, or dates from a stall.
-func (v *groupProber) noteJoinRequest(h *hostState, slot uint16, m *protocol.Message, fromLeader bool) {
-	k := v.probes.at(slot)
+func (gp *groupProber) noteJoinRequest(h *hostState, slot uint16, m *protocol.Message, fromLeader bool) {
+	k := gp.probes.at(slot)
 	if k == nil || k.hopeless {
 		return
 	}
-	for _, d := range v.addresses[slot].known() {
+	for _, d := range gp.addresses[slot].known() {
 		if d.rpc == m.From.RPC && !m.Holds && d.incarnation != m.From.Incarnation {
 			k.lost.Set(d.slot)
 		}
@@ -353,8 +353,8 @@ func (v *groupProber) noteJoinRequest(h *hostState, slot uint16, m *protocol.Mes
 }
 
 // Result returns what the probes have shown about the group in a slot.
-func (k *probeTable) Result(slot uint16) member.ProbeResult {
-	g := k.at(slot)
+func (t *probeTable) Result(slot uint16) member.ProbeResult {
+	g := t.at(slot)
 	if g == nil {
 		return member.ProbeResult{}
 	}

@@ -8,9 +8,10 @@ import (
 )
 
 // In a group of two, the lower slot is a quorum by itself, so missed rounds do not show which of the two nodes is cut
-// off. If the cluster has other groups, a removal that the node decides while its own link stalls would reach the
-// cluster's view after the network is back. The leader therefore removes its partner only while it can reach a witness,
-// which is a host of another group. It sends TCP probes as soon as it suspects the partner, so removals take no longer.
+// off. A leader whose own link has stalled could remove its healthy partner, and that removal would reach the cluster's
+// view once the network is back. If the cluster has other groups, the leader therefore removes its partner only while
+// it can reach a witness, which is a host of another group. It sends TCP probes to the witnesses as soon as it suspects
+// the partner, so the check does not delay the removal.
 
 // witnessCheck tracks whether the leader of a group of two can reach other hosts while its partner is silent. The zero
 // value means that no check is running.
@@ -18,8 +19,8 @@ type witnessCheck struct {
 	asked     []string // the witnesses of the current round
 	roundEnds rules.Time
 	lease     rules.Time // the end of the group's lease from above when the round began
-	answered  bool       // in the current round
-	missing   int        // rounds that must still be answered in a row
+	answered  bool       // whether a witness was heard in the current round
+	missing   int        // the number of consecutive rounds that must still be answered
 }
 
 // passed reports whether the leader may blame its partner for the silence.

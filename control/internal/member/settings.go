@@ -10,8 +10,8 @@ import (
 )
 
 // NodeCount returns the number of nodes in the inventory.
-func (c *Settings) NodeCount() (n int) {
-	for _, group := range c.Inventory {
+func (s *Settings) NodeCount() (n int) {
+	for _, group := range s.Inventory {
 		n += len(group)
 	}
 	return n
@@ -39,25 +39,25 @@ func NewSettings(c protocol.Config) Settings {
 }
 
 // Place returns the register that a node with these settings uses.
-func (c *Settings) Place() rules.Place {
-	if c.Represents {
-		return rules.Place(c.Level * 2)
+func (s *Settings) Place() rules.Place {
+	if s.Represents {
+		return rules.Place(s.Level * 2)
 	}
-	return rules.SeatAt(c.Level)
+	return rules.SeatAt(s.Level)
 }
 
 // ContactCycle returns the longest time that a waiting node needs to ask all of its contacts.
-func (c *Settings) ContactCycle() time.Duration {
-	return time.Duration(2+len(c.Contacts)) * protocol.MaxJoinRetryInterval
+func (s *Settings) ContactCycle() time.Duration {
+	return time.Duration(2+len(s.Contacts)) * protocol.MaxJoinRetryInterval
 }
 
 // IsClusterFounder reports whether the named node is a founder of the cluster.
-func (c *Settings) IsClusterFounder(name string) bool { return slices.Contains(c.AllFounders, name) }
+func (s *Settings) IsClusterFounder(name string) bool { return slices.Contains(s.AllFounders, name) }
 
 // CountNonFounders counts the named nodes that are not founders.
-func (c *Settings) CountNonFounders(names []string) (count int) {
+func (s *Settings) CountNonFounders(names []string) (count int) {
 	for _, name := range names {
-		if !c.IsClusterFounder(name) {
+		if !s.IsClusterFounder(name) {
 			count++
 		}
 	}
@@ -65,16 +65,16 @@ func (c *Settings) CountNonFounders(names []string) (count int) {
 }
 
 // IsFounder reports whether this node is a founder of its own group.
-func (c *Settings) IsFounder() bool { return slices.Contains(c.Founders, c.Self.Name) }
+func (s *Settings) IsFounder() bool { return slices.Contains(s.Founders, s.Self.Name) }
 
 // ProtectsDisks reports whether a grace period or network maintenance applies to the disks on a host.
-func (c *Settings) ProtectsDisks(host string) bool {
-	return c.VirtualLocalDisks && (c.VirtualGrace > 0 || c.Announced.Maintenance[host])
+func (s *Settings) ProtectsDisks(host string) bool {
+	return s.VirtualLocalDisks && (s.VirtualGrace > 0 || s.Announced.Maintenance[host])
 }
 
 // FirstVoterSlot returns the lowest slot that a voter can have at this level.
-func (c *Settings) FirstVoterSlot() uint16 {
-	if c.Level > 0 {
+func (s *Settings) FirstVoterSlot() uint16 {
+	if s.Level > 0 {
 		return rules.FirstSeat
 	}
 	return 0
@@ -82,31 +82,31 @@ func (c *Settings) FirstVoterSlot() uint16 {
 
 // VoterNamed returns the roster entry of the named voter, or nil. It skips the slot that the same host may have as
 // the leader of a child group.
-func (c *Settings) VoterNamed(r *rules.Roster, name string) *rules.Entry {
+func (s *Settings) VoterNamed(r *rules.Roster, name string) *rules.Entry {
 	for i := range r.Seats {
-		if s := &r.Seats[i]; s.Name == name && rules.PlaceOf(c.Level, s.Slot).Votes() {
-			return s
+		if entry := &r.Seats[i]; entry.Name == name && rules.PlaceOf(s.Level, entry.Slot).Votes() {
+			return entry
 		}
 	}
 	return nil
 }
 
 // LeaseLength returns the length of a lease at this level.
-func (c *Settings) LeaseLength() time.Duration { return rules.LeaseLength(c.Interval, c.Rounds) }
+func (s *Settings) LeaseLength() time.Duration { return rules.LeaseLength(s.Interval, s.Rounds) }
 
 // CandidateRank ranks a node for forming a group or taking a seat. The order is preferred nodes, founders, other
 // nodes, and nodes to avoid. The lowest rank wins.
-func (c *Settings) CandidateRank(name string) int {
-	rank := 2 * c.Preferences[name]
-	if rank == 0 && c.IsClusterFounder(name) {
+func (s *Settings) CandidateRank(name string) int {
+	rank := 2 * s.Preferences[name]
+	if rank == 0 && s.IsClusterFounder(name) {
 		return -1
 	}
 	return rank
 }
 
 // AppendPeer appends an RPC address to a list, unless the address is empty, is this host's own or is already listed.
-func (c *Settings) AppendPeer(l []string, rpc string) []string {
-	if rpc == "" || rpc == c.Self.RPC || slices.Contains(l, rpc) {
+func (s *Settings) AppendPeer(l []string, rpc string) []string {
+	if rpc == "" || rpc == s.Self.RPC || slices.Contains(l, rpc) {
 		return l
 	}
 	return append(l, rpc)

@@ -16,7 +16,8 @@ import (
 // The message's roster lists the survivors. Those whose slots and incarnations match this node's own roster become
 // members and keep their incarnations. They follow this node because a ballot of a higher generation beats all earlier
 // ballots. The first view has no predecessor, so its own members decide it. Its sequence number exceeds m.Epoch and
-// every number that the survivors know. A node without a register forms the group alone.
+// every number that the survivors know. A node without a register instead forms the group alone, and starts at
+// sequence number 1.
 func (n *Node) HandleReform(m *protocol.Message) {
 	generation := uint16(m.Version)
 	if n.Role == member.Left || n.Leaving || n.Reg.Promised.Generation() >= generation && n.Reg.State != rules.RegisterVacant {
@@ -27,15 +28,15 @@ func (n *Node) HandleReform(m *protocol.Message) {
 		if n.Reg.Incarnation == 0 || record.Forbids(&n.Record.InstanceRecord, record.NewLifetime(m.Instance, generation)) {
 			return
 		}
-		seat := rules.Entry{Slot: n.Cfg.FirstVoterSlot(), Peer: n.Self()}
+		entry := rules.Entry{Slot: n.Cfg.FirstVoterSlot(), Peer: n.Self()}
 		n.Command(rules.Command{
 			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: m.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group,
-			Slot: seat.Slot,
+			Slot: entry.Slot,
 		})
 		n.Rosters = nil
-		r := (&rules.Roster{}).With(seat)
+		r := (&rules.Roster{}).With(entry)
 		n.HoldRoster(r)
-		n.leadFirstView(rules.NewBallot(generation, 1, seat.Slot), 1, rules.Of(seat.Slot), r, "formed at the cluster leader's request")
+		n.leadFirstView(rules.NewBallot(generation, 1, entry.Slot), 1, rules.Of(entry.Slot), r, "formed at the cluster leader's request")
 	case rules.RegisterMember:
 		if n.Reg.Instance != m.Instance {
 			return

@@ -15,8 +15,8 @@ const (
 	GroupElectionTimeout = 10 * time.Second
 )
 
-// A node asks every JoinRetryInterval at first. In a cluster with many nodes or several groups the pause doubles with
-// each request, up to the limit that LongestPause returns.
+// A node asks every JoinRetryInterval at first. The pause doubles with each request, up to the limit that
+// join.Joiner.LongestPause returns. If that limit is JoinRetryInterval itself, the node does not back off.
 const (
 	// JoinRetryInterval is the first pause between two join requests.
 	JoinRetryInterval = 250 * time.Millisecond
@@ -69,7 +69,7 @@ const MaxWaiting = 1 << 16
 // FreshFor is how long a node relies on what another daemon has reported. Founders ask once a second.
 const FreshFor = 4 * time.Second
 
-// OverhearEvery is how often a driver calls Host.Overhear at most.
+// OverhearEvery is the shortest time between two calls of Host.Overhear by a driver.
 const OverhearEvery = 50 * time.Millisecond
 
 // Backoff returns first, doubled once for each attempt, but at most limit.
@@ -77,6 +77,6 @@ func Backoff(first, limit time.Duration, attempt int) time.Duration {
 	return min(first<<min(attempt, 8), max(first, limit))
 }
 
-// Spread returns the i-th element of a sequence that visits all numbers below size: 0, 1/2, 1/4, 3/4, 1/8 of size, and
-// so on.
+// Spread returns the i-th element of a sequence that is spread evenly below size: 0, 1/2, 1/4, 3/4, 1/8 of size, and so
+// on. The sequence repeats after 256 elements, so it visits every number only if size is at most 256.
 func Spread(i, size int) int { return int(bits.Reverse8(uint8(i))) * size / 256 }

@@ -33,39 +33,39 @@ type leaveNotice struct {
 
 // NoteLeave records that a member leaves gracefully. If the member has just been removed, that removal stops
 // counting.
-func (d *Tracker) NoteLeave(n *member.State, m *protocol.Message) {
+func (t *Tracker) NoteLeave(n *member.State, m *protocol.Message) {
 	if len(n.Rosters) == 0 || n.Rosters[0].Held(&m.From) == nil {
 		return
 	}
-	d.leaveNotices = slices.DeleteFunc(d.leaveNotices, func(g leaveNotice) bool { return g.name == m.From.Name || n.Now.Since(g.at) > leaveNoticeTTL })
-	d.leaveNotices = append(d.leaveNotices, leaveNotice{m.From.Name, n.Now})
-	i := slices.IndexFunc(d.Former, func(p protocol.Past) bool { return p.Name == m.From.Name && p.State != view.Left })
+	t.leaveNotices = slices.DeleteFunc(t.leaveNotices, func(g leaveNotice) bool { return g.name == m.From.Name || n.Now.Since(g.at) > leaveNoticeTTL })
+	t.leaveNotices = append(t.leaveNotices, leaveNotice{m.From.Name, n.Now})
+	i := slices.IndexFunc(t.Former, func(p protocol.Past) bool { return p.Name == m.From.Name && p.State != view.Left })
 	if i < 0 {
 		return
 	}
-	d.Former = slices.Clone(d.Former) // Readers may still hold the old slice.
-	d.Former[i].State = view.Left
-	d.Changed = true
-	d.uncount(n, m.From.Name, "it left gracefully")
-	if r := d.historyOf(m.From.Name); r != nil {
+	t.Former = slices.Clone(t.Former) // Readers may still hold the old slice.
+	t.Former[i].State = view.Left
+	t.Changed = true
+	t.uncount(n, m.From.Name, "it left gracefully")
+	if r := t.historyOf(m.From.Name); r != nil {
 		r.last = latest(r.counted) // A graceful departure does not lead to a probation.
 	}
 }
 
 // leftGracefully reports whether a removed member had recently announced its departure.
-func (d *Tracker) leftGracefully(n *member.State, name string) bool {
-	return slices.ContainsFunc(d.leaveNotices, func(g leaveNotice) bool { return g.name == name && n.Now.Since(g.at) <= leaveNoticeTTL })
+func (t *Tracker) leftGracefully(n *member.State, name string) bool {
+	return slices.ContainsFunc(t.leaveNotices, func(g leaveNotice) bool { return g.name == name && n.Now.Since(g.at) <= leaveNoticeTTL })
 }
 
 // Departures returns the state that the next daemon on this host must restore.
-func (d *Tracker) Departures() []protocol.Departure {
+func (t *Tracker) Departures() []protocol.Departure {
 	l := []protocol.Departure{}
-	for _, p := range d.Former {
+	for _, p := range t.Former {
 		l = append(l, protocol.Departure{Name: p.Name, State: p.State})
 	}
-	for i := range d.histories {
-		r := &d.histories[i]
-		at := slices.IndexFunc(l, func(d protocol.Departure) bool { return d.Name == r.Name })
+	for i := range t.histories {
+		r := &t.histories[i]
+		at := slices.IndexFunc(l, func(t protocol.Departure) bool { return t.Name == r.Name })
 		if at < 0 {
 			at = len(l)
 			l = append(l, protocol.Departure{Name: r.Name, State: view.Alive})
@@ -79,13 +79,13 @@ func (d *Tracker) Departures() []protocol.Departure {
 }
 
 // Restore loads the state that an earlier daemon saved.
-func (d *Tracker) Restore(l []protocol.Departure) {
+func (t *Tracker) Restore(l []protocol.Departure) {
 	for _, o := range l {
 		if len(o.Removed) > 0 || o.Times > 0 {
-			d.histories = append(d.histories, removalHistory{Name: o.Name, counted: o.Removed, last: latest(o.Removed), quarantined: o.Held != 0, quarantinedUntil: o.Held, quarantines: o.Times})
+			t.histories = append(t.histories, removalHistory{Name: o.Name, counted: o.Removed, last: latest(o.Removed), quarantined: o.Held != 0, quarantinedUntil: o.Held, quarantines: o.Times})
 		}
 		if o.State != view.Alive {
-			d.Former = append(d.Former, protocol.Past{Name: o.Name, State: o.State})
+			t.Former = append(t.Former, protocol.Past{Name: o.Name, State: o.State})
 		}
 	}
 }
@@ -121,17 +121,17 @@ type removalHistory struct {
 }
 
 // RecentRemovals returns the history of a node that was removed within quarantineWindow, or nil.
-func (d *Tracker) RecentRemovals(n *member.State, name string) *removalHistory {
-	r := d.historyOf(name)
+func (t *Tracker) RecentRemovals(n *member.State, name string) *removalHistory {
+	r := t.historyOf(name)
 	if r == nil || r.last == 0 || n.Now.Since(r.last) > quarantineWindow {
 		return nil
 	}
 	return r
 }
 
-func (d *Tracker) historyOf(name string) *removalHistory {
-	if i := slices.IndexFunc(d.histories, func(r removalHistory) bool { return r.Name == name }); i >= 0 {
-		return &d.histories[i]
+func (t *Tracker) historyOf(name string) *removalHistory {
+	if i := slices.IndexFunc(t.histories, func(r removalHistory) bool { return r.Name == name }); i >= 0 {
+		return &t.histories[i]
 	}
 	return nil
 }
@@ -148,22 +148,22 @@ func latest(times []rules.Time) rules.Time {
 func (r *removalHistory) lastCounts() bool { return len(r.counted) > 0 && latest(r.counted) == r.last }
 
 // noteRemoval records that a node was removed, which puts the node on probation when it returns.
-func (d *Tracker) noteRemoval(n *member.State, name string) *removalHistory {
-	r := d.historyOf(name)
+func (t *Tracker) noteRemoval(n *member.State, name string) *removalHistory {
+	r := t.historyOf(name)
 	if r == nil {
-		if len(d.histories) >= 2*rules.Slots { // Limit the memory use. This is twice the size of the largest group.
-			d.histories = slices.Delete(d.histories, 0, 1)
+		if len(t.histories) >= 2*rules.Slots { // Limit the memory use. This is twice the size of the largest group.
+			t.histories = slices.Delete(t.histories, 0, 1)
 		}
-		d.histories = append(d.histories, removalHistory{Name: name})
-		r = &d.histories[len(d.histories)-1]
+		t.histories = append(t.histories, removalHistory{Name: name})
+		r = &t.histories[len(t.histories)-1]
 	}
 	r.last = n.Now
 	return r
 }
 
 // countRemoval records that a node was removed for its own failure, and returns the state in which it is shown.
-func (d *Tracker) countRemoval(n *member.State, name string) view.State {
-	r := d.noteRemoval(n, name)
+func (t *Tracker) countRemoval(n *member.State, name string) view.State {
+	r := t.noteRemoval(n, name)
 	if r.quarantined && !n.Now.Before(r.quarantinedUntil) {
 		r.quarantined, r.counted = false, nil
 	}
@@ -181,16 +181,16 @@ func (d *Tracker) countRemoval(n *member.State, name string) view.State {
 }
 
 // uncount takes back the latest removal of a node if it was counted, and ends the quarantine that it caused.
-func (d *Tracker) uncount(n *member.State, name, because string) {
-	r := d.historyOf(name)
+func (t *Tracker) uncount(n *member.State, name, because string) {
+	r := t.historyOf(name)
 	if r == nil || !r.lastCounts() {
 		return
 	}
-	d.Changed = true
+	t.Changed = true
 	r.counted = r.counted[:len(r.counted)-1]
 	if r.quarantined && len(r.counted) < n.Cfg.Quarantine {
 		r.quarantined, r.quarantines = false, r.quarantines-1
-		d.release(n, name, name+" may rejoin, because "+because)
+		t.release(n, name, name+" may rejoin, because "+because)
 	}
 }
 
@@ -200,8 +200,8 @@ func (r *removalHistory) length() time.Duration {
 }
 
 // WhyQuarantined explains why a node is in quarantine, or returns "" if it is not.
-func (d *Tracker) WhyQuarantined(n *member.State, name string) string {
-	if r := d.historyOf(name); r != nil && r.quarantined && n.Now.Before(r.quarantinedUntil) {
+func (t *Tracker) WhyQuarantined(n *member.State, name string) string {
+	if r := t.historyOf(name); r != nil && r.quarantined && n.Now.Before(r.quarantinedUntil) {
 		return whyQuarantined(r)
 	}
 	return ""
@@ -214,23 +214,23 @@ func whyQuarantined(r *removalHistory) string {
 
 // Readmit ends a node's quarantine or failed probation and discards its removals. It reports whether there was
 // anything to end.
-func (d *Tracker) Readmit(n *member.State, name string) bool {
-	i := slices.IndexFunc(d.histories, func(r removalHistory) bool { return r.Name == name && (r.quarantined || r.Probations.failed > 0) })
+func (t *Tracker) Readmit(n *member.State, name string) bool {
+	i := slices.IndexFunc(t.histories, func(r removalHistory) bool { return r.Name == name && (r.quarantined || r.Probations.failed > 0) })
 	if i < 0 {
 		return false
 	}
-	d.histories = slices.Delete(d.histories, i, i+1)
-	d.release(n, name, name+" may rejoin")
+	t.histories = slices.Delete(t.histories, i, i+1)
+	t.release(n, name, name+" may rejoin")
 	return true
 }
 
 // release stops showing a node as quarantined, and reports that in an event.
-func (d *Tracker) release(n *member.State, name, why string) {
-	d.Changed = true
-	for i := range d.Former {
-		if p := &d.Former[i]; p.Name == name && p.State == view.Quarantined {
-			d.Former = slices.Clone(d.Former) // Readers may still hold the old slice.
-			d.Former[i].State = view.Gone
+func (t *Tracker) release(n *member.State, name, why string) {
+	t.Changed = true
+	for i := range t.Former {
+		if p := &t.Former[i]; p.Name == name && p.State == view.Quarantined {
+			t.Former = slices.Clone(t.Former) // Readers may still hold the old slice.
+			t.Former[i].State = view.Gone
 		}
 	}
 	n.Emit(protocol.Event{Kind: protocol.EventReadmitted, Nodes: []string{name}, Why: why})
@@ -238,15 +238,15 @@ func (d *Tracker) release(n *member.State, name, why string) {
 
 // FormerMembers returns the nodes that are no longer members. On a leader, it also shows which of them are on
 // probation.
-func (d *Tracker) FormerMembers(n *member.State, now rules.Time) []protocol.Past {
-	l := slices.Clone(d.Former) // The caller may keep the result.
+func (t *Tracker) FormerMembers(n *member.State, now rules.Time) []protocol.Past {
+	l := slices.Clone(t.Former) // The caller may keep the result.
 	for i := range l {
-		if l[i].State == view.Quarantined && d.WhyQuarantined(n, l[i].Name) == "" {
+		if l[i].State == view.Quarantined && t.WhyQuarantined(n, l[i].Name) == "" {
 			l[i].State = view.Gone // The quarantine has expired.
 		}
 	}
-	for i := range d.histories {
-		r := &d.histories[i]
+	for i := range t.histories {
+		r := &t.histories[i]
 		if n.Role != member.Leader || r.Probations.AskedAt == 0 || now.Since(r.Probations.AskedAt) > probationShownFor {
 			continue
 		}
@@ -259,8 +259,8 @@ func (d *Tracker) FormerMembers(n *member.State, now rules.Time) []protocol.Past
 
 // WhyProbationPaused records that a node asks to join, and explains why its next probation may not start yet. It
 // returns "" if it may.
-func (d *Tracker) WhyProbationPaused(n *member.State, name string) string {
-	r := d.RecentRemovals(n, name)
+func (t *Tracker) WhyProbationPaused(n *member.State, name string) string {
+	r := t.RecentRemovals(n, name)
 	if r == nil {
 		return ""
 	}
@@ -281,28 +281,28 @@ type ProbationHistory struct {
 }
 
 // NoteView updates the list of former members when a view is installed, and counts the view's removals.
-func (d *Tracker) NoteView(n *member.State, joined, gone []string) {
-	d.Changed = d.Changed || len(joined)+len(gone) > 0
+func (t *Tracker) NoteView(n *member.State, joined, gone []string) {
+	t.Changed = t.Changed || len(joined)+len(gone) > 0
 	drop := func(name string) {
-		for i := range d.Former {
-			if d.Former[i].Name == name {
-				d.Former = append(d.Former[:i:i], d.Former[i+1:]...)
+		for i := range t.Former {
+			if t.Former[i].Name == name {
+				t.Former = append(t.Former[:i:i], t.Former[i+1:]...)
 				return
 			}
 		}
 	}
-	together := d.failedTogether(n, gone)
+	together := t.failedTogether(n, gone)
 	for _, name := range gone {
 		drop(name)
-		d.Former = append(d.Former, protocol.Past{Name: name, State: d.judgeRemoval(n, name, together)})
-		if len(d.Former) > rules.Slots {
-			d.Former = d.Former[1:]
+		t.Former = append(t.Former, protocol.Past{Name: name, State: t.judgeRemoval(n, name, together)})
+		if len(t.Former) > rules.Slots {
+			t.Former = t.Former[1:]
 		}
 	}
 	for _, name := range joined {
 		drop(name)
-		if d.WhyQuarantined(n, name) != "" { // The leader admitted the node, so its quarantine has been lifted.
-			d.Readmit(n, name)
+		if t.WhyQuarantined(n, name) != "" { // The leader admitted the node, so its quarantine has been lifted.
+			t.Readmit(n, name)
 		}
 	}
 }
@@ -310,32 +310,32 @@ func (d *Tracker) NoteView(n *member.State, joined, gone []string) {
 // failedTogether reports whether the nodes that a view removes failed together with other nodes. If they did, the
 // removal just before them stops counting as well. A node that left, or was expected to be down, is no evidence of a
 // fault in the network.
-func (d *Tracker) failedTogether(n *member.State, gone []string) bool {
+func (t *Tracker) failedTogether(n *member.State, gone []string) bool {
 	failed := slices.DeleteFunc(slices.Clone(gone), func(name string) bool {
-		return d.leftGracefully(n, name) || n.Cfg.Announced.Down[name]
+		return t.leftGracefully(n, name) || n.Cfg.Announced.Down[name]
 	})
-	together, earlier := d.shared.record(n, failed)
-	d.uncount(n, earlier, "it failed together with other nodes")
+	together, earlier := t.shared.record(n, failed)
+	t.uncount(n, earlier, "it failed together with other nodes")
 	return together
 }
 
 // WatchHeartbeats records interruptions of the group, and takes back a removal that turns out to belong to one.
-func (d *Tracker) WatchHeartbeats(n *member.State) {
-	if earlier := d.shared.watchHeartbeats(n); earlier != "" {
-		d.uncount(n, earlier, "the whole network failed right after it")
+func (t *Tracker) WatchHeartbeats(n *member.State) {
+	if earlier := t.shared.watchHeartbeats(n); earlier != "" {
+		t.uncount(n, earlier, "the whole network failed right after it")
 	}
 }
 
 // judgeRemoval records the removal of a node, and returns the state in which the node is shown.
-func (d *Tracker) judgeRemoval(n *member.State, name string, together bool) view.State {
+func (t *Tracker) judgeRemoval(n *member.State, name string, together bool) view.State {
 	switch {
-	case d.leftGracefully(n, name):
+	case t.leftGracefully(n, name):
 		return view.Left
 	case n.Cfg.Quarantine == 0:
 		return view.Gone
-	case together || d.shared.excuses(n, name):
-		d.noteRemoval(n, name)
+	case together || t.shared.excuses(n, name):
+		t.noteRemoval(n, name)
 		return view.Gone
 	}
-	return d.countRemoval(n, name)
+	return t.countRemoval(n, name)
 }
