@@ -100,13 +100,13 @@ func (h *attachHandle) checkFilter(ifindex int) error {
 	return errDetached
 }
 
-var errDetached = errors.New("Rollcall's BPF program was detached")
+var errDetached = errors.New("the BPF program of Rollcall was detached")
 
 func displacedError(before []string) error {
 	if before == nil {
 		return nil
 	}
-	return fmt.Errorf("Rollcall's BPF program was displaced by %s, which may hide frames from it", strings.Join(before, ", "))
+	return fmt.Errorf("the BPF program of Rollcall was displaced by %s, which may hide frames from it", strings.Join(before, ", "))
 }
 
 // tcxPrograms lists an interface's tcx ingress programs in the order in which they run.

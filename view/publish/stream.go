@@ -50,7 +50,7 @@ func (s *stream) writeLine(b []byte) bool {
 	return s.c.Flush() == nil
 }
 
-// document writes d as one line, and reports whether that succeeded.
+// writeDocument writes d as one line, and reports whether that succeeded.
 func (s *stream) writeDocument(d Document) bool { return d.encode(s.w) == nil && s.c.Flush() == nil }
 
 // waitUntilDrained blocks until the client has read all previous lines, so that the next line is fresh when the client

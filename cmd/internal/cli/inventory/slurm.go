@@ -66,7 +66,7 @@ func ReadSlurm(text, topology string) ([]Rack, error) {
 		p.claimNodes(l, owner)
 	}
 	if len(owner) == 0 && len(p) == 0 {
-		return nil, errors.New("the topology contains no node; expected a topology.conf with SwitchName= and Nodes=, or a topology.yaml with switch: and nodes:")
+		return nil, errors.New("the topology contains no node; expected a topology.conf with SwitchName= and Nodes=, or a topology.yaml with the keys switch and nodes")
 	}
 	for i := range lines {
 		for _, name := range lines[i].switches {
