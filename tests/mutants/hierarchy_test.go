@@ -122,6 +122,11 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
+		name:    "the time for a group's election is computed from half of the rounds",
+		patches: []patch{{"internal/leader/child_groups.go", "below := n.Cfg.Rounds - 2", "below := n.Cfg.Rounds / 2"}},
+		check:   "sim TestGroupOutlivesDeafLeaderAtLongInterval", breaks: "the whole group was removed",
+	},
+	{
 		name:    "a former group leader releases its slot immediately",
 		patches: []patch{{"internal/hierarchy/representative.go", "\tcase h.now.Since(since) < timeout:\n", "\tcase h.now.Since(since) < 0*timeout:\n"}},
 		check:   "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",

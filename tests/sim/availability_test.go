@@ -307,3 +307,24 @@ func TestStoppedDaemonsRemoveNoNode(t *testing.T) {
 		}
 	}
 }
+
+// TestGroupOutlivesDeafLeaderAtLongInterval makes a group leader stop receiving frames. It keeps sending heartbeats for
+// k rounds, so the election starts late. At a long interval that takes more time than the root's fixed timeouts, but
+// the rest of the group must stay in the view.
+func TestGroupOutlivesDeafLeaderAtLongInterval(t *testing.T) {
+	for _, rounds := range []int{5, 10, 20} {
+		o := multiGroup(4, 4)
+		o.Kernel, o.Rounds = true, rounds
+		o.setTiming(3*time.Second, time.Millisecond)
+		w := startCluster(t, o)
+		victim := w.leaderOf(0, (w.leaderOf(1, 0).group+1)%3)
+		root := w.leaderOf(1, 0)
+		for _, h := range w.except(victim) {
+			w.cut(h.id, victim.id, true)
+		}
+		if w.within(time.Duration(5*rounds)*w.Interval, func() bool { return root.daemon.view.Top.Len() < len(w.hosts)-1 }) {
+			t.Errorf("with %d rounds, the whole group was removed", rounds)
+		}
+		w.agree(w.except(victim), 20*w.Interval)
+	}
+}

@@ -12,10 +12,9 @@ import (
 // keeps sending heartbeats for k rounds. Its first successor becomes a candidate k+1 intervals later, and the second
 // one interval after that.
 //
-// The estimate takes half of this level's rounds for k, which is less than the child's k for any k above 2 (see
-// rules.RoundsAt). It only matters if it exceeds the timeouts in awaitsElection.
+// The estimate matters only if it exceeds the fixed timeouts in awaitsElection, which it does at long intervals.
 func (l *Leader) childElectionTime(n *member.State) time.Duration {
-	below := n.Cfg.Rounds / 2
+	below := n.Cfg.Rounds - 2 // See rules.RoundsAt.
 	return time.Duration(2*below+4) * n.Cfg.Interval
 }
 
