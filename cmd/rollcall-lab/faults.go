@@ -54,7 +54,7 @@ func faultCommands() []*cobra.Command {
 	})
 	restart.Flags().BoolVar(&crash, "crash", false, "kill the daemons with SIGKILL instead of stopping them gracefully")
 	return []*cobra.Command{
-		faultCommand("kill", "Crash nodes as if they had lost power",
+		faultCommand("kill", "Crash nodes and all their processes as if they had lost power",
 			func(c *cluster.Cluster, names []string) error { return c.Kill(names...) }),
 		startCommand("boot", "Boot crashed nodes, which rejoin with new incarnations",
 			func(c *cluster.Cluster, names []string) error {

@@ -21,9 +21,12 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	root := command(os.Stdout)
-	root.SetArgs(os.Args[1:])
+	root.SetArgs(arguments(os.Args))
 	err := root.ExecuteContext(ctx)
 	stop()
+	if status := exitStatus(0); errors.As(err, &status) {
+		os.Exit(int(status))
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "rollcall-lab:", err)
 		os.Exit(1)
@@ -48,7 +51,7 @@ func command(out io.Writer) *cobra.Command {
 	}
 	root.SetOut(out)
 	root.AddCommand(upCommand(), downCommand(), statusCommand(), switchesCommand(), runCommand(), machinesCommand(), benchCommand(), hogCommand(), floodCommand(), tortureCommand(), ladderCommand())
-	root.AddCommand(loadCommand(), simulateCommand())
+	root.AddCommand(loadCommand(), simulateCommand(), execCommand(), sshCommand())
 	root.AddCommand(faultCommands()...)
 	return root
 }

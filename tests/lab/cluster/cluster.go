@@ -128,7 +128,8 @@ func build(o Options, network netlab.Config) (*Cluster, error) {
 		return nil, fmt.Errorf("write hosts file: %w", err)
 	}
 	for _, node := range c.nodes {
-		if err := os.MkdirAll(filepath.Join(node.Dir, "state"), 0o750); err != nil {
+		// Jobs and VMs run as other users, which must be able to reach the sockets and files in the node's directory.
+		if err := errors.Join(makeDir(node.Dir, 0o755), makeDir(filepath.Join(node.Dir, "state"), 0o750)); err != nil {
 			return nil, fmt.Errorf("create directory of %s: %w", node.Name, err)
 		}
 		if err := os.WriteFile(node.Config(), []byte(node.config(&o, n.Nodes())), 0o644); err != nil {
@@ -308,9 +309,7 @@ func remove(lab string) error {
 		h.close()
 	}
 	for _, n := range nodes {
-		if _, err := os.Stat(n.VMDir()); err == nil {
-			errs = append(errs, n.killAll())
-		}
+		errs = append(errs, n.killAll())
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("stop daemons of lab %s: %w", lab, err)

@@ -29,15 +29,15 @@ func (c *Cluster) WaitForAPI(ctx context.Context, names ...string) error {
 	return c.each(names, func(n *Node) error { return n.waitForAPI(ctx) })
 }
 
-// Crash simultaneously disconnects the named nodes and kills their daemons, and returns the time of the fault. Their
-// BPF programs stay loaded, but are unreachable. Clear removes them.
+// Crash simultaneously disconnects the named nodes and kills their processes, and returns the time of the fault.
+// Their BPF programs stay loaded, but are unreachable. Clear removes them.
 func (c *Cluster) Crash(names ...string) (at control.Time, err error) {
 	return c.silence(syscall.SIGKILL, names)
 }
 
 // Halt is like Crash, but only stops the daemons; call Kill afterwards. Use it for timed crashes. An exiting process
 // uses milliseconds of CPU time at real-time priority, which would delay the survivors because all nodes of a lab share
-// the CPUs.
+// the CPUs. On a node that has run VMs or commands, Halt is the same as Crash.
 func (c *Cluster) Halt(names ...string) (at control.Time, err error) {
 	return c.silence(syscall.SIGSTOP, names)
 }
@@ -71,16 +71,16 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 	for _, h := range handles {
 		err = errors.Join(err, h.signal(s))
 	}
-	if c.options.VMHosts != nil {
-		err = errors.Join(err, c.each(names, (*Node).killAll))
-	}
-	return at, err
+	return at, errors.Join(err, c.each(names, (*Node).powerOff))
 }
 
 // Clear removes the kernel state of crashed nodes: their namespaces, devices, programs and pins.
 func (c *Cluster) Clear(names ...string) error {
 	return c.each(names, func(n *Node) error {
 		if err := n.awaitExit(); err != nil {
+			return err
+		}
+		if err := n.powerOff(); err != nil {
 			return err
 		}
 		if err := c.network.Unplug(n.Name); err != nil {
@@ -106,6 +106,9 @@ func (c *Cluster) Boot(names ...string) error {
 	return c.each(names, func(n *Node) error {
 		if n.PID() != 0 {
 			return errors.New("the node is running; kill it first")
+		}
+		if err := n.killAll(); err != nil {
+			return err
 		}
 		// Pins remain if the node was not cleared, for example because only its daemon exited.
 		if _, err := os.Stat(n.PinDir()); err == nil {

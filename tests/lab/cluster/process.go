@@ -169,10 +169,21 @@ func (n *Node) newBoot() error {
 	return nil
 }
 
+// ensureBootID gives the node a boot ID if it has none yet.
+func (n *Node) ensureBootID() error {
+	if exists(n.bootID()) {
+		return nil
+	}
+	return n.newBoot()
+}
+
 // spawn starts the node's daemon in its namespace.
 func (c *Cluster) spawn(n *Node) error {
 	if pid := n.PID(); pid != 0 {
 		return fmt.Errorf("the daemon is already running as process %d", pid)
+	}
+	if err := os.RemoveAll(n.offFile()); err != nil {
+		return fmt.Errorf("mark the node as powered on: %w", err)
 	}
 	d, err := c.launch(n, n.binary, n.Log())
 	if err != nil {
@@ -208,10 +219,8 @@ func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 	if c.options.DieWithParent {
 		d.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	}
-	if _, err := os.Stat(n.bootID()); errors.Is(err, os.ErrNotExist) {
-		if err := n.newBoot(); err != nil {
-			return nil, err
-		}
+	if err := n.ensureBootID(); err != nil {
+		return nil, err
 	}
 	if err := c.network.StartBooted(n.Name, netlab.Boot{ID: n.bootID(), Hosts: hostsFile(n.Lab)}, d); err != nil {
 		return nil, fmt.Errorf("start %s: %w", program, err)

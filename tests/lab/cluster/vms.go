@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
-	"strconv"
 	"syscall"
 
 	"github.com/vishvananda/netlink"
@@ -58,10 +55,6 @@ func (c *Cluster) StartVMD(names ...string) error {
 	return c.each(names, func(n *Node) error {
 		if err := c.network.Inside(n.Name, func() error { return addVMBridge(n, c.options.vmRail()) }); err != nil {
 			return err
-		}
-		// VMs run as other users, which must be able to traverse the directory.
-		if err := os.Chmod(n.Dir, 0o711); err != nil {
-			return fmt.Errorf("make the node's directory accessible to VMs: %w", err)
 		}
 		d, err := c.launch(n, filepath.Join(filepath.Dir(n.binary), "rollcall-vmd"), n.VMDLog())
 		if err != nil {
@@ -115,53 +108,4 @@ func addVMBridge(n *Node, rail int) error {
 		return fmt.Errorf("configure VM bridge: %w", err)
 	}
 	return nil
-}
-
-// envMarker returns the environment entry that every process started on the node has, and that its children inherit.
-func (n *Node) envMarker() string { return "ROLLCALL_LAB_NODE=" + n.Lab + "/" + n.Name }
-
-// killAll kills every process on the node. This includes VMs, which outlive the rollcall-vmd that started them.
-func (n *Node) killAll() error {
-	for {
-		handles, err := n.markedProcesses()
-		if err != nil || len(handles) == 0 {
-			return err
-		}
-		for _, h := range handles {
-			err = errors.Join(err, h.signal(syscall.SIGKILL))
-		}
-		for _, h := range handles {
-			err = errors.Join(err, h.wait(exitTimeout))
-			h.close()
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// markedProcesses returns handles for the processes whose environment contains the node's marker.
-func (n *Node) markedProcesses() (handles []handle, err error) {
-	all, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
-	}
-	for _, entry := range all {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
-			continue
-		}
-		p, err := identify(pid)
-		if err != nil {
-			continue
-		}
-		environment, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "environ"))
-		if err != nil || !bytes.Contains(append([]byte{0}, environment...), []byte("\x00"+n.envMarker()+"\x00")) {
-			continue
-		}
-		if h, err := p.open(); err == nil {
-			handles = append(handles, h)
-		}
-	}
-	return handles, nil
 }

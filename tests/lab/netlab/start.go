@@ -34,7 +34,13 @@ func (n *Network) Start(name string, c *exec.Cmd) error { return n.start(name, c
 
 // StartBooted is like Start, but gives the command the node's own boot ID and hosts file.
 func (n *Network) StartBooted(name string, boot Boot, c *exec.Cmd) error {
-	return n.start(name, func() error { return boot.run(c.Start) })
+	return n.RunBooted(name, boot, c.Start)
+}
+
+// RunBooted calls f on a thread that is in the node's network namespace and sees the node's files. The function must
+// start a process or replace this one.
+func (n *Network) RunBooted(name string, boot Boot, f func() error) error {
+	return n.start(name, func() error { return boot.run(f) })
 }
 
 func (n *Network) start(name string, f func() error) error {
@@ -58,9 +64,12 @@ func (n *Network) start(name string, f func() error) error {
 type Boot struct {
 	ID    string // ID replaces the kernel's boot_id.
 	Hosts string // Hosts replaces /etc/hosts.
-}
 
-const ownMounts = "/proc/thread-self/ns/mnt"
+	// Hostname replaces the host's name, unless it is empty.
+	Hostname string
+	// Mount makes further mounts in the node's mount namespace, unless it is nil.
+	Mount func() error
+}
 
 // kvm is hidden from the nodes, because finding out whether it works can take half a minute, and because a lab should
 // behave the same on every host.
@@ -70,19 +79,36 @@ const kvm = "/dev/kvm"
 // and afterwards no longer shares its working directory with other threads. Later unmounts on the host propagate to the
 // processes that f starts.
 func (b Boot) run(f func() error) error {
-	home, err := os.Open(ownMounts)
+	return unshared("mnt", unix.CLONE_NEWNS, func() error {
+		if err := b.bind(); err != nil {
+			return err
+		}
+		if b.Hostname == "" {
+			return f()
+		}
+		return unshared("uts", unix.CLONE_NEWUTS, func() error {
+			if err := unix.Sethostname([]byte(b.Hostname)); err != nil {
+				return fmt.Errorf("set host name %s: %w", b.Hostname, err)
+			}
+			return f()
+		})
+	})
+}
+
+// unshared calls f in a new namespace, and then returns the calling thread to its previous one. kind is the namespace's
+// name in /proc/PID/ns, and flag is the matching flag of unshare(2).
+func unshared(kind string, flag int, f func() error) error {
+	home, err := os.Open("/proc/thread-self/ns/" + kind)
 	if err != nil {
-		return fmt.Errorf("open own mount namespace: %w", err)
+		return fmt.Errorf("open own %s namespace: %w", kind, err)
 	}
 	defer home.Close()
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("create mount namespace: %w", err)
+	if err := unix.Unshare(flag); err != nil {
+		return fmt.Errorf("create %s namespace: %w", kind, err)
 	}
-	if err = b.bind(); err == nil {
-		err = f()
-	}
-	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNS); back != nil {
-		return errors.Join(err, fmt.Errorf("return from mount namespace: %w", back))
+	err = f()
+	if back := unix.Setns(int(home.Fd()), flag); back != nil {
+		return errors.Join(err, fmt.Errorf("return from %s namespace: %w", kind, back))
 	}
 	return err
 }
@@ -99,6 +125,9 @@ func (b Boot) bind() error {
 		if err := unix.Mount(bound[0], bound[1], "", unix.MS_BIND, ""); err != nil {
 			return fmt.Errorf("bind %s to %s: %w", bound[0], bound[1], err)
 		}
+	}
+	if b.Mount != nil {
+		return b.Mount()
 	}
 	return nil
 }
