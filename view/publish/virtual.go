@@ -120,6 +120,8 @@ type VirtualMachine struct {
 	Strange uint64 `json:"strange,omitempty"`
 
 	WaitsFor WaitReason `json:"waits_for,omitempty"` // why it waits for the host in Disk instead of starting elsewhere
+
+	Migration *Migration `json:"migration,omitempty"` // the current or the latest live migration, if its host reports one
 }
 
 // WaitReason says why a VM without a host does not start from its image on another host.
@@ -176,6 +178,8 @@ type HostedDocument struct {
 	Ways map[string]string `json:"ways,omitempty"`
 	// Moves is true if the daemon accepts MachineReport.Move.
 	Moves bool `json:"moves,omitempty"`
+	// Handovers is true if the daemon accepts MachineReport.Migration and MachineReport.Handover.
+	Handovers bool `json:"handovers,omitempty"`
 }
 
 // VirtualIDs is the set of the IDs of all existing VMs.
@@ -213,6 +217,10 @@ type MachineReport struct {
 	Right *Right `json:"right,omitempty"`
 	// the last migration; sent only if HostedDocument.Moves is set
 	Move *MachineMove `json:"move,omitempty"`
+	// the progress or the outcome of the latest migration; sent only if HostedDocument.Handovers is set
+	Migration *Migration `json:"migration,omitempty"`
+	// the destination's report at the end of a migration; sent only if HostedDocument.Handovers is set
+	Handover *Handover `json:"handover,omitempty"`
 }
 
 // MachineMove is the result of a finished live migration. Over is the time at which it ended.

@@ -72,6 +72,7 @@ func describeState(d *publish.VirtualMachine, c *virtual.Cluster, m *virtual.Mac
 	switch r := reports[m.ID]; {
 	case r.State != "" && m.Host != "":
 		d.State, d.Since, d.Starts, d.Why, d.Anew, d.Strange = r.State, r.Since, r.Starts, r.Why, r.Anew, r.Frames["strange"]
+		d.Migration = r.Migration
 		describeMigration(d, r.Move)
 	case m.Stopped && m.Failed.Hosts > 0:
 		d.State = publish.MachineFailed
