@@ -9,8 +9,6 @@ import (
 	"io"
 	"time"
 
-	"rollcall/cmd/internal/key"
-	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vmd/qemu"
 )
 
@@ -96,14 +94,4 @@ func readReply(from *bufio.Reader) error {
 		return errors.New(r.Why)
 	}
 	return nil
-}
-
-// rpcIdentity returns the credentials that prove that this host has the cluster key. It reads the key file each time,
-// because the key may have been rotated.
-func (rec *reconciler) rpcIdentity() (*rpc.Identity, error) {
-	ring, err := key.Load(rec.keyFile)
-	if err != nil {
-		return nil, err
-	}
-	return rpc.NewIdentity(ring, rec.cluster, rec.node)
 }

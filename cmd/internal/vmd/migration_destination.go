@@ -24,59 +24,16 @@ type incomingMigration struct {
 	complete bool      // complete is set once the entire state has arrived.
 }
 
-// checkCompatible returns an error if the VM cannot continue on this host with the given accelerator.
-func (in *incomingMigration) checkCompatible(accel qemu.Accelerator) error {
-	if accel != in.Accelerator {
-		return fmt.Errorf("the destination uses the accelerator %s, but the VM runs with %s", accel, in.Accelerator)
-	}
-	if there := accel.CPUDescription(); there != in.Processor {
-		return errors.New("the destination has a different CPU")
-	}
-	return nil
-}
-
-// acceptMigrations accepts migrations from other hosts until ctx is canceled.
-func (rec *reconciler) acceptMigrations(ctx context.Context) {
-	l, err := net.Listen("tcp", rec.listenAddr)
-	if err != nil {
-		rec.log.Warn().Err(err).Msg("failed to listen for live migrations; VMs cannot migrate to this host")
-		return
-	}
-	context.AfterFunc(ctx, func() { l.Close() })
-	for {
-		c, err := l.Accept()
-		if err != nil {
-			if ctx.Err() == nil {
-				rec.log.Warn().Err(err).Msg("failed to accept a connection; VMs can no longer migrate to this host")
-			}
-			return
-		}
-		go rec.handleMigration(ctx, c)
-	}
-}
-
-// handleMigration authenticates one connection and receives the VM that it offers.
-func (rec *reconciler) handleMigration(ctx context.Context, c net.Conn) {
-	defer c.Close()
-	dialCtx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
-	self, err := rec.rpcIdentity()
-	var conn *tls.Conn
-	if err == nil {
-		conn, err = self.Accept(dialCtx, c)
-	}
-	if err != nil {
-		rec.log.Warn().Err(err).Msg("rejected a connection on the live migration port")
-		return
-	}
-	defer context.AfterFunc(ctx, func() { c.Close() })()
+// serveMigration receives the VM that an authenticated source offers. The caller closes the connection.
+func (rec *reconciler) serveMigration(ctx context.Context, conn *tls.Conn) {
+	defer context.AfterFunc(ctx, func() { conn.NetConn().Close() })()
 	in, from := new(incomingMigration), bufio.NewReaderSize(conn, messageBytesMax)
 	_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))
 	if err := readMessage(from, &in.migrationOffer); err != nil {
 		return
 	}
 	_ = conn.SetReadDeadline(time.Time{})
-	if err = rec.receiveVM(ctx, in, conn, from); err != nil {
+	if err := rec.receiveVM(ctx, in, conn, from); err != nil {
 		rec.log.Warn().Err(err).Uint64("id", in.ID).Msg("incoming live migration failed")
 		_ = writeMessage(conn, migrationReply{err.Error()})
 		return

@@ -31,7 +31,7 @@ func (d *outgoingMigration) isDone() bool {
 
 // reconcileMigration starts, cancels or reports the migration of a running VM, as its assignment requires. addresses
 // maps host names to the addresses at which they accept migrations.
-func (rec *reconciler) reconcileMigration(ctx context.Context, m *vm, a *assignment, addresses map[string]string) error {
+func (rec *reconciler) reconcileMigration(ctx context.Context, m *vm, a *assignment, _ map[string]string) error {
 	spec := a.spec
 	if d := m.outgoing; d != nil {
 		d.ordered = cmp.Or(d.ordered, spec.Ordered)
@@ -46,7 +46,7 @@ func (rec *reconciler) reconcileMigration(ctx context.Context, m *vm, a *assignm
 	}
 	if m.outgoing == nil {
 		m.report.Move = nil // Clear the result of the previous migration.
-		m.outgoing = rec.startMigration(ctx, m.guest, a, addresses[spec.Next])
+		m.outgoing = rec.startMigration(ctx, m.guest, a)
 	}
 	if d := m.outgoing; d.isDone() && m.report.Move == nil {
 		m.report.Move = &publish.MachineMove{Ordered: d.ordered, Over: time.Now()}
@@ -84,7 +84,7 @@ func interruptedMigration() *outgoingMigration {
 }
 
 // startMigration starts sending a VM to the given address in the background.
-func (rec *reconciler) startMigration(ctx context.Context, running runningVM, a *assignment, address string) *outgoingMigration {
+func (rec *reconciler) startMigration(ctx context.Context, running runningVM, a *assignment) *outgoingMigration {
 	ctx, cancel := context.WithCancel(ctx)
 	d := &outgoingMigration{ordered: a.spec.Ordered, to: a.spec.Next, cancel: cancel, done: make(chan struct{})}
 	go func() {
@@ -97,7 +97,7 @@ func (rec *reconciler) startMigration(ctx context.Context, running runningVM, a 
 		}
 		rec.log.Info().Str("machine", a.spec.Name).Str("to", a.spec.Next).Msg("moves")
 		// Resuming is safe, because the transfer was never reported to the cluster.
-		if d.err = rec.sendVM(ctx, guest, a, address); d.err != nil {
+		if d.err = rec.sendVM(ctx, guest, a); d.err != nil {
 			d.err = errors.Join(d.err, resumeAfterTransfer(context.WithoutCancel(ctx), running))
 		}
 	}()
@@ -105,24 +105,21 @@ func (rec *reconciler) startMigration(ctx context.Context, running runningVM, a 
 }
 
 // sendVM transfers a VM, and returns when the destination has confirmed that it has the complete state.
-func (rec *reconciler) sendVM(ctx context.Context, guest migratable, a *assignment, address string) error {
+func (rec *reconciler) sendVM(ctx context.Context, guest migratable, a *assignment) error {
 	accel, err := rec.driver.(migrationDriver).Accelerator(ctx, a)
 	if err != nil {
 		return err
 	}
-	p := migrationOffer{ID: a.spec.ID, Ordered: a.spec.Ordered, Accelerator: accel, Processor: accel.CPUDescription()}
+	p := migrationOffer{ID: a.spec.ID, Ordered: a.spec.Ordered, Accelerator: accel}
 	if p.Type, err = guest.MachineType(ctx); err != nil {
 		return err
 	}
-	self, err := rec.rpcIdentity()
-	if err != nil {
+	if err := p.describeCPU(ctx, guest); err != nil {
 		return err
 	}
-	dialCtx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
-	conn, err := self.Dial(dialCtx, address)
+	conn, err := rec.dialDestination(ctx, a.spec.Next)
 	if err != nil {
-		return fmt.Errorf("connect to the destination's rollcall-vmd: %w", err)
+		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
