@@ -8,11 +8,11 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// In a live migration, the source host copies the VM's state to Next, pauses the VM, and only then reports the transfer
-// with OrderMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until that table
+// In a live migration, the source host copies the VM's state to Next and pauses the VM. Only then is the transfer
+// reported with OrderMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until that table
 // is decided, and the source resumes the VM only if a table shows that the migration was canceled. At most one host
 // therefore runs the VM at any time, whichever host fails. Each report identifies its migration by Machine.Since, so a
-// delayed report cannot affect a later migration.
+// delayed report cannot affect a later migration. handover.go has the rules for the two paused copies.
 
 // move applies an OrderMove to the VM. It starts a live migration if an operator has named a destination, or if the
 // VM's own host asks for one. In the latter case the destination may be left for Place to choose. A VM without a host
@@ -29,21 +29,28 @@ func (m *Machine) move(o *Order, version uint64) {
 	}
 }
 
-// endMove applies the source host's report on the outcome of the current migration.
-func (m *Machine) endMove(o *Order, version uint64) {
+// endMove applies a report on the outcome of the current migration.
+func (m *Machine) endMove(o *Order) {
 	switch {
 	case !m.Moving || m.Host != o.Host || m.Since != o.Version:
+	case o.Kind == OrderMoved && o.To == m.Next:
+		m.handOver()
 	case o.Kind == OrderMoved:
 		m.Host, m.Next, m.Moving = m.Next, "", false
 	default:
-		m.Next, m.Moving, m.Since = "", false, version
+		m.Next, m.Moving = "", false
 	}
 }
 
 // withValidDestinations returns the table with all migrations canceled whose destination is not in hosts. Give does not
 // validate the destination, so a new order may name any host.
 func (t *Table) withValidDestinations(hosts map[string]int) *Table {
-	invalid := func(m Machine) bool { _, found := hosts[m.Next]; return m.Moving && m.Next != "" && !found }
+	return t.withoutMigrationsTo(func(host string) bool { _, found := hosts[host]; return !found })
+}
+
+// withoutMigrationsTo returns the table with all migrations canceled whose destination is excluded.
+func (t *Table) withoutMigrationsTo(excluded func(host string) bool) *Table {
+	invalid := func(m Machine) bool { return m.Moving && m.Next != "" && excluded(m.Next) }
 	if !slices.ContainsFunc(t.Clusters, func(c Cluster) bool { return slices.ContainsFunc(c.Machines, invalid) }) {
 		return t
 	}
@@ -120,5 +127,12 @@ func (t *Table) drain(o *Order) (*Table, error) {
 	}
 	n := t.nextVersion()
 	n.Drained = drained
+	n = n.withoutMigrationsTo(func(host string) bool { return n.isDrained(host) && !t.isDrained(host) })
+	n.pruneHosts()
 	return n, nil
+}
+
+func (t *Table) isDrained(host string) bool {
+	_, drained := slices.BinarySearch(t.Drained, host)
+	return drained
 }

@@ -41,9 +41,10 @@ const (
 	// and Why.
 	OrderAway OrderKind = "away"
 	OrderBack OrderKind = "back" // OrderBack reports that Host can start VMs again.
-	// OrderMoved reports that Host has paused the VMs in Names and transferred them to Next. It requires Version.
+	// OrderMoved reports that Host has paused the VMs in Names and transferred them to Next. It requires Version. If
+	// To names Next, Host keeps its paused copies until Next reports again (see handover.go).
 	OrderMoved OrderKind = "moved"
-	// OrderStay reports that Host failed to migrate the VMs in Names. It requires Version.
+	// OrderStay reports that the VMs in Names stay on Host, which ends their migration. It requires Version.
 	OrderStay OrderKind = "stay"
 	// OrderRun reports that Host runs the VMs in Names, so their previous hosts need not keep their disks in place. It
 	// requires Version.
@@ -362,7 +363,7 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, version uint64) []
 		case OrderMove:
 			m.move(o, version)
 		case OrderMoved, OrderStay:
-			m.endMove(o, version)
+			m.endMove(o)
 		case OrderRun:
 			if !m.Stopped && m.Host == o.Host {
 				m.Disk = ""

@@ -36,7 +36,7 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 	}
 	for _, moving := range []bool{true, false} {
 		for i := range n.Clusters {
-			p.keepNext(&n.Clusters[i], moving)
+			p.keepNext(&n, &n.Clusters[i], moving)
 		}
 	}
 	for i := range n.Clusters {
@@ -93,7 +93,7 @@ func (p *placement) assignHosts(c *Cluster, last []Machine) {
 
 // keepNext keeps each VM's existing Next if that host still has capacity after assignHosts, and clears it otherwise. If
 // moving is set, it handles the migrating VMs and chooses any missing destinations. If not, it handles all other VMs.
-func (p *placement) keepNext(c *Cluster, moving bool) {
+func (p *placement) keepNext(t *Table, c *Cluster, moving bool) {
 	if moving && !slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Moving }) {
 		return
 	}
@@ -109,7 +109,7 @@ func (p *placement) keepNext(c *Cluster, moving bool) {
 			continue
 		}
 		next, found := p.index[m.Next]
-		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !found || !p.fits(next) {
+		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !found || !p.fits(next) && !t.returnsToDrainedHost(m) {
 			m.Next, m.Moving = "", false
 			continue
 		}

@@ -27,7 +27,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	}
 	t := s.Table() // The table is never older than the view that was read above.
 	d.Valid, _ = s.Lease(in.Cluster)
-	d.Keep, d.Moves = keptDisks(t, s.Config.Node), true
+	d.Keep, d.Moves, d.Handovers = keptDisks(t, s.Config.Node), true, true
 	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
 	home := homeOf(s.Config.Node, s.Config.OwnGroup().ID, in.Cluster)
 	if fenced && home != nil {

@@ -26,7 +26,7 @@ func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, si
 			e := control.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}
 			crashLoop := r.Starts > eventStartsMax
 			switch ran := previous.State == publish.MachineRuns || previous.State == publish.MachinePaused; {
-			case r.State == publish.MachineRuns && !(known && ran) && !crashLoop:
+			case r.State == publish.MachineRuns && !(known && ran) && !crashLoop && !arrivedByMigration(&r):
 				e.Kind, e.Why = control.EventVMStarted, shortReason(r.Anew)
 			case r.State == publish.MachineFailed && (previous.State != publish.MachineFailed && !crashLoop || r.GivenUp && !previous.GivenUp):
 				e.Kind, e.Why = control.EventVMFailed, shortReason(r.Why)

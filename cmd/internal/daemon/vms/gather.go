@@ -22,6 +22,9 @@ func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineRepor
 		reports = map[uint64]publish.MachineReport{}
 	}
 	for _, m := range allVMs(t) {
+		if isOnlyReady(reports[m.ID]) {
+			delete(reports, m.ID)
+		}
 		r, reported := reports[m.ID]
 		switch {
 		case m.Host != s.Config.Node || vmdRunning && reported:

@@ -9,7 +9,7 @@
 //   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
 //   - the orders and events that follow from this host's state: reports.go, events.go and availability.go
-//   - live migration, draining and balancing: migration.go and balance.go
+//   - live migration, draining and balancing: migration.go, handover.go and balance.go
 //   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
 package vms
 

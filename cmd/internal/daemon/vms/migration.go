@@ -89,22 +89,6 @@ func (s *Hosting) explainUndrainable(c *virtual.Cluster, t *virtual.Table, descr
 	}
 }
 
-// migrationOrders returns the orders that report the outcomes of this host's outgoing migrations.
-func migrationOrders(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
-	for c, m := range allVMs(t) {
-		outcome := reports[m.ID].Move
-		if !m.Moving || m.Host != node || outcome == nil || outcome.Ordered != m.Since {
-			continue
-		}
-		o := virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: node, Version: m.Since}
-		if outcome.Why != "" {
-			o.Kind = virtual.OrderStay
-		}
-		orders = append(orders, o)
-	}
-	return orders
-}
-
 // A drained host migrates up to drainConcurrency VMs at a time, and retries a failed migration after drainRetryDelay.
 const (
 	drainConcurrency = 2
