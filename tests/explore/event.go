@@ -32,12 +32,13 @@ const (
 	cut             // A host is cut off from all others.
 	heal            // A host is reconnected.
 	finishMigration // A host stops a migrating VM and reports that to the leader.
+	failHandover    // A host's next step in a handover fails.
 	numKinds        // numKinds is the number of kinds.
 )
 
 var kindNames = [numKinds]string{
 	"deliver", "read", "step", "tick", "beat", "sleep", "leave", "rejoin", "crash", "boot", "restart", "VM command", "duplicate",
-	"advance all", "cut off", "heal", "complete migration",
+	"advance all", "cut off", "heal", "complete migration", "fail handover",
 }
 
 // String returns the name of the kind as it appears in traces.
@@ -66,7 +67,9 @@ func (w *World) Events(to []Event) []Event {
 				to = append(to, Event{Kind: k, At: i})
 			}
 		}
-		if h.up && h.migration.pending != 0 {
+		if h.canAdvanceHandover() {
+			to = append(to, Event{Kind: finishMigration, At: i}, Event{Kind: failHandover, At: i})
+		} else if h.up && h.migration.pending != 0 {
 			to = append(to, Event{Kind: finishMigration, At: i})
 		}
 		switch {
@@ -157,6 +160,7 @@ func (w *World) Do(e Event, keep bool) {
 	}
 	if w.lockstep {
 		w.checkFencing()
+		w.settleCopies()
 		w.checkOneCopy()
 	}
 }
@@ -217,6 +221,8 @@ func (w *World) apply(k Kind, i int) {
 		h.cut = k == cut
 	case finishMigration:
 		w.completeMigration(h)
+	case failHandover:
+		w.advanceHandover(h, true)
 	}
 }
 

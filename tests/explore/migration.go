@@ -17,6 +17,8 @@ type migration struct {
 	pending uint64
 	stopped uint64 // stopped is the last migration for which the host stopped a VM.
 	lastID  uint64 // lastID is the last command ID that the host used.
+
+	handover handover
 }
 
 // migrationBit marks the IDs of migration commands, whose outcomes the ledger does not track.
@@ -46,6 +48,10 @@ func (h *host) updatePending(restarted bool) {
 
 // completeMigration makes a host stop the migrating VM and report that to the leader.
 func (w *World) completeMigration(h *host) {
+	if h.migration.handover.enabled {
+		w.advanceHandover(h, false)
+		return
+	}
 	c, m := h.outgoingVM()
 	h.migration.pending, h.migration.stopped = 0, m.Since
 	w.sendMigrationCommand(h, &virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: h.peer.Name, Version: m.Since})
@@ -75,7 +81,7 @@ func (h *host) running() map[uint64]bool {
 	run := vms.Running(h.peer.Name, h.runs, h.reg(0), h.clock)
 	_, outgoing := h.outgoingVM()
 	maps.DeleteFunc(run, func(id uint64, _ bool) bool {
-		return outgoing != nil && outgoing.ID == id && outgoing.Since == h.migration.stopped
+		return outgoing != nil && outgoing.ID == id && outgoing.Since == h.migration.stopped || h.withholds(id)
 	})
 	return run
 }

@@ -74,6 +74,9 @@ func OpeningsOfGroups() []*Opening {
 		{Name: "3 groups of 1 with VMs, isolated host", build: isolatedVMHost},
 		{Name: "3 groups of 1 with VMs, migration", build: migrating},
 		{Name: "3 groups of 1 with VMs, late report of an earlier migration", build: lateMigrationReport},
+		{Name: "3 groups of 1 with VMs, transferred guest", build: transferred},
+		{Name: "3 groups of 1 with VMs, guest handed over", build: handedOver},
+		{Name: "3 groups of 1 with VMs, isolated destination runs the guest", build: takenByIsolatedHost},
 	}
 }
 

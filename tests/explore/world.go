@@ -183,6 +183,7 @@ func (w *World) crash(h *host) {
 	h.clearMemory()
 	h.up, h.daemon, h.wakes, h.sent, h.runs = false, nil, control.Wakes{}, 0, nil
 	h.migration.pending, h.migration.stopped = 0, 0
+	h.migration.handover = handover{enabled: h.migration.handover.enabled}
 	if h.top > 0 { // The next view that the host publishes belongs to a new incarnation.
 		h.publishedEpoch = epoch{}
 	}

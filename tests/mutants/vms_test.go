@@ -63,6 +63,21 @@ var vmMutants = []mutant{
 		check:   "../control/virtual TestMigrationNeedsHandover", breaks: "may still run it",
 	},
 	{
+		name:    "the source of a migration resumes its copy after the destination has failed with the VM",
+		patches: []patch{{"virtual/handover.go", "case m.Host == host && m.Disk == \"\":", "case m.Host == host:"}},
+		check:   "group-walks", breaks: "V7", opening: "3 groups of 1 with VMs, isolated destination runs the guest", seeds: "200",
+	},
+	{
+		name:    "the destination of a migration resumes its copy after a failover",
+		patches: []patch{{"virtual/handover.go", "case m.Stopped || m.Disk != \"\":", "case m.Stopped:"}},
+		check:   "../control/virtual TestHandoverDecidesWhichCopyContinues", breaks: "source lost before the handover",
+	},
+	{
+		name:    "a drained source discards its copy before the destination runs the guest",
+		patches: []patch{{"virtual/place.go", " && !t.returnsToDrainedHost(m)", ""}},
+		check:   "../control/virtual TestHandoverDecidesWhichCopyContinues", breaks: "handed over: ",
+	},
+	{
 		name:    "VMs do not wait for their hosts",
 		patches: []patch{{"virtual/grace.go", "!m.Anew && (c.Wait != 0 ||", "!m.Anew && (c.Wait > 1<<30 ||"}},
 		check:   "sim TestWaitForHost", breaks: "within 19 s",
