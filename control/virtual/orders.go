@@ -295,7 +295,7 @@ func (t *Table) setAvailability(o *Order) (*Table, error) {
 	}
 	n, err := t, error(nil)
 	if o.Kind == OrderAway && o.Names != "" {
-		if n, err = t.applyToNamed(o); err != nil {
+		if n, err = t.applyToNamed(o.asFromHost()); err != nil {
 			return nil, err
 		}
 	}

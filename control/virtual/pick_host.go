@@ -97,6 +97,9 @@ func (p *placement) count(host string) {
 // fits reports whether host i can take another VM of the current cluster.
 func (p *placement) fits(i int) bool {
 	c, h := p.cluster, &p.hosts[i]
+	if h.NoStorage && c.Image != "" {
+		return false
+	}
 	return h.CPUs >= c.CPUs && h.Memory >= c.Memory && (c.MaxPerHost == 0 || p.clusterVMs[i] < c.MaxPerHost) && (p.eligible == nil || p.eligible[i])
 }
 
@@ -180,6 +183,9 @@ func (t *Table) Crowds(before *Table, hosts []Host) error {
 	more := placed.Waiting() - before.Place(hosts).Waiting()
 	if more <= 0 {
 		return nil
+	}
+	if t.Place(withStorage(hosts)).Waiting() < placed.Waiting() {
+		return fmt.Errorf("%d VMs would have no host because hosts cannot use the shared storage: run rollcall status on the hosts to see why", more)
 	}
 	for i := range t.Clusters { // Check whether lifting one of a cluster's own limits would help.
 		c := t.Clusters[i]

@@ -8,6 +8,8 @@ type Host struct {
 	Group  uint16
 	CPUs   int
 	Memory uint64 // Memory is in bytes.
+	// NoStorage is set if the host cannot use the shared storage. It then gets no VMs that have a disk.
+	NoStorage bool
 }
 
 // Place assigns a host to each VM that should run and has none among hosts, and a standby host (Next) to each VM that

@@ -15,7 +15,7 @@ type Table struct {
 	Made     uint64    // Made is the highest VM ID that has ever been assigned.
 	Hosts    []Home    // Hosts lists every host that a VM refers to as Host, Next or Disk, sorted by name.
 	Clusters []Cluster // Clusters is sorted by name.
-	Away     []string  // Away lists the hosts that have reported that they cannot start VMs, sorted by name.
+	Away     []string  // Away lists the hosts that cannot start VMs, sorted by name. See also StorageOf.
 	Drained  []string  // Drained lists the hosts that an operator has drained, sorted by name.
 }
 

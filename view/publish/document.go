@@ -260,6 +260,8 @@ type StatusDocument struct {
 	// the problems that weaken a guarantee on this node, each with its remedy
 	Warnings []string `json:"warnings,omitempty"`
 	Warning  string   `json:"warning,omitempty"` // the first element of Warnings
+	// why this host cannot use the shared storage for VM disks, with the remedy
+	StorageProblem string `json:"storage_problem,omitempty"`
 	// the VMs that should be running on this host but are not, each with its reason
 	Amiss    []string  `json:"amiss,omitempty"`
 	Pacing   Pacing    `json:"pacing"`

@@ -127,6 +127,7 @@ var routes = map[string]route{
 	"/v1/virtual-console": {method: http.MethodGet, params: []string{"machine"}, serve: (*Server).console},
 	"/v1/virtual-order":   {method: http.MethodPost, body: true, serve: (*Server).virtualOrder},
 	"/v1/virtual-report":  {method: http.MethodPost, body: true, serve: (*Server).report},
+	"/v1/virtual-storage": {method: http.MethodPost, body: true, serve: (*Server).reportStorage},
 	"/v1/virtual-disks":   {method: http.MethodGet, serve: (*Server).disks},
 	"/v1/virtual-disk":    {method: http.MethodPost, body: true, serve: (*Server).diskRequest},
 }

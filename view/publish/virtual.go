@@ -180,6 +180,9 @@ type HostedDocument struct {
 	Moves bool `json:"moves,omitempty"`
 	// Handovers is true if the daemon accepts MachineReport.Migration and MachineReport.Handover.
 	Handovers bool `json:"handovers,omitempty"`
+
+	// Storage is true if the daemon accepts a StorageReport and MachineReport.NeedsStorage.
+	Storage bool `json:"storage,omitempty"`
 }
 
 // VirtualIDs is the set of the IDs of all existing VMs.
@@ -199,6 +202,8 @@ type HostedCluster struct {
 	Key      string           `json:"key"` // the contents of the virtual cluster's key file
 	Machines []VirtualMachine `json:"machines"`
 	Here     []string         `json:"here"` // the names of the VMs that this host should run
+	// Unavailable lists the previous hosts of these VMs that have reported that they cannot start VMs with disks.
+	Unavailable []string `json:"unavailable,omitempty"`
 }
 
 // MachineReport is the status that rollcall-vmd reports for one VM that is assigned to its host.
@@ -213,6 +218,8 @@ type MachineReport struct {
 	Why     string            `json:"why,omitempty"`
 	Anew    string            `json:"anew,omitempty"`  // see VirtualMachine.Anew
 	Holds   *Verdict          `json:"holds,omitempty"` // the view of the daemon inside the VM, if it was queried
+	// whether the VM waits because this host cannot use the shared storage; sent only if HostedDocument.Storage is set
+	NeedsStorage bool `json:"needs_storage,omitempty"`
 	// the VM's fencing token; sent only if HostedDocument.Stay is set
 	Right *Right `json:"right,omitempty"`
 	// the last migration; sent only if HostedDocument.Moves is set

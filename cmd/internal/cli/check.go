@@ -48,7 +48,8 @@ is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
 follows another cluster of the same name. It is a warning if the node left at the operator's
-request, if it is a founder whose disk fails or hangs, or if VMs that should run here do not.
+request, if it is a founder whose disk fails or hangs, if it cannot use the shared storage for VM
+disks, or if VMs that should run here do not.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -163,6 +164,9 @@ func (f *findings) judgeMissing(missing []string, all int, warning, critical lim
 
 // judgeNode checks the node on which the command runs.
 func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
+	if s.StorageProblem != "" {
+		f.add(healthWarning, "%s takes no VMs with disks: %s", s.Node, s.StorageProblem)
+	}
 	if len(s.Amiss) > 0 {
 		f.add(healthWarning, "VMs are not running: %s", truncateList(strings.Join(s.Amiss, "; ")))
 	}

@@ -77,6 +77,9 @@ func (a *app) status(ctx context.Context) error {
 	for _, w := range s.Warnings {
 		lines = append(lines, [2]string{"warning", w})
 	}
+	if s.StorageProblem != "" {
+		lines = append(lines, [2]string{"vm storage", s.StorageProblem})
+	}
 	for _, m := range s.Amiss {
 		lines = append(lines, [2]string{"vm error", m})
 	}

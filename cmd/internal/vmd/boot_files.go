@@ -28,15 +28,9 @@ const (
 	seedFile   = "seed.iso"
 )
 
-// diskExists reports whether there is a disk at path. An empty file, which a power cut can leave behind, does not
-// count.
-func diskExists(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Size() > 0
-}
-
-// prepareBootFiles creates the files that a VM boots from. An existing disk, local or shared, is left unchanged.
-func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network *siteNetwork, shared sharedDisks) (*bootFiles, error) {
+// prepareBootFiles creates the files that a VM boots from. An existing disk, local or shared, is left unchanged. It
+// blocks if the storage hangs, so it must run in callStorage.
+func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network *siteNetwork, shared *sharedDisks) (*bootFiles, error) {
 	c, m := a.cluster, a.spec
 	addr, err := netip.ParsePrefix(m.Address)
 	if err != nil {
@@ -56,19 +50,9 @@ func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network 
 	if c.Image == "" {
 		return p, nil
 	}
-	p.disk, p.seed = diskFile, seedFile
-	path := filepath.Join(vmDir, p.disk)
-	if !diskExists(path) && shared != "" { // A local disk from before shared storage was configured stays in use.
-		if err := makeDir(string(shared)); err != nil {
-			return nil, fmt.Errorf("create the directory for shared disks: %w", err)
-		}
-		path = shared.path(vmDir)
-		p.disk = path
-	}
-	if !diskExists(path) {
-		if err := qemu.CreateDisk(ctx, path, c.Image, c.Disk, userOf(m.ID)); err != nil {
-			return nil, err
-		}
+	p.seed = seedFile
+	if p.disk, err = provideDisk(ctx, vmDir, a, shared); err != nil {
+		return nil, err
 	}
 	return p, writeSeed(filepath.Join(vmDir, p.seed), &seed{
 		id: m.ID, name: m.Name, addr: addr, siteNetwork: *network, files: files, userData: c.UserData,

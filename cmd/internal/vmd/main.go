@@ -84,10 +84,11 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	}
 	defer held.Close()
 	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
-	driver := &qemuDriver{Config: cfg, log: log, accelerators: map[string]qemu.Accelerator{}}
+	disks := sharedDisksOf(cfg, dir)
+	driver := &qemuDriver{Config: cfg, log: log, disks: disks, accelerators: map[string]qemu.Accelerator{}}
 	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
 	rec := &reconciler{
-		dir: dir, disks: sharedDisksOf(cfg), driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
+		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
 		node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile,
 	}
 	rec.retention.period = cfg.Virtual.RetainDisks

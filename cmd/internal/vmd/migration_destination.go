@@ -182,13 +182,15 @@ func (rec *reconciler) activateIncoming(ctx context.Context, m *vm, a *assignmen
 	return nil
 }
 
-// discardCanceled discards the incoming migrations that the daemon no longer announces.
-func (rec *reconciler) discardCanceled(desired *publish.HostedDocument) error {
+// discardCanceled discards the incoming migrations that the daemon no longer announces. It leaves those that have been
+// handed over to activateIncoming, which runs concurrently.
+func (rec *reconciler) discardCanceled() error {
 	rec.incomingMu.Lock()
 	defer rec.incomingMu.Unlock()
 	var err error
+	desired := rec.desired.Load()
 	for id, in := range rec.incoming {
-		if in.guest != nil && findIncoming(desired, id, in.Ordered) == nil {
+		if desired.Valid && in.guest != nil && findIncoming(desired, id, in.Ordered) == nil && !isAssigned(desired, id) {
 			err = errors.Join(err, rec.discardIncoming(in))
 		}
 	}

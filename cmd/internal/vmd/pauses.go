@@ -69,35 +69,72 @@ const (
 	freeSpaceInterval = 5 * time.Second
 )
 
+// spaceRetry limits how often a VM is resumed. A write can fail although the file system reports free space, for
+// example because of a quota, and the VM then pauses again immediately.
+type spaceRetry struct {
+	resumed time.Time     // resumed is when the VM was last resumed.
+	delay   time.Duration // delay is the time that must pass after that before the VM is resumed again.
+}
+
+// record notes an attempt to resume the VM. The delay doubles up to retryMax if the previous attempt was recent.
+func (r *spaceRetry) record() {
+	if time.Since(r.resumed) > 2*retryMax {
+		r.delay = 0
+	}
+	r.resumed, r.delay = time.Now(), min(max(2*r.delay, freeSpaceInterval), retryMax)
+}
+
 // resumeIfSpace resumes a VM that was paused by a full disk if there is free space again. It returns the time until it
 // should be called again.
 func (rec *reconciler) resumeIfSpace(ctx context.Context, m *vm) time.Duration {
 	previous := m.pauseReason
 	m.pauseReason = ""
-	n, ok := m.guest.(diskFullPauser)
+	guest, ok := m.guest.(diskFullPauser)
 	if !ok || m.pausedSince.Load() == nil {
 		return retryMax
 	}
-	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*consoleTimeout)
 	defer cancel()
-	if !n.DiskFull(ctx) {
+	if !guest.DiskFull(ctx) {
+		if ctx.Err() != nil {
+			return freeSpaceInterval // QEMU did not answer.
+		}
 		return retryMax // The VM was paused for another reason, for example by an operator.
 	}
-	var stat unix.Statfs_t
-	err := unix.Statfs(m.dir, &stat)
-	free := stat.Bavail * uint64(stat.Bsize)
-	if err == nil && free >= freeSpaceMin {
-		if err = n.Resume(ctx); err == nil {
-			rec.log.Info().Str("folder", m.dir).Msg("VM resumed because disk space is available again")
-			return freeSpaceInterval
-		}
-	}
-	m.pauseReason = fmt.Sprintf("no space for its disk: %s has %d MiB free; the VM resumes when %d MiB are free", rec.dir, free>>20, freeSpaceMin>>20)
-	if err != nil {
-		m.pauseReason = "its disk ran out of space, and it failed to resume: " + err.Error()
-	}
-	if previous == "" {
+	if m.pauseReason = rec.tryResume(ctx, m, guest); m.pauseReason == "" {
+		rec.log.Info().Str("folder", m.dir).Msg("VM resumed because disk space is available again")
+	} else if previous == "" {
 		rec.log.Warn().Str("folder", m.dir).Msg("VM paused: " + m.pauseReason)
 	}
 	return freeSpaceInterval
+}
+
+// tryResume resumes a VM if the file system with its disk has space. It returns why the VM is still paused, or "".
+func (rec *reconciler) tryResume(ctx context.Context, m *vm, guest diskFullPauser) string {
+	dir := m.dir
+	if rec.usesSharedDisk(m) {
+		dir = rec.disks.dir
+	}
+	free, err := callStorage(ctx, m.dir, func() (uint64, error) { return freeSpace(dir) })
+	switch {
+	case err != nil:
+		return fmt.Sprintf("no space for its disk, and checking the free space in %s failed: %v", dir, err)
+	case free < freeSpaceMin:
+		return fmt.Sprintf("no space for its disk: %s has %d MiB free; the VM resumes when %d MiB are free", dir, free>>20, freeSpaceMin>>20)
+	case time.Since(m.spaceRetry.resumed) < m.spaceRetry.delay:
+		return fmt.Sprintf("no space for its disk, although %s reports free space: check its quotas and inodes; the VM is retried every %v", dir, m.spaceRetry.delay)
+	}
+	m.spaceRetry.record()
+	if err := guest.Resume(ctx); err != nil {
+		return "its disk ran out of space, and it failed to resume: " + err.Error()
+	}
+	return ""
+}
+
+// freeSpace returns the bytes that users other than root can still write to the file system that contains dir. On NFS,
+// it always asks the server.
+func freeSpace(dir string) (uint64, error) {
+	var stat unix.Statfs_t
+	err := unix.Statfs(dir, &stat)
+	return stat.Bavail * uint64(stat.Bsize), err
 }

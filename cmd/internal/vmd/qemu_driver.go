@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"strconv"
 	"sync"
 
@@ -24,6 +23,7 @@ import (
 type qemuDriver struct {
 	*config.Config
 	log     zerolog.Logger
+	disks   *sharedDisks
 	trialMu sync.Mutex
 	// accelerators caches the fastest working accelerator for each kernel path. It is guarded by trialMu.
 	accelerators map[string]qemu.Accelerator
@@ -49,14 +49,6 @@ const (
 // userOf returns the UID of a VM, which is the same on all hosts.
 func userOf(id uint64) uint32 { return firstUser + uint32(id%users) }
 
-// sharedDisksOf returns this cluster's directory on the shared storage, which several clusters may use.
-func sharedDisksOf(c *config.Config) sharedDisks {
-	if c.Virtual.Disks == "" {
-		return ""
-	}
-	return sharedDisks(filepath.Join(c.Virtual.Disks, c.Cluster))
-}
-
 // Start implements driver.
 func (e *qemuDriver) Start(ctx context.Context, vmDir string, a *assignment) (runningVM, error) {
 	return e.launch(ctx, vmDir, a, nil)
@@ -69,7 +61,14 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 	if err != nil {
 		return nil, fmt.Errorf("address of %s: %w", m.Name, err)
 	}
-	p, err := prepareBootFiles(ctx, vmDir, a, readSiteNetwork(&e.Virtual), sharedDisksOf(e.Config))
+	p, err := callStorage(ctx, vmDir, func() (*bootFiles, error) {
+		if from != nil && c.Image != "" {
+			if err := e.disks.requireDisk(vmDir); err != nil {
+				return nil, fmt.Errorf("the destination cannot use the VM's disk: %w", err)
+			}
+		}
+		return prepareBootFiles(ctx, vmDir, a, readSiteNetwork(&e.Virtual), e.disks)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -119,9 +118,6 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 func (e *qemuDriver) Receive(ctx context.Context, vmDir string, a *assignment, from *incomingMigration) (runningVM, error) {
 	if e.Virtual.Driver != config.DriverQEMU {
 		return nil, errors.New("the destination runs its VMs with libvirt")
-	}
-	if a.cluster.Image != "" && !diskExists(sharedDisksOf(e.Config).path(vmDir)) {
-		return nil, errors.New("the destination cannot find the VM's disk: check that disks in [virtual] is the same storage on all hosts")
 	}
 	return e.launch(ctx, vmDir, a, from)
 }
@@ -175,7 +171,7 @@ func (e *qemuDriver) accelerator(ctx context.Context, kernel string) (qemu.Accel
 	if err == nil {
 		err = try(ctx, vmDir, kernel, firstUser, accel)
 	}
-	if err != nil && (ctx.Err() != nil || errors.Is(err, libvirt.ErrUnavailable)) {
+	if err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, libvirt.ErrUnavailable)) {
 		return "", err // This failure says nothing about the kernel, so it is not cached.
 	}
 	if err != nil {

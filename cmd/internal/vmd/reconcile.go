@@ -3,31 +3,27 @@ package vmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
+	"rollcall/cmd/internal/vmd/qemu"
 	"rollcall/view/publish"
 )
 
-// pass holds the state of one call to reconcile.
+// pass holds the desired state that the steps work towards. Each step has its own copy.
 //
 // If desired.Valid is false, the host has no lease and its assignments may be out of date. The pass then starts no VM
 // and opens no fence, and stops only those VMs whose shared disks another host has claimed.
 type pass struct {
 	desired *publish.HostedDocument
-	// token is the host's current fencing token.
+	// token is the host's current fencing token. It is desired.Stay, or desired.Right if rollcalld is of release a77cee4.
 	token *publish.Right
-	// reconnected is set if rollcalld may have been restarted since the previous pass.
+	// reconnected is set if rollcalld may have been restarted since the VM's previous step.
 	reconnected bool
-	// assigned contains the IDs of the VMs that this host should run.
-	assigned map[uint64]bool
-	// starts tracks the VMs that are being started. They start concurrently, so that the last VM of a failed host does
-	// not wait for the others.
-	starts sync.WaitGroup
+	// assigned holds the VMs that this host should run, by ID.
+	assigned map[uint64]*assignment
 	// next is the time until the next pass.
 	next time.Duration
 }
@@ -35,40 +31,100 @@ type pass struct {
 // repeatWithin makes the next pass happen after d at the latest.
 func (p *pass) repeatWithin(d time.Duration) { p.next = min(p.next, d) }
 
-// reconcile makes the running VMs match the desired state, and reports their status to rollcalld. It returns the time
-// until it should be called again. reconnected is set for the first desired state on a new connection to rollcalld.
+// reconcile begins a pass, which makes the running VMs match the desired state. It returns the time until it should be
+// called again. reconnected is set for the first desired state on a new connection to rollcalld.
 func (rec *reconciler) reconcile(ctx context.Context, desired *publish.HostedDocument, reconnected bool) time.Duration {
-	p := &pass{
-		desired: desired, token: cmp.Or(desired.Stay, desired.Right), reconnected: reconnected,
-		assigned: map[uint64]bool{}, next: retryMax,
-	}
+	p := &pass{desired: desired, token: cmp.Or(desired.Stay, desired.Right), assigned: map[uint64]*assignment{}, next: retryMax}
 	rec.desired.Store(desired)
 	for _, a := range p.assignments() {
-		p.assigned[a.spec.ID] = true
-		rec.reconcileAssigned(ctx, p, a)
+		p.assigned[a.spec.ID] = a
+		rec.track(a.spec.Name, a.spec.ID)
 	}
-	p.starts.Wait()
-	if desired.Valid {
-		if err := rec.discardCanceled(desired); err != nil {
-			rec.log.Error().Err(err).Msg("failed to discard a canceled incoming migration")
-		}
+	for _, m := range rec.vms {
+		m.steps.due, m.steps.reconnected = true, m.steps.reconnected || reconnected
 	}
-	rec.reconcileSharedDisks(p)
+	rec.pass, rec.discardDue = p, desired.Valid
+	rec.reconcileStorage(desired)
+	return rec.advance(ctx)
+}
+
+// advance continues the latest pass with the VMs that are not busy, and reports the status of all VMs to rollcalld. It
+// returns the time until the next pass.
+func (rec *reconciler) advance(ctx context.Context) time.Duration {
+	p := *rec.pass
+	awaitTasks(rec.beginDueTasks(ctx, &p), cmp.Or(rec.stepWait, stepWait))
 	var reports []publish.MachineReport
 	for _, id := range slices.Sorted(maps.Keys(rec.vms)) {
-		m := rec.vms[id]
-		if rec.retireIfUnassigned(p, m) {
-			continue
+		s := &rec.vms[id].steps
+		if !s.isBusy() && p.isGone(s) {
+			s.cancel()
+			delete(rec.vms, id)
+		} else if r := p.latestReport(s); r != nil {
+			if s.needsStorage {
+				rec.explainStorageWait(&p, r)
+			}
+			reports = append(reports, *r)
 		}
-		rec.poll(ctx, p, m)
-		reports = append(reports, p.reportOf(m))
+		if s.task == nil && !s.result.next.IsZero() {
+			p.repeatWithin(max(0, time.Until(s.result.next)))
+		}
 	}
-	p.repeatWithin(rec.expireDisks(desired, time.Now()))
+	p.repeatWithin(rec.expireDisks(p.desired, time.Now()))
 	if err := rec.client.Report(ctx, reports); err != nil && ctx.Err() == nil {
 		rec.log.Warn().Err(err).Msg("failed to report the status of the VMs to rollcalld")
 		p.repeatWithin(reconnectInterval)
 	}
 	return p.next
+}
+
+// beginDueTasks begins the work of a pass that has not begun yet, except where earlier work is still running.
+func (rec *reconciler) beginDueTasks(ctx context.Context, p *pass) (begun []*task) {
+	for id, m := range rec.vms {
+		switch s := &m.steps; {
+		case s.isBusy():
+			if p.desired.Valid && p.assigned[id] == nil {
+				p.repeatWithin(s.interruptIfOverdue())
+			}
+		case s.due && !p.isGone(s):
+			own := *p
+			s.mayStart, s.needsStorage = p.assigned[id] != nil, rec.needsSharedStorage(m, p.assigned[id])
+			own.reconnected, own.next, s.due, s.reconnected = s.reconnected, retryMax, false, false
+			begun = append(begun, rec.beginStep(ctx, m, func(ctx context.Context) stepResult { return rec.step(ctx, &own, m) }))
+		}
+	}
+	if rec.discardDue && !rec.discarding.isRunning() {
+		rec.discardDue, rec.discarding = false, rec.beginTask(func() {
+			if err := rec.discardCanceled(); err != nil {
+				rec.log.Error().Err(err).Msg("failed to discard a canceled incoming migration")
+			}
+		})
+		begun = append(begun, rec.discarding)
+	}
+	return begun
+}
+
+// isGone reports whether the reconciler can forget a VM that is not busy.
+func (p *pass) isGone(s *stepper) bool { return s.result.removed && p.assigned[s.id] == nil }
+
+// step does one VM's share of a pass.
+func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
+	m.removed = false
+	if a := p.assigned[m.report.ID]; a != nil {
+		rec.reconcileAssigned(ctx, p, m, a)
+	}
+	if !p.desired.Valid || rec.daemonLost.Load() {
+		rec.stopIfClaimed(ctx, p, m)
+	}
+	if rec.retireIfUnassigned(p, m) {
+		return stepResult{removed: m.removed}
+	}
+	rec.poll(ctx, p, m)
+	return stepResult{report: m.fullReport(), next: time.Now().Add(p.next)}
+}
+
+// isAssigned reports whether this host should run the VM with the given ID.
+func isAssigned(desired *publish.HostedDocument, id uint64) bool {
+	return slices.ContainsFunc((&pass{desired: desired}).assignments(), func(a *assignment) bool { return a.spec.ID == id })
 }
 
 // assignments returns the VMs that this host should run.
@@ -86,8 +142,7 @@ func (p *pass) assignments() []*assignment {
 }
 
 // reconcileAssigned handles one VM that this host should run.
-func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, a *assignment) {
-	m := rec.track(a.spec.Name, a.spec.ID)
+func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a *assignment) {
 	m.setOrdered(a.spec.Ordered)
 	m.checkExit(ctx)
 	if p.desired.Valid && m.guest == nil {
@@ -103,8 +158,11 @@ func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, a *assign
 	}
 	if m.guest != nil {
 		rec.reconcileRunning(ctx, p, m, a)
-	} else if rec.mayStart(p, m) {
-		p.starts.Go(func() { rec.start(ctx, m, a) })
+	} else if rec.mayStart(ctx, p, m) {
+		rec.start(ctx, m, a)
+	}
+	if m.guest != nil && p.desired.Valid && !rec.daemonLost.Load() {
+		rec.clearClaim(ctx, p, m)
 	}
 }
 
@@ -112,9 +170,10 @@ func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, a *assign
 func (rec *reconciler) track(name string, id uint64) *vm {
 	m := rec.vms[id]
 	if m == nil {
-		m = &vm{dir: vmDirPath(rec.dir, name, id), report: publish.MachineReport{ID: id}}
+		m = newVM(vmDirPath(rec.dir, name, id), id)
 		rec.vms[id] = m
 	}
+	m.steps.result.removed = false
 	return m
 }
 
@@ -135,7 +194,7 @@ func (rec *reconciler) renewToken(m *vm, a *assignment) error {
 		return err
 	}
 	rec.log.Info().Str("machine", a.spec.Name).Msg("VM continues under a new fencing token")
-	return errors.Join(m.useToken(a), rec.disks.clearClaim(m.dir))
+	return m.useToken(a)
 }
 
 // reconcileRunning handles an assigned VM that is running.
@@ -155,69 +214,58 @@ func (rec *reconciler) reconcileRunning(ctx context.Context, p *pass, m *vm, a *
 }
 
 // mayStart reports whether an assigned VM that is not running should be started in this pass.
-func (rec *reconciler) mayStart(p *pass, m *vm) bool {
-	if rec.daemonLost.Load() && rec.disks.isClaimed(m.dir) {
+func (rec *reconciler) mayStart(ctx context.Context, p *pass, m *vm) bool {
+	if !p.desired.Valid || m.report.GivenUp || time.Until(m.retryAt) > 0 {
+		return false
+	}
+	if rec.daemonLost.Load() && rec.isClaimed(ctx, m) {
+		m.retryAt = time.Now().Add(retryMin)
 		return false // The assignment may be out of date, and another host is waiting for the disk.
 	}
-	return p.desired.Valid && !m.report.GivenUp && time.Until(m.retryAt) <= 0
+	return true
 }
 
 // start starts a VM and logs the outcome. If another host still has the lock on the VM's shared disk, start claims it.
 func (rec *reconciler) start(ctx context.Context, m *vm, a *assignment) {
-	m.start(ctx, rec.driver, a)
-	var err error
-	if m.guest != nil {
-		err = rec.disks.clearClaim(m.dir)
-	} else if m.report.State == publish.MachineWaits && rec.disks != "" {
-		err = rec.disks.claim(m.dir)
+	before := m.report
+	err := m.start(ctx, rec.driver, a)
+	if err == nil {
+		rec.log.Info().Str("machine", a.spec.Name).Msg("started the VM")
+		rec.watch(ctx, m)
+		return
 	}
-	if err != nil {
-		rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("failed to update the claim on the VM's shared disk")
-	}
-	if m.guest == nil {
+	if m.report.Starts != before.Starts || m.report.Why != before.Why {
 		rec.log.Warn().Str("machine", a.spec.Name).Int("starts", m.report.Starts).Str("why", m.report.Why).Msg("failed to start the VM")
-		return
 	}
-	rec.log.Info().Str("machine", a.spec.Name).Msg("started the VM")
-	rec.watch(ctx, m)
-}
-
-// reconcileSharedDisks deletes the shared disks of deleted VMs if the host is sure of its lease. Otherwise it releases
-// the disks that other hosts have claimed.
-func (rec *reconciler) reconcileSharedDisks(p *pass) {
-	if rec.disks == "" {
-		return
-	}
-	if !p.desired.Valid || rec.daemonLost.Load() {
-		rec.stopClaimedVMs(p)
-	} else if err := rec.disks.removeDeleted(p.desired.All); err != nil {
-		rec.log.Warn().Err(err).Msg("failed to clean up the shared storage")
+	if qemu.Locked(err) {
+		if err := rec.claim(ctx, m); err != nil {
+			rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("failed to claim the VM's shared disk")
+		}
 	}
 }
 
-// stopClaimedVMs stops the running VMs whose shared disks are claimed. It polls for claims as long as any VM runs.
-func (rec *reconciler) stopClaimedVMs(p *pass) {
-	for _, m := range rec.vms {
-		if m.guest == nil {
-			continue
-		}
-		p.repeatWithin(retryMin)
-		if !rec.disks.isClaimed(m.dir) {
-			continue
-		}
-		name := filepath.Base(m.dir)
-		if err := m.stop(); err != nil {
-			rec.retryAfterError(p, name, err, "failed to stop a VM whose disk another host has claimed")
-			continue
-		}
-		rec.log.Info().Str("machine", name).Msg("stopped the VM because another host has claimed its disk and this host has no lease")
+// stopIfClaimed stops a running VM whose shared disk another host has claimed. It polls for a claim as long as the VM
+// runs.
+func (rec *reconciler) stopIfClaimed(ctx context.Context, p *pass, m *vm) {
+	if m.guest == nil || !rec.usesSharedDisk(m) {
+		return
 	}
+	p.repeatWithin(retryMin)
+	if !rec.isClaimed(ctx, m) {
+		return
+	}
+	name := filepath.Base(m.dir)
+	if err := m.stop(); err != nil {
+		rec.retryAfterError(p, name, err, "failed to stop a VM whose disk another host has claimed")
+		return
+	}
+	rec.log.Info().Str("machine", name).Msg("stopped the VM because another host has claimed its disk and this host has no lease")
 }
 
 // retireIfUnassigned retires a VM that this host should no longer run, and reports whether it did.
 func (rec *reconciler) retireIfUnassigned(p *pass, m *vm) bool {
 	id := m.report.ID
-	if p.assigned[id] || !p.desired.Valid {
+	if p.assigned[id] != nil || !p.desired.Valid {
 		return false
 	}
 	if m.guest != nil && m.hasStaleToken(p.token) && slices.Contains(p.desired.Wait, id) {
@@ -251,7 +299,7 @@ func (rec *reconciler) retire(m *vm, desired *publish.HostedDocument) error {
 		return err
 	}
 	rec.log.Info().Str("machine", name).Msg("removed the VM from this host")
-	delete(rec.vms, m.report.ID)
+	m.removed = true
 	return nil
 }
 
@@ -262,19 +310,37 @@ func (rec *reconciler) poll(ctx context.Context, p *pass, m *vm) {
 		m.report.Frames = rec.driver.Frames(m.report.ID)
 		p.repeatWithin(m.pollConsole(ctx))
 		p.repeatWithin(rec.resumeIfSpace(ctx, m))
-	} else if p.assigned[m.report.ID] && p.desired.Valid && !m.report.GivenUp {
-		p.repeatWithin(max(0, time.Until(m.retryAt))) // The restart may have become due while other VMs were starting.
+	} else if p.assigned[m.report.ID] != nil && p.desired.Valid && !m.report.GivenUp {
+		p.repeatWithin(max(0, time.Until(m.retryAt)))
 	}
 }
 
-// reportOf returns the report on a VM. It includes the optional fields only if rollcalld has shown that it knows them.
-func (p *pass) reportOf(m *vm) publish.MachineReport {
-	r := m.currentReport()
-	if p.desired.Stay != nil {
-		r.Right = m.token
+// latestReport returns the report on a VM as of its latest finished step, or nil if the host has retired the VM. A VM
+// that may be starting always has a report, because rollcalld would otherwise assume that it does not run.
+func (p *pass) latestReport(s *stepper) *publish.MachineReport {
+	r := publish.MachineReport{ID: s.id, State: publish.MachineWaits}
+	if s.result.report != nil {
+		r = *s.result.report
+	} else if !s.mayStart || s.task == nil {
+		return nil
+	}
+	// The optional fields are sent only if rollcalld has shown that it knows them.
+	if p.desired.Stay == nil {
+		r.Right = nil
 	}
 	if !p.desired.Moves {
 		r.Move = nil
 	}
-	return r
+	return &r
+}
+
+// fullReport returns the VM's report with all optional fields. The result shares nothing that later steps modify.
+func (m *vm) fullReport() *publish.MachineReport {
+	r := m.currentReport()
+	r.Right = m.token
+	if r.Move != nil {
+		move := *r.Move
+		r.Move = &move
+	}
+	return &r
 }

@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ const reconnectInterval = time.Second
 type reconciler struct {
 	// dir contains one directory for each VM.
 	dir    string
-	disks  sharedDisks
+	disks  *sharedDisks // disks is nil if the hosts share no storage.
 	driver driver
 	client *publish.Client
 	log    zerolog.Logger
@@ -34,6 +35,15 @@ type reconciler struct {
 
 	// vms is keyed by the VM's ID. Only the goroutine of run uses the map.
 	vms map[uint64]*vm
+	// pass is the latest pass, or nil until rollcalld has answered.
+	pass *pass
+	// stepWait, if not zero, replaces the constant of the same name.
+	stepWait time.Duration
+	// finished signals the end of a task that the loop has stopped waiting for.
+	finished chan struct{}
+	// discarding is the latest task that discards canceled incoming migrations. discardDue requests another one.
+	discarding *task
+	discardDue bool
 	// wakeup requests a pass because a VM has exited, paused or resumed, or because a migration has finished.
 	wakeup chan struct{}
 	// daemonLost is set while rollcalld is unreachable. The lease in the last desired state may have expired by then.
@@ -41,6 +51,7 @@ type reconciler struct {
 	consoles   consoles
 
 	retention retention
+	storage   storageState
 
 	// node, cluster and keyFile authenticate this host in live migrations.
 	node, cluster, keyFile string
@@ -58,29 +69,45 @@ func (rec *reconciler) run(ctx context.Context) error {
 	if err := rec.adopt(ctx); err != nil {
 		return err
 	}
+	rec.resumeControl(ctx)
 	defer rec.startSocketServer(ctx)()
 	updates := make(chan update)
 	go rec.followDaemon(ctx, updates)
+	if rec.disks != nil {
+		go rec.monitorStorage(ctx)
+	}
 	if rec.listenAddr != "" {
 		go rec.acceptMigrations(ctx)
 	}
+	defer rec.awaitSteps(stepLimit)
+	return rec.loop(ctx, updates)
+}
+
+// loop handles events until ctx is canceled. It does no I/O on shared storage, and waits for no VM (see step.go).
+func (rec *reconciler) loop(ctx context.Context, updates <-chan update) error {
 	var desired *publish.HostedDocument // It is nil until rollcalld has answered.
 	nextPass := time.NewTimer(0)
 	defer nextPass.Stop()
 	for {
-		reconnected := false
+		reconnected, newPass := false, true
 		select {
 		case u := <-updates:
 			desired, reconnected = u.desired, u.first
 		case r := <-rec.retention.requests:
 			r.result <- rec.applyDiskRequest(r.DiskRequest, desired)
+		case <-rec.finished:
+			newPass = false
 		case <-rec.wakeup:
 		case <-nextPass.C:
 		case <-ctx.Done():
 			return nil
 		}
-		if desired != nil {
+		switch {
+		case desired == nil:
+		case newPass:
 			nextPass.Reset(rec.reconcile(ctx, desired, reconnected))
+		default:
+			nextPass.Reset(rec.advance(ctx))
 		}
 		if rec.exitErr != nil && len(rec.vms) == 0 {
 			return rec.exitErr
@@ -128,23 +155,25 @@ func (rec *reconciler) followDaemon(ctx context.Context, updates chan<- update) 
 // of any VM is unknown, because the reconciler could otherwise start a second copy of that VM.
 func (rec *reconciler) adopt(ctx context.Context) error {
 	rec.vms, rec.wakeup, rec.incoming = map[uint64]*vm{}, make(chan struct{}, 1), map[uint64]*incomingMigration{}
+	rec.finished, rec.storage.changed = make(chan struct{}, 1), make(chan struct{}, 1)
 	rec.retention.dir, rec.retention.requests = rec.dir, make(chan diskRequest)
 	dirs, err := listVMDirs(rec.dir)
 	if err != nil {
 		return fmt.Errorf("list the VM directories: %w", err)
 	}
+	// The VMs are adopted concurrently, because each QEMU process that hangs takes a timeout.
+	errs := make(chan error, len(dirs))
 	for id, dir := range dirs {
-		m := &vm{dir: dir, report: publish.MachineReport{ID: id}}
-		if id == trialID {
-			err = rec.removeTrialVM(ctx, m)
-		} else {
-			err = rec.adoptVM(ctx, m)
+		m, adopt := newVM(dir, id), rec.removeTrialVM
+		if id != trialID {
+			rec.vms[id], adopt = m, func(ctx context.Context, m *vm) error { return m.adopt(ctx, rec.driver) }
 		}
-		if err != nil {
-			return err
-		}
+		go func() { errs <- adopt(ctx, m) }()
 	}
-	return nil
+	for range dirs {
+		err = errors.Join(err, <-errs)
+	}
+	return err
 }
 
 // removeTrialVM cleans up after a process that was killed while it ran a trial VM.
@@ -155,27 +184,30 @@ func (rec *reconciler) removeTrialVM(ctx context.Context, m *vm) (err error) {
 	return m.remove()
 }
 
-// adoptVM adds a VM that was found on disk to the reconciler, whether or not it is running.
-func (rec *reconciler) adoptVM(ctx context.Context, m *vm) error {
-	if err := m.adopt(ctx, rec.driver); err != nil {
-		return err
-	}
-	if m.guest != nil {
-		if guest, ok := m.guest.(migratable); ok && guest.Migrated(ctx) {
-			m.outgoing = interruptedMigration()
+// resumeControl begins a step that makes the reconciler follow each adopted VM that is running.
+func (rec *reconciler) resumeControl(ctx context.Context) {
+	for _, m := range rec.vms {
+		if m.guest == nil {
+			continue
 		}
 		rec.log.Info().Str("machine", filepath.Base(m.dir)).Msg("adopted a running VM")
 		rec.watch(ctx, m)
+		m.steps.result.report = m.fullReport()
+		rec.beginStep(ctx, m, func(ctx context.Context) stepResult {
+			if guest, ok := m.guest.(migratable); ok && guest.Migrated(ctx) {
+				m.outgoing = interruptedMigration()
+			}
+			return stepResult{report: m.fullReport()}
+		})
 	}
-	rec.vms[m.report.ID] = m
-	return nil
+	rec.awaitSteps(cmp.Or(rec.stepWait, stepWait))
 }
 
 // stopAll stops all VMs that an earlier process left running. It keeps the directories that contain a disk.
 func (rec *reconciler) stopAll(ctx context.Context) error {
 	err := rec.adopt(ctx)
 	for _, m := range rec.vms {
-		if diskExists(filepath.Join(m.dir, diskFile)) {
+		if hasLocalDisk(m.dir) {
 			err = errors.Join(err, m.stop())
 		} else {
 			err = errors.Join(err, m.discard())
@@ -186,22 +218,15 @@ func (rec *reconciler) stopAll(ctx context.Context) error {
 
 // watch tracks the pauses of a running VM, shares its console, and requests a pass when the VM exits.
 func (rec *reconciler) watch(ctx context.Context, m *vm) {
+	ctx = context.WithoutCancel(ctx) // The VM may outlive the step that started it.
 	rec.trackPauses(m)
 	rec.consoles.add(ctx, m)
 	ended := m.guest.Ended()
 	go func() {
-		select {
-		case <-ended:
-			rec.wake()
-		case <-ctx.Done():
-		}
+		<-ended
+		rec.wake()
 	}()
 }
 
 // wake requests a pass. It never blocks, and any goroutine may call it.
-func (rec *reconciler) wake() {
-	select {
-	case rec.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (rec *reconciler) wake() { notify(rec.wakeup) }

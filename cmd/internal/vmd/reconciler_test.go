@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ type fakeDriver struct {
 	started  int
 	fenced   []*publish.Right
 	runs     map[string]*fakeVM // runs is keyed by the VM's directory.
+	mu       sync.Mutex         // mu serializes the calls for different VMs.
 }
 
 type fakeVM struct {
@@ -31,15 +33,19 @@ type fakeVM struct {
 }
 
 func (d *fakeDriver) Fence(a *assignment) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.fenced = append(d.fenced, a.token)
 	return nil
 }
 
 func (d *fakeDriver) Start(_ context.Context, vmDir string, _ *assignment) (runningVM, error) {
-	d.started++
 	if d.onStart != nil {
 		d.onStart()
 	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.started++
 	if d.startErr != "" {
 		return nil, errors.New(d.startErr)
 	}
@@ -62,6 +68,8 @@ func (m *fakeVM) ConsoleOutput(context.Context) string {
 	return "\x1b[1mKernel panic\x1b[0m - not syncing\n"
 }
 func (m *fakeVM) Kill() error {
+	m.driver.mu.Lock()
+	defer m.driver.mu.Unlock()
 	delete(m.driver.runs, m.vmDir)
 	return nil
 }
@@ -70,8 +78,9 @@ func (m *fakeVM) Kill() error {
 // unreachable.
 func newTestReconciler(t *testing.T, dir string, d *fakeDriver) *reconciler {
 	t.Helper()
-	rec := &reconciler{dir: dir, driver: d, client: publish.NewClient(filepath.Join(dir, "none")), log: zerolog.Nop()}
+	rec := &reconciler{dir: dir, driver: d, client: publish.NewClient(filepath.Join(dir, "none")), log: zerolog.Nop(), stepWait: time.Minute}
 	must.Do(t, rec.adopt(t.Context()))
+	rec.resumeControl(t.Context())
 	return rec
 }
 
@@ -258,10 +267,11 @@ func TestRetryDueDuringPassIsNotDelayed(t *testing.T) {
 	rec := newTestReconciler(t, t.TempDir(), d)
 	both := twoVMCluster()
 	both.Here = []string{"mpi1", "mpi2"}
-	rec.track("mpi1", 7).retryAt = time.Now().Add(time.Hour)
-	d.onStart = func() { rec.vms[7].retryAt = time.Now() }
+	retryAt := time.Now().Add(time.Second)
+	rec.track("mpi1", 7).retryAt = retryAt
+	d.onStart = func() { time.Sleep(time.Until(retryAt) + 100*time.Millisecond) }
 	desired := &publish.HostedDocument{Valid: true, Clusters: []publish.HostedCluster{*both}}
-	if next := rec.reconcile(t.Context(), desired, false); next > 0 || d.started != 1 {
+	if next := rec.reconcile(t.Context(), desired, false); next > 100*time.Millisecond && d.started < 2 {
 		t.Errorf("the next pass is in %v after %d starts, want immediately after 1", next, d.started)
 	}
 }

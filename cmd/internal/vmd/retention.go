@@ -23,7 +23,7 @@ type retention struct {
 	logged  map[string]bool // logged holds the names of the disks that have been logged.
 }
 
-// expireDisks logs newly retained disks and deletes expired ones. It returns when it should be called again.
+// expireDisks logs newly retained disks and deletes expired ones. It returns the time until the next call is due.
 func (rec *reconciler) expireDisks(desired *publish.HostedDocument, now time.Time) time.Duration {
 	r, next := &rec.retention, retryMax
 	if !desired.ExpireDisks || rec.daemonLost.Load() {
@@ -56,7 +56,7 @@ func (rec *reconciler) expireDisks(desired *publish.HostedDocument, now time.Tim
 	return next
 }
 
-// diskRequest is a request on its way to the reconciler's loop, which alone changes the directories of VMs.
+// diskRequest is a request on its way to the reconciler's loop, which knows whether a VM's directory is in use.
 type diskRequest struct {
 	publish.DiskRequest
 	result chan error
@@ -97,7 +97,7 @@ func (rec *reconciler) ChangeDisk(ctx context.Context, r publish.DiskRequest) er
 	}
 }
 
-// applyDiskRequest deletes or restores a retained disk. wanted is nil if the daemon has not answered yet.
+// applyDiskRequest deletes or restores a retained disk. desired is nil if the daemon has not answered yet.
 func (rec *reconciler) applyDiskRequest(r publish.DiskRequest, desired *publish.HostedDocument) error {
 	d, err := rec.retention.find(r.Disk)
 	if err != nil {
@@ -118,7 +118,7 @@ func (rec *reconciler) applyDiskRequest(r publish.DiskRequest, desired *publish.
 // because otherwise the reconciler would retain the disk again.
 func (rec *reconciler) restoreDisk(d *publish.RetainedDisk, desired *publish.HostedDocument) error {
 	m := rec.vms[d.MachineID]
-	if desired == nil || !desired.Valid || !slices.Contains(desired.Keep, d.MachineID) || m != nil && m.guest != nil {
+	if desired == nil || !desired.Valid || !slices.Contains(desired.Keep, d.MachineID) || m != nil && (m.steps.isBusy() || m.guest != nil) {
 		return notStoppedError(d.Machine)
 	}
 	rec.track(d.Machine, d.MachineID)

@@ -6,80 +6,136 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/config"
 	"rollcall/view/publish"
 )
 
 // sharedDisks is the directory of VM disks on storage that all hosts share, so that a VM finds its disk on any host.
 // QEMU locks the disk of a running VM. A disk therefore has only one writer, even if the hosts disagree about the view.
+// The directory contains:
 //
-// A host that is cut off from the cluster keeps running its VMs, and so keeps their locks. A host that is assigned such
-// a VM claims the disk by creating a marker file next to it. A host without a lease polls for these markers and stops
-// the claimed VMs. As a result, it stops only those VMs that another host is waiting to run.
-type sharedDisks string // The empty string means that the hosts share no storage.
+//	NAME.ID.qcow2          the disk of a VM
+//	NAME.ID.qcow2.claimed  another host's request for the disk (see claims.go)
+//	created/NAME.ID.qcow2  an empty file that records that the VM has had a disk (see disk.go)
+//	hosts/HOST             the proof that a host sees this storage (see storage_identity.go)
+//
+// Every method except path blocks if the storage hangs, so it must run in callStorage.
+type sharedDisks struct {
+	dir    string   // dir is this cluster's directory on the storage, which several clusters may use.
+	images string   // images is the directory of the images that the disks are based on.
+	local  string   // local contains the directories of this host's VMs.
+	node   string   // node is the name of this host.
+	others []string // others lists the other configured VM hosts.
 
-// path returns the path of a VM's shared disk, which is named after the VM's directory. It returns "" if there is no
-// shared storage.
-func (d sharedDisks) path(vmDir string) string {
-	if d == "" {
-		return ""
-	}
-	return filepath.Join(string(d), filepath.Base(vmDir)+".qcow2")
+	verifyMu sync.Mutex // verifyMu serializes the calls of verify.
 }
 
-const claimSuffix = ".claimed"
+// These names are in sharedDisks.dir.
+const (
+	diskSuffix = ".qcow2"
+	createdDir = "created"
+	hostsDir   = "hosts"
+)
 
-// claim asks the host that still runs a VM to release the VM's disk.
-func (d sharedDisks) claim(vmDir string) error {
-	if err := os.WriteFile(d.path(vmDir)+claimSuffix, nil, 0o600); err != nil {
-		return fmt.Errorf("claim a shared disk: %w", err)
-	}
-	return nil
-}
-
-// isClaimed reports whether a host is waiting for the VM's disk.
-func (d sharedDisks) isClaimed(vmDir string) bool {
-	if d == "" {
-		return false
-	}
-	_, err := os.Stat(d.path(vmDir) + claimSuffix)
-	return err == nil
-}
-
-// clearClaim removes any claim on the VM's disk. It is called once the VM runs on this host.
-func (d sharedDisks) clearClaim(vmDir string) error {
-	if !d.isClaimed(vmDir) {
+// sharedDisksOf returns the configured shared storage, or nil if there is none. local contains the VMs' directories.
+func sharedDisksOf(c *config.Config, local string) *sharedDisks {
+	if c.Virtual.Disks == "" {
 		return nil
 	}
-	if err := os.Remove(d.path(vmDir) + claimSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove the claim on a shared disk: %w", err)
+	return &sharedDisks{
+		dir: filepath.Join(c.Virtual.Disks, c.Cluster), images: c.Virtual.Images, local: local, node: c.Node,
+		others: slices.DeleteFunc(slices.Clone(c.Virtual.Hosts), func(host string) bool { return host == c.Node }),
 	}
-	return nil
 }
 
-// removeDeleted removes the disks of deleted VMs. It keeps the disks of VMs that this host has not heard of yet.
-func (d sharedDisks) removeDeleted(all *publish.VirtualIDs) error {
-	if d == "" || all == nil {
-		return nil
-	}
-	files, err := os.ReadDir(string(d))
+// path returns the path of a VM's shared disk, which is named after the VM's directory.
+func (d *sharedDisks) path(vmDir string) string {
+	return filepath.Join(d.dir, filepath.Base(vmDir)+diskSuffix)
+}
+
+// revalidate makes the next lookups in dir reflect the changes of other hosts. An NFS client caches the result of each
+// lookup, including "no such file", until the directory's cached attributes change, which by default takes 30 to 60 s
+// (see lookupcache and acdirmin in nfs(5)). AT_STATX_FORCE_SYNC fetches those attributes from the server.
+func revalidate(dir string) {
+	var stat unix.Statx_t
+	// The lookup that follows reports any error.
+	_ = unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_FORCE_SYNC, unix.STATX_MTIME|unix.STATX_CTIME, &stat)
+}
+
+// statCurrent is like os.Stat, but bypasses the lookup cache. It returns nil and no error if the file does not exist.
+func statCurrent(path string) (fs.FileInfo, error) {
+	revalidate(filepath.Dir(path))
+	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
-	for _, f := range files {
-		_, rest, _ := strings.Cut(f.Name(), ".")
-		digits, _, _ := strings.Cut(rest, ".")
-		if id, parseErr := strconv.ParseUint(digits, 10, 64); parseErr == nil && f.Type().IsRegular() && all.Deleted(id) {
-			removeErr := os.Remove(filepath.Join(string(d), f.Name()))
-			if !errors.Is(removeErr, fs.ErrNotExist) { // Another host may have removed the file first.
-				err = errors.Join(err, removeErr)
-			}
+	return info, err
+}
+
+// listCurrent returns the names of the regular files in dir, in sorted order. It bypasses the lookup cache, and treats
+// a missing directory as empty.
+func listCurrent(dir string) (names []string, _ error) {
+	revalidate(filepath.Dir(dir))
+	revalidate(dir)
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		if e.Type().IsRegular() {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+// sweep removes the files of deleted VMs. It keeps those of VMs that this host has not heard of yet. It also records
+// the creation of each disk that has no such record, because release 06af87a creates disks without one.
+func (d *sharedDisks) sweep(all *publish.VirtualIDs) error {
+	created := filepath.Join(d.dir, createdDir)
+	files, listErr := listCurrent(d.dir)
+	records, err := listCurrent(created)
+	if err := errors.Join(listErr, err); err != nil {
+		return err
+	}
+	for _, name := range files {
+		id, named := idInName(name)
+		if _, recorded := slices.BinarySearch(records, name); named && all.Deleted(id) {
+			err = errors.Join(err, removeIfExists(filepath.Join(d.dir, name)))
+		} else if named && !recorded && strings.HasSuffix(name, diskSuffix) && diskExists(filepath.Join(d.dir, name)) {
+			err = errors.Join(err, d.recordCreation(name))
+		}
+	}
+	for _, name := range records {
+		if id, named := idInName(name); named && all.Deleted(id) {
+			err = errors.Join(err, removeIfExists(filepath.Join(created, name)))
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("remove the disks of deleted VMs: %w", err)
+		return fmt.Errorf("remove the disks of deleted VMs, and record the others: %w", err)
+	}
+	return nil
+}
+
+// idInName returns the ID in a file name of the form NAME.ID or NAME.ID.SUFFIX.
+func idInName(name string) (id uint64, found bool) {
+	_, rest, _ := strings.Cut(name, ".")
+	digits, _, _ := strings.Cut(rest, ".")
+	id, err := strconv.ParseUint(digits, 10, 64)
+	return id, err == nil
+}
+
+// removeIfExists removes a file that another host may have removed first.
+func removeIfExists(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
 }

@@ -11,14 +11,22 @@ import (
 	"rollcall/view/publish"
 )
 
+// writeFile writes a file, and creates its directory if necessary.
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	must.Do(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must.Do(t, os.WriteFile(path, []byte(text), 0o644))
+}
+
 // TestLockedSharedDiskIsClaimed checks that a host waits for a locked disk and claims it, and that the current holder
 // releases the disk only if it has no lease.
 func TestLockedSharedDiskIsClaimed(t *testing.T) {
-	shared := sharedDisks(t.TempDir())
+	shared := &sharedDisks{dir: t.TempDir()}
 	newHost := func() (*reconciler, *fakeDriver) {
 		d := &fakeDriver{runs: map[string]*fakeVM{}}
 		rec := newTestReconciler(t, t.TempDir(), d)
 		rec.disks = shared
+		writeFile(t, filepath.Join(rec.dir, "mpi2.8", seedFile), "") // The VM has a disk.
 		return rec, d
 	}
 	desired := &publish.HostedDocument{Valid: true, Clusters: []publish.HostedCluster{*twoVMCluster()}}
@@ -50,15 +58,15 @@ func TestLockedSharedDiskIsClaimed(t *testing.T) {
 	}
 }
 
-// TestOnlyDeletedVMsLoseSharedDisks checks that removeDeleted keeps the disks of existing and unknown VMs, and
+// TestOnlyDeletedVMsLoseSharedDisks checks that sweep keeps the disks of existing and unknown VMs, and
 // unrelated files.
 func TestOnlyDeletedVMsLoseSharedDisks(t *testing.T) {
-	shared := sharedDisks(t.TempDir())
+	shared := &sharedDisks{dir: t.TempDir()}
 	for _, name := range []string{"mpi1.7.qcow2", "mpi2.8.qcow2", "mpi2.8.qcow2.claimed", "new1.12.qcow2", "notes.txt"} {
-		must.Do(t, os.WriteFile(filepath.Join(string(shared), name), nil, 0o600))
+		must.Do(t, os.WriteFile(filepath.Join(shared.dir, name), nil, 0o600))
 	}
-	must.Do(t, shared.removeDeleted(&publish.VirtualIDs{Last: 11, Are: [][2]uint64{{1, 5}, {7, 7}, {9, 11}}}))
-	left, err := filepath.Glob(filepath.Join(string(shared), "*"))
+	must.Do(t, shared.sweep(&publish.VirtualIDs{Last: 11, Are: [][2]uint64{{1, 5}, {7, 7}, {9, 11}}}))
+	left, err := filepath.Glob(filepath.Join(shared.dir, "*"))
 	for i := range left {
 		left[i] = filepath.Base(left[i])
 	}

@@ -29,6 +29,15 @@ type vm struct {
 	pauseReason  string             // pauseReason is set while the VM is paused because of a full disk.
 	exitedUnseen bool               // exitedUnseen is set if the VM exited while rollcall-vmd was not running.
 	outgoing     *outgoingMigration // outgoing is the live migration to another host, or nil.
+	removed      bool               // removed is set if the latest step removed the VM from this host.
+	spaceRetry   spaceRetry
+	claimCleared bool // claimCleared is set once any claim has been removed under the current fencing token.
+
+	steps stepper
+}
+
+func newVM(dir string, id uint64) *vm {
+	return &vm{dir: dir, report: publish.MachineReport{ID: id}, steps: stepper{id: id}}
 }
 
 // A VM that exits or fails to start is restarted with exponential backoff from retryMin to retryMax. The backoff resets
@@ -48,8 +57,8 @@ const (
 )
 
 // start starts the VM and records the outcome in its report. The VM reuses its disk, unless another host has run it
-// since.
-func (m *vm) start(ctx context.Context, d driver, a *assignment) {
+// since. start returns an error if the VM does not run.
+func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 	err := m.useToken(a)
 	if err == nil {
 		err = os.Chtimes(filepath.Join(m.dir, tokenFile), time.Time{}, time.Now())
@@ -57,21 +66,41 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) {
 	if err == nil {
 		m.guest, err = d.Start(ctx, m.dir, a)
 	}
-	if qemu.Locked(err) { // Neither the VM nor this host is at fault, so this does not count as a start.
+	if why := m.reasonToWait(a, err); why != "" {
 		if m.report.State != publish.MachineWaits {
 			m.report.State, m.report.Since = publish.MachineWaits, time.Now()
 		}
-		m.report.Why, m.retryAt = "its disk is still locked by its previous host", time.Now().Add(retryMin)
-		return
+		m.report.Why, m.retryAt = why, time.Now().Add(retryMin)
+		return err
 	}
 	m.report.Starts++
 	if err != nil {
 		m.recordFailure(err.Error())
-		return
+		return err
 	}
 	_ = m.recordStart(m.restartReason(a)) // The VM runs even if the reason cannot be saved.
 	m.report.State, m.report.Since, m.report.Why = publish.MachineRuns, time.Now(), ""
 	m.nextPoll = time.Now().Add(consoleTimeout)
+	return nil
+}
+
+// lockPatience is how long a lock may outlast a crashed host. It exceeds the 90 s for which NFS 4 keeps such locks.
+const lockPatience = 3 * time.Minute
+
+// reasonToWait returns why the VM must wait for its disk after a start returned err, or "" if it need not. Such a start
+// does not count towards startsMax, because the VM is not at fault.
+func (m *vm) reasonToWait(a *assignment, err error) string {
+	const locked = "its disk is still locked by its previous host"
+	var missing *missingDiskError
+	switch {
+	case qemu.Locked(err) && m.report.State == publish.MachineWaits && time.Since(m.report.Since) > lockPatience:
+		return locked + "; NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server"
+	case qemu.Locked(err):
+		return locked
+	case errors.As(err, &missing), a.cluster.Image != "" && isStorageFault(err):
+		return err.Error()
+	}
+	return ""
 }
 
 // useToken records the fencing token of the assignment in the VM's directory. If the token has changed and another host
@@ -91,7 +120,7 @@ func (m *vm) useToken(a *assignment) error {
 		}
 	}
 	if err == nil {
-		m.token = a.token
+		m.token, m.claimCleared = a.token, false
 	}
 	return err
 }
@@ -177,7 +206,8 @@ func (m *vm) checkExit(ctx context.Context) {
 // stop powers the VM off if it is running, and leaves its disk in place.
 func (m *vm) stop() error {
 	if m.guest != nil {
-		if err := m.guest.Kill(); err != nil {
+		// A killed process runs no more instructions, and keeps the lock on its disk until its last write has ended.
+		if err := m.guest.Kill(); err != nil && !errors.Is(err, qemu.ErrExiting) {
 			return fmt.Errorf("stop the VM in %s: %w", m.dir, err)
 		}
 		m.guest = nil

@@ -45,6 +45,7 @@ func HostsIn(groups []*view.Group, offers []virtual.Host, t *virtual.Table) (hos
 		for i := range g.Members {
 			m := &g.Members[i]
 			h := virtual.Host{Home: virtual.Home{Name: m.Name, Incarnation: m.Incarnation, Generation: g.Generation}, Group: g.Number}
+			h.NoStorage = t.LacksStorage(m.Name)
 			home, offer := t.Home(m.Name), offered[m.Name]
 			if _, away := slices.BinarySearch(t.Away, m.Name); away {
 				offer = nil

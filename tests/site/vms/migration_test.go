@@ -65,7 +65,7 @@ func TestMigrationAndFailover(t *testing.T) {
 	}
 	h.rollcall("vc", "delete", "marks")
 	h.poll("the shared disk is deleted", func() string {
-		left, err := filepath.Glob(filepath.Join(filepath.Dir(h.images), "disks", "*", "*"))
+		left, err := filepath.Glob(filepath.Join(filepath.Dir(h.images), "disks", "*", "*.qcow2*"))
 		h.must(err)
 		if len(left) > 0 {
 			return left[0]

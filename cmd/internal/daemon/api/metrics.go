@@ -165,6 +165,9 @@ func (m metrics) machines(out sink) {
 	for virtual, n := range m.CountWithoutStandby() {
 		out.emit(vmsWithoutStandby, float64(n), virtual)
 	}
+	if problem, known := m.StorageProblem(); known {
+		out.emit(vmStorage, boolValue(problem == ""))
+	}
 	if room := m.Capacity(); room != nil {
 		out.emit(vmCPUs, float64(room.CPUsLeft))
 		out.emit(vmMemory, float64(room.MemoryLeft))
@@ -247,6 +250,7 @@ var (
 	vmFrames          = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
 	vmsGauge          = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")
 	vmsWithoutStandby = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
+	vmStorage         = gauge("machine_storage_usable", "1 if this host can use the shared storage for VM disks, and 0 if the storage hangs or is not the one that the other hosts use.")
 	vmCPUs            = gauge("machine_cpus_left", "Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
 	vmMemory          = gauge("machine_memory_left_bytes", "Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
 	rpcs              = counter("calls_total", "Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")

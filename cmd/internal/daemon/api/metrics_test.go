@@ -66,6 +66,7 @@ func busyLeader(t *testing.T) *Source {
 			t.Error(err)
 		}
 	}
+	s.ReportStorage(publish.StorageReport{})
 	s.Host().Status.Group.LostRails[1] = control.Of(1)
 	s.Maintenance = planned(s.Survey, "cn002")
 	at := func(ms int) control.Time { return control.Time(time.Duration(ms) * time.Millisecond) }

@@ -45,6 +45,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Warning = d.Warnings[0]
 	}
 	d.Amiss = s.Problems()
+	d.StorageProblem, _ = s.StorageProblem()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)

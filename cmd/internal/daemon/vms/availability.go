@@ -85,6 +85,9 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 			orders = append(orders, drainOrders(&s.Config.Virtual, t, s.Config.Node, reports)...)
 			orders = append(orders, s.balanceOrders(&balancing, t, reports)...)
 			s.mu.Lock()
+			if vmdRunning {
+				orders = append(orders, s.storageOrders(t)...)
+			}
 			s.submitAsync(orders)
 			s.mu.Unlock()
 		}

@@ -28,6 +28,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	t := s.Table() // The table is never older than the view that was read above.
 	d.Valid, _ = s.Lease(in.Cluster)
 	d.Keep, d.Moves, d.Handovers = keptDisks(t, s.Config.Node), true, true
+	d.Storage = true
 	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
 	home := homeOf(s.Config.Node, s.Config.OwnGroup().ID, in.Cluster)
 	if fenced && home != nil {
@@ -44,11 +45,14 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		machines := describeVMs(c, s.Config.Virtual.Addresses, nil)
-		var here, coming []string
+		var here, coming, unavailable []string
 		for j := range machines {
 			switch m := &machines[j]; {
 			case m.Host == s.Config.Node && !m.Stopped:
 				here, m.Anew = append(here, m.Name), relocationReason(t, in.Cluster.Top, &c.Machines[j])
+				if m.Disk != "" && isUnavailable(t, m.Disk) {
+					unavailable = append(unavailable, m.Disk)
+				}
 				if m.Moving {
 					s.addMigrationAddress(&d, m.Next)
 				}
@@ -56,7 +60,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 				coming = append(coming, m.Name)
 			}
 		}
-		hosted := publish.HostedCluster{VirtualSpec: publish.VirtualSpec(c.Spec), Key: c.Key, Machines: machines, Here: here}
+		hosted := publish.HostedCluster{VirtualSpec: publish.VirtualSpec(c.Spec), Key: c.Key, Machines: machines, Here: here, Unavailable: unavailable}
 		if len(here) > 0 {
 			d.Clusters = append(d.Clusters, hosted)
 		}

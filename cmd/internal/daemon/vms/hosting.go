@@ -8,7 +8,7 @@
 //
 //   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
-//   - the orders and events that follow from this host's state: reports.go, events.go and availability.go
+//   - the orders and events that follow from this host's state: reports.go, events.go, availability.go and storage.go
 //   - live migration, draining and balancing: migration.go, handover.go and balance.go
 //   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
 package vms
@@ -60,6 +60,7 @@ type Hosting struct {
 	// frames holds the cumulative fence counters of all VMs that have run on this host.
 	frames     map[string]uint64
 	submitting bool
+	storage    storageStatus
 }
 
 // New returns the Hosting of a node. offer must pass an input to the daemon's event loop.

@@ -48,6 +48,9 @@ const (
 	exitTimeout    = 10 * time.Second
 )
 
+// adoptTimeout is how long Adopt waits for QEMU's first answer. It is short, because no VM is managed in the meantime.
+const adoptTimeout = 3 * time.Second
+
 // Machine is a VM whose QEMU process this process has started or adopted.
 type Machine struct {
 	dir           string
@@ -181,9 +184,11 @@ func Adopt(ctx context.Context, dir string) (*Machine, error) {
 		return nil, ErrNotRunning
 	}
 	syscall.Close(fd)
+	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
+	defer cancel()
 	m, err := attach(ctx, dir, p)
 	if errors.Is(err, errDisconnected) || errors.Is(err, syscall.ECONNREFUSED) { // QEMU is exiting.
-		if err = p.kill(exitTimeout); err == nil {
+		if err = p.kill(exitTimeout); err == nil || errors.Is(err, ErrExiting) {
 			return nil, ErrNotRunning
 		}
 	}
@@ -331,8 +336,11 @@ func (p *Pauses) SetPaused(paused bool) {
 func (p *Pauses) setInitial(paused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.sawEvent {
+	if !p.sawEvent && p.paused != paused {
 		p.paused = paused
+		if p.follow != nil { // QEMU hung when it was adopted, and has answered only now.
+			p.follow(paused)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // monitor is a QMP client. QMP carries JSON commands and responses, interleaved with events.
@@ -32,6 +33,9 @@ type message struct {
 		Desc  string `json:"desc"`
 	} `json:"error"`
 }
+
+// writeTimeout limits the wait for space in the buffer of the monitor socket.
+const writeTimeout = time.Second
 
 // errDisconnected is wrapped by the error of a command if the connection to QEMU has ended.
 var errDisconnected = errors.New("QEMU closed the monitor connection")
@@ -101,6 +105,8 @@ func (m *monitor) roundTrip(ctx context.Context, write func([]byte) (int, error)
 		ID        uint64 `json:"id"`
 	}{command, arguments, id})
 	if err == nil {
+		// The socket's buffer fills up if QEMU hangs for long enough.
+		_ = m.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		_, err = write(append(line, '\n'))
 	}
 	m.mu.Unlock()

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -77,6 +76,9 @@ func (p process) open() (fd int, err error) {
 	return fd, nil
 }
 
+// ErrExiting is wrapped by the error of Machine.Kill if QEMU has received SIGKILL but is still blocked in the kernel.
+var ErrExiting = errors.New("was killed but has not exited yet; it may be blocked on disk I/O")
+
 // kill kills the process and waits for it to exit. It is not an error if the process has already exited.
 func (p process) kill(timeout time.Duration) error {
 	fd, err := p.open()
@@ -90,7 +92,7 @@ func (p process) kill(timeout time.Duration) error {
 	for deadline := time.Now().Add(timeout); ; {
 		left := time.Until(deadline)
 		if left <= 0 {
-			return errors.New("process " + strconv.Itoa(p.PID) + " was killed but has not exited yet; it may be blocked on disk I/O")
+			return fmt.Errorf("process %d %w", p.PID, ErrExiting)
 		}
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(left.Milliseconds())+1)
 		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {
