@@ -134,6 +134,20 @@ func TestWaitCountsExcludedNodeAsGone(t *testing.T) {
 	}
 }
 
+func TestWaitAnyNeedsOneNodeInAValidView(t *testing.T) {
+	f := start(t)
+	if r := invoke(t.Context(), f.socket, "wait", "--any", "cn[001-004]", "gone", "-t", "1m"); r.code != exitOK || r.out != "cn004\n" {
+		t.Errorf("with one gone node: %v", r)
+	}
+	if r := invoke(t.Context(), f.socket, "wait", "--any", "cn[001-003]", "gone", "-t", "300ms"); r.code != exitTimeout || r.out != "" {
+		t.Errorf("without a gone node: %v", r)
+	}
+	f.set(func(d *publish.Document) { d.Valid = false })
+	if r := invoke(t.Context(), f.socket, "wait", "--any", "cn[001-004]", "gone", "-t", "300ms"); r.code != exitTimeout || r.out != "" {
+		t.Errorf("with an invalid view: %v", r)
+	}
+}
+
 func TestWaitTimesOut(t *testing.T) {
 	f := start(t)
 	r := invoke(t.Context(), f.socket, "wait", "cn[001-004]", "alive", "-t", "300ms")

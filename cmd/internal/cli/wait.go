@@ -16,15 +16,18 @@ import (
 )
 
 func (a *app) waitCommand() *cobra.Command {
-	return &cobra.Command{
+	anyNode := false
+	c := &cobra.Command{
 		Use:   "wait NODESET STATE",
 		Short: "Wait until nodes reach a state",
 		Long: `Wait until a valid view shows every node of the set in the given state. Nodes in quarantine or on
 probation also count as gone. An unknown node name is an immediate error.
 
+With --any, one node in that state is enough, and standard output lists the nodes that are in it.
+
 If --timeout expires first, the exit code is 4, and standard error lists the nodes that are in
 another state.`,
-		Example:           "  rollcall wait 'cn[001-064]' alive -t 30s\n  rollcall wait cn007 gone -t 5s && echo cn007 is out",
+		Example:           "  rollcall wait 'cn[001-064]' alive -t 30s\n  rollcall wait cn007 gone -t 5s && echo cn007 is out\n  lost=$(rollcall wait --any \"$SLURM_JOB_NODELIST\" gone)",
 		Args:              exactly(2),
 		ValidArgsFunction: positional(a.completeNodes(), oneOf(stateNames()...)),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -36,12 +39,14 @@ another state.`,
 			if err != nil {
 				return err
 			}
-			return a.wait(c.Context(), nodes, state)
+			return a.wait(c.Context(), nodes, state, anyNode)
 		},
 	}
+	c.Flags().BoolVar(&anyNode, "any", false, "wait for at least one node of the set instead of all")
+	return c
 }
 
-func (a *app) wait(ctx context.Context, nodes []string, want view.State) error {
+func (a *app) wait(ctx context.Context, nodes []string, want view.State, anyNode bool) error {
 	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
 	var last *publish.Document
@@ -57,25 +62,46 @@ func (a *app) wait(ctx context.Context, nodes []string, want view.State) error {
 				return fmt.Errorf("wait for %s: %w", want, err)
 			}
 		}
-		if last = d; describeMismatches(d, nodes, want) == "" {
+		last = d
+		if anyNode {
+			if reached := nodesInState(d, nodes, want); d.Valid && len(reached) > 0 {
+				_, err := fmt.Fprintln(a.stdout, hostlist.Fold(reached))
+				return err
+			}
+		} else if describeMismatches(d, nodes, want) == "" {
 			return nil
 		}
 	}
 	return nil
 }
 
-// describeMismatches describes the nodes that are not in the wanted state, with their actual states. It returns "" if
-// there is nothing left to wait for.
-func describeMismatches(d *publish.Document, nodes []string, want view.State) string {
+// statesByName returns the state of each node in d. Looking up any other name yields the state unknown.
+func statesByName(d *publish.Document) map[string]view.State {
 	states := make(map[string]view.State, len(d.Members))
 	for _, m := range d.Members {
 		states[m.Name] = m.State
 	}
+	return states
+}
+
+// countsAs reports whether a node in the state s satisfies a wait for want.
+func countsAs(s, want view.State) bool {
+	return s == want || want == view.Gone && (s == view.Quarantined || s == view.Probation)
+}
+
+// nodesInState returns the nodes that are in the wanted state.
+func nodesInState(d *publish.Document, nodes []string, want view.State) []string {
+	states := statesByName(d)
+	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !countsAs(states[n], want) })
+}
+
+// describeMismatches describes the nodes that are not in the wanted state, with their actual states. It returns "" if
+// there is nothing left to wait for.
+func describeMismatches(d *publish.Document, nodes []string, want view.State) string {
+	states := statesByName(d)
 	byActualState := make(map[view.State][]string)
 	for _, n := range nodes {
-		s := states[n] // A name that is not in the document has the state unknown.
-		excluded := s == view.Quarantined || s == view.Probation
-		if s != want && !(excluded && want == view.Gone) {
+		if s := states[n]; !countsAs(s, want) {
 			byActualState[s] = append(byActualState[s], n)
 		}
 	}
