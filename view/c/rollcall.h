@@ -12,12 +12,15 @@
  *	while (have_work()) {
  *		if (!rollcall_valid(&r))
  *			pause_and_reopen(&r);
- *		else if (!rollcall_has(&r, "cn017"))
+ *		else if (rollcall_gone(&r, "cn017"))
  *			recover_from_loss_of("cn017");
  *		else
  *			do_step();
  *	}
  *	rollcall_close(&r);
+ *
+ * Waiting. rollcall_wait_change sleeps until the view changes or its lease ends or returns. An event loop polls
+ * rollcall_fd instead, and calls rollcall_changed.
  *
  * Performance. Queries read shared memory that the daemon and the kernel keep up to date, so they make no system call.
  * The first query after a view change decodes the new view, which allocates memory.
@@ -26,7 +29,7 @@
  * can decide a view without this node. This guarantee does not hold in a process that has its own time namespace.
  *
  * Daemon restarts. A restarted daemon may publish in new pages. Call rollcall_reopen periodically while rollcall_valid
- * is false or rollcall_retired is true. rollcall_wait does this automatically.
+ * is false or rollcall_retired is true. rollcall_wait, rollcall_wait_change and rollcall_changed do this automatically.
  *
  * Threads. A struct rollcall must be used by one thread at a time, even for queries. Each thread can open its own.
  *
@@ -42,16 +45,19 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
+#include <sys/timerfd.h>
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
@@ -114,6 +120,21 @@ enum {
 	ROLLCALL_FIELDS_
 };
 
+/* struct rollcall_watcher_ is the state behind rollcall_fd. Its other fields are meaningful only if started is true. */
+struct rollcall_watcher_ {
+	bool started;
+	int epoll;	     /* contains timer and socket */
+	int timer;	     /* a timerfd that expires when the next check is due */
+	int socket;	     /* the connection to wake.sock, or -1 */
+	bool accepted;	     /* whether the daemon has written to socket */
+	bool outdated;	     /* whether the pages may belong to an earlier daemon than socket does */
+	uint64_t dialed_at;  /* the time of the last attempt to connect */
+	uint64_t changed_at; /* the time of the last report, or 0 */
+	uint64_t epoch;	     /* the epoch, instance and validity in the last report */
+	uint32_t instance;
+	bool valid;
+};
+
 /* struct rollcall is a handle for the mapped view. Initialize it with rollcall_open. */
 struct rollcall {
 	const char *error; /* a static description of the last failure */
@@ -127,6 +148,9 @@ struct rollcall {
 	uint32_t at_[ROLLCALL_FIELDS_];
 	uint64_t reported_epoch_, reopened_at_;
 	uint32_t reported_instance_;
+	char node_[256]; /* empty if the daemon sent no settings */
+	int64_t grace_period_;
+	struct rollcall_watcher_ watcher_;
 };
 
 #define ROLLCALL_SECOND_ UINT64_C(1000000000)
@@ -217,6 +241,28 @@ static inline const struct rollcall_member *rollcall_find(const struct rollcall_
 	for (i = rollcall_hash_(name); (at = v->index_[i & v->mask_]) != 0; i++)
 		if (!strcmp(v->members[at - 1].name, name))
 			return &v->members[at - 1];
+	return NULL;
+}
+
+/*
+ * rollcall_next_missing iterates over the members of the view "of" whose names are not in the view "from". Pass NULL
+ * as previous to get the first one. It returns NULL after the last one. A NULL view has no members. With the older view
+ * first it yields the removed nodes, and with the newer view first the nodes that joined:
+ *
+ *	for (m = NULL; (m = rollcall_next_missing(older, newer, m));)
+ *		printf("%s was removed\n", m->name);
+ */
+static inline const struct rollcall_member *rollcall_next_missing(const struct rollcall_view *of,
+								  const struct rollcall_view *from,
+								  const struct rollcall_member *previous)
+{
+	const struct rollcall_member *m;
+
+	if (!of)
+		return NULL;
+	for (m = previous ? previous + 1 : of->members; m < of->members + of->count; m++)
+		if (!from || !rollcall_find(from, m->name))
+			return m;
 	return NULL;
 }
 
@@ -410,10 +456,51 @@ static inline bool rollcall_has(struct rollcall *r, const char *name)
 	return v && rollcall_find(v, name);
 }
 
-/* rollcall_alive reports whether the current view is valid and contains the named node. */
+/*
+ * rollcall_alive reports whether the current view is valid and contains the named node. A false result does not mean
+ * that the node has failed, because every view is invalid during a change of leader. Use rollcall_gone for that.
+ */
 static inline bool rollcall_alive(struct rollcall *r, const char *name)
 {
 	return rollcall_lease(r) && rollcall_find(r->view_, name);
+}
+
+/*
+ * rollcall_gone reports whether the current view is valid and does not contain the named node. While the view is
+ * invalid, rollcall_alive and rollcall_gone are both false. It is also true for a node that has left gracefully or has
+ * never joined, and for a name that is not in the cluster.
+ */
+static inline bool rollcall_gone(struct rollcall *r, const char *name)
+{
+	return rollcall_lease(r) && !rollcall_find(r->view_, name);
+}
+
+static inline int rollcall_check_settings_(struct rollcall *r)
+{
+	if (!r->page_)
+		return rollcall_fail_(r, EBADF, "the view is closed");
+	if (!r->node_[0])
+		return rollcall_fail_(r, ENOTSUP, "the daemon does not report its settings: upgrade rollcalld or use its API");
+	return 0;
+}
+
+/*
+ * rollcall_node returns the name of this node, even if it is not a member. The result points into r. If the daemon is
+ * too old to report the name, it returns NULL, sets r->error, and sets errno to ENOTSUP.
+ */
+static inline const char *rollcall_node(struct rollcall *r)
+{
+	return rollcall_check_settings_(r) ? NULL : r->node_;
+}
+
+/*
+ * rollcall_grace_period returns how many nanoseconds a node must be out of the view before anything irreversible is
+ * done to it. It is the value from the last time that the pages were opened. If the daemon is too old to report it, the
+ * function returns -1, sets r->error, and sets errno to ENOTSUP.
+ */
+static inline int64_t rollcall_grace_period(struct rollcall *r)
+{
+	return rollcall_check_settings_(r) ? -1 : r->grace_period_;
 }
 
 /*
@@ -454,8 +541,7 @@ static inline bool rollcall_retired(const struct rollcall *r)
 
 /* ---- Opening, closing and waiting. These functions make system calls. ---- */
 
-/* rollcall_close unmaps the pages and frees the cached view. Afterwards all queries report that there is no view. */
-static inline void rollcall_close(struct rollcall *r)
+static inline void rollcall_unmap_(struct rollcall *r)
 {
 	if (r->page_)
 		munmap((void *)r->page_, r->page_size_);
@@ -464,6 +550,24 @@ static inline void rollcall_close(struct rollcall *r)
 	free(r->view_);
 	r->page_ = r->register_ = NULL;
 	r->view_ = NULL;
+}
+
+/*
+ * rollcall_close unmaps the pages, frees the cached view and closes the descriptor of rollcall_fd. Afterwards all
+ * queries report that there is no view.
+ */
+static inline void rollcall_close(struct rollcall *r)
+{
+	struct rollcall_watcher_ *w = &r->watcher_;
+
+	rollcall_unmap_(r);
+	if (w->started) {
+		close(w->epoll);
+		close(w->timer);
+		if (w->socket >= 0)
+			close(w->socket);
+	}
+	memset(w, 0, sizeof(*w));
 }
 
 static inline const unsigned char *rollcall_map_(int fd, uint64_t size)
@@ -476,6 +580,28 @@ static inline const unsigned char *rollcall_map_(int fd, uint64_t size)
 		return NULL;
 	at = mmap(NULL, size, PROT_READ, MAP_SHARED, fd, 0);
 	return at == MAP_FAILED ? NULL : (const unsigned char *)at;
+}
+
+/* Receives the node's name and the grace period, which follow the daemon's first message unless the daemon is old. */
+static inline int rollcall_receive_settings_(struct rollcall *r, int s)
+{
+	unsigned char data[1 + 255 + 8];
+	struct rollcall_input_ t = {data, data};
+	const char *name;
+	ssize_t n;
+
+	do {
+		n = recv(s, t.end, sizeof(data) - (size_t)(t.end - data), 0);
+		if (n < 0 && errno != EINTR)
+			return rollcall_fail_(r, ECONNREFUSED, "rollcalld did not finish its response");
+		t.end += n > 0 ? n : 0;
+	} while (n && t.end < data + sizeof(data));
+	name = rollcall_name_(&t);
+	r->grace_period_ = (int64_t)rollcall_number_(&t, 8);
+	if (!t.at)
+		name = "";
+	memcpy(r->node_, name, strlen(name) + 1);
+	return 0;
 }
 
 /* Receives the daemon's message and maps the pages. The message holds a magic number, two sizes and two descriptors. */
@@ -521,7 +647,7 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 	if (rollcall_word_(r, ROLLCALL_MAGIC_) != UINT64_C(0x5243564945573032) || /* "RCVIEW02" */
 	    rollcall_word_(r, ROLLCALL_CAPACITY_) != ((r->page_size_ / 8 - ROLLCALL_HEADER_) / 2 - 1) * 8)
 		return rollcall_fail_(r, EPROTO, "unsupported page layout: use a rollcall.h that matches the daemon");
-	return rollcall_fetch_(r, &r->view_);
+	return rollcall_receive_settings_(r, s) ? -1 : rollcall_fetch_(r, &r->view_);
 }
 
 /*
@@ -558,10 +684,10 @@ static inline int rollcall_reopen(struct rollcall *r)
 	if (status || (!next.view_ && rollcall_valid(r))) {
 		int number = errno;
 
-		rollcall_close(&next);
+		rollcall_unmap_(&next);
 		return status ? rollcall_fail_(r, number, next.error) : 0;
 	}
-	rollcall_close(r);
+	rollcall_unmap_(r);
 	*r = next;
 	return 0;
 }
@@ -600,7 +726,7 @@ static inline int rollcall_open(struct rollcall *r, const char *socket)
  *
  * The daemon wakes the caller through a futex. In addition, rollcall_wait calls rollcall_reopen once a second if
  * necessary, so it follows a restarted daemon. It does not return when the lease expires, so check rollcall_valid
- * before acting on a view.
+ * before acting on a view, or use rollcall_wait_change.
  */
 static inline int rollcall_wait(struct rollcall *r, int milliseconds)
 {
@@ -639,6 +765,203 @@ static inline int rollcall_wait(struct rollcall *r, int milliseconds)
 			return rollcall_fail_(r, EINTR, "interrupted by a signal");
 	}
 	return rollcall_fail_(r, EBADF, "the view is closed");
+}
+
+/* ---- Watching the view and the lease. Watcher in the Go package implements the same algorithm. ---- */
+
+/* Replaces the previous expiry time, which also makes the timer unreadable. */
+static inline int rollcall_set_timer_(const struct rollcall_watcher_ *w, uint64_t nanoseconds)
+{
+	struct itimerspec t;
+
+	memset(&t, 0, sizeof(t));
+	t.it_value.tv_sec = (time_t)(nanoseconds / ROLLCALL_SECOND_);
+	t.it_value.tv_nsec = (long)(nanoseconds % ROLLCALL_SECOND_);
+	return timerfd_settime(w->timer, 0, &t, NULL);
+}
+
+static inline int rollcall_register_(const struct rollcall_watcher_ *w, int fd)
+{
+	struct epoll_event e;
+
+	memset(&e, 0, sizeof(e));
+	e.events = EPOLLIN;
+	return epoll_ctl(w->epoll, EPOLL_CTL_ADD, fd, &e);
+}
+
+/* Connects to wake.sock without blocking. If that fails, the watcher stays disconnected. */
+static inline void rollcall_dial_(struct rollcall *r)
+{
+	struct rollcall_watcher_ *w = &r->watcher_;
+	struct sockaddr_un to;
+
+	memset(&to, 0, sizeof(to));
+	to.sun_family = AF_UNIX;
+	memcpy(to.sun_path, r->socket_, sizeof(to.sun_path));
+	memcpy(to.sun_path + strlen(to.sun_path) - strlen("view.sock"), "wake.sock", sizeof("wake.sock"));
+	w->dialed_at = rollcall_now_();
+	w->outdated = true;
+	w->socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	if (w->socket >= 0 && (connect(w->socket, (struct sockaddr *)&to, sizeof(to)) || rollcall_register_(w, w->socket))) {
+		close(w->socket);
+		w->socket = -1;
+	}
+}
+
+/* Reads all bytes from the socket, and reports whether a running daemon has woken the watcher. */
+static inline bool rollcall_drain_(struct rollcall_watcher_ *w)
+{
+	bool woken = false;
+	char data[64];
+	ssize_t n;
+
+	if (w->socket < 0)
+		return false;
+	while ((n = recv(w->socket, data, sizeof(data), 0)) > 0)
+		woken = w->accepted = true;
+	if (n < 0 && errno == EAGAIN)
+		return woken;
+	/* Closing is not enough if a child process still has a copy of the descriptor. */
+	epoll_ctl(w->epoll, EPOLL_CTL_DEL, w->socket, NULL);
+	close(w->socket);
+	w->socket = -1;
+	w->accepted = false;
+	return false;
+}
+
+/* Reports whether the state differs from the last report. lease must be the latest result of rollcall_lease. */
+static inline bool rollcall_is_new_(const struct rollcall *r, uint64_t lease)
+{
+	const struct rollcall_watcher_ *w = &r->watcher_;
+	const struct rollcall_view *v = r->view_;
+
+	return !w->changed_at || w->valid != (lease > 0) || w->epoch != (v ? v->epoch : 0) ||
+	       w->instance != (v ? v->instance : 0);
+}
+
+/* Empties the socket, and reconnects and reopens the pages if the daemon has been replaced. Returns 0 or -1. */
+static inline int rollcall_follow_daemon_(struct rollcall *r)
+{
+	struct rollcall_watcher_ *w = &r->watcher_;
+
+	if (rollcall_drain_(w) && w->outdated) {
+		uintptr_t before = (uintptr_t)r->page_;
+
+		if (rollcall_reopen(r) && errno != ECONNREFUSED)
+			return -1;
+		w->outdated = (uintptr_t)r->page_ == before;
+	} else if (w->socket < 0 && rollcall_now_() - w->dialed_at >= ROLLCALL_SECOND_) {
+		uint64_t lease = rollcall_lease(r);
+
+		if (rollcall_is_new_(r, lease))
+			return 0; /* Report the change first, because rollcall_reopen can block. */
+		if ((!lease || rollcall_retired(r)) && rollcall_reopen(r) && errno != ECONNREFUSED)
+			return -1;
+		rollcall_dial_(r);
+	}
+	return 0;
+}
+
+/* Returns the nanoseconds after which the watcher must check even if the daemon does not wake it. */
+static inline uint64_t rollcall_next_check_(const struct rollcall_watcher_ *w, uint64_t lease)
+{
+	const uint64_t first_recheck = ROLLCALL_SECOND_ / 100;
+	const uint64_t longest = w->accepted ? ROLLCALL_SECOND_ : ROLLCALL_SECOND_ / 10;
+	uint64_t next = w->accepted ? longest : lease;
+
+	if (!lease) { /* The lease can return before the daemon has noticed its end. */
+		next = rollcall_now_() - w->changed_at;
+		next = next > first_recheck ? next : first_recheck;
+	}
+	return next < longest ? next : longest;
+}
+
+/*
+ * rollcall_fd returns a descriptor for poll, select or epoll. Call rollcall_changed whenever it is readable. The
+ * descriptor stays the same until rollcall_close. The caller must not read from it or close it. After fork, only one of
+ * the two processes may use it. On failure, rollcall_fd returns -1 and sets r->error and errno.
+ *
+ * The daemon makes the descriptor readable when it notices a change, which can be later than the end of the lease, so
+ * only rollcall_valid provides fencing. The descriptor also becomes readable once a second, in case the daemon has
+ * stalled. If the daemon is not running, does not support watchers or has too many, the descriptor instead becomes
+ * readable whenever the lease would end, and at least every 100 ms.
+ */
+static inline int rollcall_fd(struct rollcall *r)
+{
+	struct rollcall_watcher_ *w = &r->watcher_;
+
+	if (!r->page_)
+		return rollcall_fail_(r, EBADF, "the view is closed");
+	if (w->started)
+		return w->epoll;
+	w->epoll = epoll_create1(EPOLL_CLOEXEC);
+	if (w->epoll < 0)
+		return rollcall_fail_(r, errno, "cannot create an epoll instance");
+	w->timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
+	if (w->timer < 0 || rollcall_register_(w, w->timer) || rollcall_set_timer_(w, 1)) {
+		int number = errno;
+
+		close(w->epoll);
+		if (w->timer >= 0)
+			close(w->timer);
+		return rollcall_fail_(r, number, "cannot create a timer");
+	}
+	w->started = true;
+	rollcall_dial_(r);
+	return w->epoll;
+}
+
+/*
+ * rollcall_changed returns 1 if the instance, the epoch or the validity of the view differs from when it last returned
+ * 1, and otherwise 0. The first call returns 1. A slow caller skips intermediate states. It also resets the descriptor
+ * of rollcall_fd, and follows a restarted daemon. On failure it returns -1 and sets r->error and errno.
+ *
+ * It does not wait for a change. It can block for a second if the daemon stalls while the watcher reconnects.
+ */
+static inline int rollcall_changed(struct rollcall *r)
+{
+	struct rollcall_watcher_ *w = &r->watcher_;
+	uint64_t lease;
+	bool changed;
+
+	if (rollcall_fd(r) < 0 || rollcall_follow_daemon_(r))
+		return -1;
+	lease = rollcall_lease(r);
+	changed = rollcall_is_new_(r, lease);
+	if (changed) {
+		w->changed_at = rollcall_now_();
+		w->valid = lease > 0;
+		w->epoch = r->view_ ? r->view_->epoch : 0;
+		w->instance = r->view_ ? r->view_->instance : 0;
+	}
+	if (rollcall_set_timer_(w, rollcall_next_check_(w, lease)))
+		return rollcall_fail_(r, errno, "cannot set the timer");
+	return changed;
+}
+
+/*
+ * rollcall_wait_change blocks until the view changes or its lease ends or returns, as rollcall_changed defines it. A
+ * negative timeout waits forever. The return value is:
+ *
+ *   - 1 after a change, and for the first call
+ *   - 0 if the timeout has expired
+ *   - -1 on failure, with r->error and errno set; errno is EINTR after a signal
+ */
+static inline int rollcall_wait_change(struct rollcall *r, int milliseconds)
+{
+	const uint64_t end = milliseconds < 0 ? UINT64_MAX : rollcall_now_() + (uint64_t)milliseconds * 1000000;
+	int changed;
+
+	while (!(changed = rollcall_changed(r))) {
+		struct pollfd events = {r->watcher_.epoll, POLLIN, 0};
+		uint64_t now = rollcall_now_();
+
+		if (now >= end)
+			break;
+		if (poll(&events, 1, milliseconds < 0 ? -1 : (int)((end - now + 999999) / 1000000)) < 0)
+			return rollcall_fail_(r, errno, errno == EINTR ? "interrupted by a signal" : "cannot poll");
+	}
+	return changed;
 }
 
 #endif

@@ -3,6 +3,7 @@ package publish_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"os"
 	"time"
 
@@ -24,8 +25,30 @@ func ExampleReader() {
 		}
 	case !r.Valid():
 		fmt.Println("this node may be cut off: do not write to shared storage")
-	case !r.Has("cn017"):
+	case r.Gone("cn017"):
 		fmt.Println("cn017 is not a member in epoch", r.Epoch())
+	}
+}
+
+// A runtime sleeps until the view changes or the lease ends or returns.
+func ExampleWatcher() {
+	r, err := publish.Open("") // An empty path selects the default socket.
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer r.Close()
+	w, err := r.Watch()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer w.Close()
+	for w.Wait(context.Background()) == nil {
+		switch {
+		case r.Gone("cn017"):
+			fmt.Println("cn017 is out of the view in epoch", r.Epoch())
+		case !r.Valid():
+			fmt.Println("this node may be cut off: do not write to shared storage")
+		}
 	}
 }
 

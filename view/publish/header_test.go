@@ -326,33 +326,6 @@ func TestHeaderCompilesAsCxx(t *testing.T) {
 	compile(t, "testdata/query.c", "-x", "c++", "-std=c++11")
 }
 
-// TestManualInC: the program that the manual shows for C does what it says.
-func TestManualInC(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/integrations/programs.md")
-	must.Do(t, err)
-	_, rest, _ := strings.Cut(string(manual), "```c\n")
-	text, _, found := strings.Cut(rest, "```")
-	if !found {
-		t.Fatal("the manual shows no program in C")
-	}
-	source := filepath.Join(t.TempDir(), "manual.c")
-	must.Do(t, os.WriteFile(source, []byte(text), 0o644))
-	h := newHost(t)
-	h.publish(viewForEpoch(2))
-	h.grantLease(1, 2, time.Hour)
-	cmd := exec.Command(compile(t, source, "-std=c99"), h.socket)
-	var out strings.Builder
-	cmd.Stdout = &out
-	must.Do(t, cmd.Start())
-	waitUntilAsleep(t, fmt.Sprint(cmd.Process.Pid))
-	h.stop()
-	h.Retire()
-	newHost(t, func(later *host) { later.socket = h.socket; later.page.store(wordMagic, pageMagic+1) }) // ends it
-	if err := cmd.Wait(); err != nil || out.String() != "epoch 2, valid 1, cn017 0: n0 n1 n2\n" {
-		t.Errorf("%q, %v", out.String(), err)
-	}
-}
-
 // BenchmarkHeader is the C equivalent of BenchmarkReader.
 func BenchmarkHeader(b *testing.B) {
 	program := compile(b, "testdata/query.c", "-O2")

@@ -54,6 +54,7 @@ type host struct {
 	reg    *register
 	layout RegisterLayout
 	stop   func() // stops serving without retiring the page, as if the daemon were killed
+	noWake bool   // whether the host lacks the socket that wakes watchers, as old daemons do
 	*Publisher
 }
 
@@ -94,13 +95,23 @@ func (h *host) serve() {
 	l, err := Listen(ViewSocket(h.socket))
 	must.Do(h.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- ServePages(ctx, l, h.pages) }()
+	var services sync.WaitGroup
+	run := func(serve func() error) {
+		services.Go(func() {
+			if err := serve(); err != nil {
+				h.t.Error(err)
+			}
+		})
+	}
+	run(func() error { return ServePages(ctx, l, h.pages) })
+	if !h.noWake {
+		watchers, err := Listen(WakeSocket(h.socket))
+		must.Do(h.t, err)
+		run(func() error { return h.ServeWatchers(ctx, watchers) })
+	}
 	h.stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-done; err != nil {
-			h.t.Error(err)
-		}
+		services.Wait()
 	})
 	h.t.Cleanup(h.stop)
 }

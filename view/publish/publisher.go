@@ -12,6 +12,7 @@ import (
 type Publisher struct {
 	page    page
 	encoder view.Encoder // refers to the bytes of the current buffer
+	waker   *waker
 }
 
 // NewPublisher returns a Publisher for mem, which must be aligned to 8 bytes. If mem already contains a valid page, the
@@ -21,7 +22,7 @@ func NewPublisher(mem []byte) (*Publisher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("publish views in shared memory: %w", err)
 	}
-	p := &Publisher{page: pg}
+	p := &Publisher{page: pg, waker: newWaker()}
 	if pg.load(wordMagic) != pageMagic || pg.load(wordCapacity) != pg.capacity() {
 		pg.store(wordMagic, 0)
 		pg.store(wordCapacity, pg.capacity())
@@ -69,6 +70,7 @@ func (p *Publisher) commit(epoch uint64, b []byte, err error) error {
 	if p.page.wake(1) > 0 {
 		go p.page.wake(math.MaxInt32)
 	}
+	p.WakeWatchers()
 	return err
 }
 

@@ -18,12 +18,12 @@ import (
 // Reader reads the current view from shared memory. It is meant for programs such as MPI and checkpoint libraries,
 // which check before every step whether a node is still a member. It is safe for concurrent use.
 //
-// Only Open, Reopen and Wait make system calls. The other methods read memory that the daemon and the kernel keep up to
-// date, with two exceptions. The first call after a view change decodes the view, which allocates. And if the host's
-// clock source cannot be read in user space, checking the lease takes a system call.
+// Only Open, Reopen, Wait and Watch make system calls. The other methods read memory that the daemon and the kernel
+// keep up to date, with two exceptions. The first call after a view change decodes the view, which allocates. And if
+// the host's clock source cannot be read in user space, checking the lease takes a system call.
 //
-// Valid, Lease and Alive provide fencing: they report an invalid view on this node before the other nodes can decide a
-// view without it. The guarantee has two limits:
+// Valid, Lease, Alive and Gone provide fencing: they report an invalid view on this node before the other nodes can
+// decide a view without it. The guarantee has two limits:
 //
 //   - After the host resumes from suspend, they can report a valid view for as long as the lease had left at the time
 //     of the suspend. The error ends when the next heartbeat arrives or the daemon refreshes the page, which it does
@@ -44,6 +44,7 @@ type Reader struct {
 type mapping struct {
 	view     page
 	register []byte
+	settings settings
 	last     atomic.Pointer[snapshot]
 }
 
@@ -78,11 +79,11 @@ func Open(socket string) (*Reader, error) {
 // succeeds. A program that does not use Wait should therefore call Reopen periodically while Valid is false or Retired
 // is true.
 func (r *Reader) Reopen() error {
-	pages, err := receivePages(r.socket)
+	pages, configured, err := receivePages(r.socket)
 	if err != nil {
 		return fmt.Errorf("open the view at %s: %w", r.socket, err)
 	}
-	m := &mapping{register: pages[1]}
+	m := &mapping{register: pages[1], settings: configured}
 	runtime.AddCleanup(m, func(pages [2][]byte) {
 		for _, p := range pages {
 			_ = unix.Munmap(p)
@@ -145,13 +146,51 @@ func (r *Reader) Has(name string) bool {
 	return ok
 }
 
-// Alive reports whether the current view is valid and contains the named node.
+// Alive reports whether the current view is valid and contains the named node. A false result does not mean that the
+// node has failed, because every view is invalid during a change of leader. Use Gone to detect failures.
 func (r *Reader) Alive(name string) bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
 	s, lease := r.currentWithLease(m)
 	_, ok := s.index[name]
 	return ok && lease > 0
+}
+
+// Gone reports whether the current view is valid and does not contain the named node. While the view is invalid, Alive
+// and Gone are both false. Gone is also true for a node that has left gracefully or has never joined, and for a name
+// that is not in the cluster.
+func (r *Reader) Gone(name string) bool {
+	m := r.pages.Load()
+	defer runtime.KeepAlive(m)
+	s, lease := r.currentWithLease(m)
+	_, ok := s.index[name]
+	return !ok && lease > 0
+}
+
+// Node returns the name of this node, even if it is not a member. If the daemon is too old to report the name, the
+// error wraps errors.ErrUnsupported. Client.Status returns the name with any daemon.
+func (r *Reader) Node() (string, error) {
+	s, err := r.settings()
+	return s.node, err
+}
+
+// GracePeriod returns how long a node must be out of the view before anything irreversible is done to it. It is the
+// value from the last time that the pages were opened. If the daemon is too old to report it, the error wraps
+// errors.ErrUnsupported. Document.GracePeriod works with any daemon.
+func (r *Reader) GracePeriod() (time.Duration, error) {
+	s, err := r.settings()
+	return s.gracePeriod, err
+}
+
+func (r *Reader) settings() (settings, error) {
+	switch m := r.pages.Load(); {
+	case m.view == nil:
+		return settings{}, fmt.Errorf("read the node's settings: %w", os.ErrClosed)
+	case m.settings.node == "":
+		return settings{}, fmt.Errorf("read the node's settings from %s: %w; upgrade rollcalld or use its API", r.socket, errors.ErrUnsupported)
+	default:
+		return m.settings, nil
+	}
 }
 
 // Retired reports whether the daemon has stopped updating these pages, in which case the program should call Reopen. It
@@ -247,7 +286,7 @@ const pollInterval = time.Second
 // necessary, so it follows a restarted daemon. It returns an error if ctx is done, if the Reader is closed, or if the
 // daemon's pages are unreadable.
 //
-// Wait does not return when the lease expires. Check Valid before acting on a view.
+// Wait does not return when the lease expires. Check Valid before acting on a view, or use a Watcher.
 func (r *Reader) Wait(ctx context.Context, last *view.View) (*view.View, error) {
 	for {
 		m := r.pages.Load()

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"rollcall/view"
 )
 
 // Pages holds the file descriptors and the sizes in bytes of the two pages that readers map. The caller keeps ownership
@@ -21,6 +24,37 @@ type Pages struct {
 	ViewSize     int
 	Register     int // the register page: a BPF map, or its equivalent on the socket data plane
 	RegisterSize int
+
+	// Node is the name of this node. If it is empty, readers learn neither the name nor the grace period.
+	Node string
+	// GracePeriod is the cluster's grace_period.
+	GracePeriod time.Duration
+}
+
+// settings is the part of the daemon's configuration that readers receive after the pages.
+type settings struct {
+	node        string // empty if the daemon sent no settings
+	gracePeriod time.Duration
+}
+
+// settingsMax is the number of bytes that a reader reads after the first message. It ignores any further bytes.
+const settingsMax = 1 + view.NameMax + 8
+
+// encode returns the length of the name, the name, and the grace period in nanoseconds as a big-endian 64-bit number.
+func (s settings) encode() []byte {
+	if s.node == "" || len(s.node) > view.NameMax {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(append([]byte{byte(len(s.node))}, s.node...), uint64(s.gracePeriod))
+}
+
+// parseSettings is the inverse of encode. It returns the zero value if b is empty or incomplete.
+func parseSettings(b []byte) settings {
+	if len(b) == 0 || len(b) < 1+int(b[0])+8 {
+		return settings{}
+	}
+	end := 1 + int(b[0])
+	return settings{node: string(b[1:end]), gracePeriod: time.Duration(binary.BigEndian.Uint64(b[end:]))}
 }
 
 // ViewSocket returns the path of the socket that hands out the pages, given the path of the API socket. An empty path
@@ -61,11 +95,36 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 	hello = binary.BigEndian.AppendUint64(hello, uint64(p.ViewSize))
 	hello = binary.BigEndian.AppendUint64(hello, uint64(p.RegisterSize))
 	rights := unix.UnixRights(fds...)
+	configured := settings{node: p.Node, gracePeriod: p.GracePeriod}.encode()
 
+	err := acceptEach(ctx, l, func(c *net.UnixConn) {
+		// Both messages fit in the buffer of an empty socket, so a client cannot block these writes. They are
+		// separate, because the kernel ends a read after a message with descriptors, and readers rely on that
+		// message's size.
+		_ = c.SetWriteDeadline(time.Now().Add(shareWait))
+		if _, _, err := c.WriteMsgUnix(hello, rights, nil); err == nil {
+			_, _ = c.Write(configured)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
+	}
+	return nil
+}
+
+// acceptEach calls serve for one connection after another, and closes each afterwards. When ctx is done, it closes l
+// and returns nil.
+func acceptEach(ctx context.Context, l net.Listener, serve func(*net.UnixConn)) error {
+	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	for {
 		c, err := l.Accept()
 		switch {
+		case err == nil:
+			if u, ok := c.(*net.UnixConn); ok {
+				serve(u)
+			}
+			c.Close()
 		case ctx.Err() != nil:
 			return nil
 		case isTemporaryAcceptError(err): // Wait for other connections to release resources.
@@ -73,16 +132,9 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 			case <-ctx.Done():
 			case <-time.After(shareWait):
 			}
-			continue
-		case err != nil:
-			return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
+		default:
+			return err
 		}
-		if u, ok := c.(*net.UnixConn); ok {
-			// The message fits in the buffer of an empty socket, so a client cannot block this write.
-			_ = u.SetWriteDeadline(time.Now().Add(shareWait))
-			_, _, _ = u.WriteMsgUnix(hello, rights, nil)
-		}
-		c.Close()
 	}
 }
 
@@ -97,11 +149,11 @@ func isTemporaryAcceptError(err error) bool {
 }
 
 // receivePages requests the pages from the daemon and maps them. It returns the view page first and the register page
-// second.
-func receivePages(socket string) (pages [2][]byte, err error) {
+// second, and the daemon's settings.
+func receivePages(socket string) (pages [2][]byte, s settings, err error) {
 	c, err := net.DialTimeout("unix", socket, shareWait)
 	if err != nil {
-		return pages, fmt.Errorf("%w: check that rollcalld is running and uses this directory (%w)", ErrUnreachable, cause(err))
+		return pages, s, fmt.Errorf("%w: check that rollcalld is running and uses this directory (%w)", ErrUnreachable, cause(err))
 	}
 	defer c.Close()
 	_ = c.SetReadDeadline(time.Now().Add(shareWait))
@@ -109,7 +161,7 @@ func receivePages(socket string) (pages [2][]byte, err error) {
 	oob := make([]byte, unix.CmsgSpace(2*4))
 	n, oobn, _, _, err := c.(*net.UnixConn).ReadMsgUnix(hello, oob)
 	if err != nil {
-		return pages, fmt.Errorf("%w: the daemon sent no pages (%w)", ErrUnreachable, cause(err))
+		return pages, s, fmt.Errorf("%w: the daemon sent no pages (%w)", ErrUnreachable, cause(err))
 	}
 	fds := parseRights(oob[:oobn])
 	defer func() {
@@ -118,17 +170,21 @@ func receivePages(socket string) (pages [2][]byte, err error) {
 		}
 	}()
 	if n != helloSize || binary.BigEndian.Uint64(hello) != helloMagic || len(fds) != 2 {
-		return pages, errors.New("the server is not rollcalld, or its version is incompatible")
+		return pages, s, errors.New("the server is not rollcalld, or its version is incompatible")
+	}
+	rest, err := io.ReadAll(io.LimitReader(c, settingsMax))
+	if err != nil {
+		return pages, s, fmt.Errorf("%w: the daemon did not finish its response (%w)", ErrUnreachable, cause(err))
 	}
 	for i, fd := range fds {
 		if pages[i], err = mapPage(fd, binary.BigEndian.Uint64(hello[8+8*i:])); err != nil {
 			for _, p := range pages[:i] {
 				unix.Munmap(p)
 			}
-			return pages, err
+			return pages, s, err
 		}
 	}
-	return pages, nil
+	return pages, parseSettings(rest), nil
 }
 
 // parseRights returns the descriptors in SCM_RIGHTS control messages.

@@ -111,7 +111,8 @@ func (d *daemon) deliver(m control.Message, processed func()) error {
 // serve starts all services that run next to the loop.
 func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listeners) {
 	services.Go(func() error { return d.api.Serve(ctx, l.api) })
-	services.Go(func() error { return publish.ServePages(ctx, l.pages, readerPages(d.plane.Pages())) })
+	services.Go(func() error { return publish.ServePages(ctx, l.pages, readerPages(d.plane.Pages(), d.plan.cfg)) })
+	services.Go(func() error { return d.publisher.ServeWatchers(ctx, l.watchers) })
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}

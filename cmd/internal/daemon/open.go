@@ -74,9 +74,9 @@ func (p *plan) close() {
 
 // listeners holds the daemon's listening sockets. Two daemons on one host cannot share any of them.
 type listeners struct {
-	api, pages net.Listener
-	daemons    []net.Listener
-	all        []io.Closer // everything to close, including the locks on the interfaces and on state_dir
+	api, pages, watchers net.Listener
+	daemons              []net.Listener
+	all                  []io.Closer // everything to close, including the locks on the interfaces and on state_dir
 }
 
 // listen opens all listeners and takes all locks, or none of them.
@@ -98,6 +98,9 @@ func (p *plan) listen() (_ *listeners, err error) {
 		return nil, err
 	}
 	if l.pages, err = l.keep(publish.Listen(publish.ViewSocket(p.cfg.Socket))); err != nil {
+		return nil, err
+	}
+	if l.watchers, err = l.keep(publish.Listen(publish.WakeSocket(p.cfg.Socket))); err != nil {
 		return nil, err
 	}
 	for _, at := range daemonAddresses(p.cfg, &p.control.Self) {

@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/daemon/snapshot"
@@ -69,6 +70,7 @@ func (p *viewPublisher) reportValidity(valid bool) {
 		p.notifier.setStatus("not valid: " + p.summary)
 		p.log.Warn().Msg("the view is no longer valid: no leader with a quorum is extending its lease")
 	}
+	p.publisher.WakeWatchers()
 	p.hooks.Valid(valid)
 	p.state.Raise()
 }
@@ -118,9 +120,12 @@ func openRegister(p dataplane.Pages) (*registerPage, error) {
 	return &registerPage{mem}, nil
 }
 
-// readerPages returns the data plane's pages that unprivileged readers may map.
-func readerPages(p dataplane.Pages) publish.Pages {
-	return publish.Pages{View: p.View, ViewSize: len(p.ViewPage), Register: p.Register, RegisterSize: p.RegisterSize}
+// readerPages returns the data plane's pages that unprivileged readers may map, and the settings that they receive.
+func readerPages(p dataplane.Pages, cfg *config.Config) publish.Pages {
+	return publish.Pages{
+		View: p.View, ViewSize: len(p.ViewPage), Register: p.Register, RegisterSize: p.RegisterSize,
+		Node: cfg.Node, GracePeriod: cfg.GracePeriod,
+	}
 }
 
 // readTries limits the retries if a writer was interrupted halfway. A write takes less than a microsecond.

@@ -66,14 +66,48 @@ static void query_under_seccomp(struct rollcall *r)
 	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter))
 		return;
 	for (i = 0; i < 100000; i++)
-		yes += rollcall_valid(r) && rollcall_alive(r, "n3") && !rollcall_has(r, "n30") && rollcall_epoch(r) == 7;
+		yes += rollcall_valid(r) && rollcall_alive(r, "n3") && rollcall_gone(r, "n30") && !rollcall_has(r, "n30") && rollcall_epoch(r) == 7;
 	if (write(1, yes == i ? "yes\n" : "no\n", yes == i ? 4 : 3) > 0)
 		syscall(SYS_exit, 0);
+}
+
+/* print_change prints the result of rollcall_changed or rollcall_wait_change. */
+static void print_change(struct rollcall *r, int changed)
+{
+	if (changed > 0)
+		printf("epoch %" PRIu64 " valid %d\n", rollcall_epoch(r), rollcall_valid(r));
+	else
+		printf("%s\n", changed ? r->error : "timeout");
+}
+
+/* poll_once polls the descriptor, and prints whether it became readable and what rollcall_changed returned. */
+static void poll_once(struct rollcall *r, int milliseconds)
+{
+	struct pollfd events = {rollcall_fd(r), POLLIN, 0};
+	int readable = poll(&events, 1, milliseconds);
+
+	printf("readable %d changed %d\n", readable, readable > 0 ? rollcall_changed(r) : 0);
+}
+
+/* print_difference prints the nodes that were removed and that joined since the view *last, which it then replaces. */
+static void print_difference(struct rollcall *r, struct rollcall_view **last)
+{
+	struct rollcall_view *v = rollcall_members(r);
+	const struct rollcall_member *m;
+
+	for (m = NULL; (m = rollcall_next_missing(*last, v, m));)
+		printf("-%s", m->name);
+	for (m = NULL; (m = rollcall_next_missing(v, *last, m));)
+		printf("+%s", m->name);
+	printf("\n");
+	free(*last);
+	*last = v;
 }
 
 int main(int argc, char **argv)
 {
 	struct rollcall r;
+	struct rollcall_view *last = NULL;
 	char line[512];
 
 	if (rollcall_open(&r, argc > 1 ? argv[1] : NULL)) {
@@ -106,6 +140,27 @@ int main(int argc, char **argv)
 				printf("%s\n", r.error);
 			}
 			break;
+		case 'c': /* change MILLISECONDS */
+			print_change(&r, rollcall_wait_change(&r, atoi(what)));
+			break;
+		case 'e': /* epoch */
+			print_change(&r, 1);
+			break;
+		case 'p': /* poll MILLISECONDS */
+			poll_once(&r, atoi(what));
+			break;
+		case 'g': /* gone NAME */
+			printf("%d\n", rollcall_gone(&r, what));
+			break;
+		case 'n': /* node */
+			if (rollcall_node(&r))
+				printf("%s %" PRId64 "\n", rollcall_node(&r), rollcall_grace_period(&r));
+			else
+				printf("%s\n", errno == ENOTSUP && rollcall_grace_period(&r) < 0 ? "unsupported" : r.error);
+			break;
+		case 'd': /* difference */
+			print_difference(&r, &last);
+			break;
 		case 'r': /* reopen */
 			printf("%s\n", rollcall_reopen(&r) ? r.error : "open");
 			break;
@@ -117,6 +172,7 @@ int main(int argc, char **argv)
 			break;
 		}
 	}
+	free(last);
 	rollcall_close(&r);
 	return rollcall_valid(&r) || rollcall_members(&r) || !rollcall_retired(&r);
 }

@@ -1,0 +1,164 @@
+package publish
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+)
+
+// WakeSocket returns the path of the socket through which the daemon wakes watchers, given the path of the API socket.
+// An empty path selects DefaultSocket.
+func WakeSocket(socket string) string {
+	return filepath.Join(filepath.Dir(ViewSocket(socket)), "wake.sock")
+}
+
+// These are the limits on the watchers that the daemon wakes, in total and per user. Further watchers poll.
+const (
+	maxWatchers        = 4096
+	maxWatchersPerUser = 1024
+)
+
+// waker holds the connections of watchers. A connection has no goroutine, so that it costs the daemon almost no memory.
+// The waker notices that a watcher has disconnected when it next writes to the connection, or when it needs the space.
+type waker struct {
+	maxTotal, maxPerUser int
+
+	pending chan struct{} // holds one element if the watchers must be woken
+	active  atomic.Bool   // whether there are any connections
+
+	mu    sync.Mutex
+	conns []watcherConn
+}
+
+type watcherConn struct {
+	fd  int
+	uid uint32
+}
+
+func newWaker() *waker {
+	w := &waker{maxTotal: maxWatchers, maxPerUser: maxWatchersPerUser, pending: make(chan struct{}, 1)}
+	// Watchers must not use up the descriptors that the daemon needs for other daemons.
+	var files unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
+		w.maxTotal = int(min(maxWatchers, files.Cur/4))
+	}
+	return w
+}
+
+// WakeWatchers makes every Watcher check the view and its lease. The daemon must call it when the lease ends or
+// returns. Publishing a view calls it automatically. It does not block, and it is safe for concurrent use.
+func (p *Publisher) WakeWatchers() {
+	if p.waker.active.Load() {
+		select {
+		case p.waker.pending <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// ServeWatchers sends one byte to every client that connects to l, and another after each call of WakeWatchers. The
+// listener should come from Listen. When ctx is done, ServeWatchers closes l and all connections, and returns nil. It
+// may run concurrently with the other methods.
+func (p *Publisher) ServeWatchers(ctx context.Context, l net.Listener) error {
+	w := p.waker
+	accepted := make(chan error, 1)
+	go func() { accepted <- acceptEach(ctx, l, w.add) }()
+	for {
+		select {
+		case <-w.pending:
+			w.keep(watcherConn.wake)
+		case err := <-accepted:
+			w.keep(func(watcherConn) bool { return false })
+			if err != nil {
+				return fmt.Errorf("accept watchers at %s: %w", l.Addr(), err)
+			}
+			return nil
+		}
+	}
+}
+
+// add stores a copy of the connection's descriptor, unless a limit is reached.
+func (w *waker) add(c *net.UnixConn) {
+	peer, err := peerOfConn(c)
+	if err != nil {
+		return
+	}
+	if !w.hasSpace(peer.UID) {
+		if w.keep(watcherConn.isConnected); !w.hasSpace(peer.UID) {
+			return
+		}
+	}
+	conn := watcherConn{uid: peer.UID}
+	if conn.fd, err = detach(c); err != nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conns = append(w.conns, conn)
+	w.active.Store(true)
+	conn.wake()
+}
+
+// detach returns a copy of the connection's descriptor. It also limits the kernel memory that a client can hold by
+// writing, or by not reading.
+func detach(c *net.UnixConn) (fd int, err error) {
+	if err := c.CloseRead(); err != nil {
+		return -1, err
+	}
+	if err := c.SetWriteBuffer(1); err != nil { // The kernel rounds this up to its minimum.
+		return -1, err
+	}
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return -1, err
+	}
+	if failed := raw.Control(func(own uintptr) { fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }); failed != nil {
+		return -1, failed
+	}
+	return fd, err
+}
+
+func (w *waker) hasSpace(uid uint32) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	ofUser := 0
+	for _, c := range w.conns {
+		if c.uid == uid {
+			ofUser++
+		}
+	}
+	return len(w.conns) < w.maxTotal && ofUser < w.maxPerUser
+}
+
+// keep calls f for every connection, and closes the connections for which it returns false.
+func (w *waker) keep(f func(watcherConn) bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conns = slices.DeleteFunc(w.conns, func(c watcherConn) bool {
+		if f(c) {
+			return false
+		}
+		unix.Close(c.fd)
+		return true
+	})
+	w.active.Store(len(w.conns) > 0)
+}
+
+// wake sends one byte and reports whether the connection is still usable. A full buffer is harmless, because the unread
+// bytes wake the watcher.
+func (c watcherConn) wake() bool {
+	err := unix.Send(c.fd, []byte{0}, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+	return err == nil || err == unix.EAGAIN
+}
+
+func (c watcherConn) isConnected() bool {
+	fds := []unix.PollFd{{Fd: int32(c.fd)}}
+	_, err := unix.Poll(fds, 0)
+	return err != nil || fds[0].Revents&unix.POLLHUP == 0
+}
