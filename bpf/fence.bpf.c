@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
  * The network fence of a VM. rc_fence runs on packets that the VM sends, and passes only untagged ARP and IPv4 packets
- * from the VM's own addresses. If another host would restart the VM after this host is removed from the view, the fence
- * also drops everything once this host's lease has expired. It reads the lease from the register that answers
- * heartbeats.
+ * from the VM's own addresses, and its announcements (see vm/announce.h). If another host would restart the VM after
+ * this host is removed from the view, the fence also drops everything once this host's lease has expired. It reads the
+ * lease from the register that answers heartbeats.
  *
  * While the VM is paused, and for a while afterwards, only traffic that does not depend on a lease passes (see
  * vm/paused.h).
@@ -11,6 +11,7 @@
 #include <linux/bpf.h>
 #include <linux/pkt_cls.h>
 
+#include "vm/announce.h"
 #include "vm/paused.h"
 
 char _license[] SEC("license") = "Dual BSD/GPL";
@@ -73,6 +74,8 @@ int rc_fence(struct __sk_buff *skb)
 	rc_pull(skb, RC_HEADER_UDP4);
 	if (!rc_fence_open())
 		counter = RC_FENCE_CLOSED;
+	else if (rc_is_announcement(skb))
+		counter = RC_FENCE_PASSED;
 	else if (skb->vlan_present || !rc_has_own_source((void *)(long)skb->data, (void *)(long)skb->data_end))
 		counter = RC_FENCE_SPOOFED;
 	else if (!rc_pause_allows(skb))
@@ -85,13 +88,16 @@ int rc_fence(struct __sk_buff *skb)
 
 /*
  * rc_stand_in runs on packets that the host sends to the VM, and answers for the VM while it is paused. Its replies
- * pass through the fence as if the VM had sent them.
+ * pass through the fence as if the VM had sent them, and so do the announcements that this host makes for the VM.
  */
 SEC("tc")
 int rc_stand_in(struct __sk_buff *skb)
 {
 	struct rc_frozen *pause = rc_pause_state();
 
+	/* An announcement that arrived on an interface comes from another host's copy of the VM, and must not be repeated. */
+	if (!skb->ingress_ifindex && rc_is_announcement(skb))
+		return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 	if (!pause || !pause->vouched_until)
 		return TC_ACT_UNSPEC;
 	return rc_answer_for_vm(skb, pause, rc_fence_open() && bpf_ktime_get_boot_ns() < pause->vouched_until);

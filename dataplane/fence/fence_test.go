@@ -55,6 +55,13 @@ func TestFenceDropsSpoofedPackets(t *testing.T) {
 		"IPv6":                              {with(with(packetOut, 12, 0x86), 13, 0xdd), false},
 		"a VLAN-tagged frame":               {with(with(packetOut, 12, 0x81), 13, 0), false},
 		"a frame with Rollcall's EtherType": {with(with(packetOut, 12, 0x88), 13, 0xb5), false},
+		"an announcement":                   {announcement(fencedMAC), true},
+		"an announcement from another MAC":  {with(announcement(fencedMAC), 11, 8), false},
+		"RARP with a spoofed sender":        {with(announcement(fencedMAC), 27, 8), false},
+		"RARP with a sender's IP address":   {with(announcement(fencedMAC), 31, 8), false},
+		"RARP about another MAC address":    {with(announcement(fencedMAC), 37, 8), false},
+		"RARP with a target's IP address":   {with(announcement(fencedMAC), 41, 8), false},
+		"a RARP reply":                      {with(announcement(fencedMAC), 21, 4), false},
 		"a truncated ARP packet":            {arpOut[:38], false},
 	} {
 		if got := passes(c.frame); got != c.want {
@@ -95,6 +102,9 @@ func TestFenceCloses(t *testing.T) {
 		put(&r)
 		if got := passes(packetOut); got != c.want {
 			t.Errorf("%s: frames pass: %v", c.name, got)
+		}
+		if got := passes(announcement(fencedMAC)); got != c.want {
+			t.Errorf("%s: announcements pass: %v", c.name, got)
 		}
 	}
 }
