@@ -44,7 +44,7 @@ type VirtualSpec struct {
 
 // VirtualOrder is an operator command for virtual clusters.
 type VirtualOrder struct {
-	// Kind is create, apply, scale, start, stop, delete, move, drain or undrain.
+	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain or undrain. cancel ends live migrations.
 	Kind string `json:"kind"`
 	// Spec is the definition for create and apply.
 	Spec *VirtualSpec `json:"spec,omitempty"`
@@ -75,6 +75,7 @@ type VirtualHost struct {
 	Memory     uint64 `json:"memory"` // the total memory in bytes
 	CPUsLeft   int    `json:"cpus_left"`
 	MemoryLeft uint64 `json:"memory_left"`
+	Drained    bool   `json:"drained,omitempty"` // true if an operator has drained the host, which then has no capacity left
 }
 
 // VirtualCluster describes one virtual cluster. Machines is sorted by VM number.
@@ -176,6 +177,11 @@ type HostedDocument struct {
 	Coming []HostedCluster `json:"coming,omitempty"`
 	// Ways maps the name of each destination host of an outgoing migration to the address of its rollcall-vmd.
 	Ways map[string]string `json:"ways,omitempty"`
+	// Destinations is like Ways, but lists the addresses on all rails. Ways has only the first, for the rollcall-vmd of
+	// release 06af87a.
+	Destinations map[string][]string `json:"destinations,omitempty"`
+	// Listen lists the addresses at which this host must accept live migrations. It is set if Valid is true.
+	Listen []string `json:"listen,omitempty"`
 	// Moves is true if the daemon accepts MachineReport.Move.
 	Moves bool `json:"moves,omitempty"`
 	// Handovers is true if the daemon accepts MachineReport.Migration and MachineReport.Handover.

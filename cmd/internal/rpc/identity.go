@@ -109,10 +109,6 @@ func (as *authorities) acceptable(subjects [][]byte) (*authority, error) {
 	return nil, errors.New("the server has none of this node's cluster keys")
 }
 
-func (i *Identity) serverTLS() *tls.Config {
-	return i.serverTLSIf(func(*tls.ClientHelloInfo) error { return nil })
-}
-
 // serverTLSIf returns a server configuration that calls admit for each client that names one of the cluster's keys,
 // before any cryptography. An error from admit ends the handshake.
 func (i *Identity) serverTLSIf(admit func(*tls.ClientHelloInfo) error) *tls.Config {
@@ -262,9 +258,10 @@ func (i *Identity) Dial(ctx context.Context, address string) (*tls.Conn, error) 
 	return handshake(ctx, tls.Client(c, i.clientTLS()))
 }
 
-// Accept runs the server's side of the handshake. It fails unless the client has the cluster key.
-func (i *Identity) Accept(ctx context.Context, c net.Conn) (*tls.Conn, error) {
-	return handshake(ctx, tls.Server(c, i.serverTLS()))
+// Accept runs the server's side of the handshake. It fails unless the client has the cluster key. It calls admit for a
+// client that names one of the cluster's keys, before any cryptography. An error from admit ends the handshake.
+func (i *Identity) Accept(ctx context.Context, c net.Conn, admit func(*tls.ClientHelloInfo) error) (*tls.Conn, error) {
+	return handshake(ctx, tls.Server(c, i.serverTLSIf(admit)))
 }
 
 func handshake(ctx context.Context, c *tls.Conn) (*tls.Conn, error) {

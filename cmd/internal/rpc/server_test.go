@@ -395,3 +395,8 @@ func TestInboundFailureIsReported(t *testing.T) {
 		t.Errorf("after the failure ended, InboundFailures() = %+v", l)
 	}
 }
+
+// serverTLS returns a server configuration that admits every client with the cluster key.
+func (i *Identity) serverTLS() *tls.Config {
+	return i.serverTLSIf(func(*tls.ClientHelloInfo) error { return nil })
+}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -89,11 +88,11 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
 	rec := &reconciler{
 		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
-		node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile,
+		node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
 	}
 	rec.retention.period = cfg.Virtual.RetainDisks
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
-		rec.listenAddr = ":" + strconv.Itoa(cfg.Virtual.Port)
+		rec.port = newMigrationPort(cfg.Virtual.Port, newMigrationGate(rec.identity, cfg.Virtual.Addresses, rec.serveMigration, log), log)
 	}
 	return do(rec, ctx)
 }

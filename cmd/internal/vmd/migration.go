@@ -49,6 +49,7 @@ type migrationOffer struct {
 	Type        string           `json:"type"`
 	Accelerator qemu.Accelerator `json:"accelerator"`
 	Processor   string           `json:"processor"`
+	CPU         *guestCPU        `json:"cpu,omitempty"` // CPU is nil if the source runs release 06af87a.
 }
 
 // migrationReply is the destination's answer to the offer and to the migration stream.

@@ -2,56 +2,98 @@ package vmd
 
 import (
 	"context"
-	"crypto/tls"
+	"errors"
+	"maps"
 	"net"
+	"strconv"
+	"time"
 
-	"rollcall/cmd/internal/key"
-	"rollcall/cmd/internal/rpc"
+	"github.com/rs/zerolog"
+
+	"rollcall/view/publish"
 )
 
-// acceptMigrations accepts migrations from other hosts until ctx is canceled.
-func (rec *reconciler) acceptMigrations(ctx context.Context) {
-	l, err := net.Listen("tcp", rec.listenAddr)
-	if err != nil {
-		rec.log.Warn().Err(err).Msg("failed to listen for live migrations; VMs cannot migrate to this host")
+// These are the delays before the migration port retries after an error.
+const (
+	listenRetryDelay = time.Second
+	acceptRetryDelay = 100 * time.Millisecond
+)
+
+// migrationPort accepts live migrations at the addresses at which the local rollcalld accepts RPCs. The gate decides
+// which connections are served.
+type migrationPort struct {
+	number int
+	gate   *migrationGate
+	log    zerolog.Logger
+	listen func(network, address string) (net.Listener, error)
+	// listeners holds the function that closes the listener, by address. Only the goroutine that calls update uses it.
+	listeners map[string]context.CancelFunc
+}
+
+func newMigrationPort(number int, gate *migrationGate, log zerolog.Logger) *migrationPort {
+	return &migrationPort{number: number, gate: gate, log: log, listen: net.Listen, listeners: map[string]context.CancelFunc{}}
+}
+
+// update makes the port follow a new desired state. The listeners and their connections end when ctx is canceled.
+func (p *migrationPort) update(ctx context.Context, desired *publish.HostedDocument) {
+	p.gate.setVMs(desired.All)
+	addresses := desired.Listen
+	switch {
+	case !desired.Valid:
 		return
+	case len(addresses) == 0: // A daemon of release 06af87a lists no addresses.
+		addresses = []string{":" + strconv.Itoa(p.number)}
 	}
-	context.AfterFunc(ctx, func() { l.Close() })
+	obsolete := maps.Clone(p.listeners)
+	for _, address := range addresses {
+		delete(obsolete, address)
+		if p.listeners[address] == nil {
+			listening, stop := context.WithCancel(ctx)
+			p.listeners[address] = stop
+			go p.serve(listening, address, func(c net.Conn) { p.gate.admit(ctx, c) })
+		}
+	}
+	for address, stop := range obsolete {
+		stop()
+		delete(p.listeners, address)
+	}
+}
+
+// serve passes the connections to one address to admit until ctx is canceled. It retries after every error.
+func (p *migrationPort) serve(ctx context.Context, address string, admit func(net.Conn)) {
+	log := p.log.With().Str("address", address).Logger().Sample(&zerolog.BurstSampler{Burst: 1, Period: 10 * time.Minute})
+	for ctx.Err() == nil {
+		l, err := p.listen("tcp", address)
+		if err != nil {
+			log.Warn().Err(err).Msg("failed to listen for live migrations; VMs cannot migrate to this address until a retry succeeds")
+			sleep(ctx, listenRetryDelay)
+			continue
+		}
+		acceptAll(ctx, l, admit, log)
+	}
+}
+
+// acceptAll accepts connections until ctx is canceled or the listener is closed.
+func acceptAll(ctx context.Context, l net.Listener, admit func(net.Conn), log zerolog.Logger) {
+	defer context.AfterFunc(ctx, func() { l.Close() })()
 	for {
 		c, err := l.Accept()
-		if err != nil {
-			if ctx.Err() == nil {
-				rec.log.Warn().Err(err).Msg("failed to accept a connection; VMs can no longer migrate to this host")
-			}
+		switch {
+		case err == nil:
+			admit(c)
+		case errors.Is(err, net.ErrClosed):
 			return
+		default: // For example, the process has run out of file descriptors.
+			log.Warn().Err(err).Msg("failed to accept a connection on the live migration port; retrying")
+			sleep(ctx, acceptRetryDelay)
 		}
-		go rec.handleMigration(ctx, c)
 	}
 }
 
-// handleMigration authenticates one connection and receives the VM that it offers.
-func (rec *reconciler) handleMigration(ctx context.Context, c net.Conn) {
-	defer c.Close()
-	dialCtx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
-	self, err := rec.rpcIdentity()
-	var conn *tls.Conn
-	if err == nil {
-		conn, err = self.Accept(dialCtx, c)
+// sleep waits for d, or until ctx is canceled.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
-	if err != nil {
-		rec.log.Warn().Err(err).Msg("rejected a connection on the live migration port")
-		return
-	}
-	rec.serveMigration(ctx, conn)
-}
-
-// rpcIdentity returns the credentials that prove that this host has the cluster key. It reads the key file each time,
-// because the key may have been rotated.
-func (rec *reconciler) rpcIdentity() (*rpc.Identity, error) {
-	ring, err := key.Load(rec.keyFile)
-	if err != nil {
-		return nil, err
-	}
-	return rpc.NewIdentity(ring, rec.cluster, rec.node)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -84,7 +85,7 @@ func TestLiveMigration(t *testing.T) {
 	newHost := func(node string) (*reconciler, *fakeMigrationDriver) {
 		d := &fakeMigrationDriver{fakeDriver: &fakeDriver{runs: map[string]*fakeVM{}}}
 		rec := newTestReconciler(t, t.TempDir(), d.fakeDriver)
-		rec.driver, rec.node, rec.cluster, rec.keyFile = d, node, "lab", keyFile
+		rec.driver, rec.node, rec.identity = d, node, &identityCache{node: node, cluster: "lab", keyFile: keyFile}
 		return rec, d
 	}
 	for _, c := range []struct {
@@ -97,7 +98,7 @@ func TestLiveMigration(t *testing.T) {
 			to, toDriver := newHost("n2")
 			go func() {
 				if conn, err := l.Accept(); err == nil {
-					to.handleMigration(t.Context(), conn)
+					newMigrationGate(to.identity, netip.Prefix{}, to.serveMigration, to.log).admit(t.Context(), conn)
 				}
 			}()
 			document := func(change func(*publish.VirtualMachine), here bool) *publish.HostedDocument {

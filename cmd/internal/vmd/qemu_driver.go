@@ -51,7 +51,11 @@ func userOf(id uint64) uint32 { return firstUser + uint32(id%users) }
 
 // Start implements driver.
 func (e *qemuDriver) Start(ctx context.Context, vmDir string, a *assignment) (runningVM, error) {
-	return e.launch(ctx, vmDir, a, nil)
+	guest, err := e.launch(ctx, vmDir, a, nil)
+	if err == nil {
+		e.announce(a.spec.ID)
+	}
+	return guest, err
 }
 
 // launch starts a VM. The VM boots if from is nil, and otherwise waits for an incoming live migration.
@@ -101,7 +105,7 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 		MAC: macOf(addr.Addr()), MTU: mtu, Accelerator: accel,
 	}
 	if from != nil {
-		options.Type, options.From = from.Type, from.stream
+		options.Type, options.From, options.CPUFeatures = from.Type, from.stream, from.cpuFeatures()
 	}
 	if e.Virtual.Driver == config.DriverLibvirt {
 		return asRunningVM(e.libvirt.Start(ctx, vmDir, options, deviceOf(m.ID), tap))
@@ -123,7 +127,13 @@ func (e *qemuDriver) Receive(ctx context.Context, vmDir string, a *assignment, f
 }
 
 // Plug implements migrationDriver.
-func (e *qemuDriver) Plug(id uint64) error { return qemu.Plug(deviceOf(id), e.Virtual.Bridge) }
+func (e *qemuDriver) Plug(id uint64) error {
+	err := qemu.Plug(deviceOf(id), e.Virtual.Bridge)
+	if err == nil {
+		e.announce(id)
+	}
+	return err
+}
 
 // Accelerator implements migrationDriver.
 func (e *qemuDriver) Accelerator(ctx context.Context, a *assignment) (qemu.Accelerator, error) {

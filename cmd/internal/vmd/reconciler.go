@@ -53,10 +53,11 @@ type reconciler struct {
 	retention retention
 	storage   storageState
 
-	// node, cluster and keyFile authenticate this host in live migrations.
-	node, cluster, keyFile string
-	// listenAddr is the address for incoming migrations. If it is empty, this host accepts none.
-	listenAddr string
+	node string // node is the name of this host.
+	// identity authenticates this host in live migrations.
+	identity *identityCache
+	// port accepts incoming migrations. If it is nil, this host accepts none.
+	port *migrationPort
 	// desired is the latest desired state, published for the goroutines that accept migrations.
 	desired atomic.Pointer[publish.HostedDocument]
 	// incomingMu guards incoming, which is keyed by the VM's ID.
@@ -75,9 +76,6 @@ func (rec *reconciler) run(ctx context.Context) error {
 	go rec.followDaemon(ctx, updates)
 	if rec.disks != nil {
 		go rec.monitorStorage(ctx)
-	}
-	if rec.listenAddr != "" {
-		go rec.acceptMigrations(ctx)
 	}
 	defer rec.awaitSteps(stepLimit)
 	return rec.loop(ctx, updates)
@@ -137,6 +135,9 @@ func (rec *reconciler) followDaemon(ctx context.Context, updates chan<- update) 
 			}
 			lastErr = ""
 			rec.daemonLost.Store(false)
+			if rec.port != nil {
+				rec.port.update(ctx, d)
+			}
 			select {
 			case updates <- update{d, first}:
 				first = false

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -86,24 +85,6 @@ func (a Accelerator) Groups() []uint32 {
 		return []uint32{info.Sys().(*syscall.Stat_t).Gid}
 	}
 	return nil
-}
-
-// CPUDescription describes the host's CPU as a guest sees it. Live migration requires the same description on both
-// hosts. An emulated guest depends only on the CPU model, whose time stamp counter it uses. A KVM guest also depends on
-// the feature flags. The result is compared with that of other releases, so its format must not change.
-func (a Accelerator) CPUDescription() string {
-	cpuinfo, _ := os.ReadFile("/proc/cpuinfo")
-	fields := map[string]string{}
-	for line := range strings.Lines(string(cpuinfo)) {
-		name, value, _ := strings.Cut(line, ":")
-		fields[strings.TrimSpace(name)] = strings.TrimSpace(value)
-	}
-	if a == Emulated {
-		return fields["model name"]
-	}
-	flags := strings.Fields(fields["flags"])
-	slices.Sort(flags)
-	return fields["model name"] + " with " + strings.Join(flags, " ")
 }
 
 // EmulatedClock returns the kernel parameters that an emulated guest needs. On a busy host, timer interrupts arrive too

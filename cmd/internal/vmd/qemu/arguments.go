@@ -30,6 +30,11 @@ type Options struct {
 	// From, if not nil, carries an incoming live migration. The VM then does not boot, and stays paused until Resume.
 	From *os.File
 
+	// CPUFeatures, if not nil, lists exactly the CPU features that the guest must see, as Machine.CPUFeatures does.
+	CPUFeatures []string
+	// hiddenFeatures lists the features of the host's CPU that the guest must not see.
+	hiddenFeatures []string
+
 	Accelerator Accelerator
 	// OnSpawn, if not nil, is called with the ID of the new process before that process executes QEMU.
 	OnSpawn func(pid int)
@@ -49,13 +54,9 @@ const consoleSize = 64 << 10
 // arguments returns QEMU's command line. Each file name is a separate argument or a JSON string, so QEMU does not
 // interpret any characters in it.
 func (o *Options) arguments() []string {
-	cpu := "host"
-	if o.Accelerator == Emulated {
-		cpu = "max"
-	}
 	args := []string{
 		"-name", o.Name, "-nodefaults", "-no-user-config", "-display", "none",
-		"-accel", string(o.Accelerator), "-cpu", cpu,
+		"-accel", string(o.Accelerator), "-cpu", o.cpuArgument(),
 		"-smp", strconv.Itoa(o.CPUs), "-m", strconv.Itoa(o.Megabytes),
 		"-device", "virtio-rng-pci",
 		"-chardev", fmt.Sprintf("ringbuf,id=console,size=%d", consoleSize), "-serial", "chardev:console",

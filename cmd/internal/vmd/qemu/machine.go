@@ -68,7 +68,7 @@ type Machine struct {
 // Start starts a VM. Its directory must exist, be searchable by all users, and belong to no other VM. If the VM has a
 // network interface, QEMU inherits tap.
 func Start(ctx context.Context, dir string, o Options, tap *os.File) (*Machine, error) {
-	m, err := start(ctx, dir, o, tap)
+	m, err := startWithCPUFeatures(ctx, dir, o, tap)
 	if err != nil {
 		return nil, fmt.Errorf("start VM %s: %w", o.Name, err)
 	}
