@@ -55,7 +55,7 @@ func (vmdDir) VMRunning(id uint64) bool {
 // RunHostChecks periodically reports this host's availability to the cluster, and requests the live migrations that
 // draining and balancing need. It returns when ctx is canceled.
 func (s *Hosting) RunHostChecks(ctx context.Context) {
-	lastSeen, balancing := time.Now(), balancer{}
+	lastSeen, balancing, blocked := time.Now(), balancer{}, blockedMigrations{}
 	for {
 		changed := s.client.changed.Changed()
 		if len(s.Table().Clusters) == 0 { // Without virtual clusters, sleep until the table changes.
@@ -79,18 +79,19 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 		if vmdRunning {
 			lastSeen = time.Now()
 		}
+		s.advanceDrain(ctx, t, vmdRunning)
+		reports := s.copyReports()
+		orders := blocked.cancelOrders(t, s.Config.Node, vmdRunning, reports, time.Now())
 		if vmdRunning || time.Since(lastSeen) > vmdAbsentLimit {
-			orders := availabilityOrders(t, s.Config.Node, s.Config.VirtualHost(), vmdRunning, s.Local)
-			reports := s.copyReports()
-			orders = append(orders, drainOrders(&s.Config.Virtual, t, s.Config.Node, reports)...)
+			orders = append(orders, availabilityOrders(t, s.Config.Node, s.Config.VirtualHost(), vmdRunning, s.Local)...)
 			orders = append(orders, s.balanceOrders(&balancing, t, reports)...)
-			s.mu.Lock()
-			if vmdRunning {
-				orders = append(orders, s.storageOrders(t)...)
-			}
-			s.submitAsync(orders)
-			s.mu.Unlock()
 		}
+		s.mu.Lock()
+		if vmdRunning {
+			orders = append(orders, s.storageOrders(t)...)
+		}
+		s.submitAsync(orders)
+		s.mu.Unlock()
 	}
 }
 

@@ -29,6 +29,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	case s.GroupStatus().Role == "left":
 		return errors.New("this node has left the cluster: run the command on a member")
 	}
+	if o.Kind == cancelKind {
+		return s.cancelMigrations(ctx, o.Names)
+	}
 	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
 	if slices.Contains(hostOnlyOrders, order.Kind) {
 		return fmt.Errorf("%s is not an operator command", order.Kind)
@@ -55,7 +58,8 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 			order.Names, unknown = known, others
 		}
 	}
-	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), s.Table(), in.Cluster.Top, &order); err != nil {
+	before := s.Table()
+	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
 		return err
 	}
 	if err := s.client.submit(ctx, &order); err != nil {
@@ -63,6 +67,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 			return fmt.Errorf("this node has no valid view, so it cannot get commands confirmed: %w", err)
 		}
 		return err
+	}
+	if order.Kind == virtual.OrderDrain {
+		s.retryDrains(ctx, before, order.Names)
 	}
 	if unknown != "" {
 		return fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s; the command was applied to the others", order.Kind, unknown)

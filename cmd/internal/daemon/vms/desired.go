@@ -30,6 +30,9 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	d.Keep, d.Moves, d.Handovers = keptDisks(t, s.Config.Node), true, true
 	d.Storage = true
 	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
+	if d.Valid {
+		d.Listen = s.migrationAddresses(s.Config.Node)
+	}
 	home := homeOf(s.Config.Node, s.Config.OwnGroup().ID, in.Cluster)
 	if fenced && home != nil {
 		d.Stay = fencingToken(home)
@@ -54,7 +57,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 					unavailable = append(unavailable, m.Disk)
 				}
 				if m.Moving {
-					s.addMigrationAddress(&d, m.Next)
+					s.addDestination(&d, m.Next)
 				}
 			case m.Moving && m.Next == s.Config.Node:
 				coming = append(coming, m.Name)

@@ -44,6 +44,12 @@ func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineRepor
 		}
 		reports[m.ID] = r
 	}
+	for _, m := range allVMs(t) {
+		if r, reported := reports[m.ID]; reported && m.Host == s.Config.Node && !m.Stopped {
+			s.explainStays(t, m, &r, vmdRunning)
+			reports[m.ID] = r
+		}
+	}
 	return reports
 }
 

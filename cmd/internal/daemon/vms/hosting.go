@@ -9,7 +9,7 @@
 //   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
 //   - the orders and events that follow from this host's state: reports.go, events.go, availability.go and storage.go
-//   - live migration, draining and balancing: migration.go, handover.go and balance.go
+//   - live migration, draining and balancing: migration.go, handover.go, cancel.go, drain.go and balance.go
 //   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
 package vms
 
@@ -51,6 +51,7 @@ type Hosting struct {
 	// Maintenance reports whether a host is under network maintenance. If it is nil, no host is.
 	Maintenance func(host string) bool
 	standbys    standbys
+	drainer     drainer
 
 	started time.Time
 	mu      sync.Mutex

@@ -1,6 +1,7 @@
 package vms
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -17,10 +18,11 @@ import (
 func checkMigration(v *config.Virtual, t *virtual.Table, o *virtual.Order) error {
 	names, _ := hostlist.Expand(o.Names) // Table.Give reports a malformed list.
 	switch {
-	case o.Kind == virtual.OrderDrain:
+	case o.Kind == virtual.OrderDrain, o.Kind == virtual.OrderUndrain:
 		for _, name := range names {
-			if !slices.Contains(v.Hosts, name) {
-				return fmt.Errorf("drain %.80s: it is not listed in hosts in the [virtual] section", name)
+			// A host may have been removed from the configuration while it was drained.
+			if !slices.Contains(v.Hosts, name) && !isDrained(t, name) {
+				return fmt.Errorf("%s %.80s: it is not listed in hosts in the [virtual] section", o.Kind, name)
 			}
 		}
 		return nil
@@ -44,13 +46,33 @@ func checkMigration(v *config.Virtual, t *virtual.Table, o *virtual.Order) error
 // hasLocalDisks reports whether the VMs of a cluster have disks that only their own host can access.
 func hasLocalDisks(v *config.Virtual, c *virtual.Cluster) bool { return c.Image != "" && v.Disks == "" }
 
-// addMigrationAddress records in d the address at which a host's rollcall-vmd accepts live migrations.
-func (s *Hosting) addMigrationAddress(d *publish.HostedDocument, host string) {
-	if d.Ways == nil {
-		d.Ways = map[string]string{}
+// migrationAddresses returns the addresses at which a host's rollcall-vmd accepts live migrations. They are those of
+// the host's daemon, with another port.
+func (s *Hosting) migrationAddresses(host string) []string {
+	peer, port := s.DaemonOf(host), strconv.Itoa(s.Config.Virtual.Port)
+	first, _, err := net.SplitHostPort(peer.RPC)
+	if err != nil {
+		return nil
 	}
-	if at, _, err := net.SplitHostPort(s.DaemonOf(host).RPC); err == nil {
-		d.Ways[host] = net.JoinHostPort(at, strconv.Itoa(s.Config.Virtual.Port))
+	addresses := []string{net.JoinHostPort(first, port)}
+	if len(peer.Rails) == 0 || peer.Rails[0].UDP.Addr().String() != first {
+		return addresses // The daemon listens only at an address from its configuration.
+	}
+	for _, rail := range peer.Rails[1:] {
+		if addr := rail.UDP.Addr(); addr.IsValid() {
+			addresses = append(addresses, net.JoinHostPort(addr.String(), port))
+		}
+	}
+	return addresses
+}
+
+// addDestination records in d the addresses of a host to which a VM is migrating.
+func (s *Hosting) addDestination(d *publish.HostedDocument, host string) {
+	if d.Ways == nil {
+		d.Ways, d.Destinations = map[string]string{}, map[string][]string{}
+	}
+	if addresses := s.migrationAddresses(host); addresses != nil {
+		d.Ways[host], d.Destinations[host] = addresses[0], addresses
 	}
 }
 
@@ -59,6 +81,9 @@ func describeMigration(m *publish.VirtualMachine, last *publish.MachineMove) {
 	switch {
 	case m.Moving && (m.State == publish.MachineRuns || m.State == publish.MachinePaused):
 		m.State, m.Why = publish.MachineMigrates, "to "+m.Next
+		if m.Migration != nil && m.Migration.Phase == publish.MigrationResuming {
+			m.Why = "from " + m.Next
+		}
 	case last != nil:
 		m.Stays = last.Why
 	}
@@ -69,7 +94,7 @@ func (s *Hosting) explainUndrainable(c *virtual.Cluster, t *virtual.Table, descr
 	in := s.Installed()
 	for i := range described {
 		m := &described[i]
-		if _, drained := slices.BinarySearch(t.Drained, m.Host); !drained || in == nil || m.Stopped || m.Moving || m.Disk != "" {
+		if !isDrained(t, m.Host) || in == nil || m.Stopped || m.Moving || m.Disk != "" {
 			continue
 		}
 		if s.Config.Virtual.Driver == config.DriverLibvirt {
@@ -89,30 +114,17 @@ func (s *Hosting) explainUndrainable(c *virtual.Cluster, t *virtual.Table, descr
 	}
 }
 
-// A drained host migrates up to drainConcurrency VMs at a time, and retries a failed migration after drainRetryDelay.
-const (
-	drainConcurrency = 2
-	drainRetryDelay  = time.Minute
-)
-
-// drainOrders returns the orders with which a drained host requests the migration of its next VMs.
-func drainOrders(v *config.Virtual, t *virtual.Table, node string, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
-	if _, drained := slices.BinarySearch(t.Drained, node); !drained || v.Driver != config.DriverQEMU {
-		return nil
+// explainStays replaces the result of a VM's last migration in its host's report with the current reason why the VM
+// cannot leave. During a drain, a failed migration is no such reason as long as other hosts remain to be tried.
+func (s *Hosting) explainStays(t *virtual.Table, m *virtual.Machine, r *publish.MachineReport, vmdRunning bool) {
+	if vmdRunning && !isDrained(t, m.Host) {
+		return
 	}
-	leaving := 0
-	for _, m := range allVMs(t) {
-		if m.Host == node && m.Moving {
-			leaving++
-		}
+	if !vmdRunning && r.Migration != nil && r.Migration.Outcome == "" {
+		r.Migration = nil // The progress is out of date.
 	}
-	for c, m := range allVMs(t) {
-		r, reported := reports[m.ID]
-		failedRecently := r.Move != nil && r.Move.Why != "" && time.Since(r.Move.Over) < drainRetryDelay
-		if m.Host == node && !m.Stopped && !m.Moving && m.Disk == "" && reported && !failedRecently && !hasLocalDisks(v, c) && leaving < drainConcurrency {
-			orders = append(orders, virtual.Order{Kind: virtual.OrderMove, Names: c.MachineName(m), Host: node})
-			leaving++
-		}
+	r.Move = nil
+	if why := cmp.Or(whyBlocked(m.Host, vmdRunning, r), s.drainer.reason(m)); why != "" {
+		r.Move = &publish.MachineMove{Ordered: m.Since, Over: time.Now(), Why: why}
 	}
-	return orders
 }

@@ -59,28 +59,6 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 	}
 }
 
-// TestDrainedHostMigratesVMs also checks that a failed migration is not retried immediately.
-func TestDrainedHostMigratesVMs(t *testing.T) {
-	s := newTestHosting(t)
-	v := &s.Config.Virtual
-	v.Driver = config.DriverQEMU
-	table := s.Table()
-	id := table.Clusters[0].Machines[0].ID
-	reports := map[uint64]publish.MachineReport{id: {ID: id, State: publish.MachineRuns}}
-	if orders := drainOrders(v, table, "cn001", reports); orders != nil {
-		t.Errorf("a host that is not drained produced %+v", orders)
-	}
-	drained, err := table.Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn001"})
-	must.Do(t, err)
-	if orders := drainOrders(v, drained, "cn001", reports); len(orders) != 1 || orders[0].Names != "mpi1" || orders[0].Host != "cn001" {
-		t.Errorf("drained: %+v", orders)
-	}
-	reports[id] = publish.MachineReport{ID: id, State: publish.MachineRuns, Move: &publish.MachineMove{Why: "no route to host", Over: time.Now()}}
-	if orders := drainOrders(v, drained, "cn001", reports); orders != nil {
-		t.Errorf("a failed migration was retried immediately: %+v", orders)
-	}
-}
-
 // TestDrainWithLibvirtIsExplained checks that the status says why a libvirt VM remains on a drained host.
 func TestDrainWithLibvirtIsExplained(t *testing.T) {
 	s := newTestHosting(t)
@@ -116,6 +94,14 @@ func TestCheckMigration(t *testing.T) {
 	}
 	if err := checkMigration(v, &table, &virtual.Order{Kind: virtual.OrderDrain, Names: "cn009"}); err == nil {
 		t.Error("draining a node that is not a VM host was accepted")
+	}
+	undrain := &virtual.Order{Kind: virtual.OrderUndrain, Names: "cn009"}
+	if err := checkMigration(v, &table, undrain); err == nil {
+		t.Error("undraining a node that is not a VM host was accepted")
+	}
+	table.Drained = []string{"cn009"}
+	if err := checkMigration(v, &table, undrain); err != nil {
+		t.Errorf("undraining a former VM host: %v", err)
 	}
 }
 
