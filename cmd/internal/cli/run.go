@@ -50,7 +50,7 @@ func run(ctx context.Context, env environment, args []string) int {
 	}
 	// A script must not mistake an interrupted command for a successful one.
 	if errors.Is(err, context.Canceled) && !a.streaming {
-		err = errors.New("interrupted")
+		err = errInterrupted
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		fmt.Fprintf(env.stderr, "rollcall: %v\n", err)
@@ -150,16 +150,22 @@ const (
 	exitNoView      = 2
 	exitUnreachable = 3
 	exitTimeout     = 4
+	exitGuestLost   = 5 // Only the commands that migrate VMs use this code.
 )
 
 // errNoView means that the view cannot be trusted, because none was installed or its lease has expired.
 var errNoView = errors.New("no valid view")
+
+// errInterrupted means that a signal ended the command before it was complete.
+var errInterrupted = errors.New("interrupted")
 
 // exitCode maps an error to one of the documented exit codes.
 func exitCode(err error) int {
 	switch {
 	case err == nil, errors.Is(err, context.Canceled): // Ctrl-C is the normal way to end a watch.
 		return exitOK
+	case errors.Is(err, errGuestLost):
+		return exitGuestLost
 	case errors.Is(err, errNoView):
 		return exitNoView
 	case errors.Is(err, publish.ErrTimeout), errors.Is(err, context.DeadlineExceeded), errors.Is(err, errNoReply):

@@ -354,10 +354,11 @@ func (a *app) vcRoom(ctx context.Context) error {
 	var rows [][]string
 	for i := range d.Hosts {
 		h := &d.Hosts[i]
-		rows = append(rows, []string{
-			h.Name, strconv.Itoa(h.Machines), strconv.Itoa(h.Keeps),
-			fmt.Sprintf("%d of %d", h.CPUsLeft, h.CPUs), fmt.Sprintf("%s of %s", gigabytes(h.MemoryLeft), gigabytes(h.Memory)),
-		})
+		cpus, memory := fmt.Sprintf("%d of %d", h.CPUsLeft, h.CPUs), fmt.Sprintf("%s of %s", gigabytes(h.MemoryLeft), gigabytes(h.Memory))
+		if h.Drained {
+			cpus, memory = "drained", "drained"
+		}
+		rows = append(rows, []string{h.Name, strconv.Itoa(h.Machines), strconv.Itoa(h.Keeps), cpus, memory})
 	}
 	if err := a.rows([]string{"HOST", "MACHINES", "KEEPS", "CPUS LEFT", "MEMORY LEFT"}, rows); err != nil {
 		return err
