@@ -197,7 +197,7 @@ func (r *drainRound) count(report *publish.MachineReport, hosts []virtual.Host) 
 	if ordered <= r.seen {
 		return
 	}
-	accepts := slices.ContainsFunc(hosts, func(h virtual.Host) bool { return h.Name == f.host && h.CPUs > 0 })
+	accepts := slices.ContainsFunc(hosts, func(h virtual.Host) bool { return h.Name == f.host && h.CPUs > 0 && !h.NoStorage })
 	byOperator := f.cause == publish.MigrationCanceled && accepts
 	if byOperator || f.cause == publish.MigrationNotConverging || f.cause == publish.MigrationSourceFailed {
 		f.host = ""

@@ -43,6 +43,7 @@ func (r *drainRig) give(o virtual.Order) {
 	must.Do(r, err)
 	must.Do(r, errors.Join(r.table.Unneeded(&o, r.hosts), next.Stays(&o, r.hosts)))
 	r.table = next.Place(r.hosts)
+	r.table.Version++ // The leader does this for each table that it proposes.
 }
 
 func (r *drainRig) vm() *virtual.Machine { return &r.table.Clusters[0].Machines[0] }
