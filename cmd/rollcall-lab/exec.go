@@ -43,7 +43,8 @@ exit code. "kill" and "down" end the command and all its descendants.
 
 On a node, "ssh NODE COMMAND" runs a command on another node of the lab, so mpirun and mpiexec work
 without further options. Like the real ssh, it does not notice when the other node crashes. It
-ignores all options, and only root can use it.`,
+ignores all options, and only root can use it. Unlike with the real ssh, the remote command is a
+descendant of the caller, so a program that kills its descendants reaches it even on a cut link.`,
 		Example: "  rollcall-lab exec n03 -- bin/rollcall status\n  rollcall-lab exec n01 -- mpiexec -hosts n01,n02,n03 hostname",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
