@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
  * An announcement is a RARP request (RFC 903) in which a VM asks for its own address. It needs no reply, because its
- * only purpose is that switches learn the port of the VM's MAC address. QEMU sends announcements after a live migration,
- * and fence.Announce sends them on the VM's behalf.
+ * only purpose is that switches learn the port of the VM's MAC address. QEMU sends announcements after a live
+ * migration, and fence.Announce sends them on the VM's behalf.
  */
 #ifndef RC_ANNOUNCE_H
 #define RC_ANNOUNCE_H

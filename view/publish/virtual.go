@@ -75,7 +75,7 @@ type VirtualHost struct {
 	Memory     uint64 `json:"memory"` // the total memory in bytes
 	CPUsLeft   int    `json:"cpus_left"`
 	MemoryLeft uint64 `json:"memory_left"`
-	Drained    bool   `json:"drained,omitempty"` // true if an operator has drained the host, which then has no capacity left
+	Drained    bool   `json:"drained,omitempty"` // true if an operator has drained the host
 }
 
 // VirtualCluster describes one virtual cluster. Machines is sorted by VM number.

@@ -28,9 +28,9 @@ func checkVMHost(c *config.Config) (found []finding) {
 		}
 	}
 	if found == nil {
-		return []finding{okFinding("machines", "bridge "+v.Bridge+" and driver "+v.Driver+" are ready")}
+		found = []finding{okFinding("machines", "bridge "+v.Bridge+" and driver "+v.Driver+" are ready")}
 	}
-	return found
+	return append(found, checkMigrationPort(c)...)
 }
 
 // checkBridge checks the bridge to which VMs are connected.

@@ -181,8 +181,8 @@ func (w *migrationWatch) migrating() (names []string) {
 	return names
 }
 
-// result returns the command's error. It consists of ended, which is the reason why the command stopped waiting, if any,
-// and one line for each VM that has not arrived.
+// result returns the command's error. It consists of ended, which is the reason why the command stopped waiting, if
+// any, and one line for each VM that has not arrived.
 func (w *migrationWatch) result(ended error) error {
 	for _, v := range w.vms {
 		switch v.verdict {

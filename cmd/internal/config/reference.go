@@ -229,7 +229,8 @@ var virtualDocs = map[string]KeyDoc{
 		only VMs that start afterward.`},
 	"consoles": {Default: "none, so only root", Text: `The Unix group whose members may use VM consoles. It must exist on
 		every node. A user with console access can boot a VM into a root shell.`},
-	"port": {Text: `The TCP port on which a host accepts live migrations. It must be open between the hosts.`},
+	"port": {Text: `The TCP port on which a host accepts live migrations, at the same addresses as RPCs. It must be open
+		between the hosts on all rails.`},
 	"balance": {Type: "duration", Default: "never", Text: `If this key is set, VMs are live-migrated until they are evenly
 		spread, once no host has joined, left or been drained for this long. A shorter time uses a returning host sooner, but
 		causes more migrations while hosts are unstable.`},

@@ -25,7 +25,7 @@ func cancelOrder(c *virtual.Cluster, m *virtual.Machine) virtual.Order {
 	return virtual.Order{Kind: virtual.OrderStay, Names: c.MachineName(m), Host: m.Host, Version: m.Since}
 }
 
-// cancelMigrations cancels the migrations of the VMs in a hostlist, as far as their sources report that they are running.
+// cancelMigrations cancels the migrations of the VMs in a hostlist, if their sources report them as running.
 func (s *Hosting) cancelMigrations(ctx context.Context, list string) error {
 	t := s.Table()
 	_, unknown, err := t.Known(list)

@@ -13,9 +13,9 @@ import (
 // migration. The flags in /proc/cpuinfo cannot ensure that, because the features also depend on KVM and on the version
 // of QEMU, so this file asks QEMU for them.
 
-// CPUDescription describes the host's CPU. For an emulated guest it is the CPU model, whose time stamp counter the guest
-// uses. For a KVM guest it also contains the host's flags. Release 06af87a accepts a migration only if the descriptions
-// of both hosts are equal, so the format must not change.
+// CPUDescription describes the host's CPU. For an emulated guest it is the CPU model, whose time stamp counter the
+// guest uses. For a KVM guest it also contains the host's flags. Release 06af87a accepts a migration only if the
+// descriptions of both hosts are equal, so the format must not change.
 func (a Accelerator) CPUDescription() string {
 	if a == Emulated {
 		return CPUModel()
