@@ -87,17 +87,17 @@ func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Entry, part rpc.S
 	}
 	if scope == rpc.ScopeGroup || len(s.Config.Groups) == 1 {
 		hosts := hostsOf(s.Table())
-		for _, seat := range own.Roster.Seats {
-			if hosts[seat.Name] {
-				peers = append(peers, seat)
+		for _, entry := range own.Roster.Seats {
+			if hosts[entry.Name] {
+				peers = append(peers, entry)
 			}
 		}
 		return peers, rpc.ScopeNode
 	}
 	if at := s.Host().UpperStatus(); at != nil {
-		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
-			if seat.Slot < control.FirstSeat {
-				peers = append(peers, seat)
+		for _, entry := range snapshot.EntriesIn(at.Roster, at.Members) {
+			if entry.Slot < control.FirstSeat {
+				peers = append(peers, entry)
 			}
 		}
 		return peers, rpc.ScopeGroup

@@ -38,13 +38,17 @@ import (
 // publish.DiskManager.
 type Hosting struct {
 	*survey.Survey
-	client      tableClient
-	fenced      func() bool // fenced reports whether this host's kernel can fence VMs off when the lease expires.
+	client tableClient
+	fenced func() bool // fenced reports whether this host's kernel can fence VMs off when the lease expires.
+
+	// AskMachines, AskBridge and AskConsole query the daemon at an RPC address for the status of the VMs in a scope, for
+	// its host's bridge addresses, and for the console of a VM.
 	AskMachines func(ctx context.Context, daemon string, of rpc.Scope) ([]publish.MachineReport, error)
 	AskBridge   func(ctx context.Context, daemon string) ([]netip.Addr, error)
 	AskConsole  func(ctx context.Context, daemon, machine string) (io.ReadWriteCloser, error)
-	Local       LocalState
-	OnEvent     func(*control.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
+
+	Local   LocalState
+	OnEvent func(*control.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
 
 	LocalDisks  publish.DiskManager // LocalDisks manages the retained disks of this host.
 	RemoteDisks RemoteDisks         // RemoteDisks manages the retained disks of other hosts.
@@ -60,7 +64,7 @@ type Hosting struct {
 	guests map[uint64]*guestQuery
 	// frames holds the cumulative fence counters of all VMs that have run on this host.
 	frames     map[string]uint64
-	submitting bool
+	submitting bool // submitting is set while the orders of submitAsync are in flight.
 	storage    storageStatus
 }
 
@@ -116,17 +120,17 @@ type tableClient struct {
 
 // submit submits an order and waits for its outcome. If it returns nil, the change is durable. If the outcome is
 // unknown, the error says so.
-func (a *tableClient) submit(ctx context.Context, o *virtual.Order) error {
+func (c *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 	id, done := rand.Uint64(), make(chan string, 1)
-	a.mu.Lock()
-	a.waiting[id] = done
-	a.mu.Unlock()
+	c.mu.Lock()
+	c.waiting[id] = done
+	c.mu.Unlock()
 	defer func() {
-		a.mu.Lock()
-		delete(a.waiting, id)
-		a.mu.Unlock()
+		c.mu.Lock()
+		delete(c.waiting, id)
+		c.mu.Unlock()
 	}()
-	if err := a.offer(control.HostInput{Virtual: &control.VirtualOrder{ID: id, Order: o}}); err != nil {
+	if err := c.offer(control.HostInput{Virtual: &control.VirtualOrder{ID: id, Order: o}}); err != nil {
 		return err
 	}
 	select {
@@ -142,12 +146,12 @@ func (a *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 
 // CompleteOrders passes the outcomes of orders to the callers that wait for them. The event loop calls it.
 func (s *Hosting) CompleteOrders(outcomes []control.VirtualOutcome) {
-	a := &s.client
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	c := &s.client
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, o := range outcomes {
-		if done := a.waiting[o.ID]; done != nil {
-			delete(a.waiting, o.ID)
+		if done := c.waiting[o.ID]; done != nil {
+			delete(c.waiting, o.ID)
 			done <- o.Why
 		}
 	}

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/control/virtual"
+	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -108,10 +110,36 @@ func (s *Hosting) explainUndrainable(c *virtual.Cluster, t *virtual.Table, descr
 		o := &virtual.Order{Kind: virtual.OrderMove, Names: m.Name, Host: m.Host}
 		if next, err := t.Give(o); err == nil {
 			if err := next.Stays(o, hostsIn(&s.Config.Virtual, in.Cluster.Top, t)); err != nil {
-				m.Stays = "no other eligible host has capacity"
+				m.Stays = "no other eligible host has capacity" + describeUnusableHosts(&s.Config.Virtual, t, in.Cluster.Top, m.Host)
 			}
 		}
 	}
+}
+
+// describeUnusableHosts lists the VM hosts other than source that accept no VMs whatever their capacity, with the
+// reasons. The result begins with a separator, or is empty.
+func describeUnusableHosts(v *config.Virtual, t *virtual.Table, top *view.Group, source string) (text string) {
+	members := map[string]bool{}
+	for _, g := range snapshot.Leaves(top) {
+		for i := range g.Members {
+			members[g.Members[i].Name] = true
+		}
+	}
+	for _, reason := range []struct {
+		label   string
+		applies func(host string) bool
+	}{
+		{"not in the view", func(host string) bool { return !members[host] }},
+		{"drained", func(host string) bool { return isDrained(t, host) }},
+		{"without rollcall-vmd", func(host string) bool { _, away := slices.BinarySearch(t.Away, host); return away }},
+		{"without the shared storage", t.LacksStorage},
+	} {
+		hosts := slices.DeleteFunc(slices.Clone(v.Hosts), func(host string) bool { return host == source || !reason.applies(host) })
+		if len(hosts) > 0 {
+			text += fmt.Sprintf("; %s: %.200s", reason.label, hostlist.Fold(hosts))
+		}
+	}
+	return text
 }
 
 // explainStays replaces the result of a VM's last migration in its host's report with the current reason why the VM

@@ -72,6 +72,21 @@ func TestDrainWithLibvirtIsExplained(t *testing.T) {
 	}
 }
 
+// TestDrainWithoutDestinationIsExplained checks that the status says why the other hosts accept no VMs.
+func TestDrainWithoutDestinationIsExplained(t *testing.T) {
+	s := newTestHosting(t)
+	v := &s.Config.Virtual
+	v.Driver, v.Hosts = config.DriverQEMU, append(v.Hosts, "cn099")
+	drained, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn[001-002]"})
+	must.Do(t, err)
+	drained = drained.Place(hostsIn(v, s.Installed().Cluster.Top, drained))
+	described := describeVMs(&drained.Clusters[0], v.Addresses, nil)
+	s.explainUndrainable(&drained.Clusters[0], drained, described)
+	if want := "no other eligible host has capacity; not in the view: cn099; drained: cn002"; described[0].Stays != want {
+		t.Errorf("got %q, want %q", described[0].Stays, want)
+	}
+}
+
 // TestCheckMigration checks that impossible moves and drains are rejected.
 func TestCheckMigration(t *testing.T) {
 	s := newTestHosting(t)
