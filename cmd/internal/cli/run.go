@@ -48,6 +48,9 @@ func run(ctx context.Context, env environment, args []string) int {
 	if c.Annotations[pluginAnnotation] != "" {
 		return a.exitHealth(err)
 	}
+	if code := commandExit(0); errors.As(err, &code) {
+		return int(code)
+	}
 	// A script must not mistake an interrupted command for a successful one.
 	if errors.Is(err, context.Canceled) && !a.streaming {
 		err = errInterrupted
@@ -102,6 +105,7 @@ Exit codes: 0 success, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout
 			a.slurmCommand(),
 			a.vcCommand(),
 		}},
+		{"jobs", "Run jobs:", []*cobra.Command{a.jobCommand()}},
 		{"set up", "Set up a node:", []*cobra.Command{
 			a.configCommand(), a.keygenCommand(), a.keyCommand(), a.doctorCommand(), a.pingCommand(), a.detachCommand(),
 		}},

@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"rollcall/cmd/internal/job"
+	"rollcall/view"
+)
+
+const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if it
+has been out of the view for the grace period, has rebooted, or has shut down. All descendants of
+the command then get SIGTERM, and SIGKILL at most a second later, and the exit code is 75. Otherwise
+the standard streams, signals and exit code are those of the command. No privileges are needed.
+
+The nodes default to those of the Slurm or PBS job. Without a daemon or a valid view, the command
+runs unwatched after a warning. With --restart, it starts again on the remaining nodes. Each start
+sets these variables:
+
+  ROLLCALL_JOB_NODES       the nodes, separated by commas
+  ROLLCALL_JOB_NNODES      their number
+  ROLLCALL_JOB_HOSTFILE    a file on this host with their lines from --hostfile, or their names
+  ROLLCALL_JOB_FIRST_NODE  the first of them
+  ROLLCALL_JOB_NODE_RANK   the position of this node among them, from 0, or -1
+  ROLLCALL_JOB_RESTARTS    the number of restarts so far
+
+Wrap both the launcher and the ranks, so that a node that is cut off ends its own ranks. An inner
+wrapper without --nodes or --hostfile follows the outer one, and ignores its other options. If each
+node runs its own launcher, as with torchrun, the wrappers agree on restarts through --job-dir.`
+
+const jobExamples = `  rollcall run -- mpirun rollcall run -- ./app
+  rollcall run --hostfile hosts --restart 3 -- \
+      sh -c 'mpirun --hostfile $ROLLCALL_JOB_HOSTFILE rollcall run -- ./app'
+  srun --no-kill --ntasks-per-node 1 rollcall run --restart 3 --max-nodes 8 -- ./train.sh`
+
+func (a *app) jobCommand() *cobra.Command {
+	o := job.Options{Getenv: a.getenv, Stderr: a.stderr}
+	var nodes string
+	var grace time.Duration
+	c := &cobra.Command{
+		Use:     "run [flags] -- COMMAND...",
+		Short:   "Run a job, and end or restart it if one of its nodes is lost",
+		Long:    jobHelp,
+		Example: jobExamples,
+		Args:    arguments(1, math.MaxInt),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			o.Command, o.Socket = args, a.socket
+			if c.Flags().Changed("nodes") {
+				if o.Nodes, err = expandNonEmpty(nodes); err != nil {
+					return err
+				}
+			}
+			if c.Flags().Changed("grace") {
+				o.Grace = &grace
+			}
+			if err := a.checkJobFlags(c, &o); err != nil {
+				return err
+			}
+			result, err := job.Run(c.Context(), o)
+			if err != nil {
+				return err
+			}
+			return commandExit(result.Raise())
+		},
+	}
+	flags := c.Flags()
+	flags.SetInterspersed(false)
+	flags.StringVarP(&nodes, "nodes", "w", "", "the job's nodes, as a `NODESET`")
+	flags.StringVar(&o.Hostfile, "hostfile", "", "read the job's nodes from a `FILE` in the format of PBS, Open MPI or MPICH")
+	flags.DurationVar(&grace, "grace", 0, "the `TIME` for which a node may be out of the view (default: the cluster's grace_period)")
+	flags.IntVar(&o.Restarts, "restart", 0, "start the command again after a loss, up to `N` times")
+	flags.IntVar(&o.MinNodes, "min-nodes", 0, "do not restart on fewer than `M` nodes (default: --max-nodes, or 1)")
+	flags.IntVar(&o.MaxNodes, "max-nodes", 0, "use `M` nodes at most, and keep the others as spares")
+	flags.StringVar(&o.Dir, "job-dir", "", "agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")
+	flags.BoolVar(&o.Launcher, "launcher", false, "declare that no other wrapper restarts this job; needed only on a job's node other than the first")
+	c.MarkFlagsMutuallyExclusive("nodes", "hostfile")
+	c.MarkFlagsMutuallyExclusive("job-dir", "launcher")
+	completeFlag(c, "nodes", a.completeNodes())
+	completeFlag(c, "hostfile", files)
+	completeFlag(c, "job-dir", files)
+	c.ValidArgsFunction = files
+	return c
+}
+
+// checkJobFlags rejects values that are out of range. An empty value usually comes from an unset variable in a script.
+func (a *app) checkJobFlags(c *cobra.Command, o *job.Options) error {
+	given := c.Flags().Changed
+	switch {
+	case a.timeout > 0:
+		return errors.New("--timeout does not apply to run; use timeout(1) to limit a job")
+	case o.Grace != nil && (*o.Grace < 0 || *o.Grace > view.MaxGracePeriod):
+		return fmt.Errorf("--grace is %v; it must be between 0 and %v", *o.Grace, view.MaxGracePeriod)
+	case o.Restarts < 0 || o.Restarts > job.RestartsMax:
+		return fmt.Errorf("--restart is %d; it must be between 0 and %d", o.Restarts, job.RestartsMax)
+	case given("min-nodes") && o.MinNodes < 1 || given("max-nodes") && o.MaxNodes < 1:
+		return errors.New("--min-nodes and --max-nodes must be at least 1")
+	case o.MaxNodes > 0 && o.MinNodes > o.MaxNodes:
+		return fmt.Errorf("--min-nodes %d is more than --max-nodes %d", o.MinNodes, o.MaxNodes)
+	case given("hostfile") && o.Hostfile == "" || given("job-dir") && o.Dir == "":
+		return errors.New("the path after --hostfile or --job-dir is empty")
+	}
+	return nil
+}
+
+// commandExit is the exit code of a job. It is returned as an error, but no message is printed for it.
+type commandExit int
+
+func (c commandExit) Error() string { return fmt.Sprintf("exit code %d", int(c)) }

@@ -1,0 +1,193 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/names"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+const (
+	// setupTimeout limits the requests to the daemon before the command starts.
+	setupTimeout = 10 * time.Second
+	// daemonRestartTime is how long a starting wrapper waits for a daemon that may be restarting.
+	daemonRestartTime = 2 * time.Second
+)
+
+// cluster is a wrapper's connection to the local daemon. It holds no API connection between requests, because the
+// daemon allows each user only 64 of them.
+type cluster struct {
+	reader *publish.Reader
+	client *publish.Client
+	self   string // self is the name of the local node.
+	port   string // port is the daemons' RPC port.
+	timing policy.Timing
+
+	members names.Hosts // members holds the nodes that are or were in a view. It is nil after watch.
+	nodes   []policy.Node
+	index   map[string]int // index maps a name to its position in nodes.
+
+	decoded      *view.View // decoded is the view that incarnations describes.
+	incarnations []uint64
+
+	addresses sync.Map // addresses maps a node's name to its RPC address, if the daemon has reported one.
+}
+
+// attachCluster maps the view, and finds the name of the local node.
+func attachCluster(ctx context.Context, socket string) (*cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	reader, err := publish.Open(socket)
+	for began := time.Now(); errors.Is(err, publish.ErrUnreachable) && hasRun(socket) && time.Since(began) < daemonRestartTime; {
+		if !sleep(ctx, 50*time.Millisecond) {
+			break
+		}
+		reader, err = publish.Open(socket)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{reader: reader, client: publish.NewClient(socket)}
+	status, err := retryBusy(ctx, c.client.Patient(daemonRestartTime).Status)
+	if err != nil {
+		return nil, err
+	}
+	c.self, c.timing = status.Node, policy.Timing{Interval: time.Duration(status.IntervalUS) * time.Microsecond, Rounds: status.Rounds}
+	return c, nil
+}
+
+// hasRun reports whether a daemon has used the socket since the host booted.
+func hasRun(socket string) bool {
+	_, err := os.Stat(socket + ".lock")
+	return err == nil
+}
+
+// openCluster is like attachCluster, but also waits for a valid view and reads what a follower gets from the outer
+// wrapper.
+func openCluster(ctx context.Context, socket string) (*cluster, error) {
+	c, err := attachCluster(ctx, socket)
+	if err != nil {
+		return nil, err
+	}
+	for began := time.Now(); !c.reader.Valid(); {
+		if c.reader.View() == nil || time.Since(began) > c.timing.Recovery() || !sleep(ctx, 10*time.Millisecond) {
+			return nil, errors.New("this node has no valid view; rollcall status shows the reason")
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	d, err := retryBusy(ctx, c.client.Patient(daemonRestartTime).View)
+	if err != nil {
+		return nil, err
+	}
+	c.timing.Grace, c.members = d.GracePeriod(), names.Hosts{}
+	for i := range d.Members {
+		if m := &d.Members[i]; m.State != view.Absent {
+			c.members.Add(m.Name)
+		}
+	}
+	if _, c.port, err = net.SplitHostPort(c.address(ctx, c.self)); err != nil {
+		return nil, fmt.Errorf("read the daemon's RPC port: %w", err)
+	}
+	return c, nil
+}
+
+// identify returns the node that a user's name for it refers to.
+func (c *cluster) identify(written string) policy.Node {
+	name := c.members.Find(written)
+	if name == "" && strings.EqualFold(written, "localhost") {
+		name = c.self
+	}
+	if name == "" {
+		return policy.Node{Name: written}
+	}
+	return policy.Node{Name: name, Watched: true}
+}
+
+// watch selects the nodes that observe and inquire describe.
+func (c *cluster) watch(config *policy.Config) {
+	c.members, c.nodes, c.timing, c.index = nil, config.Nodes, config.Timing, make(map[string]int, len(config.Nodes))
+	for i, n := range c.nodes {
+		c.index[n.Name] = i
+	}
+}
+
+// observe reads the mapped view. The caller must have read the clock before the call, so that the lease is never
+// overestimated.
+func (c *cluster) observe(now time.Duration) policy.View {
+	v, lease := c.reader.View(), c.reader.Lease()
+	for again := c.reader.View(); again != v; again = c.reader.View() {
+		v, lease = again, c.reader.Lease()
+	}
+	if v == nil || lease == 0 {
+		return policy.View{}
+	}
+	if v != c.decoded {
+		c.decoded, c.incarnations = v, make([]uint64, len(c.nodes))
+		for _, m := range v.Members {
+			if i, listed := c.index[m.Name]; listed {
+				c.incarnations[i] = m.Incarnation
+			}
+		}
+	}
+	return policy.View{Instance: v.Instance, Epoch: v.Epoch, LeaseEnd: now + lease, Incarnations: c.incarnations}
+}
+
+// notifyChanges sends to changed after each new view, until ctx is done.
+func (c *cluster) notifyChanges(ctx context.Context, changed chan<- struct{}) {
+	var last *view.View
+	for ctx.Err() == nil {
+		v, err := c.reader.Wait(ctx, last)
+		if err != nil {
+			sleep(ctx, time.Second)
+			continue
+		}
+		last = v
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// retryBusy repeats a request while the daemon has too many connections, which happens if all ranks ask together.
+func retryBusy[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
+	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		result, err := request(ctx)
+		if !isBusy(err) || !sleep(ctx, pause+rand.N(pause)) {
+			return result, err
+		}
+	}
+}
+
+// isBusy reports whether a running daemon has turned a request away. It may close the connection before the client has
+// read the status.
+func isBusy(err error) bool {
+	if refusal := (*publish.APIError)(nil); errors.As(err, &refusal) {
+		return refusal.Status == http.StatusServiceUnavailable
+	}
+	return errors.Is(err, publish.ErrUnreachable) && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) &&
+		!errors.Is(err, os.ErrPermission)
+}
+
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

@@ -1,0 +1,175 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+const (
+	witnessesMax = 3   // witnessesMax is the number of nodes that a node without a view probes.
+	probesMax    = 256 // probesMax limits the number of simultaneous TCP probes.
+)
+
+// inquire finds out why the given nodes are not in a valid view. It may run concurrently with observe.
+func (c *cluster) inquire(ctx context.Context, nodes []int) map[int]policy.Finding {
+	findings := make(map[int]policy.Finding, len(nodes))
+	if c.nodes[nodes[0]].Name == c.self && !c.reader.Valid() {
+		findings[nodes[0]] = c.explainLapse(ctx)
+		return findings
+	}
+	members, _ := c.describe(ctx) // Without an answer, every node stays unexplained.
+	results := make([]policy.Finding, len(nodes))
+	ctx, cancel := context.WithTimeout(ctx, c.timing.Recheck())
+	defer cancel()
+	var probes errgroup.Group
+	probes.SetLimit(probesMax)
+	for k, i := range nodes {
+		if m := members[i]; m != nil {
+			probes.Go(func() error {
+				results[k] = c.explainAbsence(ctx, m)
+				return nil
+			})
+		}
+	}
+	_ = probes.Wait()
+	for k, i := range nodes {
+		findings[i] = results[k]
+	}
+	return findings
+}
+
+// describe returns the daemon's entries for the job's nodes.
+func (c *cluster) describe(ctx context.Context) (map[int]*publish.Member, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.timing.Recheck())
+	defer cancel()
+	d, err := retryBusy(ctx, c.client.View)
+	// The API shows a view a moment after the mapped view does.
+	for v := c.reader.View(); err == nil && v != nil && d.Instance == v.Instance && d.Epoch < v.Epoch && sleep(ctx, time.Millisecond); {
+		d, err = retryBusy(ctx, c.client.View)
+	}
+	if err != nil {
+		return nil, err
+	}
+	members := make(map[int]*publish.Member, len(c.nodes))
+	for k := range d.Members {
+		if i, listed := c.index[d.Members[k].Name]; listed {
+			members[i] = &d.Members[k]
+		}
+	}
+	return members, nil
+}
+
+// explainAbsence judges another node that a valid view lacks. The state `left` does not say whether the host still
+// runs, so a TCP probe decides that.
+func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member) policy.Finding {
+	switch {
+	case m.Outage != nil:
+		return policy.Announced
+	case m.Incarnation != "": // The node is back.
+		return policy.Unexplained
+	case m.State == view.Left || m.State == view.Planned:
+		if c.probe(ctx, m.Name) != noAnswer {
+			return policy.Reachable
+		}
+		return policy.Silent
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(c.timing.Grace/10, 5*time.Millisecond))
+	defer cancel()
+	switch c.probe(ctx, m.Name) {
+	case refused: // The host runs without a daemon, and only the daemon answers heartbeats on the socket data plane.
+		return policy.Reachable
+	case accepted: // The node is about to rejoin, is in quarantine, or has left without the local daemon knowing yet.
+		return policy.Unexplained
+	}
+	return policy.Removed
+}
+
+// explainLapse judges the local node while it has no valid view.
+func (c *cluster) explainLapse(ctx context.Context) policy.Finding {
+	members, err := c.describe(ctx)
+	m := members[c.index[c.self]]
+	switch {
+	case err == nil:
+		_ = c.reader.Reopen() // A restarted daemon may publish in new pages.
+	case isBusy(err):
+		return policy.Unexplained
+	}
+	switch {
+	case m != nil && m.Outage != nil:
+		return policy.Announced
+	case m != nil && m.State != view.Left && m.State != view.Planned:
+		return policy.Unexplained
+	case c.reachesWitness(ctx):
+		return policy.Reachable
+	}
+	return policy.Silent
+}
+
+// reachesWitness reports whether one of the job's other nodes answers a TCP probe. It replaces the lease on a node
+// that has left or has no daemon.
+func (c *cluster) reachesWitness(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, c.timing.Recheck())
+	defer cancel()
+	answers, asked := make(chan answer, witnessesMax), 0
+	for k := 1; k < len(c.nodes) && asked < witnessesMax; k++ {
+		if n := c.nodes[(c.index[c.self]+k)%len(c.nodes)]; n.Watched && c.reader.Has(n.Name) {
+			asked++
+			go func() { answers <- c.probe(ctx, n.Name) }()
+		}
+	}
+	for range asked {
+		if <-answers != noAnswer {
+			return true
+		}
+	}
+	return asked == 0
+}
+
+// answer is the result of a TCP probe. Even a refusal shows that the host's kernel runs.
+type answer int
+
+const (
+	noAnswer answer = iota
+	refused
+	accepted
+)
+
+// probe connects to the RPC port of a node.
+func (c *cluster) probe(ctx context.Context, name string) answer {
+	var d net.Dialer
+	conn, err := d.DialContext(ctx, "tcp", c.address(ctx, name))
+	switch {
+	case err == nil:
+		conn.Close()
+		return accepted
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return refused
+	}
+	return noAnswer
+}
+
+// address returns a node's RPC address. The daemon knows it only within its own group, so the name service is the
+// fallback.
+func (c *cluster) address(ctx context.Context, name string) string {
+	if known, ok := c.addresses.Load(name); ok {
+		return known.(string)
+	}
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2) // Leave time for the probe.
+	defer cancel()
+	d, err := retryBusy(ctx, func(ctx context.Context) (*publish.NodeDocument, error) { return c.client.Node(ctx, name) })
+	if err != nil || d.RPC == "" {
+		return net.JoinHostPort(name, c.port)
+	}
+	c.addresses.Store(name, d.RPC)
+	return d.RPC
+}
