@@ -12,8 +12,8 @@ import (
 	"rollcall/view"
 )
 
-const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if it
-has been out of the view for the grace period, has rebooted, or has shut down. All descendants of
+const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if
+it has been out of the view for the grace period, has rebooted, or has shut down. All descendants of
 the command then get SIGTERM, and SIGKILL at most a second later, and the exit code is 75. Otherwise
 the standard streams, signals and exit code are those of the command. No privileges are needed.
 

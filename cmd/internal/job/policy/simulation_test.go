@@ -1,0 +1,144 @@
+package policy
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+var seeds = flag.Uint64("seeds", 500, "the number of simulated jobs for each test and role")
+
+// simulate runs a scenario for many seeds, with a launcher and with peers. Every run checks that each restart has one
+// list, and that two copies of the job never run simultaneously.
+func simulate(t *testing.T, scenario func(w *world) error) {
+	for name, role := range map[string]Role{"launcher": Launcher, "peers": Peer} {
+		t.Run(name, func(t *testing.T) {
+			restarts := 0
+			for seed := range *seeds {
+				w := newWorld(seed, role)
+				w.runFor(time.Second)
+				if err := scenario(w); err != nil || w.err != nil {
+					t.Fatalf("seed %d, grace %v: %v\n%s", seed, w.Grace, cmp.Or(w.err, err), strings.Join(w.log, "\n"))
+				}
+				restarts += len(w.lists) - 1
+			}
+			t.Logf("%d restarts", restarts)
+		})
+	}
+}
+
+// nearDeadline returns a duration that is close to one of the wrappers' deadlines.
+func (w *world) nearDeadline() time.Duration {
+	deadlines := []time.Duration{0, w.Grace, w.Grace, w.certain(), w.limit(), w.Fence(), 2 * w.Fence()}
+	return max(tick, deadlines[w.rand.IntN(len(deadlines))]-200*time.Millisecond+w.upTo(500*time.Millisecond))
+}
+
+func TestRandomFaultsNeverStartTwoCopies(t *testing.T) {
+	simulate(t, func(w *world) error {
+		i := 0
+		for range 1 + w.rand.IntN(6) {
+			if w.rand.IntN(2) == 0 {
+				i = w.rand.IntN(len(w.hosts))
+			}
+			switch w.rand.IntN(10) {
+			case 0:
+				w.crash(i)
+			case 1:
+				w.reboot(i, w.nearDeadline())
+			case 2:
+				w.stall(w.nearDeadline())
+			case 3:
+				w.hosts[i].behindUntil = w.now + w.nearDeadline()
+			case 4:
+				w.cut(i, w.nearDeadline())
+				w.after(w.nearDeadline(), w.failCommands)
+			default:
+				w.cut(i, w.nearDeadline())
+			}
+			w.runFor(w.nearDeadline())
+		}
+		w.runFor(3 * w.Fence())
+		return nil
+	})
+}
+
+// TestSkippedReturnIsNoProof lets a node have two outages that are each shorter than the grace period. One wrapper
+// misses the return in between, so it sees a single long outage that the other wrappers do not see.
+func TestSkippedReturnIsNoProof(t *testing.T) {
+	simulate(t, func(w *world) error {
+		w.cut(1, w.Grace*8/10)
+		w.runFor(w.Grace * 7 / 10)
+		w.hosts[0].behindUntil = w.now + w.Grace/10 + 400*time.Millisecond
+		w.runFor(w.Grace/10 + 100*time.Millisecond)
+		w.cut(1, w.Grace*8/10)
+		w.runFor(3 * w.Fence())
+		return nil
+	})
+}
+
+func TestShortOutagesEndNothing(t *testing.T) {
+	simulate(t, func(w *world) error {
+		for range 5 {
+			switch fault := w.rand.IntN(3); {
+			case fault == 0 || w.Grace == 0:
+				w.stall(w.upTo(w.Recovery() - 2*latenessMax)) // This is a change of leader.
+			case fault == 1:
+				w.stall(w.Grace - w.upTo(w.Grace/10) + w.upTo(w.Recovery()/2))
+			default:
+				w.cut(w.rand.IntN(len(w.hosts)), w.Grace-2*latenessMax-w.upTo(w.Grace/2))
+			}
+			w.runFor(w.limit() + w.slack() + w.upTo(time.Second))
+		}
+		if w.harmed || len(w.running()) != w.MaxNodes {
+			return fmt.Errorf("the job was harmed, and runs on %v", w.running())
+		}
+		return nil
+	})
+}
+
+// TestJobContinuesOnSurvivors fails two nodes. The second failure comes at any time during the first restart.
+func TestJobContinuesOnSurvivors(t *testing.T) {
+	simulate(t, func(w *world) error {
+		first := w.rand.IntN(2)
+		if w.Role == Launcher {
+			first = 1
+		}
+		if w.crash(first); w.rand.IntN(2) == 0 {
+			w.after(w.upTo(w.Grace+100*time.Millisecond), w.failCommands)
+		}
+		w.runFor(w.upTo(w.Fence() + time.Second))
+		w.cut(2, time.Hour)
+		w.runFor(2*w.Fence() + 3*time.Second)
+		var want []int
+		for i := range w.hosts {
+			if i != first && i != 2 {
+				want = append(want, i)
+			}
+		}
+		if !slices.Equal(w.running(), want) {
+			return fmt.Errorf("the job runs on %v, want %v", w.running(), want)
+		}
+		return nil
+	})
+}
+
+// TestRanksEndWithoutRestart checks that all ranks end if a job cannot continue, including after the loss of the launcher's host.
+func TestRanksEndWithoutRestart(t *testing.T) {
+	simulate(t, func(w *world) error {
+		w.crash(0)
+		if w.Role == Peer {
+			w.runFor(w.nearDeadline())
+			for i := 1; i < len(w.hosts); i++ {
+				w.cut(i, time.Hour)
+			}
+		}
+		if w.runFor(w.Fence() + 200*time.Millisecond); len(w.running()) > 0 {
+			return fmt.Errorf("ranks still run on %v", w.running())
+		}
+		return nil
+	})
+}
