@@ -13,9 +13,10 @@ import (
 )
 
 const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if
-it has been out of the view for the grace period, has rebooted, or has shut down. All descendants of
-the command then get SIGTERM, and SIGKILL at most a second later, and the exit code is 75. Otherwise
-the standard streams, signals and exit code are those of the command. No privileges are needed.
+it has been out of the view for the grace period, has rebooted, or has shut down. All descendants
+of the command then get SIGTERM, and SIGKILL at most a second later, and the exit code is 75.
+Otherwise the standard streams, signals and exit code are those of the command. No privileges are
+needed.
 
 The nodes default to those of the Slurm or PBS job. Without a daemon or a valid view, the command
 runs unwatched after a warning. With --restart, it starts again on the remaining nodes. Each start

@@ -131,7 +131,7 @@ func (c *cluster) observe(now time.Duration) policy.View {
 	for again := c.reader.View(); again != v; again = c.reader.View() {
 		v, lease = again, c.reader.Lease()
 	}
-	if v == nil || lease == 0 {
+	if v == nil {
 		return policy.View{}
 	}
 	if v != c.decoded {

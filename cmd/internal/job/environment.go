@@ -34,7 +34,7 @@ const plainListMax = 100 << 10
 type handoff struct {
 	policy.Timing
 	Hosts     string `json:"hosts"`               // Hosts lists the plan's nodes in order, as the user wrote them.
-	Nodes     string `json:"nodes"`               // Nodes lists the same by Rollcall's names, and then the outer wrapper's node.
+	Nodes     string `json:"nodes"`               // Nodes has their names in Rollcall, and the outer wrapper's node.
 	Unwatched string `json:"unwatched,omitempty"` // Unwatched lists the Nodes that Rollcall does not know.
 	Restarts  int    `json:"restarts"`
 	Port      string `json:"port"` // Port is the daemons' RPC port.

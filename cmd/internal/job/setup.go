@@ -169,7 +169,7 @@ func (s *setup) description() string {
 		foldInOrder(s.hosts.Hosts), grace, c.Restarts, c.MinNodes, c.MaxNodes)
 }
 
-// prepareFollower takes the nodes and the timing from the outer wrapper, and ignores the limits on its own command line.
+// prepareFollower takes the nodes and the timing from the outer wrapper, and ignores its own options.
 func (s *setup) prepareFollower(ctx context.Context, log *logger) (err error) {
 	c := &s.config
 	if c.Nodes, err = s.outer.nodes(); err != nil {

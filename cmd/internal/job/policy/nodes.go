@@ -44,6 +44,7 @@ func (m *Machine) observe(v View) {
 	}
 	if m.valid = m.now < v.LeaseEnd; !m.valid {
 		m.disturbedAt = m.now
+		m.noteFirstIncarnations(v)
 		return
 	}
 	// A node can return and be removed again within two epochs.
@@ -56,6 +57,15 @@ func (m *Machine) observe(v View) {
 			m.observeAbsent(n, skipped)
 		default:
 			m.observePresent(n, v.Incarnations[i], skipped)
+		}
+	}
+}
+
+// noteFirstIncarnations lets a wrapper that starts on a cut-off node notice which nodes have rejoined afterwards.
+func (m *Machine) noteFirstIncarnations(invalid View) {
+	for i, incarnation := range invalid.Incarnations {
+		if n := &m.nodes[i]; n.incarnation == 0 {
+			n.incarnation = incarnation
 		}
 	}
 }
@@ -151,7 +161,7 @@ func (m *Machine) applyReport(r *Report) {
 // was already missing without an excuse gets none.
 func (m *Machine) excuseOthers(self *node) {
 	for i := range m.nodes {
-		if n := &m.nodes[i]; n.present || n.isExcused() || n.incarnation == 0 && m.view.Incarnations == nil {
+		if n := &m.nodes[i]; n.present || n.isExcused() || m.view.Incarnations == nil {
 			n.seen, n.finding = max(n.seen, self.seen), self.finding
 		}
 	}

@@ -126,7 +126,7 @@ func TestJobContinuesOnSurvivors(t *testing.T) {
 	})
 }
 
-// TestRanksEndWithoutRestart checks that all ranks end if a job cannot continue, including after the loss of the launcher's host.
+// TestRanksEndWithoutRestart crashes the launcher's host, or cuts off all peers.
 func TestRanksEndWithoutRestart(t *testing.T) {
 	simulate(t, func(w *world) error {
 		w.crash(0)

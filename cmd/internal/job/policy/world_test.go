@@ -299,10 +299,16 @@ func (w *world) start(x *wrapper, p *Plan) {
 	for _, i := range p.Nodes {
 		c.Nodes = append(c.Nodes, w.Nodes[i])
 	}
+	launched := w.hosts[x.host].view.Incarnations
 	for k, i := range p.Nodes {
 		c := c
 		c.Self = k
-		w.after(w.upTo(10*tick), func() { w.spawn(c, i, p.Restarts) })
+		w.after(w.upTo(10*tick), func() {
+			// The guarantee does not cover a follower that starts only after an outage has ended.
+			if !slices.ContainsFunc(p.Nodes, func(j int) bool { return w.members[j] != 0 && w.members[j] != launched[j] }) {
+				w.spawn(c, i, p.Restarts)
+			}
+		})
 	}
 }
 

@@ -48,7 +48,8 @@ type View struct {
 	Epoch    uint64
 	// LeaseEnd is the end of the local node's lease. The view is valid only before that time.
 	LeaseEnd time.Duration
-	// Incarnations holds the incarnation of each node, or 0 if the node is not in the view.
+	// Incarnations holds the incarnation of each node, or 0 if the node is not in the view. It is nil if there
+	// is no view.
 	Incarnations []uint64
 }
 
