@@ -22,7 +22,7 @@ func checkVMHost(c *config.Config) (found []finding) {
 		return nil
 	}
 	v := &c.Virtual
-	for _, f := range []finding{checkBridge(v.Bridge), checkPrograms(v.Driver), checkLabel(v.Dir, v.Driver), checkLocks(v.Disks)} {
+	for _, f := range []finding{checkBridge(v.Bridge), checkPrograms(v.Driver), checkLabel(v.Dir, v.Driver), checkSharedDisks(v.Disks)} {
 		if f.Verdict != "" {
 			found = append(found, f)
 		}
@@ -101,35 +101,4 @@ func judgeLabel(dir, label string) (none finding) {
 	}
 	return finding{"machines", verdictNote, fmt.Sprintf("SELinux denies libvirt's VMs access to %s, which has the label %q", dir, strings.TrimRight(label, "\x00")),
 		fmt.Sprintf("run: semanage fcontext -a -t %s '%s(/.*)?' && restorecon -R %s", writable, dir, dir)}
-}
-
-// checkLocks checks that locks on shared disks are visible to other hosts.
-func checkLocks(disks string) (none finding) {
-	if disks == "" {
-		return none
-	}
-	if _, err := os.Stat(disks); err != nil {
-		return finding{"machines", verdictNote, "cannot access the directory for shared disks: " + err.Error(), "mount it, or correct disks in the [virtual] table"}
-	}
-	mounts, _ := os.ReadFile("/proc/self/mounts")
-	return judgeLocks(disks, string(mounts))
-}
-
-// judgeLocks finds the mount that contains disks, and reports options that keep POSIX locks local. QEMU uses such
-// locks. mounts has the format of /proc/self/mounts.
-func judgeLocks(disks, mounts string) (none finding) {
-	at, options := "", ""
-	for line := range strings.Lines(mounts) {
-		if f := strings.Fields(line); len(f) > 3 {
-			if within, err := filepath.Rel(f[1], disks); err == nil && filepath.IsLocal(within) && len(f[1]) >= len(at) {
-				at, options = f[1], f[3]
-			}
-		}
-	}
-	for _, o := range strings.Split(options, ",") {
-		if o == "nolock" || o == "local_lock=all" || o == "local_lock=posix" {
-			return finding{"machines", verdictNote, fmt.Sprintf("%s is mounted with %s, so two hosts could write to the same VM disk", at, o), "mount it without that option"}
-		}
-	}
-	return none
 }

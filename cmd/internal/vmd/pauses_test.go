@@ -3,6 +3,7 @@ package vmd
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,4 +49,30 @@ func TestOnlyDiskFullPausesAreResumed(t *testing.T) {
 			t.Errorf("%s: %+v", c.name, r)
 		}
 	}
+}
+
+// TestFullSharedDiskIsNotResumedInALoop checks that free space counts only where the disk is, and that a VM which
+// pauses again immediately has to wait.
+func TestFullSharedDiskIsNotResumedInALoop(t *testing.T) {
+	rec := newTestReconciler(t, t.TempDir(), &fakeDriver{})
+	guest, m := &pausedVM{full: true}, newVM(t.TempDir(), 7)
+	m.guest, m.report.State = guest, publish.MachineRuns
+	writeFile(t, filepath.Join(m.dir, seedFile), "")
+	rec.trackPauses(m)
+	expect := func(state publish.MachineState, why string) {
+		t.Helper()
+		guest.follow(true)
+		rec.resumeIfSpace(t.Context(), m)
+		if r := m.currentReport(); r.State != state || !strings.Contains(r.Why, why) {
+			t.Fatalf("the report is %+v, want %s and %q", r, state, why)
+		}
+	}
+	rec.disks = &sharedDisks{dir: "/proc"} // This file system has no free space.
+	expect(publish.MachinePaused, "/proc has 0 MiB free")
+	rec.disks.dir = t.TempDir()
+	expect(publish.MachineRuns, "")
+	expect(publish.MachinePaused, "retried every 5s")
+	m.spaceRetry.resumed = m.spaceRetry.resumed.Add(-freeSpaceInterval)
+	expect(publish.MachineRuns, "")
+	expect(publish.MachinePaused, "retried every 10s")
 }

@@ -108,6 +108,13 @@ func downloadPackage(ctx context.Context, dir, metapackage string) error {
 	return err
 }
 
+// WithModules returns a copy of the kernel whose guests also load the named modules.
+func (k *Kernel) WithModules(names ...string) *Kernel {
+	with := *k
+	with.extraModules = slices.Concat(k.extraModules, names)
+	return &with
+}
+
 // Image returns the path of the kernel image.
 func (k *Kernel) Image() string { return filepath.Join(k.Root, "boot", "vmlinuz-"+k.Release) }
 

@@ -61,8 +61,12 @@ func checkBootFiles(images string, isHost bool, s *virtual.Spec) error {
 		}
 	}
 	if s.UserData != "" && isHost {
-		if _, err := image.UserData(s.UserData); err != nil {
+		text, err := image.UserData(s.UserData)
+		if err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
+		}
+		if err := image.CheckVendorData(text); err != nil {
+			return fmt.Errorf("virtual cluster %s: user data %s: %w", s.Name, s.UserData, err)
 		}
 	}
 	if s.Kernel != "" && isHost {
