@@ -47,6 +47,8 @@
 // returns them to a host that has rejoined. OrderRestore stops a VM and sets Disk to a host that retains an earlier
 // disk of it.
 //
+// A host that cannot use the shared storage gets no VMs with disks (see storage.go).
+//
 // # Failures
 //
 // A host that cannot keep a VM running gives up on it (OrderFail). The VM is then stopped, and another host tries once

@@ -13,7 +13,7 @@ import (
 )
 
 // CheckVendorData returns an error if user data, as returned by UserData, makes cloud-init skip the boot hook in the
-// vendor data. That hook writes the VM's key and configuration. Only user data that is a single cloud-config is checked.
+// vendor data. That hook writes the VM's key and configuration. Only a plain cloud-config is checked.
 func CheckVendorData(userData []byte) error {
 	if z, err := gzip.NewReader(bytes.NewReader(userData)); err == nil {
 		userData, _ = io.ReadAll(io.LimitReader(z, UserDataMax)) // UserData has reported any error.

@@ -29,7 +29,7 @@ func TestStorageFaults(t *testing.T) {
 	unmounted := first.Next
 	h.mountFor(unmounted, nil, "mount", "-t", "tmpfs", "none", disks)
 	h.must(h.lab.Kill(first.Host))
-	healthy := h.awaitStart(2).Host
+	hung := h.awaitStart(2).Host
 	h.awaitStorageCheck(unmounted, "is not the storage")
 	h.mountFor(unmounted, nil, "umount", disks)
 	h.awaitStorageCheck(unmounted, "OK")
@@ -38,11 +38,12 @@ func TestStorageFaults(t *testing.T) {
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	h.must(err)
 	defer fuse.Close()
-	hung := healthy
 	h.mountFor(hung, fuse, "mount", "-i", "-c", "-t", "fuse", "-o", "fd=3,rootmode=40000,user_id=0,group_id=0,allow_other", "none", disks)
 	h.rollcall("vc", "stop", "db")
 	h.awaitCluster("the VM has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
-	h.rollcall("vc", "start", "db") // The cluster prefers the previous host, which has not noticed the hang yet.
+	h.rollcall("vc", "drain", unmounted)
+	h.rollcall("vc", "start", "db") // The VM goes to the hung host, unless that host has already noticed the hang.
+	h.rollcall("vc", "undrain", unmounted)
 	if m := h.awaitStart(3); m.Host == hung {
 		t.Errorf("the VM runs on %s, whose storage hangs", hung)
 	}
@@ -73,7 +74,7 @@ func (h *host) awaitStart(count int) publish.VirtualMachine {
 	want := fmt.Sprintf("boot %d", count)
 	return h.awaitCluster("the VM prints "+want, "db", func(c *publish.VirtualCluster) bool {
 		m := c.Machines[0]
-		return m.State == publish.MachineRuns && m.Disk == "" && strings.Contains(m.Why, want) && (count > 1 || m.Next != "")
+		return m.State == publish.MachineRuns && strings.Contains(m.Why, want) && (count > 1 || m.Next != "")
 	}).Machines[0]
 }
 
