@@ -163,7 +163,11 @@ func (n *Node) newBoot() error {
 	if err := os.Remove(n.bootID()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove boot ID: %w", err)
 	}
-	if err := os.WriteFile(n.bootID(), []byte(rand.Text()+"\n"), 0o444); err != nil {
+	// The ID has the kernel's format, because libraries such as UCX parse it.
+	var b [16]byte
+	rand.Read(b[:])
+	id := fmt.Appendf(nil, "%x-%x-%x-%x-%x\n", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+	if err := os.WriteFile(n.bootID(), id, 0o444); err != nil {
 		return fmt.Errorf("write boot ID: %w", err)
 	}
 	return nil
