@@ -43,3 +43,23 @@ func machinesCommand() *cobra.Command {
 		"`directory` with vmlinuz and node.img; the image must run rollcalld with http = \":7747\"")
 	return c
 }
+
+func mpiCommand() *cobra.Command {
+	o := cluster.Options{Nodes: 4, Interval: 10 * time.Millisecond, DieWithParent: true}
+	c := &cobra.Command{
+		Use:   "mpi",
+		Short: "Demonstrate how \"rollcall run\" restarts an MPI job after a crash",
+		Long: `Run an MPICH job on four nodes, crash one of them, and print a timeline up to the job's result. Then
+run the same job without "rollcall run", and watch it hang for 10 s.
+
+The demo needs mpicc.mpich and mpiexec.mpich, which Debian's packages mpich and libmpich-dev provide.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return demo.MPI(c.Context(), c.OutOrStdout(), o)
+		},
+	}
+	nameFlag(c.Flags(), &o.Lab, "mpi")
+	c.Flags().DurationVar(&o.Interval, "interval", o.Interval, "time between heartbeats")
+	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
+	return c
+}

@@ -1,5 +1,5 @@
-// Package demo implements "rollcall-lab run" and "rollcall-lab machines". Each demo starts a cluster, injects failures,
-// prints a timeline of each one, and checks that the cluster behaved as documented.
+// Package demo implements the commands run, machines and mpi of rollcall-lab. Each demo starts a cluster, injects
+// failures, prints a timeline of each one, and checks that the cluster behaved as documented.
 package demo
 
 import (
@@ -52,7 +52,7 @@ func withSession(ctx context.Context, out io.Writer, o cluster.Options, steps fu
 	defer func() {
 		err = errors.Join(err, c.Down())
 		if err == nil {
-			fmt.Fprintf(out, "\nDone in %v. All lab processes and namespaces have been removed.\n", time.Since(began).Round(time.Millisecond))
+			printDone(out, began)
 		}
 	}()
 	if err := publish.Table(out, d); err != nil {
@@ -64,6 +64,10 @@ func withSession(ctx context.Context, out io.Writer, o cluster.Options, steps fu
 	}
 	defer w.Stop()
 	return steps(&session{cluster: c, watch: w, out: out, first: d, alive: c.Names()})
+}
+
+func printDone(out io.Writer, began time.Time) {
+	fmt.Fprintf(out, "\nDone in %v. All lab processes and namespaces have been removed.\n", time.Since(began).Round(time.Millisecond))
 }
 
 // runOneGroup crashes a member and then the leader, and reboots both.

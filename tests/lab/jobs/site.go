@@ -1,0 +1,81 @@
+// Package jobs runs a real parallel job on the nodes of a lab, and reports what its ranks do. The job counts primes and
+// writes checkpoints; its source is in the directory programs. "rollcall-lab mpi" and the tests in tests/site/mpi use
+// this package.
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"rollcall/tests/lab/cluster"
+)
+
+// Site is a lab on which a runtime is installed.
+type Site struct {
+	*cluster.Cluster
+	// Dir is a temporary directory that all nodes share. It contains the runtime's commands and the jobs' directories.
+	Dir string
+
+	ctx    context.Context
+	env    []string // env is the environment of a user who logs in to a node.
+	shells []net.Listener
+}
+
+// Launch starts a lab and installs a runtime on it. The rollcall command must be in the same directory as the daemon.
+// Launch writes progress messages to out. The caller must call Down.
+func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*Site, error) {
+	dir, err := os.MkdirTemp("", "rollcall-jobs-")
+	if err != nil {
+		return nil, err
+	}
+	s := &Site{Dir: dir, ctx: ctx}
+	if err := r.install(dir); err != nil {
+		return nil, errors.Join(fmt.Errorf("install the runtime: %w", err), os.RemoveAll(dir))
+	}
+	if s.Cluster, _, err = cluster.Launch(ctx, out, o); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	path := []string{filepath.Join(dir, "programs"), filepath.Dir(s.Options().Daemon), os.Getenv("PATH")}
+	s.env = append([]string{"PATH=" + strings.Join(path, ":"), "HOME=" + dir}, r.Env...)
+	for _, node := range s.Names() {
+		if err := s.serveShell(node); err != nil {
+			return nil, errors.Join(err, s.Down())
+		}
+	}
+	return s, nil
+}
+
+// Down ends all jobs, and removes the lab and the site's directory.
+func (s *Site) Down() error {
+	for _, l := range s.shells {
+		l.Close()
+	}
+	return errors.Join(s.Cluster.Down(), os.RemoveAll(s.Dir))
+}
+
+// Reboot boots a crashed node, and waits until all nodes of the lab are members.
+func (s *Site) Reboot(node string) error {
+	if err := errors.Join(s.Kill(node), s.Boot(node), s.serveShell(node)); err != nil {
+		return err
+	}
+	return s.AwaitAllAlive()
+}
+
+// AwaitAllAlive waits until all nodes of the lab are members.
+func (s *Site) AwaitAllAlive() error {
+	ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
+	defer cancel()
+	w, err := s.Watch(s.Names()...)
+	if err != nil {
+		return err
+	}
+	defer w.Stop()
+	_, err = w.AllAlive(ctx, s.Names()...)
+	return err
+}
