@@ -73,6 +73,10 @@ run-groups: bpffs build ## demo: crash a member, two leaders and a whole group i
 run-machines: bpffs vm-tools build bin/machines ## demo: restart the VMs of a crashed host and of an isolated host (root; installs QEMU)
 	bin/rollcall-lab machines
 
+.PHONY: run-mpi
+run-mpi: bpffs mpi-tools build ## demo: restart an MPI job after a crash, and show it hanging without Rollcall (root; installs MPICH)
+	bin/rollcall-lab mpi
+
 .PHONY: run-infiniband
 run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulated InfiniBand (root; installs QEMU)
 	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
@@ -152,17 +156,35 @@ test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to 
 test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
 
-# The commands that the site tests need, each with its Debian package.
+# The commands and files that the site tests need, each with its Debian package.
+MPICH_TOOLS := cc:gcc mpiexec.mpich:mpich /usr/include/*/mpich/mpi.h:libmpich-dev
 SITE_TOOLS := ip:iproute2 chromium:chromium nginx:nginx-light
 SITE_TOOLS += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge
 SITE_TOOLS += qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils cpio:cpio depmod:kmod xz:xz-utils busybox:busybox-static
 SITE_TOOLS += libvirtd:libvirt-daemon virsh:libvirt-clients
 SITE_TOOLS += promtool:prometheus
 SITE_TOOLS += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
+SITE_TOOLS += $(MPICH_TOOLS) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
+
+# The ULFM tests skip unless micromamba is available to install Open MPI 5.
+MICROMAMBA := $(shell command -v micromamba)
+export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 
 .PHONY: test-site
-test-site: bpffs site-tools ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
+test-site: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
+
+.PHONY: test-ulfm
+test-ulfm: bpffs site-tools bin/conda/openmpi ## shrink a ULFM job with Open MPI 5 (root; needs micromamba)
+	ROLLCALL_SITE=1 go test -v -count=1 ./tests/site/mpi -run TestULFM
+
+.PHONY: test-torchrun
+test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a crash (root; needs micromamba and 2 GB)
+	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 ./tests/site/mpi -run TestTorchrun
+
+.PHONY: bench-mpi
+bench-mpi: bpffs mpi-tools ## measure how soon an MPICH job is signaled and restarted after a crash (root; installs MPICH)
+	ROLLCALL_SITE=1 go test ./tests/site/mpi -run '^$$' -bench MPICHRestart -benchtime 11x
 
 .PHONY: vet
 vet: ## run go vet
@@ -255,7 +277,7 @@ vm-tools:
 site-tools:
 	@missing=(); \
 	for tool in $(SITE_TOOLS); do \
-		command -v $${tool%:*} >/dev/null || missing+=($${tool#*:}); \
+		command -v "$${tool%:*}" >/dev/null || compgen -G "$${tool%:*}" >/dev/null || missing+=($${tool#*:}); \
 	done; \
 	[[ $${#missing[@]} = 0 ]] && exit 0; \
 	echo "installing $${missing[*]}"; \
@@ -265,6 +287,17 @@ site-tools:
 		install -m 0755 /dev/stdin $$policy <<<$$'#!/bin/sh\nexit 101'; \
 	fi; \
 	apt-get update -qq --error-on=any && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
+
+.PHONY: mpi-tools
+mpi-tools:
+	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='$(MPICH_TOOLS)'
+
+# Debian 12 has neither Open MPI 5 nor PyTorch 2, so they come from conda-forge.
+bin/conda/openmpi:     PACKAGE := openmpi=5.0
+bin/conda/pytorch-cpu: PACKAGE := pytorch-cpu=2
+bin/conda/%:
+	@command -v micromamba >/dev/null || { echo 'this target needs micromamba, which installs $(PACKAGE) into $@'; exit 1; }
+	micromamba create --yes --quiet --prefix $(CURDIR)/$@ --override-channels --channel conda-forge $(PACKAGE) || { rm -rf $@; exit 1; }
 
 .PHONY: bpf-tools
 bpf-tools:

@@ -1,0 +1,198 @@
+package mpi
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"rollcall/control"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/jobs"
+	"rollcall/tests/must"
+)
+
+// exitLost is the exit code of "rollcall run" after it has lost a node.
+const exitLost = 75
+
+// binaries is the directory that contains the built commands.
+var binaries string
+
+func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
+
+func buildAndRun(m *testing.M) int {
+	if os.Getenv("ROLLCALL_SITE") != "1" {
+		return m.Run()
+	}
+	var err error
+	if binaries, err = os.MkdirTemp("", "rollcall-mpi-"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer os.RemoveAll(binaries)
+	build := exec.Command("go", "build", "-buildvcs=false", "-o", binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall")
+	if out, err := build.CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "build the commands: %v\n%s", err, out)
+		return 1
+	}
+	return m.Run()
+}
+
+// rig is a lab of four nodes with one job.
+type rig struct {
+	testing.TB
+	*jobs.Job
+	site *jobs.Site
+}
+
+// startRig starts a lab with the given grace period, and creates a job.
+func startRig(t *testing.T, runtime jobs.Runtime, grace time.Duration) *rig {
+	t.Helper()
+	t.Parallel() // The tests spend most of their time waiting for the grace period.
+	return newJob(t, launchSite(t, runtime, 50*time.Millisecond, grace))
+}
+
+// labs counts the labs of this process, so that each gets its own name.
+var labs atomic.Int32
+
+// launchSite starts a lab of four nodes, which n02 leads.
+func launchSite(t testing.TB, runtime jobs.Runtime, interval, grace time.Duration) *jobs.Site {
+	t.Helper()
+	if binaries == "" {
+		t.Skip("requires third-party software; run: make test-site")
+	}
+	site, err := jobs.Launch(t.Context(), io.Discard, cluster.Options{
+		Lab: fmt.Sprintf("m%dx%d", os.Getpid(), labs.Add(1)), Nodes: 4, Interval: interval, Daemon: filepath.Join(binaries, "rollcalld"),
+		DieWithParent: true, NoQuarantine: true, Extra: fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace),
+	}, runtime)
+	must.Do(t, err)
+	t.Cleanup(func() { must.Do(t, site.Down()) })
+	return site
+}
+
+// newJob returns a rig with a new job on an existing lab.
+func newJob(t testing.TB, site *jobs.Site) *rig {
+	t.Helper()
+	job, err := site.NewJob()
+	must.Do(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("output of the job:\n%s", job.Printed())
+		}
+	})
+	return &rig{t, job, site}
+}
+
+// documentedScript returns the first shell script below a heading of the manual's page about jobs.
+func documentedScript(t testing.TB, heading string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../../docs/integrations/jobs.md")
+	must.Do(t, err)
+	match := regexp.MustCompile("(?s)\n#+ " + regexp.QuoteMeta(heading) + "\n.*?```sh\n(.*?)```").FindSubmatch(page)
+	if match == nil {
+		t.Fatalf("jobs.md has no script below the heading %q", heading)
+	}
+	return string(match[1])
+}
+
+// start runs a script on a node.
+func (r *rig) start(node, script string) *jobs.Script {
+	r.Helper()
+	s, err := r.Start(node, script)
+	must.Do(r, err)
+	return s
+}
+
+// launch runs a script on n01, and waits until the job computes on all nodes.
+func (r *rig) launch(script string) *jobs.Script {
+	r.Helper()
+	s := r.start("n01", script)
+	must.Do(r, r.AwaitHeld(r.site.Names()...))
+	return s
+}
+
+// crash crashes a node and returns the time of the crash.
+func (r *rig) crash(node string) control.Time {
+	r.Helper()
+	at, err := r.site.Crash(node)
+	must.Do(r, err)
+	return at
+}
+
+func (r *rig) until(what string, ok func() bool) {
+	r.Helper()
+	must.Do(r, r.Until(what, ok))
+}
+
+func (r *rig) expectExit(s *jobs.Script, want int) {
+	r.Helper()
+	code, err := s.ExitCode()
+	must.Do(r, err)
+	if code != want {
+		r.Fatalf("the job script exited with %d instead of %d", code, want)
+	}
+}
+
+func (r *rig) expectOutput(text string) {
+	r.Helper()
+	if !strings.Contains(r.Printed(), text) {
+		r.Errorf("the job's output lacks %q", text)
+	}
+}
+
+// expectRanksEnd waits until no rank of the job runs on any node.
+func (r *rig) expectRanksEnd() {
+	r.Helper()
+	r.until("all ranks have ended", func() bool { return len(r.Events().Of(jobs.Start).Alive()) == 0 })
+}
+
+// awaitStart waits until a rank begins to compute after t, and returns that event.
+func (r *rig) awaitStart(t control.Time) jobs.Event {
+	r.Helper()
+	r.until("the job starts again", func() bool { return len(r.Events().Of(jobs.Start).After(t)) > 0 })
+	return r.Events().Of(jobs.Start).After(t)[0]
+}
+
+// expectRestart waits until the job computes again after a fault. The argument nodes lists the node of each rank. The
+// job must continue from its checkpoint, and no rank of an earlier start may still run.
+func (r *rig) expectRestart(fault control.Time, nodes ...string) {
+	r.Helper()
+	restart := r.awaitStart(fault)
+	starts := r.Events().Of(jobs.Start)
+	if old := starts[:len(starts)-len(starts.After(fault))].Alive(); len(old) > 0 {
+		r.Fatalf("the job started again while earlier ranks still ran on %v", old.Nodes())
+	}
+	r.expectProgress(restart.At, slices.Compact(slices.Clone(nodes))...)
+	starts = r.Events().Of(jobs.Start).After(fault)
+	if len(starts) != len(nodes) || starts[0].Value != len(nodes) {
+		r.Fatalf("expected one start of %d ranks, but got %v", len(nodes), starts)
+	}
+	if first := r.Events().Of(jobs.Step).After(restart.At)[0]; first.Value != jobs.LastCheckpoint {
+		r.Errorf("the job continued at step %d instead of %d", first.Value, jobs.LastCheckpoint)
+	}
+}
+
+// expectProgress waits until exactly the given nodes have completed a step after t.
+func (r *rig) expectProgress(t control.Time, nodes ...string) {
+	r.Helper()
+	r.until(fmt.Sprintf("the job computes on %v", nodes), func() bool {
+		return slices.Equal(r.Events().Of(jobs.Step).After(t).Nodes(), nodes)
+	})
+}
+
+// expectResult allows the job to finish, and checks its result and the exit codes of its scripts.
+func (r *rig) expectResult(scripts ...*jobs.Script) {
+	r.Helper()
+	must.Do(r, r.Release())
+	for _, s := range scripts {
+		r.expectExit(s, 0)
+	}
+	must.Do(r, r.CheckResult())
+}

@@ -1,0 +1,63 @@
+package mpi
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
+)
+
+// startULFM starts the documented ULFM job, and waits until it computes on all nodes.
+func startULFM(t *testing.T) (*rig, *jobs.Script) {
+	t.Helper()
+	prefix := os.Getenv("ROLLCALL_OPENMPI5")
+	if prefix == "" {
+		t.Skip("requires Open MPI 5; run: make test-ulfm")
+	}
+	lib := filepath.Join(prefix, "lib")
+	r := startRig(t, jobs.Runtime{
+		Compiler: []string{"cc", "-DULFM", "-I" + filepath.Join(prefix, "include"), "-L" + lib, "-Wl,-rpath," + lib, "-lmpi"},
+		Commands: map[string]string{"mpirun": filepath.Join(prefix, "bin/mpirun")},
+		Env:      slices.Concat(jobs.OpenMPI.Env, []string{"PRTE_MCA_hwloc_default_binding_policy=none"}),
+	}, shortGrace)
+	source, err := filepath.Abs("../../../docs/integrations/ulfm-notify.c")
+	must.Do(t, err)
+	r.expectExit(r.start("n01", "cc -Wall -Werror -o ulfm-notify '"+source+"' $(pkg-config --cflags --libs pmix)"), 0)
+	must.Do(t, r.Write("hosts", openMPI.hosts))
+	return r, r.launch(documentedScript(t, "ULFM"))
+}
+
+// TestULFMJobShrinksWithoutRestart crashes one node and disconnects another. The disconnected node must end its rank
+// before the other ranks continue.
+func TestULFMJobShrinksWithoutRestart(t *testing.T) {
+	r, s := startULFM(t)
+	original := r.Events().Of(jobs.Start)
+	r.expectShrink(original, r.crash("n03"), "n01", "n02", "n04")
+	cut := dataplane.Now()
+	must.Do(t, r.site.Cut(netlab.Closed, "n04"))
+	r.expectShrink(original, cut, "n01", "n02")
+	must.Do(t, r.site.Heal("n04"))
+	r.expectResult(s)
+}
+
+func TestULFMJobCompletesWithoutLoss(t *testing.T) {
+	r, s := startULFM(t)
+	r.expectResult(s)
+}
+
+// expectShrink waits until the job continues after a fault. Exactly the original ranks on the given nodes must
+// still run.
+func (r *rig) expectShrink(original jobs.Events, fault control.Time, nodes ...string) {
+	r.Helper()
+	shrunk := r.awaitStart(fault)
+	if alive := original.Alive().Nodes(); !slices.Equal(alive, nodes) || shrunk.Value != len(nodes) {
+		r.Fatalf("the job continued with %d ranks while original ranks ran on %v; expected them on %v", shrunk.Value, alive, nodes)
+	}
+	r.expectProgress(shrunk.At, nodes...)
+}
