@@ -6,7 +6,7 @@
 // code.
 //
 // docs/design/protocol.md describes the protocol, including the numbered lease rules and how a cluster restarts.
-// docs/design/guarantees.md defines the guarantees that comments and tests cite as G1 to G15 and V1 to V6.
+// docs/design/guarantees.md defines the guarantees that comments and tests cite as G1 to G15 and V1 to V7.
 // docs/glossary.md defines the terms. In comments, k is the number of missed rounds that removes a member, and L is the
 // length of a lease.
 //

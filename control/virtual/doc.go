@@ -28,7 +28,7 @@
 // leaves and rejoins counts as a different host (see Home). If no standby host had capacity, or if both hosts leave,
 // the VM has no host until Place assigns one.
 //
-// Apart from live migration (see migration.go and handover.go), a running VM changes hosts only if its host leaves the view or gives up
+// Apart from live migration (see migration.go), a running VM changes hosts only if its host leaves the view or gives up
 // on it. A stopped VM keeps its host and its capacity there until that host reports that the VM has exited
 // (OrderRelease) or leaves the view. A VM is therefore never started while a slow host still runs an earlier copy.
 //

@@ -9,8 +9,8 @@ import (
 )
 
 // In a live migration, the source host copies the VM's state to Next and pauses the VM. Only then is the transfer
-// reported with OrderMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until that table
-// is decided, and the source resumes the VM only if a table shows that the migration was canceled. At most one host
+// reported with OrderMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until
+// that table is decided, and the source resumes the VM only if a table assigns it to the source again. At most one host
 // therefore runs the VM at any time, whichever host fails. Each report identifies its migration by Machine.Since, so a
 // delayed report cannot affect a later migration. handover.go has the rules for the two paused copies.
 

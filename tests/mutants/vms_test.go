@@ -1,6 +1,6 @@
 package mutants
 
-// vmMutants disable the rules for virtual clusters (V1 to V6).
+// vmMutants disable the rules for virtual clusters (V1 to V7).
 var vmMutants = []mutant{
 	{
 		name:    "the VMs of a leaving host start elsewhere immediately",
@@ -65,7 +65,7 @@ var vmMutants = []mutant{
 	{
 		name:    "the source of a migration resumes its copy after the destination has failed with the VM",
 		patches: []patch{{"virtual/handover.go", "case m.Host == host && m.Disk == \"\":", "case m.Host == host:"}},
-		check:   "group-walks", breaks: "V7", opening: "3 groups of 1 with VMs, isolated destination runs the guest", seeds: "200",
+		check:   "group-walks", breaks: "V7", opening: "3 groups of 1 with VMs, isolated destination runs the guest", seeds: "1000",
 	},
 	{
 		name:    "the destination of a migration resumes its copy after a failover",

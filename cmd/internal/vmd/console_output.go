@@ -17,11 +17,17 @@ const consoleUsedFile = "used"
 
 func (m *vm) markConsoleUsed() { _ = os.WriteFile(filepath.Join(m.dir, consoleUsedFile), nil, 0o600) }
 
+// isConsoleUsed reports whether a VM's directory contains consoleUsedFile.
+func isConsoleUsed(vmDir string) bool {
+	_, err := os.Stat(filepath.Join(vmDir, consoleUsedFile))
+	return err == nil
+}
+
 // publicOutput returns up to limit bytes of the last console output, for the VM's status. If the console has been used,
 // it returns only a kernel panic message or a placeholder.
 func (m *vm) publicOutput(ctx context.Context, limit int) string {
 	output := m.guest.ConsoleOutput(ctx)
-	if _, err := os.Stat(filepath.Join(m.dir, consoleUsedFile)); err == nil {
+	if isConsoleUsed(m.dir) {
 		return cmp.Or(panicLine(output), "console output is hidden because a user has typed at the console; use rollcall vc console")
 	}
 	return lastOutput(output, limit)

@@ -32,7 +32,7 @@ func TestCPUCheck(t *testing.T) {
 		"the old check with the same CPU":    {false, func(o *migrationOffer) { o.CPU = nil }, true},
 		"the old check with hidden features": {true, func(o *migrationOffer) { o.CPU = nil }, false},
 	} {
-		in := &incomingMigration{migrationOffer: migrationOffer{Accelerator: qemu.KVM}}
+		in := &incomingMigration{migrationOffer: migrationOffer{Hardware: qemu.Hardware{Accelerator: qemu.KVM}}}
 		must.Do(t, in.describeCPU(t.Context(), fakeCPU{hides: c.hides}))
 		if !slices.Equal(in.cpuFeatures(), []string{"aes"}) {
 			t.Errorf("%s: the offer lists the features %v", name, in.cpuFeatures())

@@ -1,198 +1,258 @@
 package vmd
 
 import (
-	"bufio"
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"net"
+	"maps"
 	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"rollcall/cmd/internal/vmd/qemu"
+	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
 
-// incomingMigration is a live migration on the destination host.
+// incomingMigration is a live migration on the destination host, until the guest continues there or is discarded.
 type incomingMigration struct {
 	migrationOffer
-	name     string
-	stream   *os.File  // stream is the socket from which QEMU reads the VM's state.
-	guest    runningVM // guest is nil while QEMU is being started.
-	complete bool      // complete is set once the entire state has arrived.
+	vmDir  string
+	stream *os.File                // stream is the socket from which QEMU reads the VM's state.
+	cancel context.CancelCauseFunc // cancel ends the connection. The source is sent the cause.
+	// ready is set while this host asks the cluster for the VM. It holds the guest's Ended channel.
+	ready atomic.Pointer[<-chan struct{}]
+
+	// mu guards the fields below. It is held during the whole transfer, so call cancel before waiting for it.
+	mu      sync.Mutex
+	guest   migratable // guest is nil if there is no QEMU process.
+	record  migrationRecord
+	ownsDir bool // ownsDir is set while vmDir belongs to this migration.
 }
 
-// serveMigration receives the VM that an authenticated source offers. The caller closes the connection.
-func (rec *reconciler) serveMigration(ctx context.Context, conn *tls.Conn) {
-	defer context.AfterFunc(ctx, func() { conn.NetConn().Close() })()
-	in, from := new(incomingMigration), bufio.NewReaderSize(conn, messageBytesMax)
-	_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))
-	if err := readMessage(from, &in.migrationOffer); err != nil {
-		return
+// These errors end a migration on the destination.
+var (
+	errArrived    = errors.New("the guest has arrived") // This one is not a failure.
+	errDiscarded  = errors.New("the cluster did not assign the VM to the destination")
+	errCopyExited = &migrationError{errors.New("QEMU on the destination exited"), publish.MigrationDestinationFailed}
+	errTakenOver  = errors.New("the source failed or gave the VM up before the handover")
+)
+
+// markReady makes this host ask the cluster for the VM, unless the source does that.
+func (in *incomingMigration) markReady() {
+	if in.record.Committed && in.guest != nil {
+		ended := in.guest.Ended()
+		in.ready.Store(&ended)
 	}
-	_ = conn.SetReadDeadline(time.Time{})
-	if err := rec.receiveVM(ctx, in, conn, from); err != nil {
-		rec.log.Warn().Err(err).Uint64("id", in.ID).Msg("incoming live migration failed")
-		_ = writeMessage(conn, migrationReply{err.Error()})
-		return
-	}
-	_ = writeMessage(conn, migrationReply{})
 }
 
-// receiveVM starts QEMU and returns when it has the VM's complete state. The VM stays paused in rec.incoming until
-// reconcile activates or discards it.
-func (rec *reconciler) receiveVM(ctx context.Context, in *incomingMigration, conn net.Conn, from io.Reader) error {
-	a, err := rec.awaitAssignment(ctx, &in.migrationOffer)
-	if err != nil {
-		return err
+// isClosed reports whether a channel that carries no values is closed.
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
-	ours, theirs, err := qemu.SocketPair()
-	if err != nil {
-		return err
-	}
-	defer ours.Close()
-	defer theirs.Close()
-	in.name, in.stream = a.spec.Name, theirs
-	if err := rec.startIncoming(ctx, in, a); err != nil {
-		return err
-	}
-	theirs.Close()
-	if err = writeMessage(conn, migrationReply{}); err == nil {
-		go func() {
-			_, _ = io.Copy(ours, from)
-			ours.Close()
-		}()
-		err = in.guest.(migratable).Receive(ctx)
-	}
+}
+
+// listIncoming returns the incoming migrations.
+func (rec *reconciler) listIncoming() []*incomingMigration {
 	rec.incomingMu.Lock()
 	defer rec.incomingMu.Unlock()
-	if rec.incoming[in.ID] != in {
-		return errors.New("the migration was canceled")
-	}
-	if err != nil {
-		return errors.Join(err, rec.discardIncoming(in))
-	}
-	in.complete = true
-	return nil
+	return slices.Collect(maps.Values(rec.incoming))
 }
 
-// awaitAssignment waits until this host's daemon announces the offered migration. The source may learn of a migration
-// slightly earlier than the destination.
-func (rec *reconciler) awaitAssignment(ctx context.Context, p *migrationOffer) (*assignment, error) {
-	for deadline := time.Now().Add(replyTimeout); time.Now().Before(deadline) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		if d := rec.desired.Load(); d != nil {
-			if a := findIncoming(d, p.ID, p.Ordered); a != nil {
-				return a, nil
-			}
-		}
-	}
-	return nil, errors.New("the destination does not expect this VM")
-}
-
-// findIncoming returns the assignment of the expected migration with the given VM ID and command number, or nil.
-func findIncoming(d *publish.HostedDocument, id, ordered uint64) *assignment {
-	for i := range d.Coming {
-		c := &d.Coming[i]
-		for j := range c.Machines {
-			if m := &c.Machines[j]; m.ID == id && m.Ordered == ordered && m.Moving && d.Valid {
-				return &assignment{c, m, d.Stay}
-			}
-		}
-	}
-	return nil
-}
-
-// startIncoming starts the QEMU process for an incoming migration.
-func (rec *reconciler) startIncoming(ctx context.Context, in *incomingMigration, a *assignment) error {
-	driver, ok := rec.driver.(migrationDriver)
-	if !ok {
-		return errors.New("the destination does not support live migration")
-	}
-	if err := rec.registerIncoming(in); err != nil {
-		return err
-	}
-	vmDir := vmDirPath(rec.dir, a.spec.Name, a.spec.ID)
-	err := makeDir(vmDir)
-	guest := runningVM(nil)
-	if err == nil {
-		guest, err = driver.Receive(ctx, vmDir, a, in)
-	}
+// findIncoming returns the incoming migration of a VM, or nil.
+func (rec *reconciler) findIncoming(id uint64) *incomingMigration {
 	rec.incomingMu.Lock()
 	defer rec.incomingMu.Unlock()
-	in.guest = guest
-	if err != nil {
-		delete(rec.incoming, in.ID)
-	}
-	return err
+	return rec.incoming[id]
 }
 
-// registerIncoming records an incoming migration, and discards any earlier attempt for the same VM.
+// registerIncoming records an incoming migration, after it has discarded the VM's previous one. If it succeeds, the
+// caller holds in.mu.
 func (rec *reconciler) registerIncoming(in *incomingMigration) error {
-	rec.incomingMu.Lock()
-	defer rec.incomingMu.Unlock()
-	if before := rec.incoming[in.ID]; before != nil {
+	if before := rec.findIncoming(in.ID); before != nil && before.Ordered != in.Ordered {
 		if err := rec.discardIncoming(before); err != nil {
 			return err
 		}
 	}
+	rec.incomingMu.Lock()
+	defer rec.incomingMu.Unlock()
+	if rec.incoming[in.ID] != nil {
+		return errors.New("the destination is already receiving this VM")
+	}
+	in.mu.Lock()
 	rec.incoming[in.ID] = in
 	return nil
 }
 
-// discardIncoming kills the QEMU process of an incoming migration and discards its directory. The caller must hold
-// incomingMu.
+// discardIncoming interrupts an incoming migration and removes it.
 func (rec *reconciler) discardIncoming(in *incomingMigration) error {
-	if in.guest == nil {
-		return fmt.Errorf("the destination is still starting %s for an earlier migration", in.name)
-	}
-	if err := in.guest.Kill(); err != nil {
-		return err
-	}
-	delete(rec.incoming, in.ID)
-	return discardVMDir(vmDirPath(rec.dir, in.name, in.ID))
+	in.cancel(errDiscarded)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return rec.removeIncoming(in)
 }
 
-// activateIncoming resumes a migrated VM that has been handed over to this host. It does nothing if there is no
-// incoming migration for the VM. If the source failed before it reported the transfer, the VM may have resumed there
-// and written to its disk. In that case the received state is discarded, so that the VM boots instead.
-func (rec *reconciler) activateIncoming(ctx context.Context, m *vm, a *assignment) error {
+// removeIncoming forgets an incoming migration, together with any process and directory that it still owns. The caller
+// must hold in.mu.
+func (rec *reconciler) removeIncoming(in *incomingMigration) error {
+	if err := in.killGuest(); err != nil {
+		return err
+	}
+	if in.ownsDir {
+		if err := discardVMDir(in.vmDir); err != nil {
+			return err
+		}
+		in.ownsDir = false
+	}
 	rec.incomingMu.Lock()
 	defer rec.incomingMu.Unlock()
-	in := rec.incoming[a.spec.ID]
-	if in == nil {
-		return nil
+	if rec.incoming[in.ID] == in {
+		delete(rec.incoming, in.ID)
 	}
-	if !in.complete || in.Ordered != a.spec.Ordered || a.spec.Disk != "" {
-		return rec.discardIncoming(in)
-	}
-	delete(rec.incoming, in.ID)
-	m.guest = in.guest
-	m.report.State, m.report.Since, m.report.Starts, m.report.Why = publish.MachineRuns, time.Now(), 1, ""
-	rec.watch(ctx, m)
-	err := errors.Join(m.useToken(a), rec.driver.Fence(a), rec.driver.(migrationDriver).Plug(in.ID))
-	if err == nil {
-		err = in.guest.(migratable).Resume(ctx)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("resume %s after its migration: %w", a.spec.Name, err), m.stop())
-	}
-	rec.log.Info().Str("machine", a.spec.Name).Msg("VM resumed after live migration from another host")
 	return nil
 }
 
-// discardCanceled discards the incoming migrations that the daemon no longer announces. It leaves those that have been
-// handed over to activateIncoming, which runs concurrently.
-func (rec *reconciler) discardCanceled() error {
-	rec.incomingMu.Lock()
-	defer rec.incomingMu.Unlock()
-	var err error
-	desired := rec.desired.Load()
-	for id, in := range rec.incoming {
-		if desired.Valid && in.guest != nil && findIncoming(desired, id, in.Ordered) == nil && !isAssigned(desired, id) {
+// killGuest ends the QEMU process, if there is one. The caller must hold in.mu.
+func (in *incomingMigration) killGuest() error {
+	in.ready.Store(nil)
+	if in.guest != nil {
+		if err := in.guest.Kill(); err != nil && !errors.Is(err, qemu.ErrExiting) {
+			return err
+		}
+		in.guest = nil
+	}
+	return nil
+}
+
+// discardCanceled discards the incoming migrations that the daemon no longer announces. It leaves those of assigned VMs
+// to followIncoming.
+func (rec *reconciler) discardCanceled() (err error) {
+	for _, in := range rec.listIncoming() {
+		d := rec.desired.Load() // This is at least as new as the state that announced the migration.
+		if !d.Valid || findVM(d, d.Clusters, in.ID) != nil {
+			continue
+		}
+		if a := findVM(d, d.Coming, in.ID); a == nil || a.spec.Ordered != in.Ordered {
 			err = errors.Join(err, rec.discardIncoming(in))
 		}
 	}
 	return err
+}
+
+// readyReports returns the reports with which this host asks for the VMs whose guests it has received.
+func (rec *reconciler) readyReports(p *pass) (reports []publish.MachineReport) {
+	for _, in := range rec.listIncoming() {
+		if ended := in.ready.Load(); ended != nil && !isClosed(*ended) && p.desired.Handovers && p.assigned[in.ID] == nil {
+			handover := &publish.Handover{Ordered: in.Ordered, Step: publish.HandoverReady}
+			reports = append(reports, publish.MachineReport{ID: in.ID, State: publish.MachineWaits, Handover: handover})
+			p.repeatWithin(reportInterval)
+		}
+	}
+	return reports
+}
+
+// followIncoming handles the incoming migration, if there is one, of a VM that is now assigned to this host. It either
+// continues the guest, gives the VM back to the source, or discards the guest so that the VM boots. It reports whether
+// the VM is being given back.
+func (rec *reconciler) followIncoming(ctx context.Context, p *pass, m *vm, a *assignment) (returning bool, err error) {
+	in := rec.findIncoming(a.spec.ID)
+	if in == nil {
+		return false, nil
+	}
+	entry := tableEntry(a.spec)
+	current := entry.DestinationAction(a.spec.Host, in.Ordered) == virtual.ResumeCopy
+	if !current {
+		in.cancel(errDiscarded)
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	why := errTakenOver
+	if current && in.record.Stage == stageReceived && sameToken(in.record.Token, p.token) {
+		if why = rec.activate(ctx, in, m, a); why == nil {
+			in.cancel(errArrived)
+			return false, rec.removeIncoming(in)
+		}
+		why = &migrationError{fmt.Errorf("the destination could not resume the guest: %w", why), publish.MigrationDestinationFailed}
+		in.cancel(why)
+		if in.guest == nil && in.record.Stage == stageReceived && entry.IsHandedOver(in.Ordered) && p.desired.Handovers {
+			m.report.State, m.report.Migration = publish.MachineWaits, inPhase(in.record.Migration, publish.MigrationResuming)
+			m.report.Handover = &publish.Handover{Ordered: a.spec.Ordered, Step: publish.HandoverReturned}
+			p.repeatWithin(reportInterval)
+			return true, nil
+		}
+	}
+	m.arrival = &migrationRecord{Migration: in.record.Migration}
+	m.report.Handover, m.report.Migration = nil, endedAs(in.record.Migration, publish.MigrationRestarted, why)
+	rec.log.Warn().Err(why).Str("machine", a.spec.Name).Msg("incoming live migration failed; the VM will boot")
+	return false, rec.removeIncoming(in)
+}
+
+// activate makes a received guest the VM's running guest. If it fails, the guest has been told to exit, and the record
+// is in stageReceived only if the guest has never run. The caller must hold in.mu.
+func (rec *reconciler) activate(ctx context.Context, in *incomingMigration, m *vm, a *assignment) error {
+	if in.guest == nil || isClosed(in.guest.Ended()) {
+		return cmp.Or(in.killGuest(), error(errCopyExited))
+	}
+	in.ready.Store(nil)
+	m.guest = in.guest
+	rec.watch(ctx, m)
+	err := errors.Join(m.useToken(a), rec.driver.Fence(a), rec.driver.(migrationDriver).Plug(in.ID))
+	if err == nil {
+		err = in.record.save(in.vmDir, stageStarting)
+	}
+	if err == nil {
+		err = in.guest.Continue(ctx, in.record.Paused)
+	}
+	if err != nil {
+		m.guest = nil
+		killErr := in.killGuest()
+		if killErr == nil && (in.record.Paused || qemu.NeverRan(err)) {
+			killErr = in.record.save(in.vmDir, stageReceived)
+		}
+		return errors.Join(err, killErr)
+	}
+	_ = in.record.save(in.vmDir, stageArrived) // After a restart in stageStarting, the guest is only resumed again.
+	arrival := in.record
+	arrival.Stage = stageArrived
+	m.arrival, m.report.Migration, in.guest, in.ownsDir = &arrival, inPhase(arrival.Migration, publish.MigrationResuming), nil, false
+	m.report.State, m.report.Since, m.report.Starts, m.report.Why = publish.MachineRuns, time.Now(), 1, ""
+	rec.log.Info().Str("machine", a.spec.Name).Msg("VM continues after live migration from another host")
+	return nil
+}
+
+// finishArrival continues a guest that an earlier rollcall-vmd was about to continue, or had just continued.
+func (rec *reconciler) finishArrival(ctx context.Context, p *pass, m *vm, a *assignment) error {
+	r := m.arrival
+	if m.hasStaleToken(p.token) { // Another host may have run the VM, because this copy may not have locked the disk.
+		return m.discard()
+	}
+	if err := m.guest.(migratable).Continue(ctx, r.Paused); err != nil {
+		return fmt.Errorf("resume %s after its migration: %w", a.spec.Name, err)
+	}
+	return r.save(m.dir, stageArrived)
+}
+
+// confirmArrival tells the cluster that the source may discard its copy, for as long as the table waits for that. It
+// reports whether the table does.
+func (m *vm) confirmArrival(p *pass, a *assignment) (waiting bool) {
+	m.report.Handover = nil
+	if !tableEntry(a.spec).IsHandedOver(m.arrival.Migration.Ordered) {
+		if last := m.report.Migration; last != nil && last.Phase != "" && m.guest != nil {
+			m.report.Migration = endedAs(*last, publish.MigrationMoved, nil)
+		}
+		return false
+	}
+	m.report.Handover = &publish.Handover{Ordered: a.spec.Ordered, Step: publish.HandoverTaken}
+	if !p.desired.Handovers { // rollcalld has been downgraded, and submits the same order for a failed migration.
+		m.report.Move = &publish.MachineMove{Ordered: a.spec.Ordered, Over: time.Now(), Why: "it has just arrived"}
+	}
+	p.repeatWithin(reportInterval)
+	return true
 }

@@ -1,148 +1,159 @@
 package vmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
 
-// outgoingMigration is a live migration on the source host.
+// outgoingMigration is a live migration on the source host. It lasts until the table has decided its outcome.
 type outgoingMigration struct {
-	ordered uint64
-	to      string
-	cancel  context.CancelFunc
-	done    chan struct{} // done is closed when the transfer has succeeded or failed.
-	err     error         // err may be read after done is closed.
+	transfer
+	cancel context.CancelFunc
+	done   chan struct{} // done is closed when the transfer has succeeded or failed.
+	err    error         // err may be read after done is closed.
+	// unattended is set if rollcall-vmd has restarted and has not seen the migration in a table since.
+	unattended bool
 }
 
-func (d *outgoingMigration) isDone() bool {
-	select {
-	case <-d.done:
-		return true
-	default:
-		return false
-	}
-}
+// These errors end a migration on the source.
+var (
+	errCanceled    = &migrationError{errors.New("it was canceled, or the destination left the view or lost its capacity"), publish.MigrationCanceled}
+	errReturned    = &migrationError{errors.New("the destination could not resume the guest"), publish.MigrationDestinationFailed}
+	errMayHaveRun  = &migrationError{errors.New("the guest may have run on another host, so the source's copy was out of date"), publish.MigrationDestinationFailed}
+	errGuestExited = errors.New("the guest exited")
+)
 
-// reconcileMigration starts, cancels or reports the migration of a running VM, as its assignment requires. addresses
-// maps host names to the addresses at which they accept migrations.
-func (rec *reconciler) reconcileMigration(ctx context.Context, m *vm, a *assignment, _ map[string]string) error {
-	spec := a.spec
-	if d := m.outgoing; d != nil {
-		d.ordered = cmp.Or(d.ordered, spec.Ordered)
-		if !spec.Moving || d.ordered != spec.Ordered {
-			if err := m.cancelMigration(ctx); err != nil {
-				return err
-			}
+// startMigration starts sending a running VM to its destination in the background.
+func (rec *reconciler) startMigration(ctx context.Context, m *vm, a *assignment) {
+	ctx, cancel := context.WithCancel(ctx)
+	d := &outgoingMigration{cancel: cancel, done: make(chan struct{})}
+	d.guest, _ = m.guest.(migratable)
+	d.vmDir = m.dir
+	d.record.Migration = publish.Migration{Ordered: a.spec.Ordered, From: a.spec.Host, To: a.spec.Next, Phase: publish.MigrationPreparing}
+	m.outgoing, m.arrival, m.report.Move = d, nil, nil
+	rec.log.Info().Str("machine", a.spec.Name).Str("to", a.spec.Next).Msg("starting a live migration")
+	go func() {
+		defer rec.wake()
+		defer close(d.done)
+		if d.guest == nil {
+			d.err = errors.New("VMs that run under libvirt cannot be live-migrated")
+		} else if d.err = rec.sendVM(ctx, &d.transfer, a); d.err != nil {
+			// The guest must not stay throttled until the cluster answers. endMigration repeats this if it fails.
+			_, _ = d.guest.Abort(ctx)
 		}
-	}
-	if !spec.Moving {
-		return nil
-	}
-	if m.outgoing == nil {
-		m.report.Move = nil // Clear the result of the previous migration.
-		m.outgoing = rec.startMigration(ctx, m.guest, a)
-	}
-	if d := m.outgoing; d.isDone() && m.report.Move == nil {
-		m.report.Move = &publish.MachineMove{Ordered: d.ordered, Over: time.Now()}
-		if d.err != nil {
-			m.report.Move.Why = fmt.Sprintf("live migration to %s failed: %v", spec.Next, d.err)
-			rec.log.Warn().Err(d.err).Str("machine", spec.Name).Str("to", spec.Next).Msg("live migration failed")
-		}
-	}
-	return nil
+	}()
 }
 
-// cancelMigration aborts the outgoing migration, and resumes the VM on this host if it is paused.
-func (m *vm) cancelMigration(ctx context.Context) error {
-	d := m.outgoing
-	d.cancel()
-	<-d.done
-	if err := resumeAfterTransfer(ctx, m.guest); err != nil {
-		return err
-	}
-	m.outgoing = nil
-	if m.report.Move == nil || m.report.Move.Why == "" { // Keep an earlier, more specific reason.
-		m.report.Move = &publish.MachineMove{
-			Ordered: d.ordered, Over: time.Now(), Why: cmp.Or(d.to, "the destination") + " left the view or no longer has capacity",
-		}
-	}
-	return nil
-}
-
-// interruptedMigration represents a transfer that an earlier rollcall-vmd completed. That process may already have
-// reported the transfer, so the VM must stay paused until the cluster decides which host runs it.
-func interruptedMigration() *outgoingMigration {
-	d := &outgoingMigration{cancel: func() {}, done: make(chan struct{}), err: errors.New("rollcall-vmd restarted during the migration")}
+// interruptedMigration represents a migration that an earlier rollcall-vmd began. The destination may have the guest,
+// so the VM must neither resume nor boot until the table decides.
+func interruptedMigration(r migrationRecord) *outgoingMigration {
+	d := &outgoingMigration{cancel: func() {}, done: make(chan struct{}), unattended: true}
+	d.record, d.err = r, errors.New("rollcall-vmd on the source restarted")
 	close(d.done)
 	return d
 }
 
-// startMigration starts sending a VM to the given address in the background.
-func (rec *reconciler) startMigration(ctx context.Context, running runningVM, a *assignment) *outgoingMigration {
-	ctx, cancel := context.WithCancel(ctx)
-	d := &outgoingMigration{ordered: a.spec.Ordered, to: a.spec.Next, cancel: cancel, done: make(chan struct{})}
-	go func() {
-		defer rec.wake()
-		defer close(d.done)
-		guest, ok := running.(migratable)
-		if !ok {
-			d.err = errors.New("VMs that run under libvirt cannot be live-migrated")
-			return
-		}
-		rec.log.Info().Str("machine", a.spec.Name).Str("to", a.spec.Next).Msg("moves")
-		// Resuming is safe, because the transfer was never reported to the cluster.
-		if d.err = rec.sendVM(ctx, guest, a); d.err != nil {
-			d.err = errors.Join(d.err, resumeAfterTransfer(context.WithoutCancel(ctx), running))
-		}
-	}()
-	return d
-}
-
-// sendVM transfers a VM, and returns when the destination has confirmed that it has the complete state.
-func (rec *reconciler) sendVM(ctx context.Context, guest migratable, a *assignment) error {
-	accel, err := rec.driver.(migrationDriver).Accelerator(ctx, a)
-	if err != nil {
-		return err
+// followOutgoing makes the outgoing migration of an assigned VM follow the table. It clears m.outgoing once the
+// migration has ended.
+func (rec *reconciler) followOutgoing(ctx context.Context, p *pass, m *vm, a *assignment) error {
+	d := m.outgoing
+	if d.unattended { // Release 06af87a leaves no record.
+		last := &d.record.Migration
+		last.Ordered, last.To = cmp.Or(last.Ordered, a.spec.Ordered), cmp.Or(last.To, a.spec.Next)
 	}
-	p := migrationOffer{ID: a.spec.ID, Ordered: a.spec.Ordered, Accelerator: accel}
-	if p.Type, err = guest.MachineType(ctx); err != nil {
-		return err
+	ordered := d.state().Migration.Ordered
+	action := tableEntry(a.spec).SourceAction(a.spec.Host, ordered)
+	// The table does not record which host ran a VM without an image before a stop.
+	mayHaveRestarted := d.unattended && a.cluster.Image == "" && a.spec.Ordered > ordered+1
+	if m.hasStaleToken(p.token) || mayHaveRestarted {
+		action = virtual.DiscardCopy
 	}
-	if err := p.describeCPU(ctx, guest); err != nil {
-		return err
+	if action != virtual.KeepCopy {
+		return rec.endMigration(ctx, m, a, action)
 	}
-	conn, err := rec.dialDestination(ctx, a.spec.Next)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	answers := bufio.NewReaderSize(conn, messageBytesMax)
-	_ = conn.SetReadDeadline(time.Now().Add(readyTimeout))
-	if err := errors.Join(writeMessage(conn, p), readReply(answers)); err != nil {
-		return err
-	}
-	if err := guest.Send(ctx, conn); err != nil {
-		return err
-	}
-	_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))
-	return errors.Join(conn.CloseWrite(), readReply(answers))
-}
-
-// resumeAfterTransfer resumes a VM on the source host if a completed transfer left it paused.
-func resumeAfterTransfer(ctx context.Context, running runningVM) error {
-	guest, ok := running.(migratable)
-	if !ok || !guest.Migrated(ctx) {
-		return nil
-	}
-	if err := guest.Resume(ctx); err != nil {
-		return fmt.Errorf("resume the VM after an aborted migration: %w", err)
-	}
+	d.unattended = false
+	m.reportOutgoing()
+	p.repeatWithin(reportInterval)
 	return nil
+}
+
+// reportOutgoing reports the progress of an undecided migration, and the result of its transfer once there is one.
+func (m *vm) reportOutgoing() {
+	d := m.outgoing
+	r := d.state()
+	now := r.Migration
+	if now.Phase == publish.MigrationCopying && !r.Paused && m.currentReport().State == publish.MachinePaused {
+		now.Phase = publish.MigrationSwitching
+	}
+	m.report.Migration = &now
+	switch {
+	case !isClosed(d.done) || m.report.Move != nil:
+	case d.err != nil:
+		m.report.Move = &publish.MachineMove{Ordered: now.Ordered, Over: time.Now(), Why: endedAs(now, publish.MigrationStayed, d.err).Why}
+	case !d.commits:
+		m.report.Move = &publish.MachineMove{Ordered: now.Ordered, Over: time.Now()}
+	}
+}
+
+// endMigration ends a migration that has left the VM on this host. If the guest has been sent completely, action says
+// whether it may resume.
+func (rec *reconciler) endMigration(ctx context.Context, m *vm, a *assignment, action virtual.CopyAction) error {
+	d := m.outgoing
+	var why error = errCanceled
+	if isClosed(d.done) && d.err != nil {
+		why = d.err
+	}
+	if a.spec.Ordered == d.state().Migration.Ordered+1 && causeOf(why) != publish.MigrationDestinationFailed {
+		why = errReturned
+	}
+	d.cancel()
+	<-d.done
+	r, sent, outcome := d.state(), false, publish.MigrationStayed
+	guest, ok := m.guest.(migratable)
+	var err error
+	if ok {
+		sent, err = guest.Abort(ctx)
+	}
+	switch {
+	case err != nil:
+	case m.guest == nil:
+		outcome, why = publish.MigrationRestarted, errGuestExited
+	case sent && action == virtual.DiscardCopy:
+		outcome, why, err = publish.MigrationRestarted, errMayHaveRun, m.discard()
+	case sent:
+		if err = rec.driver.(migrationDriver).Plug(a.spec.ID); err == nil {
+			err = guest.Continue(ctx, r.Paused)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("keep %s on this host after its migration: %w", a.spec.Name, err)
+	}
+	_ = r.save(m.dir, stageStayed) // If this fails, the next rollcall-vmd only ends the migration again.
+	m.outgoing, m.report.Migration = nil, endedAs(r.Migration, outcome, why)
+	m.report.Move = &publish.MachineMove{Ordered: r.Migration.Ordered, Over: time.Now(), Why: m.report.Migration.Why}
+	rec.log.Warn().Err(why).Str("machine", a.spec.Name).Str("to", r.Migration.To).Str("outcome", string(outcome)).Msg("live migration failed")
+	return nil
+}
+
+// keepsHandedOver reports whether this host must keep the paused copy of a VM that it has handed over, because the
+// destination has not confirmed yet that the guest runs there.
+func (rec *reconciler) keepsHandedOver(p *pass, m *vm) bool {
+	a := findVM(p.desired, p.desired.Coming, m.report.ID)
+	if a == nil || m.outgoing == nil || m.guest == nil || m.hasStaleToken(p.token) {
+		return false
+	}
+	if tableEntry(a.spec).SourceAction(a.spec.Next, m.outgoing.state().Migration.Ordered) != virtual.KeepCopy {
+		return false
+	}
+	// Heartbeat replies on behalf of this copy would attract the traffic of the guest on the destination.
+	if err := rec.driver.(migrationDriver).Unplug(a.spec.ID); err != nil {
+		rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("failed to disconnect the paused copy of a migrated VM")
+	}
+	return true
 }

@@ -106,6 +106,9 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 	}
 	if from != nil {
 		options.Type, options.From, options.CPUFeatures = from.Type, from.stream, from.cpuFeatures()
+		options.Padded = from.IsPadded()
+	} else if e.Virtual.Driver == config.DriverQEMU {
+		options.Padded = accel.NeedsPadding()
 	}
 	if e.Virtual.Driver == config.DriverLibvirt {
 		return asRunningVM(e.libvirt.Start(ctx, vmDir, options, deviceOf(m.ID), tap))
@@ -135,10 +138,8 @@ func (e *qemuDriver) Plug(id uint64) error {
 	return err
 }
 
-// Accelerator implements migrationDriver.
-func (e *qemuDriver) Accelerator(ctx context.Context, a *assignment) (qemu.Accelerator, error) {
-	return e.accelerator(ctx, a.cluster.Kernel)
-}
+// Unplug implements migrationDriver.
+func (e *qemuDriver) Unplug(id uint64) error { return qemu.Unplug(deviceOf(id)) }
 
 // reducedMTU returns the MTU of a device if it is below the 1500 bytes that guests assume, as when tunnels connect the
 // bridges. Otherwise it returns 0.

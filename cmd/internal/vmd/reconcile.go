@@ -69,6 +69,7 @@ func (rec *reconciler) advance(ctx context.Context) time.Duration {
 			p.repeatWithin(max(0, time.Until(s.result.next)))
 		}
 	}
+	reports = append(reports, rec.readyReports(&p)...)
 	p.repeatWithin(rec.expireDisks(p.desired, time.Now()))
 	if err := rec.client.Report(ctx, reports); err != nil && ctx.Err() == nil {
 		rec.log.Warn().Err(err).Msg("failed to report the status of the VMs to rollcalld")
@@ -122,11 +123,6 @@ func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 	return stepResult{report: m.fullReport(), next: time.Now().Add(p.next)}
 }
 
-// isAssigned reports whether this host should run the VM with the given ID.
-func isAssigned(desired *publish.HostedDocument, id uint64) bool {
-	return slices.ContainsFunc((&pass{desired: desired}).assignments(), func(a *assignment) bool { return a.spec.ID == id })
-}
-
 // assignments returns the VMs that this host should run.
 func (p *pass) assignments() []*assignment {
 	var all []*assignment
@@ -145,9 +141,13 @@ func (p *pass) assignments() []*assignment {
 func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a *assignment) {
 	m.setOrdered(a.spec.Ordered)
 	m.checkExit(ctx)
-	if p.desired.Valid && m.guest == nil {
-		if err := rec.activateIncoming(ctx, m, a); err != nil {
-			rec.retryAfterError(p, a.spec.Name, err, "failed to complete an incoming live migration")
+	if p.desired.Valid {
+		undecided, err := rec.settleMigration(ctx, p, m, a)
+		if err != nil {
+			rec.retryAfterError(p, a.spec.Name, err, "failed to end a live migration")
+		}
+		if err != nil || undecided {
+			m.retryAt = time.Now().Add(reportInterval)
 			return
 		}
 	}
@@ -157,9 +157,12 @@ func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a 
 		}
 	}
 	if m.guest != nil {
-		rec.reconcileRunning(ctx, p, m, a)
+		rec.reconcileRunning(p, m, a)
 	} else if rec.mayStart(ctx, p, m) {
 		rec.start(ctx, m, a)
+	}
+	if p.desired.Valid {
+		rec.reconcileMigration(ctx, p, m, a)
 	}
 	if m.guest != nil && p.desired.Valid && !rec.daemonLost.Load() {
 		rec.clearClaim(ctx, p, m)
@@ -198,17 +201,12 @@ func (rec *reconciler) renewToken(m *vm, a *assignment) error {
 }
 
 // reconcileRunning handles an assigned VM that is running.
-func (rec *reconciler) reconcileRunning(ctx context.Context, p *pass, m *vm, a *assignment) {
+func (rec *reconciler) reconcileRunning(p *pass, m *vm, a *assignment) {
 	if p.reconnected {
 		// An upgraded rollcalld may keep its leases in a different BPF map, so the fence is attached again. It keeps
 		// the VM's own token, because a closed fence must stay closed.
 		if err := rec.driver.Fence(&assignment{a.cluster, a.spec, m.token}); err != nil {
 			rec.log.Error().Err(err).Str("machine", a.spec.Name).Msg("failed to update the VM's fence; keeping the previous one")
-		}
-	}
-	if p.desired.Valid {
-		if err := rec.reconcileMigration(ctx, m, a, p.desired.Ways); err != nil {
-			rec.retryAfterError(p, a.spec.Name, err, "failed to cancel a live migration")
 		}
 	}
 }
@@ -271,6 +269,9 @@ func (rec *reconciler) retireIfUnassigned(p *pass, m *vm) bool {
 	if m.guest != nil && m.hasStaleToken(p.token) && slices.Contains(p.desired.Wait, id) {
 		return false // The VM is fenced off and has no other host, so it may yet continue here.
 	}
+	if rec.keepsHandedOver(p, m) {
+		return true // The destination reports on the VM.
+	}
 	if err := rec.retire(m, p.desired); err != nil {
 		rec.retryAfterError(p, filepath.Base(m.dir), err, "failed to remove a VM that is no longer assigned to this host")
 		return false
@@ -330,6 +331,9 @@ func (p *pass) latestReport(s *stepper) *publish.MachineReport {
 	}
 	if !p.desired.Moves {
 		r.Move = nil
+	}
+	if !p.desired.Handovers {
+		r.Migration, r.Handover = nil, nil
 	}
 	return &r
 }

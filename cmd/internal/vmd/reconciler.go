@@ -166,8 +166,10 @@ func (rec *reconciler) adopt(ctx context.Context) error {
 	errs := make(chan error, len(dirs))
 	for id, dir := range dirs {
 		m, adopt := newVM(dir, id), rec.removeTrialVM
-		if id != trialID {
-			rec.vms[id], adopt = m, func(ctx context.Context, m *vm) error { return m.adopt(ctx, rec.driver) }
+		if loadMigrationRecord(dir).Stage == stageReceived {
+			adopt = rec.adoptIncoming
+		} else if id != trialID {
+			rec.vms[id], adopt = m, rec.adoptVM
 		}
 		go func() { errs <- adopt(ctx, m) }()
 	}
@@ -195,9 +197,7 @@ func (rec *reconciler) resumeControl(ctx context.Context) {
 		rec.watch(ctx, m)
 		m.steps.result.report = m.fullReport()
 		rec.beginStep(ctx, m, func(ctx context.Context) stepResult {
-			if guest, ok := m.guest.(migratable); ok && guest.Migrated(ctx) {
-				m.outgoing = interruptedMigration()
-			}
+			m.detectUnrecordedMigration(ctx)
 			return stepResult{report: m.fullReport()}
 		})
 	}
@@ -207,6 +207,9 @@ func (rec *reconciler) resumeControl(ctx context.Context) {
 // stopAll stops all VMs that an earlier process left running. It keeps the directories that contain a disk.
 func (rec *reconciler) stopAll(ctx context.Context) error {
 	err := rec.adopt(ctx)
+	for _, in := range rec.listIncoming() {
+		err = errors.Join(err, rec.discardIncoming(in))
+	}
 	for _, m := range rec.vms {
 		if hasLocalDisk(m.dir) {
 			err = errors.Join(err, m.stop())

@@ -29,6 +29,7 @@ type vm struct {
 	pauseReason  string             // pauseReason is set while the VM is paused because of a full disk.
 	exitedUnseen bool               // exitedUnseen is set if the VM exited while rollcall-vmd was not running.
 	outgoing     *outgoingMigration // outgoing is the live migration to another host, or nil.
+	arrival      *migrationRecord   // arrival is the live migration that brought the VM here, or nil.
 	removed      bool               // removed is set if the latest step removed the VM from this host.
 	spaceRetry   spaceRetry
 	claimCleared bool // claimCleared is set once any claim has been removed under the current fencing token.
@@ -159,8 +160,10 @@ func (m *vm) adopt(ctx context.Context, d driver) (err error) {
 // hasStaleToken reports whether the VM's fencing token differs from the current one. If it does, the VM is fenced off,
 // and another host may have run it since.
 func (m *vm) hasStaleToken(current *publish.Right) bool {
-	return (m.token == nil) != (current == nil) || m.token != nil && *m.token != *current
+	return !sameToken(m.token, current)
 }
+
+func sameToken(a, b *publish.Right) bool { return a == b || a != nil && b != nil && *a == *b }
 
 // setOrdered records the number of the operator's latest start command. A new number resets the backoff of a VM that is
 // not running.
@@ -212,7 +215,10 @@ func (m *vm) stop() error {
 		}
 		m.guest = nil
 	}
-	m.report, m.retryAt, m.outgoing = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil
+	if m.outgoing != nil {
+		m.outgoing.cancel()
+	}
+	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if err := os.Remove(filepath.Join(m.dir, tokenFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the fencing token of a stopped VM: %w", err)
 	}
@@ -251,6 +257,8 @@ func (m *vm) restartReason(a *assignment) string {
 		return a.spec.Anew
 	case m.exitedUnseen:
 		return "it exited while rollcall-vmd was not running, for example because the host was powered off"
+	case m.report.Migration != nil && m.report.Migration.Outcome == publish.MigrationRestarted:
+		return "its " + m.report.Migration.Why
 	case a.spec.Ordered != 0:
 		return "it was started at the operator's request after a stop"
 	}
@@ -260,6 +268,7 @@ func (m *vm) restartReason(a *assignment) string {
 // recordStart saves the restart reason, and marks the new console as unused.
 func (m *vm) recordStart(why string) error {
 	m.report.Anew, m.exitedUnseen = why, false
+	m.forgetMigration()
 	_ = os.Remove(filepath.Join(m.dir, consoleUsedFile))
 	return os.WriteFile(filepath.Join(m.dir, restartReasonFile), []byte(why), 0o600)
 }

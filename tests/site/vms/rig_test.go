@@ -70,6 +70,14 @@ func startHost(t *testing.T) *host {
 // startLab starts a lab with the given options, waits for its daemons, and returns its first node.
 func startLab(t *testing.T, o cluster.Options) *host {
 	t.Helper()
+	h := startLabWithoutImages(t, o)
+	h.must(kernel(t).Node(t.Context(), h.images, service))
+	return h
+}
+
+// startLabWithoutImages is like startLab, but provides no kernel and no initramfs for VMs.
+func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
+	t.Helper()
 	if os.Getenv("ROLLCALL_SITE") == "" {
 		t.Skip("needs QEMU and a Debian kernel: make test-site")
 	}
@@ -82,7 +90,6 @@ func startLab(t *testing.T, o cluster.Options) *host {
 	t.Cleanup(func() { h.must(h.lab.Down()) })
 	node := h.lab.Nodes()[0]
 	h.Network, h.name, h.dir, h.images = h.lab.Network(), node.Name, node.Dir, h.lab.Images()
-	h.must(kernel(t).Node(t.Context(), h.images, service))
 	h.must(h.lab.WaitForAPI(t.Context(), h.lab.Names()...))
 	h.rollcall("wait", strings.Join(h.lab.Names(), ","), "alive")
 	return h

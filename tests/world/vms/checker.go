@@ -5,6 +5,7 @@
 //   - V2: all hosts agree on the placement.
 //   - V3: no confirmed command is lost.
 //   - V5 and V6: no disk is abandoned too early.
+//   - V7: no host resumes an outdated copy of a migrated guest. Only the explorer checks this, with Copy.
 //
 // A modeled host runs exactly the VMs that its daemon last assigned to it, and stops all others instantly. Its register
 // (its acceptor state) fences the VMs, as the kernel does. Record, in record.go, checks the history of epochs. Checker,

@@ -22,12 +22,13 @@ type Options struct {
 	Seed      string // Seed is a file that the guest sees as an additional read-only disk, or empty.
 	CPUs      int
 	Megabytes int
+	Padded    bool // Padded adds a little memory, to avoid the bug that migrate_padding.go describes.
 	MAC       net.HardwareAddr
 	MTU       int // MTU is the MTU of the network interface if that is below 1500, and otherwise 0.
 
 	// Type is a machine type as returned by Machine.MachineType. Empty selects the newest q35 version.
 	Type string
-	// From, if not nil, carries an incoming live migration. The VM then does not boot, and stays paused until Resume.
+	// From, if not nil, carries an incoming live migration. The VM then does not boot, and stays paused until Continue.
 	From *os.File
 
 	// CPUFeatures, if not nil, lists exactly the CPU features that the guest must see, as Machine.CPUFeatures does.
@@ -57,7 +58,7 @@ func (o *Options) arguments() []string {
 	args := []string{
 		"-name", o.Name, "-nodefaults", "-no-user-config", "-display", "none",
 		"-accel", string(o.Accelerator), "-cpu", o.cpuArgument(),
-		"-smp", strconv.Itoa(o.CPUs), "-m", strconv.Itoa(o.Megabytes),
+		"-smp", strconv.Itoa(o.CPUs), "-m", o.memoryArgument(),
 		"-device", "virtio-rng-pci",
 		"-chardev", fmt.Sprintf("ringbuf,id=console,size=%d", consoleSize), "-serial", "chardev:console",
 		"-chardev", fmt.Sprintf("socket,id=monitor,fd=%d,server=on,wait=off", monitorFD), "-mon", "chardev=monitor,mode=control",

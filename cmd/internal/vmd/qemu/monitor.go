@@ -37,6 +37,11 @@ type message struct {
 // writeTimeout limits the wait for space in the buffer of the monitor socket.
 const writeTimeout = time.Second
 
+// rejection is the error for a command that QEMU has answered with an error.
+type rejection struct{ command, why string }
+
+func (r *rejection) Error() string { return r.command + ": " + r.why }
+
 // errDisconnected is wrapped by the error of a command if the connection to QEMU has ended.
 var errDisconnected = errors.New("QEMU closed the monitor connection")
 
@@ -122,7 +127,7 @@ func (m *monitor) roundTrip(ctx context.Context, write func([]byte) (int, error)
 	case output := <-answer:
 		switch {
 		case output.Error != nil:
-			return fmt.Errorf("%s: %s", command, output.Error.Desc)
+			return &rejection{command, output.Error.Desc}
 		case result != nil:
 			if err := json.Unmarshal(output.Return, result); err != nil {
 				return fmt.Errorf("%s: decode the response: %w", command, err)
