@@ -205,18 +205,11 @@ func (rec *reconciler) activate(ctx context.Context, in *incomingMigration, m *v
 	rec.watch(ctx, m)
 	err := errors.Join(m.useToken(a), rec.driver.Fence(a), rec.driver.(migrationDriver).Plug(in.ID))
 	if err == nil {
-		err = in.record.save(in.vmDir, stageStarting)
-	}
-	if err == nil {
-		err = in.guest.Continue(ctx, in.record.Paused)
+		err = in.startGuest(ctx)
 	}
 	if err != nil {
 		m.guest = nil
-		killErr := in.killGuest()
-		if killErr == nil && (in.record.Paused || qemu.NeverRan(err)) {
-			killErr = in.record.save(in.vmDir, stageReceived)
-		}
-		return errors.Join(err, killErr)
+		return errors.Join(err, in.killGuest())
 	}
 	_ = in.record.save(in.vmDir, stageArrived) // After a restart in stageStarting, the guest is only resumed again.
 	arrival := in.record
@@ -225,6 +218,23 @@ func (rec *reconciler) activate(ctx context.Context, in *incomingMigration, m *v
 	m.report.State, m.report.Since, m.report.Starts, m.report.Why = publish.MachineRuns, time.Now(), 1, ""
 	rec.log.Info().Str("machine", a.spec.Name).Msg("VM continues after live migration from another host")
 	return nil
+}
+
+// startGuest continues the received guest. It leaves the record in stageReceived only if the guest has not run.
+func (in *incomingMigration) startGuest(ctx context.Context) error {
+	// Opening the disk first means that hung storage cannot raise a doubt about whether the guest has run. If QEMU only
+	// rejects this step for a guest that should run, the next one decides.
+	if err := in.guest.Continue(ctx, true); err != nil && (in.record.Paused || !qemu.NeverRan(err)) {
+		return err
+	}
+	if err := in.record.save(in.vmDir, stageStarting); err != nil || in.record.Paused {
+		return err
+	}
+	err := in.guest.Continue(ctx, false)
+	if qemu.NeverRan(err) {
+		return errors.Join(err, in.record.save(in.vmDir, stageReceived))
+	}
+	return err
 }
 
 // finishArrival continues a guest that an earlier rollcall-vmd was about to continue, or had just continued.

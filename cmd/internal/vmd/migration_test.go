@@ -41,7 +41,7 @@ type fakeGuest struct {
 	from                  *os.File
 	ended                 chan struct{}
 	running, sent, killed bool
-	continueErr           error
+	openErr, resumeErr    error // These are the results of Continue for a paused and for a running guest.
 }
 
 const guestState = "memory"
@@ -101,10 +101,14 @@ func (g *fakeGuest) Kill() error {
 }
 
 func (g *fakeGuest) Continue(_ context.Context, paused bool) error {
-	if g.continueErr == nil {
+	err := g.resumeErr
+	if paused {
+		err = g.openErr
+	}
+	if err == nil {
 		g.host.locked(func() { g.running, g.sent = !paused, false })
 	}
-	return g.continueErr
+	return err
 }
 
 func (g *fakeGuest) Send(_ context.Context, to io.Writer, _ func(qemu.Progress)) error {
@@ -263,6 +267,13 @@ func TestDestinationReturnsGuestThatNeverRan(t *testing.T) {
 	wantOutcome(t, from.follow(returned, "running"), publish.MigrationStayed, publish.MigrationDestinationFailed)
 }
 
+// TestDestinationReturnsGuestIfStorageHangs lets the destination time out while it opens the disk.
+func TestDestinationReturnsGuestIfStorageHangs(t *testing.T) {
+	_, to := transferGuest(t, nil)
+	to.guest.openErr = context.DeadlineExceeded
+	wantStep(t, to.follow(handedOver, "none"), publish.HandoverReturned)
+}
+
 // TestCopyThatMayBeOutdatedIsNotResumed checks the cases in which the VM must boot, because a host cannot prove that
 // the guest has not run elsewhere (V7).
 func TestCopyThatMayBeOutdatedIsNotResumed(t *testing.T) {
@@ -276,7 +287,7 @@ func TestCopyThatMayBeOutdatedIsNotResumed(t *testing.T) {
 	})
 	t.Run("QEMU does not answer the command to resume", func(t *testing.T) {
 		_, to := transferGuest(t, nil)
-		to.guest.continueErr = context.DeadlineExceeded
+		to.guest.resumeErr = context.DeadlineExceeded
 		r := to.follow(handedOver, "rebooted")
 		wantStep(t, r, publish.HandoverTaken)
 		wantOutcome(t, r, publish.MigrationRestarted, publish.MigrationDestinationFailed)
