@@ -30,8 +30,8 @@ sets these variables:
   ROLLCALL_JOB_RESTARTS    the number of restarts so far
 
 Wrap both the launcher and the ranks, so that a node that is cut off ends its own ranks. An inner
-wrapper without --nodes or --hostfile follows the outer one, and ignores its other options. If each
-node runs its own launcher, as with torchrun, the wrappers agree on restarts through --job-dir.`
+wrapper follows the outer one, and ignores its own options. If each node runs its own launcher, as
+with torchrun, the wrappers agree on restarts through --job-dir.`
 
 const jobExamples = `  rollcall run -- mpirun rollcall run -- ./app
   rollcall run --hostfile hosts --restart 3 -- \

@@ -49,23 +49,32 @@ type cluster struct {
 func attachCluster(ctx context.Context, socket string) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
-	reader, err := publish.Open(socket)
+	open := func(context.Context) (*publish.Reader, error) { return publish.Open(socket) }
+	reader, err := retryBusy(ctx, open)
 	for began := time.Now(); errors.Is(err, publish.ErrUnreachable) && hasRun(socket) && time.Since(began) < daemonRestartTime; {
 		if !sleep(ctx, 50*time.Millisecond) {
 			break
 		}
-		reader, err = publish.Open(socket)
+		reader, err = retryBusy(ctx, open)
 	}
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{reader: reader, client: publish.NewClient(socket)}
+	if c.self, err = reader.Node(); err != nil { // Not every daemon publishes its name in the mapped view.
+		return c, c.readStatus(ctx)
+	}
+	return c, nil
+}
+
+// readStatus asks the daemon for the local node's name and for the cluster's timing.
+func (c *cluster) readStatus(ctx context.Context) error {
 	status, err := retryBusy(ctx, c.client.Patient(daemonRestartTime).Status)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c.self, c.timing = status.Node, policy.Timing{Interval: time.Duration(status.IntervalUS) * time.Microsecond, Rounds: status.Rounds}
-	return c, nil
+	return nil
 }
 
 // hasRun reports whether a daemon has used the socket since the host booted.
@@ -81,13 +90,16 @@ func openCluster(ctx context.Context, socket string) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, 2*setupTimeout)
+	defer cancel()
+	if err := c.readStatus(ctx); err != nil {
+		return nil, err
+	}
 	for began := time.Now(); !c.reader.Valid(); {
-		if c.reader.View() == nil || time.Since(began) > c.timing.Recovery() || !sleep(ctx, 10*time.Millisecond) {
+		if c.reader.View() == nil || time.Since(began) > min(c.timing.Recovery(), setupTimeout) || !sleep(ctx, 10*time.Millisecond) {
 			return nil, errors.New("this node has no valid view; rollcall status shows the reason")
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
-	defer cancel()
 	d, err := retryBusy(ctx, c.client.Patient(daemonRestartTime).View)
 	if err != nil {
 		return nil, err
@@ -172,14 +184,14 @@ func retryBusy[T any](ctx context.Context, request func(context.Context) (T, err
 	}
 }
 
-// isBusy reports whether a running daemon has turned a request away. It may close the connection before the client has
-// read the status.
+// isBusy reports whether a running daemon has turned a request away or was too slow. It may close the connection
+// before the client has read the status.
 func isBusy(err error) bool {
 	if refusal := (*publish.APIError)(nil); errors.As(err, &refusal) {
 		return refusal.Status == http.StatusServiceUnavailable
 	}
 	return errors.Is(err, publish.ErrUnreachable) && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) &&
-		!errors.Is(err, os.ErrPermission)
+		!errors.Is(err, os.ErrPermission) && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTDIR)
 }
 
 // sleep waits for d. It returns false if ctx is done first.

@@ -36,8 +36,10 @@ type handoff struct {
 	Hosts     string `json:"hosts"`               // Hosts lists the plan's nodes in order, as the user wrote them.
 	Nodes     string `json:"nodes"`               // Nodes has their names in Rollcall, and the outer wrapper's node.
 	Unwatched string `json:"unwatched,omitempty"` // Unwatched lists the Nodes that Rollcall does not know.
+	Outer int `json:"outer"` // Outer is the position of the outer wrapper's node in Nodes.
 	Restarts  int    `json:"restarts"`
-	Port      string `json:"port"` // Port is the daemons' RPC port.
+	Batch     string `json:"batch,omitempty"` // Batch is the ID of the Slurm or PBS job.
+	Port      string `json:"port"`            // Port is the daemons' RPC port.
 
 	hosts []string // hosts is Hosts in expanded form.
 }
@@ -52,7 +54,15 @@ func readHandoff(getenv func(string) string) (*handoff, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s is invalid: %w; only rollcall run may set this variable", handoffVariable, err)
 	}
+	// A batch job inherits the environment of the job that submitted it.
+	if id := batchID(getenv); id != "" && h.Batch != "" && id != h.Batch {
+		return nil, nil
+	}
 	return h, nil
+}
+
+func batchID(getenv func(string) string) string {
+	return cmp.Or(getenv("SLURM_JOB_ID"), getenv("PBS_JOBID"))
 }
 
 func decodeHandoff(text string) (*handoff, error) {
@@ -79,6 +89,9 @@ func (h *handoff) nodes() ([]policy.Node, error) {
 	if err := cmp.Or(err1, err2); err != nil {
 		return nil, fmt.Errorf("%s is invalid: %w", handoffVariable, err)
 	}
+	if h.Outer < 0 || h.Outer >= len(all) {
+		return nil, fmt.Errorf("%s is invalid: it lacks the outer wrapper's node", handoffVariable)
+	}
 	slices.Sort(unwatched)
 	nodes := make([]policy.Node, len(all))
 	for i, name := range all {
@@ -103,7 +116,7 @@ func (s *setup) encodeHandoff(p *policy.Plan, hosts []string) string {
 	}
 	data, _ := json.Marshal(handoff{ // These types cannot fail to encode.
 		Timing: s.config.Timing, Hosts: foldInOrder(hosts), Nodes: foldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
-		Restarts: p.Restarts, Port: s.cluster.port,
+		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 	})
 	return handoffEncoding.EncodeToString(data)
 }

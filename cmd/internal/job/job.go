@@ -1,9 +1,10 @@
 // Package job implements `rollcall run`, a wrapper that ends or restarts a parallel job when one of its nodes is lost.
 // docs/design/jobs.md describes the design.
 //
-// Package policy makes all decisions. This package connects it to the outside: setup.go works out the job's nodes and
-// the wrapper's role, wrapper.go is the event loop, cluster.go and inquiry.go read the view and ask why a node is
-// missing, ledger.go is the directory through which peers agree, and environment.go passes the job to the command.
+// Package policy makes all decisions. This package connects it to the outside: setup.go and follower.go work out the
+// job's nodes and the wrapper's role, and wrapper.go is the event loop. cluster.go reads the view, and inquiry.go asks
+// why a node is missing. ledger.go is the directory through which peers agree, and environment.go passes the job to the
+// command.
 package job
 
 import (

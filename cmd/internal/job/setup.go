@@ -23,6 +23,8 @@ type setup struct {
 	cluster *cluster       // cluster is nil if no node is watched.
 	ledger  *ledger        // ledger is nil unless the wrapper is a peer.
 	outer   *handoff       // outer is nil unless the wrapper is a follower.
+	// awaitsDaemon is true if the wrapper is a follower that found no daemon at its start.
+	awaitsDaemon bool
 }
 
 func prepare(ctx context.Context, o Options, log *logger) (*setup, error) {
@@ -31,11 +33,9 @@ func prepare(ctx context.Context, o Options, log *logger) (*setup, error) {
 	if s.outer, err = readHandoff(o.Getenv); err != nil {
 		return nil, err
 	}
-	// A wrapper with a list of its own supervises a part of the outer job, and is independent of it.
-	if s.outer != nil && o.Nodes == nil && o.Hostfile == "" {
+	if s.outer != nil {
 		return s, s.prepareFollower(ctx, log)
 	}
-	s.outer = nil
 	if s.hosts, err = s.readHosts(); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func prepare(ctx context.Context, o Options, log *logger) (*setup, error) {
 		return nil, ctx.Err()
 	} else if err != nil {
 		log.printf("warning: the job's nodes are not watched: %v", err)
-		s.watchNothing()
+		s.watchNothing(s.hosts.Hosts)
 	} else {
 		s.watchKnownNodes(log)
 	}
@@ -83,15 +83,15 @@ func (o *Options) readHosts() (*hostfile.File, error) {
 }
 
 // watchNothing describes the nodes of a job that runs without Rollcall.
-func (s *setup) watchNothing() {
+func (s *setup) watchNothing(hosts []string) {
 	known := names.Hosts{}
-	for _, name := range s.hosts.Hosts {
+	for _, name := range hosts {
 		s.config.Nodes = append(s.config.Nodes, policy.Node{Name: name})
 		known.Add(name)
 	}
 	hostname, _ := os.Hostname()
-	s.config.Candidates = len(s.config.Nodes)
-	s.config.Self = slices.Index(s.hosts.Hosts, known.Find(cmp.Or(s.Getenv("SLURMD_NODENAME"), hostname)))
+	s.config.Candidates = len(hosts)
+	s.config.Self = slices.Index(hosts, known.Find(cmp.Or(s.Getenv("SLURMD_NODENAME"), hostname)))
 }
 
 // watchKnownNodes matches the job's nodes with the cluster's, and adds the local node if the job does not list it.
@@ -167,29 +167,4 @@ func (s *setup) description() string {
 	c := &s.config
 	return fmt.Sprintf("--nodes %s --grace %s --restart %d --min-nodes %d --max-nodes %d\n",
 		foldInOrder(s.hosts.Hosts), grace, c.Restarts, c.MinNodes, c.MaxNodes)
-}
-
-// prepareFollower takes the nodes and the timing from the outer wrapper, and ignores its own options.
-func (s *setup) prepareFollower(ctx context.Context, log *logger) (err error) {
-	c := &s.config
-	if c.Nodes, err = s.outer.nodes(); err != nil {
-		return err
-	}
-	c.Role, c.Timing, c.Self, c.Candidates, c.MaxNodes = policy.Follower, s.outer.Timing, -1, len(c.Nodes), len(c.Nodes)
-	if s.cluster, err = attachCluster(ctx, s.Socket); ctx.Err() != nil {
-		return ctx.Err()
-	} else if err == nil {
-		c.Self = slices.IndexFunc(c.Nodes, func(n policy.Node) bool { return n.Name == s.cluster.self })
-	}
-	if err == nil && c.Self >= 0 && c.Nodes[c.Self].Watched {
-		s.cluster.port = s.outer.Port
-		s.cluster.watch(c)
-		return nil
-	}
-	log.printf("warning: the job's nodes are not watched from this node: %v", cmp.Or(err, errors.New("the outer wrapper does not watch it")))
-	s.cluster = nil
-	for i := range c.Nodes {
-		c.Nodes[i].Watched = false
-	}
-	return nil
 }

@@ -38,13 +38,14 @@ type wrapper struct {
 	reports     chan *policy.Report
 	snapshots   chan *policy.Ledger
 	warnings    chan error
+	attached chan *cluster
 }
 
 func newWrapper(s *setup, log *logger, signals <-chan os.Signal) *wrapper {
 	return &wrapper{
 		setup: s, log: log, began: time.Now(), machine: policy.New(s.config, 0), signals: signals,
 		childExited: make(chan os.Signal, 1), viewChanged: make(chan struct{}, 1), reports: make(chan *policy.Report, 1),
-		snapshots: make(chan *policy.Ledger, 1), warnings: make(chan error),
+		snapshots: make(chan *policy.Ledger, 1), warnings: make(chan error), attached: make(chan *cluster, 1),
 	}
 }
 
@@ -56,6 +57,8 @@ func (w *wrapper) run() Result {
 	signal.Notify(w.childExited, syscall.SIGCHLD)
 	if w.cluster != nil {
 		go w.cluster.notifyChanges(ctx, w.viewChanged)
+	} else if w.awaitsDaemon {
+		go awaitDaemon(ctx, w.Socket, w.attached)
 	}
 	debug.FreeOSMemory() // The preparation may have decoded the view of a large cluster.
 	for in := (policy.Input{}); ; {
@@ -67,7 +70,7 @@ func (w *wrapper) run() Result {
 		if out.Exit != policy.Continue {
 			return w.finish(out.Exit)
 		}
-		in = w.wait(out.Wake)
+		in = w.wait(ctx, out.Wake)
 	}
 }
 
@@ -83,12 +86,17 @@ func (w *wrapper) observe(in *policy.Input) {
 }
 
 // wait blocks until the next event or the given time, and returns any result that the event carries.
-func (w *wrapper) wait(until time.Duration) (in policy.Input) {
+func (w *wrapper) wait(ctx context.Context, until time.Duration) (in policy.Input) {
 	select {
 	case <-time.After(until - time.Since(w.began)):
 	case <-w.viewChanged:
 	case in.Report = <-w.reports:
 	case in.Ledger = <-w.snapshots:
+	case c := <-w.attached:
+		if w.follow(c) {
+			w.machine = policy.NewRunning(w.config, time.Since(w.began))
+			go c.notifyChanges(ctx, w.viewChanged)
+		}
 	case err := <-w.warnings:
 		w.log.printf("warning: %v", err)
 	case s := <-w.signals:

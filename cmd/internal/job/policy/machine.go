@@ -33,6 +33,7 @@ type Machine struct {
 	disturbedAt time.Duration // disturbedAt is the last time at which a needed node or the lease was missing.
 	inquiring   bool
 	killAt      time.Duration // killAt is the time for SIGKILL while the phase is stopping.
+	cleaningUp  bool          // cleaningUp is true if a follower stops only because its command has failed.
 	peers       peerState
 
 	// These fields belong to the current step.
@@ -53,6 +54,13 @@ func New(c Config, now time.Duration) *Machine {
 		first.Nodes = append(first.Nodes, i)
 	}
 	m.adopt(first)
+	return m
+}
+
+// NewRunning is like New, for a wrapper whose command is already running.
+func NewRunning(c Config, now time.Duration) *Machine {
+	m := New(c, now)
+	m.enter(running)
 	return m
 }
 
@@ -143,10 +151,12 @@ func (m *Machine) start() {
 func (m *Machine) supervise(in Input) {
 	switch {
 	case m.mustStop():
-		m.out.Terminate = true
-		m.killAt = min(m.now+termTime, m.oldestEvidence()+m.limit()+lateTermTime)
-		m.enter(stopping)
+		m.terminate()
 	case !in.Process.Exited:
+	case m.Role == Follower && !in.Process.Empty:
+		// The launcher may restart the job because of this failure, so the rank must leave nothing behind.
+		m.cleaningUp = true
+		m.terminate()
 	case in.Canceled || m.Role == Follower:
 		m.out.Exit = ExitAsCommand
 	case m.phase == running:
@@ -154,6 +164,13 @@ func (m *Machine) supervise(in Input) {
 	case m.isOwnFailure():
 		m.out.Exit = ExitAsCommand
 	}
+}
+
+// terminate sends SIGTERM, and schedules SIGKILL no later than the other wrappers rely on.
+func (m *Machine) terminate() {
+	m.out.Terminate = true
+	m.killAt = min(m.now+termTime, m.oldestEvidence()+m.limit()+lateTermTime)
+	m.enter(stopping)
 }
 
 // mustStop reports whether the current plan has ended. It logs the reason unless that is a lost node.
@@ -190,6 +207,8 @@ func (m *Machine) isOwnFailure() bool {
 
 func (m *Machine) awaitDeath(in Input) {
 	switch {
+	case in.Process.Empty && m.cleaningUp:
+		m.out.Exit = ExitAsCommand
 	case in.Process.Empty:
 		m.enter(stopped)
 	case m.reached(m.since + giveUpTime):

@@ -95,7 +95,7 @@ func (m *Machine) observeAbsent(n *node, skipped bool) {
 }
 
 func (m *Machine) observePresent(n *node, incarnation uint64, skipped bool) {
-	rejoined := n.incarnation != 0 && n.incarnation != incarnation
+	rejoined := n.incarnation != incarnation && (n.incarnation != 0 || n.absentSince != never)
 	n.rebooted = n.rebooted || view.Rebooted(view.Identity{Incarnation: n.incarnation}, view.Identity{Incarnation: incarnation})
 	if rejoined && n.needed {
 		m.disturbedAt = m.now
@@ -129,8 +129,11 @@ func (m *Machine) describeAbsence() string {
 
 // lose marks a node as lost. The first reason is kept.
 func (m *Machine) lose(n *node, why string) {
-	if n.loss == "" {
-		n.loss = why
+	if n.loss != "" {
+		return
+	}
+	// A job can have thousands of followers, so they report only what the outer wrapper may be unable to.
+	if n.loss = why; m.Role != Follower || n == &m.nodes[m.Outer] || n == &m.nodes[m.Self] {
 		m.newlyLost = append(m.newlyLost, n)
 	}
 }

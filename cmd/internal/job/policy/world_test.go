@@ -305,7 +305,7 @@ func (w *world) start(x *wrapper, p *Plan) {
 		c.Self = k
 		w.after(w.upTo(10*tick), func() {
 			// The guarantee does not cover a follower that starts only after an outage has ended.
-			if !slices.ContainsFunc(p.Nodes, func(j int) bool { return w.members[j] != 0 && w.members[j] != launched[j] }) {
+			if !slices.ContainsFunc(p.Nodes, func(j int) bool { return w.isConnected(j) && w.members[j] != launched[j] }) {
 				w.spawn(c, i, p.Restarts)
 			}
 		})

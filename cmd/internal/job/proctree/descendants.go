@@ -2,9 +2,11 @@ package proctree
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -13,24 +15,10 @@ import (
 // SignalAll sends the signals to every descendant of the calling process. It can miss a process that is forked or
 // orphaned meanwhile, so a caller that sends SIGKILL must repeat that until Empty is true.
 func (t *Tree) SignalAll(signals ...syscall.Signal) {
-	self, err := os.FindProcess(os.Getpid())
-	if err != nil {
-		return
-	}
-	defer self.Release()
-	children := listedChildren
-	if _, err := os.Stat("/proc/thread-self/children"); err != nil {
-		children = scanChildren()
-	}
-	signalBelow(self, children, signals)
-}
-
-// signalBelow signals the descendants of parent. It opens the children of a process before it signals that process,
-// because they move to another parent when the process dies.
-func signalBelow(parent *os.Process, children func(pid int) []int, signals []syscall.Signal) {
-	for queue := openChildren(parent, children); len(queue) > 0; queue = queue[1:] {
+	children := childLister()
+	for queue := open(t.roots(children), nil); len(queue) > 0; queue = queue[1:] {
 		p := queue[0]
-		queue = append(queue, openChildren(p, children)...)
+		queue = append(queue, open(children(p.Pid), p)...) // The children move to another parent when p dies.
 		for _, s := range signals {
 			_ = p.Signal(s) // The process may have exited or changed its user.
 		}
@@ -38,21 +26,37 @@ func signalBelow(parent *os.Process, children func(pid int) []int, signals []sys
 	}
 }
 
-// openChildren returns handles for the children of parent. A handle is a pidfd if the kernel has them (Linux 5.4).
-// Because the parent is checked after the handle is opened, a reused process ID never leads to a foreign process.
-func openChildren(parent *os.Process, children func(pid int) []int) (opened []*os.Process) {
-	for _, pid := range children(parent.Pid) {
+// roots returns the children of the calling process that belong to the tree.
+func (t *Tree) roots(children func(pid int) []int) []int {
+	return slices.DeleteFunc(children(os.Getpid()), func(pid int) bool { return slices.Contains(t.inherited, pid) })
+}
+
+// open returns handles for those processes that are children of parent or of the calling process. Parent may be nil.
+// A handle is a pidfd if the kernel has them (Linux 5.4). Because the parent is checked after the handle is opened, a
+// reused process ID never leads to a foreign process.
+func open(pids []int, parent *os.Process) (opened []*os.Process) {
+	for _, pid := range pids {
 		p, err := os.FindProcess(pid)
 		if err != nil {
 			continue
 		}
-		if ppid := parentOf(pid); ppid == os.Getpid() || ppid == parent.Pid && parent.Signal(syscall.Signal(0)) != os.ErrProcessDone {
+		if ppid := parentOf(pid); ppid == os.Getpid() || parent != nil && ppid == parent.Pid && exists(parent) {
 			opened = append(opened, p)
 		} else {
 			p.Release()
 		}
 	}
 	return opened
+}
+
+func exists(p *os.Process) bool { return !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) }
+
+// childLister returns the fastest function that lists the children of a process on this kernel.
+func childLister() func(pid int) []int {
+	if _, err := os.Stat("/proc/thread-self/children"); err != nil {
+		return scanChildren()
+	}
+	return listedChildren
 }
 
 // listedChildren returns the children of all threads of a process. It needs CONFIG_PROC_CHILDREN.

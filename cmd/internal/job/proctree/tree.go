@@ -1,13 +1,15 @@
 // Package proctree runs a command on behalf of the calling process, and can end all of its descendants.
 //
 // The caller becomes a child subreaper, so a descendant that calls setsid or forks twice stays below it. The caller
-// must have no other children, because the package signals and reaps all of them.
+// must start no other children, because the package signals and reaps all of them.
 package proctree
 
 import (
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -15,10 +17,12 @@ import (
 
 // Tree is a command and its descendants. It is not safe for concurrent use.
 type Tree struct {
-	pid    int
-	Exited bool            // Exited is true once Reap has found that the command has exited.
-	Status unix.WaitStatus // Status is the command's status if Exited is true.
-	Empty  bool            // Empty is true once Reap has found that no descendant is left.
+	pid int
+	// inherited lists the children that existed before the command. A shell creates one for `> >(tee log)`.
+	inherited []int
+	Exited    bool            // Exited is true once Reap has found that the command has exited.
+	Status    unix.WaitStatus // Status is the command's status if Exited is true.
+	Empty     bool            // Empty is true once Reap has found that no descendant is left.
 }
 
 // Start starts a command with the caller's process group and inheritable descriptors. The kernel kills the command if
@@ -31,6 +35,7 @@ func Start(argv, env []string) (*Tree, error) {
 	if err != nil && !errors.Is(err, exec.ErrDot) { // A shell also honors a relative directory in PATH.
 		return nil, err
 	}
+	inherited := childLister()(os.Getpid())
 	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
 	pid, err := syscall.ForkExec(path, argv, attr)
 	if errors.Is(err, syscall.ENOEXEC) { // Like execvp, run a script that lacks a #! line with the shell.
@@ -39,7 +44,7 @@ func Start(argv, env []string) (*Tree, error) {
 	if err != nil {
 		return nil, fmt.Errorf("execute %s: %w", path, err)
 	}
-	return &Tree{pid: pid}, nil
+	return &Tree{pid: pid, inherited: inherited}, nil
 }
 
 // Reap collects all children that have exited, and updates the fields of t. Call it after each SIGCHLD.
@@ -49,10 +54,12 @@ func (t *Tree) Reap() {
 		switch pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil); {
 		case errors.Is(err, unix.EINTR):
 		case err != nil || pid == 0:
-			t.Empty = errors.Is(err, unix.ECHILD)
+			t.Empty = errors.Is(err, unix.ECHILD) || t.Exited && len(t.inherited) > 0 && len(t.roots(childLister())) == 0
 			return
 		case pid == t.pid && !t.Exited:
 			t.Exited, t.Status = true, status
+		default:
+			t.inherited = slices.DeleteFunc(t.inherited, func(p int) bool { return p == pid })
 		}
 	}
 }

@@ -1,0 +1,259 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
+)
+
+// rankScript is a rank that is hard to end. It ignores SIGTERM, and does its work in an orphan with its own session.
+// Each step appends the number of restarts, the node, its rank and the job's nodes to the file steps.
+const rankScript = `trap '' TERM
+(setsid sh -c 'until [ -e finish ]; do
+	echo $ROLLCALL_JOB_RESTARTS $(uname -n) $ROLLCALL_JOB_NODE_RANK $ROLLCALL_JOB_NODES >> steps; sleep 0.1; done' &)
+until [ -e finish ]; do sleep 0.2; done`
+
+// launcherScript is a launcher that cannot end its ranks. It leaves their environment and the host file in files, and
+// the test starts the ranks.
+const launcherScript = `cp $ROLLCALL_JOB_HOSTFILE hosts.$ROLLCALL_JOB_RESTARTS
+echo $ROLLCALL_JOB > job.$ROLLCALL_JOB_RESTARTS
+until [ -e finish ]; do [ -e fail ] && rm fail && exit 9; sleep 0.1; done`
+
+// jobRig is a cluster in which a test runs one job.
+type jobRig struct {
+	*rig
+	dir string // dir is the working directory of all wrappers.
+}
+
+func startJobRig(t *testing.T, o cluster.Options) *jobRig {
+	t.Parallel()
+	o.Interval, o.Quarantine = 50*time.Millisecond, manyRemovals
+	dir := t.TempDir() // The directory must outlive the cluster's processes.
+	return &jobRig{rig: startCluster(t, o), dir: dir}
+}
+
+// wrapper is a running `rollcall run`.
+type wrapper struct {
+	node string
+	log  string // log is the name of the file with its output.
+	cmd  *exec.Cmd
+	done chan struct{}
+}
+
+// run starts a wrapper around a shell script.
+func (r *jobRig) run(node, flags, script string, env ...string) *wrapper {
+	r.Helper()
+	log, err := os.CreateTemp(r.dir, "log.")
+	r.must(err)
+	defer log.Close()
+	cmd := exec.Command(filepath.Join(binaries, "rollcall"), slices.Concat([]string{"run"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), env...), log, log
+	r.must(r.StartOn(node, cmd))
+	w := &wrapper{node: node, log: filepath.Base(log.Name()), cmd: cmd, done: make(chan struct{})}
+	go func() {
+		_ = cmd.Wait()
+		close(w.done)
+	}()
+	r.Cleanup(func() {
+		if r.Failed() {
+			r.Logf("output of %q on %s:\n%s", flags, node, r.read(w.log))
+		}
+	})
+	return w
+}
+
+func (r *jobRig) read(name string) string {
+	text, _ := os.ReadFile(filepath.Join(r.dir, name))
+	return string(text)
+}
+
+func (r *jobRig) write(name, text string) {
+	r.must(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o644))
+}
+
+func (r *jobRig) await(what string, ok func() bool) {
+	r.Helper()
+	for ctx := r.waitContext(); !ok(); time.Sleep(20 * time.Millisecond) {
+		if ctx.Err() != nil {
+			r.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// awaitSteps waits until each of the nodes has made n more steps with exactly these nodes as the job's list.
+func (r *jobRig) awaitSteps(n, restarts int, nodes ...string) {
+	r.Helper()
+	before := len(r.read("steps"))
+	for rank, node := range nodes {
+		step := fmt.Sprintln(restarts, node, rank, strings.Join(nodes, ","))
+		r.await("the job logs "+step, func() bool { return strings.Count(r.read("steps")[before:], step) >= n })
+	}
+}
+
+// follow starts the ranks of one start of launcherScript, and waits until they work.
+func (r *jobRig) follow(restarts int, nodes ...string) (ranks []*wrapper) {
+	r.Helper()
+	name := fmt.Sprint("job.", restarts)
+	r.await("the launcher writes "+name, func() bool { return strings.HasSuffix(r.read(name), "\n") })
+	for _, node := range nodes {
+		ranks = append(ranks, r.run(node, "--restart 5 --nodes n[01-09]", rankScript, "OMPI_ROLLCALL_JOB="+strings.TrimSpace(r.read(name))))
+	}
+	r.awaitSteps(1, restarts, nodes...)
+	return ranks
+}
+
+// expectExit waits until the wrappers have exited, and checks their exit code and a part of their output.
+func (r *jobRig) expectExit(code int, message string, wrappers ...*wrapper) {
+	r.Helper()
+	for _, w := range wrappers {
+		select {
+		case <-w.done:
+		case <-r.waitContext().Done():
+			r.Fatalf("the wrapper on %s is still running", w.node)
+		}
+		if got := w.cmd.ProcessState.ExitCode(); got != code || !strings.Contains(r.read(w.log), message) {
+			r.Errorf("the wrapper on %s exited with %d, want %d and the message %q", w.node, got, code, message)
+		}
+	}
+}
+
+// expectOneCopy checks that no rank made a step after a rank of a later start did.
+func (r *jobRig) expectOneCopy() {
+	r.Helper()
+	if steps := r.read("steps"); !slices.IsSortedFunc(strings.Split(strings.TrimSpace(steps), "\n"), func(a, b string) int { return int(a[0]) - int(b[0]) }) {
+		r.Errorf("two copies of the job ran simultaneously:\n%s", steps)
+	}
+}
+
+func (r *jobRig) command(name string, args ...string) {
+	r.Helper()
+	n, err := r.Node(name)
+	r.must(err)
+	cmd := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append([]string{"--socket", n.Socket()}, args...)...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		r.Fatalf("%s on %s: %v: %s", args, name, err, out)
+	}
+}
+
+// TestJobRestartsAfterCutOffRanksHaveEnded cuts a node off without a grace period, and then crashes the
+// launcher's host.
+func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 5})
+	r.write("hosts", "\ufeffn01 slots=2\r\nn02:4 # two sockets\r\nn03\r\nN04.example.org\r\nn04\r\n")
+	launcher := r.run("n01", "--hostfile hosts --grace 0 --restart 1 --max-nodes 3 --min-nodes 2", launcherScript)
+	ranks := r.follow(0, "n01", "n02", "n03")
+	r.must(r.Cut(netlab.Closed, "n03"))
+	r.await("the launcher restarts", func() bool { return r.read("job.1") != "" })
+	steps := r.read("steps")
+	r.expectExit(75, "", ranks[:2]...)
+	r.expectExit(75, "may be cut off", ranks[2])
+	if want := "n01 slots=2\nn02:4\nN04.example.org\nn04\n"; r.read("hosts.1") != want || !strings.Contains(r.read(launcher.log), "lost n03: it was removed from the view") {
+		t.Errorf("the host file of the restart is %q, want %q", r.read("hosts.1"), want)
+	}
+	if later := strings.TrimPrefix(r.read("steps"), steps); later != "" {
+		t.Errorf("old ranks made steps after the restart:\n%s", later)
+	}
+
+	// A rank that starts without a daemon must begin to watch when the daemon is back.
+	r.must(r.Terminate(syscall.SIGKILL, "n02"))
+	rank := r.run("n02", "", rankScript, "ROLLCALL_JOB="+strings.TrimSpace(r.read("job.1")))
+	r.await("the new rank works", func() bool { return strings.Contains(r.read("steps"), "1 n02 1 n01,n02,N04.example.org\n") })
+	r.must(r.Start("n02"))
+	_, err := r.Crash("n01")
+	r.must(err)
+	r.expectExit(75, "lost n01", rank)
+}
+
+// TestJobPeersAgree runs one wrapper on each node. The first node is cut off, and a second one crashes during the
+// restart.
+func TestJobPeersAgree(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 7})
+	const flags = "--nodes n[02-07] --grace 1s --restart 3 --max-nodes 3"
+	r.expectExit(1, "add --job-dir", r.run("n03", flags, rankScript))
+	var peers []*wrapper
+	for _, node := range r.Names()[1:] {
+		peers = append(peers, r.run(node, flags+" --job-dir shared", rankScript))
+	}
+	r.awaitSteps(1, 0, "n02", "n03", "n04")
+	r.must(r.Cut(netlab.Closed, "n02"))
+	r.await("n04 has lost n02", func() bool { return strings.Contains(r.read(peers[2].log), "lost n02") })
+	_, err := r.Crash("n04")
+	r.must(err)
+	r.awaitSteps(3, 1, "n03", "n05", "n06")
+	r.expectExit(75, "without this node", peers[0])
+	r.expectOneCopy()
+	r.write("finish", "")
+	r.expectExit(0, "restart 1 of 3 on n[03,05-06]", peers[1], peers[3], peers[4], peers[5])
+}
+
+// TestJobSurvivesHarmlessEvents has no grace period, so only the wrappers' other rules can keep the job alive. Each
+// wait for 30 steps outlasts their deadline of two seconds.
+func TestJobSurvivesHarmlessEvents(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 7})
+	nodes := r.members(4)
+	launcher := r.run(nodes[0], "--grace 0 --restart 1 --nodes "+strings.Join(nodes, ","), launcherScript)
+	ranks := r.follow(0, nodes...)
+	_, err := r.Crash(r.first.Leader)
+	r.must(err)
+	r.agreed(r.without(r.first.Leader)...)
+	r.command(nodes[0], "expect", "outage", nodes[1], "--for", "10m", "--reason", "new cable")
+	r.must(r.Restart(nodes[0]))
+	r.must(r.WaitForAPI(r.waitContext(), nodes[0]))
+	r.must(r.Terminate(syscall.SIGKILL, nodes[2]))
+	r.must(r.Cut(netlab.Closed, nodes[1]))
+	r.command(nodes[3], "leave")
+	r.awaitSteps(30, 0, nodes...)
+
+	r.must(r.Heal(nodes[1]))
+	r.must(r.Start(nodes[2]))
+	r.command(nodes[3], "join")
+	r.agreed(r.without(r.first.Leader)...)
+	r.awaitSteps(5, 0, nodes...)
+	r.write("finish", "")
+	r.expectExit(0, "", append(ranks, launcher)...)
+}
+
+// TestJobSurvivesShortOutages cuts off one node, and then stalls the whole network, within the grace period.
+// A reboot then ends the job although the grace period is far from over.
+func TestJobSurvivesShortOutages(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 4})
+	launcher := r.run("n01", "--grace 10m --nodes n[01-04]", launcherScript)
+	ranks := r.follow(0, r.Names()...)
+	for _, cut := range [][]string{{"n04"}, r.Names()} {
+		r.must(r.Cut(netlab.Closed, cut...))
+		r.until("the leases have ended", cut, func(s cluster.NodeState) bool { return !s.View.Valid })
+		r.awaitSteps(25, 0, r.Names()...)
+		r.must(r.Heal(cut...))
+		r.agreed(r.Names()...)
+	}
+	r.awaitSteps(3, 0, r.Names()...)
+	r.must(r.Kill("n04"))
+	r.must(r.Boot("n04"))
+	r.expectExit(75, "lost n04: it has rebooted", launcher)
+	r.expectExit(75, "", ranks[:3]...)
+}
+
+// TestJobLosesNodeThatShutsDown lets the runtime fail first, as it does if a host ends its processes before it leaves.
+func TestJobLosesNodeThatShutsDown(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 4})
+	launcher := r.run("n01", "--grace 0 --restart 1 --nodes n[01-04],stranger", launcherScript)
+	r.await("the launcher starts", func() bool { return r.read("job.0") != "" })
+	r.command("n04", "leave", "--until-start")
+	r.until("n04 has left", []string{"n01"}, func(s cluster.NodeState) bool { return state(s.View, "n04") == "left" })
+	r.write("fail", "")
+	r.await("the launcher fails", func() bool { _, err := os.Stat(filepath.Join(r.dir, "fail")); return err != nil })
+	r.must(r.Kill("n04"))
+	r.await("the launcher restarts", func() bool { return r.read("hosts.1") == "n01\nn02\nn03\nstranger\n" })
+	r.write("fail", "")
+	r.expectExit(9, "lost n04: it left the cluster and does not answer", launcher)
+	r.expectExit(9, "stranger not watched", launcher)
+}
