@@ -36,7 +36,7 @@ type handoff struct {
 	Hosts     string `json:"hosts"`               // Hosts lists the plan's nodes in order, as the user wrote them.
 	Nodes     string `json:"nodes"`               // Nodes has their names in Rollcall, and the outer wrapper's node.
 	Unwatched string `json:"unwatched,omitempty"` // Unwatched lists the Nodes that Rollcall does not know.
-	Outer int `json:"outer"` // Outer is the position of the outer wrapper's node in Nodes.
+	Outer     int    `json:"outer"`               // Outer is the position of the outer wrapper's node in Nodes.
 	Restarts  int    `json:"restarts"`
 	Batch     string `json:"batch,omitempty"` // Batch is the ID of the Slurm or PBS job.
 	Port      string `json:"port"`            // Port is the daemons' RPC port.

@@ -38,7 +38,7 @@ type wrapper struct {
 	reports     chan *policy.Report
 	snapshots   chan *policy.Ledger
 	warnings    chan error
-	attached chan *cluster
+	attached    chan *cluster
 }
 
 func newWrapper(s *setup, log *logger, signals <-chan os.Signal) *wrapper {

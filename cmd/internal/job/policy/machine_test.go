@@ -111,3 +111,17 @@ func TestWaitingWrapperSleepsLongerThanItsLease(t *testing.T) {
 		t.Errorf("the wrapper made %d steps in a minute", b.steps)
 	}
 }
+
+// TestReturnAfterBlindPeriodIsNoLoss lets a node leave and rejoin while the local daemon is missing. The daemon is back
+// just before the node is, so there is no time for an inquiry.
+func TestReturnAfterBlindPeriodIsNoLoss(t *testing.T) {
+	b := newBench(Follower)
+	b.Grace, b.valid, b.finding = 0, false, Reachable
+	b.run(time.Minute)
+	for epoch, incarnation := range []uint64{0, 2} {
+		b.in.View = View{Epoch: uint64(2 + epoch), LeaseEnd: b.in.Now + time.Second, Incarnations: []uint64{1, incarnation}}
+		if out := b.Step(b.in); out.Terminate {
+			t.Errorf("the job ended: %q", out.Messages)
+		}
+	}
+}

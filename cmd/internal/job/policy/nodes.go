@@ -71,9 +71,6 @@ func (m *Machine) noteFirstIncarnations(invalid View) {
 }
 
 func (m *Machine) observeAbsent(n *node, skipped bool) {
-	if n.present {
-		n.finding, n.askedAt = Unexplained, never
-	}
 	if n.present = false; skipped || n.absentSince == never {
 		n.absentSince = m.now
 	}

@@ -28,7 +28,7 @@ type Config struct {
 	Nodes      []Node
 	Candidates int // Candidates is the number of leading Nodes that the command may use.
 	Self       int // Self is the index of the wrapper's own node, or -1 if it is not known.
-	Outer int // Outer is the index of the outer wrapper's node, for a follower.
+	Outer      int // Outer is the index of the outer wrapper's node, for a follower.
 	Restarts   int // Restarts is the largest number of restarts.
 	MinNodes   int
 	MaxNodes   int
