@@ -79,7 +79,7 @@ func (w *migrationWatch) judge(v *watchedVM, d *publish.VirtualDocument) (vmVerd
 	case w.retried && m.Stays == "":
 		return vmPending, "its migration has not started"
 	case m.Host != v.origin:
-		return vmStays, cmp.Or(m.Stays, "another migration took it there")
+		return vmStays, cmp.Or(m.Stays, "its migration from "+v.origin+" to that host is complete")
 	case w.destination != "" && !slices.ContainsFunc(d.Hosts, func(h publish.VirtualHost) bool { return h.Name == w.destination && !h.Drained }):
 		return vmStays, w.destination + " has left the view or no longer accepts VMs"
 	case m.State == publish.MachineFailed || m.State == publish.MachineWaits:

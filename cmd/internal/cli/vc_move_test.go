@@ -132,17 +132,18 @@ func TestUnfinishedMigrationIsCanceled(t *testing.T) {
 		code           int
 		requests, want string
 	}{
-		"move, Ctrl-C":   {"move db1 cn002", true, stayed, exitError, "move cancel", "interrupted\ndb1 stays on cn001: it was canceled"},
-		"move, timeout":  {"move db1 cn002 -t 2s", false, stayed, exitTimeout, "move cancel", "db1 stays on cn001: it was canceled"},
-		"move, too late": {"move db1 cn002", true, moved, exitOK, "move cancel", "db1 is on cn002"},
-		"drain, Ctrl-C":  {"drain cn001", true, stayed, exitError, "drain undrain cancel", "the drain of cn001 is canceled"},
-		"drain, timeout": {"drain cn001 -t 2s", false, stayed, exitTimeout, "drain", "the drain of cn001 continues"},
-		"--cancel":       {"move --cancel db", false, stayed, exitOK, "cancel", "db1 is on cn001"},
+		"move, Ctrl-C":       {"move db1 cn002", true, stayed, exitError, "move cancel", "interrupted\ndb1 stays on cn001: it was canceled"},
+		"move, timeout":      {"move db1 cn002 -t 2s", false, stayed, exitTimeout, "move cancel", "db1 stays on cn001: it was canceled"},
+		"move, too late":     {"move db1 cn002", true, moved, exitOK, "move cancel", "db1 is on cn002"},
+		"drain, Ctrl-C":      {"drain cn001", true, stayed, exitError, "drain undrain cancel", "the drain of cn001 is canceled"},
+		"drain, timeout":     {"drain cn001 -t 2s", false, stayed, exitTimeout, "drain", "the drain of cn001 continues"},
+		"--cancel, too late": {"move --cancel db", false, moved, exitError, "cancel", "db1 stays on cn002: its migration from cn001 to that host is complete"},
+		"--cancel":           {"move --cancel db", false, stayed, exitOK, "cancel", "db1 is on cn001"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			daemon, socket := startMigratingDaemon(t, vmChanges{"move": copying, "drain": copying, "cancel": c.onCancel})
-			if name == "--cancel" {
+			if strings.HasPrefix(name, "--cancel") {
 				copying(&daemon.document.Clusters[0].Machines[0])
 			}
 			ctx, cancel := context.WithCancel(t.Context())

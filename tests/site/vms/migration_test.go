@@ -1,7 +1,9 @@
 package vms
 
 import (
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -59,9 +61,14 @@ func TestMigrationAndFailover(t *testing.T) {
 		return c.Machines[0].State == publish.MachineMigrates || c.Machines[0].Host == first
 	})
 	h.must(h.lab.Kill(second))
-	h.must(<-moved)
+	err := <-moved
 	if c = h.awaitCluster("the VM runs on the destination after the source crashed", "marks", hasViewOf(1)); c.Machines[0].Host != first || c.Machines[0].Starts != 1 {
 		t.Errorf("the VM has a new disk or is on the wrong host: %+v", c.Machines[0])
+	}
+	// The source may have crashed before or after the destination took the guest over.
+	var exit *exec.ExitError
+	if restarted := c.Machines[0].Anew != ""; restarted && (!errors.As(err, &exit) || exit.ExitCode() != 5) || !restarted && err != nil {
+		t.Errorf("vc move ended with %v, and the reason for the VM's last restart is %q", err, c.Machines[0].Anew)
 	}
 	h.rollcall("vc", "delete", "marks")
 	h.poll("the shared disk is deleted", func() string {
