@@ -74,7 +74,8 @@ a hostlist such as 'cn[001-064],login1'. Case and domain do not matter if only o
 Results go to standard output and other messages to standard error. Commands that keep running
 survive a restart of the daemon if it is back within a minute.
 
-Exit codes: 0 success, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout.`,
+Exit codes: 0 success, 1 error, 2 no valid view, 3 daemon unreachable, 4 timeout. Commands that
+migrate VMs exit with 5 if a guest did not keep running.`,
 		Example:           "  rollcall view\n  rollcall view -o nodeset -s alive\n  rollcall wait 'cn[001-064]' alive -t 30s",
 		SilenceUsage:      true,
 		SilenceErrors:     true,
