@@ -41,6 +41,7 @@ func TestMigrationEnds(t *testing.T) {
 	l := startMigrationLab(t)
 	number := l.beginEndlessMove()
 	l.await("the guest is throttled", func(m *publish.VirtualMachine) bool { return m.Migration != nil && m.Migration.ThrottlePercent > 0 })
+	l.limitMigration(crawlRate) // Otherwise the migration would soon reach the full throttle and converge.
 	if parameters := l.qmp(`"execute":"query-migrate-parameters"`); !strings.Contains(parameters, `"max-bandwidth": 1099511627776`) {
 		t.Errorf("the bandwidth is limited: %s", parameters)
 	}
