@@ -19,30 +19,30 @@ const (
 	probesMax    = 256 // probesMax limits the number of simultaneous TCP probes.
 )
 
-// inquire finds out why the given nodes are not in a valid view. It may run concurrently with observe.
-func (c *cluster) inquire(ctx context.Context, nodes []int) map[int]policy.Finding {
-	findings := make(map[int]policy.Finding, len(nodes))
-	if c.nodes[nodes[0]].Name == c.self && !c.reader.Valid() {
-		findings[nodes[0]] = c.explainLapse(ctx)
+// inquire finds out why nodes are not in a valid view. It may run concurrently with observe.
+func (c *cluster) inquire(ctx context.Context, questions []policy.Question) map[int]policy.Finding {
+	findings := make(map[int]policy.Finding, len(questions))
+	if first := questions[0].Node; c.nodes[first].Name == c.self && !c.reader.Valid() {
+		findings[first] = c.explainLapse(ctx)
 		return findings
 	}
 	members, _ := c.describe(ctx) // Without an answer, every node stays unexplained.
-	results := make([]policy.Finding, len(nodes))
+	results := make([]policy.Finding, len(questions))
 	ctx, cancel := context.WithTimeout(ctx, c.timing.Recheck())
 	defer cancel()
 	var probes errgroup.Group
 	probes.SetLimit(probesMax)
-	for k, i := range nodes {
-		if m := members[i]; m != nil {
+	for k, q := range questions {
+		if m := members[q.Node]; m != nil {
 			probes.Go(func() error {
-				results[k] = c.explainAbsence(ctx, m)
+				results[k] = c.explainAbsence(ctx, m, q.WasReachable)
 				return nil
 			})
 		}
 	}
 	_ = probes.Wait()
-	for k, i := range nodes {
-		findings[i] = results[k]
+	for k, q := range questions {
+		findings[q.Node] = results[k]
 	}
 	return findings
 }
@@ -70,13 +70,13 @@ func (c *cluster) describe(ctx context.Context) (map[int]*publish.Member, error)
 
 // explainAbsence judges another node that a valid view lacks. The state `left` does not say whether the host still
 // runs, so a TCP probe decides that.
-func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member) policy.Finding {
+func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member, wasReachable bool) policy.Finding {
 	switch {
 	case m.Outage != nil:
 		return policy.Announced
 	case m.Incarnation != "": // The node is back.
 		return policy.Unexplained
-	case m.State == view.Left || m.State == view.Planned:
+	case m.State == view.Left || m.State == view.Planned || wasReachable:
 		if c.probe(ctx, m.Name) != noAnswer {
 			return policy.Reachable
 		}

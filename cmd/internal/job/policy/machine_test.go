@@ -36,7 +36,7 @@ func (b *bench) run(d time.Duration) Output {
 			return out
 		}
 		if out.Inquire != nil {
-			b.in.Report = &Report{AskedAt: b.in.Now, Findings: map[int]Finding{out.Inquire[0]: b.finding}}
+			b.in.Report = &Report{AskedAt: b.in.Now, Findings: map[int]Finding{out.Inquire[0].Node: b.finding}}
 		} else {
 			b.in.Now = min(out.Wake, end)
 		}
@@ -123,5 +123,21 @@ func TestReturnAfterBlindPeriodIsNoLoss(t *testing.T) {
 		if out := b.Step(b.in); out.Terminate {
 			t.Errorf("the job ended: %q", out.Messages)
 		}
+	}
+}
+
+// TestPeerReadsLedgerAgainAfterOutage delays the peer's first snapshot until after an outage of its node. The other
+// peers may have replaced the plan in the meantime.
+func TestPeerReadsLedgerAgainAfterOutage(t *testing.T) {
+	b := newBench(Peer)
+	b.valid = false
+	b.run(time.Second)
+	b.in.View.LeaseEnd, b.in.Ledger = time.Hour, &Ledger{ReadAt: 0}
+	if out := b.Step(b.in); out.Start != nil || out.Sync == nil {
+		t.Errorf("got %+v after an outdated snapshot, want another Sync and no start", out)
+	}
+	b.in.Ledger = &Ledger{ReadAt: b.in.Now}
+	if out := b.Step(b.in); out.Start == nil {
+		t.Errorf("got %+v after a current snapshot, want a start", out)
 	}
 }

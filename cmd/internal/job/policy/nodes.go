@@ -186,7 +186,7 @@ func (m *Machine) inquire() {
 		}
 		if m.reached(due) {
 			n.askedAt, m.inquiring = m.now, true
-			m.out.Inquire = append(m.out.Inquire, i)
+			m.out.Inquire = append(m.out.Inquire, Question{Node: i, WasReachable: n.finding == Reachable})
 		}
 	}
 }

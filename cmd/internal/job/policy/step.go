@@ -71,6 +71,14 @@ const (
 	Announced
 )
 
+// Question asks why a node is not in a valid view.
+type Question struct {
+	Node int
+	// WasReachable is true if the last finding was Reachable. A daemon that was not running when the node left shows it
+	// as gone, so the node must be treated as one that has left whatever its state is.
+	WasReachable bool
+}
+
 // Report is the result of an inquiry.
 type Report struct {
 	AskedAt  time.Duration // AskedAt is the time of the step that requested the inquiry.
@@ -127,10 +135,10 @@ type Sync struct {
 
 // Output lists what the wrapper must do after a step.
 type Output struct {
-	Terminate bool  // Terminate requests SIGTERM for all descendants.
-	Kill      bool  // Kill requests SIGKILL for all descendants.
-	Start     *Plan // Start requests a start of the command.
-	Inquire   []int // Inquire requests a Report about these nodes.
+	Terminate bool       // Terminate requests SIGTERM for all descendants.
+	Kill      bool       // Kill requests SIGKILL for all descendants.
+	Start     *Plan      // Start requests a start of the command.
+	Inquire   []Question // Inquire requests a Report.
 	Sync      *Sync
 	Messages  []string
 	Exit      Exit

@@ -239,9 +239,10 @@ func (w *world) act(x *wrapper, now time.Duration, out Output) {
 	}
 }
 
-func (w *world) answer(x *wrapper, askedAt time.Duration, nodes []int) {
+func (w *world) answer(x *wrapper, askedAt time.Duration, questions []Question) {
 	x.in.Report = &Report{AskedAt: askedAt, Findings: map[int]Finding{}}
-	for _, i := range nodes {
+	for _, q := range questions {
+		i := q.Node
 		if x.in.Report.Findings[i] = Removed; i == x.Self {
 			x.in.Report.Findings[i] = Unexplained
 		}
