@@ -166,6 +166,9 @@ func unknownWord(root *cobra.Command, words []string) string {
 		return rest[0]
 	}
 	for _, word := range rest {
+		if word == "--" { // The remaining words belong to another program.
+			break
+		}
 		name, isFlag := strings.CutPrefix(word, "--")
 		if name, _, _ = strings.Cut(name, "="); isFlag && name != "help" && c.Flag(name) == nil {
 			return word
