@@ -83,7 +83,7 @@ func (rec *reconciler) beginDueTasks(ctx context.Context, p *pass) (begun []*tas
 	for id, m := range rec.vms {
 		switch s := &m.steps; {
 		case s.isBusy():
-			if p.desired.Valid && p.assigned[id] == nil {
+			if p.obsoletes(s) {
 				p.repeatWithin(s.interruptIfOverdue())
 			}
 		case s.due && !p.isGone(s):
@@ -102,6 +102,20 @@ func (rec *reconciler) beginDueTasks(ctx context.Context, p *pass) (begun []*tas
 		begun = append(begun, rec.discarding)
 	}
 	return begun
+}
+
+// obsoletes reports whether a VM's running step should end. Without a lease, that is true for a start that waits for
+// the shared storage, because another host may run the VM by the time the storage answers.
+func (p *pass) obsoletes(s *stepper) bool {
+	if p.desired.Valid {
+		return p.assigned[s.id] == nil
+	}
+	return s.needsStorage && (s.result.report == nil || !hasProcess(s.result.report))
+}
+
+// hasProcess reports whether a report describes a VM that is running or paused.
+func hasProcess(r *publish.MachineReport) bool {
+	return r.State == publish.MachineRuns || r.State == publish.MachinePaused
 }
 
 // isGone reports whether the reconciler can forget a VM that is not busy.

@@ -139,7 +139,7 @@ func (rec *reconciler) needsSharedStorage(m *vm, a *assignment) bool {
 // explainStorageWait puts the storage's problem, if there is one, into the report on a VM that needs the storage and
 // does not run. rollcalld then hands the VM over to another host.
 func (rec *reconciler) explainStorageWait(p *pass, r *publish.MachineReport) {
-	if problem := rec.storage.problem.Load(); problem != nil && r.State != publish.MachineRuns && r.State != publish.MachinePaused {
+	if problem := rec.storage.problem.Load(); problem != nil && !hasProcess(r) {
 		r.State, r.Since, r.Why, r.NeedsStorage = publish.MachineWaits, problem.Since, problem.Problem, p.desired.Storage
 	}
 }

@@ -184,4 +184,12 @@ func (h *storageHost) checkHungStorage(resume func()) {
 	if r := h.probeStorage(h.t.Context(), 5*time.Minute); r.Problem != "" {
 		h.t.Fatalf("after the hang: %s", r.Problem)
 	}
+	h.awaitAbandonedStart()
+}
+
+// awaitAbandonedStart waits until a start that hung has finished, so that it cannot disturb the test's cleanup.
+func (h *storageHost) awaitAbandonedStart() {
+	h.t.Helper()
+	_, err := callStorage(h.t.Context(), vmDirPath(h.dir, "db1", withDisk), func() (bool, error) { return true, nil })
+	must.Do(h.t, err)
 }

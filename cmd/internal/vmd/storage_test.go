@@ -169,6 +169,19 @@ func TestHungStorageAffectsOnlyItsVMs(t *testing.T) {
 	h.checkHungStorage(d.verifyMu.Unlock)
 }
 
+func TestHungStartEndsWithTheLease(t *testing.T) {
+	mount := t.TempDir()
+	d, _ := confirmedPair(t, "n1", mount, "n2", mount)
+	writeFile(t, d.path("db1.7"), "data")
+	h := startStorageHost(t, d)
+	d.verifyMu.Lock()
+	h.assign(true, withDisk)
+	h.assign(false, withDisk)
+	h.await("the start is abandoned", withDisk, func(r publish.MachineReport) bool { return r.Why == errStorageHangs.Error() })
+	d.verifyMu.Unlock()
+	h.awaitAbandonedStart()
+}
+
 func TestHungStorageCallsAreLimited(t *testing.T) {
 	hang, began := make(chan struct{}), make(chan struct{}, 2*storageCallsMax)
 	call := func(ctx context.Context, i int) error {

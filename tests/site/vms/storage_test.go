@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"rollcall/tests/lab/cluster"
@@ -39,6 +40,7 @@ func TestStorageFaults(t *testing.T) {
 	h.must(err)
 	defer fuse.Close()
 	h.mountFor(hung, fuse, "mount", "-i", "-c", "-t", "fuse", "-o", "fd=3,rootmode=40000,user_id=0,group_id=0,allow_other", "none", disks)
+	h.must(syscall.Kill(h.pidIn(hung, "vmd/db1.1/process"), syscall.SIGSTOP)) // QEMU no longer answers either.
 	h.rollcall("vc", "stop", "db")
 	h.awaitCluster("the VM has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
 	h.rollcall("vc", "drain", unmounted)
@@ -78,16 +80,25 @@ func (h *host) awaitStart(count int) publish.VirtualMachine {
 	}).Machines[0]
 }
 
-// mountFor runs a command in the mount namespace of a node's rollcall-vmd. file, if not nil, becomes descriptor 3.
-func (h *host) mountFor(name string, file *os.File, command ...string) {
+// pidIn returns the process ID in a JSON file below a node's directory.
+func (h *host) pidIn(name, file string) int {
 	h.Helper()
 	n, err := h.lab.Node(name)
 	h.must(err)
-	text, err := os.ReadFile(filepath.Join(n.Dir, "vmd.pid"))
+	text, err := os.ReadFile(filepath.Join(n.Dir, file))
 	h.must(err)
-	var vmd struct{ PID int }
-	h.must(json.Unmarshal(text, &vmd))
-	c := exec.CommandContext(h.Context(), "nsenter", append([]string{"--mount", "--target", strconv.Itoa(vmd.PID)}, command...)...)
+	var process struct{ PID int }
+	if err := json.Unmarshal(text, &process); err != nil || process.PID <= 0 {
+		h.Fatalf("%s of %s contains %s: %v", file, name, text, err)
+	}
+	return process.PID
+}
+
+// mountFor runs a command in the mount namespace of a node's rollcall-vmd. file, if not nil, becomes descriptor 3.
+func (h *host) mountFor(name string, file *os.File, command ...string) {
+	h.Helper()
+	target := strconv.Itoa(h.pidIn(name, "vmd.pid"))
+	c := exec.CommandContext(h.Context(), "nsenter", append([]string{"--mount", "--target", target}, command...)...)
 	c.ExtraFiles = []*os.File{file}
 	if out, err := c.CombinedOutput(); err != nil {
 		h.Fatalf("%s: %s: %v: %s", name, strings.Join(command, " "), err, out)
