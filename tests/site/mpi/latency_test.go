@@ -49,10 +49,9 @@ func measureRestart(r *rig, victim string) (signal, restart time.Duration) {
 	r.expectResult(s)
 	events := r.Events()
 	signaled := events.Of(jobs.Signal).FirstOnEachNode()
-	if len(signaled) == 0 {
-		r.Fatal("no rank received SIGTERM")
+	if !slices.Equal(signaled.Nodes(), survivors) {
+		r.Fatalf("only the ranks on %v received SIGTERM", signaled.Nodes())
 	}
-	r.Logf("signals on %v", signaled.Nodes())
 	steps := events.Of(jobs.Step).After(r.awaitStart(crashed).At).FirstOnEachNode()
 	return time.Duration(signaled.Last().At - removal.First().At), removal.Since(steps.Last().At)
 }
