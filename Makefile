@@ -180,7 +180,7 @@ test-ulfm: bpffs site-tools bin/conda/openmpi ## shrink a ULFM job with Open MPI
 
 .PHONY: test-torchrun
 test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a crash (root; needs micromamba and 2 GB)
-	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 ./tests/site/mpi -run TestTorchrun
+	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestTorchrun
 
 .PHONY: bench-mpi
 bench-mpi: bpffs mpi-tools ## measure how soon an MPICH job is signaled and restarted after a crash (root; installs MPICH)

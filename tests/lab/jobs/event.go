@@ -22,13 +22,15 @@ const (
 	Result     Kind = "result"     // Rank 0 finished. The value is the number of primes.
 )
 
-// Event is one line of a job's file "events". The line contains the fields in this order, separated by spaces.
+// Event is one line of a job's file "events". The line contains the exported fields in this order, separated by spaces.
 type Event struct {
 	At    control.Time
 	Node  string
 	PID   int
 	Kind  Kind
 	Value int
+
+	dir string // dir is the working directory of the process.
 }
 
 // Events is a list of events in the order of their times.
@@ -38,7 +40,7 @@ type Events []Event
 func (j *Job) Events() (list Events) {
 	text, _ := os.ReadFile(j.Path("events")) // NewJob has created the file.
 	for line := range strings.Lines(string(text)) {
-		var e Event
+		e := Event{dir: j.Dir}
 		// The last line may be incomplete.
 		if _, err := fmt.Sscan(line, &e.At, &e.Node, &e.PID, &e.Kind, &e.Value); err == nil && strings.HasSuffix(line, "\n") {
 			list = append(list, e)
@@ -89,7 +91,8 @@ func (l Events) FirstOnEachNode() Events {
 func (l Events) Alive() Events {
 	return l.filter(func(e Event) bool {
 		// The link does not exist for a process that has exited, even if its parent has not collected it yet.
-		_, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", e.PID))
-		return err == nil
+		// Comparing the directory excludes an unrelated process that has reused the PID.
+		dir, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", e.PID))
+		return err == nil && dir == e.dir
 	})
 }

@@ -34,6 +34,10 @@ func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*
 	if err != nil {
 		return nil, err
 	}
+	// Events.Alive compares paths with those in /proc, which contain no links.
+	if dir, err = filepath.EvalSymlinks(dir); err != nil {
+		return nil, err
+	}
 	s := &Site{Dir: dir, ctx: ctx}
 	if err := r.install(dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("install the runtime: %w", err), os.RemoveAll(dir))

@@ -15,7 +15,7 @@ import (
 // controller is the node that runs slurmctld. Slurm runs the batch script on n01.
 const controller = "n04"
 
-// slurm is a Slurm cluster with Open MPI on the nodes of a rig.
+// slurm is a Slurm cluster on the nodes of a rig.
 type slurm struct {
 	*rig
 	admin *rig // admin has the directory with the files of Slurm and the output of its commands.
@@ -40,9 +40,9 @@ NodeName=n[01-04] CPUs=1 State=UNKNOWN
 PartitionName=all Nodes=ALL Default=YES
 `
 
-func startSlurm(t *testing.T) *slurm {
+func startSlurm(t *testing.T, runtime jobs.Runtime) *slurm {
 	t.Helper()
-	r := startRig(t, jobs.OpenMPI, shortGrace)
+	r := startRig(t, runtime, shortGrace)
 	s := &slurm{r, newJob(t, r.site)}
 	a := s.admin
 	a.Env = []string{"SLURM_CONF=" + a.Path("slurm.conf")}

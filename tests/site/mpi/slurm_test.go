@@ -12,7 +12,7 @@ const slurmHeading = "Slurm with srun"
 // TestSlurmJobRestartsBeforeNodeIsDown checks that the new step does not wait for the old one, and that it survives
 // when Slurm later removes the dead node from the job.
 func TestSlurmJobRestartsBeforeNodeIsDown(t *testing.T) {
-	s := startSlurm(t)
+	s := startSlurm(t, jobs.OpenMPI)
 	s.submit(documentedScript(t, slurmHeading))
 	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
 	s.startSync(0)
@@ -24,7 +24,7 @@ func TestSlurmJobRestartsBeforeNodeIsDown(t *testing.T) {
 // TestSlurmJobRestartsAfterNodeIsDown checks the opposite order. Slurm kills the step while the wrapper still waits for
 // its grace period.
 func TestSlurmJobRestartsAfterNodeIsDown(t *testing.T) {
-	s := startSlurm(t)
+	s := startSlurm(t, jobs.OpenMPI)
 	s.startSync(shortGrace / 2)
 	s.submit(documentedScript(t, slurmHeading))
 	crashed := s.crash("n03")
@@ -34,7 +34,7 @@ func TestSlurmJobRestartsAfterNodeIsDown(t *testing.T) {
 }
 
 func TestCrashOfSlurmBatchHostEndsTheJob(t *testing.T) {
-	s := startSlurm(t)
+	s := startSlurm(t, jobs.OpenMPI)
 	s.startSync(shortGrace / 2)
 	s.submit(documentedScript(t, slurmHeading))
 	crashed := s.crash("n01")

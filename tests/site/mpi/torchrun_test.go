@@ -4,30 +4,42 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/must"
 )
 
-// TestTorchrunSurvivesCrashOfFirstNode crashes the node on which the ranks meet.
-func TestTorchrunSurvivesCrashOfFirstNode(t *testing.T) {
+// pyTorch returns the runtime for PyTorch with Gloo, or skips the test if PyTorch is not installed.
+func pyTorch(t *testing.T) jobs.Runtime {
+	t.Helper()
 	prefix := os.Getenv("ROLLCALL_PYTORCH")
 	if prefix == "" {
 		t.Skip("requires PyTorch; run: make test-torchrun")
 	}
-	r := startRig(t, jobs.Runtime{
+	return jobs.Runtime{
 		Commands: map[string]string{"torchrun": filepath.Join(prefix, "bin/torchrun")},
 		Env:      []string{"GLOO_SOCKET_IFNAME=eth0", "OMP_NUM_THREADS=1"},
-	}, shortGrace)
+	}
+}
+
+// TestTorchrunSurvivesCrashOfFirstNode crashes the node on which the ranks meet.
+func TestTorchrunSurvivesCrashOfFirstNode(t *testing.T) {
+	r := startRig(t, pyTorch(t), shortGrace)
 	must.Do(t, r.Write("node.sh", documentedScript(t, "PyTorch with torchrun")))
 	var scripts []*jobs.Script
 	for _, node := range r.site.Names() {
 		scripts = append(scripts, r.start(node, "bash node.sh agreement 1"))
 	}
 	must.Do(t, r.AwaitHeld(r.site.Names()...))
-	crashed := r.crash("n01")
-	r.expectRestart(crashed, "n02", "n03", "n04")
-	t.Logf("the job computed again %v after the crash", time.Duration(r.Events().Of(jobs.Start).Last().At-crashed))
+	r.expectRestart(r.crash("n01"), "n02", "n03", "n04")
 	r.expectResult(scripts[1:]...)
+}
+
+func TestTorchrunRestartsUnderSlurm(t *testing.T) {
+	s := startSlurm(t, pyTorch(t))
+	s.startSync(shortGrace)
+	s.submit(documentedScript(t, "PyTorch under Slurm"))
+	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
+	s.awaitNodes("down", "n03")
+	s.expectCompletion()
 }
