@@ -133,8 +133,14 @@ func (d *sharedDisks) isLockedElsewhere(name string) bool {
 // storeToken writes a new token to the storage and then to this host.
 func (d *sharedDisks) storeToken() error {
 	token := []byte(rand.Text() + "\n")
-	if err := disk.ReplaceDurably(d.ownFile(), token, 0o600); err != nil {
-		return err
+	for _, path := range []string{d.ownFile(), filepath.Join(d.local, storageTokenFile)} {
+		if err := disk.ReplaceDurably(path, token, 0o600); err != nil {
+			// The original message names a temporary file, so each attempt would be logged as a new problem.
+			if errno := unix.Errno(0); errors.As(err, &errno) {
+				err = errno
+			}
+			return fmt.Errorf("failed to write %s: %w", path, err)
+		}
 	}
-	return disk.ReplaceDurably(filepath.Join(d.local, storageTokenFile), token, 0o600)
+	return nil
 }
