@@ -257,3 +257,17 @@ func TestJobLosesNodeThatShutsDown(t *testing.T) {
 	r.expectExit(9, "lost n04: it left the cluster and does not answer", launcher)
 	r.expectExit(9, "stranger not watched", launcher)
 }
+
+// TestJobSurvivesLeaveInAnotherGroup covers a node that the launcher's daemon shows as gone instead of left.
+func TestJobSurvivesLeaveInAnotherGroup(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Groups: 2, PerGroup: 3})
+	r.waitForSeats()
+	nodes := []string{r.Groups()[0][2], r.Groups()[1][2]}
+	launcher := r.run(nodes[0], "--grace 0 --nodes "+strings.Join(nodes, ","), launcherScript)
+	ranks := r.follow(0, nodes...)
+	r.command(nodes[1], "leave")
+	r.awaitSteps(30, 0, nodes...)
+	r.must(r.Kill(nodes[1]))
+	r.expectExit(75, "lost "+nodes[1], launcher)
+	r.expectExit(75, "", ranks[0])
+}

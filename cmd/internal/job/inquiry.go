@@ -33,9 +33,9 @@ func (c *cluster) inquire(ctx context.Context, questions []policy.Question) map[
 	var probes errgroup.Group
 	probes.SetLimit(probesMax)
 	for k, q := range questions {
-		if m := members[q.Node]; m != nil {
+		if m, self := members[q.Node], members[c.index[c.self]]; m != nil && self != nil {
 			probes.Go(func() error {
-				results[k] = c.explainAbsence(ctx, m, q.WasReachable)
+				results[k] = c.explainAbsence(ctx, m, q.WasReachable, m.Group == self.Group)
 				return nil
 			})
 		}
@@ -70,7 +70,7 @@ func (c *cluster) describe(ctx context.Context) (map[int]*publish.Member, error)
 
 // explainAbsence judges another node that a valid view lacks. The state `left` does not say whether the host still
 // runs, so a TCP probe decides that.
-func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member, wasReachable bool) policy.Finding {
+func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member, wasReachable, inOwnGroup bool) policy.Finding {
 	switch {
 	case m.Outage != nil:
 		return policy.Announced
@@ -82,15 +82,26 @@ func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member, wasReac
 		}
 		return policy.Silent
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(c.timing.Grace/10, 5*time.Millisecond))
-	defer cancel()
-	switch c.probe(ctx, m.Name) {
+	if !inOwnGroup { // Only a node's own group knows that it has left. The other groups show it as gone.
+		if c.probeWithin(ctx, m.Name, c.timing.Recovery()/4) != noAnswer {
+			return policy.Reachable
+		}
+		return policy.Removed
+	}
+	switch c.probeWithin(ctx, m.Name, 5*time.Millisecond) {
 	case refused: // The host runs without a daemon, and only the daemon answers heartbeats on the socket data plane.
 		return policy.Reachable
-	case accepted: // The node is about to rejoin, is in quarantine, or has left without the local daemon knowing yet.
+	case accepted: // The node is about to rejoin, or is in quarantine.
 		return policy.Unexplained
 	}
 	return policy.Removed
+}
+
+// probeWithin is like probe, but waits only for the given time or a tenth of the grace period, whichever is longer.
+func (c *cluster) probeWithin(ctx context.Context, name string, timeout time.Duration) answer {
+	ctx, cancel := context.WithTimeout(ctx, max(timeout, c.timing.Grace/10))
+	defer cancel()
+	return c.probe(ctx, name)
 }
 
 // explainLapse judges the local node while it has no valid view.
