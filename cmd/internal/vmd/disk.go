@@ -23,6 +23,9 @@ func (e *missingDiskError) Error() string {
 	return "its disk " + e.path + " is missing: put the file back, or delete the VM and create it again to start from the image"
 }
 
+// errDisksUnset means that a VM's disk may be on shared storage that the configuration no longer names.
+var errDisksUnset = errors.New("this host has used shared storage, but disks in [virtual] is not set")
+
 // diskExists reports whether there is a disk at path. An empty file, which a power cut can leave behind, does not
 // count.
 func diskExists(path string) bool {
@@ -59,6 +62,10 @@ func provideDisk(ctx context.Context, vmDir string, a *assignment, shared *share
 		return shared.path(vmDir), shared.provide(ctx, vmDir, a)
 	case info == nil && hadDisk(vmDir):
 		return "", &missingDiskError{path}
+	}
+	token := filepath.Join(filepath.Dir(vmDir), storageTokenFile)
+	if _, err := os.Stat(token); err == nil {
+		return "", fmt.Errorf("%w: set it again, or delete %s to give VMs new local disks", errDisksUnset, token)
 	}
 	return diskFile, createDisk(ctx, path, a)
 }

@@ -150,6 +150,16 @@ func TestMissingDiskKeepsVMOnItsHost(t *testing.T) {
 	}
 }
 
+func TestHostThatLostItsDisksSettingCreatesNoDisk(t *testing.T) {
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, storageTokenFile), "token")
+	m := newVM(filepath.Join(dir, "db1.7"), 7)
+	_ = m.start(t.Context(), &lockingDriver{}, diskAssignment("image", ""))
+	if r := m.report; r.State != publish.MachineWaits || !strings.Contains(r.Why, "disks in [virtual] is not set") || hasLocalDisk(m.dir) {
+		t.Errorf("the report is %+v", r)
+	}
+}
+
 func TestLongWaitForLockNamesRemedy(t *testing.T) {
 	m, d := newVM(t.TempDir(), 7), &fakeDriver{startErr: `Failed to get "write" lock`}
 	for _, age := range []time.Duration{0, lockPatience} {

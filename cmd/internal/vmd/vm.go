@@ -98,7 +98,7 @@ func (m *vm) reasonToWait(a *assignment, err error) string {
 		return locked + "; NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server"
 	case qemu.Locked(err):
 		return locked
-	case errors.As(err, &missing), a.cluster.Image != "" && isStorageFault(err):
+	case errors.As(err, &missing), errors.Is(err, errDisksUnset), a.cluster.Image != "" && isStorageFault(err):
 		return err.Error()
 	}
 	return ""
