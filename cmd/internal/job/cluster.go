@@ -36,6 +36,7 @@ type cluster struct {
 	timing policy.Timing
 
 	members names.Hosts // members holds the nodes that are or were in a view. It is nil after watch.
+	outer   string      // outer is the name of the outer wrapper's node. It is empty unless the wrapper is a follower.
 	nodes   []policy.Node
 	index   map[string]int // index maps a name to its position in nodes.
 

@@ -41,7 +41,7 @@ func (s *setup) follow(c *cluster) bool {
 		Timing: s.outer.Timing, Role: policy.Follower, Nodes: nodes, Candidates: len(nodes), MaxNodes: len(nodes),
 		Self: self, Outer: s.outer.Outer,
 	}
-	s.cluster, c.port = c, s.outer.Port
+	s.cluster, c.port, c.outer = c, s.outer.Port, nodes[s.outer.Outer].Name
 	c.watch(&s.config)
 	return true
 }

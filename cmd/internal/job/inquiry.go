@@ -126,10 +126,13 @@ func (c *cluster) explainLapse(ctx context.Context) policy.Finding {
 }
 
 // reachesWitness reports whether one of the job's other nodes answers a TCP probe. It replaces the lease on a node
-// that has left or has no daemon.
+// that has left or has no daemon. A follower must reach the outer wrapper's node, because the job restarts there.
 func (c *cluster) reachesWitness(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.timing.Recheck())
 	defer cancel()
+	if c.outer != "" {
+		return c.outer == c.self || c.probe(ctx, c.outer) != noAnswer
+	}
 	answers, asked := make(chan answer, witnessesMax), 0
 	for k := 1; k < len(c.nodes) && asked < witnessesMax; k++ {
 		if n := c.nodes[(c.index[c.self]+k)%len(c.nodes)]; n.Watched && c.reader.Has(n.Name) {

@@ -18,6 +18,7 @@ import (
 //
 //	job             the settings that all peers must share
 //	joined.NODE     the peer on that node has started
+//	unfenced.NODE   that peer has no view, so it does not stop when it is cut off
 //	stopped.N.NODE  that peer has ended its processes of plan N
 //	plan.N          the plan for restart N
 //	ended           the command has finished on some node
@@ -85,6 +86,8 @@ func (l *ledger) markStopped(restarts int) error {
 	return l.mark(fmt.Sprintf("stopped.%d.%d", restarts, l.self))
 }
 
+func (l *ledger) markUnfenced() error { return l.mark(fmt.Sprintf("unfenced.%d", l.self)) }
+
 func (l *ledger) markEnded() error { return l.mark("ended") }
 
 // sync carries out the request, and returns a snapshot whose ReadAt is not set.
@@ -115,6 +118,9 @@ func (l *ledger) read() (*policy.Ledger, error) {
 	for _, e := range entries {
 		newest = max(newest, numberAfter("plan.", e.Name()))
 		snapshot.Ended = snapshot.Ended || e.Name() == "ended"
+		if node := numberAfter("unfenced.", e.Name()); node >= 0 && node < l.nodes {
+			snapshot.Unfenced = append(snapshot.Unfenced, node)
+		}
 	}
 	prefix := fmt.Sprintf("stopped.%d.", newest)
 	for _, e := range entries {

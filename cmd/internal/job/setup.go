@@ -150,6 +150,9 @@ func (s *setup) chooseRole() (err error) {
 	case s.Dir != "":
 		c.Role = policy.Peer
 		s.ledger, err = joinLedger(s.Dir, s.description(), c.Self, c.Candidates)
+		if err == nil && s.cluster == nil {
+			err = s.ledger.markUnfenced()
+		}
 		return err
 	case choosesNodes && isListed && c.Self > 0 && !s.Launcher && !isBatchScript:
 		return fmt.Errorf("%s is not the job's first node, so other wrappers may restart the job as well; if each node runs one, "+

@@ -58,6 +58,11 @@ func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 			}
 			continue
 		}
+		if s.ledger != nil {
+			if snapshot, err := s.ledger.read(); err != nil || !slices.Equal(snapshot.Unfenced, []int{s.config.Self}) {
+				t.Errorf("%s: got %+v, %v; want a peer without a daemon to be recorded as unfenced", c.name, snapshot, err)
+			}
+		}
 		var nodes []string
 		for _, n := range s.config.Nodes {
 			nodes = append(nodes, n.Name)

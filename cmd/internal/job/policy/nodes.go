@@ -21,6 +21,7 @@ type node struct {
 	incarnation uint64 // incarnation is from the last valid view that had the node, or 0.
 	present     bool   // present is true if the last valid view had the node.
 	rebooted    bool
+	unfenced    bool // unfenced is true if the node is in Ledger.Unfenced.
 
 	seen        time.Duration // seen is the last time at which the node was known to be alive.
 	absentSince time.Duration // absentSince is the start of the absence that was observed without a gap, or never.

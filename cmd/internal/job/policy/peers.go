@@ -32,6 +32,9 @@ func (p *peerState) hasStopped(i int) bool {
 func (m *Machine) applyLedger(l *Ledger) {
 	p := &m.peers
 	p.syncing, p.hasRead, p.syncedAt, p.ended = false, true, l.ReadAt, l.Ended
+	for _, i := range l.Unfenced {
+		m.nodes[i].unfenced = true
+	}
 	if l.Plan != nil && l.Plan.Restarts > m.plan.Restarts {
 		p.next = l
 		return
@@ -67,7 +70,7 @@ func (m *Machine) standBy() {
 
 // isFenced reports whether a node's processes have ended even if its peer could not say so.
 func (m *Machine) isFenced(n *node) bool {
-	return n.rebooted || m.valid && n.loss != "" && !n.present && m.reached(n.absentSince+m.Fence())
+	return n.rebooted || m.valid && !n.unfenced && n.loss != "" && !n.present && m.reached(n.absentSince+m.Fence())
 }
 
 // proposePlan follows the next plan if the ledger has one. Otherwise it proposes one as soon as that is safe. Peers

@@ -142,3 +142,18 @@ func TestRanksEndWithoutRestart(t *testing.T) {
 		return nil
 	})
 }
+
+// TestUnwatchedPeerIsNeverFenced cuts off a peer that found no daemon at its start, and that therefore keeps running.
+func TestUnwatchedPeerIsNeverFenced(t *testing.T) {
+	w := newWorld(1, Peer)
+	w.runFor(time.Second)
+	x := w.wrappers[slices.IndexFunc(w.wrappers, func(x *wrapper) bool { return x.host == 1 })]
+	for i := range x.nodes {
+		x.nodes[i].Watched, x.nodes[i].needed = false, false
+	}
+	w.unfenced = []int{1}
+	w.cut(1, time.Hour)
+	if w.runFor(3 * w.Fence()); w.err != nil || !slices.Equal(w.running(), []int{1}) {
+		t.Errorf("ranks run on %v, want only on the cut-off node: %v", w.running(), w.err)
+	}
+}

@@ -90,7 +90,9 @@ type Ledger struct {
 	ReadAt  time.Duration // ReadAt is the time of the step that requested the snapshot.
 	Plan    *Plan         // Plan is the newest stored plan, or nil before the first restart.
 	Stopped []int         // Stopped lists the nodes that have ended their processes of the newest plan.
-	Ended   bool          // Ended is true if the command has finished on some node.
+	// Unfenced lists the nodes whose peers watch nothing, and therefore do not stop when they are cut off.
+	Unfenced []int
+	Ended    bool // Ended is true if the command has finished on some node.
 }
 
 // Process is the state of the command that was started last.

@@ -27,8 +27,9 @@ type world struct {
 	members      []uint64      // members holds the incarnations in the current view.
 	stalledUntil time.Duration // Until then, the cluster grants no lease and decides no view.
 
-	plans   map[int]*Plan // plans and stopped are the ledger.
-	stopped map[int][]int
+	plans    map[int]*Plan // plans, stopped and unfenced are the ledger.
+	stopped  map[int][]int
+	unfenced []int
 
 	lists  map[int][]int // lists holds the nodes of each start, by its number of restarts.
 	harmed bool          // harmed is true once a wrapper has sent a signal or exited.
@@ -265,7 +266,7 @@ func (w *world) sync(x *wrapper, readAt time.Duration, s *Sync) {
 	if s.Proposal != nil && w.plans[s.Proposal.Restarts] == nil {
 		w.plans[s.Proposal.Restarts] = s.Proposal
 	}
-	snapshot := &Ledger{ReadAt: readAt, Plan: w.plans[len(w.plans)], Stopped: slices.Clone(w.stopped[len(w.plans)])}
+	snapshot := &Ledger{ReadAt: readAt, Unfenced: w.unfenced, Plan: w.plans[len(w.plans)], Stopped: slices.Clone(w.stopped[len(w.plans)])}
 	var deliver func()
 	deliver = func() {
 		if !w.isConnected(x.host) {
