@@ -212,9 +212,11 @@ func TestJobSurvivesHarmlessEvents(t *testing.T) {
 	r.must(r.Cut(netlab.Closed, nodes[1]))
 	r.command(nodes[3], "leave")
 	r.awaitSteps(30, 0, nodes...)
+	r.must(r.Terminate(syscall.SIGKILL, nodes[0])) // Its view stays valid, and lacks two of the job's nodes.
+	r.awaitSteps(30, 0, nodes...)
 
 	r.must(r.Heal(nodes[1]))
-	r.must(r.Start(nodes[2]))
+	r.must(r.Start(nodes[0], nodes[2]))
 	r.command(nodes[3], "join")
 	r.agreed(r.without(r.first.Leader)...)
 	r.awaitSteps(5, 0, nodes...)

@@ -26,19 +26,21 @@ func (c *cluster) inquire(ctx context.Context, questions []policy.Question) map[
 		findings[first] = c.explainLapse(ctx)
 		return findings
 	}
-	members, _ := c.describe(ctx) // Without an answer, every node stays unexplained.
+	members, _ := c.describe(ctx) // Without an answer, the map is empty.
 	results := make([]policy.Finding, len(questions))
 	ctx, cancel := context.WithTimeout(ctx, c.timing.Recheck())
 	defer cancel()
 	var probes errgroup.Group
 	probes.SetLimit(probesMax)
 	for k, q := range questions {
-		if m, self := members[q.Node], members[c.index[c.self]]; m != nil && self != nil {
-			probes.Go(func() error {
-				results[k] = c.explainAbsence(ctx, m, q.WasReachable, m.Group == self.Group)
-				return nil
-			})
-		}
+		probes.Go(func() error {
+			if m, self := members[q.Node], members[c.index[c.self]]; m != nil && self != nil {
+				results[k] = c.explainAbsence(ctx, m, q.Last == policy.Reachable, m.Group == self.Group)
+			} else {
+				results[k] = c.explainWithoutDaemon(ctx, q)
+			}
+			return nil
+		})
 	}
 	_ = probes.Wait()
 	for k, q := range questions {
@@ -95,6 +97,17 @@ func (c *cluster) explainAbsence(ctx context.Context, m *publish.Member, wasReac
 		return policy.Unexplained
 	}
 	return policy.Removed
+}
+
+// explainWithoutDaemon judges another node that a valid view lacks if the local daemon does not answer.
+func (c *cluster) explainWithoutDaemon(ctx context.Context, q policy.Question) policy.Finding {
+	switch {
+	case q.Last == policy.Announced:
+		return policy.Announced
+	case c.probe(ctx, c.nodes[q.Node].Name) != noAnswer:
+		return policy.Reachable
+	}
+	return policy.Unexplained
 }
 
 // probeWithin is like probe, but waits only for the given time or a tenth of the grace period, whichever is longer.

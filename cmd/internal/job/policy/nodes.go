@@ -187,7 +187,7 @@ func (m *Machine) inquire() {
 		}
 		if m.reached(due) {
 			n.askedAt, m.inquiring = m.now, true
-			m.out.Inquire = append(m.out.Inquire, Question{Node: i, WasReachable: n.finding == Reachable})
+			m.out.Inquire = append(m.out.Inquire, Question{Node: i, Last: n.finding})
 		}
 	}
 }

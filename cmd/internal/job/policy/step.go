@@ -74,9 +74,8 @@ const (
 // Question asks why a node is not in a valid view.
 type Question struct {
 	Node int
-	// WasReachable is true if the last finding was Reachable. A daemon that was not running when the node left shows it
-	// as gone, so the node must be treated as one that has left whatever its state is.
-	WasReachable bool
+	// Last is the previous finding. It helps if the daemon is missing, or was not running when the node left.
+	Last Finding
 }
 
 // Report is the result of an inquiry.
