@@ -17,7 +17,7 @@ SECONDS  ?= 60
 RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
 # Test one package at a time, because packages that run clusters would starve each other on a small machine.
-TESTFLAGS ?= -p 1 -timeout 15m
+TESTFLAGS ?= -p 1 -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .PHONY: help
@@ -106,29 +106,30 @@ ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the
 	@echo 'Control experiment: without real-time priority, the socket data plane is expected to remove live nodes.'
 	bin/rollcall-lab torture --seconds $(SECONDS) --interval 10ms --quarantine 0 --attach socket --priority 0 --scenario 'threads on all' --lenient
 
-# Each layer of tests is defined by its expected minutes on two idle CPUs, followed by its arguments for go test.
-# End-to-end results are never cached, because the cache does not track the daemons that those tests build.
-LAYERS       := unit differential explorer mutants simulator end-to-end
-unit          = 2 $(shell go list ./... | grep -vE '/(dataplane|tests/(explore|mutants|sim|scale|e2e))(/|$$)')
-differential := 2 -p 1 ./dataplane/...
-explorer     := 2 ./tests/explore/...
-mutants      := 2 ./tests/mutants/...
-simulator    := 2 -p 2 ./tests/sim ./tests/scale
-end-to-end   := 4 -count=1 ./tests/e2e
-# These layers have such small heaps that they would spend a fifth of their time in GC with the default GOGC.
-IN_MEMORY    := explorer mutants simulator
+# Each layer of tests is defined by its arguments for go test. End-to-end results are never cached, because the cache
+# does not track the daemons that those tests build.
+unit          = $(shell go list ./... | grep -vE '/(dataplane|tests/(explore|mutants|sim|scale|e2e))(/|$$)')
+differential := ./dataplane/...
+end-to-end   := -count=1 ./tests/e2e
+explorer     := ./tests/explore/...
+mutants      := ./tests/mutants/...
+simulator    := ./tests/sim ./tests/scale
 
+# The layers in WAITING spend much of their time waiting for real clocks. Those in COMPUTING use simulated time, so they
+# run simultaneously at the lowest priority and take the idle CPU time. Their heaps are so small that they would spend a
+# fifth of their time in GC with the default GOGC.
+WAITING   := unit differential end-to-end
+COMPUTING := explorer mutants simulator
+
+# The pipeline carries no data. It runs both commands in the foreground, so that Ctrl-C ends both.
 .PHONY: test
 test: vet bpffs-if-root ## run the tests, layer by layer; without root, some of them skip
-	@failed=; \
-	layer() { \
-		local name=$$1 minutes=$$2 began=$$SECONDS; shift 2; \
-		echo "== $$name, expected to take at most $$minutes minutes"; \
-		go test $(TESTFLAGS) "$$@" || failed+=" $$name"; \
-		echo "== $$name took $$((SECONDS - began)) s of $$((minutes * 60))"; \
-	}; \
-	$(foreach l,$(LAYERS),$(if $(filter $(l),$(IN_MEMORY)),GOGC=600) layer $(l) $($(l));) \
-	[[ -z $$failed ]] || { echo "failed:$$failed"; exit 1; }
+	@log=$$(mktemp); trap 'cat "$$log"; rm -f "$$log"' EXIT; \
+	GOGC=600 nice -n 19 $(MAKE) --no-print-directory -j1 -k $(addprefix layer-,$(COMPUTING)) >"$$log" 2>&1 | \
+		$(MAKE) --no-print-directory -j1 -k $(addprefix layer-,$(WAITING))
+
+layer-%:
+	@echo '== $*'; trap 'echo "== $* took $$SECONDS s"' EXIT; go test $(TESTFLAGS) $($*)
 
 .PHONY: test-vm
 test-vm: vm-tools ## run the tests on Linux 6.1 and 6.12, in VMs (root; installs QEMU)
