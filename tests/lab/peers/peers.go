@@ -1,19 +1,15 @@
 // Package peers runs another membership service on the nodes of a lab, for comparison with Rollcall. The service is
-// tests/memberlist or any program with the same arguments and output.
+// corosync, tests/memberlist, or any program with the same arguments and output as tests/memberlist.
 package peers
 
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -23,12 +19,26 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
+// Service describes how to run the agents of a membership service.
+type Service interface {
+	// command returns the command that runs the agent of node n. The agent reports changes on its standard output.
+	command(c *cluster.Cluster, n *cluster.Node) *exec.Cmd
+	// parse returns the changes that one line of an agent's output reports.
+	parse(c *cluster.Cluster, line string) []change
+}
+
+// change is the addition of a node to an agent's member list, or its removal.
+type change struct {
+	node    string
+	removed bool
+	at      control.Time
+}
+
 // Peers manages one agent of the other service on each node. The agents are exposed to the same faults as the daemons.
-// A nil *Peers has no agents; only PIDs and Removals must not be called on it.
+// A nil *Peers has no agents; only PID, PIDs, Removals and WaitForAll must not be called on it.
 type Peers struct {
 	cluster *cluster.Cluster
-	program string   // program is the path of the agent. tests/memberlist documents its arguments and output.
-	args    []string // args are passed in addition to the standard arguments.
+	service Service
 
 	mu      sync.Mutex
 	agents  map[string]*agent // agents is keyed by node name.
@@ -57,7 +67,12 @@ func Run(c *cluster.Cluster, program string) (*Peers, error) {
 	if len(words) == 0 {
 		return nil, err
 	}
-	p := &Peers{cluster: c, program: words[0], args: words[1:], agents: map[string]*agent{}, changed: make(chan struct{})}
+	return RunService(c, Command(words))
+}
+
+// RunService starts an agent of the service on every node.
+func RunService(c *cluster.Cluster, s Service) (*Peers, error) {
+	p := &Peers{cluster: c, service: s, agents: map[string]*agent{}, changed: make(chan struct{})}
 	if err := p.Start(c.Names()...); err != nil {
 		p.Terminate(syscall.SIGKILL, c.Names()...)
 		return nil, err
@@ -70,18 +85,13 @@ func (p *Peers) Start(names ...string) error {
 	if p == nil {
 		return nil
 	}
-	var contacts []string
-	for _, n := range p.cluster.Nodes()[:contactCount] { // The first nodes are rarely crashed.
-		contacts = append(contacts, n.IPv4.String())
-	}
 	var errs []error
 	for _, name := range names {
 		n, err := p.cluster.Node(name)
 		if err != nil {
 			return err
 		}
-		args := append([]string{"--name", name, "--address", n.IPv4.String(), "--contacts", strings.Join(contacts, ",")}, p.args...)
-		command := exec.Command(p.program, args...)
+		command := p.service.command(p.cluster, n)
 		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		a := &agent{command: command, ended: make(chan struct{}), list: map[string]bool{}}
 		command.Stderr = &a.errors
@@ -90,7 +100,7 @@ func (p *Peers) Start(names ...string) error {
 			err = p.cluster.Network().Start(name, command)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("start %s on %s: %w", p.program, name, err))
+			errs = append(errs, fmt.Errorf("start %s on %s: %w", command.Path, name, err))
 			continue
 		}
 		p.mu.Lock()
@@ -108,20 +118,19 @@ func (p *Peers) Start(names ...string) error {
 
 func (p *Peers) listen(name string, a *agent, out io.Reader) {
 	for s := bufio.NewScanner(out); s.Scan(); {
-		var change struct {
-			Kind string       `json:"kind"`
-			Node string       `json:"node"`
-			AtNS control.Time `json:"at_ns"`
-		}
-		if json.Unmarshal(s.Bytes(), &change) != nil {
+		changes := p.service.parse(p.cluster, s.Text())
+		if len(changes) == 0 {
+			fmt.Fprintln(&a.errors, s.Text()) // The line may explain a later exit.
 			continue
 		}
 		p.mu.Lock()
-		if change.Kind == "removed" {
-			delete(a.list, change.Node)
-			p.removed = append(p.removed, Removal{name, change.Node, change.AtNS})
-		} else {
-			a.list[change.Node] = true
+		for _, c := range changes {
+			if c.removed {
+				delete(a.list, c.node)
+				p.removed = append(p.removed, Removal{name, c.node, c.at})
+			} else {
+				a.list[c.node] = true
+			}
 		}
 		close(p.changed)
 		p.changed = make(chan struct{})
@@ -158,6 +167,16 @@ func (p *Peers) PIDs() []int {
 	return pids
 }
 
+// PID returns the process ID of a node's agent, or 0 if the agent has been terminated.
+func (p *Peers) PID(name string) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if a := p.agents[name]; a != nil {
+		return a.command.Process.Pid
+	}
+	return 0
+}
+
 // Converged waits until every agent lists every node, and reports whether that happened before the timeout. A timeout
 // is not an error, because the other service is not under test.
 func (p *Peers) Converged(ctx context.Context) bool {
@@ -175,9 +194,6 @@ func (p *Peers) Converged(ctx context.Context) bool {
 		return true
 	})
 }
-
-// contactCount is the number of nodes that agents use to join. These are the first nodes of the lab.
-const contactCount = 3
 
 // waitTimeout limits each wait for the agents.
 const waitTimeout = 10 * time.Second
@@ -224,7 +240,7 @@ func (p *Peers) CheckRunning() error {
 	for name, a := range p.agents {
 		select {
 		case <-a.ended:
-			return fmt.Errorf("%s on %s has exited: %s", p.program, name, &a.errors)
+			return fmt.Errorf("the agent on %s has exited: %s", name, &a.errors)
 		default:
 		}
 	}
@@ -258,22 +274,26 @@ func (p *Peers) WaitForRemoval(ctx context.Context, victim string, fault control
 	return at
 }
 
-// Program splits a command line into words, and checks that the program exists. It makes the path absolute, because the
-// lab starts processes in a different working directory.
-func Program(program string) ([]string, error) {
-	words := strings.Fields(program)
-	if len(words) == 0 {
-		return nil, nil
+// WaitForAll waits until no other agent lists the victim, and returns the time of the last removal since the fault. It
+// returns 0 if ctx is done first.
+func (p *Peers) WaitForAll(ctx context.Context, victim string, fault control.Time) (last control.Time) {
+	removed := p.until(ctx, func() bool {
+		for name, a := range p.agents {
+			if name != victim && a.list[victim] {
+				return false
+			}
+		}
+		return true
+	})
+	if !removed {
+		return 0
 	}
-	if _, err := os.Stat(words[0]); err != nil {
-		return nil, fmt.Errorf("find the membership service to compare with: %w; build it with: make ladder", err)
+	for _, r := range p.Removals(fault) {
+		if r.Node == victim && r.By != victim {
+			last = max(last, r.At)
+		}
 	}
-	path, err := filepath.Abs(words[0])
-	if err != nil {
-		return nil, fmt.Errorf("find the membership service to compare with: %w", err)
-	}
-	words[0] = path
-	return words, nil
+	return last
 }
 
 // Output is an io.Writer that keeps the last 1,000 bytes of a process's output.
