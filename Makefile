@@ -82,8 +82,12 @@ run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulate
 	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
 
 .PHONY: bench
-bench: bpffs build bin/lab-memberlist ## measure detection times and the daemons' cost, and compare them with memberlist (root)
-	bin/rollcall-lab bench --peer bin/lab-memberlist
+bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in five minutes (root; installs corosync)
+	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
+
+.PHONY: bench-256
+bench-256: bpffs build bin/lab-memberlist ## measure the cost of a member and of the leader in a group of 256 nodes (root)
+	bin/rollcall-lab bench --peer bin/lab-memberlist --parts cost --cost-nodes 256 --json bin/bench-256.json
 
 .PHONY: torture
 torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
@@ -299,6 +303,10 @@ bin/conda/pytorch-cpu: PACKAGE := pytorch-cpu=2
 bin/conda/%:
 	@command -v micromamba >/dev/null || { echo 'this target needs micromamba, which installs $(PACKAGE) into $@'; exit 1; }
 	micromamba create --yes --quiet --prefix $(CURDIR)/$@ --override-channels --channel conda-forge $(PACKAGE) || { rm -rf $@; exit 1; }
+
+.PHONY: bench-tools
+bench-tools:
+	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='corosync:corosync unshare:util-linux'
 
 .PHONY: bpf-tools
 bpf-tools:

@@ -7,33 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/tests/lab/bench"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/cost"
 	"rollcall/tests/lab/load"
 )
-
-func benchCommand() *cobra.Command {
-	// Quarantine is off because every trial crashes one of the same few nodes.
-	p := bench.Plan{Options: cluster.Options{DieWithParent: true, NoQuarantine: true}}
-	c := &cobra.Command{
-		Use:   "bench",
-		Short: "Measure failure detection time and the daemons' CPU usage",
-		Args:  cobra.NoArgs,
-		RunE:  func(c *cobra.Command, _ []string) error { return bench.Run(c.Context(), c.OutOrStdout(), p) },
-	}
-	f := c.Flags()
-	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes to measure, separated by commas")
-	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond}, "`time` between heartbeat rounds; separate several values with commas")
-	f.IntVar(&p.Groups, "groups", 4, "also measure the largest cluster divided into this many groups; 0 skips that")
-	f.IntVar(&p.Trials, "trials", 30, "number of crashes of each kind; clusters with groups use a third as many")
-	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
-	f.StringVar(&p.Options.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket")
-	f.StringVar(&p.Peer, "peer", "", "path and arguments of another membership service to measure on the same nodes, such as tests/memberlist")
-	f.StringVar(&p.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
-	nameFlag(f, &p.Options.Lab, "bench")
-	return c
-}
 
 func switchesCommand() *cobra.Command {
 	var lab string

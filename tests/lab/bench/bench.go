@@ -1,6 +1,6 @@
-// Package bench implements "rollcall-lab bench". It measures how quickly a cluster removes crashed nodes and how much
-// CPU time the daemons use. For comparison it also measures the floor (the fastest possible round on this host), the
-// host's stalls, and optionally another membership service.
+// Package bench implements "rollcall-lab bench". It measures how quickly Rollcall and other membership services remove
+// crashed nodes, whether they remove live nodes under load, and how much CPU time they take from a job.
+// docs/benchmarks.md describes the methods.
 package bench
 
 import (
@@ -8,242 +8,164 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
-	"text/tabwriter"
+	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/control"
+	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
-	"rollcall/tests/lab/cost"
-	"rollcall/tests/lab/crashes"
-	"rollcall/tests/lab/peers"
-	"rollcall/tests/lab/stalls"
-	"rollcall/view/publish"
+	"rollcall/tests/lab/noise"
 )
 
-// Plan describes a benchmark, which measures every combination of Nodes and Intervals.
+// The parts of the benchmark, in the order in which they run.
+const (
+	PartCompare  = "compare"  // PartCompare measures the detection times and false removals of each service.
+	PartFailover = "failover" // PartFailover measures crashes of leaders in a cluster with several groups.
+	PartCost     = "cost"     // PartCost measures the CPU cost and the noise of each service at rest.
+	PartSweep    = "sweep"    // PartSweep prints details for several cluster sizes, and adds nothing to the report.
+)
+
+var parts = []string{PartCompare, PartFailover, PartCost, PartSweep}
+
+// Plan describes a benchmark.
 type Plan struct {
-	Nodes     []int
+	Parts []string
+	// Intervals lists Rollcall's heartbeat intervals. PartFailover uses only the shortest, and PartCost the longest.
 	Intervals []time.Duration
-	// Groups is the number of groups into which the largest cluster is also divided. Values below 3 skip that.
-	Groups  int
-	Trials  int
-	Options cluster.Options
-	Peer    string // Peer is the command line of a membership service to compare with, or empty.
+	Trials    int // Trials is the number of crashes of each kind. Other services get a third as many.
+	// Size is the number of nodes in PartCompare and PartFailover, and the size for which other services are tuned.
+	Size int
+	// Groups is the number of groups in PartFailover and in PartSweep's largest cluster. Values below 3 skip both.
+	Groups    int
+	CostNodes []int         // CostNodes lists the cluster sizes of PartCost.
+	Nodes     []int         // Nodes lists the cluster sizes of PartSweep.
+	Span      time.Duration // Span is the length of each load and of each measurement at rest.
+	Options   cluster.Options
+
+	Peer     string // Peer is the command line of a membership service to compare with, or empty.
+	Corosync string // Corosync is the path or the name of the corosync program, or empty.
+	// Probes and Tokens list memberlist's probe intervals and corosync's token timeouts. The benchmark uses the lowest
+	// that is stable.
+	Probes, Tokens []time.Duration
+
+	JSON string // JSON is the file that receives the report, or empty.
 }
 
-// trialTimeout limits the time for one crash and the victim's return.
-const trialTimeout = 30 * time.Second
+// sizeMin is the smallest Plan.Size. Crashes spare the first three nodes, through which other services join.
+const sizeMin = 4
 
-// Run runs the benchmark and prints a report for each cluster.
-func Run(ctx context.Context, out io.Writer, p Plan) error {
-	if p.Trials < 1 {
+func (p *Plan) validate() error {
+	for _, part := range p.Parts {
+		if !slices.Contains(parts, part) {
+			return fmt.Errorf("invalid --parts %q: use %s", part, strings.Join(parts, ", "))
+		}
+	}
+	for _, nodes := range append([]int{p.Size}, p.CostNodes...) {
+		if nodes < sizeMin || nodes > control.Slots {
+			return fmt.Errorf("invalid --size or --cost-nodes %d: must be from %d to %d", nodes, sizeMin, control.Slots)
+		}
+	}
+	switch {
+	case p.Trials < 1:
 		return fmt.Errorf("invalid --trials %d: must be at least 1", p.Trials)
-	}
-	s := stalls.Record()
-	defer s.Stop()
-	if _, err := peers.Program(p.Peer); err != nil {
-		return err
-	}
-	for i, interval := range p.Intervals {
-		peer := p.Peer
-		if i > 0 { // Measure the other service only once, because our interval does not affect it.
-			peer = ""
-		}
-		for _, nodes := range p.Nodes {
-			o := p.Options
-			o.Nodes, o.Interval = nodes, interval
-			r, err := measure(ctx, out, o, p.Trials, peer, s)
-			if err != nil {
-				return fmt.Errorf("%d nodes, interval %v, %d rounds: %w", nodes, interval, o.Rounds, err)
-			}
-			if err := r.print(out); err != nil {
-				return err
-			}
-		}
-		if p.Groups < 3 {
-			continue
-		}
-		o := p.Options
-		o.Groups, o.PerGroup, o.Interval = p.Groups, slices.Max(p.Nodes)/p.Groups, interval
-		if o.PerGroup < 3 { // Such a group would lose its quorum in a crash.
-			continue
-		}
-		if err := runGroups(ctx, out, o, max(p.Trials/3, 1), s); err != nil {
-			return fmt.Errorf("%d groups of %d nodes, interval %v, %d rounds: %w", o.Groups, o.PerGroup, interval, o.Rounds, err)
-		}
+	case p.Span < time.Second || p.Span > noise.SpanMax:
+		return fmt.Errorf("invalid --span %v: must be from 1s to %v", p.Span, noise.SpanMax)
+	case len(p.Intervals) == 0 || len(p.Probes) == 0 || len(p.Tokens) == 0:
+		return errors.New("--interval, --memberlist-probe and --corosync-token must not be empty")
 	}
 	return nil
 }
 
-// trial is the measurement of one crash of a member.
-type trial struct {
-	victim  string
-	removal *cluster.Removal
-	stall   time.Duration // stall is the longest stall of the host during the removal.
-	rejoin  time.Duration // rejoin is the time from the victim's boot until all nodes agree.
+// benchmark is one run of a Plan.
+type benchmark struct {
+	Plan
+	out    io.Writer
+	report report.Report
+	peers  []*tunable
 }
 
-// result holds the measurements for one cluster with a single group.
-type result struct {
-	options cluster.Options
-	trials  []trial
-	floor   sample // floor holds the times of probe exchanges that are one interval apart.
-	best    sample // best holds the times of back-to-back probe exchanges.
-	stalls  sample
-	daemons overhead
-	peer    *peerResult // peer is nil if no other service was measured.
-}
-
-// measure creates a cluster, and crashes and reboots one member after another.
-func measure(ctx context.Context, out io.Writer, o cluster.Options, trials int, peer string, s *stalls.Recorder) (r *result, err error) {
-	if o.Nodes < 3 {
-		return nil, errors.New("the benchmark requires at least 3 nodes")
-	}
-	s.Reset()
-	c, d, err := cluster.Launch(ctx, out, o)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
-	r = &result{options: c.Options()}
-	if r.daemons, err = measureOverhead(ctx, cost.DaemonPIDs(c)); err != nil {
-		return nil, err
-	}
-	w, err := c.Watch(c.Names()...)
-	if err != nil {
-		return nil, err
-	}
-	defer w.Stop()
-	if d, err = viewAfterIdle(ctx, out, c, w, d); err != nil {
-		return nil, err
-	}
-	if r.floor, err = floor(c, d, r.options.Interval); err != nil {
-		return nil, err
-	}
-	if r.best, err = floor(c, d, 0); err != nil {
-		return nil, err
-	}
-	for i := range trials {
-		victim := c.Names()[i%o.Nodes]
-		if victim == d.Leader {
-			victim = c.Names()[(i+1)%o.Nodes]
-		}
-		t := trial{victim: victim}
-		if d, err = t.crashAndBoot(ctx, c, w); err != nil {
-			return nil, fmt.Errorf("trial %d, crash of %s: %w", i+1, victim, err)
-		}
-		t.stall = s.Worst(t.removal.Fault, t.removal.Last().At)
-		r.trials = append(r.trials, t)
-	}
-	r.stalls = s.All()
-	if peer != "" {
-		r.peer, err = measurePeer(ctx, c, w, peer)
-	}
-	return r, err
-}
-
-// viewAfterIdle returns the cluster's view after an idle period. It prints a warning if the view has changed, because
-// no fault was injected.
-func viewAfterIdle(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cluster.Watch, before *publish.Document) (*publish.Document, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
-	defer cancel()
-	d, err := w.Agreed(ctx, c.Names()...)
-	if err == nil && d.Hash != before.Hash {
-		_, err = fmt.Fprintf(out, "warning: the view changed from %d.%d to %d.%d while the cluster was idle\n\n", before.Instance, before.Epoch, d.Instance, d.Epoch)
-	}
-	return d, err
-}
-
-func (t *trial) crashAndBoot(ctx context.Context, c *cluster.Cluster, w *cluster.Watch) (d *publish.Document, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
-	defer cancel()
-	if t.removal, err = crashes.Measure(ctx, c, w, []string{t.victim}, cluster.Without(c.Names(), t.victim)); err != nil {
-		return nil, err
-	}
-	d, t.rejoin, err = crashes.Reboot(ctx, c, w, t.victim)
-	return d, err
-}
-
-// collect applies f to the removal of every trial.
-func (r *result) collect(f func(*cluster.Removal) time.Duration) sample {
-	var s sample
-	for _, t := range r.trials {
-		s = append(s, f(t.removal))
-	}
-	return s
-}
-
-func (r *result) first() sample {
-	return r.collect(func(m *cluster.Removal) time.Duration { return m.Since(m.First().At) })
-}
-
-func (r *result) last() sample {
-	return r.collect(func(m *cluster.Removal) time.Duration { return m.Since(m.Last().At) })
-}
-
-func (r *result) commitDelay() sample {
-	return r.collect(func(m *cluster.Removal) time.Duration {
-		return control.Time(m.Record.CommitNS).Since(control.Time(m.Record.VerdictNS))
-	})
-}
-
-func (r *result) propagation() sample {
-	return r.collect(func(m *cluster.Removal) time.Duration { return m.Last().At.Since(control.Time(m.Record.VerdictNS)) })
-}
-
-func (r *result) rejoin() (s sample) {
-	for _, t := range r.trials {
-		s = append(s, t.rejoin)
-	}
-	return s
-}
-
-// bound returns the time after a crash by which the last survivor should have the new view.
-func (r *result) bound() time.Duration {
-	return time.Duration(r.options.Rounds+2)*r.options.Interval + 2*time.Millisecond
-}
-
-func (r *result) print(out io.Writer) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "%d nodes, interval %v, %d rounds, %d crashes\tp50\tp90\tmax\t\n", r.options.Nodes, r.options.Interval, r.options.Rounds, len(r.trials))
-	for _, row := range []struct {
-		what string
-		of   sample
-	}{
-		{"crash to first node updated", r.first()},
-		{"crash to last node updated", r.last()},
-		{"declared failed to commit", r.commitDelay()},
-		{"declared failed to last node updated", r.propagation()},
-		{"boot to agreement", r.rejoin()},
-		{fmt.Sprintf("floor: %d probes and replies, once per interval", r.options.Nodes-1), r.floor},
-		{"floor: the same, back to back", r.best},
-		{"timer delays on this host", r.stalls},
-	} {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n", row.what, milliseconds(row.of.quantile(0.5)), milliseconds(row.of.quantile(0.9)), milliseconds(row.of.quantile(1)))
-	}
-	if err := w.Flush(); err != nil {
+// Run runs the benchmark, and prints its progress and then the report as Markdown. If a measurement fails, Run
+// continues with the next one, lists the failure in the report, and returns an error at the end.
+func Run(ctx context.Context, out io.Writer, p Plan) error {
+	if err := p.validate(); err != nil {
 		return err
 	}
-	if err := printOverhead(out, &r.daemons, r.peer); err != nil {
+	others, err := p.findPeers()
+	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "last node updated within %s at p90: %s; commit within twice the floor at p50: %s\n",
-		milliseconds(r.bound()), yesOrNo(r.last().quantile(0.9) <= r.bound()), yesOrNo(r.commitDelay().quantile(0.5) <= 2*r.floor.quantile(0.5)))
-	for i, t := range r.trials {
-		took := t.removal.Since(t.removal.Last().At)
-		if took > r.bound() {
-			fmt.Fprintf(out, "outlier: crash %d (%s): last node updated after %s; longest host stall %s\n",
-				i+1, t.victim, milliseconds(took), milliseconds(t.stall))
-		}
+	b := &benchmark{Plan: p, out: out, peers: others, report: report.Report{Kernel: kernelRelease(), CPUs: runtime.NumCPU(), Span: p.Span}}
+	began := time.Now()
+	if slices.Contains(p.Parts, PartCompare) {
+		b.compare(ctx)
 	}
-	_, err := fmt.Fprintln(out)
+	if slices.Contains(p.Parts, PartFailover) && p.Groups >= 3 {
+		b.step(ctx, "crashes of leaders", b.failover)
+	}
+	if slices.Contains(p.Parts, PartCost) {
+		b.cost(ctx)
+	}
+	b.report.Took = time.Since(began)
+	err = b.finish()
+	if slices.Contains(p.Parts, PartSweep) && ctx.Err() == nil {
+		err = errors.Join(err, sweep(ctx, out, p))
+	}
+	return errors.Join(err, ctx.Err())
+}
+
+// step runs one measurement, unless the benchmark was interrupted, and records its failure.
+func (b *benchmark) step(ctx context.Context, name string, measure func(context.Context) error) {
+	if ctx.Err() != nil {
+		return
+	}
+	fmt.Fprintf(b.out, "Measuring %s ... ", name)
+	began := time.Now()
+	if err := measure(ctx); err != nil {
+		summary, _, _ := strings.Cut(err.Error(), "\n")
+		b.report.Failures = append(b.report.Failures, fmt.Sprintf("%s: %.300s", name, summary))
+		// The rest of the error can list the state of every node.
+		fmt.Fprintf(b.out, "failed after %v: %.2000s\n", time.Since(began).Round(time.Second), err)
+		return
+	}
+	fmt.Fprintln(b.out, time.Since(began).Round(time.Second))
+}
+
+// finish prints and saves the report.
+func (b *benchmark) finish() (err error) {
+	if !slices.ContainsFunc(b.Parts, func(part string) bool { return part != PartSweep }) {
+		return nil
+	}
+	fmt.Fprint(b.out, "\n", b.report.Markdown())
+	if b.JSON != "" {
+		err = b.report.Save(b.JSON)
+	}
+	if n := len(b.report.Failures); n > 0 {
+		err = errors.Join(err, fmt.Errorf("%d of the measurements failed; see the list above", n))
+	}
 	return err
 }
 
-func yesOrNo(b bool) string {
-	if b {
-		return "yes"
+func kernelRelease() string {
+	var u unix.Utsname
+	_ = unix.Uname(&u) // It only fails for an invalid pointer.
+	return unix.ByteSliceToString(u.Release[:])
+}
+
+// sleep waits for the given time, and returns an error if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	return "NO"
+}
+
+// withTimeout is like context.WithTimeout, but the context's cause states the timeout.
+func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, d, fmt.Errorf("timed out after %v", d))
 }

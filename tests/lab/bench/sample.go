@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"rollcall/tests/lab/bench/report"
 )
 
 // sample is a set of measured durations.
@@ -21,6 +23,11 @@ func (s sample) quantile(q float64) time.Duration {
 		i++
 	}
 	return sorted[min(max(i-1, 0), len(sorted)-1)]
+}
+
+// summary returns the quantiles that a report shows.
+func (s sample) summary() report.Times {
+	return report.Times{Count: len(s), Median: s.quantile(0.5), P90: s.quantile(0.9), Worst: s.quantile(1)}
 }
 
 func milliseconds(d time.Duration) string {

@@ -32,11 +32,17 @@ type Groups struct {
 func (g *Groups) Faults() []GroupFault {
 	return []GroupFault{
 		{"a member", 1, 1, g.member},
-		{"a group leader", 2, 1, g.groupLeader},
-		{"the cluster leader", 2, 2, g.root},
+		g.LeaderFault(),
+		g.RootFault(),
 		{"a whole group", 0, 1, g.group},
 	}
 }
+
+// LeaderFault returns the crash of a group leader that is not the cluster leader.
+func (g *Groups) LeaderFault() GroupFault { return GroupFault{"a group leader", 2, 1, g.groupLeader} }
+
+// RootFault returns the crash of the cluster leader.
+func (g *Groups) RootFault() GroupFault { return GroupFault{"the cluster leader", 2, 2, g.root} }
 
 // Crash crashes the fault's victims and waits until the other nodes have removed them. It also returns the view from
 // before the crash.

@@ -1,0 +1,149 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"time"
+
+	"rollcall/dataplane"
+	"rollcall/tests/lab/bench/report"
+	"rollcall/view/hostlist"
+)
+
+// compare measures the detection time and the false removals of each service, one service after another.
+func (b *benchmark) compare(ctx context.Context) {
+	for _, interval := range b.Intervals {
+		c := rollcall(b.Options, interval)
+		b.step(ctx, c.String(), func(ctx context.Context) error { return b.compareOne(ctx, c, b.Trials, false) })
+	}
+	for _, t := range b.peers {
+		b.step(ctx, t.service, func(ctx context.Context) error { return b.tune(ctx, t) })
+	}
+}
+
+// tune measures a peer with the lowest timer at which it is stable without load. It tolerates false removals with the
+// last timer, because no slower setting remains.
+func (b *benchmark) tune(ctx context.Context, t *tunable) error {
+	timers := slices.Sorted(slices.Values(t.timers))
+	for i, timer := range timers {
+		c := t.with(timer)
+		err := b.compareOne(ctx, c, (b.Trials+2)/3, i < len(timers)-1)
+		if !errors.Is(err, errUnstable) {
+			t.stable = timer
+			return err
+		}
+		b.report.Rejected = append(b.report.Rejected, fmt.Sprintf("%v was %v", c, err))
+	}
+	return errors.New("no setting was stable; add a slower one")
+}
+
+// compareOne adds the row of one service to the report. If mustBeStable is set, it returns errUnstable as soon as the
+// service removes a live node without load.
+func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mustBeStable bool) (err error) {
+	s, err := c.start(ctx, b.Size)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.stop()) }()
+	row := report.Comparison{Name: c.Name, Nodes: b.Size}
+	var detections, boots sample
+	calm := report.FalseRemovals{Load: "No load"}
+	for i := range trials {
+		detection, boot, removed, err := crashMember(ctx, s, i)
+		if err != nil {
+			return err
+		}
+		if mustBeStable && len(removed) > 0 {
+			return fmt.Errorf("%w: it removed %s without load", errUnstable, hostlist.Fold(removed))
+		}
+		detections, calm.Nodes = append(detections, detection), calm.Nodes+len(removed)
+		if boot != 0 {
+			boots = append(boots, boot)
+		}
+	}
+	row.Detection, row.Boot, row.FalseRemovals = detections.summary(), boots.summary(), []report.FalseRemovals{calm}
+	for _, l := range loads {
+		removed, err := l.measure(ctx, s, b.Span)
+		if err != nil {
+			return fmt.Errorf("%s: %v", l.name, err) // Instability under load must not reject a setting.
+		}
+		row.FalseRemovals = append(row.FalseRemovals, report.FalseRemovals{Load: l.name, Nodes: removed})
+	}
+	b.report.Comparison = append(b.report.Comparison, row)
+	return nil
+}
+
+// crashMember runs one trial. It also returns the live nodes that were removed meanwhile.
+func crashMember(ctx context.Context, s service, trial int) (detection, boot time.Duration, removed []string, err error) {
+	began := dataplane.Now()
+	// The random delay keeps the crash from always falling into the same phase of the service's timers.
+	if err := sleep(ctx, 50*time.Millisecond+rand.N(150*time.Millisecond)); err != nil {
+		return 0, 0, nil, err
+	}
+	candidates := members(s)
+	victim := candidates[trial%len(candidates)]
+	if detection, boot, err = s.crash(ctx, victim); err != nil {
+		return 0, 0, nil, fmt.Errorf("%w (crash %d)", err, trial+1)
+	}
+	return detection, boot, falselyRemoved(s.removals(began), len(s.lab().Names()), victim), nil
+}
+
+// load is a condition under which all hosts are alive and reachable, so that no node should be removed.
+type load struct {
+	name  string
+	apply func(ctx context.Context, s service, span time.Duration) error
+}
+
+var loads = []load{
+	{"Threads at nice -20", hog("nice")},
+	{"SCHED_FIFO threads", hog("fifo")},
+	{"20% loss at one node", lossyLink},
+	{"A quarter of the daemons paused", pausedDaemons},
+}
+
+// aftermath is how long the benchmark waits for removals after a load has ended.
+const aftermath = 500 * time.Millisecond
+
+// measure applies the load and returns the number of nodes that the service removed.
+func (l load) measure(ctx context.Context, s service, span time.Duration) (int, error) {
+	if err := s.converge(ctx); err != nil {
+		return 0, err
+	}
+	defer s.unobserved()()
+	began := dataplane.Now()
+	if err := errors.Join(l.apply(ctx, s, span), sleep(ctx, aftermath)); err != nil {
+		return 0, err
+	}
+	return len(falselyRemoved(s.removals(began), len(s.lab().Names()), "")), nil
+}
+
+// hog returns a load that occupies all CPUs. See package hog for the kinds.
+func hog(kind string) func(context.Context, service, time.Duration) error {
+	return func(ctx context.Context, _ service, span time.Duration) error {
+		_, err := runSelf(ctx, span, "hog", kind)
+		return err
+	}
+}
+
+// lossyLink drops a fifth of the frames to and from one member.
+func lossyLink(ctx context.Context, s service, span time.Duration) error {
+	const thousandths = 200
+	name := members(s)[0]
+	if err := s.lab().SetLoss(thousandths, thousandths, name); err != nil {
+		return err
+	}
+	return errors.Join(sleep(ctx, span), s.lab().Heal(name))
+}
+
+// pausedDaemons stops the processes of some members, as if they waited for memory or for a disk.
+func pausedDaemons(ctx context.Context, s service, span time.Duration) error {
+	names := members(s)[:len(s.lab().Names())/4]
+	if err := signal(s, syscall.SIGSTOP, names); err != nil {
+		return err
+	}
+	return errors.Join(sleep(ctx, span), signal(s, syscall.SIGCONT, names))
+}

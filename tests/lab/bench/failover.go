@@ -1,0 +1,83 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/tests/lab/bench/report"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/crashes"
+	"rollcall/tests/lab/stalls"
+	"rollcall/view/publish"
+)
+
+// failover measures crashes of a group's leader and of the root.
+func (b *benchmark) failover(ctx context.Context) (err error) {
+	o := b.Options
+	o.Groups, o.PerGroup, o.Interval = b.Groups, b.Size/b.Groups, slices.Min(b.Intervals)
+	if o.PerGroup < 3 {
+		return fmt.Errorf("groups of %d nodes would lose their quorum in a crash; raise --size or lower --groups", o.PerGroup)
+	}
+	recorder := stalls.Record()
+	defer recorder.Stop()
+	s, err := startRollcall(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.stop()) }()
+	groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
+	for _, f := range []crashes.GroupFault{groups.LeaderFault(), groups.RootFault()} {
+		row := report.Failover{Victim: f.Name, Setting: rollcall(o, o.Interval).Setting, Groups: o.Groups, PerGroup: o.PerGroup}
+		var decided sample
+		for len(decided) < b.Trials && err == nil {
+			var crash report.LeaderCrash
+			if crash, err = crashLeader(ctx, s, groups, f, recorder); err == nil {
+				row.Crashes, decided = append(row.Crashes, crash), append(decided, crash.Decided)
+			}
+		}
+		row.Decided = decided.summary()
+		b.report.Failover = append(b.report.Failover, row)
+		if err != nil {
+			return fmt.Errorf("crash %d of %s: %w", len(decided)+1, f.Name, err)
+		}
+	}
+	return nil
+}
+
+// crashLeader crashes a leader once and reboots it.
+func crashLeader(ctx context.Context, s *rollcallService, groups *crashes.Groups, f crashes.GroupFault, recorder *stalls.Recorder) (report.LeaderCrash, error) {
+	ctx, cancel := withTimeout(ctx, trialTimeout)
+	defer cancel()
+	r, victims, before, err := groups.Crash(ctx, f)
+	if err != nil {
+		return report.LeaderCrash{}, err
+	}
+	// Leadership that keeps moving after the removal counts too, but the victim's return must not.
+	if err := sleep(ctx, 50*s.cluster.Options().Interval); err != nil {
+		return report.LeaderCrash{}, err
+	}
+	end := dataplane.Now()
+	if _, _, err := groups.Rejoin(ctx, before, victims); err != nil {
+		return report.LeaderCrash{}, err
+	}
+	crash := report.LeaderCrash{Decided: r.Decided(), Stall: recorder.Worst(r.Fault, control.Time(r.Epoch.CommitNS))}
+	for _, name := range cluster.Without(s.cluster.Names(), victims...) {
+		crash.Elections += countElections(s.watch.State(name).Events, r.Fault, end)
+	}
+	crash.FalseRemovals = len(falselyRemoved(s.removals(r.Fault), len(s.cluster.Names()), victims[0]))
+	return crash, nil
+}
+
+// countElections returns how often a node became a leader, at any level, in the given time range.
+func countElections(events []publish.EventDocument, from, to control.Time) (n int) {
+	for _, e := range events {
+		if at := control.Time(e.AtNS); e.Kind == control.EventElected.String() && from <= at && at <= to {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,216 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Markdown formats the report as the tables of docs/benchmarks.md.
+func (r *Report) Markdown() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Measured on Linux %s with %d CPUs, in %v.\n", r.Kernel, r.CPUs, r.Took.Round(time.Second))
+	for _, t := range []table{r.detectionTable(), r.falseRemovalTable(), r.bootTable(), r.failoverTable(), r.costTable(), r.noiseTable()} {
+		t.write(&b)
+	}
+	writeList(&b, "Rejected settings", r.Rejected)
+	writeList(&b, "Failed measurements", r.Failures)
+	return b.String()
+}
+
+// table is a Markdown table with a heading.
+type table struct {
+	title   string
+	columns []string
+	rows    [][]string
+}
+
+func (t *table) add(cells ...string) { t.rows = append(t.rows, cells) }
+
+func (t *table) write(b *strings.Builder) {
+	if len(t.rows) == 0 {
+		return
+	}
+	fmt.Fprintf(b, "\n## %s\n\n| %s |\n|%s\n", t.title, strings.Join(t.columns, " | "), strings.Repeat("---|", len(t.columns)))
+	for _, row := range t.rows {
+		fmt.Fprintf(b, "| %s |\n", strings.Join(row, " | "))
+	}
+}
+
+func writeList(b *strings.Builder, title string, items []string) {
+	if len(items) > 0 {
+		fmt.Fprintf(b, "\n## %s\n\n- %s\n", title, strings.Join(items, "\n- "))
+	}
+}
+
+// fastestPeer returns the peer with the lowest median detection time, or nil if no peer was measured.
+func (r *Report) fastestPeer() (fastest *Comparison) {
+	for i := range r.Comparison {
+		if c := &r.Comparison[i]; c.Service != Rollcall && (fastest == nil || c.Detection.Median < fastest.Detection.Median) {
+			fastest = c
+		}
+	}
+	return fastest
+}
+
+func (r *Report) detectionTable() table {
+	t := table{title: "Time to remove a crashed node", columns: []string{"Service", "Crashes", "Median", "p90", "Worst", "Median relative to the fastest peer"}}
+	var reference time.Duration
+	if peer := r.fastestPeer(); peer != nil {
+		reference = peer.Detection.Median
+	}
+	for _, c := range r.Comparison {
+		t.add(slices.Concat([]string{c.String()}, c.Detection.cells(), []string{ratio(c.Detection.Median, reference)})...)
+	}
+	return t
+}
+
+func (r *Report) falseRemovalTable() table {
+	t := table{title: "False removals under load", columns: []string{"Load"}}
+	if len(r.Comparison) == 0 {
+		return t
+	}
+	for _, f := range r.Comparison[0].FalseRemovals {
+		t.add(f.Load)
+	}
+	for _, c := range r.Comparison {
+		t.columns = append(t.columns, c.String())
+		for i, f := range c.FalseRemovals[:min(len(c.FalseRemovals), len(t.rows))] {
+			t.rows[i] = append(t.rows[i], strconv.Itoa(f.Nodes))
+		}
+	}
+	return t
+}
+
+func (r *Report) bootTable() table {
+	t := table{title: "Time from a host's boot to every node's view", columns: []string{"Setting", "Boots", "Median", "p90", "Worst"}}
+	for _, c := range r.Comparison {
+		if c.Boot.Count > 0 {
+			t.add(append([]string{c.Setting}, c.Boot.cells()...)...)
+		}
+	}
+	return t
+}
+
+func (r *Report) failoverTable() table {
+	t := table{title: "Time to replace a crashed leader", columns: []string{
+		"Crashed node", "Crashes", "Median", "p90", "Worst", "Stall during the worst", "Longest stall", "Leadership changes per crash", "False removals",
+	}}
+	for _, f := range r.Failover {
+		if len(f.Crashes) == 0 {
+			continue
+		}
+		worst, fewest, most, removed := f.Crashes[0], f.Crashes[0].Elections, 0, 0
+		var stall time.Duration
+		for _, c := range f.Crashes {
+			if c.Decided > worst.Decided {
+				worst = c
+			}
+			stall, fewest, most, removed = max(stall, c.Stall), min(fewest, c.Elections), max(most, c.Elections), removed+c.FalseRemovals
+		}
+		changes := strconv.Itoa(fewest)
+		if most > fewest {
+			changes += fmt.Sprintf(" to %d", most)
+		}
+		name := fmt.Sprintf("%s (%d groups of %d, %s)", capitalize(f.Victim), f.Groups, f.PerGroup, f.Setting)
+		t.add(slices.Concat([]string{name}, f.Decided.cells(), []string{Duration(worst.Stall), Duration(stall), changes, strconv.Itoa(removed)})...)
+	}
+	return t
+}
+
+func (r *Report) costTable() table {
+	t := table{title: "Cost at rest", columns: []string{
+		"Service", "Node", "Whole CPU time per second", "Relative to the fastest peer", "Process", "BPF programs", "Resident memory", "Threads",
+	}}
+	for _, n := range r.Rest {
+		if n.Role != Confined {
+			whole := n.wholeCost()
+			t.add(n.String(), n.describe(), Duration(whole), ratio(whole, r.referenceCost(n.Nodes)), Duration(n.Process), Duration(n.BPF),
+				fmt.Sprintf("%.0f MB", float64(n.Resident)/(1<<20)), strconv.Itoa(n.Threads))
+		}
+	}
+	return t
+}
+
+// referenceCost returns the whole cost of the fastest peer at its fastest setting in a cluster of the given size. It
+// returns 0 if that was not measured.
+func (r *Report) referenceCost(nodes int) time.Duration {
+	peer := r.fastestPeer()
+	for _, n := range r.Rest {
+		if peer != nil && n.Name == peer.Name && n.Nodes == nodes {
+			return n.wholeCost()
+		}
+	}
+	return 0
+}
+
+// noiseTable shows only the cluster size that was measured first.
+func (r *Report) noiseTable() table {
+	t := table{title: "Noise by the service (and by all causes)", columns: []string{"Service", "Node", "Interruptions per second", "Time lost per second", "Longest interruption"}}
+	if r.Baseline == nil {
+		return t
+	}
+	for _, n := range append([]Rest{{Name: Name{Service: "None"}, Noise: r.Baseline}}, r.Rest...) {
+		if n.Nodes == 0 || n.Nodes == r.Rest[0].Nodes {
+			own, all := &n.Noise.Service, &n.Noise.All
+			t.add(n.String(), n.describe(), fmt.Sprintf("%.0f (%.0f)", own.CountPerSecond(), all.CountPerSecond()),
+				fmt.Sprintf("%s (%s)", Duration(own.MeanLost()), Duration(all.MeanLost())), fmt.Sprintf("%s (%s)", Duration(own.Longest), Duration(all.Longest)))
+		}
+	}
+	return t
+}
+
+// busyHost is the CPU time per second that unrelated processes may take before a measurement counts as unreliable.
+const busyHost = 100 * time.Millisecond
+
+// describe names the node's role and the size of its cluster.
+func (n *Rest) describe() string {
+	text := fmt.Sprintf("%s of %d", capitalize(n.Role), n.Nodes)
+	switch n.Role {
+	case "":
+		return "-"
+	case Confined:
+		text = fmt.Sprintf("Leader of %d, with `cpus`", n.Nodes)
+	}
+	switch {
+	case n.Disturbed:
+		text += " (unreliable: the cluster was not at rest)"
+	case n.Noise.Unrelated.MeanLost() > busyHost:
+		text += " (unreliable: the host was busy)"
+	}
+	return text
+}
+
+func (t Times) cells() []string {
+	return []string{strconv.Itoa(t.Count), Duration(t.Median), Duration(t.P90), Duration(t.Worst)}
+}
+
+// Duration formats a time in milliseconds, with three significant digits but at most two decimals.
+func Duration(d time.Duration) string { return number(float64(d)/float64(time.Millisecond)) + " ms" }
+
+// ratio formats value/reference, or "-" if there is no reference.
+func ratio(value, reference time.Duration) string {
+	if reference <= 0 {
+		return "-"
+	}
+	return strconv.FormatFloat(float64(value)/float64(reference), 'f', 2, 64)
+}
+
+func number(v float64) string {
+	decimals := 2
+	if v >= 100 {
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	} else if v >= 10 {
+		decimals = 1
+	}
+	return strings.TrimSuffix(strings.TrimRight(strconv.FormatFloat(v, 'f', decimals, 64), "0"), ".")
+}
+
+func capitalize(s string) string {
+	if s == "" {
+		return s
+	}
+	return strings.ToUpper(s[:1]) + s[1:]
+}

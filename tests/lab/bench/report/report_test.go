@@ -1,0 +1,129 @@
+package report
+
+import (
+	"bytes"
+	"encoding/json"
+	"encoding/xml"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/noise"
+	"rollcall/tests/must"
+)
+
+const ms = time.Millisecond
+
+func comparison(service, setting string, median time.Duration, removed int) Comparison {
+	return Comparison{
+		Name: Name{service, setting}, Nodes: 16, Detection: Times{20, median, median * 11 / 10, 2 * median},
+		FalseRemovals: []FalseRemovals{{"No load", 0}, {"Busy", removed}},
+	}
+}
+
+// noiseOf returns one window in which the service takes the given time per second.
+func noiseOf(perSecond time.Duration) *noise.Result {
+	return &noise.Result{
+		All:     noise.Interruptions{Count: 200, Longest: 3 * ms, Lost: []time.Duration{10 * ms}},
+		Service: noise.Interruptions{Count: 20, Longest: ms / 10, Lost: []time.Duration{perSecond / 5}},
+	}
+}
+
+func example() *Report {
+	r := &Report{
+		Comparison: []Comparison{comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("slow", "a<b", 600*ms, 9), comparison("fast", "", 100*ms, 20)},
+		Failover: []Failover{{
+			Victim: "the root", Setting: "1 ms x 5", Groups: 4, PerGroup: 4, Decided: Times{2, 9 * ms, 30 * ms, 30 * ms},
+			Crashes: []LeaderCrash{{9 * ms, 4 * ms, 2, 0}, {30 * ms, ms, 3, 1}},
+		}},
+		Baseline: noiseOf(0),
+	}
+	r.Rest = []Rest{
+		{Name: r.Comparison[0].Name, Nodes: 16, Role: Member, Noise: noiseOf(2 * ms), BPF: ms / 2, Resident: 24 << 20, Threads: 8},
+		{Name: r.Comparison[2].Name, Nodes: 16, Role: Member, Noise: noiseOf(40 * ms)},
+		{Name: r.Comparison[0].Name, Nodes: 64, Role: Leader, Noise: noiseOf(8 * ms), Disturbed: true},
+	}
+	return r
+}
+
+func TestMarkdownRelatesResultsToTheFastestPeer(t *testing.T) {
+	got := example().Markdown()
+	for _, want := range []string{
+		"| Rollcall, 10 ms x 5 | 20 | 50 ms | 55 ms | 100 ms | 0.50 |",
+		"| slow, a<b | 20 | 600 ms | 660 ms | 1200 ms | 6.00 |",
+		"| Busy | 0 | 9 | 20 |",
+		"| The root (4 groups of 4, 1 ms x 5) | 2 | 9 ms | 30 ms | 30 ms | 1 ms | 4 ms | 2 to 3 | 1 |",
+		"| Rollcall, 10 ms x 5 | Member of 16 | 2 ms | 0.05 | 0 ms | 0.5 ms | 24 MB | 8 |",
+		"| Leader of 64 (unreliable: the cluster was not at rest) | 8 ms | - |",
+		"| fast | Member of 16 | 100 (1000) | 40 ms (50 ms) | 0.1 ms (3 ms) |",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+}
+
+func TestReadReturnsTheSavedReport(t *testing.T) {
+	saved, err := json.Marshal(example())
+	must.Do(t, err)
+	if got, err := Read(bytes.NewReader(saved)); err != nil || !reflect.DeepEqual(got, example()) {
+		t.Errorf("read %+v, %v", got, err)
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	saved, err := json.Marshal(example())
+	must.Do(f, err)
+	f.Add(saved)
+	f.Add([]byte(`{"rest":[{}]}`))
+	f.Add([]byte(`{"comparison":[{}],"failover":[{}],"baseline":{}}`))
+	f.Fuzz(func(_ *testing.T, text []byte) {
+		if r, err := Read(bytes.NewReader(text)); err == nil {
+			r.Markdown()
+			r.Chart()
+		}
+	})
+}
+
+func TestChartPlacesMarkersOnItsAxes(t *testing.T) {
+	text, err := example().Chart()
+	must.Do(t, err)
+	var svg struct {
+		Rects []struct {
+			Class string `xml:"class,attr"`
+			X     int    `xml:"x,attr"`
+			Y     int    `xml:"y,attr"`
+		} `xml:"rect"`
+	}
+	must.Do(t, xml.Unmarshal([]byte(text), &svg))
+	if len(svg.Rects) != 4 {
+		t.Fatalf("want a background and three markers in\n%s", text)
+	}
+	ours, fast, slow := svg.Rects[1], svg.Rects[2], svg.Rects[3]
+	if ours.Class != "ours" || ours.X >= fast.X || fast.X >= slow.X || ours.Y <= slow.Y || slow.Y <= fast.Y {
+		t.Errorf("the markers are in the wrong order: %+v", svg.Rects)
+	}
+	// The axis runs from 10 to 1,000 ms, so 100 ms is in its middle. A marker's radius is 6.
+	if want := (plotLeft+plotRight)/2 - 6; fast.X != want {
+		t.Errorf("the marker for 100 ms is at %d, want %d", fast.X, want)
+	}
+	if _, err := new(Report).Chart(); err == nil {
+		t.Error("drew a chart without a comparison")
+	}
+}
+
+func TestChartLabelsDoNotOverlap(t *testing.T) {
+	services := []Comparison{comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("one", "token 20 ms", 60*ms, 0), comparison("two", "token 30 ms", 70*ms, 0)}
+	c := newChart(services)
+	for _, s := range services {
+		c.label(&s)
+	}
+	for i, a := range c.taken {
+		for _, b := range c.taken[:i] {
+			if a.Overlaps(b) {
+				t.Errorf("the labels at %v and %v overlap", a, b)
+			}
+		}
+	}
+}
