@@ -16,6 +16,13 @@
 // The implementation is in package rollcall/cmd/internal/daemon.
 package main
 
-import "rollcall/cmd/internal/daemon"
+import (
+	"runtime"
+
+	"rollcall/cmd/internal/daemon"
+)
+
+// Locking during initialization keeps main on the main thread, as daemon.Main requires.
+func init() { runtime.LockOSThread() }
 
 func main() { daemon.Main() }

@@ -20,6 +20,7 @@ import (
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/hostlimits"
 	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/version"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
@@ -64,6 +65,7 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 				found = append(found, checkHost(conf)...)
 				found = append(found, a.checkNetwork(c.Context(), conf)...)
 				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
+				found = append(found, checkCPUs(conf, cpuset.Local)...)
 			}
 			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()

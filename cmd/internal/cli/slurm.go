@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/cli/slurm"
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -72,6 +74,7 @@ It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the
 				if dry {
 					s.DryRun = a.stdout
 				}
+				a.confineService()
 				a.streaming = true
 				err := s.Run(ctx)
 				if errors.Is(err, context.DeadlineExceeded) {
@@ -83,6 +86,18 @@ It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the
 	}
 	c.Flags().BoolVar(&dry, "dry-run", false, "print the scontrol commands instead of running them")
 	return c
+}
+
+// confineService moves this process to the CPUs that the daemon's configuration names. The service does not otherwise
+// need that file, so it uses the default CPUs if the file cannot be read.
+func (a *app) confineService() {
+	var configured cpuset.Set
+	if c, err := config.Inventory(config.DefaultPath); err == nil {
+		configured = c.CPUs
+	}
+	if err := cpuset.Apply(configured, cpuset.Affinity()); err != nil {
+		a.note("%v", err)
+	}
 }
 
 func (a *app) slurmConfirmCommand() *cobra.Command {

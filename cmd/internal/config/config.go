@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
@@ -99,8 +100,10 @@ type Config struct {
 	Addresses []netip.Addr
 	Priority  int    // Priority is the daemon's SCHED_RR priority. 0 leaves its scheduling unchanged.
 	Ksoftirqd string // Ksoftirqd is auto, raise or leave.
-	Groups    []Group
-	Virtual   Virtual
+	// CPUs holds the CPUs on which Rollcall may run. If it is empty, those that are not isolated are used.
+	CPUs    cpuset.Set
+	Groups  []Group
+	Virtual Virtual
 
 	// GracePeriod is how long a node must be out of the view before anything irreversible is done to it.
 	GracePeriod time.Duration

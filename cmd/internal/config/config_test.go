@@ -84,6 +84,7 @@ dscp = 10
 address = "10.0.0.9"
 priority = 0
 ksoftirqd = "leave"
+cpus = "0-1,64"
 http = "[fd00::1]:7747"
 hooks = "/h"
 hook_timeout = "5s"

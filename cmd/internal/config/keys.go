@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/view"
 )
 
@@ -81,6 +82,7 @@ var Keys = []Key{
 	{"dscp", "`DSCP` of frames with transport udp", number, integerField(func(c *Config) *uint8 { return &c.DSCP }, 0, 63)},
 	{"address", "comma-separated `LIST` of local addresses, one for each interface (default: a global address of each)", text, field[Config]{set: setAddresses, show: showAddresses}},
 	{"ksoftirqd", "`MODE` for the priority of the ksoftirqd threads: auto, raise or leave", text, stringField(func(c *Config) *string { return &c.Ksoftirqd })},
+	{"cpus", "`LIST` of the CPUs on which Rollcall may run, such as 0-1,64 (default: those outside nohz_full and isolcpus)", text, field[Config]{set: setCPUs, show: func(c *Config) string { return c.CPUs.String() }}},
 	{"priority", "real-time `PRIORITY` of the daemon; 0 leaves its scheduling unchanged", number, integerField(func(c *Config) *int { return &c.Priority }, 0, 99)},
 }
 
@@ -159,6 +161,14 @@ func unlessZero[N comparable](n N) string {
 		return ""
 	}
 	return fmt.Sprint(n)
+}
+
+func setCPUs(c *Config, s string) (err error) {
+	if s == "" {
+		return errors.New("empty; remove the key or give it a value")
+	}
+	c.CPUs, err = cpuset.Parse(s)
+	return err
 }
 
 func showAddresses(c *Config) string {

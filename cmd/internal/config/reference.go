@@ -179,8 +179,13 @@ var topDocs = map[string]KeyDoc{
 		a shared file.`},
 	"ksoftirqd": {Limits: "`auto`, `raise` or `leave`", Text: `Whether the daemon raises the kernel's ksoftirqd threads to
 		real-time priority 99. Before Linux 6.5, packets may wait for these threads, so a busy real-time job can get a live
-		node removed. The mode auto raises them only on such kernels. The cost is that a flood of packets then takes CPU time
+		node removed. The mode auto raises them only on such kernels, and skips the CPUs outside cpus that receive no
+		packets from a rail. The cost is that a flood of packets then takes CPU time
 		from real-time jobs.`},
+	"cpus": {Default: "the CPUs outside `nohz_full` and `isolcpus`, within the daemon's affinity", Limits: "CPUs 0 to 1023", Text: `The
+		CPUs on which the daemon, its hooks, the kernel's heartbeat timers, rollcall-vmd and the Slurm service run, as a list
+		such as 0-1,64. It does not apply to VMs or to the interrupts of network cards. If a host can use none of the listed
+		CPUs, the daemon warns and uses the default.`},
 	"priority": {Text: `The daemon's real-time (SCHED_RR) priority, which keeps view changes fast on a busy host. With 0,
 		the daemon leaves its scheduling unchanged and competes with jobs for the CPU.`},
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"syscall"
 
@@ -13,7 +14,6 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
-	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/version"
 )
 
@@ -23,12 +23,11 @@ const (
 	exitUsage  = 2
 )
 
-// Main runs the command with the arguments of this process.
+// Main runs the command with the arguments of this process. The caller must be locked to the main thread, on which the
+// daemon restarts itself.
 func Main() {
 	hooks.BecomeRunner()
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	defer stop()
-	if err := command().ExecuteContext(ctx); err != nil {
+	if err := commandWith(&scheduler{}).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)
 		var failed runtimeError
 		if errors.As(err, &failed) {
@@ -43,9 +42,12 @@ type runtimeError struct{ error }
 
 func (e runtimeError) Unwrap() error { return e.error }
 
-func command() *cobra.Command {
+// command returns a command that leaves the scheduling of the process unchanged.
+func command() *cobra.Command { return commandWith(nil) }
+
+func commandWith(s *scheduler) *cobra.Command {
 	var path string
-	var check bool
+	var check, showVersion bool
 	c := &cobra.Command{
 		Use:   "rollcalld",
 		Short: "Run the Rollcall membership daemon on this node",
@@ -63,12 +65,10 @@ it from starting. It waits until the problem is fixed, and "systemctl status rol
 Exit codes: 0 after a graceful stop, 1 after a failure, and 2 if the configuration or the command
 line is invalid.`,
 		Example:       "  rollcalld --check\n  rollcalld --config ./rollcall.toml --node cn001",
-		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	c.SetVersionTemplate("rollcalld {{.Version}}\n")
 	c.Flags().SortFlags = false
 	c.Flags().StringVar(&path, "config", config.DefaultPath, "configuration `FILE`; its top-level keys are also flags, but those in [[group]] and [virtual] are not")
 	c.Flags().BoolVar(&check, "check", false, "check the configuration, print a summary and exit")
@@ -76,14 +76,22 @@ line is invalid.`,
 	for _, k := range config.Keys {
 		values[k.Name] = c.Flags().String(flagName(k.Name), k.Default(), k.Usage)
 	}
+	// Cobra's own version flag needs a template for this format. With text/template, the linker must keep every
+	// exported method, which costs megabytes of locked memory.
+	c.InitDefaultHelpFlag()
+	c.Flags().BoolVarP(&showVersion, "version", "v", false, "version for rollcalld")
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if showVersion {
+			_, err := fmt.Fprintln(c.OutOrStdout(), "rollcalld", version.String())
+			return err
+		}
 		set := map[string]string{}
 		for key, value := range values {
 			if c.Flags().Changed(flagName(key)) {
 				set[key] = *value
 			}
 		}
-		args := arguments{path, set}
+		args := arguments{config: path, flags: set, scheduler: s}
 		if !check {
 			return args.serve(c.Context())
 		}
@@ -98,9 +106,11 @@ line is invalid.`,
 
 // serve waits until the daemon can start, and then runs it until ctx ends.
 func (a *arguments) serve(ctx context.Context) error {
-	limitProcs()
-	restore := raisePriority()
-	defer restore()
+	if err := a.scheduler.start(); err != nil {
+		return runtimeError{err}
+	}
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
@@ -111,9 +121,7 @@ func (a *arguments) serve(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	if p.cfg.Priority == 0 {
-		restore()
-	}
+	runtime.UnlockOSThread() // No further restart follows, and a locked loop would wake up more slowly.
 	p.hangups = hangups
 	log, flush := newLog(os.Stderr, p.cfg.LogLevel, p.cfg.Node)
 	defer flush.Close()
@@ -121,17 +129,6 @@ func (a *arguments) serve(ctx context.Context) error {
 		return runtimeError{err}
 	}
 	return nil
-}
-
-// raisePriority switches to the default real-time priority until the configured one is known. On a fully loaded node,
-// reading the configuration at normal priority could take longer than the daemon may be absent. restore undoes the
-// change. A failure is ignored here, and is logged when setting the configured priority fails too.
-func raisePriority() (restore func()) {
-	previous, err := schedule.Current()
-	if err != nil || setRealtimePriority(config.DefaultPriority) != nil {
-		return func() {}
-	}
-	return func() { _ = previous.ApplyToProcess() }
 }
 
 func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }

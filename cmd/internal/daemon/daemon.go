@@ -37,7 +37,7 @@ type daemon struct {
 // for the node afterwards.
 func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	var privileges privileges
-	privileges.realtime = tryRealtime(p.cfg.Priority, log)
+	privileges.realtime = checkRealtime(p.cfg.Priority, log)
 	if err := p.open(); err != nil {
 		return err
 	}
@@ -60,6 +60,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 		return err
 	}
 	defer d.sender.Close()
+	d.warnings.cpus.Set(p.cpuWarning)
 	d.warnings.receive.apply()
 	d.serve(ctx, services, l)
 	description := plane.Describe()

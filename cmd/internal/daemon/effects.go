@@ -111,7 +111,7 @@ func (fx *effectRunner) tick() {
 	fx.refresh()
 	fx.maintenance.Tick()
 	fx.warnings.leave.retrySave()
-	fx.warnings.receive.checkHotplug()
+	fx.warnings.receive.recheck()
 	description := fx.plane.Describe()
 	fx.warnings.logChanges(&description)
 	fx.notifier.tick()

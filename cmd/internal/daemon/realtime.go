@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"strings"
 	"sync/atomic"
 
@@ -15,39 +14,12 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/schedule/softirqd"
 )
 
-// maxProcs is the daemon's GOMAXPROCS: one thread for the loop and one for everything else. More would only take CPU
-// time from jobs.
-const maxProcs = 2
-
-// limitProcs sets GOMAXPROCS to maxProcs, or to 1 if the daemon may use only one CPU. The loop calls it on every tick,
-// because a site may confine the daemon to one CPU after it has started.
-//
-// During a garbage collection, one thread may spin until another has finished. If both have real-time priority and
-// share a CPU, the spinning thread keeps that CPU for a whole SCHED_RR time slice, which stalls the daemon for 100 ms.
-func limitProcs() {
-	cpus := runtime.NumCPU()
-	var allowed unix.CPUSet
-	if unix.SchedGetaffinity(os.Getpid(), &allowed) == nil {
-		cpus = allowed.Count()
-	}
-	runtime.GOMAXPROCS(min(maxProcs, cpus))
-}
-
 // privileges records whether the process obtained real-time priority and locked memory.
 type privileges struct{ realtime, locked bool }
-
-// setRealtimePriority gives all threads of the process the same SCHED_RR priority. In some places Go's scheduler and
-// garbage collector spin until another thread has finished. A thread with a lower priority would never get the CPU from
-// the spinning one. With equal priorities, it runs when the time slice ends.
-func setRealtimePriority(priority int) error {
-	if err := schedule.RoundRobin(priority).ApplyToProcess(); err != nil {
-		return fmt.Errorf("%w; grant CAP_SYS_NICE or set priority = 0", err)
-	}
-	return nil
-}
 
 // lockMemory prevents page faults that would wait for a disk. It locks pages once they are used, and reads the whole
 // executable now, because the file server that holds it may be the next node to fail.
@@ -78,18 +50,19 @@ func lockMemory() error {
 	return nil
 }
 
-// tryRealtime sets the configured priority, and reports whether that succeeded. It must run before the BPF programs are
-// loaded. The verifier needs half a second of CPU time, which can take half a minute on a busy node, and a leader's
-// daemon must be back within agent_grace.
-func tryRealtime(priority int, log zerolog.Logger) (realtime bool) {
+// checkRealtime reports whether the daemon has obtained the configured real-time priority, and logs a warning if not.
+func checkRealtime(priority int, log zerolog.Logger) (realtime bool) {
 	if priority == 0 {
 		return false
 	}
-	if err := setRealtimePriority(priority); err != nil {
-		log.Warn().Err(err).Msg("failed to set real-time priority; the daemon may have to wait for a CPU")
-		return false
+	current, err := schedule.Current()
+	if err == nil && current.Priority() != priority {
+		err = fmt.Errorf("the kernel refused priority %d; grant CAP_SYS_NICE and a real-time budget, or set priority = 0", priority)
 	}
-	return true
+	if err != nil {
+		log.Warn().Err(err).Msg("failed to set real-time priority; the daemon may have to wait for a CPU")
+	}
+	return err == nil
 }
 
 // tryLockMemory calls lockMemory, and reports whether that succeeded.
@@ -104,33 +77,36 @@ func tryLockMemory(log zerolog.Logger) (locked bool) {
 // receivePriority ensures that packets reach the data plane even while jobs keep all CPUs busy. It raises the priority
 // of ksoftirqd if the kernel needs that, and warns about the cases that it cannot fix.
 type receivePriority struct {
-	ksoftirqd    string // the value of the ksoftirqd setting
-	interfaces   []string
-	record       string      // the file that stores the threads' original priorities
-	online       *os.File    // the sysfs file that lists the online CPUs
-	onlineCPUs   string      // the content of that file at the last check
-	watchHotplug atomic.Bool // whether CPUs that come online later must be handled too
-	current      atomic.Pointer[[]string]
+	ksoftirqd  string // the value of the ksoftirqd setting
+	interfaces []string
+	cpus       cpuset.Set  // the value of the cpus setting
+	record     string      // the file that stores the threads' original priorities
+	watch      atomic.Bool // whether a change of the receiving CPUs must be handled; false during a recheck
+	handled    cpuset.Set  // the receiving CPUs at the last call of apply
+	current    atomic.Pointer[[]string]
 }
 
-// checkHotplug calls apply in the background if the set of online CPUs has changed. The loop calls it on every tick.
-func (r *receivePriority) checkHotplug() {
-	if !r.watchHotplug.Load() {
+// receiving returns the CPUs whose ksoftirqd may have to process frames. With ksoftirqd = "raise", all CPUs count.
+func (r *receivePriority) receiving() cpuset.Set {
+	if r.ksoftirqd == config.KsoftirqdRaise {
+		return cpuset.Local.Online()
+	}
+	return cpuset.Local.Online().Minus(cpuset.Local.Undisturbed(r.cpus, r.interfaces))
+}
+
+// recheck calls apply in the background if a CPU has come online or an interrupt has moved. The loop calls it on every
+// tick.
+func (r *receivePriority) recheck() {
+	if !r.watch.CompareAndSwap(true, false) {
 		return
 	}
-	if r.online == nil {
-		var err error
-		if r.online, err = os.Open("/sys/devices/system/cpu/online"); err != nil {
+	go func() {
+		if r.receiving() == r.handled {
+			r.watch.Store(true)
 			return
 		}
-	}
-	var list [4096]byte // the maximum size of a sysfs file
-	n, _ := r.online.ReadAt(list[:], 0)
-	if string(list[:n]) == r.onlineCPUs {
-		return
-	}
-	r.onlineCPUs = string(list[:n])
-	go r.apply()
+		r.apply()
+	}()
 }
 
 // apply raises the priorities as configured, and records a warning for each remaining risk.
@@ -155,12 +131,15 @@ func (r *receivePriority) apply() {
 // raise gives ksoftirqd real-time priority if the configuration asks for it. Its error explains why packets may still
 // be delayed.
 func (r *receivePriority) raise(release, version string) error {
-	r.watchHotplug.Store(r.ksoftirqd == config.KsoftirqdRaise || softirqd.Needed(release))
+	if r.ksoftirqd == config.KsoftirqdRaise || softirqd.Needed(release) {
+		r.handled = r.receiving()
+		defer r.watch.Store(true)
+	}
 	switch {
 	case strings.Contains(version, "PREEMPT_RT"):
 		return errors.New("with PREEMPT_RT, packets wait for the irq/* threads, which have priority 50; give jobs a lower priority, or give the interface's threads a higher one")
 	case r.ksoftirqd == config.KsoftirqdRaise || r.ksoftirqd == config.KsoftirqdAuto && softirqd.Needed(release):
-		return softirqd.Raise(r.record)
+		return softirqd.Raise(r.record, cpuset.Local.Online().Minus(r.handled))
 	case !softirqd.Needed(release):
 		return nil
 	}

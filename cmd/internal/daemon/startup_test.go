@@ -93,7 +93,7 @@ func TestDaemonWaitsForInterface(t *testing.T) {
 		return
 	}
 	path := singleNodeConfig(t)
-	l := startWaitingDaemon(t, arguments{path, map[string]string{"interfaces": "ib0", "address": "192.0.2.1", "socket": filepath.Dir(path) + "/api"}})
+	l := startWaitingDaemon(t, arguments{config: path, flags: map[string]string{"interfaces": "ib0", "address": "192.0.2.1", "socket": filepath.Dir(path) + "/api"}})
 	l.expectWaiting("interface ib0 does not exist")
 	if d, err := l.client.View(t.Context()); err != nil || d.Valid || len(d.Members) != 2 {
 		t.Errorf("view %+v, %v", d, err)
@@ -134,7 +134,7 @@ func TestDaemonWaitsForFilesAndHostName(t *testing.T) {
 	name("localhost")
 	dir := t.TempDir()
 	path, secret := dir+"/etc/rollcall/rollcall.toml", dir+"/secrets/key"
-	l := startWaitingDaemon(t, arguments{path, map[string]string{"socket": dir + "/api", "key_file": secret}})
+	l := startWaitingDaemon(t, arguments{config: path, flags: map[string]string{"socket": dir + "/api", "key_file": secret}})
 	l.expectWaiting("rollcall.toml: no such file")
 	if d, err := l.client.View(t.Context()); err != nil || d.Valid {
 		t.Errorf("view %+v, %v", d, err)
@@ -172,7 +172,7 @@ func TestDaemonWaitsForResources(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:7746")
 	must.Do(t, err)
 	must.Do(t, os.WriteFile(dir+"/state", nil, 0o600))
-	l := startWaitingDaemon(t, arguments{path, map[string]string{"socket": t.TempDir() + "/api"}})
+	l := startWaitingDaemon(t, arguments{config: path, flags: map[string]string{"socket": t.TempDir() + "/api"}})
 	l.expectWaiting(dir + "/state")
 	must.Do(t, os.Remove(dir+"/state"))
 	l.hangups <- unix.SIGHUP

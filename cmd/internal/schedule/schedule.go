@@ -68,12 +68,15 @@ func (p *Policy) UnmarshalText(text []byte) error {
 // ApplyToThread applies the policy to the calling thread.
 func (p Policy) ApplyToThread() error { return p.set(0) }
 
-// ApplyToProcess applies the policy to all threads of this process. A single real-time thread is not enough in a Go
-// program, because it waits for all other threads, even starved ones, whenever the runtime stops the world.
+// ApplyToProcess applies the policy to all threads of this process. It can deadlock if the process has only one CPU, so
+// daemons must use Restart instead.
 func (p Policy) ApplyToProcess() error { return p.ApplyToPID(os.Getpid()) }
 
 // ApplyToPID applies the policy to all threads of the given process, including threads that start during the call.
-func (p Policy) ApplyToPID(process int) error {
+func (p Policy) ApplyToPID(process int) error { return EachThread(process, p.set) }
+
+// EachThread calls f once for each thread of a process, including threads that start during the call.
+func EachThread(process int, f func(thread int) error) error {
 	done := map[int]bool{}
 	for {
 		tasks, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", process))
@@ -87,7 +90,7 @@ func (p Policy) ApplyToPID(process int) error {
 				continue
 			}
 			done[id], settled = true, false
-			if err := p.set(id); err != nil {
+			if err := f(id); err != nil {
 				return err
 			}
 		}

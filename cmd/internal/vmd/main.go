@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/version"
 	"rollcall/cmd/internal/vmd/qemu"
 	"rollcall/view/publish"
@@ -83,8 +84,12 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	}
 	defer held.Close()
 	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
+	inherited := cpuset.Affinity()
+	if err := cpuset.Apply(cfg.CPUs, inherited); err != nil {
+		log.Warn().Err(err).Msg("failed to apply the key cpus")
+	}
 	disks := sharedDisksOf(cfg, dir)
-	driver := &qemuDriver{Config: cfg, log: log, disks: disks, accelerators: map[string]qemu.Accelerator{}}
+	driver := &qemuDriver{Config: cfg, log: log, disks: disks, vmCPUs: inherited, accelerators: map[string]qemu.Accelerator{}}
 	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
 	rec := &reconciler{
 		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,

@@ -14,6 +14,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/vmd/libvirt"
 	"rollcall/cmd/internal/vmd/qemu"
 	"rollcall/dataplane"
@@ -24,6 +25,7 @@ type qemuDriver struct {
 	*config.Config
 	log     zerolog.Logger
 	disks   *sharedDisks
+	vmCPUs  cpuset.Set // vmCPUs is the affinity of VMs. If it is empty, they inherit that of this process.
 	trialMu sync.Mutex
 	// accelerators caches the fastest working accelerator for each kernel path. It is guarded by trialMu.
 	accelerators map[string]qemu.Accelerator
@@ -114,6 +116,11 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 		return asRunningVM(e.libvirt.Start(ctx, vmDir, options, deviceOf(m.ID), tap))
 	}
 	options.OnSpawn = func(pid int) {
+		if !e.vmCPUs.Empty() {
+			if err := e.vmCPUs.Confine(pid); err != nil {
+				e.log.Warn().Err(err).Msg("failed to set the VM's affinity; it shares the CPUs of rollcall-vmd")
+			}
+		}
 		if err := confine(ctx, pid, c, m, accel); err != nil {
 			e.log.Warn().Err(err).Msg("failed to create a systemd scope; the VM runs without resource limits")
 		}

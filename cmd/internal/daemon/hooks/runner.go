@@ -24,6 +24,10 @@ import (
 // runnerName is the argv[0] with which the daemon starts its own executable as the runner.
 const runnerName = "rollcalld-hooks"
 
+// loweredVariable is set once the runner has restarted itself with normal priority. The daemon cannot start it with that
+// priority, because the daemon is blocked until its child has had the CPU.
+const loweredVariable = "ROLLCALLD_HOOKS_LOWERED"
+
 // job asks the runner to run the programs for one change, sequentially. The runner sends one report per program.
 type job struct {
 	Programs []string
@@ -91,7 +95,7 @@ func (r *runner) send(o *job) error {
 
 func (r *runner) start() (err error) {
 	c := exec.Command("/proc/self/exe") // This is the running binary, even if an upgrade has replaced the file.
-	c.Args, c.Dir, c.Env, c.Stderr = []string{runnerName}, "/", []string{}, os.Stderr
+	c.Args, c.Dir, c.Env, c.Stderr = []string{runnerName}, "/", []string{"GOMAXPROCS=1"}, os.Stderr
 	if r.jobs, err = c.StdinPipe(); err != nil {
 		return err
 	}
@@ -122,7 +126,11 @@ func BecomeRunner() {
 	if os.Args[0] != runnerName {
 		return
 	}
-	if err := serve(os.Stdin, os.Stdout); err != nil {
+	run := func() error { return serve(os.Stdin, os.Stdout) }
+	if os.Getenv(loweredVariable) == "" {
+		run = func() error { return schedule.Nice(0).Restart(loweredVariable + "=1") }
+	}
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -131,9 +139,6 @@ func BecomeRunner() {
 
 // serve executes jobs until its input ends.
 func serve(jobs io.Reader, reports io.Writer) error {
-	if err := schedule.Nice(0).ApplyToProcess(); err != nil {
-		return err
-	}
 	// Hooks must not inherit the descriptors with which the daemon was started.
 	if err := unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil {
 		return fmt.Errorf("close the daemon's file descriptors: %w", err)

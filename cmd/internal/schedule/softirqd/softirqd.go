@@ -17,6 +17,7 @@ import (
 
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/schedule/cpuset"
 )
 
 // Prefix is the prefix of the threads' names.
@@ -51,15 +52,18 @@ func Lowest(prefix string) (int, error) {
 	return lowest, err
 }
 
-// Raise gives SCHED_FIFO with Priority to the threads that have a lower priority. It first saves their policies in the
-// file record.
-func Raise(record string) error {
+// Raise gives SCHED_FIFO with Priority to the threads that have a lower priority, except for those of the spared CPUs.
+// It first saves their policies in the file record.
+func Raise(record string, spared cpuset.Set) error {
 	before, err := read(record)
 	if err != nil {
 		return err
 	}
 	var low []int
 	err = forEachThread(Prefix, func(name string, thread int) error {
+		if cpu, err := strconv.Atoi(strings.TrimPrefix(name, Prefix)); err == nil && spared.Has(cpu) {
+			return nil
+		}
 		now, err := schedule.PolicyOf(thread)
 		if err != nil || now.Priority() >= Priority {
 			return err

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/tests/must"
 )
 
@@ -50,8 +51,14 @@ func TestRestoreUndoesRaise(t *testing.T) {
 	if done, err := Restore(record); done || err != nil {
 		t.Errorf("restored without a record: %v, %v", done, err)
 	}
+	var first cpuset.Set
+	first.Add(0)
+	must.Do(t, Raise(record, first))
+	if now, err := policies(); now[Prefix+"0"] != before[Prefix+"0"] || err != nil {
+		t.Errorf("the thread of a spared CPU has changed: %v, %v", now, err)
+	}
 	for range 2 { // The second call stands for a second daemon.
-		must.Do(t, Raise(record))
+		must.Do(t, Raise(record, cpuset.Set{}))
 		if lowest, err := Lowest(Prefix); lowest != Priority || err != nil {
 			t.Errorf("the lowest has priority %d, %v", lowest, err)
 		}
@@ -63,7 +70,7 @@ func TestRestoreUndoesRaise(t *testing.T) {
 		t.Errorf("%v before, %v after, %v", before, after, err)
 	}
 	must.Do(t, os.WriteFile(record, []byte("{"), 0o644))
-	if err := Raise(record); err == nil {
+	if err := Raise(record, cpuset.Set{}); err == nil {
 		t.Error("Raise succeeded although the record is unreadable")
 	}
 }
