@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/klauspost/compress/gzhttp"
-	"github.com/klauspost/compress/gzip"
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/statuspage"
@@ -118,16 +116,6 @@ func notOverHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNotFound)
 	why := fmt.Sprintf("%.80q is not available over the network; use rollcall or the daemon's Unix socket on the host", r.URL.Path)
 	_ = json.NewEncoder(w).Encode(publish.ErrorDocument{Error: why})
-}
-
-// compressed wraps h with gzip for long responses, if the client accepts it. The view of a large cluster has megabytes,
-// mostly of names. Stateless compression favors speed over ratio, and an idle stream holds no compressor memory.
-func compressed(h http.Handler) http.Handler {
-	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), gzhttp.CompressionLevel(gzip.StatelessCompression))
-	if err != nil {
-		panic(err) // The options above are valid.
-	}
-	return wrap(h)
 }
 
 // The daemon builds responses at real-time priority, ahead of every job on the node, and any host may send HTTP
