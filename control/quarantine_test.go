@@ -187,6 +187,55 @@ func TestIndependentFlappersAreQuarantined(t *testing.T) {
 	}
 }
 
+// probationLength is the least time that the 14 answered probes of a probation take.
+const probationLength = 13 * interval
+
+// TestRebootExemptsFromProbation checks that a host that crashed rejoins without a test of its link.
+func TestRebootExemptsFromProbation(t *testing.T) {
+	s := quarantineHarness(t)
+	victim := s.hosts[7]
+	victim.crash()
+	s.wait(3 * time.Second)
+	victim.boot()
+	if took := s.timeAdmission(victim); took >= probationLength {
+		t.Errorf("the admission of a rebooted host took %v", took)
+	}
+}
+
+// TestRebootDoesNotExcuseFailedProbation checks that a link that has failed a test is tested again after a reboot.
+func TestRebootDoesNotExcuseFailedProbation(t *testing.T) {
+	s := quarantineHarness(t)
+	victim := s.hosts[7]
+	setLinks(false, victim)
+	s.wait(3 * time.Second)
+	setLinks(true, victim)
+	s.awaitSlot(victim)
+	s.wait(3 * interval)
+	victim.crash() // The remaining probes are lost.
+	s.wait(5 * time.Second)
+	victim.boot()
+	if took := s.timeAdmission(victim); took < probationLength {
+		t.Errorf("%s was admitted after %v, without a test of its link", victim.name, took)
+	}
+}
+
+// awaitSlot waits until the leader has given a joining host a slot.
+func (s *harness) awaitSlot(h *host) {
+	if !s.run(s.Now+time.Minute, func() bool { return h.reg.State == control.RegisterJoining }) {
+		s.t.Fatalf("%s did not get a slot", h.name)
+	}
+}
+
+// timeAdmission returns the time from when a joining host gets its slot until all hosts agree.
+func (s *harness) timeAdmission(h *host) time.Duration {
+	s.awaitSlot(h)
+	began := s.Now
+	if !s.settles(s.hosts) {
+		s.t.Fatalf("%s stays out", h.name)
+	}
+	return s.Now - began
+}
+
 // TestStallDuringProbationKeepsNoNodeOut lets a switch fail again while its nodes are on probation. They must return
 // as soon as the switch does, without the pause that a node with a bad link gets.
 func TestStallDuringProbationKeepsNoNodeOut(t *testing.T) {

@@ -93,6 +93,9 @@ func (s *harness) perform(d *datadriven.TestData) string {
 		s.run(s.Now+time.Duration(intervals*float64(interval)), nil)
 	case "agree":
 		last = s.agree(d, hosts)
+	case "probation":
+		s.awaitSlot(hosts[0])
+		s.wait(2 * interval)
 	case "proposal":
 		s.proposal(d)
 	case "status":

@@ -58,6 +58,16 @@ var quarantineMutants = []mutant{
 		check:   "../control/internal/hierarchy TestAnnouncedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
+		name:    "a rebooted host is tested like a bad link",
+		patches: []patch{{"internal/admission/probation.go", "return previous != nil && ", "return false && "}},
+		check:   "../control TestRebootExemptsFromProbation", breaks: "took",
+	},
+	{
+		name:    "a reboot excuses a failed probation",
+		patches: []patch{{"internal/admission/probation.go", "!r.HasFailedProbation() && ", ""}},
+		check:   "../control TestRebootDoesNotExcuseFailedProbation", breaks: "was admitted",
+	},
+	{
 		name:    "a stall during probation is penalized like a bad link",
 		patches: []patch{{"internal/quarantine/probation.go", "if failed < quickRetries {", "if failed += quickRetries; false {"}},
 		check:   "../control TestStallDuringProbationKeepsNoNodeOut", breaks: "G13",

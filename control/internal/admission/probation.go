@@ -13,7 +13,7 @@ func (ad *Admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
 	b := &ad.Batch
 	for s := b.joiners.First(); s < rules.Slots; s = b.joiners.Next(s + 1) {
 		r := ad.departures.RecentRemovals(n, b.Roster.At(s).Name)
-		if r == nil {
+		if r == nil || !r.HasFailedProbation() && ad.hasRebooted(b.Roster.At(s)) {
 			continue
 		}
 		p := b.probationOf(s)
@@ -42,6 +42,13 @@ func (ad *Admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
 		}
 	}
 	return pending
+}
+
+// hasRebooted reports whether a joining node's host has rebooted since the node last had a slot. The reboot then
+// explains its removal, so there is no reason to suspect its link.
+func (ad *Admitter) hasRebooted(joiner *rules.Entry) bool {
+	previous := ad.proposer.Roster.Named(joiner.Name)
+	return previous != nil && rules.OtherBoot(previous.Incarnation, joiner.Incarnation)
 }
 
 // probationOf returns the probation of a joining node, and starts one if there is none.
