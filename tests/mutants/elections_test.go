@@ -3,6 +3,11 @@ package mutants
 // electionMutants disable the rules for elections and leadership transfers (G8).
 var electionMutants = []mutant{
 	{
+		name:    "successors that wake late all campaign at once",
+		patches: []patch{{"internal/node/election.go", "n.Follower.DeferAfterDelay(n.State, turn)", "_ = n.Follower.DeferAfterDelay"}},
+		check:   "../control TestTranscripts/successors-wake-late", breaks: "n2: starts an election",
+	},
+	{
 		name:    "the next follower in rank outbids a candidate that it has just promised",
 		patches: []patch{{"internal/node/election.go", "n.Follower.DeferToCandidate(n.State)", "_ = n.Follower.DeferToCandidate"}},
 		check:   "../control/internal/node TestSecondSuccessorDefersToFirst", breaks: "outbids the candidate that it has just promised",
