@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"runtime/debug"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -33,6 +34,10 @@ type daemon struct {
 	context    context.Context // context outlives an API request, for the key withdrawal that a reload starts.
 }
 
+// startupLength is the time after which the daemon has usually loaded all BPF programs and joined. It then returns the
+// memory that this needed, which the runtime would otherwise keep for minutes because an idle daemon allocates little.
+const startupLength = time.Second
+
 // run runs the daemon until ctx ends, and returns nil after a graceful shutdown. The kernel keeps answering heartbeats
 // for the node afterwards.
 func run(ctx context.Context, p *plan, log zerolog.Logger) error {
@@ -45,6 +50,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	l, plane := p.resources.listeners, p.resources.plane
 	// Memory is locked only now, so that the memory used for loading the BPF programs can be released.
 	privileges.locked = tryLockMemory(log)
+	defer time.AfterFunc(startupLength, debug.FreeOSMemory).Stop()
 
 	previous := p.findPreviousIdentity(plane)
 	if previous != nil {
