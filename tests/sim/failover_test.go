@@ -8,9 +8,9 @@ import (
 	"rollcall/control"
 )
 
-// TestFailoverAtOneMillisecond crashes leaders of four groups of four at 1 ms x 5. At that interval the daemons are slow
-// compared with the heartbeats: a wake-up takes up to 0.5 ms, an RPC up to 2 ms, and a disk write 5 ms. Each crash must
-// still be decided quickly, by one election for each role that the victim had.
+// TestFailoverAtOneMillisecond crashes leaders of four groups of four at 1 ms x 5. At that interval the daemons are
+// slow compared with the heartbeats: a wake-up takes up to 0.5 ms, an RPC up to 2 ms, and a disk write 5 ms. Each crash
+// must still be decided quickly, by one election for each role that the victim had.
 func TestFailoverAtOneMillisecond(t *testing.T) {
 	for name, c := range map[string]struct {
 		victim func(w scenario) *host

@@ -98,10 +98,10 @@ group = [{id = 3, nodes = "a,b", transport = "ether"}]
 	c, err := Parse("f", []byte(text), nil)
 	must.Do(t, err)
 	got := fmt.Sprint(c.Node, c.Interfaces, c.Profile, c.Interval, c.Rounds, c.Attach, c.Pacer, c.Transport, c.KeyFile, c.Founders, c.Prefer, c.Avoid, c.Contacts, c.RPC,
-		c.Socket, c.StateDir, c.PinDir, c.AgentGrace, c.OnStale, c.Quarantine, c.FoundWait, c.JoinWindow, c.LogLevel, c.EtherType, c.Port, c.DSCP, c.Addresses, c.Priority, c.Ksoftirqd, c.HTTP, c.Hooks, c.HookTimeout, c.GracePeriod, c.OwnGroup().ID)
+		c.Socket, c.StateDir, c.PinDir, c.AgentGrace, c.OnStale, c.Quarantine, c.FoundWait, c.JoinWindow, c.LogLevel, c.EtherType, c.Port, c.DSCP, c.Addresses, c.Priority, c.Ksoftirqd, c.HTTP, c.Hooks, c.HookTimeout, c.GracePeriod, c.CPUs, c.OwnGroup().ID)
 	want := fmt.Sprint("a", []string{"v0"}, "custom", 20*time.Millisecond, 7, "tc", "kernel", "ether", "/k", []string{"a"}, []string{"b"}, []string{"a"},
 		[]string{"b:1", "10.0.0.1:2", "[fd00::1]:3"}, netip.MustParseAddrPort("10.0.0.9:7000"),
-		"/s", "/st", "/p", 3*time.Second, "remove", 4, time.Second, time.Duration(0), "debug", 0x88b6, 7000, 10, []netip.Addr{netip.MustParseAddr("10.0.0.9")}, 0, "leave", "[fd00::1]:7747", "/h", 5*time.Second, time.Duration(0), 3)
+		"/s", "/st", "/p", 3*time.Second, "remove", 4, time.Second, time.Duration(0), "debug", 0x88b6, 7000, 10, []netip.Addr{netip.MustParseAddr("10.0.0.9")}, 0, "leave", "[fd00::1]:7747", "/h", 5*time.Second, time.Duration(0), " 0-1,64 ", 3)
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

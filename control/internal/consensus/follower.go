@@ -145,8 +145,8 @@ func (f *Follower) DeferToCandidate(n *member.State) {
 	f.rivalBallot, f.CampaignAt = p, max(f.CampaignAt, n.Now.Add(2*n.Reg.Interval()))
 }
 
-// DeferAfterDelay restores the order of succession if this daemon has missed its turn by an interval or more. The cause,
-// such as a parallel job or a paused hypervisor, may have delayed the earlier successors equally. If all of them
+// DeferAfterDelay restores the order of succession if this daemon has missed its turn by an interval or more. The
+// cause, such as a parallel job or a paused hypervisor, may have delayed the earlier successors equally. If all of them
 // campaigned on waking, each would depose the one before it. A follower defers only once for each campaign.
 func (f *Follower) DeferAfterDelay(n *member.State, turn rules.Time) {
 	if i := n.Reg.Interval(); f.CampaignAt < turn && n.Now.Since(turn) >= i {

@@ -171,7 +171,8 @@ func (n *Node) succeedResignedLeader() bool {
 
 // mayCampaign reports whether a follower whose turn comes at the given time may campaign now. A follower waits longer
 // after a failed campaign, if another candidate has just got its promise, or if its daemon woke late. It also needs the
-// roster of the view that it has accepted. If the answer is no, mayCampaign requests a later step or fetches the roster.
+// roster of the view that it has accepted. If the answer is no, mayCampaign requests a later step or fetches the
+// roster.
 func (n *Node) mayCampaign(turn rules.Time) bool {
 	n.Follower.DeferToCandidate(n.State)
 	n.Follower.DeferAfterDelay(n.State, turn)

@@ -15,8 +15,8 @@ import (
 // A node that was removed recently must therefore pass a probation. It gets a slot and a register, but is not in a view
 // yet. The leader probes that register directly, without retries. The node is admitted once it has answered
 // AnswersNeeded probes. If it can no longer reach that number, it must wait before the next attempt, and longer after
-// each failure. A node whose host has rebooted is exempt, unless it has already failed a probation. If its link is lossy
-// as well, the node is removed once more and is tested then.
+// each failure. A node whose host has rebooted is exempt, unless it has already failed a probation. If its link is
+// lossy as well, the node is removed once more and is tested then.
 //
 // A node that loses 10% of its frames in each direction passes 14 of 15 probations. A node that loses 80% of the frames
 // that it sends passes two in a million. After repairing a link, the operator can end the wait with the readmit

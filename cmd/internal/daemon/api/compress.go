@@ -11,9 +11,10 @@ import (
 // minCompressed is the size in bytes of the shortest response that is compressed.
 const minCompressed = 1024
 
-// compressed wraps h with gzip for long responses and for streams, if the client accepts it. The view of a large cluster
-// has megabytes, mostly of names. Stateless compression favors speed over ratio, and an idle stream holds no compressor
-// memory. The library's own wrapper is not used, because it links zstd, which costs a megabyte of locked memory.
+// compressed wraps h with gzip for long responses and for streams, if the client accepts it. The view of a large
+// cluster has megabytes, mostly of names. Stateless compression favors speed over ratio, and an idle stream holds no
+// compressor memory. The library's own wrapper is not used, because it links zstd, which costs a megabyte of locked
+// memory.
 func compressed(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add("Vary", "Accept-Encoding")

@@ -24,8 +24,8 @@ import (
 // runnerName is the argv[0] with which the daemon starts its own executable as the runner.
 const runnerName = "rollcalld-hooks"
 
-// loweredVariable is set once the runner has restarted itself with normal priority. The daemon cannot start it with that
-// priority, because the daemon is blocked until its child has had the CPU.
+// loweredVariable is set once the runner has restarted itself with normal priority. The daemon cannot start it with
+// that priority, because the daemon is blocked until its child has had the CPU.
 const loweredVariable = "ROLLCALLD_HOOKS_LOWERED"
 
 // job asks the runner to run the programs for one change, sequentially. The runner sends one report per program.
