@@ -36,7 +36,7 @@ type daemon struct {
 
 // startupLength is the time after which the daemon has usually loaded all BPF programs and joined. It then returns the
 // memory that this needed, which the runtime would otherwise keep for minutes because an idle daemon allocates little.
-const startupLength = time.Second
+const startupLength = 300 * time.Millisecond
 
 // run runs the daemon until ctx ends, and returns nil after a graceful shutdown. The kernel keeps answering heartbeats
 // for the node afterwards.
