@@ -32,12 +32,19 @@ static pmix_value_t *query(const char *key, const char *job)
 	pmix_info_t *answers, qualifier;
 	pmix_query_t request = {keys, job ? &qualifier : NULL, job != NULL};
 	pmix_value_t *value = calloc(1, sizeof(*value));
-	pmix_status_t status = PMIX_ERR_NOT_FOUND;
-	size_t count;
+	pmix_status_t status;
+	size_t count = 0;
 
 	if (job)
 		PMIx_Info_load(&qualifier, PMIX_NSPACE, job, PMIX_STRING);
-	check(value ? PMIx_Query_info(&request, 1, &answers, &count) : PMIX_ERR_NOMEM, key);
+	status = value ? PMIx_Query_info(&request, 1, &answers, &count) : PMIX_ERR_NOMEM;
+	if (job && status == PMIX_ERR_NOT_FOUND) {
+		/* If a lost node returns and reports its ranks, mpirun can complete the job and then forget it. */
+		fputs("ulfm-notify: warning: the job has ended, but mpirun no longer has its exit codes\n", stderr);
+		exit(0);
+	}
+	check(status, key);
+	status = PMIX_ERR_NOT_FOUND;
 	for (size_t i = 0; i < count; i++)
 		if (!strcmp(answers[i].key, key))
 			status = PMIx_Value_xfer(value, &answers[i].value);
