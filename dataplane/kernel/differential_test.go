@@ -62,6 +62,7 @@ type differential struct {
 	entryIndex int
 	frames     int
 	beats      int
+	ownVotes   int        // the heartbeats to which the leader's own reply was counted
 	woken      rules.Wake // every wake reason seen so far
 	input      any        // the current input, for failure messages
 }
@@ -168,6 +169,9 @@ func (d *differential) beat() {
 	d.woken |= wake
 	if sent {
 		d.beats++
+		if t.Heard[r.Slot%rules.Slots].EchoAt == d.now {
+			d.ownVotes++
+		}
 		if frame := wire.AppendFrame(nil, &f, &testKeys); !bytes.Equal(out, frame) || back.to != to {
 			d.fatalf("heartbeat to %v, want %v (-want +got):\n%s", back.to, to, cmp.Diff(frame, out))
 		}
@@ -207,8 +211,12 @@ func (d *differential) daemon() {
 		own.AgentAt, own.Health = d.now-rules.Time(d.rng.IntN(3)*1_234_567), rules.DaemonHealth(uint16(d.rng.IntN(9)), time.Duration(d.rng.IntN(3))*time.Millisecond)
 		kernel.AgentAt, kernel.Health = own.AgentAt, own.Health
 	case 1:
+		listed := incarnationOf(int(slot))
+		if d.chance(30) { // The roster lists this node, so that its own votes count.
+			level, slot, listed = i/2, own.Slot%rules.Slots, own.Incarnation
+		}
 		m := &d.tallies[level].Members[slot]
-		m.Expected = pick(d.rng, m.Expected, 0, incarnationOf(int(slot)), incarnationOf(int(slot)+1))
+		m.Expected = pick(d.rng, m.Expected, 0, listed, incarnationOf(int(slot)+1))
 		m.State, m.Name[0] = uint32(d.rng.IntN(5)), byte(d.rng.IntN(99))
 		to := d.member(level, int(slot))
 		to.Expected, to.State, to.Name = m.Expected, m.State, m.Name
@@ -297,6 +305,7 @@ func (d *differential) fatalf(format string, args ...any) {
 
 // coverage fails the test if some outcome or wake reason was too rare for the comparison to be meaningful.
 func (d *differential) coverage(steps int) {
+	d.Logf("%d heartbeats, %d with the leader's own reply", d.beats, d.ownVotes)
 	for why := rules.ReasonNone + 1; why < rules.Reasons; why++ {
 		if n := d.model.stats[why]; n < uint64(steps/2000) {
 			d.Errorf("only %d of %d frames were %v", n, d.frames, why)
@@ -304,6 +313,9 @@ func (d *differential) coverage(steps int) {
 	}
 	if d.beats < steps/1000 {
 		d.Errorf("only %d heartbeats were sent", d.beats)
+	}
+	if d.ownVotes < steps/50_000 && !testing.Short() {
+		d.Errorf("the leader's own reply was counted for only %d of %d heartbeats", d.ownVotes, d.beats)
 	}
 	if all := rules.WakeNews<<1 - 1; d.woken|rules.WakeSilent != all {
 		d.Errorf("saw only the wake reasons %b, want %b", d.woken|rules.WakeSilent, all)
