@@ -9,7 +9,8 @@
  *  2. rc_xdp_enter or rc_tc_enter finds out whether the daemon is running.
  *  3. rc_xdp_serve or rc_tc_serve validates the frame, and then answers, counts or relays it.
  *
- * rc_tick sends a leader's heartbeats and executes the daemon's operations.
+ * rc_control executes the daemon's commands. rc_tick sends a leader's heartbeats and casts this node's own vote. A
+ * follower does not need rc_tick, so a starting node answers frames before the verifier has checked it.
  *
  * The headers are grouped by job:
  *   - packet/ parses, authenticates, dispatches and addresses frames. Start with packet/serve.h.
@@ -28,6 +29,7 @@
 #include <linux/pkt_cls.h>
 
 #include "daemon/command.h"
+#include "daemon/request.h"
 #include "packet/link.h"
 #include "clock/tick.h"
 
@@ -176,6 +178,19 @@ int rc_tc_serve(struct __sk_buff *skb)
 	}
 }
 
+/*
+ * rc_control executes the operations that every node needs. It also holds the place of rc_tick on the clock's device
+ * until rc_tick is loaded, and drops the packets that arrive there.
+ */
+SEC("tc")
+int rc_control(struct __sk_buff *skb)
+{
+	if (skb->ifindex != RC_LOOPBACK)
+		return TC_ACT_SHOT;
+	rc_pull(skb, sizeof(struct rc_op_header) + sizeof(struct rc_command));
+	return rc_execute_control((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
+}
+
 /* rc_route sends the packet to a peer through the kernel's routing. See rc_send_routed. */
 static __always_inline int rc_route(struct __sk_buff *skb, __u32 index)
 {
@@ -196,7 +211,7 @@ static __always_inline int rc_serve_daemon(struct __sk_buff *skb, const struct r
 
 	if (number > RC_CLOCK_FRAMES) {
 		rc_pull(skb, sizeof(struct rc_op_header) + 2 * RC_FRAME_LEN);
-		return rc_execute((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
+		return rc_execute_request((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
 	}
 	skb->mark = RC_CLOCK_MARK + number;
 	if (skb->mark == RC_IMMEDIATE_MARK)

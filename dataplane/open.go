@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/socket"
@@ -15,6 +17,10 @@ import (
 // With AttachAuto, Open tries the kernel data plane first. If that fails, it falls back to the socket data plane, whose
 // Description gives the reason. It does not fall back if the kernel holds a register of this cluster, because that
 // register has made promises, and its entry program would consume the frames that the socket data plane waits for.
+//
+// A kernel that rejects only the leader's program is an exception, because the first daemon finds that out after it has
+// pinned its register. If opt.Claimed is set, the next Open moves that register to the socket data plane, unless that
+// would stop VMs.
 //
 // With AttachSocket, Open detaches a pinned kernel data plane, provided that opt.Claimed is set. The registers move
 // with the node in both directions (see handover.go).
@@ -41,10 +47,23 @@ func Open(opt Options) (Plane, error) {
 	if refused == nil {
 		return k, nil
 	}
-	if opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed) || isPinned(opt) {
+	return fallBack(opt, refused)
+}
+
+// fallBack opens the socket data plane after the kernel data plane has failed with the given error, if that is allowed.
+func fallBack(opt Options, refused error) (Plane, error) {
+	switch {
+	case opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed):
+		return nil, refused
+	case !isPinned(opt):
+		return openSocketFallback(opt, "", refused)
+	case !opt.Claimed || opt.RunsVMs || !errors.Is(refused, kernel.ErrCannotLead) || errors.Is(refused, unix.ENOMEM):
 		return nil, refused
 	}
-	return openSocketFallback(opt, "", refused)
+	if err := leaveKernel(opt); err != nil {
+		return nil, errors.Join(err, refused)
+	}
+	return openSocketFallback(opt, opt.Cluster, refused)
 }
 
 // openSocketFallback opens the socket data plane, and records which cluster was detached or why the kernel data plane

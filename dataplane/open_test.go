@@ -2,12 +2,15 @@ package dataplane
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
+	"rollcall/control/rules"
 	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/planetest"
@@ -79,6 +82,43 @@ func TestOpenFallsBackToSocket(t *testing.T) {
 	opt.Attach = plane.AttachSocket
 	if _, err := Open(opt); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
 		t.Errorf("opening the socket data plane while a register is pinned: got error %v", err)
+	}
+}
+
+// TestKernelThatCannotLeadFallsBack checks that a node whose kernel rejects only the leader's program continues on the
+// socket data plane with the same incarnation, and that no other failure detaches a pinned register.
+func TestKernelThatCannotLeadFallsBack(t *testing.T) {
+	planetest.NewWire(t)
+	opt, err := planetest.Options(planetest.PinDir(t)).WithDefaults()
+	must.Do(t, err)
+	opt.Attach, opt.Claimed, opt.Registers = plane.AttachAuto, true, filepath.Join(t.TempDir(), "registers")
+	var before, after rules.Register
+	first := mustOpenKernel(t, opt)
+	must.Do(t, first.Apply(rules.Command{Kind: rules.CommandJoin, Cluster: opt.ClusterID, Instance: 1}))
+	first.Snapshot(0, &before, nil, rules.Bitmap{})
+	must.Do(t, first.Close())
+
+	unclaimed, withVMs := opt, opt
+	unclaimed.Claimed, withVMs.RunsVMs = false, true
+	for name, c := range map[string]struct {
+		opt     Options
+		refused error
+	}{
+		"another failure":   {opt, errors.New("no such device")},
+		"a lack of memory":  {opt, fmt.Errorf("%w: %w", kernel.ErrCannotLead, unix.ENOMEM)},
+		"an unclaimed host": {unclaimed, kernel.ErrCannotLead},
+		"a host with VMs":   {withVMs, kernel.ErrCannotLead},
+	} {
+		if _, err := fallBack(c.opt, c.refused); err == nil || !isPinned(opt) {
+			t.Fatalf("%s: the register was detached; error %v", name, err)
+		}
+	}
+	p, err := fallBack(opt, kernel.ErrCannotLead)
+	must.Do(t, err)
+	defer p.Close()
+	p.Snapshot(0, &after, nil, rules.Bitmap{})
+	if d := p.Describe(); d.Plane != "socket" || d.Warning == "" || isPinned(opt) || after.Incarnation != before.Incarnation {
+		t.Errorf("incarnation %x, was %x; description %+v", after.Incarnation, before.Incarnation, d)
 	}
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Executes the daemon's operations, which daemon/operation.h defines. The command logic is the C version of
- * control/rules/command.go.
+ * Executes the operations that every node needs: commands, and starting the silence timer. daemon/operation.h defines
+ * them. The command logic is the C version of control/rules/command.go.
  *
  * A program of type "syscall" would be the natural way to call into the kernel. However, such programs may sleep, so
  * they cannot take a spin lock. The daemon runs a TC program instead.
@@ -10,8 +10,6 @@
 #define RC_COMMAND_H
 
 #include "daemon/operation.h"
-#include "leader/replies/local_vote.h"
-#include "leader/heartbeats/round.h"
 #include "follower/silence_timer.h"
 
 /*
@@ -246,65 +244,17 @@ static __attribute__((noinline)) bool rc_apply_command(const struct rc_op_header
 	return true;
 }
 
-/* rc_deliver implements rules.Deliver. It returns false if the register or the key does not exist. */
-static __attribute__((noinline)) bool rc_deliver(struct rc_op_header *header, struct rc_frame *f,
-						 struct rc_frame *scratch)
-{
-	struct rc_outcome o = { .reply = false, .reason = RC_NONE, .wake = 0 };
-	const struct rc_key *key = rc_find_key(f);
-
-	if (!key || header->level >= RC_LEVELS)
-		return false;
-	f->h.sent = bpf_cpu_to_be64(rc_now());
-	if (!rc_deliver_locally(header->level * 2 + (header->seat & 1), f, scratch, &o))
-		return false;
-	rc_sign(f, key);
-	header->reason = o.reason;
-	header->wake = o.wake;
-	return true;
-}
-
-/* rc_op_beat executes RC_OP_BEAT. It returns false if the level or the heartbeat's signing key does not exist. */
-static __always_inline bool rc_op_beat(struct rc_op_header *header, struct rc_frame *f, struct rc_frame *scratch)
-{
-	struct rc_round_result out = {};
-	const struct rc_key *key;
-
-	if (header->level >= RC_LEVELS)
-		return false;
-	header->reason = RC_NONE;
-	header->sent = rc_make_beat(header->level * 2 + (header->seat & 1), f, scratch, &out);
-	header->wake = out.wake;
-	if (!header->sent)
-		return true;
-	header->to = out.to;
-	key = rc_find_key(f);
-	if (!key)
-		return false;
-	rc_sign(f, key);
-	return true;
-}
-
-/* rc_execute runs the operation at the start of the packet, and reports whether it succeeded. */
-static __always_inline bool rc_execute(void *data, void *data_end)
+/* rc_execute_control runs the RC_OP_COMMAND or RC_OP_WATCH in the packet, and reports whether it succeeded. */
+static __always_inline bool rc_execute_control(void *data, void *data_end)
 {
 	struct rc_op_header *header = data;
 	struct rc_command *c = (void *)(header + 1);
-	struct rc_frame *f = (void *)(header + 1);
 
 	if ((void *)(header + 1) > data_end)
 		return false;
-	switch (header->op) {
-	case RC_OP_COMMAND:
-		return (void *)(c + 1) <= data_end && rc_apply_command(header, c);
-	case RC_OP_DELIVER:
-		return (void *)(f + 2) <= data_end && rc_deliver(header, f, f + 1);
-	case RC_OP_BEAT:
-		return (void *)(f + 2) <= data_end && rc_op_beat(header, f, f + 1);
-	case RC_OP_WATCH:
+	if (header->op == RC_OP_WATCH)
 		return header->level < RC_LEVELS && rc_start_silence_timer(header->level * 2 + (header->seat & 1));
-	}
-	return false;
+	return header->op == RC_OP_COMMAND && (void *)(c + 1) <= data_end && rc_apply_command(header, c);
 }
 
 #endif

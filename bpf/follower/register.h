@@ -49,13 +49,15 @@ static __always_inline bool rc_has_roster(const struct rc_group *r, __u64 roster
 			  r->rosters[3] == roster);
 }
 
+_Static_assert(RC_ECHO == RC_BEAT + 1 && RC_PROMISE == RC_PREPARE + 1 && RC_ANSWER == RC_PROBE + 1,
+	       "the kind of a reply follows the kind of its request");
+
 /* rc_make_reply rewrites a request in place into a reply that carries the register's state. */
-static __always_inline void rc_make_reply(const struct rc_group *r, struct rc_frame *f, __u64 now, enum rc_kind kind,
-					  struct rc_outcome *o)
+static __always_inline void rc_make_reply(const struct rc_group *r, struct rc_frame *f, __u64 now)
 {
 	struct rc_wire_reply *y = &f->reply;
 
-	f->h.kind = kind;
+	f->h.kind++;
 	f->h.flags &= RC_FLAG_RELAY; /* The reply returns through the same relay. */
 	f->h.to = f->h.from;
 	f->h.from = bpf_htons(r->slot);
@@ -86,7 +88,6 @@ static __always_inline void rc_make_reply(const struct rc_group *r, struct rc_fr
 	y->keys[0] = bpf_htonl(r->keys[0]);
 	y->keys[1] = bpf_htonl(r->keys[1]);
 	y->zero[0] = y->zero[1] = y->zero[2] = 0;
-	o->reply = true;
 }
 
 /* rc_is_for_register reports whether the frame is for this register. If it is not, it sets o->reason. */
@@ -306,8 +307,8 @@ static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_
 
 /*
  * rc_handle_heartbeat is the Paxos accept step. Unless the heartbeat's ballot or round is outdated, it accepts the
- * proposed view if it can, learns which view is committed, and extends the lease. It then rewrites the heartbeat into
- * its reply, unless the frame is a replay or this node has been removed.
+ * proposed view if it can, learns which view is committed, and extends the lease. It sets o->reply, so that the caller
+ * runs rc_make_reply, unless the frame is a replay or this node has been removed.
  */
 static __always_inline void rc_handle_heartbeat(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
 						struct rc_outcome *o)
@@ -319,7 +320,7 @@ static __always_inline void rc_handle_heartbeat(struct rc_group *r, struct rc_fr
 
 	if (ballot < r->promised) {
 		o->reason = RC_OLD_BALLOT;
-		rc_make_reply(r, f, now, RC_ECHO, o);
+		o->reply = true;
 		return;
 	}
 	if (ballot == r->beat_ballot && round <= r->beat_round) {
@@ -327,7 +328,7 @@ static __always_inline void rc_handle_heartbeat(struct rc_group *r, struct rc_fr
 		if (round == r->beat_round && r->state != RC_STATE_OUT &&
 		    (rc_first_on_rail(r->beat_rails, f, rail) || bpf_ntohs(f->h.to) == r->slot)) {
 			o->reason = RC_BEAT_REPEATED;
-			rc_make_reply(r, f, now, RC_ECHO, o);
+			o->reply = true;
 		}
 		return;
 	}
@@ -366,7 +367,7 @@ static __always_inline void rc_handle_heartbeat(struct rc_group *r, struct rc_fr
 	}
 	o->wake |= rc_nonzero(rc_record_beat(r, f, now, ballot, round, rail)) * RC_WAKE_NEWS;
 	o->wake |= r->away * RC_WAKE_AWAY;
-	rc_make_reply(r, f, now, RC_ECHO, o);
+	o->reply = true;
 }
 
 /*
@@ -400,7 +401,7 @@ static __always_inline void rc_handle_prepare(struct rc_group *r, struct rc_fram
 		o->reason = RC_PROMISED;
 		r->promised = ballot;
 	}
-	rc_make_reply(r, f, now, RC_PROMISE, o);
+	o->reply = true;
 }
 
 /*
@@ -419,7 +420,10 @@ static __always_inline void rc_handle_transfer(const struct rc_group *r, const s
 	o->wake = RC_WAKE_HAND_OVER;
 }
 
-/* rc_register_receive implements rules.Register.Receive for a frame that rc_is_for_register has accepted. */
+/*
+ * rc_register_receive implements rules.Register.Receive for a frame that rc_is_for_register has accepted. o->reply must
+ * be false on entry. The reply is built in one place, because each inlined copy would add to the verifier's time.
+ */
 static __always_inline void rc_register_receive(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
 						struct rc_outcome *o)
 {
@@ -432,7 +436,7 @@ static __always_inline void rc_register_receive(struct rc_group *r, struct rc_fr
 		break;
 	case RC_PROBE:
 		o->reason = RC_PROBE_ANSWERED;
-		rc_make_reply(r, f, now, RC_ANSWER, o);
+		o->reply = true;
 		break;
 	case RC_HAND_OVER:
 		rc_handle_transfer(r, f, o);
@@ -440,6 +444,8 @@ static __always_inline void rc_register_receive(struct rc_group *r, struct rc_fr
 	default:
 		o->reason = RC_BAD_KIND;
 	}
+	if (o->reply)
+		rc_make_reply(r, f, now);
 }
 
 #endif

@@ -10,6 +10,7 @@
 #include "packet/serve.h"
 
 #define RC_CLOCK_MONOTONIC 1
+#define RC_TIMER_CPU_PIN 2 /* BPF_F_TIMER_CPU_PIN, which kernels before 6.7 reject */
 #define RC_WATCH_SHORTEST (100 * RC_NS_PER_US)
 #define RC_WATCH_IDLE (10 * RC_NS_PER_MS) /* the period until the first heartbeat supplies the interval */
 
@@ -57,7 +58,11 @@ static int rc_on_timer(void *map, __u32 *index, struct rc_timer *t)
 	return 0;
 }
 
-/* rc_start_silence_timer starts or restarts the timer, which from then on calls this program's callback. */
+/*
+ * rc_start_silence_timer starts or restarts the timer, which from then on calls this program's callback on the current
+ * CPU. Without the pin, Linux may move it from a nohz_full CPU to a housekeeping CPU. The callback needs no pin,
+ * because Linux never moves a timer while its callback runs.
+ */
 static __always_inline bool rc_start_silence_timer(__u32 index)
 {
 	struct rc_timer *t = rc_timer_at(index);
@@ -66,7 +71,10 @@ static __always_inline bool rc_start_silence_timer(__u32 index)
 		return false;
 	/* This fails harmlessly if the timer is already initialized. */
 	bpf_timer_init(&t->timer, &rc_timer, RC_CLOCK_MONOTONIC);
-	return bpf_timer_set_callback(&t->timer, rc_on_timer) == 0 && bpf_timer_start(&t->timer, 0, 0) == 0;
+	bpf_timer_cancel(&t->timer); /* This waits for a running callback, which would keep the timer on its CPU. */
+	if (bpf_timer_set_callback(&t->timer, rc_on_timer))
+		return false;
+	return bpf_timer_start(&t->timer, 0, RC_TIMER_CPU_PIN) == 0 || bpf_timer_start(&t->timer, 0, 0) == 0;
 }
 
 #endif

@@ -12,7 +12,6 @@
 #define RC_TAG_WORD (__builtin_offsetof(struct rc_wire_header, tag) / 8)
 
 _Static_assert(RC_FRAME_LEN % 8 == 0, "the last block of SipHash holds the length alone");
-_Static_assert(RC_TAG_WORD == 1, "one word before the tag");
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "SipHash reads words little endian");
 
 #define RC_ROTATE(x, bits) ((x) << (bits) | (x) >> (64 - (bits)))
@@ -31,17 +30,9 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "SipHash reads words l
 		v2 = RC_ROTATE(v2, 32);                                                        \
 	} while (0)
 
-#define RC_SIP_WORD(word)                                                                      \
-	do {                                                                                   \
-		v3 ^= (word);                                                                  \
-		RC_SIP_ROUND;                                                                  \
-		RC_SIP_ROUND;                                                                  \
-		v0 ^= (word);                                                                  \
-	} while (0)
-
 /*
- * rc_tag computes a frame's tag. It is neither inlined nor fully unrolled, because it would then make up most of the
- * program, and infrequent frames would find none of it in the instruction cache.
+ * rc_tag computes a frame's tag. It is neither inlined nor unrolled, because the code has left the CPU's caches by the
+ * next heartbeat, and fetching it takes longer than running it.
  */
 __attribute__((noinline)) __u64 rc_tag(const struct rc_frame *f, __u64 k0, __u64 k1)
 {
@@ -53,17 +44,21 @@ __attribute__((noinline)) __u64 rc_tag(const struct rc_frame *f, __u64 k0, __u64
 
 	if (!f)
 		return 0;
-	RC_SIP_WORD(words[0]);
-	RC_SIP_WORD(0);
-#pragma unroll 2
-	for (int i = RC_TAG_WORD + 1; i < RC_WORDS; i++)
-		RC_SIP_WORD(words[i]);
-	RC_SIP_WORD((__u64)(RC_FRAME_LEN & 0xff) << 56);
+#pragma nounroll
+	for (__u64 i = 0; i <= RC_WORDS; i++) {
+		__u64 word = (__u64)(RC_FRAME_LEN & 0xff) << 56; /* the last block */
+
+		if (i < RC_WORDS)
+			word = i == RC_TAG_WORD ? 0 : words[i];
+		v3 ^= word;
+		RC_SIP_ROUND;
+		RC_SIP_ROUND;
+		v0 ^= word;
+	}
 	v2 ^= 0xff;
-	RC_SIP_ROUND;
-	RC_SIP_ROUND;
-	RC_SIP_ROUND;
-	RC_SIP_ROUND;
+#pragma nounroll
+	for (int i = 0; i < 4; i++)
+		RC_SIP_ROUND;
 	return v0 ^ v1 ^ v2 ^ v3;
 }
 

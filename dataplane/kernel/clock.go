@@ -1,11 +1,13 @@
 package kernel
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -24,6 +26,9 @@ const clockFrames = 2
 
 // immediateFrame is the number of the frame that causes one extra tick (RC_IMMEDIATE_MARK).
 const immediateFrame = clockFrames
+
+// clockFilter is the handle of the filter that runs rc_tick.
+const clockFilter = 1
 
 // These are RC_CLOCK_MARK and RC_SEED_MARK in bpf/clock/pace.h.
 const (
@@ -60,9 +65,9 @@ type pace struct {
 // The devices' MTU is too small for IPv6, which keeps other traffic off them.
 type clock struct {
 	tick, wait string
-	owner      string // the devices' alias, which marks them as ours
-	length     int    // the length of a clock frame, which is a heartbeat with its headers
-	program    *ebpf.Program
+	owner      string        // the devices' alias, which marks them as ours
+	length     int           // the length of a clock frame, which is a heartbeat with its headers
+	program    *ebpf.Program // rc_tick, or rc_control as a placeholder while rc_tick is loading
 	pace       *pace
 	mapped     []byte
 	frame      []byte
@@ -83,7 +88,7 @@ func clockOwner(pins string) string { return "clock of rollcall, " + pins }
 // newClock creates or adopts the clock of the cluster whose pins are in the given directory. A new clock is set to the
 // interval, but does not run yet.
 func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType uint16, interval time.Duration) (*clock, error) {
-	c := &clock{owner: clockOwner(pins), program: coll.Programs[progTick]}
+	c := &clock{owner: clockOwner(pins), program: cmp.Or(coll.Programs[progTick], coll.Programs[progControl])}
 	c.tick, c.wait = clockNames(filepath.Base(pins))
 	above := etherPeer(0, [6]byte{}, [6]byte{}, etherType) // Heartbeats above level 0 have the longest headers.
 	switch {
@@ -142,7 +147,7 @@ func (c *clock) build() error {
 			}
 		}
 	}
-	if err := ReplaceFilter(tick.Attrs().Index, netlink.HANDLE_MIN_INGRESS, 1, c.program, filterName); err != nil {
+	if err := ReplaceFilter(tick.Attrs().Index, netlink.HANDLE_MIN_INGRESS, clockFilter, c.program, filterName); err != nil {
 		return fmt.Errorf("attach to %s: %w", c.tick, err)
 	}
 	atomic.StoreUint32(&c.pace.Tick, uint32(tick.Attrs().Index))
@@ -222,11 +227,34 @@ func (c *clock) set(interval time.Duration) error {
 	return c.installBucket(int(atomic.LoadUint32(&c.pace.Clock)))
 }
 
-// run starts the clock or keeps it running. It replaces lost frames, and repairs the devices if that does not help.
+// timeout returns the time after which a frame counts as lost, which is twice the time of its round trip.
+func (c *clock) timeout() time.Duration {
+	return 2 * clockFrames * time.Duration(atomic.LoadUint64(&c.pace.IntervalNS))
+}
+
+// circulates reports whether frame i has ticked within the timeout.
+func (c *clock) circulates(i int, now rules.Time) bool {
+	at := rules.Time(atomic.LoadUint64((*uint64)(&c.pace.FrameAt[i])))
+	return at != 0 && now.Since(at) < c.timeout()
+}
+
+// settled reports whether the last injected frame has had enough time to take effect.
+func (c *clock) settled(now rules.Time) bool { return now.Since(c.seeded) >= c.timeout() }
+
+// complete reports whether all frames circulate.
+func (c *clock) complete(now rules.Time) bool {
+	for i := range clockFrames {
+		if !c.circulates(i, now) {
+			return false
+		}
+	}
+	return true
+}
+
+// run starts the clock or keeps it running. It replaces lost frames, and repairs the devices if that does not help. A
+// clock that was stopped ticks on the calling thread's CPU.
 func (c *clock) run(now rules.Time) error {
-	interval := time.Duration(atomic.LoadUint64(&c.pace.IntervalNS))
-	timeout := 2 * clockFrames * interval // twice the time of one frame's round trip
-	if now.Since(c.seeded) < timeout {
+	if !c.settled(now) {
 		return nil
 	}
 	if !c.ticking(now) && c.seeded != 0 {
@@ -235,10 +263,10 @@ func (c *clock) run(now rules.Time) error {
 		}
 	}
 	for i := range c.pace.FrameAt {
-		switch at := rules.Time(atomic.LoadUint64((*uint64)(&c.pace.FrameAt[i]))); {
-		case at != 0 && now.Since(at) < timeout:
+		if c.circulates(i, now) {
 			continue
-		case at != 0:
+		}
+		if atomic.LoadUint64((*uint64)(&c.pace.FrameAt[i])) != 0 {
 			c.lost.Add(1)
 		}
 		c.seeded = now
@@ -249,11 +277,25 @@ func (c *clock) run(now rules.Time) error {
 	return nil
 }
 
-// seed injects a clock frame. The BPF program sends the frame, because a frame from a socket would keep the socket and
-// its network namespace alive for as long as it circulates. A positive result is a NET_XMIT code from linux/netdevice.h
-// and is not an error: the queue is full of frames that busy CPUs have delayed.
-func (c *clock) seed(i int) error {
-	ret, err := runOnce(c.program, c.frame, nil, &skb{mark: uint32(seedMark + i)})
+// move makes a running clock tick on the calling thread's CPU. The token bucket's timer is pinned to the CPU that last
+// changed its expiry time. So move refills the bucket, and then makes this CPU run the queue, which releases a frame
+// and sets the timer for the next one. The packet that runs the queue is too large for the bucket, which drops it.
+func (c *clock) move(now rules.Time) error {
+	c.seeded = now
+	if err := c.installBucket(int(atomic.LoadUint32(&c.pace.Clock))); err != nil {
+		return err
+	}
+	return c.inject(0, slices.Concat(c.frame, c.frame))
+}
+
+// seed injects clock frame i.
+func (c *clock) seed(i int) error { return c.inject(i, c.frame) }
+
+// inject sends a packet as clock frame i. The BPF program sends it, because a packet from a socket would keep the
+// socket and its network namespace alive for as long as it circulates. A positive result is a NET_XMIT code from
+// linux/netdevice.h and is not an error: the queue may be full of frames that busy CPUs have delayed.
+func (c *clock) inject(i int, packet []byte) error {
+	ret, err := runOnce(c.program, packet, nil, &skb{mark: uint32(seedMark + i)})
 	if code := int32(ret); err == nil && code < 0 {
 		err = unix.Errno(-code)
 	}

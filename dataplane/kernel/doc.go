@@ -9,9 +9,9 @@
 //     if it uses that hook.
 //   - It reads registers and tallies through mmap under a sequence lock, without a system call. It writes each member's
 //     name, expected incarnation and state through mmap too.
-//   - It makes all other changes by running rc_tick with BPF_PROG_TEST_RUN, which takes the same lock as the frame
-//     logic (operation.go). These changes are commands, the local delivery of its own requests, and building a
-//     heartbeat.
+//   - It makes all other changes by running a program with BPF_PROG_TEST_RUN, which takes the same lock as the frame
+//     logic (operation.go). rc_control executes commands. rc_tick delivers the node's own requests and builds
+//     heartbeats, and a new node loads it in the background (tickload.go).
 //
 // The map rc_group is frozen, so that any client can map the register and only BPF programs can write it. A small
 // program writes the daemon's two fields. Views are published in sealed memory instead of a map, because the kernel
@@ -48,7 +48,8 @@
 // until the daemon's grace period expires. A clock, which consists of two frames that circulate through a token bucket
 // on a veth pair, ticks at the shortest interval of those levels (clock.go). It runs only while this node leads. The
 // daemon replaces lost clock frames and repairs the devices. If the clock is unavailable or not ticking yet, the thread
-// in Wait sends the heartbeats. Description.Pacing reports which of the two is in use, and why.
+// in Wait sends the heartbeats. Description.Pacing reports which of the two is in use, and why. The clock and the
+// silence timers run on Options.CPUs (cpus.go).
 //
 // The programs use headers that the daemon prepares in rc_peer from the roster, the routes and the neighbor table
 // (peers.go). Route changes wake the daemon, while neighbor changes are applied the next time it is awake. The programs

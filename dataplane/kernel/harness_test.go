@@ -172,7 +172,11 @@ type testOp struct {
 func (k *testKernel) execute(o testOp, body []byte) (testOp, []byte) {
 	k.Helper()
 	k.opBuf = append(append(k.opBuf[:0], unsafe.Slice((*byte)(unsafe.Pointer(&o)), unsafe.Sizeof(o))...), body...)
-	ret, out := k.run(progTick, k.opBuf)
+	program := progTick
+	if o.op == opCommand || o.op == opWatch {
+		program = progControl
+	}
+	ret, out := k.run(program, k.opBuf)
 	if ret != 0 {
 		k.Fatalf("operation %+v failed", o)
 	}

@@ -16,7 +16,7 @@ import (
 // and lists its recipients. The bytes are ready to send, and valid until the next operation.
 func (c *opRunner) beat(p rules.Place) ([]byte, opHeader, error) {
 	clear(c.in[opHeaderLen:])
-	back, err := c.run(opBeat, p, 2*wire.FrameLen)
+	back, err := c.run(c.tick, opBeat, p, 2*wire.FrameLen)
 	if err != nil {
 		return nil, opHeader{}, fmt.Errorf("build a heartbeat: %w", err)
 	}
@@ -190,7 +190,7 @@ func (k *Plane) maintainClock() {
 	}
 	err := k.clock.set(shortest)
 	if err == nil {
-		err = k.clock.run(k.Now())
+		err = k.runClock()
 	}
 	if err != nil || k.clock.ticking(k.Now()) {
 		k.reportClockError(err)

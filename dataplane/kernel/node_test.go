@@ -69,7 +69,7 @@ type testNode struct {
 }
 
 // newPair opens a data plane at each end of a wire, and joins them to a group in slots 0 and 1.
-func newPair(t *testing.T, change func(end int, o *plane.Options)) (*planetest.Wire, [2]*testNode, *rules.Roster) {
+func newPair(t testing.TB, change func(end int, o *plane.Options)) (*planetest.Wire, [2]*testNode, *rules.Roster) {
 	t.Helper()
 	w := planetest.NewWire(t)
 	roster := &rules.Roster{}

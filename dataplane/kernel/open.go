@@ -14,7 +14,8 @@ import (
 )
 
 // Open opens the kernel data plane. It adopts the state that an earlier daemon of the cluster pinned, or creates new
-// state. It attaches the entry programs last, when the maps are fully initialized.
+// state. It attaches the entry programs last, when the maps are fully initialized. With new state, it returns while the
+// leader's program is still loading (tickload.go).
 func Open(opt plane.Options) (*Plane, error) { return OpenAfter(opt, nil) }
 
 // OpenAfter is like Open, but if nothing is pinned, it continues with the registers of the predecessor, which may be
@@ -69,6 +70,9 @@ func (k *Plane) open() (err error) {
 	}
 	if err == nil && k.predecessor != nil {
 		err = k.takeOver()
+	}
+	if err == nil && k.ops.tick == nil {
+		err = k.startTickLoad()
 	}
 	if err != nil {
 		removePins(dir) // No peer relies on these registers yet.
@@ -297,16 +301,23 @@ func supportsXDPFrags() bool {
 	return true
 }
 
-// load creates the maps, reusing those in keep, and loads rc_tick and the programs of the hooks in use. It then fills
-// the maps that are not pinned.
+// load creates the maps, reusing those in keep, and loads rc_control and the programs of the hooks in use. If the node
+// continues with earlier registers, it may be a leader already, so load includes rc_tick. It then fills the maps that
+// are not pinned.
 func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err error) {
 	k.openSpec = spec
-	programs := []string{progTick}
+	programs := []string{progControl}
 	for _, h := range k.hooks {
 		programs = append(programs, h.programs...)
 	}
 	if k.coll, err = loadPrograms(withPrograms(spec, programs...), keep); err != nil {
 		return err
+	}
+	k.ops.control = k.coll.Programs[progControl]
+	if keep != nil || k.predecessor != nil {
+		if err := k.useTick(loadTick(spec, k.coll.Maps)); err != nil {
+			return err
+		}
 	}
 	k.registers.Map = k.coll.Maps[MapGroup]
 	if k.registers.fields, err = fieldsOf(spec.Maps[MapGroup].Value); err != nil {
@@ -323,7 +334,6 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 			return err
 		}
 	}
-	k.ops.program = k.coll.Programs[progTick]
 	return nil
 }
 

@@ -33,18 +33,19 @@ const (
 	opHeaderLen = int(unsafe.Sizeof(opHeader{}))
 )
 
-// opRunner executes operations by running rc_tick. This is how the daemon changes registers and tallies under the same
-// lock as the frame logic.
+// opRunner executes operations by running a BPF program. This is how the daemon changes registers and tallies under the
+// same lock as the frame logic.
 type opRunner struct {
-	program *ebpf.Program
+	control *ebpf.Program // rc_control, which executes opCommand and opWatch
+	tick    *ebpf.Program // rc_tick, which executes opDeliver and opBeat; nil until awaitTick has succeeded
 	in, out [opHeaderLen + 2*wire.FrameLen]byte
 }
 
 // run executes an operation on a place. Its body is the n bytes that follow the header in c.in. It returns the
 // resulting header, and leaves the resulting body in c.out.
-func (c *opRunner) run(op uint32, p rules.Place, n int) (opHeader, error) {
+func (c *opRunner) run(program *ebpf.Program, op uint32, p rules.Place, n int) (opHeader, error) {
 	*(*opHeader)(unsafe.Pointer(&c.in)) = opHeader{op: op, level: uint32(p.Level()), seat: uint32(p.Seat())}
-	ret, err := runOnce(c.program, c.in[:opHeaderLen+n], c.out[:], nil)
+	ret, err := runOnce(program, c.in[:opHeaderLen+n], c.out[:], nil)
 	if err != nil {
 		return opHeader{}, err
 	}
@@ -57,7 +58,7 @@ func (c *opRunner) run(op uint32, p rules.Place, n int) (opHeader, error) {
 // apply executes a command.
 func (c *opRunner) apply(cmd rules.Command) error {
 	n := copy(c.in[opHeaderLen:], plane.BytesOf(&cmd))
-	if _, err := c.run(opCommand, cmd.Place(), n); err != nil {
+	if _, err := c.run(c.control, opCommand, cmd.Place(), n); err != nil {
 		return fmt.Errorf("apply command %d: %w", cmd.Kind, err)
 	}
 	return nil
@@ -68,7 +69,7 @@ func (c *opRunner) apply(cmd rules.Command) error {
 func (c *opRunner) deliver(p rules.Place, f *rules.Frame, keys *wire.Keys) ([]byte, rules.Wake, error) {
 	wire.AppendFrame(c.in[:opHeaderLen], f, keys)
 	clear(c.in[opHeaderLen+wire.FrameLen:])
-	back, err := c.run(opDeliver, p, 2*wire.FrameLen)
+	back, err := c.run(c.tick, opDeliver, p, 2*wire.FrameLen)
 	if err != nil {
 		return nil, 0, fmt.Errorf("deliver a request to the local register: %w", err)
 	}
@@ -78,7 +79,7 @@ func (c *opRunner) deliver(p rules.Place, f *rules.Frame, keys *wire.Keys) ([]by
 // startSilenceTimer starts or restarts the silence timer, with the callback of this daemon's program.
 func (c *opRunner) startSilenceTimer(p rules.Place) error {
 	clear(c.in[opHeaderLen : opHeaderLen+8])
-	if _, err := c.run(opWatch, p, 8); err != nil {
+	if _, err := c.run(c.control, opWatch, p, 8); err != nil {
 		return fmt.Errorf("start the silence timer: %w", err)
 	}
 	return nil

@@ -44,6 +44,7 @@ const (
 	progTCDispatch  = "rc_tc_enter"
 	progXDPServe    = "rc_xdp_serve"
 	progTCServe     = "rc_tc_serve"
+	progControl     = "rc_control"
 	progTick        = "rc_tick"
 )
 
@@ -63,6 +64,7 @@ type Plane struct {
 	events      *ring
 	poller      *plane.Poller
 	ops         opRunner
+	tickLoad    *tickLoad // the background load of rc_tick; nil if there is none or its program is in use
 	view        *plane.Page
 	stamper     *stamper
 	pending     plane.Wakes         // wakes from this node's own requests, for the next Wait
@@ -74,6 +76,7 @@ type Plane struct {
 	clock       *clock                      // nil if the thread sends the heartbeats
 	threadBeats [rules.Levels]atomic.Uint64 // the number of heartbeats that the thread sent
 	beatCPU     plane.Processor             // the CPU on which the thread sent the last one
+	clockMoves  int                         // the number of consecutive attempts to move the clock to Options.CPUs
 	closed      bool
 
 	forwarders forwarders
@@ -148,6 +151,7 @@ func (k *Plane) Close() error {
 		return nil
 	}
 	k.closed = true
+	_ = k.awaitTick() // The load uses the maps, and its program must be closed with the others.
 	var errs []error
 	errs = append(errs, k.transport.Close())
 	if k.poller != nil {
@@ -194,6 +198,9 @@ func (k *Plane) Close() error {
 
 // Wait implements Plane.
 func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
+	if err := k.pollTick(); err != nil {
+		return plane.Wakes{}, err
+	}
 	if wakes := k.takeWakes(); wakes.Any() {
 		k.poller.Look()
 		return wakes, nil
@@ -254,6 +261,11 @@ func (k *Plane) Interrupt() { k.poller.Interrupt() }
 // Apply implements Plane.
 func (k *Plane) Apply(c rules.Command) error {
 	p := c.Place()
+	if c.Kind == rules.CommandBeat || c.Preparing != 0 {
+		if err := k.awaitTick(); err != nil {
+			return err
+		}
+	}
 	if c.Kind == rules.CommandVacate {
 		c.Incarnation = plane.NewIncarnation()
 	}
@@ -293,9 +305,14 @@ func (k *Plane) joinGroup(group uint16) error {
 
 // startPendingTimers tries to start the silence timers that are not running yet.
 func (k *Plane) startPendingTimers() {
-	for p := range k.timerPending {
-		k.timerPending[p] = k.timerPending[p] && k.ops.startSilenceTimer(rules.Place(p)) != nil
+	if k.timerPending == [rules.Places]bool{} {
+		return
 	}
+	k.onAllowedCPU(func() {
+		for p := range k.timerPending {
+			k.timerPending[p] = k.timerPending[p] && k.ops.startSilenceTimer(rules.Place(p)) != nil
+		}
+	})
 }
 
 // Send implements Plane.
@@ -313,6 +330,9 @@ func (k *Plane) send(from rules.Place, a *plane.Parcel) error {
 	var signed []byte
 	var first error
 	if a.Own {
+		if err := k.awaitTick(); err != nil {
+			return err
+		}
 		b, wake, err := k.ops.deliver(a.At, &a.Frame, k.opt.Keys)
 		k.pending.Delivered(from, a.At, wake)
 		signed, first = b, err

@@ -386,6 +386,7 @@ func BenchmarkKernelDeliver(b *testing.B) {
 	k := openKernel(b, planetest.Options(planetest.PinDir(b)))
 	f := rules.Frame{Kind: rules.KindProbe, Cluster: k.opt.ClusterID, Instance: 1, To: rules.ToAll}
 	must.Do(b, k.Apply(rules.Command{Kind: rules.CommandJoin, Cluster: k.opt.ClusterID, Instance: 1}))
+	must.Do(b, k.awaitTick())
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, _, err := k.ops.deliver(0, &f, k.opt.Keys); err != nil {

@@ -291,14 +291,18 @@ func ReplaceFilter(ifindex int, side, handle uint32, program *ebpf.Program, name
 	if err := netlink.QdiscAdd(clsact(ifindex)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("add qdisc clsact: %w", err)
 	}
-	err := netlink.FilterReplace(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: ifindex, Parent: side, Handle: handle, Protocol: unix.ETH_P_ALL, Priority: firstPriority},
-		Fd:          program.FD(), Name: name, DirectAction: true,
-	})
-	if err != nil {
+	if err := netlink.FilterReplace(firstFilter(ifindex, side, handle, program, name)); err != nil {
 		return fmt.Errorf("add TC filter: %w", err)
 	}
 	return nil
+}
+
+// firstFilter describes a filter that runs a program before all filters of other priorities.
+func firstFilter(ifindex int, side, handle uint32, program *ebpf.Program, name string) *netlink.BpfFilter {
+	return &netlink.BpfFilter{
+		FilterAttrs: netlink.FilterAttrs{LinkIndex: ifindex, Parent: side, Handle: handle, Protocol: unix.ETH_P_ALL, Priority: firstPriority},
+		Fd:          program.FD(), Name: name, DirectAction: true,
+	}
 }
 
 // Filters lists the filters on the ingress or egress side of an interface. It returns nil if there is no clsact qdisc.

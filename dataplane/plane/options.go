@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/control/rules"
 	"rollcall/dataplane/wire"
 )
@@ -70,6 +72,9 @@ type Options struct {
 	Registers string
 	// Pacer selects what triggers heartbeats while this node leads. The socket data plane supports only the thread.
 	Pacer string
+	// CPUs are the CPUs on which the kernel data plane runs its clock and its silence timers. The zero value allows any
+	// CPU. Everything else runs on the caller's threads, or on the CPU that receives a frame.
+	CPUs unix.CPUSet
 	// Interval is the expected heartbeat interval, used to prepare the clock. Commands set the actual interval.
 	Interval time.Duration
 	// ViewSize is the size in bytes of the memory in which views are published. It must be a multiple of the page size.

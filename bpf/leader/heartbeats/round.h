@@ -175,6 +175,7 @@ static __always_inline void rc_cast_own_vote(struct rc_level_state *ls, struct r
 	rc_handle_heartbeat(ls->group, f, now, RC_NO_RAIL, o);
 	if (!o->reply || !expected || !ls->tally->ballot || ls->tally->preparing)
 		return;
+	rc_make_reply(ls->group, f, now);
 	rc_step_version(&ls->member->version);
 	rc_count_heartbeat_reply(ls->tally, ls->member, f, now, RC_NO_RAIL, expected, &vote);
 	rc_step_version(&ls->member->version);
