@@ -47,6 +47,8 @@ func (p *plan) open() error {
 	if err != nil {
 		return err
 	}
+	// The kernel's timers run where the daemon may run. If this call fails, the set stays empty and allows any CPU.
+	_ = unix.SchedGetaffinity(0, &p.options.CPUs)
 	plane, err := dataplane.Open(p.options)
 	if err == nil {
 		p.resources = resources{l, plane, full}
