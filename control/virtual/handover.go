@@ -15,6 +15,9 @@ package virtual
 // therefore reads it, and applies the same failover to it. A root of that release ignores To and omits this state, so
 // the source then discards its copy as soon as the destination is the Host. It also advances Since in OrderStay.
 //
+// N is even, so that the table alone shows whether a VM has been handed over. A root of release 06af87a may choose an
+// odd N. Such a migration is still safe, but a later root protects its transfer instead of its handover.
+//
 // A copy must not continue if the VM has run elsewhere since the copy was paused (V7). A table shows that by Disk,
 // because every host that loses a VM without reporting OrderMoved is recorded there. This includes a destination that
 // fails in the state "handed over", because no other host can know whether it had started the guest.
@@ -40,8 +43,12 @@ func (m *Machine) handOver() {
 // IsHandedOver reports whether the migration with the given number is in the state "handed over".
 func (m *Machine) IsHandedOver(migration uint64) bool { return m.Moving && m.Since == migration+1 }
 
+// InHandover reports whether Next must keep a paused copy of the guest until Host has taken the VM or returned it.
+func (m *Machine) InHandover() bool { return m.Moving && m.Next != "" && m.Since%2 == 1 }
+
 // SourceAction returns what the source of the given migration must do with its paused copy. The host must have been a
-// member of the view without interruption since the migration began.
+// member of the view without interruption since the migration began. For a VM without an image, the host must also
+// check MayHaveRestarted.
 func (m *Machine) SourceAction(host string, migration uint64) CopyAction {
 	switch {
 	case m.Stopped:
@@ -53,6 +60,11 @@ func (m *Machine) SourceAction(host string, migration uint64) CopyAction {
 	return DiscardCopy
 }
 
+// MayHaveRestarted reports whether a VM without an image may have run elsewhere after the given migration, although
+// Disk is empty. The table does not record where such a VM ran before a stop, so a source that has missed some tables
+// can tell only by Since.
+func (m *Machine) MayHaveRestarted(migration uint64) bool { return m.Since > migration+1 }
+
 // DestinationAction is like SourceAction, for the destination of the migration.
 func (m *Machine) DestinationAction(host string, migration uint64) CopyAction {
 	switch {
@@ -63,11 +75,4 @@ func (m *Machine) DestinationAction(host string, migration uint64) CopyAction {
 		return ResumeCopy
 	}
 	return DiscardCopy
-}
-
-// returnsToDrainedHost reports whether Next is a drained host that holds the paused copy of a VM that it has handed
-// over. No other established migration has a drained destination, because OrderDrain cancels those. A migration that
-// the latest order started is not established yet.
-func (t *Table) returnsToDrainedHost(m *Machine) bool {
-	return m.Moving && m.Since != t.Version && t.isDrained(m.Next)
 }

@@ -2,6 +2,7 @@ package virtual
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -42,6 +43,7 @@ func TestHandoverDecidesWhichCopyContinues(t *testing.T) {
 		{"handed over by an old root", apply(transferring, Order{Kind: OrderMoved, Names: "mpi1", Host: from}), DiscardCopy, ResumeCopy},
 		{"handed over", handedOver, KeepCopy, ResumeCopy},
 		{"late cancellation", mustApply(t, handedOver, Order{Kind: OrderStay, Names: "mpi1", Host: from, Version: migration}), KeepCopy, ResumeCopy},
+		{"moved again after the handover", apply(handedOver, Order{Kind: OrderMove, Names: "mpi1", To: "cn00002"}), KeepCopy, ResumeCopy},
 		{"source lost after the handover", without(handedOver, from), DiscardCopy, ResumeCopy},
 		{"destination lost after the handover", without(handedOver, to), DiscardCopy, DiscardCopy},
 		{"stopped after the handover", apply(handedOver, Order{Kind: OrderStop, Names: "mpi1"}), DiscardCopy, DiscardCopy},
@@ -53,6 +55,62 @@ func TestHandoverDecidesWhichCopyContinues(t *testing.T) {
 		got, want := []CopyAction{m.SourceAction(from, migration), m.DestinationAction(to, migration)}, []CopyAction{c.source, c.destination}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: source and destination get the actions %v, want %v: %+v", c.name, got, want, m)
+		}
+	}
+}
+
+// migrate returns the tables in which a VM is transferring from cn00001 to cn00003, and has been handed over. The
+// migration is ordered in a table with the given version.
+func migrate(t *testing.T, s *Spec, hosts []Host, version uint64) (transferring, handedOver *Table) {
+	t.Helper()
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: s}).Place(hosts)
+	table.Version = version
+	transferring = mustApply(t, table, Order{Kind: OrderMove, Names: "mpi1", To: "cn00003"}).Place(hosts)
+	transferring.Version++ // The root does this for each table that it proposes.
+	moved := Order{Kind: OrderMoved, Names: "mpi1", Host: "cn00001", To: "cn00003", Version: transferring.Clusters[0].Machines[0].Since}
+	return transferring, mustApply(t, transferring, moved).Place(hosts)
+}
+
+// TestUnfitSourceKeepsItsCopy checks that a handover survives changes that would cancel a migration to the same host.
+func TestUnfitSourceKeepsItsCopy(t *testing.T) {
+	for name, change := range map[string]func(table *Table, source *Host) *Table{
+		"no storage": func(table *Table, source *Host) *Table { source.NoStorage = true; return table },
+		"too small":  func(table *Table, source *Host) *Table { source.Memory = 1; return table },
+		"drained": func(table *Table, source *Host) *Table {
+			return mustApply(t, table, Order{Kind: OrderDrain, Names: source.Name})
+		},
+		"capacity wanted": func(table *Table, _ *Host) *Table {
+			return mustApply(t, table, Order{Kind: OrderCreate, Spec: spec("other", 2)})
+		},
+	} {
+		for _, version := range []uint64{10, 11} {
+			hosts, s := hostsOf(3, 3, 2, 4<<30), spec("mpi", 1)
+			s.Image = "/image"
+			transferring, handedOver := migrate(t, s, hosts, version)
+			table := change(handedOver, &hosts[0]).Place(hosts)
+			if _, m := table.Machine("mpi1"); m.SourceAction("cn00001", transferring.Clusters[0].Machines[0].Since) != KeepCopy {
+				t.Errorf("%s: the source must discard its copy: %+v", name, m)
+			}
+			if _, m := table.Machine("other2"); m != nil && table.Waiting() != 1 {
+				t.Errorf("%s: the capacity of the paused copy was given away: %+v", name, table.Clusters)
+			}
+		}
+	}
+}
+
+// TestMigrationIsRedirectedOnlyIfSafe checks in which states an operator can name another destination.
+func TestMigrationIsRedirectedOnlyIfSafe(t *testing.T) {
+	hosts, redirect := hostsOf(3, 3, 2, 4<<30), Order{Kind: OrderMove, Names: "mpi1", To: "cn00002"}
+	for _, image := range []string{"/image", ""} {
+		s := spec("mpi", 1)
+		s.Image, s.Kernel = image, "/vmlinuz"
+		transferring, handedOver := migrate(t, s, hosts, 10)
+		for table, allowed := range map[*Table]bool{transferring: image != "", handedOver: false} {
+			next := mustApply(t, table, redirect)
+			err := next.Stays(&redirect, hosts)
+			if (next != table) != allowed || (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "already migrating") {
+				t.Errorf("with the image %q, %+v became %+v: %v", image, table.Clusters[0].Machines[0], next.Clusters[0].Machines[0], err)
+			}
 		}
 	}
 }

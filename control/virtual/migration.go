@@ -17,17 +17,26 @@ import (
 // move applies an OrderMove to the VM. It starts a live migration if an operator has named a destination, or if the
 // VM's own host asks for one. In the latter case the destination may be left for Place to choose. A VM without a host
 // is allowed to start on any host, without its disk.
-func (m *Machine) move(o *Order, version uint64) {
+func (m *Machine) move(c *Cluster, o *Order, version uint64) {
 	to := cmp.Or(o.To, m.Next)
 	switch {
 	case m.Stopped || o.Host != "" && o.Host != m.Host:
 	case m.Host == "":
 		m.Anew = m.Disk != ""
 	case o.To == "" && o.Host == "", to == m.Host || m.Disk != "", m.Moving && (m.Next == to || o.To == ""):
+	case m.Moving && !m.mayRedirect(c):
 	default:
 		m.Next, m.Moving, m.Since = to, true, version
 	}
 }
+
+// mayRedirect reports whether a migrating VM can get another destination without losing its guest. A new migration
+// number makes both hosts of a handover discard their copies. It also makes a source discard the paused copy of a VM
+// without an image (see MayHaveRestarted).
+func (m *Machine) mayRedirect(c *Cluster) bool { return !m.InHandover() && c.Image != "" }
+
+// startsMigrations reports whether the order requests live migrations.
+func (o *Order) startsMigrations() bool { return o.Kind == OrderMove && o.To+o.Host != "" }
 
 // endMove applies a report on the outcome of the current migration.
 func (m *Machine) endMove(o *Order) {
@@ -45,12 +54,12 @@ func (m *Machine) endMove(o *Order) {
 // withValidDestinations returns the table with all migrations canceled whose destination is not in hosts. Give does not
 // validate the destination, so a new order may name any host.
 func (t *Table) withValidDestinations(hosts map[string]int) *Table {
-	return t.withoutMigrationsTo(func(host string) bool { _, found := hosts[host]; return !found })
+	return t.withoutMigrations(func(m *Machine) bool { _, found := hosts[m.Next]; return !found })
 }
 
-// withoutMigrationsTo returns the table with all migrations canceled whose destination is excluded.
-func (t *Table) withoutMigrationsTo(excluded func(host string) bool) *Table {
-	invalid := func(m Machine) bool { return m.Moving && m.Next != "" && excluded(m.Next) }
+// withoutMigrations returns the table with all migrations canceled that have a destination and are excluded.
+func (t *Table) withoutMigrations(excluded func(*Machine) bool) *Table {
+	invalid := func(m Machine) bool { return m.Moving && m.Next != "" && excluded(&m) }
 	if !slices.ContainsFunc(t.Clusters, func(c Cluster) bool { return slices.ContainsFunc(c.Machines, invalid) }) {
 		return t
 	}
@@ -71,7 +80,7 @@ func (t *Table) withoutMigrationsTo(excluded func(host string) bool) *Table {
 // Stays returns an error that explains why a VM named by the move order o will not be migrated. t must be the table
 // that results from o. It returns nil if all VMs can move, or if o requests no live migration.
 func (t *Table) Stays(o *Order, hosts []Host) error {
-	if o.Kind != OrderMove || o.To+o.Host == "" {
+	if !o.startsMigrations() {
 		return nil
 	}
 	chosen, _, err := t.resolve(o.Names)
@@ -83,11 +92,14 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 		c := &t.Clusters[i]
 		for j := range c.Machines {
 			m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]
-			if !chosen[i].contains(m) || placedVM.Moving || m.Host == "" && m.Anew || m.Host != "" && m.Host == o.To || o.Host != "" && m.Host != o.Host {
+			busy := m.Moving && o.To != "" && m.Next != o.To
+			if !chosen[i].contains(m) || placedVM.Moving && !busy || m.Host == "" && m.Anew || m.Host != "" && m.Host == o.To || o.Host != "" && m.Host != o.Host {
 				continue
 			}
 			name := c.MachineName(m)
 			switch {
+			case busy:
+				return fmt.Errorf("%s is already migrating: wait for the end, or run rollcall vc move --cancel %[1]s", name)
 			case m.Stopped:
 				return fmt.Errorf("%s is stopped, so there is nothing to move", name)
 			case m.Host == "":
@@ -127,7 +139,7 @@ func (t *Table) drain(o *Order) (*Table, error) {
 	}
 	n := t.nextVersion()
 	n.Drained = drained
-	n = n.withoutMigrationsTo(func(host string) bool { return n.isDrained(host) && !t.isDrained(host) })
+	n = n.withoutMigrations(func(m *Machine) bool { return n.isDrained(m.Next) && !t.isDrained(m.Next) && !m.InHandover() })
 	n.pruneHosts()
 	return n, nil
 }

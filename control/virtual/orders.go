@@ -266,6 +266,9 @@ func (t *Table) applyToNamed(o *Order) (*Table, error) {
 		return t, nil
 	}
 	n := t.nextVersion()
+	if o.startsMigrations() {
+		n.Version += n.Version % 2 // The version becomes the number of the migrations, which must be even.
+	}
 	n.Clusters = n.Clusters[:0]
 	changed := false
 	for i := range t.Clusters {
@@ -361,7 +364,7 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, version uint64) []
 				m.Host = ""
 			}
 		case OrderMove:
-			m.move(o, version)
+			m.move(c, o, version)
 		case OrderMoved, OrderStay:
 			m.endMove(o)
 		case OrderRun:

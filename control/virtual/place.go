@@ -30,7 +30,11 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 		c := &n.Clusters[i]
 		c.Machines = slices.Clone(c.Machines)
 		for j := range c.Machines {
-			p.reserve(c, c.Machines[j].Host)
+			m := &c.Machines[j]
+			p.reserve(c, m.Host)
+			if m.InHandover() {
+				p.reserve(c, m.Next)
+			}
 		}
 	}
 	for i := range n.Clusters {
@@ -38,7 +42,7 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 	}
 	for _, moving := range []bool{true, false} {
 		for i := range n.Clusters {
-			p.keepNext(&n, &n.Clusters[i], moving)
+			p.keepNext(&n.Clusters[i], moving)
 		}
 	}
 	for i := range n.Clusters {
@@ -95,13 +99,18 @@ func (p *placement) assignHosts(c *Cluster, last []Machine) {
 
 // keepNext keeps each VM's existing Next if that host still has capacity after assignHosts, and clears it otherwise. If
 // moving is set, it handles the migrating VMs and chooses any missing destinations. If not, it handles all other VMs.
-func (p *placement) keepNext(t *Table, c *Cluster, moving bool) {
+// The source of a handover is kept in any case, because it already holds the guest.
+func (p *placement) keepNext(c *Cluster, moving bool) {
 	if moving && !slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Moving }) {
 		return
 	}
 	p.beginCluster(c, false)
 	for i := range c.Machines {
 		m := &c.Machines[i]
+		if moving && m.InHandover() {
+			p.count(m.Next)
+			continue
+		}
 		if moving && m.Moving && m.Next == "" {
 			if next := p.pick(p.index[m.Host]); next != none {
 				m.Next = p.hosts[next].Name
@@ -111,7 +120,7 @@ func (p *placement) keepNext(t *Table, c *Cluster, moving bool) {
 			continue
 		}
 		next, found := p.index[m.Next]
-		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !found || !p.fits(next) && !t.returnsToDrainedHost(m) {
+		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !found || !p.fits(next) {
 			m.Next, m.Moving = "", false
 			continue
 		}

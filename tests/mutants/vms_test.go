@@ -74,8 +74,18 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a drained source discards its copy before the destination runs the guest",
-		patches: []patch{{"virtual/place.go", " && !t.returnsToDrainedHost(m)", ""}},
+		patches: []patch{{"virtual/place.go", "if moving && m.InHandover() {", "if false {"}},
 		check:   "../control/virtual TestHandoverDecidesWhichCopyContinues", breaks: "handed over: ",
+	},
+	{
+		name:    "a second move makes both hosts of a handover discard their copies",
+		patches: []patch{{"virtual/migration.go", "return !m.InHandover() && ", "return "}},
+		check:   "../control/virtual TestMigrationIsRedirectedOnlyIfSafe", breaks: "became",
+	},
+	{
+		name:    "draining the source of a handover makes it discard its copy",
+		patches: []patch{{"virtual/migration.go", " && !m.InHandover() })", " })"}},
+		check:   "../control/virtual TestUnfitSourceKeepsItsCopy", breaks: "drained: the source must discard",
 	},
 	{
 		name:    "VMs do not wait for their hosts",
