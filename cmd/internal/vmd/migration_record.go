@@ -13,7 +13,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// migrationFile, in a VM's directory, holds a migrationRecord.
+// migrationFile, in a VM's directory, holds a migrationRecord. While rollcall-vmd is not running, rollcalld reads the
+// stage and the migration's number from it (see stranded.go in package vms).
 const migrationFile = "migration"
 
 // migrationRecord is what a host must remember about a migration if rollcall-vmd restarts.

@@ -17,7 +17,7 @@ type outgoingMigration struct {
 	cancel context.CancelFunc
 	done   chan struct{} // done is closed when the transfer has succeeded or failed.
 	err    error         // err may be read after done is closed.
-	// unattended is set if rollcall-vmd has restarted and has not seen the migration in a table since.
+	// unattended is set if an earlier rollcall-vmd began the migration.
 	unattended bool
 }
 
@@ -67,17 +67,17 @@ func (rec *reconciler) followOutgoing(ctx context.Context, p *pass, m *vm, a *as
 		last := &d.record.Migration
 		last.Ordered, last.To = cmp.Or(last.Ordered, a.spec.Ordered), cmp.Or(last.To, a.spec.Next)
 	}
-	ordered := d.state().Migration.Ordered
-	action := tableEntry(a.spec).SourceAction(a.spec.Host, ordered)
-	// The table does not record which host ran a VM without an image before a stop.
-	mayHaveRestarted := d.unattended && a.cluster.Image == "" && a.spec.Ordered > ordered+1
+	last, entry := d.state().Migration, tableEntry(a.spec)
+	action := entry.SourceAction(a.spec.Host, last.Ordered)
+	// The VM cannot leave this host before the phase MigrationHandover, which the record on disk does not show.
+	mayHaveLeft := d.unattended || last.Phase == publish.MigrationHandover
+	mayHaveRestarted := mayHaveLeft && a.cluster.Image == "" && entry.MayHaveRestarted(last.Ordered)
 	if m.hasStaleToken(p.token) || mayHaveRestarted {
 		action = virtual.DiscardCopy
 	}
 	if action != virtual.KeepCopy {
 		return rec.endMigration(ctx, m, a, action)
 	}
-	d.unattended = false
 	m.reportOutgoing()
 	p.repeatWithin(reportInterval)
 	return nil

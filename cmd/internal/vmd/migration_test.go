@@ -285,6 +285,11 @@ func TestCopyThatMayBeOutdatedIsNotResumed(t *testing.T) {
 		_, to := transferGuest(t, nil)
 		wantOutcome(t, to.follow(sourceLost, "rebooted"), publish.MigrationRestarted, publish.MigrationSourceFailed)
 	})
+	t.Run("a diskless VM is stopped and started while the source is stalled", func(t *testing.T) {
+		from, to := transferGuest(t, nil)
+		to.follow(handedOver, "running")
+		from.follow(publish.VirtualMachine{Host: "n1", Ordered: 12}, "rebooted")
+	})
 	t.Run("QEMU does not answer the command to resume", func(t *testing.T) {
 		_, to := transferGuest(t, nil)
 		to.guest.resumeErr = context.DeadlineExceeded
@@ -342,4 +347,18 @@ func FuzzMigrationMessages(f *testing.F) {
 			_ = readMessage(bufio.NewReader(strings.NewReader(line)), message)
 		}
 	})
+}
+
+// TestDaemonCanReturnGuest checks the two things on which rollcalld relies if it gives a VM back while rollcall-vmd is
+// down: the place and format of the record, and that the next rollcall-vmd discards a copy that is withheld from it.
+func TestDaemonCanReturnGuest(t *testing.T) {
+	from, to := transferGuest(t, nil)
+	text, err := os.ReadFile(filepath.Join(to.dir, "mpi2.8", "migration"))
+	must.Do(t, err)
+	if !strings.Contains(string(text), `{"migration":{"ordered":5,`) || !strings.Contains(string(text), `"stage":"received"`) {
+		t.Errorf("rollcalld cannot read the record %s", text)
+	}
+	to.restart()
+	to.follow(publish.VirtualMachine{}, "none")
+	from.follow(returned, "running")
 }

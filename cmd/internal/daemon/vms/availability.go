@@ -82,6 +82,7 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 		s.advanceDrain(ctx, t, vmdRunning)
 		reports := s.copyReports()
 		orders := blocked.cancelOrders(t, s.Config.Node, vmdRunning, reports, time.Now())
+		orders = append(orders, s.strandedOrders(t, time.Since(lastSeen) > blockedLimit)...)
 		if vmdRunning || time.Since(lastSeen) > vmdAbsentLimit {
 			orders = append(orders, availabilityOrders(t, s.Config.Node, s.Config.VirtualHost(), vmdRunning, s.Local)...)
 			orders = append(orders, s.balanceOrders(&balancing, t, reports)...)

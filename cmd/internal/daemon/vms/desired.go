@@ -52,6 +52,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 		var here, coming, unavailable []string
 		for j := range machines {
 			switch m := &machines[j]; {
+			case m.Host == s.Config.Node && s.isReturning(t, &c.Machines[j]):
 			case m.Host == s.Config.Node && !m.Stopped:
 				here, m.Anew = append(here, m.Name), relocationReason(t, in.Cluster.Top, &c.Machines[j])
 				if m.Disk != "" && isUnavailable(t, m.Disk) {

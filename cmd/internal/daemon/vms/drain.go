@@ -105,7 +105,10 @@ func (d *drainer) next(in *drainInput) map[uint64]virtual.Order {
 	for c, m := range allVMs(in.table) {
 		r, state := d.rounds[m.ID], in.reports[m.ID].State
 		running := state == publish.MachineRuns || state == publish.MachinePaused
-		if r == nil || r.ordering || !running || !canDrain(&in.config.Virtual, c, m) || active >= drainConcurrency {
+		// A source that missed the end of one migration and sees the next may have to discard its paused copy.
+		last := in.reports[m.ID].Migration
+		undecided := last != nil && last.Phase == publish.MigrationHandover
+		if r == nil || r.ordering || !running || undecided || !canDrain(&in.config.Virtual, c, m) || active >= drainConcurrency {
 			continue
 		}
 		if o := r.nextOrder(in, c.MachineName(m), m); o != nil {

@@ -193,3 +193,13 @@ func TestMigrationAddressesCoverAllRails(t *testing.T) {
 		}
 	}
 }
+
+// TestDrainWaitsForPausedGuest checks that a drain orders no migration until the source has resumed the guest of the
+// previous one. The source would otherwise discard its copy of a VM without an image.
+func TestDrainWaitsForPausedGuest(t *testing.T) {
+	r := newDrainRig(t)
+	r.reports[1] = publish.MachineReport{ID: 1, State: publish.MachinePaused, Migration: &publish.Migration{Phase: publish.MigrationHandover}}
+	if orders := r.drainer.next(&r.drainInput); len(orders) > 0 {
+		t.Errorf("the drain ordered %+v", orders)
+	}
+}

@@ -9,7 +9,7 @@
 //   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
 //   - the orders and events that follow from this host's state: reports.go, events.go, availability.go and storage.go
-//   - live migration, draining and balancing: migration.go, handover.go, cancel.go, drain.go and balance.go
+//   - migration, draining and balancing: migration.go, handover.go, stranded.go, cancel.go, drain.go and balance.go
 //   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
 package vms
 
@@ -56,6 +56,9 @@ type Hosting struct {
 	Maintenance func(host string) bool
 	standbys    standbys
 	drainer     drainer
+
+	// returnMu orders the decision to give a VM back against the desired state that rollcall-vmd receives.
+	returnMu sync.Mutex
 
 	started time.Time
 	mu      sync.Mutex

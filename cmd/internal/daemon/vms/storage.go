@@ -64,7 +64,8 @@ func (s *Hosting) storageOrders(t *virtual.Table) []virtual.Order {
 	}
 	var giveUp []string
 	for c, m := range allVMs(t) {
-		if r := s.reports[m.ID]; m.Host == node && !m.Stopped && r.NeedsStorage {
+		// If a received guest cannot open its disk, rollcall-vmd gives it back to its source, which keeps it alive.
+		if r := s.reports[m.ID]; m.Host == node && !m.Stopped && r.NeedsStorage && s.handoverStage(c, m) != stageReceived {
 			giveUp = append(giveUp, c.MachineName(m))
 		}
 	}
