@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/peers"
@@ -35,6 +36,18 @@ func TestCountElections(t *testing.T) {
 	}
 	if got := countElections(events, 10, 20); got != 2 {
 		t.Errorf("got %d elections, want 2", got)
+	}
+}
+
+func TestWithinRejectsOnlySlowSettings(t *testing.T) {
+	wait := func(ctx context.Context) error { return sleep(ctx, time.Hour) }
+	if err := within(t.Context(), time.Millisecond, wait); !errors.Is(err, errUnstable) {
+		t.Errorf("a slow step returned %v", err)
+	}
+	interrupted, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := within(interrupted, time.Hour, wait); !errors.Is(err, context.Canceled) {
+		t.Errorf("an interrupted step returned %v", err)
 	}
 }
 

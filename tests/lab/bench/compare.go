@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"syscall"
@@ -44,7 +45,15 @@ func (b *benchmark) tune(ctx context.Context, t *tunable) error {
 // compareOne adds the row of one service to the report. If mustBeStable is set, it returns errUnstable as soon as the
 // service removes a live node without load.
 func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mustBeStable bool) (err error) {
-	s, err := c.start(ctx, b.Size)
+	limit := time.Duration(math.MaxInt64)
+	if mustBeStable {
+		limit = tuningTimeout
+	}
+	var s service
+	err = within(ctx, limit, func(ctx context.Context) (err error) {
+		s, err = c.start(ctx, b.Size)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -53,7 +62,12 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 	var detections, boots sample
 	calm := report.FalseRemovals{Load: "No load"}
 	for i := range trials {
-		detection, boot, removed, err := crashMember(ctx, s, i)
+		var detection, boot time.Duration
+		var removed []string
+		err := within(ctx, limit, func(ctx context.Context) (err error) {
+			detection, boot, removed, err = crashMember(ctx, s, i)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -75,6 +89,20 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 	}
 	b.report.Comparison = append(b.report.Comparison, row)
 	return nil
+}
+
+// tuningTimeout is how long a peer may take to start, or to remove and readmit a node, before its setting is rejected.
+const tuningTimeout = 6 * time.Second
+
+// within runs f, and returns errUnstable if it fails because it exceeded the limit.
+func within(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := f(limited)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: the agents did not converge within %v", errUnstable, limit)
+	}
+	return err
 }
 
 // crashMember runs one trial. It also returns the live nodes that were removed meanwhile.

@@ -116,8 +116,9 @@ type Rest struct {
 	Disturbed bool `json:"disturbed,omitempty"`
 }
 
-// wholeCost returns the CPU time per second that the node takes from a job.
-func (r *Rest) wholeCost() time.Duration { return r.Noise.Service.MedianLost() }
+// wholeCost returns the CPU time per second that the node takes from a job. The process's CPU time is a lower bound,
+// because the job's measurement omits rare work and any interruption in which an unrelated process also ran.
+func (r *Rest) wholeCost() time.Duration { return max(r.Noise.Service.MedianLost(), r.Process) }
 
 // Save writes the report to a file as JSON.
 func (r *Report) Save(path string) error {

@@ -64,6 +64,12 @@ func TestMarkdownRelatesResultsToTheFastestPeer(t *testing.T) {
 	}
 }
 
+func TestWholeCostIsAtLeastTheProcessTime(t *testing.T) {
+	if got := (&Rest{Noise: noiseOf(2 * ms), Process: 5 * ms}).wholeCost(); got != 5*ms {
+		t.Errorf("got %v, want 5ms", got)
+	}
+}
+
 func TestReadReturnsTheSavedReport(t *testing.T) {
 	saved, err := json.Marshal(example())
 	must.Do(t, err)
