@@ -86,8 +86,8 @@ bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false re
 	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
 
 .PHONY: bench-256
-bench-256: bpffs build bin/lab-memberlist ## measure the cost of a member and of the leader in a group of 256 nodes (root)
-	bin/rollcall-lab bench --peer bin/lab-memberlist --parts cost --cost-nodes 256 --json bin/bench-256.json
+bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
+	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
 
 .PHONY: torture
 torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)

@@ -19,7 +19,7 @@ type tunable struct {
 	with    func(timer time.Duration) contender
 	// usual is the timer's default value, with which the cost is measured too.
 	usual time.Duration
-	// nodesMax is the size of the largest cluster whose cost is measured.
+	// nodesMax is the size of the largest cluster whose cost is measured. A larger one would overload the lab.
 	nodesMax int
 	stable   time.Duration // stable is the lowest stable value, or 0 if it is not known.
 }
@@ -47,7 +47,7 @@ func (p *Plan) findPeers() (list []*tunable, err error) {
 }
 
 func (p *Plan) memberlist(path string) *tunable {
-	t := &tunable{service: "memberlist", timers: p.Probes, usual: time.Second, nodesMax: control.Slots}
+	t := &tunable{service: "memberlist", timers: p.Probes, usual: time.Second, nodesMax: 64}
 	t.with = func(probe time.Duration) contender {
 		name := report.Name{Service: t.service, Setting: "probe " + report.Duration(probe)}
 		return peer(name, p.Options, peers.Command{path, "--probe", probe.String()})
@@ -56,7 +56,6 @@ func (p *Plan) memberlist(path string) *tunable {
 }
 
 func (p *Plan) corosync() *tunable {
-	// A larger ring would saturate the CPU that its nodes share, at real-time priority.
 	t := &tunable{service: "corosync", timers: p.Tokens, usual: 3 * time.Second, nodesMax: 16}
 	t.with = func(token time.Duration) contender {
 		name := report.Name{Service: t.service, Setting: "token " + report.Duration(token)}
