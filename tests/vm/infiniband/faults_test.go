@@ -2,6 +2,7 @@ package infiniband
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -24,12 +25,25 @@ func TestSecondRailOutlastsFailover(t *testing.T) {
 	r.undisturbed(t, func(l *leases) { failOver(t, l) })
 
 	// The IPoIB rail must have recovered, because it now has to carry the cluster alone.
-	time.Sleep(outage)
 	r.undisturbed(t, func(l *leases) {
+		r.awaitIPoIBRail(t, l)
 		must.Do(t, r.CutRail(1, netlab.Closed, r.Names()...))
 		l.observe(outage, poll)
 		must.Do(t, r.HealRail(1, r.Names()...))
 	})
+}
+
+// awaitIPoIBRail waits until the leader reaches every member on the first rail. After a failover, the kernel retries
+// its multicast joins and path queries with a backoff, so the time varies by several seconds.
+func (r *rig) awaitIPoIBRail(t *testing.T, l *leases) {
+	t.Helper()
+	leader, _ := r.roles(t)
+	began, ctx := time.Now(), bounded(t)
+	for len(r.status(t, leader).Rails[0].LostTo) > 0 {
+		must.Do(t, context.Cause(ctx))
+		l.observe(outage/10, poll)
+	}
+	t.Logf("the IPoIB rail had recovered after %v", time.Since(began).Round(time.Millisecond))
 }
 
 // The guest starts daemons slowly, so a node may be removed and rejoin. The cluster must keep its instance.
