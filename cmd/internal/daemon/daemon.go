@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"time"
 
@@ -38,6 +39,13 @@ type daemon struct {
 // memory that this needed, which the runtime would otherwise keep for minutes because an idle daemon allocates little.
 const startupLength = 300 * time.Millisecond
 
+// In a cluster of more than largeClusterSize nodes, most of the heap is the inventory and the view, which live long.
+// Go's default would let the heap grow to twice their size on every node, so the daemon collects garbage earlier.
+const (
+	largeClusterSize      = 20_000
+	largeClusterGCPercent = 30
+)
+
 // run runs the daemon until ctx ends, and returns nil after a graceful shutdown. The kernel keeps answering heartbeats
 // for the node afterwards.
 func run(ctx context.Context, p *plan, log zerolog.Logger) error {
@@ -51,6 +59,9 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	// Memory is locked only now, so that the memory used for loading the BPF programs can be released.
 	privileges.locked = tryLockMemory(log)
 	defer time.AfterFunc(startupLength, debug.FreeOSMemory).Stop()
+	if p.cfg.Size() > largeClusterSize && os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(largeClusterGCPercent)
+	}
 
 	previous := p.findPreviousIdentity(plane)
 	if previous != nil {
