@@ -28,6 +28,7 @@ var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
 	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
 	{Dir: "control", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/internal"}, Std: pureStd},
+	protocolLayer("fixture"),
 	protocolLayer("record"),
 	protocolLayer("protocol", "record"),
 	protocolLayer("groupstate", "protocol"),

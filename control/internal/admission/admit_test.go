@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -14,7 +15,7 @@ import (
 // TestRebootProof checks which join requests prove that a member's host has rebooted. The member has the boot identity
 // 2.
 func TestRebootProof(t *testing.T) {
-	at := func(boot uint32) rules.Peer { return peer("a", rules.IncarnationOf(boot, 7)) }
+	at := func(boot uint32) rules.Peer { return fixture.Peer("a", rules.IncarnationOf(boot, 7)) }
 	elsewhere := at(3)
 	elsewhere.RPC = "b:7746"
 	for name, c := range map[string]struct {
@@ -29,7 +30,7 @@ func TestRebootProof(t *testing.T) {
 		"the challenge is about a predecessor":        {at(3), func(_, earlier protocol.Inquiry) protocol.Inquiry { return earlier }, false},
 		"the challenge has another time":              {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.At++; return q }, false},
 		"the challenge is from an earlier leader":     {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.Ballot--; return q }, false},
-		"the node lost its register without a reboot": {peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"the node lost its register without a reboot": {fixture.Peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
 		"the node does not know its boot identity":    {at(0), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
 		"another node has the same name":              {elsewhere, func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
 	} {
@@ -69,8 +70,8 @@ func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
 	}{{"n7", all.Minus(rules.Of(7)), protocol.AnswerWaiting}, {"new", all, protocol.AnswerRefused}} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "n0"}})
 		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
-		n.leadWith(consensus.Proposer{Roster: rosterOf(names...), Decided: true, View: rules.Proposal{New: c.members, Old: all}})
-		n.lead.admitter.Enqueue(n.State, Applicant{Peer: peer(c.applicant, 1), Slot: rules.Slots})
+		n.leadWith(consensus.Proposer{Roster: fixture.Roster(names...), Decided: true, View: rules.Proposal{New: c.members, Old: all}})
+		n.lead.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer(c.applicant, 1), Slot: rules.Slots})
 		n.lead.admitter.AssignSlots(n.State)
 		if sent := n.Out.Messages; len(sent) != 1 || sent[0].Message.Answer.Status != c.want {
 			t.Errorf("%s got %+v, want the answer %v", c.applicant, sent, c.want)
@@ -82,7 +83,7 @@ func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
 // because that slot's vote belongs to its previous incarnation.
 func TestAnchorKeepsItsSlots(t *testing.T) {
 	n := leaderAfterRemoval()
-	n.lead.admitter.Batch.Queue = []Applicant{{Peer: peer("e", 200), Slot: rules.Slots}}
+	n.lead.admitter.Batch.Queue = []Applicant{{Peer: fixture.Peer("e", 200), Slot: rules.Slots}}
 	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.Batch.joiners != rules.Of(5) {
 		t.Errorf("e gets slot %d, want 5", n.lead.admitter.Batch.joiners.First())
 	}
@@ -92,10 +93,10 @@ func TestAnchorKeepsItsSlots(t *testing.T) {
 // that keeps asking without confirming it.
 func TestRosterRepeatsBackOff(t *testing.T) {
 	names := nodeNames(rules.Slots)
-	n := newVoter(protocol.Config{Self: peer(names[0], 100), Allowed: names})
+	n := newVoter(protocol.Config{Self: fixture.Peer(names[0], 100), Allowed: names})
 	l := &n.lead
-	l.proposer.Decided, l.proposer.Roster, l.proposer.View.New = true, rosterOf(names[0]), rules.Of(0)
-	l.admitter.Batch = Batch{Roster: rosterOf(names[:2]...), version: 5, joiners: rules.Of(1), StartedAt: n.Now}
+	l.proposer.Decided, l.proposer.Roster, l.proposer.View.New = true, fixture.Roster(names[0]), rules.Of(0)
+	l.admitter.Batch = Batch{Roster: fixture.Roster(names[:2]...), version: 5, joiners: rules.Of(1), StartedAt: n.Now}
 	for end := n.Now.Add(10 * time.Second); n.Now.Before(end); n.Now = n.Now.Add(50 * time.Millisecond) {
 		l.admitter.pushRosters(n.State)
 		l.admitter.pushAgain(n.State, "n001:7746")

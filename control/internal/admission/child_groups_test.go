@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/placement"
@@ -21,14 +22,14 @@ func TestGroupSlotRequests(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot = rules.RegisterMember, 2, 248
 	roster := (&rules.Roster{}).With(rules.Entry{
-		Slot: 3, Peer: peer("a", 100), Below: rules.NewBallot(2, 4, 0),
-	}).With(rules.Entry{Slot: 248, Peer: peer("root", 1)})
+		Slot: 3, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(2, 4, 0),
+	}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("root", 1)})
 	n.Role = member.Leader
 	n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(3, 248), Old: rules.Of(3, 248)}})
 	ask := func(name string, incarnation uint64, ballot rules.Ballot) protocol.AnswerStatus {
 		n.Out = protocol.Output{}
 		n.lead.admitter.Admit(n.State, &protocol.Message{
-			Kind: protocol.MessageJoin, From: peer(name, incarnation), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
+			Kind: protocol.MessageJoin, From: fixture.Peer(name, incarnation), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 		})
 		if len(n.Out.Messages) == 0 {
 			return ""
@@ -67,7 +68,7 @@ func TestRepeatedRequestResendsOneRoster(t *testing.T) {
 	n := newRoot(rules.Entry{})
 	claim := func(slot uint16) *protocol.Message {
 		return &protocol.Message{
-			Kind: protocol.MessageJoin, From: peer(fmt.Sprint("n", slot), 10+uint64(slot)),
+			Kind: protocol.MessageJoin, From: fixture.Peer(fmt.Sprint("n", slot), 10+uint64(slot)),
 			Standing: &protocol.Standing{Slot: slot, Ballot: rules.NewBallot(1, 1, 0)},
 		}
 	}
@@ -94,13 +95,13 @@ func TestRepeatedRequestResendsOneRoster(t *testing.T) {
 // two groups whose new leaders ask one after the other. Neither can be admitted alone, so both must join under one
 // roster.
 func TestSuccessorsJoinTogether(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 	l := &n.lead
-	l.proposer.Roster = l.proposer.Roster.With(rules.Entry{Slot: 4, Peer: peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
+	l.proposer.Roster = l.proposer.Roster.With(rules.Entry{Slot: 4, Peer: fixture.Peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
 	l.proposer.View.New, l.proposer.View.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
-	l.admitter.Enqueue(n.State, Applicant{Peer: peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 1)})
+	l.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 1)})
 	l.admitter.Advance(n.State)
-	l.admitter.Enqueue(n.State, Applicant{Peer: peer("d", 8), Slot: 4, ChildBallot: rules.NewBallot(1, 2, 1)})
+	l.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("d", 8), Slot: 4, ChildBallot: rules.NewBallot(1, 2, 1)})
 	l.admitter.Batch.NoteHolder(3, n.Now)
 	l.admitter.Advance(n.State)
 	if l.admitter.Advance(n.State); l.admitter.Batch.joiners != rules.Of(3, 4) {
@@ -113,10 +114,10 @@ func TestSuccessorsJoinTogether(t *testing.T) {
 func TestSlotGoesToHigherBallot(t *testing.T) {
 	leads := rules.NewBallot(1, 4, 2)
 	for ballot, takes := range map[rules.Ballot]bool{leads - 1: false, leads: false, rules.NewBallot(1, 5, 2): true} {
-		n := newRoot(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: leads})
+		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("b", 6), Below: leads})
 		n.lead.proposer.View.New.Set(3)
 		n.lead.admitter.Admit(n.State, &protocol.Message{
-			Kind: protocol.MessageJoin, From: peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
+			Kind: protocol.MessageJoin, From: fixture.Peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 		})
 		if asks := len(n.lead.admitter.Batch.Queue) > 0; asks != takes {
 			t.Errorf("with ballot %v against the holder's %v, the node is queued for the slot: %v", ballot, leads, asks)
@@ -128,12 +129,12 @@ func TestSlotGoesToHigherBallot(t *testing.T) {
 // if that is the highest ballot that the root knows.
 func TestSlotGoesToBallotOwner(t *testing.T) {
 	for name, takes := range map[string]bool{"a": false, "b": true} {
-		n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 4, 1)})
+		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 4, 1)})
 		n.lead.proposer.View.New.Set(3)
 		n.Children = &groupstate.Children{}
 		n.Children.States[3] = &view.Group{Generation: 1, Members: []view.Identity{{Name: "a", Slot: 1}, {Name: "b", Slot: 2}}}
 		n.lead.admitter.Admit(n.State, &protocol.Message{
-			Kind: protocol.MessageJoin, From: peer(name, 7),
+			Kind: protocol.MessageJoin, From: fixture.Peer(name, 7),
 			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 5, 2)},
 		})
 		if asks := len(n.lead.admitter.Batch.Queue) > 0; asks != takes {
@@ -149,8 +150,8 @@ func TestLackOfSeatsDoesNotBlockGroup(t *testing.T) {
 	for s := uint16(rules.FirstSeat); s < rules.Slots; s++ {
 		n.lead.proposer.View.Old.Set(s)
 	}
-	n.lead.admitter.Enqueue(n.State, Applicant{Peer: peer("a", 5), Slot: rules.Slots})
-	n.lead.admitter.Enqueue(n.State, Applicant{Peer: peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 0)})
+	n.lead.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("a", 5), Slot: rules.Slots})
+	n.lead.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 0)})
 	n.lead.admitter.AssignSlots(n.State)
 	if n.lead.admitter.Batch.joiners != rules.Of(3) {
 		t.Error("the group did not get its slot")
@@ -164,7 +165,7 @@ func TestLackOfSeatsDoesNotBlockGroup(t *testing.T) {
 // has only an old ballot. A request with that ballot must neither cause a generation to be assigned twice nor cancel
 // the appointment.
 func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
-	appointed := peer("a", 5)
+	appointed := fixture.Peer("a", 5)
 	for _, ballot := range []rules.Ballot{1, rules.NewBallot(2, 7, 1)} {
 		for given, slot := range map[uint16]rules.Entry{3: {Slot: 3, Peer: appointed, Below: rules.NewBallot(3, 0, 0)}, 0: {}} {
 			if given == 0 && ballot != 1 {
@@ -180,7 +181,7 @@ func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 			}
 		}
 	}
-	n := newRoot(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: rules.NewBallot(4, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("b", 6), Below: rules.NewBallot(4, 1, 0)})
 	n.lead.admitter.Appoint(n.State, appointed, 3)
 	n.lead.admitter.AssignSlots(n.State)
 	n.lead.admitter.Admit(n.State, &protocol.Message{
@@ -196,11 +197,11 @@ func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 // the leader of another is dead. After AdmissionTimeout the root must abandon the roster, because nodes in the queue
 // may be able to report the missing state.
 func TestStuckAdmissionYieldsToQueue(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 1, Peer: peer("dead", 4), Below: rules.NewBallot(1, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 1, Peer: fixture.Peer("dead", 4), Below: rules.NewBallot(1, 1, 0)})
 	n.lead.proposer.View.New.Set(1)
 	n.Cfg.Founders = nil
-	joins := rules.Entry{Slot: 2, Peer: peer("b", 5), Below: rules.NewBallot(1, 2, 1)}
-	roster, next := n.lead.proposer.Roster.With(joins), Applicant{peer("c", 6), 2, rules.NewBallot(1, 3, 2)}
+	joins := rules.Entry{Slot: 2, Peer: fixture.Peer("b", 5), Below: rules.NewBallot(1, 2, 1)}
+	roster, next := n.lead.proposer.Roster.With(joins), Applicant{fixture.Peer("c", 6), 2, rules.NewBallot(1, 3, 2)}
 	began := n.Now
 	n.lead.admitter.Batch = Batch{
 		Roster: roster, version: roster.Version(), StartedAt: began, joiners: rules.Of(2), holders: rules.Of(2, 248),
@@ -223,7 +224,7 @@ func TestStuckAdmissionYieldsToQueue(t *testing.T) {
 // TestDeadJoinersAreLeftOut checks that, after a long delay, a view adds only the joining nodes whose kernels still
 // answer. A view that needs the votes of dead nodes would never be decided.
 func TestDeadJoinersAreLeftOut(t *testing.T) {
-	roster := rosterOf("a", "b", "c", "d")
+	roster := fixture.Roster("a", "b", "c", "d")
 	for _, waited := range []time.Duration{confirmationTTL / 2, 8 * time.Second} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
@@ -265,16 +266,16 @@ func TestAppointmentsUseNewGenerations(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
 	n.Role = member.Leader
 	n.leadWith(consensus.Proposer{
-		Roster: (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("root", 1)}), Decided: true,
+		Roster: (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("root", 1)}), Decided: true,
 		View: rules.Proposal{New: rules.Of(248)},
 	})
-	n.lead.admitter.Appoint(n.State, peer("a", 5), 3)
+	n.lead.admitter.Appoint(n.State, fixture.Peer("a", 5), 3)
 	if p := n.lead.admitter.Batch.Queue[0]; p.ChildBallot != rules.NewBallot(1, 0, 0) || p.Slot != 3 {
 		t.Errorf("first: %+v", p)
 	}
 	n.lead.admitter.Batch = Batch{}
-	n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: peer("b", 6), Below: rules.NewBallot(4, 9, 1)})
-	n.lead.admitter.Appoint(n.State, peer("a", 5), 3)
+	n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: fixture.Peer("b", 6), Below: rules.NewBallot(4, 9, 1)})
+	n.lead.admitter.Appoint(n.State, fixture.Peer("a", 5), 3)
 	if p := n.lead.admitter.Batch.Queue[0]; p.ChildBallot != rules.NewBallot(5, 0, 0) {
 		t.Errorf("the appointment after generation 4 is %+v, want generation 5", p)
 	}
@@ -297,9 +298,9 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 				t.Fatalf("child generation %d follows %d under parent generation %d, and was also assigned by parent generation %d", g, last, own, by)
 			}
 			given[g], last = own, g
-			n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(g, 0, 0)})
+			n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(g, 0, 0)})
 		}
-		n.lead.admitter.Appoint(n.State, peer("b", 6), 3)
+		n.lead.admitter.Appoint(n.State, fixture.Peer("b", 6), 3)
 		if last == 0 || len(n.lead.admitter.Batch.Queue) != 0 {
 			t.Fatalf("parent generation %d ended at child generation %d with the queue %+v, want a used range and an empty queue", own, last, n.lead.admitter.Batch.Queue)
 		}
@@ -309,11 +310,11 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 // TestLeaderReclaimsItsSlot covers a view that names an incarnation which the group's leader gave up during a stall.
 func TestLeaderReclaimsItsSlot(t *testing.T) {
 	ballot := rules.NewBallot(1, 4, 2)
-	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: ballot})
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: ballot})
 	n.lead.proposer.View.New.Set(3)
 	n.lead.failures.Suspects.Set(3)
 	n.lead.admitter.Admit(n.State, &protocol.Message{
-		Kind: protocol.MessageJoin, From: peer("a", 6), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
+		Kind: protocol.MessageJoin, From: fixture.Peer("a", 6), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 	})
 	if len(n.lead.admitter.Batch.Queue) == 0 {
 		t.Error("the leader is refused the slot of its group")

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -80,7 +81,7 @@ func TestAnchorSettles(t *testing.T) {
 // FoundWait, and that it schedules no step if all contacts are in the view.
 func TestRootAnnouncesToAbsentContacts(t *testing.T) {
 	n := newVoter(protocol.Config{FoundWait: 8 * time.Second, Contacts: []string{"a:7746", "10.0.0.2:7746", "c:7746", "d:7746", "[fd00::5]:7746"}})
-	roster := rosterOf("a", "b", "c", "d", "e")
+	roster := fixture.Roster("a", "b", "c", "d", "e")
 	for i, rpc := range []string{"10.0.0.1:7746", "10.0.0.2:7746", "10.0.0.3:7746", "10.0.0.4:7746", "[fd00::5]:7746"} {
 		roster.Seats[i].RPC = rpc
 	}

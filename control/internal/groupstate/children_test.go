@@ -3,6 +3,7 @@ package groupstate
 import (
 	"testing"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/rules"
 	"rollcall/view"
 )
@@ -16,8 +17,8 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 	reports := map[uint16]*rules.Report{}
 	reportOf := func(slot uint16) *rules.Report { return reports[slot] }
 	v := &Children{Cluster: "story", Level: 1}
-	v.Offer(leafOf(0, 1, 5, "a"))
-	v.Offer(leafOf(1, 1, 3, "b"))
+	v.Offer(fixture.Leaf(0, 1, 5, "a"))
+	v.Offer(fixture.Leaf(1, 1, 3, "b"))
 	v.Adopt(&rules.Proposal{Seq: 9, Digest: 0xbad, New: rules.Of(0, 1, 248)}, groups, true)
 	compose := func() bool {
 		_, ok := v.Compose(2, 1, 10, rules.Of(0, 1, 248), 0, reportOf)
@@ -31,7 +32,7 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 	if compose() {
 		t.Error("Compose used a state that is older than the leader's report")
 	}
-	if !v.Offer(leafOf(1, 1, 4, "b", "c")) || v.Offer(leafOf(1, 1, 3, "b")) {
+	if !v.Offer(fixture.Leaf(1, 1, 4, "b", "c")) || v.Offer(fixture.Leaf(1, 1, 3, "b")) {
 		t.Error("Offer rejected the newer state or accepted the older one")
 	}
 	if !compose() {
@@ -44,11 +45,11 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 	if changed, _ := v.Changed(rules.Of(0, 1)); changed {
 		t.Error("Changed reports a change directly after a decision")
 	}
-	v.Offer(leafOf(1, 1, 5, "b", "c", "d"))
+	v.Offer(fixture.Leaf(1, 1, 5, "b", "c", "d"))
 	if changed, less := v.Changed(rules.Of(0, 1)); !changed || less {
 		t.Errorf("after adding a node, Changed returns %v, %v, want true, false", changed, less)
 	}
-	v.Offer(leafOf(1, 1, 6, "b"))
+	v.Offer(fixture.Leaf(1, 1, 6, "b"))
 	if changed, less := v.Changed(rules.Of(0, 1)); !changed || !less {
 		t.Errorf("after removing two nodes, Changed returns %v, %v, want true, true", changed, less)
 	}
@@ -58,7 +59,7 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 func TestComposeContinuesFromKnownState(t *testing.T) {
 	noReport := func(uint16) *rules.Report { return nil }
 	v := &Children{Cluster: "story", Level: 1}
-	top := view.Compose("story", 2, 1, 0, 1, 9, []*view.Group{leafOf(0, 1, 5, "a"), leafOf(1, 1, 3, "b")})
+	top := view.Compose("story", 2, 1, 0, 1, 9, []*view.Group{fixture.Leaf(0, 1, 5, "a"), fixture.Leaf(1, 1, 3, "b")})
 	v.Learn(2, top)
 	v.Adopt(&rules.Proposal{Seq: 9, Digest: top.Digest, New: rules.Of(0, 1)}, groups, false)
 	v.Decide(1, rules.Of(0, 1))
@@ -66,11 +67,11 @@ func TestComposeContinuesFromKnownState(t *testing.T) {
 		t.Fatal("the decided state is not the adopted one")
 	}
 	if digest, ok := v.Compose(2, 1, 10, rules.Of(0), 0, noReport); !ok ||
-		digest != view.Compose("story", 2, 1, 0, 1, 10, []*view.Group{leafOf(0, 1, 5, "a")}).Digest {
+		digest != view.Compose("story", 2, 1, 0, 1, 10, []*view.Group{fixture.Leaf(0, 1, 5, "a")}).Digest {
 		t.Error("the view without group 1 does not consist of group 0")
 	}
 	v.Decide(2, rules.Of(0))
-	if v.Offer(leafOf(1, 1, 3, "b")); v.At(1) == nil {
+	if v.Offer(fixture.Leaf(1, 1, 3, "b")); v.At(1) == nil {
 		t.Error("a group that returned with an unchanged state is unknown")
 	}
 }
@@ -79,17 +80,17 @@ func TestComposeContinuesFromKnownState(t *testing.T) {
 // re-formed. It must enter the view with the state of its new generation.
 func TestSupersededStateIsDropped(t *testing.T) {
 	v := &Children{Cluster: "story", Level: 1}
-	v.Offer(leafOf(0, 1, 5, "a"))
-	v.Offer(leafOf(1, 1, 3, "b"))
+	v.Offer(fixture.Leaf(0, 1, 5, "a"))
+	v.Offer(fixture.Leaf(1, 1, 3, "b"))
 	v.Decide(1, rules.Of(1))
-	v.Offer(leafOf(0, 1, 6, "a", "c"))
+	v.Offer(fixture.Leaf(0, 1, 6, "a", "c"))
 	v.DropSuperseded(rules.Of(0, 1), &rules.Roster{
 		Seats: []rules.Entry{{Slot: 0, Below: rules.NewBallot(2, 0, 0)}, {Slot: 1, Below: rules.NewBallot(1, 1, 0)}},
 	})
 	if v.At(0) != nil || v.At(1) == nil {
 		t.Errorf("the next view contains %+v, want only group 1", v.Groups(rules.Of(0, 1)))
 	}
-	if now := leafOf(0, 2, 1, "a"); !v.Offer(now) || v.At(0) != now {
+	if now := fixture.Leaf(0, 2, 1, "a"); !v.Offer(now) || v.At(0) != now {
 		t.Error("the state of the new generation was not accepted")
 	}
 }

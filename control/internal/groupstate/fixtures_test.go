@@ -7,14 +7,6 @@ import (
 	"rollcall/view"
 )
 
-func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view.Group {
-	v := &view.View{Cluster: "story", Instance: 2, Group: number, Generation: generation, Epoch: seq}
-	for i, name := range names {
-		v.Members = append(v.Members, view.Identity{Name: name, Group: number, Slot: uint16(i), Incarnation: 1})
-	}
-	return view.Leaf(v)
-}
-
 // full returns a top-level state with the given number of full groups. The node names are realistically long.
 func full(groups uint16, seq uint64) *view.Group {
 	var below []*view.Group

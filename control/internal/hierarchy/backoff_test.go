@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -17,7 +18,7 @@ func TestSeatBacksOffWhileRostersLackAddresses(t *testing.T) {
 	v := &groupProber{addresses: map[uint16]*groupAddresses{3: d}}
 	var waits []time.Duration
 	for range 10 {
-		v.storeAddresses(h, &protocol.Message{Group: 3, Roster: rosterOf("a")})
+		v.storeAddresses(h, &protocol.Message{Group: 3, Roster: fixture.Roster("a")})
 		waits = append(waits, d.askAt.Since(h.now))
 	}
 	if waits[0] != groupstate.PaceAfter(1) || waits[1] != 2*waits[0] || waits[9] != protocol.LeaderlessGroupTimeout {
@@ -29,7 +30,7 @@ func TestSeatBacksOffWhileRostersLackAddresses(t *testing.T) {
 // protect the contacts.
 func TestJoinBackoffDependsOnClusterSize(t *testing.T) {
 	for nodes, want := range map[int]time.Duration{0: 4 * time.Second, 16: 500 * time.Millisecond, 2000: 2 * time.Second, 63488: 4 * time.Second} {
-		h := NewHost(protocol.HostConfig{Config: protocol.Config{Self: peer("a", 0), Inventory: [][]string{make([]string, nodes)}}, Top: 1})
+		h := NewHost(protocol.HostConfig{Config: protocol.Config{Self: fixture.Peer("a", 0), Inventory: [][]string{make([]string, nodes)}}, Top: 1})
 		n := h.nodes[0].ForTest()
 		for range 10 {
 			n.Now = n.Joiner.NextAt
@@ -46,7 +47,7 @@ func TestJoinBackoffDependsOnClusterSize(t *testing.T) {
 func crowdMember(slot uint16) *Host {
 	names := crowdNames(rules.Slots)
 	h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
-		Cluster: "story", Self: peer(names[slot], 1), Interval: 100 * time.Millisecond, Rounds: 5,
+		Cluster: "story", Self: fixture.Peer(names[slot], 1), Interval: 100 * time.Millisecond, Rounds: 5,
 		Allowed: names, Inventory: [][]string{names, {"founder"}}, Contacts: []string{"founder:7746"},
 	}})
 	h.now, h.in = rules.Time(time.Hour), &protocol.HostInput{Registers: new([rules.Places]rules.Register)}
@@ -59,7 +60,7 @@ func crowdMember(slot uint16) *Host {
 		r.Committed.Members.Set(s)
 	}
 	n := h.nodes[0].ForTest()
-	n.Reg, n.Role, n.Rosters = *r, member.Follower, []member.HeldRoster{{Roster: rosterOf(names...), Hash: 1}}
+	n.Reg, n.Role, n.Rosters = *r, member.Follower, []member.HeldRoster{{Roster: fixture.Roster(names...), Hash: 1}}
 	return h
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control/awaiting"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
@@ -84,7 +85,7 @@ func TestFounderBootstrapsWithoutDuplicate(t *testing.T) {
 func TestLiveGroupPreventsBootstrap(t *testing.T) {
 	for _, heard := range []bool{false, true} {
 		c := protocol.Config{
-			Cluster: "story", Self: peer("a", 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Cluster: "story", Self: fixture.Peer("a", 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "m:7746"},
 		}
 		h := NewHost(protocol.HostConfig{Config: c, Top: 1})
@@ -92,9 +93,9 @@ func TestLiveGroupPreventsBootstrap(t *testing.T) {
 		for p := range registers {
 			registers[p].Incarnation = uint64(1 + p)
 		}
-		ready := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: peer("b", 9), State: &record.FoundState{QuietMS: 60_000}}
+		ready := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("b", 9), State: &record.FoundState{QuietMS: 60_000}}
 		member := &protocol.Message{
-			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 3, From: peer("m", 8),
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 3, From: fixture.Peer("m", 8),
 			Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
 		}
 		proposed := false
@@ -122,7 +123,7 @@ func TestStatusCountsWaitingNodes(t *testing.T) {
 	for top := range uint8(2) {
 		host := func(name string) *waitingHost {
 			w := &waitingHost{h: NewHost(protocol.HostConfig{Top: top, Config: protocol.Config{
-				Cluster: "story", Self: peer(name, 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+				Cluster: "story", Self: fixture.Peer(name, 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 				Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "b:7746", "c:7746"},
 			}})}
 			for p := range w.registers {
@@ -133,7 +134,7 @@ func TestStatusCountsWaitingNodes(t *testing.T) {
 		founder, other := host("a"), host("m")
 		now := rules.Time(time.Hour)
 		ask := func(name string) {
-			m := &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", From: peer(name, 7)}
+			m := &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", From: fixture.Peer(name, 7)}
 			for _, l := range founder.step(now, m) {
 				if l.Message.Kind == protocol.MessageAnswer && name == "m" {
 					other.step(now, &l.Message)
@@ -193,7 +194,7 @@ func (w *waitingHost) step(now rules.Time, m *protocol.Message) (messages []prot
 // must name that leader, and it must abandon the instance only if the operator forces it.
 func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	h := NewHost(protocol.HostConfig{Config: protocol.Config{
-		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second, Founders: []string{"a", "b"},
+		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second, Founders: []string{"a", "b"},
 	}})
 	registers := [rules.Places]rules.Register{{Incarnation: 5}}
 	now := rules.Time(time.Hour)
@@ -208,7 +209,7 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 		return refused
 	}
 	stateWithLeader := func(leader string) *protocol.Message {
-		m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3}}
+		m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3}}
 		if leader != "" {
 			m.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
@@ -23,26 +24,6 @@ func voter(c protocol.Config) *node.Node {
 		n.Children = &groupstate.Children{Cluster: c.Cluster, Level: c.Level, Number: c.Group, IsTop: true}
 	}
 	return n
-}
-
-func peer(name string, incarnation uint64) rules.Peer {
-	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
-}
-
-func rosterOf(names ...string) *rules.Roster {
-	r := &rules.Roster{}
-	for i, name := range names {
-		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
-	}
-	return r
-}
-
-func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view.Group {
-	v := &view.View{Cluster: "story", Instance: 2, Group: number, Generation: generation, Epoch: seq}
-	for i, name := range names {
-		v.Members = append(v.Members, view.Identity{Name: name, Group: number, Slot: uint16(i), Incarnation: 1})
-	}
-	return view.Leaf(v)
 }
 
 // full returns a top-level state with the given number of full groups. The node names are realistically long.
@@ -66,7 +47,7 @@ func full(groups uint16, seq uint64) *view.Group {
 func topLeader(slot rules.Entry) *node.Node {
 	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("head", 1)})
 	if slot.Below != 0 {
 		roster = roster.With(slot)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -16,7 +17,7 @@ import (
 // twoLevelHost returns a host of a cluster with two levels. It is a member at level 0, and is in the middle of a step.
 func twoLevelHost(name string) *Host {
 	h := NewHost(protocol.HostConfig{
-		Config: protocol.Config{Cluster: "story", Self: peer(name, 1), Interval: 100 * time.Millisecond, Rounds: 5},
+		Config: protocol.Config{Cluster: "story", Self: fixture.Peer(name, 1), Interval: 100 * time.Millisecond, Rounds: 5},
 		Top:    1,
 	})
 	h.now, h.in = rules.Time(time.Hour), &protocol.HostInput{Registers: new([rules.Places]rules.Register), Tallies: new([rules.Levels]*rules.Tally)}
@@ -68,7 +69,7 @@ func TestLargestStateIsSplit(t *testing.T) {
 		t.Fatal("the follower accepted an incomplete state")
 	}
 	follower.in.Registers[0].Epoch, follower.in.Registers[0].BeatBallot = 7, rules.NewBallot(1, 1, 0)
-	follower.nodes[0].ForTest().Rosters = []member.HeldRoster{{Roster: rosterOf("a", "b"), Hash: 1}}
+	follower.nodes[0].ForTest().Rosters = []member.HeldRoster{{Roster: fixture.Roster("a", "b"), Hash: 1}}
 	follower.states.requests.behind = true
 	follower.states.catchUp(follower.hostState)
 	if len(follower.out.Messages) != 0 {
@@ -105,7 +106,7 @@ func TestLargestStateIsSplit(t *testing.T) {
 // makeLeader makes the host the leader of a group with the given members.
 func makeLeader(h *Host, names ...string) {
 	n := h.nodes[0].ForTest()
-	n.Role, n.Leader.Proposer.Decided, n.Leader.Proposer.Roster = member.Leader, true, rosterOf(names...)
+	n.Role, n.Leader.Proposer.Decided, n.Leader.Proposer.Roster = member.Leader, true, fixture.Roster(names...)
 	for s := range names {
 		n.Leader.Proposer.View.New.Set(uint16(s))
 	}
@@ -179,7 +180,7 @@ func TestCorruptFullStateIsNotRequestedImmediately(t *testing.T) {
 	}
 	follower := twoLevelHost("b")
 	follower.states.receive(follower.hostState, &protocol.Message{
-		Kind: protocol.MessageContent, Cluster: "story", Level: 1, Instance: 3, From: peer("a", 1),
+		Kind: protocol.MessageContent, Cluster: "story", Level: 1, Instance: 3, From: fixture.Peer("a", 1),
 		Content: &protocol.Content{Seq: 7, Parts: 1, Body: body},
 	})
 	if follower.states.current != nil || len(follower.out.Messages) != 0 {
@@ -200,7 +201,7 @@ func TestStateMustMatchHeartbeatDigest(t *testing.T) {
 	right, wrong := compose(7, "a", "b"), compose(7, "a", "b", "c")
 	follower := twoLevelHost("b")
 	r := &follower.in.Registers[0]
-	r.BeatBallot, follower.nodes[0].ForTest().Rosters = rules.NewBallot(1, 1, 0), []member.HeldRoster{{Roster: rosterOf("a", "b"), Hash: 1}}
+	r.BeatBallot, follower.nodes[0].ForTest().Rosters = rules.NewBallot(1, 1, 0), []member.HeldRoster{{Roster: fixture.Roster("a", "b"), Hash: 1}}
 	follower.states.learn(follower.hostState, 3, wrong, nil)
 	r.Epoch = 7 // The digest is not known yet.
 	follower.states.update(follower.hostState)
@@ -256,7 +257,7 @@ func TestDamagedStateIsRequestedAgain(t *testing.T) {
 		follower := twoLevelHost("b")
 		r := &follower.in.Registers[0]
 		r.Epoch, r.BeatBallot = 7, rules.NewBallot(1, 1, 0)
-		follower.nodes[0].ForTest().Rosters = []member.HeldRoster{{Roster: rosterOf("a", "b"), Hash: 1}}
+		follower.nodes[0].ForTest().Rosters = []member.HeldRoster{{Roster: fixture.Roster("a", "b"), Hash: 1}}
 		follower.states.update(follower.hostState) // The host notices that it lacks epoch 7.
 		damaged := i % len(sent)
 		body := sent[damaged].Content.Body
@@ -407,7 +408,7 @@ func TestNoEarlierEpochAfterRestart(t *testing.T) {
 // TestRootLearnsItsLastView covers a root that receives a state after its election. It may continue from that state,
 // without waiting for every group's report, only if the state belongs to its last view.
 func TestRootLearnsItsLastView(t *testing.T) {
-	top := view.Compose("story", 3, 1, 0, 1, 7, []*view.Group{leafOf(2, 1, 4, "a", "b")})
+	top := view.Compose("story", 3, 1, 0, 1, 7, []*view.Group{fixture.Leaf(2, 1, 4, "a", "b")})
 	for digest, want := range map[uint64]*view.Group{top.Digest: top, top.Digest + 1: nil} {
 		h := newTopHost()
 		h.root.Leader.Proposer.View.Digest = digest

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -17,12 +18,12 @@ import (
 func TestGenerationIsFormedOnce(t *testing.T) {
 	const slot, above = 4, rules.Place(2)
 	h := NewHost(protocol.HostConfig{
-		Config: protocol.Config{Cluster: "story", Self: peer("a", 0), Group: slot, Interval: 100 * time.Millisecond, Rounds: 5},
+		Config: protocol.Config{Cluster: "story", Self: fixture.Peer("a", 0), Group: slot, Interval: 100 * time.Millisecond, Rounds: 5},
 		Top:    1,
 	})
 	h.now, h.in = rules.Time(time.Hour), &protocol.HostInput{Registers: new([rules.Places]rules.Register)}
 	h.ensureNode(above)
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: slot, Peer: peer("a", 77), Below: rules.NewBallot(2, 0, 0)})
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: slot, Peer: fixture.Peer("a", 77), Below: rules.NewBallot(2, 0, 0)})
 	h.nodes[above].ForTest().HoldRoster(roster)
 	reg := &h.in.Registers[above]
 	reg.State, reg.Instance, reg.Slot, reg.Incarnation = rules.RegisterMember, 3, slot, 77
@@ -57,8 +58,8 @@ func TestHostStaysInOneInstance(t *testing.T) {
 		t.Errorf("the host is in a later instance, but it keeps its register: %+v", commands)
 	}
 	for instance, want := range map[uint32]bool{1: false, 2: true} {
-		roster := (&rules.Roster{}).With(rules.Entry{Slot: 5, Peer: peer("a", 70)})
-		m := &protocol.Message{Kind: protocol.MessageRoster, Cluster: "story", From: peer("b", 9), Instance: instance, Roster: roster}
+		roster := (&rules.Roster{}).With(rules.Entry{Slot: 5, Peer: fixture.Peer("a", 70)})
+		m := &protocol.Message{Kind: protocol.MessageRoster, Cluster: "story", From: fixture.Peer("b", 9), Instance: instance, Roster: roster}
 		joined := step(m, func(*[rules.Places]rules.Register) {})
 		if got := slices.ContainsFunc(joined, func(c rules.Command) bool { return c.Kind == rules.CommandJoin }); got != want {
 			t.Errorf("a roster of instance %d: joined %v, want %v", instance, got, want)
@@ -83,13 +84,13 @@ func TestSeatWaitsForJoin(t *testing.T) {
 // host that is not in a group.
 func TestMemberIgnoresClusterAnnouncement(t *testing.T) {
 	for _, in := range []bool{false, true} {
-		h := NewHost(protocol.HostConfig{Config: protocol.Config{Cluster: "story", Self: peer("a", 0), Founders: []string{"f"}}, Top: 1})
+		h := NewHost(protocol.HostConfig{Config: protocol.Config{Cluster: "story", Self: fixture.Peer("a", 0), Founders: []string{"f"}}, Top: 1})
 		var registers [rules.Places]rules.Register
 		h.in = &protocol.HostInput{Registers: &registers}
 		if in {
 			h.nodes[0].ForTest().Role = member.Follower
 		}
-		h.route(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: peer("x", 9), State: &record.FoundState{Register: 1}})
+		h.route(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("x", 9), State: &record.FoundState{Register: 1}})
 		if made := h.nodes[rules.SeatAt(1)] != nil; made == in {
 			t.Errorf("the host is in a group: %v; it created a top-level node: %v", in, made)
 		}
@@ -101,7 +102,7 @@ func TestMemberIgnoresClusterAnnouncement(t *testing.T) {
 func TestLaterInstanceDiscardsAllRegisters(t *testing.T) {
 	for _, places := range [][]rules.Place{{0}, {0, rules.SeatAt(1)}, {0, rules.LeaderAt(1)}} {
 		h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
-			Cluster: "story", Self: peer("a", 77), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+			Cluster: "story", Self: fixture.Peer("a", 77), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 			Founders: []string{"f"}, Contacts: []string{"a:7746", "f:7746"},
 		}})
 		var registers [rules.Places]rules.Register
@@ -136,7 +137,7 @@ func TestLaterInstanceDiscardsAllRegisters(t *testing.T) {
 		}
 		announce := func(instance uint32) {
 			step(&protocol.Message{
-				Kind: protocol.MessageState, Cluster: "story", Level: 1, Instance: instance, From: peer("x", 9),
+				Kind: protocol.MessageState, Cluster: "story", Level: 1, Instance: instance, From: fixture.Peer("x", 9),
 				State: &record.FoundState{
 					Register: instance,
 					Record:   record.InstanceRecord{Instance: instance, Epoch: 3, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},

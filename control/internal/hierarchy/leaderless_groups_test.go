@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
@@ -21,7 +22,7 @@ func newTopHost() topHost {
 	h := twoLevelHost("head")
 	h.ensureNode(rules.SeatAt(1))
 	n := h.nodes[rules.SeatAt(1)].ForTest()
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: rules.FirstSeat, Peer: peer("head", 1)})
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: rules.FirstSeat, Peer: fixture.Peer("head", 1)})
 	n.Role = member.Leader
 	n.ResetLeader(consensus.Proposer{
 		Ballot: rules.NewBallot(1, 1, rules.FirstSeat), Roster: roster, Decided: true,
@@ -34,7 +35,7 @@ func newTopHost() topHost {
 func (o topHost) ask(name string, above uint64) {
 	s := &protocol.Standing{}
 	s.Slots[1] = above
-	o.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: peer(name, 7), Standing: s})
+	o.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: fixture.Peer(name, 7), Standing: s})
 }
 
 // appointed lets the root appoint a node, and returns the node that has group 3's slot in the next roster.
@@ -84,7 +85,7 @@ func TestAppointmentUsesNewestIncarnation(t *testing.T) {
 // and that the leader above emits one event.
 func TestSpentGroupIsReported(t *testing.T) {
 	ask := func(h *Host, node string) {
-		h.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: peer(node, 7), Standing: &protocol.Standing{}})
+		h.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: fixture.Peer(node, 7), Standing: &protocol.Standing{}})
 	}
 	branch := func(given uint16) *Host {
 		h := twoLevelHost("head")
@@ -92,8 +93,8 @@ func TestSpentGroupIsReported(t *testing.T) {
 		h.ensureNode(rules.SeatAt(1))
 		n := h.nodes[rules.SeatAt(1)].ForTest()
 		roster := (&rules.Roster{}).With(rules.Entry{
-			Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(given, 1, 0),
-		}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
+			Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(given, 1, 0),
+		}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("head", 1)})
 		n.Role = member.Leader
 		n.ResetLeader(consensus.Proposer{
 			Ballot: rules.NewBallot(1, 1, 248), Roster: roster, Decided: true,

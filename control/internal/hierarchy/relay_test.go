@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control/awaiting"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/join"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -214,7 +215,7 @@ func TestRelayPassesRequestsOn(t *testing.T) {
 func TestSeatRedirectsFallbackToGroup(t *testing.T) {
 	s := newSite(true, func(int) bool { return false })
 	founder := s.host("g0n00")
-	roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: peer("leader", 5)}).With(rules.Entry{Slot: rules.FirstSeat, Peer: peer("root", 6)})
+	roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: fixture.Peer("leader", 5)}).With(rules.Entry{Slot: rules.FirstSeat, Peer: fixture.Peer("root", 6)})
 	seat := founder.h.nodes[rules.SeatAt(1)].ForTest()
 	seat.Role, seat.Rosters = member.Follower, []member.HeldRoster{member.NewHeldRoster(roster)}
 	founder.registers[rules.SeatAt(1)] = rules.Register{
@@ -222,7 +223,7 @@ func TestSeatRedirectsFallbackToGroup(t *testing.T) {
 		BeatAt: s.now, BeatBallot: rules.NewBallot(1, 1, rules.FirstSeat), Committed: rules.Commit{Members: rules.Of(1).Or(rules.Of(rules.FirstSeat))},
 	}
 	for waiting, want := range map[int]string{1: "leader:7746", 2: "root:7746"} {
-		m := &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 1, From: peer("g1n50", 8), Standing: &protocol.Standing{}}
+		m := &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 1, From: fixture.Peer("g1n50", 8), Standing: &protocol.Standing{}}
 		protocol.GroupReport{Rank: 50, Waiting: waiting}.AddTo(m)
 		sent := founder.step(s.now, m)
 		if a := sent[0].Message.Answer; a == nil || a.Leader != want {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/admission"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
@@ -24,18 +25,18 @@ type silentGroup struct {
 const silentSlot = 3
 
 func newSilentGroup() *silentGroup {
-	root := topLeader(rules.Entry{Slot: silentSlot, Peer: peer("a", 100), Below: rules.NewBallot(1, 1, 0)})
+	root := topLeader(rules.Entry{Slot: silentSlot, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(1, 1, 0)})
 	root.Leader.Proposer.View.New.Set(silentSlot)
 	root.Leader.Failures.Suspects.Set(silentSlot)
 	root.Leader.Proposer.ElectedAt = root.Now
 	root.Children.States[silentSlot] = &view.Group{Generation: 1}
-	members := rosterOf("a", "b", "c")
+	members := fixture.Roster("a", "b", "c")
 	for _, e := range members.Seats {
 		g := root.Children.States[silentSlot]
 		g.Members = append(g.Members, view.Identity{Name: e.Name, Slot: e.Slot, Incarnation: e.Incarnation})
 	}
-	own := voter(protocol.Config{Self: peer("head", 1)})
-	own.HoldRoster(rosterOf("head", "witness"))
+	own := voter(protocol.Config{Self: fixture.Peer("head", 1)})
+	own.HoldRoster(fixture.Roster("head", "witness"))
 	h := &hostState{
 		cfg: hostSettings{Settings: own.Cfg, Top: 1}, now: root.Now,
 		in: &protocol.HostInput{Registers: new([rules.Places]rules.Register), Tallies: new([rules.Levels]*rules.Tally)},
@@ -93,18 +94,18 @@ func TestStallDoesNotUseUpTheTimeToElect(t *testing.T) {
 func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 	g := newSilentGroup()
 	g.pass(time.Second, "b", "c")
-	if g.asks(peer("b", 101), true); !g.kept() {
+	if g.asks(fixture.Peer("b", 101), true); !g.kept() {
 		t.Fatal("the group is given up for a request from the time of the stall")
 	}
-	g.asks(peer("b", 101), false)
-	if g.asks(peer("c", 102), false); !g.kept() {
+	g.asks(fixture.Peer("b", 101), false)
+	if g.asks(fixture.Peer("c", 102), false); !g.kept() {
 		t.Fatal("the group is given up for the requests by which its members once joined")
 	}
 	g.pass(requestsLagFor, "b", "c")
-	if g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: peer("a", 100), Holds: true}, true); !g.kept() {
+	if g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: fixture.Peer("a", 100), Holds: true}, true); !g.kept() {
 		t.Fatal("the group is given up for a request from its last leader")
 	}
-	if g.asks(peer("b", 101), true); g.kept() {
+	if g.asks(fixture.Peer("b", 101), true); g.kept() {
 		t.Error("the group is kept although its members have long been reachable and have no leader")
 	}
 }
@@ -113,7 +114,7 @@ func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 // still answers.
 func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
 	g := newSilentGroup()
-	g.root.Leader.Admitter.Enqueue(g.root.State, admission.Applicant{Peer: peer("b", 7), Slot: silentSlot, ChildBallot: rules.NewBallot(1, 2, 1)})
+	g.root.Leader.Admitter.Enqueue(g.root.State, admission.Applicant{Peer: fixture.Peer("b", 7), Slot: silentSlot, ChildBallot: rules.NewBallot(1, 2, 1)})
 	g.pass(protocol.JoinerTimeout, "b", "c")
 	if g.root.Leader.Admitter.Batch = (admission.Batch{}); !g.kept() {
 		t.Error("the group is given up although a quorum answers")
@@ -139,14 +140,14 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 	for superseded, want := range map[bool]int{false: 1, true: 0} {
 		g, old := newSilentGroup(), rules.NewBallot(1, 2, 2)
 		g.root.Leader.Proposer.Roster = g.root.Leader.Proposer.Roster.With(rules.Entry{
-			Slot: silentSlot, Peer: peer("a", 7), Below: rules.NewBallot(2, 0, 0),
+			Slot: silentSlot, Peer: fixture.Peer("a", 7), Below: rules.NewBallot(2, 0, 0),
 		})
 		g.in.Tallies[1] = new(rules.Tally)
 		g.in.Tallies[1].Heard[silentSlot].Answered = 1
-		waiting := leaderlessNodes{list: []leaderlessNode{{group: silentSlot, peer: peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
+		waiting := leaderlessNodes{list: []leaderlessNode{{group: silentSlot, peer: fixture.Peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
 		if superseded {
 			g.root.Leader.Admitter.Admit(g.root.State, &protocol.Message{
-				Kind: protocol.MessageJoin, From: peer("c", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
+				Kind: protocol.MessageJoin, From: fixture.Peer("c", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
 			})
 		}
 		if !waiting.sendReformRequests(g.hostState, 1, g.root.Handle()) {
@@ -174,11 +175,11 @@ func TestFailedCandidacyClaimsNoSlot(t *testing.T) {
 // earlier generation. If it kept the slot, it would pass a lease down to nodes that are out of the view.
 func TestEarlierGenerationGetsNoSlot(t *testing.T) {
 	for generation, keeps := range map[uint16]bool{1: true, 2: false} {
-		own := voter(protocol.Config{Self: peer("a", 100)})
+		own := voter(protocol.Config{Self: fixture.Peer("a", 100)})
 		own.Role, own.Leader.Proposer.Ballot = member.Leader, rules.NewBallot(1, 4, 0)
-		slot := voter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		slot := voter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1, Represents: true})
 		slot.Role, slot.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Level: 1, Slot: 3, Incarnation: 8}
-		slot.HoldRoster(new(rules.Roster).With(rules.Entry{Slot: 3, Peer: peer("a", 8), Below: rules.NewBallot(generation, 0, 0)}))
+		slot.HoldRoster(new(rules.Roster).With(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 8), Below: rules.NewBallot(generation, 0, 0)}))
 		h := &hostState{cfg: hostSettings{Settings: own.Cfg, Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
 		h.nodes[0], h.nodes[rules.LeaderAt(1)], h.in.Registers[rules.LeaderAt(1)] = own.Handle(), slot.Handle(), slot.Reg
 		new(representation).act(h, new(distributor), 0)
@@ -196,7 +197,7 @@ func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
 	g.root.Tally, g.root.Leader.Admitter.Batch = nil, admission.Batch{
 		Roster: g.root.Leader.Proposer.Roster, StartedAt: g.now.Add(-protocol.JoinerTimeout),
 	}
-	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: peer("x", 9), Standing: &protocol.Standing{}})
+	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: fixture.Peer("x", 9), Standing: &protocol.Standing{}})
 	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
 		t.Errorf("the root sent %+v, want an answer that names the roster", sent)
 	}

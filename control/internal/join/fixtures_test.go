@@ -21,18 +21,6 @@ func voter(c protocol.Config) *testNode {
 	return n
 }
 
-func peer(name string, incarnation uint64) rules.Peer {
-	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
-}
-
-func rosterOf(names ...string) *rules.Roster {
-	r := &rules.Roster{}
-	for i, name := range names {
-		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
-	}
-	return r
-}
-
 func crowdNames(count int) (names []string) {
 	for i := range count {
 		names = append(names, fmt.Sprintf("n%03d", i))

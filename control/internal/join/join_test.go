@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -13,7 +14,7 @@ import (
 // TestRequestNamesHostInstance checks that a node without a register names the instance of its host's other nodes, so
 // that no leader of an earlier instance admits it.
 func TestRequestNamesHostInstance(t *testing.T) {
-	n := voter(protocol.Config{Self: peer("a", 7), Level: 1})
+	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1})
 	n.HostInstance = 3
 	if m := n.join.Request(n.State); m.Instance != 3 {
 		t.Errorf("the request names instance %d, but its host is in 3", m.Instance)
@@ -23,7 +24,7 @@ func TestRequestNamesHostInstance(t *testing.T) {
 // TestRedirectedLeaderAsksOnlyTarget checks that a group leader, which normally asks all known daemons for its slot,
 // asks only one daemon after a redirect.
 func TestRedirectedLeaderAsksOnlyTarget(t *testing.T) {
-	n := voter(protocol.Config{Self: peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
+	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
 	n.join.Hints, n.join.preferHint = []string{"d:7746"}, true
 	n.join.Ask(n.State, false)
 	if asked := n.Out.Messages; len(asked) != 1 || asked[0].To != "d:7746" {
@@ -34,7 +35,7 @@ func TestRedirectedLeaderAsksOnlyTarget(t *testing.T) {
 // TestAsksContactsFirst checks that a group leader first asks only the contacts for its slot, because it has open
 // connections to them. The second request also goes to the previous voters.
 func TestAsksContactsFirst(t *testing.T) {
-	n := voter(protocol.Config{Self: peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
+	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
 	n.TopVoters = []record.Voter{{Name: "d", RPC: "d:7746"}}
 	for i, want := range [][]string{{"b:7746", "c:7746"}, {"b:7746", "c:7746", "d:7746"}} {
 		n.Out, n.Now = protocol.Output{}, max(n.Now, n.join.NextAt)
@@ -51,7 +52,7 @@ func TestAsksContactsFirst(t *testing.T) {
 
 // TestKnownDaemonsIncludeTopVoters checks that a founder that is the only contact asks the other top-level voters.
 func TestKnownDaemonsIncludeTopVoters(t *testing.T) {
-	n := voter(protocol.Config{Self: peer("a", 7), Contacts: []string{"a:7746"}})
+	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Contacts: []string{"a:7746"}})
 	n.TopVoters = []record.Voter{{Name: "b", RPC: "b:7746"}}
 	if asked := n.join.KnownDaemons(n.State); !slices.Equal(asked, []string{"b:7746"}) {
 		t.Errorf("the node asks %v, want the top-level voter b", asked)
@@ -62,8 +63,8 @@ func TestKnownDaemonsIncludeTopVoters(t *testing.T) {
 // for a full group.
 func TestSmallGroupKeepsItsPace(t *testing.T) {
 	names := crowdNames(rules.Slots)
-	n := voter(protocol.Config{Self: peer(names[1], 0), Allowed: names, Inventory: [][]string{names}})
-	n.Rosters = []member.HeldRoster{member.NewHeldRoster(rosterOf(names[:3]...))}
+	n := voter(protocol.Config{Self: fixture.Peer(names[1], 0), Allowed: names, Inventory: [][]string{names}})
+	n.Rosters = []member.HeldRoster{member.NewHeldRoster(fixture.Roster(names[:3]...))}
 	for range 6 {
 		n.Now = max(n.Now, n.join.NextAt)
 		n.join.Ask(n.State, true)

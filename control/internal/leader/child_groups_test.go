@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -13,7 +14,7 @@ import (
 // TestOldAnswerIsNoLongSilence covers a voter that last probed a group's leader during an earlier election. When that
 // voter is elected, the group must get the full time to elect a new leader.
 func TestOldAnswerIsNoLongSilence(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 	n.lead.Proposer.ElectedAt, n.Tally.Heard[3].AnswerAt = n.Now, n.Now.Add(-time.Minute)
 	if !n.lead.KeepsSlot(n.State, 3) {
 		t.Error("the group is removed immediately")
@@ -30,11 +31,11 @@ func TestLaterGenerationWaits(t *testing.T) {
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot = rules.RegisterMember, 2, 248
 	n.Role = member.Leader
 	roster := (&rules.Roster{}).With(rules.Entry{
-		Slot: 3, Peer: peer("a", 100), Below: rules.NewBallot(1, 4, 0),
-	}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
+		Slot: 3, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(1, 4, 0),
+	}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("head", 1)})
 	n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(3, 248), Old: rules.Of(3, 248)}})
 	n.lead.Admitter.Admit(n.State, &protocol.Message{
-		Kind: protocol.MessageJoin, From: peer("b", 101),
+		Kind: protocol.MessageJoin, From: fixture.Peer("b", 101),
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(2, 1, 0)},
 	})
 	if n.lead.Admitter.AssignSlots(n.State); n.lead.Admitter.Batch.Roster != nil || n.lead.Admitter.HasSuccessor(3) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -65,7 +66,7 @@ func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 	n.Role = member.Leader
 	n.leadWith(consensus.Proposer{
-		Roster: rosterOf("a", "b", "c"), FirstSeq: 5, ElectedAt: n.Now, Newcomers: rules.Of(1),
+		Roster: fixture.Roster("a", "b", "c"), FirstSeq: 5, ElectedAt: n.Now, Newcomers: rules.Of(1),
 		View: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2)},
 	})
 	n.lead.Failures.MissedBefore[1], n.lead.Failures.MissedBefore[2] = 5, 5

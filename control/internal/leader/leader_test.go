@@ -6,6 +6,7 @@ import (
 
 	"rollcall/control/internal/admission"
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -17,7 +18,7 @@ import (
 // control/testdata cover the transfer itself.
 func TestLeaderYieldsToPreferredMember(t *testing.T) {
 	leads := func(name string) *testNode {
-		r := rosterOf("a", "b", "c")
+		r := fixture.Roster("a", "b", "c")
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"c"}, Avoid: []string{"a"}})
 		n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
 		n.Reg.State, n.Reg.Slot = rules.RegisterMember, r.Named(name).Slot

@@ -3,6 +3,7 @@ package member
 import (
 	"time"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -20,24 +21,12 @@ func newVoter(c protocol.Config) *testNode {
 	return n
 }
 
-func peer(name string, incarnation uint64) rules.Peer {
-	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
-}
-
-func rosterOf(names ...string) *rules.Roster {
-	r := &rules.Roster{}
-	for i, name := range names {
-		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
-	}
-	return r
-}
-
 // afterRemovalOfE returns a follower in a group of nodes a to e, whose founders are a, b and c. The group has just
 // decided view 6, which removes e.
 func afterRemovalOfE(name string, slot uint16) *testNode {
-	n := newVoter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
+	n := newVoter(protocol.Config{Self: fixture.Peer(name, 0), Founders: []string{"a", "b", "c"}})
 	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
-	roster := rosterOf("a", "b", "c", "d", "e")
+	roster := fixture.Roster("a", "b", "c", "d", "e")
 	n.HoldRoster(roster)
 	n.Role, n.Reg = Follower, rules.Register{
 		State: rules.RegisterMember, Instance: 1, Slot: slot, Incarnation: uint64(100 + slot), Promised: ballot, BeatBallot: ballot, BeatAt: n.Now,

@@ -3,13 +3,14 @@ package member
 import (
 	"testing"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 )
 
 // TestRecordIgnoresOlderViews checks that a view older than the recorded one leaves a founder's record unchanged (G9).
 func TestRecordIgnoresOlderViews(t *testing.T) {
-	r := rosterOf("a", "b", "c")
+	r := fixture.Roster("a", "b", "c")
 	n := newTestNode(protocol.Config{Self: r.Seats[0].Peer, Founders: []string{"a"}})
 	n.Reg.Instance = 1
 	for _, epoch := range []uint64{5, 4, 6} {

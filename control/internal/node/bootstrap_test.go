@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control/awaiting"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -30,14 +31,14 @@ func stepUntilProposed(t *testing.T, n *Node, other rules.Peer, step func(now ru
 // TestBootstrapStateIsDiscarded checks that a founder keeps no bootstrap state once its instance has started.
 func TestBootstrapStateIsDiscarded(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
 	})
 	reg := &rules.Register{Incarnation: 5}
 	step := func(now rules.Time, m *protocol.Message) {
 		n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 	}
-	b := peer("b", 6)
+	b := fixture.Peer("b", 6)
 	now := stepUntilProposed(t, n, b, func(now rules.Time, m *protocol.Message) {
 		n.Founder.CountWaiting(n.ForBootstrap(), now, "m")
 		step(now, m)
@@ -55,7 +56,7 @@ func TestBootstrapStateIsDiscarded(t *testing.T) {
 func TestProposerWaitsForLateVotes(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
 		})
 		reg := &rules.Register{Incarnation: 5}
@@ -71,7 +72,7 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 		ready := func(p rules.Peer) *protocol.Message {
 			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: p, State: &record.FoundState{QuietMS: 60_000}}
 		}
-		b, c := peer("b", 6), peer("c", 7)
+		b, c := fixture.Peer("b", 6), fixture.Peer("c", 7)
 		now := stepUntilProposed(t, n, b, step)
 		for end := now.Add(30 * time.Second); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
 			// Founder b is still writing its vote to disk.
@@ -100,14 +101,14 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 // has since voted for a later instance.
 func TestVoteIsRepeated(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Cluster: "story", Self: fixture.Peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
 	})
 	reg, now := &rules.Register{Incarnation: 6}, rules.Time(time.Hour)
 	votes := func(from rules.Peer, instance uint32, known record.InstanceRecord) (votes int) {
 		m := &protocol.Message{
 			Kind: protocol.MessagePropose, Cluster: "story", Instance: instance, From: from, State: &record.FoundState{Record: known},
-			Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: from}, {Slot: 1, Peer: peer("b", 6)}}},
+			Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: from}, {Slot: 1, Peer: fixture.Peer("b", 6)}}},
 		}
 		out := n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 		for i := range out.Messages {
@@ -119,7 +120,7 @@ func TestVoteIsRepeated(t *testing.T) {
 	}
 	n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally)})
 	now = now.Add(3 * time.Second)
-	a, c := peer("a", 5), peer("c", 7)
+	a, c := fixture.Peer("a", 5), fixture.Peer("c", 7)
 	for _, which := range []string{"first", "repeated"} {
 		if votes(a, 1, record.InstanceRecord{}) != 1 {
 			t.Fatalf("the founder sent no %s vote", which)
@@ -138,7 +139,7 @@ func TestVoteIsRepeated(t *testing.T) {
 func TestFounderRemembersReportedVoters(t *testing.T) {
 	for _, heard := range []bool{false, true} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 			Founders: []string{"a"}, Contacts: []string{"m:7746"},
 			Record: record.InstanceRecord{Instance: 1, Epoch: 4, Voters: []record.Voter{{Name: "m", RPC: "m:7746"}}, Tried: 1},
 		})
@@ -151,7 +152,7 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 			}
 		}
 		if heard {
-			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: peer("x", 7), State: &record.FoundState{
+			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: fixture.Peer("x", 7), State: &record.FoundState{
 				Register: 1, Record: record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
 			}})
 			if kept == nil || kept.Epoch != 9 || len(kept.Voters) != 1 || kept.Voters[0].Name != "x" {
@@ -159,7 +160,7 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 			}
 		}
 		for end := now.Add(time.Minute); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
-			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("m", 6), State: &record.FoundState{QuietMS: 60_000}})
+			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: &record.FoundState{QuietMS: 60_000}})
 		}
 		if proposed := n.Founder.Proposed != (record.Lifetime{}) || n.Role == member.Leader; proposed == heard {
 			t.Errorf("the founder heard of another voter: %v; it proposed an instance: %v", heard, proposed)
@@ -178,10 +179,10 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 	for what, heard := range map[string]func(n *Node) *protocol.Message{
 		"nothing": func(*Node) *protocol.Message { return nil },
 		"a member": func(*Node) *protocol.Message {
-			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("x", 7), State: &record.FoundState{Register: 1}}
+			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("x", 7), State: &record.FoundState{Register: 1}}
 		},
 		"other voters": func(*Node) *protocol.Message {
-			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer("m", 6), State: newer}
+			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: newer}
 		},
 		"its own host": func(n *Node) *protocol.Message {
 			n.HostInstance = 1
@@ -189,10 +190,10 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 		},
 	} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 			Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Record: last,
 		})
-		reg, b := &rules.Register{Incarnation: 5}, peer("b", 6)
+		reg, b := &rules.Register{Incarnation: 5}, fixture.Peer("b", 6)
 		step := func(now rules.Time, m *protocol.Message) {
 			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 		}
@@ -211,7 +212,7 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 // late votes for its own start no instance.
 func TestVotingWithdrawsOwnProposal(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
 	})
 	reg := &rules.Register{Incarnation: 5}
@@ -224,17 +225,17 @@ func TestVotingWithdrawsOwnProposal(t *testing.T) {
 			}
 		}
 	}
-	b := peer("b", 6)
+	b := fixture.Peer("b", 6)
 	now := stepUntilProposed(t, n, b, step)
 	own := n.Record.InstanceRecord
 	step(now, &protocol.Message{
 		Kind: protocol.MessagePropose, Cluster: "story", Instance: 2, From: b, State: &record.FoundState{Record: own},
-		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: peer("a", 5)}, {Slot: 1, Peer: b}}},
+		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: fixture.Peer("a", 5)}, {Slot: 1, Peer: b}}},
 	})
 	if len(votes) != 1 || votes[0] != 2 {
 		t.Fatalf("the founder voted for instances %v, want 2", votes)
 	}
-	for _, from := range []rules.Peer{b, peer("c", 7)} {
+	for _, from := range []rules.Peer{b, fixture.Peer("c", 7)} {
 		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: from})
 	}
 	if n.Role != member.Absent || record.HasVote(&n.Record.InstanceRecord, record.Lifetime{Instance: 1, Generation: 1}, "a") ||
@@ -247,7 +248,7 @@ func TestVotingWithdrawsOwnProposal(t *testing.T) {
 // Otherwise founders could outbid each other forever.
 func TestVoterDelaysOwnProposal(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Cluster: "story", Self: fixture.Peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
 	})
 	now := rules.Time(time.Hour)
@@ -257,13 +258,13 @@ func TestVoterDelaysOwnProposal(t *testing.T) {
 	step(nil)
 	now = now.Add(3 * time.Second)
 	step(&protocol.Message{
-		Kind: protocol.MessagePropose, Cluster: "story", Instance: 1, From: peer("a", 5), State: &record.FoundState{},
-		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: peer("a", 5)}, {Slot: 1, Peer: peer("b", 6)}}},
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 1, From: fixture.Peer("a", 5), State: &record.FoundState{},
+		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: fixture.Peer("a", 5)}, {Slot: 1, Peer: fixture.Peer("b", 6)}}},
 	})
 	voted := now
 	for n.Founder.Proposed == (record.Lifetime{}) && now.Since(voted) < time.Minute {
 		now = now.Add(100 * time.Millisecond)
-		for _, from := range []rules.Peer{peer("a", 5), peer("c", 7)} {
+		for _, from := range []rules.Peer{fixture.Peer("a", 5), fixture.Peer("c", 7)} {
 			step(&protocol.Message{
 				Kind: protocol.MessageState, Cluster: "story", From: from,
 				State: &record.FoundState{QuietMS: 60_000, Record: n.Record.InstanceRecord},
@@ -283,10 +284,10 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 	open := closed
 	open.Closed = false
 	state := func(name string, s record.FoundState) *protocol.Message {
-		return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer(name, 6), State: &s}
+		return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer(name, 6), State: &s}
 	}
 	join := func(instance uint32) *protocol.Message {
-		return &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Instance: instance, From: peer("m", 8)}
+		return &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Instance: instance, From: fixture.Peer("m", 8)}
 	}
 	b, c, noIncarnation := state("b", record.FoundState{}), state("c", record.FoundState{}), state("b", record.FoundState{})
 	noIncarnation.From.Incarnation = 0
@@ -311,7 +312,7 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		}), c, join(0)}, 0},
 	} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}, Inventory: [][]string{{"a", "b"}, {"c", "m"}},
 		})
 		for _, m := range append([]*protocol.Message{nil}, test.heard...) {
@@ -341,7 +342,7 @@ func TestVoterSkipsWaitIfAllFoundersTakePart(t *testing.T) {
 		{"all founders, after a member was heard", []string{"a", "b", "c"}, record.InstanceRecord{}, true, false},
 	} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+			Cluster: "story", Self: fixture.Peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
 		})
 		now := rules.Time(time.Hour)
@@ -352,13 +353,13 @@ func TestVoterSkipsWaitIfAllFoundersTakePart(t *testing.T) {
 		step(nil)
 		if test.heard {
 			step(&protocol.Message{
-				Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: peer("m", 7),
+				Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: fixture.Peer("m", 7),
 				Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
 			})
 		}
 		now = now.Add(n.Cfg.LeaseLength() * 5 / 4)
 		out := step(&protocol.Message{
-			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: peer("a", 5), Roster: rosterOf(test.with...), State: &record.FoundState{Record: test.record},
+			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5), Roster: fixture.Roster(test.with...), State: &record.FoundState{Record: test.record},
 		})
 		if votes := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote }); votes != test.want {
 			t.Errorf("proposal with %s: the founder voted: %v, want %v", test.what, votes, test.want)
@@ -370,7 +371,7 @@ func TestVoterSkipsWaitIfAllFoundersTakePart(t *testing.T) {
 // any lease that it helped to extend has ended.
 func TestRebootedVoterWaitsForOldLease(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+		Cluster: "story", Self: fixture.Peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 		Founders: []string{"a", "b", "c"},
 	})
 	began := rules.Time(time.Hour)
@@ -379,7 +380,7 @@ func TestRebootedVoterWaitsForOldLease(t *testing.T) {
 		return slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote })
 	}
 	proposal := &protocol.Message{
-		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: peer("a", 5), Roster: rosterOf("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5), Roster: fixture.Roster("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
 	}
 	if voted(began, nil) || voted(began.Add(n.Cfg.LeaseLength()), proposal) {
 		t.Error("the node voted while the old lease may still run")
@@ -393,13 +394,13 @@ func TestRebootedVoterWaitsForOldLease(t *testing.T) {
 // has passed. The proposer must ask it once a second, so that bootstrapping is no slower than with only such founders.
 func TestProposalIsRepeatedEverySecond(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
+		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Inventory: [][]string{{"a", "b"}},
 	})
 	now, asked := rules.Time(time.Hour), 0
 	for since := time.Duration(0); since < 10*time.Second; since += 100 * time.Millisecond {
 		out := n.Step(now.Add(since), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: &protocol.Message{
-			Kind: protocol.MessageState, Cluster: "story", From: peer("b", 6), State: &record.FoundState{QuietMS: uint64(since / time.Millisecond)},
+			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("b", 6), State: &record.FoundState{QuietMS: uint64(since / time.Millisecond)},
 		}})
 		for i := range out.Messages {
 			if m := &out.Messages[i].Message; m.Kind == protocol.MessagePropose && m.Instance == 1 {
@@ -434,7 +435,7 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
 	} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
 		})
 		reg, now, proposes := &rules.Register{Incarnation: 5}, rules.Time(time.Hour), false
@@ -444,7 +445,7 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 				for _, l := range c.left {
 					s.Left = s.Left || l == name
 				}
-				m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: peer(name, uint64(6+i)), State: s}
+				m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer(name, uint64(6+i)), State: s}
 				n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 				proposes = proposes || n.Founder.Proposed != (record.Lifetime{})
 			}
@@ -463,14 +464,14 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 // request.
 func TestStateReportsThatNodeLeft(t *testing.T) {
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b"},
 	})
 	for _, order := range []protocol.Order{protocol.OrderLeave, protocol.OrderJoin} {
 		n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Order: order})
 		out := n.Step(rules.Time(time.Hour), protocol.Input{
 			Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally),
-			Message: &protocol.Message{Kind: protocol.MessageAsk, Cluster: "story", From: peer("b", 6)},
+			Message: &protocol.Message{Kind: protocol.MessageAsk, Cluster: "story", From: fixture.Peer("b", 6)},
 		})
 		i := slices.IndexFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageState })
 		if s := out.Messages[i].Message.State; s == nil || s.Left != (order == protocol.OrderLeave) {
@@ -484,7 +485,7 @@ func TestStateReportsThatNodeLeft(t *testing.T) {
 func TestStatusShowsRefusalBetweenRetries(t *testing.T) {
 	const why = "the group leader's configuration does not list this node"
 	n := New(protocol.Config{
-		Cluster: "story", Self: peer("d", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+		Cluster: "story", Self: fixture.Peer("d", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746"},
 	})
 	now := rules.Time(time.Hour)
@@ -496,7 +497,7 @@ func TestStatusShowsRefusalBetweenRetries(t *testing.T) {
 	}
 	step(nil)
 	refusal := &protocol.Message{
-		Kind: protocol.MessageAnswer, Cluster: "story", From: peer("a", 6),
+		Kind: protocol.MessageAnswer, Cluster: "story", From: fixture.Peer("a", 6),
 		Answer: &protocol.Answer{Status: protocol.AnswerRefused, Why: why}, Instance: 1,
 	}
 	step(refusal)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/admission"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -14,7 +15,7 @@ import (
 // TestOldClaimsExpire checks that a new claim evicts those older than claimTTL, and that the newest claim for a slot is
 // kept.
 func TestOldClaimsExpire(t *testing.T) {
-	n := New(protocol.Config{Cluster: "story", Self: peer("a", 5), Level: 1})
+	n := New(protocol.Config{Cluster: "story", Self: fixture.Peer("a", 5), Level: 1})
 	ask := func(after time.Duration, slot uint16, term uint32) {
 		n.Now = rules.Time(time.Hour + after)
 		n.rememberClaim(&protocol.Message{Kind: protocol.MessageJoin, Standing: &protocol.Standing{Slot: slot, Ballot: rules.NewBallot(1, term, 0)}})
@@ -36,7 +37,7 @@ func TestOldClaimsExpire(t *testing.T) {
 // root.
 func TestClaimIsRedirectedToNewRoot(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "a"}})
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("a", 1)}).With(rules.Entry{Slot: 249, Peer: peer("b", 2)}).With(rules.Entry{Slot: 250, Peer: peer("c", 3)})
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
 	n.Rosters = []member.HeldRoster{{Roster: roster}}
 	redirects := func(ballot rules.Ballot) (leaders []string) {
 		n.Reg.BeatBallot, n.Out = ballot, protocol.Output{}
@@ -48,7 +49,7 @@ func TestClaimIsRedirectedToNewRoot(t *testing.T) {
 	}
 	n.Reg.BeatBallot = rules.NewBallot(1, 1, 249)
 	n.rememberClaim(&protocol.Message{
-		Kind: protocol.MessageJoin, From: peer("next", 4),
+		Kind: protocol.MessageJoin, From: fixture.Peer("next", 4),
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 1)},
 	})
 	for _, c := range []struct {
@@ -66,10 +67,10 @@ func TestClaimIsRedirectedToNewRoot(t *testing.T) {
 func TestGrantedClaimIsNotRedirected(t *testing.T) {
 	for members, want := range map[rules.Bitmap]int{rules.Of(3, 249): 0, rules.Of(249): 1} {
 		n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "a"}})
-		roster := (&rules.Roster{}).With(rules.Entry{Slot: 3, Peer: peer("next", 4)}).With(rules.Entry{Slot: 249, Peer: peer("b", 2)})
+		roster := (&rules.Roster{}).With(rules.Entry{Slot: 3, Peer: fixture.Peer("next", 4)}).With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)})
 		n.HoldRoster(roster)
 		n.rememberClaim(&protocol.Message{
-			Kind: protocol.MessageJoin, From: peer("next", 4),
+			Kind: protocol.MessageJoin, From: fixture.Peer("next", 4),
 			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 1)},
 		})
 		n.Reg.BeatBallot, n.Reg.Committed = rules.NewBallot(1, 2, 249), rules.Commit{Roster: roster.Version(), Members: members}
@@ -87,16 +88,16 @@ func TestRootDelaysOnlyConsecutiveRemovals(t *testing.T) {
 		before      []string
 		immediately bool
 	}{{[]string{"a"}, true}, {[]string{"a", "b", "c"}, false}} {
-		n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 		l, v := &n.Leader, n.Children
 		l.Proposer.View.New, l.Proposer.View.Old = rules.Of(3, 248), rules.Of(3, 248)
 		for i, names := range [][]string{c.before, {"a", "b"}} {
 			seq := uint64(1 + i)
-			n.offerGroupState(3, leafOf(3, 1, seq, names...), "a")
+			n.offerGroupState(3, fixture.Leaf(3, 1, seq, names...), "a")
 			v.Compose(2, 1, seq, l.Proposer.View.New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: seq} })
 			v.Decide(n.Now, l.Proposer.View.New)
 		}
-		n.offerGroupState(3, leafOf(3, 1, 3, "a"), "a")
+		n.offerGroupState(3, fixture.Leaf(3, 1, 3, "a"), "a")
 		if l.Proposer.ProposeChildStates(n.State); l.Proposer.Decided == c.immediately {
 			t.Errorf("after views %v and [a b], the removal was proposed immediately: %v", c.before, !l.Proposer.Decided)
 		}
@@ -110,7 +111,7 @@ func TestRootDelaysOnlyConsecutiveRemovals(t *testing.T) {
 // TestClaimIsRedirectedToSuccessor checks that while the root is silent, a voter redirects a group's new leader to the
 // voter that is next in line.
 func TestClaimIsRedirectedToSuccessor(t *testing.T) {
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("a", 1)}).With(rules.Entry{Slot: 249, Peer: peer("b", 2)}).With(rules.Entry{Slot: 250, Peer: peer("c", 3)})
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
 	for _, c := range []struct {
 		asked  uint16
 		silent time.Duration
@@ -152,15 +153,15 @@ func TestRepresentativeAsksAfterElection(t *testing.T) {
 // has the group's slot. A later root may have to rely on the report of the slot's holder, and a replaced leader reports
 // an old view.
 func TestSuccessorsStateWaitsForItsSlot(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 	l, v := &n.Leader, n.Children
 	l.Proposer.View.New, l.Proposer.View.Old = rules.Of(3, 248), rules.Of(3, 248)
-	old, next := leafOf(3, 1, 2, "a", "b"), leafOf(3, 1, 3, "b")
+	old, next := fixture.Leaf(3, 1, 2, "a", "b"), fixture.Leaf(3, 1, 3, "b")
 	n.offerGroupState(3, old, "a")
 	v.Compose(2, 1, 1, l.Proposer.View.New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: 2} })
 	v.Decide(n.Now, l.Proposer.View.New)
 
-	l.Admitter.Enqueue(n.State, admission.Applicant{Peer: peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 1)})
+	l.Admitter.Enqueue(n.State, admission.Applicant{Peer: fixture.Peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 1)})
 	l.Admitter.AssignSlots(n.State)
 	n.offerGroupState(3, next, "b")
 	if l.Admitter.ProposeJoiners(n.State); v.At(3) != old {
@@ -176,11 +177,11 @@ func TestSuccessorsStateWaitsForItsSlot(t *testing.T) {
 // is dead, and the state of another is known only from its new leader. The root must remove the dead group, because
 // that leader cannot be admitted before.
 func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 	l := &n.Leader
 	l.Proposer.View.New, l.Proposer.View.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
 	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3}
-	n.offerGroupState(3, leafOf(3, 1, 3, "b"), "b")
+	n.offerGroupState(3, fixture.Leaf(3, 1, 3, "b"), "b")
 	l.Failures.Leaving.Set(4)
 	if l.ProposeRemovals(n.State); l.Proposer.View.New != rules.Of(3, 248) {
 		t.Errorf("the dead group was not removed: %v", l.Proposer.View.New)
@@ -192,7 +193,7 @@ func TestNewRootAdmitsStoredClaims(t *testing.T) {
 	n := newRoot(rules.Entry{})
 	n.Now = rules.Time(time.Hour)
 	n.rememberClaim(&protocol.Message{
-		Kind: protocol.MessageJoin, From: peer("a", 5),
+		Kind: protocol.MessageJoin, From: fixture.Peer("a", 5),
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 4, 2)},
 	})
 	n.Now += rules.Time(claimTTL / 2)

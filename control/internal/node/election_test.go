@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -17,8 +18,8 @@ import (
 // heartbeats arrive.
 func TestHeartbeatEndsCampaign(t *testing.T) {
 	c := protocol.Config{
-		Cluster: "story", Self: peer("b", 0), Interval: 100 * time.Millisecond, Rounds: 5,
-		Rosters: []*rules.Roster{rosterOf("a", "b", "c")},
+		Cluster: "story", Self: fixture.Peer("b", 0), Interval: 100 * time.Millisecond, Rounds: 5,
+		Rosters: []*rules.Roster{fixture.Roster("a", "b", "c")},
 	}
 	n := New(c)
 	ballot, all := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2)
@@ -130,9 +131,9 @@ func TestEarlyProbeAnswersCount(t *testing.T) {
 // newCandidate returns node a as a candidate in a group of a, b and c. It also returns the group's roster, and a later
 // roster that gives b's slot to x.
 func newCandidate() (n *Node, members, later *rules.Roster) {
-	members = rosterOf("a", "b", "c")
-	later = members.With(rules.Entry{Slot: 1, Peer: peer("x", 200)})
-	n = newVoter(protocol.Config{Self: peer("a", 0)})
+	members = fixture.Roster("a", "b", "c")
+	later = members.With(rules.Entry{Slot: 1, Peer: fixture.Peer("x", 200)})
+	n = newVoter(protocol.Config{Self: fixture.Peer("a", 0)})
 	all := rules.Of(0, 1, 2)
 	view := rules.Proposal{Ballot: rules.NewBallot(1, 1, 2), Seq: 2, Roster: members.Version(), New: all, Old: all}
 	n.Role, n.Reg = member.Follower, rules.Register{
@@ -149,7 +150,7 @@ func newCandidate() (n *Node, members, later *rules.Roster) {
 func TestCandidateCountsByOwnRoster(t *testing.T) {
 	n, members, later := newCandidate()
 	n.Out = protocol.Output{}
-	n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, From: peer("c", 102), Epoch: 9, Roster: later})
+	n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, From: fixture.Peer("c", 102), Epoch: 9, Roster: later})
 	if n.Role != member.Candidate || n.Out.Rosters[0] != members || n.Out.Rosters[1] != later {
 		t.Errorf("the node is a %s and counts promises by roster %+v", n.Role, n.Out.Rosters[0])
 	}
@@ -164,7 +165,7 @@ func TestCandidateCountsByOwnRoster(t *testing.T) {
 func TestCandidateStandsDownIfRosterChanges(t *testing.T) {
 	n, _, later := newCandidate()
 	n.Rosters, n.candidate.Roster = nil, 1
-	n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, From: peer("c", 102), Epoch: 9, Roster: later})
+	n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, From: fixture.Peer("c", 102), Epoch: 9, Roster: later})
 	if n.Role != member.Follower {
 		t.Errorf("the node is a %s, want a follower", n.Role)
 	}
@@ -349,7 +350,7 @@ func TestLateReplyClearsFailure(t *testing.T) {
 		n.Cfg.Interval = heartbeatInterval
 		roster := &rules.Roster{}
 		for s, name := range []string{"a", "b", "c", "d"} {
-			roster = roster.With(rules.Entry{Slot: uint16(s), Peer: peer(name, 100+uint64(s))})
+			roster = roster.With(rules.Entry{Slot: uint16(s), Peer: fixture.Peer(name, 100+uint64(s))})
 		}
 		n.Role, n.Reg, n.Tally, n.Rosters = member.Leader, *r, a, []member.HeldRoster{member.NewHeldRoster(roster)}
 		n.ResetLeader(consensus.Proposer{
@@ -424,7 +425,7 @@ func TestRosterWithSameDigestNamesMembers(t *testing.T) {
 // last. Nodes of equal preference are ordered by slot, starting after the leader's, and all members derive the same
 // order.
 func TestSuccessionFollowsPreferences(t *testing.T) {
-	r := rosterOf("a", "b", "c", "d", "e")
+	r := fixture.Roster("a", "b", "c", "d", "e")
 	ranks := map[string]int{}
 	for slot, name := range []string{"a", "b", "c", "d", "e"} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"d"}, Avoid: []string{"c"}})

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
-	"rollcall/view"
 )
 
 // newVoter returns a voter at the level of c, in the middle of a step.
@@ -24,32 +24,12 @@ func newVoter(c protocol.Config) *Node {
 	return n
 }
 
-func peer(name string, incarnation uint64) rules.Peer {
-	return rules.Peer{Name: name, RPC: name + ":7746", Incarnation: incarnation}
-}
-
-func rosterOf(names ...string) *rules.Roster {
-	r := &rules.Roster{}
-	for i, name := range names {
-		r = r.With(rules.Entry{Slot: uint16(i), Peer: peer(name, uint64(100+i))})
-	}
-	return r
-}
-
-func leafOf(number uint16, generation uint16, seq uint64, names ...string) *view.Group {
-	v := &view.View{Cluster: "story", Instance: 2, Group: number, Generation: generation, Epoch: seq}
-	for i, name := range names {
-		v.Members = append(v.Members, view.Identity{Name: name, Group: number, Slot: uint16(i), Incarnation: 1})
-	}
-	return view.Leaf(v)
-}
-
 // newRoot returns the leader of level 1. If slot has a ballot, the roster gives a group's slot to that node, which is
 // not in the view yet.
 func newRoot(slot rules.Entry) *Node {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Reg.State, n.Reg.Instance, n.Reg.Slot, n.Role = rules.RegisterMember, 2, 248, member.Leader
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: peer("head", 1)})
+	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("head", 1)})
 	if slot.Below != 0 {
 		roster = roster.With(slot)
 	}
@@ -62,9 +42,9 @@ const heartbeatInterval = 10 * time.Millisecond
 // afterRemovalOfE returns a follower in a group of nodes a to e, whose founders are a, b and c. The group has just
 // decided view 6, which removes e.
 func afterRemovalOfE(name string, slot uint16) *Node {
-	n := newVoter(protocol.Config{Self: peer(name, 0), Founders: []string{"a", "b", "c"}})
+	n := newVoter(protocol.Config{Self: fixture.Peer(name, 0), Founders: []string{"a", "b", "c"}})
 	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
-	roster := rosterOf("a", "b", "c", "d", "e")
+	roster := fixture.Roster("a", "b", "c", "d", "e")
 	n.HoldRoster(roster)
 	n.Role, n.Reg = member.Follower, rules.Register{
 		State: rules.RegisterMember, Instance: 1, Slot: slot, Incarnation: uint64(100 + slot), Promised: ballot, BeatBallot: ballot, BeatAt: n.Now,

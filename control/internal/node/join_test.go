@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -52,24 +53,24 @@ func TestRedirectsAreLimited(t *testing.T) {
 // host. A roster that leaves the joining node's slot empty may be older than the one that assigned the slot, so it must
 // be ignored.
 func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
-	leads, seat, other := rules.Entry{Slot: 1, Peer: peer("a", 7)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: peer("a", 8)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: peer("x", 9)}
-	elsewhere := rules.Entry{Slot: rules.FirstSeat + 2, Peer: peer("a", 8)}
+	leads, seat, other := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 7)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("a", 8)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("x", 9)}
+	elsewhere := rules.Entry{Slot: rules.FirstSeat + 2, Peer: fixture.Peer("a", 8)}
 	for _, c := range []struct {
 		what   string
 		roster *rules.Roster
 		joins  bool
 	}{
 		{"names only its host's other slot", new(rules.Roster).With(leads), true},
-		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: peer("b", 6)}), true},
+		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: fixture.Peer("b", 6)}), true},
 		{"gives its slot to another node", new(rules.Roster).With(leads).With(other), false},
 		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), false},
 	} {
-		n := newVoter(protocol.Config{Self: peer("a", 0), Level: 1})
+		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1})
 		n.Place, n.Role = rules.SeatAt(1), member.Follower
 		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: seat.Slot, Incarnation: 8}
 		joining := new(rules.Roster).With(leads).With(seat)
 		n.HoldRoster(joining)
-		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: c.roster})
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: 8, Roster: c.roster})
 		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != c.joins {
 			t.Errorf("after a roster that %s, the node is still joining: %v, want %v", c.what, joins, c.joins)
 		}
@@ -80,14 +81,14 @@ func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
 // receives the last view's roster, which names the group's previous leader. That must not cancel the join, but a roster
 // that names another leader with the same or a later ballot must.
 func TestJoinerIgnoresRosterWithPredecessor(t *testing.T) {
-	own := rules.Entry{Slot: 1, Peer: peer("a", 8), Below: rules.NewBallot(2, 0, 0)}
+	own := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 8), Below: rules.NewBallot(2, 0, 0)}
 	for below, want := range map[rules.Ballot]bool{rules.NewBallot(1, 5, 0): true, own.Below: false, rules.NewBallot(2, 1, 0): false} {
-		n := newVoter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1, Represents: true})
 		n.Role, n.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: own.Slot, Incarnation: 8}
 		joining := new(rules.Roster).With(own)
 		n.HoldRoster(joining)
-		other := new(rules.Roster).With(rules.Entry{Slot: own.Slot, Peer: peer("x", 9), Below: below})
-		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: peer("r", 1), Epoch: 8, Roster: other})
+		other := new(rules.Roster).With(rules.Entry{Slot: own.Slot, Peer: fixture.Peer("x", 9), Below: below})
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: 8, Roster: other})
 		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != want {
 			t.Errorf("another node has the slot with ballot %v; the node is still joining: %v, want %v", below, joins, want)
 		}
@@ -98,14 +99,14 @@ func TestJoinerIgnoresRosterWithPredecessor(t *testing.T) {
 // paused. A node that hears heartbeats has been readmitted since it asked, and must stay.
 func TestLateRemovalNoticeIsIgnored(t *testing.T) {
 	for _, silent := range []time.Duration{0, time.Minute} {
-		n := New(protocol.Config{Cluster: "story", Self: peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5})
+		n := New(protocol.Config{Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5})
 		now := rules.Time(time.Hour)
 		r := &rules.Register{
 			State: rules.RegisterMember, Incarnation: 5, Instance: 1, Slot: 2, Rounds: 5, IntervalUS: 100_000,
 			Promised: rules.NewBallot(1, 1, 1), BeatBallot: rules.NewBallot(1, 1, 1), BeatAt: now.Add(-silent),
 		}
 		out := n.Step(now, protocol.Input{Register: r, Tally: new(rules.Tally), Message: &protocol.Message{
-			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: fixture.Peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		}})
 		if stays := len(out.Commands) == 0; stays != (silent == 0) {
 			t.Errorf("the last heartbeat was %v ago; the node stays: %v", silent, stays)
@@ -117,11 +118,11 @@ func TestLateRemovalNoticeIsIgnored(t *testing.T) {
 // be ignored if the node has just got a new slot, even though it has heard no heartbeat there yet.
 func TestDuplicateRemovalNoticeIsIgnored(t *testing.T) {
 	for _, age := range []time.Duration{0, 5 * time.Second} {
-		n := newVoter(protocol.Config{Self: peer("a", 0), Level: 1, Represents: true})
+		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1, Represents: true})
 		n.Role, n.Since = member.Follower, n.Now.Add(-age)
 		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: 2, Incarnation: 8}
 		n.HandleAnswer(&protocol.Message{
-			Kind: protocol.MessageAnswer, Instance: 1, From: peer("b", 6),
+			Kind: protocol.MessageAnswer, Instance: 1, From: fixture.Peer("b", 6),
 			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		})
 		if stays := n.Role == member.Follower; stays != (age == 0) {
@@ -135,14 +136,14 @@ func TestDuplicateRemovalNoticeIsIgnored(t *testing.T) {
 // than its own.
 func TestMemberYieldsToReformedGroup(t *testing.T) {
 	for generation, want := range map[uint16]member.Role{1: member.Follower, 2: member.Absent} {
-		n := newVoter(protocol.Config{Self: peer("a", 0)})
+		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0)})
 		n.Role, n.Reg = member.Follower, rules.Register{
 			State: rules.RegisterMember, Instance: 1, Slot: 1, Incarnation: 8,
 			BeatBallot: rules.NewBallot(generation, 1, 2), Committed: rules.Commit{Ballot: rules.NewBallot(1, 1, 2), Seq: 5},
 		}
-		roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: peer("a", 7)})
+		roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: fixture.Peer("a", 7)})
 		n.HandleRoster(&protocol.Message{
-			Kind: protocol.MessageRoster, Instance: 1, From: peer("b", 1), Version: uint64(generation), Epoch: 4,
+			Kind: protocol.MessageRoster, Instance: 1, From: fixture.Peer("b", 1), Version: uint64(generation), Epoch: 4,
 			Roster: roster,
 		})
 		if n.Role != want {
@@ -192,10 +193,10 @@ func TestLeaveMessageMarksGracefulDeparture(t *testing.T) {
 func TestJoinsBackOffWithJitter(t *testing.T) {
 	names, pauses := numberedNames(rules.Slots), map[time.Duration]bool{}
 	for i := 1; i <= 20; i++ {
-		n := newVoter(protocol.Config{Self: peer(names[i], 0), Allowed: names, Contacts: []string{"founder:7746"}})
+		n := newVoter(protocol.Config{Self: fixture.Peer(names[i], 0), Allowed: names, Contacts: []string{"founder:7746"}})
 		n.Reg.Incarnation = uint64(i)
 		for range 6 {
-			n.HandleAnswer(&protocol.Message{From: peer(names[0], 1), Instance: 1, Answer: &protocol.Answer{Status: protocol.AnswerWaiting}})
+			n.HandleAnswer(&protocol.Message{From: fixture.Peer(names[0], 1), Instance: 1, Answer: &protocol.Answer{Status: protocol.AnswerWaiting}})
 			n.Now, n.Out = max(n.Now, n.Joiner.NextAt), protocol.Output{}
 			n.Joiner.Ask(n.State, false)
 			if to := n.Out.Messages[0].To; to != "n000:7746" {
@@ -216,9 +217,9 @@ func TestJoinsBackOffWithJitter(t *testing.T) {
 // generation 2. The new leader counts on that node's vote.
 func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
 	for generation, stays := range map[uint64]bool{1: false, 2: true} {
-		n := newVoter(protocol.Config{Self: peer("a", 0)})
+		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0)})
 		n.Role, n.Reg = member.Absent, rules.Register{Incarnation: 100}
-		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: generation, From: peer("b", 101), Roster: rosterOf("a", "b")})
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: generation, From: fixture.Peer("b", 101), Roster: fixture.Roster("a", "b")})
 		n.HandleAnswer(&protocol.Message{
 			Kind: protocol.MessageAnswer, Instance: 1, Version: 2,
 			Answer: &protocol.Answer{Status: protocol.AnswerSuperseded},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/bootstrap"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -18,13 +19,13 @@ import (
 // foreign requests must be ignored.
 func TestReformIncludesMatchingSurvivors(t *testing.T) {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
-	r := rosterOf("a", "b", "c", "d")
+	r := fixture.Roster("a", "b", "c", "d")
 	n.HoldRoster(r)
 	old := rules.NewBallot(1, 7, 3)
 	n.Reg.State, n.Reg.Instance, n.Reg.Incarnation = rules.RegisterMember, 2, 100
 	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{Ballot: old, Seq: 8, Roster: r.Version(), New: rules.Of(0, 1, 2, 3), Old: rules.Of(0, 1, 2, 3)}
 	n.Role = member.Follower
-	with := (&rules.Roster{}).With(rules.Entry{Slot: 1, Peer: peer("b", 101)}).With(rules.Entry{Slot: 2, Peer: peer("c", 999)})
+	with := (&rules.Roster{}).With(rules.Entry{Slot: 1, Peer: fixture.Peer("b", 101)}).With(rules.Entry{Slot: 2, Peer: fixture.Peer("c", 999)})
 	m := &protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 11, Roster: with}
 	n.HandleReform(m)
 	if n.Role != member.Leader || n.Leader.Proposer.Ballot != rules.NewBallot(2, 1, 0) {
@@ -72,11 +73,11 @@ func TestNewInstanceDiscardsGroupStates(t *testing.T) {
 	} {
 		n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "a"}})
 		v := n.Children
-		v.Learn(1, view.Compose("story", 1, 1, 0, 1, 9, []*view.Group{leafOf(0, 1, 5, "a"), leafOf(1, 1, 3, "b")}))
+		v.Learn(1, view.Compose("story", 1, 1, 0, 1, 9, []*view.Group{fixture.Leaf(0, 1, 5, "a"), fixture.Leaf(1, 1, 3, "b")}))
 		if enter(n); what != "the node learns of the next instance" && (v.Decided != nil || v.At(0) != nil) {
 			t.Errorf("%s: it kept group states of the earlier instance", what)
 		}
-		now := leafOf(1, 1, 3, "x")
+		now := fixture.Leaf(1, 1, 3, "x")
 		v.Learn(2, view.Compose("story", 2, 1, 0, 1, 2, []*view.Group{now}))
 		if v.At(0) != nil || v.At(1) != now || v.Decided == nil || v.Decided.Seq != 2 {
 			t.Errorf("%s: the group states are %+v", what, v.States[:2])
@@ -163,7 +164,7 @@ func TestRegisterGivesUpOldGeneration(t *testing.T) {
 func TestNextGenerationSkipsSequenceNumbers(t *testing.T) {
 	n := afterRemovalOfE("a", 0)
 	n.Founder.Evidence.Epoch = 7
-	n.Founder.States = []bootstrap.PeerState{{From: peer("b", 101), Holds: &protocol.Standing{Slot: 1, Seq: 9}}}
+	n.Founder.States = []bootstrap.PeerState{{From: fixture.Peer("b", 101), Holds: &protocol.Standing{Slot: 1, Seq: 9}}}
 	if seq := n.Founder.FirstSeq(n.ForBootstrap()); seq < 9+100_000 {
 		t.Errorf("after view 9 the next generation starts with view %d", seq)
 	}
@@ -189,7 +190,7 @@ func TestLaterInstanceWins(t *testing.T) {
 	} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 		n.Role, n.Reg.Instance, n.Reg.State = c.role, 2, rules.RegisterMember
-		n.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: peer("x", 9), State: &record.FoundState{Register: c.heard}})
+		n.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: fixture.Peer("x", 9), State: &record.FoundState{Register: c.heard}})
 		gone := n.Role == member.Absent
 		replies := len(n.Out.Messages) == 1 && n.Out.Messages[0].To == "x:7746" && n.Out.Messages[0].Message.State.Register == 2
 		asks := slices.Equal(n.Joiner.Hints, []string{"x:7746"})

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -14,7 +15,7 @@ import (
 // TestRemovedNodeSuppliesRoster checks that a member can fetch a missing roster from a node that is no longer in the
 // group.
 func TestRemovedNodeSuppliesRoster(t *testing.T) {
-	r := rosterOf("a", "b")
+	r := fixture.Roster("a", "b")
 	n := New(protocol.Config{Cluster: "c", Self: r.Seats[0].Peer, Rosters: []*rules.Roster{r}, Record: record.InstanceRecord{Instance: 4}})
 	for instance := uint32(3); instance <= 4; instance++ {
 		out := n.Step(1, protocol.Input{Register: &rules.Register{Incarnation: 7}, Tally: new(rules.Tally), Message: &protocol.Message{

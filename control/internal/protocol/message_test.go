@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
 // TestReportUsesReleasedFields checks that release 79ca8ad, which rejects unknown fields, can decode a report.
 func TestReportUsesReleasedFields(t *testing.T) {
-	m := Message{Kind: MessageJoin, From: peer("a", 1)}
+	m := Message{Kind: MessageJoin, From: fixture.Peer("a", 1)}
 	sent := GroupReport{RPC: m.From.RPC, Rank: 3, Waiting: 7, Complete: 9}
 	sent.AddTo(&m)
 	if got, ok := GroupReportIn(&m); !ok || got != sent {
