@@ -2,12 +2,14 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,10 +26,15 @@ const (
 	maxWatchersPerUser = 1024
 )
 
+// sweepPause is the least time between two searches for closed connections. A search polls every connection, so a
+// client must not be able to cause one with each connection attempt.
+const sweepPause = time.Second
+
 // waker holds the connections of watchers. A connection has no goroutine, so that it costs the daemon almost no memory.
 // The waker notices that a watcher has disconnected when it next writes to the connection, or when it needs the space.
 type waker struct {
 	maxTotal, maxPerUser int
+	swept                time.Time // the time of the last search for closed connections; used only by add
 
 	pending chan struct{} // holds one element if the watchers must be woken
 	active  atomic.Bool   // whether there are any connections
@@ -89,10 +96,12 @@ func (w *waker) add(c *net.UnixConn) {
 	if err != nil {
 		return
 	}
+	if !w.hasSpace(peer.UID) && time.Since(w.swept) >= sweepPause {
+		w.swept = time.Now()
+		w.keep(watcherConn.isConnected)
+	}
 	if !w.hasSpace(peer.UID) {
-		if w.keep(watcherConn.isConnected); !w.hasSpace(peer.UID) {
-			return
-		}
+		return
 	}
 	conn := watcherConn{uid: peer.UID}
 	if conn.fd, err = detach(c); err != nil {
@@ -106,7 +115,8 @@ func (w *waker) add(c *net.UnixConn) {
 }
 
 // detach returns a copy of the connection's descriptor. It also limits the kernel memory that a client can hold by
-// writing, or by not reading.
+// writing, or by not reading. It refuses a client that has already written, because unread data can carry descriptors,
+// which the daemon would keep open.
 func detach(c *net.UnixConn) (fd int, err error) {
 	if err := c.CloseRead(); err != nil {
 		return -1, err
@@ -118,7 +128,14 @@ func detach(c *net.UnixConn) (fd int, err error) {
 	if err != nil {
 		return -1, err
 	}
-	if failed := raw.Control(func(own uintptr) { fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }); failed != nil {
+	failed := raw.Control(func(own uintptr) {
+		if unread, _ := unix.IoctlGetInt(int(own), unix.SIOCINQ); unread > 0 {
+			fd, err = -1, errors.New("the watcher has sent data")
+			return
+		}
+		fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0)
+	})
+	if failed != nil {
 		return -1, failed
 	}
 	return fd, err

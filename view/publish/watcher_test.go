@@ -272,6 +272,24 @@ func TestWatchersBeyondTheLimitPollUntilThereIsSpace(t *testing.T) {
 	}
 }
 
+func TestWakerRefusesClientThatHasSentData(t *testing.T) {
+	for data, want := range map[string]int{"": 1, "x": 0} {
+		pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+		must.Do(t, err)
+		client, server := os.NewFile(uintptr(pair[0]), "client"), os.NewFile(uintptr(pair[1]), "server")
+		_, err = client.WriteString(data)
+		must.Do(t, err)
+		c, err := net.FileConn(server)
+		must.Do(t, err)
+		w := newWaker()
+		if w.add(c.(*net.UnixConn)); len(w.conns) != want {
+			t.Errorf("after the client sent %q, the waker holds %d connections, want %d", data, len(w.conns), want)
+		}
+		w.keep(func(watcherConn) bool { return false })
+		must.Do(t, errors.Join(c.Close(), client.Close(), server.Close()))
+	}
+}
+
 func TestWatcherThatDoesNotReadBlocksNoOtherWatcher(t *testing.T) {
 	h := newHost(t)
 	h.grantLease(1, 1, time.Hour)
