@@ -106,9 +106,7 @@ line is invalid.`,
 
 // serve waits until the daemon can start, and then runs it until ctx ends.
 func (a *arguments) serve(ctx context.Context) error {
-	if err := a.scheduler.start(); err != nil {
-		return runtimeError{err}
-	}
+	a.scheduler.start()
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.

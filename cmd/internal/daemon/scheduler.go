@@ -44,19 +44,20 @@ type scheduler struct {
 
 // start moves the daemon to the default CPUs and the default priority, until the configured ones are known. On a fully
 // loaded node, reading the configuration at normal priority could take longer than the daemon may be absent.
-func (s *scheduler) start() (err error) {
+//
+// It ignores failures, because configure tries again and reports them.
+func (s *scheduler) start() {
 	if s == nil || s.decode(os.Getenv(restartVariable)) {
-		return nil
+		return
 	}
-	if s.policy, err = schedule.Current(); err != nil {
-		return err
-	}
+	s.policy, _ = schedule.Current()
 	s.affinity = cpuset.Affinity()
-	_ = s.confine(cpuset.Set{}) // configure tries again, and reports a failure.
-	return s.restart(config.DefaultPriority)
+	_ = s.confine(cpuset.Set{})
+	_ = s.restart(config.DefaultPriority)
 }
 
-// configure applies a configuration. It returns a warning if the configured CPUs cannot be used.
+// configure applies a configuration. It returns a warning if the configured CPUs cannot be used, or if a sandbox
+// prevents the restart. The daemon can run in both cases.
 func (s *scheduler) configure(ctx context.Context, cfg *config.Config) (warning string, err error) {
 	if s == nil {
 		return "", nil
@@ -70,7 +71,11 @@ func (s *scheduler) configure(ctx context.Context, cfg *config.Config) (warning 
 	if ctx.Err() != nil { // The restarted program would not know that it was asked to stop.
 		return "", ctx.Err()
 	}
-	return "", s.restart(cfg.Priority)
+	failure := fmt.Sprintf("failed to set the daemon's priority, so a busy CPU may delay it: %v", s.restart(cfg.Priority))
+	if warning != "" {
+		failure = warning + "; " + failure
+	}
+	return failure, nil
 }
 
 // confine moves all threads to the configured CPUs. They may be a single one, so it runs with GOMAXPROCS 1.
