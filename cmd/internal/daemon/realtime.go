@@ -91,7 +91,7 @@ func (r *receivePriority) receiving() cpuset.Set {
 	if r.ksoftirqd == config.KsoftirqdRaise {
 		return cpuset.Local.Online()
 	}
-	return cpuset.Local.Online().Minus(cpuset.Local.Undisturbed(r.cpus, r.interfaces))
+	return cpuset.Local.Online().Minus(cpuset.Local.NeverReceiving(r.cpus, cpuset.Affinity(), r.interfaces))
 }
 
 // recheck calls apply in the background if a CPU has come online or an interrupt has moved. The loop calls it on every

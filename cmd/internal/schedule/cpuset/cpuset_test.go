@@ -80,3 +80,17 @@ func TestUndisturbedExcludesReceivingCPUs(t *testing.T) {
 		}
 	}
 }
+
+func TestNeverReceivingExcludesCPUsThatMayGetWork(t *testing.T) {
+	h, rails := testHost(), []string{"bond0"}
+	isolated := h.NeverReceiving(Set{}, set(t, "0"), rails)
+	if !isolated.Has(7) {
+		t.Fatalf("got %v, which lacks the isolated CPU 7", isolated)
+	}
+	if got := h.NeverReceiving(Set{}, set(t, "7"), rails); got.Has(7) {
+		t.Errorf("got %v, although the daemon runs on CPU 7", got)
+	}
+	if got := h.NeverReceiving(set(t, "0"), set(t, "0"), rails); got != isolated || got == h.Undisturbed(set(t, "0"), rails) {
+		t.Errorf("with cpus = 0: got %v, want only the isolated CPUs %v", got, isolated)
+	}
+}

@@ -96,3 +96,10 @@ func (h Host) Undisturbed(configured Set, interfaces []string) Set {
 	}
 	return s
 }
+
+// NeverReceiving returns the undisturbed CPUs that will not get Rollcall's work later either. They must be isolated,
+// because irqbalance may move an interrupt to any other CPU. They must also be outside the daemon's affinity, because
+// the kernel's timers run there.
+func (h Host) NeverReceiving(configured, affinity Set, interfaces []string) Set {
+	return h.Undisturbed(configured, interfaces).And(h.Isolated()).Minus(affinity)
+}
