@@ -58,7 +58,9 @@ func (t *tortureFlags) prepare() (undo func() error, err error) {
 		}
 	}
 	t.Options.Extra = fmt.Sprintf("priority = %d", t.priority)
-	t.Options.Priority = max(t.priority-1, 0) // The systemd unit starts the daemon the same way.
+	// The lab sets this priority while the daemon is setting its own, so the two must be equal. Otherwise the threads
+	// can end up with different priorities, and one that spins in the Go runtime starves the one that it waits for.
+	t.Options.Priority = t.priority
 	return torture.Prepare()
 }
 
