@@ -25,12 +25,11 @@
 //
 // Consensus in a single group:
 //
-//   - consensus: elections and proposals.
+//   - election: how a follower watches its leader, and how a candidate replaces it.
 //   - quarantine: former members, probation and quarantine.
 //   - join: how a node asks to join.
 //   - placement: which host runs which VM.
-//   - admission: how a leader decides on a join.
-//   - leader: how a leader detects failures and removes members.
+//   - leader: how a leader admits nodes, detects failures and proposes views.
 //
 // Bootstrap and recovery:
 //
@@ -49,10 +48,10 @@
 //  1. A node without a register sends MessageJoin (join.Joiner.Ask).
 //  2. The receiving host routes the request to its node for that group, or redirects it (hierarchy.Host.RouteJoin).
 //  3. A follower redirects the request to its leader (node.Node.HandleJoin).
-//  4. The leader decides on the request and queues the node (admission.Admitter.Admit).
-//  5. The leader assigns a slot and distributes the new roster (admission.Admitter.Advance).
+//  4. The leader decides on the request and queues the node (leader.Leader.Admit).
+//  5. The leader assigns a slot and distributes the new roster (internal/leader/admit.go).
 //  6. The joining node takes its slot and confirms the roster (node.Node.HandleRoster).
-//  7. Once a quorum holds the roster, the leader proposes the next view (consensus.Proposer.Propose).
+//  7. Once a quorum holds the roster, the leader proposes the next view (internal/leader/proposer.go).
 //  8. Every member installs the view when a heartbeat reports that it is decided (internal/node/install.go).
 //
 // # Names

@@ -44,8 +44,8 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 		Slots: slots,
 		Deep:  []string{"Host", "hostState", "Handle", "Node", "State", "Children", "groupAddresses", "groupProbe"},
 		Interior: []string{
-			"RecordKeeper.node", "Proposer.Failures", "Leader.scheduler", "Scheduler.proposer", "Scheduler.local",
-			"Admitter.proposer", "Admitter.failures", "Admitter.scheduler", "Admitter.departures",
+			"RecordKeeper.node", "proposer.failures", "Scheduler.proposer", "Scheduler.local",
+			"admitter.proposer", "admitter.failures", "admitter.scheduler", "admitter.departures",
 		},
 	}
 	s.rules = s.copied

@@ -33,7 +33,7 @@ var agreementMutants = []mutant{
 	{
 		name: "a prepare carries a view that is accepted with the promise",
 		patches: []patch{
-			{"internal/consensus/candidate.go",
+			{"internal/election/candidate.go",
 				"f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}",
 				"f := rules.Frame{Kind: rules.KindPrepare, To: rules.ToAll, Ballot: c.Ballot, Round: uint64(c.Prepares + 1)}\n\tif a := n.Reg.Accepted; true {\n\t\tf.Ask = rules.Ask{Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, New: a.New, Old: a.Old}\n\t}"},
 			{"rules/register.go",
@@ -80,7 +80,7 @@ var agreementMutants = []mutant{
 	},
 	{
 		name: "a root that does not know the last epoch reuses its number",
-		patches: []patch{{"internal/consensus/proposer.go",
+		patches: []patch{{"internal/leader/proposer.go",
 			"\tseq, anchor := p.nextAnchor(n)\n",
 			"\tseq, anchor := p.nextAnchor(n)\n\tif n.Children != nil && n.Children.Decided == nil {\n\t\tseq--\n\t}\n"}},
 		check: "group-walks", breaks: "G1", opening: "3 groups of 1, new root after a crash", seeds: "2000",
@@ -104,7 +104,7 @@ var agreementMutants = []mutant{
 	},
 	{
 		name:    "the promise of a slot's previous holder counts for a view with a new holder",
-		patches: []patch{{"internal/consensus/candidate.go", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed != nil && (", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed == nil && ("}},
+		patches: []patch{{"internal/election/candidate.go", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed != nil && (", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed == nil && ("}},
 		check:   "../control/internal/node TestCandidateSwitchesToProposalsRoster", breaks: "previous holder, the node is a leader",
 	},
 }

@@ -28,7 +28,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leaving founder transfers the leadership of a view that no member knows",
-		patches: []patch{{"internal/node/bootstrap.go", "n.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)", "n.transferAt = n.Now"}},
+		patches: []patch{{"internal/leader/leader.go", "t.ElectedAt.Add(2 * protocol.JoinRetryInterval)", "t.ElectedAt.Add(0 * protocol.JoinRetryInterval)"}},
 		check:   "stored", breaks: "liveness", run: "leaving-founder-bootstraps.json",
 	},
 	{
@@ -57,7 +57,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leader does not announce its group to contacts outside its view",
-		patches: []patch{{"internal/node/lead.go", "\tl.Proposer.Announce(n.State)\n", ""}},
+		patches: []patch{{"internal/leader/step.go", "\tp.announce(n)\n", ""}},
 		check:   "../control TestTranscripts/bootstrap-late-vote", breaks: "removed: the members of its first view did not answer in time",
 	},
 	{
@@ -136,7 +136,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the roster of a pending proposal is sent only once",
-		patches: []patch{{"internal/admission/admit.go", "\tif !ad.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n", "\tif !ad.proposer.Decided {\n"}},
+		patches: []patch{{"internal/leader/admit.go", "\tif !ad.proposer.decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n", "\tif !ad.proposer.decided {\n"}},
 		check:   "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
 	},
 	{

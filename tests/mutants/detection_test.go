@@ -18,7 +18,7 @@ var detectionMutants = []mutant{
 		name: "members that the old leader reported are removed although they answered the new leader",
 		patches: []patch{
 			{"internal/member/succession.go", "h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt", "h != nil"},
-			{"internal/leader/detect.go", "\tif l.Proposer.HasHeardFrom(n, slot) {\n\t\tl.Failures.MissedBefore[slot] = 0", "\tif l.Proposer.HasHeardFrom(n, slot) && !l.Failures.Accused.Has(slot) {\n\t\tl.Failures.MissedBefore[slot] = 0"},
+			{"internal/leader/detect.go", "\tif l.proposer.hasHeardFrom(n, slot) {\n\t\tl.failures.missedBefore[slot] = 0", "\tif l.proposer.hasHeardFrom(n, slot) && !l.failures.accused.Has(slot) {\n\t\tl.failures.missedBefore[slot] = 0"},
 		},
 		check: "sim", breaks: "G5", from: "250", seeds: "5000",
 	},
@@ -39,7 +39,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a leader removes silent members while most members are in doubt",
-		patches: []patch{{"internal/leader/detect.go", " && !unsure {", " {"}, {"internal/leader/detect.go", "	unsure := l.ownLinkInDoubt(n)\n", ""}},
+		patches: []patch{{"internal/leader/remove.go", " && !unsure {", " {"}, {"internal/leader/remove.go", "\tunsure := l.ownLinkInDoubt(n)\n", ""}},
 		check:   "sim TestLeaderWithLossyLinkRemovesNoMember", breaks: "although the faulty link belongs to slot 0",
 	},
 	{
@@ -49,7 +49,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "followers probe only directly",
-		patches: []patch{{"internal/consensus/follower.go", "\t\tf.probeIndirectly(n, others, probe)\n", ""}},
+		patches: []patch{{"internal/election/follower.go", "\t\tf.probeIndirectly(n, others, probe)\n", ""}},
 		check:   "sim TestSuccessorProbesOldLeaderIndirectly", breaks: "removals [{",
 	},
 	{
@@ -61,26 +61,26 @@ var detectionMutants = []mutant{
 	},
 	{
 		name: "a late join request of an earlier incarnation removes a member",
-		patches: []patch{{"internal/admission/reboot.go",
+		patches: []patch{{"internal/leader/reboot.go",
 			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation &&",
 			"q.At >= 0 &&"}},
 		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
 	},
 	{
 		name: "members that carry over into a new generation get the extra time of newcomers",
-		patches: []patch{{"internal/consensus/proposer.go",
-			"return p.Newcomers.Has(slot) &&",
-			"return p.FirstSeq != 0 &&"}},
+		patches: []patch{{"internal/leader/proposer.go",
+			"return p.newcomers.Has(slot) &&",
+			"return p.firstSeq != 0 &&"}},
 		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "the failed members are",
 	},
 	{
 		name:    "missed probes from two separate silences are added up",
-		patches: []patch{{"internal/consensus/follower.go", "if !f.Active || f.Since != n.Reg.BeatAt {", "if !f.Active || f.Leader != n.Reg.Leader() {"}},
+		patches: []patch{{"internal/election/follower.go", "if !f.Active || f.Since != n.Reg.BeatAt {", "if !f.Active || f.Leader != n.Reg.Leader() {"}},
 		check:   "sim TestProbesOfEarlierSilenceAreNoEvidence", breaks: "G5",
 	},
 	{
 		name:    "a probe counts from when it was decided instead of when it was sent",
-		patches: []patch{{"internal/consensus/follower.go", "f.Rounds[0].sentAt, f.sendPending = max(f.Rounds[0].sentAt, at), false", "f.sendPending = false"}, probesWithoutQuorum, oldProbes},
+		patches: []patch{{"internal/election/follower.go", "f.Rounds[0].sentAt, f.sendPending = max(f.Rounds[0].sentAt, at), false", "f.sendPending = false"}, probesWithoutQuorum, oldProbes},
 		check:   "sim TestProbesCountFromSendTime", breaks: "although n00 answers",
 	},
 	{
@@ -90,13 +90,13 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a failed member is removed although it answered before the proposal",
-		patches: []patch{{"internal/consensus/failures.go", "\tf.Failed = f.Failed.And(silent.Or(f.Rebooted))\n", "	_ = silent\n"}},
+		patches: []patch{{"internal/leader/failures.go", "\tf.failed = f.failed.And(silent.Or(f.rebooted))\n", "\t_ = silent\n"}},
 		check:   "stored", breaks: "G5", run: "reply-before-removal.json",
 	},
 	{
 		name:    "a failed member that is still in doubt is removed although it answered a recent round",
-		patches: []patch{{"internal/consensus/failures.go", "f.Failed.And(silent.Or(f.Rebooted))", "f.Failed.And(silent.Or(f.Suspects).Or(f.Rebooted))"}},
-		check:   "../control/internal/node TestLateReplyClearsFailure", breaks: "the first of the last k rounds: the member has failed: true",
+		patches: []patch{{"internal/leader/failures.go", "f.failed.And(silent.Or(f.rebooted))", "f.failed.And(silent.Or(f.suspects).Or(f.rebooted))"}},
+		check:   "../control/internal/leader TestLateReplyClearsFailure", breaks: "the first of the last k rounds: the member has failed: true",
 	},
 	{
 		name: "the kernel removes a member that has answered a probe since the daemon decided",
@@ -117,7 +117,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a member that answers before the probe round is fully sent is probed again indirectly",
-		patches: []patch{{"internal/consensus/follower.go", "f.Rounds[1].StartedAt", "f.Rounds[1].sentAt"}},
+		patches: []patch{{"internal/election/follower.go", "f.Rounds[1].StartedAt", "f.Rounds[1].sentAt"}},
 		check:   "../control/internal/node TestEarlyProbeAnswersCount", breaks: "are probed indirectly",
 	},
 	{

@@ -46,7 +46,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a successor is told to wait, which delays the roster behind that message",
-		patches: []patch{{"internal/admission/child_groups.go", "!ad.proposer.Decided || ad.Batch.Roster != nil || !ad.proposer.InView().Has(slot)", "true"}},
+		patches: []patch{{"internal/leader/admit_above.go", "!ad.proposer.decided || ad.batch.roster != nil || !ad.proposer.InView().Has(slot)", "true"}},
 		check:   "sim TestSuccessorMessageCount", breaks: "answer:3",
 	},
 	{
@@ -66,7 +66,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a leader does not learn from heartbeat replies which nodes hold a roster",
-		patches: []patch{{"internal/admission/admit.go", "\tad.collectHolders(n)\n", ""}},
+		patches: []patch{{"internal/leader/admit.go", "\tad.collectHolders(n)\n", ""}},
 		check:   "sim TestSuccessorMessageCount", breaks: "do not agree",
 	},
 	{

@@ -14,14 +14,14 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a follower that woke late keeps probing late",
-		patches: []patch{{"internal/consensus/follower.go", "n.Now.Add(i - n.Now.Since(f.Since)%i)", "n.Now.Add(i)"}},
+		patches: []patch{{"internal/election/follower.go", "n.Now.Add(i - n.Now.Since(f.Since)%i)", "n.Now.Add(i)"}},
 		check:   "../control/internal/node TestProbesAlignWithHeartbeatSchedule", breaks: "the next is due at",
 	},
 	{
 		name: "a leader keeps sending heartbeats without a quorum",
 		patches: []patch{
-			{"rules/round.go", "if s.Lost || !t.mayBeat(now, r) {", "if !t.mayBeat(now, r) {"},
-			{"internal/node/lead.go", "if !s.Lost {", "if true {"},
+			{"internal/leader/step.go", "case !sweep.Lost,", "case true,"},
+			{"rules/round.go", "if s.Lost || ", "if "},
 		},
 		check: "sim TestDeafLeaderStopsHeartbeats", breaks: "timed out waiting until leadership moves",
 	},
@@ -43,13 +43,13 @@ var electionMutants = []mutant{
 		name: "heartbeats continue under a ballot that the kernel has given up",
 		patches: []patch{
 			{"rules/command.go", "if t.Away != 0 && !newPhase {", "if false {"},
-			{"internal/node/lead.go", "case t.Ballot == l.Proposer.Ballot && t.Away != 0:", "case false:"},
+			{"internal/leader/step.go", "case t.Ballot == p.ballot && t.Away != 0:", "case false:"},
 		},
 		check: "sim TestResignedBallotStaysSilent", breaks: "decided seq",
 	},
 	{
 		name:    "a leader that reaches only some members directly keeps the leadership",
-		patches: []patch{{"internal/node/lead.go", "l.IsOwnLinkFailing(n.State) &&", "false &&"}},
+		patches: []patch{{"internal/leader/transfer.go", "l.isOwnLinkFailing(n) &&", "false &&"}},
 		check:   "sim TestLeaderWithBadLinkTransfersLeadership", breaks: "timed out waiting until leadership moves",
 	},
 	{
@@ -59,12 +59,12 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a leader that most members do not answer transfers the leadership before it may remove them",
-		patches: []patch{{"internal/leader/detect.go", "n.Now.Since(max(l.Proposer.ElectedAt, l.Proposer.NoRemovalUntil))", "n.Now.Since(l.Proposer.ElectedAt)"}},
+		patches: []patch{{"internal/leader/detect.go", "n.Now.Since(max(l.proposer.electedAt, l.proposer.noRemovalUntil))", "n.Now.Since(l.proposer.electedAt)"}},
 		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "and IsOwnLinkFailing = true",
 	},
 	{
 		name:    "a candidate that is refused repeatedly does not raise its term faster",
-		patches: []patch{{"internal/node/election.go", "term+1+min(refused, consensus.MaxTermSkip)", "term+1+0*min(refused, consensus.MaxTermSkip)"}},
+		patches: []patch{{"internal/node/election.go", "term+1+min(refused, election.MaxTermSkip)", "term+1+0*min(refused, election.MaxTermSkip)"}},
 		check:   "../control/internal/node TestRefusedCandidateSkipsTerms", breaks: "after 20 campaigns",
 	},
 	{
@@ -74,17 +74,17 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a node that is elected while it leaves transfers the leadership immediately",
-		patches: []patch{{"internal/node/election.go", "\tn.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)\n", ""}},
+		patches: []patch{{"internal/leader/leader.go", "t.ElectedAt.Add(2 * protocol.JoinRetryInterval)", "t.ElectedAt"}},
 		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, waiting for heartbeats from a leader with a quorum",
 	},
 	{
 		name:    "a candidate that a proposal removes withdraws although no other node knows the proposal",
-		patches: []patch{{"internal/node/election.go", "if !a.New.Has(n.Reg.Slot) && (decided || !n.acceptors(&a, n.Tally.Promises).Empty()) {", "if !a.New.Has(n.Reg.Slot) {"}},
+		patches: []patch{{"internal/node/election.go", " && (decided || !election.Acceptors(n.State, &a, n.Tally.Promises).Empty()) {", " {"}},
 		check:   "../control/internal/node TestOmittedCandidateLeadsOnlyIfNeeded", breaks: "another voter accepted the view: false; the candidate leads: false",
 	},
 	{
 		name:    "daemons that stop one after another pass the leadership on before leases are extended",
-		patches: []patch{{"internal/node/lead.go", " || n.Now.Since(n.Leader.Proposer.ElectedAt) < n.Reg.Calm() {", " {"}},
+		patches: []patch{{"internal/leader/transfer.go", " && n.Now.Since(l.proposer.electedAt) >= n.Reg.Calm() {", " {"}},
 		check:   "sim TestGroupKeepsLeaderWhenAllDaemonsStop", breaks: "is not valid",
 	},
 	{
@@ -104,7 +104,7 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a newly elected leader gets no extra time to respond",
-		patches: []patch{{"internal/consensus/proposer.go", "\t\ttimeout = initialDaemonTimeout\n", ""}},
+		patches: []patch{{"internal/leader/proposer.go", "\t\ttimeout = initialDaemonTimeout\n", ""}},
 		check:   "sim TestBusyNewLeaderKeepsLeadership", breaks: "all agree: false",
 	},
 	{

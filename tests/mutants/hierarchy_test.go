@@ -17,7 +17,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root keeps a surplus seat",
-		patches: []patch{{"internal/leader/detect.go", ".Or(l.Admitter.SurplusSeats(n))", ""}},
+		patches: []patch{{"internal/leader/withhold.go", ".Or(l.admitter.surplusSeats(n))", ""}},
 		check:   "sim TestReturningFounderRegainsSeat", breaks: "seats are not balanced",
 	},
 	{
@@ -36,7 +36,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name: "the root assigns a generation twice",
-		patches: []patch{{"internal/admission/generations.go",
+		patches: []patch{{"internal/leader/generations.go",
 			"first = max(first, int(entry.Below.Generation())+1)",
 			"first = max(first, int(entry.Below.Generation()))"}},
 		check: "group-walks", breaks: "generation 1 of group 1 is assigned to", seeds: "2000",
@@ -53,8 +53,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group leader that cannot be admitted blocks later requests for its slot",
-		patches: []patch{{"internal/admission/admit.go", "ad.proposer.Decided && n.Now.Since(b.StartedAt) >= protocol.AdmissionTimeout {", "false {"}},
-		check:   "../control/internal/admission TestStuckAdmissionYieldsToQueue", breaks: "after 10s the root still waits: true",
+		patches: []patch{{"internal/leader/admit.go", "ad.proposer.decided && n.Now.Since(b.startedAt) >= protocol.AdmissionTimeout {", "false {"}},
+		check:   "../control/internal/leader TestStuckAdmissionYieldsToQueue", breaks: "after 10s the root still waits: true",
 	},
 	{
 		name:    "the root's knowledge of the groups outlives the instance",
@@ -73,32 +73,32 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group is removed with the leader that releases its slot",
-		patches: []patch{{"internal/node/join.go", "case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:", "case false:"}},
+		patches: []patch{{"internal/leader/remove.go", "case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:", "case false:"}},
 		check:   "sim TestGroupStaysWhenLeaderReleasesSlot", breaks: "its whole group was removed",
 	},
 	{
 		name:    "a group's new leader is mistaken for the one that released the slot",
-		patches: []patch{{"internal/consensus/failures.go", "\tf.Retired = f.Retired.Minus(slots)\n", ""}},
+		patches: []patch{{"internal/leader/failures.go", "\tf.retired = f.retired.Minus(slots)\n", ""}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
 	},
 	{
 		name:    "an epoch contains a group view that the holder of the group's slot does not know",
-		patches: []patch{{"internal/node/child_groups.go", "holder != nil && holder.Name == from {", "holder != nil {"}},
-		check:   "../control/internal/node TestSuccessorsStateWaitsForItsSlot", breaks: "would include view 3",
+		patches: []patch{{"internal/leader/child_leaders.go", "holder != nil && holder.Name == from {", "holder != nil {"}},
+		check:   "../control/internal/leader TestSuccessorsStateWaitsForItsSlot", breaks: "would include view 3",
 	},
 	{
 		name:    "successors that depend on each other's reports are admitted one at a time",
-		patches: []patch{{"internal/admission/admit.go", "\t\tad.gatherSuccessors(n, ready)\n", ""}},
-		check:   "../control/internal/admission TestSuccessorsJoinTogether", breaks: "want 3 and 4",
+		patches: []patch{{"internal/leader/admit.go", "\t\tad.gatherSuccessors(n, ready)\n", ""}},
+		check:   "../control/internal/leader TestSuccessorsJoinTogether", breaks: "want 3 and 4",
 	},
 	{
 		name:    "the removal of a dead group and the admission of another group's successor wait for each other",
-		patches: []patch{{"internal/leader/detect.go", "\t\tn.Children.AcceptEarlyIfUnknown(remaining, l.Proposer.Roster)\n", ""}},
-		check:   "../control/internal/node TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
+		patches: []patch{{"internal/leader/remove.go", "\t\tn.Children.AcceptEarlyIfUnknown(remaining, l.proposer.roster)\n", ""}},
+		check:   "../control/internal/leader TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
 	},
 	{
 		name:    "a group leader counts as silent since an old answer, although it was not asked meanwhile",
-		patches: []patch{{"internal/leader/child_groups.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
 		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "removed immediately",
 	},
 	{
@@ -118,12 +118,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group with a silent leader gets only the time for a message, not for an election",
-		patches: []patch{{"internal/leader/child_groups.go", "n.Now.Since(since) < max(timeout, l.childElectionTime(n))", "n.Now.Since(since) < min(timeout, 200*time.Millisecond)"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "n.Now.Since(since) < max(timeout, l.childElectionTime(n))", "n.Now.Since(since) < min(timeout, 200*time.Millisecond)"}},
 		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
 		name:    "the time for a group's election is computed from half of the rounds",
-		patches: []patch{{"internal/leader/child_groups.go", "below := n.Cfg.Rounds - 2", "below := n.Cfg.Rounds / 2"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "below := n.Cfg.Rounds - 2", "below := n.Cfg.Rounds / 2"}},
 		check:   "sim TestGroupOutlivesDeafLeaderAtLongInterval", breaks: "the whole group was removed",
 	},
 	{
@@ -133,17 +133,17 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader takes the slot with the ballot of its current holder",
-		patches: []patch{{"internal/admission/child_groups.go", "ballot <= entry.Below", "ballot < entry.Below"}},
-		check:   "../control/internal/admission TestSlotGoesToHigherBallot", breaks: "the node is queued for the slot: true",
+		patches: []patch{{"internal/leader/admit_above.go", "ballot <= entry.Below", "ballot < entry.Below"}},
+		check:   "../control/internal/leader TestSlotGoesToHigherBallot", breaks: "the node is queued for the slot: true",
 	},
 	{
 		name:    "a new root ignores the requests for slots that it received before its election",
 		patches: []patch{{"internal/node/child_groups.go", "n.Now.Since(c.ReceivedAt) < claimTTL && !c.Message.Holds", "n.Now.Since(c.ReceivedAt) < 0*claimTTL"}},
-		check:   "../control/internal/node TestNewRootAdmitsStoredClaims", breaks: "0 nodes are queued for admission",
+		check:   "../control/internal/node TestNewRootAdmitsStoredClaims", breaks: "is not queued for admission",
 	},
 	{
 		name:    "a leave message still applies after its sender's slot was reassigned",
-		patches: []patch{{"internal/consensus/failures.go", "f.Leaving.Minus(slots)", "f.Leaving"}},
+		patches: []patch{{"internal/leader/failures.go", "f.leaving.Minus(slots)", "f.leaving"}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
 	},
 	{
@@ -158,7 +158,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the new holder of a group's slot inherits the missed rounds of the previous holder",
-		patches: []patch{{"internal/leader/detect.go", "\tif s, ok := l.Proposer.Tenures[slot]; ok {", "\tif s, ok := l.Proposer.Tenures[slot]; ok && false {"}},
+		patches: []patch{{"internal/leader/detect.go", "\tif s, ok := l.proposer.tenures[slot]; ok {", "\tif s, ok := l.proposer.tenures[slot]; ok && false {"}},
 		check:   "../control/internal/leader TestNewHolderInheritsNoMissedRounds", breaks: "want 2 and true",
 	},
 	{
@@ -168,8 +168,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader takes the slot with the ballot of its successor",
-		patches: []patch{{"internal/admission/child_groups.go", "case !ad.ownsBallot(n, &m.From, slot, ballot):", "case false:"}},
-		check:   "../control/internal/admission TestSlotGoesToBallotOwner", breaks: "b leads the group, and a is queued for the slot",
+		patches: []patch{{"internal/leader/admit_above.go", "case !ad.ownsBallot(n, &m.From, slot, ballot):", "case false:"}},
+		check:   "../control/internal/leader TestSlotGoesToBallotOwner", breaks: "b leads the group, and a is queued for the slot",
 	},
 	{
 		name:    "a group's new leader that lost its contacts is not told which node is the root",
@@ -183,8 +183,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a re-formed branch assigns the same generations again",
-		patches: []patch{{"internal/admission/generations.go", "if !n.Children.IsTop {", "if false {"}},
-		check:   "../control/internal/admission TestParentGenerationsUseDisjointRanges", breaks: "also assigned by parent generation 1",
+		patches: []patch{{"internal/leader/generations.go", "if !n.Children.IsTop {", "if false {"}},
+		check:   "../control/internal/leader TestParentGenerationsUseDisjointRanges", breaks: "also assigned by parent generation 1",
 	},
 	{
 		name:    "a group leader in a lost branch cannot be appointed to re-form the branch",
@@ -193,17 +193,17 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group's newest leader is refused while its predecessor is being admitted",
-		patches: []patch{{"internal/admission/child_groups.go", "(m.Holds || !ad.Batch.outdoneBy(slot, ballot))", "true"}},
+		patches: []patch{{"internal/leader/admit_above.go", "(m.Holds || !ad.batch.outdoneBy(slot, ballot))", "true"}},
 		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
 	},
 	{
 		name:    "the root waits for a group leader that is being admitted although its successor has asked",
-		patches: []patch{{"internal/admission/child_groups.go", "\t\t\tawaited.Clear(p.Slot)\n", ""}},
+		patches: []patch{{"internal/leader/admit_above.go", "\t\t\tawaited.Clear(p.slot)\n", ""}},
 		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
 	},
 	{
 		name:    "a group without a slot waits the full timeout for a node that is about to take a seat",
-		patches: []patch{{"internal/admission/child_groups.go", "\t\tawaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))\n", ""}},
+		patches: []patch{{"internal/leader/admit_above.go", "\t\tawaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))\n", ""}},
 		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for a seat: the view arrived after",
 	},
 	{
@@ -223,7 +223,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader that still holds a register for the slot is told to wait",
-		patches: []patch{{"internal/admission/child_groups.go", "case m.Holds: //", "case m.Holds && !ad.proposer.InView().Has(slot): //"}},
+		patches: []patch{{"internal/leader/admit_above.go", "case m.Holds: //", "case m.Holds && !ad.proposer.InView().Has(slot): //"}},
 		check:   "sim TestFormerLeaderBecomesIdle", breaks: "has not given up the slot",
 	},
 	{
@@ -253,12 +253,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
-		patches: []patch{{"internal/admission/admit.go", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
-		check:   "../control/internal/admission TestLackOfSeatsDoesNotBlockGroup", breaks: "the group did not get its slot",
+		patches: []patch{{"internal/leader/admit.go", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
+		check:   "../control/internal/leader TestLackOfSeatsDoesNotBlockGroup", breaks: "the group did not get its slot",
 	},
 	{
 		name:    "a group is removed although the root could not send its TCP probes",
-		patches: []patch{{"internal/leader/child_groups.go", "k.ElectableSince != 0 || k.Blind", "k.ElectableSince != 0"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "k.ElectableSince != 0 || k.Blind", "k.ElectableSince != 0"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 	{

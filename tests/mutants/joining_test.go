@@ -19,12 +19,12 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader admits joining nodes that may be gone",
-		patches: []patch{{"internal/admission/admit.go", "\tcase alive == ready, b.probeRounds == maxJoinerProbes && over:\n", "\tcase true:\n\t\talive = ready\n"}},
-		check:   "../control/internal/admission TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
+		patches: []patch{{"internal/leader/admit.go", "\tcase alive == ready, b.probeRounds == maxJoinerProbes && over:\n", "\tcase true:\n\t\talive = ready\n"}},
+		check:   "../control/internal/leader TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
 	},
 	{
 		name:    "old answers of joining nodes count while other joining nodes are checked",
-		patches: []patch{{"internal/admission/admit.go", "\t\tsince = min(since, b.probedAt)\n", "		since = 0\n"}},
+		patches: []patch{{"internal/leader/admit.go", "\t\tsince = min(since, b.probedAt)\n", "\t\tsince = 0\n"}},
 		check:   "../control TestTranscripts/joiners-reboot-during-probe", breaks: "proposes view 2 {n0 n1",
 	},
 	{
@@ -34,7 +34,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a single check of the joining nodes counts regardless of its age",
-		patches: []patch{{"internal/admission/admit.go", "\tif b.probeRounds == maxJoinerProbes {", "\tif b.probeRounds > 0 {"}},
+		patches: []patch{{"internal/leader/admit.go", "\tif b.probeRounds == maxJoinerProbes {", "\tif b.probeRounds > 0 {"}},
 		check:   "../control TestTranscripts/joiners-reboot-after-probe", breaks: "lost: no quorum answered",
 	},
 	{
@@ -47,8 +47,8 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "all nodes get the roster again when one node repeats its request",
-		patches: []patch{{"internal/admission/admit.go", "\t\tn.SendMessage(to, ad.RosterMessage(n, r))\n", "\t\t_, ad.Batch.pushAt = r, n.Now\n"}},
-		check:   "../control/internal/admission TestRepeatedRequestResendsOneRoster", breaks: "the roster was resent to",
+		patches: []patch{{"internal/leader/admit.go", "\t\tn.SendMessage(to, ad.RosterMessage(n, r))\n", "\t\t_, ad.batch.pushAt = r, n.Now\n"}},
+		check:   "../control/internal/leader TestRepeatedRequestResendsOneRoster", breaks: "the roster was resent to",
 	},
 	{
 		name:    "a node follows redirects immediately and without limit",
@@ -71,7 +71,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "the last member leaves before it has notified the nodes that it removed",
-		patches: []patch{{"internal/node/leave.go", "\tcase others.Empty() && n.Tally.Round < l.Proposer.NotifyUntil && !l.Proposer.RecentlyRemoved.Empty():", "	case false:"}},
+		patches: []patch{{"internal/leader/transfer.go", "case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():", "case false:"}},
 		check:   "sim TestLastMemberAnnouncesRemovalBeforeLeaving", breaks: "timed out waiting until both nodes have left",
 	},
 	{
@@ -91,7 +91,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",
-		patches: []patch{{"internal/admission/admit.go", "case ad.proposer.Before.Seq == 0 &&", "case false &&"}},
+		patches: []patch{{"internal/leader/admit.go", "case ad.proposer.before.Seq == 0 &&", "case false &&"}},
 		check:   "../control/internal/node TestRosterMessageNamesVotersOfItsEpoch", breaks: "the message names voters",
 	},
 	{

@@ -94,8 +94,8 @@ var largeClusterMutants = []mutant{
 	},
 	{
 		name:    "a roster is sent again on every request",
-		patches: []patch{{"internal/admission/roster_backoff.go", "last.times > 0 && n.Now.Before(last.next)", "false"}},
-		check:   "../control/internal/admission TestRosterRepeatsBackOff", breaks: "copies of the roster",
+		patches: []patch{{"internal/leader/roster_backoff.go", "last.times > 0 && n.Now.Before(last.next)", "false"}},
+		check:   "../control/internal/leader TestRosterRepeatsBackOff", breaks: "copies of the roster",
 	},
 	{
 		name:    "members ask the contacts for their group's roster",

@@ -41,7 +41,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a stale member is removed while its lease runs",
-		patches: []patch{{"internal/leader/detect.go", "if w.since[s] == 0 || !l.Proposer.HasLeaseEnded(n, w.since[s]) {", "if false {"}},
+		patches: []patch{{"internal/leader/withhold.go", "if w.since[s] == 0 || !l.proposer.hasLeaseEnded(n, w.since[s]) {", "if false {"}},
 		check:   "sim", breaks: "G4", seeds: "2000",
 	},
 	{
@@ -58,9 +58,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name: "one missed round removes a member, immediately after a leadership transfer",
-		patches: append([]patch{{"internal/node/election.go",
-			"\tif c.Prior != 0 {\n\t\tn.Leader.Proposer.NoRemovalUntil",
-			"\tif false {\n\t\tn.Leader.Proposer.NoRemovalUntil"}}, oneMissedRound...),
+		patches: append([]patch{{"internal/leader/leader.go", "\tif c.Prior != 0 {", "\tif false {"}}, oneMissedRound...),
 		check: "sim", breaks: "G4", from: "120", seeds: "5000",
 	},
 	{
@@ -109,7 +107,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "the leave message of a group leader ends the lease of its whole group",
-		patches: []patch{{"internal/leader/detect.go", "l.Failures.Leaving.Has(s) && !l.withheld.from.Has(s)", "l.Failures.Leaving.Has(s)"}},
+		patches: []patch{{"internal/leader/remove.go", "l.failures.leaving.Has(s) && !l.withheld.from.Has(s)", "l.failures.leaving.Has(s)"}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "G4",
 	},
 	{
@@ -124,13 +122,13 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a later generation of a group takes the slot of the earlier one immediately",
-		patches: []patch{{"internal/admission/generations.go", "entry != nil && entry.Below.Generation() < p.ChildBallot.Generation()", "entry == nil"}},
+		patches: []patch{{"internal/leader/generations.go", "entry != nil && entry.Below.Generation() < p.childBallot.Generation()", "entry == nil"}},
 		check:   "../control/internal/leader TestLaterGenerationWaits", breaks: "takes the slot immediately",
 	},
 	{
 		name:    "a reassigned slot gets leases before an epoch has recorded that it was empty",
-		patches: []patch{{"internal/consensus/child_groups.go", "p.SlotHeldSince(s) > known+1", "p.SlotHeldSince(s) > known+100"}},
-		check:   "../control/internal/consensus TestReassignedSlotWaitsForEpoch", breaks: "no epoch is known: [0 0 0 0]",
+		patches: []patch{{"internal/leader/child_slots.go", "p.slotHeldSince(s) > known+1", "p.slotHeldSince(s) > known+100"}},
+		check:   "../control/internal/leader TestReassignedSlotWaitsForEpoch", breaks: "no epoch is known: [0 0 0 0]",
 	},
 }
 

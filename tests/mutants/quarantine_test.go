@@ -59,12 +59,12 @@ var quarantineMutants = []mutant{
 	},
 	{
 		name:    "a rebooted host is tested like a bad link",
-		patches: []patch{{"internal/admission/probation.go", "return previous != nil && ", "return false && "}},
+		patches: []patch{{"internal/leader/probation.go", "return previous != nil && ", "return false && "}},
 		check:   "../control TestRebootExemptsFromProbation", breaks: "took",
 	},
 	{
 		name:    "a reboot excuses a failed probation",
-		patches: []patch{{"internal/admission/probation.go", "!r.HasFailedProbation() && ", ""}},
+		patches: []patch{{"internal/leader/probation.go", "!r.HasFailedProbation() && ", ""}},
 		check:   "../control TestRebootDoesNotExcuseFailedProbation", breaks: "was admitted",
 	},
 	{

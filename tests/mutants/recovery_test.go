@@ -69,17 +69,17 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a view becomes its own anchor as soon as one founder has it on disk",
-		patches: []patch{{"internal/consensus/proposer.go", "if 2*len(w.founders) > len(n.Cfg.Founders) &&", "if len(w.founders) > 0 &&"}},
-		check:   "../control/internal/consensus TestAnchorMoves", breaks: "after a recorded view 6, the next view is 7",
+		patches: []patch{{"internal/leader/anchor.go", "if 2*len(w.founders) > len(n.Cfg.Founders) &&", "if len(w.founders) > 0 &&"}},
+		check:   "../control/internal/leader TestAnchorMoves", breaks: "after a recorded view 6, the next view is 7",
 	},
 	{
 		name:    "a view becomes its own anchor as soon as it is decided",
-		patches: []patch{{"internal/consensus/proposer.go", "\tif !n.HasFounders() || n.SameVoters(p.View.New, p.View.Old) {\n", "	if true {\n"}},
-		check:   "../control/internal/consensus TestAnchorMoves", breaks: "after nobody recorded view 6, the next view is 7",
+		patches: []patch{{"internal/leader/anchor.go", "\tif !n.HasFounders() || n.SameVoters(p.view.New, p.view.Old) {\n", "\tif true {\n"}},
+		check:   "../control/internal/leader TestAnchorMoves", breaks: "after nobody recorded view 6, the next view is 7",
 	},
 	{
 		name:    "a voter that must wait before it leaves keeps dead nodes in the view",
-		patches: []patch{{"internal/leader/detect.go", "if l.Proposer.AwaitsFounders(n, available.Minus(out)) {", "if false {"}},
+		patches: []patch{{"internal/leader/remove.go", "if l.proposer.awaitsFounders(n, available.Minus(out)) {", "if false {"}},
 		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "timed out waiting until the crashed nodes are removed",
 	},
 	{
@@ -94,8 +94,8 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders forget the earlier anchor before a quorum knows that it is obsolete",
-		patches: []patch{{"internal/consensus/proposer.go", "n.SameVoters(p.View.New, p.View.Old) && n.IsQuorum(informed, p.View.New)", "n.SameVoters(p.View.New, p.View.Old) && informed != p.View.New.Or(rules.Of(rules.Slots-1))"}},
-		check:   "../control/internal/consensus TestAnchorSettles", breaks: "settled although only 0 of 4",
+		patches: []patch{{"internal/leader/anchor.go", "n.SameVoters(p.view.New, p.view.Old) && n.IsQuorum(informed, p.view.New)", "n.SameVoters(p.view.New, p.view.Old) && informed != p.view.New.Or(rules.Of(rules.Slots-1))"}},
+		check:   "../control/internal/leader TestAnchorSettles", breaks: "settled although only 0 of 4",
 	},
 	{
 		name:    "a new generation starts although a quorum of the anchor may still run",
@@ -131,12 +131,12 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a slot of the anchor is reassigned",
-		patches: []patch{{"internal/admission/admit.go", "busy := ad.proposer.InView().Or(ad.proposer.View.Old)", "busy := ad.proposer.InView()"}},
-		check:   "../control/internal/admission TestAnchorKeepsItsSlots", breaks: "e gets slot 4",
+		patches: []patch{{"internal/leader/admit.go", "busy := ad.proposer.InView().Or(ad.proposer.view.Old)", "busy := ad.proposer.InView()"}},
+		check:   "../control/internal/leader TestAnchorKeepsItsSlots", breaks: "e gets slot 4",
 	},
 	{
 		name:    "a view whose anchor is not the previous view does not skip a sequence number",
-		patches: []patch{{"internal/consensus/proposer.go", "return v.Seq + 2, v.Old", "return v.Seq + 1, v.Old"}},
+		patches: []patch{{"internal/leader/anchor.go", "return v.Seq + 2, v.Old", "return v.Seq + 1, v.Old"}},
 		check:   "sim", breaks: "G3", seeds: "100",
 	},
 	{

@@ -24,7 +24,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a leader proposes a removal while no quorum answers",
-		patches: []patch{{"internal/leader/detect.go", " && !l.cutOff", ""}},
+		patches: []patch{{"internal/leader/remove.go", " && !l.cutOff", ""}},
 		check:   "sim TestNoRemovalIsProposedDuringANetworkStall", breaks: "G12",
 	},
 	{
@@ -94,13 +94,13 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group is not probed while its successor is overdue",
-		patches: []patch{{"internal/admission/child_groups.go", " && n.Now.Since(max(ad.Batch.since, ad.Batch.StartedAt)) < protocol.JoinerTimeout/4", ""}},
+		patches: []patch{{"internal/leader/admit_above.go", " && n.Now.Since(max(ad.batch.since, ad.batch.startedAt)) < protocol.JoinerTimeout/4", ""}},
 		check:   "../control/internal/hierarchy TestOverdueSuccessorLeavesTheGroup", breaks: "although a quorum answers",
 	},
 	{
 		name:    "a leader needs a higher ballot to replace its own dead incarnation",
-		patches: []patch{{"internal/admission/child_groups.go", " && !ad.reclaims(slot, ballot)", ""}},
-		check:   "../control/internal/admission TestLeaderReclaimsItsSlot", breaks: "is refused",
+		patches: []patch{{"internal/leader/admit_above.go", " && !ad.reclaims(slot, ballot)", ""}},
+		check:   "../control/internal/leader TestLeaderReclaimsItsSlot", breaks: "is refused",
 	},
 	{
 		name:    "a joining node mistakes heartbeats to its earlier incarnation for its own",
@@ -114,8 +114,8 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a VM command that needs the removed founders keeps them from rejoining",
-		patches: []patch{{"internal/admission/admit.go", "case !ad.requestsDurable(n, ad.proposer.View.New):", "case false:"}},
-		check:   "../control/internal/admission TestVMRequestDoesNotBlockFounders", breaks: "still waits",
+		patches: []patch{{"internal/leader/admit.go", "case !ad.requestsDurable(n, ad.proposer.view.New):", "case false:"}},
+		check:   "../control/internal/leader TestVMRequestDoesNotBlockFounders", breaks: "still waits",
 	},
 	{
 		name:    "a stall during probation counts as a lossy link",
@@ -127,6 +127,6 @@ var stallMutants = []mutant{
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants
 // therefore apply them too.
 var (
-	probesWithoutQuorum = patch{"internal/consensus/follower.go", "return n.IsQuorum(answered, n.Reg.Committed.Members)", "return true"}
+	probesWithoutQuorum = patch{"internal/election/follower.go", "return n.IsQuorum(answered, n.Reg.Committed.Members)", "return true"}
 	oldProbes           = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
 )

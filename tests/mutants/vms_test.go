@@ -4,7 +4,7 @@ package mutants
 var vmMutants = []mutant{
 	{
 		name:    "the VMs of a leaving host start elsewhere immediately",
-		patches: []patch{{"internal/placement/scheduler.go", "\tb = leaving.And(l.proposer.View.New)\n", "\tb = rules.Bitmap{}\n"}},
+		patches: []patch{{"internal/placement/scheduler.go", "\tb = leaving.And(l.proposer.Proposal().New)\n", "\tb = rules.Bitmap{}\n"}},
 		check:   "sim", breaks: "V1", from: "200", seeds: "3000",
 	},
 	{
@@ -133,7 +133,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command is confirmed before a majority of the founders has it on disk",
-		patches: []patch{{"internal/admission/admit.go", " || !ad.requestsDurable(n, b.holders)", ""}},
+		patches: []patch{{"internal/leader/admit.go", " || !ad.requestsDurable(n, b.holders)", ""}},
 		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
@@ -163,7 +163,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a removed group returns in the same generation",
-		patches: []patch{{"internal/consensus/child_groups.go", "if len(r.Virtual) == 0 || slot >= rules.FirstSeat ||", "if true ||"}},
+		patches: []patch{{"internal/leader/child_slots.go", "if len(r.Virtual) == 0 || slot >= rules.FirstSeat ||", "if true ||"}},
 		check:   "groups", breaks: "V1", seeds: "300",
 	},
 	{
@@ -178,7 +178,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that waits for founders delays a group's new leader",
-		patches: []patch{{"internal/admission/admit.go", " && !(b.table && ad.awaitsLeader())", ""}},
+		patches: []patch{{"internal/leader/admit.go", " && !(b.table && ad.awaitsLeader())", ""}},
 		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
@@ -204,4 +204,4 @@ var vmMutants = []mutant{
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.
-var outdatedTable = patch{"internal/admission/admit.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.View.New.Or(ready), b.Roster):\n", "	case false:\n"}
+var outdatedTable = patch{"internal/leader/admit.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n"}

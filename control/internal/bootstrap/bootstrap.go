@@ -531,7 +531,7 @@ func (f *Founder) NoteMember(n Node, instance uint32) {
 // hasWaitedEnough reports whether a founder that has heard from no member for the given time may stop waiting.
 //
 // FoundWait protects against nodes that do not answer. An instance may be running among them, and the wait gives its
-// leader time to announce itself to the founders (consensus.Proposer.Announce). The wait is unnecessary if every node
+// leader time to announce itself to the founders (see package leader). The wait is unnecessary if every node
 // that could know of such an instance has answered. It shrinks to two rounds of queries if the votes will prove that
 // the last instance has ended. In every case, any old lease must have ended too (see oldLeaseMayRun).
 func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {

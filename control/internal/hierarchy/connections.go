@@ -3,7 +3,7 @@ package hierarchy
 import (
 	"slices"
 
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/rules"
@@ -96,7 +96,7 @@ func (s *successor) in(g *view.Group, leader string, p member.Preferences) uint1
 func (h *Host) ElectionProbes() (probes []rules.Outgoing) {
 	for p, n := range h.nodes {
 		if n == nil || !rules.Place(p).Votes() || n.Register().State != rules.RegisterMember ||
-			n.Role() != member.Follower || n.Rank() >= consensus.Deputies {
+			n.Role() != member.Follower || n.Rank() >= election.Deputies {
 			continue
 		}
 		others := n.Register().Accepted.New.Or(n.Register().Committed.Members)

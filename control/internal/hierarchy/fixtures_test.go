@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
@@ -51,7 +51,7 @@ func topLeader(slot rules.Entry) *node.Node {
 	if slot.Below != 0 {
 		roster = roster.With(slot)
 	}
-	n.ResetLeader(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
+	n.ResetLeader(leader.Term{ElectedAt: n.Now, Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
 	return n
 }
 
@@ -67,4 +67,12 @@ func crowdNames(count int) (names []string) {
 		names = append(names, fmt.Sprintf("n%03d", i))
 	}
 	return names
+}
+
+// admitSuccessor makes a root draw up a roster that gives a group's slot to the group's next leader.
+func admitSuccessor(root *node.Node, slot uint16) {
+	root.Leader.Admit(root.State, &protocol.Message{
+		Kind: protocol.MessageJoin, From: fixture.Peer("b", 7), Standing: &protocol.Standing{Slot: slot, Ballot: rules.NewBallot(1, 2, 1)},
+	})
+	root.Leader.AssignSlots(root.State)
 }

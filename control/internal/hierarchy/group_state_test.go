@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/fixture"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -106,9 +107,10 @@ func TestLargestStateIsSplit(t *testing.T) {
 // makeLeader makes the host the leader of a group with the given members.
 func makeLeader(h *Host, names ...string) {
 	n := h.nodes[0].ForTest()
-	n.Role, n.Leader.Proposer.Decided, n.Leader.Proposer.Roster = member.Leader, true, fixture.Roster(names...)
+	n.Role = member.Leader
+	n.ResetLeader(leader.Term{Decided: true, Roster: fixture.Roster(names...)})
 	for s := range names {
-		n.Leader.Proposer.View.New.Set(uint16(s))
+		n.Leader.Proposal().New.Set(uint16(s))
 	}
 }
 
@@ -411,7 +413,7 @@ func TestRootLearnsItsLastView(t *testing.T) {
 	top := view.Compose("story", 3, 1, 0, 1, 7, []*view.Group{fixture.Leaf(2, 1, 4, "a", "b")})
 	for digest, want := range map[uint64]*view.Group{top.Digest: top, top.Digest + 1: nil} {
 		h := newTopHost()
-		h.root.Leader.Proposer.View.Digest = digest
+		h.root.Leader.Proposal().Digest = digest
 		h.states.learn(h.hostState, 3, top, nil)
 		if h.states.informRoot(h.hostState); h.root.Children.Decided != want {
 			t.Errorf("the root continues from %v, want %v", h.root.Children.Decided, want)

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -70,9 +69,8 @@ func TestHostStaysInOneInstance(t *testing.T) {
 // TestSeatWaitsForJoin checks that a leader sends no invitation during an admission. It must check again after an
 // interval, and not spin.
 func TestSeatWaitsForJoin(t *testing.T) {
-	n := voter(protocol.Config{Self: rules.Peer{Name: "a"}, Level: 1})
-	n.ResetLeader(consensus.Proposer{Decided: true, View: rules.Proposal{New: rules.Of(rules.FirstSeat)}})
-	n.Leader.Admitter.Batch.Roster = &rules.Roster{}
+	n := topLeader(rules.Entry{})
+	admitSuccessor(n, 3)
 	h, v := &hostState{now: rules.Time(time.Minute), deadline: rules.MaxTime}, new(invitations)
 	v.vacantSince[1], v.taken[1] = rules.Time(time.Second), rules.Of(rules.FirstSeat)
 	if v.send(h, 1, n.Handle()) || h.deadline != h.now.Add(n.Cfg.Interval) {

@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
@@ -24,7 +24,7 @@ func newTopHost() topHost {
 	n := h.nodes[rules.SeatAt(1)].ForTest()
 	roster := (&rules.Roster{}).With(rules.Entry{Slot: rules.FirstSeat, Peer: fixture.Peer("head", 1)})
 	n.Role = member.Leader
-	n.ResetLeader(consensus.Proposer{
+	n.ResetLeader(leader.Term{
 		Ballot: rules.NewBallot(1, 1, rules.FirstSeat), Roster: roster, Decided: true,
 		View: rules.Proposal{New: rules.Of(rules.FirstSeat), Old: rules.Of(rules.FirstSeat)},
 	})
@@ -43,11 +43,11 @@ func (o topHost) appointed(t *testing.T) rules.Peer {
 	t.Helper()
 	o.now = o.now.Add(survivorWait)
 	o.leaderless.process(o.hostState, &o.prober)
-	o.root.Leader.Admitter.AssignSlots(o.root.State)
-	if o.root.Leader.Admitter.Batch.Roster == nil {
+	o.root.Leader.AssignSlots(o.root.State)
+	if !o.root.Leader.InProgress() {
 		t.Fatal("no node was appointed")
 	}
-	return o.root.Leader.Admitter.Batch.Roster.At(3).Peer
+	return o.root.Handle().Leader().NewestRoster().At(3).Peer
 }
 
 // TestFailedAppointmentTriesNextNode covers a preferred node that may have crashed since its request. The root must try
@@ -61,7 +61,7 @@ func TestFailedAppointmentTriesNextNode(t *testing.T) {
 		if got := o.appointed(t).Name; got != want {
 			t.Errorf("appointment %d went to %s, want %s", i+1, got, want)
 		}
-		o.root.Leader.Admitter.Abandon()
+		o.root.Leader.Abandon()
 		if want == "b" {
 			o.ask("b", 2)
 			o.ask("a", 1)
@@ -96,15 +96,15 @@ func TestSpentGroupIsReported(t *testing.T) {
 			Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(given, 1, 0),
 		}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("head", 1)})
 		n.Role = member.Leader
-		n.ResetLeader(consensus.Proposer{
+		n.ResetLeader(leader.Term{
 			Ballot: rules.NewBallot(1, 1, 248), Roster: roster, Decided: true,
 			View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)},
 		})
 		return h
 	}
 	for given, want := range map[uint16]string{
-		consensus.GenerationsPerParent - 1: "its group is about to be formed",
-		consensus.GenerationsPerParent:     "group 3 at level 0 has used up its generations and cannot be re-formed until its parent group is re-formed",
+		leader.GenerationsPerParent - 1: "its group is about to be formed",
+		leader.GenerationsPerParent:     "group 3 at level 0 has used up its generations and cannot be re-formed until its parent group is re-formed",
 	} {
 		h := branch(given)
 		ask(h, "b")
@@ -118,7 +118,7 @@ func TestSpentGroupIsReported(t *testing.T) {
 			t.Errorf("after generation %d there are %d answers, want 2", given, len(h.out.Messages))
 		}
 		var wantEvents []protocol.Event
-		if given == consensus.GenerationsPerParent {
+		if given == leader.GenerationsPerParent {
 			wantEvents = []protocol.Event{{Kind: protocol.EventSpent, At: h.now, Group: 3, Ballot: rules.NewBallot(1, 1, 248), Why: want}}
 		}
 		if !reflect.DeepEqual(h.out.Events, wantEvents) {

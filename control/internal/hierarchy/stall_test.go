@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/admission"
 	"rollcall/control/internal/fixture"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
@@ -26,9 +26,8 @@ const silentSlot = 3
 
 func newSilentGroup() *silentGroup {
 	root := topLeader(rules.Entry{Slot: silentSlot, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(1, 1, 0)})
-	root.Leader.Proposer.View.New.Set(silentSlot)
-	root.Leader.Failures.Suspects.Set(silentSlot)
-	root.Leader.Proposer.ElectedAt = root.Now
+	root.Leader.Proposal().New.Set(silentSlot)
+	root.Leader.NoteLeave(root.State, &root.Leader.Roster().At(silentSlot).Peer)
 	root.Children.States[silentSlot] = &view.Group{Generation: 1}
 	members := fixture.Roster("a", "b", "c")
 	for _, e := range members.Seats {
@@ -114,9 +113,9 @@ func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 // still answers.
 func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
 	g := newSilentGroup()
-	g.root.Leader.Admitter.Enqueue(g.root.State, admission.Applicant{Peer: fixture.Peer("b", 7), Slot: silentSlot, ChildBallot: rules.NewBallot(1, 2, 1)})
+	admitSuccessor(g.root, silentSlot)
 	g.pass(protocol.JoinerTimeout, "b", "c")
-	if g.root.Leader.Admitter.Batch = (admission.Batch{}); !g.kept() {
+	if g.root.Leader.Abandon(); !g.kept() {
 		t.Error("the group is given up although a quorum answers")
 	}
 }
@@ -139,14 +138,14 @@ func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
 func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 	for superseded, want := range map[bool]int{false: 1, true: 0} {
 		g, old := newSilentGroup(), rules.NewBallot(1, 2, 2)
-		g.root.Leader.Proposer.Roster = g.root.Leader.Proposer.Roster.With(rules.Entry{
+		*g.root.Leader.Roster() = *g.root.Leader.Roster().With(rules.Entry{
 			Slot: silentSlot, Peer: fixture.Peer("a", 7), Below: rules.NewBallot(2, 0, 0),
 		})
 		g.in.Tallies[1] = new(rules.Tally)
 		g.in.Tallies[1].Heard[silentSlot].Answered = 1
 		waiting := leaderlessNodes{list: []leaderlessNode{{group: silentSlot, peer: fixture.Peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
 		if superseded {
-			g.root.Leader.Admitter.Admit(g.root.State, &protocol.Message{
+			g.root.Leader.Admit(g.root.State, &protocol.Message{
 				Kind: protocol.MessageJoin, From: fixture.Peer("c", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
 			})
 		}
@@ -176,7 +175,8 @@ func TestFailedCandidacyClaimsNoSlot(t *testing.T) {
 func TestEarlierGenerationGetsNoSlot(t *testing.T) {
 	for generation, keeps := range map[uint16]bool{1: true, 2: false} {
 		own := voter(protocol.Config{Self: fixture.Peer("a", 100)})
-		own.Role, own.Leader.Proposer.Ballot = member.Leader, rules.NewBallot(1, 4, 0)
+		own.Role = member.Leader
+		own.ResetLeader(leader.Term{Ballot: rules.NewBallot(1, 4, 0)})
 		slot := voter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1, Represents: true})
 		slot.Role, slot.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Level: 1, Slot: 3, Incarnation: 8}
 		slot.HoldRoster(new(rules.Roster).With(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 8), Below: rules.NewBallot(generation, 0, 0)}))
@@ -194,9 +194,8 @@ func TestEarlierGenerationGetsNoSlot(t *testing.T) {
 // that request outside the step of the root's node.
 func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
 	g := newSilentGroup()
-	g.root.Tally, g.root.Leader.Admitter.Batch = nil, admission.Batch{
-		Roster: g.root.Leader.Proposer.Roster, StartedAt: g.now.Add(-protocol.JoinerTimeout),
-	}
+	admitSuccessor(g.root, silentSlot)
+	g.root.Tally, g.root.Now = nil, g.root.Now.Add(protocol.JoinerTimeout)
 	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: fixture.Peer("x", 9), Standing: &protocol.Standing{}})
 	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
 		t.Errorf("the root sent %+v, want an answer that names the roster", sent)

@@ -1,10 +1,10 @@
 package leader
 
 import (
+	"slices"
 	"testing"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -30,7 +30,7 @@ func TestNewHolderInheritsNoMissedRounds(t *testing.T) {
 	if n.lead.missed(n.State, 3) != 15 || n.lead.mayStillElect(n.State, 3) {
 		t.Fatalf("bad test setup: missed %d rounds and mayStillElect is %v, want 15 and false", n.lead.missed(n.State, 3), n.lead.mayStillElect(n.State, 3))
 	}
-	n.lead.Proposer.Tenures = map[uint16]consensus.Tenure{3: {Round: 18, At: n.Now.Add(-2 * shortInterval)}}
+	n.lead.proposer.tenures = map[uint16]tenure{3: {round: 18, at: n.Now.Add(-2 * shortInterval)}}
 	if n.lead.missed(n.State, 3) != 2 || !n.lead.mayStillElect(n.State, 3) {
 		t.Errorf("the new holder missed %d rounds and mayStillElect is %v, want 2 and true", n.lead.missed(n.State, 3), n.lead.mayStillElect(n.State, 3))
 	}
@@ -47,14 +47,14 @@ func TestLeaderSuspectsOwnLink(t *testing.T) {
 		}
 	}
 	for _, delay := range []time.Duration{0, time.Minute} {
-		n.lead.Proposer.ElectedAt, n.lead.Proposer.NoRemovalUntil = n.Now.Add(-time.Minute), n.Now.Add(delay-10*time.Second)
-		if n.lead.IsOwnLinkFailing(n.State) != (delay == 0) {
+		n.lead.proposer.electedAt, n.lead.proposer.noRemovalUntil = n.Now.Add(-time.Minute), n.Now.Add(delay-10*time.Second)
+		if n.lead.isOwnLinkFailing(n.State) != (delay == 0) {
 			t.Errorf("removals have been allowed for %v, and IsOwnLinkFailing = %v", 10*time.Second-delay, delay != 0)
 		}
 	}
-	n.lead.Proposer.NoRemovalUntil = 0
+	n.lead.proposer.noRemovalUntil = 0
 	for since, transfers := range map[time.Duration]bool{yieldInterval / 2: false, yieldInterval: true} {
-		if n.BlamedOwnLinkAt = n.Now.Add(-since); n.lead.IsOwnLinkFailing(n.State) != transfers {
+		if n.BlamedOwnLinkAt = n.Now.Add(-since); n.lead.isOwnLinkFailing(n.State) != transfers {
 			t.Errorf("the leader last blamed its link %v ago, and IsOwnLinkFailing = %v", since, !transfers)
 		}
 	}
@@ -65,12 +65,114 @@ func TestLeaderSuspectsOwnLink(t *testing.T) {
 func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 	n.Role = member.Leader
-	n.leadWith(consensus.Proposer{
-		Roster: fixture.Roster("a", "b", "c"), FirstSeq: 5, ElectedAt: n.Now, Newcomers: rules.Of(1),
-		View: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2)},
+	n.leadWith(proposer{
+		roster: fixture.Roster("a", "b", "c"), firstSeq: 5, electedAt: n.Now, newcomers: rules.Of(1),
+		view: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2)},
 	})
-	n.lead.Failures.MissedBefore[1], n.lead.Failures.MissedBefore[2] = 5, 5
-	if n.lead.DetectFailures(n.State); n.lead.Failures.Failed != rules.Of(2) {
-		t.Errorf("the failed members are %v, want only slot 2", n.lead.Failures.Failed)
+	n.lead.failures.missedBefore[1], n.lead.failures.missedBefore[2] = 5, 5
+	if n.lead.detectFailures(n.State); n.lead.failures.failed != rules.Of(2) {
+		t.Errorf("the failed members are %v, want only slot 2", n.lead.failures.failed)
+	}
+}
+
+// leaderRegisterAndTally returns the register and the tally of a leader in slot 0. Its view 5, with slots 0 to
+// members-1, is decided, and its first heartbeat is due.
+func leaderRegisterAndTally(members uint16) (*rules.Register, *rules.Tally) {
+	ballot := rules.NewBallot(1, 1, 0)
+	r := &rules.Register{
+		State: rules.RegisterMember, Incarnation: 100, Cluster: 5, Instance: 1, Rosters: [rules.HeldRosters]uint64{3},
+		Promised: ballot, AgentAt: 1e9,
+	}
+	t := &rules.Tally{}
+	var all rules.Bitmap
+	for s := range members {
+		all.Set(s)
+		t.Members[s].Expected = 100 + uint64(s)
+	}
+	rules.Apply(&rules.Command{
+		Kind: rules.CommandBeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(shortInterval),
+		Beats: rules.Beats{
+			Committed: 5, Roster: 3, GraceNS: uint64(time.Second), IntervalUS: uint32(shortInterval / time.Microsecond), LeaseUS: 35_000,
+			Rounds: 5, StaleMS: 3000, Patience: 2,
+		},
+	}, r, t)
+	return r, t
+}
+
+// deliverReplies delivers the replies of the given slots to a heartbeat, after a delay.
+func deliverReplies(t *rules.Tally, beat *rules.Frame, after time.Duration, slots ...uint16) {
+	for _, s := range slots {
+		f := *beat
+		f.Kind, f.From, f.To, f.Ask = rules.KindEcho, s, 0, rules.Ask{}
+		f.Reply = rules.Reply{Incarnation: 100 + uint64(s), Promised: beat.Ballot, Accepted: rules.Proposal{Ballot: beat.Ballot, Seq: beat.Ask.Seq}}
+		t.Receive(beat.Sent.Add(after), &f)
+	}
+}
+
+// TestLateReplyClearsFailure checks that a reply to any of the last k rounds shows that a member is alive, however late
+// it arrives. The member may remain a suspect, but only members that have missed the last k rounds are removed.
+func TestLateReplyClearsFailure(t *testing.T) {
+	for _, c := range []struct {
+		what  string
+		round uint64 // the round that the late reply answers, or 0 if there is no reply
+		fails bool
+	}{
+		{"no reply", 0, true},
+		{"a reply to a round before the last k", 1, true},
+		{"a reply to the first of the last k rounds", 2, false},
+	} {
+		r, a := leaderRegisterAndTally(4)
+		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
+		n.Cfg.Interval = shortInterval
+		roster := &rules.Roster{}
+		for s, name := range []string{"a", "b", "c", "d"} {
+			roster = roster.With(rules.Entry{Slot: uint16(s), Peer: fixture.Peer(name, 100+uint64(s))})
+		}
+		n.Role, n.Reg, n.Tally, n.Rosters = member.Leader, *r, a, []member.HeldRoster{member.NewHeldRoster(roster)}
+		n.leadWith(proposer{
+			ballot: a.Ballot, view: rules.Proposal{Ballot: a.Ballot, Seq: 5, New: a.New, Old: a.New}, decided: true,
+			roster: roster, electedAt: 1,
+		})
+		now := rules.Time(1e9)
+		var beats []rules.Frame
+		detect := func() {
+			n.Now = now
+			if n.lead.detectFailures(n.State).Lost {
+				t.Fatalf("%s: the node is no longer the leader", c.what)
+			}
+		}
+		for round := range 7 { // Slot 1 answers only the first round, and slot 2 all but the last three.
+			f, _, _, sent := a.Beat(now, r, nil)
+			if !sent {
+				t.Fatal("the tally sent no heartbeat")
+			}
+			beats = append(beats, f)
+			deliverReplies(a, &f, shortInterval/2, 3)
+			if round == 0 {
+				deliverReplies(a, &f, shortInterval/2, 1)
+			}
+			if round < 4 {
+				deliverReplies(a, &f, shortInterval/2, 2)
+			}
+			now = now.Add(shortInterval)
+			if round == 5 {
+				detect()
+			}
+		}
+		if !n.lead.failures.failed.Has(1) || n.lead.failures.failed.Has(2) || !n.lead.Suspects().Has(1) {
+			t.Fatalf("%s: after five missed rounds the failed members are %v", c.what, n.lead.failures.failed)
+		}
+		if e := n.lead.evidence(n.State, 1, "silent"); e.Name != "b" || e.Answered != 1 || e.Round != 7 ||
+			e.Missed != 6 || !slices.Equal(e.Through, []string{"d"}) {
+			t.Errorf("%s: wrong evidence %+v", c.what, e)
+		}
+		if c.round > 0 {
+			deliverReplies(a, &beats[c.round-1], now.Since(beats[c.round-1].Sent)-shortInterval/2, 1)
+		}
+		now = now.Add(-shortInterval / 2) // The seventh round has not ended.
+		detect()
+		if got := n.lead.failures.failed.Has(1); got != c.fails {
+			t.Errorf("%s: the member has failed: %v, want %v", c.what, got, c.fails)
+		}
 	}
 }

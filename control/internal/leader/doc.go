@@ -1,5 +1,10 @@
-// Package leader is where a leader decides which members have failed. It evaluates the heartbeat rounds, proposes
-// removals once the members' leases have ended, and sets the contents of the heartbeats.
+// package leader decides which views a group's leader proposes. A Leader owns all state of one term.
 //
-// Leader also owns the leader's consensus.Proposer and admission.Admitter. Read leader.go first, then detect.go.
+// Start at Leader.Step in step.go. The main files are:
+//
+//   - proposer.go and anchor.go: the accept phase of Paxos, in which heartbeats carry the proposal.
+//   - detect.go, remove.go and withhold.go: which members have failed, and when they may be removed.
+//   - admit.go: join requests. Above level 0, the leader admits voters (seats.go) and the leaders of child groups
+//     (admit_above.go). Package join implements the requesting side.
+//   - transfer.go: when another node should lead.
 package leader

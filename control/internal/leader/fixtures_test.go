@@ -1,13 +1,15 @@
 package leader
 
 import (
+	"fmt"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/quarantine"
 	"rollcall/control/rules"
 )
 
@@ -32,7 +34,7 @@ func newRoot(slot rules.Entry) *testNode {
 	if slot.Below != 0 {
 		roster = roster.With(slot)
 	}
-	n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
+	n.leadWith(proposer{roster: roster, decided: true, view: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
 	return n
 }
 
@@ -58,10 +60,37 @@ func followerAfterRemoval(name string, slot uint16) *testNode {
 func leaderAfterRemoval() *testNode {
 	n := followerAfterRemoval("a", 0)
 	n.Role = member.Leader
-	n.leadWith(consensus.Proposer{
-		Ballot: n.Reg.Promised, Decided: true, Roster: n.Rosters[0].Roster, View: n.Reg.Accepted,
-		PreviousMembers: rules.Of(0, 1, 2, 3, 4), Committed: 6,
+	n.leadWith(proposer{
+		ballot: n.Reg.Promised, decided: true, roster: n.Rosters[0].Roster, view: n.Reg.Accepted,
+		previousMembers: rules.Of(0, 1, 2, 3, 4), committed: 6,
 	})
-	n.lead.Proposer.UpdateAnchor(n.State)
+	n.lead.proposer.updateAnchor(n.State)
 	return n
+}
+
+func nodeNames(count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprintf("n%03d", i))
+	}
+	return names
+}
+
+// testNode has those parts of a node that the tests of this package need.
+type testNode struct {
+	*member.State
+	lead       Leader
+	departures quarantine.Tracker
+}
+
+func newTestNode(c protocol.Config) *testNode {
+	n := &testNode{State: member.New(member.NewSettings(c))}
+	n.leadWith(proposer{})
+	return n
+}
+
+// leadWith starts a term as leader from p.
+func (n *testNode) leadWith(p proposer) {
+	n.lead.Reset(Term{}, &n.departures, new(placement.LocalRequests))
+	p.failures = &n.lead.failures
+	n.lead.proposer = p
 }

@@ -3,27 +3,32 @@ package leader
 import (
 	"time"
 
-	"rollcall/control/internal/admission"
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/placement"
+	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
 	"rollcall/control/rules"
-	"rollcall/view"
+	"rollcall/control/virtual"
 )
 
-// Leader is the state of a leader beyond its register and tally. It detects failures itself and combines that with
-// its other parts:
+// Leader is the state of one term beyond the register and tally. It detects failures itself and combines that with its
+// parts:
 //
 //   - The proposer puts views to the vote.
 //   - The admitter assigns slots to joining nodes, and uses the proposer to add them to the view.
-//   - The scheduler places VMs. It belongs to the node, and a leader sees it only through an interface.
+//   - The scheduler places VMs.
 //
-// The parts point to each other, so a leadership must not be copied. Reset prepares it for use.
+// The parts point to each other, so a Leader must not be copied. Reset prepares it for use.
 type Leader struct {
-	Proposer  consensus.Proposer
-	Admitter  admission.Admitter
-	Failures  consensus.Failures
-	scheduler Scheduler
+	proposer
+	admitter
+	failures  failures
+	scheduler placement.Scheduler
+
+	// leaveAt is the earliest time at which a leaving leader transfers leadership. The delay lets other leaving members
+	// announce themselves first, and lets the members learn of a first view.
+	leaveAt rules.Time
 
 	accusing uint64 // accusing is the mask of the rounds that count against a silent member, as of the last sweep.
 	link     ownLink
@@ -33,112 +38,120 @@ type Leader struct {
 	// because the proposal would outlast the stall and remove members that may be back by then.
 	cutOff bool
 
-	// Preferred is the set of healthy members that the operator prefers to this node as the leader.
-	Preferred      rules.Bitmap
+	// preferred is the set of healthy members that the operator prefers to this node as the leader.
+	preferred      rules.Bitmap
 	preferredSince rules.Time // preferredSince is the time since which all members of Preferred have been healthy.
 }
 
-// Scheduler is what a leader needs from VM placement.
-type Scheduler interface {
-	admission.Scheduler
-
-	// LeavingHosts returns those of the leaving members that may run VMs. Their leases must end before their removal.
-	LeavingHosts(n *member.State, leaving rules.Bitmap) rules.Bitmap
+// Term is the state in which a node starts to lead. The zero value belongs to a node that does not lead.
+type Term struct {
+	// Ballot is the ballot under which the node leads, and electedAt is when it won that ballot.
+	Ballot    rules.Ballot
+	ElectedAt rules.Time
+	// View is the view from which the node continues, and Decided is set if that view is known to be decided.
+	View    rules.Proposal
+	Decided bool
+	// Roster names the nodes in the slots of View.
+	Roster *rules.Roster
 }
 
-// Reset discards the state of the previous term and starts a new one from p. A node that does not lead passes the zero
-// proposer.
-func (l *Leader) Reset(p consensus.Proposer, s Scheduler, departures *quarantine.Tracker) {
-	*l = Leader{Proposer: p, scheduler: s}
-	l.Proposer.Failures = &l.Failures
-	l.Admitter = admission.New(&l.Proposer, s, departures)
+// Reset discards the state of the previous term and starts t. The other arguments belong to the node and outlive the
+// term.
+func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placement.LocalRequests) {
+	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.JoinRetryInterval)}
+	l.proposer = proposer{
+		ballot: t.Ballot, electedAt: t.ElectedAt, view: t.View, decided: t.Decided, roster: t.Roster,
+		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures,
+	}
+	l.scheduler = placement.NewScheduler(&l.proposer, requests)
+	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, scheduler: &l.scheduler, departures: departures}
 }
 
-// IsIdle reports whether the leader has nothing to do until the tally wakes it.
-func (l *Leader) IsIdle(n *member.State) bool {
-	if !l.Proposer.Decided || !l.Proposer.HasCaughtUp(n) || n.Leaving || l.roundsInDoubt(n) > 0 ||
-		n.Reg.Newest != n.Reg.Key || n.Tally.Outbid > l.Proposer.Ballot || l.Admitter.IsBusy() {
+// Begin proposes the term's view as the first one of an instance or generation. That view has no predecessor, so a
+// quorum of its own members decides it. The newcomers are the members that have no register yet.
+func (l *Leader) Begin(n *member.State, newcomers rules.Bitmap, why string) {
+	p := &l.proposer
+	p.firstSeq, p.committed, p.newcomers = p.view.Seq, p.view.Seq-1, newcomers
+	p.view.Seq--
+	if n.Children != nil {
+		n.Children.Begin(p.view.New, p.roster)
+	}
+	p.propose(n, p.view.New, p.roster, protocol.Event{Why: why})
+}
+
+// Succeed continues from the term's view, which the candidate c has found in its election.
+func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
+	p := &l.proposer
+	if n.Children != nil {
+		n.Children.Adopt(&p.view, p.roster, p.decided)
+	}
+	p.previousMembers, p.committed = p.view.Old, c.KnownCommitted(n, &p.view)
+	p.view.Ballot, p.heartbeatChanged, p.sendNow = p.ballot, true, true
+	if p.decided {
+		p.committed = p.view.Seq
+		p.updateAnchor(n)
+	}
+	if c.Prior != 0 {
+		p.noRemovalUntil = n.Now.Add(time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval)
+	}
+	l.countEarlierProbes(n, c)
+	l.failAccused(n, c.Accused)
+}
+
+// Suspects returns the members that have missed several heartbeats.
+func (l *Leader) Suspects() rules.Bitmap { return l.failures.suspects }
+
+// Headless returns the slots of the child groups whose leaders are suspected or have retired.
+func (l *Leader) Headless() rules.Bitmap { return l.failures.headless() }
+
+// SubmitVMRequest passes a request about virtual clusters to the scheduler.
+func (l *Leader) SubmitVMRequest(n *member.State, from rules.Peer, id, epoch uint64, o *virtual.Order) {
+	l.scheduler.Submit(n, from, id, epoch, o)
+}
+
+// isIdle reports whether the leader has nothing to do until the tally wakes it.
+func (l *Leader) isIdle(n *member.State) bool {
+	if !l.proposer.decided || !l.proposer.hasCaughtUp(n) || n.Leaving || l.roundsInDoubt(n) > 0 ||
+		n.Reg.Newest != n.Reg.Key || n.Tally.Outbid > l.proposer.ballot || l.admitter.isBusy() {
 		return false
 	}
-	for s := l.Proposer.View.New.First(); s < rules.Slots; s = l.Proposer.View.New.Next(s + 1) {
-		if l.Failures.MissedBefore[s] != 0 {
+	for s := l.proposer.view.New.First(); s < rules.Slots; s = l.proposer.view.New.Next(s + 1) {
+		if l.failures.missedBefore[s] != 0 {
 			return false
 		}
 	}
-	return l.Failures.All().Or(l.withheld.from).And(l.Proposer.View.New).Empty()
+	return l.failures.all().Or(l.withheld.from).And(l.proposer.view.New).Empty()
 }
 
 // UpdateHeartbeats passes the contents of future heartbeats to the tally, if they have changed.
 func (l *Leader) UpdateHeartbeats(n *member.State) {
-	if n.Role != member.Leader || !l.Proposer.HeartbeatChanged {
+	if n.Role != member.Leader || !l.proposer.heartbeatChanged {
 		return
 	}
 	i := n.Cfg.Interval
-	committed := l.Proposer.Committed
+	committed := l.proposer.committed
 	// The first view of an instance or generation has no predecessor.
-	if !l.Proposer.Decided && l.Proposer.FirstSeq == l.Proposer.View.Seq {
+	if !l.proposer.decided && l.proposer.firstSeq == l.proposer.view.Seq {
 		committed = 0
 	}
 	c := rules.Command{
-		Kind: rules.CommandBeat, Ballot: l.Proposer.Ballot, Seq: l.Proposer.View.Seq, New: l.Proposer.View.New, Old: l.Proposer.View.Old, WindowNS: uint64(i),
-		Silent: l.Proposer.RemovedAsSilent, Stale: l.Proposer.RemovedAsStale, Since: n.Now,
+		Kind: rules.CommandBeat, Ballot: l.proposer.ballot, Seq: l.proposer.view.Seq, New: l.proposer.view.New, Old: l.proposer.view.Old, WindowNS: uint64(i),
+		Silent: l.proposer.removedAsSilent, Stale: l.proposer.removedAsStale, Since: n.Now,
 		Beats: rules.Beats{
-			Committed: committed, Digest: l.Proposer.View.Digest, Roster: l.Proposer.View.Roster, Epoch: l.Proposer.Committed, EpochDigest: l.Proposer.DecidedDigest(),
-			Withheld: l.withheld.from.Or(l.Proposer.ReassignedSlots(n)), Key: l.Proposer.SigningKey(n), GraceNS: uint64(n.Cfg.AgentGrace), Tell: l.Proposer.NotifyUntil, Parted: l.Proposer.RecentlyRemoved,
+			Committed: committed, Digest: l.proposer.view.Digest, Roster: l.proposer.view.Roster, Epoch: l.proposer.committed, EpochDigest: l.proposer.decidedDigest(),
+			Withheld: l.withheld.from.Or(l.proposer.reassignedSlots(n)), Key: l.proposer.signingKey(n), GraceNS: uint64(n.Cfg.AgentGrace), Tell: l.proposer.notifyUntil, Parted: l.proposer.recentlyRemoved,
 			IntervalUS: uint32(i / time.Microsecond), LeaseUS: uint32(n.Cfg.LeaseLength() / time.Microsecond),
-			Rounds: uint32(n.Cfg.Rounds), StaleMS: uint32(staleAfter / time.Millisecond), Kin: l.Proposer.OwnSlots(n), Began: l.Proposer.FirstSeq,
-			Patience: l.Proposer.DaemonTimeout(n), CalmUntil: l.Proposer.NoRemovalUntil,
+			Rounds: uint32(n.Cfg.Rounds), StaleMS: uint32(staleAfter / time.Millisecond), Kin: l.proposer.ownSlots(n), Began: l.proposer.firstSeq,
+			Patience: l.proposer.daemonTimeout(n), CalmUntil: l.proposer.noRemovalUntil,
 		},
 	}
 	if n.Upper != nil {
 		c.Beats.Upper = 1
 	}
-	if l.Proposer.SendNow {
+	if l.proposer.sendNow {
 		c.Now = 1
 		n.WakeAt(n.Now.Add(rules.MissedAfter(i)))
 	}
-	l.Proposer.HeartbeatChanged, l.Proposer.SendNow = false, false
+	l.proposer.heartbeatChanged, l.proposer.sendNow = false, false
 	n.Command(c)
-}
-
-// A leader yields to a member that the operator prefers. A change of leader interrupts all leases for a few intervals,
-// so the successor must have been healthy for yieldAfter. In case the successor cannot keep the leadership, a node
-// yields at most once per yieldInterval.
-const (
-	yieldAfter    = 10 * time.Second
-	yieldInterval = time.Minute
-)
-
-// ShouldYield reports whether the leader should transfer leadership to a preferred member now. It does not while any
-// other change is in progress.
-func (l *Leader) ShouldYield(n *member.State) bool {
-	if n.Cfg.Preferences == nil {
-		return false
-	}
-	healthy := l.preferredMembers(n)
-	switch both := l.Preferred.And(healthy); {
-	case both.Empty():
-		l.Preferred, l.preferredSince = healthy, n.Now
-		return false
-	default:
-		l.Preferred = both
-	}
-	if due := l.preferredSince.Add(yieldAfter); n.Now.Before(due) {
-		n.WakeAt(due)
-	}
-	busy := !l.Proposer.Decided || n.Leaving || l.Admitter.IsBusy() || !l.Failures.All().And(l.Proposer.View.New).Empty()
-	return !busy && n.Now.Since(l.preferredSince) >= yieldAfter && (n.YieldedAt == 0 || n.Now.Since(n.YieldedAt) >= yieldInterval)
-}
-
-// preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
-// kernel answers directly and its daemon is running.
-func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
-	own := n.Cfg.Preferences[n.Cfg.Self.Name]
-	healthy := l.Proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
-	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
-		if n.Cfg.Preferences[n.NameOf(s)] >= own || n.MemberStates[s] != view.Alive || !l.Proposer.HeardRecently(n, s) {
-			healthy.Clear(s)
-		}
-	}
-	return healthy
 }

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/admission"
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -23,7 +21,7 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 		n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
 		n.Reg.State, n.Reg.Slot = rules.RegisterMember, r.Named(name).Slot
 		n.Role, n.MemberStates = member.Leader, new([rules.Slots]view.State)
-		n.leadWith(consensus.Proposer{View: rules.Proposal{New: rules.Of(0, 1, 2)}, Decided: true, Roster: r})
+		n.leadWith(proposer{view: rules.Proposal{New: rules.Of(0, 1, 2)}, decided: true, roster: r})
 		for s := range uint16(3) {
 			n.MemberStates[s] = view.Alive
 		}
@@ -34,7 +32,7 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 		for s := range n.Tally.Heard {
 			n.Tally.Heard[s].EchoAt = n.Now
 		}
-		return n.lead.ShouldYield(n.State)
+		return n.lead.shouldYield(n.State)
 	}
 	for _, c := range []struct {
 		what, leader string
@@ -47,9 +45,9 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 		{"whose successor is stale", "b", func(n *testNode) { n.MemberStates[2] = view.Stale }, false},
 		{"with one of two successors healthy", "a", func(n *testNode) { n.MemberStates[2] = view.Suspect }, true},
 		{"whose successor answers only indirectly", "b", func(n *testNode) { n.Tally.Relayed = rules.Of(2) }, false},
-		{"with a suspected member", "b", func(n *testNode) { n.lead.Failures.Suspects = rules.Of(0) }, false},
-		{"with a proposal under vote", "b", func(n *testNode) { n.lead.Proposer.Decided = false }, false},
-		{"that is admitting a node", "b", func(n *testNode) { n.lead.Admitter.Batch.Queue = make([]admission.Applicant, 1) }, false},
+		{"with a suspected member", "b", func(n *testNode) { n.lead.failures.suspects = rules.Of(0) }, false},
+		{"with a proposal under vote", "b", func(n *testNode) { n.lead.proposer.decided = false }, false},
+		{"that is admitting a node", "b", func(n *testNode) { n.lead.admitter.batch.queue = make([]applicant, 1) }, false},
 		{"that has just yielded", "b", func(n *testNode) { n.YieldedAt = n.Now }, false},
 		{"that yielded long ago", "b", func(n *testNode) { n.YieldedAt = n.Now.Add(-yieldInterval) }, true},
 	} {

@@ -159,7 +159,7 @@ func (k *RecordKeeper) Write() {
 // anchorOf returns the fields Anchor and Settled for r, which is the new record of a view with the given members.
 //
 // Founders record the voters of the anchor as well as those of the view, because the next leader may continue from
-// either. That ends only when a quorum knows that the view is its own anchor (see consensus.Proposer and Settle).
+// either. That ends only when a quorum knows that the view is its own anchor (see Settle).
 func (k *RecordKeeper) anchorOf(r *record.InstanceRecord, members rules.Bitmap, rosters []*rules.Roster) (anchor []record.Voter, settled bool) {
 	previous, a := &k.InstanceRecord, &k.node.Reg.Accepted
 	same := previous.Instance == r.Instance && slices.Equal(previous.Voters, r.Voters)

@@ -5,7 +5,8 @@ import (
 
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/bootstrap"
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -112,31 +113,21 @@ func (n *Node) startLifetime() {
 	n.Record.StoreVMTable(roster)
 	n.Rosters = nil
 	n.HoldRoster(roster)
-	n.leadFirstView(rules.NewBallot(l.Generation, 1, entry.Slot), seq, members, roster, why)
-	n.Leader.Proposer.Newcomers = newcomers
-	n.Leader.Admitter.SendFirstRoster(n.State, roster, entry.Slot)
+	n.leadFirstView(rules.NewBallot(l.Generation, 1, entry.Slot), seq, members, newcomers, roster, why)
+	n.Leader.SendFirstRoster(n.State, roster, entry.Slot)
 	n.admitWaitingNodes(requests)
 }
 
 // leadFirstView makes this node the leader, and proposes the first view of an instance or generation. That view has no
 // predecessor, so a quorum of its own members decides it.
-func (n *Node) leadFirstView(b rules.Ballot, seq uint64, members rules.Bitmap, r *rules.Roster, why string) {
+func (n *Node) leadFirstView(b rules.Ballot, seq uint64, members, newcomers rules.Bitmap, r *rules.Roster, why string) {
 	n.Role = member.Leader
-	n.Follower = consensus.Follower{}
+	n.Follower = election.Follower{}
 	n.Founder.Reset()
 	n.Since = n.Now
-	// No member can succeed a leaving leader before it has learned of this view.
-	n.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)
-	n.ResetLeader(consensus.Proposer{
-		Ballot: b, Roster: r, FirstSeq: seq, StartSeq: seq, FormerLeader: rules.Slots, ElectedAt: n.Now,
-		Committed: seq - 1,
-	})
-	n.Leader.Proposer.View = rules.Proposal{Ballot: b, Seq: seq - 1, New: members, Old: members}
-	if n.Children != nil {
-		n.Children.Begin(members, r)
-	}
+	n.ResetLeader(leader.Term{Ballot: b, ElectedAt: n.Now, View: rules.Proposal{Ballot: b, Seq: seq, New: members, Old: members}, Roster: r})
 	n.Emit(protocol.Event{Kind: protocol.EventFounded, Ballot: b, To: seq, Leader: n.Cfg.Self.Name, Joined: n.NamesOf(members), Why: why})
-	n.Leader.Proposer.Propose(n.State, members, r, protocol.Event{Why: why})
+	n.Leader.Begin(n.State, newcomers, why)
 }
 
 // admitWaitingNodes handles the join requests that this founder stored before it bootstrapped the cluster. It skips old
@@ -177,7 +168,7 @@ func (n *Node) reportRecordedView() {
 		t.attempts++
 		switch {
 		case n.Role == member.Leader:
-			if n.Leader.Proposer.NoteRecorded(n.State, n.Cfg.Self.Name, r.Epoch); n.Leader.Proposer.IsAnchorSettled(n.State) {
+			if n.Leader.NoteRecorded(n.State, n.Cfg.Self.Name, r.Epoch) {
 				n.Record.Settle(r.Epoch)
 			}
 		case len(n.Rosters) > 0:

@@ -86,7 +86,7 @@ func (n *Node) isClaimGranted(claim *protocol.Message) bool {
 func (n *Node) admitStoredClaims() {
 	for _, c := range n.claims {
 		if n.Now.Since(c.ReceivedAt) < claimTTL && !c.Message.Holds {
-			n.Leader.Admitter.AdmitAbove(n.State, c.Message, func(protocol.AnswerStatus, string) {})
+			n.Leader.AdmitAbove(n.State, c.Message, func(protocol.AnswerStatus, string) {})
 		}
 	}
 	n.claims = nil
@@ -96,8 +96,8 @@ func (n *Node) admitStoredClaims() {
 func (n *Node) knowsGeneration(slot, generation uint16) bool {
 	var known []*rules.Roster
 	if n.Role == member.Leader {
-		next, _ := n.Leader.Admitter.NewestRoster()
-		known = []*rules.Roster{n.Leader.Proposer.Roster, next}
+		next, _ := n.Leader.NewestRoster()
+		known = []*rules.Roster{n.Leader.Roster(), next}
 	} else if len(n.Rosters) > 0 {
 		known = []*rules.Roster{n.Rosters[0].Roster}
 	}
@@ -110,13 +110,10 @@ func (n *Node) knowsGeneration(slot, generation uint16) bool {
 }
 
 // offerGroupState accepts the state of a child group from the named node, and reports whether the next view must
-// include it. While the group's slot is in the view, the leader uses only a state from the slot's holder. Any other
-// state is stored for later.
+// include it. A voter that does not lead stores the state for later.
 func (n *Node) offerGroupState(slot uint16, g *view.Group, from string) bool {
 	if n.Role == member.Leader {
-		if holder := n.Leader.Proposer.Roster.At(slot); !n.Leader.Proposer.InView().Has(slot) || holder != nil && holder.Name == from {
-			return n.Children.Offer(g)
-		}
+		return n.Leader.OfferGroupState(n.State, slot, g, from)
 	}
 	n.Children.StoreEarly(slot, g, from)
 	return false

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/admission"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -90,19 +89,19 @@ func TestRootDelaysOnlyConsecutiveRemovals(t *testing.T) {
 	}{{[]string{"a"}, true}, {[]string{"a", "b", "c"}, false}} {
 		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 		l, v := &n.Leader, n.Children
-		l.Proposer.View.New, l.Proposer.View.Old = rules.Of(3, 248), rules.Of(3, 248)
+		l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
 		for i, names := range [][]string{c.before, {"a", "b"}} {
 			seq := uint64(1 + i)
 			n.offerGroupState(3, fixture.Leaf(3, 1, seq, names...), "a")
-			v.Compose(2, 1, seq, l.Proposer.View.New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: seq} })
-			v.Decide(n.Now, l.Proposer.View.New)
+			v.Compose(2, 1, seq, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: seq} })
+			v.Decide(n.Now, l.Proposal().New)
 		}
 		n.offerGroupState(3, fixture.Leaf(3, 1, 3, "a"), "a")
-		if l.Proposer.ProposeChildStates(n.State); l.Proposer.Decided == c.immediately {
-			t.Errorf("after views %v and [a b], the removal was proposed immediately: %v", c.before, !l.Proposer.Decided)
+		if l.ProposeChildStates(n.State); l.Decided() == c.immediately {
+			t.Errorf("after views %v and [a b], the removal was proposed immediately: %v", c.before, !l.Decided())
 		}
 		n.Now = n.Now.Add(n.Cfg.Interval)
-		if l.Proposer.ProposeChildStates(n.State); l.Proposer.Decided {
+		if l.ProposeChildStates(n.State); l.Decided() {
 			t.Errorf("after views %v and [a b], the removal was not proposed within an interval", c.before)
 		}
 	}
@@ -149,45 +148,6 @@ func TestRepresentativeAsksAfterElection(t *testing.T) {
 	}
 }
 
-// TestSuccessorsStateWaitsForItsSlot checks that no epoch includes a state from a group's new leader before that leader
-// has the group's slot. A later root may have to rely on the report of the slot's holder, and a replaced leader reports
-// an old view.
-func TestSuccessorsStateWaitsForItsSlot(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-	l, v := &n.Leader, n.Children
-	l.Proposer.View.New, l.Proposer.View.Old = rules.Of(3, 248), rules.Of(3, 248)
-	old, next := fixture.Leaf(3, 1, 2, "a", "b"), fixture.Leaf(3, 1, 3, "b")
-	n.offerGroupState(3, old, "a")
-	v.Compose(2, 1, 1, l.Proposer.View.New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: 2} })
-	v.Decide(n.Now, l.Proposer.View.New)
-
-	l.Admitter.Enqueue(n.State, admission.Applicant{Peer: fixture.Peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 1)})
-	l.Admitter.AssignSlots(n.State)
-	n.offerGroupState(3, next, "b")
-	if l.Admitter.ProposeJoiners(n.State); v.At(3) != old {
-		t.Fatalf("while the old leader has the slot, the next epoch would include view %d", v.At(3).Seq)
-	}
-	l.Admitter.Batch.NoteHolder(3, n.Now)
-	if l.Admitter.ProposeJoiners(n.State); l.Proposer.Decided || v.Proposed.Of(3) != next {
-		t.Errorf("the epoch that gives the successor the slot was not proposed with the successor's view: %+v", v.Proposed)
-	}
-}
-
-// TestDeadGroupIsRemovedBeforeSuccessorsJoin covers a root that does not know the contents of the last epoch. One group
-// is dead, and the state of another is known only from its new leader. The root must remove the dead group, because
-// that leader cannot be admitted before.
-func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-	l := &n.Leader
-	l.Proposer.View.New, l.Proposer.View.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
-	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3}
-	n.offerGroupState(3, fixture.Leaf(3, 1, 3, "b"), "b")
-	l.Failures.Leaving.Set(4)
-	if l.ProposeRemovals(n.State); l.Proposer.View.New != rules.Of(3, 248) {
-		t.Errorf("the dead group was not removed: %v", l.Proposer.View.New)
-	}
-}
-
 // TestNewRootAdmitsStoredClaims checks that a newly elected root handles the claims that it received as a follower.
 func TestNewRootAdmitsStoredClaims(t *testing.T) {
 	n := newRoot(rules.Entry{})
@@ -197,7 +157,7 @@ func TestNewRootAdmitsStoredClaims(t *testing.T) {
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 4, 2)},
 	})
 	n.Now += rules.Time(claimTTL / 2)
-	if n.admitStoredClaims(); len(n.Leader.Admitter.Batch.Queue) != 1 {
-		t.Errorf("%d nodes are queued for admission, want the one that sent the claim", len(n.Leader.Admitter.Batch.Queue))
+	if n.admitStoredClaims(); !n.Leader.IsRequested(3) {
+		t.Error("the node that sent the claim is not queued for admission")
 	}
 }

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -56,7 +57,7 @@ func (n *Node) follow() {
 	i := n.Reg.Interval()
 	if n.Reg.BeatAt == 0 || silent < n.Reg.SilentAfter() {
 		if n.Follower.Active {
-			n.Follower = consensus.Follower{}
+			n.Follower = election.Follower{}
 		}
 		n.checkMembership()
 		return
@@ -133,7 +134,7 @@ func (n *Node) campaign() {
 	}
 	// The number of prepares is not enough, because candidates may keep outbidding each other.
 	leaderless := n.Now.Since(max(n.Reg.BeatAt, n.Since))
-	if !c.ReportedLoss && (c.Prepares > consensus.FastPrepares || leaderless > 3*n.Reg.Calm()) {
+	if !c.ReportedLoss && (c.Prepares > election.FastPrepares || leaderless > 3*n.Reg.Calm()) {
 		c.ReportedLoss = true
 		n.Emit(protocol.Event{Kind: protocol.EventLost, Ballot: c.Ballot, Why: "no leader, and no quorum answers"})
 	}
@@ -208,7 +209,7 @@ func (n *Node) startCampaign(prior rules.Ballot, why string) {
 // which never accepted that proposal.
 func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) {
 	if n.Role == member.Leader {
-		n.ResetLeader(consensus.Proposer{})
+		n.ResetLeader(leader.Term{})
 	}
 	term := max(n.Reg.Promised.Term(), n.candidate.Ballot.Term())
 	if by := n.candidate.Outbid; by.Generation() == n.Reg.Promised.Generation() {
@@ -218,8 +219,8 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 	if n.Reg.BeatAt > n.candidate.StartedAt { // There has been a leader since the last campaign.
 		refused = 0
 	}
-	n.candidate = consensus.Candidate{
-		Ballot:       rules.NewBallot(n.Reg.Promised.Generation(), term+1+min(refused, consensus.MaxTermSkip), n.Reg.Slot),
+	n.candidate = election.Candidate{
+		Ballot:       rules.NewBallot(n.Reg.Promised.Generation(), term+1+min(refused, election.MaxTermSkip), n.Reg.Slot),
 		Prior:        prior,
 		Reason:       why,
 		Accused:      n.accusedBy(prior),
@@ -275,34 +276,16 @@ func (n *Node) becomeLeader(a rules.Proposal, decided bool) {
 		return
 	}
 	a.Roster = r.Version()
-	if !a.New.Has(n.Reg.Slot) && (decided || !n.acceptors(&a, n.Tally.Promises).Empty()) {
+	if !a.New.Has(n.Reg.Slot) && (decided || !election.Acceptors(n.State, &a, n.Tally.Promises).Empty()) {
 		n.StandDown()
 		return
 	}
 	c := n.candidate
 	n.Role = member.Leader
-	n.Follower = consensus.Follower{}
-	n.transferAt = n.Now.Add(2 * protocol.JoinRetryInterval)
-	i := n.Cfg.Interval
-	n.ResetLeader(consensus.Proposer{
-		Ballot: c.Ballot, View: a, StartSeq: a.Seq, Decided: decided, Roster: r, FormerLeader: rules.Slots,
-		ElectedAt: n.Now, HeartbeatChanged: true, SendNow: true,
-	})
-	n.Leader.Proposer.View.Ballot = c.Ballot
-	n.Leader.Proposer.PreviousMembers, n.Leader.Proposer.Committed = a.Old, n.candidate.KnownCommitted(n.State, &a)
-	if decided {
-		n.Leader.Proposer.Committed = a.Seq
-		n.Leader.Proposer.UpdateAnchor(n.State)
-	}
-	if n.Children != nil {
-		n.Children.Adopt(&a, r, decided)
-	}
-	if c.Prior != 0 {
-		n.Leader.Proposer.NoRemovalUntil = n.Now.Add(time.Duration(n.Cfg.Rounds+1) * i)
-	}
+	n.Follower = election.Follower{}
+	n.ResetLeader(leader.Term{Ballot: c.Ballot, ElectedAt: n.Now, View: a, Decided: decided, Roster: r})
 	n.Emit(protocol.Event{Kind: protocol.EventElected, To: a.Seq, Ballot: c.Ballot, Leader: n.Cfg.Self.Name, Rounds: c.Prepares, Why: c.Reason})
-	n.Leader.CountEarlierProbes(n.State, &c)
-	n.Leader.FailAccused(n.State, c.Accused)
+	n.Leader.Succeed(n.State, &c)
 	n.admitStoredClaims()
 	if n.Reg.Rosters[0] != r.Version() {
 		n.HoldRoster(r)
@@ -310,26 +293,11 @@ func (n *Node) becomeLeader(a rules.Proposal, decided bool) {
 	n.Leader.ProposeRemovals(n.State)
 }
 
-// acceptors returns the slots in among that are voters in a and have accepted it, so that they could continue from it
-// as the leader.
-//
-// A candidate that a omits leads only while there is no such voter, and transfers leadership as soon as there is one.
-// It must lead until then, because the other voters may not know this node and would not ask what it has accepted.
-func (n *Node) acceptors(a *rules.Proposal, among rules.Bitmap) (b rules.Bitmap) {
-	among = rules.Voters(n.Cfg.Level, a.New).And(among)
-	for s := among.First(); s < rules.Slots; s = among.Next(s + 1) {
-		if m := &n.Tally.Members[s]; !m.Accepted.Less(a.Ballot, a.Seq) {
-			b.Set(s)
-		}
-	}
-	return b
-}
-
 // StandDown abandons the campaign, and leaves other nodes time for theirs.
 func (n *Node) StandDown() {
 	n.Role = member.Follower
 	n.stopTally()
-	n.Follower = consensus.Follower{CampaignAt: n.Now.Add(time.Duration(2+n.Rank()) * n.Reg.Interval())}
+	n.Follower = election.Follower{CampaignAt: n.Now.Add(time.Duration(2+n.Rank()) * n.Reg.Interval())}
 	// The node must keep asking whether it is still a member.
 	n.WakeAt(min(n.Follower.CampaignAt, n.Now.Add(protocol.PromptRetryInterval)))
 }

@@ -1,16 +1,15 @@
 package node
 
 import (
-	"slices"
 	"testing"
 	"time"
 
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
 	"rollcall/control/internal/fixture"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
-	"rollcall/view"
 )
 
 // TestHeartbeatEndsCampaign covers a heartbeat that arrives between the decision to campaign and the prepare frame, so
@@ -193,8 +192,8 @@ func TestCandidateSwitchesToProposalsRoster(t *testing.T) {
 		t.Fatalf("after a promise from the slot's previous holder, the node is a %s with ballot %v; its first ballot was %v", n.Role, n.candidate.Ballot, first)
 	}
 	promised(0, 2)
-	if n.Role != member.Leader || n.Leader.Proposer.View.Seq != 5 {
-		t.Errorf("after promises from two members, the node is a %s and continues from view %d", n.Role, n.Leader.Proposer.View.Seq)
+	if n.Role != member.Leader || n.Leader.Proposal().Seq != 5 {
+		t.Errorf("after promises from two members, the node is a %s and continues from view %d", n.Role, n.Leader.Proposal().Seq)
 	}
 }
 
@@ -273,11 +272,11 @@ func TestRosterMessageNamesVotersOfItsEpoch(t *testing.T) {
 	n := afterRemovalOfE("a", 0)
 	decided := n.Reg.Committed
 	n.Reg.Accepted.Seq, n.Reg.Accepted.Old = decided.Seq+2, rules.Of(0, 1)
-	n.Role, n.candidate = member.Candidate, consensus.Candidate{Ballot: rules.NewBallot(1, 2, 0), StartedAt: n.Now}
+	n.Role, n.candidate = member.Candidate, election.Candidate{Ballot: rules.NewBallot(1, 2, 0), StartedAt: n.Now}
 	n.Tally.Promises = rules.Of(0, 1, 2)
 	n.Tally.Members[0].Accepted, n.Tally.Members[0].Committed = n.Reg.Accepted, decided.Seq
 	n.becomeLeader(n.Reg.Accepted, false)
-	if m := n.Leader.Admitter.RosterMessage(n.State, n.Leader.Proposer.Roster); m.Epoch != decided.Seq || m.Voters != decided.Members {
+	if m := n.Leader.RosterMessage(n.State, n.Leader.Roster()); m.Epoch != decided.Seq || m.Voters != decided.Members {
 		t.Errorf("the message names voters %v for epoch %d, want %v for epoch %d", m.Voters, m.Epoch, decided.Members, decided.Seq)
 	}
 }
@@ -287,7 +286,7 @@ func TestRosterMessageNamesVotersOfItsEpoch(t *testing.T) {
 func TestOmittedCandidateLeadsOnlyIfNeeded(t *testing.T) {
 	for _, others := range []bool{false, true} {
 		n := afterRemovalOfE("e", 4)
-		n.Role, n.candidate = member.Candidate, consensus.Candidate{Ballot: rules.NewBallot(1, 2, 4), StartedAt: n.Now}
+		n.Role, n.candidate = member.Candidate, election.Candidate{Ballot: rules.NewBallot(1, 2, 4), StartedAt: n.Now}
 		n.Tally.Promises = rules.Of(0, 1, 2, 4)
 		n.Tally.Members[4].Accepted = n.Reg.Accepted
 		if others {
@@ -297,114 +296,6 @@ func TestOmittedCandidateLeadsOnlyIfNeeded(t *testing.T) {
 			t.Errorf("another voter accepted the view: %v; the candidate leads: %v", others, n.Role == member.Leader)
 		}
 	}
-}
-
-// leaderRegisterAndTally returns the register and the tally of a leader in slot 0. Its view 5, with slots 0 to
-// members-1, is decided, and its first heartbeat is due.
-func leaderRegisterAndTally(members uint16) (*rules.Register, *rules.Tally) {
-	ballot := rules.NewBallot(1, 1, 0)
-	r := &rules.Register{
-		State: rules.RegisterMember, Incarnation: 100, Cluster: 5, Instance: 1, Rosters: [rules.HeldRosters]uint64{3},
-		Promised: ballot, AgentAt: 1e9,
-	}
-	t := &rules.Tally{}
-	var all rules.Bitmap
-	for s := range members {
-		all.Set(s)
-		t.Members[s].Expected = 100 + uint64(s)
-	}
-	rules.Apply(&rules.Command{
-		Kind: rules.CommandBeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(heartbeatInterval),
-		Beats: rules.Beats{
-			Committed: 5, Roster: 3, GraceNS: uint64(time.Second), IntervalUS: uint32(heartbeatInterval / time.Microsecond), LeaseUS: 35_000,
-			Rounds: 5, StaleMS: 3000, Patience: 2,
-		},
-	}, r, t)
-	return r, t
-}
-
-// deliverReplies delivers the replies of the given slots to a heartbeat, after a delay.
-func deliverReplies(t *rules.Tally, beat *rules.Frame, after time.Duration, slots ...uint16) {
-	for _, s := range slots {
-		f := *beat
-		f.Kind, f.From, f.To, f.Ask = rules.KindEcho, s, 0, rules.Ask{}
-		f.Reply = rules.Reply{Incarnation: 100 + uint64(s), Promised: beat.Ballot, Accepted: rules.Proposal{Ballot: beat.Ballot, Seq: beat.Ask.Seq}}
-		t.Receive(beat.Sent.Add(after), &f)
-	}
-}
-
-// TestLateReplyClearsFailure checks that a reply to any of the last k rounds shows that a member is alive, however late
-// it arrives. The member may remain a suspect, but only members that have missed the last k rounds are removed.
-func TestLateReplyClearsFailure(t *testing.T) {
-	for _, c := range []struct {
-		what  string
-		round uint64 // the round that the late reply answers, or 0 if there is no reply
-		fails bool
-	}{
-		{"no reply", 0, true},
-		{"a reply to a round before the last k", 1, true},
-		{"a reply to the first of the last k rounds", 2, false},
-	} {
-		r, a := leaderRegisterAndTally(4)
-		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
-		n.Cfg.Interval = heartbeatInterval
-		roster := &rules.Roster{}
-		for s, name := range []string{"a", "b", "c", "d"} {
-			roster = roster.With(rules.Entry{Slot: uint16(s), Peer: fixture.Peer(name, 100+uint64(s))})
-		}
-		n.Role, n.Reg, n.Tally, n.Rosters = member.Leader, *r, a, []member.HeldRoster{member.NewHeldRoster(roster)}
-		n.ResetLeader(consensus.Proposer{
-			Ballot: a.Ballot, View: rules.Proposal{Ballot: a.Ballot, Seq: 5, New: a.New, Old: a.New}, Decided: true,
-			Roster: roster, ElectedAt: 1,
-		})
-		now := rules.Time(1e9)
-		var beats []rules.Frame
-		detect := func() {
-			n.Now = now
-			if !runFailureDetection(n) {
-				t.Fatalf("%s: the node is no longer the leader", c.what)
-			}
-		}
-		for round := range 7 { // Slot 1 answers only the first round, and slot 2 all but the last three.
-			f, _, _, sent := a.Beat(now, r, nil)
-			if !sent {
-				t.Fatal("the tally sent no heartbeat")
-			}
-			beats = append(beats, f)
-			deliverReplies(a, &f, heartbeatInterval/2, 3)
-			if round == 0 {
-				deliverReplies(a, &f, heartbeatInterval/2, 1)
-			}
-			if round < 4 {
-				deliverReplies(a, &f, heartbeatInterval/2, 2)
-			}
-			now = now.Add(heartbeatInterval)
-			if round == 5 {
-				detect()
-			}
-		}
-		if !n.Leader.Failures.Failed.Has(1) || n.Leader.Failures.Failed.Has(2) || !n.Leader.Failures.Suspects.Has(1) {
-			t.Fatalf("%s: after five missed rounds the failed members are %v", c.what, n.Leader.Failures.Failed)
-		}
-		if e := n.Leader.Evidence(n.State, 1, "silent"); e.Name != "b" || e.Answered != 1 || e.Round != 7 ||
-			e.Missed != 6 || !slices.Equal(e.Through, []string{"d"}) {
-			t.Errorf("%s: wrong evidence %+v", c.what, e)
-		}
-		if c.round > 0 {
-			deliverReplies(a, &beats[c.round-1], now.Since(beats[c.round-1].Sent)-heartbeatInterval/2, 1)
-		}
-		now = now.Add(-heartbeatInterval / 2) // The seventh round has not ended.
-		detect()
-		if got := n.Leader.Failures.Failed.Has(1); got != c.fails {
-			t.Errorf("%s: the member has failed: %v, want %v", c.what, got, c.fails)
-		}
-	}
-}
-
-// runFailureDetection runs a leader's failure detection, and reports whether the node still leads.
-func runFailureDetection(n *Node) bool {
-	sweep := n.Leader.DetectFailures(n.State)
-	return n.checkQuorum(&sweep)
 }
 
 // TestRosterWithSameDigestNamesMembers checks that if all copies of a view's roster are lost, any roster that yields
@@ -438,11 +329,12 @@ func TestSuccessionFollowsPreferences(t *testing.T) {
 		if name != "b" {
 			continue
 		}
-		n.Role, n.Leader.Proposer.Ballot, n.MemberStates = member.Leader, rules.NewBallot(1, 1, 1), new([rules.Slots]view.State)
+		n.Role = member.Leader
+		n.ResetLeader(leader.Term{Ballot: rules.NewBallot(1, 1, 1), View: n.Reg.Accepted})
 		for s := range n.Tally.Heard {
 			n.Tally.Heard[s].EchoAt = n.Now
 		}
-		n.transferLeadership(rules.Of(0, 2, 3, 4), "")
+		n.leave()
 		if to := n.Out.Frames[0].To; to != rules.Of(3) {
 			t.Errorf("leadership was transferred to %v, want the preferred node", to)
 		}

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -33,7 +33,7 @@ func newRoot(slot rules.Entry) *Node {
 	if slot.Below != 0 {
 		roster = roster.With(slot)
 	}
-	n.ResetLeader(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
+	n.ResetLeader(leader.Term{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(248), Old: rules.Of(248)}})
 	return n
 }
 

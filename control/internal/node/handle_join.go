@@ -42,7 +42,7 @@ func (h *Handle) RelaysFor(m *protocol.Message) bool {
 	n := h.node
 	report, ok := protocol.GroupReportIn(m)
 	return ok && n.Cfg.UsesRelays && n.Role == member.Absent && m.Group == n.Cfg.Group &&
-		n.Leader.Admitter.IsAllowed(n.State, m.From.Name) && report.Rank > n.Joiner.Relay.OwnRank(n.State)
+		n.Leader.IsAllowed(n.State, m.From.Name) && report.Rank > n.Joiner.Relay.OwnRank(n.State)
 }
 
 // KeepRequest stores a join request for which RelaysFor is true, and returns the relay's rank. If another daemon of the

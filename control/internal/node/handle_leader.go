@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"rollcall/control/internal/admission"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 )
@@ -15,96 +15,96 @@ type LeaderHandle struct{ node *Node }
 func (h *Handle) Leader() LeaderHandle { return LeaderHandle{h.node} }
 
 // Ballot returns the ballot under which the node leads.
-func (l LeaderHandle) Ballot() rules.Ballot { return l.node.Leader.Proposer.Ballot }
+func (l LeaderHandle) Ballot() rules.Ballot { return l.node.Leader.Ballot() }
 
 // ElectedAt returns when the node became the leader.
-func (l LeaderHandle) ElectedAt() rules.Time { return l.node.Leader.Proposer.ElectedAt }
+func (l LeaderHandle) ElectedAt() rules.Time { return l.node.Leader.ElectedAt() }
 
 // Proposal returns the leader's newest view, which may still be under vote.
-func (l LeaderHandle) Proposal() *rules.Proposal { return &l.node.Leader.Proposer.View }
+func (l LeaderHandle) Proposal() *rules.Proposal { return l.node.Leader.Proposal() }
 
 // Decided reports whether the newest view is decided.
-func (l LeaderHandle) Decided() bool { return l.node.Leader.Proposer.Decided }
+func (l LeaderHandle) Decided() bool { return l.node.Leader.Decided() }
 
 // Roster returns the roster of the newest view.
-func (l LeaderHandle) Roster() *rules.Roster { return l.node.Leader.Proposer.Roster }
+func (l LeaderHandle) Roster() *rules.Roster { return l.node.Leader.Roster() }
 
 // LastChange describes the last view that the leader decided.
-func (l LeaderHandle) LastChange() protocol.Event { return l.node.Leader.Proposer.LastChange }
+func (l LeaderHandle) LastChange() protocol.Event { return l.node.Leader.LastChange() }
 
 // InView returns the slots of all views that may still be decided.
-func (l LeaderHandle) InView() rules.Bitmap { return l.node.Leader.Proposer.InView() }
+func (l LeaderHandle) InView() rules.Bitmap { return l.node.Leader.InView() }
 
 // OtherVoters returns the voters on other hosts.
 func (l LeaderHandle) OtherVoters() rules.Bitmap {
-	return l.node.Leader.Proposer.OtherVoters(l.node.State)
+	return l.node.Leader.OtherVoters(l.node.State)
 }
 
 // MembersLacking returns the names of the members whose daemons do not set a health bit.
 func (l LeaderHandle) MembersLacking(t *rules.Tally, health uint16) []string {
-	return l.node.Leader.Proposer.MembersLacking(l.node.State, t, health)
+	return l.node.Leader.MembersLacking(l.node.State, t, health)
 }
 
 // Suspects returns the members that have missed several heartbeats.
-func (l LeaderHandle) Suspects() rules.Bitmap { return l.node.Leader.Failures.Suspects }
+func (l LeaderHandle) Suspects() rules.Bitmap { return l.node.Leader.Suspects() }
 
 // Headless returns the slots of the child groups whose leaders are suspected or have retired.
-func (l LeaderHandle) Headless() rules.Bitmap { return l.node.Leader.Failures.Headless() }
+func (l LeaderHandle) Headless() rules.Bitmap { return l.node.Leader.Headless() }
 
 // IsAdmitting reports whether the leader is distributing a roster that no decided view uses yet.
-func (l LeaderHandle) IsAdmitting() bool { return l.node.Leader.Admitter.InProgress() }
+func (l LeaderHandle) IsAdmitting() bool { return l.node.Leader.InProgress() }
 
 // Joiners returns the slots that are being assigned to joining nodes.
-func (l LeaderHandle) Joiners() rules.Bitmap { return l.node.Leader.Admitter.Joiners() }
+func (l LeaderHandle) Joiners() rules.Bitmap { return l.node.Leader.Joiners() }
 
 // IsRequested reports whether a node waits for the next roster to give it this slot.
-func (l LeaderHandle) IsRequested(slot uint16) bool { return l.node.Leader.Admitter.IsRequested(slot) }
+func (l LeaderHandle) IsRequested(slot uint16) bool { return l.node.Leader.IsRequested(slot) }
 
 // JoinWindow returns how long the leader currently collects join requests for one roster.
 func (l LeaderHandle) JoinWindow() time.Duration {
-	return l.node.Leader.Admitter.JoinWindow(l.node.State)
+	return l.node.Leader.JoinWindow(l.node.State)
 }
 
 // AbandonAdmission discards the roster that the leader is distributing.
-func (l LeaderHandle) AbandonAdmission() { l.node.Leader.Admitter.Abandon() }
+func (l LeaderHandle) AbandonAdmission() { l.node.Leader.Abandon() }
 
 // SuccessorIsDue reports whether a child group's new leader has asked for the slot and should have it soon.
 func (l LeaderHandle) SuccessorIsDue(slot uint16) bool {
-	return l.node.Leader.Admitter.SuccessorIsDue(l.node.State, slot)
+	return l.node.Leader.SuccessorIsDue(l.node.State, slot)
 }
 
 // NextGeneration returns the generation in which a child group would be re-formed, or 0 if none is left.
 func (l LeaderHandle) NextGeneration(slot uint16) uint16 {
-	return l.node.Leader.Admitter.NextGeneration(l.node.State, slot)
+	return l.node.Leader.NextGeneration(l.node.State, slot)
 }
 
 // OldestGeneration returns the lowest generation of a child group that the leader has not declared ended.
 func (l LeaderHandle) OldestGeneration(slot uint16) uint16 {
-	return l.node.Leader.Admitter.OldestGeneration(slot)
+	return l.node.Leader.OldestGeneration(slot)
 }
 
 // MarkSpent records that a child group has used up its generations, and reports whether that is new.
-func (l LeaderHandle) MarkSpent(slot uint16) bool { return l.node.Leader.Admitter.MarkSpent(slot) }
+func (l LeaderHandle) MarkSpent(slot uint16) bool { return l.node.Leader.MarkSpent(slot) }
 
 // Appoint chooses the node that re-forms a child group.
 func (l LeaderHandle) Appoint(p rules.Peer, slot uint16) {
-	l.node.Leader.Admitter.Appoint(l.node.State, p, slot)
+	l.node.Leader.Appoint(l.node.State, p, slot)
 }
 
 // SeatsWanted returns how many voters the group should have.
-func (l LeaderHandle) SeatsWanted() int { return l.node.Leader.Admitter.SeatsWanted(l.node.State) }
+func (l LeaderHandle) SeatsWanted() int { return l.node.Leader.SeatsWanted(l.node.State) }
 
 // SeatsGiven returns how the voters are spread over the child groups.
-func (l LeaderHandle) SeatsGiven() *admission.SeatCount {
-	return l.node.Leader.Admitter.SeatsGiven(l.node.State)
+func (l LeaderHandle) SeatsGiven() *leader.SeatCount {
+	return l.node.Leader.SeatsGiven(l.node.State)
 }
 
 // FoundersAway returns how many founders are not voters.
-func (l LeaderHandle) FoundersAway() int { return l.node.Leader.Admitter.FoundersAway(l.node.State) }
+func (l LeaderHandle) FoundersAway() int { return l.node.Leader.FoundersAway(l.node.State) }
 
 // NewestRoster returns the roster that every member should hold by now. It includes the nodes that are joining.
 func (l LeaderHandle) NewestRoster() *rules.Roster {
-	r, _ := l.node.Leader.Admitter.NewestRoster()
+	r, _ := l.node.Leader.NewestRoster()
 	return r
 }
 
@@ -113,5 +113,5 @@ func (l LeaderHandle) NewestRoster() *rules.Roster {
 func (l LeaderHandle) WhyDelayed(t *rules.Tally) string {
 	l.node.Tally = t
 	defer func() { l.node.Tally = nil }()
-	return l.node.Leader.Admitter.WhyDelayed(l.node.State)
+	return l.node.Leader.WhyDelayed(l.node.State)
 }

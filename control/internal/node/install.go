@@ -67,8 +67,8 @@ func (n *Node) publishView(v *view.View) {
 	// The driver reads the clock before the register, so the heartbeat may be later than Now.
 	at := max(n.Now, n.Reg.BeatAt)
 	e := protocol.Event{Kind: protocol.EventInstalled, To: v.Epoch, Leader: v.Leader, Install: at}
-	if n.Role == member.Leader && n.Leader.Proposer.LastChange.To == v.Epoch {
-		e = n.Leader.Proposer.LastChange
+	if n.Role == member.Leader && n.Leader.LastChange().To == v.Epoch {
+		e = n.Leader.LastChange()
 		e.Kind, e.Leader, e.Install = protocol.EventInstalled, v.Leader, at
 	}
 	var before []view.Identity

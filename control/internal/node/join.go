@@ -46,7 +46,7 @@ func (n *Node) answerJoinRequest(m *protocol.Message) {
 	case m.Group != n.Cfg.Group:
 		a = protocol.Answer{Status: protocol.AnswerRefused, Why: "the contacted daemon belongs to another group"}
 	case n.Role == member.Leader:
-		n.Leader.Admitter.Admit(n.State, m)
+		n.Leader.Admit(n.State, m)
 		return
 	case n.Reg.State == rules.RegisterMember && n.Reg.Leader() != n.Reg.Slot && !n.HasLostLeader():
 		n.rememberClaim(m)
@@ -219,16 +219,8 @@ func (n *Node) isSlotReassigned(r *rules.Roster) bool {
 // HandleLeave records that a member leaves gracefully. A leader also schedules its removal.
 func (n *Node) HandleLeave(m *protocol.Message) {
 	n.Departures.NoteLeave(n.State, m)
-	if n.Role != member.Leader {
-		return
-	}
-	l := &n.Leader
-	switch s := l.Proposer.Roster.Held(&m.From); {
-	case s == nil || !l.Proposer.View.New.Has(s.Slot):
-	case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:
-		l.NoteRetired(n.State, s.Slot)
-	default:
-		l.Failures.Leaving.Set(s.Slot)
+	if n.Role == member.Leader {
+		n.Leader.NoteLeave(n.State, &m.From)
 	}
 }
 
@@ -243,13 +235,10 @@ func (n *Node) HandleHeld(m *protocol.Message) {
 	if n.Role != member.Leader {
 		return
 	}
-	if m.Epoch != 0 {
-		if n.Leader.Proposer.NoteRecorded(n.State, m.From.Name, m.Epoch); m.Epoch >= n.Leader.Proposer.Recorded.Since &&
-			n.Leader.Proposer.IsAnchorSettled(n.State) {
-			n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: m.Instance, Version: m.Version, Epoch: m.Epoch, Holds: true})
-		}
+	if n.Leader.NoteRecorded(n.State, m.From.Name, m.Epoch) {
+		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: m.Instance, Version: m.Version, Epoch: m.Epoch, Holds: true})
 	}
-	n.Leader.Admitter.NoteHeld(n.State, m)
+	n.Leader.NoteHeld(n.State, m)
 }
 
 // readmit ends a node's quarantine at the operator's request. It forwards the command to all members, because any of

@@ -1,8 +1,9 @@
 package node
 
 import (
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
 	"rollcall/control/internal/join"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -28,8 +29,8 @@ func (n *Node) vacate() {
 // becomeAbsent discards all state that belongs to the node's membership. The node then asks to join again, unless it
 // was leaving.
 func (n *Node) becomeAbsent() {
-	n.ResetLeader(consensus.Proposer{})
-	n.candidate, n.Follower = consensus.Candidate{}, consensus.Follower{}
+	n.ResetLeader(leader.Term{})
+	n.candidate, n.Follower = election.Candidate{}, election.Follower{}
 	n.current, n.claims = nil, nil
 	if n.Children != nil {
 		n.Children.Reset()
@@ -58,44 +59,9 @@ func (n *Node) leave() {
 		return
 	}
 	n.Leaving = true
-	if n.Role != member.Leader {
-		return
+	if n.Role == member.Leader {
+		n.endTerm(n.Leader.LeaveNow(n.State))
 	}
-	l := &n.Leader
-	others := rules.Voters(n.Cfg.Level, l.Proposer.View.New)
-	others.Clear(n.Reg.Slot)
-	switch {
-	case others.Empty() && n.Tally.Round < l.Proposer.NotifyUntil && !l.Proposer.RecentlyRemoved.Empty():
-		// Keep sending heartbeats, because no other node is left to notify the removed members.
-		return
-	case others.Empty() && n.childGroupsHaveOthers():
-		return // Stay until one of those members has a seat.
-	case others.Empty():
-		n.leaveClosed(n.Reg.Instance)
-		return
-	}
-	// If all other voters are leaving too, the leader removes them first.
-	if stay := others.Minus(l.Failures.Leaving); !stay.Empty() {
-		n.transferLeadership(stay, "this node is leaving")
-	}
-}
-
-// childGroupsHaveOthers reports whether the child groups have any member besides this leader's host.
-func (n *Node) childGroupsHaveOthers() bool {
-	if n.Children == nil {
-		return false
-	}
-	groups := n.Leader.Proposer.View.New
-	for s := groups.First(); s < rules.FirstSeat; s = groups.Next(s + 1) {
-		if g := n.Children.At(s); g != nil {
-			for m := range g.All() {
-				if m.Name != n.Cfg.Self.Name {
-					return true
-				}
-			}
-		}
-	}
-	return false
 }
 
 // shutdown sends the shutdown command to every node in the newest roster, and then leaves the instance.

@@ -2,7 +2,7 @@ package node
 
 import (
 	"rollcall/control/internal/bootstrap"
-	"rollcall/control/internal/consensus"
+	"rollcall/control/internal/election"
 	"rollcall/control/internal/join"
 	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
@@ -19,9 +19,6 @@ import (
 // copied. The model checker copies it nonetheless, and lists these pointers in tests/explore/snapshot.go.
 type Node struct {
 	*member.State
-	// transferAt is the earliest time at which a leaving leader transfers leadership. The delay lets other leaving
-	// members announce themselves first.
-	transferAt rules.Time
 	// rejoinInstance is the instance in which an operator last asked this node to join. If that instance is shut down,
 	// the node asks to join again instead of leaving.
 	rejoinInstance uint32
@@ -30,11 +27,10 @@ type Node struct {
 	current        *view.View // current is the installed view, or nil if there is none.
 
 	Joiner     join.Joiner
-	Follower   consensus.Follower
+	Follower   election.Follower
 	foreign    foreignHeartbeats
-	candidate  consensus.Candidate
+	candidate  election.Candidate
 	Leader     leader.Leader
-	scheduler  placement.Scheduler
 	Founder    bootstrap.Founder
 	Departures quarantine.Tracker
 	// vmRequests lists the VM commands that were submitted on this host and await their outcome.
@@ -52,7 +48,7 @@ func New(c protocol.Config) *Node { return newNode(member.NewSettings(c)) }
 
 func newNode(c member.Settings) *Node {
 	n := &Node{State: member.New(c)}
-	n.ResetLeader(consensus.Proposer{})
+	n.ResetLeader(leader.Term{})
 	n.Departures.Restore(c.Departures)
 	return n
 }
@@ -116,7 +112,7 @@ func (n *Node) Deadline() rules.Time { return n.NextStepAt }
 func (n *Node) Watch() rules.Bitmap {
 	switch {
 	case n.Role == member.Leader:
-		return n.Leader.Proposer.InView().Or(n.Leader.Admitter.Joiners())
+		return n.Leader.InView().Or(n.Leader.Joiners())
 	case n.Role == member.Candidate:
 		return n.candidate.Asked
 	case n.Follower.Active:
@@ -133,7 +129,6 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 		if n.Leaving && n.Role == member.Leader {
 			break
 		}
-		n.transferAt = n.Now
 		n.leave()
 	case protocol.OrderJoin:
 		n.Leaving, n.rejoinInstance = false, n.Reg.Instance
@@ -148,7 +143,9 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 	case protocol.OrderRecover:
 		n.startRecovery()
 	case protocol.OrderResign:
-		n.offerLeadership()
+		if n.Role == member.Leader {
+			n.Leader.OfferLeadership(n.State)
+		}
 	case protocol.OrderAbandon:
 		n.Founder.Abandoned = max(n.Founder.Abandoned, in.Abandon)
 		n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Instance <= in.Abandon })
@@ -213,9 +210,6 @@ func (n *Node) stopTally() {
 	}
 }
 
-// ResetLeader discards the state of the previous term as leader and starts a new one from p. A node that stops leading
-// passes the zero proposer.
-func (n *Node) ResetLeader(p consensus.Proposer) {
-	n.Leader.Reset(p, &n.scheduler, &n.Departures)
-	n.scheduler = placement.NewScheduler(&n.Leader.Proposer, &n.vmRequests)
-}
+// ResetLeader discards the state of the previous term as leader and starts t. A node that stops leading passes the zero
+// Term.
+func (n *Node) ResetLeader(t leader.Term) { n.Leader.Reset(t, &n.Departures, &n.vmRequests) }

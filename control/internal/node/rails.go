@@ -54,11 +54,11 @@ func (n *Node) emitRailEvent(kind protocol.EventKind, rail int, slots rules.Bitm
 // members that it checked.
 func (n *Node) lostByReplies() (lost [rules.RailsMax]rules.Bitmap, checked rules.Bitmap) {
 	l, t := &n.Leader, n.Tally
-	if t.Ballot != l.Proposer.Ballot || t.Preparing != 0 {
-		return n.rails.last(), l.Proposer.View.New
+	if t.Ballot != l.Ballot() || t.Preparing != 0 {
+		return n.rails.last(), l.Proposal().New
 	}
-	for _, s := range l.Proposer.Roster.Seats {
-		if s.Slot == n.Reg.Slot || !l.Proposer.View.New.Has(s.Slot) {
+	for _, s := range l.Roster().Seats {
+		if s.Slot == n.Reg.Slot || !l.Proposal().New.Has(s.Slot) {
 			continue
 		}
 		checked.Set(s.Slot)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -23,9 +24,9 @@ func newNodeWithRails(rails int) *Node {
 		r.Seats = append(r.Seats, seat)
 	}
 	n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
-	n.Leader.Proposer.Roster, n.Leader.Proposer.Ballot, n.Leader.Proposer.View.New = r, rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2)
+	n.ResetLeader(leader.Term{Ballot: rules.NewBallot(1, 1, 0), Roster: r, View: rules.Proposal{New: rules.Of(0, 1, 2)}})
 	n.Reg.State, n.Reg.Accepted.Roster, n.Reg.BeatBallot = rules.RegisterMember, r.Version(), rules.NewBallot(1, 1, 1)
-	n.Tally = &rules.Tally{Asking: rules.Asking{Ballot: n.Leader.Proposer.Ballot}}
+	n.Tally = &rules.Tally{Asking: rules.Asking{Ballot: n.Leader.Ballot()}}
 	return n
 }
 
@@ -64,7 +65,7 @@ func TestLeaderReportsLostRails(t *testing.T) {
 	if len(events) != 2 || !isRailEvent(events[:1], protocol.EventRailLost, 0, "b") || !isRailEvent(events[1:], protocol.EventRailBack, 1, "b") {
 		t.Fatalf("wrong events after rail 1 returned and rail 0 failed: %+v", events)
 	}
-	n.Leader.Proposer.View.New = rules.Of(0, 2)
+	n.Leader.Proposal().New = rules.Of(0, 2)
 	if e := n.railEventsAt(16 * time.Second); e != nil || n.Status(n.Now, &n.Reg).LostRails != [rules.RailsMax]rules.Bitmap{} {
 		t.Fatalf("unexpected events or lost rails after b was removed: %+v, %+v", e, n.rails)
 	}

@@ -36,7 +36,7 @@ func (n *Node) HandleReform(m *protocol.Message) {
 		n.Rosters = nil
 		r := (&rules.Roster{}).With(entry)
 		n.HoldRoster(r)
-		n.leadFirstView(rules.NewBallot(generation, 1, entry.Slot), 1, rules.Of(entry.Slot), r, "formed at the cluster leader's request")
+		n.leadFirstView(rules.NewBallot(generation, 1, entry.Slot), 1, rules.Of(entry.Slot), rules.Bitmap{}, r, "formed at the cluster leader's request")
 	case rules.RegisterMember:
 		if n.Reg.Instance != m.Instance {
 			return
@@ -53,7 +53,7 @@ func (n *Node) HandleReform(m *protocol.Message) {
 			}
 		}
 		n.HoldRoster(r)
-		n.leadFirstView(rules.NewBallot(generation, 1, n.Reg.Slot), seq+1, members, r, "re-formed at the cluster leader's request")
+		n.leadFirstView(rules.NewBallot(generation, 1, n.Reg.Slot), seq+1, members, rules.Bitmap{}, r, "re-formed at the cluster leader's request")
 	default: // The node belongs to no view from which the group could continue.
 		n.handleRemoval("this node's group is being re-formed")
 	}
@@ -131,6 +131,6 @@ func (n *Node) finishRecovery() bool {
 	}
 	n.candidate.RecoverUntil = 0
 	n.HoldRoster(r)
-	n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot), seq+bootstrap.SeqGap, members, r, "recovered at the operator's request")
+	n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot), seq+bootstrap.SeqGap, members, rules.Bitmap{}, r, "recovered at the operator's request")
 	return true
 }

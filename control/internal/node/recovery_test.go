@@ -28,22 +28,22 @@ func TestReformIncludesMatchingSurvivors(t *testing.T) {
 	with := (&rules.Roster{}).With(rules.Entry{Slot: 1, Peer: fixture.Peer("b", 101)}).With(rules.Entry{Slot: 2, Peer: fixture.Peer("c", 999)})
 	m := &protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 11, Roster: with}
 	n.HandleReform(m)
-	if n.Role != member.Leader || n.Leader.Proposer.Ballot != rules.NewBallot(2, 1, 0) {
-		t.Fatalf("the node is a %s with ballot %v", n.Role, n.Leader.Proposer.Ballot)
+	if n.Role != member.Leader || n.Leader.Ballot() != rules.NewBallot(2, 1, 0) {
+		t.Fatalf("the node is a %s with ballot %v", n.Role, n.Leader.Ballot())
 	}
-	if v := n.Leader.Proposer.View; v.Seq != 12 || v.New != rules.Of(0, 1) || v.Old != rules.Of(0, 1) {
+	if v := n.Leader.Proposal(); v.Seq != 12 || v.New != rules.Of(0, 1) || v.Old != rules.Of(0, 1) {
 		t.Errorf("the node proposed %+v, want view 12 with slots 0 and 1", v)
 	}
-	n.Reg.Promised = n.Leader.Proposer.Ballot
-	before := n.Leader.Proposer.Ballot
+	n.Reg.Promised = n.Leader.Ballot()
+	before := n.Leader.Ballot()
 	n.HandleReform(m)
-	if n.Leader.Proposer.Ballot != before {
+	if n.Leader.Ballot() != before {
 		t.Error("a repeated request re-formed the group again")
 	}
 	for _, wrong := range []*protocol.Message{
 		{Kind: protocol.MessageDecree, Instance: 2, Version: 1, Roster: with}, {Kind: protocol.MessageDecree, Instance: 3, Version: 5, Roster: with},
 	} {
-		if n.HandleReform(wrong); n.Leader.Proposer.Ballot != before {
+		if n.HandleReform(wrong); n.Leader.Ballot() != before {
 			t.Errorf("the node accepted the invalid request %+v", wrong)
 		}
 	}
@@ -55,8 +55,8 @@ func TestReformCreatesNewGroup(t *testing.T) {
 	n.Reg.Incarnation = 77
 	n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 1, Roster: &rules.Roster{}})
 	if n.Role != member.Leader || n.Reg.Group != 4 || n.Reg.Instance != 2 ||
-		n.Leader.Proposer.View.Seq != 1 || n.Leader.Proposer.View.New != rules.Of(0) {
-		t.Errorf("the node is a %s with view %+v", n.Role, n.Leader.Proposer.View)
+		n.Leader.Proposal().Seq != 1 || n.Leader.Proposal().New != rules.Of(0) {
+		t.Errorf("the node is a %s with view %+v", n.Role, n.Leader.Proposal())
 	}
 }
 

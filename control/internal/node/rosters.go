@@ -24,9 +24,9 @@ func (n *Node) HandleFetch(m *protocol.Message) {
 	switch {
 	case n.Role == member.Leader:
 		if r == nil { // The requested roster is obsolete, and the sender can continue with the newest one.
-			r, _ = n.Leader.Admitter.NewestRoster()
+			r, _ = n.Leader.NewestRoster()
 		}
-		n.SendMessage(m.From.RPC, n.Leader.Admitter.RosterMessage(n.State, r))
+		n.SendMessage(m.From.RPC, n.Leader.RosterMessage(n.State, r))
 		return
 	case r == nil && m.Version == 0:
 		r = n.Rosters[0].Roster

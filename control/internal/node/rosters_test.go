@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
+	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -38,7 +38,7 @@ func TestLeaderReplacesObsoleteRoster(t *testing.T) {
 		n := &Node{
 			State: &member.State{Role: role, Reg: rules.Register{State: rules.RegisterMember, Instance: 1}, Rosters: []member.HeldRoster{member.NewHeldRoster(newest)}},
 		}
-		n.ResetLeader(consensus.Proposer{Roster: newest, Decided: true})
+		n.ResetLeader(leader.Term{Roster: newest, Decided: true})
 		n.HandleFetch(&protocol.Message{Kind: protocol.MessageFetch, Instance: 1, Version: newest.Version() + 1, From: rules.Peer{Name: "n1", RPC: "n1:1"}})
 		var got *rules.Roster
 		if len(n.Out.Messages) == 1 {

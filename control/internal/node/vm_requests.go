@@ -52,7 +52,7 @@ func (n *Node) forwardVMRequest(o *placement.LocalRequest, to string) {
 	case n.Reg.State != rules.RegisterMember:
 		return
 	case n.Cluster.Top == 0 && n.Role == member.Leader:
-		n.scheduler.Submit(n.State, n.Self(), o.ID, o.SentEpoch, o.Order)
+		n.Leader.SubmitVMRequest(n.State, n.Self(), o.ID, o.SentEpoch, o.Order)
 		return
 	case to != "":
 	case n.Cluster.Top > 0:

@@ -2,5 +2,5 @@
 // the next table of VMs. Package virtual implements the table itself.
 //
 // Packages admission and leader do not import this package. They see the scheduler through a small interface
-// (admission.Scheduler). Read scheduler.go first.
+// (package leader). Read scheduler.go first.
 package placement

@@ -49,14 +49,14 @@ func (a *absences) of(host string) (absence, bool) {
 
 // TrackAbsences advances the grace periods, and schedules a new placement when one of them ends.
 func (l *Scheduler) TrackAbsences(n *member.State) {
-	if !n.Cfg.VirtualLocalDisks || len(l.proposer.Roster.Virtual) == 0 {
+	if !n.Cfg.VirtualLocalDisks || len(l.proposer.Roster().Virtual) == 0 {
 		return
 	}
 	a := &l.State.absent
 	if version := n.Cfg.Announced.MaintenanceVersion; a.maintenance != version {
 		a.maintenance, l.State.placed = version, 0
 	}
-	if l.proposer.Decided && a.seq != l.proposer.View.Seq {
+	if l.proposer.Decided() && a.seq != l.proposer.Proposal().Seq {
 		l.findAbsentHosts(n)
 	}
 	interrupted := !n.Reg.Leased(n.Now) || n.Now.Since(a.checked) > absenceCheckGap
@@ -89,7 +89,7 @@ func (l *Scheduler) findAbsentHosts(n *member.State) {
 	if !known {
 		return
 	}
-	a.seq = l.proposer.View.Seq
+	a.seq = l.proposer.Proposal().Seq
 	t := l.tableNow(n)
 	wanted := t.DiskHosts()
 	present := homesOf(wanted, groups, t)
@@ -142,7 +142,7 @@ func (l *Scheduler) place(n *member.State, t *virtual.Table, groups []*view.Grou
 			back[h.Name] = home
 		}
 	}
-	if agreed, _ := n.VMTable(l.proposer.Roster); agreed != nil && len(back) > 0 {
+	if agreed, _ := n.VMTable(l.proposer.Roster()); agreed != nil && len(back) > 0 {
 		if reunited := next.Reunite(back, agreed.Version); reunited != next {
 			t = reunited
 		}

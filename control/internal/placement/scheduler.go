@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -25,14 +24,27 @@ import (
 
 // Scheduler is the part of the root that applies requests about virtual clusters and assigns VMs to hosts.
 type Scheduler struct {
-	proposer *consensus.Proposer
+	proposer Proposer
 	local    *LocalRequests // the requests that were submitted on this host
 	// State is what the scheduler knows beyond the table.
 	State schedulerState
 }
 
+// Proposer is what the scheduler may see of the leader that it works for.
+type Proposer interface {
+	Ballot() rules.Ballot
+	ElectedAt() rules.Time
+	StartSeq() uint64
+	Proposal() *rules.Proposal
+	Decided() bool
+	Roster() *rules.Roster
+	MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool
+	MembersLacking(n *member.State, t *rules.Tally, bit uint16) []string
+	NextRoundEnd(n *member.State) rules.Time
+}
+
 // NewScheduler returns a scheduler for the views of p. It answers the requests of its own host directly in local.
-func NewScheduler(p *consensus.Proposer, local *LocalRequests) Scheduler {
+func NewScheduler(p Proposer, local *LocalRequests) Scheduler {
 	return Scheduler{proposer: p, local: local}
 }
 
@@ -60,7 +72,7 @@ type schedulerState struct {
 
 // tableNow returns the placement in the newest view.
 func (l *Scheduler) tableNow(n *member.State) *virtual.Table {
-	t, _ := n.VMTable(l.proposer.Roster)
+	t, _ := n.VMTable(l.proposer.Roster())
 	if t == nil {
 		return new(virtual.Table)
 	}
@@ -74,10 +86,10 @@ func (l *Scheduler) tableNow(n *member.State) *virtual.Table {
 // groupsNow returns the level 0 groups of the newest view, or false if this node does not know them yet.
 func (l *Scheduler) groupsNow(n *member.State) ([]*view.Group, bool) {
 	if n.Children == nil {
-		return l.groupsOf(n, l.proposer.View.New, l.proposer.Roster)
+		return l.groupsOf(n, l.proposer.Proposal().New, l.proposer.Roster())
 	}
 	now := n.Children.Proposed
-	if l.proposer.Decided {
+	if l.proposer.Decided() {
 		now = n.Children.Decided
 	}
 	if now == nil {
@@ -91,7 +103,7 @@ func (l *Scheduler) groupsOf(n *member.State, members rules.Bitmap, r *rules.Ros
 	if n.Children != nil {
 		return n.Children.Groups(members), true
 	}
-	v := n.BuildView(n.Reg.Instance, l.proposer.Ballot.Generation(), l.proposer.View.Seq+1, members, r)
+	v := n.BuildView(n.Reg.Instance, l.proposer.Ballot().Generation(), l.proposer.Proposal().Seq+1, members, r)
 	if v == nil { // The roster lacks a member, which violates an invariant.
 		return nil, false
 	}
@@ -100,16 +112,16 @@ func (l *Scheduler) groupsOf(n *member.State, members rules.Bitmap, r *rules.Ros
 
 // hasUnappliedRequests reports whether any pending request is missing from the table of the newest view.
 func (l *Scheduler) hasUnappliedRequests(n *member.State) bool {
-	last, _ := n.VMTable(l.proposer.Roster)
+	last, _ := n.VMTable(l.proposer.Roster())
 	return slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return last == nil || w.InVersion == 0 || w.InVersion > last.Version })
 }
 
 // TableDue reports whether the table may need to change, because of a request or a newly decided view.
 func (l *Scheduler) TableDue(n *member.State) bool {
-	if len(l.proposer.Roster.Virtual) == 0 && !l.hasUnappliedRequests(n) {
+	if len(l.proposer.Roster().Virtual) == 0 && !l.hasUnappliedRequests(n) {
 		return false
 	}
-	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.View.Seq && l.overdueVMs(n) == "" {
+	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.Proposal().Seq && l.overdueVMs(n) == "" {
 		return false
 	}
 	_, known := l.groupsNow(n)
@@ -119,12 +131,12 @@ func (l *Scheduler) TableDue(n *member.State) bool {
 // awaitsHosts reports whether the root still waits for hosts that ran VMs in the previous instance. Otherwise the first
 // hosts to boot after a power failure would get all VMs. The wait ends three times Config.FoundWait after the election.
 func (l *Scheduler) awaitsHosts(n *member.State) bool {
-	t, _ := n.VMTable(l.proposer.Roster)
-	until := l.proposer.ElectedAt.Add(3 * n.Cfg.FoundWait)
+	t, _ := n.VMTable(l.proposer.Roster())
+	until := l.proposer.ElectedAt().Add(3 * n.Cfg.FoundWait)
 	if t == nil || t.Instance == n.Reg.Instance || !n.Now.Before(until) {
 		return false
 	}
-	if v := &l.State; v.searchedSeq != l.proposer.View.Seq {
+	if v := &l.State; v.searchedSeq != l.proposer.Proposal().Seq {
 		groups, _ := l.groupsNow(n)
 		names := map[string]bool{}
 		for _, g := range groups {
@@ -132,7 +144,7 @@ func (l *Scheduler) awaitsHosts(n *member.State) bool {
 				names[g.Members[i].Name] = true
 			}
 		}
-		v.searchedSeq = l.proposer.View.Seq
+		v.searchedSeq = l.proposer.Proposal().Seq
 		v.hostsMissing = t.Lacks(names)
 	}
 	if l.State.hostsMissing {
@@ -146,13 +158,13 @@ func (l *Scheduler) awaitsHosts(n *member.State) bool {
 // was away.
 func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.Bitmap) *virtual.Table {
 	v := &l.State
-	last, _ := n.VMTable(l.proposer.Roster)
+	last, _ := n.VMTable(l.proposer.Roster())
 	unapplied := l.hasUnappliedRequests(n)
 	groups, known := l.groupsOf(n, members, r)
 	if last == nil && !unapplied || !known || l.awaitsHosts(n) {
 		return nil
 	}
-	v.placed = l.proposer.View.Seq
+	v.placed = l.proposer.Proposal().Seq
 	overdue := l.overdueVMs(n)
 	// Requests refer to the current placement. Without requests, keep the stored table, because Place also considers
 	// where the VMs ran before.
@@ -160,7 +172,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		last = l.tableNow(n)
 	}
 	t := last
-	durable := l.hasFounderMajority(n, l.proposer.View.New)
+	durable := l.hasFounderMajority(n, l.proposer.Proposal().New)
 	var applied, later []PendingRequest
 	var changed []string // the virtual clusters that this table changes
 	for _, w := range v.Pending {
@@ -198,7 +210,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		return nil
 	}
 	next := *t
-	next.Drawn = virtual.Drawn{Instance: n.Reg.Instance, Ballot: uint64(l.proposer.Ballot)}
+	next.Drawn = virtual.Drawn{Instance: n.Reg.Instance, Ballot: uint64(l.proposer.Ballot())}
 	v.version = max(v.version, t.Version) + 1
 	next.Version = v.version
 	for i := range applied {
@@ -211,7 +223,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 // clusters are configured to wait. The wait starts again under a new root.
 func (l *Scheduler) overdueVMs(n *member.State) string {
 	v := &l.State
-	last, _ := n.VMTable(l.proposer.Roster)
+	last, _ := n.VMTable(l.proposer.Roster())
 	if last == nil || !last.Waits() {
 		return ""
 	}
@@ -252,9 +264,9 @@ func (l *Scheduler) compatibleTable(n *member.State, t *virtual.Table) *virtual.
 // MayFollow reports whether a view of the given members under r may directly follow the decided view. It may not if
 // a VM would move between two live hosts, which can happen if a host was removed after r was drawn up.
 func (l *Scheduler) MayFollow(n *member.State, members rules.Bitmap, r *rules.Roster) bool {
-	joiners := members.Minus(l.proposer.View.New)
+	joiners := members.Minus(l.proposer.Proposal().New)
 	for s := joiners.First(); s < rules.FirstSeat && n.Children != nil; s = joiners.Next(s + 1) {
-		if l.proposer.MustReform(l.proposer.Roster, s, r.At(s).Below) {
+		if l.proposer.MustReform(l.proposer.Roster(), s, r.At(s).Below) {
 			return false
 		}
 	}
@@ -278,11 +290,11 @@ func (l *Scheduler) LeavingHosts(n *member.State, leaving rules.Bitmap) (b rules
 	if n.Cfg.Level > 0 {
 		return b
 	}
-	t, _ := n.VMTable(l.proposer.Roster)
+	t, _ := n.VMTable(l.proposer.Roster())
 	if n.Cluster.Top > 0 {
 		t = n.Cluster.Table
 	}
-	b = leaving.And(l.proposer.View.New)
+	b = leaving.And(l.proposer.Proposal().New)
 	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
 		name := n.NameOf(s)
 		late := n.Cluster.Top > 0 && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == name })
@@ -339,7 +351,7 @@ func (l *Scheduler) isOutdated(w *PendingRequest) bool {
 	return slices.ContainsFunc(w.about, func(cluster string) bool {
 		last, known := l.State.changedIn[cluster]
 		if !known {
-			last = max(l.proposer.StartSeq, l.State.forgottenUpTo)
+			last = max(l.proposer.StartSeq(), l.State.forgottenUpTo)
 		}
 		return w.epoch < last
 	})
@@ -359,7 +371,7 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	if o.HostIsUnlisted() && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
 		return n.Cfg.Self.Name + " lists " + o.Host + " as a VM host in its configuration; give all nodes the same configuration"
 	}
-	if !l.hasFounderMajority(n, l.proposer.View.New) {
+	if !l.hasFounderMajority(n, l.proposer.Proposal().New) {
 		return tooFewFounders
 	}
 	before, err := l.tableWithPending(n)
@@ -428,7 +440,7 @@ const tooFewFounders = "a majority of the founders must be in the view, or a pow
 func (l *Scheduler) hasFounderMajority(n *member.State, slots rules.Bitmap) bool {
 	in := 0
 	for _, f := range n.Cfg.Founders {
-		if s := n.Cfg.VoterNamed(l.proposer.Roster, f); s != nil && slots.Has(s.Slot) {
+		if s := n.Cfg.VoterNamed(l.proposer.Roster(), f); s != nil && slots.Has(s.Slot) {
 			in++
 		}
 	}
@@ -450,7 +462,7 @@ func (l *Scheduler) tableWithPending(n *member.State) (*virtual.Table, error) {
 
 // ConfirmDecided confirms the requests in the table of the view that has just been decided.
 func (l *Scheduler) ConfirmDecided(n *member.State) {
-	t, _ := n.VMTable(l.proposer.Roster)
+	t, _ := n.VMTable(l.proposer.Roster())
 	if t == nil {
 		return
 	}
@@ -459,7 +471,7 @@ func (l *Scheduler) ConfirmDecided(n *member.State) {
 		if w.InVersion == 0 || w.InVersion > t.Version {
 			return false
 		}
-		v.noteChanged(w.about, l.proposer.View.Seq)
+		v.noteChanged(w.about, l.proposer.Proposal().Seq)
 		l.reply(n, w.from, w.id, "")
 		return true
 	})
@@ -496,7 +508,7 @@ func (l *Scheduler) confirmUnchanged(n *member.State) {
 
 // quorumAnsweredAfter reports whether a quorum has answered a heartbeat round later than the given one.
 func (l *Scheduler) quorumAnsweredAfter(n *member.State, round uint64) bool {
-	members := l.proposer.View.New
+	members := l.proposer.Proposal().New
 	following := rules.Of(n.Reg.Slot)
 	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
 		if n.Tally.Heard[s].Round > round {
@@ -509,12 +521,12 @@ func (l *Scheduler) quorumAnsweredAfter(n *member.State, round uint64) bool {
 // reply sends the outcome of a request to the node that submitted it. An empty reason means success.
 func (l *Scheduler) reply(n *member.State, to rules.Peer, id uint64, why string) {
 	if to.Name == n.Cfg.Self.Name && n.Children == nil {
-		l.local.Answer(id, why, l.proposer.View.Seq)
+		l.local.Answer(id, why, l.proposer.Proposal().Seq)
 		return
 	}
 	why = strings.ToValidUTF8(why[:min(len(why), protocol.MaxReasonLength)], "")
 	n.SendMessage(to.RPC, protocol.Message{
-		Kind: protocol.MessageOrdered, Instance: n.Reg.Instance, Version: id, Epoch: l.proposer.View.Seq,
+		Kind: protocol.MessageOrdered, Instance: n.Reg.Instance, Version: id, Epoch: l.proposer.Proposal().Seq,
 		Answer: &protocol.Answer{Why: why},
 	})
 }

@@ -4,14 +4,17 @@ import (
 	"fmt"
 	"testing"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/virtual"
 )
+
+type startedAtThree struct{ Proposer }
+
+func (startedAtThree) StartSeq() uint64 { return 3 }
 
 // TestChangeHistoryIsBounded checks that the root limits its record of changed clusters, and still rejects requests
 // that are older than the entries it has discarded.
 func TestChangeHistoryIsBounded(t *testing.T) {
-	s := NewScheduler(&consensus.Proposer{StartSeq: 3}, nil)
+	s := NewScheduler(startedAtThree{}, nil)
 	v := &s.State
 	for i := range 3 * virtual.ClustersMax {
 		v.noteChanged([]string{fmt.Sprintf("vc%dx", i)}, uint64(10+i))

@@ -24,7 +24,7 @@ type InstanceRecord struct {
 	// Voters lists the voters of the top level in the view of Epoch, ordered by slot.
 	Voters []Voter `json:"voters"`
 	// Anchor lists the voters of that view's anchor, for as long as a leader may still continue from the anchor (see
-	// consensus.Proposer). If it is empty, the view is its own anchor. Settled is set once it is also certain that no
+	// package leader). If it is empty, the view is its own anchor. Settled is set once it is also certain that no
 	// leader will continue from an earlier view.
 	Anchor  []Voter `json:"anchor,omitempty"`
 	Settled bool    `json:"settled,omitempty"`

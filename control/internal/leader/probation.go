@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"rollcall/control/internal/member"
@@ -9,11 +9,11 @@ import (
 
 // advanceProbations probes the joining nodes that were removed recently, and returns those whose probation is still in
 // progress. A node that fails its probation is dropped from the batch.
-func (ad *Admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
-	b := &ad.Batch
+func (ad *admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
+	b := &ad.batch
 	for s := b.joiners.First(); s < rules.Slots; s = b.joiners.Next(s + 1) {
-		r := ad.departures.RecentRemovals(n, b.Roster.At(s).Name)
-		if r == nil || !r.HasFailedProbation() && ad.hasRebooted(b.Roster.At(s)) {
+		r := ad.departures.RecentRemovals(n, b.roster.At(s).Name)
+		if r == nil || !r.HasFailedProbation() && ad.hasRebooted(b.roster.At(s)) {
 			continue
 		}
 		p := b.probationOf(s)
@@ -46,13 +46,13 @@ func (ad *Admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
 
 // hasRebooted reports whether a joining node's host has rebooted since the node last had a slot. The reboot then
 // explains its removal, so there is no reason to suspect its link.
-func (ad *Admitter) hasRebooted(joiner *rules.Entry) bool {
-	previous := ad.proposer.Roster.Named(joiner.Name)
+func (ad *admitter) hasRebooted(joiner *rules.Entry) bool {
+	previous := ad.proposer.roster.Named(joiner.Name)
 	return previous != nil && rules.OtherBoot(previous.Incarnation, joiner.Incarnation)
 }
 
 // probationOf returns the probation of a joining node, and starts one if there is none.
-func (b *Batch) probationOf(slot uint16) *quarantine.Probation {
+func (b *batch) probationOf(slot uint16) *quarantine.Probation {
 	for i := range b.probations {
 		if p := &b.probations[i]; p.Slot == slot {
 			return p

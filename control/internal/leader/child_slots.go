@@ -1,4 +1,4 @@
-package consensus
+package leader
 
 import (
 	"rollcall/control/internal/member"
@@ -14,38 +14,38 @@ import (
 // view in which the slot was free, or a later view. This costs no availability, because the new holder is not in the
 // epoch until then.
 
-// ReassignedSlots returns the slots that were reassigned after the view of this group that the current epoch
+// reassignedSlots returns the slots that were reassigned after the view of this group that the current epoch
 // contains.
-func (p *Proposer) ReassignedSlots(n *member.State) (b rules.Bitmap) {
+func (p *proposer) reassignedSlots(n *member.State) (b rules.Bitmap) {
 	v := n.Children
 	if v == nil || v.IsTop {
 		return b
 	}
 	known := uint64(0)
-	if g := v.InEpoch; g != nil && g.Generation == p.Ballot.Generation() {
+	if g := v.InEpoch; g != nil && g.Generation == p.ballot.Generation() {
 		known = g.Seq
 	}
-	for s := p.View.New.First(); s < rules.FirstSeat; s = p.View.New.Next(s + 1) {
-		if p.SlotHeldSince(s) > known+1 {
+	for s := p.view.New.First(); s < rules.FirstSeat; s = p.view.New.Next(s + 1) {
+		if p.slotHeldSince(s) > known+1 {
 			b.Set(s)
 		}
 	}
 	return b
 }
 
-// SlotHeldSince returns the sequence number of the view since which a slot has been occupied, as far as this leader
+// slotHeldSince returns the sequence number of the view since which a slot has been occupied, as far as this leader
 // knows.
-func (p *Proposer) SlotHeldSince(slot uint16) uint64 {
-	if s, ok := p.Tenures[slot]; ok {
-		return s.Seq
+func (p *proposer) slotHeldSince(slot uint16) uint64 {
+	if s, ok := p.tenures[slot]; ok {
+		return s.seq
 	}
-	return p.StartSeq
+	return p.startSeq
 }
 
-// FirstChildGeneration returns the first generation that this generation of a parent group may assign to its
+// firstChildGeneration returns the first generation that this generation of a parent group may assign to its
 // children.
-func (p *Proposer) FirstChildGeneration() int {
-	return 1 + (max(int(p.Ballot.Generation()), 1)-1)*GenerationsPerParent
+func (p *proposer) firstChildGeneration() int {
+	return 1 + (max(int(p.ballot.Generation()), 1)-1)*GenerationsPerParent
 }
 
 // GenerationsPerParent is how many generations of one child group a parent below the top level can assign during one
@@ -56,10 +56,10 @@ const GenerationsPerParent = 64
 // required if there are virtual clusters, because other hosts may run the group's VMs by now, and only a new
 // generation permanently fences the old hosts (virtual.Home). After a restart of the top level it applies to every
 // group, because the last decisions before the restart may be unknown.
-func (p *Proposer) MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool {
+func (p *proposer) MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool {
 	if len(r.Virtual) == 0 || slot >= rules.FirstSeat || p.InView().Has(slot) || ballot == 0 {
 		return false
 	}
 	entry := r.At(slot)
-	return int(ballot.Generation()) < p.FirstChildGeneration() || entry != nil && ballot.Generation() == entry.Below.Generation()
+	return int(ballot.Generation()) < p.firstChildGeneration() || entry != nil && ballot.Generation() == entry.Below.Generation()
 }

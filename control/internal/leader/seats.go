@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"slices"
@@ -15,18 +15,18 @@ import (
 //
 // A seat never passes to another incarnation in a single view, because it has a vote. A founder that returns gets a
 // seat again, because a restart of the cluster depends on its record. The node that it replaces keeps its seat until
-// the founder votes. The leader then withholds that node's lease and removes it (see withholding in package leader).
+// the founder votes. The leader then withholds that node's lease and removes it (see withhold.go).
 
 // admitSeat decides on a request for a seat.
-func (ad *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
-	seat := n.Cfg.VoterNamed(ad.proposer.Roster, m.From.Name)
+func (ad *admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
+	seat := n.Cfg.VoterNamed(ad.proposer.roster, m.From.Name)
 	isMember := seat != nil && ad.proposer.InView().Has(seat.Slot)
 	switch {
 	case isMember && seat.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
 	case isMember:
 		answer(protocol.AnswerWaiting, "the seat of the node's previous incarnation must be removed first")
-	case ad.Batch.admits(&m.From):
+	case ad.batch.admits(&m.From):
 		ad.pushAgain(n, m.From.RPC)
 		answer(protocol.AnswerWaiting, "")
 	case m.Holds:
@@ -34,25 +34,25 @@ func (ad *Admitter) admitSeat(n *member.State, m *protocol.Message, answer func(
 	case !ad.mayHaveSeat(n, m.From.Name):
 		answer(protocol.AnswerTaken, "every seat is taken")
 	default:
-		ad.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
+		ad.enqueue(n, applicant{Peer: m.From, slot: rules.Slots})
 		answer(protocol.AnswerWaiting, "")
 	}
 }
 
 // mayHaveSeat reports whether a node may get a seat. It may if fewer than SeatsWanted are taken. A founder, or a node
 // that improves the spread over the groups, may also get an extra seat if another one can be taken back afterward.
-func (ad *Admitter) mayHaveSeat(n *member.State, name string) bool {
+func (ad *admitter) mayHaveSeat(n *member.State, name string) bool {
 	s := ad.SeatsGiven(n)
-	for _, p := range ad.Batch.Queue {
-		if p.Slot == rules.Slots && p.Name != name {
-			s.add(n, ad.GroupOf(n, p.Name), p.Name, rules.Slots)
+	for _, p := range ad.batch.queue {
+		if p.slot == rules.Slots && p.Name != name {
+			s.add(n, ad.groupOf(n, p.Name), p.Name, rules.Slots)
 		}
 	}
 	if s.all < ad.SeatsWanted(n) {
 		return true
 	}
 	most, removable := s.Largest()
-	return s.all < rules.SeatsMax && removable && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[ad.GroupOf(n, name)]+2 <= most)
+	return s.all < rules.SeatsMax && removable && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[ad.groupOf(n, name)]+2 <= most)
 }
 
 // SeatCount describes how the voters are spread over the child groups.
@@ -85,32 +85,32 @@ func (s *SeatCount) Largest() (most int, removable bool) {
 }
 
 // SeatsGiven counts the current and the joining voters by child group.
-func (ad *Admitter) SeatsGiven(n *member.State) *SeatCount {
+func (ad *admitter) SeatsGiven(n *member.State) *SeatCount {
 	r, _ := ad.NewestRoster()
 	s := new(SeatCount)
-	voters := rules.Voters(n.Cfg.Level, ad.proposer.InView().Or(ad.Batch.joiners))
+	voters := rules.Voters(n.Cfg.Level, ad.proposer.InView().Or(ad.batch.joiners))
 	for v := voters.First(); v < rules.Slots; v = voters.Next(v + 1) {
 		if e := r.At(v); e != nil {
-			s.add(n, ad.GroupOf(n, e.Name), e.Name, v)
+			s.add(n, ad.groupOf(n, e.Name), e.Name, v)
 		}
 	}
 	return s
 }
 
 // FoundersAway returns how many founders are not voters.
-func (ad *Admitter) FoundersAway(n *member.State) (away int) {
+func (ad *admitter) FoundersAway(n *member.State) (away int) {
 	for _, name := range n.Cfg.Founders {
-		if e := n.Cfg.VoterNamed(ad.proposer.Roster, name); e == nil || !ad.proposer.InView().Has(e.Slot) {
+		if e := n.Cfg.VoterNamed(ad.proposer.roster, name); e == nil || !ad.proposer.InView().Has(e.Slot) {
 			away++
 		}
 	}
 	return away
 }
 
-// GroupOf returns the slot of the child group that contains the named node, or rules.Slots if that is unknown.
-func (ad *Admitter) GroupOf(n *member.State, name string) uint16 {
-	for s := ad.proposer.View.New.First(); s < rules.FirstSeat; s = ad.proposer.View.New.Next(s + 1) {
-		leader, g := ad.proposer.Roster.At(s), n.Children.At(s)
+// groupOf returns the slot of the child group that contains the named node, or rules.Slots if that is unknown.
+func (ad *admitter) groupOf(n *member.State, name string) uint16 {
+	for s := ad.proposer.view.New.First(); s < rules.FirstSeat; s = ad.proposer.view.New.Next(s + 1) {
+		leader, g := ad.proposer.roster.At(s), n.Children.At(s)
 		if leader != nil && leader.Name == name || g != nil && groupstate.Contains(g, name) {
 			return s
 		}
@@ -118,30 +118,30 @@ func (ad *Admitter) GroupOf(n *member.State, name string) uint16 {
 	return rules.Slots
 }
 
-// SurplusSeats returns a seat to take back if there are too many, from the child group that has the most. It returns
+// surplusSeats returns a seat to take back if there are too many, from the child group that has the most. It returns
 // none while a voter is suspected, because that voter may fail.
-func (ad *Admitter) SurplusSeats(n *member.State) rules.Bitmap {
-	voters := rules.Voters(n.Cfg.Level, ad.proposer.View.New)
-	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.Suspects.Or(ad.failures.Failed).And(voters).Empty() {
+func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
+	voters := rules.Voters(n.Cfg.Level, ad.proposer.view.New)
+	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.suspects.Or(ad.failures.failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
 	// Compute this only once per view, because it searches thousands of names.
-	if ad.proposer.Decided && ad.surplusOf != ad.proposer.View.Seq {
-		ad.surplusOf, ad.Surplus = ad.proposer.View.Seq, rules.Bitmap{}
+	if ad.proposer.decided && ad.surplusOf != ad.proposer.view.Seq {
+		ad.surplusOf, ad.surplus = ad.proposer.view.Seq, rules.Bitmap{}
 		s := ad.SeatsGiven(n)
 		most, _ := s.Largest()
 		for g, seat := range s.spare {
 			if seat != 0 && s.ByGroup[g] == most {
-				ad.Surplus = rules.Of(seat)
+				ad.surplus = rules.Of(seat)
 			}
 		}
 	}
-	return ad.Surplus.And(voters)
+	return ad.surplus.And(voters)
 }
 
 // SeatsWanted returns how many voters the group should have. A group below the top needs only one for each child,
 // because the level above re-forms it if it loses its quorum.
-func (ad *Admitter) SeatsWanted(n *member.State) int {
+func (ad *admitter) SeatsWanted(n *member.State) int {
 	if n.Children != nil && !n.Children.IsTop {
 		groups := ad.proposer.InView().Minus(rules.Voters(n.Cfg.Level, ad.proposer.InView()))
 		return min(max(groups.Len(), 1), protocol.SeatsWanted)

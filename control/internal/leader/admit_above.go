@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ import (
 // safe because the slot has no vote, so no quorum depends on its holder.
 
 // AdmitAbove decides on a join request above level 0, which is either for a seat or for the slot of a child group.
-func (ad *Admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
+func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
 	switch {
 	case m.Instance != 0 && m.Instance < n.Reg.Instance:
 		answer(protocol.AnswerRemoved, "a later instance of the cluster is running")
@@ -27,13 +27,13 @@ func (ad *Admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 	default:
 		slot, ballot := m.Standing.Slot, m.Standing.Ballot
 		// A group that was cut off keeps its generation, unless the roster names a later one.
-		entry := ad.proposer.Roster.At(slot)
+		entry := ad.proposer.roster.At(slot)
 		same := entry != nil && entry.Name == m.From.Name && entry.Incarnation == m.From.Incarnation
 		switch {
 		case same && ad.proposer.InView().Has(slot):
 			answer(protocol.AnswerMember, "")
 		// Check this before the ballot, because a host that was appointed to re-form a group has no ballot yet.
-		case ad.Batch.admits(&m.From):
+		case ad.batch.admits(&m.From):
 			ad.pushAgain(n, m.From.RPC)
 			answer(protocol.AnswerWaiting, "")
 		case entry != nil && ballot.Generation() < entry.Below.Generation():
@@ -41,9 +41,9 @@ func (ad *Admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 			// NextGeneration). A host that was appointed, and lost the slot before it re-formed the group, is appointed
 			// again as a new incarnation and for the next generation.
 			ad.supersede(n, &m.From, slot, entry.Below.Generation(), "the group was re-formed without this node")
-		case ad.proposer.MustReform(ad.proposer.Roster, slot, ballot):
+		case ad.proposer.MustReform(ad.proposer.roster, slot, ballot):
 			ad.supersede(n, &m.From, slot, ballot.Generation()+1, "the group was out of the view, so other hosts may be running its VMs")
-		case ad.Batch.joiners.Has(slot) && (m.Holds || !ad.Batch.outdoneBy(slot, ballot)):
+		case ad.batch.joiners.Has(slot) && (m.Holds || !ad.batch.outdoneBy(slot, ballot)):
 			answer(protocol.AnswerWaiting, "another node is about to take that group's slot")
 		case m.Holds: // Heartbeats go to the slot's current holder, so they cannot notify this node of its removal.
 			ad.answerRemoved(n, m)
@@ -54,8 +54,8 @@ func (ad *Admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 		case ballot.Generation() == 0: // Only an appointed host may form the group.
 			answer(protocol.AnswerWaiting, "its group is about to be formed")
 		default:
-			ad.Enqueue(n, Applicant{Peer: m.From, Slot: slot, ChildBallot: ballot})
-			if !ad.proposer.Decided || ad.Batch.Roster != nil || !ad.proposer.InView().Has(slot) {
+			ad.enqueue(n, applicant{Peer: m.From, slot: slot, childBallot: ballot})
+			if !ad.proposer.decided || ad.batch.roster != nil || !ad.proposer.InView().Has(slot) {
 				// Otherwise the roster is sent immediately and serves as the answer. A separate answer would only delay
 				// it.
 				answer(protocol.AnswerWaiting, "")
@@ -67,13 +67,13 @@ func (ad *Admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 // reclaims reports whether a node may take a slot under the same ballot under which the slot was assigned. That is
 // allowed if the holder is silent or has asked to leave. After a stall, the view may name an incarnation that the
 // group's leader gave up while it waited, and the leader has no higher ballot to offer.
-func (ad *Admitter) reclaims(slot uint16, b rules.Ballot) bool {
-	return b == ad.proposer.Roster.At(slot).Below && ad.failures.Headless().Has(slot)
+func (ad *admitter) reclaims(slot uint16, b rules.Ballot) bool {
+	return b == ad.proposer.roster.At(slot).Below && ad.failures.headless().Has(slot)
 }
 
 // ownsBallot reports whether the node that requests a group's slot is the leader under ballot b. A former leader that
 // now follows its successor sends the successor's ballot, and must not get the slot in its place.
-func (ad *Admitter) ownsBallot(n *member.State, p *rules.Peer, slot uint16, b rules.Ballot) bool {
+func (ad *admitter) ownsBallot(n *member.State, p *rules.Peer, slot uint16, b rules.Ballot) bool {
 	g := n.Children.At(slot)
 	if g == nil || g.Generation != b.Generation() {
 		return true
@@ -84,7 +84,7 @@ func (ad *Admitter) ownsBallot(n *member.State, p *rules.Peer, slot uint16, b ru
 
 // supersede notifies a host that its group continues in a later generation. That ends the membership of the host and of
 // its followers.
-func (ad *Admitter) supersede(n *member.State, p *rules.Peer, slot, generation uint16, why string) {
+func (ad *admitter) supersede(n *member.State, p *rules.Peer, slot, generation uint16, why string) {
 	if ad.supersededBy == nil {
 		ad.supersededBy = map[uint16]uint16{}
 	}
@@ -94,23 +94,23 @@ func (ad *Admitter) supersede(n *member.State, p *rules.Peer, slot, generation u
 	})
 }
 
-// HasSuccessor reports whether another node is about to take over a slot. The child group then stays in the view
+// hasSuccessor reports whether another node is about to take over a slot. The child group then stays in the view
 // even if the current holder leaves.
-func (ad *Admitter) HasSuccessor(slot uint16) bool {
-	b := &ad.Batch
-	return b.joiners.Has(slot) || slices.ContainsFunc(b.Queue, func(p Applicant) bool { return p.Slot == slot && slot < rules.Slots && !ad.displaces(&p) })
+func (ad *admitter) hasSuccessor(slot uint16) bool {
+	b := &ad.batch
+	return b.joiners.Has(slot) || slices.ContainsFunc(b.queue, func(p applicant) bool { return p.slot == slot && slot < rules.Slots && !ad.displaces(&p) })
 }
 
 // SuccessorIsDue reports whether a successor has asked for the slot and its admission is not overdue. An overdue
 // admission may fail, and the leader then needs current probes to decide whether the group stays.
-func (ad *Admitter) SuccessorIsDue(n *member.State, slot uint16) bool {
-	return ad.HasSuccessor(slot) && n.Now.Since(max(ad.Batch.since, ad.Batch.StartedAt)) < protocol.JoinerTimeout/4
+func (ad *admitter) SuccessorIsDue(n *member.State, slot uint16) bool {
+	return ad.hasSuccessor(slot) && n.Now.Since(max(ad.batch.since, ad.batch.startedAt)) < protocol.JoinerTimeout/4
 }
 
 // outdoneBy reports whether the node that is about to get a group's slot has since been succeeded by the leader with
 // ballot b.
-func (b *Batch) outdoneBy(slot uint16, ballot rules.Ballot) bool {
-	assigned := b.Roster.At(slot).Below
+func (b *batch) outdoneBy(slot uint16, ballot rules.Ballot) bool {
+	assigned := b.roster.At(slot).Below
 	return assigned.Generation() == ballot.Generation() && assigned < ballot
 }
 
@@ -120,15 +120,15 @@ const minSeatWait = 50 * time.Millisecond
 // awaited returns the joining nodes that the next view waits for. Any of them may be dead, and a child group has no
 // valid view while its leader waits for its slot. The view therefore does not wait for a leader whose successor has
 // since asked for the slot. If the view is urgent, it waits only briefly for new voters.
-func (ad *Admitter) awaited(n *member.State) rules.Bitmap {
-	b := &ad.Batch
+func (ad *admitter) awaited(n *member.State) rules.Bitmap {
+	b := &ad.batch
 	awaited := b.joiners
-	if n.Cfg.Level > 0 && (b.urgent || ad.awaitsLeader()) && n.Now.Since(b.StartedAt) >= max(minSeatWait, n.Cfg.Interval) {
+	if n.Cfg.Level > 0 && (b.urgent || ad.awaitsLeader()) && n.Now.Since(b.startedAt) >= max(minSeatWait, n.Cfg.Interval) {
 		awaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))
 	}
-	for _, p := range b.Queue {
-		if awaited.Has(p.Slot) && b.outdoneBy(p.Slot, p.ChildBallot) {
-			awaited.Clear(p.Slot)
+	for _, p := range b.queue {
+		if awaited.Has(p.slot) && b.outdoneBy(p.slot, p.childBallot) {
+			awaited.Clear(p.slot)
 		}
 	}
 	return awaited
@@ -137,23 +137,23 @@ func (ad *Admitter) awaited(n *member.State) rules.Bitmap {
 // gatherSuccessors restarts an admission that could not be proposed because this leader does not know the group states
 // of the last view. The leader then needs a report from every child group, and successors in the queue may be the only
 // nodes that can send one. They must therefore join under the same roster as the nodes that are ready.
-func (ad *Admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
-	r := ad.Batch.Roster
-	succeeds := func(p Applicant) bool {
-		return p.Slot < rules.Slots && ad.proposer.InView().Has(p.Slot) && !ad.displaces(&p)
+func (ad *admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
+	r := ad.batch.roster
+	succeeds := func(p applicant) bool {
+		return p.slot < rules.Slots && ad.proposer.InView().Has(p.slot) && !ad.displaces(&p)
 	}
-	if r == nil || n.Children.Decided != nil || !slices.ContainsFunc(ad.Batch.Queue, succeeds) {
+	if r == nil || n.Children.Decided != nil || !slices.ContainsFunc(ad.batch.queue, succeeds) {
 		return
 	}
 	ad.Abandon()
 	for s := ready.First(); s < rules.FirstSeat; s = ready.Next(s + 1) {
-		ad.Enqueue(n, Applicant{Peer: r.At(s).Peer, Slot: s, ChildBallot: r.At(s).Below})
+		ad.enqueue(n, applicant{Peer: r.At(s).Peer, slot: s, childBallot: r.At(s).Below})
 	}
 }
 
 // JoinWindow returns how long requests are collected for one roster. It is zero if a child group waits for its
 // leader, if the cluster has no nodes yet, or if every allowed node has asked.
-func (ad *Admitter) JoinWindow(n *member.State) time.Duration {
+func (ad *admitter) JoinWindow(n *member.State) time.Duration {
 	if ad.awaitsLeader() || n.Children != nil && n.Children.IsEmpty() || ad.allAsked(n) {
 		return 0
 	}
@@ -162,14 +162,14 @@ func (ad *Admitter) JoinWindow(n *member.State) time.Duration {
 
 // awaitsLeader reports whether the queue contains the next leader of a child group that has been in a view, or a host
 // that will re-form such a group. The group's members have no valid view until that node is admitted.
-func (ad *Admitter) awaitsLeader() bool {
-	return slices.ContainsFunc(ad.Batch.Queue, func(p Applicant) bool {
-		return p.Slot < rules.Slots && (ad.proposer.InView().Has(p.Slot) || p.ChildBallot.Generation() > 1)
+func (ad *admitter) awaitsLeader() bool {
+	return slices.ContainsFunc(ad.batch.queue, func(p applicant) bool {
+		return p.slot < rules.Slots && (ad.proposer.InView().Has(p.slot) || p.childBallot.Generation() > 1)
 	})
 }
 
 // mayAdd reports whether a view that adds nodes may be proposed now. Above level 0 every view is an epoch of the whole
 // cluster, so it has the same rate limit as views that only update group states, unless it is urgent.
-func (ad *Admitter) mayAdd(n *member.State, urgent bool) bool {
-	return n.Children == nil || urgent || n.Children.IsEmpty() || ad.proposer.HasPaused(n, n.Children.Pace)
+func (ad *admitter) mayAdd(n *member.State, urgent bool) bool {
+	return n.Children == nil || urgent || n.Children.IsEmpty() || ad.proposer.hasPaused(n, n.Children.Pace)
 }

@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"fmt"
@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
@@ -25,7 +24,7 @@ func TestGroupSlotRequests(t *testing.T) {
 		Slot: 3, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(2, 4, 0),
 	}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("root", 1)})
 	n.Role = member.Leader
-	n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(3, 248), Old: rules.Of(3, 248)}})
+	n.leadWith(proposer{roster: roster, decided: true, view: rules.Proposal{New: rules.Of(3, 248), Old: rules.Of(3, 248)}})
 	ask := func(name string, incarnation uint64, ballot rules.Ballot) protocol.AnswerStatus {
 		n.Out = protocol.Output{}
 		n.lead.admitter.Admit(n.State, &protocol.Message{
@@ -50,12 +49,12 @@ func TestGroupSlotRequests(t *testing.T) {
 		{"b", 101, rules.NewBallot(2, 5, 1), "", 1},        // the roster serves as the answer
 		{"c", 102, rules.NewBallot(2, 6, 2), "", 1},
 	} {
-		if got := ask(c.name, c.incarnation, c.ballot); got != c.want || len(n.lead.admitter.Batch.Queue) != c.asked {
-			t.Errorf("%s with ballot %v: the answer is %q with %d nodes queued, want %q with %d", c.name, c.ballot, got, len(n.lead.admitter.Batch.Queue), c.want, c.asked)
+		if got := ask(c.name, c.incarnation, c.ballot); got != c.want || len(n.lead.admitter.batch.queue) != c.asked {
+			t.Errorf("%s with ballot %v: the answer is %q with %d nodes queued, want %q with %d", c.name, c.ballot, got, len(n.lead.admitter.batch.queue), c.want, c.asked)
 		}
 	}
 	n.lead.admitter.AssignSlots(n.State)
-	if s := n.lead.admitter.Batch.Roster.At(3); s == nil || s.Name != "c" || s.Below != rules.NewBallot(2, 6, 2) {
+	if s := n.lead.admitter.batch.roster.At(3); s == nil || s.Name != "c" || s.Below != rules.NewBallot(2, 6, 2) {
 		t.Errorf("slot 3 goes to %+v, want c", s)
 	}
 	if n.lead.proposer.InView().Has(249) || n.lead.admitter.SeatsWanted(n.State) != 7 {
@@ -97,15 +96,15 @@ func TestRepeatedRequestResendsOneRoster(t *testing.T) {
 func TestSuccessorsJoinTogether(t *testing.T) {
 	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
 	l := &n.lead
-	l.proposer.Roster = l.proposer.Roster.With(rules.Entry{Slot: 4, Peer: fixture.Peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
-	l.proposer.View.New, l.proposer.View.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
-	l.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 1)})
-	l.admitter.Advance(n.State)
-	l.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("d", 8), Slot: 4, ChildBallot: rules.NewBallot(1, 2, 1)})
-	l.admitter.Batch.NoteHolder(3, n.Now)
-	l.admitter.Advance(n.State)
-	if l.admitter.Advance(n.State); l.admitter.Batch.joiners != rules.Of(3, 4) {
-		t.Errorf("the joining slots are %v, want 3 and 4", l.admitter.Batch.joiners)
+	l.proposer.roster = l.proposer.roster.With(rules.Entry{Slot: 4, Peer: fixture.Peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
+	l.proposer.view.New, l.proposer.view.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
+	l.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
+	l.admitter.advance(n.State)
+	l.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("d", 8), slot: 4, childBallot: rules.NewBallot(1, 2, 1)})
+	l.admitter.batch.noteHolder(3, n.Now)
+	l.admitter.advance(n.State)
+	if l.admitter.advance(n.State); l.admitter.batch.joiners != rules.Of(3, 4) {
+		t.Errorf("the joining slots are %v, want 3 and 4", l.admitter.batch.joiners)
 	}
 }
 
@@ -115,11 +114,11 @@ func TestSlotGoesToHigherBallot(t *testing.T) {
 	leads := rules.NewBallot(1, 4, 2)
 	for ballot, takes := range map[rules.Ballot]bool{leads - 1: false, leads: false, rules.NewBallot(1, 5, 2): true} {
 		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("b", 6), Below: leads})
-		n.lead.proposer.View.New.Set(3)
+		n.lead.proposer.view.New.Set(3)
 		n.lead.admitter.Admit(n.State, &protocol.Message{
 			Kind: protocol.MessageJoin, From: fixture.Peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 		})
-		if asks := len(n.lead.admitter.Batch.Queue) > 0; asks != takes {
+		if asks := len(n.lead.admitter.batch.queue) > 0; asks != takes {
 			t.Errorf("with ballot %v against the holder's %v, the node is queued for the slot: %v", ballot, leads, asks)
 		}
 	}
@@ -130,14 +129,14 @@ func TestSlotGoesToHigherBallot(t *testing.T) {
 func TestSlotGoesToBallotOwner(t *testing.T) {
 	for name, takes := range map[string]bool{"a": false, "b": true} {
 		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 4, 1)})
-		n.lead.proposer.View.New.Set(3)
+		n.lead.proposer.view.New.Set(3)
 		n.Children = &groupstate.Children{}
 		n.Children.States[3] = &view.Group{Generation: 1, Members: []view.Identity{{Name: "a", Slot: 1}, {Name: "b", Slot: 2}}}
 		n.lead.admitter.Admit(n.State, &protocol.Message{
 			Kind: protocol.MessageJoin, From: fixture.Peer(name, 7),
 			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 5, 2)},
 		})
-		if asks := len(n.lead.admitter.Batch.Queue) > 0; asks != takes {
+		if asks := len(n.lead.admitter.batch.queue) > 0; asks != takes {
 			t.Errorf("b leads the group, and %s is queued for the slot: %v", name, asks)
 		}
 	}
@@ -148,12 +147,12 @@ func TestSlotGoesToBallotOwner(t *testing.T) {
 func TestLackOfSeatsDoesNotBlockGroup(t *testing.T) {
 	n := newRoot(rules.Entry{})
 	for s := uint16(rules.FirstSeat); s < rules.Slots; s++ {
-		n.lead.proposer.View.Old.Set(s)
+		n.lead.proposer.view.Old.Set(s)
 	}
-	n.lead.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("a", 5), Slot: rules.Slots})
-	n.lead.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer("b", 6), Slot: 3, ChildBallot: rules.NewBallot(1, 2, 0)})
+	n.lead.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("a", 5), slot: rules.Slots})
+	n.lead.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 0)})
 	n.lead.admitter.AssignSlots(n.State)
-	if n.lead.admitter.Batch.joiners != rules.Of(3) {
+	if n.lead.admitter.batch.joiners != rules.Of(3) {
 		t.Error("the group did not get its slot")
 	}
 	if m := n.Out.Messages; len(m) != 1 || m[0].To != "a:7746" || !m[0].Message.Seat || m[0].Message.Answer.Status != protocol.AnswerTaken {
@@ -176,8 +175,8 @@ func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 				Kind: protocol.MessageJoin, From: appointed, Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 			})
 			n.lead.admitter.AssignSlots(n.State)
-			if next := n.lead.admitter.NextGeneration(n.State, 3); next != given+1 || n.lead.admitter.Batch.Roster != nil {
-				t.Errorf("with ballot %v after generation %d, the next generation is %d and the host gets the slot: %v", ballot, given, next, n.lead.admitter.Batch.Roster != nil)
+			if next := n.lead.admitter.NextGeneration(n.State, 3); next != given+1 || n.lead.admitter.batch.roster != nil {
+				t.Errorf("with ballot %v after generation %d, the next generation is %d and the host gets the slot: %v", ballot, given, next, n.lead.admitter.batch.roster != nil)
 			}
 		}
 	}
@@ -198,14 +197,14 @@ func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 // may be able to report the missing state.
 func TestStuckAdmissionYieldsToQueue(t *testing.T) {
 	n := newRoot(rules.Entry{Slot: 1, Peer: fixture.Peer("dead", 4), Below: rules.NewBallot(1, 1, 0)})
-	n.lead.proposer.View.New.Set(1)
+	n.lead.proposer.view.New.Set(1)
 	n.Cfg.Founders = nil
 	joins := rules.Entry{Slot: 2, Peer: fixture.Peer("b", 5), Below: rules.NewBallot(1, 2, 1)}
-	roster, next := n.lead.proposer.Roster.With(joins), Applicant{fixture.Peer("c", 6), 2, rules.NewBallot(1, 3, 2)}
+	roster, next := n.lead.proposer.roster.With(joins), applicant{fixture.Peer("c", 6), 2, rules.NewBallot(1, 3, 2)}
 	began := n.Now
-	n.lead.admitter.Batch = Batch{
-		Roster: roster, version: roster.Version(), StartedAt: began, joiners: rules.Of(2), holders: rules.Of(2, 248),
-		Queue: []Applicant{next},
+	n.lead.admitter.batch = batch{
+		roster: roster, version: roster.Version(), startedAt: began, joiners: rules.Of(2), holders: rules.Of(2, 248),
+		queue: []applicant{next},
 	}
 	for _, c := range []struct {
 		after time.Duration
@@ -213,10 +212,10 @@ func TestStuckAdmissionYieldsToQueue(t *testing.T) {
 	}{{protocol.AdmissionTimeout - time.Second, true}, {protocol.AdmissionTimeout, false}} {
 		n.Now = began.Add(c.after)
 		n.Tally.Heard[2].AnswerAt = n.Now
-		n.lead.admitter.ProposeJoiners(n.State)
-		a := &n.lead.admitter.Batch
-		if waits := a.Roster == roster; waits != c.waits || !n.lead.proposer.Decided || len(a.Queue) != 1 || a.Queue[0].Name != "c" {
-			t.Errorf("after %v the root still waits: %v, want %v; the queue is %+v", c.after, waits, c.waits, a.Queue)
+		n.lead.admitter.proposeJoiners(n.State)
+		a := &n.lead.admitter.batch
+		if waits := a.roster == roster; waits != c.waits || !n.lead.proposer.decided || len(a.queue) != 1 || a.queue[0].Name != "c" {
+			t.Errorf("after %v the root still waits: %v, want %v; the queue is %+v", c.after, waits, c.waits, a.queue)
 		}
 	}
 }
@@ -228,17 +227,17 @@ func TestDeadJoinersAreLeftOut(t *testing.T) {
 	for _, waited := range []time.Duration{confirmationTTL / 2, 8 * time.Second} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
-		n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(0), Old: rules.Of(0)}})
-		n.lead.admitter.Batch = Batch{
-			Roster: roster, version: roster.Version(), StartedAt: n.Now.Add(-waited), joiners: rules.Of(1, 2, 3), holders: rules.Of(0),
+		n.leadWith(proposer{roster: roster, decided: true, view: rules.Proposal{New: rules.Of(0), Old: rules.Of(0)}})
+		n.lead.admitter.batch = batch{
+			roster: roster, version: roster.Version(), startedAt: n.Now.Add(-waited), joiners: rules.Of(1, 2, 3), holders: rules.Of(0),
 		}
 		for s := range uint16(3) {
-			n.lead.admitter.Batch.NoteHolder(s+1, n.Now.Add(-waited))
+			n.lead.admitter.batch.noteHolder(s+1, n.Now.Add(-waited))
 		}
 		var probed []rules.Bitmap
 		for range 4 * maxJoinerProbes { // one iteration per interval
 			n.Out = protocol.Output{}
-			if n.lead.admitter.ProposeJoiners(n.State); !n.lead.proposer.Decided {
+			if n.lead.admitter.proposeJoiners(n.State); !n.lead.proposer.decided {
 				break
 			}
 			for i := range n.Out.Frames {
@@ -254,8 +253,8 @@ func TestDeadJoinersAreLeftOut(t *testing.T) {
 		if waited < confirmationTTL {
 			want, wantProbed = rules.Of(0, 1, 2, 3), nil
 		}
-		if n.lead.proposer.Decided || n.lead.proposer.View.New != want || !slices.Equal(probed, wantProbed) {
-			t.Errorf("after %v the leader proposes %v, want %v; it probed %v", waited, n.lead.proposer.View.New, want, probed)
+		if n.lead.proposer.decided || n.lead.proposer.view.New != want || !slices.Equal(probed, wantProbed) {
+			t.Errorf("after %v the leader proposes %v, want %v; it probed %v", waited, n.lead.proposer.view.New, want, probed)
 		}
 	}
 }
@@ -265,18 +264,18 @@ func TestDeadJoinersAreLeftOut(t *testing.T) {
 func TestAppointmentsUseNewGenerations(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "root"}})
 	n.Role = member.Leader
-	n.leadWith(consensus.Proposer{
-		Roster: (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("root", 1)}), Decided: true,
-		View: rules.Proposal{New: rules.Of(248)},
+	n.leadWith(proposer{
+		roster: (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("root", 1)}), decided: true,
+		view: rules.Proposal{New: rules.Of(248)},
 	})
 	n.lead.admitter.Appoint(n.State, fixture.Peer("a", 5), 3)
-	if p := n.lead.admitter.Batch.Queue[0]; p.ChildBallot != rules.NewBallot(1, 0, 0) || p.Slot != 3 {
+	if p := n.lead.admitter.batch.queue[0]; p.childBallot != rules.NewBallot(1, 0, 0) || p.slot != 3 {
 		t.Errorf("first: %+v", p)
 	}
-	n.lead.admitter.Batch = Batch{}
-	n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: fixture.Peer("b", 6), Below: rules.NewBallot(4, 9, 1)})
+	n.lead.admitter.batch = batch{}
+	n.lead.proposer.roster = n.lead.proposer.roster.With(rules.Entry{Slot: 3, Peer: fixture.Peer("b", 6), Below: rules.NewBallot(4, 9, 1)})
 	n.lead.admitter.Appoint(n.State, fixture.Peer("a", 5), 3)
-	if p := n.lead.admitter.Batch.Queue[0]; p.ChildBallot != rules.NewBallot(5, 0, 0) {
+	if p := n.lead.admitter.batch.queue[0]; p.childBallot != rules.NewBallot(5, 0, 0) {
 		t.Errorf("the appointment after generation 4 is %+v, want generation 5", p)
 	}
 }
@@ -287,10 +286,10 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Role, n.Children.IsTop = member.Leader, false
 	given := map[uint16]uint16{}
-	for own := uint16(1); own <= 1<<16/consensus.GenerationsPerParent; own++ {
-		n.leadWith(consensus.Proposer{
-			Ballot: rules.NewBallot(own, 1, 248), Roster: &rules.Roster{}, Decided: true,
-			View: rules.Proposal{New: rules.Of(248)},
+	for own := uint16(1); own <= 1<<16/GenerationsPerParent; own++ {
+		n.leadWith(proposer{
+			ballot: rules.NewBallot(own, 1, 248), roster: &rules.Roster{}, decided: true,
+			view: rules.Proposal{New: rules.Of(248)},
 		})
 		last := uint16(0)
 		for g := n.lead.admitter.NextGeneration(n.State, 3); g != 0; g = n.lead.admitter.NextGeneration(n.State, 3) {
@@ -298,11 +297,11 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 				t.Fatalf("child generation %d follows %d under parent generation %d, and was also assigned by parent generation %d", g, last, own, by)
 			}
 			given[g], last = own, g
-			n.lead.proposer.Roster = n.lead.proposer.Roster.With(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(g, 0, 0)})
+			n.lead.proposer.roster = n.lead.proposer.roster.With(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(g, 0, 0)})
 		}
 		n.lead.admitter.Appoint(n.State, fixture.Peer("b", 6), 3)
-		if last == 0 || len(n.lead.admitter.Batch.Queue) != 0 {
-			t.Fatalf("parent generation %d ended at child generation %d with the queue %+v, want a used range and an empty queue", own, last, n.lead.admitter.Batch.Queue)
+		if last == 0 || len(n.lead.admitter.batch.queue) != 0 {
+			t.Fatalf("parent generation %d ended at child generation %d with the queue %+v, want a used range and an empty queue", own, last, n.lead.admitter.batch.queue)
 		}
 	}
 }
@@ -311,12 +310,12 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 func TestLeaderReclaimsItsSlot(t *testing.T) {
 	ballot := rules.NewBallot(1, 4, 2)
 	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: ballot})
-	n.lead.proposer.View.New.Set(3)
-	n.lead.failures.Suspects.Set(3)
+	n.lead.proposer.view.New.Set(3)
+	n.lead.failures.suspects.Set(3)
 	n.lead.admitter.Admit(n.State, &protocol.Message{
 		Kind: protocol.MessageJoin, From: fixture.Peer("a", 6), Standing: &protocol.Standing{Slot: 3, Ballot: ballot},
 	})
-	if len(n.lead.admitter.Batch.Queue) == 0 {
+	if len(n.lead.admitter.batch.queue) == 0 {
 		t.Error("the leader is refused the slot of its group")
 	}
 }
@@ -326,9 +325,48 @@ func TestLeaderReclaimsItsSlot(t *testing.T) {
 func TestVMRequestDoesNotBlockFounders(t *testing.T) {
 	n := newRoot(rules.Entry{})
 	n.Cfg.Founders = []string{"head", "a", "b"}
-	n.scheduler.State.Pending = []placement.PendingRequest{{InVersion: 1}}
-	n.lead.admitter.Batch = Batch{Roster: n.lead.proposer.Roster, table: true, StartedAt: n.Now}
-	if n.lead.admitter.ProposeJoiners(n.State); n.lead.admitter.Batch.Roster != nil {
+	n.lead.scheduler.State.Pending = []placement.PendingRequest{{InVersion: 1}}
+	n.lead.admitter.batch = batch{roster: n.lead.proposer.roster, table: true, startedAt: n.Now}
+	if n.lead.admitter.proposeJoiners(n.State); n.lead.admitter.batch.roster != nil {
 		t.Error("the leader still waits for the founders that it removed")
+	}
+}
+
+// TestSuccessorsStateWaitsForItsSlot checks that no epoch includes a state from a group's new leader before that leader
+// has the group's slot. A later root may have to rely on the report of the slot's holder, and a replaced leader reports
+// an old view.
+func TestSuccessorsStateWaitsForItsSlot(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l, v := &n.lead, n.Children
+	l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
+	old, next := fixture.Leaf(3, 1, 2, "a", "b"), fixture.Leaf(3, 1, 3, "b")
+	n.lead.OfferGroupState(n.State, 3, old, "a")
+	v.Compose(2, 1, 1, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: 2} })
+	v.Decide(n.Now, l.Proposal().New)
+
+	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
+	l.AssignSlots(n.State)
+	n.lead.OfferGroupState(n.State, 3, next, "b")
+	if l.proposeJoiners(n.State); v.At(3) != old {
+		t.Fatalf("while the old leader has the slot, the next epoch would include view %d", v.At(3).Seq)
+	}
+	l.batch.noteHolder(3, n.Now)
+	if l.proposeJoiners(n.State); l.Decided() || v.Proposed.Of(3) != next {
+		t.Errorf("the epoch that gives the successor the slot was not proposed with the successor's view: %+v", v.Proposed)
+	}
+}
+
+// TestDeadGroupIsRemovedBeforeSuccessorsJoin covers a root that does not know the contents of the last epoch. One group
+// is dead, and the state of another is known only from its new leader. The root must remove the dead group, because
+// that leader cannot be admitted before.
+func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.Proposal().New, l.Proposal().Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
+	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3}
+	n.lead.OfferGroupState(n.State, 3, fixture.Leaf(3, 1, 3, "b"), "b")
+	l.failures.leaving.Set(4)
+	if l.ProposeRemovals(n.State); l.Proposal().New != rules.Of(3, 248) {
+		t.Errorf("the dead group was not removed: %v", l.Proposal().New)
 	}
 }

@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"time"
@@ -29,13 +29,13 @@ const (
 )
 
 // mayPush reports whether a copy of the roster with that version may be sent to an address now, and counts it if so.
-func (ad *Admitter) mayPush(n *member.State, to string, version uint64) bool {
+func (ad *admitter) mayPush(n *member.State, to string, version uint64) bool {
 	if !n.IsCrowded() {
 		return true
 	}
 	p := &ad.pushes
-	if p.sent == nil || p.version != version || p.started < ad.Batch.StartedAt {
-		*p = rosterPushes{version: version, started: ad.Batch.StartedAt, sent: map[string]rosterPush{}}
+	if p.sent == nil || p.version != version || p.started < ad.batch.startedAt {
+		*p = rosterPushes{version: version, started: ad.batch.startedAt, sent: map[string]rosterPush{}}
 	}
 	last := p.sent[to]
 	if last.times > 0 && n.Now.Before(last.next) {

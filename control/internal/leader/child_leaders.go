@@ -6,6 +6,7 @@ import (
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
+	"rollcall/view"
 )
 
 // childElectionTime estimates how long a child group needs to elect a leader. A leader that receives no replies
@@ -25,14 +26,14 @@ func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 		return false
 	}
 	if slot >= rules.FirstSeat {
-		entry := l.Proposer.Roster.At(slot)
+		entry := l.proposer.roster.At(slot)
 		if entry == nil {
 			return false
 		}
-		group := l.Admitter.GroupOf(n, entry.Name)
-		return group < rules.FirstSeat && l.Failures.Suspects.Has(group) && (!l.Failures.Failed.Has(group) || l.mayStillElect(n, group))
+		group := l.admitter.groupOf(n, entry.Name)
+		return group < rules.FirstSeat && l.failures.suspects.Has(group) && (!l.failures.failed.Has(group) || l.mayStillElect(n, group))
 	}
-	return l.Admitter.HasSuccessor(slot) || l.mayStillElect(n, slot)
+	return l.admitter.hasSuccessor(slot) || l.mayStillElect(n, slot)
 }
 
 // awaitsElection reports whether a group that has had no known leader since the given time still stays in the view. The
@@ -57,24 +58,24 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 // is therefore treated as if its leader were silent: it stays in the view while TCP probes show that it can elect
 // another leader.
 
-// NoteRetired records that the representative of a child group has asked to leave.
-func (l *Leader) NoteRetired(n *member.State, slot uint16) {
-	if l.Failures.Retired.Or(l.Failures.Leaving).Has(slot) {
+// noteRetired records that the representative of a child group has asked to leave.
+func (l *Leader) noteRetired(n *member.State, slot uint16) {
+	if l.failures.retired.Or(l.failures.leaving).Has(slot) {
 		return
 	}
-	if l.Failures.RetiredAt == nil {
-		l.Failures.RetiredAt = map[uint16]rules.Time{}
+	if l.failures.retiredAt == nil {
+		l.failures.retiredAt = map[uint16]rules.Time{}
 	}
-	l.Failures.Retired.Set(slot)
-	l.Failures.RetiredAt[slot] = n.Now
+	l.failures.retired.Set(slot)
+	l.failures.retiredAt[slot] = n.Now
 }
 
 // releaseRetired marks retired slots for removal once there is no reason to wait for a successor.
 func (l *Leader) releaseRetired(n *member.State) {
-	for s := l.Failures.Retired.First(); s < rules.Slots; s = l.Failures.Retired.Next(s + 1) {
-		if g := n.Children.At(s); g == nil || g.Len() <= 1 || !l.awaitsElection(n, s, l.Failures.RetiredAt[s]) {
-			l.Failures.Retired.Clear(s)
-			l.Failures.Leaving.Set(s)
+	for s := l.failures.retired.First(); s < rules.Slots; s = l.failures.retired.Next(s + 1) {
+		if g := n.Children.At(s); g == nil || g.Len() <= 1 || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
+			l.failures.retired.Clear(s)
+			l.failures.leaving.Set(s)
 		}
 	}
 }
@@ -87,9 +88,20 @@ func (l *Leader) releaseRetired(n *member.State) {
 // since, because followers send no probes while they have a leader.
 func (l *Leader) mayStillElect(n *member.State, slot uint16) bool {
 	h := &n.Tally.Heard[slot]
-	since := max(h.EchoAt, h.AnswerAt, l.Proposer.Tenures[slot].At)
-	if earliest := l.Proposer.ElectedAt.Add(-time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval); since == 0 || since.Before(earliest) {
+	since := max(h.EchoAt, h.AnswerAt, l.proposer.tenures[slot].at)
+	if earliest := l.proposer.electedAt.Add(-time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval); since == 0 || since.Before(earliest) {
 		since = earliest
 	}
 	return l.awaitsElection(n, slot, since)
+}
+
+// OfferGroupState accepts the state of a child group from the named node, and reports whether the next view must
+// include it. While the group's slot is in the view, the leader uses only a state from the slot's holder. Any other
+// state is stored for later.
+func (l *Leader) OfferGroupState(n *member.State, slot uint16, g *view.Group, from string) bool {
+	if holder := l.proposer.roster.At(slot); !l.proposer.InView().Has(slot) || holder != nil && holder.Name == from {
+		return n.Children.Offer(g)
+	}
+	n.Children.StoreEarly(slot, g, from)
+	return false
 }

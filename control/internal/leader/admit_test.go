@@ -1,11 +1,10 @@
-package admission
+package leader
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -36,7 +35,7 @@ func TestRebootProof(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newVoter(protocol.Config{Self: rules.Peer{Name: "leader"}})
-			n.lead.proposer.Ballot = rules.NewBallot(1, 4, 0)
+			n.lead.proposer.ballot = rules.NewBallot(1, 4, 0)
 			n.Now = 100
 			before := rules.Entry{Slot: 3, Peer: at(1)}
 			earlier := n.lead.admitter.challenge(n.State, &before, &rules.Peer{Name: "a", RPC: before.RPC, Incarnation: rules.IncarnationOf(2, 7)})
@@ -70,8 +69,8 @@ func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
 	}{{"n7", all.Minus(rules.Of(7)), protocol.AnswerWaiting}, {"new", all, protocol.AnswerRefused}} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "n0"}})
 		n.Reg.State, n.Reg.Instance, n.Role = rules.RegisterMember, 2, member.Leader
-		n.leadWith(consensus.Proposer{Roster: fixture.Roster(names...), Decided: true, View: rules.Proposal{New: c.members, Old: all}})
-		n.lead.admitter.Enqueue(n.State, Applicant{Peer: fixture.Peer(c.applicant, 1), Slot: rules.Slots})
+		n.leadWith(proposer{roster: fixture.Roster(names...), decided: true, view: rules.Proposal{New: c.members, Old: all}})
+		n.lead.admitter.enqueue(n.State, applicant{Peer: fixture.Peer(c.applicant, 1), slot: rules.Slots})
 		n.lead.admitter.AssignSlots(n.State)
 		if sent := n.Out.Messages; len(sent) != 1 || sent[0].Message.Answer.Status != c.want {
 			t.Errorf("%s got %+v, want the answer %v", c.applicant, sent, c.want)
@@ -83,9 +82,9 @@ func TestNodeWaitsForItsSlotInFullGroup(t *testing.T) {
 // because that slot's vote belongs to its previous incarnation.
 func TestAnchorKeepsItsSlots(t *testing.T) {
 	n := leaderAfterRemoval()
-	n.lead.admitter.Batch.Queue = []Applicant{{Peer: fixture.Peer("e", 200), Slot: rules.Slots}}
-	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.Batch.joiners != rules.Of(5) {
-		t.Errorf("e gets slot %d, want 5", n.lead.admitter.Batch.joiners.First())
+	n.lead.admitter.batch.queue = []applicant{{Peer: fixture.Peer("e", 200), slot: rules.Slots}}
+	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.batch.joiners != rules.Of(5) {
+		t.Errorf("e gets slot %d, want 5", n.lead.admitter.batch.joiners.First())
 	}
 }
 
@@ -95,8 +94,8 @@ func TestRosterRepeatsBackOff(t *testing.T) {
 	names := nodeNames(rules.Slots)
 	n := newVoter(protocol.Config{Self: fixture.Peer(names[0], 100), Allowed: names})
 	l := &n.lead
-	l.proposer.Decided, l.proposer.Roster, l.proposer.View.New = true, fixture.Roster(names[0]), rules.Of(0)
-	l.admitter.Batch = Batch{Roster: fixture.Roster(names[:2]...), version: 5, joiners: rules.Of(1), StartedAt: n.Now}
+	l.proposer.decided, l.proposer.roster, l.proposer.view.New = true, fixture.Roster(names[0]), rules.Of(0)
+	l.admitter.batch = batch{roster: fixture.Roster(names[:2]...), version: 5, joiners: rules.Of(1), startedAt: n.Now}
 	for end := n.Now.Add(10 * time.Second); n.Now.Before(end); n.Now = n.Now.Add(50 * time.Millisecond) {
 		l.admitter.pushRosters(n.State)
 		l.admitter.pushAgain(n.State, "n001:7746")

@@ -1,4 +1,4 @@
-package consensus
+package election
 
 import (
 	"rollcall/control/internal/member"
@@ -139,4 +139,19 @@ func (c *Candidate) KnownCommitted(n *member.State, a *rules.Proposal) (seq uint
 // still has a lease, so the candidate must wait (lease rule 5).
 func (c *Candidate) RevivesRemoval(a *rules.Proposal) bool {
 	return c.Prior != 0 && a.Ballot != c.Prior && !a.Old.Minus(a.New).Minus(c.Accused).Empty()
+}
+
+// Acceptors returns the slots in among that are voters in a and have accepted it, so that they could continue from it
+// as the leader.
+//
+// A candidate that a omits leads only while there is no such voter, and transfers leadership as soon as there is one.
+// It must lead until then, because the other voters may not know this node and would not ask what it has accepted.
+func Acceptors(n *member.State, a *rules.Proposal, among rules.Bitmap) (b rules.Bitmap) {
+	among = rules.Voters(n.Cfg.Level, a.New).And(among)
+	for s := among.First(); s < rules.Slots; s = among.Next(s + 1) {
+		if m := &n.Tally.Members[s]; !m.Accepted.Less(a.Ballot, a.Seq) {
+			b.Set(s)
+		}
+	}
+	return b
 }

@@ -1,34 +1,34 @@
-package admission
+package leader
 
 import (
 	"slices"
 	"time"
 
 	"rollcall/control/awaiting"
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
 	"rollcall/control/rules"
 )
 
-// Admitter is the part of a leader that answers join requests, assigns slots and proposes views with new members.
-type Admitter struct {
-	proposer   *consensus.Proposer
-	failures   *consensus.Failures
-	scheduler  Scheduler
+// admitter is the part of a leader that answers join requests, assigns slots and proposes views with new members.
+type admitter struct {
+	proposer   *proposer
+	failures   *failures
+	scheduler  *placement.Scheduler
 	departures *quarantine.Tracker
 
-	// Batch is the admission in progress, together with the queue for the next one.
-	Batch  Batch
+	// batch is the admission in progress, together with the queue for the next one.
+	batch  batch
 	delay  delay
 	pushes rosterPushes
 	// inquiries holds, by slot, the challenges that ask whether a member's host has rebooted.
 	inquiries map[uint16]rebootChallenge
 
-	// Surplus is the set of seats to take back, as computed for the view surplusOf. This field and the following ones
+	// surplus is the set of seats to take back, as computed for the view surplusOf. This field and the following ones
 	// are used only above level 0.
-	Surplus   rules.Bitmap
+	surplus   rules.Bitmap
 	surplusOf uint64
 	spent     rules.Bitmap // spent is the set of child groups that have been reported as having no generation left.
 
@@ -37,39 +37,18 @@ type Admitter struct {
 	supersededBy map[uint16]uint16
 }
 
-// Scheduler is what admission needs from VM placement. The table of VMs is part of the roster, so a new table takes
-// the same path as a joining node: the leader distributes the next roster and then proposes a view under it.
-type Scheduler interface {
-	// TableDue reports whether the table may need to change, even if no node asks to join.
-	TableDue(n *member.State) bool
-	// NextTable returns the encoded table for a view of the given members, or nil if the current table still serves.
-	// The table is urgent if it assigns hosts to VMs that have none.
-	NextTable(n *member.State, r *rules.Roster, members rules.Bitmap) (table []byte, urgent bool)
-	// RequestsDurable reports whether the requests in the next table survive a power failure once holders have stored it.
-	RequestsDurable(n *member.State, holders rules.Bitmap) bool
-	// MayFollow reports whether a view of the given members under r may directly follow the decided view.
-	MayFollow(n *member.State, members rules.Bitmap, r *rules.Roster) bool
-	// DiscardTable notes that the next roster was abandoned, so that the table must be drawn up again.
-	DiscardTable()
-}
-
-// New returns an admitter that adds nodes to the views of p, unless departures excludes them.
-func New(p *consensus.Proposer, s Scheduler, departures *quarantine.Tracker) Admitter {
-	return Admitter{proposer: p, failures: p.Failures, scheduler: s, departures: departures}
-}
-
-// Batch is one round of admissions. The leader collects requests for a while and sends a roster with the new slots
+// batch is one round of admissions. The leader collects requests for a while and sends a roster with the new slots
 // to the daemons. Once a quorum and the founders hold that roster, a single view admits all nodes.
-type Batch struct {
-	// Queue lists the nodes that wait for the next roster.
-	Queue []Applicant
+type batch struct {
+	// queue lists the nodes that wait for the next roster.
+	queue []applicant
 	since rules.Time // since is when the oldest node in Queue asked.
-	// Roster is the roster being distributed, or nil if there is none.
-	Roster  *rules.Roster
+	// roster is the roster being distributed, or nil if there is none.
+	roster  *rules.Roster
 	version uint64
 	table   bool // table is set if Roster contains a new VM table.
-	// StartedAt is when Roster was drawn up.
-	StartedAt   rules.Time
+	// startedAt is when Roster was drawn up.
+	startedAt   rules.Time
 	joiners     rules.Bitmap
 	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed Roster.
 	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each joining node last confirmed Roster.
@@ -84,17 +63,17 @@ type Batch struct {
 	probations []quarantine.Probation
 }
 
-// Applicant is a node that waits for a slot.
-type Applicant struct {
+// applicant is a node that waits for a slot.
+type applicant struct {
 	rules.Peer
-	// Slot is the slot of the child group that the node represents, or rules.Slots if any free slot will do.
-	Slot uint16
-	// ChildBallot is the ballot under which the node leads, or will form, the child group.
-	ChildBallot rules.Ballot
+	// slot is the slot of the child group that the node represents, or rules.Slots if any free slot will do.
+	slot uint16
+	// childBallot is the ballot under which the node leads, or will form, the child group.
+	childBallot rules.Ballot
 }
 
 // Admit decides on a join request and answers it. An accepted node waits in a queue for the next roster.
-func (ad *Admitter) Admit(n *member.State, m *protocol.Message) {
+func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 	var inquiry protocol.Inquiry
 	answer := func(status protocol.AnswerStatus, why string) {
 		n.AnswerJoin(m, protocol.Answer{Status: status, Why: why}, inquiry)
@@ -112,27 +91,27 @@ func (ad *Admitter) Admit(n *member.State, m *protocol.Message) {
 		ad.AdmitAbove(n, m, answer)
 		return
 	}
-	entry := ad.proposer.Roster.Named(m.From.Name)
+	entry := ad.proposer.roster.Named(m.From.Name)
 	isMember := entry != nil && ad.proposer.InView().Has(entry.Slot)
 	whyQuarantined := ad.departures.WhyQuarantined(n, m.From.Name)
 	switch {
 	case isMember && entry.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
-		if !m.Holds && ad.proposer.IsStarting(n, entry.Slot) && ad.mayPush(n, m.From.RPC, ad.proposer.View.Roster) {
+		if !m.Holds && ad.proposer.isStarting(n, entry.Slot) && ad.mayPush(n, m.From.RPC, ad.proposer.view.Roster) {
 			// The node is in the bootstrapped view but has not received the roster.
-			n.SendMessage(m.From.RPC, ad.RosterMessage(n, ad.proposer.Roster))
+			n.SendMessage(m.From.RPC, ad.RosterMessage(n, ad.proposer.roster))
 		}
 	case isMember && ad.provesReboot(entry, m):
-		ad.failures.FailRebooted(entry.Slot, ad.proposer.RemovalDeadline(n))
+		ad.failures.failRebooted(entry.Slot, ad.proposer.removalDeadline(n))
 		answer(protocol.AnswerWaiting, "the node's previous incarnation is being removed")
 	case isMember:
-		if inquiry = ad.challenge(n, entry, &m.From); inquiry == (protocol.Inquiry{}) && ad.proposer.HeardRecently(n, entry.Slot) {
+		if inquiry = ad.challenge(n, entry, &m.From); inquiry == (protocol.Inquiry{}) && ad.proposer.heardRecently(n, entry.Slot) {
 			why := awaiting.NameTaken.Reason("a member with the same name is still answering; if it is a different node, rename one of the two")
 			answer(protocol.AnswerWaiting, protocol.EncodeReason(why))
 			return
 		}
 		answer(protocol.AnswerWaiting, "the node's previous incarnation must be removed first")
-	case m.Holds && ad.Batch.admits(&m.From):
+	case m.Holds && ad.batch.admits(&m.From):
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	case m.Holds:
 		ad.answerRemoved(n, m)
@@ -141,13 +120,13 @@ func (ad *Admitter) Admit(n *member.State, m *protocol.Message) {
 	case ad.departures.WhyProbationPaused(n, m.From.Name) != "":
 		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(ad.departures.WhyProbationPaused(n, m.From.Name))))
 	default:
-		ad.Enqueue(n, Applicant{Peer: m.From, Slot: rules.Slots})
+		ad.enqueue(n, applicant{Peer: m.From, slot: rules.Slots})
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	}
 }
 
 // answerRemoved notifies a node that still holds a register that the group has removed it.
-func (ad *Admitter) answerRemoved(n *member.State, m *protocol.Message) {
+func (ad *admitter) answerRemoved(n *member.State, m *protocol.Message) {
 	r, _ := ad.NewestRoster()
 	n.SendMessage(m.From.RPC, ad.withDecided(n, protocol.Message{
 		Kind: protocol.MessageAnswer, Seat: m.Seat, Roster: r,
@@ -156,14 +135,14 @@ func (ad *Admitter) answerRemoved(n *member.State, m *protocol.Message) {
 }
 
 // IsAllowed reports whether the configuration lets the named node join this group.
-func (ad *Admitter) IsAllowed(n *member.State, name string) bool {
+func (ad *admitter) IsAllowed(n *member.State, name string) bool {
 	return len(n.Cfg.Allowed) == 0 || slices.Contains(n.Cfg.Allowed, name)
 }
 
-// Enqueue adds a node to the queue for the next roster. The request replaces a queued one from the same node. If it is
+// enqueue adds a node to the queue for the next roster. The request replaces a queued one from the same node. If it is
 // for a child group's slot, it instead replaces the queued request for that slot, unless that has a higher ballot.
-func (ad *Admitter) Enqueue(n *member.State, p Applicant) {
-	b := &ad.Batch
+func (ad *admitter) enqueue(n *member.State, p applicant) {
+	b := &ad.batch
 	if p.Incarnation == 0 {
 		return
 	}
@@ -171,70 +150,70 @@ func (ad *Admitter) Enqueue(n *member.State, p Applicant) {
 		ad.pushAgain(n, p.RPC)
 		return
 	}
-	for i := range b.Queue {
-		switch o := &b.Queue[i]; {
-		case o.Slot != p.Slot && (o.Slot < rules.Slots || p.Slot < rules.Slots): // The requests do not compete.
+	for i := range b.queue {
+		switch o := &b.queue[i]; {
+		case o.slot != p.slot && (o.slot < rules.Slots || p.slot < rules.Slots): // The requests do not compete.
 		// A node with a higher ballot has already asked for this group's slot.
-		case p.Slot < rules.Slots && o.ChildBallot > p.ChildBallot:
+		case p.slot < rules.Slots && o.childBallot > p.childBallot:
 			return
-		case p.Slot < rules.Slots || o.Name == p.Name:
+		case p.slot < rules.Slots || o.Name == p.Name:
 			*o = p
 			return
 		}
 	}
-	if len(b.Queue) >= rules.Slots {
+	if len(b.queue) >= rules.Slots {
 		return
 	}
-	if len(b.Queue) == 0 {
+	if len(b.queue) == 0 {
 		b.since = n.Now
 	}
-	b.Queue = append(b.Queue, p)
+	b.queue = append(b.queue, p)
 }
 
 // allAsked reports whether every allowed node is in the view or in the queue.
-func (ad *Admitter) allAsked(n *member.State) bool {
+func (ad *admitter) allAsked(n *member.State) bool {
 	return len(n.Cfg.Allowed) > 0 && !slices.ContainsFunc(n.Cfg.Allowed, func(name string) bool {
-		e := ad.proposer.Roster.Named(name)
-		return (e == nil || !ad.proposer.InView().Has(e.Slot)) && !slices.ContainsFunc(ad.Batch.Queue, func(p Applicant) bool { return p.Name == name })
+		e := ad.proposer.roster.Named(name)
+		return (e == nil || !ad.proposer.InView().Has(e.Slot)) && !slices.ContainsFunc(ad.batch.queue, func(p applicant) bool { return p.Name == name })
 	})
 }
 
 // admits reports whether the roster in progress admits this incarnation of the node.
-func (b *Batch) admits(p *rules.Peer) bool {
-	if b.Roster == nil {
+func (b *batch) admits(p *rules.Peer) bool {
+	if b.roster == nil {
 		return false
 	}
-	s := b.Roster.Held(p)
+	s := b.roster.Held(p)
 	return s != nil && b.joiners.Has(s.Slot)
 }
 
-// Advance moves the admission forward: it assigns slots, distributes the roster and proposes the view, as far as
+// advance moves the admission forward: it assigns slots, distributes the roster and proposes the view, as far as
 // each is possible now.
-func (ad *Admitter) Advance(n *member.State) {
-	b := &ad.Batch
-	if !ad.proposer.Decided { // Keep sending the roster, because a member that lacks it may be unable to vote.
+func (ad *admitter) advance(n *member.State) {
+	b := &ad.batch
+	if !ad.proposer.decided { // Keep sending the roster, because a member that lacks it may be unable to vote.
 		ad.pushRosters(n)
 		return
 	}
-	if b.Roster == nil && (ad.scheduler.TableDue(n) || len(b.Queue) > 0 && n.Now.Since(b.since) >= ad.JoinWindow(n) && ad.mayAdd(n, ad.awaitsLeader())) {
+	if b.roster == nil && (ad.scheduler.TableDue(n) || len(b.queue) > 0 && n.Now.Since(b.since) >= ad.JoinWindow(n) && ad.mayAdd(n, ad.awaitsLeader())) {
 		ad.AssignSlots(n)
 	}
-	if b.Roster != nil {
-		ad.ProposeJoiners(n)
+	if b.roster != nil {
+		ad.proposeJoiners(n)
 	}
 	ad.pushRosters(n)
 }
 
 // AssignSlots draws up the next roster, including the next table of virtual clusters. A node gets its previous slot
 // if that is free. Otherwise unused slots are preferred to vacated ones.
-func (ad *Admitter) AssignSlots(n *member.State) {
-	b := &ad.Batch
-	busy := ad.proposer.InView().Or(ad.proposer.View.Old)
-	r := ad.proposer.Roster
+func (ad *admitter) AssignSlots(n *member.State) {
+	b := &ad.batch
+	busy := ad.proposer.InView().Or(ad.proposer.view.Old)
+	r := ad.proposer.roster
 	b.urgent = ad.awaitsLeader()
-	var later []Applicant
-	for _, p := range b.Queue {
-		slot := p.Slot
+	var later []applicant
+	for _, p := range b.queue {
+		slot := p.slot
 		switch s := n.Cfg.VoterNamed(r, p.Name); {
 		case ad.displaces(&p):
 			later = append(later, p)
@@ -256,25 +235,25 @@ func (ad *Admitter) AssignSlots(n *member.State) {
 		}
 		busy.Set(slot)
 		b.joiners.Set(slot)
-		r = r.With(rules.Entry{Slot: slot, Peer: p.Peer, Below: p.ChildBallot})
+		r = r.With(rules.Entry{Slot: slot, Peer: p.Peer, Below: p.childBallot})
 	}
-	b.Queue = later
+	b.queue = later
 	if !b.urgent { // A new table must not delay a group that waits for its leader.
-		if table, urgent := ad.scheduler.NextTable(n, r, ad.proposer.View.New.Or(b.joiners)); table != nil {
+		if table, urgent := ad.scheduler.NextTable(n, r, ad.proposer.view.New.Or(b.joiners)); table != nil {
 			r, b.table, b.urgent = &rules.Roster{Seats: r.Seats, Virtual: table}, true, urgent
 		}
 	}
 	if b.joiners.Empty() && !b.table {
 		return
 	}
-	b.Roster, b.version, b.StartedAt, b.pushAt = r, r.Version(), n.Now, n.Now
+	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
 	b.holders = rules.Bitmap{}
 	n.Record.StoreVMTable(r)
 }
 
 // answerNoSlot answers a node for which no slot is free. Above level 0 the node asked for a seat, and the anchor may
 // hold the free seats for a moment longer.
-func (ad *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
+func (ad *admitter) answerNoSlot(n *member.State, p *rules.Peer) {
 	m := protocol.Message{
 		Kind: protocol.MessageAnswer, Instance: n.Reg.Instance,
 		Answer: &protocol.Answer{Status: protocol.AnswerRefused, Why: "the group is full"},
@@ -282,32 +261,32 @@ func (ad *Admitter) answerNoSlot(n *member.State, p *rules.Peer) {
 	switch {
 	case n.Cfg.Level > 0:
 		m.Seat, m.Answer = true, &protocol.Answer{Status: protocol.AnswerTaken, Why: "every seat is taken"}
-	case ad.proposer.InView().Or(ad.Batch.joiners).Len() < rules.Slots:
+	case ad.proposer.InView().Or(ad.batch.joiners).Len() < rules.Slots:
 		// A refusal would keep the node from asking again for several seconds.
 		m.Answer = &protocol.Answer{Status: protocol.AnswerWaiting, Why: "a slot becomes free when the founders have recorded the last removal"}
 	}
 	n.SendMessage(p.RPC, m)
 }
 
-// ProposeJoiners proposes the view with the joining nodes once a quorum holds the roster.
-func (ad *Admitter) ProposeJoiners(n *member.State) {
-	b := &ad.Batch
+// proposeJoiners proposes the view with the joining nodes once a quorum holds the roster.
+func (ad *admitter) proposeJoiners(n *member.State) {
+	b := &ad.batch
 	if !b.holders.Has(n.Reg.Slot) {
 		if n.Record.IsUnsaved() {
 			return
 		}
-		n.HoldRoster(b.Roster)
+		n.HoldRoster(b.roster)
 		b.holders.Set(n.Reg.Slot)
 	}
 	ad.collectHolders(n)
-	waited := n.Now.Since(b.StartedAt)
+	waited := n.Now.Since(b.startedAt)
 	pending, timeout := ad.advanceProbations(n), protocol.JoinerTimeout
 	if !pending.Empty() {
 		timeout = protocol.JoinerTimeout + quarantine.Probes*quarantine.ProbeInterval
 	}
 	ready := b.joiners.And(b.holders).Minus(pending)
 	switch {
-	case !ad.requestsDurable(n, ad.proposer.View.New):
+	case !ad.requestsDurable(n, ad.proposer.view.New):
 		// Too many founders were removed since, and this roster would delay their return.
 		ad.Abandon()
 		return
@@ -334,24 +313,24 @@ func (ad *Admitter) ProposeJoiners(n *member.State) {
 		ad.proposeWith(n, ready)
 		return
 	}
-	n.Children.DropSuperseded(ready.Minus(ad.proposer.View.New), b.Roster)
+	n.Children.DropSuperseded(ready.Minus(ad.proposer.view.New), b.roster)
 	held, gone := n.Children.States, n.Children.Gone
-	n.Children.AcceptEarly(ready, b.Roster)
+	n.Children.AcceptEarly(ready, b.roster)
 	// Nothing was proposed, so no slot has changed hands. Undo AcceptEarly.
-	if ad.proposeWith(n, ready); ad.proposer.Decided {
+	if ad.proposeWith(n, ready); ad.proposer.decided {
 		n.Children.States, n.Children.Gone = held, gone
 		ad.gatherSuccessors(n, ready)
 	}
 }
 
 // proposeWith proposes the view that adds the ready nodes, if that is possible now.
-func (ad *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
-	b := &ad.Batch
+func (ad *admitter) proposeWith(n *member.State, ready rules.Bitmap) {
+	b := &ad.batch
 	switch {
 	case ready.Empty() && !b.table:
 		ad.Abandon()
 		return
-	case !ad.scheduler.MayFollow(n, ad.proposer.View.New.Or(ready), b.Roster):
+	case !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):
 		ad.Abandon() // The joining nodes will ask again.
 		return
 	}
@@ -359,48 +338,48 @@ func (ad *Admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 	if ready.Empty() {
 		why = "virtual clusters changed"
 	}
-	if ad.proposer.Propose(n, ad.proposer.View.New.Or(ready), b.Roster, protocol.Event{Why: why}); ad.proposer.Decided && n.Now.Since(b.StartedAt) >= protocol.AdmissionTimeout {
+	if ad.proposer.propose(n, ad.proposer.view.New.Or(ready), b.roster, protocol.Event{Why: why}); ad.proposer.decided && n.Now.Since(b.startedAt) >= protocol.AdmissionTimeout {
 		// A child group has not reported its state. It may have another leader by now, whose request is in the queue.
 		ad.Abandon()
-	} else if !ad.proposer.Decided {
-		ad.failures.Reassign(ready)
-		if ad.proposer.Tenures == nil {
-			ad.proposer.Tenures = map[uint16]consensus.Tenure{}
+	} else if !ad.proposer.decided {
+		ad.failures.reassign(ready)
+		if ad.proposer.tenures == nil {
+			ad.proposer.tenures = map[uint16]tenure{}
 		}
 		for s := ready.First(); s < rules.Slots; s = ready.Next(s + 1) {
-			since := ad.proposer.View.Seq
-			if ad.proposer.PreviousMembers.Has(s) {
-				since = ad.proposer.SlotHeldSince(s)
+			since := ad.proposer.view.Seq
+			if ad.proposer.previousMembers.Has(s) {
+				since = ad.proposer.slotHeldSince(s)
 			}
-			ad.proposer.Tenures[s] = consensus.Tenure{Round: n.Tally.Round, At: n.Now, Seq: since}
+			ad.proposer.tenures[s] = tenure{round: n.Tally.Round, at: n.Now, seq: since}
 		}
 	}
 }
 
 // Abandon discards the roster in progress. Nodes that have asked since it was drawn up stay in the queue.
-func (ad *Admitter) Abandon() {
-	ad.Batch = Batch{Queue: ad.Batch.Queue, since: ad.Batch.since}
+func (ad *admitter) Abandon() {
+	ad.batch = batch{queue: ad.batch.queue, since: ad.batch.since}
 	ad.scheduler.DiscardTable()
 }
 
-// Finish ends the admission if its view has been decided.
-func (ad *Admitter) Finish() {
-	if b := &ad.Batch; b.Roster != nil && b.version == ad.proposer.View.Roster {
-		ad.Batch, ad.delay = Batch{Queue: b.Queue, since: b.since}, delay{}
+// finish ends the admission if its view has been decided.
+func (ad *admitter) finish() {
+	if b := &ad.batch; b.roster != nil && b.version == ad.proposer.view.Roster {
+		ad.batch, ad.delay = batch{queue: b.queue, since: b.since}, delay{}
 	}
 }
 
 // pushRosters sends the newest roster to the daemons that lack it. Voters and joining nodes come first, because the
 // next view waits for them.
-func (ad *Admitter) pushRosters(n *member.State) {
-	b := &ad.Batch
+func (ad *admitter) pushRosters(n *member.State) {
+	b := &ad.batch
 	if n.Now.Before(b.pushAt) {
 		return
 	}
 	b.pushAt = n.Now.Add(protocol.RosterResendInterval)
 	r, version := ad.NewestRoster()
 	m := ad.RosterMessage(n, r)
-	all := ad.proposer.View.New
+	all := ad.proposer.view.New
 	// Joining nodes get only the batch's roster, because an older one assigns their slots to other nodes.
 	if version == b.version {
 		all = all.Or(b.joiners)
@@ -419,12 +398,12 @@ func (ad *Admitter) pushRosters(n *member.State) {
 }
 
 // lacksRoster reports whether the roster with the given hash must be sent to the daemon in a slot.
-func (ad *Admitter) lacksRoster(n *member.State, slot uint16, version uint64) bool {
-	switch b := &ad.Batch; {
-	case ad.proposer.View.New.Has(slot) && ad.failures.Suspects.Has(slot) && !b.joiners.Has(slot):
+func (ad *admitter) lacksRoster(n *member.State, slot uint16, version uint64) bool {
+	switch b := &ad.batch; {
+	case ad.proposer.view.New.Has(slot) && ad.failures.suspects.Has(slot) && !b.joiners.Has(slot):
 		return false // The member is probably down.
 	// The batch needs a confirmation of its own, even if an abandoned batch had the same roster.
-	case b.Roster != nil && version == b.version:
+	case b.roster != nil && version == b.version:
 		return !b.holders.Has(slot)
 	}
 	return n.Tally.Members[slot].Roster != version
@@ -432,47 +411,47 @@ func (ad *Admitter) lacksRoster(n *member.State, slot uint16, version uint64) bo
 
 // pushAgain resends the roster to a joining node that has repeated its request, and has therefore not received it. It
 // does not send to the other nodes, which would otherwise get one copy for every repeated request.
-func (ad *Admitter) pushAgain(n *member.State, to string) {
-	if r, version := ad.NewestRoster(); version == ad.Batch.version && ad.mayPush(n, to, version) {
+func (ad *admitter) pushAgain(n *member.State, to string) {
+	if r, version := ad.NewestRoster(); version == ad.batch.version && ad.mayPush(n, to, version) {
 		n.SendMessage(to, ad.RosterMessage(n, r))
 	}
 }
 
 // RosterMessage returns the message that asks a daemon to hold r.
-func (ad *Admitter) RosterMessage(n *member.State, r *rules.Roster) protocol.Message {
+func (ad *admitter) RosterMessage(n *member.State, r *rules.Roster) protocol.Message {
 	return ad.withDecided(n, protocol.Message{Kind: protocol.MessageRoster, Roster: r})
 }
 
 // withDecided adds the voters of the last decided view to a message.
-func (ad *Admitter) withDecided(n *member.State, m protocol.Message) protocol.Message {
-	epoch, members := ad.proposer.Committed, ad.proposer.PreviousMembers
+func (ad *admitter) withDecided(n *member.State, m protocol.Message) protocol.Message {
+	epoch, members := ad.proposer.committed, ad.proposer.previousMembers
 	switch c := &n.Reg.Committed; {
-	case ad.proposer.Decided:
-		epoch, members = ad.proposer.View.Seq, ad.proposer.View.New
-	// After an election, PreviousMembers holds the anchor, so use the register's last decided view.
-	case ad.proposer.Before.Seq == 0 && c.Ballot.Generation() == ad.proposer.Ballot.Generation():
+	case ad.proposer.decided:
+		epoch, members = ad.proposer.view.Seq, ad.proposer.view.New
+	// After an election, previousMembers holds the anchor, so use the register's last decided view.
+	case ad.proposer.before.Seq == 0 && c.Ballot.Generation() == ad.proposer.ballot.Generation():
 		epoch, members = c.Seq, c.Members
 	}
-	return n.WithVoters(m, epoch, members, ad.proposer.View.New.Or(ad.Batch.joiners))
+	return n.WithVoters(m, epoch, members, ad.proposer.view.New.Or(ad.batch.joiners))
 }
 
 // NewestRoster returns the roster that every daemon should hold by now, and its hash. The roster of a view under
 // vote takes precedence over that of the next admission.
-func (ad *Admitter) NewestRoster() (*rules.Roster, uint64) {
-	if ad.Batch.Roster != nil && ad.proposer.Decided {
-		return ad.Batch.Roster, ad.Batch.version
+func (ad *admitter) NewestRoster() (*rules.Roster, uint64) {
+	if ad.batch.roster != nil && ad.proposer.decided {
+		return ad.batch.roster, ad.batch.version
 	}
-	return ad.proposer.Roster, ad.proposer.View.Roster
+	return ad.proposer.roster, ad.proposer.view.Roster
 }
 
 // collectHolders counts the members whose kernels report the roster as its holders, because a daemon's own confirmation
 // may be lost. This is safe for founders, whose kernels get a roster only after it is on disk.
-func (ad *Admitter) collectHolders(n *member.State) {
-	b := &ad.Batch
-	all := ad.proposer.View.New.Or(b.joiners)
+func (ad *admitter) collectHolders(n *member.State) {
+	b := &ad.batch
+	all := ad.proposer.view.New.Or(b.joiners)
 	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
-		if n.Tally.Members[s].Roster == b.version && ad.proposer.HeardRecently(n, s) {
-			b.NoteHolder(s, n.Now)
+		if n.Tally.Members[s].Roster == b.version && ad.proposer.heardRecently(n, s) {
+			b.noteHolder(s, n.Now)
 		}
 	}
 }
@@ -483,21 +462,21 @@ func (ad *Admitter) collectHolders(n *member.State) {
 // At level 0, unresponsive daemons delay the view by at most protocol.JoinerTimeout, if their kernels can vote without
 // the roster (rules.HealthStaysIn). A quorum of the next view must still hold the roster, so that every later leader
 // can find it.
-func (ad *Admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
-	b := &ad.Batch
-	if n.IsQuorum(b.holders, ad.proposer.View.New) {
+func (ad *admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
+	b := &ad.batch
+	if n.IsQuorum(b.holders, ad.proposer.view.New) {
 		return true
 	}
-	if n.Now.Since(b.StartedAt) < protocol.JoinerTimeout {
+	if n.Now.Since(b.startedAt) < protocol.JoinerTimeout {
 		return false
 	}
 	vote := b.holders
-	for s := ad.proposer.View.New.First(); s < rules.Slots; s = ad.proposer.View.New.Next(s + 1) {
-		if n.Tally.Members[s].Health&rules.HealthStaysIn != 0 && ad.proposer.HeardRecently(n, s) {
+	for s := ad.proposer.view.New.First(); s < rules.Slots; s = ad.proposer.view.New.Next(s + 1) {
+		if n.Tally.Members[s].Health&rules.HealthStaysIn != 0 && ad.proposer.heardRecently(n, s) {
 			vote.Set(s)
 		}
 	}
-	return n.Cfg.Level == 0 && n.IsQuorum(vote, ad.proposer.View.New) && n.IsQuorum(b.holders, ad.proposer.View.New.Or(ready))
+	return n.Cfg.Level == 0 && n.IsQuorum(vote, ad.proposer.view.New) && n.IsQuorum(b.holders, ad.proposer.view.New.Or(ready))
 }
 
 // A joining node's confirmation proves that it is alive for confirmationTTL. After that, the leader sends it up to
@@ -511,8 +490,8 @@ const (
 // liveJoiners returns the ready nodes that are still alive, and whether that is known yet. Their confirmations may be
 // old, because other nodes, the rate limit for epochs or this daemon itself may have caused a delay. A view that needs
 // the votes of dead nodes would never be decided, so the leader probes their kernels first.
-func (ad *Admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules.Bitmap, known bool) {
-	b := &ad.Batch
+func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules.Bitmap, known bool) {
+	b := &ad.batch
 	every := max(n.Cfg.Interval, minJoinerProbeInterval)
 	since := n.Now.Add(-confirmationTTL)
 	// Accept answers to the last probe regardless of their age. Otherwise a daemon that always wakes late would never
@@ -538,8 +517,8 @@ func (ad *Admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rule
 	return rules.Bitmap{}, false
 }
 
-// NoteHolder records that a daemon or its kernel has confirmed the roster.
-func (b *Batch) NoteHolder(slot uint16, at rules.Time) {
+// noteHolder records that a daemon or its kernel has confirmed the roster.
+func (b *batch) noteHolder(slot uint16, at rules.Time) {
 	b.holders.Set(slot)
 	if b.joiners.Has(slot) {
 		if b.confirmedAt == nil {
@@ -549,37 +528,37 @@ func (b *Batch) NoteHolder(slot uint16, at rules.Time) {
 	}
 }
 
-// IsBusy reports whether any node is being admitted or waits for the next roster.
-func (ad *Admitter) IsBusy() bool { return ad.Batch.Roster != nil || len(ad.Batch.Queue) > 0 }
+// isBusy reports whether any node is being admitted or waits for the next roster.
+func (ad *admitter) isBusy() bool { return ad.batch.roster != nil || len(ad.batch.queue) > 0 }
 
 // InProgress reports whether the leader is distributing a roster that no decided view uses yet.
-func (ad *Admitter) InProgress() bool { return ad.Batch.Roster != nil }
+func (ad *admitter) InProgress() bool { return ad.batch.roster != nil }
 
 // Joiners returns the slots that the roster in progress assigns to joining nodes.
-func (ad *Admitter) Joiners() rules.Bitmap { return ad.Batch.joiners }
+func (ad *admitter) Joiners() rules.Bitmap { return ad.batch.joiners }
 
 // IsRequested reports whether a node waits for the next roster to give it this slot.
-func (ad *Admitter) IsRequested(slot uint16) bool {
-	return slices.ContainsFunc(ad.Batch.Queue, func(p Applicant) bool { return p.Slot == slot })
+func (ad *admitter) IsRequested(slot uint16) bool {
+	return slices.ContainsFunc(ad.batch.queue, func(p applicant) bool { return p.slot == slot })
 }
 
 // NoteHeld records that the sender of m holds the roster in progress, and proposes the view if that was all it needed.
-func (ad *Admitter) NoteHeld(n *member.State, m *protocol.Message) {
-	b := &ad.Batch
-	if b.Roster == nil || m.Version != b.version {
+func (ad *admitter) NoteHeld(n *member.State, m *protocol.Message) {
+	b := &ad.batch
+	if b.roster == nil || m.Version != b.version {
 		return
 	}
-	if s := b.Roster.Held(&m.From); s != nil {
-		b.NoteHolder(s.Slot, n.Now)
-		if ad.proposer.Decided {
-			ad.ProposeJoiners(n) // Joining need not wait for the next round.
+	if s := b.roster.Held(&m.From); s != nil {
+		b.noteHolder(s.Slot, n.Now)
+		if ad.proposer.decided {
+			ad.proposeJoiners(n) // Joining need not wait for the next round.
 		}
 	}
 }
 
 // SendFirstRoster sends the roster of a newly bootstrapped cluster to all of its nodes.
-func (ad *Admitter) SendFirstRoster(n *member.State, r *rules.Roster, ownSlot uint16) {
-	ad.Batch.holders.Set(ownSlot)
+func (ad *admitter) SendFirstRoster(n *member.State, r *rules.Roster, ownSlot uint16) {
+	ad.batch.holders.Set(ownSlot)
 	m := ad.RosterMessage(n, r)
 	for i := range r.Seats {
 		n.SendMessage(r.Seats[i].RPC, m)
@@ -587,17 +566,17 @@ func (ad *Admitter) SendFirstRoster(n *member.State, r *rules.Roster, ownSlot ui
 }
 
 // MarkSpent records that a child group has used up its generations, and reports whether that is new.
-func (ad *Admitter) MarkSpent(slot uint16) bool {
+func (ad *admitter) MarkSpent(slot uint16) bool {
 	known := ad.spent.Has(slot)
 	ad.spent.Set(slot)
 	return !known
 }
 
 // OldestGeneration returns the lowest generation of a child group that this leader has not declared ended.
-func (ad *Admitter) OldestGeneration(slot uint16) uint16 { return ad.supersededBy[slot] }
+func (ad *admitter) OldestGeneration(slot uint16) uint16 { return ad.supersededBy[slot] }
 
 // requestsDurable reports whether the VM requests in the next roster survive a power failure once holders have stored
 // it.
-func (ad *Admitter) requestsDurable(n *member.State, holders rules.Bitmap) bool {
-	return !ad.Batch.table || ad.scheduler.RequestsDurable(n, holders)
+func (ad *admitter) requestsDurable(n *member.State, holders rules.Bitmap) bool {
+	return !ad.batch.table || ad.scheduler.RequestsDurable(n, holders)
 }

@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"fmt"
@@ -17,8 +17,8 @@ type delay struct {
 
 // WhyDelayed explains why a joining node has not been admitted yet. It returns "" if admissions take their usual time.
 // A reason outlives its admission for a moment, because the leader abandons a stuck admission and starts another.
-func (ad *Admitter) WhyDelayed(n *member.State) string {
-	if ad.Batch.Roster != nil && n.Now.Since(ad.Batch.StartedAt) >= protocol.JoinerTimeout {
+func (ad *admitter) WhyDelayed(n *member.State) string {
+	if ad.batch.roster != nil && n.Now.Since(ad.batch.startedAt) >= protocol.JoinerTimeout {
 		ad.delay = delay{ad.obstacle(n), n.Now}
 	}
 	if n.Now.Since(ad.delay.at) > 2*protocol.JoinerTimeout {
@@ -28,17 +28,17 @@ func (ad *Admitter) WhyDelayed(n *member.State) string {
 }
 
 // obstacle describes what the current admission waits for, or returns "" if it waits only for the joiners.
-func (ad *Admitter) obstacle(n *member.State) string {
-	b := &ad.Batch
+func (ad *admitter) obstacle(n *member.State) string {
+	b := &ad.batch
 	switch {
-	case !ad.proposer.Decided:
+	case !ad.proposer.decided:
 		return "a quorum has yet to vote for the next view"
 	case !b.holders.Has(n.Reg.Slot) && n.Record.IsUnsaved():
 		return fmt.Sprintf("%s admits no node until its disk has stored the founder's record; check state_dir there", n.Cfg.Self.Name)
 	case !ad.enoughHold(n, b.joiners):
-		silent := n.NamesOf(rules.Voters(n.Cfg.Level, ad.proposer.View.New).Minus(b.holders))
+		silent := n.NamesOf(rules.Voters(n.Cfg.Level, ad.proposer.view.New).Minus(b.holders))
 		return "too few members have confirmed the next roster; check the daemons, and the disks of founders, on " + hostlist.Fold(silent)
-	case ad.proposer.AwaitsFounders(n, ad.proposer.View.New.Or(b.joiners)):
+	case ad.proposer.awaitsFounders(n, ad.proposer.view.New.Or(b.joiners)):
 		return "a majority of founders has yet to store the last view; check the daemons and disks of " + hostlist.Fold(n.Cfg.Founders)
 	}
 	return ""

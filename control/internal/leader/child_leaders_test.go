@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -15,7 +14,7 @@ import (
 // voter is elected, the group must get the full time to elect a new leader.
 func TestOldAnswerIsNoLongSilence(t *testing.T) {
 	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-	n.lead.Proposer.ElectedAt, n.Tally.Heard[3].AnswerAt = n.Now, n.Now.Add(-time.Minute)
+	n.lead.proposer.electedAt, n.Tally.Heard[3].AnswerAt = n.Now, n.Now.Add(-time.Minute)
 	if !n.lead.KeepsSlot(n.State, 3) {
 		t.Error("the group is removed immediately")
 	}
@@ -33,19 +32,19 @@ func TestLaterGenerationWaits(t *testing.T) {
 	roster := (&rules.Roster{}).With(rules.Entry{
 		Slot: 3, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(1, 4, 0),
 	}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("head", 1)})
-	n.leadWith(consensus.Proposer{Roster: roster, Decided: true, View: rules.Proposal{New: rules.Of(3, 248), Old: rules.Of(3, 248)}})
-	n.lead.Admitter.Admit(n.State, &protocol.Message{
+	n.leadWith(proposer{roster: roster, decided: true, view: rules.Proposal{New: rules.Of(3, 248), Old: rules.Of(3, 248)}})
+	n.lead.admitter.Admit(n.State, &protocol.Message{
 		Kind: protocol.MessageJoin, From: fixture.Peer("b", 101),
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(2, 1, 0)},
 	})
-	if n.lead.Admitter.AssignSlots(n.State); n.lead.Admitter.Batch.Roster != nil || n.lead.Admitter.HasSuccessor(3) {
+	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.batch.roster != nil || n.lead.admitter.hasSuccessor(3) {
 		t.Fatal("the later generation takes the slot immediately")
 	}
 	if n.lead.withhold(n.State); n.lead.withheld.from != rules.Of(3) {
 		t.Fatalf("leases are withheld from %x, want slot 3", n.lead.withheld.from)
 	}
-	n.lead.Proposer.View.New = rules.Of(248)
-	if n.lead.Admitter.AssignSlots(n.State); n.lead.Admitter.Batch.Roster == nil || n.lead.Admitter.Batch.Roster.At(3).Name != "b" {
+	n.lead.proposer.view.New = rules.Of(248)
+	if n.lead.admitter.AssignSlots(n.State); n.lead.admitter.batch.roster == nil || n.lead.admitter.batch.roster.At(3).Name != "b" {
 		t.Error("the later generation does not get the free slot")
 	}
 }

@@ -1,4 +1,4 @@
-package consensus
+package leader
 
 import (
 	"slices"
@@ -34,11 +34,11 @@ func TestReassignedSlotWaitsForEpoch(t *testing.T) {
 	} {
 		n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 		n.Children.IsTop, n.Children.InEpoch = c.top, c.inEpoch
-		n.leadWith(Proposer{
-			Ballot: rules.NewBallot(2, 5, 248), StartSeq: 8, View: rules.Proposal{Seq: 10, New: rules.Of(3, 4, 248)},
-			Tenures: map[uint16]Tenure{3: {Seq: 10}},
+		n.leadWith(proposer{
+			ballot: rules.NewBallot(2, 5, 248), startSeq: 8, view: rules.Proposal{Seq: 10, New: rules.Of(3, 4, 248)},
+			tenures: map[uint16]tenure{3: {seq: 10}},
 		})
-		if got := n.lead.proposer.ReassignedSlots(n.State); got != c.want {
+		if got := n.lead.proposer.reassignedSlots(n.State); got != c.want {
 			t.Errorf("%s: %x, want %x", c.what, got, c.want)
 		}
 	}
@@ -67,12 +67,12 @@ func TestAnchorSettles(t *testing.T) {
 	n.lead.proposer.NoteRecorded(n.State, "a", 6)
 	n.lead.proposer.NoteRecorded(n.State, "b", 6)
 	for i, s := range []uint16{3, 2, 1} {
-		if n.lead.proposer.IsAnchorSettled(n.State) {
+		if n.lead.proposer.isAnchorSettled(n.State) {
 			t.Errorf("the anchor is settled although only %d of 4 voters know it", i)
 		}
-		n.Tally.Members[s].Accepted = n.lead.proposer.View
+		n.Tally.Members[s].Accepted = n.lead.proposer.view
 	}
-	if !n.lead.proposer.IsAnchorSettled(n.State) {
+	if !n.lead.proposer.isAnchorSettled(n.State) {
 		t.Error("the anchor is not settled although 3 of 4 voters know it")
 	}
 }
@@ -86,11 +86,11 @@ func TestRootAnnouncesToAbsentContacts(t *testing.T) {
 		roster.Seats[i].RPC = rpc
 	}
 	n.Role, n.Reg.Instance = member.Leader, 3
-	n.leadWith(Proposer{View: rules.Proposal{New: rules.Of(0, 1, 2, 4)}, Decided: true, Roster: roster})
+	n.leadWith(proposer{view: rules.Proposal{New: rules.Of(0, 1, 2, 4)}, decided: true, roster: roster})
 	notified := func(after time.Duration) (to []string) {
 		n.Now, n.Out = n.Now.Add(after), protocol.Output{}
 		n.NextStepAt = n.Now.Add(time.Hour)
-		n.lead.proposer.Announce(n.State)
+		n.lead.proposer.announce(n.State)
 		for i := range n.Out.Messages {
 			to = append(to, n.Out.Messages[i].To)
 		}
@@ -104,11 +104,11 @@ func TestRootAnnouncesToAbsentContacts(t *testing.T) {
 	if to := notified(time.Second); to != nil || n.NextStepAt != n.Now.Add(time.Second) {
 		t.Errorf("one second later the root notified %v and wakes in %v, want no message and 1s", to, n.NextStepAt.Since(n.Now))
 	}
-	n.lead.proposer.View.New.Set(3)
+	n.lead.proposer.view.New.Set(3)
 	if to := notified(time.Second); to != nil || n.NextStepAt != n.Now.Add(time.Hour) {
 		t.Errorf("with all contacts in the view, the root notified %v and wakes in %v, want no message and no early step", to, n.NextStepAt.Since(n.Now))
 	}
-	n.lead.proposer.View.New.Clear(3)
+	n.lead.proposer.view.New.Clear(3)
 	n.Upper = new(rules.Register)
 	if to := notified(0); to != nil {
 		t.Errorf("a leader below the top level notified %v", to)
@@ -137,12 +137,12 @@ func TestSigningKeyRotatesOnceAllHoldIt(t *testing.T) {
 		{"the last view removed the member that lacks the key", rules.Register{Keys: both, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: both, 3: {old}}, 1},
 	} {
 		n := &testNode{State: &member.State{Reg: c.reg, Tally: &rules.Tally{}, Role: member.Leader}}
-		n.lead.proposer.View = rules.Proposal{New: rules.Of(0, 1, 2), Old: rules.Of(0, 1, 3)}
-		n.lead.proposer.Decided = strings.HasPrefix(c.name, "the last view")
+		n.lead.proposer.view = rules.Proposal{New: rules.Of(0, 1, 2), Old: rules.Of(0, 1, 3)}
+		n.lead.proposer.decided = strings.HasPrefix(c.name, "the last view")
 		for slot, keys := range c.members {
 			n.Tally.Heard[slot].Answered, n.Tally.Members[slot].Keys = 1, keys
 		}
-		if got := n.lead.proposer.SigningKey(n.State); got != c.want {
+		if got := n.lead.proposer.signingKey(n.State); got != c.want {
 			t.Errorf("%s: the leader signs with key %d, want %d", c.name, got, c.want)
 		}
 	}

@@ -1,7 +1,6 @@
-package admission
+package leader
 
 import (
-	"rollcall/control/internal/consensus"
 	"rollcall/control/internal/member"
 	"rollcall/control/rules"
 )
@@ -18,10 +17,10 @@ import (
 // the parent would provide a new range, but all its other groups would be out of the view in the meantime.
 
 // NextGeneration returns the generation in which a child group would be re-formed, or 0 if none is left.
-func (ad *Admitter) NextGeneration(n *member.State, slot uint16) uint16 {
-	first, last := ad.proposer.FirstChildGeneration(), 1<<16-1
+func (ad *admitter) NextGeneration(n *member.State, slot uint16) uint16 {
+	first, last := ad.proposer.firstChildGeneration(), 1<<16-1
 	if !n.Children.IsTop {
-		last = min(last, first+consensus.GenerationsPerParent-1)
+		last = min(last, first+GenerationsPerParent-1)
 	}
 	r, _ := ad.NewestRoster()
 	if entry := r.At(slot); entry != nil {
@@ -35,28 +34,28 @@ func (ad *Admitter) NextGeneration(n *member.State, slot uint16) uint16 {
 
 // Appoint chooses a host to re-form a child group in its next generation. The host takes the group's slot, and
 // starts once the view that includes it is decided.
-func (ad *Admitter) Appoint(n *member.State, p rules.Peer, slot uint16) {
+func (ad *admitter) Appoint(n *member.State, p rules.Peer, slot uint16) {
 	if g := ad.NextGeneration(n, slot); g != 0 {
-		ad.Enqueue(n, Applicant{Peer: p, Slot: slot, ChildBallot: rules.NewBallot(g, 0, 0)})
+		ad.enqueue(n, applicant{Peer: p, slot: slot, childBallot: rules.NewBallot(g, 0, 0)})
 	}
 }
 
 // displaces reports whether an applicant leads a later generation of its group than the slot's current holder. That
 // happens if the parent was re-formed and the leader of the earlier generation asked first. The holder's lease must end
 // before the applicant gets the slot.
-func (ad *Admitter) displaces(p *Applicant) bool {
-	if p.Slot >= rules.Slots || !ad.proposer.InView().Has(p.Slot) {
+func (ad *admitter) displaces(p *applicant) bool {
+	if p.slot >= rules.Slots || !ad.proposer.InView().Has(p.slot) {
 		return false
 	}
-	entry := ad.proposer.Roster.At(p.Slot)
-	return entry != nil && entry.Below.Generation() < p.ChildBallot.Generation()
+	entry := ad.proposer.roster.At(p.slot)
+	return entry != nil && entry.Below.Generation() < p.childBallot.Generation()
 }
 
-// Displaced returns the slots whose holders must give way to the leader of a later generation.
-func (ad *Admitter) Displaced() (b rules.Bitmap) {
-	for i := range ad.Batch.Queue {
-		if p := &ad.Batch.Queue[i]; ad.displaces(p) {
-			b.Set(p.Slot)
+// displaced returns the slots whose holders must give way to the leader of a later generation.
+func (ad *admitter) displaced() (b rules.Bitmap) {
+	for i := range ad.batch.queue {
+		if p := &ad.batch.queue[i]; ad.displaces(p) {
+			b.Set(p.slot)
 		}
 	}
 	return b

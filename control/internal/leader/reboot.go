@@ -1,4 +1,4 @@
-package admission
+package leader
 
 import (
 	"rollcall/control/internal/member"
@@ -33,13 +33,13 @@ type rebootChallenge struct {
 
 // challenge returns the challenge for a node that asks to join as another incarnation of a member. It returns the zero
 // value if an echo would prove nothing.
-func (ad *Admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer) protocol.Inquiry {
+func (ad *admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer) protocol.Inquiry {
 	if p.RPC != entry.RPC || !rules.OtherBoot(entry.Incarnation, p.Incarnation) {
 		return protocol.Inquiry{}
 	}
 	q := ad.inquiries[entry.Slot]
 	if q.incarnation != entry.Incarnation {
-		q = rebootChallenge{entry.Incarnation, protocol.Inquiry{Ballot: ad.proposer.Ballot, At: n.Now}}
+		q = rebootChallenge{entry.Incarnation, protocol.Inquiry{Ballot: ad.proposer.ballot, At: n.Now}}
 		if ad.inquiries == nil {
 			ad.inquiries = map[uint16]rebootChallenge{}
 		}
@@ -49,7 +49,7 @@ func (ad *Admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer
 }
 
 // provesReboot reports whether a join request proves that the member's host has rebooted.
-func (ad *Admitter) provesReboot(entry *rules.Entry, m *protocol.Message) bool {
+func (ad *admitter) provesReboot(entry *rules.Entry, m *protocol.Message) bool {
 	q := ad.inquiries[entry.Slot]
 	return m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation &&
 		rules.OtherBoot(entry.Incarnation, m.From.Incarnation)

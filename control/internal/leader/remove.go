@@ -1,0 +1,132 @@
+package leader
+
+import (
+	"slices"
+	"strings"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
+	"rollcall/control/rules"
+)
+
+// ProposeRemovals proposes one view without all failed members, once no other member is suspected or the wait for
+// the suspects is over.
+func (l *Leader) ProposeRemovals(n *member.State) {
+	t := n.Tally
+	withheld := l.withheldRemovable(n)
+	out := withheld
+	if !l.proposer.decided || l.failures.failed.Or(l.failures.leaving).Or(out).And(l.proposer.view.New).Empty() {
+		return
+	}
+	doubtful := l.failures.suspects.And(l.proposer.view.New).Minus(l.failures.failed)
+	if !l.failures.failed.Minus(l.failures.rebooted).Empty() && !doubtful.Empty() && t.Round+1 < l.failures.removeBy {
+		return
+	}
+	unsure := l.ownLinkInDoubt(n)
+	gone := l.failures.failed.Or(l.failures.leaving).And(l.proposer.view.New)
+	for s := gone.First(); s < rules.Slots; s = gone.Next(s + 1) {
+		if l.admitter.hasSuccessor(s) {
+			continue
+		}
+		if l.failures.rebooted.Has(s) || l.failures.leaving.Has(s) && !l.withheld.from.Has(s) ||
+			l.memberLeaseEnded(n, s) && !l.KeepsSlot(n, s) && !l.cutOff && !unsure {
+			out.Set(s)
+		}
+	}
+	// Members that leave gracefully still vote, so they count towards the quorum.
+	available := l.proposer.view.New.Minus(l.failures.suspects).Minus(l.failures.failed)
+	if out.And(l.failures.failed).Empty() {
+		// No member to be removed has failed, so the removal can wait until a quorum is certain.
+		available = l.answering(n, available)
+	}
+	if l.proposer.awaitsFounders(n, available.Minus(out)) {
+		// Healthy voters stay until the founders have recorded the last view, so that they do not delay the removal of
+		// failed members.
+		out = out.Minus(rules.Voters(n.Cfg.Level, out).Minus(l.failures.failed))
+	}
+	remaining := l.proposer.view.New.Minus(out)
+	if out.Empty() || !n.IsQuorum(available.And(remaining), remaining) || !n.IsQuorum(available, l.proposer.view.New) {
+		return
+	}
+	e, displaced := protocol.Event{Missed: l.failures.firstMissedAt}, l.admitter.displaced()
+	for s := out.First(); s < rules.Slots; s = out.Next(s + 1) {
+		why := l.failures.reasons[s]
+		switch {
+		case l.failures.leaving.Has(s) && n.Cfg.Level > 0 && s < rules.FirstSeat:
+			why = "no longer leads its group"
+		case l.failures.leaving.Has(s):
+			why = "left gracefully"
+		case l.admitter.surplus.Has(s) && !l.failures.failed.Has(s):
+			why = "its seat went to another node"
+		case !l.failures.failed.Has(s) && displaced.Has(s):
+			why = "replaced by a later generation of its group"
+		case !l.failures.failed.Has(s):
+			why = "daemon unresponsive for longer than agent_grace"
+		}
+		e.Evidence = append(e.Evidence, l.evidence(n, s, why))
+	}
+	e.Why = reasonsOf(e.Evidence)
+	l.proposer.removedAsSilent = out.Minus(l.failures.rebooted).Minus(l.failures.leaving).Minus(withheld)
+	// The other members in withheld are removed even if their daemons respond.
+	l.proposer.removedAsStale = out.And(withheld).And(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
+	if n.Children != nil && out.First() < rules.FirstSeat {
+		n.Children.AcceptEarlyIfUnknown(remaining, l.proposer.roster)
+	}
+	l.proposer.propose(n, remaining, l.proposer.roster, e)
+}
+
+// reasonsOf lists the distinct reasons for the removals of one view.
+func reasonsOf(evidence []protocol.Evidence) string {
+	var reasons []string
+	for i := range evidence {
+		if why := evidence[i].Why; !slices.Contains(reasons, why) {
+			reasons = append(reasons, why)
+		}
+	}
+	return strings.Join(reasons, ", ")
+}
+
+// answering returns the members of b that have replied recently, and can therefore be expected to vote. A member that
+// crashed a moment ago is not a suspect yet. If the leader relied on its vote to let another member leave, the
+// remaining members might never reach a quorum.
+func (l *Leader) answering(n *member.State, b rules.Bitmap) rules.Bitmap {
+	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+		if s != n.Reg.Slot && !l.proposer.heardRecently(n, s) {
+			b.Clear(s)
+		}
+	}
+	return b
+}
+
+// evidence returns what the leader has observed about a member that it removes.
+func (l *Leader) evidence(n *member.State, slot uint16, why string) protocol.Evidence {
+	t, h := n.Tally, &n.Tally.Heard[slot]
+	e := protocol.Evidence{
+		Name: n.NameOf(slot), Slot: slot, LastEcho: h.EchoAt, Missed: l.missed(n, slot), Left: l.failures.leaving.Has(slot), Why: why,
+		Round: t.Round, Answered: h.Round, Relayed: t.Relayed.Has(slot),
+	}
+	if entry := l.proposer.roster.At(slot); entry != nil && min(len(entry.Rails), len(n.Cfg.Self.Rails)) > 1 {
+		e.Rails = h.Rails
+	}
+	if t.Doubtful.Has(slot) {
+		e.Through = n.NamesOf(t.AsksThrough())
+	}
+	return e
+}
+
+// memberLeaseEnded reports whether a member's lease has certainly ended. The lease of an accused member had ended when
+// the previous leader accused it, and it cannot have been extended unless the member has answered since.
+func (l *Leader) memberLeaseEnded(n *member.State, slot uint16) bool {
+	return l.failures.accused.Has(slot) && !l.proposer.hasHeardFrom(n, slot) || l.proposer.hasLeaseEnded(n, n.Tally.Heard[slot].EchoAt)
+}
+
+// NoteLeave schedules the removal of a member that leaves gracefully.
+func (l *Leader) NoteLeave(n *member.State, from *rules.Peer) {
+	switch s := l.proposer.roster.Held(from); {
+	case s == nil || !l.proposer.view.New.Has(s.Slot):
+	case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:
+		l.noteRetired(n, s.Slot)
+	default:
+		l.failures.leaving.Set(s.Slot)
+	}
+}

@@ -1,0 +1,152 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"rollcall/control/internal/member"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// considerTransfer ends the term if this node is leaving, if its link is failing, or if another node is preferred.
+func (l *Leader) considerTransfer(n *member.State) Ending {
+	if n.Leaving && l.proposer.decided && !n.Now.Before(l.leaveAt) {
+		if e := l.leave(n); e.Next != Continue {
+			return e
+		}
+	}
+	if successors := l.reachableVoters(n); l.isOwnLinkFailing(n) && !successors.Empty() {
+		n.BlamedOwnLinkAt = n.Now
+		return l.transfer(n, successors, "a majority of the members does not answer this node directly")
+	}
+	if l.shouldYield(n) {
+		n.YieldedAt = n.Now
+		return l.transfer(n, l.preferred, "that node is preferred as the leader")
+	}
+	return Ending{}
+}
+
+// reachableVoters returns the voters on other hosts that answered the last round directly.
+func (l *Leader) reachableVoters(n *member.State) rules.Bitmap {
+	return l.proposer.OtherVoters(n).Minus(n.Tally.Doubtful).Minus(l.failures.suspects)
+}
+
+// LeaveNow ends the term of a leader that the operator has asked to leave, as soon as that is possible.
+func (l *Leader) LeaveNow(n *member.State) Ending {
+	l.leaveAt = n.Now
+	return l.leave(n)
+}
+
+// leave transfers leadership to a voter that stays. The last voter closes the instance instead.
+func (l *Leader) leave(n *member.State) Ending {
+	others := rules.Voters(n.Cfg.Level, l.proposer.view.New)
+	others.Clear(n.Reg.Slot)
+	switch stay := others.Minus(l.failures.leaving); {
+	case !stay.Empty():
+		return l.transfer(n, stay, "this node is leaving")
+	case !others.Empty(): // All other voters are leaving too, and the leader removes them first.
+	// Keep sending heartbeats, because no other node is left to notify the removed members.
+	case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():
+	case !l.childGroupsHaveOthers(n): // Otherwise the leader stays until one of those members has a seat.
+		return Ending{Next: Close}
+	}
+	return Ending{}
+}
+
+// childGroupsHaveOthers reports whether the child groups have any member besides this leader's host.
+func (l *Leader) childGroupsHaveOthers(n *member.State) bool {
+	if n.Children == nil {
+		return false
+	}
+	groups := l.proposer.view.New
+	for s := groups.First(); s < rules.FirstSeat; s = groups.Next(s + 1) {
+		if g := n.Children.At(s); g != nil {
+			for m := range g.All() {
+				if m.Name != n.Cfg.Self.Name {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// transfer ends the term, and asks the first responsive successor among the given members to campaign. If none is
+// responsive, it asks the first of them all.
+func (l *Leader) transfer(n *member.State, among rules.Bitmap, why string) Ending {
+	to := l.proposer.askToLead(n, cmp.Or(l.proposer.responsive(n, among), among))
+	return Ending{StepDown, fmt.Sprintf("transferred leadership to %s: %s", n.NameOf(to), why)}
+}
+
+// OfferLeadership asks a responsive member to take over, because this leader's daemon is about to stop. The kernel
+// would keep sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
+//
+// Unlike in transfer, the heartbeats continue until the register promises the successor's ballot. The group therefore
+// keeps its leader if the successor's daemon is stopping too, as all daemons do in an upgrade. A leader that was just
+// elected makes no offer, because leases would expire if the leadership moved again before they are extended.
+func (l *Leader) OfferLeadership(n *member.State) {
+	if to := l.proposer.responsive(n, l.reachableVoters(n)); !to.Empty() && n.Now.Since(l.proposer.electedAt) >= n.Reg.Calm() {
+		l.proposer.askToLead(n, to)
+	}
+}
+
+// responsive returns the members of a set whose kernels answered recently and whose daemons are running.
+func (p *proposer) responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
+	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+		if n.MemberStates != nil && n.MemberStates[s] == view.Alive && p.heardRecently(n, s) {
+			awake.Set(s)
+		}
+	}
+	return awake
+}
+
+// askToLead asks the first successor in a set to start an election, and returns its slot.
+func (p *proposer) askToLead(n *member.State, of rules.Bitmap) (successor uint16) {
+	successor = n.FirstSuccessor(of, n.Reg.Slot)
+	n.SendFrame(rules.Of(successor), rules.Frame{Kind: rules.KindHandOver, To: successor, Ballot: p.ballot})
+	return successor
+}
+
+// A leader yields to a member that the operator prefers. A change of leader interrupts all leases for a few intervals,
+// so the successor must have been healthy for yieldAfter. In case the successor cannot keep the leadership, a node
+// yields at most once per yieldInterval.
+const (
+	yieldAfter    = 10 * time.Second
+	yieldInterval = time.Minute
+)
+
+// shouldYield reports whether the leader should transfer leadership to a preferred member now. It does not while any
+// other change is in progress.
+func (l *Leader) shouldYield(n *member.State) bool {
+	if n.Cfg.Preferences == nil {
+		return false
+	}
+	healthy := l.preferredMembers(n)
+	switch both := l.preferred.And(healthy); {
+	case both.Empty():
+		l.preferred, l.preferredSince = healthy, n.Now
+		return false
+	default:
+		l.preferred = both
+	}
+	if due := l.preferredSince.Add(yieldAfter); n.Now.Before(due) {
+		n.WakeAt(due)
+	}
+	busy := !l.proposer.decided || n.Leaving || l.admitter.isBusy() || !l.failures.all().And(l.proposer.view.New).Empty()
+	return !busy && n.Now.Since(l.preferredSince) >= yieldAfter && (n.YieldedAt == 0 || n.Now.Since(n.YieldedAt) >= yieldInterval)
+}
+
+// preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
+// kernel answers directly and its daemon is running.
+func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
+	own := n.Cfg.Preferences[n.Cfg.Self.Name]
+	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
+	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
+		if n.Cfg.Preferences[n.NameOf(s)] >= own || n.MemberStates[s] != view.Alive || !l.proposer.heardRecently(n, s) {
+			healthy.Clear(s)
+		}
+	}
+	return healthy
+}
