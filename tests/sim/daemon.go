@@ -267,6 +267,8 @@ type snapshot struct {
 	tallies   [control.Levels]*control.Tally
 	// members holds, for each tally, the slots whose entries are filled in.
 	members [control.Levels]control.Bitmap
+	// named holds, for each level, the slots that any roster has listed. No tally has heard from another slot.
+	named [control.Levels]control.Bitmap
 }
 
 // registers copies the registers into the snapshot, as a data plane does.
@@ -284,7 +286,10 @@ func (h *host) snapshot() {
 	seen := &h.w.seen
 	for level := range h.w.Top + 1 {
 		t, from, of := seen.tallies[level], h.kernel.Tallies[level], h.daemon.Watch(level)
-		t.Asking, t.Heard = from.Asking, from.Heard
+		t.Asking = from.Asking
+		for s := seen.named[level].First(); s < control.Slots; s = seen.named[level].Next(s + 1) {
+			t.Heard[s] = from.Heard[s]
+		}
 		old := seen.members[level].Minus(of)
 		for s := old.First(); s < control.Slots; s = old.Next(s + 1) {
 			t.Members[s] = control.Member{}

@@ -220,16 +220,3 @@ func TestNoGracePeriodWithADaemonThatLacksHealthDisks(t *testing.T) {
 	s.cutOff(gone)
 	s.restartsAfter(0, gone)
 }
-
-// TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and operator commands.
-func TestSeedsWithLocalDisks(t *testing.T) {
-	playSeeds(t, func(seed uint64) Options {
-		o := Draw(seed)
-		if groups := DrawGroups(seed); seed%4 == 0 && groups.Top == 1 {
-			o = groups
-		}
-		o.Virtual, o.Pauses = o.Class != Calm, false
-		o.LocalDisks, o.Grace = true, time.Duration(10+seed%90)*o.Interval
-		return o
-	}, 100)
-}

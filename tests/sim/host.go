@@ -151,13 +151,13 @@ func (h *host) receive(fl *flight) {
 	}
 	f := &fl.frame
 	if h.acceptsKey != nil && !h.acceptsKey[f.Key] {
-		h.w.traceFrame(h, fl, control.ReasonUnknownKey)
+		h.w.traceFrame(h, fl, f.Kind, control.ReasonUnknownKey)
 		return
 	}
 	if ask := f.Kind == control.KindBeat || f.Kind == control.KindPrepare || f.Kind == control.KindProbe || f.Kind == control.KindHandOver; ask && h.w.beforeRequest != nil {
 		h.w.beforeRequest(h, f)
 	}
-	now, level, from, round := h.Clock(), f.Level, f.From, f.Round
+	now, kind, level, from, round := h.Clock(), f.Kind, f.Level, f.From, f.Round // Serve turns a request into its reply.
 	p, o := h.Kernel(level).Serve(now, f)
 	if h.w.afterReply != nil && o.Reason == control.ReasonEchoTaken {
 		h.w.afterReply(h, p)
@@ -165,7 +165,7 @@ func (h *host) receive(fl *flight) {
 	if level == 0 {
 		h.led.received(o.Reason, from, round, now)
 	}
-	h.w.traceFrame(h, fl, o.Reason)
+	h.w.traceFrame(h, fl, kind, o.Reason)
 	h.Served(level, false)
 	if to := h.routes.To(level, f.To); o.PassOn && to != nil {
 		h.w.net.transmit(h, to, *f)
@@ -238,6 +238,9 @@ func (h *host) ObserveRequest(o *control.Outgoing) {
 }
 
 func (h *host) Route(level uint8, r *control.Roster) {
+	for i := range r.Seats {
+		h.w.seen.named[level].Set(r.Seats[i].Slot)
+	}
 	h.routes.Name(level, r, func(e *control.Entry) *host { return h.w.hostOf(e.RPC) })
 }
 

@@ -29,7 +29,7 @@ type flight struct {
 	from  *host
 }
 
-// message is a message in transit. It is encoded, so that sender and receiver cannot share memory by accident.
+// message is a message in transit. It is encoded, so that the receiver gets only what the wire carries.
 type message struct {
 	body []byte
 }
@@ -153,13 +153,9 @@ func (h *host) deliver(l *message) {
 	if !h.up || h.pause.on || a.state == daemonDead || len(a.inbox) >= inboxMax || a.state == daemonStopped && h.w.chance(0.5) {
 		return
 	}
-	m := new(control.Message)
-	if err := json.Unmarshal(l.body, m); err != nil {
-		h.w.fail("contract", "%s cannot decode %s: %v", h.name, clip(l.body), err)
-		return
-	}
-	if err := m.Validate(); err != nil {
-		h.w.fail("contract", "%s received a message that is not valid: %v", h.name, err)
+	m, err := h.w.decoded.decode(l.body)
+	if err != nil {
+		h.w.fail("contract", "%s %v", h.name, err)
 		return
 	}
 	a.inbox = append(a.inbox, m)

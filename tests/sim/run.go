@@ -33,6 +33,9 @@ type Result struct {
 	Simulated time.Duration
 }
 
+// GCPercent is the setting of the garbage collector for programs that perform many runs.
+const GCPercent = 800
+
 // Run performs one run. If trace is not nil, it receives one line per event.
 func Run(o Options, trace func(line string)) (res Result) {
 	w := New(o, trace)
@@ -77,6 +80,11 @@ func Run(o Options, trace func(line string)) (res Result) {
 		began := w.Now
 		res.Outcome = w.runLivenessPhase()
 		res.Took = w.Now - began
+	}
+	if err := w.decoded.verify(); err != nil && w.failure == nil {
+		if w.fail("contract", "%v", err); w.failure != nil {
+			res.Outcome = Safety
+		}
 	}
 	return res
 }

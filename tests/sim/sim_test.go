@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -29,6 +30,12 @@ const (
 	fixedOfGroups = 150
 	fixedOfStalls = 200
 )
+
+// TestMain collects garbage less often, because the runs allocate much and keep little.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(GCPercent)
+	m.Run()
+}
 
 func tracer() func(string) {
 	if !*flagTrace {
@@ -58,6 +65,12 @@ func TestSeedsOfGroups(t *testing.T) { playSeeds(t, DrawGroups, fixedOfGroups) }
 
 // TestSeedsOfStalls plays random runs in which the network stalls.
 func TestSeedsOfStalls(t *testing.T) { playSeeds(t, DrawStalls, fixedOfStalls) }
+
+// TestSeedsWithRelays plays random runs of several groups under the rules of a large cluster.
+func TestSeedsWithRelays(t *testing.T) { playSeeds(t, drawRelays, 80) }
+
+// TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and operator commands.
+func TestSeedsWithLocalDisks(t *testing.T) { playSeeds(t, drawLocalDisks, 100) }
 
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()

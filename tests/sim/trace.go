@@ -11,14 +11,14 @@ import (
 
 var kindNames = [...]string{"?", "beat", "echo", "prepare", "promise", "probe", "answer", "handover"}
 
-// traceFrame traces the arrival of a frame.
-func (w *World) traceFrame(to *host, fl *flight, reason control.Reason) {
+// traceFrame traces the arrival of a frame of the given kind.
+func (w *World) traceFrame(to *host, fl *flight, arrivedAs control.Kind, reason control.Reason) {
 	if w.trace == nil {
 		return
 	}
 	f := &fl.frame
 	kind := kindNames[0]
-	if k := int(f.Kind); k < len(kindNames) {
+	if k := int(arrivedAs); k < len(kindNames) {
 		kind = kindNames[k]
 	}
 	w.tracef(to.id, kind, "from %-5s %-10v round %-5d %s", fl.from.name, f.Ballot, f.Round, reason)

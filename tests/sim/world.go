@@ -22,6 +22,7 @@ type World struct {
 	ranked    []*host // ranked lists the founders, then the other contacts, then the remaining hosts.
 	net       network
 	messages  world.Slab[message]
+	decoded   messageCache
 	ledger    ledger
 	reach     reach
 	vmChecker *vms.Checker
@@ -62,7 +63,7 @@ func (v *Violation) Error() string {
 // New returns a world whose hosts are all powered off.
 func New(o Options, trace func(line string)) *World {
 	o.Rails = max(o.Rails, 1)
-	w := &World{Options: o, trace: trace}
+	w := &World{Options: o, trace: trace, decoded: messageCache{}}
 	w.rng = rand.New(rand.NewPCG(o.Seed, 0x776f726c64))
 	for level := range w.Top + 1 {
 		w.seen.tallies[level] = new(control.Tally)

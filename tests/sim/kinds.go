@@ -1,0 +1,42 @@
+package sim
+
+import "time"
+
+// Kind is a family of random runs. Changing how a kind draws its options changes the run of every seed, and mutants
+// depend on particular seeds. A new class of fault therefore gets a new kind.
+type Kind struct {
+	Name string // Name selects the kind in the commands of tests/soak and tests/mutants/oracle.
+	Test string // Test is the test of this package that plays the kind's fixed seeds and replays any seed.
+	Draw func(seed uint64) Options
+}
+
+// Kinds lists all kinds of random runs.
+var Kinds = []Kind{
+	{"sim", "TestSeeds", Draw},
+	{"groups", "TestSeedsOfGroups", DrawGroups},
+	{"stalls", "TestSeedsOfStalls", DrawStalls},
+	{"relays", "TestSeedsWithRelays", drawRelays},
+	{"local-disks", "TestSeedsWithLocalDisks", drawLocalDisks},
+}
+
+// drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and
+// retries back off. Every second run has network stalls.
+func drawRelays(seed uint64) Options {
+	o := DrawGroups(seed)
+	if seed%2 == 0 {
+		o = DrawStalls(seed)
+	}
+	o.Relays = true
+	return o
+}
+
+// drawLocalDisks returns the options of a run whose VMs have local disks, so that V6 applies.
+func drawLocalDisks(seed uint64) Options {
+	o := Draw(seed)
+	if groups := DrawGroups(seed); seed%4 == 0 && groups.Top == 1 {
+		o = groups
+	}
+	o.Virtual, o.Pauses = o.Class != Calm, false
+	o.LocalDisks, o.Grace = true, time.Duration(10+seed%90)*o.Interval
+	return o
+}
