@@ -206,9 +206,7 @@ lint: vet ## check format, go.mod, vet and staticcheck
 
 .PHONY: soak
 soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
-	go test ./tests/sim -count=1 -v -timeout 0 -run TestSeeds -args -seconds $$(($(SECONDS) / 7))
-	go test ./tests/explore -count=1 -v -timeout 0 -run 'TestWalks(OfGroups)?$$' -args -seed 0 -seconds $$(($(SECONDS) / 7))
-	go run ./tests/mutants/oracle -check stall-walks -from $$(date +%s) -seeds 1000000 -during $$(($(SECONDS) / 7))s
+	go run ./tests/soak -during $(SECONDS)s
 
 .PHONY: scale
 scale: ## simulate faults in clusters of SIZES (1,950 to 63,488) nodes

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/tests/explore"
+	"rollcall/tests/sim"
+)
+
+// kind is a family of random runs.
+type kind struct {
+	name   string
+	play   func(seed uint64) error // play performs one run and returns the violation that it found, or nil.
+	replay string                  // replay is the format of the command that traces the run of a seed.
+
+	started, failed uint64
+	spent, longest  time.Duration // spent and longest are the total and the maximum duration of the finished runs.
+}
+
+// allKinds returns the kinds of both simulators. If only is not empty, they check no other guarantee.
+func allKinds(only string) (kinds []*kind) {
+	for _, k := range sim.Kinds {
+		kinds = append(kinds, &kind{
+			name: k.Name, replay: "go test ./tests/sim -v -run '" + k.Test + "$' -args -seed %d -trace",
+			play: func(seed uint64) error {
+				o := k.Draw(seed)
+				o.Only = only
+				if v := sim.Run(o, nil).Violation; v != nil {
+					return v
+				}
+				return nil
+			},
+		})
+	}
+	walk := func(openings []*explore.Opening, seed uint64) error {
+		_, r := explore.Walks(openings, seed, 1, time.Hour, only, nil)
+		return r.Violation
+	}
+	walkStalls := func(openings []*explore.Opening, seed uint64) error { return explore.WalkStalls(openings, seed, nil) }
+	return append(kinds,
+		explorerKind("walks", explore.Openings, walk),
+		explorerKind("group-walks", explore.OpeningsOfGroups, walk),
+		explorerKind("stall-walks", explore.StallOpenings, walkStalls))
+}
+
+// explorerKind returns a kind of walk. Openings are expensive to build and must not be shared between goroutines, so
+// each walk borrows a set that no other walk is using.
+func explorerKind(name string, build func() []*explore.Opening, walk func([]*explore.Opening, uint64) error) *kind {
+	idle := make(chan []*explore.Opening, runtime.GOMAXPROCS(0))
+	for range cap(idle) {
+		idle <- build()
+	}
+	return &kind{
+		name: name, replay: "go run ./tests/mutants/oracle -check " + name + " -from %d -seeds 1 -trace",
+		play: func(seed uint64) error {
+			openings := <-idle
+			defer func() { idle <- openings }()
+			return walk(openings, seed)
+		},
+	}
+}
+
+// selectKinds returns the kinds in a list of names that are separated by commas, or all kinds if the list is empty.
+func selectKinds(all []*kind, list string) (selected []*kind, err error) {
+	if list == "" {
+		return all, nil
+	}
+	var known []string
+	for _, k := range all {
+		known = append(known, k.name)
+	}
+	for name := range strings.SplitSeq(list, ",") {
+		i := slices.Index(known, name)
+		if i < 0 {
+			return nil, fmt.Errorf("unknown kind %q; use %s", name, strings.Join(known, ", "))
+		}
+		if !slices.Contains(selected, all[i]) {
+			selected = append(selected, all[i])
+		}
+	}
+	return selected, nil
+}
+
+// playSafely is like play, but returns a panic as an error.
+func (k *kind) playSafely(seed uint64) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v", p)
+		}
+	}()
+	return k.play(seed)
+}
