@@ -13,7 +13,8 @@ import (
 // never what a daemon believes. It has three rules:
 //
 //  1. When a leader first proposes to remove a node or a group, a quorum must have existed that could not reach it.
-//     That must have lasted long enough to miss rounds, and must still have been true a moment ago.
+//     That must have lasted long enough to miss rounds, and must still have been true a moment ago. A restart of
+//     the top level may omit a node or a group on the same grounds.
 //  2. A node leaves the cluster's view only through such a removal.
 //  3. Soon after the last stall, all nodes share one valid view.
 
@@ -24,7 +25,7 @@ type reach struct {
 	latest  *view.ClusterView
 }
 
-// period is a span of time in which no port changed. It ends when the next period starts.
+// period is a span of time in which no port changed and no group decided a view. It ends when the next period starts.
 type period struct {
 	from time.Duration
 	side []int // by host: hosts that can exchange traffic in both directions have the same number
@@ -84,39 +85,76 @@ func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:],
 // checkStallRemovals applies rule 1 to a proposal that no leader has made before.
 func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
 	w, last := l.w, l.last[of]
-	if w.Class != Stalls || last == nil || last.generation != p.Ballot.Generation() || last.seq >= p.Seq {
+	if w.Class != Stalls || last == nil || last.seq >= p.Seq {
 		return
 	}
-	top := l.electorateOf(groupKey{of.instance, w.Top, 0})
+	if last.generation != p.Ballot.Generation() {
+		if of.level == w.Top {
+			l.excuseUnreachable(last)
+		}
+		return
+	}
 	gone := last.proposal.New.Minus(p.New)
 	for slot := gone.First(); slot < control.Slots; slot = gone.Next(slot + 1) {
-		if of.level == 0 {
-			l.checkNodeRemoval(top, last, l.rosters[last.proposal.Roster].At(slot))
-		} else if slot < control.FirstSeat {
-			l.checkGroupRemoval(top, groupKey{of.instance, 0, slot})
+		// The removal of nodes that the cluster's view does not contain is harmless.
+		if c := l.removableIn(last, slot); slices.ContainsFunc(c.incarnations, w.reach.inView) {
+			w.reach.excuse(c)
+			if why := w.reach.whyKeep(w, c); why != "" {
+				w.fail("G12", "a leader proposes to remove %s, although %s", c.name, why)
+			}
 		}
 	}
 }
 
-// checkNodeRemoval requires that a quorum of the node's group could not reach it. One host that can reach no other
-// is such a quorum only if it also decides for the whole cluster.
+// excuseUnreachable allows a restart of the top level to omit each node or group of its last view that a quorum of
+// that view cannot reach.
+func (l *ledger) excuseUnreachable(last *decision) {
+	members := last.proposal.New
+	for slot := members.First(); slot < control.Slots; slot = members.Next(slot + 1) {
+		if c := l.removableIn(last, slot); len(c.incarnations) > 0 && l.w.reach.whyKeep(l.w, c) == "" {
+			l.w.reach.excuse(c)
+		}
+	}
+}
+
+// removable is a node or a group that a leader might remove.
+type removable struct {
+	name         string
+	incarnations []uint64           // incarnations lists the nodes that would leave the cluster's view.
+	unreachable  func(*period) bool // unreachable reports whether a period counts as evidence for the removal.
+}
+
+// removableIn returns the node or group in a slot of a decided view. It has no incarnations if the slot is a seat.
+func (l *ledger) removableIn(last *decision, slot uint16) removable {
+	top := l.electorateOf(groupKey{last.instance, l.w.Top, 0})
+	switch {
+	case last.level == 0:
+		return l.removableNode(top, last, l.rosters[last.proposal.Roster].At(slot))
+	case slot < control.FirstSeat:
+		return l.removableGroup(top, groupKey{last.instance, 0, slot})
+	}
+	return removable{}
+}
+
+// removableNode requires that a quorum of the node's group could not reach it. One host that can reach no other is such
+// a quorum only if it also decides for the whole cluster.
 //
-// A period that began before the group's last view was decided may also be judged by the view before it, because the
-// leader gathered its evidence under that view.
-func (l *ledger) checkNodeRemoval(top electorate, last *decision, node *control.Entry) {
+// A period before the group's last view was decided may also be judged by the view before it, because the leader
+// gathered its evidence under that view.
+func (l *ledger) removableNode(top electorate, last *decision, node *control.Entry) removable {
 	h := l.w.hostNamed(node.Name)
 	current, previous := l.electorateIn(last.groupKey, last), l.electorateIn(last.groupKey, last.previous)
-	l.requireUnreachable(node.Name, []uint64{node.Incarnation}, func(p *period) bool {
+	return removable{node.Name, []uint64{node.Incarnation}, func(p *period) bool {
 		cutOffFrom := func(group electorate) bool {
 			side := group.quorumSide(p)
 			return side >= 0 && side != p.side[h.id] && (!p.alone(side) || side == top.quorumSide(p))
 		}
 		return cutOffFrom(current) || p.from < last.at && cutOffFrom(previous)
-	})
+	}}
 }
 
-// checkGroupRemoval requires that a quorum of the seats could not reach a quorum of the group.
-func (l *ledger) checkGroupRemoval(top electorate, of groupKey) {
+// removableGroup requires that a quorum of the seats could not reach a quorum of the group.
+func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	var incarnations []uint64
 	if v := l.w.reach.latest; v != nil && v.Group(of.group) != nil {
 		for m := range v.Group(of.group).All() {
@@ -124,22 +162,22 @@ func (l *ledger) checkGroupRemoval(top electorate, of groupKey) {
 		}
 	}
 	group := l.electorateOf(of)
-	l.requireUnreachable(fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
+	return removable{fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
 		side := top.quorumSide(p)
 		return side >= 0 && side != group.quorumSide(p)
-	})
+	}}
 }
 
-// requireUnreachable fails the run unless the condition held for long enough, and recently enough, to justify a
-// removal now. A removal of nodes that the cluster's view does not contain is harmless.
-func (l *ledger) requireUnreachable(what string, incarnations []uint64, unreachable func(*period) bool) {
-	w, r := l.w, &l.w.reach
-	if !slices.ContainsFunc(incarnations, r.inView) {
-		return
-	}
-	for _, i := range incarnations {
+// excuse allows the nodes to leave the cluster's view.
+func (r *reach) excuse(c removable) {
+	for _, i := range c.incarnations {
 		r.excused[i] = true
 	}
+}
+
+// whyKeep returns the reason why a node or group must not be removed now. It returns "" if the node or group was
+// unreachable for long enough, and recently enough.
+func (r *reach) whyKeep(w *World, c removable) string {
 	// A leader learns that the network is back from its next round, and may propose until that round is over.
 	recent := 2 * w.Interval
 	// A silent leader is removed after ceil(k/2) probes, whose first and last are this far apart. A shorter stall never
@@ -148,19 +186,20 @@ func (l *ledger) requireUnreachable(what string, incarnations []uint64, unreacha
 	var total time.Duration
 	lastAt, end := time.Duration(-1), w.Now
 	for i := len(r.periods) - 1; i >= 0 && total < least; i-- {
-		if p := &r.periods[i]; unreachable(p) {
+		if p := &r.periods[i]; c.unreachable(p) {
 			total, lastAt = total+end-p.from, max(lastAt, end)
 		}
 		end = r.periods[i].from
 	}
 	switch {
 	case lastAt < 0:
-		w.fail("G12", "a leader proposes to remove %s, although no quorum ever failed to reach it", what)
+		return "no quorum ever failed to reach it"
 	case w.Now-lastAt > recent:
-		w.fail("G12", "a leader proposes to remove %s, although no quorum has failed to reach it for %v", what, w.Now-lastAt)
+		return fmt.Sprint("no quorum has failed to reach it for ", w.Now-lastAt)
 	case total < least:
-		w.fail("G12", "a leader proposes to remove %s, although a quorum failed to reach it for only %v", what, total)
+		return fmt.Sprint("a quorum failed to reach it for only ", total)
 	}
+	return ""
 }
 
 // inView reports whether the cluster's latest view contains the incarnation.
@@ -185,7 +224,6 @@ func (r *reach) published(w *World, v *view.ClusterView) {
 		return
 	}
 	if r.latest = v; last == nil {
-		r.excused = map[uint64]bool{}
 		return
 	}
 	for m := range last.Top.All() {
@@ -195,8 +233,20 @@ func (r *reach) published(w *World, v *view.ClusterView) {
 		if !r.excused[m.Incarnation] {
 			w.fail("G12", "epoch %d lacks %s, although no leader had grounds to remove it", v.Epoch(), m.Name)
 		}
-		delete(r.excused, m.Incarnation)
+		// A group may return with a view that predates a removal which it has decided. The excuse must outlast that.
+		if w.ledger.isInItsGroup(v.Instance, m) {
+			delete(r.excused, m.Incarnation)
+		}
 	}
+}
+
+// isInItsGroup reports whether the latest decided view of a node's group contains the node's incarnation.
+func (l *ledger) isInItsGroup(instance uint32, m view.Identity) bool {
+	c := l.last[groupKey{instance, 0, l.w.hostNamed(m.Name).group}]
+	if c == nil || !c.proposal.New.Has(m.Slot) {
+		return false
+	}
+	return l.rosters[c.proposal.Roster].At(m.Slot).Incarnation == m.Incarnation
 }
 
 // rejoinWithin bounds the time from the end of the last stall until all nodes share one valid view.

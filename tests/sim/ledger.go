@@ -154,6 +154,9 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 	l.newest[of] = max(l.newest[of], k.seq)
 	if last := l.last[of]; last == nil || last.before(k) {
 		l.last[of], c.previous = c, last
+		if l.w.Class == Stalls && k.level == 0 { // No period spans a decision, so each period has one view.
+			l.w.reach.record(l.w)
+		}
 	}
 	top := k.level == l.w.Top
 	if _, ok := l.began[k.life()]; top && !ok {
@@ -395,7 +398,7 @@ func (h *host) checkRecord(before, after *control.InstanceRecord) {
 	}
 }
 
-// The following functions check epochs, the views that the top level of a cluster with several groups decides. All
+// The following functions check epochs, the views that the top level of a cluster decides. All
 // hosts must install the same view for an epoch (G1), and must not go back (G2). A host must not have a valid view if
 // it was removed (G4) or belongs to an earlier life of the cluster (G3).
 
@@ -412,22 +415,22 @@ func (e *epochs) start() {
 	*e = epochs{hashes: map[[2]uint64]uint64{}, members: map[uint64]*host{}, removed: map[uint64]*host{}, liveRemoved: map[uint64]int{}}
 }
 
-// checkEpoch checks a cluster view v that a host publishes after before. It does nothing in a cluster of one group,
-// whose epochs are the group's views.
+// checkEpoch checks a cluster view v that a host publishes after before. It identifies a view as programs do, by
+// instance and epoch and without the generation.
 func (l *ledger) checkEpoch(h *host, before, v *view.ClusterView) {
-	if l.w.Top == 0 {
-		return
-	}
 	e := &l.epochs
 	l.w.tracef(h.id, "epoch", "%d of instance %d, %d members, led by %s", v.Epoch(), v.Instance, v.Top.Len(), v.Leader)
 	if before != nil && (v.Instance < before.Instance || v.Instance == before.Instance && v.Epoch() < before.Epoch()) {
 		l.w.fail("G2", "%s goes from epoch %d of instance %d back to %d of %d", h.name, before.Epoch(), before.Instance, v.Epoch(), v.Instance)
 	}
-	number := [2]uint64{uint64(v.Instance), v.Epoch()} // Epoch numbers are unique across generations.
+	number := [2]uint64{uint64(v.Instance), v.Epoch()}
 	if hash, ok := e.hashes[number]; ok && hash != v.Hash() {
 		l.w.fail("G1", "%s installs a different view for epoch %d than other hosts did", h.name, v.Epoch())
 	}
 	e.hashes[number] = v.Hash()
+	if l.w.Top == 0 { // The epochs are the group's views, which installed has checked.
+		return
+	}
 	k := viewKey{groupKey{v.Instance, v.Top.Level, v.Top.Number}, v.Top.Generation, v.Epoch()}
 	if c := l.decisions[k]; c == nil || c.proposal.Digest != v.Hash() {
 		l.w.fail("G1", "%s installs epoch %+v, which is not decided", h.name, k)

@@ -70,6 +70,7 @@ func New(o Options, trace func(line string)) *World {
 	}
 	w.net.start(w)
 	w.ledger.start(w)
+	w.reach.excused = map[uint64]bool{}
 	for i := range o.Hosts {
 		w.hosts = append(w.hosts, newHost(w, i))
 	}
