@@ -1,13 +1,11 @@
 package rpc
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -244,12 +242,4 @@ func socketAddress(at netip.AddrPort) (family int, to unix.Sockaddr, err error) 
 		six.ZoneId = uint32(link.Index)
 	}
 	return unix.AF_INET6, six, nil
-}
-
-// deferAccept sets TCP_DEFER_ACCEPT, so that the kernel withholds a connection until the client sends data. A TLS
-// client sends data immediately. A TCP probe never does, so it does not wake the daemon.
-func deferAccept(_, _ string, c syscall.RawConn) error {
-	var err error
-	failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1) })
-	return cmp.Or(failed, os.NewSyscallError("set TCP_DEFER_ACCEPT", err))
 }

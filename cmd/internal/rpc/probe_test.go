@@ -58,7 +58,7 @@ func TestProbeAnswersKeepTheirOrder(t *testing.T) {
 }
 
 func TestProbeDoesNotWakeDaemon(t *testing.T) {
-	l, err := (&net.ListenConfig{Control: deferAccept}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	l, err := (&net.ListenConfig{Control: prepareListener}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	defer l.Close()
 	if got := probeAll(l.Addr().String()); len(got) != 1 {

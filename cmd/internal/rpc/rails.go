@@ -3,15 +3,11 @@ package rpc
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/names"
 	"rollcall/control"
@@ -103,10 +99,7 @@ func (t *railTable) dial(ctx context.Context, network, address string) (net.Conn
 		return nil, err
 	}
 	for i, railAddress := range all {
-		d := net.Dialer{Timeout: dialTimeout, LocalAddr: t.local}
-		if t.anyMultiRail() {
-			d.Control = setUserTimeout
-		}
+		d := net.Dialer{Timeout: dialTimeout, LocalAddr: t.local, Control: t.prepareDial}
 		if i < len(all)-1 {
 			d.Timeout = tryTimeout
 		}
@@ -118,18 +111,4 @@ func (t *railTable) dial(ctx context.Context, network, address string) (net.Conn
 		errs = append(errs, err)
 	}
 	return nil, errors.Join(errs...)
-}
-
-// setUserTimeout sets TCP_USER_TIMEOUT, so that a connection fails soon after its rail does.
-func setUserTimeout(_, _ string, c syscall.RawConn) error {
-	var err error
-	if e := c.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stallTimeout.Milliseconds()))
-	}); e != nil {
-		return e
-	}
-	if err != nil {
-		return fmt.Errorf("set TCP_USER_TIMEOUT: %w", err)
-	}
-	return nil
 }

@@ -81,7 +81,7 @@ func (s *Server) Counts() (taken, refused uint64) { return s.accepted.Load(), s.
 
 // Listen opens a TCP listener for RPCs.
 func Listen(addr string) (net.Listener, error) {
-	l, err := (&net.ListenConfig{Control: deferAccept}).Listen(context.Background(), "tcp", addr)
+	l, err := (&net.ListenConfig{Control: prepareListener}).Listen(context.Background(), "tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("listen for RPCs: %w; stop the program that uses the port (see ss -ltnp), or change the rpc setting", err)
 	}

@@ -1,0 +1,42 @@
+package rpc
+
+import (
+	"cmp"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// maxSegment is the largest TCP segment of an RPC, in bytes. With its headers it fits into 1,280 bytes, the smallest MTU
+// that IPv6 allows. RPCs therefore cross a link that silently drops full-size packets, as heartbeats do. Otherwise such
+// a link would keep its nodes in the view, but prevent them from replacing a leader or fetching a view.
+const maxSegment = 1200
+
+// limitSegments sets TCP_MAXSEG. The socket announces the limit in its SYN, so the limit applies in both directions even
+// if only one end sets it.
+func limitSegments(c syscall.RawConn) error {
+	return setTCPOption(c, "TCP_MAXSEG", unix.TCP_MAXSEG, maxSegment)
+}
+
+// prepareListener sets the options of a listening socket, which its connections inherit. With TCP_DEFER_ACCEPT the
+// kernel withholds a connection until the client sends data. A TLS client sends data immediately. A TCP probe never
+// does, so it does not wake the daemon.
+func prepareListener(_, _ string, c syscall.RawConn) error {
+	return cmp.Or(limitSegments(c), setTCPOption(c, "TCP_DEFER_ACCEPT", unix.TCP_DEFER_ACCEPT, 1))
+}
+
+// prepareDial sets the options of an outbound socket. If there are several rails, TCP_USER_TIMEOUT makes a connection
+// fail soon after its rail does.
+func (t *railTable) prepareDial(_, _ string, c syscall.RawConn) error {
+	if err := limitSegments(c); err != nil || !t.anyMultiRail() {
+		return err
+	}
+	return setTCPOption(c, "TCP_USER_TIMEOUT", unix.TCP_USER_TIMEOUT, int(stallTimeout.Milliseconds()))
+}
+
+func setTCPOption(c syscall.RawConn, name string, option, value int) error {
+	var err error
+	failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value) })
+	return cmp.Or(failed, os.NewSyscallError("set "+name, err))
+}
