@@ -3,6 +3,16 @@ package mutants
 // distributionMutants disable the rules for distributing new views quickly and with few messages.
 var distributionMutants = []mutant{
 	{
+		name:    "a group that cannot reach the root asks only the contacts for an epoch",
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", "w.otherLeader(h), ", ""}},
+		check:   "sim TestGroupCutOffFromRootGetsEpochs", breaks: "lacks the epoch of crash 1",
+	},
+	{
+		name:    "a group that cannot reach the root searches for a detour in every epoch",
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", "return p.detour", `return ""`}},
+		check:   "sim TestGroupCutOffFromRootGetsEpochs", breaks: "lacks the epoch of crash 2",
+	},
+	{
 		name:    "the root learns of removals in a group only from heartbeat replies",
 		patches: []patch{{"internal/hierarchy/representative.go", "h.cfg.Interval < protocol.MessageLatency", "h.cfg.Interval > 0"}},
 		check:   "sim TestMemberCrash", breaks: "the view reached all nodes after",

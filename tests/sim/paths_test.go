@@ -40,3 +40,48 @@ func TestElectionProbesComeFromSuccessors(t *testing.T) {
 		t.Errorf("%s leads next, and sent no probes", next.name)
 	}
 }
+
+// TestGroupCutOffFromRootGetsEpochs cuts a group off from the root and from all contacts. The root's heartbeats still
+// reach the group through other members, so it must also get each new epoch from them (G16).
+func TestGroupCutOffFromRootGetsEpochs(t *testing.T) {
+	o := multiGroup(4, 4)
+	o.Founders, o.Contacts = 1, 1
+	o.setTiming(100*time.Millisecond, time.Millisecond)
+	w := startCluster(t, o)
+	root := w.leaderOf(1, 0)
+	if root.group != w.ranked[0].group {
+		t.Fatalf("the root %s is not in the contact's group", root.name)
+	}
+	for _, a := range w.hostsIn(root.group) {
+		for _, b := range w.hostsIn(w.Groups[3]) {
+			w.cut(a.id, b.id, true)
+			w.cut(b.id, a.id, true)
+		}
+	}
+	w.Run(5 * time.Second)
+	var crashed []*host
+	for _, limit := range []time.Duration{2 * time.Second, 3 * w.Interval} { // The second epoch takes the known detour.
+		victim := w.ordinaryMemberOf(w.Groups[1+len(crashed)])
+		crashed = append(crashed, victim)
+		victim.powerOff()
+		w.expect("the root has removed the node", func() bool { return root.daemon.view.Top.Len() == len(w.except(crashed...)) })
+		epoch, member := root.daemon.view.Epoch(), w.ordinaryMemberOf(w.Groups[3])
+		if !w.within(limit, func() bool { return member.daemon.view.Epoch() >= epoch }) {
+			t.Fatalf("%s lacks the epoch of crash %d after %v", member.name, len(crashed), limit)
+		}
+		w.agree(w.except(crashed...), 5*time.Second)
+		w.Run(5 * time.Second)
+	}
+}
+
+// ordinaryMemberOf returns a running host of a group that neither leads it nor has a seat.
+func (s scenario) ordinaryMemberOf(group uint16) *host {
+	s.t.Helper()
+	for _, h := range s.hostsIn(group) {
+		if h.up && h.reg.State == control.RegisterMember && h != s.leaderOf(0, group) && !slices.Contains(s.voters(), h) {
+			return h
+		}
+	}
+	s.t.Fatalf("group %d has no ordinary member", group)
+	return nil
+}

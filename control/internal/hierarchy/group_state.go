@@ -134,6 +134,7 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 		}
 	default:
 		d.root = m.Content.Root
+		d.requests.noteSource(h, m.From.RPC)
 		d.learn(h, m.Instance, g, table)
 	}
 }

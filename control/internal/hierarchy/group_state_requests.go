@@ -17,6 +17,8 @@ type requestPacer struct {
 	senderNext rules.Time // the earliest time at which a delta that does not apply causes a request
 	sent       int        // requests since the last state was accepted
 	unanswered int        // periodic requests since any state arrived
+	// detour is the address of the daemon that supplied the last epoch in place of an unreachable root, or "".
+	detour string
 }
 
 const (
@@ -29,6 +31,8 @@ const (
 	requestPausePerNode = 16 * time.Microsecond
 	// bypassLeaderAfter is the number of unanswered requests after which the leader's daemon may be down.
 	bypassLeaderAfter = 4
+	// bypassRootAfter is the number of requests from which a group's leader also asks the leader of another group.
+	bypassRootAfter = 2
 )
 
 // pause counts a request and returns how long to wait for its answer.
@@ -49,6 +53,15 @@ func (p *requestPacer) postpone(h *hostState, d time.Duration) { p.next = max(p.
 func (p *requestPacer) heard(h *hostState) {
 	if h.nodes[0].IsCrowded() {
 		p.unanswered = 0
+	}
+}
+
+// noteSource records which daemon has sent the state of a new epoch. If the daemon was needed as a detour, the next
+// epoch is requested from it without delay.
+func (p *requestPacer) noteSource(h *hostState, from string) {
+	needed := p.unanswered >= bypassRootAfter || from == p.detour
+	if p.detour = ""; needed && from != stateSource(h) {
+		p.detour = from
 	}
 }
 
@@ -91,7 +104,7 @@ func (d *distributor) catchUp(h *hostState) {
 		base = d.current.Top
 	}
 	w.unanswered++
-	for _, to := range []string{w.otherSource(h), stateSource(h)} {
+	for _, to := range []string{w.otherSource(h), w.otherLeader(h), stateSource(h)} {
 		if to != "" {
 			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
@@ -142,6 +155,29 @@ func (p *requestPacer) otherSource(h *hostState) string {
 		return ""
 	}
 	return to
+}
+
+// otherLeader returns the daemon that a group's leader asks besides the root, or "" for none. Heartbeats bypass a broken
+// path to the root through other members, but RPCs do not, and the contacts may be unreachable too. The leader
+// therefore asks the leaders of the other groups in turn (G16).
+func (p *requestPacer) otherLeader(h *hostState) string {
+	place := rules.LeaderAt(h.cfg.Top)
+	r := h.memberIn(h.instance(), place)
+	if r == nil || h.nodes[place] == nil || h.leads(h.cfg.Top-1) == nil {
+		return ""
+	}
+	if p.unanswered < bypassRootAfter {
+		return p.detour
+	}
+	leaders := r.Committed.Members.Minus(rules.Voters(h.cfg.Top, r.Committed.Members))
+	if leaders.Clear(r.Slot); leaders.Empty() {
+		return ""
+	}
+	slot := leaders.First()
+	for range (int(r.Slot) + p.unanswered) % leaders.Len() {
+		slot = leaders.Next(slot + 1)
+	}
+	return h.nodes[place].AddressAt(slot)
 }
 
 // memberAt returns the slot whose turn it is in a round. Consecutive rounds choose slots that are far apart.
