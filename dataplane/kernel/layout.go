@@ -48,7 +48,7 @@ func hashType(h hash.Hash, t btf.Type) {
 		fmt.Fprintln(h, "int", t.Size)
 	case *btf.Enum:
 		fmt.Fprintln(h, "enum", t.Size)
-		for _, v := range t.Values {
+		for _, v := range layoutValues(t) {
 			binary.Write(h, binary.BigEndian, v.Value)
 		}
 	case nil:

@@ -217,3 +217,35 @@ func TestEnums(t *testing.T) {
 		}
 	}
 }
+
+// A new node state leaves the layout of the pinned maps unchanged.
+func TestNewNodeStateNeedsNoMigration(t *testing.T) {
+	spec, err := readObject()
+	must.Do(t, err)
+	spec = spec.Copy()
+	before, changed := layoutOf(spec), false
+	for _, name := range pinned {
+		spec.Maps[name].Value = btf.Copy(spec.Maps[name].Value)
+		changed = addNodeState(spec.Maps[name].Value) || changed
+	}
+	if after := layoutOf(spec); !changed || after != before {
+		t.Errorf("found the enum: %v; the layout changed from %#x to %#x", changed, before, after)
+	}
+}
+
+// addNodeState appends a value to enum rc_node_state in a type, and reports whether the type contains that enum.
+func addNodeState(typ btf.Type) (found bool) {
+	switch t := btf.UnderlyingType(typ).(type) {
+	case *btf.Struct:
+		for _, m := range t.Members {
+			found = addNodeState(m.Type) || found
+		}
+	case *btf.Array:
+		found = addNodeState(t.Type)
+	case *btf.Enum:
+		if found = t.Name == "rc_node_state"; found {
+			t.Values = append(t.Values, btf.EnumValue{Name: "RC_NODE_NEW", Value: uint64(len(t.Values))})
+		}
+	}
+	return found
+}
