@@ -3,6 +3,7 @@ package control
 import (
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
+	"rollcall/view"
 )
 
 // The types and constants in this file are defined, with the documentation of their fields and methods, in packages
@@ -55,6 +56,12 @@ type HostStatus = protocol.HostStatus
 
 // Past is a former member of a group.
 type Past = protocol.Past
+
+// Leaver identifies a former member that left gracefully.
+type Leaver = protocol.Leaver
+
+// LeaverOf returns the Leaver that stands for a member.
+func LeaverOf(m view.Identity) Leaver { return protocol.LeaverOf(m) }
 
 // Departure is what a node saves about a former member for the next daemon.
 type Departure = protocol.Departure
@@ -161,6 +168,7 @@ const (
 	MessageWant     = protocol.MessageWant
 	MessageVirtual  = protocol.MessageVirtual
 	MessageOrdered  = protocol.MessageOrdered
+	MessageLeft     = protocol.MessageLeft
 )
 
 // The values of AnswerStatus.

@@ -62,6 +62,16 @@ type (
 	Roster = rules.Roster
 )
 
+// Version numbers the protocol between daemons.
+type Version = rules.Version
+
+// These versions are documented in package rules.
+const (
+	VersionVirtual  = rules.VersionVirtual
+	VersionSilent   = rules.VersionSilent
+	ProtocolVersion = rules.ProtocolVersion
+)
+
 // Seat is the former name of Entry. It is unrelated to the voting seats above level 0.
 //
 // Deprecated: Use [Entry].

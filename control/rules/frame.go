@@ -111,7 +111,7 @@ type Reply struct {
 }
 
 // HealthOrphaned is the bit of Reply.Health which means that the daemon has exited, even if its last stamp is recent.
-// The daemon defines all bits that have no name in this package.
+// The daemon writes the low 12 bits (see VersionHealth).
 const HealthOrphaned uint16 = 0x8000
 
 // HealthStaysIn is the bit of Reply.Health which means that the register can vote for the next view without holding its
@@ -122,21 +122,6 @@ const HealthStaysIn uint16 = 0x4000
 // HealthFrozen is the bit of Reply.Health which means that the member is a paused VM and that its host sent the reply.
 // Such a reply is not a vote. It carries no incarnation, so releases that do not know this bit drop it.
 const HealthFrozen uint16 = 0x2000
-
-// HealthVirtual is the bit of Register.Health which means that the daemon accepts rosters that contain a table of
-// virtual clusters. Release 79ca8ad rejects them.
-const HealthVirtual uint16 = 0x0001
-
-// HealthGroupVirtual is the bit of Register.Health which means that the host does not lead a level 0 group with a
-// daemon that is known to lack HealthVirtual.
-const HealthGroupVirtual uint16 = 0x0002
-
-// HealthDisks is the bit of Register.Health which means that the daemon also accepts tables that record the location of
-// VM disks. HealthGroupDisks extends it to the host's group, in the same way as HealthGroupVirtual.
-const (
-	HealthDisks      uint16 = 0x0004
-	HealthGroupDisks uint16 = 0x0008
-)
 
 // NoAgent is the value of a daemon's age if no daemon has ever stamped the register.
 const NoAgent uint32 = 0xffffffff

@@ -1,6 +1,9 @@
 package e2e
 
 import (
+	"context"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -66,5 +69,48 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 			r.must(r.Restart(other))
 			r.agreed(r.Names()...)
 		})
+	}
+}
+
+// TestNoGroupShowsALeaverAsGone lets a member leave, and then the rest of its group. No document that any other daemon
+// publishes may show them as gone, whereas a crashed node must be gone everywhere.
+func TestNoGroupShowsALeaverAsGone(t *testing.T) { retryOnStall(testNoGroupShowsALeaverAsGone)(t) }
+
+func testNoGroupShowsALeaverAsGone(t T) {
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond})
+	r.waitForSeats()
+	leavers, crashed := r.Groups()[2], r.Groups()[1][2]
+	observers := r.without(append([]string{crashed}, leavers...)...)
+	wrong := make(chan string, len(observers))
+	ctx, stop := context.WithCancel(r.waitContext())
+	var watching sync.WaitGroup
+	for _, name := range observers {
+		n, err := r.Node(name)
+		r.must(err)
+		watching.Go(func() {
+			for d, err := range n.Client().Watch(ctx) {
+				if err == nil && slices.ContainsFunc(leavers, func(leaver string) bool { return state(d, leaver) == "gone" }) {
+					wrong <- name
+					return
+				}
+			}
+		})
+	}
+	defer watching.Wait()
+	defer stop()
+	shown := func(want string, names ...string) func(cluster.NodeState) bool {
+		return func(s cluster.NodeState) bool {
+			return s.View != nil && !slices.ContainsFunc(names, func(name string) bool { return state(s.View, name) != want })
+		}
+	}
+	r.must(r.Leave(r.waitContext(), leavers[2]))
+	r.until("the member has left", observers, shown("left", leavers[2]))
+	r.must(r.Leave(r.waitContext(), leavers[:2]...))
+	r.until("the group has left", observers, shown("left", leavers...))
+	r.must(r.Kill(crashed))
+	r.until("the crashed node is gone", observers, shown("gone", crashed))
+	if len(wrong) > 0 {
+		t.Errorf("%s showed a node that left as gone", <-wrong)
 	}
 }

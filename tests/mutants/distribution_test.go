@@ -3,6 +3,37 @@ package mutants
 // distributionMutants disable the rules for distributing new views quickly and with few messages.
 var distributionMutants = []mutant{
 	{
+		name:    "the root derives a state without a leaver from heartbeat replies",
+		patches: []patch{{"internal/hierarchy/representative.go", "report.Members = rules.Bitmap{}", ""}},
+		check:   "sim TestEveryGroupLearnsOfLeaversWithTheEpoch", breaks: "before it knew that the node left",
+	},
+	{
+		name:    "a leaver hides removals from the root until a message arrives",
+		patches: []patch{{"internal/hierarchy/leavers.go", "l.ownAt.Add(leaverWait)", "l.ownAt.Add(time.Hour)"}},
+		check:   "sim TestLeaverDoesNotHideRemovalsFromRoot", breaks: "has not learned of the removal",
+	},
+	{
+		name:    "the last member of a group leaves without informing the root",
+		patches: []patch{{"internal/hierarchy/leavers.go", "; !slices.Contains(leavers,", "; true || !slices.Contains(leavers,"}},
+		check:   "sim TestGroupThatLeavesAsAWholeIsReported", breaks: "does not know that",
+	},
+	{
+		name:    "leavers that become known after the epoch are not distributed",
+		patches: []patch{{"internal/hierarchy/group_state.go", " && d.leaversSent[level] == h.leavers.total", ""}},
+		check:   "sim TestGroupThatLeavesAsAWholeIsReported", breaks: "does not know that",
+	},
+	{
+		name:    "a full state names no leavers",
+		patches: []patch{{"internal/hierarchy/leavers.go", "base == nil && holderOf(current, leaver) == nil || ", ""}},
+		check:   "sim TestRestartedDaemonLearnsOfLeavers", breaks: "does not know that",
+	},
+	{
+		name: "a leave notice also applies to the node's next incarnation",
+		patches: []patch{{"internal/quarantine/departures.go",
+			"func(g leaveNotice) bool { return g.name == name })", "func(leaveNotice) bool { return false })"}},
+		check: "sim TestCrashSoonAfterRejoinIsNotGraceful", breaks: "reports the leavers",
+	},
+	{
 		name:    "a group that cannot reach the root asks only the contacts for an epoch",
 		patches: []patch{{"internal/hierarchy/group_state_requests.go", "w.otherLeader(h), ", ""}},
 		check:   "sim TestGroupCutOffFromRootGetsEpochs", breaks: "lacks the epoch of crash 1",

@@ -86,7 +86,7 @@ func statesByName(d *publish.Document) map[string]view.State {
 
 // countsAs reports whether a node in the state s satisfies a wait for want.
 func countsAs(s, want view.State) bool {
-	return s == want || want == view.Gone && (s == view.Quarantined || s == view.Probation)
+	return s == want || want == view.Gone && s.Removed()
 }
 
 // nodesInState returns the nodes that are in the wanted state.

@@ -56,7 +56,8 @@ type effects interface {
 	setVMTable(*virtual.Table) // setVMTable supplies the VM placement for the view that is published next.
 	publish(*view.ClusterView)
 
-	saveCache() // saveCache saves the rosters and departures for the next daemon.
+	saveCache()                   // saveCache saves the rosters and departures for the next daemon.
+	noteLeavers([]control.Leaver) // noteLeavers precedes install if both belong to one step.
 	install(*view.ClusterView)
 	finishVMCommands([]control.VirtualOutcome)
 	event(e *control.Event, hash uint64) // hash is that of the installed view, or 0 for other events.
@@ -517,6 +518,9 @@ func (l *loop) report() {
 }
 
 func (l *loop) reportOutput(out *pendingOutput) {
+	if len(out.Left) > 0 {
+		l.effects.noteLeavers(out.Left)
+	}
 	if out.View != nil {
 		l.effects.install(out.View)
 	}

@@ -144,6 +144,7 @@ func (f *fakeNode) probe(addresses []string, _ func(string))    { f.note("probe 
 func (f *fakeNode) send(l control.Envelope)                     { f.note("message to %s", l.To) }
 func (f *fakeNode) publish(v *view.ClusterView)                 { f.note("publish %d", v.Epoch()) }
 func (f *fakeNode) saveCache()                                  { f.note("remember") }
+func (f *fakeNode) noteLeavers(l []control.Leaver)              { f.note("%d left", len(l)) }
 func (f *fakeNode) install(v *view.ClusterView)                 { f.note("view %d", v.Epoch()) }
 func (f *fakeNode) setVMTable(t *virtual.Table)                 { f.note("provide %d", t.Version) }
 func (f *fakeNode) finishVMCommands(o []control.VirtualOutcome) { f.note("ordered %d", len(o)) }

@@ -45,6 +45,8 @@ func (p *viewPublisher) publish(v *view.ClusterView, placed history.TopMembers) 
 	p.published = append(p.published, next)
 }
 
+func (p *viewPublisher) noteLeavers(leavers []control.Leaver) { p.records.NoteLeavers(leavers) }
+
 func (p *viewPublisher) install(v *view.ClusterView) {
 	next := p.published[0]
 	p.published = p.published[1:]

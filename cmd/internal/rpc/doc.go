@@ -36,8 +36,7 @@
 //
 // # Compatibility
 //
-// The server rejects a message with an unknown field or kind, because the unknown part might be essential. The response
-// names that part, and the sender logs a warning. A release that adds a field must therefore omit it when it carries no
-// new information, so that older releases still understand the message. Unknown fields in the response to a query are
-// ignored. compat.go contains the fallback for releases 79ca8ad and a77cee4.
+// The server rejects a message with an unknown field or kind, because the unknown part might be essential. Every
+// response announces the server's protocol version, and the sender converts a rejected message to that version
+// (versions.go). If that does not help, the sender logs a warning. Unknown fields in the response to a query are ignored.
 package rpc

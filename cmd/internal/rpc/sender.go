@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	sendTimeout  = 5 * time.Second // the time limit for one message, including its connection
-	errorTextMax = 256             // the size limit of another daemon's error text, in bytes
+	sendTimeout  = 5 * time.Second        // the time limit for one message, including its connection
+	farewellTime = 250 * time.Millisecond // see Sender.Close
+	errorTextMax = 256                    // the size limit of another daemon's error text, in bytes
 )
 
 // Sender sends messages without a guarantee of delivery. Each destination has its own queue and goroutine, so a dead or
@@ -55,6 +56,8 @@ type Sender struct {
 	mu       sync.Mutex
 	outboxes outboxes
 	joins    map[string]*openJoin // by the RPC address of the joining node
+	// farewellAt is when the last control.MessageLeft was queued.
+	farewellAt time.Time
 
 	sent   atomic.Uint64
 	failed atomic.Uint64
@@ -111,6 +114,9 @@ func (s *Sender) Send(envelope control.Envelope) {
 	if s.context.Err() != nil || s.divert(envelope.To, &envelope.Message) {
 		return
 	}
+	if envelope.Message.Kind == control.MessageLeft {
+		s.farewellAt = time.Now()
+	}
 	box, evicted := s.outboxes.open(s.context, envelope.To, s.isLowPriorityReply(envelope.To, &envelope.Message))
 	dropped := box.add(s.payloads.of(&envelope.Message), time.Now())
 	s.failed.Add(uint64(evicted + dropped))
@@ -129,8 +135,13 @@ func (s *Sender) isLowPriorityReply(to string, m *control.Message) bool {
 // Flush waits until every queued message has been delivered or has failed.
 func (s *Sender) Flush() { s.done.Wait() }
 
-// Close drops all queued messages and cancels the RPCs in progress.
+// Close drops all queued messages and cancels the RPCs in progress. It first gives a recent control.MessageLeft up to
+// farewellTime, because a daemon that shuts down exits right after it has queued that message, and never repeats it.
 func (s *Sender) Close() {
+	s.mu.Lock()
+	farewellAt := s.farewellAt
+	s.mu.Unlock()
+	time.Sleep(time.Until(farewellAt.Add(farewellTime)))
 	s.mu.Lock()
 	s.cancel()
 	s.mu.Unlock()
@@ -202,8 +213,9 @@ func isNetworkError(err error) bool {
 
 // rejectedError is the response of a peer that rejected a message.
 type rejectedError struct {
-	to, why string
-	status  int
+	to, why  string
+	status   int
+	versions []control.Version // the protocol versions that the peer may have
 }
 
 func (e *rejectedError) Error() string {
@@ -222,12 +234,6 @@ func (s *Sender) reportFailure(to string, m *control.Message, err error) {
 	}
 	s.failing.record(to, err)
 	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
-}
-
-// call sends one message. If the peer rejects it as malformed, call retries in the format of releases 79ca8ad and
-// a77cee4.
-func (s *Sender) call(ctx context.Context, to string, p *payload) error {
-	return s.retryInOldFormat(ctx, to, p, s.post(ctx, to, p))
 }
 
 // post sends one message in one HTTP request.
@@ -254,7 +260,7 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 		return s.deliverInline(to, response)
 	}
 	text, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
-	return &rejectedError{to, string(bytes.TrimSpace(text)), response.StatusCode}
+	return &rejectedError{to, string(bytes.TrimSpace(text)), response.StatusCode, possibleVersions(response)}
 }
 
 // route chooses the connection pool for a message, and the purpose of a connection that has to be opened for it.

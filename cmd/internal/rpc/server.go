@@ -136,7 +136,7 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET "+ConsolePath, s.authenticated(s.serveConsole))
 	mux.HandleFunc("GET "+AnnouncementsPath, s.authenticated(s.serveAnnouncements))
 	mux.HandleFunc("POST "+AnnouncementsPath, s.authenticated(s.receiveAnnouncements))
-	return s.withKeepAlive(s.withAnnouncedHeader(mux))
+	return withVersionHeader(s.withKeepAlive(s.withAnnouncedHeader(mux)))
 }
 
 func (s *Server) serveMessage(w http.ResponseWriter, r *http.Request) (code int, err error) {

@@ -101,7 +101,7 @@ func TestWantsBackOff(t *testing.T) {
 // full state for each of them, and must not ask other hosts.
 func TestUselessDeltasCauseFewRequests(t *testing.T) {
 	leader, h := twoLevelHost("n000"), crowdMember(128)
-	leader.states.send(leader.hostState, full(1, 6), full(2, 7), "n128:7746")
+	leader.states.send(leader.hostState, full(1, 6), full(2, 7), nil, "n128:7746")
 	delta := messages(t, leader)[0]
 	to := stateRequestsDuring(h, 20*time.Second, func() { h.states.receive(h.hostState, delta) })
 	if n := countOf(to, "n000:7746"); n != len(to) || n > 10 {
@@ -112,7 +112,7 @@ func TestUselessDeltasCauseFewRequests(t *testing.T) {
 // TestLeaderThatAnswersIsNotBypassed checks that requests go nowhere else while any state arrives from the leader.
 func TestLeaderThatAnswersIsNotBypassed(t *testing.T) {
 	leader, h := twoLevelHost("n000"), crowdMember(128)
-	leader.states.send(leader.hostState, nil, full(1, 6), "n128:7746")
+	leader.states.send(leader.hostState, nil, full(1, 6), nil, "n128:7746")
 	outdated := messages(t, leader)[0]
 	to := stateRequestsDuring(h, 20*time.Second, func() { h.states.receive(h.hostState, outdated) })
 	if n := countOf(to, "n000:7746"); n != len(to) || n == 0 {

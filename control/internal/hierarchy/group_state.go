@@ -40,6 +40,10 @@ type distributor struct {
 	table    namedTable // table is the VM table of the current epoch.
 	trusted  member.TrustedEpoch
 	joined   joinedBody
+	// leaversSent holds, by level, the position in the host's leaverLog up to which the members have been informed.
+	// leaversPublished is the same position for the driver.
+	leaversSent      [rules.Levels]int
+	leaversPublished int
 }
 
 // joinedBody caches an encoded state followed by a VM table, so that all receivers share one slice.
@@ -55,8 +59,9 @@ func (j *joinedBody) of(body, table []byte) []byte {
 
 const maxStateBytes = protocol.PartMax * protocol.PartsMax
 
-// send sends the difference between base and g to the given daemons. If base is nil, it sends all of g.
-func (d *distributor) send(h *hostState, base, g *view.Group, to ...string) {
+// send sends the difference between base and g to the given daemons. If base is nil, it sends all of g. The
+// first part also names the leavers in left.
+func (d *distributor) send(h *hostState, base, g *view.Group, left []protocol.Leaver, to ...string) {
 	if len(to) == 0 {
 		return
 	}
@@ -75,6 +80,9 @@ func (d *distributor) send(h *hostState, base, g *view.Group, to ...string) {
 			Kind: protocol.MessageContent, Instance: h.instance(),
 			Content: &protocol.Content{Seq: g.Seq, Part: i, Parts: parts, Root: d.topLeader(h), Table: len(table), Body: part},
 		}
+		if i == 0 {
+			m.Left = left
+		}
 		for _, a := range to {
 			h.sendMessage(a, g.Level, g.Number, m)
 		}
@@ -90,6 +98,7 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 	if m.Level == h.cfg.Top {
 		d.requests.heard(h)
 	}
+	h.leavers.add(m.Left)
 	body := d.assemble(h, m)
 	if len(body) < m.Content.Table {
 		return
@@ -182,12 +191,13 @@ func (d *distributor) answerRequest(h *hostState, m *protocol.Message, decided *
 	}
 	if m.Level == h.cfg.Top {
 		if current := d.current; current != nil && current.Instance == m.Instance && current.Top.Digest != m.Version {
-			d.send(h, d.pastOf(m.Version), current.Top, m.From.RPC)
+			base := d.pastOf(m.Version)
+			d.send(h, base, current.Top, h.leavers.missedBy(base, current.Top, h.leavers.total), m.From.RPC)
 		}
 		return
 	}
 	if decided != nil && decided.Number == m.Group {
-		d.send(h, nil, decided, m.From.RPC)
+		d.send(h, nil, decided, leaversOf(h.cfg.Group, h.leavers.pending), m.From.RPC)
 	}
 }
 
@@ -261,7 +271,19 @@ func (d *distributor) update(h *hostState) {
 	d.informRoot(h)
 	d.catchUp(h)
 	d.publish(h)
+	d.publishLeavers(h)
 	d.sendToMembers(h)
+}
+
+// publishLeavers outputs the leavers that the published epoch no longer contains.
+func (d *distributor) publishLeavers(h *hostState) {
+	if d.current == nil {
+		return
+	}
+	h.leavers.settle(d.current.Top)
+	if d.published != nil && d.published.Top == d.current.Top {
+		h.out.Left, d.leaversPublished = h.leavers.since(d.leaversPublished), h.leavers.total
+	}
 }
 
 // informRoot gives a new root the state of its last view if that state arrived only after the election. The root can
@@ -274,7 +296,8 @@ func (d *distributor) informRoot(h *hostState) {
 	}
 }
 
-// sendToMembers sends the newest epoch to the members of each group that this host leads.
+// sendToMembers sends the newest epoch to the members of each group that this host leads. It sends an empty delta if
+// only the leavers are new.
 func (d *distributor) sendToMembers(h *hostState) {
 	if d.current == nil {
 		d.lastSent = [rules.Levels]*view.Group{}
@@ -283,16 +306,18 @@ func (d *distributor) sendToMembers(h *hostState) {
 	for level := uint8(0); level <= h.cfg.Top; level++ {
 		n := h.leads(level)
 		if n == nil {
-			d.lastSent[level], d.resendAt[level] = nil, 0
+			d.lastSent[level], d.resendAt[level], d.leaversSent[level] = nil, 0, h.leavers.total
 			continue
 		}
-		if !n.Leader().Decided() || d.lastSent[level] == d.current.Top || d.postponesResend(h, level, n) {
+		isSent := d.lastSent[level] == d.current.Top && d.leaversSent[level] == h.leavers.total
+		if !n.Leader().Decided() || isSent || d.postponesResend(h, level, n) {
 			continue
 		}
 		// A newly started daemon has no earlier state, so it sends an empty delta. Members that lack the epoch then
 		// request it.
 		base := cmp.Or(d.lastSent[level], d.past[1], d.current.Top)
-		d.lastSent[level] = d.current.Top
+		left := h.leavers.missedBy(base, d.current.Top, d.leaversSent[level])
+		d.lastSent[level], d.leaversSent[level] = d.current.Top, h.leavers.total
 		var to []string
 		members := n.Leader().Proposal().New
 		for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
@@ -301,7 +326,7 @@ func (d *distributor) sendToMembers(h *hostState) {
 				to = n.Config().AppendPeer(to, entry.RPC)
 			}
 		}
-		d.send(h, base, d.current.Top, to...)
+		d.send(h, base, d.current.Top, left, to...)
 	}
 }
 

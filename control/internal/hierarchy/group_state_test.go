@@ -58,7 +58,7 @@ func messages(t *testing.T, h *Host) (arrived []*protocol.Message) {
 func TestLargestStateIsSplit(t *testing.T) {
 	root, follower := twoLevelHost("a"), twoLevelHost("b")
 	before := largest(7)
-	root.states.send(root.hostState, nil, before, "b:7746")
+	root.states.send(root.hostState, nil, before, nil, "b:7746")
 	sent := messages(t, root)
 	if len(sent) < 2 || len(sent) > protocol.PartsMax {
 		t.Fatalf("the state took %d messages, want 2 to %d", len(sent), protocol.PartsMax)
@@ -93,7 +93,7 @@ func TestLargestStateIsSplit(t *testing.T) {
 	v := &view.View{Cluster: "story", Instance: 3, Group: 5, Generation: 1, Epoch: 10, Members: groups[5].Members[1:]}
 	groups[5] = view.Leaf(v)
 	after := view.Compose("story", 3, 1, 0, 1, 8, groups)
-	root.states.send(root.hostState, before, after, "b:7746")
+	root.states.send(root.hostState, before, after, nil, "b:7746")
 	sent = messages(t, root)
 	if len(sent) != 1 || len(sent[0].Content.Body) > 1<<10 {
 		t.Fatalf("the removal of one node took %d messages, the first with %d bytes", len(sent), len(sent[0].Content.Body))
@@ -249,7 +249,7 @@ func TestEpochsOfOtherInstanceAreIgnored(t *testing.T) {
 // until the complete state has been resent.
 func TestDamagedStateIsRequestedAgain(t *testing.T) {
 	root, right := twoLevelHost("a"), full(50, 7)
-	root.states.send(root.hostState, nil, right, "b:7746")
+	root.states.send(root.hostState, nil, right, nil, "b:7746")
 	sent := messages(t, root)
 	if len(sent) < 3 {
 		t.Fatalf("the state has %d parts, want at least 3", len(sent))

@@ -164,6 +164,7 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	if p == 0 {
 		h.out.Virtual, h.out.Outcomes = out.Virtual, out.Outcomes
 		h.checkGroupFeatures(t)
+		h.noteOwnLeavers(out.Left)
 	}
 	if out.Record != nil {
 		h.out.Record = out.Record

@@ -21,7 +21,8 @@ type hostState struct {
 	nodes [rules.Places]*node.Handle
 	// children holds, by level, the child states of this host's voters above level 0.
 	children   [rules.Levels]*groupstate.Children
-	leaving    bool         // leaving is set if the operator has asked the host to leave.
+	leaving    bool // leaving is set if the operator has asked the host to leave.
+	leavers    leaverLog
 	emptyTally *rules.Tally // emptyTally stands in for a tally that the driver does not supply.
 
 	// The remaining fields belong to the step in progress.

@@ -162,7 +162,11 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 		r.reportEarly(h, c, level, g)
 	}
 	report := rules.Report{Seq: g.Seq, Digest: g.Digest, Members: h.leads(level).Leader().Proposal().New, Generation: g.Generation, Group: g.Number}
-	if reg.State != rules.RegisterVacant && !reg.Below.Same(&report) {
+	hasLeavers := level == 0 && h.leavers.withholdsMembers(h)
+	if hasLeavers {
+		report.Members = rules.Bitmap{}
+	}
+	if reg.State != rules.RegisterVacant && (!reg.Below.Same(&report) || reg.Below.Members != report.Members) {
 		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandReport, Level: level + 1, Below: report})
 	}
 	if above := h.leads(level + 1); above != nil {
@@ -181,12 +185,12 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 	}
 	r.reported, r.reportedTo = g, to
 	if r.early == g && slices.Contains(r.earlyTo, to) || c.inEpoch(h, g) ||
-		level == 0 && base != nil && !groupstate.LostMembers(base, g) && h.cfg.Interval < protocol.MessageLatency {
+		level == 0 && !hasLeavers && base != nil && !groupstate.LostMembers(base, g) && h.cfg.Interval < protocol.MessageLatency {
 		// The leader above already has the state, or will derive it from the next heartbeat reply (see applyRemovals),
 		// or will request it.
 		return
 	}
-	c.send(h, base, g, to)
+	c.send(h, base, g, leaversOf(h.cfg.Group, h.leavers.pending), to)
 }
 
 // reportEarly sends g to the presumed leader above while this host is still waiting to take over the group's slot. A
@@ -204,6 +208,6 @@ func (r *representation) reportEarly(h *hostState, c *distributor, level uint8, 
 	}
 	if hints := h.nodes[rules.LeaderAt(level+1)].Hints(); len(hints) > 0 && !slices.Contains(r.earlyTo, hints[0]) {
 		r.earlyTo = append(r.earlyTo, hints[0])
-		c.send(h, known, g, hints[0])
+		c.send(h, known, g, leaversOf(h.cfg.Group, h.leavers.pending), hints[0])
 	}
 }

@@ -78,6 +78,7 @@ func (n *Node) publishView(v *view.View) {
 	joined, gone := groupstate.DiffMembers(before, v.Members)
 	e.Joined, e.Removed = joined, gone
 	n.Departures.NoteView(n.State, joined, gone)
+	n.Out.Left = append(n.Out.Left, n.Departures.Leavers(before, gone)...)
 	n.current = v
 	n.Out.View = v
 	n.Emit(e)

@@ -56,6 +56,8 @@ const (
 	// MessageOrdered reports the outcome of that request in Answer. Version is the ID of the request, and Epoch is the
 	// view that contains it.
 	MessageOrdered MessageKind = "ordered"
+	// MessageLeft names in Left the nodes that left the group Group gracefully, once the last of them has left.
+	MessageLeft MessageKind = "left"
 )
 
 // KindInfo describes how messages of one kind are validated, routed and handled.
@@ -73,6 +75,8 @@ type KindInfo struct {
 	NeedsHierarchy bool
 	// SeatOfReceiver is set if Message.Seat describes the receiver. Otherwise it describes the sender.
 	SeatOfReceiver bool
+	// Since is the protocol version that added the kind. It is 0 for the kinds of the releases.
+	Since rules.Version
 
 	needs fields // the fields that Validate requires
 }
@@ -90,8 +94,8 @@ const (
 
 // Describe is the table of message kinds. It returns the row of a kind, and false if the kind is unknown.
 //
-// To add a kind, add a row here and the methods that the row names. Older releases reject unknown kinds and fields, so
-// a daemon may send a new kind only to peers whose health bits show that they understand it.
+// To add a kind, add a row here and the methods that the row names. Older daemons reject unknown kinds and fields, so
+// a new kind must set Since, and a new field must be removed in Message.ForVersion.
 func Describe(k MessageKind) (row KindInfo, known bool) {
 	switch k {
 	case MessageJoin:
@@ -156,6 +160,8 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 			Route: Router.RouteVMOutcome, Receive: Receiver.HandleVMOutcome, needs: needsInstance | needsAnswer,
 			Loopback: LoopbackAccepted, AnyLevel: true,
 		}
+	case MessageLeft:
+		row = KindInfo{Route: Router.RouteLeavers, NeedsHierarchy: true, Since: rules.VersionLeavers}
 	}
 	return row, row.Route != nil
 }
@@ -179,6 +185,7 @@ type Router interface {
 	RouteGroupStateRequest(*Message) PlaceSet
 	RouteVMRequest(*Message) PlaceSet
 	RouteVMOutcome(*Message) PlaceSet
+	RouteLeavers(*Message) PlaceSet
 }
 
 // Receiver is implemented by a node. Each method handles one kind of message.

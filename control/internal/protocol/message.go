@@ -45,6 +45,9 @@ type Message struct {
 	State    *record.FoundState `json:"state,omitempty"`
 
 	Order *virtual.Order `json:"order,omitempty"` // Order is a request about virtual clusters.
+
+	// Left names nodes that left gracefully, in MessageLeft and in the first part of MessageContent.
+	Left []Leaver `json:"left,omitempty"`
 }
 
 // Standing describes the position of a join request's sender in the group that it asks about. Above level 0 it
@@ -148,6 +151,9 @@ func (m *Message) Validate() error {
 	}
 	if c := m.Content; c != nil && (len(c.Body) > PartMax || c.Parts < 1 || c.Parts > PartsMax || c.Part < 0 || c.Part >= c.Parts || len(c.Root) > rules.NameMax || c.Table < 0 || c.Table > rules.VirtualMax) {
 		return fmt.Errorf("message %q from %s: invalid content: part %d of %d with %d bytes (the limits are %d parts of %d bytes)", m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
+	}
+	if len(m.Left) > LeaversMax {
+		return fmt.Errorf("message %q from %s: %d nodes that left exceed the limit of %d", m.Kind, m.From.Name, len(m.Left), LeaversMax)
 	}
 	if s := m.Standing; s != nil && s.Slot >= rules.Slots {
 		return fmt.Errorf("message %q from %s: slot %d exceeds the maximum of %d", m.Kind, m.From.Name, s.Slot, rules.Slots-1)

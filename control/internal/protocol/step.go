@@ -60,7 +60,9 @@ type Output struct {
 	Frames   []rules.Outgoing
 	Messages []Envelope
 	View     *view.View // View is the newly installed view, or nil.
-	Events   []Event
+	// Left lists the members that View lacks because they left gracefully. It names this node if it was the last member.
+	Left   []Leaver
+	Events []Event
 
 	// Virtual is the placement of the VMs in View. It is nil if there are no VMs or View is nil. A host may run its VMs
 	// while its register is Valid and still has the incarnation and generation that View lists for the host.
@@ -121,7 +123,10 @@ type HostOutput struct {
 
 	// View is the newly installed view of the cluster, or nil. Programs may trust it while the register of place 0 is
 	// Valid and knows no later epoch, because each heartbeat extends the lease for one specific epoch.
-	View   *view.ClusterView
+	View *view.ClusterView
+	// Left lists former members that left gracefully. A node is normally listed together with the first View that lacks
+	// it, and never earlier.
+	Left   []Leaver
 	Events []Event
 
 	Virtual  *virtual.Table // Virtual and Outcomes have the same meaning as in Output.
@@ -149,7 +154,7 @@ const Witnesses = 3
 func (out *Output) Alone() HostOutput {
 	all := HostOutput{
 		Record: out.Record, RecordFirst: out.RecordFirst, Commands: out.Commands, Frames: out.Frames, Messages: out.Messages,
-		Group: out.View, Events: out.Events, Virtual: out.Virtual, Outcomes: out.Outcomes,
+		Group: out.View, Left: out.Left, Events: out.Events, Virtual: out.Virtual, Outcomes: out.Outcomes,
 	}
 	if len(out.Rosters) > 0 {
 		all.Rosters = []PlaceRosters{{Rosters: out.Rosters}}

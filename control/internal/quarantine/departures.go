@@ -57,6 +57,18 @@ func (t *Tracker) leftGracefully(n *member.State, name string) bool {
 	return slices.ContainsFunc(t.leaveNotices, func(g leaveNotice) bool { return g.name == name && n.Now.Since(g.at) <= leaveNoticeTTL })
 }
 
+// Leavers returns the members of the previous view that were removed because they left gracefully. The argument gone is
+// the list that was passed to NoteView.
+func (t *Tracker) Leavers(previous []view.Identity, gone []string) (leavers []protocol.Leaver) {
+	for _, name := range gone {
+		i := slices.IndexFunc(previous, func(m view.Identity) bool { return m.Name == name })
+		if i >= 0 && slices.Contains(t.Former, protocol.Past{Name: name, State: view.Left}) {
+			leavers = append(leavers, protocol.LeaverOf(previous[i]))
+		}
+	}
+	return leavers
+}
+
 // Departures returns the state that the next daemon on this host must restore.
 func (t *Tracker) Departures() []protocol.Departure {
 	l := []protocol.Departure{}
@@ -301,6 +313,8 @@ func (t *Tracker) NoteView(n *member.State, joined, gone []string) {
 	}
 	for _, name := range joined {
 		drop(name)
+		// The notice was about the previous incarnation, and must not excuse a failure of this one.
+		t.leaveNotices = slices.DeleteFunc(t.leaveNotices, func(g leaveNotice) bool { return g.name == name })
 		if t.WhyQuarantined(n, name) != "" { // The leader admitted the node, so its quarantine has been lifted.
 			t.Readmit(n, name)
 		}

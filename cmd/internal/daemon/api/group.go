@@ -62,17 +62,17 @@ func (s *Source) ownGroup() publish.GroupDocument {
 	if own.Roster == nil {
 		return d
 	}
+	o := s.observer(nil, false)
+	o.Host = host
 	for i := range own.Roster.Seats {
 		seat := &own.Roster.Seats[i]
 		if !r.Committed.Members.Has(seat.Slot) && !r.Accepted.New.Has(seat.Slot) {
 			continue
 		}
+		n := snapshot.Node{Name: seat.Name, Group: d.Group, InView: r.Committed.Members.Has(seat.Slot), Slot: seat.Slot, Seq: r.Committed.Seq, IsProposed: true}
 		e := publish.GroupEntry{
-			Name: seat.Name, Slot: seat.Slot, State: own.States[seat.Slot], Incarnation: publish.Hex(seat.Incarnation),
+			Name: seat.Name, Slot: seat.Slot, State: o.StateOf(n), Incarnation: publish.Hex(seat.Incarnation),
 			Addresses: addresses(seat), EchoAgeMS: -1, AgentAgeMS: -1, Keys: []string{},
-		}
-		if !r.Committed.Members.Has(seat.Slot) {
-			e.State = view.Joining
 		}
 		if i := slices.IndexFunc(host.Members, func(m snapshot.Member) bool { return m.Slot == seat.Slot }); i >= 0 {
 			addReplyDetails(&e, &host.Members[i], host)
@@ -118,13 +118,11 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 		return d, nil
 	}
 	valid, _ := s.Lease(in.Cluster)
-	state := view.Unknown
-	if valid {
-		state = view.Alive
-	}
+	o := s.observer(in, valid)
 	var members control.Bitmap
 	for _, m := range inView.Members {
 		joinedAt, _ := in.JoinedAt(m)
+		state := o.StateOf(nodeIn(inView, m))
 		members.Set(m.Slot)
 		d.Members = append(d.Members, publish.GroupEntry{
 			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, joinedAt), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,

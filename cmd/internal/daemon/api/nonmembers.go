@@ -3,31 +3,33 @@ package api
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
 
 // nonMembers returns the known nodes of the given groups that are not in the view.
-func (s *Source) nonMembers(host *snapshot.Host, flat *view.View, gone []snapshot.Departed, groups []config.Group) []publish.Member {
-	o := newNonMemberList(host, flat, groups)
+func (s *Source) nonMembers(observer *snapshot.Observer, flat *view.View, gone []snapshot.Departed, groups []config.Group) []publish.Member {
+	o := newNonMemberList(observer, flat, groups)
 	for i := range gone {
-		o.leftAt[gone[i].Name] = snapshot.MomentOf(gone[i].At)
-	}
-	if host != nil {
-		o.addOwnGroup(s.Config.OwnGroup().ID, flat != nil)
+		o.departures[gone[i].Name] = &gone[i]
 	}
 	if len(gone) > 0 {
-		r := s.Register()
-		o.addGone(gone, s.GracefulLeavers(), snapshot.ReformTime(&r))
+		observer.LeftByEvents = s.GracefulLeavers()
+	}
+	if host := observer.Host; host != nil && host.Status.Group.Roster != nil {
+		for _, entry := range host.Status.Group.Roster.Seats {
+			o.add(observer.Group, entry.Name, entry.Slot)
+		}
+	}
+	for i := range gone {
+		o.add(gone[i].Group, gone[i].Name, gone[i].Slot)
 	}
 	for name, group := range o.configured {
 		if !o.known[name] { // these names are unique, so they need not be recorded as listed
-			o.list = append(o.list, o.member(group, name, 0, view.Absent))
+			o.list = append(o.list, o.member(group, name, 0))
 		}
 	}
 	slices.SortFunc(o.list, func(a, b publish.Member) int {
@@ -36,21 +38,21 @@ func (s *Source) nonMembers(host *snapshot.Host, flat *view.View, gone []snapsho
 	return o.list
 }
 
-// nonMemberList collects nodes that are not in the view. If a node is added twice, the first state wins.
+// nonMemberList collects nodes that are not in the view. If a node is added twice, the first entry wins.
 type nonMemberList struct {
-	host       *snapshot.Host
+	observer   *snapshot.Observer
 	known      map[string]bool   // of the nodes that might be listed, those that are in the view or already listed
 	configured map[string]uint16 // the group of each configured node that the view does not have in that group
-	leftAt     map[string]snapshot.Moment
+	departures map[string]*snapshot.Departed
 	list       []publish.Member
 }
 
 // newNonMemberList finds the nodes that might have to be listed. Its maps contain only those nodes, because maps of all
 // nodes would take 5 MB for each request in the largest cluster. Flat is nil if there is no view.
-func newNonMemberList(host *snapshot.Host, flat *view.View, groups []config.Group) *nonMemberList {
+func newNonMemberList(observer *snapshot.Observer, flat *view.View, groups []config.Group) *nonMemberList {
 	members := cmp.Or(flat, &view.View{}).Members
 	missing := (&config.Config{Groups: groups}).Size() - len(members)
-	o := &nonMemberList{host: host, known: map[string]bool{}, configured: make(map[string]uint16, max(missing, 0)), leftAt: map[string]snapshot.Moment{}}
+	o := &nonMemberList{observer: observer, known: map[string]bool{}, configured: make(map[string]uint16, max(missing, 0)), departures: map[string]*snapshot.Departed{}}
 	present := map[string]bool{}
 	for i := range groups {
 		g := &groups[i]
@@ -66,7 +68,7 @@ func newNonMemberList(host *snapshot.Host, flat *view.View, groups []config.Grou
 		}
 	}
 	inRoster := map[string]bool{}
-	if host != nil && host.Status.Group.Roster != nil {
+	if host := observer.Host; host != nil && host.Status.Group.Roster != nil {
 		for _, seat := range host.Status.Group.Roster.Seats {
 			inRoster[seat.Name] = true
 		}
@@ -97,48 +99,25 @@ func newDocument(flat *view.View, state func(view.Identity) view.State, others [
 
 // add lists a node. It skips a node that the configuration no longer has in that group, unless the node is joining,
 // because a joining node may be newer than the local configuration.
-func (l *nonMemberList) add(group uint16, name string, slot uint16, state view.State) {
-	if at, ok := l.configured[name]; l.known[name] || state != view.Joining && (!ok || at != group) {
+func (l *nonMemberList) add(group uint16, name string, slot uint16) {
+	if l.known[name] {
 		return
 	}
-	l.known[name] = true
-	l.list = append(l.list, l.member(group, name, slot, state))
-}
-
-func (l *nonMemberList) member(group uint16, name string, slot uint16, state view.State) publish.Member {
-	return publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: l.host.Since(name, state, l.leftAt[name])}
-}
-
-// addOwnGroup lists the non-members that this node's group knows. hasView says whether this node has installed a view.
-func (l *nonMemberList) addOwnGroup(own uint16, hasView bool) {
-	roster := cmp.Or(l.host.Status.Group.Roster, &control.Roster{})
-	for _, p := range l.host.Status.Group.Past {
-		var slot uint16
-		if seat := roster.Named(p.Name); seat != nil {
-			slot = seat.Slot
-		}
-		l.add(own, p.Name, slot, p.State)
-	}
-	for i := range roster.Seats {
-		seat := &roster.Seats[i]
-		switch {
-		case l.host.Register.Accepted.New.Has(seat.Slot):
-			l.add(own, seat.Name, seat.Slot, view.Joining)
-		case hasView:
-			l.add(own, seat.Name, seat.Slot, view.Gone) // The node was a member before this node joined.
-		default: // The roster may be from an instance before this host booted.
-		}
+	m := l.member(group, name, slot)
+	if at, ok := l.configured[name]; m.State == view.Joining || ok && at == group {
+		l.known[name], l.list = true, append(l.list, m)
 	}
 }
 
-// addGone lists the nodes that were in an earlier view.
-func (l *nonMemberList) addGone(gone []snapshot.Departed, left map[string]bool, reformTime time.Duration) {
-	for i := range gone {
-		m := &gone[i]
-		state := m.State(reformTime)
-		if state == view.Gone && (m.Left || left[m.Name]) {
-			state = view.Left
-		}
-		l.add(m.Group, m.Name, m.Slot, state)
+// member describes a node that is not in the view. An absent node has no slot.
+func (l *nonMemberList) member(group uint16, name string, slot uint16) publish.Member {
+	n, leftAt := snapshot.Node{Name: name, Group: group}, snapshot.Moment(0)
+	if d := l.departures[name]; d != nil && d.Group == group {
+		n.Departure, leftAt = d, snapshot.MomentOf(d.At)
 	}
+	state := l.observer.StateOf(n)
+	if state == view.Absent {
+		slot = 0
+	}
+	return publish.Member{Name: name, Group: group, Slot: slot, State: state, Since: l.observer.Host.Since(name, state, leftAt)}
 }

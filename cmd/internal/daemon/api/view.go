@@ -34,22 +34,17 @@ func (s *Source) membersOf(g *config.Group) []publish.Member {
 
 // document describes a view, and the nodes of the given groups that are not in it.
 func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Document {
-	host := s.Host()
 	valid, left := s.Lease(in.Cluster)
-	own := s.Config.OwnGroup().ID
+	o := s.observer(in, valid)
+	var group *view.Group // The members are ordered by group.
 	state := func(m view.Identity) view.State {
-		switch {
-		case m.Name == s.Config.Node:
-			return s.ownState(host)
-		case m.Group == own:
-			return s.peerState(m, host, in)
-		case !valid:
-			return view.Unknown
+		if group == nil || group.Number != m.Group {
+			group = in.Cluster.Group(m.Group)
 		}
-		return view.Alive // Only the node's own group knows whether it is stale or suspect.
+		return o.StateOf(nodeIn(group, m))
 	}
 	flat := in.Flat()
-	d := newDocument(flat, state, s.nonMembers(host, flat, in.Gone(), groups))
+	d := newDocument(flat, state, s.nonMembers(o, flat, in.Gone(), groups))
 	if in.Cluster != nil {
 		d.Hash = publish.Hex(in.Cluster.Hash())
 	}
@@ -59,7 +54,7 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		if m.State != view.Alive { // This includes the local node after it has left.
 			joinedAt = 0
 		}
-		m.Since = host.Since(m.Name, m.State, joinedAt)
+		m.Since = o.Host.Since(m.Name, m.State, joinedAt)
 	}
 	s.markAnnounced(&d)
 	d.GracePeriodMS = new(s.Config.GracePeriod.Milliseconds())
@@ -67,28 +62,22 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 	return d
 }
 
-// ownState returns the state of the local node.
-func (s *Source) ownState(host *snapshot.Host) view.State {
-	switch {
-	case host != nil && host.Status.Group.Role == "left":
-		return view.Left
-	case s.Register().State != control.RegisterMember:
-		return view.Joining // The view dates from an earlier membership of this node.
+// observer collects what is needed to choose the states of nodes. The argument in is the view that is being described,
+// which may be nil or empty, and valid says whether that view is valid.
+func (s *Source) observer(in *snapshot.View, valid bool) *snapshot.Observer {
+	r, hasView := s.Register(), in != nil && in.Cluster != nil
+	return &snapshot.Observer{
+		Self: s.Config.Node, Group: s.Config.OwnGroup().ID, Host: s.Host(),
+		IsMember:   r.State == control.RegisterMember,
+		GroupIsLed: r.Leased(s.Now()) && (!hasView || r.Instance == in.Cluster.Instance),
+		HasView:    hasView, IsValid: valid,
+		AwaitsHistory: hasView && s.AwaitsMemberTimes(), ReformTime: snapshot.ReformTime(&r),
 	}
-	return view.Alive
 }
 
-// peerState returns the state of another member of this node's group. The group knows that state even while it is
-// partitioned from the rest of the cluster.
-func (s *Source) peerState(m view.Identity, host *snapshot.Host, in *snapshot.View) view.State {
-	r := s.Register()
-	switch {
-	case host == nil || !r.Leased(s.Now()) || r.Instance != in.Cluster.Instance:
-		return view.Unknown
-	case !host.Register.Committed.Members.Has(m.Slot) && host.Register.Committed.Seq > in.Cluster.Group(m.Group).Seq:
-		return view.Gone // The cluster's view does not show the removal yet.
-	}
-	return host.Status.Group.States[m.Slot]
+// nodeIn describes a member of a group's state.
+func nodeIn(g *view.Group, m view.Identity) snapshot.Node {
+	return snapshot.Node{Name: m.Name, Group: m.Group, InView: true, Slot: m.Slot, Seq: g.Seq}
 }
 
 // Tree implements publish.Source.

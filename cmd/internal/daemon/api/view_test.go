@@ -375,7 +375,7 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 	s.Add(publish.EventDocument{Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1, Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"}})
 	states := func() map[string]view.State {
 		of := map[string]view.State{}
-		for _, m := range s.nonMembers(s.Host(), in.Flat(), in.Gone(), s.Config.Groups) {
+		for _, m := range s.nonMembers(&snapshot.Observer{Host: s.Host(), HasView: true}, in.Flat(), in.Gone(), s.Config.Groups) {
 			of[m.Name] = m.State
 		}
 		return of
@@ -393,7 +393,7 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 // The view, group and node documents report the same state times.
 func TestDocumentsAgreeOnStateTimes(t *testing.T) {
 	s, _, _ := newSource()
-	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn005"}, At: time.UnixMilli(3000)}})
+	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn005", Group: 4}, At: time.UnixMilli(3000)}})
 	host := *s.Host()
 	host.Status.Group.Members = control.Of(0, 1, 2)
 	host.Status.Group.States[0] = view.Alive

@@ -2,11 +2,14 @@ package history
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/control"
+	"rollcall/view/publish"
 )
 
 // NodeThatLeft returns the name of the node that left the cluster at the given time, according to the events stored in
@@ -22,4 +25,42 @@ func NodeThatLeft(dir string, at time.Time) string {
 		}
 	}
 	return ""
+}
+
+// A root or a group's leader that runs a release does not pass on which nodes left gracefully. Nodes of other groups then
+// learn it from the events for epochs, which they fetch when a client reads a view with missing nodes.
+
+// leftGracefully reports for each removed node whether its newest event says that it left gracefully.
+func (rs *Records) leftGracefully() map[string]bool {
+	left := map[string]bool{}
+	for _, e := range rs.events.since(0) {
+		for _, name := range e.Removed { // An earlier departure says nothing about this removal.
+			delete(left, name)
+		}
+		for _, w := range e.Evidence {
+			left[w.Name] = w.Left
+		}
+	}
+	return left
+}
+
+// GracefulLeavers returns the nodes that are known to have left gracefully. It also starts to complete any events that
+// lack this information.
+func (rs *Records) GracefulLeavers() map[string]bool {
+	rs.explainRemovals()
+	return rs.leftGracefully()
+}
+
+// explainRemovals completes the events for removals in the background, and then notifies watchers.
+func (rs *Records) explainRemovals() {
+	needsQuery := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && rs.unexplained(&e) }
+	if !slices.ContainsFunc(rs.events.since(0), needsQuery) || !rs.explaining.CompareAndSwap(false, true) {
+		return
+	}
+	go func() {
+		defer rs.explaining.Store(false)
+		time.Sleep(time.Duration(rs.Rank()) * queryStagger) // Stagger the queries of the group's members.
+		rs.Explain(context.Background(), 0)
+		rs.Raise()
+	}()
 }

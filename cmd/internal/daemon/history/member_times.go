@@ -91,8 +91,16 @@ func (rs *Records) FetchMemberTimes(in *snapshot.View) {
 				rs.ReplaceView(now, now.MergeHistory(parseMemberTimes(reported, rs.Config.Cluster)))
 			}
 		}
+		rs.askedForTimes.Store(true)
 		rs.Raise()
 	}()
+}
+
+// AwaitsMemberTimes reports whether this daemon lacks the history before its first view, and has not finished asking
+// its peers for it.
+func (rs *Records) AwaitsMemberTimes() bool {
+	in := rs.Installed()
+	return !rs.askedForTimes.Load() && in != nil && in.HasUnknownJoinTimes()
 }
 
 // storedMemberTimes is the content of statedir.SinceFile. It is valid only within one boot.

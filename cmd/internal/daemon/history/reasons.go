@@ -264,38 +264,3 @@ func (rs *Records) queryLeader(ctx context.Context, e *publish.EventDocument) (*
 	}
 	return rs.QueryChange(ctx, leader.RPC, rpc.Change{Instance: e.Instance, To: e.To, Hash: e.Hash})
 }
-
-// The members of a group know which of them left gracefully, because they received the leave message. Other nodes learn
-// it from the events for epochs, which they fetch when a client reads a view with missing nodes.
-
-// leftGracefully reports for each removed node whether its newest event says that it left gracefully.
-func (rs *Records) leftGracefully() map[string]bool {
-	left := map[string]bool{}
-	for _, e := range rs.events.since(0) {
-		for _, w := range e.Evidence {
-			left[w.Name] = w.Left
-		}
-	}
-	return left
-}
-
-// GracefulLeavers returns the nodes that are known to have left gracefully. It also starts to complete any events that
-// lack this information.
-func (rs *Records) GracefulLeavers() map[string]bool {
-	rs.explainRemovals()
-	return rs.leftGracefully()
-}
-
-// explainRemovals completes the events for removals in the background, and then notifies watchers.
-func (rs *Records) explainRemovals() {
-	needsQuery := func(e publish.EventDocument) bool { return len(e.Removed) > 0 && rs.unexplained(&e) }
-	if !slices.ContainsFunc(rs.events.since(0), needsQuery) || !rs.explaining.CompareAndSwap(false, true) {
-		return
-	}
-	go func() {
-		defer rs.explaining.Store(false)
-		time.Sleep(time.Duration(rs.Rank()) * queryStagger) // Stagger the queries of the group's members.
-		rs.Explain(context.Background(), 0)
-		rs.Raise()
-	}()
-}

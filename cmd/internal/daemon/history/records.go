@@ -38,10 +38,13 @@ type Records struct {
 	previousView *snapshot.View
 	// missedChanges is the difference between previousView and this daemon's first view.
 	missedChanges *publish.DiffDocument
+	// leavers holds the argument of NoteLeavers until the next view is installed.
+	leavers []control.Leaver
 
 	explaining    atomic.Bool // whether explainRemovals is running
 	fetchingTimes atomic.Bool // whether FetchMemberTimes is running
 	timesFetched  atomic.Int32
+	askedForTimes atomic.Bool // whether FetchMemberTimes has finished at least once
 }
 
 // New returns Records with the state that the previous daemon saved.
@@ -90,7 +93,8 @@ func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (remo
 		// This daemon bootstrapped the instance, so there were no earlier members.
 		before = snapshot.Recorded(&view.View{Instance: next.Cluster.Instance}, nil, nil)
 	}
-	in := next.After(before)
+	in := next.After(before).WithLeavers(rs.leavers)
+	rs.leavers = nil
 	if rs.Installed() == nil {
 		in = rs.withOriginalTime(in)
 		rs.Epochs.Resume(rs.previousView)
@@ -102,6 +106,16 @@ func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (remo
 	rs.previousView = nil
 	rs.Epochs.Add(in.Cluster)
 	return removed
+}
+
+// NoteLeavers records that nodes left gracefully. If a view comes with them, call InstallView afterwards, so that no
+// reader sees that view without the reason.
+func (rs *Records) NoteLeavers(leavers []control.Leaver) {
+	rs.leavers = leavers
+	if in := rs.Installed(); in != nil {
+		rs.Install(in.WithLeavers(leavers))
+		rs.Raise()
+	}
 }
 
 // withOriginalTime returns a daemon's first view with the time at which the host originally installed it, if a previous

@@ -45,20 +45,16 @@ func (h *Host) IsVoter() bool {
 // includes former members and nodes that are joining.
 func (h *Host) States() (states [control.Slots]uint32) {
 	own := &h.Status.Group
-	for slot, state := range own.States {
-		states[slot] = uint32(state)
-	}
 	if own.Roster == nil {
 		return states
 	}
-	for _, p := range own.Past {
-		if seat := own.Roster.Named(p.Name); seat != nil && !own.Members.Has(seat.Slot) {
-			states[seat.Slot] = uint32(p.State)
-		}
-	}
-	joining := h.Register.Accepted.New.Minus(own.Members)
-	for slot := joining.First(); slot < control.Slots; slot = joining.Next(slot + 1) {
-		states[slot] = uint32(view.Joining)
+	o := Observer{Host: h, GroupIsLed: true, HasView: !own.Members.Empty()} // Status.States already reflects the lease.
+	for i := range own.Roster.Seats {
+		entry := &own.Roster.Seats[i]
+		states[entry.Slot] = uint32(o.StateOf(Node{
+			Name: entry.Name, InView: own.Members.Has(entry.Slot), Slot: entry.Slot, Seq: h.Register.Committed.Seq,
+			IsProposed: h.Register.Accepted.New.Has(entry.Slot),
+		}))
 	}
 	return states
 }

@@ -136,24 +136,40 @@ type Departed struct {
 	view.Identity
 	At    time.Time
 	Whole bool // whether its whole group left the view and has not returned
-	Left  bool // whether another daemon reported that it left gracefully
+	Left  bool // whether it is known to have left gracefully
 }
 
-// State returns the state to show for the node. If a whole group left the view, its nodes may have failed, lost their
-// quorum or been partitioned. Their state is therefore unknown until reformTime has passed without the group being
-// re-formed.
-func (d *Departed) State(reformTime time.Duration) view.State {
-	if d.Whole && time.Since(d.At) < reformTime {
-		return view.Unknown
+// MayReturn reports whether the node's whole group left the view less than reformTime ago. The group may have failed,
+// lost its quorum or been partitioned, so the node may still be running.
+func (d *Departed) MayReturn(reformTime time.Duration) bool {
+	return d.Whole && time.Since(d.At) < reformTime
+}
+
+// WithLeavers returns the view with the given departures marked as graceful. It returns sv if that changes nothing.
+func (sv *View) WithLeavers(leavers []control.Leaver) *View {
+	next := sv
+	for _, leaver := range leavers {
+		g := *next.groups.find(leaver.Group)
+		i := slices.IndexFunc(g.gone, func(m Departed) bool { return !m.Left && control.LeaverOf(m.Identity) == leaver })
+		if i < 0 {
+			continue
+		}
+		if next == sv {
+			next = new(*sv)
+			next.groups = slices.Clone(sv.groups)
+		}
+		g.gone = slices.Clone(g.gone) // Earlier views share the array.
+		g.gone[i].Left = true
+		next.groups.put(&g)
 	}
-	return view.Gone
+	return next
 }
 
 // DeadGroups returns the groups that left the view as a whole and were not re-formed within reformTime.
 func (sv *View) DeadGroups(reformTime time.Duration) map[uint16]bool {
 	groups := map[uint16]bool{}
 	for _, g := range sv.groups {
-		if len(g.members) == 0 && slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole && m.State(reformTime) == view.Gone }) {
+		if len(g.members) == 0 && slices.ContainsFunc(g.gone, func(m Departed) bool { return m.Whole && !m.MayReturn(reformTime) }) {
 			groups[g.number] = true
 		}
 	}
@@ -163,7 +179,7 @@ func (sv *View) DeadGroups(reformTime time.Duration) map[uint16]bool {
 // MayReturn reports whether a group is in the view, or left it as a whole less than reformTime ago.
 func (sv *View) MayReturn(group uint16, reformTime time.Duration) bool {
 	return sv == nil || sv.Cluster.Group(group) != nil || slices.ContainsFunc(sv.groups.find(group).gone, func(m Departed) bool {
-		return m.Whole && m.State(reformTime) == view.Unknown
+		return m.MayReturn(reformTime)
 	})
 }
 

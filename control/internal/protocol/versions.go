@@ -1,0 +1,25 @@
+package protocol
+
+import "rollcall/control/rules"
+
+// A daemon rejects a message with a kind or a field that it does not know. The state machine always writes messages for
+// rules.ProtocolVersion, and the transport converts them for an older receiver with the methods in this file.
+
+// IsKnownIn reports whether daemons of a version know the kind of the message. If they do not, the message is dropped,
+// so a new kind must not be needed for safety or progress in a mixed cluster.
+func (m *Message) IsKnownIn(v rules.Version) bool {
+	kind, _ := Describe(m.Kind)
+	return v >= kind.Since
+}
+
+// ForVersion returns the message without the fields that daemons of a version do not know. It does not modify m.
+func (m *Message) ForVersion(v rules.Version) Message {
+	older := *m
+	if v < rules.VersionLeavers {
+		older.Left = nil
+	}
+	if first, ok := older.InFirstForm(); ok && v < rules.VersionDisks {
+		older = first
+	}
+	return older
+}

@@ -1,0 +1,42 @@
+package rules
+
+// Version numbers the protocol between daemons. Anything that an older daemon would reject or misread needs a new
+// version, and is used only with daemons that announce it. A daemon announces its version in the health word of its
+// heartbeat replies, and in every response to an RPC.
+type Version uint8
+
+// These are the versions, each named after what it added. The first four belong to the releases, which announce no
+// number (see compat_old_releases.go).
+const (
+	VersionFirst   Version = 1 // release 79ca8ad
+	VersionVirtual Version = 2 // release a77cee4: rosters with a VM table
+	VersionDisks   Version = 3 // release 06af87a: VM disks, live migration, and generations of the top level
+	VersionSilent  Version = 4 // release 9159206a, the last one that announces no number
+	VersionLeavers Version = 5 // messages name the nodes that left gracefully
+
+	// ProtocolVersion is the version of this code. The health word has room for versions up to 15.
+	ProtocolVersion = VersionLeavers
+)
+
+// The health word holds two versions of four bits each.
+const (
+	daemonVersionShift = 4
+	groupVersionShift  = 8
+	versionMask        = 0xf
+)
+
+// VersionHealth returns the health word with which a daemon announces ProtocolVersion. The argument group is the lowest
+// version in the level 0 group that the daemon leads, or ProtocolVersion if it leads none.
+func VersionHealth(group Version) uint16 {
+	return uint16(ProtocolVersion)<<daemonVersionShift | uint16(group)<<groupVersionShift | featureBits(group)
+}
+
+// DaemonVersion returns the version of the daemon that wrote a health word.
+func DaemonVersion(health uint16) Version {
+	return limitByFeatures(Version(health>>daemonVersionShift&versionMask), health, HealthVirtual, HealthDisks)
+}
+
+// GroupVersion returns the lowest version in the level 0 group whose leader wrote a health word.
+func GroupVersion(health uint16) Version {
+	return limitByFeatures(Version(health>>groupVersionShift&versionMask), health, HealthGroupVirtual, HealthGroupDisks)
+}
