@@ -29,15 +29,14 @@ type Host struct {
 	prober      groupProber
 	witness     witnessCheck
 
-	// groupLacks contains HealthGroupVirtual or HealthGroupDisks if a daemon in the group that this host leads lacks
-	// that feature.
-	groupLacks uint16
+	// groupVersion is the lowest protocol version in the group that this host leads, or its own if it leads none.
+	groupVersion rules.Version
 }
 
 // NewHost returns a host that belongs to no group. If the registers in the first Step show a membership, the host
 // continues where the previous daemon stopped.
 func NewHost(c protocol.HostConfig) *Host {
-	h := &Host{hostState: &hostState{cfg: hostSettings{member.NewSettings(c.Config), c.Top, c.Held}}}
+	h := &Host{hostState: &hostState{cfg: hostSettings{member.NewSettings(c.Config), c.Top, c.Held}}, groupVersion: rules.ProtocolVersion}
 	h.ensureNode(0)
 	if slices.Contains(c.Founders, c.Self.Name) {
 		h.ensureNode(rules.SeatAt(c.Top))
@@ -163,7 +162,7 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	out := n.Step(h.now, in)
 	if p == 0 {
 		h.out.Virtual, h.out.Outcomes = out.Virtual, out.Outcomes
-		h.checkGroupFeatures(t)
+		h.checkGroupVersion(t)
 		h.noteOwnLeavers(out.Left)
 	}
 	if out.Record != nil {
@@ -250,20 +249,16 @@ func (h *Host) commandFor(p rules.Place) protocol.Order {
 	return protocol.OrderLeave
 }
 
-// checkGroupFeatures records which formats of the VM table some daemon in the group that this host leads cannot read.
-// The root learns the result from this host's health bits.
-func (h *Host) checkGroupFeatures(t *rules.Tally) {
-	n := h.nodes[0]
-	lacks := uint16(0)
-	if n.Role() == member.Leader && len(n.Leader().MembersLacking(t, rules.HealthVirtual)) > 0 {
-		lacks |= rules.HealthGroupVirtual
+// checkGroupVersion records the lowest protocol version in the group that this host leads. The root learns it from this
+// host's health word.
+func (h *Host) checkGroupVersion(t *rules.Tally) {
+	lowest := rules.ProtocolVersion
+	if n := h.leads(0); n != nil {
+		lowest = n.Leader().LowestVersion(t)
 	}
-	if n.Role() == member.Leader && len(n.Leader().MembersLacking(t, rules.HealthDisks)) > 0 {
-		lacks |= rules.HealthGroupDisks
-	}
-	if lacks != h.groupLacks {
-		h.groupLacks = lacks
-		h.wakeAt(h.now) // The driver writes the health bits in the next step.
+	if lowest != h.groupVersion {
+		h.groupVersion = lowest
+		h.wakeAt(h.now) // The driver writes the health word in the next step.
 	}
 }
 
@@ -293,11 +288,9 @@ func (h *Host) Watch(level uint8) rules.Bitmap {
 	return rules.Bitmap{}
 }
 
-// Health returns the feature bits that the driver writes into the registers along with the daemon's sign of life (see
-// DaemonHealth).
-func (h *Host) Health() uint16 {
-	return (rules.HealthVirtual | rules.HealthDisks | rules.HealthGroupVirtual | rules.HealthGroupDisks) &^ h.groupLacks
-}
+// Health returns the protocol versions that the driver writes into the registers along with the daemon's sign of life
+// (see DaemonHealth).
+func (h *Host) Health() uint16 { return rules.VersionHealth(h.groupVersion) }
 
 // Move changes the addresses that this host announces. The host must hold no register, because peers reach a member at
 // the addresses that the roster recorded when it joined.

@@ -379,14 +379,3 @@ func (p *proposer) removalDeadline(n *member.State) uint64 {
 func (p *proposer) hasLeaseEnded(n *member.State, at rules.Time) bool {
 	return rules.LeaseEnded(n.Now, p.noRemovalUntil, at, n.Cfg.LeaseLength())
 }
-
-// MembersLacking returns the names of the members whose daemons have answered without the given health bit.
-func (p *proposer) MembersLacking(n *member.State, t *rules.Tally, bit uint16) (old []string) {
-	members := p.view.New
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
-		if s != n.Reg.Slot && t.Heard[s].Answered != 0 && t.Members[s].Health&bit == 0 {
-			old = append(old, n.NameOf(s))
-		}
-	}
-	return old
-}

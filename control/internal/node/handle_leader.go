@@ -40,9 +40,9 @@ func (l LeaderHandle) OtherVoters() rules.Bitmap {
 	return l.node.Leader.OtherVoters(l.node.State)
 }
 
-// MembersLacking returns the names of the members whose daemons do not set a health bit.
-func (l LeaderHandle) MembersLacking(t *rules.Tally, health uint16) []string {
-	return l.node.Leader.MembersLacking(l.node.State, t, health)
+// LowestVersion returns the lowest protocol version in the group.
+func (l LeaderHandle) LowestVersion(t *rules.Tally) rules.Version {
+	return l.node.Leader.LowestVersion(l.node.State, t)
 }
 
 // Suspects returns the members that have missed several heartbeats.

@@ -130,8 +130,8 @@ func (l *Scheduler) inGrace(n *member.State, host string) bool {
 // it, and the VMs of a host that is within its grace period stay unassigned.
 func (l *Scheduler) place(n *member.State, t *virtual.Table, groups []*view.Group) *virtual.Table {
 	cfg := &n.Cfg
-	// A table for daemons without HealthDisks cannot record which host has the disk of an unassigned VM.
-	if !cfg.VirtualLocalDisks || l.describeOutdated(n, rules.HealthDisks, rules.HealthGroupDisks) != "" {
+	// A table for daemons below VersionDisks cannot record which host has the disk of an unassigned VM.
+	if !cfg.VirtualLocalDisks || l.describeOutdated(n, rules.VersionDisks) != "" {
 		return t.Place(HostsIn(groups, cfg.VirtualHosts, t))
 	}
 	next := t.At(Presence(groups, t))

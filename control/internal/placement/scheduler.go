@@ -39,7 +39,7 @@ type Proposer interface {
 	Decided() bool
 	Roster() *rules.Roster
 	MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool
-	MembersLacking(n *member.State, t *rules.Tally, bit uint16) []string
+	MembersBelow(n *member.State, v rules.Version, read func(health uint16) rules.Version) []string
 	NextRoundEnd(n *member.State) rules.Time
 }
 
@@ -251,11 +251,11 @@ func (l *Scheduler) overdueVMs(n *member.State) string {
 	return strings.Join(names, ",")
 }
 
-// compatibleTable converts t to the plain format if a daemon is known to lack rules.HealthDisks, because such a daemon
+// compatibleTable converts t to the plain format if a daemon is below rules.VersionDisks, because such a daemon
 // cannot read any other. In that format, a VM loses its disk as soon as it is assigned to another host, even if it
 // never starts there.
 func (l *Scheduler) compatibleTable(n *member.State, t *virtual.Table) *virtual.Table {
-	if !t.Plain() && !t.Bound() && l.describeOutdated(n, rules.HealthDisks, rules.HealthGroupDisks) != "" {
+	if !t.Plain() && !t.Bound() && l.describeOutdated(n, rules.VersionDisks) != "" {
 		return t.AsPlain()
 	}
 	return t
@@ -362,10 +362,10 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	if len(l.State.Pending) >= 4*MaxLocalRequests {
 		return "too many commands for virtual clusters are pending; try again"
 	}
-	if old := l.describeOutdated(n, rules.HealthVirtual, rules.HealthGroupVirtual); old != "" {
+	if old := l.describeOutdated(n, rules.VersionVirtual); old != "" {
 		return old + "does not support virtual clusters; upgrade it first"
 	}
-	if old := l.describeOutdated(n, rules.HealthDisks, rules.HealthGroupDisks); old != "" && missingFeature(o) != "" {
+	if old := l.describeOutdated(n, rules.VersionDisks); old != "" && missingFeature(o) != "" {
 		return old + missingFeature(o) + "; upgrade it first"
 	}
 	if o.HostIsUnlisted() && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
@@ -406,14 +406,13 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	return ""
 }
 
-// describeOutdated returns the start of a sentence that names the daemons that lack a feature, or "" if none does. The
-// health bit own advertises the feature for a member's daemon, and the bit group advertises it for all daemons in the
-// group that a member leads.
-func (l *Scheduler) describeOutdated(n *member.State, own, group uint16) string {
-	if old := l.proposer.MembersLacking(n, n.Tally, own); len(old) > 0 {
+// describeOutdated returns the start of a sentence that names the daemons below a protocol version, or "" if there are
+// none.
+func (l *Scheduler) describeOutdated(n *member.State, v rules.Version) string {
+	if old := l.proposer.MembersBelow(n, v, rules.DaemonVersion); len(old) > 0 {
 		return fmt.Sprintf("rollcalld on %.200s is an older release that ", hostlist.Fold(old))
 	}
-	if old := l.proposer.MembersLacking(n, n.Tally, group); n.Children != nil && len(old) > 0 {
+	if old := l.proposer.MembersBelow(n, v, rules.GroupVersion); n.Children != nil && len(old) > 0 {
 		return fmt.Sprintf("a rollcalld in the group of %.200s is an older release that ", hostlist.Fold(old))
 	}
 	return ""
