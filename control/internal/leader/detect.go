@@ -32,17 +32,12 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
 		missed := l.missed(n, s)
 		h := &t.Heard[s]
-		n.MemberStates[s] = view.Alive
-		if h.Answered != 0 && h.AgentAgeMS > uint32(staleAfter/time.Millisecond) {
-			n.MemberStates[s] = view.Stale
-		}
-		if t.Frozen.Has(s) {
-			n.MemberStates[s] = view.Frozen
-		}
 		if missed >= rules.SuspectAt(n.Cfg.Level, k) {
 			l.failures.suspects.Set(s)
-			n.MemberStates[s] = view.Suspect
 		}
+		n.MemberStates[s] = member.Condition{
+			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s), Stale: h.Answered != 0 && h.AgentAgeMS > uint32(staleAfter/time.Millisecond),
+		}.State()
 		if missed < k {
 			continue
 		}

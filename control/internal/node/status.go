@@ -35,14 +35,9 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 			s.States[m] = view.Alive
 		case !r.Leased(now):
 			s.States[m] = view.Unknown
-		case r.FrozenMembers().Has(m):
-			s.States[m] = view.Frozen
-		case r.Stale.Has(m):
-			s.States[m] = view.Stale
-		case !r.Heard.Empty() && !r.Heard.Has(m):
-			s.States[m] = view.Suspect
 		default:
-			s.States[m] = view.Alive
+			paused := r.FrozenMembers().Has(m) // The leader does not list a paused VM as heard.
+			s.States[m] = member.Condition{Silent: !paused && !r.Heard.Empty() && !r.Heard.Has(m), Paused: paused, Stale: r.Stale.Has(m)}.State()
 		}
 	}
 	return s
