@@ -31,7 +31,8 @@ func (h *Host) Watch(level uint8) Bitmap { return h.host.Watch(level) }
 // Status reports the host's state, given the current time and registers.
 func (h *Host) Status(now Time, r *[Places]Register) HostStatus { return h.host.Status(now, r) }
 
-// Health returns the health bits that the driver must write to the registers (see DaemonHealth).
+// Health returns the health word, which announces the protocol version and which the driver must write to the
+// registers (see DaemonHealth).
 func (h *Host) Health() uint16 { return h.host.Health() }
 
 // Move changes the host's addresses. The host must hold no register, because the rosters of its groups would still

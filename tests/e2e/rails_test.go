@@ -20,9 +20,11 @@ func testDeadRail(t T) {
 	began := dataplane.Now()
 	m := r.members(1)[0]
 	r.must(r.CutRail(0, netlab.Closed, m))
-	r.waitForRailEvents("rail_lost", []string{m}, r.first.Leader, m)
+	r.waitForRailEvents("rail_lost", []string{m}, r.first.Leader)
+	r.waitForRailEvents("rail_lost", []string{r.first.Leader}, m)
 	r.must(r.HealRail(0, m))
-	r.waitForRailEvents("rail_back", []string{m}, r.first.Leader, m)
+	r.waitForRailEvents("rail_back", []string{m}, r.first.Leader)
+	r.waitForRailEvents("rail_back", []string{r.first.Leader}, m)
 
 	r.must(r.CutRail(0, netlab.Closed, r.Names()...))
 	r.waitForRailEvents("rail_lost", r.without(r.first.Leader), r.first.Leader)

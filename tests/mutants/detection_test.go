@@ -3,6 +3,11 @@ package mutants
 // detectionMutants disable the rules for failure detection, which remove a node only on evidence (G5 to G7).
 var detectionMutants = []mutant{
 	{
+		name:    "a follower blames itself for a rail on which it misses heartbeats",
+		patches: []patch{{"internal/node/rails.go", "n.addLost(&lost, leader.Slot,", "n.addLost(&lost, n.Reg.Slot,"}},
+		check:   "sim TestDeadRailOfLeaderBlamesNoMember", breaks: "every member names the leader",
+	},
+	{
 		name: "heartbeat replies from the wrong incarnation count as signs of life",
 		patches: []patch{{"rules/tally.go",
 			"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -158,4 +159,16 @@ func TestKeyRotationRemovesMemberWithoutKey(t *testing.T) {
 	if got := removals(); len(got) != 1 || got[0].gone != slot {
 		t.Errorf("removals %+v, want only the member without the key", got)
 	}
+}
+
+// TestDeadRailOfLeaderBlamesNoMember checks that no member names itself when the leader loses a rail.
+func TestDeadRailOfLeaderBlamesNoMember(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Contacts, o.Rails = 4, 4, 2
+	s := startGroupWith(t, o)
+	leader := s.leader()
+	s.cutRail(1, leader, true)
+	s.expect("every member names the leader", func() bool {
+		return !slices.ContainsFunc(s.except(leader), func(h *host) bool { return h.lostRails()[1] != slotsOf(leader) })
+	})
 }

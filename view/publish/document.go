@@ -312,7 +312,7 @@ type Rail struct {
 	Address   string `json:"address"`
 	Attach    string `json:"attach"`
 	// LostTo lists the nodes that can communicate only on other rails. A leader lists all such members. Any other node
-	// can list only itself.
+	// can list only its leader, and the fault may then be at either end.
 	LostTo []string `json:"lost_to,omitempty"`
 }
 

@@ -171,7 +171,7 @@ func describeDataPlane(s *publish.StatusDocument) string {
 func describeRail(s *publish.StatusDocument, r *publish.Rail) string {
 	how := fmt.Sprintf("%s %s, %s", r.Interface, r.Address, r.Attach)
 	switch {
-	case len(r.LostTo) == 1 && r.LostTo[0] == s.Node:
+	case len(r.LostTo) == 1 && r.LostTo[0] == s.Node: // A follower of a release names itself instead of its leader.
 		how += ", lost: no heartbeats arrive on it"
 	case len(r.LostTo) > 0:
 		how += ", lost to " + hostlist.Fold(r.LostTo)

@@ -89,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.interface }} of {{ $labels.instance }} does not reach {{ $value }} members"
-          description: "The members are still reachable over another interface. Run rollcall status on that node for their names."
+          description: "The members are still reachable over another interface. Run rollcall status on that node for their names. If it lists the whole group, check that node's own link and the switch."
 
       # A planned reboot causes two views, and also two changes in the count of left or planned nodes, which cancel out.
       - alert: RollcallUnsteady

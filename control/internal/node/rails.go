@@ -14,13 +14,13 @@ const railCheckInterval = time.Second
 
 // railWatch holds the result of the last check for lost rails.
 type railWatch struct {
-	lost      [rules.RailsMax]rules.Bitmap // lost holds, for each rail, the members that have lost it.
+	lost      [rules.RailsMax]rules.Bitmap // lost holds, for each rail, the members that this node no longer hears on it.
 	asLeader  bool                         // asLeader is set if the node was the leader at that check.
 	checkedAt rules.Time
 }
 
 // watchRails emits an event when a rail is lost or restored. A leader checks the rails of all members by their
-// heartbeat replies. A follower checks its own rails by the leader's heartbeats.
+// heartbeat replies. A follower checks its path to the leader by the leader's heartbeats.
 func (n *Node) watchRails() {
 	leads := n.Role == member.Leader
 	if n.Cfg.Level > 0 || len(n.Cfg.Self.Rails) < 2 || !leads && n.Role != member.Follower {
@@ -69,16 +69,16 @@ func (n *Node) lostByReplies() (lost [rules.RailsMax]rules.Bitmap, checked rules
 }
 
 // lostByHeartbeats is like lostByReplies for a follower. It finds the rails on which the leader's heartbeats no longer
-// arrive.
+// arrive. It names the leader, because it cannot tell at which end the fault is.
 func (n *Node) lostByHeartbeats() (lost [rules.RailsMax]rules.Bitmap, checked rules.Bitmap) {
 	r := n.acceptedRoster()
 	if r == nil || n.Reg.State != rules.RegisterMember {
-		return n.rails.last(), rules.Of(n.Reg.Slot)
+		return n.rails.last(), rules.Of(n.Reg.Leader())
 	}
 	if leader := r.At(n.Reg.Leader()); leader != nil {
-		n.addLost(&lost, n.Reg.Slot, leader.Rails, &n.Reg.BeatRails, 0, n.Reg.BeatRound)
+		n.addLost(&lost, leader.Slot, leader.Rails, &n.Reg.BeatRails, 0, n.Reg.BeatRound)
 	}
-	return lost, rules.Of(n.Reg.Slot)
+	return lost, rules.Of(n.Reg.Leader())
 }
 
 // last returns the lost rails of the last check. The receiver may be nil.

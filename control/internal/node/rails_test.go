@@ -71,16 +71,16 @@ func TestLeaderReportsLostRails(t *testing.T) {
 	}
 }
 
-// TestFollowerReportsLostRails checks that a follower reports its own lost rails, judging by the leader's heartbeats.
+// TestFollowerReportsLostRails checks that a follower names the leader whose heartbeats it misses on a rail.
 func TestFollowerReportsLostRails(t *testing.T) {
 	n := newNodeWithRails(2)
 	n.Role = member.Follower
 	n.Reg.BeatRound, n.Reg.BeatRails = 30, [rules.RailsMax]uint64{30, 25}
-	if e := n.railEventsAt(10 * time.Second); !isRailEvent(e, protocol.EventRailLost, 1, "a") {
+	if e := n.railEventsAt(10 * time.Second); !isRailEvent(e, protocol.EventRailLost, 1, "b") {
 		t.Fatalf("wrong events after five rounds without rail 1: %+v", e)
 	}
 	n.Reg.BeatRails = [rules.RailsMax]uint64{30, 29}
-	if e := n.railEventsAt(12 * time.Second); !isRailEvent(e, protocol.EventRailBack, 1, "a") {
+	if e := n.railEventsAt(12 * time.Second); !isRailEvent(e, protocol.EventRailBack, 1, "b") {
 		t.Fatalf("wrong events after rail 1 returned: %+v", e)
 	}
 	n.Reg.BeatBallot, n.Reg.BeatRails = rules.NewBallot(1, 2, 2), [rules.RailsMax]uint64{30, 0}

@@ -46,7 +46,7 @@ type Status struct {
 	States    [rules.Slots]view.State // States holds the state of each slot in the current view.
 	Past      []Past                  // Past lists the former members, each with its latest state.
 	// LostRails holds, by rail, the members that are unreachable on it. Only the leader knows this for all members. A
-	// follower reports only itself.
+	// follower reports only the leader.
 	LostRails [rules.RailsMax]rules.Bitmap
 
 	// AwaitingCode identifies the reason that Awaiting describes. It is empty if and only if Awaiting is empty.

@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, interface: ib0, instance: a}
             exp_annotations:
               summary: "tofu: ib0 of a does not reach 3 members"
-              description: "The members are still reachable over another interface. Run rollcall status on that node for their names."
+              description: "The members are still reachable over another interface. Run rollcall status on that node for their names. If it lists the whole group, check that node's own link and the switch."
       - eval_time: 20m
         alertname: RollcallForeignFrames
         exp_alerts:

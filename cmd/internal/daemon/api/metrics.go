@@ -54,6 +54,9 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 	out.emit(warnings, float64(len(h.Warnings)))
 	for _, r := range m.rails(about.Rails) {
 		out.emit(railInfo, 1, r.Interface, r.Attach)
+		if m.GroupStatus().Role != "leader" { // Otherwise one dead rail of a leader would raise an alert for every member.
+			r.LostTo = nil
+		}
 		out.emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)
@@ -245,7 +248,7 @@ var (
 	roundTrip    = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
 	railInfo          = gauge("rail_info", "Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
-	railLost          = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another.", "interface")
+	railLost          = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another. Only a group's leader counts them.", "interface")
 	frames            = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
 	vmFrames          = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
 	vmsGauge          = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")

@@ -90,6 +90,15 @@ func TestMetrics(t *testing.T) {
 	datadriven.RunTest(t, "testdata/metrics", func(*testing.T, *datadriven.TestData) string { return text })
 }
 
+// A follower counts no lost rail, because the fault may be its leader's.
+func TestFollowerCountsNoLostRail(t *testing.T) {
+	s := busyLeader(t)
+	s.Host().Status.Group.Role = "follower"
+	if text := scrape(t, s); !strings.Contains(text, `rollcall_rail_lost_members{cluster="tofu",interface="eth1"} 0`) {
+		t.Errorf("metrics of a follower:\n%s", text)
+	}
+}
+
 // Only a leader reports the nodes of its group. A daemon that is waiting to start reports that it has no valid view.
 func TestMetricsOfFollowerAndWaitingDaemon(t *testing.T) {
 	s, _, _ := newSource()
