@@ -145,7 +145,7 @@ test-vm: vm-tools ## run the tests on Linux 6.1 and 6.12, in VMs (root; installs
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
 
-RELEASES := 79ca8ad a77cee4 06af87a
+RELEASES := 79ca8ad a77cee4 06af87a 9159206a
 
 .PHONY: test-upgrade
 test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)

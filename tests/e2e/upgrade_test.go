@@ -13,7 +13,8 @@ import (
 var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases")
 
 // Three groups whose nodes run a release and the current version form a cluster, whichever version most founders run.
-// Crashed nodes of both versions rejoin, and rolling the cluster down, up and down again removes no node.
+// Nodes of both versions rejoin after a crash and after a graceful departure, and rolling the cluster down, up and down
+// again removes no node.
 func TestMixedReleases(t *testing.T) {
 	if *releasedDaemon == "" {
 		t.Skip("needs the daemon of a release: make test-upgrade")
@@ -34,6 +35,12 @@ func TestMixedReleases(t *testing.T) {
 			r.agreed(r.Names()...)
 			for _, name := range []string{"n02", "n06"} {
 				r.must(r.Kill(name))
+				r.agreed(r.without(name)...)
+				r.must(r.Boot(name))
+				r.agreed(r.Names()...)
+			}
+			for _, name := range []string{"n08", "n09"} { // The messages about a leaver need a conversion for a release.
+				r.must(r.Leave(r.waitContext(), name))
 				r.agreed(r.without(name)...)
 				r.must(r.Boot(name))
 				r.agreed(r.Names()...)
