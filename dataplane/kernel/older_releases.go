@@ -91,8 +91,8 @@ func widenRecord(m *ebpf.Map, dir string) (*ebpf.Map, error) {
 // releasedNodeStates is the number of values of enum rc_node_state that are part of the releases' layout hash.
 const releasedNodeStates = 12
 
-// layoutValues returns the values of an enum that are part of the layout. No program reads a node's state, so a new state
-// must not cause a migration. The states of the releases still count, so that their pinned maps need none either.
+// layoutValues returns the values of an enum that are part of the layout. No program reads a node's state, so a new
+// state must not cause a migration. The states of the releases still count, so that their pinned maps need none either.
 func layoutValues(t *btf.Enum) []btf.EnumValue {
 	if t.Name == "rc_node_state" {
 		return t.Values[:releasedNodeStates+1] // The last one is the number of states in the releases.

@@ -38,5 +38,6 @@
 //
 // The server rejects a message with an unknown field or kind, because the unknown part might be essential. Every
 // response announces the server's protocol version, and the sender converts a rejected message to that version
-// (versions.go). If that does not help, the sender logs a warning. Unknown fields in the response to a query are ignored.
+// (versions.go). If that does not help, the sender logs a warning. Unknown fields in the response to a query are
+// ignored.
 package rpc

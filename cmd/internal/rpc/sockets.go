@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxSegment is the largest TCP segment of an RPC, in bytes. With its headers it fits into 1,280 bytes, the smallest MTU
-// that IPv6 allows. RPCs therefore cross a link that silently drops full-size packets, as heartbeats do. Otherwise such
-// a link would keep its nodes in the view, but prevent them from replacing a leader or fetching a view.
+// maxSegment is the largest TCP segment of an RPC, in bytes. With its headers it fits into 1,280 bytes, the smallest
+// MTU that IPv6 allows. RPCs therefore cross a link that silently drops full-size packets, as heartbeats do. Otherwise
+// such a link would keep its nodes in the view, but prevent them from replacing a leader or fetching a view.
 const maxSegment = 1200
 
-// limitSegments sets TCP_MAXSEG. The socket announces the limit in its SYN, so the limit applies in both directions even
-// if only one end sets it.
+// limitSegments sets TCP_MAXSEG. The socket announces the limit in its SYN, so the limit applies in both directions
+// even if only one end sets it.
 func limitSegments(c syscall.RawConn) error {
 	return setTCPOption(c, "TCP_MAXSEG", unix.TCP_MAXSEG, maxSegment)
 }

@@ -10,8 +10,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// Both ends of an RPC send only packets that fit into the smallest MTU of IPv6, even if one end is a daemon that sets no
-// limit.
+// Both ends of an RPC send only packets that fit into the smallest MTU of IPv6, even if one end is a daemon that sets
+// no limit.
 func TestSegmentsFitTheSmallestMTU(t *testing.T) {
 	const smallestMTU, headers = 1280, 40 + 20 + 12 // IPv6, TCP and TCP's timestamp option
 	plainListen := func(address string) (net.Listener, error) { return net.Listen("tcp", address) }

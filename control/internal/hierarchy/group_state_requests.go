@@ -157,8 +157,8 @@ func (p *requestPacer) otherSource(h *hostState) string {
 	return to
 }
 
-// otherLeader returns the daemon that a group's leader asks besides the root, or "" for none. Heartbeats bypass a broken
-// path to the root through other members, but RPCs do not, and the contacts may be unreachable too. The leader
+// otherLeader returns the daemon that a group's leader asks besides the root, or "" for none. Heartbeats bypass a
+// broken path to the root through other members, but RPCs do not, and the contacts may be unreachable too. The leader
 // therefore asks the leaders of the other groups in turn (G16).
 func (p *requestPacer) otherLeader(h *hostState) string {
 	place := rules.LeaderAt(h.cfg.Top)

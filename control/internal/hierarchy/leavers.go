@@ -121,8 +121,9 @@ func holds(state *view.Group, leaver protocol.Leaver) bool {
 // farewellContacts is the number of contacts that the last member of a group informs of its departure.
 const farewellContacts = 3
 
-// noteOwnLeavers records the leavers that the node at level 0 reports. If they include this host, it was the last member
-// of its group. No further state of the group can name the leavers then, so the host sends them toward the root itself.
+// noteOwnLeavers records the leavers that the node at level 0 reports. If they include this host, it was the last
+// member of its group. No further state of the group can name the leavers then, so the host sends them toward the root
+// itself.
 func (h *Host) noteOwnLeavers(leavers []protocol.Leaver) {
 	if h.cfg.Top == 0 || len(leavers) == 0 {
 		h.out.Left = leavers

@@ -27,8 +27,8 @@ func NodeThatLeft(dir string, at time.Time) string {
 	return ""
 }
 
-// A root or a group's leader that runs a release does not pass on which nodes left gracefully. Nodes of other groups then
-// learn it from the events for epochs, which they fetch when a client reads a view with missing nodes.
+// A root or a group's leader that runs a release does not pass on which nodes left gracefully. Nodes of other groups
+// then learn it from the events for epochs, which they fetch when a client reads a view with missing nodes.
 
 // leftGracefully reports for each removed node whether its newest event says that it left gracefully.
 func (rs *Records) leftGracefully() map[string]bool {

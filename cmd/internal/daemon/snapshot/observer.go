@@ -43,7 +43,8 @@ type Node struct {
 	Departure *Departed
 }
 
-// StateOf returns the state of a node. Announced maintenance is not considered, because publish.Document.Expect adds it.
+// StateOf returns the state of a node. Announced maintenance is not considered, because publish.Document.Expect adds
+// it.
 func (o *Observer) StateOf(n Node) view.State {
 	own := o.ownGroupOn(&n)
 	switch {
