@@ -20,7 +20,7 @@ var distributionMutants = []mutant{
 	{
 		name:    "leavers that become known after the epoch are not distributed",
 		patches: []patch{{"internal/hierarchy/group_state.go", " && d.leaversSent[level] == h.leavers.total", ""}},
-		check:   "sim TestGroupThatLeavesAsAWholeIsReported", breaks: "does not know that",
+		check:   "sim TestLateFarewellReachesEveryNode", breaks: "does not know that",
 	},
 	{
 		name:    "a full state names no leavers",

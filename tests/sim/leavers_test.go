@@ -113,6 +113,28 @@ func TestGroupThatLeavesAsAWholeIsReported(t *testing.T) {
 	}
 }
 
+// TestLateFarewellReachesEveryNode delivers the message of a group's last member to a contact only after the epoch
+// without that group.
+func TestLateFarewellReachesEveryNode(t *testing.T) {
+	o := multiGroup(4, 2)
+	o.Founders, o.Contacts = 3, 3
+	s := startCluster(t, o)
+	group := s.hostsIn(s.Groups[3])
+	leavers, w := leaversFor(group...), s.watchLeavers()
+	each(group, (*host).powerOff)
+	s.agree(s.except(group...), 30*time.Second)
+	s.Run(10 * time.Second) // Let the seats settle, so that no further epoch carries the leavers.
+	contact := s.ranked[0]
+	if contact == s.leaderOf(1, 0) {
+		contact = s.ranked[1]
+	}
+	farewell := &control.Message{Kind: control.MessageLeft, Cluster: "sim", Group: s.Groups[3], From: group[0].peer, Left: leavers}
+	contact.daemon.inbox = append(contact.daemon.inbox, farewell)
+	contact.scheduleStep()
+	s.Run(time.Second)
+	w.expectKnown(s.except(group...), leavers)
+}
+
 // TestRestartedDaemonLearnsOfLeavers lets a node leave while a daemon of another group is down.
 func TestRestartedDaemonLearnsOfLeavers(t *testing.T) {
 	s := startCluster(t, multiGroup(3, 4))
