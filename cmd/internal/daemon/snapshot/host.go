@@ -45,16 +45,17 @@ func (h *Host) IsVoter() bool {
 // includes former members and nodes that are joining.
 func (h *Host) States() (states [control.Slots]uint32) {
 	own := &h.Status.Group
+	for slot, state := range own.States {
+		states[slot] = uint32(state)
+	}
 	if own.Roster == nil {
 		return states
 	}
-	o := Observer{Host: h, GroupIsLed: true, HasView: !own.Members.Empty()} // Status.States already reflects the lease.
+	o := Observer{Host: h, HasView: !own.Members.Empty()}
 	for i := range own.Roster.Seats {
-		entry := &own.Roster.Seats[i]
-		states[entry.Slot] = uint32(o.StateOf(Node{
-			Name: entry.Name, InView: own.Members.Has(entry.Slot), Slot: entry.Slot, Seq: h.Register.Committed.Seq,
-			IsProposed: h.Register.Accepted.New.Has(entry.Slot),
-		}))
+		if entry := &own.Roster.Seats[i]; !own.Members.Has(entry.Slot) {
+			states[entry.Slot] = uint32(o.StateOf(Node{Name: entry.Name, IsProposed: h.Register.Accepted.New.Has(entry.Slot)}))
+		}
 	}
 	return states
 }
