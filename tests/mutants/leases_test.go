@@ -57,9 +57,9 @@ var leaseMutants = []mutant{
 		check: "sim", breaks: "G4", seeds: "2000",
 	},
 	{
-		name: "one missed round removes a member, immediately after a leadership transfer",
+		name:    "one missed round removes a member, immediately after a leadership transfer",
 		patches: append([]patch{{"internal/leader/leader.go", "\tif c.Prior != 0 {", "\tif false {"}}, oneMissedRound...),
-		check: "sim", breaks: "G4", from: "120", seeds: "5000",
+		check:   "sim", breaks: "G4", from: "120", seeds: "5000",
 	},
 	{
 		name: "a leader keeps extending the lease of a stale member that it is removing",
