@@ -354,9 +354,14 @@ func (o *op) sum(m reflect.Value) (sum uint64) {
 	value := reflect.New(o.of.Elem())
 	for i := m.MapRange(); i.Next(); {
 		x := Hash{}
-		if k := i.Key(); k.Kind() == reflect.String {
+		switch k := i.Key(); k.Kind() {
+		case reflect.String:
 			x.Text(k.String())
-		} else {
+		case reflect.Struct: // All fields must be unsigned integers.
+			for f := range k.NumField() {
+				x.Word(k.Field(f).Uint())
+			}
+		default:
 			x.Sum = k.Uint()
 		}
 		value.Elem().SetIterValue(i)
