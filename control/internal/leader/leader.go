@@ -82,13 +82,14 @@ func (l *Leader) Begin(n *member.State, newcomers rules.Bitmap, why string) {
 // Succeed continues from the term's view, which the candidate c has found in its election.
 func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 	p := &l.proposer
+	// The next step drops a set of voters, so a joint quorum must first accept the view under this ballot (see anchor.go).
+	p.decided = p.decided && (!n.HasFounders() || n.SameVoters(p.view.New, p.view.Old))
 	if n.Children != nil {
 		n.Children.Adopt(&p.view, p.roster, p.decided)
 	}
 	p.previousMembers, p.committed = p.view.Old, c.KnownCommitted(n, &p.view)
 	p.view.Ballot, p.heartbeatChanged, p.sendNow = p.ballot, true, true
 	if p.decided {
-		p.committed = p.view.Seq
 		p.updateAnchor(n)
 	}
 	if c.Prior != 0 {
