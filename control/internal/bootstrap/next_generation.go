@@ -22,11 +22,6 @@ import (
 // The first view contains the voters that answered. The groups below keep their leaders and registers, and report to
 // the new root.
 
-// SeqGap is the distance between the first sequence number of a generation and the highest known one. The last
-// decisions of the previous generation may be unknown, and no sequence number may stand for two views (G1), so the
-// gap exceeds the number of views that can be decided while a majority of the founders is away.
-const SeqGap = 1_000_000
-
 // registersSurvive reports whether some node holds a register of the last instance, that instance is not abandoned, and
 // no node has voted for a later one.
 func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
@@ -74,32 +69,27 @@ func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, maxAge ti
 	return min(f.quietTime(n), n.Now().Since(e.since)) < 3*n.Config().FoundWait
 }
 
-// nextGeneration returns the generation after all those that are known to have been started, voted for or promised.
+// nextGeneration returns the generation after all those that are known to have been started, voted for, promised or
+// reserved.
 func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord, maxAge time.Duration) record.Lifetime {
-	last := max(record.Current(known).Generation, n.Register().Promised.Generation())
-	if known.Tried == known.Instance {
-		last = max(last, record.LastAttempt(known).Generation)
-	}
+	last := n.Register().Promised.Generation()
 	for i := range f.States {
 		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= maxAge {
 			last = max(last, s.Holds.Ballot.Generation())
 		}
 	}
-	return record.Lifetime{Instance: known.Instance, Generation: last + 1}
+	return record.Lifetime{Instance: known.Instance, Generation: record.NextGeneration(known, last)}
 }
 
 // rosterOfAnswers returns the first roster of the next generation. A node that holds a register keeps its slot, and
 // rebooted founders and voters get free slots. If two registers claim one slot, the one with the newer view wins,
-// because the other must have been removed.
+// because the other must have been removed. The proposer always keeps its slot, because it must lead from it.
 func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Duration) *rules.Roster {
 	r, seqs := new(rules.Roster), map[uint16]uint64{}
 	hold := func(p rules.Peer, s *protocol.Standing) {
 		if before := r.At(s.Slot); rules.PlaceOf(n.Config().Level, s.Slot) == n.Config().Place() && (before == nil || seqs[s.Slot] < s.Seq) {
 			r, seqs[s.Slot] = r.With(rules.Entry{Slot: s.Slot, Peer: p}), s.Seq
 		}
-	}
-	if n.Register().Serves() {
-		hold(n.Self(), &protocol.Standing{Slot: n.Register().Slot, Seq: n.Register().Accepted.Seq + SeqGap})
 	}
 	var others []rules.Peer
 	for i := range f.States {
@@ -110,6 +100,9 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 		default:
 			others = append(others, s.From)
 		}
+	}
+	if n.Register().Serves() {
+		r = r.With(rules.Entry{Slot: n.Register().Slot, Peer: n.Self()})
 	}
 	voters := f.Evidence.Voters
 	for _, p := range slices.Concat(founders, others) {
@@ -132,17 +125,6 @@ func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
 		}
 	}
 	return b
-}
-
-// FirstSeq returns the sequence number with which the next generation begins.
-func (f *Founder) FirstSeq(n Node) uint64 {
-	last := max(f.Evidence.Epoch, n.Register().Accepted.Seq, n.Register().Committed.Seq)
-	for i := range f.States {
-		if s := &f.States[i]; s.Holds != nil {
-			last = max(last, s.Holds.Seq)
-		}
-	}
-	return last + SeqGap
 }
 
 // MayTakePart reports whether this node may take part in a lifetime. It must follow no leader, and hold no register

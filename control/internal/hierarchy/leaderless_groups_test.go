@@ -9,6 +9,7 @@ import (
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -103,8 +104,8 @@ func TestSpentGroupIsReported(t *testing.T) {
 		return h
 	}
 	for given, want := range map[uint16]string{
-		leader.GenerationsPerParent - 1: "its group is about to be formed",
-		leader.GenerationsPerParent:     "group 3 at level 0 has used up its generations and cannot be re-formed until its parent group is re-formed",
+		record.GenerationsPerParent - 1: "its group is about to be formed",
+		record.GenerationsPerParent:     "group 3 at level 0 has used up its generations and cannot be re-formed until its parent group is re-formed",
 	} {
 		h := branch(given)
 		ask(h, "b")
@@ -118,7 +119,7 @@ func TestSpentGroupIsReported(t *testing.T) {
 			t.Errorf("after generation %d there are %d answers, want 2", given, len(h.out.Messages))
 		}
 		var wantEvents []protocol.Event
-		if given == leader.GenerationsPerParent {
+		if given == record.GenerationsPerParent {
 			wantEvents = []protocol.Event{{Kind: protocol.EventSpent, At: h.now, Group: 3, Ballot: rules.NewBallot(1, 1, 248), Why: want}}
 		}
 		if !reflect.DeepEqual(h.out.Events, wantEvents) {

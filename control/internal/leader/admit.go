@@ -9,6 +9,7 @@ import (
 	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -248,7 +249,7 @@ func (ad *admitter) AssignSlots(n *member.State) {
 	}
 	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
 	b.holders = rules.Bitmap{}
-	n.Record.StoreVMTable(r)
+	n.Record.StoreRoster(r)
 }
 
 // answerNoSlot answers a node for which no slot is free. Above level 0 the node asked for a seat, and the anchor may
@@ -286,11 +287,11 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 	}
 	ready := b.joiners.And(b.holders).Minus(pending)
 	switch {
-	case !ad.requestsDurable(n, ad.proposer.view.New):
+	case !ad.isDurable(n, ad.proposer.view.New):
 		// Too many founders were removed since, and this roster would delay their return.
 		ad.Abandon()
 		return
-	case !ad.enoughHold(n, ready) || !ad.requestsDurable(n, b.holders):
+	case !ad.enoughHold(n, ready) || !ad.isDurable(n, b.holders):
 		if waited < protocol.AdmissionTimeout && !(b.table && ad.awaitsLeader()) {
 			return
 		}
@@ -432,7 +433,7 @@ func (ad *admitter) withDecided(n *member.State, m protocol.Message) protocol.Me
 	case ad.proposer.before.Seq == 0 && c.Ballot.Generation() == ad.proposer.ballot.Generation():
 		epoch, members = c.Seq, c.Members
 	}
-	return n.WithVoters(m, epoch, members, ad.proposer.view.New.Or(ad.batch.joiners))
+	return n.WithVoters(m, ad.proposer.ballot.Generation(), epoch, members, ad.proposer.view.New.Or(ad.batch.joiners))
 }
 
 // NewestRoster returns the roster that every daemon should hold by now, and its hash. The roster of a view under
@@ -575,8 +576,9 @@ func (ad *admitter) MarkSpent(slot uint16) bool {
 // OldestGeneration returns the lowest generation of a child group that this leader has not declared ended.
 func (ad *admitter) OldestGeneration(slot uint16) uint16 { return ad.supersededBy[slot] }
 
-// requestsDurable reports whether the VM requests in the next roster survive a power failure once holders have stored
-// it.
-func (ad *admitter) requestsDurable(n *member.State, holders rules.Bitmap) bool {
-	return !ad.batch.table || ad.scheduler.RequestsDurable(n, holders)
+// isDurable reports whether the VM requests and the generations in the next roster survive a power failure once holders
+// have stored it.
+func (ad *admitter) isDurable(n *member.State, holders rules.Bitmap) bool {
+	b := &ad.batch
+	return (!b.table || ad.scheduler.RequestsDurable(n, holders)) && ad.isReserved(n, record.OwnerOfGenerations(b.roster), holders)
 }

@@ -11,6 +11,7 @@ import (
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 	"rollcall/view"
 )
@@ -286,7 +287,7 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
 	n.Role, n.Children.IsTop = member.Leader, false
 	given := map[uint16]uint16{}
-	for own := uint16(1); own <= 1<<16/GenerationsPerParent; own++ {
+	for own := uint16(1); own <= 1<<16/record.GenerationsPerParent; own++ {
 		n.leadWith(proposer{
 			ballot: rules.NewBallot(own, 1, 248), roster: &rules.Roster{}, decided: true,
 			view: rules.Proposal{New: rules.Of(248)},

@@ -69,10 +69,10 @@ func (p *proposer) updateAnchor(n *member.State) {
 // the view becomes its own anchor. The result tells the founder that its record needs no older anchor.
 func (p *proposer) NoteRecorded(n *member.State, name string, epoch uint64) (settled bool) {
 	w := &p.recorded
-	if !p.decided || w.since == 0 || epoch < w.since || epoch > p.view.Seq || !slices.Contains(n.Cfg.Founders, name) {
+	if !p.decided || w.since == 0 || epoch < w.since || epoch > p.view.Seq {
 		return false
 	}
-	if !slices.Contains(w.founders, name) {
+	if slices.Contains(n.Cfg.Founders, name) && !slices.Contains(w.founders, name) {
 		w.founders = append(w.founders, name)
 	}
 	if 2*len(w.founders) > len(n.Cfg.Founders) && !n.SameVoters(p.view.New, p.view.Old) {

@@ -42,24 +42,10 @@ func (p *proposer) slotHeldSince(slot uint16) uint64 {
 	return p.startSeq
 }
 
-// firstChildGeneration returns the first generation that this generation of a parent group may assign to its
-// children.
-func (p *proposer) firstChildGeneration() int {
-	return 1 + (max(int(p.ballot.Generation()), 1)-1)*GenerationsPerParent
-}
-
-// GenerationsPerParent is how many generations of one child group a parent below the top level can assign during one
-// of its own generations.
-const GenerationsPerParent = 64
-
-// MustReform reports whether a child group that was out of the view must be re-formed before it returns. That is
+// MustReform reports whether a child group that is out of the view must be re-formed before it returns. That is
 // required if there are virtual clusters, because other hosts may run the group's VMs by now, and only a new
-// generation permanently fences the old hosts (virtual.Home). After a restart of the top level it applies to every
-// group, because the last decisions before the restart may be unknown.
+// generation permanently fences the old hosts (virtual.Home). The ballot of a host that is being appointed to re-form
+// the group has no term.
 func (p *proposer) MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool {
-	if len(r.Virtual) == 0 || slot >= rules.FirstSeat || p.InView().Has(slot) || ballot == 0 {
-		return false
-	}
-	entry := r.At(slot)
-	return int(ballot.Generation()) < p.firstChildGeneration() || entry != nil && ballot.Generation() == entry.Below.Generation()
+	return len(r.Virtual) > 0 && slot < rules.FirstSeat && !p.InView().Has(slot) && ballot.Term() != 0
 }

@@ -1,12 +1,11 @@
 package member
 
 import (
+	"cmp"
 	"slices"
 
-	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
-	"rollcall/control/virtual"
 )
 
 // RecordKeeper maintains a node's InstanceRecord and tracks whether it has reached the disk. Only founders write it
@@ -46,88 +45,94 @@ func (k *RecordKeeper) DropVotes(drop func(*record.FoundVote) bool) bool {
 	return true
 }
 
-// NoteDecided records the voters of a decided view.
-func (k *RecordKeeper) NoteDecided(epoch uint64, members rules.Bitmap, rosters ...*rules.Roster) {
-	generation := k.node.Reg.Committed.Ballot.Generation()
-	if k.node.Role == Leader {
-		generation = k.node.Reg.Promised.Generation()
-	}
-	k.recordVoters(generation, epoch, members, rosters)
-}
-
-// NoteAnnounced records the voters that a message with a roster names.
-func (k *RecordKeeper) NoteAnnounced(m *protocol.Message) {
-	k.recordVoters(uint16(m.Version), m.Epoch, m.Voters, []*rules.Roster{m.Roster})
-}
-
-// recordVoters records the voters of a decided view, unless the record already has a later view. It looks their names
-// up in the given rosters first, and then in those that the node holds.
+// A record must be complete, or a restart could overlook a quorum with which the old generation continues. A node
+// therefore records a view in only two cases, and otherwise keeps its older record, which remains true:
 //
-// A founder has the record on disk before it confirms the roster, and before it leaves. Other nodes keep the record in
-// memory, so that a removed node can report that the instance continued without it.
-func (k *RecordKeeper) recordVoters(generation uint16, epoch uint64, members rules.Bitmap, rosters []*rules.Roster) {
-	members = rules.Voters(k.node.Cfg.Level, members)
-	if len(k.node.Cfg.Founders) == 0 { // The root forms this group, so it needs no record.
+//   - Its register holds the decided view together with an older anchor (FollowRegister).
+//   - The leader confirms that no leader will continue from an earlier view (Settle).
+
+// FollowRegister records the register's view if that is decided and its anchor is an earlier view.
+func (k *RecordKeeper) FollowRegister() {
+	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && (k.Instance != k.node.Reg.Instance || k.Epoch < a.Seq) {
+		k.learnView(k.votersIn(a.Old))
+	}
+}
+
+// Settle records that no leader will continue from a view before the given epoch.
+func (k *RecordKeeper) Settle(epoch uint64) {
+	switch {
+	case k.Instance == k.node.Reg.Instance && k.Epoch == epoch:
+		settled := k.InstanceRecord
+		settled.Settled = true
+		k.learn(&settled)
+	case k.node.Reg.Accepted.Seq == epoch:
+		k.learnView(nil)
+	}
+}
+
+// learnView records the register's view with the voters of its anchor, or as settled if there are none. It does nothing
+// unless the view is decided and the node knows the names of all its voters.
+func (k *RecordKeeper) learnView(anchor []record.Voter) {
+	n := k.node
+	if !n.HasFounders() || !n.IsAcceptedDecided() {
 		return
 	}
-	if members.Empty() || k.Instance == k.node.Reg.Instance && epoch < k.Epoch {
-		return
-	}
-	rosters = slices.Grow(rosters, len(k.node.Rosters))
-	for _, h := range k.node.Rosters {
-		rosters = append(rosters, h.Roster)
-	}
+	a := &n.Reg.Accepted
 	r := record.InstanceRecord{
-		Instance: k.node.Reg.Instance, Generation: generation, Epoch: epoch,
-		Tried: k.Tried, TriedGeneration: k.TriedGeneration, Virtual: k.Virtual,
+		Instance: n.Reg.Instance, Generation: a.Ballot.Generation(), Epoch: a.Seq,
+		Voters: k.votersIn(a.New), Anchor: anchor, Settled: anchor == nil,
 	}
-	if k.Instance == r.Instance {
-		r.Generation = max(r.Generation, k.Generation)
+	if !slices.Contains(r.Voters, record.Voter{}) {
+		record.NoteAttempt(&r, record.Current(&r))
+		k.learn(&r)
 	}
-	record.NoteAttempt(&r, record.Current(&r))
-	var named bool
-	if r.Voters, named = lookUpVoters(members, rosters); !named {
-		return // A partial list would be unsafe, because a majority of it need not be a majority of the voters.
+}
+
+// votersIn returns the voters among the members of the register's view or of its anchor. A voter that the view's roster
+// does not name gets an empty entry, which preserves the size of the set. In an anchor, such a voter has rebooted and has
+// another slot now.
+func (k *RecordKeeper) votersIn(members rules.Bitmap) (l []record.Voter) {
+	r := cmp.Or(k.node.AcceptedRoster(), new(rules.Roster))
+	members = rules.Voters(k.node.Cfg.Level, members)
+	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+		entry := cmp.Or(r.At(s), new(rules.Entry))
+		l = append(l, record.Voter{Name: entry.Name, RPC: entry.RPC})
 	}
-	r.Anchor, r.Settled = k.anchorOf(&r, members, rosters)
-	if record.Same(&r, &k.InstanceRecord) {
-		return
+	return l
+}
+
+// IsSettled reports whether the record is settled, and lists the voters of the register's view.
+func (k *RecordKeeper) IsSettled() bool {
+	n, a := k.node, &k.node.Reg.Accepted
+	voters := rules.Voters(n.Cfg.Level, a.New)
+	if !k.Settled || record.Current(&k.InstanceRecord) != record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()) || len(k.Voters) != voters.Len() {
+		return false
 	}
-	k.InstanceRecord = r
-	k.Write()
+	for i, s := 0, voters.First(); s < rules.Slots; i, s = i+1, voters.Next(s+1) {
+		if k.Voters[i].Name != n.NameOf(s) {
+			return false
+		}
+	}
+	return true
+}
+
+// learn merges o into the record, and writes the result if it differs. A record loses a vote only if it learns of the
+// lifetime that the vote is for, or of a later one.
+func (k *RecordKeeper) learn(o *record.InstanceRecord) {
+	r := k.InstanceRecord
+	if r.Learn(o); !record.Same(&r, &k.InstanceRecord) {
+		k.InstanceRecord = r
+		k.Write()
+	}
 }
 
 // Merge adds what another node knows about the voters of an instance that this node does not belong to, because that
 // node may be unreachable when it matters. It ignores that the instance was closed, because members that missed the
 // shutdown may continue, and this node may join them.
 func (k *RecordKeeper) Merge(o *record.InstanceRecord) {
-	r := k.InstanceRecord
-	heard := record.InstanceRecord{Instance: o.Instance, Tried: o.Instance, TriedGeneration: o.Generation, Virtual: o.Virtual}
+	heard := record.InstanceRecord{Instance: o.Instance, Tried: o.Instance, TriedGeneration: o.Generation, Reserved: o.Reserved, Virtual: o.Virtual}
 	record.CopyView(&heard, o)
-	r.Learn(&heard)
-	if !record.Same(&r, &k.InstanceRecord) {
-		k.InstanceRecord = r
-		k.Write()
-	}
-}
-
-// lookUpVoters returns the nodes in a set of slots, each from the first roster that assigns the slot. It reports
-// whether it found all of them.
-func lookUpVoters(b rules.Bitmap, rosters []*rules.Roster) (l []record.Voter, all bool) {
-	l = slices.Grow(l, b.Len())
-	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
-		var entry *rules.Entry
-		for i := 0; i < len(rosters) && entry == nil; i++ {
-			if rosters[i] != nil {
-				entry = rosters[i].At(s)
-			}
-		}
-		if entry == nil {
-			return nil, false
-		}
-		l = append(l, record.Voter{Name: entry.Name, RPC: entry.RPC})
-	}
-	return l, true
+	k.learn(&heard)
 }
 
 // IsUnsaved reports whether the record is still on its way to the disk.
@@ -156,44 +161,15 @@ func (k *RecordKeeper) Write() {
 	}
 }
 
-// anchorOf returns the fields Anchor and Settled for r, which is the new record of a view with the given members.
-//
-// Founders record the voters of the anchor as well as those of the view, because the next leader may continue from
-// either. That ends only when a quorum knows that the view is its own anchor (see Settle).
-func (k *RecordKeeper) anchorOf(r *record.InstanceRecord, members rules.Bitmap, rosters []*rules.Roster) (anchor []record.Voter, settled bool) {
-	previous, a := &k.InstanceRecord, &k.node.Reg.Accepted
-	same := previous.Instance == r.Instance && slices.Equal(previous.Voters, r.Voters)
-	switch {
-	case same && (previous.Settled || len(previous.Anchor) > 0):
-		return previous.Anchor, previous.Settled
-	case a.Seq != r.Epoch || k.node.SameVoters(a.New, a.Old) || !k.node.SameVoters(a.New, members):
-		return nil, false
+// StoreRoster stores the parts of a roster that must survive a power failure: its table of virtual clusters, and the
+// highest generation of any group. A founder must do that before it confirms the roster.
+func (k *RecordKeeper) StoreRoster(r *rules.Roster) {
+	if !k.node.HasFounders() {
+		return
 	}
-	old := rules.Voters(k.node.Cfg.Level, a.Old)
-	for s := old.First(); s < rules.Slots; s = old.Next(s + 1) {
-		l, _ := lookUpVoters(rules.Of(s), rosters)
-		// The voter has rebooted and has another slot now. A nameless entry preserves the size of the anchor.
-		if len(l) == 0 {
-			l = []record.Voter{{}}
-		}
-		anchor = append(anchor, l...)
+	o := record.InstanceRecord{Virtual: r.Virtual}
+	if owner := record.OwnerOfGenerations(r); owner > 1 && k.Instance == k.node.Reg.Instance {
+		o.Instance, o.Reserved = k.Instance, owner
 	}
-	return anchor, false
-}
-
-// Settle records that no leader will continue from a view before the given epoch.
-func (k *RecordKeeper) Settle(epoch uint64) {
-	if r := &k.InstanceRecord; r.Epoch == epoch && !r.Settled {
-		r.Anchor, r.Settled = nil, true
-		k.Write()
-	}
-}
-
-// StoreVMTable stores the roster's table of virtual clusters if it is newer. A founder must do that before it
-// confirms the roster, because the next instance starts from the newest table that the founders know.
-func (k *RecordKeeper) StoreVMTable(r *rules.Roster) {
-	if len(k.node.Cfg.Founders) > 0 && virtual.Later(r.Virtual, k.Virtual) {
-		k.Virtual = r.Virtual
-		k.Write()
-	}
+	k.learn(&o)
 }

@@ -121,3 +121,31 @@ func (n *State) AddressOf(name string) string {
 	}
 	return name
 }
+
+// RosterFor returns a roster that names the members of c, or nil. If the node lacks the view's own roster, any roster
+// that yields the same digest will do. That case arises because a register can vote for a view before its daemon has
+// the roster.
+//
+// A register that learned of the decision from the next proposal knows neither the roster's hash nor the digest. The
+// roster of that proposal is used then, because it names the same members.
+func (n *State) RosterFor(c *rules.Commit) *rules.Roster {
+	if c.Roster == 0 {
+		return n.RosterWithHash(n.Reg.Accepted.Roster)
+	}
+	r := n.RosterWithHash(c.Roster)
+	for i := 0; r == nil && i < len(n.Rosters) && n.Cfg.Level == 0; i++ {
+		if v := n.BuildView(n.Reg.Instance, c.Ballot.Generation(), c.Seq, c.Members, n.Rosters[i].Roster); v != nil && v.Hash() == c.Digest {
+			r = n.Rosters[i].Roster
+		}
+	}
+	return r
+}
+
+// AcceptedRoster returns a roster that names the members of the accepted view, or nil. The node cannot lead without
+// one.
+func (n *State) AcceptedRoster() *rules.Roster {
+	if c := &n.Reg.Committed; c.Seq == n.Reg.Accepted.Seq {
+		return n.RosterFor(c)
+	}
+	return n.RosterWithHash(n.Reg.Accepted.Roster)
+}

@@ -91,6 +91,17 @@ func (s *Settings) VoterNamed(r *rules.Roster, name string) *rules.Entry {
 	return nil
 }
 
+// HasFounderMajority reports whether r gives slots in the set to a majority of all founders.
+func (s *Settings) HasFounderMajority(r *rules.Roster, slots rules.Bitmap) bool {
+	count := 0
+	for _, name := range s.Founders {
+		if entry := s.VoterNamed(r, name); entry != nil && slots.Has(entry.Slot) {
+			count++
+		}
+	}
+	return 2*count > len(s.Founders)
+}
+
 // LeaseLength returns the length of a lease at this level.
 func (s *Settings) LeaseLength() time.Duration { return rules.LeaseLength(s.Interval, s.Rounds) }
 

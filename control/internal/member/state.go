@@ -188,11 +188,17 @@ func (n *State) HasLostLeader() bool {
 	return n.HasFounders() && n.Role != Leader && n.FollowedLeader() == "" && n.Now.Since(max(n.Reg.BeatAt, n.Since)) >= n.Reg.LostAfter()
 }
 
-// AwaitsNextGeneration reports whether the register has promised a generation that has not begun yet. The node then
-// takes no part in any earlier generation.
+// IsAcceptedDecided reports whether the register knows that the view which it has accepted last is decided.
+func (n *State) IsAcceptedDecided() bool {
+	a, c := &n.Reg.Accepted, &n.Reg.Committed
+	return a.Seq != 0 && a.Seq == c.Seq && a.Ballot.Generation() == c.Ballot.Generation()
+}
+
+// AwaitsNextGeneration reports whether the register has promised a generation of which it has accepted no view. The
+// node then takes no part in any earlier generation, and must not continue its view in the promised one (G1).
 func (n *State) AwaitsNextGeneration() bool {
 	a := &n.Reg.Accepted
-	return n.HasFounders() && a.Seq != 0 && a.Ballot.Generation() < n.Reg.Promised.Generation()
+	return a.Seq != 0 && a.Ballot.Generation() < n.Reg.Promised.Generation()
 }
 
 // OwnProposal is the last view that a node proposed, with the reason. It outlives the leadership, because a leader can
@@ -251,10 +257,10 @@ func (n *State) BuildView(instance uint32, generation uint16, seq uint64, member
 	return v
 }
 
-// WithVoters adds the voters of a decided view to a message, so that a founder can record them. Founders of releases
-// 79ca8ad and a77cee4 also need the nodes that are about to join, which are taken from next.
-func (n *State) WithVoters(m protocol.Message, epoch uint64, members, next rules.Bitmap) protocol.Message {
-	m.Instance, m.Version = n.Reg.Instance, uint64(n.Reg.Promised.Generation())
+// WithVoters adds the generation, the number and the voters of a decided view to a message. Founders of releases 79ca8ad
+// and a77cee4 also need the nodes that are about to join, which are taken from next.
+func (n *State) WithVoters(m protocol.Message, generation uint16, epoch uint64, members, next rules.Bitmap) protocol.Message {
+	m.Instance, m.Version = n.Reg.Instance, uint64(generation)
 	m.Epoch, m.Voters, m.Joiners = epoch, members, next.Minus(members)
 	return m
 }

@@ -98,29 +98,25 @@ func (n *Node) startLifetime() {
 	for i := range roster.Seats {
 		members.Set(roster.Seats[i].Slot)
 	}
-	seq, why := uint64(1), "founded"
+	seq, why := record.FirstEpoch(l.Generation), "founded"
 	if n.Founder.Restarts {
-		seq, why = n.Founder.FirstSeq(n.ForBootstrap()), "restarted because the members could not elect a leader"
+		why = "restarted because the members could not elect a leader"
 	}
 	newcomers := n.Founder.Newcomers(n.ForBootstrap(), roster)
-	if n.Reg.State == rules.RegisterVacant {
-		n.Command(rules.Command{
-			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: l.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group,
-			Slot: entry.Slot,
-		})
-	}
+	n.takeSlot(l.Instance, entry.Slot)
 	n.Record.Begin(l, seq-1, roster) // From here on, the proposal cannot be withdrawn.
-	n.Record.StoreVMTable(roster)
+	n.Record.StoreRoster(roster)
 	n.Rosters = nil
-	n.HoldRoster(roster)
-	n.leadFirstView(rules.NewBallot(l.Generation, 1, entry.Slot), seq, members, newcomers, roster, why)
+	n.leadFirstView(l.Generation, seq, members, newcomers, roster, why)
 	n.Leader.SendFirstRoster(n.State, roster, entry.Slot)
 	n.admitWaitingNodes(requests)
 }
 
-// leadFirstView makes this node the leader, and proposes the first view of an instance or generation. That view has no
-// predecessor, so a quorum of its own members decides it.
-func (n *Node) leadFirstView(b rules.Ballot, seq uint64, members, newcomers rules.Bitmap, r *rules.Roster, why string) {
+// leadFirstView is how every generation begins: after a bootstrap, a restart, a recovery, or the root's request to form
+// a group. This node leads, and proposes a view that has no predecessor, so a quorum of its own members decides it.
+func (n *Node) leadFirstView(generation uint16, seq uint64, members, newcomers rules.Bitmap, r *rules.Roster, why string) {
+	b := rules.NewBallot(generation, 1, n.Reg.Slot)
+	n.HoldRoster(r)
 	n.Role = member.Leader
 	n.Follower = election.Follower{}
 	n.Founder.Reset()
@@ -142,38 +138,47 @@ func (n *Node) admitWaitingNodes(l []protocol.PendingJoin) {
 	}
 }
 
-// reportRecordedView reports to the leader that this founder has the newest view on disk, so that the view can become
-// the anchor. A member repeats the report with backoff until the view is its own anchor and the leader has confirmed
-// that no leader will continue from an earlier view. A founder that is not a member confirms each announcement once.
-func (n *Node) reportRecordedView() {
-	r, a := &n.Record, &n.Reg.Accepted
-	if m := n.Founder.Announcement; m != nil && n.Reg.State != rules.RegisterMember && !n.Record.IsUnsaved() {
-		n.Founder.Announcement = nil
-		if r.Instance == m.Instance && r.Epoch == m.State.Record.Epoch && !record.Forbids(&r.InstanceRecord, record.Current(&r.InstanceRecord)) {
-			n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: r.Instance, Version: 1, Epoch: r.Epoch})
-		}
-	}
-	if !n.Cfg.IsFounder() || n.Reg.State != rules.RegisterMember || r.Instance != n.Reg.Instance || r.Epoch != a.Seq || a.Seq != n.Reg.Committed.Seq {
+// confirmAnnouncement tells the leader that this founder, which is not a member, has the announced view on disk.
+func (n *Node) confirmAnnouncement() {
+	r, m := &n.Record, n.Founder.Announcement
+	if m == nil || n.Reg.State == rules.RegisterMember || r.IsUnsaved() {
 		return
 	}
-	if n.SameVoters(a.New, a.Old) && r.Settled || n.Record.IsUnsaved() {
+	n.Founder.Announcement = nil
+	if r.Instance == m.Instance && r.Epoch == m.State.Record.Epoch && !record.Forbids(&r.InstanceRecord, record.Current(&r.InstanceRecord)) {
+		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: r.Instance, Version: 1, Epoch: r.Epoch})
+	}
+}
+
+// reportRecordedView reports to the leader that this founder has the newest view on disk, so that the view can become
+// the anchor. If it is the anchor already, the report only asks for the leader's word that no leader will continue from
+// an earlier view. The founder repeats the report with backoff until it has that word. A leader reports to itself even if
+// it is no founder, because it announces its record.
+func (n *Node) reportRecordedView() {
+	r, a := &n.Record, &n.Reg.Accepted
+	switch {
+	case !n.HasFounders() || !n.Cfg.IsFounder() && n.Role != member.Leader || n.Reg.State != rules.RegisterMember:
+		return
+	case !n.IsAcceptedDecided() || r.IsUnsaved() || r.IsSettled():
+		return
+	case !n.SameVoters(a.New, a.Old) && (r.Epoch != a.Seq || record.Forbids(&r.InstanceRecord, record.Current(&r.InstanceRecord))):
 		return
 	}
 	t := &n.recordReport
-	if t.epoch != r.Epoch || t.leader != n.Reg.Leader() {
-		*t = recordReport{epoch: r.Epoch, leader: n.Reg.Leader()}
+	if t.epoch != a.Seq || t.leader != n.Reg.Leader() {
+		*t = recordReport{epoch: a.Seq, leader: n.Reg.Leader()}
 	}
 	if !n.Now.Before(t.retryAt) {
-		t.retryAt = n.Now.Add(min(protocol.JoinRetryInterval<<min(t.attempts, 8), protocol.MaxStepInterval))
+		t.retryAt = n.Now.Add(protocol.Backoff(protocol.JoinRetryInterval, protocol.MaxStepInterval, t.attempts))
 		t.attempts++
 		switch {
 		case n.Role == member.Leader:
-			if n.Leader.NoteRecorded(n.State, n.Cfg.Self.Name, r.Epoch) {
-				n.Record.Settle(r.Epoch)
+			if n.Leader.NoteRecorded(n.State, n.Cfg.Self.Name, a.Seq) {
+				r.Settle(a.Seq)
 			}
 		case len(n.Rosters) > 0:
 			n.SendMessage(n.AddressAt(n.Reg.Leader()), protocol.Message{
-				Kind: protocol.MessageHeld, Instance: r.Instance, Version: n.Rosters[0].Hash, Epoch: r.Epoch,
+				Kind: protocol.MessageHeld, Instance: n.Reg.Instance, Version: n.Rosters[0].Hash, Epoch: a.Seq,
 			})
 		}
 	}

@@ -35,7 +35,7 @@ func (n *Node) follow() {
 		n.checkMembership()
 		return
 	}
-	if n.wake&rules.WakeHandOver != 0 && !n.Leaving && n.acceptedRoster() != nil {
+	if n.wake&rules.WakeHandOver != 0 && !n.Leaving && n.AcceptedRoster() != nil {
 		n.startCampaign(n.Reg.Promised, "the previous leader transferred leadership")
 		return
 	}
@@ -181,7 +181,7 @@ func (n *Node) mayCampaign(turn rules.Time) bool {
 	switch {
 	case n.Now.Before(turn):
 		n.WakeAt(turn)
-	case n.acceptedRoster() == nil:
+	case n.AcceptedRoster() == nil:
 		n.Joiner.FetchRoster(n.State, n.Reg.Accepted.Roster)
 	default:
 		return true
@@ -240,7 +240,7 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 }
 
 // discoversRemoval reports whether a reply to this candidate shows a decided view that is newer than its own and omits
-// this node. If so, it records the voters of that view.
+// this node.
 func (n *Node) discoversRemoval() bool {
 	for s := n.candidate.Asked.First(); s < rules.Slots; s = n.candidate.Asked.Next(s + 1) {
 		m := &n.Tally.Members[s]
@@ -250,12 +250,6 @@ func (n *Node) discoversRemoval() bool {
 		own, other := &n.Reg.Accepted, &m.Accepted
 		later := other.Ballot.Generation() > own.Ballot.Generation() || other.Ballot.Generation() == own.Ballot.Generation() && other.Seq > own.Seq
 		if m.Committed >= other.Seq && later && other.New.Has(s) && !other.New.Has(n.Reg.Slot) {
-			r := n.RosterWithHash(m.Accepted.Roster)
-			if r == nil && n.Cfg.IsFounder() { // A founder must record the voters' names before it leaves.
-				n.Joiner.FetchRoster(n.State, m.Accepted.Roster)
-				return false
-			}
-			n.Record.NoteDecided(m.Accepted.Seq, m.Accepted.New, r)
 			return true
 		}
 	}
@@ -268,7 +262,7 @@ func (n *Node) discoversRemoval() bool {
 func (n *Node) becomeLeader(a rules.Proposal, decided bool) {
 	r := n.RosterWithHash(a.Roster)
 	if r == nil && decided {
-		r = n.rosterFor(&rules.Commit{Ballot: a.Ballot, Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, Members: a.New})
+		r = n.RosterFor(&rules.Commit{Ballot: a.Ballot, Seq: a.Seq, Digest: a.Digest, Roster: a.Roster, Members: a.New})
 	}
 	if r == nil {
 		n.Joiner.FetchRoster(n.State, a.Roster)

@@ -304,11 +304,11 @@ func TestRosterWithSameDigestNamesMembers(t *testing.T) {
 	n := afterRemovalOfE("b", 1)
 	c, r := n.Reg.Committed, n.Rosters[0].Roster
 	c.Digest, c.Roster = n.BuildView(1, 1, c.Seq, c.Members, r).Hash(), 999
-	if got := n.rosterFor(&c); got != r {
-		t.Errorf("rosterFor returned %v, want the held roster", got)
+	if got := n.RosterFor(&c); got != r {
+		t.Errorf("RosterFor returned %v, want the held roster", got)
 	}
-	if c.Digest++; n.rosterFor(&c) != nil {
-		t.Error("rosterFor returned a roster for another digest")
+	if c.Digest++; n.RosterFor(&c) != nil {
+		t.Error("RosterFor returned a roster for another digest")
 	}
 }
 

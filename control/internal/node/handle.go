@@ -78,7 +78,7 @@ func (h *Handle) Children() *groupstate.Children { return h.node.Children }
 func (h *Handle) Rosters() []member.HeldRoster { return h.node.Rosters }
 
 // RosterFor returns a roster that names the members of a decided view, or nil.
-func (h *Handle) RosterFor(c *rules.Commit) *rules.Roster { return h.node.rosterFor(c) }
+func (h *Handle) RosterFor(c *rules.Commit) *rules.Roster { return h.node.RosterFor(c) }
 
 // NameOf returns the name of the node in a slot, or "" if no roster names it.
 func (h *Handle) NameOf(slot uint16) string { return h.node.NameOf(slot) }

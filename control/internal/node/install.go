@@ -10,17 +10,10 @@ import (
 )
 
 // install publishes the view that the register knows to be decided, once this node is a member and holds the roster.
-// Above level 0 it only records the voters, because the host publishes the cluster's view.
+// Above level 0 it does nothing, because the host publishes the cluster's view.
 func (n *Node) install() {
 	c := &n.Reg.Committed
-	if n.Reg.State != rules.RegisterMember || c.Seq == 0 {
-		return
-	}
-	if n.Cfg.Level > 0 {
-		// Record each view only once, so that the recorded joiners are kept.
-		if n.Record.Instance != n.Reg.Instance || n.Record.Epoch < c.Seq {
-			n.Record.NoteDecided(c.Seq, c.Members)
-		}
+	if n.Reg.State != rules.RegisterMember || c.Seq == 0 || n.Cfg.Level > 0 {
 		return
 	}
 	n.Departures.WatchHeartbeats(n.State)
@@ -62,7 +55,7 @@ func (n *Node) install() {
 	}
 }
 
-// publishView makes v the node's current view, emits the event for it, and records its voters.
+// publishView makes v the node's current view, and emits the event for it.
 func (n *Node) publishView(v *view.View) {
 	// The driver reads the clock before the register, so the heartbeat may be later than Now.
 	at := max(n.Now, n.Reg.BeatAt)
@@ -82,7 +75,6 @@ func (n *Node) publishView(v *view.View) {
 	n.current = v
 	n.Out.View = v
 	n.Emit(e)
-	n.Record.NoteDecided(v.Epoch, n.Reg.Committed.Members, n.decidedRoster())
 }
 
 // decidedRoster returns a roster that names the members of the decided view, or nil. A founder holds a new roster only
@@ -90,7 +82,7 @@ func (n *Node) publishView(v *view.View) {
 // installs the view from the roster that waits for the disk. Otherwise a slow disk would leave it without a valid view.
 func (n *Node) decidedRoster() *rules.Roster {
 	c := &n.Reg.Committed
-	if r := n.rosterFor(c); r != nil || n.Joiner.DeferredRoster == nil {
+	if r := n.RosterFor(c); r != nil || n.Joiner.DeferredRoster == nil {
 		return r
 	}
 	waiting := n.Joiner.DeferredRoster.Roster

@@ -117,9 +117,6 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 	case protocol.AnswerRemoved:
 		if n.Role != member.Absent && m.Instance >= n.Reg.Instance && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {
 			j.Hint(n.State, m.From.RPC)
-			if m.Roster != nil && m.Instance == n.Reg.Instance {
-				n.Record.NoteAnnounced(m)
-			}
 			n.handleRemoval("the group has removed this node")
 		}
 	case protocol.AnswerRefused:
@@ -141,14 +138,10 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 		if !mine || record.Forbids(&n.Record.InstanceRecord, record.NewLifetime(m.Instance, uint16(m.Version))) || m.Instance < n.HostInstance {
 			return
 		}
-		n.Command(rules.Command{
-			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: m.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group,
-			Slot: entry.Slot,
-		})
+		n.takeSlot(m.Instance, entry.Slot)
 		n.Role, n.Joiner.Generation = member.Follower, uint16(m.Version)
 		n.Founder.Reset()
 		n.Since = n.Now
-		n.Rosters = nil
 	}
 	switch {
 	case m.Instance > n.Reg.Instance:
@@ -157,8 +150,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	case m.Instance < n.Reg.Instance || n.Role == member.Leader:
 		return
 	}
-	n.Record.NoteAnnounced(m)
-	n.Record.StoreVMTable(m.Roster)
+	n.Record.StoreRoster(m.Roster)
 	switch {
 	case n.Reg.State == rules.RegisterJoining && n.namesPredecessor(m.Roster):
 		return
@@ -186,6 +178,16 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	}
 	if !n.RepliesReportRosterInTime() {
 		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: m.Instance, Version: version})
+	}
+}
+
+// takeSlot assigns a slot to the node's register if that is vacant. The rosters of an earlier membership are dropped.
+func (n *Node) takeSlot(instance uint32, slot uint16) {
+	if n.Reg.State == rules.RegisterVacant {
+		n.Command(rules.Command{
+			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: slot,
+		})
+		n.Rosters = nil
 	}
 }
 

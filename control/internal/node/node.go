@@ -99,6 +99,8 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Leader.UpdateHeartbeats(n.State)
 	n.watchRails()
 	n.install()
+	n.Record.FollowRegister()
+	n.confirmAnnouncement()
 	n.reportRecordedView()
 	n.reportVMOutcomes()
 	n.Tally, n.Upper = nil, nil
@@ -163,7 +165,7 @@ func (n *Node) syncRole() {
 		if n.Role == member.Absent {
 			n.Role = member.Follower
 		}
-		n.Record.NoteDecided(n.Reg.Committed.Seq, n.Reg.Committed.Members, n.rosterFor(&n.Reg.Committed))
+		n.Record.FollowRegister()
 		n.handleRemoval("the group's view no longer includes this node")
 	default:
 		if n.Role == member.Absent {
@@ -185,7 +187,7 @@ func (n *Node) adoptRegister() {
 	n.Role = member.Follower
 	n.Since = n.Now
 	wasLeader := n.Reg.BeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.BeatBallot
-	if wasLeader && n.Reg.State == rules.RegisterMember && n.acceptedRoster() != nil {
+	if wasLeader && n.Reg.State == rules.RegisterMember && n.AcceptedRoster() != nil {
 		n.startCampaign(n.Reg.Promised, "the leader's daemon was restarted")
 	}
 }

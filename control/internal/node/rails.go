@@ -71,7 +71,7 @@ func (n *Node) lostByReplies() (lost [rules.RailsMax]rules.Bitmap, checked rules
 // lostByHeartbeats is like lostByReplies for a follower. It finds the rails on which the leader's heartbeats no longer
 // arrive. It names the leader, because it cannot tell at which end the fault is.
 func (n *Node) lostByHeartbeats() (lost [rules.RailsMax]rules.Bitmap, checked rules.Bitmap) {
-	r := n.acceptedRoster()
+	r := n.AcceptedRoster()
 	if r == nil || n.Reg.State != rules.RegisterMember {
 		return n.rails.last(), rules.Of(n.Reg.Leader())
 	}

@@ -3,7 +3,6 @@ package node
 import (
 	"time"
 
-	"rollcall/control/internal/bootstrap"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -28,15 +27,9 @@ func (n *Node) HandleReform(m *protocol.Message) {
 		if n.Reg.Incarnation == 0 || record.Forbids(&n.Record.InstanceRecord, record.NewLifetime(m.Instance, generation)) {
 			return
 		}
-		entry := rules.Entry{Slot: n.Cfg.FirstVoterSlot(), Peer: n.Self()}
-		n.Command(rules.Command{
-			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: m.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group,
-			Slot: entry.Slot,
-		})
-		n.Rosters = nil
-		r := (&rules.Roster{}).With(entry)
-		n.HoldRoster(r)
-		n.leadFirstView(rules.NewBallot(generation, 1, entry.Slot), 1, rules.Of(entry.Slot), rules.Bitmap{}, r, "formed at the cluster leader's request")
+		n.takeSlot(m.Instance, n.Cfg.FirstVoterSlot())
+		r := new(rules.Roster).With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
+		n.leadFirstView(generation, 1, rules.Of(n.Reg.Slot), rules.Bitmap{}, r, "formed at the cluster leader's request")
 	case rules.RegisterMember:
 		if n.Reg.Instance != m.Instance {
 			return
@@ -52,8 +45,7 @@ func (n *Node) HandleReform(m *protocol.Message) {
 				members.Set(o.Slot)
 			}
 		}
-		n.HoldRoster(r)
-		n.leadFirstView(rules.NewBallot(generation, 1, n.Reg.Slot), seq+1, members, rules.Bitmap{}, r, "re-formed at the cluster leader's request")
+		n.leadFirstView(generation, seq+1, members, rules.Bitmap{}, r, "re-formed at the cluster leader's request")
 	default: // The node belongs to no view from which the group could continue.
 		n.handleRemoval("this node's group is being re-formed")
 	}
@@ -125,12 +117,8 @@ func (n *Node) finishRecovery() bool {
 	if len(r.Virtual) > 0 {
 		members = rules.Voters(n.Cfg.Level, members)
 	}
-	seq := max(a.Seq, n.Reg.Committed.Seq)
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
-		seq = max(seq, t.Members[s].Accepted.Seq, t.Members[s].Committed)
-	}
 	n.candidate.RecoverUntil = 0
-	n.HoldRoster(r)
-	n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot), seq+bootstrap.SeqGap, members, rules.Bitmap{}, r, "recovered at the operator's request")
+	generation := record.NextGeneration(&n.Record.InstanceRecord, n.Reg.Promised.Generation())
+	n.leadFirstView(generation, record.FirstEpoch(generation), members, rules.Bitmap{}, r, "recovered at the operator's request")
 	return true
 }

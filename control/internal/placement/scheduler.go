@@ -172,7 +172,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		last = l.tableNow(n)
 	}
 	t := last
-	durable := l.hasFounderMajority(n, l.proposer.Proposal().New)
+	durable := n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 	var applied, later []PendingRequest
 	var changed []string // the virtual clusters that this table changes
 	for _, w := range v.Pending {
@@ -371,7 +371,7 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	if o.HostIsUnlisted() && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
 		return n.Cfg.Self.Name + " lists " + o.Host + " as a VM host in its configuration; give all nodes the same configuration"
 	}
-	if !l.hasFounderMajority(n, l.proposer.Proposal().New) {
+	if !n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New) {
 		return tooFewFounders
 	}
 	before, err := l.tableWithPending(n)
@@ -434,17 +434,6 @@ func missingFeature(o *virtual.Order) string {
 }
 
 const tooFewFounders = "a majority of the founders must be in the view, or a power failure could lose the command"
-
-// hasFounderMajority reports whether the given slots include a majority of all founders.
-func (l *Scheduler) hasFounderMajority(n *member.State, slots rules.Bitmap) bool {
-	in := 0
-	for _, f := range n.Cfg.Founders {
-		if s := n.Cfg.VoterNamed(l.proposer.Roster(), f); s != nil && slots.Has(s.Slot) {
-			in++
-		}
-	}
-	return 2*in > len(n.Cfg.Founders)
-}
 
 // tableWithPending returns the current placement with all pending requests applied.
 func (l *Scheduler) tableWithPending(n *member.State) (*virtual.Table, error) {
@@ -547,5 +536,5 @@ func (l *Scheduler) DiscardTable() { l.State.placed = 0 }
 // The next instance of the cluster starts from the newest table that a majority of the founders knows.
 func (l *Scheduler) RequestsDurable(n *member.State, holders rules.Bitmap) bool {
 	hasRequests := slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return w.InVersion != 0 })
-	return !hasRequests || l.hasFounderMajority(n, holders)
+	return !hasRequests || n.Cfg.HasFounderMajority(l.proposer.Roster(), holders)
 }

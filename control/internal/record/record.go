@@ -39,6 +39,9 @@ type InstanceRecord struct {
 	Votes           []FoundVote `json:"votes,omitempty"`
 	Tried           uint32      `json:"tried,omitempty"`
 	TriedGeneration uint16      `json:"tried_generation,omitempty"`
+	// Reserved is the highest generation of the top level whose range of generations some group has entered early. It is
+	// 0 unless that happened, and ends with the next generation (see numbers.go).
+	Reserved uint16 `json:"reserved,omitempty"`
 	// Virtual is the newest encoded VM table seen in any roster, of any instance.
 	Virtual []byte `json:"virtual,omitempty"`
 }
@@ -131,7 +134,7 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	}
 	switch {
 	case o.Instance > r.Instance:
-		r.Instance, r.Closed = o.Instance, o.Closed
+		r.Instance, r.Closed, r.Reserved = o.Instance, o.Closed, 0
 		CopyView(r, o)
 	case o.Instance == r.Instance:
 		if o.Epoch > r.Epoch {
@@ -150,6 +153,12 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 				r.Anchor = o.Anchor
 			}
 		}
+	}
+	if o.Instance == r.Instance {
+		r.Reserved = max(r.Reserved, o.Reserved)
+	}
+	if r.Reserved <= r.Generation {
+		r.Reserved = 0
 	}
 	votes := append(append([]FoundVote(nil), r.Votes...), o.Votes...)
 	r.Votes = nil
@@ -170,7 +179,8 @@ func CopyView(r *InstanceRecord, o *InstanceRecord) {
 
 // Covers reports whether r contains everything that o contains.
 func Covers(r *InstanceRecord, o *InstanceRecord) bool {
-	if o.Instance > r.Instance || o.Instance == r.Instance && o.Epoch > r.Epoch || virtual.Later(o.Virtual, r.Virtual) {
+	if o.Instance > r.Instance || o.Instance == r.Instance && o.Epoch > r.Epoch ||
+		virtual.Later(o.Virtual, r.Virtual) || o.Instance == r.Instance && o.Reserved > max(r.Reserved, r.Generation) {
 		return false
 	}
 	if o.Instance == r.Instance && o.Epoch == r.Epoch &&
@@ -225,7 +235,7 @@ func PossiblyRunning(r *InstanceRecord, abandoned uint32) (l []FoundVote) {
 func Same(a, b *InstanceRecord) bool {
 	return a.Instance == b.Instance && a.Epoch == b.Epoch && a.Closed == b.Closed && len(a.Votes) == len(b.Votes) &&
 		slices.Equal(a.Voters, b.Voters) && slices.Equal(a.Joiners, b.Joiners) && bytes.Equal(a.Virtual, b.Virtual) &&
-		a.Settled == b.Settled && slices.Equal(a.Anchor, b.Anchor) && a.Generation == b.Generation
+		a.Settled == b.Settled && slices.Equal(a.Anchor, b.Anchor) && a.Generation == b.Generation && a.Reserved == b.Reserved
 }
 
 // These constants limit the size of a record.

@@ -2,7 +2,10 @@ package statedir
 
 import (
 	"encoding/json"
+	"fmt"
+	"path/filepath"
 
+	"rollcall/cmd/internal/disk"
 	"rollcall/control"
 )
 
@@ -15,4 +18,15 @@ func encodeOldFormat(r *control.InstanceRecord) ([]byte, error) {
 	old := r.InFirstForm()
 	text, err := json.Marshal(&old)
 	return append(text, '\n'), err
+}
+
+// saveReserved writes the field Reserved to ReservedFile if it is set, and returns the record without it. The field has
+// a file of its own because the releases 06af87a and 9159206a would reject it in WholeRecordFile.
+func saveReserved(dir string, r control.InstanceRecord) (control.InstanceRecord, error) {
+	if r.Reserved == 0 {
+		return r, nil
+	}
+	text := fmt.Appendf(nil, "{\"instance\":%d,\"reserved\":%d}\n", r.Instance, r.Reserved)
+	r.Reserved = 0
+	return r, disk.ReplaceDurably(filepath.Join(dir, ReservedFile), text, Mode)
 }

@@ -17,6 +17,7 @@ import (
 const (
 	RecordFile      = "instance"             // the founder's record in the old format; see compat.go
 	WholeRecordFile = "record.json"          // the complete founder's record
+	ReservedFile    = "reserved.json"        // one rare field of that record; see compat.go
 	rostersFile     = "rosters.json"         // the rosters, which map slots to nodes
 	departuresFile  = "departures.json"      // the former members of the group, and why they left
 	ExpectedFile    = "expected.json"        // the maintenance announcements
@@ -29,7 +30,7 @@ const (
 
 // RemoveAbandoned deletes the temporary files of interrupted writes. A founder may need the space for its record.
 func RemoveAbandoned(dir string) {
-	for _, file := range []string{RecordFile, WholeRecordFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile} {
+	for _, file := range []string{RecordFile, WholeRecordFile, ReservedFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile} {
 		disk.RemoveAbandoned(filepath.Join(dir, file))
 	}
 }

@@ -37,14 +37,21 @@ func LoadRecord(dir string) (control.InstanceRecord, error) {
 	if err != nil {
 		return control.InstanceRecord{}, err
 	}
+	var reserved control.InstanceRecord
+	if _, err := loadRecordFile(dir, ReservedFile, &reserved, &reserved); err != nil {
+		return control.InstanceRecord{}, err
+	}
 	own, err := encodeOldFormat(&whole.InstanceRecord)
 	if text != nil && err == nil && !bytes.Equal(text, own) && !bytes.Equal(sum(text), whole.Before) {
 		whole.Learn(&old) // An older release has written RecordFile since.
 	}
+	if reserved.Instance == whole.Instance && reserved.Reserved > whole.Generation {
+		whole.Reserved = reserved.Reserved
+	}
 	return whole.InstanceRecord, err
 }
 
-// loadRecordFile decodes one of the two files and validates the record. It returns the file's content, or nil if the
+// loadRecordFile decodes one of the record's files and validates the record. It returns the file's content, or nil if the
 // file does not exist.
 func loadRecordFile(dir, file string, into any, record *control.InstanceRecord) ([]byte, error) {
 	text, err := Read(dir, file)
@@ -85,7 +92,11 @@ func writeRecord(dir string, r *control.InstanceRecord) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	whole, err := json.Marshal(&wholeRecord{InstanceRecord: *r, Before: sum(before)})
+	rest, err := saveReserved(dir, *r)
+	if err != nil {
+		return err
+	}
+	whole, err := json.Marshal(&wholeRecord{InstanceRecord: rest, Before: sum(before)})
 	if err != nil {
 		return err
 	}
