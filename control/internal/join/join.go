@@ -33,12 +33,9 @@ type Joiner struct {
 	fetchAt          rules.Time // when a missing roster may be requested again
 	// Fetches counts the requests for a roster since the last one arrived.
 	Fetches int
-	// MissingRoster is the hash of a roster that the node needs to re-form its group.
-	MissingRoster uint64
-	// MissingSince is when the node first needed that roster.
-	MissingSince rules.Time
-	// Generation is the generation of the group whose roster gave this node its slot.
+	// Generation and Epoch identify the last decided view at the time when a roster gave this node its slot.
 	Generation  uint16
+	Epoch       uint64
 	nextLeaveAt rules.Time
 	// DeferredRoster is a roster message that the node handles once its record is on disk.
 	DeferredRoster *protocol.Message

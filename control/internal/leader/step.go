@@ -23,7 +23,6 @@ const (
 	Continue Next = iota
 	StepDown      // the node becomes a follower
 	Campaign      // the node transfers leadership to itself, to get a higher ballot
-	Vacate        // the node gives up its register
 	Close         // the node is the last voter, and closes the instance
 )
 
@@ -97,7 +96,7 @@ func (l *Leader) countVotes(n *member.State) Ending {
 	switch {
 	// The members of a first view must still set up their registers, so they get AdmissionTimeout.
 	case p.view.Seq == p.firstSeq && !p.decided && n.Now.Since(n.Since) > protocol.AdmissionTimeout:
-		return Ending{Vacate, "the members of its first view did not answer in time"}
+		return Ending{StepDown, "the members of its first view did not answer in time"}
 	// If so many members have left gracefully that the rest is no quorum of the anchor, no other node can have a quorum
 	// either until the founders have recorded the new view.
 	case !sweep.Lost, p.decided && !n.IsQuorum(p.view.New, p.view.Old):

@@ -11,12 +11,9 @@ import (
 )
 
 // checkMembership sends join requests for a node that has a register but has heard no heartbeat for a long time,
-// because the group may have removed it. A joining node gives up its register if no view admits it in time.
+// because the group may have removed it. The node keeps its register until a leader says so, however long that
+// takes, because a proposed view may need its vote.
 func (n *Node) checkMembership() {
-	if n.Reg.State == rules.RegisterJoining && n.Now.Since(n.Since) > protocol.AdmissionTimeout {
-		n.handleRemoval("no view admitted this node in time")
-		return
-	}
 	since := max(n.LastAcknowledgedAt(), n.Since)
 	// The leader that assigned the slot may have been replaced, so ask again soon.
 	if n.Reg.State == rules.RegisterJoining && !n.Place.Votes() {
@@ -139,7 +136,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 			return
 		}
 		n.takeSlot(m.Instance, entry.Slot)
-		n.Role, n.Joiner.Generation = member.Follower, uint16(m.Version)
+		n.Role, n.Joiner.Generation, n.Joiner.Epoch = member.Follower, uint16(m.Version), m.Epoch
 		n.Founder.Reset()
 		n.Since = n.Now
 	}
@@ -152,7 +149,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	}
 	n.Record.StoreRoster(m.Roster)
 	switch {
-	case n.Reg.State == rules.RegisterJoining && n.namesPredecessor(m.Roster):
+	case n.Reg.State == rules.RegisterJoining && n.precedesAssignment(m):
 		return
 	case n.Reg.State == rules.RegisterJoining && (mine && entry.Slot != n.Reg.Slot || !mine && m.Roster.At(n.Reg.Slot) != nil):
 		n.handleRemoval("this node's slot was reassigned before it was admitted")
@@ -191,14 +188,17 @@ func (n *Node) takeSlot(instance uint32, slot uint16) {
 	}
 }
 
-// namesPredecessor reports whether r gives this node's slot to an earlier leader of the same group. Such a roster
-// belongs to the last view and is meant for another node of this host. It does not cancel the roster under which this
-// node is joining.
-func (n *Node) namesPredecessor(r *rules.Roster) bool {
+// precedesAssignment reports whether m carries an older roster than the one under which this node is joining, which it
+// therefore does not cancel. The message may have been delayed. Above level 0, it may also name an earlier leader of
+// this node's group, and be meant for another node of this host.
+func (n *Node) precedesAssignment(m *protocol.Message) bool {
+	if cmp.Or(cmp.Compare(uint16(m.Version), n.Joiner.Generation), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0 {
+		return n.isSlotReassigned(m.Roster)
+	}
 	if len(n.Rosters) == 0 {
 		return false
 	}
-	other, own := r.At(n.Reg.Slot), n.Rosters[0].At(n.Reg.Slot)
+	other, own := m.Roster.At(n.Reg.Slot), n.Rosters[0].At(n.Reg.Slot)
 	return other != nil && own != nil && other.Below < own.Below
 }
 

@@ -17,8 +17,6 @@ func (n *Node) endTerm(e leader.Ending) {
 		n.stepDown(e.Why)
 	case leader.Campaign:
 		n.startCampaign(n.Leader.Ballot(), e.Why)
-	case leader.Vacate:
-		n.handleRemoval(e.Why)
 	case leader.Close:
 		if n.Cfg.Level == 0 { // No view will ever report that the last member has left.
 			n.Out.Left = append(n.Out.Left, protocol.Leaver{Group: n.Cfg.Group, Slot: n.Reg.Slot, Incarnation: n.Reg.Incarnation})

@@ -35,9 +35,8 @@ func (n *Node) HandleReform(m *protocol.Message) {
 			return
 		}
 		r := n.RosterWithHash(n.Reg.Accepted.Roster)
-		if r == nil {
-			n.fetchRosterOrGiveUp(n.Reg.Accepted.Roster)
-			return
+		if r == nil { // All copies may have been lost, but the survivors have named their own slots.
+			r = m.Roster.With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
 		}
 		members, seq := rules.Of(n.Reg.Slot), max(m.Epoch, n.Reg.Accepted.Seq, n.Reg.Committed.Seq)
 		for _, o := range m.Roster.Seats {
@@ -49,20 +48,6 @@ func (n *Node) HandleReform(m *protocol.Message) {
 	default: // The node belongs to no view from which the group could continue.
 		n.handleRemoval("this node's group is being re-formed")
 	}
-}
-
-// fetchRosterOrGiveUp fetches the roster that this node needs to include the other survivors. If no node supplies it
-// within JoinerTimeout, all copies were presumably lost in a power failure. The node then gives up its register, so
-// that it can form the group alone as a new incarnation.
-func (n *Node) fetchRosterOrGiveUp(roster uint64) {
-	if n.Joiner.MissingRoster != roster {
-		n.Joiner.MissingRoster, n.Joiner.MissingSince = roster, n.Now
-	}
-	if n.Now.Since(n.Joiner.MissingSince) > protocol.JoinerTimeout {
-		n.handleRemoval("no node has the roster of the group's last view")
-		return
-	}
-	n.Joiner.FetchRoster(n.State, roster)
 }
 
 // recoveryTimeout is how long a node tries to execute `rollcall recover`. It covers several campaigns, because

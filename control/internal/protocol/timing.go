@@ -43,7 +43,7 @@ const (
 	RosterResendInterval = 250 * time.Millisecond
 	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without them.
 	JoinerTimeout = 2 * time.Second
-	// AdmissionTimeout is how long an admission may take before the leader and the joining node abandon it.
+	// AdmissionTimeout is how long an admission may take before the leader abandons it.
 	AdmissionTimeout = 10 * time.Second
 )
 
