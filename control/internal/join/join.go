@@ -15,13 +15,14 @@ type Joiner struct {
 	// NextAt is when the next request is due. Zero means immediately.
 	NextAt rules.Time
 	// Attempts counts the requests since the node last learned of a new daemon to ask.
-	Attempts   int
-	askedAt    rules.Time    // askedAt is when the last request was sent.
-	pending    []string      // pending lists the receivers of that request that may still act on it.
-	pendingFor time.Duration // pendingFor is how long after askedAt the node relies on pending.
-	hops       int           // hops counts the redirects that were followed immediately since the last pause.
-	turn       int           // turn selects the daemon to ask next.
-	preferHint bool          // preferHint is set if the next request must go to the newest hint, out of turn.
+	Attempts     int
+	askedAt      rules.Time    // askedAt is when the last request was sent.
+	pending      []string      // pending lists the receivers of that request that may still act on it.
+	pendingFor   time.Duration // pendingFor is how long after askedAt the node relies on pending.
+	hops         int           // hops counts the redirects that were followed immediately since the last pause.
+	redirectedAt rules.Time    // redirectedAt is when the last of them arrived.
+	turn         int           // turn selects the daemon to ask next.
+	next         string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
 	Hints []string
 	// LastReason is the reason in the last answer.
@@ -76,7 +77,7 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 		n.WakeAt(j.NextAt)
 		return
 	}
-	if n.Now.Since(j.askedAt) >= protocol.JoinRetryInterval {
+	if j.NextAt != j.redirectedAt { // This request follows a pause.
 		j.hops = 0
 	}
 	j.askedAt = n.Now
@@ -89,6 +90,7 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 	m := j.Request(n)
 	m.Holds = holds
 	j.pending, j.pendingFor = j.targets(n, holds), answerWithin
+	j.next = ""
 	if n.Cfg.UsesRelays && !holds {
 		j.Relay.Report(n).AddTo(&m)
 		if due := j.Relay.fallbackDue(n); n.Now.Before(due) && !j.Relay.speaksForGroup(n) {
@@ -125,9 +127,8 @@ func (j *Joiner) targets(n *member.State, holds bool) []string {
 	switch l := j.KnownDaemons(n); {
 	case n.LeaderIsLocal:
 		return []string{n.Cfg.Self.RPC}
-	case j.preferHint && len(j.Hints) > 0:
-		j.preferHint = false
-		return []string{j.Hints[0]}
+	case j.next != "":
+		return []string{j.next}
 	// The whole group is waiting for this slot, so ask every daemon that may lead the level above.
 	case !n.Place.Votes() && !holds:
 		// The first request goes only to daemons to which a connection is already open.
@@ -160,9 +161,11 @@ func (j *Joiner) FollowRedirect(n *member.State, to string) {
 	if slices.Contains(j.pending, to) && n.Now.Since(j.askedAt) < j.pendingFor {
 		return
 	}
-	// Hint ignores this node's own address, to which a member of its group may redirect it.
-	if j.preferHint = len(j.Hints) > 0 && to == j.Hints[0]; j.preferHint && j.hops < protocol.MaxRedirects {
-		j.NextAt = n.Now
+	if to == "" || to == n.Cfg.Self.RPC { // A member of this node's group may redirect it to itself.
+		return
+	}
+	if j.next = to; j.hops < protocol.MaxRedirects {
+		j.NextAt, j.redirectedAt = n.Now, n.Now
 		j.hops++
 	}
 }
@@ -237,7 +240,7 @@ func (j *Joiner) StayWith(n *member.State, rpc string) {
 		return // relaying.noteAnswer has decided not to rely on that daemon
 	}
 	if n.Cfg.Level == 0 && n.IsCrowded() && rpc != n.Cfg.Self.RPC {
-		j.preferHint = true
+		j.next = rpc
 	}
 }
 

@@ -25,7 +25,7 @@ func TestRequestNamesHostInstance(t *testing.T) {
 // asks only one daemon after a redirect.
 func TestRedirectedLeaderAsksOnlyTarget(t *testing.T) {
 	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: []string{"b:7746", "c:7746"}})
-	n.join.Hints, n.join.preferHint = []string{"d:7746"}, true
+	n.join.Hints, n.join.next = []string{"d:7746"}, "d:7746"
 	n.join.Ask(n.State, false)
 	if asked := n.Out.Messages; len(asked) != 1 || asked[0].To != "d:7746" {
 		t.Errorf("after a redirect to d, the node sent %+v", asked)

@@ -67,16 +67,14 @@ func (r *relaying) OwnRank(n *member.State) int {
 
 // targets returns the daemons that the next request goes to.
 func (r *relaying) targets(n *member.State, j *Joiner) (to []string) {
-	preferHint := j.preferHint && len(j.Hints) > 0
-	j.preferHint = false
-	if preferHint {
-		to = []string{j.Hints[0]}
+	if j.next != "" {
+		to = []string{j.next}
 	} else {
 		to = r.nextPeers(n, j)
 	}
 	switch contacts := j.upwardDaemons(n); {
 	case r.speaksForGroup(n):
-		if !preferHint && len(contacts) > 0 {
+		if j.next == "" && len(contacts) > 0 {
 			j.turn++
 			to = n.Cfg.AppendPeer(to, contacts[(j.turn-1)%len(contacts)])
 		}
