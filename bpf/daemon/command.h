@@ -14,11 +14,12 @@
 
 /*
  * rc_command_outdated reports whether a member that the command lists as silent or stale has shown a sign of life that
- * the daemon did not know about.
+ * the daemon did not know about, or may still have had a lease.
  */
 static __always_inline bool rc_command_outdated(const struct rc_tally *t, const struct rc_command *c)
 {
 	__u64 since = c->since, grace_ms = c->beats.grace_ns / RC_NS_PER_MS, alive = 0;
+	__u64 lease_cutoff = since - c->beats.lease_us * RC_NS_PER_US * 5 / 4;
 
 #pragma nounroll
 	for (__u32 word = 0; word < RC_WORDS_OF_SLOTS; word++) {
@@ -27,7 +28,7 @@ static __always_inline bool rc_command_outdated(const struct rc_tally *t, const 
 
 		for (__u32 b = 0; b < 64; b++, h++) {
 			rc_opaque(h);
-			alive |= ((since - h->echo_at) | (since - h->answer_at)) & -(silent >> b & 1);
+			alive |= (((lease_cutoff - h->echo_at) & -h->echo_at) | (since - h->answer_at)) & -(silent >> b & 1);
 			alive |= ~(grace_ms - h->agent_age_ms) & -(stale >> b & 1);
 		}
 	}

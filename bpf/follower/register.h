@@ -283,6 +283,7 @@ static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_
 	r->beat_at = now;
 	rc_first_on_rail(r->beat_rails, f, rail);
 	r->key = f->h.key;
+	changed |= r->interval_us ^ bpf_ntohl(a->interval_us);
 	r->interval_us = bpf_ntohl(a->interval_us);
 	r->lease_us = bpf_ntohl(a->lease_us);
 	r->rounds = bpf_ntohs(a->rounds);

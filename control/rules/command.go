@@ -30,8 +30,8 @@ const (
 	// Beats. If Now is 1, the first heartbeat is sent immediately.
 	//
 	// The command is ignored if the daemon acted on outdated information: if a member in Silent has replied after
-	// Since, or if a member in Stale has reported a daemon that was active within Beats.GraceNS. It is also ignored
-	// under a ballot whose leader has resigned (FlagAway).
+	// Since or may have had a lease then, or if a member in Stale has reported a daemon that was active within
+	// Beats.GraceNS. It is also ignored under a ballot whose leader has resigned (FlagAway).
 	CommandBeat CommandKind = 7
 )
 
@@ -146,11 +146,13 @@ func (t *Tally) apply(c *Command) {
 }
 
 // disproves reports whether a member that c removes has shown a sign of life since the daemon decided on the removal.
-// Rounds continue while the daemon decides, so its information can be outdated. Guarantees G4 and G5 depend on this
-// check.
+// Rounds continue while the daemon decides, so its information can be outdated. A reply can also be older than the
+// decision and still have been missing from the daemon's copy of the tally, so the tally checks the lease again.
+// Guarantees G4 and G5 depend on this check.
 func (t *Tally) disproves(c *Command) bool {
+	lease := time.Duration(c.Beats.LeaseUS) * time.Microsecond
 	for s := c.Silent.First(); s < Slots; s = c.Silent.Next(s + 1) {
-		if h := &t.Heard[s]; c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt) {
+		if h := &t.Heard[s]; c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.EchoAt, lease) {
 			return true
 		}
 	}

@@ -110,9 +110,9 @@ const (
 	WakeHandOver                   // the leader has asked this node to campaign
 	WakeInstance                   // a frame from a later instance arrived
 	WakeReport                     // a member reported a new view of the child group that it leads
-	WakeRounds                     // the suspected or failed members changed, or heartbeats stopped
+	WakeRounds                     // the suspected or failed members changed, witnesses are lacking, or heartbeats stopped
 	WakeAway                       // the leader resigned with a final heartbeat
-	WakeNews                       // the leader, epoch, upper lease or stale members changed
+	WakeNews                       // the leader, interval, epoch, upper lease or stale members changed
 )
 
 // Outcome is the result of handling a frame.

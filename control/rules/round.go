@@ -14,7 +14,7 @@ type Beats struct {
 	Tell        uint64 // the last round in which heartbeats also go to Parted
 	Parted      Bitmap // the recently removed nodes, which need to learn of their removal
 	Withheld    Bitmap // the members whose leases must not be extended, even if they reply
-	Kin         Bitmap // the leader host's own slots, whose replies do not prove that the network works
+	Kin         Bitmap // the leader host's own slots, which need no retries and serve as no relays
 	CalmUntil   Time   // the time by which all leases from earlier leaders have expired
 	Began       uint64 // the number of the group's first view, if this leader proposed it; otherwise 0
 	IntervalUS  uint32 // the heartbeat interval in microseconds
@@ -75,7 +75,7 @@ func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wak
 	}
 	t.Ordered = 0
 	s := t.Sweep(now, r.Level, r.Slot)
-	if s.Suspects != t.Suspects || s.Fallen != t.Fallen {
+	if s.Suspects != t.Suspects || s.Fallen != t.Fallen || !s.Witnessed {
 		wake = WakeRounds
 	}
 	t.Suspects, t.Fallen, t.QuorumAt = s.Suspects, s.Fallen, s.QuorumAt

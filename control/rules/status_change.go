@@ -2,12 +2,13 @@ package rules
 
 // heartbeatStatus is the information in a heartbeat, apart from the view, that the daemon displays or acts on.
 type heartbeatStatus struct {
-	beatAt Time
-	leader uint16
-	epoch  uint64
-	valid  bool // whether the upper lease is running
-	stale  Bitmap
-	frozen uint32
+	beatAt   Time
+	leader   uint16
+	epoch    uint64
+	interval uint32
+	valid    bool // whether the upper lease is running
+	stale    Bitmap
+	frozen   uint32
 }
 
 // statusChanged reports whether the last heartbeat changed the status. The first heartbeat does not count as a change.
@@ -25,5 +26,8 @@ func (r *Register) statusChanged(before heartbeatStatus) bool {
 }
 
 func (r *Register) heartbeatStatus() heartbeatStatus {
-	return heartbeatStatus{beatAt: r.BeatAt, leader: r.Leader(), epoch: r.Epoch, valid: r.BeatAt < r.UpperUntil, stale: r.Stale, frozen: r.Frozen}
+	return heartbeatStatus{
+		beatAt: r.BeatAt, leader: r.Leader(), epoch: r.Epoch, interval: r.IntervalUS,
+		valid: r.BeatAt < r.UpperUntil, stale: r.Stale, frozen: r.Frozen,
+	}
 }

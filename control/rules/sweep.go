@@ -21,59 +21,116 @@ func SuspectAt(level uint8, k int) int { return SuspectAfter(max(k-2*int(level),
 func MissedAfter(i time.Duration) time.Duration { return i - i/8 }
 
 // Sweep is the result of evaluating the rounds so far. In its bit masks, bit i stands for round Tally.Round-i.
+//
+// A member's silence is evidence of its failure only if the fault cannot be the leader's or the network's. One rule
+// decides that: one and the same quorum, the witnesses, must have answered each of the last k rounds. A stall leaves no
+// witnesses until k rounds after its end. Neither does a leader's link that flaps, or that loses enough frames to make a
+// healthy member miss k rounds, whatever the size of the group.
+//
+// If the whole network loses frames, no leader has witnesses. A member therefore also fails if a quorum answered the last
+// round, and the member has answered none in the tally's whole history.
 type Sweep struct {
 	Over     uint64 // the completed rounds that count for failure detection
-	Accusing uint64 // the subset of Over in which a missing reply is evidence of a failure
+	Accusing uint64 // the subset of Over up to the last round that a quorum answered
 	Suspects Bitmap // the members that have missed at least SuspectAt such rounds in a row
-	Fallen   Bitmap // the failed members, which have missed at least k
+	Fallen   Bitmap // the failed members, which have missed at least k and are in Judged
 	Accused  Bitmap // the failed members whose leases have certainly expired
-	Doubtful Bitmap // the members that have missed at least one
+	Doubtful Bitmap // the members that have missed the last round in Over
 	QuorumAt uint64 // the last round that a quorum answered
 	Lost     bool   // whether k or more rounds have completed since QuorumAt
+
+	Witnessed bool   // whether a quorum has answered each of the last k rounds
+	Judged    Bitmap // the members whose silence, if any, is evidence
 }
 
+// history is the number of rounds that a tally remembers.
+const history = 64
+
 // Sweep evaluates each member against the completed rounds. It counts rounds instead of time, so a leader that was
-// starved of CPU has sent fewer rounds and accuses no member. A round that no other host answered is not evidence
-// either, because the leader's own link may be at fault.
+// starved of CPU has sent fewer rounds and accuses no member.
 func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
-	others := t.New.Or(t.Old)
-	others.Clear(self)
-	answered := uint64(0)
-	for m := others.First(); m < Slots; m = others.Next(m + 1) {
-		if !t.Kin.Has(m) {
-			answered |= t.Heard[m].Aligned(t.Heard[m].Answered, t.Round)
-		}
-	}
-	s.Over = t.roundsOver(now)
-	s.Accusing = s.Over
-	if !t.mayJudgeAlone(level, self) {
-		s.Accusing &= answered
-	}
 	k := int(t.Rounds)
+	s.Over, s.QuorumAt = t.roundsOver(now), t.QuorumAt
+	present := t.answeredAll(self, newestRounds(s.Over, 1))
+	quorate := s.Over != 0 && t.decides(level, present)
+	if quorate {
+		s.QuorumAt = t.Round - uint64(bits.TrailingZeros64(s.Over))
+	}
+	// The quorum is never lost while the group's first view is undecided, because its members are still starting up.
+	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k && (t.Seq != t.Began || t.decided())
+	s.Witnessed = s.Over == 0 || t.decides(level, present.Minus(t.missedAny(self, newestRounds(s.Over, k))))
+	s.Accusing = s.Over &^ LastRounds(t.Round-s.QuorumAt)
+	others := t.New.Minus(Of(self))
 	for m := others.First(); m < Slots; m = others.Next(m + 1) {
-		if missed := t.Missed(m, s.Accusing); t.New.Has(m) {
-			if missed > 0 {
-				s.Doubtful.Set(m)
-			}
-			if missed >= SuspectAt(level, k) {
-				s.Suspects.Set(m)
-			}
-			if missed >= k {
-				s.Fallen.Set(m)
-				if t.memberLeaseEnded(now, m) {
-					s.Accused.Set(m)
-				}
+		h, missed := &t.Heard[m], t.Missed(m, s.Accusing)
+		if t.Missed(m, s.Over) > 0 {
+			s.Doubtful.Set(m)
+		}
+		if missed >= SuspectAt(level, k) {
+			s.Suspects.Set(m)
+		}
+		if s.Witnessed || quorate && t.Round-max(h.Entered, h.Round) >= history {
+			s.Judged.Set(m)
+		}
+		if missed >= k && s.Judged.Has(m) {
+			s.Fallen.Set(m)
+			if t.memberLeaseEnded(now, m) {
+				s.Accused.Set(m)
 			}
 		}
 	}
-	t.findQuorum(level, self, others, &s)
 	return s
+}
+
+// answeredAll returns the leader, and the members that have answered every round in the mask. It omits a member that has
+// promised a higher ballot, because that member replies but no longer follows this leader.
+func (t *Tally) answeredAll(self uint16, rounds uint64) Bitmap {
+	present, all := Of(self), t.New.Or(t.Old)
+	for m := all.First(); m < Slots; m = all.Next(m + 1) {
+		if h := &t.Heard[m]; h.Strayed == 0 && rounds&^h.Aligned(h.Answered, t.Round) == 0 {
+			present.Set(m)
+		}
+	}
+	return present
+}
+
+// missedAny returns the other members that have missed a round in the mask since they entered the view.
+func (t *Tally) missedAny(self uint16, rounds uint64) (b Bitmap) {
+	others := t.New.Or(t.Old).Minus(Of(self))
+	for m := others.First(); m < Slots; m = others.Next(m + 1) {
+		if t.unanswered(m, rounds) != 0 {
+			b.Set(m)
+		}
+	}
+	return b
+}
+
+// unanswered returns the rounds in the mask that a member has not answered since it entered the view.
+func (t *Tally) unanswered(slot uint16, rounds uint64) uint64 {
+	h := &t.Heard[slot]
+	return rounds & LastRounds(t.Round-h.Entered) &^ h.Aligned(h.Answered, t.Round)
+}
+
+// Gaps returns how often a member has missed some of the remembered rounds and then answered again. A crash causes no
+// gap, and a stall causes one.
+func (t *Tally) Gaps(slot uint16) int {
+	h := &t.Heard[slot]
+	return bits.OnesCount64(t.unanswered(slot, ^uint64(0)) & (h.Aligned(h.Answered, t.Round) << 1))
+}
+
+// newestRounds returns the n newest rounds in a mask.
+func newestRounds(rounds uint64, n int) uint64 {
+	older := rounds
+	for ; n > 0 && older != 0; n-- {
+		older &= older - 1
+	}
+	return rounds &^ older
 }
 
 // roundsOver returns the mask of the completed rounds that count for failure detection.
 func (t *Tally) roundsOver(now Time) (mask uint64) {
 	minAge := MissedAfter(t.Interval())
-	for b := range uint64(64) {
+	for b := range uint64(history) {
 		if t.Counted>>b&1 == 1 && now.Since(t.SentTime(t.Round-b)) >= minAge {
 			mask |= 1 << b
 		}
@@ -83,16 +140,6 @@ func (t *Tally) roundsOver(now Time) (mask uint64) {
 
 // SentTime returns the send time of a round, which must be one of the last 64.
 func (t *Tally) SentTime(round uint64) Time { return t.SentAt[round%uint64(len(t.SentAt))] }
-
-// mayJudgeAlone reports whether this node can accuse another without a third member as a witness. That is the case in a
-// group of at most two voters in which it is a quorum by itself.
-func (t *Tally) mayJudgeAlone(level uint8, self uint16) bool {
-	in := t.New
-	if !t.decided() {
-		in = in.Or(t.Old)
-	}
-	return Voters(level, in).Len() <= 2 && t.decides(level, Of(self))
-}
 
 // decides reports whether have is a joint quorum of the proposed view and its anchor.
 func (t *Tally) decides(level uint8, have Bitmap) bool {
@@ -111,28 +158,6 @@ func LastRounds(n uint64) uint64 {
 		return ^uint64(0)
 	}
 	return 1<<n - 1
-}
-
-// findQuorum sets s.QuorumAt and s.Lost. A member that has promised a higher ballot does not count, because it replies
-// but no longer follows this leader. The quorum is never considered lost while the group's first view is undecided,
-// because its members are still starting up.
-func (t *Tally) findQuorum(level uint8, self uint16, others Bitmap, s *Sweep) {
-	s.QuorumAt = t.QuorumAt
-	newest := s.Over & -s.Over
-	if newest == 0 || t.Seq == t.Began && !t.decided() {
-		return
-	}
-	with := Of(self)
-	for m := others.First(); m < Slots; m = others.Next(m + 1) {
-		if h := &t.Heard[m]; h.Strayed == 0 && h.Aligned(h.Answered, t.Round)&newest != 0 {
-			with.Set(m)
-		}
-	}
-	if t.decides(level, with) {
-		s.QuorumAt = t.Round - uint64(bits.TrailingZeros64(newest))
-		return
-	}
-	s.Lost = t.WithoutQuorum(s) >= int(t.Rounds)
 }
 
 // WithoutQuorum returns the number of completed rounds since the last round that a quorum answered.

@@ -229,14 +229,12 @@ static __always_inline bool rc_make_beat_locked(struct rc_level_state *ls, const
 	__s64 interval = rc_interval(t), late = now - t->due_at;
 	__u64 agent_at = rc_agent_at(r);
 	__u64 proposes, notify_removed;
-	bool lost;
 
 	if (!(t->beating & (rc_due(late, interval) | t->ordered)))
 		return false;
 	t->ordered = 0;
 	out->wake = rc_sweep(t, r, s, now) * RC_WAKE_ROUNDS;
-	lost = !rc_keeps_quorum(t, r->level, s);
-	if (lost || !rc_may_beat(t, r, now, agent_at)) {
+	if (rc_lost_quorum(t, s) || !rc_may_beat(t, r, now, agent_at)) {
 		t->beating = 0;
 		out->wake = RC_WAKE_ROUNDS;
 		return false;

@@ -25,25 +25,32 @@ static __always_inline __u64 rc_aligned(__u64 history, __u64 age)
 
 /* rc_sweep holds the results of one sweep. It is stored in the heartbeat's scratch space, because the stack is full. */
 struct rc_sweep {
+	__u64 over;      /* the rounds that count and have ended */
+	__u64 newest;    /* the bit position of the newest of them */
+	__u64 window;    /* the k newest of them */
+	__u64 witnessed; /* 1 if one quorum has answered all rounds of the window, and 0 otherwise */
 	/*
-	 * over is the mask of rounds that count and have ended. accusing is the subset in which a missing reply counts
-	 * against a member.
-	 */
-	__u64 over;
-	__u64 accusing;
-	__u64 answered; /* the rounds that any other host answered */
-	__u64 newest;   /* the bit position of the newest round that has ended */
-	/*
-	 * A member that was last heard in or before one of these rounds has missed one round, enough rounds to be a
-	 * suspect, or k rounds.
+	 * A member that was last heard in or before one of these rounds has missed one round, has missed enough rounds to
+	 * be a suspect, or has failed.
 	 */
 	__u64 missed_one, suspect, failed;
 	struct rc_bitmap self;       /* only the leader's slot */
 	struct rc_bitmap last;       /* members that answered the last round in time */
 	struct rc_bitmap before;     /* members that answered the round before it in time */
-	struct rc_bitmap responders; /* members that answered the newest round that has ended */
-	struct rc_bitmap doubtful;   /* members that missed a round since their last reply */
-	struct rc_bitmap accused;    /* members that missed k rounds and whose leases have expired */
+	/*
+	 * The first two sets are needed only before the other two are computed. They share their room, because a sweep
+	 * must fit into a frame.
+	 */
+	union {
+		struct {
+			struct rc_bitmap responders; /* members that answered the newest round that has ended */
+			struct rc_bitmap witnesses;  /* responders that missed no round of the window */
+		};
+		struct {
+			struct rc_bitmap doubtful; /* members that missed a round since their last reply */
+			struct rc_bitmap accused;  /* failed members whose leases have expired */
+		};
+	};
 	struct rc_bitmap stale;      /* members whose daemon is silent or whose VM is paused */
 };
 
@@ -99,11 +106,10 @@ static __always_inline void rc_find_timely_replies(const struct rc_tally *t, str
 	s->before.word[word] = before & all;
 }
 
-/* rc_find_answered_rounds fills in one word of s->responders, and adds to s->answered. */
-static __always_inline void rc_find_answered_rounds(const struct rc_tally *t, struct rc_sweep *s, __u32 word)
+/* rc_find_responders fills in one word of s->responders and s->witnesses. */
+static __always_inline void rc_find_responders(const struct rc_tally *t, struct rc_sweep *s, __u32 word)
 {
-	__u64 others = (t->new_members.word[word] | t->old_members.word[word]) & ~s->self.word[word];
-	__u64 accusers = others & ~t->beats.kin.word[word], responders = 0, answered = 0;
+	__u64 responders = 0, missed = 0;
 	const struct rc_heard *h = &t->heard[word * 64];
 
 	rc_opaque(s);
@@ -111,11 +117,11 @@ static __always_inline void rc_find_answered_rounds(const struct rc_tally *t, st
 		__u64 rounds = rc_aligned(h->answered, t->round - h->round);
 
 		rc_opaque(h);
-		answered |= rounds & -(accusers >> b & 1);
 		responders |= (rounds >> s->newest & ~(__u64)h->strayed & 1) << b;
+		missed |= rc_nonzero(s->window & ~rounds & rc_last_rounds(t->round - h->entered)) << b;
 	}
-	s->responders.word[word] = (responders & others) | s->self.word[word];
-	s->answered |= answered;
+	s->responders.word[word] = responders | s->self.word[word];
+	s->witnesses.word[word] = (responders & ~missed) | s->self.word[word];
 }
 
 /*
@@ -186,37 +192,17 @@ static __always_inline void rc_find_accused_and_stale(const struct rc_tally *t, 
 }
 
 /*
- * rc_may_accuse_alone returns 1 if the leader needs no reply from a third member to accuse another. In a group of two
- * voters, the lower slot continues alone.
+ * rc_lost_quorum returns 1 if no quorum has answered for k rounds, and 0 otherwise. Members of an instance's first view
+ * get unlimited time to start.
  */
-static __always_inline __u64 rc_may_accuse_alone(const struct rc_tally *t, __u32 level, const struct rc_sweep *s)
+static __always_inline __u64 rc_lost_quorum(const struct rc_tally *t, const struct rc_sweep *s)
 {
-	__u64 voters = 0, undecided = rc_decided(t) - 1;
+	__u64 without;
 
 	rc_opaque(s);
-#pragma nounroll
-	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++)
-		voters += rc_popcount((t->new_members.word[i] | (t->old_members.word[i] & undecided)) & rc_voters(level, i));
-	return rc_less(voters, 3) & rc_has_joint_quorum(t, level, &s->self);
-}
-
-/*
- * rc_keeps_quorum updates t->quorum_at, and returns false if no quorum has answered for k rounds. Members of an
- * instance's first view get unlimited time to start.
- */
-static __always_inline bool rc_keeps_quorum(struct rc_tally *t, __u32 level, const struct rc_sweep *s)
-{
-	__u64 since;
-
-	rc_opaque(s);
-	if (!s->over || (t->seq == t->beats.began && !rc_decided(t)))
-		return true;
-	if (rc_has_joint_quorum(t, level, &s->responders)) {
-		t->quorum_at = t->round - s->newest;
-		return true;
-	}
-	since = t->round - t->quorum_at;
-	return rc_popcount(s->over & rc_last_rounds(since)) < t->beats.rounds;
+	without = rc_popcount(s->over & rc_last_rounds(t->round - t->quorum_at));
+	return rc_nonzero(s->over) & (rc_less(without, t->beats.rounds) ^ 1) &
+	       (rc_nonzero(t->seq ^ t->beats.began) | rc_decided(t));
 }
 
 /*
@@ -248,9 +234,33 @@ static __always_inline __u64 rc_suspect_at(__u64 level, __u64 rounds)
 	return (rounds + 1) / 2 * (rc_negative(rounds) ^ 1);
 }
 
+/* rc_earlier returns the earlier of two rounds. */
+static __always_inline __u64 rc_earlier(__u64 a, __u64 b)
+{
+	return a + ((b - a) & rc_negative_mask(b - a));
+}
+
+/* rc_weigh_evidence updates t->quorum_at, and sets s->witnessed and the three thresholds. */
+static __always_inline void rc_weigh_evidence(struct rc_tally *t, __u32 level, struct rc_sweep *s)
+{
+	__u64 quorate, accusing, forgotten;
+
+	rc_opaque(s);
+	quorate = rc_nonzero(s->over) & rc_has_joint_quorum(t, level, &s->responders);
+	t->quorum_at += (t->round - s->newest - t->quorum_at) * quorate;
+	s->witnessed = (rc_nonzero(s->over) ^ 1) | rc_has_joint_quorum(t, level, &s->witnesses);
+	accusing = s->over & ~rc_last_rounds(t->round - t->quorum_at);
+	s->missed_one = rc_miss_threshold(t, s->over, 1);
+	s->suspect = rc_miss_threshold(t, accusing, rc_suspect_at(level, t->beats.rounds));
+	s->failed = rc_miss_threshold(t, accusing, t->beats.rounds);
+	/* Without witnesses, a member fails only if its last reply is older than the history and a quorum is present. */
+	forgotten = t->round - (s->witnessed ^ 1) * (64 + ((quorate ^ 1) << 61));
+	s->failed = rc_earlier(s->failed, forgotten);
+}
+
 /*
- * rc_sweep evaluates all members, like the first half of rules.Tally.Sweep. It returns 1 if the set of suspects or of
- * failed members changed.
+ * rc_sweep evaluates all members, like rules.Tally.Sweep. It returns 1 if the daemon must see the result, because the
+ * suspects or the failed members changed or there are no witnesses.
  */
 static __always_inline __u64 rc_sweep(struct rc_tally *t, const struct rc_group *r, struct rc_sweep *s, __u64 now)
 {
@@ -258,23 +268,20 @@ static __always_inline __u64 rc_sweep(struct rc_tally *t, const struct rc_group 
 
 	s->over = rc_ended_rounds(t, now);
 	s->newest = rc_lowest_bit(s->over) & 63;
-	s->answered = 0;
+	s->window = s->over & rc_last_rounds(t->round - rc_miss_threshold(t, s->over, t->beats.rounds));
 #pragma nounroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
 		s->self.word[i] = (rc_nonzero((__u64)(r->slot >> 6) ^ i) ^ 1) << (r->slot & 63);
 		rc_find_timely_replies(t, s, i);
-		rc_find_answered_rounds(t, s, i);
+		rc_find_responders(t, s, i);
 	}
-	s->accusing = s->over & (s->answered | -rc_may_accuse_alone(t, r->level, s));
-	s->missed_one = rc_miss_threshold(t, s->accusing, 1);
-	s->suspect = rc_miss_threshold(t, s->accusing, rc_suspect_at(r->level, t->beats.rounds));
-	s->failed = rc_miss_threshold(t, s->accusing, t->beats.rounds);
+	rc_weigh_evidence(t, r->level, s);
 #pragma nounroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++) {
 		changed |= rc_find_silent_members(t, s, i);
 		rc_find_accused_and_stale(t, s, i, now);
 	}
-	return rc_nonzero(changed);
+	return rc_nonzero(changed) | (s->witnessed ^ 1);
 }
 
 #endif

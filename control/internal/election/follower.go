@@ -45,7 +45,7 @@ const Deputies = 3
 func (f *Follower) WatchLeader(n *member.State, i time.Duration) {
 	if !f.Active || f.Since != n.Reg.BeatAt { // A new period of silence begins.
 		*f = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.BeatAt, NextProbeAt: n.Now, CampaignAt: f.CampaignAt}
-		f.Probed = n.Reg.Accepted.New.Or(n.Reg.Committed.Members)
+		f.Probed = n.Reg.Accepted.New.Or(n.Reg.Accepted.Old).Or(n.Reg.Committed.Members)
 		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Reg.Rounds) * uint64(i)})
 	}
 	if n.Rank() >= Deputies {
@@ -87,7 +87,7 @@ func (f *Follower) probeIndirectly(n *member.State, others rules.Bitmap, probe r
 	}
 }
 
-// quorumAnswered reports whether a quorum has answered since the newest round of probes began.
+// quorumAnswered reports whether a joint quorum has answered since the newest round of probes began.
 func (f *Follower) quorumAnswered(n *member.State) bool {
 	answered := rules.Of(n.Reg.Slot)
 	for s := f.Probed.First(); s < rules.Slots && n.Tally != nil; s = f.Probed.Next(s + 1) {
@@ -95,7 +95,7 @@ func (f *Follower) quorumAnswered(n *member.State) bool {
 			answered.Set(s)
 		}
 	}
-	return n.IsQuorum(answered, n.Reg.Committed.Members)
+	return n.IsQuorum(answered, n.Reg.Accepted.New) && n.IsQuorum(answered, n.Reg.Accepted.Old)
 }
 
 // SinceQuorumAnswered returns the age of the newest round of probes that a quorum answered.

@@ -48,8 +48,7 @@ func (h *hostState) newNode(p rules.Place) *node.Handle {
 	c.Represents = !p.Votes()
 	c.Rounds = rules.RoundsAt(level, c.Rounds)
 	if level > 0 {
-		// Leading and voting need a running daemon, so stale members are removed.
-		c.Allowed, c.Quarantine, c.RemoveStale = nil, 0, c.AgentGrace > 0
+		c.Allowed, c.Quarantine = nil, 0
 	}
 	if p == 0 && h.cfg.Top > 0 {
 		c.AskMost = cmp.Or(c.AskMost, join.MaxRetryInterval(c.NodeCount()))

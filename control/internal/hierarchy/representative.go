@@ -185,7 +185,7 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 	}
 	r.reported, r.reportedTo = g, to
 	if r.early == g && slices.Contains(r.earlyTo, to) || c.inEpoch(h, g) ||
-		level == 0 && !hasLeavers && base != nil && !groupstate.LostMembers(base, g) && h.cfg.Interval < protocol.MessageLatency {
+		level == 0 && !hasLeavers && base != nil && !groupstate.LostMembers(base, g) && reg.Interval() < protocol.MessageLatency {
 		// The leader above already has the state, or will derive it from the next heartbeat reply (see applyRemovals),
 		// or will request it.
 		return

@@ -60,7 +60,7 @@ func (c *witnessCheck) heardWitness(h *hostState) bool {
 // above.
 func (c *witnessCheck) startRound(h *hostState) {
 	c.asked, c.answered, c.lease = witnessesOutside(h), false, h.in.Registers[rules.LeaderAt(1)].LeaseUntil
-	c.roundEnds = h.now.Add(h.cfg.Interval * 5 / 4)
+	c.roundEnds = h.now.Add(h.nodes[0].Config().Interval * 5 / 4)
 	h.out.Knocks = append(h.out.Knocks, c.asked...)
 }
 

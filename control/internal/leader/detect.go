@@ -2,7 +2,6 @@ package leader
 
 import (
 	"fmt"
-	"math/bits"
 	"time"
 
 	"rollcall/control/internal/election"
@@ -18,8 +17,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 	t := n.Tally
 	k := n.Cfg.Rounds
 	sweep := t.Sweep(n.Now, n.Cfg.Level, n.Reg.Slot)
-	l.accusing, l.cutOff = sweep.Accusing, t.WithoutQuorum(&sweep) > 0
-	l.judgeOwnLink(n)
+	l.accusing, l.witnessed = sweep.Accusing, sweep.Witnessed
 	if n.MemberStates == nil {
 		n.MemberStates = new([rules.Slots]view.State)
 	}
@@ -38,10 +36,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 		n.MemberStates[s] = member.Condition{
 			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s), Stale: h.Answered != 0 && h.AgentAgeMS > uint32(staleAfter/time.Millisecond),
 		}.State()
-		if missed < k {
-			continue
-		}
-		if unwitnessed {
+		if missed < k || !sweep.Judged.Has(s) || unwitnessed {
 			continue
 		}
 		silent.Set(s)
@@ -144,60 +139,6 @@ func (l *Leader) firstMissed(n *member.State, slot uint16) (at rules.Time) {
 // view removes all of them (G7).
 func (l *Leader) declareFailed(n *member.State, slot uint16, why string) {
 	l.failures.fail(slot, why, l.proposer.removalDeadline(n))
-}
-
-// ownLink holds the evidence about the leader's own network link. If a majority of the members does not answer
-// directly, the leader's link is the likely cause, and another member should lead.
-type ownLink struct {
-	inDoubt  uint64 // Bit i of inDoubt is set if a majority of the other voters was in doubt in round judged-i.
-	judged   uint64
-	doubtful rules.Bitmap // doubtful is the set of voters that were in doubt in round doubtfulIn.
-	// doubtfulIn is the last round in which at least half of the other voters were in doubt.
-	doubtfulIn uint64
-}
-
-// judgeOwnLink records whether at least half of the other voters are in doubt in the current round. A voter is in doubt
-// if it has missed recent rounds or has answered only through other members. The leader keeps a history, because even a
-// link that loses most frames has some good rounds by chance.
-func (l *Leader) judgeOwnLink(n *member.State) {
-	t := n.Tally
-	l.link.inDoubt <<= t.Round - l.link.judged
-	l.link.judged = t.Round
-	others := l.proposer.OtherVoters(n)
-	doubtful := others.And(t.Doubtful)
-	if 2*doubtful.Len() > others.Len() {
-		l.link.inDoubt |= 1
-	}
-	if 2*doubtful.Len() >= others.Len() {
-		l.link.doubtful, l.link.doubtfulIn = doubtful, t.Round
-	}
-}
-
-// roundsInDoubt returns in how many of the last 2(k-1) rounds a majority of the other voters was in doubt.
-func (l *Leader) roundsInDoubt(n *member.State) int {
-	return bits.OnesCount64(l.link.inDoubt & rules.LastRounds(uint64(2*(n.Cfg.Rounds-1))))
-}
-
-// linkBlameDelay is how long a new leader waits before it may conclude that its own link is failing.
-const linkBlameDelay = time.Second
-
-// isOwnLinkFailing reports whether the leader's own link is probably at fault, because a majority of the other
-// voters was in doubt in this round and in half of the recent ones. It is never true with only one other voter,
-// shortly after an election, or shortly after this node last blamed its link. Otherwise, if all links were equally
-// bad, leadership would keep moving and each new leader would restart its timeouts.
-func (l *Leader) isOwnLinkFailing(n *member.State) bool {
-	if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldInterval {
-		return false
-	}
-	return l.link.inDoubt&1 == 1 && l.roundsInDoubt(n) >= n.Cfg.Rounds-1 && l.proposer.OtherVoters(n).Len() > 1 && l.proposer.decided &&
-		n.Now.Since(max(l.proposer.electedAt, l.proposer.noRemovalUntil)) >= linkBlameDelay
-}
-
-// ownLinkInDoubt reports whether the leader's own link may be the reason why members are silent. That is the case if
-// half of the other voters were in doubt in one of the last k rounds, and not all of them have failed. The state is
-// temporary: the leader transfers leadership, or those voters answer, or they fail too.
-func (l *Leader) ownLinkInDoubt(n *member.State) bool {
-	return n.Tally.Round-l.link.doubtfulIn < uint64(n.Cfg.Rounds) && !l.proposer.OtherVoters(n).And(l.link.doubtful).Minus(l.failures.failed).Empty()
 }
 
 // staleAfter is how long a daemon may show no sign of life before it is reported as stale, not counting a sleep that it

@@ -28,6 +28,8 @@ type failures struct {
 	leaving rules.Bitmap
 	// retired is the set of child groups whose representatives have left. Their slots are kept for the next leaders.
 	retired rules.Bitmap
+	// dormant is the set of child groups whose representatives answer, but whose daemons are stale.
+	dormant rules.Bitmap
 
 	// retiredAt holds, by slot, when each of those representatives left.
 	retiredAt map[uint16]rules.Time
@@ -97,4 +99,4 @@ func (f *failures) resetDeadline() {
 func (f *failures) all() rules.Bitmap { return f.suspects.Or(f.failed).Or(f.leaving).Or(f.retired) }
 
 // headless returns the slots whose holders may no longer lead their child groups.
-func (f *failures) headless() rules.Bitmap { return f.suspects.Or(f.retired) }
+func (f *failures) headless() rules.Bitmap { return f.suspects.Or(f.retired).Or(f.dormant) }

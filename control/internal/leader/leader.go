@@ -30,13 +30,16 @@ type Leader struct {
 	// announce themselves first, and lets the members learn of a first view.
 	leaveAt rules.Time
 
-	accusing uint64 // accusing is the mask of the rounds that count against a silent member, as of the last sweep.
-	link     ownLink
-	withheld withholding
+	accusing  uint64 // accusing is the mask of the rounds that count against a silent member, as of the last sweep.
+	witnessed bool   // witnessed is set if that sweep had witnesses (see rules.Sweep).
+	withheld  withholding
 
-	// cutOff is set if no quorum answered the last completed round. The leader then proposes no removal for silence,
-	// because the proposal would outlast the stall and remove members that may be back by then.
-	cutOff bool
+	// offered is why the leader has offered its role to another node, or empty if it has not.
+	offered string
+	// inherited is set if another leader transferred the role to this one. keepUntil is the time before which the leader
+	// does not blame its link.
+	inherited bool
+	keepUntil rules.Time
 
 	// preferred is the set of healthy members that the operator prefers to this node as the leader.
 	preferred      rules.Bitmap
@@ -93,7 +96,7 @@ func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 		p.updateAnchor(n)
 	}
 	if c.Prior != 0 {
-		p.noRemovalUntil = n.Now.Add(time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval)
+		p.noRemovalUntil, l.inherited = n.Now.Add(n.Reg.Calm()), c.Prior.Slot() != n.Reg.Slot
 	}
 	l.countEarlierProbes(n, c)
 	l.failAccused(n, c.Accused)
@@ -102,7 +105,7 @@ func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 // Suspects returns the members that have missed several heartbeats.
 func (l *Leader) Suspects() rules.Bitmap { return l.failures.suspects }
 
-// Headless returns the slots of the child groups whose leaders are suspected or have retired.
+// Headless returns the slots of the child groups whose leaders are suspected, stale or retired.
 func (l *Leader) Headless() rules.Bitmap { return l.failures.headless() }
 
 // SubmitVMRequest passes a request about virtual clusters to the scheduler.
@@ -112,12 +115,11 @@ func (l *Leader) SubmitVMRequest(n *member.State, from rules.Peer, id, epoch uin
 
 // isIdle reports whether the leader has nothing to do until the tally wakes it.
 func (l *Leader) isIdle(n *member.State) bool {
-	if !l.proposer.decided || !l.proposer.hasCaughtUp(n) || n.Leaving || l.roundsInDoubt(n) > 0 ||
-		n.Reg.Newest != n.Reg.Key || n.Tally.Outbid > l.proposer.ballot || l.admitter.isBusy() {
+	if !l.proposer.decided || !l.proposer.hasCaughtUp(n) || n.Leaving || n.Reg.Newest != n.Reg.Key || l.admitter.isBusy() {
 		return false
 	}
 	for s := l.proposer.view.New.First(); s < rules.Slots; s = l.proposer.view.New.Next(s + 1) {
-		if l.failures.missedBefore[s] != 0 {
+		if l.failures.missedBefore[s] != 0 || n.Tally.Heard[s].Strayed != 0 {
 			return false
 		}
 	}
@@ -142,7 +144,7 @@ func (l *Leader) UpdateHeartbeats(n *member.State) {
 			Committed: committed, Digest: l.proposer.view.Digest, Roster: l.proposer.view.Roster, Epoch: l.proposer.committed, EpochDigest: l.proposer.decidedDigest(),
 			Withheld: l.withheld.from.Or(l.proposer.reassignedSlots(n)), Key: l.proposer.signingKey(n), GraceNS: uint64(n.Cfg.AgentGrace), Tell: l.proposer.notifyUntil, Parted: l.proposer.recentlyRemoved,
 			IntervalUS: uint32(i / time.Microsecond), LeaseUS: uint32(n.Cfg.LeaseLength() / time.Microsecond),
-			Rounds: uint32(n.Cfg.Rounds), StaleMS: uint32(staleAfter / time.Millisecond), Kin: l.proposer.ownSlots(n), Began: l.proposer.firstSeq,
+			Rounds: l.proposer.announcedRounds(n), StaleMS: uint32(staleAfter / time.Millisecond), Kin: l.proposer.ownSlots(n), Began: l.proposer.firstSeq,
 			Patience: l.proposer.daemonTimeout(n), CalmUntil: l.proposer.noRemovalUntil,
 		},
 	}

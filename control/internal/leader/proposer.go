@@ -128,7 +128,7 @@ func (p *proposer) withdrawProposal(n *member.State) {
 
 // ProposeChildStates proposes the next view if the state of a child group has changed.
 func (p *proposer) ProposeChildStates(n *member.State) {
-	if n.Children == nil || !p.decided {
+	if n.Children == nil || !p.decided || p.gathersGroups(n) {
 		return
 	}
 	changed, shrinks := n.Children.Changed(p.view.New)
@@ -147,6 +147,17 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 	if p.hasPaused(n, pace) {
 		p.propose(n, p.view.New, p.roster, protocol.Event{})
 	}
+}
+
+// gathersGroups reports whether this root has just restarted the top level. Its epochs then contain no node, and so are
+// not published, until every running group has had time to ask for its slot and to report.
+func (p *proposer) gathersGroups(n *member.State) bool {
+	due := p.electedAt.Add(protocol.GroupSlotRetryInterval * 3 / 2)
+	if !n.Children.IsTop || p.firstSeq <= 1 || !n.Now.Before(due) {
+		return false
+	}
+	n.WakeAt(due)
+	return true
 }
 
 // hasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step
@@ -208,6 +219,9 @@ func (p *proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *
 	generation := p.ballot.Generation()
 	if n.Children != nil {
 		_, table := n.VMTable(r)
+		if p.gathersGroups(n) {
+			members = rules.Voters(n.Cfg.Level, members)
+		}
 		return n.Children.Compose(n.Reg.Instance, generation, seq, members, table, n.ChildReport)
 	}
 	v := n.BuildView(n.Reg.Instance, generation, seq, members, r)
@@ -310,6 +324,18 @@ func (p *proposer) daemonTimeout(n *member.State) uint32 {
 		n.WakeAt(settled)
 	}
 	return uint32(min((timeout+i-1)/i, rules.RoundsMax))
+}
+
+// announcedRounds returns the value of k for the heartbeats, from which the members derive their election hold-off. That
+// must cover every lease that still runs (lease rule 5). After a transfer from a slower leader, k is therefore raised
+// until the leases of that leader have ended.
+func (p *proposer) announcedRounds(n *member.State) uint32 {
+	inherited := int((p.noRemovalUntil.Since(p.electedAt) - 1) / n.Cfg.Interval)
+	if inherited <= n.Cfg.Rounds || !n.Now.Before(p.noRemovalUntil) {
+		return uint32(n.Cfg.Rounds)
+	}
+	n.WakeAt(p.noRemovalUntil)
+	return uint32(inherited)
 }
 
 // forwardEpoch sends a heartbeat immediately if the level above has announced a new epoch, so that members need not

@@ -22,14 +22,13 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 	if !l.failures.failed.Minus(l.failures.rebooted).Empty() && !doubtful.Empty() && t.Round+1 < l.failures.removeBy {
 		return
 	}
-	unsure := l.ownLinkInDoubt(n)
 	gone := l.failures.failed.Or(l.failures.leaving).And(l.proposer.view.New)
 	for s := gone.First(); s < rules.Slots; s = gone.Next(s + 1) {
 		if l.admitter.hasSuccessor(s) {
 			continue
 		}
-		if l.failures.rebooted.Has(s) || l.failures.leaving.Has(s) && !l.withheld.from.Has(s) ||
-			l.memberLeaseEnded(n, s) && !l.KeepsSlot(n, s) && !l.cutOff && !unsure {
+		if l.failures.rebooted.Has(s) || l.failures.leaving.Has(s) && isSeat(n, s) ||
+			l.failures.failed.Has(s) && l.memberLeaseEnded(n, s) && !l.KeepsSlot(n, s) {
 			out.Set(s)
 		}
 	}
@@ -66,14 +65,18 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		e.Evidence = append(e.Evidence, l.evidence(n, s, why))
 	}
 	e.Why = reasonsOf(e.Evidence)
-	l.proposer.removedAsSilent = out.Minus(l.failures.rebooted).Minus(l.failures.leaving).Minus(withheld)
-	// The other members in withheld are removed even if their daemons respond.
-	l.proposer.removedAsStale = out.And(withheld).And(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
 	if n.Children != nil && out.First() < rules.FirstSeat {
 		n.Children.AcceptEarlyIfUnknown(remaining, l.proposer.roster)
 	}
-	l.proposer.propose(n, remaining, l.proposer.roster, e)
+	if l.proposer.propose(n, remaining, l.proposer.roster, e); !l.proposer.decided {
+		l.proposer.removedAsSilent = out.Minus(l.failures.rebooted).Minus(l.failures.leaving).Minus(withheld)
+		// The other members in withheld are removed even if their daemons respond.
+		l.proposer.removedAsStale = out.And(withheld).And(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
+	}
 }
+
+// isSeat reports whether a slot is a seat above level 0. No view depends on the lease of a seat.
+func isSeat(n *member.State, slot uint16) bool { return n.Cfg.Level > 0 && slot >= rules.FirstSeat }
 
 // reasonsOf lists the distinct reasons for the removals of one view.
 func reasonsOf(evidence []protocol.Evidence) string {

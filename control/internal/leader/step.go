@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
 
 	"rollcall/control/internal/election"
@@ -32,7 +33,7 @@ func (l *Leader) Step(n *member.State) Ending {
 	p, t := &l.proposer, n.Tally
 	switch {
 	case n.Reg.Promised > p.ballot:
-		return Ending{StepDown, "this node promised a higher ballot to another candidate"}
+		return Ending{StepDown, cmp.Or(l.offered, "this node promised a higher ballot to another candidate")}
 	case t.Ballot == p.ballot && t.Away != 0:
 		return Ending{StepDown, "its daemon did not respond in time, so its kernel asked other nodes to lead"}
 	// The node became the leader in this step, so the tally is not up to date yet.
@@ -79,7 +80,7 @@ func (l *Leader) checkBallot(n *member.State) Ending {
 	case n.Now.Since(t.SentTime(t.Round)) < rules.MissedAfter(n.Cfg.Interval):
 		return Ending{} // The replies to the last heartbeat may still be in flight.
 	}
-	return Ending{StepDown, fmt.Sprintf("other members promised ballot %s", t.Outbid)}
+	return Ending{StepDown, cmp.Or(l.offered, fmt.Sprintf("other members promised ballot %s", t.Outbid))}
 }
 
 // countVotes decides the proposal if it has its quorum, and judges the members. It ends the term if no quorum has
@@ -114,7 +115,8 @@ func (l *Leader) proposeChanges(n *member.State) {
 	if t.Beating == 0 {
 		p.heartbeatChanged, p.sendNow = true, true
 	}
-	p.heartbeatChanged = p.heartbeatChanged || p.signingKey(n) != t.Key || p.daemonTimeout(n) != t.Patience
+	p.heartbeatChanged = p.heartbeatChanged || p.signingKey(n) != t.Key || p.daemonTimeout(n) != t.Patience ||
+		p.announcedRounds(n) != t.Rounds
 	p.forwardEpoch(n)
 	l.ProposeRemovals(n)
 	l.admitter.advance(n)

@@ -10,22 +10,60 @@ import (
 	"rollcall/view"
 )
 
-// considerTransfer ends the term if this node is leaving, if its link is failing, or if another node is preferred.
+// considerTransfer lets another node lead if this one is leaving, if its link is failing, or if the other is preferred.
+// The node transfers leadership to itself if it must change its interval.
 func (l *Leader) considerTransfer(n *member.State) Ending {
 	if n.Leaving && l.proposer.decided && !n.Now.Before(l.leaveAt) {
 		if e := l.leave(n); e.Next != Continue {
 			return e
 		}
 	}
-	if successors := l.reachableVoters(n); l.isOwnLinkFailing(n) && !successors.Empty() {
-		n.BlamedOwnLinkAt = n.Now
-		return l.transfer(n, successors, "a majority of the members does not answer this node directly")
+	if n.WantedInterval() != n.Cfg.Interval && l.proposer.decided {
+		return Ending{Campaign, "the interval of the cluster's heartbeats has changed"}
+	}
+	if l.isOwnLinkFailing(n) {
+		// If the uplink is at fault, the voters with gaps are those of other groups, and one of them should lead.
+		reachable := l.reachableVoters(n)
+		l.offer(n, cmp.Or(reachable.And(lossy(n, reachable)), reachable), "a majority of the members does not answer this node reliably")
 	}
 	if l.shouldYield(n) {
 		n.YieldedAt = n.Now
 		return l.transfer(n, l.preferred, "that node is preferred as the leader")
 	}
 	return Ending{}
+}
+
+// lossyGaps is the number of gaps (rules.Tally.Gaps) that shows a lossy or flapping path.
+const lossyGaps = 3
+
+// lossy returns the members of a set to which the path loses frames or flaps.
+func lossy(n *member.State, of rules.Bitmap) (b rules.Bitmap) {
+	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+		if n.Tally.Gaps(s) >= lossyGaps {
+			b.Set(s)
+		}
+	}
+	return b
+}
+
+// isOwnLinkFailing reports whether the leader's own link is probably at fault. That takes a majority of at least two
+// other voters. Each of them must answer only through relays, or must be lossy while the leader lacks witnesses.
+//
+// If a leader is given the role and finds the same fault at once, all links are probably bad. It then keeps the role
+// for yieldInterval, because each new leader would have to start counting missed rounds again.
+func (l *Leader) isOwnLinkFailing(n *member.State) bool {
+	others := l.proposer.OtherVoters(n)
+	troubled := others.And(n.Tally.Relayed)
+	if !l.witnessed {
+		troubled = troubled.Or(lossy(n, others))
+	}
+	if troubled.Len() < 2 || 2*troubled.Len() <= others.Len() {
+		return false
+	}
+	if l.inherited && n.Now.Since(l.proposer.electedAt) < max(time.Second, 2*rules.RoundsMax*n.Cfg.Interval) {
+		l.keepUntil = n.Now.Add(yieldInterval)
+	}
+	return !n.Now.Before(l.keepUntil)
 }
 
 // reachableVoters returns the voters on other hosts that answered the last round directly.
@@ -77,19 +115,30 @@ func (l *Leader) childGroupsHaveOthers(n *member.State) bool {
 // responsive, it asks the first of them all.
 func (l *Leader) transfer(n *member.State, among rules.Bitmap, why string) Ending {
 	to := l.proposer.askToLead(n, cmp.Or(l.proposer.responsive(n, among), among))
-	return Ending{StepDown, fmt.Sprintf("transferred leadership to %s: %s", n.NameOf(to), why)}
+	return Ending{StepDown, transferred(n, to, why)}
 }
 
-// OfferLeadership asks a responsive member to take over, because this leader's daemon is about to stop. The kernel
-// would keep sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
+// OfferLeadership asks another member to take over, because this leader's daemon is about to stop. The kernel would keep
+// sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
+func (l *Leader) OfferLeadership(n *member.State) {
+	l.offer(n, l.reachableVoters(n), "its daemon is about to stop")
+}
+
+// offer asks the first responsive successor among the given members to campaign.
 //
 // Unlike in transfer, the heartbeats continue until the register promises the successor's ballot. The group therefore
-// keeps its leader if the successor's daemon is stopping too, as all daemons do in an upgrade. A leader that was just
-// elected makes no offer, because leases would expire if the leadership moved again before they are extended.
-func (l *Leader) OfferLeadership(n *member.State) {
-	if to := l.proposer.responsive(n, l.reachableVoters(n)); !to.Empty() && n.Now.Since(l.proposer.electedAt) >= n.Reg.Calm() {
-		l.proposer.askToLead(n, to)
+// keeps its leader if the request is lost, or if the successor's daemon is stopping, as all daemons do in an upgrade. A
+// leader that was just elected makes no offer, because leases would expire if the leadership moved again before they
+// are extended.
+func (l *Leader) offer(n *member.State, among rules.Bitmap, why string) {
+	if to := l.proposer.responsive(n, among); !to.Empty() && n.Now.Since(l.proposer.electedAt) >= n.Reg.Calm() {
+		l.offered = transferred(n, l.proposer.askToLead(n, to), why)
 	}
+}
+
+// transferred describes a transfer of leadership for the event that ends the term.
+func transferred(n *member.State, to uint16, why string) string {
+	return fmt.Sprintf("transferred leadership to %s: %s", n.NameOf(to), why)
 }
 
 // responsive returns the members of a set whose kernels answered recently and whose daemons are running.
@@ -139,10 +188,11 @@ func (l *Leader) shouldYield(n *member.State) bool {
 }
 
 // preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
-// kernel answers directly and its daemon is running.
+// kernel answers directly and reliably, and its daemon is running.
 func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 	own := n.Cfg.Preferences[n.Cfg.Self.Name]
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
+	healthy = healthy.Minus(lossy(n, healthy))
 	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
 		if n.Cfg.Preferences[n.NameOf(s)] >= own || n.MemberStates[s] != view.Alive || !l.proposer.heardRecently(n, s) {
 			healthy.Clear(s)

@@ -34,7 +34,7 @@ func (l *Leader) untilGraceExpires(n *member.State) time.Duration {
 // withholding tracks the removal of members whose kernels still answer. These are:
 //
 //   - members whose daemons have been silent for longer than Config.AgentGrace, if on_stale is "remove";
-//   - leaving members that may run VMs;
+//   - leaving members;
 //   - above level 0, members that no longer lead their group, lead an outdated generation, or hold a surplus seat.
 //
 // Every reply that the leader lists as heard extends a lease. The leader therefore first stops listing these members.
@@ -51,11 +51,7 @@ type withholding struct {
 // decision.
 func (l *Leader) withhold(n *member.State) {
 	w := &l.withheld
-	slots := l.leadersLeaving(n).Or(l.scheduler.LeavingHosts(n, l.failures.leaving)).Or(l.admitter.displaced()).Or(l.admitter.surplusSeats(n))
-	if n.Cfg.RemoveStale {
-		slots = slots.Or(l.daemonsSilentFor(n, n.Cfg.AgentGrace))
-		n.WakeAt(n.Now.Add(l.untilGraceExpires(n)))
-	}
+	slots := l.leavers(n).Or(l.admitter.displaced()).Or(l.admitter.surplusSeats(n)).Or(l.staleToRemove(n))
 	slots.Clear(n.Reg.Slot)
 	if w.since == nil && !slots.Empty() {
 		w.since = map[uint16]rules.Time{}
@@ -76,19 +72,35 @@ func (l *Leader) withhold(n *member.State) {
 	w.from = slots
 }
 
-// leadersLeaving returns the slots of child groups whose leaders have asked to leave. Such a leader has given up its
-// own lease, but the leases of its group's members depend on the slot's lease and must expire first. A slot that a
-// successor has requested is excluded, because it passes to that successor.
-func (l *Leader) leadersLeaving(n *member.State) (b rules.Bitmap) {
-	if n.Cfg.Level > 0 {
-		b = l.failures.leaving.And(l.proposer.view.New)
-		for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
-			if s >= rules.FirstSeat || l.admitter.hasSuccessor(s) {
-				b.Clear(s)
-			}
+// leavers returns the members that have asked to leave and have a lease to lose. The lease of a group's slot counts even
+// if its holder has given up its own, because the group's members depend on it. A slot that a successor has requested is
+// excluded, because it passes to that successor.
+func (l *Leader) leavers(n *member.State) rules.Bitmap {
+	b := l.failures.leaving.And(l.proposer.view.New)
+	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+		if isSeat(n, s) || l.admitter.hasSuccessor(s) {
+			b.Clear(s)
 		}
 	}
 	return b
+}
+
+// staleToRemove returns the members that must be removed because their daemons have been silent for longer than
+// Config.AgentGrace. If on_stale is "report", these are only seats, because voting needs a running daemon. A group whose
+// leader is stale counts as leaderless instead, and stays for as long as TCP probes reach a quorum of it.
+func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
+	if !n.Cfg.RemoveStale && (n.Cfg.Level == 0 || n.Cfg.AgentGrace == 0) {
+		return rules.Bitmap{}
+	}
+	n.WakeAt(n.Now.Add(l.untilGraceExpires(n)))
+	stale := l.daemonsSilentFor(n, n.Cfg.AgentGrace)
+	l.failures.dormant = stale.Minus(rules.Voters(n.Cfg.Level, stale))
+	for s := stale.First(); s < rules.FirstSeat && !n.Cfg.RemoveStale && n.Probes != nil; s = stale.Next(s + 1) {
+		if !n.Probes.Result(s).Gone {
+			stale.Clear(s)
+		}
+	}
+	return stale
 }
 
 // withheldRemovable returns the members whose leases are withheld, once all of these leases have certainly ended. Until

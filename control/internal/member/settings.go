@@ -20,6 +20,8 @@ func (s *Settings) NodeCount() (n int) {
 // Settings is a node's Config together with the values that its host derives from it or changes at run time.
 type Settings struct {
 	protocol.Config
+	// ConfiguredInterval is the original value of Interval, which follows the root (see State.WantedInterval).
+	ConfiguredInterval time.Duration
 	// Preferences is derived from Prefer, Avoid and the announcements. All nodes of a host share it.
 	Preferences Preferences
 	// AllFounders lists the cluster's founders, even for a node whose level has none and whose Founders is empty.
@@ -35,7 +37,7 @@ func NewSettings(c protocol.Config) Settings {
 	if c.Contents == nil {
 		c.Contents = new(groupstate.Codec)
 	}
-	return Settings{Config: c, Preferences: NewPreferences(c.Prefer, c.Avoid, nil), AllFounders: c.Founders}
+	return Settings{Config: c, ConfiguredInterval: c.Interval, Preferences: NewPreferences(c.Prefer, c.Avoid, nil), AllFounders: c.Founders}
 }
 
 // Place returns the register that a node with these settings uses.

@@ -1,6 +1,8 @@
 package member
 
 import (
+	"cmp"
+	"math"
 	"time"
 
 	"rollcall/control/internal/groupstate"
@@ -60,9 +62,6 @@ type State struct {
 
 	// YieldedAt is when the node last transferred leadership to a preferred node, or zero if it never did.
 	YieldedAt rules.Time
-	// BlamedOwnLinkAt is when the node last transferred leadership because its own link was failing, or zero if it never
-	// did.
-	BlamedOwnLinkAt rules.Time
 
 	Briefing
 
@@ -155,6 +154,19 @@ func (n *State) WakeAt(t rules.Time) {
 	if t.Before(n.NextStepAt) {
 		n.NextStepAt = t
 	}
+}
+
+// WantedInterval returns the interval with which this node should lead. Only the root uses its configuration. The leader
+// of a group follows the root, because a lease from above would otherwise end before the next heartbeat passes it on.
+// The interval is never so short that a heartbeat could not announce the current election hold-off.
+//
+// Leases rely on one interval for each ballot, so Cfg.Interval takes this value only while the node does not lead.
+func (n *State) WantedInterval() time.Duration {
+	i := n.Cfg.ConfiguredInterval
+	if n.Upper != nil {
+		i = cmp.Or(n.Upper.Interval(), n.Reg.Interval(), i)
+	}
+	return max(i, (n.Reg.Calm()/math.MaxUint16 + time.Microsecond - 1).Truncate(time.Microsecond))
 }
 
 // HasFounders reports whether founders bootstrap this group. Otherwise the level above forms it.
@@ -297,5 +309,5 @@ func (n *State) RepliesReportRosterInTime() bool {
 	if n.Place.Votes() {
 		within = protocol.MessageLatency
 	}
-	return n.Reg.State == rules.RegisterMember && n.Cfg.Interval < within
+	return n.Reg.State == rules.RegisterMember && n.Reg.Interval() < within
 }

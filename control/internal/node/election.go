@@ -35,7 +35,8 @@ func (n *Node) follow() {
 		n.checkMembership()
 		return
 	}
-	if n.wake&rules.WakeHandOver != 0 && !n.Leaving && n.AcceptedRoster() != nil {
+	// The successor must have heard a heartbeat of that ballot, because it inherits the hold-off (lease rule 5).
+	if n.wake&rules.WakeHandOver != 0 && n.Reg.Promised == n.Reg.BeatBallot && !n.Leaving && n.AcceptedRoster() != nil {
 		n.startCampaign(n.Reg.Promised, "the previous leader transferred leadership")
 		return
 	}
@@ -291,7 +292,9 @@ func (n *Node) becomeLeader(a rules.Proposal, decided bool) {
 func (n *Node) StandDown() {
 	n.Role = member.Follower
 	n.stopTally()
-	n.Follower = election.Follower{CampaignAt: n.Now.Add(time.Duration(2+n.Rank()) * n.Reg.Interval())}
+	// Candidates without a quorum outbid each other. They slow down, because they would otherwise use up the terms.
+	futile := min(max(n.Now.Since(max(n.Reg.BeatAt, n.Since))-n.Reg.LostAfter(), 0), protocol.PromptRetryInterval)
+	n.Follower = election.Follower{CampaignAt: n.Now.Add(time.Duration(2+n.Rank())*n.Reg.Interval() + futile)}
 	// The node must keep asking whether it is still a member.
 	n.WakeAt(min(n.Follower.CampaignAt, n.Now.Add(protocol.PromptRetryInterval)))
 }

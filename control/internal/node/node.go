@@ -68,6 +68,9 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 		n.Children.EnterInstance(n.Reg.Instance)
 	}
 	n.syncRole()
+	if n.Role != member.Leader {
+		n.Cfg.Interval = n.WantedInterval()
+	}
 	if in.Order != protocol.OrderNone {
 		n.handleOperatorCommand(in)
 	}

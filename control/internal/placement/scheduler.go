@@ -283,28 +283,6 @@ func (l *Scheduler) MayFollow(n *member.State, members rules.Bitmap, r *rules.Ro
 	return next.At(in).Follows(now, in)
 }
 
-// LeavingHosts returns those of the leaving members that may run VMs. Other hosts start these VMs as soon as the
-// removal is decided, so the leases must end first. In a cluster of several groups every configured VM host counts,
-// because the group's leader may learn of a table later than the host does.
-func (l *Scheduler) LeavingHosts(n *member.State, leaving rules.Bitmap) (b rules.Bitmap) {
-	if n.Cfg.Level > 0 {
-		return b
-	}
-	t, _ := n.VMTable(l.proposer.Roster())
-	if n.Cluster.Top > 0 {
-		t = n.Cluster.Table
-	}
-	b = leaving.And(l.proposer.Proposal().New)
-	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
-		name := n.NameOf(s)
-		late := n.Cluster.Top > 0 && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == name })
-		if !late && (t == nil || t.Home(name) == nil) {
-			b.Clear(s)
-		}
-	}
-	return b
-}
-
 // The root confirms a request once a view is decided whose table contains it. By then a quorum holds that table, and a
 // majority of the founders has it on disk (V3).
 //

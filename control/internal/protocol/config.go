@@ -10,7 +10,7 @@ import (
 )
 
 // Config is the configuration of a Node. Timing settings that affect the whole group apply only while this node leads.
-// A follower uses the values in its leader's heartbeats.
+// A follower uses the values in its leader's heartbeats, and the leader of a group uses the root's interval.
 type Config struct {
 	Cluster   string
 	ClusterID uint64 // ClusterID is the hash of the cluster's name, which every frame carries.
