@@ -216,47 +216,67 @@ func TestBeatReportsSuspectThenFailed(t *testing.T) {
 	}
 }
 
-// TestOnlyAnsweredRoundsCountAsMissed checks that a member has missed exactly the completed rounds since its last reply
-// that some other member answered.
-func TestOnlyAnsweredRoundsCountAsMissed(t *testing.T) {
+// TestSilenceNeedsWitnesses checks that a member fails exactly if it has missed the last k rounds, and one and the same
+// quorum has answered them all. Rounds after the last quorum do not even make it a suspect.
+func TestSilenceNeedsWitnesses(t *testing.T) {
+	const k = 5
 	rapid.Check(t, func(t *rapid.T) {
-		r, a := newLeader(4)
+		r, a := newLeader(5)
 		now := Time(1e9)
-		missed := map[uint16]int{}
+		var rounds []Bitmap
 		for range rapid.IntRange(1, 40).Draw(t, "rounds") {
-			f, _, _, sent := a.Beat(now, r, nil)
+			f, _, wake, sent := a.Beat(now, r, nil)
 			if !sent {
 				return
 			}
-			for s := uint16(1); s < 4; s++ {
-				if got := a.Missed(s, a.Sweep(now, 0, 0).Accusing); got != missed[s] {
-					t.Fatalf("before round %d slot %d missed %d rounds, want %d", f.Round, s, got, missed[s])
+			witnesses, quorate := a.New, rounds
+			for _, answered := range rounds[max(len(rounds)-k, 0):] {
+				witnesses = witnesses.And(answered)
+			}
+			for len(quorate) > 0 && !Quorum(quorate[len(quorate)-1], a.New) {
+				quorate = quorate[:len(quorate)-1]
+			}
+			for s := range uint16(5) {
+				missed := 0
+				for i, answered := range rounds {
+					if answered.Has(s) {
+						missed = 0
+					} else if i < len(quorate) {
+						missed++
+					}
 				}
-				if a.Suspects.Has(s) != (missed[s] >= 3) || a.Fallen.Has(s) != (missed[s] >= 5) {
-					t.Fatalf("slot %d missed %d of 5 rounds; suspects %v, failed %v", s, missed[s], a.Suspects, a.Fallen)
+				if a.Suspects.Has(s) != (missed >= 3) || a.Fallen.Has(s) != (missed >= k && Quorum(witnesses, a.New)) {
+					t.Fatalf("slot %d missed %d rounds with witnesses %v; suspects %v, failed %v", s, missed, witnesses, a.Suspects, a.Fallen)
 				}
 			}
-			if a.Suspects.Has(0) || a.Fallen.Has(0) {
-				t.Fatal("the leader accuses itself")
+			if !Quorum(witnesses, a.New) && wake&WakeRounds == 0 {
+				t.Fatal("the daemon is not woken although there are no witnesses")
 			}
-			var answered Bitmap
-			for s := uint16(1); s < 4; s++ {
-				if rapid.IntRange(0, 3).Draw(t, "answers") == 0 {
+			answered := Of(0)
+			for s := uint16(1); s < 5; s++ { // Higher slots answer less often.
+				if rapid.IntRange(0, 9).Draw(t, "answers") >= int(s*s)/2 {
 					replyFrom(a, &f, time.Microsecond, s)
 					answered.Set(s)
 				}
 			}
-			for s := uint16(1); s < 4; s++ {
-				switch {
-				case answered.Has(s):
-					missed[s] = 0
-				case !answered.Empty():
-					missed[s]++
-				}
-			}
-			now = now.Add(testInterval)
+			rounds, now = append(rounds, answered), now.Add(testInterval)
 		}
 	})
+}
+
+// TestLongSilenceNeedsNoWitnesses lets a different quorum answer each round. A dead member must fail nonetheless, but
+// only when its silence fills the tally's history.
+func TestLongSilenceNeedsNoWitnesses(t *testing.T) {
+	r, a := newLeader(5)
+	now := Time(1e9)
+	for round := range uint16(history + 2) {
+		f, _, _, _ := a.Beat(now, r, nil)
+		if a.Fallen.Has(4) != (round >= history) || !a.Fallen.Minus(Of(4)).Empty() {
+			t.Fatalf("after %d rounds the failed members are %v", round, a.Fallen)
+		}
+		replyFrom(a, &f, time.Microsecond, 1+round%3, 1+(round+1)%3)
+		now = now.Add(testInterval)
+	}
 }
 
 // TestBeatDestinationsAndLeases checks that removed nodes receive heartbeats for a limited time, and that no lease is

@@ -107,4 +107,9 @@ var agreementMutants = []mutant{
 		patches: []patch{{"internal/election/candidate.go", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed != nil && (", "\t\tif proposed, promised := r.At(s), counted.At(s); proposed == nil && ("}},
 		check:   "../control/internal/node TestCandidateSwitchesToProposalsRoster", breaks: "previous holder, the node is a leader",
 	},
+	{
+		name:    "a new leader drops a set of voters before a quorum has accepted its view",
+		patches: []patch{{"internal/leader/leader.go", "p.decided && (!n.HasFounders() ||", "p.decided && (true ||"}},
+		check:   "sim TestMovedAnchorLeavesOneValidSide", breaks: "G4",
+	},
 }

@@ -94,7 +94,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder's record goes backward",
-		patches: []patch{{"internal/member/record.go", "k.Instance == k.node.Reg.Instance && epoch < k.Epoch {", "false {"}},
+		patches: []patch{{"internal/record/record.go", "\t\tif o.Epoch > r.Epoch {", "\t\tif o.Epoch != r.Epoch {"}},
 		check:   "../control/internal/member TestRecordIgnoresOlderViews", breaks: "after view 4 followed view 5, the record has view 4",
 	},
 	{

@@ -15,9 +15,9 @@ var detectionMutants = []mutant{
 		check: "sim TestOldSlotHolderDoesNotMaskCrash", breaks: "timed out waiting until the new holder is removed",
 	},
 	{
-		name:    "rounds that no member answered count as missed",
-		patches: []patch{{"rules/sweep.go", "s.Accusing &= answered", "_ = answered"}},
-		check:   "sim", breaks: "G5", seeds: "100",
+		name:    "rounds after the last quorum count as missed",
+		patches: []patch{{"rules/sweep.go", "s.Over &^ LastRounds(t.Round-s.QuorumAt)", "s.Over"}},
+		check:   "../control/rules TestSilenceNeedsWitnesses", breaks: "with witnesses",
 	},
 	{
 		name: "members that the old leader reported are removed although they answered the new leader",
@@ -43,14 +43,14 @@ var detectionMutants = []mutant{
 		check:   "sim TestOneWayCuts", breaks: "has no valid view",
 	},
 	{
-		name:    "a leader removes silent members while most members are in doubt",
-		patches: []patch{{"internal/leader/remove.go", " && !unsure {", " {"}, {"internal/leader/remove.go", "\tunsure := l.ownLinkInDoubt(n)\n", ""}},
+		name:    "a leader removes silent members without witnesses",
+		patches: []patch{{"internal/leader/detect.go", " || !sweep.Judged.Has(s)", ""}},
 		check:   "sim TestLeaderWithLossyLinkRemovesNoMember", breaks: "although the faulty link belongs to slot 0",
 	},
 	{
-		name:    "a leader removes silent members as soon as most members answer again",
-		patches: []patch{{"internal/leader/detect.go", "n.Tally.Round-l.link.doubtfulIn < uint64(n.Cfg.Rounds) &&", "n.Tally.Round == l.link.doubtfulIn &&"}},
-		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "2 rounds later, ownLinkInDoubt = false",
+		name:    "a quorum in the last round is enough to witness a member's silence",
+		patches: []patch{{"rules/sweep.go", "newestRounds(s.Over, k)", "newestRounds(s.Over, 1)"}},
+		check:   "sim TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf", breaks: "G12",
 	},
 	{
 		name:    "followers probe only directly",
@@ -104,11 +104,9 @@ var detectionMutants = []mutant{
 		check:   "../control/internal/leader TestLateReplyClearsFailure", breaks: "the first of the last k rounds: the member has failed: true",
 	},
 	{
-		name: "the kernel removes a member that has answered a probe since the daemon decided",
-		patches: []patch{{"rules/command.go",
-			"c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt)",
-			"c.Since.Before(h.EchoAt)"}},
-		check: "../control/rules TestBeatCommandIgnoredIfMemberReplied", breaks: "answered a probe after the decision: asks",
+		name:    "the kernel removes a member that has answered a probe since the daemon decided",
+		patches: []patch{{"rules/command.go", "c.Since.Before(h.AnswerAt) || ", ""}},
+		check:   "../control/rules TestBeatCommandIgnoredIfMemberReplied", breaks: "answered a probe after the decision: asks",
 	},
 	{
 		name:    "the tally forgets the replies to a prepare when the next phase starts",
@@ -129,5 +127,10 @@ var detectionMutants = []mutant{
 		name:    "a ping carries an instance number",
 		patches: []patch{{"rules/ping.go", "Flags: FlagPing, Cluster: cluster,", "Flags: FlagPing, Instance: 2, Cluster: cluster,"}},
 		check:   "../control/rules TestPingIsHarmless", breaks: "a register that does not know pings reacts",
+	},
+	{
+		name:    "a dead member stays while all links lose frames",
+		patches: []patch{{"rules/sweep.go", "s.Witnessed || quorate &&", "s.Witnessed || false &&"}},
+		check:   "../control/rules TestLongSilenceNeedsNoWitnesses", breaks: "after 64 rounds",
 	},
 }

@@ -45,7 +45,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "the root learns of removals in a group only from heartbeat replies",
-		patches: []patch{{"internal/hierarchy/representative.go", "h.cfg.Interval < protocol.MessageLatency", "h.cfg.Interval > 0"}},
+		patches: []patch{{"internal/hierarchy/representative.go", "reg.Interval() < protocol.MessageLatency", "reg.Interval() > 0"}},
 		check:   "sim TestMemberCrash", breaks: "the view reached all nodes after",
 	},
 	{

@@ -49,18 +49,18 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a leader that reaches only some members directly keeps the leadership",
-		patches: []patch{{"internal/leader/transfer.go", "l.isOwnLinkFailing(n) &&", "false &&"}},
+		patches: []patch{{"internal/leader/transfer.go", "others.And(n.Tally.Relayed)", "rules.Bitmap{}"}},
 		check:   "sim TestLeaderWithBadLinkTransfersLeadership", breaks: "timed out waiting until leadership moves",
 	},
 	{
 		name:    "members that promised another ballot count toward the leader's quorum",
-		patches: []patch{{"rules/sweep.go", "h.Strayed == 0 && h.Aligned", "h.Aligned"}},
+		patches: []patch{{"rules/sweep.go", "h.Strayed == 0 && ", ""}},
 		check:   "sim TestRefusedLeaderStopsHeartbeats", breaks: "was not elected",
 	},
 	{
-		name:    "a leader that most members do not answer transfers the leadership before it may remove them",
-		patches: []patch{{"internal/leader/detect.go", "n.Now.Since(max(l.proposer.electedAt, l.proposer.noRemovalUntil))", "n.Now.Since(l.proposer.electedAt)"}},
-		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "and IsOwnLinkFailing = true",
+		name:    "a leader whose link flaps keeps the leadership",
+		patches: []patch{{"internal/leader/transfer.go", "troubled.Or(lossy(n, others))", "troubled.Or(rules.Bitmap{})"}},
+		check:   "sim TestFlappingLeaderIsReplaced", breaks: "the node with the bad link leads",
 	},
 	{
 		name:    "a candidate that is refused repeatedly does not raise its term faster",
@@ -88,9 +88,9 @@ var electionMutants = []mutant{
 		check:   "sim TestGroupKeepsLeaderWhenAllDaemonsStop", breaks: "is not valid",
 	},
 	{
-		name:    "a leader that most members do not answer transfers the leadership repeatedly",
-		patches: []patch{{"internal/leader/detect.go", "if n.BlamedOwnLinkAt != 0 && n.Now.Since(n.BlamedOwnLinkAt) < yieldInterval {", "if false {"}},
-		check:   "../control/internal/leader TestLeaderSuspectsOwnLink", breaks: "last blamed its link",
+		name:    "the leadership keeps moving while all links lose frames",
+		patches: []patch{{"internal/leader/transfer.go", "if l.inherited && ", "if false && "}},
+		check:   "sim TestCrashIsRemovedWhileAllLinksLose", breaks: "want at most 2",
 	},
 	{
 		name:    "restarted heartbeats stop immediately if no quorum answered the last ones",
@@ -116,5 +116,15 @@ var electionMutants = []mutant{
 		name:    "a reelected leader forgets why it proposed a view",
 		patches: []patch{{"internal/member/state.go", "if p.Digest == digest {", "if false {"}},
 		check:   "../control TestReelectedLeaderKeepsItsReason", breaks: "does not know why",
+	},
+	{
+		name:    "a preferred node with a lossy link gets the leadership back",
+		patches: []patch{{"internal/leader/transfer.go", "\thealthy = healthy.Minus(lossy(n, healthy))\n", ""}},
+		check:   "../control/internal/leader TestLeaderYieldsToPreferredMember", breaks: "whose successor loses frames",
+	},
+	{
+		name:    "candidates without a quorum outbid each other at full speed",
+		patches: []patch{{"internal/node/election.go", " + futile)", " + 0*futile)"}},
+		check:   "sim TestTermsLastAYear", breaks: "so the term wraps",
 	},
 }

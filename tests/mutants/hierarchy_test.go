@@ -266,4 +266,14 @@ var hierarchyMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tcase p.heard:\n", "\tcase p.at != 0:\n"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
+	{
+		name:    "the leader of a group keeps its configured interval",
+		patches: []patch{{"internal/member/state.go", "\tif n.Upper != nil {\n\t\ti = ", "\tif false {\n\t\ti = "}},
+		check:   "sim TestMixedProfilesKeepViewsValid", breaks: "had a valid view in",
+	},
+	{
+		name:    "a group is removed because its leader's daemon is stale",
+		patches: []patch{{"internal/leader/withhold.go", "if !n.Probes.Result(s).Gone {", "if false {"}},
+		check:   "sim TestGroupWithStoppedDaemonsStays", breaks: "after its daemons stopped",
+	},
 }

@@ -9,7 +9,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "only the exact roster of a decided view can supply the names of its members",
-		patches: []patch{{"internal/node/rosters.go", "r == nil && i < len(n.Rosters)", "r == nil && i < 0"}},
+		patches: []patch{{"internal/member/rosters.go", "r == nil && i < len(n.Rosters)", "r == nil && i < 0"}},
 		check:   "../control/internal/node TestRosterWithSameDigestNamesMembers", breaks: "want the held roster",
 	},
 	{
@@ -86,7 +86,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a node that is redirected to a group's leader asks all contacts again",
-		patches: []patch{{"internal/join/join.go", "case j.preferHint &&", "case n.Place.Votes() && j.preferHint &&"}},
+		patches: []patch{{"internal/join/join.go", "case j.next != \"\":", "case n.Place.Votes() && j.next != \"\":"}},
 		check:   "../control/internal/join TestRedirectedLeaderAsksOnlyTarget", breaks: "after a redirect to d",
 	},
 	{

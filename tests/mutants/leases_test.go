@@ -84,11 +84,9 @@ var leaseMutants = []mutant{
 		check:   "../control/internal/node TestInheritedRemovalDelaysLeadership", breaks: "proposed: the candidate waits: false",
 	},
 	{
-		name: "the kernel removes a member that has answered a heartbeat since the daemon decided",
-		patches: []patch{{"rules/command.go",
-			"c.Since.Before(h.EchoAt) || c.Since.Before(h.AnswerAt)",
-			"h.EchoAt == 1"}},
-		check: "stored", breaks: "G4", run: "reply-before-command.json",
+		name:    "the kernel removes a member that has answered a heartbeat since the daemon decided",
+		patches: []patch{{"rules/command.go", "c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.EchoAt, lease)", "h.EchoAt == 1 && lease > 0"}},
+		check:   "stored", breaks: "G4", run: "reply-before-command.json",
 	},
 	{
 		name:    "a heartbeat reply under a higher ballot extends leases",
@@ -107,7 +105,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "the leave message of a group leader ends the lease of its whole group",
-		patches: []patch{{"internal/leader/remove.go", "l.failures.leaving.Has(s) && !l.withheld.from.Has(s)", "l.failures.leaving.Has(s)"}},
+		patches: []patch{{"internal/leader/remove.go", "l.failures.leaving.Has(s) && isSeat(n, s)", "l.failures.leaving.Has(s)"}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "G4",
 	},
 	{
@@ -130,13 +128,23 @@ var leaseMutants = []mutant{
 		patches: []patch{{"internal/leader/child_slots.go", "p.slotHeldSince(s) > known+1", "p.slotHeldSince(s) > known+100"}},
 		check:   "../control/internal/leader TestReassignedSlotWaitsForEpoch", breaks: "no epoch is known: [0 0 0 0]",
 	},
+	{
+		name:    "a faster leader waits only for its own hold-off after a transfer",
+		patches: []patch{{"internal/leader/leader.go", "n.Now.Add(n.Reg.Calm())", "n.Now.Add(time.Duration(n.Cfg.Rounds+1)*n.Cfg.Interval)"}},
+		check:   "sim TestFasterLeaderWaitsForOldLeases", breaks: "G4",
+	},
+	{
+		name:    "a faster leader announces its own hold-off while older leases run",
+		patches: []patch{{"internal/leader/proposer.go", "if inherited <= n.Cfg.Rounds ||", "if true ||"}},
+		check:   "sim TestFasterLeaderAnnouncesOldHoldOff", breaks: "G4",
+	},
 }
 
 // oneMissedRound makes a single missed round sufficient for a removal. Normally k rounds outlast a lease, so the
 // explicit waits for leases rarely matter. With these patches the waits alone must keep fencing intact.
 var oneMissedRound = []patch{
 	{"internal/leader/detect.go", "if missed >= rules.SuspectAt(n.Cfg.Level, k) {", "if missed >= 1 {"},
-	{"internal/leader/detect.go", "		if missed < k {", "		if missed < min(1, k) {"},
+	{"internal/leader/detect.go", "if missed < k ||", "if missed < min(1, k) ||"},
 	{"rules/sweep.go", "if missed >= SuspectAt(level, k) {", "if missed >= 1 {"},
-	{"rules/sweep.go", "if missed >= k {", "if missed >= min(1, k) {"},
+	{"rules/sweep.go", "if missed >= k &&", "if missed >= min(1, k) &&"},
 }

@@ -4,11 +4,9 @@ package mutants
 // lost quorum (G3).
 var recoveryMutants = []mutant{
 	{
-		name: "a recovery continues in the generation that lost its quorum",
-		patches: []patch{{"internal/node/recovery.go",
-			"n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation()+1, 1, n.Reg.Slot)",
-			"n.leadFirstView(rules.NewBallot(n.Reg.Promised.Generation(), n.Reg.Promised.Term()+1, n.Reg.Slot)"}},
-		check: "sim TestRecoverAfterQuorumLoss", breaks: "in generation 1 after one recovery",
+		name:    "a recovery continues in the generation that lost its quorum",
+		patches: []patch{{"internal/node/recovery.go", "record.NextGeneration(&n.Record.InstanceRecord, n.Reg.Promised.Generation())", "n.Reg.Promised.Generation()"}},
+		check:   "sim TestRecoverAfterQuorumLoss", breaks: "FAIL: TestRecoverAfterQuorumLoss",
 	},
 	{
 		name:    "a host with several registers ignores a message about a later instance",
@@ -88,9 +86,9 @@ var recoveryMutants = []mutant{
 		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "15 hosts do not agree",
 	},
 	{
-		name:    "founders forget the earlier anchor when a view becomes its own anchor",
-		patches: []patch{{"internal/member/record.go", "case same && (previous.Settled || len(previous.Anchor) > 0):", "case same && previous.Settled:"}},
-		check:   "../control/internal/member TestRecordKeepsAnchorUntilSettled", breaks: "the view's anchor has 4 members",
+		name:    "founders record a view without its anchor",
+		patches: []patch{{"internal/member/record.go", "k.learnView(k.votersIn(a.Old))", "k.learnView(nil)"}},
+		check:   "../control/internal/member TestRecordKeepsAnchorUntilSettled", breaks: "the view's anchor has 5 members",
 	},
 	{
 		name:    "founders forget the earlier anchor before a quorum knows that it is obsolete",
@@ -126,7 +124,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a register that promised the next generation campaigns in the previous one",
-		patches: []patch{{"internal/member/state.go", "return n.HasFounders() && a.Seq != 0 &&", "return false && a.Seq != 0 &&"}},
+		patches: []patch{{"internal/member/state.go", "return a.Seq != 0 && a.Ballot.Generation() <", "return false && a.Ballot.Generation() <"}},
 		check:   "../control/internal/node TestRegisterGivesUpOldGeneration", breaks: "campaigns in the generation that it gave up",
 	},
 	{
@@ -140,13 +138,38 @@ var recoveryMutants = []mutant{
 		check:   "sim", breaks: "G3", seeds: "100",
 	},
 	{
-		name:    "a new generation continues directly after the last known sequence number",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "\treturn last + SeqGap\n", "	return last + 1\n"}},
-		check:   "../control/internal/node TestNextGenerationSkipsSequenceNumbers", breaks: "starts with view 10",
+		name:    "two generations begin with the same epoch",
+		patches: []patch{{"internal/record/numbers.go", "uint64(generation-1)*EpochsPerGeneration", "uint64(min(generation-1, 1))*EpochsPerGeneration"}},
+		check:   "sim TestTwoRestartsUseDifferentEpochs", breaks: "G1",
 	},
 	{
 		name:    "a register keeps the anchor with which the view was proposed",
 		patches: []patch{{"rules/register.go", "		r.Accepted.Old = a.Old\n", ""}},
 		check:   "../control/rules TestRegisterUpdatesAnchor", breaks: "round 2 proposes view 6",
+	},
+	{
+		name:    "founders record a view of which they do not know the anchor",
+		patches: []patch{{"internal/member/record.go", " || !n.IsAcceptedDecided() {", " {"}},
+		check:   "../control/internal/member TestRecordTakesOnlyCompleteViews", breaks: "the next view is already accepted",
+	},
+	{
+		name:    "a founder forgets its votes when it records something else",
+		patches: []patch{{"internal/member/record.go", "\tr := k.InstanceRecord\n\tif r.Learn(o)", "\tr := k.InstanceRecord\n\tr.Votes = nil\n\tif r.Learn(o)"}},
+		check:   "sim TestFounderKeepsItsVoteAcrossDaemonRestart", breaks: "G3",
+	},
+	{
+		name:    "the proposer of a restart gives its slot to a register with a newer view",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "\tif n.Register().Serves() {\n\t\tr = r.With", "\tif n.Register().Serves() && r.At(n.Register().Slot) == nil {\n\t\tr = r.With"}},
+		check:   "sim TestRestartWithOutdatedFounder", breaks: "no view after",
+	},
+	{
+		name:    "a restart assigns generations that a group has already used",
+		patches: []patch{{"internal/record/numbers.go", "r.Reserved, promised", "promised"}},
+		check:   "sim TestOldGroupGetsAnUnusedGeneration", breaks: "generation",
+	},
+	{
+		name:    "a restarted root publishes an epoch before the running groups have reported",
+		patches: []patch{{"internal/leader/proposer.go", "p.firstSeq <= 1 ||", "true ||"}},
+		check:   "sim TestSecondStallBeforeFounderIsBack", breaks: "which no stall touched",
 	},
 }

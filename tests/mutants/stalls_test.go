@@ -24,7 +24,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a leader proposes a removal while no quorum answers",
-		patches: []patch{{"internal/leader/remove.go", " && !l.cutOff", ""}},
+		patches: []patch{{"rules/sweep.go", "s.Witnessed = s.Over == 0 ||", "s.Witnessed = !quorate ||"}},
 		check:   "sim TestNoRemovalIsProposedDuringANetworkStall", breaks: "G12",
 	},
 	{
@@ -114,7 +114,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a VM command that needs the removed founders keeps them from rejoining",
-		patches: []patch{{"internal/leader/admit.go", "case !ad.requestsDurable(n, ad.proposer.view.New):", "case false:"}},
+		patches: []patch{{"internal/leader/admit.go", "case !ad.isDurable(n, ad.proposer.view.New):", "case false:"}},
 		check:   "../control/internal/leader TestVMRequestDoesNotBlockFounders", breaks: "still waits",
 	},
 	{
@@ -127,6 +127,6 @@ var stallMutants = []mutant{
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants
 // therefore apply them too.
 var (
-	probesWithoutQuorum = patch{"internal/election/follower.go", "return n.IsQuorum(answered, n.Reg.Committed.Members)", "return true"}
+	probesWithoutQuorum = patch{"internal/election/follower.go", "return n.IsQuorum(answered, n.Reg.Accepted.New) && n.IsQuorum(answered, n.Reg.Accepted.Old)", "return true"}
 	oldProbes           = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
 )

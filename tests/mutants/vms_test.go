@@ -3,9 +3,9 @@ package mutants
 // vmMutants disable the rules for virtual clusters (V1 to V7).
 var vmMutants = []mutant{
 	{
-		name:    "the VMs of a leaving host start elsewhere immediately",
-		patches: []patch{{"internal/placement/scheduler.go", "\tb = leaving.And(l.proposer.Proposal().New)\n", "\tb = rules.Bitmap{}\n"}},
-		check:   "sim", breaks: "V1", from: "200", seeds: "3000",
+		name:    "a leaving node is removed while its lease runs",
+		patches: []patch{{"internal/leader/remove.go", "l.failures.leaving.Has(s) && isSeat(n, s)", "l.failures.leaving.Has(s) && (n.Cfg.Level == 0 || isSeat(n, s))"}},
+		check:   "sim TestLeavingNodeGivesUpItsLease", breaks: "its own view is valid",
 	},
 	{
 		name:    "a VM's disk is forgotten when its host leaves, even if no other host ran the VM",
@@ -133,12 +133,12 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command is confirmed before a majority of the founders has it on disk",
-		patches: []patch{{"internal/leader/admit.go", " || !ad.requestsDurable(n, b.holders)", ""}},
+		patches: []patch{{"internal/leader/admit.go", " || !ad.isDurable(n, b.holders)", ""}},
 		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
 		name:    "founders do not store the table",
-		patches: []patch{{"internal/member/record.go", "virtual.Later(r.Virtual, k.Virtual)", "false"}},
+		patches: []patch{{"internal/member/record.go", "record.InstanceRecord{Virtual: r.Virtual}", "record.InstanceRecord{}"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "5000",
 	},
 	{
@@ -163,7 +163,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a removed group returns in the same generation",
-		patches: []patch{{"internal/leader/child_slots.go", "if len(r.Virtual) == 0 || slot >= rules.FirstSeat ||", "if true ||"}},
+		patches: []patch{{"internal/leader/child_slots.go", "return len(r.Virtual) > 0 &&", "return false &&"}},
 		check:   "groups", breaks: "V1", seeds: "300",
 	},
 	{

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/view"
 )
 
 // TestStoppedRootIsReplacedOnDemand stops the root's daemon while its kernel keeps sending heartbeats. The root must be
@@ -181,7 +182,7 @@ func TestRemovalRoundsDoNotDependOnInterval(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
 		rounds float64
-		calls  int // rpcs is the number of RPC delays that are allowed in addition to the rounds.
+		calls  int // calls is the number of RPCs that replace a leader.
 		gone   func(w scenario, group uint16) []*host
 	}{
 		{"a member", 6.9, 0, func(w scenario, group uint16) []*host {
@@ -197,10 +198,20 @@ func TestRemovalRoundsDoNotDependOnInterval(t *testing.T) {
 			o.setTiming(interval, rpc)
 			w := startCluster(t, o)
 			gone := tc.gone(w, (w.leaderOf(1, 0).group+1)%3)
-			most := time.Duration(tc.rounds*float64(interval)) + time.Duration(tc.calls)*rpc
-			if took, _ := w.crash(10*time.Second, gone...); took*float64(interval) > float64(most) {
-				t.Errorf("%v: crash of %s: the view reached all nodes after %.1f rounds, want at most %.1f", interval, tc.what, took, float64(most)/float64(interval))
+			// Two more RPCs carry the epoch from the root to the groups' leaders, and from there to the members.
+			most := time.Duration(tc.rounds*float64(interval)) + time.Duration(tc.calls+2)*rpc
+			clear(w.ledger.epochs.liveRemoved)
+			each(gone, (*host).powerOff)
+			listsGone := func(h *host) bool {
+				return slices.ContainsFunc(gone, func(g *host) bool {
+					group := h.daemon.view.Group(g.group)
+					return group != nil && slices.ContainsFunc(group.Members, func(m view.Identity) bool { return m.Name == g.name })
+				})
 			}
+			if !w.within(most, func() bool { return !slices.ContainsFunc(w.except(gone...), listsGone) }) {
+				t.Errorf("%v: crash of %s: the view has not reached all nodes after %v", interval, tc.what, most)
+			}
+			w.agree(w.except(gone...), 10*time.Second)
 			w.expectNoLiveRemoved("%v: crash of %s: ", interval, tc.what)
 		}
 	}
@@ -326,5 +337,23 @@ func TestGroupOutlivesDeafLeaderAtLongInterval(t *testing.T) {
 			t.Errorf("with %d rounds, the whole group was removed", rounds)
 		}
 		w.agree(w.except(victim), 20*w.Interval)
+	}
+}
+
+// TestGroupWithStoppedDaemonsStays stops all daemons of one group. Their kernels answer, and on_stale is "report".
+// The group is removed only when it has no quorum left.
+func TestGroupWithStoppedDaemonsStays(t *testing.T) {
+	for _, sizes := range [][]int{{3, 3, 1}, {3, 3, 3}} {
+		o := layout(sizes...)
+		o.Kernel = true
+		o.setTiming(100*time.Millisecond, time.Millisecond)
+		s := startCluster(t, o)
+		each(s.hostsIn(2), (*host).stopDaemon)
+		began := s.Now
+		if s.Until(time.Minute, func() bool { return s.hosts[0].daemon.view.Group(2) == nil }) {
+			t.Errorf("groups of %v: group 2 was removed %v after its daemons stopped", sizes, s.Now-began)
+		}
+		each(s.hostsIn(2)[min(1, sizes[2]-1):], (*host).powerOff)
+		s.agree(s.except(s.hostsIn(2)...), 5*time.Second)
 	}
 }

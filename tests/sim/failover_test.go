@@ -69,3 +69,63 @@ func (s scenario) timeFailover(victim *host) time.Duration {
 	s.Run(300 * time.Millisecond)
 	return took
 }
+
+// TestNewRootSurvivesRefusedFirstCommand cuts the root off just after an epoch whose contents it could not send. Its
+// successor wants to remove it, but cannot propose yet. The old root's reply to the prepare then arrives between the
+// successor's step and its command, so the tally refuses that command.
+func TestNewRootSurvivesRefusedFirstCommand(t *testing.T) {
+	o := multiGroup(3, 3)
+	o.Kernel = true
+	s := startCluster(t, o)
+	var old, bystander *host
+	for _, h := range s.hosts {
+		switch seat := h.kernel.Registers[control.SeatAt(1)]; {
+		case h == s.leaderOf(0, h.group):
+		case seat.State == control.RegisterMember:
+			old = h
+		default:
+			bystander = h
+		}
+	}
+	s.leaderOf(1, 0).transferRootTo(old)
+	s.Run(3 * time.Second)
+	if s.leaderOf(1, 0) != old {
+		t.Fatal("the scenario needs a root that leads no group")
+	}
+
+	head := s.ledger.head
+	bystander.powerOff()
+	old.dropMessages = true
+	s.until(s.Now+time.Minute, func() bool { return s.ledger.head != head })
+	s.Run(10 * time.Millisecond) // Heartbeats announce the decision.
+	s.partition(old)
+	old.dropMessages = false
+
+	var next *host
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for _, c := range out.Commands {
+			switch {
+			case c.Level != 1 || c.Kind != control.CommandBeat:
+			case next == nil && h != old:
+				next = h
+				seat := h.kernel.Registers[control.SeatAt(1)]
+				s.partition()
+				s.net.send(h, old, control.Frame{ // The prepare frame, delayed.
+					Kind: control.KindPrepare, Cluster: seat.Cluster, Instance: seat.Instance, Level: 1, Ballot: c.Ballot, Round: 1,
+					From: seat.Slot, To: old.kernel.Registers[control.SeatAt(1)].Slot, Sent: h.Clock(),
+				})
+				s.Preempt, s.PreemptMax = 1, 20*time.Millisecond
+				s.After(1, func() { s.Preempt = 0 })
+			case h == next && c.New.Empty() && !t.Failed():
+				t.Errorf("%s sends heartbeats for view %d, which has no members", h.name, c.Seq)
+			}
+		}
+	}
+	began := s.Now
+	s.Run(2 * time.Second)
+	if !s.Until(2*time.Minute, func() bool { return s.agreed(s.except(bystander)) }) {
+		t.Fatalf("no common view after %v\n%s", s.Now-began, s.Describe())
+	}
+	bystander.powerOn()
+	s.agree(s.hosts, time.Minute)
+}

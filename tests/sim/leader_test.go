@@ -312,3 +312,27 @@ func (s scenario) writing() (n int) {
 	}
 	return n
 }
+
+// TestLeaderSleepsAfterRemovedNodeReturns cuts a member off until it has been removed and has campaigned.
+func TestLeaderSleepsAfterRemovedNodeReturns(t *testing.T) {
+	for _, multicast := range []bool{false, true} {
+		o := defaults(1)
+		o.Kernel, o.Multicast = true, multicast
+		s := startGroupWith(t, o)
+		leader, member := s.leader(), s.followers(4)[3]
+		steps := func() int {
+			before := leader.daemon.steps
+			s.Run(time.Minute)
+			return leader.daemon.steps - before
+		}
+		before := steps()
+		s.isolate(member.id, true)
+		s.Run(2 * time.Second)
+		s.isolate(member.id, false)
+		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+		s.Run(time.Minute)
+		if after := steps(); after > 10*before {
+			t.Errorf("multicast %v: the idle leader took %d steps a minute before the outage, and %d a minute long after it", multicast, before, after)
+		}
+	}
+}

@@ -191,3 +191,19 @@ func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 		w.agree(w.except(leaver), 12*time.Second)
 	}
 }
+
+// TestLeavingNodeGivesUpItsLease cuts a node off just after its leader has proposed a view without it.
+func TestLeavingNodeGivesUpItsLease(t *testing.T) {
+	o := defaults(1)
+	o.Kernel = true
+	o.setTiming(100*time.Millisecond, time.Millisecond)
+	s := startGroupWith(t, o)
+	leader, member := s.leader(), s.followers(4)[3]
+	member.command(control.OrderLeave, 0)
+	s.until(s.Now+time.Second, func() bool { return leader.tally.New.Len() == 4 })
+	s.isolate(member.id, true)
+	s.until(s.Now+time.Second, func() bool { return s.agreed(s.except(member)) })
+	if member.hasValidView() {
+		t.Errorf("all others have a view without %s, but its own view is valid for another %v", member.name, member.leaseEnd()-s.Now)
+	}
+}

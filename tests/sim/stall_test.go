@@ -196,3 +196,59 @@ func TestStallCheckerRejectsUnjustifiedRemovals(t *testing.T) {
 		t.Errorf("the checker reported %v, want G12", v)
 	}
 }
+
+// TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf is TestRoundsWithoutQuorumAreNoEvidence with two late members instead
+// of one.
+func TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf(t *testing.T) {
+	stallScenario(t, 8, []int{5}, func(w scenario) {
+		members := w.followers(3)
+		w.stallLinks(w.intervals(3.9), members[0])
+		w.stallLinks(w.intervals(5.3), members[1:]...)
+	})
+}
+
+// TestLongStallWhileGroupDoubles stalls the network for 15 s at the moment at which a group of one proposes to admit
+// two more nodes.
+func TestLongStallWhileGroupDoubles(t *testing.T) {
+	o := layout(3, 3, 3)
+	o.Class, o.Kernel, o.FoundWait = Stalls, true, 10*time.Second
+	w := newScenario(t, o)
+	first, late := w.hosts[:7], w.hosts[7:]
+	each(first, (*host).powerOn)
+	w.agree(first, time.Minute)
+	w.Run(5 * time.Second)
+	each(late, (*host).powerOn)
+	w.until(w.Now+time.Minute, func() bool { return w.hosts[6].tally.New.Len() > 1 })
+	if w.hosts[6].tally.New.Len() != 3 {
+		t.Fatal("the scenario needs both nodes in one view")
+	}
+	each(w.hosts, func(h *host) { w.changePort(&w.net.stalls.ports[h.id], BothWays, 1) })
+	w.net.stalls.end = w.Now + 15*time.Second
+	w.Run(15 * time.Second)
+	each(w.hosts, func(h *host) { w.changePort(&w.net.stalls.ports[h.id], BothWays, -1) })
+	w.outlastStalls()
+}
+
+// TestSecondStallBeforeFounderIsBack stalls the switch of one of two founders. Just before it returns, the
+// uplink of a group without a founder stalls.
+func TestSecondStallBeforeFounderIsBack(t *testing.T) {
+	for seed := uint64(1); seed <= 2; seed++ {
+		o := layout(3, 3, 3, 3)
+		o.Seed, o.Kernel, o.FoundWait, o.Founders, o.Contacts = seed, true, 10*time.Second, 2, 2
+		w := startCluster(t, o)
+		lacking := uint64(0)
+		w.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+			if v := out.View; v != nil && (v.Group(0) == nil || v.Group(3) == nil) {
+				lacking = v.Epoch()
+			}
+		}
+		w.stall(w.hostsIn(1)[0], Stall{Scope: ScopeSwitch, Length: 5 * time.Second})
+		w.Run(4900 * time.Millisecond)
+		w.stall(w.hostsIn(2)[0], Stall{Scope: ScopeUplink, Length: 20 * time.Second})
+		w.Run(20 * time.Second)
+		w.agree(w.hosts, rejoinWithin)
+		if lacking != 0 {
+			t.Errorf("seed %d: epoch %d lacks group 0 or 3, which no stall touched", seed, lacking)
+		}
+	}
+}

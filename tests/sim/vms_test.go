@@ -48,6 +48,7 @@ func TestVMsOfLeavingHostRestartElsewhere(t *testing.T) {
 	}
 	leaver.command(control.OrderLeave, 0)
 	s.expect("the other hosts run all VMs", func() bool { return s.agreed(s.except(leaver)) && s.vmsRun(s.except(leaver), 5) })
+	s.Run(s.intervals(2)) // The table with new standby hosts may still be under way.
 	s.expectNoDecision(300)
 }
 
@@ -244,6 +245,7 @@ func TestVMLiveMigrates(t *testing.T) {
 	s.expect("a live host runs the VM and it has a standby host", func() bool {
 		return on() != nil && on() != others[1] && on().machines.Table().Cluster("vc").Machines[0].Next != "" && s.agreed(s.except(others[1]))
 	})
+	s.Run(s.intervals(2)) // The table that confirms the hosts' last reports may still be under way.
 	s.expectNoDecision(300)
 }
 

@@ -88,6 +88,9 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 		answer(protocol.AnswerRefused, protocol.EncodeReason(why))
 		return
 	}
+	if p := ad.proposer; slices.Contains(n.Cfg.Founders, m.From.Name) && !n.SameVoters(p.view.New, p.view.Old) {
+		p.announceAt = 0 // The anchor may wait for this founder's record, and holds its previous slot.
+	}
 	if n.Cfg.Level > 0 {
 		ad.AdmitAbove(n, m, answer)
 		return

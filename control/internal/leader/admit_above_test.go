@@ -366,7 +366,7 @@ func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
 	l.Proposal().New, l.Proposal().Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
 	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3}
 	n.lead.OfferGroupState(n.State, 3, fixture.Leaf(3, 1, 3, "b"), "b")
-	l.failures.leaving.Set(4)
+	l.failures.failRebooted(4, 0)
 	if l.ProposeRemovals(n.State); l.Proposal().New != rules.Of(3, 248) {
 		t.Errorf("the dead group was not removed: %v", l.Proposal().New)
 	}

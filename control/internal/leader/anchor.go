@@ -96,7 +96,8 @@ func (p *proposer) isAnchorSettled(n *member.State) bool {
 // announce tells the contacts that are not voters that this cluster is running, and who its voters are. Joining
 // nodes ask the contacts first, and a founder among them must not bootstrap another instance.
 func (p *proposer) announce(n *member.State) {
-	if n.Upper != nil || !p.decided { // Only the root announces the cluster.
+	// Only the root announces the cluster. Its record follows its register, which learns of a decision from a heartbeat.
+	if n.Upper != nil || !p.decided || n.Reg.Committed.Seq != p.view.Seq {
 		return
 	}
 	if n.Now.Before(p.announceAt) {

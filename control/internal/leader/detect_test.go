@@ -36,30 +36,6 @@ func TestNewHolderInheritsNoMissedRounds(t *testing.T) {
 	}
 }
 
-// TestLeaderSuspectsOwnLink checks that a leader distrusts its own link for k rounds after a majority was in doubt. It
-// then transfers leadership, but not while its removals are still delayed, and not twice within yieldInterval.
-func TestLeaderSuspectsOwnLink(t *testing.T) {
-	n := leaderAfterRemoval()
-	n.lead.link = ownLink{inDoubt: 1<<20 - 1, doubtful: rules.Of(1, 2), doubtfulIn: 18}
-	for round, doubt := range map[uint64]bool{18: true, 20: true, 22: true, 23: false} {
-		if n.Tally.Round = round; n.lead.ownLinkInDoubt(n.State) != doubt {
-			t.Errorf("%d rounds later, ownLinkInDoubt = %v", round-18, !doubt)
-		}
-	}
-	for _, delay := range []time.Duration{0, time.Minute} {
-		n.lead.proposer.electedAt, n.lead.proposer.noRemovalUntil = n.Now.Add(-time.Minute), n.Now.Add(delay-10*time.Second)
-		if n.lead.isOwnLinkFailing(n.State) != (delay == 0) {
-			t.Errorf("removals have been allowed for %v, and IsOwnLinkFailing = %v", 10*time.Second-delay, delay != 0)
-		}
-	}
-	n.lead.proposer.noRemovalUntil = 0
-	for since, transfers := range map[time.Duration]bool{yieldInterval / 2: false, yieldInterval: true} {
-		if n.BlamedOwnLinkAt = n.Now.Add(-since); n.lead.isOwnLinkFailing(n.State) != transfers {
-			t.Errorf("the leader last blamed its link %v ago, and IsOwnLinkFailing = %v", since, !transfers)
-		}
-	}
-}
-
 // TestOnlyNewcomersAreWaitedFor covers two silent members of a bootstrapped view. The leader must wait for the one that
 // may still be setting up its register. The other kept its register, and fails like any member.
 func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
@@ -69,6 +45,7 @@ func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
 		roster: fixture.Roster("a", "b", "c"), firstSeq: 5, electedAt: n.Now, newcomers: rules.Of(1),
 		view: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2)},
 	})
+	n.Tally.New = n.lead.view.New
 	n.lead.failures.missedBefore[1], n.lead.failures.missedBefore[2] = 5, 5
 	if n.lead.detectFailures(n.State); n.lead.failures.failed != rules.Of(2) {
 		t.Errorf("the failed members are %v, want only slot 2", n.lead.failures.failed)

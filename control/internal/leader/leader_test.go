@@ -45,6 +45,9 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 		{"whose successor is stale", "b", func(n *testNode) { n.MemberStates[2] = view.Stale }, false},
 		{"with one of two successors healthy", "a", func(n *testNode) { n.MemberStates[2] = view.Suspect }, true},
 		{"whose successor answers only indirectly", "b", func(n *testNode) { n.Tally.Relayed = rules.Of(2) }, false},
+		{"whose successor loses frames", "b", func(n *testNode) {
+			n.Tally.Round, n.Tally.Heard[2].Round, n.Tally.Heard[2].Answered = 7, 7, 0b1010101
+		}, false},
 		{"with a suspected member", "b", func(n *testNode) { n.lead.failures.suspects = rules.Of(0) }, false},
 		{"with a proposal under vote", "b", func(n *testNode) { n.lead.proposer.decided = false }, false},
 		{"that is admitting a node", "b", func(n *testNode) { n.lead.admitter.batch.queue = make([]applicant, 1) }, false},
@@ -69,5 +72,35 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 	n.MemberStates[2] = view.Alive
 	if after(n, time.Second) || !after(n, yieldAfter) {
 		t.Error("the wait did not restart after the successor was suspected")
+	}
+}
+
+// TestLeaderBlamesItsLink checks when a leader concludes that its own link is at fault.
+func TestLeaderBlamesItsLink(t *testing.T) {
+	const clean, stalled, lossy = ^uint64(0), ^uint64(0b1111110), ^uint64(0b101010)
+	for _, c := range []struct {
+		what      string
+		histories [3]uint64
+		change    func(*testNode)
+		want      bool
+	}{
+		{"most members have gaps", [3]uint64{lossy, lossy, clean}, func(*testNode) {}, true},
+		{"one member has gaps", [3]uint64{lossy, clean, clean}, func(*testNode) {}, false},
+		{"all members stalled once", [3]uint64{stalled, stalled, stalled}, func(*testNode) {}, false},
+		{"the gaps are past", [3]uint64{lossy, lossy, lossy}, func(n *testNode) { n.lead.witnessed = true }, false},
+		{"most members need relays", [3]uint64{clean, clean, clean}, func(n *testNode) { n.Tally.Relayed = rules.Of(1, 2) }, true},
+		{"it was given the role long ago", [3]uint64{lossy, lossy, lossy}, func(n *testNode) { n.lead.inherited = true }, true},
+		{"it was just given the role", [3]uint64{lossy, lossy, lossy}, func(n *testNode) {
+			n.lead.inherited, n.lead.electedAt = true, n.Now
+		}, false},
+	} {
+		n := leaderAfterRemoval()
+		n.Tally.Round = 100
+		for i, answered := range c.histories {
+			n.Tally.Heard[i+1] = rules.Heard{Round: 100, Answered: answered}
+		}
+		if c.change(n); n.lead.isOwnLinkFailing(n.State) != c.want {
+			t.Errorf("%s, and the leader blames its link: %v", c.what, !c.want)
+		}
 	}
 }

@@ -3,21 +3,31 @@ package member
 import (
 	"testing"
 
-	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 )
 
 // TestRecordIgnoresOlderViews checks that a view older than the recorded one leaves a founder's record unchanged (G9).
 func TestRecordIgnoresOlderViews(t *testing.T) {
-	r := fixture.Roster("a", "b", "c")
-	n := newTestNode(protocol.Config{Self: r.Seats[0].Peer, Founders: []string{"a"}})
-	n.Reg.Instance = 1
+	n := afterRemovalOfE("b", 1)
 	for _, epoch := range []uint64{5, 4, 6} {
 		before := n.Record.Epoch
-		n.Record.recordVoters(1, epoch, rules.Of(0, uint16(epoch%3)), []*rules.Roster{r})
-		if n.Record.Epoch != max(before, epoch) {
+		n.Reg.Accepted.Seq, n.Reg.Committed.Seq = epoch, epoch
+		if n.Record.Settle(epoch); n.Record.Epoch != max(before, epoch) {
 			t.Errorf("after view %d followed view %d, the record has view %d", epoch, before, n.Record.Epoch)
+		}
+	}
+}
+
+// TestRecordTakesOnlyCompleteViews checks that a founder records no view whose anchor it does not know.
+func TestRecordTakesOnlyCompleteViews(t *testing.T) {
+	for what, change := range map[string]func(*rules.Register){
+		"the next view is already accepted": func(r *rules.Register) { r.Accepted.Seq += 2 },
+		"the anchor has already moved":      func(r *rules.Register) { r.Accepted.Old = r.Accepted.New },
+	} {
+		n := afterRemovalOfE("b", 1)
+		change(&n.Reg)
+		if n.Record.FollowRegister(); n.Record.Epoch != 0 {
+			t.Errorf("%s, but the record is %+v", what, n.Record.InstanceRecord)
 		}
 	}
 }
@@ -28,7 +38,7 @@ func TestRecordKeepsAnchorUntilSettled(t *testing.T) {
 	n := afterRemovalOfE("b", 1)
 	for _, old := range []rules.Bitmap{rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)} {
 		n.Reg.Accepted.Old = old
-		n.Record.NoteDecided(6, rules.Of(0, 1, 2, 3))
+		n.Record.FollowRegister()
 		if r := &n.Record; len(r.Voters) != 4 || len(r.Anchor) != 5 || r.Settled {
 			t.Errorf("the view's anchor has %d members, and the record is %+v", old.Len(), r)
 		}

@@ -67,6 +67,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	if n.Children != nil && n.Reg.Instance != 0 {
 		n.Children.EnterInstance(n.Reg.Instance)
 	}
+	n.Record.FollowRegister()
 	n.syncRole()
 	if n.Role != member.Leader {
 		n.Cfg.Interval = n.WantedInterval()
@@ -102,7 +103,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Leader.UpdateHeartbeats(n.State)
 	n.watchRails()
 	n.install()
-	n.Record.FollowRegister()
+	n.Record.FollowRegister() // The roster may have arrived in this step.
 	n.confirmAnnouncement()
 	n.reportRecordedView()
 	n.reportVMOutcomes()
@@ -168,7 +169,6 @@ func (n *Node) syncRole() {
 		if n.Role == member.Absent {
 			n.Role = member.Follower
 		}
-		n.Record.FollowRegister()
 		n.handleRemoval("the group's view no longer includes this node")
 	default:
 		if n.Role == member.Absent {

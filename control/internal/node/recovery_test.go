@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/bootstrap"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -156,17 +155,6 @@ func TestRegisterGivesUpOldGeneration(t *testing.T) {
 		if n.follow(); n.Role == member.Candidate {
 			t.Fatal("the node campaigns in the generation that it gave up")
 		}
-	}
-}
-
-// TestNextGenerationSkipsSequenceNumbers checks that a generation starts far above the highest known view, because the
-// last decisions of the previous generation may be unknown.
-func TestNextGenerationSkipsSequenceNumbers(t *testing.T) {
-	n := afterRemovalOfE("a", 0)
-	n.Founder.Evidence.Epoch = 7
-	n.Founder.States = []bootstrap.PeerState{{From: fixture.Peer("b", 101), Holds: &protocol.Standing{Slot: 1, Seq: 9}}}
-	if seq := n.Founder.FirstSeq(n.ForBootstrap()); seq < 9+100_000 {
-		t.Errorf("after view 9 the next generation starts with view %d", seq)
 	}
 }
 

@@ -1,0 +1,45 @@
+package record
+
+import "testing"
+
+func TestNextGenerationSkipsEveryKnownNumber(t *testing.T) {
+	for want, r := range map[uint16]InstanceRecord{
+		3: {Instance: 1, Generation: 1},
+		4: {Instance: 1, Generation: 3},
+		6: {Instance: 1, Generation: 3, Tried: 1, TriedGeneration: 5},
+		8: {Instance: 1, Generation: 3, Tried: 2, TriedGeneration: 9, Reserved: 7},
+	} {
+		if got := NextGeneration(&r, 2); got != want {
+			t.Errorf("after %+v and a promise to generation 2 comes generation %d, want %d", r, got, want)
+		}
+	}
+}
+
+func TestEveryGenerationOfAGroupHasOneOwner(t *testing.T) {
+	for child := 1; child < 1<<16; child++ {
+		owner := OwnerOfGeneration(uint16(child))
+		if child < FirstChildGeneration(owner) || child >= FirstChildGeneration(owner+1) {
+			t.Fatalf("generation %d is outside the range of its owner %d", child, owner)
+		}
+	}
+}
+
+func TestReservationEndsWithItsGenerationOrInstance(t *testing.T) {
+	for _, c := range []struct {
+		other InstanceRecord
+		want  uint16
+	}{
+		{InstanceRecord{Instance: 1, Reserved: 5}, 5},
+		{InstanceRecord{Instance: 1, Generation: 1, Epoch: 9}, 3},
+		{InstanceRecord{Instance: 1, Generation: 4, Epoch: FirstEpoch(4)}, 0},
+		{InstanceRecord{Instance: 2, Generation: 1, Epoch: 1}, 0},
+	} {
+		r := InstanceRecord{Instance: 1, Generation: 1, Epoch: 7, Reserved: 3}
+		if c.want > r.Reserved && Covers(&r, &c.other) {
+			t.Errorf("%+v covers %+v", r, c.other)
+		}
+		if r.Learn(&c.other); r.Reserved != c.want {
+			t.Errorf("after learning %+v, generation %d is reserved, want %d", c.other, r.Reserved, c.want)
+		}
+	}
+}
