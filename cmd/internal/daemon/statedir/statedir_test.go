@@ -266,3 +266,24 @@ func TestAbandonedFilesAreRemoved(t *testing.T) {
 		}
 	}
 }
+
+// TestReservedGenerationsSurviveInTheirOwnFile checks that the field Reserved is stored, but not in the files that older
+// releases read.
+func TestReservedGenerationsSurviveInTheirOwnFile(t *testing.T) {
+	dir := t.TempDir()
+	for _, r := range []control.InstanceRecord{
+		{Instance: 1, Generation: 1, Reserved: 3}, {Instance: 1, Generation: 4}, {Instance: 2, Generation: 1},
+	} {
+		if err := saveRecord(dir, &r); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := LoadRecord(dir); err != nil || got.Reserved != r.Reserved {
+			t.Errorf("saved %+v, and loaded %+v: %v", r, got, err)
+		}
+		for _, file := range []string{RecordFile, WholeRecordFile} {
+			if text, err := Read(dir, file); err != nil || strings.Contains(string(text), "reserved") {
+				t.Errorf("%s contains %s: %v", file, text, err)
+			}
+		}
+	}
+}
