@@ -51,14 +51,13 @@ const history = 64
 func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	k := int(t.Rounds)
 	s.Over, s.QuorumAt = t.roundsOver(now), t.QuorumAt
-	present := t.answeredAll(self, newestRounds(s.Over, 1))
-	quorate := s.Over != 0 && t.decides(level, present)
+	quorate := s.Over != 0 && t.decides(level, t.answeredAll(self, newestRounds(s.Over, 1)))
 	if quorate {
 		s.QuorumAt = t.Round - uint64(bits.TrailingZeros64(s.Over))
 	}
 	// The quorum is never lost while the group's first view is undecided, because its members are still starting up.
 	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k && (t.Seq != t.Began || t.decided())
-	s.Witnessed = s.Over == 0 || t.decides(level, present.Minus(t.missedAny(self, newestRounds(s.Over, k))))
+	s.Witnessed = s.Over == 0 || t.decides(level, t.answeredAll(self, newestRounds(s.Over, k)))
 	s.Accusing = s.Over &^ LastRounds(t.Round-s.QuorumAt)
 	others := t.New.Minus(Of(self))
 	for m := others.First(); m < Slots; m = others.Next(m + 1) {
@@ -94,28 +93,12 @@ func (t *Tally) answeredAll(self uint16, rounds uint64) Bitmap {
 	return present
 }
 
-// missedAny returns the other members that have missed a round in the mask since they entered the view.
-func (t *Tally) missedAny(self uint16, rounds uint64) (b Bitmap) {
-	others := t.New.Or(t.Old).Minus(Of(self))
-	for m := others.First(); m < Slots; m = others.Next(m + 1) {
-		if t.unanswered(m, rounds) != 0 {
-			b.Set(m)
-		}
-	}
-	return b
-}
-
-// unanswered returns the rounds in the mask that a member has not answered since it entered the view.
-func (t *Tally) unanswered(slot uint16, rounds uint64) uint64 {
-	h := &t.Heard[slot]
-	return rounds & LastRounds(t.Round-h.Entered) &^ h.Aligned(h.Answered, t.Round)
-}
-
 // Gaps returns how often a member has missed some of the remembered rounds and then answered again. A crash causes no
 // gap, and a stall causes one.
 func (t *Tally) Gaps(slot uint16) int {
 	h := &t.Heard[slot]
-	return bits.OnesCount64(t.unanswered(slot, ^uint64(0)) & (h.Aligned(h.Answered, t.Round) << 1))
+	answered := h.Aligned(h.Answered, t.Round)
+	return bits.OnesCount64(answered << 1 &^ answered & LastRounds(t.Round-h.Entered))
 }
 
 // newestRounds returns the n newest rounds in a mask.

@@ -118,7 +118,7 @@ static __always_inline void rc_find_responders(const struct rc_tally *t, struct 
 
 		rc_opaque(h);
 		responders |= (rounds >> s->newest & ~(__u64)h->strayed & 1) << b;
-		missed |= rc_nonzero(s->window & ~rounds & rc_last_rounds(t->round - h->entered)) << b;
+		missed |= rc_nonzero(s->window & ~rounds) << b;
 	}
 	s->responders.word[word] = responders | s->self.word[word];
 	s->witnesses.word[word] = (responders & ~missed) | s->self.word[word];
