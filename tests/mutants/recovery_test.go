@@ -10,7 +10,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a host with several registers ignores a message about a later instance",
-		patches: []patch{{"internal/hierarchy/route.go", "held != 0 && m.State.Register > held {", "held != 0 && false {"}},
+		patches: []patch{{"internal/hierarchy/route.go", "held != 0 && record.LatestInstance(m.State) > held {", "held != 0 && false {"}},
 		check:   "../control/internal/hierarchy TestLaterInstanceDiscardsAllRegisters", breaks: "holds registers of the earlier instance",
 	},
 	{
@@ -171,5 +171,10 @@ var recoveryMutants = []mutant{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
 		patches: []patch{{"internal/leader/proposer.go", "p.firstSeq <= 1 ||", "true ||"}},
 		check:   "sim TestSecondStallBeforeFounderIsBack", breaks: "which no stall touched",
+	},
+	{
+		name:    "a register of an ended instance stays if no register of the next one is left",
+		patches: []patch{{"internal/record/record.go", "return max(s.Register, s.Record.Instance)", "return s.Register"}},
+		check:   "sim TestRegisterOfEndedInstanceIsDiscarded", breaks: "FAIL: TestRegisterOfEndedInstanceIsDiscarded",
 	},
 }

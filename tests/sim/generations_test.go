@@ -162,3 +162,25 @@ func TestTermsLastAYear(t *testing.T) {
 		}
 	}
 }
+
+// TestRegisterOfEndedInstanceIsDiscarded cuts a founder off while the others lose power, begin instance 2 and lose power
+// again. Only their records then tell the founder that its instance has ended.
+func TestRegisterOfEndedInstanceIsDiscarded(t *testing.T) {
+	for _, o := range []Options{defaults(1), layout(1, 1, 1)} {
+		o.Hosts, o.Kernel = 3, true
+		s := newScenario(t, o)
+		each(s.hosts, (*host).powerOn)
+		s.agree(s.hosts, time.Minute)
+		s.Run(5 * time.Second)
+		others := s.hosts[1:]
+		s.partition(s.hosts[0])
+		each(others, (*host).powerOff)
+		each(others, (*host).powerOn)
+		s.agree(others, time.Minute)
+		s.Run(5 * time.Second)
+		each(others, (*host).powerOff)
+		each(others, (*host).powerOn)
+		s.partition()
+		s.agree(s.hosts, time.Minute)
+	}
+}

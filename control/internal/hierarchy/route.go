@@ -6,6 +6,7 @@ import (
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -93,13 +94,13 @@ func (h *Host) RouteBootstrap(m *protocol.Message) protocol.PlaceSet {
 	return h.RouteToVoter(m)
 }
 
-// RouteBootstrapState selects the host's voter at the top level. If the sender belongs to a later instance, the host
+// RouteBootstrapState selects the host's voter at the top level. If the sender knows of a later instance, the host
 // discards all of its registers.
 func (h *Host) RouteBootstrapState(m *protocol.Message) protocol.PlaceSet {
 	if m.Level != h.cfg.Top {
 		return 0
 	}
-	if held := h.instance(); held != 0 && m.State.Register > held {
+	if held := h.instance(); held != 0 && record.LatestInstance(m.State) > held {
 		h.nodes[0].Hint(m.From.RPC)
 		h.discardRegisters()
 	}

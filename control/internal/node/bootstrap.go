@@ -46,6 +46,10 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	if !m.State.Lost && m.Answer == nil {
 		f.NoteAnnouncement(n.ForBootstrap(), m)
 	}
+	if n.Role != member.Left && n.Reg.Serves() && record.LatestInstance(m.State) > n.Reg.Instance {
+		n.Joiner.Hint(n.State, m.From.RPC)
+		n.handleRemoval("a later instance of the cluster is running")
+	}
 	if n.Role != member.Absent && !n.HasLostLeader() {
 		n.handleInstanceReport(m)
 		return
@@ -196,15 +200,11 @@ type recordReport struct {
 
 // handleInstanceReport handles another node's state if this node belongs to a working group or has left. It depends on
 // the instance of the sender's register:
-//   - For a later instance, the node gives up its register.
 //   - For an earlier instance, the node replies with its own state, so that the sender gives up its register.
 //   - For the same instance, a follower remembers the sender as a node to ask if heartbeats stop.
 func (n *Node) handleInstanceReport(m *protocol.Message) {
 	switch heard := m.State.Register; {
 	case n.Role == member.Left || heard == 0:
-	case heard > n.Reg.Instance:
-		n.Joiner.Hint(n.State, m.From.RPC)
-		n.handleRemoval("a later instance of the cluster is running")
 	case heard < n.Reg.Instance:
 		n.Founder.ReportState(n.ForBootstrap(), m)
 	case n.Role != member.Leader:

@@ -261,6 +261,10 @@ type FoundState struct {
 	Record InstanceRecord `json:"record"`
 }
 
+// LatestInstance returns the latest instance that the sender of s knows to have begun. All earlier ones have ended, even
+// if no register of that instance is left.
+func LatestInstance(s *FoundState) uint32 { return max(s.Register, s.Record.Instance) }
+
 // IsQuorum reports whether the voters of v that the function selects are a quorum. Like rules.Quorum, it accepts
 // exactly half of the voters if they include the one with the lowest slot.
 func IsQuorum(v *FoundVote, selected func(name string) bool) bool {
