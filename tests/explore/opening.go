@@ -307,9 +307,8 @@ func oneCandidate() *World {
 func candidatesDuringRemoval() *World {
 	w := idleGroup(3, 1)
 	w.apply(Leave, 2)
-	w.runUntil(func() bool { return !slices.ContainsFunc(w.packets, func(p packet) bool { return p.message != nil }) })
+	w.runUntil(w.proposesRemoval)
 	w.eager = true
-	w.apply(Tick, 0)
 	w.apply(Sleep, 1)
 	w.apply(Sleep, 2)
 	w.takeMessages()
@@ -400,11 +399,14 @@ func joinDuringRemoval() *World {
 	w.apply(Boot, 3)
 	w.runUntil(func() bool { return w.hosts[3].reg(0).State == control.RegisterJoining })
 	w.apply(Leave, 2)
-	w.runUntil(func() bool {
-		a := &w.hosts[0].reg(0).Accepted
-		return a.Seq > w.hosts[0].reg(0).Committed.Seq && !a.New.Has(2)
-	})
+	w.runUntil(w.proposesRemoval)
 	return w
+}
+
+// proposesRemoval reports whether the first host has put a view without the third to the vote.
+func (w *World) proposesRemoval() bool {
+	r := w.hosts[0].reg(0)
+	return r.Accepted.Seq > r.Committed.Seq && !r.Accepted.New.Has(2)
 }
 
 // rebootedFounders returns a group of five whose three founders have rebooted. They have not heard from the other two

@@ -21,7 +21,7 @@ var agreementMutants = []mutant{
 		patches: []patch{{"internal/node/election.go",
 			"n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
 			"n.IsQuorum(promises, a.New)"}},
-		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", from: "2500", seeds: "20000",
+		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", seeds: "6000",
 	},
 	{
 		name: "any half of the voters counts as a quorum",

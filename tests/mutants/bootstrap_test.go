@@ -34,7 +34,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a daemon keeps leading an instance that its predecessor closed",
 		patches: []patch{{"internal/node/node.go", "if n.Cfg.IsFounder() && n.Record.Closed && n.Record.Instance == n.Reg.Instance {", "if false {"}},
-		check:   "stored", breaks: "G9", run: "daemon-dies-leaving.json",
+		check:   "../control/internal/node TestClosedInstanceIsNotAdopted", breaks: "continues the closed instance",
 	},
 	{
 		name: "a founder that hears that an instance was closed never joins it again",
@@ -58,7 +58,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a leader does not announce its group to contacts outside its view",
 		patches: []patch{{"internal/leader/step.go", "\tp.announce(n)\n", ""}},
-		check:   "../control TestTranscripts/bootstrap-late-vote", breaks: "removed: the members of its first view did not answer in time",
+		check:   "../control TestTranscripts/bootstrap-late-vote", breaks: "lost leadership: the members of its first view did not answer in time",
 	},
 	{
 		name:    "a founder does not record the voters that another founder reports",

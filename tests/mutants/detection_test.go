@@ -96,7 +96,7 @@ var detectionMutants = []mutant{
 	{
 		name:    "a failed member is removed although it answered before the proposal",
 		patches: []patch{{"internal/leader/failures.go", "\tf.failed = f.failed.And(silent.Or(f.rebooted))\n", "\t_ = silent\n"}},
-		check:   "stored", breaks: "G5", run: "reply-before-removal.json",
+		check:   "../control/internal/leader TestLateReplyClearsFailure", breaks: "the member has failed: true, want false",
 	},
 	{
 		name:    "a failed member that is still in doubt is removed although it answered a recent round",

@@ -106,7 +106,7 @@ var leaseMutants = []mutant{
 	{
 		name:    "the leave message of a group leader ends the lease of its whole group",
 		patches: []patch{{"internal/leader/remove.go", "l.failures.leaving.Has(s) && isSeat(n, s)", "l.failures.leaving.Has(s)"}},
-		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "G4",
+		check:   "../control/internal/leader TestLeavingGroupLeaderLosesItsLeaseFirst", breaks: "while its lease may run",
 	},
 	{
 		name:    "a new group leader retracts the epoch that came with the lease of the higher level",

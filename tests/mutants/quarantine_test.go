@@ -24,7 +24,7 @@ var quarantineMutants = []mutant{
 	},
 	{
 		name:    "a leader ignores a short stall",
-		patches: []patch{{"internal/quarantine/shared_failures.go", " || leaderWasInterrupted(n)", ""}},
+		patches: []patch{{"internal/quarantine/shared_failures.go", "r.Leader() == r.Slot && r.LeaseUntil != 0 &&", "false &&"}},
 		check:   "../control TestSharedFailuresAreNotCounted", breaks: "G13",
 	},
 	{

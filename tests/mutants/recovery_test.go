@@ -15,7 +15,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a node with a register of an earlier instance ignores the later one",
-		patches: []patch{{"internal/node/bootstrap.go", "case n.Role == member.Left || heard == 0:", "case n.Role == member.Left || heard == 0 || heard > n.Reg.Instance:"}},
+		patches: []patch{{"internal/node/bootstrap.go", "n.Reg.Serves() && record.LatestInstance", "false && record.LatestInstance"}},
 		check:   "../control/internal/node TestLaterInstanceWins", breaks: "follower of instance 2 heard of instance 3: gave up false",
 	},
 	{
@@ -160,7 +160,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "the proposer of a restart gives its slot to a register with a newer view",
 		patches: []patch{{"internal/bootstrap/next_generation.go", "\tif n.Register().Serves() {\n\t\tr = r.With", "\tif n.Register().Serves() && r.At(n.Register().Slot) == nil {\n\t\tr = r.With"}},
-		check:   "sim TestRestartWithOutdatedFounder", breaks: "no view after",
+		check:   "../control/internal/node TestProposerOfRestartKeepsItsSlot", breaks: "proposes the roster",
 	},
 	{
 		name:    "a restart assigns generations that a group has already used",
@@ -170,7 +170,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
 		patches: []patch{{"internal/leader/proposer.go", "p.firstSeq <= 1 ||", "true ||"}},
-		check:   "sim TestSecondStallBeforeFounderIsBack", breaks: "which no stall touched",
+		check:   "sim TestRestartKeepsRunningGroupsInEveryEpoch", breaks: "of 4 groups",
 	},
 	{
 		name:    "a register of an ended instance stays if no register of the next one is left",

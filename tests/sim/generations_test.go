@@ -184,3 +184,21 @@ func TestRegisterOfEndedInstanceIsDiscarded(t *testing.T) {
 		s.agree(s.hosts, time.Minute)
 	}
 }
+
+// TestRestartKeepsRunningGroupsInEveryEpoch power-cycles most seats while every group keeps its quorum. The new root
+// must publish no epoch that lacks a group.
+func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
+	o := multiGroup(4, 7)
+	o.Kernel = true
+	s := startCluster(t, o)
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		if v := out.View; v != nil && len(v.Top.Below) < 4 && !t.Failed() {
+			t.Errorf("%s publishes epoch %d with %d of 4 groups", h.name, v.Epoch(), len(v.Top.Below))
+		}
+	}
+	s.restartTopLevel(nil)
+	s.Run(time.Second)
+	if s.agree(s.hosts, time.Minute); s.ledger.head.generation != 2 {
+		t.Fatalf("the scenario needs a restart, but the top level is in generation %d", s.ledger.head.generation)
+	}
+}

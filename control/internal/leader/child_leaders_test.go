@@ -48,3 +48,23 @@ func TestLaterGenerationWaits(t *testing.T) {
 		t.Error("the later generation does not get the free slot")
 	}
 }
+
+// TestLeavingGroupLeaderLosesItsLeaseFirst checks that the root removes the slot of a leaving leader only after it has
+// withheld that slot's lease for long enough, because the leases of the group's members depend on it.
+func TestLeavingGroupLeaderLosesItsLeaseFirst(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l, all := &n.lead, rules.Of(3, 248)
+	l.view.New, l.view.Old, n.Tally.Withheld = all, all, rules.Of(3)
+	l.failures.leaving.Set(3)
+	for _, wait := range []time.Duration{0, 0, n.Cfg.LeaseLength(), n.Cfg.LeaseLength() / 4} {
+		if l.view.New != all {
+			t.Fatal("the slot is removed while its lease may run")
+		}
+		n.Now = n.Now.Add(wait)
+		l.withhold(n.State)
+		l.ProposeRemovals(n.State)
+	}
+	if l.view.New == all {
+		t.Error("the slot stays although its lease has ended")
+	}
+}

@@ -187,3 +187,34 @@ func TestLaterInstanceWins(t *testing.T) {
 		}
 	}
 }
+
+// TestClosedInstanceIsNotAdopted covers a daemon that recorded the end of its instance and died before it cleared its
+// register. The next daemon must not continue that instance (G9).
+func TestClosedInstanceIsNotAdopted(t *testing.T) {
+	n := afterRemovalOfE("a", 0)
+	n.Role, n.Record.Instance, n.Record.Closed = member.Absent, 1, true
+	if n.syncRole(); n.Reg.State != rules.RegisterVacant {
+		t.Errorf("the node continues the closed instance as a %s", n.Role)
+	}
+}
+
+// TestProposerOfRestartKeepsItsSlot covers a founder whose slot went to another node in a generation that it missed.
+// The founder must keep the slot in its own proposal, because it cannot lead from any other.
+func TestProposerOfRestartKeepsItsSlot(t *testing.T) {
+	n := afterRemovalOfE("a", 0)
+	n.Cfg.FoundWait = time.Second
+	later := record.InstanceRecord{
+		Instance: 1, Generation: 2, Epoch: record.FirstEpoch(2), Settled: true, Voters: []record.Voter{{Name: "b"}, {Name: "c"}},
+	}
+	for end := n.Now.Add(time.Minute); n.Founder.Roster == nil && n.Now.Before(end); n.Now = n.Now.Add(n.Cfg.Interval) {
+		n.Founder.NoteState(n.Now, &protocol.Message{From: fixture.Peer("c", 7), State: &record.FoundState{Record: later}})
+		n.Founder.NoteState(n.Now, &protocol.Message{
+			From: fixture.Peer("b", 8), State: &record.FoundState{Register: 1, Lost: true, Record: later},
+			Standing: &protocol.Standing{Slot: 0, Ballot: rules.NewBallot(2, 1, 0), Seq: later.Epoch},
+		})
+		n.Founder.Poll(n.ForBootstrap())
+	}
+	if r := n.Founder.Roster; r == nil || r.At(0).Name != "a" || r.Named("b") == nil {
+		t.Errorf("the founder in slot 0 proposes the roster %+v", r)
+	}
+}

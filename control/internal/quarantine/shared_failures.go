@@ -1,7 +1,6 @@
 package quarantine
 
 import (
-	"math/bits"
 	"time"
 
 	"rollcall/control/internal/member"
@@ -44,7 +43,8 @@ func aftermath(r *rules.Register) time.Duration { return max(3*r.Calm(), time.Se
 // the name of that node, whose port was probably the first to stall.
 func (s *sharedFailures) watchHeartbeats(n *member.State) (earlier string) {
 	r, i := &n.Reg, &s.interruption
-	// A leader receives its own heartbeats, so it notices an interruption by the end of its lease.
+	// A leader receives its own heartbeats, so it notices an interruption by the end of its lease. Its
+	// tally wakes it in every round that lacks witnesses.
 	unanswered := r.Leader() == r.Slot && r.LeaseUntil != 0 && !r.Leased(n.Now)
 	silent := r.BeatAt != 0 && (unanswered || n.Now.Since(r.BeatAt) >= r.SilentAfter())
 	if silent && !i.ongoing && !i.isRecent(n) {
@@ -72,22 +72,6 @@ func (i *interruption) explains(n *member.State, name string) bool {
 	return i.isRecent(n) && (name != i.leader || i.isLong(n))
 }
 
-// leaderWasInterrupted reports whether this node leads, and several of its recent heartbeats got no reply at all. This
-// is how a leader observes an interruption that is too short to cost it the leadership.
-func leaderWasInterrupted(n *member.State) bool {
-	others := n.Reg.Committed.Members.Minus(rules.Of(n.Reg.Slot))
-	if n.Role != member.Leader || others.Empty() {
-		return false
-	}
-	t, k := n.Tally, n.Cfg.Rounds
-	const inFlight = 1 // the bit of the newest round
-	unanswered := t.Counted & rules.LastRounds(uint64(3*(k+1))) &^ inFlight
-	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
-		unanswered &^= t.Heard[s].Aligned(t.Heard[s].Answered, t.Round)
-	}
-	return bits.OnesCount64(unanswered) >= rules.SuspectAfter(k)-1
-}
-
 // record notes the nodes that failed in the view that is being installed, and reports whether they failed together
 // with each other or with an earlier node. If that earlier node had failed alone until now, record returns its name.
 func (s *sharedFailures) record(n *member.State, failed []string) (together bool, earlier string) {
@@ -108,5 +92,5 @@ func (s *sharedFailures) record(n *member.State, failed []string) (together bool
 // excuses reports whether the removal of a node was announced, or follows an interruption of the whole group.
 func (s *sharedFailures) excuses(n *member.State, name string) bool {
 	announced := n.Cfg.Announced.Down[name] || n.Cfg.Announced.Maintenance[name]
-	return announced || s.interruption.explains(n, name) || leaderWasInterrupted(n)
+	return announced || s.interruption.explains(n, name)
 }
