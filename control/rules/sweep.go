@@ -24,11 +24,11 @@ func MissedAfter(i time.Duration) time.Duration { return i - i/8 }
 //
 // A member's silence is evidence of its failure only if the fault cannot be the leader's or the network's. One rule
 // decides that: one and the same quorum, the witnesses, must have answered each of the last k rounds. A stall leaves no
-// witnesses until k rounds after its end. Neither does a leader's link that flaps, or that loses enough frames to make a
-// healthy member miss k rounds, whatever the size of the group.
+// witnesses until k rounds after its end. Neither does a leader's link that flaps, or that loses enough frames to make
+// a healthy member miss k rounds, whatever the size of the group.
 //
-// If the whole network loses frames, no leader has witnesses. A member therefore also fails if a quorum answered the last
-// round, and the member has answered none in the tally's whole history.
+// If the whole network loses frames, no leader has witnesses. A member therefore also fails if a quorum answered the
+// last round, and the member has answered none in the tally's whole history.
 type Sweep struct {
 	Over     uint64 // the completed rounds that count for failure detection
 	Accusing uint64 // the subset of Over up to the last round that a quorum answered
@@ -81,8 +81,8 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	return s
 }
 
-// answeredAll returns the leader, and the members that have answered every round in the mask. It omits a member that has
-// promised a higher ballot, because that member replies but no longer follows this leader.
+// answeredAll returns the leader, and the members that have answered every round in the mask. It omits a member that
+// has promised a higher ballot, because that member replies but no longer follows this leader.
 func (t *Tally) answeredAll(self uint16, rounds uint64) Bitmap {
 	present, all := Of(self), t.New.Or(t.Old)
 	for m := all.First(); m < Slots; m = all.Next(m + 1) {

@@ -10,8 +10,8 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// TestRestartWithOutdatedFounder cuts the first founder off. A power failure restarts the others, which gives its slot to
-// another node. After a second power failure, the founder is reachable again. All hosts are then up and connected.
+// TestRestartWithOutdatedFounder cuts the first founder off. A power failure restarts the others, which gives its slot
+// to another node. After a second power failure, the founder is reachable again. All hosts are then up and connected.
 func TestRestartWithOutdatedFounder(t *testing.T) {
 	o := defaults(1)
 	o.Kernel, o.FoundWait = true, 10*time.Second
@@ -115,7 +115,8 @@ func TestOldGroupIsReformedAfterRestart(t *testing.T) {
 		s.agree(s.except(group...), time.Minute)
 		s.awaitVMs(13, s.except(group...)...)
 
-		// A job keeps the daemons of the group's other members from running for a moment. Their kernels renew the lease.
+		// A job keeps the daemons of the group's other members from running for a moment. Their kernels renew the
+		// lease.
 		for _, h := range group {
 			if h != s.leaderOf(0, 3) {
 				h.starve(3 * time.Second)
@@ -163,8 +164,8 @@ func TestTermsLastAYear(t *testing.T) {
 	}
 }
 
-// TestRegisterOfEndedInstanceIsDiscarded cuts a founder off while the others lose power, begin instance 2 and lose power
-// again. Only their records then tell the founder that its instance has ended.
+// TestRegisterOfEndedInstanceIsDiscarded cuts a founder off while the others lose power, begin instance 2 and lose
+// power again. Only their records then tell the founder that its instance has ended.
 func TestRegisterOfEndedInstanceIsDiscarded(t *testing.T) {
 	for _, o := range []Options{defaults(1), layout(1, 1, 1)} {
 		o.Hosts, o.Kernel = 3, true

@@ -58,8 +58,8 @@ func TestMixedProfilesKeepViewsValid(t *testing.T) {
 	}
 }
 
-// TestFasterLeaderAnnouncesOldHoldOff crashes a leader just after it has changed from the profile safe to fast, and cuts
-// off a member with a long lease. The checker for G4 fails the test if the next leader is elected too early.
+// TestFasterLeaderAnnouncesOldHoldOff crashes a leader just after it has changed from the profile safe to fast, and
+// cuts off a member with a long lease. The checker for G4 fails the test if the next leader is elected too early.
 func TestFasterLeaderAnnouncesOldHoldOff(t *testing.T) {
 	o := defaults(1)
 	o.Kernel = true

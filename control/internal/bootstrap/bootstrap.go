@@ -68,8 +68,8 @@ type Founder struct {
 	Evidence record.InstanceRecord
 	// Votes lists the nodes that have voted for the proposal.
 	Votes []string
-	// DeferredProposal is a proposal that this node votes for once its register has promised the generation, or once any
-	// old lease has ended.
+	// DeferredProposal is a proposal that this node votes for once its register has promised the generation, or once
+	// any old lease has ended.
 	DeferredProposal *protocol.Message
 
 	// Announcement is a leader's announcement that this founder must confirm once it is on disk.

@@ -21,11 +21,11 @@ import (
 // store it. A view that is proposed earlier inherits the previous view's anchor. It also skips a sequence number,
 // because a register would otherwise mistake the anchor (Proposal.Old) for the members of the preceding view.
 //
-// A view and its anchor together are the value of Paxos. Values are ordered by ballot, then by sequence number, and last
-// by whether the view is its own anchor. A leader stops requiring a set of voters only after a joint quorum has accepted
-// the present value under the leader's own ballot. Otherwise a register that holds a value of an earlier ballot could
-// win an election with a quorum of the dropped set. A new leader that inherits a view with an older anchor therefore has
-// that view decided again, before it moves the anchor or proposes another view.
+// A view and its anchor together are the value of Paxos. Values are ordered by ballot, then by sequence number, and
+// last by whether the view is its own anchor. A leader stops requiring a set of voters only after a joint quorum has
+// accepted the present value under the leader's own ballot. Otherwise a register that holds a value of an earlier
+// ballot could win an election with a quorum of the dropped set. A new leader that inherits a view with an older anchor
+// therefore has that view decided again, before it moves the anchor or proposes another view.
 //
 // While a majority of the founders is down, the group keeps running but can shrink only to half of the anchor. A group
 // without founders is re-formed by the level above if it loses its quorum, so each of its decided views is its own
@@ -96,7 +96,8 @@ func (p *proposer) isAnchorSettled(n *member.State) bool {
 // announce tells the contacts that are not voters that this cluster is running, and who its voters are. Joining
 // nodes ask the contacts first, and a founder among them must not bootstrap another instance.
 func (p *proposer) announce(n *member.State) {
-	// Only the root announces the cluster. Its record follows its register, which learns of a decision from a heartbeat.
+	// Only the root announces the cluster. Its record follows its register, which learns of a decision from a
+	// heartbeat.
 	if n.Upper != nil || !p.decided || n.Reg.Committed.Seq != p.view.Seq {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 // host starts. Every later leader in the same parent generation therefore knows the highest assigned generation.
 //
 // When the parent itself starts a new generation, that knowledge may be lost: all its registers may be gone, or the
-// survivors may have missed the last rosters. Each parent generation therefore assigns from its own range. Only the root
-// can enter further ranges, once the founders have recorded that (see numbers.go in package record).
+// survivors may have missed the last rosters. Each parent generation therefore assigns from its own range. Only the
+// root can enter further ranges, once the founders have recorded that (see numbers.go in package record).
 //
 // If no generation is left, the child group stays without a leader, and nodes that ask get that as the reason.
 

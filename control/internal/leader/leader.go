@@ -36,8 +36,8 @@ type Leader struct {
 
 	// offered is why the leader has offered its role to another node, or empty if it has not.
 	offered string
-	// inherited is set if another leader transferred the role to this one. keepUntil is the time before which the leader
-	// does not blame its link.
+	// inherited is set if another leader transferred the role to this one. keepUntil is the time before which the
+	// leader does not blame its link.
 	inherited bool
 	keepUntil rules.Time
 
@@ -85,7 +85,8 @@ func (l *Leader) Begin(n *member.State, newcomers rules.Bitmap, why string) {
 // Succeed continues from the term's view, which the candidate c has found in its election.
 func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 	p := &l.proposer
-	// The next step drops a set of voters, so a joint quorum must first accept the view under this ballot (see anchor.go).
+	// The next step drops a set of voters, so a joint quorum must first accept the view under this ballot (see
+	// anchor.go).
 	p.decided = p.decided && (!n.HasFounders() || n.SameVoters(p.view.New, p.view.Old))
 	if n.Children != nil {
 		n.Children.Adopt(&p.view, p.roster, p.decided)

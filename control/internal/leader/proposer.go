@@ -326,9 +326,9 @@ func (p *proposer) daemonTimeout(n *member.State) uint32 {
 	return uint32(min((timeout+i-1)/i, rules.RoundsMax))
 }
 
-// announcedRounds returns the value of k for the heartbeats, from which the members derive their election hold-off. That
-// must cover every lease that still runs (lease rule 5). After a transfer from a slower leader, k is therefore raised
-// until the leases of that leader have ended.
+// announcedRounds returns the value of k for the heartbeats, from which the members derive their election hold-off.
+// That must cover every lease that still runs (lease rule 5). After a transfer from a slower leader, k is therefore
+// raised until the leases of that leader have ended.
 func (p *proposer) announcedRounds(n *member.State) uint32 {
 	inherited := int((p.noRemovalUntil.Since(p.electedAt) - 1) / n.Cfg.Interval)
 	if inherited <= n.Cfg.Rounds || !n.Now.Before(p.noRemovalUntil) {

@@ -118,8 +118,8 @@ func (l *Leader) transfer(n *member.State, among rules.Bitmap, why string) Endin
 	return Ending{StepDown, transferred(n, to, why)}
 }
 
-// OfferLeadership asks another member to take over, because this leader's daemon is about to stop. The kernel would keep
-// sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
+// OfferLeadership asks another member to take over, because this leader's daemon is about to stop. The kernel would
+// keep sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
 func (l *Leader) OfferLeadership(n *member.State) {
 	l.offer(n, l.reachableVoters(n), "its daemon is about to stop")
 }

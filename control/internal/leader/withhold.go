@@ -72,9 +72,9 @@ func (l *Leader) withhold(n *member.State) {
 	w.from = slots
 }
 
-// leavers returns the members that have asked to leave and have a lease to lose. The lease of a group's slot counts even
-// if its holder has given up its own, because the group's members depend on it. A slot that a successor has requested is
-// excluded, because it passes to that successor.
+// leavers returns the members that have asked to leave and have a lease to lose. The lease of a group's slot counts
+// even if its holder has given up its own, because the group's members depend on it. A slot that a successor has
+// requested is excluded, because it passes to that successor.
 func (l *Leader) leavers(n *member.State) rules.Bitmap {
 	b := l.failures.leaving.And(l.proposer.view.New)
 	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
@@ -86,8 +86,8 @@ func (l *Leader) leavers(n *member.State) rules.Bitmap {
 }
 
 // staleToRemove returns the members that must be removed because their daemons have been silent for longer than
-// Config.AgentGrace. If on_stale is "report", these are only seats, because voting needs a running daemon. A group whose
-// leader is stale counts as leaderless instead, and stays for as long as TCP probes reach a quorum of it.
+// Config.AgentGrace. If on_stale is "report", these are only seats, because voting needs a running daemon. A group
+// whose leader is stale counts as leaderless instead, and stays for as long as TCP probes reach a quorum of it.
 func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 	if !n.Cfg.RemoveStale && (n.Cfg.Level == 0 || n.Cfg.AgentGrace == 0) {
 		return rules.Bitmap{}

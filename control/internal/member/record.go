@@ -89,8 +89,8 @@ func (k *RecordKeeper) learnView(anchor []record.Voter) {
 }
 
 // votersIn returns the voters among the members of the register's view or of its anchor. A voter that the view's roster
-// does not name gets an empty entry, which preserves the size of the set. In an anchor, such a voter has rebooted and has
-// another slot now.
+// does not name gets an empty entry, which preserves the size of the set. In an anchor, such a voter has rebooted and
+// has another slot now.
 func (k *RecordKeeper) votersIn(members rules.Bitmap) (l []record.Voter) {
 	r := cmp.Or(k.node.AcceptedRoster(), new(rules.Roster))
 	members = rules.Voters(k.node.Cfg.Level, members)

@@ -156,9 +156,9 @@ func (n *State) WakeAt(t rules.Time) {
 	}
 }
 
-// WantedInterval returns the interval with which this node should lead. Only the root uses its configuration. The leader
-// of a group follows the root, because a lease from above would otherwise end before the next heartbeat passes it on.
-// The interval is never so short that a heartbeat could not announce the current election hold-off.
+// WantedInterval returns the interval with which this node should lead. Only the root uses its configuration. The
+// leader of a group follows the root, because a lease from above would otherwise end before the next heartbeat passes
+// it on. The interval is never so short that a heartbeat could not announce the current election hold-off.
 //
 // Leases rely on one interval for each ballot, so Cfg.Interval takes this value only while the node does not lead.
 func (n *State) WantedInterval() time.Duration {
@@ -269,8 +269,8 @@ func (n *State) BuildView(instance uint32, generation uint16, seq uint64, member
 	return v
 }
 
-// WithVoters adds the generation, the number and the voters of a decided view to a message. Founders of releases 79ca8ad
-// and a77cee4 also need the nodes that are about to join, which are taken from next.
+// WithVoters adds the generation, the number and the voters of a decided view to a message. Founders of releases
+// 79ca8ad and a77cee4 also need the nodes that are about to join, which are taken from next.
 func (n *State) WithVoters(m protocol.Message, generation uint16, epoch uint64, members, next rules.Bitmap) protocol.Message {
 	m.Instance, m.Version = n.Reg.Instance, uint64(generation)
 	m.Epoch, m.Voters, m.Joiners = epoch, members, next.Minus(members)

@@ -156,8 +156,8 @@ func (n *Node) confirmAnnouncement() {
 
 // reportRecordedView reports to the leader that this founder has the newest view on disk, so that the view can become
 // the anchor. If it is the anchor already, the report only asks for the leader's word that no leader will continue from
-// an earlier view. The founder repeats the report with backoff until it has that word. A leader reports to itself even if
-// it is no founder, because it announces its record.
+// an earlier view. The founder repeats the report with backoff until it has that word. A leader reports to itself even
+// if it is no founder, because it announces its record.
 func (n *Node) reportRecordedView() {
 	r, a := &n.Record, &n.Reg.Accepted
 	switch {

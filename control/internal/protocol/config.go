@@ -61,8 +61,9 @@ type Config struct {
 	VirtualHosts   []virtual.Host  // VirtualHosts lists the nodes that run VMs, with the capacity of each.
 	VirtualNetwork virtual.Network // VirtualNetwork is the network from which VMs get their addresses.
 
-	// VirtualLocalDisks is true if the hosts do not share the disks of their VMs. A VM with a disk then starts on another
-	// host only after its own host has been out of the view for VirtualGrace, and never during network maintenance.
+	// VirtualLocalDisks is true if the hosts do not share the disks of their VMs. A VM with a disk then starts on
+	// another host only after its own host has been out of the view for VirtualGrace, and never during network
+	// maintenance.
 	VirtualLocalDisks bool
 	VirtualGrace      time.Duration
 }

@@ -41,7 +41,8 @@ const MaxRedirects = 4
 const (
 	// RosterResendInterval is the pause before a leader resends a roster to daemons that have not confirmed it.
 	RosterResendInterval = 250 * time.Millisecond
-	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without them.
+	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without
+	// them.
 	JoinerTimeout = 2 * time.Second
 	// AdmissionTimeout is how long an admission may take before the leader abandons it.
 	AdmissionTimeout = 10 * time.Second

@@ -3,12 +3,12 @@ package record
 import "rollcall/control/rules"
 
 // Each generation of the top level owns a range of epochs, and a range of generations for the groups below it. A
-// majority of the founders has a generation on disk before it begins, and the next one is higher. No number is therefore
-// used twice (G1), even if no survivor knows how far the previous generation got.
+// majority of the founders has a generation on disk before it begins, and the next one is higher. No number is
+// therefore used twice (G1), even if no survivor knows how far the previous generation got.
 //
 // A group may use up the range of the current generation. The root then continues with the next range, but only after a
-// majority of the founders has recorded that range as reserved (InstanceRecord.Reserved). A restart skips the generations
-// whose ranges are reserved.
+// majority of the founders has recorded that range as reserved (InstanceRecord.Reserved). A restart skips the
+// generations whose ranges are reserved.
 
 const (
 	// EpochsPerGeneration is the size of a range of epochs. At 1,000 views a second it lasts for 31 years.

@@ -39,8 +39,8 @@ type InstanceRecord struct {
 	Votes           []FoundVote `json:"votes,omitempty"`
 	Tried           uint32      `json:"tried,omitempty"`
 	TriedGeneration uint16      `json:"tried_generation,omitempty"`
-	// Reserved is the highest generation of the top level whose range of generations some group has entered early. It is
-	// 0 unless that happened, and ends with the next generation (see numbers.go).
+	// Reserved is the highest generation of the top level whose range of generations some group has entered early. It
+	// is 0 unless that happened, and ends with the next generation (see numbers.go).
 	Reserved uint16 `json:"reserved,omitempty"`
 	// Virtual is the newest encoded VM table seen in any roster, of any instance.
 	Virtual []byte `json:"virtual,omitempty"`
@@ -261,8 +261,8 @@ type FoundState struct {
 	Record InstanceRecord `json:"record"`
 }
 
-// LatestInstance returns the latest instance that the sender of s knows to have begun. All earlier ones have ended, even
-// if no register of that instance is left.
+// LatestInstance returns the latest instance that the sender of s knows to have begun. All earlier ones have ended,
+// even if no register of that instance is left.
 func LatestInstance(s *FoundState) uint32 { return max(s.Register, s.Record.Instance) }
 
 // IsQuorum reports whether the voters of v that the function selects are a quorum. Like rules.Quorum, it accepts

@@ -51,8 +51,8 @@ func LoadRecord(dir string) (control.InstanceRecord, error) {
 	return whole.InstanceRecord, err
 }
 
-// loadRecordFile decodes one of the record's files and validates the record. It returns the file's content, or nil if the
-// file does not exist.
+// loadRecordFile decodes one of the record's files and validates the record. It returns the file's content, or nil if
+// the file does not exist.
 func loadRecordFile(dir, file string, into any, record *control.InstanceRecord) ([]byte, error) {
 	text, err := Read(dir, file)
 	if errors.Is(err, fs.ErrNotExist) {

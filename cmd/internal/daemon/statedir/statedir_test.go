@@ -267,8 +267,8 @@ func TestAbandonedFilesAreRemoved(t *testing.T) {
 	}
 }
 
-// TestReservedGenerationsSurviveInTheirOwnFile checks that the field Reserved is stored, but not in the files that older
-// releases read.
+// TestReservedGenerationsSurviveInTheirOwnFile checks that the field Reserved is stored, but not in the files that
+// older releases read.
 func TestReservedGenerationsSurviveInTheirOwnFile(t *testing.T) {
 	dir := t.TempDir()
 	for _, r := range []control.InstanceRecord{
