@@ -57,7 +57,7 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	}
 	// The quorum is never lost while the group's first view is undecided, because its members are still starting up.
 	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k && (t.Seq != t.Began || t.decided())
-	s.Witnessed = s.Over == 0 || t.decides(level, t.answeredAll(self, newestRounds(s.Over, k)))
+	s.Witnessed = s.Over == 0 || t.decides(level, t.answeredAll(self, newestRounds(s.Over, max(k, 1))))
 	s.Accusing = s.Over &^ LastRounds(t.Round-s.QuorumAt)
 	others := t.New.Minus(Of(self))
 	for m := others.First(); m < Slots; m = others.Next(m + 1) {

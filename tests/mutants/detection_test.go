@@ -49,7 +49,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a quorum in the last round is enough to witness a member's silence",
-		patches: []patch{{"rules/sweep.go", "newestRounds(s.Over, k)", "newestRounds(s.Over, 1)"}},
+		patches: []patch{{"rules/sweep.go", "newestRounds(s.Over, max(k, 1))", "newestRounds(s.Over, 1)"}},
 		check:   "sim TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf", breaks: "G12",
 	},
 	{
