@@ -145,6 +145,7 @@ const (
 	EventDiskBack    = protocol.EventDiskBack
 	EventVMStarted   = protocol.EventVMStarted
 	EventVMFailed    = protocol.EventVMFailed
+	EventBug         = protocol.EventBug
 	EventKinds       = protocol.EventKinds
 )
 

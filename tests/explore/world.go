@@ -265,7 +265,7 @@ func (a actor) ObserveOutput(out *control.HostOutput) {
 		if w.trace != nil {
 			w.tracef(h, "  %s level %d, %d to %d, joined %v, removed %v: %s", e.Kind, e.Level, e.From, e.To, e.Joined, e.Removed, e.Why)
 		}
-		if e.Kind == control.EventMismatch {
+		if e.Kind == control.EventMismatch || e.Kind == control.EventBug {
 			w.observe(violationOf(h, "G1", "n%d: %s", h.id, e.Why))
 		}
 	}

@@ -170,7 +170,7 @@ func (wt *watch) largestAgreement() (n int) {
 
 func (h *host) observeEvent(e *control.Event) {
 	h.w.events[e.Kind]++
-	if e.Kind == control.EventMismatch {
+	if e.Kind == control.EventMismatch || e.Kind == control.EventBug {
 		h.w.fail("%s: %s", h.peer.Name, e.Why)
 	}
 }

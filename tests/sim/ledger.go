@@ -219,6 +219,8 @@ func (l *ledger) observeEvent(h *host, e *control.Event) {
 	switch e.Kind {
 	case control.EventElected:
 		l.w.Elections++ // Elections of all levels count.
+	case control.EventBug:
+		l.w.fail("invariant", "%s: %s", h.name, e.Why)
 	case control.EventMismatch:
 		l.w.fail("G1", "%s: the group state does not match its digest: %s", h.name, e.Why)
 	case control.EventInstalled:

@@ -44,7 +44,8 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 	line, message := log.Info(), eventMessages[e.Kind]
 	switch e.Kind {
 	case control.EventLost, control.EventMismatch, control.EventRemoved, control.EventRefused, control.EventSuspect,
-		control.EventQuarantined, control.EventProbation, control.EventRailLost, control.EventSpent, control.EventDiskLost, control.EventVMFailed:
+		control.EventQuarantined, control.EventProbation, control.EventRailLost, control.EventSpent, control.EventDiskLost, control.EventVMFailed,
+		control.EventBug:
 		line = log.Warn()
 	}
 	if e.Kind == control.EventRemoved && e.Level != 0 { // The node itself is still in the cluster.
@@ -111,5 +112,6 @@ var eventMessages = map[control.EventKind]string{
 	control.EventDiskLost:    "failed to write the founder's record; steps that depend on it must wait",
 	control.EventDiskBack:    "writing the founder's record works again",
 	control.EventVMStarted:   "a VM was started",
+	control.EventBug:         "the daemon has broken one of its own invariants; report this as a bug, and restart rollcalld if it repeats",
 	control.EventVMFailed:    "a VM failed",
 }

@@ -2,6 +2,7 @@ package hierarchy
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"rollcall/control/internal/member"
@@ -66,8 +67,12 @@ func (d *distributor) send(h *hostState, base, g *view.Group, left []protocol.Le
 		return
 	}
 	body, err := h.cfg.Contents.Pack(h.cfg.Cluster, h.instance(), base, g)
-	if err != nil || len(body) > maxStateBytes {
-		return // This cannot happen with the names that a valid roster allows.
+	if err != nil || len(body) > maxStateBytes { // The names that a valid roster allows always fit.
+		h.out.Events = append(h.out.Events, protocol.Event{
+			Kind: protocol.EventBug, At: h.now, Instance: h.instance(), Level: g.Level, Group: g.Number,
+			Why: fmt.Sprintf("cannot send view %d, whose encoding has %d bytes: %v", g.Seq, len(body), err),
+		})
+		return
 	}
 	table := d.table.attachment(base, g)
 	if len(table) > 0 {

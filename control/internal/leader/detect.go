@@ -18,9 +18,6 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 	k := n.Cfg.Rounds
 	sweep := t.Sweep(n.Now, n.Cfg.Level, n.Reg.Slot)
 	l.accusing, l.witnessed = sweep.Accusing, sweep.Witnessed
-	if n.MemberStates == nil {
-		n.MemberStates = new([rules.Slots]view.State)
-	}
 	before, silent := l.failures.suspects, rules.Bitmap{}
 	l.failures.suspects = rules.Bitmap{}
 	others := l.proposer.view.New
@@ -33,7 +30,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 		if missed >= rules.SuspectAt(n.Cfg.Level, k) {
 			l.failures.suspects.Set(s)
 		}
-		n.MemberStates[s] = member.Condition{
+		l.states[s] = member.Condition{
 			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s), Stale: h.Answered != 0 && h.AgentAgeMS > uint32(staleAfter/time.Millisecond),
 		}.State()
 		if missed < k || !sweep.Judged.Has(s) || unwitnessed {
@@ -49,7 +46,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 	}
 	l.releaseRetired(n)
 	l.withhold(n)
-	n.MemberStates[n.Reg.Slot] = view.Alive
+	l.states[n.Reg.Slot] = view.Alive
 	// A late reply to an earlier round clears a failure, until the removal is proposed.
 	l.failures.keepFailed(silent)
 	if l.failures.suspects.Minus(before) != (rules.Bitmap{}) {

@@ -10,6 +10,7 @@ import (
 	"rollcall/control/internal/quarantine"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
+	"rollcall/view"
 )
 
 // Leader is the state of one term beyond the register and tally. It detects failures itself and combines that with its
@@ -33,6 +34,8 @@ type Leader struct {
 	accusing  uint64 // accusing is the mask of the rounds that count against a silent member, as of the last sweep.
 	witnessed bool   // witnessed is set if that sweep had witnesses (see rules.Sweep).
 	withheld  withholding
+	// states holds, by slot, the verdict of that sweep. It is view.Unknown before the first sweep of the term.
+	states [rules.Slots]view.State
 
 	// offered is why the leader has offered its role to another node, or empty if it has not.
 	offered string
@@ -102,6 +105,9 @@ func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 	l.countEarlierProbes(n, c)
 	l.failAccused(n, c.Accused)
 }
+
+// StateOf returns the leader's verdict on a member, or view.Unknown if it has not judged that member yet.
+func (l *Leader) StateOf(slot uint16) view.State { return l.states[slot] }
 
 // Suspects returns the members that have missed several heartbeats.
 func (l *Leader) Suspects() rules.Bitmap { return l.failures.suspects }

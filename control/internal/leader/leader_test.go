@@ -20,10 +20,10 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"c"}, Avoid: []string{"a"}})
 		n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
 		n.Reg.State, n.Reg.Slot = rules.RegisterMember, r.Named(name).Slot
-		n.Role, n.MemberStates = member.Leader, new([rules.Slots]view.State)
+		n.Role = member.Leader
 		n.leadWith(proposer{view: rules.Proposal{New: rules.Of(0, 1, 2)}, decided: true, roster: r})
 		for s := range uint16(3) {
-			n.MemberStates[s] = view.Alive
+			n.lead.states[s] = view.Alive
 		}
 		return n
 	}
@@ -42,8 +42,8 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 		{"that should be avoided", "a", func(*testNode) {}, true},
 		{"neither", "b", func(*testNode) {}, true},
 		{"preferred", "c", func(*testNode) {}, false},
-		{"whose successor is stale", "b", func(n *testNode) { n.MemberStates[2] = view.Stale }, false},
-		{"with one of two successors healthy", "a", func(n *testNode) { n.MemberStates[2] = view.Suspect }, true},
+		{"whose successor is stale", "b", func(n *testNode) { n.lead.states[2] = view.Stale }, false},
+		{"with one of two successors healthy", "a", func(n *testNode) { n.lead.states[2] = view.Suspect }, true},
 		{"whose successor answers only indirectly", "b", func(n *testNode) { n.Tally.Relayed = rules.Of(2) }, false},
 		{"whose successor loses frames", "b", func(n *testNode) {
 			n.Tally.Round, n.Tally.Heard[2].Round, n.Tally.Heard[2].Answered = 7, 7, 0b1010101
@@ -67,9 +67,9 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 	}
 	n := leads("b")
 	after(n, 0)
-	n.MemberStates[2] = view.Suspect
+	n.lead.states[2] = view.Suspect
 	after(n, yieldAfter)
-	n.MemberStates[2] = view.Alive
+	n.lead.states[2] = view.Alive
 	if after(n, time.Second) || !after(n, yieldAfter) {
 		t.Error("the wait did not restart after the successor was suspected")
 	}

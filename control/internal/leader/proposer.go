@@ -225,7 +225,8 @@ func (p *proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *
 		return n.Children.Compose(n.Reg.Instance, generation, seq, members, table, n.ChildReport)
 	}
 	v := n.BuildView(n.Reg.Instance, generation, seq, members, r)
-	if v == nil { // The roster lacks a member. That violates an invariant, so the view must not be proposed.
+	if v == nil {
+		n.ReportBug("cannot propose view %d: its roster lacks a member", seq)
 		return 0, false
 	}
 	return v.Hash(), true

@@ -147,3 +147,13 @@ func TestSigningKeyRotatesOnceAllHoldIt(t *testing.T) {
 		}
 	}
 }
+
+// TestBrokenInvariantIsReported gives the leader a roster that lacks a member of its next view.
+func TestBrokenInvariantIsReported(t *testing.T) {
+	n := leaderAfterRemoval()
+	n.lead.view.Old = n.lead.view.New
+	n.lead.propose(n.State, rules.Of(0, 1, 2, 3, 9), n.lead.roster, protocol.Event{})
+	if e := n.Out.Events; !n.lead.decided || len(e) != 1 || e[0].Kind != protocol.EventBug {
+		t.Errorf("the view was proposed: %v; the events are %+v", !n.lead.decided, e)
+	}
+}

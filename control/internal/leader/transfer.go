@@ -114,7 +114,7 @@ func (l *Leader) childGroupsHaveOthers(n *member.State) bool {
 // transfer ends the term, and asks the first responsive successor among the given members to campaign. If none is
 // responsive, it asks the first of them all.
 func (l *Leader) transfer(n *member.State, among rules.Bitmap, why string) Ending {
-	to := l.proposer.askToLead(n, cmp.Or(l.proposer.responsive(n, among), among))
+	to := l.proposer.askToLead(n, cmp.Or(l.responsive(n, among), among))
 	return Ending{StepDown, transferred(n, to, why)}
 }
 
@@ -131,7 +131,7 @@ func (l *Leader) OfferLeadership(n *member.State) {
 // leader that was just elected makes no offer, because leases would expire if the leadership moved again before they
 // are extended.
 func (l *Leader) offer(n *member.State, among rules.Bitmap, why string) {
-	if to := l.proposer.responsive(n, among); !to.Empty() && n.Now.Since(l.proposer.electedAt) >= n.Reg.Calm() {
+	if to := l.responsive(n, among); !to.Empty() && n.Now.Since(l.proposer.electedAt) >= n.Reg.Calm() {
 		l.offered = transferred(n, l.proposer.askToLead(n, to), why)
 	}
 }
@@ -142,9 +142,9 @@ func transferred(n *member.State, to uint16, why string) string {
 }
 
 // responsive returns the members of a set whose kernels answered recently and whose daemons are running.
-func (p *proposer) responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
+func (l *Leader) responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
 	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
-		if n.MemberStates != nil && n.MemberStates[s] == view.Alive && p.heardRecently(n, s) {
+		if l.states[s] == view.Alive && l.proposer.heardRecently(n, s) {
 			awake.Set(s)
 		}
 	}
@@ -194,7 +194,7 @@ func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
 	healthy = healthy.Minus(lossy(n, healthy))
 	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
-		if n.Cfg.Preferences[n.NameOf(s)] >= own || n.MemberStates[s] != view.Alive || !l.proposer.heardRecently(n, s) {
+		if n.Cfg.Preferences[n.NameOf(s)] >= own || l.states[s] != view.Alive || !l.proposer.heardRecently(n, s) {
 			healthy.Clear(s)
 		}
 	}

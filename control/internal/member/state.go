@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"time"
 
@@ -54,8 +55,6 @@ type State struct {
 	Record RecordKeeper
 	// Children holds the states of the child groups. It is nil unless the node is a voter above level 0.
 	Children *groupstate.Children
-	// MemberStates holds the leader's verdict on each member in the last round. It is nil if the node has never led.
-	MemberStates *[rules.Slots]view.State
 
 	// LastProposal is the last view that this node proposed.
 	LastProposal OwnProposal
@@ -147,6 +146,11 @@ func (n *State) Emit(e protocol.Event) {
 		e.Ballot = n.Reg.Promised
 	}
 	n.Out.Events = append(n.Out.Events, e)
+}
+
+// ReportBug reports a broken invariant. A simulation fails on that event, and the daemon logs it and continues.
+func (n *State) ReportBug(format string, args ...any) {
+	n.Emit(protocol.Event{Kind: protocol.EventBug, Why: fmt.Sprintf(format, args...)})
 }
 
 // WakeAt requests a step no later than t.
@@ -246,7 +250,8 @@ func (n *State) VMTable(r *rules.Roster) (*virtual.Table, uint64) {
 	cache := &n.parsedTable
 	if cache.encoded != &r.Virtual[0] {
 		t, err := virtual.Parse(r.Virtual)
-		if err != nil { // This cannot happen, because rosters are validated on arrival.
+		if err != nil { // Rosters are validated on arrival.
+			n.ReportBug("cannot read the VM table of a roster that this node holds: %v", err)
 			return nil, 0
 		}
 		cache.encoded, cache.table, cache.hash = &r.Virtual[0], t, t.Hash()

@@ -29,8 +29,8 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	s.Members = members
 	for m := members.First(); m < rules.Slots; m = members.Next(m + 1) {
 		switch {
-		case n.Role == member.Leader && n.MemberStates != nil:
-			s.States[m] = n.MemberStates[m]
+		case n.Leader.StateOf(m) != view.Unknown:
+			s.States[m] = n.Leader.StateOf(m)
 		case m == r.Slot:
 			s.States[m] = view.Alive
 		case !r.Leased(now):

@@ -104,7 +104,8 @@ func (l *Scheduler) groupsOf(n *member.State, members rules.Bitmap, r *rules.Ros
 		return n.Children.Groups(members), true
 	}
 	v := n.BuildView(n.Reg.Instance, l.proposer.Ballot().Generation(), l.proposer.Proposal().Seq+1, members, r)
-	if v == nil { // The roster lacks a member, which violates an invariant.
+	if v == nil {
+		n.ReportBug("cannot place the VMs: the next roster lacks a member")
 		return nil, false
 	}
 	return GroupsOf(v), true

@@ -71,11 +71,12 @@ const (
 	EventDiskBack  // from the driver: the founder can write its record again
 	EventVMStarted // from the driver: this host started or restarted the VM in Nodes
 	EventVMFailed  // from the driver: a VM exited unexpectedly or failed to start
+	EventBug       // the code has broken one of its own invariants, and has left out the step that Why describes
 	EventKinds     // the number of kinds, including the unused value 0
 )
 
 var eventNames = [EventKinds]string{
-	"", "installed", "elected", "deposed", "suspect", "removed", "lost", "founded", "left", "quarantined", "readmitted", "refused", "mismatch", "rail_lost", "rail_back", "probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed",
+	"", "installed", "elected", "deposed", "suspect", "removed", "lost", "founded", "left", "quarantined", "readmitted", "refused", "mismatch", "rail_lost", "rail_back", "probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed", "bug",
 }
 
 // String returns the name of the kind in logs and in the history.
