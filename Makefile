@@ -208,6 +208,10 @@ lint: vet ## check format, go.mod, vet and staticcheck
 soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
 	go run ./tests/soak -during $(SECONDS)s
 
+.PHONY: model
+model: model-tools ## check the model of elections, anchors and restarts exhaustively (installs Spin)
+	tests/model/check.sh
+
 .PHONY: scale
 scale: ## simulate faults in clusters of SIZES (1,950 to 63,488) nodes
 	go test ./tests/scale -count=1 -v -timeout 2h -run TestTable -args -nodes $(SIZES)
@@ -301,6 +305,10 @@ bin/conda/pytorch-cpu: PACKAGE := pytorch-cpu=2
 bin/conda/%:
 	@command -v micromamba >/dev/null || { echo 'this target needs micromamba, which installs $(PACKAGE) into $@'; exit 1; }
 	micromamba create --yes --quiet --prefix $(CURDIR)/$@ --override-channels --channel conda-forge $(PACKAGE) || { rm -rf $@; exit 1; }
+
+.PHONY: model-tools
+model-tools:
+	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='spin:spin gcc:gcc /usr/include/stdio.h:libc6-dev'
 
 .PHONY: bench-tools
 bench-tools:
