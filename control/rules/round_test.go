@@ -347,3 +347,21 @@ func TestRemovedNodesGetHeartbeats(t *testing.T) {
 		}
 	}
 }
+
+// TestLateFirstViewKeepsItsLeader lets the members of a first view start after more than k rounds. The leader must not
+// count those rounds against its quorum once the view is decided.
+func TestLateFirstViewKeepsItsLeader(t *testing.T) {
+	r, a := newLeader(3)
+	a.Began, a.Committed = a.Seq, 0
+	now := Time(1e9)
+	var f Frame
+	for range 10 {
+		now = now.Add(testInterval)
+		f, _, _, _ = a.Beat(now, r, nil)
+	}
+	replyFrom(a, &f, time.Microsecond, 1)
+	a.Committed, a.Ordered = a.Seq, 1
+	if _, _, _, sent := a.Beat(now.Add(2*time.Microsecond), r, nil); !sent {
+		t.Error("the leader gives up instead of announcing the decision")
+	}
+}

@@ -55,10 +55,12 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	if quorate {
 		s.QuorumAt = t.Round - uint64(bits.TrailingZeros64(s.Over))
 	}
-	// The quorum is never lost while the group's first view is undecided, because its members are still starting up.
-	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k && (t.Seq != t.Began || t.decided())
-	s.Witnessed = s.Over == 0 || t.decides(level, t.answeredAll(self, newestRounds(s.Over, max(k, 1))))
 	s.Accusing = s.Over &^ LastRounds(t.Round-s.QuorumAt)
+	if t.Seq == t.Began && !t.decided() { // The members of a first view get unlimited time to start.
+		s.QuorumAt, s.Accusing = t.Round, 0
+	}
+	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k
+	s.Witnessed = s.Over == 0 || t.decides(level, t.answeredAll(self, newestRounds(s.Over, max(k, 1))))
 	others := t.New.Minus(Of(self))
 	for m := others.First(); m < Slots; m = others.Next(m + 1) {
 		h, missed := &t.Heard[m], t.Missed(m, s.Accusing)

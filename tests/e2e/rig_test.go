@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/lab/stalls"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -122,20 +124,38 @@ func sharedCluster(t T) *rig {
 	return r
 }
 
-// waitForAnchor waits until a founder has recorded the view on disk as the anchor. Until then the group cannot shrink
+// waitForAnchor waits until a founder has recorded the voters on disk as the anchor. Until then the group cannot shrink
 // below half of the previous view, and some tests crash a majority of the founders simultaneously.
 func (r *rig) waitForAnchor(d *publish.Document) {
 	r.Helper()
 	founder, err := r.Node(r.Names()[0])
 	r.must(err)
-	for ctx := r.waitContext(); ; time.Sleep(time.Millisecond) { // Poll, because there is no event for this.
+	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) { // Poll, because there is no event for this.
 		record, err := testbridge.LoadRecord(filepath.Join(founder.Dir, "state"))
 		r.must(err)
-		if record.Instance == d.Instance && record.Epoch >= d.Epoch && record.Settled {
+		var recorded []string
+		for _, v := range record.Voters {
+			recorded = append(recorded, v.Name)
+		}
+		if slices.Sort(recorded); record.Instance == d.Instance && record.Settled && slices.Equal(recorded, r.voters(d)) {
 			return
 		}
 		r.must(context.Cause(ctx))
 	}
+}
+
+// voters returns the sorted names of the top level's voters: the seats, or the members if there is only one group.
+func (r *rig) voters(d *publish.Document) (names []string) {
+	seats, _ := r.seats()
+	if len(seats) > 0 {
+		return slices.Sorted(maps.Values(seats))
+	}
+	for _, m := range d.Members {
+		if !m.State.Removed() && m.State != view.Left {
+			names = append(names, m.Name)
+		}
+	}
+	return slices.Sorted(slices.Values(names))
 }
 
 var labs atomic.Int32

@@ -159,6 +159,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/node/duplicate_cluster.go", "r.EpochDigest != c.Digest", "false"}},
 		check:   "../control/internal/node TestForeignHeartbeatsAreDetected", breaks: "another view of that number",
 	},
+	{
+		name: "the leader of a first view counts the time in which its members start against its quorum",
+		patches: []patch{{"rules/sweep.go", "s.QuorumAt, s.Accusing = t.Round, 0", "s.QuorumAt, s.Accusing = t.QuorumAt, 0"}},
+		check: "../control/rules TestLateFirstViewKeepsItsLeader", breaks: "the leader gives up",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

@@ -177,4 +177,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/record/record.go", "return max(s.Register, s.Record.Instance)", "return s.Register"}},
 		check:   "sim TestRegisterOfEndedInstanceIsDiscarded", breaks: "FAIL: TestRegisterOfEndedInstanceIsDiscarded",
 	},
+	{
+		name: "a node without a register forgets its vote when its daemon restarts",
+		patches: []patch{{"internal/node/node.go", "if n.Record.HasForgottenVote() {", "if false {"}},
+		check: "sim TestVoteWithoutRegisterSurvivesDaemonRestart", breaks: "FAIL: TestVoteWithoutRegister",
+	},
 }

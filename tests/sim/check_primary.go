@@ -151,14 +151,13 @@ func (h *host) checkFencing(before mark) {
 // findEarlierRemoval looks for a removal that was decided before the register even learned that it was a member.
 func (h *host) findEarlierRemoval() {
 	l := &h.w.ledger
-	for seq := h.lease.since + 1; ; seq++ {
+	// A leader may skip one sequence number when it changes the anchor, so two missing numbers end the generation.
+	for seq, last := h.lease.since+1, h.lease.since; seq <= last+2; seq++ {
 		c := l.decisions[viewKey{groupOf(h.reg), h.reg.Accepted.Ballot.Generation(), seq}]
 		if c == nil {
-			if seq >= l.newest[groupOf(h.reg)] {
-				return
-			}
-			continue // A leader may skip one sequence number when it changes the anchor.
+			continue
 		}
+		last = seq
 		if !c.proposal.New.Has(h.reg.Slot) {
 			h.lease.removed, h.lease.seq = c.at, c.seq
 			return

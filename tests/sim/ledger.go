@@ -34,7 +34,6 @@ type ledger struct {
 	published     map[viewKey]publishedView
 	lastInstalled map[int]installed // lastInstalled holds the view that each host installed last.
 	removals      []removal
-	newest        map[groupKey]uint64    // newest holds the highest decided sequence number of each group.
 	last          map[groupKey]*decision // last holds the latest decided view of each group.
 	epochs        epochs
 }
@@ -98,7 +97,7 @@ type removal struct {
 func (l *ledger) start(w *World) {
 	*l = ledger{
 		w: w, rosters: map[uint64]*control.Roster{}, votes: map[proposalKey]*world.Vote{}, proposed: map[viewKey][]control.Bitmap{},
-		decisions: map[viewKey]*decision{}, began: map[world.Life]time.Duration{}, published: map[viewKey]publishedView{}, lastInstalled: map[int]installed{}, newest: map[groupKey]uint64{},
+		decisions: map[viewKey]*decision{}, began: map[world.Life]time.Duration{}, published: map[viewKey]publishedView{}, lastInstalled: map[int]installed{},
 		last: map[groupKey]*decision{},
 	}
 	l.epochs.start()
@@ -151,7 +150,6 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 	}
 	c := &decision{viewKey: k, at: l.w.Now, proposal: *p}
 	l.decisions[k] = c
-	l.newest[of] = max(l.newest[of], k.seq)
 	if last := l.last[of]; last == nil || last.before(k) {
 		l.last[of], c.previous = c, last
 		if l.w.Class == Stalls && k.level == 0 { // No period spans a decision, so each period has one view.

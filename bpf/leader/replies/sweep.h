@@ -191,18 +191,14 @@ static __always_inline void rc_find_accused_and_stale(const struct rc_tally *t, 
 	s->stale.word[word] = t->new_members.word[word] & (stale | t->frozen.word[word]);
 }
 
-/*
- * rc_lost_quorum returns 1 if no quorum has answered for k rounds, and 0 otherwise. Members of an instance's first view
- * get unlimited time to start.
- */
+/* rc_lost_quorum returns 1 if no quorum has answered for k rounds, and 0 otherwise. */
 static __always_inline __u64 rc_lost_quorum(const struct rc_tally *t, const struct rc_sweep *s)
 {
 	__u64 without;
 
 	rc_opaque(s);
 	without = rc_popcount(s->over & rc_last_rounds(t->round - t->quorum_at));
-	return rc_nonzero(s->over) & (rc_less(without, t->beats.rounds) ^ 1) &
-	       (rc_nonzero(t->seq ^ t->beats.began) | rc_decided(t));
+	return rc_nonzero(s->over) & (rc_less(without, t->beats.rounds) ^ 1);
 }
 
 /*
@@ -243,13 +239,16 @@ static __always_inline __u64 rc_earlier(__u64 a, __u64 b)
 /* rc_weigh_evidence updates t->quorum_at, and sets s->witnessed and the three thresholds. */
 static __always_inline void rc_weigh_evidence(struct rc_tally *t, __u32 level, struct rc_sweep *s)
 {
-	__u64 quorate, accusing, forgotten;
+	__u64 quorate, starting, accusing, forgotten;
 
 	rc_opaque(s);
 	quorate = rc_nonzero(s->over) & rc_has_joint_quorum(t, level, &s->responders);
 	t->quorum_at += (t->round - s->newest - t->quorum_at) * quorate;
+	/* The members of a first view get unlimited time to start. */
+	starting = (rc_nonzero(t->seq ^ t->beats.began) | rc_decided(t)) ^ 1;
+	t->quorum_at += (t->round - t->quorum_at) * starting;
 	s->witnessed = (rc_nonzero(s->over) ^ 1) | rc_has_joint_quorum(t, level, &s->witnesses);
-	accusing = s->over & ~rc_last_rounds(t->round - t->quorum_at);
+	accusing = s->over & ~rc_last_rounds(t->round - t->quorum_at) & (starting - 1);
 	s->missed_one = rc_miss_threshold(t, s->over, 1);
 	s->suspect = rc_miss_threshold(t, accusing, rc_suspect_at(level, t->beats.rounds));
 	s->failed = rc_miss_threshold(t, accusing, t->beats.rounds);

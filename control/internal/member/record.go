@@ -18,7 +18,8 @@ type RecordKeeper struct {
 }
 
 // VoteFor commits this node to a proposed lifetime. A node that is not a founder remembers the vote only while its
-// daemon runs, or through the promise in its register.
+// daemon runs, or through the promise in its register. A vacant register cannot promise, so it notes the proposed
+// roster instead (see HasForgottenVote).
 func (k *RecordKeeper) VoteFor(l record.Lifetime, proposer string, r *rules.Roster) {
 	if record.HasVote(&k.InstanceRecord, l, proposer) || len(k.Votes) >= record.MaxVotes {
 		return
@@ -31,6 +32,16 @@ func (k *RecordKeeper) VoteFor(l record.Lifetime, proposer string, r *rules.Rost
 	record.NoteAttempt(&k.InstanceRecord, l)
 	k.Write()
 	k.node.Out.RecordFirst = true
+	if !k.node.Cfg.IsFounder() && k.node.Reg.State == rules.RegisterVacant {
+		k.node.Command(rules.Command{Kind: rules.CommandHold, Rosters: [rules.HeldRosters]uint64{r.Version()}})
+	}
+}
+
+// HasForgottenVote reports whether the node's previous daemon voted for a lifetime while the register was vacant. A new
+// daemon must then take a new incarnation. Otherwise the node could join an earlier lifetime whose first view names it,
+// although that lifetime was ended with its vote (G3).
+func (k *RecordKeeper) HasForgottenVote() bool {
+	return k.node.Reg.State == rules.RegisterVacant && k.node.Reg.Rosters[0] != 0
 }
 
 // DropVotes removes the votes that the function selects, and reports whether there were any.

@@ -63,6 +63,9 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.candidate.Outbid = max(n.candidate.Outbid, in.Tally.Outbid)
 	if !n.started {
 		n.started, n.Since = true, now
+		if n.Record.HasForgottenVote() {
+			n.Command(rules.Command{Kind: rules.CommandVacate})
+		}
 	}
 	if n.Children != nil && n.Reg.Instance != 0 {
 		n.Children.EnterInstance(n.Reg.Instance)
