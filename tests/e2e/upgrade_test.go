@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/view/publish"
 )
 
 var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases")
@@ -40,9 +41,13 @@ func TestMixedReleases(t *testing.T) {
 				r.agreed(r.Names()...)
 			}
 			for _, name := range []string{"n08", "n09"} { // The messages about a leaver need a conversion for a release.
-				r.must(r.Leave(r.waitContext(), name))
+				n, err := r.Node(name)
+				r.must(err)
+				// Cluster.Leave sets UntilStart, which the two oldest releases reject.
+				r.must(n.Client().Do(r.waitContext(), publish.Order{Verb: publish.Leave}))
 				r.agreed(r.without(name)...)
-				r.must(r.Boot(name))
+				r.eventually(n, name+" has left", func(d *publish.StatusDocument) bool { return d.Role == "left" })
+				r.must(n.Client().Do(r.waitContext(), publish.Order{Verb: publish.Join}))
 				r.agreed(r.Names()...)
 			}
 			for _, daemon := range []string{*releasedDaemon, filepath.Join(binaries, "rollcalld"), *releasedDaemon} {
