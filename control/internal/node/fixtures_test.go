@@ -37,8 +37,6 @@ func newRoot(slot rules.Entry) *Node {
 	return n
 }
 
-const heartbeatInterval = 10 * time.Millisecond
-
 // afterRemovalOfE returns a follower in a group of nodes a to e, whose founders are a, b and c. The group has just
 // decided view 6, which removes e.
 func afterRemovalOfE(name string, slot uint16) *Node {
