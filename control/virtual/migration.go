@@ -15,12 +15,12 @@ import (
 // delayed report cannot affect a later migration. handover.go has the rules for the two paused copies.
 
 // move applies an OrderMove to the VM. It starts a live migration if an operator has named a destination, or if the
-// VM's own host asks for one. In the latter case the destination may be left for Place to choose. A VM without a host
-// is allowed to start on any host, without its disk.
+// VM's own host asks for one. In the latter case the destination may be left for Place to choose. If no destination
+// is named, a VM without a host is allowed to start on any host, without its disk.
 func (m *Machine) move(c *Cluster, o *Order, version uint64) {
 	to := cmp.Or(o.To, m.Next)
 	switch {
-	case m.Stopped || o.Host != "" && o.Host != m.Host:
+	case m.Stopped || o.Host != "" && o.Host != m.Host, m.Host == "" && o.To != "":
 	case m.Host == "":
 		m.Anew = m.Disk != ""
 	case o.To == "" && o.Host == "", to == m.Host || m.Disk != "", m.Moving && (m.Next == to || o.To == ""):
@@ -93,7 +93,7 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 		for j := range c.Machines {
 			m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]
 			busy := m.Moving && o.To != "" && m.Next != o.To
-			if !chosen[i].contains(m) || placedVM.Moving && !busy || m.Host == "" && m.Anew || m.Host != "" && m.Host == o.To || o.Host != "" && m.Host != o.Host {
+			if !chosen[i].contains(m) || placedVM.Moving && !busy || m.Host != "" && m.Host == o.To || o.Host != "" && m.Host != o.Host {
 				continue
 			}
 			name := c.MachineName(m)
@@ -102,6 +102,8 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 				return fmt.Errorf("%s is already migrating: wait for the end, or run rollcall vc move --cancel %[1]s", name)
 			case m.Stopped:
 				return fmt.Errorf("%s is stopped, so there is nothing to move", name)
+			case m.Host == "" && m.Disk != "":
+				return fmt.Errorf("%s is not running, so it cannot be live-migrated: it waits for %s; run rollcall vc move %[1]s without a host to start it on any host", name, m.Disk)
 			case m.Host == "":
 				return fmt.Errorf("%s has no host yet", name)
 			case m.Disk != "":

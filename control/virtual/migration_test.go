@@ -65,3 +65,23 @@ func TestStaysExplainsRefusedMove(t *testing.T) {
 		}
 	}
 }
+
+// TestMoveToNamedHostLeavesWaitingVMAlone checks that a VM whose host is gone is not released to an arbitrary host.
+func TestMoveToNamedHostLeavesWaitingVMAlone(t *testing.T) {
+	hosts, s := hostsOf(3, 3, 2, 4<<30), spec("a", 1)
+	s.Image, s.Wait = "/images/a", WaitForever
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: s}).Place(hosts)
+	_, m := table.Machine("a1")
+	hosts = slices.DeleteFunc(hosts, func(h Host) bool { return h.Name == m.Host })
+	table = table.Place(hosts)
+	for _, to := range hosts {
+		o := Order{Kind: OrderMove, Names: "a1", To: to.Name}
+		next := mustApply(t, table, o)
+		if err := next.Stays(&o, hosts); next != table || err == nil || !strings.Contains(err.Error(), "it waits for "+m.Host) {
+			t.Errorf("a move to %s gives %v and the VMs %+v, want a refusal and no change", to.Name, err, next.Clusters[0].Machines)
+		}
+	}
+	if _, m := mustApply(t, table, Order{Kind: OrderMove, Names: "a1"}).Place(hosts).Machine("a1"); m.Host == "" {
+		t.Error("a move without a host did not end the wait")
+	}
+}

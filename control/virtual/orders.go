@@ -26,9 +26,9 @@ const (
 	OrderStop  OrderKind = "stop"  // OrderStop stops the VMs in Names.
 	// OrderDelete deletes the VMs in Names. A cluster is deleted only if it is named itself. Unknown names are ignored.
 	OrderDelete OrderKind = "delete"
-	// OrderMove live-migrates the VMs in Names to the host To. A VM that has no host stops waiting for its disk, and
-	// this is the only effect if To is empty. A host may also submit the order for its own VMs by setting Host. An
-	// empty To then means any other host, for draining, and a non-empty To requests a balancing move.
+	// OrderMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM without
+	// a host stops waiting for its disk. A host may also submit the order for its own VMs by setting Host. An empty To
+	// then means any other host, for draining, and a non-empty To requests a balancing move.
 	OrderMove OrderKind = "move"
 	// OrderDrain marks the hosts in Names as drained. They get no new VMs and migrate their VMs away.
 	OrderDrain   OrderKind = "drain"

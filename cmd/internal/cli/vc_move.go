@@ -29,6 +29,7 @@ Ctrl-C and --timeout cancel the migrations that are not complete, and those gues
 their old hosts. --cancel does the same for migrations that this command did not start.
 
 Without HOST, end the wait of VMs whose host is gone, and restart them elsewhere from their image.
+With HOST, the command refuses such VMs and changes nothing.
 
 ` + migrationExitCodes,
 		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move --cancel mpi3\n  rollcall vc move db1",
